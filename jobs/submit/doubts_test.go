@@ -13,12 +13,13 @@ import (
 	"github.com/fdengine/fullduplex/jobs/submit"
 )
 
-// opened lets in be read as often as one likes.
+// opened returns a function that opens a new reader of in on each call.
 func opened(in string) func() (io.ReadCloser, error) {
 	return func() (io.ReadCloser, error) { return io.NopCloser(strings.NewReader(in)), nil }
 }
 
-// Jobs without an id whose run was killed were sent again by --maybe resend, although a stream shows their lines.
+// Regression test: after a kill, --maybe resend resent jobs without an ID although they could be
+// found in the stream by line number.
 func TestJobsInDoubtThatTheTargetHasAreNotSentAgain(t *testing.T) {
 	in := numbered(10)
 	d := newDiary(t)
@@ -36,7 +37,7 @@ func TestJobsInDoubtThatTheTargetHasAreNotSentAgain(t *testing.T) {
 	doubts, err := submit.FindDoubts(opened(in), o, &fake{})
 	require.NoError(t, err)
 	require.Equal(t, 4, doubts.Count())
-	for _, found := range []string{"1", "7", "7", "10"} { // a copy more than there can be changes nothing
+	for _, found := range []string{"1", "7", "7", "10"} { // the extra copy of line 7 has no effect
 		doubts.Found([]byte(found), []byte("default"), []byte("job "+found))
 	}
 	doubts.Found([]byte("8"), []byte("default"), []byte("another's"))
@@ -85,7 +86,8 @@ func TestAJobInDoubtIsNotTakenForAnEqualOneThatWasTaken(t *testing.T) {
 	require.Zero(t, landed.Count(), "both may be of line 1")
 }
 
-// A run that verified after an earlier one had sent its jobs in doubt again called their copies an error.
+// Regression test: after one run had resent in-doubt jobs, verification in a later run reported the
+// duplicates as an error.
 func TestCopiesOfJobsThatWereSentAgainInDoubtAreExplainedInEachLaterRun(t *testing.T) {
 	in := numbered(4)
 	found := func(l *submit.Ledger, ids ...string) submit.Verdict {
@@ -102,7 +104,7 @@ func TestCopiesOfJobsThatWereSentAgainInDoubtAreExplainedInEachLaterRun(t *testi
 		return nil
 	}}, submit.Options{})
 	require.NoError(t, err)
-	for range 2 { // the one that sends it again, and a later one
+	for range 2 { // the run that resends the job, then a later run
 		l := submit.NewLedger()
 		a, err := d.run(in, &fake{}, submit.Options{Ledger: l, ResendMaybe: true})
 		require.NoError(t, err)

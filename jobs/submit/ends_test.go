@@ -21,14 +21,15 @@ import (
 	"github.com/fdengine/fullduplex/jobs/submit"
 )
 
-// lost is the end of a job whose connection died; each has other ports and another number of sends.
+// lost returns the error of a job whose connection was reset. n is both the source port and the
+// number of sends, so each n gives a different message.
 func lost(n int) error {
 	return &fdengine.CallError{Fate: carry.MaybeExecuted, Sends: n, Class: fdengine.ErrBudget, Cause: &net.OpError{
 		Op: "read", Net: "tcp", Source: &net.TCPAddr{Port: n}, Err: os.NewSyscallError("read", syscall.ECONNRESET),
 	}}
 }
 
-// Why jobs ended as they did was told by --report only.
+// Regression test: the reasons why jobs failed were available only with --report.
 func TestEachReasonIsKeptOnceWithItsCount(t *testing.T) {
 	f := &fake{answer: func(c call) error {
 		switch {
@@ -104,7 +105,7 @@ func (f impatient) Shutdown(ctx context.Context) error {
 	return errors.Join(f.fake.Shutdown(ctx), ctx.Err())
 }
 
-// The end of the wait for answers was told as "context canceled".
+// Regression test: the expiry of the drain timeout was reported as "context canceled".
 func TestAnInterruptedRunThatDoesNotWaitLongerSaysForHowManyJobs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fake{answer: func(c call) error {
@@ -117,7 +118,7 @@ func TestAnInterruptedRunThatDoesNotWaitLongerSaysForHowManyJobs(t *testing.T) {
 		over := time.AfterFunc(time.Second, cancel)
 		defer over.Stop()
 		in, out := net.Pipe()
-		go func() { _, _ = fmt.Fprint(out, numbered(5)) }() // and then nothing comes
+		go func() { _, _ = fmt.Fprint(out, numbered(5)) }() // the input then stays open and idle
 		defer out.Close()
 		r, err := submit.New(submit.Options{Drain: 3 * time.Second})
 		require.NoError(t, err)
@@ -131,7 +132,8 @@ func TestAnInterruptedRunThatDoesNotWaitLongerSaysForHowManyJobs(t *testing.T) {
 }
 
 func TestEveryOptionHasADefaultOrIsCheckedOrMayBeAnything(t *testing.T) {
-	// Any value of these is fine, and zero means that there is none.
+	// These options need no default or validation: any value is valid, and the zero value turns the
+	// option off.
 	free := map[string]bool{"IDPrefix": true, "Strict": true, "ResendMaybe": true, "Ledger": true}
 	src, err := os.ReadFile("options.go")
 	require.NoError(t, err)

@@ -16,7 +16,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// call is one job a fake was given.
+// call records one job that was submitted to a fake.
 type call struct {
 	line               int64
 	id, queue, payload string
@@ -24,14 +24,14 @@ type call struct {
 	done               submit.Done
 }
 
-// fake is a Target that records its calls and settles each by answer; a nil answer leaves it open until Shutdown,
-// which settles the open ones as MaybeExecuted.
+// fake is a Target that records its calls and settles each with the result of answer. If that
+// result is errOpen, the call stays open. Shutdown settles open calls as MaybeExecuted.
 type fake struct {
-	answer func(call) error // nil func: every job is taken
-	refuse func(call) error // Submit's own error; nil func: none
-	sends  int              // of each job; 0: one, or none when it was not sent
+	answer func(call) error // returns a job's outcome; if nil, every job succeeds
+	refuse func(call) error // returns the error of Submit itself; if nil, Submit succeeds
+	sends  int              // send count reported for each job; 0 means 1, or 0 for an unsent job
 	traits func(submit.Job) submit.Traits
-	async  bool // answers come from another goroutine, in bursts
+	async  bool // settle calls in bursts from another goroutine
 
 	mu struct {
 		sync.Mutex
@@ -73,7 +73,7 @@ func (f *fake) Submit(_ context.Context, j submit.Job, t *submit.Ticket, done su
 	return nil
 }
 
-// settle answers all open calls that have an answer.
+// settle completes all open calls, except those for which answer returns errOpen.
 func (f *fake) settle() {
 	f.mu.Lock()
 	open := f.mu.open
@@ -136,7 +136,7 @@ var (
 	refused = serverError("OOM command not allowed")
 )
 
-// serverError is a refusal as a binding reports it.
+// serverError is an error reply from a server. Its fate is Answered, as in the real clients.
 type serverError string
 
 func (e serverError) Error() string  { return string(e) }

@@ -13,7 +13,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/submit"
 )
 
-// inUTF16 is text as Windows saves it, without a byte order mark.
+// inUTF16 encodes text as UTF-16 in the given byte order, without a byte order mark.
 func inUTF16(order binary.AppendByteOrder, text string) (s string) {
 	for _, unit := range utf16.Encode([]rune(text)) {
 		s += string(order.AppendUint16(nil, unit))
@@ -31,14 +31,15 @@ func gzipped(t *testing.T, text string) string {
 	return b.String()
 }
 
-// Files that are nearly NDJSON went out in pieces: the lines of a pretty-printed object, of a table, of packed data.
+// Regression test: input that was not NDJSON, such as pretty-printed JSON, a table or compressed
+// data, was submitted line by line as fragments.
 func TestAnInputThatIsNoNDJSONIsRefusedWithWhatItIsBeforeAnyPieceIsSubmitted(t *testing.T) {
 	jobs := "{\"id\":\"a\",\"payload\":1}\n{\"id\":\"b\",\"payload\":2}\n"
 	for in, want := range map[string]string{
 		"[{\"payload\":1},{\"payload\":2}]\n":                                "JSON array; want one object per line (convert with jq -c '.[]'",
 		"\n[\n{\"payload\":1},\n{\"payload\":2}\n]\n":                        "JSON array",
 		"[" + strings.Repeat("{\"payload\":1},\n", 3) + "]":                  "JSON array",
-		"[{\"payload\":\"" + strings.Repeat("x", 2000) + "\"}]":              "JSON array", // longer than a line may be
+		"[{\"payload\":\"" + strings.Repeat("x", 2000) + "\"}]":              "JSON array", // longer than MaxLine
 		"{\n  \"id\": \"a\",\n  \"payload\": 1\n}\n{\n  \"payload\": 2\n}\n": "spans several lines; want one object per line (convert with jq -c .",
 		"{\"jobs\":[\n{\"payload\":1},\n{\"payload\":2}\n]}\n":               "spans several lines",
 		"{\"n\":2,\"jobs\":[{\"payload\":1},{\"payload\":2}]}\n":             `the list "jobs" inside; want one object per line (convert with jq -c '.["jobs"][]'`,
@@ -76,7 +77,7 @@ func TestNDJSONMayHaveAByteOrderMarkAndLineEndsOfWindows(t *testing.T) {
 	require.Zero(t, a.Corrupt)
 }
 
-// A first line that was cut off by --from-line, such as a header, decides nothing.
+// Lines that --from-line skips, such as a header, do not affect the check of the input's format.
 func TestOnlyLinesThatAreReadSayWhatTheInputIs(t *testing.T) {
 	f := &fake{}
 	_, err := run(t, "# jobs\n"+strings.Repeat("x", 2000)+"\n{\"payload\":1}\n", f,

@@ -6,7 +6,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Ids that differ only in what is no text became one id, and all but one of their jobs were lost.
+// Regression test: IDs that differed only in invalid UTF-8 were decoded to the same ID, so all but
+// one of their jobs were lost.
 func TestAnIDThatIsNoTextMakesTheLineCorrupt(t *testing.T) {
 	for _, line := range []string{"{\"id\":\"\xff\",\"payload\":1}", `{"id":"\ud800","payload":1}`} {
 		p := parser{format: FormatNDJSON}

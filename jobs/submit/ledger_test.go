@@ -31,14 +31,14 @@ func TestAReadBackFindsWhatIsLostDoubledOrStrange(t *testing.T) {
 
 	found(1)
 	found(2)
-	found(2) // doubled
+	found(2) // duplicated
 	found(3)
-	found(6) // landed
+	found(6) // in doubt, but stored
 	found(7)
-	found(7)  // landed, and doubled
-	found(10) // said to be not sent
+	found(7)  // in doubt, but stored twice
+	found(10) // stored although reported as not sent
 	l.Found([]byte("4"), []byte("default"), []byte("job 4 altered"))
-	l.Found([]byte("5j"), []byte("efault"), []byte("ob 5")) // the same bytes, other borders
+	l.Found([]byte("5j"), []byte("efault"), []byte("ob 5")) // the bytes of job 5 with different field boundaries
 	require.Equal(t, submit.Verdict{Lost: 2, Duplicated: 2, Excess: 3, Landed: 2, Unsent: 1, Strange: 2}, l.Verdict())
 }
 

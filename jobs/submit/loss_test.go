@@ -14,7 +14,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/submit"
 )
 
-// lossy is a fake whose Shutdown returns err, and the error of its context.
+// lossy is a fake whose Shutdown returns err joined with the error of its context.
 type lossy struct {
 	fake
 	err error
@@ -30,7 +30,8 @@ func lossOf(first, last int64) error {
 	return e
 }
 
-// The losses of all targets are recorded, also in an interrupted run, and spare the lines of earlier runs.
+// Run records the lost lines of every target, even if it is interrupted. Lines that earlier runs
+// acknowledged stay acknowledged.
 func TestRunRecordsEveryLoss(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "state")
 	run := func(ctx context.Context, lines int, to submit.Target) (submit.Account, error) {

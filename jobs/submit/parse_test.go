@@ -79,29 +79,29 @@ func TestCorruptLinesAreNamedByNumberCountedAndSkipped(t *testing.T) {
 	good := `{"id":"g","queue":"q","payload":1}`
 	in := strings.Join([]string{
 		good,
-		`{"id":"x","queue":"q","payload":`, // 2: cut short
-		`plain text`,                       // 3
-		good,                               // 4
-		`{"id":"x","queue":"q"}`,           // 5: no payload
-		`{"id":"x","queue":"q","payload":1,"priority":5}`,                   // 6: a field that would be lost
-		`{"id":"x","queue":"q","payload":1} {}`,                             // 7: more than one value
-		`{"id":["x"],"queue":"q","payload":1}`,                              // 8
-		`{"id":"x","queue":7,"payload":1}`,                                  // 9
-		`{"id":"` + strings.Repeat("y", 500) + `","queue":"q","payload":1}`, // 10: too long
-		"", // 11: blank, no job and not corrupt
+		`{"id":"x","queue":"q","payload":`, // line 2: truncated
+		`plain text`,                       // line 3: not JSON
+		good,                               // line 4: valid
+		`{"id":"x","queue":"q"}`,           // line 5: no payload
+		`{"id":"x","queue":"q","payload":1,"priority":5}`,                   // line 6: a field that the target would drop
+		`{"id":"x","queue":"q","payload":1} {}`,                             // line 7: more than one value
+		`{"id":["x"],"queue":"q","payload":1}`,                              // line 8: id is an array
+		`{"id":"x","queue":7,"payload":1}`,                                  // line 9: queue is a number
+		`{"id":"` + strings.Repeat("y", 500) + `","queue":"q","payload":1}`, // line 10: too long
+		"", // line 11: blank, so neither a job nor corrupt
 		good,
-		`{"ID":"x","queue":"q","payload":1}`, // 13: other letter case
-		`{"id":"x","queue":"q","Payload":1}`, // 14
-		`{"id":"x","id":"y","queue":"q","payload":1}`,       // 15: twice
-		`{"payload":null,"id":"x","queue":"q","payload":1}`, // 16: twice, once null
-		`{"id":"x","queue":"q","payload":1,"payload":2}`,    // 17: twice, on the way of the usual spelling
-		`{"id":2.0,"payload":1}`,                            // 18: 2, by another name
-		`{"id":2e0,"payload":1}`,                            // 19
-		`{"id":-0,"payload":1}`,                             // 20
-		"{\"queue\":\"q\xff\",\"payload\":1}",               // 21: no text
-		`{"id":"x" "queue":"q","payload":1}`,                // 22
-		`[{"payload":1}]`,                                   // 23
-		`{"i\u0064":"x","queue":"q","payload":1}`,           // an id all the same
+		`{"ID":"x","queue":"q","payload":1}`, // line 13: wrong letter case
+		`{"id":"x","queue":"q","Payload":1}`, // line 14: wrong letter case
+		`{"id":"x","id":"y","queue":"q","payload":1}`,       // line 15: duplicate field
+		`{"payload":null,"id":"x","queue":"q","payload":1}`, // line 16: duplicate field, first null
+		`{"id":"x","queue":"q","payload":1,"payload":2}`,    // line 17: duplicate field on the fast path
+		`{"id":2.0,"payload":1}`,                            // line 18: id 2 with a fraction
+		`{"id":2e0,"payload":1}`,                            // line 19: id 2 with an exponent
+		`{"id":-0,"payload":1}`,                             // line 20: id is negative zero
+		"{\"queue\":\"q\xff\",\"payload\":1}",               // line 21: invalid UTF-8
+		`{"id":"x" "queue":"q","payload":1}`,                // line 22: missing comma
+		`[{"payload":1}]`,                                   // line 23: not an object
+		`{"i\u0064":"x","queue":"q","payload":1}`,           // line 24: valid, the escaped name is "id"
 	}, "\n")
 	want := []heard{{2, "the JSON object is not complete"}, {3, "invalid character"}, {5, "payload"}, {6, "priority"}, {7, "after the object"},
 		{8, "want a string or a whole number"}, {9, "queue"}, {10, "too long"},
@@ -181,8 +181,8 @@ func TestFormatsHaveNames(t *testing.T) {
 	require.ErrorContains(t, err, `"xml"`)
 }
 
-// FuzzTheShortPathAgreesWithEncodingJSON compares what the fast reading of the usual spelling gives with a
-// general parse of the same line.
+// FuzzTheShortPathAgreesWithEncodingJSON checks that the fast path for compact lines with the
+// fields id, queue and payload gives the same job as the general parser.
 func FuzzTheShortPathAgreesWithEncodingJSON(f *testing.F) {
 	f.Add("a", "q", `{"x":1}`)
 	f.Add("a\\u0041", "q", `1`)

@@ -19,7 +19,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/submit"
 )
 
-// diary is a state file and what the fakes of all runs on it were given.
+// diary is a state file that several runs of a test share.
 type diary struct {
 	t    *testing.T
 	path string
@@ -29,13 +29,13 @@ func newDiary(t *testing.T) *diary {
 	return &diary{t: t, path: filepath.Join(t.TempDir(), "state")}
 }
 
-// run is one run with the state file.
+// run submits in to f, resuming from the state file and updating it.
 func (d *diary) run(in string, f submit.Target, o submit.Options) (submit.Account, error) {
 	d.t.Helper()
 	return d.runLanded(in, f, o, state.Set{})
 }
 
-// runLanded is run with lines that turned out to be taken.
+// runLanded is like run, but first marks the in-doubt lines in landed as found on the target.
 func (d *diary) runLanded(in string, f submit.Target, o submit.Options, landed state.Set) (submit.Account, error) {
 	d.t.Helper()
 	j, err := state.Open(d.path)
@@ -58,7 +58,7 @@ func (d *diary) past() *state.Past {
 	return p
 }
 
-// patchy has blank lines, corrupt ones, and jobs, of which some bring an id.
+// patchy returns n lines that mix blank lines, corrupt lines, and jobs with and without IDs.
 func patchy(n int) string {
 	var b strings.Builder
 	for i := 1; i <= n; i++ {
@@ -76,7 +76,7 @@ func patchy(n int) string {
 	return b.String()
 }
 
-// isJob says whether line n of patchy is one.
+// isJob reports whether line n of patchy's output is a job.
 func isJob(n int64) bool { return n%7 != 0 && n%11 != 0 }
 
 func mixed(c call) error {
@@ -106,7 +106,7 @@ func TestTheStateFileNeverCallsALineUnsentThatWasSent(t *testing.T) {
 			}
 			return mixed(c)
 		}
-		// Submit sees the file as it would be after a kill -9 at that moment.
+		// During Submit, the state file is exactly what a kill -9 at that moment would leave.
 		f.refuse = func(c call) error {
 			if checks++; checks%25 == 0 {
 				p := d.past()
@@ -121,13 +121,14 @@ func TestTheStateFileNeverCallsALineUnsentThatWasSent(t *testing.T) {
 	require.Greater(t, checks, lines)
 }
 
-// crash is what is on the disk at the moment of a kill -9, and what had been sent and answered by then.
+// crash is a snapshot of a run at a simulated kill -9: the state file's content, and the lines sent
+// and acknowledged so far.
 type crash struct {
 	file     []byte
 	sent, ok map[int64]bool
 }
 
-// crashes runs in and takes several crashes on its way.
+// crashes submits in to f and returns crash snapshots taken at intervals during the run.
 func crashes(t *testing.T, in string, o submit.Options, f *fake) []crash {
 	d := newDiary(t)
 	var all []crash
@@ -241,7 +242,8 @@ func TestLinesThatWereRefusedOrNotSentGoOutAgain(t *testing.T) {
 	require.EqualValues(t, 7, a.Earlier)
 }
 
-// A corrupt line made each later run a failure, whatever that run itself had done.
+// Regression test: a corrupt line made every resumed run fail, even if that run had no error of its
+// own.
 func TestACorruptLineIsToldOnceCountedByEachRunAndSentWhenItIsNone(t *testing.T) {
 	d := newDiary(t)
 	in := "short\n" + strings.Repeat("x", 50) + "\n\nlast\n"
@@ -263,7 +265,8 @@ func TestACorruptLineIsToldOnceCountedByEachRunAndSentWhenItIsNone(t *testing.T)
 	require.Equal(t, []int64{2}, f.lines())
 }
 
-// An input that was refused left a state file that wanted its format for ever.
+// Regression test: a rejected input left a state file that required the same format from all later
+// runs.
 func TestAStateFileOfARunThatSubmittedNothingBindsNobody(t *testing.T) {
 	d := newDiary(t)
 	_, err := d.run("[{}]\n", &fake{}, submit.Options{Format: submit.FormatNDJSON})
@@ -338,9 +341,9 @@ func TestOutcomesReachTheDiskWhileNoNewLineComesIn(t *testing.T) {
 			_, err := r.Run(context.Background(), in, &fake{})
 			ended <- err
 		}()
-		_, err = io.WriteString(out, numbered(1024)) // one batch
+		_, err = io.WriteString(out, numbered(1024)) // exactly one batch of input lines
 		require.NoError(t, err)
-		time.Sleep(time.Second) // the bubble's clock
+		time.Sleep(time.Second) // advances synctest's fake clock
 		p := d.past()
 		require.EqualValues(t, 1024, p.Acked.Count())
 		require.NoError(t, out.Close())
@@ -354,7 +357,7 @@ func TestAFullDiskEndsTheRunBeforeAnythingIsSentThatIsNotWritten(t *testing.T) {
 	j, err := state.Open(d.path)
 	require.NoError(t, err)
 	require.NoError(t, j.Start(state.Origin{}))
-	require.NoError(t, j.Close()) // each write fails from now on
+	require.NoError(t, j.Close()) // makes every later write to the state file fail
 	f := &fake{}
 	r, err := submit.New(submit.Options{Journal: j, Past: j.Past()})
 	require.NoError(t, err)

@@ -87,7 +87,7 @@ func TestAJobWhoseOutcomeIsStillOpenAtTheEndIsWaitedFor(t *testing.T) {
 		f := &fake{async: true}
 		f.answer = func(c call) error {
 			if c.line == 5 {
-				time.Sleep(time.Minute) // the bubble's clock
+				time.Sleep(time.Minute) // on synctest's fake clock
 			}
 			return nil
 		}
@@ -150,7 +150,8 @@ func TestAnInterruptionWhileTheWindowIsFullIsHeard(t *testing.T) {
 	})
 }
 
-// room is a Target that has room for some jobs and lets the next one wait until its context ends.
+// room is a Target that accepts a limited number of jobs, left. After that, Submit blocks until its
+// context is done.
 type room struct {
 	taker
 	left int
@@ -203,7 +204,7 @@ func TestARateIsKeptAndNotMadeUpForAfterAStall(t *testing.T) {
 		f := &fake{answer: func(c call) error {
 			at = append(at, time.Since(begin))
 			if c.line == 500 {
-				time.Sleep(time.Minute) // a stall of the server, which holds the submitter up
+				time.Sleep(time.Minute) // a server stall that blocks the submitter
 			}
 			return nil
 		}}
@@ -270,7 +271,8 @@ func TestAllFaultsOfTheOptionsAreToldAtOnce(t *testing.T) {
 
 func TestSubmittingCostsNoAllocationPerJob(t *testing.T) {
 	const n = 20_000
-	// Plain lines: json.Valid keeps its scanner in a sync.Pool, which forgets on purpose under the race detector.
+	// Use plain lines, not NDJSON: json.Valid keeps its scanner in a sync.Pool, which drops items
+	// at random under the race detector and so causes allocations.
 	in := []byte(strings.Repeat("a job\n", n))
 	got := testing.AllocsPerRun(1, func() {
 		r, err := submit.New(submit.Options{Window: 256})
@@ -281,7 +283,7 @@ func TestSubmittingCostsNoAllocationPerJob(t *testing.T) {
 	require.Less(t, got, float64(n/20), "set-up and one ticket per window slot, but nothing per job")
 }
 
-// taker answers at once and allocates nothing.
+// taker is a Target that acknowledges every job immediately, without allocating.
 type taker struct{}
 
 func (taker) Traits(submit.Job) submit.Traits { return submit.Traits{} }

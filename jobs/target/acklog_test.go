@@ -10,9 +10,9 @@ import (
 
 func TestDoubtfulLines(t *testing.T) {
 	for _, tc := range []struct {
-		log         string // n: a job without an id; i: with one; .: not acknowledged by this server
+		log         string // one character per line: n = job without an ID, i = job with an ID, . = not acknowledged by this server
 		lost, since int64
-		want        string // x: in doubt
+		want        string // one character per line: x = in doubt
 	}{
 		{"nnnnnn", 2, 1, "...xx."},
 		{"nnnnnn", 2, 0, "....xx"},

@@ -126,7 +126,7 @@ func TestAMarkOfAnEarlierRunIsWhereTheReadBackBegins(t *testing.T) {
 	require.Equal(t, 200, found)
 }
 
-// hashes are the hashes of payloads, and how often each is there.
+// hashes counts payloads by their hash.
 type hashes map[uint64]int
 
 func (h hashes) add(b []byte) { h[xxhash.Sum64(b)]++ }

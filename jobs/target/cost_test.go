@@ -15,7 +15,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// A wait downloads neither payloads nor outputs, and a read-back only payloads.
+// Waiting for jobs downloads neither payloads nor outputs. Reading jobs back downloads only
+// payloads.
 func TestLookupsSkipUnusedValues(t *testing.T) {
 	const size = 32 << 10
 	s, err := jobserver.Start(jobserver.Options{Dir: t.TempDir(), Addr: "127.0.0.1:0", Log: slog.New(slog.DiscardHandler)})

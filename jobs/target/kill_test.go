@@ -16,7 +16,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/target"
 )
 
-// make killrun raises these.
+// These flags size the kill -9 tests. "make killrun" sets larger values.
 var (
 	killJobs  = flag.Int("kill.jobs", 3_000, "jobs of the kill -9 tests")
 	killCount = flag.Int("kill.count", 3, "kills of the kill -9 tests")
@@ -27,20 +27,21 @@ func startDurable(t *testing.T) *testserver.Redis {
 	return testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--appendonly", "yes", "--appendfsync", "always"}})
 }
 
-// killable is a server of the tests.
+// killable is a test server that can be killed and restarted.
 type killable interface {
 	Kill9()
 	Restart()
 }
 
-// paced is an input that lets its reader pass each of some places only after the kill that was asked for at the place
-// before is done, and a last one, behind which there are jobs, only after the last: each kill has a session behind it.
+// paced is an input that requests a server kill at evenly spaced checkpoints. Read blocks at each
+// checkpoint until the previous kill is done, and holds back the last jobs until the last kill is
+// done. So every kill is followed by jobs that need a new session.
 type paced struct {
 	in    *strings.Reader
-	every int64         // bytes between two places
-	left  int           // places to come
-	ask   chan struct{} // one for each place; cap: their number
-	done  chan struct{} // one for each kill
+	every int64         // bytes between checkpoints
+	left  int           // checkpoints remaining
+	ask   chan struct{} // receives a kill request at each checkpoint; buffered for all of them
+	done  chan struct{} // receives a value after each kill and restart
 	asked bool
 }
 
@@ -76,8 +77,9 @@ func (p *paced) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// killed submits jobs to a server that is killed and started again at even distances, and returns what became of
-// them. rate is jobs per second; 0 = all speed.
+// killed submits jobs while s is killed and restarted at evenly spaced points of the input. It
+// returns the run's account and the verdict of a read-back. rate is in jobs per second; 0 means
+// unlimited.
 func killed(t *testing.T, s killable, spec, jobs string, rate float64, o target.Options) (submit.Account, submit.Verdict) {
 	t.Helper()
 	o.ReadBack = true
@@ -100,7 +102,8 @@ func killed(t *testing.T, s killable, spec, jobs string, rate float64, o target.
 	had := int64(0)
 	for kill := range *killCount {
 		<-in.ask
-		// Only a server that we have spoken with since its start is killed, so that each kill ends a session.
+		// Wait until the server has answered a job since its last start, so that each kill ends a
+		// session.
 		require.Eventually(t, func() bool {
 			return r.Account().Answered > had && to.Engine().Sessions > uint64(kill)
 		}, 20*time.Second, time.Millisecond)
@@ -121,7 +124,8 @@ func killed(t *testing.T, s killable, spec, jobs string, rate float64, o target.
 	return end.account, v
 }
 
-// killRate makes the restarts fall between jobs, and not all behind them.
+// killRate is the submission rate in jobs per second. It is low enough that the restarts happen
+// during the run and not after its last job.
 const killRate = 20_000
 
 func withoutIDs() string { return numbered(*killJobs) }
@@ -134,8 +138,9 @@ func withIDs() string {
 	return b.String()
 }
 
-// never holds for jobs that are never sent again: present are those that the server has, by its own word. lost is how
-// many the server itself may have lost.
+// never checks the outcome of a run without retries: no job is duplicated, and the account matches
+// the server's data. present counts the copies of each job on the server. lost is the most jobs
+// that the server itself may have lost.
 func never(t *testing.T, a submit.Account, v submit.Verdict, present map[string]int, lost int) {
 	t.Helper()
 	require.LessOrEqual(t, v.Lost, int64(lost))
@@ -148,12 +153,13 @@ func never(t *testing.T, a submit.Account, v submit.Verdict, present map[string]
 	}
 }
 
-// longTube is the tube "in", whose jobs may stay reserved for an hour. Counting reserves all of them, and would count one
-// again whose time is over.
+// longTube returns the URL of the tube "in" with a TTR of one hour. Counting the jobs reserves all
+// of them, so a job whose TTR expired would be counted twice.
 func longTube(s *testserver.Process) string { return tubeURL(s, "in") + "?ttr=1h" }
 
-// takeTorn takes out the jobs that a beanstalkd made of what it had half written when it was killed, at most one for
-// each kill, and returns how many there were. It never answered for them.
+// takeTorn removes torn jobs from present and returns their number. A torn job is an all-zero body
+// that beanstalkd recovers from a half-written binlog record. Each kill leaves at most one, and it
+// was never acknowledged.
 func takeTorn(t *testing.T, present map[string]int) (n int64) {
 	t.Helper()
 	for body, copies := range present {
@@ -221,7 +227,7 @@ func TestKill9LeavesExactlyOneEntryOfEachJobWithAnID(t *testing.T) {
 	for _, kind := range []string{"stream", "list"} {
 		t.Run(kind, func(t *testing.T) {
 			s := startDurable(t)
-			// At full speed, so that many are under way at each kill.
+			// No rate limit, so that many jobs are in flight at each kill.
 			a, v := killed(t, s, redisURL(s, kind, "in"), withIDs(), 0, target.Options{})
 			require.EqualValues(t, *killJobs, a.Answered, "every job is taken in the end")
 			require.EqualValues(t, *killJobs, a.Once)

@@ -16,7 +16,7 @@ type doneFunc func(error)
 
 func (f doneFunc) Done(_ *submit.Ticket, err error) { f(err) }
 
-// No batch follows a failed one, even while the report of the failure is delayed.
+// No batch is sent after a failed batch, even if the callback that reports the failure is delayed.
 func TestOrderedSendsNothingAfterAFailedBatch(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
@@ -38,12 +38,12 @@ func TestOrderedSendsNothingAfterAFailedBatch(t *testing.T) {
 	<-held
 
 	s.Text("EVAL", "redis.call('DEL', unpack(redis.call('KEYS', 'l:producer:*'))) return 'OK'", "0")
-	s.Text("ACL", "SETUSER", "u", "-set") // no new lane can be opened
+	s.Text("ACL", "SETUSER", "u", "-set") // without SET, the producer cannot open a new lane
 	send("second", record)
 	require.Eventually(t, func() bool { return stats().Failed == 1 }, time.Minute, time.Millisecond)
 	s.Text("ACL", "SETUSER", "u", "+set")
 
-	time.AfterFunc(20*time.Millisecond, func() { release <- struct{}{} }) // any delay must pass
+	time.AfterFunc(20*time.Millisecond, func() { release <- struct{}{} }) // the test must pass with any delay
 	send("third", record)
 	require.NoError(t, to.Shutdown(t.Context()))
 	require.Equal(t, "[first]", s.Text("LRANGE", "l", "0", "-1"))

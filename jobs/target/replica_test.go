@@ -19,7 +19,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/target"
 )
 
-// refuser is a server of streams that refuses to add jobs with some line while refusing is set.
+// refuser is a fake Redis server for streams. While refusing is set, it rejects every job with the
+// error reply in line.
 type refuser struct {
 	line     string
 	refusing atomic.Bool
@@ -48,7 +49,7 @@ func (r *refuser) script(_ *scripted.ServerConn, req scripted.Request) scripted.
 	return scripted.Reply("$3\r\n1-0\r\n")
 }
 
-// listen starts the server, refusing.
+// listen starts the server with refusing set.
 func (r *refuser) listen(t *testing.T) (addr string) {
 	t.Helper()
 	r.mu.added = map[string]int{}
@@ -77,8 +78,9 @@ func idJobs(n int) string {
 	return b.String()
 }
 
-// A second in which the server was a replica ended thousands of jobs with ids as maybe: inside a script the refusal was
-// taken for a run, and each spent a part of the budget.
+// Regression test: when the server was a replica for one second, thousands of jobs with IDs ended
+// in doubt. A refusal from inside the script counted as an execution, so each one used up retry
+// budget.
 func TestJobsWithIDsAndWithoutAreHeldWhileTheServerRefusesToServe(t *testing.T) {
 	t.Parallel()
 	for _, line := range refusals {
@@ -133,7 +135,7 @@ func TestAServerThatRefusesForLongerThanAnOutageMayLastEndsTheRunWithItsReason(t
 	}
 }
 
-// unavailable is the class of err.
+// unavailable returns the Class of err if err is a CallError, and nil otherwise.
 func unavailable(err error) error {
 	if ce, ok := err.(*fdengine.CallError); ok {
 		return ce.Class
@@ -157,7 +159,7 @@ func TestEachJobWithAnIDIsThereOnceAlthoughTheServerWasAReplicaForThreeSeconds(t
 				switch i {
 				case n:
 					return ""
-				case 1500: // the effect of these commands shows in the counts below
+				case 1500: // errors are ignored here: the assertions below check that the outage happened
 					_, _ = s.Do("REPLICAOF", "127.0.0.1", nobody)
 					outage.Go(func() {
 						refuseFor(3*time.Second, 100, to)
@@ -182,8 +184,8 @@ func TestEachJobWithAnIDIsThereOnceAlthoughTheServerWasAReplicaForThreeSeconds(t
 	}
 }
 
-// refuseFor lets an outage last for d, and on a slow machine until to has seen more than that many
-// refusals. It gives up after 20 seconds more, which the test then notices.
+// refuseFor sleeps for d and then, for slow machines, until the refusal count of to exceeds
+// refusals. It gives up after another 20 seconds, and the caller's assertion then fails.
 func refuseFor(d time.Duration, refusals uint64, to target.Target) {
 	time.Sleep(d)
 	for end := time.Now().Add(20 * time.Second); to.Engine().Refusals <= refusals && time.Now().Before(end); {

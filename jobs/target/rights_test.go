@@ -10,7 +10,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/target"
 )
 
-// What a script was refused inside may have left the id behind: sent again, its job would count as known and be lost.
+// A script that is denied a command midway may already have stored the job's ID. If it were resent,
+// the job would count as known and be lost.
 func TestOnlyAScriptThatDidNotBeginIsSentAgainWithoutItsKeys(t *testing.T) {
 	for line, sends := range map[string]int32{
 		"NOPERM ACL failure in script: User w has no permissions to run the 'srem' command": 1,

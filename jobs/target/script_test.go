@@ -14,7 +14,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/target"
 )
 
-// submitted runs in through to.
+// submitted submits the input in to the target and returns the run's account.
 func submitted(t *testing.T, to target.Target, in string) submit.Account {
 	t.Helper()
 	r, err := submit.New(submit.Options{Format: formatOf(in), IDPrefix: "t:"})
@@ -99,7 +99,7 @@ func TestAServerThatForgetsTheScriptIsToldItAgain(t *testing.T) {
 	require.Contains(t, s.Text("INFO", "errorstats"), "errorstat_NOSCRIPT", "and was not known at times")
 }
 
-// lineReader gives one line per Read; an empty one ends it.
+// lineReader returns line(0), line(1) and so on, one per Read. An empty string means EOF.
 type lineReader struct {
 	n    int
 	line func(i int) string

@@ -6,7 +6,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A password with a / or # in it that is not percent-encoded came back in the parser's words about the port.
+// Regression test: a password with an unescaped / or # appeared in the URL parser's error about the
+// port.
 func TestATargetThatCannotBeParsedDoesNotShowItsPassword(t *testing.T) {
 	for _, text := range []string{
 		"redis://:s3cr3t/x@127.0.0.1:1/0", "redis://:s3cr3t#x@127.0.0.1:1/0", "beanstalk://u:s3cr3t/x@h:1/t", "redis://u:123/s3cr3t@h:1",

@@ -90,7 +90,8 @@ func TestTargetsAreCalledByWhatDecidesWhereJobsGo(t *testing.T) {
 	}
 }
 
-// planned returns how many of n jobs each target would get, by name.
+// planned plans n jobs across specs. It returns the number of jobs per target name, and the target
+// name for each line.
 func planned(t *testing.T, n int, specs ...string) (per map[string]int64, of map[int64]string) {
 	t.Helper()
 	to, parts, bytes, err := target.Plan(specs, target.Options{})

@@ -19,7 +19,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// submitAll runs in through to and returns account and verdict.
+// submitAll submits the input in to the target, reads the jobs back, and returns the account and
+// the verdict.
 func submitAll(t *testing.T, to target.Target, in string) (submit.Account, submit.Verdict) {
 	t.Helper()
 	l := submit.NewLedger()
@@ -31,7 +32,7 @@ func submitAll(t *testing.T, to target.Target, in string) (submit.Account, submi
 	return a, l.Verdict()
 }
 
-// formatOf is NDJSON for an input of objects.
+// formatOf returns FormatNDJSON if in starts with a JSON object, and FormatLines otherwise.
 func formatOf(in string) submit.Format {
 	if strings.HasPrefix(in, "{") {
 		return submit.FormatNDJSON

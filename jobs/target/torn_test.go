@@ -12,9 +12,10 @@ import (
 	"github.com/fdengine/fullduplex/jobs/target"
 )
 
-// A beanstalkd that had been killed while it wrote its binlog came back with a job of zeros, without a line end
-// behind it. Looking at it broke the connection, and with it the whole read-back. Later on, when there were two of them,
-// whole jobs that were looked at together with them were taken for torn and counted as lost.
+// Regression test: a beanstalkd that was killed while writing its binlog recovered a torn job, with
+// a body of zeros and no trailing CRLF. Peeking at that job broke the connection and failed the
+// whole read-back. In a second bug, with two torn jobs, intact jobs peeked in the same batch were
+// treated as torn and counted as lost.
 func TestJobsThatAreTornInTheBinlogAreShownAsNobodysAndTheRestIsReadBack(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
@@ -24,9 +25,9 @@ func TestJobsThatAreTornInTheBinlogAreShownAsNobodysAndTheRestIsReadBack(t *test
 			return "OK 29\r\n---\nmax-job-size: 65535\nx: 12\r\n"
 		case verb != "peek":
 			return scripted.Normal
-		case id == "9": // was taken away
+		case id == "9": // a deleted job
 			return "NOT_FOUND\r\n"
-		case id == "7" || id == "12": // has lost its body and the line end behind
+		case id == "7" || id == "12": // torn jobs: zeros replace the body and its CRLF
 			return "FOUND " + id + " 8\r\n" + strings.Repeat("\x00", 10)
 		default:
 			return "FOUND " + id + " 1\r\nx\r\n"
@@ -37,7 +38,7 @@ func TestJobsThatAreTornInTheBinlogAreShownAsNobodysAndTheRestIsReadBack(t *test
 	defer l.Close()
 	to, err := target.Open(context.Background(), []string{"beanstalk://" + l.Addr().String() + "/t"}, target.Options{ReadBack: true})
 	require.NoError(t, err)
-	a := submitted(t, to, numbered(20)) // ids 2 to 21
+	a := submitted(t, to, numbered(20)) // the server assigns IDs 2 to 21
 	require.EqualValues(t, 20, a.Answered)
 	whole, torn := 0, 0
 	require.NoError(t, to.ReadBack(context.Background(), func(_, _, payload []byte) {

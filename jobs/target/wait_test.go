@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	tcprelay "github.com/fdengine/fullduplex/internal/testrig/relay" // the package has a type relay
+	tcprelay "github.com/fdengine/fullduplex/internal/testrig/relay" // renamed, since package target declares a type named relay
 	"github.com/fdengine/fullduplex/jobs"
 	jobserver "github.com/fdengine/fullduplex/jobs/server"
 )
@@ -25,9 +25,10 @@ func countReplies(t *testing.T, backend string) (addr string, replies *atomic.In
 	}}).Addr(), replies
 }
 
-// A wait reads about its own jobs, and one of them per poll while the oldest is open.
+// A wait reads few jobs other than its own. While its oldest job is unfinished, it reads only one
+// job per poll.
 func TestWaitReadsFewJobsOfOthers(t *testing.T) {
-	const own, others, record = 200, 50, 200 // others per own job; bytes
+	const own, others, record = 200, 50, 200 // own jobs; jobs in total per own job; reply bytes per job
 	s, err := jobserver.Start(jobserver.Options{Dir: t.TempDir(), Addr: "127.0.0.1:0", Log: slog.New(slog.DiscardHandler)})
 	require.NoError(t, err)
 	defer s.Close()

@@ -33,7 +33,7 @@ func numbered(n int) string {
 	return b.String()
 }
 
-// streamJobs counts the payloads of a stream, as the server shows them.
+// streamJobs reads a stream directly from the server and counts the copies of each payload.
 func streamJobs(t *testing.T, r *testserver.Redis, name string) map[string]int {
 	t.Helper()
 	jobs := map[string]int{}
@@ -54,7 +54,7 @@ func streamJobs(t *testing.T, r *testserver.Redis, name string) map[string]int {
 	}
 }
 
-// listJobs counts the elements of a list.
+// listJobs counts the copies of each element of a list.
 func listJobs(t *testing.T, r *testserver.Redis, name string) map[string]int {
 	t.Helper()
 	v, err := r.Do("LRANGE", name, "0", "-1")
@@ -74,13 +74,13 @@ func listOrStreamJobs(t *testing.T, r *testserver.Redis, kind, name string) map[
 	return streamJobs(t, r, name)
 }
 
-// tubeJobs reserves everything in a tube and counts it.
+// tubeJobs reserves all jobs in a tube and counts the copies of each body.
 func tubeJobs(t *testing.T, p *testserver.Process, tube string) map[string]int {
 	t.Helper()
 	return testserver.AskTubes(t, p.Addr()).Count(tube)
 }
 
-// open opens a target that is closed with the test.
+// open opens a target that is closed when the test ends.
 func open(t *testing.T, spec string, o target.Options) target.Target {
 	t.Helper()
 	return openAll(t, []string{spec}, o)
@@ -96,5 +96,5 @@ func openAll(t *testing.T, specs []string, o target.Options) target.Target {
 	return to
 }
 
-// escaped makes a name fit for a URL.
+// escaped escapes s for use in a URL query.
 func escaped(s string) string { return url.QueryEscape(s) }

@@ -54,7 +54,8 @@ func apiStatus(t *testing.T, client *http.Client, url, host, authorization strin
 	return answer.StatusCode
 }
 
-// A web page could read and submit jobs by making its own domain resolve to loopback.
+// Without a check of the Host header, a web page could read and submit jobs by making its own
+// domain resolve to loopback.
 func TestTheAPIWithoutATokenRejectsForeignHosts(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 1, 100*time.Millisecond)
@@ -125,7 +126,8 @@ func TestATokenAndTLSPermitAnyListenAddress(t *testing.T) {
 	require.Equal(t, ":8443", srv.Addr)
 }
 
-// The process exited as soon as its listener closed, which cut off the requests in progress.
+// Regression test: the process exited as soon as its listener closed, which cut off the requests in
+// progress.
 func TestTheAPIFinishesRequestsOnShutdownButNotStalledOnes(t *testing.T) {
 	if runtime.GOOS == "windows" {
 		t.Skip("needs SIGTERM")
@@ -149,7 +151,7 @@ func TestTheAPIFinishesRequestsOnShutdownButNotStalledOnes(t *testing.T) {
 		return conn
 	}
 	active := begin()
-	begin() // never sends its body
+	begin() // a stalled request, which never sends its body
 	require.NoError(t, p.Signal(syscall.SIGTERM))
 	await(t, "the listener is closed", func() bool {
 		conn, err := net.Dial("tcp", addr)

@@ -13,7 +13,8 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// client is a plain one: it writes requests and reads replies, and knows nothing of failovers.
+// client is a minimal jobd client. It writes requests and reads replies, and does not handle
+// failovers.
 type client struct {
 	net.Conn
 	scanner *resp.Scanner
@@ -48,7 +49,7 @@ func (c *client) next() ([]byte, error) {
 	}
 }
 
-// do returns the reply; an error reply is an error.
+// do sends q and returns its reply. An error reply is also returned as an error.
 func (c *client) do(q wire.Request) ([]byte, error) {
 	if _, err := c.Write(q.Append(nil)); err != nil {
 		return nil, err
@@ -60,7 +61,8 @@ func (c *client) do(q wire.Request) ([]byte, error) {
 	return frame, err
 }
 
-// submitter submits jobs until it is told to stop, some at a time, each until it is acknowledged.
+// submitter submits jobs in batches until stop is closed. It resends each job until the job is
+// acknowledged.
 type submitter struct {
 	name  string
 	addrs []string
@@ -68,12 +70,12 @@ type submitter struct {
 	stop  <-chan struct{}
 	gaps  *gaps
 	acked []string
-	again int // answered with EXISTS: the first answer was lost
+	again int // resent jobs answered with EXISTS because their first reply was lost
 }
 
 func (s *submitter) run() error {
 	payload := bytes.Repeat([]byte("x"), 100)
-	var open []string // in the order of their replies
+	var open []string // IDs of unacknowledged jobs, in the order of sending
 	var conn *client
 	for n := 0; ; {
 		select {
@@ -103,7 +105,8 @@ func (s *submitter) run() error {
 	}
 }
 
-// submit returns those that have to be sent again. An error is an answer that must not come.
+// submit sends a job for each of ids and returns the IDs that must be resent. It returns an error
+// only for an unexpected reply.
 func (s *submitter) submit(conn *client, ids []string, payload []byte) (left []string, err error) {
 	_ = conn.SetDeadline(time.Now().Add(10 * time.Second))
 	var b []byte
@@ -153,7 +156,7 @@ func (g *gaps) ack() {
 	g.last = now
 }
 
-// next returns it, and begins anew.
+// next returns the longest gap since the previous call and resets it.
 func (g *gaps) next() time.Duration {
 	g.mu.Lock()
 	defer g.mu.Unlock()

@@ -21,7 +21,7 @@ CRON_TZ=Europe/Berlin
 `
 	all, err := readCrontab(strings.NewReader(text))
 	require.NoError(t, err)
-	from := time.Date(2026, 3, 28, 23, 0, 0, 0, time.UTC) // midnight there
+	from := time.Date(2026, 3, 28, 23, 0, 0, 0, time.UTC) // midnight in Berlin
 	jobs := due(all, from.Add(-time.Second), from.Add(4*time.Hour))
 	var got []string
 	for _, j := range jobs {

@@ -17,7 +17,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs"
 )
 
-// Damage stops a node with advice even if no client reads it, and only reclaiming space meets it.
+// A damaged data file stops the node with advice for the operator, even if no client reads the file
+// and only space reclamation finds the damage.
 func TestDamageMetWhileReclaimingStopsTheNode(t *testing.T) {
 	if testing.Short() {
 		t.Skip("writes 30 MB for each case")
@@ -48,7 +49,7 @@ func TestDamageMetWhileReclaimingStopsTheNode(t *testing.T) {
 				_, err := c.Submit(t.Context(), job)
 				require.NoError(t, err)
 			}
-			require.NoError(t, d.Signal(syscall.SIGTERM)) // a removed file stays readable while it is open
+			require.NoError(t, d.Signal(syscall.SIGTERM)) // restart, because a removed file stays readable while it is open
 			require.Equal(t, exitDone, d.exitCode())
 			d = startJobd(t, "--addr", addr, dir)
 			awaitReady(t, addr, nil)

@@ -16,7 +16,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/internal/jobdtest"
 )
 
-// make failover raises these.
+// These flags size the failover tests. "make failover" sets larger values.
 var (
 	count    = flag.Int("failover.faults", 3, "faults, the kinds by turns")
 	every    = flag.Duration("failover.every", 300*time.Millisecond, "time between two of them, twice")
@@ -26,7 +26,8 @@ var (
 	control  = flag.Bool("failover.control", false, "also run what must find duplicates")
 )
 
-// faults are what happens to a cluster of three. Each leaves it whole.
+// faults lists the faults to inject into a three-node cluster. Each one ends with all nodes running
+// again.
 var faults = []struct {
 	name string
 	run  func(c *nodes)
@@ -37,7 +38,7 @@ var faults = []struct {
 		c.primary()
 		c.restart(p)
 	}},
-	{"primary killed", func(c *nodes) { // again: by now it is one that was killed before, or had to catch up
+	{"primary killed", func(c *nodes) { // repeated, to kill a primary that may have restarted or caught up
 		p := c.primary()
 		p.Process().Kill()
 		c.primary()
@@ -64,16 +65,17 @@ var faults = []struct {
 	}},
 }
 
-// outcome is what submitters were told, and what is there.
+// outcome compares the jobs that were acknowledged to the submitters with the jobs that the cluster
+// stores.
 type outcome struct {
 	acked, unique, duplicates, lost int
-	again                           int // acknowledged only when they were sent again
+	again                           int // jobs acknowledged only after a resend
 	kills                           int
 	took                            time.Duration
-	silence                         map[string][]time.Duration // the longest one of each fault, in order of length
+	silence                         map[string][]time.Duration // by fault name: the longest acknowledgement gap of each injection, sorted
 }
 
-// submitOver submits jobs without a pause while things happen to the nodes.
+// submitOver submits jobs continuously while it injects count faults, then reads all jobs back.
 func submitOver(c *nodes, count int) (o outcome) {
 	stop := make(chan struct{})
 	g := &gaps{}
@@ -139,7 +141,8 @@ func TestNoAcknowledgedJobIsLostOrDoubledWhateverHappensToPrimaries(t *testing.T
 	require.Equal(t, o.acked, o.unique)
 }
 
-// The control: the same run finds duplicates when jobd is built without the lines that prevent them.
+// This is the negative control of the failover test: the same run must find duplicates when jobd is
+// built without its check for existing IDs.
 func TestWithoutTheCheckOfIdsTheSameRunFindsDuplicates(t *testing.T) {
 	const file = "queue/limits.go"
 	source, err := os.ReadFile("../../" + file)

@@ -18,24 +18,25 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// make histories sets these.
+// These flags configure the linearizability test. "make histories" sets them.
 var (
 	historyKills = flag.Int("history.kills", 0, "kills of the primary during a history")
 	historySeed  = flag.Uint64("history.seed", 0, "of ids and payloads; 0 = another one each time")
 )
 
-// request and answer are an operation of a history: a submit of a payload, or a read.
+// request is the input of an operation in a history: a submit of payload, or a read if payload is
+// empty.
 type request struct{ id, payload string }
 
 type answer struct {
-	payload  string // of a read; empty: there is no such job
-	made     bool   // by this submit
-	sent     int    // how often
+	payload  string // result of a read; empty if the job does not exist
+	made     bool   // this submit created the job
+	sent     int    // number of times the submit was sent
 	conflict bool
 }
 
-// jobModel says what one job may look like to all who submit and read it: there is none until one submit
-// makes it, and from then on it is that one.
+// jobModel is the sequential specification of one job ID. The job does not exist until a submit
+// creates it, and its payload never changes afterwards.
 var jobModel = porcupine.Model{
 	Partition: func(history []porcupine.Operation) [][]porcupine.Operation {
 		byID := map[string][]porcupine.Operation{}
@@ -55,7 +56,7 @@ var jobModel = porcupine.Model{
 		switch {
 		case q.payload == "":
 			return a.payload == payload, payload
-		case payload == "": // it is made now, perhaps by a send whose answer was lost
+		case payload == "": // this submit creates the job, perhaps in a send whose reply was lost
 			return a.made || !a.conflict && a.sent > 1, q.payload
 		}
 		return !a.made && a.conflict == (payload != q.payload), payload
@@ -97,7 +98,7 @@ func TestSubmitsAndReadsAreLinearizableWhilePrimariesAreKilled(t *testing.T) {
 					return
 				default:
 				}
-				// All work on the same few jobs for 20 ms.
+				// All clients contend for the same three IDs, which change every 20 ms.
 				q := request{id: fmt.Sprint(time.Since(began).Milliseconds()/20, "-", r.IntN(3))}
 				if r.IntN(2) == 0 {
 					q.payload = []string{"this", "that"}[r.IntN(2)]

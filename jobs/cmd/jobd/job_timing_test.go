@@ -12,7 +12,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs"
 )
 
-// cli runs a client command and matches its output.
+// cli runs a client command against the cluster, and checks that it exits with code and that its
+// output matches the regular expression want.
 func (c *nodes) cli(code int, line, want string) {
 	c.t.Helper()
 	var out lockedBuffer
@@ -54,7 +55,7 @@ func TestTimingLimitsAndHistoryFromTheCommandLine(t *testing.T) {
 	cli(exitFailed, "job wait a", "state is canceled")
 	cli(exitDone, "job submit one --queue q --id a", "state is canceled, so it will not run")
 	cli(exitDone, replace, "^a\n$")
-	cli(exitDone, "job cancel a --request-id r", "canceled a") // a repeat spares the replacement
+	cli(exitDone, "job cancel a --request-id r", "canceled a") // a repeated request does not cancel the replacement job
 	require.NoError(t, c.Done(t.Context(), &lease()[0], []byte("42")))
 	cli(exitDone, replace, "^a\n$")
 	cli(exitDone, "job wait a --json", `"output":"42"`)

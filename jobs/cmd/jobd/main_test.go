@@ -21,7 +21,7 @@ import (
 
 func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.Cleanup(func(code int) {
-		_ = os.RemoveAll(binaryDir) // does nothing when it was never made
+		_ = os.RemoveAll(binaryDir) // a no-op if no test built the binary
 		os.Exit(code)
 	}))
 }
@@ -38,7 +38,7 @@ var binary = sync.OnceValues(func() (string, error) {
 	return jobdtest.Build(dir, nil)
 })
 
-// daemon is a jobd process that is killed with its test.
+// daemon is a jobd process that is killed when its test ends.
 type daemon struct {
 	jobdtest.Process
 	t testing.TB
@@ -74,7 +74,7 @@ func (d daemon) awaitLog(text string) {
 	}))
 }
 
-// nodes is a cluster of processes. Its methods fail the test on error.
+// nodes is a cluster of jobd processes. Its methods fail the test on error.
 type nodes struct {
 	*jobdtest.Cluster
 	t        testing.TB
@@ -82,7 +82,7 @@ type nodes struct {
 	failover time.Duration
 }
 
-// startNodes returns when n nodes are a cluster.
+// startNodes starts n nodes and waits until they have formed a cluster.
 func startNodes(t testing.TB, n int, failover time.Duration) *nodes {
 	testserver.SkipIfShort(t)
 	name, err := binary()
@@ -90,7 +90,7 @@ func startNodes(t testing.TB, n int, failover time.Duration) *nodes {
 	return startNodesOf(t, name, n, failover)
 }
 
-// startNodesOf does so with another binary.
+// startNodesOf is like startNodes, but runs the jobd binary at the path name.
 func startNodesOf(t testing.TB, name string, n int, failover time.Duration) *nodes {
 	cluster, err := jobdtest.NewDirectCluster(t.TempDir(), name, n)
 	require.NoError(t, err)
@@ -102,7 +102,8 @@ func startNodesOf(t testing.TB, name string, n int, failover time.Duration) *nod
 	return c
 }
 
-// restart kills those of the nodes that are running, starts all and waits until they answer.
+// restart starts the given nodes and waits until they answer. It first kills a node that is still
+// running.
 func (c *nodes) restart(nodes ...*jobdtest.Node) {
 	for _, n := range nodes {
 		n.Process().Kill()
@@ -110,7 +111,7 @@ func (c *nodes) restart(nodes ...*jobdtest.Node) {
 	}
 }
 
-// primary waits until there is one that is not except, and returns it.
+// primary waits until a node that is not in except is the primary, and returns that node.
 func (c *nodes) primary(except ...*jobdtest.Node) *jobdtest.Node {
 	candidates := slices.DeleteFunc(slices.Clone(c.Nodes), func(n *jobdtest.Node) bool { return slices.Contains(except, n) })
 	conn, err := connectPrimary(jobdtest.Addrs(candidates))
@@ -131,10 +132,10 @@ func (c *nodes) list() (jobs []wire.Record) {
 		require.NoError(c.t, err)
 		jobs = nil
 		for q := (wire.List{Count: wire.MaxCount}); ; {
-			_ = conn.SetDeadline(time.Now().Add(10 * time.Second)) // for a page: there may be thousands
+			_ = conn.SetDeadline(time.Now().Add(10 * time.Second)) // the deadline is per page, since there may be thousands of pages
 			frame, err := conn.do(q)
 			if err != nil {
-				break // another primary: from the beginning
+				break // the primary may have changed; reconnect and start over
 			}
 			p, err := wire.ReadPage(frame)
 			require.NoError(c.t, err)
@@ -150,7 +151,7 @@ func (c *nodes) list() (jobs []wire.Record) {
 
 var errNoPrimary = errors.New("no primary")
 
-// connectPrimary tries all addresses until one is the primary, for a minute.
+// connectPrimary tries addrs in turn for up to a minute and returns a connection to the primary.
 func connectPrimary(addrs []string) (*client, error) {
 	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(2 * time.Millisecond) {
 		for _, addr := range addrs {

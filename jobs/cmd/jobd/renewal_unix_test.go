@@ -21,7 +21,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs"
 )
 
-// awaitReady uses HTTPS unless config is nil.
+// awaitReady polls /readyz at addr until it returns 200. It uses HTTPS unless config is nil.
 func awaitReady(t *testing.T, addr string, config *tls.Config) {
 	url := "https://" + addr + "/readyz"
 	if config == nil {
@@ -101,7 +101,8 @@ func TestHangupAndClosedLogEndNoServer(t *testing.T) {
 	}
 }
 
-// The packaged unit restarts a node unless that cannot help. Without its flag, every failure is 1.
+// The packaged systemd unit restarts a failed node unless a restart cannot help. Without the flag
+// that the unit passes to jobd, every failure exits with code 1.
 func TestUnitRestartsOnlyWhatMayRecover(t *testing.T) {
 	t.Parallel()
 	unit, err := os.ReadFile("../../../packaging/jobd.service")

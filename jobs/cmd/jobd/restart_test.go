@@ -12,7 +12,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// An invalid flag has the no-restart code, and a file that may yet appear or be renewed does not.
+// An invalid flag makes jobd exit with the no-restart code. A missing or mismatched file gives the
+// ordinary failure code, because the file may still be created or renewed.
 func TestInvalidFlagsHaveTheNoRestartCode(t *testing.T) {
 	t.Parallel()
 	a, b := testserver.NewCertificate(t), testserver.NewCertificate(t)

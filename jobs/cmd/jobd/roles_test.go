@@ -19,14 +19,16 @@ import (
 
 var onTheMinute = flag.Bool("schedule.minute", false, "wait until an entry is due before the scheduler is killed")
 
-// connect returns a client when each node has the log of all: before that the loss of one may be the loss of all.
+// connect returns a client after every node has caught up with the log. Until then, the cluster
+// might not survive the loss of one node.
 func (c *nodes) connect() *jobs.Client {
 	client := testnode.Connect(c.t, jobs.Options{Addrs: c.addrs})
 	testnode.Mark(c.t, client, c.addrs)
 	return client
 }
 
-// role starts a client of the cluster as a process.
+// role starts the jobd subcommand args[0], such as work or api, as a process that connects to the
+// cluster.
 func (c *nodes) role(args ...string) daemon {
 	return startJobd(c.t, append([]string{args[0], "--to", c.URL()}, args[1:]...)...)
 }
@@ -100,14 +102,15 @@ func TestAnEntryThatIsDueWhileSchedulerAndPrimaryAreKilledMakesOneJob(t *testing
 	}
 	file := crontab("first", entry)
 	scheduler := cluster.role("schedule", file)
-	due := time.Now().Round(time.Minute) // within reach of a scheduler that starts in the next 30 s
+	due := time.Now().Round(time.Minute) // a scheduler that starts within 30 s still submits this minute's run
 	if *onTheMinute {
 		due = time.Now().Truncate(time.Minute).Add(time.Minute)
 		time.Sleep(time.Until(due))
 	}
 	scheduler.Kill()
 	cluster.primary().Process().Kill()
-	// What stands behind the entry tells that it has been submitted.
+	// Each crontab has a marker entry after the tested one. The marker's job shows that the
+	// scheduler has submitted the tested entry.
 	require.NoError(t, os.WriteFile(file, []byte(entry+"* * * * * again\n"), 0o600))
 	cluster.role("schedule", file)
 	cluster.role("schedule", crontab("second", entry+"* * * * * other\n"))

@@ -33,11 +33,11 @@ func TestASchedulerRetriesARunThatAFullClusterRefused(t *testing.T) {
 	}, time.Minute, 10*time.Millisecond)
 }
 
-// Retries kept the time of the first attempt, so a cluster that stayed full for longer than its
-// deduplication window answered EXPIRED, and the run was dropped.
+// Regression test: retries kept the time of the first attempt, so a cluster that stayed full for
+// longer than its deduplication window answered EXPIRED, and the run was dropped.
 func TestARefusedRunOutlastsTheDeduplicationWindow(t *testing.T) {
 	due := time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)
-	for _, line := range []string{"@daily q", "@daily  q"} { // the second also reserves a legacy id
+	for _, line := range []string{"@daily q", "@daily  q"} { // the second spelling also reserves a legacy ID
 		var clock atomic.Pointer[time.Time]
 		c, err := jobs.New(jobs.Options{Addrs: []string{scriptedServer(t, func(q wire.Submit) string {
 			switch now := clock.Load(); {

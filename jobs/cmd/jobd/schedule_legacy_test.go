@@ -18,7 +18,9 @@ func TestOldNewAndReformattedSchedulersSubmitOneRun(t *testing.T) {
 	before, err := client.Stats(t.Context())
 	require.NoError(t, err)
 	at := time.Now().UTC().Truncate(time.Hour).Add(2 * time.Hour)
-	// o: old version; n: new version, same file; r and c: new version, reformatted and canonical.
+	// Each letter is a scheduler: o is the old version, n the new version with the same crontab, r
+	// the new version with a reformatted crontab, and c the new version with the canonical
+	// spelling.
 	for _, order := range []string{"onrc", "norc", "rno", "cnno"} {
 		for _, who := range order {
 			line := "0 * * * *" + map[rune]string{'o': "  ", 'n': "  ", 'r': "\t", 'c': " "}[who] + order + " x"

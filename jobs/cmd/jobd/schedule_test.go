@@ -15,10 +15,11 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// After a backward step the scheduler went through the same minutes again.
+// Regression test: after the clock stepped backward, the scheduler processed the same minutes
+// again.
 func TestEachTimeIsCoveredOnceWhateverTheClockDoes(t *testing.T) {
 	for name, tc := range map[string]struct {
-		clock   []time.Duration // minutes
+		clock   []time.Duration // successive clock readings, in minutes
 		want    string
 		periods int
 	}{
@@ -61,8 +62,9 @@ func TestASchedulerCatchesUpOneDayAndReportsTheRest(t *testing.T) {
 	require.Contains(t, errs.String(), "more than 24 hours")
 }
 
-// A scheduler that resumed after a long pause presented old runs as first attempts, so the server
-// created those again that another scheduler had submitted and that it had since forgotten.
+// Regression test: a scheduler that resumed after a long pause sent old runs as first attempts. If
+// another scheduler had submitted such a run and the server had since forgotten its ID, the job was
+// created twice.
 func TestAPausedSchedulerSkipsRunsThatTheServerMayHaveForgotten(t *testing.T) {
 	paused := time.Date(2020, 1, 1, 0, 30, 0, 0, time.UTC)
 	c, err := jobs.New(jobs.Options{Addrs: []string{forgetfulServer(t, paused.Add(89*time.Minute))}})
@@ -75,8 +77,8 @@ func TestAPausedSchedulerSkipsRunsThatTheServerMayHaveForgotten(t *testing.T) {
 	require.Regexp(t, `^jobd: cron-20200101T0100Z-\w+: skipped.*\njobd: cron-20200101T0200Z-\w+: skipped.*\n$`, errs.String())
 }
 
-// forgetfulServer answers EXPIRED to submissions first sent by horizon. A real node takes wire.Keep
-// to forget an id.
+// forgetfulServer starts a server that answers EXPIRED to submissions first sent at or before
+// horizon. A real node would forget an ID only after wire.Keep.
 func forgetfulServer(t *testing.T, horizon time.Time) (addr string) {
 	return scriptedServer(t, func(q wire.Submit) string {
 		if q.Since.After(horizon) {
@@ -86,7 +88,8 @@ func forgetfulServer(t *testing.T, horizon time.Time) (addr string) {
 	})
 }
 
-// scriptedServer is a leader that stores no jobs and answers each SUBMIT with the result of submit.
+// scriptedServer starts a fake leader that stores no jobs and answers each SUBMIT with the result
+// of submit.
 func scriptedServer(t *testing.T, submit func(wire.Submit) string) (addr string) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
@@ -113,7 +116,7 @@ func scriptedServer(t *testing.T, submit func(wire.Submit) string) (addr string)
 		var frame []byte
 		for lines := bufio.NewScanner(conn); lines.Scan(); {
 			frame = fmt.Appendf(frame, "%s\r\n", lines.Bytes())
-			if q, err := wire.ReadRequest(frame); err == nil { // else it is incomplete
+			if q, err := wire.ReadRequest(frame); err == nil { // an error means that the request is still incomplete
 				fmt.Fprint(conn, answer(q))
 				frame = nil
 			}

@@ -17,7 +17,8 @@ import (
 
 const testSecret = "0123456789abcdef"
 
-// savedSecrets are files with the same secret in each encoding.
+// savedSecrets writes testSecret to one file per supported text encoding and returns the files'
+// contents.
 func savedSecrets(t *testing.T) (contentByPath map[string]string) {
 	wide := strings.Join(strings.Split(testSecret+"\r\n", ""), "\x00")
 	contentByPath = map[string]string{}
@@ -36,7 +37,8 @@ func nodeOptions(t *testing.T, secretFile string) server.Options {
 	return o
 }
 
-// Released nodes compare the trimmed bytes of their file, including a byte order mark.
+// Nodes of released versions use the whitespace-trimmed bytes of their secret file as the secret,
+// including any byte order mark.
 func TestNodesAndClientsSendTheSecretThatReleasedNodesExpect(t *testing.T) {
 	for path, content := range savedSecrets(t) {
 		o, err := jobs.ParseURL("jobd://127.0.0.1?secret-file=" + path)
@@ -56,7 +58,7 @@ func TestANodeAcceptsItsSecretInEveryEncoding(t *testing.T) {
 	_, err := c.Submit(t.Context(), jobs.Job{Queue: "q"})
 	require.NoError(t, err)
 	for path := range files {
-		// These use the client, peer and HTTP protocols.
+		// Together these commands cover the client, peer and HTTP protocols.
 		for _, args := range [][]string{{"queue", "list"}, {"backup", path + ".backup"}} {
 			var out lockedBuffer
 			code := run(append(args, "--to", "jobd://"+n.Addr()+"?secret-file="+path), std{&out, &out})

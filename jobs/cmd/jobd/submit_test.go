@@ -9,8 +9,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// BenchmarkSubmit is how many jobs of 100 bytes a cluster acknowledges, each on the disks of most of its nodes.
-// All of them run on this machine, beside the submitters.
+// BenchmarkSubmit measures how many 100-byte jobs a cluster acknowledges per second. An
+// acknowledged job is on disk on a majority of the nodes. All nodes and submitters run on the same
+// machine.
 func BenchmarkSubmit(b *testing.B) {
 	payload := bytes.Repeat([]byte("x"), 100)
 	for _, nodes := range []int{1, 3} {

@@ -19,7 +19,8 @@ func TestGuessCommand(t *testing.T) {
 	}
 }
 
-// Any word starts a node, with a warning if that founds a cluster.
+// A word that is not a subcommand is taken as a data directory. The node starts, and warns if it
+// creates a new cluster.
 func TestAWordFoundsAClusterLoudly(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

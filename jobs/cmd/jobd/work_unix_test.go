@@ -29,7 +29,8 @@ func runToEnd(t *testing.T, c *jobs.Client, job wire.Job) (j *wire.Record) {
 	return j
 }
 
-// A background process that kept the command's pipes open turned exit status 0 into a failed run.
+// Regression test: a background process that kept the command's pipes open turned exit status 0
+// into a failed run.
 func TestAJobIsDoneWhenItsCommandExitsDespiteABackgroundProcess(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 1, 100*time.Millisecond)
@@ -55,7 +56,8 @@ func TestTheHistoryKeepsHowACommandEnded(t *testing.T) {
 	}
 }
 
-// An environment cannot hold NUL, so such a job never started. Ids also reached the terminal raw.
+// Regression test: a job with NUL in its ID never started, because an environment variable cannot
+// hold NUL. IDs were also printed to the terminal unescaped.
 func TestAJobWithControlCharactersInItsIDRuns(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 1, 100*time.Millisecond)
@@ -66,12 +68,13 @@ func TestAJobWithControlCharactersInItsIDRuns(t *testing.T) {
 	require.Contains(t, worker.Output(), `a\x00\x1b[2J\n done after`)
 }
 
-// When a worker ended, only the command itself was signaled and its children kept running.
+// Regression test: when a worker stopped, it signaled only the command itself, and the command's
+// children kept running.
 func TestStoppingAJobEndsItsChildProcesses(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct {
 		trap    string
-		signals []syscall.Signal // none: the job is canceled
+		signals []syscall.Signal // sent to the worker; if nil, the job is canceled instead
 		outage  bool
 	}{
 		"cancel":                     {},
@@ -89,7 +92,8 @@ func TestStoppingAJobEndsItsChildProcesses(t *testing.T) {
 			c := cluster.connect()
 			_, err := c.Submit(t.Context(), wire.Job{ID: "j", Queue: "default"})
 			require.NoError(t, err)
-			// The child holds a FIFO open for as long as it lives. Unlike a pid, that excludes zombies.
+			// The child holds a FIFO open until it exits. Checking its pid instead would count a
+			// zombie as alive.
 			path := filepath.Join(t.TempDir(), "alive")
 			require.NoError(t, unix.Mkfifo(path, 0o600))
 			fifo, err := unix.Open(path, unix.O_RDONLY|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)

@@ -12,8 +12,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/state"
 )
 
-// killedAfter makes a state file that of a run which was killed when it had sent all lines and had seen the answers of
-// the first ones only.
+// killedAfter rewrites the state file at path as if its run had been killed after sending all
+// lines, with only lines 1 to answered acknowledged.
 func killedAfter(t *testing.T, path string, answered int64) {
 	t.Helper()
 	past, err := state.Load(path)
@@ -36,7 +36,8 @@ func tenLines(t *testing.T) string {
 	return file(t, s)
 }
 
-// Jobs without an id on a stream carry their line, and were sent again all the same.
+// Regression test: in-doubt jobs without an ID were resent to a stream, although their entries can
+// be found by line number.
 func TestJobsInDoubtAreLookedForWhereTheTargetShowsThem(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
@@ -91,7 +92,7 @@ func TestJobsInDoubtAreLookedForWhereTheTargetShowsThem(t *testing.T) {
 	}
 }
 
-// The copies that --maybe resend had made were called an error by each later --verify.
+// Regression test: every later --verify reported the duplicates from --maybe resend as an error.
 func TestAVerifyAfterAnAcceptedResendExplainsTheCopies(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})

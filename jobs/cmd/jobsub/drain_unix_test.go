@@ -20,7 +20,8 @@ import (
 // handedOver returns the number of jobs that handOver submits.
 func handedOver() int { return tally.Count(1500, 5000) }
 
-// handOver submits jobs to two tubes with --failover, and calls fail when a thousand are in the first.
+// handOver submits jobs with --failover to a tube on each of the servers one and two. If fail is
+// not nil, it is called once the first server has 1,000 jobs.
 func handOver(t *testing.T, one, two string, fail func(), args ...string) (s summary, errs string) {
 	t.Helper()
 	args = append([]string{"submit", "--to", "beanstalk://" + one + "/in", "--to", "beanstalk://" + two + "/in",

@@ -14,8 +14,9 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// overFailover submits 8,000 jobs to a stream, at 4,000 a second, and calls fail when a quarter of them is there. args
-// are for another run: the last two are --resume and its file. flags apply to this run only.
+// overFailover submits 8,000 jobs to a stream at 4,000 per second, and calls fail when primary has
+// 2,000 of them. flags apply to this run only. The returned args can be used for another run; the
+// last two are --resume and the state file.
 func overFailover(t *testing.T, to, stream string, ids bool, primary *testserver.Redis, fail func(), flags ...string) (s summary, args []string) {
 	t.Helper()
 	format := map[bool]string{true: "ndjson", false: "lines"}[ids]
@@ -34,7 +35,8 @@ func overFailover(t *testing.T, to, stream string, ids bool, primary *testserver
 	return s, args
 }
 
-// submitted runs jobsub, to which no server may be an error, and which must find no job twice.
+// submitted runs jobsub and returns its JSON summary. It checks that the run reports no error and
+// that verification finds no duplicate or unexpected job.
 func submitted(t *testing.T, args ...string) (s summary) {
 	_, out, errs := jobsub("", args...)
 	t.Log(errs)
@@ -55,7 +57,8 @@ func awaitLength(t *testing.T, s *testserver.Redis, stream string, n int) {
 	}, 20*time.Second, time.Millisecond)
 }
 
-// inShard is a stream in one of three shards.
+// inShard returns a stream name, and its slot, that belongs to the given shard of a three-shard
+// cluster.
 func inShard(shard int) (stream string, slot int) {
 	for i := 0; ; i++ {
 		stream = fmt.Sprint("jobs", i)
@@ -87,9 +90,9 @@ func TestWhatAKilledMasterHadNotReplicatedIsToldAndCanBeSubmittedAgain(t *testin
 	nodes := testserver.StartCluster(t)
 	stream, slot := inShard(0)
 	master := nodes.Master(slot)
-	const window = 500 // jobs in flight at the kill are replayed, so only those before them are lost
+	const window = 500 // jobs in flight at the kill are replayed, so only earlier jobs are lost
 	s, args := overFailover(t, "redis://"+master.Addr()+"?stream="+stream, stream, true, master, func() {
-		nodes.Replica(master).Text("CONFIG", "SET", "masterauth", "wrong") // it will not be let in again
+		nodes.Replica(master).Text("CONFIG", "SET", "masterauth", "wrong") // keeps the replica from reconnecting
 		master.Text("CLIENT", "KILL", "TYPE", "replica")
 		awaitLength(t, master, stream, master.Int("XLEN", stream)+100+window)
 		master.Kill9()
@@ -99,14 +102,14 @@ func TestWhatAKilledMasterHadNotReplicatedIsToldAndCanBeSubmittedAgain(t *testin
 	require.GreaterOrEqual(t, lost, int64(100))
 	require.EqualValues(t, 8000-lost, nodes.Master(slot).Int("XLEN", stream))
 
-	args[2] += "&addr=" + nodes.Nodes[1].Addr() // the first is dead
+	args[2] += "&addr=" + nodes.Nodes[1].Addr() // the URL's first address is the killed master
 	s = submitted(t, args...)
 	require.Equal(t, []int64{8000, lost}, []int64{s.Earlier, *s.Lost})
 	s = submitted(t, args[:len(args)-2]...)
 	require.Equal(t, []int64{8000, 8000 - lost, 0}, []int64{s.Once, s.Known, *s.Lost})
 	require.Equal(t, 8000, nodes.Master(slot).Int("XLEN", stream))
 
-	stream, slot = inShard(1) // without ids
+	stream, slot = inShard(1) // repeat with jobs that have no IDs
 	master = nodes.Master(slot)
 	s, _ = overFailover(t, "redis://"+master.Addr()+"?stream="+stream, stream, false, master, master.Kill9)
 	require.EqualValues(t, s.Answered-*s.Lost+s.Verify.Landed, nodes.Master(slot).Int("XLEN", stream))

@@ -17,7 +17,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// Faults were told one after the other, some by the names of fields, and some values were taken for the default.
+// Regression test: invalid options were reported one per run, some under their Go field names, and
+// some invalid values silently selected the default.
 func TestAllFaultsAreToldAtOnceByTheNamesOfTheirOptions(t *testing.T) {
 	dir := t.TempDir()
 	in := filepath.Join(dir, "jobs.txt")
@@ -62,10 +63,10 @@ func TestAllFaultsAreToldAtOnceByTheNamesOfTheirOptions(t *testing.T) {
 	require.Equal(t, exitFailed, s.Exit)
 	code, _, errs = jobsub("x\n", "submit", "--to", "embedded:", "--resume", "", "--report", "", "--queue", "")
 	require.Equal(t, exitFailed, code)
-	for _, name := range []string{"resume", "report", "queue"} { // an empty variable of a shell switched them off
+	for _, name := range []string{"resume", "report", "queue"} { // an empty shell variable must not silently disable these options
 		require.Contains(t, errs, "--"+name+" is empty: want")
 	}
-	// The name of a tube ended the line, and could have told a terminal anything.
+	// Control characters in a tube name must not break the message's line or reach the terminal.
 	code, _, errs = jobsub("x\n", "submit", "--to", "beanstalk://127.0.0.1/a%0D%0A%1Bb")
 	require.Equal(t, exitFailed, code)
 	require.Contains(t, errs, "target 1 (beanstalk://127.0.0.1/a%0D%0A%1Bb): ")
@@ -78,7 +79,7 @@ func TestAllFaultsAreToldAtOnceByTheNamesOfTheirOptions(t *testing.T) {
 	}
 }
 
-// full is an output on which nothing can be written, such as /dev/full.
+// full is a writer that always fails, like /dev/full.
 type full struct{}
 
 var errFull = errors.New("no space left on device")
@@ -99,7 +100,8 @@ func TestAnAccountThatCannotBeWrittenIsAFailure(t *testing.T) {
 	}
 }
 
-// Opening a target had a timeout of its own, and its end hid why there was no connection.
+// Regression test: opening a target had a separate timeout, whose error hid the cause of the
+// connection failure.
 func TestOpeningWaitsAsLongAsAJobWouldAndSaysWhyItFailed(t *testing.T) {
 	t.Parallel()
 	nobody := testserver.FreeAddr(t)
@@ -114,7 +116,7 @@ func TestOpeningWaitsAsLongAsAJobWouldAndSaysWhyItFailed(t *testing.T) {
 			require.Regexp(t, accountLine, lastLine(out))
 		})
 	}
-	deaf, err := net.Listen("tcp", "127.0.0.1:0") // accepts, and never says a word
+	deaf, err := net.Listen("tcp", "127.0.0.1:0") // accepts connections but never replies
 	require.NoError(t, err)
 	defer deaf.Close()
 	code, _, errs := jobsub("a\n", "submit", "--to", "redis://"+deaf.Addr().String(), "--max-outage", "300ms")
@@ -135,14 +137,15 @@ func TestAServerThatStartsWhileATargetIsOpenedIsWaitedFor(t *testing.T) {
 		code, out, _ := jobsub("a\n", "submit", "--format", "lines", "--to", "redis://"+s.Addr(), "--max-outage", "60s")
 		ended <- result{code, out}
 	}()
-	time.Sleep(500 * time.Millisecond) // lets the first dials fail; any delay must pass
+	time.Sleep(500 * time.Millisecond) // lets the first dials fail; the test must pass with any delay
 	s.Restart()
 	r := <-ended
 	require.Zero(t, r.code)
 	require.Contains(t, r.out, "account: accepted=1 answered=1 ")
 }
 
-// Plain lines for body=job were found out at the first job, when a state file was begun.
+// Regression test: --format lines with a body=job target was rejected only at the first job, after
+// the state file had been created.
 func TestTheFormatFitsTheTargetBeforeAnythingIsSent(t *testing.T) {
 	code, out, errs := jobsub("plain\n", "submit", "--to", "redis://127.0.0.1:1?list=l&body=job", "--format", "lines")
 	require.Equal(t, exitFailed, code)
@@ -150,7 +153,8 @@ func TestTheFormatFitsTheTargetBeforeAnythingIsSent(t *testing.T) {
 	require.Contains(t, out, "accepted=0 ")
 }
 
-// After a refused input the advice was to give the same command again, which was refused again.
+// Regression test: after rejecting an input, jobsub advised repeating the same command, which
+// failed again.
 func TestAfterARefusedInputTheSameStateFileServesTheOneThatWasMadeOfIt(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
@@ -187,7 +191,7 @@ func TestCorruptLinesFailTheRunThatFindsThemAndFloodNobody(t *testing.T) {
 	require.NotContains(t, errs, "invalid character")
 }
 
-// --retries 0 was taken for its default, which is 16 for jobs with ids.
+// Regression test: --retries 0 selected the default, which is 16 for jobs with IDs.
 func TestNoRetriesIsWhatZeroRetriesMeans(t *testing.T) {
 	t.Parallel()
 	for want, args := range map[int][]string{0: nil, -1: {"--retries", "0"}, 3: {"--retries", "3"}} {

@@ -29,7 +29,8 @@ func TestJobdAtItsLimitEndsTheRunResumably(t *testing.T) {
 	require.EqualValues(t, 50, stats.Last)
 }
 
-// Such jobs stayed in doubt, and could not be sent any more once jobd's deduplication window had passed.
+// Regression test: in-doubt jobs that jobd refused with FULL stayed in doubt, and could not be
+// resent once jobd's deduplication window had passed.
 func TestFullProvesThatAJobInDoubtWasNotSubmitted(t *testing.T) {
 	t.Parallel()
 	to, _ := startJobdNode(t, server.Options{Limits: node.Limits{MaxJobs: 1}})
@@ -38,7 +39,8 @@ func TestFullProvesThatAJobInDoubtWasNotSubmitted(t *testing.T) {
 	code, _, errs := jobsub("", args...)
 	require.Equal(t, exitFailed, code, errs)
 
-	// Keep the origin and the announcement, as a kill before the first reply would.
+	// Keep only the state file's first two records (the origin and the lines about to be sent), as
+	// after a kill before the first reply.
 	journal, err := os.ReadFile(path)
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(path, []byte(strings.Join(strings.SplitAfter(string(journal), "\n")[:2], "")), 0o600))

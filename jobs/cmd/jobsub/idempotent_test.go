@@ -19,7 +19,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// mixedJobs returns jobs with the payloads from to to-1. Every other run of 50 has ids.
+// mixedJobs returns NDJSON jobs whose payloads are the integers in [from, to). Blocks of 50 jobs
+// without IDs alternate with blocks of 50 with IDs.
 func mixedJobs(from, to int) string {
 	var b strings.Builder
 	for n := from; n < to; n++ {
@@ -73,13 +74,14 @@ func piped(t *testing.T, feed func(write func(jobs string)), args ...string) (s 
 	}()
 	func() {
 		defer func() { _ = w.Close(); <-ended }()
-		feed(func(jobs string) { _, _ = io.WriteString(w, jobs) }) // fails if the run has stopped
+		feed(func(jobs string) { _, _ = io.WriteString(w, jobs) }) // the write fails if jobsub has already stopped
 	}()
 	require.NoError(t, json.Unmarshal(out.Bytes(), &s))
 	return s, stderr.String()
 }
 
-// cuttingProxy cuts each connection as the server replies, after least bytes and up to a sixth more.
+// cuttingProxy starts a proxy that cuts each connection after between least and 7/6 of least reply
+// bytes. links counts its connections.
 func cuttingProxy(t *testing.T, to string, least int64) (addr string, links *atomic.Int64) {
 	p := relay.Start(t, to, relay.Options{})
 	links = new(atomic.Int64)
@@ -97,8 +99,9 @@ func TestIdempotentLeavesNoMaybeAndStoresTheSameData(t *testing.T) {
 	t.Parallel()
 	primary, replica := testserver.StartReplicated(t)
 	for _, kind := range []string{"?list=", "?body=job&list=", "?stream="} {
-		// Replies are shortest if every batch fills the window of 25. Even then they need more than 8
-		// connections: 50 jobs with ids and 50 without take over 90 bytes in a list, and 750 in a stream.
+		// The replies are shortest if every batch fills the window of 25. Even then these sizes
+		// force more than 8 connections: the replies to 50 jobs with IDs and 50 without take over
+		// 90 bytes for a list, and 750 for a stream.
 		jobs, cutAfter := 7000, int64(600)
 		if kind == "?stream=" {
 			jobs, cutAfter = 2000, 1500
@@ -173,7 +176,8 @@ func TestIdempotentNamesMissingRightsAndRefusals(t *testing.T) {
 	require.Equal(t, 50, s.Int("SCARD", "jobs:ids"))
 }
 
-// A job whose id is known adds nothing, and from Redis 7.2 on WAIT then succeeds without a replica.
+// A job with a known ID causes no write, and since Redis 7.2 a WAIT after it succeeds even without
+// a replica.
 func TestAJobThatNoReplicaHoldsIsNotAcknowledged(t *testing.T) {
 	t.Parallel()
 	for name, job := range map[string]string{"no id": `{"payload":1}`, "known id": `{"id":"known","payload":1}`} {

@@ -43,7 +43,7 @@ func TestSavedFilesGiveTheirJobsOrNameTheProblem(t *testing.T) {
 		{"f.csv", "\ufeff\ufeff\"a\",b\n01,x\n", x, ""},
 		{"f.csv", "\u00a0\f\n{\"payload\":1}\n", "1", ""},
 		{"f.json", "{\r\"payload\":[1, 2]}\n", "[1, 2]", ""},
-		{"f.txt --format lines", "\ufeff\ufeffx\n", "\ufeffx", ""}, // released states checksum the second mark
+		{"f.txt --format lines", "\ufeff\ufeffx\n", "\ufeffx", ""}, // a second BOM is data: checksums in existing state files include it
 		{"f.csv", "a,b", "", ""},
 		{"f.txt --format csv", "a, b\r01, \"x\"\r2, y", both, ""},
 		{"F.CSV", "\ufeffa;b;\r\n;;\r\n01;x;\r\n\r\n2;y;\r\n", both, ""},
@@ -130,7 +130,8 @@ func TestATruncatedDownloadResumesWithTheWholeFile(t *testing.T) {
 	}
 }
 
-// Released versions submitted a file with CR line ends as one job.
+// Released versions submitted a file with CR line endings as one job. Resuming such a run must not
+// submit its lines again.
 func TestAReleasedStateOfACROnlyFileSendsNothingAgain(t *testing.T) {
 	const to = "redis://127.0.0.1:1/0?stream=jobs"
 	path := namedFile(t, "state", "")

@@ -97,10 +97,11 @@ func TestJobdCanceledIDsAreReportedAndReplacedOnce(t *testing.T) {
 	require.Contains(t, errs, "replace")
 }
 
-// forgetAcknowledgements keeps the origin and the announcement, as a kill before the first acknowledgement would.
+// forgetAcknowledgements truncates the state file at path to its first two records (the origin and
+// the lines about to be sent), as after a kill before the first acknowledgement.
 func forgetAcknowledgements(t *testing.T, path string) {
 	journal, err := os.ReadFile(path)
 	require.NoError(t, err)
 	kept := strings.Split(string(journal), "\n")
-	require.NoError(t, os.WriteFile(path, []byte("\ufeff"+kept[0]+"\r\n"+kept[1]+"\r\n"), 0o600)) // as saved by an editor
+	require.NoError(t, os.WriteFile(path, []byte("\ufeff"+kept[0]+"\r\n"+kept[1]+"\r\n"), 0o600)) // with a BOM and CRLF, as an editor might save it
 }

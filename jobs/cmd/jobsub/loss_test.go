@@ -15,10 +15,12 @@ import (
 	"github.com/fdengine/fullduplex/jobs/submit"
 )
 
-// pause is a corrupt line. jobsub submits nothing further until it has written its message about it.
+// pause is a corrupt input line that tests use to pause a run: jobsub submits no further job until
+// it has written the line's error message.
 const pause = "pause\n"
 
-// stepWriter is a standard error that runs one step at each pause.
+// stepWriter stands in for standard error. It runs the next of steps whenever jobsub reports a
+// pause line.
 type stepWriter struct {
 	text  strings.Builder
 	steps []func()
@@ -32,7 +34,7 @@ func (w *stepWriter) Write(p []byte) (int, error) {
 	return w.text.Write(p)
 }
 
-// stepped runs jobsub submit --json with a step for each pause in the input.
+// stepped runs jobsub submit --json and calls the next of steps at each pause line in the input.
 func stepped(t *testing.T, args []string, steps ...func()) (s summary, errs string) {
 	t.Helper()
 	var out bytes.Buffer
@@ -106,17 +108,17 @@ func lostLines(t *testing.T, report string) (lines []int64) {
 	return lines
 }
 
-// A proven loss fails the run, no job follows the batch that proved it, and no resumed run succeeds
-// while a job is missing.
+// When a batch reveals that the server lost acknowledged jobs, the run fails and sends no further
+// job. No resumed run succeeds while a job is missing.
 func TestProvenLossFailsTheRunAndIsResumed(t *testing.T) {
 	t.Parallel()
 	server := testserver.StartRedis(t, testserver.RedisOptions{})
 	for name, tc := range map[string]struct {
 		kind  string
-		input string // kept | lost | the proving batch | later jobs
-		lines string // in the message
+		input string // for script: kept jobs | lost jobs | batch that reveals the loss | later jobs
+		lines string // lost lines, as the error message shows them
 		lost  []int64
-		maybe int64 // in a resumed run
+		maybe int64 // expected number of in-doubt jobs in the resumed run
 	}{
 		"list":                {"list", "nnn|nnn|n|nn", "5-7", []int64{5, 6, 7}, 3},
 		"stream":              {"stream", "nnn|nnn|n|nn", "5-7", []int64{5, 6, 7}, 3},
@@ -164,7 +166,8 @@ func TestProvenLossFailsTheRunAndIsResumed(t *testing.T) {
 	}
 }
 
-// A list without body=job has no lookup, so resending also repeats a job in doubt that survived.
+// Jobs cannot be looked up in a list without body=job, so resending also duplicates in-doubt jobs
+// that survived the loss.
 func TestLossAdviceWarnsOfDuplicates(t *testing.T) {
 	t.Parallel()
 	server := testserver.StartRedis(t, testserver.RedisOptions{})
@@ -226,7 +229,8 @@ func TestVanishedLaneIsAWarning(t *testing.T) {
 	}
 }
 
-// The jobs of an unconfirmed batch are not acknowledged, so they do not shift the lost lines.
+// The jobs of a batch that no replica confirmed are not acknowledged, so they must not affect which
+// lines are reported as lost.
 func TestLossProvedByAnUnconfirmedBatch(t *testing.T) {
 	t.Parallel()
 	primary, replica := testserver.StartReplicated(t)

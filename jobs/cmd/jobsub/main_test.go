@@ -19,7 +19,7 @@ import (
 
 func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.Cleanup(func(code int) {
-		_ = os.RemoveAll(binaryDir) // does nothing when it was never made
+		_ = os.RemoveAll(binaryDir) // a no-op if no test built the binary
 		os.Exit(code)
 	}))
 }
@@ -53,8 +53,8 @@ func TestExitCodesAndTheAccountLine(t *testing.T) {
 		stdin string
 		args  []string
 		code  int
-		last  string // start of the last line of standard output; empty: there is none
-		errs  string // part of standard error
+		last  string // expected prefix of the last line of standard output; empty if there is no output
+		errs  string // expected substring of standard error
 	}{
 		"a file":             {"", []string{"submit", "--to", "embedded:", good}, 0, "account: accepted=3 answered=3 not_sent=0 maybe=0 lost=? duplicated=? ", ""},
 		"verified":           {"", []string{"submit", "--to", "embedded:", "--verify", good}, 0, "account: accepted=3 answered=3 not_sent=0 maybe=0 lost=0 duplicated=0 ", ""},
@@ -119,8 +119,9 @@ func TestJSONIsAloneOnStandardOutput(t *testing.T) {
 	require.Nil(t, got["verify"])
 }
 
-// A producer who may write a key and not read it could not use jobsub, which wanted to know where the stream stood before
-// it sent, and whose script declared its keys, for which a server wants both rights.
+// Regression test: a user with write-only access to a key could not submit. jobsub read the
+// stream's position before sending, and its script declared its keys, which requires both read and
+// write permission.
 func TestAUserWhoMayWriteAKeyAndNotReadItSubmitsAndResumes(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
@@ -200,7 +201,8 @@ func TestRefusedJobsAreFailedReportedAndExitOne(t *testing.T) {
 	}, notes)
 }
 
-// Corrupt lines were skipped with exit code 0, and neither the account nor the report had them.
+// Regression test: corrupt lines were skipped with exit code 0, and appeared in neither the account
+// line nor the report.
 func TestCorruptLinesAreInTheAccountTheReportAndTheExitCode(t *testing.T) {
 	t.Parallel()
 	report := filepath.Join(t.TempDir(), "report")
@@ -235,7 +237,7 @@ func TestAServerThatGoesAwayForGoodEndsTheRun(t *testing.T) {
 	require.NoError(t, err)
 	require.Eventually(t, func() bool { return s.Int("XLEN", "jobs") == 1 }, testWait, testPoll)
 	s.Kill9()
-	// Jobs come in until the run has ended, which closes the pipe.
+	// Keep writing jobs until the run exits and closes the pipe.
 	for err == nil {
 		_, err = fmt.Fprintln(pw, "more")
 	}
@@ -247,7 +249,8 @@ func TestAServerThatGoesAwayForGoodEndsTheRun(t *testing.T) {
 	require.Regexp(t, accountLine, lastLine(r.out))
 }
 
-// Without a FILE jobsub sat on a terminal in silence. The null device is a character device as a terminal is.
+// Regression test: without a FILE, jobsub waited for terminal input without printing anything. The
+// null device stands in for a terminal, since both are character devices.
 func TestWaitingForTypedJobsIsSaid(t *testing.T) {
 	t.Parallel()
 	null, err := os.Open(os.DevNull)
@@ -268,8 +271,8 @@ func TestTheDemoRunsWithoutAGoInstallation(t *testing.T) {
 
 func TestTheDemoReadsBackEveryJob(t *testing.T) {
 	root := t.TempDir()
-	require.NoError(t, os.Symlink(t.TempDir(), filepath.Join(root, "d1"))) // as in Debian's GOROOT
-	t.Setenv("GOROOT", root)                                               // the real one takes seconds to hash
+	require.NoError(t, os.Symlink(t.TempDir(), filepath.Join(root, "d1"))) // Debian's GOROOT contains such symlinks
+	t.Setenv("GOROOT", root)                                               // the real GOROOT takes seconds to hash
 	for i := range 7 {
 		dir := filepath.Join(root, fmt.Sprint("d", i%2))
 		require.NoError(t, os.MkdirAll(dir, 0o700))
@@ -310,7 +313,7 @@ func TestTheManualNamesEveryOptionAndNoOther(t *testing.T) {
 	manual, err := os.ReadFile("../../../docs/JOBSUB.md")
 	require.NoError(t, err)
 	flag := regexp.MustCompile(`--[a-z][a-z-]+`)
-	known := map[string]bool{"--appendonly": true, "--appendfsync": true} // the server's
+	known := map[string]bool{"--appendonly": true, "--appendfsync": true} // redis-server flags that the manual mentions
 	for _, command := range []string{"submit", "bench", "demo", "list"} {
 		_, help, _ := jobsub("", command, "--help")
 		for _, f := range flag.FindAllString(help[strings.Index(help, "Flags:"):], -1) {

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// --report emptied the file it named before anything else: the input, when it was the same.
+// Regression test: --report truncated its file at startup, even if that file was the input.
 func TestAReportIsNotWrittenOverTheInputOrTheStateFile(t *testing.T) {
 	dir := t.TempDir()
 	input, state, link := filepath.Join(dir, "in"), filepath.Join(dir, "state"), filepath.Join(dir, "link")
@@ -26,8 +26,9 @@ func TestAReportIsNotWrittenOverTheInputOrTheStateFile(t *testing.T) {
 	}
 }
 
-// A state file that the run itself had made was not seen to be the report: the report emptied it, and the next run could
-// not go on. Nor was an empty input seen to be the state file.
+// Regression test: if --report named a state file that the same run created, the report truncated
+// it and the next run could not resume. An empty input that was also the state file went undetected
+// too.
 func TestAReportIsNotWrittenOverAStateFileThatIsNew(t *testing.T) {
 	dir := t.TempDir()
 	input, state, link := filepath.Join(dir, "in"), filepath.Join(dir, "state"), filepath.Join(dir, "link")
@@ -47,7 +48,8 @@ func TestAReportIsNotWrittenOverAStateFileThatIsNew(t *testing.T) {
 	require.Contains(t, errs, "that is the input")
 }
 
-// A run that never began left an empty report in the place of the last one's.
+// Regression test: a run that failed to start replaced the previous run's report with an empty
+// file.
 func TestAReportIsCreatedOnlyWhenAskedTo(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "report")
 	require.NoError(t, os.WriteFile(name, []byte("old\n"), 0o600))

@@ -21,14 +21,14 @@ import (
 	"github.com/fdengine/fullduplex/jobs/submit"
 )
 
-// make resumerun raises these.
+// These flags size the interruption tests. "make resumerun" sets larger values.
 var (
 	resumeJobs  = flag.Int("resume.jobs", 3000, "jobs of the tests that interrupt jobsub")
 	resumeCount = flag.Int("resume.count", 2, "interruptions of each kind")
 	resumeRate  = flag.Int("resume.rate", 3000, "jobs per second")
 )
 
-// bigFile writes n jobs, with ids or as plain lines.
+// bigFile writes a file of n jobs, as NDJSON with IDs or as plain lines, and returns its path.
 func bigFile(t *testing.T, n int, ids bool) string {
 	t.Helper()
 	var b bytes.Buffer
@@ -42,15 +42,16 @@ func bigFile(t *testing.T, n int, ids bool) string {
 	return file(t, b.String())
 }
 
-// until sends sig to the process once it reads jobs and size says that so many are there, or lets it end by itself.
+// until waits for the process b to exit. It sends sig once size, the number of jobs on the server,
+// has grown and reached at.
 func until(t *testing.T, b *built, sig os.Signal, size func() int, at int) {
 	t.Helper()
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
-	at = max(at, size()+1) // before it has its handler it would die of an interrupt as of any signal
+	at = max(at, size()+1) // a new job proves that the process has installed its signal handler
 	ended := make(chan struct{})
 	go func() {
-		_ = b.Wait() // its exit code says more
+		_ = b.Wait() // callers check the exit code instead
 		close(ended)
 	}()
 	for sent := false; ; {
@@ -58,7 +59,7 @@ func until(t *testing.T, b *built, sig os.Signal, size func() int, at int) {
 		case <-tick.C:
 			if !sent && size() >= at {
 				sent = true
-				_ = b.Process.Signal(sig) // fails only when it has ended by itself
+				_ = b.Process.Signal(sig) // fails only if the process has already exited
 			}
 		case <-ended:
 			return
@@ -66,8 +67,9 @@ func until(t *testing.T, b *built, sig os.Signal, size func() int, at int) {
 	}
 }
 
-// interrupted runs the command line again and again and ends it at random, by each signal in turn. It returns how often it
-// was ended in the middle of the input. Its callers are not parallel, so that the signals are on time.
+// interrupted runs jobsub with args repeatedly and stops each run at a random point, alternating
+// between SIGINT and SIGKILL. It returns the number of runs that stopped before the whole input was
+// acknowledged. Its callers do not run in parallel, so that the signals arrive in time.
 func interrupted(t *testing.T, statefile string, ids bool, jobs int, size func() int, args ...string) (cut int) {
 	t.Helper()
 	seed := uint64(time.Now().UnixNano())
@@ -238,7 +240,8 @@ func TestAStateFileRefusesWhatItIsNotAbout(t *testing.T) {
 	require.Equal(t, 2, s.Int("LLEN", "in"))
 }
 
-// Who had corrected a corrupt line was told that the file was another one, and not what to do.
+// Regression test: after a user corrected a corrupt line, the error said only that the input was a
+// different file and gave no advice.
 func TestACorrectedLineIsToldToGoIntoAFileOfItsOwn(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})

@@ -24,7 +24,7 @@ const (
 	testPoll = 5 * time.Millisecond
 )
 
-// built is the jobsub binary, running.
+// built is a running jobsub process.
 type built struct {
 	*exec.Cmd
 	in   *os.File
@@ -48,7 +48,7 @@ var binary = sync.OnceValues(func() (string, error) {
 
 var binaryDir string // removed by TestMain
 
-// start runs the binary. It is ended with the test.
+// start starts jobsub as a process, which is killed when the test ends.
 func start(t *testing.T, args ...string) *built {
 	t.Helper()
 	if runtime.GOOS == "windows" {
@@ -66,7 +66,7 @@ func start(t *testing.T, args ...string) *built {
 	require.NoError(t, b.Start())
 	t.Cleanup(func() {
 		if b.ProcessState == nil {
-			_ = b.Process.Kill() // fails only when it has ended by itself
+			_ = b.Process.Kill() // fails only if the process has already exited
 			_ = b.Wait()
 		}
 		_ = in.Close()
@@ -75,7 +75,7 @@ func start(t *testing.T, args ...string) *built {
 	return b
 }
 
-// await reads standard error up to a line with text, and returns all of it so far.
+// await reads standard error through the first line that contains text, and returns what it read.
 func (b *built) await(t *testing.T, text string) string {
 	t.Helper()
 	var all strings.Builder
@@ -95,7 +95,7 @@ func (b *built) end(t *testing.T) (int, string) {
 	var rest bytes.Buffer
 	_, err := rest.ReadFrom(b.errs)
 	require.NoError(t, err)
-	_ = b.Wait() // its exit code says more
+	_ = b.Wait() // the exit code is returned instead
 	return b.ProcessState.ExitCode(), rest.String()
 }
 
@@ -105,7 +105,8 @@ func TestAnInterruptDrainsAccountsAndExits130(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			b := start(t, "submit", "--format", "lines", "--to", "embedded:", "--rate", "400", "--quiet")
-			// More than pipe and read buffers hold: when all is written, many jobs are on their way.
+			// Write more than the pipe and the read buffers hold, so that jobsub has accepted many
+			// jobs by the time the writes return.
 			line := strings.Repeat("x", 499) + "\n"
 			for range 1000 {
 				_, err := b.in.WriteString(line)

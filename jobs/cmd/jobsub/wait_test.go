@@ -11,7 +11,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/server"
 )
 
-// A resumed --wait ignored the jobs of earlier runs, and exited with 0 although they had failed.
+// Regression test: a resumed --wait ignored the jobs of earlier runs, and exited with 0 although
+// they had failed.
 func TestWaitIncludesTheJobsOfEarlierRuns(t *testing.T) {
 	t.Parallel()
 	to, c := startJobdNode(t, server.Options{})
