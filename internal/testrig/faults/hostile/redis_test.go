@@ -14,7 +14,7 @@ import (
 )
 
 // redisServer is a fake Redis that executes ECHO, alone or in a transaction, by recording its
-// argument. If dressed is set, a RESP3 push and an attribute precede each reply to such a command.
+// argument. It can also send a RESP3 push and an attribute before each reply to such a command.
 type redisServer struct{ dressed bool }
 
 func (redisServer) next(buf []byte) (words []string, n int) {
