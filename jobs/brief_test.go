@@ -14,7 +14,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// A server that refuses BRIEF and NOOUTPUT is asked again without them, and the result is the same.
+// If a server rejects BRIEF or NOOUTPUT, the client resends the request without the option and
+// returns the same result.
 func TestBriefReadsFallBack(t *testing.T) {
 	job := wire.Record{Job: wire.Job{ID: "a", Queue: "q", Payload: []byte("in")}, State: wire.Failed, Index: 7, Output: []byte("out")}
 	c := connect(t, jobs.Options{Addrs: []string{olderServer(t, job)}})
@@ -39,7 +40,7 @@ func TestBriefReadsFallBack(t *testing.T) {
 	require.Nil(t, got)
 }
 
-// olderServer has one job, and knows neither BRIEF nor NOOUTPUT.
+// olderServer starts a fake server that holds one job and rejects the options BRIEF and NOOUTPUT.
 func olderServer(t *testing.T, job wire.Record) (addr string) {
 	answer := func(q wire.Request) []byte {
 		switch q := q.(type) {
@@ -64,7 +65,7 @@ func olderServer(t *testing.T, job wire.Record) (addr string) {
 			frame = fmt.Appendf(frame, "%s\r\n", lines.Bytes())
 			q, err := wire.ReadRequest(frame)
 			if err != nil {
-				continue // it is incomplete
+				continue // the request is still incomplete
 			}
 			reply := answer(q)
 			if bytes.Contains(frame, []byte("BRIEF")) || bytes.Contains(frame, []byte("NOOUTPUT")) {

@@ -84,7 +84,7 @@ func TestWithoutAPrimaryACommandSaysSoInTimeAndLaterOnesSucceed(t *testing.T) {
 	addrs := testserver.FreeAddrs(t, 3)
 	start(t, server.Options{Addr: addrs[0], Peers: addrs})
 	c := connect(t, jobs.Options{Addrs: addrs})
-	var err error // names the cause once the node has had time to answer
+	var err error // includes ErrClusterNotReady once the node has had time to reply
 	for wait := 250 * time.Millisecond; wait < 20*time.Second && !errors.Is(err, cluster.ErrClusterNotReady); wait *= 2 {
 		ctx, cancel := context.WithTimeout(t.Context(), wait)
 		_, err = c.List(ctx, wire.List{})

@@ -9,7 +9,8 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// NewThrough is New for the leader at addr, with a dial function, which Options does not offer.
+// NewThrough is like New, but connects to the leader at addr through dial. Options has no field for
+// a dial function.
 func NewThrough(addr string, dial func(ctx context.Context, network, addr string) (net.Conn, error)) (c *Client, err error) {
 	c = &Client{o: Options{Addrs: []string{addr}, waits: newWaits()}, done: make(chan struct{})}
 	po := c.o.pool(nil)

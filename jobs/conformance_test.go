@@ -13,7 +13,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/server"
 )
 
-// The submit has no id, so only the one that the client chooses keeps a retry from making a second job.
+// The jobs are submitted without an id, so only the id that the client generates keeps a retry from
+// creating a duplicate.
 func TestSubmitConforms(t *testing.T) {
 	t.Parallel()
 	addr := start(t, server.Options{}).Addr()

@@ -6,7 +6,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs"
 )
 
-// The snippets in the package comment.
+// This function checks that the snippets in the package comment compile.
 var _ = func(ctx context.Context, payload []byte, send func(context.Context, []byte) error) error {
 	client, err := jobs.New(jobs.Options{Addrs: []string{"127.0.0.1:9991"}})
 	if err != nil {

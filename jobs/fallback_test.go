@@ -16,8 +16,9 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// During an upgrade a LEASE may run on one leader and be replayed to a version 1 leader, which
-// rejects its options. If the fallback is then never accepted, the first send may still have run.
+// During an upgrade, a LEASE may run on one leader and then be replayed to a version 1 leader,
+// which rejects its options. If the fallback request also fails, the error must still report
+// whether the first request may have run.
 func TestALeaseFallbackKeepsTheFateOfTheFirstRequest(t *testing.T) {
 	for first, want := range map[string]fdengine.Fate{"-UNCERTAIN\r\n": fdengine.MaybeExecuted, "-BUSY\r\n": fdengine.NotSent} {
 		c := connect(t, jobs.Options{Addrs: []string{leaseScript(t, first, "-INVALID\r\n", "-NOMASTER\r\n")}})
@@ -26,7 +27,8 @@ func TestALeaseFallbackKeepsTheFateOfTheFirstRequest(t *testing.T) {
 	}
 }
 
-// leaseScript answers each LEASE with the next reply. After the last, it refuses logins.
+// leaseScript starts a fake node that answers each LEASE with the next of replies. After the last
+// reply, it answers every request with NOAUTH.
 func leaseScript(t *testing.T, replies ...string) (addr string) {
 	var next atomic.Int64
 	return fakeNode(t, func(q wire.Request) []byte {
@@ -41,7 +43,8 @@ func leaseScript(t *testing.T, replies ...string) (addr string) {
 	})
 }
 
-// fakeNode answers the requests of each connection in order.
+// fakeNode starts a server that replies to each request with the result of answer, in order on each
+// connection.
 func fakeNode(t *testing.T, answer func(wire.Request) []byte) (addr string) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)

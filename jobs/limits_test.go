@@ -19,7 +19,7 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// A lease may wait for longer than a reply may take.
+// A lease's Wait may be longer than the client's read timeout.
 func TestLeaseWaitsBeyondTheReadTimeout(t *testing.T) {
 	t.Parallel()
 	c := connect(t, jobs.Options{Addrs: []string{start(t, server.Options{}).Addr()}, Budget: -1})
@@ -42,7 +42,8 @@ func TestLeaseWaitsBeyondTheReadTimeout(t *testing.T) {
 	require.ErrorIs(t, err, jobs.ErrInvalid)
 }
 
-// dropping is a leader that hangs up on each request after the handshake, and counts them.
+// dropping starts a fake leader that closes each connection at the first request after the
+// handshake. requests counts those requests.
 func dropping(t *testing.T) (addr string, requests *atomic.Int32) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)

@@ -10,5 +10,5 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// Short names for what most tests of this package call.
+// Short names for the helpers that most tests of this package call.
 var start, connect = testnode.Start, testnode.Connect

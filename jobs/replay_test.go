@@ -16,8 +16,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// lossy starts a server behind a relay, which cuts the connection instead of passing on the first
-// reply that contains mark.
+// lossy starts a server behind a relay and returns options for connecting to it. The relay drops
+// the first reply that contains mark and cuts the connection.
 func lossy(t *testing.T, mark string) jobs.Options {
 	var dropped atomic.Bool
 	t.Cleanup(func() { require.True(t, dropped.Load()) })
@@ -52,7 +52,8 @@ func TestASubmissionTellsItsOwnReplayFromAnEarlierJob(t *testing.T) {
 	}
 }
 
-// A stopping worker used to abandon its LEASE in flight, whose one-try jobs then failed unrun.
+// Regression test: a stopping worker abandoned its in-flight LEASE, so leased jobs with a single
+// try failed without having run.
 func TestAStoppingWorkerLeavesNoJobLeased(t *testing.T) {
 	o := jobs.Options{Addrs: []string{start(t, server.Options{}).Addr()}}
 	c := connect(t, o)

@@ -195,7 +195,7 @@ func TestWaitSurvivesAFailoverAndBlocksNothing(t *testing.T) {
 	t.Parallel()
 	nodes, addrs := testnode.StartCluster(t, 3)
 	waiter, c := connect(t, jobs.Options{Addrs: addrs, MaxOutage: -1, FailFast: true}), connect(t, jobs.Options{Addrs: addrs, MaxOutage: -1})
-	const count = 600 // more than the pushes that a connection buffers
+	const count = 600 // more than the number of pushes that a connection can buffer
 	for _, err := range c.SubmitAll(t.Context(), func(yield func(jobs.Job) bool) {
 		for i := 0; i < count && yield(jobs.Job{ID: fmt.Sprint(i), Queue: "q"}); i++ {
 		}

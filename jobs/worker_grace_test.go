@@ -11,8 +11,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs"
 )
 
-// The server failed a run 1 s after the job's timeout, while its worker was still stopping it. The
-// output was lost, and the retry overlapped the run.
+// Regression test: the server failed a run 1 s after the job's timeout, while the worker was still
+// stopping it. The output was lost, and the retry overlapped the run.
 func TestTheServerWaitsForAWorkersGracePeriod(t *testing.T) {
 	o, c := single(t)
 	submit(t, c, jobs.Job{ID: "a", Queue: "q", Tries: 1, Timeout: time.Millisecond})
@@ -20,10 +20,11 @@ func TestTheServerWaitsForAWorkersGracePeriod(t *testing.T) {
 	stop := sync.OnceFunc(func() { close(stopped) })
 	defer stop()
 	<-run(t, jobs.Worker{Options: o, Queue: "q", Grace: time.Hour}, func(context.Context, *jobs.Record) ([]byte, error) {
-		<-stopped // a slow cleanup
+		<-stopped // simulates a slow cleanup
 		return []byte("clue"), nil
 	})
-	// The server fails a later run that has the same timeout and no grace period.
+	// As a control, start a later run with the same timeout and no grace period. The server must
+	// fail that run while job "a" keeps running.
 	submit(t, c, jobs.Job{ID: "control", Queue: "other", Tries: 1, Timeout: time.Millisecond})
 	_, err := c.LeaseWith(t.Context(), jobs.Lease{Queue: "other", Count: 1, For: time.Hour}, jobs.LeaseOptions{})
 	require.NoError(t, err)

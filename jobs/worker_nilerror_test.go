@@ -12,7 +12,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/server"
 )
 
-// A nil pointer in an error interface fails the job, although its methods panic.
+// If a handler returns a typed nil pointer as its error, the job fails and the worker survives,
+// although the error's methods panic.
 func TestWorkerSurvivesNilPointerError(t *testing.T) {
 	o := jobs.Options{Addrs: []string{start(t, server.Options{}).Addr()}}
 	c := connect(t, o)

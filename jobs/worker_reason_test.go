@@ -24,7 +24,7 @@ func TestAnErrorBesideAnOutputIsKeptInTheHistory(t *testing.T) {
 	cases := map[string]struct {
 		output string
 		err    error
-		reason string // a pattern
+		reason string // regular expression for the recorded reason
 	}{
 		"failed":    {"log", refused, "^refused$"},
 		"delayed":   {"log", jobs.RetryAfter(time.Hour, refused), "^refused$"},

@@ -14,7 +14,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// run runs a worker until the test ends, and returns the jobs that its Handle got.
+// run runs w with handle until the test ends. The returned channel receives each job passed to
+// handle.
 func run(t *testing.T, w jobs.Worker, handle func(ctx context.Context, j *wire.Record) ([]byte, error)) <-chan wire.Record {
 	got := make(chan wire.Record, 100)
 	w.Handle = func(ctx context.Context, j *wire.Record) ([]byte, error) {
@@ -31,7 +32,7 @@ func run(t *testing.T, w jobs.Worker, handle func(ctx context.Context, j *wire.R
 	return got
 }
 
-// ended waits until the job has ended.
+// ended waits until the job is done, failed or canceled, and returns its record.
 func ended(t *testing.T, c *jobs.Client, id string) *wire.Record {
 	j, err := c.Wait(t.Context(), id)
 	require.NoError(t, err)

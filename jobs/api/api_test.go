@@ -24,8 +24,8 @@ var moment = time.Unix(1_700_000_000, 0)
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// start starts a node and waits for its election. Unlike that of jobd api, the client does not fail
-// fast, which would turn the delays of a busy machine into status 503.
+// start starts a node, waits until it is the leader, and returns a client. Unlike the client of
+// "jobd api", it does not set FailFast, which would turn delays on a busy machine into status 503.
 func start(t *testing.T) *jobs.Client {
 	c := testnode.Connect(t, jobs.Options{Addrs: []string{testnode.Start(t, server.Options{}).Addr()}, ReadTimeout: time.Minute})
 	_, err := c.Stats(t.Context())
@@ -33,7 +33,7 @@ func start(t *testing.T) *jobs.Client {
 	return c
 }
 
-// described returns the paths of openapi.json.
+// described returns the "paths" object of openapi.json, keyed by path and then by method.
 var described = sync.OnceValue(func() map[string]map[string]json.RawMessage {
 	var doc struct {
 		Paths map[string]map[string]json.RawMessage
@@ -53,7 +53,8 @@ type operation struct {
 	Responses   map[string]json.RawMessage
 }
 
-// describedRoute includes the parameters of the route's path.
+// describedRoute returns the operation that openapi.json defines for pattern, including the
+// parameters that all methods of its path share.
 func describedRoute(t *testing.T, pattern string) (o operation) {
 	method, path, _ := strings.Cut(pattern, " ")
 	require.NoError(t, json.Unmarshal(described()[path][strings.ToLower(method)], &o), pattern)
@@ -65,7 +66,8 @@ func describedRoute(t *testing.T, pattern string) (o operation) {
 	return o
 }
 
-// do returns the status, which openapi.json must list, and the fields of the answer.
+// do serves a request and returns the response's status and JSON fields. It fails the test unless
+// openapi.json lists that status for the route.
 func do(t *testing.T, h http.Handler, method, path, body string) (int, map[string]any) {
 	w := httptest.NewRecorder()
 	r := httptest.NewRequestWithContext(t.Context(), method, path, strings.NewReader(body))

@@ -23,7 +23,7 @@ import (
 
 const smallTotal = 2 << 20
 
-// newSmallFixture returns an API with small totals.
+// newSmallFixture returns an API whose memory pools have smallTotal bytes each.
 func newSmallFixture(t *testing.T, patience time.Duration) (fixture, memory) {
 	f, mux := newFixture(t), http.NewServeMux()
 	m := memory{membudget.New(smallTotal, patience), membudget.New(smallTotal, patience), membudget.New(smallTotal, patience)}
@@ -45,7 +45,8 @@ func hasRoom(pool *membudget.Pool, size int) bool {
 	return share.TrySet(size)
 }
 
-// occupy leaves a pool room for a probe but not for a large request. awaitWaiter returns once one waits.
+// occupy fills pool until only a small probe fits, so that a large request must wait. awaitWaiter
+// blocks until a request is waiting, and release frees the memory.
 func occupy(t *testing.T, pool *membudget.Pool) (awaitWaiter, release func()) {
 	const probe = membudget.Small + 1
 	share := pool.NewShare()
@@ -56,7 +57,8 @@ func occupy(t *testing.T, pool *membudget.Pool) (awaitWaiter, release func()) {
 	}, share.Release
 }
 
-// begin starts a request. Its length is unknown unless body is a strings.Reader.
+// begin serves a request in the background and returns a channel for the response. The request has
+// no Content-Length unless body is a strings.Reader.
 func (f fixture) begin(ctx context.Context, method, path string, body io.Reader) <-chan *httptest.ResponseRecorder {
 	done := make(chan *httptest.ResponseRecorder, 1)
 	go func() {
@@ -129,7 +131,7 @@ func TestAStalledUploadYieldsOnlyWhatItHoldsAndOnlyToAWaiter(t *testing.T) {
 	f.want(201, "POST", "/jobs", largeJob("instead"))
 	require.Equal(t, 408, status(stalled))
 
-	require.NoError(t, stall(smallTotal*3/4).Close()) // the cleanup checks that its share returns
+	require.NoError(t, stall(smallTotal*3/4).Close()) // the fixture's cleanup checks that this upload's memory is released
 }
 
 func TestLargeRepliesWaitForMemoryAndSmallOnesDoNot(t *testing.T) {
@@ -161,7 +163,7 @@ func TestNothingIsLeasedWhileARequestWaitsForMemory(t *testing.T) {
 	f, m := newSmallFixture(t, time.Hour)
 	f.want(201, "POST", "/jobs", largeJob("earlier"))
 	require.Len(t, f.lease(`{"queue":"large","lease_ms":3600000}`), 1)
-	for range 40 { // an empty queue says nothing about the size of its jobs
+	for range 40 { // empty leases must not lower the estimate of the queue's job size
 		require.Empty(t, f.lease(`{"queue":"large"}`))
 	}
 	f.want(201, "POST", "/jobs", largeJob("a"))
@@ -211,7 +213,7 @@ func TestALongPollPausesDuringAnOverdraftAndThenGetsItsJob(t *testing.T) {
 		overdraft := m.leases.NewShare()
 		overdraft.Set(smallTotal)
 		overdraft.Release()
-		return !hasRoom(m.leases, membudget.Small+1) // the poll waits for a share
+		return !hasRoom(m.leases, membudget.Small+1) // true once the long poll is waiting for memory
 	}, time.Minute, 10*time.Millisecond)
 	f.submit(jobs.Job{ID: "a", Queue: "q"})
 	release()
@@ -239,7 +241,8 @@ func TestStreamedJobsEqualThoseEncodedAsAWhole(t *testing.T) {
 	const awkward = "é€😀<\u2028\u202e\x7f\xff\x80\x80\x80\x80\xe2\x82"
 	var all []jobs.Record
 	for shift := range len(awkward) {
-		// The first piece ends at each byte of awkward in turn. One value also has further pieces.
+		// Shift the value so that the first piece ends at each byte of awkward in turn. The value
+		// for shift 0 is long enough for several pieces.
 		size := pieceSize + 2*len(awkward)
 		if shift == 0 {
 			size *= 3
@@ -278,7 +281,8 @@ func TestTheResultsOfABatchDoNotRepeatLongInput(t *testing.T) {
 	require.Contains(t, answer, `"id":"xxx`)
 }
 
-// The streams of a connection share one flow-control window, which a body that waits would fill.
+// HTTP/2 streams share their connection's flow-control window. A request body that waited for
+// memory would fill the window and block the other streams.
 func TestABodyOverHTTP2DoesNotBlockItsConnection(t *testing.T) {
 	f, m := newSmallFixture(t, time.Hour)
 	s := httptest.NewUnstartedServer(f.h)

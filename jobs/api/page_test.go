@@ -21,7 +21,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// driver begins a test page that operates the real one in a frame.
+// driver is the common start of the test pages. It loads the real page in an iframe and defines
+// helpers for the script that follows.
 const driver = `<!doctype html><iframe src="/" width="900" height="900"></iframe><script>
 const frame = document.querySelector("iframe")
 const see = what => new Promise(found => {
@@ -160,7 +161,7 @@ func addrOf(t *testing.T, c *jobs.Client) string {
 	return s.Node
 }
 
-// browse runs script in Chromium and returns what it posts to /seen.
+// browse runs script in Chromium and returns the text that the script posts to /seen.
 func browse(t *testing.T, c *jobs.Client, script string) string {
 	chromium, err := exec.LookPath("chromium")
 	if err != nil {
@@ -185,7 +186,7 @@ func browse(t *testing.T, c *jobs.Client, script string) string {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
 	args := []string{chromium, "--headless", "--disable-background-networking", "--disable-gpu", "--disable-dev-shm-usage", "--user-data-dir=" + t.TempDir(), "--remote-debugging-port=0"}
-	if os.Geteuid() == 0 { // else it does not start
+	if os.Geteuid() == 0 { // as root, Chromium starts only without its sandbox
 		args = append(args, "--no-sandbox")
 	}
 	exited := make(chan error, 1)

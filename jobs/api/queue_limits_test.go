@@ -10,7 +10,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs"
 )
 
-// A repeated request id changes nothing, so the answer must not echo the request.
+// A request with a repeated request id changes nothing, so the response must show the current
+// limits and not the requested ones.
 func TestLimitsAnswerShowsWhatIsInForce(t *testing.T) {
 	f := newFixture(t)
 	f.submit(jobs.Job{Queue: "q"}, jobs.Job{Queue: "q"}, jobs.Job{Queue: "q"})

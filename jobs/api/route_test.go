@@ -13,7 +13,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs"
 )
 
-// send returns the whole response to a request with headers, given as names and values.
+// send serves a request and returns the whole response. headers alternates names and values.
 func (f fixture) send(method, path, body string, headers ...string) *httptest.ResponseRecorder {
 	w, r := httptest.NewRecorder(), httptest.NewRequestWithContext(f.t.Context(), method, path, strings.NewReader(body))
 	for i := 0; i < len(headers); i += 2 {

@@ -15,7 +15,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// One stored date beyond the year 9999 made the whole listing an empty 200.
+// Regression test: one stored date after the year 9999 made the whole job listing return status 200
+// with an empty body.
 func TestDatesOutsideRFC3339AreClamped(t *testing.T) {
 	east := time.FixedZone("", 2*60*60)
 	for at, want := range map[time.Time]string{
@@ -33,7 +34,7 @@ func TestDatesOutsideRFC3339AreClamped(t *testing.T) {
 	}
 }
 
-// Converted to nanoseconds, these values wrapped around into the valid range.
+// Regression test: these values overflowed into the valid range when converted to nanoseconds.
 func TestAnOverflowingBackoffIsRejected(t *testing.T) {
 	t.Parallel()
 	h := New(start(t))
@@ -44,7 +45,8 @@ func TestAnOverflowingBackoffIsRejected(t *testing.T) {
 	}
 }
 
-// Browsers drop ".." from a path and JSON cannot carry invalid UTF-8, so such jobs were unreachable.
+// Jobs with unusual ids must be reachable through url_id, because browsers drop ".." from a path
+// and JSON cannot carry invalid UTF-8.
 func TestEveryListedJobCanBeReadRetriedAndCanceled(t *testing.T) {
 	t.Parallel()
 	c := start(t)

@@ -25,7 +25,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// fixture is the API of one node, with a Go client as the witness.
+// fixture is the HTTP API of one node, and a Go client for setting up and checking its jobs.
 type fixture struct {
 	t *testing.T
 	c *jobs.Client
@@ -60,7 +60,8 @@ func (f fixture) lease(body string) (all []map[string]any) {
 	return all
 }
 
-// finish sends a worker's request about a leased job, with further fields after the token.
+// finish posts a worker's verb, such as "done" or "renew", for the leased job j and requires the
+// given status. fields is JSON text that follows the token in the body.
 func (f fixture) finish(status int, j map[string]any, verb, fields string) {
 	f.t.Helper()
 	f.want(status, "POST", fmt.Sprintf("/jobs/%s/%s", j["url_id"], verb), fmt.Sprintf(`{"token":%q%s}`, j["token"], fields))
@@ -75,7 +76,7 @@ func (f fixture) await(id string, state jobs.State) (j *jobs.Record) {
 	return j
 }
 
-// poll starts a long poll and delivers its response body.
+// poll starts a long poll in the background and sends its response body to bodies.
 func (f fixture) poll(ctx context.Context, bodies chan<- string, fields string) {
 	go func() {
 		w := httptest.NewRecorder()
@@ -89,7 +90,7 @@ func TestABinaryJobIsLeasedRenewedAndCompleted(t *testing.T) {
 	payload := bytes.Repeat([]byte{0xff, 0}, wire.MaxPayload/2)
 	encoded := base64.StdEncoding.EncodeToString(payload)
 	f.want(201, "POST", "/jobs", "\ufeff"+`{"id":"a","payload_base64":"`+encoded+`"}`)
-	j := f.lease(`{"worker":"w","lease_ms":1200000}`)[0] // it must outlast a slow machine
+	j := f.lease(`{"worker":"w","lease_ms":1200000}`)[0] // long enough not to expire on a slow machine
 	require.True(t, encoded == j["payload_base64"])
 	running := f.await("a", jobs.Running)
 	require.True(t, bytes.Equal(payload, running.Payload))
@@ -134,7 +135,7 @@ func TestARequestIDMakesALeaseIdempotentForItsWorker(t *testing.T) {
 	f := newFixture(t)
 	f.submit(jobs.Job{ID: "a", Queue: "default", Tries: 1}, jobs.Job{ID: "b", Queue: "default"})
 	first := f.lease(`{"worker":"w","request_id":"1"}`)
-	f.h = New(f.c) // another API process
+	f.h = New(f.c) // simulates a second API process
 	require.Equal(t, first, f.lease(`{"worker":"w","request_id":"1"}`))
 	require.Equal(t, "b", f.lease(`{"worker":"other","request_id":"1"}`)[0]["id"])
 }
@@ -203,7 +204,7 @@ func TestThePythonExampleWorks(t *testing.T) {
 	lose <- struct{}{}
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		select {
-		case <-lose: // the first lease runs, but its response is lost
+		case <-lose: // execute the first lease request, but drop its response
 			f.h.ServeHTTP(httptest.NewRecorder(), r)
 			panic(http.ErrAbortHandler)
 		default:
@@ -250,7 +251,8 @@ worker.work(sys.argv[1], ["q"])`
 	require.NotZero(t, j.Started)
 }
 
-// The example falls back as jobs.Worker does when a cluster is too old for a request.
+// Like jobs.Worker, the Python example falls back to older requests if the cluster is too old for a
+// newer one.
 func TestThePythonExampleGoesOnAfterA501(t *testing.T) {
 	python, err := exec.LookPath("python3")
 	if err != nil {

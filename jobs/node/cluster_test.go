@@ -25,7 +25,7 @@ type cluster struct {
 	t     *testing.T
 	peers []string
 	dirs  map[string]string
-	disks map[string]vfs.FS                             // default the real one
+	disks map[string]vfs.FS                             // by node address; a node without an entry uses the real disk
 	taps  atomic.Pointer[func(link, net.Conn) net.Conn] // wraps the dialer's end of new connections
 	wg    sync.WaitGroup
 	mu    struct {
@@ -55,7 +55,7 @@ func newCluster(t *testing.T, peers ...string) *cluster {
 	return c
 }
 
-// three returns a serving cluster of a, b and c.
+// three starts a cluster of the nodes a, b and c, and waits until all are ready.
 func three(t *testing.T) *cluster {
 	c := newCluster(t, "a", "b", "c")
 	c.start(c.peers...)
@@ -120,7 +120,8 @@ func (c *cluster) dial(l link) (net.Conn, error) {
 
 func (c *cluster) tap(wrap func(link, net.Conn) net.Conn) { c.taps.Store(&wrap) }
 
-// sever resets and refuses the connections that from makes, or allows them again.
+// sever closes the connections dialed by node from to node to. If cut is true, later dials on that
+// link are refused; otherwise they are allowed again.
 func (c *cluster) sever(from, to string, cut bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

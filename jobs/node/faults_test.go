@@ -29,7 +29,7 @@ func TestRandomFaultsLoseNothingAndHeal(t *testing.T) {
 func randomFaults(c *cluster, rnd *rand.Rand) {
 	defer time.AfterFunc(5*time.Minute, func() { panic("no progress:\n" + c.log()) }).Stop()
 	var acked []string
-	wiped := "" // at most one node is without its history
+	wiped := "" // the node that is recovering from a wipe; at most one at a time
 	for step := range 80 {
 		if n := c.node(wiped); n != nil && n.Ready() == nil {
 			wiped = ""
@@ -51,7 +51,7 @@ func randomFaults(c *cluster, rnd *rand.Rand) {
 			config := r.ReloadableConfig()
 			config.TrailingLogs = rnd.Uint64N(3)
 			require.NoError(c.t, r.ReloadConfig(config))
-			_ = r.Snapshot().Error() // there may be nothing new
+			_ = r.Snapshot().Error() // fails if there are no new entries since the last snapshot
 		default:
 			c.sever(addr, c.peers[rnd.IntN(3)], kind == 3)
 		}

@@ -18,7 +18,7 @@ import (
 // filteredConn lets a test change or drop the replies on a connection.
 type filteredConn struct {
 	net.Conn
-	request []byte // the latest
+	request []byte // the most recent write
 	filter  func(request, reply []byte) error
 }
 
@@ -41,7 +41,7 @@ func (c *cluster) filterReplies(filter func(l link, request, reply []byte) error
 	})
 }
 
-// A removal is final, even if the node never got the reply to its request for admission.
+// A removal is final, even if the node never received the reply to its join request.
 func TestARemovedNodeStaysOutAfterALostJoinReply(t *testing.T) {
 	for _, witness := range []string{"its own log", "the leader's log"} {
 		t.Run(witness, func(t *testing.T) {
@@ -80,8 +80,9 @@ func TestARemovedNodeStaysOutAfterALostJoinReply(t *testing.T) {
 	}
 }
 
-// Between the removal of a member and the addition of its successor, all members are upgraded. The
-// version must not rise then, because the successor may be an older node.
+// While the only older node is being replaced, all remaining members support the newest version.
+// The cluster version must not rise in that interval, because the replacement may also be an older
+// node.
 func TestTheVersionHoldsWhileAnOlderNodeIsReplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, "a", "b", "c")
@@ -92,7 +93,7 @@ func TestTheVersionHoldsWhileAnOlderNodeIsReplaced(t *testing.T) {
 				copy(reply[i:], version(rules.Newest-1))
 			}
 			if slow.Load() && bytes.Contains(request, []byte("Entries")) {
-				time.Sleep(300 * time.Millisecond) // the removal outlasts the interval of version checks
+				time.Sleep(300 * time.Millisecond) // make the removal take longer than the interval between version checks
 			}
 			return nil
 		})

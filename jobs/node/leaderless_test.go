@@ -10,7 +10,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/internal/peer"
 )
 
-// The advice follows the cause, and names jobd recover only when no wait can restore the quorum.
+// A node without a leader gives advice that depends on the cause. It suggests "jobd recover" only
+// if waiting cannot restore the quorum.
 func TestAdviceWithoutALeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := three(t)

@@ -18,10 +18,11 @@ import (
 
 const packet = 1400
 
-// delay is how long a packet of that size takes on a link.
+// delay returns how long a packet of the given size takes to cross link l.
 type delay func(l link, size int) time.Duration
 
-// slowConn accepts every write at once, like deep buffers on the way, and delivers it in packets.
+// slowConn simulates a slow link with large buffers. Write queues its data, and a goroutine
+// delivers the data in packets.
 type slowConn struct {
 	net.Conn
 	writes chan []byte
@@ -60,8 +61,9 @@ func slowLinks(t *testing.T) (*cluster, func(delay)) {
 						if d := current.Load(); d != nil {
 							delay = (*d)(l, len(p))
 						}
-						// Timers that are already due run on their own goroutines. Two of them at
-						// once in a bubble crash the race detector of Go 1.26.
+						// Skip the timer if there is no delay. Timers that are already due run on
+						// their own goroutines, and two at once in a synctest bubble crash the race
+						// detector of Go 1.26.
 						if delay > 0 && !pause(s.ctx, delay) {
 							return
 						}
@@ -80,7 +82,7 @@ func slowLinks(t *testing.T) (*cluster, func(delay)) {
 	return c, func(d delay) { current.Store(&d) }
 }
 
-// thin limits the links to those nodes to a rate in bytes per second.
+// thin returns a delay that limits the links to the given nodes to rate bytes per second.
 func thin(rate int, to ...string) delay {
 	return func(l link, size int) time.Duration {
 		if !slices.Contains(to, l.to) {
@@ -90,7 +92,7 @@ func thin(rate int, to ...string) delay {
 	}
 }
 
-// losesLargePackets stalls the matching connections at their first full packet.
+// losesLargePackets returns a delay that stalls the matching links at their first full-size packet.
 func losesLargePackets(match func(link) bool) delay {
 	return func(l link, size int) time.Duration {
 		if match(l) && size == packet {
@@ -105,7 +107,8 @@ func (c *cluster) jobsOn(addr string) (jobs int) {
 	return jobs
 }
 
-// A transfer may take any time while it moves, and the follower is ready only after it.
+// Catching up has no time limit as long as data keeps arriving. The follower becomes ready only
+// after it has caught up.
 func TestAFollowerOnAThinLinkCatchesUpAndOnlyThenIsReady(t *testing.T) {
 	for _, by := range []string{"entries", "snapshot"} {
 		t.Run(by, func(t *testing.T) {
@@ -197,7 +200,8 @@ func TestALeaderWhoseCommitsAreSlowButMovingStays(t *testing.T) {
 	})
 }
 
-// An append that has waited in the network says nothing about the leader's present commit index.
+// An append that was delayed in the network carries a stale commit index, so a follower must not
+// conclude from it that it has caught up.
 func TestADelayedAppendDoesNotMakeAFollowerReady(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const jobs = 8

@@ -14,10 +14,11 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// elections is long enough for several of them.
+// elections is enough time for several elections.
 const elections = 10 * time.Second
 
-// A wiped node used to vote as its predecessor, and so elected a follower that had missed jobs.
+// Regression test: a wiped node voted under its previous identity, and so elected a follower that
+// lacked acknowledged jobs.
 func TestAWipedNodeDoesNotElectALaggingOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := three(t)
@@ -43,7 +44,7 @@ func TestAReplacementThatIsNotAdmittedYetDoesNotVoteEither(t *testing.T) {
 		c.sever("a", "b", true)
 		c.start("b")
 		c.until(func() bool { return c.node("b").raft.Load() != nil })
-		for _, target := range []string{string(old), ""} { // version 1 names none
+		for _, target := range []string{string(old), ""} { // a version 1 node sends no target id
 			require.ErrorIs(t, c.node("c").client().Call(t.Context(), "b", peer.Log, "c", target), wire.Conflict)
 		}
 		c.kill("a")
@@ -168,7 +169,7 @@ func TestARecoveredClusterTakesANodeWithoutHistoryButNoOldMember(t *testing.T) {
 		c := three(t)
 		c.kill("c")
 		c.wipe("b")
-		c.start("b") // while a still claims to lead
+		c.start("b") // node a still considers itself the leader
 		c.until(func() bool { return c.node("b").raft.Load() != nil })
 		c.kill("a", "b")
 		_, err := Recover(c.dirs["a"])

@@ -9,8 +9,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// When the reply to the first entries after a snapshot was lost, the follower rejected the retry,
-// and the leader then searched backward through its whole log, one entry per request.
+// Regression test: when the reply to the first entries after a snapshot was lost, the follower
+// rejected the retry. The leader then searched backward through its whole log, one entry per
+// request.
 func TestAFollowerAcceptsARetryOfTheEntriesAfterItsSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := three(t)
@@ -46,7 +47,7 @@ func TestAFollowerContinuesAfterASnapshotThatContradictsItsLog(t *testing.T) {
 		require.NoError(t, leader.store.DeleteRange(0, leader.store.SnapshotIndex()))
 		require.Less(t, leader.store.SnapshotIndex(), stale)
 
-		c.sever("a", leader.o.Addr, true) // its request for admission would add an entry
+		c.sever("a", leader.o.Addr, true) // a join request from node a would add a log entry
 		c.start("a")
 		a = c.node("a")
 		c.until(func() bool { return a.store.SnapshotIndex() == leader.store.SnapshotIndex() })

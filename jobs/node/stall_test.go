@@ -11,7 +11,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// hangingDisk makes that node's syncs hang from the call of hang until that of release.
+// hangingDisk wraps the disk of node addr. After hang is called, its syncs block until release is
+// called.
 func (c *cluster) hangingDisk(addr string) (hang, release func()) {
 	var hanging atomic.Bool
 	released := make(chan struct{})
@@ -26,12 +27,14 @@ func (c *cluster) hangingDisk(addr string) (hang, release func()) {
 	return func() { hanging.Store(true) }, release
 }
 
-// These run in real time: virtual time stands still while a goroutine waits for the store's lock.
+// These subtests run in real time, because synctest's clock does not advance while a goroutine
+// waits for the store's lock.
 func TestAStalledDisk(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits for the stall limit")
 	}
-	// stalled starts a cluster, and lets a submit run into the hanging disk of one node.
+	// stalled starts a cluster, blocks the disk of node a, submits a job, and waits until that node
+	// reports the stall.
 	stalled := func(t *testing.T, leader bool, peers ...string) (c *cluster, n *Node, result chan error, release func()) {
 		t.Parallel()
 		c, result = inMemory(t), make(chan error, 1)

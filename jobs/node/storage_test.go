@@ -17,7 +17,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// threeInMemory is three on simulated disks.
+// threeInMemory starts the nodes a, b and c on simulated disks, and waits until all are ready.
 func threeInMemory(t *testing.T) *cluster {
 	c := inMemory(t)
 	c.start(c.peers...)
@@ -25,7 +25,7 @@ func threeInMemory(t *testing.T) *cluster {
 	return c
 }
 
-// inMemory prepares a, b and c on simulated disks.
+// inMemory returns a cluster of the nodes a, b and c on simulated disks, without starting them.
 func inMemory(t *testing.T) *cluster {
 	c := newCluster(t, "a", "b", "c")
 	c.disks = map[string]vfs.FS{}
@@ -56,7 +56,7 @@ func TestAJobSurvivesAPowerCutOnAllNodesRightAfterItsAcknowledgement(t *testing.
 				c.disks[addr] = c.disks[addr].(*vfs.MemFS).CrashClone(vfs.CrashCloneCfg{})
 			}
 			c.kill(c.peers...)
-			c.start(c.peers[round%3], c.peers[(round+1)%3]) // any majority has it
+			c.start(c.peers[round%3], c.peers[(round+1)%3]) // any two nodes must have the job
 			for i := range round + 1 {
 				require.Equal(t, sized(i, 10_000).Payload, c.job(fmt.Sprint(i)).Payload)
 			}

@@ -26,8 +26,8 @@ func (c *cluster) slowDisks() (set func(time.Duration)) {
 	return func(d time.Duration) { delay.Store(int64(d)) }
 }
 
-// A vote takes three or four syncs, which here is more than the longest initial timeout. This runs
-// in real time, like TestAStalledDisk.
+// A vote needs three or four syncs, which on these disks take longer than the longest initial
+// election timeout. The test runs in real time, like TestAStalledDisk.
 func TestElectionSucceedsOnSlowDisks(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits for several elections")
@@ -57,7 +57,7 @@ func TestElectionSucceedsOnSlowDisks(t *testing.T) {
 			})
 			require.NotContains(t, c.log(), "jobd recover")
 			for _, addr := range c.peers {
-				if n := c.node(addr); n != nil { // the next failover is as fast as the first
+				if n := c.node(addr); n != nil { // the timeouts must return to their configured value
 					c.until(func() bool {
 						config := n.raft.Load().ReloadableConfig()
 						return config.HeartbeatTimeout == failover && config.ElectionTimeout == failover
@@ -68,7 +68,8 @@ func TestElectionSucceedsOnSlowDisks(t *testing.T) {
 	}
 }
 
-// Without a quorum there are no rounds, so a long partition must not delay the election after it.
+// No election rounds start without a quorum, so a long partition must not delay the election that
+// follows it.
 func TestPartitionDoesNotSlowTheNextElection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := threeInMemory(t)

@@ -11,8 +11,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// Raft's main loop reads a snapshot without a deadline. When the sender froze, the receiver could
-// neither vote nor append again, so one failed node of three stopped the cluster.
+// Regression test: Raft's main loop reads a snapshot without a deadline. When the sender froze, the
+// receiver could no longer vote or append, so one failed node out of three stopped the cluster.
 func TestAFollowerAbandonsAStalledSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := threeInMemory(t)

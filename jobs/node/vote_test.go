@@ -28,7 +28,8 @@ func (c *cluster) elect(addr string) {
 	})
 }
 
-// staleVote returns a stopped cluster in which b's latest vote went to a, and a lacks a job.
+// staleVote returns a stopped cluster in which node b last voted for node a, and node a lacks an
+// acknowledged job.
 func staleVote(t *testing.T) *cluster {
 	c := threeInMemory(t)
 	c.kill("c")
@@ -47,7 +48,8 @@ func staleVote(t *testing.T) *cluster {
 	return c
 }
 
-// requireStaleNodeLoses lets a ask b for its vote, without a pre-vote.
+// requireStaleNodeLoses makes node a request node b's vote without a pre-vote, and checks that the
+// acknowledged job, which node a lacks, survives.
 func (c *cluster) requireStaleNodeLoses() {
 	c.start("a", "b")
 	c.node("a").transport.Campaign()
@@ -57,13 +59,13 @@ func (c *cluster) requireStaleNodeLoses() {
 	require.NotNil(c.t, c.job("acknowledged"))
 }
 
-// fuse is a disk that loses power before a chosen write.
+// fuse injects a power cut into a disk just before a chosen write.
 type fuse struct {
 	sync.Mutex
 	disk  *vfs.MemFS
 	rnd   *rand.Rand
-	left  int        // writes until then; 0 = not armed
-	after *vfs.MemFS // what the power cut has left
+	left  int        // counts writes down to the power cut; 0 or less if not armed
+	after *vfs.MemFS // disk contents after the power cut; nil until then
 }
 
 func (f *fuse) inject(op errorfs.Op) error {
@@ -81,7 +83,8 @@ func (f *fuse) inject(op errorfs.Op) error {
 	return nil
 }
 
-// burn arms the fuse while f runs, and returns nil if it did not blow.
+// burn calls do with a power cut scheduled before write number writes. It returns the disk contents
+// after the cut, or nil if do made fewer writes.
 func (f *fuse) burn(writes int, do func()) *vfs.MemFS {
 	f.Lock()
 	f.left = writes
@@ -123,7 +126,8 @@ func TestAnElectionSurvivesACrashAtEveryWrite(t *testing.T) {
 	}
 }
 
-// Earlier releases could leave a vote's new term beside the previous candidate.
+// Earlier releases could crash while storing a vote, leaving the new term paired with the previous
+// candidate.
 func TestAVoteThatAReleaseLeftTornIsNotRepeated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := staleVote(t)

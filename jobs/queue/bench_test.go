@@ -11,7 +11,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// BenchmarkRecovery is what a node that starts does for each job, of 100 bytes: out of the log, or out of a snapshot.
+// BenchmarkRecovery measures a node's startup cost per job with a 100-byte payload, when replaying
+// the log and when reading a snapshot.
 func BenchmarkRecovery(b *testing.B) {
 	filled := func(b *testing.B) (s *State, took time.Duration) {
 		s = New()

@@ -13,7 +13,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// A snapshot that is taken in steps equals one taken at once, whatever happens between the steps.
+// An incremental snapshot equals one taken all at once at its start, whichever requests are applied
+// between its steps.
 func TestASnapshotInStepsIgnoresLaterChanges(t *testing.T) {
 	for seed := range uint64(40) {
 		r, rnd := newRig(t), rand.New(rand.NewPCG(seed, 1))

@@ -10,7 +10,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// jump is an outage or a clock jump that the leader noticed.
+// jump moves the clock by d and applies an entry with Resume set, as a leader does after an outage
+// or a clock jump.
 func (r *rig) jump(d time.Duration) {
 	r.at = r.at.Add(d)
 	_, err := r.Apply(nil, Header{Now: r.at, Version: rules.Newest, Resume: true}.Append(nil))

@@ -40,7 +40,8 @@ func TestIndexSetMatchesASortedSlice(t *testing.T) {
 	}
 }
 
-// crowded has more jobs than a bulk step covers, in all states, and a few of the queue "rare".
+// crowded returns a state with more jobs than one bulk step visits. The jobs are in several states,
+// and five of them are in the queue "rare".
 func crowded(t *testing.T) *rig {
 	r := newRig(t)
 	var all []wire.Request
@@ -64,12 +65,13 @@ func crowded(t *testing.T) *rig {
 	return r
 }
 
-// A page is full however many other jobs lie between its matches, and takes no look at those.
+// List fills a page however many other jobs lie between the matches, and does not visit those other
+// jobs.
 func TestListVisitsOnlyItsMatches(t *testing.T) {
 	r := crowded(t)
 	for _, j := range r.jobs {
 		if j.state == waiting && j.queue.Name == "q" {
-			j.queue = nil // a visit would panic
+			j.queue = nil // List would panic if it visited this job
 		}
 	}
 	for q, want := range map[wire.List]int{
@@ -83,7 +85,8 @@ func TestListVisitsOnlyItsMatches(t *testing.T) {
 	}
 }
 
-// scanStep is the definition of a bulk step in version 3, which every replica must follow.
+// scanStep computes the expected result of a bulk step by scanning all jobs. This is the version 3
+// rule, which every replica must follow.
 func scanStep(s *State, q wire.Bulk) (p wire.Progress) {
 	if p.Last = cmp.Or(q.Last, s.last); !q.Cancel {
 		q.State = wire.Failed

@@ -42,7 +42,8 @@ func TestALostLeaseReplyNeitherExceedsTheLimitNorSpendsATry(t *testing.T) {
 	require.Equal(t, 1, again.Runs)
 }
 
-// Workers lease whenever they are woken, and the leader ticks every 50 ms if an entry is overdue.
+// The test simulates workers that lease on every event, and a leader that checks every 50 ms
+// whether the state is overdue and then applies an empty entry.
 func TestARateIsReachedAndNotExceeded(t *testing.T) {
 	for _, rate := range []float64{0.5, 7, 90} {
 		r, started := limited(t, 5+int(11*rate), wire.QueueLimits{Rate: rate}), 0

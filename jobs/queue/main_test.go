@@ -12,7 +12,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// rig applies single requests at a time of its own.
+// rig applies requests to a State, using a clock that the test controls.
 type rig struct {
 	t *testing.T
 	*State
@@ -33,7 +33,7 @@ func (r *rig) apply(all ...wire.Request) []byte {
 	}
 	replies, err := r.Apply(nil, entry)
 	require.NoError(r.t, err)
-	clear(entry) // it belongs to the log
+	clear(entry) // the State must not keep references into the entry
 	return replies
 }
 
@@ -42,7 +42,7 @@ func (r *rig) submit(j wire.Job) error {
 	return err
 }
 
-// lease returns the next job of queue q for a minute; an empty one when there is none.
+// lease leases the next job of queue "q" for a minute. It returns a zero Record if no job is ready.
 func (r *rig) lease(worker string) wire.Record {
 	jobs, err := wire.ReadJobs(r.apply(wire.Lease{Queue: "q", Worker: worker, Count: 1, For: time.Minute}))
 	require.NoError(r.t, err)

@@ -13,27 +13,27 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// model is the same by looking at every job each time.
+// model is a simple reference implementation of State that scans all jobs for each operation.
 type model struct {
 	now  time.Time
 	last uint64
 	jobs []*modelJob
 
-	limits   wire.QueueLimits // of the only queue
-	next     time.Time        // of the next start on schedule
-	replaced map[string]bool  // job id and request id
+	limits   wire.QueueLimits // limits of "q", the model's only queue
+	next     time.Time        // time at which the rate limit schedules the next run
+	replaced map[string]bool  // replaced jobs, keyed by job id + REPLACE request id
 }
 
 type modelJob struct {
 	wire.Record
-	text    string // its payload, also when it has ended
+	text    string // payload, kept after the job has ended
 	again   time.Time
 	forget  time.Time
 	spoken  uint64
-	ready   time.Time // since when; zero unless a worker may have it
-	request string    // of its REPLACE
+	ready   time.Time // when the job became ready to lease; zero if it is not ready
+	request string    // request id of the REPLACE that created the job, if any
 	snoozed bool
-	turn    uint64 // among the ready jobs of its priority
+	turn    uint64 // position among the ready jobs of the same priority
 }
 
 func (m *model) find(id string) *modelJob {
@@ -65,7 +65,7 @@ func (m *model) wait(j *modelJob, until time.Time) {
 	}
 }
 
-// fail ends a run, and reports whether the job has tries left.
+// fail records a failed run, and reports whether the job has tries left.
 func (m *model) fail(j *modelJob, output string) bool {
 	j.Errors = append(j.Errors, wire.RunError{Run: j.Runs, At: m.now, Output: []byte(output)})
 	if j.Errors = j.Errors[max(0, len(j.Errors)-wire.MaxErrors):]; j.FailingSince.IsZero() {
@@ -83,7 +83,7 @@ func (m *model) mayStart() bool { return m.hasSlot() && m.next.Sub(m.now) <= 100
 
 func (m *model) interval() time.Duration { return time.Duration(float64(time.Second) / m.limits.Rate) }
 
-// queue returns the present counts, without the totals.
+// queue returns the expected statistics of the queue, without the cumulative totals.
 func (m *model) queue() wire.Queue {
 	q := wire.Queue{Name: "q", Limits: m.limits}
 	earliest := func(of *time.Time, at time.Time) {
@@ -111,7 +111,8 @@ func (m *model) queue() wire.Queue {
 	return q
 }
 
-// requireSame compares the counts, and the histories in lists of small pages.
+// requireSame checks that s matches the model in its queue statistics and its job histories, which
+// it lists in small pages.
 func (m *model) requireSame(t *testing.T, s *State, at string) {
 	got := append(s.Queues(), wire.Queue{Name: "q"})[0]
 	got.Submitted, got.Done, got.Failures = 0, 0, 0
@@ -158,7 +159,8 @@ func (m *model) tick(now time.Time) {
 	m.jobs = slices.DeleteFunc(m.jobs, func(j *modelJob) bool { return j.State.HasEnded() && !j.forget.After(now) })
 }
 
-// run returns the first word of the reply, or what was leased.
+// run applies q to the model. It returns the first word of the expected reply or, for a lease, a
+// description of the leased jobs.
 func (m *model) run(q wire.Request) string {
 	switch q := q.(type) {
 	case wire.Submit:
@@ -342,7 +344,7 @@ func TestRandomProgramsDoWhatTheModelSaysOnEveryReplica(t *testing.T) {
 			same, err := replica.Apply(nil, q.Append(AppendEntry(nil, r.at)))
 			require.NoError(t, err)
 			require.Equal(t, string(reply), string(same), "seed %d, step %d", seed, step)
-			switch step % 100 { // the replica goes on from a snapshot
+			switch step % 100 { // periodically restore the replica from its own snapshot
 			case 25:
 				replica = saved(t, replica)
 			case 75:

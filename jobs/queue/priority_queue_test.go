@@ -39,7 +39,7 @@ func TestALineAlwaysYieldsItsLeastJob(t *testing.T) {
 	}
 }
 
-// The default limit on records is computed from these sizes.
+// The default limit on the number of records is computed from these struct sizes.
 func TestAJobStaysWithinItsSizeClass(t *testing.T) {
 	require.LessOrEqual(t, int(unsafe.Sizeof(job{})), 112)
 	require.LessOrEqual(t, int(unsafe.Sizeof(details{})), 80)

@@ -13,7 +13,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// This covers what the model lacks: several queues, repeated and unconfirmed leases, timeouts and clock steps.
+// This test covers cases that the model test omits: several queues, repeated and unconfirmed
+// leases, timeouts and clock jumps.
 func TestLimitsHoldAndARestoredReplicaAgreesUnderRepeatedRequests(t *testing.T) {
 	queues := []string{"q", "r"}
 	for seed := range uint64(5) {

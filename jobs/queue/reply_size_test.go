@@ -11,7 +11,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// The limit of a lease or page counts every byte of its records. Earlier versions replay with their own rule.
+// The size limit of a lease reply or a page counts every byte of its records. Log entries of
+// earlier versions are replayed with their original limit.
 func TestAReplyEndsWithTheJobThatExceedsItsLimit(t *testing.T) {
 	long := strings.Repeat("n", wire.MaxID)
 	lease := wire.Lease{Queue: long, Worker: long, Count: wire.MaxCount, For: time.Minute}

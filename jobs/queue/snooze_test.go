@@ -33,8 +33,8 @@ var reopenings = map[string]func(*testing.T, *State) *State{
 	},
 }
 
-// A step of a script is an action and a job id of one letter, or "wait" for one second. Jobs with a
-// capital letter have a higher priority.
+// Each step of a script is an action and a one-letter job id, "version N", or "wait", which
+// advances the clock by one second. Jobs with an uppercase id have a higher priority.
 func TestOrderAfterSnooze(t *testing.T) {
 	for _, c := range []struct{ name, script, want string }{
 		{"behind ready jobs", "submit a, submit b, lease a, snooze a, submit c, wait", "bca"},
@@ -59,7 +59,8 @@ func TestOrderAfterSnooze(t *testing.T) {
 	}
 }
 
-// leaseOrder reopens the State after each step, and returns the ids that a lease gets in the end.
+// leaseOrder runs script, reopening the State after each step. It then leases all ready jobs and
+// returns their ids in order.
 func leaseOrder(t *testing.T, script string, reopen func(*testing.T, *State) *State) (order string) {
 	s, h, tokens := New(), Header{Now: time.UnixMilli(1_700_000_000_000), Version: 5}, map[string]uint64{}
 	apply := func(q wire.Request) []byte {
@@ -117,7 +118,7 @@ func leaseOrder(t *testing.T, script string, reopen func(*testing.T, *State) *St
 	return lease(wire.MaxCount)
 }
 
-// Snoozing jobs that use up a queue's rate must not keep a ready job from its turn.
+// Jobs that snooze repeatedly and use up a queue's rate limit must not starve the other ready jobs.
 func TestSnoozingJobsDoNotStarveAReadyJob(t *testing.T) {
 	r := newRig(t)
 	require.NoError(t, r.do(wire.Limit{Queue: "q", QueueLimits: wire.QueueLimits{Rate: 5}}))

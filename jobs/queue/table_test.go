@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// collidingIDs returns two ids with one hash, after about 80,000 tries.
+// collidingIDs returns two ids with the same hash. The search takes about 80,000 attempts.
 func collidingIDs() []string {
 	seen := map[uint32]string{}
 	for i := 0; ; i++ {

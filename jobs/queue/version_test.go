@@ -70,7 +70,8 @@ func TestEveryFlippedBitAndEveryTruncationOfABackupIsRefused(t *testing.T) {
 	}
 }
 
-// A node of version 3 reads neither the history nor the fields that hold it.
+// Version 3 entries must record no job history, because a version 3 node cannot read the snapshot
+// fields that hold it.
 func TestVersion3RecordsNoHistory(t *testing.T) {
 	r := newRig(t)
 	for _, q := range []wire.Request{

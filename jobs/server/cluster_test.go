@@ -63,7 +63,8 @@ func TestJobsSurviveTheirPrimaryAndALostDisk(t *testing.T) {
 	}
 }
 
-// waitForNodes waits until the cluster has so many nodes, all of which have its log.
+// waitForNodes waits until the cluster's stats list n nodes. A node is listed only once it has
+// caught up with the log.
 func waitForNodes(t *testing.T, c *client, n int) {
 	require.Eventually(t, func() bool {
 		stats, err := wire.ReadStats(c.do(wire.GetStats{}))
@@ -80,7 +81,7 @@ func TestASingleNodeBecomesAClusterWhileItServes(t *testing.T) {
 	c := primary(t, one)
 	_, err := wire.ReadIndex(c.do(work("a")))
 	require.NoError(t, err)
-	addrs := append(testserver.FreeAddrs(t, 2), one.Addr()) // the first of the list founds nothing: there is a cluster
+	addrs := append(testserver.FreeAddrs(t, 2), one.Addr()) // the first peer must join the existing cluster, not found a new one
 	for i := range 2 {
 		o.Addr, o.Peers = addrs[i], addrs
 		other := start(t, o)

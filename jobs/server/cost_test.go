@@ -13,7 +13,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// Ending a job does not touch a member that has not subscribed to it: here that would block.
+// Ending a job must not touch a member that is not subscribed to its queue. The test holds the
+// member's lock, so any access would block.
 func TestEventsVisitOnlySubscribers(t *testing.T) {
 	t.Parallel()
 	s := start(t, Options{})
@@ -81,7 +82,8 @@ func TestASlowReadDelaysNoSubmit(t *testing.T) {
 	}))
 }
 
-// Scattered survivors do not keep their neighbors' space: a node needs twice its payloads, and 4 MiB of log.
+// The space of canceled jobs is reclaimed even if live jobs are scattered among them. A node needs
+// at most twice the size of its live payloads, plus 4 MiB of log.
 func TestSparseSurvivorsFitTheDocumentedBound(t *testing.T) {
 	if testing.Short() {
 		t.Skip("writes 40 MB")

@@ -73,7 +73,7 @@ func TestAnInterruptedBackupIsAnHTTPError(t *testing.T) {
 	t.Parallel()
 	s := start(t, Options{})
 	c := primary(t, s)
-	for i := range 32 { // more than the sockets buffer
+	for i := range 32 { // more data than the socket buffers hold
 		c.do(wire.Submit{Job: wire.Job{ID: fmt.Sprint(i), Queue: "q", Payload: make([]byte, wire.MaxPayload)}})
 	}
 	reply, err := http.Get("http://" + s.Addr() + "/backup")

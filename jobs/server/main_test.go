@@ -77,7 +77,7 @@ func (c *client) do(q wire.Request) []byte {
 	return c.next()
 }
 
-// start starts a server, and closes it with the test.
+// start starts a server and closes it when the test ends.
 func start(t *testing.T, o Options) *Server {
 	if o.Dir == "" {
 		o.Dir = t.TempDir()
@@ -87,7 +87,7 @@ func start(t *testing.T, o Options) *Server {
 	}
 	o.Log = slog.New(slog.DiscardHandler)
 	if o.Failover == 0 {
-		o.Failover = 2 * time.Second // the machine may be busy
+		o.Failover = 2 * time.Second // long enough for a busy machine
 	}
 	s, err := Start(o)
 	require.NoError(t, err)
@@ -95,8 +95,8 @@ func start(t *testing.T, o Options) *Server {
 	return s
 }
 
-// primary waits until one of the servers is the primary and returns a connection that it has
-// welcomed.
+// primary waits until one of the servers is the leader, and returns a connection to it that has
+// completed HELLO.
 func primary(t *testing.T, all ...*Server) *client {
 	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
 		for _, s := range all {

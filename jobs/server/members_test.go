@@ -48,7 +48,7 @@ func TestWhoDoesNotTakeItsPushesIsToldOfTheGapAndHoldsUpNobody(t *testing.T) {
 	t.Parallel()
 	s := start(t, Options{})
 	other := primary(t, s)
-	here, there := net.Pipe() // holds no bytes
+	here, there := net.Pipe() // unbuffered, so the server's writes block until the test reads
 	defer here.Close()
 	s.wg.Go(func() { s.serveConn(there) })
 	m := &client{t: t, Conn: here, scanner: newScanner()}

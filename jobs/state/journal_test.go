@@ -40,7 +40,7 @@ func filled(t *testing.T) string {
 	j.Again(5)
 	j.Twice(9)
 	j.Allow(3)
-	j.Sending(15, 0x1) // announced before
+	j.Sending(15, 0x1) // no effect: line 15 is already covered
 	require.NoError(t, j.Flush())
 	j.Acked(5, 5)
 	j.Free(7)
@@ -99,7 +99,7 @@ func TestAFileThatEndsAtAnyByteCountsUpToItsLastWholeLine(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "state")
 		require.NoError(t, os.WriteFile(path, whole[:n], 0o600))
 		if n%7 > 0 && n > 0 && whole[n-1] != '\n' && (n == len(whole) || whole[n] != '\n') {
-			continue // around the ends of lines each byte is tried
+			continue // test every offset next to a newline, and every seventh elsewhere
 		}
 		kept := 0
 		for _, l := range lines {
@@ -148,7 +148,7 @@ func TestAnotherFileIsRefusedAndLeftAlone(t *testing.T) {
 	for _, content := range []string{"a job\n", "j", "jobsub-state 2 {}\n", magic + "{}\n"} {
 		require.NoError(t, os.WriteFile(path, []byte(content), 0o600))
 		j, err := Open(path)
-		if err == nil { // the start of a file of ours
+		if err == nil { // a prefix of the header is accepted as a torn state file
 			require.Equal(t, "j", content)
 			require.NoError(t, j.Close())
 		}

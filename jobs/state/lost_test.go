@@ -15,10 +15,10 @@ func TestLostLinesAreInDoubt(t *testing.T) {
 	j.Known(2)
 	j.Known(9)
 	require.NoError(t, j.Flush())
-	j.Acked(11, 20) // in the same record as the loss
+	j.Acked(11, 20) // flushed in the same record as the Lost calls below
 	j.Lost(8, 12)
 	j.Lost(15, 16)
-	j.Acked(16, 16) // the later call wins
+	j.Acked(16, 16) // overrides the earlier Lost for line 16
 	require.NoError(t, j.Close())
 
 	j = begin(t, path)

@@ -24,7 +24,7 @@ func TestASetAgreesWithAPlainMapWhateverIsAddedAndRemoved(t *testing.T) {
 				s.Remove(n)
 				delete(model, n)
 			default:
-				last := n + rnd.Int64N(6) - 1 // also none at all
+				last := n + rnd.Int64N(6) - 1 // the range is sometimes empty
 				s.Add(n, last)
 				for i := n; i <= last; i++ {
 					model[i] = true

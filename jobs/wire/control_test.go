@@ -93,7 +93,8 @@ func TestReasonsRoundTrip(t *testing.T) {
 	}
 }
 
-// A request enters the log as it was sent, and an older node stops at an option that it does not know.
+// Even an empty REASON needs version 5: a request is logged exactly as it was sent, and an older
+// node stops at an unknown option.
 func TestEmptyReasonNeedsVersion5(t *testing.T) {
 	failed := Finish{"a", 9, true, []byte("no")}
 	for _, q := range []Request{

@@ -15,7 +15,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// Whatever part of a renewed chain has been written, the previous one stays in use.
+// The previous certificate stays in use while a renewed chain is only partly written.
 func TestPartialFileKeepsThePreviousPair(t *testing.T) {
 	old, renewed := testserver.NewCertificate(t), testserver.NewCertificate(t)
 	read := func(name string) []byte {

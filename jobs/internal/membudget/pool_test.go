@@ -18,7 +18,8 @@ const mib = 1 << 20
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// grow starts a Grow and returns once it has succeeded or is blocked.
+// grow calls s.Grow in a goroutine and returns once that call has finished or is blocked. The
+// channel receives its result.
 func grow(ctx context.Context, s *Share, size int) <-chan error {
 	result := make(chan error, 1)
 	go func() { result <- s.Grow(ctx, size, size) }()
@@ -104,7 +105,7 @@ func TestAStalledTransferIsInterruptedOnlyForAWaiter(t *testing.T) {
 	}
 }
 
-// Callers do not release a share after a failed Grow.
+// A failed Grow must hold no memory, because callers do not release the share afterwards.
 func TestAFailedGrowTakesNothing(t *testing.T) {
 	p := New(mib, time.Second)
 	ctx, leave := context.WithCancel(t.Context())

@@ -20,8 +20,9 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// script returns the arguments of a shell script that has a FIFO on descriptor 3, and a function
-// that waits for the next text written to it. The text "" means that all processes have exited.
+// script returns the arguments to run source in a shell, with a FIFO open on descriptor 3. expect
+// waits until the given text is read from the FIFO. expect("") waits until all of the script's
+// processes have exited.
 func script(t *testing.T, source string) (args []string, expect func(string)) {
 	path := filepath.Join(t.TempDir(), "fifo")
 	require.NoError(t, unix.Mkfifo(path, 0o600))
@@ -50,7 +51,8 @@ func TestRunReturnsTheExitStatusAndTheEndOfTheOutput(t *testing.T) {
 	require.ErrorIs(t, err, os.ErrNotExist)
 }
 
-// stopWhenUp starts c and ends its context once the script has written "up".
+// stopWhenUp runs c and cancels its context once the script has written "up". The channel receives
+// the error from Run.
 func stopWhenUp(t *testing.T, c Command, expect func(string)) <-chan error {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -63,7 +65,8 @@ func stopWhenUp(t *testing.T, c Command, expect func(string)) <-chan error {
 	return result
 }
 
-// SIGKILL went only to the command, so a child that ignored SIGTERM outlived a canceled job.
+// Regression test: SIGKILL was sent only to the command, so a child that ignored SIGTERM outlived a
+// canceled job.
 func TestAChildThatIgnoresSIGTERMIsKilled(t *testing.T) {
 	closed := make(chan struct{})
 	close(closed)
@@ -81,7 +84,7 @@ func TestAChildKeepsItsGracePeriodAfterTheLeaderHasExited(t *testing.T) {
 	kill := make(chan struct{})
 	result := stopWhenUp(t, Command{Args: args, Grace: time.Hour, Kill: kill}, expect)
 	expect("clean")
-	close(kill) // where init does not reap orphans, the group never becomes empty
+	close(kill) // if init does not reap orphans, the process group never becomes empty
 	require.ErrorIs(t, <-result, context.Canceled)
 }
 

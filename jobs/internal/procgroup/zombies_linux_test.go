@@ -9,7 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Where init does not reap orphans, as in many containers, every stop took the whole grace period.
+// Regression test: if init did not reap orphans, as in many containers, zombies made every stop
+// take the whole grace period.
 func TestAZombieDoesNotKeepItsGroupAlive(t *testing.T) {
 	join := func(group int) *exec.Cmd {
 		cmd := exec.Command("sleep", "100")

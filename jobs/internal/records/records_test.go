@@ -73,12 +73,12 @@ func TestAQuoteThatSwallowsRowsGetsAWarning(t *testing.T) {
 	for _, c := range []struct {
 		text string
 		rows int
-		want string // the start of the only warning
+		want string // prefix of the only expected warning; empty for no warning
 	}{
 		{"id\ttitle\n1\t\"Best chair\n2\tLamp\n3\tMonitor 27\"\n4\tDesk\n", 2, "line 2: a quote opens a field that ends in line 4"},
 		{"id,title\r\n0,a\r\n1,\"Best\r\n\r\n2,27\"\r\n", 2, "line 3: a quote opens a field that ends in line 5"},
-		{"id\ta\tb\n0\tx\ty\n1\t\"\ty\n2\t\"\ty\n", 2, "line 3: "}, // ditto marks
-		{"id;a;b\n0;x;y\n1;x;\"y\n2;27\";y\n", 2, "line 3: "},      // closed in another column
+		{"id\ta\tb\n0\tx\ty\n1\t\"\ty\n2\t\"\ty\n", 2, "line 3: "}, // quotes used as ditto marks
+		{"id;a;b\n0;x;y\n1;x;\"y\n2;27\";y\n", 2, "line 3: "},      // the closing quote is in another column
 		{"title\n\"Best\nLamp\n27\"\n", 1, "line 2: "},
 		{"id\t\"title\n1\t27\"\n2\tDesk\n", 1, "line 1: "},
 		{"id\ttitle\n1\t\"two\nlines\"\n2\t\"a\tb\"\n", 2, ""},

@@ -47,12 +47,13 @@ func submit(id uint64, size int) wire.Submit {
 	return wire.Submit{Job: wire.Job{ID: fmt.Sprint(id), Queue: "q", Payload: payload}}
 }
 
-// entryAt defines the history that the tests share. It begins at index 2.
+// entryAt returns the entry at index in the fixed log that the tests share. That log begins at
+// index 2.
 func entryAt(index uint64) *raft.Log {
 	return command(index, submit(index, int(index*2749%9000)), wire.Cancel{ID: fmt.Sprint(index / 3 * 2)})
 }
 
-// witness returns the state after that entry, computed in memory.
+// witness returns the expected state after the entries up to index, computed in memory.
 func witness(t *testing.T, index uint64) *queue.State {
 	state := queue.New()
 	for i := uint64(2); i <= index; i++ {
@@ -69,7 +70,7 @@ func digest(t *testing.T, state *queue.State) uint64 {
 	return sum.Sum64()
 }
 
-// replica uses a Store as a node does.
+// replica applies a Store's log to a queue.State, as a node does.
 type replica struct {
 	*Store
 	t       *testing.T
@@ -134,7 +135,7 @@ func (r *replica) checkpoint() error {
 
 func (r *replica) receive(index, term uint64) error {
 	to := r.sink(index, term)
-	_ = witness(r.t, index).Snapshot().Write(to) // Close repeats the error
+	_ = witness(r.t, index).Snapshot().Write(to) // Close returns any write error
 	err := to.Close()
 	if err == nil {
 		*r = *replay(r.t, r.Store)
@@ -149,7 +150,8 @@ func (r *replica) requireHistory(atLeast uint64) {
 	require.Equal(r.t, digest(r.t, witness(r.t, r.index)), digest(r.t, r.state))
 }
 
-// filled has payloads that were imported, that outlived their entries, and in the write-ahead log.
+// filled returns a replica at index 13 with three kinds of payloads: imported from a snapshot, kept
+// after their entries were deleted from the log, and still in the write-ahead log.
 func filled(t *testing.T) *replica {
 	r := found(t, open(t, t.TempDir()))
 	require.NoError(t, r.receive(4, 2))

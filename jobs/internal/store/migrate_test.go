@@ -18,7 +18,8 @@ import (
 	"go.etcd.io/bbolt"
 )
 
-// legacyDir has a snapshot at index 6, and the entries 4 to 13.
+// legacyDir creates a directory in format 1 or 2, with a snapshot at index 6 and the entries 4 to
+// 13.
 func legacyDir(t *testing.T, format int) string {
 	dir := t.TempDir()
 	snapshots, err := raft.NewFileSnapshotStore(dir, 1, io.Discard)
@@ -74,10 +75,11 @@ func TestReadingAnOlderFormatDoesNotMigrateIt(t *testing.T) {
 	require.NoDirExists(t, s.scratch)
 }
 
-// bbolt reads real files, so the simulated disk mirrors them, and each outcome is copied back.
+// bbolt can only read real files, so the test copies the directory to the simulated disk. After
+// each power cut, it copies the result back to a real directory.
 func TestAPowerCutDuringMigrationLosesNothing(t *testing.T) {
 	t.Parallel()
-	for seed := range max(2, *effort) { // one for each format
+	for seed := range max(2, *effort) { // at least one seed for each legacy format
 		dir, disk := legacyDir(t, 1+seed%2), vfs.NewCrashableMem()
 		_, err := vfs.Clone(vfs.Default, disk, dir, dir, vfs.CloneSync)
 		require.NoError(t, err)
@@ -106,7 +108,7 @@ func TestPebbleFormatsAreRelabeledUnlessOnlyRead(t *testing.T) {
 		r := filled(t)
 		require.NoError(t, r.Close())
 		require.NoError(t, os.WriteFile(r.path(nodeFile), fmt.Appendf(nil, `{"format":%d,"node":"n"}`, format), 0o600))
-		require.NoError(t, os.WriteFile(r.path(migratingFile), make([]byte, 100), 0o600)) // from an interrupted attempt
+		require.NoError(t, os.WriteFile(r.path(migratingFile), make([]byte, 100), 0o600)) // left over from an interrupted migration
 		for i, want := range []int{format, Format, Format} {
 			s, err := Open(Options{Dir: r.o.Dir, ReadOnly: i == 0})
 			require.NoError(t, err)

@@ -16,14 +16,14 @@ import (
 
 var effort = flag.Int("store.effort", 1, "scales the number of seeds and faults")
 
-// outage is a disk after a power cut, and the last index that had been acknowledged.
+// outage holds the contents of a disk after a power cut, and the last index acknowledged before it.
 type outage struct {
 	disk  *vfs.MemFS
 	acked uint64
 }
 
-// powerCuts records what a power cut would leave before one in n changes to the disk: all that was
-// synced, and none, some or all of the rest.
+// powerCuts wraps disk to simulate a power cut before one in n writes, on average, and appends each
+// result to *to. A result has all synced data, and none, some or all of the unsynced data.
 func powerCuts(disk *vfs.MemFS, seed, n int, acked *atomic.Uint64, to *[]outage) vfs.FS {
 	var mu sync.Mutex
 	rnd := rand.New(rand.NewPCG(uint64(seed), 1))
@@ -38,7 +38,8 @@ func powerCuts(disk *vfs.MemFS, seed, n int, acked *atomic.Uint64, to *[]outage)
 	}))
 }
 
-// work appends, takes and receives snapshots until the first error.
+// work runs a fixed sequence of appends, checkpoints and snapshot installs, and stops at the first
+// error. It stores the last acknowledged index in acked.
 func (r *replica) work(acked *atomic.Uint64) (err error) {
 	for step := 0; step < 12 && err == nil; step++ {
 		switch acked.Store(r.index); step {
@@ -82,7 +83,8 @@ func TestAPowerCutLosesNoAcknowledgedJob(t *testing.T) {
 	}
 }
 
-// Each start switches to a new manifest. Any subset of the directory's unsynced entries must open.
+// Pebble switches to a new manifest on every start. The store must open whichever unsynced
+// directory entries survive a power cut during the switch.
 func TestAPowerCutDuringAManifestSwitch(t *testing.T) {
 	t.Parallel()
 	disk := vfs.NewCrashableMem()

@@ -12,7 +12,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// A slow backup used to suspend all reclamation, so a busy node filled its disk meanwhile.
+// Regression test: a slow backup suspended all space reclamation, so a busy node filled its disk.
 func TestABackupRetainsOnlyTheEntriesBeforeIt(t *testing.T) {
 	r := found(t, openOn(t, vfs.NewMem(), "/"))
 	stored := func(index uint64) bool { return r.Fill(&raft.Log{Index: index, Term: 2}) == nil }

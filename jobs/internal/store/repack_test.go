@@ -13,14 +13,15 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// openEager opens a store that repacks at a quarter of the usual waste, which saves test data.
+// openEager opens a store whose repack threshold is a quarter of the default, so that tests need
+// less data.
 func openEager(t *testing.T, disk vfs.FS) *Store {
 	s := openOn(t, disk, "/")
 	s.memTable /= 4
 	return s
 }
 
-// sparse has 1.5 MB of payloads, of which those of every tenth job remain.
+// sparse returns a replica that has stored 1.5 MB of payloads and then canceled nine jobs in ten.
 func sparse(t *testing.T, disk vfs.FS) *replica {
 	r := found(t, openEager(t, disk))
 	for first := uint64(0); first < 1500; first += 500 {
@@ -56,7 +57,8 @@ func (r *replica) repack() {
 	r.lineage = moves.To
 }
 
-// The survivors end up dense, and are intact whichever step a restart, backup or transfer interrupts.
+// After a repack, only the payloads of live jobs take up space. They stay intact if a restart or a
+// Reclaim occurs between the repack and the next checkpoint.
 func TestRepack(t *testing.T) {
 	for name, meanwhile := range map[string]func(r *replica, disk vfs.FS){
 		"nothing": func(*replica, vfs.FS) {},
@@ -111,7 +113,8 @@ func TestDenseChunksAreNotRepacked(t *testing.T) {
 	require.Nil(t, moves)
 }
 
-// A read that has selected its jobs can load them while the state moves on.
+// A read that has already selected its jobs can still load their payloads after the jobs are
+// canceled and a checkpoint has begun.
 func TestReclaimWaitsForEarlierReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := found(t, openOn(t, vfs.NewMem(), "/"))
@@ -121,7 +124,7 @@ func TestReclaimWaitsForEarlierReads(t *testing.T) {
 		done := make(chan error)
 		go func() { done <- r.checkpoint() }()
 		synctest.Wait()
-		defer r.Hold()() // a later read does not delay it
+		defer r.Hold()() // a read that starts later does not delay Reclaim
 		require.Equal(t, submit(2, 100).Payload, finish().Payload)
 		release()
 		require.NoError(t, <-done)
@@ -129,7 +132,8 @@ func TestReclaimWaitsForEarlierReads(t *testing.T) {
 	})
 }
 
-// A page reads each block about once, even if its jobs ended in another order than it lists them.
+// Listing a page reads each block about once, even if the jobs' outputs were stored in a different
+// order from that of the page.
 func TestListReadsOutputsInStoredOrder(t *testing.T) {
 	const count = 1000
 	r := found(t, openOn(t, vfs.NewMem(), "/"))

@@ -17,7 +17,7 @@ func TestLoadReturnsTheSameBytesInAnyOrderOfReads(t *testing.T) {
 	require.NoError(t, r.StoreLogs(logs))
 	require.NoError(t, r.Close())
 
-	s := openOn(t, disk, "/") // no entry is cached now
+	s := openOn(t, disk, "/") // reopen the store to empty its entry cache
 	for range 200 {
 		l, most := logs[rnd.IntN(len(logs))], 1<<rnd.IntN(17)
 		for at, n := rnd.IntN(len(l.Data)), 0; at < len(l.Data) && n < 20; n++ {

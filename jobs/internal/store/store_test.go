@@ -48,7 +48,7 @@ func damageEachFile(t *testing.T, dir string) {
 				clear(b[at:min(len(b), at+512)])
 			case round%4 == 2:
 				b[at] ^= 1 << rnd.IntN(8)
-			default: // page headers and element tables
+			default: // flip a bit near the start of a page, in bbolt's header or element table
 				b[at/4096*4096+at%4096%96] ^= 1 << rnd.IntN(8)
 			}
 			if require.NoError(t, os.RemoveAll(name)); round > 0 {
@@ -174,7 +174,7 @@ func TestSpaceComesBackAroundTheJobsThatRemain(t *testing.T) {
 	require.Eventually(t, func() bool {
 		var used int64
 		_ = filepath.Walk(r.o.Dir, func(name string, info fs.FileInfo, err error) error {
-			if err == nil && filepath.Ext(name) != ".log" { // those are recycled
+			if err == nil && filepath.Ext(name) != ".log" { // skip write-ahead log files, which Pebble recycles
 				used += info.Size()
 			}
 			return nil

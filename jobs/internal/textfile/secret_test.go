@@ -10,7 +10,7 @@ func TestSecretsAreEqualOnlyIfTheirTextsAre(t *testing.T) {
 	groups := [][]string{
 		{"ab", "\ufeffab", "\ufeff ab", "\xff\xfea\x00b\x00\n\x00", "\xfe\xff\x00a\x00b\x00"},
 		{"ac", "\ufeffac"}, {"ab "}, {""}, {"\ufeff"}, {"\xff\xfe \x00"},
-		{"\xff\xfea\x00b\x00\x00\xdc1"}, {"\xff\xfea\x00b\x00\x00\xdc2"}, // binary
+		{"\xff\xfea\x00b\x00\x00\xdc1"}, {"\xff\xfea\x00b\x00\x00\xdc2"}, // binary secrets: a BOM followed by invalid UTF-16
 	}
 	for i, group := range groups {
 		for k, other := range groups {
