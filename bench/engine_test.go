@@ -29,19 +29,21 @@ var (
 	}
 )
 
-// The baseline: callers take turns on a plain connection, one round trip per command.
+// BenchmarkUnpipelined is the baseline: callers share a plain connection under a mutex, with one
+// round trip per command.
 func BenchmarkUnpipelined(b *testing.B) { run(b, unpipelined, byCallers) }
 
 func BenchmarkDo(b *testing.B)      { run(b, do, byCallers) }
 func BenchmarkDoBatch(b *testing.B) { run(b, doBatch, byDepth) }
 func BenchmarkSubmit(b *testing.B)  { run(b, submit, byDepth) }
 
-// Every command is sent, lost with its connection, and replayed. The time includes reconnecting.
+// BenchmarkReplay sends every command, drops the connection before the replies, and measures the
+// replay. The time includes reconnecting.
 func BenchmarkReplay(b *testing.B) {
 	run(b, replay, []load{{1, 100, 64, 0}, {1, 1000, 64, 0}, {1, 100, 4 << 10, 0}, {1, 1000, 64, near}, {1, 1000, 64, far}})
 }
 
-// oneByOne calls f for each command.
+// oneByOne returns a send function that calls f once per command and stops at the first error.
 func oneByOne(f func() error) func(int) error {
 	return func(n int) (err error) {
 		for ; n > 0 && err == nil; n-- {
@@ -80,7 +82,7 @@ func doBatch(_ testing.TB, f *fixture) func(int) error {
 	return func(n int) error { return f.engine.DoBatch(context.Background(), cmds[:n], nil) }
 }
 
-// window is a semaphore for submitted commands.
+// window is a Completion that limits the number of submitted commands in flight.
 type window struct {
 	tb    testing.TB
 	slots chan struct{}
@@ -101,8 +103,11 @@ func submit(tb testing.TB, f *fixture) func(int) error {
 	})
 }
 
-// replay supports one caller. After a reconnect the engine doubles its batches up to the window; with
-// a window of one batch, that slow start is over before the next connection is dropped.
+// replay returns a send function that makes the server drop each batch once, so that it is
+// replayed. It supports only one caller.
+//
+// After a reconnect, the engine doubles its batch size until it reaches the window. The window here
+// is one batch, so this slow start finishes before the next connection is dropped.
 func replay(tb testing.TB, f *fixture) func(int) error {
 	f.engine = newEngine(tb, f.addr, f.depth)
 	send := doBatch(tb, f)

@@ -28,12 +28,13 @@ type load struct {
 type fixture struct {
 	load
 	server *echo.Server
-	addr   string // of the server, with the delay
+	addr   string // server address, including the added round-trip time
 	engine *fdengine.Engine
 	cmd    *echo.Cmd
 }
 
-// method prepares one way of sending. Callers use send concurrently, for 1 to depth commands at a time.
+// method sets up one way of sending commands. Callers call send concurrently, with n from 1 to
+// depth.
 type method func(testing.TB, *fixture) (send func(n int) error)
 
 func newFixture(tb testing.TB, l load) *fixture {
@@ -57,7 +58,8 @@ func newEngine(tb testing.TB, addr string, window int) *fdengine.Engine {
 	return e
 }
 
-// drive shares total commands among the callers, and waits for all replies.
+// drive divides total commands among the callers, waits for all replies and returns the engine's
+// stats.
 func (f *fixture) drive(tb testing.TB, send func(int) error, total int) fdengine.Stats {
 	var taken atomic.Int64
 	var callers sync.WaitGroup
@@ -80,19 +82,19 @@ func (f *fixture) drive(tb testing.TB, send func(int) error, total int) fdengine
 	return f.engine.Stats()
 }
 
-// run uses b.N, because b.Loop cannot be shared among goroutines.
+// run benchmarks m under each load. It uses b.N because b.Loop cannot be shared among goroutines.
 func run(b *testing.B, m method, loads []load) {
 	for _, l := range loads {
 		b.Run(fmt.Sprintf("callers=%d/depth=%d/size=%d/rtt=%dus", l.callers, l.depth, l.size, l.rtt.Microseconds()), func(b *testing.B) {
 			f := newFixture(b, l)
 			send := m(b, f)
-			before := f.drive(b, send, 2*l.callers*l.depth) // connects and fills the pools
+			before := f.drive(b, send, 2*l.callers*l.depth) // warm-up: connects and fills the pools
 			b.ReportAllocs()
 			b.SetBytes(int64(l.size))
 			b.ResetTimer()
 			after := f.drive(b, send, b.N)
 			b.StopTimer()
-			perWrite := 1.0 // without the engine
+			perWrite := 1.0 // the unpipelined baseline writes each command separately
 			if after.Writes > 0 {
 				perWrite = float64(after.Sent-before.Sent) / float64(after.Writes-before.Writes)
 			}

@@ -10,8 +10,8 @@ import (
 
 const libraryModule = "github.com/fdengine/fullduplex"
 
-// testrig is the test support, which is in the library's module. A baseline uses the checkout's copy,
-// because the one at an older commit has other paths and functions.
+// testrig is the directory of the test support packages in the library's module. A baseline build
+// uses the checkout's copy, because older commits have different paths and functions.
 const testrig = "internal/testrig"
 
 // buildBaseline compiles the benchmark in the checkout at root against the library at commit, and

@@ -14,10 +14,12 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// BenchmarkCachedHit reads small values from the memory of the process, by Client.Cached and by DoCache of rueidis,
-// from the making of the command to the text. They take turns of some hundredths of a second, so that a busy machine
-// is the same for all. All numbers are medians; ratio is how many times the first is as fast as the second. Those of
-// reset are for callers that use their Cmd again.
+// BenchmarkCachedHit compares client-side cache hits of Client.Cached and of DoCache in rueidis.
+// Each call builds the command and reads a small value as a string. The clients alternate every few
+// tens of milliseconds, so that load on the machine affects them equally.
+//
+// All metrics are medians. The ratio metric is this library's speed divided by that of rueidis. The
+// reset metrics are for callers that reuse their Cmd.
 func BenchmarkCachedHit(b *testing.B) {
 	s := testserver.StartRedis(b, testserver.RedisOptions{})
 	own, err := redis.New(redis.Options{Addr: s.Addr(), CacheBytes: 64 << 20})
@@ -26,7 +28,7 @@ func BenchmarkCachedHit(b *testing.B) {
 	other, err := rueidis.NewClient(rueidis.ClientOption{InitAddress: []string{s.Addr()}, ForceSingleClient: true})
 	require.NoError(b, err)
 	defer other.Close()
-	const calls = 64 << 11 // of a turn
+	const calls = 64 << 11 // calls per timed run of one client
 	for _, callers := range []int{1, 64} {
 		for _, n := range []int{1, 10_000} {
 			keys := make([]string, n)
@@ -71,7 +73,7 @@ func BenchmarkCachedHit(b *testing.B) {
 						return other.DoCache(ctx, other.B().Get().Key(key).Cache(), time.Hour).ToString()
 					}
 				}
-				turn(ours) // which asks the server
+				turn(ours) // fills the cache from the server
 				turn(theirs)
 				misses := own.Stats().Cache.Misses
 				metrics := map[string][]float64{}

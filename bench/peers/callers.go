@@ -14,20 +14,21 @@ type client struct {
 	// caller returns the call that the i-th goroutine repeats. It sends one or more commands, waits
 	// for the replies and checks them.
 	caller func(i int) func() error
-	// verify, if set, runs after each slice and is not timed. It gets the slice's number of calls.
+	// verify, if set, runs untimed after each time slice. It receives the number of calls in that
+	// slice.
 	verify func(calls int64) error
 	close  func() error
 }
 
-// sampleEvery is the number of calls for each whose latency is measured. Reading the clock twice
-// costs as much as a tenth of a call.
+// sampleEvery is the latency sampling interval, in calls. Timing every call would add up to a tenth
+// to its cost.
 const sampleEvery = 17
 
 // callerGroup runs a load's goroutines. They are parked between slices, because growing new stacks
 // would be a large part of a short slice.
 type callerGroup struct {
 	client   client
-	commands int // in a call
+	commands int // commands per call
 	work     int // iterations of spin after a call
 
 	wake           []chan struct{}
@@ -35,10 +36,11 @@ type callerGroup struct {
 	stop           atomic.Bool
 	calls, samples atomic.Int64
 	latencies      []time.Duration
-	errs           []error // by goroutine
+	errs           []error // indexed by goroutine
 }
 
-// startCallers takes ownership of c. spins is the result of calibrate.
+// startCallers starts the goroutines of l and takes ownership of c. spins is the result of
+// calibrate.
 func startCallers(c client, l load, spins float64) *callerGroup {
 	g := &callerGroup{
 		client: c, commands: max(l.batch, 1), work: int(float64(l.work) * spins),
@@ -60,7 +62,7 @@ func startCallers(c client, l load, spins float64) *callerGroup {
 	return g
 }
 
-// repeat calls until the slice is over or a call fails, and at least once.
+// repeat runs call at least once, and then until the time slice is over or a call fails.
 func (g *callerGroup) repeat(call func() error, sequence int) (n int, err error) {
 	for ; err == nil && (n == 0 || !g.stop.Load()); n++ {
 		if (sequence+n)%sampleEvery == 0 {
@@ -77,7 +79,8 @@ func (g *callerGroup) repeat(call func() error, sequence int) (n int, err error)
 	return n, err
 }
 
-// measure runs one slice. Calls that are under way after length are completed and counted.
+// measure runs one time slice of the given length. Calls in flight at its end are completed and
+// counted.
 func (g *callerGroup) measure(length time.Duration) (r result, err error) {
 	var before, after runtime.MemStats
 	g.stop.Store(false)

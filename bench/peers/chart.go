@@ -11,8 +11,8 @@ const (
 	chartWidth = 860
 	rowHeight  = 22
 	labelEnd   = 240
-	parity     = 480 // the position of ratio 1
-	doubling   = 150 // the length of a factor of 2
+	parity     = 480 // x coordinate of a ratio of 1
+	doubling   = 150 // bar length for a factor of 2
 	longest    = 190
 )
 

@@ -13,7 +13,8 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// clusterClient is a Redis Cluster client with default options, apart from the one in its name.
+// clusterClient is a Redis Cluster client under test. It uses default options, except for any
+// setting that its name mentions.
 type clusterClient struct {
 	name string
 	open func(addrs []string) (store, error)

@@ -22,7 +22,7 @@ const clusterFailover = "cluster failover"
 type outage struct {
 	NotRun     int     // errors that prove that the command did not run
 	Doubt      int     // other errors
-	Duplicates int     // commands that ran, beyond those that were answered or in doubt
+	Duplicates int     // executions beyond the number of calls that succeeded or are in doubt
 	Gap        float64 // the longest time between two successes of a caller, in s
 	Election   float64 // from the kill until the new primary accepted a write, in s
 }
@@ -42,7 +42,7 @@ func measureOutage(c clusterClient, addr string, spins float64) (o outage, err e
 func (o *outage) kill(s store, addrs []string, work int) error {
 	var (
 		all  sync.WaitGroup
-		over atomic.Bool // each caller goes on until a success after that
+		over atomic.Bool // once set, each caller stops after its next success
 		each [64]struct {
 			outage
 			answered int
@@ -113,7 +113,8 @@ func (o *outage) killPrimary(addrs []string) error {
 	return err
 }
 
-// askNodes tries the nodes in order until one runs the command, and returns that node too.
+// askNodes tries the nodes in order until one runs the command. It returns the reply and that
+// node's address.
 func askNodes(addrs []string, args ...string) (reply any, addr string, err error) {
 	for end := time.Now().Add(30 * time.Second); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
 		for _, addr := range addrs {
@@ -150,7 +151,7 @@ func (r *run) failoverTable() string {
 	return outageTable(outages)
 }
 
-// outageTable has the sums of the counts and the medians of the times.
+// outageTable formats one row per client, with the summed counts and the median times.
 func outageTable(outages map[string][]outage) string {
 	var rows [][]string
 	for _, c := range clusterClients {

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// contender is one client in one setting.
+// contender is a client library in one configuration.
 type contender struct {
 	name    string
 	open    func(addr string, l load) (client, error)
@@ -26,7 +26,8 @@ var (
 		{name: "rueidis 20us", open: storeClient(openRueidis(delay))},
 		{name: "valkey-go 20us", open: storeClient(openValkey(delay))},
 	}
-	// Autopipelining in go-redis does not apply to explicit pipelines.
+	// redisClients adds the autopipelining modes of go-redis, which do not apply to explicit
+	// pipelines.
 	redisClients = slices.Concat(pipelineClients, []contender{
 		{name: "go-redis auto", open: storeClient(openAutoPipeline(false))},
 		{name: "go-redis duplex", open: storeClient(openAutoPipeline(true))},

@@ -28,9 +28,9 @@ const jobsKey = "jobs"
 // destination is where jobs are enqueued.
 type destination struct {
 	addr   string
-	master string // makes addr a Sentinel
+	master string // Sentinel master name; if set, addr is a Sentinel
 	stream bool
-	queues int // 0 means 1
+	queues int // number of queues; 0 means 1
 }
 
 // keys returns the key of each queue. The first is jobsKey.
@@ -42,7 +42,8 @@ func (d destination) keys() []string {
 	return keys
 }
 
-// enqueuer adds jobs to a destination through one client. queue is an index into its keys.
+// enqueuer adds jobs to a destination through one client. The queue argument of add is an index
+// into destination.keys.
 type enqueuer struct {
 	add   func(ctx context.Context, queue int, job string) error
 	close func() error
@@ -57,8 +58,8 @@ var enqueuers = map[string]func(destination) (enqueuer, error){
 	goRedisWait:  func(d destination) (enqueuer, error) { return openGoRedisPush(d, true), nil },
 }
 
-// enqueuing returns the contenders of some enqueuers. After each slice they compare the number of
-// jobs on the server with their calls, and delete the jobs.
+// enqueuing returns a contender for each named enqueuer. After each time slice, the contender
+// checks that the server holds one job per call, and deletes the jobs.
 func enqueuing(names ...string) (contenders []contender) {
 	for _, name := range names {
 		contenders = append(contenders, contender{name: name, open: func(addr string, l load) (client, error) {
@@ -78,7 +79,8 @@ func enqueuing(names ...string) (contenders []contender) {
 	return contenders
 }
 
-// drainScript deletes its keys and returns the sum of their lengths, by the command ARGV[1].
+// drainScript deletes its keys and returns the sum of their lengths. ARGV[1] is the length command,
+// LLEN or XLEN.
 const drainScript = `local n = 0
 for _, key in ipairs(KEYS) do
 	n = n + redis.call(ARGV[1], key)
@@ -161,7 +163,7 @@ func openRueidisPush(d destination) (enqueuer, error) {
 	}, func() error { r.Close(); return nil }}, err
 }
 
-// openGoRedisPush is for lists only.
+// openGoRedisPush returns a go-redis enqueuer. It supports lists but not streams.
 func openGoRedisPush(d destination, wait bool) enqueuer {
 	keys := d.keys()
 	var r *goredis.Client

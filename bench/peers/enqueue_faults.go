@@ -22,7 +22,7 @@ var enqueueFaults = map[string]func(tb testing.TB, who string, length time.Durat
 	"cuts": underCuts, "failover": underFailover,
 }
 
-// harm compares the results of the calls with the list on the server.
+// harm counts the acknowledged, failed, duplicated and lost jobs of a fault scenario.
 type harm struct{ Acked, Errors, Duplicated, Lost int }
 
 // measureHarm runs a scenario outside a test.
@@ -30,14 +30,15 @@ func measureHarm(scenario, who string, length time.Duration) (h harm, err error)
 	logging.Disable()
 	err = errors.New("the scenario failed")
 	testing.Init()
-	testing.Benchmark(func(b *testing.B) { // for a testing.TB
+	testing.Benchmark(func(b *testing.B) { // used only to obtain a testing.TB
 		h, err = enqueueFaults[scenario](b, who, length), nil
-		b.SkipNow() // once is enough
+		b.SkipNow() // stops Benchmark from running the function again
 	})
 	return h, err
 }
 
-// underCuts cuts each connection at its first reply after 250 ms.
+// underCuts enqueues jobs through a relay that cuts each connection at its first reply after 250
+// ms.
 func underCuts(tb testing.TB, who string, length time.Duration) harm {
 	server, _ := testserver.StartReplicated(tb)
 	proxy, err := relay.New(server.Addr())
@@ -54,7 +55,8 @@ func underCuts(tb testing.TB, who string, length time.Duration) harm {
 	})
 }
 
-// underFailover stops replication 200 ms before it kills the primary.
+// underFailover enqueues jobs during a Sentinel failover. It stops replication 200 ms before it
+// kills the primary.
 func underFailover(tb testing.TB, who string, length time.Duration) harm {
 	s := testserver.StartSentinel(tb)
 	return enqueueDuring(tb, who, destination{addr: s.Addrs()[0], master: testserver.PrimaryName}, func() *testserver.Redis {
@@ -116,7 +118,7 @@ func enqueueDuring(tb testing.TB, who string, to destination, fault func() *test
 	return h
 }
 
-// harmTable runs each scenario once for each enqueuer.
+// harmTable runs each fault scenario once for each enqueuer and formats the counts as a table.
 func (r *run) harmTable() string {
 	var rows [][]string
 	for _, who := range []string{producerWait, producer, plainPush, rueidisPush, goRedisPush, goRedisWait} {

@@ -22,7 +22,7 @@ func machine() string {
 	return fmt.Sprintf("%s, %d CPUs, %s/%s, %s", name, runtime.NumCPU(), runtime.GOOS, runtime.GOARCH, runtime.Version())
 }
 
-// versions are those of the server and the other clients.
+// versions lists the versions of the Redis server and of the other client libraries.
 func versions() string {
 	binary := cmp.Or(os.Getenv("FULLDUPLEX_REDIS_SERVER"), "redis-server")
 	banner, _ := exec.Command(binary, "--version").Output()

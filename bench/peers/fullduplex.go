@@ -8,7 +8,7 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// counter is an Observer that does what the cheapest useful one does.
+// counter is a minimal Observer that only counts events.
 type counter struct{ events atomic.Int64 }
 
 func (c *counter) Observe(fdengine.Event) { c.events.Add(1) }
@@ -79,7 +79,7 @@ func newCountdown(n int) *countdown {
 // Complete implements fdengine.Completion.
 func (c *countdown) Complete(_ fdengine.Command, err error) {
 	if err != nil {
-		failure := err // so that only a failure allocates
+		failure := err // copied so that err escapes to the heap only on failure
 		c.err.Store(&failure)
 	}
 	if c.left.Add(-1) == 0 {
@@ -87,7 +87,7 @@ func (c *countdown) Complete(_ fdengine.Command, err error) {
 	}
 }
 
-// wait returns the error of any command that failed.
+// wait blocks until all commands have completed. If any failed, it returns one of the errors.
 func (c *countdown) wait() error {
 	<-c.done
 	if err := c.err.Load(); err != nil {

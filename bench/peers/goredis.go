@@ -23,8 +23,8 @@ func openGoRedis(addr string, l load) (store, error) {
 	return goRedisStore(r, r.Close), nil
 }
 
-// openAutoPipeline has the callers share connections, in full or half duplex. The load that submits
-// without waiting gets the asynchronous autopipeliner.
+// openAutoPipeline returns an opener for go-redis with autopipelining, in full or half duplex. An
+// asyncSets load uses the asynchronous autopipeliner, and other loads use the blocking one.
 func openAutoPipeline(duplex bool) func(string, load) (store, error) {
 	return func(addr string, l load) (store, error) {
 		r := newGoRedis(addr, l)

@@ -10,14 +10,14 @@ import (
 // load is a pattern of calls, with the contenders that run it.
 type load struct {
 	name       string
-	server     string      // see serve
+	server     string      // kind of server; see serve
 	contenders []contender // the first is the subject: ratios compare it with the others
 	schedule   schedule
 	callers    int
 	work       int  // microseconds that each caller computes between calls
 	size       int  // bytes of a value
 	call       call // the zero value is a single command
-	batch      int  // commands in a call that has several
+	batch      int  // commands per call, if more than one
 	deadline   bool // each call has a context with a timeout
 	stream     bool // jobs go to a stream instead of a list
 	queues     int  // keys over which the callers are spread; 0 means 1
@@ -35,7 +35,7 @@ const (
 
 // schedule is how long each contender runs in a round.
 type schedule struct {
-	warmUp time.Duration // 0: none
+	warmUp time.Duration // 0 means no warm-up
 	slices int
 	slice  time.Duration
 	halved bool // the load runs in half of the rounds, to save time
@@ -44,14 +44,14 @@ type schedule struct {
 var (
 	standard = schedule{warmUp: 80 * time.Millisecond, slices: 6, slice: 50 * time.Millisecond}
 	halved   = schedule{warmUp: standard.warmUp, slices: 4, slice: standard.slice, halved: true}
-	// A slice has to span many round trips, or its start and end would dominate.
+	// A time slice must span many round trips, or ramp-up and ramp-down would dominate the result.
 	longLink = schedule{warmUp: time.Millisecond, slices: 1, slice: 600 * time.Millisecond, halved: true}
 	// The warm-up lets a producer open its lanes, which takes several round trips.
 	slowLink = schedule{warmUp: 400 * time.Millisecond, slices: 2, slice: 500 * time.Millisecond, halved: true}
 	oneShot  = schedule{slices: 1, halved: true}
 )
 
-// rounds is the load's share of a run's rounds.
+// rounds returns how many of a run's total rounds the load takes part in.
 func (s schedule) rounds(total int) int {
 	if s.halved {
 		return max(total/2, min(total, minRounds))
@@ -83,8 +83,8 @@ var (
 		load{name: "64 computing callers, 0.5 ms", server: "0.5 ms", callers: 64, work: 20},
 		load{name: "256 computing callers, 2 ms", server: "2 ms", callers: 256, work: 20},
 	)
-	// In each of these, one call of every caller takes about as much CPU time as a round trip. That is
-	// where callers that move in lockstep lose most.
+	// In the sweep loads, the CPU time for one call by every caller is about one round-trip time.
+	// Callers that move in lockstep lose the most throughput at that point.
 	sweep = slices.Concat(group(redisClients, halved,
 		load{name: "40 callers, 100 us of work, 2 ms", server: "2 ms", callers: 40, work: 100},
 		load{name: "16 callers, 300 us of work, 2 ms", server: "2 ms", callers: 16, work: 300},
@@ -120,7 +120,7 @@ var (
 		load{name: "200 queues, one replica", server: "replicated", callers: 200, queues: 200},
 	)
 
-	// tenLoads make up the geometric means.
+	// tenLoads are the loads over which the summary's geometric means are taken.
 	tenLoads = slices.Concat(calling, pipelined[:2])
 
 	clientLoads   = slices.Concat(calling, pipelined, submitting, computing, sweep, alone, large, observed, putting, unanswered)
@@ -131,7 +131,7 @@ var (
 	)
 )
 
-// group completes loads that share their contenders and schedule. The defaults are a plain
+// group sets the contenders and the schedule of each load. It also fills in the defaults: a plain
 // redis-server and values of 256 bytes.
 func group(contenders []contender, s schedule, loads ...load) []load {
 	for i := range loads {
@@ -154,13 +154,14 @@ func loadNames(loads []load) (names []string) {
 	return names
 }
 
-// subject is the name of the contender that the load is about.
+// subject returns the name of the load's first contender, which is compared with the others.
 func (l load) subject() string { return l.contenders[0].name }
 
 // value is what a SET stores and a GET expects.
 func (l load) value() string { return strings.Repeat("v", l.size) }
 
-// tls trusts any certificate, because the server is the benchmark's own, on loopback.
+// tls returns the client's TLS configuration, or nil if the load does not use TLS. It skips
+// verification because the benchmark starts the server itself, on loopback.
 func (l load) tls() *tls.Config {
 	if l.server != "tls" {
 		return nil

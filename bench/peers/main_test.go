@@ -8,7 +8,8 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	// The driver starts its own program, which here is the test binary.
+	// The driver re-executes itself to start workers and servers. In tests, that runs the test
+	// binary.
 	if len(os.Args) > 1 && (os.Args[1] == "worker" || os.Args[1] == "server") {
 		main()
 		return

@@ -27,7 +27,8 @@ func (o options) roundCount() int {
 	return 10
 }
 
-// filtered reports whether loads or peers were chosen by name. The fault scenarios are then skipped.
+// filtered reports whether loads or peers were selected by name. A filtered run skips the fault
+// scenarios.
 func (o options) filtered() bool { return o.loads != "" || o.peers != "" }
 
 // writes reports whether the run updates the documents. Only complete sections may replace old ones.

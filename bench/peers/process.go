@@ -11,10 +11,11 @@ import (
 	"time"
 )
 
-// processTimeout bounds the wait for a reply and for an exit. The process is then killed.
+// processTimeout limits the wait for a child process to reply or exit. On timeout, the process is
+// killed.
 const processTimeout = 2 * time.Minute
 
-// process is a worker or a server, as the driver sees it. See answer for the protocol.
+// process is the driver's handle on a worker or server process. See answer for the protocol.
 type process struct {
 	cmd *exec.Cmd
 	in  io.WriteCloser
@@ -54,7 +55,7 @@ func (p *process) killAfterTimeout() *time.Timer {
 	return time.AfterFunc(processTimeout, func() { _ = p.cmd.Process.Kill() })
 }
 
-// request has a worker measure for length, and returns its reply.
+// request asks worker p to measure for the given length of time, and returns its reply.
 func request[R any](p *process, length time.Duration) (R, error) {
 	// The write fails only if the worker has exited, and then receive reports why.
 	_ = json.NewEncoder(p.in).Encode(length)

@@ -17,8 +17,8 @@ const (
 
 var errNoMarkers = errors.New("no markers")
 
-// publish writes the sections into the manual. With the clients' section it also writes the chart,
-// and the headline figures if the README has markers for them.
+// publish writes the sections into docs/PERFORMANCE.md. For the client section, it also writes the
+// chart and, if the README has markers for them, the headline figures.
 func (r *run) publish(sections []section) error {
 	path := func(name string) string { return filepath.Join(r.options.root, name) }
 	for _, s := range sections {

@@ -13,7 +13,8 @@ import (
 // million is how many commands a silent server leaves unanswered before it resets the connection.
 const million = 1_000_000
 
-// stateless is a command that may be under way many times at once, since it only compares its reply.
+// stateless is a command that can be in flight many times at once, because it checks its reply
+// without storing it.
 type stateless struct{ *redis.Cmd }
 
 func (stateless) DecodeReply(r fdengine.Reply) error {
@@ -23,7 +24,9 @@ func (stateless) DecodeReply(r fdengine.Reply) error {
 	return nil
 }
 
-// measureReplay has a million commands unanswered when the connection dies, and then sends a million more.
+// measureReplay measures the memory per unanswered command, and the time to replay a million
+// commands after a connection reset. That time is divided by the time to send a million new
+// commands.
 func measureReplay(addr string) (r result, err error) {
 	c, err := redis.New(redis.Options{Addr: addr, Engine: fdengine.Options{
 		Window: million, WindowBytes: million << 8, Queue: million, QueueBytes: million << 8, ReadTimeout: time.Minute,
@@ -49,7 +52,7 @@ func measureReplay(addr string) (r result, err error) {
 		}
 		return nil
 	}
-	// finish submits the last n of a million and returns how long it took until all were answered.
+	// finish submits the last n commands of a million and returns the time until all are answered.
 	finish := func(n int) (time.Duration, error) {
 		begun := time.Now()
 		if err := submit(n); err != nil {
@@ -64,7 +67,7 @@ func measureReplay(addr string) (r result, err error) {
 		return r, err
 	}
 	r[memory] = (heap()-before)/million - float64(len(encoded))
-	again, err := finish(1) // at which the server resets the connection
+	again, err := finish(1) // the millionth command makes the server reset the connection
 	if err != nil {
 		return r, err
 	}

@@ -7,14 +7,15 @@ import (
 	"time"
 )
 
-// The commands that measure each section of the manual. They also name its markers.
+// The make commands that produce each generated section of docs/PERFORMANCE.md. A section's begin
+// and end markers contain its command.
 const (
 	clientCommand   = "make peers"
 	producerCommand = "make peers BARS=" + producerTargets
 	clusterCommand  = "make peers-cluster"
 )
 
-// section is a generated part of the manual.
+// section is a generated part of docs/PERFORMANCE.md.
 type section struct{ command, text string }
 
 // table shows one metric, with a row per load and a column per contender.
@@ -26,7 +27,7 @@ type table struct {
 
 var units = map[metric]string{rate: "thousand commands/s", cpu: "ns of CPU"}
 
-// clientTables are shown in the manual and in the chart.
+// clientTables are shown in docs/PERFORMANCE.md and in the chart.
 var clientTables = []table{
 	{"Client CPU per command", slices.Concat(calling, pipelined, submitting, large), cpu},
 	{"Throughput", slices.Concat(computing, sweep, alone, calling[1:3], pipelined, submitting), rate},
@@ -68,7 +69,8 @@ func (rs results) clusterReport() string {
 	return rs.byLoad(clusterLoads, rate) + rs.byLoad(clusterLoads, cpu)
 }
 
-// byLoad has a column for each contender of the first load.
+// byLoad formats a table of one metric, with a row per load and a column for each contender of the
+// first load.
 func (rs results) byLoad(loads []load, by metric) string {
 	names := contenderNames(loads[0].contenders)
 	var rows [][]string
@@ -91,7 +93,7 @@ func (rs results) producerReport() string {
 	return markdown(slices.Concat([]string{"thousand jobs/s", producer}, others, []string{"ratio to the peer"}), rows)
 }
 
-// row is a load's name and the mean of each contender.
+// row returns the cells of a table row: the load's name and the mean of each named contender.
 func (rs results) row(l load, names []string, by metric) []string {
 	row := []string{l.name}
 	for _, who := range names {
@@ -100,7 +102,7 @@ func (rs results) row(l load, names []string, by metric) []string {
 	return row
 }
 
-// summary has the results of some targets, without their limits.
+// summary formats a table of the results of the targets that include selects, without their limits.
 func (rs results) summary(include func(target) bool) string {
 	var rows [][]string
 	for _, t := range targets {
@@ -111,7 +113,7 @@ func (rs results) summary(include func(target) bool) string {
 	return markdown([]string{"ratio to the best peer, unless stated", "result (95% interval)"}, rows)
 }
 
-// diagnostics is the part of the report that is only printed.
+// diagnostics returns the part of the report that is printed but not written to the documents.
 func (r *run) diagnostics() string {
 	text := titled("Ratio to the baseline, "+r.options.baseline, r.results.baselineTable(r.loads))
 	if r.options.peers == "" { // the limits refer to the best of all peers

@@ -1,15 +1,15 @@
 package main
 
-// metric is one number of a result.
+// metric identifies one of the measurements in a result.
 type metric int
 
 const (
 	rate   metric = iota // thousand commands a second
-	cpu                  // of the client process, in ns per command
-	p99                  // of the latency of a call, in us
-	allocs               // per command
-	replay               // time to replay the commands of a dead connection, over that to send new ones
-	memory               // of an unanswered command beyond its encoding, in bytes
+	cpu                  // client CPU time, in ns per command
+	p99                  // 99th percentile of call latency, in us
+	allocs               // allocations per command
+	replay               // time to replay commands after a disconnect, divided by the time to send new ones
+	memory               // bytes per unanswered command, excluding its encoding
 	metrics
 )
 
@@ -41,8 +41,9 @@ func meanResult(all []result) (mean result) {
 	return mean
 }
 
-// results has the rounds of each load and contender. Equal indexes were measured together: a failed
-// round counts for no contender, and one that misses a round misses all later ones.
+// results holds the result of each round, by load name and contender name. Results at the same
+// index were measured in the same round: a failed round is recorded for no contender, and a
+// contender that misses a round misses all later ones.
 type results map[string]map[string][]result
 
 func (rs results) add(l load, round map[string]result) {

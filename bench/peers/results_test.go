@@ -19,7 +19,8 @@ func TestOnlyPeersThatTrailInBothMetricsAreEliminated(t *testing.T) {
 	}
 	require.Equal(t, kept, rs.remaining(l))
 
-	// A peer that returned would pair its rounds with the wrong ones of the subject.
+	// An eliminated peer must stay out, or its rounds would be paired with the wrong rounds of the
+	// subject.
 	delete(round, "behind")
 	round["fast"] = result{rate: 0.1, cpu: 99}
 	rs.add(l, round)

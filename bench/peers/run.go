@@ -15,17 +15,17 @@ const baseline = "baseline"
 type run struct {
 	options         options
 	loads           []load
-	baselineProgram string  // "": none
-	spins           float64 // see calibrate
+	baselineProgram string  // path of the baseline build; empty if there is none
+	spins           float64 // spin iterations per microsecond, from calibrate
 	begun           time.Time
 
 	results      results
-	disturbances []float64 // before each round of each load
+	disturbances []float64 // machine slowdown, sampled before each round of each load
 	failures     []error
 }
 
-// measureLoads runs one round of every load before the next round of any. A load's rounds are thus
-// spread over the whole run, and its interval includes slow changes of the machine.
+// measureLoads runs one round of every load before it starts the next round. This spreads a load's
+// rounds over the whole run, so its confidence interval reflects slow changes in machine speed.
 func (r *run) measureLoads() {
 	total := r.options.roundCount()
 	for round := range total {

@@ -16,27 +16,28 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// runServer is the process of a server: it prints the address in JSON and exits when its input closes.
+// runServer is the main function of a server process. It prints the server's address as JSON and
+// returns when standard input closes.
 func runServer(kind string) error {
 	runtime.GOMAXPROCS(1) // the relay should take little CPU from the client
 	err := errors.New("the server did not start; is it installed?")
 	testing.Init()
-	testing.Benchmark(func(b *testing.B) { // for a testing.TB
+	testing.Benchmark(func(b *testing.B) { // used only to obtain a testing.TB
 		if err = json.NewEncoder(os.Stdout).Encode(serve(b, kind)); err == nil {
 			_, err = io.Copy(io.Discard, os.Stdin)
 		}
-		b.SkipNow() // once is enough
+		b.SkipNow() // stops Benchmark from running the function again
 	})
 	return err
 }
 
-// roundTrips are the kinds of server that are a redis-server behind a relay.
+// roundTrips maps each kind of server that runs behind a delaying relay to its round-trip time.
 var roundTrips = map[string]time.Duration{
 	"0.5 ms": 500 * time.Microsecond, "2 ms": 2 * time.Millisecond,
 	"20 ms": 20 * time.Millisecond, "40 ms": 40 * time.Millisecond,
 }
 
-// serve starts a kind of server and returns its address.
+// serve starts a server of the given kind and returns its address.
 func serve(tb testing.TB, kind string) string {
 	switch kind {
 	case "silent":

@@ -27,7 +27,8 @@ func calibrate() float64 {
 	return iterations / (float64(best) / 1000)
 }
 
-// disturbance is how much longer than on a quiet machine a computation on all CPUs takes now.
+// disturbance times a fixed computation on all CPUs and returns the slowdown factor relative to an
+// idle machine.
 func disturbance(spins float64) float64 {
 	const micros = 5000
 	var wg sync.WaitGroup

@@ -12,8 +12,9 @@ const confidence = 0.95
 // estimate is a geometric mean with its confidence interval. The zero value means not measured.
 type estimate struct{ value, low, high float64 }
 
-// estimateOf treats the logarithms of the samples as independent and normal, and applies Student's
-// t. The interval of a single sample is unbounded.
+// estimateOf returns the geometric mean of samples with its confidence interval. It treats their
+// logarithms as independent and normal, and applies Student's t. The interval of a single sample is
+// unbounded.
 func estimateOf(samples []float64) estimate {
 	mean := geometricMean(samples)
 	if mean == 0 {

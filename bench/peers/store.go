@@ -6,14 +6,15 @@ import (
 	"time"
 )
 
-// store is a Redis client as programs call it: each call builds its commands and its pipeline.
+// store adapts a Redis client library to the benchmark. As in an application, each call builds its
+// own commands and pipeline.
 type store struct {
 	set  func(ctx context.Context, key, value string) error
 	get  func(ctx context.Context, key string) (string, error)
 	incr func(ctx context.Context, key string) error
 	// pipeline sends n SETs together.
 	pipeline func(ctx context.Context, key, value string, n int) error
-	// mixed sends n times a SET and a GET of key and an INCR of counter, in one pipeline.
+	// mixed sends one pipeline with n repetitions of SET key, GET key and INCR counter.
 	mixed func(ctx context.Context, key, value, counter string, n int) error
 	// submit sends n SETs without waiting, and then waits for all. A client without an asynchronous
 	// API leaves it nil, and uses a pipeline.
@@ -40,7 +41,7 @@ func storeClient(open func(addr string, l load) (store, error)) func(string, loa
 	}
 }
 
-// call returns the call of one goroutine.
+// call returns the function that one goroutine calls repeatedly under load l.
 func (s store) call(l load, key, value string) func(context.Context) error {
 	switch n := l.batch; {
 	case l.call == asyncSets && s.submit != nil:

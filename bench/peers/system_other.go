@@ -4,5 +4,5 @@ package main
 
 import "time"
 
-// processCPU is not known here.
+// processCPU returns 0, because CPU time is not measured on this platform.
 func processCPU() time.Duration { return 0 }

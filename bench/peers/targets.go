@@ -2,19 +2,20 @@ package main
 
 import "slices"
 
-// target is a limit on a result of the subject of some loads. It is a lower limit for throughput
-// and an upper limit otherwise.
+// target is a performance limit that the first contender must meet in the given loads. It is a
+// lower limit for throughput and an upper limit for other metrics.
 type target struct {
 	id, title  string
 	loads      []load
 	by         metric
-	against    []string // the result is a ratio to the best of these contenders; nil: the value itself
-	must, goal float64  // 0: none
+	against    []string // the result is a ratio to the best of these contenders, or absolute if nil
+	must, goal float64  // required and desired limits; 0 means no limit
 	mean       bool     // the result is the geometric mean over the loads, and not the worst of them
 	headline   bool     // shown in the README
 }
 
-// producerTargets is the id of the targets that have their own section in the manual.
+// producerTargets is the id of the producer's targets, which have their own section in
+// docs/PERFORMANCE.md.
 const producerTargets = "P"
 
 var targets = []target{
@@ -54,7 +55,7 @@ var targets = []target{
 // evaluate returns the target's result, which is zero unless all its loads were measured.
 func (t target) evaluate(rs results) estimate {
 	var (
-		series [][]float64 // by load and round
+		series [][]float64 // samples, indexed by load and then by round
 		worst  estimate
 	)
 	for _, l := range t.loads {
@@ -92,7 +93,8 @@ func meansByRound(series [][]float64) []float64 {
 	return means
 }
 
-// verdict compares a result with a limit, and points out when the interval does not settle it.
+// verdict formats whether e meets limit. It adds "within noise" if the confidence interval contains
+// the limit.
 func (t target) verdict(e estimate, limit float64) string {
 	if limit == 0 {
 		return "-"

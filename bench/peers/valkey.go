@@ -8,7 +8,8 @@ import (
 	"github.com/valkey-io/valkey-go"
 )
 
-// openValkey uses the default connections without a flush delay, and a single one with it.
+// openValkey returns an opener for valkey-go. A positive delay sets MaxFlushDelay and selects a
+// single connection; otherwise the default number of connections is used.
 func openValkey(delay time.Duration) func(string, load) (store, error) {
 	return func(addr string, l load) (store, error) {
 		o := valkey.ClientOption{InitAddress: []string{addr}, ForceSingleClient: true, DisableCache: true, TLSConfig: l.tls()}

@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// runWorker is the process of one contender in a load or a fault scenario. It writes a CPU profile
-// to the file that PEERS_CPUPROFILE names.
+// runWorker is the main function of a worker process, which runs one contender in a load or a fault
+// scenario. If PEERS_CPUPROFILE is set, it writes a CPU profile to that file.
 func runWorker(task, who, addr, spinsText string) error {
 	spins, err := strconv.ParseFloat(spinsText, 64)
 	if err != nil {

@@ -14,14 +14,14 @@ import (
 
 const nodeCount = 3
 
-// cluster is a system with its server processes.
+// cluster is a queue system under test, together with its server processes.
 type cluster struct {
 	system
 	dir   string
 	nodes []*process.Process
 }
 
-// start starts all nodes and returns once the job probe is acknowledged.
+// start starts all nodes, submits the job numbered probe and returns once it is acknowledged.
 func (c *cluster) start(ctx context.Context, probe int) (err error) {
 	for i := range nodeCount {
 		args, err := c.nodeCommand(i, filepath.Join(c.dir, strconv.Itoa(i)))
@@ -49,7 +49,7 @@ func (c *cluster) start(ctx context.Context, probe int) (err error) {
 func (c *cluster) kill() {
 	c.close()
 	for _, node := range c.nodes {
-		_ = node.Signal(os.Kill) // all before the first wait, so that no survivor sees the others die
+		_ = node.Signal(os.Kill) // kill all before waiting, so that no node sees the others die
 	}
 	for _, node := range c.nodes {
 		<-node.Done()

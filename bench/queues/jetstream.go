@@ -115,7 +115,8 @@ func (s *jetStream) work(ctx context.Context, count int, l *ledger) error {
 	return context.Cause(ctx)
 }
 
-// readRest consumes the queue, since a work queue allows no second consumer.
+// readRest records the remaining jobs in l. It has to consume them, because a work queue allows no
+// second consumer.
 func (s *jetStream) readRest(ctx context.Context, l *ledger) (err error) {
 	for progress := time.Now(); l.missing() > 0; {
 		if ctx.Err() != nil || time.Since(progress) > time.Minute {
@@ -144,7 +145,7 @@ func (s *jetStream) fetch(ctx context.Context, l *ledger) error {
 	}
 	for m := range batch.Messages() {
 		l.record(m.Headers().Get(jetstream.MsgIDHeader), m.Data())
-		_ = m.Ack() // a lost one only repeats the job
+		_ = m.Ack() // a lost ack only causes a redelivery
 	}
 	return batch.Error()
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// jobd runs with its default flags.
+// jobd is the system implementation for a jobd cluster with default flags.
 type jobd struct {
 	binary string
 	addrs  []string
@@ -75,13 +75,13 @@ func (s *jobd) work(ctx context.Context, count int, l *ledger) error {
 	select {
 	case err := <-stopped:
 		return errors.Join(err, ctx.Err())
-	case <-ctx.Done(): // Run would wait for a dead cluster
+	case <-ctx.Done(): // Run would block if the cluster is down
 		return ctx.Err()
 	}
 }
 
 func (s *jobd) readRest(ctx context.Context, l *ledger) error {
-	unaccounted := l.verified.Load() // completions
+	unaccounted := l.verified.Load() // completed jobs not yet seen in the listing
 	for j, err := range s.client.All(ctx, jobs.Query{Count: wire.MaxCount, Full: true}) {
 		switch {
 		case err != nil:

@@ -134,7 +134,8 @@ func plan() (systems []string, backlogs []int, err error) {
 	return systems, backlogs, nil
 }
 
-// command returns a command that may clean up when ctx ends.
+// command returns a command that receives SIGTERM instead of SIGKILL when ctx is done, so that it
+// can clean up.
 func command(ctx context.Context, name string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, name, args...)
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }

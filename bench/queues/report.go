@@ -24,7 +24,7 @@ are those of the largest node, and exclude the read-back.
 `, natsVersion, time.Now().Format(time.DateOnly), runtime.GOOS, runtime.GOARCH, runtime.NumCPU(), runtime.Version(), parallel, sample)
 }
 
-// row is a measure with at most one target for jobd.
+// row is one metric of the report, with at most one target for jobd.
 type row struct {
 	name               string
 	value              func(result) float64
@@ -57,7 +57,8 @@ func printTable(to io.Writer, backlog int, ours, theirs []result) {
 	}
 }
 
-// printBaseline adds the range of the ratios, which shows whether a difference exceeds the noise.
+// printBaseline prints a table that compares jobd with the baseline. It includes the range of the
+// ratios, which shows whether a difference exceeds the noise.
 func printBaseline(to io.Writer, backlog int, ours, base []result) {
 	fmt.Fprintf(to, "\n## Backlog: %d jobs, rounds: %d, against the baseline\n\n", backlog, len(base))
 	fmt.Fprintln(to, "| | jobd | baseline | ratio | lowest | highest |\n|---|---:|---:|---:|---:|---:|")

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	parallel  = 64 // waiting submitters, and workers
+	parallel  = 64 // number of synchronous submitters, and of workers
 	queueName = "q"
 )
 
@@ -30,11 +30,11 @@ type system interface {
 	stream(ctx context.Context, first, end int) error
 	// work runs at least count jobs and waits until their completions are confirmed.
 	work(ctx context.Context, count int, l *ledger) error
-	// readRest records the remaining jobs.
+	// readRest reads back the jobs that work did not run and records them in l.
 	readRest(ctx context.Context, l *ledger) error
 }
 
-// result is one trial. Rates are in thousand jobs per second.
+// result holds the measurements of one trial. Rates are in thousand jobs per second.
 type result struct {
 	Waiting, Streamed, Workers float64
 	PeakMB, Amplification      float64
@@ -74,7 +74,7 @@ func trial(ctx context.Context, name, bin string, backlog, sample int) (result, 
 }
 
 func measure(ctx context.Context, c *cluster, backlog, sample int) (r result, err error) {
-	last := 1 + sample + backlog // the first and the last job probe a start
+	last := 1 + sample + backlog // jobs 0 and last are the readiness probes of the two starts
 	l := newLedger(last + 1)
 	if err := c.start(ctx, 0); err != nil {
 		return r, err

@@ -1,10 +1,11 @@
-// Package differential holds tests that give the same random commands to two equal real servers: to one of them
-// through this library, pipelined and from several callers at a time, to the other through the client that most
-// programs use, one command at a time. All replies must be the same, and in the end all data.
+// Package differential holds tests that send the same random commands to two identical real
+// servers. One server receives them through this library, pipelined from several concurrent
+// callers. The other receives them through go-redis, one at a time. All replies and the final data
+// must match.
 //
-// It knows which commands and which parts of replies depend on chance or on the clock, and leaves out or evens out
-// those and no others; how the two clients work it does not know. There is no code here but tests. The number of
-// commands and the seed are flags:
+// The tests omit or normalize only the commands and reply parts that depend on randomness or the
+// clock. They treat both clients as black boxes. The package contains only tests. Flags set the
+// number of commands and the seed:
 //
 //	go test ./differential -timeout 10m -args -differential.commands=100000 -differential.seed=7
 package differential

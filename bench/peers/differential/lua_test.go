@@ -6,9 +6,9 @@ import (
 	"fmt"
 )
 
-// lua are scripts of two keys and two arguments. Those that answer a map have one entry: the order is not a table's.
-// None answers with an error whose code means that a server refused a command, BUSY or MOVED: the library takes the
-// script's word for the server's and sends the command again.
+// lua holds scripts that take two keys and two arguments. A returned map has only one entry,
+// because Lua tables are unordered. No script returns a refusal code such as BUSY or MOVED: the
+// library would take it for a refusal by the server and resend the command.
 var lua = []string{
 	`return ARGV[1]`,
 	`return {1, 'two', {3, {ARGV[1]}}, false, 'behind'}`,
@@ -42,12 +42,13 @@ var lua = []string{
 	`return cjson.encode({ARGV[1] == 'v1', ARGV[2]})`,
 }
 
-// source is a script that no other caller has, since they all share the server's cache of scripts.
+// source returns a random script, made unique to this caller because all callers share the server's
+// script cache.
 func (w *writer) source() string {
 	return fmt.Sprintf("%s -- %d.%d", lua[w.IntN(len(lua))], w.caller, w.IntN(3))
 }
 
-// lua gives the words about scripts their meaning.
+// lua expands a placeholder for a script or function. It reports false for any other word.
 func (w *writer) lua(name string) (any, bool) {
 	switch name {
 	case "lua":

@@ -18,10 +18,10 @@ import (
 type ours struct {
 	*redis.Client
 	results []string
-	open    sync.WaitGroup // submitted and not completed
+	open    sync.WaitGroup // counts submitted commands that have not completed
 }
 
-// place is where the outcome of one submitted command goes.
+// place is the Completion of one submitted command. It stores the outcome in o.results[at].
 type place struct {
 	o   *ours
 	cmd *redis.Cmd
@@ -29,13 +29,14 @@ type place struct {
 	at  int
 }
 
-// Complete runs on the reader's goroutine.
+// Complete records the outcome. It runs on the engine's reader goroutine.
 func (p *place) Complete(_ fdengine.Command, err error) {
 	p.o.results[p.at] = answer(p.cmd, p.op, err)
 	p.o.open.Done()
 }
 
-// runOurs runs the programs at the same time over the one connection of c, and returns the outcomes of each.
+// runOurs runs the programs concurrently over the single connection of c and returns each program's
+// outcomes.
 func runOurs(t *testing.T, c *redis.Client, programs []*program) [][]string {
 	var callers sync.WaitGroup
 	runs := make([]*ours, len(programs))
@@ -73,7 +74,7 @@ func (o *ours) program(ctx context.Context, p *program) {
 		case tx:
 			o.tx(ctx, pc)
 		case blocking:
-			o.open.Wait() // they take another connection
+			o.open.Wait() // blocking commands use another connection and must not overtake
 			for j := range pc.ops {
 				c := newCmd(&pc.ops[j])
 				err := o.Blocking(ctx, c)
@@ -87,7 +88,8 @@ func (o *ours) program(ctx context.Context, p *program) {
 	_ = s.Close()
 }
 
-// newCmd builds a command, by one way or another.
+// newCmd builds the command for o. It uses NewCmd or Build depending on the argument count, to
+// cover both.
 func newCmd(o *op) *redis.Cmd {
 	if len(o.args)%2 == 0 {
 		return redis.NewCmd(o.args...)
@@ -110,7 +112,7 @@ func (o *ours) batch(ctx context.Context, pc *piece) {
 	for j := range pc.ops {
 		cmds[j] = newCmd(&pc.ops[j])
 	}
-	_ = o.DoBatch(ctx, cmds, errs) // the first of errs
+	_ = o.DoBatch(ctx, cmds, errs) // the returned error is also in errs
 	for j := range pc.ops {
 		o.results[pc.first+j] = answer(cmds[j], &pc.ops[j], errs[j])
 	}
@@ -147,7 +149,7 @@ func (o *ours) tx(ctx context.Context, pc *piece) {
 	}
 }
 
-// discarded is the outcome of all commands of a transaction that was not run.
+// discarded returns the outcome recorded for each command of an aborted transaction.
 func discarded(why string) string { return "discarded: " + why }
 
 func (o *ours) script(ctx context.Context, pc *piece) {
@@ -159,7 +161,7 @@ func (o *ours) script(ctx context.Context, pc *piece) {
 	}
 }
 
-// evalParts takes apart a command of evalRow.
+// evalParts splits a command generated from evalRow into its script, keys and arguments.
 func evalParts(o *op) (source string, keys []string, args []any) {
 	for _, k := range o.args[3:5] {
 		if b, ok := k.([]byte); ok {
@@ -170,8 +172,8 @@ func evalParts(o *op) (source string, keys []string, args []any) {
 	return o.args[1].(string), keys, o.args[5:]
 }
 
-// requireHealthy checks that nothing was sent twice and that the connection lived from start to end, so that the
-// replies compared are those of an undisturbed pipeline; and that it was one.
+// requireHealthy checks that the run used an undisturbed pipeline: no command was resent, one
+// connection lasted throughout, and commands were batched into writes.
 func requireHealthy(t *testing.T, c *redis.Client) {
 	require.NoError(t, c.Engine().Flush(t.Context())) // a reply is counted shortly after its delivery
 	s := c.Stats().Engine

@@ -13,12 +13,12 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// wiretap is a connection that changes what goes over it once: the first occurrence of old, which must not be cut in
-// two by the network, becomes new, of the same length.
+// wiretap is a connection that corrupts its traffic once, by replacing the first occurrence of old
+// with new. Both must have the same length, and old must not span two reads or writes.
 type wiretap struct {
 	net.Conn
 	old, new string
-	inward   bool // what is received; else what is sent
+	inward   bool // corrupt received bytes instead of sent bytes
 	done     *atomic.Bool
 }
 
@@ -44,7 +44,7 @@ func (w *wiretap) Write(b []byte) (int, error) {
 	return w.Conn.Write(b)
 }
 
-// told makes a program of commands given one by one.
+// told returns a single program that sends cmds in mode m.
 func told(m manner, cmds ...[]any) []*program {
 	pc := piece{manner: m}
 	for _, args := range cmds {
@@ -53,15 +53,16 @@ func told(m manner, cmds ...[]any) []*program {
 	return []*program{{size: len(cmds), pieces: []piece{pc}}}
 }
 
-// TestOneWrongByteIsSeen shows that a comparison can fail: in a reply, in the order of replies, and in the data.
+// TestOneWrongByteIsSeen checks that the comparison detects a changed reply, reordered replies and
+// changed data.
 func TestOneWrongByteIsSeen(t *testing.T) {
 	cmds := [][]any{{"SET", "k", "needle"}, {"INCR", "n"}, {"GET", "k"}, {"INCR", "n"}, {"INCR", "k"}, {"GET", "none"}}
 	for _, tc := range []struct {
 		name     string
 		old, new string
 		inward   bool
-		wrong    []int // the commands whose outcomes differ
-		data     bool  // the data differ
+		wrong    []int // indexes of the commands whose outcomes differ
+		data     bool  // the servers end up with different data
 	}{
 		{name: "nothing changed"},
 		{name: "a byte of a reply", old: "needle", new: "noodle", inward: true, wrong: []int{2}},
@@ -80,7 +81,7 @@ func TestOneWrongByteIsSeen(t *testing.T) {
 				return &wiretap{conn, tc.old, tc.new, tc.inward, &done}, err
 			}})
 			require.NoError(t, c.Ping(t.Context()))
-			done.Store(tc.old == "") // whatever the handshake did
+			done.Store(tc.old == "") // reset, in case the handshake matched old
 			p := told(batch, cmds...)
 			got, want := runOurs(t, c, p), runTheirs(t, second.Addr(), 3, p)
 			require.True(t, done.Load(), "the change found no place")

@@ -6,15 +6,15 @@ import (
 	"strings"
 )
 
-// op is one command: its arguments, of the types string, []byte, int64, uint64 and float64, and how its reply is
-// compared.
+// op is one generated command and the rules for comparing its reply. Its arguments have the types
+// string, []byte, int64, uint64 and float64.
 type op struct {
 	args  []any
 	shape shape
-	raw   bool // the bytes of the reply, in place of what they mean
+	raw   bool // compare the reply's raw bytes instead of its decoded value
 }
 
-// String shows the command for a report.
+// String formats the command for a failure message.
 func (o *op) String() string {
 	out := make([]string, len(o.args))
 	for i, a := range o.args {
@@ -30,45 +30,45 @@ func (o *op) String() string {
 	return strings.Join(out, " ")
 }
 
-// manner is how a piece of a program is given to the library.
+// manner selects the library API through which a group of commands is sent.
 type manner uint8
 
 const (
-	submit   manner = iota // one after another, without waiting
-	stream                 // the same through a Stream
+	submit   manner = iota // Client.Submit, without waiting for replies
+	stream                 // Stream.Submit, without waiting for replies
 	batch                  // DoBatch
 	all                    // SubmitAll
 	do                     // Do, one at a time
-	tx                     // a transaction; one piece for the other client too
-	blocking               // commands that may block, on a lent connection
-	script                 // EvalScript, and what the other client has for that
+	tx                     // a transaction, in go-redis too
+	blocking               // commands that may block, on a dedicated connection
+	script                 // EvalScript, and Script.Run in go-redis
 )
 
-// piece is commands that go the same way.
+// piece is a run of consecutive commands that are sent through the same API.
 type piece struct {
 	manner manner
 	ops    []op
 	first  int // index of the first command in its program
 }
 
-// program is the commands of one caller, who has keys of his own, so that his replies depend on nobody else's
-// commands.
+// program holds the commands of one caller. Each caller has its own keys, so its replies do not
+// depend on other callers.
 type program struct {
 	caller int
 	pieces []piece
 	size   int
 }
 
-// writer makes a program. Two writers of the same seed and caller write the same.
+// writer generates a random program. The same seed and caller always produce the same program.
 type writer struct {
 	*rand.Rand
 	caller int
-	resp   int // version of the protocol
-	ids    int // of stream entries
+	resp   int // RESP version
+	ids    int // counter for generating stream entry IDs
 	used   map[string]int
 }
 
-// write makes a program of n commands.
+// write generates a program of n commands. It counts the uses of each template in used.
 func write(seed uint64, caller, version, n int, used map[string]int) *program {
 	w := &writer{Rand: rand.New(rand.NewPCG(seed, uint64(caller))), caller: caller, resp: version, used: used}
 	p := &program{caller: caller}
@@ -101,39 +101,40 @@ func (w *writer) piece(room int) piece {
 	return w.fill(submit, 1+w.IntN(min(300, room)))
 }
 
-// fill makes a piece of n commands of any family.
+// fill generates a segment of n commands from randomly chosen families.
 func (w *writer) fill(m manner, n int) piece {
 	pc := piece{manner: m, ops: make([]op, n)}
 	for i := range pc.ops {
 		pc.ops[i] = w.from(families[w.IntN(len(families))])
 		if m == tx {
-			pc.ops[i].raw = false // a reply inside that of EXEC
+			pc.ops[i].raw = false // the reply is nested in the EXEC reply
 		}
 	}
 	return pc
 }
 
-// each makes a piece of n commands of the same rows.
+// each generates a segment of n commands from the given templates.
 func (w *writer) each(m manner, rows []row, n int) piece {
 	pc := piece{manner: m, ops: make([]op, n)}
 	for i := range pc.ops {
 		pc.ops[i] = w.from(rows)
 		if m == script {
-			pc.ops[i].raw = false // EvalScript gives meanings
+			pc.ops[i].raw = false // script replies are compared as decoded values
 		}
 	}
 	return pc
 }
 
-// row is one kind of command: words that stay, and in small letters words that stand for something random.
+// row is a command template. Lowercase words in text are placeholders for random arguments, and
+// other words are literal.
 type row struct {
 	text  string
 	shape shape
-	kept  bool // its arguments are not spoilt: that could make the reply depend on chance
-	noRaw bool // the other client does not give the bytes of such a reply as they are
+	kept  bool // never corrupt the arguments, which could make the reply nondeterministic
+	noRaw bool // go-redis does not return this reply's raw bytes unchanged
 }
 
-// from makes a command of one of the rows.
+// from generates a command from a randomly chosen template in rows.
 func (w *writer) from(rows []row) op {
 	r := rows[w.IntN(len(rows))]
 	w.used[r.text]++
@@ -148,7 +149,8 @@ func (w *writer) from(rows []row) op {
 	return o
 }
 
-// spoil makes a command that the server should refuse, or understand in another way.
+// spoil corrupts the arguments of o, so that the server should reject the command or interpret it
+// differently.
 func (w *writer) spoil(o *op) {
 	junk := []any{"", "abc", int64(-1), "9999999999999999999", "1e400", "\x00\xff\r\n", "-", "0x10", " 7", 0.5}
 	switch n := len(o.args); {
@@ -163,7 +165,8 @@ func (w *writer) spoil(o *op) {
 	}
 }
 
-// owns says whether an argument is a key of the caller's: in its place must be no other, that all callers share.
+// owns reports whether arg is one of this caller's keys. Such an argument must not be replaced with
+// junk, which would name a key shared by all callers.
 func (w *writer) owns(arg any) bool {
 	s, ok := arg.(string)
 	if b, is := arg.([]byte); is {
@@ -172,8 +175,9 @@ func (w *writer) owns(arg any) bool {
 	return ok && strings.HasPrefix(s, fmt.Sprintf("%d:", w.caller))
 }
 
-// expand replaces the words of a row. [a|b c|] is one of the parts between the bars; a word with dots behind it comes
-// one to six times, and so do words joined by commas, in turn.
+// expand turns a command template into arguments. "[a|b c|]" picks one of the alternatives between
+// the bars. "a..." repeats a word one to six times, and "a,b..." does the same for a group of
+// words.
 func (w *writer) expand(text string) []any {
 	var out []any
 	for text = strings.TrimSpace(text); text != ""; text = strings.TrimSpace(text) {

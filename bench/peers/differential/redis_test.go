@@ -15,7 +15,8 @@ import (
 // callers is how many programs run at the same time.
 const callers = 4
 
-// From so many commands on, some of each frequent kind are expected, or many: of each kind at all.
+// Thresholds for the number of commands in a run. With at least some, the common kinds of reply
+// must occur. With at least many, every command template must be used.
 const (
 	some = 2_000
 	many = 20_000
@@ -51,7 +52,7 @@ func compareRedis(t *testing.T, version int) {
 	requireVaried(t, got, used)
 }
 
-// dial makes a client that is closed with the test.
+// dial returns a client that is closed when the test finishes.
 func dial(t *testing.T, o redis.Options) *redis.Client {
 	o.Engine.ReadTimeout, o.Engine.WriteTimeout = patience, patience
 	c, err := redis.New(o)
@@ -63,7 +64,7 @@ func dial(t *testing.T, o redis.Options) *redis.Client {
 	return c
 }
 
-// differences lists where the outcomes differ, in the order of the programs.
+// differences describes each command whose outcomes in got and want differ, in program order.
 func differences(programs []*program, got, want [][]string) (out []string) {
 	for i, p := range programs {
 		for _, pc := range p.pieces {
@@ -79,7 +80,8 @@ func differences(programs []*program, got, want [][]string) (out []string) {
 	return out
 }
 
-// requireVaried checks that the run was one worth making: every kind of command, and enough of each kind of reply.
+// requireVaried checks the run's coverage: every command template was used, and each kind of reply
+// occurred often enough. Short runs skip some or all checks.
 func requireVaried(t *testing.T, results [][]string, used map[string]int) {
 	if *commands < some {
 		t.Logf("%d commands are too few to expect of each kind", *commands)
@@ -119,7 +121,7 @@ func requireVaried(t *testing.T, results [][]string, used map[string]int) {
 	}
 }
 
-// requireSameData checks that both servers hold the same in the end.
+// requireSameData checks that both servers hold the same data.
 func requireSameData(t *testing.T, a, b *testserver.Redis) {
 	keys := keyByKey(t, a)
 	require.Equal(t, keys, keyByKey(t, b))
@@ -129,8 +131,8 @@ func requireSameData(t *testing.T, a, b *testserver.Redis) {
 	require.Equal(t, a.Text("DEBUG", "DIGEST"), b.Text("DEBUG", "DIGEST"))
 }
 
-// keyByKey describes each key of a server: database, type, encoding, digest of the value, and what the digest of a
-// stream leaves out.
+// keyByKey describes each key of a server by its database, type, encoding and value digest. For a
+// stream it adds the XINFO output, which the digest does not cover.
 func keyByKey(t *testing.T, s *testserver.Redis) map[string]string {
 	w := s.Witness()
 	ask := func(args ...string) any {

@@ -1,9 +1,14 @@
 package differential
 
-// families are the kinds of commands; each is as likely as any other. What is in none of them: commands that must not
-// share a connection (the library refuses them), that answer with chance (SPOP and the RAND ones with less than
-// everything, LOLWUT), the clock (TIME, OBJECT IDLETIME), addresses (CLIENT LIST) or what the server did for others
-// (INFO, DBSIZE, MEMORY), and expiries that could come true while the test runs.
+// families groups the command templates. Each entry is chosen with equal probability. These
+// commands are excluded:
+//
+//   - those that must not share a connection, which the library refuses;
+//   - those with random replies (SPOP and the RAND commands unless they return every element,
+//     LOLWUT);
+//   - those that depend on the clock (TIME, OBJECT IDLETIME), on addresses (CLIENT LIST) or on
+//     other callers (INFO, DBSIZE, MEMORY);
+//   - those that set an expiry that could pass during the test.
 var families = [][]row{stringRows, hashRows, listRows, setRows, zsetRows, streamRows, bitmapRows, hllRows, geoRows,
 	keyRows, keyRows, serverRows, scriptRows, wrongRows}
 
@@ -115,7 +120,7 @@ var serverRows = []row{
 	{text: "CLUSTER INFO", kept: true}, {text: "ACL GETUSER nobody", kept: true},
 }
 
-// evalRow is the one that EvalScript can run too.
+// evalRow is the EVAL template that can also be run through EvalScript.
 var evalRow = row{text: "EVAL lua 2 any any value integer", kept: true}
 
 var scriptRows = []row{
@@ -124,7 +129,7 @@ var scriptRows = []row{
 	{text: "FCALL function 1 any small", kept: true}, {text: "FCALL_RO function 1 any small", kept: true},
 }
 
-// wrongRows are refused as they are.
+// wrongRows are invalid commands, which the server rejects without further corruption.
 var wrongRows = []row{
 	{text: "NOSUCHCOMMAND value small"}, {text: "GET"}, {text: "SET string"}, {text: "SET string value EX abc"}, {text: "SET string value NX XX"},
 	{text: "INCR hash"}, {text: "LPUSH zset value"}, {text: "HGET list field"}, {text: "SADD hash member"}, {text: "ZADD stream double member"},
@@ -134,7 +139,8 @@ var wrongRows = []row{
 	{text: "ZADD zset abc member"}, {text: "BITOP NOT bitmap bitmap bitmap"}, {text: "RENAME own own"}, {text: "LSET own 0 value"}, {text: "XREADGROUP GROUP nogroup consumer STREAMS stream >"},
 }
 
-// blockingRows may block; they run on a connection of their own, a millisecond at most.
+// blockingRows are commands that may block for up to a millisecond. They run on a dedicated
+// connection.
 var blockingRows = []row{
 	{text: "BLPOP list list 0.001", kept: true}, {text: "BRPOP list 0.001", kept: true}, {text: "BLMOVE list list LEFT RIGHT 0.001", kept: true},
 	{text: "BLMPOP 0.001 2 list list LEFT COUNT count", kept: true}, {text: "BZPOPMIN zset zset 0.001", kept: true}, {text: "BZMPOP 0.001 1 zset MAX", kept: true},

@@ -5,23 +5,23 @@ import (
 	"strings"
 )
 
-// shape says which parts of a reply two equal servers may give differently, and how they are made equal. A reply of
-// the shape exact is compared as it is.
+// shape selects how a reply is normalized where two identical servers may answer differently. A
+// reply of shape exact is compared unchanged.
 type shape uint8
 
 const (
 	exact     shape = iota
-	bag             // values in the order of a hash table
-	pairs           // field and value in turn, a map, or a list of pairs: in the order of a hash table
-	scanBag         // cursor and bag
-	scanPairs       // cursor and pairs
-	remaining       // time to live: whether there is one, not how much
-	until           // time of expiry: exact when it was given as such, otherwise whether there is one
-	idle            // tells how long consumers and entries have been idle
-	dump            // serialized value: whole for strings and lists, else its kind
+	bag             // values in unspecified order
+	pairs           // field-value pairs in unspecified order: a flat list, a map or a list of pairs
+	scanBag         // a cursor, then values in unspecified order
+	scanPairs       // a cursor, then pairs in unspecified order
+	remaining       // a time to live; all positive values compare equal
+	until           // an expiry time; compared exactly only if it was set as an absolute time
+	idle            // contains idle times of consumers or entries, which are ignored
+	dump            // a DUMP payload; compared in full for strings and lists, otherwise by type
 )
 
-// even makes the parts of a reply equal that its shape names.
+// even normalizes the reply v according to o.shape.
 func (o *op) even(v any) any {
 	switch o.shape {
 	case bag:
@@ -69,7 +69,8 @@ func sorted(v any) any {
 	return l
 }
 
-// paired makes pairs of a flat list and sorts them; a map is unordered as it is.
+// paired sorts a list of pairs, first grouping a flat list into pairs. A map is returned unchanged,
+// because its order is ignored anyway.
 func paired(v any) any {
 	l, ok := v.([]any)
 	if !ok {
@@ -90,8 +91,8 @@ func paired(v any) any {
 	return sorted(out)
 }
 
-// withoutIdle removes how long something is idle from a reply of XPENDING (id, consumer, idle, deliveries) and XINFO
-// (the value named so).
+// withoutIdle masks the idle times in a reply: the third element of an XPENDING entry (id,
+// consumer, idle, deliveries), and the "idle" field of XINFO.
 func withoutIdle(v any) any {
 	switch v := v.(type) {
 	case []any:

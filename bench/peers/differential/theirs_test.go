@@ -38,7 +38,7 @@ func runTheirs(t *testing.T, addr string, version int, programs []*program) [][]
 	return results
 }
 
-// patience bounds the wait for a reply on a busy machine.
+// patience is the read and write timeout of both clients. It is long to allow for a busy machine.
 const patience = time.Minute
 
 func (r *theirs) piece(ctx context.Context, pc *piece) {
@@ -72,11 +72,12 @@ func (r *theirs) one(ctx context.Context, o *op) string {
 
 func (r *theirs) ask(ctx context.Context, args ...any) (any, error) {
 	c := goredis.NewCmd(ctx, args...)
-	_ = r.conn.Process(ctx, c) // the error of the command
+	_ = r.conn.Process(ctx, c) // Result returns the same error
 	return c.Result()
 }
 
-// theirAnswer is the outcome of one command as text. What is no reply begins with a question mark.
+// theirAnswer formats the outcome of a go-redis command. An error that is not a server reply gets
+// the prefix "?".
 func theirAnswer(o *op, v any, err error) string {
 	var reply goredis.Error
 	switch {

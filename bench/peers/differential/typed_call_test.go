@@ -19,21 +19,23 @@ type typedCase struct {
 	methods, theirName string
 	args, theirArgs    []any
 	unordered          bool
-	unit               time.Duration // of the integers that go-redis returns for times
-	only               string        // the one state in which the case applies
+	unit               time.Duration // unit of the integers that go-redis returns for times
+	only               string        // if set, the case runs only in this entry of states
 }
 
 func on(methods string, args ...any) typedCase {
 	return typedCase{methods: methods, args: args, theirArgs: args}
 }
 
-// vs names the go-redis method, unless name is empty, and its arguments.
+// vs sets the go-redis method to compare with, and its arguments. An empty name keeps the default
+// method.
 func (k typedCase) vs(name string, args ...any) typedCase {
 	k.theirName, k.theirArgs = name, args
 	return k
 }
 
-// raw uses go-redis's Do, where it has no such method or one that hides nulls.
+// raw makes the case send command through Do in go-redis. Use it where go-redis lacks the method or
+// hides null replies.
 func (k typedCase) raw(command string) typedCase {
 	k = k.vs("Do")
 	for word := range strings.FieldsSeq(command) {
@@ -58,7 +60,7 @@ func callWith(method reflect.Value, args []any) []reflect.Value {
 	return method.Call(in)
 }
 
-// convertArg converts an argument, and structs by the names of their fields.
+// convertArg converts v to the type to. Structs are converted field by field, matched by name.
 func convertArg(v reflect.Value, to reflect.Type) reflect.Value {
 	out := reflect.New(to).Elem()
 	switch {
@@ -82,7 +84,8 @@ func convertArg(v reflect.Value, to reflect.Type) reflect.Value {
 	return out
 }
 
-// callTheirs returns the result of go-redis in the conventions of our result type.
+// callTheirs calls go-redis and returns its result as tokens, adapted to the result type of this
+// library's method.
 func (k typedCase) callTheirs(ctx context.Context, peer *goredis.Client, name string, ours reflect.Type) []string {
 	method := reflect.ValueOf(peer).MethodByName(cmp.Or(k.theirName, strings.TrimSuffix(name, "Bytes")))
 	out := callWith(method, append([]any{ctx}, k.theirArgs...))[0].MethodByName("Result").Call(nil)
@@ -90,7 +93,7 @@ func (k typedCase) callTheirs(ctx context.Context, peer *goredis.Client, name st
 	case ours == reflect.TypeFor[error]():
 		out = out[len(out)-1:]
 	case ours.Kind() == reflect.Func:
-		out = slices.Delete(out, 1, 2) // the cursor
+		out = slices.Delete(out, 1, 2) // drop the scan cursor
 	}
 	tokens := k.tokens(out)
 	if ours.Kind() == reflect.Bool {
@@ -99,7 +102,8 @@ func (k typedCase) callTheirs(ctx context.Context, peer *goredis.Client, name st
 	return tokens
 }
 
-// tokens flattens the results of a call, or an iterator.
+// tokens flattens a call's results into strings for comparison. If the result is an iterator, it
+// consumes it.
 func (k typedCase) tokens(out []reflect.Value) (tokens []string) {
 	values, failure := out[:len(out)-1], out[len(out)-1]
 	if seq := failure; seq.Kind() == reflect.Func {
@@ -108,7 +112,7 @@ func (k typedCase) tokens(out []reflect.Value) (tokens []string) {
 		}
 	}
 	if err, _ := failure.Interface().(error); err != nil {
-		text, _, _ := strings.Cut(strings.ToLower(strings.TrimPrefix(err.Error(), "redis: ")), " '") // the command's spelling
+		text, _, _ := strings.Cut(strings.ToLower(strings.TrimPrefix(err.Error(), "redis: ")), " '") // drop the quoted command name
 		return []string{text}
 	}
 	for _, v := range values {
@@ -167,7 +171,7 @@ func (k typedCase) flatten(v reflect.Value) (tokens []string) {
 		for f, e := range v.Fields() {
 			switch {
 			case !f.IsExported() || f.Name == "Valid" || slices.Contains(uncompared, f.Name):
-			case v.Type().Name() == "XInfoStream": // its fields are in another order
+			case v.Type().Name() == "XInfoStream": // the clients order these fields differently
 				tokens = append(tokens, fmt.Sprint(f.Name, k.flatten(e)))
 			default:
 				tokens = append(tokens, k.flatten(e)...)

@@ -19,7 +19,8 @@ const (
 
 var future = time.Unix(4133980800, 0)
 
-// typedCases use the keys of states; "no" and "to" never exist.
+// typedCases returns all cases. They use the keys that states creates; the keys "no" and "to" never
+// exist beforehand.
 func typedCases(dump, functions string) []typedCase {
 	return slices.Concat(keyCases(dump), stringCases(), collectionCases(), sortedSetCases(), streamCases(), geoCases(), scriptCases(functions))
 }

@@ -19,7 +19,8 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// resetScript describes the data that a call left and then creates the state ARGV[1].
+// resetScript returns a description of all keys and deletes them. It then runs the commands in
+// ARGV[1] to recreate the initial state.
 const resetScript = `
 local left = {}
 local reads = {string = {'GET'}, hash = {'HGETALL'}, list = {'LRANGE', 0, -1}, set = {'SORT', 'ALPHA'},
@@ -139,7 +140,8 @@ func typedMethods() (names []string) {
 }
 
 func TestEveryTypedMethodIsCompared(t *testing.T) {
-	// These describe or reconfigure the server, or take a struct. Package redis tests them against the server itself.
+	// These methods describe or reconfigure the server, or take a struct. Package redis tests them
+	// directly against the server.
 	elsewhere := strings.Fields(`Info InfoMap Time Echo ConfigGet ConfigSet ConfigResetStat ConfigRewrite FlushDB FlushDBAsync FlushAll
 		FlushAllAsync MemoryUsage ClientList PubSubChannels PubSubNumSub PubSubNumPat HSetStruct HGetAllStruct`)
 	missing := slices.DeleteFunc(typedMethods(), func(name string) bool { return slices.Contains(elsewhere, name) })
@@ -155,10 +157,10 @@ func TestEveryDataCommandHasATypedMethod(t *testing.T) {
 		"bitop": "BitOpAnd", "delex": "DelExArgs", "increx": "IncrEXInt", "linsert": "LInsertBefore",
 		"georadius_ro": "GeoRadius", "georadiusbymember_ro": "GeoRadiusByMember",
 	}
-	notData := strings.Fields("wait waitaof script|debug pfdebug pfselftest") // DoAndWait sends the first two
+	notData := strings.Fields("wait waitaof script|debug pfdebug pfselftest") // DoAndWait covers WAIT and WAITAOF
 	methods := typedMethods()
 	currentServers(t, func(t *testing.T, s *testserver.Redis) {
-		s.Need(t, "FUNCTION") // as old as COMMAND DOCS
+		s.Need(t, "FUNCTION") // added in the same version as COMMAND DOCS
 		docs, err := goRedis(t, s.Addr(), 3).Do(context.Background(), "COMMAND", "DOCS").Result()
 		require.NoError(t, err)
 		checked := 0

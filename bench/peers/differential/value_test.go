@@ -13,16 +13,16 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// The form in which replies of both clients are compared: nil, int64, string, float64, bool, *big.Int, failure,
-// []any and dict of those.
+// Replies of both clients are converted to a common form for comparison: nil, int64, string,
+// float64, bool, *big.Int, failure, or a []any or dict of these.
 
-// failure is an error reply, at the top or inside.
+// failure is an error reply, either top-level or nested.
 type failure string
 
-// dict is a map, in the order sent as far as the client keeps it.
+// dict is a map reply as key-value pairs, in wire order if the client preserves it.
 type dict [][2]any
 
-// ofOurs brings what redis.Cmd gives into that form.
+// ofOurs converts a value from redis.Cmd to the common form in which replies are compared.
 func ofOurs(v any) any {
 	switch v := v.(type) {
 	case *redis.ServerError:
@@ -37,7 +37,7 @@ func ofOurs(v any) any {
 		out := make(dict, 0, len(v))
 		for _, e := range v {
 			k := ofOurs(e.Key)
-			// XREAD of a stream that is named twice: go-redis keeps the last of equal keys.
+			// XREAD repeats a key if a stream is named twice. Keep the last one, as go-redis does.
 			out = slices.DeleteFunc(out, func(o [2]any) bool { return render(o[0]) == render(k) })
 			out = append(out, [2]any{k, ofOurs(e.Value)})
 		}
@@ -46,7 +46,7 @@ func ofOurs(v any) any {
 	return v
 }
 
-// ofTheirs brings what go-redis gives into that form.
+// ofTheirs converts a value from go-redis to the common form in which replies are compared.
 func ofTheirs(v any) any {
 	switch v := v.(type) {
 	case error:
@@ -67,7 +67,8 @@ func ofTheirs(v any) any {
 	return v
 }
 
-// render writes a value so that two are equal when their texts are; the order of a dict does not count.
+// render formats v so that two values are equal exactly when their texts are. The order of a dict
+// is ignored.
 func render(v any) string {
 	switch v := v.(type) {
 	case nil:
@@ -105,10 +106,11 @@ func renderAll(vs []any) []string {
 	return out
 }
 
-// longest is how much of a text is kept; of longer ones the start and a digest of it all.
+// longest is the maximum length of a text that is kept in full. A longer one is reduced to a prefix
+// and a digest.
 const longest = 400
 
-// quote shows bytes, long ones by their start, length and digest.
+// quote returns s quoted. A long string is reduced to its prefix, length and digest.
 func quote(s string) string {
 	if len(s) <= longest {
 		return strconv.Quote(s)
@@ -116,7 +118,8 @@ func quote(s string) string {
 	return fmt.Sprintf("%q... (%d bytes, %x)", s[:40], len(s), sha256.Sum256([]byte(s)))
 }
 
-// brief keeps a result small; equal texts stay equal and different ones different.
+// brief shortens a long result to its prefix, length and digest, which preserves equality and
+// inequality.
 func brief(s string) string {
 	if len(s) <= longest {
 		return s
@@ -124,8 +127,9 @@ func brief(s string) string {
 	return fmt.Sprintf("%s... (%d characters, %x)", s[:longest/2], len(s), sha256.Sum256([]byte(s)))
 }
 
-// answer is the outcome of one command as text. raw: the bytes as they came. What is no reply at all begins with an
-// exclamation mark, so that it equals nothing.
+// answer formats the outcome of a command sent through this library, as raw reply bytes if o.raw is
+// set. An error that is not a server reply gets the prefix "!", so it never matches a go-redis
+// outcome.
 func answer(c *redis.Cmd, o *op, err error) string {
 	var e *redis.ServerError
 	if err != nil && err != redis.Nil && (!errors.As(err, &e) || err != error(e)) {

@@ -7,14 +7,15 @@ import (
 	"strings"
 )
 
-// absolute is a time of expiry far from now, in seconds since 1970. Relative ones end before it.
+// absolute is an expiry time in the far future, in Unix seconds. All relative expiries in the tests
+// fall before it.
 const absolute = 4_000_000_000
 
-// kinds are the words for keys, by what they usually hold. Those of the words t, short strings, and sorted, lists, are
-// not among them and never hold anything else.
+// kinds lists the key placeholders, named after the type that such a key usually holds. It omits
+// "t" (short strings) and "sorted" (lists), whose keys never hold another type.
 const kinds = "string hash list set zset stream bitmap hll geo"
 
-// keysOfAKind is how many keys there are of each.
+// keysOfAKind is the number of keys per caller and key placeholder.
 const keysOfAKind = 8
 
 func (w *writer) key(kind string) any {
@@ -25,7 +26,7 @@ func (w *writer) key(kind string) any {
 	return name
 }
 
-// word gives a word of a row its random meaning; one that has none stands for itself.
+// word expands a placeholder to a random argument. Any other word is returned unchanged.
 func (w *writer) word(name string) any {
 	switch name {
 	case "string", "hash", "list", "set", "zset", "stream", "bitmap", "hll", "geo":
@@ -131,7 +132,8 @@ func (w *writer) double() any {
 	return int64(w.IntN(40) - 20)
 }
 
-// value is what is stored: often short, sometimes empty, a number or binary, seldom large.
+// value returns a random value to store: often short, sometimes empty, numeric or binary, and
+// rarely large.
 func (w *writer) value() any {
 	switch n := w.IntN(300); {
 	case n == 0:
@@ -154,7 +156,7 @@ func (w *writer) value() any {
 	return fmt.Sprintf("value %d", w.IntN(1000))
 }
 
-// bytesOf gives bytes that are random in parts, so that a server that compresses has something to do.
+// bytesOf returns n random bytes with repeating patterns, so that the server can compress them.
 func bytesOf(r *rand.Rand, n int) []byte {
 	b := make([]byte, n)
 	var x uint64

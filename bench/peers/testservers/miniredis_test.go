@@ -131,7 +131,7 @@ func TestOlderCommandsStandIn(t *testing.T) {
 	require.ErrorContains(t, c.Do(bg, redis.NewCmd("PEXPIRE", "k", 1)), "unknown command", "a Cmd is sent as it is")
 }
 
-// With no limit on an outage, only a permanent error ends these calls.
+// MaxOutage is unlimited here, so the calls can fail only with a permanent error.
 func TestMissingFeatureFailsAtOnce(t *testing.T) {
 	m := miniredis.RunT(t)
 	for want, o := range map[string]redis.Options{
@@ -188,7 +188,7 @@ func TestOtherFeaturesWork(t *testing.T) {
 	require.NoError(t, errors.Join(job.Delete(ctx), consumer.Close()))
 }
 
-// A module's cursor is imitated here, because the servers of the other tests have no modules.
+// The test mocks a module's cursor command, because the real test servers have no modules.
 func TestLostCursorReadIsNotReplayed(t *testing.T) {
 	for name, wantRuns := range map[string]int32{"FT.CURSOR": 1, "FT.SEARCH": 2} {
 		for _, virtual := range []bool{false, true} {

@@ -15,11 +15,11 @@ import (
 type run struct {
 	*jobdtest.Cluster
 	members []*jobdtest.Node
-	count   int   // of jobs
-	peak    int64 // RSS of any process so far
+	count   int   // number of jobs
+	peak    int64 // highest RSS of any node so far, in bytes
 }
 
-// start launches nodes with jobd's default failover and waits until all members are ready.
+// start launches nodes with jobd's default failover timeout and waits until all members are ready.
 func (r *run) start(ctx context.Context, nodes ...*jobdtest.Node) error {
 	for _, n := range nodes {
 		if err := n.Launch(ctx, r.members, "--failover", "1s"); err != nil {
@@ -27,7 +27,7 @@ func (r *run) start(ctx context.Context, nodes ...*jobdtest.Node) error {
 		}
 	}
 	for _, n := range r.members {
-		// A transfer may outlast the rig's timeout.
+		// Retry, because copying the backlog to a node may take longer than jobdtest.Timeout.
 		for err := n.AwaitReady(ctx); err != nil; err = n.AwaitReady(ctx) {
 			if ctx.Err() != nil || errors.Is(err, jobdtest.ErrExited) {
 				return err
@@ -99,7 +99,8 @@ func (r *run) samplePeak() error {
 	return nil
 }
 
-// largestDirectory ignores files that vanish while it counts.
+// largestDirectory returns the size in bytes of the largest data directory. It ignores files that
+// are deleted during the walk.
 func (r *run) largestDirectory() (largest int64) {
 	for _, n := range r.members {
 		var size int64

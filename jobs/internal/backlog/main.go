@@ -23,7 +23,7 @@ import (
 const (
 	payloadSize = 256 << 10
 	maxRSS      = 500e6
-	maxLeftover = 150e6 // bytes in a directory after the drain
+	maxLeftover = 150e6 // most bytes that a data directory may hold after the drain
 )
 
 func main() {

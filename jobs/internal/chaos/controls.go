@@ -29,10 +29,11 @@ func startControls(ctx context.Context, l *load) *controls {
 	return c
 }
 
-// step makes its requests with ctx, and returns soon after stopping has ended.
+// step is one iteration of a load loop. It makes its requests with ctx, and returns soon after
+// stopping is canceled.
 type step func(ctx, stopping context.Context) error
 
-// repeat calls each step in a loop until its first error, or stop.
+// repeat runs each step in a loop on its own goroutine, until that step fails or stop is called.
 func repeat(ctx context.Context, pause time.Duration, steps ...step) (stop func() error) {
 	stopping, cancel := context.WithCancel(ctx)
 	results := make(chan error, len(steps))
@@ -71,13 +72,14 @@ func (c *controls) submitBurst(ctx, stopping context.Context) error {
 	return nil
 }
 
-// work runs a worker until one of its handlers stops it, in order to be handed back.
+// work runs a worker until one of its handlers stops it, which makes the worker hand back that
+// handler's job.
 func (c *controls) work(_, stopping context.Context) error {
 	running, stop := context.WithCancel(stopping)
 	defer stop()
 	return jobs.Worker{
 		Options: c.cluster.Options(), Queue: limitedQueue, Name: "worker-" + limitedQueue, Parallel: 4, Lease: lease,
-		StopTimeout: 10 * time.Millisecond, Grace: jobdtest.Timeout, // so that it reports its jobs after any outage
+		StopTimeout: 10 * time.Millisecond, Grace: jobdtest.Timeout, // long Grace, to report jobs after any outage
 		Handle: func(ctx context.Context, j *wire.Record) ([]byte, error) {
 			switch c.ledger.ranLimited(j) {
 			case snoozed:
@@ -119,8 +121,9 @@ func (c *controls) watchLimits(ctx, stopping context.Context) error {
 	return client.SetLimits(ctx, limitedQueue, jobs.QueueLimits{})
 }
 
-// poll submits parents that snooze until their child has run, and then the child. The parents alone
-// would keep the only worker busy. Its leases never expire, so a parent reruns only after a snooze.
+// poll checks that snoozing jobs do not starve other jobs. It submits parent jobs that snooze until
+// their child has run, and then the child. The parents alone would keep the only worker busy. The
+// leases never expire, so a parent reruns only after a snooze.
 func (c *controls) poll(ctx, stopping context.Context) error {
 	if !jobdtest.Sleep(stopping, 500*time.Millisecond) || !c.oneTry.Load() { // earlier versions starve the child
 		return nil
@@ -157,8 +160,8 @@ func (c *controls) poll(ctx, stopping context.Context) error {
 	return ctx.Err()
 }
 
-// replace takes a new id through three replacements. After each has ended, it repeats all of their
-// requests, which must change nothing.
+// replace submits three successive generations of a new job id with Replace. After each generation
+// has finished, it repeats all Replace requests so far, which must change nothing.
 func (c *controls) replace(ctx, stopping context.Context) error {
 	id, upgraded := fmt.Sprint(replaceQueue, "-", c.serial.Add(1)), c.oneTry.Load()
 	c.ledger.sendReplaceable(id)
@@ -188,7 +191,8 @@ func (c *controls) replace(ctx, stopping context.Context) error {
 	return nil
 }
 
-// endReplacement leases the job, ends it in one of three ways while a Wait runs, and returns the lease.
+// endReplacement leases the job and, depending on generation, cancels, aborts or completes it while
+// a Wait is pending. It returns the leased job.
 func (c *controls) endReplacement(ctx context.Context, id string, generation int, previous *wire.Record) (*wire.Record, error) {
 	client, waited := c.cluster.Client, make(chan error, 1)
 	want := []wire.State{wire.Canceled, wire.Failed, wire.Done}[generation]

@@ -15,7 +15,8 @@ const (
 	clockVariable = "JOBD_CHAOS_CLOCK"
 )
 
-// clockSource replaces node/clock.go. It adds the offset in the file that clockVariable names.
+// clockSource replaces node/clock.go in the chaos build. Its clock adds an offset, read from the
+// file named by the environment variable clockVariable.
 const clockSource = `package node
 
 import (

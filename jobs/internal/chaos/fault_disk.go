@@ -24,8 +24,9 @@ func (r *run) replaceDisk(ctx context.Context, n *jobdtest.Node) error {
 	return r.start(ctx, n)
 }
 
-// damageDisk damages one file of a killed node. The node must exit with code 1, and then gets an
-// empty directory, unless the damage may have hit unused bytes: then it may also carry on.
+// damageDisk kills a node, damages one of its files and restarts it. The node must exit with code
+// 1, and is then restarted with an empty directory. If the damage may have hit only unused bytes,
+// the node is also allowed to keep running.
 func (r *run) damageDisk(ctx context.Context, f fault) error {
 	return r.degrade(ctx, func() error {
 		return r.withNode(ctx, f, anyNode, func(n *jobdtest.Node) error {
@@ -59,7 +60,7 @@ func (r *run) damageFile(f fault, dir string) (fatal bool, err error) {
 	if f.rand.IntN(3) == 0 && len(snapshots) > 0 {
 		name, essential = pick(f, snapshots), false // a later snapshot may supersede it
 	} else if database, _ := filepath.Glob(filepath.Join(dir, "pebble", "*[0-9][0-9][0-9]*")); f.rand.IntN(3) > 0 && len(database) > 0 {
-		name, essential = pick(f, database), false // it may be obsolete
+		name, essential = pick(f, database), false // the Pebble file may be obsolete
 	}
 	data, err := os.ReadFile(name)
 	if err != nil {
@@ -78,21 +79,23 @@ func (r *run) damageFile(f fault, dir string) (fatal bool, err error) {
 	case "truncate":
 		return false, os.Truncate(name, f.rand.Int64N(int64(len(data))))
 	}
-	for range 1 + len(data)>>22 { // much of a large file may be garbage
+	for range 1 + len(data)>>22 { // one more flip per 4 MiB, as much of a large file may be unused
 		data[f.rand.IntN(len(data))] ^= 1 << f.rand.IntN(8)
 	}
 	return false, os.WriteFile(name, data, 0o600)
 }
 
-// staleMajority leaves only nodes running that lack some acknowledged jobs: a minority that was
-// down when they were submitted, and one node that has since lost its disk. If the empty node votes,
-// they elect a leader and the jobs are lost. The fault must be alone in its round.
+// staleMajority builds a running majority in which every node lacks some acknowledged jobs. It
+// consists of a minority that was down when the jobs were submitted, and one node whose disk was
+// wiped since. If the wiped node votes, they elect a leader and the jobs are lost. The fault must
+// be alone in its round.
 func (r *run) staleMajority(ctx context.Context, f fault) error {
 	leader, err := r.cluster.AwaitVoters(ctx, r.roster.members())
 	if err != nil {
 		return err
 	}
-	// The leader is not among the stale nodes, so any term that they win supersedes its log.
+	// Keep the leader out of the stale nodes, so that any term they win supersedes the leader's
+	// log.
 	nodes := append(jobdtest.Without(r.targets(ctx, f), leader), leader)
 	minority := (len(nodes) - 1) / 2
 	stale, wiped, intact := nodes[:minority], nodes[minority], nodes[minority+1:]

@@ -9,13 +9,14 @@ import (
 	"github.com/fdengine/fullduplex/jobs/internal/jobdtest"
 )
 
-// patient are the flags of a node that stays a follower until [jobdtest.Node.Campaign], however slow
-// the machine is.
+// patient holds flags that set a long failover timeout. A node with them stays a follower until
+// [jobdtest.Node.Campaign] is called, even on a slow machine.
 var patient = []string{"--failover", "1m"}
 
-// cutElection returns a fault that cuts a candidate's power after that many syncs of its election.
-// The candidate's previous vote went to a node that has since missed acknowledged jobs, and which
-// then asks for its vote. The fault needs three members, and must be alone in its round.
+// cutElection returns a fault that cuts a candidate's power after the given number of syncs in its
+// election. The candidate last voted for a node that has since missed acknowledged jobs. After the
+// restart, that stale node requests its vote again. The fault needs three members and must be alone
+// in its round.
 func cutElection(syncs int) kind {
 	return kind{"power cut in an election", func(r *run, ctx context.Context, f fault) error {
 		leader, err := r.cluster.AwaitVoters(ctx, r.roster.members())
@@ -37,7 +38,7 @@ func cutElection(syncs int) kind {
 		}
 		leader.Process().Kill()
 
-		jobdtest.Sleep(ctx, jobdtest.Failover/5) // the syncs of appends in progress must not count
+		jobdtest.Sleep(ctx, jobdtest.Failover/5) // let appends finish, so that their syncs are not counted
 		if err := order(voter, faultdisk.Order{Effect: faultdisk.PowerCut, Suffix: ".log", Skip: syncs}); err != nil {
 			return err
 		}
@@ -49,8 +50,8 @@ func cutElection(syncs int) kind {
 	}}
 }
 
-// electWithout makes winner the leader while absent is down, so that the third member votes for it.
-// absent then returns with the flags.
+// electWithout kills absent and makes winner the leader, which forces the third member to vote for
+// winner. It then restarts absent with flags.
 func (r *run) electWithout(ctx context.Context, winner, absent *jobdtest.Node, flags ...string) error {
 	absent.Process().Kill()
 	if err := jobdtest.Await(ctx, winner.Name+" to lead", func() error {
@@ -69,8 +70,8 @@ func (r *run) electWithout(ctx context.Context, winner, absent *jobdtest.Node, f
 	return absent.AwaitReady(ctx)
 }
 
-// askFirst starts both nodes, and lets the candidate ask for a vote before the voter can. It then
-// kills the candidate.
+// askFirst starts both nodes and makes candidate request a vote, while it stalls the voter's
+// outgoing connections so that the voter cannot campaign first. It then kills the candidate.
 func (r *run) askFirst(ctx context.Context, candidate, voter *jobdtest.Node) error {
 	defer r.cluster.Network.Hold(func(flow jobdtest.Flow) bool { return flow.Peer && flow.Dialer() == voter })()
 	defer func() { candidate.Process().Kill() }()

@@ -7,8 +7,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/internal/jobdtest"
 )
 
-// degrade makes a change that reduces redundancy, and admits the next one only after every member
-// has been seen ready. Other faults continue meanwhile, also on a node that is joining.
+// degrade runs change, which reduces redundancy, and blocks other such changes until every member
+// has reported ready. Other faults continue meanwhile, even on a node that is joining.
 func (r *run) degrade(ctx context.Context, change func() error) error {
 	r.degraded.Lock()
 	defer r.degraded.Unlock()
@@ -53,8 +53,8 @@ func (r *run) addMember(ctx context.Context, f fault) error {
 	return nil
 }
 
-// removeMember repeats the command while other faults make it fail. A failed attempt may still have
-// taken effect.
+// removeMember removes n with jobd member remove, retrying while other faults make the command
+// fail. A failed attempt may still have taken effect.
 func (r *run) removeMember(ctx context.Context, n *jobdtest.Node) error {
 	if err := jobdtest.Await(ctx, "the removal of "+n.Name, func() error {
 		_, err := r.cluster.Command(ctx, "member", "remove", "--to", r.cluster.URL(), n.Addr)

@@ -17,8 +17,8 @@ func (r *run) partition(ctx context.Context, f fault) error {
 	})
 }
 
-// partitionOneWay stalls either the bytes or the connections between a node and its peers, in one
-// direction only.
+// partitionOneWay stalls one direction of the traffic between a node and its peers. At random,
+// direction refers either to the data flow or to the side that dialed the connection.
 func (r *run) partitionOneWay(ctx context.Context, f fault) error {
 	n, inbound, bytes := r.targets(ctx, f)[0], f.either(), f.either()
 	r.log.Printf("%s: %s inbound=%t bytes=%t", f.name, n, inbound, bytes)
@@ -48,7 +48,8 @@ func peersOf(n *jobdtest.Node) jobdtest.Filter {
 	return func(flow jobdtest.Flow) bool { return flow.Peer && (flow.Target == n || flow.Dialer() == n) }
 }
 
-// thinLinks slows a node's links to between 0.4 and 8 Mbit/s. The load needs about 6.
+// thinLinks throttles a node's peer links to between 0.4 and 8 Mbit/s. The load needs about 6
+// Mbit/s.
 func (r *run) thinLinks(ctx context.Context, f fault) error {
 	n, rate := r.targets(ctx, f)[0], 50_000+f.rand.IntN(950_000)
 	r.log.Printf("%s: %s bytes/s=%d", f.name, n, rate)
@@ -66,8 +67,8 @@ func (r *run) loseLargePackets(ctx context.Context, f fault) error {
 	return ctx.Err()
 }
 
-// renewCertificates also cuts the connections, so that new handshakes use the new files. The rig's
-// health checks accept only the latest certificate.
+// renewCertificates renews the TLS certificate and cuts all connections, so that new handshakes use
+// the new files. The health checks of jobdtest accept only the latest certificate.
 func (r *run) renewCertificates(_ context.Context, f fault) error {
 	r.log.Printf("%s: all nodes", f.name)
 	err := r.cluster.Authority.Renew()

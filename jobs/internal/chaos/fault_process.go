@@ -61,7 +61,8 @@ func kill(nodes []*jobdtest.Node) {
 	}
 }
 
-// stopWorker stops a worker of one-try jobs cleanly, which must not cost any job its try.
+// stopWorker gracefully stops and restarts a worker of single-try jobs. The stop must not use up
+// any job's only try.
 func (r *run) stopWorker(ctx context.Context, f fault) error {
 	return r.withWorker(f, r.workers.once, func(w *worker) error {
 		if err := w.process.Terminate(ctx); err != nil {

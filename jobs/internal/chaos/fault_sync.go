@@ -29,20 +29,22 @@ func order(n *jobdtest.Node, o faultdisk.Order) error {
 	return jobdtest.ReplaceFile(faultdisk.ControlFile(n.Dir), text)
 }
 
-// withdraw removes an order. If the node has removed it first, it has taken effect.
+// withdraw removes n's disk fault control file. It reports whether the node had already removed it,
+// which means that the fault was triggered.
 func withdraw(n *jobdtest.Node) (executed bool) {
 	return errors.Is(os.Remove(faultdisk.ControlFile(n.Dir)), os.ErrNotExist)
 }
 
-// awaitEffect withdraws an order when the node has exited, or after timeout: a node without a leader
-// does not sync.
+// awaitEffect waits until n exits or timeout passes, then disarms the disk fault and reports
+// whether it was triggered. The timeout is needed because a node without a leader does not sync.
 func awaitEffect(ctx context.Context, n *jobdtest.Node, timeout time.Duration) (executed bool) {
 	for end := time.Now().Add(timeout); n.Process().Running() && time.Now().Before(end) && jobdtest.Sleep(ctx, 10*time.Millisecond); {
 	}
 	return withdraw(n)
 }
 
-// stallSyncs lasts twice as long as other faults, so that it sometimes exceeds a leader's limit.
+// stallSyncs makes a node's syncs hang. It lasts twice as long as other faults, so that a stalled
+// leader sometimes has to step down.
 func (r *run) stallSyncs(ctx context.Context, f fault) error {
 	return r.withNode(ctx, f, anyNode, func(n *jobdtest.Node) error {
 		defer withdraw(n)
@@ -83,10 +85,11 @@ func (r *run) cutPower(ctx context.Context, f fault) error {
 	})
 }
 
-// awaitPowerCut kills the node itself if that does not reach the ordered sync in time.
+// awaitPowerCut waits for an armed power cut to kill n. If n does not reach the chosen sync within
+// timeout, awaitPowerCut kills it directly.
 func (r *run) awaitPowerCut(ctx context.Context, f fault, n *jobdtest.Node, timeout time.Duration) error {
 	if awaitEffect(ctx, n, timeout) {
-		return n.Process().AwaitExit(ctx, -1) // by a signal
+		return n.Process().AwaitExit(ctx, -1) // -1 means killed by a signal
 	}
 	r.log.Printf("%s: %s did not reach the sync, and is killed", f.name, n)
 	n.Process().Kill()

@@ -21,7 +21,7 @@ const (
 	neverRan   violation = "never_ran"  // no worker ran an acknowledged job
 	badToken   violation = "bad_token"  // a fencing token repeated or decreased
 	corrupted  violation = "corrupted"  // a job differs from what was submitted
-	spentTry   violation = "spent_try"  // a snooze or hand-back was a job's last run
+	spentTry   violation = "spent_try"  // a job never ran again after a snooze or hand-back
 	overLimit  violation = "over_limit" // a queue exceeded or lost its limits
 	starved    violation = "starved"    // a job that woke from a snooze overtook a ready one
 )
@@ -30,7 +30,7 @@ const (
 type execution struct {
 	token    uint64
 	attempt  int
-	returned bool // it ended with a snooze or hand-back
+	returned bool // the run ended with a snooze or hand-back
 }
 
 // entry is the history of one job id.
@@ -38,10 +38,10 @@ type entry struct {
 	sent        time.Time
 	checksum    uint32
 	tries       int
-	index       uint64    // 0 until the cluster reports one
-	acked       time.Time // of the first acknowledgement
+	index       uint64    // the job's index, or 0 until the cluster reports it
+	acked       time.Time // time of the first acknowledgement
 	runs        []execution
-	generations map[int]uint64 // indexes of its replacements; nil unless the id is for those
+	generations map[int]uint64 // job index by generation; nil unless the id is used with Replace
 }
 
 // ledger records what submitters and workers observed and checks the cluster against it. It shares
@@ -52,11 +52,11 @@ type ledger struct {
 		jobs                   map[string]*entry
 		acked                  int
 		tokens                 map[uint64]string               // job id by token
-		lastToken              map[string]uint64               // by sequential worker
+		lastToken              map[string]uint64               // latest token of each worker that leases one job at a time
 		violations             map[violation]map[string]string // evidence by job id
 		uses                   map[use]int
-		starts                 map[uint64]time.Time // of the runs of the limited queue, by token
-		limitedFrom, limitedTo uint64               // the limits applied to the tokens between these
+		starts                 map[uint64]time.Time // start time of each run in limitedQueue, by token
+		limitedFrom, limitedTo uint64               // range of tokens for which the queue limits were in force
 	}
 }
 
@@ -108,7 +108,7 @@ func (l *ledger) ack(id string, index uint64) {
 	}
 }
 
-// ran records a run. Runs may be recorded in any order.
+// ran records that a worker ran j. Runs may be recorded in any order.
 func (l *ledger) ran(j *wire.Record) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -165,8 +165,9 @@ func (l *ledger) ranInOrder(j *wire.Record) {
 	l.mu.lastToken[j.Worker] = j.Token
 }
 
-// audit checks a listing of all jobs that was started at began. Every job acknowledged before then
-// must be in it, unless it has run and was sent before retainedSince: jobd forgets finished jobs.
+// audit checks a listing of all jobs, which was started at time began. Every job acknowledged
+// before then must be listed. The exception is a job that has run and was sent before
+// retainedSince, because jobd eventually deletes finished jobs.
 func (l *ledger) audit(listing []wire.Record, began, retainedSince time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -205,8 +206,8 @@ func (l *ledger) auditRuns() {
 // verdict summarizes a ledger.
 type verdict struct {
 	acked    int
-	counts   map[violation]int // of jobs; empty if all guarantees held
-	examples []string          // a few of each kind
+	counts   map[violation]int // number of jobs per violation; empty if all guarantees held
+	examples []string          // up to five messages per kind of violation
 	uses     map[use]int
 }
 

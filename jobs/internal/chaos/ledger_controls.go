@@ -9,7 +9,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// use is a feature whose uses are counted, to show that a run has exercised it.
+// use identifies a feature. The ledger counts how often each is used, to show that a chaos run
+// exercised it.
 type use int
 
 const (
@@ -23,8 +24,8 @@ const (
 
 var limits = wire.QueueLimits{Running: 2, Rate: 10}
 
-// ranLimited records a run of the limited queue, and returns how it is to end. A job is snoozed, is
-// handed back if its id ends in 1 or 6, and is then completed.
+// ranLimited records a run in limitedQueue and returns how the handler should end it. A job's first
+// run is snoozed. Its second is handed back if the id ends in 1 or 6. Any other run completes.
 func (l *ledger) ranLimited(j *wire.Record) (end use) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -35,15 +36,16 @@ func (l *ledger) ranLimited(j *wire.Record) (end use) {
 	case len(e.runs) == 1 && (digit == '1' || digit == '6'):
 		end = handedBack
 	}
-	if l.ranLocked(j, end != completed); !j.Started.IsZero() { // the cluster is upgraded
+	if l.ranLocked(j, end != completed); !j.Started.IsZero() { // Started is set only once the cluster is upgraded
 		l.mu.uses[end]++
 		l.mu.starts[j.Token] = j.Started
 	}
 	return end
 }
 
-// sawLimited checks a reading of the limited queue between setting and removing its limits. last is
-// the highest token then. Jobs from before the limits may exceed them at first.
+// sawLimited checks a sample of limitedQueue's stats, taken while its limits are set. last is the
+// highest token at that time. Jobs that started before the limits were set may exceed them at
+// first.
 func (l *ledger) sawLimited(q wire.Queue, last uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -57,8 +59,9 @@ func (l *ledger) sawLimited(q wire.Queue, last uint64) {
 	l.mu.uses[limitChecked]++
 }
 
-// auditRateLocked checks the leader's times of the starts. Of the 1.1 s that a window takes on
-// schedule, it allows half for the burst, and for those after changes of the leader's clock.
+// auditRateLocked checks the rate limit against the start times that the leader reported. At the
+// limit, 12 consecutive starts span 1.1 s. The check requires only half of that, to allow for the
+// permitted burst and for bursts after the leader's clock changes.
 func (l *ledger) auditRateLocked() {
 	const window, least = 12, 550 * time.Millisecond
 	var recent []time.Time
@@ -73,8 +76,9 @@ func (l *ledger) auditRateLocked() {
 	}
 }
 
-// ranPolling records a run of the polling queue. waiting is the id of a job that has been ready since
-// before j's first run and has not run yet, or empty; j then snoozes. It may overtake that job only once.
+// ranPolling records a run of j in pollingQueue. waiting is empty, or the id of a job that was
+// ready before j's first run and has not run yet, in which case j will snooze. ranPolling reports
+// false if j overtakes that job more than once.
 func (l *ledger) ranPolling(j *wire.Record, waiting string) (fair bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -96,7 +100,8 @@ func (l *ledger) sendReplaceable(id string) {
 	l.mu.jobs[id] = &entry{generations: map[int]uint64{}}
 }
 
-// sawGeneration records the index of the job that a replacement made, as any reply reports it.
+// sawGeneration records the index that a reply reported for one generation of a replaced job. The
+// index must stay the same within a generation and increase between generations.
 func (l *ledger) sawGeneration(id string, generation int, index uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

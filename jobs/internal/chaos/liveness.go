@@ -10,11 +10,12 @@ import (
 	"github.com/fdengine/fullduplex/jobs/internal/jobdtest"
 )
 
-// resumeLimit is the time in which a healthy majority must accept a job. A stalled leader resigns
-// after 4.5 s and an election takes up to 1.5 s. The rest is for runs that share a machine.
+// resumeLimit is the time within which a healthy majority must accept a job. A stalled leader
+// resigns after 4.5 s and an election takes up to 1.5 s. The rest is a margin for a busy machine.
 const resumeLimit = 20 * time.Second
 
-// requireService submits a job that needs large packets. The caller knows of a healthy majority.
+// requireService checks that the cluster accepts a large job within r.resume. Call it only while a
+// majority is healthy.
 func (r *run) requireService(ctx context.Context) error { return r.requireServiceWithin(ctx, r.resume) }
 
 func (r *run) requireServiceWithin(ctx context.Context, limit time.Duration) error {
@@ -29,8 +30,8 @@ func (r *run) requireServiceWithin(ctx context.Context, limit time.Duration) err
 	return nil
 }
 
-// lasting returns a fault of the leader or a follower that is repaired only after the others have
-// accepted a job. It must be alone in its round.
+// lasting returns a fault of the leader or a follower that is repaired only after the other nodes
+// have accepted a job. The fault must be alone in its round.
 func lasting(name string, ofLeader bool, cause func(*run, *jobdtest.Node) (repair func(), err error)) kind {
 	return kind{name, func(r *run, ctx context.Context, f fault) error {
 		n, err := r.cluster.AwaitVoters(ctx, r.roster.members())
@@ -47,7 +48,7 @@ func lasting(name string, ofLeader bool, cause func(*run, *jobdtest.Node) (repai
 		}
 		defer repair()
 		if !ofLeader {
-			jobdtest.Sleep(ctx, 3*jobdtest.Failover) // until the follower could have disturbed the others
+			jobdtest.Sleep(ctx, 3*jobdtest.Failover) // give the follower time to disrupt the other nodes
 		}
 		return r.requireService(ctx)
 	}}
@@ -63,8 +64,8 @@ var lastingKinds = []kind{
 	{"all disks hang, then are slow", (*run).slowAllDisks},
 }
 
-// slowAllDisks hangs every disk until the leader has stepped down. Then a sync takes so long that a
-// vote outlasts the first election timeout, and the cluster must serve at that speed.
+// slowAllDisks hangs every disk until the leader has stepped down. It then makes syncs so slow that
+// a vote takes longer than the initial election timeout. The cluster must still accept a job.
 func (r *run) slowAllDisks(ctx context.Context, f fault) error {
 	members := r.roster.members()
 	leader, err := r.cluster.AwaitVoters(ctx, members)

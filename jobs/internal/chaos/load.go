@@ -28,7 +28,7 @@ const (
 	smallPayload = 32
 	largePayload = 96 << 10
 
-	submitInterval = 120 * time.Millisecond // of each submitter
+	submitInterval = 120 * time.Millisecond // mean interval between one submitter's jobs
 )
 
 // load submits jobs and records the acknowledgements in the ledger.
@@ -36,7 +36,7 @@ type load struct {
 	cluster *jobdtest.Cluster
 	ledger  *ledger
 	serial  atomic.Int64
-	oneTry  atomic.Bool // set once the cluster is upgraded: before, a lost LEASE reply or a snooze may cost a try
+	oneTry  atomic.Bool // set after the upgrade; until then a lost LEASE reply or a snooze may use up a try
 	cancel  context.CancelFunc
 	results []chan error // one for each submitter
 }

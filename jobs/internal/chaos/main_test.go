@@ -25,7 +25,8 @@ func TestAShortRunLosesNothing(t *testing.T) {
 		t.Skip("takes about a minute")
 	}
 	var out strings.Builder
-	// The relays run under the race detector here, beside other packages. make chaos checks the real limit.
+	// Relax the resume limit, because the relays run under the race detector and alongside other
+	// packages' tests. make chaos checks the real limit.
 	o := options{seed: 1, faults: 40, gap: 250 * time.Millisecond, verbose: true, resume: 2 * time.Minute}
 	require.True(t, chaos(t.Context(), o, io.MultiWriter(&out, t.Output())))
 	require.Regexp(t, `\nsnoozed=[1-9]\d* handed_back=[1-9]\d* replaced=[1-9]\d* limit_checks=[1-9]\d* starvation_checks=[1-9]\d*\n`, out.String())
@@ -33,7 +34,7 @@ func TestAShortRunLosesNothing(t *testing.T) {
 }
 
 func TestTheRevertsStillApplyAndCompile(t *testing.T) {
-	files, err := overlay(slices.Sorted(maps.Keys(reverts))...) // one build for all, since it is slow
+	files, err := overlay(slices.Sorted(maps.Keys(reverts))...) // apply all reverts in one build, since building is slow
 	require.NoError(t, err)
 	_, err = jobdtest.Build(t.TempDir(), files)
 	require.NoError(t, err)

@@ -12,7 +12,8 @@ import (
 // patch replaces text that occurs exactly once in a file of the jobs module.
 type patch struct{ file, old, new string }
 
-// reverts are the negative controls. Each removes a fix, and the run must then fail.
+// reverts maps each value of -revert to patches that remove one fix from jobd. They are negative
+// controls: a chaos run with one applied must fail.
 var reverts = map[string][]patch{
 	// An empty node starts Raft without a leader, and accepts traffic that is meant for an earlier
 	// node at its address.
@@ -25,16 +26,17 @@ var reverts = map[string][]patch{
 			}`},
 		{"node/peers.go", "if target == string(n.id()) {", `if target != "" {`},
 	},
-	// A vote's term and candidate are separate commits, and a stored vote is repeated.
+	// A vote's term and candidate are stored in separate commits, and a stored vote is granted
+	// again.
 	"vote": {
 		{"internal/store/manifest.go", "if string(key) == voteTermKey {", "if false {"},
 		{"node/vote.go", "&& !s.voted {", "&& false {"},
 	},
-	// A leader without progress keeps its role.
+	// A leader that makes no progress does not step down.
 	"progress": {{"node/stall.go", "n.resign(term, stall)", ""}},
 	// The election timeout does not grow.
 	"election": {{"node/timeouts.go", "min(2*timeout,", "min(timeout,"}},
-	// A snoozed job keeps its place.
+	// A snoozed job keeps its position in the queue.
 	"snooze": {{"queue/requests.go", "s.version >= 5 && q.Delay > 0", "false"}},
 	// The server ignores the ID and CONFIRM options of LEASE.
 	"lease": {{"queue/lease.go", "if g := s.grants[q.ID]; g != nil {", `q.ID, q.Confirm = "", false

@@ -77,7 +77,7 @@ func (r *run) targets(ctx context.Context, f fault) []*jobdtest.Node {
 
 func anyNode(*jobdtest.Node) bool { return true }
 
-// withNode claims a member that passes the filter for the duration of do.
+// withNode claims a member that passes filter, calls do with it and then releases it.
 func (r *run) withNode(ctx context.Context, f fault, filter func(*jobdtest.Node) bool, do func(*jobdtest.Node) error) error {
 	candidates := r.targets(ctx, f)
 	var n *jobdtest.Node
@@ -97,7 +97,7 @@ func (r *run) withNode(ctx context.Context, f fault, filter func(*jobdtest.Node)
 	return do(n)
 }
 
-// start starts members with the present membership as --peers.
+// start starts nodes with the current membership as --peers.
 func (r *run) start(ctx context.Context, nodes ...*jobdtest.Node) (err error) {
 	for _, n := range nodes {
 		err = errors.Join(err, n.Start(ctx, r.roster.members()))

@@ -17,7 +17,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// run is the state of one chaos run. The plain fields are set before the first fault.
+// run is the state of one chaos run. Its configuration and components are set before the first
+// fault.
 type run struct {
 	options
 	dir      string
@@ -31,14 +32,15 @@ type run struct {
 	controls *controls
 
 	injected      atomic.Int64
-	slowestResume time.Duration // of requireService, whose calls never overlap
+	slowestResume time.Duration // longest wait in requireService, whose calls never overlap
 
 	// degraded admits one disk fault or membership change at a time, so that a majority of the
 	// voters always keeps its data. It is taken before a node is claimed.
 	degraded sync.Mutex
 }
 
-// execute returns the failures that the ledger does not record, such as a crash or a hang.
+// execute performs the chaos run. It returns the failures that the ledger does not record, such as
+// a crash or a hang.
 func (r *run) execute(ctx context.Context) error {
 	history, err := os.Create(filepath.Join(r.dir, "faults.log"))
 	if err != nil {
@@ -72,7 +74,8 @@ func (r *run) execute(ctx context.Context) error {
 	return errors.Join(err, r.load.stop(), r.controls.stopLoad(), r.finish(ctx))
 }
 
-// build returns the jobd under test and the one that the cluster starts with, which depends on the seed.
+// build returns the paths of the jobd under test and of the release that the cluster starts with.
+// The seed selects that release.
 func (r *run) build() (current, first string, err error) {
 	files, err := overlay(r.revert)
 	if err != nil {
@@ -106,7 +109,7 @@ func (r *run) bootstrap(ctx context.Context, binary string) error {
 	return err
 }
 
-// playAll plays the rounds until one of them reveals a failure.
+// playAll runs the rounds in order and stops at the first failure.
 func (r *run) playAll(ctx context.Context, rounds []round) error {
 	began := time.Now()
 	if err := r.load.forceSnapshot(ctx, r.cluster.Nodes[0]); err != nil {
@@ -137,7 +140,8 @@ func (r *run) playAll(ctx context.Context, rounds []round) error {
 	return nil
 }
 
-// play injects the faults of a round and waits until all are repaired. The first error ends it.
+// play injects the faults of a round and waits until all are repaired. The first error cancels the
+// round.
 func (r *run) play(ctx context.Context, faults round) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

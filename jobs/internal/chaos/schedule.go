@@ -49,22 +49,24 @@ var (
 	killAll       = kind{"kill all", (*run).killAll}
 )
 
-// electionSyncs is what a candidate would need to store its term, and its vote in two steps.
+// electionSyncs is the number of syncs in an election if the candidate stores its term in one and
+// its vote in two.
 const electionSyncs = 3
 
 // fault is a scheduled fault.
 type fault struct {
 	kind
-	delay    time.Duration // after the start of the previous fault
+	delay    time.Duration // time since the start of the previous fault
 	duration time.Duration
-	rand     *rand.Rand // for its own choices, so that they do not depend on goroutine order
+	rand     *rand.Rand // per-fault source, so that choices do not depend on goroutine scheduling
 }
 
-// round is a series of overlapping faults, after which the cluster must serve and is audited.
+// round is a series of overlapping faults. After each round the cluster must accept a job, and its
+// jobs are audited.
 type round []fault
 
-// schedule derives at least o.faults faults from the seed, and includes every kind however few are
-// asked for. If mixed is set, the first round upgrades the cluster.
+// schedule derives at least o.faults faults from the seed. It includes every kind of fault even if
+// o.faults is small. If mixed is set, the first round upgrades the cluster.
 func schedule(o options, mixed bool) (rounds []round) {
 	rng := rand.New(rand.NewPCG(o.seed, 0))
 	count := 0
@@ -89,7 +91,8 @@ func schedule(o options, mixed bool) (rounds []round) {
 		one := []kind{upgrade}
 		add(slices.Concat(one, shuffled(slices.Repeat(basicKinds, 1+o.faults/200), one), one)...)
 	}
-	// These come while the cluster has three members. A short run cuts only the election's last sync.
+	// Election power cuts come early, while the cluster still has three members. A short run cuts
+	// power only at the election's last sync.
 	for i := range min(electionSyncs, 1+o.faults/100) {
 		add(cutElection(electionSyncs - 1 - i))
 	}
@@ -97,7 +100,7 @@ func schedule(o options, mixed bool) (rounds []round) {
 		add(k)
 	}
 	for i := 0; i == 0 || count < o.faults; i++ {
-		if i%4 == 0 { // these two need the whole cluster
+		if i%4 == 0 { // these two faults affect every node, so each gets its own round
 			add(staleMajority)
 			add(killAll)
 		}

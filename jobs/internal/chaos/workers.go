@@ -17,14 +17,15 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// lease is shorter than many faults, so that leases do expire.
+// lease is the workers' lease duration. It is shorter than many faults, so that leases do expire.
 const lease = 2 * time.Second
 
 const runsFile = "runs.log"
 
-// script appends each run to the file $0. A tenth of the jobs are slow, so that faults find workers
-// busy, and a tenth of the retry queue fail once. If the worker is killed before it has written the
-// payload, the job has not run.
+// script is the shell command that worker processes run for each job. It appends the run to the
+// file $0. A tenth of the jobs are slow, so that faults hit busy workers, and a tenth of the jobs
+// in retryQueue fail once. If the worker is killed before it passes the payload, no run is
+// recorded.
 const script = `read -r payload
 [ -n "$payload" ] || exit 1
 echo "$JOBD_ID $JOBD_RUN $JOBD_TOKEN $payload" >>"$0"
@@ -38,7 +39,7 @@ type worker struct {
 	name, queue, dir string
 	cluster          *jobdtest.Cluster
 
-	claim   sync.Mutex // held by the fault that uses the fields below
+	claim   sync.Mutex // held by a fault while it uses the fields below
 	starts  int
 	process jobdtest.Process
 }
@@ -63,15 +64,15 @@ func (w *worker) start(ctx context.Context) (err error) {
 	})
 }
 
-// workers are the consumers of all queues. Their methods belong to the run's main goroutine.
+// workers holds the consumers of all queues. Only the run's main goroutine may call its methods.
 type workers struct {
 	cluster     *jobdtest.Cluster
 	ledger      *ledger
 	once, retry []*worker
 	runs        string // the file that script appends to
-	collected   int    // bytes of runs already in the ledger
+	collected   int    // bytes of the runs file already added to the ledger
 
-	// The workers inside this process.
+	// One entry for each jobs.Worker that runs inside this process.
 	cancels []context.CancelFunc
 	results []chan error
 }
@@ -155,7 +156,7 @@ func (ws *workers) stop(ctx context.Context) (err error) {
 	return err
 }
 
-// kill ends the workers without waiting for the cluster, which may be down.
+// kill kills the workers without waiting for the cluster, which may be down.
 func (ws *workers) kill() {
 	for _, cancel := range ws.cancels {
 		cancel()

@@ -14,10 +14,10 @@ import (
 // Authority maintains the certificate, key and CA files that all nodes and clients of a cluster
 // share. It is safe for concurrent use.
 type Authority struct {
-	certFile, caFile string // the first has the key too
+	certFile, caFile string // certFile also holds the private key
 	mu               struct {
 		sync.Mutex
-		previous, current, next *certificate.Pair // all three are trusted, so that no handshake in progress fails
+		previous, current, next *certificate.Pair // CAs; all three are trusted, so that Renew fails no handshake in progress
 	}
 }
 
@@ -30,8 +30,8 @@ func newAuthority(dir string) (a *Authority, err error) {
 	return a, a.Renew()
 }
 
-// Renew replaces the certificate with one from the next CA, and rotates the CA file. After two
-// renewals, nothing from before them is in use.
+// Renew replaces the certificate with one from the next CA, and rotates the CA file. Two renewals
+// retire every certificate and CA that was in use before.
 func (a *Authority) Renew() error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -45,11 +45,12 @@ func (a *Authority) Renew() error {
 	}
 	a.mu.previous, a.mu.current, a.mu.next = a.mu.current, a.mu.next, next
 	trusted := slices.Concat(a.mu.previous.CertPEM, a.mu.current.CertPEM, a.mu.next.CertPEM)
-	// One file holds both, since a node that started between two replacements would exit.
+	// The certificate and key share a file, because a node that started with a mismatched pair
+	// would exit.
 	return errors.Join(ReplaceFile(a.caFile, trusted), ReplaceFile(a.certFile, slices.Concat(leaf.CertPEM, leaf.KeyPEM)))
 }
 
-// ReplaceFile writes a file so that no reader sees a part of it. Calls for one name must not overlap.
+// ReplaceFile replaces a file atomically. Calls for the same name must not overlap.
 func ReplaceFile(name string, data []byte) error {
 	if err := os.WriteFile(name+".new", data, 0o600); err != nil {
 		return err

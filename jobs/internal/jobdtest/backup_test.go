@@ -19,7 +19,7 @@ func TestBackUpOnlineAndRestore(t *testing.T) {
 	f.jobd("backup", "--to", f.URL(), file)
 	saved := slices.Clone(f.acked)
 
-	// The term, the jobs and the tokens all move past the backup.
+	// Advance the term, the jobs and the tokens beyond those in the backup.
 	require.NoError(t, leader.Process().Terminate(f.ctx))
 	f.submit(20)
 	token := f.nextToken()
@@ -46,7 +46,7 @@ func TestBackUpAStoppedNodeAndRestore(t *testing.T) {
 	f.submit(20)
 	token := f.nextToken()
 	file := filepath.Join(f.dir, "backup")
-	f.jobdFails("backup", n.Dir, file) // the node is running
+	f.jobdFails("backup", n.Dir, file) // refused while the node is running
 	require.NoFileExists(t, file)
 	n.Process().Kill()
 	f.jobd("backup", n.Dir, file)

@@ -14,13 +14,14 @@ import (
 // Release is the commit that upgrades start from. Its nodes speak cluster version 1.
 const Release = "20726d2"
 
-// The later releases, by their cluster version.
+// The commits of later releases, named after their cluster version.
 const (
 	Version3Release = "3b88ee2"
 	Version4Release = "97c0f6b"
 )
 
-// strip omits the debugging information, which takes much of the linker's time. Stack traces remain.
+// strip is the build flag that omits debugging information, which takes much of the linker's time.
+// Stack traces still work.
 const strip = "-ldflags=-s -w"
 
 // ErrNoHistory means that a release is unavailable, as in a source archive or a shallow clone.
@@ -61,9 +62,9 @@ func Build(dir string, overlay Overlay) (string, error) {
 	return binary, err
 }
 
-// BuildRelease returns the path of a command of a release, "jobd" or "jobsub". The error is
-// [ErrNoHistory] if the commit is unavailable. A release never changes, so each toolchain builds it
-// once, into the user's cache directory. It uses dir if it cannot create that.
+// BuildRelease builds command, "jobd" or "jobsub", at the commit release and returns the binary's
+// path. It returns [ErrNoHistory] if the commit is unavailable. Binaries are cached per toolchain
+// in the user's cache directory, or in dir if that cannot be created.
 func BuildRelease(dir, release, command string) (string, error) {
 	module, err := ModuleDir()
 	if err != nil {
@@ -95,10 +96,11 @@ func BuildRelease(dir, release, command string) (string, error) {
 		return "", err
 	}
 	workspace := filepath.Join(source, "go.work")
-	if release == Release { // it refers to the root module by a replace directive
+	if release == Release { // this release uses a replace directive instead of a workspace
 		workspace = "off"
 	}
-	// Without -trimpath, the compiled dependencies are shared with the current build and make compat.
+	// Omit -trimpath, so that the build cache is shared with the current build and with make
+	// compat.
 	if _, err := runTool(filepath.Join(source, "jobs"), "env", "GOWORK="+workspace,
 		"go", "build", "-buildvcs=false", strip, "-o", built, "./cmd/"+command); err != nil {
 		return "", err

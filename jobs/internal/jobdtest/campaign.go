@@ -13,8 +13,9 @@ import (
 	"github.com/fdengine/fullduplex/jobs/internal/transport"
 )
 
-// Campaign makes a follower start an election at once, without a pre-vote. It sends the request that
-// ends a leadership transfer, as if that had been delayed in the network. It bypasses the relay.
+// Campaign makes a follower start an election immediately, without a pre-vote. It sends Raft's
+// TimeoutNow request, as if it were a delayed message from a leadership transfer. It bypasses the
+// relay.
 func (n *Node) Campaign(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()

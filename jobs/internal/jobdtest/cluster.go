@@ -1,9 +1,9 @@
 // Package jobdtest runs jobd clusters as real processes, optionally behind loopback relays, which
-// need Linux. It uses only what an operator has: the command line, signals, HTTP and the client.
-// Only [Node.Campaign] speaks for another node.
+// need Linux. It uses only the interfaces that an operator has: the command line, signals, HTTP and
+// the client. The exception is [Node.Campaign], which uses the peer protocol.
 //
 // Its tests execute the procedures of docs/JOBD-OPERATIONS.md. The chaos command and the tests of
-// cmd/jobd share the rig.
+// cmd/jobd also use this package.
 package jobdtest
 
 import (
@@ -23,16 +23,16 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// Cluster is a fixed set of machines, any of which may be members.
+// Cluster is a fixed set of nodes. Any subset of them may form the Raft cluster.
 type Cluster struct {
 	Nodes     []*Node
 	Network   Network
-	Client    *jobs.Client // knows every node and waits out any outage
-	Binary    string       // jobd, for operator commands
+	Client    *jobs.Client // has every node's address and no limit on outages
+	Binary    string       // path of the jobd binary for operator commands
 	Authority *Authority   // nil without TLS
 
 	options jobs.Options
-	ctx     context.Context // bounds the relayed connections
+	ctx     context.Context // canceling it closes the relayed connections
 	cancel  context.CancelFunc
 	release func() // frees the ports
 }
@@ -83,7 +83,7 @@ func newCluster(dir, binary string, size int, a *Authority, relayed bool) (c *Cl
 	return c, nil
 }
 
-// Close kills the nodes and stops the relays. The files stay.
+// Close kills the nodes and stops the relays. It does not delete data or logs.
 func (c *Cluster) Close() {
 	if c.Client != nil {
 		_ = c.Client.Close()

@@ -44,7 +44,8 @@ func TestACrashDuringARestoreLeavesADirectoryThatOpens(t *testing.T) {
 	crashAtSeededPoints(t, func(f *fixture, crash crashFunc) {
 		f.acked = slices.Clone(source.acked)
 		crash(f.launchSlowly("--restore", file))
-		// Repeating the command either restores, or is refused because the restore was complete.
+		// The repeated command either restores the backup or is refused because the first restore
+		// completed.
 		n := f.Nodes[0]
 		require.NoError(f.t, n.Launch(f.ctx, f.Nodes, "--restore", file))
 		if n.AwaitReady(f.ctx) != nil {
@@ -86,8 +87,9 @@ func TestACrashDuringRecoverLeavesADirectoryThatOpens(t *testing.T) {
 // crashFunc kills p at the crash point, or at the latest when awaitDone returns.
 type crashFunc func(p Process, awaitDone func() error)
 
-// crashAtSeededPoints runs a single-node scenario once to count the changes that its operation makes
-// to the directory, then again with a crash after some of them. The scenario ends with a restart.
+// crashAtSeededPoints first runs a single-node scenario to count the changes that it makes to the
+// data directory. It then reruns the scenario with a crash after randomly chosen changes. The
+// scenario must end by restarting the node.
 func crashAtSeededPoints(t *testing.T, scenario func(*fixture, crashFunc)) {
 	run := func(name string, limit int) (changes int) {
 		t.Run(name, func(t *testing.T) {
@@ -110,7 +112,8 @@ func crashAtSeededPoints(t *testing.T, scenario func(*fixture, crashFunc)) {
 	}
 }
 
-// killAfter kills p when dir has changed limit times or awaitDone returns. It returns the count.
+// killAfter kills p when dir has changed limit times or awaitDone returns. It returns the number of
+// changes seen.
 func killAfter(t *testing.T, p Process, dir string, limit int, awaitDone func() error) (changes int) {
 	defer p.Kill()
 	done := make(chan error, 1)
@@ -133,7 +136,7 @@ func killAfter(t *testing.T, p Process, dir string, limit int, awaitDone func() 
 func fingerprint(dir string) string {
 	var b strings.Builder
 	_ = filepath.Walk(dir, func(path string, info fs.FileInfo, err error) error {
-		if err == nil { // files come and go during the walk
+		if err == nil { // files may be deleted during the walk
 			fmt.Fprintln(&b, path, info.Size(), info.ModTime())
 		}
 		return nil

@@ -40,7 +40,8 @@ func bulkyJob(id string) wire.Job {
 	return wire.Job{ID: id, Queue: "bulky", Payload: bytes.Repeat([]byte(id), 100_000/len(id))}
 }
 
-// submitBulky submits that many jobs of 100 kB. It waits for room, which comes back in the background.
+// submitBulky submits count jobs of 100 kB. It retries while the disk is full, because space is
+// reclaimed in the background.
 func (f *fixture) submitBulky(prefix string, count int) {
 	f.t.Helper()
 	for i := range count {
@@ -51,7 +52,8 @@ func (f *fixture) submitBulky(prefix string, count int) {
 	}
 }
 
-// submitUntilFull returns the number of jobs that were accepted.
+// submitUntilFull submits large jobs until one is refused with wire.Full. It returns the number
+// accepted.
 func (f *fixture) submitUntilFull(prefix string) (count int) {
 	f.t.Helper()
 	for ; ; count++ {
@@ -74,7 +76,8 @@ func (f *fixture) runBulky(count int) {
 	}
 }
 
-// fillDisk takes all free space, as another program might, and returns the name of its file.
+// fillDisk writes a file in dir that takes all free space, as another program might, and returns
+// its name.
 func fillDisk(t *testing.T, dir string) string {
 	file, err := os.OpenFile(filepath.Join(dir, "filler"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	require.NoError(t, err)
@@ -86,7 +89,8 @@ func fillDisk(t *testing.T, dir string) string {
 	return file.Name()
 }
 
-// Recycled write-ahead files and the trailing log used to keep a small disk full after it was drained.
+// Recycled write-ahead files and trailing Raft log entries must not keep a small disk full after
+// the queue has drained.
 func TestASmallDiskFillsAndDrainsRepeatedly(t *testing.T) {
 	t.Parallel()
 	f, _ := onSmallDisk(t, "24m")

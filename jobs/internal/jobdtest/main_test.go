@@ -35,7 +35,8 @@ func TestMain(m *testing.M) {
 	}))
 }
 
-// built returns the result of build, or skips the test if it cannot run here.
+// built calls build and returns the binary's path. It skips the test if the system or the git
+// history does not support it.
 func built(t *testing.T, build func() (string, error)) string {
 	t.Helper()
 	if err := Supported(); err != nil {
@@ -55,7 +56,7 @@ type fixture struct {
 	t     *testing.T
 	ctx   context.Context
 	dir   string
-	acked []string // ids in the queue "kept", which has no worker
+	acked []string // ids of the acknowledged jobs in the queue "kept", which has no worker
 }
 
 func newFixture(t *testing.T, size int) *fixture {
@@ -123,7 +124,7 @@ func (f *fixture) jobd(args ...string) string {
 	return out
 }
 
-// jobdFails requires exit code 1 and returns the standard output.
+// jobdFails runs a jobd command, requires exit code 1 and returns the standard output.
 func (f *fixture) jobdFails(args ...string) string {
 	f.t.Helper()
 	out, err := f.Command(f.ctx, args...)

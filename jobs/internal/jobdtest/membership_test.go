@@ -39,7 +39,7 @@ func TestReplaceAMachine(t *testing.T) {
 	dead.Process().Kill()
 	f.awaitMember(dead, "unreachable")
 	members := Without(f.Nodes, dead)
-	f.jobdFails("member", "remove", "--to", f.URL(), members[0].Addr) // would leave one of two
+	f.jobdFails("member", "remove", "--to", f.URL(), members[0].Addr) // refused: only one of two remaining members would be up
 
 	require.NoError(t, f.Nodes[3].Start(f.ctx, members))
 	require.NoError(t, f.Nodes[3].AwaitReady(f.ctx))
@@ -88,7 +88,7 @@ func TestRecoverFromALostQuorum(t *testing.T) {
 		return survivor.CheckMetric(`jobd_jobs_waiting{queue="kept"}`, 20)
 	}))
 	survivor.Process().Kill()
-	token := f.nextToken() // the survivor never sees it
+	token := f.nextToken() // issued while the survivor is down
 	f.wipe(lost...)
 
 	require.NoError(t, survivor.Start(f.ctx, f.Nodes))
@@ -97,7 +97,7 @@ func TestRecoverFromALostQuorum(t *testing.T) {
 	_, err = survivor.Get("/readyz")
 	require.ErrorContains(t, err, "503")
 	require.Contains(t, f.jobdFails("member", "list", "--to", f.URL()), lost[0].Addr)
-	f.jobdFails("recover", survivor.Dir) // the node is running
+	f.jobdFails("recover", survivor.Dir) // refused while the node is running
 	require.NoError(t, survivor.Process().Terminate(f.ctx))
 
 	before := checksums(t, survivor.Dir)

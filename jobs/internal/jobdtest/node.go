@@ -18,7 +18,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/process"
 )
 
-// Failover is the --failover of every node.
+// Failover is the --failover timeout that nodes are started with by default.
 const Failover = 500 * time.Millisecond
 
 // A node behind a relay uses one port number on two loopback addresses.
@@ -27,14 +27,14 @@ const (
 	listenHost = "127.0.0.4"
 )
 
-// Node is a machine: an address, a data directory and at most one jobd process. One goroutine at a
-// time may configure, start or stop it; any may query it.
+// Node represents one machine: an address, a data directory and at most one jobd process. Only one
+// goroutine at a time may configure, start or stop it. Queries are safe for concurrent use.
 type Node struct {
 	Name string
-	Addr string // advertised; the relay, if any, listens here while the process runs
+	Addr string // advertised address; the relay, if any, listens here while the process runs
 	Dir  string
 
-	Binary  string   // jobd, for the next start
+	Binary  string   // path of the jobd binary for the next start
 	Wrapper []string // a command that execs Binary, such as env
 
 	cluster *Cluster
@@ -120,7 +120,8 @@ func (n *Node) AwaitFailure(ctx context.Context, reason string) error {
 	return err
 }
 
-// StopRelease stops a node of [Release], which can hang on SIGTERM and is then killed.
+// StopRelease stops a node that runs [Release]. That version can hang on SIGTERM, so the node is
+// killed after three seconds.
 func (n *Node) StopRelease(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()

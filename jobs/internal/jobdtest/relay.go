@@ -12,8 +12,8 @@ import (
 
 // Flow is one direction of a relayed connection.
 type Flow struct {
-	Target *Node  // accepted the connection
-	Serial uint64 // numbers the connections
+	Target *Node  // node that accepted the connection
+	Serial uint64 // sequence number of the connection
 	Peer   bool   // the connection speaks the peer protocol
 	Reply  bool   // the direction is from Target to the dialer
 	// Dialer returns the node that opened the connection, or nil. The first call searches /proc.
@@ -33,21 +33,22 @@ type Network struct {
 	links  sync.Map // set of *link
 }
 
-// rule impairs the flows that it matches.
+// rule holds or throttles the flows that it matches.
 type rule struct {
 	match Filter
-	rate  int // bytes per second; 0 = data is held
-	above int // the most bytes at once that pass a hold; negative = not even the end of stream
+	rate  int // bytes per second; 0 holds the data instead
+	above int // only chunks above this size are held; if negative, so is end of stream
 }
 
-// largePacket is more than a TLS handshake or a heartbeat sends at once.
+// largePacket is the chunk size above which HoldLarge stalls a flow. TLS handshakes and heartbeats
+// stay below it.
 const largePacket = 4 << 10
 
 const tlsHandshake = 0x16 // the first byte of a TLS connection
 
 // link is a relayed connection.
 type link struct {
-	requests func() Flow // with TLS, the first call searches /proc
+	requests func() Flow // returns the client-to-server flow; with TLS, the first call searches /proc
 	cut      func()
 }
 
@@ -61,7 +62,8 @@ func (l *link) replies() Flow {
 // partition, data and end of stream arrive late unless the connection is cut first.
 func (w *Network) Hold(match Filter) (release func()) { return w.add(&rule{match: match, above: -1}) }
 
-// HoldLarge is [Network.Hold] from a flow's first large write on, as on a path with a wrong MTU.
+// HoldLarge is like [Network.Hold], but stalls a flow only at its first large write, as on a path
+// with a wrong MTU.
 func (w *Network) HoldLarge(match Filter) (release func()) {
 	return w.add(&rule{match: match, above: largePacket})
 }
@@ -85,7 +87,8 @@ func (w *Network) Cut(match Filter) {
 	}
 }
 
-// impairment returns whether that many bytes of a flow are held, and else how long they take.
+// impairment reports whether the rules hold a chunk of size bytes in flow f. If not, it returns the
+// delay for that chunk.
 func (w *Network) impairment(f func() Flow, size int) (held bool, delay time.Duration) {
 	for key := range w.rules.Range {
 		switch r := key.(*rule); {
@@ -106,7 +109,8 @@ func (w *Network) serve(ctx context.Context, l net.Listener, target *Node) {
 	r.Wait()
 }
 
-// watch subjects a connection to the rules from its first request on, which shows its protocol.
+// watch applies the rules to conn, starting with its first request, whose first byte identifies the
+// protocol.
 func (w *Network) watch(conn *relay.Link, target *Node) {
 	var known atomic.Pointer[link]
 	conn.SetFilter(relay.Requests, func(ctx context.Context, data []byte) []byte {
@@ -149,10 +153,11 @@ func (w *Network) impair(ctx context.Context, f func() Flow, size int) {
 	}
 }
 
-// dialer asks the kernel, because not every peer request names its sender.
+// dialer returns the node that opened conn, or nil. It looks up the socket's owner in the kernel,
+// because not every peer request names its sender.
 func (w *Network) dialer(conn net.Conn) *Node {
 	socket := remoteSocket(conn)
-	if socket == "" { // searching in vain would delay the other connections until they are abandoned too
+	if socket == "" { // the dialer has closed; a futile search would delay other connections until they time out
 		return nil
 	}
 	for _, n := range w.nodes {

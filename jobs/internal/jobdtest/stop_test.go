@@ -15,7 +15,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs"
 )
 
-// A single node used to hang in most shutdowns under load, waiting for Raft futures that never resolve.
+// Shutdown under load must not wait for Raft futures that never resolve.
 func TestALoadedSingleNodeExitsOnSIGTERM(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, 1)
@@ -27,7 +27,8 @@ func TestALoadedSingleNodeExitsOnSIGTERM(t *testing.T) {
 	}
 }
 
-// After a failed sync the kernel may drop the dirty pages and report success the next time.
+// A node must not retry a failed sync: the kernel may drop the dirty pages and report success the
+// next time.
 func TestAFailedSyncStopsTheNode(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, 1)
@@ -45,8 +46,8 @@ func TestAFailedSyncStopsTheNode(t *testing.T) {
 	require.Subset(t, f.kept(), acked)
 }
 
-// strace returns a wrapper that injects a fault into the given system calls. With -D the traced
-// program stays our direct child.
+// strace returns a command prefix that injects a fault into the given system calls. The -D flag
+// keeps the traced program a direct child of the test.
 func strace(calls, fault string) ([]string, error) {
 	args := []string{"strace", "-D", "-f", "--seccomp-bpf", "-o", os.DevNull, "-e", "trace=" + calls, "-e", "inject=" + calls + ":" + fault}
 	if out, err := exec.Command(args[0], append(args[1:], "true")...).CombinedOutput(); err != nil || len(out) > 0 {
@@ -55,7 +56,8 @@ func strace(calls, fault string) ([]string, error) {
 	return args, nil
 }
 
-// underLoad calls do once each of several connections is submitting, and returns the acknowledged ids.
+// underLoad submits jobs on several connections and calls do after each has had a job acknowledged.
+// It returns the ids of all acknowledged jobs.
 func (f *fixture) underLoad(connections int, do func()) []string {
 	ctx, cancel := context.WithCancel(f.ctx)
 	defer cancel()

@@ -30,8 +30,8 @@ func requireNoVersion4(t *testing.T, f *fixture) {
 	require.ErrorIs(t, c.Cancel(f.ctx, "unknown"), jobs.ErrNotFound)
 }
 
-// upgradeFrom upgrades three nodes of a release in turn, under the load of that release's clients.
-// It calls before ahead of each node's upgrade.
+// upgradeFrom upgrades three nodes from the release at commit, one at a time, under load from that
+// release's clients. It calls the before hook ahead of each node's upgrade.
 func upgradeFrom(t *testing.T, commit string, before func(*fixture)) *fixture {
 	build := func(command string) string {
 		return built(t, func() (string, error) { return BuildRelease(binaryDir, commit, command) })
@@ -46,7 +46,7 @@ func upgradeFrom(t *testing.T, commit string, before func(*fixture)) *fixture {
 	for i, n := range f.Nodes {
 		load.awaitProgress()
 		before(f)
-		if i == 2 { // an empty node of the release still catches up from current ones
+		if i == 2 { // an empty node of the old release can still catch up from upgraded nodes
 			f.wipe(n)
 			f.start(f.Nodes)
 			f.requireIntact()
@@ -60,7 +60,7 @@ func upgradeFrom(t *testing.T, commit string, before func(*fixture)) *fixture {
 	load.awaitProgress()
 	load.finish()
 
-	n := f.Nodes[0] // the release refuses the migrated directory, and does it no harm
+	n := f.Nodes[0] // the old release refuses the migrated directory and leaves it intact
 	require.NoError(t, n.Process().Terminate(f.ctx))
 	n.Binary = release
 	require.NoError(t, n.Launch(f.ctx, f.Nodes))
@@ -84,7 +84,8 @@ func TestUpgradeFromVersion3(t *testing.T) {
 	require.NotZero(t, j.Ended)
 }
 
-// Until the last node is upgraded, all follow the old rules. What those decided stays decided.
+// All nodes follow the version 4 rules until the last one is upgraded. The queue order and the
+// limits set under those rules survive the upgrade.
 func TestUpgradeFromVersion4(t *testing.T) {
 	t.Parallel()
 	var queues []string

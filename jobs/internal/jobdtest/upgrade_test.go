@@ -49,7 +49,7 @@ func TestUpgradeNodeByNodeUnderLoad(t *testing.T) {
 	restart(f.Nodes[1], f.Binary)
 	require.NoError(t, AwaitVersion(f.ctx, f.Nodes[:2], 1))
 
-	// The release refuses a migrated directory, even at cluster version 1.
+	// The old release refuses a migrated directory, even at cluster version 1.
 	back := f.Nodes[0]
 	require.NoError(t, back.Process().Terminate(f.ctx))
 	back.Binary = release
@@ -59,7 +59,7 @@ func TestUpgradeNodeByNodeUnderLoad(t *testing.T) {
 	restart(f.Nodes[2], f.Binary)
 	require.NoError(t, AwaitVersion(f.ctx, f.Nodes, rules.Newest))
 
-	// A rollback is now refused, and the attempt does the directory no harm.
+	// A rollback is now refused, and the attempt leaves the directory intact.
 	n := f.Nodes[1]
 	require.NoError(t, n.Process().Terminate(f.ctx))
 	n.Binary = release
@@ -100,7 +100,7 @@ func TestSnapshotsFlowBetweenReleasesInBothDirections(t *testing.T) {
 	for _, n := range old {
 		n.Binary = release
 	}
-	// A restore puts the jobs in the snapshot, and in no log.
+	// After a restore, the jobs exist only in the snapshot and not in any log.
 	f.start(old[:1])
 	f.submit(20)
 	backup := filepath.Join(f.dir, "backup")
@@ -111,7 +111,8 @@ func TestSnapshotsFlowBetweenReleasesInBothDirections(t *testing.T) {
 	f.start(f.Nodes)
 	f.requireIntact()
 
-	// The remaining released node is replaced by an empty one, which is also how a node rolls back.
+	// Upgrade one old node and wipe the other, which rejoins empty on the old release, as in a
+	// rollback.
 	old[0].StopRelease(f.ctx)
 	old[0].Binary = f.Binary
 	f.start(f.Nodes)
@@ -134,7 +135,7 @@ type releasedLoad struct {
 	submitter Process
 	runs      string // file to which the worker appends the id of each job
 	endInput  context.CancelFunc
-	input     chan []string // the ids given to jobsub, after endInput
+	input     chan []string // receives the ids written to jobsub, once endInput is called
 }
 
 func startReleasedLoad(f *fixture, jobd, jobsub string) *releasedLoad {

@@ -33,15 +33,15 @@ func Start(tb testing.TB, o server.Options) *server.Server {
 	return s
 }
 
-// StartCluster starts size nodes and waits until each has the log, so that any of them may fail.
-// That leaves one job in the queue "mark".
+// StartCluster starts size nodes and waits until each has replicated the log, so that the test may
+// stop any of them. The check leaves one job in the queue "mark".
 func StartCluster(tb testing.TB, size int) (nodes []*server.Server, addrs []string) {
 	tb.Helper()
 	addrs = testserver.FreeAddrs(tb, size)
 	for _, addr := range addrs {
 		nodes = append(nodes, Start(tb, server.Options{Addr: addr, Peers: addrs}))
 	}
-	tb.Cleanup(func() { // together, since a leader that closes alone waits to transfer its role
+	tb.Cleanup(func() { // close concurrently, since a leader that closes alone waits to transfer leadership
 		var wg sync.WaitGroup
 		for _, s := range nodes {
 			wg.Go(func() { _ = s.Close() })

@@ -1,6 +1,7 @@
-// Package faultdisk is the file system of the nodes in a chaos run. It is the operating system's,
-// except that an [Order] in a control file makes a sync slow, hang, fail or end in a power cut. It
-// models the contents of files: changes to directories are always durable. The product does not import it.
+// Package faultdisk is the file system of the nodes in a chaos run. It wraps the operating system's
+// file system. An [Order] in a control file makes a sync slow, hang, fail or trigger a simulated
+// power cut. Only file contents can be lost; changes to directories are always durable. The product
+// does not import this package.
 package faultdisk
 
 import (
@@ -26,14 +27,14 @@ const (
 	Stall    Effect = "stall"     // syncs hang until the control file is removed
 	Slow     Effect = "slow"      // each sync takes Order.Delay
 	Fail     Effect = "fail"      // the sync returns EIO, and the file loses its unsynced writes
-	PowerCut Effect = "power cut" // the process is killed before the sync, and all files lose theirs
+	PowerCut Effect = "power cut" // all files lose their unsynced writes, and the process is killed
 )
 
-// Order is the content of the control file, as JSON.
+// Order describes a disk fault to inject. It is stored in the control file as JSON.
 type Order struct {
 	Effect Effect
-	Suffix string // of the files whose syncs count; empty = all
-	Skip   int    // syncs that succeed first
+	Suffix string // only syncs of files with this suffix are affected; empty means all
+	Skip   int    // number of syncs that succeed before Fail or PowerCut is triggered
 	Seed   uint64 // unless 0, a random prefix of each file's unsynced writes survives a power cut
 	Delay  time.Duration
 }
@@ -60,9 +61,9 @@ type disk struct {
 	control string
 	exit    func()
 	mu      struct {
-		sync.Mutex // held during each write, and from a power cut on
+		sync.Mutex // held during each write, and never released after a power cut
 		dirty      map[*file]bool
-		syncs      int // that have counted for the present order
+		syncs      int // syncs counted toward Order.Skip
 	}
 }
 
@@ -71,15 +72,15 @@ type file struct {
 	vfs.File
 	d    *disk
 	raw  *os.File // stays open after Close while there are unsynced writes
-	next int64    // the offset of Write
+	next int64    // offset of the next Write
 
 	undo   []change
 	closed bool
 }
 
-// change holds what a write replaced.
+// change is the undo record of one write.
 type change struct {
-	at, size int64 // size is the file's
+	at, size int64 // offset of the write, and file size before it
 	old      []byte
 }
 
@@ -156,7 +157,8 @@ func (f *file) revertLocked(keep int) {
 func (f *file) Sync() error                       { return f.SyncData() }
 func (f *file) SyncTo(int64) (full bool, _ error) { return false, nil }
 
-// SyncData obeys the order, if there is one. The machine keeps its power, so no real sync is needed.
+// SyncData injects the fault in the control file, if any, and otherwise marks the writes as
+// durable. It does no real sync, because power cuts are only simulated.
 func (f *file) SyncData() error {
 	d, order := f.d, f.order()
 	for ; order.Effect == Stall; order = f.order() {
@@ -191,7 +193,7 @@ func (f *file) SyncData() error {
 	return nil
 }
 
-// order returns the zero Order unless there is one for this file.
+// order reads the control file. It returns the zero Order if no fault applies to f.
 func (f *file) order() (o Order) {
 	text, err := os.ReadFile(f.d.control)
 	if err != nil || json.Unmarshal(text, &o) != nil || !strings.HasSuffix(f.raw.Name(), o.Suffix) {
