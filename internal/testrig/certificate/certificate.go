@@ -19,8 +19,8 @@ type Pair struct {
 	CertPEM, KeyPEM []byte
 }
 
-// Issue returns a server and client certificate for the given names and IP addresses, valid for a
-// day. With a nil issuer it is self-signed and can issue others.
+// Issue returns a certificate for server and client use with the given names and IP addresses,
+// valid for a day. If issuer is nil, the result is a self-signed CA certificate.
 func Issue(issuer *Pair, hosts ...string) (*Pair, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {

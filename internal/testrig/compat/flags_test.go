@@ -15,10 +15,10 @@ var (
 	flagLine    = regexp.MustCompile(`(?m)^ +(?:(-\w), )?--?([\w-]+)( \S+)?  .*?(?:\(default (\S+)\))?$`)
 )
 
-// addFlags adds the flags in the help of a command and of its subcommands.
+// addFlags records each flag listed in the help of command and of its subcommands.
 func (f *facts) addFlags(t *testing.T, command string) {
 	home := t.TempDir()
-	help, _ := run(t, home, command+" --help") // fdproxy exits with 1
+	help, _ := run(t, home, command+" --help") // ignore the error, because fdproxy --help exits with status 1
 	_, usage, found := strings.Cut(help, "Usage")
 	require.True(t, found, help)
 	// Package flag prints each description on a line of its own.

@@ -9,7 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// fleetHome returns a home directory with a configuration whose models print their position.
+// fleetHome returns a home directory with a fleet.toml whose three models print "first", "second"
+// and "third".
 func fleetHome(t *testing.T) string {
 	dir := t.TempDir()
 	write(t, dir, "fleet.toml", `

@@ -18,7 +18,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// populate leaves a job in every state, with ids and queues that start with prefix.
+// populate creates a job in every state, with ids that start with prefix. Each leased job has its
+// own queue of the same name.
 func populate(t *testing.T, conn *testserver.Witness, prefix string) {
 	ask(t, conn, "SUBMIT %s-plain ready \x00\xff\r\n", prefix)
 	ask(t, conn, "SUBMIT %s-urgent ready ü PRIORITY 7 TRIES 3 BACKOFF 250", prefix)
@@ -77,7 +78,7 @@ func recordJobd(t *testing.T) {
 }
 
 // requireJobs compares a node's jobs with a recorded listing. Later versions may append fields.
-// Only waiting jobs never expire, so the others are compared only in fresh fixtures.
+// Jobs in any state but waiting can expire, so they are compared only with -fresh.
 func requireJobs(t *testing.T, node *testserver.Process, listing string) {
 	got := map[string][]string{}
 	for _, job := range listJobs(t, connect(t, node)) {
@@ -94,7 +95,7 @@ func requireJobs(t *testing.T, node *testserver.Process, listing string) {
 				want[untilField] = got[id][untilField]
 			}
 			require.Equal(t, want, got[id][:len(want)])
-			if len(want) <= submittedField && len(got[id]) > submittedField { // from a release without times
+			if len(want) <= submittedField && len(got[id]) > submittedField { // the recording release stored no timestamps
 				require.Equal(t, `"0"`, got[id][submittedField], id)
 			}
 		}

@@ -117,12 +117,14 @@ func eachRelease(t *testing.T, name string, check func(t *testing.T, release str
 	}
 }
 
-// facts are one-line observations of a command. A later version may add facts but lose none.
+// facts are one-line observations of a command's behaviour. A later version may add facts but must
+// preserve the existing ones.
 type facts []string
 
 func (f *facts) add(format string, args ...any) { *f = append(*f, fmt.Sprintf(format, args...)) }
 
-// check compares the facts with each release's file of that name, or records them.
+// check requires that f includes every fact in each release's file called name. With -record it
+// writes that file instead.
 func (f facts) check(t *testing.T, name string) {
 	t.Helper()
 	if *record != "" {

@@ -25,7 +25,8 @@ const (
 	toBoth     = toA + " --to redis://" + resumeAddr + "?stream=b"
 )
 
-// resumeCase is a command line and the format of its input lines, whose payload is their number.
+// resumeCase holds jobsub's flags and the format string of an input line. Each job's payload is its
+// line number.
 type resumeCase struct{ flags, line string }
 
 var resumeCases = map[string]resumeCase{
@@ -39,8 +40,8 @@ var resumeCases = map[string]resumeCase{
 	"spread-ids-always": {toBoth + " --format lines --ids always", "%d"},
 }
 
-// resumeFixture is an interrupted run: lines 1 to 4 are acknowledged, and 5 to 16 reached the
-// server without the state file knowing.
+// resumeFixture is the state after an interrupted run. Lines 1 to 4 are acknowledged. Lines 5 to 16
+// reached the server, but the state file has no acknowledgement for them.
 type resumeFixture struct {
 	State  string
 	Server []string // commands that restore the server's content
@@ -65,7 +66,8 @@ func (c resumeCase) record(t *testing.T, conn *testserver.Witness, name string) 
 		out, err := c.submit(t, dir, jobs, "")
 		require.NoError(t, err, out)
 	}
-	// The file is append-only: a crash before the last acknowledgements leaves this prefix.
+	// The state file is append-only, so this prefix simulates a crash before the last
+	// acknowledgements.
 	var fixture resumeFixture
 	for line := range strings.Lines(read(t, dir, "state")) {
 		if fixture.State += line; strings.HasPrefix(line, "s=16 ") {

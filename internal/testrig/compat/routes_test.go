@@ -45,12 +45,13 @@ func (f *facts) addRoutes(t *testing.T, name string, server *testserver.Process,
 				if strings.HasPrefix(line, "# TYPE") {
 					f.add("%s %s", label, line)
 				} else if series, _, _ := strings.Cut(line, " "); series != "#" {
-					series, _, _ = strings.Cut(series, "{version=") // which each release changes
+					series, _, _ = strings.Cut(series, "{version=") // the version label differs in each release
 					f.add("%s %s", label, series)
 				}
 			}
 		case request == "GET /openapi.json", strings.HasSuffix(request, "?stats"):
-			// A description and the status page's own data: their structure is not promised.
+			// The OpenAPI document and the status page's data have no stable structure, so check
+			// only that they are JSON.
 			require.True(t, json.Valid([]byte(body)), "%s %s", label, body)
 		case mediaType == "application/json":
 			var value any
@@ -63,7 +64,7 @@ func (f *facts) addRoutes(t *testing.T, name string, server *testserver.Process,
 func TestReleasedRoutesAnswerAsBefore(t *testing.T) {
 	node := startJobd(t, t.TempDir())
 	api := listening(t, "jobd api --to jobd://"+node.Addr()+" --listen")
-	proxy := listening(t, "fdproxy --to redis://"+node.Addr()+" --listen 127.0.0.1:0 --status") // dials only for a client
+	proxy := listening(t, "fdproxy --to redis://"+node.Addr()+" --listen 127.0.0.1:0 --status") // the proxy does not dial its backend until a client connects
 	conn := connect(t, node)
 	ask(t, conn, "SUBMIT failed q text TRIES 1")
 	ask(t, conn, "FAIL failed %s output", lease(t, conn, "q"))
@@ -87,7 +88,7 @@ func TestReleasedRoutesAnswerAsBefore(t *testing.T) {
 	if status, _, _ := fetch(t, api, "GET /queues/q/limits"); status == http.StatusOK { // absent in the first two releases
 		f.addTimingRoutes(t, api)
 	}
-	if _, mediaType, _ := fetch(t, proxy, "GET /metrics"); mediaType == "text/plain" { // the status page in earlier releases
+	if _, mediaType, _ := fetch(t, proxy, "GET /metrics"); mediaType == "text/plain" { // earlier releases serve the status page at this path
 		f.addRoutes(t, "fdproxy", proxy, "GET /metrics")
 	}
 	f.check(t, "routes.txt")
@@ -136,7 +137,7 @@ func (f *facts) addWorkerRoutes(t *testing.T, api *testserver.Process) {
 			id := fmt.Sprint(end, i)
 			leaseIt := `POST /leases {"queues":["w"],"worker":"w","request_id":"` + id + `","count":1,"lease_ms":3600000,"wait_ms":0}`
 			f.addRoutes(t, "jobd api", api, `POST /jobs {"id":"`+id+`","queue":"w","payload":1,"tries":1}`, leaseIt)
-			token := leaseToken(t, api, leaseIt) // a repeat returns the same job
+			token := leaseToken(t, api, leaseIt) // repeating the request id returns the same job
 			for step, verb := range []string{"renew", end, "renew"} {
 				path := fmt.Sprintf(route, id, verb)
 				status, _, _ := fetch(t, api, "POST "+path+` {"token":"`+token+`"}`)

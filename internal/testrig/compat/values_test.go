@@ -15,7 +15,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// addAccepted runs the command line once for each value and adds those with which it succeeds.
+// addAccepted runs the command line once with each value substituted, and records the values for
+// which it succeeds.
 func (f *facts) addAccepted(t *testing.T, dir, line, label string, values ...string) {
 	for _, value := range values {
 		if out, err := run(t, dir, fmt.Sprintf(line, value)); err != nil {
@@ -78,7 +79,8 @@ func TestFdproxyListensOnAUnixSocket(t *testing.T) {
 	require.Equal(t, "v", server.Text("GET", "k"))
 }
 
-// listening starts a command line with a free address appended, and waits until it accepts there.
+// listening starts a command line with a free address appended, and waits until that address
+// accepts connections.
 func listening(t *testing.T, line string) *testserver.Process {
 	args := strings.Fields(line)
 	return testserver.Start(t, testserver.Spec{

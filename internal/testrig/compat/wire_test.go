@@ -41,7 +41,7 @@ func connect(t *testing.T, node *testserver.Process) *testserver.Witness {
 	return conn
 }
 
-// ask sends a request, split at spaces, that must succeed.
+// ask formats a request, splits it at spaces and sends it. It fails the test on error.
 func ask(t *testing.T, conn *testserver.Witness, format string, args ...any) any {
 	t.Helper()
 	request := fmt.Sprintf(format, args...)
@@ -50,7 +50,7 @@ func ask(t *testing.T, conn *testserver.Witness, format string, args ...any) any
 	return reply
 }
 
-// Positions in a job record.
+// Field indexes in the array that jobd returns for a job.
 const idField, stateField, tokenField, untilField, submittedField = 0, 7, 9, 10, 15
 
 // lease leases the next job of a queue for a day and returns its token.
@@ -109,7 +109,7 @@ func TestReleasedJobdRequestsGetTheSameReplies(t *testing.T) {
 			"LEASE w worker 1 3600000 0 ID l CONFIRM 1 QUEUE other TIMEOUT 3600000 GRACE 1 DONE e TOKEN output",
 			"RETRYALL w STATE failed AFTER 0 ID all", "CANCELALL other ID none", "RETAIN 86400000 0 ID keep")
 	}
-	if _, err := conn.Do("LIMIT", "v", "0", "0"); err == nil { // cluster version 4
+	if _, err := conn.Do("LIMIT", "v", "0", "0"); err == nil { // LIMIT requires cluster version 4
 		try("", "LIMIT v 2 1000 ID limit", "SUBMIT g v x REPLACE first", "SUBMIT g v x REPLACE first", "SUBMIT g v x REPLACE second")
 		try(lease(t, conn, "v"), "SNOOZE g TOKEN 3600000", "RESCHEDULE g 0 ID now")
 		try(lease(t, conn, "v"), "FAIL g TOKEN output DELAY 3600000", "LIST NEWEST 1 RETRYING 1", "WATCH g", "UNWATCH g", "CANCEL g ID end")

@@ -17,10 +17,11 @@ import (
 // Header is the size of a frame's length prefix.
 const Header = 4
 
-// Cmd sends Value and checks the reply. It is read-only, so it may be in flight many times at once.
+// Cmd sends Value and checks the reply. It is never modified, so one Cmd may be used by many
+// concurrent calls.
 type Cmd struct{ Value []byte }
 
-// Spec allows replay.
+// Spec marks the command as safe to replay.
 func (*Cmd) Spec() fdengine.Spec { return fdengine.Spec{Class: fdengine.Replay} }
 
 // AppendRequest implements fdengine.Command.
@@ -38,7 +39,7 @@ func (c *Cmd) DecodeReply(r fdengine.Reply) error {
 
 type protocol struct{}
 
-// NewProtocol fits fdengine.Options.Protocol.
+// NewProtocol returns the echo protocol. It can be used as fdengine.Options.Protocol.
 func NewProtocol() fdengine.Protocol { return protocol{} }
 
 func (protocol) Next(buf []byte) (n, need int, kind fdengine.Kind, err error) {
@@ -50,7 +51,8 @@ func (protocol) Next(buf []byte) (n, need int, kind fdengine.Kind, err error) {
 
 func (protocol) Verdict([]byte, bool) fdengine.Verdict { return fdengine.Verdict{} }
 
-// frameSize exceeds len(buf) if the frame at the start of buf is incomplete.
+// frameSize returns the size of the frame at the start of buf. The result exceeds len(buf) if the
+// frame is incomplete.
 func frameSize(buf []byte) int {
 	if len(buf) < Header {
 		return Header

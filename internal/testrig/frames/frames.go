@@ -1,4 +1,5 @@
-// Package frames holds scanners of a byte stream to what all of them promise. It knows no protocol. For tests only.
+// Package frames tests that a frame scanner meets the contract common to all protocols. For tests
+// only.
 package frames
 
 import (
@@ -9,12 +10,14 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Scanner finds one frame at the start of buf, or says how many bytes it needs at least.
+// Scanner finds the frame at the start of buf. If the frame is incomplete, Next returns a lower
+// bound on its size as need.
 type Scanner[K any] interface {
 	Next(buf []byte) (n, need int, kind K, err error)
 }
 
-// All feeds stream to s in pieces of that size, as the reader of an engine does, and returns the frames.
+// All feeds stream to s in increments of piece bytes, like the engine's reader, and returns the
+// frames.
 func All[K any](t testing.TB, s Scanner[K], stream []byte, piece int) (frames []string, kinds []K, err error) {
 	t.Helper()
 	for start, end := 0, 0; ; end = min(end+piece, len(stream)) {
@@ -37,9 +40,15 @@ func All[K any](t testing.TB, s Scanner[K], stream []byte, piece int) (frames []
 	}
 }
 
-// Check holds scanners to four things on any bytes: they never panic; where the stream is split changes nothing; a
-// prefix of a frame asks for more, and never for more than the frame has, and is not kept (the bytes are destroyed after
-// each call); each byte is looked at a bounded number of times. fresh makes a scanner, and where it counts them.
+// Check verifies these properties of a scanner on an arbitrary stream:
+//
+//   - It never panics.
+//   - The result does not depend on where the stream is split.
+//   - For a partial frame it requests more bytes, but never more than the frame's size.
+//   - It does not retain its input, which Check clears after each call.
+//   - It examines each byte a bounded number of times.
+//
+// fresh returns a new scanner and a pointer to its count of examined bytes.
 func Check[K any](t *testing.T, fresh func() (s Scanner[K], visited *int), stream []byte, piece int) (frames []string, kinds []K) {
 	s, _ := fresh()
 	frames, kinds, err := All(t, s, stream, len(stream)+1)

@@ -14,9 +14,9 @@ type outcome struct {
 	complete   bool
 	confirmed  int
 	exits      int
-	idleExits  int // those among exits that were idle workers
-	errors     int // failed adds
-	lateErrors int // failed adds after recovery
+	idleExits  int // the number of those exits that were by idle workers
+	errors     int // failed attempts to enqueue a job
+	lateErrors int // failed attempts to enqueue a job after the server recovered
 }
 
 type cell struct {
@@ -24,7 +24,7 @@ type cell struct {
 	direct, proxied             outcome
 }
 
-// regressions lists the reasons why the cell counts as worse.
+// regressions lists the ways in which the proxied run did worse than the direct run.
 func (c cell) regressions() (reasons []string) {
 	if !c.direct.complete || !c.proxied.complete {
 		return []string{"a run did not complete"}

@@ -18,7 +18,7 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// The manual shows the next two functions.
+// The manual quotes the next two functions.
 
 // enqueueSidekiq needs a producer with Key "queue:"+queue and Left.
 func enqueueSidekiq(ctx context.Context, p *redis.ListProducer, queue, class string, args ...any) error {
@@ -54,7 +54,8 @@ func enqueueCelery(ctx context.Context, p *redis.ListProducer, queue, task strin
 	return p.Push(ctx, message)
 }
 
-// enqueuers has the frameworks that the Go producer feeds.
+// enqueuers maps each framework that redis.ListProducer supports to its list key, job handler and
+// enqueue function.
 var enqueuers = map[string]struct {
 	key, handler string
 	enqueue      func(ctx context.Context, p *redis.ListProducer, queue, handler string, args ...any) error
@@ -101,7 +102,7 @@ func runProducer(t *testing.T, name, dir string) bool {
 		r.await(func() bool {
 			return len(r.ran()) >= len(want) && r.servers.primary.Int("LLEN", e.key) == 0 && len(r.unacked()) == 0
 		})
-		time.Sleep(time.Second) // for a duplicate that the worker has taken and not finished
+		time.Sleep(time.Second) // let the worker finish any duplicate that it has already popped
 		ran, duplicates := r.ran(), 0
 		for _, n := range ran {
 			duplicates += n - 1

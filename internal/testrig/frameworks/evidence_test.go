@@ -20,13 +20,13 @@ var jobID = regexp.MustCompile(`job-[a-z]+-\d+`)
 // history is what a server's append-only file records about jobs.
 type history struct {
 	stored map[string]bool
-	popped []string // in order, from the LPUSH and BRPOP queues of Sidekiq and Celery
+	popped []string // job ids in pop order, from the LPUSH and BRPOP queues of Sidekiq and Celery
 }
 
 func readHistory(t *testing.T, server *testserver.Redis) history {
 	files, err := filepath.Glob(filepath.Join(server.Dir(), "appendonlydir", "*.aof"))
 	require.NoError(t, err)
-	if len(files) == 0 { // before Redis 7
+	if len(files) == 0 { // Redis before 7.0 writes a single file
 		files = []string{filepath.Join(server.Dir(), "appendonly.aof")}
 	}
 	var aof []byte
@@ -67,10 +67,11 @@ func replay(commands iter.Seq[[]string]) history {
 	return h
 }
 
-// evidence comes from the servers and the workers' file, never from the proxy.
+// evidence is the data used to classify a run's jobs. It comes from the servers and the workers'
+// file, never from the proxy.
 type evidence struct {
-	crashed  history // of the killed primary when it died; empty without a fault
-	final    history // of the surviving primary, after the last add
+	crashed  history // the killed primary's history up to the crash; empty without a fault
+	final    history // the surviving primary's history after the last job was enqueued
 	failover bool
 	poppers  int
 	unacked  []string

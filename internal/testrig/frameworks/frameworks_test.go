@@ -29,11 +29,12 @@ var (
 
 type framework struct {
 	interpreter, program string
-	onFailure            string // the recommended setting of fdproxy
-	poppers              int    // the busy worker's connections on which an interrupted pop loses the job
-	unackedHash          string // where delivered jobs wait for a visibility timeout
-	// crashInJob times the crash for when the busy worker is inside a job, which creates the file
-	// "held". RQ survives a disconnect only while it dequeues, so its exits would otherwise be luck.
+	onFailure            string // the recommended value of fdproxy's --on-failure
+	poppers              int    // number of the busy worker's connections on which an interrupted pop loses the job
+	unackedHash          string // key of the hash that holds delivered jobs until their visibility timeout
+	// crashInJob delays the crash until the busy worker is running a job, which it signals by
+	// creating the file "held". RQ survives a disconnect only while it dequeues, so its exit count
+	// would otherwise be random.
 	crashInJob bool
 }
 
@@ -49,7 +50,7 @@ var frameworks = map[string]framework{
 }
 
 type fault struct {
-	downtime time.Duration // until the killed server restarts
+	downtime time.Duration // time until the killed server restarts
 	failover bool          // Sentinels replace the killed server
 }
 
@@ -62,10 +63,11 @@ var faults = map[string]fault{
 	producerFault: {},
 }
 
-// producerFault replaces the framework's producer by redis.ListProducer, and cuts its connection.
+// producerFault names the scenario that replaces the framework's producer with redis.ListProducer
+// and cuts its connection.
 const producerFault = "producer"
 
-// summary is printed last, after the testing package's own verdict.
+// summary is printed last, after the testing package's PASS or FAIL line.
 var summary string
 
 func TestMain(m *testing.M) {

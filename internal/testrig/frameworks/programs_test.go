@@ -46,7 +46,8 @@ func (r *run) startWorker(queue string) *worker {
 	return w
 }
 
-// producer adds one job at a time. It is not safe for concurrent use.
+// producer drives the framework's producer process, which enqueues one job at a time. It is not
+// safe for concurrent use.
 type producer struct {
 	requests, log io.Writer
 	replies       *bufio.Scanner
@@ -67,8 +68,8 @@ func (r *run) startProducer() *producer {
 	return &producer{requests: requests, log: cmd.Stderr, replies: bufio.NewScanner(replies), process: cmd.Process}
 }
 
-// add reports whether the framework confirmed a new job. A producer that hangs is killed, and all
-// later adds fail.
+// add enqueues a job and reports whether the framework confirmed it. If the producer hangs, it is
+// killed and all later calls fail.
 func (p *producer) add(queue string) bool {
 	watchdog := time.AfterFunc(2*patience, func() { _ = p.process.Kill() })
 	defer watchdog.Stop()
@@ -86,7 +87,7 @@ func (p *producer) add(queue string) bool {
 	return true
 }
 
-// addMany makes n attempts and returns the number that failed.
+// addMany calls add n times and returns the number of failures.
 func (p *producer) addMany(queue string, n int) (failed int) {
 	for range n {
 		if !p.add(queue) {

@@ -16,12 +16,12 @@ import (
 const (
 	// patience bounds a wait without progress. It exceeds RQ's longest reconnect backoff, 60 s.
 	patience = 75 * time.Second
-	interval = 50 * time.Millisecond // between polls, and between adds during the fault
+	interval = 50 * time.Millisecond // between polls, and between enqueued jobs during the fault
 
 	busyQueue, idleQueue = "busy", "idle"
 )
 
-// run is one half of a cell: direct or proxied.
+// run is one execution of a framework under a fault, either direct or through the proxy.
 type run struct {
 	t          *testing.T
 	framework  framework
@@ -97,7 +97,7 @@ func (r *run) injectFault() history {
 }
 
 // awaitProducer gives the producer time to replace its broken connections. If it does not recover,
-// the adds that follow fail the run.
+// the later calls of add fail the run.
 func (r *run) awaitProducer() {
 	streak := 0
 	poll(func() bool {
@@ -120,7 +120,7 @@ func (r *run) replaceExitedWorkers() {
 	}
 }
 
-// poll reports whether done became true within patience.
+// poll reports whether done became true within [patience].
 func poll(done func() bool) bool {
 	for start := time.Now(); !done(); time.Sleep(interval) {
 		if time.Since(start) > patience {

@@ -15,7 +15,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// freezeTime is how long clients can send commands to a primary that will never answer them.
+// freezeTime is how long the primary is paused before it is killed, so that commands are in flight
+// at the crash.
 const freezeTime = 300 * time.Millisecond
 
 // servers is everything that the programs of one run connect to.
@@ -36,7 +37,7 @@ func startServers(t *testing.T, f fault, logs string) *servers {
 	s := &servers{t: t, fault: f, logs: logs}
 	if f.failover {
 		s.sentinel = testserver.StartSentinel(t, args...)
-		s.setDownAfter(patience) // A busy machine must not cause failovers of its own.
+		s.setDownAfter(patience) // Prevent spurious failovers on a busy machine.
 		s.sentinel.AwaitHealthy()
 		s.primary, _ = s.sentinel.AwaitPrimary(nil)
 	} else {
@@ -89,7 +90,8 @@ func (s *servers) startProxy(onFailure string) {
 	s.t.Cleanup(func() { s.saveLog("fdproxy.log", s.proxy) })
 }
 
-// env gives the programs their addresses. Direct runs use the framework's own Sentinel support.
+// env returns the environment variables that hold the server addresses. Direct runs use the
+// framework's own Sentinel support.
 func (s *servers) env() []string {
 	server, sentinels := s.primary.Addr(), ""
 	if s.proxy != nil {
@@ -104,7 +106,7 @@ func (s *servers) env() []string {
 	}
 }
 
-// crash kills the primary and returns what it had recorded.
+// crash kills the primary and returns the history in its AOF.
 func (s *servers) crash() history {
 	s.primary.Stop()
 	time.Sleep(freezeTime)
@@ -112,7 +114,8 @@ func (s *servers) crash() history {
 	return readHistory(s.t, s.primary)
 }
 
-// restore returns when a primary serves again.
+// restore restarts the killed primary or lets the Sentinels replace it, and waits until a primary
+// is serving.
 func (s *servers) restore() {
 	if s.sentinel == nil {
 		time.Sleep(s.fault.downtime)

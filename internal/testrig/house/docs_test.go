@@ -31,14 +31,14 @@ func documents(t *testing.T) map[string]string {
 	return texts
 }
 
-// bare removes what may differ between a snippet and its source: indentation, and the name of the
-// main or example function.
+// bare normalizes code so that a snippet can be compared with its source. It removes indentation
+// and the name of a main or example function.
 func bare(code string) string {
 	code = regexp.MustCompile(`(?m)^[ \t]+|[ \t]+$`).ReplaceAllString(code, "")
 	return regexp.MustCompile(`(?m)^func (main|Example\w*)\(`).ReplaceAllString(code, "func (")
 }
 
-// compiledCode returns the bare text of all examples and tests.
+// compiledCode returns the concatenated text of all Go files, normalized by bare.
 func compiledCode(t *testing.T) string {
 	var all strings.Builder
 	for _, name := range files(t, true) {
@@ -77,7 +77,7 @@ func TestGoSnippetsCompile(t *testing.T) {
 	}
 }
 
-// Go code outside a go fence would escape the test above.
+// TestGoSnippetsCompile sees only code inside a go fence, so all Go code must have one.
 func TestGoSnippetsAreFenced(t *testing.T) {
 	fenced := regexp.MustCompile("(?s)```go\n.*?```")
 	code := regexp.MustCompile(`(?m)^[ \t]*(func [\w(].*\{|\w+(, \w+)* := .*)$`)

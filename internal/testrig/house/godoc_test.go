@@ -17,9 +17,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-var parsedPackages map[string]*doc.Package // the result of publicPackages, whose callers are not parallel
+var parsedPackages map[string]*doc.Package // caches publicPackages; unguarded, because its callers are not parallel
 
-// publicPackages returns what go doc shows of each importable package, by directory.
+// publicPackages returns the parsed documentation of each importable package, by directory.
 func publicPackages(t *testing.T) map[string]*doc.Package {
 	if parsedPackages != nil {
 		return parsedPackages
@@ -28,7 +28,7 @@ func publicPackages(t *testing.T) map[string]*doc.Package {
 	for _, name := range files(t, true) {
 		dir := path.Dir(name)
 		if strings.HasSuffix(name, "_test.go") || slices.Contains(strings.Split(dir, "/"), "internal") {
-			continue // test files contribute only examples
+			continue // test files and internal packages have no public doc comments
 		}
 		f, err := parser.ParseFile(set, filepath.Join(root, name), nil, parser.ParseComments)
 		require.NoError(t, err)
@@ -69,7 +69,8 @@ func comments(p *doc.Package) []string {
 	return texts
 }
 
-// findsSnippets returns a function that reports whether some Go file contains a bare snippet.
+// findsSnippets returns a function that reports whether some Go file contains a snippet, which must
+// be normalized by bare.
 func findsSnippets(t *testing.T) func(snippet string) bool {
 	var sources []string
 	for _, name := range files(t, true) {
@@ -78,7 +79,8 @@ func findsSnippets(t *testing.T) func(snippet string) bool {
 		sources = append(sources, string(b))
 	}
 	return func(snippet string) bool {
-		// bare is slow under the race detector, so it gets only the files that have the longest line.
+		// bare is slow under the race detector, so call it only on files that contain the snippet's
+		// longest line.
 		var longest string
 		for line := range strings.SplitSeq(snippet, "\n") {
 			if line = strings.TrimPrefix(line, "func ("); len(line) > len(longest) {

@@ -1,5 +1,5 @@
-// Package house_test holds the rules of this repository that a compiler does not: who may import whom, and that every
-// package's tests look for leaked goroutines.
+// Package house_test checks repository rules that the compiler does not enforce, such as the
+// allowed imports between packages and the goroutine leak check in every package's tests.
 package house_test
 
 import (
@@ -24,11 +24,11 @@ const (
 	root = "../../.."
 	ours = "github.com/fdengine/fullduplex/"
 
-	testrig = "internal/testrig/" // the test support
+	testrig = "internal/testrig/" // path prefix of the test support packages
 )
 
-// mayImport is who may import whom among the packages of the root module. A path that ends in / stands for all
-// below it. Whatever is not listed may import nothing of ours.
+// mayImport maps each package of the root module to the packages of this repository that it may
+// import. A path that ends in / matches all packages below it. An unlisted package may import none.
 var mayImport = map[string][]string{
 	"bench":                {"fdengine", "pool"},
 	"panics":               {},
@@ -45,13 +45,13 @@ var mayImport = map[string][]string{
 	"beanstalkd":           {"cluster", "cluster/policy", "fdengine", "pool", "carry", "panics", "proto/", "internal/silence", "internal/defaults"},
 	"redis/vconn":          {"redis", "redis/internal/", "pool", "panics", "carry", "fdengine", "cluster", "proto/", "internal/defaults"},
 	"fdproxy":              {"redis", "redis/vconn", "pool", "statuspage", "internal/version"},
-	"statuspage":           {"fdengine", "redis"}, // its tests; the page knows only names of numbers
+	"statuspage":           {"fdengine", "redis"}, // only for its tests; the page itself depends only on metric names
 
 	"internal/attempt": {"carry"},
 	"internal/silence": {"panics"},
-	testrig:            {""}, // everything
+	testrig:            {""}, // may import any package
 
-	// The layers inside package redis, from the bottom.
+	// The layers inside package redis, lowest first.
 	"redis/internal/command":     {"redis/internal/fanout"},
 	"redis/internal/command/gen": {"redis/internal/command"},
 	"redis/internal/typedgen":    {"redis/internal/command"},
@@ -65,15 +65,15 @@ var mayImport = map[string][]string{
 	"redis/internal/pubsub":      {"redis/internal/failure", "redis/internal/dial", "redis/internal/lease", "redis/internal/keyspace", "internal/dialtrace"},
 }
 
-// thirdParty is what the code of the root module may import beside the standard library; tests may also use
-// testOnly.
+// thirdParty lists the external modules that the root module may import. Tests may also import
+// those in testOnly.
 var (
 	thirdParty = []string{"github.com/valyala/bytebufferpool", "golang.org/x/sys", "github.com/cespare/xxhash/v2"}
 	testOnly   = []string{"github.com/stretchr/testify", "go.uber.org/goleak"}
 )
 
-// files are the Go files of a module, as slash-separated paths below its directory; all: those of the modules below it
-// too.
+// files returns the Go files of the root module as slash-separated relative paths. If all is set,
+// it includes the nested modules.
 func files(t *testing.T, all bool) (out []string) {
 	require.NoError(t, filepath.WalkDir(root, func(name string, d fs.DirEntry, err error) error {
 		if err != nil || name == root {
@@ -96,7 +96,7 @@ func files(t *testing.T, all bool) (out []string) {
 	return out
 }
 
-// imports returns the import paths of one of those files.
+// imports returns the import paths of the Go file name, which is relative to the repository root.
 func imports(t *testing.T, name string) (paths []string) {
 	f, err := parser.ParseFile(token.NewFileSet(), filepath.Join(root, name), nil, parser.ImportsOnly)
 	require.NoError(t, err)
@@ -112,7 +112,7 @@ func under(pkg, rule string) bool {
 	return pkg == rule || rule == "" || strings.HasSuffix(rule, "/") && strings.HasPrefix(pkg, rule)
 }
 
-// allowed says whether a file of package from may import path.
+// allowed reports whether a file of package from may import path.
 func allowed(from string, test bool, path string) bool {
 	first, _, _ := strings.Cut(path, "/")
 	pkg, own := strings.CutPrefix(path, ours)

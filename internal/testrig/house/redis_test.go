@@ -41,7 +41,8 @@ subscription consumer producer pipeline typed`)
 	}
 }
 
-// Code that could call a method of Client would run its interceptors a second time.
+// The lower layers must not refer to Client, because calling its methods would run the interceptors
+// a second time.
 func TestRedisLowerLayersCannotReachInterceptors(t *testing.T) {
 	for name, f := range redisFiles(t) {
 		if slices.Contains([]string{"cmd", "node", "cluster"}, layerOf(name)) {
@@ -55,11 +56,11 @@ func TestRedisLowerLayersCannotReachInterceptors(t *testing.T) {
 	}
 }
 
-// Outside dispatch.go, only these functions may ask whether the client is a cluster.
+// Outside dispatch.go, only the listed functions may check whether the client is in cluster mode.
 func TestRedisAsksForAClusterInFewPlaces(t *testing.T) {
 	want := []string{
-		"client.go Engine", "client.go MasterAt", // their results are defined by it
-		"node_read.go forReplicas", "node_replicas.go connect", // replicas of a shard have further rules
+		"client.go Engine", "client.go MasterAt", // their results depend on the mode by definition
+		"node_read.go forReplicas", "node_replicas.go connect", // cluster replicas have additional rules
 		"producer.go validateFor", // lanes must share the key's slot
 	}
 	selects := func(e ast.Node, field string) bool {

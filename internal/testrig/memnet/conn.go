@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// Conn is one end of a Pipe. All methods may be called from many goroutines; concurrent Writes take turns, each
-// whole, as they do on a socket. Errors are *net.OpError (io.EOF is bare), and match net.ErrClosed,
-// os.ErrDeadlineExceeded, syscall.EPIPE and syscall.ECONNRESET under errors.Is.
+// Conn is one end of a Pipe. It is safe for concurrent use; concurrent Writes are serialized and do
+// not interleave, as on a socket. Errors other than io.EOF are *net.OpError, and match
+// net.ErrClosed, os.ErrDeadlineExceeded, syscall.EPIPE or syscall.ECONNRESET under errors.Is.
 type Conn struct {
 	p             *pair
 	side          int
@@ -19,14 +19,14 @@ type Conn struct {
 
 var _ net.Conn = (*Conn)(nil)
 
-// Out is the direction this end writes into.
+// Out returns the direction that this end writes to.
 func (c *Conn) Out() *Lane { return &Lane{p: c.p, i: c.side} }
 
-// In is the direction this end reads from.
+// In returns the direction that this end reads from.
 func (c *Conn) In() *Lane { return &Lane{p: c.p, i: 1 - c.side} }
 
-// Read takes bytes that have arrived and blocks while there are none. After the peer's Close, a CloseWrite or a
-// cut it returns the end once everything that arrived was taken.
+// Read returns bytes that have arrived, and blocks while there are none. After the peer's Close or
+// CloseWrite, or a cut, it returns the remaining bytes and then io.EOF or the reset error.
 func (c *Conn) Read(b []byte) (int, error) {
 	n, err := c.read(b)
 	if err != nil && err != io.EOF {
@@ -63,9 +63,9 @@ func (c *Conn) read(b []byte) (int, error) {
 	}
 }
 
-// Write blocks until all of b was accepted into the buffer, or fails with the exact number of bytes that were.
-// A peer that has closed is noticed when its end mark has arrived, so under delay or stall bytes are accepted
-// that nobody will read, as on a socket.
+// Write blocks until the buffer has accepted all of b. On failure it returns the exact number of
+// bytes accepted. The peer's Close is noticed only when its EOF arrives, so during a delay or stall
+// Write accepts bytes that will never be read, as on a socket.
 func (c *Conn) Write(b []byte) (int, error) {
 	n, err := c.write(b)
 	if err != nil {
@@ -112,7 +112,8 @@ func (c *Conn) write(b []byte) (n int, err error) {
 	return n, nil
 }
 
-// writeErrLocked is why this end may not write now, or nil.
+// writeErrLocked returns the error that a Write must fail with now, including an expired deadline,
+// or nil.
 func (c *Conn) writeErrLocked() error {
 	if e := &c.p.mu.ends[c.side]; !e.closed && e.write.expired {
 		return os.ErrDeadlineExceeded
@@ -120,7 +121,7 @@ func (c *Conn) writeErrLocked() error {
 	return c.refusedLocked()
 }
 
-// refusedLocked is why this end may not write any more, or nil.
+// refusedLocked returns the error that permanently prevents writes on this end, or nil.
 func (c *Conn) refusedLocked() error {
 	e, l, back := &c.p.mu.ends[c.side], &c.p.mu.lanes[c.side], &c.p.mu.lanes[1-c.side]
 	switch {
@@ -134,8 +135,9 @@ func (c *Conn) refusedLocked() error {
 	return nil
 }
 
-// Close ends this side: its own blocked calls return net.ErrClosed, the peer reads what was accepted and then
-// io.EOF, and the peer's writes fail with EPIPE. A second Close returns net.ErrClosed.
+// Close closes this end, and its blocked calls return net.ErrClosed. The peer reads the bytes
+// already accepted and then io.EOF, and its writes fail with EPIPE. A second Close returns
+// net.ErrClosed.
 func (c *Conn) Close() error {
 	c.p.mu.Lock()
 	defer c.p.mu.Unlock()
@@ -160,7 +162,7 @@ func (c *Conn) closeLocked() bool {
 	return true
 }
 
-// CloseWrite sends the end mark and keeps reading. Later writes fail with EPIPE.
+// CloseWrite sends EOF to the peer. Reads continue to work, and later writes fail with EPIPE.
 func (c *Conn) CloseWrite() error {
 	c.p.mu.Lock()
 	defer c.p.mu.Unlock()
@@ -174,8 +176,8 @@ func (c *Conn) CloseWrite() error {
 	return nil
 }
 
-// Reset closes this end abruptly: what is in either direction is lost, and the peer's calls fail with
-// ECONNRESET, even under a stall. It is how SetLinger(0) and Close behave on a socket.
+// Reset closes this end abruptly, like SetLinger(0) and Close on a socket. Buffered bytes in both
+// directions are lost, and the peer's calls fail with ECONNRESET, even during a stall.
 func (c *Conn) Reset() error {
 	c.p.mu.Lock()
 	defer c.p.mu.Unlock()
@@ -192,22 +194,22 @@ func (c *Conn) Freeze() { c.In().Freeze(); c.Out().Freeze() }
 // Thaw undoes Freeze and StallAt in both directions.
 func (c *Conn) Thaw() { c.In().Thaw(); c.Out().Thaw() }
 
-// Closed says whether this end was closed by its holder.
+// Closed reports whether Close or Reset was called on this end.
 func (c *Conn) Closed() bool {
 	c.p.mu.Lock()
 	defer c.p.mu.Unlock()
 	return c.p.mu.ends[c.side].closed
 }
 
-// ExactWrite says whether the count of a failed Write is exactly what was accepted: true unless SetExactWrite
-// changed what is claimed. (The count is exact in any case.)
+// ExactWrite reports whether a failed Write claims to return the exact number of bytes accepted. It
+// is true unless SetExactWrite changed it. The actual count is always exact.
 func (c *Conn) ExactWrite() bool {
 	c.p.mu.Lock()
 	defer c.p.mu.Unlock()
 	return !c.p.mu.ends[c.side].inexact
 }
 
-// SetExactWrite changes the answer of ExactWrite, to test the cautious path of a user.
+// SetExactWrite sets the result of ExactWrite, to test code that must handle inexact write counts.
 func (c *Conn) SetExactWrite(exact bool) {
 	c.p.mu.Lock()
 	defer c.p.mu.Unlock()

@@ -19,13 +19,13 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// result is what a Read or Write on another goroutine returned.
+// result holds the return values of a Read or Write on another goroutine.
 type result struct {
 	n   int
 	err error
 }
 
-// async runs f and gives its result on a buffered channel.
+// async runs f in a goroutine and sends its result on a buffered channel.
 func async(f func() (int, error)) <-chan result {
 	out := make(chan result, 1)
 	go func() {
@@ -57,7 +57,7 @@ func done(t *testing.T, c <-chan result) result {
 	}
 }
 
-// bubble runs f in a synctest bubble with a fresh pair and closes both ends after it.
+// bubble runs f in a synctest bubble with a new pipe, and closes both ends afterwards.
 func bubble(t *testing.T, o memnet.Options, f func(t *testing.T, c, s *memnet.Conn)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {

@@ -2,8 +2,8 @@ package memnet
 
 import "time"
 
-// sendLocked puts c on its way: at once when the lane is neither delayed nor dripping, else behind what is
-// already travelling.
+// sendLocked delivers c at once if the lane has no delay, no drip and no chunks in transit.
+// Otherwise it queues c after those chunks.
 func (l *lane) sendLocked(c chunk) {
 	if f := &l.faults; f.delay == 0 && f.drip == 0 && len(l.onWay) == 0 {
 		l.arriveLocked(c)
@@ -17,7 +17,7 @@ func (l *lane) sendLocked(c chunk) {
 func (l *lane) arriveLocked(c chunk) {
 	if c.end {
 		l.endArrived = true
-		l.p.mu.lanes[0].wakeLocked() // a writer of the other lane may learn that its reader is gone
+		l.p.mu.lanes[0].wakeLocked() // this EOF can fail a blocked Write on the opposite lane
 		l.p.mu.lanes[1].wakeLocked()
 		return
 	}
@@ -25,8 +25,8 @@ func (l *lane) arriveLocked(c chunk) {
 	l.readable.Broadcast()
 }
 
-// advanceLocked lets everything arrive that is due and sets the timer for the next. Under drip one byte arrives
-// per interval.
+// advanceLocked delivers all chunks that are due and sets the timer for the next one. With Drip, it
+// delivers one byte per interval.
 func (l *lane) advanceLocked() {
 	now := time.Now()
 	for len(l.onWay) > 0 {
@@ -78,15 +78,15 @@ func (l *lane) disarmLocked() {
 	}
 }
 
-// deadline is one of the two deadlines of an end.
+// deadline is the read or write deadline of one end of a pipe.
 type deadline struct {
 	timer   *time.Timer
 	gen     int
 	expired bool
 }
 
-// setLocked moves the deadline; the timer of an older one that fires late changes nothing. wake runs under the
-// lock p when the new one passes.
+// setLocked replaces the deadline with t, and invalidates the previous timer. When t passes, wake
+// is called with p.mu held.
 func (d *deadline) setLocked(p *pair, t time.Time, wake func()) {
 	d.gen++
 	if d.timer != nil {

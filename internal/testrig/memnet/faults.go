@@ -2,21 +2,23 @@ package memnet
 
 import "time"
 
-// Lane is a handle on one direction of a Pipe: its counters and its faults. Offsets count bytes of this
-// direction since the Pipe was made; a fault armed at an offset that has passed fires at once. A negative offset
-// disarms. All methods may be called at any time from any goroutine.
+// Lane exposes the counters of one direction of a Pipe and injects faults into it. Offsets count
+// the bytes in this direction since the Pipe was created. A fault set at an offset that has already
+// passed takes effect at once, and a negative offset disables the fault. Lane is safe for
+// concurrent use.
 type Lane struct {
 	p *pair
 	i int
 }
 
-// Cut says how a connection dies. The zero value is a close that lets everything through that was accepted.
+// Cut describes how a connection fails. The zero value is a close that still delivers all accepted
+// bytes.
 type Cut struct {
 	Reset bool // both ends see ECONNRESET instead of io.EOF and EPIPE
-	Drop  bool // what was accepted and not read, in both directions, is lost
+	Drop  bool // discard the accepted but unread bytes in both directions
 }
 
-// faults of one lane; the offsets are -1 when disarmed.
+// faults holds the fault settings of one lane. An offset of -1 disables its fault.
 type faults struct {
 	cutAt     int64
 	cut       Cut
@@ -36,13 +38,14 @@ func (h *Lane) with(f func(l *lane)) {
 	defer h.p.mu.Unlock()
 	l := &h.p.mu.lanes[h.i]
 	f(l)
-	// Both lanes: a writer of one also waits for the end mark of the other.
+	// Wake both lanes, because a writer on one lane also waits for an EOF on the other.
 	h.p.mu.lanes[0].wakeLocked()
 	h.p.mu.lanes[1].wakeLocked()
 }
 
-// CutAt kills the connection as soon as k bytes were accepted in this direction. The Write that reaches k
-// returns nil when k was its last byte, else the count and the error.
+// CutAt cuts the connection once k bytes have been accepted in this direction. The Write that
+// reaches offset k succeeds if it has no further bytes. Otherwise it returns a partial count and an
+// error.
 func (h *Lane) CutAt(k int64, how Cut) {
 	h.with(func(l *lane) {
 		l.faults.cutAt, l.faults.cut = k, how
@@ -52,7 +55,7 @@ func (h *Lane) CutAt(k int64, how Cut) {
 	})
 }
 
-// CutAfter is CutAt counted from the bytes accepted so far; CutAfter(0, how) kills at once.
+// CutAfter is like CutAt, but counts n from the bytes accepted so far. With n = 0 it cuts at once.
 func (h *Lane) CutAfter(n int64, how Cut) {
 	h.with(func(l *lane) {
 		l.faults.cutAt, l.faults.cut = l.accepted+n, how
@@ -62,28 +65,31 @@ func (h *Lane) CutAfter(n int64, how Cut) {
 	})
 }
 
-// StallAt holds back all bytes from offset k on, and the end mark behind them. They are still accepted while the
-// buffer has room.
+// StallAt stops the delivery of all bytes from offset k on, and of the EOF that follows them.
+// Writes are still accepted while the buffer has room.
 func (h *Lane) StallAt(k int64) { h.with(func(l *lane) { l.faults.stallAt = max(k, -1) }) }
 
-// Freeze is StallAt the bytes that were read so far: nothing more is delivered, also not what is buffered.
+// Freeze stalls the lane at the current read offset, so that even buffered bytes are not delivered.
 func (h *Lane) Freeze() { h.with(func(l *lane) { l.faults.stallAt = l.taken }) }
 
 // Thaw undoes Freeze and StallAt.
 func (h *Lane) Thaw() { h.StallAt(-1) }
 
-// SwallowAt makes a black hole: bytes from offset k on are accepted without limit and never arrive.
+// SwallowAt makes the lane a black hole: bytes from offset k on are accepted without limit and
+// discarded.
 func (h *Lane) SwallowAt(k int64) { h.with(func(l *lane) { l.faults.swallowAt = max(k, -1) }) }
 
-// ShortWrites makes each Write accept at most n bytes and then fail with err. A nil err disarms.
+// ShortWrites makes each Write accept at most n bytes and then fail with err. A nil err disables
+// the fault.
 func (h *Lane) ShortWrites(n int, err error) {
 	h.with(func(l *lane) { l.faults.short.n, l.faults.short.err = n, err })
 }
 
-// Delay lets each chunk accepted from now on, and the end mark, arrive d later.
+// Delay adds a latency of d to all later writes and to the EOF.
 func (h *Lane) Delay(d time.Duration) { h.with(func(l *lane) { l.faults.delay = max(d, 0) }) }
 
-// Drip lets bytes that have not arrived yet arrive one per interval; zero or less lets them run again.
+// Drip limits the delivery of pending and future bytes to one byte per interval. An interval of
+// zero or less removes the limit.
 func (h *Lane) Drip(interval time.Duration) {
 	h.with(func(l *lane) {
 		l.faults.drip = max(interval, 0)
@@ -91,7 +97,8 @@ func (h *Lane) Drip(interval time.Duration) {
 	})
 }
 
-// SetBuffer resizes the buffer: zero means DefaultBuffer, negative none. What is in it stays.
+// SetBuffer resizes the buffer without discarding its contents. Zero means DefaultBuffer, and a
+// negative n means unbuffered.
 func (h *Lane) SetBuffer(n int) {
 	if n == 0 {
 		n = DefaultBuffer
@@ -99,16 +106,17 @@ func (h *Lane) SetBuffer(n int) {
 	h.with(func(l *lane) { l.size = n })
 }
 
-// Accepted is how many bytes were accepted since creation.
+// Accepted returns the total number of bytes that writes have accepted.
 func (h *Lane) Accepted() (n int64) { h.look(func(l *lane) { n = l.accepted }); return n }
 
-// Taken is how many bytes were read since creation.
+// Taken returns the total number of bytes read.
 func (h *Lane) Taken() (n int64) { h.look(func(l *lane) { n = l.taken }); return n }
 
-// Buffered is how many bytes are accepted and not read (swallowed ones are not among them).
+// Buffered returns the number of bytes accepted but not yet read, excluding those that SwallowAt
+// discarded.
 func (h *Lane) Buffered() (n int) { h.look(func(l *lane) { n = l.heldLocked() }); return n }
 
-// Writes is how many non-empty Writes were begun.
+// Writes returns the number of non-empty Write calls that have started.
 func (h *Lane) Writes() (n int) { h.look(func(l *lane) { n = l.writes }); return n }
 
 func (h *Lane) look(f func(l *lane)) {

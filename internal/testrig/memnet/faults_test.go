@@ -165,7 +165,7 @@ func TestDelayedChunksArriveAfterTheirDelayAndInOrder(t *testing.T) {
 		time.Sleep(50 * time.Millisecond)
 		mustWrite(t, c, "cd")
 		c.Out().Delay(0)
-		mustWrite(t, c, "ef") // behind the others although not delayed itself
+		mustWrite(t, c, "ef") // not delayed itself, but queued after the delayed writes
 		require.NoError(t, c.Close())
 		mustRead(t, s, "ab")
 		require.Equal(t, 100*time.Millisecond, time.Since(start))

@@ -7,26 +7,27 @@ import (
 	"time"
 )
 
-// lane is one direction. Bytes move through it in three steps: accepted (a Write counted them), arrived (delay
-// and drip have let them through) and taken (a Read returned them). All of it is guarded by the pair's lock.
+// lane is one direction of a pipe. A byte passes through three states: accepted (counted by a
+// Write), arrived (past any delay or drip) and taken (returned by a Read). All fields are guarded
+// by p.mu.
 type lane struct {
 	p        *pair
-	buf      []byte // buf[head:] is accepted and not taken
+	buf      []byte // buf[head:] holds the bytes accepted but not yet read
 	head     int
-	arrived  int     // of those, how many have arrived
-	onWay    []chunk // the others, and the end mark, oldest first
-	size     int     // of the buffer; negative = none
-	wanted   int     // bytes that parked readers ask for
-	accepted int64   // since creation
-	taken    int64   // since creation
-	writes   int     // Write calls that were given a non-empty slice
+	arrived  int     // number of bytes in buf[head:] that have arrived
+	onWay    []chunk // bytes and EOF still in transit, oldest first
+	size     int     // buffer capacity in bytes; negative means unbuffered
+	wanted   int     // total bytes requested by blocked Read calls
+	accepted int64   // total bytes accepted by Write
+	taken    int64   // total bytes returned by Read
+	writes   int     // number of Write calls with a non-empty slice
 
-	writing    bool  // a Write is at work; others wait for their turn
-	writeErr   error // why nothing more is accepted; nil while open
+	writing    bool  // a Write is in progress, and other Writes must wait
+	writeErr   error // error for all further writes; nil while the lane is open
 	readerGone bool  // the reading end was closed
-	ended      bool  // an end mark was put behind the last byte
+	ended      bool  // an EOF has been queued after the last byte
 	endArrived bool
-	endErr     error // what a reader gets at the end: io.EOF or a reset
+	endErr     error // returned by Read after the last byte: io.EOF or ECONNRESET
 
 	faults    faults
 	lastDrip  time.Time
@@ -36,7 +37,7 @@ type lane struct {
 	writeable *sync.Cond
 }
 
-// chunk is a number of bytes, or the end mark, that arrives at a time.
+// chunk is n bytes, or the EOF, in transit until the time due.
 type chunk struct {
 	n   int
 	end bool
@@ -56,7 +57,7 @@ func (l *lane) wakeLocked() {
 
 func (l *lane) heldLocked() int { return len(l.buf) - l.head }
 
-// roomLocked is how many bytes may be accepted now.
+// roomLocked returns the number of bytes that the lane can accept now.
 func (l *lane) roomLocked() int {
 	size := l.size
 	if size < 0 {
@@ -65,8 +66,9 @@ func (l *lane) roomLocked() int {
 	return size - l.heldLocked()
 }
 
-// acceptLocked takes as many bytes of p as buffer and armed offsets allow, at least one when there is room, and
-// fires a cut that becomes due. It returns how many.
+// acceptLocked accepts as many bytes of p as the buffer and the fault offsets allow, and returns
+// the count, which is at least one if there is room. It cuts the connection if the cut offset is
+// reached.
 func (l *lane) acceptLocked(p []byte) int {
 	f := &l.faults
 	n := len(p)
@@ -75,7 +77,7 @@ func (l *lane) acceptLocked(p []byte) int {
 	}
 	switch {
 	case f.swallowAt >= 0 && l.accepted >= f.swallowAt:
-		// Accepted and gone.
+		// Count the bytes as accepted, but discard them.
 	default:
 		if f.swallowAt >= 0 {
 			n = min(n, int(f.swallowAt-l.accepted))
@@ -97,7 +99,7 @@ func (l *lane) acceptLocked(p []byte) int {
 	return n
 }
 
-// takeLocked moves arrived bytes to p, not beyond an armed stall.
+// takeLocked moves arrived bytes into p, up to the stall offset if one is set.
 func (l *lane) takeLocked(p []byte) int {
 	n := min(len(p), l.readyLocked())
 	if n <= 0 {
@@ -114,7 +116,7 @@ func (l *lane) takeLocked(p []byte) int {
 	return n
 }
 
-// readyLocked is how many bytes a reader may take now.
+// readyLocked returns the number of bytes that can be read now.
 func (l *lane) readyLocked() int {
 	n := l.arrived
 	if s := l.faults.stallAt; s >= 0 {
@@ -123,13 +125,15 @@ func (l *lane) readyLocked() int {
 	return n
 }
 
-// endSeenLocked says whether the end mark has reached the reading side; a stall holds it back as it does bytes.
+// endSeenLocked reports whether the EOF has reached the reading end. A stall blocks the EOF as well
+// as data.
 func (l *lane) endSeenLocked() bool {
 	s := l.faults.stallAt
 	return l.endArrived && (s < 0 || l.accepted < s)
 }
 
-// atEndLocked is the error of a reader that has taken everything, or nil while more may come.
+// atEndLocked returns the final read error once all bytes have been read, or nil if more may
+// arrive.
 func (l *lane) atEndLocked() error {
 	if l.heldLocked() > 0 || !l.endSeenLocked() {
 		return nil
@@ -137,7 +141,8 @@ func (l *lane) atEndLocked() error {
 	return l.endErr
 }
 
-// endLocked puts the end mark behind what was accepted, once.
+// endLocked queues the end of the stream after the accepted bytes. Only the first call has an
+// effect.
 func (l *lane) endLocked(err error) {
 	if l.ended {
 		return
@@ -146,7 +151,7 @@ func (l *lane) endLocked(err error) {
 	l.sendLocked(chunk{end: true})
 }
 
-// dieLocked ends the lane for both its sides. Bytes held back by a stall can never arrive any more.
+// dieLocked cuts the lane for both its reader and its writer. Stalled bytes are discarded.
 func (l *lane) dieLocked(how Cut) {
 	var readErr, writeErr error = io.EOF, syscall.EPIPE
 	if how.Reset {
@@ -172,7 +177,7 @@ func (l *lane) dieLocked(how Cut) {
 	l.wakeLocked()
 }
 
-// discardLocked forgets all but the first keep of the bytes held; an end mark stays.
+// discardLocked truncates the unread bytes to the first keep. A queued EOF is preserved.
 func (l *lane) discardLocked(keep int) {
 	if l.heldLocked() <= keep {
 		return

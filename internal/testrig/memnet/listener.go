@@ -7,7 +7,7 @@ import (
 	"syscall"
 )
 
-// Listener hands out the server ends of dialed connections. Close it to give its address back.
+// Listener accepts the server ends of dialed connections. Close releases its address.
 type Listener struct {
 	n    *Network
 	addr Addr
@@ -21,7 +21,8 @@ type Listener struct {
 
 var _ net.Listener = (*Listener)(nil)
 
-// Listen opens addr, any non-empty text; an address in use fails with EADDRINUSE.
+// Listen listens on addr, which may be any non-empty string. It fails with EADDRINUSE if addr is
+// taken.
 func (n *Network) Listen(addr string) (*Listener, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -37,7 +38,7 @@ func (n *Network) Listen(addr string) (*Listener, error) {
 	return l, nil
 }
 
-// offer queues c for Accept; false when the listener is closed or its backlog full.
+// offer queues c for Accept. It returns false if the listener is closed or its backlog is full.
 func (l *Listener) offer(c *Conn) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -64,7 +65,8 @@ func (l *Listener) Accept() (net.Conn, error) {
 	return c, nil
 }
 
-// Close frees the address and resets connections that nobody accepted. Accepted ones live on.
+// Close releases the address and resets the connections in the backlog. Accepted connections stay
+// open.
 func (l *Listener) Close() error {
 	l.n.mu.Lock()
 	if l.n.mu.listeners[string(l.addr)] == l {

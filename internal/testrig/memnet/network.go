@@ -10,26 +10,28 @@ import (
 	"syscall"
 )
 
-// ErrBlackHole, returned by OnDial, makes the dial hang until its context ends, as a host that drops packets does.
+// ErrBlackHole, when returned by OnDial, makes the dial block until its context is done, like a
+// dial to a host that drops packets.
 var ErrBlackHole = errors.New("memnet: dial swallowed")
 
-// backlog is how many connections wait for Accept before dials are refused.
+// backlog is the number of connections that may wait for Accept. Further dials are refused.
 const backlog = 512
 
 // Network is a set of listeners by address. The zero value is ready; set the fields before the first Dial.
 type Network struct {
-	Pipe Options // the sizes of each connection's buffers; its addresses are filled in
+	Pipe Options // buffer sizes of each connection; Dial sets the addresses
 
-	// OnDial, when set, sees each connection before the listener does. n counts all dials of the network from 1.
-	// It may arm faults; an error refuses the dial (ErrBlackHole: hangs it). It runs on the dialer's goroutine
-	// with no lock held, and may be called for several dials at once.
+	// OnDial, if set, is called with each new connection before the listener receives it, and may
+	// inject faults. n numbers the network's dials from 1. An error fails the dial, and
+	// ErrBlackHole makes it hang. OnDial runs on the dialer's goroutine with no lock held, and may
+	// be called concurrently.
 	OnDial func(n int, client, server *Conn) error
 
 	mu struct {
 		sync.Mutex
 		listeners map[string]*Listener
 		dials     int
-		open      []*Conn // client ends, closed ones pruned now and then
+		open      []*Conn // client ends; closed ones are removed lazily
 	}
 }
 
@@ -85,14 +87,14 @@ func (n *Network) count() int {
 	return n.mu.dials
 }
 
-// Dials is how many dials were begun, failed ones included.
+// Dials returns the number of dials started, including those that failed.
 func (n *Network) Dials() int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.mu.dials
 }
 
-// Open is how many dialed connections were not closed by the dialer yet.
+// Open returns the number of dialed connections whose client end is not closed.
 func (n *Network) Open() int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -100,7 +102,8 @@ func (n *Network) Open() int {
 	return len(n.mu.open)
 }
 
-// pruneLocked holds the lock of the network while it takes those of pairs, never the other way round.
+// pruneLocked removes closed connections from n.mu.open. The lock order is Network.mu, then
+// pair.mu.
 func (n *Network) pruneLocked() {
 	kept := n.mu.open[:0]
 	for _, c := range n.mu.open {

@@ -8,15 +8,16 @@ import (
 	"time"
 )
 
-// Pausable is a Conn whose reader can be held up as in a paused process. Like a socket, it shows
-// pool.Conn.Quiet what has arrived meanwhile, on the systems where that inspects sockets.
+// Pausable is a Conn whose reads can be suspended, as in a paused process. As with a socket,
+// pool.Conn.Quiet detects data that arrives during the pause, on systems where Quiet inspects
+// sockets.
 type Pausable struct {
 	*Conn
 	mu struct {
 		sync.Mutex
 		until, deadline time.Time
-		data            []byte // arrived, and not yet returned by Read
-		err             error  // follows data
+		data            []byte // received but not yet returned by Read
+		err             error  // returned by Read once data is empty
 	}
 }
 
@@ -70,8 +71,8 @@ func (c *Pausable) SetReadDeadline(t time.Time) error {
 	return c.Conn.SetReadDeadline(t)
 }
 
-// SyscallConn implements syscall.Conn. There is no descriptor: Control only returns a timeout if a
-// read would block, and another error if not.
+// SyscallConn implements syscall.Conn without a file descriptor. The result's Control method only
+// returns an error: a timeout if a read would block, and io.EOF otherwise.
 func (c *Pausable) SyscallConn() (syscall.RawConn, error) { return rawConn{c: c}, nil }
 
 type rawConn struct {

@@ -1,7 +1,7 @@
-// Package memnet is a network in memory for tests: connections with bounded buffers that can be cut, stalled,
-// slowed and reset at a chosen byte. It knows nothing about what is sent. Everything that blocks in it waits on
-// a sync.Cond and every delay is a time.AfterFunc, so it may be used inside a testing/synctest bubble, where a
-// blocked call counts as durably blocked and time is fake. For tests only.
+// Package memnet is an in-memory network for tests. Its connections have bounded buffers and can be
+// cut, stalled, slowed or reset at a chosen byte offset, whatever the protocol. All blocking uses
+// sync.Cond and all delays use time.AfterFunc, so the package works inside a testing/synctest
+// bubble, where its blocked calls count as durably blocked and time is fake.
 package memnet
 
 import (
@@ -9,20 +9,20 @@ import (
 	"sync"
 )
 
-// DefaultBuffer is the size of a direction's buffer in bytes when Options leave it zero.
+// DefaultBuffer is the default buffer size of each direction, in bytes.
 const DefaultBuffer = 64 << 10
 
-// Options size a Pipe. Each buffer holds the bytes that one direction has accepted and that its reader has not
-// taken: zero means DefaultBuffer, a negative value no buffer at all (a byte is accepted only when a reader is
-// waiting for it).
+// Options configure a Pipe. Each direction has a buffer for the bytes written but not yet read. A
+// size of zero means DefaultBuffer. A negative size means unbuffered: a byte is accepted only when
+// a reader is waiting for it.
 type Options struct {
-	ToServer int // bytes from the client to the server
-	ToClient int // bytes from the server to the client
+	ToServer int // buffer size from client to server, in bytes
+	ToClient int // buffer size from server to client, in bytes
 
-	ClientAddr, ServerAddr string // what LocalAddr and RemoteAddr say; default "client" and "server"
+	ClientAddr, ServerAddr string // for LocalAddr and RemoteAddr; default "client" and "server"
 }
 
-// Pipe makes a connected pair. Both ends must be closed by their holders; a cut does not do that.
+// Pipe returns the two ends of a new connection. The caller must close both, even after a cut.
 func Pipe(o Options) (client, server *Conn) {
 	p := &pair{}
 	for i, size := range [2]int{o.ToServer, o.ToClient} {
@@ -42,7 +42,7 @@ func Pipe(o Options) (client, server *Conn) {
 	return client, server
 }
 
-// Addr is an address in memory.
+// Addr is the net.Addr of an in-memory endpoint.
 type Addr string
 
 func (Addr) Network() string  { return "mem" }
@@ -50,8 +50,8 @@ func (a Addr) String() string { return string(a) }
 
 var _ net.Addr = Addr("")
 
-// pair is the state both ends share. End i writes into lane i and reads from lane 1-i. One lock guards it all;
-// it is held for memory copies only.
+// pair is the state shared by both ends of a pipe. End i writes to lane i and reads from lane 1-i.
+// A single lock guards it, and is held only to copy memory.
 type pair struct {
 	mu struct {
 		sync.Mutex
@@ -60,15 +60,15 @@ type pair struct {
 	}
 }
 
-// end is what one holder did with its side.
+// end is the state of one end of a pipe.
 type end struct {
 	closed      bool
 	inexact     bool
 	read, write deadline
 }
 
-// dieLocked ends the connection under both holders: nothing more is accepted in either direction, and what was
-// accepted and not read is dropped or still delivered, as how says. Readers see the end after it.
+// dieLocked cuts the connection, so that writes fail in both directions. Unread bytes are dropped
+// or still delivered, depending on how. Readers then get io.EOF or the reset error.
 func (p *pair) dieLocked(how Cut) {
 	for i := range p.mu.lanes {
 		p.mu.lanes[i].dieLocked(how)

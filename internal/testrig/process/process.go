@@ -21,7 +21,7 @@ const Timeout = 90 * time.Second
 type Process struct {
 	cmd    *exec.Cmd
 	log    string
-	offset int64 // where its output starts in log
+	offset int64 // offset in log at which this process's output starts
 	done   chan struct{}
 }
 
@@ -46,7 +46,7 @@ func Start(cmd *exec.Cmd, log string) (*Process, error) {
 	}
 	go func() {
 		defer close(p.done)
-		_ = cmd.Wait() // Wait reports the status
+		_ = cmd.Wait() // Process.Wait reports the exit status
 	}()
 	return p, nil
 }
@@ -57,7 +57,7 @@ func (p *Process) Pid() int { return p.cmd.Process.Pid }
 // Done is closed when the process has exited.
 func (p *Process) Done() <-chan struct{} { return p.done }
 
-// Running reports whether the process has yet to exit. It is false for nil.
+// Running reports whether the process is still running. It returns false if p is nil.
 func (p *Process) Running() bool {
 	if p == nil {
 		return false
@@ -148,7 +148,7 @@ func (p *Process) Output() string {
 	return string(b[p.offset:])
 }
 
-// PeakRSS returns the most bytes that the running process has had resident. It needs Linux.
+// PeakRSS returns the peak resident set size of the running process, in bytes. It needs Linux.
 func (p *Process) PeakRSS() (int64, error) {
 	kib, err := p.procValue("status", "VmHWM")
 	return kib << 10, err

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// WithLatency returns an address that leads to target with rtt added, until the test ends. For an
-// rtt of 0 it returns target.
+// WithLatency starts a relay to target that adds rtt to each round trip, and returns its address.
+// The relay runs until the test ends. If rtt is 0, it returns target.
 func WithLatency(tb testing.TB, target string, rtt time.Duration) string {
 	if rtt == 0 {
 		return target
@@ -24,7 +24,8 @@ func WithLatency(tb testing.TB, target string, rtt time.Duration) string {
 	}}).Addr()
 }
 
-// maxChunks bounds the reads that a delay line holds. Beyond it, the server sees backpressure.
+// maxChunks is the capacity of a delayLine, in chunks. When it is full, the server sees
+// backpressure.
 const maxChunks = 1024
 
 // delayLine is a stream's buffer that delivers each write after a fixed delay. Benchmarks use it

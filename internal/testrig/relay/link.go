@@ -11,7 +11,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/memnet"
 )
 
-// Direction is one way through a link, or both.
+// Direction selects one or both directions of a link.
 type Direction uint8
 
 const (
@@ -20,7 +20,7 @@ const (
 	BothWays = Requests | Replies
 )
 
-// Side is one socket of a link, or both.
+// Side selects one or both sockets of a link.
 type Side uint8
 
 const (
@@ -51,7 +51,7 @@ type Link struct {
 type stream struct {
 	from, to *net.TCPConn
 	filter   Filter      // optional
-	in       halfCloser  // the buffer's input, or to if there is no buffer
+	in       halfCloser  // the buffer's input; without a buffer, the destination socket
 	out      io.WriterTo // the buffer's output, or nil
 }
 
@@ -82,7 +82,7 @@ func (l *Link) direct() bool { return l.near == nil }
 // Done is closed when both sockets are closed and the link's goroutines have exited.
 func (l *Link) Done() <-chan struct{} { return l.done }
 
-// ClientConn returns the accepted socket, for its addresses.
+// ClientConn returns the accepted socket, so that callers can read its addresses.
 func (l *Link) ClientConn() net.Conn { return l.client }
 
 // SetFilter installs f on the directions d. Only the OnLink callback may call it.
@@ -115,7 +115,7 @@ func (l *Link) Cut() {
 	} else {
 		l.near.Out().CutAfter(0, memnet.Cut{Drop: true})
 	}
-	l.cancel() // last, so that the bytes of a blocked filter are dropped
+	l.cancel() // last, so that bytes released by a blocked filter are dropped
 }
 
 // Reset closes the sockets s with a RST. The other side sees an ordinary end of stream.
@@ -127,7 +127,7 @@ func (l *Link) Reset(s Side) {
 		reset(l.server)
 	}
 	if s == BothSides {
-		l.Cut() // the pipe may be frozen
+		l.Cut() // closing the sockets does not unblock a frozen pipe
 	}
 }
 
@@ -178,7 +178,7 @@ func (s *stream) forward(ctx context.Context) {
 				reset(s.to)
 			}
 			_ = s.to.CloseWrite()
-			_, _ = s.out.WriteTo(io.Discard) // the receiver is gone
+			_, _ = s.out.WriteTo(io.Discard) // drain the buffer if the receiver has closed
 		})
 	}
 	if s.filter == nil {
@@ -188,12 +188,12 @@ func (s *stream) forward(ctx context.Context) {
 	}
 	_ = s.in.CloseWrite()
 	if s.out != nil {
-		_, _ = io.Copy(io.Discard, s.from) // the pipe was cut
+		_, _ = io.Copy(io.Discard, s.from) // drain the socket if the pipe was cut
 	}
 	wg.Wait()
 }
 
-// filterChunk is the most bytes that a filter sees at once.
+// filterChunk is the maximum number of bytes passed to a filter in one call.
 const filterChunk = 16 << 10
 
 func (s *stream) copyFiltered(ctx context.Context) {

@@ -14,9 +14,9 @@ import (
 
 // Options configure a [Relay].
 type Options struct {
-	// Direct forwards from socket to socket, which is cheaper than the default, a memnet.Pipe. A
-	// direct link has no lanes, so it cannot be frozen or half-closed. The end of its replies
-	// closes both sockets.
+	// Direct copies from socket to socket, which is cheaper than the default of a memnet.Pipe
+	// between them. A direct link has no lanes, so it cannot be frozen or half-closed. Both of its
+	// sockets are closed when the server's stream ends.
 	Direct bool
 	// OnLink is the initial callback of [Relay.OnLink].
 	OnLink func(*Link)
@@ -58,7 +58,8 @@ func New(backend string) (*Relay, error) {
 	return Serve(l, backend, Options{}), nil
 }
 
-// Start is [Serve] until the test ends. Its port stays reserved while connections are refused.
+// Start is like [Serve], but closes the relay when the test ends. Its port stays reserved during
+// [Relay.Refuse].
 func Start(tb testing.TB, backend string, o Options) *Relay {
 	tb.Helper()
 	l, err := net.Listen("tcp", testserver.FreeAddr(tb))

@@ -19,13 +19,14 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// patience bounds what is expected to happen; quiet is how long nothing must happen.
+// patience is the timeout for an expected event. quiet is how long a test waits to confirm that
+// nothing arrives.
 const (
 	patience = 20 * time.Second
 	quiet    = 60 * time.Millisecond
 )
 
-// rig is a backend that accepts and does nothing, and a proxy before it.
+// rig is a relay in front of a backend listener, whose connections the test accepts itself.
 type rig struct {
 	*Relay
 	backend *net.TCPListener
@@ -214,7 +215,7 @@ func TestDirectLinkClosesWithTheServer(t *testing.T) {
 	c, s, l := newRig(t, Options{Direct: true}).connect(t, nil)
 	send(t, s, "reply")
 	require.NoError(t, s.Close())
-	<-l.Done() // although the client is still open
+	<-l.Done() // the link closes although the client's socket is still open
 	ends(t, c, "reply")
 }
 

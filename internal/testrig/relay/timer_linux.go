@@ -22,7 +22,7 @@ func newTimer() (*timer, error) {
 	return &timer{fd: fd, file: os.NewFile(uintptr(fd), "timerfd")}, nil
 }
 
-// sleep may return early. d must be positive.
+// sleep blocks for d, which must be positive. It may return early.
 func (t *timer) sleep(d time.Duration) {
 	if unix.TimerfdSettime(t.fd, 0, &unix.ItimerSpec{Value: unix.NsecToTimespec(int64(d))}, nil) == nil {
 		_, _ = t.file.Read(t.ticks[:])

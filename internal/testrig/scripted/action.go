@@ -2,54 +2,54 @@ package scripted
 
 import "time"
 
-// Action is what the server does with one request. The zero value executes it and answers. Fields combine;
-// where they contradict, the one further up wins.
+// Action describes how the server handles one request. The zero value executes it and replies.
+// Fields can be combined; if two conflict, the one declared first takes precedence.
 type Action struct {
-	Delay      time.Duration // wait first; the requests behind it on this connection wait too
-	PushBefore []byte        // raw bytes before the answer, such as a push frame
+	Delay      time.Duration // wait first; this also delays the connection's later requests
+	PushBefore []byte        // raw bytes to write before the reply, such as a push frame
 
-	Refuse     string // answer this error line (without '-' and CRLF), do not execute
-	DropBefore bool   // end the connection, do not execute
+	Refuse     string // reply with this error line (without '-' and CRLF) instead of executing
+	DropBefore bool   // close the connection without executing
 
-	DropAfter bool // execute, then end the connection without an answer
-	HalfReply bool // execute, write the first half of the answer, end the connection
-	Stall     bool // execute, then do nothing more on this connection but read and log
-	Mute      bool // execute this and what follows on this connection, answer none of it
-	NoReply   bool // execute, leave this one unanswered and go on
+	DropAfter bool // execute, then close the connection without replying
+	HalfReply bool // execute, write the first half of the reply, then close the connection
+	Stall     bool // execute without replying; later requests on this connection are only read and logged
+	Mute      bool // execute this and all later requests on this connection without replying
+	NoReply   bool // execute without replying; later requests are handled normally
 
-	Reply     []byte // raw answer in place of the token
-	Surplus   []byte // raw bytes right behind the answer
-	PushAfter []byte // raw bytes behind those
+	Reply     []byte // raw reply to write instead of the token
+	Surplus   []byte // raw bytes to write directly after the reply
+	PushAfter []byte // raw bytes to write after the reply and Surplus
 
-	Reset bool // where the action ends the connection: by a reset
-	Close bool // end the connection after the answer was written
+	Reset bool // if the action closes the connection, reset it instead
+	Close bool // close the connection after writing the reply
 }
 
-// Refuse answers an error line such as "LOADING soon", unexecuted.
+// Refuse replies with an error line such as "LOADING soon" instead of executing the request.
 func Refuse(line string) Action { return Action{Refuse: line} }
 
-// Reply executes and answers with raw bytes.
+// Reply executes the request and replies with raw.
 func Reply(raw string) Action { return Action{Reply: []byte(raw)} }
 
-// Delay executes and answers after d.
+// Delay waits for d, then executes the request and replies.
 func Delay(d time.Duration) Action { return Action{Delay: d} }
 
-// DropBefore ends the connection, unexecuted.
+// DropBefore closes the connection without executing the request.
 func DropBefore() Action { return Action{DropBefore: true} }
 
-// DropAfter executes and ends the connection without an answer.
+// DropAfter executes the request and closes the connection without replying.
 func DropAfter() Action { return Action{DropAfter: true} }
 
-// HalfReply executes, answers half and ends the connection.
+// HalfReply executes the request, writes half of the reply and closes the connection.
 func HalfReply() Action { return Action{HalfReply: true} }
 
-// Stall executes and falls silent for good; nothing behind it is executed.
+// Stall executes the request and never replies. Later requests on the connection are not executed.
 func Stall() Action { return Action{Stall: true} }
 
-// Mute executes this and all that follows and answers none of it: a zombie.
+// Mute executes this and all later requests on the connection, but never replies.
 func Mute() Action { return Action{Mute: true} }
 
-// Surplus answers twice.
+// Surplus writes raw as an extra reply after the normal one.
 func Surplus(raw string) Action { return Action{Surplus: []byte(raw)} }
 
 // PushFrame encodes words as a push frame.

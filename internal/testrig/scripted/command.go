@@ -9,30 +9,31 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// Cmd is an fdengine.Command: VERB TOKEN ARGS..., answered by the token. It records what it was given. Its
-// fields are not locked on purpose: the race detector sees an engine that touches a command after it let go of it.
+// Cmd is an fdengine.Command that sends VERB TOKEN ARGS... and records the reply, normally the
+// token. Its fields are deliberately unsynchronized, so that the race detector catches an engine
+// that uses a command after releasing it.
 type Cmd struct {
 	Verb   string     // default ECHO
-	Token  string     // what the server counts and answers
-	Args   []string   // further words
-	Prefix [][]string // whole requests in front, in the same record; say so in Traits.Frames and Traits.Skip
+	Token  string     // the server counts executions of this string and replies with it
+	Args   []string   // arguments after the token
+	Prefix [][]string // requests sent first, in the same record; set Traits.Frames and Traits.Skip to match
 	Traits fdengine.Spec
 
-	// What goes wrong on demand.
+	// Injected errors and panics.
 	EncodeErr   error
 	EncodePanic any
 	DecodeErr   error // returned by DecodeReply after it recorded the reply
 	DecodePanic any
-	OnDecode    func(r fdengine.Reply) // runs first in DecodeReply, may block
+	OnDecode    func(r fdengine.Reply) // called at the start of DecodeReply; may block
 
-	// What happened.
+	// Recorded by AppendRequest and DecodeReply.
 	Encodes int
 	Decodes int
-	Reply   string // the decoded reply: text of a simple or bulk string or number; raw bytes of anything else
+	Reply   string // the text of a string or number reply, or the raw bytes of any other reply
 	Nil     bool   // the reply was a null
-	Raw     string // the whole frame or frames
-	Sends   int    // Reply.Sends
-	Maybe   bool   // Reply.Maybe
+	Raw     string // all bytes of the reply's frames
+	Sends   int    // copied from fdengine.Reply.Sends
+	Maybe   bool   // copied from fdengine.Reply.Maybe
 }
 
 var (
@@ -41,18 +42,18 @@ var (
 	_ fdengine.Verdicter = (*JudgingCmd)(nil)
 )
 
-// Echo is a Cmd with a token: NoRetry, one reply.
+// Echo returns a Cmd for token that has class NoRetry and expects one reply.
 func Echo(token string) *Cmd { return &Cmd{Token: token} }
 
-// ReplayEcho is an Echo that may run again, with the engine's budget.
+// ReplayEcho is like Echo, but the command may be replayed within the engine's retry budget.
 func ReplayEcho(token string) *Cmd {
 	return &Cmd{Token: token, Traits: fdengine.Spec{Class: carry.Replay}}
 }
 
-// Ping makes the command of a ping; it fits Options.Ping.
+// Ping returns a PING command. It can be used as fdengine.Options.Ping.
 func Ping() fdengine.Command { return &words{"PING"} }
 
-// Name is the verb.
+// Name returns the command's verb.
 func (c *Cmd) Name() string { return cmp.Or(c.Verb, "ECHO") }
 
 func (c *Cmd) Spec() fdengine.Spec { return c.Traits }
@@ -89,7 +90,7 @@ func (c *Cmd) DecodeReply(r fdengine.Reply) error {
 	return err
 }
 
-// JudgingCmd is a Cmd that judges its own reply.
+// JudgingCmd is a Cmd that implements fdengine.Verdicter by calling Judge.
 type JudgingCmd struct {
 	Cmd
 	Judge func(frames []byte, maybe bool) fdengine.Verdict
@@ -104,10 +105,10 @@ type ServerError struct{ Line string }
 
 func (e *ServerError) Error() string { return e.Line }
 
-// Fate is Answered: the server spoke.
+// Fate returns carry.Answered, because the error is a reply from the server.
 func (e *ServerError) Fate() carry.Fate { return carry.Answered }
 
-// words is a bare request.
+// words is a minimal command that sends its elements as one request.
 type words []string
 
 func (w *words) AppendRequest(dst []byte) ([]byte, error) { return AppendRequest(dst, *w...), nil }
@@ -117,7 +118,7 @@ func (w *words) DecodeReply(r fdengine.Reply) error {
 	return err
 }
 
-// decode reads a reply; more than one frame, and aggregates, are given as they are.
+// decode parses a scalar reply. Aggregates and multiple frames are returned as raw text.
 func decode(raw []byte) (text string, null bool, err error) {
 	r := resp.NewReader(raw)
 	if r.Null() {

@@ -6,8 +6,9 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// handle does with one request what the knobs, the script or the default say. With Options.Transactions what
-// comes between MULTI and EXEC is done at once, and answered by EXEC.
+// handle processes one request according to the server's fault settings and script. With
+// Options.Transactions, requests between MULTI and EXEC are executed immediately, and EXEC returns
+// their replies.
 func (c *ServerConn) handle(r Request) {
 	before := len(c.out)
 	switch {
@@ -100,7 +101,7 @@ func (c *ServerConn) act(a Action, r Request) {
 	c.finish(a, a.Close)
 }
 
-// reply is the answer of an executed request.
+// reply returns the raw reply to an executed request.
 func (c *ServerConn) reply(a Action, r Request) []byte {
 	if a.Reply != nil {
 		return a.Reply
@@ -120,14 +121,15 @@ func (c *ServerConn) emit(raw []byte) {
 	}
 }
 
-// answer notes that r needs no answer any more once out is written. A muted connection answers nothing.
+// answer counts r as answered, which takes effect at the next flush. It skips handshake requests
+// and muted connections.
 func (c *ServerConn) answer(r Request) {
 	if !r.Handshake && !c.muted {
 		c.answered++
 	}
 }
 
-// finish ends the connection, when asked, after writing what is gathered.
+// finish flushes the buffered replies and closes the connection if end is true.
 func (c *ServerConn) finish(a Action, end bool) {
 	if !end {
 		return

@@ -13,15 +13,17 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// Leaser is the smallest pool.Leaser: it dials, does one PING round trip, lends, and counts. It keeps connections
-// that were Put and lends the latest first. Set the fields before the first Lease.
+// Leaser is a minimal pool.Leaser that counts its calls. It checks each new connection with one
+// PING. Connections returned by Put are reused, most recent first. Set the fields before the first
+// Lease.
 type Leaser struct {
 	DialFunc func(ctx context.Context) (net.Conn, error)
 
-	// OnLease, when set, is asked before each Lease, n counting from 1; its error fails the Lease. No lock held.
+	// OnLease, if set, is called at the start of each Lease with no lock held. n counts from 1. An
+	// error fails the Lease.
 	OnLease func(n int) error
 
-	// OnPut, when set, sees each connection that is Put before it may be lent again. No lock held.
+	// OnPut, if set, is called by Put with no lock held, before the connection can be leased again.
 	OnPut func(c *pool.Conn)
 
 	mu struct {
@@ -40,14 +42,15 @@ type Leaser struct {
 
 var _ pool.Leaser = (*Leaser)(nil)
 
-// NewLeaser lends connections that dial makes.
+// NewLeaser returns a Leaser that opens connections with dial.
 func NewLeaser(dial func(ctx context.Context) (net.Conn, error)) *Leaser {
 	return &Leaser{DialFunc: dial}
 }
 
-// Lease lends an idle connection or dials. It fails with what OnLease returns, with a *pool.DialError around the
-// error of the dial or of the round trip (an error reply to PING is a *ServerError), or with pool.ErrClosed. For
-// an error that will not heal return pool.Permanent(err) from OnLease or DialFunc.
+// Lease returns an idle connection or dials a new one. It fails with the error from OnLease, with
+// pool.ErrClosed, or with a *pool.DialError that wraps the error of the dial or the PING. An error
+// reply to PING is a *ServerError. To simulate a permanent failure, return pool.Permanent(err) from
+// OnLease or DialFunc.
 func (l *Leaser) Lease(ctx context.Context) (*pool.Conn, error) {
 	l.mu.Lock()
 	l.mu.leases++
@@ -113,12 +116,12 @@ func (l *Leaser) lendLocked(c *pool.Conn) {
 	l.mu.out[c] = true
 }
 
-// roundTrip sends PING and waits for the answer; bytes behind it are returned.
+// roundTrip sends PING, waits for the reply, and returns any bytes read beyond it.
 func roundTrip(ctx context.Context, nc net.Conn) (unread []byte, err error) {
 	stop := context.AfterFunc(ctx, func() { _ = nc.Close() })
 	defer func() {
 		if !stop() {
-			err = ctx.Err() // also in place of the error that the Close made
+			err = ctx.Err() // replaces any I/O error caused by closing nc
 		}
 	}()
 	if _, err := nc.Write(AppendRequest(nil, "PING")); err != nil {
@@ -144,7 +147,7 @@ func roundTrip(ctx context.Context, nc net.Conn) (unread []byte, err error) {
 	}
 }
 
-// Put takes c back for the next Lease.
+// Put returns c to the idle list for the next Lease.
 func (l *Leaser) Put(c *pool.Conn) {
 	if !l.back(c, "Put") {
 		return
@@ -165,7 +168,7 @@ func (l *Leaser) Put(c *pool.Conn) {
 	}
 }
 
-// Remove takes c back, closes it and keeps why.
+// Remove ends the lease of c, closes it and records why for Reasons.
 func (l *Leaser) Remove(c *pool.Conn, why error) {
 	if !l.back(c, "Remove") {
 		return
@@ -176,7 +179,7 @@ func (l *Leaser) Remove(c *pool.Conn, why error) {
 	_ = c.Close()
 }
 
-// back ends the loan of c, or notes a fault.
+// back ends the lease of c. If c is not leased, it records an error for Check and returns false.
 func (l *Leaser) back(c *pool.Conn, how string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -189,7 +192,7 @@ func (l *Leaser) back(c *pool.Conn, how string) bool {
 	return true
 }
 
-// Close closes the idle connections; leases on loan are closed when they come back.
+// Close closes the idle connections. Leased connections are closed when they are returned.
 func (l *Leaser) Close() {
 	l.mu.Lock()
 	idle := l.mu.idle
@@ -200,18 +203,18 @@ func (l *Leaser) Close() {
 	}
 }
 
-// Counts of a Leaser.
+// Counts holds the counters of a Leaser.
 type Counts struct {
 	Leases  int // calls of Lease
-	Granted int // that returned a connection
+	Granted int // calls of Lease that returned a connection
 	Dials   int
 	Puts    int
 	Removes int
-	Out     int // on loan
+	Out     int // connections currently leased
 	Idle    int
 }
 
-// Counts is a snapshot.
+// Counts returns a snapshot of the counters.
 func (l *Leaser) Counts() Counts {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -221,14 +224,15 @@ func (l *Leaser) Counts() Counts {
 	}
 }
 
-// Reasons is what the connections were Removed for, in order.
+// Reasons returns the errors passed to Remove, in order.
 func (l *Leaser) Reasons() []error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.Clone(l.mu.reasons)
 }
 
-// Check is an error when a connection was given back twice or was never lent, or is still on loan.
+// Check returns an error if a connection is still leased, was returned twice, or was returned
+// without being leased.
 func (l *Leaser) Check() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

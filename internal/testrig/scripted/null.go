@@ -9,15 +9,16 @@ import (
 	"sync/atomic"
 )
 
-// Null answers Redis commands as cheaply as a server can, so that what is measured is the client. It stores
-// nothing: the key of a GET says how long the value is.
+// Null is a Redis server that does minimal work, so that benchmarks measure the client. It stores
+// nothing: GET parses its key as a number and returns a value of that length.
 type Null struct {
-	Reply   string       // to a SET
-	Swallow atomic.Int64 // SETs to leave unanswered, before their connection is reset
+	Reply   string       // raw reply to every SET
+	Swallow atomic.Int64 // number of SETs to leave unanswered before resetting their connection
 	ids     atomic.Int64
 }
 
-// Listen serves until the listener is closed, each connection until its client leaves.
+// Listen accepts connections on a loopback port until the returned listener is closed. Each
+// connection is served until its client disconnects.
 func (s *Null) Listen() (net.Listener, error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -69,7 +70,7 @@ func (s *Null) serve(c *net.TCPConn) {
 		}
 		if sets > 0 && s.Swallow.Load() > 0 {
 			if s.Swallow.Add(-sets) <= 0 {
-				_ = c.SetLinger(0) // reset
+				_ = c.SetLinger(0) // makes Close send a RST
 				return
 			}
 			out = out[:0]
@@ -88,7 +89,7 @@ func (s *Null) serve(c *net.TCPConn) {
 	}
 }
 
-// answer appends the reply to a GET or to one of the commands by which clients set up a connection.
+// answer appends the reply to a GET or a handshake command.
 func (s *Null) answer(out []byte, words [][]byte) []byte {
 	second := ""
 	if len(words) > 1 {
@@ -122,19 +123,19 @@ func (s *Null) answer(out []byte, words [][]byte) []byte {
 
 var someValue = bytes.Repeat([]byte("v"), 64<<10)
 
-// parser finds whole requests. It remembers the shape of the last SET: one of the same lengths is recognised by two
-// comparisons.
+// parser splits a stream into requests. It caches the layout of the last SET, so that a SET with
+// the same key and value lengths is recognized with two comparisons.
 type parser struct {
-	head, mid []byte // "*3\r\n$3\r\nSET\r\n$16\r\n" and "\r\n$64\r\n"
+	head, mid []byte // the SET's framing, such as "*3\r\n$3\r\nSET\r\n$16\r\n" and "\r\n$64\r\n"
 	midAt     int
-	size      int // of the whole request; 0: none yet
+	size      int // length of the cached SET request; 0 before the first
 	words     [][]byte
 }
 
 var errRequest = errors.New("not a request")
 
-// next returns the length of the request at the start of b, 0 when it is not whole, and its words, which are valid until
-// the next call, or none for a SET.
+// next returns the size and words of the request at the start of b. The size is 0 if the request is
+// incomplete. The words are nil for a SET, and are valid until the next call.
 func (p *parser) next(b []byte) (size int, words [][]byte, err error) {
 	if p.size > 0 && len(b) >= p.size && bytes.HasPrefix(b, p.head) && bytes.HasPrefix(b[p.midAt:], p.mid) {
 		return p.size, nil, nil
@@ -170,7 +171,7 @@ func (p *parser) next(b []byte) (size int, words [][]byte, err error) {
 	return at, nil, nil
 }
 
-// number reads a line such as "$64\r\n". used is 0 when it is not whole.
+// number parses a line such as "$64\r\n". used is 0 if the line is incomplete.
 func number(b []byte, mark byte) (n, used int, err error) {
 	if len(b) > 0 && b[0] != mark {
 		return 0, 0, errRequest

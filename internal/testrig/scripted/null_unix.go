@@ -8,8 +8,8 @@ import (
 	"syscall"
 )
 
-// blocking returns a copy of c whose reads block their thread: for a server of few connections that is cheaper than the
-// poller.
+// blocking returns a duplicate of c in blocking mode. For a server with few connections, blocking
+// reads are cheaper than the network poller.
 func blocking(c *net.TCPConn) (*os.File, error) {
 	f, err := c.File()
 	if err != nil {

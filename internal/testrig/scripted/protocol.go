@@ -9,10 +9,11 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// Protocol is an fdengine.Protocol for RESP2 and RESP3 frames with the refusals of the dialect.
+// Protocol is an fdengine.Protocol for RESP2 and RESP3 frames. See [Protocol.Verdict] for its error
+// handling.
 type Protocol struct{ scan *resp.Scanner }
 
-// NewProtocol fits Options.Protocol.
+// NewProtocol returns a new Protocol. It can be used as fdengine.Options.Protocol.
 func NewProtocol() fdengine.Protocol { return new(Protocol) }
 
 // Next finds one frame; see fdengine.Protocol.
@@ -24,14 +25,16 @@ func (p *Protocol) Next(buf []byte) (n, need int, kind fdengine.Kind, err error)
 	return n, need, [...]fdengine.Kind{resp.Reply: fdengine.KindReply, resp.Refusal: fdengine.KindRefusal, resp.Push: fdengine.KindPush}[k], err
 }
 
-// Verdict judges an error line by its first word:
+// Verdict classifies an error reply by its first word:
 //
-//	LOADING TRYAGAIN BUSY CLUSTERDOWN MASTERDOWN NOREPLICAS   again here, did not run
-//	READONLY                                                  the same, and the connection retires
-//	MOVED slot addr, ASK slot addr, REDIRECT [term=n] addr    elsewhere, did not run
-//	ERR Protocol error                                        the stream is lost
+//   - LOADING, TRYAGAIN, BUSY, CLUSTERDOWN, MASTERDOWN, NOREPLICAS: not executed; retry on this
+//     server.
+//   - READONLY: not executed; retry on this server and retire the connection.
+//   - MOVED slot addr, ASK slot addr, REDIRECT [term=n] addr: not executed; reroute to addr.
+//   - ERR Protocol error: cut the connection.
 //
-// All else is delivered. A word retry=ms anywhere in the line becomes After.
+// Other replies are delivered to the caller. A word retry=ms anywhere in the line sets
+// Verdict.After.
 func (p *Protocol) Verdict(frame []byte, maybe bool) fdengine.Verdict {
 	var refusal *ServerError
 	if _, _, err := decode(frame); errors.As(err, &refusal) {
@@ -40,7 +43,7 @@ func (p *Protocol) Verdict(frame []byte, maybe bool) fdengine.Verdict {
 	return fdengine.Verdict{}
 }
 
-// Judge is the verdict on an error line without '-' and CRLF.
+// Judge returns the verdict for an error line, given without '-' and CRLF.
 func Judge(line string) (v fdengine.Verdict) {
 	fields := strings.Fields(line)
 	if len(fields) == 0 {

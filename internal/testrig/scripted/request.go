@@ -9,17 +9,17 @@ import (
 	"time"
 )
 
-// Request is one whole request of a client.
+// Request is one complete request from a client.
 type Request struct {
 	Args      []string
-	Handshake bool      // its verb is one of the handshake's
+	Handshake bool      // the request is part of the handshake; see Options.Handshake
 	Seq       int       // position on its connection, from 0, handshake included
 	At        time.Time // when its last byte was read
 	Size      int       // bytes on the wire
-	Attempt   int       // how many times the server handled its token, this time included; 0 in logs
+	Attempt   int       // times the server has handled this token, including this one; 0 in the request log
 }
 
-// Verb is the first word in upper case.
+// Verb returns the first word in upper case.
 func (r Request) Verb() string {
 	if len(r.Args) == 0 {
 		return ""
@@ -27,7 +27,7 @@ func (r Request) Verb() string {
 	return strings.ToUpper(r.Args[0])
 }
 
-// Token is the second word, or empty.
+// Token returns the second word, or "" if there is none.
 func (r Request) Token() string {
 	if len(r.Args) < 2 {
 		return ""
@@ -37,8 +37,8 @@ func (r Request) Token() string {
 
 var errProtocol = errors.New("Protocol error")
 
-// ParseRequest reads the request at the start of buf. n is its length in bytes; 0: it is not whole. It is the one
-// reader of requests in all tests, and shares no code with the library.
+// ParseRequest parses the request at the start of buf. n is its length in bytes, or 0 if it is
+// incomplete. It is the common request parser of the tests, and shares no code with the library.
 func ParseRequest(buf []byte) (words []string, n int, err error) {
 	count, n, err := header(buf, 0, '*')
 	for i := 0; i < count && n > 0; i++ {
@@ -54,7 +54,8 @@ func ParseRequest(buf []byte) (words []string, n int, err error) {
 	return words, n, err
 }
 
-// header reads a line of a type byte and a count. next is where the line behind it starts; 0: it is not whole.
+// header parses the line at buf[at:], which has a type byte and a count. next is the offset of the
+// following line, or 0 if the line is incomplete.
 func header(buf []byte, at int, kind byte) (n, next int, err error) {
 	rest := buf[at:]
 	if len(rest) > 0 && rest[0] != kind {
@@ -94,7 +95,7 @@ func AppendBulk(dst []byte, text string) []byte {
 	return append(dst, "\r\n"...)
 }
 
-// millis reads a count of milliseconds; zero when it is none.
+// millis parses a number of milliseconds. It returns 0 if text is invalid or negative.
 func millis(text string) time.Duration {
 	n, err := strconv.Atoi(text)
 	if err != nil || n < 0 {

@@ -1,11 +1,11 @@
-// Package scripted is a fake server that does what a test tells it to, and the witness of what it received: it
-// logs every request and counts how often each token was executed. With it come a command, a protocol and a
-// leaser of the same small dialect, so that the engine can be tested without any binding. It knows RESP framing
-// and nothing about the engine under test.
+// Package scripted is a fake server whose behaviour a test scripts. It logs every request and
+// counts the executions of each token. The package also has a matching command, protocol and
+// leaser, so that the engine can be tested without a binding. The server depends on RESP framing
+// only, not on the engine under test.
 //
-// A request is an array of bulk strings VERB TOKEN ARGS...; executing it counts the token and answers the token
-// as a bulk string. The server runs over any net.Conn: over internal/testrig/memnet inside a testing/synctest bubble, or
-// over TCP. For tests only.
+// A request is an array of bulk strings: VERB TOKEN ARGS... Executing it increments the token's
+// count and replies with the token as a bulk string. The server runs over any net.Conn, such as TCP
+// or internal/testrig/memnet inside a testing/synctest bubble. For tests only.
 package scripted
 
 import (
@@ -17,37 +17,40 @@ import (
 	"time"
 )
 
-// Options of a Server; the zero value executes and answers everything.
+// Options configure a Server. With the zero value, it executes and answers every request.
 type Options struct {
-	// Script decides what happens to each request that is not a handshake verb. It runs on the goroutine of the
-	// connection with no lock held; requests behind it on that connection wait. Nil, or the zero Action, executes
-	// and answers.
-	Transactions bool // MULTI and EXEC are what they are to redis, not commands like any other
-	Script       func(c *ServerConn, req Request) Action
+	Transactions bool // treat MULTI and EXEC as Redis does, not as ordinary commands
 
-	// Handshake gives the raw reply of each verb that is part of the set-up and is not counted; nil means
-	// DefaultHandshake. CLIENT ID and CLIENT KILL ID are served in any case: a connection's id is its index + 1.
+	// Script chooses the action for each request other than a handshake verb. It runs on the
+	// connection's goroutine with no lock held, and blocks that connection's later requests. If
+	// Script is nil or returns the zero Action, the request is executed and answered.
+	Script func(c *ServerConn, req Request) Action
+
+	// Handshake maps each connection setup verb to its raw reply; nil means DefaultHandshake. These
+	// verbs do not count as executions. CLIENT ID and CLIENT KILL ID have built-in replies, in
+	// which a connection's id is its index + 1.
 	Handshake map[string]string
 
 	// ClientAddrs makes CLIENT INFO report an address, without which the Redis client does not fence.
 	ClientAddrs bool
 
-	// OnHandshake is Script for handshake verbs.
+	// OnHandshake is like Script, but is called for handshake verbs.
 	OnHandshake func(c *ServerConn, req Request) Action
 
-	// ReadAhead bounds the requests that are read and not handled yet, per connection, within one read chunk;
-	// zero = no bound, negative = none: the server does not read while it has something to handle or to write.
+	// ReadAhead limits the requests per connection that have been read but not handled. A single
+	// read may exceed the limit. Zero means no limit. If it is negative, the server does not read
+	// while it has a request to handle or a reply to write.
 	ReadAhead int
 }
 
-// DefaultHandshake is a fresh copy of the replies used when Options.Handshake is nil.
+// DefaultHandshake returns a new copy of the replies used when Options.Handshake is nil.
 func DefaultHandshake() map[string]string {
 	const ok = "+OK\r\n"
 	return map[string]string{"PING": "+PONG\r\n", "HELLO": ok, "AUTH": ok, "SELECT": ok, "CLIENT": ok, "ASKING": ok}
 }
 
-// Server serves connections by its script. All methods may be called from any goroutine, also from scripts,
-// except Close.
+// Server handles requests as its script directs. It is safe for concurrent use. A script may call
+// any method except Close.
 type Server struct {
 	o  Options
 	wg sync.WaitGroup
@@ -55,7 +58,7 @@ type Server struct {
 		sync.Mutex
 		closed    bool
 		listeners []net.Listener
-		conns     []*ServerConn // all that were accepted, by index
+		conns     []*ServerConn // all accepted connections, including closed ones, by index
 
 		freezeReads, freezeExec, freezeReplies bool
 		refuseConns                            bool
@@ -68,10 +71,11 @@ type Server struct {
 		maxUnansw int
 		changes   uint64
 	}
-	changed *sync.Cond // broadcast with every count of changes
+	changed *sync.Cond // broadcast whenever mu.changes is incremented
 }
 
-// New makes a server without connections. Inside a bubble, call it there. Close it.
+// New returns a server with no listener. A test that uses a synctest bubble must call New inside
+// it. The caller must close the server.
 func New(o Options) *Server {
 	if o.Handshake == nil {
 		o.Handshake = DefaultHandshake()
@@ -82,7 +86,7 @@ func New(o Options) *Server {
 	return s
 }
 
-// ListenTCP makes a server on a free port of 127.0.0.1 and returns its address.
+// ListenTCP starts a server on a free port of 127.0.0.1 and returns it with its address.
 func ListenTCP(o Options) (*Server, string, error) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -93,7 +97,8 @@ func ListenTCP(o Options) (*Server, string, error) {
 	return s, l.Addr().String(), nil
 }
 
-// Serve accepts from l on a goroutine of its own until the server or l is closed. Close closes l.
+// Serve accepts connections from l in a new goroutine until the server or l is closed. Closing the
+// server closes l.
 func (s *Server) Serve(l net.Listener) {
 	s.mu.Lock()
 	closed := s.mu.closed
@@ -118,7 +123,7 @@ func (s *Server) Serve(l net.Listener) {
 	}()
 }
 
-// ServeConn serves one connection on goroutines of its own and returns at once. The server owns nc.
+// ServeConn serves nc in the background. The server takes ownership of nc.
 func (s *Server) ServeConn(nc net.Conn) {
 	s.mu.Lock()
 	if s.mu.closed || s.mu.refuseConns {
@@ -135,8 +140,8 @@ func (s *Server) ServeConn(nc net.Conn) {
 	go func() { defer s.wg.Done(); c.serve() }()
 }
 
-// Close closes listeners and connections and waits for all goroutines; a script that blocks must watch
-// ServerConn.Done. A second Close only waits.
+// Close closes all listeners and connections and waits for their goroutines. A blocking script must
+// therefore return when ServerConn.Done is closed. A second Close only waits.
 func (s *Server) Close() error {
 	s.mu.Lock()
 	s.mu.closed = true
@@ -154,8 +159,8 @@ func (s *Server) Close() error {
 	return errors.Join(errs...)
 }
 
-// Until blocks until f holds, asking it again after every event (a request, an execution, a connection opened or
-// ended), with no lock held. It returns the error of ctx when that ends first.
+// Until blocks until f returns true. It calls f, with no lock held, after every request, execution,
+// and opened or closed connection. If ctx is done first, Until returns its error.
 func (s *Server) Until(ctx context.Context, f func() bool) error {
 	stop := context.AfterFunc(ctx, func() {
 		s.mu.Lock()
@@ -186,21 +191,23 @@ func (s *Server) changeLocked() {
 	s.changed.Broadcast()
 }
 
-// FreezeReads stops (or resumes) reading: what clients send stays in their and the network's buffers. A read
-// that is under way may still take one chunk, which is looked at after the thaw.
+// FreezeReads pauses or resumes reading. While paused, requests stay in the client's and the
+// network's buffers. A read in progress may still consume one chunk, which is parsed after reading
+// resumes.
 func (s *Server) FreezeReads(on bool) { s.set(func() { s.mu.freezeReads = on }) }
 
-// FreezeExec stops (or resumes) the handling of requests; they are read and logged.
+// FreezeExec pauses or resumes request handling. Requests are still read and logged.
 func (s *Server) FreezeExec(on bool) { s.set(func() { s.mu.freezeExec = on }) }
 
-// FreezeReplies holds back (or lets out) the reply bytes; requests are still executed.
+// FreezeReplies pauses or resumes the writing of replies. Requests are still executed.
 func (s *Server) FreezeReplies(on bool) { s.set(func() { s.mu.freezeReplies = on }) }
 
-// RefuseConns closes new connections as soon as they are accepted, until told otherwise.
+// RefuseConns sets whether new connections are closed as soon as they are accepted.
 func (s *Server) RefuseConns(on bool) { s.set(func() { s.mu.refuseConns = on }) }
 
-// RefuseAll answers every request, handshake included, with the error line (such as "LOADING soon"), unexecuted;
-// the script is not asked. The empty line ends it.
+// RefuseAll makes the server reject every request, including the handshake, with an error line such
+// as "LOADING soon". Requests are neither executed nor passed to the script. An empty line restores
+// normal handling.
 func (s *Server) RefuseAll(line string) { s.set(func() { s.mu.refuseAll = line }) }
 
 func (s *Server) set(f func()) {
@@ -212,10 +219,10 @@ func (s *Server) set(f func()) {
 	}
 }
 
-// CloseConns closes all connections; nothing that they have not executed will be.
+// CloseConns closes all connections and discards their unexecuted requests.
 func (s *Server) CloseConns() { s.each((*ServerConn).Close) }
 
-// ResetConns is CloseConns with a reset instead of a close.
+// ResetConns is like CloseConns, but resets the connections.
 func (s *Server) ResetConns() { s.each((*ServerConn).Reset) }
 
 func (s *Server) each(f func(*ServerConn)) {
@@ -227,5 +234,5 @@ func (s *Server) each(f func(*ServerConn)) {
 	}
 }
 
-// clock is the time a request is logged with; fake inside a bubble.
+// clock returns the timestamp for a logged request. Inside a synctest bubble it is fake time.
 func clock() time.Time { return time.Now() }

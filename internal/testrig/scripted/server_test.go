@@ -19,7 +19,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// rig is a server and a network to dial it on, inside a bubble.
+// rig is a server and the in-memory network that it listens on, inside a synctest bubble.
 type rig struct {
 	*scripted.Server
 	net *memnet.Network
@@ -70,7 +70,7 @@ func expectEnd(t *testing.T, c net.Conn, want error) {
 	require.Zero(t, n)
 }
 
-// silent says that nothing can be read from c now.
+// silent requires that c has no bytes to read.
 func silent(t *testing.T, c *memnet.Conn) {
 	t.Helper()
 	synctest.Wait()
@@ -80,7 +80,7 @@ func silent(t *testing.T, c *memnet.Conn) {
 func TestARequestIsExecutedCountedLoggedAndAnswered(t *testing.T) {
 	inBubble(t, scripted.Options{}, func(t *testing.T, r rig) {
 		a, b := r.dial(t), r.dial(t)
-		r.FreezeExec(true) // so that both arrive before one is answered
+		r.FreezeExec(true) // so that both ECHO requests arrive before either is answered
 		send(t, a, "PING", "ECHO one x y", "echo two")
 		synctest.Wait()
 		r.FreezeExec(false)
@@ -137,8 +137,8 @@ func TestEachActionDoesWhatItSays(t *testing.T) {
 	for _, tc := range []struct {
 		name     string
 		action   scripted.Action
-		wire     string // what the client reads for "ECHO a", "ECHO b" when a draws the action
-		end      error  // then; nil: the connection lives and is silent
+		wire     string // bytes that the client reads after "ECHO a", "ECHO b", with the action applied to a
+		end      error  // error of the next read; nil if the connection stays open and silent
 		executed string
 	}{
 		{"default", scripted.Action{}, "$1\r\na\r\n$1\r\nb\r\n", nil, "a b"},
@@ -231,7 +231,7 @@ func TestWithoutReadAheadAServerDoesNotReadWhileItWrites(t *testing.T) {
 		r.net.Pipe = memnet.Options{ToServer: 64, ToClient: 1}
 		c := r.dial(t)
 		send(t, c, "ECHO a")
-		synctest.Wait() // the server is stuck in its answer
+		synctest.Wait() // the server is blocked writing its reply
 		send(t, c, "ECHO b")
 		synctest.Wait()
 		require.Equal(t, 1, r.Arrived())

@@ -8,17 +8,18 @@ import (
 	"time"
 )
 
-// flushAt is how many reply bytes gather before they are written although more requests wait.
+// flushAt is the number of buffered reply bytes that forces a flush even if more requests are
+// queued.
 const flushAt = 32 << 10
 
-// ServerConn is the server's side of one connection: a goroutine that reads and logs, and one that handles and
-// writes. When the client closes, what was read is still executed, as servers do; when the test closes the
-// connection, it is not.
+// ServerConn is the server side of one connection. One goroutine reads and logs requests, and
+// another handles them and writes replies. If the client closes, requests already read are still
+// executed, as on a real server. If the test closes the ServerConn, they are discarded.
 type ServerConn struct {
 	s     *Server
 	nc    net.Conn
 	index int
-	done  chan struct{} // closed when the connection ended
+	done  chan struct{} // closed when the server closes the connection
 
 	// Guarded by s.mu.
 	st struct {
@@ -26,21 +27,22 @@ type ServerConn struct {
 		log      []Request
 		readDone bool
 		ended    bool
-		busy     bool // the handler is not parked
-		pinged   bool // as a handshake ends
+		busy     bool // the handler goroutine is handling a request or writing
+		pinged   bool // a PING has arrived, which marks the end of the handshake
 		stalled  bool
 		unansw   int
 	}
-	changed *sync.Cond // on s.mu: queue, knobs, state
+	changed *sync.Cond // uses s.mu; signals changes to st and to the server's fault settings
 
-	// Of the handler.
+	// Owned by the handler goroutine.
 	out      []byte
-	answered int      // requests whose answers are in out
-	muted    bool     // answers go nowhere
-	results  [][]byte // of a transaction; nil: there is none
+	answered int      // number of requests whose replies are in out
+	muted    bool     // replies are discarded
+	results  [][]byte // replies queued for EXEC; nil outside a transaction
 }
 
-// work is a request, or raw bytes to write, or the end of the stream.
+// work is an item in the handler's queue: a request, raw bytes to write, or an instruction to
+// close.
 type work struct {
 	req   Request
 	raw   []byte
@@ -53,29 +55,30 @@ func newConn(s *Server, nc net.Conn, index int) *ServerConn {
 	return c
 }
 
-// Index is the position among the accepted connections, from 0.
+// Index returns the connection's position in accept order, starting at 0.
 func (c *ServerConn) Index() int { return c.index }
 
-// NetConn is the connection itself, to arm faults on; do not read or write it.
+// NetConn returns the underlying connection for fault injection. Do not read from or write to it.
 func (c *ServerConn) NetConn() net.Conn { return c.nc }
 
-// Server is the server it belongs to.
+// Server returns the server that accepted the connection.
 func (c *ServerConn) Server() *Server { return c.s }
 
-// Done is closed when the connection has ended, for scripts that block.
+// Done is closed when the connection is closed. A blocking script should select on it.
 func (c *ServerConn) Done() <-chan struct{} { return c.done }
 
-// Push writes raw bytes behind the answers of what has arrived so far; at once when idle.
+// Push writes raw after the replies to all requests received so far, or at once if the connection
+// is idle.
 func (c *ServerConn) Push(raw []byte) {
 	if len(raw) > 0 {
 		c.enqueue(work{raw: raw})
 	}
 }
 
-// Close ends the connection at once; nothing more is executed.
+// Close closes the connection at once and discards its unexecuted requests.
 func (c *ServerConn) Close() { c.end(false) }
 
-// Reset is Close with a reset, where the transport can.
+// Reset is like Close, but sends a reset if the transport supports it.
 func (c *ServerConn) Reset() { c.end(true) }
 
 func (c *ServerConn) end(reset bool) {
@@ -115,7 +118,7 @@ func (c *ServerConn) enqueueLocked(w work) {
 	c.changed.Broadcast()
 }
 
-// read is the reading goroutine.
+// read parses, logs and queues requests until the stream ends. It runs in its own goroutine.
 func (c *ServerConn) read() {
 	var held []byte
 	buf := make([]byte, 64<<10)
@@ -149,7 +152,8 @@ func (c *ServerConn) read() {
 	c.changed.Broadcast()
 }
 
-// mayRead waits while reading is frozen or, when asked before a read, ahead of its bound; false at the end.
+// mayRead blocks while reads are frozen and, if bounded is set, while the ReadAhead limit is
+// reached. It returns false if the connection is closed.
 func (c *ServerConn) mayRead(bounded bool) bool {
 	c.s.mu.Lock()
 	defer c.s.mu.Unlock()
@@ -178,7 +182,7 @@ func (c *ServerConn) arrive(r Request) {
 	if verb := r.Verb(); verb == "PING" {
 		c.st.pinged = true
 	} else if !c.st.pinged && (verb == "MULTI" || verb == "EXEC") {
-		r.Handshake = true // it asks whether there are transactions
+		r.Handshake = true // the client is probing for transaction support
 	}
 	c.st.log = append(c.st.log, r)
 	if !r.Handshake {
@@ -189,7 +193,8 @@ func (c *ServerConn) arrive(r Request) {
 	c.s.changeLocked()
 }
 
-// serve is the handling goroutine.
+// serve handles queued work and writes replies until the connection closes. It runs in its own
+// goroutine.
 func (c *ServerConn) serve() {
 	defer c.Close()
 	for {
@@ -211,7 +216,8 @@ func (c *ServerConn) serve() {
 	}
 }
 
-// next waits for something to handle or to flush; ok is false at the end.
+// next blocks until there is work to handle or output to flush. ok is false when the handler should
+// exit.
 func (c *ServerConn) next() (w work, flush, ok bool) {
 	c.s.mu.Lock()
 	defer c.s.mu.Unlock()
@@ -238,15 +244,16 @@ func (c *ServerConn) next() (w work, flush, ok bool) {
 	}
 }
 
-// flush writes the gathered answers, unless they are frozen. A client that is gone loses them; what it has sent
-// is executed all the same.
+// flush writes the buffered replies, unless replies are frozen. If the client has disconnected, the
+// replies are lost, but its requests are still executed.
 func (c *ServerConn) flush() {
 	c.s.mu.Lock()
 	if c.s.mu.freezeReplies && !c.st.ended {
 		c.s.mu.Unlock()
 		return
 	}
-	// Before the write: a client that has a reply may have sent its next request already.
+	// Update the count before writing, because the client may send its next request as soon as it
+	// has a reply.
 	c.st.unansw -= c.answered
 	c.s.mu.Unlock()
 	c.answered = 0
@@ -256,11 +263,11 @@ func (c *ServerConn) flush() {
 		}
 	}
 	if c.out = c.out[:0]; cap(c.out) > 1<<20 {
-		c.out = nil // who measures the heap does not mean the server
+		c.out = nil // keep a large buffer out of tests' heap measurements
 	}
 }
 
-// pause waits d, or until the connection ends; false then.
+// pause sleeps for d. It returns false early if the connection closes.
 func (c *ServerConn) pause(d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -272,7 +279,7 @@ func (c *ServerConn) pause(d time.Duration) bool {
 	}
 }
 
-// client is the answer to the CLIENT subcommands that a handshake may use; nil for all else.
+// client returns the reply to CLIENT ID, CLIENT INFO or CLIENT KILL ID, and nil for other requests.
 func (c *ServerConn) client(r Request) []byte {
 	if r.Verb() != "CLIENT" {
 		return nil
@@ -297,7 +304,7 @@ func (c *ServerConn) client(r Request) []byte {
 // addr is the client's address that CLIENT INFO reports. It is made up, and differs for each connection.
 func (c *ServerConn) addr() string { return "client:" + strconv.Itoa(c.index%65535+1) }
 
-// kill is Close that says whether the connection was still open.
+// kill closes the connection and reports whether it was still open.
 func (c *ServerConn) kill() bool {
 	c.s.mu.Lock()
 	was := c.st.ended

@@ -11,61 +11,61 @@ import (
 	"sync"
 )
 
-// TubeRequest is what a Tubes received: one line, and the body behind it if it is a put.
+// TubeRequest is a request received by Tubes: a command line and, for a put, the job body.
 type TubeRequest struct {
-	Conn int // counts from 0
+	Conn int // index of the connection, from 0
 	Line string
 	Body string
-	Tube string // in use when it came
+	Tube string // the tube in use when the request arrived
 }
 
-// What the script of a Tubes may return instead of replies.
+// Special values that Tubes.Script may return instead of a raw reply.
 const (
-	Normal = ""      // answer as a server does
-	Silent = "\x00m" // do it, and say nothing
-	Drop   = "\x00d" // close the connection without doing it
-	DoDrop = "\x00D" // do it, and close without answering
+	Normal = ""      // execute the request and reply as beanstalkd does
+	Silent = "\x00m" // execute the request without replying
+	Drop   = "\x00d" // close the connection without executing the request
+	DoDrop = "\x00D" // execute the request, then close the connection without replying
 )
 
-// Tubes is a small beanstalkd that does what a script says, and the witness of what it received and stored. It
-// stores jobs; it reserves none, unless the script says so.
+// Tubes is a minimal scripted beanstalkd that records its requests and stored jobs. A reserve
+// returns no job unless the script supplies the reply.
 type Tubes struct {
-	Script func(r TubeRequest) string // set it before anybody connects, or while all are idle
+	Script func(r TubeRequest) string // set only before clients connect, or while all are idle
 
 	wg sync.WaitGroup
 	mu struct {
 		sync.Mutex
 		conns int
 		log   []TubeRequest
-		jobs  []TubeRequest // stored
+		jobs  []TubeRequest // put requests that were executed
 	}
 }
 
-// Conns is how many connections there were.
+// Conns returns the number of connections accepted so far.
 func (s *Tubes) Conns() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.mu.conns
 }
 
-// Log is all that was received.
+// Log returns all requests received so far.
 func (s *Tubes) Log() []TubeRequest {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Clone(s.mu.log)
 }
 
-// Jobs are the puts that were stored; the id of the first is 1.
+// Jobs returns the put requests that were executed, in order. Job ids start at 1.
 func (s *Tubes) Jobs() []TubeRequest {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Clone(s.mu.jobs)
 }
 
-// Wait returns when the listener is closed and all clients have left.
+// Wait blocks until the listener is closed and all clients have disconnected.
 func (s *Tubes) Wait() { s.wg.Wait() }
 
-// Serve accepts from l until it is closed.
+// Serve accepts connections in the background until l is closed.
 func (s *Tubes) Serve(l net.Listener) {
 	s.wg.Go(func() {
 		for {

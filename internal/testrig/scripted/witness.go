@@ -5,42 +5,42 @@ import (
 	"slices"
 )
 
-// Executions is how often token was executed, over all connections. Refused requests do not count.
+// Executions returns how often token was executed on any connection. Refused requests do not count.
 func (s *Server) Executions(token string) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.mu.executed[token]
 }
 
-// AllExecutions is Executions for every token that was executed.
+// AllExecutions returns the execution count of every executed token.
 func (s *Server) AllExecutions() map[string]int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return maps.Clone(s.mu.executed)
 }
 
-// Order is the tokens in the order of their executions, across connections.
+// Order returns the tokens in execution order, across all connections.
 func (s *Server) Order() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Clone(s.mu.order)
 }
 
-// Executed is the number of executions, len(Order()) without the copy.
+// Executed returns the total number of executions. It equals len(Order()) but does not copy.
 func (s *Server) Executed() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.mu.order)
 }
 
-// Conns is how many connections were accepted so far.
+// Conns returns the number of connections accepted so far.
 func (s *Server) Conns() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.mu.conns)
 }
 
-// OpenConns is how many of them have not ended.
+// OpenConns returns the number of accepted connections that are still open.
 func (s *Server) OpenConns() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -53,7 +53,7 @@ func (s *Server) OpenConns() int {
 	return n
 }
 
-// Conn is the i-th accepted connection, from 0; nil when there is none.
+// Conn returns the i-th accepted connection, counting from 0, or nil if there is none.
 func (s *Server) Conn(i int) *ServerConn {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -63,8 +63,8 @@ func (s *Server) Conn(i int) *ServerConn {
 	return s.mu.conns[i]
 }
 
-// Requests is every whole request that arrived on connection i, handshake included, in order; nil when there is
-// no such connection.
+// Requests returns the complete requests received on connection i in order, including the
+// handshake. It returns nil if there is no such connection.
 func (s *Server) Requests(i int) []Request {
 	c := s.Conn(i)
 	if c == nil {
@@ -75,7 +75,7 @@ func (s *Server) Requests(i int) []Request {
 	return slices.Clone(c.st.log)
 }
 
-// ConnLog is the words of Requests(i).
+// ConnLog returns the words of each request received on connection i.
 func (s *Server) ConnLog(i int) [][]string {
 	var out [][]string
 	for _, r := range s.Requests(i) {
@@ -84,7 +84,7 @@ func (s *Server) ConnLog(i int) [][]string {
 	return out
 }
 
-// ConnTokens is the tokens of Requests(i) without those of handshake verbs.
+// ConnTokens returns the token of each request received on connection i, excluding the handshake.
 func (s *Server) ConnTokens(i int) []string {
 	var out []string
 	for _, r := range s.Requests(i) {
@@ -95,22 +95,23 @@ func (s *Server) ConnTokens(i int) []string {
 	return out
 }
 
-// Arrived is how many requests arrived on all connections, handshake included.
+// Arrived returns the number of requests received on all connections, including handshakes.
 func (s *Server) Arrived() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.mu.arrivals
 }
 
-// MaxUnanswered is the largest number of requests, handshake left out, that one connection had sent and had no
-// reply for. It never exceeds what the client had in flight.
+// MaxUnanswered returns the peak number of unanswered requests on any one connection, excluding the
+// handshake. It never exceeds the number that the client had in flight.
 func (s *Server) MaxUnanswered() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.mu.maxUnansw
 }
 
-// execute counts token, unless c was closed: what a killed connection had queued must not run.
+// execute records one execution of token. It returns false instead if c is closed, because the
+// queued requests of a killed connection must not run.
 func (s *Server) execute(c *ServerConn, token string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

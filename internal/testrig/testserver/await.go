@@ -10,10 +10,10 @@ import (
 	"time"
 )
 
-// awaitTimeout only decides when something broken is given up.
+// awaitTimeout bounds await. It only detects hangs and is not a performance requirement.
 const awaitTimeout = 30 * time.Second
 
-// await asks each 10 ms until the answer is nil.
+// await calls ask every 10 ms until it returns nil, and fails the test after awaitTimeout.
 func await(tb testing.TB, ask func() error) {
 	tb.Helper()
 	tick := time.NewTicker(10 * time.Millisecond)
@@ -27,7 +27,8 @@ func await(tb testing.TB, ask func() error) {
 	tb.Fatalf("not in %v: %v", awaitTimeout, err)
 }
 
-// inSync is nil for a replica whose master sends it every write, and for a master all of whose replicas have every write.
+// inSync returns nil if n is a replica connected to its master, or a master whose replicas have all
+// its writes.
 func inSync(n *Redis) error {
 	v, err := n.Do("ROLE")
 	if err != nil {
@@ -43,8 +44,8 @@ func inSync(n *Redis) error {
 	return nil
 }
 
-// Replicated is nil when so many replicas have all that r was told before. WAIT alone, on a connection of its own, waits
-// for nothing.
+// Replicated returns nil once the given number of replicas have all earlier writes to r. It sends a
+// PING first, because WAIT as the first command on a connection does not wait for any write.
 func (r *Redis) Replicated(replicas int) error {
 	w, err := r.dial(context.Background(), r.Addr())
 	if err != nil {

@@ -10,14 +10,14 @@ import (
 	"time"
 )
 
-// LostPerKill is how many acknowledged jobs a beanstalkd that keeps a binlog may lose each time it is killed. It moves
-// old jobs to its newest binlog file, and deletes the oldest file before the last job of that file is written to the
-// newest: killed in between, it has the job in neither. No size of the files (-s) rules this out, and compaction cannot
-// be turned off. Seen with 1.12.
+// LostPerKill is the number of acknowledged jobs that a beanstalkd with a binlog may lose each time
+// it is killed. Compaction moves old jobs to the newest binlog file, but deletes the oldest file
+// before that file's last job has been rewritten. A kill between the two steps loses the job. No
+// file size (-s) prevents this, and compaction cannot be turned off. Observed with version 1.12.
 const LostPerKill = 1
 
-// StartBeanstalkd runs a beanstalkd with further arguments and returns when it answers. It keeps jobs over a
-// Restart when the arguments hold "-b", ".": the directory is the process's own.
+// StartBeanstalkd runs beanstalkd with the extra arguments args, and returns when it answers. With
+// "-b", "." it keeps a binlog in its own working directory, so that jobs survive a Restart.
 func StartBeanstalkd(tb testing.TB, args ...string) *Process {
 	tb.Helper()
 	return Start(tb, Spec{
@@ -28,7 +28,8 @@ func StartBeanstalkd(tb testing.TB, args ...string) *Process {
 	})
 }
 
-// usingDefault is one attempt to get an answer that changes nothing.
+// usingDefault is the readiness probe for beanstalkd. It sends list-tube-used, which has no side
+// effects.
 func usingDefault(ctx context.Context, at Ask) error {
 	c, err := (&net.Dialer{}).DialContext(ctx, "tcp", at.Addr)
 	if err != nil {

@@ -13,14 +13,14 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/certificate"
 )
 
-// Certificate is a self-signed one for 127.0.0.1 and localhost, valid for a day.
+// Certificate is a self-signed certificate for 127.0.0.1 and localhost, valid for a day.
 type Certificate struct {
-	Server            *tls.Config // serves it
-	Client            *tls.Config // trusts it and nothing else
-	CertFile, KeyFile string      // PEM, removed with the test
+	Server            *tls.Config // presents the certificate
+	Client            *tls.Config // trusts only this certificate
+	CertFile, KeyFile string      // PEM files, removed when the test ends
 }
 
-// NewCertificate makes one.
+// NewCertificate generates a Certificate and writes its files.
 func NewCertificate(tb testing.TB) Certificate {
 	tb.Helper()
 	pair, err := certificate.Issue(nil, "localhost", "127.0.0.1")
@@ -39,8 +39,9 @@ func NewCertificate(tb testing.TB) Certificate {
 	return c
 }
 
-// tlsUnsupported starts binary with the TLS arguments and nothing to listen on. A build without TLS ends at once
-// and says why; one that can serve it answers on the TLS port and is ended. A missing binary is no answer here.
+// tlsUnsupported probes binary for TLS support by running it with args and a nonexistent
+// certificate file. It returns the output of a build without TLS, and "" if the build supports TLS
+// or the binary is missing.
 func tlsUnsupported(tb testing.TB, binary string, args []string) string {
 	tb.Helper()
 	path, err := exec.LookPath(binary)
@@ -50,7 +51,8 @@ func tlsUnsupported(tb testing.TB, binary string, args []string) string {
 	dir := tb.TempDir()
 	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 	defer cancel()
-	// Bad values are found before anything is served: a directive that does not exist, or a file that does not.
+	// Either build exits before it serves: one without TLS rejects the directives, and one with TLS
+	// reports the missing file.
 	out, _ := exec.CommandContext(ctx, path, append([]string{
 		"--port", "0", "--dir", dir, "--save", "", "--daemonize", "no",
 	}, append(args, "--tls-cert-file", filepath.Join(dir, "none.pem"))...)...).CombinedOutput()

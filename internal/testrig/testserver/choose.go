@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-// ChooseRedis returns a server binary for RedisOptions.Binary that is at least one of the given
-// versions, of the same product. It tries redis-server, valkey-server and FULLDUPLEX_NEWEST_REDIS
-// in that order, or only FULLDUPLEX_REDIS_SERVER if that is set.
+// ChooseRedis returns a server binary for RedisOptions.Binary that meets one of the given minimum
+// versions, each of which applies only to its own product. It tries redis-server, valkey-server and
+// FULLDUPLEX_NEWEST_REDIS in that order, or only FULLDUPLEX_REDIS_SERVER if that is set.
 //
 // If none qualifies, the test is skipped, even with FULLDUPLEX_REQUIRE_SERVERS=1: distributions do
 // not package every version.

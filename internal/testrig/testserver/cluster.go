@@ -11,30 +11,32 @@ import (
 )
 
 const (
-	masters = 3 // fewer could not elect a replica
+	masters = 3 // the minimum for a majority to elect a replica after one master fails
 	slots   = 16384
 )
 
-// Cluster is a Redis Cluster. Kill, stop and restart its nodes as any Process: they keep their place in the cluster.
-// Its methods belong to the goroutine of the test and fail the test when they cannot do what they say.
+// Cluster is a Redis Cluster. Its nodes can be killed, stopped and restarted like any Process, and
+// remain members. Its methods must be called from the test's goroutine, and fail the test on error.
 //
-// Let a shard rest for four node timeouts, at least four seconds, between two elections. Sooner, redis 7.0 may refuse to
-// elect for as long, or count the votes of the last one again: the replica then serves only until its master is back.
+// Wait four node timeouts, and at least four seconds, between two elections in one shard. Otherwise
+// Redis 7.0 may refuse the election for that long, or count the previous election's votes again. In
+// that case the promoted replica serves only until its old master returns.
 type Cluster struct {
-	Nodes []*Redis // at first three masters, then the replica of each in the same order
+	Nodes []*Redis // initially three masters, then the replica of each in the same order
 	tb    testing.TB
 	args  []string
 }
 
-// StartCluster runs three masters and three replicas, and returns when every node answers for all slots and the
-// replicas are in sync, after about two seconds: a new master refuses writes that long. The arguments are for each
-// redis-server and outrank the defaults, such as "--cluster-node-timeout", "3000" (milliseconds). Nodes keep no data
-// over a restart unless they say "--appendonly", "yes".
+// StartCluster runs three masters and three replicas, and returns when all slots are served and the
+// replicas are in sync. This takes about two seconds, during which a new master refuses writes.
+// args are passed to each redis-server and override the defaults, for example
+// "--cluster-node-timeout", "3000" (milliseconds). Nodes lose their data on restart unless args
+// include "--appendonly", "yes".
 func StartCluster(tb testing.TB, args ...string) *Cluster {
 	tb.Helper()
 	c := &Cluster{tb: tb, args: append([]string{
 		"--cluster-enabled", "yes", "--cluster-node-timeout", "1000", "--repl-diskless-sync-delay", "0",
-		// A master that gave all its slots away stays a master, and replicas stay with theirs.
+		// Keep a master without slots as a master, and keep each replica with its master.
 		"--cluster-allow-replica-migration", "no",
 	}, args...)}
 	for i := range 2 * masters {
@@ -72,8 +74,9 @@ func (c *Cluster) meet(n, other *Redis) {
 	n.Text("CLUSTER", "MEET", "127.0.0.1", strconv.Itoa(other.place.Port))
 }
 
-// replicate makes n a replica once all nodes know each other. A node that is still meeting n or the
-// master would miss the change until the next ping, which can take half the node timeout.
+// replicate makes n a replica of master once all nodes know each other. A node that is still in its
+// handshake with either would miss the change until the next ping, which can take half the node
+// timeout.
 func (c *Cluster) replicate(n, master *Redis) {
 	c.tb.Helper()
 	id := master.Text("CLUSTER", "MYID")
@@ -88,18 +91,19 @@ func (c *Cluster) replicate(n, master *Redis) {
 	})
 }
 
-// Addrs are the addresses of all nodes.
+// Addrs returns the addresses of all nodes.
 func (c *Cluster) Addrs() []string { return addrs(c.Nodes) }
 
-// Master is the node that serves a slot. It waits for one.
+// Master waits until a node serves slot, and returns that node.
 func (c *Cluster) Master(slot int) *Redis {
 	c.tb.Helper()
 	n, _ := c.AwaitMaster(slot, nil)
 	return n
 }
 
-// AwaitMaster waits until a node other than old serves a slot, and says how long that took. It asks the nodes
-// themselves, each 10 ms; of two that both claim the slot the newer one counts.
+// AwaitMaster waits until a node other than old serves slot, and returns it with the time waited.
+// It polls every node each 10 ms. If two nodes claim the slot, it chooses the one with the higher
+// epoch.
 func (c *Cluster) AwaitMaster(slot int, old *Redis) (master *Redis, took time.Duration) {
 	c.tb.Helper()
 	start := time.Now()
@@ -121,7 +125,7 @@ func (c *Cluster) AwaitMaster(slot int, old *Redis) (master *Redis, took time.Du
 	return master, time.Since(start)
 }
 
-// Replica is a running replica of a master. It waits for one.
+// Replica waits until master has a running replica, and returns that replica.
 func (c *Cluster) Replica(master *Redis) (replica *Redis) {
 	c.tb.Helper()
 	id := master.Text("CLUSTER", "MYID")
@@ -137,8 +141,8 @@ func (c *Cluster) Replica(master *Redis) (replica *Redis) {
 	return replica
 }
 
-// Failover makes the replica of a slot's master the master, as planned: no write is lost. It returns the new one when
-// it serves, and how long that took.
+// Failover promotes the replica of slot's master by a manual failover, which loses no writes. It
+// returns the new master once it serves, and the time waited.
 func (c *Cluster) Failover(slot int) (*Redis, time.Duration) {
 	c.tb.Helper()
 	old := c.Master(slot)
@@ -156,7 +160,8 @@ func (c *Cluster) Failover(slot int) (*Redis, time.Duration) {
 	return master, took
 }
 
-// AwaitHealthy waits until all running nodes know the same nodes, roles and slots, serve, and are in sync.
+// AwaitHealthy waits until all running nodes are serving, are in sync, and agree on the cluster's
+// members, roles and slots.
 func (c *Cluster) AwaitHealthy() {
 	c.tb.Helper()
 	await(c.tb, func() error {
@@ -177,14 +182,15 @@ func (c *Cluster) AwaitHealthy() {
 	})
 }
 
-// view is what a node thinks of each: id, role and whether it failed, master, slots.
+// view returns n's view of the cluster: a sorted line per node with its id, flags, master and
+// slots.
 func view(n *Redis) []string {
-	v, _ := n.Do("CLUSTER", "NODES") // no answer is an empty view
+	v, _ := n.Do("CLUSTER", "NODES") // an error yields an empty view
 	var nodes []string
 	for line := range strings.Lines(text(v)) {
 		f := strings.Fields(line)
 		if strings.Contains(f[2], "handshake") {
-			continue // Valkey can keep such a duplicate of a known node for the node timeout
+			continue // Valkey can list a known node a second time in this state, for up to the node timeout
 		}
 		nodes = append(nodes, fmt.Sprint(f[0], strings.TrimPrefix(f[2], "myself,"), f[3], f[8:]))
 	}
@@ -192,11 +198,11 @@ func view(n *Redis) []string {
 	return nodes
 }
 
-// self is what a node says of itself.
+// self is a node's own entry in CLUSTER NODES.
 type self struct {
-	master string   // whose replica it is, by id
-	epoch  int      // of its slots; the higher one is right
-	slots  [][2]int // first and last of each range
+	master string   // id of the node's master, if it is a replica
+	epoch  int      // configuration epoch; the higher one wins a conflict over a slot
+	slots  [][2]int // first and last slot of each range
 }
 
 func (s self) has(slot int) bool {
@@ -204,7 +210,7 @@ func (s self) has(slot int) bool {
 }
 
 func askSelf(n *Redis) (s self) {
-	v, _ := n.Do("CLUSTER", "NODES") // a node that does not answer has no slots
+	v, _ := n.Do("CLUSTER", "NODES") // on error, the result has no slots
 	for line := range strings.Lines(text(v)) {
 		f := strings.Fields(line)
 		if !strings.HasPrefix(f[2], "myself") {
@@ -216,13 +222,13 @@ func askSelf(n *Redis) (s self) {
 			var first, last int // "first-last", or one slot
 			if n, _ := fmt.Sscanf(slots, "%d-%d", &first, &last); n > 0 {
 				s.slots = append(s.slots, [2]int{first, max(first, last)})
-			} // else "[slot->-id]": it is being moved, and named in a range while it is still this node's
+			} // skip "[slot->-id]": a migrating slot also appears in a range while this node owns it
 		}
 	}
 	return s
 }
 
-// serves is nil when the node answers for its slots.
+// serves returns nil if n reports cluster_state:ok.
 func serves(n *Redis) error {
 	v, err := n.Do("CLUSTER", "INFO")
 	if err == nil && !strings.Contains(text(v), "cluster_state:ok") {

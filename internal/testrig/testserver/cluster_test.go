@@ -12,7 +12,7 @@ import (
 )
 
 func TestAClusterReplacesMastersThatDieHaltOrStepDown(t *testing.T) {
-	t.Parallel() // it mostly waits
+	t.Parallel() // the test spends most of its time waiting
 	c := testserver.StartCluster(t)
 	require.Len(t, c.Addrs(), 6)
 	first, second, third := c.Master(0), c.Master(8000), c.Master(16383)
@@ -45,7 +45,7 @@ func TestAClusterReplacesMastersThatDieHaltOrStepDown(t *testing.T) {
 }
 
 func TestAClusterMovesSlotsGrowsAndShrinksUnderLoad(t *testing.T) {
-	t.Parallel() // it mostly waits
+	t.Parallel() // the test spends most of its time waiting
 	c := testserver.StartCluster(t)
 	from := c.Nodes[0]
 	key := keyIn(t, c, 100, 200)
@@ -79,7 +79,7 @@ func TestAClusterMovesSlotsGrowsAndShrinksUnderLoad(t *testing.T) {
 	require.Equal(t, <-counted, c.Master(slot).Int("GET", key))
 }
 
-// keyIn is a key whose slot is one of first to last.
+// keyIn returns a key whose slot is between first and last, inclusive.
 func keyIn(t *testing.T, c *testserver.Cluster, first, last int) string {
 	for i := range 10000 {
 		if slot := c.Nodes[0].Int("CLUSTER", "KEYSLOT", strconv.Itoa(i)); first <= slot && slot <= last {
@@ -90,7 +90,7 @@ func keyIn(t *testing.T, c *testserver.Cluster, first, last int) string {
 	return ""
 }
 
-// increment asks addr and goes where it is sent.
+// increment sends INCR key to addr and follows MOVED and ASK redirects.
 func increment(addr, key string) error {
 	asking := false
 	for {

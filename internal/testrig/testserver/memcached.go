@@ -18,7 +18,7 @@ func StartMemcached(tb testing.TB) *Process {
 		Binary: "memcached", Package: "memcached",
 		Args: func(p Place) []string {
 			args := []string{"-l", "127.0.0.1", "-p", strconv.Itoa(p.Port), "-U", "0", "-t", "1"}
-			if os.Geteuid() == 0 { // it insists on a user then, and a change of user would clear Pdeathsig
+			if os.Geteuid() == 0 { // as root, memcached requires -u; switching to another user would clear Pdeathsig
 				args = append(args, "-u", "root")
 			}
 			return args

@@ -13,7 +13,7 @@ func FreeAddr(tb testing.TB) string {
 	return FreeAddrs(tb, 1)[0]
 }
 
-// FreeAddrs is FreeAddr for n consecutive ports.
+// FreeAddrs is like FreeAddr, but reserves n consecutive ports.
 func FreeAddrs(tb testing.TB, n int) (addrs []string) {
 	tb.Helper()
 	for port := freePorts(tb, n); len(addrs) < n; port++ {

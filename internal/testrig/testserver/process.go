@@ -1,6 +1,6 @@
-// Package testserver starts real servers on 127.0.0.1 for tests, kills, stops and restarts them, and asks them
-// what they know through a small client of its own, so that the witness of a test does not depend on the code
-// under test. It knows how a process is run and when it is ready; it knows nothing of the library. For tests only.
+// Package testserver starts, kills, pauses and restarts real servers on 127.0.0.1 for tests. It
+// inspects them with a small client of its own, so that a test's observations do not depend on the
+// code under test. It imports nothing from the library.
 package testserver
 
 import (
@@ -19,42 +19,42 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/process"
 )
 
-// startTimeout bounds the wait until a started server answers; it only decides when a broken one is given up.
+// startTimeout bounds the wait for a started server to become ready. It only detects hangs.
 const startTimeout = 20 * time.Second
 
-// pollEvery is how often a server that is starting is asked.
+// pollEvery is the interval between readiness probes of a starting server.
 const pollEvery = 3 * time.Millisecond
 
-// Spec says how a server is run.
+// Spec describes how to run a server.
 type Spec struct {
 	Binary  string                                  // name or path; looked up in PATH
-	Package string                                  // the Debian package that has it, for the message when it is missing
-	Args    func(p Place) []string                  // its command line
-	Ready   func(ctx context.Context, at Ask) error // one attempt: nil once it serves
+	Package string                                  // Debian package to name in the message if Binary is missing
+	Args    func(p Place) []string                  // returns the command-line arguments
+	Ready   func(ctx context.Context, at Ask) error // probes the server once; returns nil if it is ready
 }
 
-// Ask is whom Ready asks. A server that can name its process should be compared with Pid: the port may belong to
-// a stranger.
+// Ask identifies the server that Spec.Ready probes. If the server can report its process id, Ready
+// should compare that with Pid, because another process may own the port.
 type Ask struct {
 	Addr string
 	Pid  int
 }
 
-// Place is where a server runs.
+// Place is the port and directory assigned to a server.
 type Place struct {
 	Port int    // on 127.0.0.1
-	Dir  string // its working directory, kept over restarts
+	Dir  string // working directory, preserved across restarts
 }
 
-// Process is one server. Its methods belong to the goroutine of the test and fail the test when they cannot do
-// what they say. The process ends with the test.
+// Process is one server process, which is killed when the test ends. Its methods must be called
+// from the test's goroutine, and fail the test on error.
 type Process struct {
 	tb     testing.TB
 	spec   Spec
 	path   string
 	place  Place
-	cmd    *process.Process // nil while it is down
-	halted bool             // by Stop
+	cmd    *process.Process // nil while the server is down
+	halted bool             // paused by Stop
 }
 
 // Start runs a server on a free port and returns when it is ready. Without the binary the test is skipped, or
@@ -85,13 +85,14 @@ func Start(tb testing.TB, s Spec) *Process {
 // SkipIfShort skips a test that needs a server if -short is set.
 func SkipIfShort(tb testing.TB) {
 	tb.Helper()
-	// Not testing.Short, which panics outside a test binary.
+	// Look up the flag, because testing.Short panics outside a test binary.
 	if f := flag.Lookup("test.short"); f != nil && f.Value.String() == "true" {
 		tb.Skip("-short: needs a server")
 	}
 }
 
-// Missing skips the test for want of a server, or fails it when FULLDUPLEX_REQUIRE_SERVERS is 1.
+// Missing skips the test because a server is unavailable, or fails it if FULLDUPLEX_REQUIRE_SERVERS
+// is 1.
 func Missing(tb testing.TB, what string) {
 	tb.Helper()
 	SkipIfShort(tb)
@@ -101,13 +102,13 @@ func Missing(tb testing.TB, what string) {
 	tb.Skip(what)
 }
 
-// Addr is host and port.
+// Addr returns the server's host and port.
 func (p *Process) Addr() string { return ports.Addr(p.place.Port) }
 
-// Dir is the working directory.
+// Dir returns the server's working directory.
 func (p *Process) Dir() string { return p.place.Dir }
 
-// Pid is the process id, 0 when it does not run.
+// Pid returns the process id, or 0 if the server is not running.
 func (p *Process) Pid() int {
 	if p.cmd == nil {
 		return 0
@@ -115,7 +116,7 @@ func (p *Process) Pid() int {
 	return p.cmd.Pid()
 }
 
-// Output is what the server printed, over all its starts.
+// Output returns everything that the server has printed, across restarts.
 func (p *Process) Output() string {
 	b, err := os.ReadFile(p.logPath())
 	if err != nil {
@@ -126,7 +127,7 @@ func (p *Process) Output() string {
 
 func (p *Process) logPath() string { return filepath.Join(p.place.Dir, "output.log") }
 
-// run starts the process and waits until it is ready or has ended.
+// run starts the process and waits until it is ready or has exited.
 func (p *Process) run() error {
 	cmd := exec.Command(p.path, p.spec.Args(p.place)...)
 	cmd.Dir = p.place.Dir
@@ -157,8 +158,8 @@ func (p *Process) run() error {
 	}
 }
 
-// Kill9 ends the process without warning and returns when it is gone, also when it was stopped. Nothing happens
-// when it does not run.
+// Kill9 sends SIGKILL and waits for the process to exit, even if it is paused. It does nothing if
+// the process is not running.
 func (p *Process) Kill9() {
 	p.tb.Helper()
 	p.end()
@@ -169,8 +170,8 @@ func (p *Process) end() {
 	p.cmd = nil
 }
 
-// Restart starts the server again on the same port and directory, after a Kill9 when it still runs, and returns
-// when it is ready.
+// Restart kills the server if it is running, starts it again with the same port and directory, and
+// waits until it is ready.
 func (p *Process) Restart() {
 	p.tb.Helper()
 	p.end()
@@ -179,15 +180,15 @@ func (p *Process) Restart() {
 	}
 }
 
-// Stop halts the process (SIGSTOP) and returns when it has halted: its sockets stay open and the kernel goes on
-// accepting connections and bytes for it.
+// Stop pauses the process with SIGSTOP and waits until it has stopped. Its sockets stay open, and
+// the kernel continues to accept connections and data for it.
 func (p *Process) Stop() {
 	p.tb.Helper()
 	p.signal(p.cmd.Pause)
 	p.halted = true
 }
 
-// Cont lets a stopped process go on (SIGCONT).
+// Cont resumes a stopped process with SIGCONT.
 func (p *Process) Cont() {
 	p.tb.Helper()
 	p.signal(p.cmd.Resume)

@@ -13,18 +13,19 @@ import (
 	"testing"
 )
 
-// RedisOptions of a redis-server; the zero value keeps nothing on disk.
+// RedisOptions configure a redis-server. With the zero value, it persists nothing.
 type RedisOptions struct {
-	Binary string   // default FULLDUPLEX_REDIS_SERVER, else redis-server; any server of the same command line will do
-	Args   []string // further arguments, such as "--appendonly", "yes"; they outrank the defaults
-	Config string   // a configuration file, which the arguments outrank; a Sentinel writes to it
-	First  []string // a command that it is given at each start
+	Binary string   // default FULLDUPLEX_REDIS_SERVER, else redis-server; must accept redis-server's arguments
+	Args   []string // extra arguments, such as "--appendonly", "yes"; they override the defaults
+	Config string   // path of a configuration file, which arguments override; a Sentinel writes to it
+	First  []string // a command to send to the server after each start
 	Unix   bool     // listen on a unix socket too
-	TLS    bool     // listen with TLS too; the test is skipped when the build cannot
-	// Cluster makes it a Redis Cluster of one master, which serves at once, also after a Restart.
+	TLS    bool     // listen with TLS too; the test is skipped if the build lacks TLS
+	// Cluster runs the server as a Redis Cluster with one master. It serves immediately after each
+	// start.
 	Cluster bool
 
-	Password string // of the default user; Do and Witness use it
+	Password string // password of the default user; Do and Witness authenticate with it
 }
 
 // Redis is a running redis-server.
@@ -50,7 +51,7 @@ func StartRedis(tb testing.TB, o RedisOptions) *Redis {
 		extra = append([]string{"--requirepass", o.Password}, extra...)
 	}
 	if o.Unix {
-		// Not in TempDir: a socket's path may have about a hundred bytes only.
+		// Avoid tb.TempDir, because a socket path is limited to about 100 bytes.
 		dir, err := os.MkdirTemp("", "fd")
 		if err != nil {
 			tb.Fatal(err)
@@ -65,7 +66,7 @@ func StartRedis(tb testing.TB, o RedisOptions) *Redis {
 	if o.Cluster {
 		extra = append([]string{"--cluster-enabled", "yes"}, extra...)
 		r.first = []string{"CLUSTER", "FAILOVER", "TAKEOVER"}
-		if o.TLS { // else it tells those who come by TLS the other port
+		if o.TLS { // otherwise the node advertises its plaintext port to TLS clients
 			extra = append(extra, "--tls-cluster", "yes")
 		}
 	}
@@ -88,13 +89,13 @@ func StartRedis(tb testing.TB, o RedisOptions) *Redis {
 	return r
 }
 
-// writeNodes lets a node come up as the replica of a master that is gone, so that it can take over all
-// slots: one that comes up as a master refuses to serve for two seconds.
+// writeNodes writes a nodes.conf in which the node is the replica of a dead master, so that it can
+// take over all slots at once. A node that starts as a master refuses to serve for two seconds.
 func writeNodes(tb testing.TB, p Place, v Version) {
 	tb.Helper()
 	self, gone := strings.Repeat("a", 40), strings.Repeat("b", 40)
 	var shard string
-	if v.AtLeast(7, 2) { // without it Valkey 9.1 crashes on SPUBLISH
+	if v.AtLeast(7, 2) { // without a shard id, Valkey 9.1 crashes on SPUBLISH
 		shard = ",,shard-id=" + gone
 	}
 	nodes := fmt.Sprintf("%s :0@0%s myself,slave %s 0 0 0 connected\n%s 127.0.0.1:1@10001%s master - 0 0 1 connected 0-%d\n"+
@@ -104,7 +105,8 @@ func writeNodes(tb testing.TB, p Place, v Version) {
 	}
 }
 
-// pong is one attempt to get the answer of a server that serves, and that is the process we started.
+// pong is the readiness probe for Redis. It checks that the server answers PING and has the
+// expected process id, and then sends r.first if that is set.
 func (r *Redis) pong(ctx context.Context, at Ask) error {
 	w, err := r.dial(ctx, at.Addr)
 	if err != nil {
@@ -128,7 +130,7 @@ func (r *Redis) pong(ctx context.Context, at Ask) error {
 	return err
 }
 
-// dial makes a witness that may run commands.
+// dial opens a Witness connection and authenticates it if the server has a password.
 func (r *Redis) dial(ctx context.Context, addr string) (*Witness, error) {
 	w, err := NewWitness(ctx, "tcp", addr, nil)
 	if err != nil || r.password == "" {
@@ -141,7 +143,8 @@ func (r *Redis) dial(ctx context.Context, addr string) (*Witness, error) {
 	return w, nil
 }
 
-// tlsArgs makes a certificate and asks a short-lived server whether it knows TLS.
+// tlsArgs creates a certificate and returns the server's TLS arguments. It calls Missing if binary
+// lacks TLS support.
 func (r *Redis) tlsArgs(tb testing.TB, binary string) []string {
 	tb.Helper()
 	cert := NewCertificate(tb)
@@ -157,7 +160,7 @@ func (r *Redis) tlsArgs(tb testing.TB, binary string) []string {
 	return args
 }
 
-// Witness is a new connection to the server; it is closed with the test.
+// Witness opens a new connection to the server, which is closed when the test ends.
 func (r *Redis) Witness() *Witness {
 	r.tb.Helper()
 	w, err := r.dial(context.Background(), r.Addr())
@@ -178,7 +181,8 @@ func (r *Redis) Do(args ...string) (any, error) {
 	return w.Do(args...)
 }
 
-// Text is Do for an answer that must come: numbers are given in decimal, null as the empty string.
+// Text is like Do, but fails the test on error and returns the reply as text. Numbers are formatted
+// in decimal, and null as the empty string.
 func (r *Redis) Text(args ...string) string {
 	r.tb.Helper()
 	v, err := r.Do(args...)
@@ -188,7 +192,7 @@ func (r *Redis) Text(args ...string) string {
 	return text(v)
 }
 
-// Int is Text as a number; null is 0.
+// Int is like Text, but parses the reply as an integer. It returns 0 for null.
 func (r *Redis) Int(args ...string) int {
 	r.tb.Helper()
 	s := r.Text(args...)
@@ -202,10 +206,10 @@ func (r *Redis) Int(args ...string) int {
 	return n
 }
 
-// UnixSocket is the path of the unix socket, empty without RedisOptions.Unix.
+// UnixSocket returns the path of the unix socket, or "" without RedisOptions.Unix.
 func (r *Redis) UnixSocket() string { return r.socket }
 
-// TLSAddr is host and port of the TLS listener, empty without RedisOptions.TLS.
+// TLSAddr returns the host and port of the TLS listener, or "" without RedisOptions.TLS.
 func (r *Redis) TLSAddr() string {
 	if r.tlsPort == 0 {
 		return ""
@@ -213,7 +217,8 @@ func (r *Redis) TLSAddr() string {
 	return "127.0.0.1:" + strconv.Itoa(r.tlsPort)
 }
 
-// TLSConfig is a client configuration that trusts the server's certificate, nil without RedisOptions.TLS.
+// TLSConfig returns a client configuration that trusts the server's certificate, or nil without
+// RedisOptions.TLS.
 func (r *Redis) TLSConfig() *tls.Config {
 	if r.clientTLS == nil {
 		return nil

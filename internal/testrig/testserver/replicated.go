@@ -17,7 +17,7 @@ func StartReplicated(tb testing.TB) (primary, replica *Redis) {
 }
 
 // StartNodes runs a primary and its replicas, and returns them in that order when the replicas are
-// connected. The arguments are for each server.
+// connected. args are passed to each server.
 func StartNodes(tb testing.TB, replicas int, args ...string) (nodes []*Redis) {
 	tb.Helper()
 	args = append([]string{"--repl-diskless-sync-delay", "0"}, args...)

@@ -11,41 +11,48 @@ import (
 	"time"
 )
 
-// PrimaryName is what the Sentinels call the primary.
+// PrimaryName is the name under which the Sentinels monitor the primary.
 const PrimaryName = "primary"
 
-// Sentinel is a primary with its replicas, and the three Sentinels that replace it when it does not answer for a second.
-// Kill, stop and restart any of them as any Process. Its methods belong to the goroutine of the test and fail the test
-// when they cannot do what they say.
+// Sentinel is a primary, its replicas, and three Sentinels that start a failover when the primary
+// is unresponsive for a second. Each can be killed, stopped and restarted like any Process. The
+// methods must be called from the test's goroutine, and fail the test on error.
 //
-// A failover goes on after the new primary serves, until AwaitHealthy returns. A Sentinel that is killed meanwhile may
-// undo it: when the old primary is back, the new one becomes its replica, and what it was given is lost.
+// A failover is not complete when the new primary starts serving, but only when AwaitHealthy
+// returns. Killing a Sentinel in between may undo it: when the old primary returns, the new one
+// becomes its replica and loses the writes that it accepted.
 type Sentinel struct {
-	Nodes     []*Redis // at first the primary, then its replicas
+	Nodes     []*Redis // initially the primary, then its replicas
 	Sentinels []*Redis
 	tb        testing.TB
 }
 
-// StartSentinel runs two replicas, and returns when they are in sync and every Sentinel knows all others. The arguments
-// are for each server of data, as those of StartCluster.
+// StartSentinel runs a primary, two replicas and three Sentinels. It returns when the replicas are
+// in sync and the Sentinels have discovered each other. args are passed to each data node, as in
+// StartCluster.
 func StartSentinel(tb testing.TB, args ...string) *Sentinel {
 	tb.Helper()
 	return Monitor(tb, StartNodes(tb, 2, args...))
 }
 
-// Monitor starts the Sentinels for the result of StartNodes, and returns when each knows all others.
+// Monitor starts three Sentinels for the result of StartNodes, and returns when they have
+// discovered each other.
 func Monitor(tb testing.TB, nodes []*Redis) *Sentinel {
 	tb.Helper()
 	s := &Sentinel{tb: tb, Nodes: nodes}
 	port := strconv.Itoa(s.Nodes[0].place.Port)
-	// The defaults are made for slow failovers. A Sentinel finds the others by what they publish, and the role of a node
-	// by INFO; a new primary whose first PING comes later than down-after is replaced at once; and a Sentinel that did
-	// not run for two seconds does nothing for the tilt period. They are forgotten at a restart.
+	// Shorten the Sentinel periods, whose defaults suit slow failovers. The settings are lost on
+	// restart.
+	//
+	//   - PUBLISH-PERIOD determines how soon Sentinels discover each other.
+	//   - INFO-PERIOD determines how soon they learn a node's role.
+	//   - PING-PERIOD must be below down-after, or a new primary is replaced before its first PING.
+	//   - TILT-PERIOD is how long a Sentinel stays inactive after it was stalled for two seconds.
 	periods := []string{
 		"SENTINEL", "DEBUG", "PUBLISH-PERIOD", "200", "INFO-PERIOD", "500", "PING-PERIOD", "250", "TILT-PERIOD", "1000",
 	}
 	if !RedisVersion().AtLeast(7, 0) {
-		periods = nil // not configurable: failovers take longer
+		periods = nil // not configurable before Redis 7.0, so failovers take longer
 	}
 	for range 3 {
 		config := filepath.Join(tb.TempDir(), "sentinel.conf")
@@ -61,11 +68,12 @@ func Monitor(tb testing.TB, nodes []*Redis) *Sentinel {
 	return s
 }
 
-// Addrs are the addresses of the Sentinels.
+// Addrs returns the addresses of the Sentinels.
 func (s *Sentinel) Addrs() []string { return addrs(s.Sentinels) }
 
-// AwaitPrimary waits until just one node, other than old, says that it is the primary, and says how long that took. It
-// asks the nodes themselves, each 10 ms: the Sentinels name the new one later.
+// AwaitPrimary waits until exactly one node other than old reports the primary role, and returns it
+// with the time waited. It polls the data nodes every 10 ms, because the Sentinels report the
+// change later.
 func (s *Sentinel) AwaitPrimary(old *Redis) (primary *Redis, took time.Duration) {
 	s.tb.Helper()
 	start := time.Now()
@@ -81,7 +89,7 @@ func (s *Sentinel) primary(old *Redis) (primary *Redis, err error) {
 		if n == old {
 			continue
 		}
-		if v, _ := n.Do("ROLE"); !strings.HasPrefix(text(v), "[master ") { // no answer, no primary
+		if v, _ := n.Do("ROLE"); !strings.HasPrefix(text(v), "[master ") { // an error counts as not being the primary
 			continue
 		}
 		if primary != nil {
@@ -95,19 +103,19 @@ func (s *Sentinel) primary(old *Redis) (primary *Redis, err error) {
 	return primary, nil
 }
 
-// Failover makes the Sentinels replace a healthy primary, and returns the new one as AwaitPrimary does.
+// Failover makes the Sentinels replace a healthy primary. Its results are those of AwaitPrimary.
 func (s *Sentinel) Failover() (*Redis, time.Duration) {
 	s.tb.Helper()
 	old, _ := s.AwaitPrimary(nil)
-	await(s.tb, func() error { // refused while another failover ends
+	await(s.tb, func() error { // retry, because the command is refused while an earlier failover is finishing
 		_, err := running(s.Sentinels)[0].Do("SENTINEL", "FAILOVER", PrimaryName)
 		return err
 	})
 	return s.AwaitPrimary(old)
 }
 
-// AwaitHealthy waits until all running nodes but one are replicas of that one, in sync, and each running Sentinel names
-// it and knows all nodes and Sentinels.
+// AwaitHealthy waits until exactly one running node is the primary and the others are in sync with
+// it. Each running Sentinel must also report that primary and know all nodes and Sentinels.
 func (s *Sentinel) AwaitHealthy() {
 	s.tb.Helper()
 	await(s.tb, func() error {

@@ -9,7 +9,7 @@ import (
 )
 
 func TestSentinelsReplaceAPrimaryThatDiesHaltsOrStepsDown(t *testing.T) {
-	t.Parallel() // it mostly waits
+	t.Parallel() // the test spends most of its time waiting
 	s := testserver.StartSentinel(t)
 	require.Len(t, s.Addrs(), 3)
 	first := s.Nodes[0]

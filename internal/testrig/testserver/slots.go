@@ -8,9 +8,10 @@ import (
 	"strings"
 )
 
-// MoveSlots moves slots, first to last, with their keys from one master to another, while clients go on. All of them
-// are marked first, so that clients meet ASK and TRYAGAIN until the last key has moved, and MOVED from then on.
-// Keep the range small: Valkey waits for its replicas at each SETSLOT.
+// MoveSlots migrates the slots first to last, with their keys, from one master to another while
+// clients keep running. It marks all slots as migrating first, so clients get ASK and TRYAGAIN
+// until the last key has moved, and MOVED afterwards. Keep the range small, because Valkey waits
+// for its replicas at each SETSLOT.
 func (c *Cluster) MoveSlots(first, last int, from, to *Redis) {
 	c.tb.Helper()
 	c.awaitEpoch(to)
@@ -67,8 +68,9 @@ func (r *Redis) eachSlot(first, last int, sub string, args ...string) (replies [
 	return replies
 }
 
-// awaitEpoch waits until n has heard of the highest configuration epoch. A node that imports a slot
-// takes the next epoch it knows of. If that collides, the old owner can win the slot back by gossip.
+// awaitEpoch waits until n knows the highest configuration epoch. A node that imports a slot
+// increments the highest epoch that it knows. If the result collides with another node's epoch, the
+// old owner can win the slot back by gossip.
 func (c *Cluster) awaitEpoch(n *Redis) {
 	c.tb.Helper()
 	await(c.tb, func() error {
@@ -86,7 +88,8 @@ func (c *Cluster) awaitEpoch(n *Redis) {
 	})
 }
 
-// Add starts a further node and returns it when all know it: a replica of a master, or with nil a master without slots.
+// Add starts a new node and returns it once all nodes know it. The node is a replica of master, or
+// a master without slots if master is nil.
 func (c *Cluster) Add(master *Redis) *Redis {
 	c.tb.Helper()
 	known := running(c.Nodes)
@@ -101,8 +104,8 @@ func (c *Cluster) Add(master *Redis) *Redis {
 	return n
 }
 
-// Remove moves a running node's slots and replicas to another master, makes the others forget the node, and ends it. A
-// replica needs no heir.
+// Remove moves the slots and replicas of the running node n to the master heir, removes n from the
+// cluster, and kills it. If n is a replica, heir may be nil.
 func (c *Cluster) Remove(n, heir *Redis) {
 	c.tb.Helper()
 	for _, r := range askSelf(n).slots {

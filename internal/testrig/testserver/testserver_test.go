@@ -37,7 +37,8 @@ func TestAStrangerOnThePortIsNotTakenForTheServer(t *testing.T) {
 	require.Regexp(t, `^restart of \S+-server`, f.failed)
 }
 
-// fakeTB is a test whose end is looked at. Skip and Fatal end its goroutine as the real ones do.
+// fakeTB is a testing.TB that records the messages of Skip and Fatal. Like the real methods, they
+// exit the calling goroutine.
 type fakeTB struct {
 	testing.TB
 	skipped, failed string
@@ -53,7 +54,7 @@ func (f *fakeTB) Fatalf(format string, args ...any) {
 	runtime.Goexit()
 }
 
-// play runs fn as the body of f, with its cleanups.
+// play runs fn as a test body in a new goroutine, runs the cleanups, and waits for both.
 func (f *fakeTB) play(fn func()) {
 	done := make(chan struct{})
 	go func() {
@@ -101,7 +102,7 @@ func TestAServerThatCannotStartFailsTheTestWithItsOutput(t *testing.T) {
 	require.Contains(t, f.failed, "no-such-directive")
 }
 
-// script writes an executable that stands for a server binary.
+// script writes a shell script to use as a fake server binary, and returns its path.
 func script(t *testing.T, text string) string {
 	t.Helper()
 	if runtime.GOOS == "windows" {

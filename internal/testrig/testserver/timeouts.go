@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// ShortTimeout is for a limit that a test must see expire, but that also applies to a dial or a
-// round trip that has to succeed. It is far above the scheduling delays of a busy machine.
+// ShortTimeout is a value for a timeout that a test expects to expire, but that also applies to a
+// dial or round trip that must succeed. It is far above the scheduling delays of a busy machine.
 const ShortTimeout = 2 * time.Second
 
 // Escalate calls try with a timeout that doubles from 10 ms, until try reports that its operation

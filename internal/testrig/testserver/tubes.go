@@ -11,15 +11,15 @@ import (
 	"time"
 )
 
-// Tubes is a connection to a beanstalkd that asks one thing at a time, by no code of the library. Whatever goes wrong
-// fails the test. One goroutine at a time.
+// Tubes is a synchronous beanstalkd client that shares no code with the library. Any error fails
+// the test. It is not safe for concurrent use.
 type Tubes struct {
 	tb testing.TB
 	c  net.Conn
 	r  *bufio.Reader
 }
 
-// AskTubes connects to the server at addr until the test ends.
+// AskTubes connects to the beanstalkd at addr. The connection is closed when the test ends.
 func AskTubes(tb testing.TB, addr string) *Tubes {
 	tb.Helper()
 	c, err := net.Dial("tcp", addr)
@@ -36,7 +36,7 @@ func (w *Tubes) must(err error) {
 	}
 }
 
-// Say sends a request without its line end.
+// Say formats a request, appends CRLF and sends it.
 func (w *Tubes) Say(format string, args ...any) {
 	w.tb.Helper()
 	w.must(w.c.SetDeadline(time.Now().Add(answerTimeout)))
@@ -44,7 +44,7 @@ func (w *Tubes) Say(format string, args ...any) {
 	w.must(err)
 }
 
-// Hear reads one reply as it came, with the data that it announces.
+// Hear reads one raw reply, including its body if it has one.
 func (w *Tubes) Hear() string {
 	w.tb.Helper()
 	line, err := w.r.ReadString('\n')
@@ -61,14 +61,14 @@ func (w *Tubes) Hear() string {
 	return line
 }
 
-// Ask is Say and Hear, without the last line end.
+// Ask sends a request and returns its reply without the final CRLF.
 func (w *Tubes) Ask(format string, args ...any) string {
 	w.tb.Helper()
 	w.Say(format, args...)
 	return strings.TrimSuffix(w.Hear(), "\r\n")
 }
 
-// Stat is one number of statistics; request is "stats" or "stats-tube x".
+// Stat returns the named counter from the reply to request, which is "stats" or "stats-tube x".
 func (w *Tubes) Stat(request, name string) int {
 	w.tb.Helper()
 	_, rest, _ := strings.Cut(w.Ask("%s", request), "\n"+name+": ")
@@ -78,7 +78,8 @@ func (w *Tubes) Stat(request, name string) int {
 	return n
 }
 
-// Jobs reserves everything that is ready in a tube, until the test ends, and returns the ids of each body.
+// Jobs reserves all ready jobs in tube and returns their ids, keyed by body. The jobs stay reserved
+// until the test ends.
 func (w *Tubes) Jobs(tube string) map[string][]string {
 	w.tb.Helper()
 	w.Ask("watch %s", tube)
@@ -101,7 +102,7 @@ func (w *Tubes) Jobs(tube string) map[string][]string {
 	return jobs
 }
 
-// Count is Jobs with how often each body is there.
+// Count is like Jobs, but returns the number of jobs with each body.
 func (w *Tubes) Count(tube string) map[string]int {
 	w.tb.Helper()
 	n := map[string]int{}

@@ -11,13 +11,14 @@ import (
 	"testing"
 )
 
-// Version identifies a server binary. It is zero for one that is missing or reports no version.
+// Version identifies a server binary. It is zero if the binary is missing or reports no version.
 type Version struct {
 	Valkey       bool
 	Major, Minor int
 }
 
-// AtLeast compares version numbers, whatever the product. Redis and Valkey diverge after 7.2.
+// AtLeast reports whether v is major.minor or later, ignoring the product. Redis and Valkey diverge
+// after 7.2.
 func (v Version) AtLeast(major, minor int) bool {
 	return v.Major > major || v.Major == major && v.Minor >= minor
 }
@@ -25,7 +26,7 @@ func (v Version) AtLeast(major, minor int) bool {
 // RedisVersion is the version of the binary that StartRedis, StartCluster and StartSentinel run.
 func RedisVersion() Version { return versionOf(redisBinary()) }
 
-// NeedVersion skips the test if that binary is older than major.minor.
+// NeedVersion skips the test if RedisVersion is older than major.minor.
 func NeedVersion(tb testing.TB, major, minor int) {
 	tb.Helper()
 	if v := RedisVersion(); v != (Version{}) && !v.AtLeast(major, minor) {
@@ -49,7 +50,7 @@ func (r *Redis) Need(tb testing.TB, command string) {
 
 func redisBinary() string { return cmp.Or(os.Getenv("FULLDUPLEX_REDIS_SERVER"), "redis-server") }
 
-var versions sync.Map // from binary to Version
+var versions sync.Map // caches the Version of each binary, by name
 
 func versionOf(binary string) (v Version) {
 	if known, ok := versions.Load(binary); ok {
@@ -57,7 +58,7 @@ func versionOf(binary string) (v Version) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 	defer cancel()
-	out, _ := exec.CommandContext(ctx, binary, "--version").Output() // Start reports a broken binary
+	out, _ := exec.CommandContext(ctx, binary, "--version").Output() // ignore errors, because Start reports a broken binary
 	product, number, _ := strings.Cut(string(out), " v=")
 	if _, err := fmt.Sscanf(number, "%d.%d", &v.Major, &v.Minor); err != nil {
 		return Version{}

@@ -13,10 +13,10 @@ import (
 	"time"
 )
 
-// answerTimeout bounds one call of a Witness.
+// answerTimeout bounds one round trip of this package's clients.
 const answerTimeout = 20 * time.Second
 
-// maxAnswer bounds one bulk string or one array that a Witness accepts.
+// maxAnswer is the maximum length of a bulk string or array that a Witness accepts.
 const maxAnswer = 1 << 30
 
 // Error is an error reply of the server.
@@ -24,8 +24,8 @@ type Error string
 
 func (e Error) Error() string { return string(e) }
 
-// Witness is a connection that sends one command and waits for its answer, and no more than that. It never dials
-// again. One goroutine at a time.
+// Witness is a minimal RESP client that sends one command at a time and waits for its reply. It
+// never reconnects, and is not safe for concurrent use.
 type Witness struct {
 	c net.Conn
 	r *bufio.Reader
@@ -46,8 +46,9 @@ func NewWitness(ctx context.Context, network, addr string, config *tls.Config) (
 // Close closes the connection.
 func (w *Witness) Close() error { return w.c.Close() }
 
-// Do sends a command and returns its answer: string, int64, nil, or []any of those and of Error. An error reply
-// is returned as err, an Error; any other err means that the connection failed.
+// Do sends a command and returns its reply: a string, an int64, nil, or a []any whose elements may
+// also be of type Error. An error reply is returned as an error of type Error. Any other error
+// means that the connection failed.
 func (w *Witness) Do(args ...string) (any, error) {
 	if err := w.send(args); err != nil {
 		return nil, err
@@ -123,7 +124,7 @@ func (w *Witness) read() (any, error) {
 	return list, nil
 }
 
-// Commands yields those of an append-only file, up to the first that is not whole.
+// Commands yields the commands in an append-only file, and stops at the first incomplete one.
 func Commands(file io.Reader) iter.Seq[[]string] {
 	w := Witness{r: bufio.NewReaderSize(file, 1<<20)}
 	return func(yield func([]string) bool) {
@@ -144,7 +145,8 @@ func Commands(file io.Reader) iter.Seq[[]string] {
 	}
 }
 
-// text formats an answer for comparison: numbers in decimal, null as the empty string, arrays as fmt does.
+// text formats a reply for comparison: numbers in decimal, null as the empty string, and arrays
+// with fmt.Sprint.
 func text(v any) string {
 	switch v := v.(type) {
 	case nil:
