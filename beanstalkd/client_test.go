@@ -42,7 +42,8 @@ func TestABuriedJobIsStoredWithAWarningAndNotStoredAgain(t *testing.T) {
 	})
 }
 
-// A server that is draining, or has no memory for a job, has read all of it: the connection is in step.
+// A server that is draining or out of memory reads the whole job before it refuses it, so the
+// connection stays in sync.
 func TestARefusedPutLeavesTheConnectionInStepAndOnlyWantOfMemoryIsTriedAgain(t *testing.T) {
 	tries := map[string]int{}
 	bubble(t, func(r request) string {
@@ -138,7 +139,8 @@ func TestAPutWhoseConnectionDiedUnansweredMayHaveBeenStoredAndIsSentAgainOnlyWhe
 	})
 }
 
-// The caller leaves after the write; its reply comes later and used to be taken for that of the next.
+// A caller cancels after its request is written. The late reply must not be matched to the next
+// request.
 func TestACallerWhoLeavesShiftsNobodysReplies(t *testing.T) {
 	var release chan struct{}
 	bubble(t, func(r request) string {
@@ -181,7 +183,8 @@ type picky struct{ Put }
 
 func (*picky) DecodeReply(fdengine.Reply) error { return errPicky }
 
-// decodeErrors runs a picky command with 100 others behind it, which must get their own replies.
+// decodeErrors runs a command whose decoder fails, followed by 100 puts that must each get their
+// own reply. It returns the errors of all commands.
 func decodeErrors(t *testing.T, c *Client) []error {
 	cmds := []fdengine.Command{&picky{Put{Body: []byte("picky")}}}
 	for i := range 100 {
@@ -203,7 +206,7 @@ func TestAReplyOverTheLimitIsAnsweredAndCutsAndIsNotAskedForAgain(t *testing.T) 
 		switch r.Line {
 		case "peek 1":
 			asked++
-			return "FOUND 1 100000\r\n" + strings.Repeat("x", 1000) // the rest never comes
+			return "FOUND 1 100000\r\n" + strings.Repeat("x", 1000) // the rest of the body is never sent
 		case "peek 2":
 			return "FOUND 2 3\r\nabc\r\n"
 		}
@@ -239,7 +242,7 @@ func TestAPutOverTheLimitIsNotSent(t *testing.T) {
 	})
 }
 
-// Bodies whose line end falls on the edge of a read come out exact through the whole client.
+// Bodies must be returned intact even if their final CRLF falls on a read boundary.
 func TestPeekedBodiesAreExactInPiecesOfAnySize(t *testing.T) {
 	var size int
 	for _, buffer := range []int{1, 511, 1 << 20} {
@@ -267,7 +270,7 @@ func TestPeekedBodiesAreExactInPiecesOfAnySize(t *testing.T) {
 	}
 }
 
-// bait is a body of that size that looks like replies.
+// bait returns a body of the given size that consists of text that looks like replies.
 func bait(size int) string {
 	const line = "\r\nRESERVED 1 1\r\n"
 	return strings.Repeat(line, size/len(line)+1)[:size]

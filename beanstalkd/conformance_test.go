@@ -34,7 +34,7 @@ func TestPutConforms(t *testing.T) {
 					return strconv.FormatUint(id, 10), err
 				},
 				Witness: func(key string) (int, string, error) {
-					if ids[key] == nil { // Jobs reserves, so it returns each job once
+					if ids[key] == nil { // witness.Jobs reserves the jobs, so it returns each only once
 						maps.Copy(ids, witness.Jobs(tube))
 					}
 					return len(ids[key]), strings.Join(ids[key], " "), nil

@@ -28,7 +28,7 @@ func (s *fake) consumer(t *testing.T, change func(o *Options), tubes ...string) 
 	return c
 }
 
-// all is everything that connection n sent.
+// all returns the request lines that connection n sent, including its handshake.
 func (s *fake) all(n int) (out []string) {
 	for _, r := range s.Log() {
 		if r.Conn == n {
@@ -38,7 +38,7 @@ func (s *fake) all(n int) (out []string) {
 	return out
 }
 
-// ever is all that was sent on any connection and begins with verb.
+// ever counts the requests on all connections that begin with verb.
 func (s *fake) ever(verb string) (n int) {
 	for _, r := range s.Log() {
 		if strings.HasPrefix(r.Line, verb) {
@@ -125,7 +125,7 @@ func TestWhatIsNoJobIsAnErrorOfItsOwn(t *testing.T) {
 		require.Equal(t, []string{"default"}, c.Watched())
 		next = "BURIED\r\n"
 		require.ErrorIs(t, j.Release(bg, 1, 0), ErrBuried)
-		// Its time to run was over.
+		// NOT_FOUND means that the job's TTR has expired.
 		next = "NOT_FOUND\r\n"
 		err = j.Delete(bg)
 		require.ErrorIs(t, err, ErrReservationLost)
@@ -322,9 +322,8 @@ func TestAConsumerTakesTheCommandsOfAClient(t *testing.T) {
 	})
 }
 
-// Connections die at random moments while several goroutines work. The server hands the same few ids out on every
-// connection, so that a command for a job that went to another connection than its own would be taken for one for the
-// job there: the witness of that is the number of commands per reservation.
+// Connections are dropped at random while several goroutines work on jobs. The server records which
+// connection reserved each job, and checks that every touch and delete arrives on that connection.
 func TestNoCommandForAJobEverReachesAnotherConnection(t *testing.T) {
 	for seed := range uint64(20) {
 		var mu sync.Mutex

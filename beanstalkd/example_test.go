@@ -63,7 +63,7 @@ func ExampleRecognise() {
 	var clients []*beanstalkd.Client
 	for _, addr := range []string{"10.0.0.1:11300", "10.0.0.2:11300"} {
 		o := beanstalkd.Options{Addr: addr}
-		o.Engine.MaxOutage = time.Second // before failing over
+		o.Engine.MaxOutage = time.Second // how long to wait for a server before failing over
 		c, err := beanstalkd.New(o)
 		if err != nil {
 			fmt.Println(err)

@@ -34,7 +34,8 @@ func TestAnIdleConnectionThatTheServerClosedIsSeenAtOnceAndTheNextPutSucceeds(t 
 	require.Equal(t, map[string]int{"b": 1}, testserver.AskTubes(t, srv.Addr()).Count("default"))
 }
 
-// A reserve that its caller has given up stays armed on the server, and swallows the next job.
+// If a canceled reserve stayed active on the server, it would take the next job and no worker would
+// receive it.
 func TestAJobIsNotHandedToAReserveThatWasGivenUp(t *testing.T) {
 	t.Parallel()
 	srv := testserver.StartBeanstalkd(t)
@@ -69,7 +70,7 @@ func TestAJobIsNotHandedToAReserveThatWasGivenUp(t *testing.T) {
 	require.Empty(t, testserver.AskTubes(t, srv.Addr()).Count("default"))
 }
 
-// Cancelled for certain before the put: the other one gets the job at once.
+// The reserve is always canceled before the put, so the second consumer must get the job at once.
 func TestAfterACancelledReserveTheNextJobGoesToAnother(t *testing.T) {
 	t.Parallel()
 	srv := testserver.StartBeanstalkd(t)
@@ -94,7 +95,7 @@ func TestAfterACancelledReserveTheNextJobGoesToAnother(t *testing.T) {
 	require.NoError(t, j.Delete(bg))
 }
 
-// A reserve that waits must not keep the puts of others waiting.
+// A waiting reserve must not delay the puts of other callers.
 func TestPutsGoOnWhileAConsumerWaits(t *testing.T) {
 	t.Parallel()
 	srv := testserver.StartBeanstalkd(t)
@@ -141,7 +142,7 @@ func TestAWorkerThatCrashesAndComesBackLosesNothing(t *testing.T) {
 	for life := 0; len(done) < jobs; life++ {
 		worker, err := NewConsumer(Options{Addr: srv.Addr()})
 		require.NoError(t, err)
-		wait := 20 * time.Second // for what the last life had reserved
+		wait := 20 * time.Second // time for the server to release the previous worker's jobs
 		var held []*Job
 		for range 15 {
 			j, err := worker.ReserveWithTimeout(bg, wait)
@@ -163,7 +164,7 @@ func TestAWorkerThatCrashesAndComesBackLosesNothing(t *testing.T) {
 			require.ErrorIs(t, err, ErrReservationLost)
 			require.Equal(t, carry.NotSent, fdengine.FateOf(err))
 		}
-		end(t, worker) // with jobs reserved
+		end(t, worker) // closes while jobs are still reserved
 	}
 	for body, n := range done {
 		require.Equal(t, 1, n, body)
@@ -171,8 +172,8 @@ func TestAWorkerThatCrashesAndComesBackLosesNothing(t *testing.T) {
 	require.Empty(t, testserver.AskTubes(t, srv.Addr()).Count("default"))
 }
 
-// The reservation goes with the connection: what was not deleted comes again, and a delete that comes too late says
-// so instead of deleting somebody else's.
+// A reservation is lost with its connection, and the job is redelivered. A late Delete must then
+// fail instead of deleting a job that another worker holds.
 func TestALateDeleteDoesNotDeleteSomebodyElsesJob(t *testing.T) {
 	t.Parallel()
 	srv := testserver.StartBeanstalkd(t)
@@ -185,7 +186,7 @@ func TestALateDeleteDoesNotDeleteSomebodyElsesJob(t *testing.T) {
 	testserver.Escalate(t, func(timeout time.Duration) bool {
 		ctx, cancel := context.WithTimeout(context.Background(), timeout)
 		defer cancel()
-		_, err = first.Reserve(ctx) // gives up, and with it the connection
+		_, err = first.Reserve(ctx) // the timeout closes the connection
 		return !errors.Is(err, fdengine.ErrNotSent)
 	})
 	require.ErrorIs(t, err, context.DeadlineExceeded)
@@ -209,8 +210,8 @@ func TestAJobAboutToBeTakenBackIsToldAndThenLost(t *testing.T) {
 	require.NoError(t, err)
 	_, err = first.Reserve(bg)
 	require.ErrorIs(t, err, ErrDeadlineSoon)
-	// When its time to run is over. After a DEADLINE_SOON the server now and then sees that only when the
-	// connection that holds the job says something.
+	// The second consumer gets the job when its TTR expires. After a DEADLINE_SOON, the server
+	// sometimes notices the expiry only when the connection that holds the job sends a command.
 	mine, err := second.ReserveWithTimeout(bg, 2*time.Second)
 	for errors.Is(err, ErrTimedOut) {
 		require.NoError(t, first.Do(bg, ListTubeUsed()))

@@ -12,9 +12,9 @@ import (
 	"github.com/fdengine/fullduplex/proto/beanstalk"
 )
 
-// FuzzReply holds all commands to: no panic on any reply that a Scanner lets through, in one frame or behind that of a
-// `use`; what cannot be the reply cuts the connection and leaves open whether the command was carried out; and nothing
-// of the frames is kept.
+// FuzzReply checks that no command panics on a reply that the Scanner accepts, alone or after the
+// reply to a `use`. An unexpected reply must cut the connection and have the fate MaybeExecuted. A
+// command must keep no reference to the frames.
 func FuzzReply(f *testing.F) {
 	for _, s := range []string{
 		"INSERTED 1\r\n", "BURIED 7\r\n", "BURIED\r\n", "RESERVED 3 5\r\nhello\r\n", "OK 14\r\n---\n- default\n\r\n", "OK 9\r\n---\na: b\n\r\n", "USING t\r\nINSERTED 2\r\n",
@@ -79,8 +79,8 @@ func answerWith(t *testing.T, cmd fdengine.Command, frames []byte) {
 	}
 }
 
-// FuzzRequest holds commands to: whatever names, numbers and times they are given, they are refused or become exactly
-// one line each, with the body that was meant.
+// FuzzRequest checks that for any names, numbers and durations, a command is either rejected or
+// encoded as exactly one line per request, with its body intact.
 func FuzzRequest(f *testing.F) {
 	f.Add("tube", []byte("body"), uint64(1), int64(time.Second))
 	f.Add("t\r\nquit", []byte("\r\nquit\r\n"), uint64(1<<63), int64(-1))
@@ -116,7 +116,8 @@ func FuzzRequest(f *testing.F) {
 	})
 }
 
-// FuzzOptions holds Validate to: no panic, and what it accepts makes a Client, or a Consumer of tubes with legal names.
+// FuzzOptions checks that Validate never panics, and that New accepts exactly the options that
+// Validate accepts. NewConsumer also requires a valid tube name.
 func FuzzOptions(f *testing.F) {
 	f.Add("localhost:11300", "tcp", "default", "a", 0, int64(0))
 	f.Add("", "udp", "-x", "a b", 1<<40, int64(-1))

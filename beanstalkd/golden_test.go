@@ -20,8 +20,8 @@ var update = flag.Bool("update", false, "record testdata/replies.golden from the
 
 const goldenFile = "testdata/replies.golden"
 
-// conversation is one with a fresh server that shows most of the replies it has. n is how many replies a
-// request gets, 1 unless said.
+// conversation is a sequence of requests that draws most kinds of reply from a fresh server. n is
+// the number of replies to a request; zero means one.
 var conversation = []struct {
 	request string
 	n       int
@@ -40,7 +40,7 @@ var conversation = []struct {
 	{request: "list-tube-used"},
 }
 
-// record holds the conversation with a real server: one line per request with its replies.
+// record sends conversation to a real server, and returns one line per request with its replies.
 func record(t *testing.T) string {
 	w := testserver.AskTubes(t, testserver.StartBeanstalkd(t).Addr())
 	var b strings.Builder
@@ -55,10 +55,10 @@ func record(t *testing.T) string {
 	return b.String()
 }
 
-// seconds in statistics depend on when they are asked for.
+// passing matches the statistics whose values depend on the elapsed time.
 var passing = regexp.MustCompile(`(age|time-left|pause-time-left): \d+`)
 
-// What the tests are made of is what a real server says, and still is.
+// The golden file that other tests rely on must still match the replies of a real server.
 func TestRecordedRepliesAreStillWhatTheServerSays(t *testing.T) {
 	now := record(t)
 	if *update {
@@ -99,14 +99,14 @@ func TestRecordedRepliesAreUnderstood(t *testing.T) {
 	}
 	for w := beanstalk.Word(1); w.String() != ""; w++ {
 		switch w {
-		case beanstalk.Draining, beanstalk.OutOfMemory, beanstalk.InternalError: // not to be had by asking
+		case beanstalk.Draining, beanstalk.OutOfMemory, beanstalk.InternalError: // no request can provoke these
 		default:
 			require.True(t, words[w], "%v was not recorded", w)
 		}
 	}
 }
 
-// unquote takes a quoted string off the start of s.
+// unquote parses the quoted string at the start of s, and returns its value and the rest of s.
 func unquote(t *testing.T, s string) (text, rest string) {
 	q, err := strconv.QuotedPrefix(s)
 	require.NoError(t, err)

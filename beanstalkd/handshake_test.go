@@ -12,7 +12,8 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// shake runs a handshake against canned replies and returns what the server was asked.
+// shake runs the handshake h against canned replies, and returns the connection and the requests
+// that h sent.
 func shake(t *testing.T, h func(context.Context, *pool.Dial) error, replies string) (*pool.Conn, string, error) {
 	t.Helper()
 	client, server := memnet.Pipe(memnet.Options{})
@@ -51,8 +52,9 @@ func TestASessionIsSetUpInOneRoundTripThatProvesThatTheServerServes(t *testing.T
 	}
 }
 
-// A server that answered its handshake twice had its second answer waiting when the first command went out. The
-// engine did not pair the two, but could not know that the command had not run, and a NoRetry one failed for it.
+// Extra data after the handshake's last reply must fail the dial. If it were found only after the
+// first command was sent, that command's outcome would be unknown, and a NoRetry command would
+// fail.
 func TestAReplyBehindTheLastOneOfAHandshakeFailsTheDial(t *testing.T) {
 	for _, surplus := range []string{"USING a\r\n", "INSERTED 1\r", "\r\n"} {
 		conn, _, err := shake(t, handshake("a", nil), "USING a\r\nUSING a\r\n"+surplus)

@@ -17,7 +17,7 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// Consumers told nobody that their server was away.
+// Consumers that share a Logger must log an unreachable server, and only once between them.
 func TestEightConsumersOfADeadServerTellItOnce(t *testing.T) {
 	var log bytes.Buffer
 	synctest.Test(t, func(t *testing.T) {

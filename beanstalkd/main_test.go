@@ -18,7 +18,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 type request = scripted.TubeRequest
 
-// What a script may return instead of replies.
+// Special actions that a server script can return in place of a reply.
 const (
 	normal = scripted.Normal
 	mute   = scripted.Silent
@@ -26,13 +26,14 @@ const (
 	doDrop = scripted.DoDrop
 )
 
-// fake is a scripted server on a network in memory.
+// fake is a scripted beanstalkd server on an in-memory network.
 type fake struct {
 	scripted.Tubes
 	net *memnet.Network
 }
 
-// but makes a script that answers lines that begin so by reply, and others as the script then does; nil: normally.
+// but returns a script that answers requests with the prefix begin with reply. Other requests go to
+// the script then, or get the normal reply if then is nil.
 func but(begin, reply string, then func(r request) string) func(r request) string {
 	return func(r request) string {
 		switch {
@@ -45,7 +46,7 @@ func but(begin, reply string, then func(r request) string) func(r request) strin
 	}
 }
 
-// bubble runs f in a synctest bubble with a fake server on a memory network.
+// bubble runs f in a synctest bubble with a fake server on an in-memory network.
 func bubble(t *testing.T, script func(r request) string, f func(t *testing.T, s *fake)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -60,10 +61,10 @@ func bubble(t *testing.T, script func(r request) string, f func(t *testing.T, s 
 	})
 }
 
-// options dial the server.
+// options returns Options that dial the fake server.
 func (s *fake) options() Options { return Options{Addr: "server:1", DialFunc: s.net.Dial} }
 
-// lines are what connection n sent, behind the handshake.
+// lines returns the request lines that connection n sent after its handshake.
 func (s *fake) lines(n int) (out []string) {
 	out = s.all(n)
 	if i := slices.Index(out, "list-tube-used"); i >= 0 {
@@ -72,7 +73,7 @@ func (s *fake) lines(n int) (out []string) {
 	return out
 }
 
-// stored counts the jobs with that body.
+// stored counts the stored jobs that have the given body.
 func (s *fake) stored(body string) (n int) {
 	for _, j := range s.Jobs() {
 		if j.Body == body {
@@ -82,7 +83,8 @@ func (s *fake) stored(body string) (n int) {
 	return n
 }
 
-// client makes a Client that ends with f.
+// client returns a Client of the fake server, which the caller must close. If change is not nil, it
+// adjusts the options.
 func (s *fake) client(t *testing.T, change func(o *Options)) *Client {
 	o := s.options()
 	if change != nil {
@@ -93,7 +95,7 @@ func (s *fake) client(t *testing.T, change func(o *Options)) *Client {
 	return c
 }
 
-// end closes what was made and waits for it.
+// end closes a Client or Consumer and waits until it is done.
 func end(t *testing.T, c interface {
 	Close() error
 	Done() <-chan struct{}
@@ -102,7 +104,8 @@ func end(t *testing.T, c interface {
 	<-c.Done()
 }
 
-// even checks the books of a client after quiescence.
+// even checks that the counters of an idle client balance: every accepted command is settled, and
+// nothing is queued or in flight.
 func even(t *testing.T, u Usage) {
 	e := u.Engine
 	require.Equal(t, e.Accepted, e.Settled)

@@ -109,7 +109,7 @@ func TestManyTubesAreUsedOneByOneInOnePieceWithTheirCommand(t *testing.T) {
 	})
 }
 
-// beanstalkd takes a put behind a refused `use`, into the tube that was used before.
+// If beanstalkd refuses a `use`, it still stores the following put, in the previously used tube.
 func TestAJobThatWasStoredInAnotherTubeIsReportedWithItsIdAndNotStoredAgain(t *testing.T) {
 	bubble(t, but("use full", "OUT_OF_MEMORY\r\n", nil), func(t *testing.T, s *fake) {
 		c := s.client(t, func(o *Options) { o.ManyTubes = true })

@@ -15,8 +15,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// Each command is answered by exactly one reply, of a kind that its row in the table has: one that were not would
-// shift the replies of those behind it, or cut the connection.
+// Each command must get exactly one reply, of a kind listed in its row of the command table. Any
+// other reply would misalign the later replies or cut the connection.
 func TestEveryCommandDoesOnARealServerWhatItsRowSays(t *testing.T) {
 	t.Parallel()
 	srv := testserver.StartBeanstalkd(t)
@@ -204,7 +204,7 @@ func TestRandomCommandsGetTheRepliesThatTheyGetOneAtATime(t *testing.T) {
 	require.EqualValues(t, 1, c.Usage().Pool.Dials)
 }
 
-// wire is a reply as the server spelled it, from what the command made of it.
+// wire reconstructs the server's reply text from a completed command and its error.
 func wire(cmd fdengine.Command, err error) string {
 	if se, ok := err.(*ServerError); ok {
 		return se.Code
@@ -302,7 +302,7 @@ func TestAJobThatIsTooBigIsRefusedOnTheSameConnectionAndTheNextIsStored(t *testi
 	require.Equal(t, map[string]int{"a": 1, "b": 1}, w.Count("default"))
 }
 
-// A body that were not counted right would be read as requests.
+// If the length of the body were wrong, the server would parse the body as requests.
 func TestABodyOfRequestsIsData(t *testing.T) {
 	t.Parallel()
 	srv := testserver.StartBeanstalkd(t)

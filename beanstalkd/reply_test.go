@@ -62,7 +62,7 @@ func TestAPutInATubeIsJudgedByBothItsReplies(t *testing.T) {
 	for _, tc := range []struct {
 		frames string
 		want   fdengine.Verdict
-		err    any // an error type to find, or nil
+		err    any // a target for errors.As, or nil for success
 		id     uint64
 	}{
 		{"USING a\r\nINSERTED 7\r\n", deliver, nil, 7},
@@ -71,17 +71,17 @@ func TestAPutInATubeIsJudgedByBothItsReplies(t *testing.T) {
 		{"USING a\r\nOUT_OF_MEMORY\r\n", again, new(*ServerError), 0},
 		{"USING a\r\nINTERNAL_ERROR\r\n", retire, new(*ServerError), 0},
 		{"USING a\r\nEXPECTED_CRLF\r\n", outOfStep, new(*ServerError), 0},
-		// The tube was refused, and the job stored in another: never again.
+		// The use was refused and the job was stored in another tube, so the put is not retried.
 		{"OUT_OF_MEMORY\r\nINSERTED 7\r\n", deliver, new(*WrongTubeError), 7},
 		{"OUT_OF_MEMORY\r\nBURIED 7\r\n", deliver, new(*WrongTubeError), 7},
 		{"INTERNAL_ERROR\r\nINSERTED 7\r\n", retire, new(*WrongTubeError), 7},
 		{"BAD_FORMAT\r\nINSERTED 7\r\n", desync, new(*WrongTubeError), 7},
-		// Both were refused.
+		// Both the use and the put were refused.
 		{"OUT_OF_MEMORY\r\nOUT_OF_MEMORY\r\n", again, new(*ServerError), 0},
 		{"OUT_OF_MEMORY\r\nDRAINING\r\n", again, new(*ServerError), 0},
 		{"OUT_OF_MEMORY\r\nINTERNAL_ERROR\r\n", fdengine.Verdict{Then: fdengine.RetryHere, Conn: fdengine.Retire}, new(*ServerError), 0},
 		{"BAD_FORMAT\r\nUNKNOWN_COMMAND\r\n", outOfStep, new(*ServerError), 0},
-		// Not the replies to these two.
+		// Replies that do not match the use and the put.
 		{"USING b\r\nINSERTED 7\r\n", desync, new(*UnexpectedError), 0},
 		{"INSERTED 6\r\nINSERTED 7\r\n", desync, new(*UnexpectedError), 0},
 		{"USING a\r\nDELETED\r\n", desync, new(*UnexpectedError), 0},

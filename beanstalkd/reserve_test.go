@@ -19,7 +19,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// balanced is a connection that is closed when its client has written nothing for idle.
+// balanced is a connection that closes when its client has not written for the duration idle, as a
+// load balancer would.
 type balanced struct {
 	net.Conn
 	idle  time.Duration
@@ -44,7 +45,8 @@ func (s *fake) behindBalancer(idle, ping time.Duration) func(*Options) {
 	}
 }
 
-// emptyTube lets a reserve wait for its timeout. Only reserve-job finds a job.
+// emptyTube is a script for a server with no ready jobs: a reserve waits until its timeout. Only
+// reserve-job returns a job.
 func emptyTube(r request) string {
 	var n time.Duration
 	if _, err := fmt.Sscanf(r.Line, "reserve-with-timeout %d", &n); err == nil {
@@ -148,7 +150,8 @@ func TestPingsKeepAJobBehindABalancer(t *testing.T) {
 	}
 }
 
-// Polling ends at the timeout, and finds a job that arrived during the last pause.
+// A reserve that polls must return at its timeout, and must find a job that arrived during its last
+// pause between polls.
 func TestPollingReserveEndsAtItsTimeout(t *testing.T) {
 	var readyAt time.Time
 	script := func(r request) string {

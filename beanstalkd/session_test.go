@@ -21,7 +21,7 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// keep remembers both ends of the last connection.
+// keep stores the two ends of each new connection in *client and *server.
 func (s *fake) keep(client, server **memnet.Conn) {
 	s.net.OnDial = func(_ int, c, srv *memnet.Conn) error {
 		*client, *server = c, srv
@@ -71,7 +71,8 @@ func TestWhatAServerSaysUnaskedIsNobodysReply(t *testing.T) {
 	}
 }
 
-// A command for a job is never sent again, so its fate must tell whether the server can have read it.
+// A command on a reserved job is never resent, so its fate must report whether the server may have
+// read it.
 func TestACommandForAJobIsNotSentOnlyWhenItWasCutOffInTheMiddle(t *testing.T) {
 	const touch = "touch 7\r\n"
 	for cut := 1; cut <= len(touch); cut++ {
@@ -178,7 +179,7 @@ func TestACallEndsWhenThereIsNoConnectionForMaxOutage(t *testing.T) {
 	})
 }
 
-// rough is a connection whose code does what it likes.
+// rough is a connection that calls a hook before each Read, Write and Close, to inject faults.
 type rough struct {
 	*memnet.Conn
 	read, write, close func()
@@ -213,7 +214,7 @@ func TestAConnectionThatPanicsOrEndsItsGoroutineIsReplaced(t *testing.T) {
 					defer end(t, c)
 					j, err := c.Reserve(bg)
 					require.NoError(t, err)
-					synctest.Wait() // the reader is in a Read
+					synctest.Wait() // wait until the reader is blocked in Read
 					armed.Store(true)
 					told := make(chan error, 1)
 					go func() {
@@ -247,7 +248,7 @@ func TestCloseEndsWhatIsUnderWayAndDoneIsBoundedWhateverAConnectionDoes(t *testi
 			}
 		})
 		told := make(chan error, 2)
-		for range 2 { // one waits for the other
+		for range 2 { // the second Reserve queues behind the first
 			go func() {
 				_, err := c.Reserve(bg)
 				told <- err
@@ -287,7 +288,8 @@ func TestAJobMayBeAsLargeAsTheServerTakesAndComesInPieces(t *testing.T) {
 	})
 }
 
-// The reply and the end of ctx meet: the caller has the job and its reservation, or the server has it back.
+// The reply arrives just as ctx expires. Either the caller gets the job with its reservation, or
+// the connection is closed and the server releases the job.
 func TestAJobThatComesAsItsCallerLeavesIsWithTheCallerOrBackAtTheServer(t *testing.T) {
 	taken, left := 0, 0
 	for range 200 {
@@ -299,7 +301,7 @@ func TestAJobThatComesAsItsCallerLeavesIsWithTheCallerOrBackAtTheServer(t *testi
 		}, func(t *testing.T, s *fake) {
 			c := s.consumer(t, nil)
 			defer end(t, c)
-			require.NoError(t, c.Do(bg, ListTubeUsed())) // the dial takes no time of ctx
+			require.NoError(t, c.Do(bg, ListTubeUsed())) // dial first, so that ctx covers only the reserve
 			ctx, cancel := context.WithTimeout(bg, time.Second)
 			defer cancel()
 			j, err := c.Reserve(ctx)
@@ -332,7 +334,8 @@ func TestMaxOutageBoundsEveryReserve(t *testing.T) {
 	})
 }
 
-// slowWrite returns from the Write of a reserve one second after the bytes were sent.
+// slowWrite is a connection on which the Write of a reserve returns one second after the bytes were
+// sent.
 type slowWrite struct{ net.Conn }
 
 func (c slowWrite) Write(b []byte) (int, error) {
@@ -342,8 +345,8 @@ func (c slowWrite) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// A ctx that ended during the Write cut the connection, but Reserve still returned the job, which
-// the server had already made available to other consumers.
+// If ctx expires during the Write, the connection is cut and the server releases the job to other
+// consumers. Reserve must not return that job.
 func TestReserveReturnsNoJobFromAConnectionThatItCut(t *testing.T) {
 	bubble(t, oneJob, func(t *testing.T, s *fake) {
 		c := s.consumer(t, func(o *Options) {

@@ -17,9 +17,9 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// A Reserve without a deadline sent itself again 65,535 times, about twice a second, when the server handed out a job
-// whose body did not end where its announcement said; its caller learned nothing. After a body that stopped short it
-// waited for ever.
+// A job is torn if its body does not match its announced length. Even without a deadline, Reserve
+// must give up and return a TornError, instead of retrying or waiting forever for the rest of the
+// body.
 func TestAJobThatNeverArrivesWholeEndsTheReserveAndIsNamed(t *testing.T) {
 	for _, c := range []struct{ name, reply string }{
 		{"no line end", "RESERVED 7 3\r\nabc\x00\x00"},
@@ -42,7 +42,7 @@ func TestAJobThatNeverArrivesWholeEndsTheReserveAndIsNamed(t *testing.T) {
 			}, func(t *testing.T, s *fake) {
 				k := s.consumer(t, nil)
 				defer func() { _ = k.Close(); <-k.Done() }()
-				for range 2 { // the next one starts afresh
+				for range 2 { // each Reserve counts its attempts from zero
 					before, start := s.ever("reserve"), time.Now()
 					_, err := k.Reserve(bg)
 					var e *TornError
@@ -62,7 +62,7 @@ func TestAJobThatNeverArrivesWholeEndsTheReserveAndIsNamed(t *testing.T) {
 	}
 }
 
-// Two torn jobs may take turns when several consumers meet them.
+// With several consumers, one Reserve may receive two torn jobs alternately.
 func TestDifferentTornJobsInARowEndTheReserveToo(t *testing.T) {
 	n := 0
 	bubble(t, func(r request) string {
@@ -82,8 +82,8 @@ func TestDifferentTornJobsInARowEndTheReserveToo(t *testing.T) {
 	})
 }
 
-// A connection that dies within a body is not the job's fault: the same Reserve goes on. Nor does a Reserve end that
-// never was handed anything.
+// Reserve must keep retrying after fewer than maxTorn torn jobs. Connections that are dropped
+// before any reply do not count toward that limit.
 func TestAReserveOutlivesConnectionsThatDieWithinABodyOrBefore(t *testing.T) {
 	n := 0
 	bubble(t, func(r request) string {
@@ -107,8 +107,8 @@ func TestAReserveOutlivesConnectionsThatDieWithinABodyOrBefore(t *testing.T) {
 	})
 }
 
-// The end of a job's record in the binlog is overwritten with zeros while the server is down, as if it had died while
-// it wrote.
+// While the server is down, the test overwrites the end of a job's binlog record with zeros, as if
+// the server had crashed during the write.
 func TestATornJobOfARealBinlogIsNamedAndCanBeDeleted(t *testing.T) {
 	srv := testserver.StartBeanstalkd(t, "-b", ".", "-f", "0")
 	c := realClient(t, srv.Addr(), nil)

@@ -8,7 +8,7 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 )
 
-// ends is an Observer that passes on the ends of sessions.
+// ends is an Observer that forwards EventSessionEnd events to its channel.
 type ends chan fdengine.Event
 
 func (e ends) Observe(ev fdengine.Event) {
@@ -17,7 +17,7 @@ func (e ends) Observe(ev fdengine.Event) {
 	}
 }
 
-// realClient makes a Client of a real server that ends with the test.
+// realClient returns a Client of a real server. It is closed when the test finishes.
 func realClient(t *testing.T, addr string, change func(o *Options)) *Client {
 	t.Helper()
 	o := Options{Addr: addr}
@@ -30,7 +30,7 @@ func realClient(t *testing.T, addr string, change func(o *Options)) *Client {
 	return c
 }
 
-// realConsumer makes a Consumer of a real server that ends with the test.
+// realConsumer returns a Consumer of a real server. It is closed when the test finishes.
 func realConsumer(t *testing.T, addr string, change func(o *Options), tubes ...string) *Consumer {
 	t.Helper()
 	o := Options{Addr: addr}

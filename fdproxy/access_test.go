@@ -16,7 +16,7 @@ import (
 
 const noAuth = "-NOAUTH Authentication required."
 
-// from is an in-memory connection that claims a remote address.
+// from is an in-memory connection that reports addr as its remote address.
 type from struct {
 	net.Conn
 	addr net.Addr
@@ -24,7 +24,8 @@ type from struct {
 
 func (f from) RemoteAddr() net.Addr { return f.addr }
 
-// A password in --to admitted everyone.
+// The password in --to must authenticate only trusted clients. All others must send AUTH
+// themselves.
 func TestOnlyTrustedClientsUseTheProxysPassword(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{Password: "secret"})

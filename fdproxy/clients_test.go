@@ -10,11 +10,12 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// languages are clients that know nothing of this program, as far as they are installed.
+// languages lists test programs that use unmodified Redis client libraries of other languages. A
+// program is skipped if its library is not installed.
 var languages = []struct {
 	client       string
-	interpreters []string // the first one that has the library is taken
-	check        []string // that it has
+	interpreters []string // the first one that has the library is used
+	check        []string // interpreter arguments that succeed if the library is installed
 }{
 	{"client.py", []string{"python3", "/usr/bin/python3"}, []string{"-c", "import redis"}},
 	{"client.js", []string{"node"}, []string{"-e", `require("redis")`}},
@@ -40,14 +41,16 @@ func TestClientsOfOtherLanguagesWorkUnchanged(t *testing.T) {
 	}
 }
 
-// interpret returns a command for an interpreter that also finds Debian's Node.js modules.
+// interpret returns a command that runs interpreter, with Debian's Node.js modules added to
+// NODE_PATH.
 func interpret(t *testing.T, interpreter string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(t.Context(), interpreter, args...)
 	cmd.Env = append(os.Environ(), "NODE_PATH="+os.Getenv("NODE_PATH")+string(os.PathListSeparator)+"/usr/share/nodejs")
 	return cmd
 }
 
-// runClient runs a program to its end. When it says so on a line, its server is killed and started again.
+// runClient runs a client program against the proxy until it exits. Each time the program prints
+// the line "kill", the Redis server is killed and restarted.
 func runClient(t *testing.T, args ...string) {
 	s := durable(t)
 	socket, _ := start(t, s.Addr())

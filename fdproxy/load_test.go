@@ -17,15 +17,16 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// counter is a client that adds to a key of its own.
+// counter is a load-test client that increments its own key.
 type counter struct {
 	key           string
-	done, unclear int          // by the replies
-	last          string       // reply that was neither
+	done, unclear int          // numbers of successful and of UNCERTAIN replies
+	last          string       // the last reply that was neither a success nor UNCERTAIN
 	interrupted   *atomic.Bool // if not nil, set at the first UNCERTAIN reply
 }
 
-// add sends batches of INCR, and reads the replies from begin on, until ctx or the connection ends.
+// add sends batches of INCR until ctx is done or the connection closes. It starts to read the
+// replies once begin is closed.
 func (c *counter) add(ctx context.Context, conn net.Conn, batch int, begin <-chan struct{}) {
 	defer conn.Close()
 	request := strings.Repeat(fmt.Sprintf("*2\r\n$4\r\nINCR\r\n$%d\r\n%s\r\n", len(c.key), c.key), batch)
@@ -112,7 +113,7 @@ func TestAtSIGTERMEachClientHasTheRepliesOfAllThatRan(t *testing.T) {
 		all.Go(func() { clients[i].add(t.Context(), conn, 1+i%2*2000, begin) })
 	}
 	require.Eventually(t, func() bool { return s.Int("GET", "n1") > 50000 }, time.Minute, 10*time.Millisecond)
-	time.AfterFunc(100*time.Millisecond, func() { close(late) }) // slow readers; any delay must pass
+	time.AfterFunc(100*time.Millisecond, func() { close(late) }) // two clients start reading late; the test must pass with any delay
 	require.NoError(t, stop())
 	all.Wait()
 	for _, c := range clients {

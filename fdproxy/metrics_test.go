@@ -16,7 +16,7 @@ import (
 
 var metricFamily = regexp.MustCompile(`^# HELP (\w+) .+\n# TYPE (\w+) (?:counter|gauge)\n((?:\w+(?:\{\w+="[^"\\\n]*"\})? [\d.]+\n)+)`)
 
-// scrape checks the format of /metrics and returns its series without their prefix.
+// scrape checks the format of /metrics and returns its series without the prefix "fdproxy_".
 func scrape(t *testing.T, page string) map[string]float64 {
 	response, body := get(t, page, "/metrics")
 	require.Equal(t, "text/plain; version=0.0.4; charset=utf-8", response.Header.Get("Content-Type"))

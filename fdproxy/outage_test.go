@@ -15,7 +15,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// The first failed write of a reply dropped the rest of the client's commands.
+// If a client closes right after writing, its replies cannot be delivered, but its remaining
+// commands must still run.
 func TestWriteThenCloseRunsEveryCommand(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
@@ -56,7 +57,7 @@ func TestOnFailureChoosesBetweenAnErrorReplyAndADisconnect(t *testing.T) {
 	require.EqualValues(t, 1, hints.Load(), "only the first error reply is logged")
 }
 
-// hintCounter is a log that counts the recommendations of --on-failure=close.
+// hintCounter is a log writer that counts the hints to use --on-failure=close.
 type hintCounter struct{ atomic.Int32 }
 
 func (h *hintCounter) Write(line []byte) (int, error) {

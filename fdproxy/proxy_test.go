@@ -22,7 +22,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// asProxy is the environment variable that makes the test binary run as the command.
+// asProxy is the environment variable that makes the test binary run as fdproxy.
 const asProxy = "FDPROXY_TEST_MAIN"
 
 func TestMain(m *testing.M) {
@@ -33,7 +33,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// served is a log that ends with the line that says so.
+// served is a log writer whose channel is closed when the proxy logs that it is serving.
 type served chan struct{}
 
 func (s served) Write(line []byte) (int, error) {
@@ -43,8 +43,8 @@ func (s served) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// start runs the program on a Unix socket in front of a server, and returns the path of that. stop ends it as SIGTERM does, and
-// returns its error.
+// start runs the proxy in front of server, and returns the path of the proxy's Unix socket. stop
+// shuts the proxy down as SIGTERM does, and returns its error.
 func start(t *testing.T, server string, args ...string) (socket string, stop func() error) {
 	return startLogging(t, io.Discard, server, args...)
 }
@@ -128,7 +128,7 @@ func TestClientsGetTheRepliesThatAreDueAtSIGTERM(t *testing.T) {
 
 	ended := make(chan error)
 	go func() { ended <- stop() }()
-	_, err = other.ReadByte() // nothing is due there
+	_, err = other.ReadByte() // the idle client has no pending replies, so it is closed at once
 	require.ErrorIs(t, err, io.EOF)
 	s.FreezeReplies(false)
 	rest, err := io.ReadAll(r)
@@ -162,7 +162,8 @@ func TestALimitOfNoClientsIsAnError(t *testing.T) {
 	}
 }
 
-// After a kill -9 the program did not start again: "address already in use".
+// A socket file left behind by kill -9 must not make the next start fail with "address already in
+// use".
 func TestASocketThatNobodyListensOnIsReplacedAndNothingElse(t *testing.T) {
 	dir, err := os.MkdirTemp("", "fd")
 	require.NoError(t, err)
@@ -236,7 +237,8 @@ func TestIdleTimeoutFreesThePlacesOfLeakedClients(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	s.Int("SETRANGE", "big", "5000000", "x")
 	socket, _ := start(t, s.Addr(), "--max-clients", "1", "--idle-timeout", "200ms")
-	// The proxy is stuck in a write to those that do not read their value.
+	// For clients that never read the reply to GET big, the timeout must interrupt the proxy's
+	// blocked write.
 	for _, requests := range []string{"", "GET big\r\n", "GET big\r\nQUIT\r\n", "last"} {
 		require.Eventually(t, func() bool {
 			conn, r := connect(t, socket)

@@ -26,7 +26,7 @@ var (
 	soakBursts  = flag.Int("soak.bursts", 1, "number of bursts")
 )
 
-// soakRig is a proxy with a gauge for its memory.
+// soakRig is the address of a running proxy, with a function that measures its memory in bytes.
 type soakRig struct {
 	network, addr string
 	memory        func() int
@@ -37,7 +37,7 @@ func startSoak(t *testing.T, s *testserver.Redis) soakRig {
 		socket, _ := start(t, s.Addr())
 		return soakRig{"unix", socket, func() int {
 			runtime.GC()
-			runtime.GC() // empties the pools
+			runtime.GC() // a second collection empties the sync.Pools
 			var m runtime.MemStats
 			runtime.ReadMemStats(&m)
 			return int(m.HeapAlloc)
@@ -64,7 +64,8 @@ func startSoak(t *testing.T, s *testserver.Redis) soakRig {
 	}}
 }
 
-// soakStep is requests, and a text that only the last line of their replies has.
+// soakStep holds the requests to send, and a substring that occurs only in the last line of their
+// replies.
 type soakStep struct{ requests, last string }
 
 func (s soakStep) run(conn net.Conn) error {
@@ -104,8 +105,8 @@ func TestSoakReturnsToItsStartingMemoryAndConnections(t *testing.T) {
 		return fmt.Sprintf("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$%d\r\n%s\r\n", size, strings.Repeat("x", size))
 	}
 	set, larger := setOf(50_000), setOf(300_000)
-	// Each client rests in one of these states, before the bursts and after them. The large value
-	// comes in the same write as the requests that enter the state.
+	// Each client idles in one of these states before and after the bursts. After a burst, a large
+	// value is sent in the same write as the requests that enter the state.
 	states := []struct{ enter, leave soakStep }{
 		{soakStep{"ECHO in\r\n", "in"}, soakStep{"ECHO out\r\n", "out"}},
 		{soakStep{"MULTI\r\nPING\r\n", "QUEUED"}, soakStep{"EXEC\r\n", "PONG"}},
@@ -159,7 +160,7 @@ func TestSoakReturnsToItsStartingMemoryAndConnections(t *testing.T) {
 	}
 
 	began := time.Now()
-	allowed := memory + 500<<10 + len(clients)*4<<10 // the shared connection's buffers, and small ones of each client
+	allowed := memory + 500<<10 + len(clients)*4<<10 // allowance for the shared connection's buffers and a small buffer per client
 	if *soakBinary != "" {
 		allowed += len(clients) * 4 << 10 // resident memory includes stacks, which shrink only when mostly unused
 	}

@@ -10,10 +10,10 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// Programs make a Cmd for each command, so it must not outgrow two cache lines.
+// Programs create a Cmd for each command, so a Cmd must fit in two cache lines.
 func TestCmdSize(t *testing.T) { require.LessOrEqual(t, unsafe.Sizeof(Cmd{}), uintptr(128)) }
 
-// A call without interceptors pays nothing for them, on any path.
+// Without interceptors, the interceptor support must add no allocation to any call path.
 func TestAllocationsOfEachPath(t *testing.T) {
 	if raced() {
 		t.Skip("the race detector makes sync.Pool drop values")
@@ -32,7 +32,7 @@ func TestAllocationsOfEachPath(t *testing.T) {
 		}
 		for _, path := range []struct {
 			name string
-			most [2]float64 // on one server, on a cluster
+			most [2]float64 // allocation limits: standalone, cluster
 			call func() error
 		}{
 			{"Do", [2]float64{0, 0}, func() error { return c.Do(bg, set) }},

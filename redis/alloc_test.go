@@ -13,7 +13,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 )
 
-// toNobody is a client of a server that stores nothing and answers +OK, warm: what is made once is made.
+// toNobody returns a client of a server that stores nothing and always replies +OK. The client is
+// warmed up, so its one-time allocations are done.
 func toNobody(t *testing.T) *Client {
 	l, err := (&scripted.Null{Reply: "+OK\r\n"}).Listen()
 	require.NoError(t, err)
@@ -25,13 +26,15 @@ func toNobody(t *testing.T) *Client {
 	return c
 }
 
-// raced says whether the race detector is on. It makes sync.Pool forget, which shows as allocations.
+// raced reports whether the race detector is on. The detector makes sync.Pool drop values, which
+// causes allocations.
 func raced() bool {
 	info, _ := debug.ReadBuildInfo()
 	return slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 }
 
-// countdown is a completion that tells when as many commands as it was given are done.
+// countdown is a Completion that decrements its WaitGroup for each command, and fails the test on
+// an error.
 type countdown struct {
 	sync.WaitGroup
 	t *testing.T
@@ -82,7 +85,7 @@ func TestNoAllocationPerCommandHoweverItIsSent(t *testing.T) {
 			done.Wait()
 		},
 	} {
-		// A garbage collection may have emptied a pool meanwhile.
+		// The limit is above zero because a garbage collection may empty a sync.Pool.
 		require.Less(t, testing.AllocsPerRun(sized(4, 20), send)/n, 0.02, name)
 	}
 }

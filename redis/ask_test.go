@@ -35,7 +35,7 @@ func TestOneCallAsksAndReads(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, "hi", text)
 	_, err = Ask(ctx, replying{frame: "$-1\r\n"}, Get("k"), (*Cmd).Text)
-	require.True(t, err == Nil, "%v", err) // as many compare it
+	require.True(t, err == Nil, "%v", err) // many callers compare with ==, not errors.Is
 	_, err = Ask(ctx, replying{frame: "-ERR x\r\n"}, Get("k"), (*Cmd).Text)
 	require.Equal(t, "ERR", codeOf(err))
 	_, err = Ask(ctx, replying{err: io.EOF}, Get("k"), (*Cmd).Text)
@@ -46,7 +46,8 @@ func TestOneCallAsksAndReads(t *testing.T) {
 	require.Equal(t, fdengine.Answered, fdengine.FateOf(err), "it has run")
 }
 
-// A null for SET with NX is no error to the protocol, and a lock was taken for held.
+// A null reply to SET NX is not a protocol error. It must still be reported, or the caller would
+// assume that it holds the lock.
 func TestALockThatWasNotTakenIsNeverTakenForOneThatWas(t *testing.T) {
 	ctx := context.Background()
 	for _, null := range []string{"$-1\r\n", "_\r\n", "*-1\r\n"} {

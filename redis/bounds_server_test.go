@@ -49,7 +49,8 @@ func TestLargeValuesForAServerThatHaltedStayWithinTheByteLimitAndAreAllWrittenWh
 	require.EqualValues(t, 1, c.Stats().Pool.Dials)
 }
 
-// A server that takes no request as long as this one closes each connection in the middle of it.
+// The server closes the connection in the middle of any request that exceeds its query buffer
+// limit.
 func TestARequestBeyondTheLimitOfTheServerEndsAndHoldsUpNobody(t *testing.T) {
 	// Not parallel: under the race detector, its large buffers stall the other tests.
 	s := start(t, testserver.RedisOptions{Args: []string{"--client-query-buffer-limit", "1mb"}})

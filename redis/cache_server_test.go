@@ -18,7 +18,7 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// caching is a client with a cache of that many bytes, and a server.
+// caching starts a server and returns it together with a client whose CacheBytes is most.
 func caching(t *testing.T, most int) (*redis.Client, *testserver.Redis) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	c, err := redis.New(redis.Options{Addr: s.Addr(), CacheBytes: most})
@@ -47,7 +47,7 @@ func TestACachedReadAsksTheServerOnceUntilTheKeyChanges(t *testing.T) {
 	}
 	for i, change := range changes {
 		s.Text(strings.Fields(change.write)...)
-		require.NoError(t, c.Ping(ctx)) // what the server has said before has arrived
+		require.NoError(t, c.Ping(ctx)) // earlier invalidations arrive before the PING reply
 		for range 3 {
 			require.Equal(t, change.now, text(t, c, redis.Get("k")), change.write)
 		}
@@ -118,7 +118,7 @@ func TestOfManyWhoMissTheSameReplyOneAsksTheServer(t *testing.T) {
 func TestACachedReplyEndsWithItsKeyAlsoWhenTheServerHasNotDeletedThatYet(t *testing.T) {
 	t.Parallel()
 	c, s := caching(t, 1<<20)
-	s.Text("DEBUG", "SET-ACTIVE-EXPIRE", "0") // it only deletes what somebody asks for
+	s.Text("DEBUG", "SET-ACTIVE-EXPIRE", "0") // expired keys are now deleted only on access
 	var key string
 	testserver.Escalate(t, func(ttl time.Duration) (cached bool) {
 		key = ttl.String()
@@ -153,7 +153,7 @@ func TestNothingIsCachedWhereTheServerCannotTellOfChanges(t *testing.T) {
 	require.Zero(t, c.Stats().Cache)
 }
 
-// A user who may not ask for the expiry, or open a transaction, still gets what he may read.
+// A user whose ACL denies transactions and reading a key's TTL must still be able to read the key.
 func TestAReadThatTheServerWillNotTrackIsAPlainRead(t *testing.T) {
 	t.Parallel()
 	_, s := caching(t, 0)
@@ -168,8 +168,10 @@ func TestAReadThatTheServerWillNotTrackIsAPlainRead(t *testing.T) {
 	require.Zero(t, c.Stats().Cache.Keys)
 }
 
-// race writes rising numbers to keys while others read them through the cache. After each write it waits for what the
-// server has said until then: no cached read may be older after that. Now and then there is trouble.
+// race writes increasing numbers to keys while other goroutines read them through the cache. After
+// each write it pings every master to receive pending invalidations. From then on, no cached read
+// may return an older number. After every tenth write to the first key, race calls trouble to
+// inject a fault.
 func race(t *testing.T, c *redis.Client, write func(key, value string) error, trouble func()) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()

@@ -17,8 +17,8 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/pubsub"
 )
 
-// startCluster runs three masters, each with a replica, and makes a client that knows one of them.
-// Unless args set a shorter node timeout, a busy machine causes no failover.
+// startCluster starts three masters, each with a replica, and returns a client seeded with one
+// node. Unless args set a shorter node timeout, a busy machine causes no failover.
 func startCluster(t *testing.T, args ...string) (*testserver.Cluster, *Client) {
 	t.Helper()
 	skipOnCluster(t, ownTopology)
@@ -29,7 +29,7 @@ func startCluster(t *testing.T, args ...string) (*testserver.Cluster, *Client) {
 	return nodes, c
 }
 
-// keysOf are keys whose slots are on one master each, as many as there are masters.
+// keysOf returns one key for each master, in the order of c.Masters.
 func keysOf(c *Client) (keys []string) {
 	for _, master := range c.Masters() {
 		for i := 0; ; i++ {
@@ -42,7 +42,8 @@ func keysOf(c *Client) (keys []string) {
 	return keys
 }
 
-// The first redirect would end a Stream that begins before anything is known of the cluster.
+// A redirect breaks a Stream, so a Stream that starts before the slot map is loaded must not guess
+// its master.
 func TestStreamsMayBeginBeforeTheClusterIsKnown(t *testing.T) {
 	t.Parallel()
 	_, c := startCluster(t)
@@ -53,8 +54,8 @@ func TestStreamsMayBeginBeforeTheClusterIsKnown(t *testing.T) {
 	all.Wait()
 }
 
-// A script may answer MOVED in its own words, so the engine does not follow that; users got it as the answer, and
-// longer of DoBatch and Submit than of Do.
+// A script can return a MOVED error of its own, so the engine does not follow MOVED for scripts.
+// Real redirects must still be followed, by DoBatch and Submit as well as by Do.
 func TestScriptsAreFollowedToTheMasterThatHasTheirKey(t *testing.T) {
 	t.Parallel()
 	nodes, c := startCluster(t)
@@ -147,7 +148,7 @@ func TestEachMethodOfAClientDoesOnAClusterWhatItSays(t *testing.T) {
 	ctx, cancel := context.WithTimeout(bg, time.Minute)
 	defer cancel()
 	var early sync.WaitGroup
-	for g := range 16 { // at once: nothing is known of the cluster yet
+	for g := range 16 { // first, while the slot map is not loaded yet
 		early.Go(func() { require.NoError(t, c.Stream().Do(ctx, Set(fmt.Sprint("do", g, "-0"), "early"))) })
 	}
 	early.Wait()
@@ -323,7 +324,8 @@ func TestEachMethodOfAClientDoesOnAClusterWhatItSays(t *testing.T) {
 	})
 }
 
-// Then a redirect has only a port, and the host is that of the server which says it.
+// With unknown endpoints, a redirect contains only a port. The host is that of the node that sent
+// the redirect.
 func TestTransactionsFindTheirMasterWhereNodesDoNotSayTheirAddress(t *testing.T) {
 	t.Parallel()
 	testserver.NeedVersion(t, 7, 0) // cluster-preferred-endpoint-type
@@ -331,7 +333,7 @@ func TestTransactionsFindTheirMasterWhereNodesDoNotSayTheirAddress(t *testing.T)
 	for i := range 8 {
 		c, err := NewCluster(Options{Addrs: nodes.Addrs()[:1]})
 		require.NoError(t, err)
-		require.NoError(t, c.Do(bg, NewTx(Incr(fmt.Sprint("k", i)))), i) // the first word of the cluster is the redirect
+		require.NoError(t, c.Do(bg, NewTx(Incr(fmt.Sprint("k", i)))), i) // no slot map yet, so this may be redirected
 		_ = c.Close()
 		<-c.Done()
 	}

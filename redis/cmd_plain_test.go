@@ -6,7 +6,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A renamed command keeps the description of the built-in one, but must not take its short path.
+// A renamed command has the same description as the built-in command, but must not take the
+// built-in command's fast path.
 func TestReusedRenamedCommandFollowsARedirect(t *testing.T) {
 	t.Parallel()
 	nodes, c := startCluster(t, "--rename-command", "INCR", "X.INCR")

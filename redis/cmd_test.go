@@ -22,7 +22,7 @@ var (
 	_ fdengine.Submitter = (*Client)(nil)
 )
 
-// answered is a command that was encoded and got that reply.
+// answered returns a command that has been encoded and has decoded frame as its reply.
 func answered(t *testing.T, frame string) *Cmd {
 	c := Get("k")
 	_, err := c.AppendRequest(nil)

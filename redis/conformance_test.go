@@ -14,7 +14,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// incrAndEcho is a caller's own command of two requests, of which the first has the effect.
+// incrAndEcho is a custom command of two requests: an INCR of key, then an ECHO of key.
 type incrAndEcho struct{ key, reply string }
 
 func (*incrAndEcho) Spec() fdengine.Spec { return fdengine.Spec{Frames: 2, Skip: 1} }
@@ -80,7 +80,7 @@ func TestConformance(t *testing.T) {
 			}
 			defer conn.Close()
 			if name == "two requests" {
-				defer conn.Reuse() // else each call dials, and the cuts fall into its handshake
+				defer conn.Reuse() // otherwise each call dials, and the injected cuts hit the handshake
 			}
 			return operation(ctx, conn.Do, key)
 		})

@@ -12,8 +12,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// A restarted server has the same address and reuses ids, so the id of a connection that it has
-// closed may be another client's.
+// A restarted server has the same address and reuses client ids, so an id from before the restart
+// may now belong to another client.
 func TestNoUnblockAfterServerRestart(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{Unix: true})
@@ -36,7 +36,7 @@ func TestNoUnblockAfterServerRestart(t *testing.T) {
 	awaitBlocked(t, s, 1)
 	hold.Store(true)
 	cancel()
-	<-dialing // the shared connection, which would carry CLIENT UNBLOCK
+	<-dialing // the shared connection is being dialed to send CLIENT UNBLOCK
 	s.Kill9()
 	s.Restart()
 	close(restarted)

@@ -57,7 +57,7 @@ func TestAConsumerGoesOnWhenTheServerRestartsOrTheGroupVanishes(t *testing.T) {
 		s.Text("XGROUP", "DESTROY", "jobs", "workers")
 		addJobs(t, client, 100*i+140, 20)
 		wait(20)
-		demote(t, s) // as in a failover
+		demote(t, s) // the server becomes a replica, as in a failover
 		var adding sync.WaitGroup
 		refusals := client.Stats().Engine.Refusals
 		adding.Go(func() { addJobs(t, client, 100*i+160, 20) })
@@ -75,8 +75,9 @@ func TestAConsumerGoesOnWhenTheServerRestartsOrTheGroupVanishes(t *testing.T) {
 	require.Equal(t, "0", s.Text("XLEN", "jobs"))
 }
 
-// The deadline doubles after a cancellation and halves after a job, so it falls in every phase of
-// Reserve on any machine. A fixed one shorter than a dial never gets a cut connection replaced.
+// The timeout doubles after a cancellation and halves after a job, so that on any machine it
+// expires in every phase of Reserve. With a fixed timeout shorter than a dial, a cut connection
+// would never be replaced.
 func TestACancelledReserveLosesNothing(t *testing.T) {
 	t.Parallel()
 	s, jobs := start(t, testserver.RedisOptions{}), sized(200, 500)
@@ -116,7 +117,8 @@ func TestACancelledReserveLosesNothing(t *testing.T) {
 	}
 }
 
-// Replies are lost on their way, of reads and of acknowledgements, while callers leave.
+// Killed connections lose the replies to reads and acknowledgements, while short deadlines cancel
+// calls to Reserve.
 func TestJobsAreHandedOutOnceWhileConnectionsDie(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
@@ -138,7 +140,7 @@ func TestJobsAreHandedOutOnceWhileConnectionsDie(t *testing.T) {
 						continue
 					}
 					misses = 0
-					for job.Ack(bg) != nil { // as often as it takes
+					for job.Ack(bg) != nil { // retry until it succeeds
 					}
 					done <- job.Fields["n"]
 				}
@@ -164,7 +166,8 @@ func TestJobsAreHandedOutOnceWhileConnectionsDie(t *testing.T) {
 	require.Zero(t, pendingOf(t, producer))
 }
 
-// lossy is a client that tells the next command of a name another outcome than it had.
+// lossy is a client that simulates lost replies. The next successful command with a name in next
+// returns the mapped error, although the server has run it.
 type lossy struct {
 	*Client
 	next map[string]error
@@ -218,12 +221,12 @@ func TestWhatWasHandedOutAndDidNotArriveIsAskedForAtOnceAndNothingElse(t *testin
 	l.next["XREADGROUP"] = lost
 	reserve("11-0", 2)
 
-	s.Text("FLUSHALL") // ids may begin anew
+	s.Text("FLUSHALL") // entry ids may now start again from zero
 	add("3-0")
 	l.next["XREADGROUP"] = lost
 	reserve("3-0", 2)
 
-	// What cannot be read does not stand in the way of the rest.
+	// An entry that is too large to read must not block the entries after it.
 	add("4-0")
 	add("6-0")
 	l.next["XREADGROUP"] = lost
@@ -233,7 +236,8 @@ func TestWhatWasHandedOutAndDidNotArriveIsAskedForAtOnceAndNothingElse(t *testin
 	reserve("6-0", 2)
 }
 
-// lateRead reports the first blocking read as cut, and runs it just before the second.
+// lateRead is a client whose first blocking read fails as if its connection were cut. That read
+// reaches the server late, just before the second one.
 type lateRead struct {
 	*Client
 	reads int
@@ -251,12 +255,13 @@ func (l *lateRead) Blocking(ctx context.Context, cmd *Cmd) error {
 	return l.Client.Blocking(ctx, cmd)
 }
 
-// A server may run the read of a cut connection after the consumer has checked its pending entries.
+// The server may run a read from a cut connection after the consumer has already checked its
+// pending entries.
 func TestEntriesTakenLateByACutReadDoNotWaitForTheTTR(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	client := connect(t, Options{Addr: s.Addr()})
-	for _, jobs := range []int{5, 25} { // the next read is empty, or returns later entries
+	for _, jobs := range []int{5, 25} { // with 5 the next read is empty; with 25 it returns later entries
 		s.Text("FLUSHALL")
 		addJobs(t, client, 0, jobs)
 		c := consume(t, &lateRead{Client: client}, "me", func(o *StreamOptions) { o.TTR = time.Hour })
@@ -264,7 +269,7 @@ func TestEntriesTakenLateByACutReadDoNotWaitForTheTTR(t *testing.T) {
 		defer cancel()
 		seen := map[string]int{}
 		for range jobs {
-			job, err := c.Reserve(ctx) // not acknowledged: a job that is held must not come again
+			job, err := c.Reserve(ctx) // left unacknowledged: a held job must not be redelivered
 			require.NoError(t, err)
 			seen[job.Fields["n"]]++
 		}

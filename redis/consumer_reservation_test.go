@@ -24,7 +24,7 @@ func withJobs(t *testing.T, n int) (*testserver.Redis, *Client) {
 	return s, client
 }
 
-// batchOf also sets a TTR that never expires by itself.
+// batchOf returns an option that sets Batch to n, and a TTR too long to expire during a test.
 func batchOf(n int) func(*StreamOptions) {
 	return func(o *StreamOptions) { o.Batch, o.TTR = n, time.Hour }
 }
@@ -38,7 +38,7 @@ func reserveJob(t *testing.T, c *StreamConsumer) *Job {
 	return job
 }
 
-// expireJob lets the TTR of a consumer's job run out.
+// expireJob simulates the expiry of a job's TTR by setting its idle time to two hours.
 func expireJob(s *testserver.Redis, consumer string, job *Job) {
 	s.Text("XCLAIM", "jobs", "workers", consumer, "0", job.ID, "IDLE", "7200000", "JUSTID")
 }
@@ -65,7 +65,8 @@ func groupMembers(t *testing.T, c *Client) (names []string) {
 	return names
 }
 
-// hooked is a client that calls a hook once, in place of the next command of that name.
+// hooked is a client with one-shot hooks, keyed by command name. A hook replaces the next command
+// of that name, and may call run to send it.
 type hooked struct {
 	*Client
 	hooks map[string]func(run func() error) error
@@ -151,7 +152,7 @@ func TestConsumerPagesThroughALongPendingList(t *testing.T) {
 func TestConsumerStartsTheTTRAtReserve(t *testing.T) {
 	_, client := withJobs(t, 2)
 	c := consume(t, client, "me", batchOf(10))
-	awaitAge(t, client, reserveJob(t, c).ID, 250*time.Millisecond) // the work on the first job
+	awaitAge(t, client, reserveJob(t, c).ID, 250*time.Millisecond) // simulates work on the first job
 	began := time.Now()
 	job := reserveJob(t, c)
 	idle := pendingEntry(t, client, job.ID).Idle
@@ -322,7 +323,7 @@ func TestConsumerCloseKeepsWhatArrivesOrIsInDoubt(t *testing.T) {
 	require.Equal(t, 1, pendingOf(t, client))
 }
 
-// These are the rights that the first release needed.
+// The ACL grants only the commands that consumers needed in the first release, which excludes EVAL.
 func TestConsumerNeedsNoScripts(t *testing.T) {
 	s, admin := withJobs(t, 3)
 	rights := "ACL SETUSER worker on >secret ~jobs +xreadgroup +xpending +xautoclaim +xclaim +xack +xdel +xgroup|create +multi +exec +ping"

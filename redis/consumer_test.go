@@ -31,7 +31,7 @@ func consume(t *testing.T, c StreamClient, name string, change func(o *StreamOpt
 	return sc
 }
 
-// addJobs adds entries whose field n counts from first.
+// addJobs adds n entries to the stream "jobs". Their field "n" counts up from first.
 func addJobs(t *testing.T, c *Client, first, n int) {
 	var cmds []*Cmd
 	for i := range n {
@@ -42,7 +42,8 @@ func addJobs(t *testing.T, c *Client, first, n int) {
 	}
 }
 
-// work reserves and acknowledges n jobs, checks that there is no other, and returns how often each came.
+// work reserves and acknowledges n jobs, and checks that no more are available. It returns the
+// number of deliveries for each value of the field "n".
 func work(t *testing.T, c *StreamConsumer, n int) map[string]int {
 	seen := map[string]int{}
 	for range n {
@@ -58,7 +59,7 @@ func work(t *testing.T, c *StreamConsumer, n int) map[string]int {
 	return seen
 }
 
-// once is what work returns when each of n jobs from first on came once.
+// once returns the expected result of work if n jobs, numbered from first, are each delivered once.
 func once(first, n int) map[string]int {
 	m := map[string]int{}
 	for i := range n {
@@ -69,7 +70,8 @@ func once(first, n int) map[string]int {
 
 var childConsumer = flag.String("consumer.child", "", "address, protocol and name of the consumer that this process runs")
 
-// It acknowledges 300 jobs, reserves 1,000 more, creates the file "holding", and waits for its end.
+// This test is the child process of startChildConsumer. It acknowledges 300 jobs, reserves 1,000
+// more, creates the file "holding", and waits to be killed.
 func TestChildThatIsKilled(t *testing.T) {
 	var addr, name string
 	var version int
@@ -88,7 +90,8 @@ func TestChildThatIsKilled(t *testing.T) {
 	select {}
 }
 
-// startChildConsumer runs TestChildThatIsKilled in a process, and returns when that holds its jobs.
+// startChildConsumer runs TestChildThatIsKilled in a child process, and returns once the child has
+// reserved its jobs.
 func startChildConsumer(t *testing.T, args string) *testserver.Process {
 	self, err := os.Executable()
 	require.NoError(t, err)
@@ -134,7 +137,7 @@ func TestWhatAKilledConsumerHeldIsHandedOutAgainAndNothingThatWasAcknowledged(t 
 	}
 }
 
-// pendingOf is how many entries are handed out and not acknowledged.
+// pendingOf returns the number of entries that are delivered but not acknowledged.
 func pendingOf(t *testing.T, c *Client) int {
 	v, err := do(t, c, NewCmd("XPENDING", "jobs", "workers")).Slice()
 	require.NoError(t, err)
@@ -162,7 +165,7 @@ func TestTwoConsumersShareTheJobsAndOneThatClosesGivesBackWhatItHasReadAhead(t *
 		}
 	}
 	for range 4 {
-		wg.Go(func() { share(a, 26) }) // 104: six are left of the last ten
+		wg.Go(func() { share(a, 26) }) // 104 in total, so six jobs of the last batch stay prefetched
 		wg.Go(func() { share(b, 100) })
 	}
 	wg.Wait()
@@ -184,7 +187,7 @@ func TestAJobThatIsNeverAcknowledgedSaysHowOftenItWasHandedOut(t *testing.T) {
 	s := start(t, testserver.RedisOptions{})
 	client := connect(t, Options{Addr: s.Addr()})
 	addJobs(t, client, 0, 10)
-	for i := range 5 { // each reads all ten and dies with the first
+	for i := range 5 { // each consumer prefetches all ten jobs and is abandoned during the first
 		c := consume(t, client, "me", nil)
 		job, err := c.Reserve(bg)
 		require.NoError(t, err)
@@ -239,7 +242,7 @@ func TestWhatWasReadAheadIsNotHandedOutWhenAnotherConsumerHasItByNow(t *testing.
 	_, err := c.Reserve(bg)
 	require.NoError(t, err)
 	do(t, client, XClaim("jobs", "workers", "other", 0, "2-0"))
-	time.Sleep(100 * time.Millisecond) // the work takes that long
+	time.Sleep(100 * time.Millisecond) // simulates work on the first job
 	job, err := c.Reserve(bg)
 	require.NoError(t, err)
 	require.Equal(t, "3-0", job.ID)

@@ -18,7 +18,7 @@ func TestConsumerDeliversPrefetchedEntriesAfterATrim(t *testing.T) {
 	require.NoError(t, reserveJob(t, c).Ack(bg))
 	trimJobs(s)
 	addJobs(t, client, 10, 1)
-	time.Sleep(150 * time.Millisecond) // the prefetched entries now need a claim
+	time.Sleep(150 * time.Millisecond) // after this delay, prefetched entries are claimed again before delivery
 	for i := 1; i <= 10; i++ {
 		job := reserveJob(t, c)
 		require.Equal(t, strconv.Itoa(i), job.Fields["n"])

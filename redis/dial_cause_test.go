@@ -15,7 +15,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/memnet"
 )
 
-// Every kind of client reports why it cannot connect, whichever timeout ends the wait.
+// Every kind of client reports why it cannot connect, whichever timeout expires first.
 func TestEveryClientNamesTheCauseOfAFailedDial(t *testing.T) {
 	const addr = "127.0.0.1:7000" // never dialed: there is a DialFunc
 	with := func(build func(Options) (*Client, error), call func(*Client, context.Context) error) func(context.Context, Options) error {

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// cannedConn accepts every write and reads reply, then err.
+// cannedConn is a connection that discards writes. Its reads return reply, and then err.
 type cannedConn struct {
 	net.Conn
 	reply string

@@ -14,7 +14,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// Who starts with a wrong port or without a password is told what to change.
+// The error for a wrong port or a missing or wrong password must name the option to change.
 func TestAServerThatCannotBeUsedIsAnErrorThatSaysWhatToDo(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")

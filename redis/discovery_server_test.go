@@ -17,7 +17,8 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// The slot map of the other cluster was adopted, and all shards' writes went there.
+// If the client adopted the slot map of the other cluster, the writes for all shards would go to
+// that cluster.
 func TestAnotherClusterAtADeadMastersAddressGetsNoWrites(t *testing.T) {
 	t.Parallel()
 	nodes, _ := startCluster(t, "--cluster-node-timeout", "2000")
@@ -72,7 +73,8 @@ func loneSentinel(t *testing.T, primary *testserver.Redis) *testserver.Redis {
 	return testserver.StartRedis(t, testserver.RedisOptions{Config: config, Args: []string{"--sentinel"}})
 }
 
-// The lower epoch was distrusted for a minute, which is longer than MaxOutage.
+// Reconfigured Sentinels report a lower epoch. The client must accept it before MaxOutage expires,
+// not after the usual minute of distrust.
 func TestRebuiltSentinelsAreFollowedWhenTheOldMasterIsDead(t *testing.T) {
 	t.Parallel()
 	a, b := standaloneServer(t), standaloneServer(t)

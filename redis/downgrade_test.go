@@ -18,7 +18,8 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/dial"
 )
 
-// dropsAtHello closes each connection at HELLO while n is positive, and counts n down.
+// dropsAtHello returns options for a server that decrements n at each HELLO, and closes the
+// connection if n was positive.
 func dropsAtHello(n *atomic.Int64) scripted.Options {
 	return scripted.Options{ClientAddrs: true, OnHandshake: func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
 		if req.Verb() == "HELLO" && n.Add(-1) >= 0 {
@@ -28,7 +29,8 @@ func dropsAtHello(n *atomic.Int64) scripted.Options {
 	}}
 }
 
-// echoVia sends an ECHO and returns the verbs of the connection that carried it.
+// echoVia sends an ECHO through do, and returns the names of all commands on the connection that
+// carried it.
 func echoVia(t *testing.T, r *rig, do func(context.Context, *Cmd) error) string {
 	t.Helper()
 	token := fmt.Sprint("t", r.server.Arrived())
@@ -65,7 +67,7 @@ func TestFewBrokenHandshakesCauseNoDowngrade(t *testing.T) {
 		drops.Store(n)
 		bubble(t, dropsAtHello(&drops), Options{}, func(t *testing.T, r *rig) {
 			require.Contains(t, echoVia(t, r, r.doShared), "HELLO CLIENT")
-			drops.Store(7) // a server that was seen to fence gets more credit
+			drops.Store(7) // more failures are tolerated once the server is known to support fencing
 			r.server.CloseConns()
 			require.Contains(t, echoVia(t, r, r.doShared), "HELLO CLIENT")
 			require.Zero(t, r.Stats().Handshake)
@@ -149,7 +151,8 @@ func TestDeniedFenceIsADowngrade(t *testing.T) {
 	require.Positive(t, c.Stats().Handshake.Downgrades)
 }
 
-// The check of a guess must include the fence, or it would withdraw a correct guess for ever.
+// The probe that re-checks a downgrade must include the fence (CLIENT KILL). Otherwise it would
+// keep undoing a downgrade that is needed.
 func TestProxyThatDisconnectsAtKillStaysUsable(t *testing.T) {
 	var lost atomic.Bool
 	so := scripted.Options{
@@ -158,7 +161,7 @@ func TestProxyThatDisconnectsAtKillStaysUsable(t *testing.T) {
 			return scripted.Action{DropBefore: req.Verb() == "CLIENT" && req.Token() == "KILL"}
 		},
 		Script: func(*scripted.ServerConn, scripted.Request) scripted.Action {
-			return scripted.Action{Mute: !lost.Swap(true)} // the timeout calls for a fence
+			return scripted.Action{Mute: !lost.Swap(true)} // the first command times out, which triggers a fence
 		},
 	}
 	bubble(t, so, Options{}, func(t *testing.T, r *rig) {

@@ -11,7 +11,7 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// user is a hash; the tags are those that go-redis reads.
+// user is stored as a hash. Its struct tags are the same as for go-redis.
 type user struct {
 	Name  string    `redis:"name"`
 	Since time.Time `redis:"since"`
@@ -36,7 +36,8 @@ func ExampleAsk() {
 	}
 }
 
-// Several at once: in one piece and all or none, or each for itself.
+// Send several commands at once, either as an atomic transaction or as a batch of independent
+// commands.
 func ExampleClient_DoBatch() {
 	c, err := redis.New(redis.Options{Addr: "localhost:6379"})
 	if err != nil {
@@ -57,7 +58,7 @@ func ExampleClient_DoBatch() {
 
 var errBusy = errors.New("another one has the lock")
 
-// unlock frees a lock if it is still ours.
+// unlock releases a lock if the caller still owns it.
 var unlock = redis.NewScript(`return redis.call("GET", KEYS[1]) == ARGV[1] and redis.call("DEL", KEYS[1])`)
 
 func ExampleClient_SetNX_lock() {
@@ -72,7 +73,7 @@ func ExampleClient_SetNX_lock() {
 		err = errBusy
 	}
 	if err != nil {
-		log.Fatal(err) // fdengine.MaybeExecuted: it may be taken, until it expires
+		log.Fatal(err) // with fdengine.MaybeExecuted, the lock may be held until it expires
 	}
 	defer c.RunScript(ctx, unlock, []string{"lock"}, "me")
 	fmt.Println("working")
@@ -89,12 +90,13 @@ func name(ctx context.Context, c *redis.Client, id string) (string, error) {
 		return name, nil
 	}
 	if name, err = fromDatabase(ctx, id); err == nil {
-		_ = c.Do(ctx, redis.SetEX("name:"+id, name, time.Minute).FailFast()) // else the next one asks again
+		_ = c.Do(ctx, redis.SetEX("name:"+id, name, time.Minute).FailFast()) // a failure only costs another miss
 	}
 	return name, err
 }
 
-// cachedName asks the cache first; where that has nothing, or cannot be reached now, the database answers.
+// cachedName reads a name from the cache, and falls back to the database on a miss or if the cache
+// is unreachable.
 func cachedName(ctx context.Context, c *redis.Client, id string) (string, error) {
 	cache := c.With(redis.CallOptions{FailFast: true, Timeout: 50 * time.Millisecond})
 	name, err := cache.Get(ctx, "name:"+id)
@@ -107,8 +109,8 @@ func cachedName(ctx context.Context, c *redis.Client, id string) (string, error)
 	return name, err
 }
 
-// rename changes the database first. What the cache had is deleted, and not overwritten: of two who rename
-// at the same time the slower one would win there.
+// rename updates the database and then deletes the cached name. It does not overwrite the cached
+// name, because with two concurrent renames the slower one could leave a stale value.
 func rename(ctx context.Context, c *redis.Client, id, name string) error {
 	if err := toDatabase(ctx, id, name); err != nil {
 		return err
@@ -117,7 +119,7 @@ func rename(ctx context.Context, c *redis.Client, id, name string) error {
 	return err
 }
 
-// A cache beside a database.
+// Use Redis as a cache in front of a database.
 func ExampleCallOptions() {
 	c, err := redis.New(redis.Options{Addr: "localhost:6379"})
 	if err != nil {
@@ -130,7 +132,7 @@ func ExampleCallOptions() {
 	fmt.Println(rename(ctx, c, "1", "Bea"))
 }
 
-// logged stands for an exporter of metrics.
+// logged is an Observer that logs each sample, in place of a real metrics exporter.
 type logged struct{}
 
 func (logged) Observe(e fdengine.Event) {
@@ -139,7 +141,8 @@ func (logged) Observe(e fdengine.Event) {
 	}
 }
 
-// Events of all commands. Module contrib/prometheus has an Observer that makes histograms of them.
+// An Observer receives events for all commands. The module contrib/prometheus has an Observer that
+// builds histograms from them.
 func ExampleOptions_observer() {
 	c, err := redis.New(redis.Options{Addr: "localhost:6379", Engine: fdengine.Options{Observer: logged{}}})
 	if err != nil {

@@ -17,7 +17,7 @@ import (
 
 var atomically = redis.NewScript(`return redis.call("INCRBY", KEYS[1], ARGV[1])`)
 
-// What docs/MIGRATING.md says to write, on a server.
+// This test runs the calls that docs/MIGRATING.md recommends against a real server.
 func TestWhatReplacesTheCallsOfOtherClientsWorks(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
@@ -93,7 +93,8 @@ func ExampleClient_WithCache() {
 	fmt.Printf("%+v\n", c.Stats().Cache)
 }
 
-// The client follows the primary.
+// The client follows the primary across failovers, given a list of servers, Sentinels or cluster
+// nodes.
 func ExampleNew_failover() {
 	several := redis.Options{Addrs: []string{"10.0.0.1:6379", "10.0.0.2:6379"}} // a primary and its replicas
 	sentinels := redis.Options{Addrs: []string{"10.0.0.1:26379", "10.0.0.2:26379"}, MasterName: "main"}
@@ -104,7 +105,7 @@ func ExampleNew_failover() {
 		}
 		defer c.Close()
 	}
-	nodes := redis.Options{Addrs: []string{"10.0.0.1:7000", "10.0.0.2:7000"}} // some of the cluster
+	nodes := redis.Options{Addrs: []string{"10.0.0.1:7000", "10.0.0.2:7000"}} // any subset of the cluster's nodes
 	c, err := redis.NewCluster(nodes)
 	if err != nil {
 		log.Fatal(err)

@@ -12,7 +12,7 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// A slow-command log. It also reports blocking commands, and Watch with its callback.
+// Log slow calls. This includes blocking commands, and Watch, whose duration covers its callback.
 func ExampleClient_WithInterceptors_slowLog() {
 	c, err := redis.New(redis.Options{Addr: "localhost:6379"})
 	if err != nil {
@@ -30,7 +30,8 @@ func ExampleClient_WithInterceptors_slowLog() {
 	fmt.Println(c.Incr(context.Background(), "visits"))
 }
 
-// keyPrefix prefixes every key, and refuses the commands that select keys in another way.
+// keyPrefix returns an interceptor that prefixes every key. It refuses commands such as KEYS, which
+// can reach keys without naming them.
 func keyPrefix(prefix string) redis.Interceptor {
 	return redis.Interceptor{
 		Key: func(_ context.Context, key string) string { return prefix + key },
@@ -46,9 +47,9 @@ func keyPrefix(prefix string) redis.Interceptor {
 	}
 }
 
-// A key prefix. It does not apply to channels, patterns or keys that a script builds itself, and
-// replies that name a key, such as that of BLPop, include it. In a cluster it must not contain braces,
-// or it would replace the hash tags of the keys.
+// Add a prefix to every key. The prefix does not apply to channels, patterns or keys that a script
+// builds itself. Replies that name a key, such as that of BLPop, include the prefix. In a cluster
+// the prefix must not contain braces, or it would replace the hash tags of the keys.
 func ExampleClient_WithInterceptors_keyPrefix() {
 	c, err := redis.New(redis.Options{Addr: "localhost:6379"})
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// A stream of commands of any length: here one for each line of the standard input.
+// SubmitAll sends a sequence of commands of any length, here one for each line of standard input.
 func ExampleClient_submitAll() {
 	c, err := redis.New(redis.Options{Addr: "localhost:6379"})
 	if err != nil {
@@ -29,8 +29,8 @@ func ExampleClient_submitAll() {
 	}
 }
 
-// If the first command fails with its connection while the second is still queued, the second is not
-// sent. Outside a Stream it would be sent on the next connection.
+// If the first command fails because its connection is lost while the second is still queued, the
+// second is not sent. Outside a Stream it would be sent on the next connection.
 func ExampleClient_Stream() {
 	c, err := redis.New(redis.Options{Addr: "localhost:6379"})
 	if err != nil {
@@ -68,7 +68,8 @@ func ExampleClient_Lend() {
 	fmt.Println(redis.Ask(ctx, own, redis.NewCmd("DBSIZE"), (*redis.Cmd).Int64))
 }
 
-// take takes n from a stock if there is enough, else nothing.
+// take subtracts ARGV[1] from a stock counter. If the stock is too low, it changes nothing and
+// returns -1.
 var take = redis.NewScript(`
 	if tonumber(redis.call("GET", KEYS[1]) or 0) < tonumber(ARGV[1]) then return -1 end
 	return redis.call("DECRBY", KEYS[1], ARGV[1])`)
@@ -81,7 +82,7 @@ func ExampleClient_RunScript_stock() {
 	defer c.Close()
 	reply, err := c.RunScript(context.Background(), take, []string{"stock"}, 2)
 	if err != nil {
-		log.Fatal(err) // fdengine.FateOf(err) says whether it may have been taken
+		log.Fatal(err) // fdengine.FateOf(err) reports whether the script may have run
 	}
 	fmt.Println(reply.Int64())
 }

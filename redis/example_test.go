@@ -24,7 +24,7 @@ func Example() {
 	defer c.Close()
 	ctx := context.Background()
 	if err := c.Do(ctx, redis.RPush("jobs", "resize a.jpg")); err != nil {
-		log.Fatal(err) // fdengine.FateOf(err) says whether it may have been pushed
+		log.Fatal(err) // fdengine.FateOf(err) reports whether the job may have been pushed
 	}
 	text, err := redis.Ask(ctx, c, redis.Get("greeting"), (*redis.Cmd).Text)
 	if errors.Is(err, redis.Nil) {
@@ -82,7 +82,7 @@ func ExampleClient_Submit() {
 	all.Wait()
 }
 
-// The functions are there on whichever server is the primary now.
+// OnConnect loads a function library on every new connection, so the current primary always has it.
 func ExampleOptions_onConnect() {
 	const library = "#!lua name=mine\nredis.register_function('hello', function() return 'hello' end)"
 	c, err := redis.New(redis.Options{

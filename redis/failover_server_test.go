@@ -15,7 +15,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// kinds are the ways to use a key, each a write.
+// kinds lists the ways to write to a key: as a command, a transaction, a script and so on.
 var kinds = map[string]func(ctx context.Context, c *Client, key string) error{
 	"a command": func(ctx context.Context, c *Client, key string) error { return c.Do(ctx, Incr(key+"do")) },
 	"several keys": func(ctx context.Context, c *Client, key string) error {
@@ -38,8 +38,8 @@ var kinds = map[string]func(ctx context.Context, c *Client, key string) error{
 	"a stream": func(ctx context.Context, c *Client, key string) error { return c.Stream().Do(ctx, Incr(key+"stream")) },
 }
 
-// useAll uses key in all ways at once until stop is called, which waits until each has worked ten times more, and
-// returns the errors that there were before.
+// useAll writes to key concurrently in every way listed in kinds. stop waits until each way has
+// succeeded ten more times in a row, and returns all errors by the name of the way.
 func useAll(t *testing.T, c *Client, key string) (stop func() map[string][]error) {
 	ctx, cancel := context.WithTimeout(bg, time.Minute)
 	var all sync.WaitGroup
@@ -71,8 +71,8 @@ func useAll(t *testing.T, c *Client, key string) (stop func() map[string][]error
 	}
 }
 
-// Clients went on with the old master after a failover: some for a minute, until their map was loaded again, some for
-// ever, and some only for transactions or for commands of several keys. Sharded subscriptions fell silent.
+// After a failover or a slot migration, every kind of call must move to the new master without
+// waiting for the periodic refresh of the slot map. So must sharded subscriptions.
 func TestAClientOfAClusterFollowsItsShardsWhateverItIsUsedFor(t *testing.T) {
 	t.Parallel()
 	nodes, c := startCluster(t, "--cluster-node-timeout", "2000")
@@ -130,7 +130,8 @@ func TestAClientOfAClusterFollowsItsShardsWhateverItIsUsedFor(t *testing.T) {
 	})
 }
 
-// hears checks that a sharded channel is heard again, and that the gap was told, with its cause.
+// hears checks that sub reports a gap and then receives messages on the sharded channel again. It
+// closes sub and returns the cause of the gap.
 func hears(t *testing.T, c *Client, sub *Subscription, channel string) (cause error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(bg, 20*time.Second)
@@ -156,7 +157,8 @@ func hears(t *testing.T, c *Client, sub *Subscription, channel string) (cause er
 	return cause
 }
 
-// The one event that names the new master was missed, and the client had a replica for ever.
+// The client must find the new master even if it misses the single Sentinel event that announces
+// it.
 func TestAClientOfSentinelsFollowsTheirMaster(t *testing.T) {
 	t.Parallel()
 	skipOnCluster(t, ownTopology)
@@ -190,13 +192,14 @@ func TestAClientOfSentinelsFollowsTheirMaster(t *testing.T) {
 	require.ErrorContains(t, err, "nobody")
 }
 
-// After a planned failover the old primary takes writes for seconds more, until a Sentinel makes it a replica. All of
-// them are lost, and a client that only asked the Sentinels from time to time went on with them.
+// After a planned failover, the old primary accepts writes for several seconds, until a Sentinel
+// makes it a replica. Those writes are lost, so the client must switch as soon as the Sentinels
+// name the new primary.
 func TestAPlannedFailoverIsFollowedWhenTheSentinelsNameTheNewPrimary(t *testing.T) {
 	t.Parallel()
 	skipOnCluster(t, ownTopology)
 	s := testserver.StartSentinel(t)
-	for _, n := range s.Sentinels { // the defaults, with which the old primary goes on for 8 s
+	for _, n := range s.Sentinels { // restore the default periods, with which the old primary accepts writes for 8 s
 		if since7() {
 			n.Text("SENTINEL", "DEBUG", "PUBLISH-PERIOD", "2000", "INFO-PERIOD", "10000")
 		}

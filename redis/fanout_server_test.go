@@ -236,7 +236,7 @@ func TestMSETEXNeverWritesToTheWrongNode(t *testing.T) {
 	nodes.MoveSlots(slot, slot, from, to)
 	for way, send := range ways {
 		err := send(clients[way], NewCmd("MSETEX", 1, "a", way+" again"))
-		if err != nil && (way == "Stream" || way == "Watch") { // these follow no redirect
+		if err != nil && (way == "Stream" || way == "Watch") { // Stream and Watch do not follow redirects
 			require.Equal(t, "MOVED", codeOf(err))
 		} else {
 			require.NoError(t, err, way)

@@ -14,8 +14,9 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// A watched key that was not there led all of fn to the master that imports the slot. That did not have the other keys
-// yet: they were read as nothing, and written anew beside the old ones.
+// During a migration, a missing watched key draws an ASK to the importing master. The transaction
+// must not run there: keys that have not migrated yet would read as missing, and writes would
+// duplicate them.
 func TestAWatchedTransactionFindsTheKeysOfItsSlotThatHaveNotMovedYet(t *testing.T) {
 	t.Parallel()
 	nodes, c := startCluster(t)
@@ -26,7 +27,7 @@ func TestAWatchedTransactionFindsTheKeysOfItsSlotThatHaveNotMovedYet(t *testing.
 	go func() {
 		done <- c.Watch(bg, func(tx *Conn) error { return tx.Do(bg, NewTx(NewCmd("INCRBY", "{a}balance", 10))) }, "{a}lock")
 	}()
-	pollUntil(t, func() bool { // it comes back to the source after an ASK
+	pollUntil(t, func() bool { // wait until Watch has retried on the source after an ASK
 		return len(done) > 0 || counterOf(source, "errorstats", "errorstat_ASK:count") >= 2
 	})
 	finish()
@@ -36,8 +37,8 @@ func TestAWatchedTransactionFindsTheKeysOfItsSlotThatHaveNotMovedYet(t *testing.
 	require.EqualValues(t, 110, n)
 }
 
-// Such a server keeps the connection in the transaction: all that others wrote there from then on was answered QUEUED,
-// which counted as success, and never ran.
+// Without EXEC, the connection stays inside MULTI. If it were kept, other callers' commands would
+// be answered with QUEUED, appear to succeed, and never run.
 func TestATransactionThatCannotEndDoesNotTakeInTheCommandsOfOthers(t *testing.T) {
 	t.Parallel()
 	skipOnCluster(t, "its client does not connect to a server without EXEC")
@@ -48,8 +49,8 @@ func TestATransactionThatCannotEndDoesNotTakeInTheCommandsOfOthers(t *testing.T)
 	require.Equal(t, "1", s.Text("GET", "b"))
 }
 
-// RediSearch and RedisTimeSeries ask the other masters meanwhile, and refuse that inside MULTI: "Cannot perform
-// `FT.SEARCH`: Cannot block".
+// In a cluster, RediSearch and RedisTimeSeries commands query the other masters. Inside MULTI they
+// fail with "Cannot perform `FT.SEARCH`: Cannot block".
 func TestACommandOfAModuleIsNoTransactionInACluster(t *testing.T) {
 	sent := wrapForCluster(NewCmd("FT.SEARCH", "index", "*"))
 	request, err := sent.AppendRequest(nil)
@@ -57,7 +58,8 @@ func TestACommandOfAModuleIsNoTransactionInACluster(t *testing.T) {
 	require.NotContains(t, string(request), "MULTI")
 }
 
-// The masters are in the order of their slots, which the cursor counted by: it went on at another master.
+// Masters are ordered by slot, so a migration can reorder them. A scan cursor must keep referring
+// to the same master.
 func TestAScanGoesOnAtItsMasterWhenTheOrderOfTheMastersChanges(t *testing.T) {
 	t.Parallel()
 	nodes, c := startCluster(t)
@@ -84,7 +86,8 @@ func TestAScanGoesOnAtItsMasterWhenTheOrderOfTheMastersChanges(t *testing.T) {
 	require.Empty(t, missing)
 }
 
-// Of a key that is not there the old master has nothing to tell when another one gets the slot, and then the key.
+// After a slot has moved, the old master sends no invalidation when a key that was cached as
+// missing is created on the new master.
 func TestACachedNothingEndsSoonAfterItsSlotHasMoved(t *testing.T) {
 	t.Parallel()
 	nodes, _ := startCluster(t)
@@ -103,7 +106,8 @@ func TestACachedNothingEndsSoonAfterItsSlotHasMoved(t *testing.T) {
 	}
 }
 
-// It panicked on the caller's goroutine, where one server's client returns an error.
+// For an invalid argument, a cluster client must return an error as a standalone client does, and
+// not panic.
 func TestAnArgumentThatCannotBeSentIsAnErrorInAClusterToo(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{Cluster: true})
@@ -117,7 +121,8 @@ func TestAnArgumentThatCannotBeSentIsAnErrorInAClusterToo(t *testing.T) {
 	}
 }
 
-// What was added to the Cmd was written over the next request in the buffer.
+// A Cmd made from a parsed request must not append its new arguments over the next request in the
+// buffer.
 func TestACommandMadeOfARequestLeavesTheNextRequestAlone(t *testing.T) {
 	buf := []byte("*2\r\n$3\r\nGET\r\n$1\r\na\r\n*2\r\n$3\r\nGET\r\n$1\r\nb\r\n")
 	first, n, err := ParseRequest(buf)
@@ -129,7 +134,7 @@ func TestACommandMadeOfARequestLeavesTheNextRequestAlone(t *testing.T) {
 	require.Equal(t, "b", string(key))
 }
 
-// It waited for the whole dial timeout, however short an outage may be.
+// The wait for a dedicated connection is bounded by MaxOutage, even if DialTimeout is longer.
 func TestAConnectionOfItsOwnIsWaitedForAsLongAsAnOutageMayLast(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})

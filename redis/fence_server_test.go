@@ -13,7 +13,8 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/dial"
 )
 
-// A balancer can end the client's side of a connection and still deliver its requests.
+// A load balancer can close the client's side of a connection and still deliver its requests to the
+// server.
 func TestFenceAfterPeerClose(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]func(*relay.Link){
@@ -46,7 +47,8 @@ func TestFenceAfterPeerClose(t *testing.T) {
 	}
 }
 
-// A restarted server reuses ids, so an id without an address may be another client's by now.
+// A restarted server reuses client ids, so a fence by id without an address could kill another
+// client.
 func TestNoFenceByIDAloneAfterReset(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})

@@ -9,7 +9,8 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 )
 
-// fills make a Cmd that is used again another command, with what they must put on the wire.
+// fills maps an expected request to a function that resets a used Cmd and builds that request in
+// it.
 var fills = map[string]func(c *Cmd){
 	"GET k":        func(c *Cmd) { c.Reset("GET").Arg("k") },
 	"INCRBY k -90": func(c *Cmd) { c.Reset("INCRBY").Arg("k").ArgInt(-90) },

@@ -85,7 +85,8 @@ func TestFireDoesNotWaitForRoom(t *testing.T) {
 	})
 }
 
-// An idle client does not redial, so its last failure says nothing about the server now.
+// An idle client does not redial, so its last dial failure may be out of date and must not make
+// Fire drop commands.
 func TestFireLosesNothingOfABurstLongAfterAnOutage(t *testing.T) {
 	var up atomic.Pointer[rig]
 	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {

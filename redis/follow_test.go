@@ -16,7 +16,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// Each caller that queued for a connection started a MaxOutage of its own.
+// Callers that queue for a dedicated connection must all fail after one MaxOutage, not each after a
+// further one.
 func TestMaxOutageBoundsQueuedDedicatedCalls(t *testing.T) {
 	o := Options{Blocking: 1, Lent: 1, DialFunc: func(context.Context, string, string) (net.Conn, error) { return nil, syscall.ECONNREFUSED }}
 	o.Engine.MaxOutage = 100 * time.Millisecond
@@ -36,7 +37,8 @@ func TestMaxOutageBoundsQueuedDedicatedCalls(t *testing.T) {
 	})
 }
 
-// A script's own error was taken for the server's refusal, and the script ran again.
+// If an error returned by the script were mistaken for a refusal by the server, the script would
+// run twice.
 func TestBlockingDoesNotRetryAScriptThatImitatesARefusal(t *testing.T) {
 	topologyTest(t)
 	s := testserver.StartRedis(t, testserver.RedisOptions{})

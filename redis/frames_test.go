@@ -46,7 +46,7 @@ func TestPushesGoToTheHandlerAndNeverToACommand(t *testing.T) {
 		}
 	}}
 	bubble(t, scripted.Options{Script: func(c *scripted.ServerConn, req scripted.Request) scripted.Action {
-		return scripted.Action{PushBefore: []byte(push), PushAfter: []byte(push + push)} // glued to the reply
+		return scripted.Action{PushBefore: []byte(push), PushAfter: []byte(push + push)} // sent together with the reply
 	}}, o, func(t *testing.T, r *rig) {
 		var cmds []*Cmd
 		for i := range 50 {
@@ -58,7 +58,7 @@ func TestPushesGoToTheHandlerAndNeverToACommand(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, fmt.Sprintf("t%d", i), got)
 		}
-		r.server.Conn(0).Push([]byte(push)) // alone, while idle
+		r.server.Conn(0).Push([]byte(push)) // a push without a reply, on an idle connection
 		require.NoError(t, r.Do(context.Background(), Echo("last")))
 		synctest.Wait()
 		require.EqualValues(t, 50*3+1+3, pushes.Load())

@@ -17,8 +17,8 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/dial"
 )
 
-// FuzzParseURL holds the reader of URLs to: no panic; what it accepts is valid and prints without its password; an
-// error quotes no password either.
+// FuzzParseURL checks that ParseURL never panics, that the options it returns are valid, and that
+// neither their String nor an error reveals the password.
 func FuzzParseURL(f *testing.F) {
 	for _, s := range []string{
 		"redis://localhost:6379/0?client_name=jobs", "rediss://user:s3cr3t-word@h/1?skip_verify=true", "unix://:s3cr3t-word@/tmp/sock?db=2",
@@ -52,11 +52,13 @@ func FuzzParseURL(f *testing.F) {
 	})
 }
 
-// known are the words of the errors themselves, which a fuzzer finds out to use as a password.
+// known is the fixed text of ParseURL's errors. A fuzzed password that occurs in this text is not a
+// leak.
 var known = "redis: URL must have // after its scheme and no #fragment; write a # in a password as %23; unknown parameter; known are " + strings.Join(slices.Sorted(maps.Keys(parameters)), ", ")
 
-// FuzzReply holds what reads replies to: no panic on anything that a Scanner lets through, an error reply is one for
-// everybody, and a frame that was decoded is not needed any more.
+// FuzzReply checks that reply decoding never panics on a frame that the Scanner accepts, that the
+// protocol and Cmd agree on which replies are errors, and that a Cmd keeps no reference to a
+// decoded frame.
 func FuzzReply(f *testing.F) {
 	for _, s := range []string{
 		"$5\r\nhello\r\n", "-MOVED 3999 127.0.0.1:6381\r\n", "-ASK 1 :1\r\n", "-ERR MOVED\r\n", "-\r\n", "!9\r\nMOVED a b\r\n", "*2\r\n+a\r\n*0\r\n", "%1\r\n+k\r\n-ERR in\r\n", "_\r\n", "*-1\r\n",
@@ -118,8 +120,8 @@ func checkReply(t *testing.T, p *protocol, frame []byte, kind fdengine.Kind) {
 	_ = dial.Elements(frame)
 }
 
-// checkTx reads four frames as the answer of a transaction of two commands. One that is no success names an error for
-// each command, or results for all.
+// checkTx decodes four frames as the reply to a transaction of two commands. If that succeeds,
+// every command must have a reply.
 func checkTx(t *testing.T, frames [][]byte) {
 	var all []byte
 	for _, f := range frames {
@@ -134,7 +136,8 @@ func checkTx(t *testing.T, frames [][]byte) {
 	}
 }
 
-// FuzzHandshake holds the handshake to: no panic, an end, and a Session only from an id that was given.
+// FuzzHandshake checks that the handshake terminates without a panic, succeeds only after a PONG,
+// and does not reveal the password in its errors.
 func FuzzHandshake(f *testing.F) {
 	for _, s := range []string{
 		"%1\r\n+server\r\n+redis\r\n:7\r\n$12\r\nid=7 addr=a:\r\n+PONG\r\n", "-ERR unknown command\r\n:1\r\n+x\r\n+PONG\r\n:1\r\n-ERR unknown\r\n+PONG\r\n", "-NOPROTO x\r\n",

@@ -20,10 +20,11 @@ import (
 
 var update = flag.Bool("update", false, "write testdata/refusals*.golden from what the server says")
 
-// provoked are ways to make a real server refuse a command: what is done before, and the command.
+// provoked lists commands that a real server refuses, each with its setup commands and the expected
+// verdict.
 var provoked = []struct {
 	name   string
-	before []string // one command per line, undone by a restart
+	before []string // setup commands, run on a fresh server
 	cmd    string
 	v      fdengine.Verdict
 }{
@@ -48,8 +49,8 @@ var provoked = []struct {
 	{"not a database", nil, "SELECT 99", fdengine.Verdict{}},
 }
 
-// Fixtures of a shape that no server sends once passed every test. These are recorded from a real one, and
-// compared with it each time.
+// The refusals are recorded from a real server and compared with it on every run, so that the
+// fixtures cannot differ from real replies.
 func TestTheRefusalsOfARealServerAreThoseRecordedAndHaveTheirVerdict(t *testing.T) {
 	t.Parallel()
 	checkRefusals(t)

@@ -13,7 +13,8 @@ import (
 
 func message(i int) Message { return Message{Channel: "c", Payload: []byte(fmt.Sprint(i))} }
 
-// received takes n messages out of b as text: payloads, and what is missing.
+// received takes n messages from b and returns each as text: its payload, or a description of the
+// gap.
 func received(t *testing.T, b *inbox, n int) (out []string) {
 	for range n {
 		m, err := b.receive(context.Background())

@@ -11,7 +11,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// A line end in a word was a second request to the server: in keys and values, in what authenticates, in names.
+// A CRLF in a key, value, credential or name must not inject a second request.
 func TestALineEndInAnyWordIsDataAndNoRequestToARealServer(t *testing.T) {
 	t.Parallel()
 	const evil = "x\r\nFLUSHALL\r\n*1\r\n$8\r\nFLUSHALL\r\n"
@@ -46,7 +46,7 @@ func TestALineEndInAnyWordIsDataAndNoRequestToARealServer(t *testing.T) {
 		require.Equal(t, evil, m.Channel)
 		require.Equal(t, evil, string(m.Payload))
 		require.NoError(t, sub.Close())
-		// Not even as the name of a command.
+		// A CRLF in the command name must not inject a request either.
 		require.Equal(t, "ERR", codeOf(c.Do(ctx, raw{NewCmd(evil, evil)})))
 		require.Error(t, c.Do(ctx, NewCmd(evil)))
 

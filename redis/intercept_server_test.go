@@ -43,12 +43,12 @@ func (l *callLog) interceptor() Interceptor {
 	}
 }
 
-// interceptedPath is one way to call a client. It leaves exactly the key "k" on the servers, or "k1" to
-// "k3", which are on three shards.
+// interceptedPath is one way to call a client. Its run function leaves on the servers either only
+// the key "k", or only the keys "k1" to "k3", which are on three shards.
 type interceptedPath struct {
 	name  string
 	calls string // a regular expression for the names of its calls, joined by commas
-	seed  string // a command for the plain client first
+	seed  string // a setup command, run first without interceptors
 	run   func(t *testing.T, c *Client) error
 }
 
@@ -85,7 +85,7 @@ func interceptedPaths() []interceptedPath {
 	type T = *testing.T
 	fill := func(p *Pipeline) error { p.Incr("k"); p.Incr("k"); return nil }
 	script := func() *Script { return NewScript("return redis.call('INCR', KEYS[1]) -- " + rand.Text()) }
-	twice := func(t T, c *Client, s *Script) error { // first the fallback, then the digest
+	twice := func(t T, c *Client, s *Script) error { // the first run falls back to EVAL, the second uses EVALSHA
 		return cmp.Or(second(c.RunScript(bg, s, []string{"k"})), second(c.RunScript(bg, s, []string{"k"})))
 	}
 	return []interceptedPath{
@@ -103,7 +103,7 @@ func interceptedPaths() []interceptedPath {
 		{"Tx", "MULTI", "", func(t T, c *Client) error { return c.Do(bg, NewTx(Incr("k"), Get("k"))) }},
 		{"Watch", "WATCH,INCR,MULTI INCR", "", func(t T, c *Client) error {
 			err := c.Watch(bg, func(tx *Conn) error { return cmp.Or(second(c.Incr(bg, "k")), tx.TxPipelined(bg, fill)) }, "k")
-			if errors.Is(err, ErrTxAborted) { // it watched the key that was written
+			if errors.Is(err, ErrTxAborted) { // the abort shows that WATCH and INCR used the same key
 				return nil
 			}
 			return cmp.Or(err, errors.New("not aborted"))
@@ -167,7 +167,7 @@ func interceptedPaths() []interceptedPath {
 		{"MasterOf", "INCR", "", func(t T, c *Client) error {
 			master := c.MasterOf([]byte("k"))
 			require.Contains(t, pointers(c.Masters()), pointers([]*Client{master})[0])
-			return onLent(master, func(conn *Conn) error { return conn.Do(bg, Incr("k")) }) // which follows no redirect
+			return onLent(master, func(conn *Conn) error { return conn.Do(bg, Incr("k")) }) // a lent connection follows no redirect
 		}},
 		{"subscription", "SUBSCRIBE,PSUBSCRIBE,PUBLISH", "SET p:k v", func(t T, c *Client) error {
 			s, err := c.Subscribe(bg, "news")
@@ -215,7 +215,8 @@ func pointers(clients []*Client) (all []string) {
 	return all
 }
 
-// eachDeployment runs test on a primary with a replica, and on a cluster. open makes a client.
+// eachDeployment runs test on a primary with a replica, and on a cluster. The test gets the
+// masters, and a function open that creates a client.
 func eachDeployment(t *testing.T, test func(t *testing.T, masters []*testserver.Redis, open func(Options) *Client)) {
 	skipOnCluster(t, ownTopology)
 	t.Parallel()
@@ -245,7 +246,8 @@ func eachDeployment(t *testing.T, test func(t *testing.T, masters []*testserver.
 	})
 }
 
-// storedKeys asks the servers for their keys, and counts the lanes of producers apart.
+// storedKeys returns the sorted keys of all masters. The keys of producer lanes are left out and
+// only counted.
 func storedKeys(t *testing.T, masters []*testserver.Redis) (keys []string, lanes int) {
 	for _, m := range masters {
 		all, err := m.Do("KEYS", "*")
@@ -302,7 +304,7 @@ func TestInterceptorsRunOnceOnEveryPath(t *testing.T) {
 			reset("SET p:k old")
 			hot := plain.WithInterceptors(prefixing("p:")).WithCache(time.Hour)
 			hits := plain.Stats().Cache.Hits
-			pollUntil(t, func() bool { // the invalidations of reset may still arrive
+			pollUntil(t, func() bool { // invalidations caused by reset may still arrive
 				require.NoError(t, equal(t, "old")(hot.Get(bg, "k")))
 				return plain.Stats().Cache.Hits > hits
 			})
@@ -335,7 +337,7 @@ func TestInterceptorsRunOnceOnEveryPath(t *testing.T) {
 			}
 			done := make(chan error, 1)
 			go func() { done <- p.Exec(bg) }()
-			pollUntil(t, func() bool { return plain.Stats().Engine.InFlightCommands >= 500 }) // before any reply
+			pollUntil(t, func() bool { return plain.Stats().Engine.InFlightCommands >= 500 }) // all 500 are sent before any reply
 			for _, m := range masters {
 				m.Text("CLIENT", "UNPAUSE")
 			}

@@ -142,7 +142,7 @@ func TestAfterReadsRepliesAndSubmittedArguments(t *testing.T) {
 	want := string(value)
 	s.Stop()
 	require.NoError(t, c.Submit(bg, Set("k", value), done))
-	clear(value) // the caller may reuse it now
+	clear(value) // the caller may reuse value once Submit has returned
 	s.Cont()
 	require.Equal(t, "SET k "+want+" = OK", <-seen)
 	<-done.done
@@ -183,7 +183,7 @@ func TestObservedSubmitDoesNotWaitForLookup(t *testing.T) {
 	})
 }
 
-// unreachable runs f in a bubble with a client whose dials fail.
+// unreachable runs f in a synctest bubble with a client whose dials fail.
 func unreachable(t *testing.T, f func(*testing.T, *Client)) {
 	synctest.Test(t, func(t *testing.T) {
 		c, err := New(Options{Addr: "server:1", DialFunc: func(context.Context, string, string) (net.Conn, error) { return nil, errors.New("down") }})
@@ -196,7 +196,8 @@ func unreachable(t *testing.T, f func(*testing.T, *Client)) {
 	})
 }
 
-// Calls whose commands are equal, or not comparable, must not clear each other's refusal.
+// Concurrent calls on a Stream must each get their own refusal, even if their commands are equal or
+// not comparable.
 func TestStreamRefusesConcurrentEqualCommands(t *testing.T) {
 	type uncomparable struct {
 		fdengine.Command

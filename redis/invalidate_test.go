@@ -14,7 +14,8 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// latePushes withholds push frames until the next reply: the longest delay that keeps their order.
+// latePushes is a connection that withholds push frames until the next reply arrives. That is the
+// longest delay that preserves the order of frames.
 type latePushes struct {
 	net.Conn
 	scan           *resp.Scanner

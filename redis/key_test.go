@@ -13,7 +13,7 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/command"
 )
 
-// keyOf is the key of a command; "-" when it has none.
+// keyOf returns the key of a command, or "-" if it has none.
 func keyOf(c interface{ Key() ([]byte, bool) }) string {
 	if key, ok := c.Key(); ok {
 		return string(key)
@@ -21,7 +21,8 @@ func keyOf(c interface{ Key() ([]byte, bool) }) string {
 	return "-"
 }
 
-// keySamples are commands whose keys are not where their arity alone puts them. Each is looked at by a real server.
+// keySamples are commands whose key positions do not follow from their arity alone. The tests
+// compare their keys with those that a real server finds.
 var keySamples = []string{
 	"EVAL return 0", "EVAL return 1 k", "EVAL return 2 k l m", "EVALSHA abc 1 k", "EVALSHA abc 0 k", "EVAL_RO return 1 k", "EVALSHA_RO abc 2 k l",
 	"EVAL return 00 k", "FCALL f 1 k", "FCALL f 0", "FCALL_RO f 2 k l",
@@ -39,7 +40,8 @@ var keySamples = []string{
 	"MSETEX 1 a v EX 60", "MSETEX 2 a v b w NX", "SORT k STORE a STORE b", "SORT k BY store LIMIT 0 1 GET store ALPHA", "BLPOP a b c 0",
 }
 
-// migrateKeys has an empty argument, which no line of words can show.
+// migrateKeys returns a MIGRATE command that ends with the given arguments. It has an empty
+// argument, so it cannot be written as a line of keySamples.
 func migrateKeys(behind ...any) *Cmd {
 	return NewCmd("MIGRATE", "h", 1, "", 0, 5, "AUTH2", "KEYS", "x").Args(behind...)
 }
@@ -62,10 +64,10 @@ func getKeys(t *testing.T, s *testserver.Witness, cmd *Cmd) (keys []string) {
 	return keys
 }
 
-// sampleCommands has at least one call of each command of the server.
+// sampleCommands returns at least one sample of each command of the server that takes arguments.
 func sampleCommands(t *testing.T, s *testserver.Redis) []*Cmd {
 	cmds := []*Cmd{NewCmd("MIGRATE", "h", 1, "", 0, 5, "KEYS", "k", "l")}
-	if testserver.RedisVersion().AtLeast(7, 0) { // 6.2 takes the password for the option
+	if testserver.RedisVersion().AtLeast(7, 0) { // 6.2 mistakes an AUTH argument "KEYS" for the KEYS option
 		cmds = append(cmds, migrateKeys("KEYS", "k", "l"), migrateKeys("AUTH", "KEYS", "KEYS", "k"))
 	}
 	sampled := map[string]bool{}
@@ -124,12 +126,13 @@ func TestTheKeysOfEveryCommandAreThoseThatTheServerFinds(t *testing.T) {
 	}
 }
 
-// A node without slots must refuse every command with a key. One that it runs needs a slotGuard.
+// A node without slots must refuse every command with a key. A command that such a node runs anyway
+// needs a slotGuard.
 func TestTheServerChecksTheSlotOfEveryUnguardedCommand(t *testing.T) {
 	t.Parallel()
 	w := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--cluster-enabled", "yes"}}).Witness()
 	for _, cmd := range sampleCommands(t, start(t, testserver.RedisOptions{})) {
-		if keyStrings(cmd.Keys()) == nil || slotGuard(cmd) != nil || cmd.Name() == "MIGRATE" { // which would dial
+		if keyStrings(cmd.Keys()) == nil || slotGuard(cmd) != nil || cmd.Name() == "MIGRATE" { // MIGRATE would dial its target
 			continue
 		}
 		words := strings.Fields(encoded(t, cmd.appendTo(nil))[0])

@@ -12,7 +12,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// Keyspace notifications are not broadcast, so a subscription received those of one master only.
+// Keyspace notifications are not broadcast in a cluster, so a subscription must connect to every
+// master.
 func TestKeyspaceEventsComeFromEveryMaster(t *testing.T) {
 	topologyTest(t)
 	nodes, client := stableCluster(t, "--notify-keyspace-events", "E$")
@@ -32,7 +33,8 @@ func TestKeyspaceEventsComeFromEveryMaster(t *testing.T) {
 			})
 		}, followLimit, 10*time.Millisecond)
 	}
-	// attempt reports false after a further gap: nodes may disagree on the topology for a moment.
+	// attempt writes keys and checks that both subscriptions receive each event once. It returns
+	// false if a subscription reports a gap, because nodes may briefly disagree on the topology.
 	seen := map[*Subscription]map[string]bool{byName: {}, byPattern: {}}
 	attempt := func(name string) bool {
 		want := []string{dedicatedTag + name}
@@ -73,7 +75,8 @@ func TestKeyspaceEventsComeFromEveryMaster(t *testing.T) {
 	}
 	round("start")
 
-	// The ordinary channel is served by the first shard, which keeps its master.
+	// Fail over the last shard. The channel "news" is served by the first shard, which keeps its
+	// master.
 	nodes.Failover(16383)
 	nodes.AwaitHealthy()
 	subscribed(1, nodes.Nodes[5])

@@ -12,7 +12,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// A client that did not read while its own write was stuck stood still together with the server.
+// A client that stops reading while its own write is blocked can deadlock with the server.
 func TestLargeRequestsAndRepliesPassEachOtherWithAndWithoutTLS(t *testing.T) {
 	// Not parallel: under the race detector, its large buffers stall the other tests.
 	s := start(t, testserver.RedisOptions{TLS: true})

@@ -15,7 +15,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// followLimit is below the periodic cluster refresh, so that cannot make a test pass.
+// followLimit is the time a client may take to follow a topology change. It is shorter than the
+// periodic cluster refresh, so that refresh cannot make a test pass.
 const followLimit = 20 * time.Second
 
 // topologyTest marks a test that starts its own servers and mostly waits for them.
@@ -55,8 +56,8 @@ func clientFactory(t *testing.T, build func(Options) (*Client, error), o Options
 // dedicatedTag is a hash tag in slot 0.
 const dedicatedTag = "{06S}"
 
-// holdDedicated opens each kind of dedicated connection to old, each on an otherwise idle client.
-// verify checks that all of them have moved to next or failed.
+// holdDedicated opens each kind of dedicated connection to the server old, each on an otherwise
+// idle client. verify checks that all of them have moved to the server next or have failed.
 func holdDedicated(t *testing.T, client func() *Client, old *testserver.Redis) (verify func(next *testserver.Redis)) {
 	const tag = dedicatedTag
 	require.Zero(t, cluster.Slot([]byte(tag)))
@@ -93,7 +94,7 @@ func holdDedicated(t *testing.T, client func() *Client, old *testserver.Redis) (
 
 	return func(next *testserver.Redis) {
 		defer time.AfterFunc(followLimit, cancel).Stop()
-		_ = raw.SetReadDeadline(time.Now().Add(followLimit)) // fails if it is closed already
+		_ = raw.SetReadDeadline(time.Now().Add(followLimit)) // fails if the connection is already closed
 		_, err := raw.Read(make([]byte, 1))
 		require.Error(t, err)
 		require.NotErrorIs(t, err, os.ErrDeadlineExceeded, "the raw connection stayed open")
@@ -130,7 +131,8 @@ func holdDedicated(t *testing.T, client func() *Client, old *testserver.Redis) (
 	}
 }
 
-// BLPOP stayed blocked on a halted master for ever: only the shared connection noticed failovers.
+// Dedicated connections must notice a failover without help from the shared connection. Otherwise a
+// BLPOP would block forever on a paused master.
 func TestDedicatedConnectionsFollowAListOfAddresses(t *testing.T) {
 	topologyTest(t)
 	for name, fault := range map[string]func(old, next *testserver.Redis){

@@ -21,7 +21,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// awaitBlocked returns when the server has n clients that block.
+// awaitBlocked waits until the server has exactly n blocked clients.
 func awaitBlocked(t *testing.T, s *testserver.Redis, n int) {
 	t.Helper()
 	w := s.Witness()
@@ -68,7 +68,7 @@ func TestCommandsThatBlockRunOnLentConnections(t *testing.T) {
 	}
 }
 
-// A pop that blocked on the shared connection kept everybody waiting.
+// A blocking pop must not use the shared connection, where it would delay all other commands.
 func TestABlockedPopKeepsNobodyWaiting(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
@@ -96,12 +96,13 @@ func TestABlockedPopKeepsNobodyWaiting(t *testing.T) {
 	require.Equal(t, []string{"jobs", "result of the worker that pops"}, got)
 }
 
-// The client gave up on a pop, the server did not, and what was pushed next went to nobody.
+// A canceled pop must also be canceled on the server, or it would consume the next job and lose it.
 func TestACancelledPopLosesNoJob(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	const lanes, rounds = 25, 8
-	// A process that gets no CPU for half a second would give connections up by the default.
+	// With the default CancelWait, a process that is stalled for half a second would close
+	// connections.
 	c := connect(t, Options{Addr: s.Addr(), CancelWait: 30 * time.Second})
 	do(t, c, Echo("connected"))
 	var first, late atomic.Int64
@@ -189,7 +190,7 @@ func TestWithoutTheRightToUnblockACancelledPopCutsItsConnection(t *testing.T) {
 	}
 }
 
-// A timeout that only forgets the command would leave it armed on the server.
+// A timeout must unblock the command on the server, not only return to the caller.
 func TestACommandsOwnTimeoutUnblocksItToo(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
@@ -325,7 +326,7 @@ func TestTheEndOfTheClientEndsWhatBlocks(t *testing.T) {
 	_, err = c.Lend(context.Background())
 	require.ErrorIs(t, err, fdengine.ErrClosed)
 
-	// Shutdown waits for it, as for any other command.
+	// Unlike Close, Shutdown waits for a blocking command to finish.
 	c = connect(t, Options{Addr: s.Addr()})
 	do(t, c, Echo("x"))
 	pop := split("BLPOP q 0")
@@ -378,7 +379,7 @@ func TestLentConnectionsAndSubscriptionsAreMadeLikeTheSharedOne(t *testing.T) {
 	}
 }
 
-// Sixteen workers that waited for jobs once kept every Watch waiting, in silence.
+// Workers in blocking commands must not use up the 16 connections that Watch can borrow by default.
 func TestWorkersThatWaitForJobsLeaveRoomForAllElse(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
@@ -435,7 +436,8 @@ func TestAWorkerWaitsForAServerThatComesBack(t *testing.T) {
 	require.NoError(t, <-out)
 }
 
-// An id means nothing to another server, where it may be a stranger's: the shared connection moves with a failover.
+// After a failover, the shared connection leads to another server, where the blocked connection's
+// id may belong to an unrelated client.
 func TestOnlyTheServerThatGaveAnIDIsAskedToUnblockIt(t *testing.T) {
 	t.Parallel()
 	old, successor := start(t, testserver.RedisOptions{}), start(t, testserver.RedisOptions{})
@@ -457,7 +459,8 @@ func TestOnlyTheServerThatGaveAnIDIsAskedToUnblockIt(t *testing.T) {
 	awaitBlocked(t, old, 0)
 }
 
-// What came between two commands of a held connection was taken for the reply to the second.
+// Data that arrives between two commands on a lent connection must not be taken as the reply to the
+// second command.
 func TestABorrowedConnectionThatSaysWhatNobodyAskedForTakesNoFurtherCommand(t *testing.T) {
 	server, addr, err := scripted.ListenTCP(scripted.Options{})
 	require.NoError(t, err)
@@ -468,7 +471,7 @@ func TestABorrowedConnectionThatSaysWhatNobodyAskedForTakesNoFurtherCommand(t *t
 	defer conn.Close()
 	require.NoError(t, conn.Do(context.Background(), Echo("a")))
 	server.Conn(0).Push([]byte("+stray\r\n"))
-	for conn.conn.Quiet() { // until it has arrived
+	for conn.conn.Quiet() { // wait until the stray reply has arrived
 		runtime.Gosched()
 	}
 	err = conn.Do(context.Background(), Incr("n"))

@@ -18,7 +18,8 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// Commands, blocking ones, lent connections and subscriptions each had an outage of their own to tell.
+// Shared commands, blocking commands, lent connections and subscriptions must together log an
+// outage only once.
 func TestAnOutageIsToldOnceHoweverAClientIsUsed(t *testing.T) {
 	var log lockedBuffer
 	var away atomic.Bool
@@ -62,7 +63,7 @@ func TestAnOutageIsToldOnceHoweverAClientIsUsed(t *testing.T) {
 						case <-stop:
 							return
 						case <-time.After(time.Second):
-							_ = work() // what becomes of it is the business of other tests
+							_ = work() // only the log is checked here
 						}
 					}
 				})
@@ -80,7 +81,7 @@ func TestAnOutageIsToldOnceHoweverAClientIsUsed(t *testing.T) {
 	require.Contains(t, lines[1], `level=INFO msg="connected to the server again" server=server client=shop after=`)
 }
 
-// A server that is there and does not serve can be connected to, and nobody was told.
+// A server that accepts connections but refuses commands must be logged as an outage too.
 func TestAServerThatRefusesToServeIsTold(t *testing.T) {
 	var log lockedBuffer
 	var replica atomic.Bool

@@ -25,7 +25,7 @@ func sized(short, full int) int {
 
 const ok = "+OK\r\n"
 
-// encoded is what a command puts on the wire, as words, one line per request.
+// encoded parses raw as requests, and returns each as a line of space-separated arguments.
 func encoded(t *testing.T, raw []byte) []string {
 	var out []string
 	for len(raw) > 0 {

@@ -15,7 +15,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// beginMove marks the slot of a key as being moved, and moves nothing yet: what is not there is asked for elsewhere.
+// beginMove marks the slot of key as migrating but moves no keys, so that commands for missing keys
+// get an ASK redirect. finish completes the migration.
 func beginMove(nodes *testserver.Cluster, key string) (finish func()) {
 	slot := int(cluster.Slot([]byte(key)))
 	return beginMoveTo(nodes, slot, nodes.Master((slot+cluster.Slots/2)%cluster.Slots))
@@ -29,7 +30,8 @@ func beginMoveTo(nodes *testserver.Cluster, slot int, to *testserver.Redis) (fin
 	return func() { nodes.MoveSlots(slot, slot, from, to) }
 }
 
-// Both tried the old master again and again until all of the slot had moved, while Do followed each redirect.
+// Blocking commands and Watch must follow redirects during a migration, instead of retrying on the
+// old master until the whole slot has moved.
 func TestBlockingCommandsAndWatchedTransactionsGoOnWhileTheirSlotIsMoved(t *testing.T) {
 	t.Parallel()
 	nodes, c := startCluster(t)
@@ -55,7 +57,7 @@ func TestBlockingCommandsAndWatchedTransactionsGoOnWhileTheirSlotIsMoved(t *test
 	use("{a}")
 	use("{a}new ")
 
-	// What is watched moves away meanwhile.
+	// The watched key migrates while it is being watched.
 	err := c.Watch(ctx, func(tx *Conn) error {
 		finish()
 		return tx.Do(ctx, Get("{a}n"))
@@ -70,7 +72,8 @@ func TestBlockingCommandsAndWatchedTransactionsGoOnWhileTheirSlotIsMoved(t *test
 	require.EqualValues(t, 4, n)
 }
 
-// The hook of each waited for the connection of the other until the dial timeout, again and again.
+// If the OnConnect hook of each master waited for the connection to the other master, both would
+// block until the dial timeout.
 func TestOnConnectOfTwoMastersMayAskForTheKeysOfEachOther(t *testing.T) {
 	t.Parallel()
 	nodes, known := startCluster(t)
@@ -100,7 +103,8 @@ func TestOnConnectOfTwoMastersMayAskForTheKeysOfEachOther(t *testing.T) {
 	require.GreaterOrEqual(t, done.Load(), int32(6))
 }
 
-// With cluster-require-full-coverage, the default, all masters refuse everything while one shard has none.
+// With cluster-require-full-coverage, the default, all masters refuse commands while any slot has
+// no master.
 func TestAStreamEndsWhenTheClusterIsDownAndGoesOnAfterAReset(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{Cluster: true})
