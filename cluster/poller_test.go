@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The context of Listen is that of the polls. A Find with it must not make the trace of the polls
-// follow itself, or explaining an error would never end.
+// Listen receives the context of the polls. A Find with that context must not link the polls' trace
+// to itself, or Explain would never return.
 func TestWaitWithThePollersOwnContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var p poller[string]

@@ -225,7 +225,7 @@ func TestSentinelErrorIsPermanentIfUnanimous(t *testing.T) {
 	}
 }
 
-// slowContext holds up the first caller of Deadline until resume is closed.
+// slowContext blocks the first caller of Deadline until resume is closed.
 type slowContext struct {
 	context.Context
 	resume chan struct{}
@@ -236,7 +236,8 @@ func (c slowContext) Deadline() (time.Time, bool) {
 	return c.Context.Deadline()
 }
 
-// A Find that is slow to take the result of its poll must not cache it over that of a later poll.
+// A Find that is slow to collect its poll's result must not overwrite the cached result of a later
+// poll.
 func TestSlowFindDoesNotCacheOldMaster(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &fakeSentinels{}

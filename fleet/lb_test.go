@@ -12,7 +12,8 @@ import (
 	"go.uber.org/goleak"
 )
 
-// asFleet makes a process of this test be fleet.
+// asFleet is an environment variable. If it is set, the test binary runs fleet's main instead of
+// the tests.
 const asFleet = "FLEET_TEST_AS_FLEET"
 
 func TestMain(m *testing.M) {
@@ -22,7 +23,8 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// models end as their names say, with a word on standard output and standard error.
+// models is the start of every test configuration. It defines shell scripts as models that succeed
+// or fail in the way that their names suggest.
 const models = `
 [tools.sh]
 failures = [
@@ -41,7 +43,8 @@ interrupted = { tool = "sh", args = ["-c", "kill -INT $$"] }
 [pools]
 `
 
-// fleet runs one command line in this process, with a configuration that begins with models.
+// fleet runs one command line in this process. The configuration is the constant models followed by
+// conf.
 func fleet(t *testing.T, conf string, args ...string) (code int, out, errs string) {
 	t.Helper()
 	dir := t.TempDir()
@@ -63,7 +66,7 @@ func fleet(t *testing.T, conf string, args ...string) (code int, out, errs strin
 	return code, read(o), read(e)
 }
 
-// home gives the test a home of its own, and so no last successes.
+// home gives the test an empty home directory, so that no pool has a recorded last success.
 func home(t *testing.T) string {
 	dir := t.TempDir()
 	t.Setenv("HOME", dir)
@@ -77,7 +80,7 @@ func TestTheNextModelIsTriedWhereThatMayHelp(t *testing.T) {
 		pool, args string
 		code       int
 		out        string
-		errs       string // without [lb:p]
+		errs       string // expected standard error, without the [lb:p] prefixes
 	}{
 		"success": {
 			`"good", "fine"`, "", 0, "good x --failover y\n",

@@ -41,11 +41,11 @@ func process(t *testing.T, prelude string, scripts ...string) *exec.Cmd {
 
 // ended waits for c, and returns its exit code and its log.
 func ended(c *exec.Cmd) (code int, log string) {
-	_ = c.Wait() // the exit code is the result
+	_ = c.Wait() // the error is redundant with the exit code
 	return c.ProcessState.ExitCode(), c.Stderr.(*bytes.Buffer).String()
 }
 
-// pipe returns a pipe whose reads cannot hang the test.
+// pipe returns a pipe with a read deadline, so that a read cannot hang the test.
 func pipe(t *testing.T) (r, w *os.File) {
 	r, w, err := os.Pipe()
 	require.NoError(t, err)
@@ -139,7 +139,7 @@ func TestBrokenInputFailsWithoutARerun(t *testing.T) {
 	defer stdin.Close()
 	_, err = stdin.WriteString("unread")
 	require.NoError(t, err)
-	require.NoError(t, syscall.Close(fds[1])) // with unread data, so the other end is reset
+	require.NoError(t, syscall.Close(fds[1])) // closing with unread data resets the other end
 
 	c := process(t, "", "cat", "cat")
 	c.Stdin = stdin
@@ -171,7 +171,8 @@ func TestIgnoredSignalsStayIgnored(t *testing.T) {
 func TestTheToolAndItsChildrenDieWithFleet(t *testing.T) {
 	for _, target := range []string{"process", "group"} {
 		t.Run(target, func(t *testing.T) {
-			// The tool's processes inherit descriptor 3, so its pipe ends when the last of them does.
+			// The tool's processes inherit descriptor 3, so its pipe reaches EOF when the last of
+			// them exits.
 			c := process(t, "", "trap '' HUP TERM PIPE; sleep 90 & echo ready; wait")
 			alive, w := pipe(t)
 			c.ExtraFiles, c.SysProcAttr = []*os.File{w}, &syscall.SysProcAttr{Setpgid: true}
@@ -189,7 +190,8 @@ func TestTheToolAndItsChildrenDieWithFleet(t *testing.T) {
 	}
 }
 
-// Once the tool has ended, what it left behind is safe, even while fleet still writes its output.
+// Once the tool has exited, its background processes survive the death of fleet, even if fleet is
+// still writing the tool's output.
 func TestWhatAFinishedToolLeftSurvivesFleet(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("needs /proc")

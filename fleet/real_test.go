@@ -20,7 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The rules for curl hold for the curl that is installed.
+// This test checks the built-in failure rules for curl against the installed curl.
 func TestCurlFailsOverWhereTheServerHasDoneNothing(t *testing.T) {
 	if _, err := exec.LookPath("curl"); err != nil {
 		t.Skip("curl is not installed")
@@ -52,7 +52,7 @@ func TestCurlFailsOverWhereTheServerHasDoneNothing(t *testing.T) {
 		s.URL + "/400":                        "terminal (exit_code=22, reason=invalid_request)",
 		s.URL + "/401":                        "terminal (exit_code=22, reason=auth_permanently_unusable)",
 		s.URL + "/500":                        "terminal (exit_code=22, reason=task_failed)",
-		s.URL + "/cut":                        "terminal (exit_code=52, reason=unclassified)", // it may have done its work
+		s.URL + "/cut":                        "terminal (exit_code=52, reason=unclassified)", // the server may have processed the request
 		"nothing://" + closed.Addr().String(): "terminal (exit_code=1, reason=unclassified)",
 	} {
 		home(t)
@@ -71,8 +71,9 @@ func TestCurlFailsOverWhereTheServerHasDoneNothing(t *testing.T) {
 	}
 }
 
-// onTerminal starts a process of this test as fleet, by way of a shell script where there is one, and returns all that
-// its user sees until it has ended. After each text in press these keys are pressed.
+// onTerminal runs the test binary as fleet on a pseudo-terminal, through the given shell script. It
+// returns the exit code and all terminal output. Whenever the output ends with a key of press,
+// onTerminal types the corresponding value.
 func onTerminal(t *testing.T, conf, script string, press map[string]string) (code int, seen string) {
 	file := filepath.Join(home(t), "fleet.toml")
 	require.NoError(t, os.WriteFile(file, []byte(models+conf), 0o600))
@@ -84,7 +85,7 @@ func onTerminal(t *testing.T, conf, script string, press map[string]string) (cod
 	for b := make([]byte, 1024); ; {
 		n, err := screen.Read(b)
 		seen += string(b[:n])
-		if err != nil { // nobody has the terminal any more
+		if err != nil { // all processes have closed the terminal
 			require.True(t, errors.Is(err, syscall.EIO) || errors.Is(err, io.EOF), err)
 			break
 		}
@@ -95,7 +96,7 @@ func onTerminal(t *testing.T, conf, script string, press map[string]string) (cod
 			}
 		}
 	}
-	_ = c.Wait() // the exit code says it
+	_ = c.Wait() // the error is redundant with the exit code
 	return c.ProcessState.ExitCode(), strings.ReplaceAll(seen, "\r\n", "\n")
 }
 
@@ -116,7 +117,8 @@ ready
 `, seen)
 }
 
-// The shell would stop it as soon as it changed the terminal.
+// As a background job, fleet must not take keyboard input. It would be stopped as soon as it
+// changed the terminal's settings.
 func TestInTheBackgroundTheKeysAreForOthers(t *testing.T) {
 	code, seen := onTerminal(t, "p = ['reader']\n[models.reader]\ntool = 'sh'\nargs = ['-c', 'cat; echo done']\n", `"$0" "$@" & wait $!`, nil)
 	require.Zero(t, code, seen)

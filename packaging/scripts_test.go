@@ -18,7 +18,8 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 var services = []string{"jobd", "fdproxy"}
 
-// The programs that the scripts call. Like the real one, this systemctl needs a unit's file to disable it.
+// programs holds stubs of the programs that the scripts call. Like the real systemctl, the stub can
+// disable a unit only if the unit file exists.
 var programs = map[string]string{
 	"systemctl": `verb=$1; shift; cd "$DPKG_ROOT"
 		for unit; do
@@ -34,7 +35,7 @@ var programs = map[string]string{
 		case "$*" in *--user-group*) [ ! -e group/$user ] ;; *) [ -e group/$user ] ;; esac && touch passwd/$user group/$user`,
 }
 
-// machine is a directory that stands for a root file system.
+// machine is a directory that serves as a root file system.
 type machine struct {
 	t    *testing.T
 	root string

@@ -10,7 +10,8 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// An engine inspects its socket before each command of an infrequent caller.
+// The socket check must not allocate, because an engine runs it before each command of an
+// infrequent caller.
 func TestQuietAllocatesNothing(t *testing.T) {
 	if info, _ := debug.ReadBuildInfo(); slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
 		t.Skip("the race detector makes sync.Pool forget")

@@ -17,18 +17,19 @@ import (
 	"github.com/fdengine/fullduplex/redis/vconn"
 )
 
-// spin computes for n rounds.
+// spin keeps the CPU busy for n iterations.
 func spin(n int) {
 	x := uint64(1)
 	for range n {
 		x = x*6364136223846793005 + 1442695040888963407
 	}
-	runtime.KeepAlive(x) // else nothing is computed
+	runtime.KeepAlive(x) // keeps the compiler from removing the computation
 }
 
-// BenchmarkCallersThatWork is 64 goroutines that compute for 20 us between their calls, with the pool of go-redis and
-// with virtual connections. The two take turns of a tenth of a second, so that a busy machine is the same for both;
-// ratio is how many times the calls of the first one the second one has made.
+// BenchmarkCallersThatWork compares the go-redis pool with virtual connections, using 64 goroutines
+// that compute for 20 us between calls. The two setups alternate every 100 ms, so that other load
+// on the machine affects both equally. The ratio metric is the number of calls on virtual
+// connections divided by the number on the go-redis pool.
 func BenchmarkCallersThatWork(b *testing.B) {
 	s := testserver.StartRedis(b, testserver.RedisOptions{})
 	var d vconn.Dialer
@@ -38,7 +39,7 @@ func BenchmarkCallersThatWork(b *testing.B) {
 	defer own.Close()
 	defer shared.Close()
 	const rounds = 100000
-	fastest := time.Hour // that is undisturbed
+	fastest := time.Hour // the fastest run is the one least affected by other load
 	for range 50 {
 		begin := time.Now()
 		spin(rounds)
@@ -66,7 +67,7 @@ func BenchmarkCallersThatWork(b *testing.B) {
 		}
 		return calls
 	}
-	cpu := func() time.Duration { // of this process and the server
+	cpu := func() time.Duration { // total CPU time of this process and the server
 		var u syscall.Rusage
 		if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
 			b.Fatal(err)

@@ -1,4 +1,4 @@
-// Package dropin_test holds virtual connections against clients that were not written for them.
+// Package dropin_test tests virtual connections with unmodified third-party Redis clients.
 package dropin_test
 
 import (
@@ -107,12 +107,13 @@ func TestTransactionsAndSubscriptionsOfGoRedisWork(t *testing.T) {
 	all.Wait()
 }
 
-// Without virtual connections this fails: go-redis sends a command again when its connection was closed.
+// This test fails without virtual connections, because go-redis resends a command when its
+// connection is closed.
 func TestAServerThatIsKilledRunsNoPushTwice(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--appendonly", "yes", "--appendfsync", "always"}})
 	rdb := goredis.NewClient(&goredis.Options{Addr: s.Addr(), Dialer: dialer(t).DialContext, PoolSize: 50})
 	defer rdb.Close()
-	var told sync.Map // by value: the error
+	var told sync.Map // maps each pushed value to the error that its push returned
 	var all sync.WaitGroup
 	ctx, stop := context.WithCancel(t.Context())
 	for g := range 50 {

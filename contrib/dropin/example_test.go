@@ -12,7 +12,8 @@ import (
 	"github.com/fdengine/fullduplex/redis/vconn"
 )
 
-// A program on go-redis changes its dialer, and gives that its TLS settings.
+// A go-redis program needs two changes: it sets the dialer, and passes its TLS settings to that
+// dialer.
 func Example() {
 	opts, err := redis.ParseURL(os.Getenv("REDIS_URL"))
 	if err != nil {
@@ -20,7 +21,7 @@ func Example() {
 	}
 
 	var shared vconn.Dialer
-	shared.Options.TLS = opts.TLSConfig // go-redis ignores it once it has a Dialer
+	shared.Options.TLS = opts.TLSConfig // go-redis ignores TLSConfig if Dialer is set
 	opts.Dialer = shared.DialContext
 	rdb := redis.NewClient(opts)
 

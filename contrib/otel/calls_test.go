@@ -24,7 +24,8 @@ func open(t *testing.T, o redis.Options) (*redis.Client, *fdotel.Client, *tracet
 	return plain, fdotel.Trace(plain, o, sdk.NewTracerProvider(sdk.WithSpanProcessor(spans))), spans
 }
 
-// Servers quote arguments in error replies, and the reply was the span's status.
+// Servers quote command arguments in error replies, so a span's status must not contain the reply
+// text.
 func TestSpansContainNoArguments(t *testing.T) {
 	t.Parallel()
 	_, c, spans := open(t, redis.Options{Addr: testserver.StartRedis(t, testserver.RedisOptions{}).Addr()})
@@ -59,7 +60,7 @@ func TestEveryCallHasASpanWithItsServer(t *testing.T) {
 			o := start(t)
 			o.CacheBytes = 1 << 20
 			plain, c, spans := open(t, o)
-			for _, key := range []string{"a", "b", "c"} { // one on each of three masters
+			for _, key := range []string{"a", "b", "c"} { // one key on each of the three masters
 				spans.Reset()
 				want := callEverything(t, c, key)
 				info := redis.NewCmd("INFO", "server")

@@ -28,7 +28,7 @@ func TestProducerSpansShowReplaysLostLanesAndLosses(t *testing.T) {
 	earlier := server.Text("GET", lane)
 	proxy.Each(func(l *relay.Link) { l.Lanes(relay.Replies)[0].CutAfter(1, memnet.Cut{Drop: true}) })
 	push()
-	server.Text("SET", lane, earlier) // as after a failover to a replica that lags
+	server.Text("SET", lane, earlier) // simulates a failover to a lagging replica
 	push()
 	server.Text("DEL", lane)
 	push()

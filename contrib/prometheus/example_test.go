@@ -12,7 +12,7 @@ import (
 )
 
 func ExampleNewCollector() {
-	took := fdprometheus.NewDurations() // optional: it costs each command some time
+	took := fdprometheus.NewDurations() // optional; adds some overhead to each command
 	c, err := redis.New(redis.Options{Addr: "localhost:6379", Engine: fdengine.Options{Observer: took}})
 	if err != nil {
 		log.Fatal(err)
@@ -22,7 +22,7 @@ func ExampleNewCollector() {
 	prometheus.MustRegister(fdprometheus.NewCollector(stats), took)
 }
 
-// The snippet in the comment of Collector.
+// This function checks that the snippet in the doc comment of Collector compiles.
 var _ = func(registry *prometheus.Registry, c *redis.Client, jobs *beanstalkd.Client) {
 	stats := func() map[string]any { return map[string]any{"cache": c.Stats(), "jobs": jobs.Usage()} }
 	registry.MustRegister(fdprometheus.NewCollector(stats))

@@ -17,7 +17,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// gather is what a scrape finds: values by name and labels.
+// gather scrapes the collectors and returns the metric values, keyed by name and labels.
 func gather(t *testing.T, c ...prometheus.Collector) map[string]float64 {
 	registry := prometheus.NewPedanticRegistry()
 	registry.MustRegister(c...)

@@ -31,7 +31,7 @@ func (s server) store(key, value string) error {
 	return err
 }
 
-// value returns "" for a missing key.
+// value returns the value stored under key, or "" if the key is missing.
 func (s server) value(key string) string {
 	reply, err := testserver.AskMemcached(s.t.Context(), s.Addr(), "get "+key+"\r\n")
 	require.NoError(s.t, err)

@@ -13,7 +13,7 @@ import (
 )
 
 func TestEachProgramGetsStandardInputFromItsBeginning(t *testing.T) {
-	text := strings.Repeat("0123456789abcde\n", 1<<14) // more than a pipe holds
+	text := strings.Repeat("0123456789abcde\n", 1<<14) // larger than a pipe's buffer
 	file := newRig(t, text)
 	piped := newRig(t, "")
 	in, w, err := os.Pipe()

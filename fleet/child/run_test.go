@@ -21,14 +21,14 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// rig is the streams of a process that was started without a terminal.
+// rig holds the Streams of a process that was started without a terminal.
 type rig struct {
 	*Streams
 	t       *testing.T
 	signals chan os.Signal
 }
 
-// newRig has what in says as its input, which is a file.
+// newRig returns a rig whose streams are temporary files. The input file contains in.
 func newRig(t *testing.T, in string) *rig {
 	file := func(name, content string) *os.File {
 		name = filepath.Join(t.TempDir(), name)
@@ -41,7 +41,7 @@ func newRig(t *testing.T, in string) *rig {
 	return &rig{NewStreams(file("in", in), file("out", ""), file("err", "")), t, make(chan os.Signal, 1)}
 }
 
-// sh runs a script.
+// sh runs a shell script with the given startup timeout and returns its result.
 func (r *rig) sh(startup time.Duration, script string) Result {
 	r.t.Helper()
 	res, err := r.Run(exec.Command("sh", "-c", script), startup, r.signals)
@@ -79,7 +79,9 @@ func TestAProgramThatCannotBeStartedIsAnError(t *testing.T) {
 	require.Zero(t, r.sh(0, "exit 0").Code, "the streams are as they were")
 }
 
-// The output of a program that is given up would stand before that of the next one.
+// If the first output races with the startup timeout, the program either succeeds with all its
+// output or times out with none. Output of a timed-out program would otherwise precede that of the
+// next program.
 func TestFirstOutputAndTheEndOfItsTimeInTheSameInstantAreOneOrTheOther(t *testing.T) {
 	t.Parallel()
 	const startup = 30 * time.Millisecond
@@ -95,7 +97,8 @@ func TestFirstOutputAndTheEndOfItsTimeInTheSameInstantAreOneOrTheOther(t *testin
 	}
 }
 
-// holders returns what sees the end once no process holds the file 3 any more that c and its children get.
+// holders passes the write end of a pipe to c as descriptor 3 and returns the read end. Reads
+// return EOF once c, its children and the caller have all closed the write end.
 func holders(t *testing.T, c *exec.Cmd) *os.File {
 	held, w, err := os.Pipe()
 	require.NoError(t, err)
@@ -109,8 +112,8 @@ func TestAProgramThatShowsNothingInItsTimeIsEndedWithItsChildren(t *testing.T) {
 	res := r.sh(50*time.Millisecond, "sleep 100")
 	require.Equal(t, Result{Code: -1, Signal: "SIGTERM", TimedOut: true}, res)
 
-	signal.Ignore(syscall.SIGTERM) // and so do the program and its child, from the beginning
-	defer func() {                 // Reset does not undo Ignore
+	signal.Ignore(syscall.SIGTERM) // the program and its child inherit the ignored signal
+	defer func() {                 // signal.Reset does not undo signal.Ignore
 		signal.Notify(r.signals, syscall.SIGTERM)
 		signal.Stop(r.signals)
 	}()
@@ -185,7 +188,7 @@ func TestASignalInterruptsAlsoAProgramThatIsBeingEnded(t *testing.T) {
 	require.NoError(t, p.cmd.Start())
 	exited, signals := make(chan struct{}), make(chan os.Signal)
 	go func() {
-		_ = p.cmd.Wait() // SIGTERM has come, since its time was over
+		_ = p.cmd.Wait() // returns after the startup timeout has sent SIGTERM
 		signals <- syscall.SIGINT
 		close(exited)
 	}()

@@ -17,11 +17,11 @@ import (
 	"golang.org/x/term"
 )
 
-// screen is the user's end of a terminal.
+// screen is a pseudo-terminal on which a test acts as the user.
 type screen struct {
 	t    *testing.T
 	user *os.File
-	tty  *os.File // ours, as this process would have it
+	tty  *os.File // the end that serves as this process's terminal
 	seen bytes.Buffer
 }
 
@@ -57,14 +57,14 @@ func (s *screen) press(keys string) {
 	require.NoError(s.t, err)
 }
 
-// in runs a script on streams.
+// in runs a shell script on s in a new goroutine, and returns a channel for the result.
 func in(s *Streams, script string, signals chan os.Signal) <-chan Result {
 	done := make(chan Result, 1)
 	go func() {
 		res, err := s.Run(exec.Command("sh", "-c", script), 0, signals)
 		if err != nil {
 			res.Signal = err.Error()
-			_, _ = s.out.WriteString(res.Signal) // for who awaits something else
+			_, _ = s.out.WriteString(res.Signal) // shows the error in the failure message of await
 		}
 		done <- res
 	}()
@@ -90,7 +90,7 @@ func TestAProgramHasTheTerminalAsIfItWereAlone(t *testing.T) {
 	s.await("30 90\r\n")
 	require.Equal(t, Result{Stderr: []byte("why\r\n")}, <-done)
 
-	// A key that is Ctrl-C is one, unless the program takes keys as they are.
+	// Ctrl-C interrupts the program, unless the program has put the terminal in raw mode.
 	done = in(streams, `trap 'exit 6' INT; echo ready; while :; do sleep 0.1; done`, signals)
 	s.await("ready")
 	s.press("\x03")
@@ -100,7 +100,7 @@ func TestAProgramHasTheTerminalAsIfItWereAlone(t *testing.T) {
 	s.press("\x03")
 	require.Equal(t, Result{Code: 7}, <-done)
 
-	// It may leave something behind that keeps the terminal open.
+	// Run returns even if a background process of the program keeps the terminal open.
 	done = in(streams, `trap '' HUP; sleep 100 & echo "left $! there"`, signals)
 	s.await(" there")
 	require.Equal(t, Result{}, <-done)
@@ -112,7 +112,7 @@ func TestAProgramHasTheTerminalAsIfItWereAlone(t *testing.T) {
 	after, err := term.GetState(int(s.tty.Fd()))
 	require.NoError(t, err)
 	require.Equal(t, before, after)
-	require.NoError(t, s.user.Close()) // ends the reading of keys
+	require.NoError(t, s.user.Close()) // stops the goroutine that reads keyboard input
 }
 
 func TestOutputToATerminalIsTheSameWhenInputIsNone(t *testing.T) {

@@ -126,11 +126,11 @@ failures = [{ exit = 7, reason = "task_failed" }]
 	}{
 		{"x", 75, "no such option", policy.StartupTransientError},
 		{"x", 1, "sorry:\n429 slow down\n", policy.RateLimited},
-		{"x", 1, "sorry:\r\n429 slow down\r\n", policy.RateLimited}, // from a terminal
+		{"x", 1, "sorry:\r\n429 slow down\r\n", policy.RateLimited}, // CRLF line endings, as a terminal writes them
 		{"x", 2, "429 slow down\n", policy.Unclassified},
 		{"x", -1, "no such option: x", policy.InvalidCLIUsage},
 		{"x", 1, "", policy.Unclassified},
-		{"curl", 7, "", policy.TaskFailed}, // one's own rules come first
+		{"curl", 7, "", policy.TaskFailed}, // user rules take precedence over built-in rules
 		{"curl", 6, "", policy.UpstreamUnreachable},
 		{"curl", 28, "curl: (28) Operation timed out after 1001 milliseconds with 0 bytes received", policy.Unclassified},
 		{"curl", 28, "curl: (28) Connection timed out after 1001 milliseconds", policy.UpstreamUnreachable},

@@ -10,7 +10,7 @@ import (
 
 const maxID = math.MaxUint64
 
-// requests is every encoder with its largest arguments, and what it must give.
+// requests lists a call of every encoder with its largest arguments, and the expected output.
 var requests = []struct {
 	want string
 	make func(dst []byte) ([]byte, error)
@@ -38,7 +38,8 @@ func TestEveryRequestIsEncodedBehindWhatIsThereWithoutAllocating(t *testing.T) {
 	require.LessOrEqual(t, len(put)-12345, MaxOverhead)
 }
 
-// A name with a space or a line end in it is a second request, or a body, to the server.
+// The server would read a name that contains a space or a line ending as a second request or as a
+// body.
 func TestANameThatNoTubeCanHaveIsRefusedAndLeavesNoTrace(t *testing.T) {
 	bad := []string{
 		"", "-a", "a b", "a\r\nput 0 0 1 1", "a\n", "a\r", "a\x00", "ä", "a\xff", "a*", "a,b", "a:b", "a%b", "a\tb", strings.Repeat("a", MaxName+1), strings.Repeat("a", 1<<16),

@@ -9,13 +9,14 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/frames"
 )
 
-// counted is a Scanner and where it counts the bytes that it looked at.
+// counted returns a new Scanner and a pointer to its count of examined bytes.
 func counted() (frames.Scanner[Kind], *int) {
 	s := NewScanner(Limits{})
 	return s, &s.visited
 }
 
-// FuzzScanner holds a Scanner to frames.Check on any bytes, and Parse to taking apart what it found, to the same length.
+// FuzzScanner runs frames.Check on arbitrary input. It also checks that Parse accepts each frame
+// that the Scanner finds, and reports the same length.
 func FuzzScanner(f *testing.F) {
 	for i, l := range legal {
 		f.Add([]byte(l.frame+legal[(i+7)%len(legal)].frame), uint8(i%11+1))
@@ -35,8 +36,8 @@ func FuzzScanner(f *testing.F) {
 	})
 }
 
-// FuzzRequest holds the encoders to one thing: whatever they are given, what comes out is one line, or one line and
-// a body of the announced length.
+// FuzzRequest checks that, for any arguments, the encoders produce exactly one line, or one line
+// and a body of the declared length.
 func FuzzRequest(f *testing.F) {
 	f.Add("a", []byte("x"), uint32(1))
 	f.Add("a\r\nquit", []byte("\r\nquit\r\n"), uint32(0))
@@ -59,7 +60,7 @@ func FuzzRequest(f *testing.F) {
 	})
 }
 
-// FuzzDict holds the readers of bodies to: no panic, and no line of a body lost.
+// FuzzDict checks that ParseDict and ParseList never panic and never drop a line of a body.
 func FuzzDict(f *testing.F) {
 	f.Add([]byte("---\na: b\n"))
 	f.Add([]byte("---\n- a\n- \"b\\\"\"\n"))

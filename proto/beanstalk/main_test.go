@@ -8,7 +8,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// legal is one reply of every form, with what it means.
+// legal lists one valid reply of every form, with its parsed value.
 var legal = []struct {
 	frame string
 	want  Reply
@@ -44,7 +44,7 @@ var legal = []struct {
 	{"INTERNAL_ERROR\r\n", Reply{Word: InternalError}},
 }
 
-// illegal is what no server of this protocol says.
+// illegal lists replies that violate the protocol.
 var illegal = []string{
 	"\r\n", "\n", " \r\n", "INSERTED\r\n", "INSERTED \r\n", "INSERTED x\r\n", "INSERTED -1\r\n", "INSERTED 1 \r\n", "INSERTED 1\n",
 	"INSERTED 18446744073709551616\r\n", "INSERTED 000000000000000000001\r\n", "inserted 1\r\n", "USING\r\n", "USING a b\r\n", "USING -a\r\n", "USING \r\n",

@@ -76,8 +76,8 @@ func TestLinesAndBodiesHaveALimit(t *testing.T) {
 	require.Equal(t, longestLine, n)
 }
 
-// A job body whose line end fell on the edge of the read buffer used to be cut short, or to leave bytes for the next
-// reply, in more than one client.
+// A job body's line ending can fall on the boundary of the read buffer. Several clients have then
+// truncated the body, or left some of its bytes for the next reply.
 func TestBodiesOfAnySizeInAnyPiecesAreExactAndTheNextReplyIsRight(t *testing.T) {
 	sizes := []int{}
 	for n := range 2101 {

@@ -6,8 +6,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A bulk value must be followed by both bytes of a line end: one of them alone may be part of a value that is longer
-// than its length says.
+// A bulk value must be followed by both CR and LF. Either byte alone may be part of a value that
+// exceeds its declared length.
 func TestABulkMustEndWithBothBytesOfALineEnd(t *testing.T) {
 	for _, head := range []string{"$3\r\nabc", "!3\r\nabc", "=7\r\ntxt:abc", "*1\r\n$3\r\nabc"} {
 		for _, end := range []string{"x\n", "\rx", "\n\r", "\n\n", "\r\r", "xx"} {

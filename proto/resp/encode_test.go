@@ -39,7 +39,8 @@ func TestWhatHasNoFormOnTheWireIsRefusedAndNothingIsWritten(t *testing.T) {
 	require.Error(t, err)
 }
 
-// A count that went through JSON is a float64, and a server takes 1.234567e+06 for no number.
+// An integer decoded from JSON is a float64. It must be written without an exponent, because the
+// server rejects 1.234567e+06 as an integer.
 func TestNumbersAreWrittenAsAServerReadsThem(t *testing.T) {
 	type id int64
 	for want, arg := range map[string]any{

@@ -10,13 +10,13 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/frames"
 )
 
-// counted is a Scanner and where it counts the bytes that it looked at.
+// counted returns a new Scanner and a pointer to its count of examined bytes.
 func counted() (frames.Scanner[Kind], *int) {
 	s := NewScanner(Limits{})
 	return s, &s.visited
 }
 
-// FuzzScanner holds a Scanner to frames.Check on any bytes.
+// FuzzScanner runs frames.Check on arbitrary input.
 func FuzzScanner(f *testing.F) {
 	for i, l := range legal {
 		f.Add([]byte(l.frame+legal[(i+7)%len(legal)].frame), uint8(i%11+1))
@@ -24,8 +24,8 @@ func FuzzScanner(f *testing.F) {
 	f.Fuzz(func(t *testing.T, stream []byte, piece uint8) { frames.Check(t, counted, stream, int(piece)+1) })
 }
 
-// FuzzReader holds a Reader to two things: it never panics, and it takes every frame that a Scanner found,
-// whole, whichever way it is read.
+// FuzzReader checks that a Reader never panics, and that both Skip and Decode accept every frame
+// that a Scanner finds. Skip must consume the whole frame.
 func FuzzReader(f *testing.F) {
 	for _, l := range legal {
 		f.Add([]byte(l.frame))
@@ -53,8 +53,8 @@ func FuzzReader(f *testing.F) {
 	})
 }
 
-// FuzzRequest holds the encoders to one thing: whatever they are given, what comes out is one array of exactly the
-// words that went in, for our own Scanner too.
+// FuzzRequest checks that, for any arguments, AppendCommand produces one array that holds exactly
+// those arguments, and that a Scanner reads it as one frame.
 func FuzzRequest(f *testing.F) {
 	f.Add("SET", []byte("v\r\n*1\r\n$4\r\nQUIT\r\n"), int64(-1), 1.5)
 	f.Add("", []byte{}, int64(math.MinInt64), math.Inf(-1))

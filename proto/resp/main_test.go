@@ -8,7 +8,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// legal are whole frames of every shape, with the kind that each has.
+// legal lists complete, valid frames of every form, each with its expected Kind.
 var legal = []struct {
 	name  string
 	frame string

@@ -36,7 +36,8 @@ func TestScalarsAreReadAsWhatTheyAre(t *testing.T) {
 	require.Error(t, err)
 }
 
-// A decoder that met an unexpected type once returned without consuming it, and the rest was read one off.
+// A read that finds an unexpected type must still consume the value. Otherwise every later read
+// would be off by one value.
 func TestAValueOfAnUnexpectedTypeIsConsumedAndTheNextIsRight(t *testing.T) {
 	for name, odd := range map[string]string{
 		"array": "*2\r\n:1\r\n*1\r\n:2\r\n", "map": "%1\r\n+a\r\n+b\r\n", "set": "~1\r\n:1\r\n", "null": "_\r\n",

@@ -219,7 +219,7 @@ func TestScanningKeepsNoReferenceAndAllocatesNothing(t *testing.T) {
 	require.Zero(t, testing.AllocsPerRun(100, scan))
 	_, _, _, err := s.Next([]byte("$5\r\nab"))
 	require.NoError(t, err)
-	n, _, _, err := s.Next([]byte("$5\r\nabcde\r\n")) // other memory, same bytes
+	n, _, _, err := s.Next([]byte("$5\r\nabcde\r\n")) // the same bytes in a different buffer
 	require.NoError(t, err)
 	require.Equal(t, 11, n)
 }
@@ -240,7 +240,8 @@ func BenchmarkNext(b *testing.B) {
 	}
 }
 
-// A push is no answer, however large it is announced: whoever bounds frames must know before it is whole.
+// Next reports a push as soon as its header has arrived. A caller that limits frame sizes must be
+// able to distinguish a large push from a reply before the frame is complete.
 func TestAPushIsKnownForOneBeforeItIsWhole(t *testing.T) {
 	for _, frame := range []string{">2\r\n+a\r\n$5\r\nhello\r\n", "|1\r\n+k\r\n+v\r\n>1\r\n*1\r\n:1\r\n"} {
 		s := NewScanner(Limits{})
@@ -257,7 +258,8 @@ func TestAPushIsKnownForOneBeforeItIsWhole(t *testing.T) {
 	require.Zero(t, kind)
 }
 
-// A big number of a million digits took seconds of the caller's time to become a big.Int.
+// The length of a big number is limited, because converting a million digits to a big.Int takes
+// seconds.
 func TestABigNumberHasABound(t *testing.T) {
 	line := func(digits int) []byte { return []byte("(-" + strings.Repeat("7", digits) + "\r\n") }
 	_, kinds, err := frames.All(t, NewScanner(Limits{}), line(maxDigits), 1<<20)

@@ -17,7 +17,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// unit is the size of a job of one letter.
+// unit is the size of a job whose body is one letter.
 var unit = Size([]string{"a"})
 
 var errFatal = errors.New("fatal")
@@ -27,7 +27,7 @@ type rig struct {
 	*Queue
 	t        *testing.T
 	results  chan error
-	sent     []string // the jobs of each sealed batch, joined
+	sent     []string // for each sealed batch, its jobs joined into one string
 	outcomes []string // "job:fate", in the order of the callbacks
 }
 
@@ -82,7 +82,8 @@ func (r *rig) add(ctx context.Context, job string) error {
 	return err
 }
 
-// addAll adds jobs for which there is room. An idle worker takes the first alone.
+// addAll adds jobs, which must all fit in the queue. If the worker is idle, the first job forms a
+// batch by itself.
 func (r *rig) addAll(jobs ...string) {
 	for _, job := range jobs {
 		require.NoError(r.t, r.add(r.t.Context(), job))
@@ -90,7 +91,7 @@ func (r *rig) addAll(jobs ...string) {
 	}
 }
 
-// start adds a job on a new goroutine, and returns when that has ended or is blocked.
+// start adds a job on a new goroutine, and returns once that goroutine has finished or is blocked.
 func (r *rig) start(ctx context.Context, job string) <-chan error {
 	result := make(chan error, 1)
 	go func() { result <- r.add(ctx, job) }()
@@ -98,7 +99,7 @@ func (r *rig) start(ctx context.Context, job string) <-chan error {
 	return result
 }
 
-// finish ends one batch for each of errs.
+// finish completes one batch with each of errs as its result.
 func (r *rig) finish(errs ...error) {
 	for _, err := range errs {
 		r.results <- err

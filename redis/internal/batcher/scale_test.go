@@ -11,7 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// link is a Sender whose batches take a round trip, and some time on a server that runs one at a time.
+// link is a Sender that simulates a network and a server. Each batch takes roundTrip on the network
+// and service on the server, which runs one batch at a time.
 type link struct {
 	*rig
 	roundTrip, service time.Duration
@@ -43,7 +44,8 @@ func (l *link) Send(_ context.Context, _ int, b *Batch) Result {
 	return Result{Added: content.Jobs, RoundTrip: time.Since(began)}
 }
 
-// run lets callers add one job after another for a time, and returns the most batches in flight.
+// run has each caller add jobs one after another for the given time. It returns the peak number of
+// batches in flight.
 func (l *link) run(t *testing.T, callers int, length time.Duration) int {
 	var all sync.WaitGroup
 	l.widest.Store(0)
@@ -100,7 +102,8 @@ func TestWorkersDoNotGrowWhereThatCannotHelp(t *testing.T) {
 	}
 }
 
-// Once the link's own delay is forgotten, the workers' load must not pass for it.
+// When the measured shortest round trip expires, delay caused by the workers' own load must not be
+// mistaken for network latency.
 func TestWorkersDoNotCreepUpOnABusyServer(t *testing.T) {
 	l := &link{roundTrip: time.Millisecond, service: 10 * time.Millisecond}
 	withLink(t, l, 64, func(t *testing.T) {

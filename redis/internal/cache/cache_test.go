@@ -42,7 +42,8 @@ func args(request string) *command.Args {
 
 func newConn() *pool.Conn { return pool.NewConn(nil, nil, time.Now()) }
 
-// tracked returns a cache with a tracking connection and a reply to each of reads.
+// tracked returns a cache that has a tracking connection and holds a reply for each command in
+// reads.
 func tracked(limit int, reads ...string) *Cache {
 	s := New(limit)
 	s.Track(newConn())
@@ -52,13 +53,14 @@ func tracked(limit int, reads ...string) *Cache {
 	return s
 }
 
-// keep caches frame for an hour as the reply to read, whose second word is its key.
+// keep caches frame for an hour as the reply to the command read. The command's second word is the
+// key.
 func keep(s *Cache, read, frame string) {
 	key := []byte(strings.Fields(read)[1])
 	s.Keep(args(read), key, []byte(frame), time.Now().Add(time.Hour), s.Version(key))
 }
 
-// cached returns those of reads that have a reply.
+// cached returns the commands in reads that have a cached reply.
 func cached(s *Cache, reads ...string) (found []string) {
 	for _, read := range reads {
 		if s.Lookup(args(read)) != nil {
@@ -72,7 +74,7 @@ func TestReplyHasTextOnlyForBulkStrings(t *testing.T) {
 	for frame, text := range map[string]string{"$4\r\na\r\nb\r\n": "a\r\nb", "$0\r\n\r\n": "", "$-1\r\n": "", "_\r\n": "", "+OK\r\n": "", one: ""} {
 		s, buf := tracked(1<<20), []byte(frame)
 		s.Keep(args("GET k"), []byte("k"), buf, time.Now().Add(time.Hour), Version{})
-		clear(buf) // the reader reuses its buffer
+		clear(buf) // simulates the reader reusing its buffer
 		r := s.Lookup(args("GET k"))
 		require.Equal(t, frame, r.Frame)
 		require.Equal(t, text, r.Text)
@@ -156,12 +158,12 @@ func TestEvictionKeepsTheByteLimit(t *testing.T) {
 	require.Greater(t, s.Stats().Bytes, 99_000, "it evicts no more than it must")
 }
 
-// Eviction follows map order, so the test has many rounds.
+// Eviction follows Go's random map order, so the test runs many rounds.
 func TestEvictionSparesUsedKeys(t *testing.T) {
 	reads := []string{"GET a", "GET b", "GET c", "GET d"}
 	room := tracked(1<<20, reads[:3]...).Stats().Bytes
 	for range 100 {
-		s := tracked(room, reads...) // the first eviction leaves all keys unused
+		s := tracked(room, reads...) // the first eviction marks all keys as unused
 		left := cached(s, reads...)
 		require.Len(t, left, 3)
 		s.Hit(args(left[0]))

@@ -21,7 +21,7 @@ func TestAnAnswerThatWasGivenUpIsNotRead(t *testing.T) {
 				defer close(ended)
 				cancel()
 				for {
-					*to++ // a race with whoever reads it
+					*to++ // a data race if Ask reads the result after cancellation
 					select {
 					case <-returned:
 						return nil
@@ -37,7 +37,8 @@ func TestAnAnswerThatWasGivenUpIsNotRead(t *testing.T) {
 	})
 }
 
-// Checks that hold only for the server of a role are left out when a fixed address is asked.
+// Checks that apply only to the server that holds a role, such as CheckMember, are skipped for a
+// query to a fixed address.
 func TestAtDropsChecksOfTheRole(t *testing.T) {
 	withServer(t, normal, func(t *testing.T, c Config) {
 		c.Handshake.CheckMember = func(_ *Conn, id string) error {

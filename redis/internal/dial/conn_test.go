@@ -15,8 +15,8 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// Each read copied all that had been received of the frame so far. A message of some megabytes that came while a
-// Subscription was restored kept the dial busy until its timeout.
+// A read must not copy the part of the frame that has already arrived. Otherwise a message of
+// several megabytes that arrives while a Subscription is being restored makes the dial time out.
 func TestALargeFrameInAHandshakeIsNotCopiedWithEachRead(t *testing.T) {
 	client, server := memnet.Pipe(memnet.Options{ToClient: 4 << 10})
 	defer client.Close()

@@ -13,7 +13,8 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// A server that disconnects at HELLO gets the bare handshake, until the full one works again.
+// If a server disconnects on HELLO, dials use the bare handshake until the full handshake works
+// again.
 func TestBareHandshakeIsUsedAndUndone(t *testing.T) {
 	var limited atomic.Bool
 	limited.Store(true)

@@ -16,11 +16,12 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// Only a session with an address of its own is killed. Any other is reported if it may be alive.
+// Fencing kills a session only if it has a unique client address. Any other session is reported as
+// unfenced if it may still be alive.
 func TestFenceKillsOnlyIdentifiableSession(t *testing.T) {
 	timeout := errors.New("timeout")
 	for name, tc := range map[string]struct {
-		addr             string // in CLIENT INFO; the client dials "server"
+		addr             string // the addr field of CLIENT INFO; the client dials "server"
 		end              error
 		killed, reported bool
 	}{

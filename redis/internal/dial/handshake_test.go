@@ -16,7 +16,7 @@ import (
 
 const hello3 = "%1\r\n$5\r\nproto\r\n:3\r\n"
 
-// normal answers a handshake as a server of version 7 does.
+// normal returns the reply of a Redis 7 server to a handshake command.
 func normal(cmd string) string {
 	switch {
 	case strings.HasPrefix(cmd, "HELLO"):
@@ -33,7 +33,8 @@ func normal(cmd string) string {
 	return ok
 }
 
-// shake runs a handshake against script and returns the dial, what the server was asked, and the error.
+// shake runs a handshake against script. It returns the connection, the requests that the server
+// received, and the handshake's error.
 func shake(t *testing.T, h Handshake, d pool.Dial, script func(cmd string) string) (*pool.Conn, []string, error) {
 	t.Helper()
 	client, server := memnet.Pipe(memnet.Options{})
@@ -179,7 +180,7 @@ func TestMissingRightsAndUnknownCommandsThatAreNotNeededAreTolerated(t *testing.
 	}
 }
 
-// A server that is full says so at once, unasked, and closes.
+// A server at its client limit sends an error before any request, and closes the connection.
 func TestAFullServerIsAFailedDialWithItsOwnWords(t *testing.T) {
 	client, server := memnet.Pipe(memnet.Options{})
 	_, err := server.Write([]byte("-ERR max number of clients reached\r\n"))
@@ -206,8 +207,9 @@ func TestWhatFollowsTheLastReplyIsLeftForTheHolder(t *testing.T) {
 	require.Equal(t, push+">1\r\n+cut", string(conn.Unread))
 }
 
-// A server that answered its handshake twice had its second answer waiting when the first command went out. The
-// engine did not pair the two, but could not know that the command had not run, and a NoRetry one failed for it.
+// An extra reply after the handshake must fail the dial. Otherwise the engine finds it only after
+// sending the first command. The engine then cannot tell whether that command ran, so a NoRetry
+// command fails.
 func TestAReplyBehindTheLastOneOfAHandshakeFailsTheDial(t *testing.T) {
 	for _, surplus := range []string{"+OK\r\n", "-ERR x\r\n", "+st", "$536870912\r\n", "\r\n", ">1\r\n+a\r\n:1\r\n", ">1\r\n+a\r\n:"} {
 		conn, _, err := shake(t, Handshake{}, pool.Dial{}, func(cmd string) string {

@@ -42,11 +42,12 @@ func (testTypes) ReplyOf(err error) *failure.Reply {
 	return (*failure.Reply)(e)
 }
 
-// hangUp at the end of a script's reply closes the connection after the rest is sent.
+// hangUp is a suffix for a script's reply. It makes the server send the reply and then close the
+// connection.
 const hangUp = "\x00"
 
-// serve answers the requests on conn by script, which gets each as space-separated words. An empty
-// reply closes the connection. serve returns the requests once the connection has ended.
+// serve answers each request on conn by calling script with the request's space-separated words. An
+// empty reply closes the connection. serve returns the requests once the connection is closed.
 func serve(conn net.Conn, script func(cmd string) string) (log []string) {
 	defer conn.Close()
 	var buf []byte
@@ -68,7 +69,8 @@ func serve(conn net.Conn, script func(cmd string) string) (log []string) {
 	}
 }
 
-// withServer runs f in a synctest bubble, with a Config whose dials all reach script.
+// withServer runs f in a synctest bubble, with a Config whose dials all connect to a server that
+// replies with script.
 func withServer(t *testing.T, script func(cmd string) string, f func(t *testing.T, c Config)) {
 	synctest.Test(t, func(t *testing.T) {
 		var served sync.WaitGroup

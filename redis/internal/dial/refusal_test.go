@@ -12,7 +12,8 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// A server that turns every connection away is quoted at each dial, and not taken for a proxy.
+// If a server refuses every connection, each dial error quotes the refusal, and the server is not
+// mistaken for a proxy.
 func TestRefusalBeforeHangUpIsQuoted(t *testing.T) {
 	for refusal, permanent := range map[string]bool{
 		"DENIED Redis is running in protected mode": true,

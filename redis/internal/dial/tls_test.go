@@ -13,7 +13,7 @@ import (
 )
 
 func TestCertificateMayNameNodeOrURL(t *testing.T) {
-	cert := testserver.NewCertificate(t) // for localhost and 127.0.0.1
+	cert := testserver.NewCertificate(t) // valid for localhost and 127.0.0.1
 	for _, tc := range []struct {
 		name, addr    string
 		trusted, want bool

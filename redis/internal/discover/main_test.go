@@ -38,8 +38,8 @@ func (testTypes) ReplyOf(err error) *failure.Reply {
 	return (*failure.Reply)(e)
 }
 
-// replies maps a request, as space-separated words, to its raw reply. The key "*" stands for every
-// other request; without it, those get PONG.
+// replies maps a request, as space-separated words, to its raw reply. The key "*" matches all other
+// requests. Without that key, they get PONG.
 type replies map[string]string
 
 // servers is a network of scripted servers in memory. An address without replies refuses dials.
@@ -132,7 +132,7 @@ func encode(v any) string {
 
 type list []any
 
-// hello returns the replies of a server whose HELLO has one further field.
+// hello returns the replies of a server whose HELLO reply has the given field in addition to proto.
 func hello(field, value string) replies {
 	return replies{"HELLO": encode(list{"proto", 3, field, value})}
 }

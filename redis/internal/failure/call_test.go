@@ -22,7 +22,8 @@ func TestUntilWithoutDeadlineKeepsContext(t *testing.T) {
 	require.NoError(t, ctx.Err())
 }
 
-// ErrTimeout stands for the call's own deadline, not for that of the caller's context.
+// ErrTimeout is reported only for the call's own deadline, not for the deadline of the caller's
+// context.
 func TestOnlyTheCallDeadlineIsATimeout(t *testing.T) {
 	for caller, class := range map[time.Duration]error{time.Second: nil, time.Hour: fdengine.ErrTimeout} {
 		synctest.Test(t, func(t *testing.T) {

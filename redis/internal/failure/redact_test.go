@@ -25,7 +25,8 @@ func TestRedactMasksOnlyQuotations(t *testing.T) {
 	require.Len(t, e.Message, 4096, "the search is bounded")
 }
 
-// The password "a" could be read from "inv***lid usern***me-p***ssword".
+// A server's fixed messages are not masked, because masking would reveal the secret: "inv***lid
+// usern***me-p***ssword" shows that the password is "a".
 func TestRedactKeepsFixedText(t *testing.T) {
 	for text, secrets := range map[string][]string{
 		"WRONGPASS invalid username-password pair or user is disabled.": {"a", "user", "password1"},

@@ -71,13 +71,13 @@ func TestJudgeGivesEachReplyItsVerdict(t *testing.T) {
 		"-NOGOODSLAVE No suitable replica to promote":                                                   deliver,
 		"-nothing in capitals":                                                                          deliver,
 		"-LOADINGS of something else":                                                                   deliver,
-		// Inside a script: what it did before may have taken effect.
+		// Errors from inside a script, whose earlier commands may have taken effect.
 		"-READONLY You can't write against a read only replica. script: a9c3, on @user_script:1.":                   unsure,
 		"-ERR Error running script (call to f_x): @user_script:1: @user_script: 1: -READONLY You can't write again": unsure,
 		"-ERR Error running script (call to f_x): @user_script:1: WRONGTYPE Operation against a key":                deliver,
 		"-NOREPLICAS Not enough good replicas to write. script: a9c3, on @user_script:1.":                           {Then: fdengine.RetryHere},
 		"-READONLY Can not run script with write flag on readonly replica.":                                         unsure,
-		// The same words in other frames.
+		// The same error codes in other frame types.
 		"!19\r\nLOADING with\r\nlines":              newConn,
 		"|1\r\n+k\r\n+v\r\n-TRYAGAIN later":         retry,
 		"|1\r\n+k\r\n+v\r\n+LOADING is no error":    deliver,

@@ -14,7 +14,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// feed returns the requests that f finds in a stream that arrives in pieces.
+// feed passes stream to f in chunks of piece bytes, and returns the requests that f finds.
 func feed(f *Framer, stream []byte, piece int) (requests []byte, err error) {
 	var q Queue
 	for len(stream) > 0 && err == nil {
@@ -26,7 +26,8 @@ func feed(f *Framer, stream []byte, piece int) (requests []byte, err error) {
 	return bytes.Join(q.Chunks(), nil), err
 }
 
-// The output is canonical RESP within the limit, and does not depend on how the input is split.
+// FuzzFramer checks that the output is canonical RESP within the size limit, and does not depend on
+// how the input is split.
 func FuzzFramer(f *testing.F) {
 	for _, seed := range []string{
 		"*1\r\n$4\r\nPING\r\n", "PING\r\n\r\nECHO 'a b'\n*1\r\n$0\r\n\r\n", "*0\r\n*-1\r\nPING\n", "*01\r\n", "*1\r\n$04\r\nPING\r\n",

@@ -15,7 +15,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 var errShort = errors.New("too few replicas")
 
-// rig is a Group whose WAITs the test answers.
+// rig is a Group whose WAIT commands are answered by the test.
 type rig struct {
 	*Group
 	t     *testing.T
@@ -32,7 +32,7 @@ func withRig(t *testing.T, test func(*testing.T, *rig)) {
 
 func inAnHour() time.Time { return time.Now().Add(time.Hour) }
 
-// queue starts n writers, and returns when each has queued its write or is held.
+// queue starts n writers, and returns once each has queued its write or is blocked in Join.
 func (r *rig) queue(n int) {
 	for range n {
 		go func() {
@@ -44,7 +44,8 @@ func (r *rig) queue(n int) {
 	}
 }
 
-// written answers a write, and returns the channel of its confirmation.
+// written reports the reply to a write to the Group, and returns a channel that receives the result
+// of Await.
 func (r *rig) written(sent time.Time) <-chan error {
 	result, w := make(chan error, 1), r.Written(sent, time.Second)
 	go func() { result <- w.Await(r.t.Context(), inAnHour()) }()

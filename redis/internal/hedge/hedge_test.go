@@ -19,7 +19,7 @@ func TestCallsStartWhenDueUnlessStopped(t *testing.T) {
 	for name, tc := range map[string]struct {
 		due  times
 		stop []int
-		want times // zero: never
+		want times // expected start times; zero if the call never starts
 	}{
 		"ascending":      {times{10 * ms, 20 * ms}, nil, times{10 * ms, 20 * ms}},
 		"descending":     {times{20 * ms, 10 * ms}, nil, times{20 * ms, 10 * ms}},

@@ -26,20 +26,21 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// shards is two engines whose servers redirect to each other, and the Source of a pipeline on them.
-// The servers get each command as its name and its index.
+// shards is a pipeline Source with two engines whose servers redirect to each other. Each command
+// is sent as its name followed by its index in the pipeline.
 type shards struct {
 	engines [2]*fdengine.Engine
 	cmds    []*scripted.Cmd
 	args    []command.Args
 	policy  retry.Policy
-	routed  int // calls of Home
+	routed  int // number of calls of Home
 
 	mu  sync.Mutex
-	ran []int // the commands that were executed, in order
+	ran []int // indexes of the executed commands, in execution order
 }
 
-// withShards runs f in a bubble. fault gives the action for each arrival of a command.
+// withShards runs f in a synctest bubble. The servers call fault to choose the action for each
+// command that they receive.
 func withShards(t *testing.T, o fdengine.Options, fault func(*scripted.ServerConn) scripted.Action, f func(t *testing.T, s *shards)) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &shards{policy: retry.NewPolicy(o)}
@@ -130,8 +131,9 @@ func (s *shards) Refused(err error) bool {
 }
 func (s *shards) Fail(i int, _ error) { s.cmds[i].Reply = "" }
 
-// inTurn applies a list of faults to the arrivals: - runs the command, cut runs it and closes the
-// connection, and any other word is the code of a refusal.
+// inTurn returns a fault function that applies the space-separated faults to successive commands.
+// "-" runs the command, "cut" runs it and closes the connection, and any other word is an error
+// code with which to refuse it.
 func inTurn(faults string) func(*scripted.ServerConn) scripted.Action {
 	left := strings.Fields(faults)
 	return func(*scripted.ServerConn) scripted.Action {
@@ -153,7 +155,7 @@ func TestRefusedCommandsRunInOrderOrFail(t *testing.T) {
 	for name, tc := range map[string]struct {
 		pipeline, faults string
 		ran              string
-		outcomes         string // . succeeded; o and O overtaken as NotSent and MaybeExecuted; ? in doubt
+		outcomes         string // per command: . success, o overtaken (NotSent), O overtaken (MaybeExecuted), ? in doubt
 	}{
 		"a write after a refused write":    {"DEL k j; SET k 0", "TRYAGAIN", "SET", "o."},
 		"a write after a refused read":     {"GET k; SET k 0", "TRYAGAIN", "SET", "o."},
@@ -235,7 +237,8 @@ func TestLongPipelineKeepsItsOrder(t *testing.T) {
 	}
 }
 
-// Each round of resends visits all commands, so their number must not grow with the pipeline.
+// Each round of resends visits all commands, so the number of rounds must not grow with the
+// pipeline's length.
 func TestSmallWindowKeepsRecoveryLinear(t *testing.T) {
 	for _, refusal := range []string{"MOVED 1 other:1", "BUSY"} {
 		for _, format := range []string{";INCR k%.0s", ";INCR k%s"} {
@@ -255,7 +258,8 @@ func TestSmallWindowKeepsRecoveryLinear(t *testing.T) {
 	}
 }
 
-// A resend that is longer than the window must not continue on the next connection after a refusal.
+// If a resend has more commands than the window and one is refused, the rest must not be sent on
+// the next connection ahead of it.
 func TestRefusedResendStopsWithItsConnection(t *testing.T) {
 	withShards(t, fdengine.Options{Window: 1}, inTurn("BUSY - READONLY"), func(t *testing.T, s *shards) {
 		require.NoError(t, errors.Join(s.do(t, "INCR k; INCR k; INCR k; INCR k")...))
@@ -323,8 +327,8 @@ var (
 	seeds     = flag.Uint64("order.pipelines", 500, "how many there are")
 )
 
-// Whatever the servers refuse, redirect or lose: the commands that succeed took effect in order, each
-// fate is true, and no command runs more often than it may.
+// Under random refusals, redirects and lost connections, the successful commands take effect in
+// order, every reported fate is accurate, and no command runs more often than allowed.
 func TestRandomFaultsKeepOrderAndFates(t *testing.T) {
 	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
 		random := rand.New(rand.NewPCG(seed, 0))

@@ -11,7 +11,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// KEYS uses the same matcher as PSUBSCRIBE.
+// The test uses KEYS as the reference, because the server matches KEYS and PSUBSCRIBE patterns in
+// the same way.
 func TestPatternsAreClassifiedAsTheServerMatchesThem(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	s.Text("MSET", "__keyspace@0__:k", "", "__keyevent@0__:set", "")

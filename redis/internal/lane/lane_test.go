@@ -40,7 +40,7 @@ func TestOnlyAcknowledgedBatchesCountAsLost(t *testing.T) {
 	l := New("k", "R", time.Time{})
 	l.Next(3)
 	l.Acknowledge()
-	l.Next(3) // fails
+	l.Next(3) // this batch is never acknowledged
 	require.Zero(t, l.Applied(Result{Previous: 3}, time.Time{}))
 	require.Equal(t, 3, l.Applied(Result{Previous: 0}, time.Time{}))
 	require.Zero(t, l.Applied(Result{Previous: 0}, time.Time{}), "the same loss, seen by a resend")

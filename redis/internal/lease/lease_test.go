@@ -52,7 +52,7 @@ func TestTakeGivesUpInAnOutage(t *testing.T) {
 	for name, tc := range map[string]struct {
 		fault     error
 		failFast  bool
-		spent     time.Duration // of the outage, before Take
+		spent     time.Duration // how long the outage has lasted before Take
 		ctx, want time.Duration
 		causes    []error
 	}{
@@ -74,7 +74,7 @@ func TestTakeGivesUpInAnOutage(t *testing.T) {
 				requireNotSent(t, err, append(tc.causes, fdengine.ErrUnavailable)...)
 				require.Equal(t, tc.want, time.Since(start))
 				p.failDials(nil)
-				p.take(t, Lent) // the place is free again
+				p.take(t, Lent) // the failed Take no longer counts against the limit
 			})
 		})
 	}

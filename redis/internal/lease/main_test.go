@@ -21,11 +21,12 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 const maxOutage = 10 * time.Second
 
-// fixture is a Pool with one place of each kind. Its connections lead to a silent peer in memory.
+// fixture is a Pool that allows one loan of each Kind. It connects to an in-memory peer that never
+// replies.
 type fixture struct {
 	*Pool
 	addr             atomic.Value          // the string that Find returns
-	fault            atomic.Pointer[error] // the result of dials; memnet.ErrBlackHole makes them hang
+	fault            atomic.Pointer[error] // the error that dials return; memnet.ErrBlackHole makes them hang
 	onConnect        func(context.Context) // may be nil
 	dials, refreshes atomic.Int32
 }
@@ -81,7 +82,7 @@ func (p *fixture) move() {
 	p.Conns.Moved("new", false)
 }
 
-// take borrows a connection, and ends the test if it cannot.
+// take borrows a connection, and fails the test if it cannot.
 func (p *fixture) take(t *testing.T, kind Kind) *Loan {
 	loan, err := p.Take(t.Context(), newCall(), kind)
 	require.NoError(t, err)
@@ -104,9 +105,9 @@ func requireNotSent(t *testing.T, err error, causes ...error) {
 	}
 }
 
-// closedWithin reports whether conn is closed while a Read blocks on it for d.
+// closedWithin reports whether conn is closed within d. It blocks in Read to find out.
 func closedWithin(conn *pool.Conn, d time.Duration) bool {
-	_ = conn.SetReadDeadline(time.Now().Add(d)) // if it is closed, the Read fails too
+	_ = conn.SetReadDeadline(time.Now().Add(d)) // fails if conn is closed, but then Read fails too
 	_, err := conn.Read(make([]byte, 1))
 	e, ok := err.(net.Error)
 	return !ok || !e.Timeout()

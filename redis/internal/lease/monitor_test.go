@@ -70,7 +70,7 @@ func TestMonitoredUsesNoPlace(t *testing.T) {
 	})
 }
 
-// probed gives p a probe, and returns the server that answers it with role.
+// probed configures a probe for p, and returns the probed server, which reports the given role.
 func probed(t *testing.T, p *fixture, role string) *scripted.Server {
 	replies := scripted.DefaultHandshake()
 	replies["HELLO"] = "%1\r\n+role\r\n+" + role + "\r\n"
@@ -99,7 +99,7 @@ func TestProbeRunsOnlyDuringLongLoans(t *testing.T) {
 		}
 		require.Zero(t, server.Conns())
 
-		for round := range 2 { // the monitor stops in between
+		for round := range 2 { // the monitor stops between the rounds
 			loan := p.take(t, Lent)
 			time.Sleep(10 * leaseProbeEvery)
 			require.Equal(t, round+1, server.Conns(), "the checks share a connection")

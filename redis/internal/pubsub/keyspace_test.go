@@ -13,7 +13,8 @@ import (
 
 const expired = "__keyevent@0__:expired"
 
-// In these tests the first node has the parent's connection as number 0, and its feed as number 1.
+// In these tests, connection 0 of the first node belongs to the parent subscription, and connection
+// 1 to that node's feed.
 
 func TestNotificationsUseEveryShard(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

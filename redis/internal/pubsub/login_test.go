@@ -19,7 +19,7 @@ func TestLoginIsRenewedOnTheSameConnection(t *testing.T) {
 	for name, tc := range map[string]struct {
 		resp2   bool
 		script  script
-		failing int32 // the call of Credentials that fails; the dial makes the first
+		failing int32 // which call of Credentials fails; call 1 is made by the dial
 		want    []string
 	}{
 		"renewed":           {want: []string{"10s AUTH default p2", "20s AUTH default p3"}},

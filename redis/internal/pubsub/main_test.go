@@ -31,7 +31,7 @@ const (
 	readTimeout = time.Second
 	pingEvery   = time.Minute
 	maxOutage   = 10 * time.Second
-	reconnected = time.Second // longer than any backoff
+	reconnected = time.Second // a wait that is longer than any reconnect backoff
 )
 
 var errDown = errors.New("server is down")
@@ -70,12 +70,13 @@ type node struct {
 	Host
 	server *scripted.Server
 	resp2  bool
-	down   atomic.Bool                     // dials fail
-	empty  atomic.Bool                     // its shard owns no slots
+	down   atomic.Bool                     // if set, dials fail
+	empty  atomic.Bool                     // if set, the node's shard owns no slots
 	client atomic.Pointer[memnet.Pausable] // the latest connection
 }
 
-// newNode must be called in a synctest bubble. s may be nil.
+// newNode returns a node whose server follows s, which may be nil. It must be called in a synctest
+// bubble.
 func newNode(t *testing.T, s script, options ...func(*pool.Options)) *node {
 	n := new(node)
 	n.server = scripted.New(scripted.Options{
@@ -163,7 +164,7 @@ func (n *node) stop() {
 	synctest.Wait()
 }
 
-// requests returns what connection conn has received.
+// requests returns the requests that the server has received on connection conn.
 func (n *node) requests(conn int) (lines []string) {
 	synctest.Wait()
 	for _, words := range n.server.ConnLog(conn) {
@@ -172,7 +173,7 @@ func (n *node) requests(conn int) (lines []string) {
 	return lines
 }
 
-// recorder is a Sink that keeps everything.
+// recorder is a Sink that records all messages and gaps.
 type recorder struct {
 	mu     sync.Mutex
 	events []string
@@ -228,7 +229,7 @@ type running struct {
 	*recorder
 }
 
-// subscribe runs a Subscription to names until the test ends.
+// subscribe starts a Subscription to names, which runs until the test finishes.
 func subscribe(t *testing.T, host *Host, form string, names ...string) running {
 	sink := new(recorder)
 	s := New(t.Context(), host, sink)
@@ -246,7 +247,7 @@ func (s running) ask(timeout time.Duration, verb, form string, names ...string) 
 	return s.Ask(ctx, verb, form, names)
 }
 
-// topology implements Cluster. Its first node has all sharded channels.
+// topology implements Cluster. Its first node owns all sharded channels.
 type topology struct {
 	nodes     atomic.Pointer[[]*node]
 	learn     func(error) // may be nil

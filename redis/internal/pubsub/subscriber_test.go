@@ -52,7 +52,8 @@ func TestMessageWithoutPayloadIsDropped(t *testing.T) {
 	})
 }
 
-// A gap lasts from the last frame until all topics are confirmed again, and precedes later messages.
+// A gap lasts from the last received frame until all topics are confirmed again. It is reported
+// before any later message.
 func TestReconnectRestoresTopicsAndReportsGap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const delay = 100 * time.Millisecond

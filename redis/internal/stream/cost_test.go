@@ -25,13 +25,14 @@ func (m *meter) total() (n int) {
 	return n
 }
 
-// metered is a view on a link with a round trip of 1 ms.
+// metered is a view that counts its commands in meter and simulates a round trip of 1 ms.
 type metered struct {
 	*view
 	meter *meter
 }
 
-// begin starts a command, and returns the function that ends it.
+// begin locks the meter and counts a command. The caller calls the returned function when the
+// command is done.
 func (m metered) begin(name string) func() {
 	m.meter.Lock()
 	m.meter.calls[name]++
@@ -77,7 +78,7 @@ func (m *meter) attach(w worker) worker {
 	return w
 }
 
-// heldBy returns a model whose n entries are all pending for another consumer.
+// heldBy returns a model with n entries, all pending for consumer name with the given idle time.
 func heldBy(name string, n int, idle time.Duration) *model {
 	m := &model{length: n, read: n}
 	for i := range n {
@@ -91,10 +92,10 @@ func TestCommandsOfAWaitingWorker(t *testing.T) {
 		cost := newMeter()
 		w := cost.attach((&model{length: 200}).join(t, "a", 1))
 		for range 200 {
-			w.afterRead = func() { time.Sleep(250 * time.Millisecond) } // the wait for the entry
+			w.afterRead = func() { time.Sleep(250 * time.Millisecond) } // simulates waiting for the entry
 			w.run(1, 0)
 		}
-		// One XPENDING recovers, and the others are the summaries of 50 seconds.
+		// One XPENDING is for recovery, and the other 50 are summaries, one per second.
 		require.Equal(t, map[string]int{"XREADGROUP": 200, "XACK": 200, "XPENDING": 51}, cost.calls)
 	})
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// distant is a view whose checks and claims take a round trip.
+// distant is a view that delays each check and claim by the round-trip time trip.
 type distant struct {
 	*view
 	trip time.Duration
@@ -32,7 +32,7 @@ func TestFastWorkersPayLittleForTheirTTR(t *testing.T) {
 	}{
 		{100, 2 * time.Millisecond, 2 * time.Millisecond},   // one worker, which waits for its Ack
 		{1000, 2 * time.Millisecond, time.Millisecond / 4},  // several workers
-		{100, 10 * time.Millisecond, 10 * time.Millisecond}, // another region
+		{100, 10 * time.Millisecond, 10 * time.Millisecond}, // a server in another region
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			const jobs = 2000

@@ -20,7 +20,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// These tests check exact times, on a model of a group. Package redis has those with real servers.
+// These tests check exact timing against a model of a consumer group. The tests with real servers
+// are in package redis.
 
 // model is a consumer group whose stream has the entries 1-0 to length-0.
 type model struct {
@@ -36,13 +37,13 @@ type slot struct {
 
 // view is a model as one consumer sees it.
 type view struct {
-	Group // the methods that these tests do not reach
+	Group // nil; supplies the methods that these tests do not call
 	*model
 	name                    string
 	beforeClaim, afterClaim func()
 	afterRead               func()
-	loseClaim               bool // the reply to the next claim is lost
-	visited                 int  // pending entries that the server had to look at
+	loseClaim               bool // if set, the reply to the next claim is lost
+	visited                 int  // number of pending entries that the server has examined
 }
 
 var fields = map[string]string{"f": "v"}
@@ -68,7 +69,7 @@ func (v *view) Pending(_ context.Context, r Range) (list []Pending, _ error) {
 			break
 		}
 		if r.Consumer != "" && r.Consumer != s.Consumer {
-			continue // the server has a list for each consumer
+			continue // not counted: the server keeps a separate list per consumer
 		}
 		v.visited++
 		if s.Idle = time.Since(s.since); s.Idle >= r.MinIdle {
@@ -163,7 +164,7 @@ func TestFailingJobsTakeAboutHalfOfTheTime(t *testing.T) {
 	for _, batch := range []int{1, 10, 50} {
 		synctest.Test(t, func(t *testing.T) {
 			w := (&model{length: 1003}).join(t, "a", batch)
-			began, failures := time.Now(), 0 // the good jobs take 10 s, and the first three turns go to bad ones
+			began, failures := time.Now(), 0 // the good jobs take 10 s in total; the first three jobs always fail
 			for good := 0; good < 1000; {
 				require.Less(t, time.Since(began), 30*time.Second, "batch %d: %d good jobs", batch, good)
 				if r := w.reserve(); above(r.ID, "3-0") {
@@ -191,7 +192,8 @@ func TestReleaseOvertakesPrefetchedJobs(t *testing.T) {
 	})
 }
 
-// After an error the consumer checks for entries that it does not know of, which must not hold up scans.
+// After an error, the consumer checks for pending entries that it does not know about. That check
+// must not delay scans.
 func TestReleaseOvertakesPrefetchedJobsAfterATimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := (&model{length: 1000}).join(t, "a", 1000)
@@ -239,7 +241,8 @@ func TestJobHasItsWholeTTRAfterAnyWait(t *testing.T) {
 	}
 }
 
-// The time that a reply spends on the network counts toward the TTR, unless it may exceed the TTR.
+// Network delay of a read's reply is charged to the job's TTR. Only if the delay may exceed the TTR
+// is the job checked and claimed again.
 func TestLateReadIsCheckedOnlyAfterBlockPlusTTR(t *testing.T) {
 	for delay, idle := range map[time.Duration]time.Duration{
 		800 * time.Millisecond:             800 * time.Millisecond,
@@ -267,7 +270,8 @@ func TestLateReadDeliversNoJobOfAnotherWorker(t *testing.T) {
 	})
 }
 
-// A claim waits for a connection for so long that its check of the idle time proves nothing.
+// If a claim is delayed, for example while it waits for a connection, its idle-time condition no
+// longer proves that this consumer owns the entry.
 func TestDelayedClaimIsCheckedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &model{length: 1}
@@ -339,7 +343,8 @@ func TestExpiredBacklogIsTakenInOrderWithoutAPause(t *testing.T) {
 	}
 }
 
-// The entry was delivered and released elsewhere while its page waited here.
+// Another consumer receives and releases an entry after this consumer has listed it, so the listed
+// delivery count is stale.
 func TestOldObservationIsCheckedBeforeTheClaim(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := heldBy("dead", 2, 0)
@@ -352,7 +357,7 @@ func TestOldObservationIsCheckedBeforeTheClaim(t *testing.T) {
 	})
 }
 
-// Every entry of the first page fails at once, and a rival wins every second claim.
+// Every job of the first page fails immediately, and another consumer wins every second claim.
 func TestContestedPageStarvesNoLaterEntry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := heldBy("dead", pageSize+1, 2*ttr)

@@ -60,7 +60,7 @@ func TestEntryCompletedElsewhereIsNotTakenForTrimmed(t *testing.T) {
 	})
 }
 
-// The claim of a trimmed entry fails like one that another consumer has won.
+// A claim of a trimmed entry fails in the same way as a claim that another consumer has won.
 func TestTrimmedBacklogIsNotListedAgainForEachEntry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := heldBy("dead", pageSize, 2*ttr)

@@ -26,24 +26,24 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 type (
-	byteEnum   int8   // binary, by value
-	byteCount  uint8  // binary, by value
-	ptrCount   uint8  // binary, by pointer
-	ptrColor   int    // names, by pointer
-	ptrHex     uint16 // text that looks like a number, by pointer
-	ptrTagged  string // a prefix, by pointer
-	ptrBase64  string // text that looks like any other, by pointer
-	ptrSalted  string // different each time, by pointer
-	readsNames int    // only UnmarshalText
-	writesName int    // only MarshalText
-	namedByte  uint8  // MarshalText that looks like its binary form, and both binary methods
-	writesOnly string // only MarshalText
-	writesByte uint8  // only MarshalBinary
-	writesLow  uint   // only MarshalBinary, of its low byte
+	byteEnum   int8   // binary methods; MarshalBinary has a value receiver
+	byteCount  uint8  // binary methods; MarshalBinary has a value receiver
+	ptrCount   uint8  // binary methods with pointer receivers
+	ptrColor   int    // marshals to a color name; pointer receivers
+	ptrHex     uint16 // marshals to hex, which can look decimal; pointer receivers
+	ptrTagged  string // marshals to text with a prefix; pointer receivers
+	ptrBase64  string // marshals to base64, which can look like plain text; pointer receivers
+	ptrSalted  string // marshals to different text each time; pointer receivers
+	readsNames int    // has only UnmarshalText
+	writesName int    // has only MarshalText
+	namedByte  uint8  // has both binary methods, and a MarshalText whose digits can pass for binary
+	writesOnly string // has only MarshalText
+	writesByte uint8  // has only MarshalBinary
+	writesLow  uint   // has only MarshalBinary, which writes the low byte
 	flag       bool
 	blob       []byte
-	ptrPoint   struct{ X, Y int32 } // binary, by pointer
-	halfText   struct{ N uint16 }   // MarshalText for logs, and both binary methods
+	ptrPoint   struct{ X, Y int32 } // binary methods with pointer receivers
+	halfText   struct{ N uint16 }   // has both binary methods, and a MarshalText meant for logs
 )
 
 func (v byteEnum) MarshalBinary() ([]byte, error)   { return []byte{byte(v)}, nil }
@@ -135,7 +135,8 @@ func readHash(t reflect.Type, hash map[string]string) (reflect.Value, error) {
 	return v, Scan(v, hash)
 }
 
-// fieldValues generates values. old is what release 3b88ee2 stored for one, or nil if it could not.
+// fieldValues lists generators of random field values. old is the form in which release 3b88ee2
+// stored the value, or nil if that release could not store it.
 var fieldValues = []func(r *rand.Rand) (value, old any){
 	func(r *rand.Rand) (any, any) { n := int64(r.Uint64()); return n, n },
 	func(r *rand.Rand) (any, any) { n := r.Uint64(); return n, n },
@@ -181,7 +182,8 @@ func someWord(r *rand.Rand) string {
 	return string(word)
 }
 
-// randomStruct returns a value of a new struct type, and adds what the release stored to old.
+// randomStruct returns a value of a new random struct type. It adds to old the hash fields that
+// release 3b88ee2 stored for that value.
 func randomStruct(r *rand.Rand, prefix string, old map[string]string) (v reflect.Value, allOld bool) {
 	var fields []reflect.StructField
 	var values []reflect.Value
@@ -243,7 +245,7 @@ func TestStoredFormsOfFields(t *testing.T) {
 	for _, c := range []struct {
 		value  any
 		stored string
-		others []string // as go-redis or other programs store it
+		others []string // forms in which go-redis or other programs store the value
 	}{
 		{byteEnum(2), "2", []string{"\x02"}},
 		{writesByte(50), "2", nil},
@@ -266,7 +268,7 @@ func TestStoredFormsOfFields(t *testing.T) {
 		typ := reflect.StructOf([]reflect.StructField{{Name: "F", Type: reflect.TypeOf(c.value), Tag: `redis:"f"`}})
 		v := reflect.New(typ).Elem()
 		if v.Field(0).Set(reflect.ValueOf(c.value)); c.value == any(at) {
-			v.Field(0).Set(reflect.ValueOf(at.In(time.FixedZone("LMT", 3208)))) // RFC 3339 has no such offset
+			v.Field(0).Set(reflect.ValueOf(at.In(time.FixedZone("LMT", 3208)))) // RFC 3339 cannot express this offset
 		}
 		hash, err := storedHash(v.Interface())
 		require.NoError(t, err)
@@ -346,9 +348,9 @@ func readValue[T any](text string) (T, error) {
 }
 
 type (
-	color   int     // names, by value
-	tenths  int     // text that is another number, by value
-	percent float64 // only MarshalText, which is another number, and both binary methods
+	color   int     // marshals to a color name; MarshalText has a value receiver
+	tenths  int     // marshals to text that is a different number
+	percent float64 // has both binary methods, and a MarshalText that writes 100 times the value
 )
 
 func (v percent) MarshalText() ([]byte, error)   { return fmt.Append(nil, float64(100*v)), nil }
@@ -368,7 +370,8 @@ func (v *tenths) UnmarshalText(b []byte) error {
 	return err
 }
 
-// A map or an argument list stores the bare number of a type with MarshalText.
+// In a map or an argument list, a numeric type is stored as a plain number even if it has
+// MarshalText.
 func TestBareNumberIsReadIfUnambiguous(t *testing.T) {
 	level, err := readValue[slog.Level](textOf(slog.LevelWarn))
 	require.NoError(t, err)
@@ -385,7 +388,8 @@ func TestBareNumberIsReadIfUnambiguous(t *testing.T) {
 	require.Error(t, err, "earlier releases stored 3 like this")
 }
 
-// These types embed a marshaler, add a field, and declare only one of the two forms.
+// These types embed a marshaler, add a field, and declare their own methods for only one of the
+// text and binary forms.
 type (
 	notedTime struct {
 		time.Time
@@ -400,7 +404,7 @@ type (
 		Note string
 	}
 	word    string
-	twoWays struct { // it has the text methods of time.Time
+	twoWays struct { // its text methods are promoted from time.Time
 		time.Time
 		writesByte
 	}
@@ -415,7 +419,7 @@ func (v notedTime) MarshalBinary() ([]byte, error) { return json.Marshal([]any{v
 func (v *notedTime) UnmarshalBinary(b []byte) error {
 	return json.Unmarshal(b, &[]any{&v.Time, &v.Note})
 }
-func (v *notedText) MarshalText() ([]byte, error) { // different each time
+func (v *notedText) MarshalText() ([]byte, error) { // the output differs on each call
 	return json.Marshal([]any{v.Time, v.note, rand.Int()})
 }
 func (v *notedText) UnmarshalText(b []byte) error  { return json.Unmarshal(b, &[]any{&v.Time, &v.note}) }

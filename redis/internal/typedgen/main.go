@@ -50,7 +50,8 @@ func generate(dir string) (map[string][]byte, error) {
 
 var decoderMethod = regexp.MustCompile(`(?m)^func \(d \*decoder\) (\w+)\(\) (?:\(\w+ )?([^ )]+)\)? +\{`)
 
-// resultTypes maps each method of the package's decoder to the type that it returns.
+// resultTypes parses the package in dir, and maps each method of its decoder type to the method's
+// result type.
 func resultTypes(dir string) (map[string]string, error) {
 	names, err := filepath.Glob(filepath.Join(dir, "typed_*.go"))
 	types := map[string]string{}
@@ -96,7 +97,7 @@ func render(methods []method) []byte {
 	return fmt.Appendf(nil, "%s\n\npackage redis\n\nimport %s\n\nvar (\n%s)\n%s", header, imports, &opcodes, &body)
 }
 
-// comment wraps text at 100 columns.
+// comment formats text as a Go line comment, wrapped at 100 columns.
 func comment(text string) string {
 	done, line := "", "//"
 	for word := range strings.FieldsSeq(text) {

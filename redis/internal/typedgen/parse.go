@@ -10,7 +10,7 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/command"
 )
 
-// method is one typed method, with its parts as Go source.
+// method describes one generated method. Its fields hold fragments of Go source.
 type method struct {
 	name, params, doc string
 	command, encode   string
@@ -22,7 +22,7 @@ var (
 	row      = regexp.MustCompile(`^(\w+)\((.*)\) (\w+)((?: \+bytes| \+alone)*) = (\S+)(.*?)\t(.+)$`)
 	argument = regexp.MustCompile(`^(#?)(?:(\w+):)?([a-z][\w,]*)([?*]?)$`)
 
-	// encoders names the default method of typedCall for a parameter type.
+	// encoders maps a parameter type to the typedCall method that encodes it by default.
 	encoders = map[string]string{
 		"string": "str", "[]string": "strs", "int64": "int", "uint64": "uint", "float64": "float",
 		"V": "value", "[]V": "values", "map[string]V": "pairs",
@@ -31,7 +31,7 @@ var (
 	valueType   = regexp.MustCompile(`\bV\b`)
 )
 
-// parse reads the rows of one group. The head of commands.txt describes their syntax.
+// parse reads the rows of one command group. The header of commands.txt describes their syntax.
 func parse(rows string, resultTypes map[string]string) (methods []method, err error) {
 	for line := range strings.Lines(strings.ReplaceAll(rows, "\n\t", "\t")) {
 		if line = strings.TrimSpace(line); line == "" {
@@ -73,7 +73,8 @@ func paramTypes(params string) map[string]string {
 	return types
 }
 
-// encode returns the chained calls that append one argument of a row.
+// encode returns Go source for the chained calls that append one argument of a commands.txt row to
+// the request.
 func encode(arg string, types map[string]string, suffix string) (calls string) {
 	f := argument.FindStringSubmatch(arg)
 	if f == nil {
