@@ -35,7 +35,8 @@ func TestWhatOnConnectDoesIsDoneBeforeAnythingIsSentAgainAndItsFailuresOnlyDelay
 	})
 }
 
-// The connection was lost while the client shut down, and what it had accepted needed a new one.
+// The connection is lost during Shutdown, so the commands that were already accepted need a new
+// one.
 func TestOnConnectWorksWhileTheClientShutsDown(t *testing.T) {
 	o := Options{OnConnect: func(ctx context.Context, c *Conn) error { return c.Do(ctx, Set("ready", 1)) }}
 	bubble(t, scripted.Options{}, o, func(t *testing.T, r *rig) {

@@ -10,8 +10,8 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// A script may return an error in the words of a refusal after it has written. Taken for the server's own, it made a
-// NoRetry script run 33 times.
+// A script can write and then return an error that looks like a retryable refusal. Treating that
+// error as the server's own would run a NoRetry script many times.
 func TestAScriptThatAnswersInTheWordsOfARefusalRunsOnce(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})

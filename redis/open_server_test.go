@@ -13,7 +13,7 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// opened is a client that was made by Open, and that serves.
+// opened creates a client with Open and checks that it can run a command.
 func opened(t *testing.T, o redis.Options) *redis.Client {
 	t.Helper()
 	c, err := redis.Open(context.Background(), o)
@@ -37,7 +37,8 @@ func TestOpenLearnsWhatItsAddressLeadsTo(t *testing.T) {
 	require.ErrorContains(t, err, watched.Addrs()[0]+" is a Sentinel: set MasterName")
 }
 
-// Open gave up at the first refused dial, where a command waits for a server that is being started.
+// Like a command, Open must wait for a server that is still starting, and not fail at the first
+// refused dial.
 func TestOpenWaitsAsACommandWould(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{Password: "right"})

@@ -9,7 +9,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// A server closes the connection of a client that is behind with its replies by more than it allows. Each reply fits.
+// The server closes a connection whose unread replies exceed its output buffer limit. Here each
+// reply fits within the limit, but two do not.
 func TestRepliesThatAreOnlyTogetherTooMuchForTheServerAreAllServed(t *testing.T) {
 	// Not parallel: under the race detector, its large buffers stall the other tests.
 	s := start(t, testserver.RedisOptions{Args: []string{"--client-output-buffer-limit", "normal", "1mb", "0", "0"}})

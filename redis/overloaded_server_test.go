@@ -21,7 +21,7 @@ type outcomeChan chan error
 
 func (c outcomeChan) Complete(_ fdengine.Command, err error) { c <- err }
 
-// popCalls are the ways to run popSource once on a key.
+// popCalls returns a function for each API that can run popSource once on a key.
 func popCalls(c *Client) map[string]func(key string) (string, error) {
 	text := func(r Reply, err error) (string, error) {
 		if err != nil {
@@ -69,7 +69,7 @@ func fillList(s *testserver.Redis, key string, n int) {
 	}
 }
 
-// requirePops pops twice in each way, and expects consecutive elements.
+// requirePops pops twice with each of the popCalls, and expects consecutive elements.
 func requirePops(t *testing.T, c *Client, key string) (popped int) {
 	t.Helper()
 	for name, pop := range popCalls(c) {
@@ -102,7 +102,7 @@ func TestScriptsDrainAFullServer(t *testing.T) {
 	}
 	require.EqualValues(t, length-2, after.Val())
 
-	// A script that writes and then reports OOM by itself has run, and must not run again.
+	// A script that writes and then returns its own OOM error has run, and must not be retried.
 	left := s.Int("LLEN", "jobs")
 	liar := NewScript(`redis.call("LPOP", KEYS[1]) return redis.error_reply("OOM mine")`)
 	for _, limit := range []string{"1", "0"} {
@@ -224,7 +224,8 @@ func TestGateAppliesToAKillOnATemporaryConnection(t *testing.T) {
 	require.ErrorContains(t, ended(), "killed")
 }
 
-// The veto of a circuit breaker looks like an outage, after which a kill is sent a second time.
+// A circuit breaker's veto looks like an outage, and an outage normally makes the client resend
+// SCRIPT KILL. The resend must not bypass the breaker.
 func TestOpenBreakerStopsAKill(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})

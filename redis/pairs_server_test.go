@@ -9,8 +9,8 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// Version 2 answers members and scores in turn, version 3 a list of pairs. Read as a map that was half the members,
-// each with another one as its score, and no error.
+// RESP2 returns members and scores as a flat list, and RESP3 as a list of pairs. Decoding the pairs
+// as a flat list would silently return half the members, each with another member as its score.
 func TestPairsAreTheSameMapInBothVersionsOfTheProtocol(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})

@@ -9,7 +9,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// rewritten embeds a Cmd and encodes another request.
+// rewritten embeds a Cmd but overrides AppendRequest to send a different request.
 type rewritten struct{ *Cmd }
 
 func (rewritten) AppendRequest(dst []byte) ([]byte, error) {

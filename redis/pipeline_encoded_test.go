@@ -17,8 +17,9 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 )
 
-// playPipeline runs a random pipeline against a fault at one of its commands, and describes the results
-// and what the server received. With a Gate each command has a call; without one they are encoded.
+// playPipeline runs a random pipeline with a fault injected at one command, and returns the results
+// and the requests that the server received. If gated is set, a Gate forces the pipeline to use one
+// call per command. Otherwise the commands are encoded as they are queued.
 func playPipeline(t *testing.T, seed uint64, gated bool) (seen []string) {
 	random := rand.New(rand.NewPCG(seed, 2))
 	n := 2 + random.IntN(12)
@@ -177,9 +178,10 @@ func TestObserverSeesEachCommandOfAnEncodedPipeline(t *testing.T) {
 	require.Equal(t, []string{"SET", "GET", "echo"}, []string{<-observer.names, <-observer.names, <-observer.names})
 }
 
-// A queued command keeps its bytes, a reference to a large value, and a few words.
+// A queued command retains only its encoded bytes, a reference to any large value, and a few
+// machine words.
 func TestQueuedCommandsTakeLittleMemory(t *testing.T) {
-	c, err := New(Options{Addr: "127.0.0.1:1"}) // it never dials
+	c, err := New(Options{Addr: "127.0.0.1:1"}) // the client never dials
 	require.NoError(t, err)
 	defer func() { _ = c.Close(); <-c.Done() }()
 	heap := func() int {

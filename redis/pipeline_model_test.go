@@ -22,7 +22,7 @@ var (
 	pipelineMoves = flag.Int("pipeline.moves", 2, "how many slot migrations they run through")
 )
 
-// sequentialKeys is the model of one caller's keys: its commands applied one after the other.
+// sequentialKeys models one caller's keys by applying the caller's commands in order.
 type sequentialKeys struct {
 	*rand.Rand
 	keys   [2][]string // by slot
@@ -53,7 +53,7 @@ func (m *sequentialKeys) queue(p *Pipeline) modelStep {
 	slot, value := m.IntN(2), fmt.Sprint(m.IntN(1000), ",")
 	key, keys := pick(slot), []string{pick(slot), pick(slot)}
 	if m.IntN(3) == 0 {
-		keys = append(keys, pick(1-slot)) // the command is split
+		keys = append(keys, pick(1-slot)) // keys in two slots make the client split the command
 	}
 	grow := func() string { m.values[key] += value; return fmt.Sprint(len(m.values[key])) }
 	switch m.IntN(12) {
@@ -84,8 +84,8 @@ func (m *sequentialKeys) queue(p *Pipeline) modelStep {
 	return modelStep{"GET " + key, textOf(p.Get(key)), func() string { return m.values[key] }}
 }
 
-// run sends a random pipeline, and checks its replies against the model without the commands that
-// report that they did not run. It returns how many those are.
+// run sends a random pipeline and checks its replies against the model. Commands that fail with
+// ErrOvertaken are left out of the model, and run returns their number.
 func (m *sequentialKeys) run(ctx context.Context, c *Client) (overtaken int, _ error) {
 	p := c.Pipeline()
 	steps := make([]modelStep, 2+m.IntN(12))

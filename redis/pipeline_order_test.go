@@ -58,7 +58,8 @@ func TestExposedReads(t *testing.T) {
 	}
 }
 
-// replyLoser closes its connection instead of delivering the reply to an armed request.
+// replyLoser simulates a lost reply. If armed is set when a request containing "lost" is written,
+// all later reads fail.
 type replyLoser struct {
 	net.Conn
 	armed *atomic.Bool
@@ -99,7 +100,7 @@ func TestReadIsNotReplayedAfterLaterWrite(t *testing.T) {
 	require.NoError(t, set.Err())
 	require.Equal(t, []string{"kept", "0"}, []string{other.Val(), after.Val()})
 
-	// The restriction ends with the pipeline.
+	// Outside the pipeline, the same read command is replayed again.
 	read := Get("{k}lost")
 	require.NoError(t, c.DoBatch(ctx, []*Cmd{read, Set("{k}lost", 1)}, nil))
 	armed.Store(true)
@@ -118,7 +119,7 @@ func TestOvertakenCommandReportsItsRefusal(t *testing.T) {
 	})
 }
 
-// busyFor is a server that takes 10 ms for a command, and refuses the first n.
+// busyFor configures a server that takes 10 ms per command and refuses the first n with BUSY.
 func busyFor(n int32) scripted.Options {
 	var arrivals atomic.Int32
 	return scripted.Options{Script: func(*scripted.ServerConn, scripted.Request) scripted.Action {

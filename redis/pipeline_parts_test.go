@@ -58,7 +58,8 @@ func TestPartAllocatesNoReplyBufferAfterManyPipelines(t *testing.T) {
 	require.Zero(t, testing.AllocsPerRun(100, pipeline))
 }
 
-// heapProbe measures the live heap when it is decoded, which is after the last part has its outcomes.
+// heapProbe is a struct field that measures the live heap when it is decoded. Decoding happens
+// after the last part of the pipeline has completed.
 type heapProbe struct{ live int }
 
 func (h *heapProbe) UnmarshalText([]byte) error {
@@ -70,7 +71,8 @@ func (h *heapProbe) UnmarshalText([]byte) error {
 	return nil
 }
 
-// A part that fails gets calls, with copies of its requests. They must not pile up over the parts.
+// When a part of a pipeline fails, its requests are copied into individual calls. These copies must
+// not accumulate from part to part.
 func TestFailedPartsKeepNoCopyOfTheirRequests(t *testing.T) {
 	server := scripted.Options{Script: func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
 		if req.Token() == "hash" {

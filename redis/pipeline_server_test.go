@@ -41,7 +41,8 @@ func TestExecIsNotSentOnlyIfNoCommandWasSent(t *testing.T) {
 	require.ErrorIs(t, p.Exec(ctx), fdengine.ErrNotSent)
 }
 
-// incrWrites counts the writes that hold an INCR, and can cut one before its last byte.
+// incrWrites counts the writes that contain an INCR. If cut is set, such a write fails before its
+// last byte.
 type incrWrites struct {
 	net.Conn
 	count *atomic.Int64
@@ -133,7 +134,8 @@ func TestABlockingMethodWorksThroughAWrappingDoer(t *testing.T) {
 	require.Equal(t, KeyValue{"jobs", "a"}, job)
 }
 
-// Large values are not copied into the request from which the cache learns the written keys.
+// The cache finds the written keys by parsing the request, which holds large values only by
+// reference.
 func TestTheCacheSeesTypedWritesOfLargeValues(t *testing.T) {
 	t.Parallel()
 	c, _, ctx := typedClient(t)

@@ -32,7 +32,8 @@ func TestProducerWaitsForReplicas(t *testing.T) {
 		require.NoError(t, r.add("a"))
 		require.Equal(t, []string{"a"}, form.stored(t, replica))
 
-		// The first send runs on another connection, so only a write in the resend makes WAIT cover it.
+		// The first attempt runs on another connection, so WAIT covers the job only if the resend
+		// also writes.
 		replica.Stop()
 		r.onNextBatch(func(w producerRequest) bool {
 			w.raw, _, _ = bytes.Cut(w.raw, []byte("*3\r\n$4\r\nWAIT"))
@@ -75,7 +76,8 @@ func TestProducerReportsUnconfirmedJobs(t *testing.T) {
 	require.Len(t, r.do("XRANGE", "jobs", id, id), 1)
 	require.EqualValues(t, 1, r.Stats().Unconfirmed)
 
-	// An answered attempt counts as one that ran: its jobs stay on the lane, and in doubt without it.
+	// A batch that was answered but not confirmed has run. Its jobs must be resent on the same
+	// lane, and are in doubt if the lane is lost.
 	r.awaitIdle()
 	r.sender.options.Timeout = time.Minute
 	ctx, cancel := context.WithCancel(bg)
@@ -114,7 +116,7 @@ func TestProducerSendsNoJobThatCannotBeConfirmed(t *testing.T) {
 				err := call()
 				requireFate(t, fdengine.NotSent, err)
 				require.NotErrorIs(t, err, ErrUnconfirmed)
-				return strings.Contains(err.Error(), cause) // else a short Timeout came first
+				return strings.Contains(err.Error(), cause) // otherwise the short Timeout expired first
 			})
 		}
 		require.Empty(t, r.stored())
@@ -172,7 +174,7 @@ func TestProducerSendsNoJobWithoutAnAppendOnlyFile(t *testing.T) {
 	require.Empty(t, r.stored())
 }
 
-// A demotion answers WAIT with UNBLOCKED, after the batch has run.
+// When the master is demoted, it answers WAIT with UNBLOCKED, although the batch has run.
 func TestProducerKeepsDoubtAfterAnUnblockedWait(t *testing.T) {
 	topologyTest(t)
 	master, replica := replicatedPair(t)
@@ -248,7 +250,7 @@ func TestProducerFollowsItsSlot(t *testing.T) {
 		jobs := produceDuring(t, p, func() {
 			finish := beginMove(nodes, "jobs")
 			home.Text("CONFIG", "RESETSTAT")
-			migrateKey(nodes, "jobs") // apart from its lane, which stalls the producer
+			migrateKey(nodes, "jobs") // separates the list from its lane key, which stalls the producer
 			pollUntil(t, func() bool {
 				refused := home.Text("INFO", "errorstats")
 				return strings.Contains(refused, "errorstat_ASK") || strings.Contains(refused, "errorstat_TRYAGAIN")
@@ -271,7 +273,7 @@ func TestProducerFollowsItsSlot(t *testing.T) {
 func TestProducerLosesNoConfirmedJobInAFailover(t *testing.T) {
 	topologyTest(t)
 	master, replica := replicatedPair(t)
-	other := testserver.StartRedis(t, testserver.RedisOptions{}) // confirms for the new primary
+	other := testserver.StartRedis(t, testserver.RedisOptions{}) // acknowledges writes for the new primary
 	makeReplica(other, replica)
 	c := connect(t, Options{Addrs: []string{master.Addr(), replica.Addr()}})
 	jobs := produceDuring(t, fastForm.open(t, c, ProducerOptions{Replicas: 1}), func() {

@@ -53,7 +53,7 @@ func TestProducerDropsALateCopy(t *testing.T) {
 		require.Equal(t, []string{"a", "b"}, r.stored())
 		require.Empty(t, r.lanes(), "only the producer creates a lane")
 
-		r.do("DEL", "jobs") // workers have drained it
+		r.do("DEL", "jobs") // as if workers had drained the queue
 		r.deliver(late)
 		require.Empty(t, r.keys("*"))
 	})
@@ -79,7 +79,6 @@ func TestProducerMovesOnlyCertainJobsToANewLane(t *testing.T) {
 	})
 }
 
-// A late SET could bring back an evicted lane, which would then accept a batch for the second time.
 func TestProducerStopsOnFailure(t *testing.T) {
 	eachForm(t, func(t *testing.T, r *producerRig) {
 		r.reopen(ProducerOptions{StopOnFailure: true})
@@ -105,6 +104,7 @@ func TestProducerStopsOnFailure(t *testing.T) {
 	})
 }
 
+// A delayed SET could recreate an evicted lane, which would then accept a batch a second time.
 func TestProducerAbandonsALaneWhoseCreationIsInDoubt(t *testing.T) {
 	eachForm(t, func(t *testing.T, r *producerRig) {
 		var late producerRequest
@@ -122,7 +122,7 @@ func TestProducerAbandonsALaneWhoseCreationIsInDoubt(t *testing.T) {
 	})
 }
 
-// The late copy of a refused batch must not pass for the next batch.
+// A delayed copy of a refused batch must not be mistaken for the next batch.
 func TestProducerNeverReusesANumber(t *testing.T) {
 	eachForm(t, func(t *testing.T, r *producerRig) {
 		var late producerRequest
@@ -160,7 +160,7 @@ func TestProducerDetectsARollback(t *testing.T) {
 	replicated := r.server.Text("GET", name)
 	require.NoError(t, p.add("b"))
 	r.do("SET", name, replicated)
-	r.loseNextReply(func() {}) // the evidence survives that
+	r.loseNextReply(func() {}) // the rollback must be detected even if the reply is lost
 	require.NoError(t, p.add("c"))
 	require.NoError(t, p.add("d"))
 	require.EqualValues(t, 1, p.Stats().Losses)
@@ -248,7 +248,8 @@ func TestProducerRefusalsNameTheirCause(t *testing.T) {
 	})
 }
 
-// The stored result of a batch that met another type must not pass for a success.
+// A resend gets the stored result of the batch. If that result is WRONGTYPE, it must not be
+// mistaken for a success.
 func TestProducerWrongTypeSurvivesALostReply(t *testing.T) {
 	eachForm(t, func(t *testing.T, r *producerRig) {
 		r.do("SET", "jobs", "text")
@@ -265,11 +266,11 @@ func TestProducerUsesTheScriptWithoutTheRightsOfTheFastForm(t *testing.T) {
 		r := newProducerRig(t, s, fastForm, Options{})
 		require.NoError(t, r.add("a"))
 		r.do("ACL", "SETUSER", "app", right)
-		if right == "-multi" { // the handshake checks that one
+		if right == "-multi" { // the permission for MULTI is checked during the handshake
 			r.do("CLIENT", "KILL", "USER", "app")
 			require.NoError(t, r.client.Ping(bg))
 		}
-		r.evict() // the fast form would have to take the jobs back
+		r.evict() // without its lane, the fast form would have to undo the push
 		require.NoError(t, r.add("b"), right)
 		r.onNextBatch(func(w producerRequest) bool { r.deliver(w); return w.kind == "script" })
 		require.NoError(t, r.add("c"), right)
@@ -403,7 +404,7 @@ func TestProducerWaitsOutADemotion(t *testing.T) {
 		r.intercept(func(producerRequest) bool {
 			if sends++; sends == 3 {
 				r.do("REPLICAOF", "NO", "ONE")
-				r.evict() // READONLY left no doubt, so the job may move
+				r.evict() // READONLY proves that the job was not added, so it may move to a new lane
 			}
 			return false
 		})

@@ -44,11 +44,12 @@ func TestProducerModel(t *testing.T) {
 	})
 }
 
-// producerModel injects faults between a producer and its server, and knows what they excuse. Faults
-// happen between rounds or just before a write, so the server never runs anything else meanwhile.
+// producerModel injects faults between a producer and its server, and tracks which errors and
+// losses they justify. Faults happen between rounds or just before a write, so the server never
+// runs anything else meanwhile.
 type producerModel struct {
 	*producerRig
-	lock sync.Mutex // guards the rest during a round
+	lock sync.Mutex // guards the fields below during a round
 	rng  *rand.Rand
 	log  []string
 
@@ -58,9 +59,9 @@ type producerModel struct {
 	late       []producerRequest
 	snapshot   map[string]string // for a rollback: the DUMP of each key
 
-	faults    int    // left in this round
-	cancel    func() // of this round's last job
-	disturbed bool   // in this round, by a fault that may fail a job
+	faults    int    // number of faults still to inject in this round
+	cancel    func() // cancels this round's last job
+	disturbed bool   // this round had a fault that may fail a job
 	suspect   bool   // the lane may be gone
 }
 
@@ -113,7 +114,8 @@ func (m *producerModel) round() {
 	}
 }
 
-// meddle decides the fate of one request.
+// meddle is the intercept hook. It randomly passes the request through, loses its reply or delays
+// it, and may inject further faults.
 func (m *producerModel) meddle(w producerRequest) (cut bool) {
 	m.lock.Lock()
 	defer m.lock.Unlock()
@@ -136,7 +138,8 @@ func (m *producerModel) meddle(w producerRequest) (cut bool) {
 	return cut
 }
 
-// upset changes the server or cancels a job. sending is the request that awaits its reply, if any.
+// upset injects a random fault: it changes the server's state or cancels a job. sending is the
+// request that awaits its reply, if any.
 func (m *producerModel) upset(sending []byte) {
 	fault := m.rng.IntN(12)
 	if fault < 4 {
@@ -172,14 +175,14 @@ func (m *producerModel) heal() {
 	m.logf("memory and rights are restored")
 	m.do("CONFIG", "SET", "maxmemory", "0")
 	m.do("ACL", "SETUSER", "app", "+@all")
-	m.sender.fastRefused.Store(nil) // as after a minute
+	m.sender.fastRefused.Store(nil) // as if the refusal had expired after a minute
 }
 
 func (m *producerModel) deliverLate() {
 	if len(m.late) == 0 {
 		return
 	}
-	i := max(m.rng.IntN(len(m.late)), m.rng.IntN(len(m.late))) // recent ones are more dangerous
+	i := max(m.rng.IntN(len(m.late)), m.rng.IntN(len(m.late))) // favors recent requests, which are more likely to expose a bug
 	m.logf("a delayed %s request arrives", m.late[i].kind)
 	m.deliver(m.late[i])
 	m.late = slices.Delete(m.late, i, i+1)
@@ -193,8 +196,8 @@ func (m *producerModel) takeSnapshot() {
 	}
 }
 
-// rollBack returns to the snapshot, as a failover to a lagging replica does. That excuses the loss of
-// finished jobs, but not of those being sent.
+// rollBack restores the snapshot, like a failover to a lagging replica. Completed jobs may be lost
+// as a result, but the jobs in sending may not.
 func (m *producerModel) rollBack(sending []byte) {
 	m.logf("the server is rolled back")
 	before := m.stored()

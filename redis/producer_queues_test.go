@@ -84,14 +84,14 @@ func TestProducersHaveNoDoubtWhileOnlyTheReplicaIsDown(t *testing.T) {
 	queues := openQueues(t, c, 20, ProducerOptions{Replicas: 1})
 	pollUntil(t, func() bool { _, busy := c.producers.snapshot(false); return len(busy) == 0 })
 	replica.Kill9()
-	const jobs = 6 // more than the lanes of a queue
+	const jobs = 6 // more jobs than a queue has lanes
 	errs := make([][jobs]error, len(queues))
 	var all sync.WaitGroup
 	for i, p := range queues {
 		p.sender.options.Timeout = testserver.ShortTimeout * time.Duration(1+i%2)
 		for job := range jobs {
 			all.Go(func() {
-				time.Sleep(time.Duration(i+len(queues)*job) * 5 * time.Millisecond) // spreads them over the rounds
+				time.Sleep(time.Duration(i+len(queues)*job) * 5 * time.Millisecond) // spreads the jobs over several WAIT rounds
 				errs[i][job] = p.Push(bg, job)
 			})
 		}
@@ -136,8 +136,9 @@ func TestProducerAddsLanesOnlyByDefault(t *testing.T) {
 	}
 }
 
-// A server that the client has never reached gets a limit of 5 s in place of the default MaxOutage. So does
-// the connection for confirmed batches, which makes it show what follows the default in a short time.
+// Until a connection has reached its server once, a limit of 5 s replaces the default MaxOutage.
+// This also applies to the connection for confirmed batches, so the test uses that connection to
+// exceed the default limit quickly.
 func TestProducerOutlastsOnlyTheDefaultMaxOutage(t *testing.T) {
 	topologyTest(t)
 	master, _ := replicatedPair(t)

@@ -18,7 +18,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// producerForm is one way to append jobs.
+// producerForm describes a producer variant: a list in the fast or script form, or a stream.
 type producerForm struct {
 	name    string
 	stream  bool
@@ -49,7 +49,7 @@ func eachForm(t *testing.T, test func(t *testing.T, r *producerRig)) {
 // jobPadding makes a single job large enough for the fast form.
 var jobPadding = strings.Repeat(".", fastFrom)
 
-// testProducer is a producer of either kind, whose jobs are names.
+// testProducer wraps a list or stream producer. Its jobs are identified by name.
 type testProducer struct {
 	producer
 	push  func(ctx context.Context, job string) (id string, err error)
@@ -125,7 +125,7 @@ type producerRig struct {
 	}
 }
 
-// producerRequest is a write of the client that holds a request of a producer.
+// producerRequest is a producer's request, intercepted as the client writes it.
 type producerRequest struct {
 	kind string // create, probe, script or fast
 	raw  []byte
@@ -150,7 +150,8 @@ func (r *producerRig) reopen(o ProducerOptions) {
 	r.testProducer = r.form.open(r.t, r.client, o)
 }
 
-// do runs a command as the witness. Any goroutine may call it.
+// do runs a command on the witness connection, which bypasses the client. Any goroutine may call
+// it.
 func (r *producerRig) do(args ...string) any {
 	r.witness.Lock()
 	defer r.witness.Unlock()
@@ -198,7 +199,8 @@ func (r *producerRig) onNextBatch(hook func(producerRequest) (cut bool)) {
 	})
 }
 
-// loseNextReply lets the server run the next batch, calls then, and cuts the connection.
+// loseNextReply lets the server run the next batch, calls the function then, and closes the
+// connection before the client gets a reply.
 func (r *producerRig) loseNextReply(then func()) {
 	r.onNextBatch(func(w producerRequest) bool {
 		if (w.kind == "fast") != r.form.fast {
@@ -287,7 +289,7 @@ func producerRequestKind(b []byte) string {
 	return ""
 }
 
-// requireFate checks the fate of err by every means that a caller has.
+// requireFate checks the fate of err with both FateOf and errors.Is.
 func requireFate(t *testing.T, want fdengine.Fate, err error) {
 	t.Helper()
 	require.Error(t, err)

@@ -117,7 +117,7 @@ func TestProducerRefusesABadJobAlone(t *testing.T) {
 		{fdengine.ErrTooLarge, func() error { return list.Push(bg, make([]byte, maxRequest)) }},
 		{fdengine.ErrTooLarge, func() error { return second(stream.Add(bg, slices.Repeat([]any{""}, lane.MaxWords+2)...)) }},
 	} {
-		want = append(want, fmt.Sprint(i)) // together they exceed MaxRequest
+		want = append(want, fmt.Sprint(i)) // together, the valid jobs exceed MaxRequest
 		require.NoError(t, r.async(want[i], func(error) {}))
 		<-held
 		err := bad.call()
@@ -255,7 +255,8 @@ func TestProducerContainsItsCallbacks(t *testing.T) {
 	require.EqualValues(t, 2, r.Stats().Panics)
 }
 
-// batchPanicker is a Tracer that fails in the spans of a producer's own goroutines.
+// batchPanicker is a Tracer that calls fail at the start of each batch span, which runs on one of
+// the producer's goroutines.
 type batchPanicker struct{ fail func() }
 
 func (p batchPanicker) StartCall(ctx context.Context, call CallInfo) (context.Context, func(CallResult)) {

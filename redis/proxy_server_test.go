@@ -18,10 +18,10 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// twemproxy starts one in front of a server and returns its address.
+// twemproxy starts a twemproxy in front of s and returns its address.
 func twemproxy(t *testing.T, s *testserver.Redis) string {
 	if _, err := exec.LookPath("nutcracker"); err != nil {
-		t.Skip("twemproxy is not installed (Debian package nutcracker)") // not everybody can have it
+		t.Skip("twemproxy is not installed (Debian package nutcracker)") // an optional dependency
 	}
 	p := testserver.Start(t, testserver.Spec{
 		Binary: "nutcracker", Package: "nutcracker",
@@ -44,7 +44,8 @@ func twemproxy(t *testing.T, s *testserver.Redis) string {
 	return p.Addr()
 }
 
-// twemproxy closes the connection at HELLO, CLIENT, SELECT and SCRIPT. There was never a connection to it.
+// twemproxy closes the connection when it receives HELLO, CLIENT, SELECT or SCRIPT, so the default
+// handshake cannot succeed.
 func TestAProxyThatHangsUpAtWhatItDoesNotKnowServesWhatItKnows(t *testing.T) {
 	t.Parallel()
 	skipOnCluster(t, "such a proxy stands for one server")
@@ -67,11 +68,11 @@ func TestAProxyThatHangsUpAtWhatItDoesNotKnowServesWhatItKnows(t *testing.T) {
 		require.Equal(t, "3", s.Text("GET", "n"))
 		dials := c.Stats().Pool.Dials
 		require.LessOrEqual(t, dials, uint64(3))
-		for range 3 { // what it learned is left out from then on
+		for range 3 { // later handshakes omit the unsupported commands
 			conn, err := c.Lend(ctx)
 			require.NoError(t, err)
 			require.NoError(t, conn.Do(ctx, Get("k")))
-			conn.dirty = true // so that the next one is new
+			conn.dirty = true // forces the next Lend to dial
 			conn.Close()
 		}
 		require.EqualValues(t, 3, c.Stats().Lent.Dials)
@@ -103,7 +104,8 @@ func TestAProxyThatRefusesTheCommandsOfTheHandshakeIsServedWithoutThem(t *testin
 	}
 }
 
-// A connection that dies during its handshake may be anybody's fault: the next one has all that the server can do.
+// One connection lost during its handshake is no proof of a proxy. Later connections must use all
+// the features that the server supports.
 func TestAServerThatWasRestartedDuringAHandshakeIsNotTakenForAProxy(t *testing.T) {
 	so := scripted.Options{OnHandshake: func(c *scripted.ServerConn, req scripted.Request) scripted.Action {
 		switch {
@@ -123,8 +125,8 @@ func TestAServerThatWasRestartedDuringAHandshakeIsNotTakenForAProxy(t *testing.T
 	})
 }
 
-// Two handshakes that their callers canceled looked like a proxy that hangs up at HELLO. All later
-// connections then lacked RESP3, tracking, fencing and unblocking.
+// Two canceled handshakes must not be mistaken for a proxy that disconnects at HELLO. Otherwise all
+// later connections would lack RESP3, tracking, fencing and unblocking.
 func TestCanceledHandshakesDoNotDowngradeLaterConnections(t *testing.T) {
 	so := scripted.Options{OnHandshake: func(c *scripted.ServerConn, req scripted.Request) scripted.Action {
 		if c.Index() < 2 && req.Verb() == "HELLO" {

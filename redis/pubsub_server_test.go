@@ -15,7 +15,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// next is the next thing that a subscription receives.
+// next returns the next message of s, waiting for at most 20 s.
 func next(t *testing.T, s *Subscription) Message {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
@@ -201,7 +201,7 @@ func TestARefusedChannelCostsNothingElse(t *testing.T) {
 	do(t, c, Publish("good1", "x"))
 	require.Equal(t, "x", string(next(t, sub).Payload))
 
-	// A subscription for which no connection can be had any more ends and says why.
+	// If the login is refused on reconnect, the subscription closes and reports the cause.
 	s.Text("ACL", "SETUSER", "worker", "resetpass", ">other")
 	s.Text("CLIENT", "KILL", "TYPE", "pubsub")
 	_, err = sub.Receive(ctx)

@@ -14,7 +14,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 )
 
-// confirm is the answer to a request of the SUBSCRIBE family.
+// confirm returns the server's confirmation of a SUBSCRIBE-family request, in the given protocol
+// version.
 func confirm(version int, req scripted.Request) string {
 	frame := fmt.Sprintf(">3\r\n%s%s:1\r\n", bulkOf(strings.ToLower(req.Verb())), bulkOf(req.Token()))
 	if version == 2 {
@@ -48,7 +49,8 @@ func TestMessagesAreToldFromConfirmationsWhereverTheyCome(t *testing.T) {
 			synctest.Wait()
 			require.Equal(t, []string{"before x on 0", "after x on 0", "before y on 0", "after y on 0"}, received(t, sub.box, 4))
 
-			// The gap begins when the server was last heard, and ends when it has confirmed everything again.
+			// The gap begins with the last data received from the server, and ends when all
+			// subscriptions are confirmed again.
 			heard := time.Now()
 			time.Sleep(7 * time.Second)
 			r.server.CloseConns()
@@ -76,7 +78,8 @@ func setUpVerbs(version int) string {
 	return "HELLO CLIENT CLIENT MULTI EXEC PING"
 }
 
-// subscribeVerbs is verbs up to the first of the SUBSCRIBE family, with whichever it is named SUBSCRIBE.
+// subscribeVerbs returns the command names on connection i, up to and including the first SUBSCRIBE
+// or PSUBSCRIBE. Both are reported as SUBSCRIBE.
 func subscribeVerbs(s *scripted.Server, i int) string {
 	before, _, _ := strings.Cut(strings.ReplaceAll(verbs(s, i), "PSUBSCRIBE", "SUBSCRIBE"), " SUBSCRIBE")
 	return before + " SUBSCRIBE"
@@ -101,7 +104,7 @@ func TestOtherPushesOfASubscriptionGoToTheHandler(t *testing.T) {
 	})
 }
 
-// A connection that is dead without saying so is found by the heartbeat.
+// The heartbeat detects a connection that has died without being closed.
 func TestASilentServerIsNoticedWhileNothingIsPublished(t *testing.T) {
 	so := scripted.Options{Script: func(c *scripted.ServerConn, req scripted.Request) scripted.Action {
 		return scripted.Reply(confirm(3, req))

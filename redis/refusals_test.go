@@ -24,12 +24,12 @@ type failing struct{ *Cmd }
 
 func (failing) DecodeReply(fdengine.Reply) error { return errDecoder }
 
-// A refusal that proves non-execution was once surfaced for writes, or the whole batch was run again.
+// A write must be retried if its refusal proves that it did not run, and only then.
 func TestANoRetryCommandIsSentAgainOnlyAfterARefusalThatProvesItDidNotRun(t *testing.T) {
 	for _, tc := range []struct {
 		refusal string
-		conns   int  // used in the end
-		again   bool // sent again
+		conns   int  // expected number of connections after a retry
+		again   bool // whether the command is retried
 	}{
 		{"LOADING Redis is loading the dataset in memory", 2, true},
 		{"BUSY Redis is busy running a script.", 1, true},
@@ -139,7 +139,8 @@ func TestAReadOnlyServerLosesItsConnectionOnceAndTheWritesRunOnceWhereTheNameLea
 	require.EqualValues(t, 2, dials.Load())
 }
 
-// A restarted node opens its port while it loads; clients passed the refusals on for minutes.
+// A restarted server accepts connections while it loads its data, which can take minutes. Callers
+// should not see its LOADING errors.
 func TestALoadingServerIsWaitedForWithBackoffAndEachCommandRunsOnce(t *testing.T) {
 	bubble(t, scripted.Options{}, Options{}, func(t *testing.T, r *rig) {
 		require.NoError(t, r.Do(context.Background(), Echo("before")))

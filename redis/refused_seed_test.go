@@ -14,7 +14,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 )
 
-// The error of a call shows a wrong password, whatever the other servers do and whichever limit ends the call.
+// A call's error must mention the wrong password, even if other servers are unreachable, and
+// whichever time limit expires.
 func TestUnreachableServerDoesNotHideWrongPassword(t *testing.T) {
 	modes := map[string]func(context.Context, Options) (*Client, error){
 		"primaries": func(_ context.Context, o Options) (*Client, error) { return New(o) },
@@ -39,7 +40,7 @@ func TestUnreachableServerDoesNotHideWrongPassword(t *testing.T) {
 		for name, call := range calls {
 			for _, addrs := range [][]string{{"down:1", "up:1"}, {"up:1", "down:1"}, {"silent:1", "up:1"}, {"up:1", "silent:1", "down:1"}} {
 				for i, limit := range limits {
-					if i == 0 && (len(addrs) < 3 || name != "Do") { // the default outage takes many polls
+					if i == 0 && (len(addrs) < 3 || name != "Do") { // the default MaxOutage is slow to simulate, so it gets only one case
 						continue
 					}
 					synctest.Test(t, func(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// fromInside are refusals as a script that met them passes them on.
+// fromInside lists refusals in the form in which they reach the caller of a script.
 var fromInside = []string{
 	"READONLY You can't write against a read only replica. script: a9c3, on @user_script:1.",
 	"ERR Error running script (call to f_x): @user_script:1: @user_script: 1: -READONLY You can't write against a read only replica.",
@@ -27,8 +27,8 @@ var fromInside = []string{
 	"BUSY Redis is busy running a script.",
 }
 
-// Jobs that are added by a script ended in doubt when a server was a replica for a second: each refusal was charged to the
-// budget of a script that had not written yet.
+// A RefusedWhole script has not written anything when it is refused, so refusals must not use up
+// its retry budget. Otherwise a brief demotion of the server would leave its outcome in doubt.
 func TestAScriptThatIsRefusedWholeOutlivesAnyNumberOfRefusals(t *testing.T) {
 	for _, line := range fromInside {
 		t.Run(line, func(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// Every kind of connection leaves an old login behind, and neither commands nor messages are lost.
+// Every kind of connection switches to the new credentials, without losing commands or messages.
 func TestOldConnectionsGetNewCredentials(t *testing.T) {
 	t.Parallel()
 	fromURL, err := ParseURL("redis://h?conn_max_lifetime=150ms")

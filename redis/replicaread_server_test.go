@@ -95,7 +95,7 @@ func TestOnlyPlainReadsGoToReplicas(t *testing.T) {
 	<-p.Done()
 	pollUntil(t, func() bool {
 		return discover.InfoValue([]byte(p.replica.Text("INFO", "clients")), "connected_clients") == "2"
-	}) // primary and witness
+	}) // only the primary and the test's own connection remain
 }
 
 func TestShutdownWaitsForAReadOnAReplica(t *testing.T) {
@@ -242,25 +242,26 @@ func TestReplicaReadsInACluster(t *testing.T) {
 		require.NoError(t, c.Set(bg, "a", "a"))
 		replica := nodes.Replica(master)
 		awaitReadsOn(t, c, replica, "a")
-		o.Addrs = []string{replica.Addr()} // other nodes list it only once they have heard of its offset
+		o.Addrs = []string{replica.Addr()} // other nodes list the replica only after they have learned its replication offset
 		master.Kill9()
 		requireStaleReads(t, c, func() *Client { return connectCluster(t, o) })
-		pollUntil(t, func() bool { // a split read as the first call
+		pollUntil(t, func() bool { // a new client's first call is a read that spans slots
 			fresh := connectCluster(t, o)
 			defer fresh.Close()
 			values, err := fresh.With(CallOptions{Timeout: testserver.ShortTimeout * 2}).MGet(bg, "a", "b")
 			return err == nil && values[0] == Some("a")
 		})
 
-		other.Text("CLUSTER", "SETSLOT", fmt.Sprint(slotOfKey("a")), "IMPORTING", id) // the missing key may be there
+		other.Text("CLUSTER", "SETSLOT", fmt.Sprint(slotOfKey("a")), "IMPORTING", id) // the missing key may now be on the importing node
 		pollUntil(t, func() bool {
 			return errors.Is(second(c.With(CallOptions{FailFast: true}).Get(bg, "{a}missing")), fdengine.ErrUnavailable)
 		})
 	})
 }
 
-// requireStaleReads reads "a" and a missing key with a client that has noticed the death of its primary,
-// and then as the first calls of a new client. On a busy machine the checks of a client can time out.
+// requireStaleReads checks that "a" and a missing key can be read while the primary is down. It
+// uses c once c has noticed the failure, and then a new client. It polls, because a client's
+// replica checks can time out on a busy machine.
 func requireStaleReads(t *testing.T, c *Client, newClient func() *Client) {
 	t.Helper()
 	reads := func(c *Client) bool {

@@ -21,7 +21,7 @@ import (
 type scriptedPair struct {
 	*Client
 	primary, replica           *scripted.Server
-	primaryDelay, replicaDelay atomic.Int64 // of a GET
+	primaryDelay, replicaDelay atomic.Int64 // reply delay of a GET, in nanoseconds
 	unlinked                   atomic.Bool  // the replica reports that its link is down
 }
 
@@ -65,7 +65,8 @@ func withScriptedPair(t *testing.T, o Options, f func(t *testing.T, p *scriptedP
 	})
 }
 
-// readsWithin make a read with a limit, in each way that a caller can, and return its value.
+// readsWithin has one function for each way to limit the duration of a read. Each reads a key and
+// returns its value.
 var readsWithin = map[string]func(c *Client, limit time.Duration) (string, error){
 	"deadline": func(c *Client, limit time.Duration) (string, error) {
 		ctx, cancel := context.WithTimeout(bg, limit)

@@ -10,7 +10,8 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 )
 
-// WAIT covers its own connection's writes. On another one it counted a halted replica.
+// WAIT covers only the writes of its own connection. On any other connection it would count a
+// paused replica as up to date.
 func TestWaitNeverConfirmsTheWriteOfAnotherConnection(t *testing.T) {
 	topologyTest(t)
 	master, replica := replicatedPair(t)
@@ -89,7 +90,8 @@ func TestDoAndWaitReportsWhatReplicasHave(t *testing.T) {
 	require.Equal(t, "4", master.Text("GET", "n"))
 	replica.Cont()
 
-	// A demotion ends the wait with a retryable refusal, but the write has run.
+	// A demotion interrupts WAIT with a retryable refusal, but the write has run and must not be
+	// retried.
 	done := make(chan struct{})
 	go func() {
 		defer close(done)

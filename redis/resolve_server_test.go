@@ -11,7 +11,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// renamed gives a real server commands that the table lacks.
+// renamed holds server arguments that rename some commands, so that the client's command table does
+// not know them.
 var renamed = []string{
 	"--rename-command", "ZUNION", "X.UNION", "--rename-command", "BLPOP", "X.POP", "--rename-command", "DBSIZE", "X.SIZE",
 }
@@ -86,7 +87,7 @@ func TestUnknownCommandsAreRoutedByTheirDescription(t *testing.T) {
 	few, err := NewCluster(Options{Addrs: nodes.Addrs()[:1], Username: "few", Password: "pw"})
 	require.NoError(t, err)
 	defer func() { _ = few.Close(); <-few.Done() }()
-	for i := range 30 { // redirects correct the guess
+	for i := range 30 { // without COMMAND the client guesses the node, and follows redirects
 		key := fmt.Sprint("z", i)
 		do(t, few, NewCmd("X.UNION", 1, key))
 		require.NoError(t, few.Do(bg, NewTx(NewCmd("X.UNION", 1, key), Get(key))))

@@ -11,7 +11,8 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/discover"
 )
 
-// A new client queued its first commands for the shard of slot 0, or adopted the server at its address.
+// The master of slot 0 is down. A new client must not queue its first commands for that shard, or
+// adopt an unrelated server that has taken over its address.
 func TestANewClientUsesTheHealthyShards(t *testing.T) {
 	t.Parallel()
 	nodes, _ := startCluster(t, "--cluster-node-timeout", "600000")
@@ -49,7 +50,8 @@ func TestANewClientUsesTheHealthyShards(t *testing.T) {
 	}
 }
 
-// A replica that merely kept dialing the address made the server there the primary.
+// The replica keeps dialing its dead primary's address. That alone must not make the client accept
+// a new server at that address as the primary.
 func TestAServerThatTheReplicaCannotSyncWithGetsNoWrites(t *testing.T) {
 	t.Parallel()
 	a, b, other := standaloneServer(t), standaloneServer(t), standaloneServer(t)

@@ -17,14 +17,16 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 )
 
-// rig is a Client on a scripted server over a network in memory, inside a synctest bubble.
+// rig is a Client connected to a scripted server over an in-memory network, inside a synctest
+// bubble.
 type rig struct {
 	*Client
 	server *scripted.Server
 	net    *memnet.Network
 }
 
-// bubble runs f in a synctest bubble. At the end the client's books must be even and its goroutines gone.
+// bubble runs f with a rig in a synctest bubble. It then shuts the client down and checks that
+// every accepted command has settled and that no connection or goroutine remains.
 func bubble(t *testing.T, so scripted.Options, o Options, f func(t *testing.T, r *rig)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -58,7 +60,7 @@ func bubble(t *testing.T, so scripted.Options, o Options, f func(t *testing.T, r
 	})
 }
 
-// hold submits commands and returns when the server has all of them but has not dealt with any.
+// hold submits commands and returns when the server has received all of them but executed none.
 func (r *rig) hold(t *testing.T, cmds []*Cmd) []*outcome {
 	require.NoError(t, r.Do(context.Background(), Echo("warm")))
 	r.server.FreezeExec(true)
@@ -101,7 +103,8 @@ func submitAll(t *testing.T, s fdengine.Submitter, cmds []*Cmd) []error {
 	return errs
 }
 
-// echoes runs callers that send ECHO of their own tokens until stop is closed and fail the test on a foreign one.
+// echoes starts goroutines that send ECHO with unique tokens until stop is closed. A mismatched
+// reply fails the test. wait waits for the goroutines and returns the number of commands they sent.
 func echoes(t *testing.T, c *Client, callers int, stop <-chan struct{}) (wait func() int) {
 	var wg sync.WaitGroup
 	counts := make([]int, callers)
@@ -142,14 +145,15 @@ func echoes(t *testing.T, c *Client, callers int, stop <-chan struct{}) (wait fu
 	}
 }
 
-// requireMaybe checks that err leaves open whether the command ran.
+// requireMaybe checks that the fate of err is MaybeExecuted.
 func requireMaybe(t *testing.T, err error) {
 	t.Helper()
 	require.Error(t, err)
 	require.Equal(t, carry.MaybeExecuted, fdengine.FateOf(err), "%v", err)
 }
 
-// script answers request i (from 0) on the first connection in a special way, and all others plainly.
+// onceAt returns a server script that applies a to the first attempt of the request with the given
+// token, and answers all other requests normally.
 func onceAt(token string, a scripted.Action) func(*scripted.ServerConn, scripted.Request) scripted.Action {
 	return func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
 		if req.Token() == token && req.Attempt == 1 {
@@ -159,7 +163,8 @@ func onceAt(token string, a scripted.Action) func(*scripted.ServerConn, scripted
 	}
 }
 
-// verbs are the first words of what connection i was sent, handshake included.
+// verbs returns the names of the commands received on connection i, including the handshake,
+// separated by spaces.
 func verbs(s *scripted.Server, i int) string {
 	var out []string
 	for _, r := range s.Requests(i) {

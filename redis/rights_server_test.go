@@ -10,7 +10,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// MULTI was refused to such a user, and the server ran the commands behind it one by one.
+// If a user's ACL denies MULTI, the server would run the commands that follow it one by one,
+// outside any transaction.
 func TestNothingOfATransactionRunsForAUserWithoutTheRightToOne(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
@@ -29,7 +30,7 @@ func TestNothingOfATransactionRunsForAUserWithoutTheRightToOne(t *testing.T) {
 				require.Zero(t, s.Int("DBSIZE"))
 			}
 			c := connect(t, Options{Addr: s.Addr(), Username: user, Password: "pw", Protocol: version})
-			refused(c.Do(bg, NewTx(Incr("n"), Incr("n")))) // nothing is known of the server yet
+			refused(c.Do(bg, NewTx(Incr("n"), Incr("n")))) // before the first handshake
 			refused(c.Do(bg, NewTx(Incr("n"))))
 			refused(c.Stream().Do(bg, NewTx(Incr("n"))))
 			out := newOutcome()

@@ -42,7 +42,7 @@ func assignRoles(t *testing.T, primary, replica *testserver.Redis) {
 type addrAlias struct {
 	from  string
 	to    atomic.Pointer[testserver.Redis]
-	dials atomic.Int32 // that were rerouted
+	dials atomic.Int32 // number of rerouted dials
 }
 
 func (a *addrAlias) dial(ctx context.Context, network, addr string) (net.Conn, error) {
@@ -53,13 +53,14 @@ func (a *addrAlias) dial(ctx context.Context, network, addr string) (net.Conn, e
 	return new(net.Dialer).DialContext(ctx, network, addr)
 }
 
-// opaqueCommand is a caller's own command type whose refusals prove nothing.
+// opaqueCommand is a user-defined command with an Opaque spec: an error reply does not prove that
+// it did not run.
 type opaqueCommand struct{ fdengine.Command }
 
 func (opaqueCommand) Spec() fdengine.Spec { return fdengine.Spec{Opaque: true} }
 
-// A READONLY that a script might have made up was returned to the caller and otherwise ignored, so
-// a client that sent nothing else stayed on the replica.
+// A READONLY error that could have come from a script is returned to the caller. It must also
+// trigger a role check, or a client that sends only scripts would stay on the replica.
 func TestAnAmbiguousRefusalTriggersARoleCheck(t *testing.T) {
 	t.Parallel()
 	a, b := standaloneServer(t), standaloneServer(t)
@@ -105,7 +106,8 @@ func TestAnAmbiguousRefusalTriggersARoleCheck(t *testing.T) {
 	}
 }
 
-// A replica serves reads without complaint, however stale they are.
+// A replica serves reads without an error, however stale its data is, so no reply reveals the
+// demotion.
 func TestAClientThatOnlyReadsFollowsThePrimary(t *testing.T) {
 	t.Parallel()
 	for _, rights := range []string{"+role", "-role"} {

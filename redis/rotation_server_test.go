@@ -12,7 +12,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// Credentials may lag behind the server for a moment when a password is changed. All that waited failed for it.
+// After a password change, the Credentials function may briefly return the old password. Waiting
+// commands must not fail because of that.
 func TestCredentialsThatAreStaleAfterARotationAreAskedForAgain(t *testing.T) {
 	t.Parallel()
 	for name, lag := range map[string]time.Duration{"once": 0, "for a second": time.Second} {
@@ -55,7 +56,7 @@ func TestCredentialsThatAreStaleAfterARotationAreAskedForAgain(t *testing.T) {
 				require.NoError(t, err)
 			}
 			require.NoError(t, <-lent)
-			for { // the subscription comes back as well
+			for { // the subscription must reconnect too
 				n, err := do(t, c, Publish("news", "x")).Int64()
 				require.NoError(t, err)
 				if n > 0 {

@@ -12,7 +12,8 @@ import (
 	"github.com/fdengine/fullduplex/cluster"
 )
 
-// CLUSTER SLOTS omits a master without slots, so an ASK that named one was retried until timeout.
+// CLUSTER SLOTS omits masters without slots, but the client must still follow an ASK that names
+// one.
 func TestRedirectsAreFollowedDuringScaleOutAndScaleIn(t *testing.T) {
 	t.Parallel()
 	nodes, c := startCluster(t, "--cluster-node-timeout", "5000")

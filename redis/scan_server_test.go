@@ -12,7 +12,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// scanAcross counts the distinct keys that Keys yields if change happens after the first one.
+// scanAcross counts the distinct keys that Keys yields. It calls change after the first key.
 func scanAcross(d Doer, change func()) (int, error) {
 	seen := map[string]bool{}
 	for key, err := range Keys(bg, d, "key:*") {
@@ -60,7 +60,8 @@ func fillForScan(t *testing.T, c *Client) {
 	require.NoError(t, c.DoBatch(bg, cmds, nil))
 }
 
-// Each server process hashes with its own seed, so a cursor used on another one skipped keys.
+// Each server process has its own hash seed, so reusing a cursor on another process would skip
+// keys.
 func TestAScanOverAFailoverOrRestartIsCompleteOrFails(t *testing.T) {
 	t.Parallel()
 	a, b := standaloneServer(t), standaloneServer(t)

@@ -52,7 +52,7 @@ func TestAScriptIsSentByItsDigestAndOnceByItsSource(t *testing.T) {
 	}
 }
 
-// Any error of a script was once taken for NOSCRIPT, and the script ran a second time.
+// Mistaking a script's own error for the server's NOSCRIPT would run the script a second time.
 func TestAScriptsOwnErrorIsNotTakenForAnUnknownScript(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
@@ -68,7 +68,7 @@ func TestAScriptsOwnErrorIsNotTakenForAnUnknownScript(t *testing.T) {
 	} {
 		s.Text("DEL", "n")
 		sc := NewScript(source)
-		for n := range 3 { // unknown at first
+		for n := range 3 { // the script is not cached on the first call
 			_, err := c.EvalScript(context.Background(), sc, []string{"n"})
 			require.Error(t, err)
 			require.Equal(t, n+1, s.Int("GET", "n"), "script %d: %v", i, err)
@@ -113,7 +113,8 @@ func TestAnUnknownDigestIsFollowedByTheSourceAndTheScriptRunsOnce(t *testing.T) 
 	})
 }
 
-// All of them find the script unknown at once, and some when others have made it known meanwhile.
+// Many callers get NOSCRIPT at once, some of them after another caller has already reloaded the
+// script.
 func TestManyCallersOfAScriptThatIsForgottenMeanwhileRunItOnceEach(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})

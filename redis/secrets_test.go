@@ -21,7 +21,7 @@ import (
 
 const secret = "hunter2-very-secret"
 
-// shows is v as every verb of package fmt and both handlers of slog print it.
+// shows returns v as formatted by various fmt verbs, both slog handlers and json.Marshal.
 func shows(v any) string {
 	var b bytes.Buffer
 	slog.New(slog.NewTextHandler(&b, nil)).Info("text", "v", v, slog.Group("g", "v", v))
@@ -45,15 +45,15 @@ func requireSilent(t *testing.T, what, text string) {
 	}
 }
 
-// A Client kept its Options as they had been given, in a field that package fmt prints without asking: %+v of the
-// Client in a log line was the password.
+// Package fmt prints unexported fields without calling their methods. If a Client stored its
+// Options unchanged, logging the Client with %+v would reveal the password.
 func TestNoPrintedFormOfAnythingShowsThePassword(t *testing.T) {
 	o := Options{Addr: "h:1", Username: "u", Password: secret}
 	c, err := New(o)
 	require.NoError(t, err)
 	defer func() { _ = c.Close(); <-c.Done() }()
 	for what, v := range map[string]any{
-		// Not the Client as a whole, which package fmt would read without its locks.
+		// The Client itself is omitted, because fmt would read its fields without locking.
 		"Options": o, "*Options": &o, "what a Client keeps": struct{ options Options }{c.options},
 		"pool.Options": o.dialConfig().PoolOptions(), "pool.Options of lent ones": o.dedicatedPool(o.dialConfig()), "fdengine.Options": o.engine(nil), "Stats": c.Stats(),
 		"pool.Dial": pool.Dial{Username: "u", Password: secret}, "*pool.Dial": &pool.Dial{Password: secret},
@@ -65,7 +65,7 @@ func TestNoPrintedFormOfAnythingShowsThePassword(t *testing.T) {
 	require.Contains(t, shows(o), "user u password ***")
 }
 
-// What the server says of a set-up that it refuses may quote it, as a whole, in part, or on one line.
+// The server's error reply to a failed login may quote all or part of the password.
 func TestNoErrorEventOrLogLineOfARefusedPasswordShowsIt(t *testing.T) {
 	for name, quote := range map[string]func(string) string{
 		"whole":   func(s string) string { return "ERR what is " + s },
@@ -102,7 +102,7 @@ func TestNoErrorEventOrLogLineOfARefusedPasswordShowsIt(t *testing.T) {
 	}
 }
 
-// lockedBuffer is written by engines and their hooks at the same time.
+// lockedBuffer is a buffer that engines and their hooks can write to concurrently.
 type lockedBuffer struct {
 	mu struct {
 		sync.Mutex

@@ -86,7 +86,7 @@ func TestUsersPasswordsAndCertificatesAreChecked(t *testing.T) {
 	s.Text("ACL", "SETUSER", "least", "on", ">pw", "~*", "+echo")
 	for name, tc := range map[string]struct {
 		o    Options
-		want string // code; empty: works
+		want string // expected error code, or empty for success
 	}{
 		"user":              {Options{Username: "worker", Password: "pw"}, ""},
 		"least rights":      {Options{Username: "least", Password: "pw"}, ""},
@@ -127,14 +127,14 @@ func TestUsersPasswordsAndCertificatesAreChecked(t *testing.T) {
 	require.NoError(t, c.Do(context.Background(), Echo("still here")))
 }
 
-// raw is a command that the table does not look at.
+// raw is a command that bypasses the checks of the command table.
 type raw struct{ *Cmd }
 
 func (r raw) AppendRequest(dst []byte) ([]byte, error) { return r.appendTo(dst), nil }
 func (r raw) Spec() fdengine.Spec                      { return fdengine.Spec{} }
 
-// Closing a socket does not stop a server from running what it has received: without the fence the write on the
-// old connection would win over a later one.
+// Closing a socket does not stop the server from running commands that it has already received.
+// Unless the client fences the old connection, a write left on it could overwrite a later one.
 func TestAWriteLeftOnATimedOutConnectionNeverRunsAfterItWasReplayed(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
@@ -156,7 +156,7 @@ func TestAWriteLeftOnATimedOutConnectionNeverRunsAfterItWasReplayed(t *testing.T
 	require.Equal(t, "1", s.Text("LLEN", "list"), "the old BLPOP is gone too")
 }
 
-// endings is an observer that tells when a session has ended.
+// endings is an Observer that sends on its channel whenever a session ends.
 type endings chan struct{}
 
 func (e endings) Observe(ev fdengine.Event) {
@@ -174,7 +174,7 @@ func TestAConnectionThatTheServerClosedWhileIdleIsSeenAtOnceAndNotUsedAgain(t *t
 		id, err := do(t, c, NewCmd("CLIENT", "ID")).Text()
 		require.NoError(t, err)
 		require.Equal(t, "1", s.Text("CLIENT", "KILL", "ID", id))
-		<-ended // nobody asked for anything: the reader saw it
+		<-ended // the reader detects the close although no command is pending
 		n, err := do(t, c, Incr("n")).Int64()
 		require.NoError(t, err)
 		require.EqualValues(t, i+1, n)
@@ -296,7 +296,7 @@ func TestTransactionsOfARealServer(t *testing.T) {
 	close(stop)
 	require.Positive(t, wait())
 
-	// A discarded transaction goes again by itself when the reason passes.
+	// A transaction that the server discards is retried automatically until the cause clears.
 	s.Text("CONFIG", "SET", "min-replicas-to-write", "1")
 	out := newOutcome()
 	tx := NewTx(Incr("{t}n"), Incr("{t}n"))

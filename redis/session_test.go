@@ -14,7 +14,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 )
 
-// The backlog once went out before AUTH and SELECT were done, to database 0 or unauthenticated.
+// Queued commands must wait for AUTH and SELECT, or they would run unauthenticated or in database
+// 0.
 func TestNothingGoesOutBeforeTheSessionIsSetUpAgain(t *testing.T) {
 	const setUp = "HELLO SELECT CLIENT CLIENT MULTI EXEC PING"
 	bubble(t, scripted.Options{}, Options{Password: "p", DB: 3}, func(t *testing.T, r *rig) {
@@ -84,7 +85,8 @@ func TestAWrongPasswordFailsWhatWaitsAtOnceAndIsNotShown(t *testing.T) {
 	})
 }
 
-// Commands that change reply count or connection state shifted every later reply of a shared connection.
+// On a shared connection, a command that changes the number of replies or the connection's state
+// would misalign every later reply.
 func TestCommandsThatMustNotShareAreRefusedWhileOthersGoOn(t *testing.T) {
 	bubble(t, scripted.Options{}, Options{}, func(t *testing.T, r *rig) {
 		stop := make(chan struct{})

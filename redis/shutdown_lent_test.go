@@ -12,7 +12,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// A Shutdown that was cut short told "context canceled" once for each lent connection.
+// The error of a canceled Shutdown must not repeat "context canceled" for each lent connection.
 func TestAShutdownThatIsCutShortSaysSoOnceForAllLentConnections(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
@@ -36,8 +36,8 @@ func TestAShutdownThatIsCutShortSaysSoOnceForAllLentConnections(t *testing.T) {
 	<-c.Done()
 }
 
-// On a cluster, a blocking command that was answered while Shutdown drained the shared connections
-// was missing from the report.
+// On a cluster, the report must include a blocking command that is answered while Shutdown drains
+// the shared connections.
 func TestShutdownCountsABlockingCommandThatEndsWhileOthersDrain(t *testing.T) {
 	t.Parallel()
 	nodes, c := startCluster(t)

@@ -12,7 +12,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 )
 
-// witnessed is told each outcome, with how many connections the server had then.
+// witnessed is a Completion that records each error and the number of connections that the server
+// had open at that moment.
 type witnessed struct {
 	server *scripted.Server
 	mu     struct {

@@ -29,7 +29,8 @@ func withWaitAOF(t *testing.T) string {
 	return testserver.ChooseRedis(t, testserver.Version{Major: 7, Minor: 2}, testserver.Version{Valkey: true, Major: 7, Minor: 2})
 }
 
-// denyClient is the ACL rule against a CLIENT subcommand. Redis 6.2 can only deny all of them.
+// denyClient returns the ACL rule that denies a CLIENT subcommand. On Redis 6.2, it has to deny all
+// of CLIENT.
 func denyClient(sub string) string {
 	if since7() {
 		return "-client|" + sub
@@ -45,7 +46,7 @@ const (
 	ownTopology = "the test starts its own topology"
 )
 
-var clusters sync.Map // addresses
+var clusters sync.Map // set of the addresses at which start has started a one-node cluster
 
 func skipOnCluster(t *testing.T, why string) {
 	t.Helper()
@@ -68,7 +69,7 @@ func start(t *testing.T, o testserver.RedisOptions) *testserver.Redis {
 	return s
 }
 
-// connect makes a client of a server, closed with the test.
+// connect returns a client that is closed when the test ends.
 func connect(t *testing.T, o Options) *Client {
 	t.Helper()
 	newClient := New

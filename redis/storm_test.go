@@ -13,7 +13,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// A slow head command once made everything behind it time out, go again, time out, and so on: the server ran it all.
+// A slow command at the head of the pipeline makes the commands behind it time out. Resending them
+// after each timeout would make the server run them many times.
 func TestASlowScriptAtTheHeadDoesNotMultiplyTheWritesBehindIt(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
@@ -22,7 +23,8 @@ func TestASlowScriptAtTheHeadDoesNotMultiplyTheWritesBehindIt(t *testing.T) {
 			s.Text("FLUSHALL")
 			c := connect(t, Options{Addr: s.Addr(), Engine: fdengine.Options{ReadTimeout: 150 * time.Millisecond}})
 			do(t, c, Echo("connected"))
-			// Servers since 7.2 stop the clock in scripts: there the turns end it.
+			// Since Redis 7.2, TIME does not advance within a script, so there the iteration limit
+			// ends the loop.
 			slow := NewScript(`redis.call('INCR', 'slow')
 				local function now() local t = redis.call('TIME') return t[1] * 1000000 + t[2] end
 				local start = now()
@@ -36,7 +38,8 @@ func TestASlowScriptAtTheHeadDoesNotMultiplyTheWritesBehindIt(t *testing.T) {
 			errs := submitAll(t, c, cmds)
 			<-head.done
 			requireMaybe(t, head.err)
-			// All that the server still has of the old connections is done when it answers on the last one.
+			// Once the server answers on the newest connection, it has finished all commands from
+			// the old ones.
 			do(t, c, Echo("over"))
 			for i, err := range errs {
 				n := s.Int("GET", fmt.Sprintf("n%d", i))

@@ -19,12 +19,13 @@ import (
 // serverCommand is a command, or a subcommand, as COMMAND describes it.
 type serverCommand struct {
 	words string // "GET", "CONFIG SET"
-	arity int    // words with arguments; negative: at least that many
+	arity int    // number of words, including the name; -n means at least n
 	flags []string
 	subs  bool
 }
 
-// serverCommands asks a real server for its list.
+// serverCommands returns the commands and subcommands that a real server lists in its reply to
+// COMMAND.
 func serverCommands(t *testing.T, c *Client) (out []serverCommand) {
 	all, err := do(t, c, NewCmd("COMMAND")).Slice()
 	require.NoError(t, err)
@@ -55,8 +56,8 @@ func serverCommands(t *testing.T, c *Client) (out []serverCommand) {
 	return out
 }
 
-// overwrites are the commands that the server calls writes and the table calls Replay: they set the whole value
-// that they name.
+// overwrites lists the commands that the server flags as writes but the table classifies as Replay.
+// They replace a whole value, so repeating them is safe.
 var overwrites = []string{"SET", "SETEX", "PSETEX", "MSET", "HMSET"}
 
 func TestTheClassTableAgreesWithTheListOfARealServer(t *testing.T) {
@@ -91,7 +92,8 @@ func TestTheClassTableAgreesWithTheListOfARealServer(t *testing.T) {
 	}
 }
 
-// A command given a place for a reply that it does not send, or the other way round, shifts every later reply.
+// A command that gets fewer or more replies than the client expects would misalign every later
+// reply.
 func TestEveryCommandThatMayShareGetsExactlyOneReplyFromARealServer(t *testing.T) {
 	t.Parallel()
 	skipOnCluster(t, "it would take the cluster apart")

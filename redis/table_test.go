@@ -12,7 +12,8 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/command"
 )
 
-// split makes a command of words, half of its arguments as bytes.
+// split builds a command from the words of line. It passes the words alternately as strings and as
+// byte slices.
 func split(line string) *Cmd {
 	c := new(Cmd)
 	for i, w := range strings.Fields(line) {

@@ -17,7 +17,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 )
 
-// limitedCalls make one call on each path with the given settings.
+// limitedCalls has one function for each call path of the client. Each makes one call with the
+// given options.
 var limitedCalls = map[string]func(c *Client, o CallOptions) error{
 	"command":     func(c *Client, o CallOptions) error { return c.With(o).Set(bg, "k", "v") },
 	"split":       func(c *Client, o CallOptions) error { return second(c.With(o).Del(bg, "a", "b")) },
@@ -114,7 +115,8 @@ func scriptedCluster(t *testing.T, dial func(context.Context) error, f func(t *t
 	clusterAnswering(t, func(scripted.Request) scripted.Action { return scripted.Action{Stall: true} }, dial, f)
 }
 
-// clusterAnswering is scriptedCluster with a master that passes data commands to data.
+// clusterAnswering is like scriptedCluster, but the function data decides how the master answers
+// data commands.
 func clusterAnswering(t *testing.T, data func(scripted.Request) scripted.Action, dial func(context.Context) error, f func(t *testing.T, c *Client, s *scripted.Server)) {
 	synctest.Test(t, func(t *testing.T) {
 		const slots = "*1\r\n*3\r\n:0\r\n:16383\r\n*3\r\n$4\r\nnode\r\n:1\r\n$2\r\nid\r\n"
@@ -160,7 +162,7 @@ func TestTimeoutBoundsTheWholeCall(t *testing.T) {
 		"a master is mute": {warm: true},
 	} {
 		for path, call := range limitedCalls {
-			if path == "long pipeline" && !tc.warm { // it is slow to build, and waits for the map like any other
+			if path == "long pipeline" && !tc.warm { // this case is slow to build, and waits for the slot map like the others
 				continue
 			}
 			t.Run(situation+"/"+path, func(t *testing.T) {
@@ -219,7 +221,8 @@ func TestPipelineOfSplitCommandsWaitsOutOneOutage(t *testing.T) {
 	})
 }
 
-// A part that is divided after TRYAGAIN has waited out no outage, however late that reply came.
+// When a part of a pipeline is split after TRYAGAIN, the time spent waiting for that reply must not
+// count as an outage.
 func TestSlowPipelineStillRetriesAfterADividedPart(t *testing.T) {
 	for name, replies := range map[string][]string{
 		"in the first attempt": {":1", "-TRYAGAIN", ":1", "-CLUSTERDOWN"},
@@ -248,7 +251,8 @@ func TestSlowPipelineStillRetriesAfterADividedPart(t *testing.T) {
 	}
 }
 
-// Each step takes most of the timeout, so only a restarted timeout lets the call succeed.
+// Each step takes most of the timeout, so the call would succeed only if the timeout wrongly
+// restarted at each step.
 func TestTimeoutSpansTheStepsOfACall(t *testing.T) {
 	slow := scripted.Options{Script: func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
 		a := scripted.Action{Delay: 80 * time.Millisecond}

@@ -123,7 +123,8 @@ func TestTheQueueTimeErrorDecidesAboutADiscardedTransaction(t *testing.T) {
 	require.Equal(t, 1, moved.Hint.Frames)
 }
 
-// When MULTI itself is refused (a missing right, for one), the server runs what follows one by one.
+// If MULTI itself is refused, for example by an ACL, the server runs the following commands one by
+// one.
 func TestCommandsThatRanBecauseMultiWasRefusedAreNeverSentAgain(t *testing.T) {
 	a, b := Set("k", "v"), Incr("n")
 	tx := NewTx(a, b)

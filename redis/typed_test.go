@@ -39,7 +39,8 @@ func TestTypedValuesOfEverySizeRoundTrip(t *testing.T) {
 	}
 }
 
-// typedClient returns a client with a cache, and its server as the witness.
+// typedClient starts a server and returns a caching client, the server, and a context with a
+// timeout.
 func typedClient(t *testing.T) (*Client, *testserver.Redis, context.Context) {
 	s := start(t, testserver.RedisOptions{})
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
@@ -164,8 +165,9 @@ func TestFailFastCoversEveryKindOfTypedCall(t *testing.T) {
 	})
 }
 
-// Each caller has its own key and byte. A command or buffer that is recycled too early shows as a
-// data race, or as a foreign byte in a result or on the server.
+// Each caller writes its own key with a value made of its own byte. A command or buffer that is
+// recycled too early shows up as a data race, or as another caller's byte in a result or on the
+// server.
 func TestACancelStormNeverMixesPooledCalls(t *testing.T) {
 	t.Parallel()
 	c, s, ctx := typedClient(t)

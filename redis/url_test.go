@@ -8,7 +8,7 @@ import (
 )
 
 func TestSentinelURLCredentials(t *testing.T) {
-	for url, want := range map[string][4]string{ // of the master, then of the Sentinels
+	for url, want := range map[string][4]string{ // username and password for the master, then for the Sentinels
 		"redis://s?master_name=m&password=p":                     {"", "p", "", ""},
 		"redis://su:sp@s?master_name=m&username=u&password=p":    {"u", "p", "su", "sp"},
 		"redis://:sp@s?master_name=m&password=":                  {"", "", "", "sp"},

@@ -8,7 +8,8 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 )
 
-// The protocol adds the host, the cause and REDIRECT to the table of package failure.
+// The protocol extends the verdicts of package failure: it fills in a redirect's missing host,
+// attaches the server's error, and handles REDIRECT.
 func TestProtocolCompletesTheVerdict(t *testing.T) {
 	moved := func(addr string) fdengine.Verdict {
 		return fdengine.Verdict{Then: fdengine.Reroute, Ran: fdengine.RanNo, Hint: fdengine.Hint{Addr: addr}}

@@ -49,7 +49,7 @@ func TestTheBlockTimeOfACommandIsReadWhereTheCommandHasIt(t *testing.T) {
 }
 
 func TestOnlyWhatFitsALentConnectionMayRunThere(t *testing.T) {
-	for line, want := range map[string]string{ // 1: on a one-shot, 2: on a borrowed one
+	for line, want := range map[string]string{ // "1": allowed in Blocking; "2": allowed on a lent Conn
 		"GET k": "12", "BLPOP k 0": "12", "XREAD BLOCK 0 STREAMS s $": "12", "WAIT 0 0": "12",
 		"WATCH k": "2", "UNWATCH": "2", "SELECT 1": "2", "CLIENT TRACKING ON": "2", "AUTH p": "2", "CLIENT SETNAME n": "2", "READONLY": "2",
 		"SUBSCRIBE c": "", "MULTI": "", "EXEC": "", "DISCARD": "", "QUIT": "", "SHUTDOWN": "", "MONITOR": "", "CLIENT REPLY OFF": "", "SYNC": "",

@@ -16,7 +16,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// addOne is the usual read, compute and write of a counter.
+// addOne increments a counter with a read-modify-write under WATCH.
 func addOne(c *Client, key string) error {
 	ctx := context.Background()
 	return c.Watch(ctx, func(tx *Conn) error {
@@ -72,14 +72,15 @@ func TestATransactionWhoseKeyChangedIsAborted(t *testing.T) {
 		require.ErrorIs(t, mine.Err(), ErrTxAborted)
 		require.Equal(t, "theirs", s.Text("GET", "k"))
 
-		// Without Exec nothing stays watched.
+		// If the function runs no transaction, Watch still unwatches the keys.
 		require.NoError(t, c.Watch(ctx, func(*Conn) error { return nil }, "k"))
 		s.Text("SET", "k", "again")
 		require.NoError(t, c.Watch(ctx, func(tx *Conn) error { return tx.Do(ctx, NewTx(Set("k", "mine"))) }))
 		require.Equal(t, "mine", s.Text("GET", "k"))
 		require.EqualValues(t, 1, c.Stats().Lent.Dials)
 
-		// A failing function, a failing command, a second Exec.
+		// Next, the function fails or panics, a command fails, and a second transaction is
+		// attempted.
 		boom := errors.New("boom")
 		require.Equal(t, boom, c.Watch(ctx, func(*Conn) error { return boom }, "k"))
 		require.PanicsWithValue(t, "boom", func() { _ = c.Watch(ctx, func(*Conn) error { panic("boom") }, "k") })
@@ -144,7 +145,7 @@ func TestAnExecOnItsWayWhenTheConnectionDiesIsLeftOpenAndNotRepeated(t *testing.
 	})
 }
 
-// What discards a transaction also ends its watch: sent again, it would run unwatched.
+// A discarded transaction also clears its WATCH, so a retry would run unwatched.
 func TestARefusedTransactionUnderWatchIsNotSentAgain(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})

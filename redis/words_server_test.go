@@ -12,8 +12,8 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
-// A script answered "ERR Protocol error: no". That was taken for the server's word: the connection was cut, and what a
-// hundred others had in flight on it ended as maybe executed.
+// A script can return any error, such as "ERR Protocol error". Treating it as the server's own
+// would close the shared connection and fail other callers' in-flight commands as MaybeExecuted.
 func TestTheWordsOfAScriptAreItsCallersAnswerAndSayNothingAboutTheConnection(t *testing.T) {
 	t.Parallel()
 	testserver.NeedVersion(t, 7, 0) // functions and read-only scripts
@@ -27,7 +27,7 @@ redis.register_function{function_name='say', callback=function(_, a) return redi
 		"NOAUTH Authentication required.", "UNBLOCKED so", "MOVED 1 " + nowhere, "ASK 1 " + nowhere,
 	}
 	for _, row := range failure.Refusals {
-		if row.Verdict.Ran == fdengine.RanNo { // else it is what the server says about a script
+		if row.Verdict.Ran == fdengine.RanNo { // the other rows are errors that the server reports about a script
 			words = append(words, row.Code+" "+row.Text+" mine")
 		}
 	}
@@ -68,7 +68,8 @@ redis.register_function{function_name='say', callback=function(_, a) return redi
 	}
 }
 
-// The vouched words of a RefusedWhole are refusals. All others are its own.
+// RefusedWhole makes only retryable refusals count as the server's. Any other error is the script's
+// own result and must not affect the connection.
 func TestAVouchedScriptSpeaksForTheConnectionOnlyInTheWordsThatAreVouchedFor(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})

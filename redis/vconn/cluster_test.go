@@ -34,7 +34,7 @@ func TestAClusterLooksLikeOneServer(t *testing.T) {
 	for {
 		a.send("SCAN " + cursor)
 		page := strings.Fields(a.reply())
-		keys += (len(page) - 4) / 2 // behind the headers, the cursor and its length
+		keys += (len(page) - 4) / 2 // skips two array headers, the cursor's length and the cursor
 		if cursor = page[2]; cursor == "0" {
 			break
 		}
@@ -104,7 +104,7 @@ func TestScriptsOwnRedirectIsNotFollowed(t *testing.T) {
 	d.Options.Engine.MaxOutage = time.Second
 	t.Cleanup(func() { _ = d.Close() })
 	c := dial(t, d, nodes.Addrs()[0])
-	script := `redis.call('INCR',KEYS[1]);return(redis.error_reply('MOVED\0321\032` + nodes.Addrs()[0] + `'))` // no spaces
+	script := `redis.call('INCR',KEYS[1]);return(redis.error_reply('MOVED\0321\032` + nodes.Addrs()[0] + `'))` // ask splits at literal spaces
 	require.Contains(t, c.ask("EVAL", script, "1", "runs", strings.Repeat("x", maxShared)), "-UNCERTAIN")
 	c.do([]string{"GET runs"}, "$1 1")
 }

@@ -44,7 +44,7 @@ func pipelineReplies(ctx context.Context, d *Dialer, requests []string) (string,
 func TestConformance(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct {
-		requests, replies string // with K for the key
+		requests, replies string // K stands for the key
 	}{
 		"command":     {"INCR K", ":1"},
 		"pipeline":    {"INCR K, INCR K2, ECHO K", ":1 :1 $20 K"},

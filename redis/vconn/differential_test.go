@@ -44,7 +44,8 @@ var (
 	}
 )
 
-// party is one client on one side of the comparison.
+// party is a direct or virtual client in the comparison. It collects Pub/Sub messages separately
+// from replies.
 type party struct {
 	*client
 	messages []string
@@ -79,14 +80,14 @@ func (p *party) next() string {
 	}
 }
 
-// agree compares replies, apart from the differences that docs/FDPROXY.md lists.
+// agree reports whether two replies match, ignoring the differences that docs/FDPROXY.md lists.
 func agree(direct, virtual string) bool {
 	switch {
 	case virtual == "+RESET" && direct == noAuth: // Redis 6.2
 		return true
 	case strings.Contains(direct+virtual, "NOAUTH "): // servers differ in whether they check the syntax first
 		return direct[0] == '-' && virtual[0] == '-'
-	case strings.HasPrefix(virtual, "-EXECABORT"): // may name another reason
+	case strings.HasPrefix(virtual, "-EXECABORT"): // the reason for the abort may differ
 		return strings.HasPrefix(direct, "-EXECABORT")
 	}
 	return direct == virtual
@@ -119,7 +120,7 @@ func compareProgram(t *testing.T, servers [2]*testserver.Redis, seed int) {
 	defer d.Close()
 	var direct, virtual [3]*party
 	var history [3][]string
-	var inTx [3]bool // may be
+	var inTx [3]bool // whether each client may be inside MULTI
 	for i := range direct {
 		direct[i] = &party{client: dialDirect(t, servers[0])}
 		virtual[i] = &party{client: dial(t, d, servers[1].Addr())}
@@ -191,7 +192,7 @@ var (
 	}
 )
 
-// until returns the frames up to one that contains a text.
+// until reads and returns frames up to and including the first that contains text.
 func (c *client) until(text string) (frames []string) {
 	require.NoError(c.t, c.conn.SetDeadline(time.Now().Add(time.Minute)))
 	for len(frames) == 0 || !strings.Contains(frames[len(frames)-1], text) {
@@ -200,14 +201,14 @@ func (c *client) until(text string) (frames []string) {
 	return frames
 }
 
-// replyProgram makes random commands. They end outside a transaction, with a confirmation that no
-// reply mode suppresses.
+// replyProgram returns a random sequence of commands. It ends outside a transaction with a
+// SUBSCRIBE, whose confirmation no reply mode suppresses.
 func replyProgram(random *rand.Rand) (commands []string) {
 	kinds, inTx := [][]string{modeCommands, modeCommands, replyModes, modeSubscriptions}, false
 	commands = []string{"UNSUBSCRIBE a b sync", "PUNSUBSCRIBE", "SUNSUBSCRIBE"}[:1+random.IntN(2)*2]
 	for range 12 {
 		kind := kinds[random.IntN(len(kinds))]
-		if inTx { // which refuses subscriptions and CLIENT REPLY
+		if inTx { // subscriptions and CLIENT REPLY are refused inside a transaction
 			kind = modeCommands
 		}
 		command := kind[random.IntN(len(kind))]

@@ -18,8 +18,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 )
 
-// bubble runs f with a dialer that leads to a scripted server, in a synctest bubble. That server answers each command
-// with its first argument.
+// bubble connects d to a scripted server and runs f, in a synctest bubble. By default the server
+// answers each command with its first argument.
 func bubble(t *testing.T, script func(req scripted.Request) scripted.Action, d *Dialer, f func(t *testing.T, s *scripted.Server, c *client)) {
 	synctest.Test(t, func(t *testing.T) {
 		s := scripted.New(scripted.Options{Script: func(_ *scripted.ServerConn, req scripted.Request) scripted.Action { return script(req) }})
@@ -38,7 +38,7 @@ func bubble(t *testing.T, script func(req scripted.Request) scripted.Action, d *
 	})
 }
 
-// first does a once, with the request of that token.
+// first returns a server script that applies a to the first request with the given token.
 func first(token string, a scripted.Action) func(scripted.Request) scripted.Action {
 	return func(req scripted.Request) (now scripted.Action) {
 		if req.Token() == token {
@@ -48,7 +48,7 @@ func first(token string, a scripted.Action) func(scripted.Request) scripted.Acti
 	}
 }
 
-// resent says whether a client such as go-redis takes err for one after which it sends a command again.
+// resent reports whether a client library such as go-redis would resend a command after err.
 func resent(err error) bool {
 	var timeout interface{ Timeout() bool }
 	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.As(err, &timeout) || errors.As(err, new(net.Error))
@@ -96,7 +96,7 @@ func TestARefusalThatPassesIsNotSeenAndNothingOvertakesWhatWasRefused(t *testing
 		})
 	}
 	bubble(t, first("b", scripted.Refuse("BUSY for a moment")), new(Dialer), func(t *testing.T, s *scripted.Server, c *client) {
-		c.do([]string{"INCR a", "INCR b", "INCR c"}, "$1 a", "-BUSY for a moment", "$1 c") // as without the dialer
+		c.do([]string{"INCR a", "INCR b", "INCR c"}, "$1 a", "-BUSY for a moment", "$1 c") // the same replies as on a direct connection
 		require.Equal(t, []string{"a", "c"}, s.Order())
 	})
 }
@@ -116,7 +116,7 @@ func TestADeadlineIsATimeoutOnlyWhereACommandMayRunTwice(t *testing.T) {
 		_, err := c.read()
 		require.ErrorIs(t, err, fdengine.ErrMaybeExecuted)
 		require.False(t, resent(err), err)
-		_, err = c.conn.Write(request("GET b")) // it must not overtake the other one
+		_, err = c.conn.Write(request("GET b")) // must not overtake the pending INCR
 		require.ErrorIs(t, err, fdengine.ErrMaybeExecuted)
 	})
 }
@@ -186,7 +186,8 @@ func TestAPipelineThatPartlyRanIsNotReportedAsNotSent(t *testing.T) {
 	})
 }
 
-// The first pipeline of a connection is run by its worker, and the second on the express path.
+// A connection's first pipeline runs on its worker goroutine, and the second on the express path.
+// The test covers both.
 func TestReadIsNotReplayedAfterLaterWrite(t *testing.T) {
 	for _, express := range []bool{false, true} {
 		bubble(t, first("k", scripted.DropAfter()), new(Dialer), func(t *testing.T, s *scripted.Server, c *client) {

@@ -16,7 +16,7 @@ func TestAProbeBorrowsASessionOnlyForItsPing(t *testing.T) {
 	proxied(t, d, Peer{Probe: true}).do([]string{"PING", "GET k"}, "+PONG", "-NOAUTH Authentication required.")
 }
 
-// A session that can no longer log in says nothing about the server.
+// A session whose credentials were revoked must not make the server look unhealthy.
 func TestAProbePassesOverARevokedSession(t *testing.T) {
 	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})

@@ -61,7 +61,7 @@ func TestIdleTimeCountsFromTheLastByteOrReply(t *testing.T) {
 			_, err := c.conn.Write([]byte{b})
 			require.NoError(t, err)
 		}
-		time.Sleep(20 * time.Second) // waiting for the server is not being idle
+		time.Sleep(20 * time.Second) // waiting for the server does not count as idle time
 		s.FreezeReplies(false)
 		time.Sleep(2 * time.Second)
 		require.Equal(t, "$1 b", c.reply())

@@ -15,7 +15,8 @@ import (
 
 var departures = map[string]func(*Conn) error{"Close": (*Conn).Close, "CloseWrite": (*Conn).CloseWrite}
 
-// Workers that timed out during an outage had their BRPOP sent afterwards, which lost a job each.
+// If a worker disconnects during an outage, its BRPOP must not be sent afterwards: the popped job
+// would be lost.
 func TestAnOutageWithdrawsTheCommandsOfAClientThatLeft(t *testing.T) {
 	for _, commands := range [][]string{
 		{"BRPOP q 0"}, {"LPOP q"}, {"SET q 1"}, {"MULTI", "LPOP q", "EXEC"}, {"SELECT 1", "LPOP q"}, {"WATCH w", "LPOP q"},
@@ -115,7 +116,8 @@ func TestLosingADedicatedConnectionClosesTheClient(t *testing.T) {
 	}
 }
 
-// The commands after it would have run in the wrong database, as the wrong user, or unguarded.
+// If a setup command fails, the commands after it would run in the wrong database, as the wrong
+// user, or without WATCH or MULTI.
 func TestNothingRunsAfterASetUpCommandThatAnOutageFailed(t *testing.T) {
 	for _, setUp := range []string{"SELECT 1", "AUTH ann pw", "HELLO 3", "WATCH w", "MULTI"} {
 		d := &Dialer{ErrorReplies: true}
@@ -131,7 +133,8 @@ func TestNothingRunsAfterASetUpCommandThatAnOutageFailed(t *testing.T) {
 	}
 }
 
-// Backpressure hid the disconnect behind a long pipeline, and the blocked command took a job.
+// Backpressure on a long pipeline would hide the client's disconnect, and its blocked command could
+// then pop a job that is never delivered.
 func TestWriteDoesNotWaitBehindABlockedCommand(t *testing.T) {
 	bubble(t, first("q", scripted.Stall()), new(Dialer), func(t *testing.T, _ *scripted.Server, c *client) {
 		began := time.Now()

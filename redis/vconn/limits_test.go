@@ -15,7 +15,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// Each piece once copied all that was there before: 200 MB took minutes.
+// Copying the whole buffer for each piece would take quadratic time: minutes for 200 MB.
 func TestALargeValueInSmallPiecesTakesNoLongerThanItsBytes(t *testing.T) {
 	// Not parallel: under the race detector, its large buffers stall the other tests.
 	s, d := server(t, testserver.RedisOptions{})
@@ -53,7 +53,7 @@ func TestOfLargeRepliesFewWaitForAClientThatReads(t *testing.T) {
 			time.Sleep(100 * time.Millisecond)
 			require.Equal(t, bulk(value), c.reply())
 			synctest.Wait()
-			if i > 64 { // those came together, since nothing was known of them
+			if i > 64 { // the first requests are sent together, before the size of their replies is known
 				require.Less(t, c.unread(), 2*large)
 			}
 		}
@@ -99,8 +99,8 @@ func TestWordsOnALineMeanWhatTheyMeanToAServer(t *testing.T) {
 	}
 }
 
-// A web page can make a browser send this to a port of its own machine. The server closes such a connection, which was
-// the shared one.
+// A web page can make a browser send an HTTP request to a local port. The server closes a
+// connection that sends one, so it must never reach the shared connection.
 func TestCommandsInARequestOfABrowserDoNotRun(t *testing.T) {
 	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})
@@ -116,12 +116,13 @@ func TestCommandsInARequestOfABrowserDoNotRun(t *testing.T) {
 	other.do([]string{"GET k", "CLIENT ID"}, "$1 v", id)
 }
 
-// Each password that was ever accepted kept its real connection for ever: tokens of a cloud change by the hour.
+// Cloud tokens change hourly, so the dialer must not keep a server connection for every password
+// that was ever accepted.
 func TestSessionsThatNobodyHasAnyMoreKeepFewConnections(t *testing.T) {
 	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})
 	s.Text("ACL", "SETUSER", "ann", "on", "+@all", "~*")
-	long := dial(t, d, s.Addr()) // it gets new tokens too, on the same connection
+	long := dial(t, d, s.Addr()) // a long-lived client that logs in again with each new token
 	for i := range 3 * maxUnused {
 		s.Text("ACL", "SETUSER", "ann", fmt.Sprint(">token", i))
 		c := dial(t, d, s.Addr())
@@ -131,7 +132,8 @@ func TestSessionsThatNobodyHasAnyMoreKeepFewConnections(t *testing.T) {
 		}
 		require.NoError(t, c.conn.Close())
 	}
-	// The connection that stays has its session, and the one before that until it has the next.
+	// The long-lived client accounts for up to two more connections: it holds its previous session
+	// until the next one is ready.
 	eventually(t, "connections are closed", func() bool { return connections(s) <= maxUnused+2 })
 	long.do([]string{"GET n"}, bulk(fmt.Sprint(6*maxUnused)))
 	long.do([]string{"AUTH ann wrong"}, "-WRONGPASS invalid username-password pair or user is disabled.")

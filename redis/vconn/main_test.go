@@ -17,7 +17,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// client speaks on a connection as simply as possible.
+// client is a minimal RESP client for tests.
 type client struct {
 	t    *testing.T
 	conn net.Conn
@@ -40,7 +40,7 @@ func dialDirect(t *testing.T, s *testserver.Redis) *client {
 	return &client{t: t, conn: conn, scan: resp.NewScanner(resp.Limits{})}
 }
 
-// request is the bytes of a command whose words have no spaces.
+// request encodes a command whose arguments are separated by spaces.
 func request(words string) []byte {
 	all := strings.Fields(words)
 	b := resp.AppendArrayHeader(nil, len(all))
@@ -60,7 +60,7 @@ func (c *client) send(commands ...string) {
 	require.NoError(c.t, err)
 }
 
-// read returns the next frame, with spaces for its line ends.
+// read returns the next frame, with each CRLF replaced by a space.
 func (c *client) read() (string, error) {
 	for {
 		n, _, _, err := c.scan.Next(c.buf)
@@ -87,7 +87,7 @@ func (c *client) reply() string {
 	return frame
 }
 
-// do sends commands at once and wants these replies.
+// do sends commands in one write and checks that they get the given replies.
 func (c *client) do(commands []string, replies ...string) {
 	c.t.Helper()
 	c.send(commands...)
@@ -96,14 +96,14 @@ func (c *client) do(commands []string, replies ...string) {
 	}
 }
 
-// server is a redis-server and a dialer that is closed with the test.
+// server starts a Redis server and returns it with a Dialer that is closed when the test ends.
 func server(t *testing.T, o testserver.RedisOptions) (*testserver.Redis, *Dialer) {
 	s, d := testserver.StartRedis(t, o), new(Dialer)
 	t.Cleanup(func() { _ = d.Close() })
 	return s, d
 }
 
-// connections are those that the server has, but for the one that asks.
+// connections returns the number of the server's clients, excluding the one that sends CLIENT LIST.
 func connections(s *testserver.Redis) int {
 	n := 0
 	for line := range strings.Lines(s.Text("CLIENT", "LIST")) {
@@ -114,7 +114,7 @@ func connections(s *testserver.Redis) int {
 	return n
 }
 
-// eventually waits for what another goroutine or the server brings about.
+// eventually polls ok until it returns true, and fails the test after a minute.
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	require.Eventually(t, ok, time.Minute, 5*time.Millisecond, what)
@@ -135,7 +135,7 @@ func (c *client) ask(words ...string) string {
 	return c.reply()
 }
 
-// requireClosed expects the end of the connection in place of a reply.
+// requireClosed checks that the next read fails instead of returning a reply.
 func (c *client) requireClosed() {
 	c.t.Helper()
 	reply, err := c.read()

@@ -15,7 +15,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// keyOn returns a key whose slot is in the first, second or last third.
+// keyOn returns a key in the given third (0, 1 or 2) of the slot range.
 func keyOn(third int) string {
 	for i := 0; ; i++ {
 		if key := fmt.Sprint("k", i); int(cluster.Slot([]byte(key)))*3/cluster.Slots == third {
@@ -24,7 +24,8 @@ func keyOn(third int) string {
 	}
 }
 
-// awaitAnswersExpired waits until d takes no earlier reply as proof that its master still answers.
+// awaitAnswersExpired waits until d no longer treats any recent reply as proof that a master is
+// responsive.
 func awaitAnswersExpired(t *testing.T, d *Dialer) {
 	eventually(t, "the recent answers expire", func() bool {
 		d.answered.mu.Lock()
@@ -44,7 +45,8 @@ func awaitLoginChecksExpired(t *testing.T, d *Dialer) {
 	}
 }
 
-// No timeout or failover ends the wait for the frozen master, so each reply proves that it was avoided.
+// Timeouts and failover are effectively disabled, so each reply proves that the command avoided the
+// frozen master.
 func TestAFrozenMasterHoldsUpOnlyItsOwnKeys(t *testing.T) {
 	t.Parallel()
 	nodes := testserver.StartCluster(t, "--cluster-node-timeout", "600000")
@@ -58,7 +60,7 @@ func TestAFrozenMasterHoldsUpOnlyItsOwnKeys(t *testing.T) {
 	cases := []struct {
 		old      bool // the client has logged in before the freeze
 		commands []string
-		want     string // in the last reply
+		want     string // substring expected in the last reply
 	}{
 		{false, []string{"AUTH ann pw", "GET " + live}, "$-1"},
 		{false, []string{"AUTH bob pw", "GET " + live}, "$-1"}, // a new session
@@ -116,7 +118,7 @@ func TestAFrozenMasterHoldsUpOnlyItsOwnKeys(t *testing.T) {
 	}
 }
 
-// lateEcho delays the replies to ECHO slowly, as a server would that takes long over it.
+// lateEcho simulates a slow server by delaying every reply that contains "slowly".
 type lateEcho struct{ net.Conn }
 
 func (c lateEcho) Read(p []byte) (int, error) {
@@ -127,7 +129,8 @@ func (c lateEcho) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Another master always answers PING before the slow reply is due, so only a growing wait ends the moves.
+// Another master always answers PING before the slow reply arrives. The command would move between
+// masters forever unless the dialer waited longer after each move.
 func TestACommandThatIsSlowOnEveryMasterFinishes(t *testing.T) {
 	t.Parallel()
 	nodes, d := testserver.StartCluster(t, "--cluster-node-timeout", "60000"), &Dialer{FindCluster: true}
@@ -162,7 +165,8 @@ func TestUnpauseAndKillReachEveryMasterThatAnswers(t *testing.T) {
 		}
 		return c
 	}
-	// strand pauses the writes of a master, and returns a client that waits there and one of the user ann.
+	// strand pauses writes on a master. It returns a client whose write is blocked there, and a
+	// client logged in as ann.
 	strand := func(third int) (writer, ann *client) {
 		writer, ann = dialDirect(t, masters[third]), dialDirect(t, masters[third])
 		for _, c := range []*client{writer, ann} {
@@ -178,7 +182,8 @@ func TestUnpauseAndKillReachEveryMasterThatAnswers(t *testing.T) {
 		require.ErrorIs(t, err, io.EOF)
 	}
 
-	// No timeout ends the wait for a frozen master, whichever place it has in the order.
+	// With timeouts effectively disabled, the commands must reach the other masters whichever
+	// master is frozen.
 	patient := &Dialer{FindCluster: true}
 	patient.Options.DialTimeout, patient.Options.Engine.ReadTimeout, patient.Options.Engine.MaxOutage = time.Hour, time.Hour, time.Hour
 	t.Cleanup(func() { _ = patient.Close() })
@@ -200,7 +205,7 @@ func TestUnpauseAndKillReachEveryMasterThatAnswers(t *testing.T) {
 		require.Equal(t, "+OK :2", unpauser.reply()+" "+killer.reply())
 	}
 
-	// A refusal is passed on, and a user's name is not taken for a filter.
+	// A NOPERM error is passed on, and a user named "id" is not mistaken for the ID filter.
 	direct, virtual := dialDirect(t, masters[1]), join(patient)
 	direct.do([]string{"AUTH id pw"}, "+OK")
 	virtual.do([]string{"AUTH id pw"}, "+OK")
@@ -209,7 +214,7 @@ func TestUnpauseAndKillReachEveryMasterThatAnswers(t *testing.T) {
 	requireEOF(virtual)
 	require.NotContains(t, masters[1].Text("CLIENT", "LIST"), fmt.Sprintf("addr=%s ", direct.conn.LocalAddr()))
 
-	// A master that is down makes the result an error, and the others have still run the command.
+	// If one master is down, the reply is an error, but the other masters still run the command.
 	hasty := &Dialer{FindCluster: true, ErrorReplies: true}
 	hasty.Options.Engine.MaxOutage = time.Second
 	t.Cleanup(func() { _ = hasty.Close() })

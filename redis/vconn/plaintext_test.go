@@ -160,7 +160,7 @@ func TestAnAddressIsProbedOnceAndOnlyForALoginInClear(t *testing.T) {
 	}
 }
 
-// The configured address answers in clear, and leads to one that does not.
+// The configured address speaks plaintext, but the address discovered through it expects TLS.
 func TestDiscoveredAddressesAreProbedToo(t *testing.T) {
 	t.Parallel()
 	secure := testserver.StartRedis(t, testserver.RedisOptions{TLS: true})

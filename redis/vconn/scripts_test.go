@@ -10,7 +10,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// ioredis sends a source once per connection, so BullMQ flows got NOSCRIPT for ever after a restart.
+// ioredis sends a script's source only once per connection. If the dialer did not reload scripts
+// after a hidden reconnect, BullMQ would get NOSCRIPT forever.
 func TestScriptsSurviveAHiddenReconnect(t *testing.T) {
 	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})

@@ -47,7 +47,7 @@ func TestRequestsMayArriveInPieces(t *testing.T) {
 	require.Error(t, err)
 	require.Contains(t, c.reply(), "-ERR Protocol error")
 	c = dial(t, d, s.Addr())
-	c.do([]string{"GET k"}, bulk(large)) // the others do not notice
+	c.do([]string{"GET k"}, bulk(large)) // the protocol error does not affect other clients
 }
 
 func TestRepliesStayInOrderForWhoIsAlwaysBehind(t *testing.T) {
@@ -69,13 +69,13 @@ func TestWhatNeedsAConnectionOfItsOwnGetsOneUntilThatIsOver(t *testing.T) {
 
 	a.do([]string{"RPUSH q 1", "BLPOP q 0"}, ":1", "*2 $1 q $1 1")
 	a.send("BLPOP q 0")
-	b.do([]string{"PING"}, "+PONG") // it does not wait for a
+	b.do([]string{"PING"}, "+PONG") // b is not blocked by a's BLPOP
 	b.do([]string{"RPUSH q 2"}, ":1")
 	require.Equal(t, "*2 $1 q $1 2", a.reply())
 
 	a.do([]string{"MULTI"}, "+OK")
 	a.do([]string{"INCR n"}, "+QUEUED")
-	b.do([]string{"INCR n"}, ":1") // it is not in that transaction
+	b.do([]string{"INCR n"}, ":1") // b's command is not part of a's transaction
 	a.do([]string{"EXEC"}, "*1 :2")
 
 	a.do([]string{"WATCH n", "GET n"}, "+OK", "$1 2")
@@ -109,7 +109,7 @@ func TestASubscriptionHasAConnectionOfItsOwn(t *testing.T) {
 func TestTheSessionIsThatOfTheClient(t *testing.T) {
 	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{Password: "secret"})
-	d.FindCluster = true // there is none
+	d.FindCluster = true // although the server is standalone
 	s.Text("ACL", "SETUSER", "ann", "on", ">pw", "+@all", "~*")
 	a, b := dial(t, d, s.Addr()), dial(t, d, s.Addr())
 	a.send("GET k")

@@ -98,7 +98,8 @@ func TestRequestsAreSmallBeforeTheLogin(t *testing.T) {
 	c.do(nil, "+OK", "+OK")
 }
 
-// A failed AUTH on the shared connection got no reply from Redis 8, which shifted all later replies.
+// Redis 8 may drop the reply to a failed AUTH, which would misalign all later replies on a shared
+// connection.
 func TestFailedLoginsDoNotDisturbOtherClients(t *testing.T) {
 	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})

@@ -74,7 +74,7 @@ func TestNoTransactionRunsWithoutItsWatch(t *testing.T) {
 	c.do([]string{"SET n 1", "WATCH n", "GET n"}, "+OK", "+OK", "$1 1")
 	s.Text("SET", "n", "100")
 	over := make(chan error)
-	go func() { // as fdproxy does
+	go func() { // reads concurrently with the writes, as fdproxy does
 		_, err := c.read()
 		over <- err
 	}()

@@ -21,7 +21,8 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// WAIT ran on a connection that had not made the writes, and confirmed them for a halted replica.
+// On a connection other than the one that made the writes, WAIT could count a paused replica as up
+// to date.
 func TestWaitCoversTheClientsOwnWrites(t *testing.T) {
 	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{Args: []string{"--repl-diskless-sync-delay", "0", "--repl-ping-replica-period", "1000"}})
@@ -91,7 +92,8 @@ func TestWaitConfirmsNothingOnAnotherServer(t *testing.T) {
 	}
 }
 
-// The write takes a dedicated connection to one server, and WAIT would take one to the other.
+// The write runs on a dedicated connection to one server, but WAIT would get a connection to the
+// other server.
 func TestWaitConfirmsNothingThatALinkWroteElsewhere(t *testing.T) {
 	t.Parallel()
 	usual, _ := testserver.StartReplicated(t)
@@ -104,12 +106,12 @@ func TestWaitConfirmsNothingThatALinkWroteElsewhere(t *testing.T) {
 	c.do([]string{"GET k"}, "$-1")
 	balancer.SetBackend(other.Addr())
 	c.do([]string{"WATCH k", "MULTI", "SET k 1", "EXEC"}, "+OK", "+OK", "+QUEUED", "*1 +OK")
-	dial(t, d, balancer.Addr()).do([]string{"WATCH z"}, "+OK") // it keeps that connection
+	dial(t, d, balancer.Addr()).do([]string{"WATCH z"}, "+OK") // occupies the dedicated connection that made the write
 	balancer.SetBackend(usual.Addr())
 	require.Contains(t, c.ask("WAIT 1 0"), "-UNCERTAIN")
 }
 
-// proxied returns a client as a proxy makes it.
+// proxied returns a client whose connection comes from DialFor, as in a proxy.
 func proxied(t *testing.T, d *Dialer, peer Peer) *client {
 	conn := d.DialFor(peer)
 	t.Cleanup(func() { _ = conn.Close() })
@@ -156,7 +158,8 @@ func TestWaitOnANewConnectionCoversEarlierWrites(t *testing.T) {
 	dial(t, d, s.Addr()).do([]string{"WAIT 1 0"}, ":1")
 }
 
-// The write may be lost with the server, and another one would confirm the resent WAIT.
+// The write may have been lost with the server. A different server could still confirm a resent
+// WAIT.
 func TestWaitThatLosesItsServerIsNotResent(t *testing.T) {
 	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})
@@ -185,7 +188,7 @@ func TestClusterWaitCoversForgottenWritesIfItAsksForMore(t *testing.T) {
 	c.do([]string{"SET a 1", "WAIT 1 0"}, "+OK", ":1")
 	c.do([]string{"SET a 2", "HELLO 3"}, "+OK")
 	c.reply()
-	c.do([]string{"WAIT 1 0"}, ":1") // for the write of an earlier session
+	c.do([]string{"WAIT 1 0"}, ":1") // covers the write made before HELLO changed the session
 	nodes.Replica(first).Stop()
 	c.do([]string{"SET b 1", "WAIT 1 0"}, "+OK", ":1")
 	c.do([]string{"SET b 2", "WAIT 2 100"}, "+OK", ":0")
@@ -194,7 +197,7 @@ func TestClusterWaitCoversForgottenWritesIfItAsksForMore(t *testing.T) {
 	dial(t, d, second.Addr()).do([]string{"WAIT 1 20"}, ":0")
 }
 
-// inTurn makes a dialer's connections go to each address in turn, as a name with several does.
+// inTurn makes d dial addrs in round-robin order, like a DNS name with several addresses.
 func inTurn(d *Dialer, dial dialFunc, addrs ...string) {
 	var dials atomic.Int64
 	d.Options.DialFunc = func(ctx context.Context, network, _ string) (net.Conn, error) {
@@ -276,7 +279,7 @@ func TestClusterWaitSkipsNoMasterBehindAGateway(t *testing.T) {
 	require.NotSame(t, behind, healthy)
 	c := dial(t, d, behind.Addr())
 	c.do([]string{"DBSIZE"}, ":0")
-	healthy.Text("CLIENT", "KILL", "TYPE", "normal") // it becomes the last to be reached through the gateway
+	healthy.Text("CLIENT", "KILL", "TYPE", "normal") // after the reconnect, the gateway's latest connection leads to this master
 	c.do([]string{"GET b"}, "$-1")
 	nodes.Replica(behind).Stop()
 	c.do([]string{"SET b 1", "SET a 1"}, "+OK", "+OK")

@@ -17,7 +17,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// readWithin returns the error of a read that must fail.
+// readWithin sets a read deadline d from now, reads until a read fails, and returns the error.
 func (c *client) readWithin(d time.Duration) error {
 	require.NoError(c.t, c.conn.SetReadDeadline(time.Now().Add(d)))
 	for {
@@ -40,7 +40,7 @@ func TestADeadlineWithdrawsACommandThatNeverLeft(t *testing.T) {
 		"blocking": {"BLPOP q 0"}, "large": {"RPUSH q " + strings.Repeat("x", maxShared)}, "set-up": {"HELLO 3", "SET q 1"},
 	}
 	for name, commands := range pipelines {
-		for _, before := range []string{"", "GET a", "INCR a"} { // after a write, the express path is open
+		for _, before := range []string{"", "GET a", "INCR a"} { // a preceding write enables the express path
 			for _, replies := range []bool{false, true} {
 				t.Run(name+"/"+before, func(t *testing.T) {
 					d := &Dialer{ErrorReplies: replies, FindCluster: replies}
