@@ -84,7 +84,7 @@ func TestARefusedPutLeavesTheConnectionInStepAndOnlyWantOfMemoryIsTriedAgain(t *
 		delete(tries, "never")
 		require.Equal(t, map[string]int{"": 2, "a": 1, "drain": 1, "b": 1, "big": 1, "c": 1, "twice": 3, "d": 1, "e": 1}, tries)
 		require.Equal(t, 1, s.Conns())
-		even(t, c.Usage())
+		requireBalanced(t, c.Usage())
 	})
 }
 
@@ -176,22 +176,22 @@ func TestACallerWhoLeavesShiftsNobodysReplies(t *testing.T) {
 	})
 }
 
-var errPicky = errors.New("not to my taste")
+var errBadDecode = errors.New("not to my taste")
 
-// picky is a command whose decoder fails.
-type picky struct{ Put }
+// failingDecoder is a command whose decoder fails.
+type failingDecoder struct{ Put }
 
-func (*picky) DecodeReply(fdengine.Reply) error { return errPicky }
+func (*failingDecoder) DecodeReply(fdengine.Reply) error { return errBadDecode }
 
 // decodeErrors runs a command whose decoder fails, followed by 100 puts that must each get their
 // own reply. It returns the errors of all commands.
 func decodeErrors(t *testing.T, c *Client) []error {
-	cmds := []fdengine.Command{&picky{Put{Body: []byte("picky")}}}
+	cmds := []fdengine.Command{&failingDecoder{Put{Body: []byte("picky")}}}
 	for i := range 100 {
 		cmds = append(cmds, &Put{Body: fmt.Appendf(nil, "%d", i)})
 	}
 	errs := make([]error, len(cmds))
-	require.ErrorIs(t, c.DoBatch(bg, cmds, errs), errPicky)
+	require.ErrorIs(t, c.DoBatch(bg, cmds, errs), errBadDecode)
 	first := cmds[1].(*Put).ID
 	for i, cmd := range cmds[1:] {
 		require.NoError(t, errs[i+1])
@@ -248,7 +248,7 @@ func TestPeekedBodiesAreExactInPiecesOfAnySize(t *testing.T) {
 	for _, buffer := range []int{1, 511, 1 << 20} {
 		bubble(t, func(r request) string {
 			if r.Line == "peek 1" {
-				return fmt.Sprintf("FOUND 1 %d\r\n%s\r\n", size, bait(size))
+				return fmt.Sprintf("FOUND 1 %d\r\n%s\r\n", size, replyLikeBody(size))
 			}
 			return normal
 		}, func(t *testing.T, s *fake) {
@@ -261,7 +261,7 @@ func TestPeekedBodiesAreExactInPiecesOfAnySize(t *testing.T) {
 				}
 				got, err := c.Peek(bg, 1)
 				require.NoError(t, err)
-				require.Equal(t, bait(size), string(got.Body))
+				require.Equal(t, replyLikeBody(size), string(got.Body))
 				_, err = c.Put(bg, &Put{Body: []byte("n")})
 				require.NoError(t, err)
 			}
@@ -270,8 +270,8 @@ func TestPeekedBodiesAreExactInPiecesOfAnySize(t *testing.T) {
 	}
 }
 
-// bait returns a body of the given size that consists of text that looks like replies.
-func bait(size int) string {
+// replyLikeBody returns a body of the given size that consists of text that looks like replies.
+func replyLikeBody(size int) string {
 	const line = "\r\nRESERVED 1 1\r\n"
 	return strings.Repeat(line, size/len(line)+1)[:size]
 }

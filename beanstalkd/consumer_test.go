@@ -38,8 +38,8 @@ func (s *fake) all(n int) (out []string) {
 	return out
 }
 
-// ever counts the requests on all connections that begin with verb.
-func (s *fake) ever(verb string) (n int) {
+// countRequests counts the requests on all connections that begin with verb.
+func (s *fake) countRequests(verb string) (n int) {
 	for _, r := range s.Log() {
 		if strings.HasPrefix(r.Line, verb) {
 			n++
@@ -168,7 +168,7 @@ func TestTheTubesWatchedAreWatchedOnTheNextConnection(t *testing.T) {
 }
 
 func TestAJobOfALostConnectionIsLostAndNoCommandForItGoesElsewhere(t *testing.T) {
-	bubble(t, but("touch 7", drop, oneJob), func(t *testing.T, s *fake) {
+	bubble(t, replyTo("touch 7", drop, oneJob), func(t *testing.T, s *fake) {
 		c := s.consumer(t, nil)
 		defer end(t, c)
 		j, err := c.Reserve(bg)
@@ -185,8 +185,8 @@ func TestAJobOfALostConnectionIsLostAndNoCommandForItGoesElsewhere(t *testing.T)
 		require.NoError(t, err)
 		require.ErrorIs(t, j.Delete(bg), ErrReservationLost, "although the id is reserved again")
 		require.NoError(t, again.Delete(bg))
-		require.Equal(t, 1, s.ever("delete"))
-		require.Equal(t, 1, s.ever("touch"))
+		require.Equal(t, 1, s.countRequests("delete"))
+		require.Equal(t, 1, s.countRequests("touch"))
 	})
 }
 
@@ -208,7 +208,7 @@ func TestAReplyIsWaitedForAsLongAsTheCommandItselfTakesAndReadTimeout(t *testing
 		require.Less(t, took, 24*time.Second)
 		require.NoError(t, j.Delete(bg))
 	})
-	bubble(t, but("delete 7", mute, oneJob), func(t *testing.T, s *fake) {
+	bubble(t, replyTo("delete 7", mute, oneJob), func(t *testing.T, s *fake) {
 		c := s.consumer(t, nil)
 		defer end(t, c)
 		j, err := c.Reserve(bg)
@@ -219,7 +219,7 @@ func TestAReplyIsWaitedForAsLongAsTheCommandItselfTakesAndReadTimeout(t *testing
 		require.ErrorIs(t, err, fdengine.ErrMaybeExecuted)
 		require.ErrorIs(t, err, errLate)
 		require.Equal(t, 5*time.Second, time.Since(start))
-		require.Equal(t, 1, s.ever("delete"))
+		require.Equal(t, 1, s.countRequests("delete"))
 	})
 }
 
@@ -259,7 +259,7 @@ func TestAReserveWithoutATimeIsWaitedForForEverAndTheDialDoesNotCount(t *testing
 }
 
 func TestACallerWhoLeavesAReserveCutsTheConnectionAndLosesWhatIsReservedThere(t *testing.T) {
-	bubble(t, but("reserve-with-timeout 60", mute, oneJob), func(t *testing.T, s *fake) {
+	bubble(t, replyTo("reserve-with-timeout 60", mute, oneJob), func(t *testing.T, s *fake) {
 		c := s.consumer(t, nil)
 		defer end(t, c)
 		j, err := c.Reserve(bg)
@@ -287,7 +287,7 @@ func TestACallerWhoLeavesAReserveCutsTheConnectionAndLosesWhatIsReservedThere(t 
 }
 
 func TestCommandsOfAConsumerTakeTurns(t *testing.T) {
-	bubble(t, but("reserve-with-timeout 60", mute, oneJob), func(t *testing.T, s *fake) {
+	bubble(t, replyTo("reserve-with-timeout 60", mute, oneJob), func(t *testing.T, s *fake) {
 		c := s.consumer(t, nil)
 		defer end(t, c)
 		j, err := c.Reserve(bg)
@@ -304,7 +304,7 @@ func TestCommandsOfAConsumerTakeTurns(t *testing.T) {
 		err = j.Touch(short)
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		require.Equal(t, carry.NotSent, fdengine.FateOf(err))
-		require.Zero(t, s.ever("touch"))
+		require.Zero(t, s.countRequests("touch"))
 		cancel()
 		wg.Wait()
 	})

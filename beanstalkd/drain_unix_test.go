@@ -26,7 +26,7 @@ func TestADrainingServerRefusesPutsOnTheSameConnectionAndServesTheRest(t *testin
 	for !strings.Contains(ask.Ask("stats"), "draining: true") {
 	}
 	for range 3 {
-		p := &Put{Body: []byte(bait(1000)), Replay: true}
+		p := &Put{Body: []byte(replyLikeBody(1000)), Replay: true}
 		_, err = c.Put(bg, p)
 		require.ErrorIs(t, err, ErrDraining)
 		require.Equal(t, carry.Answered, fdengine.FateOf(err))

@@ -19,7 +19,7 @@ import (
 func TestAnIdleConnectionThatTheServerClosedIsSeenAtOnceAndTheNextPutSucceeds(t *testing.T) {
 	t.Parallel()
 	srv := testserver.StartBeanstalkd(t)
-	ended := make(ends, 10)
+	ended := make(sessionEnds, 10)
 	c := realClient(t, srv.Addr(), func(o *Options) { o.Engine.Observer = ended })
 	_, err := c.Put(bg, &Put{Body: []byte("a")})
 	require.NoError(t, err)

@@ -55,8 +55,8 @@ func record(t *testing.T) string {
 	return b.String()
 }
 
-// passing matches the statistics whose values depend on the elapsed time.
-var passing = regexp.MustCompile(`(age|time-left|pause-time-left): \d+`)
+// elapsedStats matches the statistics whose values depend on the elapsed time.
+var elapsedStats = regexp.MustCompile(`(age|time-left|pause-time-left): \d+`)
 
 // The golden file that other tests rely on must still match the replies of a real server.
 func TestRecordedRepliesAreStillWhatTheServerSays(t *testing.T) {
@@ -67,7 +67,7 @@ func TestRecordedRepliesAreStillWhatTheServerSays(t *testing.T) {
 	}
 	then, err := os.ReadFile(goldenFile)
 	require.NoError(t, err)
-	require.Equal(t, passing.ReplaceAllString(string(then), "$1: ?"), passing.ReplaceAllString(now, "$1: ?"))
+	require.Equal(t, elapsedStats.ReplaceAllString(string(then), "$1: ?"), elapsedStats.ReplaceAllString(now, "$1: ?"))
 }
 
 func TestRecordedRepliesAreUnderstood(t *testing.T) {

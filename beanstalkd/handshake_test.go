@@ -12,9 +12,9 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// shake runs the handshake h against canned replies, and returns the connection and the requests
+// runHandshake runs the handshake h against canned replies, and returns the connection and the requests
 // that h sent.
-func shake(t *testing.T, h func(context.Context, *pool.Dial) error, replies string) (*pool.Conn, string, error) {
+func runHandshake(t *testing.T, h func(context.Context, *pool.Dial) error, replies string) (*pool.Conn, string, error) {
 	t.Helper()
 	client, server := memnet.Pipe(memnet.Options{})
 	_, err := server.Write([]byte(replies))
@@ -44,7 +44,7 @@ func TestASessionIsSetUpInOneRoundTripThatProvesThatTheServerServes(t *testing.T
 		},
 	} {
 		lines := func(s string) string { return strings.ReplaceAll(s, "|", "\r\n") + "\r\n" }
-		conn, asked, err := shake(t, tc.h, lines(tc.replies))
+		conn, asked, err := runHandshake(t, tc.h, lines(tc.replies))
 		require.NoError(t, err)
 		require.Equal(t, lines(tc.asks), asked)
 		require.Empty(t, conn.Unread)
@@ -57,7 +57,7 @@ func TestASessionIsSetUpInOneRoundTripThatProvesThatTheServerServes(t *testing.T
 // fail.
 func TestAReplyBehindTheLastOneOfAHandshakeFailsTheDial(t *testing.T) {
 	for _, surplus := range []string{"USING a\r\n", "INSERTED 1\r", "\r\n"} {
-		conn, _, err := shake(t, handshake("a", nil), "USING a\r\nUSING a\r\n"+surplus)
+		conn, _, err := runHandshake(t, handshake("a", nil), "USING a\r\nUSING a\r\n"+surplus)
 		require.ErrorIs(t, err, errUnsolicited)
 		require.False(t, pool.IsPermanent(err))
 		require.Empty(t, conn.Unread)
@@ -82,11 +82,11 @@ func TestAHandshakeThatIsRefusedOrCutFailsTheDialAndSomeRefusalsForGood(t *testi
 		{"BAD_FORMAT\r\nUSING default\r\n", true},
 		{"UNKNOWN_COMMAND\r\n", true},
 	} {
-		conn, _, err := shake(t, handshake("a", nil), tc.replies)
+		conn, _, err := runHandshake(t, handshake("a", nil), tc.replies)
 		require.Error(t, err, tc.replies)
 		require.Equal(t, tc.permanent, pool.IsPermanent(err), "%v", err)
 		require.Empty(t, conn.Unread)
 	}
-	_, _, err := shake(t, handshake("a b", nil), "")
+	_, _, err := runHandshake(t, handshake("a b", nil), "")
 	require.True(t, pool.IsPermanent(err))
 }

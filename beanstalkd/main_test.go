@@ -32,9 +32,9 @@ type fake struct {
 	net *memnet.Network
 }
 
-// but returns a script that answers requests with the prefix begin with reply. Other requests go to
+// replyTo returns a script that answers requests with the prefix begin with reply. Other requests go to
 // the script then, or get the normal reply if then is nil.
-func but(begin, reply string, then func(r request) string) func(r request) string {
+func replyTo(begin, reply string, then func(r request) string) func(r request) string {
 	return func(r request) string {
 		switch {
 		case strings.HasPrefix(r.Line, begin):
@@ -104,9 +104,9 @@ func end(t *testing.T, c interface {
 	<-c.Done()
 }
 
-// even checks that the counters of an idle client balance: every accepted command is settled, and
+// requireBalanced checks that the counters of an idle client balance: every accepted command is settled, and
 // nothing is queued or in flight.
-func even(t *testing.T, u Usage) {
+func requireBalanced(t *testing.T, u Usage) {
 	e := u.Engine
 	require.Equal(t, e.Accepted, e.Settled)
 	require.Equal(t, e.Settled, e.Answered+e.NotSent+e.Maybe)

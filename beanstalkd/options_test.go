@@ -52,7 +52,7 @@ func TestEveryOptionReachesThePoolOrTheGate(t *testing.T) {
 	require.Equal(t, []any{"unix", "/s", o.TLS, time.Duration(1), time.Duration(2), time.Duration(3), time.Duration(4)},
 		[]any{p.Network, p.Addr, p.TLS, p.DialTimeout, p.KeepAlive, p.UserTimeout, p.MaxAge})
 	require.NotNil(t, p.DialFunc)
-	_, asked, err := shake(t, p.Handshake, "USING mine\r\nUSING mine\r\n")
+	_, asked, err := runHandshake(t, p.Handshake, "USING mine\r\nUSING mine\r\n")
 	require.NoError(t, err)
 	require.Equal(t, "use mine\r\nlist-tube-used\r\n", asked)
 

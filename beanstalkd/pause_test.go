@@ -17,10 +17,10 @@ import (
 
 // withPausedJob runs f with a reserved job, whose connection is not read for the next minute.
 func withPausedJob(t *testing.T, f func(t *testing.T, j *Job, server *memnet.Conn)) {
-	bubble(t, but("delete", "DELETED\r\n", oneJob), func(t *testing.T, s *fake) {
+	bubble(t, replyTo("delete", "DELETED\r\n", oneJob), func(t *testing.T, s *fake) {
 		var client, server *memnet.Conn
 		var paused *memnet.Pausable
-		s.keep(&client, &server)
+		s.captureConns(&client, &server)
 		o := s.options()
 		o.DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error) {
 			_, err := s.net.Dial(ctx, network, addr)

@@ -111,7 +111,7 @@ func TestManyTubesAreUsedOneByOneInOnePieceWithTheirCommand(t *testing.T) {
 
 // If beanstalkd refuses a `use`, it still stores the following put, in the previously used tube.
 func TestAJobThatWasStoredInAnotherTubeIsReportedWithItsIdAndNotStoredAgain(t *testing.T) {
-	bubble(t, but("use full", "OUT_OF_MEMORY\r\n", nil), func(t *testing.T, s *fake) {
+	bubble(t, replyTo("use full", "OUT_OF_MEMORY\r\n", nil), func(t *testing.T, s *fake) {
 		c := s.client(t, func(o *Options) { o.ManyTubes = true })
 		defer end(t, c)
 		_, err := c.PutIn(bg, "full", &Put{Body: []byte("x"), Replay: true})

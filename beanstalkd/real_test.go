@@ -172,7 +172,7 @@ func TestRandomCommandsGetTheRepliesThatTheyGetOneAtATime(t *testing.T) {
 			id := uint64(rng.IntN(round*80+40) + 1)
 			switch rng.IntN(10) {
 			case 0, 1, 2, 3:
-				p := &Put{Body: []byte(bait(rng.IntN(3000))), Priority: rng.Uint32(), TTR: time.Minute}
+				p := &Put{Body: []byte(replyLikeBody(rng.IntN(3000))), Priority: rng.Uint32(), TTR: time.Minute}
 				if rng.IntN(3) == 0 {
 					p.Delay = time.Hour
 				}
@@ -198,14 +198,14 @@ func TestRandomCommandsGetTheRepliesThatTheyGetOneAtATime(t *testing.T) {
 		errs := make([]error, len(cmds))
 		_ = c.DoBatch(bg, cmds, errs) // the errors are compared below
 		for i := range cmds {
-			require.Equal(t, want[i], wire(cmds[i], errs[i]), "command %d of round %d, %T", i, round, cmds[i])
+			require.Equal(t, want[i], replyText(cmds[i], errs[i]), "command %d of round %d, %T", i, round, cmds[i])
 		}
 	}
 	require.EqualValues(t, 1, c.Usage().Pool.Dials)
 }
 
-// wire reconstructs the server's reply text from a completed command and its error.
-func wire(cmd fdengine.Command, err error) string {
+// replyText reconstructs the server's reply text from a completed command and its error.
+func replyText(cmd fdengine.Command, err error) string {
 	if se, ok := err.(*ServerError); ok {
 		return se.Code
 	}
@@ -266,7 +266,7 @@ func TestBodiesOfEverySizeComeBackExactFromARealServer(t *testing.T) {
 	}
 	puts, peeks := make([]fdengine.Command, len(sizes)), make([]fdengine.Command, len(sizes))
 	for i, n := range sizes {
-		puts[i] = &Put{Body: []byte(bait(n))}
+		puts[i] = &Put{Body: []byte(replyLikeBody(n))}
 	}
 	require.NoError(t, c.DoBatch(bg, puts, nil))
 	for i := range puts {
@@ -277,7 +277,7 @@ func TestBodiesOfEverySizeComeBackExactFromARealServer(t *testing.T) {
 		id, body, err := peeks[i].(*Cmd).Job()
 		require.NoError(t, err)
 		require.Equal(t, puts[i].(*Put).ID, id)
-		if string(body) != bait(n) {
+		if string(body) != replyLikeBody(n) {
 			t.Fatalf("body of %d bytes came back with %d", n, len(body))
 		}
 	}
@@ -327,7 +327,7 @@ func TestAJobLargerThanEveryBufferPassesAndOneOverMaxReplyIsNotAskedForAgain(t *
 	const size = 8 << 20
 	srv := testserver.StartBeanstalkd(t, "-z", fmt.Sprint(size))
 	c := realClient(t, srv.Addr(), func(o *Options) { o.MaxJobSize = size })
-	body := []byte(bait(size))
+	body := []byte(replyLikeBody(size))
 	id, err := c.Put(bg, &Put{Body: body})
 	require.NoError(t, err)
 	got, err := c.Peek(bg, id)

@@ -19,15 +19,15 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// balanced is a connection that closes when its client has not written for the duration idle, as a
+// idleClosingConn is a connection that closes when its client has not written for the duration idle, as a
 // load balancer would.
-type balanced struct {
+type idleClosingConn struct {
 	net.Conn
 	idle  time.Duration
 	timer *time.Timer
 }
 
-func (b balanced) Write(p []byte) (int, error) {
+func (b idleClosingConn) Write(p []byte) (int, error) {
 	b.timer.Reset(b.idle)
 	return b.Conn.Write(p)
 }
@@ -40,7 +40,7 @@ func (s *fake) behindBalancer(idle, ping time.Duration) func(*Options) {
 			if err != nil {
 				return nil, err
 			}
-			return balanced{conn, idle, time.AfterFunc(idle, func() { _ = conn.Close() })}, nil
+			return idleClosingConn{conn, idle, time.AfterFunc(idle, func() { _ = conn.Close() })}, nil
 		}
 	}
 }
@@ -76,7 +76,7 @@ func TestReserveTimeoutSpansReconnects(t *testing.T) {
 }
 
 func TestReserveTimeoutEndsWhenEveryReserveIsCut(t *testing.T) {
-	bubble(t, but("reserve", drop, nil), func(t *testing.T, s *fake) {
+	bubble(t, replyTo("reserve", drop, nil), func(t *testing.T, s *fake) {
 		c := s.consumer(t, nil)
 		defer end(t, c)
 		ctx, cancel := context.WithTimeout(bg, time.Minute)
@@ -145,7 +145,7 @@ func TestPingsKeepAJobBehindABalancer(t *testing.T) {
 			time.Sleep(time.Minute)
 			require.NoError(t, job.Delete(bg))
 			require.Equal(t, 1, s.Conns())
-			require.Zero(t, s.ever("touch"), "a ping must not extend the TTR")
+			require.Zero(t, s.countRequests("touch"), "a ping must not extend the TTR")
 		})
 	}
 }

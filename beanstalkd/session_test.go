@@ -21,8 +21,8 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// keep stores the two ends of each new connection in *client and *server.
-func (s *fake) keep(client, server **memnet.Conn) {
+// captureConns stores the two ends of each new connection in *client and *server.
+func (s *fake) captureConns(client, server **memnet.Conn) {
 	s.net.OnDial = func(_ int, c, srv *memnet.Conn) error {
 		*client, *server = c, srv
 		return nil
@@ -32,7 +32,7 @@ func (s *fake) keep(client, server **memnet.Conn) {
 func TestAnIdleConsumerLearnsAtOnceThatItsConnectionDied(t *testing.T) {
 	bubble(t, oneJob, func(t *testing.T, s *fake) {
 		var client, server *memnet.Conn
-		s.keep(&client, &server)
+		s.captureConns(&client, &server)
 		c := s.consumer(t, nil)
 		defer end(t, c)
 		j, err := c.Reserve(bg)
@@ -55,7 +55,7 @@ func TestWhatAServerSaysUnaskedIsNobodysReply(t *testing.T) {
 	for _, surplus := range []string{"DELETED\r\n", "D"} {
 		bubble(t, oneJob, func(t *testing.T, s *fake) {
 			var client, server *memnet.Conn
-			s.keep(&client, &server)
+			s.captureConns(&client, &server)
 			c := s.consumer(t, nil)
 			defer end(t, c)
 			j, err := c.Reserve(bg)
@@ -66,7 +66,7 @@ func TestWhatAServerSaysUnaskedIsNobodysReply(t *testing.T) {
 			err = j.Delete(bg)
 			require.ErrorIs(t, err, ErrReservationLost)
 			require.ErrorIs(t, err, errUnsolicited)
-			require.Zero(t, s.ever("delete"))
+			require.Zero(t, s.countRequests("delete"))
 		})
 	}
 }
@@ -108,7 +108,7 @@ func TestACommandForAJobIsNotSentOnlyWhenItWasCutOffInTheMiddle(t *testing.T) {
 }
 
 func TestAReserveThatIsGivenUpAgainAndAgainCostsNoPause(t *testing.T) {
-	bubble(t, but("reserve", mute, nil), func(t *testing.T, s *fake) {
+	bubble(t, replyTo("reserve", mute, nil), func(t *testing.T, s *fake) {
 		c := s.consumer(t, nil)
 		defer end(t, c)
 		for range 50 {
@@ -120,7 +120,7 @@ func TestAReserveThatIsGivenUpAgainAndAgainCostsNoPause(t *testing.T) {
 			require.ErrorIs(t, err, fdengine.ErrMaybeExecuted, "it went out at once")
 			require.Equal(t, time.Millisecond, time.Since(start))
 		}
-		require.Equal(t, 50, s.ever("reserve"))
+		require.Equal(t, 50, s.countRequests("reserve"))
 	})
 }
 
@@ -138,12 +138,12 @@ func TestACommandOfClassReplayGoesOutAgainWithinItsBudgetAndNoOtherDoes(t *testi
 			cmd.Budget = budget
 			err := c.Do(bg, cmd)
 			require.ErrorIs(t, err, fdengine.ErrMaybeExecuted)
-			require.Equal(t, want, s.ever(strings.TrimSpace(string(cmd.request))))
+			require.Equal(t, want, s.countRequests(strings.TrimSpace(string(cmd.request))))
 		}
 		require.ErrorIs(t, c.Do(bg, Kick("", 1)), fdengine.ErrMaybeExecuted)
 		require.ErrorIs(t, c.Do(bg, Delete(1)), fdengine.ErrMaybeExecuted)
-		require.Equal(t, 1, s.ever("kick"))
-		require.Equal(t, 1, s.ever("delete"))
+		require.Equal(t, 1, s.countRequests("kick"))
+		require.Equal(t, 1, s.countRequests("delete"))
 		s.Script = nil
 		require.ErrorIs(t, c.Do(bg, Peek(1)), ErrNotFound)
 	})
@@ -179,15 +179,15 @@ func TestACallEndsWhenThereIsNoConnectionForMaxOutage(t *testing.T) {
 	})
 }
 
-// rough is a connection that calls a hook before each Read, Write and Close, to inject faults.
-type rough struct {
+// hookedConn is a connection that calls a hook before each Read, Write and Close, to inject faults.
+type hookedConn struct {
 	*memnet.Conn
 	read, write, close func()
 }
 
-func (r *rough) Read(b []byte) (int, error)  { r.read(); return r.Conn.Read(b) }
-func (r *rough) Write(b []byte) (int, error) { r.write(); return r.Conn.Write(b) }
-func (r *rough) Close() error                { r.close(); return r.Conn.Close() }
+func (r *hookedConn) Read(b []byte) (int, error)  { r.read(); return r.Conn.Read(b) }
+func (r *hookedConn) Write(b []byte) (int, error) { r.write(); return r.Conn.Write(b) }
+func (r *hookedConn) Close() error                { r.close(); return r.Conn.Close() }
 
 func TestAConnectionThatPanicsOrEndsItsGoroutineIsReplaced(t *testing.T) {
 	for name, fault := range map[string]func(){"panic": func() { panic("odd") }, "Goexit": runtime.Goexit} {
@@ -208,7 +208,7 @@ func TestAConnectionThatPanicsOrEndsItsGoroutineIsReplaced(t *testing.T) {
 							if err != nil {
 								return nil, err
 							}
-							return &rough{nc.(*memnet.Conn), hook("read"), hook("write"), func() {}}, nil
+							return &hookedConn{nc.(*memnet.Conn), hook("read"), hook("write"), func() {}}, nil
 						}
 					})
 					defer end(t, c)
@@ -239,12 +239,12 @@ func TestAConnectionThatPanicsOrEndsItsGoroutineIsReplaced(t *testing.T) {
 }
 
 func TestCloseEndsWhatIsUnderWayAndDoneIsBoundedWhateverAConnectionDoes(t *testing.T) {
-	bubble(t, but("reserve", mute, nil), func(t *testing.T, s *fake) {
+	bubble(t, replyTo("reserve", mute, nil), func(t *testing.T, s *fake) {
 		stuck := make(chan struct{})
 		c := s.consumer(t, func(o *Options) {
 			o.DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error) {
 				nc, err := s.net.Dial(ctx, network, addr)
-				return &rough{nc.(*memnet.Conn), func() {}, func() {}, func() { <-stuck }}, err
+				return &hookedConn{nc.(*memnet.Conn), func() {}, func() {}, func() { <-stuck }}, err
 			}
 		})
 		told := make(chan error, 2)
@@ -273,8 +273,8 @@ func TestCloseEndsWhatIsUnderWayAndDoneIsBoundedWhateverAConnectionDoes(t *testi
 }
 
 func TestAJobMayBeAsLargeAsTheServerTakesAndComesInPieces(t *testing.T) {
-	body := bait(1 << 20)
-	bubble(t, but("reserve", fmt.Sprintf("RESERVED 7 %d\r\n%s\r\n", len(body), body), nil), func(t *testing.T, s *fake) {
+	body := replyLikeBody(1 << 20)
+	bubble(t, replyTo("reserve", fmt.Sprintf("RESERVED 7 %d\r\n%s\r\n", len(body), body), nil), func(t *testing.T, s *fake) {
 		s.net.Pipe = memnet.Options{ToClient: 1000}
 		c := s.consumer(t, nil)
 		defer end(t, c)

@@ -43,13 +43,13 @@ func TestAJobThatNeverArrivesWholeEndsTheReserveAndIsNamed(t *testing.T) {
 				k := s.consumer(t, nil)
 				defer func() { _ = k.Close(); <-k.Done() }()
 				for range 2 { // each Reserve counts its attempts from zero
-					before, start := s.ever("reserve"), time.Now()
+					before, start := s.countRequests("reserve"), time.Now()
 					_, err := k.Reserve(bg)
 					var e *TornError
 					require.ErrorAs(t, err, &e)
 					require.EqualValues(t, 7, e.ID)
 					require.Equal(t, maxTorn, e.Times)
-					require.Equal(t, maxTorn, s.ever("reserve")-before)
+					require.Equal(t, maxTorn, s.countRequests("reserve")-before)
 					require.Equal(t, carry.MaybeExecuted, fdengine.FateOf(err))
 					require.Less(t, time.Since(start), 20*time.Second)
 				}

@@ -8,10 +8,10 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 )
 
-// ends is an Observer that forwards EventSessionEnd events to its channel.
-type ends chan fdengine.Event
+// sessionEnds is an Observer that forwards EventSessionEnd events to its channel.
+type sessionEnds chan fdengine.Event
 
-func (e ends) Observe(ev fdengine.Event) {
+func (e sessionEnds) Observe(ev fdengine.Event) {
 	if ev.Kind == fdengine.EventSessionEnd {
 		e <- ev
 	}

@@ -16,13 +16,13 @@ import (
 
 const noAuth = "-NOAUTH Authentication required."
 
-// from is an in-memory connection that reports addr as its remote address.
-type from struct {
+// remoteConn is an in-memory connection that reports addr as its remote address.
+type remoteConn struct {
 	net.Conn
 	addr net.Addr
 }
 
-func (f from) RemoteAddr() net.Addr { return f.addr }
+func (f remoteConn) RemoteAddr() net.Addr { return f.addr }
 
 // The password in --to must authenticate only trusted clients. All others must send AUTH
 // themselves.
@@ -36,16 +36,16 @@ func TestOnlyTrustedClientsUseTheProxysPassword(t *testing.T) {
 		p := &proxy{config: c, dialer: &vconn.Dialer{Options: c.server}}
 		for i, addr := range clients {
 			conn, accepted := net.Pipe()
-			p.admit(from{accepted, addr})
+			p.admit(remoteConn{accepted, addr})
 			r, want := bufio.NewReader(conn), noAuth
 			if i < trusted {
 				want = "+PONG"
 			}
-			say(t, conn, r, "PING", want)
-			say(t, conn, r, "RESET", "+RESET")
-			say(t, conn, r, "PING", want)
-			say(t, conn, r, "AUTH secret", "+OK")
-			say(t, conn, r, "PING", "+PONG")
+			requireReply(t, conn, r, "PING", want)
+			requireReply(t, conn, r, "RESET", "+RESET")
+			requireReply(t, conn, r, "PING", want)
+			requireReply(t, conn, r, "AUTH secret", "+OK")
+			requireReply(t, conn, r, "PING", "+PONG")
 			require.NoError(t, conn.Close())
 		}
 		require.NoError(t, p.shutdown(t.Context()))

@@ -19,10 +19,10 @@ import (
 
 // counter is a load-test client that increments its own key.
 type counter struct {
-	key           string
-	done, unclear int          // numbers of successful and of UNCERTAIN replies
-	last          string       // the last reply that was neither a success nor UNCERTAIN
-	interrupted   *atomic.Bool // if not nil, set at the first UNCERTAIN reply
+	key             string
+	done, uncertain int          // numbers of successful and of UNCERTAIN replies
+	last            string       // the last reply that was neither a success nor UNCERTAIN
+	interrupted     *atomic.Bool // if not nil, set at the first UNCERTAIN reply
 }
 
 // add sends batches of INCR until ctx is done or the connection closes. It starts to read the
@@ -47,7 +47,7 @@ func (c *counter) add(ctx context.Context, conn net.Conn, batch int, begin <-cha
 		case line[0] == ':':
 			c.done++
 		case strings.HasPrefix(line, "-UNCERTAIN "):
-			c.unclear++
+			c.uncertain++
 			if c.interrupted != nil {
 				c.interrupted.Store(true)
 			}
@@ -90,7 +90,7 @@ func TestAServerThatIsKilledLosesNothingThatWasAnsweredAndRunsNothingTwice(t *te
 		ran := s.Int("GET", c.key)
 		require.Empty(t, c.last)
 		require.GreaterOrEqual(t, ran, c.done, "lost")
-		require.LessOrEqual(t, ran, c.done+c.unclear, "ran twice")
+		require.LessOrEqual(t, ran, c.done+c.uncertain, "ran twice")
 	}
 }
 

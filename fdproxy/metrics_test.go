@@ -55,12 +55,12 @@ func TestMetricsFollowClientsCommandsErrorsAndOutages(t *testing.T) {
 	}
 	s.Text("ACL", "SETUSER", `a"}b`, "on", "nopass", "+@all", "~*")
 	conn, r := connect(t, socket)
-	say(t, conn, r, `AUTH 'a"}b' x`, "+OK")
-	say(t, conn, r, "SET k v", "+OK")
+	requireReply(t, conn, r, `AUTH 'a"}b' x`, "+OK")
+	requireReply(t, conn, r, "SET k v", "+OK")
 	for range 2 {
-		say(t, conn, r, "INCR k", "-ERR value is not an integer or out of range")
+		requireReply(t, conn, r, "INCR k", "-ERR value is not an integer or out of range")
 	}
-	say(t, conn, r, "ECHO \"\\n-\"\r\nEXEC", "$2") // only the second reply is an error
+	requireReply(t, conn, r, "ECHO \"\\n-\"\r\nEXEC", "$2") // only the second reply is an error
 	for range 3 {
 		_, _ = r.ReadString('\n')
 	}

@@ -23,7 +23,7 @@ func TestWriteThenCloseRunsEveryCommand(t *testing.T) {
 	socket, _ := start(t, s.Addr())
 	for range 5 {
 		conn, r := connect(t, socket)
-		say(t, conn, r, "PING", "+PONG")
+		requireReply(t, conn, r, "PING", "+PONG")
 		_, err := io.WriteString(conn, strings.Repeat("LPUSH q 1\r\n", 5000))
 		require.NoError(t, err)
 		require.NoError(t, conn.Close())
@@ -91,10 +91,10 @@ func TestReadinessFollowsTheConnectionsThatServeClients(t *testing.T) {
 		return response.StatusCode
 	}
 	conn, r := connect(t, socket)
-	say(t, conn, r, "SELECT 1", "+OK")
-	say(t, conn, r, "CONFIG SET maxclients 1", "+OK")
+	requireReply(t, conn, r, "SELECT 1", "+OK")
+	requireReply(t, conn, r, "CONFIG SET maxclients 1", "+OK")
 	require.Equal(t, http.StatusOK, ready())
-	say(t, conn, r, "SET k v", "+OK")
+	requireReply(t, conn, r, "SET k v", "+OK")
 	s.Stop()
 	require.Equal(t, http.StatusServiceUnavailable, ready())
 	s.Restart()

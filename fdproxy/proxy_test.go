@@ -33,10 +33,10 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// served is a log writer whose channel is closed when the proxy logs that it is serving.
-type served chan struct{}
+// readyLog is a log writer whose channel is closed when the proxy logs that it is serving.
+type readyLog chan struct{}
 
-func (s served) Write(line []byte) (int, error) {
+func (s readyLog) Write(line []byte) (int, error) {
 	if bytes.Contains(line, []byte("msg=serving")) {
 		close(s)
 	}
@@ -60,7 +60,7 @@ func socketPath(t *testing.T) string {
 func startLogging(t *testing.T, output io.Writer, server string, args ...string) (socket string, stop func() error) {
 	socket = socketPath(t)
 	ctx, cancel := context.WithCancel(context.Background())
-	ended, log := make(chan error, 1), make(served)
+	ended, log := make(chan error, 1), make(readyLog)
 	go func() {
 		ended <- run(ctx, append([]string{"--to", "redis://" + server, "--listen", socket}, args...), io.MultiWriter(output, log))
 	}()
@@ -103,7 +103,7 @@ func get(t *testing.T, socket, path string) (*http.Response, string) {
 	return response, string(body)
 }
 
-func say(t *testing.T, conn net.Conn, r *bufio.Reader, line, want string) {
+func requireReply(t *testing.T, conn net.Conn, r *bufio.Reader, line, want string) {
 	_, err := fmt.Fprintf(conn, "%s\r\n", line)
 	require.NoError(t, err)
 	got, err := r.ReadString('\n')
@@ -118,9 +118,9 @@ func TestClientsGetTheRepliesThatAreDueAtSIGTERM(t *testing.T) {
 	defer s.Close()
 	socket, stop := start(t, addr)
 	idle, other := connect(t, socket)
-	say(t, idle, other, "PING", "+PONG")
+	requireReply(t, idle, other, "PING", "+PONG")
 	conn, r := connect(t, socket)
-	say(t, conn, r, "PING", "+PONG")
+	requireReply(t, conn, r, "PING", "+PONG")
 	s.FreezeReplies(true)
 	_, err = io.WriteString(conn, "INCR k\r\n")
 	require.NoError(t, err)
@@ -142,7 +142,7 @@ func TestClientsBeyondTheLimitAreToldSo(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	socket, _ := start(t, s.Addr(), "--max-clients", "1")
 	conn, r := connect(t, socket)
-	say(t, conn, r, "PING", "+PONG")
+	requireReply(t, conn, r, "PING", "+PONG")
 	_, more := connect(t, socket)
 	line, err := more.ReadString('\n')
 	require.NoError(t, err)
@@ -195,8 +195,8 @@ func TestTheStatusPageShowsEachConnection(t *testing.T) {
 	s, page := testserver.StartRedis(t, testserver.RedisOptions{}), filepath.Join(t.TempDir(), "page")
 	socket, _ := start(t, s.Addr(), "--status", page)
 	conn, r := connect(t, socket)
-	say(t, conn, r, "SELECT 3", "+OK")
-	say(t, conn, r, "INCR k", ":1")
+	requireReply(t, conn, r, "SELECT 3", "+OK")
+	requireReply(t, conn, r, "INCR k", ":1")
 	var stats map[string]struct {
 		Clients int
 		Engine  struct{ Answered int }
@@ -217,7 +217,7 @@ func TestAClientThatHasLeftTakesNoPlaceWhileTheServerGivesNoAnswer(t *testing.T)
 	defer s.Close()
 	socket, _ := start(t, addr, "--max-clients", "1")
 	conn, r := connect(t, socket)
-	say(t, conn, r, "PING", "+PONG")
+	requireReply(t, conn, r, "PING", "+PONG")
 	s.FreezeReplies(true)
 	_, err = io.WriteString(conn, "INCR k\r\n")
 	require.NoError(t, err)

@@ -28,7 +28,7 @@ func TestSIGHUPReloadsTheCertificateAndThePassword(t *testing.T) {
 	require.NoError(t, err)
 	defer conn.Close()
 	r := bufio.NewReader(conn)
-	say(t, conn, r, "INCR n", ":1")
+	requireReply(t, conn, r, "INCR n", ":1")
 
 	s.Text("ACL", "SETUSER", "app", "<old", ">new")
 	require.NoError(t, os.WriteFile(password, []byte("new\n"), 0o600))
@@ -45,5 +45,5 @@ func TestSIGHUPReloadsTheCertificateAndThePassword(t *testing.T) {
 		reply, _ := bufio.NewReader(conn).ReadString('\n')
 		return reply == "+OK\r\n"
 	}, time.Minute, 10*time.Millisecond)
-	say(t, conn, r, "INCR n", ":2")
+	requireReply(t, conn, r, "INCR n", ":2")
 }

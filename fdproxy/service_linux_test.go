@@ -40,7 +40,7 @@ func TestTheServiceHidesItsPasswordAndOpensItsSocketToItsGroup(t *testing.T) {
 	}, time.Minute, 10*time.Millisecond)
 
 	conn, r := connect(t, socket)
-	say(t, conn, r, "INCR n", ":1")
+	requireReply(t, conn, r, "INCR n", ":1")
 	file, err := os.Stat(socket)
 	require.NoError(t, err)
 	require.Equal(t, os.FileMode(0o770), file.Mode().Perm())

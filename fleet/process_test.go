@@ -39,8 +39,8 @@ func process(t *testing.T, prelude string, scripts ...string) *exec.Cmd {
 	return c
 }
 
-// ended waits for c, and returns its exit code and its log.
-func ended(c *exec.Cmd) (code int, log string) {
+// waitForExit waits for c, and returns its exit code and its log.
+func waitForExit(c *exec.Cmd) (code int, log string) {
 	_ = c.Wait() // the error is redundant with the exit code
 	return c.ProcessState.ExitCode(), c.Stderr.(*bytes.Buffer).String()
 }
@@ -86,7 +86,7 @@ func TestLostOutputFailsWithoutARerun(t *testing.T) {
 			require.NoError(t, r.Close())
 			c.Stdout = w
 			require.NoError(t, c.Start())
-			code, log := ended(c)
+			code, log := waitForExit(c)
 			require.Equal(t, exitFailed, code, log)
 			require.Contains(t, log, tc.log)
 			runs, err := os.ReadFile(filepath.Join(c.Dir, "runs"))
@@ -124,7 +124,7 @@ func TestNonBlockingPipesLoseNothing(t *testing.T) {
 	require.NoError(t, input.Close())
 	n, err := io.Copy(io.Discard, output)
 	require.NoError(t, err)
-	code, log := ended(c)
+	code, log := waitForExit(c)
 	require.Zero(t, code, log)
 	require.EqualValues(t, size, n)
 }
@@ -144,7 +144,7 @@ func TestBrokenInputFailsWithoutARerun(t *testing.T) {
 	c := process(t, "", "cat", "cat")
 	c.Stdin = stdin
 	require.NoError(t, c.Start())
-	code, log := ended(c)
+	code, log := waitForExit(c)
 	require.Equal(t, exitFailed, code, log)
 	require.Contains(t, log, "cannot read the tool's standard input: connection reset by peer")
 	require.NotContains(t, log, "try 2/2")
@@ -161,7 +161,7 @@ func TestIgnoredSignalsStayIgnored(t *testing.T) {
 			require.NoError(t, input.Close())
 			rest, err := io.ReadAll(out)
 			require.NoError(t, err)
-			code, log := ended(c)
+			code, log := waitForExit(c)
 			require.Zero(t, code, log)
 			require.Equal(t, "finished\n", string(rest))
 		})
@@ -183,7 +183,7 @@ func TestTheToolAndItsChildrenDieWithFleet(t *testing.T) {
 				pid = -pid
 			}
 			require.NoError(t, syscall.Kill(pid, syscall.SIGKILL))
-			ended(c)
+			waitForExit(c)
 			_, err := alive.Read(make([]byte, 1))
 			require.ErrorIs(t, err, io.EOF)
 		})
@@ -217,7 +217,7 @@ func TestWhatAFinishedToolLeftSurvivesFleet(t *testing.T) {
 
 	require.Eventually(t, func() bool { return !hasChildren(c.Process.Pid) }, time.Minute, 10*time.Millisecond, "the tool and the guard end")
 	require.NoError(t, c.Process.Kill())
-	code, log := ended(c)
+	code, log := waitForExit(c)
 	require.Equal(t, -1, code, "fleet was still writing: %s", log)
 	_, err = input.WriteString("alive\n")
 	require.NoError(t, err)

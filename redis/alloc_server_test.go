@@ -15,7 +15,7 @@ func TestCmdSize(t *testing.T) { require.LessOrEqual(t, unsafe.Sizeof(Cmd{}), ui
 
 // Without interceptors, the interceptor support must add no allocation to any call path.
 func TestAllocationsOfEachPath(t *testing.T) {
-	if raced() {
+	if raceEnabled() {
 		t.Skip("the race detector makes sync.Pool drop values")
 	}
 	for i, newClient := range []func(Options) (*Client, error){New, NewCluster} {

@@ -13,9 +13,9 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 )
 
-// toNobody returns a client of a server that stores nothing and always replies +OK. The client is
+// nullServerClient returns a client of a server that stores nothing and always replies +OK. The client is
 // warmed up, so its one-time allocations are done.
-func toNobody(t *testing.T) *Client {
+func nullServerClient(t *testing.T) *Client {
 	l, err := (&scripted.Null{Reply: "+OK\r\n"}).Listen()
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = l.Close() })
@@ -26,9 +26,9 @@ func toNobody(t *testing.T) *Client {
 	return c
 }
 
-// raced reports whether the race detector is on. The detector makes sync.Pool drop values, which
+// raceEnabled reports whether the race detector is on. The detector makes sync.Pool drop values, which
 // causes allocations.
-func raced() bool {
+func raceEnabled() bool {
 	info, _ := debug.ReadBuildInfo()
 	return slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 }
@@ -51,10 +51,10 @@ func TestNoAllocationPerCommandHoweverItIsSent(t *testing.T) {
 	if testing.Short() {
 		t.Skip("-short: sends many commands")
 	}
-	if raced() {
+	if raceEnabled() {
 		t.Skip("the race detector makes sync.Pool forget: run without -race (make test does both)")
 	}
-	c, ctx := toNobody(t), context.Background()
+	c, ctx := nullServerClient(t), context.Background()
 	cancellable, cancel := context.WithCancel(ctx)
 	defer cancel()
 	const n = 1000
@@ -91,7 +91,7 @@ func TestNoAllocationPerCommandHoweverItIsSent(t *testing.T) {
 }
 
 func TestManyCallersShareTheirWrites(t *testing.T) {
-	c := toNobody(t)
+	c := nullServerClient(t)
 	before := c.Stats().Engine
 	var wg sync.WaitGroup
 	for range 64 {

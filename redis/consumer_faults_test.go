@@ -173,7 +173,7 @@ type lossy struct {
 	next map[string]error
 }
 
-func (l *lossy) tell(cmd fdengine.Command, err error) error {
+func (l *lossy) injectError(cmd fdengine.Command, err error) error {
 	if c, ok := cmd.(*Cmd); ok && err == nil {
 		err = l.next[c.Name()]
 		delete(l.next, c.Name())
@@ -182,11 +182,11 @@ func (l *lossy) tell(cmd fdengine.Command, err error) error {
 }
 
 func (l *lossy) Do(ctx context.Context, cmd fdengine.Command) error {
-	return l.tell(cmd, l.Client.Do(ctx, cmd))
+	return l.injectError(cmd, l.Client.Do(ctx, cmd))
 }
 
 func (l *lossy) Blocking(ctx context.Context, cmd *Cmd) error {
-	return l.tell(cmd, l.Client.Blocking(ctx, cmd))
+	return l.injectError(cmd, l.Client.Blocking(ctx, cmd))
 }
 
 func TestWhatWasHandedOutAndDidNotArriveIsAskedForAtOnceAndNothingElse(t *testing.T) {

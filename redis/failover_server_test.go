@@ -15,8 +15,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// kinds lists the ways to write to a key: as a command, a transaction, a script and so on.
-var kinds = map[string]func(ctx context.Context, c *Client, key string) error{
+// writeKinds lists the ways to write to a key: as a command, a transaction, a script and so on.
+var writeKinds = map[string]func(ctx context.Context, c *Client, key string) error{
 	"a command": func(ctx context.Context, c *Client, key string) error { return c.Do(ctx, Incr(key+"do")) },
 	"several keys": func(ctx context.Context, c *Client, key string) error {
 		return c.Do(ctx, NewCmd("MSET", key+"a", 1, key+"b", 2))
@@ -46,7 +46,7 @@ func useAll(t *testing.T, c *Client, key string) (stop func() map[string][]error
 	var mu sync.Mutex
 	var stopping atomic.Bool
 	errs := map[string][]error{}
-	for name, use := range kinds {
+	for name, use := range writeKinds {
 		all.Go(func() {
 			for good := 0; good < 10 && ctx.Err() == nil; {
 				err := use(ctx, c, key)
@@ -98,7 +98,7 @@ func TestAClientOfAClusterFollowsItsShardsWhateverItIsUsedFor(t *testing.T) {
 			require.Empty(t, errs[name], name)
 		}
 		if since7() {
-			hears(t, c, sub, keys[0])
+			requireResubscribed(t, c, sub, keys[0])
 		}
 	})
 	t.Run("a master that dies", func(t *testing.T) {
@@ -112,7 +112,7 @@ func TestAClientOfAClusterFollowsItsShardsWhateverItIsUsedFor(t *testing.T) {
 		t.Logf("after %v and %v: %v", took, time.Since(since), errs)
 		require.Less(t, time.Since(since), followLimit)
 		if since7() {
-			hears(t, c, sub, keys[1])
+			requireResubscribed(t, c, sub, keys[1])
 		}
 	})
 	t.Run("a slot that moves to another shard", func(t *testing.T) {
@@ -125,14 +125,14 @@ func TestAClientOfAClusterFollowsItsShardsWhateverItIsUsedFor(t *testing.T) {
 			require.Empty(t, errs[name], name)
 		}
 		if since7() {
-			require.ErrorContains(t, hears(t, c, sub, keys[2]), "moved")
+			require.ErrorContains(t, requireResubscribed(t, c, sub, keys[2]), "moved")
 		}
 	})
 }
 
-// hears checks that sub reports a gap and then receives messages on the sharded channel again. It
+// requireResubscribed checks that sub reports a gap and then receives messages on the sharded channel again. It
 // closes sub and returns the cause of the gap.
-func hears(t *testing.T, c *Client, sub *Subscription, channel string) (cause error) {
+func requireResubscribed(t *testing.T, c *Client, sub *Subscription, channel string) (cause error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(bg, 20*time.Second)
 	defer cancel()

@@ -30,7 +30,7 @@ func FuzzParseURL(f *testing.F) {
 		o, err := ParseURL(s)
 		if err != nil {
 			if i := strings.LastIndexByte(s, '@'); i > 0 {
-				if j := strings.LastIndexAny(s[:i], ":/"); i-j > 8 && !strings.Contains(known, s[j+1:i]) {
+				if j := strings.LastIndexAny(s[:i], ":/"); i-j > 8 && !strings.Contains(urlErrorText, s[j+1:i]) {
 					require.NotContains(t, err.Error(), s[j+1:i])
 				}
 			}
@@ -52,9 +52,9 @@ func FuzzParseURL(f *testing.F) {
 	})
 }
 
-// known is the fixed text of ParseURL's errors. A fuzzed password that occurs in this text is not a
+// urlErrorText is the fixed text of ParseURL's errors. A fuzzed password that occurs in this text is not a
 // leak.
-var known = "redis: URL must have // after its scheme and no #fragment; write a # in a password as %23; unknown parameter; known are " + strings.Join(slices.Sorted(maps.Keys(parameters)), ", ")
+var urlErrorText = "redis: URL must have // after its scheme and no #fragment; write a # in a password as %23; unknown parameter; known are " + strings.Join(slices.Sorted(maps.Keys(parameters)), ", ")
 
 // FuzzReply checks that reply decoding never panics on a frame that the Scanner accepts, that the
 // protocol and Cmd agree on which replies are errors, and that a Cmd keeps no reference to a

@@ -20,9 +20,9 @@ import (
 
 var update = flag.Bool("update", false, "write testdata/refusals*.golden from what the server says")
 
-// provoked lists commands that a real server refuses, each with its setup commands and the expected
+// refusalCases lists commands that a real server refuses, each with its setup commands and the expected
 // verdict.
-var provoked = []struct {
+var refusalCases = []struct {
 	name   string
 	before []string // setup commands, run on a fresh server
 	cmd    string
@@ -74,7 +74,7 @@ func checkRefusals(t *testing.T) {
 	}[version]
 	host, port := silentPrimary(t)
 	var got bytes.Buffer
-	for _, p := range provoked {
+	for _, p := range refusalCases {
 		if p.name == "no replicas, script" && !since7() { // 6.2 lets the script write
 			continue
 		}

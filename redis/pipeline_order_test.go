@@ -147,7 +147,7 @@ func TestShutdownDrainsARefusedPipeline(t *testing.T) {
 				synctest.Wait()
 				for path, err := range map[string]error{
 					"Do": r.Do(bg, Incr("late")), "DoBatch": r.DoBatch(bg, parseCmds("INCR late; INCR late"), nil),
-					"Submit": r.Submit(bg, Incr("late"), &witnessed{server: r.server}), "TrySubmit": r.TrySubmit(Incr("late"), &witnessed{server: r.server}),
+					"Submit": r.Submit(bg, Incr("late"), &completionLog{server: r.server}), "TrySubmit": r.TrySubmit(Incr("late"), &completionLog{server: r.server}),
 					"Fire": r.Fire(Incr("late")), "Stream": stream.Do(bg, Incr("late")), "Ping": r.Ping(bg),
 				} {
 					require.ErrorIs(t, err, fdengine.ErrClosed, path)

@@ -43,7 +43,7 @@ func TestSlowDecoderDoesNotDelayALaterPart(t *testing.T) {
 // The buffer for short replies is reused however many pipelines have run. A bytebufferpool.Pool starts to
 // drop buffers by their length after 42,000 uses.
 func TestPartAllocatesNoReplyBufferAfterManyPipelines(t *testing.T) {
-	if raced() {
+	if raceEnabled() {
 		t.Skip("the race detector makes sync.Pool drop items")
 	}
 	frame := []byte(":1\r\n")

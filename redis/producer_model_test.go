@@ -32,7 +32,7 @@ func TestProducerModel(t *testing.T) {
 			r.reopen(ProducerOptions{})
 			m := &producerModel{producerRig: r, rng: rand.New(rand.NewPCG(seed, 0)), rolledBack: map[string]bool{}}
 			m.logf("seed %d", seed)
-			r.intercept(m.meddle)
+			r.intercept(m.interceptRequest)
 			for range *producerRounds {
 				m.round()
 			}
@@ -80,7 +80,7 @@ func (m *producerModel) round() {
 	m.faults, m.cancel, m.disturbed = m.rng.IntN(5), cancel, false
 	calm := m.faults == 0
 	if !calm && m.rng.IntN(2) == 0 {
-		m.upset(nil)
+		m.injectFault(nil)
 	}
 	m.lock.Unlock()
 
@@ -114,9 +114,9 @@ func (m *producerModel) round() {
 	}
 }
 
-// meddle is the intercept hook. It randomly passes the request through, loses its reply or delays
+// interceptRequest is the intercept hook. It randomly passes the request through, loses its reply or delays
 // it, and may inject further faults.
-func (m *producerModel) meddle(w producerRequest) (cut bool) {
+func (m *producerModel) interceptRequest(w producerRequest) (cut bool) {
 	m.lock.Lock()
 	defer m.lock.Unlock()
 	if m.faults == 0 {
@@ -133,14 +133,14 @@ func (m *producerModel) meddle(w producerRequest) (cut bool) {
 		m.late, cut = append(m.late, w), true
 	}
 	for m.rng.IntN(5) < 2 {
-		m.upset(w.raw)
+		m.injectFault(w.raw)
 	}
 	return cut
 }
 
-// upset injects a random fault: it changes the server's state or cancels a job. sending is the
+// injectFault injects a random fault: it changes the server's state or cancels a job. sending is the
 // request that awaits its reply, if any.
-func (m *producerModel) upset(sending []byte) {
+func (m *producerModel) injectFault(sending []byte) {
 	fault := m.rng.IntN(12)
 	if fault < 4 {
 		m.deliverLate()

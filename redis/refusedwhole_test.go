@@ -15,8 +15,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// fromInside lists refusals in the form in which they reach the caller of a script.
-var fromInside = []string{
+// scriptRefusals lists refusals in the form in which they reach the caller of a script.
+var scriptRefusals = []string{
 	"READONLY You can't write against a read only replica. script: a9c3, on @user_script:1.",
 	"ERR Error running script (call to f_x): @user_script:1: @user_script: 1: -READONLY You can't write against a read only replica.",
 	"ERR Error running script (call to f_x): @user_script:1: @user_script: 1: -NOREPLICAS Not enough good replicas to write.",
@@ -30,7 +30,7 @@ var fromInside = []string{
 // A RefusedWhole script has not written anything when it is refused, so refusals must not use up
 // its retry budget. Otherwise a brief demotion of the server would leave its outcome in doubt.
 func TestAScriptThatIsRefusedWholeOutlivesAnyNumberOfRefusals(t *testing.T) {
-	for _, line := range fromInside {
+	for _, line := range scriptRefusals {
 		t.Run(line, func(t *testing.T) {
 			var over atomic.Bool
 			so := scripted.Options{Transactions: true, Script: func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
@@ -62,7 +62,7 @@ func TestAScriptThatIsRefusedWholeOutlivesAnyNumberOfRefusals(t *testing.T) {
 }
 
 func TestOnlyAVouchedScriptIsSentAgainForFree(t *testing.T) {
-	for _, line := range fromInside {
+	for _, line := range scriptRefusals {
 		so := scripted.Options{Transactions: true, Script: func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
 			if req.Attempt <= 4 {
 				return scripted.Refuse(line)

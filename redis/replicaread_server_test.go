@@ -312,7 +312,7 @@ func TestReplicaReadsWithoutAPrimary(t *testing.T) {
 }
 
 func TestReplicaReadDoesNotAllocate(t *testing.T) {
-	if raced() {
+	if raceEnabled() {
 		t.Skip("the race detector makes sync.Pool drop values")
 	}
 	p := startMarked(t, "primary", "replica") // not in parallel: allocations are counted for the process

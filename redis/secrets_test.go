@@ -21,8 +21,8 @@ import (
 
 const secret = "hunter2-very-secret"
 
-// shows returns v as formatted by various fmt verbs, both slog handlers and json.Marshal.
-func shows(v any) string {
+// formatEveryWay returns v as formatted by various fmt verbs, both slog handlers and json.Marshal.
+func formatEveryWay(v any) string {
 	var b bytes.Buffer
 	slog.New(slog.NewTextHandler(&b, nil)).Info("text", "v", v, slog.Group("g", "v", v))
 	slog.New(slog.NewJSONHandler(&b, nil)).Info("json", "v", v)
@@ -36,7 +36,7 @@ func shows(v any) string {
 	return b.String()
 }
 
-func requireSilent(t *testing.T, what, text string) {
+func requireNoSecret(t *testing.T, what, text string) {
 	t.Helper()
 	for _, form := range []string{secret, fmt.Sprintf("%x", secret), fmt.Sprint([]byte(secret)), secret[:len(secret)-4]} {
 		if strings.Contains(text, form) {
@@ -59,10 +59,10 @@ func TestNoPrintedFormOfAnythingShowsThePassword(t *testing.T) {
 		"pool.Dial": pool.Dial{Username: "u", Password: secret}, "*pool.Dial": &pool.Dial{Password: secret},
 		"Cmd": NewCmd("AUTH", "u", secret), "Tx": NewTx(NewCmd("AUTH", secret)), "SET": Set("k", secret),
 	} {
-		requireSilent(t, what, shows(v))
+		requireNoSecret(t, what, formatEveryWay(v))
 	}
-	require.Contains(t, shows(pool.Dial{Username: "u", Password: secret, Fence: []any{1, 2}}), "user u password *** fences 2")
-	require.Contains(t, shows(o), "user u password ***")
+	require.Contains(t, formatEveryWay(pool.Dial{Username: "u", Password: secret, Fence: []any{1, 2}}), "user u password *** fences 2")
+	require.Contains(t, formatEveryWay(o), "user u password ***")
 }
 
 // The server's error reply to a failed login may quote all or part of the password.
@@ -92,11 +92,11 @@ func TestNoErrorEventOrLogLineOfARefusedPasswordShowsIt(t *testing.T) {
 				} {
 					require.Error(t, err)
 					for ; err != nil; err = errors.Unwrap(err) {
-						requireSilent(t, name, shows(err))
+						requireNoSecret(t, name, formatEveryWay(err))
 					}
 				}
 			})
-			requireSilent(t, "log", log.text())
+			requireNoSecret(t, "log", log.text())
 			require.NotEmpty(t, log.text())
 		}
 	}

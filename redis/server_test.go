@@ -156,10 +156,10 @@ func TestAWriteLeftOnATimedOutConnectionNeverRunsAfterItWasReplayed(t *testing.T
 	require.Equal(t, "1", s.Text("LLEN", "list"), "the old BLPOP is gone too")
 }
 
-// endings is an Observer that sends on its channel whenever a session ends.
-type endings chan struct{}
+// sessionEnds is an Observer that sends on its channel whenever a session ends.
+type sessionEnds chan struct{}
 
-func (e endings) Observe(ev fdengine.Event) {
+func (e sessionEnds) Observe(ev fdengine.Event) {
 	if ev.Kind == fdengine.EventSessionEnd {
 		e <- struct{}{}
 	}
@@ -168,7 +168,7 @@ func (e endings) Observe(ev fdengine.Event) {
 func TestAConnectionThatTheServerClosedWhileIdleIsSeenAtOnceAndNotUsedAgain(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
-	ended := make(endings, 100)
+	ended := make(sessionEnds, 100)
 	c := connect(t, Options{Addr: s.Addr(), Engine: fdengine.Options{Observer: ended}})
 	for i := range 20 {
 		id, err := do(t, c, NewCmd("CLIENT", "ID")).Text()

@@ -12,9 +12,9 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 )
 
-// witnessed is a Completion that records each error and the number of connections that the server
+// completionLog is a Completion that records each error and the number of connections that the server
 // had open at that moment.
-type witnessed struct {
+type completionLog struct {
 	server *scripted.Server
 	mu     struct {
 		sync.Mutex
@@ -23,7 +23,7 @@ type witnessed struct {
 	}
 }
 
-func (w *witnessed) Complete(_ fdengine.Command, err error) {
+func (w *completionLog) Complete(_ fdengine.Command, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.mu.errs, w.mu.conns = append(w.mu.errs, err), append(w.mu.conns, w.server.OpenConns())
@@ -35,7 +35,7 @@ func TestShutdownDrainsOnceAndBeforeThePoolsCloseHoweverOftenItIsCalled(t *testi
 	}}
 	bubble(t, slow, Options{}, func(t *testing.T, r *rig) {
 		ctx := context.Background()
-		w := &witnessed{server: r.server}
+		w := &completionLog{server: r.server}
 		const n = 30
 		for range n {
 			require.NoError(t, r.Submit(ctx, Incr("n"), w))

@@ -209,7 +209,7 @@ func TestACancelStormNeverMixesPooledCalls(t *testing.T) {
 }
 
 func TestTypedCallsAllocateOnlyTheirResult(t *testing.T) {
-	if raced() {
+	if raceEnabled() {
 		t.Skip("the race detector makes sync.Pool drop items")
 	}
 	c, ctx := connect(t, Options{Addr: start(t, testserver.RedisOptions{}).Addr()}), t.Context()

@@ -18,15 +18,15 @@ import (
 )
 
 // enqueueFaults are the scenarios of the fault comparison. Each starts its own servers.
-var enqueueFaults = map[string]func(tb testing.TB, who string, length time.Duration) harm{
+var enqueueFaults = map[string]func(tb testing.TB, who string, length time.Duration) faultCounts{
 	"cuts": underCuts, "failover": underFailover,
 }
 
-// harm counts the acknowledged, failed, duplicated and lost jobs of a fault scenario.
-type harm struct{ Acked, Errors, Duplicated, Lost int }
+// faultCounts counts the acknowledged, failed, duplicated and lost jobs of a fault scenario.
+type faultCounts struct{ Acked, Errors, Duplicated, Lost int }
 
-// measureHarm runs a scenario outside a test.
-func measureHarm(scenario, who string, length time.Duration) (h harm, err error) {
+// measureFaultCounts runs a scenario outside a test.
+func measureFaultCounts(scenario, who string, length time.Duration) (h faultCounts, err error) {
 	logging.Disable()
 	err = errors.New("the scenario failed")
 	testing.Init()
@@ -39,7 +39,7 @@ func measureHarm(scenario, who string, length time.Duration) (h harm, err error)
 
 // underCuts enqueues jobs through a relay that cuts each connection at its first reply after 250
 // ms.
-func underCuts(tb testing.TB, who string, length time.Duration) harm {
+func underCuts(tb testing.TB, who string, length time.Duration) faultCounts {
 	server, _ := testserver.StartReplicated(tb)
 	proxy, err := relay.New(server.Addr())
 	if err != nil {
@@ -57,7 +57,7 @@ func underCuts(tb testing.TB, who string, length time.Duration) harm {
 
 // underFailover enqueues jobs during a Sentinel failover. It stops replication 200 ms before it
 // kills the primary.
-func underFailover(tb testing.TB, who string, length time.Duration) harm {
+func underFailover(tb testing.TB, who string, length time.Duration) faultCounts {
 	s := testserver.StartSentinel(tb)
 	return enqueueDuring(tb, who, destination{addr: s.Addrs()[0], master: testserver.PrimaryName}, func() *testserver.Redis {
 		time.Sleep(length / 5)
@@ -76,7 +76,7 @@ func underFailover(tb testing.TB, who string, length time.Duration) harm {
 
 // enqueueDuring has 256 callers add numbered jobs, with 10 ms between their calls, while fault runs.
 // It counts the jobs on the server that fault returns.
-func enqueueDuring(tb testing.TB, who string, to destination, fault func() *testserver.Redis) (h harm) {
+func enqueueDuring(tb testing.TB, who string, to destination, fault func() *testserver.Redis) (h faultCounts) {
 	e, err := enqueuers[who](to)
 	if err != nil {
 		tb.Fatal(err)
@@ -118,13 +118,13 @@ func enqueueDuring(tb testing.TB, who string, to destination, fault func() *test
 	return h
 }
 
-// harmTable runs each fault scenario once for each enqueuer and formats the counts as a table.
-func (r *run) harmTable() string {
+// faultTable runs each fault scenario once for each enqueuer and formats the counts as a table.
+func (r *run) faultTable() string {
 	var rows [][]string
 	for _, who := range []string{producerWait, producer, plainPush, rueidisPush, goRedisPush, goRedisWait} {
 		row := []string{who}
 		for _, scenario := range []string{"cuts", "failover"} {
-			h := runScenario[harm](r, scenario, who, "", 3*time.Second)
+			h := runScenario[faultCounts](r, scenario, who, "", 3*time.Second)
 			row = append(row, strconv.Itoa(h.Acked), strconv.Itoa(h.Errors), strconv.Itoa(h.Duplicated), strconv.Itoa(h.Lost))
 		}
 		rows = append(rows, row)

@@ -26,5 +26,5 @@ func TestAJobThatIsNotOnTheServerIsNoticed(t *testing.T) {
 		server.Text("LSET", jobsKey, "0", server.Text("LINDEX", jobsKey, "1"))
 		return server
 	})
-	require.Equal(t, harm{Acked: h.Acked, Duplicated: 1, Lost: 1}, h)
+	require.Equal(t, faultCounts{Acked: h.Acked, Duplicated: 1, Lost: 1}, h)
 }

@@ -46,7 +46,7 @@ func (r *run) sections() (all []section) {
 		all = append(all, section{command, text})
 	}
 	add(clientCommand, clientLoads, r.results.clientReport, nil)
-	add(producerCommand, producerLoads, r.results.producerReport, r.harmTable)
+	add(producerCommand, producerLoads, r.results.producerReport, r.faultTable)
 	add(clusterCommand, clusterLoads, r.results.clusterReport, r.failoverTable)
 	return all
 }

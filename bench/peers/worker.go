@@ -31,7 +31,7 @@ func runWorker(task, who, addr, spinsText string) error {
 		defer pprof.StopCPUProfile()
 	}
 	if enqueueFaults[task] != nil && enqueuers[who] != nil {
-		return answer(os.Stdin, os.Stdout, func(d time.Duration) (harm, error) { return measureHarm(task, who, d) })
+		return answer(os.Stdin, os.Stdout, func(d time.Duration) (faultCounts, error) { return measureFaultCounts(task, who, d) })
 	}
 	for _, c := range clusterClients {
 		if task == clusterFailover && c.name == who {

@@ -28,7 +28,7 @@ func TestEachProgramGetsStandardInputFromItsBeginning(t *testing.T) {
 		require.Zero(t, r.sh(0, "head -c 10 >/dev/null").Code, "this one does not want all of it")
 		require.Zero(t, r.sh(0, "exec <&-; exit 0").Code)
 		require.Zero(t, r.sh(0, "cat").Code)
-		require.Equal(t, text, r.wrote(r.out))
+		require.Equal(t, text, r.contents(r.out))
 	}
 }
 

@@ -49,7 +49,7 @@ func (r *rig) sh(startup time.Duration, script string) Result {
 	return res
 }
 
-func (r *rig) wrote(f *os.File) string {
+func (r *rig) contents(f *os.File) string {
 	b, err := os.ReadFile(f.Name())
 	require.NoError(r.t, err)
 	return string(b)
@@ -89,17 +89,17 @@ func TestFirstOutputAndTheEndOfItsTimeInTheSameInstantAreOneOrTheOther(t *testin
 		r := newRig(t, "")
 		res := r.sh(startup, "sleep 0.0"+strconv.Itoa(20+i%15)+"; echo out; sleep 0.02; echo put")
 		if res.TimedOut {
-			require.Empty(t, r.wrote(r.out))
+			require.Empty(t, r.contents(r.out))
 		} else {
 			require.Equal(t, Result{}, res)
-			require.Equal(t, "out\nput\n", r.wrote(r.out))
+			require.Equal(t, "out\nput\n", r.contents(r.out))
 		}
 	}
 }
 
-// holders passes the write end of a pipe to c as descriptor 3 and returns the read end. Reads
+// inheritedPipe passes the write end of a pipe to c as descriptor 3 and returns the read end. Reads
 // return EOF once c, its children and the caller have all closed the write end.
-func holders(t *testing.T, c *exec.Cmd) *os.File {
+func inheritedPipe(t *testing.T, c *exec.Cmd) *os.File {
 	held, w, err := os.Pipe()
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = held.Close(); _ = w.Close() })
@@ -118,7 +118,7 @@ func TestAProgramThatShowsNothingInItsTimeIsEndedWithItsChildren(t *testing.T) {
 		signal.Stop(r.signals)
 	}()
 	c := exec.Command("sh", "-c", "sleep 100 & wait")
-	held := holders(t, c)
+	held := inheritedPipe(t, c)
 	began := time.Now()
 	res, err := r.Run(c, 500*time.Millisecond, r.signals)
 	require.NoError(t, err)
@@ -138,7 +138,7 @@ func TestAProgramThatHasShownSomethingMayBeSilentForLong(t *testing.T) {
 func TestAProgramThatForksAndExitsHasEnded(t *testing.T) {
 	r := newRig(t, "")
 	c := exec.Command("sh", "-c", "sleep 100 & echo $!")
-	held := holders(t, c)
+	held := inheritedPipe(t, c)
 	res, err := r.Run(c, 0, r.signals)
 	require.NoError(t, err)
 	require.Equal(t, Result{}, res)
@@ -146,7 +146,7 @@ func TestAProgramThatForksAndExitsHasEnded(t *testing.T) {
 	require.NoError(t, held.SetReadDeadline(time.Now().Add(10*time.Millisecond)))
 	_, err = held.Read(make([]byte, 1))
 	require.ErrorIs(t, err, os.ErrDeadlineExceeded, "what it left behind goes on")
-	pid, err := strconv.Atoi(strings.TrimSpace(r.wrote(r.out)))
+	pid, err := strconv.Atoi(strings.TrimSpace(r.contents(r.out)))
 	require.NoError(t, err)
 	require.NoError(t, syscall.Kill(pid, syscall.SIGKILL))
 }

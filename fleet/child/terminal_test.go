@@ -57,8 +57,8 @@ func (s *screen) press(keys string) {
 	require.NoError(s.t, err)
 }
 
-// in runs a shell script on s in a new goroutine, and returns a channel for the result.
-func in(s *Streams, script string, signals chan os.Signal) <-chan Result {
+// runAsync runs a shell script on s in a new goroutine, and returns a channel for the result.
+func runAsync(s *Streams, script string, signals chan os.Signal) <-chan Result {
 	done := make(chan Result, 1)
 	go func() {
 		res, err := s.Run(exec.Command("sh", "-c", script), 0, signals)
@@ -78,7 +78,7 @@ func TestAProgramHasTheTerminalAsIfItWereAlone(t *testing.T) {
 	require.NoError(t, err)
 	signals := make(chan os.Signal)
 
-	done := in(streams, `test -t 0 && test -t 1 && test -t 2 && stty size && echo why >&2; read line </dev/tty; echo "got $line"; read wait; stty size`, signals)
+	done := runAsync(streams, `test -t 0 && test -t 1 && test -t 2 && stty size && echo why >&2; read line </dev/tty; echo "got $line"; read wait; stty size`, signals)
 	s.await("20 70\r\n")
 	s.await("why\r\n")
 	s.press("hello\r")
@@ -91,17 +91,17 @@ func TestAProgramHasTheTerminalAsIfItWereAlone(t *testing.T) {
 	require.Equal(t, Result{Stderr: []byte("why\r\n")}, <-done)
 
 	// Ctrl-C interrupts the program, unless the program has put the terminal in raw mode.
-	done = in(streams, `trap 'exit 6' INT; echo ready; while :; do sleep 0.1; done`, signals)
+	done = runAsync(streams, `trap 'exit 6' INT; echo ready; while :; do sleep 0.1; done`, signals)
 	s.await("ready")
 	s.press("\x03")
 	require.Equal(t, Result{Code: 6, Interrupted: true}, <-done)
-	done = in(streams, `stty raw -echo; echo full screen; head -c 1 >/dev/null; exit 7`, signals)
+	done = runAsync(streams, `stty raw -echo; echo full screen; head -c 1 >/dev/null; exit 7`, signals)
 	s.await("full screen")
 	s.press("\x03")
 	require.Equal(t, Result{Code: 7}, <-done)
 
 	// Run returns even if a background process of the program keeps the terminal open.
-	done = in(streams, `trap '' HUP; sleep 100 & echo "left $! there"`, signals)
+	done = runAsync(streams, `trap '' HUP; sleep 100 & echo "left $! there"`, signals)
 	s.await(" there")
 	require.Equal(t, Result{}, <-done)
 	_, left, _ := strings.Cut(s.seen.String(), "left ")
@@ -120,7 +120,7 @@ func TestOutputToATerminalIsTheSameWhenInputIsNone(t *testing.T) {
 	null, err := os.Open(os.DevNull)
 	require.NoError(t, err)
 	defer null.Close()
-	done := in(NewStreams(null, s.tty, s.tty), `test -t 1 && test -t 2 && printf 'a\nb\n'`, nil)
+	done := runAsync(NewStreams(null, s.tty, s.tty), `test -t 1 && test -t 2 && printf 'a\nb\n'`, nil)
 	s.await("a\r\nb\r\n")
 	require.Equal(t, Result{}, <-done)
 }

@@ -33,8 +33,8 @@ func start(t *testing.T) *jobs.Client {
 	return c
 }
 
-// described returns the "paths" object of openapi.json, keyed by path and then by method.
-var described = sync.OnceValue(func() map[string]map[string]json.RawMessage {
+// openAPIPaths returns the "paths" object of openapi.json, keyed by path and then by method.
+var openAPIPaths = sync.OnceValue(func() map[string]map[string]json.RawMessage {
 	var doc struct {
 		Paths map[string]map[string]json.RawMessage
 	}
@@ -53,12 +53,12 @@ type operation struct {
 	Responses   map[string]json.RawMessage
 }
 
-// describedRoute returns the operation that openapi.json defines for pattern, including the
+// openAPIOperation returns the operation that openapi.json defines for pattern, including the
 // parameters that all methods of its path share.
-func describedRoute(t *testing.T, pattern string) (o operation) {
+func openAPIOperation(t *testing.T, pattern string) (o operation) {
 	method, path, _ := strings.Cut(pattern, " ")
-	require.NoError(t, json.Unmarshal(described()[path][strings.ToLower(method)], &o), pattern)
-	if raw := described()[path]["parameters"]; raw != nil {
+	require.NoError(t, json.Unmarshal(openAPIPaths()[path][strings.ToLower(method)], &o), pattern)
+	if raw := openAPIPaths()[path]["parameters"]; raw != nil {
 		var shared operation
 		require.NoError(t, json.Unmarshal(raw, &shared.Parameters))
 		o.Parameters = append(o.Parameters, shared.Parameters...)
@@ -72,7 +72,7 @@ func do(t *testing.T, h http.Handler, method, path, body string) (int, map[strin
 	w := httptest.NewRecorder()
 	r := httptest.NewRequestWithContext(t.Context(), method, path, strings.NewReader(body))
 	h.ServeHTTP(w, r)
-	require.Contains(t, describedRoute(t, r.Pattern).Responses, strconv.Itoa(w.Code), "openapi.json, %s: %s", r.Pattern, w.Body)
+	require.Contains(t, openAPIOperation(t, r.Pattern).Responses, strconv.Itoa(w.Code), "openapi.json, %s: %s", r.Pattern, w.Body)
 	var fields map[string]any
 	if w.Body.Len() > 0 {
 		require.NoError(t, json.Unmarshal(w.Body.Bytes(), &fields), w.Body)
@@ -149,7 +149,7 @@ func TestTheDescriptionNamesWhatThereIsAndNothingElse(t *testing.T) {
 	served, described := []string{}, []string{}
 	for pattern, rt := range routes(nil, memory{}) {
 		served = append(served, pattern)
-		o, params := describedRoute(t, pattern), []string{}
+		o, params := openAPIOperation(t, pattern), []string{}
 		for _, p := range o.Parameters {
 			if strings.HasSuffix(p.Ref, "/RequestID") {
 				params = append(params, "request_id")

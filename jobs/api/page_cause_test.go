@@ -14,7 +14,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs"
 )
 
-const errorReader = `frame.onload = async () => {
+const errorColumnScript = `frame.onload = async () => {
   const rows = frame.contentDocument.getElementById("jobs").rows
   await see(() => rows.length > 1)
   await fetch("/seen", { method: "POST", body: JSON.stringify(Object.fromEntries([...rows].map(r => [r.cells[0].textContent, r.cells[5].textContent]))) })
@@ -75,11 +75,11 @@ func TestThePageShowsTheLineThatNamesAnError(t *testing.T) {
 	cancel()
 	require.NoError(t, <-stopped)
 	var shown map[string]string
-	require.NoError(t, json.Unmarshal([]byte(browse(t, f.c, errorReader)), &shown))
+	require.NoError(t, json.Unmarshal([]byte(browse(t, f.c, errorColumnScript)), &shown))
 	require.Equal(t, want, shown)
 }
 
-const watchman = `frame.onload = async () => {
+const staleDataScript = `frame.onload = async () => {
   const win = frame.contentWindow, $ = id => frame.contentDocument.getElementById(id), send = win.fetch
   const shows = (id, text) => see(() => $(id).textContent.includes(text) && $(id).textContent)
   const report = [await shows("state", "the leader is")]
@@ -101,5 +101,5 @@ func TestThePageSaysWhenItIsStaleAndWhenANodeIsDown(t *testing.T) {
 	f := newFixture(t)
 	f.submit(jobs.Job{Queue: "q"})
 	require.Regexp(t, `of 1 node\nThe data is stale: it is from .* ago\. The API server has not answered\.\n.* unknown\n.*1 of 3 nodes is down: c$`,
-		browse(t, f.c, watchman))
+		browse(t, f.c, staleDataScript))
 }

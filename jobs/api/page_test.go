@@ -21,9 +21,9 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// driver is the common start of the test pages. It loads the real page in an iframe and defines
+// scriptPrelude is the common start of the test pages. It loads the real page in an iframe and defines
 // helpers for the script that follows.
-const driver = `<!doctype html><iframe src="/" width="900" height="900"></iframe><script>
+const scriptPrelude = `<!doctype html><iframe src="/" width="900" height="900"></iframe><script>
 const frame = document.querySelector("iframe")
 const see = what => new Promise(found => {
   const look = () => { const at = what(frame.contentDocument); at ? found(at) : setTimeout(look, 20) }
@@ -34,7 +34,7 @@ const button = name => doc => [...doc.querySelectorAll("tr")].filter(r => r.cell
 const gone = id => doc => ![...doc.getElementById("jobs").rows].some(r => r.cells[0].textContent === id)
 `
 
-const reader = `frame.onload = async () => {
+const failedJobsScript = `frame.onload = async () => {
   frame.contentWindow.confirm = () => true
   await see(button(["a", "Retry"]))
   const first = frame.contentDocument.body.innerText
@@ -61,7 +61,7 @@ func TestThePageShowsFailedJobsAndRetriesAndDeletesThem(t *testing.T) {
 		require.NoError(t, c.Fail(t.Context(), &leased[i], []byte("<b>no</b> such address")))
 	}
 
-	text := browse(t, c, reader)
+	text := browse(t, c, failedJobsScript)
 	for _, want := range []string{"mail", "<b>no</b> such address", "the leader is " + addrOf(t, c), "b/c"} {
 		require.Contains(t, text, want)
 	}
@@ -72,7 +72,7 @@ func TestThePageShowsFailedJobsAndRetriesAndDeletesThem(t *testing.T) {
 	}
 }
 
-const operator = `frame.onload = async () => {
+const queueControlScript = `frame.onload = async () => {
   const doc = frame.contentDocument, $ = id => doc.getElementById(id)
   const click = async (...name) => (await see(button(name))).click()
   const choose = (id, value) => { $(id).value = value; $(id).dispatchEvent(new Event("change")) }
@@ -138,7 +138,7 @@ func TestThePagePaginatesFiltersAndControlsQueues(t *testing.T) {
 	require.NoError(t, released.Fail(t.Context(), &leased[0], []byte("<i>"+long)))
 	require.NotContains(t, fmt.Sprint(f.want(200, "GET", "/stats", "")), "hunter2")
 
-	text := browse(t, f.c, operator)
+	text := browse(t, f.c, queueControlScript)
 	require.Contains(t, text, "markup=0 overflow=false overflow=false")
 	require.Contains(t, text, "./send")
 	f.await(long, jobs.Waiting)
@@ -170,7 +170,7 @@ func browse(t *testing.T, c *jobs.Client, script string) string {
 	seen := make(chan string, 1)
 	mux := http.NewServeMux()
 	mux.Handle("/", New(c))
-	mux.HandleFunc("GET /reader", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, driver, script) })
+	mux.HandleFunc("GET /reader", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, scriptPrelude, script) })
 	mux.HandleFunc("POST /seen", func(_ http.ResponseWriter, r *http.Request) {
 		b, _ := io.ReadAll(r.Body)
 		seen <- string(b)
@@ -207,7 +207,7 @@ func browse(t *testing.T, c *jobs.Client, script string) string {
 	}
 }
 
-const responder = `frame.onload = async () => {
+const incidentScript = `frame.onload = async () => {
   const doc = frame.contentDocument, $ = id => doc.getElementById(id)
   const shows = (id, text) => see(() => $(id).textContent.includes(text))
   const control = name => [...$("detail").querySelectorAll("button")].find(b => b.textContent === name)
@@ -253,7 +253,7 @@ func TestThePageExplainsAnIncidentAndSurvivesADoubleClick(t *testing.T) {
 		f.submit(jobs.Job{ID: fmt.Sprint("backoff", i), Queue: "mail", Backoff: time.Hour})
 		f.finish(204, f.lease(`{"queue":"mail"}`)[0], "fail", `,"output":"trace\n<i>smtp down\n"`)
 	}
-	report := browse(t, f.c, responder)
+	report := browse(t, f.c, incidentScript)
 	require.Regexp(t, `(?s)mail\s+8\s+1\s.*ago.*smtp down.*second error.* lines=6 under=Retry questions=1 markup=0`, report)
 	require.Equal(t, "invoice 17", string(f.await("night", jobs.Waiting).Payload))
 	require.Equal(t, "backoff3", f.lease(`{"queue":"mail"}`)[0]["id"])

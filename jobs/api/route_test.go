@@ -124,7 +124,7 @@ func TestHarmlessInputKeepsItsStatus(t *testing.T) {
 
 func TestEveryPathAllowsExactlyItsDescribedMethods(t *testing.T) {
 	f := newFixture(t)
-	for pattern, methods := range described() {
+	for pattern, methods := range openAPIPaths() {
 		path := strings.NewReplacer("{id}", "a", "{queue}", "q").Replace(pattern)
 		w := f.send("PATCH", path, "")
 		require.Equal(t, http.StatusMethodNotAllowed, w.Code, path)

@@ -55,8 +55,8 @@ func newCluster(t *testing.T, peers ...string) *cluster {
 	return c
 }
 
-// three starts a cluster of the nodes a, b and c, and waits until all are ready.
-func three(t *testing.T) *cluster {
+// startThree starts a cluster of the nodes a, b and c, and waits until all are ready.
+func startThree(t *testing.T) *cluster {
 	c := newCluster(t, "a", "b", "c")
 	c.start(c.peers...)
 	c.ready(c.peers...)

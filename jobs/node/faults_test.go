@@ -21,7 +21,7 @@ var seeds = flag.Uint64("node.seeds", 2, "random fault schedules")
 func TestRandomFaultsLoseNothingAndHeal(t *testing.T) {
 	for seed := range *seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { randomFaults(three(t), rand.New(rand.NewPCG(seed, 0))) })
+			synctest.Test(t, func(t *testing.T) { randomFaults(startThree(t), rand.New(rand.NewPCG(seed, 0))) })
 		})
 	}
 }

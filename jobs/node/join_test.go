@@ -46,7 +46,7 @@ func TestARemovedNodeStaysOutAfterALostJoinReply(t *testing.T) {
 	for _, witness := range []string{"its own log", "the leader's log"} {
 		t.Run(witness, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := three(t)
+				c := startThree(t)
 				a := c.leader()
 				c.filterReplies(func(l link, request, reply []byte) error {
 					if bytes.Contains(request, []byte("\r\nADD\r\n")) && bytes.HasPrefix(reply, []byte("+OK")) {

@@ -16,12 +16,12 @@ import (
 
 func TestOneBadLinkIsReportedAndDeposesNoLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := three(t)
+		c := startThree(t)
 		a := c.leader()
 		term := a.Term()
 		c.sever("b", "a", true)
 		c.sever("a", "b", true)
-		time.Sleep(elections)
+		time.Sleep(severalElections)
 		require.Equal(t, term, a.Term())
 		c.submit("missed")
 		for _, f := range a.Followers() {
@@ -37,7 +37,7 @@ func TestOneBadLinkIsReportedAndDeposesNoLeader(t *testing.T) {
 
 func TestADeadLeaderIsReplacedBeforeTheTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := three(t)
+		c := startThree(t)
 		time.Sleep(time.Second)
 		c.kill("a")
 		began := time.Now()
@@ -48,7 +48,7 @@ func TestADeadLeaderIsReplacedBeforeTheTimeout(t *testing.T) {
 
 func TestANonVoterConfirmsNoRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := three(t)
+		c := startThree(t)
 		a := c.leader()
 		c.open(Options{Addr: "d", Peers: []string{"a", "d"}})
 		c.until(func() bool { return len(a.servers()) == 4 })
@@ -79,7 +79,7 @@ func TestALeaseSurvivesAnOutageAndThenExpires(t *testing.T) {
 
 func TestAWaitForRaftEndsWithItsContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := three(t)
+		c := startThree(t)
 		r := c.leader().raft.Load()
 		c.kill("b", "c")
 		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
@@ -106,7 +106,7 @@ func TestASnapshotOfALaterVersionStopsTheNodeAndAsksForAnUpgrade(t *testing.T) {
 
 func TestALeaderStepsDownWhenAReturningFollowerIsInALaterTerm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := three(t)
+		c := startThree(t)
 		a := c.leader()
 		term := a.Term()
 		for _, l := range []link{{"a", "b"}, {"b", "a"}, {"b", "c"}} {

@@ -14,7 +14,7 @@ import (
 // if waiting cannot restore the quorum.
 func TestAdviceWithoutALeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := three(t)
+		c := startThree(t)
 		a := c.node("a")
 		up := map[string]peer.Info{"b": c.node("b").info(), "c": c.node("c").info()}
 		stalled := up["b"]
@@ -33,11 +33,11 @@ func TestAdviceWithoutALeader(t *testing.T) {
 
 		c.wipe("b")
 		c.wipe("c")
-		time.Sleep(elections)
+		time.Sleep(severalElections)
 		require.NotContains(t, c.log(), "jobd recover")
 		require.Equal(t, peer.MissingAdvice, a.view(t.Context()).Advice())
 		c.start("b", "c")
-		time.Sleep(elections)
+		time.Sleep(severalElections)
 		require.ErrorContains(t, a.Ready(), "directories of")
 		require.ErrorContains(t, a.Ready(), "jobd recover")
 	})

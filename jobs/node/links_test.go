@@ -82,8 +82,8 @@ func slowLinks(t *testing.T) (*cluster, func(delay)) {
 	return c, func(d delay) { current.Store(&d) }
 }
 
-// thin returns a delay that limits the links to the given nodes to rate bytes per second.
-func thin(rate int, to ...string) delay {
+// limitRate returns a delay that limits the links to the given nodes to rate bytes per second.
+func limitRate(rate int, to ...string) delay {
 	return func(l link, size int) time.Duration {
 		if !slices.Contains(to, l.to) {
 			return 0
@@ -117,13 +117,13 @@ func TestAFollowerOnAThinLinkCatchesUpAndOnlyThenIsReady(t *testing.T) {
 				c, setDelay := slowLinks(t)
 				c.kill("c")
 				for i := range jobs {
-					c.commit(sized(i, 300_000))
+					c.commit(sizedSubmit(i, 300_000))
 				}
 				if a := c.leader(); by == "snapshot" {
 					require.True(t, a.save())
 					require.NoError(t, a.store.DeleteRange(0, a.store.SnapshotIndex()))
 				}
-				setDelay(thin(100_000, "c"))
+				setDelay(limitRate(100_000, "c"))
 				c.start("c")
 				c.ready("c")
 				require.Equal(t, jobs, c.jobsOn("c"))
@@ -136,11 +136,11 @@ func TestASmallSnapshotCrossesAVeryThinLink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, setDelay := slowLinks(t)
 		c.kill("c")
-		c.commit(sized(0, 200_000))
+		c.commit(sizedSubmit(0, 200_000))
 		a := c.leader()
 		require.True(t, a.save())
 		require.NoError(t, a.store.DeleteRange(0, a.store.SnapshotIndex()))
-		setDelay(thin(12_000, "c"))
+		setDelay(limitRate(12_000, "c"))
 		c.start("c")
 		c.until(func() bool { return c.jobsOn("c") == 1 })
 	})
@@ -152,14 +152,14 @@ func TestAFollowerThatGetsOnlyHeartbeatsIsNotReady(t *testing.T) {
 		a := c.leader()
 		term := a.Term()
 		setDelay(losesLargePackets(func(l link) bool { return l.to == "c" }))
-		c.commit(sized(0, 10_000))
+		c.commit(sizedSubmit(0, 10_000))
 		time.Sleep(7 * time.Second)
 		require.ErrorContains(t, c.node("c").Ready(), "catching up")
 		for _, f := range a.Followers() {
 			require.Equal(t, f.Addr == "c", f.Stalled)
 		}
 		require.ErrorContains(t, a.remove(t.Context(), c.node("b").id()), "no quorum")
-		setDelay(thin(1))
+		setDelay(limitRate(1))
 		c.ready("c")
 		require.Equal(t, 1, c.jobsOn("c"))
 		require.Equal(t, term, a.Term())
@@ -172,15 +172,15 @@ func TestALeaderWhoseLargePacketsAreLostStepsDown(t *testing.T) {
 		a, began := c.leader(), time.Now()
 		defer time.AfterFunc(time.Minute, a.cancel).Stop()
 		setDelay(losesLargePackets(func(l link) bool { return l.from == "a" || l.to == "a" }))
-		_, err := a.Apply(a.Term(), sized(0, 10_000).Append(nil)).Wait()
+		_, err := a.Apply(a.Term(), sizedSubmit(0, 10_000).Append(nil)).Wait()
 		require.ErrorIs(t, err, wire.Uncertain)
 		require.ErrorContains(t, a.Ready(), "replication is stalled")
 		require.Contains(t, a.Stalls(), Stall{Cause: "replication", Active: true, StepDowns: 1})
 		require.Contains(t, c.log(), "stepping down")
-		c.commit(sized(0, 10_000))
+		c.commit(sizedSubmit(0, 10_000))
 		require.Less(t, time.Since(began), 7*time.Second)
 
-		setDelay(thin(1))
+		setDelay(limitRate(1))
 		c.ready("a")
 		require.Contains(t, a.Stalls(), Stall{Cause: "replication", StepDowns: 1})
 	})
@@ -192,8 +192,8 @@ func TestALeaderWhoseCommitsAreSlowButMovingStays(t *testing.T) {
 		a, began := c.leader(), time.Now()
 		defer time.AfterFunc(time.Minute, a.cancel).Stop()
 		term := a.Term()
-		setDelay(thin(30_000, "b", "c"))
-		c.commit(sized(0, 500_000))
+		setDelay(limitRate(30_000, "b", "c"))
+		c.commit(sizedSubmit(0, 500_000))
 		require.Greater(t, time.Since(began), 3*a.stallLimit())
 		require.Equal(t, term, a.Term())
 		require.NoError(t, a.Ready())
@@ -211,11 +211,11 @@ func TestADelayedAppendDoesNotMakeAFollowerReady(t *testing.T) {
 			if l.to != "c" {
 				return 0
 			}
-			return max(0, time.Until(release)) + thin(100_000, "c")(l, size)
+			return max(0, time.Until(release)) + limitRate(100_000, "c")(l, size)
 		})
 		time.Sleep(tickInterval)
 		for i := range jobs {
-			c.commit(sized(i, 300_000))
+			c.commit(sizedSubmit(i, 300_000))
 		}
 		time.Sleep(time.Until(release))
 		c.ready("c")

@@ -14,20 +14,20 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// elections is enough time for several elections.
-const elections = 10 * time.Second
+// severalElections is enough time for several elections.
+const severalElections = 10 * time.Second
 
 // Regression test: a wiped node voted under its previous identity, and so elected a follower that
 // lacked acknowledged jobs.
 func TestAWipedNodeDoesNotElectALaggingOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := three(t)
+		c := startThree(t)
 		c.kill("c")
 		c.submit("acknowledged")
 		c.kill("b")
 		c.wipe("a")
 		c.start("a", "c")
-		time.Sleep(elections)
+		time.Sleep(severalElections)
 		require.ErrorContains(t, c.node("a").Ready(), "cannot vote")
 		require.ErrorContains(t, c.node("c").Ready(), "no leader")
 		c.start("b")
@@ -38,7 +38,7 @@ func TestAWipedNodeDoesNotElectALaggingOne(t *testing.T) {
 
 func TestAReplacementThatIsNotAdmittedYetDoesNotVoteEither(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := three(t)
+		c := startThree(t)
 		old := c.node("b").id()
 		c.wipe("b")
 		c.sever("a", "b", true)
@@ -48,14 +48,14 @@ func TestAReplacementThatIsNotAdmittedYetDoesNotVoteEither(t *testing.T) {
 			require.ErrorIs(t, c.node("c").client().Call(t.Context(), "b", peer.Log, "c", target), wire.Conflict)
 		}
 		c.kill("a")
-		time.Sleep(elections)
+		time.Sleep(severalElections)
 		require.Zero(t, c.node("c").Term())
 	})
 }
 
 func TestAWipedNodeWithoutPeersJoinsTheClusterThatContactsIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := three(t)
+		c := startThree(t)
 		c.wipe("a")
 		n := c.open(Options{Addr: "a", FoundAfter: time.Second})
 		c.ready("a")
@@ -70,7 +70,7 @@ func TestAFounderDoesNotServeAlone(t *testing.T) {
 		c.sever("b", "a", true)
 		c.sever("c", "a", true)
 		c.start("a", "b", "c")
-		time.Sleep(elections)
+		time.Sleep(severalElections)
 		require.ErrorContains(t, c.node("a").Ready(), "1 of 3 founding peers")
 		c.sever("b", "a", false)
 		c.submit("on a majority")
@@ -85,7 +85,7 @@ func TestAJoinerThatDiesBeforeCatchingUpCostsNoQuorum(t *testing.T) {
 		c.start("b")
 		c.until(func() bool { return len(a.servers()) == 2 })
 		c.kill("b")
-		time.Sleep(elections)
+		time.Sleep(severalElections)
 		require.Equal(t, []string{"a"}, a.Nodes())
 		c.kill("a")
 		c.start("a")
@@ -95,7 +95,7 @@ func TestAJoinerThatDiesBeforeCatchingUpCostsNoQuorum(t *testing.T) {
 
 func TestAVoterThatMissedAPromotionElectsThePromotedNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := three(t)
+		c := startThree(t)
 		c.kill("c")
 		c.open(Options{Addr: "d", Peers: []string{"a", "d"}})
 		c.ready("d")
@@ -109,7 +109,7 @@ func TestAVoterThatMissedAPromotionElectsThePromotedNode(t *testing.T) {
 
 func TestRemovalKeepsAQuorumAndIsFinal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := three(t)
+		c := startThree(t)
 		dead := c.node("c").id()
 		c.kill("c")
 		require.ErrorContains(t, c.leader().remove(t.Context(), c.node("b").id()), "no quorum")
@@ -123,7 +123,7 @@ func TestRemovalKeepsAQuorumAndIsFinal(t *testing.T) {
 
 func TestAMemberMovesToANewAddressWithItsDirectory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := three(t)
+		c := startThree(t)
 		c.kill("c")
 		c.dirs["d"], c.peers = c.dirs["c"], []string{"a", "b", "d"}
 		c.start("d")
@@ -153,11 +153,11 @@ func TestABackupIsRestoredFromAnyPeerOrRefused(t *testing.T) {
 
 func TestAFollowerThatCannotDialIsNotReady(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := three(t)
+		c := startThree(t)
 		c.kill("b")
 		c.sever("b", "a", true)
 		c.start("b")
-		time.Sleep(elections)
+		time.Sleep(severalElections)
 		require.ErrorContains(t, c.node("b").Ready(), "cannot connect to its leader")
 		c.sever("b", "a", false)
 		c.ready("b")
@@ -166,7 +166,7 @@ func TestAFollowerThatCannotDialIsNotReady(t *testing.T) {
 
 func TestARecoveredClusterTakesANodeWithoutHistoryButNoOldMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := three(t)
+		c := startThree(t)
 		c.kill("c")
 		c.wipe("b")
 		c.start("b") // node a still considers itself the leader
@@ -175,7 +175,7 @@ func TestARecoveredClusterTakesANodeWithoutHistoryButNoOldMember(t *testing.T) {
 		_, err := Recover(c.dirs["a"])
 		require.NoError(t, err)
 		c.start("a", "b", "c")
-		time.Sleep(elections)
+		time.Sleep(severalElections)
 		c.ready("a", "b")
 		require.ErrorContains(t, c.node("c").Ready(), "this directory is obsolete")
 	})

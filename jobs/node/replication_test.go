@@ -14,7 +14,7 @@ import (
 // request.
 func TestAFollowerAcceptsARetryOfTheEntriesAfterItsSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := three(t)
+		c := startThree(t)
 		time.Sleep(time.Second)
 		a, entry := c.leader(), new(raft.Log)
 		require.NoError(t, a.store.GetLog(2, entry))
@@ -35,7 +35,7 @@ func TestAFollowerContinuesAfterASnapshotThatContradictsItsLog(t *testing.T) {
 		a := c.leader()
 		c.kill("b", "c")
 		for i := range 50 {
-			a.Apply(a.Term(), sized(i, 10).Append(nil))
+			a.Apply(a.Term(), sizedSubmit(i, 10).Append(nil))
 		}
 		synctest.Wait()
 		stale := a.raft.Load().LastIndex()

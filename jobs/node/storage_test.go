@@ -37,7 +37,7 @@ func inMemory(t *testing.T) *cluster {
 	return c
 }
 
-func sized(i, size int) wire.Submit {
+func sizedSubmit(i, size int) wire.Submit {
 	return wire.Submit{Job: wire.Job{ID: fmt.Sprint(i), Queue: "q", Payload: bytes.Repeat([]byte{byte(i)}, size)}}
 }
 
@@ -51,14 +51,14 @@ func TestAJobSurvivesAPowerCutOnAllNodesRightAfterItsAcknowledgement(t *testing.
 	synctest.Test(t, func(t *testing.T) {
 		c := threeInMemory(t)
 		for round := range 6 {
-			c.commit(sized(round, 10_000))
+			c.commit(sizedSubmit(round, 10_000))
 			for _, addr := range c.peers {
 				c.disks[addr] = c.disks[addr].(*vfs.MemFS).CrashClone(vfs.CrashCloneCfg{})
 			}
 			c.kill(c.peers...)
 			c.start(c.peers[round%3], c.peers[(round+1)%3]) // any two nodes must have the job
 			for i := range round + 1 {
-				require.Equal(t, sized(i, 10_000).Payload, c.job(fmt.Sprint(i)).Payload)
+				require.Equal(t, sizedSubmit(i, 10_000).Payload, c.job(fmt.Sprint(i)).Payload)
 			}
 			require.True(t, c.leader().save())
 			c.start(c.peers[(round+2)%3])
@@ -75,7 +75,7 @@ func TestABacklogReachesALaggingNodeAndItsSpaceComesBack(t *testing.T) {
 		a := c.leader()
 		request := &raft.AppendEntriesRequest{}
 		for i := range jobs {
-			c.commit(sized(i, wire.MaxPayload))
+			c.commit(sizedSubmit(i, wire.MaxPayload))
 			request.Entries = append(request.Entries, &raft.Log{Index: a.raft.Load().LastIndex(), Term: a.Term()})
 		}
 		require.Error(t, a.transport.AppendEntries("c", "c", request, new(raft.AppendEntriesResponse)))
@@ -98,6 +98,6 @@ func TestABacklogReachesALaggingNodeAndItsSpaceComesBack(t *testing.T) {
 		c.start("c")
 		c.until(func() bool { return c.node("c").machine.applied.Load() >= int64(a.store.SnapshotIndex()) })
 		require.Greater(t, c.node("c").store.SnapshotIndex(), uint64(jobs))
-		c.node("c").View(func(s *queue.State) { require.Equal(t, sized(0, wire.MaxPayload).Payload, s.Get("0").Payload) })
+		c.node("c").View(func(s *queue.State) { require.Equal(t, sizedSubmit(0, wire.MaxPayload).Payload, s.Get("0").Payload) })
 	})
 }

@@ -16,7 +16,7 @@ import (
 func TestAFollowerAbandonsAStalledSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := threeInMemory(t)
-		c.commit(sized(0, wire.MaxPayload))
+		c.commit(sizedSubmit(0, wire.MaxPayload))
 		leader := c.leader()
 		others := leader.others(c.peers)
 		require.True(t, leader.save())

@@ -59,8 +59,8 @@ func (c *cluster) requireStaleNodeLoses() {
 	require.NotNil(c.t, c.job("acknowledged"))
 }
 
-// fuse injects a power cut into a disk just before a chosen write.
-type fuse struct {
+// powerCutter injects a power cut into a disk just before a chosen write.
+type powerCutter struct {
 	sync.Mutex
 	disk  *vfs.MemFS
 	rnd   *rand.Rand
@@ -68,7 +68,7 @@ type fuse struct {
 	after *vfs.MemFS // disk contents after the power cut; nil until then
 }
 
-func (f *fuse) inject(op errorfs.Op) error {
+func (f *powerCutter) inject(op errorfs.Op) error {
 	f.Lock()
 	defer f.Unlock()
 	if op.Kind.ReadOrWrite() != errorfs.OpIsWrite {
@@ -83,9 +83,9 @@ func (f *fuse) inject(op errorfs.Op) error {
 	return nil
 }
 
-// burn calls do with a power cut scheduled before write number writes. It returns the disk contents
+// cutDuring calls do with a power cut scheduled before write number writes. It returns the disk contents
 // after the cut, or nil if do made fewer writes.
-func (f *fuse) burn(writes int, do func()) *vfs.MemFS {
+func (f *powerCutter) cutDuring(writes int, do func()) *vfs.MemFS {
 	f.Lock()
 	f.left = writes
 	f.Unlock()
@@ -105,10 +105,10 @@ func TestAnElectionSurvivesACrashAtEveryWrite(t *testing.T) {
 			t.Run(fmt.Sprint(candidate, write), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					c := staleVote(t)
-					f := &fuse{disk: c.disks["b"].(*vfs.MemFS), rnd: rand.New(rand.NewPCG(*seeds, uint64(write)))}
+					f := &powerCutter{disk: c.disks["b"].(*vfs.MemFS), rnd: rand.New(rand.NewPCG(*seeds, uint64(write)))}
 					c.disks["b"] = errorfs.Wrap(f.disk, errorfs.InjectorFunc(f.inject))
 					c.start("b", "c")
-					after := f.burn(write, func() {
+					after := f.cutDuring(write, func() {
 						c.node(candidate).transport.Campaign()
 						time.Sleep(4 * tickInterval)
 					})

@@ -19,7 +19,7 @@ func (r *rig) jump(d time.Duration) {
 }
 
 func (r *rig) submitSince(id string, since time.Time) error {
-	_, err := wire.ReadIndex(r.apply(wire.Submit{Job: work(id), Since: since}))
+	_, err := wire.ReadIndex(r.apply(wire.Submit{Job: testJob(id), Since: since}))
 	return err
 }
 
@@ -32,7 +32,7 @@ func TestLeasesAndRetentionPauseOverAnOutageOrClockJump(t *testing.T) {
 	for _, gap := range []time.Duration{time.Hour, -time.Hour} {
 		r := newRig(t)
 		r.complete("done", r.at)
-		require.NoError(t, r.submit(work("a")))
+		require.NoError(t, r.submit(testJob("a")))
 		r.lease("w")
 		r.pass(59 * time.Second)
 		r.jump(gap)
@@ -40,7 +40,7 @@ func TestLeasesAndRetentionPauseOverAnOutageOrClockJump(t *testing.T) {
 		require.Equal(t, wire.Running, r.Get("a").State)
 		r.pass(time.Second)
 		require.Equal(t, wire.Waiting, r.Get("a").State)
-		require.ErrorIs(t, r.submit(work("done")), wire.Exists)
+		require.ErrorIs(t, r.submit(testJob("done")), wire.Exists)
 		r.pass(wire.Keep)
 		require.Nil(t, r.Get("done"))
 	}
@@ -78,8 +78,8 @@ func TestFenceRefusesAClockBeforeTheLastRestore(t *testing.T) {
 
 func TestAClockSetBackMovesASnoozeButNotARescheduledTime(t *testing.T) {
 	r := newRig(t)
-	require.NoError(t, r.submit(work("snoozed")))
-	require.NoError(t, r.submit(work("rescheduled")))
+	require.NoError(t, r.submit(testJob("snoozed")))
+	require.NoError(t, r.submit(testJob("rescheduled")))
 	for range 2 {
 		j := r.lease("w")
 		require.NoError(t, r.do(wire.Snooze{ID: j.ID, Token: j.Token, Delay: time.Minute}))

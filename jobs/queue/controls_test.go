@@ -28,7 +28,7 @@ func (r *rig) abortNext() {
 func TestACompletionWithALeaseIsIdempotent(t *testing.T) {
 	r := newRig(t)
 	for _, id := range []string{"a", "b", "c"} {
-		require.NoError(t, r.submit(work(id)))
+		require.NoError(t, r.submit(testJob(id)))
 	}
 	q := wire.LeaseNext{Finish: &wire.Finish{ID: "a", Token: r.lease("w").Token, Output: []byte("42")}}
 	next := r.leaseNext("x", q)
@@ -113,7 +113,7 @@ func TestAReplayedControlDoesNotUndoLaterChanges(t *testing.T) {
 	require.NoError(t, r.do(pause))
 	r.restart()
 	require.Equal(t, []wire.Queue{{Name: "q"}}, r.Queues())
-	require.NoError(t, r.submit(work("a")))
+	require.NoError(t, r.submit(testJob("a")))
 	require.Empty(t, r.lease("w").ID)
 	require.Empty(t, r.Events())
 	require.NoError(t, r.do(wire.Pause{Queue: "q", Resume: true}))
@@ -131,7 +131,7 @@ func TestAReplayedControlDoesNotUndoLaterChanges(t *testing.T) {
 func TestABulkRetryIsBoundedAndEndsWhileJobsKeepFailing(t *testing.T) {
 	r := newRig(t)
 	fail := func(id string) {
-		require.NoError(t, r.submit(work(id)))
+		require.NoError(t, r.submit(testJob(id)))
 		for r.Ready("q") {
 			r.abortNext()
 		}
@@ -156,25 +156,25 @@ func TestABulkRetryIsBoundedAndEndsWhileJobsKeepFailing(t *testing.T) {
 
 func TestRetentionAppliesToEndedJobsAndKeepsDeduplication(t *testing.T) {
 	r := newRig(t)
-	require.NoError(t, r.submit(work("failed")))
+	require.NoError(t, r.submit(testJob("failed")))
 	r.abortNext()
-	require.NoError(t, r.submit(work("before")))
+	require.NoError(t, r.submit(testJob("before")))
 	require.NoError(t, r.do(wire.Cancel{ID: "before"}))
 	require.NoError(t, r.do(wire.Retain{Retention: wire.Retention{Done: 24 * time.Hour}}))
 	require.NoError(t, r.do(wire.Retain{Retention: wire.Retention{Failed: time.Hour}}))
 	r.restart()
-	require.NoError(t, r.submit(work("after")))
+	require.NoError(t, r.submit(testJob("after")))
 	require.NoError(t, r.do(wire.Cancel{ID: "after"}))
 	r.pass(23 * time.Hour)
 	require.Nil(t, r.Get("failed"))
 	require.Equal(t, 2, r.Len())
 
-	late := wire.Submit{Job: work("before"), Since: r.at}
+	late := wire.Submit{Job: testJob("before"), Since: r.at}
 	require.ErrorIs(t, r.do(late), wire.Exists)
 	r.pass(time.Hour)
 	require.Zero(t, r.Len())
 	require.ErrorIs(t, r.do(late), wire.Expired, "the retry of a submit whose EXISTS was lost")
-	r.apply(wire.Submit{Job: work("new"), Since: r.at.Add(-time.Minute)})
+	r.apply(wire.Submit{Job: testJob("new"), Since: r.at.Add(-time.Minute)})
 	require.NotNil(t, r.Get("new"))
 }
 

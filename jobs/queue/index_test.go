@@ -40,9 +40,9 @@ func TestIndexSetMatchesASortedSlice(t *testing.T) {
 	}
 }
 
-// crowded returns a state with more jobs than one bulk step visits. The jobs are in several states,
+// newLargeRig returns a state with more jobs than one bulk step visits. The jobs are in several states,
 // and five of them are in the queue "rare".
-func crowded(t *testing.T) *rig {
+func newLargeRig(t *testing.T) *rig {
 	r := newRig(t)
 	var all []wire.Request
 	for i := range bulkVisits + 5000 {
@@ -68,7 +68,7 @@ func crowded(t *testing.T) *rig {
 // List fills a page however many other jobs lie between the matches, and does not visit those other
 // jobs.
 func TestListVisitsOnlyItsMatches(t *testing.T) {
-	r := crowded(t)
+	r := newLargeRig(t)
 	for _, j := range r.jobs {
 		if j.state == waiting && j.queue.Name == "q" {
 			j.queue = nil // List would panic if it visited this job
@@ -111,7 +111,7 @@ func scanStep(s *State, q wire.Bulk) (p wire.Progress) {
 }
 
 func TestBulkStepsEndWhereAScanWould(t *testing.T) {
-	r := crowded(t)
+	r := newLargeRig(t)
 	for _, q := range []wire.Bulk{
 		{Cancel: true, Filter: wire.Filter{Queue: "rare"}, Last: 60_000},
 		{Cancel: true, Filter: wire.Filter{Queue: "rare"}},

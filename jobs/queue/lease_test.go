@@ -35,7 +35,7 @@ func TestARetriedLeaseGetsTheSameJobsAndSpendsNoTry(t *testing.T) {
 
 func TestARetriedLeaseDoesNotTakeAJobFromItsNextWorker(t *testing.T) {
 	r := newRig(t)
-	require.NoError(t, r.submit(work("a")))
+	require.NoError(t, r.submit(testJob("a")))
 	r.leaseAs("x", 1, false)
 	r.pass(time.Minute)
 	require.Len(t, r.leaseAs("y", 1, false), 1)

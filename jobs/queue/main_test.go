@@ -54,6 +54,6 @@ func (r *rig) lease(worker string) wire.Record {
 
 func (r *rig) do(q wire.Request) error { return wire.ReadOK(r.apply(q)) }
 
-func work(id string) wire.Job {
+func testJob(id string) wire.Job {
 	return wire.Job{ID: id, Queue: "q", Payload: []byte("payload of " + id)}
 }

@@ -26,14 +26,14 @@ type model struct {
 
 type modelJob struct {
 	wire.Record
-	text    string // payload, kept after the job has ended
-	again   time.Time
-	forget  time.Time
-	spoken  uint64
-	ready   time.Time // when the job became ready to lease; zero if it is not ready
-	request string    // request id of the REPLACE that created the job, if any
-	snoozed bool
-	turn    uint64 // position among the ready jobs of the same priority
+	payload       string // payload, kept after the job has ended
+	readyAt       time.Time
+	forget        time.Time
+	reportedToken uint64
+	ready         time.Time // when the job became ready to lease; zero if it is not ready
+	request       string    // request id of the REPLACE that created the job, if any
+	snoozed       bool
+	position      uint64 // position among the ready jobs of the same priority
 }
 
 func (m *model) find(id string) *modelJob {
@@ -56,12 +56,12 @@ func (m *model) end(j *modelJob, state wire.State) {
 }
 
 func (m *model) wait(j *modelJob, until time.Time) {
-	if j.State, j.again, j.ready, j.Ended = wire.Waiting, until, (time.Time{}), (time.Time{}); !until.After(m.now) {
+	if j.State, j.readyAt, j.ready, j.Ended = wire.Waiting, until, (time.Time{}), (time.Time{}); !until.After(m.now) {
 		j.ready = m.now
 	}
 	if j.snoozed && !j.ready.IsZero() {
 		m.last++
-		j.snoozed, j.turn = false, m.last
+		j.snoozed, j.position = false, m.last
 	}
 }
 
@@ -149,10 +149,10 @@ func (m *model) requireSame(t *testing.T, s *State, at string) {
 
 func (m *model) tick(now time.Time) {
 	m.now = now
-	byDue := func(a, b *modelJob) int { return a.again.Compare(b.again) }
+	byDue := func(a, b *modelJob) int { return a.readyAt.Compare(b.readyAt) }
 	for _, j := range slices.SortedStableFunc(slices.Values(m.jobs), byDue) {
 		if j.State == wire.Running && !j.Until.After(now) && m.fail(j, `the lease of worker "" ended`) ||
-			j.State == wire.Waiting && j.ready.IsZero() && !j.again.After(now) {
+			j.State == wire.Waiting && j.ready.IsZero() && !j.readyAt.After(now) {
 			m.wait(j, now)
 		}
 	}
@@ -171,13 +171,13 @@ func (m *model) run(q wire.Request) string {
 		case q.Replace != "" && q.Replace != j.request && j.State.HasEnded():
 			m.replaced[q.ID+j.request] = true
 			m.jobs = slices.DeleteFunc(m.jobs, func(other *modelJob) bool { return other == j })
-		case (q.Replace == "" || q.Replace == j.request) && j.text == string(q.Payload):
+		case (q.Replace == "" || q.Replace == j.request) && j.payload == string(q.Payload):
 			return string(wire.Exists)
 		default:
 			return string(wire.Conflict)
 		}
 		m.last++
-		j := &modelJob{Record: wire.Record{Job: q.Job, Index: m.last, Submitted: m.now}, text: string(q.Payload), request: q.Replace, turn: m.last}
+		j := &modelJob{Record: wire.Record{Job: q.Job, Index: m.last, Submitted: m.now}, payload: string(q.Payload), request: q.Replace, position: m.last}
 		m.wait(j, q.Due)
 		m.jobs = append(m.jobs, j)
 		return "OK"
@@ -194,12 +194,12 @@ func (m *model) run(q wire.Request) string {
 	case wire.Snooze:
 		j := m.find(q.ID)
 		switch {
-		case j != nil && q.Token != 0 && j.spoken == q.Token && j.State != wire.Done:
+		case j != nil && q.Token != 0 && j.reportedToken == q.Token && j.State != wire.Done:
 			return "OK"
 		case j == nil || q.Token == 0 || j.Token != q.Token:
 			return string(wire.Stale)
 		}
-		if j.spoken, j.Token, j.Runs = q.Token, 0, j.Runs-1; j.Runs == 0 {
+		if j.reportedToken, j.Token, j.Runs = q.Token, 0, j.Runs-1; j.Runs == 0 {
 			j.FailingSince = time.Time{}
 		}
 		j.snoozed = q.Delay > 0
@@ -229,8 +229,8 @@ func (m *model) run(q wire.Request) string {
 		for range q.Count {
 			var best *modelJob
 			for _, j := range m.jobs {
-				if j.State == wire.Waiting && j.Queue == q.Queue && !j.again.After(m.now) &&
-					(best == nil || j.Priority > best.Priority || j.Priority == best.Priority && j.turn < best.turn) {
+				if j.State == wire.Waiting && j.Queue == q.Queue && !j.readyAt.After(m.now) &&
+					(best == nil || j.Priority > best.Priority || j.Priority == best.Priority && j.position < best.position) {
 					best = j
 				}
 			}
@@ -243,7 +243,7 @@ func (m *model) run(q wire.Request) string {
 			if m.limits.Rate != 0 {
 				m.next = slices.MaxFunc([]time.Time{m.next, m.now}, time.Time.Compare).Add(m.interval())
 			}
-			got += fmt.Sprintf("%s %d %s;", best.ID, best.Token, best.text)
+			got += fmt.Sprintf("%s %d %s;", best.ID, best.Token, best.payload)
 		}
 		return got
 	case wire.Renew:
@@ -257,12 +257,12 @@ func (m *model) run(q wire.Request) string {
 		switch {
 		case j == nil || q.Token == 0:
 			return string(wire.Stale)
-		case j.spoken == q.Token && q.Failed == (j.State != wire.Done):
+		case j.reportedToken == q.Token && q.Failed == (j.State != wire.Done):
 			return "OK"
 		case j.Token != q.Token:
 			return string(wire.Stale)
 		}
-		j.spoken, j.Token = q.Token, 0
+		j.reportedToken, j.Token = q.Token, 0
 		if !q.Failed {
 			m.end(j, wire.Done)
 		} else if m.fail(j, string(q.Output)) {
@@ -303,7 +303,7 @@ func TestRandomProgramsDoWhatTheModelSaysOnEveryReplica(t *testing.T) {
 			id := string(rune('a' + rnd.IntN(2+int(seed%7))))
 			var token uint64
 			if j := m.find(id); j != nil {
-				token = []uint64{j.Token, j.Token, j.spoken, max(j.Token, 1) - 1}[rnd.IntN(4)]
+				token = []uint64{j.Token, j.Token, j.reportedToken, max(j.Token, 1) - 1}[rnd.IntN(4)]
 			}
 			var q wire.Request
 			switch rnd.IntN(16) {
@@ -336,7 +336,7 @@ func TestRandomProgramsDoWhatTheModelSaysOnEveryReplica(t *testing.T) {
 			m.tick(r.at)
 			want, wasReady := m.run(q), r.Ready("q")
 			reply := r.apply(q)
-			require.Equal(t, want, word(t, q, reply), "seed %d, step %d: %#v", seed, step, q)
+			require.Equal(t, want, summarizeReply(t, q, reply), "seed %d, step %d: %#v", seed, step, q)
 			if events := r.Events(); !wasReady && r.Ready("q") {
 				require.Contains(t, events, wire.Event{Kind: wire.Work, Queue: "q"}, "seed %d, step %d", seed, step)
 			}
@@ -379,7 +379,7 @@ func saved(t *testing.T, s *State) *State {
 	return again
 }
 
-func word(t *testing.T, q wire.Request, reply []byte) (got string) {
+func summarizeReply(t *testing.T, q wire.Request, reply []byte) (got string) {
 	if _, ok := q.(wire.Lease); ok {
 		jobs, err := wire.ReadJobs(reply)
 		require.NoError(t, err)

@@ -13,12 +13,12 @@ import (
 
 func TestAnIdMakesOneJobUntilItIsForgottenAndThenNoneThatIsTooOld(t *testing.T) {
 	r := newRig(t)
-	first := wire.Submit{Job: work("a"), Since: r.at}
+	first := wire.Submit{Job: testJob("a"), Since: r.at}
 	index, err := wire.ReadIndex(r.apply(first))
 	require.NoError(t, err)
 	_, err = wire.ReadIndex(r.apply(first))
 	require.Equal(t, &wire.Refusal{Word: wire.Exists, Index: index, State: wire.Waiting}, err)
-	other := work("a")
+	other := testJob("a")
 	other.Payload = []byte("x")
 	require.ErrorIs(t, r.submit(other), wire.Conflict)
 
@@ -29,7 +29,7 @@ func TestAnIdMakesOneJobUntilItIsForgottenAndThenNoneThatIsTooOld(t *testing.T) 
 	require.Nil(t, r.Get("a"))
 	r.pass(time.Millisecond)
 	require.ErrorIs(t, r.do(first), wire.Expired)
-	require.NoError(t, r.submit(work("a")), "who does not say since when gets a new job")
+	require.NoError(t, r.submit(testJob("a")), "who does not say since when gets a new job")
 }
 
 func TestWorkersGetTheHighestPriorityThenTheOldestAndNothingBeforeItIsDue(t *testing.T) {
@@ -47,7 +47,7 @@ func TestWorkersGetTheHighestPriorityThenTheOldestAndNothingBeforeItIsDue(t *tes
 
 func TestOnlyTheLatestTokenOfAJobSpeaksForIt(t *testing.T) {
 	r := newRig(t)
-	require.NoError(t, r.submit(work("a")))
+	require.NoError(t, r.submit(testJob("a")))
 	old := r.lease("w1")
 	r.pass(time.Minute)
 	require.NoError(t, r.do(wire.Renew{ID: "a", Token: old.Token, For: time.Minute}), "nobody else has it yet")
@@ -67,7 +67,7 @@ func TestOnlyTheLatestTokenOfAJobSpeaksForIt(t *testing.T) {
 
 func TestAFailedJobRunsAgainAfterAPauseThatDoublesUntilItsTriesAreSpent(t *testing.T) {
 	r := newRig(t)
-	j := work("a")
+	j := testJob("a")
 	j.Tries, j.Backoff = 3, time.Second
 	require.NoError(t, r.submit(j))
 	for _, pause := range []time.Duration{time.Second, 2 * time.Second} {
@@ -93,8 +93,8 @@ func TestAFailedJobRunsAgainAfterAPauseThatDoublesUntilItsTriesAreSpent(t *testi
 func TestACanceledJobRunsNoMore(t *testing.T) {
 	r := newRig(t)
 	require.ErrorIs(t, r.do(wire.Cancel{ID: "a"}), wire.NoJob)
-	require.NoError(t, r.submit(work("a")))
-	require.NoError(t, r.submit(work("b")))
+	require.NoError(t, r.submit(testJob("a")))
+	require.NoError(t, r.submit(testJob("b")))
 	require.NoError(t, r.do(wire.Cancel{ID: "a"}))
 	b := r.lease("w")
 	require.Equal(t, "b", b.ID)
@@ -108,7 +108,7 @@ func TestACanceledJobRunsNoMore(t *testing.T) {
 func TestAListIsReadInPagesWithoutPayloads(t *testing.T) {
 	r := newRig(t)
 	for _, id := range strings.Split("abcdefg", "") {
-		require.NoError(t, r.submit(work(id)))
+		require.NoError(t, r.submit(testJob(id)))
 	}
 	require.NoError(t, r.do(wire.Finish{ID: "a", Token: r.lease("w").Token, Output: bytes.Repeat([]byte("x"), 5000)}))
 	var got string

@@ -16,12 +16,12 @@ func TestAReplaceKeepsTotalsAndExpiresOnlyItsOwnRetry(t *testing.T) {
 		return err
 	}
 	began := r.at
-	require.NoError(t, submit(wire.Submit{Job: work("a"), Since: began}))
+	require.NoError(t, submit(wire.Submit{Job: testJob("a"), Since: began}))
 	require.NoError(t, r.do(wire.Cancel{ID: "a"}))
-	replace := wire.Submit{Job: work("a"), Since: began, Replace: "x"}
+	replace := wire.Submit{Job: testJob("a"), Since: began, Replace: "x"}
 	require.NoError(t, submit(replace))
 	require.EqualValues(t, 2, r.Queues()[0].Submitted)
-	require.NoError(t, submit(wire.Submit{Job: work("b"), Since: began}), "nothing was forgotten")
+	require.NoError(t, submit(wire.Submit{Job: testJob("b"), Since: began}), "nothing was forgotten")
 	require.NoError(t, r.do(wire.Cancel{ID: "a"}))
 	require.ErrorIs(t, submit(replace), wire.Exists)
 	r.pass(wire.Keep + time.Second)

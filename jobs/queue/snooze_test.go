@@ -82,7 +82,7 @@ func leaseOrder(t *testing.T, script string, reopen func(*testing.T, *State) *St
 	for step := range strings.SplitSeq(script, ", ") {
 		switch action, id, _ := strings.Cut(step, " "); action {
 		case "submit", "delay":
-			j := work(id)
+			j := testJob(id)
 			if id < "a" {
 				j.Priority = 1
 			}
@@ -123,7 +123,7 @@ func TestSnoozingJobsDoNotStarveAReadyJob(t *testing.T) {
 	r := newRig(t)
 	require.NoError(t, r.do(wire.Limit{Queue: "q", QueueLimits: wire.QueueLimits{Rate: 5}}))
 	for _, id := range "123456789" {
-		require.NoError(t, r.submit(work(string(id))))
+		require.NoError(t, r.submit(testJob(string(id))))
 	}
 	order := ""
 	for range 18 {

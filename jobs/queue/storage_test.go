@@ -89,7 +89,7 @@ func TestAStoredStateBehavesLikeOneInMemory(t *testing.T) {
 }
 
 func TestAnUnreadablePayloadFailsTheLeaseUnlessItIsQuiet(t *testing.T) {
-	entry := wire.Submit{Job: work("a")}.Append(AppendEntry(nil, time.Now()))
+	entry := wire.Submit{Job: testJob("a")}.Append(AppendEntry(nil, time.Now()))
 	entry = wire.Lease{Queue: "q", Worker: "w", Count: 1, For: time.Minute}.Append(entry)
 	for quiet, want := range map[bool]error{false: io.ErrUnexpectedEOF, true: nil} {
 		storage := &segments{err: io.ErrUnexpectedEOF}

@@ -28,7 +28,7 @@ func TestTheDocumentedDefaultsAreThoseOfTheNewestVersion(t *testing.T) {
 
 func TestVersion1EntriesReplayByVersion1Rules(t *testing.T) {
 	r := newRig(t)
-	old := wire.Submit{Job: work("old"), Since: r.at.Add(-time.Hour)}
+	old := wire.Submit{Job: testJob("old"), Since: r.at.Add(-time.Hour)}
 	require.ErrorIs(t, wire.ReadOK(r.applyVersion1(old)), wire.Expired)
 	r.applyVersion1(wire.Submit{Job: wire.Job{ID: "a", Queue: "q", Tries: wire.MaxTries + 1}})
 	require.NotNil(t, r.Get("a"), "limits are checked on arrival, not at replay")
@@ -42,7 +42,7 @@ func TestVersion1EntriesReplayByVersion1Rules(t *testing.T) {
 
 func TestAFormat1SnapshotToleratesNewFieldsButNoChangedPayload(t *testing.T) {
 	r := newRig(t)
-	r.applyVersion1(wire.Submit{Job: work("a")})
+	r.applyVersion1(wire.Submit{Job: testJob("a")})
 	var b strings.Builder
 	require.NoError(t, r.Snapshot().Write(&b))
 	s, err := Read(strings.NewReader(strings.Replace(b.String(), "*5\r\n*14", "*6\r\n*14", 1) + "$3\r\nnew\r\n"))
@@ -54,7 +54,7 @@ func TestAFormat1SnapshotToleratesNewFieldsButNoChangedPayload(t *testing.T) {
 
 func TestEveryFlippedBitAndEveryTruncationOfABackupIsRefused(t *testing.T) {
 	r := newRig(t)
-	require.NoError(t, r.submit(work("a")))
+	require.NoError(t, r.submit(testJob("a")))
 	r.leaseAs("x", 1, true)
 	var b bytes.Buffer
 	require.NoError(t, r.Snapshot().WriteBackup(&b))
@@ -75,8 +75,8 @@ func TestEveryFlippedBitAndEveryTruncationOfABackupIsRefused(t *testing.T) {
 func TestVersion3RecordsNoHistory(t *testing.T) {
 	r := newRig(t)
 	for _, q := range []wire.Request{
-		wire.Submit{Job: work("a")}, wire.Lease{Queue: "q", Count: 1, For: time.Minute}, wire.Finish{ID: "a", Token: 2, Failed: true},
-		wire.Submit{Job: work("b")}, wire.Cancel{ID: "b"},
+		wire.Submit{Job: testJob("a")}, wire.Lease{Queue: "q", Count: 1, For: time.Minute}, wire.Finish{ID: "a", Token: 2, Failed: true},
+		wire.Submit{Job: testJob("b")}, wire.Cancel{ID: "b"},
 	} {
 		_, err := r.Apply(nil, q.Append(Header{Now: r.at, Version: 3}.Append(nil)))
 		require.NoError(t, err)
@@ -96,7 +96,7 @@ func TestVersion3RecordsNoHistory(t *testing.T) {
 
 func TestTheReasonOfAFailureSurvivesASnapshot(t *testing.T) {
 	r := newRig(t)
-	require.NoError(t, r.submit(work("a")))
+	require.NoError(t, r.submit(testJob("a")))
 	failure := wire.Finish{ID: "a", Token: r.lease("w").Token, Failed: true, Output: []byte("log")}
 	require.NoError(t, r.do(wire.WithReason{Request: failure, Reason: "signal: killed"}))
 	r.restart()

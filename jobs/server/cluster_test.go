@@ -24,10 +24,10 @@ func TestJobsSurviveTheirPrimaryAndALostDisk(t *testing.T) {
 	for i := range all {
 		begin(i)
 	}
-	c := primary(t, all...)
+	c := dialLeader(t, all...)
 	waitForNodes(t, c, 3)
 	for i := range 100 {
-		_, err := wire.ReadIndex(c.do(work(fmt.Sprint(i))))
+		_, err := wire.ReadIndex(c.do(testSubmit(fmt.Sprint(i))))
 		require.NoError(t, err)
 	}
 
@@ -41,15 +41,15 @@ func TestJobsSurviveTheirPrimaryAndALostDisk(t *testing.T) {
 	require.NoError(t, all[lost].Close())
 	require.NoError(t, os.RemoveAll(dirs[lost]))
 	rest := []*Server{all[(lost+1)%3], all[(lost+2)%3]}
-	c = primary(t, rest...)
-	_, err := wire.ReadIndex(c.do(work("7")))
+	c = dialLeader(t, rest...)
+	_, err := wire.ReadIndex(c.do(testSubmit("7")))
 	require.ErrorIs(t, err, wire.Exists)
 
 	begin(lost)
 	require.Eventually(t, all[lost].node.Joined, time.Minute, 10*time.Millisecond)
 	require.NoError(t, c.Close())
 	require.NoError(t, rest[0].Close())
-	c = primary(t, all[lost], rest[1])
+	c = dialLeader(t, all[lost], rest[1])
 	page, err := wire.ReadPage(c.do(wire.List{Count: 1000}))
 	require.NoError(t, err)
 	require.Len(t, page.Jobs, 100, "two nodes of which one is new have all")
@@ -78,8 +78,8 @@ func TestASingleNodeBecomesAClusterWhileItServes(t *testing.T) {
 	cert := testserver.NewCertificate(t)
 	o := Options{Secret: "open sesame", TLS: &tls.Config{Certificates: cert.Server.Certificates, RootCAs: cert.Client.RootCAs}}
 	one := start(t, o)
-	c := primary(t, one)
-	_, err := wire.ReadIndex(c.do(work("a")))
+	c := dialLeader(t, one)
+	_, err := wire.ReadIndex(c.do(testSubmit("a")))
 	require.NoError(t, err)
 	addrs := append(testserver.FreeAddrs(t, 2), one.Addr()) // the first peer must join the existing cluster, not found a new one
 	for i := range 2 {
@@ -87,7 +87,7 @@ func TestASingleNodeBecomesAClusterWhileItServes(t *testing.T) {
 		other := start(t, o)
 		require.Eventually(t, other.node.Joined, time.Minute, 10*time.Millisecond)
 	}
-	_, err = wire.ReadIndex(c.do(work("a")))
+	_, err = wire.ReadIndex(c.do(testSubmit("a")))
 	require.ErrorIs(t, err, wire.Exists)
 	require.ElementsMatch(t, addrs, one.node.Nodes())
 }

@@ -18,7 +18,7 @@ import (
 func TestEventsVisitOnlySubscribers(t *testing.T) {
 	t.Parallel()
 	s := start(t, Options{})
-	c, idle := primary(t, s), dial(t, s)
+	c, idle := dialLeader(t, s), dial(t, s)
 	require.NoError(t, wire.ReadOK(idle.do(wire.Join{Member: wire.Member{Name: "idle", Ends: []string{"other"}}})))
 	s.mu.Lock()
 	for member := range s.mu.members {
@@ -26,14 +26,14 @@ func TestEventsVisitOnlySubscribers(t *testing.T) {
 		defer member.mu.Unlock()
 	}
 	s.mu.Unlock()
-	c.do(work("a"))
+	c.do(testSubmit("a"))
 	require.NoError(t, wire.ReadOK(c.do(wire.Cancel{ID: "a"})))
 }
 
 func TestMembersMayShareAName(t *testing.T) {
 	t.Parallel()
 	s := start(t, Options{})
-	c, members := primary(t, s), []*client{dial(t, s), dial(t, s), dial(t, s)}
+	c, members := dialLeader(t, s), []*client{dial(t, s), dial(t, s), dial(t, s)}
 	for i, m := range members {
 		require.NoError(t, wire.ReadOK(m.do(wire.Join{Member: wire.Member{Name: "web", Info: fmt.Sprint(i), Ends: []string{"q", "q"}}})))
 	}
@@ -43,7 +43,7 @@ func TestMembersMayShareAName(t *testing.T) {
 		return err == nil && len(stats.Members) == 1 && stats.Members[0].Info == "1"
 	}, time.Minute, 10*time.Millisecond)
 	for _, id := range []string{"a", "b"} {
-		c.do(work(id))
+		c.do(testSubmit(id))
 		c.do(wire.Cancel{ID: id})
 		for _, m := range members[:2] {
 			e, err := wire.ReadEvent(m.next())
@@ -55,8 +55,8 @@ func TestMembersMayShareAName(t *testing.T) {
 
 func TestBriefStatsOmitWhatGrows(t *testing.T) {
 	t.Parallel()
-	c := primary(t, start(t, Options{}))
-	c.send(work("a"), wire.Pause{Queue: "q"}, wire.Join{Member: wire.Member{Name: "w"}})
+	c := dialLeader(t, start(t, Options{}))
+	c.send(testSubmit("a"), wire.Pause{Queue: "q"}, wire.Join{Member: wire.Member{Name: "w"}})
 	for range 3 {
 		c.next()
 	}
@@ -69,15 +69,15 @@ func TestBriefStatsOmitWhatGrows(t *testing.T) {
 func TestASlowReadDelaysNoSubmit(t *testing.T) {
 	t.Parallel()
 	s := start(t, Options{})
-	c := primary(t, s)
-	c.do(work("a"))
+	c := dialLeader(t, s)
+	c.do(testSubmit("a"))
 	require.NoError(t, s.node.Read(s.node.Term()).DoThen(func(state *queue.State) func() {
 		job := state.BeginGet("a")
 		return func() {
 			require.NoError(t, wire.ReadOK(c.do(wire.Cancel{ID: "a"})))
-			_, err := wire.ReadIndex(c.do(work("b")))
+			_, err := wire.ReadIndex(c.do(testSubmit("b")))
 			require.NoError(t, err)
-			require.Equal(t, work("a").Payload, job().Payload)
+			require.Equal(t, testSubmit("a").Payload, job().Payload)
 		}
 	}))
 }
@@ -91,7 +91,7 @@ func TestSparseSurvivorsFitTheDocumentedBound(t *testing.T) {
 	t.Parallel()
 	const count, size = 40_000, 1000
 	dir := t.TempDir()
-	c := primary(t, start(t, Options{Dir: dir}))
+	c := dialLeader(t, start(t, Options{Dir: dir}))
 	payload := func(id int) []byte { return fmt.Appendf(nil, "%*d", size, id) }
 	for first := 0; first < count; first += 100 {
 		var requests []wire.Request

@@ -17,7 +17,7 @@ import (
 func TestAForeignHostIsRefusedUnlessAllowed(t *testing.T) {
 	t.Parallel()
 	s := start(t, Options{AllowHosts: []string{"jobs.example"}})
-	require.NoError(t, primary(t, s).Close())
+	require.NoError(t, dialLeader(t, s).Close())
 	for host, want := range map[string]string{"other.example": "403", "jobs.example:80": "200", "localhost": "200"} {
 		for _, request := range []string{"GET /backup", "GET /metrics", "HEAD /healthz"} {
 			c := dial(t, s)
@@ -64,7 +64,7 @@ func TestHealthAndMetricsFollowTheCluster(t *testing.T) {
 func TestAQueueNameCannotBreakTheMetrics(t *testing.T) {
 	t.Parallel()
 	s := start(t, Options{})
-	primary(t, s).do(wire.Submit{Job: wire.Job{ID: "a", Queue: "\t\xff\"\n"}})
+	dialLeader(t, s).do(wire.Submit{Job: wire.Job{ID: "a", Queue: "\t\xff\"\n"}})
 	_, body := get(t, "http://"+s.Addr()+"/metrics", "")
 	require.Contains(t, body, `jobd_jobs_waiting{queue="\\x09\\xff\"\n"} 1`)
 }
@@ -72,7 +72,7 @@ func TestAQueueNameCannotBreakTheMetrics(t *testing.T) {
 func TestAnInterruptedBackupIsAnHTTPError(t *testing.T) {
 	t.Parallel()
 	s := start(t, Options{})
-	c := primary(t, s)
+	c := dialLeader(t, s)
 	for i := range 32 { // more data than the socket buffers hold
 		c.do(wire.Submit{Job: wire.Job{ID: fmt.Sprint(i), Queue: "q", Payload: make([]byte, wire.MaxPayload)}})
 	}

@@ -33,7 +33,7 @@ func TestPipelinedSubmitsStopExactlyAtALimit(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := start(t, Options{Limits: limits})
-			clients := []*client{primary(t, s), primary(t, s), primary(t, s), primary(t, s)}
+			clients := []*client{dialLeader(t, s), dialLeader(t, s), dialLeader(t, s), dialLeader(t, s)}
 			for i, c := range clients {
 				var pipeline []wire.Request
 				for j := range 40 {
@@ -73,9 +73,9 @@ func TestPipelinedSubmitsStopExactlyAtALimit(t *testing.T) {
 func TestAtALimitAPipelineSeesItsOwnEffects(t *testing.T) {
 	t.Parallel()
 	for _, limits := range []node.Limits{{MaxJobs: 1}, {MaxBytes: 100}} {
-		c := primary(t, start(t, Options{Limits: limits}))
+		c := dialLeader(t, start(t, Options{Limits: limits}))
 		a, b := submitOf100Bytes("a"), submitOf100Bytes("b")
-		c.send(a, a, work("a"), b, wire.Cancel{ID: "a"}, b, wire.Lease{Queue: "q", Count: 1, For: time.Hour}, work("c"))
+		c.send(a, a, testSubmit("a"), b, wire.Cancel{ID: "a"}, b, wire.Lease{Queue: "q", Count: 1, For: time.Hour}, testSubmit("c"))
 		for _, want := range []error{nil, wire.Exists, wire.Conflict, wire.Full} {
 			require.ErrorIs(t, submitError(c.next()), want)
 		}
@@ -84,7 +84,7 @@ func TestAtALimitAPipelineSeesItsOwnEffects(t *testing.T) {
 		leased, err := wire.ReadJobs(c.next())
 		require.NoError(t, err)
 		require.ErrorIs(t, submitError(c.next()), wire.Full, "a running job counts")
-		c.send(wire.Finish{ID: "b", Token: leased[0].Token, Output: make([]byte, 500)}, work("c"))
+		c.send(wire.Finish{ID: "b", Token: leased[0].Token, Output: make([]byte, 500)}, testSubmit("c"))
 		require.NoError(t, wire.ReadOK(c.next()))
 		require.NoError(t, submitError(c.next()), "done makes room")
 	}
@@ -101,13 +101,13 @@ func TestABacklogDrainsWhileTheDiskIsLow(t *testing.T) {
 	t.Parallel()
 	o := Options{Dir: t.TempDir()}
 	s := start(t, o)
-	c := primary(t, s)
-	require.NoError(t, errors.Join(submitError(c.do(work("a"))), submitError(c.do(work("b"))), c.Close(), s.Close()))
+	c := dialLeader(t, s)
+	require.NoError(t, errors.Join(submitError(c.do(testSubmit("a"))), submitError(c.do(testSubmit("b"))), c.Close(), s.Close()))
 	o.Limits = lowDisk(t)
 	s = start(t, o)
-	c = primary(t, s)
-	require.ErrorContains(t, submitError(c.do(work("c"))), "FULL the disk is nearly full")
-	require.ErrorIs(t, submitError(c.do(work("a"))), wire.Exists)
+	c = dialLeader(t, s)
+	require.ErrorContains(t, submitError(c.do(testSubmit("c"))), "FULL the disk is nearly full")
+	require.ErrorIs(t, submitError(c.do(testSubmit("a"))), wire.Exists)
 	require.NoError(t, wire.ReadOK(c.do(wire.Cancel{ID: "b"})))
 	var token uint64
 	for _, d := range []time.Duration{200 * time.Millisecond, time.Hour} { // the first lease must expire
@@ -127,9 +127,9 @@ func TestAFollowersLimitsCountButDoNotAffectItsState(t *testing.T) {
 			t.Parallel()
 			o := Options{Failover: 30 * time.Second}
 			leader := start(t, o)
-			c, accepted := primary(t, leader), 0
+			c, accepted := dialLeader(t, leader), 0
 			submit := func() error {
-				err := submitError(c.do(work(fmt.Sprint(accepted))))
+				err := submitError(c.do(testSubmit(fmt.Sprint(accepted))))
 				if err == nil {
 					accepted++
 				}

@@ -95,9 +95,9 @@ func start(t *testing.T, o Options) *Server {
 	return s
 }
 
-// primary waits until one of the servers is the leader, and returns a connection to it that has
+// dialLeader waits until one of the servers is the leader, and returns a connection to it that has
 // completed HELLO.
-func primary(t *testing.T, all ...*Server) *client {
+func dialLeader(t *testing.T, all ...*Server) *client {
 	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
 		for _, s := range all {
 			c := dial(t, s)
@@ -111,6 +111,6 @@ func primary(t *testing.T, all ...*Server) *client {
 	return nil
 }
 
-func work(id string) wire.Submit {
+func testSubmit(id string) wire.Submit {
 	return wire.Submit{Job: wire.Job{ID: id, Queue: "q", Payload: fmt.Append(nil, "payload of ", id)}}
 }

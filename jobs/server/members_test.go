@@ -14,7 +14,7 @@ import (
 func TestWhoJoinedIsListedAndHearsOfNewWorkAndOfEnds(t *testing.T) {
 	t.Parallel()
 	s := start(t, Options{})
-	other := primary(t, s)
+	other := dialLeader(t, s)
 	require.ErrorIs(t, wire.ReadOK(other.do(wire.Heartbeat{})), wire.NotJoined)
 
 	m := dial(t, s)
@@ -25,7 +25,7 @@ func TestWhoJoinedIsListedAndHearsOfNewWorkAndOfEnds(t *testing.T) {
 	require.Len(t, stats.Members, 1)
 	require.Equal(t, "host=a", stats.Members[0].Info)
 
-	other.do(work("a"))
+	other.do(testSubmit("a"))
 	jobs, err := wire.ReadJobs(other.do(wire.Lease{Queue: "q", Count: 1, For: time.Minute}))
 	require.NoError(t, err)
 	other.do(wire.Finish{ID: "a", Token: jobs[0].Token, Output: []byte("42")})
@@ -47,7 +47,7 @@ func TestWhoJoinedIsListedAndHearsOfNewWorkAndOfEnds(t *testing.T) {
 func TestWhoDoesNotTakeItsPushesIsToldOfTheGapAndHoldsUpNobody(t *testing.T) {
 	t.Parallel()
 	s := start(t, Options{})
-	other := primary(t, s)
+	other := dialLeader(t, s)
 	here, there := net.Pipe() // unbuffered, so the server's writes block until the test reads
 	defer here.Close()
 	s.wg.Go(func() { s.serveConn(there) })
@@ -55,7 +55,7 @@ func TestWhoDoesNotTakeItsPushesIsToldOfTheGapAndHoldsUpNobody(t *testing.T) {
 	require.NoError(t, wire.ReadOK(m.do(wire.Join{Member: wire.Member{Name: "slow", Ends: []string{"q"}}})))
 	var submits, ends []wire.Request
 	for i := range 2 * maxWaiting {
-		submits = append(submits, work(fmt.Sprint(i)))
+		submits = append(submits, testSubmit(fmt.Sprint(i)))
 	}
 	other.send(submits...)
 	for range submits {

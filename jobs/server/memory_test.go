@@ -22,7 +22,7 @@ func TestLargeRequestsAndRepliesWaitForMemoryAndSmallOnesDoNot(t *testing.T) {
 	t.Parallel()
 	const probe = membudget.Small + 1
 	s := start(t, Options{})
-	c, other := primary(t, s), dial(t, s)
+	c, other := dialLeader(t, s), dial(t, s)
 	large := wire.Job{ID: "large", Queue: "large", Payload: bytes.Repeat([]byte("x"), wire.MaxPayload)}
 	for i, step := range []struct {
 		pool    *membudget.Pool
@@ -40,7 +40,7 @@ func TestLargeRequestsAndRepliesWaitForMemoryAndSmallOnesDoNot(t *testing.T) {
 		require.Eventually(t, func() bool { return !hasRoom(step.pool, probe) }, time.Minute, time.Millisecond)
 
 		id := fmt.Sprint(i)
-		other.do(work(id))
+		other.do(testSubmit(id))
 		require.Contains(t, string(other.do(wire.Lease{Queue: "q", Count: 9, For: time.Hour})), "payload of "+id)
 		require.Contains(t, string(other.do(wire.Get{ID: id})), "running")
 
@@ -53,7 +53,7 @@ func TestLargeRequestsAndRepliesWaitForMemoryAndSmallOnesDoNot(t *testing.T) {
 
 func TestTheFrameLimitCountsAllArguments(t *testing.T) {
 	t.Parallel()
-	c := primary(t, start(t, Options{}))
+	c := dialLeader(t, start(t, Options{}))
 	_, err := fmt.Fprintf(c, "*3\r\n$3\r\nGET\r\n$%d\r\n%s\r\n$%d\r\n", 2<<20, make([]byte, 2<<20), 15<<20)
 	require.NoError(t, err)
 	require.ErrorContains(t, wire.ReadOK(c.next()), "the request has more than")

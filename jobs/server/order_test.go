@@ -12,10 +12,10 @@ import (
 
 func TestAWriteDoesNotOvertakeAReadOrALease(t *testing.T) {
 	t.Parallel()
-	c := primary(t, start(t, Options{}))
+	c := dialLeader(t, start(t, Options{}))
 	for i := range 20 {
 		id, lease := fmt.Sprint(i), wire.Lease{Queue: "q", Count: 1, For: time.Minute, Wait: 10 * time.Millisecond}
-		c.send(lease, wire.Get{ID: id}, work(id), lease, wire.Cancel{ID: id})
+		c.send(lease, wire.Get{ID: id}, testSubmit(id), lease, wire.Cancel{ID: id})
 		require.Equal(t, "*0\r\n", string(c.next()))
 		require.Equal(t, "$-1\r\n", string(c.next()))
 		c.next()
@@ -29,7 +29,7 @@ func TestAWriteDoesNotOvertakeAReadOrALease(t *testing.T) {
 func TestARetriedLeaseSupersedesTheOneThatStillWaits(t *testing.T) {
 	t.Parallel()
 	s := start(t, Options{})
-	abandoned, retry := primary(t, s), primary(t, s)
+	abandoned, retry := dialLeader(t, s), dialLeader(t, s)
 	q := wire.LeaseOnce{Lease: wire.Lease{Queue: "q", Count: 1, For: time.Minute, Wait: time.Minute}, ID: "x"}
 	abandoned.send(q)
 	require.Eventually(t, func() bool {
@@ -39,6 +39,6 @@ func TestARetriedLeaseSupersedesTheOneThatStillWaits(t *testing.T) {
 	}, time.Minute, time.Millisecond)
 	retry.send(q)
 	require.Equal(t, "*0\r\n", string(abandoned.next()))
-	abandoned.do(work("a"))
+	abandoned.do(testSubmit("a"))
 	require.Contains(t, string(retry.next()), "payload of a")
 }

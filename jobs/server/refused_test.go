@@ -33,14 +33,14 @@ func TestStrangersAreServedOnlyWithTLSAndASecret(t *testing.T) {
 	require.NoError(t, err)
 	c := &client{t: t, Conn: conn, scanner: newScanner()}
 	t.Cleanup(func() { _ = c.Close() })
-	require.ErrorIs(t, wire.ReadOK(c.do(work("a"))), wire.NoAuth)
+	require.ErrorIs(t, wire.ReadOK(c.do(testSubmit("a"))), wire.NoAuth)
 	require.ErrorIs(t, wire.ReadOK(c.do(wire.Hello{Secret: "guess"})), wire.NoAuth)
 	require.ErrorIs(t, wire.ReadOK(c.do(wire.Ping{})), wire.NoAuth)
 	require.Eventually(t, func() bool {
 		_, err := wire.ReadWelcome(c.do(wire.Hello{Secret: "open sesame"}))
 		return err == nil
 	}, time.Minute, 10*time.Millisecond)
-	_, err = wire.ReadIndex(c.do(work("a")))
+	_, err = wire.ReadIndex(c.do(testSubmit("a")))
 	require.NoError(t, err)
 }
 
@@ -59,8 +59,8 @@ func get(t *testing.T, url, secret string) (status int, body string) {
 func TestABackupBeginsANewClusterWithAllJobs(t *testing.T) {
 	t.Parallel()
 	s := start(t, Options{Secret: "open sesame"})
-	c := primary(t, s)
-	_, err := wire.ReadIndex(c.do(work("a")))
+	c := dialLeader(t, s)
+	_, err := wire.ReadIndex(c.do(testSubmit("a")))
 	require.NoError(t, err)
 	status, _ := get(t, "http://"+s.Addr()+"/backup", "guess")
 	require.Equal(t, http.StatusUnauthorized, status)
@@ -74,8 +74,8 @@ func TestABackupBeginsANewClusterWithAllJobs(t *testing.T) {
 	_, err = Start(Options{Dir: dir, Addr: "127.0.0.1:0", Backup: strings.NewReader(backup[:len(backup)/2]), Log: slog.New(slog.DiscardHandler)})
 	require.ErrorContains(t, err, "damaged")
 	again := start(t, Options{Dir: dir, Backup: strings.NewReader(backup)})
-	c = primary(t, again)
-	_, err = wire.ReadIndex(c.do(work("a")))
+	c = dialLeader(t, again)
+	_, err = wire.ReadIndex(c.do(testSubmit("a")))
 	require.ErrorIs(t, err, wire.Exists)
 	_, err = Start(Options{Dir: again.o.Dir, Addr: "127.0.0.1:0", Log: slog.New(slog.DiscardHandler)})
 	require.ErrorContains(t, err, "another process has it open")
@@ -101,8 +101,8 @@ func TestADamagedDirectoryIsRefusedAndLeftAsItIs(t *testing.T) {
 		"cannot be read": func(dir string) error { return os.WriteFile(filepath.Join(dir, "node"), []byte("{"), 0o600) },
 	} {
 		s := start(t, Options{})
-		c := primary(t, s)
-		_, err := wire.ReadIndex(c.do(work("a")))
+		c := dialLeader(t, s)
+		_, err := wire.ReadIndex(c.do(testSubmit("a")))
 		require.NoError(t, err)
 		require.NoError(t, c.Close())
 		require.NoError(t, s.Close())
@@ -117,14 +117,14 @@ func TestANodeOfAnotherClusterGetsNothing(t *testing.T) {
 	t.Parallel()
 	addrs := testserver.FreeAddrs(t, 2)
 	one := start(t, Options{Addr: addrs[0]})
-	primary(t, one)
+	dialLeader(t, one)
 	two := start(t, Options{Addr: addrs[1]})
-	require.NoError(t, primary(t, two).Close())
+	require.NoError(t, dialLeader(t, two).Close())
 	require.NoError(t, two.Close())
 	two, err := Start(Options{Dir: two.o.Dir, Addr: addrs[1], Peers: addrs, Log: slog.New(slog.DiscardHandler)})
 	require.NoError(t, err)
 	defer two.Close()
-	require.NoError(t, primary(t, two).Close())
+	require.NoError(t, dialLeader(t, two).Close())
 	require.Len(t, two.node.Nodes(), 1)
 	conn, err := net.Dial("tcp", addrs[0])
 	require.NoError(t, err)

@@ -12,8 +12,8 @@ import (
 
 func TestOneNodeServesAPipelineInOrder(t *testing.T) {
 	t.Parallel()
-	c := primary(t, start(t, Options{}))
-	c.send(work("a"), work("a"), wire.Get{ID: "a"}, wire.Ping{}, work("b"), wire.Lease{Queue: "q", Count: 5, For: time.Minute}, wire.GetStats{})
+	c := dialLeader(t, start(t, Options{}))
+	c.send(testSubmit("a"), testSubmit("a"), wire.Get{ID: "a"}, wire.Ping{}, testSubmit("b"), wire.Lease{Queue: "q", Count: 5, For: time.Minute}, wire.GetStats{})
 	index, err := wire.ReadIndex(c.next())
 	require.NoError(t, err)
 	_, err = wire.ReadIndex(c.next())
@@ -35,7 +35,7 @@ func TestOneNodeServesAPipelineInOrder(t *testing.T) {
 func TestAWorkerThatWaitsGetsTheJobWhenItComes(t *testing.T) {
 	t.Parallel()
 	s := start(t, Options{})
-	submitter := primary(t, s)
+	submitter := dialLeader(t, s)
 	var workers []*client
 	for range 5 {
 		w := dial(t, s)
@@ -43,9 +43,9 @@ func TestAWorkerThatWaitsGetsTheJobWhenItComes(t *testing.T) {
 		workers = append(workers, w)
 	}
 	for i := range 4 {
-		submitter.send(work(fmt.Sprint(i)))
+		submitter.send(testSubmit(fmt.Sprint(i)))
 	}
-	late := work("late")
+	late := testSubmit("late")
 	late.Due = time.Now().Add(300 * time.Millisecond)
 	submitter.send(late)
 	got := map[string]bool{}

@@ -20,7 +20,7 @@ func TestStatsNameTheNodesThatAreDown(t *testing.T) {
 	}
 	await := func(unreachable ...string) (s wire.Stats) {
 		require.Eventually(t, func() bool {
-			c := primary(t, all...)
+			c := dialLeader(t, all...)
 			defer c.Close()
 			s, _ = wire.ReadStats(c.do(wire.GetStats{}))
 			return len(s.Nodes) == 3 && slices.Equal(unreachable, s.Unreachable)

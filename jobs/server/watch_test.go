@@ -13,9 +13,9 @@ import (
 func TestAWatchIsPushedOnceUnlessItIsWithdrawn(t *testing.T) {
 	t.Parallel()
 	s := start(t, Options{})
-	c, watcher := primary(t, s), dial(t, s)
+	c, watcher := dialLeader(t, s), dial(t, s)
 	for _, id := range []string{"withdrawn", "watched", "left"} {
-		c.do(work(id))
+		c.do(testSubmit(id))
 		j, err := wire.ReadJob(watcher.do(wire.Watch{ID: id}))
 		require.NoError(t, err)
 		require.Empty(t, j.Payload)
@@ -37,8 +37,8 @@ func TestAWatchIsPushedOnceUnlessItIsWithdrawn(t *testing.T) {
 func TestWatchesAreLimitedPerConnection(t *testing.T) {
 	t.Parallel()
 	s := start(t, Options{})
-	c := primary(t, s)
-	c.do(work("a"))
+	c := dialLeader(t, s)
+	c.do(testSubmit("a"))
 	s.mu.Lock()
 	for _, conn := range s.mu.conns {
 		for i := 0; conn != nil && i < wire.MaxWatches; i++ {
@@ -58,10 +58,10 @@ func TestAWaitingLeaseWakesWhenALimitAllowsIt(t *testing.T) {
 	t.Parallel()
 	for _, limits := range []wire.QueueLimits{{Running: 1}, {Rate: 4}} {
 		s := start(t, Options{})
-		c, waiting := primary(t, s), dial(t, s)
+		c, waiting := dialLeader(t, s), dial(t, s)
 		require.NoError(t, wire.ReadOK(c.do(wire.Limit{Queue: "q", QueueLimits: limits})))
-		c.do(work("a"))
-		c.do(work("b"))
+		c.do(testSubmit("a"))
+		c.do(testSubmit("b"))
 		q := wire.Lease{Queue: "q", Count: 2, For: time.Hour, Wait: wire.MaxWait}
 		first, err := wire.ReadJobs(c.do(q))
 		require.NoError(t, err)

@@ -44,9 +44,9 @@ var (
 	}
 )
 
-// party is a direct or virtual client in the comparison. It collects Pub/Sub messages separately
+// comparedClient is a direct or virtual client in the comparison. It collects Pub/Sub messages separately
 // from replies.
-type party struct {
+type comparedClient struct {
 	*client
 	messages []string
 }
@@ -57,7 +57,7 @@ var (
 )
 
 // run pipelines commands and returns their replies.
-func (p *party) run(commands []string) (replies []string) {
+func (p *comparedClient) run(commands []string) (replies []string) {
 	require.NoError(p.t, p.conn.SetDeadline(time.Now().Add(time.Minute)))
 	p.send(commands...)
 	for _, command := range commands {
@@ -70,7 +70,7 @@ func (p *party) run(commands []string) (replies []string) {
 	return replies
 }
 
-func (p *party) next() string {
+func (p *comparedClient) next() string {
 	for {
 		frame := p.reply()
 		if !message.MatchString(frame) {
@@ -118,12 +118,12 @@ func compareProgram(t *testing.T, servers [2]*testserver.Redis, seed int) {
 	d := &Dialer{FindCluster: true, ErrorReplies: true}
 	d.Options.Engine.BackoffMin = time.Millisecond
 	defer d.Close()
-	var direct, virtual [3]*party
+	var direct, virtual [3]*comparedClient
 	var history [3][]string
 	var inTx [3]bool // whether each client may be inside MULTI
 	for i := range direct {
-		direct[i] = &party{client: dialDirect(t, servers[0])}
-		virtual[i] = &party{client: dial(t, d, servers[1].Addr())}
+		direct[i] = &comparedClient{client: dialDirect(t, servers[0])}
+		virtual[i] = &comparedClient{client: dial(t, d, servers[1].Addr())}
 	}
 	var i int
 	defer func() {

@@ -48,8 +48,8 @@ func first(token string, a scripted.Action) func(scripted.Request) scripted.Acti
 	}
 }
 
-// resent reports whether a client library such as go-redis would resend a command after err.
-func resent(err error) bool {
+// libraryWouldResend reports whether a client library such as go-redis would resend a command after err.
+func libraryWouldResend(err error) bool {
 	var timeout interface{ Timeout() bool }
 	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.As(err, &timeout) || errors.As(err, new(net.Error))
 }
@@ -68,7 +68,7 @@ func TestWhatMayHaveRunAndMustNotRunTwiceEndsWithAnErrorAtWhichNoClientSendsAgai
 		_, err := c.read()
 		require.ErrorIs(t, err, fdengine.ErrMaybeExecuted)
 		require.Equal(t, fdengine.MaybeExecuted, fdengine.FateOf(err))
-		require.False(t, resent(err), err)
+		require.False(t, libraryWouldResend(err), err)
 		_, again := c.conn.Write(request("INCR c"))
 		require.Equal(t, err, again)
 		require.Equal(t, 1, s.Executions("a"))
@@ -115,7 +115,7 @@ func TestADeadlineIsATimeoutOnlyWhereACommandMayRunTwice(t *testing.T) {
 		require.NoError(t, c.conn.SetDeadline(time.Now().Add(time.Second)))
 		_, err := c.read()
 		require.ErrorIs(t, err, fdengine.ErrMaybeExecuted)
-		require.False(t, resent(err), err)
+		require.False(t, libraryWouldResend(err), err)
 		_, err = c.conn.Write(request("GET b")) // must not overtake the pending INCR
 		require.ErrorIs(t, err, fdengine.ErrMaybeExecuted)
 	})
@@ -126,7 +126,7 @@ func TestABlockingCommandWhoseConnectionIsLostMayHaveTakenSomething(t *testing.T
 		c.send("BLPOP q 0")
 		_, err := c.read()
 		require.ErrorIs(t, err, fdengine.ErrMaybeExecuted)
-		require.False(t, resent(err), err)
+		require.False(t, libraryWouldResend(err), err)
 	})
 	bubble(t, first("q", scripted.DropAfter()), &Dialer{ErrorReplies: true}, func(t *testing.T, s *scripted.Server, c *client) {
 		c.send("BLPOP q 0")
@@ -182,7 +182,7 @@ func TestAPipelineThatPartlyRanIsNotReportedAsNotSent(t *testing.T) {
 		c.do([]string{"INCR a", "BLPOP q 0"}, "$1 a")
 		_, err := c.read()
 		require.ErrorIs(t, err, fdengine.ErrMaybeExecuted)
-		require.False(t, resent(err), err)
+		require.False(t, libraryWouldResend(err), err)
 	})
 }
 
@@ -198,7 +198,7 @@ func TestReadIsNotReplayedAfterLaterWrite(t *testing.T) {
 			c.send("GET k", "SET k 0")
 			_, err := c.read()
 			require.ErrorIs(t, err, fdengine.ErrMaybeExecuted)
-			require.False(t, resent(err))
+			require.False(t, libraryWouldResend(err))
 			require.Equal(t, 1, s.Executions("k"))
 		})
 	}

@@ -172,7 +172,7 @@ func TestWaitThatLosesItsServerIsNotResent(t *testing.T) {
 	s.Kill9()
 	_, err := inProcess.read()
 	require.ErrorIs(t, err, fdengine.ErrMaybeExecuted)
-	require.False(t, resent(err), err)
+	require.False(t, libraryWouldResend(err), err)
 	require.Contains(t, remote.reply(), "-UNCERTAIN")
 	remote.requireClosed()
 }
@@ -197,8 +197,8 @@ func TestClusterWaitCoversForgottenWritesIfItAsksForMore(t *testing.T) {
 	dial(t, d, second.Addr()).do([]string{"WAIT 1 20"}, ":0")
 }
 
-// inTurn makes d dial addrs in round-robin order, like a DNS name with several addresses.
-func inTurn(d *Dialer, dial dialFunc, addrs ...string) {
+// dialRoundRobin makes d dial addrs in round-robin order, like a DNS name with several addresses.
+func dialRoundRobin(d *Dialer, dial dialFunc, addrs ...string) {
 	var dials atomic.Int64
 	d.Options.DialFunc = func(ctx context.Context, network, _ string) (net.Conn, error) {
 		return dial(ctx, network, addrs[int(dials.Add(1))%len(addrs)])
@@ -220,7 +220,7 @@ func TestWaitWorksBehindTwoAddressesOfOneServer(t *testing.T) {
 		d := new(Dialer)
 		d.Options.Username, d.Options.Password = login[0], login[1]
 		defer d.Close()
-		inTurn(d, new(net.Dialer).DialContext, fronts...)
+		dialRoundRobin(d, new(net.Dialer).DialContext, fronts...)
 		c := dial(t, d, "balancer:6379")
 		c.do([]string{"GET none", "SET k 1", "WAIT 1 0"}, "$-1", "+OK", ":1")
 		c.do([]string{"WATCH k", "MULTI", "SET k 2", "EXEC", "WAIT 1 0"}, "+OK", "+OK", "+QUEUED", "*1 +OK", ":1")
@@ -246,7 +246,7 @@ func TestWaitTellsApartServersWithEqualLocalAddresses(t *testing.T) {
 				}
 				d := &Dialer{ErrorReplies: true, Options: redis.Options{MaxAge: time.Minute}}
 				defer d.Close()
-				inTurn(d, network.Dial, "a", "b")
+				dialRoundRobin(d, network.Dial, "a", "b")
 				c := dial(t, d, "balancer:6379")
 				if c.do([]string{"SET k 1"}, "$1 k"); renew { // the WAIT then reaches the server of the write again
 					time.Sleep(90 * time.Second)

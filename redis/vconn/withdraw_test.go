@@ -57,7 +57,7 @@ func TestADeadlineWithdrawsACommandThatNeverLeft(t *testing.T) {
 						began := time.Now()
 						err := c.readWithin(3 * time.Second)
 						requireUnsent(t, err)
-						require.Equal(t, name == "set-up", resent(err), "a library retries what it would after any deadline")
+						require.Equal(t, name == "set-up", libraryWouldResend(err), "a library retries what it would after any deadline")
 						require.Equal(t, 3*time.Second, time.Since(began))
 						s.RefuseConns(false)
 						require.Equal(t, "$4 kept", other.reply())
@@ -118,7 +118,7 @@ func TestADeadlineDoesNotCallAPartlyRunPipelineUnsent(t *testing.T) {
 			c.send("INCR b")
 			err := c.readWithin(time.Second)
 			require.ErrorIs(t, err, fdengine.ErrMaybeExecuted)
-			require.False(t, resent(err), err)
+			require.False(t, libraryWouldResend(err), err)
 		})
 	}
 }
@@ -174,7 +174,7 @@ func TestMaxOutageDoesNotCallAPartlyRunPipelineUnsent(t *testing.T) {
 					}
 					require.NotErrorIs(t, err, fdengine.ErrNotSent)
 					require.ErrorIs(t, err, fdengine.ErrMaybeExecuted)
-					require.False(t, resent(err), err)
+					require.False(t, libraryWouldResend(err), err)
 				})
 			}
 		}

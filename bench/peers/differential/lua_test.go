@@ -44,12 +44,12 @@ var lua = []string{
 
 // source returns a random script, made unique to this caller because all callers share the server's
 // script cache.
-func (w *writer) source() string {
+func (w *generator) source() string {
 	return fmt.Sprintf("%s -- %d.%d", lua[w.IntN(len(lua))], w.caller, w.IntN(3))
 }
 
 // lua expands a placeholder for a script or function. It reports false for any other word.
-func (w *writer) lua(name string) (any, bool) {
+func (w *generator) lua(name string) (any, bool) {
 	switch name {
 	case "lua":
 		return w.source(), true

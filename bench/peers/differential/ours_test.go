@@ -21,8 +21,8 @@ type ours struct {
 	open    sync.WaitGroup // counts submitted commands that have not completed
 }
 
-// place is the Completion of one submitted command. It stores the outcome in o.results[at].
-type place struct {
+// resultSlot is the Completion of one submitted command. It stores the outcome in o.results[at].
+type resultSlot struct {
 	o   *ours
 	cmd *redis.Cmd
 	op  *op
@@ -30,7 +30,7 @@ type place struct {
 }
 
 // Complete records the outcome. It runs on the engine's reader goroutine.
-func (p *place) Complete(_ fdengine.Command, err error) {
+func (p *resultSlot) Complete(_ fdengine.Command, err error) {
 	p.o.results[p.at] = answer(p.cmd, p.op, err)
 	p.o.open.Done()
 }
@@ -54,9 +54,9 @@ func runOurs(t *testing.T, c *redis.Client, programs []*program) [][]string {
 
 func (o *ours) program(ctx context.Context, p *program) {
 	s := o.Stream()
-	for i := range p.pieces {
-		pc := &p.pieces[i]
-		switch pc.manner {
+	for i := range p.segments {
+		pc := &p.segments[i]
+		switch pc.mode {
 		case submit:
 			o.submit(ctx, o.Client, pc)
 		case stream:
@@ -97,9 +97,9 @@ func newCmd(o *op) *redis.Cmd {
 	return redis.Build(o.args[0].(string)).Args(o.args[1:]...)
 }
 
-func (o *ours) submit(ctx context.Context, to fdengine.Submitter, pc *piece) {
+func (o *ours) submit(ctx context.Context, to fdengine.Submitter, pc *segment) {
 	for j := range pc.ops {
-		p := &place{o, newCmd(&pc.ops[j]), &pc.ops[j], pc.first + j}
+		p := &resultSlot{o, newCmd(&pc.ops[j]), &pc.ops[j], pc.first + j}
 		o.open.Add(1)
 		if err := to.Submit(ctx, p.cmd, p); err != nil {
 			p.Complete(p.cmd, err)
@@ -107,7 +107,7 @@ func (o *ours) submit(ctx context.Context, to fdengine.Submitter, pc *piece) {
 	}
 }
 
-func (o *ours) batch(ctx context.Context, pc *piece) {
+func (o *ours) batch(ctx context.Context, pc *segment) {
 	cmds, errs := make([]*redis.Cmd, len(pc.ops)), make([]error, len(pc.ops))
 	for j := range pc.ops {
 		cmds[j] = newCmd(&pc.ops[j])
@@ -118,7 +118,7 @@ func (o *ours) batch(ctx context.Context, pc *piece) {
 	}
 }
 
-func (o *ours) all(ctx context.Context, pc *piece) {
+func (o *ours) all(ctx context.Context, pc *segment) {
 	cmds := make([]*redis.Cmd, len(pc.ops))
 	for j := range pc.ops {
 		cmds[j] = newCmd(&pc.ops[j])
@@ -130,7 +130,7 @@ func (o *ours) all(ctx context.Context, pc *piece) {
 	}
 }
 
-func (o *ours) tx(ctx context.Context, pc *piece) {
+func (o *ours) tx(ctx context.Context, pc *segment) {
 	t := redis.NewTx()
 	for j := range pc.ops {
 		t.Add(newCmd(&pc.ops[j]))
@@ -152,7 +152,7 @@ func (o *ours) tx(ctx context.Context, pc *piece) {
 // discarded returns the outcome recorded for each command of an aborted transaction.
 func discarded(why string) string { return "discarded: " + why }
 
-func (o *ours) script(ctx context.Context, pc *piece) {
+func (o *ours) script(ctx context.Context, pc *segment) {
 	for j := range pc.ops {
 		source, keys, args := evalParts(&pc.ops[j])
 		//lint:ignore SA1019 the rows read a Cmd, and RunScript shares this code
@@ -180,7 +180,7 @@ func requireHealthy(t *testing.T, c *redis.Client) {
 	require.Equal(t, s.Accepted, s.Answered, "%+v", s)
 	require.Zero(t, s.Replays+s.Refusals+s.Cuts+s.Retired+s.Panics, "%+v", s)
 	require.EqualValues(t, 1, s.Sessions, "%+v", s)
-	if *commands >= some {
+	if *commands >= minForReplyKinds {
 		require.Greater(t, float64(s.Sent)/float64(s.Writes), 2.0, "commands per write")
 	}
 	t.Logf("%d records in %d writes", s.Sent, s.Writes)

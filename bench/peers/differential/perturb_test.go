@@ -13,44 +13,44 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// wiretap is a connection that corrupts its traffic once, by replacing the first occurrence of old
+// corruptingConn is a connection that corrupts its traffic once, by replacing the first occurrence of old
 // with new. Both must have the same length, and old must not span two reads or writes.
-type wiretap struct {
+type corruptingConn struct {
 	net.Conn
-	old, new string
-	inward   bool // corrupt received bytes instead of sent bytes
-	done     *atomic.Bool
+	old, new     string
+	corruptReads bool // corrupt received bytes instead of sent bytes
+	done         *atomic.Bool
 }
 
-func (w *wiretap) change(b []byte) {
+func (w *corruptingConn) change(b []byte) {
 	if i := bytes.Index(b, []byte(w.old)); i >= 0 && w.done.CompareAndSwap(false, true) {
 		copy(b[i:], w.new)
 	}
 }
 
-func (w *wiretap) Read(b []byte) (int, error) {
+func (w *corruptingConn) Read(b []byte) (int, error) {
 	n, err := w.Conn.Read(b)
-	if w.inward {
+	if w.corruptReads {
 		w.change(b[:n])
 	}
 	return n, err
 }
 
-func (w *wiretap) Write(b []byte) (int, error) {
-	if !w.inward {
+func (w *corruptingConn) Write(b []byte) (int, error) {
+	if !w.corruptReads {
 		b = bytes.Clone(b)
 		w.change(b)
 	}
 	return w.Conn.Write(b)
 }
 
-// told returns a single program that sends cmds in mode m.
-func told(m manner, cmds ...[]any) []*program {
-	pc := piece{manner: m}
+// fixedProgram returns a single program that sends cmds in mode m.
+func fixedProgram(m sendMode, cmds ...[]any) []*program {
+	pc := segment{mode: m}
 	for _, args := range cmds {
 		pc.ops = append(pc.ops, op{args: args})
 	}
-	return []*program{{size: len(cmds), pieces: []piece{pc}}}
+	return []*program{{size: len(cmds), segments: []segment{pc}}}
 }
 
 // TestOneWrongByteIsSeen checks that the comparison detects a changed reply, reordered replies and
@@ -78,11 +78,11 @@ func TestOneWrongByteIsSeen(t *testing.T) {
 			var done atomic.Bool
 			c := dial(t, redis.Options{Addr: first.Addr(), DialFunc: func(ctx context.Context, network, addr string) (net.Conn, error) {
 				conn, err := (&net.Dialer{}).DialContext(ctx, network, addr)
-				return &wiretap{conn, tc.old, tc.new, tc.inward, &done}, err
+				return &corruptingConn{conn, tc.old, tc.new, tc.inward, &done}, err
 			}})
 			require.NoError(t, c.Ping(t.Context()))
 			done.Store(tc.old == "") // reset, in case the handshake matched old
-			p := told(batch, cmds...)
+			p := fixedProgram(batch, cmds...)
 			got, want := runOurs(t, c, p), runTheirs(t, second.Addr(), 3, p)
 			require.True(t, done.Load(), "the change found no place")
 			var wrong []int

@@ -30,37 +30,37 @@ func (o *op) String() string {
 	return strings.Join(out, " ")
 }
 
-// manner selects the library API through which a group of commands is sent.
-type manner uint8
+// sendMode selects the library API through which a group of commands is sent.
+type sendMode uint8
 
 const (
-	submit   manner = iota // Client.Submit, without waiting for replies
-	stream                 // Stream.Submit, without waiting for replies
-	batch                  // DoBatch
-	all                    // SubmitAll
-	do                     // Do, one at a time
-	tx                     // a transaction, in go-redis too
-	blocking               // commands that may block, on a dedicated connection
-	script                 // EvalScript, and Script.Run in go-redis
+	submit   sendMode = iota // Client.Submit, without waiting for replies
+	stream                   // Stream.Submit, without waiting for replies
+	batch                    // DoBatch
+	all                      // SubmitAll
+	do                       // Do, one at a time
+	tx                       // a transaction, in go-redis too
+	blocking                 // commands that may block, on a dedicated connection
+	script                   // EvalScript, and Script.Run in go-redis
 )
 
-// piece is a run of consecutive commands that are sent through the same API.
-type piece struct {
-	manner manner
-	ops    []op
-	first  int // index of the first command in its program
+// segment is a run of consecutive commands that are sent through the same API.
+type segment struct {
+	mode  sendMode
+	ops   []op
+	first int // index of the first command in its program
 }
 
 // program holds the commands of one caller. Each caller has its own keys, so its replies do not
 // depend on other callers.
 type program struct {
-	caller int
-	pieces []piece
-	size   int
+	caller   int
+	segments []segment
+	size     int
 }
 
-// writer generates a random program. The same seed and caller always produce the same program.
-type writer struct {
+// generator generates a random program. The same seed and caller always produce the same program.
+type generator struct {
 	*rand.Rand
 	caller int
 	resp   int // RESP version
@@ -68,25 +68,25 @@ type writer struct {
 	used   map[string]int
 }
 
-// write generates a program of n commands. It counts the uses of each template in used.
-func write(seed uint64, caller, version, n int, used map[string]int) *program {
-	w := &writer{Rand: rand.New(rand.NewPCG(seed, uint64(caller))), caller: caller, resp: version, used: used}
+// generateProgram generates a program of n commands. It counts the uses of each template in used.
+func generateProgram(seed uint64, caller, version, n int, used map[string]int) *program {
+	w := &generator{Rand: rand.New(rand.NewPCG(seed, uint64(caller))), caller: caller, resp: version, used: used}
 	p := &program{caller: caller}
 	for p.size < n {
-		pc := w.piece(n - p.size)
+		pc := w.nextSegment(n - p.size)
 		pc.first = p.size
 		p.size += len(pc.ops)
-		p.pieces = append(p.pieces, pc)
+		p.segments = append(p.segments, pc)
 	}
 	return p
 }
 
-func (w *writer) piece(room int) piece {
+func (w *generator) nextSegment(room int) segment {
 	switch n := w.IntN(40); {
 	case n < 3:
 		return w.each(blocking, blockingRows, 1+w.IntN(min(6, room)))
 	case n < 5:
-		return w.each(script, []row{evalRow}, 1+w.IntN(min(6, room)))
+		return w.each(script, []commandTemplate{evalRow}, 1+w.IntN(min(6, room)))
 	case n < 10:
 		return w.fill(tx, 1+w.IntN(min(10, room)))
 	case n < 13:
@@ -102,8 +102,8 @@ func (w *writer) piece(room int) piece {
 }
 
 // fill generates a segment of n commands from randomly chosen families.
-func (w *writer) fill(m manner, n int) piece {
-	pc := piece{manner: m, ops: make([]op, n)}
+func (w *generator) fill(m sendMode, n int) segment {
+	pc := segment{mode: m, ops: make([]op, n)}
 	for i := range pc.ops {
 		pc.ops[i] = w.from(families[w.IntN(len(families))])
 		if m == tx {
@@ -114,8 +114,8 @@ func (w *writer) fill(m manner, n int) piece {
 }
 
 // each generates a segment of n commands from the given templates.
-func (w *writer) each(m manner, rows []row, n int) piece {
-	pc := piece{manner: m, ops: make([]op, n)}
+func (w *generator) each(m sendMode, rows []commandTemplate, n int) segment {
+	pc := segment{mode: m, ops: make([]op, n)}
 	for i := range pc.ops {
 		pc.ops[i] = w.from(rows)
 		if m == script {
@@ -125,22 +125,22 @@ func (w *writer) each(m manner, rows []row, n int) piece {
 	return pc
 }
 
-// row is a command template. Lowercase words in text are placeholders for random arguments, and
+// commandTemplate is a command template. Lowercase words in text are placeholders for random arguments, and
 // other words are literal.
-type row struct {
-	text  string
-	shape shape
-	kept  bool // never corrupt the arguments, which could make the reply nondeterministic
-	noRaw bool // go-redis does not return this reply's raw bytes unchanged
+type commandTemplate struct {
+	text      string
+	shape     shape
+	noCorrupt bool // never corrupt the arguments, which could make the reply nondeterministic
+	noRaw     bool // go-redis does not return this reply's raw bytes unchanged
 }
 
 // from generates a command from a randomly chosen template in rows.
-func (w *writer) from(rows []row) op {
+func (w *generator) from(rows []commandTemplate) op {
 	r := rows[w.IntN(len(rows))]
 	w.used[r.text]++
 	o := op{args: w.expand(r.text), shape: r.shape}
-	if !r.kept && w.IntN(40) == 0 {
-		w.spoil(&o)
+	if !r.noCorrupt && w.IntN(40) == 0 {
+		w.corrupt(&o)
 	}
 	if name := o.args[0].(string); w.IntN(30) == 0 {
 		o.args[0] = strings.ToLower(name)
@@ -149,9 +149,9 @@ func (w *writer) from(rows []row) op {
 	return o
 }
 
-// spoil corrupts the arguments of o, so that the server should reject the command or interpret it
+// corrupt corrupts the arguments of o, so that the server should reject the command or interpret it
 // differently.
-func (w *writer) spoil(o *op) {
+func (w *generator) corrupt(o *op) {
 	junk := []any{"", "abc", int64(-1), "9999999999999999999", "1e400", "\x00\xff\r\n", "-", "0x10", " 7", 0.5}
 	switch n := len(o.args); {
 	case w.IntN(3) == 0 && n > 1:
@@ -167,7 +167,7 @@ func (w *writer) spoil(o *op) {
 
 // owns reports whether arg is one of this caller's keys. Such an argument must not be replaced with
 // junk, which would name a key shared by all callers.
-func (w *writer) owns(arg any) bool {
+func (w *generator) owns(arg any) bool {
 	s, ok := arg.(string)
 	if b, is := arg.([]byte); is {
 		s, ok = string(b[:min(len(b), 20)]), true
@@ -178,7 +178,7 @@ func (w *writer) owns(arg any) bool {
 // expand turns a command template into arguments. "[a|b c|]" picks one of the alternatives between
 // the bars. "a..." repeats a word one to six times, and "a,b..." does the same for a group of
 // words.
-func (w *writer) expand(text string) []any {
+func (w *generator) expand(text string) []any {
 	var out []any
 	for text = strings.TrimSpace(text); text != ""; text = strings.TrimSpace(text) {
 		if rest, ok := strings.CutPrefix(text, "["); ok {

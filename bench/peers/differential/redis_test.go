@@ -18,8 +18,8 @@ const callers = 4
 // Thresholds for the number of commands in a run. With at least some, the common kinds of reply
 // must occur. With at least many, every command template must be used.
 const (
-	some = 2_000
-	many = 20_000
+	minForReplyKinds   = 2_000
+	minForAllTemplates = 20_000
 )
 
 // serverArgs are small limits that make values change their encoding often.
@@ -36,7 +36,7 @@ func compareRedis(t *testing.T, version int) {
 	used := map[string]int{}
 	programs := make([]*program, callers)
 	for i := range programs {
-		programs[i] = write(*seed, i, version, (*commands+callers-1)/callers, used)
+		programs[i] = generateProgram(*seed, i, version, (*commands+callers-1)/callers, used)
 	}
 	first := testserver.StartRedis(t, testserver.RedisOptions{Args: serverArgs})
 	second := testserver.StartRedis(t, testserver.RedisOptions{Args: serverArgs})
@@ -54,7 +54,7 @@ func compareRedis(t *testing.T, version int) {
 
 // dial returns a client that is closed when the test finishes.
 func dial(t *testing.T, o redis.Options) *redis.Client {
-	o.Engine.ReadTimeout, o.Engine.WriteTimeout = patience, patience
+	o.Engine.ReadTimeout, o.Engine.WriteTimeout = ioTimeout, ioTimeout
 	c, err := redis.New(o)
 	require.NoError(t, err)
 	t.Cleanup(func() {
@@ -67,12 +67,12 @@ func dial(t *testing.T, o redis.Options) *redis.Client {
 // differences describes each command whose outcomes in got and want differ, in program order.
 func differences(programs []*program, got, want [][]string) (out []string) {
 	for i, p := range programs {
-		for _, pc := range p.pieces {
+		for _, pc := range p.segments {
 			for j := range pc.ops {
 				at := pc.first + j
 				if g, w := got[i][at], want[i][at]; g != w {
 					out = append(out, fmt.Sprintf("caller %d, command %d, manner %d: %s\n  fullduplex %s\n  go-redis   %s",
-						p.caller, at, pc.manner, pc.ops[j].String(), g, w))
+						p.caller, at, pc.mode, pc.ops[j].String(), g, w))
 				}
 			}
 		}
@@ -83,11 +83,11 @@ func differences(programs []*program, got, want [][]string) (out []string) {
 // requireVaried checks the run's coverage: every command template was used, and each kind of reply
 // occurred often enough. Short runs skip some or all checks.
 func requireVaried(t *testing.T, results [][]string, used map[string]int) {
-	if *commands < some {
+	if *commands < minForReplyKinds {
 		t.Logf("%d commands are too few to expect of each kind", *commands)
 		return
 	}
-	if *commands >= many {
+	if *commands >= minForAllTemplates {
 		for _, rows := range append(slices.Clone(families), blockingRows) {
 			for _, r := range rows {
 				require.NotZero(t, used[r.text], "%s", r.text)
@@ -116,7 +116,7 @@ func requireVaried(t *testing.T, results [][]string, used map[string]int) {
 		require.Greater(t, count[kind]*100, total*percent, "%s", kind)
 	}
 	require.Less(t, count["error"], total/2)
-	if *commands >= many {
+	if *commands >= minForAllTemplates {
 		require.NotZero(t, count["discarded"])
 	}
 }
@@ -125,7 +125,7 @@ func requireVaried(t *testing.T, results [][]string, used map[string]int) {
 func requireSameData(t *testing.T, a, b *testserver.Redis) {
 	keys := keyByKey(t, a)
 	require.Equal(t, keys, keyByKey(t, b))
-	if *commands >= some {
+	if *commands >= minForReplyKinds {
 		require.NotEmpty(t, keys)
 	}
 	require.Equal(t, a.Text("DEBUG", "DIGEST"), b.Text("DEBUG", "DIGEST"))

@@ -21,8 +21,8 @@ const (
 	dump            // a DUMP payload; compared in full for strings and lists, otherwise by type
 )
 
-// even normalizes the reply v according to o.shape.
-func (o *op) even(v any) any {
+// normalize normalizes the reply v according to o.shape.
+func (o *op) normalize(v any) any {
 	switch o.shape {
 	case bag:
 		return sorted(v)
@@ -42,10 +42,10 @@ func (o *op) even(v any) any {
 			return "some time"
 		}
 	case until:
-		if n, ok := v.(int64); ok && n > 0 && n < absolute {
+		if n, ok := v.(int64); ok && n > 0 && n < absoluteExpiry {
 			return "some time"
 		}
-		if n, ok := v.(int64); ok && n > absolute*100 && n < absolute*1000 { // in milliseconds
+		if n, ok := v.(int64); ok && n > absoluteExpiry*100 && n < absoluteExpiry*1000 { // in milliseconds
 			return "some time"
 		}
 	case idle:

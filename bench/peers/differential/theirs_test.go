@@ -20,7 +20,7 @@ type theirs struct {
 // runTheirs runs the programs one after another and returns the outcomes of each.
 func runTheirs(t *testing.T, addr string, version int, programs []*program) [][]string {
 	c := goredis.NewClient(&goredis.Options{
-		Addr: addr, Protocol: version, PoolSize: 1, MaxRetries: -1, ReadTimeout: patience, WriteTimeout: patience,
+		Addr: addr, Protocol: version, PoolSize: 1, MaxRetries: -1, ReadTimeout: ioTimeout, WriteTimeout: ioTimeout,
 		DisableIdentity:          true,
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled},
 	})
@@ -30,19 +30,19 @@ func runTheirs(t *testing.T, addr string, version int, programs []*program) [][]
 	results := make([][]string, len(programs))
 	for i, p := range programs {
 		r := &theirs{conn: conn, results: make([]string, p.size)}
-		for j := range p.pieces {
-			r.piece(t.Context(), &p.pieces[j])
+		for j := range p.segments {
+			r.runSegment(t.Context(), &p.segments[j])
 		}
 		results[i] = r.results
 	}
 	return results
 }
 
-// patience is the read and write timeout of both clients. It is long to allow for a busy machine.
-const patience = time.Minute
+// ioTimeout is the read and write timeout of both clients. It is long to allow for a busy machine.
+const ioTimeout = time.Minute
 
-func (r *theirs) piece(ctx context.Context, pc *piece) {
-	switch pc.manner {
+func (r *theirs) runSegment(ctx context.Context, pc *segment) {
+	switch pc.mode {
 	case tx:
 		r.tx(ctx, pc)
 	case script:
@@ -88,10 +88,10 @@ func theirAnswer(o *op, v any, err error) string {
 	case err != nil:
 		return "? " + err.Error()
 	}
-	return brief(render(o.even(ofTheirs(v))))
+	return brief(render(o.normalize(fromTheirs(v))))
 }
 
-func (r *theirs) tx(ctx context.Context, pc *piece) {
+func (r *theirs) tx(ctx context.Context, pc *segment) {
 	var refused error
 	note := func(err error) {
 		if err != nil && refused == nil {
@@ -114,7 +114,7 @@ func (r *theirs) tx(ctx context.Context, pc *piece) {
 		case j >= len(list):
 			*out = "? no reply in that of EXEC"
 		default:
-			*out = brief(render(pc.ops[j].even(ofTheirs(list[j]))))
+			*out = brief(render(pc.ops[j].normalize(fromTheirs(list[j]))))
 		}
 	}
 }

@@ -75,7 +75,7 @@ func currentServers(t *testing.T, f func(t *testing.T, s *testserver.Redis)) {
 }
 
 func goRedis(t *testing.T, addr string, protocol int) *goredis.Client {
-	c := goredis.NewClient(&goredis.Options{Addr: addr, Protocol: protocol, ReadTimeout: patience, WriteTimeout: patience,
+	c := goredis.NewClient(&goredis.Options{Addr: addr, Protocol: protocol, ReadTimeout: ioTimeout, WriteTimeout: ioTimeout,
 		MaintNotificationsConfig: &maintnotifications.Config{Mode: maintnotifications.ModeDisabled}})
 	t.Cleanup(func() { _ = c.Close() })
 	return c

@@ -22,45 +22,45 @@ type failure string
 // dict is a map reply as key-value pairs, in wire order if the client preserves it.
 type dict [][2]any
 
-// ofOurs converts a value from redis.Cmd to the common form in which replies are compared.
-func ofOurs(v any) any {
+// fromOurs converts a value from redis.Cmd to the common form in which replies are compared.
+func fromOurs(v any) any {
 	switch v := v.(type) {
 	case *redis.ServerError:
 		return failure(strings.TrimPrefix(v.Error(), "redis: "))
 	case []any:
 		out := make([]any, len(v))
 		for i := range v {
-			out[i] = ofOurs(v[i])
+			out[i] = fromOurs(v[i])
 		}
 		return out
 	case resp.Map:
 		out := make(dict, 0, len(v))
 		for _, e := range v {
-			k := ofOurs(e.Key)
+			k := fromOurs(e.Key)
 			// XREAD repeats a key if a stream is named twice. Keep the last one, as go-redis does.
 			out = slices.DeleteFunc(out, func(o [2]any) bool { return render(o[0]) == render(k) })
-			out = append(out, [2]any{k, ofOurs(e.Value)})
+			out = append(out, [2]any{k, fromOurs(e.Value)})
 		}
 		return out
 	}
 	return v
 }
 
-// ofTheirs converts a value from go-redis to the common form in which replies are compared.
-func ofTheirs(v any) any {
+// fromTheirs converts a value from go-redis to the common form in which replies are compared.
+func fromTheirs(v any) any {
 	switch v := v.(type) {
 	case error:
 		return failure(v.Error())
 	case []any:
 		out := make([]any, len(v))
 		for i := range v {
-			out[i] = ofTheirs(v[i])
+			out[i] = fromTheirs(v[i])
 		}
 		return out
 	case map[any]any:
 		out := make(dict, 0, len(v))
 		for k, e := range v {
-			out = append(out, [2]any{ofTheirs(k), ofTheirs(e)})
+			out = append(out, [2]any{fromTheirs(k), fromTheirs(e)})
 		}
 		return out
 	}
@@ -147,7 +147,7 @@ func answer(c *redis.Cmd, o *op, err error) string {
 	case err != nil:
 		return "! " + err.Error()
 	}
-	return brief(render(o.even(ofOurs(v))))
+	return brief(render(o.normalize(fromOurs(v))))
 }
 
 func rawAnswer(c *redis.Cmd, e *redis.ServerError) string {

@@ -7,9 +7,9 @@ import (
 	"strings"
 )
 
-// absolute is an expiry time in the far future, in Unix seconds. All relative expiries in the tests
+// absoluteExpiry is an expiry time in the far future, in Unix seconds. All relative expiries in the tests
 // fall before it.
-const absolute = 4_000_000_000
+const absoluteExpiry = 4_000_000_000
 
 // kinds lists the key placeholders, named after the type that such a key usually holds. It omits
 // "t" (short strings) and "sorted" (lists), whose keys never hold another type.
@@ -18,7 +18,7 @@ const kinds = "string hash list set zset stream bitmap hll geo"
 // keysOfAKind is the number of keys per caller and key placeholder.
 const keysOfAKind = 8
 
-func (w *writer) key(kind string) any {
+func (w *generator) key(kind string) any {
 	name := fmt.Sprintf("%d:%s:%d", w.caller, kind, w.IntN(keysOfAKind))
 	if w.IntN(2) == 0 {
 		return []byte(name)
@@ -27,7 +27,7 @@ func (w *writer) key(kind string) any {
 }
 
 // word expands a placeholder to a random argument. Any other word is returned unchanged.
-func (w *writer) word(name string) any {
+func (w *generator) word(name string) any {
 	switch name {
 	case "string", "hash", "list", "set", "zset", "stream", "bitmap", "hll", "geo":
 		if w.IntN(25) == 0 {
@@ -75,9 +75,9 @@ func (w *writer) word(name string) any {
 	case "ttlms":
 		return int64(1000 * (10_000 + 1000*w.IntN(20)))
 	case "at":
-		return int64(absolute + w.IntN(1000))
+		return int64(absoluteExpiry + w.IntN(1000))
 	case "atms":
-		return int64(absolute+w.IntN(1000)) * 1000
+		return int64(absoluteExpiry+w.IntN(1000)) * 1000
 	case "score":
 		return []any{"-inf", "+inf", int64(w.IntN(40) - 20), "(" + strconv.Itoa(w.IntN(40)-20), w.Float64() * 20}[w.IntN(5)]
 	case "lex":
@@ -108,7 +108,7 @@ func (w *writer) word(name string) any {
 	return name
 }
 
-func (w *writer) integer() any {
+func (w *generator) integer() any {
 	switch w.IntN(6) {
 	case 0:
 		return int64(w.Uint64())
@@ -120,7 +120,7 @@ func (w *writer) integer() any {
 	return int64(w.IntN(200) - 100)
 }
 
-func (w *writer) double() any {
+func (w *generator) double() any {
 	switch w.IntN(8) {
 	case 0:
 		return []any{"inf", "-inf", "+inf", "1e308", "5e-324", "3.0e3", "0", "-0", "nan"}[w.IntN(9)]
@@ -134,7 +134,7 @@ func (w *writer) double() any {
 
 // value returns a random value to store: often short, sometimes empty, numeric or binary, and
 // rarely large.
-func (w *writer) value() any {
+func (w *generator) value() any {
 	switch n := w.IntN(300); {
 	case n == 0:
 		return bytesOf(w.Rand, 1<<(14+w.IntN(5))) // 16 KiB to 256 KiB

@@ -84,7 +84,7 @@ type tally struct {
 	unreplicated, inFlight, unacked, duplicates int
 }
 
-func (e evidence) judge(confirmed []string) (t tally) {
+func (e evidence) classify(confirmed []string) (t tally) {
 	lastPops := e.crashed.popped[max(0, len(e.crashed.popped)-e.poppers):]
 	for _, id := range confirmed {
 		switch {
@@ -130,6 +130,6 @@ func TestAMissingJobIsLostUnlessTheServerExplainsIt(t *testing.T) {
 		"prefetched":             {evidence{crashed: aof(push + pop), unacked: []string{id}}, tally{unacked: 1}},
 		"stuck after the outage": {evidence{crashed: aof(push), unacked: []string{id}}, lost},
 	} {
-		require.Equal(t, c.want, c.evidence.judge([]string{id}), name)
+		require.Equal(t, c.want, c.evidence.classify([]string{id}), name)
 	}
 }

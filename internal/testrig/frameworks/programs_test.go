@@ -71,7 +71,7 @@ func (r *run) startProducer() *producer {
 // add enqueues a job and reports whether the framework confirmed it. If the producer hangs, it is
 // killed and all later calls fail.
 func (p *producer) add(queue string) bool {
-	watchdog := time.AfterFunc(2*patience, func() { _ = p.process.Kill() })
+	watchdog := time.AfterFunc(2*stallTimeout, func() { _ = p.process.Kill() })
 	defer watchdog.Stop()
 	id := fmt.Sprintf("job-%s-%d", queue, len(p.confirmed)+p.failed)
 	reply := "the producer exited or hung"

@@ -14,9 +14,9 @@ import (
 )
 
 const (
-	// patience bounds a wait without progress. It exceeds RQ's longest reconnect backoff, 60 s.
-	patience = 75 * time.Second
-	interval = 50 * time.Millisecond // between polls, and between enqueued jobs during the fault
+	// stallTimeout bounds a wait without progress. It exceeds RQ's longest reconnect backoff, 60 s.
+	stallTimeout = 75 * time.Second
+	interval     = 50 * time.Millisecond // between polls, and between enqueued jobs during the fault
 
 	busyQueue, idleQueue = "busy", "idle"
 )
@@ -61,7 +61,7 @@ func (r *run) execute() {
 	r.await(func() bool {
 		r.replaceExitedWorkers()
 		e.unacked, e.ran = r.unacked(), r.ran()
-		r.out.tally = e.judge(r.producer.confirmed)
+		r.out.tally = e.classify(r.producer.confirmed)
 		return len(r.out.lost) == 0
 	})
 	r.out.complete = true
@@ -120,10 +120,10 @@ func (r *run) replaceExitedWorkers() {
 	}
 }
 
-// poll reports whether done became true within [patience].
+// poll reports whether done became true within [stallTimeout].
 func poll(done func() bool) bool {
 	for start := time.Now(); !done(); time.Sleep(interval) {
-		if time.Since(start) > patience {
+		if time.Since(start) > stallTimeout {
 			return false
 		}
 	}
@@ -135,7 +135,7 @@ func (r *run) await(done func() bool) bool {
 	for count, progress := 0, time.Now(); !done(); time.Sleep(2 * interval) {
 		if n := len(r.ran()); n > count {
 			count, progress = n, time.Now()
-		} else if time.Since(progress) > patience {
+		} else if time.Since(progress) > stallTimeout {
 			return false
 		}
 	}

@@ -37,7 +37,7 @@ func startServers(t *testing.T, f fault, logs string) *servers {
 	s := &servers{t: t, fault: f, logs: logs}
 	if f.failover {
 		s.sentinel = testserver.StartSentinel(t, args...)
-		s.setDownAfter(patience) // Prevent spurious failovers on a busy machine.
+		s.setDownAfter(stallTimeout) // Prevent spurious failovers on a busy machine.
 		s.sentinel.AwaitHealthy()
 		s.primary, _ = s.sentinel.AwaitPrimary(nil)
 	} else {
@@ -125,5 +125,5 @@ func (s *servers) restore() {
 	s.setDownAfter(3 * time.Second)
 	s.primary, _ = s.sentinel.AwaitPrimary(s.primary)
 	s.sentinel.AwaitHealthy()
-	s.setDownAfter(patience)
+	s.setDownAfter(stallTimeout)
 }

@@ -129,7 +129,7 @@ func (c *Conn) refusedLocked() error {
 		return net.ErrClosed
 	case l.writeErr != nil:
 		return l.writeErr
-	case l.readerGone && back.endSeenLocked():
+	case l.readerClosed && back.endSeenLocked():
 		return syscall.EPIPE
 	}
 	return nil
@@ -156,7 +156,7 @@ func (c *Conn) closeLocked() bool {
 	e.closed = true
 	e.read.setLocked(c.p, time.Time{}, nil)
 	e.write.setLocked(c.p, time.Time{}, nil)
-	c.p.mu.lanes[1-c.side].readerGone = true
+	c.p.mu.lanes[1-c.side].readerClosed = true
 	c.p.mu.lanes[0].wakeLocked()
 	c.p.mu.lanes[1].wakeLocked()
 	return true
@@ -181,7 +181,7 @@ func (c *Conn) CloseWrite() error {
 func (c *Conn) Reset() error {
 	c.p.mu.Lock()
 	defer c.p.mu.Unlock()
-	c.p.dieLocked(Cut{Reset: true, Drop: true})
+	c.p.cutLocked(Cut{Reset: true, Drop: true})
 	if !c.closeLocked() {
 		return c.opError("close", net.ErrClosed)
 	}

@@ -5,12 +5,12 @@ import "time"
 // sendLocked delivers c at once if the lane has no delay, no drip and no chunks in transit.
 // Otherwise it queues c after those chunks.
 func (l *lane) sendLocked(c chunk) {
-	if f := &l.faults; f.delay == 0 && f.drip == 0 && len(l.onWay) == 0 {
+	if f := &l.faults; f.delay == 0 && f.drip == 0 && len(l.inTransit) == 0 {
 		l.arriveLocked(c)
 		return
 	}
 	c.due = time.Now().Add(l.faults.delay)
-	l.onWay = append(l.onWay, c)
+	l.inTransit = append(l.inTransit, c)
 	l.advanceLocked()
 }
 
@@ -29,8 +29,8 @@ func (l *lane) arriveLocked(c chunk) {
 // delivers one byte per interval.
 func (l *lane) advanceLocked() {
 	now := time.Now()
-	for len(l.onWay) > 0 {
-		c := &l.onWay[0]
+	for len(l.inTransit) > 0 {
+		c := &l.inTransit[0]
 		due := c.due
 		if drip := l.faults.drip; drip > 0 && !c.end {
 			if next := l.lastDrip.Add(drip); next.After(due) {
@@ -51,10 +51,10 @@ func (l *lane) advanceLocked() {
 			l.lastDrip = now
 		}
 		done := *c
-		l.onWay = l.onWay[1:]
+		l.inTransit = l.inTransit[1:]
 		l.arriveLocked(done)
 	}
-	l.onWay = nil
+	l.inTransit = nil
 	l.disarmLocked()
 }
 

@@ -50,7 +50,7 @@ func (h *Lane) CutAt(k int64, how Cut) {
 	h.with(func(l *lane) {
 		l.faults.cutAt, l.faults.cut = k, how
 		if k >= 0 && l.accepted >= k {
-			l.p.dieLocked(how)
+			l.p.cutLocked(how)
 		}
 	})
 }
@@ -60,7 +60,7 @@ func (h *Lane) CutAfter(n int64, how Cut) {
 	h.with(func(l *lane) {
 		l.faults.cutAt, l.faults.cut = l.accepted+n, how
 		if n <= 0 {
-			l.p.dieLocked(how)
+			l.p.cutLocked(how)
 		}
 	})
 }
@@ -107,19 +107,19 @@ func (h *Lane) SetBuffer(n int) {
 }
 
 // Accepted returns the total number of bytes that writes have accepted.
-func (h *Lane) Accepted() (n int64) { h.look(func(l *lane) { n = l.accepted }); return n }
+func (h *Lane) Accepted() (n int64) { h.inspect(func(l *lane) { n = l.accepted }); return n }
 
 // Taken returns the total number of bytes read.
-func (h *Lane) Taken() (n int64) { h.look(func(l *lane) { n = l.taken }); return n }
+func (h *Lane) Taken() (n int64) { h.inspect(func(l *lane) { n = l.taken }); return n }
 
 // Buffered returns the number of bytes accepted but not yet read, excluding those that SwallowAt
 // discarded.
-func (h *Lane) Buffered() (n int) { h.look(func(l *lane) { n = l.heldLocked() }); return n }
+func (h *Lane) Buffered() (n int) { h.inspect(func(l *lane) { n = l.bufferedLocked() }); return n }
 
 // Writes returns the number of non-empty Write calls that have started.
-func (h *Lane) Writes() (n int) { h.look(func(l *lane) { n = l.writes }); return n }
+func (h *Lane) Writes() (n int) { h.inspect(func(l *lane) { n = l.writes }); return n }
 
-func (h *Lane) look(f func(l *lane)) {
+func (h *Lane) inspect(f func(l *lane)) {
 	h.p.mu.Lock()
 	defer h.p.mu.Unlock()
 	f(&h.p.mu.lanes[h.i])

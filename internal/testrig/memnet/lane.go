@@ -11,23 +11,23 @@ import (
 // Write), arrived (past any delay or drip) and taken (returned by a Read). All fields are guarded
 // by p.mu.
 type lane struct {
-	p        *pair
-	buf      []byte // buf[head:] holds the bytes accepted but not yet read
-	head     int
-	arrived  int     // number of bytes in buf[head:] that have arrived
-	onWay    []chunk // bytes and EOF still in transit, oldest first
-	size     int     // buffer capacity in bytes; negative means unbuffered
-	wanted   int     // total bytes requested by blocked Read calls
-	accepted int64   // total bytes accepted by Write
-	taken    int64   // total bytes returned by Read
-	writes   int     // number of Write calls with a non-empty slice
+	p         *pair
+	buf       []byte // buf[head:] holds the bytes accepted but not yet read
+	head      int
+	arrived   int     // number of bytes in buf[head:] that have arrived
+	inTransit []chunk // bytes and EOF still in transit, oldest first
+	size      int     // buffer capacity in bytes; negative means unbuffered
+	wanted    int     // total bytes requested by blocked Read calls
+	accepted  int64   // total bytes accepted by Write
+	taken     int64   // total bytes returned by Read
+	writes    int     // number of Write calls with a non-empty slice
 
-	writing    bool  // a Write is in progress, and other Writes must wait
-	writeErr   error // error for all further writes; nil while the lane is open
-	readerGone bool  // the reading end was closed
-	ended      bool  // an EOF has been queued after the last byte
-	endArrived bool
-	endErr     error // returned by Read after the last byte: io.EOF or ECONNRESET
+	writing      bool  // a Write is in progress, and other Writes must wait
+	writeErr     error // error for all further writes; nil while the lane is open
+	readerClosed bool  // the reading end was closed
+	ended        bool  // an EOF has been queued after the last byte
+	endArrived   bool
+	endErr       error // returned by Read after the last byte: io.EOF or ECONNRESET
 
 	faults    faults
 	lastDrip  time.Time
@@ -55,7 +55,7 @@ func (l *lane) wakeLocked() {
 	l.writeable.Broadcast()
 }
 
-func (l *lane) heldLocked() int { return len(l.buf) - l.head }
+func (l *lane) bufferedLocked() int { return len(l.buf) - l.head }
 
 // roomLocked returns the number of bytes that the lane can accept now.
 func (l *lane) roomLocked() int {
@@ -63,7 +63,7 @@ func (l *lane) roomLocked() int {
 	if size < 0 {
 		size = l.wanted
 	}
-	return size - l.heldLocked()
+	return size - l.bufferedLocked()
 }
 
 // acceptLocked accepts as many bytes of p as the buffer and the fault offsets allow, and returns
@@ -94,7 +94,7 @@ func (l *lane) acceptLocked(p []byte) int {
 	}
 	l.accepted += int64(n)
 	if f.cutAt >= 0 && l.accepted >= f.cutAt {
-		l.p.dieLocked(f.cut)
+		l.p.cutLocked(f.cut)
 	}
 	return n
 }
@@ -135,7 +135,7 @@ func (l *lane) endSeenLocked() bool {
 // atEndLocked returns the final read error once all bytes have been read, or nil if more may
 // arrive.
 func (l *lane) atEndLocked() error {
-	if l.heldLocked() > 0 || !l.endSeenLocked() {
+	if l.bufferedLocked() > 0 || !l.endSeenLocked() {
 		return nil
 	}
 	return l.endErr
@@ -151,8 +151,8 @@ func (l *lane) endLocked(err error) {
 	l.sendLocked(chunk{end: true})
 }
 
-// dieLocked cuts the lane for both its reader and its writer. Stalled bytes are discarded.
-func (l *lane) dieLocked(how Cut) {
+// cutLocked cuts the lane for both its reader and its writer. Stalled bytes are discarded.
+func (l *lane) cutLocked(how Cut) {
 	var readErr, writeErr error = io.EOF, syscall.EPIPE
 	if how.Reset {
 		readErr, writeErr = syscall.ECONNRESET, syscall.ECONNRESET
@@ -169,7 +169,7 @@ func (l *lane) dieLocked(how Cut) {
 	l.faults.stallAt = -1
 	if !l.ended {
 		l.ended, l.endErr = true, readErr
-		l.onWay = append(l.onWay, chunk{end: true, due: time.Now()})
+		l.inTransit = append(l.inTransit, chunk{end: true, due: time.Now()})
 	} else if how.Reset {
 		l.endErr = readErr
 	}
@@ -179,14 +179,14 @@ func (l *lane) dieLocked(how Cut) {
 
 // discardLocked truncates the unread bytes to the first keep. A queued EOF is preserved.
 func (l *lane) discardLocked(keep int) {
-	if l.heldLocked() <= keep {
+	if l.bufferedLocked() <= keep {
 		return
 	}
 	l.buf = l.buf[:l.head+keep]
 	l.arrived = min(l.arrived, keep)
 	left := keep - l.arrived
-	kept := l.onWay[:0]
-	for _, c := range l.onWay {
+	kept := l.inTransit[:0]
+	for _, c := range l.inTransit {
 		if !c.end {
 			c.n = min(c.n, left)
 			left -= c.n
@@ -195,5 +195,5 @@ func (l *lane) discardLocked(keep int) {
 			kept = append(kept, c)
 		}
 	}
-	l.onWay = kept
+	l.inTransit = kept
 }

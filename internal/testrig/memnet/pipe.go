@@ -67,10 +67,10 @@ type end struct {
 	read, write deadline
 }
 
-// dieLocked cuts the connection, so that writes fail in both directions. Unread bytes are dropped
+// cutLocked cuts the connection, so that writes fail in both directions. Unread bytes are dropped
 // or still delivered, depending on how. Readers then get io.EOF or the reset error.
-func (p *pair) dieLocked(how Cut) {
+func (p *pair) cutLocked(how Cut) {
 	for i := range p.mu.lanes {
-		p.mu.lanes[i].dieLocked(how)
+		p.mu.lanes[i].cutLocked(how)
 	}
 }

@@ -22,8 +22,8 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // patience is the timeout for an expected event. quiet is how long a test waits to confirm that
 // nothing arrives.
 const (
-	patience = 20 * time.Second
-	quiet    = 60 * time.Millisecond
+	waitTimeout = 20 * time.Second
+	quiet       = 60 * time.Millisecond
 )
 
 // rig is a relay in front of a backend listener, whose connections the test accepts itself.
@@ -52,12 +52,12 @@ func (r *rig) connect(t *testing.T, arm func(l *Link)) (client, server net.Conn,
 	})
 	client, err := net.Dial("tcp", r.Addr())
 	require.NoError(t, err)
-	require.NoError(t, r.backend.SetDeadline(time.Now().Add(patience)))
+	require.NoError(t, r.backend.SetDeadline(time.Now().Add(waitTimeout)))
 	server, err = r.backend.Accept()
 	require.NoError(t, err)
 	for _, c := range []net.Conn{client, server} {
 		t.Cleanup(func() { _ = c.Close() })
-		require.NoError(t, c.SetDeadline(time.Now().Add(patience)))
+		require.NoError(t, c.SetDeadline(time.Now().Add(waitTimeout)))
 	}
 	return client, server, <-links
 }
@@ -76,8 +76,8 @@ func receive(t *testing.T, c net.Conn, text string) {
 	require.Equal(t, text, string(b))
 }
 
-// ends requires that text arrives, and then a FIN.
-func ends(t *testing.T, c net.Conn, text string) {
+// receiveThenEOF requires that text arrives, and then a FIN.
+func receiveThenEOF(t *testing.T, c net.Conn, text string) {
 	t.Helper()
 	b, err := io.ReadAll(c)
 	require.NoError(t, err)
@@ -89,7 +89,7 @@ func silent(t *testing.T, c net.Conn) {
 	require.NoError(t, c.SetReadDeadline(time.Now().Add(quiet)))
 	_, err := c.Read(make([]byte, 1))
 	require.ErrorIs(t, err, os.ErrDeadlineExceeded)
-	require.NoError(t, c.SetReadDeadline(time.Now().Add(patience)))
+	require.NoError(t, c.SetReadDeadline(time.Now().Add(waitTimeout)))
 }
 
 func TestBytesAndEndsPassBothWays(t *testing.T) {
@@ -98,7 +98,7 @@ func TestBytesAndEndsPassBothWays(t *testing.T) {
 	receive(t, s, "request")
 	send(t, s, "reply")
 	require.NoError(t, s.Close())
-	ends(t, c, "reply")
+	receiveThenEOF(t, c, "reply")
 	require.NoError(t, c.Close())
 	<-l.Done()
 }
@@ -113,7 +113,7 @@ func TestAFrozenDirectionKeepsBytesAndTheEndUntilItIsThawed(t *testing.T) {
 	l.Reset(Client)
 	silent(t, s)
 	l.Thaw(BothWays)
-	ends(t, s, "held")
+	receiveThenEOF(t, s, "held")
 	require.NoError(t, s.Close())
 	<-l.Done()
 }
@@ -123,8 +123,8 @@ func TestACutIsAFINToBothSidesAndAResetIsOneToo(t *testing.T) {
 	c, s, l := r.connect(t, nil)
 	l.Freeze(BothWays)
 	l.Cut()
-	ends(t, c, "")
-	ends(t, s, "")
+	receiveThenEOF(t, c, "")
+	receiveThenEOF(t, s, "")
 
 	c, s, l = r.connect(t, nil)
 	l.Freeze(BothWays)
@@ -139,7 +139,7 @@ func TestACutIsAFINToBothSidesAndAResetIsOneToo(t *testing.T) {
 func TestAHalfCloseEndsOneDirectionOnly(t *testing.T) {
 	c, s, l := newRig(t, Options{}).connect(t, nil)
 	l.HalfClose(Requests)
-	ends(t, s, "")
+	receiveThenEOF(t, s, "")
 	send(t, s, "reply")
 	receive(t, c, "reply")
 }
@@ -147,8 +147,8 @@ func TestAHalfCloseEndsOneDirectionOnly(t *testing.T) {
 func TestACutAfterNBytesHandsOnExactlyThose(t *testing.T) {
 	c, s, _ := newRig(t, Options{}).connect(t, func(l *Link) { l.Lanes(Requests)[0].CutAt(3, memnet.Cut{}) })
 	send(t, c, "12345")
-	ends(t, s, "123")
-	ends(t, c, "")
+	receiveThenEOF(t, s, "123")
+	receiveThenEOF(t, c, "")
 }
 
 func TestConnectionsAreRefusedAndGoElsewhereAsToldAndOthersLiveOn(t *testing.T) {
@@ -187,7 +187,7 @@ func TestFilterRewritesOneDirectionAndSeesItsEnd(t *testing.T) {
 		})
 		send(t, c, "request ")
 		require.NoError(t, c.(*net.TCPConn).CloseWrite())
-		ends(t, s, "REQUEST end")
+		receiveThenEOF(t, s, "REQUEST end")
 		send(t, s, "reply")
 		receive(t, c, "reply")
 	}
@@ -206,8 +206,8 @@ func TestCutDropsTheBytesOfABlockedFilter(t *testing.T) {
 		send(t, c, "held")
 		<-blocked
 		l.Cut()
-		ends(t, s, "")
-		ends(t, c, "")
+		receiveThenEOF(t, s, "")
+		receiveThenEOF(t, c, "")
 	}
 }
 
@@ -216,7 +216,7 @@ func TestDirectLinkClosesWithTheServer(t *testing.T) {
 	send(t, s, "reply")
 	require.NoError(t, s.Close())
 	<-l.Done() // the link closes although the client's socket is still open
-	ends(t, c, "reply")
+	receiveThenEOF(t, c, "reply")
 }
 
 func TestWithLatencyDelaysRepliesInOrder(t *testing.T) {
@@ -233,6 +233,6 @@ func TestWithLatencyDelaysRepliesInOrder(t *testing.T) {
 	send(t, s, "first ")
 	send(t, s, "second")
 	require.NoError(t, s.Close())
-	ends(t, c, "first second")
+	receiveThenEOF(t, c, "first second")
 	require.GreaterOrEqual(t, time.Since(start), rtt)
 }

@@ -26,7 +26,7 @@ func (c *ServerConn) handle(r Request) {
 		}
 		return
 	}
-	c.answer(r)
+	c.markAnswered(r)
 }
 
 func (c *ServerConn) handleOne(r Request) {
@@ -63,7 +63,7 @@ func (c *ServerConn) act(a Action, r Request) {
 	switch {
 	case a.Refuse != "":
 		c.emit([]byte("-" + a.Refuse + "\r\n"))
-		c.answer(r)
+		c.markAnswered(r)
 		c.finish(a, a.Close)
 		return
 	case a.DropBefore:
@@ -97,7 +97,7 @@ func (c *ServerConn) act(a Action, r Request) {
 		c.emit(a.Surplus)
 	}
 	c.emit(a.PushAfter)
-	c.answer(r)
+	c.markAnswered(r)
 	c.finish(a, a.Close)
 }
 
@@ -109,7 +109,7 @@ func (c *ServerConn) reply(a Action, r Request) []byte {
 	if !r.Handshake {
 		return AppendBulk(nil, r.Token())
 	}
-	if raw := c.client(r); raw != nil {
+	if raw := c.clientReply(r); raw != nil {
 		return raw
 	}
 	return []byte(c.s.o.Handshake[r.Verb()])
@@ -121,9 +121,9 @@ func (c *ServerConn) emit(raw []byte) {
 	}
 }
 
-// answer counts r as answered, which takes effect at the next flush. It skips handshake requests
+// markAnswered counts r as answered, which takes effect at the next flush. It skips handshake requests
 // and muted connections.
-func (c *ServerConn) answer(r Request) {
+func (c *ServerConn) markAnswered(r Request) {
 	if !r.Handshake && !c.muted {
 		c.answered++
 	}

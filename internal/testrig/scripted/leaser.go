@@ -149,7 +149,7 @@ func roundTrip(ctx context.Context, nc net.Conn) (unread []byte, err error) {
 
 // Put returns c to the idle list for the next Lease.
 func (l *Leaser) Put(c *pool.Conn) {
-	if !l.back(c, "Put") {
+	if !l.endLease(c, "Put") {
 		return
 	}
 	if l.OnPut != nil {
@@ -170,7 +170,7 @@ func (l *Leaser) Put(c *pool.Conn) {
 
 // Remove ends the lease of c, closes it and records why for Reasons.
 func (l *Leaser) Remove(c *pool.Conn, why error) {
-	if !l.back(c, "Remove") {
+	if !l.endLease(c, "Remove") {
 		return
 	}
 	l.mu.Lock()
@@ -179,8 +179,8 @@ func (l *Leaser) Remove(c *pool.Conn, why error) {
 	_ = c.Close()
 }
 
-// back ends the lease of c. If c is not leased, it records an error for Check and returns false.
-func (l *Leaser) back(c *pool.Conn, how string) bool {
+// endLease ends the lease of c. If c is not leased, it records an error for Check and returns false.
+func (l *Leaser) endLease(c *pool.Conn, how string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !l.mu.out[c] {

@@ -157,13 +157,13 @@ func (c *ServerConn) read() {
 func (c *ServerConn) mayRead(bounded bool) bool {
 	c.s.mu.Lock()
 	defer c.s.mu.Unlock()
-	for !c.st.ended && (c.s.mu.freezeReads || bounded && c.tooFarLocked()) {
+	for !c.st.ended && (c.s.mu.freezeReads || bounded && c.readAheadFullLocked()) {
 		c.changed.Wait()
 	}
 	return !c.st.ended
 }
 
-func (c *ServerConn) tooFarLocked() bool {
+func (c *ServerConn) readAheadFullLocked() bool {
 	switch bound := c.s.o.ReadAhead; {
 	case bound > 0:
 		return len(c.st.queue) >= bound
@@ -279,8 +279,8 @@ func (c *ServerConn) pause(d time.Duration) bool {
 	}
 }
 
-// client returns the reply to CLIENT ID, CLIENT INFO or CLIENT KILL ID, and nil for other requests.
-func (c *ServerConn) client(r Request) []byte {
+// clientReply returns the reply to CLIENT ID, CLIENT INFO or CLIENT KILL ID, and nil for other requests.
+func (c *ServerConn) clientReply(r Request) []byte {
 	if r.Verb() != "CLIENT" {
 		return nil
 	}

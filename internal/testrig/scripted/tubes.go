@@ -78,14 +78,14 @@ func (s *Tubes) Serve(l net.Listener) {
 			s.mu.conns++
 			s.mu.Unlock()
 			s.wg.Go(func() {
-				s.talk(c, n)
+				s.serveConn(c, n)
 				_ = c.Close()
 			})
 		}
 	})
 }
 
-func (s *Tubes) talk(c net.Conn, n int) {
+func (s *Tubes) serveConn(c net.Conn, n int) {
 	r := bufio.NewReader(c)
 	tube, watched := "default", []string{"default"}
 	for {

@@ -62,7 +62,7 @@ func (r *Redis) Replicated(replicas int) error {
 }
 
 func running(nodes []*Redis) []*Redis {
-	return slices.DeleteFunc(slices.Clone(nodes), func(n *Redis) bool { return n.cmd == nil || n.halted })
+	return slices.DeleteFunc(slices.Clone(nodes), func(n *Redis) bool { return n.cmd == nil || n.paused })
 }
 
 func addrs(nodes []*Redis) []string {

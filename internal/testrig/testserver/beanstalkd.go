@@ -21,16 +21,16 @@ const LostPerKill = 1
 func StartBeanstalkd(tb testing.TB, args ...string) *Process {
 	tb.Helper()
 	return Start(tb, Spec{
-		Binary: "beanstalkd", Package: "beanstalkd", Ready: usingDefault,
+		Binary: "beanstalkd", Package: "beanstalkd", Ready: probeBeanstalkd,
 		Args: func(p Place) []string {
 			return append([]string{"-l", "127.0.0.1", "-p", strconv.Itoa(p.Port)}, args...)
 		},
 	})
 }
 
-// usingDefault is the readiness probe for beanstalkd. It sends list-tube-used, which has no side
+// probeBeanstalkd is the readiness probe for beanstalkd. It sends list-tube-used, which has no side
 // effects.
-func usingDefault(ctx context.Context, at Ask) error {
+func probeBeanstalkd(ctx context.Context, at Ask) error {
 	c, err := (&net.Dialer{}).DialContext(ctx, "tcp", at.Addr)
 	if err != nil {
 		return err

@@ -113,7 +113,7 @@ func (c *Cluster) AwaitMaster(slot int, old *Redis) (master *Redis, took time.Du
 			if n == old || serves(n) != nil {
 				continue
 			}
-			if s := askSelf(n); s.epoch > newest && s.has(slot) {
+			if s := readNodeInfo(n); s.epoch > newest && s.has(slot) {
 				master, newest = n, s.epoch
 			}
 		}
@@ -131,7 +131,7 @@ func (c *Cluster) Replica(master *Redis) (replica *Redis) {
 	id := master.Text("CLUSTER", "MYID")
 	await(c.tb, func() error {
 		for _, n := range running(c.Nodes) {
-			if askSelf(n).master == id {
+			if readNodeInfo(n).master == id {
 				replica = n
 				return nil
 			}
@@ -150,7 +150,7 @@ func (c *Cluster) Failover(slot int) (*Redis, time.Duration) {
 	master, took := c.AwaitMaster(slot, old)
 	if !RedisVersion().AtLeast(7, 0) { // 6.2 keeps the old master's writers paused after it stepped down
 		await(c.tb, func() error {
-			if askSelf(old).has(slot) {
+			if readNodeInfo(old).has(slot) {
 				return fmt.Errorf("%s has not stepped down", old.Addr())
 			}
 			return nil
@@ -198,18 +198,18 @@ func view(n *Redis) []string {
 	return nodes
 }
 
-// self is a node's own entry in CLUSTER NODES.
-type self struct {
+// nodeInfo is a node's own entry in CLUSTER NODES.
+type nodeInfo struct {
 	master string   // id of the node's master, if it is a replica
 	epoch  int      // configuration epoch; the higher one wins a conflict over a slot
 	slots  [][2]int // first and last slot of each range
 }
 
-func (s self) has(slot int) bool {
+func (s nodeInfo) has(slot int) bool {
 	return slices.ContainsFunc(s.slots, func(r [2]int) bool { return r[0] <= slot && slot <= r[1] })
 }
 
-func askSelf(n *Redis) (s self) {
+func readNodeInfo(n *Redis) (s nodeInfo) {
 	v, _ := n.Do("CLUSTER", "NODES") // on error, the result has no slots
 	for line := range strings.Lines(text(v)) {
 		f := strings.Fields(line)

@@ -54,7 +54,7 @@ type Process struct {
 	path   string
 	place  Place
 	cmd    *process.Process // nil while the server is down
-	halted bool             // paused by Stop
+	paused bool             // paused by Stop
 }
 
 // Start runs a server on a free port and returns when it is ready. Without the binary the test is skipped, or
@@ -67,7 +67,7 @@ func Start(tb testing.TB, s Spec) *Process {
 		Missing(tb, fmt.Sprintf("%s is not installed (Debian package %s)", s.Binary, s.Package))
 	}
 	p := &Process{tb: tb, spec: s, path: path, place: Place{Dir: tb.TempDir()}}
-	tb.Cleanup(p.end)
+	tb.Cleanup(p.kill)
 	// The port is free when it is chosen, and another process may take it before the server binds it.
 	for range 5 {
 		p.place.Port = freePorts(tb, 1)
@@ -135,7 +135,7 @@ func (p *Process) run() error {
 	if err != nil {
 		return err
 	}
-	p.cmd, p.halted = started, false
+	p.cmd, p.paused = started, false
 
 	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 	defer cancel()
@@ -151,7 +151,7 @@ func (p *Process) run() error {
 			p.cmd = nil
 			return errors.New("it ended while starting")
 		case <-ctx.Done():
-			p.end()
+			p.kill()
 			return fmt.Errorf("not ready in %v: %w", startTimeout, err)
 		case <-tick.C:
 		}
@@ -162,10 +162,10 @@ func (p *Process) run() error {
 // the process is not running.
 func (p *Process) Kill9() {
 	p.tb.Helper()
-	p.end()
+	p.kill()
 }
 
-func (p *Process) end() {
+func (p *Process) kill() {
 	p.cmd.Kill()
 	p.cmd = nil
 }
@@ -174,7 +174,7 @@ func (p *Process) end() {
 // waits until it is ready.
 func (p *Process) Restart() {
 	p.tb.Helper()
-	p.end()
+	p.kill()
 	if err := p.run(); err != nil {
 		p.tb.Fatalf("restart of %s: %v\n%s", p.spec.Binary, err, p.Output())
 	}
@@ -185,14 +185,14 @@ func (p *Process) Restart() {
 func (p *Process) Stop() {
 	p.tb.Helper()
 	p.signal(p.cmd.Pause)
-	p.halted = true
+	p.paused = true
 }
 
 // Cont resumes a stopped process with SIGCONT.
 func (p *Process) Cont() {
 	p.tb.Helper()
 	p.signal(p.cmd.Resume)
-	p.halted = false
+	p.paused = false
 }
 
 func (p *Process) signal(send func() error) {

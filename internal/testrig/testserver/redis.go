@@ -71,7 +71,7 @@ func StartRedis(tb testing.TB, o RedisOptions) *Redis {
 		}
 	}
 	r.Process = Start(tb, Spec{
-		Binary: o.Binary, Package: "redis-server", Ready: r.pong,
+		Binary: o.Binary, Package: "redis-server", Ready: r.probe,
 		Args: func(p Place) []string {
 			if o.Cluster {
 				writeNodes(tb, p, versionOf(o.Binary))
@@ -105,9 +105,9 @@ func writeNodes(tb testing.TB, p Place, v Version) {
 	}
 }
 
-// pong is the readiness probe for Redis. It checks that the server answers PING and has the
+// probe is the readiness probe for Redis. It checks that the server answers PING and has the
 // expected process id, and then sends r.first if that is set.
-func (r *Redis) pong(ctx context.Context, at Ask) error {
+func (r *Redis) probe(ctx context.Context, at Ask) error {
 	w, err := r.dial(ctx, at.Addr)
 	if err != nil {
 		return err

@@ -80,7 +80,7 @@ func (c *Cluster) awaitEpoch(n *Redis) {
 			return err
 		}
 		for _, other := range running(c.Nodes) {
-			if epoch := askSelf(other).epoch; epoch > known {
+			if epoch := readNodeInfo(other).epoch; epoch > known {
 				return fmt.Errorf("%s knows epoch %d, %s has %d", n.Addr(), known, other.Addr(), epoch)
 			}
 		}
@@ -108,13 +108,13 @@ func (c *Cluster) Add(master *Redis) *Redis {
 // cluster, and kills it. If n is a replica, heir may be nil.
 func (c *Cluster) Remove(n, heir *Redis) {
 	c.tb.Helper()
-	for _, r := range askSelf(n).slots {
+	for _, r := range readNodeInfo(n).slots {
 		c.MoveSlots(r[0], r[1], n, heir)
 	}
 	id := n.Text("CLUSTER", "MYID")
 	c.Nodes = slices.DeleteFunc(c.Nodes, func(other *Redis) bool { return other == n })
 	for _, other := range running(c.Nodes) {
-		if askSelf(other).master == id {
+		if readNodeInfo(other).master == id {
 			c.replicate(other, heir)
 		}
 		other.Text("CLUSTER", "FORGET", id)

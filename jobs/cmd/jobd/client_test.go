@@ -64,13 +64,13 @@ func (c *client) do(q wire.Request) ([]byte, error) {
 // submitter submits jobs in batches until stop is closed. It resends each job until the job is
 // acknowledged.
 type submitter struct {
-	name  string
-	addrs []string
-	batch int
-	stop  <-chan struct{}
-	gaps  *gaps
-	acked []string
-	again int // resent jobs answered with EXISTS because their first reply was lost
+	name   string
+	addrs  []string
+	batch  int
+	stop   <-chan struct{}
+	gaps   *gaps
+	acked  []string
+	resent int // resent jobs answered with EXISTS because their first reply was lost
 }
 
 func (s *submitter) run() error {
@@ -126,7 +126,7 @@ func (s *submitter) submit(conn *client, ids []string, payload []byte) (left []s
 		switch {
 		case err == nil:
 		case refusal != nil && refusal.Word == wire.Exists:
-			s.again++
+			s.resent++
 		case refusal != nil && (refusal.Word.NotHere() || refusal.Word.Later() || refusal.Word == wire.Uncertain):
 			left = append(left, id)
 			continue
@@ -141,9 +141,9 @@ func (s *submitter) submit(conn *client, ids []string, payload []byte) (left []s
 
 // gaps measures the longest time without an acknowledgement.
 type gaps struct {
-	mu   sync.Mutex
-	last time.Time
-	most time.Duration
+	mu      sync.Mutex
+	last    time.Time
+	longest time.Duration
 }
 
 func (g *gaps) ack() {
@@ -151,7 +151,7 @@ func (g *gaps) ack() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if !g.last.IsZero() {
-		g.most = max(g.most, now.Sub(g.last))
+		g.longest = max(g.longest, now.Sub(g.last))
 	}
 	g.last = now
 }
@@ -160,7 +160,7 @@ func (g *gaps) ack() {
 func (g *gaps) next() time.Duration {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	most := g.most
-	g.most = 0
+	most := g.longest
+	g.longest = 0
 	return most
 }

@@ -69,14 +69,14 @@ var faults = []struct {
 // stores.
 type outcome struct {
 	acked, unique, duplicates, lost int
-	again                           int // jobs acknowledged only after a resend
+	resent                          int // jobs acknowledged only after a resend
 	kills                           int
 	took                            time.Duration
-	silence                         map[string][]time.Duration // by fault name: the longest acknowledgement gap of each injection, sorted
+	ackGaps                         map[string][]time.Duration // by fault name: the longest acknowledgement gap of each injection, sorted
 }
 
-// submitOver submits jobs continuously while it injects count faults, then reads all jobs back.
-func submitOver(c *nodes, count int) (o outcome) {
+// submitDuringFaults submits jobs continuously while it injects count faults, then reads all jobs back.
+func submitDuringFaults(c *nodes, count int) (o outcome) {
 	stop := make(chan struct{})
 	g := &gaps{}
 	var wg sync.WaitGroup
@@ -87,14 +87,14 @@ func submitOver(c *nodes, count int) (o outcome) {
 		wg.Go(func() { errs[i] = all[i].run() })
 	}
 	began := time.Now()
-	o.silence = map[string][]time.Duration{}
+	o.ackGaps = map[string][]time.Duration{}
 	for i := range count {
 		f := faults[i%len(faults)]
 		time.Sleep(*every)
 		g.next()
 		f.run(c)
 		time.Sleep(*every)
-		o.silence[f.name] = append(o.silence[f.name], g.next())
+		o.ackGaps[f.name] = append(o.ackGaps[f.name], g.next())
 		o.kills += map[string]int{"primary killed": 1, "all killed at once": 3}[f.name]
 	}
 	o.took = time.Since(began)
@@ -110,7 +110,7 @@ func submitOver(c *nodes, count int) (o outcome) {
 	c.t.Logf("the faults took %v, and reading the jobs back %v", o.took.Round(time.Second), (time.Since(began) - o.took).Round(time.Second))
 	for _, s := range all {
 		o.acked += len(s.acked)
-		o.again += s.again
+		o.resent += s.resent
 		for _, id := range s.acked {
 			if there[id] == 0 {
 				o.lost++
@@ -121,19 +121,19 @@ func submitOver(c *nodes, count int) (o outcome) {
 		o.duplicates += n - 1
 	}
 	o.unique = len(there)
-	for _, s := range o.silence {
+	for _, s := range o.ackGaps {
 		slices.Sort(s)
 	}
 	return o
 }
 
 func TestNoAcknowledgedJobIsLostOrDoubledWhateverHappensToPrimaries(t *testing.T) {
-	o := submitOver(startNodes(t, 3, *failover), *count)
-	for name, s := range o.silence {
+	o := submitDuringFaults(startNodes(t, 3, *failover), *count)
+	for name, s := range o.ackGaps {
 		t.Logf("longest time without an acknowledgement, %s: median %v, at most %v", name, s[len(s)/2], s[len(s)-1])
 	}
-	t.Logf("%d acknowledged a second, %d of all only when they were sent again", int(float64(o.acked)/o.took.Seconds()), o.again)
-	killed := o.silence["primary killed"]
+	t.Logf("%d acknowledged a second, %d of all only when they were sent again", int(float64(o.acked)/o.took.Seconds()), o.resent)
+	killed := o.ackGaps["primary killed"]
 	t.Logf("failover: kills=%d acked=%d unique=%d duplicates=%d lost=%d gap_ms_p50=%d gap_ms_max=%d", o.kills, o.acked,
 		o.unique, o.duplicates, o.lost, killed[len(killed)/2].Milliseconds(), killed[len(killed)-1].Milliseconds())
 	require.Zero(t, o.lost)
@@ -155,7 +155,7 @@ func TestWithoutTheCheckOfIdsTheSameRunFindsDuplicates(t *testing.T) {
 	name, err := jobdtest.Build(t.TempDir(), jobdtest.Overlay{file: strings.Replace(string(source), check, "if j := (*job)(nil);", 1)})
 	require.NoError(t, err)
 	for run := 1; ; run++ {
-		o := submitOver(startNodesOf(t, name, 3, *failover), 2)
+		o := submitDuringFaults(startNodesOf(t, name, 3, *failover), 2)
 		t.Logf("run %d: %d acknowledged, %d duplicates", run, o.acked, o.duplicates)
 		if o.duplicates > 0 {
 			return

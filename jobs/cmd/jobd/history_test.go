@@ -30,8 +30,8 @@ type request struct{ id, payload string }
 
 type answer struct {
 	payload  string // result of a read; empty if the job does not exist
-	made     bool   // this submit created the job
-	sent     int    // number of times the submit was sent
+	created  bool   // this submit created the job
+	sends    int    // number of times the submit was sent
 	conflict bool
 }
 
@@ -57,16 +57,16 @@ var jobModel = porcupine.Model{
 		case q.payload == "":
 			return a.payload == payload, payload
 		case payload == "": // this submit creates the job, perhaps in a send whose reply was lost
-			return a.made || !a.conflict && a.sent > 1, q.payload
+			return a.created || !a.conflict && a.sends > 1, q.payload
 		}
-		return !a.made && a.conflict == (payload != q.payload), payload
+		return !a.created && a.conflict == (payload != q.payload), payload
 	},
 	DescribeOperation: func(input, output any) string {
 		q, a := input.(request), output.(answer)
 		if q.payload == "" {
 			return fmt.Sprintf("get %s: %q", q.id, a.payload)
 		}
-		return fmt.Sprintf("submit %s %q: made=%v conflict=%v sent=%d", q.id, q.payload, a.made, a.conflict, a.sent)
+		return fmt.Sprintf("submit %s %q: made=%v conflict=%v sent=%d", q.id, q.payload, a.created, a.conflict, a.sends)
 	},
 }
 
@@ -148,11 +148,11 @@ func perform(t *testing.T, c *jobs.Client, q request) (a answer, err error) {
 		return a, err
 	}
 	s, err := c.Submit(t.Context(), wire.Job{ID: q.id, Queue: "q", Payload: []byte(q.payload)})
-	if a.sent = s.Sends; errors.Is(err, wire.Conflict) {
+	if a.sends = s.Sends; errors.Is(err, wire.Conflict) {
 		a.conflict = true
 		return a, nil
 	}
-	a.made = err == nil && !s.Known
+	a.created = err == nil && !s.Known
 	return a, err
 }
 
@@ -161,7 +161,7 @@ func TestTheModelSeesALostAndADoubledJob(t *testing.T) {
 		return porcupine.Operation{Input: q, Output: a, Call: 2 * at, Return: 2*at + 1}
 	}
 	submit, read := request{"a", "this"}, request{id: "a"}
-	made := answer{made: true, sent: 1}
+	made := answer{created: true, sends: 1}
 	require.True(t, porcupine.CheckOperations(jobModel, []porcupine.Operation{op(1, submit, made), op(2, read, answer{payload: "this"})}))
 	require.False(t, porcupine.CheckOperations(jobModel, []porcupine.Operation{op(1, submit, made), op(2, read, answer{})}))
 	require.False(t, porcupine.CheckOperations(jobModel, []porcupine.Operation{op(1, submit, made), op(2, submit, made)}))

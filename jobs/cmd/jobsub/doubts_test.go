@@ -12,9 +12,9 @@ import (
 	"github.com/fdengine/fullduplex/jobs/state"
 )
 
-// killedAfter rewrites the state file at path as if its run had been killed after sending all
+// simulateKillAfter rewrites the state file at path as if its run had been killed after sending all
 // lines, with only lines 1 to answered acknowledged.
-func killedAfter(t *testing.T, path string, answered int64) {
+func simulateKillAfter(t *testing.T, path string, answered int64) {
 	t.Helper()
 	past, err := state.Load(path)
 	require.NoError(t, err)
@@ -64,7 +64,7 @@ func TestJobsInDoubtAreLookedForWhereTheTargetShowsThem(t *testing.T) {
 			args := []string{"submit", "--quiet", "--to", tc.to, "--resume", statefile, tc.in}
 			code, _, errs := jobsub("", args...)
 			require.Zero(t, code, errs)
-			killedAfter(t, statefile, 6)
+			simulateKillAfter(t, statefile, 6)
 			if tc.forget == nil {
 				code, out, errs := jobsub("", args...)
 				require.Zero(t, code, errs)
@@ -100,7 +100,7 @@ func TestAVerifyAfterAnAcceptedResendExplainsTheCopies(t *testing.T) {
 	args := []string{"submit", "--quiet", "--to", "redis://" + s.Addr() + "?list=l", "--resume", statefile, tenLines(t)}
 	code, _, errs := jobsub("", args...)
 	require.Zero(t, code, errs)
-	killedAfter(t, statefile, 6)
+	simulateKillAfter(t, statefile, 6)
 	code, out, errs := jobsub("", append(args, "--maybe", "resend", "--verify")...)
 	require.Zero(t, code, errs)
 	require.Contains(t, out, "account: accepted=4 answered=4 not_sent=0 maybe=0 lost=0 duplicated=4 ")

@@ -17,12 +17,12 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// handedOver returns the number of jobs that handOver submits.
-func handedOver() int { return tally.Count(1500, 5000) }
+// failoverJobCount returns the number of jobs that submitWithFailover submits.
+func failoverJobCount() int { return tally.Count(1500, 5000) }
 
-// handOver submits jobs with --failover to a tube on each of the servers one and two. If fail is
+// submitWithFailover submits jobs with --failover to a tube on each of the servers one and two. If fail is
 // not nil, it is called once the first server has 1,000 jobs.
-func handOver(t *testing.T, one, two string, fail func(), args ...string) (s summary, errs string) {
+func submitWithFailover(t *testing.T, one, two string, fail func(), args ...string) (s summary, errs string) {
 	t.Helper()
 	args = append([]string{"submit", "--to", "beanstalk://" + one + "/in", "--to", "beanstalk://" + two + "/in",
 		"--failover", "--json", "--rate", "10000", "--max-outage", testserver.ShortTimeout.String(), "--format", "lines"}, args...)
@@ -37,7 +37,7 @@ func handOver(t *testing.T, one, two string, fail func(), args ...string) (s sum
 		errs = stderr.String()
 		assert.NoError(t, json.Unmarshal(out.Bytes(), &s))
 	}()
-	for i := range handedOver() {
+	for i := range failoverJobCount() {
 		if i == 1200 && fail != nil { // the rest of the input waits, so the run cannot finish first
 			w := testserver.AskTubes(t, one)
 			require.Eventually(t, func() bool { return w.Stat("stats", "total-jobs") >= 1000 }, testWait, testPoll)
@@ -48,7 +48,7 @@ func handOver(t *testing.T, one, two string, fail func(), args ...string) (s sum
 	require.NoError(t, feed.Close())
 	<-ended
 	require.Len(t, s.Targets, 2, errs)
-	require.EqualValues(t, handedOver(), s.Accepted)
+	require.EqualValues(t, failoverJobCount(), s.Accepted)
 	return s, errs
 }
 
@@ -60,12 +60,12 @@ func drain(t *testing.T, p *testserver.Process) {
 func TestWithFailoverEveryJobIsThereOnceWhenAServerDrains(t *testing.T) {
 	t.Parallel()
 	one, two := testserver.StartBeanstalkd(t), testserver.StartBeanstalkd(t)
-	s, errs := handOver(t, one.Addr(), two.Addr(), func() { drain(t, one) }, "--verify")
+	s, errs := submitWithFailover(t, one.Addr(), two.Addr(), func() { drain(t, one) }, "--verify")
 	require.Zero(t, s.Exit, errs)
-	require.Equal(t, []int64{int64(handedOver()), 0, 0, 0, 0}, []int64{s.Answered, s.Failed, s.Maybe, *s.Lost, *s.Duplicated})
+	require.Equal(t, []int64{int64(failoverJobCount()), 0, 0, 0, 0}, []int64{s.Answered, s.Failed, s.Maybe, *s.Lost, *s.Duplicated})
 
 	first, second := testserver.AskTubes(t, one.Addr()).Count("in"), testserver.AskTubes(t, two.Addr()).Count("in")
-	require.Len(t, first, handedOver()-len(second))
+	require.Len(t, first, failoverJobCount()-len(second))
 	for body, n := range second {
 		require.Equal(t, 1, n+first[body])
 	}
@@ -82,11 +82,11 @@ func TestWithFailoverAServerThatDiesCostsOnlyWhatItMayHaveTaken(t *testing.T) {
 		t.Run("retries="+retries, func(t *testing.T) {
 			t.Parallel()
 			one, two := testserver.StartBeanstalkd(t), testserver.StartBeanstalkd(t)
-			s, errs := handOver(t, one.Addr(), two.Addr(), one.Kill9, "--retries", retries)
+			s, errs := submitWithFailover(t, one.Addr(), two.Addr(), one.Kill9, "--retries", retries)
 			require.Empty(t, s.Error, errs)
 			require.Zero(t, s.Failed+s.NotSent)
 			require.Equal(t, s.Maybe, s.Targets[0].Maybe)
-			require.EqualValues(t, handedOver(), s.Answered+s.Maybe)
+			require.EqualValues(t, failoverJobCount(), s.Answered+s.Maybe)
 			require.Len(t, testserver.AskTubes(t, two.Addr()).Count("in"), int(s.Targets[1].Answered))
 		})
 	}
@@ -97,16 +97,16 @@ func TestWithFailoverAServerMayBeAwayOrDrainingFromTheStart(t *testing.T) {
 	one, two := testserver.StartBeanstalkd(t), testserver.StartBeanstalkd(t)
 	drain(t, one)
 	for _, first := range []string{one.Addr(), "127.0.0.1:1"} {
-		s, errs := handOver(t, first, two.Addr(), nil, "--verify")
+		s, errs := submitWithFailover(t, first, two.Addr(), nil, "--verify")
 		require.Zero(t, s.Exit, errs)
-		require.EqualValues(t, handedOver(), s.Targets[1].Answered)
+		require.EqualValues(t, failoverJobCount(), s.Targets[1].Answered)
 		require.Zero(t, *s.Lost)
 	}
 	drain(t, two)
-	s, errs := handOver(t, one.Addr(), two.Addr(), nil)
+	s, errs := submitWithFailover(t, one.Addr(), two.Addr(), nil)
 	require.Equal(t, exitFailed, s.Exit)
-	require.EqualValues(t, handedOver(), s.Failed)
-	require.Contains(t, errs, fmt.Sprint(handedOver(), " refused: beanstalkd: DRAINING"))
+	require.EqualValues(t, failoverJobCount(), s.Failed)
+	require.Contains(t, errs, fmt.Sprint(failoverJobCount(), " refused: beanstalkd: DRAINING"))
 }
 
 func TestFailoverIsForTubesThatAreAlike(t *testing.T) {

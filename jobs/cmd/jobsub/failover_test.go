@@ -14,17 +14,17 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// overFailover submits 8,000 jobs to a stream at 4,000 per second, and calls fail when primary has
+// submitDuringFailover submits 8,000 jobs to a stream at 4,000 per second, and calls fail when primary has
 // 2,000 of them. flags apply to this run only. The returned args can be used for another run; the
 // last two are --resume and the state file.
-func overFailover(t *testing.T, to, stream string, ids bool, primary *testserver.Redis, fail func(), flags ...string) (s summary, args []string) {
+func submitDuringFailover(t *testing.T, to, stream string, ids bool, primary *testserver.Redis, fail func(), flags ...string) (s summary, args []string) {
 	t.Helper()
 	format := map[bool]string{true: "ndjson", false: "lines"}[ids]
 	args = []string{"submit", "--to", to, "--json", "--verify", "--format", format, bigFile(t, 8000, ids), "--resume", filepath.Join(t.TempDir(), "state")}
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		s = submitted(t, append(append(args, "--rate", "4000"), flags...)...)
+		s = submitAndVerify(t, append(append(args, "--rate", "4000"), flags...)...)
 	}()
 	awaitLength(t, primary, stream, 2000)
 	fail()
@@ -35,9 +35,9 @@ func overFailover(t *testing.T, to, stream string, ids bool, primary *testserver
 	return s, args
 }
 
-// submitted runs jobsub and returns its JSON summary. It checks that the run reports no error and
+// submitAndVerify runs jobsub and returns its JSON summary. It checks that the run reports no error and
 // that verification finds no duplicate or unexpected job.
-func submitted(t *testing.T, args ...string) (s summary) {
+func submitAndVerify(t *testing.T, args ...string) (s summary) {
 	_, out, errs := jobsub("", args...)
 	t.Log(errs)
 	assert.NoError(t, json.Unmarshal([]byte(out), &s))
@@ -77,11 +77,11 @@ func TestAPlannedFailoverOrAMovedSlotOfAClusterCostsNoJob(t *testing.T) {
 	}{{true, failover}, {false, failover}, {true, func(slot int) { nodes.MoveSlots(slot, slot, nodes.Master(slot), nodes.Master(0)) }}} {
 		stream, slot := inShard(shard)
 		to := "redis://" + nodes.Nodes[2].Addr() + "?stream=" + stream
-		s, args := overFailover(t, to, stream, tc.ids, nodes.Master(slot), func() { tc.fail(slot) })
+		s, args := submitDuringFailover(t, to, stream, tc.ids, nodes.Master(slot), func() { tc.fail(slot) })
 		require.EqualValues(t, 8000, s.Answered)
 		require.Zero(t, *s.Lost)
 		require.Equal(t, 8000, nodes.Master(slot).Int("XLEN", stream))
-		s = submitted(t, args...)
+		s = submitAndVerify(t, args...)
 		require.Equal(t, []int64{8000, 0, 0}, []int64{s.Earlier, s.Accepted, *s.Lost})
 	}
 }
@@ -91,7 +91,7 @@ func TestWhatAKilledMasterHadNotReplicatedIsToldAndCanBeSubmittedAgain(t *testin
 	stream, slot := inShard(0)
 	master := nodes.Master(slot)
 	const window = 500 // jobs in flight at the kill are replayed, so only earlier jobs are lost
-	s, args := overFailover(t, "redis://"+master.Addr()+"?stream="+stream, stream, true, master, func() {
+	s, args := submitDuringFailover(t, "redis://"+master.Addr()+"?stream="+stream, stream, true, master, func() {
 		nodes.Replica(master).Text("CONFIG", "SET", "masterauth", "wrong") // keeps the replica from reconnecting
 		master.Text("CLIENT", "KILL", "TYPE", "replica")
 		awaitLength(t, master, stream, master.Int("XLEN", stream)+100+window)
@@ -103,15 +103,15 @@ func TestWhatAKilledMasterHadNotReplicatedIsToldAndCanBeSubmittedAgain(t *testin
 	require.EqualValues(t, 8000-lost, nodes.Master(slot).Int("XLEN", stream))
 
 	args[2] += "&addr=" + nodes.Nodes[1].Addr() // the URL's first address is the killed master
-	s = submitted(t, args...)
+	s = submitAndVerify(t, args...)
 	require.Equal(t, []int64{8000, lost}, []int64{s.Earlier, *s.Lost})
-	s = submitted(t, args[:len(args)-2]...)
+	s = submitAndVerify(t, args[:len(args)-2]...)
 	require.Equal(t, []int64{8000, 8000 - lost, 0}, []int64{s.Once, s.Known, *s.Lost})
 	require.Equal(t, 8000, nodes.Master(slot).Int("XLEN", stream))
 
 	stream, slot = inShard(1) // repeat with jobs that have no IDs
 	master = nodes.Master(slot)
-	s, _ = overFailover(t, "redis://"+master.Addr()+"?stream="+stream, stream, false, master, master.Kill9)
+	s, _ = submitDuringFailover(t, "redis://"+master.Addr()+"?stream="+stream, stream, false, master, master.Kill9)
 	require.EqualValues(t, s.Answered-*s.Lost+s.Verify.Landed, nodes.Master(slot).Int("XLEN", stream))
 }
 
@@ -121,7 +121,7 @@ func TestSentinelsLeadJobsToTheNewPrimary(t *testing.T) {
 	for _, addr := range watched.Addrs()[1:] {
 		to += "&addr=" + addr
 	}
-	s, _ := overFailover(t, to, "in", true, watched.Nodes[0], watched.Nodes[0].Kill9)
+	s, _ := submitDuringFailover(t, to, "in", true, watched.Nodes[0], watched.Nodes[0].Kill9)
 	require.EqualValues(t, 8000, s.Once)
 	primary, _ := watched.AwaitPrimary(nil)
 	require.EqualValues(t, 8000-*s.Lost, primary.Int("XLEN", "in"))

@@ -79,12 +79,12 @@ func TestAllFaultsAreToldAtOnceByTheNamesOfTheirOptions(t *testing.T) {
 	}
 }
 
-// full is a writer that always fails, like /dev/full.
-type full struct{}
+// fullWriter is a writer that always fails, like /dev/full.
+type fullWriter struct{}
 
 var errFull = errors.New("no space left on device")
 
-func (full) Write([]byte) (int, error) { return 0, errFull }
+func (fullWriter) Write([]byte) (int, error) { return 0, errFull }
 
 func TestAnAccountThatCannotBeWrittenIsAFailure(t *testing.T) {
 	t.Parallel()
@@ -94,7 +94,7 @@ func TestAnAccountThatCannotBeWrittenIsAFailure(t *testing.T) {
 		{"submit", "--help"},
 	} {
 		var e bytes.Buffer
-		code := run(args, std{strings.NewReader("a\n"), full{}, &e})
+		code := run(args, std{strings.NewReader("a\n"), fullWriter{}, &e})
 		require.Equal(t, exitFailed, code, args)
 		require.Contains(t, e.String(), errFull.Error(), args)
 	}

@@ -269,7 +269,7 @@ func TestIdempotentResumesAfterAnInterruptInOrder(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	args := []string{"submit", "--quiet", "--to", "redis://" + s.Addr() + "?list=l", "--resume", filepath.Join(t.TempDir(), "state"), file(t, mixedJobs(0, jobs))}
 	b := start(t, append(args, "--idempotent", "--rate", "200")...)
-	until(t, b, os.Interrupt, func() int { return s.Int("LLEN", "l") }, 75)
+	signalAndWait(t, b, os.Interrupt, func() int { return s.Int("LLEN", "l") }, 75)
 	require.Equal(t, exitInterrupted, b.ProcessState.ExitCode())
 	require.Contains(t, b.out.String(), " not_sent=0 maybe=0 ")
 

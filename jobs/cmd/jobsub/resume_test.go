@@ -42,9 +42,9 @@ func bigFile(t *testing.T, n int, ids bool) string {
 	return file(t, b.String())
 }
 
-// until waits for the process b to exit. It sends sig once size, the number of jobs on the server,
+// signalAndWait waits for the process b to exit. It sends sig once size, the number of jobs on the server,
 // has grown and reached at.
-func until(t *testing.T, b *built, sig os.Signal, size func() int, at int) {
+func signalAndWait(t *testing.T, b *jobsubProcess, sig os.Signal, size func() int, at int) {
 	t.Helper()
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
@@ -83,7 +83,7 @@ func interrupted(t *testing.T, statefile string, ids bool, jobs int, size func()
 		before, err := state.Load(statefile)
 		require.NoError(t, err)
 		b := start(t, args...)
-		until(t, b, signals[k%2], size, at)
+		signalAndWait(t, b, signals[k%2], size, at)
 		p, err := state.Load(statefile)
 		require.NoError(t, err)
 		whole := p.Acked.Watermark() == int64(jobs)

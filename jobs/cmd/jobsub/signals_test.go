@@ -24,8 +24,8 @@ const (
 	testPoll = 5 * time.Millisecond
 )
 
-// built is a running jobsub process.
-type built struct {
+// jobsubProcess is a running jobsub process.
+type jobsubProcess struct {
 	*exec.Cmd
 	in   *os.File
 	out  bytes.Buffer
@@ -49,7 +49,7 @@ var binary = sync.OnceValues(func() (string, error) {
 var binaryDir string // removed by TestMain
 
 // start starts jobsub as a process, which is killed when the test ends.
-func start(t *testing.T, args ...string) *built {
+func start(t *testing.T, args ...string) *jobsubProcess {
 	t.Helper()
 	if runtime.GOOS == "windows" {
 		t.Skip("a process cannot be interrupted there")
@@ -58,7 +58,7 @@ func start(t *testing.T, args ...string) *built {
 	require.NoError(t, err)
 	in, pipe, err := os.Pipe()
 	require.NoError(t, err)
-	b := &built{Cmd: exec.Command(name, args...), in: pipe}
+	b := &jobsubProcess{Cmd: exec.Command(name, args...), in: pipe}
 	b.Stdin, b.Stdout = in, &b.out
 	errs, err := b.StderrPipe()
 	require.NoError(t, err)
@@ -76,7 +76,7 @@ func start(t *testing.T, args ...string) *built {
 }
 
 // await reads standard error through the first line that contains text, and returns what it read.
-func (b *built) await(t *testing.T, text string) string {
+func (b *jobsubProcess) await(t *testing.T, text string) string {
 	t.Helper()
 	var all strings.Builder
 	for {
@@ -90,7 +90,7 @@ func (b *built) await(t *testing.T, text string) string {
 }
 
 // end waits for the process and returns its exit code and the rest of standard error.
-func (b *built) end(t *testing.T) (int, string) {
+func (b *jobsubProcess) end(t *testing.T) (int, string) {
 	t.Helper()
 	var rest bytes.Buffer
 	_, err := rest.ReadFrom(b.errs)

@@ -9,9 +9,9 @@ import (
 	"github.com/fdengine/fullduplex/jobs/internal/jobdtest"
 )
 
-// patient holds flags that set a long failover timeout. A node with them stays a follower until
+// longFailoverFlags holds flags that set a long failover timeout. A node with them stays a follower until
 // [jobdtest.Node.Campaign] is called, even on a slow machine.
-var patient = []string{"--failover", "1m"}
+var longFailoverFlags = []string{"--failover", "1m"}
 
 // cutElection returns a fault that cuts a candidate's power after the given number of syncs in its
 // election. The candidate last voted for a node that has since missed acknowledged jobs. After the
@@ -29,7 +29,7 @@ func cutElection(syncs int) kind {
 		if err := r.electWithout(ctx, stale, leader); err != nil {
 			return err
 		}
-		if err := r.electWithout(ctx, leader, voter, patient...); err != nil {
+		if err := r.electWithout(ctx, leader, voter, longFailoverFlags...); err != nil {
 			return err
 		}
 		stale.Process().Kill()
@@ -39,14 +39,14 @@ func cutElection(syncs int) kind {
 		leader.Process().Kill()
 
 		jobdtest.Sleep(ctx, jobdtest.Failover/5) // let appends finish, so that their syncs are not counted
-		if err := order(voter, faultdisk.Order{Effect: faultdisk.PowerCut, Suffix: ".log", Skip: syncs}); err != nil {
+		if err := armDiskFault(voter, faultdisk.Order{Effect: faultdisk.PowerCut, Suffix: ".log", Skip: syncs}); err != nil {
 			return err
 		}
 		_ = voter.Campaign(ctx) // the power cut may come before the reply
 		if err := r.awaitPowerCut(ctx, f, voter, 2*jobdtest.Failover); err != nil {
 			return err
 		}
-		return errors.Join(r.askFirst(ctx, stale, voter), r.start(ctx, stale, leader))
+		return errors.Join(r.campaignFirst(ctx, stale, voter), r.start(ctx, stale, leader))
 	}}
 }
 
@@ -70,12 +70,12 @@ func (r *run) electWithout(ctx context.Context, winner, absent *jobdtest.Node, f
 	return absent.AwaitReady(ctx)
 }
 
-// askFirst starts both nodes and makes candidate request a vote, while it stalls the voter's
+// campaignFirst starts both nodes and makes candidate request a vote, while it stalls the voter's
 // outgoing connections so that the voter cannot campaign first. It then kills the candidate.
-func (r *run) askFirst(ctx context.Context, candidate, voter *jobdtest.Node) error {
+func (r *run) campaignFirst(ctx context.Context, candidate, voter *jobdtest.Node) error {
 	defer r.cluster.Network.Hold(func(flow jobdtest.Flow) bool { return flow.Peer && flow.Dialer() == voter })()
 	defer func() { candidate.Process().Kill() }()
-	if err := errors.Join(r.start(ctx, voter), candidate.Start(ctx, r.roster.members(), patient...)); err != nil {
+	if err := errors.Join(r.start(ctx, voter), candidate.Start(ctx, r.roster.members(), longFailoverFlags...)); err != nil {
 		return err
 	}
 	if err := candidate.Campaign(ctx); err != nil {

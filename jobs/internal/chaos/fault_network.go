@@ -48,9 +48,9 @@ func peersOf(n *jobdtest.Node) jobdtest.Filter {
 	return func(flow jobdtest.Flow) bool { return flow.Peer && (flow.Target == n || flow.Dialer() == n) }
 }
 
-// thinLinks throttles a node's peer links to between 0.4 and 8 Mbit/s. The load needs about 6
+// throttleLinks throttles a node's peer links to between 0.4 and 8 Mbit/s. The load needs about 6
 // Mbit/s.
-func (r *run) thinLinks(ctx context.Context, f fault) error {
+func (r *run) throttleLinks(ctx context.Context, f fault) error {
 	n, rate := r.targets(ctx, f)[0], 50_000+f.rand.IntN(950_000)
 	r.log.Printf("%s: %s bytes/s=%d", f.name, n, rate)
 	defer r.cluster.Network.Throttle(peersOf(n), rate)()

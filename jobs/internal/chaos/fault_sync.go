@@ -21,7 +21,7 @@ var chaosDisk = faultdisk.New
 
 var diskPatch = patch{"internal/store/store.go", "s.o.FS = vfs.Default", "s.o.FS = chaosDisk(o.Dir)"}
 
-func order(n *jobdtest.Node, o faultdisk.Order) error {
+func armDiskFault(n *jobdtest.Node, o faultdisk.Order) error {
 	text, err := json.Marshal(o)
 	if err != nil {
 		return err
@@ -29,9 +29,9 @@ func order(n *jobdtest.Node, o faultdisk.Order) error {
 	return jobdtest.ReplaceFile(faultdisk.ControlFile(n.Dir), text)
 }
 
-// withdraw removes n's disk fault control file. It reports whether the node had already removed it,
+// disarmDiskFault removes n's disk fault control file. It reports whether the node had already removed it,
 // which means that the fault was triggered.
-func withdraw(n *jobdtest.Node) (executed bool) {
+func disarmDiskFault(n *jobdtest.Node) (executed bool) {
 	return errors.Is(os.Remove(faultdisk.ControlFile(n.Dir)), os.ErrNotExist)
 }
 
@@ -40,15 +40,15 @@ func withdraw(n *jobdtest.Node) (executed bool) {
 func awaitEffect(ctx context.Context, n *jobdtest.Node, timeout time.Duration) (executed bool) {
 	for end := time.Now().Add(timeout); n.Process().Running() && time.Now().Before(end) && jobdtest.Sleep(ctx, 10*time.Millisecond); {
 	}
-	return withdraw(n)
+	return disarmDiskFault(n)
 }
 
 // stallSyncs makes a node's syncs hang. It lasts twice as long as other faults, so that a stalled
 // leader sometimes has to step down.
 func (r *run) stallSyncs(ctx context.Context, f fault) error {
 	return r.withNode(ctx, f, anyNode, func(n *jobdtest.Node) error {
-		defer withdraw(n)
-		err := order(n, faultdisk.Order{Effect: faultdisk.Stall})
+		defer disarmDiskFault(n)
+		err := armDiskFault(n, faultdisk.Order{Effect: faultdisk.Stall})
 		jobdtest.Sleep(ctx, 2*f.duration)
 		return err
 	})
@@ -57,7 +57,7 @@ func (r *run) stallSyncs(ctx context.Context, f fault) error {
 // failSync fails one sync. The node must exit, having acknowledged nothing that the sync lost.
 func (r *run) failSync(ctx context.Context, f fault) error {
 	return r.withNode(ctx, f, anyNode, func(n *jobdtest.Node) error {
-		if err := order(n, faultdisk.Order{Effect: faultdisk.Fail, Skip: f.rand.IntN(8)}); err != nil {
+		if err := armDiskFault(n, faultdisk.Order{Effect: faultdisk.Fail, Skip: f.rand.IntN(8)}); err != nil {
 			return err
 		}
 		if !awaitEffect(ctx, n, 4*r.gap) {
@@ -74,7 +74,7 @@ func (r *run) failSync(ctx context.Context, f fault) error {
 func (r *run) cutPower(ctx context.Context, f fault) error {
 	return r.withNode(ctx, f, anyNode, func(n *jobdtest.Node) error {
 		o := faultdisk.Order{Effect: faultdisk.PowerCut, Skip: f.rand.IntN(8), Seed: f.rand.Uint64N(3)}
-		if err := order(n, o); err != nil {
+		if err := armDiskFault(n, o); err != nil {
 			return err
 		}
 		if err := r.awaitPowerCut(ctx, f, n, 4*r.gap); err != nil {

@@ -75,12 +75,12 @@ func (r *run) slowAllDisks(ctx context.Context, f fault) error {
 	r.log.Printf("%s: %v", f.name, members)
 	orderAll := func(o faultdisk.Order) (err error) {
 		for _, n := range members {
-			err = errors.Join(err, order(n, o))
+			err = errors.Join(err, armDiskFault(n, o))
 		}
 		return err
 	}
 	for _, n := range members {
-		defer withdraw(n)
+		defer disarmDiskFault(n)
 	}
 	if err := orderAll(faultdisk.Order{Effect: faultdisk.Stall}); err != nil {
 		return err
@@ -95,7 +95,7 @@ func (r *run) slowAllDisks(ctx context.Context, f fault) error {
 }
 
 func hangSyncs(_ *run, n *jobdtest.Node) (func(), error) {
-	return func() { withdraw(n) }, order(n, faultdisk.Order{Effect: faultdisk.Stall})
+	return func() { disarmDiskFault(n) }, armDiskFault(n, faultdisk.Order{Effect: faultdisk.Stall})
 }
 
 func holdLargePackets(r *run, n *jobdtest.Node) (func(), error) {

@@ -70,7 +70,7 @@ func (r *run) execute(ctx context.Context) error {
 	r.load = startLoad(ctx, r.cluster, r.ledger)
 	r.controls = startControls(ctx, r.load)
 	defer r.controls.cancel()
-	err = r.playAll(ctx, schedule(r.options, first != current))
+	err = r.runRounds(ctx, schedule(r.options, first != current))
 	return errors.Join(err, r.load.stop(), r.controls.stopLoad(), r.finish(ctx))
 }
 
@@ -109,14 +109,14 @@ func (r *run) bootstrap(ctx context.Context, binary string) error {
 	return err
 }
 
-// playAll runs the rounds in order and stops at the first failure.
-func (r *run) playAll(ctx context.Context, rounds []round) error {
+// runRounds runs the rounds in order and stops at the first failure.
+func (r *run) runRounds(ctx context.Context, rounds []round) error {
 	began := time.Now()
 	if err := r.load.forceSnapshot(ctx, r.cluster.Nodes[0]); err != nil {
 		return err
 	}
 	for i, faults := range rounds {
-		if err := r.play(ctx, faults); err != nil {
+		if err := r.runRound(ctx, faults); err != nil {
 			return err
 		}
 		if err := r.requireService(ctx); err != nil {
@@ -140,9 +140,9 @@ func (r *run) playAll(ctx context.Context, rounds []round) error {
 	return nil
 }
 
-// play injects the faults of a round and waits until all are repaired. The first error cancels the
+// runRound injects the faults of a round and waits until all are repaired. The first error cancels the
 // round.
-func (r *run) play(ctx context.Context, faults round) error {
+func (r *run) runRound(ctx context.Context, faults round) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var wg sync.WaitGroup

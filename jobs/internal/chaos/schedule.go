@@ -36,7 +36,7 @@ var (
 		{"stall syncs", (*run).stallSyncs},
 		{"fail a sync", (*run).failSync},
 		{"power cut", (*run).cutPower},
-		{"thin links", (*run).thinLinks},
+		{"thin links", (*run).throttleLinks},
 		{"lose large packets", (*run).loseLargePackets},
 		{"renew certificates", (*run).renewCertificates},
 		{"change membership", (*run).changeMembership},

@@ -53,8 +53,8 @@ func entryAt(index uint64) *raft.Log {
 	return command(index, submit(index, int(index*2749%9000)), wire.Cancel{ID: fmt.Sprint(index / 3 * 2)})
 }
 
-// witness returns the expected state after the entries up to index, computed in memory.
-func witness(t *testing.T, index uint64) *queue.State {
+// expectedState returns the expected state after the entries up to index, computed in memory.
+func expectedState(t *testing.T, index uint64) *queue.State {
 	state := queue.New()
 	for i := uint64(2); i <= index; i++ {
 		_, err := state.Apply(nil, entryAt(i).Data)
@@ -90,7 +90,7 @@ func replay(t *testing.T, s *Store) *replica {
 	return r
 }
 
-func found(t *testing.T, s *Store) *replica {
+func createReplica(t *testing.T, s *Store) *replica {
 	require.NoError(t, s.Create(identity, &Seed{Addr: "a:1", Index: 1, Term: 1, State: queue.NewStored(s)}))
 	return replay(t, s)
 }
@@ -135,7 +135,7 @@ func (r *replica) checkpoint() error {
 
 func (r *replica) receive(index, term uint64) error {
 	to := r.sink(index, term)
-	_ = witness(r.t, index).Snapshot().Write(to) // Close returns any write error
+	_ = expectedState(r.t, index).Snapshot().Write(to) // Close returns any write error
 	err := to.Close()
 	if err == nil {
 		*r = *replay(r.t, r.Store)
@@ -147,13 +147,13 @@ func (r *replica) requireHistory(atLeast uint64) {
 	r.t.Helper()
 	require.Equal(r.t, identity, r.Identity())
 	require.GreaterOrEqual(r.t, r.index, atLeast)
-	require.Equal(r.t, digest(r.t, witness(r.t, r.index)), digest(r.t, r.state))
+	require.Equal(r.t, digest(r.t, expectedState(r.t, r.index)), digest(r.t, r.state))
 }
 
 // filled returns a replica at index 13 with three kinds of payloads: imported from a snapshot, kept
 // after their entries were deleted from the log, and still in the write-ahead log.
 func filled(t *testing.T) *replica {
-	r := found(t, open(t, t.TempDir()))
+	r := createReplica(t, open(t, t.TempDir()))
 	require.NoError(t, r.receive(4, 2))
 	r.advance(8)
 	require.NoError(t, r.checkpoint())

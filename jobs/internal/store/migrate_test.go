@@ -26,7 +26,7 @@ func legacyDir(t *testing.T, format int) string {
 	require.NoError(t, err)
 	to, err := snapshots.Create(1, 6, 2, raft.Configuration{}, 1, nil)
 	require.NoError(t, err)
-	require.NoError(t, errors.Join(witness(t, 6).Snapshot().Write(to), to.Close()))
+	require.NoError(t, errors.Join(expectedState(t, 6).Snapshot().Write(to), to.Close()))
 	meta, err := os.ReadFile(filepath.Join(dir, snapshotDir, to.ID(), "meta.json"))
 	require.NoError(t, err)
 

@@ -61,7 +61,7 @@ func TestAPowerCutLosesNoAcknowledgedJob(t *testing.T) {
 		var acked atomic.Uint64
 		var outages []outage
 		disk := powerCuts(vfs.NewCrashableMem(), seed, 4, &acked, &outages)
-		r := found(t, openOn(t, disk, "/"))
+		r := createReplica(t, openOn(t, disk, "/"))
 		require.NoError(t, r.work(&acked))
 		require.NoError(t, r.Close())
 		r = replay(t, openOn(t, disk, "/"))
@@ -71,7 +71,7 @@ func TestAPowerCutLosesNoAcknowledgedJob(t *testing.T) {
 		require.NotEmpty(t, outages)
 		for _, o := range outages {
 			if s := openOn(t, o.disk, "/"); s.Empty() {
-				r = found(t, s)
+				r = createReplica(t, s)
 				require.Zero(t, o.acked)
 			} else {
 				r = replay(t, s)
@@ -88,7 +88,7 @@ func TestAPowerCutLosesNoAcknowledgedJob(t *testing.T) {
 func TestAPowerCutDuringAManifestSwitch(t *testing.T) {
 	t.Parallel()
 	disk := vfs.NewCrashableMem()
-	r := found(t, openOn(t, disk, "/"))
+	r := createReplica(t, openOn(t, disk, "/"))
 	r.advance(5)
 	require.NoError(t, r.Close())
 
@@ -118,7 +118,7 @@ func TestTheFirstFailedWriteIsTheLast(t *testing.T) {
 		var acked atomic.Uint64
 		var countdown atomic.Int64
 		disk := vfs.NewCrashableMem()
-		r := found(t, openOn(t, errorfs.Wrap(disk, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		r := createReplica(t, openOn(t, errorfs.Wrap(disk, errorfs.InjectorFunc(func(op errorfs.Op) error {
 			if op.Kind.ReadOrWrite() == errorfs.OpIsWrite && op.Kind != errorfs.OpRemove && countdown.Add(-1) == 0 {
 				return syscall.EIO
 			}

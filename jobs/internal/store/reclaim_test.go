@@ -14,7 +14,7 @@ import (
 
 // Regression test: a slow backup suspended all space reclamation, so a busy node filled its disk.
 func TestABackupRetainsOnlyTheEntriesBeforeIt(t *testing.T) {
-	r := found(t, openOn(t, vfs.NewMem(), "/"))
+	r := createReplica(t, openOn(t, vfs.NewMem(), "/"))
 	stored := func(index uint64) bool { return r.Fill(&raft.Log{Index: index, Term: 2}) == nil }
 	r.advance(5)
 	backup := r.state.Snapshot()
@@ -27,7 +27,7 @@ func TestABackupRetainsOnlyTheEntriesBeforeIt(t *testing.T) {
 
 	sum := xxhash.New()
 	require.NoError(t, backup.Write(sum))
-	require.Equal(t, digest(t, witness(t, 5)), sum.Sum64())
+	require.Equal(t, digest(t, expectedState(t, 5)), sum.Sum64())
 	backup.Release()
 	require.NoError(t, r.Reclaim())
 	require.False(t, stored(5))

@@ -23,7 +23,7 @@ func openEager(t *testing.T, disk vfs.FS) *Store {
 
 // sparse returns a replica that has stored 1.5 MB of payloads and then canceled nine jobs in ten.
 func sparse(t *testing.T, disk vfs.FS) *replica {
-	r := found(t, openEager(t, disk))
+	r := createReplica(t, openEager(t, disk))
 	for first := uint64(0); first < 1500; first += 500 {
 		var requests []wire.Request
 		for id := first; id < first+500; id++ {
@@ -101,7 +101,7 @@ func TestATransferSupersedesARepack(t *testing.T) {
 }
 
 func TestDenseChunksAreNotRepacked(t *testing.T) {
-	r := found(t, openOn(t, vfs.NewMem(), "/"))
+	r := createReplica(t, openOn(t, vfs.NewMem(), "/"))
 	var requests []wire.Request
 	for id := range uint64(50_000) {
 		requests = append(requests, submit(id, 10))
@@ -117,7 +117,7 @@ func TestDenseChunksAreNotRepacked(t *testing.T) {
 // canceled and a checkpoint has begun.
 func TestReclaimWaitsForEarlierReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := found(t, openOn(t, vfs.NewMem(), "/"))
+		r := createReplica(t, openOn(t, vfs.NewMem(), "/"))
 		require.NoError(t, r.commit(command(2, submit(2, 100))))
 		release, finish := r.Hold(), r.state.BeginGet("2")
 		require.NoError(t, r.commit(command(3, wire.Cancel{ID: "2"})))
@@ -136,7 +136,7 @@ func TestReclaimWaitsForEarlierReads(t *testing.T) {
 // order from that of the page.
 func TestListReadsOutputsInStoredOrder(t *testing.T) {
 	const count = 1000
-	r := found(t, openOn(t, vfs.NewMem(), "/"))
+	r := createReplica(t, openOn(t, vfs.NewMem(), "/"))
 	var requests []wire.Request
 	for id := range count {
 		requests = append(requests, wire.Submit{Job: wire.Job{ID: fmt.Sprint(id), Queue: fmt.Sprint(id % 4)}})

@@ -13,7 +13,7 @@ func TestLoadReturnsTheSameBytesInAnyOrderOfReads(t *testing.T) {
 	t.Parallel()
 	disk, rnd := vfs.NewMem(), rand.New(rand.NewPCG(1, 1))
 	logs := []*raft.Log{command(2, submit(2, 100_000)), command(3, submit(3, 100)), command(4, submit(4, 50_000))}
-	r := found(t, openOn(t, disk, "/"))
+	r := createReplica(t, openOn(t, disk, "/"))
 	require.NoError(t, r.StoreLogs(logs))
 	require.NoError(t, r.Close())
 

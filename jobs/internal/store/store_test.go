@@ -72,7 +72,7 @@ func damageEachFile(t *testing.T, dir string) {
 func TestRandomAppendsAndTruncationsAlwaysReopen(t *testing.T) {
 	t.Parallel()
 	disk, rnd := vfs.NewMem(), rand.New(rand.NewPCG(3, 4))
-	r := found(t, openOn(t, disk, "/"))
+	r := createReplica(t, openOn(t, disk, "/"))
 	for range 8 * *effort {
 		index := r.index
 		var lost []*raft.Log
@@ -112,13 +112,13 @@ func TestDamageWhileOpenFailsEveryLaterWrite(t *testing.T) {
 func TestAnInterruptedCreationIsEmpty(t *testing.T) {
 	s := open(t, t.TempDir())
 	var backup bytes.Buffer
-	require.NoError(t, witness(t, 9).Snapshot().WriteBackup(&backup))
+	require.NoError(t, expectedState(t, 9).Snapshot().WriteBackup(&backup))
 	_, err := s.Stage(&backup)
 	require.NoError(t, err)
 	require.True(t, s.Empty())
 	require.NoError(t, s.Close())
 	require.Empty(t, files(t, s.o.Dir))
-	found(t, open(t, s.o.Dir)).requireHistory(1)
+	createReplica(t, open(t, s.o.Dir)).requireHistory(1)
 }
 
 func TestASnapshotThatTheManifestDoesNotNameIsRemoved(t *testing.T) {
@@ -161,7 +161,7 @@ func TestASnapshotOfAReplacedStateStaysReadableButIsNotSaved(t *testing.T) {
 func TestSpaceComesBackAroundTheJobsThatRemain(t *testing.T) {
 	t.Parallel()
 	const jobs, size = 200, 256 << 10
-	r := found(t, open(t, t.TempDir()))
+	r := createReplica(t, open(t, t.TempDir()))
 	var cancels []wire.Request
 	for id := range uint64(jobs) {
 		require.NoError(t, r.commit(command(r.index+1, submit(id, size), submit(jobs+id, 100))))

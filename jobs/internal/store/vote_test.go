@@ -9,7 +9,7 @@ import (
 
 func TestAVoteIsStoredWholeOrNotAtAll(t *testing.T) {
 	disk := vfs.NewCrashableMem()
-	s := found(t, openOn(t, disk, "/"))
+	s := createReplica(t, openOn(t, disk, "/"))
 	requireStored := func(term uint64, candidate string) {
 		t.Helper()
 		after := openOn(t, disk.CrashClone(vfs.CrashCloneCfg{}), "/")

@@ -18,9 +18,9 @@ type link struct {
 	roundTrip, service time.Duration
 	unprepared         bool
 
-	server          chan struct{}
-	prepared, jobs  atomic.Int64
-	sending, widest atomic.Int64
+	server               chan struct{}
+	prepared, jobs       atomic.Int64
+	sending, peakSending atomic.Int64
 }
 
 func (l *link) Prepare(context.Context, int) bool {
@@ -32,8 +32,8 @@ func (l *link) Prepare(context.Context, int) bool {
 func (l *link) Send(_ context.Context, _ int, b *Batch) Result {
 	content, _ := b.Seal()
 	began := time.Now()
-	if n := l.sending.Add(1); n > l.widest.Load() {
-		l.widest.Store(n)
+	if n := l.sending.Add(1); n > l.peakSending.Load() {
+		l.peakSending.Store(n)
 	}
 	defer l.sending.Add(-1)
 	l.server <- struct{}{}
@@ -48,7 +48,7 @@ func (l *link) Send(_ context.Context, _ int, b *Batch) Result {
 // batches in flight.
 func (l *link) run(t *testing.T, callers int, length time.Duration) int {
 	var all sync.WaitGroup
-	l.widest.Store(0)
+	l.peakSending.Store(0)
 	for range callers {
 		all.Go(func() {
 			for began := time.Now(); time.Since(began) < length; {
@@ -63,7 +63,7 @@ func (l *link) run(t *testing.T, callers int, length time.Duration) int {
 		})
 	}
 	all.Wait()
-	return int(l.widest.Load())
+	return int(l.peakSending.Load())
 }
 
 func withLink(t *testing.T, l *link, most int, test func(*testing.T)) {

@@ -13,7 +13,7 @@ import (
 )
 
 func TestAnAnswerThatWasGivenUpIsNotRead(t *testing.T) {
-	withServer(t, normal, func(t *testing.T, c Config) {
+	withServer(t, redis7Reply, func(t *testing.T, c Config) {
 		ctx, cancel := context.WithCancel(t.Context())
 		returned, ended := make(chan struct{}), make(chan struct{})
 		got, err := Ask(ctx, c, "server", func(to *int) []Step {
@@ -40,7 +40,7 @@ func TestAnAnswerThatWasGivenUpIsNotRead(t *testing.T) {
 // Checks that apply only to the server that holds a role, such as CheckMember, are skipped for a
 // query to a fixed address.
 func TestAtDropsChecksOfTheRole(t *testing.T) {
-	withServer(t, normal, func(t *testing.T, c Config) {
+	withServer(t, redis7Reply, func(t *testing.T, c Config) {
 		c.Handshake.CheckMember = func(_ *Conn, id string) error {
 			require.Equal(t, "OK", id)
 			return pool.ErrForeign

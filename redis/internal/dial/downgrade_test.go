@@ -22,7 +22,7 @@ func TestBareHandshakeIsUsedAndUndone(t *testing.T) {
 		if limited.Load() && strings.HasPrefix(cmd, "HELLO") {
 			return ""
 		}
-		return normal(cmd)
+		return redis7Reply(cmd)
 	}, func(t *testing.T, c Config) {
 		peer := c.Handshake.Peer
 		c.AllowBare(func() string { return "server" })
@@ -60,7 +60,7 @@ func TestRefusedStepIsOmittedForAWhile(t *testing.T) {
 			asked.Add(1)
 			return "-NOPERM no\r\n"
 		}
-		return normal(cmd)
+		return redis7Reply(cmd)
 	}, func(t *testing.T, c Config) {
 		for _, want := range []int32{1, 1, 2} {
 			require.NoError(t, connect(t.Context(), c))

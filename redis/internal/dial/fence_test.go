@@ -43,7 +43,7 @@ func TestFenceKillsOnlyIdentifiableSession(t *testing.T) {
 				if strings.HasPrefix(cmd, "CLIENT KILL") {
 					killed.Store(true)
 				}
-				return normal(cmd)
+				return redis7Reply(cmd)
 			}, func(t *testing.T, c Config) {
 				p, err := pool.New(c.PoolOptions())
 				require.NoError(t, err)

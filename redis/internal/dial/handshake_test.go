@@ -16,8 +16,8 @@ import (
 
 const hello3 = "%1\r\n$5\r\nproto\r\n:3\r\n"
 
-// normal returns the reply of a Redis 7 server to a handshake command.
-func normal(cmd string) string {
+// redis7Reply returns the reply of a Redis 7 server to a handshake command.
+func redis7Reply(cmd string) string {
 	switch {
 	case strings.HasPrefix(cmd, "HELLO"):
 		return hello3
@@ -33,9 +33,9 @@ func normal(cmd string) string {
 	return ok
 }
 
-// shake runs a handshake against script. It returns the connection, the requests that the server
+// runHandshake runs a handshake against script. It returns the connection, the requests that the server
 // received, and the handshake's error.
-func shake(t *testing.T, h Handshake, d pool.Dial, script func(cmd string) string) (*pool.Conn, []string, error) {
+func runHandshake(t *testing.T, h Handshake, d pool.Dial, script func(cmd string) string) (*pool.Conn, []string, error) {
 	t.Helper()
 	client, server := memnet.Pipe(memnet.Options{})
 	d.Conn = pool.NewConn(client, client, time.Time{})
@@ -74,7 +74,7 @@ func TestASessionIsSetUpInOneRoundTripAndInThisOrder(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			conn, log, err := shake(t, tc.h, tc.d, normal)
+			conn, log, err := runHandshake(t, tc.h, tc.d, redis7Reply)
 			require.NoError(t, err)
 			require.Equal(t, tc.want, log)
 			require.Equal(t, &Session{ID: 77, Addr: "10.0.0.1:555", Server: "server x"}, conn.Session)
@@ -86,7 +86,7 @@ func TestASessionIsSetUpInOneRoundTripAndInThisOrder(t *testing.T) {
 func TestAServerWithoutHelloIsSetUpTheOldWay(t *testing.T) {
 	for _, refusal := range []string{"-ERR unknown command `HELLO`, with args beginning with: `3`, \r\n", "-NOPROTO unsupported protocol version\r\n"} {
 		authed := false
-		conn, log, err := shake(t, Handshake{DB: 2, Name: "me"}, pool.Dial{Username: "u", Password: "p"}, func(cmd string) string {
+		conn, log, err := runHandshake(t, Handshake{DB: 2, Name: "me"}, pool.Dial{Username: "u", Password: "p"}, func(cmd string) string {
 			switch {
 			case strings.HasPrefix(cmd, "HELLO"):
 				return refusal
@@ -97,7 +97,7 @@ func TestAServerWithoutHelloIsSetUpTheOldWay(t *testing.T) {
 			case cmd == "CLIENT INFO":
 				return "-ERR Unknown subcommand or wrong number of arguments for 'INFO'.\r\n"
 			}
-			return normal(cmd)
+			return redis7Reply(cmd)
 		})
 		require.NoError(t, err)
 		require.Equal(t, []string{"AUTH u p", "CLIENT SETNAME me", "SELECT 2", "CLIENT ID", "CLIENT INFO", "MULTI", "EXEC", "PING"}, log[len(log)-8:])
@@ -137,11 +137,11 @@ func TestARefusedStepFailsTheDialAndSomeRefusalsForGood(t *testing.T) {
 	} {
 		t.Run(tc.at+" "+tc.reply, func(t *testing.T) {
 			d := pool.Dial{Username: "", Password: "secret", Fence: []any{&Session{ID: 9, Addr: "h:1"}}}
-			conn, _, err := shake(t, Handshake{Protocol: tc.protocol, DB: 3}, d, func(cmd string) string {
+			conn, _, err := runHandshake(t, Handshake{Protocol: tc.protocol, DB: 3}, d, func(cmd string) string {
 				if strings.HasPrefix(cmd, tc.at) {
 					return tc.reply + "\r\n"
 				}
-				return normal(cmd)
+				return redis7Reply(cmd)
 			})
 			require.Error(t, err)
 			require.Equal(t, tc.permanent, pool.IsPermanent(err), "%v", err)
@@ -166,11 +166,11 @@ func TestMissingRightsAndUnknownCommandsThatAreNotNeededAreTolerated(t *testing.
 		{"CLIENT KILL", "-NOPERM this user has no permissions to run the 'client|kill' command"},
 		{"PING", "-NOPERM this user has no permissions to run the 'ping' command"},
 	} {
-		conn, log, err := shake(t, Handshake{Protocol: 2, Name: "n"}, pool.Dial{Fence: []any{&Session{ID: 9, Addr: "h:1"}}}, func(cmd string) string {
+		conn, log, err := runHandshake(t, Handshake{Protocol: 2, Name: "n"}, pool.Dial{Fence: []any{&Session{ID: 9, Addr: "h:1"}}}, func(cmd string) string {
 			if strings.HasPrefix(cmd, tc.at) {
 				return tc.reply + "\r\n"
 			}
-			return normal(cmd)
+			return redis7Reply(cmd)
 		})
 		require.NoError(t, err, tc.reply)
 		require.Equal(t, "PING", log[len(log)-1])
@@ -194,14 +194,14 @@ func TestAFullServerIsAFailedDialWithItsOwnWords(t *testing.T) {
 
 func TestWhatFollowsTheLastReplyIsLeftForTheHolder(t *testing.T) {
 	push := ">2\r\n+a\r\n+b\r\n"
-	conn, _, err := shake(t, Handshake{}, pool.Dial{}, func(cmd string) string {
+	conn, _, err := runHandshake(t, Handshake{}, pool.Dial{}, func(cmd string) string {
 		switch {
 		case cmd == "PING":
 			return "+PONG\r\n" + push + ">1\r\n+cut"
 		case strings.HasPrefix(cmd, "HELLO"):
 			return push + hello3 + push // pushes are not replies
 		}
-		return normal(cmd)
+		return redis7Reply(cmd)
 	})
 	require.NoError(t, err)
 	require.Equal(t, push+">1\r\n+cut", string(conn.Unread))
@@ -212,11 +212,11 @@ func TestWhatFollowsTheLastReplyIsLeftForTheHolder(t *testing.T) {
 // command fails.
 func TestAReplyBehindTheLastOneOfAHandshakeFailsTheDial(t *testing.T) {
 	for _, surplus := range []string{"+OK\r\n", "-ERR x\r\n", "+st", "$536870912\r\n", "\r\n", ">1\r\n+a\r\n:1\r\n", ">1\r\n+a\r\n:"} {
-		conn, _, err := shake(t, Handshake{}, pool.Dial{}, func(cmd string) string {
+		conn, _, err := runHandshake(t, Handshake{}, pool.Dial{}, func(cmd string) string {
 			if cmd == "PING" {
 				return "+PONG\r\n" + surplus
 			}
-			return normal(cmd)
+			return redis7Reply(cmd)
 		})
 		require.Error(t, err, "%q", surplus)
 		require.False(t, pool.IsPermanent(err))
@@ -226,23 +226,23 @@ func TestAReplyBehindTheLastOneOfAHandshakeFailsTheDial(t *testing.T) {
 
 func TestAHandshakeThatIsCutOrTooLargeFails(t *testing.T) {
 	for _, at := range []string{"HELLO", "CLIENT ID", "CLIENT INFO", "MULTI", "EXEC", "PING"} {
-		_, _, err := shake(t, Handshake{}, pool.Dial{}, func(cmd string) string {
+		_, _, err := runHandshake(t, Handshake{}, pool.Dial{}, func(cmd string) string {
 			if strings.HasPrefix(cmd, at) {
 				return ""
 			}
-			return normal(cmd)
+			return redis7Reply(cmd)
 		})
 		require.Error(t, err, at)
 		require.False(t, pool.IsPermanent(err))
 	}
-	_, _, err := shake(t, Handshake{}, pool.Dial{}, func(string) string { return "$100000000\r\n" })
+	_, _, err := runHandshake(t, Handshake{}, pool.Dial{}, func(string) string { return "$100000000\r\n" })
 	require.ErrorContains(t, err, "limit")
 }
 
 func TestAPasswordThatTheServerQuotesIsNotInTheError(t *testing.T) {
 	const secret = "hunter2-very-secret"
 	for _, protocol := range []int{2, 3} {
-		_, _, err := shake(t, Handshake{Protocol: protocol}, pool.Dial{Password: secret}, func(cmd string) string {
+		_, _, err := runHandshake(t, Handshake{Protocol: protocol}, pool.Dial{Password: secret}, func(cmd string) string {
 			return "-ERR cannot do `" + cmd + "`\r\n"
 		})
 		require.ErrorContains(t, err, "***")
@@ -255,14 +255,14 @@ func TestNoAuthInReplyToHelloFallsBackToAuthFirst(t *testing.T) {
 	const noAuth = "-NOAUTH Authentication required.\r\n"
 	for _, afterAuth := range []string{hello3, "-ERR unknown command 'HELLO'\r\n", noAuth} {
 		authed := false
-		_, log, err := shake(t, Handshake{DB: 2, Tracking: afterAuth == hello3}, pool.Dial{Username: "u", Password: "p"}, func(cmd string) string {
+		_, log, err := runHandshake(t, Handshake{DB: 2, Tracking: afterAuth == hello3}, pool.Dial{Username: "u", Password: "p"}, func(cmd string) string {
 			switch authed = authed || cmd == "AUTH u p"; {
 			case !authed:
 				return noAuth
 			case strings.HasPrefix(cmd, "HELLO"):
 				return afterAuth
 			}
-			return normal(cmd)
+			return redis7Reply(cmd)
 		})
 		require.NoError(t, err, afterAuth)
 		require.Regexp(t, "AUTH u p,HELLO 3,.*SELECT 2", strings.Join(log, ","))
@@ -270,7 +270,7 @@ func TestNoAuthInReplyToHelloFallsBackToAuthFirst(t *testing.T) {
 }
 
 func TestAPasswordThatIsPartOfAnErrorCodeDoesNotHideTheCode(t *testing.T) {
-	_, _, err := shake(t, Handshake{}, pool.Dial{Password: "PASS"}, func(string) string { return "-WRONGPASS no\r\n" })
+	_, _, err := runHandshake(t, Handshake{}, pool.Dial{Password: "PASS"}, func(string) string { return "-WRONGPASS no\r\n" })
 	require.Equal(t, "WRONGPASS", testTypes{}.ReplyOf(err).Code)
 	require.True(t, pool.IsPermanent(err))
 }

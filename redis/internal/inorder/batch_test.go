@@ -131,10 +131,10 @@ func (s *shards) Refused(err error) bool {
 }
 func (s *shards) Fail(i int, _ error) { s.cmds[i].Reply = "" }
 
-// inTurn returns a fault function that applies the space-separated faults to successive commands.
+// faultSequence returns a fault function that applies the space-separated faults to successive commands.
 // "-" runs the command, "cut" runs it and closes the connection, and any other word is an error
 // code with which to refuse it.
-func inTurn(faults string) func(*scripted.ServerConn) scripted.Action {
+func faultSequence(faults string) func(*scripted.ServerConn) scripted.Action {
 	left := strings.Fields(faults)
 	return func(*scripted.ServerConn) scripted.Action {
 		fault := "-"
@@ -180,7 +180,7 @@ func TestRefusedCommandsRunInOrderOrFail(t *testing.T) {
 		"a replay before a lost write":     {"DEL j; SET k 0; INCR k", "BUSY cut", "SET SET DEL", "..?"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withShards(t, fdengine.Options{}, inTurn(tc.faults), func(t *testing.T, s *shards) {
+			withShards(t, fdengine.Options{}, faultSequence(tc.faults), func(t *testing.T, s *shards) {
 				var outcomes string
 				for i, err := range s.do(t, tc.pipeline) {
 					switch overtaken := errors.Is(err, ErrOvertaken); {
@@ -261,7 +261,7 @@ func TestSmallWindowKeepsRecoveryLinear(t *testing.T) {
 // If a resend has more commands than the window and one is refused, the rest must not be sent on
 // the next connection ahead of it.
 func TestRefusedResendStopsWithItsConnection(t *testing.T) {
-	withShards(t, fdengine.Options{Window: 1}, inTurn("BUSY - READONLY"), func(t *testing.T, s *shards) {
+	withShards(t, fdengine.Options{Window: 1}, faultSequence("BUSY - READONLY"), func(t *testing.T, s *shards) {
 		require.NoError(t, errors.Join(s.do(t, "INCR k; INCR k; INCR k; INCR k")...))
 		require.Equal(t, []int{0, 1, 2, 3}, s.ran)
 	})
@@ -297,7 +297,7 @@ func TestPipelineWaitsOutOneOutage(t *testing.T) {
 }
 
 func TestRejectedResendReportsEarlierSends(t *testing.T) {
-	withShards(t, fdengine.Options{}, inTurn("BUSY"), func(t *testing.T, s *shards) {
+	withShards(t, fdengine.Options{}, faultSequence("BUSY"), func(t *testing.T, s *shards) {
 		time.AfterFunc(time.Nanosecond, func() { _, _ = s.engines[0].Close(), s.engines[1].Close() }) // during the backoff
 		e, ok := errors.AsType[*fdengine.CallError](s.do(t, "INCR k")[0])
 		require.True(t, ok)
@@ -307,7 +307,7 @@ func TestRejectedResendReportsEarlierSends(t *testing.T) {
 }
 
 func TestOvertakenCommandWaitsForNoBackoff(t *testing.T) {
-	withShards(t, fdengine.Options{}, inTurn("BUSY"), func(t *testing.T, s *shards) {
+	withShards(t, fdengine.Options{}, faultSequence("BUSY"), func(t *testing.T, s *shards) {
 		began := time.Now()
 		require.ErrorIs(t, s.do(t, "DEL k; INCR k")[0], ErrOvertaken)
 		require.Zero(t, time.Since(began))
@@ -315,7 +315,7 @@ func TestOvertakenCommandWaitsForNoBackoff(t *testing.T) {
 }
 
 func TestPipelineFollowsAShardThatLeft(t *testing.T) {
-	withShards(t, fdengine.Options{}, inTurn(""), func(t *testing.T, s *shards) {
+	withShards(t, fdengine.Options{}, faultSequence(""), func(t *testing.T, s *shards) {
 		require.NoError(t, s.engines[0].Close())
 		require.NoError(t, errors.Join(s.do(t, "INCR k; DECR k")...))
 		require.Equal(t, []int{0, 1}, s.ran)
@@ -343,7 +343,7 @@ func TestRandomFaultsKeepOrderAndFates(t *testing.T) {
 		pipeline := strings.Join(lines, ";")
 		about := fmt.Sprintf("seed %d: %s under%s", seed, pipeline, faults)
 		o := fdengine.Options{Window: []int{0, 1, 3}[random.IntN(3)], Queue: []int{0, 1}[random.IntN(2)]}
-		withShards(t, o, inTurn(faults), func(t *testing.T, s *shards) {
+		withShards(t, o, faultSequence(faults), func(t *testing.T, s *shards) {
 			errs := s.do(t, pipeline)
 			for i, err := range errs {
 				e, args := s.Describe(i)

@@ -9,18 +9,18 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// distant is a view that delays each check and claim by the round-trip time trip.
-type distant struct {
+// delayedView is a view that delays each check and claim by the round-trip time trip.
+type delayedView struct {
 	*view
 	trip time.Duration
 }
 
-func (d distant) Pending(ctx context.Context, r Range) ([]Pending, error) {
+func (d delayedView) Pending(ctx context.Context, r Range) ([]Pending, error) {
 	defer time.Sleep(d.trip)
 	return d.view.Pending(ctx, r)
 }
 
-func (d distant) Claim(ctx context.Context, c Claim) ([]Entry, error) {
+func (d delayedView) Claim(ctx context.Context, c Claim) ([]Entry, error) {
 	defer time.Sleep(d.trip)
 	return d.view.Claim(ctx, c)
 }
@@ -37,7 +37,7 @@ func TestFastWorkersPayLittleForTheirTTR(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			const jobs = 2000
 			w := (&model{length: jobs}).join(t, "a", c.batch)
-			w.c.group = distant{w.view, c.trip}
+			w.c.group = delayedView{w.view, c.trip}
 			began := time.Now()
 			for range jobs {
 				r := w.reserve()

@@ -27,11 +27,11 @@ type caller struct {
 	stream *fdengine.Stream // nil if the order of the commands does not matter
 	mu     struct {
 		sync.Mutex
-		told   []outcome
-		epoch  int  // incremented each time the broken Stream is reset
-		broken bool // a command has failed in this epoch
-		last   time.Time
-		gap    time.Duration // longest interval between two successful replies
+		outcomes []outcome
+		epoch    int  // incremented each time the broken Stream is reset
+		broken   bool // a command has failed in this epoch
+		last     time.Time
+		gap      time.Duration // longest interval between two successful replies
 	}
 }
 
@@ -74,7 +74,7 @@ func (w *write) Complete(_ fdengine.Command, err error) {
 	w.load.count(fate, err)
 	c, now := w.by, time.Now()
 	c.mu.Lock()
-	o := &c.mu.told[w.n]
+	o := &c.mu.outcomes[w.n]
 	*o = outcome{settled: o.settled + 1, epoch: o.epoch, sends: w.sends, id: id, fate: fate}
 	if c.mu.broken = c.mu.broken || err != nil; err == nil {
 		c.mu.gap = max(c.mu.gap, now.Sub(c.mu.last))
@@ -139,10 +139,10 @@ func (w *witness) add(key, id, n string) (e entry) {
 func (c *caller) judge(ran map[entry]bool, has []entry, safe time.Time) (lost int, wrongs []error) {
 	wrong := func(n int, format string, args ...any) {
 		if len(wrongs) < 5 {
-			wrongs = append(wrongs, fmt.Errorf("%s#%d %+v: %s", c.key, n, c.mu.told[n], fmt.Sprintf(format, args...)))
+			wrongs = append(wrongs, fmt.Errorf("%s#%d %+v: %s", c.key, n, c.mu.outcomes[n], fmt.Sprintf(format, args...)))
 		}
 	}
-	runs := make([]int, len(c.mu.told))
+	runs := make([]int, len(c.mu.outcomes))
 	for e := range ran {
 		runs[e.n]++
 	}
@@ -151,7 +151,7 @@ func (c *caller) judge(ran map[entry]bool, has []entry, safe time.Time) (lost in
 		kept[e] = true
 	}
 	gap := -1
-	for n, o := range c.mu.told {
+	for n, o := range c.mu.outcomes {
 		most := 1
 		if c.class == carry.Replay {
 			most = o.sends
@@ -169,11 +169,11 @@ func (c *caller) judge(ran map[entry]bool, has []entry, safe time.Time) (lost in
 				wrong(n, "was given to a server that was not the primary any more")
 			}
 		}
-		if gap >= 0 && c.mu.told[gap].epoch != o.epoch {
+		if gap >= 0 && c.mu.outcomes[gap].epoch != o.epoch {
 			gap = -1
 		}
 		if c.stream != nil && runs[n] > 0 && gap >= 0 {
-			wrong(n, "ran behind %d %+v", gap, c.mu.told[gap])
+			wrong(n, "ran behind %d %+v", gap, c.mu.outcomes[gap])
 		} else if runs[n] == 0 && gap < 0 && o.fate != carry.Answered { // an error reply is no gap: commands in flight after it may still run
 			gap = n
 		}

@@ -20,14 +20,14 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// forgetful is a connection that discards a large read and closes, so the client never sees replies
+// replyDroppingConn is a connection that discards a large read and closes, so the client never sees replies
 // to commands that ran. This happens five times across all connections that share the counter.
-type forgetful struct {
+type replyDroppingConn struct {
 	net.Conn
 	reads *atomic.Int64
 }
 
-func (f forgetful) Read(p []byte) (int, error) {
+func (f replyDroppingConn) Read(p []byte) (int, error) {
 	n, err := f.Conn.Read(p)
 	if n < 100 || bytes.Contains(p[:n], []byte("server")) { // pass small reads and handshake replies through
 		return n, err
@@ -39,10 +39,10 @@ func (f forgetful) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// repeating is a deliberately broken client that resends every command that may already have run.
-type repeating struct{ *redis.Client }
+// resendingClient is a deliberately broken client that resends every command that may already have run.
+type resendingClient struct{ *redis.Client }
 
-func (r repeating) Do(ctx context.Context, cmd fdengine.Command) error {
+func (r resendingClient) Do(ctx context.Context, cmd fdengine.Command) error {
 	err := r.Client.Do(ctx, cmd)
 	for errors.Is(err, fdengine.ErrMaybeExecuted) {
 		err = r.Client.Do(ctx, cmd)
@@ -58,7 +58,7 @@ func (r *rig) repeated(n *testserver.Redis) bool {
 		entries, _ := strconv.Atoi(fmt.Sprint(reply))
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		return err == nil && c.class == fdengine.NoRetry && entries > len(c.mu.told)
+		return err == nil && c.class == fdengine.NoRetry && entries > len(c.mu.outcomes)
 	})
 }
 
@@ -68,7 +68,7 @@ func TestABrokenClientFailsTheSameChecks(t *testing.T) {
 		var reads atomic.Int64
 		r.options.DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error) {
 			c, err := (&net.Dialer{}).DialContext(ctx, network, addr)
-			return forgetful{c, &reads}, err
+			return replyDroppingConn{c, &reads}, err
 		}
 		c := r.cluster()
 		r.begin(single)
@@ -90,7 +90,7 @@ func TestABrokenClientFailsTheSameChecks(t *testing.T) {
 		require.NotContains(t, fmt.Sprint(r.wrongs), "ran ")
 	})
 	t.Run("one that repeats what was cut", func(t *testing.T) {
-		r := &rig{T: t, wrap: func(c *redis.Client) client { return repeating{c} }}
+		r := &rig{T: t, wrap: func(c *redis.Client) client { return resendingClient{c} }}
 		cut(r)
 		require.ErrorContains(t, errors.Join(r.wrongs...), "ran 2 times")
 	})

@@ -22,8 +22,8 @@ var tag = "{" + keyIn(0, true) + "}"
 // their roles forward messages to each other out of order, so the order is not checked for a second after a Missed.
 type listener struct {
 	*redis.Subscription
-	last, told atomic.Int64
-	wrong      error
+	last, gapsReported atomic.Int64
+	wrong              error
 }
 
 func (l *listener) run() {
@@ -34,7 +34,7 @@ func (l *listener) run() {
 			return
 		}
 		if m.Missed != nil {
-			l.told.Add(1)
+			l.gapsReported.Add(1)
 			gap, afterMissed = time.Now(), true
 			continue
 		}
@@ -112,14 +112,14 @@ func (r *rig) lent() {
 		require.Eventually(r, func() bool {
 			return all.last.Load() > mark && shard.last.Load() > mark && watched.Load() > before
 		}, 20*time.Second, time.Millisecond, "fault %d", i)
-		r.say("%d:back_ms=%d", i, (time.Since(r.at) - r.elected).Milliseconds())
+		r.addSummary("%d:back_ms=%d", i, (time.Since(r.at) - r.elected).Milliseconds())
 	}
 	close(r.load.stop)
-	r.say("published=%d watched=%d watch_refused=%d gaps_told=%d,%d", published.Load(), watched.Load(), refused.Load(), all.told.Load(), shard.told.Load())
+	r.addSummary("published=%d watched=%d watch_refused=%d gaps_told=%d,%d", published.Load(), watched.Load(), refused.Load(), all.gapsReported.Load(), shard.gapsReported.Load())
 	r.wrong(errors.Join(all.Close(), shard.Close()))
 	r.all.Wait()
 	r.wrong(errors.Join(all.wrong, shard.wrong))
-	r.account()
+	r.verify()
 }
 
 func increment(ctx context.Context, c *redis.Client, key string) error {

@@ -80,8 +80,8 @@ func keyIn(i int, low bool) string {
 func (l *load) next(c *caller, done func()) (*write, fdengine.Command) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	w := &write{load: l, by: c, n: len(c.mu.told), done: done}
-	c.mu.told = append(c.mu.told, outcome{epoch: c.mu.epoch})
+	w := &write{load: l, by: c, n: len(c.mu.outcomes), done: done}
+	c.mu.outcomes = append(c.mu.outcomes, outcome{epoch: c.mu.epoch})
 	w.Cmd = redis.XAdd(c.key, "*", "n", w.n).WithClass(c.class)
 	l.begun.Add(1)
 	if l.kind == transactions {
@@ -159,8 +159,8 @@ func (l *load) renew(c *caller) {
 	c.mu.epoch++
 }
 
-// owed returns the number of commands that have started and have no outcome yet.
-func (l *load) owed() int64 {
+// pending returns the number of commands that have started and have no outcome yet.
+func (l *load) pending() int64 {
 	return l.begun.Load() - l.answered.Load() - l.refused.Load() - l.maybe.Load()
 }
 

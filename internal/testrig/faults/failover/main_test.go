@@ -10,10 +10,10 @@ import (
 
 // line is the result of one scenario, for the summary that TestMain prints.
 type line struct {
-	number int
-	name   string
-	said   string
-	failed bool
+	number  int
+	name    string
+	summary string
+	failed  bool
 }
 
 var lines []line
@@ -27,7 +27,7 @@ func TestMain(m *testing.M) {
 				failed++
 				result = "FAILED"
 			}
-			fmt.Printf("%2d %s: %s %s\n", l.number, l.name, result, l.said)
+			fmt.Printf("%2d %s: %s %s\n", l.number, l.name, result, l.summary)
 		}
 		if code != 0 { // a test other than the scenarios, or the leak check, may have failed
 			failed = max(failed, 1)

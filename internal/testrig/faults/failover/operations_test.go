@@ -239,5 +239,5 @@ func (r *rig) finishOperations() {
 			r.wrong(*err)
 		}
 	}
-	r.say("operations=%d operation_calls=%d slowest=%q slowest_ms=%d", len(o.all), calls, o.slowest, o.slowestTook.Milliseconds())
+	r.addSummary("operations=%d operation_calls=%d slowest=%q slowest_ms=%d", len(o.all), calls, o.slowest, o.slowestTook.Milliseconds())
 }

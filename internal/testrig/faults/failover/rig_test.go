@@ -55,7 +55,7 @@ func (r *rig) wrong(err error) {
 	}
 }
 
-func (r *rig) say(format string, args ...any) { r.more += " " + fmt.Sprintf(format, args...) }
+func (r *rig) addSummary(format string, args ...any) { r.more += " " + fmt.Sprintf(format, args...) }
 
 // cluster starts a Redis Cluster and a client of it.
 func (r *rig) cluster() *testserver.Cluster {
@@ -114,7 +114,7 @@ func (r *rig) reached(n int) error { return errors.Join(r.load.reached(n), r.ope
 
 // fault calls do, which injects a fault and waits for the recovery, and records how long that took.
 func (r *rig) fault(do func()) {
-	r.inFlight = r.owed()
+	r.inFlight = r.pending()
 	r.at = time.Now()
 	do()
 	r.elected = time.Since(r.at)
@@ -132,7 +132,7 @@ func (r *rig) replace(s *testserver.Sentinel, end func()) (next *testserver.Redi
 		})
 	}, 10*time.Second, time.Millisecond)
 	r.known = time.Since(r.at)
-	r.say("named_ms=%d", r.known.Milliseconds())
+	r.addSummary("named_ms=%d", r.known.Milliseconds())
 	r.wrong(r.reached(0))
 	return next
 }
@@ -147,11 +147,11 @@ func (r *rig) end() {
 		}
 	}
 	r.all.Wait()
-	r.account()
+	r.verify()
 }
 
-// leave stops the operations, shuts the clients down, and checks for leaked goroutines.
-func (r *rig) leave() {
+// shutdownClients stops the operations, shuts the clients down, and checks for leaked goroutines.
+func (r *rig) shutdownClients() {
 	r.finishOperations()
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
@@ -165,10 +165,10 @@ func (r *rig) leave() {
 	r.wrong(goleak.Find(r.ignore, goleak.IgnoreAnyFunction("github.com/fdengine/fullduplex/internal/testrig/testserver.(*Process).run.func1")))
 }
 
-// account shuts the clients down and compares each caller's outcomes with the commands that the
+// verify shuts the clients down and compares each caller's outcomes with the commands that the
 // servers executed.
-func (r *rig) account() {
-	r.leave()
+func (r *rig) verify() {
+	r.shutdownClients()
 	r.keep(r.nodes())
 	r.read()
 	callers := r.callers

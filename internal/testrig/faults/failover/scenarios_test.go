@@ -51,7 +51,7 @@ var scenarios = []struct {
 	{"1,000 slots move back and forth", false, func(r *rig) {
 		c := r.cluster()
 		r.begin(single)
-		r.inFlight = r.owed()
+		r.inFlight = r.pending()
 		c.MoveSlots(0, 999, c.Nodes[0], c.Nodes[1])
 		c.MoveSlots(0, 999, c.Nodes[1], c.Nodes[0])
 		r.end()
@@ -61,7 +61,7 @@ var scenarios = []struct {
 		r.options.Engine.Queue, r.options.Engine.Window = 256, 256
 		c := r.cluster()
 		r.begin(single)
-		r.inFlight = r.owed()
+		r.inFlight = r.pending()
 		next := c.Add(nil)
 		c.Remove(c.Nodes[0], next)
 		r.end()
@@ -88,7 +88,7 @@ var scenarios = []struct {
 		role := s.Nodes[0].Text("ROLE")
 		next.Text("CLIENT", "KILL", "TYPE", "normal") // force a reconnect while two servers claim to be the primary
 		r.end()
-		r.say("old_says=%.7s", role[1:])
+		r.addSummary("old_says=%.7s", role[1:])
 	}},
 	{"the primary of a list dies, and replicas name wrong ones", true, func(r *rig) {
 		r.list(func(primary, replica *testserver.Redis) {
@@ -114,7 +114,7 @@ var scenarios = []struct {
 	{"scale-out to a fourth shard", false, func(r *rig) {
 		c := r.cluster()
 		r.begin(single)
-		r.inFlight = r.owed()
+		r.inFlight = r.pending()
 		c.MoveSlots(0, 999, c.Nodes[0], c.Add(nil))
 		r.end()
 		r.exact()
@@ -125,7 +125,7 @@ var scenarios = []struct {
 		c.Add(fourth)
 		c.MoveSlots(0, 999, c.Nodes[0], fourth)
 		r.begin(single)
-		r.inFlight = r.owed()
+		r.inFlight = r.pending()
 		c.MoveSlots(0, 999, fourth, c.Nodes[0])
 		r.wrong(r.reached(0)) // while the empty node still runs
 		c.Remove(fourth, c.Nodes[0])
@@ -243,12 +243,12 @@ func (r *rig) orphaned() {
 		return last == before
 	}, 20*time.Second, 100*time.Millisecond)
 	close(r.load.stop)
-	owed := r.owed()
+	owed := r.pending()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	began := time.Now()
 	report, err := r.clients[0].Shutdown(ctx)
-	r.say("shutdown_ms=%d owed=%d report=%+v", time.Since(began).Milliseconds(), owed, report)
+	r.addSummary("shutdown_ms=%d owed=%d report=%+v", time.Since(began).Milliseconds(), owed, report)
 	limit := time.Duration(tally.Count(10_000, 1500)) * time.Millisecond // the limit is tight only in the full run, which does not share the machine
 	if took := time.Since(began); took > limit || !errors.Is(err, context.DeadlineExceeded) {
 		r.wrong(fmt.Errorf("Shutdown took %v and returned %v", took, err))
@@ -260,7 +260,7 @@ func (r *rig) orphaned() {
 	c.Nodes[0].Restart()
 	c.Nodes[3].Restart()
 	c.AwaitHealthy()
-	r.account()
+	r.verify()
 }
 
 // drained calls Shutdown while the primary is dead. Accepted commands must complete on the new
@@ -290,11 +290,11 @@ func (r *rig) drained() {
 		r.wrong(<-done)
 	})
 	r.all.Wait()
-	r.say("report=%+v", report)
+	r.addSummary("report=%+v", report)
 	if report.Answered < waiting || report.NotSent+report.MaybeExecuted > 0 {
 		r.wrong(fmt.Errorf("Shutdown did not drain: %+v", report))
 	}
-	r.account()
+	r.verify()
 }
 
 // observer counts the XADD commands that the client's engines report to it.
@@ -329,7 +329,7 @@ func (r *rig) observed() {
 	moved := r.clients[0].Stats().Engine.Moved
 	r.end()
 	r.exact()
-	r.say("moved=%d", moved)
+	r.addSummary("moved=%d", moved)
 	if n := r.begun.Load(); gated.Load() != n || twice.Load() > 0 || seen.Load() != n || moved == 0 {
 		r.wrong(fmt.Errorf("of %d commands a Gate saw %d, %d of them again, and an Observer %d; %d moved", n, gated.Load(), twice.Load(), seen.Load(), moved))
 	}

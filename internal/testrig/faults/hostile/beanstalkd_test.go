@@ -68,7 +68,7 @@ func beanstalkKit(manyTubes bool) kit {
 		open: func(network *memnet.Network, secure bool, o fdengine.Options) (client, error) {
 			bo := beanstalkd.Options{Addr: "server:1", DialFunc: network.Dial, ManyTubes: manyTubes, Engine: o}
 			if secure {
-				bo.TLS = trusting()
+				bo.TLS = insecureClientTLS()
 			}
 			return beanstalkd.New(bo)
 		},

@@ -15,10 +15,10 @@ import (
 
 // judge compares the outcomes of the calls with the requests that the server received. Its checks
 // hold for any number of cuts.
-func judge(t *testing.T, s *story) {
+func judge(t *testing.T, s *cutResult) {
 	runs := map[string]int{} // executions by call name, over all connections
 	for _, c := range s.conns {
-		for _, name := range s.whole(t, c) {
+		for _, name := range s.completeRequests(t, c) {
 			runs[name]++
 		}
 	}
@@ -27,7 +27,7 @@ func judge(t *testing.T, s *story) {
 		n := runs[c.name]
 		require.Equal(t, 1, c.times, "%v: %s settled", s.plan, c.name)
 		switch {
-		case c.replay && c.role != leaves:
+		case c.replay && c.role != canceled:
 			require.LessOrEqual(t, n, budget+1, "%v: %s", s.plan, c.name)
 		default:
 			require.LessOrEqual(t, n, 1, "%v: %s", s.plan, c.name)
@@ -60,10 +60,10 @@ func judge(t *testing.T, s *story) {
 	require.Zero(t, s.open, "%v: connections left open", s.plan)
 }
 
-// whole parses the bytes that a connection received: a handshake, complete requests in submission
+// completeRequests parses the bytes that a connection received: a handshake, complete requests in submission
 // order, and possibly a partial request. It returns the names of the complete requests, and checks
 // that the server executed exactly those.
-func (s *story) whole(t *testing.T, c *conn) (names []string) {
+func (s *cutResult) completeRequests(t *testing.T, c *conn) (names []string) {
 	if c.hello < 0 {
 		require.Empty(t, c.ran, "%v: before the handshake was over", s.plan)
 		return nil
@@ -95,12 +95,12 @@ func (s *story) whole(t *testing.T, c *conn) (names []string) {
 
 // judgeExactly checks that each command of a run with a single cut has the only outcome that the
 // cut allows.
-func judgeExactly(t *testing.T, s *story, z sizes) {
+func judgeExactly(t *testing.T, s *cutResult, z sizes) {
 	judge(t, s)
 	require.Greater(t, len(s.conns), 1, "%v: the cut ended no connection", s.plan)
-	reached := s.whole(t, s.conns[0])
+	reached := s.completeRequests(t, s.conns[0])
 	end, answered := 0, z.helloBack
-	if s.side == requests && !s.how.Drop && !s.vague {
+	if s.side == requests && !s.how.Drop && !s.inexactWrite {
 		require.Equal(t, s.at, len(s.conns[0].got)-s.conns[0].hello, "%v: what was accepted was not received", s.plan)
 	}
 	for i, c := range s.five {
@@ -110,7 +110,7 @@ func judgeExactly(t *testing.T, s *story, z sizes) {
 		switch s.side {
 		case setup:
 		case requests:
-			left = s.flowing && (end <= s.at || s.vague && s.at < z.requests)
+			left = s.flowing && (end <= s.at || s.inexactWrite && s.at < z.requests)
 		case responses:
 			left, done = s.at > z.helloBack, int64(answered) <= s.taken
 		}
@@ -118,16 +118,16 @@ func judgeExactly(t *testing.T, s *story, z sizes) {
 		if slices.Contains(reached, c.name) {
 			runs = 1
 		}
-		if left && !s.how.Drop && !s.vague {
+		if left && !s.how.Drop && !s.inexactWrite {
 			require.Equal(t, 1, runs, "%v: %s", s.plan, c.name)
 		}
 		for _, later := range s.conns[1:] {
-			if slices.Contains(s.whole(t, later), c.name) {
+			if slices.Contains(s.completeRequests(t, later), c.name) {
 				runs++
 			}
 		}
 		switch {
-		case c.role == leaves:
+		case c.role == canceled:
 			require.ErrorIs(t, c.err, context.Canceled, "%v", s.plan)
 			if s.flowing && (s.side == requests || s.side == responses && s.at > z.helloBack) {
 				require.ErrorIs(t, c.err, fdengine.ErrMaybeExecuted, "%v: it was on the wire", s.plan)
@@ -146,6 +146,6 @@ func judgeExactly(t *testing.T, s *story, z sizes) {
 	}
 }
 
-func onLater(t *testing.T, s *story, name string) bool {
-	return slices.ContainsFunc(s.conns[1:], func(c *conn) bool { return slices.Contains(s.whole(t, c), name) })
+func onLater(t *testing.T, s *cutResult, name string) bool {
+	return slices.ContainsFunc(s.conns[1:], func(c *conn) bool { return slices.Contains(s.completeRequests(t, c), name) })
 }

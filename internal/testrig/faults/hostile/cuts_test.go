@@ -9,22 +9,22 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/memnet"
 )
 
-// manner describes how a connection is cut.
-type manner struct {
-	how   memnet.Cut
-	vague bool
-	read  int
+// cutMode describes how a connection is cut.
+type cutMode struct {
+	how          memnet.Cut
+	inexactWrite bool
+	read         int
 }
 
-// manners returns four kinds of cut: a close after all sent bytes arrive, a reset that drops unread
+// cutModes returns four kinds of cut: a close after all sent bytes arrive, a reset that drops unread
 // bytes, the same reset with a server that reads slowly, and a cut where a failed write does not
 // report how many bytes it sent.
-func manners() []manner {
-	return []manner{
+func cutModes() []cutMode {
+	return []cutMode{
 		{},
 		{how: memnet.Cut{Reset: true, Drop: true}},
 		{how: memnet.Cut{Reset: true, Drop: true}, read: 16},
-		{vague: true},
+		{inexactWrite: true},
 	}
 }
 
@@ -34,15 +34,15 @@ func manners() []manner {
 func sweep(t *testing.T, k kit, of side) {
 	sizeOf := measured(t, k)
 	one := func(v variant, at, manner int) {
-		m := manners()[manner]
-		p := plan{variant: v, cut: cut{of, at}, how: m.how, vague: m.vague && of == requests, read: m.read}
-		judgeExactly(t, tell(t, k, p), sizeOf(v))
+		m := cutModes()[manner]
+		p := plan{variant: v, cut: cut{of, at}, how: m.how, inexactWrite: m.inexactWrite && of == requests, read: m.read}
+		judgeExactly(t, runPlan(t, k, p), sizeOf(v))
 	}
 	for i := range variants {
 		z := sizeOf(variantOf(i))
 		if tally.Full() {
 			for at := 0; at <= z.last(of); at++ {
-				for m := range manners() {
+				for m := range cutModes() {
 					one(variantOf(i), at, m)
 				}
 			}
@@ -50,7 +50,7 @@ func sweep(t *testing.T, k kit, of side) {
 		}
 		for n, end := range z.ends(of) {
 			for _, at := range []int{end - 1, end} {
-				one(variantOf(i), at, (i+n)%len(manners()))
+				one(variantOf(i), at, (i+n)%len(cutModes()))
 			}
 		}
 	}
@@ -59,7 +59,7 @@ func sweep(t *testing.T, k kit, of side) {
 		step = 3
 	}
 	for at := 0; !tally.Full() && at <= sizeOf(variantOf(0)).last(of); at += step {
-		one(variantOf(at/len(manners())%variants), at, at%len(manners()))
+		one(variantOf(at/len(cutModes())%variants), at, at%len(cutModes()))
 	}
 }
 
@@ -87,8 +87,8 @@ func TestTwoConnectionsCutOneAfterTheOtherKeepEveryPromise(t *testing.T) {
 		for i := range tally.Count(40, 5000) {
 			v := variantOf(i % variants)
 			z := sizeOf(v)
-			m := manners()[r.IntN(4)]
-			p := plan{variant: v, how: m.how, vague: m.vague, read: m.read}
+			m := cutModes()[r.IntN(4)]
+			p := plan{variant: v, how: m.how, inexactWrite: m.inexactWrite, read: m.read}
 			switch r.IntN(3) {
 			case 0:
 				p.cut = cut{setup, r.IntN(z.hello + 1)}
@@ -102,7 +102,7 @@ func TestTwoConnectionsCutOneAfterTheOtherKeepEveryPromise(t *testing.T) {
 			} else {
 				p.second = cut{responses, r.IntN(z.responses + 1)}
 			}
-			s := tell(t, k, p)
+			s := runPlan(t, k, p)
 			judge(t, s)
 			require.Greater(t, len(s.conns), 1)
 		}

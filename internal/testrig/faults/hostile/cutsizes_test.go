@@ -36,7 +36,7 @@ func (z sizes) ends(of side) (out []int) {
 
 // measure runs the pipeline without a cut and returns its byte counts.
 func measure(t *testing.T, k kit, v variant) (z sizes) {
-	s := tell(t, k, plan{variant: v})
+	s := runPlan(t, k, plan{variant: v})
 	judge(t, s)
 	require.Len(t, s.conns, 1)
 	c := s.conns[0]

@@ -53,10 +53,10 @@ type cut struct {
 type plan struct {
 	variant
 	cut
-	second cut // cut of the second connection; its offset counts from the start of that connection
-	how    memnet.Cut
-	vague  bool // a failed write does not report how many bytes it sent
-	read   int  // bytes that the server reads at a time
+	second       cut // cut of the second connection; its offset counts from the start of that connection
+	how          memnet.Cut
+	inexactWrite bool // a failed write does not report how many bytes it sent
+	read         int  // bytes that the server reads at a time
 }
 
 func (p plan) String() string {
@@ -64,8 +64,8 @@ func (p plan) String() string {
 	return fmt.Sprintf("%+v", plain(p))
 }
 
-// story is the result of running a plan.
-type story struct {
+// cutResult is the result of running a plan.
+type cutResult struct {
 	plan
 	*pipeline
 	conns   []*conn
@@ -76,10 +76,10 @@ type story struct {
 	flowing bool // the first connection completed its handshake, so the canceled command was queued on it
 }
 
-// tell runs a plan inside a synctest bubble and returns the result.
-func tell(t *testing.T, k kit, p plan) (s *story) {
+// runPlan runs a plan inside a synctest bubble and returns the result.
+func runPlan(t *testing.T, k kit, p plan) (s *cutResult) {
 	synctest.Test(t, func(t *testing.T) {
-		s = &story{plan: p}
+		s = &cutResult{plan: p}
 		w := &server{dialect: k.dialect, read: p.read}
 		frozen, submitted, thaw := make(chan *conn, 1), make(chan struct{}), make(chan struct{})
 		thawed := sync.OnceFunc(func() { close(thaw) })
@@ -139,7 +139,7 @@ func (p plan) arm(n int, client, server *memnet.Conn) {
 	if n == 1 {
 		c = p.cut
 	}
-	if n <= 2 && p.vague {
+	if n <= 2 && p.inexactWrite {
 		client.SetExactWrite(false)
 	}
 	switch {
@@ -163,7 +163,7 @@ func orNone(n int) int {
 
 // submit queues the five commands in order. leave cancels the one synchronous call and waits for it
 // to return.
-func (s *story) submit(t *testing.T) (leave func()) {
+func (s *cutResult) submit(t *testing.T) (leave func()) {
 	flow := s.client.Stream()
 	for _, c := range s.five {
 		switch c.role {
@@ -172,7 +172,7 @@ func (s *story) submit(t *testing.T) (leave func()) {
 		case streams:
 			require.NoError(t, flow.Submit(context.Background(), c.cmd, c))
 			s.next.cmd = onStream{flow, s.next.cmd}
-		case leaves:
+		case canceled:
 			ctx, cancel := context.WithCancel(context.Background())
 			done := make(chan struct{})
 			go func() {
@@ -193,7 +193,7 @@ type onStream struct {
 }
 
 // finish waits for all outcomes, sends the two follow-up commands, and shuts the client down.
-func (s *story) finish(t *testing.T) {
+func (s *cutResult) finish(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	for _, c := range s.five {

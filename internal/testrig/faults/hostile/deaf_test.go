@@ -16,9 +16,9 @@ func TestAPeerThatStopsReadingIsGivenUpAfterTheWriteTimeout(t *testing.T) {
 			// Allow two write timeouts, because the connection still accepts some bytes during the
 			// first.
 			a := attack{size: 60 << 10, within: 10 * time.Second, options: fdengine.Options{ReadTimeout: -1}}
-			a.evil = deaf
+			a.evil = stopReading
 			a.dial = narrow
-			a.calm = true // the later commands were not completely written, so they are sent once on the next connection
+			a.othersSucceed = true // the later commands were not completely written, so they are sent once on the next connection
 			a.check = maybe
 			a.run(t, k)
 		})
@@ -32,8 +32,8 @@ func narrow(n int, client, _ *memnet.Conn) {
 	}
 }
 
-// deaf makes the server stop reading until the test is over.
-func deaf(v *conn, _ string, m *meter) {
+// stopReading makes the server stop reading until the test is over.
+func stopReading(v *conn, _ string, m *meter) {
 	m.sample()
 	<-v.over
 }

@@ -41,7 +41,7 @@ func stream(t *testing.T, k kit, raw []byte, piece int, early, closes bool) {
 	require.NoError(t, err)
 	evil := func(v *conn) {
 		for rest := raw; len(rest) > 0; rest = rest[min(piece, len(rest)):] {
-			if !v.say(string(rest[:min(piece, len(rest))])) {
+			if !v.send(string(rest[:min(piece, len(rest))])) {
 				return
 			}
 		}

@@ -22,7 +22,7 @@ func TestAHandshakeThatIsAnsweredWithRubbishIsAFailedDialAndCostsNoCommandAnythi
 	} {
 		for _, raw := range raws {
 			t.Run(k.name+" "+short(raw), func(t *testing.T) {
-				attack{welcome: inWelcome(saying(raw)), calm: true}.run(t, *k)
+				attack{welcome: inHandshake(replyWith(raw)), othersSucceed: true}.run(t, *k)
 			})
 		}
 	}
@@ -31,14 +31,14 @@ func TestAHandshakeThatIsAnsweredWithRubbishIsAFailedDialAndCostsNoCommandAnythi
 func TestAHandshakeThatIsNeverAnsweredWholeEndsAtTheDialTimeout(t *testing.T) {
 	for k, evils := range map[*kit]map[string]func(*conn, string, *meter){
 		keep(redisKit(0)): {
-			"silence": saying(""), "half a line": saying("%1\r\n+serv"), "drip": dripping("%1\r\n+server\r\n+redis\r\n"), "announcement": saying("$1000000\r\nx"),
-			"pushes": babbling("", news),
+			"silence": replyWith(""), "half a line": replyWith("%1\r\n+serv"), "drip": replySlowly("%1\r\n+server\r\n+redis\r\n"), "announcement": replyWith("$1000000\r\nx"),
+			"pushes": replyEndlessly("", news),
 		},
-		keep(beanstalkKit(false)): {"silence": saying(""), "half a line": saying("USING defau"), "drip": dripping("USING default\r\n")},
+		keep(beanstalkKit(false)): {"silence": replyWith(""), "half a line": replyWith("USING defau"), "drip": replySlowly("USING default\r\n")},
 	} {
 		for name, evil := range evils {
 			t.Run(k.name+" "+name, func(t *testing.T) {
-				attack{welcome: inWelcome(evil), calm: true, within: dialTimeout}.run(t, *k)
+				attack{welcome: inHandshake(evil), othersSucceed: true, within: dialTimeout}.run(t, *k)
 			})
 		}
 	}
@@ -46,13 +46,13 @@ func TestAHandshakeThatIsNeverAnsweredWholeEndsAtTheDialTimeout(t *testing.T) {
 
 func TestAHandshakeThatIsAnsweredWithoutEndIsGivenUpAtALimit(t *testing.T) {
 	for name, evil := range map[string]func(*conn, string, *meter){
-		"a line": babbling("+", "a"), "attributes": babbling("", "|1\r\n+k\r\n+v\r\n"), "a number": babbling(":", "1"),
+		"a line": replyEndlessly("+", "a"), "attributes": replyEndlessly("", "|1\r\n+k\r\n+v\r\n"), "a number": replyEndlessly(":", "1"),
 	} {
 		t.Run("redis "+name, func(t *testing.T) {
-			attack{welcome: inWelcome(evil), calm: true, within: time.Second, heap: 8 * mib}.run(t, redisKit(0))
+			attack{welcome: inHandshake(evil), othersSucceed: true, within: time.Second, heap: 8 * mib}.run(t, redisKit(0))
 		})
 	}
 	t.Run("beanstalkd a line", func(t *testing.T) {
-		attack{welcome: inWelcome(babbling("USING ", "a")), calm: true, within: time.Second}.run(t, beanstalkKit(false))
+		attack{welcome: inHandshake(replyEndlessly("USING ", "a")), othersSucceed: true, within: time.Second}.run(t, beanstalkKit(false))
 	})
 }

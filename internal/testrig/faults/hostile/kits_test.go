@@ -38,9 +38,9 @@ func kits() []kit { return []kit{redisKit(0), beanstalkKit(false)} }
 type role int
 
 const (
-	plain   role = iota
-	leaves       // the caller cancels the command after it is written
-	streams      // the command is sent on a Stream
+	plain    role = iota
+	canceled      // the caller cancels the command after it is written
+	streams       // the command is sent on a Stream
 )
 
 // call is one test command and its outcome.
@@ -88,7 +88,7 @@ type pipeline struct {
 // pipe returns a pipeline of five commands, of which the third is canceled and the fourth is sent
 // on a Stream. It then rotates the commands left by n.
 func pipe(n int, after, next *call, five ...*call) *pipeline {
-	five[2].role, five[3].role = leaves, streams
+	five[2].role, five[3].role = canceled, streams
 	return &pipeline{slices.Concat(five[n:], five[:n]), after, next}
 }
 

@@ -15,7 +15,7 @@ import (
 
 // redisServer is a fake Redis that executes ECHO, alone or in a transaction, by recording its
 // argument. It can also send a RESP3 push and an attribute before each reply to such a command.
-type redisServer struct{ dressed bool }
+type redisServer struct{ resp3Extras bool }
 
 func (redisServer) next(buf []byte) (words []string, n int) {
 	words, n, _ = scripted.ParseRequest(buf)
@@ -50,18 +50,18 @@ func (d redisServer) handle(c *conn, words []string) (reply string, greeted bool
 			reply += bulk(token)
 		}
 		c.multi, c.queued = false, nil
-		return d.dress(reply), false
+		return d.addExtras(reply), false
 	}
 	if c.multi {
 		c.queued = append(c.queued, word)
 		return "+QUEUED\r\n", false
 	}
 	c.run(word)
-	return d.dress(bulk(word)), false
+	return d.addExtras(bulk(word)), false
 }
 
-func (d redisServer) dress(reply string) string {
-	if d.dressed {
+func (d redisServer) addExtras(reply string) string {
+	if d.resp3Extras {
 		return ">2\r\n+news\r\n:1\r\n|1\r\n+ttl\r\n:5\r\n" + reply
 	}
 	return reply
@@ -72,11 +72,11 @@ func (d redisServer) dress(reply string) string {
 func redisKit(version int) kit {
 	return kit{
 		name:    strings.TrimSuffix(fmt.Sprintf("redis version %d", version), " version 0"),
-		dialect: redisServer{dressed: version == 3},
+		dialect: redisServer{resp3Extras: version == 3},
 		open: func(network *memnet.Network, secure bool, o fdengine.Options) (client, error) {
 			ro := redis.Options{Addr: "server:1", DialFunc: network.Dial, Protocol: version, Engine: o}
 			if secure {
-				ro.TLS = trusting()
+				ro.TLS = insecureClientTLS()
 			}
 			return redis.New(ro)
 		},

@@ -23,7 +23,7 @@ var unframeable = []string{
 
 func TestRepliesOfRedisThatCannotBeFramedCutTheConnectionAtOnce(t *testing.T) {
 	for _, raw := range unframeable {
-		t.Run(short(raw), func(t *testing.T) { attack{evil: saying(raw), check: framing}.run(t, redisKit(0)) })
+		t.Run(short(raw), func(t *testing.T) { attack{evil: replyWith(raw), check: framing}.run(t, redisKit(0)) })
 	}
 }
 
@@ -33,7 +33,7 @@ func TestRepliesOfBeanstalkdThatCannotBeFramedCutTheConnectionAtOnce(t *testing.
 		"RESERVED 1 99999999999999999999\r\nx", "FOUND 1\r\n", "INSERTED 18446744073709551616\r\n", "INSERTED -1\r\n", "INSERTED\r\n", "inserted 1\r\n",
 		"INSERTED 1\n", "\r\n", "USING \r\n", "OK 2\r\nabcd", "+OK\r\n", "HTTP/1.1 400 Bad Request\r\n", "\x16\x03\x01\x02\x00\x01\r\n",
 	} {
-		t.Run(short(raw), func(t *testing.T) { attack{evil: saying(raw), check: framing}.run(t, beanstalkKit(false)) })
+		t.Run(short(raw), func(t *testing.T) { attack{evil: replyWith(raw), check: framing}.run(t, beanstalkKit(false)) })
 	}
 }
 
@@ -51,7 +51,7 @@ func TestAnAnnouncementFollowedBySilenceCostsNeitherMemoryNorMoreThanTheReadTime
 	} {
 		for _, raw := range raws {
 			t.Run(k.name+" "+short(raw), func(t *testing.T) {
-				attack{evil: saying(raw), check: late, within: readTimeout}.run(t, *k)
+				attack{evil: replyWith(raw), check: late, within: readTimeout}.run(t, *k)
 			})
 		}
 	}
@@ -63,33 +63,33 @@ func TestAReplyOverTheLimitIsRefusedOnItsAnnouncement(t *testing.T) {
 	small := fdengine.Options{MaxReply: mib}
 	for _, raw := range []string{"$2000000\r\n", "*1000000\r\n", "*2\r\n$1048570\r\n", "%200000\r\n", "=1048577\r\n"} {
 		t.Run(short(raw), func(t *testing.T) {
-			attack{evil: saying(raw), check: tooLarge, options: small}.run(t, redisKit(0))
+			attack{evil: replyWith(raw), check: tooLarge, options: small}.run(t, redisKit(0))
 		})
 	}
 	for _, raw := range []string{"OK 1048577\r\n", "RESERVED 1 2000000\r\n"} {
 		t.Run(short(raw), func(t *testing.T) {
-			attack{evil: saying(raw), check: tooLarge, options: small}.run(t, beanstalkKit(false))
+			attack{evil: replyWith(raw), check: tooLarge, options: small}.run(t, beanstalkKit(false))
 		})
 	}
 	t.Run("the default of the engine", func(t *testing.T) {
-		attack{evil: saying("OK 1073741824\r\n"), check: tooLarge}.run(t, beanstalkKit(false))
+		attack{evil: replyWith("OK 1073741824\r\n"), check: tooLarge}.run(t, beanstalkKit(false))
 	})
 }
 
 func TestALineWithoutEndIsGivenUpAtItsLimit(t *testing.T) {
 	for _, start := range []string{"+", "-ERR ", "(", "*1\r\n+"} {
 		t.Run(start, func(t *testing.T) {
-			attack{evil: babbling(start, "1"), check: framing, within: time.Second, heap: 8 * mib}.run(t, redisKit(0))
+			attack{evil: replyEndlessly(start, "1"), check: framing, within: time.Second, heap: 8 * mib}.run(t, redisKit(0))
 		})
 	}
 	for _, start := range []string{":", "$", "*", "#", "_"} {
 		t.Run(start, func(t *testing.T) {
-			attack{evil: babbling(start, "1"), check: framing, within: time.Second}.run(t, redisKit(0))
+			attack{evil: replyEndlessly(start, "1"), check: framing, within: time.Second}.run(t, redisKit(0))
 		})
 	}
 	for _, start := range []string{"", "INSERTED ", "USING "} {
 		t.Run(start, func(t *testing.T) {
-			attack{evil: babbling(start, "a"), check: framing, within: time.Second}.run(t, beanstalkKit(false))
+			attack{evil: replyEndlessly(start, "a"), check: framing, within: time.Second}.run(t, beanstalkKit(false))
 		})
 	}
 }
@@ -98,7 +98,7 @@ func TestAReplyThatGrowsWithoutEndIsGivenUpAtTheLimit(t *testing.T) {
 	small := fdengine.Options{MaxReply: mib}
 	for name, more := range map[string]string{"attributes": "|1\r\n+k\r\n+v\r\n", "empty attributes": "|0\r\n"} {
 		t.Run(name, func(t *testing.T) {
-			attack{evil: babbling("", more), check: tooLarge, options: small, within: time.Second, heap: 8 * mib}.run(t, redisKit(0))
+			attack{evil: replyEndlessly("", more), check: tooLarge, options: small, within: time.Second, heap: 8 * mib}.run(t, redisKit(0))
 		})
 	}
 }
@@ -107,13 +107,13 @@ func TestAReplyThatGrowsWithoutEndIsGivenUpAtTheLimit(t *testing.T) {
 var news = ">2\r\n+news\r\n+" + strings.Repeat("x", 500) + "\r\n"
 
 func TestPushesWithoutEndAreNoProgress(t *testing.T) {
-	attack{evil: babbling("", news), check: late, within: readTimeout}.run(t, redisKit(0))
-	attack{evil: babbling("", ">2\r\n+news\r\n$64000\r\n"+strings.Repeat("x", 64000)+"\r\n"), check: late, within: readTimeout}.run(t, redisKit(0))
-	attack{evil: babbling("*2\r\n+a\r\n", ">1\r\n+inside\r\n"), check: framing, within: time.Second}.run(t, redisKit(0))
+	attack{evil: replyEndlessly("", news), check: late, within: readTimeout}.run(t, redisKit(0))
+	attack{evil: replyEndlessly("", ">2\r\n+news\r\n$64000\r\n"+strings.Repeat("x", 64000)+"\r\n"), check: late, within: readTimeout}.run(t, redisKit(0))
+	attack{evil: replyEndlessly("*2\r\n+a\r\n", ">1\r\n+inside\r\n"), check: framing, within: time.Second}.run(t, redisKit(0))
 }
 
 func TestAPeerThatDripsOneByteASecondIsGivenUpAfterTheReadTimeout(t *testing.T) {
-	attack{evil: dripping("$6\r\nvictim\r\n"), check: late, within: readTimeout}.run(t, redisKit(0))
-	attack{evil: dripping(">1\r\n+a\r\n>1\r\n+b\r\n$6\r\nvictim\r\n"), check: late, within: readTimeout}.run(t, redisKit(0))
-	attack{evil: dripping("INSERTED 1234567\r\n"), check: late, within: readTimeout}.run(t, beanstalkKit(false))
+	attack{evil: replySlowly("$6\r\nvictim\r\n"), check: late, within: readTimeout}.run(t, redisKit(0))
+	attack{evil: replySlowly(">1\r\n+a\r\n>1\r\n+b\r\n$6\r\nvictim\r\n"), check: late, within: readTimeout}.run(t, redisKit(0))
+	attack{evil: replySlowly("INSERTED 1234567\r\n"), check: late, within: readTimeout}.run(t, beanstalkKit(false))
 }

@@ -143,8 +143,8 @@ func (c *conn) run(token string) {
 // drain discards input until the client or the server closes the connection.
 func (c *conn) drain() { _, _ = io.Copy(io.Discard, c.raw) }
 
-// say writes text to the client and reports whether the write succeeded.
-func (c *conn) say(text string) bool {
+// send writes text to the client and reports whether the write succeeded.
+func (c *conn) send(text string) bool {
 	_, err := io.WriteString(c, text)
 	return err == nil
 }
@@ -207,14 +207,14 @@ func (s *server) wait(l net.Listener) []*conn {
 	return conns
 }
 
-// prefixed is a connection that appends extra bytes to its next write, so that both arrive
+// appendingConn is a connection that appends extra bytes to its next write, so that both arrive
 // together.
-type prefixed struct {
+type appendingConn struct {
 	net.Conn
 	behind string
 }
 
-func (c *prefixed) Write(b []byte) (int, error) {
+func (c *appendingConn) Write(b []byte) (int, error) {
 	if c.behind == "" {
 		return c.Conn.Write(b)
 	}

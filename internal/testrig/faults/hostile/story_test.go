@@ -21,16 +21,16 @@ const (
 
 // attack describes one server misbehavior, the expected outcome, and limits on time and memory.
 type attack struct {
-	welcome func(v *conn, m *meter)               // replaces the handshake reply on the first connection
-	evil    func(v *conn, reply string, m *meter) // replaces the reply to the second command (the victim) on the first connection
-	within  time.Duration                         // limit on the virtual time until the victim completes
-	heap    int64                                 // limit on heap growth in bytes; at least 4 MiB
-	options fdengine.Options
-	dial    func(n int, client, server *memnet.Conn)
-	secure  *tls.Config                   // the server's TLS configuration; nil for plaintext
-	check   func(t *testing.T, err error) // checks the victim's error; nil if the victim must succeed
-	calm    bool                          // all commands other than the victim must succeed
-	size    int                           // payload size of each command in bytes
+	welcome       func(v *conn, m *meter)               // replaces the handshake reply on the first connection
+	evil          func(v *conn, reply string, m *meter) // replaces the reply to the second command (the victim) on the first connection
+	within        time.Duration                         // limit on the virtual time until the victim completes
+	heap          int64                                 // limit on heap growth in bytes; at least 4 MiB
+	options       fdengine.Options
+	dial          func(n int, client, server *memnet.Conn)
+	secure        *tls.Config                   // the server's TLS configuration; nil for plaintext
+	check         func(t *testing.T, err error) // checks the victim's error; nil if the victim must succeed
+	othersSucceed bool                          // all commands other than the victim must succeed
+	size          int                           // payload size of each command in bytes
 }
 
 // run pipelines four commands, of which the second triggers the misbehavior. It sends a fifth after
@@ -117,7 +117,7 @@ func (a attack) run(t *testing.T, k kit) {
 			require.Error(t, victim.err)
 			a.check(t, victim.err)
 		}
-		if !a.calm {
+		if !a.othersSucceed {
 			require.ErrorIs(t, behind.err, fdengine.ErrMaybeExecuted, "it was on the wire")
 		}
 		for _, x := range []*call{good, victim, behind, again, late} {
@@ -133,7 +133,7 @@ func (a attack) run(t *testing.T, k kit) {
 				require.NoError(t, x.own(), x.name)
 				require.Positive(t, ran, x.name)
 			case x == victim:
-			case x == behind && !a.calm:
+			case x == behind && !a.othersSucceed:
 			default:
 				require.NoError(t, x.err, x.name)
 			}
@@ -182,41 +182,41 @@ func tooLarge(t *testing.T, err error) {
 
 // The following functions build the server misbehaviors for an attack.
 
-// saying returns a hook that replies with raw and then stays silent.
-func saying(raw string) func(v *conn, reply string, m *meter) {
+// replyWith returns a hook that replies with raw and then stays silent.
+func replyWith(raw string) func(v *conn, reply string, m *meter) {
 	return func(v *conn, _ string, m *meter) {
-		v.say(raw)
+		v.send(raw)
 		m.sample()
 	}
 }
 
-// babbling returns a hook that sends start and then repeats more endlessly, in bursts of at least
+// replyEndlessly returns a hook that sends start and then repeats more endlessly, in bursts of at least
 // 64 KiB every 10 ms.
-func babbling(start, more string) func(v *conn, reply string, m *meter) {
+func replyEndlessly(start, more string) func(v *conn, reply string, m *meter) {
 	burst := more
 	for len(burst) < 64<<10 {
 		burst += burst
 	}
 	return func(v *conn, _ string, m *meter) {
-		for ok := v.say(start); ok; {
-			ok = v.say(burst) && v.pause(10*time.Millisecond)
+		for ok := v.send(start); ok; {
+			ok = v.send(burst) && v.pause(10*time.Millisecond)
 		}
 	}
 }
 
-// dripping returns a hook that sends raw at one byte per second.
-func dripping(raw string) func(v *conn, reply string, m *meter) {
+// replySlowly returns a hook that sends raw at one byte per second.
+func replySlowly(raw string) func(v *conn, reply string, m *meter) {
 	return func(v *conn, _ string, _ *meter) {
 		for _, b := range []byte(raw) {
-			if !v.say(string(b)) || !v.pause(time.Second) {
+			if !v.send(string(b)) || !v.pause(time.Second) {
 				return
 			}
 		}
 	}
 }
 
-// inWelcome converts a hook for attack.evil into one for attack.welcome, which runs during the
+// inHandshake converts a hook for attack.evil into one for attack.welcome, which runs during the
 // handshake.
-func inWelcome(f func(v *conn, reply string, m *meter)) func(v *conn, m *meter) {
+func inHandshake(f func(v *conn, reply string, m *meter)) func(v *conn, m *meter) {
 	return func(v *conn, m *meter) { f(v, "", m) }
 }

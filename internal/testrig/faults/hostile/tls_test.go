@@ -12,27 +12,27 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// certified returns a server TLS configuration with a test certificate.
-func certified(t *testing.T) *tls.Config {
+// serverTLS returns a server TLS configuration with a test certificate.
+func serverTLS(t *testing.T) *tls.Config {
 	c := testserver.NewCertificate(t).Server
 	c.SessionTicketsDisabled = true
 	return c
 }
 
-// trusting returns a client TLS configuration that skips certificate verification, which these
+// insecureClientTLS returns a client TLS configuration that skips certificate verification, which these
 // tests do not cover.
-func trusting() *tls.Config { return &tls.Config{InsecureSkipVerify: true} }
+func insecureClientTLS() *tls.Config { return &tls.Config{InsecureSkipVerify: true} }
 
 func TestATLSHandshakeThatStopsAnywhereEndsAtTheDialTimeoutAndCostsNoCommandAnything(t *testing.T) {
 	if testing.Short() {
 		t.Skip("-short: makes hundreds of TLS handshakes")
 	}
-	secure := certified(t)
+	secure := serverTLS(t)
 	for _, k := range kits() {
 		t.Run(k.name, func(t *testing.T) {
 			for at := int64(0); at < 900; at += int64(tally.Count(150, 5)) {
 				for _, ends := range []bool{false, true} {
-					a := attack{secure: secure, calm: true, within: 5 * time.Second, dial: func(n int, client, _ *memnet.Conn) {
+					a := attack{secure: secure, othersSucceed: true, within: 5 * time.Second, dial: func(n int, client, _ *memnet.Conn) {
 						switch {
 						case n > 1:
 						case ends:
@@ -52,7 +52,7 @@ func TestATLSRecordThatStopsAnywhereDeliversNoPartOfAReply(t *testing.T) {
 	if testing.Short() {
 		t.Skip("-short: makes hundreds of TLS handshakes")
 	}
-	secure := certified(t)
+	secure := serverTLS(t)
 	for _, k := range kits() {
 		t.Run(k.name, func(t *testing.T) {
 			for at := int64(1); at < 30; at += int64(tally.Count(4, 1)) {
@@ -63,7 +63,7 @@ func TestATLSRecordThatStopsAnywhereDeliversNoPartOfAReply(t *testing.T) {
 						} else {
 							out.StallAt(out.Accepted() + at)
 						}
-						v.say(reply)
+						v.send(reply)
 					}}
 					a.check = late
 					if ends {
@@ -77,7 +77,7 @@ func TestATLSRecordThatStopsAnywhereDeliversNoPartOfAReply(t *testing.T) {
 }
 
 func TestAPlainServerBehindTLSIsAFailedDial(t *testing.T) {
-	a := attack{secure: certified(t), calm: true, within: time.Second}
+	a := attack{secure: serverTLS(t), othersSucceed: true, within: time.Second}
 	a.dial = func(n int, _, server *memnet.Conn) {
 		if n == 1 {
 			_, err := server.Write([]byte("-ERR this is no TLS, go away\r\n"))

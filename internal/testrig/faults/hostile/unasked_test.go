@@ -12,9 +12,9 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/memnet"
 )
 
-// unasked makes the server send an unsolicited reply. It checks that no command receives that reply
+// checkUnsolicited makes the server send an unsolicited reply. It checks that no command receives that reply
 // and that the connection is not reused.
-func unasked(t *testing.T, k kit, p *server, provoke func(v *conn)) {
+func checkUnsolicited(t *testing.T, k kit, p *server, provoke func(v *conn)) {
 	synctest.Test(t, func(t *testing.T) {
 		network := new(memnet.Network)
 		l, err := network.Listen("server:1")
@@ -50,8 +50,8 @@ func unasked(t *testing.T, k kit, p *server, provoke func(v *conn)) {
 	})
 }
 
-// surplus returns unsolicited replies for the protocol of k, by subtest name.
-func surplus(k kit) map[string]string {
+// unsolicitedReplies returns unsolicited replies for the protocol of k, by subtest name.
+func unsolicitedReplies(k kit) map[string]string {
 	if k.name == "redis" {
 		return map[string]string{
 			"a reply": "$4\r\nnext\r\n", "an error": "-ERR late\r\n", "two replies": "+OK\r\n+OK\r\n", "half of one": "$9\r\nne", "rubbish": "\r\n",
@@ -66,15 +66,15 @@ func surplus(k kit) map[string]string {
 
 func TestAReplyThatNobodyAskedForEndsTheIdleConnectionAndAnswersNobody(t *testing.T) {
 	for _, k := range kits() {
-		for name, raw := range surplus(k) {
+		for name, raw := range unsolicitedReplies(k) {
 			if name == "half of one" || name == "an announcement" {
 				continue // partial replies have their own test below
 			}
 			t.Run(k.name+" "+name, func(t *testing.T) {
-				unasked(t, k, new(server), func(v *conn) { v.say(raw) })
+				checkUnsolicited(t, k, new(server), func(v *conn) { v.send(raw) })
 			})
 			t.Run(k.name+" "+name+" right behind an answer", func(t *testing.T) {
-				unasked(t, k, &server{turn: 1, evil: func(v *conn, reply string) { v.say(reply + raw) }}, nil)
+				checkUnsolicited(t, k, &server{turn: 1, evil: func(v *conn, reply string) { v.send(reply + raw) }}, nil)
 			})
 		}
 	}
@@ -82,16 +82,16 @@ func TestAReplyThatNobodyAskedForEndsTheIdleConnectionAndAnswersNobody(t *testin
 
 func TestAReplyThatComesBeforeAnyCommandAnswersNobody(t *testing.T) {
 	for _, k := range kits() {
-		for name, raw := range surplus(k) {
+		for name, raw := range unsolicitedReplies(k) {
 			t.Run(k.name+" "+name, func(t *testing.T) {
 				p := new(server)
 				p.greeted = func(v *conn) <-chan struct{} {
 					if v.index == 0 { // send the unsolicited reply in the same write as the last handshake reply
-						v.Conn = &prefixed{Conn: v.Conn, behind: raw}
+						v.Conn = &appendingConn{Conn: v.Conn, behind: raw}
 					}
 					return nil
 				}
-				unasked(t, k, p, nil)
+				checkUnsolicited(t, k, p, nil)
 			})
 		}
 	}
@@ -101,15 +101,15 @@ func TestTheStartOfAReplyThatNobodyAskedForIsNotTheStartOfAnAnswer(t *testing.T)
 	for _, k := range kits() {
 		for _, name := range []string{"half of one", "an announcement"} {
 			t.Run(k.name+" "+name, func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) { halfAsked(t, k, surplus(k)[name]) })
+				synctest.Test(t, func(t *testing.T) { checkPartialUnsolicited(t, k, unsolicitedReplies(k)[name]) })
 			})
 		}
 	}
 }
 
-// halfAsked sends a command while a partial unsolicited reply is pending. The command must either
+// checkPartialUnsolicited sends a command while a partial unsolicited reply is pending. The command must either
 // get its own reply on a new connection or fail with the fate MaybeExecuted.
-func halfAsked(t *testing.T, k kit, raw string) {
+func checkPartialUnsolicited(t *testing.T, k kit, raw string) {
 	network := new(memnet.Network)
 	l, err := network.Listen("server:1")
 	require.NoError(t, err)
@@ -124,7 +124,7 @@ func halfAsked(t *testing.T, k kit, raw string) {
 	}()
 	first := k.call("first", false, 0)
 	require.NoError(t, c.Do(context.Background(), first.cmd))
-	p.conn(0).say(raw)
+	p.conn(0).send(raw)
 	synctest.Wait()
 	start := time.Now()
 	next := k.call("next", false, 0)

@@ -33,7 +33,7 @@ func TestAReplyOfBeanstalkdToAnotherCommandCutsTheConnection(t *testing.T) {
 		"RESERVED 1 3\r\nabc\r\n", "FOUND 1 3\r\nabc\r\n", "OK 3\r\nabc\r\n", "DELETED\r\n", "USING default\r\n", "WATCHING 1\r\n", "KICKED 1\r\n",
 		"TIMED_OUT\r\n", "DEADLINE_SOON\r\n", "BURIED\r\n", "NOT_FOUND\r\n", "TOUCHED\r\n", "PAUSED\r\n",
 	} {
-		t.Run(short(raw), func(t *testing.T) { attack{evil: saying(raw), check: unexpected}.run(t, beanstalkKit(false)) })
+		t.Run(short(raw), func(t *testing.T) { attack{evil: replyWith(raw), check: unexpected}.run(t, beanstalkKit(false)) })
 	}
 }
 
@@ -42,7 +42,7 @@ func TestTwoRepliesOfBeanstalkdToOneCommandCutTheConnectionAtTheFirst(t *testing
 	for _, raw := range []string{
 		"BAD_FORMAT\r\nUNKNOWN_COMMAND\r\n", "UNKNOWN_COMMAND\r\nUNKNOWN_COMMAND\r\n", "EXPECTED_CRLF\r\nUNKNOWN_COMMAND\r\n",
 	} {
-		t.Run(short(raw), func(t *testing.T) { attack{evil: saying(raw), check: answered}.run(t, beanstalkKit(false)) })
+		t.Run(short(raw), func(t *testing.T) { attack{evil: replyWith(raw), check: answered}.run(t, beanstalkKit(false)) })
 	}
 }
 
@@ -53,7 +53,7 @@ func consuming(t *testing.T, raw string, check func(t *testing.T, job *beanstalk
 		network := new(memnet.Network)
 		l, err := network.Listen("server:1")
 		require.NoError(t, err)
-		p := &server{dialect: beanstalkServer{}, turn: 1, evil: func(v *conn, _ string) { v.say(raw) }}
+		p := &server{dialect: beanstalkServer{}, turn: 1, evil: func(v *conn, _ string) { v.send(raw) }}
 		p.serve(l)
 		c, err := beanstalkd.NewConsumer(beanstalkd.Options{Addr: "server:1", DialFunc: network.Dial})
 		require.NoError(t, err)

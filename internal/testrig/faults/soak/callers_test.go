@@ -15,9 +15,9 @@ import (
 // The callers in this file are synchronous: each waits for a command's result before it sends the
 // next.
 
-// patience returns the context for one call. One call in twelve gets a random timeout of up to 15
+// callContext returns the context for one call. One call in twelve gets a random timeout of up to 15
 // ms.
-func (l *load) patience(rng *rand.Rand) (context.Context, context.CancelFunc) {
+func (l *load) callContext(rng *rand.Rand) (context.Context, context.CancelFunc) {
 	if rng.IntN(12) > 0 {
 		return context.Background(), func() {}
 	}
@@ -44,11 +44,11 @@ func (c *counter) judge(value int64) []error {
 
 func (l *load) count(c *counter, rng *rand.Rand) {
 	for l.running() {
-		ctx, cancel := l.patience(rng)
+		ctx, cancel := l.callContext(rng)
 		cmd := redis.Incr(c.key)
 		err := l.redis.Do(ctx, cmd)
 		cancel()
-		switch w, wrong := whatTold(err); {
+		switch w, wrong := classify(err); {
 		case wrong != nil:
 			c.wrongs = append(c.wrongs, wrong)
 		case w == answered:
@@ -69,19 +69,19 @@ func (l *load) count(c *counter, rng *rand.Rand) {
 // cell records the outcomes of one caller that sends SET on its own key. Each command writes its
 // sequence number.
 type cell struct {
-	key    string
-	told   []told
-	wrongs []error
+	key      string
+	outcomes []reportedOutcome
+	wrongs   []error
 }
 
 // fits reports whether the key may hold value: that of the last acknowledged SET, or of a later SET
 // that may have run.
 func (c *cell) fits(value int) bool {
-	for i := len(c.told) - 1; i >= 0; i-- {
-		if i == value && (c.told[i] == maybe || c.told[i] == answered) {
+	for i := len(c.outcomes) - 1; i >= 0; i-- {
+		if i == value && (c.outcomes[i] == maybe || c.outcomes[i] == answered) {
 			return true
 		}
-		if c.told[i] == answered {
+		if c.outcomes[i] == answered {
 			return false
 		}
 	}
@@ -100,7 +100,7 @@ func (c *cell) judge(value any) []error {
 	}
 	if !c.fits(n) {
 		return append(c.wrongs, fmt.Errorf("%s is %d after %d commands, of which the last were told %v",
-			c.key, n, len(c.told), c.told[max(0, len(c.told)-20):]))
+			c.key, n, len(c.outcomes), c.outcomes[max(0, len(c.outcomes)-20):]))
 	}
 	return c.wrongs
 }
@@ -108,11 +108,11 @@ func (c *cell) judge(value any) []error {
 // set writes values and reads each back.
 func (l *load) set(c *cell, rng *rand.Rand) {
 	for l.running() {
-		ctx, cancel := l.patience(rng)
-		err := l.redis.Do(ctx, redis.Set(c.key, strconv.Itoa(len(c.told))))
+		ctx, cancel := l.callContext(rng)
+		err := l.redis.Do(ctx, redis.Set(c.key, strconv.Itoa(len(c.outcomes))))
 		cancel()
-		w, wrong := whatTold(err)
-		if c.told = append(c.told, w); w == answered {
+		w, wrong := classify(err)
+		if c.outcomes = append(c.outcomes, w); w == answered {
 			l.done[redisSite].Add(1)
 		}
 		get := redis.Get(c.key)
@@ -123,7 +123,7 @@ func (l *load) set(c *cell, rng *rand.Rand) {
 			}
 			if !c.fits(n) {
 				c.wrongs = append(c.wrongs, fmt.Errorf("%s was read as %d after %d commands, of which the last were told %v",
-					c.key, n, len(c.told), c.told[max(0, len(c.told)-20):]))
+					c.key, n, len(c.outcomes), c.outcomes[max(0, len(c.outcomes)-20):]))
 			}
 		}
 		if wrong != nil {
@@ -143,12 +143,12 @@ func atoi(text string, wrong error) (int, error) {
 // echo sends ECHO with unique tokens and checks that each reply matches its request.
 func (l *load) echo(name string, rng *rand.Rand) {
 	for i := 0; l.running(); i++ {
-		ctx, cancel := l.patience(rng)
+		ctx, cancel := l.callContext(rng)
 		token := fmt.Sprintf("%s-%d", name, i)
 		cmd := redis.Echo(token)
 		err := l.redis.Do(ctx, cmd)
 		cancel()
-		if _, wrong := whatTold(err); wrong != nil {
+		if _, wrong := classify(err); wrong != nil {
 			l.wrong(wrong)
 		}
 		if err == nil {
@@ -163,7 +163,7 @@ func (l *load) echo(name string, rng *rand.Rand) {
 // add appends stream entries with XADD, which must run at most once.
 func (l *load) add(s *series, rng *rand.Rand) {
 	for l.running() {
-		ctx, cancel := l.patience(rng)
+		ctx, cancel := l.callContext(rng)
 		i, token := s.take()
 		cmd := redis.XAdd(s.name, "*", "t", token)
 		err := l.redis.Do(ctx, cmd)
@@ -186,7 +186,7 @@ func (l *load) added(s *series, i int, cmd *redis.Cmd, err error) {
 // put stores beanstalkd jobs. They may be replayed if the series allows more than one execution.
 func (l *load) put(s *series, rng *rand.Rand) {
 	for l.running() {
-		ctx, cancel := l.patience(rng)
+		ctx, cancel := l.callContext(rng)
 		i, token := s.take()
 		p := &beanstalkd.Put{Body: []byte(token), TTR: time.Hour, Replay: s.most > 1, Budget: s.most - 1}
 		_, err := l.tube.Put(ctx, p)
@@ -206,11 +206,11 @@ func (l *load) stored(s *series, i int, p *beanstalkd.Put, err error) {
 	}
 }
 
-// walk sends XADD commands on a Stream one at a time, some of them with a short timeout.
-func (l *load) walk(s *series, rng *rand.Rand) {
+// addOnStream sends XADD commands on a Stream one at a time, some of them with a short timeout.
+func (l *load) addOnStream(s *series, rng *rand.Rand) {
 	st := l.redis.Stream()
 	for l.running() {
-		ctx, cancel := l.patience(rng)
+		ctx, cancel := l.callContext(rng)
 		i, token := s.take()
 		cmd := redis.XAdd(s.name, "*", "t", token)
 		err := st.Do(ctx, cmd)

@@ -103,16 +103,16 @@ func TestTheJudgeOfACounterAndOfACellKnowsWhatMayBe(t *testing.T) {
 	require.NoError(t, errors.Join(c.judge(7)...))
 	require.Error(t, errors.Join(c.judge(8)...))
 
-	l := cell{key: "k", told: []told{answered, maybe, answered, notSent, maybe}}
+	l := cell{key: "k", outcomes: []reportedOutcome{answered, maybe, answered, notSent, maybe}}
 	for value, ok := range map[string]bool{"0": false, "1": false, "2": true, "3": false, "4": true, "5": false, "x": false} {
 		require.Equal(t, ok, errors.Join(l.judge(value)...) == nil, value)
 	}
 	require.Error(t, errors.Join(l.judge(nil)...))
-	require.NoError(t, errors.Join((&cell{told: []told{maybe, notSent}}).judge(nil)...))
+	require.NoError(t, errors.Join((&cell{outcomes: []reportedOutcome{maybe, notSent}}).judge(nil)...))
 }
 
 func TestADeadlineOfADialIsNoWithdrawal(t *testing.T) {
-	w, err := whatTold(&fdengine.CallError{Fate: carry.NotSent, Class: fdengine.ErrUnavailable, Cause: context.DeadlineExceeded})
+	w, err := classify(&fdengine.CallError{Fate: carry.NotSent, Class: fdengine.ErrUnavailable, Cause: context.DeadlineExceeded})
 	require.NoError(t, err)
 	require.Equal(t, notSent, w)
 }

@@ -77,7 +77,7 @@ func (l *load) start(round uint64) {
 	run(2, func(name string, rng *rand.Rand) {
 		s := of(&l.entries, name, 1)
 		s.epochs = []int{0}
-		l.wg.Go(func() { l.walk(s, rng) })
+		l.wg.Go(func() { l.addOnStream(s, rng) })
 	})
 	for _, most := range []int{1, 1 + replayBudget} {
 		run(8, func(name string, rng *rand.Rand) {
@@ -94,12 +94,12 @@ func (l *load) start(round uint64) {
 			}
 			s := of(list, name, most)
 			s.epochs = []int{0}
-			l.wg.Go(func() { l.flow(s, rng) })
+			l.wg.Go(func() { l.submitBursts(s, rng) })
 		})
 	}
 	run(2, func(name string, rng *rand.Rand) {
 		s := of(&l.entries, name, 1)
-		l.wg.Go(func() { l.pour(s, rng) })
+		l.wg.Go(func() { l.submitEntries(s, rng) })
 	})
 	run(2, func(name string, rng *rand.Rand) {
 		s := of(&l.entries, name, 1)
@@ -107,7 +107,7 @@ func (l *load) start(round uint64) {
 	})
 	run(2, func(name string, rng *rand.Rand) {
 		s := of(&l.jobs, name, 1)
-		l.wg.Go(func() { l.pourJobs(s, rng) })
+		l.wg.Go(func() { l.submitJobs(s, rng) })
 	})
 }
 
@@ -148,7 +148,7 @@ func (l *load) sums() (n [withdrawn + 1]int) {
 		n[answered], n[maybe] = n[answered]+int(c.ok), n[maybe]+int(c.maybe)
 	}
 	for _, c := range l.cells {
-		for _, w := range c.told {
+		for _, w := range c.outcomes {
 			n[w]++
 		}
 	}

@@ -42,8 +42,8 @@ type rig struct {
 	cache *testserver.Redis
 	tubes *testserver.Process
 	load
-	nobody  string // address of a listener that closes every connection at once
-	timeout time.Duration
+	closingAddr string // address of a listener that closes every connection at once
+	timeout     time.Duration
 }
 
 // newRig starts servers, proxies and clients, with options drawn from rng. The test's cleanup stops
@@ -56,7 +56,7 @@ func newRig(t *testing.T, rng *rand.Rand) *rig {
 		tubes:   testserver.StartBeanstalkd(t, "-b", "."),
 		timeout: time.Duration(150+rng.IntN(200)) * time.Millisecond,
 	}
-	r.nobody = relay.Start(t, r.cache.Addr(), relay.Options{Direct: true, OnLink: (*relay.Link).Cut}).Addr()
+	r.closingAddr = relay.Start(t, r.cache.Addr(), relay.Options{Direct: true, OnLink: (*relay.Link).Cut}).Addr()
 	r.sites = [sites]*site{{addr: r.cache.Addr(), server: r.cache}, {addr: r.tubes.Addr(), server: r.tubes}}
 	for _, s := range r.sites {
 		s.proxy = relay.Start(t, s.addr, relay.Options{})

@@ -14,25 +14,25 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// told is the outcome that the client reported for a command.
-type told uint8
+// reportedOutcome is the outcome that the client reported for a command.
+type reportedOutcome uint8
 
 const (
-	nothing   told = iota
-	answered       // the command ran at least once
-	refused        // the server replied LOADING and did not run the command
-	maybe          // the command may have run
-	notSent        // the command did not run
-	withdrawn      // the caller's context expired before the command was sent
+	nothing   reportedOutcome = iota
+	answered                  // the command ran at least once
+	refused                   // the server replied LOADING and did not run the command
+	maybe                     // the command may have run
+	notSent                   // the command did not run
+	withdrawn                 // the caller's context expired before the command was sent
 )
 
-func (w told) String() string {
+func (w reportedOutcome) String() string {
 	return [...]string{"nothing", "answered", "refused", "maybe", "not sent", "withdrawn"}[w]
 }
 
-// whatTold converts the error of a call to an outcome. It also returns an error for an error reply
+// classify converts the error of a call to an outcome. It also returns an error for an error reply
 // that only a bug in the library could cause.
-func whatTold(err error) (told, error) {
+func classify(err error) (reportedOutcome, error) {
 	if err == nil {
 		return answered, nil
 	}
@@ -64,9 +64,9 @@ type series struct {
 
 	mu struct {
 		sync.Mutex
-		told   []told
-		id     []string // entry or job id per command, if the reply contained one
-		wrongs []error
+		outcomes []reportedOutcome
+		id       []string // entry or job id per command, if the reply contained one
+		wrongs   []error
 	}
 }
 
@@ -76,20 +76,20 @@ func newSeries(name string, most int) *series { return &series{name: name, most:
 func (s *series) take() (i int, token string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	i = len(s.mu.told)
-	s.mu.told, s.mu.id = append(s.mu.told, nothing), append(s.mu.id, "")
+	i = len(s.mu.outcomes)
+	s.mu.outcomes, s.mu.id = append(s.mu.outcomes, nothing), append(s.mu.id, "")
 	return i, s.name + "#" + strconv.Itoa(i)
 }
 
 // note records the outcome of command i. It must be called exactly once for each token.
-func (s *series) note(i int, id string, err error) told {
-	w, wrong := whatTold(err)
+func (s *series) note(i int, id string, err error) reportedOutcome {
+	w, wrong := classify(err)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.mu.told[i] != nothing {
-		wrong = errors.Join(wrong, fmt.Errorf("told %v after %v", w, s.mu.told[i]))
+	if s.mu.outcomes[i] != nothing {
+		wrong = errors.Join(wrong, fmt.Errorf("told %v after %v", w, s.mu.outcomes[i]))
 	}
-	s.mu.told[i], s.mu.id[i] = w, id
+	s.mu.outcomes[i], s.mu.id[i] = w, id
 	if wrong != nil {
 		s.mu.wrongs = append(s.mu.wrongs, fmt.Errorf("%s#%d: %w", s.name, i, wrong))
 	}
@@ -107,10 +107,10 @@ func (s *series) judge(has []found) (wrongs []error) {
 	wrongs = s.mu.wrongs
 	wrong := func(i int, format string, args ...any) {
 		if len(wrongs) < 10 {
-			wrongs = append(wrongs, fmt.Errorf("%s#%d (told %v): %s", s.name, i, s.mu.told[i], fmt.Sprintf(format, args...)))
+			wrongs = append(wrongs, fmt.Errorf("%s#%d (told %v): %s", s.name, i, s.mu.outcomes[i], fmt.Sprintf(format, args...)))
 		}
 	}
-	runs, ids := make([]int, len(s.mu.told)), make(map[string]int, len(has))
+	runs, ids := make([]int, len(s.mu.outcomes)), make(map[string]int, len(has))
 	last := -1
 	for _, f := range has {
 		n, ok := strings.CutPrefix(f.token, s.name+"#")
@@ -123,7 +123,7 @@ func (s *series) judge(has []found) (wrongs []error) {
 		ids[f.id] = i
 		// A Stream's commands run in order. A replay may restart at an earlier command, but must
 		// not skip any.
-		if s.epochs != nil && i > last+1 && s.most > 1 && !s.opens(last, i) {
+		if s.epochs != nil && i > last+1 && s.most > 1 && !s.mayFollow(last, i) {
 			wrong(i, "ran after %d, with a gap", last)
 		}
 		if s.epochs != nil && i < last && s.most == 1 {
@@ -131,7 +131,7 @@ func (s *series) judge(has []found) (wrongs []error) {
 		}
 		last = i
 	}
-	for i, w := range s.mu.told {
+	for i, w := range s.mu.outcomes {
 		switch n := runs[i]; {
 		case w == nothing:
 			wrong(i, "was never settled")
@@ -168,15 +168,15 @@ func (s *series) missing(has []found) (out []found) {
 	return out
 }
 
-// opens reports whether command i may run directly after command last although their numbers are
+// mayFollow reports whether command i may run directly after command last although their numbers are
 // not adjacent. That is allowed if every skipped command of the epoch of i was withdrawn or
 // refused.
-func (s *series) opens(last, i int) bool {
+func (s *series) mayFollow(last, i int) bool {
 	for k := i; k > last; k-- {
 		if s.begins(k) {
 			return true
 		}
-		if k < i && s.mu.told[k] != withdrawn && s.mu.told[k] != refused {
+		if k < i && s.mu.outcomes[k] != withdrawn && s.mu.outcomes[k] != refused {
 			return false
 		}
 	}
@@ -200,11 +200,11 @@ func (s *series) gaps(runs []int, wrong func(int, string, ...any)) {
 		case s.begins(i):
 			gap = -1
 		}
-		switch w := s.mu.told[i]; {
+		switch w := s.mu.outcomes[i]; {
 		case n == 0 && gap < 0 && w != withdrawn && w != refused:
 			gap = i
 		case n > 0 && gap >= 0:
-			wrong(i, "ran behind %d, which did not (told %v)", gap, s.mu.told[gap])
+			wrong(i, "ran behind %d, which did not (told %v)", gap, s.mu.outcomes[gap])
 		}
 	}
 }
@@ -213,7 +213,7 @@ func (s *series) gaps(runs []int, wrong func(int, string, ...any)) {
 func (s *series) sums(into *[withdrawn + 1]int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, w := range s.mu.told {
+	for _, w := range s.mu.outcomes {
 		into[w]++
 	}
 }

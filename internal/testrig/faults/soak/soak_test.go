@@ -58,7 +58,7 @@ func oneRound(t *testing.T, round uint64) {
 		return even(r.redis.Stats().Engine) && even(r.tube.Usage().Engine)
 	})
 	stats, usage := r.redis.Stats(), r.tube.Usage()
-	r.alone()
+	r.disconnectClients()
 	wrongs := r.judge()
 	told := r.sums()
 	r.forget()

@@ -28,10 +28,10 @@ func submit(to fdengine.Submitter, cmd fdengine.Command, done outcome) {
 	}
 }
 
-// flow submits bursts of commands to a Stream, and resets the Stream when it breaks. A replayable
+// submitBursts submits bursts of commands to a Stream, and resets the Stream when it breaks. A replayable
 // series uses RPUSH, because a list shows the order of all executions. Any other series uses XADD,
 // which replies with an id.
-func (l *load) flow(s *series, rng *rand.Rand) {
+func (l *load) submitBursts(s *series, rng *rand.Rand) {
 	st := l.redis.Stream()
 	defer func() { _ = st.Close() }()
 	for l.running() {
@@ -63,11 +63,11 @@ func (l *load) flow(s *series, rng *rand.Rand) {
 func (s *series) taken() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return len(s.mu.told)
+	return len(s.mu.outcomes)
 }
 
-// pour submits XADD commands asynchronously, with a random limit on the number in flight.
-func (l *load) pour(s *series, rng *rand.Rand) {
+// submitEntries submits XADD commands asynchronously, with a random limit on the number in flight.
+func (l *load) submitEntries(s *series, rng *rand.Rand) {
 	room := make(chan struct{}, 64+rng.IntN(192))
 	for l.running() {
 		room <- struct{}{}
@@ -83,8 +83,8 @@ func (l *load) pour(s *series, rng *rand.Rand) {
 	}
 }
 
-// pourJobs submits beanstalkd jobs asynchronously, with a random limit on the number in flight.
-func (l *load) pourJobs(s *series, rng *rand.Rand) {
+// submitJobs submits beanstalkd jobs asynchronously, with a random limit on the number in flight.
+func (l *load) submitJobs(s *series, rng *rand.Rand) {
 	room := make(chan struct{}, 16+rng.IntN(48))
 	for l.running() {
 		room <- struct{}{}

@@ -9,8 +9,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/relay"
 )
 
-// trouble is one planned fault of a round: its kind, its target server and its timing.
-type trouble struct {
+// fault is one planned fault of a round: its kind, its target server and its timing.
+type fault struct {
 	kind  string
 	site  int
 	after int           // replies to await from the server before the fault starts
@@ -20,13 +20,13 @@ type trouble struct {
 	side  relay.Side
 }
 
-func (t trouble) String() string {
+func (t fault) String() string {
 	return fmt.Sprintf("{%s %s after=%d hold=%v n=%d way=%d side=%d}",
 		t.kind, [...]string{"redis", "tube"}[t.site], t.after, t.hold, t.n, t.way, t.side)
 }
 
 // act injects one kind of fault. No fault is active before the call or after it returns.
-type act func(r *rig, t trouble)
+type act func(r *rig, t fault)
 
 // kinds lists every kind of fault. A round of len(kinds) faults has each kind once.
 var kinds = []struct {
@@ -53,11 +53,11 @@ var kinds = []struct {
 
 // choose returns n random faults. It cycles through a random permutation of the kinds, so that even
 // a few rounds cover all of them.
-func choose(rng *rand.Rand, n int, timeout time.Duration) []trouble {
-	out := make([]trouble, n)
+func choose(rng *rand.Rand, n int, timeout time.Duration) []fault {
+	out := make([]fault, n)
 	order := rng.Perm(len(kinds))
 	for i := range out {
-		out[i] = trouble{
+		out[i] = fault{
 			kind:  kinds[order[i%len(order)]].name,
 			site:  rng.IntN(sites),
 			after: 1 + rng.IntN(300),
@@ -70,7 +70,7 @@ func choose(rng *rand.Rand, n int, timeout time.Duration) []trouble {
 	return out
 }
 
-func (t trouble) do(r *rig) {
+func (t fault) do(r *rig) {
 	for _, k := range kinds {
 		if k.name == t.kind {
 			k.do(r, t)
@@ -80,7 +80,7 @@ func (t trouble) do(r *rig) {
 	panic("no such trouble: " + t.kind)
 }
 
-func (r *rig) kill(t trouble) {
+func (r *rig) kill(t fault) {
 	for _, s := range r.sites {
 		s.kills++
 		s.server.Kill9()
@@ -91,7 +91,7 @@ func (r *rig) kill(t trouble) {
 	}
 }
 
-func (r *rig) pause(t trouble) {
+func (r *rig) pause(t fault) {
 	for _, s := range r.sites {
 		s.server.Stop()
 	}
@@ -101,11 +101,11 @@ func (r *rig) pause(t trouble) {
 	}
 }
 
-func (r *rig) cut(t trouble) { r.sites[t.site].proxy.Each((*relay.Link).Cut) }
+func (r *rig) cut(t fault) { r.sites[t.site].proxy.Each((*relay.Link).Cut) }
 
 // reset resets one or both sides of each connection. If only the client's side is reset, the
 // server's side stays open for the duration of the fault.
-func (r *rig) reset(t trouble) {
+func (r *rig) reset(t fault) {
 	s := r.sites[t.site]
 	links := s.proxy.Each(func(l *relay.Link) { l.Reset(t.side) })
 	r.hold(t.hold)
@@ -114,7 +114,7 @@ func (r *rig) reset(t trouble) {
 	}
 }
 
-func (r *rig) halfClose(t trouble) {
+func (r *rig) halfClose(t fault) {
 	s := r.sites[t.site]
 	links := s.proxy.Each(func(l *relay.Link) { l.HalfClose(t.way) })
 	r.hold(t.hold)
@@ -123,7 +123,7 @@ func (r *rig) halfClose(t trouble) {
 	}
 }
 
-func (r *rig) freeze(t trouble) {
+func (r *rig) freeze(t fault) {
 	links := r.sites[t.site].proxy.Each(func(l *relay.Link) { l.Freeze(t.way) })
 	r.hold(t.hold)
 	for _, l := range links {
@@ -133,7 +133,7 @@ func (r *rig) freeze(t trouble) {
 
 // blackHole freezes existing and new connections for the duration of the fault, and then resets
 // them.
-func (r *rig) blackHole(t trouble) {
+func (r *rig) blackHole(t fault) {
 	s := r.sites[t.site]
 	hole := func(l *relay.Link) { l.Freeze(relay.BothWays) }
 	s.proxy.OnLink(hole)
@@ -146,7 +146,7 @@ func (r *rig) blackHole(t trouble) {
 // late holds requests back until the client has moved to another connection, and then delivers
 // them. It does this on the fault's server, and always on Redis, where stale requests show up as a
 // wrong order or value.
-func (r *rig) late(t trouble) {
+func (r *rig) late(t fault) {
 	for site := range sites {
 		if site != redisSite && site != t.site {
 			continue
@@ -164,7 +164,7 @@ func (r *rig) late(t trouble) {
 
 // lateAfterReset simulates a middlebox that resets the client's side of a connection and delivers
 // the buffered requests later.
-func (r *rig) lateAfterReset(t trouble) {
+func (r *rig) lateAfterReset(t fault) {
 	s := r.sites[t.site]
 	links := s.proxy.Each(func(l *relay.Link) { l.Freeze(relay.Requests) })
 	r.hold(t.hold / 8)
@@ -177,17 +177,17 @@ func (r *rig) lateAfterReset(t trouble) {
 	}
 }
 
-func (r *rig) drip(t trouble) {
+func (r *rig) drip(t fault) {
 	r.slow(t, func(l *memnet.Lane) { l.Drip(time.Millisecond / time.Duration(1+t.n%50)) }, func(l *memnet.Lane) { l.Drip(0) })
 }
 
-func (r *rig) delay(t trouble) {
+func (r *rig) delay(t fault) {
 	r.slow(t, func(l *memnet.Lane) { l.Delay(time.Duration(1+t.n%30) * time.Millisecond) }, func(l *memnet.Lane) { l.Delay(0) })
 }
 
 // slow applies begin to the lanes of existing and new connections, and applies undo when the fault
 // ends.
-func (r *rig) slow(t trouble, begin, undo func(*memnet.Lane)) {
+func (r *rig) slow(t fault, begin, undo func(*memnet.Lane)) {
 	p := r.sites[t.site].proxy
 	lanes := func(f func(*memnet.Lane)) func(*relay.Link) {
 		return func(l *relay.Link) {
@@ -204,7 +204,7 @@ func (r *rig) slow(t trouble, begin, undo func(*memnet.Lane)) {
 }
 
 // cutAt cuts the newest connection after t.n more bytes, and waits until the cut has happened.
-func (r *rig) cutAt(t trouble) {
+func (r *rig) cutAt(t fault) {
 	links := r.sites[t.site].proxy.Each(func(*relay.Link) {})
 	if len(links) == 0 {
 		return
@@ -217,7 +217,7 @@ func (r *rig) cutAt(t trouble) {
 }
 
 // cutHandshakes cuts every new connection within its first bytes.
-func (r *rig) cutHandshakes(t trouble) {
+func (r *rig) cutHandshakes(t fault) {
 	s := r.sites[t.site]
 	s.proxy.OnLink(func(l *relay.Link) {
 		for _, lane := range l.Lanes(t.way) {
@@ -230,7 +230,7 @@ func (r *rig) cutHandshakes(t trouble) {
 	s.proxy.Each((*relay.Link).Cut)
 }
 
-func (r *rig) refuse(t trouble) {
+func (r *rig) refuse(t fault) {
 	s := r.sites[t.site]
 	s.proxy.Refuse()
 	s.proxy.Each((*relay.Link).Cut)
@@ -242,9 +242,9 @@ func (r *rig) refuse(t trouble) {
 
 // balancer simulates a load balancer without backends, which accepts connections and closes them at
 // once.
-func (r *rig) balancer(t trouble) {
+func (r *rig) balancer(t fault) {
 	s := r.sites[t.site]
-	s.proxy.SetBackend(r.nobody)
+	s.proxy.SetBackend(r.closingAddr)
 	s.proxy.Each((*relay.Link).Cut)
 	r.hold(t.hold)
 	s.proxy.SetBackend(s.addr)
@@ -253,7 +253,7 @@ func (r *rig) balancer(t trouble) {
 
 // killInFreeze kills and restarts a server while its connections are frozen, so that the client may
 // not notice at once.
-func (r *rig) killInFreeze(t trouble) {
+func (r *rig) killInFreeze(t fault) {
 	s := r.sites[t.site]
 	s.kills++
 	links := s.proxy.Each(func(l *relay.Link) { l.Freeze(t.way) })

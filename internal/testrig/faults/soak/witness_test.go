@@ -14,9 +14,9 @@ import (
 // The functions in this file query the servers directly, without the proxies or the library under
 // test.
 
-// alone resets the clients' connections, and waits until the test's direct connection is the only
+// disconnectClients resets the clients' connections, and waits until the test's direct connection is the only
 // one on each server. The servers have then finished all requests from the old connections.
-func (r *rig) alone() {
+func (r *rig) disconnectClients() {
 	r.t.Helper()
 	w := r.cache.Witness()
 	reset := func() { // called repeatedly, because a reset during an idle ping makes the client redial
