@@ -18,7 +18,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/memnet"
 )
 
-func TestABuriedJobIsStoredWithAWarningAndNotStoredAgain(t *testing.T) {
+func TestBuriedPutSucceedsAndIsNotRetried(t *testing.T) {
 	puts := 0
 	bubble(t, func(r request) string {
 		if r.Body == "big" {
@@ -44,7 +44,7 @@ func TestABuriedJobIsStoredWithAWarningAndNotStoredAgain(t *testing.T) {
 
 // A server that is draining or out of memory reads the whole job before it refuses it, so the
 // connection stays in sync.
-func TestARefusedPutLeavesTheConnectionInStepAndOnlyWantOfMemoryIsTriedAgain(t *testing.T) {
+func TestRefusedPutKeepsConnectionAndRetriesOnlyOutOfMemory(t *testing.T) {
 	tries := map[string]int{}
 	bubble(t, func(r request) string {
 		tries[r.Body]++
@@ -88,7 +88,7 @@ func TestARefusedPutLeavesTheConnectionInStepAndOnlyWantOfMemoryIsTriedAgain(t *
 	})
 }
 
-func TestAFaultOfTheServerRetiresTheConnectionAndIsNotTriedAgain(t *testing.T) {
+func TestInternalErrorRetiresConnectionWithoutRetry(t *testing.T) {
 	bubble(t, func(r request) string {
 		if r.Body == "x" {
 			return "INTERNAL_ERROR\r\n"
@@ -108,7 +108,7 @@ func TestAFaultOfTheServerRetiresTheConnectionAndIsNotTriedAgain(t *testing.T) {
 	})
 }
 
-func TestAPutWhoseConnectionDiedUnansweredMayHaveBeenStoredAndIsSentAgainOnlyWhenVouchedFor(t *testing.T) {
+func TestUnansweredPutIsResentOnlyWithReplay(t *testing.T) {
 	bubble(t, func(r request) string {
 		if strings.HasPrefix(r.Body, "die") && r.Conn == 0 {
 			return doDrop
@@ -141,7 +141,7 @@ func TestAPutWhoseConnectionDiedUnansweredMayHaveBeenStoredAndIsSentAgainOnlyWhe
 
 // A caller cancels after its request is written. The late reply must not be matched to the next
 // request.
-func TestACallerWhoLeavesShiftsNobodysReplies(t *testing.T) {
+func TestCanceledCallKeepsRepliesInSync(t *testing.T) {
 	var release chan struct{}
 	bubble(t, func(r request) string {
 		if r.Body == "slow" {
@@ -200,7 +200,7 @@ func decodeErrors(t *testing.T, c *Client) []error {
 	return errs
 }
 
-func TestAReplyOverTheLimitIsAnsweredAndCutsAndIsNotAskedForAgain(t *testing.T) {
+func TestOversizedReplyCutsConnectionWithoutRetry(t *testing.T) {
 	asked := 0
 	bubble(t, func(r request) string {
 		switch r.Line {
@@ -243,7 +243,7 @@ func TestAPutOverTheLimitIsNotSent(t *testing.T) {
 }
 
 // Bodies must be returned intact even if their final CRLF falls on a read boundary.
-func TestPeekedBodiesAreExactInPiecesOfAnySize(t *testing.T) {
+func TestPeekedBodiesSurviveAnyReadSize(t *testing.T) {
 	var size int
 	for _, buffer := range []int{1, 511, 1 << 20} {
 		bubble(t, func(r request) string {

@@ -56,7 +56,7 @@ func oneJob(r request) string {
 	return normal
 }
 
-func TestAJobIsWorkedOnOverTheConnectionThatReservedIt(t *testing.T) {
+func TestJobCommandsUseReservingConnection(t *testing.T) {
 	bubble(t, func(r request) string {
 		switch r.Line {
 		case "release 7 9 2":
@@ -98,7 +98,7 @@ func TestAJobIsWorkedOnOverTheConnectionThatReservedIt(t *testing.T) {
 	})
 }
 
-func TestWhatIsNoJobIsAnErrorOfItsOwn(t *testing.T) {
+func TestConsumerMapsRefusalsToDistinctErrors(t *testing.T) {
 	next := ""
 	bubble(t, func(r request) string {
 		if r.Line == "use default" || r.Line == "list-tube-used" || strings.HasPrefix(r.Line, "watch") || next == "" {
@@ -140,7 +140,7 @@ func TestWhatIsNoJobIsAnErrorOfItsOwn(t *testing.T) {
 	})
 }
 
-func TestTheTubesWatchedAreWatchedOnTheNextConnection(t *testing.T) {
+func TestWatchedTubesAreRestoredOnReconnect(t *testing.T) {
 	bubble(t, func(r request) string {
 		if r.Line == "reserve" && r.Conn < 2 {
 			return drop
@@ -167,7 +167,7 @@ func TestTheTubesWatchedAreWatchedOnTheNextConnection(t *testing.T) {
 	})
 }
 
-func TestAJobOfALostConnectionIsLostAndNoCommandForItGoesElsewhere(t *testing.T) {
+func TestReservationIsLostWithItsConnection(t *testing.T) {
 	bubble(t, replyTo("touch 7", drop, oneJob), func(t *testing.T, s *fake) {
 		c := s.consumer(t, nil)
 		defer end(t, c)
@@ -190,7 +190,7 @@ func TestAJobOfALostConnectionIsLostAndNoCommandForItGoesElsewhere(t *testing.T)
 	})
 }
 
-func TestAReplyIsWaitedForAsLongAsTheCommandItselfTakesAndReadTimeout(t *testing.T) {
+func TestReplyDeadlineIsCommandWaitPlusReadTimeout(t *testing.T) {
 	bubble(t, func(r request) string {
 		if r.Conn == 0 && (strings.HasPrefix(r.Line, "reserve") || r.Line == "delete 7") {
 			return mute
@@ -223,7 +223,7 @@ func TestAReplyIsWaitedForAsLongAsTheCommandItselfTakesAndReadTimeout(t *testing
 	})
 }
 
-func TestAReserveWithoutATimeIsWaitedForForEverAndTheDialDoesNotCount(t *testing.T) {
+func TestReadTimeoutExcludesUntimedReserveAndDial(t *testing.T) {
 	bubble(t, nil, func(t *testing.T, s *fake) {
 		answer := make(chan struct{})
 		s.Script = func(r request) string {
@@ -258,7 +258,7 @@ func TestAReserveWithoutATimeIsWaitedForForEverAndTheDialDoesNotCount(t *testing
 	})
 }
 
-func TestACallerWhoLeavesAReserveCutsTheConnectionAndLosesWhatIsReservedThere(t *testing.T) {
+func TestCanceledReserveCutsConnectionAndLosesReservations(t *testing.T) {
 	bubble(t, replyTo("reserve-with-timeout 60", mute, oneJob), func(t *testing.T, s *fake) {
 		c := s.consumer(t, nil)
 		defer end(t, c)
@@ -286,7 +286,7 @@ func TestACallerWhoLeavesAReserveCutsTheConnectionAndLosesWhatIsReservedThere(t 
 	})
 }
 
-func TestCommandsOfAConsumerTakeTurns(t *testing.T) {
+func TestConsumerRunsOneCommandAtATime(t *testing.T) {
 	bubble(t, replyTo("reserve-with-timeout 60", mute, oneJob), func(t *testing.T, s *fake) {
 		c := s.consumer(t, nil)
 		defer end(t, c)
@@ -310,7 +310,7 @@ func TestCommandsOfAConsumerTakeTurns(t *testing.T) {
 	})
 }
 
-func TestAConsumerTakesTheCommandsOfAClient(t *testing.T) {
+func TestConsumerAcceptsClientCommands(t *testing.T) {
 	bubble(t, nil, func(t *testing.T, s *fake) {
 		c := s.consumer(t, nil)
 		defer end(t, c)

@@ -14,7 +14,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-func TestADrainingServerRefusesPutsOnTheSameConnectionAndServesTheRest(t *testing.T) {
+func TestDrainingServerRefusesOnlyPuts(t *testing.T) {
 	t.Parallel()
 	srv := testserver.StartBeanstalkd(t)
 	c := realClient(t, srv.Addr(), nil)

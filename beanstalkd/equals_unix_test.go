@@ -47,7 +47,7 @@ func TestJobsGoToAnotherServerOnceOneDrains(t *testing.T) {
 	}
 }
 
-func TestRecogniseKnowsTheAnswersThatMeanThatNothingWasStored(t *testing.T) {
+func TestRecogniseClassifiesPutErrors(t *testing.T) {
 	for err, want := range map[error]policy.Reason{
 		ErrDraining: policy.NotAccepting, ErrOutOfMemory: policy.NotAccepting, ErrJobTooBig: policy.InvalidRequest,
 		ErrInternalError: policy.Unclassified, ErrBuried: policy.Unclassified,

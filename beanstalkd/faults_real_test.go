@@ -16,7 +16,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-func TestAnIdleConnectionThatTheServerClosedIsSeenAtOnceAndTheNextPutSucceeds(t *testing.T) {
+func TestServerCloseIsDetectedWhileIdle(t *testing.T) {
 	t.Parallel()
 	srv := testserver.StartBeanstalkd(t)
 	ended := make(sessionEnds, 10)
@@ -36,7 +36,7 @@ func TestAnIdleConnectionThatTheServerClosedIsSeenAtOnceAndTheNextPutSucceeds(t 
 
 // If a canceled reserve stayed active on the server, it would take the next job and no worker would
 // receive it.
-func TestAJobIsNotHandedToAReserveThatWasGivenUp(t *testing.T) {
+func TestCanceledReserveLosesNoJob(t *testing.T) {
 	t.Parallel()
 	srv := testserver.StartBeanstalkd(t)
 	producer := realClient(t, srv.Addr(), nil)
@@ -71,7 +71,7 @@ func TestAJobIsNotHandedToAReserveThatWasGivenUp(t *testing.T) {
 }
 
 // The reserve is always canceled before the put, so the second consumer must get the job at once.
-func TestAfterACancelledReserveTheNextJobGoesToAnother(t *testing.T) {
+func TestNextJobGoesToAnotherConsumerAfterCancel(t *testing.T) {
 	t.Parallel()
 	srv := testserver.StartBeanstalkd(t)
 	c := realClient(t, srv.Addr(), nil)
@@ -96,7 +96,7 @@ func TestAfterACancelledReserveTheNextJobGoesToAnother(t *testing.T) {
 }
 
 // A waiting reserve must not delay the puts of other callers.
-func TestPutsGoOnWhileAConsumerWaits(t *testing.T) {
+func TestWaitingReserveDoesNotBlockPuts(t *testing.T) {
 	t.Parallel()
 	srv := testserver.StartBeanstalkd(t)
 	c := realClient(t, srv.Addr(), nil)
@@ -129,7 +129,7 @@ func TestPutsGoOnWhileAConsumerWaits(t *testing.T) {
 	require.NoError(t, <-got)
 }
 
-func TestAWorkerThatCrashesAndComesBackLosesNothing(t *testing.T) {
+func TestWorkerRestartsLoseNoJobs(t *testing.T) {
 	t.Parallel()
 	srv := testserver.StartBeanstalkd(t, "-b", ".")
 	c := realClient(t, srv.Addr(), nil)
@@ -174,7 +174,7 @@ func TestAWorkerThatCrashesAndComesBackLosesNothing(t *testing.T) {
 
 // A reservation is lost with its connection, and the job is redelivered. A late Delete must then
 // fail instead of deleting a job that another worker holds.
-func TestALateDeleteDoesNotDeleteSomebodyElsesJob(t *testing.T) {
+func TestLateDeleteKeepsAnotherWorkersJob(t *testing.T) {
 	t.Parallel()
 	srv := testserver.StartBeanstalkd(t)
 	c := realClient(t, srv.Addr(), nil)
@@ -199,7 +199,7 @@ func TestALateDeleteDoesNotDeleteSomebodyElsesJob(t *testing.T) {
 	require.NoError(t, mine.Delete(bg))
 }
 
-func TestAJobAboutToBeTakenBackIsToldAndThenLost(t *testing.T) {
+func TestDeadlineSoonPrecedesReservationLoss(t *testing.T) {
 	t.Parallel()
 	srv := testserver.StartBeanstalkd(t)
 	c := realClient(t, srv.Addr(), nil)

@@ -59,7 +59,7 @@ func record(t *testing.T) string {
 var elapsedStats = regexp.MustCompile(`(age|time-left|pause-time-left): \d+`)
 
 // The golden file that other tests rely on must still match the replies of a real server.
-func TestRecordedRepliesAreStillWhatTheServerSays(t *testing.T) {
+func TestGoldenRepliesMatchRealServer(t *testing.T) {
 	now := record(t)
 	if *update {
 		require.NoError(t, os.MkdirAll("testdata", 0o755))
@@ -70,7 +70,7 @@ func TestRecordedRepliesAreStillWhatTheServerSays(t *testing.T) {
 	require.Equal(t, elapsedStats.ReplaceAllString(string(then), "$1: ?"), elapsedStats.ReplaceAllString(now, "$1: ?"))
 }
 
-func TestRecordedRepliesAreUnderstood(t *testing.T) {
+func TestGoldenRepliesParse(t *testing.T) {
 	golden, err := os.ReadFile(goldenFile)
 	require.NoError(t, err)
 	words := map[beanstalk.Word]bool{}

@@ -31,7 +31,7 @@ func runHandshake(t *testing.T, h func(context.Context, *pool.Dial) error, repli
 
 func watching1(tubes ...string) func() []string { return func() []string { return tubes } }
 
-func TestASessionIsSetUpInOneRoundTripThatProvesThatTheServerServes(t *testing.T) {
+func TestHandshakeTakesOneRoundTrip(t *testing.T) {
 	for _, tc := range []struct {
 		h             func(context.Context, *pool.Dial) error
 		asks, replies string
@@ -55,7 +55,7 @@ func TestASessionIsSetUpInOneRoundTripThatProvesThatTheServerServes(t *testing.T
 // Extra data after the handshake's last reply must fail the dial. If it were found only after the
 // first command was sent, that command's outcome would be unknown, and a NoRetry command would
 // fail.
-func TestAReplyBehindTheLastOneOfAHandshakeFailsTheDial(t *testing.T) {
+func TestExtraHandshakeReplyFailsDial(t *testing.T) {
 	for _, surplus := range []string{"USING a\r\n", "INSERTED 1\r", "\r\n"} {
 		conn, _, err := runHandshake(t, handshake("a", nil), "USING a\r\nUSING a\r\n"+surplus)
 		require.ErrorIs(t, err, errUnsolicited)
@@ -64,7 +64,7 @@ func TestAReplyBehindTheLastOneOfAHandshakeFailsTheDial(t *testing.T) {
 	}
 }
 
-func TestAHandshakeThatIsRefusedOrCutFailsTheDialAndSomeRefusalsForGood(t *testing.T) {
+func TestHandshakeFailuresAreTransientOrPermanent(t *testing.T) {
 	for _, tc := range []struct {
 		replies   string
 		permanent bool

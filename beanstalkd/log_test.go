@@ -18,7 +18,7 @@ import (
 )
 
 // Consumers that share a Logger must log an unreachable server, and only once between them.
-func TestEightConsumersOfADeadServerTellItOnce(t *testing.T) {
+func TestConsumersLogSharedOutageOnce(t *testing.T) {
 	var log bytes.Buffer
 	synctest.Test(t, func(t *testing.T) {
 		o := Options{Addr: "server:1", DialFunc: func(context.Context, string, string) (net.Conn, error) {

@@ -13,7 +13,7 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-func TestAllFaultsOfOptionsAreReportedAtOnce(t *testing.T) {
+func TestValidateReportsAllInvalidOptions(t *testing.T) {
 	o := Options{
 		Addr: "nohost", Tube: "a b", MaxJobSize: 1<<30 + 1, ManyTubes: true, MaxAge: 1,
 		Engine: fdengine.Options{

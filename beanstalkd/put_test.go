@@ -14,7 +14,7 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 )
 
-func TestAPutIsEncodedWithItsTimesRoundedUpAndItsDefaults(t *testing.T) {
+func TestPutEncodingRoundsUpTimesAndAppliesDefaults(t *testing.T) {
 	for _, tc := range []struct {
 		p    Put
 		want string
@@ -37,7 +37,7 @@ func TestAPutIsEncodedWithItsTimesRoundedUpAndItsDefaults(t *testing.T) {
 	}
 }
 
-func TestOnlyAVouchedPutIsOfClassReplay(t *testing.T) {
+func TestPutIsReplayableOnlyWithReplaySet(t *testing.T) {
 	require.Equal(t, fdengine.Spec{}, new(Put).Spec())
 	p := &Put{Replay: true, Budget: 7, Timeout: time.Second, Tube: "t"}
 	require.Equal(t, fdengine.Spec{Class: carry.Replay, Budget: 7, Timeout: time.Second, Frames: 2}, p.Spec())
@@ -57,7 +57,7 @@ func TestEncodingAndDecodingAPutDoesNotAllocate(t *testing.T) {
 	require.EqualValues(t, 123456, p.ID)
 }
 
-func TestACommandThatIsNoneIsRefusedBeforeItIsWritten(t *testing.T) {
+func TestZeroCmdIsNotSent(t *testing.T) {
 	bubble(t, nil, func(t *testing.T, s *fake) {
 		c := s.client(t, nil)
 		defer end(t, c)
@@ -66,7 +66,7 @@ func TestACommandThatIsNoneIsRefusedBeforeItIsWritten(t *testing.T) {
 	})
 }
 
-func TestOneTubeIsUsedForGoodAndAnotherIsRefused(t *testing.T) {
+func TestSingleTubeClientRejectsOtherTubes(t *testing.T) {
 	bubble(t, nil, func(t *testing.T, s *fake) {
 		c := s.client(t, func(o *Options) { o.Tube = "mine" })
 		defer end(t, c)
@@ -84,7 +84,7 @@ func TestOneTubeIsUsedForGoodAndAnotherIsRefused(t *testing.T) {
 	})
 }
 
-func TestManyTubesAreUsedOneByOneInOnePieceWithTheirCommand(t *testing.T) {
+func TestManyTubesSendsUseBeforeEachCommand(t *testing.T) {
 	bubble(t, nil, func(t *testing.T, s *fake) {
 		c := s.client(t, func(o *Options) { o.Tube, o.ManyTubes = "own", true })
 		var cmds []fdengine.Command
@@ -110,7 +110,7 @@ func TestManyTubesAreUsedOneByOneInOnePieceWithTheirCommand(t *testing.T) {
 }
 
 // If beanstalkd refuses a `use`, it still stores the following put, in the previously used tube.
-func TestAJobThatWasStoredInAnotherTubeIsReportedWithItsIdAndNotStoredAgain(t *testing.T) {
+func TestPutInWrongTubeReportsIDWithoutRetry(t *testing.T) {
 	bubble(t, replyTo("use full", "OUT_OF_MEMORY\r\n", nil), func(t *testing.T, s *fake) {
 		c := s.client(t, func(o *Options) { o.ManyTubes = true })
 		defer end(t, c)

@@ -17,7 +17,7 @@ import (
 
 // Each command must get exactly one reply, of a kind listed in its row of the command table. Any
 // other reply would misalign the later replies or cut the connection.
-func TestEveryCommandDoesOnARealServerWhatItsRowSays(t *testing.T) {
+func TestCommandTableMatchesRealServer(t *testing.T) {
 	t.Parallel()
 	srv := testserver.StartBeanstalkd(t)
 	c := realClient(t, srv.Addr(), func(o *Options) { o.Tube = "mine" })
@@ -154,7 +154,7 @@ func TestTheTableHasEveryCommandThatTheServerCounts(t *testing.T) {
 	require.GreaterOrEqual(t, counted, 20)
 }
 
-func TestRandomCommandsGetTheRepliesThatTheyGetOneAtATime(t *testing.T) {
+func TestRandomPipelinedCommandsMatchSequentialReplies(t *testing.T) {
 	t.Parallel()
 	alone, shared := testserver.StartBeanstalkd(t), testserver.StartBeanstalkd(t)
 	w := testserver.AskTubes(t, alone.Addr())
@@ -251,7 +251,7 @@ func TestManyTubesOnARealServerEachGetTheirJobs(t *testing.T) {
 	require.Equal(t, 2000, total)
 }
 
-func TestBodiesOfEverySizeComeBackExactFromARealServer(t *testing.T) {
+func TestBodiesOfEverySizeRoundTrip(t *testing.T) {
 	t.Parallel()
 	srv := testserver.StartBeanstalkd(t, "-z", "70000")
 	c := realClient(t, srv.Addr(), func(o *Options) { o.MaxJobSize = 70000 })
@@ -284,7 +284,7 @@ func TestBodiesOfEverySizeComeBackExactFromARealServer(t *testing.T) {
 	require.EqualValues(t, 1, c.Usage().Pool.Dials)
 }
 
-func TestAJobThatIsTooBigIsRefusedOnTheSameConnectionAndTheNextIsStored(t *testing.T) {
+func TestJobTooBigKeepsConnectionUsable(t *testing.T) {
 	t.Parallel()
 	srv := testserver.StartBeanstalkd(t, "-z", "1000")
 	c := realClient(t, srv.Addr(), func(o *Options) { o.MaxJobSize = -1 })
@@ -303,7 +303,7 @@ func TestAJobThatIsTooBigIsRefusedOnTheSameConnectionAndTheNextIsStored(t *testi
 }
 
 // If the length of the body were wrong, the server would parse the body as requests.
-func TestABodyOfRequestsIsData(t *testing.T) {
+func TestBodyCannotInjectRequests(t *testing.T) {
 	t.Parallel()
 	srv := testserver.StartBeanstalkd(t)
 	c := realClient(t, srv.Addr(), nil)
@@ -313,7 +313,7 @@ func TestABodyOfRequestsIsData(t *testing.T) {
 	require.Equal(t, map[string]int{body: 1}, testserver.AskTubes(t, srv.Addr()).Count("default"))
 }
 
-func TestADecoderThatFailsCostsItsOwnCommandOnlyOnARealServer(t *testing.T) {
+func TestDecodeErrorFailsOnlyItsCommand(t *testing.T) {
 	t.Parallel()
 	srv := testserver.StartBeanstalkd(t)
 	c := realClient(t, srv.Addr(), nil)
@@ -322,7 +322,7 @@ func TestADecoderThatFailsCostsItsOwnCommandOnlyOnARealServer(t *testing.T) {
 	require.EqualValues(t, 1, c.Usage().Pool.Dials)
 }
 
-func TestAJobLargerThanEveryBufferPassesAndOneOverMaxReplyIsNotAskedForAgain(t *testing.T) {
+func TestHugeJobRoundTripsUnlessOverMaxReply(t *testing.T) {
 	t.Parallel()
 	const size = 8 << 20
 	srv := testserver.StartBeanstalkd(t, "-z", fmt.Sprint(size))

@@ -19,7 +19,7 @@ var (
 	retire    = fdengine.Verdict{Conn: fdengine.Retire}
 )
 
-func TestEachReplyHasTheVerdictOfTheTable(t *testing.T) {
+func TestEachReplyHasExpectedVerdict(t *testing.T) {
 	golden := []struct {
 		reply string
 		want  fdengine.Verdict
@@ -58,7 +58,7 @@ func TestEachReplyHasTheVerdictOfTheTable(t *testing.T) {
 	require.Equal(t, desync, p.Verdict([]byte("what\r\n"), false))
 }
 
-func TestAPutInATubeIsJudgedByBothItsReplies(t *testing.T) {
+func TestPutVerdictCombinesUseAndPutReplies(t *testing.T) {
 	for _, tc := range []struct {
 		frames string
 		want   fdengine.Verdict
@@ -126,7 +126,7 @@ func TestAReplyOfAnotherCommandCutsTheConnection(t *testing.T) {
 	}
 }
 
-func TestADeleteThatIsSentAgainAndFindsNothingIsDone(t *testing.T) {
+func TestReplayedDeleteTreatsNotFoundAsSuccess(t *testing.T) {
 	nothing := []byte("NOT_FOUND\r\n")
 	c := Delete(1)
 	require.ErrorIs(t, c.DecodeReply(fdengine.Reply{Frame: nothing, Sends: 1}), ErrNotFound)

@@ -109,7 +109,7 @@ func TestReserveTimeoutHoldsInAnOutageAndDoesNotHideIt(t *testing.T) {
 	})
 }
 
-func TestReserveTimeoutIncludesTheWaitForItsTurn(t *testing.T) {
+func TestReserveTimeoutIncludesQueueingTime(t *testing.T) {
 	bubble(t, emptyTube, func(t *testing.T, s *fake) {
 		c := s.consumer(t, nil)
 		defer end(t, c)
@@ -238,7 +238,7 @@ func TestLateDeleteRemovesAnUnreservedJob(t *testing.T) {
 	}
 }
 
-func TestDiscardedJobsAreNotRemembered(t *testing.T) {
+func TestSessionDoesNotRetainDiscardedJobs(t *testing.T) {
 	s, cmd := new(session), newCmd("reserve")
 	kept := s.track(cmd, nil, nil)
 	for cmd.number = 1; cmd.number < 10_000; cmd.number++ {

@@ -29,7 +29,7 @@ func (s *fake) captureConns(client, server **memnet.Conn) {
 	}
 }
 
-func TestAnIdleConsumerLearnsAtOnceThatItsConnectionDied(t *testing.T) {
+func TestIdleConsumerDetectsConnectionLossImmediately(t *testing.T) {
 	bubble(t, oneJob, func(t *testing.T, s *fake) {
 		var client, server *memnet.Conn
 		s.captureConns(&client, &server)
@@ -51,7 +51,7 @@ func TestAnIdleConsumerLearnsAtOnceThatItsConnectionDied(t *testing.T) {
 	})
 }
 
-func TestWhatAServerSaysUnaskedIsNobodysReply(t *testing.T) {
+func TestUnsolicitedDataClosesConsumerConnection(t *testing.T) {
 	for _, surplus := range []string{"DELETED\r\n", "D"} {
 		bubble(t, oneJob, func(t *testing.T, s *fake) {
 			var client, server *memnet.Conn
@@ -73,7 +73,7 @@ func TestWhatAServerSaysUnaskedIsNobodysReply(t *testing.T) {
 
 // A command on a reserved job is never resent, so its fate must report whether the server may have
 // read it.
-func TestACommandForAJobIsNotSentOnlyWhenItWasCutOffInTheMiddle(t *testing.T) {
+func TestJobCommandIsNotSentOnlyIfPartlyWritten(t *testing.T) {
 	const touch = "touch 7\r\n"
 	for cut := 1; cut <= len(touch); cut++ {
 		for _, exact := range []bool{true, false} {
@@ -107,7 +107,7 @@ func TestACommandForAJobIsNotSentOnlyWhenItWasCutOffInTheMiddle(t *testing.T) {
 	}
 }
 
-func TestAReserveThatIsGivenUpAgainAndAgainCostsNoPause(t *testing.T) {
+func TestCanceledReservesCauseNoBackoff(t *testing.T) {
 	bubble(t, replyTo("reserve", mute, nil), func(t *testing.T, s *fake) {
 		c := s.consumer(t, nil)
 		defer end(t, c)
@@ -124,7 +124,7 @@ func TestAReserveThatIsGivenUpAgainAndAgainCostsNoPause(t *testing.T) {
 	})
 }
 
-func TestACommandOfClassReplayGoesOutAgainWithinItsBudgetAndNoOtherDoes(t *testing.T) {
+func TestOnlyReplayCommandsAreResentWithinBudget(t *testing.T) {
 	bubble(t, func(r request) string {
 		if strings.HasPrefix(r.Line, "peek") || strings.HasPrefix(r.Line, "kick") || strings.HasPrefix(r.Line, "delete") {
 			return doDrop
@@ -151,7 +151,7 @@ func TestACommandOfClassReplayGoesOutAgainWithinItsBudgetAndNoOtherDoes(t *testi
 
 var errDown = errors.New("down")
 
-func TestACallEndsWhenThereIsNoConnectionForMaxOutage(t *testing.T) {
+func TestConsumerCallFailsAfterMaxOutage(t *testing.T) {
 	bubble(t, nil, func(t *testing.T, s *fake) {
 		var fault atomic.Pointer[error] // a dial can outlive the call that started it
 		fault.Store(&errDown)
@@ -189,7 +189,7 @@ func (r *hookedConn) Read(b []byte) (int, error)  { r.read(); return r.Conn.Read
 func (r *hookedConn) Write(b []byte) (int, error) { r.write(); return r.Conn.Write(b) }
 func (r *hookedConn) Close() error                { r.close(); return r.Conn.Close() }
 
-func TestAConnectionThatPanicsOrEndsItsGoroutineIsReplaced(t *testing.T) {
+func TestConnectionIsReplacedAfterPanicOrGoexit(t *testing.T) {
 	for name, fault := range map[string]func(){"panic": func() { panic("odd") }, "Goexit": runtime.Goexit} {
 		for _, where := range []string{"read", "write"} {
 			t.Run(name+" in "+where, func(t *testing.T) {
@@ -238,7 +238,7 @@ func TestAConnectionThatPanicsOrEndsItsGoroutineIsReplaced(t *testing.T) {
 	}
 }
 
-func TestCloseEndsWhatIsUnderWayAndDoneIsBoundedWhateverAConnectionDoes(t *testing.T) {
+func TestCloseFailsCallsAndFinishesDespiteStuckConnection(t *testing.T) {
 	bubble(t, replyTo("reserve", mute, nil), func(t *testing.T, s *fake) {
 		stuck := make(chan struct{})
 		c := s.consumer(t, func(o *Options) {
@@ -272,7 +272,7 @@ func TestCloseEndsWhatIsUnderWayAndDoneIsBoundedWhateverAConnectionDoes(t *testi
 	})
 }
 
-func TestAJobMayBeAsLargeAsTheServerTakesAndComesInPieces(t *testing.T) {
+func TestReserveReadsLargeJobInPieces(t *testing.T) {
 	body := replyLikeBody(1 << 20)
 	bubble(t, replyTo("reserve", fmt.Sprintf("RESERVED 7 %d\r\n%s\r\n", len(body), body), nil), func(t *testing.T, s *fake) {
 		s.net.Pipe = memnet.Options{ToClient: 1000}
@@ -290,7 +290,7 @@ func TestAJobMayBeAsLargeAsTheServerTakesAndComesInPieces(t *testing.T) {
 
 // The reply arrives just as ctx expires. Either the caller gets the job with its reservation, or
 // the connection is closed and the server releases the job.
-func TestAJobThatComesAsItsCallerLeavesIsWithTheCallerOrBackAtTheServer(t *testing.T) {
+func TestJobRacingWithCancelIsReturnedOrReleased(t *testing.T) {
 	taken, left := 0, 0
 	for range 200 {
 		bubble(t, func(r request) string {

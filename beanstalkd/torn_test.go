@@ -20,7 +20,7 @@ import (
 // A job is torn if its body does not match its announced length. Even without a deadline, Reserve
 // must give up and return a TornError, instead of retrying or waiting forever for the rest of the
 // body.
-func TestAJobThatNeverArrivesWholeEndsTheReserveAndIsNamed(t *testing.T) {
+func TestTornJobFailsReserveWithItsID(t *testing.T) {
 	for _, c := range []struct{ name, reply string }{
 		{"no line end", "RESERVED 7 3\r\nabc\x00\x00"},
 		{"longer", "RESERVED 7 3\r\nabcdef\r\n"},
@@ -63,7 +63,7 @@ func TestAJobThatNeverArrivesWholeEndsTheReserveAndIsNamed(t *testing.T) {
 }
 
 // With several consumers, one Reserve may receive two torn jobs alternately.
-func TestDifferentTornJobsInARowEndTheReserveToo(t *testing.T) {
+func TestAlternatingTornJobsFailReserve(t *testing.T) {
 	n := 0
 	bubble(t, func(r request) string {
 		if strings.HasPrefix(r.Line, "reserve") {
@@ -84,7 +84,7 @@ func TestDifferentTornJobsInARowEndTheReserveToo(t *testing.T) {
 
 // Reserve must keep retrying after fewer than maxTorn torn jobs. Connections that are dropped
 // before any reply do not count toward that limit.
-func TestAReserveOutlivesConnectionsThatDieWithinABodyOrBefore(t *testing.T) {
+func TestReserveSurvivesFewTornJobsAndDroppedConnections(t *testing.T) {
 	n := 0
 	bubble(t, func(r request) string {
 		if !strings.HasPrefix(r.Line, "reserve") {
@@ -109,7 +109,7 @@ func TestAReserveOutlivesConnectionsThatDieWithinABodyOrBefore(t *testing.T) {
 
 // While the server is down, the test overwrites the end of a job's binlog record with zeros, as if
 // the server had crashed during the write.
-func TestATornJobOfARealBinlogIsNamedAndCanBeDeleted(t *testing.T) {
+func TestTornBinlogJobIsReportedAndDeletable(t *testing.T) {
 	srv := testserver.StartBeanstalkd(t, "-b", ".", "-f", "0")
 	c := realClient(t, srv.Addr(), nil)
 	torn, err := c.Put(bg, &Put{Body: []byte("the torn one")})

@@ -104,7 +104,7 @@ func run(b *testing.B, m method, loads []load) {
 	}
 }
 
-func TestBenchmarksSendWhatTheyCount(t *testing.T) {
+func TestBenchmarksSendExpectedCommandCount(t *testing.T) {
 	for name, c := range map[string]struct {
 		method            method
 		answered, replays uint64

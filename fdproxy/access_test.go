@@ -52,7 +52,7 @@ func TestOnlyTrustedClientsUseTheProxysPassword(t *testing.T) {
 	}
 }
 
-func TestAPasswordFileIsReadAsEditorsSaveIt(t *testing.T) {
+func TestPasswordFileToleratesBOMAndLineEndings(t *testing.T) {
 	s := &secrets{config: &config{passwordFile: filepath.Join(t.TempDir(), "password")}}
 	for text, want := range map[string]string{
 		"a b": "", "a b\n": "", "\ufeffa b\r\n\r\n": "", "a b \r": "", "\n": "is empty", "a\nb": "several lines", "\xff\xfea\x00": "UTF-16",

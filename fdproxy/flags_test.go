@@ -14,7 +14,7 @@ func TestAURLWithReplicaReadsIsRejected(t *testing.T) {
 	}
 }
 
-func TestAVariableIsSplitAsBySystemd(t *testing.T) {
+func TestFlagsVariableIsSplitLikeSystemd(t *testing.T) {
 	for text, want := range map[string][]string{
 		"":                         nil,
 		" --a\tb \n c ":            {"--a", "b", "c"},
@@ -26,7 +26,7 @@ func TestAVariableIsSplitAsBySystemd(t *testing.T) {
 	}
 }
 
-func TestTheCommandLineOverridesTheVariable(t *testing.T) {
+func TestCommandLineOverridesFlagsVariable(t *testing.T) {
 	t.Setenv("FLAGS", "--max-clients 1 --listen :1")
 	c, err := parseFlags([]string{"--max-clients=2", "--flags-env=FLAGS"}, io.Discard)
 	require.NoError(t, err)

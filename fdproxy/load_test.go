@@ -63,7 +63,7 @@ func durable(t *testing.T) *testserver.Redis {
 	return testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--appendonly", "yes", "--appendfsync", "always"}})
 }
 
-func TestAServerThatIsKilledLosesNothingThatWasAnsweredAndRunsNothingTwice(t *testing.T) {
+func TestNoCommandIsLostOrRepeatedWhenServerIsKilled(t *testing.T) {
 	// Not parallel: its clients keep all cores busy.
 	s := durable(t)
 	socket, _ := start(t, s.Addr())
@@ -94,7 +94,7 @@ func TestAServerThatIsKilledLosesNothingThatWasAnsweredAndRunsNothingTwice(t *te
 	}
 }
 
-func TestAtSIGTERMEachClientHasTheRepliesOfAllThatRan(t *testing.T) {
+func TestSIGTERMUnderLoadDeliversEveryReply(t *testing.T) {
 	// Not parallel: its clients keep all cores busy.
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	address := testserver.FreeAddr(t)

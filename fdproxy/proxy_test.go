@@ -111,7 +111,7 @@ func requireReply(t *testing.T, conn net.Conn, r *bufio.Reader, line, want strin
 	require.Equal(t, want+"\r\n", got)
 }
 
-func TestClientsGetTheRepliesThatAreDueAtSIGTERM(t *testing.T) {
+func TestClientsGetPendingRepliesAtSIGTERM(t *testing.T) {
 	t.Parallel()
 	s, addr, err := scripted.ListenTCP(scripted.Options{})
 	require.NoError(t, err)
@@ -137,7 +137,7 @@ func TestClientsGetTheRepliesThatAreDueAtSIGTERM(t *testing.T) {
 	require.NoError(t, <-ended)
 }
 
-func TestClientsBeyondTheLimitAreToldSo(t *testing.T) {
+func TestClientsOverLimitGetErrorReply(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	socket, _ := start(t, s.Addr(), "--max-clients", "1")
@@ -156,7 +156,7 @@ func TestClientsBeyondTheLimitAreToldSo(t *testing.T) {
 	}, time.Minute, time.Millisecond)
 }
 
-func TestALimitOfNoClientsIsAnError(t *testing.T) {
+func TestMaxClientsMustBePositive(t *testing.T) {
 	for _, most := range []string{"0", "-1"} {
 		require.ErrorContains(t, run(t.Context(), []string{"--max-clients", most}, io.Discard), "--max-clients is "+most)
 	}
@@ -164,7 +164,7 @@ func TestALimitOfNoClientsIsAnError(t *testing.T) {
 
 // A socket file left behind by kill -9 must not make the next start fail with "address already in
 // use".
-func TestASocketThatNobodyListensOnIsReplacedAndNothingElse(t *testing.T) {
+func TestOnlyStaleSocketFileIsReplaced(t *testing.T) {
 	dir, err := os.MkdirTemp("", "fd")
 	require.NoError(t, err)
 	defer os.RemoveAll(dir)
@@ -210,7 +210,7 @@ func TestTheStatusPageShowsEachConnection(t *testing.T) {
 	require.Equal(t, 2, answered())
 }
 
-func TestAClientThatHasLeftTakesNoPlaceWhileTheServerGivesNoAnswer(t *testing.T) {
+func TestDisconnectedClientFreesSlotWhileServerStalls(t *testing.T) {
 	t.Parallel()
 	s, addr, err := scripted.ListenTCP(scripted.Options{})
 	require.NoError(t, err)
@@ -232,7 +232,7 @@ func TestAClientThatHasLeftTakesNoPlaceWhileTheServerGivesNoAnswer(t *testing.T)
 	s.FreezeReplies(false)
 }
 
-func TestIdleTimeoutFreesThePlacesOfLeakedClients(t *testing.T) {
+func TestIdleTimeoutDisconnectsLeakedClients(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	s.Int("SETRANGE", "big", "5000000", "x")

@@ -75,7 +75,7 @@ func home(t *testing.T) string {
 	return dir
 }
 
-func TestTheNextModelIsTriedWhereThatMayHelp(t *testing.T) {
+func TestFailoverDependsOnModeAndReason(t *testing.T) {
 	for name, tc := range map[string]struct {
 		pool, args string
 		code       int
@@ -133,7 +133,7 @@ func TestTheNextModelIsTriedWhereThatMayHelp(t *testing.T) {
 	}
 }
 
-func TestWhatIsSetUpWrongIsToldBeforeAnythingIsStarted(t *testing.T) {
+func TestSetupErrorsAreReportedBeforeFirstAttempt(t *testing.T) {
 	for name, tc := range map[string]struct{ conf, args, errs string }{
 		"a binary is missing":  {"p = ['good', 'x']\n[models.x]\ntool = 'x'\n[tools.x]\ncommand = '/nowhere/x'\n", "lb p --", `model "x": tool "x": `},
 		"an invalid directory": {"p = ['good', 'x']\n[models.x]\ntool = 'sh'\ndir = '/nowhere'\n", "lb p --", `model "x": dir: `},
@@ -158,7 +158,7 @@ func TestWhatIsSetUpWrongIsToldBeforeAnythingIsStarted(t *testing.T) {
 	}
 }
 
-func TestAStartupTimeoutFailsOverAndNamesTheSettingThatDisablesIt(t *testing.T) {
+func TestStartupTimeoutFailsOverAndNamesItsSetting(t *testing.T) {
 	home(t)
 	const conf = `p = ["quiet", "next"]
 [tools.echo]
@@ -176,7 +176,7 @@ tool = "echo"
 		"[lb:p] quiet -> failover-safe (reason=startup_timeout)\n")
 }
 
-func TestABinaryThatVanishesBetweenAttemptsEndsTheRun(t *testing.T) {
+func TestBinaryRemovedBetweenAttemptsStopsRun(t *testing.T) {
 	home(t)
 	tool := filepath.Join(t.TempDir(), "tool")
 	require.NoError(t, os.Symlink("/bin/sh", tool))
@@ -189,7 +189,7 @@ func TestABinaryThatVanishesBetweenAttemptsEndsTheRun(t *testing.T) {
 	require.NotContains(t, errs, "good")
 }
 
-func TestTheLastSuccessAndNoFailureDecidesWhoIsFirst(t *testing.T) {
+func TestRotationAdvancesOnlyOnSuccess(t *testing.T) {
 	dir := home(t)
 	const conf = "p = ['good', 'busy', 'fine']\n"
 	next := func(want string) {
@@ -223,7 +223,7 @@ func TestTheLastSuccessAndNoFailureDecidesWhoIsFirst(t *testing.T) {
 	next("sh:busy sh:fine sh:good")
 }
 
-func TestCheckTellsAllFaultsAtOnce(t *testing.T) {
+func TestCheckReportsAllErrors(t *testing.T) {
 	home(t)
 	code, out, errs := fleet(t, "p = ['good']\n", "check")
 	require.Zero(t, code, errs)
@@ -256,7 +256,7 @@ func TestRulesSeeStandardOutputOnlyOnRequest(t *testing.T) {
 	}
 }
 
-func TestARevokedKeyComesWithAWayPastIt(t *testing.T) {
+func TestRevokedKeyErrorSuggestsWorkaround(t *testing.T) {
 	home(t)
 	const conf = "p = ['revoked', 'good']\n[tools.t]\ncommand = 'sh'\nsilent = true\n" +
 		"failures = [{ exit = 41, reason = 'auth_permanently_unusable' }]\n[models.revoked]\ntool = 't'\nargs = ['-c', 'exit 41']\n"

@@ -192,7 +192,7 @@ func TestTheToolAndItsChildrenDieWithFleet(t *testing.T) {
 
 // Once the tool has exited, its background processes survive the death of fleet, even if fleet is
 // still writing the tool's output.
-func TestWhatAFinishedToolLeftSurvivesFleet(t *testing.T) {
+func TestBackgroundProcessOfFinishedToolSurvivesFleet(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("needs /proc")
 	}
@@ -233,7 +233,7 @@ func hasChildren(pid int) bool {
 	})
 }
 
-func TestTheToolStartsAsFromAShellInItsDirectory(t *testing.T) {
+func TestToolPathAndPWDFollowWorkingDirectory(t *testing.T) {
 	root, err := filepath.EvalSymlinks(t.TempDir())
 	require.NoError(t, err)
 	for _, dir := range []string{"start", "start/work", "start/work/bin", "elsewhere/bin", "elsewhere/deep"} {

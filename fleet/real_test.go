@@ -21,7 +21,7 @@ import (
 )
 
 // This test checks the built-in failure rules for curl against the installed curl.
-func TestCurlFailsOverWhereTheServerHasDoneNothing(t *testing.T) {
+func TestCurlFailsOverOnlyIfRequestHadNoEffect(t *testing.T) {
 	if _, err := exec.LookPath("curl"); err != nil {
 		t.Skip("curl is not installed")
 	}
@@ -100,7 +100,7 @@ func onTerminal(t *testing.T, conf, script string, press map[string]string) (cod
 	return c.ProcessState.ExitCode(), strings.ReplaceAll(seen, "\r\n", "\n")
 }
 
-func TestCtrlCEndsTheRunWhateverExitCodeTheToolMakesOfIt(t *testing.T) {
+func TestCtrlCStopsRunRegardlessOfExitCode(t *testing.T) {
 	code, seen := onTerminal(t, "p = ['busy', 'stubborn', 'good']\n[models.stubborn]\ntool = 'sh'\n"+
 		"args = ['-c', 'trap \"exit 29\" INT; echo ready; while :; do sleep 0.1; done']\n", `exec "$0" "$@"`, map[string]string{"ready\r\n": "\x03"})
 	require.Equal(t, exitInterrupted, code)
@@ -119,7 +119,7 @@ ready
 
 // As a background job, fleet must not take keyboard input. It would be stopped as soon as it
 // changed the terminal's settings.
-func TestInTheBackgroundTheKeysAreForOthers(t *testing.T) {
+func TestBackgroundJobDoesNotReadTerminal(t *testing.T) {
 	code, seen := onTerminal(t, "p = ['reader']\n[models.reader]\ntool = 'sh'\nargs = ['-c', 'cat; echo done']\n", `"$0" "$@" & wait $!`, nil)
 	require.Zero(t, code, seen)
 	require.Contains(t, seen, "[lb:p] try 1/1 sh:reader\ndone\n")

@@ -18,7 +18,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-func TestAJobIsMadeOnceAndCanBeLookedAtCanceledAndRetried(t *testing.T) {
+func TestClientJobLifecycle(t *testing.T) {
 	t.Parallel()
 	s := start(t, server.Options{Secret: "open sesame"})
 	c := connect(t, jobs.Options{Addrs: []string{s.Addr()}, Secret: "open sesame"})
@@ -68,7 +68,7 @@ func TestAJobIsMadeOnceAndCanBeLookedAtCanceledAndRetried(t *testing.T) {
 	require.Equal(t, 2, n)
 }
 
-func TestAWrongSecretAndWrongOptionsAreToldAtOnce(t *testing.T) {
+func TestWrongSecretAndInvalidOptionsFailImmediately(t *testing.T) {
 	t.Parallel()
 	s := start(t, server.Options{Secret: "open sesame"})
 	c := connect(t, jobs.Options{Addrs: []string{s.Addr()}, Secret: "open, please"})
@@ -79,7 +79,7 @@ func TestAWrongSecretAndWrongOptionsAreToldAtOnce(t *testing.T) {
 	require.ErrorContains(t, err, "name of 0 bytes")
 }
 
-func TestWithoutAPrimaryACommandSaysSoInTimeAndLaterOnesSucceed(t *testing.T) {
+func TestCommandsReportClusterNotReadyUntilLeaderIsElected(t *testing.T) {
 	t.Parallel()
 	addrs := testserver.FreeAddrs(t, 3)
 	start(t, server.Options{Addr: addrs[0], Peers: addrs})
@@ -104,7 +104,7 @@ func TestWithoutAPrimaryACommandSaysSoInTimeAndLaterOnesSucceed(t *testing.T) {
 	require.NoError(t, err)
 }
 
-func TestCallersSeeNothingOfAPrimaryThatEnds(t *testing.T) {
+func TestLeaderShutdownIsTransparentToCallers(t *testing.T) {
 	t.Parallel()
 	nodes, addrs := testnode.StartCluster(t, 3)
 	events := make(chan wire.Event, 10_000)

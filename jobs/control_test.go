@@ -26,7 +26,7 @@ func single(t *testing.T) (jobs.Options, *jobs.Client) {
 	return o, connect(t, o)
 }
 
-func TestAWorkerAlternatesQueuesAndSurvivesALostCompletionReply(t *testing.T) {
+func TestWorkerAlternatesQueuesDespiteLostCompletionReply(t *testing.T) {
 	t.Parallel()
 	o := lossy(t, "payload 3")
 	c := connect(t, o)
@@ -43,7 +43,7 @@ func TestAWorkerAlternatesQueuesAndSurvivesALostCompletionReply(t *testing.T) {
 	}
 }
 
-func TestAHungHandlerHoldsNeitherItsJobNorTheWorker(t *testing.T) {
+func TestHungHandlerTimesOutWithoutBlockingWorker(t *testing.T) {
 	o, c := single(t)
 	release := make(chan struct{})
 	defer close(release)

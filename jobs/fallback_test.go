@@ -19,7 +19,7 @@ import (
 // During an upgrade, a LEASE may run on one leader and then be replayed to a version 1 leader,
 // which rejects its options. If the fallback request also fails, the error must still report
 // whether the first request may have run.
-func TestALeaseFallbackKeepsTheFateOfTheFirstRequest(t *testing.T) {
+func TestLeaseFallbackKeepsFateOfFirstRequest(t *testing.T) {
 	for first, want := range map[string]fdengine.Fate{"-UNCERTAIN\r\n": fdengine.MaybeExecuted, "-BUSY\r\n": fdengine.NotSent} {
 		c := connect(t, jobs.Options{Addrs: []string{leaseScript(t, first, "-INVALID\r\n", "-NOMASTER\r\n")}})
 		_, err := c.Lease(t.Context(), wire.Lease{Queue: "q", Count: 1, For: time.Minute})

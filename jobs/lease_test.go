@@ -15,7 +15,7 @@ import (
 
 // A job must not fail without having run, even if the reply to its confirmation is lost and the
 // queue has no free slot when the confirmation is resent.
-func TestARefusedConfirmationReturnsTheLastTry(t *testing.T) {
+func TestRejectedConfirmationRefundsLastTry(t *testing.T) {
 	t.Parallel()
 	c, ctx := connect(t, jobs.Options{Addrs: []string{start(t, server.Options{}).Addr()}}), t.Context()
 	require.NoError(t, c.SetLimits(ctx, "q", jobs.QueueLimits{Running: 1}))
@@ -40,7 +40,7 @@ func TestARefusedConfirmationReturnsTheLastTry(t *testing.T) {
 	require.Zero(t, got.Runs)
 }
 
-func TestAWorkerHandsBackAJobThatItCannotConfirm(t *testing.T) {
+func TestWorkerReleasesJobItCannotConfirm(t *testing.T) {
 	t.Parallel()
 	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
 	defer stop()

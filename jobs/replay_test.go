@@ -42,7 +42,7 @@ func TestALeaseWhoseReplyIsLostStillDeliversItsJob(t *testing.T) {
 	require.Equal(t, 1, leased[0].Runs)
 }
 
-func TestASubmissionTellsItsOwnReplayFromAnEarlierJob(t *testing.T) {
+func TestSubmitDistinguishesReplayFromExistingJob(t *testing.T) {
 	c := connect(t, lossy(t, ":1\r\n"))
 	for _, existed := range []bool{false, true} {
 		s, err := c.Submit(t.Context(), wire.Job{ID: "a", Queue: "q"})

@@ -29,7 +29,7 @@ func leaseOne(t *testing.T, c *jobs.Client) *jobs.Record {
 	return &leased[0]
 }
 
-func TestAHandlerChoosesWhenItsJobRunsAgain(t *testing.T) {
+func TestHandlerSnoozeAndRetryAfterSetDueTime(t *testing.T) {
 	o, c := single(t)
 	submit(t, c, jobs.Job{ID: "a", Queue: "q", Tries: 2, Backoff: time.Millisecond})
 	results := make(chan error, 3)
@@ -55,7 +55,7 @@ func TestAHandlerChoosesWhenItsJobRunsAgain(t *testing.T) {
 	require.ErrorIs(t, c.Reschedule(t.Context(), "b", time.Now()), jobs.ErrNotFound)
 }
 
-func TestAStopTimeoutHandsJobsBackWithTheirTries(t *testing.T) {
+func TestStopTimeoutReleasesJobsWithoutSpendingTries(t *testing.T) {
 	o, c := single(t)
 	type key struct{}
 	release := make(chan struct{})
@@ -89,7 +89,7 @@ func TestAStopTimeoutHandsJobsBackWithTheirTries(t *testing.T) {
 	}
 }
 
-func TestWithoutAStopTimeoutAHandlerKeepsItsContext(t *testing.T) {
+func TestStopWithoutTimeoutDoesNotCancelHandler(t *testing.T) {
 	o, c := single(t)
 	submit(t, c, jobs.Job{ID: "a", Queue: "q"})
 	type key struct{}
@@ -101,7 +101,7 @@ func TestWithoutAStopTimeoutAHandlerKeepsItsContext(t *testing.T) {
 	require.Equal(t, "value", string(get(t, c, "a").Output))
 }
 
-func TestASnoozeWhoseReplyIsLostReturnsOneTry(t *testing.T) {
+func TestReplayedSnoozeRefundsOnlyOneTry(t *testing.T) {
 	t.Parallel()
 	c := connect(t, lossy(t, "+OK"))
 	submit(t, c, jobs.Job{ID: "a", Queue: "q", Tries: 1})
@@ -225,7 +225,7 @@ func TestWaitSurvivesAFailoverAndBlocksNothing(t *testing.T) {
 	}
 }
 
-func TestWaitEndsWithItsContextItsClientOrTheCluster(t *testing.T) {
+func TestWaitFailsOnCancelCloseOrOutage(t *testing.T) {
 	t.Parallel()
 	node := start(t, server.Options{})
 	o := jobs.Options{Addrs: []string{node.Addr()}}

@@ -13,7 +13,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/server"
 )
 
-func TestAURLNamesAllNodesAndTheFilesThatAreNeeded(t *testing.T) {
+func TestParseURLReadsAddressesSecretAndTLSOptions(t *testing.T) {
 	secret := filepath.Join(t.TempDir(), "secret")
 	require.NoError(t, os.WriteFile(secret, []byte("0123456789abcdef\n"), 0o600))
 	o, err := jobs.ParseURL("jobds://a:1,[::1]:2/?secret-file=" + secret)

@@ -17,7 +17,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-func TestAnErrorBesideAnOutputIsKeptInTheHistory(t *testing.T) {
+func TestHistoryKeepsBothHandlerErrorAndOutput(t *testing.T) {
 	t.Parallel()
 	o := jobs.Options{Addrs: []string{start(t, server.Options{}).Addr()}}
 	c, refused := connect(t, o), errors.New("refused")
@@ -45,7 +45,7 @@ func TestAnErrorBesideAnOutputIsKeptInTheHistory(t *testing.T) {
 	}
 }
 
-func TestAFailureReachesAClusterThatRefusesItsReason(t *testing.T) {
+func TestFailureIsResentWithoutReasonToOlderCluster(t *testing.T) {
 	var leased atomic.Bool
 	reported := make(chan wire.Finish, 1)
 	addr := fakeNode(t, func(q wire.Request) []byte {

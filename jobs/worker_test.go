@@ -39,7 +39,7 @@ func ended(t *testing.T, c *jobs.Client, id string) *wire.Record {
 	return j
 }
 
-func TestAWorkerRunsEachJobUntilItIsDoneOrHasNoTriesLeft(t *testing.T) {
+func TestWorkerRetriesUntilDoneOrOutOfTries(t *testing.T) {
 	t.Parallel()
 	o := jobs.Options{Addrs: []string{start(t, server.Options{}).Addr()}}
 	c := connect(t, o)
@@ -70,7 +70,7 @@ func TestAWorkerRunsEachJobUntilItIsDoneOrHasNoTriesLeft(t *testing.T) {
 	require.Equal(t, "w", stats.Members[0].Name)
 }
 
-func TestAWorkerKeepsALongJobAndLosesACanceledOne(t *testing.T) {
+func TestWorkerRenewsLeaseUntilJobIsCanceled(t *testing.T) {
 	t.Parallel()
 	const lease = testserver.ShortTimeout
 	o := jobs.Options{Addrs: []string{start(t, server.Options{}).Addr()}}
@@ -91,7 +91,7 @@ func TestAWorkerKeepsALongJobAndLosesACanceledOne(t *testing.T) {
 	require.NoError(t, c.Cancel(t.Context(), "a"))
 }
 
-func TestAWorkerSaysWhatIsWrongWithIt(t *testing.T) {
+func TestWorkerReportsAllInvalidFields(t *testing.T) {
 	err := jobs.Worker{Options: jobs.Options{Addrs: []string{"h"}}, Parallel: -1, Lease: time.Millisecond}.Run(t.Context())
 	for _, want := range []string{"Queue has 0 bytes", "Handle is required", "Parallel is -1", "Lease is 1ms"} {
 		require.ErrorContains(t, err, want)

@@ -47,7 +47,7 @@ func (c *countdown) Complete(_ fdengine.Command, err error) {
 	c.Done()
 }
 
-func TestNoAllocationPerCommandHoweverItIsSent(t *testing.T) {
+func TestNoAllocationPerCommandOnAnySendPath(t *testing.T) {
 	if testing.Short() {
 		t.Skip("-short: sends many commands")
 	}
@@ -90,7 +90,7 @@ func TestNoAllocationPerCommandHoweverItIsSent(t *testing.T) {
 	}
 }
 
-func TestManyCallersShareTheirWrites(t *testing.T) {
+func TestConcurrentCallersShareWrites(t *testing.T) {
 	c := nullServerClient(t)
 	before := c.Stats().Engine
 	var wg sync.WaitGroup

@@ -29,7 +29,7 @@ func (r replying) Do(_ context.Context, cmd fdengine.Command) error {
 	return cmd.DecodeReply(fdengine.Reply{Frame: []byte(r.frame), Sends: 1})
 }
 
-func TestOneCallAsksAndReads(t *testing.T) {
+func TestAskSendsAndDecodesInOneCall(t *testing.T) {
 	ctx := context.Background()
 	text, err := Ask(ctx, replying{frame: "$2\r\nhi\r\n"}, Get("k"), (*Cmd).Text)
 	require.NoError(t, err)
@@ -48,7 +48,7 @@ func TestOneCallAsksAndReads(t *testing.T) {
 
 // A null reply to SET NX is not a protocol error. It must still be reported, or the caller would
 // assume that it holds the lock.
-func TestALockThatWasNotTakenIsNeverTakenForOneThatWas(t *testing.T) {
+func TestNullReplyToConditionalWriteIsNotSuccess(t *testing.T) {
 	ctx := context.Background()
 	for _, null := range []string{"$-1\r\n", "_\r\n", "*-1\r\n"} {
 		d := replying{frame: null}
@@ -98,7 +98,7 @@ type account struct {
 	Comment string
 }
 
-func TestAHashIsWrittenFromAStructAndReadIntoIt(t *testing.T) {
+func TestStructRoundTripsThroughHash(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	for _, protocol := range []int{2, 3} {
@@ -126,7 +126,7 @@ func TestAHashIsWrittenFromAStructAndReadIntoIt(t *testing.T) {
 	}
 }
 
-func TestAHashThatDoesNotFitNamesFieldAndValue(t *testing.T) {
+func TestStructDecodeErrorNamesFieldAndValue(t *testing.T) {
 	hash := func(field, value string) *Cmd { return answered(t, "*2\r\n+"+field+"\r\n+"+value+"\r\n") }
 	_, err := Struct[account](hash("age", "300"))
 	require.EqualError(t, err, `redis: field age of the hash is "300", which is no uint8: value out of range`)
@@ -180,7 +180,7 @@ func TestFieldsAreGivenAsPairsMapsSlicesAndStructs(t *testing.T) {
 	}
 }
 
-func TestTheKeysOfAPatternComeAllAndAnErrorComesLast(t *testing.T) {
+func TestKeysYieldsAllMatchesAndStopsAtError(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c, err := New(Options{Addr: s.Addr()})

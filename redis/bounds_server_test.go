@@ -14,7 +14,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-func TestLargeValuesForAServerThatHaltedStayWithinTheByteLimitAndAreAllWrittenWhenItGoesOn(t *testing.T) {
+func TestByteLimitsHoldWhileServerIsPaused(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	const room, size = 1 << 20, 64 << 10
@@ -51,7 +51,7 @@ func TestLargeValuesForAServerThatHaltedStayWithinTheByteLimitAndAreAllWrittenWh
 
 // The server closes the connection in the middle of any request that exceeds its query buffer
 // limit.
-func TestARequestBeyondTheLimitOfTheServerEndsAndHoldsUpNobody(t *testing.T) {
+func TestOversizedRequestFailsWithoutBlockingOthers(t *testing.T) {
 	// Not parallel: under the race detector, its large buffers stall the other tests.
 	s := start(t, testserver.RedisOptions{Args: []string{"--client-query-buffer-limit", "1mb"}})
 	c := connect(t, Options{Addr: s.Addr(), Engine: fdengine.Options{MaxOutage: 30 * time.Second}})

@@ -37,7 +37,7 @@ func text(t *testing.T, c *redis.Client, cmd *redis.Cmd) string {
 	return v
 }
 
-func TestACachedReadAsksTheServerOnceUntilTheKeyChanges(t *testing.T) {
+func TestCachedReadHitsUntilKeyChanges(t *testing.T) {
 	t.Parallel()
 	c, s := caching(t, 1<<20)
 	ctx := context.Background()
@@ -65,7 +65,7 @@ func TestACachedReadAsksTheServerOnceUntilTheKeyChanges(t *testing.T) {
 	require.Equal(t, "mine", text(t, c, redis.Get("k")))
 }
 
-func TestWhatOneDoesWithACachedReplyConcernsNobodyElse(t *testing.T) {
+func TestModifyingCachedReplyDoesNotAffectCache(t *testing.T) {
 	t.Parallel()
 	c, s := caching(t, 1<<20)
 	ctx, hot := context.Background(), c.Cached(time.Hour)
@@ -92,7 +92,7 @@ func TestWhatOneDoesWithACachedReplyConcernsNobodyElse(t *testing.T) {
 	require.Error(t, hot.Do(ctx, redis.NewCmd("GET", "k", nil)), "an argument that cannot be sent is no reason to leave it out")
 }
 
-func TestOfManyWhoMissTheSameReplyOneAsksTheServer(t *testing.T) {
+func TestConcurrentCacheMissesShareOneRequest(t *testing.T) {
 	t.Parallel()
 	c, s := caching(t, 1<<20)
 	s.Text("SET", "k", "v")
@@ -115,7 +115,7 @@ func TestOfManyWhoMissTheSameReplyOneAsksTheServer(t *testing.T) {
 	require.Equal(t, uint64(1), c.Stats().Cache.Misses)
 }
 
-func TestACachedReplyEndsWithItsKeyAlsoWhenTheServerHasNotDeletedThatYet(t *testing.T) {
+func TestCachedReplyExpiresWithKeyTTL(t *testing.T) {
 	t.Parallel()
 	c, s := caching(t, 1<<20)
 	s.Text("DEBUG", "SET-ACTIVE-EXPIRE", "0") // expired keys are now deleted only on access
@@ -141,7 +141,7 @@ func TestCacheBytesLimitsTheCache(t *testing.T) {
 	require.Greater(t, s.Keys, 10)
 }
 
-func TestNothingIsCachedWhereTheServerCannotTellOfChanges(t *testing.T) {
+func TestCacheRequiresRESP3AndCacheBytes(t *testing.T) {
 	t.Parallel()
 	_, err := redis.New(redis.Options{Addr: "h:1", CacheBytes: 1, Protocol: 2})
 	require.ErrorContains(t, err, "CacheBytes is 1")
@@ -154,7 +154,7 @@ func TestNothingIsCachedWhereTheServerCannotTellOfChanges(t *testing.T) {
 }
 
 // A user whose ACL denies transactions and reading a key's TTL must still be able to read the key.
-func TestAReadThatTheServerWillNotTrackIsAPlainRead(t *testing.T) {
+func TestUntrackableReadFallsBackToUncached(t *testing.T) {
 	t.Parallel()
 	_, s := caching(t, 0)
 	s.Text("SET", "k", "v")
@@ -219,7 +219,7 @@ func race(t *testing.T, c *redis.Client, write func(key, value string) error, tr
 	t.Logf("%+v", c.Stats().Cache)
 }
 
-func TestNoCachedReadIsOlderThanWhatTheServerHasSaidAlsoWhenConnectionsDie(t *testing.T) {
+func TestCachedReadsAreNotStaleAfterConnectionLoss(t *testing.T) {
 	t.Parallel()
 	c, s := caching(t, 1<<20)
 	w, err := redis.New(redis.Options{Addr: s.Addr()})
@@ -231,7 +231,7 @@ func TestNoCachedReadIsOlderThanWhatTheServerHasSaidAlsoWhenConnectionsDie(t *te
 	require.Greater(t, c.Stats().Engine.Sessions, uint64(5))
 }
 
-func TestEachMasterOfAClusterTellsOfItsKeysAlsoAfterAFailover(t *testing.T) {
+func TestCacheInvalidationCoversEveryMasterAfterFailover(t *testing.T) {
 	t.Parallel()
 	nodes := testserver.StartCluster(t, "--cluster-node-timeout", "60000")
 	c, err := redis.NewCluster(redis.Options{Addrs: nodes.Addrs(), CacheBytes: 1 << 20})

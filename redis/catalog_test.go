@@ -10,7 +10,7 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/command"
 )
 
-func TestAModuleCommandGetsWhatItsDescriptionReports(t *testing.T) {
+func TestModuleCommandUsesServerDescription(t *testing.T) {
 	reply := []byte(strings.ReplaceAll("*1 *10 +m :-2 *0 :0 :0 :0 *0 *0 *0 *3 "+
 		"*7 +m|get :-4 *1 +readonly :3 :-1 :2 *0 "+
 		"*7 +m|pop :3 *2 +write +blocking :2 :2 :1 *0 "+

@@ -44,7 +44,7 @@ func keysOf(c *Client) (keys []string) {
 
 // A redirect breaks a Stream, so a Stream that starts before the slot map is loaded must not guess
 // its master.
-func TestStreamsMayBeginBeforeTheClusterIsKnown(t *testing.T) {
+func TestStreamsCanStartBeforeSlotMapIsLoaded(t *testing.T) {
 	t.Parallel()
 	_, c := startCluster(t)
 	var all sync.WaitGroup
@@ -56,7 +56,7 @@ func TestStreamsMayBeginBeforeTheClusterIsKnown(t *testing.T) {
 
 // A script can return a MOVED error of its own, so the engine does not follow MOVED for scripts.
 // Real redirects must still be followed, by DoBatch and Submit as well as by Do.
-func TestScriptsAreFollowedToTheMasterThatHasTheirKey(t *testing.T) {
+func TestScriptsFollowClusterRedirects(t *testing.T) {
 	t.Parallel()
 	nodes, c := startCluster(t)
 	ctx, cancel := context.WithTimeout(bg, time.Minute)
@@ -142,7 +142,7 @@ func TestScriptsAreFollowedToTheMasterThatHasTheirKey(t *testing.T) {
 	require.ErrorIs(t, c.Do(ctx, used), fdengine.ErrClosed, "not the answer of before")
 }
 
-func TestEachMethodOfAClientDoesOnAClusterWhatItSays(t *testing.T) {
+func TestEveryClientMethodWorksInClusterMode(t *testing.T) {
 	t.Parallel()
 	_, c := startCluster(t)
 	ctx, cancel := context.WithTimeout(bg, time.Minute)
@@ -326,7 +326,7 @@ func TestEachMethodOfAClientDoesOnAClusterWhatItSays(t *testing.T) {
 
 // With unknown endpoints, a redirect contains only a port. The host is that of the node that sent
 // the redirect.
-func TestTransactionsFindTheirMasterWhereNodesDoNotSayTheirAddress(t *testing.T) {
+func TestTransactionsFollowRedirectsWithoutHost(t *testing.T) {
 	t.Parallel()
 	testserver.NeedVersion(t, 7, 0) // cluster-preferred-endpoint-type
 	nodes, _ := startCluster(t, "--cluster-preferred-endpoint-type", "unknown-endpoint")
@@ -339,7 +339,7 @@ func TestTransactionsFindTheirMasterWhereNodesDoNotSayTheirAddress(t *testing.T)
 	}
 }
 
-func TestCommandsWithoutAKeyLeaveAMasterThatHasStopped(t *testing.T) {
+func TestKeylessCommandsAvoidPausedMaster(t *testing.T) {
 	t.Parallel()
 	nodes, c := startCluster(t, "--cluster-node-timeout", "600000")
 	require.NoError(t, c.Ping(bg))

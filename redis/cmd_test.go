@@ -63,7 +63,7 @@ func TestCommandsAreEncodedAsGiven(t *testing.T) {
 	}
 }
 
-func TestArgumentsThatCannotBeSentFailTheCommandWithoutTheirValue(t *testing.T) {
+func TestInvalidArgumentErrorOmitsValue(t *testing.T) {
 	for _, c := range []*Cmd{
 		NewCmd("SET", "k", nil), NewCmd("SET", "k", time.Second), NewCmd("SET", "k", struct{ secret string }{"hunter2"}), NewCmd(), NewCmd(5, "x"),
 	} {
@@ -121,7 +121,7 @@ func TestRepliesAreReadAsTheTypeAskedFor(t *testing.T) {
 	require.ErrorAs(t, err, &tm)
 }
 
-func TestANullIsNilWhicheverWayItIsRead(t *testing.T) {
+func TestEveryAccessorReturnsNilForNull(t *testing.T) {
 	for _, frame := range []string{"_\r\n", "$-1\r\n", "*-1\r\n"} {
 		c := answered(t, frame)
 		require.NoError(t, c.Err(), "a null is an answer")
@@ -145,7 +145,7 @@ func readers(c *Cmd) map[string]func() error {
 	}
 }
 
-func TestAnErrorReplyIsAnAnswerOfItsOwnType(t *testing.T) {
+func TestErrorReplyIsAnsweredServerError(t *testing.T) {
 	for frame, want := range map[string]ServerError{
 		"-WRONGTYPE Operation\r\n":      {"WRONGTYPE", "Operation"},
 		"-ERR\r\n":                      {"ERR", ""},
@@ -170,7 +170,7 @@ func TestAnErrorReplyIsAnAnswerOfItsOwnType(t *testing.T) {
 	require.Equal(t, "redis: only this", (&ServerError{"", "only this"}).Error())
 }
 
-func TestACommandWithoutReplySaysSo(t *testing.T) {
+func TestUnansweredCommandReturnsErrNoReply(t *testing.T) {
 	c := Get("k")
 	for name, read := range readers(c) {
 		require.ErrorIs(t, read(), ErrNoReply, name)
@@ -194,7 +194,7 @@ func TestAReplyDoesNotShareTheEnginesMemory(t *testing.T) {
 	}
 }
 
-func TestResetMakesANewCommandOfTheOldMemory(t *testing.T) {
+func TestResetClearsCommandAndReusesMemory(t *testing.T) {
 	c := NewCmd("SET", "a", "b", "PX", 5).WithClass(carry.NoRetry).WithBudget(3).WithTimeout(1)
 	_ = c.DecodeReply(fdengine.Reply{Frame: []byte("-ERR x\r\n")})
 	c.Reset("GET").Arg("k")
@@ -227,7 +227,7 @@ func TestResetMakesANewCommandOfTheOldMemory(t *testing.T) {
 	require.Less(t, cap(c.reply), maxKept, "a large reply is let go")
 }
 
-func TestErrorsOfTheBindingAreToldApart(t *testing.T) {
+func TestPublicErrorMapsNullToNil(t *testing.T) {
 	require.Equal(t, Nil, publicError(resp.ErrNull))
 	cause := errors.New("x")
 	require.Equal(t, cause, publicError(cause))

@@ -17,7 +17,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-func TestAConsumerGoesOnWhenTheServerRestartsOrTheGroupVanishes(t *testing.T) {
+func TestConsumerSurvivesRestartAndGroupDeletion(t *testing.T) {
 	t.Parallel()
 	skipOnCluster(t, noReplicaOf)
 	s := start(t, testserver.RedisOptions{Args: []string{"--appendonly", "yes", "--appendfsync", "always"}})
@@ -119,7 +119,7 @@ func TestACancelledReserveLosesNothing(t *testing.T) {
 
 // Killed connections lose the replies to reads and acknowledgements, while short deadlines cancel
 // calls to Reserve.
-func TestJobsAreHandedOutOnceWhileConnectionsDie(t *testing.T) {
+func TestJobsAreDeliveredOnceDespiteConnectionLoss(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	jobs := sized(900, 3000)
@@ -189,7 +189,7 @@ func (l *lossy) Blocking(ctx context.Context, cmd *Cmd) error {
 	return l.injectError(cmd, l.Client.Blocking(ctx, cmd))
 }
 
-func TestWhatWasHandedOutAndDidNotArriveIsAskedForAtOnceAndNothingElse(t *testing.T) {
+func TestConsumerRecoversOnlyEntriesOfLostReplies(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	l := &lossy{connect(t, Options{Addr: s.Addr()}), map[string]error{}}
@@ -278,7 +278,7 @@ func TestEntriesTakenLateByACutReadDoNotWaitForTheTTR(t *testing.T) {
 	}
 }
 
-func TestAnAcknowledgementInDoubtIsToldAndMayBeGivenAgain(t *testing.T) {
+func TestUncertainAckIsReportedAndCanBeRetried(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	client := connect(t, Options{Addr: s.Addr()})
@@ -302,7 +302,7 @@ func TestAnAcknowledgementInDoubtIsToldAndMayBeGivenAgain(t *testing.T) {
 	require.Equal(t, 1, s.Int("XLEN", "jobs"), "the second was deleted")
 }
 
-func TestWhatAConsumerCannotMendIsAnErrorOfReserve(t *testing.T) {
+func TestReserveReturnsUnrecoverableErrors(t *testing.T) {
 	t.Parallel()
 	_, err := NewStreamConsumer(nil, StreamOptions{Stream: "s", Batch: -1, TTR: time.Microsecond})
 	require.ErrorContains(t, err, `Name ""`)
@@ -324,7 +324,7 @@ func TestWhatAConsumerCannotMendIsAnErrorOfReserve(t *testing.T) {
 	require.ErrorIs(t, job.Ack(bg), fdengine.ErrUnavailable)
 }
 
-func TestCloseEndsAReserveThatWaitsForAServer(t *testing.T) {
+func TestCloseInterruptsReserveDuringOutage(t *testing.T) {
 	client := connect(t, Options{Addr: testserver.FreeAddr(t), Engine: fdengine.Options{MaxOutage: -1}})
 	c := consume(t, client, "me", nil)
 	ended := make(chan error)

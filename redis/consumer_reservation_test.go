@@ -299,7 +299,7 @@ func TestConsumerCloseReleasesTheEntriesOfALostRead(t *testing.T) {
 	}
 }
 
-func TestConsumerCloseKeepsWhatArrivesOrIsInDoubt(t *testing.T) {
+func TestConsumerCloseStaysInGroupIfEntriesMayBePending(t *testing.T) {
 	s, client := withJobs(t, 2)
 	h := hookable(client)
 	c := consume(t, h, "cut", batchOf(1))

@@ -106,7 +106,7 @@ func startChildConsumer(t *testing.T, args string) *testserver.Process {
 	})
 }
 
-func TestWhatAKilledConsumerHeldIsHandedOutAgainAndNothingThatWasAcknowledged(t *testing.T) {
+func TestOnlyUnackedJobsOfKilledConsumerAreRedelivered(t *testing.T) {
 	t.Parallel()
 	skipOnCluster(t, "it takes long, and its consumers are processes of their own")
 	for version := 2; version <= 3; version++ {
@@ -144,7 +144,7 @@ func pendingOf(t *testing.T, c *Client) int {
 	return int(v[0].(int64))
 }
 
-func TestTwoConsumersShareTheJobsAndOneThatClosesGivesBackWhatItHasReadAhead(t *testing.T) {
+func TestConsumersShareJobsAndCloseReleasesPrefetched(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	client := connect(t, Options{Addr: s.Addr()})
@@ -182,7 +182,7 @@ func TestTwoConsumersShareTheJobsAndOneThatClosesGivesBackWhatItHasReadAhead(t *
 	require.Zero(t, pendingOf(t, client))
 }
 
-func TestAJobThatIsNeverAcknowledgedSaysHowOftenItWasHandedOut(t *testing.T) {
+func TestUnackedJobCountsItsDeliveries(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	client := connect(t, Options{Addr: s.Addr()})
@@ -204,7 +204,7 @@ func TestAJobThatIsNeverAcknowledgedSaysHowOftenItWasHandedOut(t *testing.T) {
 	}
 }
 
-func TestAJobBelongsToItsConsumerForItsTimeToRunAndATouchStartsThatAnew(t *testing.T) {
+func TestReservationLastsForTTRAndTouchRenewsIt(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	client := connect(t, Options{Addr: s.Addr()})
@@ -231,7 +231,7 @@ func TestAJobBelongsToItsConsumerForItsTimeToRunAndATouchStartsThatAnew(t *testi
 	require.ErrorIs(t, job.Touch(bg), ErrReservationLost)
 }
 
-func TestWhatWasReadAheadIsNotHandedOutWhenAnotherConsumerHasItByNow(t *testing.T) {
+func TestPrefetchedJobClaimedByAnotherConsumerIsSkipped(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	client := connect(t, Options{Addr: s.Addr()})
@@ -249,7 +249,7 @@ func TestWhatWasReadAheadIsNotHandedOutWhenAnotherConsumerHasItByNow(t *testing.
 	require.Equal(t, 1, job.Deliveries)
 }
 
-func TestAnEntryThatWasDeletedWhilePendingIsNoJob(t *testing.T) {
+func TestAnEntryDeletedWhilePendingIsNotDelivered(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	client := connect(t, Options{Addr: s.Addr()})

@@ -15,7 +15,7 @@ import (
 )
 
 // The error for a wrong port or a missing or wrong password must name the option to change.
-func TestAServerThatCannotBeUsedIsAnErrorThatSaysWhatToDo(t *testing.T) {
+func TestUnusableServerErrorNamesOptionToFix(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)

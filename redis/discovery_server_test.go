@@ -54,7 +54,7 @@ func TestAnUnrelatedServerAtThePrimarysAddressGetsNoWrites(t *testing.T) {
 	require.Equal(t, 1, b.Int("GET", "k"))
 }
 
-func TestOpenSkipsAHaltedServer(t *testing.T) {
+func TestOpenSkipsPausedServer(t *testing.T) {
 	t.Parallel()
 	a, b := standaloneServer(t), standaloneServer(t)
 	a.Stop()

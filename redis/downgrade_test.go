@@ -110,7 +110,7 @@ func TestDowngradeIsReportedAndUndone(t *testing.T) {
 }
 
 // A proxy that has lost its backend answers everything with an error.
-func TestRefusedStepsAreAskedAgain(t *testing.T) {
+func TestRefusedHandshakeStepsAreRetried(t *testing.T) {
 	for name, tc := range map[string]struct {
 		refuses func(verb string) bool
 		wait    time.Duration

@@ -10,7 +10,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-func TestACommandGoesToAnotherServerWhereOneIsFullOrGone(t *testing.T) {
+func TestEqualsFailsOverFromFullOrDeadServer(t *testing.T) {
 	t.Parallel()
 	one, two := testserver.StartRedis(t, testserver.RedisOptions{}), testserver.StartRedis(t, testserver.RedisOptions{})
 	to := func(s *testserver.Redis) *Client {

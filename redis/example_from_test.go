@@ -18,7 +18,7 @@ import (
 var atomically = redis.NewScript(`return redis.call("INCRBY", KEYS[1], ARGV[1])`)
 
 // This test runs the calls that docs/MIGRATING.md recommends against a real server.
-func TestWhatReplacesTheCallsOfOtherClientsWorks(t *testing.T) {
+func TestMigrationGuideCallsWork(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	c, err := redis.New(redis.Options{Addr: s.Addr(), CacheBytes: 1 << 20})

@@ -11,7 +11,7 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-func TestTheExampleOfAStreamConsumerWorksOffAStream(t *testing.T) {
+func TestStreamConsumerExampleDrainsStream(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	c, err := redis.New(redis.Options{Addr: s.Addr()})

@@ -73,7 +73,7 @@ func useAll(t *testing.T, c *Client, key string) (stop func() map[string][]error
 
 // After a failover or a slot migration, every kind of call must move to the new master without
 // waiting for the periodic refresh of the slot map. So must sharded subscriptions.
-func TestAClientOfAClusterFollowsItsShardsWhateverItIsUsedFor(t *testing.T) {
+func TestEveryCallKindFollowsClusterTopologyChanges(t *testing.T) {
 	t.Parallel()
 	nodes, c := startCluster(t, "--cluster-node-timeout", "2000")
 	require.NoError(t, c.Ping(bg))
@@ -159,7 +159,7 @@ func requireResubscribed(t *testing.T, c *Client, sub *Subscription, channel str
 
 // The client must find the new master even if it misses the single Sentinel event that announces
 // it.
-func TestAClientOfSentinelsFollowsTheirMaster(t *testing.T) {
+func TestClientFollowsSentinelFailover(t *testing.T) {
 	t.Parallel()
 	skipOnCluster(t, ownTopology)
 	s := testserver.StartSentinel(t)
@@ -195,7 +195,7 @@ func TestAClientOfSentinelsFollowsTheirMaster(t *testing.T) {
 // After a planned failover, the old primary accepts writes for several seconds, until a Sentinel
 // makes it a replica. Those writes are lost, so the client must switch as soon as the Sentinels
 // name the new primary.
-func TestAPlannedFailoverIsFollowedWhenTheSentinelsNameTheNewPrimary(t *testing.T) {
+func TestPlannedFailoverIsFollowedOnceSentinelsAnnounceIt(t *testing.T) {
 	t.Parallel()
 	skipOnCluster(t, ownTopology)
 	s := testserver.StartSentinel(t)

@@ -17,7 +17,7 @@ import (
 // During a migration, a missing watched key draws an ASK to the importing master. The transaction
 // must not run there: keys that have not migrated yet would read as missing, and writes would
 // duplicate them.
-func TestAWatchedTransactionFindsTheKeysOfItsSlotThatHaveNotMovedYet(t *testing.T) {
+func TestWatchSeesUnmigratedKeysOfItsSlot(t *testing.T) {
 	t.Parallel()
 	nodes, c := startCluster(t)
 	require.NoError(t, c.Do(bg, Set("{a}balance", 100)))
@@ -39,7 +39,7 @@ func TestAWatchedTransactionFindsTheKeysOfItsSlotThatHaveNotMovedYet(t *testing.
 
 // Without EXEC, the connection stays inside MULTI. If it were kept, other callers' commands would
 // be answered with QUEUED, appear to succeed, and never run.
-func TestATransactionThatCannotEndDoesNotTakeInTheCommandsOfOthers(t *testing.T) {
+func TestFailedExecDoesNotLeaveConnectionInMulti(t *testing.T) {
 	t.Parallel()
 	skipOnCluster(t, "its client does not connect to a server without EXEC")
 	s := start(t, testserver.RedisOptions{Args: []string{"--rename-command", "EXEC", "other"}})
@@ -51,7 +51,7 @@ func TestATransactionThatCannotEndDoesNotTakeInTheCommandsOfOthers(t *testing.T)
 
 // In a cluster, RediSearch and RedisTimeSeries commands query the other masters. Inside MULTI they
 // fail with "Cannot perform `FT.SEARCH`: Cannot block".
-func TestACommandOfAModuleIsNoTransactionInACluster(t *testing.T) {
+func TestClusterDoesNotWrapModuleCommandInMulti(t *testing.T) {
 	sent := wrapForCluster(NewCmd("FT.SEARCH", "index", "*"))
 	request, err := sent.AppendRequest(nil)
 	require.NoError(t, err)
@@ -60,7 +60,7 @@ func TestACommandOfAModuleIsNoTransactionInACluster(t *testing.T) {
 
 // Masters are ordered by slot, so a migration can reorder them. A scan cursor must keep referring
 // to the same master.
-func TestAScanGoesOnAtItsMasterWhenTheOrderOfTheMastersChanges(t *testing.T) {
+func TestScanSurvivesReorderingOfMasters(t *testing.T) {
 	t.Parallel()
 	nodes, c := startCluster(t)
 	missing := map[string]bool{}
@@ -88,7 +88,7 @@ func TestAScanGoesOnAtItsMasterWhenTheOrderOfTheMastersChanges(t *testing.T) {
 
 // After a slot has moved, the old master sends no invalidation when a key that was cached as
 // missing is created on the new master.
-func TestACachedNothingEndsSoonAfterItsSlotHasMoved(t *testing.T) {
+func TestCachedNullExpiresSoonAfterSlotMoves(t *testing.T) {
 	t.Parallel()
 	nodes, _ := startCluster(t)
 	c, err := NewCluster(Options{Addrs: nodes.Addrs(), CacheBytes: 1 << 20})
@@ -108,7 +108,7 @@ func TestACachedNothingEndsSoonAfterItsSlotHasMoved(t *testing.T) {
 
 // For an invalid argument, a cluster client must return an error as a standalone client does, and
 // not panic.
-func TestAnArgumentThatCannotBeSentIsAnErrorInAClusterToo(t *testing.T) {
+func TestInvalidArgumentDoesNotPanicInCluster(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{Cluster: true})
 	c, err := NewCluster(Options{Addr: s.Addr()})
@@ -123,7 +123,7 @@ func TestAnArgumentThatCannotBeSentIsAnErrorInAClusterToo(t *testing.T) {
 
 // A Cmd made from a parsed request must not append its new arguments over the next request in the
 // buffer.
-func TestACommandMadeOfARequestLeavesTheNextRequestAlone(t *testing.T) {
+func TestCmdFromRequestDoesNotOverwriteNextRequest(t *testing.T) {
 	buf := []byte("*2\r\n$3\r\nGET\r\n$1\r\na\r\n*2\r\n$3\r\nGET\r\n$1\r\nb\r\n")
 	first, n, err := ParseRequest(buf)
 	require.NoError(t, err)
@@ -135,7 +135,7 @@ func TestACommandMadeOfARequestLeavesTheNextRequestAlone(t *testing.T) {
 }
 
 // The wait for a dedicated connection is bounded by MaxOutage, even if DialTimeout is longer.
-func TestAConnectionOfItsOwnIsWaitedForAsLongAsAnOutageMayLast(t *testing.T) {
+func TestMaxOutageBoundsDedicatedDial(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	o := Options{Addr: s.Addr()}

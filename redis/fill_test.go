@@ -22,7 +22,7 @@ var fills = map[string]func(c *Cmd){
 
 var payload = []byte("v")
 
-func TestACommandUsedAgainIsTheNewOneOnly(t *testing.T) {
+func TestReusedCommandKeepsNoOldState(t *testing.T) {
 	c := split("SOMETHING with many words in it that are longer").WithBudget(3).WithTimeout(time.Second)
 	for want, fill := range fills {
 		fill(c)
@@ -33,7 +33,7 @@ func TestACommandUsedAgainIsTheNewOneOnly(t *testing.T) {
 	}
 }
 
-func TestBuildersAndRepliesOfAUsedCommandAllocNothing(t *testing.T) {
+func TestReusedCommandAllocatesNothing(t *testing.T) {
 	for want, fill := range fills {
 		c := split("a b c d e f g h i")
 		dst := make([]byte, 0, 1024)

@@ -46,7 +46,7 @@ func TestFireCopiesItsCommandAndCountsEachOutcome(t *testing.T) {
 	require.Equal(t, strings.Repeat("x", len(large)), s.Text("GET", "large"))
 }
 
-func TestFireDropsInAnOutageAndItsFirstCommandAfterwardsArrives(t *testing.T) {
+func TestFireDropsDuringOutageAndResumesAfterIt(t *testing.T) {
 	var up atomic.Pointer[rig]
 	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
 		if r := up.Load(); r != nil {
@@ -70,7 +70,7 @@ func TestFireDropsInAnOutageAndItsFirstCommandAfterwardsArrives(t *testing.T) {
 	})
 }
 
-func TestFireDoesNotWaitForRoom(t *testing.T) {
+func TestFireDoesNotBlockOnFullQueue(t *testing.T) {
 	bubble(t, scripted.Options{}, Options{Engine: fdengine.Options{Window: 1, Queue: 1}}, func(t *testing.T, r *rig) {
 		require.NoError(t, r.Ping(bg))
 		r.server.FreezeExec(true)

@@ -13,7 +13,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 )
 
-func TestUnusualButLegalFramesAreAnswersAndTheNextReplyIsRight(t *testing.T) {
+func TestUnusualValidFramesKeepRepliesInSync(t *testing.T) {
 	for name, frame := range map[string]string{
 		"600 KB simple string": "+" + strings.Repeat("s", 600<<10) + "\r\n", "empty bulk": "$0\r\n\r\n", "null bulk": "$-1\r\n",
 		"null array": "*-1\r\n", "null": "_\r\n", "set": "~2\r\n:1\r\n:2\r\n", "map": "%2\r\n+known\r\n:1\r\n+unknown\r\n*1\r\n_\r\n",

@@ -51,7 +51,7 @@ var refusalCases = []struct {
 
 // The refusals are recorded from a real server and compared with it on every run, so that the
 // fixtures cannot differ from real replies.
-func TestTheRefusalsOfARealServerAreThoseRecordedAndHaveTheirVerdict(t *testing.T) {
+func TestRealRefusalsMatchGoldenFileAndVerdicts(t *testing.T) {
 	t.Parallel()
 	checkRefusals(t)
 }

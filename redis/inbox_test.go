@@ -35,7 +35,7 @@ func describeMessage(m Message) string {
 	return s
 }
 
-func TestAFullInboxDropsAndSaysHowManyAtTheirPlace(t *testing.T) {
+func TestFullInboxReportsDropsInOrder(t *testing.T) {
 	b := newInbox(3, false)
 	for i := range 8 {
 		b.put(message(i))
@@ -48,7 +48,7 @@ func TestAFullInboxDropsAndSaysHowManyAtTheirPlace(t *testing.T) {
 	require.Equal(t, []string{"10"}, received(t, b, 1))
 }
 
-func TestGapsAndDropsBetweenTheSameMessagesAreOne(t *testing.T) {
+func TestInboxMergesAdjacentGapsAndDrops(t *testing.T) {
 	at := func(s int) time.Time { return time.Unix(int64(s), 0) }
 	b := newInbox(1, false)
 	b.miss(Missed{From: at(1), To: at(3), Cause: errors.New("a")})
@@ -59,7 +59,7 @@ func TestGapsAndDropsBetweenTheSameMessagesAreOne(t *testing.T) {
 	require.Equal(t, []string{"dropped 0 gap 2s", "0", "dropped 1 gap 5s"}, received(t, b, 3))
 }
 
-func TestAnInboxThatBlocksWaitsForRoom(t *testing.T) {
+func TestBlockingInboxWaitsWhileFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newInbox(3, true)
 		done := make(chan struct{})
@@ -86,7 +86,7 @@ func TestAnInboxThatBlocksWaitsForRoom(t *testing.T) {
 	})
 }
 
-func TestAnInboxThatEndedGivesWhatIsLeftAndThenTheReasonToAll(t *testing.T) {
+func TestClosedInboxDrainsThenReturnsItsError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newInbox(10, false)
 		over := errors.New("over")
@@ -126,7 +126,7 @@ func TestAnInboxThatEndedGivesWhatIsLeftAndThenTheReasonToAll(t *testing.T) {
 	})
 }
 
-func TestAnInboxKeepsTheOrderAndLetsItsMemoryGo(t *testing.T) {
+func TestInboxKeepsOrderAndReleasesMemory(t *testing.T) {
 	b := newInbox(1000, false)
 	next := 0
 	for i := range 20000 {

@@ -12,7 +12,7 @@ import (
 )
 
 // A CRLF in a key, value, credential or name must not inject a second request.
-func TestALineEndInAnyWordIsDataAndNoRequestToARealServer(t *testing.T) {
+func TestCRLFInArgumentsCannotInjectRequests(t *testing.T) {
 	t.Parallel()
 	const evil = "x\r\nFLUSHALL\r\n*1\r\n$8\r\nFLUSHALL\r\n"
 	s := start(t, testserver.RedisOptions{})

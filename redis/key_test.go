@@ -102,7 +102,7 @@ func keyStrings(keys iter.Seq[[]byte]) (all []string) {
 	return all
 }
 
-func TestTheKeysOfEveryCommandAreThoseThatTheServerFinds(t *testing.T) {
+func TestKeysOfEveryCommandMatchServerGetKeys(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	w := s.Witness()
@@ -141,7 +141,7 @@ func TestTheServerChecksTheSlotOfEveryUnguardedCommand(t *testing.T) {
 	}
 }
 
-func TestAKeyMayBeAnythingAndBeMissing(t *testing.T) {
+func TestKeyHandlesUnusualAndMissingKeys(t *testing.T) {
 	big := strings.Repeat("x", command.LargeFrom)
 	for name, tc := range map[string]struct {
 		cmd  interface{ Key() ([]byte, bool) }
@@ -184,7 +184,7 @@ func TestAKeyMayBeAnythingAndBeMissing(t *testing.T) {
 	}
 }
 
-func TestAllocNothingToFindAKey(t *testing.T) {
+func TestKeyLookupAllocatesNothing(t *testing.T) {
 	for _, cmd := range []*Cmd{Get("k"), NewCmd("EVAL", "return", 1, "k"), NewCmd("XREAD", "COUNT", 1, "STREAMS", "s", "0"), NewCmd("JSON.GET", "k"), split("MSETEX 2 a v b w"), split("SORT a STORE b")} {
 		frame := cmd.appendTo(nil)
 		require.Zero(t, testing.AllocsPerRun(100, func() {

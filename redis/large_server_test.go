@@ -13,7 +13,7 @@ import (
 )
 
 // A client that stops reading while its own write is blocked can deadlock with the server.
-func TestLargeRequestsAndRepliesPassEachOtherWithAndWithoutTLS(t *testing.T) {
+func TestLargeRequestsAndRepliesDoNotDeadlock(t *testing.T) {
 	// Not parallel: under the race detector, its large buffers stall the other tests.
 	s := start(t, testserver.RedisOptions{TLS: true})
 	for name, o := range map[string]Options{"plain": {Addr: s.Addr()}, "TLS": {Addr: s.TLSAddr(), TLS: s.TLSConfig()}} {

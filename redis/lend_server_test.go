@@ -69,7 +69,7 @@ func TestCommandsThatBlockRunOnLentConnections(t *testing.T) {
 }
 
 // A blocking pop must not use the shared connection, where it would delay all other commands.
-func TestABlockedPopKeepsNobodyWaiting(t *testing.T) {
+func TestBlockedPopDoesNotDelayOtherCalls(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
@@ -159,7 +159,7 @@ func TestACancelledPopLosesNoJob(t *testing.T) {
 	require.EqualValues(t, lanes, c.Stats().Lent.Dials, "no connection was given up")
 }
 
-func TestWithoutTheRightToUnblockACancelledPopCutsItsConnection(t *testing.T) {
+func TestCanceledPopCutsConnectionWithoutUnblock(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	s.Text("ACL", "SETUSER", "worker", "on", ">pw", "~*", "&*", "+@all", denyClient("unblock"))
@@ -191,7 +191,7 @@ func TestWithoutTheRightToUnblockACancelledPopCutsItsConnection(t *testing.T) {
 }
 
 // A timeout must unblock the command on the server, not only return to the caller.
-func TestACommandsOwnTimeoutUnblocksItToo(t *testing.T) {
+func TestCommandTimeoutUnblocksOnServer(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr(), CancelWait: 30 * time.Second})
@@ -211,7 +211,7 @@ func TestACommandsOwnTimeoutUnblocksItToo(t *testing.T) {
 	require.NotErrorIs(t, err, fdengine.ErrTimeout, "it was the caller's ctx")
 }
 
-func TestALentConnectionKeepsItsStateToItself(t *testing.T) {
+func TestLentConnectionStateIsIsolated(t *testing.T) {
 	t.Parallel()
 	skipOnCluster(t, oneDatabase)
 	s := start(t, testserver.RedisOptions{})
@@ -241,7 +241,7 @@ func TestALentConnectionKeepsItsStateToItself(t *testing.T) {
 	require.EqualValues(t, 2, c.Stats().Lent.Dials, "a clean one is lent again")
 }
 
-func TestALostLentConnectionIsNotReplacedUnderItsBorrower(t *testing.T) {
+func TestLostLentConnectionIsNotSilentlyReplaced(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
@@ -262,7 +262,7 @@ func TestALostLentConnectionIsNotReplacedUnderItsBorrower(t *testing.T) {
 	require.Empty(t, s.Text("GET", "k"))
 }
 
-func TestLentConnectionsAreBoundedAndWaitedForInTurn(t *testing.T) {
+func TestCallersQueueAtLentConnectionLimit(t *testing.T) {
 	t.Parallel()
 	skipOnCluster(t, "Lend waits with the first command, since that says which master")
 	s := start(t, testserver.RedisOptions{})
@@ -310,7 +310,7 @@ func TestLentConnectionsAreBoundedAndWaitedForInTurn(t *testing.T) {
 	require.ErrorContains(t, err, "Lent")
 }
 
-func TestTheEndOfTheClientEndsWhatBlocks(t *testing.T) {
+func TestCloseFailsBlockingCallsAndShutdownWaits(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
@@ -348,7 +348,7 @@ func TestTheEndOfTheClientEndsWhatBlocks(t *testing.T) {
 	<-c.Done()
 }
 
-func TestLentConnectionsAndSubscriptionsAreMadeLikeTheSharedOne(t *testing.T) {
+func TestDedicatedConnectionsUseClientOptions(t *testing.T) {
 	t.Parallel()
 	skipOnCluster(t, oneDatabase)
 	s := start(t, testserver.RedisOptions{TLS: true, Unix: true, Password: "secret"})
@@ -380,7 +380,7 @@ func TestLentConnectionsAndSubscriptionsAreMadeLikeTheSharedOne(t *testing.T) {
 }
 
 // Workers in blocking commands must not use up the 16 connections that Watch can borrow by default.
-func TestWorkersThatWaitForJobsLeaveRoomForAllElse(t *testing.T) {
+func TestBlockedWorkersDoNotStarveWatchOrSubscribe(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
@@ -412,7 +412,7 @@ func TestWorkersThatWaitForJobsLeaveRoomForAllElse(t *testing.T) {
 	require.Equal(t, want, got)
 }
 
-func TestAWorkerWaitsForAServerThatComesBack(t *testing.T) {
+func TestBlockingCallWaitsForServerRestart(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
@@ -438,7 +438,7 @@ func TestAWorkerWaitsForAServerThatComesBack(t *testing.T) {
 
 // After a failover, the shared connection leads to another server, where the blocked connection's
 // id may belong to an unrelated client.
-func TestOnlyTheServerThatGaveAnIDIsAskedToUnblockIt(t *testing.T) {
+func TestUnblockGoesOnlyToServerThatIssuedID(t *testing.T) {
 	t.Parallel()
 	old, successor := start(t, testserver.RedisOptions{}), start(t, testserver.RedisOptions{})
 	var addr atomic.Value
@@ -461,7 +461,7 @@ func TestOnlyTheServerThatGaveAnIDIsAskedToUnblockIt(t *testing.T) {
 
 // Data that arrives between two commands on a lent connection must not be taken as the reply to the
 // second command.
-func TestABorrowedConnectionThatSaysWhatNobodyAskedForTakesNoFurtherCommand(t *testing.T) {
+func TestUnsolicitedReplyInvalidatesLentConnection(t *testing.T) {
 	server, addr, err := scripted.ListenTCP(scripted.Options{})
 	require.NoError(t, err)
 	defer server.Close()
@@ -480,7 +480,7 @@ func TestABorrowedConnectionThatSaysWhatNobodyAskedForTakesNoFurtherCommand(t *t
 	require.Zero(t, server.Executions("n"))
 }
 
-func TestADecoderThatPanicsCostsItsCommandAndTheConnection(t *testing.T) {
+func TestDecoderPanicFailsCommandAndLentConnection(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})

@@ -20,7 +20,7 @@ import (
 
 // Shared commands, blocking commands, lent connections and subscriptions must together log an
 // outage only once.
-func TestAnOutageIsToldOnceHoweverAClientIsUsed(t *testing.T) {
+func TestOutageIsLoggedOnceAcrossCallKinds(t *testing.T) {
 	var log lockedBuffer
 	var away atomic.Bool
 	var r *rig
@@ -82,7 +82,7 @@ func TestAnOutageIsToldOnceHoweverAClientIsUsed(t *testing.T) {
 }
 
 // A server that accepts connections but refuses commands must be logged as an outage too.
-func TestAServerThatRefusesToServeIsTold(t *testing.T) {
+func TestPersistentRefusalsAreLogged(t *testing.T) {
 	var log lockedBuffer
 	var replica atomic.Bool
 	so := scripted.Options{ClientAddrs: true, Script: func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {

@@ -32,7 +32,7 @@ func beginMoveTo(nodes *testserver.Cluster, slot int, to *testserver.Redis) (fin
 
 // Blocking commands and Watch must follow redirects during a migration, instead of retrying on the
 // old master until the whole slot has moved.
-func TestBlockingCommandsAndWatchedTransactionsGoOnWhileTheirSlotIsMoved(t *testing.T) {
+func TestBlockingAndWatchWorkWhileSlotMigrates(t *testing.T) {
 	t.Parallel()
 	nodes, c := startCluster(t)
 	ctx, cancel := context.WithTimeout(bg, 2*time.Minute)
@@ -74,7 +74,7 @@ func TestBlockingCommandsAndWatchedTransactionsGoOnWhileTheirSlotIsMoved(t *test
 
 // If the OnConnect hook of each master waited for the connection to the other master, both would
 // block until the dial timeout.
-func TestOnConnectOfTwoMastersMayAskForTheKeysOfEachOther(t *testing.T) {
+func TestCrossShardOnConnectDoesNotDeadlock(t *testing.T) {
 	t.Parallel()
 	nodes, known := startCluster(t)
 	require.NoError(t, known.Ping(bg))
@@ -105,7 +105,7 @@ func TestOnConnectOfTwoMastersMayAskForTheKeysOfEachOther(t *testing.T) {
 
 // With cluster-require-full-coverage, the default, all masters refuse commands while any slot has
 // no master.
-func TestAStreamEndsWhenTheClusterIsDownAndGoesOnAfterAReset(t *testing.T) {
+func TestClusterDownBreaksStreamUntilReset(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{Cluster: true})
 	c, err := NewCluster(Options{Addr: s.Addr()})

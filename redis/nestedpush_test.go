@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestInvalidationsInsideAReplyBecomeFramesOfTheirOwn(t *testing.T) {
+func TestInvalidationsInsideAReplyBecomeSeparateFrames(t *testing.T) {
 	const push = ">2\r\n$10\r\ninvalidate\r\n*1\r\n$1\r\nk\r\n"
 	const stream = "*2\r\n" + push + ":1\r\n" + push + "$2\r\n>2\r\n" + ok
 	for size := 1; size <= len(stream); size++ {

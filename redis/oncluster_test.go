@@ -17,11 +17,11 @@ func TestOnCluster(t *testing.T) {
 		"busy server":         TestKillReachesABusyServer,
 		"gate":                TestGateAppliesToAKillOnATemporaryConnection,
 		"open breaker":        TestOpenBreakerStopsAKill,
-		"script errors":       TestTheWordsOfAScriptAreItsCallersAnswerAndSayNothingAboutTheConnection,
+		"script errors":       TestScriptErrorsReachCallerWithoutAffectingTheConnection,
 		"canceled calls":      TestACancelStormNeverMixesPooledCalls,
-		"subscriptions":       TestSubscriptionsOfEachFormReceiveInBothVersionsOfTheProtocol,
-		"lost subscription":   TestALostSubscriptionIsRestoredAndSaysForHowLongItHeardNothing,
-		"failed subscription": TestASubscriptionThatCannotBeMadeIsGivenUpWithItsContext,
+		"subscriptions":       TestEverySubscriptionKindReceivesInRESP2AndRESP3,
+		"lost subscription":   TestLostSubscriptionIsRestoredAndReportsTheGap,
+		"failed subscription": TestSubscribeToDeadServerFailsAtContextDeadline,
 	} {
 		t.Run(name, test)
 	}

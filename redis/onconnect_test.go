@@ -14,7 +14,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-func TestWhatOnConnectDoesIsDoneBeforeAnythingIsSentAgainAndItsFailuresOnlyDelay(t *testing.T) {
+func TestReplayWaitsUntilOnConnectSucceeds(t *testing.T) {
 	calls := 0
 	o := Options{OnConnect: func(ctx context.Context, c *Conn) error {
 		if calls++; calls == 2 || calls == 3 {
@@ -55,7 +55,7 @@ func TestOnConnectWorksWhileTheClientShutsDown(t *testing.T) {
 	})
 }
 
-func TestOnConnectRunsOnEachConnectionAndDoesNotWaitForItself(t *testing.T) {
+func TestOnConnectRunsOnEachConnectionAndRejectsReentrantCalls(t *testing.T) {
 	t.Parallel()
 	testserver.NeedVersion(t, 7, 0) // CLIENT NO-EVICT
 	s := start(t, testserver.RedisOptions{})

@@ -12,7 +12,7 @@ import (
 
 // A script can write and then return an error that looks like a retryable refusal. Treating that
 // error as the server's own would run a NoRetry script many times.
-func TestAScriptThatAnswersInTheWordsOfARefusalRunsOnce(t *testing.T) {
+func TestScriptThatMimicsARefusalRunsOnce(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	c, err := redis.New(redis.Options{Addr: s.Addr()})

@@ -23,7 +23,7 @@ func opened(t *testing.T, o redis.Options) *redis.Client {
 	return c
 }
 
-func TestOpenLearnsWhatItsAddressLeadsTo(t *testing.T) {
+func TestOpenDetectsTheTopology(t *testing.T) {
 	t.Parallel()
 	one := testserver.StartRedis(t, testserver.RedisOptions{})
 	require.NotNil(t, opened(t, redis.Options{Addr: one.Addr()}).Engine())
@@ -39,7 +39,7 @@ func TestOpenLearnsWhatItsAddressLeadsTo(t *testing.T) {
 
 // Like a command, Open must wait for a server that is still starting, and not fail at the first
 // refused dial.
-func TestOpenWaitsAsACommandWould(t *testing.T) {
+func TestOpenWaitsForAStartingServer(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{Password: "right"})
 	_, err := redis.Open(context.Background(), redis.Options{Addr: s.Addr(), Password: "wrong"})

@@ -17,7 +17,7 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-func TestAllFaultsOfOptionsAreReportedAtOnceAndNoPassword(t *testing.T) {
+func TestValidateReportsAllErrorsWithoutThePassword(t *testing.T) {
 	o := Options{
 		Addr: "nohost", Password: "hunter2", Protocol: 4, DB: -1, ClientName: "a b",
 		Credentials: func(context.Context) (string, string, error) { return "", "", nil },
@@ -38,7 +38,7 @@ func TestAllFaultsOfOptionsAreReportedAtOnceAndNoPassword(t *testing.T) {
 	require.NoError(t, Options{Addr: "h:1", Password: "p"}.Validate())
 }
 
-func TestAPasswordIsInNoPrintedFormOfOptions(t *testing.T) {
+func TestFormattedOptionsHideThePassword(t *testing.T) {
 	o := Options{Addr: "h:1", Username: "u", Password: "hunter2", TLS: &tls.Config{}}
 	var log bytes.Buffer
 	slog.New(slog.NewTextHandler(&log, nil)).Info("x", "options", o, "pointer", &o)
@@ -89,7 +89,7 @@ func TestEveryOptionReachesThePool(t *testing.T) {
 	require.Equal(t, 1, calls)
 }
 
-func TestURLsAreReadAndWhatIsNotUnderstoodIsAnErrorWithoutThePassword(t *testing.T) {
+func TestParseURLAcceptsValidAndRejectsInvalidURLs(t *testing.T) {
 	for in, want := range map[string]Options{
 		"redis://h":                                {Network: "tcp", Addr: "h:6379"},
 		"redis://h:7000/3":                         {Network: "tcp", Addr: "h:7000", DB: 3},

@@ -11,7 +11,7 @@ import (
 
 // The server closes a connection whose unread replies exceed its output buffer limit. Here each
 // reply fits within the limit, but two do not.
-func TestRepliesThatAreOnlyTogetherTooMuchForTheServerAreAllServed(t *testing.T) {
+func TestPipelinedRepliesOverTheOutputLimitAllSucceed(t *testing.T) {
 	// Not parallel: under the race detector, its large buffers stall the other tests.
 	s := start(t, testserver.RedisOptions{Args: []string{"--client-output-buffer-limit", "normal", "1mb", "0", "0"}})
 	s.Text("SET", "big", strings.Repeat("x", 600_000))

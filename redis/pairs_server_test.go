@@ -11,7 +11,7 @@ import (
 
 // RESP2 returns members and scores as a flat list, and RESP3 as a list of pairs. Decoding the pairs
 // as a flat list would silently return half the members, each with another member as its score.
-func TestPairsAreTheSameMapInBothVersionsOfTheProtocol(t *testing.T) {
+func TestPairsDecodeToTheSameMapInRESP2AndRESP3(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	four := map[string]string{"a": "1", "b": "2.5", "c": "3", "d": "inf"}

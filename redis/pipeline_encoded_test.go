@@ -81,14 +81,14 @@ func playPipeline(t *testing.T, seed uint64, gated bool) (seen []string) {
 	return append(seen, received...)
 }
 
-func TestEncodedPipelineHasTheOutcomesOfCalls(t *testing.T) {
+func TestEncodedPipelineMatchesIndividualCalls(t *testing.T) {
 	for seed := range uint64(sized(120, 400)) {
 		seed += *pipelineSeed
 		require.Equal(t, playPipeline(t, seed, true), playPipeline(t, seed, false), "seed %d", seed)
 	}
 }
 
-func TestEncodedReadIsExposedByALaterPart(t *testing.T) {
+func TestEncodedReadIsNotReplayedAfterWriteInLaterPart(t *testing.T) {
 	server := scripted.Options{Script: func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
 		return scripted.Action{DropAfter: req.Token() == "k" && req.Attempt == 1}
 	}}

@@ -175,7 +175,7 @@ func TestProducerSendsNoJobWithoutAnAppendOnlyFile(t *testing.T) {
 }
 
 // When the master is demoted, it answers WAIT with UNBLOCKED, although the batch has run.
-func TestProducerKeepsDoubtAfterAnUnblockedWait(t *testing.T) {
+func TestProducerReportsMaybeExecutedAfterAnUnblockedWait(t *testing.T) {
 	topologyTest(t)
 	master, replica := replicatedPair(t)
 	r := newProducerRig(t, master, fastForm, Options{})

@@ -59,7 +59,7 @@ func TestProducerDropsALateCopy(t *testing.T) {
 	})
 }
 
-func TestProducerMovesOnlyCertainJobsToANewLane(t *testing.T) {
+func TestProducerNeverMovesInDoubtJobsToANewLane(t *testing.T) {
 	eachForm(t, func(t *testing.T, r *producerRig) {
 		var spans spanLog
 		p := r.form.open(t, r.client.WithTracer(&spans), ProducerOptions{})
@@ -123,7 +123,7 @@ func TestProducerAbandonsALaneWhoseCreationIsInDoubt(t *testing.T) {
 }
 
 // A delayed copy of a refused batch must not be mistaken for the next batch.
-func TestProducerNeverReusesANumber(t *testing.T) {
+func TestProducerNeverReusesABatchNumber(t *testing.T) {
 	eachForm(t, func(t *testing.T, r *producerRig) {
 		var late producerRequest
 		r.onNextBatch(func(w producerRequest) bool {
@@ -141,7 +141,7 @@ func TestProducerNeverReusesANumber(t *testing.T) {
 	})
 }
 
-func TestProducerAnswersARepeatAtMaxmemory(t *testing.T) {
+func TestProducerDeduplicatesAtMaxmemory(t *testing.T) {
 	eachForm(t, func(t *testing.T, r *producerRig) {
 		r.loseNextReply(func() { r.do("CONFIG", "SET", "maxmemory", "1") })
 		require.NoError(t, r.add("a"))
@@ -258,7 +258,7 @@ func TestProducerWrongTypeSurvivesALostReply(t *testing.T) {
 	})
 }
 
-func TestProducerUsesTheScriptWithoutTheRightsOfTheFastForm(t *testing.T) {
+func TestProducerFallsBackToScriptWhenACLDeniesFastForm(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	for _, right := range []string{"-multi", "-ltrim", "-llen"} {

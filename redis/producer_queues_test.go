@@ -62,7 +62,7 @@ func TestProducersShareAWait(t *testing.T) {
 	}
 }
 
-func TestWaitFindsRoomInAFullEngine(t *testing.T) {
+func TestProducerWaitIsAdmittedToAFullEngine(t *testing.T) {
 	topologyTest(t)
 	master, replica := replicatedPair(t)
 	c := connect(t, Options{Addr: master.Addr(), Engine: fdengine.Options{Window: 1, Queue: 1}})
@@ -77,7 +77,7 @@ func TestWaitFindsRoomInAFullEngine(t *testing.T) {
 	require.Equal(t, 2, replica.Int("LLEN", "q19"))
 }
 
-func TestProducersHaveNoDoubtWhileOnlyTheReplicaIsDown(t *testing.T) {
+func TestProducerOutcomesAreCertainWhileOnlyReplicaIsDown(t *testing.T) {
 	topologyTest(t)
 	master, replica := replicatedPair(t)
 	c := connect(t, Options{Addr: master.Addr()})
@@ -117,7 +117,7 @@ func TestProducersHaveNoDoubtWhileOnlyTheReplicaIsDown(t *testing.T) {
 	require.Positive(t, named)
 }
 
-func TestProducerAddsLanesOnlyByDefault(t *testing.T) {
+func TestProducerAddsLanesOnlyIfLanesIsUnset(t *testing.T) {
 	topologyTest(t)
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: relay.WithLatency(t, s.Addr(), 50*time.Millisecond)})

@@ -94,7 +94,7 @@ func TestProducerRejectsInvalidOptions(t *testing.T) {
 	require.ErrorContains(t, second(NewListProducer(tiny, ProducerOptions{Key: "k"})), "MaxRequest")
 }
 
-func TestProducerRefusesABadJobAlone(t *testing.T) {
+func TestProducerRejectsOnlyTheInvalidJob(t *testing.T) {
 	t.Parallel()
 	const maxRequest = 8 << 10
 	r := newProducerRig(t, start(t, testserver.RedisOptions{}), fastForm, Options{Engine: fdengine.Options{MaxRequest: maxRequest}})
@@ -139,7 +139,7 @@ func TestProducerNamesTheServersSizeLimit(t *testing.T) {
 	require.Equal(t, []string{"a"}, r.stored())
 }
 
-func TestProducerCancelHasATrueFate(t *testing.T) {
+func TestProducerReportsCorrectFateOnCancel(t *testing.T) {
 	eachForm(t, func(t *testing.T, r *producerRig) {
 		held, release := r.holdNextBatch()
 		results := map[string]chan error{}
@@ -229,7 +229,7 @@ func TestProducerSplitsABacklogIntoBatches(t *testing.T) {
 	require.EqualValues(t, 4, r.Stats().Batches)
 }
 
-func TestProducerContainsItsCallbacks(t *testing.T) {
+func TestProducerSurvivesPanickingAndReentrantCallbacks(t *testing.T) {
 	t.Parallel()
 	r := newProducerRig(t, start(t, testserver.RedisOptions{}), scriptForm, Options{})
 	r.reopen(ProducerOptions{QueueBytes: 16 << 10})
@@ -266,7 +266,7 @@ func (p batchPanicker) StartCall(ctx context.Context, call CallInfo) (context.Co
 	return ctx, func(CallResult) {}
 }
 
-func TestProducerContainsItsTracer(t *testing.T) {
+func TestProducerSurvivesAPanickingTracer(t *testing.T) {
 	t.Parallel()
 	r := newProducerRig(t, start(t, testserver.RedisOptions{}), scriptForm, Options{})
 	p := r.form.open(t, r.client.WithTracer(batchPanicker{func() { panic("boom") }}), ProducerOptions{})
@@ -278,7 +278,7 @@ func TestProducerContainsItsTracer(t *testing.T) {
 	require.EqualValues(t, 3, r.client.Stats().Producers.Panics)
 }
 
-func TestProducerEndsWithTrueFates(t *testing.T) {
+func TestProducerReportsCorrectFatesOnClose(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	expired, cancel := context.WithCancel(bg)
@@ -376,7 +376,7 @@ func TestProducerRidesOutAnOutage(t *testing.T) {
 }
 
 // A batch in doubt is resent although the client's own limits would fail it.
-func TestProducerResolvesDoubtBeyondTheClientsLimits(t *testing.T) {
+func TestProducerResendsInDoubtBatchDespiteClientLimits(t *testing.T) {
 	t.Parallel()
 	var vetoes atomic.Int32
 	gate := func(context.Context, fdengine.Command) error {

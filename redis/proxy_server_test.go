@@ -46,7 +46,7 @@ func twemproxy(t *testing.T, s *testserver.Redis) string {
 
 // twemproxy closes the connection when it receives HELLO, CLIENT, SELECT or SCRIPT, so the default
 // handshake cannot succeed.
-func TestAProxyThatHangsUpAtWhatItDoesNotKnowServesWhatItKnows(t *testing.T) {
+func TestHandshakeAdaptsToProxyThatDisconnectsOnUnknownCommands(t *testing.T) {
 	t.Parallel()
 	skipOnCluster(t, "such a proxy stands for one server")
 	s := start(t, testserver.RedisOptions{})
@@ -81,7 +81,7 @@ func TestAProxyThatHangsUpAtWhatItDoesNotKnowServesWhatItKnows(t *testing.T) {
 	require.ErrorContains(t, c.Ping(ctx), "SELECT was not answered", "what the options need is asked for")
 }
 
-func TestAProxyThatRefusesTheCommandsOfTheHandshakeIsServedWithoutThem(t *testing.T) {
+func TestHandshakeOmitsCommandsThatAProxyRefuses(t *testing.T) {
 	for _, words := range []string{
 		"ERR unsupported command '%s'", "unsupported command '%s'", "ERR unknown command '%s'", "ERR Command %s not supported by the proxy",
 		"ERR handle request, command '%s' is not allowed", "ERR invalid request: %s", "DENIED %s",
@@ -106,7 +106,7 @@ func TestAProxyThatRefusesTheCommandsOfTheHandshakeIsServedWithoutThem(t *testin
 
 // One connection lost during its handshake is no proof of a proxy. Later connections must use all
 // the features that the server supports.
-func TestAServerThatWasRestartedDuringAHandshakeIsNotTakenForAProxy(t *testing.T) {
+func TestRestartDuringHandshakeIsNotMistakenForAProxy(t *testing.T) {
 	so := scripted.Options{OnHandshake: func(c *scripted.ServerConn, req scripted.Request) scripted.Action {
 		switch {
 		case c.Index() == 0:

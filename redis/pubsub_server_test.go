@@ -25,7 +25,7 @@ func next(t *testing.T, s *Subscription) Message {
 	return m
 }
 
-func TestSubscriptionsOfEachFormReceiveInBothVersionsOfTheProtocol(t *testing.T) {
+func TestEverySubscriptionKindReceivesInRESP2AndRESP3(t *testing.T) {
 	t.Parallel()
 	testserver.NeedVersion(t, 7, 0) // sharded channels
 	s := start(t, testserver.RedisOptions{})
@@ -71,7 +71,7 @@ func TestSubscriptionsOfEachFormReceiveInBothVersionsOfTheProtocol(t *testing.T)
 	}
 }
 
-func TestALostSubscriptionIsRestoredAndSaysForHowLongItHeardNothing(t *testing.T) {
+func TestLostSubscriptionIsRestoredAndReportsTheGap(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	ctx := context.Background()
@@ -114,7 +114,7 @@ func TestALostSubscriptionIsRestoredAndSaysForHowLongItHeardNothing(t *testing.T
 	}
 }
 
-func TestASlowReceiverLosesMessagesAndIsToldOrHoldsTheServerUp(t *testing.T) {
+func TestSlowSubscriberReportsDropsOrAppliesBackpressure(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
@@ -144,7 +144,7 @@ func TestASlowReceiverLosesMessagesAndIsToldOrHoldsTheServerUp(t *testing.T) {
 	require.ErrorContains(t, err, "-1")
 }
 
-func TestTheChannelOfASubscriptionEndsWithIt(t *testing.T) {
+func TestChannelClosesWithItsSubscription(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
@@ -182,7 +182,7 @@ func TestTheChannelOfASubscriptionEndsWithIt(t *testing.T) {
 	require.False(t, open, "also when it is asked for afterwards")
 }
 
-func TestARefusedChannelCostsNothingElse(t *testing.T) {
+func TestRefusedChannelLeavesTheSubscriptionUsable(t *testing.T) {
 	t.Parallel()
 	testserver.NeedVersion(t, 7, 0) // sharded channels
 	s := start(t, testserver.RedisOptions{})
@@ -210,7 +210,7 @@ func TestARefusedChannelCostsNothingElse(t *testing.T) {
 	<-sub.Done()
 }
 
-func TestASubscriptionThatCannotBeMadeIsGivenUpWithItsContext(t *testing.T) {
+func TestSubscribeToDeadServerFailsAtContextDeadline(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})

@@ -34,7 +34,7 @@ func messageOf(version int, words ...string) []byte {
 	return frame
 }
 
-func TestMessagesAreToldFromConfirmationsWhereverTheyCome(t *testing.T) {
+func TestMessagesInterleavedWithConfirmationsAreDelivered(t *testing.T) {
 	for _, version := range []int{2, 3} {
 		so := scripted.Options{Script: func(c *scripted.ServerConn, req scripted.Request) scripted.Action {
 			a := scripted.Reply(confirm(version, req))
@@ -105,7 +105,7 @@ func TestOtherPushesOfASubscriptionGoToTheHandler(t *testing.T) {
 }
 
 // The heartbeat detects a connection that has died without being closed.
-func TestASilentServerIsNoticedWhileNothingIsPublished(t *testing.T) {
+func TestIdleSubscriptionDetectsASilentServer(t *testing.T) {
 	so := scripted.Options{Script: func(c *scripted.ServerConn, req scripted.Request) scripted.Action {
 		return scripted.Reply(confirm(3, req))
 	}, OnHandshake: func(c *scripted.ServerConn, req scripted.Request) scripted.Action {

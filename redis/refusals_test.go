@@ -25,7 +25,7 @@ type failing struct{ *Cmd }
 func (failing) DecodeReply(fdengine.Reply) error { return errDecoder }
 
 // A write must be retried if its refusal proves that it did not run, and only then.
-func TestANoRetryCommandIsSentAgainOnlyAfterARefusalThatProvesItDidNotRun(t *testing.T) {
+func TestNoRetryCommandIsResentOnlyIfProvenUnexecuted(t *testing.T) {
 	for _, tc := range []struct {
 		refusal string
 		conns   int  // expected number of connections after a retry
@@ -102,7 +102,7 @@ func TestOnlyTheRefusedCommandsOfABatchAreSentAgain(t *testing.T) {
 }
 
 // A demoted primary keeps its connections open, so a client that reacts to I/O errors only is stuck on it.
-func TestAReadOnlyServerLosesItsConnectionOnceAndTheWritesRunOnceWhereTheNameLeads(t *testing.T) {
+func TestReadOnlyErrorRedialsOnceAndWritesRunOnce(t *testing.T) {
 	b, addrB, err := scripted.ListenTCP(scripted.Options{})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, b.Close()) }()
@@ -141,7 +141,7 @@ func TestAReadOnlyServerLosesItsConnectionOnceAndTheWritesRunOnceWhereTheNameLea
 
 // A restarted server accepts connections while it loads its data, which can take minutes. Callers
 // should not see its LOADING errors.
-func TestALoadingServerIsWaitedForWithBackoffAndEachCommandRunsOnce(t *testing.T) {
+func TestCommandsWaitForALoadingServerAndRunOnce(t *testing.T) {
 	bubble(t, scripted.Options{}, Options{}, func(t *testing.T, r *rig) {
 		require.NoError(t, r.Do(context.Background(), Echo("before")))
 		r.server.RefuseAll("LOADING Redis is loading the dataset in memory")

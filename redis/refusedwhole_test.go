@@ -29,7 +29,7 @@ var scriptRefusals = []string{
 
 // A RefusedWhole script has not written anything when it is refused, so refusals must not use up
 // its retry budget. Otherwise a brief demotion of the server would leave its outcome in doubt.
-func TestAScriptThatIsRefusedWholeOutlivesAnyNumberOfRefusals(t *testing.T) {
+func TestRefusedWholeScriptSurvivesAnyNumberOfRefusals(t *testing.T) {
 	for _, line := range scriptRefusals {
 		t.Run(line, func(t *testing.T) {
 			var over atomic.Bool
@@ -61,7 +61,7 @@ func TestAScriptThatIsRefusedWholeOutlivesAnyNumberOfRefusals(t *testing.T) {
 	}
 }
 
-func TestOnlyAVouchedScriptIsSentAgainForFree(t *testing.T) {
+func TestOnlyRefusedWholeScriptsRetryWithoutSpendingBudget(t *testing.T) {
 	for _, line := range scriptRefusals {
 		so := scripted.Options{Transactions: true, Script: func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
 			if req.Attempt <= 4 {
@@ -85,7 +85,7 @@ func TestOnlyAVouchedScriptIsSentAgainForFree(t *testing.T) {
 	}
 }
 
-func TestWhatIsNoRefusalIsTheAnswerOfAVouchedScriptToo(t *testing.T) {
+func TestRefusedWholePassesOtherRepliesThrough(t *testing.T) {
 	for _, frame := range []string{
 		"$2\r\nok\r\n", ":0\r\n", "_\r\n", "-WRONGTYPE Operation against a key script: a9c3, on @user_script:1.\r\n",
 		"-ERR my own words\r\n", "-OOM command not allowed script: a9c3, on @user_script:1.\r\n", "*1\r\n-READONLY inside\r\n",
@@ -95,7 +95,7 @@ func TestWhatIsNoRefusalIsTheAnswerOfAVouchedScriptToo(t *testing.T) {
 	}
 }
 
-func TestAVouchedScriptRunsOnceOnAServerThatIsAReplicaForAWhile(t *testing.T) {
+func TestRefusedWholeScriptRunsOnceAcrossATemporaryDemotion(t *testing.T) {
 	t.Parallel()
 	skipOnCluster(t, noReplicaOf)
 	s := start(t, testserver.RedisOptions{})

@@ -52,7 +52,7 @@ func TestWaitNeverConfirmsTheWriteOfAnotherConnection(t *testing.T) {
 	}
 }
 
-func TestDoAndWaitReportsWhatReplicasHave(t *testing.T) {
+func TestDoAndWaitReportsReplicaAcks(t *testing.T) {
 	topologyTest(t)
 	master, replica := replicatedPair(t, "--appendonly", "yes")
 	c := clientFactory(t, New, Options{Addrs: []string{master.Addr(), replica.Addr()}})()

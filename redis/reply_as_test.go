@@ -12,7 +12,7 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-func TestRepliesOfManyValuesAreReadAsTheCallerWants(t *testing.T) {
+func TestAggregateRepliesDecodeWithCustomReaders(t *testing.T) {
 	ints, err := SliceOf(answered(t, "*3\r\n:1\r\n$-1\r\n$1\r\n3\r\n"), (*resp.Reader).Int)
 	require.NoError(t, err)
 	require.Equal(t, []int64{1, 0, 3}, ints)

@@ -52,7 +52,7 @@ func TestANewClientUsesTheHealthyShards(t *testing.T) {
 
 // The replica keeps dialing its dead primary's address. That alone must not make the client accept
 // a new server at that address as the primary.
-func TestAServerThatTheReplicaCannotSyncWithGetsNoWrites(t *testing.T) {
+func TestUnrelatedServerAtOldPrimaryAddressGetsNoWrites(t *testing.T) {
 	t.Parallel()
 	a, b, other := standaloneServer(t), standaloneServer(t), standaloneServer(t)
 	assignRoles(t, a, b)

@@ -12,7 +12,7 @@ import (
 
 // If a user's ACL denies MULTI, the server would run the commands that follow it one by one,
 // outside any transaction.
-func TestNothingOfATransactionRunsForAUserWithoutTheRightToOne(t *testing.T) {
+func TestTransactionDeniedByACLRunsNoCommand(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	s.Text("ACL", "SETUSER", "few", "on", ">pw", "~*", "+@read", "+@write", "+watch", "+unwatch", "+eval", "+evalsha", "+script|exists", "+cluster|slots")

@@ -14,7 +14,7 @@ import (
 
 // After a password change, the Credentials function may briefly return the old password. Waiting
 // commands must not fail because of that.
-func TestCredentialsThatAreStaleAfterARotationAreAskedForAgain(t *testing.T) {
+func TestStaleCredentialsAreRefetchedAfterRotation(t *testing.T) {
 	t.Parallel()
 	for name, lag := range map[string]time.Duration{"once": 0, "for a second": time.Second} {
 		t.Run(name, func(t *testing.T) {

@@ -62,7 +62,7 @@ func fillForScan(t *testing.T, c *Client) {
 
 // Each server process has its own hash seed, so reusing a cursor on another process would skip
 // keys.
-func TestAScanOverAFailoverOrRestartIsCompleteOrFails(t *testing.T) {
+func TestScanAcrossFailoverOrRestartCompletesOrFails(t *testing.T) {
 	t.Parallel()
 	a, b := standaloneServer(t), standaloneServer(t)
 	fillForScan(t, connect(t, Options{Addr: a.Addr()}))
@@ -89,7 +89,7 @@ func TestAScanOverAFailoverOrRestartIsCompleteOrFails(t *testing.T) {
 	}
 }
 
-func TestAClusterScanOverAFailoverOrReshardingIsCompleteOrFails(t *testing.T) {
+func TestClusterScanAcrossFailoverOrReshardingCompletesOrFails(t *testing.T) {
 	t.Parallel()
 	nodes, c := startCluster(t, "--cluster-node-timeout", "5000")
 	fillForScan(t, c)

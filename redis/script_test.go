@@ -13,7 +13,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-func TestAScriptIsSentByItsDigestAndOnceByItsSource(t *testing.T) {
+func TestScriptUsesEvalShaAndSendsItsSourceOnce(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
@@ -53,7 +53,7 @@ func TestAScriptIsSentByItsDigestAndOnceByItsSource(t *testing.T) {
 }
 
 // Mistaking a script's own error for the server's NOSCRIPT would run the script a second time.
-func TestAScriptsOwnErrorIsNotTakenForAnUnknownScript(t *testing.T) {
+func TestScriptErrorIsNotMistakenForNoScript(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
@@ -76,7 +76,7 @@ func TestAScriptsOwnErrorIsNotTakenForAnUnknownScript(t *testing.T) {
 	}
 }
 
-func TestAnUnknownDigestIsFollowedByTheSourceAndTheScriptRunsOnce(t *testing.T) {
+func TestNoScriptFallsBackToEvalAndRunsOnce(t *testing.T) {
 	words := []string{"NOSCRIPT No matching script. Please use EVAL.", "NOSCRIPT No matching script.", "NOSCRIPT so what", "NOSCRIPT", "ERR NOSCRIPT No matching script."}
 	said := 0
 	so := scripted.Options{Transactions: true, Script: func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
@@ -115,7 +115,7 @@ func TestAnUnknownDigestIsFollowedByTheSourceAndTheScriptRunsOnce(t *testing.T) 
 
 // Many callers get NOSCRIPT at once, some of them after another caller has already reloaded the
 // script.
-func TestManyCallersOfAScriptThatIsForgottenMeanwhileRunItOnceEach(t *testing.T) {
+func TestConcurrentScriptCallsRunOnceDespiteScriptFlush(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	add := NewScript("return redis.call('INCR', KEYS[1])")
@@ -139,7 +139,7 @@ func TestManyCallersOfAScriptThatIsForgottenMeanwhileRunItOnceEach(t *testing.T)
 	require.Equal(t, 4*50*20, s.Int("GET", "n"))
 }
 
-func TestAUserWhoMayOnlyEvaluateScriptsRunsThemOnce(t *testing.T) {
+func TestScriptRunsOnceWhenACLAllowsOnlyEval(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	s.Text("ACL", "SETUSER", "few", "on", ">secret", "~*", "+@read", "+@write", "+@transaction", "+eval", "+cluster|slots")

@@ -47,7 +47,7 @@ func requireNoSecret(t *testing.T, what, text string) {
 
 // Package fmt prints unexported fields without calling their methods. If a Client stored its
 // Options unchanged, logging the Client with %+v would reveal the password.
-func TestNoPrintedFormOfAnythingShowsThePassword(t *testing.T) {
+func TestFormattedValuesHideThePassword(t *testing.T) {
 	o := Options{Addr: "h:1", Username: "u", Password: secret}
 	c, err := New(o)
 	require.NoError(t, err)
@@ -66,7 +66,7 @@ func TestNoPrintedFormOfAnythingShowsThePassword(t *testing.T) {
 }
 
 // The server's error reply to a failed login may quote all or part of the password.
-func TestNoErrorEventOrLogLineOfARefusedPasswordShowsIt(t *testing.T) {
+func TestRefusedPasswordIsRedactedFromErrorsEventsAndLogs(t *testing.T) {
 	for name, quote := range map[string]func(string) string{
 		"whole":   func(s string) string { return "ERR what is " + s },
 		"short":   func(s string) string { return "ERR with args beginning with: '" + s[:len(s)-4] + "'" },

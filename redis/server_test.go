@@ -22,7 +22,7 @@ func do(t *testing.T, c *Client, cmd *Cmd) *Cmd {
 	return cmd
 }
 
-func TestTheCommonCommandsWorkInBothVersionsOfTheProtocol(t *testing.T) {
+func TestCommonCommandsWorkInRESP2AndRESP3(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{Unix: true, Password: "secret"})
 	for name, o := range map[string]Options{
@@ -135,7 +135,7 @@ func (r raw) Spec() fdengine.Spec                      { return fdengine.Spec{} 
 
 // Closing a socket does not stop the server from running commands that it has already received.
 // Unless the client fences the old connection, a write left on it could overwrite a later one.
-func TestAWriteLeftOnATimedOutConnectionNeverRunsAfterItWasReplayed(t *testing.T) {
+func TestWriteOnTimedOutConnectionNeverRunsAfterItsReplay(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr(), Engine: fdengine.Options{ReadTimeout: testserver.ShortTimeout}})
@@ -165,7 +165,7 @@ func (e sessionEnds) Observe(ev fdengine.Event) {
 	}
 }
 
-func TestAConnectionThatTheServerClosedWhileIdleIsSeenAtOnceAndNotUsedAgain(t *testing.T) {
+func TestIdleConnectionClosedByServerIsDetectedImmediately(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	ended := make(sessionEnds, 100)
@@ -182,7 +182,7 @@ func TestAConnectionThatTheServerClosedWhileIdleIsSeenAtOnceAndNotUsedAgain(t *t
 	require.Equal(t, "20", s.Text("GET", "n"), "each ran exactly once")
 }
 
-func TestAFailedDecoderCostsItsCommandOnly(t *testing.T) {
+func TestDecoderErrorFailsOnlyItsOwnCommand(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
@@ -225,7 +225,7 @@ func TestInvalidationsOfARealServerArePushes(t *testing.T) {
 	require.EqualValues(t, 1, c.Stats().Pool.Dials)
 }
 
-func TestAReplyOverTheLimitFailsItsCommandAsAnsweredAndIsNotAskedForAgain(t *testing.T) {
+func TestOversizedReplyFailsAsAnsweredWithoutRetry(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr(), Engine: fdengine.Options{MaxReply: 1 << 20}})
@@ -242,7 +242,7 @@ func TestAReplyOverTheLimitFailsItsCommandAsAnsweredAndIsNotAskedForAgain(t *tes
 	require.EqualValues(t, 2, c.Stats().Pool.Dials)
 }
 
-func TestARealServerThatIsFullIsAFailedDial(t *testing.T) {
+func TestServerAtMaxClientsCountsAsAFailedDial(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	w := s.Witness()
@@ -310,7 +310,7 @@ func TestTransactionsOfARealServer(t *testing.T) {
 	require.Equal(t, "3", s.Text("GET", "{t}n"))
 }
 
-func TestADemotedServerLosesTheConnectionAndTheWriteRunsOnceItIsAPrimaryAgain(t *testing.T) {
+func TestWriteToDemotedServerRunsOnceAfterPromotion(t *testing.T) {
 	t.Parallel()
 	skipOnCluster(t, noReplicaOf)
 	s := start(t, testserver.RedisOptions{})

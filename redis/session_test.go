@@ -16,7 +16,7 @@ import (
 
 // Queued commands must wait for AUTH and SELECT, or they would run unauthenticated or in database
 // 0.
-func TestNothingGoesOutBeforeTheSessionIsSetUpAgain(t *testing.T) {
+func TestReplayWaitsForTheHandshake(t *testing.T) {
 	const setUp = "HELLO SELECT CLIENT CLIENT MULTI EXEC PING"
 	bubble(t, scripted.Options{}, Options{Password: "p", DB: 3}, func(t *testing.T, r *rig) {
 		var cmds []*Cmd
@@ -55,7 +55,7 @@ func TestARefusedSelectOnReconnectRunsNoCommandInTheWrongDatabase(t *testing.T) 
 	})
 }
 
-func TestASetUpThatIsNeverAnsweredEndsWithTheDialTimeout(t *testing.T) {
+func TestUnansweredHandshakeFailsAtDialTimeout(t *testing.T) {
 	so := scripted.Options{OnHandshake: func(c *scripted.ServerConn, req scripted.Request) scripted.Action {
 		if c.Index() == 0 {
 			return scripted.Stall()
@@ -70,7 +70,7 @@ func TestASetUpThatIsNeverAnsweredEndsWithTheDialTimeout(t *testing.T) {
 	})
 }
 
-func TestAWrongPasswordFailsWhatWaitsAtOnceAndIsNotShown(t *testing.T) {
+func TestWrongPasswordFailsQueuedCommandsAndIsRedacted(t *testing.T) {
 	so := scripted.Options{OnHandshake: func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
 		return scripted.Refuse("WRONGPASS invalid username-password pair or user is disabled.")
 	}}
@@ -87,7 +87,7 @@ func TestAWrongPasswordFailsWhatWaitsAtOnceAndIsNotShown(t *testing.T) {
 
 // On a shared connection, a command that changes the number of replies or the connection's state
 // would misalign every later reply.
-func TestCommandsThatMustNotShareAreRefusedWhileOthersGoOn(t *testing.T) {
+func TestUnshareableCommandsAreRejectedWithoutDisturbingOthers(t *testing.T) {
 	bubble(t, scripted.Options{}, Options{}, func(t *testing.T, r *rig) {
 		stop := make(chan struct{})
 		wait := echoes(t, r.Client, 16, stop)
@@ -114,7 +114,7 @@ func TestCommandsThatMustNotShareAreRefusedWhileOthersGoOn(t *testing.T) {
 	})
 }
 
-func TestTheNextSessionKillsTheOneThatTimedOutBeforeAnythingIsReplayed(t *testing.T) {
+func TestTimedOutSessionIsFencedBeforeReplay(t *testing.T) {
 	so := scripted.Options{Script: onceAt("slow", scripted.Stall()), ClientAddrs: true}
 	bubble(t, so, Options{Engine: fdengine.Options{ReadTimeout: time.Second}}, func(t *testing.T, r *rig) {
 		slow := Echo("slow")
@@ -127,7 +127,7 @@ func TestTheNextSessionKillsTheOneThatTimedOutBeforeAnythingIsReplayed(t *testin
 	})
 }
 
-func TestPingAsksTheServerAndStatsCountIt(t *testing.T) {
+func TestPingConnectsAndStatsCountTheConnection(t *testing.T) {
 	bubble(t, scripted.Options{}, Options{}, func(t *testing.T, r *rig) {
 		require.NoError(t, r.Ping(context.Background()))
 		<-r.Ready()

@@ -13,7 +13,7 @@ import (
 )
 
 // The error of a canceled Shutdown must not repeat "context canceled" for each lent connection.
-func TestAShutdownThatIsCutShortSaysSoOnceForAllLentConnections(t *testing.T) {
+func TestCanceledShutdownReportsOneErrorForAllLentConnections(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})

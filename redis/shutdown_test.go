@@ -29,7 +29,7 @@ func (w *completionLog) Complete(_ fdengine.Command, err error) {
 	w.mu.errs, w.mu.conns = append(w.mu.errs, err), append(w.mu.conns, w.server.OpenConns())
 }
 
-func TestShutdownDrainsOnceAndBeforeThePoolsCloseHoweverOftenItIsCalled(t *testing.T) {
+func TestConcurrentShutdownsDrainOnceBeforeClosingPools(t *testing.T) {
 	slow := scripted.Options{Script: func(*scripted.ServerConn, scripted.Request) scripted.Action {
 		return scripted.Delay(10 * time.Millisecond)
 	}}

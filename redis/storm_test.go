@@ -15,7 +15,7 @@ import (
 
 // A slow command at the head of the pipeline makes the commands behind it time out. Resending them
 // after each timeout would make the server run them many times.
-func TestASlowScriptAtTheHeadDoesNotMultiplyTheWritesBehindIt(t *testing.T) {
+func TestSlowScriptDoesNotDuplicateWritesBehindIt(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	for name, class := range map[string]carry.Class{"replayed": carry.Replay, "not replayed": carry.NoRetry} {

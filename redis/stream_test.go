@@ -11,7 +11,7 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-func TestEntriesOfStreamsAreReadInBothVersionsOfTheProtocol(t *testing.T) {
+func TestStreamEntriesDecodeInRESP2AndRESP3(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	for name, version := range map[string]int{"RESP2": 2, "RESP3": 3} {
@@ -71,7 +71,7 @@ func TestEntriesOfStreamsAreReadInBothVersionsOfTheProtocol(t *testing.T) {
 	}
 }
 
-func TestAReplyThatHoldsNoEntriesIsAMismatch(t *testing.T) {
+func TestStreamDecodersRejectOtherReplyShapes(t *testing.T) {
 	entries := func(c *Cmd) error { _, err := c.Entries(); return err }
 	streams := func(c *Cmd) error { _, err := c.StreamEntries(); return err }
 	claimed := func(c *Cmd) error { _, _, err := c.Claimed(); return err }

@@ -35,6 +35,6 @@ func TestEmbeddedStructsNeedATag(t *testing.T) {
 	require.Equal(t, want, got)
 }
 
-func TestNamedBytesAreNoListOfFields(t *testing.T) {
+func TestNamedByteSliceIsNotExpandedIntoFields(t *testing.T) {
 	require.ErrorContains(t, HSet("k", json.RawMessage("{}")).check(), "no value")
 }

@@ -60,7 +60,7 @@ func serverCommands(t *testing.T, c *Client) (out []serverCommand) {
 // They replace a whole value, so repeating them is safe.
 var overwrites = []string{"SET", "SETEX", "PSETEX", "MSET", "HMSET"}
 
-func TestTheClassTableAgreesWithTheListOfARealServer(t *testing.T) {
+func TestClassTableMatchesTheServersCommandList(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
@@ -94,7 +94,7 @@ func TestTheClassTableAgreesWithTheListOfARealServer(t *testing.T) {
 
 // A command that gets fewer or more replies than the client expects would misalign every later
 // reply.
-func TestEveryCommandThatMayShareGetsExactlyOneReplyFromARealServer(t *testing.T) {
+func TestEveryShareableCommandGetsExactlyOneReply(t *testing.T) {
 	t.Parallel()
 	skipOnCluster(t, "it would take the cluster apart")
 	s := start(t, testserver.RedisOptions{})

@@ -26,7 +26,7 @@ func split(line string) *Cmd {
 	return c
 }
 
-func TestTheClassOfACommandIsReplayOnlyForReadsAndWholeOverwrites(t *testing.T) {
+func TestOnlyReadsAndFullOverwritesHaveClassReplay(t *testing.T) {
 	for class, lines := range map[carry.Class][]string{
 		carry.Replay: {
 			"GET k", "MGET a b", "HGETALL h", "ZRANGE z 0 -1", "XRANGE s - +", "SCAN 0", "EXISTS k", "TTL k", "PING", "ECHO x", "INFO",
@@ -57,7 +57,7 @@ func TestTheClassOfACommandIsReplayOnlyForReadsAndWholeOverwrites(t *testing.T) 
 	require.Equal(t, carry.NoRetry, NewCmd("CONFIG", 12).Class())
 }
 
-func TestCommandsThatMustNotShareAreRefusedInAnyLetterCaseBeforeAnythingIsEncoded(t *testing.T) {
+func TestUnshareableCommandsAreRejectedInAnyCaseBeforeEncoding(t *testing.T) {
 	for _, line := range []string{
 		"BLPOP l 0", "BRPOP l 0", "BRPOPLPUSH a b 0", "BLMOVE a b LEFT LEFT 0", "BLMPOP 0 1 l LEFT", "BZPOPMIN z 0", "BZPOPMAX z 0",
 		"BZMPOP 0 1 z MIN", "WAIT 1 0", "WAITAOF 0 1 0", "XREAD BLOCK 0 STREAMS s $", "XREAD COUNT 1 BLOCK 0 STREAMS s $",
@@ -93,7 +93,7 @@ func TestCommandsThatMustNotShareAreRefusedInAnyLetterCaseBeforeAnythingIsEncode
 	require.False(t, errors.Is(errNoName, ErrNotShared))
 }
 
-func TestLookingACommandUpAllocatesNothing(t *testing.T) {
+func TestCommandLookupAllocatesNothing(t *testing.T) {
 	c, get := split("client Info"), Get("k")
 	require.Zero(t, testing.AllocsPerRun(100, func() {
 		e, _ := command.Lookup(&c.args)

@@ -189,7 +189,7 @@ func TestTimeoutBoundsTheWholeCall(t *testing.T) {
 	}
 }
 
-func TestFailFastWaitsForNoSlotMap(t *testing.T) {
+func TestFailFastDoesNotWaitForTheSlotMap(t *testing.T) {
 	for path, call := range limitedCalls {
 		t.Run(path, func(t *testing.T) {
 			scriptedCluster(t, func(context.Context) error { return syscall.ECONNREFUSED }, func(t *testing.T, c *Client, _ *scripted.Server) {

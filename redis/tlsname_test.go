@@ -13,7 +13,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-func TestANodeMayHaveACertificateForItselfOrForTheHostOfTheURL(t *testing.T) {
+func TestNodeCertificateMayNameTheNodeOrURLHost(t *testing.T) {
 	cert := testserver.NewCertificate(t) // for localhost and 127.0.0.1
 	l, err := tls.Listen("tcp", "127.0.0.1:0", cert.Server)
 	require.NoError(t, err)

@@ -14,7 +14,7 @@ import (
 
 const queued = "+QUEUED\r\n"
 
-func TestATransactionIsOneRecordOfAllItsFrames(t *testing.T) {
+func TestTransactionEncodesAsOneMultiFrameCommand(t *testing.T) {
 	tx := NewTx(Set("k", "v"), Incr("n")).WithBudget(2).WithTimeout(time.Second)
 	require.Equal(t, fdengine.Spec{Frames: 4, Budget: 2, Timeout: time.Second, Atomic: true}, tx.Spec())
 	got, err := tx.AppendRequest(nil)
@@ -52,7 +52,7 @@ func TestEachCommandOfATransactionGetsItsReply(t *testing.T) {
 	require.Equal(t, []*Cmd{a, b, c}, tx.Cmds())
 }
 
-func TestAnErrorInsideExecIsAnAnswerAndTheOthersTookEffect(t *testing.T) {
+func TestErrorInsideExecFailsOnlyItsOwnCommand(t *testing.T) {
 	a, b := Set("k", "v"), Incr("s")
 	tx := NewTx(a, b).AllowReplay()
 	frames := []byte(ok + queued + queued + "*2\r\n" + ok + "-READONLY odd but inside\r\n")
@@ -76,7 +76,7 @@ func TestAnErrorInsideExecIsAnAnswerAndTheOthersTookEffect(t *testing.T) {
 	require.False(t, did)
 }
 
-func TestTheQueueTimeErrorDecidesAboutADiscardedTransaction(t *testing.T) {
+func TestQueueingErrorDeterminesVerdictOfDiscardedTransaction(t *testing.T) {
 	const abort = "-EXECABORT Transaction discarded because of previous errors.\r\n"
 	retry := fdengine.Verdict{Then: fdengine.RetryHere, Ran: fdengine.RanNo}
 	newConn := fdengine.Verdict{Then: fdengine.RetryHere, Ran: fdengine.RanNo, Conn: fdengine.Retire}
@@ -125,7 +125,7 @@ func TestTheQueueTimeErrorDecidesAboutADiscardedTransaction(t *testing.T) {
 
 // If MULTI itself is refused, for example by an ACL, the server runs the following commands one by
 // one.
-func TestCommandsThatRanBecauseMultiWasRefusedAreNeverSentAgain(t *testing.T) {
+func TestCommandsThatRanAfterRefusedMultiAreNeverResent(t *testing.T) {
 	a, b := Set("k", "v"), Incr("n")
 	tx := NewTx(a, b)
 	frames := []byte("-BUSY no\r\n" + ok + "-ERR x\r\n-ERR EXEC without MULTI\r\n")
@@ -140,7 +140,7 @@ func TestCommandsThatRanBecauseMultiWasRefusedAreNeverSentAgain(t *testing.T) {
 	require.Equal(t, fdengine.Verdict{Conn: fdengine.Retire, Err: &ServerError{"READONLY", "no"}}, retire)
 }
 
-func TestRepliesThatAreNotThoseOfATransactionFailAllItsCommands(t *testing.T) {
+func TestNullOrMalformedExecReplyFailsEveryCommand(t *testing.T) {
 	for name, tc := range map[string]struct {
 		frames string
 		want   error
@@ -178,7 +178,7 @@ func (c countedTx) AppendRequest(dst []byte) ([]byte, error) {
 	return c.Tx.AppendRequest(scripted.AppendRequest(dst, "INCR", "count"))
 }
 
-func TestEmbeddedTxDoesNotVouchForAddedRequests(t *testing.T) {
+func TestCommandThatExtendsATxIsNotRetried(t *testing.T) {
 	so := scripted.Options{Script: func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
 		switch req.Verb() {
 		case "SET":

@@ -29,7 +29,7 @@ func TestProtocolCompletesTheVerdict(t *testing.T) {
 	require.Equal(t, moved(":6381"), NewProtocol("/tmp/socket").Verdict([]byte("-MOVED 1 :6381\r\n"), false), "host unknown")
 }
 
-func TestFramesAreTheKindThatTheirTypeSays(t *testing.T) {
+func TestFrameKindFollowsTheRESPType(t *testing.T) {
 	p := NewProtocol("h:1")
 	buf := []byte("+OK\r\n-ERR x\r\n>2\r\n+a\r\n+b\r\n|1\r\n+a\r\n+b\r\n-LOADING\r\n*1\r\n-ERR in\r\n!3\r\nERR\r\n")
 	var kinds []fdengine.Kind
@@ -44,7 +44,7 @@ func TestFramesAreTheKindThatTheirTypeSays(t *testing.T) {
 	}, kinds)
 }
 
-func TestAFullServersFirstWordsAreTheEndOfTheStreamAndLaterOnesAReply(t *testing.T) {
+func TestMaxClientsErrorIsFatalOnlyAsFirstFrame(t *testing.T) {
 	line := []byte("-ERR max number of clients reached\r\n")
 	_, _, _, err := NewProtocol("h:1").Next(line)
 	require.ErrorIs(t, err, errMaxClients)
@@ -57,7 +57,7 @@ func TestAFullServersFirstWordsAreTheEndOfTheStreamAndLaterOnesAReply(t *testing
 	require.Equal(t, fdengine.KindRefusal, kind)
 }
 
-func TestAStreamThatIsNotTheProtocolIsLost(t *testing.T) {
+func TestNonRESPInputIsAProtocolError(t *testing.T) {
 	p := NewProtocol("h:1")
 	_, need, _, err := p.Next([]byte("$10\r\nabc"))
 	require.NoError(t, err)

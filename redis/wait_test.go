@@ -13,7 +13,7 @@ func held(c *Cmd) time.Duration {
 	return c.entry.HoldTime(&c.args)
 }
 
-func TestTheBlockTimeOfACommandIsReadWhereTheCommandHasIt(t *testing.T) {
+func TestBlockTimeIsParsedFromCommandArguments(t *testing.T) {
 	const forever = -1
 	for line, want := range map[string]time.Duration{
 		"BLPOP a b 0":                              forever,
@@ -48,7 +48,7 @@ func TestTheBlockTimeOfACommandIsReadWhereTheCommandHasIt(t *testing.T) {
 	require.Equal(t, 500*time.Millisecond, held(Build("BLPOP").Arg("k").ArgFloat(0.5)))
 }
 
-func TestOnlyWhatFitsALentConnectionMayRunThere(t *testing.T) {
+func TestDedicatedConnectionsAcceptOnlySupportedCommands(t *testing.T) {
 	for line, want := range map[string]string{ // "1": allowed in Blocking; "2": allowed on a lent Conn
 		"GET k": "12", "BLPOP k 0": "12", "XREAD BLOCK 0 STREAMS s $": "12", "WAIT 0 0": "12",
 		"WATCH k": "2", "UNWATCH": "2", "SELECT 1": "2", "CLIENT TRACKING ON": "2", "AUTH p": "2", "CLIENT SETNAME n": "2", "READONLY": "2",

@@ -32,7 +32,7 @@ func addOne(c *Client, key string) error {
 	}, key)
 }
 
-func TestWatchedTransactionsOfManyLoseNoUpdate(t *testing.T) {
+func TestConcurrentWatchedTransactionsLoseNoUpdate(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr(), Lent: 4})
@@ -99,7 +99,7 @@ func TestATransactionWhoseKeyChangedIsAborted(t *testing.T) {
 }
 
 // EXEC on a new connection would run without any watch.
-func TestAConnectionLostUnderWatchAbortsAndNothingRunsOnAnotherOne(t *testing.T) {
+func TestConnectionLossUnderWatchAbortsWithoutRetry(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
@@ -123,7 +123,7 @@ func TestAConnectionLostUnderWatchAbortsAndNothingRunsOnAnotherOne(t *testing.T)
 	require.Empty(t, s.Text("GET", "k"))
 }
 
-func TestAnExecOnItsWayWhenTheConnectionDiesIsLeftOpenAndNotRepeated(t *testing.T) {
+func TestInFlightExecFailsAsMaybeExecutedOnConnectionLoss(t *testing.T) {
 	so := scripted.Options{
 		Script: func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
 			switch req.Verb() {

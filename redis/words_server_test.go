@@ -14,7 +14,7 @@ import (
 
 // A script can return any error, such as "ERR Protocol error". Treating it as the server's own
 // would close the shared connection and fail other callers' in-flight commands as MaybeExecuted.
-func TestTheWordsOfAScriptAreItsCallersAnswerAndSayNothingAboutTheConnection(t *testing.T) {
+func TestScriptErrorsReachCallerWithoutAffectingTheConnection(t *testing.T) {
 	t.Parallel()
 	testserver.NeedVersion(t, 7, 0) // functions and read-only scripts
 	s := start(t, testserver.RedisOptions{})
@@ -70,7 +70,7 @@ redis.register_function{function_name='say', callback=function(_, a) return redi
 
 // RefusedWhole makes only retryable refusals count as the server's. Any other error is the script's
 // own result and must not affect the connection.
-func TestAVouchedScriptSpeaksForTheConnectionOnlyInTheWordsThatAreVouchedFor(t *testing.T) {
+func TestRefusedWholeScriptsOwnErrorsKeepTheConnection(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})

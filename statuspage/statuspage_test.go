@@ -23,7 +23,7 @@ func get(h http.Handler, url string) *http.Response {
 	return w.Result()
 }
 
-func TestThePageNeedsNothingFromElsewhereAndFindsItsNumbersWhereverItIsMounted(t *testing.T) {
+func TestPageIsSelfContainedAndWorksAtAnyPath(t *testing.T) {
 	asked := 0
 	h := statuspage.Handler(func() map[string]any {
 		asked++
@@ -46,7 +46,7 @@ func TestThePageNeedsNothingFromElsewhereAndFindsItsNumbersWhereverItIsMounted(t
 }
 
 // The script of the page reads fields of fdengine.Stats by their names.
-func TestThePageKnowsTheNumbersOfAnEngineByTheirNames(t *testing.T) {
+func TestPageScriptMatchesEngineStatsFields(t *testing.T) {
 	page, err := io.ReadAll(get(statuspage.Handler(nil), "/").Body)
 	require.NoError(t, err)
 	b, err := json.Marshal(fdengine.Stats{})
@@ -58,7 +58,7 @@ func TestThePageKnowsTheNumbersOfAnEngineByTheirNames(t *testing.T) {
 	}
 }
 
-func TestStatsThatAreNotJSONAreAnErrorAndNotAnEmptyPage(t *testing.T) {
+func TestUnencodableStatsReturnServerError(t *testing.T) {
 	h := statuspage.Handler(func() map[string]any { return map[string]any{"x": func() {}} })
 	require.Equal(t, http.StatusInternalServerError, get(h, "/?stats").StatusCode)
 }

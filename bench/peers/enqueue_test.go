@@ -17,7 +17,7 @@ func TestEveryEnqueuerRunsItsLoads(t *testing.T) {
 	}
 }
 
-func TestAJobThatIsNotOnTheServerIsNoticed(t *testing.T) {
+func TestLostAndDuplicatedJobsAreDetected(t *testing.T) {
 	server := testserver.StartRedis(t, testserver.RedisOptions{})
 	require.ErrorContains(t, destination{addr: server.Addr()}.countAndDelete(1), "has 0 of 1 jobs")
 

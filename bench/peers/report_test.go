@@ -26,7 +26,7 @@ func sampleRun() *run {
 	return r
 }
 
-func TestDiagnosticsJudgeTargetsAndBaseline(t *testing.T) {
+func TestDiagnosticsReportTargetVerdictsAndBaselineRatios(t *testing.T) {
 	r := sampleRun()
 	text := r.diagnostics()
 	require.Contains(t, text, "| C: CPU, geometric mean of ten loads | 0.90 (0.88–0.92) | 0.85: **missed** | 0.70: **missed** |")

@@ -28,7 +28,7 @@ func TestOnlyPeersThatTrailInBothMetricsAreEliminated(t *testing.T) {
 	require.NotContains(t, rs.remaining(l), "behind")
 }
 
-func TestMeanOfAnEliminatedPeerFollowsTheSubject(t *testing.T) {
+func TestEliminatedPeerMeanIsDerivedFromPairedRatios(t *testing.T) {
 	rs := results{}
 	l := measured(rs, "x", map[string][]float64{ours: {1, 16}, "behind": {3}})
 	require.InDelta(t, 4, rs.mean(l, ours, cpu), 1e-9)

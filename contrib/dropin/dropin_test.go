@@ -26,7 +26,7 @@ func dialer(t *testing.T) *vconn.Dialer {
 	return d
 }
 
-func TestAProgramOnGoRedisRunsUnchanged(t *testing.T) {
+func TestGoRedisProgramRunsUnchanged(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	d := dialer(t)
 	rdb := goredis.NewClient(&goredis.Options{Addr: s.Addr(), Dialer: d.DialContext})
@@ -51,7 +51,7 @@ func TestAProgramOnGoRedisRunsUnchanged(t *testing.T) {
 	require.EqualValues(t, 1000, cmds[1998].(*goredis.IntCmd).Val())
 }
 
-func TestAProgramOnRedigoRunsUnchanged(t *testing.T) {
+func TestRedigoProgramRunsUnchanged(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	d := dialer(t)
 	pool := &redigo.Pool{DialContext: func(ctx context.Context) (redigo.Conn, error) {
@@ -109,7 +109,7 @@ func TestTransactionsAndSubscriptionsOfGoRedisWork(t *testing.T) {
 
 // This test fails without virtual connections, because go-redis resends a command when its
 // connection is closed.
-func TestAServerThatIsKilledRunsNoPushTwice(t *testing.T) {
+func TestNoDuplicatePushWhenServerIsKilled(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--appendonly", "yes", "--appendfsync", "always"}})
 	rdb := goredis.NewClient(&goredis.Options{Addr: s.Addr(), Dialer: dialer(t).DialContext, PoolSize: 50})
 	defer rdb.Close()
@@ -151,7 +151,7 @@ func TestAServerThatIsKilledRunsNoPushTwice(t *testing.T) {
 	t.Logf("%d pushed, %d in doubt", len(there), doubts)
 }
 
-func TestGoRedisWithTLSNeedsItInTheDialer(t *testing.T) {
+func TestGoRedisTLSMustBeConfiguredOnDialer(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{TLS: true, Password: "secret"})
 	ping := func(d *vconn.Dialer) error {

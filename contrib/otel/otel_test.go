@@ -24,7 +24,7 @@ type told chan error
 
 func (c told) Complete(_ fdengine.Command, err error) { c <- err }
 
-func TestEachCallIsASpanWithTheNamesOfTheConventions(t *testing.T) {
+func TestSpansFollowSemanticConventions(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	spans := tracetest.NewSpanRecorder()
 	o := redis.Options{Addr: s.Addr()}

@@ -36,7 +36,7 @@ func gather(t *testing.T, c ...prometheus.Collector) map[string]float64 {
 	return all
 }
 
-func TestAScrapeReadsTheStatsOfAllClientsOnce(t *testing.T) {
+func TestScrapeReadsClientStatsOnce(t *testing.T) {
 	asked := 0
 	stats := redis.Stats{
 		Engine: fdengine.Stats{QueueCommands: 3, Answered: 7, OldestAge: 1500 * time.Millisecond, InFlightNanos: 2e9, State: "running", LastError: "x"},

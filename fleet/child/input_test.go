@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestEachProgramGetsStandardInputFromItsBeginning(t *testing.T) {
+func TestStdinIsReplayedForEachProgram(t *testing.T) {
 	text := strings.Repeat("0123456789abcde\n", 1<<14) // larger than a pipe's buffer
 	file := newRig(t, text)
 	piped := newRig(t, "")
@@ -32,7 +32,7 @@ func TestEachProgramGetsStandardInputFromItsBeginning(t *testing.T) {
 	}
 }
 
-func TestInputThatIsTooLongToKeepReachesOneProgram(t *testing.T) {
+func TestOversizedInputIsNotReplayed(t *testing.T) {
 	text := bytes.Repeat([]byte("0123456789"), 1<<15)
 	in := newInput(bytes.NewReader(text), 1000)
 	f, err := in.feed()
@@ -46,7 +46,7 @@ func TestInputThatIsTooLongToKeepReachesOneProgram(t *testing.T) {
 	require.ErrorIs(t, err, ErrInputGone)
 }
 
-func TestAKeyReachesOneProgramOnly(t *testing.T) {
+func TestKeyboardInputIsNotReplayed(t *testing.T) {
 	keys, press := io.Pipe()
 	in := newInput(keys, 0)
 	first, err := in.feed()

@@ -55,7 +55,7 @@ func (r *rig) contents(f *os.File) string {
 	return string(b)
 }
 
-func TestAProgramEndsWithItsExitCodeOrASignal(t *testing.T) {
+func TestResultReportsExitCodeOrSignal(t *testing.T) {
 	for script, want := range map[string]Result{
 		"exit 0":                       {},
 		"exit 7":                       {Code: 7},
@@ -70,7 +70,7 @@ func TestAProgramEndsWithItsExitCodeOrASignal(t *testing.T) {
 	}
 }
 
-func TestAProgramThatCannotBeStartedIsAnError(t *testing.T) {
+func TestStartFailureReturnsError(t *testing.T) {
 	r := newRig(t, "")
 	for _, c := range []*exec.Cmd{exec.Command("/nowhere/program"), {Path: "/bin/sh", Dir: "/nowhere"}, exec.Command(t.TempDir())} {
 		_, err := r.Run(c, 0, r.signals)
@@ -82,7 +82,7 @@ func TestAProgramThatCannotBeStartedIsAnError(t *testing.T) {
 // If the first output races with the startup timeout, the program either succeeds with all its
 // output or times out with none. Output of a timed-out program would otherwise precede that of the
 // next program.
-func TestFirstOutputAndTheEndOfItsTimeInTheSameInstantAreOneOrTheOther(t *testing.T) {
+func TestStartupTimeoutRaceLeavesNoPartialOutput(t *testing.T) {
 	t.Parallel()
 	const startup = 30 * time.Millisecond
 	for i := range 40 {
@@ -107,7 +107,7 @@ func inheritedPipe(t *testing.T, c *exec.Cmd) *os.File {
 	return held
 }
 
-func TestAProgramThatShowsNothingInItsTimeIsEndedWithItsChildren(t *testing.T) {
+func TestStartupTimeoutKillsProgramAndChildren(t *testing.T) {
 	r := newRig(t, "")
 	res := r.sh(50*time.Millisecond, "sleep 100")
 	require.Equal(t, Result{Code: -1, Signal: "SIGTERM", TimedOut: true}, res)
@@ -130,12 +130,12 @@ func TestAProgramThatShowsNothingInItsTimeIsEndedWithItsChildren(t *testing.T) {
 	require.ErrorIs(t, err, io.EOF, "its child goes on")
 }
 
-func TestAProgramThatHasShownSomethingMayBeSilentForLong(t *testing.T) {
+func TestFirstOutputCancelsStartupTimeout(t *testing.T) {
 	t.Parallel()
 	require.Equal(t, Result{Stderr: []byte("begun\n")}, newRig(t, "").sh(3*time.Second, "echo begun >&2; sleep 3.2"))
 }
 
-func TestAProgramThatForksAndExitsHasEnded(t *testing.T) {
+func TestRunDoesNotWaitForBackgroundChildren(t *testing.T) {
 	r := newRig(t, "")
 	c := exec.Command("sh", "-c", "sleep 100 & echo $!")
 	held := inheritedPipe(t, c)
@@ -151,7 +151,7 @@ func TestAProgramThatForksAndExitsHasEnded(t *testing.T) {
 	require.NoError(t, syscall.Kill(pid, syscall.SIGKILL))
 }
 
-func TestOfAHundredMegabytesOfStandardErrorTheLast4096BytesAreKept(t *testing.T) {
+func TestResultKeepsLast4096BytesOfStderr(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "")
 	null, err := os.OpenFile(os.DevNull, os.O_WRONLY, 0)
@@ -163,7 +163,7 @@ func TestOfAHundredMegabytesOfStandardErrorTheLast4096BytesAreKept(t *testing.T)
 	require.Equal(t, strings.Repeat("\x00", 4096-len("the end"))+"the end", string(res.Stderr))
 }
 
-func TestASignalIsPassedOnAndInterruptsWhateverTheProgramMakesOfIt(t *testing.T) {
+func TestForwardedSignalAlwaysMarksResultInterrupted(t *testing.T) {
 	r := newRig(t, "")
 	errs, w, err := os.Pipe()
 	require.NoError(t, err)
@@ -182,7 +182,7 @@ func TestASignalIsPassedOnAndInterruptsWhateverTheProgramMakesOfIt(t *testing.T)
 	require.Equal(t, Result{Code: -1, Signal: "SIGTERM", Interrupted: true}, r.sh(0, "sleep 100"))
 }
 
-func TestASignalInterruptsAlsoAProgramThatIsBeingEnded(t *testing.T) {
+func TestSignalAfterStartupTimeoutCountsAsInterrupt(t *testing.T) {
 	p := &program{cmd: exec.Command("sleep", "100")}
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	require.NoError(t, p.cmd.Start())

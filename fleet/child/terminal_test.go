@@ -71,7 +71,7 @@ func runAsync(s *Streams, script string, signals chan os.Signal) <-chan Result {
 	return done
 }
 
-func TestAProgramHasTheTerminalAsIfItWereAlone(t *testing.T) {
+func TestTerminalIsPassedThroughToProgram(t *testing.T) {
 	s := newScreen(t)
 	streams := NewStreams(s.tty, s.tty, s.tty)
 	before, err := term.GetState(int(s.tty.Fd()))
@@ -115,7 +115,7 @@ func TestAProgramHasTheTerminalAsIfItWereAlone(t *testing.T) {
 	require.NoError(t, s.user.Close()) // stops the goroutine that reads keyboard input
 }
 
-func TestOutputToATerminalIsTheSameWhenInputIsNone(t *testing.T) {
+func TestTerminalOutputWorksWithNullStdin(t *testing.T) {
 	s := newScreen(t)
 	null, err := os.Open(os.DevNull)
 	require.NoError(t, err)

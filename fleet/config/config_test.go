@@ -27,7 +27,7 @@ func load(t *testing.T, text string) (*config.Config, error) {
 	return c, err
 }
 
-func TestWhatCannotBeUnderstoodIsToldWithItsPlace(t *testing.T) {
+func TestParseErrorsReportTheirPosition(t *testing.T) {
 	for text, want := range map[string][]string{
 		"[models.a\n":                         {":1:"},
 		"[models.a]\ntool = 3\n":              {":2:"},
@@ -49,7 +49,7 @@ func TestWhatCannotBeUnderstoodIsToldWithItsPlace(t *testing.T) {
 	require.ErrorIs(t, err, os.ErrNotExist)
 }
 
-func TestAPoolIsReadyWhenEachOfItsModelsCanBeStarted(t *testing.T) {
+func TestPoolIsReadyIfAllModelsCanStart(t *testing.T) {
 	dir := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "tool"), []byte("#!/bin/sh\n"), 0o700))
 	c, err := load(t, strings.ReplaceAll(`
@@ -106,7 +106,7 @@ command = "DIR/tool"
 	require.ErrorContains(t, all, `model "spare": dir: `)
 }
 
-func TestAFailureIsWhatTheFirstRuleThatFitsSays(t *testing.T) {
+func TestFirstMatchingRuleClassifiesFailure(t *testing.T) {
 	c, err := load(t, `
 [tools.x]
 failures = [
@@ -185,7 +185,7 @@ func TestErrorsNameTheKeyAndTheFix(t *testing.T) {
 	require.ErrorContains(t, c.Check(), "correct models.c.dir, in which ~ and $NAME are not expanded")
 }
 
-func TestCurlStatusesCountWithExit22And56(t *testing.T) {
+func TestCurlHTTPStatusRulesMatchExit22And56(t *testing.T) {
 	c, err := load(t, "")
 	require.NoError(t, err)
 	curl := c.Tools["curl"]

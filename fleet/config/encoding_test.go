@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestABOMIsSkippedAndUTF16IsRefusedByName(t *testing.T) {
+func TestBOMIsSkippedAndUTF16IsRejected(t *testing.T) {
 	c, err := load(t, "\ufeff[pools]\r\nx = []\r\n")
 	require.NoError(t, err)
 	require.Equal(t, []string{"x"}, c.Names())

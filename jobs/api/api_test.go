@@ -83,7 +83,7 @@ func do(t *testing.T, h http.Handler, method, path, body string) (int, map[strin
 	return w.Code, fields
 }
 
-func TestJobsAreSubmittedLookedAtCanceledAndRetriedOverHTTP(t *testing.T) {
+func TestSubmitGetCancelAndRetryOverHTTP(t *testing.T) {
 	t.Parallel()
 	c := start(t)
 	h := New(c)
@@ -118,7 +118,7 @@ func TestJobsAreSubmittedLookedAtCanceledAndRetriedOverHTTP(t *testing.T) {
 	}
 }
 
-func TestWithoutAPrimaryTheAnswerIsToComeBack(t *testing.T) {
+func TestNoLeaderReturns503WithRetryAfter(t *testing.T) {
 	t.Parallel()
 	addrs := testserver.FreeAddrs(t, 3)
 	testnode.Start(t, server.Options{Addr: addrs[0], Peers: addrs})
@@ -130,7 +130,7 @@ func TestWithoutAPrimaryTheAnswerIsToComeBack(t *testing.T) {
 	}
 }
 
-func TestPagesOfOthersCannotSubmit(t *testing.T) {
+func TestCrossSiteSubmitIsForbidden(t *testing.T) {
 	w := httptest.NewRecorder()
 	r := httptest.NewRequestWithContext(t.Context(), "POST", "/jobs", strings.NewReader("{}"))
 	r.Header.Set("Sec-Fetch-Site", "cross-site")
@@ -138,7 +138,7 @@ func TestPagesOfOthersCannotSubmit(t *testing.T) {
 	require.Equal(t, http.StatusForbidden, w.Code)
 }
 
-func TestTheDescriptionNamesWhatThereIsAndNothingElse(t *testing.T) {
+func TestOpenAPIMatchesRoutesAndSchemas(t *testing.T) {
 	var doc struct {
 		Paths      map[string]map[string]json.RawMessage
 		Components struct {

@@ -12,7 +12,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-func TestQueuesArePausedAndJobsTimeOutAndAreChangedInBulk(t *testing.T) {
+func TestPauseTimeoutBulkAndRetentionRoutes(t *testing.T) {
 	f := newFixture(t)
 	f.want(201, "POST", "/jobs", `{"id":"a","queue":"q","tries":1,"timeout_ms":1}`)
 	f.want(201, "POST", "/jobs", `{"id":"b","queue":"r"}`)
@@ -37,7 +37,7 @@ func TestQueuesArePausedAndJobsTimeOutAndAreChangedInBulk(t *testing.T) {
 	require.Equal(t, want, f.want(200, "GET", "/retention", ""))
 }
 
-func TestMistakenRequestsChangeNothing(t *testing.T) {
+func TestInvalidRequestsChangeNothing(t *testing.T) {
 	f := newFixture(t)
 	f.submit(jobs.Job{ID: "a", Queue: "default"})
 	for path, bodies := range map[string][]string{
@@ -61,7 +61,7 @@ func TestMistakenRequestsChangeNothing(t *testing.T) {
 	require.Zero(t, f.await("a", jobs.Waiting).Runs)
 }
 
-func TestARefusalAtALimitAsksTheClientToBackOff(t *testing.T) {
+func TestFullErrorReturns429WithRetryAfter(t *testing.T) {
 	w := httptest.NewRecorder()
 	respond(w, 0, nil, wire.Refuse(wire.Full, "the limit of 5 jobs is reached"))
 	require.Equal(t, http.StatusTooManyRequests, w.Code)
@@ -69,7 +69,7 @@ func TestARefusalAtALimitAsksTheClientToBackOff(t *testing.T) {
 	require.Contains(t, w.Body.String(), "limit of 5 jobs")
 }
 
-func TestWorkersAndOperatorsChooseWhenAJobRuns(t *testing.T) {
+func TestSnoozeReleaseAndRescheduleSetDueTime(t *testing.T) {
 	f := newFixture(t)
 	f.submit(jobs.Job{ID: "a", Queue: "default", Tries: 2})
 	waits := func(runs int, about time.Duration) {
@@ -117,7 +117,7 @@ func TestQueueLimitsAreSetOneAtATime(t *testing.T) {
 	require.Len(t, f.lease(`{"queue":"q","count":2}`), 1)
 }
 
-func TestARequestIDMakesRetriesAndBulkChangesSafeToRepeat(t *testing.T) {
+func TestRequestIDMakesRetryAndBulkChangesIdempotent(t *testing.T) {
 	f := newFixture(t)
 	f.submit(jobs.Job{ID: "a", Queue: "default", Tries: 1})
 	fail := func() { f.finish(204, f.lease(`{}`)[0], "fail", "") }

@@ -101,7 +101,7 @@ func TestLargeBodiesWaitForMemoryAndSmallOnesDoNot(t *testing.T) {
 	require.Equal(t, 413, (<-f.begin(t.Context(), "POST", "/jobs", chunked(strings.Repeat(" ", maxBody+1)))).Code)
 }
 
-func TestAStalledUploadYieldsOnlyWhatItHoldsAndOnlyToAWaiter(t *testing.T) {
+func TestStalledUploadIsAbortedOnlyWhenMemoryIsNeeded(t *testing.T) {
 	f, m := newSmallFixture(t, 10*time.Millisecond)
 	s := httptest.NewServer(f.h)
 	defer s.Close()
@@ -189,7 +189,7 @@ func TestLeasesOfSmallJobsDoNotWaitForMemory(t *testing.T) {
 	}
 }
 
-func TestUnexpectedLargeLeasesStopAtAnOverdraft(t *testing.T) {
+func TestLeaseWaitsWhileMemoryPoolIsOverdrawn(t *testing.T) {
 	f, m := newSmallFixture(t, time.Hour)
 	f.want(201, "POST", "/jobs", largeJob("a"))
 	_, release := occupy(t, m.leases)
@@ -203,7 +203,7 @@ func TestUnexpectedLargeLeasesStopAtAnOverdraft(t *testing.T) {
 	require.Contains(t, (<-done).Body.String(), `"runs":1,`)
 }
 
-func TestALongPollPausesDuringAnOverdraftAndThenGetsItsJob(t *testing.T) {
+func TestLongPollResumesAfterMemoryOverdraft(t *testing.T) {
 	f, m := newSmallFixture(t, time.Hour)
 	bodies := make(chan string, 1)
 	f.poll(t.Context(), bodies, `"queue":"q"`)
@@ -220,7 +220,7 @@ func TestALongPollPausesDuringAnOverdraftAndThenGetsItsJob(t *testing.T) {
 	require.Contains(t, <-bodies, `"runs":1,`)
 }
 
-func TestEveryLongPollOfAQueueGetsAJobOrEnds(t *testing.T) {
+func TestManyLongPollsOnOneQueueAllComplete(t *testing.T) {
 	f := newFixture(t)
 	const polls = 3 * pollsAtLeader
 	bodies := make(chan string, polls)
@@ -236,7 +236,7 @@ func TestEveryLongPollOfAQueueGetsAJobOrEnds(t *testing.T) {
 	}
 }
 
-func TestStreamedJobsEqualThoseEncodedAsAWhole(t *testing.T) {
+func TestStreamedEncodingMatchesBufferedEncoding(t *testing.T) {
 	t.Parallel()
 	const awkward = "é€😀<\u2028\u202e\x7f\xff\x80\x80\x80\x80\xe2\x82"
 	var all []jobs.Record
@@ -272,7 +272,7 @@ func TestStreamedJobsEqualThoseEncodedAsAWhole(t *testing.T) {
 		fields(streamed(nil, func(w *jobWriter) { w.page(jobs.Page{Next: 7, Jobs: all[:2]}) })))
 }
 
-func TestTheResultsOfABatchDoNotRepeatLongInput(t *testing.T) {
+func TestBatchResultsDoNotEchoLongInput(t *testing.T) {
 	f, long := newFixture(t), strings.Repeat("<", 1<<20)
 	body := fmt.Sprintf(`{"jobs":[{"id":%[1]q},{"queue":%[1]q},{%[1]q:1},{"due":%[1]q},{"id":%[2]q}]}`, long, strings.Repeat("x", wire.MaxID+1))
 	answer := (<-f.begin(t.Context(), "POST", "/jobs/batch", strings.NewReader(body))).Body.String()

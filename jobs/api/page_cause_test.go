@@ -22,7 +22,7 @@ const errorColumnScript = `frame.onload = async () => {
 </script>`
 
 // The files in testdata/traces are the outputs of real programs.
-func TestThePageShowsTheLineThatNamesAnError(t *testing.T) {
+func TestPageExtractsErrorLineFromStackTraces(t *testing.T) {
 	f := newFixture(t)
 	want := map[string]string{
 		"go-deadlock":     "fatal error: all goroutines are asleep - deadlock!",
@@ -97,7 +97,7 @@ const staleDataScript = `frame.onload = async () => {
 }
 </script>`
 
-func TestThePageSaysWhenItIsStaleAndWhenANodeIsDown(t *testing.T) {
+func TestPageReportsStaleDataAndDownNodes(t *testing.T) {
 	f := newFixture(t)
 	f.submit(jobs.Job{Queue: "q"})
 	require.Regexp(t, `of 1 node\nThe data is stale: it is from .* ago\. The API server has not answered\.\n.* unknown\n.*1 of 3 nodes is down: c$`,

@@ -48,7 +48,7 @@ const failedJobsScript = `frame.onload = async () => {
 }
 </script>`
 
-func TestThePageShowsFailedJobsAndRetriesAndDeletesThem(t *testing.T) {
+func TestPageListsRetriesAndDeletesFailedJobs(t *testing.T) {
 	t.Parallel()
 	c := start(t)
 	for _, id := range []string{"a", "b/c", "..", "\xff\u202e"} {
@@ -243,7 +243,7 @@ const incidentScript = `frame.onload = async () => {
 }
 </script>`
 
-func TestThePageExplainsAnIncidentAndSurvivesADoubleClick(t *testing.T) {
+func TestPageSummarizesFailuresAndIgnoresDoubleClick(t *testing.T) {
 	f := newFixture(t)
 	f.submit(jobs.Job{ID: "night", Queue: "mail", Tries: 2, Payload: []byte("invoice 17")})
 	for _, output := range []string{"first error", "second error"} {

@@ -12,7 +12,7 @@ import (
 
 // A request with a repeated request id changes nothing, so the response must show the current
 // limits and not the requested ones.
-func TestLimitsAnswerShowsWhatIsInForce(t *testing.T) {
+func TestLimitsResponseShowsCurrentLimits(t *testing.T) {
 	f := newFixture(t)
 	f.submit(jobs.Job{Queue: "q"}, jobs.Job{Queue: "q"}, jobs.Job{Queue: "q"})
 	const repeat = "/queues/q/limits?request_id=1"

@@ -11,7 +11,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs"
 )
 
-func TestJobsHaveAHistoryAndAreListedByIt(t *testing.T) {
+func TestJobHistoryAndListFilters(t *testing.T) {
 	f := newFixture(t)
 	f.submit(jobs.Job{ID: "a", Queue: "default", Backoff: time.Hour}, jobs.Job{ID: "b", Queue: "other"}, jobs.Job{ID: "c", Queue: "other"})
 	f.finish(204, f.lease(`{"worker":"w"}`)[0], "fail", `,"output":"first","retry_after_ms":0`)
@@ -36,7 +36,7 @@ func TestJobsHaveAHistoryAndAreListedByIt(t *testing.T) {
 	require.Equal(t, "abc", ids("order=oldest&retrying=false"))
 }
 
-func TestAWaitReturnsTheEndedJobOrItsStateWhenTimeIsUp(t *testing.T) {
+func TestWaitReturnsEndedJobOr202OnTimeout(t *testing.T) {
 	f := newFixture(t)
 	f.submit(jobs.Job{ID: "a", Queue: "default"})
 	f.want(404, "GET", "/jobs/none/wait", "")

@@ -27,7 +27,7 @@ func TestBadRequestsAreExplainedInJSONTerms(t *testing.T) {
 	}
 }
 
-func TestADueTimeMayHaveASpaceForTheT(t *testing.T) {
+func TestDueTimeAcceptsSpaceSeparator(t *testing.T) {
 	f, want := newFixture(t), time.Date(2200, 1, 1, 0, 0, 0, 0, time.UTC)
 	f.want(201, "POST", "/jobs", `{"id":"body","due":"2200-01-01 01:00:00+01:00"}`)
 	f.want(201, "POST", "/jobs?due=2200-01-01%2001:00:00+01:00", `{"id":"query"}`)

@@ -23,7 +23,7 @@ func (f fixture) send(method, path, body string, headers ...string) *httptest.Re
 	return w
 }
 
-func TestInputInTheOtherPlaceIsUsed(t *testing.T) {
+func TestParametersAreAcceptedInQueryOrBody(t *testing.T) {
 	f := newFixture(t)
 	f.want(201, "POST", "/jobs?queue=mail&id=a&priority=3&tries=2&due=2001-01-01T01:00:00+01:00", `{"queue":"mail"}`)
 	j := f.await("a", jobs.Waiting)
@@ -39,7 +39,7 @@ func TestInputInTheOtherPlaceIsUsed(t *testing.T) {
 	require.Equal(t, 0.0, f.want(200, "POST", "/jobs/cancel?all=true", `{"state":"running"}`)["count"])
 }
 
-func TestInputThatWouldBeMisreadIsRefused(t *testing.T) {
+func TestAmbiguousInputIsRejected(t *testing.T) {
 	f := newFixture(t)
 	f.submit(jobs.Job{ID: "a", Queue: "default"})
 	for request, want := range map[string]string{
@@ -91,7 +91,7 @@ func TestInputThatWouldBeMisreadIsRefused(t *testing.T) {
 	require.Equal(t, "identity", w.Header().Get("Accept-Encoding"))
 }
 
-func TestHarmlessInputKeepsItsStatus(t *testing.T) {
+func TestHarmlessExtraInputIsAccepted(t *testing.T) {
 	f := newFixture(t)
 	for _, c := range []struct {
 		method, path, body, header, value string

@@ -9,7 +9,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs"
 )
 
-func TestADuplicateReportsItsStateAndAReplaceIsSafeToRepeat(t *testing.T) {
+func TestDuplicateReportsStateAndReplaceIsIdempotent(t *testing.T) {
 	f := newFixture(t)
 	const replace = `{"id":"a","payload":2,"replace":true,"request_id":"r"}`
 	require.Equal(t, "waiting", f.want(201, "POST", "/jobs", `{"id":"a","payload":1}`)["state"])
@@ -48,7 +48,7 @@ func TestABatchHasAResultForEachJob(t *testing.T) {
 	require.Equal(t, "q", f.await("y", jobs.Waiting).Queue)
 }
 
-func TestAReplaceIsRecognizedWhicheverWayItIsRepeated(t *testing.T) {
+func TestReplaceIsIdempotentAcrossBatchHTTPAndGoClient(t *testing.T) {
 	f := newFixture(t)
 	const replace = `{"id":"a","replace":true,"request_id":"r"}`
 	require.Equal(t, 1.0, f.want(200, "POST", "/jobs/batch", `{"jobs":[`+replace+`]}`)["created"])
@@ -59,7 +59,7 @@ func TestAReplaceIsRecognizedWhicheverWayItIsRepeated(t *testing.T) {
 	require.Equal(t, jobs.Canceled, s.State)
 }
 
-func TestABatchSendsOnlyItsJobsToAConnectedLeader(t *testing.T) {
+func TestBatchSendsNoExtraRequestsWhenConnected(t *testing.T) {
 	f := newFixture(t)
 	f.submit(jobs.Job{ID: "a", Queue: "default"})
 	before := f.c.Engine().Stats().Accepted

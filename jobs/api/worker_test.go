@@ -140,7 +140,7 @@ func TestARequestIDMakesALeaseIdempotentForItsWorker(t *testing.T) {
 	require.Equal(t, "b", f.lease(`{"worker":"other","request_id":"1"}`)[0]["id"])
 }
 
-func TestARepeatedLongPollReplacesTheFirstAndServesSeveralQueues(t *testing.T) {
+func TestRepeatedMultiQueueLongPollSupersedesTheFirst(t *testing.T) {
 	f := newFixture(t)
 	bodies := make(chan string, 2)
 	for range 2 {
@@ -151,7 +151,7 @@ func TestARepeatedLongPollReplacesTheFirstAndServesSeveralQueues(t *testing.T) {
 	require.Contains(t, <-bodies, `"id":"a"`)
 }
 
-func TestNothingIsLeasedToAClientThatHasLeft(t *testing.T) {
+func TestNothingIsLeasedToDisconnectedClient(t *testing.T) {
 	f := newFixture(t)
 	s := httptest.NewServer(f.h)
 	defer s.Close()
@@ -227,7 +227,7 @@ func TestThePythonExampleWorks(t *testing.T) {
 	require.Equal(t, 1, f.await("binary", jobs.Failed).Runs)
 }
 
-func TestThePythonExampleHandsItsJobBackWhenStopped(t *testing.T) {
+func TestPythonExampleReleasesJobWhenStopped(t *testing.T) {
 	python, err := exec.LookPath("python3")
 	if err != nil || runtime.GOOS == "windows" {
 		t.Skip("needs python3 and SIGTERM")
@@ -253,7 +253,7 @@ worker.work(sys.argv[1], ["q"])`
 
 // Like jobs.Worker, the Python example falls back to older requests if the cluster is too old for a
 // newer one.
-func TestThePythonExampleGoesOnAfterA501(t *testing.T) {
+func TestPythonExampleFallsBackAfter501(t *testing.T) {
 	python, err := exec.LookPath("python3")
 	if err != nil {
 		t.Skip("python3 is not installed")

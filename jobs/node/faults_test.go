@@ -18,7 +18,7 @@ import (
 var seeds = flag.Uint64("node.seeds", 2, "random fault schedules")
 
 // Virtual time lets faults land between the steps of an election or a replacement.
-func TestRandomFaultsLoseNothingAndHeal(t *testing.T) {
+func TestClusterRecoversFromRandomFaultsWithoutLoss(t *testing.T) {
 	for seed := range *seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { randomFaults(startThree(t), rand.New(rand.NewPCG(seed, 0))) })

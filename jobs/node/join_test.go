@@ -83,7 +83,7 @@ func TestARemovedNodeStaysOutAfterALostJoinReply(t *testing.T) {
 // While the only older node is being replaced, all remaining members support the newest version.
 // The cluster version must not rise in that interval, because the replacement may also be an older
 // node.
-func TestTheVersionHoldsWhileAnOlderNodeIsReplaced(t *testing.T) {
+func TestVersionDoesNotRiseWhileOlderNodeIsReplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, "a", "b", "c")
 		version := func(v int) []byte { return fmt.Appendf(nil, `"version":%d`, v) }

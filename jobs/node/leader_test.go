@@ -46,7 +46,7 @@ func TestADeadLeaderIsReplacedBeforeTheTimeout(t *testing.T) {
 	})
 }
 
-func TestANonVoterConfirmsNoRead(t *testing.T) {
+func TestNonVoterDoesNotCountTowardReadQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startThree(t)
 		a := c.leader()
@@ -77,7 +77,7 @@ func TestALeaseSurvivesAnOutageAndThenExpires(t *testing.T) {
 	})
 }
 
-func TestAWaitForRaftEndsWithItsContext(t *testing.T) {
+func TestAwaitReturnsWhenContextExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startThree(t)
 		r := c.leader().raft.Load()
@@ -98,13 +98,13 @@ func TestADiscardedSnapshotIsStillDue(t *testing.T) {
 	require.True(t, m.due())
 }
 
-func TestASnapshotOfALaterVersionStopsTheNodeAndAsksForAnUpgrade(t *testing.T) {
+func TestNewerSnapshotStopsNodeWithUpgradeAdvice(t *testing.T) {
 	n := newCluster(t).open(Options{Addr: "a"})
 	require.Error(t, n.machine.Restore(io.NopCloser(strings.NewReader("*1\r\n$1\r\n9\r\n"))))
 	require.ErrorContains(t, <-n.Failed(), "Keep this directory and upgrade jobd")
 }
 
-func TestALeaderStepsDownWhenAReturningFollowerIsInALaterTerm(t *testing.T) {
+func TestLeaderStepsDownForFollowerWithHigherTerm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startThree(t)
 		a := c.leader()

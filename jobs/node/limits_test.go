@@ -12,7 +12,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-func TestDefaultLimitsFollowTheMachine(t *testing.T) {
+func TestDefaultLimitsScaleWithDiskAndMemory(t *testing.T) {
 	for _, c := range []struct {
 		disk, memory int64
 		want         Limits

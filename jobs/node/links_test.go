@@ -109,7 +109,7 @@ func (c *cluster) jobsOn(addr string) (jobs int) {
 
 // Catching up has no time limit as long as data keeps arriving. The follower becomes ready only
 // after it has caught up.
-func TestAFollowerOnAThinLinkCatchesUpAndOnlyThenIsReady(t *testing.T) {
+func TestFollowerOnSlowLinkIsReadyOnlyAfterCatchUp(t *testing.T) {
 	for _, by := range []string{"entries", "snapshot"} {
 		t.Run(by, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -132,7 +132,7 @@ func TestAFollowerOnAThinLinkCatchesUpAndOnlyThenIsReady(t *testing.T) {
 	}
 }
 
-func TestASmallSnapshotCrossesAVeryThinLink(t *testing.T) {
+func TestSmallSnapshotTransfersOverVerySlowLink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, setDelay := slowLinks(t)
 		c.kill("c")
@@ -186,7 +186,7 @@ func TestALeaderWhoseLargePacketsAreLostStepsDown(t *testing.T) {
 	})
 }
 
-func TestALeaderWhoseCommitsAreSlowButMovingStays(t *testing.T) {
+func TestLeaderWithSlowProgressDoesNotStepDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, setDelay := slowLinks(t)
 		a, began := c.leader(), time.Now()

@@ -36,7 +36,7 @@ func TestAWipedNodeDoesNotElectALaggingOne(t *testing.T) {
 	})
 }
 
-func TestAReplacementThatIsNotAdmittedYetDoesNotVoteEither(t *testing.T) {
+func TestReplacementDoesNotVoteBeforeAdmission(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startThree(t)
 		old := c.node("b").id()
@@ -53,7 +53,7 @@ func TestAReplacementThatIsNotAdmittedYetDoesNotVoteEither(t *testing.T) {
 	})
 }
 
-func TestAWipedNodeWithoutPeersJoinsTheClusterThatContactsIt(t *testing.T) {
+func TestWipedNodeWithoutPeersRejoinsWhenContacted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startThree(t)
 		c.wipe("a")
@@ -64,7 +64,7 @@ func TestAWipedNodeWithoutPeersJoinsTheClusterThatContactsIt(t *testing.T) {
 	})
 }
 
-func TestAFounderDoesNotServeAlone(t *testing.T) {
+func TestFoundingNodeNeedsMajorityToServe(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, "a", "b", "c")
 		c.sever("b", "a", true)
@@ -77,7 +77,7 @@ func TestAFounderDoesNotServeAlone(t *testing.T) {
 	})
 }
 
-func TestAJoinerThatDiesBeforeCatchingUpCostsNoQuorum(t *testing.T) {
+func TestJoinerCrashBeforeCatchUpKeepsQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, "a", "b")
 		a := c.open(Options{Addr: "a"})
@@ -164,7 +164,7 @@ func TestAFollowerThatCannotDialIsNotReady(t *testing.T) {
 	})
 }
 
-func TestARecoveredClusterTakesANodeWithoutHistoryButNoOldMember(t *testing.T) {
+func TestRecoveredClusterAdmitsEmptyNodeButNotOldMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startThree(t)
 		c.kill("c")

@@ -38,7 +38,7 @@ func TestNothingIsAcceptedWhileTheDiskIsNearlyFull(t *testing.T) {
 	require.NoError(t, n.Read(n.Term()).Do(func(*queue.State) {}), "it can still be read")
 }
 
-func TestAnEntryThatComesInALaterTermIsLeftOut(t *testing.T) {
+func TestAnEntryAppendedInLaterTermIsSkipped(t *testing.T) {
 	m := &machine{state: queue.New(), events: func([]wire.Event) {}}
 	data := append(queue.AppendEntry(appendTerm(nil, 2), time.Now()), submit...)
 	require.ErrorIs(t, m.Apply(&raft.Log{Term: 3, Data: data}).(error), wire.NotReady)

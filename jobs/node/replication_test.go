@@ -12,7 +12,7 @@ import (
 // Regression test: when the reply to the first entries after a snapshot was lost, the follower
 // rejected the retry. The leader then searched backward through its whole log, one entry per
 // request.
-func TestAFollowerAcceptsARetryOfTheEntriesAfterItsSnapshot(t *testing.T) {
+func TestFollowerAcceptsResentEntriesAfterSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startThree(t)
 		time.Sleep(time.Second)
@@ -29,7 +29,7 @@ func TestAFollowerAcceptsARetryOfTheEntriesAfterItsSnapshot(t *testing.T) {
 }
 
 // A deposed leader's uncommitted entries may reach beyond the snapshot that replaces them.
-func TestAFollowerContinuesAfterASnapshotThatContradictsItsLog(t *testing.T) {
+func TestFollowerReplicatesAfterSnapshotConflictingWithLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := threeInMemory(t)
 		a := c.leader()

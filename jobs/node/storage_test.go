@@ -47,7 +47,7 @@ func (c *cluster) commit(q wire.Request) {
 	require.NoError(c.t, err)
 }
 
-func TestAJobSurvivesAPowerCutOnAllNodesRightAfterItsAcknowledgement(t *testing.T) {
+func TestAcknowledgedJobSurvivesPowerCutOnAllNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := threeInMemory(t)
 		for round := range 6 {
@@ -67,7 +67,7 @@ func TestAJobSurvivesAPowerCutOnAllNodesRightAfterItsAcknowledgement(t *testing.
 	})
 }
 
-func TestABacklogReachesALaggingNodeAndItsSpaceComesBack(t *testing.T) {
+func TestLaggingNodeCatchesUpAfterBacklogIsReclaimed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const jobs = 12
 		c := threeInMemory(t)

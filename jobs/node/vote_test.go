@@ -128,7 +128,7 @@ func TestAnElectionSurvivesACrashAtEveryWrite(t *testing.T) {
 
 // Earlier releases could crash while storing a vote, leaving the new term paired with the previous
 // candidate.
-func TestAVoteThatAReleaseLeftTornIsNotRepeated(t *testing.T) {
+func TestTornVoteFromOlderReleaseIsNotRegranted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := staleVote(t)
 		s, err := store.Open(store.Options{Dir: c.dirs["b"], FS: c.disks["b"]})

@@ -15,7 +15,7 @@ import (
 
 // An incremental snapshot equals one taken all at once at its start, whichever requests are applied
 // between its steps.
-func TestASnapshotInStepsIgnoresLaterChanges(t *testing.T) {
+func TestIncrementalSnapshotIgnoresLaterChanges(t *testing.T) {
 	for seed := range uint64(40) {
 		r, rnd := newRig(t), rand.New(rand.NewPCG(seed, 1))
 		ids := []int{20, 3 * captureStep}[bit(seed%8 == 0)]

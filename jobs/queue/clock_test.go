@@ -46,7 +46,7 @@ func TestLeasesAndRetentionPauseOverAnOutageOrClockJump(t *testing.T) {
 	}
 }
 
-func TestAForgottenIdIsNotCreatedAgainWhenTheClockReturns(t *testing.T) {
+func TestExpiredIDIsNotRecreatedAfterClockMovesBack(t *testing.T) {
 	for _, skew := range []time.Duration{0, time.Minute, -16 * time.Minute} {
 		r := newRig(t)
 		since := r.at.Add(skew)
@@ -59,7 +59,7 @@ func TestAForgottenIdIsNotCreatedAgainWhenTheClockReturns(t *testing.T) {
 	}
 }
 
-func TestNewJobsAreAcceptedAfterAClockThatWasAheadIsCorrected(t *testing.T) {
+func TestNewJobsAreAcceptedAfterFastClockIsCorrected(t *testing.T) {
 	r := newRig(t)
 	ahead := r.at
 	r.complete("a", ahead)
@@ -76,7 +76,7 @@ func TestFenceRefusesAClockBeforeTheLastRestore(t *testing.T) {
 	require.ErrorContains(t, r.Fence(r.at.Add(-time.Hour)), "set the clock")
 }
 
-func TestAClockSetBackMovesASnoozeButNotARescheduledTime(t *testing.T) {
+func TestBackwardClockJumpShiftsSnoozeButNotReschedule(t *testing.T) {
 	r := newRig(t)
 	require.NoError(t, r.submit(testJob("snoozed")))
 	require.NoError(t, r.submit(testJob("rescheduled")))

@@ -42,7 +42,7 @@ func TestACompletionWithALeaseIsIdempotent(t *testing.T) {
 	require.Equal(t, wire.Waiting, r.Get("c").State)
 }
 
-func TestQueuesTakeTurnsWhateverTheirPriorities(t *testing.T) {
+func TestMultiQueueLeaseIsRoundRobinRegardlessOfPriority(t *testing.T) {
 	r := newRig(t)
 	for i, name := range "qqqqrrs" {
 		require.NoError(t, r.submit(wire.Job{ID: fmt.Sprint(i), Queue: string(name), Priority: -i}))
@@ -128,7 +128,7 @@ func TestAReplayedControlDoesNotUndoLaterChanges(t *testing.T) {
 	require.Equal(t, wire.Failed, r.Get("a").State)
 }
 
-func TestABulkRetryIsBoundedAndEndsWhileJobsKeepFailing(t *testing.T) {
+func TestBulkRetryTerminatesWhileJobsKeepFailing(t *testing.T) {
 	r := newRig(t)
 	fail := func(id string) {
 		require.NoError(t, r.submit(testJob(id)))

@@ -110,7 +110,7 @@ func scanStep(s *State, q wire.Bulk) (p wire.Progress) {
 	return p
 }
 
-func TestBulkStepsEndWhereAScanWould(t *testing.T) {
+func TestBulkStepsMatchFullScan(t *testing.T) {
 	r := newLargeRig(t)
 	for _, q := range []wire.Bulk{
 		{Cancel: true, Filter: wire.Filter{Queue: "rare"}, Last: 60_000},

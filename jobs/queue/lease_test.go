@@ -33,7 +33,7 @@ func TestARetriedLeaseGetsTheSameJobsAndSpendsNoTry(t *testing.T) {
 	require.False(t, r.Granted("x"))
 }
 
-func TestARetriedLeaseDoesNotTakeAJobFromItsNextWorker(t *testing.T) {
+func TestRetriedLeaseDoesNotTakeReassignedJob(t *testing.T) {
 	r := newRig(t)
 	require.NoError(t, r.submit(testJob("a")))
 	r.leaseAs("x", 1, false)

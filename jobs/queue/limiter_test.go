@@ -19,7 +19,7 @@ func limited(t *testing.T, jobs int, l wire.QueueLimits) *rig {
 	return r
 }
 
-func TestALimitedQueueYieldsToOthersAndPassesItsSlotOn(t *testing.T) {
+func TestLeaseSkipsLimitedQueueUntilSlotIsFree(t *testing.T) {
 	r := limited(t, 3, wire.QueueLimits{Running: 1})
 	require.NoError(t, r.submit(wire.Job{ID: "other", Queue: "r"}))
 	both := wire.LeaseNext{Queues: []string{"r"}}

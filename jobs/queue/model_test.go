@@ -293,7 +293,7 @@ func (m *model) run(q wire.Request) string {
 	panic(q)
 }
 
-func TestRandomProgramsDoWhatTheModelSaysOnEveryReplica(t *testing.T) {
+func TestRandomRequestsMatchModelOnEveryReplica(t *testing.T) {
 	for seed := range uint64(40) {
 		rnd := rand.New(rand.NewPCG(seed, 0))
 		r, m := newRig(t), &model{replaced: map[string]bool{}}

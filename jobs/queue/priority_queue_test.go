@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestALineAlwaysYieldsItsLeastJob(t *testing.T) {
+func TestPriorityQueueMatchesSortedSlice(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 2))
 	for _, disorder := range []int64{1, 5, 1000} {
 		var model []*job

@@ -11,7 +11,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-func TestAnIdMakesOneJobUntilItIsForgottenAndThenNoneThatIsTooOld(t *testing.T) {
+func TestSubmitDeduplicatesByIDAndRejectsExpiredRetry(t *testing.T) {
 	r := newRig(t)
 	first := wire.Submit{Job: testJob("a"), Since: r.at}
 	index, err := wire.ReadIndex(r.apply(first))
@@ -32,7 +32,7 @@ func TestAnIdMakesOneJobUntilItIsForgottenAndThenNoneThatIsTooOld(t *testing.T) 
 	require.NoError(t, r.submit(testJob("a")), "who does not say since when gets a new job")
 }
 
-func TestWorkersGetTheHighestPriorityThenTheOldestAndNothingBeforeItIsDue(t *testing.T) {
+func TestLeaseOrdersDueJobsByPriorityThenAge(t *testing.T) {
 	r := newRig(t)
 	for _, j := range []wire.Job{{ID: "later", Due: r.at.Add(time.Hour), Priority: 9}, {ID: "b"}, {ID: "c"}, {ID: "urgent", Priority: 1}} {
 		j.Queue = "q"
@@ -45,7 +45,7 @@ func TestWorkersGetTheHighestPriorityThenTheOldestAndNothingBeforeItIsDue(t *tes
 	require.Equal(t, "urgent", r.lease("w").ID, "its lease has ended")
 }
 
-func TestOnlyTheLatestTokenOfAJobSpeaksForIt(t *testing.T) {
+func TestOnlyLatestLeaseTokenIsAccepted(t *testing.T) {
 	r := newRig(t)
 	require.NoError(t, r.submit(testJob("a")))
 	old := r.lease("w1")
@@ -65,7 +65,7 @@ func TestOnlyTheLatestTokenOfAJobSpeaksForIt(t *testing.T) {
 	require.ErrorIs(t, r.do(wire.Finish{ID: "a", Token: 0}), wire.Stale)
 }
 
-func TestAFailedJobRunsAgainAfterAPauseThatDoublesUntilItsTriesAreSpent(t *testing.T) {
+func TestFailedJobRetriesWithExponentialBackoff(t *testing.T) {
 	r := newRig(t)
 	j := testJob("a")
 	j.Tries, j.Backoff = 3, time.Second
@@ -90,7 +90,7 @@ func TestAFailedJobRunsAgainAfterAPauseThatDoublesUntilItsTriesAreSpent(t *testi
 	require.ErrorIs(t, r.do(wire.Retry{ID: "a"}), wire.Ended)
 }
 
-func TestACanceledJobRunsNoMore(t *testing.T) {
+func TestCanceledJobCannotBeLeasedOrRenewed(t *testing.T) {
 	r := newRig(t)
 	require.ErrorIs(t, r.do(wire.Cancel{ID: "a"}), wire.NoJob)
 	require.NoError(t, r.submit(testJob("a")))

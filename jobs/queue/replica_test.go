@@ -15,7 +15,7 @@ import (
 
 // This test covers cases that the model test omits: several queues, repeated and unconfirmed
 // leases, timeouts and clock jumps.
-func TestLimitsHoldAndARestoredReplicaAgreesUnderRepeatedRequests(t *testing.T) {
+func TestRepeatedRequestsRespectLimitsAndReplicasAgree(t *testing.T) {
 	queues := []string{"q", "r"}
 	for seed := range uint64(5) {
 		rnd, r, replica := rand.New(rand.NewPCG(seed, 1)), newRig(t), New()

@@ -88,7 +88,7 @@ func TestAStoredStateBehavesLikeOneInMemory(t *testing.T) {
 	require.Zero(t, storage.pins)
 }
 
-func TestAnUnreadablePayloadFailsTheLeaseUnlessItIsQuiet(t *testing.T) {
+func TestUnreadablePayloadFailsLeaseExceptInQuietMode(t *testing.T) {
 	entry := wire.Submit{Job: testJob("a")}.Append(AppendEntry(nil, time.Now()))
 	entry = wire.Lease{Queue: "q", Worker: "w", Count: 1, For: time.Minute}.Append(entry)
 	for quiet, want := range map[bool]error{false: io.ErrUnexpectedEOF, true: nil} {

@@ -18,7 +18,7 @@ func (r *rig) applyVersion1(q wire.Request) []byte {
 	return reply
 }
 
-func TestTheDocumentedDefaultsAreThoseOfTheNewestVersion(t *testing.T) {
+func TestDocumentedDefaultsMatchNewestVersion(t *testing.T) {
 	require.Equal(t, []int{maxErrors, errorSize}, []int{wire.MaxErrors, wire.ListOutput})
 	require.Equal(t, []int64{defaultTries, defaultBackoff, maxBackoff, keepEnded, keepFailed}, []int64{
 		wire.DefaultTries, wire.DefaultBackoff.Milliseconds(), wire.MaxBackoff.Milliseconds(),
@@ -40,7 +40,7 @@ func TestVersion1EntriesReplayByVersion1Rules(t *testing.T) {
 	require.ErrorIs(t, err, ErrNewerVersion)
 }
 
-func TestAFormat1SnapshotToleratesNewFieldsButNoChangedPayload(t *testing.T) {
+func TestFormat1SnapshotAcceptsNewFieldsAndDetectsCorruption(t *testing.T) {
 	r := newRig(t)
 	r.applyVersion1(wire.Submit{Job: testJob("a")})
 	var b strings.Builder
@@ -52,7 +52,7 @@ func TestAFormat1SnapshotToleratesNewFieldsButNoChangedPayload(t *testing.T) {
 	require.ErrorContains(t, err, "damaged")
 }
 
-func TestEveryFlippedBitAndEveryTruncationOfABackupIsRefused(t *testing.T) {
+func TestBackupDetectsEveryBitFlipAndTruncation(t *testing.T) {
 	r := newRig(t)
 	require.NoError(t, r.submit(testJob("a")))
 	r.leaseAs("x", 1, true)

@@ -13,7 +13,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-func TestJobsSurviveTheirPrimaryAndALostDisk(t *testing.T) {
+func TestJobsSurviveLossOfLeaderAndItsDisk(t *testing.T) {
 	t.Parallel()
 	addrs := testserver.FreeAddrs(t, 3)
 	dirs := []string{t.TempDir(), t.TempDir(), t.TempDir()}

@@ -53,7 +53,7 @@ func TestMembersMayShareAName(t *testing.T) {
 	}
 }
 
-func TestBriefStatsOmitWhatGrows(t *testing.T) {
+func TestBriefStatsOmitQueuesAndMembers(t *testing.T) {
 	t.Parallel()
 	c := dialLeader(t, start(t, Options{}))
 	c.send(testSubmit("a"), wire.Pause{Queue: "q"}, wire.Join{Member: wire.Member{Name: "w"}})
@@ -84,7 +84,7 @@ func TestASlowReadDelaysNoSubmit(t *testing.T) {
 
 // The space of canceled jobs is reclaimed even if live jobs are scattered among them. A node needs
 // at most twice the size of its live payloads, plus 4 MiB of log.
-func TestSparseSurvivorsFitTheDocumentedBound(t *testing.T) {
+func TestSparseLiveJobsStayWithinDiskBound(t *testing.T) {
 	if testing.Short() {
 		t.Skip("writes 40 MB")
 	}

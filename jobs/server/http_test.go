@@ -100,7 +100,7 @@ func TestAuthenticationFollowsRFC9110(t *testing.T) {
 	}
 }
 
-func TestQueueMetricsShowTheLongestWaitAndOnlyLimitsThatAreSet(t *testing.T) {
+func TestQueueMetricsShowLongestWaitAndConfiguredLimits(t *testing.T) {
 	var b strings.Builder
 	now := time.Now()
 	queueMetrics(&b, []wire.Queue{

@@ -70,7 +70,7 @@ func TestPipelinedSubmitsStopExactlyAtALimit(t *testing.T) {
 	}
 }
 
-func TestAtALimitAPipelineSeesItsOwnEffects(t *testing.T) {
+func TestLimitCheckCountsEarlierRequestsInPipeline(t *testing.T) {
 	t.Parallel()
 	for _, limits := range []node.Limits{{MaxJobs: 1}, {MaxBytes: 100}} {
 		c := dialLeader(t, start(t, Options{Limits: limits}))
@@ -120,7 +120,7 @@ func TestABacklogDrainsWhileTheDiskIsLow(t *testing.T) {
 	require.NoError(t, s.node.Ready(), "workers must still be routed here")
 }
 
-func TestAFollowersLimitsCountButDoNotAffectItsState(t *testing.T) {
+func TestFollowerLimitsRejectSubmitsButNotReplication(t *testing.T) {
 	t.Parallel()
 	for name, limits := range map[string]node.Limits{"min-free": lowDisk(t), "max-jobs": {MaxJobs: 1}} {
 		t.Run(name, func(t *testing.T) {

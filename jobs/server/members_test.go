@@ -11,7 +11,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-func TestWhoJoinedIsListedAndHearsOfNewWorkAndOfEnds(t *testing.T) {
+func TestMemberIsListedAndReceivesWorkAndEndEvents(t *testing.T) {
 	t.Parallel()
 	s := start(t, Options{})
 	other := dialLeader(t, s)
@@ -44,7 +44,7 @@ func TestWhoJoinedIsListedAndHearsOfNewWorkAndOfEnds(t *testing.T) {
 	}, time.Minute, 10*time.Millisecond)
 }
 
-func TestWhoDoesNotTakeItsPushesIsToldOfTheGapAndHoldsUpNobody(t *testing.T) {
+func TestSlowMemberGetsGapEventWithoutBlockingOthers(t *testing.T) {
 	t.Parallel()
 	s := start(t, Options{})
 	other := dialLeader(t, s)

@@ -18,7 +18,7 @@ func hasRoom(pool *membudget.Pool, size int) bool {
 	return share.TrySet(size)
 }
 
-func TestLargeRequestsAndRepliesWaitForMemoryAndSmallOnesDoNot(t *testing.T) {
+func TestOnlyLargeRequestsAndRepliesWaitForMemory(t *testing.T) {
 	t.Parallel()
 	const probe = membudget.Small + 1
 	s := start(t, Options{})

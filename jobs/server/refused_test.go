@@ -18,7 +18,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-func TestStrangersAreServedOnlyWithTLSAndASecret(t *testing.T) {
+func TestNonLoopbackListenerRequiresTLSAndSecret(t *testing.T) {
 	t.Parallel()
 	cert := testserver.NewCertificate(t)
 	for _, o := range []Options{{}, {Secret: "open sesame"}, {TLS: cert.Server}} {
@@ -56,7 +56,7 @@ func get(t *testing.T, url, secret string) (status int, body string) {
 	return answer.StatusCode, string(b)
 }
 
-func TestABackupBeginsANewClusterWithAllJobs(t *testing.T) {
+func TestBackupRestoresAllJobsIntoNewCluster(t *testing.T) {
 	t.Parallel()
 	s := start(t, Options{Secret: "open sesame"})
 	c := dialLeader(t, s)
@@ -85,7 +85,7 @@ func TestABackupBeginsANewClusterWithAllJobs(t *testing.T) {
 	require.ErrorContains(t, err, "has jobs already")
 }
 
-func TestADamagedDirectoryIsRefusedAndLeftAsItIs(t *testing.T) {
+func TestDamagedDirectoryIsRejected(t *testing.T) {
 	t.Parallel()
 	for name, damage := range map[string]func(dir string) error{
 		"the log is missing": func(dir string) error { return os.Remove(filepath.Join(dir, "log")) },
@@ -113,7 +113,7 @@ func TestADamagedDirectoryIsRefusedAndLeftAsItIs(t *testing.T) {
 	}
 }
 
-func TestANodeOfAnotherClusterGetsNothing(t *testing.T) {
+func TestNodeOfAnotherClusterIsRejected(t *testing.T) {
 	t.Parallel()
 	addrs := testserver.FreeAddrs(t, 2)
 	one := start(t, Options{Addr: addrs[0]})

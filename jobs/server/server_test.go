@@ -32,7 +32,7 @@ func TestOneNodeServesAPipelineInOrder(t *testing.T) {
 	require.Equal(t, 2, stats.Queues[0].Running)
 }
 
-func TestAWorkerThatWaitsGetsTheJobWhenItComes(t *testing.T) {
+func TestWaitingLeaseGetsNewlyReadyJob(t *testing.T) {
 	t.Parallel()
 	s := start(t, Options{})
 	submitter := dialLeader(t, s)

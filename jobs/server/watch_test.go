@@ -10,7 +10,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-func TestAWatchIsPushedOnceUnlessItIsWithdrawn(t *testing.T) {
+func TestWatchFiresOnceUnlessUnwatched(t *testing.T) {
 	t.Parallel()
 	s := start(t, Options{})
 	c, watcher := dialLeader(t, s), dial(t, s)

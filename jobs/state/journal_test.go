@@ -48,7 +48,7 @@ func filled(t *testing.T) string {
 	return path
 }
 
-func TestWhatWasFlushedIsThereAgain(t *testing.T) {
+func TestLoadReturnsFlushedRecords(t *testing.T) {
 	path := filled(t)
 	p, err := Load(path)
 	require.NoError(t, err)
@@ -91,7 +91,7 @@ func TestLinesInDoubtAreCountedOnceEach(t *testing.T) {
 	require.Zero(t, new(Past).Doubts())
 }
 
-func TestAFileThatEndsAtAnyByteCountsUpToItsLastWholeLine(t *testing.T) {
+func TestTruncatedFileLoadsUpToLastCompleteLine(t *testing.T) {
 	whole, err := os.ReadFile(filled(t))
 	require.NoError(t, err)
 	lines := bytes.SplitAfter(whole, []byte("\n"))
@@ -122,7 +122,7 @@ func TestAFileThatEndsAtAnyByteCountsUpToItsLastWholeLine(t *testing.T) {
 	}
 }
 
-func TestALastLineWithHolesDoesNotCountAndAnEarlierOneIsDamage(t *testing.T) {
+func TestCorruptionIsToleratedOnlyInLastLine(t *testing.T) {
 	path := filled(t)
 	whole, err := os.ReadFile(path)
 	require.NoError(t, err)
@@ -143,7 +143,7 @@ func TestALastLineWithHolesDoesNotCountAndAnEarlierOneIsDamage(t *testing.T) {
 	}
 }
 
-func TestAnotherFileIsRefusedAndLeftAlone(t *testing.T) {
+func TestUnrelatedFileIsRejectedAndUnchanged(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "jobs.txt")
 	for _, content := range []string{"a job\n", "j", "jobsub-state 2 {}\n", magic + "{}\n"} {
 		require.NoError(t, os.WriteFile(path, []byte(content), 0o600))
@@ -163,7 +163,7 @@ func TestAnotherFileIsRefusedAndLeftAlone(t *testing.T) {
 	require.ErrorContains(t, err, "is not a jobsub state file")
 }
 
-func TestAllThatDiffersFromTheEarlierRunIsToldAtOnce(t *testing.T) {
+func TestStartReportsAllMismatchesWithEarlierRun(t *testing.T) {
 	path := filled(t)
 	j, err := Open(path)
 	require.NoError(t, err)
@@ -175,7 +175,7 @@ func TestAllThatDiffersFromTheEarlierRunIsToldAtOnce(t *testing.T) {
 	require.NotContains(t, err.Error(), "queue")
 }
 
-func TestAStateFileIsUsedByOneAtATime(t *testing.T) {
+func TestOpenLocksStateFile(t *testing.T) {
 	if runtime.GOOS == "windows" {
 		t.Skip("files are not locked there")
 	}

@@ -11,7 +11,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func TestASetAgreesWithAPlainMapWhateverIsAddedAndRemoved(t *testing.T) {
+func TestSetMatchesMapUnderRandomOperations(t *testing.T) {
 	const size = 40
 	for seed := range uint64(200) {
 		rnd := rand.New(rand.NewPCG(seed, 1))

@@ -20,7 +20,7 @@ func opened(in string) func() (io.ReadCloser, error) {
 
 // Regression test: after a kill, --maybe resend resent jobs without an ID although they could be
 // found in the stream by line number.
-func TestJobsInDoubtThatTheTargetHasAreNotSentAgain(t *testing.T) {
+func TestInDoubtJobsFoundOnTargetAreNotResent(t *testing.T) {
 	in := numbered(10)
 	d := newDiary(t)
 	_, err := d.run(in, &fake{answer: func(c call) error {
@@ -63,7 +63,7 @@ func TestJobsInDoubtThatTheTargetHasAreNotSentAgain(t *testing.T) {
 	require.Equal(t, []state.Range{{First: 8, Last: 9}}, d.past().Twice.Ranges())
 }
 
-func TestAJobInDoubtIsNotTakenForAnEqualOneThatWasTaken(t *testing.T) {
+func TestInDoubtJobIsNotConfusedWithIdenticalAcknowledgedJob(t *testing.T) {
 	line := `{"id":"same","queue":"q","payload":1}` + "\n"
 	in := line + line + line
 	past := &state.Past{Sent: 3}
@@ -88,7 +88,7 @@ func TestAJobInDoubtIsNotTakenForAnEqualOneThatWasTaken(t *testing.T) {
 
 // Regression test: after one run had resent in-doubt jobs, verification in a later run reported the
 // duplicates as an error.
-func TestCopiesOfJobsThatWereSentAgainInDoubtAreExplainedInEachLaterRun(t *testing.T) {
+func TestLaterRunsAttributeDuplicatesToResend(t *testing.T) {
 	in := numbered(4)
 	found := func(l *submit.Ledger, ids ...string) submit.Verdict {
 		for _, id := range ids {
@@ -118,7 +118,7 @@ func TestCopiesOfJobsThatWereSentAgainInDoubtAreExplainedInEachLaterRun(t *testi
 	require.Equal(t, submit.Verdict{Duplicated: 2, Resent: 1, Excess: 1}, found(l, "1", "1", "2", "3", "3", "4"))
 }
 
-func TestCopiesThatAnEarlierRunWasAllowedToMakeAreExplained(t *testing.T) {
+func TestDuplicatesFromEarlierRetriesAreNotExcess(t *testing.T) {
 	past := &state.Past{Sent: 2, Again: 2}
 	past.Acked.Add(1, 2)
 	l := submit.NewLedger()
@@ -133,7 +133,7 @@ func TestCopiesThatAnEarlierRunWasAllowedToMakeAreExplained(t *testing.T) {
 	require.Equal(t, submit.Verdict{Duplicated: 2, Resent: 2}, l.Verdict())
 }
 
-func TestACopyOfAJobWhoseIDIsRememberedIsAlwaysTooMuch(t *testing.T) {
+func TestDuplicateOfDeduplicatedJobIsAlwaysExcess(t *testing.T) {
 	line := `{"id":"a","queue":"q","payload":1}` + "\n"
 	l := submit.NewLedger()
 	f := &fake{sends: 3, traits: func(submit.Job) submit.Traits { return submit.Traits{Once: true} }, answer: func(c call) error {

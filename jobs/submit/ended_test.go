@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestOnlyJobsThatMayHaveEndedAreExcusedFromAReadBack(t *testing.T) {
+func TestOnlyTrackedJobsCanCountAsExpired(t *testing.T) {
 	l := NewLedger()
 	for i, id := range []string{"done", "expired", "lost", "lost in Redis"} {
 		l.settled(&Ticket{ID: []byte(id), key: uint64(i), Sends: 1, Traits: Traits{Once: true, Tracked: i < 3}})

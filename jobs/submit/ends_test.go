@@ -73,7 +73,7 @@ func TestReasonsAreBoundedInNumberAndLength(t *testing.T) {
 	require.EqualValues(t, 1000, sum)
 }
 
-func TestTheFirstLineThatIsNotDoneIsKnown(t *testing.T) {
+func TestAccountReportsFirstUnfinishedLine(t *testing.T) {
 	for name, tc := range map[string]struct {
 		in    string
 		fails []int64
@@ -106,7 +106,7 @@ func (f impatient) Shutdown(ctx context.Context) error {
 }
 
 // Regression test: the expiry of the drain timeout was reported as "context canceled".
-func TestAnInterruptedRunThatDoesNotWaitLongerSaysForHowManyJobs(t *testing.T) {
+func TestDrainTimeoutReportsUnansweredJobCount(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fake{answer: func(c call) error {
 			if c.line > 2 {
@@ -131,7 +131,7 @@ func TestAnInterruptedRunThatDoesNotWaitLongerSaysForHowManyJobs(t *testing.T) {
 	})
 }
 
-func TestEveryOptionHasADefaultOrIsCheckedOrMayBeAnything(t *testing.T) {
+func TestEveryOptionIsDefaultedValidatedOrExempt(t *testing.T) {
 	// These options need no default or validation: any value is valid, and the zero value turns the
 	// option off.
 	free := map[string]bool{"IDPrefix": true, "Strict": true, "ResendMaybe": true, "Ledger": true}

@@ -33,7 +33,7 @@ func gzipped(t *testing.T, text string) string {
 
 // Regression test: input that was not NDJSON, such as pretty-printed JSON, a table or compressed
 // data, was submitted line by line as fragments.
-func TestAnInputThatIsNoNDJSONIsRefusedWithWhatItIsBeforeAnyPieceIsSubmitted(t *testing.T) {
+func TestNonNDJSONInputIsIdentifiedAndRejectedBeforeSubmitting(t *testing.T) {
 	jobs := "{\"id\":\"a\",\"payload\":1}\n{\"id\":\"b\",\"payload\":2}\n"
 	for in, want := range map[string]string{
 		"[{\"payload\":1},{\"payload\":2}]\n":                                "JSON array; want one object per line (convert with jq -c '.[]'",
@@ -69,7 +69,7 @@ func TestAnInputThatIsNoNDJSONIsRefusedWithWhatItIsBeforeAnyPieceIsSubmitted(t *
 	}
 }
 
-func TestNDJSONMayHaveAByteOrderMarkAndLineEndsOfWindows(t *testing.T) {
+func TestNDJSONAcceptsByteOrderMarkAndCRLF(t *testing.T) {
 	f := &fake{}
 	a, err := run(t, "\xef\xbb\xbf\r\n{\"payload\":1}\r\n\r\n\xef\xbb\xbf{\"payload\":[{}]}", f, submit.Options{Format: submit.FormatNDJSON})
 	require.NoError(t, err)
@@ -78,7 +78,7 @@ func TestNDJSONMayHaveAByteOrderMarkAndLineEndsOfWindows(t *testing.T) {
 }
 
 // Lines that --from-line skips, such as a header, do not affect the check of the input's format.
-func TestOnlyLinesThatAreReadSayWhatTheInputIs(t *testing.T) {
+func TestSkippedLinesDoNotAffectFormatCheck(t *testing.T) {
 	f := &fake{}
 	_, err := run(t, "# jobs\n"+strings.Repeat("x", 2000)+"\n{\"payload\":1}\n", f,
 		submit.Options{Format: submit.FormatNDJSON, FromLine: 3, MaxLine: 1000})

@@ -8,7 +8,7 @@ import (
 
 // Regression test: IDs that differed only in invalid UTF-8 were decoded to the same ID, so all but
 // one of their jobs were lost.
-func TestAnIDThatIsNoTextMakesTheLineCorrupt(t *testing.T) {
+func TestInvalidUTF8InIDMakesTheLineCorrupt(t *testing.T) {
 	for _, line := range []string{"{\"id\":\"\xff\",\"payload\":1}", `{"id":"\ud800","payload":1}`} {
 		p := parser{format: FormatNDJSON}
 		_, ok, err := p.parse([]byte(line), 1)

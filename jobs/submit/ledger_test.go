@@ -10,7 +10,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/submit"
 )
 
-func TestAReadBackFindsWhatIsLostDoubledOrStrange(t *testing.T) {
+func TestReadBackFindsLostDuplicatedAndUnknownJobs(t *testing.T) {
 	l := submit.NewLedger()
 	f := &fake{answer: func(c call) error {
 		switch {
@@ -55,7 +55,7 @@ func TestEqualJobsAreCountedTogether(t *testing.T) {
 	require.Equal(t, submit.Verdict{Duplicated: 1, Excess: 1}, l.Verdict())
 }
 
-func TestCopiesAreInExcessOnlyBeyondTheSends(t *testing.T) {
+func TestOnlyCopiesBeyondSendCountAreExcess(t *testing.T) {
 	l := submit.NewLedger()
 	_, err := run(t, "job 1\n", &fake{sends: 3}, submit.Options{Ledger: l})
 	require.NoError(t, err)

@@ -75,7 +75,7 @@ func TestNDJSONBecomesJobs(t *testing.T) {
 	}
 }
 
-func TestCorruptLinesAreNamedByNumberCountedAndSkipped(t *testing.T) {
+func TestCorruptLinesAreReportedCountedAndSkipped(t *testing.T) {
 	good := `{"id":"g","queue":"q","payload":1}`
 	in := strings.Join([]string{
 		good,
@@ -164,14 +164,14 @@ func TestAnOverlongLineIsNotHeldInMemory(t *testing.T) {
 	require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(2<<20))
 }
 
-func TestFromLineSkipsWhatAnEarlierRunDealtWith(t *testing.T) {
+func TestFromLineSkipsEarlierLines(t *testing.T) {
 	f := &fake{}
 	_, err := run(t, numbered(10), f, submit.Options{FromLine: 8})
 	require.NoError(t, err)
 	require.Equal(t, []string{"job 8", "job 9", "job 10"}, f.payloads())
 }
 
-func TestFormatsHaveNames(t *testing.T) {
+func TestParseFormat(t *testing.T) {
 	for name, want := range map[string]submit.Format{"ndjson": submit.FormatNDJSON, "lines": submit.FormatLines} {
 		got, err := submit.ParseFormat(name)
 		require.NoError(t, err)

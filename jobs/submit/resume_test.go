@@ -93,7 +93,7 @@ func mixed(c call) error {
 
 func onceIfOwn(j submit.Job) submit.Traits { return submit.Traits{Once: j.Own} }
 
-func TestTheStateFileNeverCallsALineUnsentThatWasSent(t *testing.T) {
+func TestStateFileNeverMarksASentLineUnsent(t *testing.T) {
 	const lines = 3000
 	in := patchy(lines)
 	d := newDiary(t)
@@ -160,7 +160,7 @@ func crashes(t *testing.T, in string, o submit.Options, f *fake) []crash {
 	return all
 }
 
-func TestAfterACrashNoLineIsSentTwiceExceptWhereItsIdProtectsIt(t *testing.T) {
+func TestResumeAfterCrashResendsOnlyDeduplicatedJobs(t *testing.T) {
 	const lines = 3000
 	in := patchy(lines)
 	all := crashes(t, in, submit.Options{Format: submit.FormatNDJSON, Window: 16}, &fake{traits: onceIfOwn, answer: mixed})
@@ -215,7 +215,7 @@ func TestAfterACrashNoLineIsSentTwiceExceptWhereItsIdProtectsIt(t *testing.T) {
 	}
 }
 
-func TestALineInDoubtStaysSoWhenTheNewSendFails(t *testing.T) {
+func TestLineStaysInDoubtWhenResendFails(t *testing.T) {
 	for name, outcome := range map[string]error{"not sent": notSent, "refused": refused, "maybe": maybe} {
 		t.Run(name, func(t *testing.T) {
 			d := newDiary(t)
@@ -230,7 +230,7 @@ func TestALineInDoubtStaysSoWhenTheNewSendFails(t *testing.T) {
 	}
 }
 
-func TestLinesThatWereRefusedOrNotSentGoOutAgain(t *testing.T) {
+func TestResumeResendsRefusedAndUnsentLines(t *testing.T) {
 	d := newDiary(t)
 	_, err := d.run(numbered(10), &fake{answer: mixed}, submit.Options{})
 	require.NoError(t, err)
@@ -244,7 +244,7 @@ func TestLinesThatWereRefusedOrNotSentGoOutAgain(t *testing.T) {
 
 // Regression test: a corrupt line made every resumed run fail, even if that run had no error of its
 // own.
-func TestACorruptLineIsToldOnceCountedByEachRunAndSentWhenItIsNone(t *testing.T) {
+func TestCorruptLineIsReportedOnceAndSentOnceValid(t *testing.T) {
 	d := newDiary(t)
 	in := "short\n" + strings.Repeat("x", 50) + "\n\nlast\n"
 	var corrupt []int64
@@ -267,7 +267,7 @@ func TestACorruptLineIsToldOnceCountedByEachRunAndSentWhenItIsNone(t *testing.T)
 
 // Regression test: a rejected input left a state file that required the same format from all later
 // runs.
-func TestAStateFileOfARunThatSubmittedNothingBindsNobody(t *testing.T) {
+func TestUnusedStateFileAcceptsDifferentSettings(t *testing.T) {
 	d := newDiary(t)
 	_, err := d.run("[{}]\n", &fake{}, submit.Options{Format: submit.FormatNDJSON})
 	require.ErrorIs(t, err, submit.ErrNoJobs)
@@ -280,7 +280,7 @@ func TestAStateFileOfARunThatSubmittedNothingBindsNobody(t *testing.T) {
 	require.Equal(t, other, d.past().Origin)
 }
 
-func TestAnotherInputIsRefusedAndAGrownOneIsNot(t *testing.T) {
+func TestCheckInputRejectsChangesButAllowsAppends(t *testing.T) {
 	d := newDiary(t)
 	_, err := d.run("one\r\ntwo\nthree", &fake{}, submit.Options{})
 	require.NoError(t, err)
@@ -308,7 +308,7 @@ func TestAnotherInputIsRefusedAndAGrownOneIsNot(t *testing.T) {
 	require.Equal(t, []string{"more"}, f.payloads())
 }
 
-func TestAnInterruptedRunCallsWhatItDidNotSendUnsent(t *testing.T) {
+func TestInterruptedRunRecordsUnsentLines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDiary(t)
 		j, err := state.Open(d.path)
@@ -327,7 +327,7 @@ func TestAnInterruptedRunCallsWhatItDidNotSendUnsent(t *testing.T) {
 	})
 }
 
-func TestOutcomesReachTheDiskWhileNoNewLineComesIn(t *testing.T) {
+func TestOutcomesAreFlushedWhileInputIsIdle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDiary(t)
 		j, err := state.Open(d.path)
@@ -352,7 +352,7 @@ func TestOutcomesReachTheDiskWhileNoNewLineComesIn(t *testing.T) {
 	})
 }
 
-func TestAFullDiskEndsTheRunBeforeAnythingIsSentThatIsNotWritten(t *testing.T) {
+func TestStateWriteFailureStopsRunBeforeSending(t *testing.T) {
 	d := newDiary(t)
 	j, err := state.Open(d.path)
 	require.NoError(t, err)

@@ -82,7 +82,7 @@ func TestTheAccountOfAMixedRunAddsUp(t *testing.T) {
 	}
 }
 
-func TestAJobWhoseOutcomeIsStillOpenAtTheEndIsWaitedFor(t *testing.T) {
+func TestRunWaitsForOutstandingJobs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fake{async: true}
 		f.answer = func(c call) error {
@@ -98,7 +98,7 @@ func TestAJobWhoseOutcomeIsStillOpenAtTheEndIsWaitedFor(t *testing.T) {
 	})
 }
 
-func TestAnInterruptedRunDrainsWithinItsBoundAndSettlesTheRest(t *testing.T) {
+func TestInterruptedRunDrainsUntilTimeoutAndSettlesTheRest(t *testing.T) {
 	for name, tc := range map[string]struct {
 		drain, took time.Duration
 	}{
@@ -136,7 +136,7 @@ func TestAnInterruptedRunDrainsWithinItsBoundAndSettlesTheRest(t *testing.T) {
 	}
 }
 
-func TestAnInterruptionWhileTheWindowIsFullIsHeard(t *testing.T) {
+func TestInterruptStopsRunWithFullWindow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fake{answer: func(call) error { return errOpen }}
 		r, err := submit.New(submit.Options{Window: 4, Drain: time.Second})
@@ -166,7 +166,7 @@ func (r *room) Submit(ctx context.Context, j submit.Job, t *submit.Ticket, d sub
 	return r.taker.Submit(ctx, j, t, d)
 }
 
-func TestAJobInterruptedWhileItWaitsForRoomStaysInTheInput(t *testing.T) {
+func TestJobInterruptedInSubmitIsNotConsumed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, err := submit.New(submit.Options{})
 		require.NoError(t, err)
@@ -197,7 +197,7 @@ func TestAHopelessOutcomeEndsTheRun(t *testing.T) {
 	require.Zero(t, a.Unsettled())
 }
 
-func TestARateIsKeptAndNotMadeUpForAfterAStall(t *testing.T) {
+func TestRateLimitDoesNotBurstAfterAStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		begin := time.Now()
 		var at []time.Duration
@@ -216,7 +216,7 @@ func TestARateIsKeptAndNotMadeUpForAfterAStall(t *testing.T) {
 	})
 }
 
-func TestAHighRateIsKeptToo(t *testing.T) {
+func TestHighRateLimitIsAccurate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		begin := time.Now()
 		_, err := run(t, numbered(50_000), &fake{}, submit.Options{Rate: 25_000})
@@ -247,7 +247,7 @@ func TestEachLineOfASlowPipeIsSubmittedAtOnce(t *testing.T) {
 	})
 }
 
-func TestAReadErrorEndsTheRunAndWhatWasReadIsSettled(t *testing.T) {
+func TestReadErrorStopsRunAfterSettlingEarlierJobs(t *testing.T) {
 	broken := errors.New("disk on fire")
 	f := &fake{async: true}
 	r, err := submit.New(submit.Options{})
@@ -262,7 +262,7 @@ type errReader struct{ err error }
 
 func (e errReader) Read([]byte) (int, error) { return 0, e.err }
 
-func TestAllFaultsOfTheOptionsAreToldAtOnce(t *testing.T) {
+func TestInvalidOptionsAreReportedTogether(t *testing.T) {
 	_, err := submit.New(submit.Options{MaxLine: -1, Window: 1 << 30, Rate: -3, FromLine: -2, Format: 9})
 	for _, want := range []string{"MaxLine is -1", "Window is 1073741824", "Rate is -3", "FromLine is -2", "Format is 9"} {
 		require.ErrorContains(t, err, want)

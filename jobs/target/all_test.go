@@ -48,7 +48,7 @@ func TestListsAndTubesTakeJobsByteForByte(t *testing.T) {
 	}
 }
 
-func TestABodyCanBeTheWholeJob(t *testing.T) {
+func TestBodyJobStoresIDQueueAndPayload(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	b := testserver.StartBeanstalkd(t)
@@ -84,7 +84,7 @@ func TestABodyCanBeTheWholeJob(t *testing.T) {
 	}
 }
 
-func TestAJobLargerThanTheServerTakesIsNotSent(t *testing.T) {
+func TestOversizedJobIsNotSent(t *testing.T) {
 	t.Parallel()
 	b := testserver.StartBeanstalkd(t, "-z", "100")
 	to := open(t, tubeURL(b, "in"), target.Options{})
@@ -104,7 +104,7 @@ func TestATubeThatWasNotMarkedCannotBeReadBack(t *testing.T) {
 	require.ErrorIs(t, to.ReadBack(context.Background(), nil), target.ErrNoMark)
 }
 
-func TestAMarkOfAnEarlierRunIsWhereTheReadBackBegins(t *testing.T) {
+func TestReadBackStartsAtEarlierRunsMark(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	b := testserver.StartBeanstalkd(t)
@@ -133,7 +133,7 @@ func (h hashes) add(b []byte) { h[xxhash.Sum64(b)]++ }
 
 // JSON documents of 0.6 to 27 KB go through every kind of target, and through several at once, and are compared
 // with the input by hash.
-func TestLargeDocumentsArriveAtEveryTargetAsTheyAre(t *testing.T) {
+func TestLargeDocumentsReachEveryTargetUnchanged(t *testing.T) {
 	t.Parallel()
 	var data []byte
 	for i := range 300 {

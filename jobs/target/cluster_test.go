@@ -10,7 +10,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/target"
 )
 
-func TestAClusterRemembersIDsBesideTheirStreamWhateverItIsCalledAndWhoeverAsks(t *testing.T) {
+func TestClusterKeepsIDSetInTheSlotOfItsKey(t *testing.T) {
 	t.Parallel()
 	nodes := testserver.StartCluster(t)
 	for _, n := range nodes.Nodes {

@@ -172,7 +172,7 @@ func takeTorn(t *testing.T, present map[string]int) (n int64) {
 	return n
 }
 
-func TestKill9LosesAndDoublesNoJobThatIsNeverRetried(t *testing.T) {
+func TestKill9WithoutRetriesLosesAndDuplicatesNoJob(t *testing.T) {
 	t.Parallel()
 	t.Run("stream", func(t *testing.T) {
 		s := startDurable(t)
@@ -193,7 +193,7 @@ func TestKill9LosesAndDoublesNoJobThatIsNeverRetried(t *testing.T) {
 	})
 }
 
-func TestKill9LosesNoRetriedJobAndRunsNoneMoreOftenThanItWasSent(t *testing.T) {
+func TestKill9WithRetriesLosesNoJobAndBoundsDuplicates(t *testing.T) {
 	t.Parallel()
 	check := func(t *testing.T, a submit.Account, v submit.Verdict, present map[string]int, lost int) {
 		require.LessOrEqual(t, v.Lost, int64(lost))
@@ -222,7 +222,7 @@ func TestKill9LosesNoRetriedJobAndRunsNoneMoreOftenThanItWasSent(t *testing.T) {
 	})
 }
 
-func TestKill9LeavesExactlyOneEntryOfEachJobWithAnID(t *testing.T) {
+func TestKill9StoresEachJobWithIDOnce(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{"stream", "list"} {
 		t.Run(kind, func(t *testing.T) {

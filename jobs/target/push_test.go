@@ -60,7 +60,7 @@ func TestAJobCostsNoAllocation(t *testing.T) {
 	}
 }
 
-func TestAJobIsNeverSentTwiceUnlessRetriesWereAskedFor(t *testing.T) {
+func TestJobIsReplayedOnlyIfRetriesAreSet(t *testing.T) {
 	var a push
 	to := &server{key: "stream", retries: 3}
 	var ticket submit.Ticket
@@ -71,7 +71,7 @@ func TestAJobIsNeverSentTwiceUnlessRetriesWereAskedFor(t *testing.T) {
 	require.Equal(t, fdengine.Spec{Class: carry.NoRetry}, a.Spec(), "XADD would be NoRetry anyhow, and the command object is used again")
 }
 
-func TestTheSendsOfAJobAreKnownHoweverItEnds(t *testing.T) {
+func TestTicketRecordsSendsOnSuccessAndFailure(t *testing.T) {
 	var a push
 	to := &server{key: "stream", retries: 3}
 	var c completions
@@ -84,7 +84,7 @@ func TestTheSendsOfAJobAreKnownHoweverItEnds(t *testing.T) {
 	require.Equal(t, 4, ticket.Sends)
 }
 
-func TestPagesGrowToTheirSizeAndNotBeyond(t *testing.T) {
+func TestPageCountAdaptsToEntrySizeWithinLimit(t *testing.T) {
 	for _, tc := range []struct{ entries, bytes, want int }{
 		{1000, 100_000, pageBytes / 101},
 		{1000, 1000, maxPage},

@@ -81,7 +81,7 @@ func idJobs(n int) string {
 // Regression test: when the server was a replica for one second, thousands of jobs with IDs ended
 // in doubt. A refusal from inside the script counted as an execution, so each one used up retry
 // budget.
-func TestJobsWithIDsAndWithoutAreHeldWhileTheServerRefusesToServe(t *testing.T) {
+func TestJobsAreHeldWhileServerRefusesWrites(t *testing.T) {
 	t.Parallel()
 	for _, line := range refusals {
 		for _, ids := range []bool{true, false} {
@@ -111,7 +111,7 @@ func TestJobsWithIDsAndWithoutAreHeldWhileTheServerRefusesToServe(t *testing.T) 
 	}
 }
 
-func TestAServerThatRefusesForLongerThanAnOutageMayLastEndsTheRunWithItsReason(t *testing.T) {
+func TestRefusalsBeyondMaxOutageFailRunWithTheCause(t *testing.T) {
 	t.Parallel()
 	for name, jobs := range map[string]string{"with ids": idJobs(300), "without": numbered(300)} {
 		t.Run(name, func(t *testing.T) {
@@ -143,7 +143,7 @@ func unavailable(err error) error {
 	return nil
 }
 
-func TestEachJobWithAnIDIsThereOnceAlthoughTheServerWasAReplicaForThreeSeconds(t *testing.T) {
+func TestJobsWithIDsAreStoredOnceAcrossTemporaryDemotion(t *testing.T) {
 	t.Parallel()
 	n := tally.Count(4000, 20_000)
 	for _, kind := range []string{"stream", "list"} {

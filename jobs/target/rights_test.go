@@ -12,7 +12,7 @@ import (
 
 // A script that is denied a command midway may already have stored the job's ID. If it were resent,
 // the job would count as known and be lost.
-func TestOnlyAScriptThatDidNotBeginIsSentAgainWithoutItsKeys(t *testing.T) {
+func TestScriptIsResentWithoutKeysOnlyIfNeverStarted(t *testing.T) {
 	for line, sends := range map[string]int32{
 		"NOPERM ACL failure in script: User w has no permissions to run the 'srem' command": 1,
 		"NOPERM User w has no permissions to access the 'jobs' key":                         2,

@@ -30,7 +30,7 @@ const threeJobs = `{"id":"a","payload":1}
 {"id":"a","payload":4}
 `
 
-func TestAJobWhoseIDIsKnownIsAnsweredAndNotAddedAgain(t *testing.T) {
+func TestKnownIDIsAcknowledgedWithoutAddingTheJob(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	for _, kind := range []string{"stream", "list"} {
@@ -51,7 +51,7 @@ func TestAJobWhoseIDIsKnownIsAnsweredAndNotAddedAgain(t *testing.T) {
 	}
 }
 
-func TestAnIDIsNotRememberedWhenItsJobCouldNotBeAdded(t *testing.T) {
+func TestIDIsNotStoredWhenAddingItsJobFails(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	to := open(t, streamURL(s, "in"), target.Options{})
@@ -68,7 +68,7 @@ func TestAnIDIsNotRememberedWhenItsJobCouldNotBeAdded(t *testing.T) {
 	require.Equal(t, 1, s.Int("XLEN", "in"), "only the job without an id")
 }
 
-func TestAServerThatForgetsTheScriptIsToldItAgain(t *testing.T) {
+func TestScriptIsReloadedAfterScriptFlush(t *testing.T) {
 	t.Parallel()
 	const n = 5000
 	s := testserver.StartRedis(t, testserver.RedisOptions{})

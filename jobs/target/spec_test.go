@@ -12,7 +12,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/target"
 )
 
-func TestOpenSaysWhatIsWrongAndNeverAPassword(t *testing.T) {
+func TestOpenExplainsInvalidTargetsWithoutRevealingPasswords(t *testing.T) {
 	for name, tc := range map[string]struct{ spec, want string }{
 		"empty":             {"", "want embedded:, jobd://"},
 		"other scheme":      {"kafka://u:secret@h/x", "target 1 (kafka://h/x): want embedded:"},
@@ -73,7 +73,7 @@ func TestOpenSaysWhatIsWrongAndNeverAPassword(t *testing.T) {
 	require.ErrorContains(t, err, "sometimes")
 }
 
-func TestTargetsAreCalledByWhatDecidesWhereJobsGo(t *testing.T) {
+func TestTargetNamesAreCanonical(t *testing.T) {
 	for spec, want := range map[string]string{
 		"embedded:":                          "embedded:",
 		"redis://u:p@h":                      "redis://h:6379/0?stream=jobs",
@@ -112,7 +112,7 @@ func planned(t *testing.T, n int, specs ...string) (per map[string]int64, of map
 	return per, of
 }
 
-func TestJobsAreSpreadEvenlyAndMoveNoMoreThanTheyMust(t *testing.T) {
+func TestJobsSpreadEvenlyWithMinimalReassignment(t *testing.T) {
 	const n = 30_000
 	a, b, c := "beanstalk://h:1/t", "redis://h:2?list=l", "redis://h:3"
 	per, three := planned(t, n, a, b, c)
@@ -130,7 +130,7 @@ func TestJobsAreSpreadEvenlyAndMoveNoMoreThanTheyMust(t *testing.T) {
 	}
 }
 
-func TestAJobWithAnIDGoesWhereItsIDSaysWhateverItsLine(t *testing.T) {
+func TestJobWithIDIsRoutedByIDNotLine(t *testing.T) {
 	to, _, _, err := target.Plan([]string{"redis://h:1", "redis://h:2", "redis://h:3"}, target.Options{})
 	require.NoError(t, err)
 	parts := map[int]bool{}

@@ -73,7 +73,7 @@ func TestJobsReachARealServerByteForByte(t *testing.T) {
 	require.Equal(t, 2_001, s.Int("XLEN", "in"))
 }
 
-func TestEntriesOfOthersAreShownAsTheyAre(t *testing.T) {
+func TestReadBackIncludesForeignEntries(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	to := open(t, streamURL(s, "in"), target.Options{})

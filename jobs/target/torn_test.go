@@ -16,7 +16,7 @@ import (
 // a body of zeros and no trailing CRLF. Peeking at that job broke the connection and failed the
 // whole read-back. In a second bug, with two torn jobs, intact jobs peeked in the same batch were
 // treated as torn and counted as lost.
-func TestJobsThatAreTornInTheBinlogAreShownAsNobodysAndTheRestIsReadBack(t *testing.T) {
+func TestReadBackContinuesPastTornBinlogJobs(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	s := &scripted.Tubes{Script: func(r scripted.TubeRequest) string {

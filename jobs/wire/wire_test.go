@@ -16,7 +16,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 var moment = time.UnixMilli(1_700_000_000_123)
 
-func TestWhatOneSideWritesTheOtherReads(t *testing.T) {
+func TestRequestsAndRepliesRoundTrip(t *testing.T) {
 	job := Job{ID: "a", Queue: "mail", Payload: []byte("x\r\n\x00"), Priority: -3, Due: moment, Tries: 4, Backoff: time.Minute}
 	for _, q := range []Request{
 		Hello{}, Hello{"pass word"}, Ping{}, Submit{Job: job, Since: moment},
@@ -66,7 +66,7 @@ func TestWhatOneSideWritesTheOtherReads(t *testing.T) {
 	require.Equal(t, event, gotEvent)
 }
 
-func TestARefusalKeepsItsFieldsAndMatchesItsWord(t *testing.T) {
+func TestRefusalRoundTripsAndMatchesErrorsIs(t *testing.T) {
 	for _, want := range []*Refusal{
 		{Word: Redirect, Term: 7, Addr: "[::1]:99"}, {Word: NotReady, Term: 8, Retry: 25 * time.Millisecond, Text: "catching up with the log"},
 		{Word: Exists, Index: 3}, {Word: Exists, Index: 3, State: Canceled}, {Word: Invalid, Text: "a=b is not an option"}, {Word: Stale},
@@ -82,7 +82,7 @@ func TestARefusalKeepsItsFieldsAndMatchesItsWord(t *testing.T) {
 	require.Equal(t, &Refusal{Word: "FUTURE", Text: "x"}, ReadOK([]byte("-FUTURE x\r\n")))
 }
 
-func TestARequestThatIsWrongIsRefusedWithTheReason(t *testing.T) {
+func TestInvalidRequestIsRejectedWithReason(t *testing.T) {
 	for line, want := range map[string]string{
 		"NOPE":                         `no such command: "NOPE"`,
 		"SUBMIT a":                     "SUBMIT has 1 arguments: want at least 3",
@@ -114,7 +114,7 @@ func TestARequestThatIsWrongIsRefusedWithTheReason(t *testing.T) {
 	}
 }
 
-func TestFieldsOfALaterVersionAreSkippedAndThoseOfAnEarlierOneAreZero(t *testing.T) {
+func TestExtraFieldsAreSkippedAndMissingFieldsAreZero(t *testing.T) {
 	w, err := ReadWelcome([]byte("*4\r\n$3\r\nh:1\r\n$1\r\n8\r\n*2\r\n:1\r\n:2\r\n+new\r\n"))
 	require.NoError(t, err)
 	require.Equal(t, Welcome{"h:1", 8}, w)

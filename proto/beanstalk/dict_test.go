@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestBodiesOfStatisticsAreReadInOrderAndValuesAreText(t *testing.T) {
+func TestStatsBodiesParseInOrderAsText(t *testing.T) {
 	pairs, err := ParseDict([]byte("---\nname: a-b\npause: 0\nversion: \"1.12\"\nos: #1 SMP: x \"y\"\nodd: \"a\\\"b\\\\c\\n\"\nempty:\nquoted: \"\"\n\r\n"))
 	require.NoError(t, err)
 	require.Equal(t, []Pair{
@@ -20,7 +20,7 @@ func TestBodiesOfStatisticsAreReadInOrderAndValuesAreText(t *testing.T) {
 	require.Empty(t, list)
 }
 
-func TestABodyOutsideTheSubsetIsAnError(t *testing.T) {
+func TestUnsupportedYAMLIsProtocolError(t *testing.T) {
 	var pe *ProtocolError
 	for _, body := range []string{
 		"", "a: b\n", "---\nab\n", "---\na:b\n", "---\n: b\n", "---\n  a: b\n", "---\n- a: b\n", "---\na: \"b\n", "---\na: \"b\" c\n", "---\na: \"b\\", "--- \na: b\n",

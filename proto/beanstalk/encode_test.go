@@ -26,7 +26,7 @@ var requests = []struct {
 	{"release 1 2 3\r\n", func(d []byte) ([]byte, error) { return AppendCommand(d, "release", 1, 2, 3), nil }},
 }
 
-func TestEveryRequestIsEncodedBehindWhatIsThereWithoutAllocating(t *testing.T) {
+func TestEncodersAppendWithoutAllocating(t *testing.T) {
 	for _, r := range requests {
 		got, err := r.make([]byte("before"))
 		require.NoError(t, err)
@@ -40,7 +40,7 @@ func TestEveryRequestIsEncodedBehindWhatIsThereWithoutAllocating(t *testing.T) {
 
 // The server would read a name that contains a space or a line ending as a second request or as a
 // body.
-func TestANameThatNoTubeCanHaveIsRefusedAndLeavesNoTrace(t *testing.T) {
+func TestInvalidTubeNameIsRejectedWithoutOutput(t *testing.T) {
 	bad := []string{
 		"", "-a", "a b", "a\r\nput 0 0 1 1", "a\n", "a\r", "a\x00", "ä", "a\xff", "a*", "a,b", "a:b", "a%b", "a\tb", strings.Repeat("a", MaxName+1), strings.Repeat("a", 1<<16),
 	}

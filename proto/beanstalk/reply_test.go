@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestTheFirstLineOfAReplyIsReadBeforeItsBodyIsThere(t *testing.T) {
+func TestReplyHeaderIsParsedBeforeBodyArrives(t *testing.T) {
 	for _, c := range []struct {
 		buf string
 		ok  bool

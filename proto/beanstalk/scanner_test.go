@@ -11,7 +11,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/frames"
 )
 
-func TestEveryReplyIsFramedAndTakenApart(t *testing.T) {
+func TestEveryReplyIsFramedAndParsed(t *testing.T) {
 	seen := map[Word]bool{}
 	for _, l := range legal {
 		n, _, kind, err := NewScanner(Limits{}).Next([]byte(l.frame + "NOT_FOUND\r\n"))
@@ -32,7 +32,7 @@ func TestEveryReplyIsFramedAndTakenApart(t *testing.T) {
 	require.False(t, Word(200).Refusal())
 }
 
-func TestWhatIsNotTheProtocolIsATypedErrorForGood(t *testing.T) {
+func TestInvalidReplyIsStickyProtocolError(t *testing.T) {
 	for _, frame := range illegal {
 		s := NewScanner(Limits{})
 		_, _, _, err := s.Next([]byte(frame))
@@ -78,7 +78,7 @@ func TestLinesAndBodiesHaveALimit(t *testing.T) {
 
 // A job body's line ending can fall on the boundary of the read buffer. Several clients have then
 // truncated the body, or left some of its bytes for the next reply.
-func TestBodiesOfAnySizeInAnyPiecesAreExactAndTheNextReplyIsRight(t *testing.T) {
+func TestBodiesAreFramedAtAnySizeAndSplit(t *testing.T) {
 	sizes := []int{}
 	for n := range 2101 {
 		sizes = append(sizes, n)
@@ -118,7 +118,7 @@ func TestBodiesOfAnySizeInAnyPiecesAreExactAndTheNextReplyIsRight(t *testing.T) 
 	}
 }
 
-func TestABigBodyInManyPiecesIsLookedAtOnce(t *testing.T) {
+func TestLargeChunkedBodyIsScannedOnce(t *testing.T) {
 	const size = 14 << 20
 	stream := make([]byte, 0, size+100)
 	stream = fmt.Appendf(stream, "FOUND 1 %d\r\n", size)

@@ -22,7 +22,7 @@ func TestCommandsAreWrittenAsArraysOfBulks(t *testing.T) {
 		"$1\r\n5\r\n$1\r\n6\r\n$1\r\n7\r\n$20\r\n18446744073709551615\r\n$3\r\n1.5\r\n$3\r\n0.1\r\n$1\r\n1\r\n$1\r\n0\r\n$3\r\nbin\r\n$0\r\n\r\n", string(got))
 }
 
-func TestWhatHasNoFormOnTheWireIsRefusedAndNothingIsWritten(t *testing.T) {
+func TestUnencodableArgumentIsRejectedWithoutOutput(t *testing.T) {
 	cause := errors.New("cannot")
 	for name, arg := range map[string]any{
 		"nil": nil, "duration": time.Second, "time": time.Unix(1, 0), "struct": struct{}{}, "pointer": new(int),
@@ -41,7 +41,7 @@ func TestWhatHasNoFormOnTheWireIsRefusedAndNothingIsWritten(t *testing.T) {
 
 // An integer decoded from JSON is a float64. It must be written without an exponent, because the
 // server rejects 1.234567e+06 as an integer.
-func TestNumbersAreWrittenAsAServerReadsThem(t *testing.T) {
+func TestNumbersAreEncodedInServerFormat(t *testing.T) {
 	type id int64
 	for want, arg := range map[string]any{
 		"1234567": 1234567.0, "-1234567": float32(-1234567), "9007199254740993": json.Number("9007199254740993"),

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestScalarsAreReadAsWhatTheyAre(t *testing.T) {
+func TestReaderConvertsScalars(t *testing.T) {
 	r := NewReader([]byte(":5\r\n$2\r\n17\r\n(99\r\n#t\r\n,1.5\r\n$3\r\n2.5\r\n:3\r\n,inf\r\n#f\r\n:1\r\n$1\r\n0\r\n+OK\r\n=7\r\ntxt:abc\r\n$0\r\n\r\n"))
 	for _, want := range []int64{5, 17, 99, 1} {
 		n, err := r.Int()
@@ -38,7 +38,7 @@ func TestScalarsAreReadAsWhatTheyAre(t *testing.T) {
 
 // A read that finds an unexpected type must still consume the value. Otherwise every later read
 // would be off by one value.
-func TestAValueOfAnUnexpectedTypeIsConsumedAndTheNextIsRight(t *testing.T) {
+func TestValueOfUnexpectedTypeIsConsumed(t *testing.T) {
 	for name, odd := range map[string]string{
 		"array": "*2\r\n:1\r\n*1\r\n:2\r\n", "map": "%1\r\n+a\r\n+b\r\n", "set": "~1\r\n:1\r\n", "null": "_\r\n",
 		"null bulk": "$-1\r\n", "null array": "*-1\r\n", "error": "-ERR x\r\n", "bulk error": "!5\r\nERR x\r\n",
@@ -70,7 +70,7 @@ func TestAValueOfAnUnexpectedTypeIsConsumedAndTheNextIsRight(t *testing.T) {
 	}
 }
 
-func TestErrorsNameWhatWasFound(t *testing.T) {
+func TestReaderErrorsDescribeActualValue(t *testing.T) {
 	r := NewReader([]byte("_\r\n-WRONGTYPE no\r\n*0\r\n:1\r\n"))
 	_, err := r.Int()
 	require.ErrorIs(t, err, ErrNull)
@@ -85,7 +85,7 @@ func TestErrorsNameWhatWasFound(t *testing.T) {
 	require.Empty(t, Error("not a code").Code())
 }
 
-func TestAnArrayOfPairsIsAMapAndTheFrameStaysAsItWas(t *testing.T) {
+func TestArrayOfPairsReadsAsMapWithoutMutation(t *testing.T) {
 	const in = "*2\r\n|1\r\n+x\r\n+y\r\n*2\r\n+a\r\n*1\r\n*2\r\n+b\r\n:1\r\n*2\r\n+c\r\n*0\r\n:7\r\n"
 	frame := []byte(in)
 	r := NewReader(frame)
@@ -117,7 +117,7 @@ func TestAnArrayOfPairsIsAMapAndTheFrameStaysAsItWas(t *testing.T) {
 	}
 }
 
-func TestAggregatesAreEnteredInBothVersions(t *testing.T) {
+func TestReaderReadsRESP2AndRESP3Aggregates(t *testing.T) {
 	for _, in := range []string{"%2\r\n+a\r\n:1\r\n+b\r\n:2\r\n", "*4\r\n+a\r\n:1\r\n+b\r\n:2\r\n"} {
 		r := NewReader([]byte(in))
 		n, err := r.Map()
@@ -183,7 +183,7 @@ func TestDecodeGivesPlainGoValues(t *testing.T) {
 	require.False(t, ok)
 }
 
-func TestReadersOfCutFramesFailAndDoNotPanic(t *testing.T) {
+func TestTruncatedFramesFailWithoutPanic(t *testing.T) {
 	for _, f := range legal {
 		for i := range len(f.frame) {
 			_, err := Decode([]byte(f.frame[:i]))

@@ -13,7 +13,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/frames"
 )
 
-func TestEveryFrameIsFoundWholeWhereverTheStreamIsSplit(t *testing.T) {
+func TestFramesAreFoundAtEverySplit(t *testing.T) {
 	var stream strings.Builder
 	var want []string
 	var kinds []Kind
@@ -30,7 +30,7 @@ func TestEveryFrameIsFoundWholeWhereverTheStreamIsSplit(t *testing.T) {
 	}
 }
 
-func TestALargeFrameIsAnnouncedBeforeItArrives(t *testing.T) {
+func TestNextReportsBytesNeededForLargeFrame(t *testing.T) {
 	for head, want := range map[string]int{
 		"$104857600\r\n":          len("$104857600\r\n") + 104857600 + 2,
 		"*1000000\r\n":            len("*1000000\r\n") + 3000000,
@@ -44,7 +44,7 @@ func TestALargeFrameIsAnnouncedBeforeItArrives(t *testing.T) {
 	}
 }
 
-func TestWhatIsNotTheProtocolIsAnErrorAndStaysOne(t *testing.T) {
+func TestInvalidInputIsStickyProtocolError(t *testing.T) {
 	for name, in := range map[string]string{
 		"bulk longer than the limit":     "$4294967296\r\n",
 		"stray character in a length":    "$0:\r\n",
@@ -112,12 +112,12 @@ func TestWhatIsNotTheProtocolIsAnErrorAndStaysOne(t *testing.T) {
 	}
 }
 
-func TestAStreamedReplyIsRefusedByName(t *testing.T) {
+func TestStreamedReplyIsRejectedWithClearError(t *testing.T) {
 	_, _, _, err := NewScanner(Limits{}).Next([]byte("$?\r\n"))
 	require.ErrorContains(t, err, "streamed")
 }
 
-func TestLyingLengthsCostNoMemory(t *testing.T) {
+func TestHugeDeclaredLengthsUseNoMemory(t *testing.T) {
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	for _, in := range []string{"$536870912\r\n", "*134217728\r\n", "%67108864\r\n", strings.Repeat("*1\r\n", 100_000)} {
@@ -140,7 +140,7 @@ func TestLongButLegalFramesPass(t *testing.T) {
 	}
 }
 
-func TestLimitsAreTheOnesGiven(t *testing.T) {
+func TestScannerEnforcesConfiguredLimits(t *testing.T) {
 	for _, tc := range []struct {
 		lim      Limits
 		ok, over string
@@ -242,7 +242,7 @@ func BenchmarkNext(b *testing.B) {
 
 // Next reports a push as soon as its header has arrived. A caller that limits frame sizes must be
 // able to distinguish a large push from a reply before the frame is complete.
-func TestAPushIsKnownForOneBeforeItIsWhole(t *testing.T) {
+func TestPushIsRecognizedBeforeFrameIsComplete(t *testing.T) {
 	for _, frame := range []string{">2\r\n+a\r\n$5\r\nhello\r\n", "|1\r\n+k\r\n+v\r\n>1\r\n*1\r\n:1\r\n"} {
 		s := NewScanner(Limits{})
 		known := strings.IndexByte(frame, '>') + len(">1\r\n")
@@ -260,7 +260,7 @@ func TestAPushIsKnownForOneBeforeItIsWhole(t *testing.T) {
 
 // The length of a big number is limited, because converting a million digits to a big.Int takes
 // seconds.
-func TestABigNumberHasABound(t *testing.T) {
+func TestBigNumberLengthIsLimited(t *testing.T) {
 	line := func(digits int) []byte { return []byte("(-" + strings.Repeat("7", digits) + "\r\n") }
 	_, kinds, err := frames.All(t, NewScanner(Limits{}), line(maxDigits), 1<<20)
 	require.NoError(t, err)

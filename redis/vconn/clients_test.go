@@ -9,7 +9,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-func TestClientCommandsConcernOneVirtualConnection(t *testing.T) {
+func TestClientCommandsApplyToOneVirtualConnection(t *testing.T) {
 	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})
 	worker, idle, admin := dial(t, d, s.Addr()), dial(t, d, s.Addr()), dial(t, d, s.Addr())

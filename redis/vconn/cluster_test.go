@@ -66,7 +66,7 @@ func TestAClusterLooksLikeOneServer(t *testing.T) {
 	b.do([]string{"GET k1"}, "$1 1")
 }
 
-func TestSlotsThatMoveCostNobodyAnError(t *testing.T) {
+func TestSlotMigrationCausesNoClientErrors(t *testing.T) {
 	t.Parallel()
 	nodes, d := testserver.StartCluster(t, "--cluster-node-timeout", "60000"), &Dialer{FindCluster: true, ErrorReplies: true}
 	t.Cleanup(func() { _ = d.Close() })

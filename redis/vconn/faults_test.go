@@ -54,14 +54,14 @@ func libraryWouldResend(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.As(err, &timeout) || errors.As(err, new(net.Error))
 }
 
-func TestWhatMayBeRepeatedIsReplayedUnseen(t *testing.T) {
+func TestIdempotentCommandsAreReplayedTransparently(t *testing.T) {
 	bubble(t, first("a", scripted.DropAfter()), new(Dialer), func(t *testing.T, s *scripted.Server, c *client) {
 		c.do([]string{"GET a", "GET b"}, "$1 a", "$1 b")
 		require.Equal(t, 2, s.Executions("a"))
 	})
 }
 
-func TestWhatMayHaveRunAndMustNotRunTwiceEndsWithAnErrorAtWhichNoClientSendsAgain(t *testing.T) {
+func TestInDoubtWriteFailsWithNonRetryableError(t *testing.T) {
 	bubble(t, first("a", scripted.DropAfter()), new(Dialer), func(t *testing.T, s *scripted.Server, c *client) {
 		c.do([]string{"GET x"}, "$1 x")
 		c.send("INCR a", "GET b")
@@ -76,7 +76,7 @@ func TestWhatMayHaveRunAndMustNotRunTwiceEndsWithAnErrorAtWhichNoClientSendsAgai
 	})
 }
 
-func TestBehindASocketThatIsAnErrorReplyAndTheConnectionGoesOn(t *testing.T) {
+func TestErrorRepliesReportUncertainAndKeepTheConnection(t *testing.T) {
 	bubble(t, first("a", scripted.DropAfter()), &Dialer{ErrorReplies: true}, func(t *testing.T, s *scripted.Server, c *client) {
 		c.send("INCR a", "INCR b")
 		require.Contains(t, c.reply(), "-UNCERTAIN ")
@@ -86,7 +86,7 @@ func TestBehindASocketThatIsAnErrorReplyAndTheConnectionGoesOn(t *testing.T) {
 	})
 }
 
-func TestARefusalThatPassesIsNotSeenAndNothingOvertakesWhatWasRefused(t *testing.T) {
+func TestTransientRefusalIsRetriedWithoutReordering(t *testing.T) {
 	for _, refusal := range []string{"LOADING soon", "BUSY for a moment", "READONLY no primary"} {
 		bubble(t, first("a", scripted.Refuse(refusal)), new(Dialer), func(t *testing.T, s *scripted.Server, c *client) {
 			c.send("INCR a")
@@ -101,7 +101,7 @@ func TestARefusalThatPassesIsNotSeenAndNothingOvertakesWhatWasRefused(t *testing
 	})
 }
 
-func TestADeadlineIsATimeoutOnlyWhereACommandMayRunTwice(t *testing.T) {
+func TestDeadlineIsATimeoutOnlyForIdempotentCommands(t *testing.T) {
 	bubble(t, first("slow", scripted.Delay(3*time.Second)), new(Dialer), func(t *testing.T, s *scripted.Server, c *client) {
 		c.send("GET slow")
 		require.NoError(t, c.conn.SetReadDeadline(time.Now().Add(time.Second)))
@@ -121,7 +121,7 @@ func TestADeadlineIsATimeoutOnlyWhereACommandMayRunTwice(t *testing.T) {
 	})
 }
 
-func TestABlockingCommandWhoseConnectionIsLostMayHaveTakenSomething(t *testing.T) {
+func TestBlockingCommandIsMaybeExecutedAfterConnectionLoss(t *testing.T) {
 	bubble(t, first("q", scripted.DropAfter()), new(Dialer), func(t *testing.T, s *scripted.Server, c *client) {
 		c.send("BLPOP q 0")
 		_, err := c.read()
@@ -135,7 +135,7 @@ func TestABlockingCommandWhoseConnectionIsLostMayHaveTakenSomething(t *testing.T
 	})
 }
 
-func TestWhatWasNotSentSaysSo(t *testing.T) {
+func TestUnsentCommandIsReportedAsNotSent(t *testing.T) {
 	d := new(Dialer)
 	d.Options.Engine.MaxOutage = time.Second
 	bubble(t, first("", scripted.Action{}), d, func(t *testing.T, s *scripted.Server, c *client) {
@@ -156,7 +156,7 @@ func TestWhatWasNotSentSaysSo(t *testing.T) {
 	})
 }
 
-func TestCloseEndsReadAndWrite(t *testing.T) {
+func TestCloseFailsReadAndWrite(t *testing.T) {
 	bubble(t, first("a", scripted.Stall()), new(Dialer), func(t *testing.T, s *scripted.Server, c *client) {
 		c.send("GET a")
 		go func() {

@@ -17,7 +17,7 @@ func TestAProbeBorrowsASessionOnlyForItsPing(t *testing.T) {
 }
 
 // A session whose credentials were revoked must not make the server look unhealthy.
-func TestAProbePassesOverARevokedSession(t *testing.T) {
+func TestProbeSkipsARevokedSession(t *testing.T) {
 	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})
 	d.Options.Addr = s.Addr()

@@ -16,7 +16,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-func TestIdleTimeoutSparesTheClientsThatAServerSpares(t *testing.T) {
+func TestIdleTimeoutExemptsTheSameClientsAsRedis(t *testing.T) {
 	t.Parallel()
 	direct := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--timeout", "1"}})
 	s, d := server(t, testserver.RedisOptions{})

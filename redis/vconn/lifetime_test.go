@@ -17,7 +17,7 @@ var departures = map[string]func(*Conn) error{"Close": (*Conn).Close, "CloseWrit
 
 // If a worker disconnects during an outage, its BRPOP must not be sent afterwards: the popped job
 // would be lost.
-func TestAnOutageWithdrawsTheCommandsOfAClientThatLeft(t *testing.T) {
+func TestDisconnectDuringOutageWithdrawsQueuedCommands(t *testing.T) {
 	for _, commands := range [][]string{
 		{"BRPOP q 0"}, {"LPOP q"}, {"SET q 1"}, {"MULTI", "LPOP q", "EXEC"}, {"SELECT 1", "LPOP q"}, {"WATCH w", "LPOP q"},
 		slices.Repeat([]string{"LPOP q"}, 1000),
@@ -118,7 +118,7 @@ func TestLosingADedicatedConnectionClosesTheClient(t *testing.T) {
 
 // If a setup command fails, the commands after it would run in the wrong database, as the wrong
 // user, or without WATCH or MULTI.
-func TestNothingRunsAfterASetUpCommandThatAnOutageFailed(t *testing.T) {
+func TestNothingRunsAfterSetupCommandFailsInOutage(t *testing.T) {
 	for _, setUp := range []string{"SELECT 1", "AUTH ann pw", "HELLO 3", "WATCH w", "MULTI"} {
 		d := &Dialer{ErrorReplies: true}
 		d.Options.Engine.MaxOutage = time.Second

@@ -16,7 +16,7 @@ import (
 )
 
 // Copying the whole buffer for each piece would take quadratic time: minutes for 200 MB.
-func TestALargeValueInSmallPiecesTakesNoLongerThanItsBytes(t *testing.T) {
+func TestLargeValueInSmallWritesIsBufferedInLinearTime(t *testing.T) {
 	// Not parallel: under the race detector, its large buffers stall the other tests.
 	s, d := server(t, testserver.RedisOptions{})
 	c := dial(t, d, s.Addr())
@@ -45,7 +45,7 @@ func TestALargeValueInSmallPiecesTakesNoLongerThanItsBytes(t *testing.T) {
 	require.Equal(t, size, s.Int("STRLEN", "k"))
 }
 
-func TestOfLargeRepliesFewWaitForAClientThatReads(t *testing.T) {
+func TestFewLargeRepliesAreBufferedForASlowReader(t *testing.T) {
 	value := strings.Repeat("x", 100<<10)
 	bubble(t, first("", scripted.Action{}), &Dialer{MaxUnread: 1 << 20}, func(t *testing.T, s *scripted.Server, c *client) {
 		go func() { _, _ = c.conn.Write([]byte(strings.Repeat(string(request("GET "+value)), 200))) }()
@@ -60,7 +60,7 @@ func TestOfLargeRepliesFewWaitForAClientThatReads(t *testing.T) {
 	})
 }
 
-func TestAClientThatAsksAndDoesNotReadIsLetGo(t *testing.T) {
+func TestClientThatNeverReadsIsDisconnected(t *testing.T) {
 	value := strings.Repeat("x", 100<<10)
 	bubble(t, first("", scripted.Action{}), &Dialer{MaxUnread: 1 << 20}, func(t *testing.T, s *scripted.Server, c *client) {
 		var err error
@@ -76,7 +76,7 @@ func TestAClientThatAsksAndDoesNotReadIsLetGo(t *testing.T) {
 	})
 }
 
-func TestWordsOnALineMeanWhatTheyMeanToAServer(t *testing.T) {
+func TestInlineCommandsParseAsInRedis(t *testing.T) {
 	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})
 	for _, line := range []string{
@@ -101,7 +101,7 @@ func TestWordsOnALineMeanWhatTheyMeanToAServer(t *testing.T) {
 
 // A web page can make a browser send an HTTP request to a local port. The server closes a
 // connection that sends one, so it must never reach the shared connection.
-func TestCommandsInARequestOfABrowserDoNotRun(t *testing.T) {
+func TestCommandsInAnHTTPRequestDoNotRun(t *testing.T) {
 	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})
 	other := dial(t, d, s.Addr())
@@ -118,7 +118,7 @@ func TestCommandsInARequestOfABrowserDoNotRun(t *testing.T) {
 
 // Cloud tokens change hourly, so the dialer must not keep a server connection for every password
 // that was ever accepted.
-func TestSessionsThatNobodyHasAnyMoreKeepFewConnections(t *testing.T) {
+func TestUnusedSessionsKeepFewConnections(t *testing.T) {
 	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})
 	s.Text("ACL", "SETUSER", "ann", "on", "+@all", "~*")

@@ -47,7 +47,7 @@ func awaitLoginChecksExpired(t *testing.T, d *Dialer) {
 
 // Timeouts and failover are effectively disabled, so each reply proves that the command avoided the
 // frozen master.
-func TestAFrozenMasterHoldsUpOnlyItsOwnKeys(t *testing.T) {
+func TestFrozenMasterBlocksOnlyItsOwnKeys(t *testing.T) {
 	t.Parallel()
 	nodes := testserver.StartCluster(t, "--cluster-node-timeout", "600000")
 	for _, n := range nodes.Nodes {

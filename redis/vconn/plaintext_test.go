@@ -58,7 +58,7 @@ func (w *wiretap) to(addr string) string {
 	return w.written[addr]
 }
 
-func TestNoCredentialsGoToATLSPortInClear(t *testing.T) {
+func TestNoPlaintextCredentialsAreSentToATLSPort(t *testing.T) {
 	const addr = "server:1"
 	ports := map[string]func(net.Conn){
 		"hangs up":       func(c net.Conn) { _, _ = c.Read(make([]byte, 5)) },
@@ -137,7 +137,7 @@ func TestAServerThatHangsUpBeforeAUTHGetsTheLogin(t *testing.T) {
 	}
 }
 
-func TestAnAddressIsProbedOnceAndOnlyForALoginInClear(t *testing.T) {
+func TestAddressIsProbedOnceAndOnlyForPlaintextLogin(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{Password: "secret", TLS: true, Unix: true})
 	probes := func() string { // the server counts a PING before the login as rejected

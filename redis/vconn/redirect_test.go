@@ -12,7 +12,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-func TestNoStateOfAConnectionShowsARedirect(t *testing.T) {
+func TestRedirectsAreHiddenInEveryConnectionState(t *testing.T) {
 	t.Parallel()
 	nodes, d := testserver.StartCluster(t, "--cluster-node-timeout", "60000"), &Dialer{FindCluster: true, ErrorReplies: true}
 	t.Cleanup(func() { _ = d.Close() })

@@ -11,7 +11,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-func TestManyVirtualConnectionsAreOneAtTheServer(t *testing.T) {
+func TestVirtualConnectionsShareOneServerConnection(t *testing.T) {
 	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})
 	var all sync.WaitGroup
@@ -50,7 +50,7 @@ func TestRequestsMayArriveInPieces(t *testing.T) {
 	c.do([]string{"GET k"}, bulk(large)) // the protocol error does not affect other clients
 }
 
-func TestRepliesStayInOrderForWhoIsAlwaysBehind(t *testing.T) {
+func TestRepliesStayInOrderForALaggingReader(t *testing.T) {
 	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})
 	c := dial(t, d, s.Addr())
@@ -62,7 +62,7 @@ func TestRepliesStayInOrderForWhoIsAlwaysBehind(t *testing.T) {
 	}
 }
 
-func TestWhatNeedsAConnectionOfItsOwnGetsOneUntilThatIsOver(t *testing.T) {
+func TestDedicatedConnectionIsHeldOnlyWhileNeeded(t *testing.T) {
 	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})
 	a, b := dial(t, d, s.Addr()), dial(t, d, s.Addr())
@@ -89,7 +89,7 @@ func TestWhatNeedsAConnectionOfItsOwnGetsOneUntilThatIsOver(t *testing.T) {
 	a.do([]string{"EXEC"}, "-ERR EXEC without MULTI")
 }
 
-func TestASubscriptionHasAConnectionOfItsOwn(t *testing.T) {
+func TestSubscriptionUsesADedicatedConnection(t *testing.T) {
 	t.Parallel()
 	for _, hello := range []string{"HELLO 2", "HELLO 3"} {
 		s, d := server(t, testserver.RedisOptions{})
@@ -106,7 +106,7 @@ func TestASubscriptionHasAConnectionOfItsOwn(t *testing.T) {
 	}
 }
 
-func TestTheSessionIsThatOfTheClient(t *testing.T) {
+func TestEachClientHasItsOwnSessionState(t *testing.T) {
 	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{Password: "secret"})
 	d.FindCluster = true // although the server is standalone
@@ -136,7 +136,7 @@ func TestTheSessionIsThatOfTheClient(t *testing.T) {
 	require.Error(t, err)
 }
 
-func TestAPauseOfTheServerCanBeEnded(t *testing.T) {
+func TestClientUnpauseReachesAPausedServer(t *testing.T) {
 	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})
 	a, b := dial(t, d, s.Addr()), dial(t, d, s.Addr())

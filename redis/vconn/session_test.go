@@ -30,7 +30,7 @@ func TestNewClientsNeedAPasswordThatIsSetAtRunTime(t *testing.T) {
 	others.do([]string{"GET n"}, "$1 1")
 }
 
-func TestTheCheckForAPasswordKeepsTheUserOfAConnectHook(t *testing.T) {
+func TestPasswordCheckKeepsTheUserSetByOnConnect(t *testing.T) {
 	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})
 	s.Text("ACL", "SETUSER", "ann", "on", ">pw", "+@all")
@@ -42,7 +42,7 @@ func TestTheCheckForAPasswordKeepsTheUserOfAConnectHook(t *testing.T) {
 	eventually(t, "new clients are refused", func() bool { return dial(t, d, s.Addr()).ask("PING") == noAuth })
 }
 
-func TestChangesToAUserTakeEffectAsAtTheServer(t *testing.T) {
+func TestACLChangesApplyAsOnADirectConnection(t *testing.T) {
 	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{Password: "secret"})
 	d.ErrorReplies = true
@@ -61,7 +61,7 @@ func TestChangesToAUserTakeEffectAsAtTheServer(t *testing.T) {
 	c.requireClosed()
 }
 
-func TestAUserWhoMayNotSelectKeepsTheDatabaseFromBeforeTheLogin(t *testing.T) {
+func TestLoginKeepsTheDatabaseWhenACLDeniesSelect(t *testing.T) {
 	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})
 	s.Text("ACL", "SETUSER", "ann", "on", ">pw", "+get", "~*")
@@ -78,7 +78,7 @@ func TestResetDoesNotReturnToTheDialersCredentials(t *testing.T) {
 	dial(t, d, s.Addr()).do([]string{"WATCH k", "AUTH ann pw", "RESET", "INCR n"}, "+OK", "+OK", "+RESET", noAuth)
 }
 
-func TestRequestsAreSmallBeforeTheLogin(t *testing.T) {
+func TestRequestSizeIsLimitedBeforeLogin(t *testing.T) {
 	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{Password: "secret"})
 	for start, want := range map[string]string{

@@ -15,7 +15,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-func TestATransactionRunsWholeOrNotAtAllAlsoWhenItComesInPieces(t *testing.T) {
+func TestTransactionSentInPiecesIsAtomic(t *testing.T) {
 	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})
 	d.ErrorReplies = true
@@ -89,7 +89,7 @@ func TestNoTransactionRunsWithoutItsWatch(t *testing.T) {
 	require.Equal(t, "100", s.Text("GET", "n"))
 }
 
-func TestAConnectionOfItsOwnIsNotGivenBackWhileItIsWrittenTo(t *testing.T) {
+func TestDedicatedConnectionIsNotReleasedDuringAWrite(t *testing.T) {
 	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})
 	var all sync.WaitGroup
@@ -118,7 +118,7 @@ func TestAConnectionOfItsOwnIsNotGivenBackWhileItIsWrittenTo(t *testing.T) {
 	all.Wait()
 }
 
-func TestWhatMayHaveRunIsNeverSaidToBeUnavailable(t *testing.T) {
+func TestInDoubtCommandIsNeverReportedAsUnavailable(t *testing.T) {
 	bubble(t, first("a", scripted.DropAfter()), &Dialer{ErrorReplies: true}, func(t *testing.T, s *scripted.Server, c *client) {
 		c.do([]string{"WATCH w"}, "$1 w")
 		c.send("INCR a")

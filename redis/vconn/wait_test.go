@@ -94,7 +94,7 @@ func TestWaitConfirmsNothingOnAnotherServer(t *testing.T) {
 
 // The write runs on a dedicated connection to one server, but WAIT would get a connection to the
 // other server.
-func TestWaitConfirmsNothingThatALinkWroteElsewhere(t *testing.T) {
+func TestWaitDoesNotConfirmDedicatedWriteToAnotherServer(t *testing.T) {
 	t.Parallel()
 	usual, _ := testserver.StartReplicated(t)
 	other, d := server(t, testserver.RedisOptions{})
@@ -177,7 +177,7 @@ func TestWaitThatLosesItsServerIsNotResent(t *testing.T) {
 	remote.requireClosed()
 }
 
-func TestClusterWaitCoversForgottenWritesIfItAsksForMore(t *testing.T) {
+func TestClusterWaitForMoreReplicasCoversEarlierWrites(t *testing.T) {
 	t.Parallel()
 	nodes := testserver.StartCluster(t, "--cluster-node-timeout", "60000")
 	d := &Dialer{FindCluster: true}
@@ -228,7 +228,7 @@ func TestWaitWorksBehindTwoAddressesOfOneServer(t *testing.T) {
 }
 
 // Servers in containers, or behind local tunnels, often report the same address for themselves.
-func TestWaitTellsApartServersWithEqualLocalAddresses(t *testing.T) {
+func TestWaitDistinguishesServersWithEqualLocalAddresses(t *testing.T) {
 	for _, renew := range []bool{false, true} {
 		for runID, want := range map[string]string{"first": ":1", "second": "-UNCERTAIN"} {
 			synctest.Test(t, func(t *testing.T) {

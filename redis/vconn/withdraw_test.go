@@ -34,7 +34,7 @@ func requireUnsent(t *testing.T, err error) {
 	require.NotErrorIs(t, err, context.Canceled)
 }
 
-func TestADeadlineWithdrawsACommandThatNeverLeft(t *testing.T) {
+func TestDeadlineWithdrawsAnUnsentCommand(t *testing.T) {
 	pipelines := map[string][]string{
 		"one": {"RPUSH q a"}, "pipeline": {"GET q", "RPUSH q a", "RPUSH q b"}, "transaction": {"MULTI", "RPUSH q a", "EXEC"},
 		"blocking": {"BLPOP q 0"}, "large": {"RPUSH q " + strings.Repeat("x", maxShared)}, "set-up": {"HELLO 3", "SET q 1"},
@@ -105,7 +105,7 @@ func TestADeadlineKeepsACommandThatCanStillBeAnswered(t *testing.T) {
 }
 
 // A library writes a long pipeline in pieces, and resends all of it after a timeout.
-func TestADeadlineDoesNotCallAPartlyRunPipelineUnsent(t *testing.T) {
+func TestDeadlineDoesNotReportPartlyRunPipelineAsNotSent(t *testing.T) {
 	for _, before := range []string{"GET x", "INCR x"} {
 		bubble(t, first("", scripted.Action{}), new(Dialer), func(t *testing.T, s *scripted.Server, c *client) {
 			c.ask(before)
@@ -150,7 +150,7 @@ func TestTheTimeoutOfALoginNamesItsCause(t *testing.T) {
 	}
 }
 
-func TestMaxOutageDoesNotCallAPartlyRunPipelineUnsent(t *testing.T) {
+func TestMaxOutageDoesNotReportPartlyRunPipelineAsNotSent(t *testing.T) {
 	for _, before := range []string{"GET x", "INCR x"} {
 		for _, rest := range []string{"INCR b", "GET b", "BLPOP b 0"} {
 			for _, read := range []bool{false, true} {

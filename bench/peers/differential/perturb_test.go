@@ -53,9 +53,9 @@ func fixedProgram(m sendMode, cmds ...[]any) []*program {
 	return []*program{{size: len(cmds), segments: []segment{pc}}}
 }
 
-// TestOneWrongByteIsSeen checks that the comparison detects a changed reply, reordered replies and
+// TestComparisonDetectsCorruptedTraffic checks that the comparison detects a changed reply, reordered replies and
 // changed data.
-func TestOneWrongByteIsSeen(t *testing.T) {
+func TestComparisonDetectsCorruptedTraffic(t *testing.T) {
 	cmds := [][]any{{"SET", "k", "needle"}, {"INCR", "n"}, {"GET", "k"}, {"INCR", "n"}, {"INCR", "k"}, {"GET", "none"}}
 	for _, tc := range []struct {
 		name     string

@@ -28,9 +28,9 @@ var serverArgs = []string{
 	"--list-max-listpack-size", "16", "--stream-node-max-entries", "10",
 }
 
-func TestPipelinedRepliesEqualThoseOfGoRedisOneAtATimeInRESP2(t *testing.T) { compareRedis(t, 2) }
+func TestPipelinedRepliesMatchGoRedisInRESP2(t *testing.T) { compareRedis(t, 2) }
 
-func TestPipelinedRepliesEqualThoseOfGoRedisOneAtATimeInRESP3(t *testing.T) { compareRedis(t, 3) }
+func TestPipelinedRepliesMatchGoRedisInRESP3(t *testing.T) { compareRedis(t, 3) }
 
 func compareRedis(t *testing.T, version int) {
 	used := map[string]int{}

@@ -81,7 +81,7 @@ func goRedis(t *testing.T, addr string, protocol int) *goredis.Client {
 	return c
 }
 
-func TestTypedMethodsEqualThoseOfGoRedis(t *testing.T) {
+func TestTypedMethodsMatchGoRedis(t *testing.T) {
 	t.Parallel()
 	currentServers(t, func(t *testing.T, s *testserver.Redis) {
 		for _, protocol := range []int{2, 3} {

@@ -89,7 +89,7 @@ var modes = map[string]func(redis.Options) (*redis.Client, error){
 }
 
 // miniredis runs the rest of a transaction after it has refused a command.
-func TestTransactionNamesAMissingCommand(t *testing.T) {
+func TestTxErrorIdentifiesUnknownCommand(t *testing.T) {
 	p := connect(t, redis.Options{Addr: miniredis.RunT(t).Addr()}).TxPipeline()
 	before, missing, after := p.Incr("n"), p.Do("LCS", "a", "b"), p.Incr("n")
 	var failed *redis.TxError
@@ -102,7 +102,7 @@ func TestTransactionNamesAMissingCommand(t *testing.T) {
 
 func errOf[T any](_ T, err error) error { return err }
 
-func TestOlderCommandsStandIn(t *testing.T) {
+func TestClientFallsBackToOlderCommands(t *testing.T) {
 	m := miniredis.RunT(t)
 	m.Server().SetPreHook(func(p *server.Peer, name string, _ ...string) bool {
 		lacks := strings.HasPrefix(name, "PEXPIRE") || strings.HasSuffix(name, "_RO")
@@ -149,7 +149,7 @@ func TestMissingFeatureFailsAtOnce(t *testing.T) {
 	}
 }
 
-func TestOtherFeaturesWork(t *testing.T) {
+func TestClientFeaturesWorkOnMiniredis(t *testing.T) {
 	m := miniredis.RunT(t)
 	ctx, cancel := context.WithTimeout(bg, time.Minute)
 	defer cancel()

@@ -119,7 +119,7 @@ func requireOpens(t *testing.T, listing, dir string, flags ...string) {
 	ask(t, conn, "SUBMIT new ready payload")
 }
 
-func TestReleasedJobdDataOpensWhole(t *testing.T) {
+func TestReleasedJobdDataOpensWithoutLoss(t *testing.T) {
 	if *record != "" {
 		recordJobd(t)
 		return

@@ -72,7 +72,7 @@ func (c cell) String() string {
 	return line + " ok"
 }
 
-func TestLossesExtraExitsAndLateErrorsMakeACellWorse(t *testing.T) {
+func TestLossesExtraExitsAndLateErrorsAreRegressions(t *testing.T) {
 	direct := outcome{complete: true, exits: 1}
 	require.Empty(t, cell{direct: direct, proxied: outcome{complete: true, exits: 1, errors: 9}}.regressions())
 	require.NotEmpty(t, cell{proxied: outcome{complete: true}}.regressions(), "no baseline")

@@ -105,7 +105,7 @@ func (e evidence) classify(confirmed []string) (t tally) {
 	return t
 }
 
-func TestAMissingJobIsLostUnlessTheServerExplainsIt(t *testing.T) {
+func TestMissingJobsAreClassifiedFromServerRecords(t *testing.T) {
 	const id, push, pop = "job-a-1", "lpush q {job-a-1} {job-a-2};", "RPOP q;"
 	aof := func(script string) history {
 		var commands [][]string

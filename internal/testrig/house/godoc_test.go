@@ -150,7 +150,7 @@ func TestDocLinksResolve(t *testing.T) {
 }
 
 // go doc shows no fields or methods of an alias, nor the methods that a struct gets by embedding one.
-func TestAliasesHideNothing(t *testing.T) {
+func TestAliasesDoNotHideDocumentation(t *testing.T) {
 	for dir, p := range publicPackages(t) {
 		private := map[string]bool{}
 		for _, typ := range p.Types {

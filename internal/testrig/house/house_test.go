@@ -171,7 +171,7 @@ func TestProductCodeDoesNotImportTheTestRig(t *testing.T) {
 	}
 }
 
-func TestEveryPackageWithTestsLooksForLeakedGoroutines(t *testing.T) {
+func TestEveryTestedPackageChecksForGoroutineLeaks(t *testing.T) {
 	looks := map[string]bool{} // by directory
 	for _, name := range files(t, true) {
 		if strings.HasSuffix(name, "_test.go") {
@@ -186,7 +186,7 @@ func TestEveryPackageWithTestsLooksForLeakedGoroutines(t *testing.T) {
 	}
 }
 
-func TestTheRootModuleRequiresOnlyTheFive(t *testing.T) {
+func TestRootModuleRequiresOnlyAllowedDependencies(t *testing.T) {
 	b, err := os.ReadFile(filepath.Join(root, "go.mod"))
 	require.NoError(t, err)
 	for line := range strings.Lines(string(b)) {

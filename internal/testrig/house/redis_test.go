@@ -57,7 +57,7 @@ func TestRedisLowerLayersCannotReachInterceptors(t *testing.T) {
 }
 
 // Outside dispatch.go, only the listed functions may check whether the client is in cluster mode.
-func TestRedisAsksForAClusterInFewPlaces(t *testing.T) {
+func TestRedisChecksClusterModeOnlyInListedFunctions(t *testing.T) {
 	want := []string{
 		"client.go Engine", "client.go MasterAt", // their results depend on the mode by definition
 		"node_read.go forReplicas", "node_replicas.go connect", // cluster replicas have additional rules

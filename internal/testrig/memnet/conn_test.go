@@ -89,7 +89,7 @@ func mustFailRead(t *testing.T, c net.Conn, want error) {
 	require.Zero(t, n)
 }
 
-func TestAWriteBlocksAtTheBufferLimitUntilTheReaderTakesBytes(t *testing.T) {
+func TestWriteBlocksWhileBufferIsFull(t *testing.T) {
 	bubble(t, memnet.Options{ToServer: 4}, func(t *testing.T, c, s *memnet.Conn) {
 		w := async(func() (int, error) { return c.Write([]byte("abcdef")) })
 		pending(t, w)
@@ -101,7 +101,7 @@ func TestAWriteBlocksAtTheBufferLimitUntilTheReaderTakesBytes(t *testing.T) {
 	})
 }
 
-func TestWithoutABufferAByteIsAcceptedOnlyByAWaitingReader(t *testing.T) {
+func TestUnbufferedWriteWaitsForReader(t *testing.T) {
 	bubble(t, memnet.Options{ToServer: -1}, func(t *testing.T, c, s *memnet.Conn) {
 		w := async(func() (int, error) { return c.Write([]byte("abc")) })
 		pending(t, w)
@@ -114,7 +114,7 @@ func TestWithoutABufferAByteIsAcceptedOnlyByAWaitingReader(t *testing.T) {
 	})
 }
 
-func TestAWriteDeadlineReportsExactlyWhatWasAccepted(t *testing.T) {
+func TestTimedOutWriteReturnsExactCount(t *testing.T) {
 	bubble(t, memnet.Options{ToServer: 5}, func(t *testing.T, c, s *memnet.Conn) {
 		require.NoError(t, c.SetWriteDeadline(time.Now().Add(time.Minute)))
 		n, err := c.Write([]byte("0123456789"))
@@ -179,7 +179,7 @@ func TestRandomTrafficArrivesUnchangedThroughAnyBuffer(t *testing.T) {
 	}
 }
 
-func TestCloseRacingReadsWritesAndFaultsReturnsEveryCall(t *testing.T) {
+func TestConcurrentCloseUnblocksEveryCall(t *testing.T) {
 	for round := range 200 {
 		c, s := memnet.Pipe(memnet.Options{ToServer: 3, ToClient: -1})
 		var wg sync.WaitGroup

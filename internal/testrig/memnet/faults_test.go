@@ -14,7 +14,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/memnet"
 )
 
-func TestACutAtAByteCountsExactlyWhatWasAccepted(t *testing.T) {
+func TestCutAtOffsetReturnsExactWriteCount(t *testing.T) {
 	for _, tc := range []struct {
 		name      string
 		how       memnet.Cut
@@ -45,7 +45,7 @@ func TestACutAtAByteCountsExactlyWhatWasAccepted(t *testing.T) {
 	}
 }
 
-func TestACutBehindTheLastByteLetsThatWriteSucceed(t *testing.T) {
+func TestWriteEndingAtCutOffsetSucceeds(t *testing.T) {
 	bubble(t, memnet.Options{}, func(t *testing.T, c, s *memnet.Conn) {
 		c.Out().CutAt(3, memnet.Cut{})
 		mustWrite(t, c, "abc")
@@ -56,7 +56,7 @@ func TestACutBehindTheLastByteLetsThatWriteSucceed(t *testing.T) {
 	})
 }
 
-func TestACutOfOneDirectionDeliversOrDropsTheOtherToo(t *testing.T) {
+func TestCutAppliesToBothDirections(t *testing.T) {
 	for _, drop := range []bool{false, true} {
 		bubble(t, memnet.Options{}, func(t *testing.T, c, s *memnet.Conn) {
 			mustWrite(t, s, "reply")
@@ -70,7 +70,7 @@ func TestACutOfOneDirectionDeliversOrDropsTheOtherToo(t *testing.T) {
 	}
 }
 
-func TestAStallHoldsBytesFromItsOffsetAndThawLetsThemThrough(t *testing.T) {
+func TestStallBlocksDeliveryFromOffsetUntilThaw(t *testing.T) {
 	bubble(t, memnet.Options{ToServer: 6}, func(t *testing.T, c, s *memnet.Conn) {
 		c.Out().StallAt(2)
 		w := async(func() (int, error) { return c.Write([]byte("abcdefghi")) })
@@ -103,7 +103,7 @@ func TestAFrozenConnectionHidesACloseUntilThawed(t *testing.T) {
 	})
 }
 
-func TestACutBreaksThroughAStallAndLosesWhatItHeld(t *testing.T) {
+func TestCutDuringStallDropsStalledBytes(t *testing.T) {
 	bubble(t, memnet.Options{}, func(t *testing.T, c, s *memnet.Conn) {
 		c.In().StallAt(3)
 		mustWrite(t, s, "abcdef")
@@ -142,7 +142,7 @@ func TestShortWritesAcceptAtMostNAndFail(t *testing.T) {
 	})
 }
 
-func TestAResetLosesEverythingAndBreaksThroughAFreeze(t *testing.T) {
+func TestResetDropsDataAndUnblocksFrozenReader(t *testing.T) {
 	bubble(t, memnet.Options{}, func(t *testing.T, c, s *memnet.Conn) {
 		mustWrite(t, s, "lost")
 		c.Freeze()
@@ -176,7 +176,7 @@ func TestDelayedChunksArriveAfterTheirDelayAndInOrder(t *testing.T) {
 	})
 }
 
-func TestADelayedCloseIsNoticedByTheWriterOnlyWhenItArrives(t *testing.T) {
+func TestWritesSucceedUntilDelayedCloseArrives(t *testing.T) {
 	bubble(t, memnet.Options{}, func(t *testing.T, c, s *memnet.Conn) {
 		s.Out().Delay(time.Second)
 		require.NoError(t, s.Close())
@@ -209,7 +209,7 @@ func TestADripDeliversOneBytePerInterval(t *testing.T) {
 	})
 }
 
-func TestACutUnderDelayStillDeliversWhatIsOnItsWayUnlessDropped(t *testing.T) {
+func TestCutDeliversDelayedBytesUnlessDropIsSet(t *testing.T) {
 	for _, drop := range []bool{false, true} {
 		bubble(t, memnet.Options{}, func(t *testing.T, c, s *memnet.Conn) {
 			start := time.Now()

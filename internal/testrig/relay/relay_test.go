@@ -92,7 +92,7 @@ func silent(t *testing.T, c net.Conn) {
 	require.NoError(t, c.SetReadDeadline(time.Now().Add(waitTimeout)))
 }
 
-func TestBytesAndEndsPassBothWays(t *testing.T) {
+func TestRelayForwardsDataAndEOF(t *testing.T) {
 	c, s, l := newRig(t, Options{}).connect(t, nil)
 	send(t, c, "request")
 	receive(t, s, "request")
@@ -103,7 +103,7 @@ func TestBytesAndEndsPassBothWays(t *testing.T) {
 	<-l.Done()
 }
 
-func TestAFrozenDirectionKeepsBytesAndTheEndUntilItIsThawed(t *testing.T) {
+func TestFreezeDelaysDataAndEOFUntilThaw(t *testing.T) {
 	c, s, l := newRig(t, Options{}).connect(t, nil)
 	l.Freeze(Requests)
 	send(t, c, "held")
@@ -118,7 +118,7 @@ func TestAFrozenDirectionKeepsBytesAndTheEndUntilItIsThawed(t *testing.T) {
 	<-l.Done()
 }
 
-func TestACutIsAFINToBothSidesAndAResetIsOneToo(t *testing.T) {
+func TestCutSendsFINAndResetSendsRST(t *testing.T) {
 	r := newRig(t, Options{})
 	c, s, l := r.connect(t, nil)
 	l.Freeze(BothWays)
@@ -136,7 +136,7 @@ func TestACutIsAFINToBothSidesAndAResetIsOneToo(t *testing.T) {
 	<-l.Done()
 }
 
-func TestAHalfCloseEndsOneDirectionOnly(t *testing.T) {
+func TestHalfCloseClosesOnlyOneDirection(t *testing.T) {
 	c, s, l := newRig(t, Options{}).connect(t, nil)
 	l.HalfClose(Requests)
 	receiveThenEOF(t, s, "")
@@ -144,14 +144,14 @@ func TestAHalfCloseEndsOneDirectionOnly(t *testing.T) {
 	receive(t, c, "reply")
 }
 
-func TestACutAfterNBytesHandsOnExactlyThose(t *testing.T) {
+func TestCutAtForwardsExactlyNBytes(t *testing.T) {
 	c, s, _ := newRig(t, Options{}).connect(t, func(l *Link) { l.Lanes(Requests)[0].CutAt(3, memnet.Cut{}) })
 	send(t, c, "12345")
 	receiveThenEOF(t, s, "123")
 	receiveThenEOF(t, c, "")
 }
 
-func TestConnectionsAreRefusedAndGoElsewhereAsToldAndOthersLiveOn(t *testing.T) {
+func TestRefuseAndSetBackendAffectOnlyNewConnections(t *testing.T) {
 	r := newRig(t, Options{})
 	c, s, _ := r.connect(t, nil)
 	r.Refuse()
@@ -175,7 +175,7 @@ func TestConnectionsAreRefusedAndGoElsewhereAsToldAndOthersLiveOn(t *testing.T) 
 	receive(t, s, "still there")
 }
 
-func TestFilterRewritesOneDirectionAndSeesItsEnd(t *testing.T) {
+func TestFilterRewritesOneDirectionAndSeesEOF(t *testing.T) {
 	for _, direct := range []bool{false, true} {
 		c, s, _ := newRig(t, Options{Direct: direct}).connect(t, func(l *Link) {
 			l.SetFilter(Requests, func(_ context.Context, data []byte) []byte {

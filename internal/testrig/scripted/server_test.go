@@ -108,7 +108,7 @@ func TestARequestIsExecutedCountedLoggedAndAnswered(t *testing.T) {
 	})
 }
 
-func TestARequestThatArrivesByteByByteIsOneRequest(t *testing.T) {
+func TestRequestArrivingByteByByteIsReassembled(t *testing.T) {
 	inBubble(t, scripted.Options{}, func(t *testing.T, r rig) {
 		c := r.dial(t)
 		c.Out().Drip(time.Millisecond)
@@ -117,7 +117,7 @@ func TestARequestThatArrivesByteByByteIsOneRequest(t *testing.T) {
 	})
 }
 
-func TestACutRequestIsNotExecuted(t *testing.T) {
+func TestTruncatedRequestIsNotExecuted(t *testing.T) {
 	inBubble(t, scripted.Options{}, func(t *testing.T, r rig) {
 		c := r.dial(t)
 		raw := scripted.AppendRequest(nil, "ECHO", "whole")
@@ -133,7 +133,7 @@ func TestACutRequestIsNotExecuted(t *testing.T) {
 	})
 }
 
-func TestEachActionDoesWhatItSays(t *testing.T) {
+func TestEachActionProducesExpectedRepliesAndExecutions(t *testing.T) {
 	for _, tc := range []struct {
 		name     string
 		action   scripted.Action
@@ -180,7 +180,7 @@ func TestEachActionDoesWhatItSays(t *testing.T) {
 	}
 }
 
-func TestClientKillEndsAZombieBeforeItExecutesMore(t *testing.T) {
+func TestClientKillDiscardsQueuedRequests(t *testing.T) {
 	script := func(c *scripted.ServerConn, q scripted.Request) scripted.Action {
 		if q.Token() == "slow" {
 			return scripted.Delay(time.Second)
@@ -211,7 +211,7 @@ func TestClientKillEndsAZombieBeforeItExecutesMore(t *testing.T) {
 	})
 }
 
-func TestAClientThatLeavesHasWhatItSentExecuted(t *testing.T) {
+func TestQueuedRequestsExecuteAfterClientCloses(t *testing.T) {
 	inBubble(t, scripted.Options{}, func(t *testing.T, r rig) {
 		c := r.dial(t)
 		r.FreezeExec(true)
@@ -239,7 +239,7 @@ func TestWithoutReadAheadAServerDoesNotReadWhileItWrites(t *testing.T) {
 	})
 }
 
-func TestGarbageDrawsAProtocolErrorAndTheEnd(t *testing.T) {
+func TestMalformedRequestGetsProtocolErrorAndClose(t *testing.T) {
 	for _, garbage := range []string{"hello\r\n", "*1\r\n+x\r\n", "*x\r\n", "*1\r\n$3\r\nabcde", "*1\r\n$-2\r\n", "*" + strings.Repeat("1", 40)} {
 		inBubble(t, scripted.Options{}, func(t *testing.T, r rig) {
 			c := r.dial(t)
@@ -253,7 +253,7 @@ func TestGarbageDrawsAProtocolErrorAndTheEnd(t *testing.T) {
 	}
 }
 
-func TestCloseEndsEveryGoroutineWhateverTheyWaitFor(t *testing.T) {
+func TestCloseStopsAllBlockedGoroutines(t *testing.T) {
 	script := func(c *scripted.ServerConn, q scripted.Request) scripted.Action {
 		switch q.Token() {
 		case "sleep":

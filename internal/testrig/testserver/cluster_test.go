@@ -11,7 +11,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-func TestAClusterReplacesMastersThatDieHaltOrStepDown(t *testing.T) {
+func TestClusterReplacesKilledPausedAndDemotedMasters(t *testing.T) {
 	t.Parallel() // the test spends most of its time waiting
 	c := testserver.StartCluster(t)
 	require.Len(t, c.Addrs(), 6)

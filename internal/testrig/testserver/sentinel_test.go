@@ -8,7 +8,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-func TestSentinelsReplaceAPrimaryThatDiesHaltsOrStepsDown(t *testing.T) {
+func TestSentinelsReplaceKilledPausedAndDemotedPrimaries(t *testing.T) {
 	t.Parallel() // the test spends most of its time waiting
 	s := testserver.StartSentinel(t)
 	require.Len(t, s.Addrs(), 3)

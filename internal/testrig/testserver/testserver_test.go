@@ -19,12 +19,12 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func TestAClusterNodeFindsRoomForItsSecondPort(t *testing.T) {
+func TestClusterNodeCanBindItsBusPort(t *testing.T) {
 	r := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--cluster-enabled", "yes"}})
 	require.Contains(t, r.Text("CLUSTER", "INFO"), "cluster_state:fail")
 }
 
-func TestAStrangerOnThePortIsNotTakenForTheServer(t *testing.T) {
+func TestRestartFailsIfAnotherServerOwnsThePort(t *testing.T) {
 	stranger := testserver.StartRedis(t, testserver.RedisOptions{})
 	f := &fakeTB{TB: t}
 	f.play(func() {
@@ -69,7 +69,7 @@ func (f *fakeTB) play(fn func()) {
 	<-done
 }
 
-func TestAMissingBinarySkipsAndFailsWhereServersAreRequired(t *testing.T) {
+func TestMissingBinarySkipsUnlessServersAreRequired(t *testing.T) {
 	if testing.Short() {
 		t.Skip("-short: no server is started")
 	}
@@ -89,7 +89,7 @@ func TestAMissingBinarySkipsAndFailsWhereServersAreRequired(t *testing.T) {
 	require.Empty(t, f.skipped)
 }
 
-func TestAServerThatCannotStartFailsTheTestWithItsOutput(t *testing.T) {
+func TestStartupFailureReportsServerOutput(t *testing.T) {
 	if testing.Short() {
 		t.Skip("-short: no server is started")
 	}
@@ -125,7 +125,7 @@ func TestABuildWithoutTLSIsSkipped(t *testing.T) {
 	require.Contains(t, f.skipped, "Bad directive")
 }
 
-func TestAPortThatWasTakenMeanwhileIsGivenUpForAnother(t *testing.T) {
+func TestStartRetriesWhenPortIsInUse(t *testing.T) {
 	marks := t.TempDir()
 	binary := script(t, `
 if [ ! -e "$1/second" ]; then touch "$1/second"; echo "Address already in use"; exit 1; fi

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestANodesDirectoryMayHaveTheNameOfALaterSubcommand(t *testing.T) {
+func TestDataDirectoryMayShareASubcommandName(t *testing.T) {
 	t.Chdir(t.TempDir())
 	require.NoError(t, os.Mkdir("member", 0o700))
 	require.NoError(t, os.WriteFile("member/node", nil, 0o600))
@@ -20,7 +20,7 @@ func TestANodesDirectoryMayHaveTheNameOfALaterSubcommand(t *testing.T) {
 	}
 }
 
-func TestAMistakenBackupOrRecoveryChangesNothing(t *testing.T) {
+func TestInvalidBackupOrRecoverChangesNothing(t *testing.T) {
 	t.Chdir(t.TempDir())
 	require.NoError(t, os.WriteFile("old", []byte("yesterday"), 0o600))
 	for line, want := range map[string]string{

@@ -128,7 +128,7 @@ func TestATokenAndTLSPermitAnyListenAddress(t *testing.T) {
 
 // Regression test: the process exited as soon as its listener closed, which cut off the requests in
 // progress.
-func TestTheAPIFinishesRequestsOnShutdownButNotStalledOnes(t *testing.T) {
+func TestAPIShutdownFinishesActiveRequestsAndDropsStalledOnes(t *testing.T) {
 	if runtime.GOOS == "windows" {
 		t.Skip("needs SIGTERM")
 	}

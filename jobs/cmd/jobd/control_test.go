@@ -56,7 +56,7 @@ func TestJobsAndQueuesAreControlledFromTheCommandLine(t *testing.T) {
 	require.Equal(t, 48*time.Hour, s.Retention.Done)
 }
 
-func TestAControlCommandsNameAloneIsStillADataDirectory(t *testing.T) {
+func TestBareControlCommandNameIsADataDirectory(t *testing.T) {
 	for _, name := range []string{"job", "queue", "retention"} {
 		for _, c := range controlCommands([]string{name}, std{}) {
 			require.NotEqual(t, name, c.Name())
@@ -65,7 +65,7 @@ func TestAControlCommandsNameAloneIsStillADataDirectory(t *testing.T) {
 	}
 }
 
-func TestTheSchedulerAndTheAPIAreListed(t *testing.T) {
+func TestSchedulerAndAPIAppearAsMembers(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 1, time.Second)
 	c := cluster.connect()

@@ -12,7 +12,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs"
 )
 
-func TestACrontabMakesTheSameJobsWhoeverReadsIt(t *testing.T) {
+func TestCrontabJobsAreDeterministic(t *testing.T) {
 	const text = `
 # every two hours, by a clock that is put forward at 2:00
 CRON_TZ=Europe/Berlin
@@ -35,7 +35,7 @@ CRON_TZ=Europe/Berlin
 	require.Equal(t, jobs, append(first, second...), "where one time ends the next one begins")
 }
 
-func TestASchedulerEndsWhenItIsToldToAlsoWithoutAPrimary(t *testing.T) {
+func TestSchedulerStopsOnCancelWithoutAPrimary(t *testing.T) {
 	all, err := readCrontab(strings.NewReader("* * * * * q"))
 	require.NoError(t, err)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -43,7 +43,7 @@ func TestASchedulerEndsWhenItIsToldToAlsoWithoutAPrimary(t *testing.T) {
 	require.NoError(t, schedule(ctx, jobs.Options{Addrs: []string{"127.0.0.1:1"}}, all, std{io.Discard, io.Discard}))
 }
 
-func TestEachFaultOfACrontabIsToldWithItsLine(t *testing.T) {
+func TestCrontabErrorsIncludeLineNumbers(t *testing.T) {
 	_, err := readCrontab(strings.NewReader("61 * * * * q\n* * * * *\n@every 5s q\n0 0 30 2 * q\nCRON_TZ=Nowhere\n"))
 	for _, want := range []string{"line 1: end of range (61)", "line 2: queue has 0 bytes", "line 3: unrecognized descriptor: @every", "line 4: there is no such day", "line 5: unknown time zone", "no entry"} {
 		require.ErrorContains(t, err, want)

@@ -77,7 +77,7 @@ func TestCrontabFormattingDoesNotChangeTheJobs(t *testing.T) {
 	}
 }
 
-func TestACrontabWarnsOfADayStepCombinedWithTheOtherDayField(t *testing.T) {
+func TestCrontabWarnsOfDayStepWithOtherDayField(t *testing.T) {
 	for days, warnings := range map[string]int{"*/2 * 1": 1, "1-7 * */7": 1, "*/2 * *": 0, "* * */2": 0, "*/1 * 1": 0, "1-31/2 * 1": 0} {
 		entries, err := readCrontab(strings.NewReader("0 3 " + days + " q"))
 		require.NoError(t, err)

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestDoubtfulCronLinesParseWithAWarning(t *testing.T) {
+func TestSuspiciousCronLinesParseWithAWarning(t *testing.T) {
 	for line, want := range map[string]string{
 		`* * * * * * reports {"a":1}`:   `the queue is "\*".*no seconds`,
 		`0 0 12 * * ? reports`:          "time field",

@@ -19,7 +19,7 @@ import (
 
 // A damaged data file stops the node with advice for the operator, even if no client reads the file
 // and only space reclamation finds the damage.
-func TestDamageMetWhileReclaimingStopsTheNode(t *testing.T) {
+func TestDamageFoundDuringReclamationStopsTheNode(t *testing.T) {
 	if testing.Short() {
 		t.Skip("writes 30 MB for each case")
 	}

@@ -127,7 +127,7 @@ func submitDuringFaults(c *nodes, count int) (o outcome) {
 	return o
 }
 
-func TestNoAcknowledgedJobIsLostOrDoubledWhateverHappensToPrimaries(t *testing.T) {
+func TestFaultsToPrimariesLoseAndDuplicateNoAcknowledgedJob(t *testing.T) {
 	o := submitDuringFaults(startNodes(t, 3, *failover), *count)
 	for name, s := range o.ackGaps {
 		t.Logf("longest time without an acknowledgement, %s: median %v, at most %v", name, s[len(s)/2], s[len(s)-1])
@@ -143,7 +143,7 @@ func TestNoAcknowledgedJobIsLostOrDoubledWhateverHappensToPrimaries(t *testing.T
 
 // This is the negative control of the failover test: the same run must find duplicates when jobd is
 // built without its check for existing IDs.
-func TestWithoutTheCheckOfIdsTheSameRunFindsDuplicates(t *testing.T) {
+func TestSameRunFindsDuplicatesWithoutTheIDCheck(t *testing.T) {
 	const file = "queue/limits.go"
 	source, err := os.ReadFile("../../" + file)
 	require.NoError(t, err)

@@ -156,7 +156,7 @@ func perform(t *testing.T, c *jobs.Client, q request) (a answer, err error) {
 	return a, err
 }
 
-func TestTheModelSeesALostAndADoubledJob(t *testing.T) {
+func TestJobModelRejectsLostAndDuplicatedJobs(t *testing.T) {
 	op := func(at int64, q request, a answer) porcupine.Operation {
 		return porcupine.Operation{Input: q, Output: a, Call: 2 * at, Return: 2*at + 1}
 	}

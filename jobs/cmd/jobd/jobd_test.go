@@ -11,7 +11,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-func TestWrongOptionsAreToldTogetherAndNothingStarts(t *testing.T) {
+func TestInvalidFlagsAreReportedTogetherBeforeStartup(t *testing.T) {
 	for line, want := range map[string][]string{
 		"":                     {"accepts 1 arg(s)"},
 		"--id 4 --peers a,b,c": {"--id is 4: want 1 to 3"},
@@ -38,7 +38,7 @@ func TestWrongOptionsAreToldTogetherAndNothingStarts(t *testing.T) {
 	}
 }
 
-func TestThreeNodesToTryAFailoverEndWithTheirParent(t *testing.T) {
+func TestNodesFlagChildrenExitWithTheirParent(t *testing.T) {
 	t.Parallel()
 	if runtime.GOOS == "windows" {
 		t.Skip("a process cannot be told to end there")

@@ -15,7 +15,7 @@ func parseLimits(args ...string) (*limitFlags, error) {
 	return &f.limits, c.ParseFlags(args)
 }
 
-func TestLimitFlagsTakeUnitsAndRejectNonsense(t *testing.T) {
+func TestLimitFlagsAcceptUnitsAndRejectInvalidValues(t *testing.T) {
 	for text, want := range map[string]int64{
 		"7": 7, "010B": 10, "2kb": 2000, "64M": 64 << 20, "1.5GiB": 3 << 29, "2Gi": 2 << 30, "4.1 TB": 41e11, "none": -1,
 	} {

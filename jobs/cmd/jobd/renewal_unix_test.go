@@ -78,7 +78,7 @@ func TestRenewedCertificateAndCA(t *testing.T) {
 	require.NoError(t, err)
 }
 
-func TestHangupAndClosedLogEndNoServer(t *testing.T) {
+func TestServersSurviveHangupAndClosedLog(t *testing.T) {
 	t.Parallel()
 	addrs := testserver.FreeAddrs(t, 2)
 	r, w, err := os.Pipe()
@@ -103,7 +103,7 @@ func TestHangupAndClosedLogEndNoServer(t *testing.T) {
 
 // The packaged systemd unit restarts a failed node unless a restart cannot help. Without the flag
 // that the unit passes to jobd, every failure exits with code 1.
-func TestUnitRestartsOnlyWhatMayRecover(t *testing.T) {
+func TestSystemdUnitRestartsOnlyRecoverableFailures(t *testing.T) {
 	t.Parallel()
 	unit, err := os.ReadFile("../../../packaging/jobd.service")
 	require.NoError(t, err)

@@ -37,7 +37,7 @@ func await(t testing.TB, what string, is func() bool) {
 	require.Eventually(t, is, time.Minute, 10*time.Millisecond, what)
 }
 
-func TestClientsSeeNothingOfAKilledPrimaryAndAJobOutlivesItsWorker(t *testing.T) {
+func TestJobsSurviveKilledPrimaryAndKilledWorker(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 3, time.Second)
 	c := cluster.connect()
@@ -91,7 +91,7 @@ func TestClientsSeeNothingOfAKilledPrimaryAndAJobOutlivesItsWorker(t *testing.T)
 	require.ErrorIs(t, c.Done(ctx, before, nil), wire.Stale, "the first worker comes too late")
 }
 
-func TestAnEntryThatIsDueWhileSchedulerAndPrimaryAreKilledMakesOneJob(t *testing.T) {
+func TestAnEntryRunsOnceDespiteKilledSchedulerAndPrimary(t *testing.T) {
 	cluster := startNodes(t, 3, time.Second)
 	c := cluster.connect()
 	const entry = "* * * * * q payload\n"

@@ -59,7 +59,7 @@ func TestARefusedRunOutlastsTheDeduplicationWindow(t *testing.T) {
 	}
 }
 
-func TestAFullClusterDoesNotMakeASchedulerRepeatAnothersRun(t *testing.T) {
+func TestFullClusterDoesNotCauseDuplicateScheduledRuns(t *testing.T) {
 	t.Parallel()
 	n := testnode.Start(t, server.Options{Limits: node.Limits{MaxJobs: 1}})
 	c := testnode.Connect(t, jobs.Options{Addrs: []string{n.Addr()}})

@@ -17,7 +17,7 @@ import (
 
 // Regression test: after the clock stepped backward, the scheduler processed the same minutes
 // again.
-func TestEachTimeIsCoveredOnceWhateverTheClockDoes(t *testing.T) {
+func TestSchedulerCoversEachMinuteOnceDespiteClockJumps(t *testing.T) {
 	for name, tc := range map[string]struct {
 		clock   []time.Duration // successive clock readings, in minutes
 		want    string
@@ -65,7 +65,7 @@ func TestASchedulerCatchesUpOneDayAndReportsTheRest(t *testing.T) {
 // Regression test: a scheduler that resumed after a long pause sent old runs as first attempts. If
 // another scheduler had submitted such a run and the server had since forgotten its ID, the job was
 // created twice.
-func TestAPausedSchedulerSkipsRunsThatTheServerMayHaveForgotten(t *testing.T) {
+func TestPausedSchedulerSkipsRunsOutsideDeduplicationWindow(t *testing.T) {
 	paused := time.Date(2020, 1, 1, 0, 30, 0, 0, time.UTC)
 	c, err := jobs.New(jobs.Options{Addrs: []string{forgetfulServer(t, paused.Add(89*time.Minute))}})
 	require.NoError(t, err)

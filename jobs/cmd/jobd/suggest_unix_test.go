@@ -21,7 +21,7 @@ func TestGuessCommand(t *testing.T) {
 
 // A word that is not a subcommand is taken as a data directory. The node starts, and warns if it
 // creates a new cluster.
-func TestAWordFoundsAClusterLoudly(t *testing.T) {
+func TestUnknownWordStartsANodeWithNewClusterWarning(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	for _, founds := range []bool{true, false} {

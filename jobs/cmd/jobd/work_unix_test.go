@@ -31,7 +31,7 @@ func runToEnd(t *testing.T, c *jobs.Client, job wire.Job) (j *wire.Record) {
 
 // Regression test: a background process that kept the command's pipes open turned exit status 0
 // into a failed run.
-func TestAJobIsDoneWhenItsCommandExitsDespiteABackgroundProcess(t *testing.T) {
+func TestBackgroundProcessDoesNotFailAFinishedJob(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 1, 100*time.Millisecond)
 	cluster.role("work", "--", "sh", "-c", "exec 3<&0; sleep 100 & echo $!")
@@ -42,7 +42,7 @@ func TestAJobIsDoneWhenItsCommandExitsDespiteABackgroundProcess(t *testing.T) {
 	require.Equal(t, wire.Done, j.State)
 }
 
-func TestTheHistoryKeepsHowACommandEnded(t *testing.T) {
+func TestJobHistoryRecordsExitStatusOrSignal(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 1, 100*time.Millisecond)
 	cluster.role("work", "--", "sh")
@@ -125,7 +125,7 @@ func TestStoppingAJobEndsItsChildProcesses(t *testing.T) {
 	}
 }
 
-func TestAWorkerServesSeveralQueuesHonorsExitCodesAndHidesItsArguments(t *testing.T) {
+func TestWorkerQueuesExitCodesAndHiddenArguments(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 1, time.Second)
 	c := cluster.connect()
@@ -184,7 +184,7 @@ func TestAWorkerLeavesOverriddenAndDefaultQueuesAlone(t *testing.T) {
 	untouchedAfter("z")
 }
 
-func TestACommandChoosesItsDelayAndIsHandedBackAtTheStopTimeout(t *testing.T) {
+func TestWorkerHonorsCommandDelayAndStopTimeout(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 1, time.Second)
 	c := cluster.connect()

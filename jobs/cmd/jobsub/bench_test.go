@@ -54,7 +54,7 @@ func TestBenchMeasuresEveryKindOfTarget(t *testing.T) {
 
 func second(_ int, out, _ string) string { return out }
 
-func TestABenchForSomeTimeEndsThen(t *testing.T) {
+func TestBenchRunsForTheGivenDuration(t *testing.T) {
 	t.Parallel()
 	begin := time.Now()
 	code, out, errs := jobsub("", "bench", "embedded:", "--for", testserver.ShortTimeout.String(), "--rate", "1000", "--quiet", "--json")
@@ -65,7 +65,7 @@ func TestABenchForSomeTimeEndsThen(t *testing.T) {
 	require.GreaterOrEqual(t, time.Since(begin), testserver.ShortTimeout)
 }
 
-func TestBenchTellsAllFaultsAtOnce(t *testing.T) {
+func TestBenchReportsAllInvalidFlagsTogether(t *testing.T) {
 	code, out, errs := jobsub("", "bench", "ftp://x", "--jobs", "0", "--size", "3", "--window", "-1")
 	require.Equal(t, exitFailed, code)
 	require.Contains(t, out, "bench: jobs=0 open=0 ")
@@ -86,7 +86,7 @@ func TestBenchTellsAllFaultsAtOnce(t *testing.T) {
 	require.Contains(t, errs, "requires at least 1 arg")
 }
 
-func TestGeneratedJobsHaveTheirSize(t *testing.T) {
+func TestGeneratedJobsHaveTheRequestedSize(t *testing.T) {
 	for _, own := range []bool{false, true} {
 		g := newGenerator(3000, 100, own)
 		lines, ids := 0, map[string]bool{}
@@ -109,7 +109,7 @@ func TestGeneratedJobsHaveTheirSize(t *testing.T) {
 	}
 }
 
-func TestQuantilesAreWithinTheWidthOfAClass(t *testing.T) {
+func TestQuantilesAreAccurateToOneBucket(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 2))
 	var h histogram
 	require.Zero(t, h.quantile(0.5))
@@ -130,7 +130,7 @@ func TestQuantilesAreWithinTheWidthOfAClass(t *testing.T) {
 	require.EqualValues(t, time.Duration(1<<63-1), h.quantile(1))
 }
 
-func TestADryRunConnectsToNothingAndSaysWhatWouldBeSent(t *testing.T) {
+func TestDryRunReportsPlanWithoutConnecting(t *testing.T) {
 	nowhere := []string{"--to", "redis://u:secret@127.0.0.1:1?stream=a", "--to", "beanstalk://127.0.0.1:1/t"}
 	in := file(t, "{\"id\":\"1\",\"payload\":10}\n\n{oops\n{\"payload\":200}\n{\"id\":\"3\",\"payload\":3}\n")
 	statefile := filepath.Join(t.TempDir(), "state")
@@ -155,7 +155,7 @@ func TestADryRunConnectsToNothingAndSaysWhatWouldBeSent(t *testing.T) {
 	require.Contains(t, errs, "corrupt line 3")
 }
 
-func TestADryRunKnowsWhatAResumeWouldSkip(t *testing.T) {
+func TestDryRunCountsLinesThatResumeWouldSkip(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	statefile := filepath.Join(t.TempDir(), "state")
@@ -168,7 +168,7 @@ func TestADryRunKnowsWhatAResumeWouldSkip(t *testing.T) {
 	require.Equal(t, 2, s.Int("LLEN", "in"))
 }
 
-func TestSeveralTargetsHaveAnAccountEachAndOneTogether(t *testing.T) {
+func TestSeveralTargetsReportSeparateAndTotalAccounts(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	b := testserver.StartBeanstalkd(t)

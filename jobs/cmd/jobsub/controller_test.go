@@ -13,7 +13,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-func TestSubmitWaitsUntilTheJobsHaveEndedAndListShowsThem(t *testing.T) {
+func TestSubmitWaitAndListReportFinishedJobs(t *testing.T) {
 	to := "jobd://" + testnode.Start(t, server.Options{}).Addr()
 	o, err := jobs.ParseURL(to)
 	require.NoError(t, err)

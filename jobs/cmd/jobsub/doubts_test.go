@@ -38,7 +38,7 @@ func tenLines(t *testing.T) string {
 
 // Regression test: in-doubt jobs without an ID were resent to a stream, although their entries can
 // be found by line number.
-func TestJobsInDoubtAreLookedForWhereTheTargetShowsThem(t *testing.T) {
+func TestResumeLooksUpInDoubtJobsOnTheTarget(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	b := testserver.StartBeanstalkd(t)
@@ -93,7 +93,7 @@ func TestJobsInDoubtAreLookedForWhereTheTargetShowsThem(t *testing.T) {
 }
 
 // Regression test: every later --verify reported the duplicates from --maybe resend as an error.
-func TestAVerifyAfterAnAcceptedResendExplainsTheCopies(t *testing.T) {
+func TestVerifyAttributesDuplicatesToEarlierResend(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	statefile := filepath.Join(t.TempDir(), "state")
@@ -116,7 +116,7 @@ func TestAVerifyAfterAnAcceptedResendExplainsTheCopies(t *testing.T) {
 	require.Contains(t, out, "lost=0 duplicated=5 ")
 }
 
-func TestAnIDThatComesTwiceInTheInputIsNotSaidToBeFromBefore(t *testing.T) {
+func TestRepeatedInputIDIsNotReportedAsPreexisting(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	code, out, errs := jobsub("{\"id\":\"a\",\"payload\":1}\n{\"id\":\"a\",\"payload\":2}\n{\"id\":\"a\",\"payload\":1}\n",

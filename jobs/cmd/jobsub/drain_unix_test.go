@@ -57,7 +57,7 @@ func drain(t *testing.T, p *testserver.Process) {
 	require.NoError(t, syscall.Kill(p.Pid(), syscall.SIGUSR1))
 }
 
-func TestWithFailoverEveryJobIsThereOnceWhenAServerDrains(t *testing.T) {
+func TestFailoverStoresEachJobOnceWhenAServerDrains(t *testing.T) {
 	t.Parallel()
 	one, two := testserver.StartBeanstalkd(t), testserver.StartBeanstalkd(t)
 	s, errs := submitWithFailover(t, one.Addr(), two.Addr(), func() { drain(t, one) }, "--verify")
@@ -76,7 +76,7 @@ func TestWithFailoverEveryJobIsThereOnceWhenAServerDrains(t *testing.T) {
 	}
 }
 
-func TestWithFailoverAServerThatDiesCostsOnlyWhatItMayHaveTaken(t *testing.T) {
+func TestFailoverLeavesOnlyDeadServersJobsInDoubt(t *testing.T) {
 	t.Parallel()
 	for _, retries := range []string{"0", "3"} {
 		t.Run("retries="+retries, func(t *testing.T) {
@@ -92,7 +92,7 @@ func TestWithFailoverAServerThatDiesCostsOnlyWhatItMayHaveTaken(t *testing.T) {
 	}
 }
 
-func TestWithFailoverAServerMayBeAwayOrDrainingFromTheStart(t *testing.T) {
+func TestFailoverSkipsServerDownOrDrainingAtStart(t *testing.T) {
 	t.Parallel()
 	one, two := testserver.StartBeanstalkd(t), testserver.StartBeanstalkd(t)
 	drain(t, one)
@@ -109,7 +109,7 @@ func TestWithFailoverAServerMayBeAwayOrDrainingFromTheStart(t *testing.T) {
 	require.Contains(t, errs, fmt.Sprint(failoverJobCount(), " refused: beanstalkd: DRAINING"))
 }
 
-func TestFailoverIsForTubesThatAreAlike(t *testing.T) {
+func TestFailoverRequiresSeveralCompatibleTubes(t *testing.T) {
 	t.Parallel()
 	for _, to := range []string{"redis://127.0.0.1:1", "beanstalk://127.0.0.1:1/in?body=job", "embedded:"} {
 		code, _, errs := jobsub("{\"payload\":1}\n", "submit", "--failover", "--to", "beanstalk://127.0.0.1:2/in", "--to", to)

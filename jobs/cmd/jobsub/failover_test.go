@@ -68,7 +68,7 @@ func inShard(shard int) (stream string, slot int) {
 	}
 }
 
-func TestAPlannedFailoverOrAMovedSlotOfAClusterCostsNoJob(t *testing.T) {
+func TestClusterFailoverAndSlotMigrationLoseNoJob(t *testing.T) {
 	nodes := testserver.StartCluster(t)
 	failover := func(slot int) { nodes.Failover(slot) }
 	for shard, tc := range []struct {
@@ -86,7 +86,7 @@ func TestAPlannedFailoverOrAMovedSlotOfAClusterCostsNoJob(t *testing.T) {
 	}
 }
 
-func TestWhatAKilledMasterHadNotReplicatedIsToldAndCanBeSubmittedAgain(t *testing.T) {
+func TestUnreplicatedJobsAreReportedLostAndCanBeResubmitted(t *testing.T) {
 	nodes := testserver.StartCluster(t)
 	stream, slot := inShard(0)
 	master := nodes.Master(slot)
@@ -115,7 +115,7 @@ func TestWhatAKilledMasterHadNotReplicatedIsToldAndCanBeSubmittedAgain(t *testin
 	require.EqualValues(t, s.Answered-*s.Lost+s.Verify.Landed, nodes.Master(slot).Int("XLEN", stream))
 }
 
-func TestSentinelsLeadJobsToTheNewPrimary(t *testing.T) {
+func TestSubmitFollowsSentinelFailover(t *testing.T) {
 	watched := testserver.StartSentinel(t)
 	to := "redis://" + watched.Addrs()[0] + "?master_name=" + testserver.PrimaryName + "&stream=in"
 	for _, addr := range watched.Addrs()[1:] {
@@ -127,7 +127,7 @@ func TestSentinelsLeadJobsToTheNewPrimary(t *testing.T) {
 	require.EqualValues(t, 8000-*s.Lost, primary.Int("XLEN", "in"))
 }
 
-func TestTheJobsOfADeadServerWaitForItAndAreCountedByItsName(t *testing.T) {
+func TestJobsWaitForDeadServerAndAreCountedPerTarget(t *testing.T) {
 	durable := testserver.RedisOptions{Args: []string{"--appendonly", "yes", "--appendfsync", "always"}}
 	alive, dies := testserver.StartRedis(t, durable), testserver.StartRedis(t, durable)
 	args := []string{"submit", "--json", "--verify", "--rate", "4000", "--to", "redis://" + alive.Addr(), "--to", "redis://" + dies.Addr(), bigFile(t, 8000, true)}

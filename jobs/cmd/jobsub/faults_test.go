@@ -19,7 +19,7 @@ import (
 
 // Regression test: invalid options were reported one per run, some under their Go field names, and
 // some invalid values silently selected the default.
-func TestAllFaultsAreToldAtOnceByTheNamesOfTheirOptions(t *testing.T) {
+func TestInvalidFlagsAreReportedTogetherByFlagName(t *testing.T) {
 	dir := t.TempDir()
 	in := filepath.Join(dir, "jobs.txt")
 	require.NoError(t, os.WriteFile(in, []byte("a\n"), 0o600))
@@ -102,7 +102,7 @@ func TestAnAccountThatCannotBeWrittenIsAFailure(t *testing.T) {
 
 // Regression test: opening a target had a separate timeout, whose error hid the cause of the
 // connection failure.
-func TestOpeningWaitsAsLongAsAJobWouldAndSaysWhyItFailed(t *testing.T) {
+func TestOpenWaitsForMaxOutageAndReportsTheCause(t *testing.T) {
 	t.Parallel()
 	nobody := testserver.FreeAddr(t)
 	for name, to := range map[string]string{"stream": "redis://" + nobody, "list": "redis://" + nobody + "?list=l", "tube": "beanstalk://" + nobody + "/t"} {
@@ -124,7 +124,7 @@ func TestOpeningWaitsAsLongAsAJobWouldAndSaysWhyItFailed(t *testing.T) {
 	require.Contains(t, errs, "nothing was heard from the server for 300ms")
 }
 
-func TestAServerThatStartsWhileATargetIsOpenedIsWaitedFor(t *testing.T) {
+func TestOpenWaitsForAServerThatStartsLate(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	s.Kill9()
@@ -146,7 +146,7 @@ func TestAServerThatStartsWhileATargetIsOpenedIsWaitedFor(t *testing.T) {
 
 // Regression test: --format lines with a body=job target was rejected only at the first job, after
 // the state file had been created.
-func TestTheFormatFitsTheTargetBeforeAnythingIsSent(t *testing.T) {
+func TestFormatIsCheckedAgainstTargetBeforeSending(t *testing.T) {
 	code, out, errs := jobsub("plain\n", "submit", "--to", "redis://127.0.0.1:1?list=l&body=job", "--format", "lines")
 	require.Equal(t, exitFailed, code)
 	require.Contains(t, errs, "--format is lines: want ndjson, for a target with body=job")
@@ -155,7 +155,7 @@ func TestTheFormatFitsTheTargetBeforeAnythingIsSent(t *testing.T) {
 
 // Regression test: after rejecting an input, jobsub advised repeating the same command, which
 // failed again.
-func TestAfterARefusedInputTheSameStateFileServesTheOneThatWasMadeOfIt(t *testing.T) {
+func TestStateFileIsReusableAfterRejectedInput(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	args := []string{"submit", "--to", "redis://" + s.Addr(), "--resume", filepath.Join(t.TempDir(), "state")}
@@ -169,7 +169,7 @@ func TestAfterARefusedInputTheSameStateFileServesTheOneThatWasMadeOfIt(t *testin
 	require.Contains(t, out, "account: accepted=2 answered=2 ")
 }
 
-func TestCorruptLinesFailTheRunThatFindsThemAndFloodNobody(t *testing.T) {
+func TestCorruptLinesFailOnlyFirstRunWithBoundedMessages(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	in := file(t, "{\"payload\":1}\n"+strings.Repeat("oops\n", 30)+"{\"id\":1}\n{\"payload\":2}\n")
@@ -192,7 +192,7 @@ func TestCorruptLinesFailTheRunThatFindsThemAndFloodNobody(t *testing.T) {
 }
 
 // Regression test: --retries 0 selected the default, which is 16 for jobs with IDs.
-func TestNoRetriesIsWhatZeroRetriesMeans(t *testing.T) {
+func TestZeroRetriesDisablesRetries(t *testing.T) {
 	t.Parallel()
 	for want, args := range map[int][]string{0: nil, -1: {"--retries", "0"}, 3: {"--retries", "3"}} {
 		f := flags{to: []string{"embedded:"}, ids: "auto"}

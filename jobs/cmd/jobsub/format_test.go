@@ -27,7 +27,7 @@ func TestFormatAutoFollowsTheFirstNonBlankLine(t *testing.T) {
 	}
 }
 
-func TestAStateResumesWithAnyFormatThatReadsTheInputAlike(t *testing.T) {
+func TestResumeAcceptsAnyEquivalentFormat(t *testing.T) {
 	const text, object, to = "a\n", "{\"payload\":1}\n", "redis://127.0.0.1:1/0?stream=jobs"
 	for _, tc := range []struct {
 		first, stored, given string

@@ -12,7 +12,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/server"
 )
 
-func TestJobdAtItsLimitEndsTheRunResumably(t *testing.T) {
+func TestFullJobdStopsTheRunAndAllowsResume(t *testing.T) {
 	t.Parallel()
 	to, c := startJobdNode(t, server.Options{Limits: node.Limits{MaxJobs: 30}})
 	args := []string{"submit", "--to", to, "--window", "1", "--verify", "--resume", namedFile(t, "state", ""),

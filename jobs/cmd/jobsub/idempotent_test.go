@@ -124,7 +124,7 @@ func TestIdempotentLeavesNoMaybeAndStoresTheSameData(t *testing.T) {
 	}
 }
 
-func TestTheMessageAboutMaybeNamesIdempotent(t *testing.T) {
+func TestInDoubtMessageSuggestsIdempotent(t *testing.T) {
 	t.Parallel()
 	addr, _ := cuttingProxy(t, testserver.StartRedis(t, testserver.RedisOptions{}).Addr(), 1500)
 	code, _, errs := jobsub(jsonLines(1000), "submit", "--to", "redis://"+addr+"?list=l")
@@ -132,7 +132,7 @@ func TestTheMessageAboutMaybeNamesIdempotent(t *testing.T) {
 	require.Contains(t, errs, "start runs with --idempotent")
 }
 
-func TestIdempotentIsRefusedWhereItMeansNothing(t *testing.T) {
+func TestIdempotentRejectsUnsupportedTargetsAndFlags(t *testing.T) {
 	t.Parallel()
 	for want, args := range map[string][]string{
 		"jobd always deduplicates":           {"--idempotent", "--to", "jobd://127.0.0.1:1"},
@@ -148,7 +148,7 @@ func TestIdempotentIsRefusedWhereItMeansNothing(t *testing.T) {
 	}
 }
 
-func TestIdempotentNamesMissingRightsAndRefusals(t *testing.T) {
+func TestIdempotentReportsMissingPermissionsAndRefusals(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	s.Text("ACL", "SETUSER", "u", "on", ">pw", "~jobs*", "+rpush")

@@ -31,7 +31,7 @@ func compressed(t *testing.T, text string) string {
 	return b.String()
 }
 
-func TestSavedFilesGiveTheirJobsOrNameTheProblem(t *testing.T) {
+func TestInputFormatsParseOrReportTheProblem(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	const x, y = `{"a":"01","b":"x"}`, `{"a":"2","b":"y"}`
@@ -132,7 +132,7 @@ func TestATruncatedDownloadResumesWithTheWholeFile(t *testing.T) {
 
 // Released versions submitted a file with CR line endings as one job. Resuming such a run must not
 // submit its lines again.
-func TestAReleasedStateOfACROnlyFileSendsNothingAgain(t *testing.T) {
+func TestResumeOfOldCROnlyStateResendsNothing(t *testing.T) {
 	const to = "redis://127.0.0.1:1/0?stream=jobs"
 	path := namedFile(t, "state", "")
 	j, err := state.Open(path)
@@ -150,7 +150,7 @@ func TestAReleasedStateOfACROnlyFileSendsNothingAgain(t *testing.T) {
 	require.Contains(t, errs, "carriage return")
 }
 
-func TestDoubtfulRowsAreReported(t *testing.T) {
+func TestSuspiciousCSVRowsAreReported(t *testing.T) {
 	t.Parallel()
 	code, out, errs := jobsub("Sales\nitem,price\n,EUR\ntea,2\nTotal,2\n", "submit", "--dry-run", "--to", "embedded:", "--format", "csv")
 	require.Zero(t, code, errs)

@@ -184,7 +184,7 @@ func TestLossAdviceWarnsOfDuplicates(t *testing.T) {
 	require.Contains(t, advice, "risk of duplicates")
 }
 
-func TestLossOfOneTargetLeavesTheOtherAlone(t *testing.T) {
+func TestLossOnOneTargetDoesNotAffectAnother(t *testing.T) {
 	t.Parallel()
 	a, b := testserver.StartRedis(t, testserver.RedisOptions{}), testserver.StartRedis(t, testserver.RedisOptions{})
 	part := strings.Repeat("n", 50)

@@ -122,7 +122,7 @@ func TestJSONIsAloneOnStandardOutput(t *testing.T) {
 // Regression test: a user with write-only access to a key could not submit. jobsub read the
 // stream's position before sending, and its script declared its keys, which requires both read and
 // write permission.
-func TestAUserWhoMayWriteAKeyAndNotReadItSubmitsAndResumes(t *testing.T) {
+func TestWriteOnlyUserCanSubmitAndResume(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	s.Text("ACL", "SETUSER", "writer", "on", ">secret", "%W~jobs*", "+@all")
@@ -143,7 +143,7 @@ func TestAUserWhoMayWriteAKeyAndNotReadItSubmitsAndResumes(t *testing.T) {
 	}
 }
 
-func TestAUserWhoMayOnlyAddCanSubmitButNotVerify(t *testing.T) {
+func TestAppendOnlyUserCanSubmitButNotVerify(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	s.Text("ACL", "SETUSER", "writer", "on", ">secret", "~jobs", "+xadd", "+rpush")
@@ -218,7 +218,7 @@ func TestCorruptLinesAreInTheAccountTheReportAndTheExitCode(t *testing.T) {
 	require.Equal(t, submit.Note{Line: 2, Fate: "corrupt"}, n)
 }
 
-func TestAServerThatGoesAwayForGoodEndsTheRun(t *testing.T) {
+func TestPermanentOutageFailsTheRun(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	pr, pw, err := os.Pipe()
@@ -251,7 +251,7 @@ func TestAServerThatGoesAwayForGoodEndsTheRun(t *testing.T) {
 
 // Regression test: without a FILE, jobsub waited for terminal input without printing anything. The
 // null device stands in for a terminal, since both are character devices.
-func TestWaitingForTypedJobsIsSaid(t *testing.T) {
+func TestReadingFromATerminalPrintsANotice(t *testing.T) {
 	t.Parallel()
 	null, err := os.Open(os.DevNull)
 	require.NoError(t, err)
@@ -291,7 +291,7 @@ func TestTheDemoReadsBackEveryJob(t *testing.T) {
 	require.Contains(t, errs, "no such file")
 }
 
-func TestHelpIsEnoughToBeginWith(t *testing.T) {
+func TestHelpCoversTheMainTopics(t *testing.T) {
 	for _, tc := range []struct {
 		args []string
 		want []string

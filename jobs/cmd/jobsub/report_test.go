@@ -9,7 +9,7 @@ import (
 )
 
 // Regression test: --report truncated its file at startup, even if that file was the input.
-func TestAReportIsNotWrittenOverTheInputOrTheStateFile(t *testing.T) {
+func TestReportDoesNotOverwriteInputOrStateFile(t *testing.T) {
 	dir := t.TempDir()
 	input, state, link := filepath.Join(dir, "in"), filepath.Join(dir, "state"), filepath.Join(dir, "link")
 	for _, name := range []string{input, state} {
@@ -29,7 +29,7 @@ func TestAReportIsNotWrittenOverTheInputOrTheStateFile(t *testing.T) {
 // Regression test: if --report named a state file that the same run created, the report truncated
 // it and the next run could not resume. An empty input that was also the state file went undetected
 // too.
-func TestAReportIsNotWrittenOverAStateFileThatIsNew(t *testing.T) {
+func TestReportDoesNotOverwriteNewStateFile(t *testing.T) {
 	dir := t.TempDir()
 	input, state, link := filepath.Join(dir, "in"), filepath.Join(dir, "state"), filepath.Join(dir, "link")
 	require.NoError(t, os.WriteFile(input, []byte("a\n"), 0o600))
@@ -50,7 +50,7 @@ func TestAReportIsNotWrittenOverAStateFileThatIsNew(t *testing.T) {
 
 // Regression test: a run that failed to start replaced the previous run's report with an empty
 // file.
-func TestAReportIsCreatedOnlyWhenAskedTo(t *testing.T) {
+func TestReportFileIsCreatedLazily(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "report")
 	require.NoError(t, os.WriteFile(name, []byte("old\n"), 0o600))
 	late := &lateFile{name: name}

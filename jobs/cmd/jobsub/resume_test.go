@@ -104,7 +104,7 @@ func interrupted(t *testing.T, statefile string, ids bool, jobs int, size func()
 	return cut
 }
 
-func TestInterruptedAndKilledAtRandomEachIDHasExactlyOneEntry(t *testing.T) {
+func TestInterruptedAndKilledRunsStoreEachIDOnce(t *testing.T) {
 	n := *resumeJobs
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	w := s.Witness()
@@ -152,7 +152,7 @@ func TestInterruptedAndKilledAtRandomEachIDHasExactlyOneEntry(t *testing.T) {
 	require.Contains(t, out, fmt.Sprintf("account: accepted=0 answered=0 not_sent=0 maybe=0 lost=? duplicated=? rate=0/s earlier=%d", n))
 }
 
-func TestInterruptedAndKilledAtRandomNoLineWithoutIDIsThereTwice(t *testing.T) {
+func TestInterruptedAndKilledRunsDuplicateNoLineWithoutID(t *testing.T) {
 	n := *resumeJobs
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	w := s.Witness()
@@ -204,7 +204,7 @@ func TestInterruptedAndKilledAtRandomNoLineWithoutIDIsThereTwice(t *testing.T) {
 	require.Len(t, elements(), n)
 }
 
-func TestAStateFileRefusesWhatItIsNotAbout(t *testing.T) {
+func TestResumeRejectsMismatchedInputTargetOrFlags(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	dir := t.TempDir()
@@ -242,7 +242,7 @@ func TestAStateFileRefusesWhatItIsNotAbout(t *testing.T) {
 
 // Regression test: after a user corrected a corrupt line, the error said only that the input was a
 // different file and gave no advice.
-func TestACorrectedLineIsToldToGoIntoAFileOfItsOwn(t *testing.T) {
+func TestCorrectedInputErrorAdvisesASeparateFile(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	in := file(t, "{\"payload\":1}\noops\n")

@@ -99,7 +99,7 @@ func (b *jobsubProcess) end(t *testing.T) (int, string) {
 	return b.ProcessState.ExitCode(), rest.String()
 }
 
-func TestAnInterruptDrainsAccountsAndExits130(t *testing.T) {
+func TestInterruptDrainsPrintsAccountAndExits130(t *testing.T) {
 	t.Parallel()
 	for name, sig := range map[string]os.Signal{"SIGINT": os.Interrupt, "SIGTERM": syscall.SIGTERM} {
 		t.Run(name, func(t *testing.T) {
@@ -126,7 +126,7 @@ func TestAnInterruptDrainsAccountsAndExits130(t *testing.T) {
 	}
 }
 
-func TestAnInterruptWithASilentServerEndsWithinItsBound(t *testing.T) {
+func TestInterruptWithSilentServerExitsAfterDrainTimeout(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	b := start(t, "submit", "--format", "lines", "--to", "redis://"+s.Addr(), "--drain", "300ms")
@@ -148,7 +148,7 @@ func TestAnInterruptWithASilentServerEndsWithinItsBound(t *testing.T) {
 	require.Regexp(t, accountLine, lastLine(b.out.String()))
 }
 
-func TestASecondInterruptEndsAtOnceWithAnAccount(t *testing.T) {
+func TestSecondInterruptExitsImmediatelyWithAccount(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	b := start(t, "submit", "--format", "lines", "--to", "redis://"+s.Addr(), "--drain", "1h")

@@ -10,7 +10,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-func TestTheLedgerNoticesEachViolation(t *testing.T) {
+func TestLedgerDetectsEachViolation(t *testing.T) {
 	job := func(id string) wire.Job { return wire.Job{ID: id, Payload: []byte("pay 100"), Tries: 2} }
 	run := func(id string, attempt int, token uint64) *wire.Record {
 		return &wire.Record{Job: job(id), Runs: attempt, Token: token}

@@ -25,7 +25,7 @@ var (
 	crashPoints = flag.Int("crash.points", 2, "crash points for each operation")
 )
 
-func TestACrashDuringTheFirstStartLeavesADirectoryThatOpens(t *testing.T) {
+func TestNodeRestartsAfterCrashDuringFirstStart(t *testing.T) {
 	t.Parallel()
 	crashAtSeededPoints(t, func(f *fixture, crash crashFunc) {
 		crash(f.launchSlowly())
@@ -33,7 +33,7 @@ func TestACrashDuringTheFirstStartLeavesADirectoryThatOpens(t *testing.T) {
 	})
 }
 
-func TestACrashDuringARestoreLeavesADirectoryThatOpens(t *testing.T) {
+func TestNodeRestartsAfterCrashDuringRestore(t *testing.T) {
 	t.Parallel()
 	source := newFixture(t, 1)
 	source.start(source.Nodes)
@@ -55,7 +55,7 @@ func TestACrashDuringARestoreLeavesADirectoryThatOpens(t *testing.T) {
 	})
 }
 
-func TestACrashDuringMigrationLeavesADirectoryThatOpens(t *testing.T) {
+func TestNodeRestartsAfterCrashDuringMigration(t *testing.T) {
 	t.Parallel()
 	release := built(t, releasedJobd)
 	crashAtSeededPoints(t, func(f *fixture, crash crashFunc) {
@@ -71,7 +71,7 @@ func TestACrashDuringMigrationLeavesADirectoryThatOpens(t *testing.T) {
 	})
 }
 
-func TestACrashDuringRecoverLeavesADirectoryThatOpens(t *testing.T) {
+func TestNodeRestartsAfterCrashDuringRecover(t *testing.T) {
 	t.Parallel()
 	crashAtSeededPoints(t, func(f *fixture, crash crashFunc) {
 		n := f.start(f.Nodes)

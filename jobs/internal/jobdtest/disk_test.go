@@ -101,7 +101,7 @@ func TestASmallDiskFillsAndDrainsRepeatedly(t *testing.T) {
 	}
 }
 
-func TestABacklogDrainsOnADiskThatAnotherProgramHasFilled(t *testing.T) {
+func TestBacklogDrainsOnExternallyFilledDisk(t *testing.T) {
 	t.Parallel()
 	f, n := onSmallDisk(t, "64m")
 	f.start(f.Nodes)

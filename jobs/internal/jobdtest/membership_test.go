@@ -57,7 +57,7 @@ func TestReplaceAMachine(t *testing.T) {
 	f.requireIntact()
 }
 
-func TestARemovedLeaderStaysOutUntilItsDirectoryIsEmptied(t *testing.T) {
+func TestRemovedLeaderCannotRejoinUntilWiped(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, 3)
 	leader := f.start(f.Nodes)

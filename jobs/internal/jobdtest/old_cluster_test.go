@@ -11,7 +11,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs"
 )
 
-func TestACurrentClientWorksWithAClusterThatIsNotUpgraded(t *testing.T) {
+func TestCurrentClientWorksWithOldCluster(t *testing.T) {
 	t.Parallel()
 	t.Run("released leader", func(t *testing.T) {
 		release := built(t, releasedJobd)

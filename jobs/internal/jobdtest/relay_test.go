@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestHoldingTheConnectionsThatTheLeaderDialedForcesAnElection(t *testing.T) {
+func TestStallingLeaderOutboundConnectionsForcesElection(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, 3)
 	old := f.start(f.Nodes)
@@ -18,7 +18,7 @@ func TestHoldingTheConnectionsThatTheLeaderDialedForcesAnElection(t *testing.T) 
 	f.requireIntact()
 }
 
-func TestCuttingAHeldReplyMakesTheClientReplayAnExecutedRequest(t *testing.T) {
+func TestClientReplaysExecutedRequestAfterLostReply(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t, 1)
 	n := f.start(f.Nodes)

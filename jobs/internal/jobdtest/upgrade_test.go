@@ -92,7 +92,7 @@ func TestAnEmptyNodeJoinsALeaderOfThePreviousRelease(t *testing.T) {
 	f.requireIntact()
 }
 
-func TestSnapshotsFlowBetweenReleasesInBothDirections(t *testing.T) {
+func TestSnapshotsTransferBetweenReleasesInBothDirections(t *testing.T) {
 	t.Parallel()
 	release := built(t, releasedJobd)
 	f := newFixture(t, 3)

@@ -64,7 +64,7 @@ func TestEmptySharesWaitInOrderUnlessTheyAreSmall(t *testing.T) {
 	})
 }
 
-func TestAnOverdraftIsSignaledUntilItIsRepaid(t *testing.T) {
+func TestOverdraftIsSignaledUntilMemoryIsReleased(t *testing.T) {
 	p := New(4*mib, time.Second)
 	a, b, before := p.NewShare(), p.NewShare(), p.Overdrawn()
 	a.Set(4 * mib)
@@ -106,7 +106,7 @@ func TestAStalledTransferIsInterruptedOnlyForAWaiter(t *testing.T) {
 }
 
 // A failed Grow must hold no memory, because callers do not release the share afterwards.
-func TestAFailedGrowTakesNothing(t *testing.T) {
+func TestFailedGrowHoldsNoMemory(t *testing.T) {
 	p := New(mib, time.Second)
 	ctx, leave := context.WithCancel(t.Context())
 	leave()

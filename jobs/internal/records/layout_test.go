@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestATableGivesItsRowsOrTheCauseOfItsDoubt(t *testing.T) {
+func TestTableFindsHeaderOrExplainsAmbiguity(t *testing.T) {
 	for _, c := range []struct{ text, idColumn, want string }{
 		{"ID,name\n7,a\n", "id", `7{"ID":"7","name":"a"}`},
 		{"Order ID,name\n7,a\n", "order_id", `7{"Order ID":"7","name":"a"}`},

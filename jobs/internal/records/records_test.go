@@ -69,7 +69,7 @@ func TestAnOverlongRecordIsSkippedInBoundedMemory(t *testing.T) {
 	}
 }
 
-func TestAQuoteThatSwallowsRowsGetsAWarning(t *testing.T) {
+func TestStrayQuoteSpanningRowsCausesWarning(t *testing.T) {
 	for _, c := range []struct {
 		text string
 		rows int

@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestEntriesThatAReleaseKeptAfterASnapshotAreDropped(t *testing.T) {
+func TestDropStaleSuffixRemovesEntriesConflictingWithSnapshot(t *testing.T) {
 	for term, want := range map[uint64]uint64{2: 13, 3: 0} {
 		r := filled(t)
 		require.NoError(t, r.receive(10, 2))

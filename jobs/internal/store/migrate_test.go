@@ -59,7 +59,7 @@ func legacyDir(t *testing.T, format int) string {
 	return dir
 }
 
-func TestDamageToFormat2IsRefusedOrChangesNothing(t *testing.T) {
+func TestFormat2CorruptionIsDetectedOrHarmless(t *testing.T) {
 	t.Parallel()
 	damageEachFile(t, legacyDir(t, 2))
 }
@@ -103,7 +103,7 @@ func TestAPowerCutDuringMigrationLosesNothing(t *testing.T) {
 	}
 }
 
-func TestPebbleFormatsAreRelabeledUnlessOnlyRead(t *testing.T) {
+func TestOlderPebbleFormatsAreUpgradedUnlessReadOnly(t *testing.T) {
 	for format := firstPebbleFormat; format < Format; format++ {
 		r := filled(t)
 		require.NoError(t, r.Close())

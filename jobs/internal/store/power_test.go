@@ -112,7 +112,7 @@ func TestAPowerCutDuringAManifestSwitch(t *testing.T) {
 	}
 }
 
-func TestTheFirstFailedWriteIsTheLast(t *testing.T) {
+func TestWritesFailAfterFirstWriteError(t *testing.T) {
 	t.Parallel()
 	for at := int64(1); ; at += int64(max(1, 6 / *effort)) {
 		var acked atomic.Uint64

@@ -164,7 +164,7 @@ func TestListReadsOutputsInStoredOrder(t *testing.T) {
 	require.ErrorIs(t, err, ErrDamaged)
 }
 
-func TestTheErrorsOfAJobOutliveTheLogAndARepack(t *testing.T) {
+func TestJobErrorsSurviveLogCompactionAndRepack(t *testing.T) {
 	disk := vfs.NewMem()
 	r := sparse(t, disk)
 	var want []string

@@ -21,7 +21,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-func TestDamageIsRefusedOrChangesNothing(t *testing.T) {
+func TestCorruptionIsDetectedOrHarmless(t *testing.T) {
 	t.Parallel()
 	r := filled(t)
 	require.NoError(t, r.Close())
@@ -109,7 +109,7 @@ func TestDamageWhileOpenFailsEveryLaterWrite(t *testing.T) {
 	}
 }
 
-func TestAnInterruptedCreationIsEmpty(t *testing.T) {
+func TestInterruptedCreationLeavesEmptyStore(t *testing.T) {
 	s := open(t, t.TempDir())
 	var backup bytes.Buffer
 	require.NoError(t, expectedState(t, 9).Snapshot().WriteBackup(&backup))
@@ -121,7 +121,7 @@ func TestAnInterruptedCreationIsEmpty(t *testing.T) {
 	createReplica(t, open(t, s.o.Dir)).requireHistory(1)
 }
 
-func TestASnapshotThatTheManifestDoesNotNameIsRemoved(t *testing.T) {
+func TestSnapshotNotInManifestIsRemoved(t *testing.T) {
 	r := filled(t)
 	name := r.path(snapshotDir, "20.X.state")
 	require.NoError(t, errors.Join(os.WriteFile(name, nil, 0o600), r.Close()))
@@ -148,7 +148,7 @@ func TestASnapshotDiscardsTheEntriesThatItContradicts(t *testing.T) {
 	}
 }
 
-func TestASnapshotOfAReplacedStateStaysReadableButIsNotSaved(t *testing.T) {
+func TestSupersededSnapshotIsReadableButNotSaved(t *testing.T) {
 	r := filled(t)
 	old, lineage := r.state.Snapshot(), r.lineage
 	defer old.Release()
@@ -158,7 +158,7 @@ func TestASnapshotOfAReplacedStateStaysReadableButIsNotSaved(t *testing.T) {
 	require.NoError(t, old.Write(io.Discard))
 }
 
-func TestSpaceComesBackAroundTheJobsThatRemain(t *testing.T) {
+func TestSpaceIsReclaimedBetweenLiveJobs(t *testing.T) {
 	t.Parallel()
 	const jobs, size = 200, 256 << 10
 	r := createReplica(t, open(t, t.TempDir()))

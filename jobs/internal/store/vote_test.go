@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestAVoteIsStoredWholeOrNotAtAll(t *testing.T) {
+func TestVoteIsStoredAtomically(t *testing.T) {
 	disk := vfs.NewCrashableMem()
 	s := createReplica(t, openOn(t, disk, "/"))
 	requireStored := func(term uint64, candidate string) {

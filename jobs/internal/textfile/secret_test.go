@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestSecretsAreEqualOnlyIfTheirTextsAre(t *testing.T) {
+func TestSameSecretComparesDecodedText(t *testing.T) {
 	groups := [][]string{
 		{"ab", "\ufeffab", "\ufeff ab", "\xff\xfea\x00b\x00\n\x00", "\xfe\xff\x00a\x00b\x00"},
 		{"ac", "\ufeffac"}, {"ab "}, {""}, {"\ufeff"}, {"\xff\xfe \x00"},

@@ -10,7 +10,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func TestSpellingsOfOneTime(t *testing.T) {
+func TestParseAcceptsEquivalentFormats(t *testing.T) {
 	for _, s := range []string{
 		"2030-01-31T08:00:00Z", "2030-01-31 08:00:00Z", "2030-01-31t08:00:00z", " 2030-01-31\u00a008:00Z ", "2030-01-31 08:00:00 UTC",
 		"2030-01-31 09:00:00.000+01", "2030-01-31 09:00:00 +0100", "2030-01-31T02:30-05:30",
@@ -21,7 +21,7 @@ func TestSpellingsOfOneTime(t *testing.T) {
 	}
 }
 
-func TestARefusalNamesItsCause(t *testing.T) {
+func TestParseErrorIdentifiesCause(t *testing.T) {
 	for s, want := range map[string]error{
 		"2030-01-31 08:00:00": errNoZone, "2030-01-31": errNoZone, "2030-02-30 08:00Z": errRange,
 		"01/02/2030 08:00Z": errForm, "2030-01-31 08:00 CST": errForm, "2030-01-31 08:00 GMT+1": errForm, "": errForm,

@@ -87,7 +87,7 @@ func TestWorkersGrowOnASlowLinkAndShrinkAgain(t *testing.T) {
 	})
 }
 
-func TestWorkersDoNotGrowWhereThatCannotHelp(t *testing.T) {
+func TestWorkersDoNotGrowWithoutBenefit(t *testing.T) {
 	for name, c := range map[string]struct {
 		link       *link
 		most, want int
@@ -104,7 +104,7 @@ func TestWorkersDoNotGrowWhereThatCannotHelp(t *testing.T) {
 
 // When the measured shortest round trip expires, delay caused by the workers' own load must not be
 // mistaken for network latency.
-func TestWorkersDoNotCreepUpOnABusyServer(t *testing.T) {
+func TestWorkerCountStaysBoundedOnBusyServer(t *testing.T) {
 	l := &link{roundTrip: time.Millisecond, service: 10 * time.Millisecond}
 	withLink(t, l, 64, func(t *testing.T) {
 		require.LessOrEqual(t, l.run(t, 100, 20*scaleWindow), 16)

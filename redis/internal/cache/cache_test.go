@@ -223,7 +223,7 @@ func TestWaitersShareOnlyAnOutage(t *testing.T) {
 	}
 }
 
-func TestAwaitLeavesAStuckFetch(t *testing.T) {
+func TestAwaitStopsWaitingForStuckFetch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, _ := New(1<<20).Join(args("GET k"), false)
 		start := time.Now()

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestWrittenDropsWhatMayHaveChanged(t *testing.T) {
+func TestWrittenInvalidatesAffectedReplies(t *testing.T) {
 	a, b, both := []string{"GET a"}, []string{"GET b"}, []string{"GET a", "GET b"}
 	for requests, want := range map[string]struct {
 		left   []string

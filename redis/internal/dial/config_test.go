@@ -12,7 +12,7 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-func TestAnAnswerThatWasGivenUpIsNotRead(t *testing.T) {
+func TestCanceledAskDoesNotReadResult(t *testing.T) {
 	withServer(t, redis7Reply, func(t *testing.T, c Config) {
 		ctx, cancel := context.WithCancel(t.Context())
 		returned, ended := make(chan struct{}), make(chan struct{})
@@ -39,7 +39,7 @@ func TestAnAnswerThatWasGivenUpIsNotRead(t *testing.T) {
 
 // Checks that apply only to the server that holds a role, such as CheckMember, are skipped for a
 // query to a fixed address.
-func TestAtDropsChecksOfTheRole(t *testing.T) {
+func TestAtSkipsRoleChecks(t *testing.T) {
 	withServer(t, redis7Reply, func(t *testing.T, c Config) {
 		c.Handshake.CheckMember = func(_ *Conn, id string) error {
 			require.Equal(t, "OK", id)

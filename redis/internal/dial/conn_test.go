@@ -17,7 +17,7 @@ import (
 
 // A read must not copy the part of the frame that has already arrived. Otherwise a message of
 // several megabytes that arrives while a Subscription is being restored makes the dial time out.
-func TestALargeFrameInAHandshakeIsNotCopiedWithEachRead(t *testing.T) {
+func TestLargeHandshakeFrameIsNotCopiedPerRead(t *testing.T) {
 	client, server := memnet.Pipe(memnet.Options{ToClient: 4 << 10})
 	defer client.Close()
 	value := bytes.Repeat([]byte("x"), 4<<20)
@@ -58,7 +58,7 @@ func TestWriteTimeoutAppliesToEachPiece(t *testing.T) {
 	})
 }
 
-func TestElementsAreTheFirstFour(t *testing.T) {
+func TestElementsReturnsFirstFourElements(t *testing.T) {
 	require.Equal(t, [4][]byte{[]byte("a"), []byte("b")}, Elements([]byte(">2\r\n+a\r\n$1\r\nb\r\n")))
 	require.Equal(t, "d", string(Elements([]byte("*5\r\n+a\r\n+b\r\n+c\r\n+d\r\n+e\r\n"))[3]))
 	require.Zero(t, Elements([]byte("+OK\r\n")))

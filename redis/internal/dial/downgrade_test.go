@@ -15,7 +15,7 @@ import (
 
 // If a server disconnects on HELLO, dials use the bare handshake until the full handshake works
 // again.
-func TestBareHandshakeIsUsedAndUndone(t *testing.T) {
+func TestBareHandshakeFallbackIsTemporary(t *testing.T) {
 	var limited atomic.Bool
 	limited.Store(true)
 	withServer(t, func(cmd string) string {

@@ -48,7 +48,7 @@ func runHandshake(t *testing.T, h Handshake, d pool.Dial, script func(cmd string
 	return d.Conn, <-log, err
 }
 
-func TestASessionIsSetUpInOneRoundTripAndInThisOrder(t *testing.T) {
+func TestHandshakeSendsOrderedStepsInOneRoundTrip(t *testing.T) {
 	for name, tc := range map[string]struct {
 		h    Handshake
 		d    pool.Dial
@@ -83,7 +83,7 @@ func TestASessionIsSetUpInOneRoundTripAndInThisOrder(t *testing.T) {
 	}
 }
 
-func TestAServerWithoutHelloIsSetUpTheOldWay(t *testing.T) {
+func TestHandshakeFallsBackWithoutHello(t *testing.T) {
 	for _, refusal := range []string{"-ERR unknown command `HELLO`, with args beginning with: `3`, \r\n", "-NOPROTO unsupported protocol version\r\n"} {
 		authed := false
 		conn, log, err := runHandshake(t, Handshake{DB: 2, Name: "me"}, pool.Dial{Username: "u", Password: "p"}, func(cmd string) string {
@@ -105,7 +105,7 @@ func TestAServerWithoutHelloIsSetUpTheOldWay(t *testing.T) {
 	}
 }
 
-func TestARefusedStepFailsTheDialAndSomeRefusalsForGood(t *testing.T) {
+func TestRefusedStepFailsDialTemporarilyOrPermanently(t *testing.T) {
 	for _, tc := range []struct {
 		at, reply string
 		permanent bool
@@ -155,7 +155,7 @@ func TestARefusedStepFailsTheDialAndSomeRefusalsForGood(t *testing.T) {
 	}
 }
 
-func TestMissingRightsAndUnknownCommandsThatAreNotNeededAreTolerated(t *testing.T) {
+func TestRefusedOptionalStepsAreTolerated(t *testing.T) {
 	for _, tc := range []struct{ at, reply string }{
 		{"CLIENT SETNAME", "-NOPERM this user has no permissions to run the 'client|setname' command"},
 		{"CLIENT ID", "-ERR unknown subcommand 'ID'. Try CLIENT HELP."},
@@ -181,7 +181,7 @@ func TestMissingRightsAndUnknownCommandsThatAreNotNeededAreTolerated(t *testing.
 }
 
 // A server at its client limit sends an error before any request, and closes the connection.
-func TestAFullServerIsAFailedDialWithItsOwnWords(t *testing.T) {
+func TestDialErrorQuotesMaxClientsReply(t *testing.T) {
 	client, server := memnet.Pipe(memnet.Options{})
 	_, err := server.Write([]byte("-ERR max number of clients reached\r\n"))
 	require.NoError(t, err)
@@ -192,7 +192,7 @@ func TestAFullServerIsAFailedDialWithItsOwnWords(t *testing.T) {
 	require.NoError(t, errors.Join(client.Close(), server.Close()))
 }
 
-func TestWhatFollowsTheLastReplyIsLeftForTheHolder(t *testing.T) {
+func TestPushAfterHandshakeIsLeftUnread(t *testing.T) {
 	push := ">2\r\n+a\r\n+b\r\n"
 	conn, _, err := runHandshake(t, Handshake{}, pool.Dial{}, func(cmd string) string {
 		switch {
@@ -210,7 +210,7 @@ func TestWhatFollowsTheLastReplyIsLeftForTheHolder(t *testing.T) {
 // An extra reply after the handshake must fail the dial. Otherwise the engine finds it only after
 // sending the first command. The engine then cannot tell whether that command ran, so a NoRetry
 // command fails.
-func TestAReplyBehindTheLastOneOfAHandshakeFailsTheDial(t *testing.T) {
+func TestExtraReplyAfterHandshakeFailsDial(t *testing.T) {
 	for _, surplus := range []string{"+OK\r\n", "-ERR x\r\n", "+st", "$536870912\r\n", "\r\n", ">1\r\n+a\r\n:1\r\n", ">1\r\n+a\r\n:"} {
 		conn, _, err := runHandshake(t, Handshake{}, pool.Dial{}, func(cmd string) string {
 			if cmd == "PING" {
@@ -224,7 +224,7 @@ func TestAReplyBehindTheLastOneOfAHandshakeFailsTheDial(t *testing.T) {
 	}
 }
 
-func TestAHandshakeThatIsCutOrTooLargeFails(t *testing.T) {
+func TestTruncatedOrOversizedHandshakeFails(t *testing.T) {
 	for _, at := range []string{"HELLO", "CLIENT ID", "CLIENT INFO", "MULTI", "EXEC", "PING"} {
 		_, _, err := runHandshake(t, Handshake{}, pool.Dial{}, func(cmd string) string {
 			if strings.HasPrefix(cmd, at) {
@@ -239,7 +239,7 @@ func TestAHandshakeThatIsCutOrTooLargeFails(t *testing.T) {
 	require.ErrorContains(t, err, "limit")
 }
 
-func TestAPasswordThatTheServerQuotesIsNotInTheError(t *testing.T) {
+func TestEchoedPasswordIsRedactedFromError(t *testing.T) {
 	const secret = "hunter2-very-secret"
 	for _, protocol := range []int{2, 3} {
 		_, _, err := runHandshake(t, Handshake{Protocol: protocol}, pool.Dial{Password: secret}, func(cmd string) string {
@@ -269,7 +269,7 @@ func TestNoAuthInReplyToHelloFallsBackToAuthFirst(t *testing.T) {
 	}
 }
 
-func TestAPasswordThatIsPartOfAnErrorCodeDoesNotHideTheCode(t *testing.T) {
+func TestPasswordRedactionKeepsErrorCode(t *testing.T) {
 	_, _, err := runHandshake(t, Handshake{}, pool.Dial{Password: "PASS"}, func(string) string { return "-WRONGPASS no\r\n" })
 	require.Equal(t, "WRONGPASS", testTypes{}.ReplyOf(err).Code)
 	require.True(t, pool.IsPermanent(err))

@@ -64,7 +64,7 @@ func TestPrimariesFindsPrimaryAtDefaultPort(t *testing.T) {
 	})
 }
 
-func TestOnlineReplicasSkipsOthers(t *testing.T) {
+func TestOnlineReplicasSkipsUnusableReplicas(t *testing.T) {
 	info := []byte("#\r\nslave0:ip=a,port=1,state=online\r\nslave1:ip=b,port=1,state=send_bulk\r\n" +
 		"slave2:ip=c,port=0,state=online\r\nslave3:ip=d,port=2,state=online\r\n")
 	require.Equal(t, []string{"a:1", "d:2"}, OnlineReplicas(info, 8))

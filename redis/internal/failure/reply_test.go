@@ -13,7 +13,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func parseLine(line string) *Reply { return Parse([]byte("-" + line + "\r\n")) }
 
-func TestJudgeGivesEachReplyItsVerdict(t *testing.T) {
+func TestJudgeMapsRepliesToVerdicts(t *testing.T) {
 	var (
 		deliver = fdengine.Verdict{}
 		retry   = fdengine.Verdict{Then: fdengine.RetryHere, Ran: fdengine.RanNo}
@@ -104,7 +104,7 @@ func TestVerdictsDoNotShareTheirPrefix(t *testing.T) {
 	require.Equal(t, AskingRequest, string(b.Hint.Prefix))
 }
 
-func TestPermanentMeansWrongSettings(t *testing.T) {
+func TestConfigurationErrorsArePermanent(t *testing.T) {
 	for line, want := range map[string]bool{
 		"WRONGPASS invalid username-password pair":       true,
 		"NOAUTH Authentication required.":                true,
@@ -121,7 +121,7 @@ func TestPermanentMeansWrongSettings(t *testing.T) {
 	}
 }
 
-func TestUnknownCommandKnowsProxyWording(t *testing.T) {
+func TestUnknownCommandMatchesProxyWording(t *testing.T) {
 	for message, want := range map[string]bool{
 		"unknown command 'HELLO'": true,
 		"Unsupported command":     true,

@@ -60,7 +60,7 @@ func FuzzFramer(f *testing.F) {
 	})
 }
 
-func TestEachArgumentIsVisitedOnceHoweverTheRequestIsSplit(t *testing.T) {
+func TestSplitRequestArgumentsAreScannedOnce(t *testing.T) {
 	const args, piece = 50000, 1000
 	request := fmt.Sprintf("*%d\r\n%s", args, strings.Repeat("$5\r\nvalue\r\n", args))
 	stream := []byte(request + "*1\r\n$1\r\na\r\n" + request)

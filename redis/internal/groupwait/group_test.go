@@ -96,7 +96,7 @@ func TestReplayedWriteGetsAWait(t *testing.T) {
 	})
 }
 
-func TestOutageIsNoSlowLink(t *testing.T) {
+func TestOutageIsNotCountedAsLatency(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		r.queue(1)
 		sent := time.Now()
@@ -109,7 +109,7 @@ func TestOutageIsNoSlowLink(t *testing.T) {
 	})
 }
 
-func TestHeldWriterLeavesWithTheCause(t *testing.T) {
+func TestJoinTimeoutReportsCause(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		r.queue(2)
 		_, err := r.Join(t.Context(), time.Now().Add(time.Second))

@@ -306,7 +306,7 @@ func TestRejectedResendReportsEarlierSends(t *testing.T) {
 	})
 }
 
-func TestOvertakenCommandWaitsForNoBackoff(t *testing.T) {
+func TestOvertakenCommandFailsWithoutBackoff(t *testing.T) {
 	withShards(t, fdengine.Options{}, faultSequence("BUSY"), func(t *testing.T, s *shards) {
 		began := time.Now()
 		require.ErrorIs(t, s.do(t, "DEL k; INCR k")[0], ErrOvertaken)
@@ -314,7 +314,7 @@ func TestOvertakenCommandWaitsForNoBackoff(t *testing.T) {
 	})
 }
 
-func TestPipelineFollowsAShardThatLeft(t *testing.T) {
+func TestPipelineIsReroutedAfterShardRemoval(t *testing.T) {
 	withShards(t, fdengine.Options{}, faultSequence(""), func(t *testing.T, s *shards) {
 		require.NoError(t, s.engines[0].Close())
 		require.NoError(t, errors.Join(s.do(t, "INCR k; DECR k")...))

@@ -80,7 +80,7 @@ func TestTakeGivesUpInAnOutage(t *testing.T) {
 	}
 }
 
-func TestWaitForAPlaceIsNoOutage(t *testing.T) {
+func TestWaitForCapacityIsNotCountedAsOutage(t *testing.T) {
 	withPool(t, func(t *testing.T, p *fixture) {
 		start, loan := time.Now(), p.take(t, Lent)
 		time.AfterFunc(time.Minute, func() {
@@ -142,7 +142,7 @@ func TestTakeInsideADialIsRefused(t *testing.T) {
 	})
 }
 
-func TestCloseEndsWaitingTakes(t *testing.T) {
+func TestCloseFailsWaitingTakes(t *testing.T) {
 	for name, block := range map[string]func(*testing.T, *fixture){
 		"queued":      func(t *testing.T, p *fixture) { p.take(t, Lent) },
 		"dialing":     func(_ *testing.T, p *fixture) { p.failDials(memnet.ErrBlackHole) },
@@ -184,7 +184,7 @@ func TestLoanSurvivesCloseButNotKill(t *testing.T) {
 	})
 }
 
-func TestWaitOutlastsHoldsAndGoroutines(t *testing.T) {
+func TestWaitBlocksUntilHoldsAndGoroutinesFinish(t *testing.T) {
 	for name, use := range map[string]func(*fixture) bool{
 		"Hold": func(p *fixture) bool { time.AfterFunc(time.Second, p.Release); return p.Hold() },
 		"Go":   func(p *fixture) bool { return p.Go(func() { time.Sleep(time.Second) }) },

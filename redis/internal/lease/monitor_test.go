@@ -36,7 +36,7 @@ func TestFormerPrimaryIsClosedAfterGrace(t *testing.T) {
 	}
 }
 
-func TestClusterShutdownIsNoFailover(t *testing.T) {
+func TestClusterShutdownIsNotTreatedAsFailover(t *testing.T) {
 	withPool(t, func(t *testing.T, p *fixture) {
 		s := new(shard)
 		p.Shard = s
@@ -57,7 +57,7 @@ func TestShardThatNeverHadSlotsIsKept(t *testing.T) {
 	})
 }
 
-func TestMonitoredUsesNoPlace(t *testing.T) {
+func TestMonitoredDoesNotCountAgainstLimits(t *testing.T) {
 	withPool(t, func(t *testing.T, p *fixture) {
 		p.take(t, Blocking)
 		p.take(t, Lent)
@@ -112,7 +112,7 @@ func TestProbeRunsOnlyDuringLongLoans(t *testing.T) {
 	})
 }
 
-func TestDoubtRequestsRefreshAndClosesNothing(t *testing.T) {
+func TestFailedProbeRequestsRefreshWithoutClosing(t *testing.T) {
 	for name, role := range map[string]string{"demoted": "replica", "halted": "master"} {
 		t.Run(name, func(t *testing.T) {
 			withPool(t, func(t *testing.T, p *fixture) {

@@ -71,7 +71,7 @@ func TestNotificationsNeedATopology(t *testing.T) {
 	})
 }
 
-func TestJoiningShardIsAGapSinceTheStart(t *testing.T) {
+func TestAddedShardReportsGapSinceStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := newNode(t, nil), newNode(t, nil)
 		host, c := newCluster(a)
@@ -84,7 +84,7 @@ func TestJoiningShardIsAGapSinceTheStart(t *testing.T) {
 	})
 }
 
-func TestLeavingShardIsAGap(t *testing.T) {
+func TestRemovedShardReportsGap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a, b := newNode(t, nil), newNode(t, nil)
 		host, c := newCluster(a, b)

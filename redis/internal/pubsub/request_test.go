@@ -80,7 +80,7 @@ func TestSubscribeInAnOutageIsNotSent(t *testing.T) {
 	}
 }
 
-func TestSlowReplyIsNoOutage(t *testing.T) {
+func TestSlowReplyIsNotCountedAsOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, on(0, "SUBSCRIBE slow", scripted.Delay(readTimeout/2)))
 		n.MaxOutage = readTimeout / 10

@@ -208,7 +208,7 @@ func TestUnansweredPingReconnects(t *testing.T) {
 	})
 }
 
-func TestSteadyMessageExtendsReadTimeout(t *testing.T) {
+func TestReadProgressExtendsReadTimeout(t *testing.T) {
 	for piece, cut := range map[int]bool{16 << 10: false, 4 << 10: true} {
 		synctest.Test(t, func(t *testing.T) {
 			n, server := unansweredPing(t)

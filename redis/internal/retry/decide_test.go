@@ -109,7 +109,7 @@ func TestCallWaitsOutOneOutage(t *testing.T) {
 	require.Equal(t, Deliver, later.Apply(t.Context(), busy).Action)
 }
 
-func TestNextEndsAtTheFirstLimit(t *testing.T) {
+func TestNextStopsAtEarliestLimit(t *testing.T) {
 	for want, tc := range map[error]struct {
 		maxOutage, timeout, cancel time.Duration
 	}{

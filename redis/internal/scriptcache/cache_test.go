@@ -10,7 +10,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func TestTheLeastRecentlyUsedScriptsAreDroppedAtEitherLimit(t *testing.T) {
+func TestLRUEvictionAtCountAndByteLimits(t *testing.T) {
 	for size, fit := range map[int]int{10: MaxScripts, MaxSource: MaxBytes / MaxSource} {
 		var c Cache
 		add := func(i int) string { return c.Add(fmt.Appendf(make([]byte, size-5), "%5d", i)) }

@@ -87,7 +87,7 @@ func heldBy(name string, n int, idle time.Duration) *model {
 	return m
 }
 
-func TestCommandsOfAWaitingWorker(t *testing.T) {
+func TestCommandCountOfWaitingWorker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cost := newMeter()
 		w := cost.attach((&model{length: 200}).join(t, "a", 1))
@@ -100,7 +100,7 @@ func TestCommandsOfAWaitingWorker(t *testing.T) {
 	})
 }
 
-func TestCommandsOfABusyWorker(t *testing.T) {
+func TestCommandCountOfBusyWorker(t *testing.T) {
 	for work, want := range map[time.Duration]map[string]int{
 		0:                      {"XREADGROUP": 20, "XACK": 200, "XPENDING": 2},
 		200 * time.Millisecond: {"XREADGROUP": 20, "XACK": 200, "XCLAIM": 180, "XPENDING": 180 + 61},
@@ -113,7 +113,7 @@ func TestCommandsOfABusyWorker(t *testing.T) {
 	}
 }
 
-func TestCommandsOfATakeover(t *testing.T) {
+func TestCommandCountOfTakeover(t *testing.T) {
 	const jobs = 600
 	for _, work := range []time.Duration{5 * time.Millisecond, 300 * time.Millisecond} {
 		for consumers, limit := range map[int]float64{1: 4.1, 60: 12, 200: 12} {

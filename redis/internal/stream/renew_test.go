@@ -25,7 +25,7 @@ func (d delayedView) Claim(ctx context.Context, c Claim) ([]Entry, error) {
 	return d.view.Claim(ctx, c)
 }
 
-func TestFastWorkersPayLittleForTheirTTR(t *testing.T) {
+func TestRenewalOverheadIsLowForFastWorkers(t *testing.T) {
 	for _, c := range []struct {
 		batch      int
 		trip, work time.Duration

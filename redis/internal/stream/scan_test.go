@@ -331,7 +331,7 @@ func TestConsumersSpreadOverALongList(t *testing.T) {
 	})
 }
 
-func TestExpiredBacklogIsTakenInOrderWithoutAPause(t *testing.T) {
+func TestExpiredBacklogIsClaimedInOrderWithoutDelay(t *testing.T) {
 	for _, n := range []int{2*pageSize + 1, shortList + 1} {
 		synctest.Test(t, func(t *testing.T) {
 			w, began := heldBy("dead", n, 2*ttr).join(t, "a", 1), time.Now()
@@ -345,7 +345,7 @@ func TestExpiredBacklogIsTakenInOrderWithoutAPause(t *testing.T) {
 
 // Another consumer receives and releases an entry after this consumer has listed it, so the listed
 // delivery count is stale.
-func TestOldObservationIsCheckedBeforeTheClaim(t *testing.T) {
+func TestStalePendingEntryIsRecheckedBeforeClaim(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := heldBy("dead", 2, 0)
 		time.Sleep(2 * ttr)

@@ -45,7 +45,7 @@ func TestTrimIsRememberedAfterACanceledTouch(t *testing.T) {
 	})
 }
 
-func TestEntryCompletedElsewhereIsNotTakenForTrimmed(t *testing.T) {
+func TestEntryCompletedElsewhereIsNotTreatedAsTrimmed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &model{length: 2}
 		a := m.join(t, "a", 2)

@@ -513,7 +513,7 @@ func TestInlineWithoutANameDropsNoValue(t *testing.T) {
 }
 
 // As in earlier releases and go-redis, a tag with neither a name nor inline excludes its field.
-func TestTagWithoutANameIsNoTag(t *testing.T) {
+func TestTagWithoutNameExcludesField(t *testing.T) {
 	type record struct {
 		holder[int] `redis:",omitempty"`
 		Misspelled  holder[int] `redis:",inlined"`

@@ -69,19 +69,19 @@ func each(t *testing.T, f func(t *testing.T, k kit), more ...kit) {
 	}
 }
 
-func TestAPipelineCutAtAnyByteOfItsRequestsEndsAsItsClassesSay(t *testing.T) {
+func TestCutAtAnyRequestByteRespectsRetryClasses(t *testing.T) {
 	each(t, func(t *testing.T, k kit) { sweep(t, k, requests) })
 }
 
-func TestAPipelineCutAtAnyByteOfItsRepliesEndsAsItsClassesSay(t *testing.T) {
+func TestCutAtAnyReplyByteRespectsRetryClasses(t *testing.T) {
 	each(t, func(t *testing.T, k kit) { sweep(t, k, responses) })
 }
 
-func TestACutAtAnyByteOfAHandshakeCostsNoCommandAnything(t *testing.T) {
+func TestCutAtAnyHandshakeByteFailsNoCommand(t *testing.T) {
 	each(t, func(t *testing.T, k kit) { sweep(t, k, setup) }, redisKit(2)) // RESP2 has a different handshake
 }
 
-func TestTwoConnectionsCutOneAfterTheOtherKeepEveryPromise(t *testing.T) {
+func TestTwoConsecutiveCutsPreserveDeliveryGuarantees(t *testing.T) {
 	each(t, func(t *testing.T, k kit) {
 		r, sizeOf := tally.Rand(uint64(len(k.name))), measured(t, k)
 		for i := range tally.Count(40, 5000) {

@@ -10,7 +10,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/memnet"
 )
 
-func TestAPeerThatStopsReadingIsGivenUpAfterTheWriteTimeout(t *testing.T) {
+func TestPeerThatStopsReadingHitsWriteTimeout(t *testing.T) {
 	for _, k := range kits() {
 		t.Run(k.name, func(t *testing.T) {
 			// Allow two write timeouts, because the connection still accepts some bytes during the
@@ -38,7 +38,7 @@ func stopReading(v *conn, _ string, m *meter) {
 	<-v.over
 }
 
-func TestAPeerThatEndsItsHalfIsGivenUpAtOnce(t *testing.T) {
+func TestHalfCloseByPeerFailsConnectionImmediately(t *testing.T) {
 	for _, k := range kits() {
 		t.Run(k.name, func(t *testing.T) {
 			attack{check: maybe, evil: func(v *conn, _ string, _ *meter) { require.NoError(t, v.raw.CloseWrite()) }}.run(t, k)

@@ -8,7 +8,7 @@ import (
 
 const dialTimeout = 5 * time.Second // the clients' default DialTimeout
 
-func TestAHandshakeThatIsAnsweredWithRubbishIsAFailedDialAndCostsNoCommandAnything(t *testing.T) {
+func TestInvalidHandshakeReplyFailsOnlyTheDial(t *testing.T) {
 	for k, raws := range map[*kit][]string{
 		keep(redisKit(0)): {
 			"$536870912\r\n", "$2000000\r\n", "*134217728\r\n", "HTTP/1.1 400 Bad Request\r\n", "\r\n", "$-2\r\n", ":99999999999999999999\r\n",
@@ -28,7 +28,7 @@ func TestAHandshakeThatIsAnsweredWithRubbishIsAFailedDialAndCostsNoCommandAnythi
 	}
 }
 
-func TestAHandshakeThatIsNeverAnsweredWholeEndsAtTheDialTimeout(t *testing.T) {
+func TestIncompleteHandshakeReplyHitsDialTimeout(t *testing.T) {
 	for k, evils := range map[*kit]map[string]func(*conn, string, *meter){
 		keep(redisKit(0)): {
 			"silence": replyWith(""), "half a line": replyWith("%1\r\n+serv"), "drip": replySlowly("%1\r\n+server\r\n+redis\r\n"), "announcement": replyWith("$1000000\r\nx"),
@@ -44,7 +44,7 @@ func TestAHandshakeThatIsNeverAnsweredWholeEndsAtTheDialTimeout(t *testing.T) {
 	}
 }
 
-func TestAHandshakeThatIsAnsweredWithoutEndIsGivenUpAtALimit(t *testing.T) {
+func TestEndlessHandshakeReplyHitsSizeLimit(t *testing.T) {
 	for name, evil := range map[string]func(*conn, string, *meter){
 		"a line": replyEndlessly("+", "a"), "attributes": replyEndlessly("", "|1\r\n+k\r\n+v\r\n"), "a number": replyEndlessly(":", "1"),
 	} {

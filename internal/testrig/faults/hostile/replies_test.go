@@ -21,13 +21,13 @@ var unframeable = []string{
 	strings.Repeat("*2\r\n*0\r\n", 100_000),
 }
 
-func TestRepliesOfRedisThatCannotBeFramedCutTheConnectionAtOnce(t *testing.T) {
+func TestMalformedRedisReplyClosesConnectionImmediately(t *testing.T) {
 	for _, raw := range unframeable {
 		t.Run(short(raw), func(t *testing.T) { attack{evil: replyWith(raw), check: framing}.run(t, redisKit(0)) })
 	}
 }
 
-func TestRepliesOfBeanstalkdThatCannotBeFramedCutTheConnectionAtOnce(t *testing.T) {
+func TestMalformedBeanstalkdReplyClosesConnectionImmediately(t *testing.T) {
 	for _, raw := range []string{
 		"OK 2147483648\r\n", "OK 1073741825\r\n", "OK -1\r\n", "OK\r\n", "OK 18446744073709551616\r\n", "RESERVED 1 -5\r\n", "RESERVED -1 5\r\n",
 		"RESERVED 1 99999999999999999999\r\nx", "FOUND 1\r\n", "INSERTED 18446744073709551616\r\n", "INSERTED -1\r\n", "INSERTED\r\n", "inserted 1\r\n",
@@ -41,7 +41,7 @@ func short(raw string) string {
 	return strings.NewReplacer("\r\n", " ", "/", "|").Replace(raw[:min(len(raw), 24)])
 }
 
-func TestAnAnnouncementFollowedBySilenceCostsNeitherMemoryNorMoreThanTheReadTimeout(t *testing.T) {
+func TestStalledReplyTimesOutWithBoundedMemory(t *testing.T) {
 	fill := strings.Repeat("x", 200_000) // larger than the initial read buffer
 	for k, raws := range map[*kit][]string{
 		keep(redisKit(0)): {
@@ -59,7 +59,7 @@ func TestAnAnnouncementFollowedBySilenceCostsNeitherMemoryNorMoreThanTheReadTime
 
 func keep(k kit) *kit { return &k }
 
-func TestAReplyOverTheLimitIsRefusedOnItsAnnouncement(t *testing.T) {
+func TestOversizedReplyIsRejectedAtItsHeader(t *testing.T) {
 	small := fdengine.Options{MaxReply: mib}
 	for _, raw := range []string{"$2000000\r\n", "*1000000\r\n", "*2\r\n$1048570\r\n", "%200000\r\n", "=1048577\r\n"} {
 		t.Run(short(raw), func(t *testing.T) {
@@ -76,7 +76,7 @@ func TestAReplyOverTheLimitIsRefusedOnItsAnnouncement(t *testing.T) {
 	})
 }
 
-func TestALineWithoutEndIsGivenUpAtItsLimit(t *testing.T) {
+func TestEndlessLineHitsLengthLimit(t *testing.T) {
 	for _, start := range []string{"+", "-ERR ", "(", "*1\r\n+"} {
 		t.Run(start, func(t *testing.T) {
 			attack{evil: replyEndlessly(start, "1"), check: framing, within: time.Second, heap: 8 * mib}.run(t, redisKit(0))
@@ -94,7 +94,7 @@ func TestALineWithoutEndIsGivenUpAtItsLimit(t *testing.T) {
 	}
 }
 
-func TestAReplyThatGrowsWithoutEndIsGivenUpAtTheLimit(t *testing.T) {
+func TestEndlessReplyHitsMaxReply(t *testing.T) {
 	small := fdengine.Options{MaxReply: mib}
 	for name, more := range map[string]string{"attributes": "|1\r\n+k\r\n+v\r\n", "empty attributes": "|0\r\n"} {
 		t.Run(name, func(t *testing.T) {
@@ -106,13 +106,13 @@ func TestAReplyThatGrowsWithoutEndIsGivenUpAtTheLimit(t *testing.T) {
 // news is a RESP3 push message with a 500-byte payload.
 var news = ">2\r\n+news\r\n+" + strings.Repeat("x", 500) + "\r\n"
 
-func TestPushesWithoutEndAreNoProgress(t *testing.T) {
+func TestEndlessPushesDoNotExtendReadTimeout(t *testing.T) {
 	attack{evil: replyEndlessly("", news), check: late, within: readTimeout}.run(t, redisKit(0))
 	attack{evil: replyEndlessly("", ">2\r\n+news\r\n$64000\r\n"+strings.Repeat("x", 64000)+"\r\n"), check: late, within: readTimeout}.run(t, redisKit(0))
 	attack{evil: replyEndlessly("*2\r\n+a\r\n", ">1\r\n+inside\r\n"), check: framing, within: time.Second}.run(t, redisKit(0))
 }
 
-func TestAPeerThatDripsOneByteASecondIsGivenUpAfterTheReadTimeout(t *testing.T) {
+func TestReplyAtOneBytePerSecondHitsReadTimeout(t *testing.T) {
 	attack{evil: replySlowly("$6\r\nvictim\r\n"), check: late, within: readTimeout}.run(t, redisKit(0))
 	attack{evil: replySlowly(">1\r\n+a\r\n>1\r\n+b\r\n$6\r\nvictim\r\n"), check: late, within: readTimeout}.run(t, redisKit(0))
 	attack{evil: replySlowly("INSERTED 1234567\r\n"), check: late, within: readTimeout}.run(t, beanstalkKit(false))

@@ -23,7 +23,7 @@ func serverTLS(t *testing.T) *tls.Config {
 // tests do not cover.
 func insecureClientTLS() *tls.Config { return &tls.Config{InsecureSkipVerify: true} }
 
-func TestATLSHandshakeThatStopsAnywhereEndsAtTheDialTimeoutAndCostsNoCommandAnything(t *testing.T) {
+func TestStalledOrCutTLSHandshakeFailsOnlyTheDial(t *testing.T) {
 	if testing.Short() {
 		t.Skip("-short: makes hundreds of TLS handshakes")
 	}
@@ -48,7 +48,7 @@ func TestATLSHandshakeThatStopsAnywhereEndsAtTheDialTimeoutAndCostsNoCommandAnyt
 	}
 }
 
-func TestATLSRecordThatStopsAnywhereDeliversNoPartOfAReply(t *testing.T) {
+func TestTruncatedTLSRecordDeliversNoPartialReply(t *testing.T) {
 	if testing.Short() {
 		t.Skip("-short: makes hundreds of TLS handshakes")
 	}
@@ -76,7 +76,7 @@ func TestATLSRecordThatStopsAnywhereDeliversNoPartOfAReply(t *testing.T) {
 	}
 }
 
-func TestAPlainServerBehindTLSIsAFailedDial(t *testing.T) {
+func TestTLSDialToPlaintextServerFails(t *testing.T) {
 	a := attack{secure: serverTLS(t), othersSucceed: true, within: time.Second}
 	a.dial = func(n int, _, server *memnet.Conn) {
 		if n == 1 {

@@ -64,7 +64,7 @@ func unsolicitedReplies(k kit) map[string]string {
 	}
 }
 
-func TestAReplyThatNobodyAskedForEndsTheIdleConnectionAndAnswersNobody(t *testing.T) {
+func TestUnsolicitedReplyClosesIdleConnection(t *testing.T) {
 	for _, k := range kits() {
 		for name, raw := range unsolicitedReplies(k) {
 			if name == "half of one" || name == "an announcement" {
@@ -80,7 +80,7 @@ func TestAReplyThatNobodyAskedForEndsTheIdleConnectionAndAnswersNobody(t *testin
 	}
 }
 
-func TestAReplyThatComesBeforeAnyCommandAnswersNobody(t *testing.T) {
+func TestReplyBeforeFirstCommandIsNotDelivered(t *testing.T) {
 	for _, k := range kits() {
 		for name, raw := range unsolicitedReplies(k) {
 			t.Run(k.name+" "+name, func(t *testing.T) {
@@ -97,7 +97,7 @@ func TestAReplyThatComesBeforeAnyCommandAnswersNobody(t *testing.T) {
 	}
 }
 
-func TestTheStartOfAReplyThatNobodyAskedForIsNotTheStartOfAnAnswer(t *testing.T) {
+func TestPartialUnsolicitedReplyIsNotDelivered(t *testing.T) {
 	for _, k := range kits() {
 		for _, name := range []string{"half of one", "an announcement"} {
 			t.Run(k.name+" "+name, func(t *testing.T) {

@@ -28,7 +28,7 @@ func answered(t *testing.T, err error) {
 	require.Equal(t, carry.Answered, fdengine.FateOf(err))
 }
 
-func TestAReplyOfBeanstalkdToAnotherCommandCutsTheConnection(t *testing.T) {
+func TestMismatchedBeanstalkdReplyClosesConnection(t *testing.T) {
 	for _, raw := range []string{
 		"RESERVED 1 3\r\nabc\r\n", "FOUND 1 3\r\nabc\r\n", "OK 3\r\nabc\r\n", "DELETED\r\n", "USING default\r\n", "WATCHING 1\r\n", "KICKED 1\r\n",
 		"TIMED_OUT\r\n", "DEADLINE_SOON\r\n", "BURIED\r\n", "NOT_FOUND\r\n", "TOUCHED\r\n", "PAUSED\r\n",
@@ -38,7 +38,7 @@ func TestAReplyOfBeanstalkdToAnotherCommandCutsTheConnection(t *testing.T) {
 }
 
 // Some servers answer an over-long line twice.
-func TestTwoRepliesOfBeanstalkdToOneCommandCutTheConnectionAtTheFirst(t *testing.T) {
+func TestDoubleBeanstalkdReplyClosesConnectionAfterFirst(t *testing.T) {
 	for _, raw := range []string{
 		"BAD_FORMAT\r\nUNKNOWN_COMMAND\r\n", "UNKNOWN_COMMAND\r\nUNKNOWN_COMMAND\r\n", "EXPECTED_CRLF\r\nUNKNOWN_COMMAND\r\n",
 	} {
@@ -71,7 +71,7 @@ func consuming(t *testing.T, raw string, check func(t *testing.T, job *beanstalk
 	})
 }
 
-func TestAReservationThatCannotBeReadIsNobodysJob(t *testing.T) {
+func TestMalformedReserveReplyYieldsNoJob(t *testing.T) {
 	for _, raw := range []string{
 		"RESERVED 1 -5\r\n", "RESERVED -1 5\r\nabcde\r\n", "RESERVED 1 2147483648\r\n", "RESERVED 1 3\r\nabcdef", "RESERVED 1\r\n",
 	} {

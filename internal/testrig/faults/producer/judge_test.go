@@ -137,7 +137,7 @@ func TestTheJudgeFindsEachViolation(t *testing.T) {
 	}
 }
 
-func TestOnlyUnconfirmedAndDoubtfulFailuresMayBeStored(t *testing.T) {
+func TestOnlyUnconfirmedOrMaybeExecutedFailuresMayBeStored(t *testing.T) {
 	q := &queue{calls: [][]*call{{
 		{err: &fdengine.CallError{Fate: fdengine.Answered, Class: redis.ErrUnconfirmed}},
 		{err: &fdengine.CallError{Fate: fdengine.MaybeExecuted}},

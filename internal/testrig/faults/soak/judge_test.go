@@ -16,7 +16,7 @@ import (
 )
 
 // The checker must detect each kind of violation, or a passing soak run would prove nothing.
-func TestTheJudgeFindsEachKindOfLie(t *testing.T) {
+func TestJudgeDetectsEachViolation(t *testing.T) {
 	fail := func(f carry.Fate, cause error) error { return &fdengine.CallError{Fate: f, Cause: cause} }
 	outcomes := map[byte]error{
 		'a': nil, 'm': fail(carry.MaybeExecuted, nil), 'n': fail(carry.NotSent, nil),
@@ -75,7 +75,7 @@ func TestTheJudgeFindsEachKindOfLie(t *testing.T) {
 	}
 }
 
-func TestTheJudgeFindsAForeignReplyAndASecondOutcome(t *testing.T) {
+func TestJudgeDetectsMismatchedReplyAndDuplicateOutcome(t *testing.T) {
 	s := newSeries("x", 1)
 	for _, id := range []string{"1-1", "1-2"} {
 		i, _ := s.take()
@@ -87,7 +87,7 @@ func TestTheJudgeFindsAForeignReplyAndASecondOutcome(t *testing.T) {
 	require.ErrorContains(t, errors.Join(s.judge(has)...), "told answered after answered")
 }
 
-func TestWhatWasAnsweredAndIsGoneIsMissing(t *testing.T) {
+func TestMissingReturnsAcknowledgedJobsNotStored(t *testing.T) {
 	s := newSeries("x", 2)
 	for _, id := range []string{"1", "2", ""} {
 		i, _ := s.take()
@@ -96,7 +96,7 @@ func TestWhatWasAnsweredAndIsGoneIsMissing(t *testing.T) {
 	require.Equal(t, []found{{"2", "x#1"}}, s.missing([]found{{"1", "x#0"}, {"3", "x#1"}}), "an earlier copy is another job")
 }
 
-func TestTheJudgeOfACounterAndOfACellKnowsWhatMayBe(t *testing.T) {
+func TestCounterAndCellAcceptOnlyPossibleValues(t *testing.T) {
 	c := counter{key: "c", ok: 5, maybe: 2, last: 6}
 	require.Error(t, errors.Join(c.judge(5)...), "below an answer")
 	require.NoError(t, errors.Join(c.judge(6)...))
@@ -111,14 +111,14 @@ func TestTheJudgeOfACounterAndOfACellKnowsWhatMayBe(t *testing.T) {
 	require.NoError(t, errors.Join((&cell{outcomes: []reportedOutcome{maybe, notSent}}).judge(nil)...))
 }
 
-func TestADeadlineOfADialIsNoWithdrawal(t *testing.T) {
+func TestDialTimeoutIsClassifiedAsNotSent(t *testing.T) {
 	w, err := classify(&fdengine.CallError{Fate: carry.NotSent, Class: fdengine.ErrUnavailable, Cause: context.DeadlineExceeded})
 	require.NoError(t, err)
 	require.Equal(t, notSent, w)
 }
 
 // A full-length round includes every kind of fault, and the seed determines its plan.
-func TestARoundOfAsManyTroublesAsKindsHasEachOfThem(t *testing.T) {
+func TestFullRoundIncludesEveryFaultKind(t *testing.T) {
 	seen := map[string]bool{}
 	for _, p := range choose(tally.Rand(3), len(kinds), 1e9) {
 		seen[p.kind] = true

@@ -20,7 +20,7 @@ var onlyRound = flag.Uint64("soak.round", 0, "run this round only; 0 = all")
 // engine's log keeps for reuse, and memory held by the runtime and the testing package.
 const heapSlack = 6 << 20
 
-func TestNothingThatACallerWasToldIsRefutedByServersInTrouble(t *testing.T) {
+func TestOutcomesMatchServerDataUnderFaults(t *testing.T) {
 	rounds := tally.Count(1, 22)
 	for round := uint64(1); round <= uint64(rounds); round++ {
 		if *onlyRound != 0 && round != *onlyRound {
