@@ -55,8 +55,12 @@ func (r *Redis) Replicated(replicas int) error {
 	if _, err := w.Do("PING"); err != nil {
 		return err
 	}
-	if v, err := w.Do("WAIT", strconv.Itoa(replicas), "5000"); err != nil || text(v) < strconv.Itoa(replicas) {
-		return fmt.Errorf("%s: %v of %d replicas have every write: %w", r.Addr(), v, replicas, err)
+	v, err := w.Do("WAIT", strconv.Itoa(replicas), "5000")
+	if err != nil {
+		return fmt.Errorf("%s: WAIT: %w", r.Addr(), err)
+	}
+	if n, _ := strconv.Atoi(text(v)); n < replicas {
+		return fmt.Errorf("%s: %s of %d replicas have every write", r.Addr(), text(v), replicas)
 	}
 	return nil
 }
