@@ -18,7 +18,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/memnet"
 )
 
-func TestABuriedJobIsStoredWithAWarningAndNotStoredAgain(t *testing.T) {
+func TestBuriedPutSucceedsAndIsNotRetried(t *testing.T) {
 	puts := 0
 	bubble(t, func(r request) string {
 		if r.Body == "big" {
@@ -42,8 +42,9 @@ func TestABuriedJobIsStoredWithAWarningAndNotStoredAgain(t *testing.T) {
 	})
 }
 
-// A server that is draining, or has no memory for a job, has read all of it: the connection is in step.
-func TestARefusedPutLeavesTheConnectionInStepAndOnlyWantOfMemoryIsTriedAgain(t *testing.T) {
+// A server that is draining or out of memory reads the whole job before it refuses it, so the
+// connection stays in sync.
+func TestRefusedPutKeepsConnectionAndRetriesOnlyOutOfMemory(t *testing.T) {
 	tries := map[string]int{}
 	bubble(t, func(r request) string {
 		tries[r.Body]++
@@ -83,11 +84,11 @@ func TestARefusedPutLeavesTheConnectionInStepAndOnlyWantOfMemoryIsTriedAgain(t *
 		delete(tries, "never")
 		require.Equal(t, map[string]int{"": 2, "a": 1, "drain": 1, "b": 1, "big": 1, "c": 1, "twice": 3, "d": 1, "e": 1}, tries)
 		require.Equal(t, 1, s.Conns())
-		even(t, c.Usage())
+		requireBalanced(t, c.Usage())
 	})
 }
 
-func TestAFaultOfTheServerRetiresTheConnectionAndIsNotTriedAgain(t *testing.T) {
+func TestInternalErrorRetiresConnectionWithoutRetry(t *testing.T) {
 	bubble(t, func(r request) string {
 		if r.Body == "x" {
 			return "INTERNAL_ERROR\r\n"
@@ -107,7 +108,7 @@ func TestAFaultOfTheServerRetiresTheConnectionAndIsNotTriedAgain(t *testing.T) {
 	})
 }
 
-func TestAPutWhoseConnectionDiedUnansweredMayHaveBeenStoredAndIsSentAgainOnlyWhenVouchedFor(t *testing.T) {
+func TestUnansweredPutIsResentOnlyWithReplay(t *testing.T) {
 	bubble(t, func(r request) string {
 		if strings.HasPrefix(r.Body, "die") && r.Conn == 0 {
 			return doDrop
@@ -138,8 +139,9 @@ func TestAPutWhoseConnectionDiedUnansweredMayHaveBeenStoredAndIsSentAgainOnlyWhe
 	})
 }
 
-// The caller leaves after the write; its reply comes later and used to be taken for that of the next.
-func TestACallerWhoLeavesShiftsNobodysReplies(t *testing.T) {
+// A caller cancels after its request is written. The late reply must not be matched to the next
+// request.
+func TestCanceledCallKeepsRepliesInSync(t *testing.T) {
 	var release chan struct{}
 	bubble(t, func(r request) string {
 		if r.Body == "slow" {
@@ -174,21 +176,22 @@ func TestACallerWhoLeavesShiftsNobodysReplies(t *testing.T) {
 	})
 }
 
-var errPicky = errors.New("not to my taste")
+var errBadDecode = errors.New("not to my taste")
 
-// picky is a command whose decoder fails.
-type picky struct{ Put }
+// failingDecoder is a command whose decoder fails.
+type failingDecoder struct{ Put }
 
-func (*picky) DecodeReply(fdengine.Reply) error { return errPicky }
+func (*failingDecoder) DecodeReply(fdengine.Reply) error { return errBadDecode }
 
-// decodeErrors runs a picky command with 100 others behind it, which must get their own replies.
+// decodeErrors runs a command whose decoder fails, followed by 100 puts that must each get their
+// own reply. It returns the errors of all commands.
 func decodeErrors(t *testing.T, c *Client) []error {
-	cmds := []fdengine.Command{&picky{Put{Body: []byte("picky")}}}
+	cmds := []fdengine.Command{&failingDecoder{Put{Body: []byte("picky")}}}
 	for i := range 100 {
 		cmds = append(cmds, &Put{Body: fmt.Appendf(nil, "%d", i)})
 	}
 	errs := make([]error, len(cmds))
-	require.ErrorIs(t, c.DoBatch(bg, cmds, errs), errPicky)
+	require.ErrorIs(t, c.DoBatch(bg, cmds, errs), errBadDecode)
 	first := cmds[1].(*Put).ID
 	for i, cmd := range cmds[1:] {
 		require.NoError(t, errs[i+1])
@@ -197,13 +200,13 @@ func decodeErrors(t *testing.T, c *Client) []error {
 	return errs
 }
 
-func TestAReplyOverTheLimitIsAnsweredAndCutsAndIsNotAskedForAgain(t *testing.T) {
+func TestOversizedReplyCutsConnectionWithoutRetry(t *testing.T) {
 	asked := 0
 	bubble(t, func(r request) string {
 		switch r.Line {
 		case "peek 1":
 			asked++
-			return "FOUND 1 100000\r\n" + strings.Repeat("x", 1000) // the rest never comes
+			return "FOUND 1 100000\r\n" + strings.Repeat("x", 1000) // the rest of the body is never sent
 		case "peek 2":
 			return "FOUND 2 3\r\nabc\r\n"
 		}
@@ -239,13 +242,13 @@ func TestAPutOverTheLimitIsNotSent(t *testing.T) {
 	})
 }
 
-// Bodies whose line end falls on the edge of a read come out exact through the whole client.
-func TestPeekedBodiesAreExactInPiecesOfAnySize(t *testing.T) {
+// Bodies must be returned intact even if their final CRLF falls on a read boundary.
+func TestPeekedBodiesSurviveAnyReadSize(t *testing.T) {
 	var size int
 	for _, buffer := range []int{1, 511, 1 << 20} {
 		bubble(t, func(r request) string {
 			if r.Line == "peek 1" {
-				return fmt.Sprintf("FOUND 1 %d\r\n%s\r\n", size, bait(size))
+				return fmt.Sprintf("FOUND 1 %d\r\n%s\r\n", size, replyLikeBody(size))
 			}
 			return normal
 		}, func(t *testing.T, s *fake) {
@@ -258,7 +261,7 @@ func TestPeekedBodiesAreExactInPiecesOfAnySize(t *testing.T) {
 				}
 				got, err := c.Peek(bg, 1)
 				require.NoError(t, err)
-				require.Equal(t, bait(size), string(got.Body))
+				require.Equal(t, replyLikeBody(size), string(got.Body))
 				_, err = c.Put(bg, &Put{Body: []byte("n")})
 				require.NoError(t, err)
 			}
@@ -267,8 +270,8 @@ func TestPeekedBodiesAreExactInPiecesOfAnySize(t *testing.T) {
 	}
 }
 
-// bait is a body of that size that looks like replies.
-func bait(size int) string {
+// replyLikeBody returns a body of the given size that consists of text that looks like replies.
+func replyLikeBody(size int) string {
 	const line = "\r\nRESERVED 1 1\r\n"
 	return strings.Repeat(line, size/len(line)+1)[:size]
 }

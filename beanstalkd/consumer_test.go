@@ -28,7 +28,7 @@ func (s *fake) consumer(t *testing.T, change func(o *Options), tubes ...string) 
 	return c
 }
 
-// all is everything that connection n sent.
+// all returns the request lines that connection n sent, including its handshake.
 func (s *fake) all(n int) (out []string) {
 	for _, r := range s.Log() {
 		if r.Conn == n {
@@ -38,8 +38,8 @@ func (s *fake) all(n int) (out []string) {
 	return out
 }
 
-// ever is all that was sent on any connection and begins with verb.
-func (s *fake) ever(verb string) (n int) {
+// countRequests counts the requests on all connections that begin with verb.
+func (s *fake) countRequests(verb string) (n int) {
 	for _, r := range s.Log() {
 		if strings.HasPrefix(r.Line, verb) {
 			n++
@@ -56,7 +56,7 @@ func oneJob(r request) string {
 	return normal
 }
 
-func TestAJobIsWorkedOnOverTheConnectionThatReservedIt(t *testing.T) {
+func TestJobCommandsUseReservingConnection(t *testing.T) {
 	bubble(t, func(r request) string {
 		switch r.Line {
 		case "release 7 9 2":
@@ -98,7 +98,7 @@ func TestAJobIsWorkedOnOverTheConnectionThatReservedIt(t *testing.T) {
 	})
 }
 
-func TestWhatIsNoJobIsAnErrorOfItsOwn(t *testing.T) {
+func TestConsumerMapsRefusalsToDistinctErrors(t *testing.T) {
 	next := ""
 	bubble(t, func(r request) string {
 		if r.Line == "use default" || r.Line == "list-tube-used" || strings.HasPrefix(r.Line, "watch") || next == "" {
@@ -125,7 +125,7 @@ func TestWhatIsNoJobIsAnErrorOfItsOwn(t *testing.T) {
 		require.Equal(t, []string{"default"}, c.Watched())
 		next = "BURIED\r\n"
 		require.ErrorIs(t, j.Release(bg, 1, 0), ErrBuried)
-		// Its time to run was over.
+		// NOT_FOUND means that the job's TTR has expired.
 		next = "NOT_FOUND\r\n"
 		err = j.Delete(bg)
 		require.ErrorIs(t, err, ErrReservationLost)
@@ -140,7 +140,7 @@ func TestWhatIsNoJobIsAnErrorOfItsOwn(t *testing.T) {
 	})
 }
 
-func TestTheTubesWatchedAreWatchedOnTheNextConnection(t *testing.T) {
+func TestWatchedTubesAreRestoredOnReconnect(t *testing.T) {
 	bubble(t, func(r request) string {
 		if r.Line == "reserve" && r.Conn < 2 {
 			return drop
@@ -167,8 +167,8 @@ func TestTheTubesWatchedAreWatchedOnTheNextConnection(t *testing.T) {
 	})
 }
 
-func TestAJobOfALostConnectionIsLostAndNoCommandForItGoesElsewhere(t *testing.T) {
-	bubble(t, but("touch 7", drop, oneJob), func(t *testing.T, s *fake) {
+func TestReservationIsLostWithItsConnection(t *testing.T) {
+	bubble(t, replyTo("touch 7", drop, oneJob), func(t *testing.T, s *fake) {
 		c := s.consumer(t, nil)
 		defer end(t, c)
 		j, err := c.Reserve(bg)
@@ -185,12 +185,12 @@ func TestAJobOfALostConnectionIsLostAndNoCommandForItGoesElsewhere(t *testing.T)
 		require.NoError(t, err)
 		require.ErrorIs(t, j.Delete(bg), ErrReservationLost, "although the id is reserved again")
 		require.NoError(t, again.Delete(bg))
-		require.Equal(t, 1, s.ever("delete"))
-		require.Equal(t, 1, s.ever("touch"))
+		require.Equal(t, 1, s.countRequests("delete"))
+		require.Equal(t, 1, s.countRequests("touch"))
 	})
 }
 
-func TestAReplyIsWaitedForAsLongAsTheCommandItselfTakesAndReadTimeout(t *testing.T) {
+func TestReplyDeadlineIsCommandWaitPlusReadTimeout(t *testing.T) {
 	bubble(t, func(r request) string {
 		if r.Conn == 0 && (strings.HasPrefix(r.Line, "reserve") || r.Line == "delete 7") {
 			return mute
@@ -208,7 +208,7 @@ func TestAReplyIsWaitedForAsLongAsTheCommandItselfTakesAndReadTimeout(t *testing
 		require.Less(t, took, 24*time.Second)
 		require.NoError(t, j.Delete(bg))
 	})
-	bubble(t, but("delete 7", mute, oneJob), func(t *testing.T, s *fake) {
+	bubble(t, replyTo("delete 7", mute, oneJob), func(t *testing.T, s *fake) {
 		c := s.consumer(t, nil)
 		defer end(t, c)
 		j, err := c.Reserve(bg)
@@ -219,11 +219,11 @@ func TestAReplyIsWaitedForAsLongAsTheCommandItselfTakesAndReadTimeout(t *testing
 		require.ErrorIs(t, err, fdengine.ErrMaybeExecuted)
 		require.ErrorIs(t, err, errLate)
 		require.Equal(t, 5*time.Second, time.Since(start))
-		require.Equal(t, 1, s.ever("delete"))
+		require.Equal(t, 1, s.countRequests("delete"))
 	})
 }
 
-func TestAReserveWithoutATimeIsWaitedForForEverAndTheDialDoesNotCount(t *testing.T) {
+func TestReadTimeoutExcludesUntimedReserveAndDial(t *testing.T) {
 	bubble(t, nil, func(t *testing.T, s *fake) {
 		answer := make(chan struct{})
 		s.Script = func(r request) string {
@@ -258,8 +258,8 @@ func TestAReserveWithoutATimeIsWaitedForForEverAndTheDialDoesNotCount(t *testing
 	})
 }
 
-func TestACallerWhoLeavesAReserveCutsTheConnectionAndLosesWhatIsReservedThere(t *testing.T) {
-	bubble(t, but("reserve-with-timeout 60", mute, oneJob), func(t *testing.T, s *fake) {
+func TestCanceledReserveCutsConnectionAndLosesReservations(t *testing.T) {
+	bubble(t, replyTo("reserve-with-timeout 60", mute, oneJob), func(t *testing.T, s *fake) {
 		c := s.consumer(t, nil)
 		defer end(t, c)
 		j, err := c.Reserve(bg)
@@ -286,8 +286,8 @@ func TestACallerWhoLeavesAReserveCutsTheConnectionAndLosesWhatIsReservedThere(t 
 	})
 }
 
-func TestCommandsOfAConsumerTakeTurns(t *testing.T) {
-	bubble(t, but("reserve-with-timeout 60", mute, oneJob), func(t *testing.T, s *fake) {
+func TestConsumerRunsOneCommandAtATime(t *testing.T) {
+	bubble(t, replyTo("reserve-with-timeout 60", mute, oneJob), func(t *testing.T, s *fake) {
 		c := s.consumer(t, nil)
 		defer end(t, c)
 		j, err := c.Reserve(bg)
@@ -304,13 +304,13 @@ func TestCommandsOfAConsumerTakeTurns(t *testing.T) {
 		err = j.Touch(short)
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		require.Equal(t, carry.NotSent, fdengine.FateOf(err))
-		require.Zero(t, s.ever("touch"))
+		require.Zero(t, s.countRequests("touch"))
 		cancel()
 		wg.Wait()
 	})
 }
 
-func TestAConsumerTakesTheCommandsOfAClient(t *testing.T) {
+func TestConsumerAcceptsClientCommands(t *testing.T) {
 	bubble(t, nil, func(t *testing.T, s *fake) {
 		c := s.consumer(t, nil)
 		defer end(t, c)
@@ -322,9 +322,8 @@ func TestAConsumerTakesTheCommandsOfAClient(t *testing.T) {
 	})
 }
 
-// Connections die at random moments while several goroutines work. The server hands the same few ids out on every
-// connection, so that a command for a job that went to another connection than its own would be taken for one for the
-// job there: the witness of that is the number of commands per reservation.
+// Connections are dropped at random while several goroutines work on jobs. The server records which
+// connection reserved each job, and checks that every touch and delete arrives on that connection.
 func TestNoCommandForAJobEverReachesAnotherConnection(t *testing.T) {
 	for seed := range uint64(20) {
 		var mu sync.Mutex

@@ -12,8 +12,9 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// shake runs a handshake against canned replies and returns what the server was asked.
-func shake(t *testing.T, h func(context.Context, *pool.Dial) error, replies string) (*pool.Conn, string, error) {
+// runHandshake runs the handshake h against canned replies, and returns the connection and the requests
+// that h sent.
+func runHandshake(t *testing.T, h func(context.Context, *pool.Dial) error, replies string) (*pool.Conn, string, error) {
 	t.Helper()
 	client, server := memnet.Pipe(memnet.Options{})
 	_, err := server.Write([]byte(replies))
@@ -30,7 +31,7 @@ func shake(t *testing.T, h func(context.Context, *pool.Dial) error, replies stri
 
 func watching1(tubes ...string) func() []string { return func() []string { return tubes } }
 
-func TestASessionIsSetUpInOneRoundTripThatProvesThatTheServerServes(t *testing.T) {
+func TestHandshakeTakesOneRoundTrip(t *testing.T) {
 	for _, tc := range []struct {
 		h             func(context.Context, *pool.Dial) error
 		asks, replies string
@@ -43,7 +44,7 @@ func TestASessionIsSetUpInOneRoundTripThatProvesThatTheServerServes(t *testing.T
 		},
 	} {
 		lines := func(s string) string { return strings.ReplaceAll(s, "|", "\r\n") + "\r\n" }
-		conn, asked, err := shake(t, tc.h, lines(tc.replies))
+		conn, asked, err := runHandshake(t, tc.h, lines(tc.replies))
 		require.NoError(t, err)
 		require.Equal(t, lines(tc.asks), asked)
 		require.Empty(t, conn.Unread)
@@ -51,18 +52,19 @@ func TestASessionIsSetUpInOneRoundTripThatProvesThatTheServerServes(t *testing.T
 	}
 }
 
-// A server that answered its handshake twice had its second answer waiting when the first command went out. The
-// engine did not pair the two, but could not know that the command had not run, and a NoRetry one failed for it.
-func TestAReplyBehindTheLastOneOfAHandshakeFailsTheDial(t *testing.T) {
+// Extra data after the handshake's last reply must fail the dial. If it were found only after the
+// first command was sent, that command's outcome would be unknown, and a NoRetry command would
+// fail.
+func TestExtraHandshakeReplyFailsDial(t *testing.T) {
 	for _, surplus := range []string{"USING a\r\n", "INSERTED 1\r", "\r\n"} {
-		conn, _, err := shake(t, handshake("a", nil), "USING a\r\nUSING a\r\n"+surplus)
+		conn, _, err := runHandshake(t, handshake("a", nil), "USING a\r\nUSING a\r\n"+surplus)
 		require.ErrorIs(t, err, errUnsolicited)
 		require.False(t, pool.IsPermanent(err))
 		require.Empty(t, conn.Unread)
 	}
 }
 
-func TestAHandshakeThatIsRefusedOrCutFailsTheDialAndSomeRefusalsForGood(t *testing.T) {
+func TestHandshakeFailuresAreTransientOrPermanent(t *testing.T) {
 	for _, tc := range []struct {
 		replies   string
 		permanent bool
@@ -80,11 +82,11 @@ func TestAHandshakeThatIsRefusedOrCutFailsTheDialAndSomeRefusalsForGood(t *testi
 		{"BAD_FORMAT\r\nUSING default\r\n", true},
 		{"UNKNOWN_COMMAND\r\n", true},
 	} {
-		conn, _, err := shake(t, handshake("a", nil), tc.replies)
+		conn, _, err := runHandshake(t, handshake("a", nil), tc.replies)
 		require.Error(t, err, tc.replies)
 		require.Equal(t, tc.permanent, pool.IsPermanent(err), "%v", err)
 		require.Empty(t, conn.Unread)
 	}
-	_, _, err := shake(t, handshake("a b", nil), "")
+	_, _, err := runHandshake(t, handshake("a b", nil), "")
 	require.True(t, pool.IsPermanent(err))
 }

@@ -17,8 +17,8 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// Consumers told nobody that their server was away.
-func TestEightConsumersOfADeadServerTellItOnce(t *testing.T) {
+// Consumers that share a Logger must log an unreachable server, and only once between them.
+func TestConsumersLogSharedOutageOnce(t *testing.T) {
 	var log bytes.Buffer
 	synctest.Test(t, func(t *testing.T) {
 		o := Options{Addr: "server:1", DialFunc: func(context.Context, string, string) (net.Conn, error) {

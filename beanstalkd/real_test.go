@@ -15,9 +15,9 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// Each command is answered by exactly one reply, of a kind that its row in the table has: one that were not would
-// shift the replies of those behind it, or cut the connection.
-func TestEveryCommandDoesOnARealServerWhatItsRowSays(t *testing.T) {
+// Each command must get exactly one reply, of a kind listed in its row of the command table. Any
+// other reply would misalign the later replies or cut the connection.
+func TestCommandTableMatchesRealServer(t *testing.T) {
 	t.Parallel()
 	srv := testserver.StartBeanstalkd(t)
 	c := realClient(t, srv.Addr(), func(o *Options) { o.Tube = "mine" })
@@ -154,7 +154,7 @@ func TestTheTableHasEveryCommandThatTheServerCounts(t *testing.T) {
 	require.GreaterOrEqual(t, counted, 20)
 }
 
-func TestRandomCommandsGetTheRepliesThatTheyGetOneAtATime(t *testing.T) {
+func TestRandomPipelinedCommandsMatchSequentialReplies(t *testing.T) {
 	t.Parallel()
 	alone, shared := testserver.StartBeanstalkd(t), testserver.StartBeanstalkd(t)
 	w := testserver.AskTubes(t, alone.Addr())
@@ -172,7 +172,7 @@ func TestRandomCommandsGetTheRepliesThatTheyGetOneAtATime(t *testing.T) {
 			id := uint64(rng.IntN(round*80+40) + 1)
 			switch rng.IntN(10) {
 			case 0, 1, 2, 3:
-				p := &Put{Body: []byte(bait(rng.IntN(3000))), Priority: rng.Uint32(), TTR: time.Minute}
+				p := &Put{Body: []byte(replyLikeBody(rng.IntN(3000))), Priority: rng.Uint32(), TTR: time.Minute}
 				if rng.IntN(3) == 0 {
 					p.Delay = time.Hour
 				}
@@ -198,14 +198,14 @@ func TestRandomCommandsGetTheRepliesThatTheyGetOneAtATime(t *testing.T) {
 		errs := make([]error, len(cmds))
 		_ = c.DoBatch(bg, cmds, errs) // the errors are compared below
 		for i := range cmds {
-			require.Equal(t, want[i], wire(cmds[i], errs[i]), "command %d of round %d, %T", i, round, cmds[i])
+			require.Equal(t, want[i], replyText(cmds[i], errs[i]), "command %d of round %d, %T", i, round, cmds[i])
 		}
 	}
 	require.EqualValues(t, 1, c.Usage().Pool.Dials)
 }
 
-// wire is a reply as the server spelled it, from what the command made of it.
-func wire(cmd fdengine.Command, err error) string {
+// replyText reconstructs the server's reply text from a completed command and its error.
+func replyText(cmd fdengine.Command, err error) string {
 	if se, ok := err.(*ServerError); ok {
 		return se.Code
 	}
@@ -251,7 +251,7 @@ func TestManyTubesOnARealServerEachGetTheirJobs(t *testing.T) {
 	require.Equal(t, 2000, total)
 }
 
-func TestBodiesOfEverySizeComeBackExactFromARealServer(t *testing.T) {
+func TestBodiesOfEverySizeRoundTrip(t *testing.T) {
 	t.Parallel()
 	srv := testserver.StartBeanstalkd(t, "-z", "70000")
 	c := realClient(t, srv.Addr(), func(o *Options) { o.MaxJobSize = 70000 })
@@ -266,7 +266,7 @@ func TestBodiesOfEverySizeComeBackExactFromARealServer(t *testing.T) {
 	}
 	puts, peeks := make([]fdengine.Command, len(sizes)), make([]fdengine.Command, len(sizes))
 	for i, n := range sizes {
-		puts[i] = &Put{Body: []byte(bait(n))}
+		puts[i] = &Put{Body: []byte(replyLikeBody(n))}
 	}
 	require.NoError(t, c.DoBatch(bg, puts, nil))
 	for i := range puts {
@@ -277,14 +277,14 @@ func TestBodiesOfEverySizeComeBackExactFromARealServer(t *testing.T) {
 		id, body, err := peeks[i].(*Cmd).Job()
 		require.NoError(t, err)
 		require.Equal(t, puts[i].(*Put).ID, id)
-		if string(body) != bait(n) {
+		if string(body) != replyLikeBody(n) {
 			t.Fatalf("body of %d bytes came back with %d", n, len(body))
 		}
 	}
 	require.EqualValues(t, 1, c.Usage().Pool.Dials)
 }
 
-func TestAJobThatIsTooBigIsRefusedOnTheSameConnectionAndTheNextIsStored(t *testing.T) {
+func TestJobTooBigKeepsConnectionUsable(t *testing.T) {
 	t.Parallel()
 	srv := testserver.StartBeanstalkd(t, "-z", "1000")
 	c := realClient(t, srv.Addr(), func(o *Options) { o.MaxJobSize = -1 })
@@ -302,8 +302,8 @@ func TestAJobThatIsTooBigIsRefusedOnTheSameConnectionAndTheNextIsStored(t *testi
 	require.Equal(t, map[string]int{"a": 1, "b": 1}, w.Count("default"))
 }
 
-// A body that were not counted right would be read as requests.
-func TestABodyOfRequestsIsData(t *testing.T) {
+// If the length of the body were wrong, the server would parse the body as requests.
+func TestBodyCannotInjectRequests(t *testing.T) {
 	t.Parallel()
 	srv := testserver.StartBeanstalkd(t)
 	c := realClient(t, srv.Addr(), nil)
@@ -313,7 +313,7 @@ func TestABodyOfRequestsIsData(t *testing.T) {
 	require.Equal(t, map[string]int{body: 1}, testserver.AskTubes(t, srv.Addr()).Count("default"))
 }
 
-func TestADecoderThatFailsCostsItsOwnCommandOnlyOnARealServer(t *testing.T) {
+func TestDecodeErrorFailsOnlyItsCommand(t *testing.T) {
 	t.Parallel()
 	srv := testserver.StartBeanstalkd(t)
 	c := realClient(t, srv.Addr(), nil)
@@ -322,12 +322,12 @@ func TestADecoderThatFailsCostsItsOwnCommandOnlyOnARealServer(t *testing.T) {
 	require.EqualValues(t, 1, c.Usage().Pool.Dials)
 }
 
-func TestAJobLargerThanEveryBufferPassesAndOneOverMaxReplyIsNotAskedForAgain(t *testing.T) {
+func TestHugeJobRoundTripsUnlessOverMaxReply(t *testing.T) {
 	t.Parallel()
 	const size = 8 << 20
 	srv := testserver.StartBeanstalkd(t, "-z", fmt.Sprint(size))
 	c := realClient(t, srv.Addr(), func(o *Options) { o.MaxJobSize = size })
-	body := []byte(bait(size))
+	body := []byte(replyLikeBody(size))
 	id, err := c.Put(bg, &Put{Body: body})
 	require.NoError(t, err)
 	got, err := c.Peek(bg, id)

@@ -19,14 +19,15 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// balanced is a connection that is closed when its client has written nothing for idle.
-type balanced struct {
+// idleClosingConn is a connection that closes when its client has not written for the duration idle, as a
+// load balancer would.
+type idleClosingConn struct {
 	net.Conn
 	idle  time.Duration
 	timer *time.Timer
 }
 
-func (b balanced) Write(p []byte) (int, error) {
+func (b idleClosingConn) Write(p []byte) (int, error) {
 	b.timer.Reset(b.idle)
 	return b.Conn.Write(p)
 }
@@ -39,12 +40,13 @@ func (s *fake) behindBalancer(idle, ping time.Duration) func(*Options) {
 			if err != nil {
 				return nil, err
 			}
-			return balanced{conn, idle, time.AfterFunc(idle, func() { _ = conn.Close() })}, nil
+			return idleClosingConn{conn, idle, time.AfterFunc(idle, func() { _ = conn.Close() })}, nil
 		}
 	}
 }
 
-// emptyTube lets a reserve wait for its timeout. Only reserve-job finds a job.
+// emptyTube is a script for a server with no ready jobs: a reserve waits until its timeout. Only
+// reserve-job returns a job.
 func emptyTube(r request) string {
 	var n time.Duration
 	if _, err := fmt.Sscanf(r.Line, "reserve-with-timeout %d", &n); err == nil {
@@ -74,7 +76,7 @@ func TestReserveTimeoutSpansReconnects(t *testing.T) {
 }
 
 func TestReserveTimeoutEndsWhenEveryReserveIsCut(t *testing.T) {
-	bubble(t, but("reserve", drop, nil), func(t *testing.T, s *fake) {
+	bubble(t, replyTo("reserve", drop, nil), func(t *testing.T, s *fake) {
 		c := s.consumer(t, nil)
 		defer end(t, c)
 		ctx, cancel := context.WithTimeout(bg, time.Minute)
@@ -107,7 +109,7 @@ func TestReserveTimeoutHoldsInAnOutageAndDoesNotHideIt(t *testing.T) {
 	})
 }
 
-func TestReserveTimeoutIncludesTheWaitForItsTurn(t *testing.T) {
+func TestReserveTimeoutIncludesQueueingTime(t *testing.T) {
 	bubble(t, emptyTube, func(t *testing.T, s *fake) {
 		c := s.consumer(t, nil)
 		defer end(t, c)
@@ -143,12 +145,13 @@ func TestPingsKeepAJobBehindABalancer(t *testing.T) {
 			time.Sleep(time.Minute)
 			require.NoError(t, job.Delete(bg))
 			require.Equal(t, 1, s.Conns())
-			require.Zero(t, s.ever("touch"), "a ping must not extend the TTR")
+			require.Zero(t, s.countRequests("touch"), "a ping must not extend the TTR")
 		})
 	}
 }
 
-// Polling ends at the timeout, and finds a job that arrived during the last pause.
+// A reserve that polls must return at its timeout, and must find a job that arrived during its last
+// pause between polls.
 func TestPollingReserveEndsAtItsTimeout(t *testing.T) {
 	var readyAt time.Time
 	script := func(r request) string {
@@ -235,7 +238,7 @@ func TestLateDeleteRemovesAnUnreservedJob(t *testing.T) {
 	}
 }
 
-func TestDiscardedJobsAreNotRemembered(t *testing.T) {
+func TestSessionDoesNotRetainDiscardedJobs(t *testing.T) {
 	s, cmd := new(session), newCmd("reserve")
 	kept := s.track(cmd, nil, nil)
 	for cmd.number = 1; cmd.number < 10_000; cmd.number++ {

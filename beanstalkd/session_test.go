@@ -21,18 +21,18 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// keep remembers both ends of the last connection.
-func (s *fake) keep(client, server **memnet.Conn) {
+// captureConns stores the two ends of each new connection in *client and *server.
+func (s *fake) captureConns(client, server **memnet.Conn) {
 	s.net.OnDial = func(_ int, c, srv *memnet.Conn) error {
 		*client, *server = c, srv
 		return nil
 	}
 }
 
-func TestAnIdleConsumerLearnsAtOnceThatItsConnectionDied(t *testing.T) {
+func TestIdleConsumerDetectsConnectionLossImmediately(t *testing.T) {
 	bubble(t, oneJob, func(t *testing.T, s *fake) {
 		var client, server *memnet.Conn
-		s.keep(&client, &server)
+		s.captureConns(&client, &server)
 		c := s.consumer(t, nil)
 		defer end(t, c)
 		j, err := c.Reserve(bg)
@@ -51,11 +51,11 @@ func TestAnIdleConsumerLearnsAtOnceThatItsConnectionDied(t *testing.T) {
 	})
 }
 
-func TestWhatAServerSaysUnaskedIsNobodysReply(t *testing.T) {
+func TestUnsolicitedDataClosesConsumerConnection(t *testing.T) {
 	for _, surplus := range []string{"DELETED\r\n", "D"} {
 		bubble(t, oneJob, func(t *testing.T, s *fake) {
 			var client, server *memnet.Conn
-			s.keep(&client, &server)
+			s.captureConns(&client, &server)
 			c := s.consumer(t, nil)
 			defer end(t, c)
 			j, err := c.Reserve(bg)
@@ -66,13 +66,14 @@ func TestWhatAServerSaysUnaskedIsNobodysReply(t *testing.T) {
 			err = j.Delete(bg)
 			require.ErrorIs(t, err, ErrReservationLost)
 			require.ErrorIs(t, err, errUnsolicited)
-			require.Zero(t, s.ever("delete"))
+			require.Zero(t, s.countRequests("delete"))
 		})
 	}
 }
 
-// A command for a job is never sent again, so its fate must tell whether the server can have read it.
-func TestACommandForAJobIsNotSentOnlyWhenItWasCutOffInTheMiddle(t *testing.T) {
+// A command on a reserved job is never resent, so its fate must report whether the server may have
+// read it.
+func TestJobCommandIsNotSentOnlyIfPartlyWritten(t *testing.T) {
 	const touch = "touch 7\r\n"
 	for cut := 1; cut <= len(touch); cut++ {
 		for _, exact := range []bool{true, false} {
@@ -106,8 +107,8 @@ func TestACommandForAJobIsNotSentOnlyWhenItWasCutOffInTheMiddle(t *testing.T) {
 	}
 }
 
-func TestAReserveThatIsGivenUpAgainAndAgainCostsNoPause(t *testing.T) {
-	bubble(t, but("reserve", mute, nil), func(t *testing.T, s *fake) {
+func TestCanceledReservesCauseNoBackoff(t *testing.T) {
+	bubble(t, replyTo("reserve", mute, nil), func(t *testing.T, s *fake) {
 		c := s.consumer(t, nil)
 		defer end(t, c)
 		for range 50 {
@@ -119,11 +120,11 @@ func TestAReserveThatIsGivenUpAgainAndAgainCostsNoPause(t *testing.T) {
 			require.ErrorIs(t, err, fdengine.ErrMaybeExecuted, "it went out at once")
 			require.Equal(t, time.Millisecond, time.Since(start))
 		}
-		require.Equal(t, 50, s.ever("reserve"))
+		require.Equal(t, 50, s.countRequests("reserve"))
 	})
 }
 
-func TestACommandOfClassReplayGoesOutAgainWithinItsBudgetAndNoOtherDoes(t *testing.T) {
+func TestOnlyReplayCommandsAreResentWithinBudget(t *testing.T) {
 	bubble(t, func(r request) string {
 		if strings.HasPrefix(r.Line, "peek") || strings.HasPrefix(r.Line, "kick") || strings.HasPrefix(r.Line, "delete") {
 			return doDrop
@@ -137,12 +138,12 @@ func TestACommandOfClassReplayGoesOutAgainWithinItsBudgetAndNoOtherDoes(t *testi
 			cmd.Budget = budget
 			err := c.Do(bg, cmd)
 			require.ErrorIs(t, err, fdengine.ErrMaybeExecuted)
-			require.Equal(t, want, s.ever(strings.TrimSpace(string(cmd.request))))
+			require.Equal(t, want, s.countRequests(strings.TrimSpace(string(cmd.request))))
 		}
 		require.ErrorIs(t, c.Do(bg, Kick("", 1)), fdengine.ErrMaybeExecuted)
 		require.ErrorIs(t, c.Do(bg, Delete(1)), fdengine.ErrMaybeExecuted)
-		require.Equal(t, 1, s.ever("kick"))
-		require.Equal(t, 1, s.ever("delete"))
+		require.Equal(t, 1, s.countRequests("kick"))
+		require.Equal(t, 1, s.countRequests("delete"))
 		s.Script = nil
 		require.ErrorIs(t, c.Do(bg, Peek(1)), ErrNotFound)
 	})
@@ -150,7 +151,7 @@ func TestACommandOfClassReplayGoesOutAgainWithinItsBudgetAndNoOtherDoes(t *testi
 
 var errDown = errors.New("down")
 
-func TestACallEndsWhenThereIsNoConnectionForMaxOutage(t *testing.T) {
+func TestConsumerCallFailsAfterMaxOutage(t *testing.T) {
 	bubble(t, nil, func(t *testing.T, s *fake) {
 		var fault atomic.Pointer[error] // a dial can outlive the call that started it
 		fault.Store(&errDown)
@@ -178,17 +179,17 @@ func TestACallEndsWhenThereIsNoConnectionForMaxOutage(t *testing.T) {
 	})
 }
 
-// rough is a connection whose code does what it likes.
-type rough struct {
+// hookedConn is a connection that calls a hook before each Read, Write and Close, to inject faults.
+type hookedConn struct {
 	*memnet.Conn
 	read, write, close func()
 }
 
-func (r *rough) Read(b []byte) (int, error)  { r.read(); return r.Conn.Read(b) }
-func (r *rough) Write(b []byte) (int, error) { r.write(); return r.Conn.Write(b) }
-func (r *rough) Close() error                { r.close(); return r.Conn.Close() }
+func (r *hookedConn) Read(b []byte) (int, error)  { r.read(); return r.Conn.Read(b) }
+func (r *hookedConn) Write(b []byte) (int, error) { r.write(); return r.Conn.Write(b) }
+func (r *hookedConn) Close() error                { r.close(); return r.Conn.Close() }
 
-func TestAConnectionThatPanicsOrEndsItsGoroutineIsReplaced(t *testing.T) {
+func TestConnectionIsReplacedAfterPanicOrGoexit(t *testing.T) {
 	for name, fault := range map[string]func(){"panic": func() { panic("odd") }, "Goexit": runtime.Goexit} {
 		for _, where := range []string{"read", "write"} {
 			t.Run(name+" in "+where, func(t *testing.T) {
@@ -207,13 +208,13 @@ func TestAConnectionThatPanicsOrEndsItsGoroutineIsReplaced(t *testing.T) {
 							if err != nil {
 								return nil, err
 							}
-							return &rough{nc.(*memnet.Conn), hook("read"), hook("write"), func() {}}, nil
+							return &hookedConn{nc.(*memnet.Conn), hook("read"), hook("write"), func() {}}, nil
 						}
 					})
 					defer end(t, c)
 					j, err := c.Reserve(bg)
 					require.NoError(t, err)
-					synctest.Wait() // the reader is in a Read
+					synctest.Wait() // wait until the reader is blocked in Read
 					armed.Store(true)
 					told := make(chan error, 1)
 					go func() {
@@ -237,17 +238,17 @@ func TestAConnectionThatPanicsOrEndsItsGoroutineIsReplaced(t *testing.T) {
 	}
 }
 
-func TestCloseEndsWhatIsUnderWayAndDoneIsBoundedWhateverAConnectionDoes(t *testing.T) {
-	bubble(t, but("reserve", mute, nil), func(t *testing.T, s *fake) {
+func TestCloseFailsCallsAndFinishesDespiteStuckConnection(t *testing.T) {
+	bubble(t, replyTo("reserve", mute, nil), func(t *testing.T, s *fake) {
 		stuck := make(chan struct{})
 		c := s.consumer(t, func(o *Options) {
 			o.DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error) {
 				nc, err := s.net.Dial(ctx, network, addr)
-				return &rough{nc.(*memnet.Conn), func() {}, func() {}, func() { <-stuck }}, err
+				return &hookedConn{nc.(*memnet.Conn), func() {}, func() {}, func() { <-stuck }}, err
 			}
 		})
 		told := make(chan error, 2)
-		for range 2 { // one waits for the other
+		for range 2 { // the second Reserve queues behind the first
 			go func() {
 				_, err := c.Reserve(bg)
 				told <- err
@@ -271,9 +272,9 @@ func TestCloseEndsWhatIsUnderWayAndDoneIsBoundedWhateverAConnectionDoes(t *testi
 	})
 }
 
-func TestAJobMayBeAsLargeAsTheServerTakesAndComesInPieces(t *testing.T) {
-	body := bait(1 << 20)
-	bubble(t, but("reserve", fmt.Sprintf("RESERVED 7 %d\r\n%s\r\n", len(body), body), nil), func(t *testing.T, s *fake) {
+func TestReserveReadsLargeJobInPieces(t *testing.T) {
+	body := replyLikeBody(1 << 20)
+	bubble(t, replyTo("reserve", fmt.Sprintf("RESERVED 7 %d\r\n%s\r\n", len(body), body), nil), func(t *testing.T, s *fake) {
 		s.net.Pipe = memnet.Options{ToClient: 1000}
 		c := s.consumer(t, nil)
 		defer end(t, c)
@@ -287,8 +288,9 @@ func TestAJobMayBeAsLargeAsTheServerTakesAndComesInPieces(t *testing.T) {
 	})
 }
 
-// The reply and the end of ctx meet: the caller has the job and its reservation, or the server has it back.
-func TestAJobThatComesAsItsCallerLeavesIsWithTheCallerOrBackAtTheServer(t *testing.T) {
+// The reply arrives just as ctx expires. Either the caller gets the job with its reservation, or
+// the connection is closed and the server releases the job.
+func TestJobRacingWithCancelIsReturnedOrReleased(t *testing.T) {
 	taken, left := 0, 0
 	for range 200 {
 		bubble(t, func(r request) string {
@@ -299,7 +301,7 @@ func TestAJobThatComesAsItsCallerLeavesIsWithTheCallerOrBackAtTheServer(t *testi
 		}, func(t *testing.T, s *fake) {
 			c := s.consumer(t, nil)
 			defer end(t, c)
-			require.NoError(t, c.Do(bg, ListTubeUsed())) // the dial takes no time of ctx
+			require.NoError(t, c.Do(bg, ListTubeUsed())) // dial first, so that ctx covers only the reserve
 			ctx, cancel := context.WithTimeout(bg, time.Second)
 			defer cancel()
 			j, err := c.Reserve(ctx)
@@ -332,7 +334,8 @@ func TestMaxOutageBoundsEveryReserve(t *testing.T) {
 	})
 }
 
-// slowWrite returns from the Write of a reserve one second after the bytes were sent.
+// slowWrite is a connection on which the Write of a reserve returns one second after the bytes were
+// sent.
 type slowWrite struct{ net.Conn }
 
 func (c slowWrite) Write(b []byte) (int, error) {
@@ -342,8 +345,8 @@ func (c slowWrite) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// A ctx that ended during the Write cut the connection, but Reserve still returned the job, which
-// the server had already made available to other consumers.
+// If ctx expires during the Write, the connection is cut and the server releases the job to other
+// consumers. Reserve must not return that job.
 func TestReserveReturnsNoJobFromAConnectionThatItCut(t *testing.T) {
 	bubble(t, oneJob, func(t *testing.T, s *fake) {
 		c := s.consumer(t, func(o *Options) {

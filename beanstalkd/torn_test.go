@@ -17,10 +17,10 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// A Reserve without a deadline sent itself again 65,535 times, about twice a second, when the server handed out a job
-// whose body did not end where its announcement said; its caller learned nothing. After a body that stopped short it
-// waited for ever.
-func TestAJobThatNeverArrivesWholeEndsTheReserveAndIsNamed(t *testing.T) {
+// A job is torn if its body does not match its announced length. Even without a deadline, Reserve
+// must give up and return a TornError, instead of retrying or waiting forever for the rest of the
+// body.
+func TestTornJobFailsReserveWithItsID(t *testing.T) {
 	for _, c := range []struct{ name, reply string }{
 		{"no line end", "RESERVED 7 3\r\nabc\x00\x00"},
 		{"longer", "RESERVED 7 3\r\nabcdef\r\n"},
@@ -42,14 +42,14 @@ func TestAJobThatNeverArrivesWholeEndsTheReserveAndIsNamed(t *testing.T) {
 			}, func(t *testing.T, s *fake) {
 				k := s.consumer(t, nil)
 				defer func() { _ = k.Close(); <-k.Done() }()
-				for range 2 { // the next one starts afresh
-					before, start := s.ever("reserve"), time.Now()
+				for range 2 { // each Reserve counts its attempts from zero
+					before, start := s.countRequests("reserve"), time.Now()
 					_, err := k.Reserve(bg)
 					var e *TornError
 					require.ErrorAs(t, err, &e)
 					require.EqualValues(t, 7, e.ID)
 					require.Equal(t, maxTorn, e.Times)
-					require.Equal(t, maxTorn, s.ever("reserve")-before)
+					require.Equal(t, maxTorn, s.countRequests("reserve")-before)
 					require.Equal(t, carry.MaybeExecuted, fdengine.FateOf(err))
 					require.Less(t, time.Since(start), 20*time.Second)
 				}
@@ -62,8 +62,8 @@ func TestAJobThatNeverArrivesWholeEndsTheReserveAndIsNamed(t *testing.T) {
 	}
 }
 
-// Two torn jobs may take turns when several consumers meet them.
-func TestDifferentTornJobsInARowEndTheReserveToo(t *testing.T) {
+// With several consumers, one Reserve may receive two torn jobs alternately.
+func TestAlternatingTornJobsFailReserve(t *testing.T) {
 	n := 0
 	bubble(t, func(r request) string {
 		if strings.HasPrefix(r.Line, "reserve") {
@@ -82,9 +82,9 @@ func TestDifferentTornJobsInARowEndTheReserveToo(t *testing.T) {
 	})
 }
 
-// A connection that dies within a body is not the job's fault: the same Reserve goes on. Nor does a Reserve end that
-// never was handed anything.
-func TestAReserveOutlivesConnectionsThatDieWithinABodyOrBefore(t *testing.T) {
+// Reserve must keep retrying after fewer than maxTorn torn jobs. Connections that are dropped
+// before any reply do not count toward that limit.
+func TestReserveSurvivesFewTornJobsAndDroppedConnections(t *testing.T) {
 	n := 0
 	bubble(t, func(r request) string {
 		if !strings.HasPrefix(r.Line, "reserve") {
@@ -107,9 +107,9 @@ func TestAReserveOutlivesConnectionsThatDieWithinABodyOrBefore(t *testing.T) {
 	})
 }
 
-// The end of a job's record in the binlog is overwritten with zeros while the server is down, as if it had died while
-// it wrote.
-func TestATornJobOfARealBinlogIsNamedAndCanBeDeleted(t *testing.T) {
+// While the server is down, the test overwrites the end of a job's binlog record with zeros, as if
+// the server had crashed during the write.
+func TestTornBinlogJobIsReportedAndDeletable(t *testing.T) {
 	srv := testserver.StartBeanstalkd(t, "-b", ".", "-f", "0")
 	c := realClient(t, srv.Addr(), nil)
 	torn, err := c.Put(bg, &Put{Body: []byte("the torn one")})

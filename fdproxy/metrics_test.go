@@ -16,7 +16,7 @@ import (
 
 var metricFamily = regexp.MustCompile(`^# HELP (\w+) .+\n# TYPE (\w+) (?:counter|gauge)\n((?:\w+(?:\{\w+="[^"\\\n]*"\})? [\d.]+\n)+)`)
 
-// scrape checks the format of /metrics and returns its series without their prefix.
+// scrape checks the format of /metrics and returns its series without the prefix "fdproxy_".
 func scrape(t *testing.T, page string) map[string]float64 {
 	response, body := get(t, page, "/metrics")
 	require.Equal(t, "text/plain; version=0.0.4; charset=utf-8", response.Header.Get("Content-Type"))
@@ -55,12 +55,12 @@ func TestMetricsFollowClientsCommandsErrorsAndOutages(t *testing.T) {
 	}
 	s.Text("ACL", "SETUSER", `a"}b`, "on", "nopass", "+@all", "~*")
 	conn, r := connect(t, socket)
-	say(t, conn, r, `AUTH 'a"}b' x`, "+OK")
-	say(t, conn, r, "SET k v", "+OK")
+	requireReply(t, conn, r, `AUTH 'a"}b' x`, "+OK")
+	requireReply(t, conn, r, "SET k v", "+OK")
 	for range 2 {
-		say(t, conn, r, "INCR k", "-ERR value is not an integer or out of range")
+		requireReply(t, conn, r, "INCR k", "-ERR value is not an integer or out of range")
 	}
-	say(t, conn, r, "ECHO \"\\n-\"\r\nEXEC", "$2") // only the second reply is an error
+	requireReply(t, conn, r, "ECHO \"\\n-\"\r\nEXEC", "$2") // only the second reply is an error
 	for range 3 {
 		_, _ = r.ReadString('\n')
 	}

@@ -15,14 +15,15 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// The first failed write of a reply dropped the rest of the client's commands.
+// If a client closes right after writing, its replies cannot be delivered, but its remaining
+// commands must still run.
 func TestWriteThenCloseRunsEveryCommand(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	socket, _ := start(t, s.Addr())
 	for range 5 {
 		conn, r := connect(t, socket)
-		say(t, conn, r, "PING", "+PONG")
+		requireReply(t, conn, r, "PING", "+PONG")
 		_, err := io.WriteString(conn, strings.Repeat("LPUSH q 1\r\n", 5000))
 		require.NoError(t, err)
 		require.NoError(t, conn.Close())
@@ -56,7 +57,7 @@ func TestOnFailureChoosesBetweenAnErrorReplyAndADisconnect(t *testing.T) {
 	require.EqualValues(t, 1, hints.Load(), "only the first error reply is logged")
 }
 
-// hintCounter is a log that counts the recommendations of --on-failure=close.
+// hintCounter is a log writer that counts the hints to use --on-failure=close.
 type hintCounter struct{ atomic.Int32 }
 
 func (h *hintCounter) Write(line []byte) (int, error) {
@@ -90,10 +91,10 @@ func TestReadinessFollowsTheConnectionsThatServeClients(t *testing.T) {
 		return response.StatusCode
 	}
 	conn, r := connect(t, socket)
-	say(t, conn, r, "SELECT 1", "+OK")
-	say(t, conn, r, "CONFIG SET maxclients 1", "+OK")
+	requireReply(t, conn, r, "SELECT 1", "+OK")
+	requireReply(t, conn, r, "CONFIG SET maxclients 1", "+OK")
 	require.Equal(t, http.StatusOK, ready())
-	say(t, conn, r, "SET k v", "+OK")
+	requireReply(t, conn, r, "SET k v", "+OK")
 	s.Stop()
 	require.Equal(t, http.StatusServiceUnavailable, ready())
 	s.Restart()

@@ -22,7 +22,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// asProxy is the environment variable that makes the test binary run as the command.
+// asProxy is the environment variable that makes the test binary run as fdproxy.
 const asProxy = "FDPROXY_TEST_MAIN"
 
 func TestMain(m *testing.M) {
@@ -33,18 +33,18 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// served is a log that ends with the line that says so.
-type served chan struct{}
+// readyLog is a log writer whose channel is closed when the proxy logs that it is serving.
+type readyLog chan struct{}
 
-func (s served) Write(line []byte) (int, error) {
+func (s readyLog) Write(line []byte) (int, error) {
 	if bytes.Contains(line, []byte("msg=serving")) {
 		close(s)
 	}
 	return len(line), nil
 }
 
-// start runs the program on a Unix socket in front of a server, and returns the path of that. stop ends it as SIGTERM does, and
-// returns its error.
+// start runs the proxy in front of server, and returns the path of the proxy's Unix socket. stop
+// shuts the proxy down as SIGTERM does, and returns its error.
 func start(t *testing.T, server string, args ...string) (socket string, stop func() error) {
 	return startLogging(t, io.Discard, server, args...)
 }
@@ -60,7 +60,7 @@ func socketPath(t *testing.T) string {
 func startLogging(t *testing.T, output io.Writer, server string, args ...string) (socket string, stop func() error) {
 	socket = socketPath(t)
 	ctx, cancel := context.WithCancel(context.Background())
-	ended, log := make(chan error, 1), make(served)
+	ended, log := make(chan error, 1), make(readyLog)
 	go func() {
 		ended <- run(ctx, append([]string{"--to", "redis://" + server, "--listen", socket}, args...), io.MultiWriter(output, log))
 	}()
@@ -103,7 +103,7 @@ func get(t *testing.T, socket, path string) (*http.Response, string) {
 	return response, string(body)
 }
 
-func say(t *testing.T, conn net.Conn, r *bufio.Reader, line, want string) {
+func requireReply(t *testing.T, conn net.Conn, r *bufio.Reader, line, want string) {
 	_, err := fmt.Fprintf(conn, "%s\r\n", line)
 	require.NoError(t, err)
 	got, err := r.ReadString('\n')
@@ -111,16 +111,16 @@ func say(t *testing.T, conn net.Conn, r *bufio.Reader, line, want string) {
 	require.Equal(t, want+"\r\n", got)
 }
 
-func TestClientsGetTheRepliesThatAreDueAtSIGTERM(t *testing.T) {
+func TestClientsGetPendingRepliesAtSIGTERM(t *testing.T) {
 	t.Parallel()
 	s, addr, err := scripted.ListenTCP(scripted.Options{})
 	require.NoError(t, err)
 	defer s.Close()
 	socket, stop := start(t, addr)
 	idle, other := connect(t, socket)
-	say(t, idle, other, "PING", "+PONG")
+	requireReply(t, idle, other, "PING", "+PONG")
 	conn, r := connect(t, socket)
-	say(t, conn, r, "PING", "+PONG")
+	requireReply(t, conn, r, "PING", "+PONG")
 	s.FreezeReplies(true)
 	_, err = io.WriteString(conn, "INCR k\r\n")
 	require.NoError(t, err)
@@ -128,7 +128,7 @@ func TestClientsGetTheRepliesThatAreDueAtSIGTERM(t *testing.T) {
 
 	ended := make(chan error)
 	go func() { ended <- stop() }()
-	_, err = other.ReadByte() // nothing is due there
+	_, err = other.ReadByte() // the idle client has no pending replies, so it is closed at once
 	require.ErrorIs(t, err, io.EOF)
 	s.FreezeReplies(false)
 	rest, err := io.ReadAll(r)
@@ -137,12 +137,12 @@ func TestClientsGetTheRepliesThatAreDueAtSIGTERM(t *testing.T) {
 	require.NoError(t, <-ended)
 }
 
-func TestClientsBeyondTheLimitAreToldSo(t *testing.T) {
+func TestClientsOverLimitGetErrorReply(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	socket, _ := start(t, s.Addr(), "--max-clients", "1")
 	conn, r := connect(t, socket)
-	say(t, conn, r, "PING", "+PONG")
+	requireReply(t, conn, r, "PING", "+PONG")
 	_, more := connect(t, socket)
 	line, err := more.ReadString('\n')
 	require.NoError(t, err)
@@ -156,14 +156,15 @@ func TestClientsBeyondTheLimitAreToldSo(t *testing.T) {
 	}, time.Minute, time.Millisecond)
 }
 
-func TestALimitOfNoClientsIsAnError(t *testing.T) {
+func TestMaxClientsMustBePositive(t *testing.T) {
 	for _, most := range []string{"0", "-1"} {
 		require.ErrorContains(t, run(t.Context(), []string{"--max-clients", most}, io.Discard), "--max-clients is "+most)
 	}
 }
 
-// After a kill -9 the program did not start again: "address already in use".
-func TestASocketThatNobodyListensOnIsReplacedAndNothingElse(t *testing.T) {
+// A socket file left behind by kill -9 must not make the next start fail with "address already in
+// use".
+func TestOnlyStaleSocketFileIsReplaced(t *testing.T) {
 	dir, err := os.MkdirTemp("", "fd")
 	require.NoError(t, err)
 	defer os.RemoveAll(dir)
@@ -194,8 +195,8 @@ func TestTheStatusPageShowsEachConnection(t *testing.T) {
 	s, page := testserver.StartRedis(t, testserver.RedisOptions{}), filepath.Join(t.TempDir(), "page")
 	socket, _ := start(t, s.Addr(), "--status", page)
 	conn, r := connect(t, socket)
-	say(t, conn, r, "SELECT 3", "+OK")
-	say(t, conn, r, "INCR k", ":1")
+	requireReply(t, conn, r, "SELECT 3", "+OK")
+	requireReply(t, conn, r, "INCR k", ":1")
 	var stats map[string]struct {
 		Clients int
 		Engine  struct{ Answered int }
@@ -209,14 +210,14 @@ func TestTheStatusPageShowsEachConnection(t *testing.T) {
 	require.Equal(t, 2, answered())
 }
 
-func TestAClientThatHasLeftTakesNoPlaceWhileTheServerGivesNoAnswer(t *testing.T) {
+func TestDisconnectedClientFreesSlotWhileServerStalls(t *testing.T) {
 	t.Parallel()
 	s, addr, err := scripted.ListenTCP(scripted.Options{})
 	require.NoError(t, err)
 	defer s.Close()
 	socket, _ := start(t, addr, "--max-clients", "1")
 	conn, r := connect(t, socket)
-	say(t, conn, r, "PING", "+PONG")
+	requireReply(t, conn, r, "PING", "+PONG")
 	s.FreezeReplies(true)
 	_, err = io.WriteString(conn, "INCR k\r\n")
 	require.NoError(t, err)
@@ -231,12 +232,13 @@ func TestAClientThatHasLeftTakesNoPlaceWhileTheServerGivesNoAnswer(t *testing.T)
 	s.FreezeReplies(false)
 }
 
-func TestIdleTimeoutFreesThePlacesOfLeakedClients(t *testing.T) {
+func TestIdleTimeoutDisconnectsLeakedClients(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	s.Int("SETRANGE", "big", "5000000", "x")
 	socket, _ := start(t, s.Addr(), "--max-clients", "1", "--idle-timeout", "200ms")
-	// The proxy is stuck in a write to those that do not read their value.
+	// For clients that never read the reply to GET big, the timeout must interrupt the proxy's
+	// blocked write.
 	for _, requests := range []string{"", "GET big\r\n", "GET big\r\nQUIT\r\n", "last"} {
 		require.Eventually(t, func() bool {
 			conn, r := connect(t, socket)

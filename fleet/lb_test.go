@@ -12,7 +12,8 @@ import (
 	"go.uber.org/goleak"
 )
 
-// asFleet makes a process of this test be fleet.
+// asFleet is an environment variable. If it is set, the test binary runs fleet's main instead of
+// the tests.
 const asFleet = "FLEET_TEST_AS_FLEET"
 
 func TestMain(m *testing.M) {
@@ -22,7 +23,8 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// models end as their names say, with a word on standard output and standard error.
+// models is the start of every test configuration. It defines shell scripts as models that succeed
+// or fail in the way that their names suggest.
 const models = `
 [tools.sh]
 failures = [
@@ -41,7 +43,8 @@ interrupted = { tool = "sh", args = ["-c", "kill -INT $$"] }
 [pools]
 `
 
-// fleet runs one command line in this process, with a configuration that begins with models.
+// fleet runs one command line in this process. The configuration is the constant models followed by
+// conf.
 func fleet(t *testing.T, conf string, args ...string) (code int, out, errs string) {
 	t.Helper()
 	dir := t.TempDir()
@@ -63,7 +66,7 @@ func fleet(t *testing.T, conf string, args ...string) (code int, out, errs strin
 	return code, read(o), read(e)
 }
 
-// home gives the test a home of its own, and so no last successes.
+// home gives the test an empty home directory, so that no pool has a recorded last success.
 func home(t *testing.T) string {
 	dir := t.TempDir()
 	t.Setenv("HOME", dir)
@@ -72,12 +75,12 @@ func home(t *testing.T) string {
 	return dir
 }
 
-func TestTheNextModelIsTriedWhereThatMayHelp(t *testing.T) {
+func TestFailoverDependsOnModeAndReason(t *testing.T) {
 	for name, tc := range map[string]struct {
 		pool, args string
 		code       int
 		out        string
-		errs       string // without [lb:p]
+		errs       string // expected standard error, without the [lb:p] prefixes
 	}{
 		"success": {
 			`"good", "fine"`, "", 0, "good x --failover y\n",
@@ -130,7 +133,7 @@ func TestTheNextModelIsTriedWhereThatMayHelp(t *testing.T) {
 	}
 }
 
-func TestWhatIsSetUpWrongIsToldBeforeAnythingIsStarted(t *testing.T) {
+func TestSetupErrorsAreReportedBeforeFirstAttempt(t *testing.T) {
 	for name, tc := range map[string]struct{ conf, args, errs string }{
 		"a binary is missing":  {"p = ['good', 'x']\n[models.x]\ntool = 'x'\n[tools.x]\ncommand = '/nowhere/x'\n", "lb p --", `model "x": tool "x": `},
 		"an invalid directory": {"p = ['good', 'x']\n[models.x]\ntool = 'sh'\ndir = '/nowhere'\n", "lb p --", `model "x": dir: `},
@@ -155,7 +158,7 @@ func TestWhatIsSetUpWrongIsToldBeforeAnythingIsStarted(t *testing.T) {
 	}
 }
 
-func TestAStartupTimeoutFailsOverAndNamesTheSettingThatDisablesIt(t *testing.T) {
+func TestStartupTimeoutFailsOverAndNamesItsSetting(t *testing.T) {
 	home(t)
 	const conf = `p = ["quiet", "next"]
 [tools.echo]
@@ -173,7 +176,7 @@ tool = "echo"
 		"[lb:p] quiet -> failover-safe (reason=startup_timeout)\n")
 }
 
-func TestABinaryThatVanishesBetweenAttemptsEndsTheRun(t *testing.T) {
+func TestBinaryRemovedBetweenAttemptsStopsRun(t *testing.T) {
 	home(t)
 	tool := filepath.Join(t.TempDir(), "tool")
 	require.NoError(t, os.Symlink("/bin/sh", tool))
@@ -186,7 +189,7 @@ func TestABinaryThatVanishesBetweenAttemptsEndsTheRun(t *testing.T) {
 	require.NotContains(t, errs, "good")
 }
 
-func TestTheLastSuccessAndNoFailureDecidesWhoIsFirst(t *testing.T) {
+func TestRotationAdvancesOnlyOnSuccess(t *testing.T) {
 	dir := home(t)
 	const conf = "p = ['good', 'busy', 'fine']\n"
 	next := func(want string) {
@@ -220,7 +223,7 @@ func TestTheLastSuccessAndNoFailureDecidesWhoIsFirst(t *testing.T) {
 	next("sh:busy sh:fine sh:good")
 }
 
-func TestCheckTellsAllFaultsAtOnce(t *testing.T) {
+func TestCheckReportsAllErrors(t *testing.T) {
 	home(t)
 	code, out, errs := fleet(t, "p = ['good']\n", "check")
 	require.Zero(t, code, errs)
@@ -253,7 +256,7 @@ func TestRulesSeeStandardOutputOnlyOnRequest(t *testing.T) {
 	}
 }
 
-func TestARevokedKeyComesWithAWayPastIt(t *testing.T) {
+func TestRevokedKeyErrorSuggestsWorkaround(t *testing.T) {
 	home(t)
 	const conf = "p = ['revoked', 'good']\n[tools.t]\ncommand = 'sh'\nsilent = true\n" +
 		"failures = [{ exit = 41, reason = 'auth_permanently_unusable' }]\n[models.revoked]\ntool = 't'\nargs = ['-c', 'exit 41']\n"

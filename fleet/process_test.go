@@ -39,13 +39,13 @@ func process(t *testing.T, prelude string, scripts ...string) *exec.Cmd {
 	return c
 }
 
-// ended waits for c, and returns its exit code and its log.
-func ended(c *exec.Cmd) (code int, log string) {
-	_ = c.Wait() // the exit code is the result
+// waitForExit waits for c, and returns its exit code and its log.
+func waitForExit(c *exec.Cmd) (code int, log string) {
+	_ = c.Wait() // the error is redundant with the exit code
 	return c.ProcessState.ExitCode(), c.Stderr.(*bytes.Buffer).String()
 }
 
-// pipe returns a pipe whose reads cannot hang the test.
+// pipe returns a pipe with a read deadline, so that a read cannot hang the test.
 func pipe(t *testing.T) (r, w *os.File) {
 	r, w, err := os.Pipe()
 	require.NoError(t, err)
@@ -86,7 +86,7 @@ func TestLostOutputFailsWithoutARerun(t *testing.T) {
 			require.NoError(t, r.Close())
 			c.Stdout = w
 			require.NoError(t, c.Start())
-			code, log := ended(c)
+			code, log := waitForExit(c)
 			require.Equal(t, exitFailed, code, log)
 			require.Contains(t, log, tc.log)
 			runs, err := os.ReadFile(filepath.Join(c.Dir, "runs"))
@@ -124,7 +124,7 @@ func TestNonBlockingPipesLoseNothing(t *testing.T) {
 	require.NoError(t, input.Close())
 	n, err := io.Copy(io.Discard, output)
 	require.NoError(t, err)
-	code, log := ended(c)
+	code, log := waitForExit(c)
 	require.Zero(t, code, log)
 	require.EqualValues(t, size, n)
 }
@@ -139,12 +139,12 @@ func TestBrokenInputFailsWithoutARerun(t *testing.T) {
 	defer stdin.Close()
 	_, err = stdin.WriteString("unread")
 	require.NoError(t, err)
-	require.NoError(t, syscall.Close(fds[1])) // with unread data, so the other end is reset
+	require.NoError(t, syscall.Close(fds[1])) // closing with unread data resets the other end
 
 	c := process(t, "", "cat", "cat")
 	c.Stdin = stdin
 	require.NoError(t, c.Start())
-	code, log := ended(c)
+	code, log := waitForExit(c)
 	require.Equal(t, exitFailed, code, log)
 	require.Contains(t, log, "cannot read the tool's standard input: connection reset by peer")
 	require.NotContains(t, log, "try 2/2")
@@ -161,7 +161,7 @@ func TestIgnoredSignalsStayIgnored(t *testing.T) {
 			require.NoError(t, input.Close())
 			rest, err := io.ReadAll(out)
 			require.NoError(t, err)
-			code, log := ended(c)
+			code, log := waitForExit(c)
 			require.Zero(t, code, log)
 			require.Equal(t, "finished\n", string(rest))
 		})
@@ -171,7 +171,8 @@ func TestIgnoredSignalsStayIgnored(t *testing.T) {
 func TestTheToolAndItsChildrenDieWithFleet(t *testing.T) {
 	for _, target := range []string{"process", "group"} {
 		t.Run(target, func(t *testing.T) {
-			// The tool's processes inherit descriptor 3, so its pipe ends when the last of them does.
+			// The tool's processes inherit descriptor 3, so its pipe reaches EOF when the last of
+			// them exits.
 			c := process(t, "", "trap '' HUP TERM PIPE; sleep 90 & echo ready; wait")
 			alive, w := pipe(t)
 			c.ExtraFiles, c.SysProcAttr = []*os.File{w}, &syscall.SysProcAttr{Setpgid: true}
@@ -182,15 +183,16 @@ func TestTheToolAndItsChildrenDieWithFleet(t *testing.T) {
 				pid = -pid
 			}
 			require.NoError(t, syscall.Kill(pid, syscall.SIGKILL))
-			ended(c)
+			waitForExit(c)
 			_, err := alive.Read(make([]byte, 1))
 			require.ErrorIs(t, err, io.EOF)
 		})
 	}
 }
 
-// Once the tool has ended, what it left behind is safe, even while fleet still writes its output.
-func TestWhatAFinishedToolLeftSurvivesFleet(t *testing.T) {
+// Once the tool has exited, its background processes survive the death of fleet, even if fleet is
+// still writing the tool's output.
+func TestBackgroundProcessOfFinishedToolSurvivesFleet(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("needs /proc")
 	}
@@ -215,7 +217,7 @@ func TestWhatAFinishedToolLeftSurvivesFleet(t *testing.T) {
 
 	require.Eventually(t, func() bool { return !hasChildren(c.Process.Pid) }, time.Minute, 10*time.Millisecond, "the tool and the guard end")
 	require.NoError(t, c.Process.Kill())
-	code, log := ended(c)
+	code, log := waitForExit(c)
 	require.Equal(t, -1, code, "fleet was still writing: %s", log)
 	_, err = input.WriteString("alive\n")
 	require.NoError(t, err)
@@ -231,7 +233,7 @@ func hasChildren(pid int) bool {
 	})
 }
 
-func TestTheToolStartsAsFromAShellInItsDirectory(t *testing.T) {
+func TestToolPathAndPWDFollowWorkingDirectory(t *testing.T) {
 	root, err := filepath.EvalSymlinks(t.TempDir())
 	require.NoError(t, err)
 	for _, dir := range []string{"start", "start/work", "start/work/bin", "elsewhere/bin", "elsewhere/deep"} {

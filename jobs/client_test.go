@@ -18,7 +18,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-func TestAJobIsMadeOnceAndCanBeLookedAtCanceledAndRetried(t *testing.T) {
+func TestClientJobLifecycle(t *testing.T) {
 	t.Parallel()
 	s := start(t, server.Options{Secret: "open sesame"})
 	c := connect(t, jobs.Options{Addrs: []string{s.Addr()}, Secret: "open sesame"})
@@ -68,7 +68,7 @@ func TestAJobIsMadeOnceAndCanBeLookedAtCanceledAndRetried(t *testing.T) {
 	require.Equal(t, 2, n)
 }
 
-func TestAWrongSecretAndWrongOptionsAreToldAtOnce(t *testing.T) {
+func TestWrongSecretAndInvalidOptionsFailImmediately(t *testing.T) {
 	t.Parallel()
 	s := start(t, server.Options{Secret: "open sesame"})
 	c := connect(t, jobs.Options{Addrs: []string{s.Addr()}, Secret: "open, please"})
@@ -79,12 +79,12 @@ func TestAWrongSecretAndWrongOptionsAreToldAtOnce(t *testing.T) {
 	require.ErrorContains(t, err, "name of 0 bytes")
 }
 
-func TestWithoutAPrimaryACommandSaysSoInTimeAndLaterOnesSucceed(t *testing.T) {
+func TestCommandsReportClusterNotReadyUntilLeaderIsElected(t *testing.T) {
 	t.Parallel()
 	addrs := testserver.FreeAddrs(t, 3)
 	start(t, server.Options{Addr: addrs[0], Peers: addrs})
 	c := connect(t, jobs.Options{Addrs: addrs})
-	var err error // names the cause once the node has had time to answer
+	var err error // includes ErrClusterNotReady once the node has had time to reply
 	for wait := 250 * time.Millisecond; wait < 20*time.Second && !errors.Is(err, cluster.ErrClusterNotReady); wait *= 2 {
 		ctx, cancel := context.WithTimeout(t.Context(), wait)
 		_, err = c.List(ctx, wire.List{})
@@ -104,7 +104,7 @@ func TestWithoutAPrimaryACommandSaysSoInTimeAndLaterOnesSucceed(t *testing.T) {
 	require.NoError(t, err)
 }
 
-func TestCallersSeeNothingOfAPrimaryThatEnds(t *testing.T) {
+func TestLeaderShutdownIsTransparentToCallers(t *testing.T) {
 	t.Parallel()
 	nodes, addrs := testnode.StartCluster(t, 3)
 	events := make(chan wire.Event, 10_000)

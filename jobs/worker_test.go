@@ -14,7 +14,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// run runs a worker until the test ends, and returns the jobs that its Handle got.
+// run runs w with handle until the test ends. The returned channel receives each job passed to
+// handle.
 func run(t *testing.T, w jobs.Worker, handle func(ctx context.Context, j *wire.Record) ([]byte, error)) <-chan wire.Record {
 	got := make(chan wire.Record, 100)
 	w.Handle = func(ctx context.Context, j *wire.Record) ([]byte, error) {
@@ -31,14 +32,14 @@ func run(t *testing.T, w jobs.Worker, handle func(ctx context.Context, j *wire.R
 	return got
 }
 
-// ended waits until the job has ended.
+// ended waits until the job is done, failed or canceled, and returns its record.
 func ended(t *testing.T, c *jobs.Client, id string) *wire.Record {
 	j, err := c.Wait(t.Context(), id)
 	require.NoError(t, err)
 	return j
 }
 
-func TestAWorkerRunsEachJobUntilItIsDoneOrHasNoTriesLeft(t *testing.T) {
+func TestWorkerRetriesUntilDoneOrOutOfTries(t *testing.T) {
 	t.Parallel()
 	o := jobs.Options{Addrs: []string{start(t, server.Options{}).Addr()}}
 	c := connect(t, o)
@@ -69,7 +70,7 @@ func TestAWorkerRunsEachJobUntilItIsDoneOrHasNoTriesLeft(t *testing.T) {
 	require.Equal(t, "w", stats.Members[0].Name)
 }
 
-func TestAWorkerKeepsALongJobAndLosesACanceledOne(t *testing.T) {
+func TestWorkerRenewsLeaseUntilJobIsCanceled(t *testing.T) {
 	t.Parallel()
 	const lease = testserver.ShortTimeout
 	o := jobs.Options{Addrs: []string{start(t, server.Options{}).Addr()}}
@@ -90,7 +91,7 @@ func TestAWorkerKeepsALongJobAndLosesACanceledOne(t *testing.T) {
 	require.NoError(t, c.Cancel(t.Context(), "a"))
 }
 
-func TestAWorkerSaysWhatIsWrongWithIt(t *testing.T) {
+func TestWorkerReportsAllInvalidFields(t *testing.T) {
 	err := jobs.Worker{Options: jobs.Options{Addrs: []string{"h"}}, Parallel: -1, Lease: time.Millisecond}.Run(t.Context())
 	for _, want := range []string{"Queue has 0 bytes", "Handle is required", "Parallel is -1", "Lease is 1ms"} {
 		require.ErrorContains(t, err, want)

@@ -13,8 +13,9 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 )
 
-// toNobody is a client of a server that stores nothing and answers +OK, warm: what is made once is made.
-func toNobody(t *testing.T) *Client {
+// nullServerClient returns a client of a server that stores nothing and always replies +OK. The client is
+// warmed up, so its one-time allocations are done.
+func nullServerClient(t *testing.T) *Client {
 	l, err := (&scripted.Null{Reply: "+OK\r\n"}).Listen()
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = l.Close() })
@@ -25,13 +26,15 @@ func toNobody(t *testing.T) *Client {
 	return c
 }
 
-// raced says whether the race detector is on. It makes sync.Pool forget, which shows as allocations.
-func raced() bool {
+// raceEnabled reports whether the race detector is on. The detector makes sync.Pool drop values, which
+// causes allocations.
+func raceEnabled() bool {
 	info, _ := debug.ReadBuildInfo()
 	return slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 }
 
-// countdown is a completion that tells when as many commands as it was given are done.
+// countdown is a Completion that decrements its WaitGroup for each command, and fails the test on
+// an error.
 type countdown struct {
 	sync.WaitGroup
 	t *testing.T
@@ -44,14 +47,14 @@ func (c *countdown) Complete(_ fdengine.Command, err error) {
 	c.Done()
 }
 
-func TestNoAllocationPerCommandHoweverItIsSent(t *testing.T) {
+func TestNoAllocationPerCommandOnAnySendPath(t *testing.T) {
 	if testing.Short() {
 		t.Skip("-short: sends many commands")
 	}
-	if raced() {
+	if raceEnabled() {
 		t.Skip("the race detector makes sync.Pool forget: run without -race (make test does both)")
 	}
-	c, ctx := toNobody(t), context.Background()
+	c, ctx := nullServerClient(t), context.Background()
 	cancellable, cancel := context.WithCancel(ctx)
 	defer cancel()
 	const n = 1000
@@ -82,13 +85,13 @@ func TestNoAllocationPerCommandHoweverItIsSent(t *testing.T) {
 			done.Wait()
 		},
 	} {
-		// A garbage collection may have emptied a pool meanwhile.
+		// The limit is above zero because a garbage collection may empty a sync.Pool.
 		require.Less(t, testing.AllocsPerRun(sized(4, 20), send)/n, 0.02, name)
 	}
 }
 
-func TestManyCallersShareTheirWrites(t *testing.T) {
-	c := toNobody(t)
+func TestConcurrentCallersShareWrites(t *testing.T) {
+	c := nullServerClient(t)
 	before := c.Stats().Engine
 	var wg sync.WaitGroup
 	for range 64 {

@@ -29,13 +29,13 @@ func (r replying) Do(_ context.Context, cmd fdengine.Command) error {
 	return cmd.DecodeReply(fdengine.Reply{Frame: []byte(r.frame), Sends: 1})
 }
 
-func TestOneCallAsksAndReads(t *testing.T) {
+func TestAskSendsAndDecodesInOneCall(t *testing.T) {
 	ctx := context.Background()
 	text, err := Ask(ctx, replying{frame: "$2\r\nhi\r\n"}, Get("k"), (*Cmd).Text)
 	require.NoError(t, err)
 	require.Equal(t, "hi", text)
 	_, err = Ask(ctx, replying{frame: "$-1\r\n"}, Get("k"), (*Cmd).Text)
-	require.True(t, err == Nil, "%v", err) // as many compare it
+	require.True(t, err == Nil, "%v", err) // many callers compare with ==, not errors.Is
 	_, err = Ask(ctx, replying{frame: "-ERR x\r\n"}, Get("k"), (*Cmd).Text)
 	require.Equal(t, "ERR", codeOf(err))
 	_, err = Ask(ctx, replying{err: io.EOF}, Get("k"), (*Cmd).Text)
@@ -46,8 +46,9 @@ func TestOneCallAsksAndReads(t *testing.T) {
 	require.Equal(t, fdengine.Answered, fdengine.FateOf(err), "it has run")
 }
 
-// A null for SET with NX is no error to the protocol, and a lock was taken for held.
-func TestALockThatWasNotTakenIsNeverTakenForOneThatWas(t *testing.T) {
+// A null reply to SET NX is not a protocol error. It must still be reported, or the caller would
+// assume that it holds the lock.
+func TestNullReplyToConditionalWriteIsNotSuccess(t *testing.T) {
 	ctx := context.Background()
 	for _, null := range []string{"$-1\r\n", "_\r\n", "*-1\r\n"} {
 		d := replying{frame: null}
@@ -97,7 +98,7 @@ type account struct {
 	Comment string
 }
 
-func TestAHashIsWrittenFromAStructAndReadIntoIt(t *testing.T) {
+func TestStructRoundTripsThroughHash(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	for _, protocol := range []int{2, 3} {
@@ -125,7 +126,7 @@ func TestAHashIsWrittenFromAStructAndReadIntoIt(t *testing.T) {
 	}
 }
 
-func TestAHashThatDoesNotFitNamesFieldAndValue(t *testing.T) {
+func TestStructDecodeErrorNamesFieldAndValue(t *testing.T) {
 	hash := func(field, value string) *Cmd { return answered(t, "*2\r\n+"+field+"\r\n+"+value+"\r\n") }
 	_, err := Struct[account](hash("age", "300"))
 	require.EqualError(t, err, `redis: field age of the hash is "300", which is no uint8: value out of range`)
@@ -179,7 +180,7 @@ func TestFieldsAreGivenAsPairsMapsSlicesAndStructs(t *testing.T) {
 	}
 }
 
-func TestTheKeysOfAPatternComeAllAndAnErrorComesLast(t *testing.T) {
+func TestKeysYieldsAllMatchesAndStopsAtError(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c, err := New(Options{Addr: s.Addr()})

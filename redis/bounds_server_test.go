@@ -14,7 +14,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-func TestLargeValuesForAServerThatHaltedStayWithinTheByteLimitAndAreAllWrittenWhenItGoesOn(t *testing.T) {
+func TestByteLimitsHoldWhileServerIsPaused(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	const room, size = 1 << 20, 64 << 10
@@ -49,8 +49,9 @@ func TestLargeValuesForAServerThatHaltedStayWithinTheByteLimitAndAreAllWrittenWh
 	require.EqualValues(t, 1, c.Stats().Pool.Dials)
 }
 
-// A server that takes no request as long as this one closes each connection in the middle of it.
-func TestARequestBeyondTheLimitOfTheServerEndsAndHoldsUpNobody(t *testing.T) {
+// The server closes the connection in the middle of any request that exceeds its query buffer
+// limit.
+func TestOversizedRequestFailsWithoutBlockingOthers(t *testing.T) {
 	// Not parallel: under the race detector, its large buffers stall the other tests.
 	s := start(t, testserver.RedisOptions{Args: []string{"--client-query-buffer-limit", "1mb"}})
 	c := connect(t, Options{Addr: s.Addr(), Engine: fdengine.Options{MaxOutage: 30 * time.Second}})

@@ -18,7 +18,7 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// caching is a client with a cache of that many bytes, and a server.
+// caching starts a server and returns it together with a client whose CacheBytes is most.
 func caching(t *testing.T, most int) (*redis.Client, *testserver.Redis) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	c, err := redis.New(redis.Options{Addr: s.Addr(), CacheBytes: most})
@@ -37,7 +37,7 @@ func text(t *testing.T, c *redis.Client, cmd *redis.Cmd) string {
 	return v
 }
 
-func TestACachedReadAsksTheServerOnceUntilTheKeyChanges(t *testing.T) {
+func TestCachedReadHitsUntilKeyChanges(t *testing.T) {
 	t.Parallel()
 	c, s := caching(t, 1<<20)
 	ctx := context.Background()
@@ -47,7 +47,7 @@ func TestACachedReadAsksTheServerOnceUntilTheKeyChanges(t *testing.T) {
 	}
 	for i, change := range changes {
 		s.Text(strings.Fields(change.write)...)
-		require.NoError(t, c.Ping(ctx)) // what the server has said before has arrived
+		require.NoError(t, c.Ping(ctx)) // earlier invalidations arrive before the PING reply
 		for range 3 {
 			require.Equal(t, change.now, text(t, c, redis.Get("k")), change.write)
 		}
@@ -65,7 +65,7 @@ func TestACachedReadAsksTheServerOnceUntilTheKeyChanges(t *testing.T) {
 	require.Equal(t, "mine", text(t, c, redis.Get("k")))
 }
 
-func TestWhatOneDoesWithACachedReplyConcernsNobodyElse(t *testing.T) {
+func TestModifyingCachedReplyDoesNotAffectCache(t *testing.T) {
 	t.Parallel()
 	c, s := caching(t, 1<<20)
 	ctx, hot := context.Background(), c.Cached(time.Hour)
@@ -92,7 +92,7 @@ func TestWhatOneDoesWithACachedReplyConcernsNobodyElse(t *testing.T) {
 	require.Error(t, hot.Do(ctx, redis.NewCmd("GET", "k", nil)), "an argument that cannot be sent is no reason to leave it out")
 }
 
-func TestOfManyWhoMissTheSameReplyOneAsksTheServer(t *testing.T) {
+func TestConcurrentCacheMissesShareOneRequest(t *testing.T) {
 	t.Parallel()
 	c, s := caching(t, 1<<20)
 	s.Text("SET", "k", "v")
@@ -115,10 +115,10 @@ func TestOfManyWhoMissTheSameReplyOneAsksTheServer(t *testing.T) {
 	require.Equal(t, uint64(1), c.Stats().Cache.Misses)
 }
 
-func TestACachedReplyEndsWithItsKeyAlsoWhenTheServerHasNotDeletedThatYet(t *testing.T) {
+func TestCachedReplyExpiresWithKeyTTL(t *testing.T) {
 	t.Parallel()
 	c, s := caching(t, 1<<20)
-	s.Text("DEBUG", "SET-ACTIVE-EXPIRE", "0") // it only deletes what somebody asks for
+	s.Text("DEBUG", "SET-ACTIVE-EXPIRE", "0") // expired keys are now deleted only on access
 	var key string
 	testserver.Escalate(t, func(ttl time.Duration) (cached bool) {
 		key = ttl.String()
@@ -141,7 +141,7 @@ func TestCacheBytesLimitsTheCache(t *testing.T) {
 	require.Greater(t, s.Keys, 10)
 }
 
-func TestNothingIsCachedWhereTheServerCannotTellOfChanges(t *testing.T) {
+func TestCacheRequiresRESP3AndCacheBytes(t *testing.T) {
 	t.Parallel()
 	_, err := redis.New(redis.Options{Addr: "h:1", CacheBytes: 1, Protocol: 2})
 	require.ErrorContains(t, err, "CacheBytes is 1")
@@ -153,8 +153,8 @@ func TestNothingIsCachedWhereTheServerCannotTellOfChanges(t *testing.T) {
 	require.Zero(t, c.Stats().Cache)
 }
 
-// A user who may not ask for the expiry, or open a transaction, still gets what he may read.
-func TestAReadThatTheServerWillNotTrackIsAPlainRead(t *testing.T) {
+// A user whose ACL denies transactions and reading a key's TTL must still be able to read the key.
+func TestUntrackableReadFallsBackToUncached(t *testing.T) {
 	t.Parallel()
 	_, s := caching(t, 0)
 	s.Text("SET", "k", "v")
@@ -168,8 +168,10 @@ func TestAReadThatTheServerWillNotTrackIsAPlainRead(t *testing.T) {
 	require.Zero(t, c.Stats().Cache.Keys)
 }
 
-// race writes rising numbers to keys while others read them through the cache. After each write it waits for what the
-// server has said until then: no cached read may be older after that. Now and then there is trouble.
+// race writes increasing numbers to keys while other goroutines read them through the cache. After
+// each write it pings every master to receive pending invalidations. From then on, no cached read
+// may return an older number. After every tenth write to the first key, race calls trouble to
+// inject a fault.
 func race(t *testing.T, c *redis.Client, write func(key, value string) error, trouble func()) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -217,7 +219,7 @@ func race(t *testing.T, c *redis.Client, write func(key, value string) error, tr
 	t.Logf("%+v", c.Stats().Cache)
 }
 
-func TestNoCachedReadIsOlderThanWhatTheServerHasSaidAlsoWhenConnectionsDie(t *testing.T) {
+func TestCachedReadsAreNotStaleAfterConnectionLoss(t *testing.T) {
 	t.Parallel()
 	c, s := caching(t, 1<<20)
 	w, err := redis.New(redis.Options{Addr: s.Addr()})
@@ -229,7 +231,7 @@ func TestNoCachedReadIsOlderThanWhatTheServerHasSaidAlsoWhenConnectionsDie(t *te
 	require.Greater(t, c.Stats().Engine.Sessions, uint64(5))
 }
 
-func TestEachMasterOfAClusterTellsOfItsKeysAlsoAfterAFailover(t *testing.T) {
+func TestCacheInvalidationCoversEveryMasterAfterFailover(t *testing.T) {
 	t.Parallel()
 	nodes := testserver.StartCluster(t, "--cluster-node-timeout", "60000")
 	c, err := redis.NewCluster(redis.Options{Addrs: nodes.Addrs(), CacheBytes: 1 << 20})

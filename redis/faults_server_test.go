@@ -14,9 +14,10 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// A watched key that was not there led all of fn to the master that imports the slot. That did not have the other keys
-// yet: they were read as nothing, and written anew beside the old ones.
-func TestAWatchedTransactionFindsTheKeysOfItsSlotThatHaveNotMovedYet(t *testing.T) {
+// During a migration, a missing watched key draws an ASK to the importing master. The transaction
+// must not run there: keys that have not migrated yet would read as missing, and writes would
+// duplicate them.
+func TestWatchSeesUnmigratedKeysOfItsSlot(t *testing.T) {
 	t.Parallel()
 	nodes, c := startCluster(t)
 	require.NoError(t, c.Do(bg, Set("{a}balance", 100)))
@@ -26,7 +27,7 @@ func TestAWatchedTransactionFindsTheKeysOfItsSlotThatHaveNotMovedYet(t *testing.
 	go func() {
 		done <- c.Watch(bg, func(tx *Conn) error { return tx.Do(bg, NewTx(NewCmd("INCRBY", "{a}balance", 10))) }, "{a}lock")
 	}()
-	pollUntil(t, func() bool { // it comes back to the source after an ASK
+	pollUntil(t, func() bool { // wait until Watch has retried on the source after an ASK
 		return len(done) > 0 || counterOf(source, "errorstats", "errorstat_ASK:count") >= 2
 	})
 	finish()
@@ -36,9 +37,9 @@ func TestAWatchedTransactionFindsTheKeysOfItsSlotThatHaveNotMovedYet(t *testing.
 	require.EqualValues(t, 110, n)
 }
 
-// Such a server keeps the connection in the transaction: all that others wrote there from then on was answered QUEUED,
-// which counted as success, and never ran.
-func TestATransactionThatCannotEndDoesNotTakeInTheCommandsOfOthers(t *testing.T) {
+// Without EXEC, the connection stays inside MULTI. If it were kept, other callers' commands would
+// be answered with QUEUED, appear to succeed, and never run.
+func TestFailedExecDoesNotLeaveConnectionInMulti(t *testing.T) {
 	t.Parallel()
 	skipOnCluster(t, "its client does not connect to a server without EXEC")
 	s := start(t, testserver.RedisOptions{Args: []string{"--rename-command", "EXEC", "other"}})
@@ -48,17 +49,18 @@ func TestATransactionThatCannotEndDoesNotTakeInTheCommandsOfOthers(t *testing.T)
 	require.Equal(t, "1", s.Text("GET", "b"))
 }
 
-// RediSearch and RedisTimeSeries ask the other masters meanwhile, and refuse that inside MULTI: "Cannot perform
-// `FT.SEARCH`: Cannot block".
-func TestACommandOfAModuleIsNoTransactionInACluster(t *testing.T) {
+// In a cluster, RediSearch and RedisTimeSeries commands query the other masters. Inside MULTI they
+// fail with "Cannot perform `FT.SEARCH`: Cannot block".
+func TestClusterDoesNotWrapModuleCommandInMulti(t *testing.T) {
 	sent := wrapForCluster(NewCmd("FT.SEARCH", "index", "*"))
 	request, err := sent.AppendRequest(nil)
 	require.NoError(t, err)
 	require.NotContains(t, string(request), "MULTI")
 }
 
-// The masters are in the order of their slots, which the cursor counted by: it went on at another master.
-func TestAScanGoesOnAtItsMasterWhenTheOrderOfTheMastersChanges(t *testing.T) {
+// Masters are ordered by slot, so a migration can reorder them. A scan cursor must keep referring
+// to the same master.
+func TestScanSurvivesReorderingOfMasters(t *testing.T) {
 	t.Parallel()
 	nodes, c := startCluster(t)
 	missing := map[string]bool{}
@@ -84,8 +86,9 @@ func TestAScanGoesOnAtItsMasterWhenTheOrderOfTheMastersChanges(t *testing.T) {
 	require.Empty(t, missing)
 }
 
-// Of a key that is not there the old master has nothing to tell when another one gets the slot, and then the key.
-func TestACachedNothingEndsSoonAfterItsSlotHasMoved(t *testing.T) {
+// After a slot has moved, the old master sends no invalidation when a key that was cached as
+// missing is created on the new master.
+func TestCachedNullExpiresSoonAfterSlotMoves(t *testing.T) {
 	t.Parallel()
 	nodes, _ := startCluster(t)
 	c, err := NewCluster(Options{Addrs: nodes.Addrs(), CacheBytes: 1 << 20})
@@ -103,8 +106,9 @@ func TestACachedNothingEndsSoonAfterItsSlotHasMoved(t *testing.T) {
 	}
 }
 
-// It panicked on the caller's goroutine, where one server's client returns an error.
-func TestAnArgumentThatCannotBeSentIsAnErrorInAClusterToo(t *testing.T) {
+// For an invalid argument, a cluster client must return an error as a standalone client does, and
+// not panic.
+func TestInvalidArgumentDoesNotPanicInCluster(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{Cluster: true})
 	c, err := NewCluster(Options{Addr: s.Addr()})
@@ -117,8 +121,9 @@ func TestAnArgumentThatCannotBeSentIsAnErrorInAClusterToo(t *testing.T) {
 	}
 }
 
-// What was added to the Cmd was written over the next request in the buffer.
-func TestACommandMadeOfARequestLeavesTheNextRequestAlone(t *testing.T) {
+// A Cmd made from a parsed request must not append its new arguments over the next request in the
+// buffer.
+func TestCmdFromRequestDoesNotOverwriteNextRequest(t *testing.T) {
 	buf := []byte("*2\r\n$3\r\nGET\r\n$1\r\na\r\n*2\r\n$3\r\nGET\r\n$1\r\nb\r\n")
 	first, n, err := ParseRequest(buf)
 	require.NoError(t, err)
@@ -129,8 +134,8 @@ func TestACommandMadeOfARequestLeavesTheNextRequestAlone(t *testing.T) {
 	require.Equal(t, "b", string(key))
 }
 
-// It waited for the whole dial timeout, however short an outage may be.
-func TestAConnectionOfItsOwnIsWaitedForAsLongAsAnOutageMayLast(t *testing.T) {
+// The wait for a dedicated connection is bounded by MaxOutage, even if DialTimeout is longer.
+func TestMaxOutageBoundsDedicatedDial(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	o := Options{Addr: s.Addr()}

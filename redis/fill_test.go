@@ -9,7 +9,8 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 )
 
-// fills make a Cmd that is used again another command, with what they must put on the wire.
+// fills maps an expected request to a function that resets a used Cmd and builds that request in
+// it.
 var fills = map[string]func(c *Cmd){
 	"GET k":        func(c *Cmd) { c.Reset("GET").Arg("k") },
 	"INCRBY k -90": func(c *Cmd) { c.Reset("INCRBY").Arg("k").ArgInt(-90) },
@@ -21,7 +22,7 @@ var fills = map[string]func(c *Cmd){
 
 var payload = []byte("v")
 
-func TestACommandUsedAgainIsTheNewOneOnly(t *testing.T) {
+func TestReusedCommandKeepsNoOldState(t *testing.T) {
 	c := split("SOMETHING with many words in it that are longer").WithBudget(3).WithTimeout(time.Second)
 	for want, fill := range fills {
 		fill(c)
@@ -32,7 +33,7 @@ func TestACommandUsedAgainIsTheNewOneOnly(t *testing.T) {
 	}
 }
 
-func TestBuildersAndRepliesOfAUsedCommandAllocNothing(t *testing.T) {
+func TestReusedCommandAllocatesNothing(t *testing.T) {
 	for want, fill := range fills {
 		c := split("a b c d e f g h i")
 		dst := make([]byte, 0, 1024)

@@ -12,8 +12,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// A client that did not read while its own write was stuck stood still together with the server.
-func TestLargeRequestsAndRepliesPassEachOtherWithAndWithoutTLS(t *testing.T) {
+// A client that stops reading while its own write is blocked can deadlock with the server.
+func TestLargeRequestsAndRepliesDoNotDeadlock(t *testing.T) {
 	// Not parallel: under the race detector, its large buffers stall the other tests.
 	s := start(t, testserver.RedisOptions{TLS: true})
 	for name, o := range map[string]Options{"plain": {Addr: s.Addr()}, "TLS": {Addr: s.TLSAddr(), TLS: s.TLSConfig()}} {

@@ -21,7 +21,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// awaitBlocked returns when the server has n clients that block.
+// awaitBlocked waits until the server has exactly n blocked clients.
 func awaitBlocked(t *testing.T, s *testserver.Redis, n int) {
 	t.Helper()
 	w := s.Witness()
@@ -68,8 +68,8 @@ func TestCommandsThatBlockRunOnLentConnections(t *testing.T) {
 	}
 }
 
-// A pop that blocked on the shared connection kept everybody waiting.
-func TestABlockedPopKeepsNobodyWaiting(t *testing.T) {
+// A blocking pop must not use the shared connection, where it would delay all other commands.
+func TestBlockedPopDoesNotDelayOtherCalls(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
@@ -96,12 +96,13 @@ func TestABlockedPopKeepsNobodyWaiting(t *testing.T) {
 	require.Equal(t, []string{"jobs", "result of the worker that pops"}, got)
 }
 
-// The client gave up on a pop, the server did not, and what was pushed next went to nobody.
+// A canceled pop must also be canceled on the server, or it would consume the next job and lose it.
 func TestACancelledPopLosesNoJob(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	const lanes, rounds = 25, 8
-	// A process that gets no CPU for half a second would give connections up by the default.
+	// With the default CancelWait, a process that is stalled for half a second would close
+	// connections.
 	c := connect(t, Options{Addr: s.Addr(), CancelWait: 30 * time.Second})
 	do(t, c, Echo("connected"))
 	var first, late atomic.Int64
@@ -158,7 +159,7 @@ func TestACancelledPopLosesNoJob(t *testing.T) {
 	require.EqualValues(t, lanes, c.Stats().Lent.Dials, "no connection was given up")
 }
 
-func TestWithoutTheRightToUnblockACancelledPopCutsItsConnection(t *testing.T) {
+func TestCanceledPopCutsConnectionWithoutUnblock(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	s.Text("ACL", "SETUSER", "worker", "on", ">pw", "~*", "&*", "+@all", denyClient("unblock"))
@@ -189,8 +190,8 @@ func TestWithoutTheRightToUnblockACancelledPopCutsItsConnection(t *testing.T) {
 	}
 }
 
-// A timeout that only forgets the command would leave it armed on the server.
-func TestACommandsOwnTimeoutUnblocksItToo(t *testing.T) {
+// A timeout must unblock the command on the server, not only return to the caller.
+func TestCommandTimeoutUnblocksOnServer(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr(), CancelWait: 30 * time.Second})
@@ -210,7 +211,7 @@ func TestACommandsOwnTimeoutUnblocksItToo(t *testing.T) {
 	require.NotErrorIs(t, err, fdengine.ErrTimeout, "it was the caller's ctx")
 }
 
-func TestALentConnectionKeepsItsStateToItself(t *testing.T) {
+func TestLentConnectionStateIsIsolated(t *testing.T) {
 	t.Parallel()
 	skipOnCluster(t, oneDatabase)
 	s := start(t, testserver.RedisOptions{})
@@ -240,7 +241,7 @@ func TestALentConnectionKeepsItsStateToItself(t *testing.T) {
 	require.EqualValues(t, 2, c.Stats().Lent.Dials, "a clean one is lent again")
 }
 
-func TestALostLentConnectionIsNotReplacedUnderItsBorrower(t *testing.T) {
+func TestLostLentConnectionIsNotSilentlyReplaced(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
@@ -261,7 +262,7 @@ func TestALostLentConnectionIsNotReplacedUnderItsBorrower(t *testing.T) {
 	require.Empty(t, s.Text("GET", "k"))
 }
 
-func TestLentConnectionsAreBoundedAndWaitedForInTurn(t *testing.T) {
+func TestCallersQueueAtLentConnectionLimit(t *testing.T) {
 	t.Parallel()
 	skipOnCluster(t, "Lend waits with the first command, since that says which master")
 	s := start(t, testserver.RedisOptions{})
@@ -309,7 +310,7 @@ func TestLentConnectionsAreBoundedAndWaitedForInTurn(t *testing.T) {
 	require.ErrorContains(t, err, "Lent")
 }
 
-func TestTheEndOfTheClientEndsWhatBlocks(t *testing.T) {
+func TestCloseFailsBlockingCallsAndShutdownWaits(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
@@ -325,7 +326,7 @@ func TestTheEndOfTheClientEndsWhatBlocks(t *testing.T) {
 	_, err = c.Lend(context.Background())
 	require.ErrorIs(t, err, fdengine.ErrClosed)
 
-	// Shutdown waits for it, as for any other command.
+	// Unlike Close, Shutdown waits for a blocking command to finish.
 	c = connect(t, Options{Addr: s.Addr()})
 	do(t, c, Echo("x"))
 	pop := split("BLPOP q 0")
@@ -347,7 +348,7 @@ func TestTheEndOfTheClientEndsWhatBlocks(t *testing.T) {
 	<-c.Done()
 }
 
-func TestLentConnectionsAndSubscriptionsAreMadeLikeTheSharedOne(t *testing.T) {
+func TestDedicatedConnectionsUseClientOptions(t *testing.T) {
 	t.Parallel()
 	skipOnCluster(t, oneDatabase)
 	s := start(t, testserver.RedisOptions{TLS: true, Unix: true, Password: "secret"})
@@ -378,8 +379,8 @@ func TestLentConnectionsAndSubscriptionsAreMadeLikeTheSharedOne(t *testing.T) {
 	}
 }
 
-// Sixteen workers that waited for jobs once kept every Watch waiting, in silence.
-func TestWorkersThatWaitForJobsLeaveRoomForAllElse(t *testing.T) {
+// Workers in blocking commands must not use up the 16 connections that Watch can borrow by default.
+func TestBlockedWorkersDoNotStarveWatchOrSubscribe(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
@@ -411,7 +412,7 @@ func TestWorkersThatWaitForJobsLeaveRoomForAllElse(t *testing.T) {
 	require.Equal(t, want, got)
 }
 
-func TestAWorkerWaitsForAServerThatComesBack(t *testing.T) {
+func TestBlockingCallWaitsForServerRestart(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
@@ -435,8 +436,9 @@ func TestAWorkerWaitsForAServerThatComesBack(t *testing.T) {
 	require.NoError(t, <-out)
 }
 
-// An id means nothing to another server, where it may be a stranger's: the shared connection moves with a failover.
-func TestOnlyTheServerThatGaveAnIDIsAskedToUnblockIt(t *testing.T) {
+// After a failover, the shared connection leads to another server, where the blocked connection's
+// id may belong to an unrelated client.
+func TestUnblockGoesOnlyToServerThatIssuedID(t *testing.T) {
 	t.Parallel()
 	old, successor := start(t, testserver.RedisOptions{}), start(t, testserver.RedisOptions{})
 	var addr atomic.Value
@@ -457,8 +459,9 @@ func TestOnlyTheServerThatGaveAnIDIsAskedToUnblockIt(t *testing.T) {
 	awaitBlocked(t, old, 0)
 }
 
-// What came between two commands of a held connection was taken for the reply to the second.
-func TestABorrowedConnectionThatSaysWhatNobodyAskedForTakesNoFurtherCommand(t *testing.T) {
+// Data that arrives between two commands on a lent connection must not be taken as the reply to the
+// second command.
+func TestUnsolicitedReplyInvalidatesLentConnection(t *testing.T) {
 	server, addr, err := scripted.ListenTCP(scripted.Options{})
 	require.NoError(t, err)
 	defer server.Close()
@@ -468,7 +471,7 @@ func TestABorrowedConnectionThatSaysWhatNobodyAskedForTakesNoFurtherCommand(t *t
 	defer conn.Close()
 	require.NoError(t, conn.Do(context.Background(), Echo("a")))
 	server.Conn(0).Push([]byte("+stray\r\n"))
-	for conn.conn.Quiet() { // until it has arrived
+	for conn.conn.Quiet() { // wait until the stray reply has arrived
 		runtime.Gosched()
 	}
 	err = conn.Do(context.Background(), Incr("n"))
@@ -477,7 +480,7 @@ func TestABorrowedConnectionThatSaysWhatNobodyAskedForTakesNoFurtherCommand(t *t
 	require.Zero(t, server.Executions("n"))
 }
 
-func TestADecoderThatPanicsCostsItsCommandAndTheConnection(t *testing.T) {
+func TestDecoderPanicFailsCommandAndLentConnection(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})

@@ -14,7 +14,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-func TestWhatOnConnectDoesIsDoneBeforeAnythingIsSentAgainAndItsFailuresOnlyDelay(t *testing.T) {
+func TestReplayWaitsUntilOnConnectSucceeds(t *testing.T) {
 	calls := 0
 	o := Options{OnConnect: func(ctx context.Context, c *Conn) error {
 		if calls++; calls == 2 || calls == 3 {
@@ -35,7 +35,8 @@ func TestWhatOnConnectDoesIsDoneBeforeAnythingIsSentAgainAndItsFailuresOnlyDelay
 	})
 }
 
-// The connection was lost while the client shut down, and what it had accepted needed a new one.
+// The connection is lost during Shutdown, so the commands that were already accepted need a new
+// one.
 func TestOnConnectWorksWhileTheClientShutsDown(t *testing.T) {
 	o := Options{OnConnect: func(ctx context.Context, c *Conn) error { return c.Do(ctx, Set("ready", 1)) }}
 	bubble(t, scripted.Options{}, o, func(t *testing.T, r *rig) {
@@ -54,7 +55,7 @@ func TestOnConnectWorksWhileTheClientShutsDown(t *testing.T) {
 	})
 }
 
-func TestOnConnectRunsOnEachConnectionAndDoesNotWaitForItself(t *testing.T) {
+func TestOnConnectRunsOnEachConnectionAndRejectsReentrantCalls(t *testing.T) {
 	t.Parallel()
 	testserver.NeedVersion(t, 7, 0) // CLIENT NO-EVICT
 	s := start(t, testserver.RedisOptions{})

@@ -10,9 +10,9 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// A script may return an error in the words of a refusal after it has written. Taken for the server's own, it made a
-// NoRetry script run 33 times.
-func TestAScriptThatAnswersInTheWordsOfARefusalRunsOnce(t *testing.T) {
+// A script can write and then return an error that looks like a retryable refusal. Treating that
+// error as the server's own would run a NoRetry script many times.
+func TestScriptThatMimicsARefusalRunsOnce(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	c, err := redis.New(redis.Options{Addr: s.Addr()})

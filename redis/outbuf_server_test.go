@@ -9,8 +9,9 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// A server closes the connection of a client that is behind with its replies by more than it allows. Each reply fits.
-func TestRepliesThatAreOnlyTogetherTooMuchForTheServerAreAllServed(t *testing.T) {
+// The server closes a connection whose unread replies exceed its output buffer limit. Here each
+// reply fits within the limit, but two do not.
+func TestPipelinedRepliesOverTheOutputLimitAllSucceed(t *testing.T) {
 	// Not parallel: under the race detector, its large buffers stall the other tests.
 	s := start(t, testserver.RedisOptions{Args: []string{"--client-output-buffer-limit", "normal", "1mb", "0", "0"}})
 	s.Text("SET", "big", strings.Repeat("x", 600_000))

@@ -32,7 +32,7 @@ func TestProducerModel(t *testing.T) {
 			r.reopen(ProducerOptions{})
 			m := &producerModel{producerRig: r, rng: rand.New(rand.NewPCG(seed, 0)), rolledBack: map[string]bool{}}
 			m.logf("seed %d", seed)
-			r.intercept(m.meddle)
+			r.intercept(m.interceptRequest)
 			for range *producerRounds {
 				m.round()
 			}
@@ -44,11 +44,12 @@ func TestProducerModel(t *testing.T) {
 	})
 }
 
-// producerModel injects faults between a producer and its server, and knows what they excuse. Faults
-// happen between rounds or just before a write, so the server never runs anything else meanwhile.
+// producerModel injects faults between a producer and its server, and tracks which errors and
+// losses they justify. Faults happen between rounds or just before a write, so the server never
+// runs anything else meanwhile.
 type producerModel struct {
 	*producerRig
-	lock sync.Mutex // guards the rest during a round
+	lock sync.Mutex // guards the fields below during a round
 	rng  *rand.Rand
 	log  []string
 
@@ -58,9 +59,9 @@ type producerModel struct {
 	late       []producerRequest
 	snapshot   map[string]string // for a rollback: the DUMP of each key
 
-	faults    int    // left in this round
-	cancel    func() // of this round's last job
-	disturbed bool   // in this round, by a fault that may fail a job
+	faults    int    // number of faults still to inject in this round
+	cancel    func() // cancels this round's last job
+	disturbed bool   // this round had a fault that may fail a job
 	suspect   bool   // the lane may be gone
 }
 
@@ -79,7 +80,7 @@ func (m *producerModel) round() {
 	m.faults, m.cancel, m.disturbed = m.rng.IntN(5), cancel, false
 	calm := m.faults == 0
 	if !calm && m.rng.IntN(2) == 0 {
-		m.upset(nil)
+		m.injectFault(nil)
 	}
 	m.lock.Unlock()
 
@@ -113,8 +114,9 @@ func (m *producerModel) round() {
 	}
 }
 
-// meddle decides the fate of one request.
-func (m *producerModel) meddle(w producerRequest) (cut bool) {
+// interceptRequest is the intercept hook. It randomly passes the request through, loses its reply or delays
+// it, and may inject further faults.
+func (m *producerModel) interceptRequest(w producerRequest) (cut bool) {
 	m.lock.Lock()
 	defer m.lock.Unlock()
 	if m.faults == 0 {
@@ -131,13 +133,14 @@ func (m *producerModel) meddle(w producerRequest) (cut bool) {
 		m.late, cut = append(m.late, w), true
 	}
 	for m.rng.IntN(5) < 2 {
-		m.upset(w.raw)
+		m.injectFault(w.raw)
 	}
 	return cut
 }
 
-// upset changes the server or cancels a job. sending is the request that awaits its reply, if any.
-func (m *producerModel) upset(sending []byte) {
+// injectFault injects a random fault: it changes the server's state or cancels a job. sending is the
+// request that awaits its reply, if any.
+func (m *producerModel) injectFault(sending []byte) {
 	fault := m.rng.IntN(12)
 	if fault < 4 {
 		m.deliverLate()
@@ -172,14 +175,14 @@ func (m *producerModel) heal() {
 	m.logf("memory and rights are restored")
 	m.do("CONFIG", "SET", "maxmemory", "0")
 	m.do("ACL", "SETUSER", "app", "+@all")
-	m.sender.fastRefused.Store(nil) // as after a minute
+	m.sender.fastRefused.Store(nil) // as if the refusal had expired after a minute
 }
 
 func (m *producerModel) deliverLate() {
 	if len(m.late) == 0 {
 		return
 	}
-	i := max(m.rng.IntN(len(m.late)), m.rng.IntN(len(m.late))) // recent ones are more dangerous
+	i := max(m.rng.IntN(len(m.late)), m.rng.IntN(len(m.late))) // favors recent requests, which are more likely to expose a bug
 	m.logf("a delayed %s request arrives", m.late[i].kind)
 	m.deliver(m.late[i])
 	m.late = slices.Delete(m.late, i, i+1)
@@ -193,8 +196,8 @@ func (m *producerModel) takeSnapshot() {
 	}
 }
 
-// rollBack returns to the snapshot, as a failover to a lagging replica does. That excuses the loss of
-// finished jobs, but not of those being sent.
+// rollBack restores the snapshot, like a failover to a lagging replica. Completed jobs may be lost
+// as a result, but the jobs in sending may not.
 func (m *producerModel) rollBack(sending []byte) {
 	m.logf("the server is rolled back")
 	before := m.stored()

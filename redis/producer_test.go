@@ -94,7 +94,7 @@ func TestProducerRejectsInvalidOptions(t *testing.T) {
 	require.ErrorContains(t, second(NewListProducer(tiny, ProducerOptions{Key: "k"})), "MaxRequest")
 }
 
-func TestProducerRefusesABadJobAlone(t *testing.T) {
+func TestProducerRejectsOnlyTheInvalidJob(t *testing.T) {
 	t.Parallel()
 	const maxRequest = 8 << 10
 	r := newProducerRig(t, start(t, testserver.RedisOptions{}), fastForm, Options{Engine: fdengine.Options{MaxRequest: maxRequest}})
@@ -117,7 +117,7 @@ func TestProducerRefusesABadJobAlone(t *testing.T) {
 		{fdengine.ErrTooLarge, func() error { return list.Push(bg, make([]byte, maxRequest)) }},
 		{fdengine.ErrTooLarge, func() error { return second(stream.Add(bg, slices.Repeat([]any{""}, lane.MaxWords+2)...)) }},
 	} {
-		want = append(want, fmt.Sprint(i)) // together they exceed MaxRequest
+		want = append(want, fmt.Sprint(i)) // together, the valid jobs exceed MaxRequest
 		require.NoError(t, r.async(want[i], func(error) {}))
 		<-held
 		err := bad.call()
@@ -139,7 +139,7 @@ func TestProducerNamesTheServersSizeLimit(t *testing.T) {
 	require.Equal(t, []string{"a"}, r.stored())
 }
 
-func TestProducerCancelHasATrueFate(t *testing.T) {
+func TestProducerReportsCorrectFateOnCancel(t *testing.T) {
 	eachForm(t, func(t *testing.T, r *producerRig) {
 		held, release := r.holdNextBatch()
 		results := map[string]chan error{}
@@ -229,7 +229,7 @@ func TestProducerSplitsABacklogIntoBatches(t *testing.T) {
 	require.EqualValues(t, 4, r.Stats().Batches)
 }
 
-func TestProducerContainsItsCallbacks(t *testing.T) {
+func TestProducerSurvivesPanickingAndReentrantCallbacks(t *testing.T) {
 	t.Parallel()
 	r := newProducerRig(t, start(t, testserver.RedisOptions{}), scriptForm, Options{})
 	r.reopen(ProducerOptions{QueueBytes: 16 << 10})
@@ -255,7 +255,8 @@ func TestProducerContainsItsCallbacks(t *testing.T) {
 	require.EqualValues(t, 2, r.Stats().Panics)
 }
 
-// batchPanicker is a Tracer that fails in the spans of a producer's own goroutines.
+// batchPanicker is a Tracer that calls fail at the start of each batch span, which runs on one of
+// the producer's goroutines.
 type batchPanicker struct{ fail func() }
 
 func (p batchPanicker) StartCall(ctx context.Context, call CallInfo) (context.Context, func(CallResult)) {
@@ -265,7 +266,7 @@ func (p batchPanicker) StartCall(ctx context.Context, call CallInfo) (context.Co
 	return ctx, func(CallResult) {}
 }
 
-func TestProducerContainsItsTracer(t *testing.T) {
+func TestProducerSurvivesAPanickingTracer(t *testing.T) {
 	t.Parallel()
 	r := newProducerRig(t, start(t, testserver.RedisOptions{}), scriptForm, Options{})
 	p := r.form.open(t, r.client.WithTracer(batchPanicker{func() { panic("boom") }}), ProducerOptions{})
@@ -277,7 +278,7 @@ func TestProducerContainsItsTracer(t *testing.T) {
 	require.EqualValues(t, 3, r.client.Stats().Producers.Panics)
 }
 
-func TestProducerEndsWithTrueFates(t *testing.T) {
+func TestProducerReportsCorrectFatesOnClose(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	expired, cancel := context.WithCancel(bg)
@@ -375,7 +376,7 @@ func TestProducerRidesOutAnOutage(t *testing.T) {
 }
 
 // A batch in doubt is resent although the client's own limits would fail it.
-func TestProducerResolvesDoubtBeyondTheClientsLimits(t *testing.T) {
+func TestProducerResendsInDoubtBatchDespiteClientLimits(t *testing.T) {
 	t.Parallel()
 	var vetoes atomic.Int32
 	gate := func(context.Context, fdengine.Command) error {

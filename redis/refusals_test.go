@@ -24,12 +24,12 @@ type failing struct{ *Cmd }
 
 func (failing) DecodeReply(fdengine.Reply) error { return errDecoder }
 
-// A refusal that proves non-execution was once surfaced for writes, or the whole batch was run again.
-func TestANoRetryCommandIsSentAgainOnlyAfterARefusalThatProvesItDidNotRun(t *testing.T) {
+// A write must be retried if its refusal proves that it did not run, and only then.
+func TestNoRetryCommandIsResentOnlyIfProvenUnexecuted(t *testing.T) {
 	for _, tc := range []struct {
 		refusal string
-		conns   int  // used in the end
-		again   bool // sent again
+		conns   int  // expected number of connections after a retry
+		again   bool // whether the command is retried
 	}{
 		{"LOADING Redis is loading the dataset in memory", 2, true},
 		{"BUSY Redis is busy running a script.", 1, true},
@@ -102,7 +102,7 @@ func TestOnlyTheRefusedCommandsOfABatchAreSentAgain(t *testing.T) {
 }
 
 // A demoted primary keeps its connections open, so a client that reacts to I/O errors only is stuck on it.
-func TestAReadOnlyServerLosesItsConnectionOnceAndTheWritesRunOnceWhereTheNameLeads(t *testing.T) {
+func TestReadOnlyErrorRedialsOnceAndWritesRunOnce(t *testing.T) {
 	b, addrB, err := scripted.ListenTCP(scripted.Options{})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, b.Close()) }()
@@ -139,8 +139,9 @@ func TestAReadOnlyServerLosesItsConnectionOnceAndTheWritesRunOnceWhereTheNameLea
 	require.EqualValues(t, 2, dials.Load())
 }
 
-// A restarted node opens its port while it loads; clients passed the refusals on for minutes.
-func TestALoadingServerIsWaitedForWithBackoffAndEachCommandRunsOnce(t *testing.T) {
+// A restarted server accepts connections while it loads its data, which can take minutes. Callers
+// should not see its LOADING errors.
+func TestCommandsWaitForALoadingServerAndRunOnce(t *testing.T) {
 	bubble(t, scripted.Options{}, Options{}, func(t *testing.T, r *rig) {
 		require.NoError(t, r.Do(context.Background(), Echo("before")))
 		r.server.RefuseAll("LOADING Redis is loading the dataset in memory")

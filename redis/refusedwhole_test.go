@@ -15,8 +15,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// fromInside are refusals as a script that met them passes them on.
-var fromInside = []string{
+// scriptRefusals lists refusals in the form in which they reach the caller of a script.
+var scriptRefusals = []string{
 	"READONLY You can't write against a read only replica. script: a9c3, on @user_script:1.",
 	"ERR Error running script (call to f_x): @user_script:1: @user_script: 1: -READONLY You can't write against a read only replica.",
 	"ERR Error running script (call to f_x): @user_script:1: @user_script: 1: -NOREPLICAS Not enough good replicas to write.",
@@ -27,10 +27,10 @@ var fromInside = []string{
 	"BUSY Redis is busy running a script.",
 }
 
-// Jobs that are added by a script ended in doubt when a server was a replica for a second: each refusal was charged to the
-// budget of a script that had not written yet.
-func TestAScriptThatIsRefusedWholeOutlivesAnyNumberOfRefusals(t *testing.T) {
-	for _, line := range fromInside {
+// A RefusedWhole script has not written anything when it is refused, so refusals must not use up
+// its retry budget. Otherwise a brief demotion of the server would leave its outcome in doubt.
+func TestRefusedWholeScriptSurvivesAnyNumberOfRefusals(t *testing.T) {
+	for _, line := range scriptRefusals {
 		t.Run(line, func(t *testing.T) {
 			var over atomic.Bool
 			so := scripted.Options{Transactions: true, Script: func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
@@ -61,8 +61,8 @@ func TestAScriptThatIsRefusedWholeOutlivesAnyNumberOfRefusals(t *testing.T) {
 	}
 }
 
-func TestOnlyAVouchedScriptIsSentAgainForFree(t *testing.T) {
-	for _, line := range fromInside {
+func TestOnlyRefusedWholeScriptsRetryWithoutSpendingBudget(t *testing.T) {
+	for _, line := range scriptRefusals {
 		so := scripted.Options{Transactions: true, Script: func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
 			if req.Attempt <= 4 {
 				return scripted.Refuse(line)
@@ -85,7 +85,7 @@ func TestOnlyAVouchedScriptIsSentAgainForFree(t *testing.T) {
 	}
 }
 
-func TestWhatIsNoRefusalIsTheAnswerOfAVouchedScriptToo(t *testing.T) {
+func TestRefusedWholePassesOtherRepliesThrough(t *testing.T) {
 	for _, frame := range []string{
 		"$2\r\nok\r\n", ":0\r\n", "_\r\n", "-WRONGTYPE Operation against a key script: a9c3, on @user_script:1.\r\n",
 		"-ERR my own words\r\n", "-OOM command not allowed script: a9c3, on @user_script:1.\r\n", "*1\r\n-READONLY inside\r\n",
@@ -95,7 +95,7 @@ func TestWhatIsNoRefusalIsTheAnswerOfAVouchedScriptToo(t *testing.T) {
 	}
 }
 
-func TestAVouchedScriptRunsOnceOnAServerThatIsAReplicaForAWhile(t *testing.T) {
+func TestRefusedWholeScriptRunsOnceAcrossATemporaryDemotion(t *testing.T) {
 	t.Parallel()
 	skipOnCluster(t, noReplicaOf)
 	s := start(t, testserver.RedisOptions{})

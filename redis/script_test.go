@@ -13,7 +13,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-func TestAScriptIsSentByItsDigestAndOnceByItsSource(t *testing.T) {
+func TestScriptUsesEvalShaAndSendsItsSourceOnce(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
@@ -52,8 +52,8 @@ func TestAScriptIsSentByItsDigestAndOnceByItsSource(t *testing.T) {
 	}
 }
 
-// Any error of a script was once taken for NOSCRIPT, and the script ran a second time.
-func TestAScriptsOwnErrorIsNotTakenForAnUnknownScript(t *testing.T) {
+// Mistaking a script's own error for the server's NOSCRIPT would run the script a second time.
+func TestScriptErrorIsNotMistakenForNoScript(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
@@ -68,7 +68,7 @@ func TestAScriptsOwnErrorIsNotTakenForAnUnknownScript(t *testing.T) {
 	} {
 		s.Text("DEL", "n")
 		sc := NewScript(source)
-		for n := range 3 { // unknown at first
+		for n := range 3 { // the script is not cached on the first call
 			_, err := c.EvalScript(context.Background(), sc, []string{"n"})
 			require.Error(t, err)
 			require.Equal(t, n+1, s.Int("GET", "n"), "script %d: %v", i, err)
@@ -76,7 +76,7 @@ func TestAScriptsOwnErrorIsNotTakenForAnUnknownScript(t *testing.T) {
 	}
 }
 
-func TestAnUnknownDigestIsFollowedByTheSourceAndTheScriptRunsOnce(t *testing.T) {
+func TestNoScriptFallsBackToEvalAndRunsOnce(t *testing.T) {
 	words := []string{"NOSCRIPT No matching script. Please use EVAL.", "NOSCRIPT No matching script.", "NOSCRIPT so what", "NOSCRIPT", "ERR NOSCRIPT No matching script."}
 	said := 0
 	so := scripted.Options{Transactions: true, Script: func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
@@ -113,8 +113,9 @@ func TestAnUnknownDigestIsFollowedByTheSourceAndTheScriptRunsOnce(t *testing.T) 
 	})
 }
 
-// All of them find the script unknown at once, and some when others have made it known meanwhile.
-func TestManyCallersOfAScriptThatIsForgottenMeanwhileRunItOnceEach(t *testing.T) {
+// Many callers get NOSCRIPT at once, some of them after another caller has already reloaded the
+// script.
+func TestConcurrentScriptCallsRunOnceDespiteScriptFlush(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	add := NewScript("return redis.call('INCR', KEYS[1])")
@@ -138,7 +139,7 @@ func TestManyCallersOfAScriptThatIsForgottenMeanwhileRunItOnceEach(t *testing.T)
 	require.Equal(t, 4*50*20, s.Int("GET", "n"))
 }
 
-func TestAUserWhoMayOnlyEvaluateScriptsRunsThemOnce(t *testing.T) {
+func TestScriptRunsOnceWhenACLAllowsOnlyEval(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	s.Text("ACL", "SETUSER", "few", "on", ">secret", "~*", "+@read", "+@write", "+@transaction", "+eval", "+cluster|slots")

@@ -21,8 +21,8 @@ import (
 
 const secret = "hunter2-very-secret"
 
-// shows is v as every verb of package fmt and both handlers of slog print it.
-func shows(v any) string {
+// formatEveryWay returns v as formatted by various fmt verbs, both slog handlers and json.Marshal.
+func formatEveryWay(v any) string {
 	var b bytes.Buffer
 	slog.New(slog.NewTextHandler(&b, nil)).Info("text", "v", v, slog.Group("g", "v", v))
 	slog.New(slog.NewJSONHandler(&b, nil)).Info("json", "v", v)
@@ -36,7 +36,7 @@ func shows(v any) string {
 	return b.String()
 }
 
-func requireSilent(t *testing.T, what, text string) {
+func requireNoSecret(t *testing.T, what, text string) {
 	t.Helper()
 	for _, form := range []string{secret, fmt.Sprintf("%x", secret), fmt.Sprint([]byte(secret)), secret[:len(secret)-4]} {
 		if strings.Contains(text, form) {
@@ -45,28 +45,28 @@ func requireSilent(t *testing.T, what, text string) {
 	}
 }
 
-// A Client kept its Options as they had been given, in a field that package fmt prints without asking: %+v of the
-// Client in a log line was the password.
-func TestNoPrintedFormOfAnythingShowsThePassword(t *testing.T) {
+// Package fmt prints unexported fields without calling their methods. If a Client stored its
+// Options unchanged, logging the Client with %+v would reveal the password.
+func TestFormattedValuesHideThePassword(t *testing.T) {
 	o := Options{Addr: "h:1", Username: "u", Password: secret}
 	c, err := New(o)
 	require.NoError(t, err)
 	defer func() { _ = c.Close(); <-c.Done() }()
 	for what, v := range map[string]any{
-		// Not the Client as a whole, which package fmt would read without its locks.
+		// The Client itself is omitted, because fmt would read its fields without locking.
 		"Options": o, "*Options": &o, "what a Client keeps": struct{ options Options }{c.options},
 		"pool.Options": o.dialConfig().PoolOptions(), "pool.Options of lent ones": o.dedicatedPool(o.dialConfig()), "fdengine.Options": o.engine(nil), "Stats": c.Stats(),
 		"pool.Dial": pool.Dial{Username: "u", Password: secret}, "*pool.Dial": &pool.Dial{Password: secret},
 		"Cmd": NewCmd("AUTH", "u", secret), "Tx": NewTx(NewCmd("AUTH", secret)), "SET": Set("k", secret),
 	} {
-		requireSilent(t, what, shows(v))
+		requireNoSecret(t, what, formatEveryWay(v))
 	}
-	require.Contains(t, shows(pool.Dial{Username: "u", Password: secret, Fence: []any{1, 2}}), "user u password *** fences 2")
-	require.Contains(t, shows(o), "user u password ***")
+	require.Contains(t, formatEveryWay(pool.Dial{Username: "u", Password: secret, Fence: []any{1, 2}}), "user u password *** fences 2")
+	require.Contains(t, formatEveryWay(o), "user u password ***")
 }
 
-// What the server says of a set-up that it refuses may quote it, as a whole, in part, or on one line.
-func TestNoErrorEventOrLogLineOfARefusedPasswordShowsIt(t *testing.T) {
+// The server's error reply to a failed login may quote all or part of the password.
+func TestRefusedPasswordIsRedactedFromErrorsEventsAndLogs(t *testing.T) {
 	for name, quote := range map[string]func(string) string{
 		"whole":   func(s string) string { return "ERR what is " + s },
 		"short":   func(s string) string { return "ERR with args beginning with: '" + s[:len(s)-4] + "'" },
@@ -92,17 +92,17 @@ func TestNoErrorEventOrLogLineOfARefusedPasswordShowsIt(t *testing.T) {
 				} {
 					require.Error(t, err)
 					for ; err != nil; err = errors.Unwrap(err) {
-						requireSilent(t, name, shows(err))
+						requireNoSecret(t, name, formatEveryWay(err))
 					}
 				}
 			})
-			requireSilent(t, "log", log.text())
+			requireNoSecret(t, "log", log.text())
 			require.NotEmpty(t, log.text())
 		}
 	}
 }
 
-// lockedBuffer is written by engines and their hooks at the same time.
+// lockedBuffer is a buffer that engines and their hooks can write to concurrently.
 type lockedBuffer struct {
 	mu struct {
 		sync.Mutex

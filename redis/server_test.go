@@ -22,7 +22,7 @@ func do(t *testing.T, c *Client, cmd *Cmd) *Cmd {
 	return cmd
 }
 
-func TestTheCommonCommandsWorkInBothVersionsOfTheProtocol(t *testing.T) {
+func TestCommonCommandsWorkInRESP2AndRESP3(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{Unix: true, Password: "secret"})
 	for name, o := range map[string]Options{
@@ -86,7 +86,7 @@ func TestUsersPasswordsAndCertificatesAreChecked(t *testing.T) {
 	s.Text("ACL", "SETUSER", "least", "on", ">pw", "~*", "+echo")
 	for name, tc := range map[string]struct {
 		o    Options
-		want string // code; empty: works
+		want string // expected error code, or empty for success
 	}{
 		"user":              {Options{Username: "worker", Password: "pw"}, ""},
 		"least rights":      {Options{Username: "least", Password: "pw"}, ""},
@@ -127,15 +127,15 @@ func TestUsersPasswordsAndCertificatesAreChecked(t *testing.T) {
 	require.NoError(t, c.Do(context.Background(), Echo("still here")))
 }
 
-// raw is a command that the table does not look at.
+// raw is a command that bypasses the checks of the command table.
 type raw struct{ *Cmd }
 
 func (r raw) AppendRequest(dst []byte) ([]byte, error) { return r.appendTo(dst), nil }
 func (r raw) Spec() fdengine.Spec                      { return fdengine.Spec{} }
 
-// Closing a socket does not stop a server from running what it has received: without the fence the write on the
-// old connection would win over a later one.
-func TestAWriteLeftOnATimedOutConnectionNeverRunsAfterItWasReplayed(t *testing.T) {
+// Closing a socket does not stop the server from running commands that it has already received.
+// Unless the client fences the old connection, a write left on it could overwrite a later one.
+func TestWriteOnTimedOutConnectionNeverRunsAfterItsReplay(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr(), Engine: fdengine.Options{ReadTimeout: testserver.ShortTimeout}})
@@ -156,25 +156,25 @@ func TestAWriteLeftOnATimedOutConnectionNeverRunsAfterItWasReplayed(t *testing.T
 	require.Equal(t, "1", s.Text("LLEN", "list"), "the old BLPOP is gone too")
 }
 
-// endings is an observer that tells when a session has ended.
-type endings chan struct{}
+// sessionEnds is an Observer that sends on its channel whenever a session ends.
+type sessionEnds chan struct{}
 
-func (e endings) Observe(ev fdengine.Event) {
+func (e sessionEnds) Observe(ev fdengine.Event) {
 	if ev.Kind == fdengine.EventSessionEnd {
 		e <- struct{}{}
 	}
 }
 
-func TestAConnectionThatTheServerClosedWhileIdleIsSeenAtOnceAndNotUsedAgain(t *testing.T) {
+func TestIdleConnectionClosedByServerIsDetectedImmediately(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
-	ended := make(endings, 100)
+	ended := make(sessionEnds, 100)
 	c := connect(t, Options{Addr: s.Addr(), Engine: fdengine.Options{Observer: ended}})
 	for i := range 20 {
 		id, err := do(t, c, NewCmd("CLIENT", "ID")).Text()
 		require.NoError(t, err)
 		require.Equal(t, "1", s.Text("CLIENT", "KILL", "ID", id))
-		<-ended // nobody asked for anything: the reader saw it
+		<-ended // the reader detects the close although no command is pending
 		n, err := do(t, c, Incr("n")).Int64()
 		require.NoError(t, err)
 		require.EqualValues(t, i+1, n)
@@ -182,7 +182,7 @@ func TestAConnectionThatTheServerClosedWhileIdleIsSeenAtOnceAndNotUsedAgain(t *t
 	require.Equal(t, "20", s.Text("GET", "n"), "each ran exactly once")
 }
 
-func TestAFailedDecoderCostsItsCommandOnly(t *testing.T) {
+func TestDecoderErrorFailsOnlyItsOwnCommand(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
@@ -225,7 +225,7 @@ func TestInvalidationsOfARealServerArePushes(t *testing.T) {
 	require.EqualValues(t, 1, c.Stats().Pool.Dials)
 }
 
-func TestAReplyOverTheLimitFailsItsCommandAsAnsweredAndIsNotAskedForAgain(t *testing.T) {
+func TestOversizedReplyFailsAsAnsweredWithoutRetry(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr(), Engine: fdengine.Options{MaxReply: 1 << 20}})
@@ -242,7 +242,7 @@ func TestAReplyOverTheLimitFailsItsCommandAsAnsweredAndIsNotAskedForAgain(t *tes
 	require.EqualValues(t, 2, c.Stats().Pool.Dials)
 }
 
-func TestARealServerThatIsFullIsAFailedDial(t *testing.T) {
+func TestServerAtMaxClientsCountsAsAFailedDial(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	w := s.Witness()
@@ -296,7 +296,7 @@ func TestTransactionsOfARealServer(t *testing.T) {
 	close(stop)
 	require.Positive(t, wait())
 
-	// A discarded transaction goes again by itself when the reason passes.
+	// A transaction that the server discards is retried automatically until the cause clears.
 	s.Text("CONFIG", "SET", "min-replicas-to-write", "1")
 	out := newOutcome()
 	tx := NewTx(Incr("{t}n"), Incr("{t}n"))
@@ -310,7 +310,7 @@ func TestTransactionsOfARealServer(t *testing.T) {
 	require.Equal(t, "3", s.Text("GET", "{t}n"))
 }
 
-func TestADemotedServerLosesTheConnectionAndTheWriteRunsOnceItIsAPrimaryAgain(t *testing.T) {
+func TestWriteToDemotedServerRunsOnceAfterPromotion(t *testing.T) {
 	t.Parallel()
 	skipOnCluster(t, noReplicaOf)
 	s := start(t, testserver.RedisOptions{})

@@ -12,8 +12,9 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 )
 
-// witnessed is told each outcome, with how many connections the server had then.
-type witnessed struct {
+// completionLog is a Completion that records each error and the number of connections that the server
+// had open at that moment.
+type completionLog struct {
 	server *scripted.Server
 	mu     struct {
 		sync.Mutex
@@ -22,19 +23,19 @@ type witnessed struct {
 	}
 }
 
-func (w *witnessed) Complete(_ fdengine.Command, err error) {
+func (w *completionLog) Complete(_ fdengine.Command, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.mu.errs, w.mu.conns = append(w.mu.errs, err), append(w.mu.conns, w.server.OpenConns())
 }
 
-func TestShutdownDrainsOnceAndBeforeThePoolsCloseHoweverOftenItIsCalled(t *testing.T) {
+func TestConcurrentShutdownsDrainOnceBeforeClosingPools(t *testing.T) {
 	slow := scripted.Options{Script: func(*scripted.ServerConn, scripted.Request) scripted.Action {
 		return scripted.Delay(10 * time.Millisecond)
 	}}
 	bubble(t, slow, Options{}, func(t *testing.T, r *rig) {
 		ctx := context.Background()
-		w := &witnessed{server: r.server}
+		w := &completionLog{server: r.server}
 		const n = 30
 		for range n {
 			require.NoError(t, r.Submit(ctx, Incr("n"), w))

@@ -8,7 +8,8 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 )
 
-// The protocol adds the host, the cause and REDIRECT to the table of package failure.
+// The protocol extends the verdicts of package failure: it fills in a redirect's missing host,
+// attaches the server's error, and handles REDIRECT.
 func TestProtocolCompletesTheVerdict(t *testing.T) {
 	moved := func(addr string) fdengine.Verdict {
 		return fdengine.Verdict{Then: fdengine.Reroute, Ran: fdengine.RanNo, Hint: fdengine.Hint{Addr: addr}}
@@ -28,7 +29,7 @@ func TestProtocolCompletesTheVerdict(t *testing.T) {
 	require.Equal(t, moved(":6381"), NewProtocol("/tmp/socket").Verdict([]byte("-MOVED 1 :6381\r\n"), false), "host unknown")
 }
 
-func TestFramesAreTheKindThatTheirTypeSays(t *testing.T) {
+func TestFrameKindFollowsTheRESPType(t *testing.T) {
 	p := NewProtocol("h:1")
 	buf := []byte("+OK\r\n-ERR x\r\n>2\r\n+a\r\n+b\r\n|1\r\n+a\r\n+b\r\n-LOADING\r\n*1\r\n-ERR in\r\n!3\r\nERR\r\n")
 	var kinds []fdengine.Kind
@@ -43,7 +44,7 @@ func TestFramesAreTheKindThatTheirTypeSays(t *testing.T) {
 	}, kinds)
 }
 
-func TestAFullServersFirstWordsAreTheEndOfTheStreamAndLaterOnesAReply(t *testing.T) {
+func TestMaxClientsErrorIsFatalOnlyAsFirstFrame(t *testing.T) {
 	line := []byte("-ERR max number of clients reached\r\n")
 	_, _, _, err := NewProtocol("h:1").Next(line)
 	require.ErrorIs(t, err, errMaxClients)
@@ -56,7 +57,7 @@ func TestAFullServersFirstWordsAreTheEndOfTheStreamAndLaterOnesAReply(t *testing
 	require.Equal(t, fdengine.KindRefusal, kind)
 }
 
-func TestAStreamThatIsNotTheProtocolIsLost(t *testing.T) {
+func TestNonRESPInputIsAProtocolError(t *testing.T) {
 	p := NewProtocol("h:1")
 	_, need, _, err := p.Next([]byte("$10\r\nabc"))
 	require.NoError(t, err)

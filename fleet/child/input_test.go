@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestEachProgramGetsStandardInputFromItsBeginning(t *testing.T) {
-	text := strings.Repeat("0123456789abcde\n", 1<<14) // more than a pipe holds
+func TestStdinIsReplayedForEachProgram(t *testing.T) {
+	text := strings.Repeat("0123456789abcde\n", 1<<14) // larger than a pipe's buffer
 	file := newRig(t, text)
 	piped := newRig(t, "")
 	in, w, err := os.Pipe()
@@ -28,11 +28,11 @@ func TestEachProgramGetsStandardInputFromItsBeginning(t *testing.T) {
 		require.Zero(t, r.sh(0, "head -c 10 >/dev/null").Code, "this one does not want all of it")
 		require.Zero(t, r.sh(0, "exec <&-; exit 0").Code)
 		require.Zero(t, r.sh(0, "cat").Code)
-		require.Equal(t, text, r.wrote(r.out))
+		require.Equal(t, text, r.contents(r.out))
 	}
 }
 
-func TestInputThatIsTooLongToKeepReachesOneProgram(t *testing.T) {
+func TestOversizedInputIsNotReplayed(t *testing.T) {
 	text := bytes.Repeat([]byte("0123456789"), 1<<15)
 	in := newInput(bytes.NewReader(text), 1000)
 	f, err := in.feed()
@@ -46,7 +46,7 @@ func TestInputThatIsTooLongToKeepReachesOneProgram(t *testing.T) {
 	require.ErrorIs(t, err, ErrInputGone)
 }
 
-func TestAKeyReachesOneProgramOnly(t *testing.T) {
+func TestKeyboardInputIsNotReplayed(t *testing.T) {
 	keys, press := io.Pipe()
 	in := newInput(keys, 0)
 	first, err := in.feed()

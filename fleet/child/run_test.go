@@ -21,14 +21,14 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// rig is the streams of a process that was started without a terminal.
+// rig holds the Streams of a process that was started without a terminal.
 type rig struct {
 	*Streams
 	t       *testing.T
 	signals chan os.Signal
 }
 
-// newRig has what in says as its input, which is a file.
+// newRig returns a rig whose streams are temporary files. The input file contains in.
 func newRig(t *testing.T, in string) *rig {
 	file := func(name, content string) *os.File {
 		name = filepath.Join(t.TempDir(), name)
@@ -41,7 +41,7 @@ func newRig(t *testing.T, in string) *rig {
 	return &rig{NewStreams(file("in", in), file("out", ""), file("err", "")), t, make(chan os.Signal, 1)}
 }
 
-// sh runs a script.
+// sh runs a shell script with the given startup timeout and returns its result.
 func (r *rig) sh(startup time.Duration, script string) Result {
 	r.t.Helper()
 	res, err := r.Run(exec.Command("sh", "-c", script), startup, r.signals)
@@ -49,13 +49,13 @@ func (r *rig) sh(startup time.Duration, script string) Result {
 	return res
 }
 
-func (r *rig) wrote(f *os.File) string {
+func (r *rig) contents(f *os.File) string {
 	b, err := os.ReadFile(f.Name())
 	require.NoError(r.t, err)
 	return string(b)
 }
 
-func TestAProgramEndsWithItsExitCodeOrASignal(t *testing.T) {
+func TestResultReportsExitCodeOrSignal(t *testing.T) {
 	for script, want := range map[string]Result{
 		"exit 0":                       {},
 		"exit 7":                       {Code: 7},
@@ -70,7 +70,7 @@ func TestAProgramEndsWithItsExitCodeOrASignal(t *testing.T) {
 	}
 }
 
-func TestAProgramThatCannotBeStartedIsAnError(t *testing.T) {
+func TestStartFailureReturnsError(t *testing.T) {
 	r := newRig(t, "")
 	for _, c := range []*exec.Cmd{exec.Command("/nowhere/program"), {Path: "/bin/sh", Dir: "/nowhere"}, exec.Command(t.TempDir())} {
 		_, err := r.Run(c, 0, r.signals)
@@ -79,24 +79,27 @@ func TestAProgramThatCannotBeStartedIsAnError(t *testing.T) {
 	require.Zero(t, r.sh(0, "exit 0").Code, "the streams are as they were")
 }
 
-// The output of a program that is given up would stand before that of the next one.
-func TestFirstOutputAndTheEndOfItsTimeInTheSameInstantAreOneOrTheOther(t *testing.T) {
+// If the first output races with the startup timeout, the program either succeeds with all its
+// output or times out with none. Output of a timed-out program would otherwise precede that of the
+// next program.
+func TestStartupTimeoutRaceLeavesNoPartialOutput(t *testing.T) {
 	t.Parallel()
 	const startup = 30 * time.Millisecond
 	for i := range 40 {
 		r := newRig(t, "")
 		res := r.sh(startup, "sleep 0.0"+strconv.Itoa(20+i%15)+"; echo out; sleep 0.02; echo put")
 		if res.TimedOut {
-			require.Empty(t, r.wrote(r.out))
+			require.Empty(t, r.contents(r.out))
 		} else {
 			require.Equal(t, Result{}, res)
-			require.Equal(t, "out\nput\n", r.wrote(r.out))
+			require.Equal(t, "out\nput\n", r.contents(r.out))
 		}
 	}
 }
 
-// holders returns what sees the end once no process holds the file 3 any more that c and its children get.
-func holders(t *testing.T, c *exec.Cmd) *os.File {
+// inheritedPipe passes the write end of a pipe to c as descriptor 3 and returns the read end. Reads
+// return EOF once c, its children and the caller have all closed the write end.
+func inheritedPipe(t *testing.T, c *exec.Cmd) *os.File {
 	held, w, err := os.Pipe()
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = held.Close(); _ = w.Close() })
@@ -104,18 +107,18 @@ func holders(t *testing.T, c *exec.Cmd) *os.File {
 	return held
 }
 
-func TestAProgramThatShowsNothingInItsTimeIsEndedWithItsChildren(t *testing.T) {
+func TestStartupTimeoutKillsProgramAndChildren(t *testing.T) {
 	r := newRig(t, "")
 	res := r.sh(50*time.Millisecond, "sleep 100")
 	require.Equal(t, Result{Code: -1, Signal: "SIGTERM", TimedOut: true}, res)
 
-	signal.Ignore(syscall.SIGTERM) // and so do the program and its child, from the beginning
-	defer func() {                 // Reset does not undo Ignore
+	signal.Ignore(syscall.SIGTERM) // the program and its child inherit the ignored signal
+	defer func() {                 // signal.Reset does not undo signal.Ignore
 		signal.Notify(r.signals, syscall.SIGTERM)
 		signal.Stop(r.signals)
 	}()
 	c := exec.Command("sh", "-c", "sleep 100 & wait")
-	held := holders(t, c)
+	held := inheritedPipe(t, c)
 	began := time.Now()
 	res, err := r.Run(c, 500*time.Millisecond, r.signals)
 	require.NoError(t, err)
@@ -127,15 +130,15 @@ func TestAProgramThatShowsNothingInItsTimeIsEndedWithItsChildren(t *testing.T) {
 	require.ErrorIs(t, err, io.EOF, "its child goes on")
 }
 
-func TestAProgramThatHasShownSomethingMayBeSilentForLong(t *testing.T) {
+func TestFirstOutputCancelsStartupTimeout(t *testing.T) {
 	t.Parallel()
 	require.Equal(t, Result{Stderr: []byte("begun\n")}, newRig(t, "").sh(3*time.Second, "echo begun >&2; sleep 3.2"))
 }
 
-func TestAProgramThatForksAndExitsHasEnded(t *testing.T) {
+func TestRunDoesNotWaitForBackgroundChildren(t *testing.T) {
 	r := newRig(t, "")
 	c := exec.Command("sh", "-c", "sleep 100 & echo $!")
-	held := holders(t, c)
+	held := inheritedPipe(t, c)
 	res, err := r.Run(c, 0, r.signals)
 	require.NoError(t, err)
 	require.Equal(t, Result{}, res)
@@ -143,12 +146,12 @@ func TestAProgramThatForksAndExitsHasEnded(t *testing.T) {
 	require.NoError(t, held.SetReadDeadline(time.Now().Add(10*time.Millisecond)))
 	_, err = held.Read(make([]byte, 1))
 	require.ErrorIs(t, err, os.ErrDeadlineExceeded, "what it left behind goes on")
-	pid, err := strconv.Atoi(strings.TrimSpace(r.wrote(r.out)))
+	pid, err := strconv.Atoi(strings.TrimSpace(r.contents(r.out)))
 	require.NoError(t, err)
 	require.NoError(t, syscall.Kill(pid, syscall.SIGKILL))
 }
 
-func TestOfAHundredMegabytesOfStandardErrorTheLast4096BytesAreKept(t *testing.T) {
+func TestResultKeepsLast4096BytesOfStderr(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, "")
 	null, err := os.OpenFile(os.DevNull, os.O_WRONLY, 0)
@@ -160,7 +163,7 @@ func TestOfAHundredMegabytesOfStandardErrorTheLast4096BytesAreKept(t *testing.T)
 	require.Equal(t, strings.Repeat("\x00", 4096-len("the end"))+"the end", string(res.Stderr))
 }
 
-func TestASignalIsPassedOnAndInterruptsWhateverTheProgramMakesOfIt(t *testing.T) {
+func TestForwardedSignalAlwaysMarksResultInterrupted(t *testing.T) {
 	r := newRig(t, "")
 	errs, w, err := os.Pipe()
 	require.NoError(t, err)
@@ -179,13 +182,13 @@ func TestASignalIsPassedOnAndInterruptsWhateverTheProgramMakesOfIt(t *testing.T)
 	require.Equal(t, Result{Code: -1, Signal: "SIGTERM", Interrupted: true}, r.sh(0, "sleep 100"))
 }
 
-func TestASignalInterruptsAlsoAProgramThatIsBeingEnded(t *testing.T) {
+func TestSignalAfterStartupTimeoutCountsAsInterrupt(t *testing.T) {
 	p := &program{cmd: exec.Command("sleep", "100")}
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	require.NoError(t, p.cmd.Start())
 	exited, signals := make(chan struct{}), make(chan os.Signal)
 	go func() {
-		_ = p.cmd.Wait() // SIGTERM has come, since its time was over
+		_ = p.cmd.Wait() // returns after the startup timeout has sent SIGTERM
 		signals <- syscall.SIGINT
 		close(exited)
 	}()

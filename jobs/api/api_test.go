@@ -24,8 +24,8 @@ var moment = time.Unix(1_700_000_000, 0)
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// start starts a node and waits for its election. Unlike that of jobd api, the client does not fail
-// fast, which would turn the delays of a busy machine into status 503.
+// start starts a node, waits until it is the leader, and returns a client. Unlike the client of
+// "jobd api", it does not set FailFast, which would turn delays on a busy machine into status 503.
 func start(t *testing.T) *jobs.Client {
 	c := testnode.Connect(t, jobs.Options{Addrs: []string{testnode.Start(t, server.Options{}).Addr()}, ReadTimeout: time.Minute})
 	_, err := c.Stats(t.Context())
@@ -33,8 +33,8 @@ func start(t *testing.T) *jobs.Client {
 	return c
 }
 
-// described returns the paths of openapi.json.
-var described = sync.OnceValue(func() map[string]map[string]json.RawMessage {
+// openAPIPaths returns the "paths" object of openapi.json, keyed by path and then by method.
+var openAPIPaths = sync.OnceValue(func() map[string]map[string]json.RawMessage {
 	var doc struct {
 		Paths map[string]map[string]json.RawMessage
 	}
@@ -53,11 +53,12 @@ type operation struct {
 	Responses   map[string]json.RawMessage
 }
 
-// describedRoute includes the parameters of the route's path.
-func describedRoute(t *testing.T, pattern string) (o operation) {
+// openAPIOperation returns the operation that openapi.json defines for pattern, including the
+// parameters that all methods of its path share.
+func openAPIOperation(t *testing.T, pattern string) (o operation) {
 	method, path, _ := strings.Cut(pattern, " ")
-	require.NoError(t, json.Unmarshal(described()[path][strings.ToLower(method)], &o), pattern)
-	if raw := described()[path]["parameters"]; raw != nil {
+	require.NoError(t, json.Unmarshal(openAPIPaths()[path][strings.ToLower(method)], &o), pattern)
+	if raw := openAPIPaths()[path]["parameters"]; raw != nil {
 		var shared operation
 		require.NoError(t, json.Unmarshal(raw, &shared.Parameters))
 		o.Parameters = append(o.Parameters, shared.Parameters...)
@@ -65,12 +66,13 @@ func describedRoute(t *testing.T, pattern string) (o operation) {
 	return o
 }
 
-// do returns the status, which openapi.json must list, and the fields of the answer.
+// do serves a request and returns the response's status and JSON fields. It fails the test unless
+// openapi.json lists that status for the route.
 func do(t *testing.T, h http.Handler, method, path, body string) (int, map[string]any) {
 	w := httptest.NewRecorder()
 	r := httptest.NewRequestWithContext(t.Context(), method, path, strings.NewReader(body))
 	h.ServeHTTP(w, r)
-	require.Contains(t, describedRoute(t, r.Pattern).Responses, strconv.Itoa(w.Code), "openapi.json, %s: %s", r.Pattern, w.Body)
+	require.Contains(t, openAPIOperation(t, r.Pattern).Responses, strconv.Itoa(w.Code), "openapi.json, %s: %s", r.Pattern, w.Body)
 	var fields map[string]any
 	if w.Body.Len() > 0 {
 		require.NoError(t, json.Unmarshal(w.Body.Bytes(), &fields), w.Body)
@@ -81,7 +83,7 @@ func do(t *testing.T, h http.Handler, method, path, body string) (int, map[strin
 	return w.Code, fields
 }
 
-func TestJobsAreSubmittedLookedAtCanceledAndRetriedOverHTTP(t *testing.T) {
+func TestSubmitGetCancelAndRetryOverHTTP(t *testing.T) {
 	t.Parallel()
 	c := start(t)
 	h := New(c)
@@ -116,7 +118,7 @@ func TestJobsAreSubmittedLookedAtCanceledAndRetriedOverHTTP(t *testing.T) {
 	}
 }
 
-func TestWithoutAPrimaryTheAnswerIsToComeBack(t *testing.T) {
+func TestNoLeaderReturns503WithRetryAfter(t *testing.T) {
 	t.Parallel()
 	addrs := testserver.FreeAddrs(t, 3)
 	testnode.Start(t, server.Options{Addr: addrs[0], Peers: addrs})
@@ -128,7 +130,7 @@ func TestWithoutAPrimaryTheAnswerIsToComeBack(t *testing.T) {
 	}
 }
 
-func TestPagesOfOthersCannotSubmit(t *testing.T) {
+func TestCrossSiteSubmitIsForbidden(t *testing.T) {
 	w := httptest.NewRecorder()
 	r := httptest.NewRequestWithContext(t.Context(), "POST", "/jobs", strings.NewReader("{}"))
 	r.Header.Set("Sec-Fetch-Site", "cross-site")
@@ -136,7 +138,7 @@ func TestPagesOfOthersCannotSubmit(t *testing.T) {
 	require.Equal(t, http.StatusForbidden, w.Code)
 }
 
-func TestTheDescriptionNamesWhatThereIsAndNothingElse(t *testing.T) {
+func TestOpenAPIMatchesRoutesAndSchemas(t *testing.T) {
 	var doc struct {
 		Paths      map[string]map[string]json.RawMessage
 		Components struct {
@@ -147,7 +149,7 @@ func TestTheDescriptionNamesWhatThereIsAndNothingElse(t *testing.T) {
 	served, described := []string{}, []string{}
 	for pattern, rt := range routes(nil, memory{}) {
 		served = append(served, pattern)
-		o, params := describedRoute(t, pattern), []string{}
+		o, params := openAPIOperation(t, pattern), []string{}
 		for _, p := range o.Parameters {
 			if strings.HasSuffix(p.Ref, "/RequestID") {
 				params = append(params, "request_id")

@@ -14,7 +14,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs"
 )
 
-const errorReader = `frame.onload = async () => {
+const errorColumnScript = `frame.onload = async () => {
   const rows = frame.contentDocument.getElementById("jobs").rows
   await see(() => rows.length > 1)
   await fetch("/seen", { method: "POST", body: JSON.stringify(Object.fromEntries([...rows].map(r => [r.cells[0].textContent, r.cells[5].textContent]))) })
@@ -22,7 +22,7 @@ const errorReader = `frame.onload = async () => {
 </script>`
 
 // The files in testdata/traces are the outputs of real programs.
-func TestThePageShowsTheLineThatNamesAnError(t *testing.T) {
+func TestPageExtractsErrorLineFromStackTraces(t *testing.T) {
 	f := newFixture(t)
 	want := map[string]string{
 		"go-deadlock":     "fatal error: all goroutines are asleep - deadlock!",
@@ -75,11 +75,11 @@ func TestThePageShowsTheLineThatNamesAnError(t *testing.T) {
 	cancel()
 	require.NoError(t, <-stopped)
 	var shown map[string]string
-	require.NoError(t, json.Unmarshal([]byte(browse(t, f.c, errorReader)), &shown))
+	require.NoError(t, json.Unmarshal([]byte(browse(t, f.c, errorColumnScript)), &shown))
 	require.Equal(t, want, shown)
 }
 
-const watchman = `frame.onload = async () => {
+const staleDataScript = `frame.onload = async () => {
   const win = frame.contentWindow, $ = id => frame.contentDocument.getElementById(id), send = win.fetch
   const shows = (id, text) => see(() => $(id).textContent.includes(text) && $(id).textContent)
   const report = [await shows("state", "the leader is")]
@@ -97,9 +97,9 @@ const watchman = `frame.onload = async () => {
 }
 </script>`
 
-func TestThePageSaysWhenItIsStaleAndWhenANodeIsDown(t *testing.T) {
+func TestPageReportsStaleDataAndDownNodes(t *testing.T) {
 	f := newFixture(t)
 	f.submit(jobs.Job{Queue: "q"})
 	require.Regexp(t, `of 1 node\nThe data is stale: it is from .* ago\. The API server has not answered\.\n.* unknown\n.*1 of 3 nodes is down: c$`,
-		browse(t, f.c, watchman))
+		browse(t, f.c, staleDataScript))
 }

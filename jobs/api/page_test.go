@@ -21,8 +21,9 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// driver begins a test page that operates the real one in a frame.
-const driver = `<!doctype html><iframe src="/" width="900" height="900"></iframe><script>
+// scriptPrelude is the common start of the test pages. It loads the real page in an iframe and defines
+// helpers for the script that follows.
+const scriptPrelude = `<!doctype html><iframe src="/" width="900" height="900"></iframe><script>
 const frame = document.querySelector("iframe")
 const see = what => new Promise(found => {
   const look = () => { const at = what(frame.contentDocument); at ? found(at) : setTimeout(look, 20) }
@@ -33,7 +34,7 @@ const button = name => doc => [...doc.querySelectorAll("tr")].filter(r => r.cell
 const gone = id => doc => ![...doc.getElementById("jobs").rows].some(r => r.cells[0].textContent === id)
 `
 
-const reader = `frame.onload = async () => {
+const failedJobsScript = `frame.onload = async () => {
   frame.contentWindow.confirm = () => true
   await see(button(["a", "Retry"]))
   const first = frame.contentDocument.body.innerText
@@ -47,7 +48,7 @@ const reader = `frame.onload = async () => {
 }
 </script>`
 
-func TestThePageShowsFailedJobsAndRetriesAndDeletesThem(t *testing.T) {
+func TestPageListsRetriesAndDeletesFailedJobs(t *testing.T) {
 	t.Parallel()
 	c := start(t)
 	for _, id := range []string{"a", "b/c", "..", "\xff\u202e"} {
@@ -60,7 +61,7 @@ func TestThePageShowsFailedJobsAndRetriesAndDeletesThem(t *testing.T) {
 		require.NoError(t, c.Fail(t.Context(), &leased[i], []byte("<b>no</b> such address")))
 	}
 
-	text := browse(t, c, reader)
+	text := browse(t, c, failedJobsScript)
 	for _, want := range []string{"mail", "<b>no</b> such address", "the leader is " + addrOf(t, c), "b/c"} {
 		require.Contains(t, text, want)
 	}
@@ -71,7 +72,7 @@ func TestThePageShowsFailedJobsAndRetriesAndDeletesThem(t *testing.T) {
 	}
 }
 
-const operator = `frame.onload = async () => {
+const queueControlScript = `frame.onload = async () => {
   const doc = frame.contentDocument, $ = id => doc.getElementById(id)
   const click = async (...name) => (await see(button(name))).click()
   const choose = (id, value) => { $(id).value = value; $(id).dispatchEvent(new Event("change")) }
@@ -137,7 +138,7 @@ func TestThePagePaginatesFiltersAndControlsQueues(t *testing.T) {
 	require.NoError(t, released.Fail(t.Context(), &leased[0], []byte("<i>"+long)))
 	require.NotContains(t, fmt.Sprint(f.want(200, "GET", "/stats", "")), "hunter2")
 
-	text := browse(t, f.c, operator)
+	text := browse(t, f.c, queueControlScript)
 	require.Contains(t, text, "markup=0 overflow=false overflow=false")
 	require.Contains(t, text, "./send")
 	f.await(long, jobs.Waiting)
@@ -160,7 +161,7 @@ func addrOf(t *testing.T, c *jobs.Client) string {
 	return s.Node
 }
 
-// browse runs script in Chromium and returns what it posts to /seen.
+// browse runs script in Chromium and returns the text that the script posts to /seen.
 func browse(t *testing.T, c *jobs.Client, script string) string {
 	chromium, err := exec.LookPath("chromium")
 	if err != nil {
@@ -169,7 +170,7 @@ func browse(t *testing.T, c *jobs.Client, script string) string {
 	seen := make(chan string, 1)
 	mux := http.NewServeMux()
 	mux.Handle("/", New(c))
-	mux.HandleFunc("GET /reader", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, driver, script) })
+	mux.HandleFunc("GET /reader", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, scriptPrelude, script) })
 	mux.HandleFunc("POST /seen", func(_ http.ResponseWriter, r *http.Request) {
 		b, _ := io.ReadAll(r.Body)
 		seen <- string(b)
@@ -185,7 +186,7 @@ func browse(t *testing.T, c *jobs.Client, script string) string {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
 	args := []string{chromium, "--headless", "--disable-background-networking", "--disable-gpu", "--disable-dev-shm-usage", "--user-data-dir=" + t.TempDir(), "--remote-debugging-port=0"}
-	if os.Geteuid() == 0 { // else it does not start
+	if os.Geteuid() == 0 { // as root, Chromium starts only without its sandbox
 		args = append(args, "--no-sandbox")
 	}
 	exited := make(chan error, 1)
@@ -206,7 +207,7 @@ func browse(t *testing.T, c *jobs.Client, script string) string {
 	}
 }
 
-const responder = `frame.onload = async () => {
+const incidentScript = `frame.onload = async () => {
   const doc = frame.contentDocument, $ = id => doc.getElementById(id)
   const shows = (id, text) => see(() => $(id).textContent.includes(text))
   const control = name => [...$("detail").querySelectorAll("button")].find(b => b.textContent === name)
@@ -242,7 +243,7 @@ const responder = `frame.onload = async () => {
 }
 </script>`
 
-func TestThePageExplainsAnIncidentAndSurvivesADoubleClick(t *testing.T) {
+func TestPageSummarizesFailuresAndIgnoresDoubleClick(t *testing.T) {
 	f := newFixture(t)
 	f.submit(jobs.Job{ID: "night", Queue: "mail", Tries: 2, Payload: []byte("invoice 17")})
 	for _, output := range []string{"first error", "second error"} {
@@ -252,7 +253,7 @@ func TestThePageExplainsAnIncidentAndSurvivesADoubleClick(t *testing.T) {
 		f.submit(jobs.Job{ID: fmt.Sprint("backoff", i), Queue: "mail", Backoff: time.Hour})
 		f.finish(204, f.lease(`{"queue":"mail"}`)[0], "fail", `,"output":"trace\n<i>smtp down\n"`)
 	}
-	report := browse(t, f.c, responder)
+	report := browse(t, f.c, incidentScript)
 	require.Regexp(t, `(?s)mail\s+8\s+1\s.*ago.*smtp down.*second error.* lines=6 under=Retry questions=1 markup=0`, report)
 	require.Equal(t, "invoice 17", string(f.await("night", jobs.Waiting).Payload))
 	require.Equal(t, "backoff3", f.lease(`{"queue":"mail"}`)[0]["id"])

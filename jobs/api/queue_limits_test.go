@@ -10,8 +10,9 @@ import (
 	"github.com/fdengine/fullduplex/jobs"
 )
 
-// A repeated request id changes nothing, so the answer must not echo the request.
-func TestLimitsAnswerShowsWhatIsInForce(t *testing.T) {
+// A request with a repeated request id changes nothing, so the response must show the current
+// limits and not the requested ones.
+func TestLimitsResponseShowsCurrentLimits(t *testing.T) {
 	f := newFixture(t)
 	f.submit(jobs.Job{Queue: "q"}, jobs.Job{Queue: "q"}, jobs.Job{Queue: "q"})
 	const repeat = "/queues/q/limits?request_id=1"

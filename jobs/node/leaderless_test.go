@@ -10,10 +10,11 @@ import (
 	"github.com/fdengine/fullduplex/jobs/internal/peer"
 )
 
-// The advice follows the cause, and names jobd recover only when no wait can restore the quorum.
+// A node without a leader gives advice that depends on the cause. It suggests "jobd recover" only
+// if waiting cannot restore the quorum.
 func TestAdviceWithoutALeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := three(t)
+		c := startThree(t)
 		a := c.node("a")
 		up := map[string]peer.Info{"b": c.node("b").info(), "c": c.node("c").info()}
 		stalled := up["b"]
@@ -32,11 +33,11 @@ func TestAdviceWithoutALeader(t *testing.T) {
 
 		c.wipe("b")
 		c.wipe("c")
-		time.Sleep(elections)
+		time.Sleep(severalElections)
 		require.NotContains(t, c.log(), "jobd recover")
 		require.Equal(t, peer.MissingAdvice, a.view(t.Context()).Advice())
 		c.start("b", "c")
-		time.Sleep(elections)
+		time.Sleep(severalElections)
 		require.ErrorContains(t, a.Ready(), "directories of")
 		require.ErrorContains(t, a.Ready(), "jobd recover")
 	})

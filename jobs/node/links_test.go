@@ -18,10 +18,11 @@ import (
 
 const packet = 1400
 
-// delay is how long a packet of that size takes on a link.
+// delay returns how long a packet of the given size takes to cross link l.
 type delay func(l link, size int) time.Duration
 
-// slowConn accepts every write at once, like deep buffers on the way, and delivers it in packets.
+// slowConn simulates a slow link with large buffers. Write queues its data, and a goroutine
+// delivers the data in packets.
 type slowConn struct {
 	net.Conn
 	writes chan []byte
@@ -60,8 +61,9 @@ func slowLinks(t *testing.T) (*cluster, func(delay)) {
 						if d := current.Load(); d != nil {
 							delay = (*d)(l, len(p))
 						}
-						// Timers that are already due run on their own goroutines. Two of them at
-						// once in a bubble crash the race detector of Go 1.26.
+						// Skip the timer if there is no delay. Timers that are already due run on
+						// their own goroutines, and two at once in a synctest bubble crash the race
+						// detector of Go 1.26.
 						if delay > 0 && !pause(s.ctx, delay) {
 							return
 						}
@@ -80,8 +82,8 @@ func slowLinks(t *testing.T) (*cluster, func(delay)) {
 	return c, func(d delay) { current.Store(&d) }
 }
 
-// thin limits the links to those nodes to a rate in bytes per second.
-func thin(rate int, to ...string) delay {
+// limitRate returns a delay that limits the links to the given nodes to rate bytes per second.
+func limitRate(rate int, to ...string) delay {
 	return func(l link, size int) time.Duration {
 		if !slices.Contains(to, l.to) {
 			return 0
@@ -90,7 +92,7 @@ func thin(rate int, to ...string) delay {
 	}
 }
 
-// losesLargePackets stalls the matching connections at their first full packet.
+// losesLargePackets returns a delay that stalls the matching links at their first full-size packet.
 func losesLargePackets(match func(link) bool) delay {
 	return func(l link, size int) time.Duration {
 		if match(l) && size == packet {
@@ -105,8 +107,9 @@ func (c *cluster) jobsOn(addr string) (jobs int) {
 	return jobs
 }
 
-// A transfer may take any time while it moves, and the follower is ready only after it.
-func TestAFollowerOnAThinLinkCatchesUpAndOnlyThenIsReady(t *testing.T) {
+// Catching up has no time limit as long as data keeps arriving. The follower becomes ready only
+// after it has caught up.
+func TestFollowerOnSlowLinkIsReadyOnlyAfterCatchUp(t *testing.T) {
 	for _, by := range []string{"entries", "snapshot"} {
 		t.Run(by, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -114,13 +117,13 @@ func TestAFollowerOnAThinLinkCatchesUpAndOnlyThenIsReady(t *testing.T) {
 				c, setDelay := slowLinks(t)
 				c.kill("c")
 				for i := range jobs {
-					c.commit(sized(i, 300_000))
+					c.commit(sizedSubmit(i, 300_000))
 				}
 				if a := c.leader(); by == "snapshot" {
 					require.True(t, a.save())
 					require.NoError(t, a.store.DeleteRange(0, a.store.SnapshotIndex()))
 				}
-				setDelay(thin(100_000, "c"))
+				setDelay(limitRate(100_000, "c"))
 				c.start("c")
 				c.ready("c")
 				require.Equal(t, jobs, c.jobsOn("c"))
@@ -129,15 +132,15 @@ func TestAFollowerOnAThinLinkCatchesUpAndOnlyThenIsReady(t *testing.T) {
 	}
 }
 
-func TestASmallSnapshotCrossesAVeryThinLink(t *testing.T) {
+func TestSmallSnapshotTransfersOverVerySlowLink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, setDelay := slowLinks(t)
 		c.kill("c")
-		c.commit(sized(0, 200_000))
+		c.commit(sizedSubmit(0, 200_000))
 		a := c.leader()
 		require.True(t, a.save())
 		require.NoError(t, a.store.DeleteRange(0, a.store.SnapshotIndex()))
-		setDelay(thin(12_000, "c"))
+		setDelay(limitRate(12_000, "c"))
 		c.start("c")
 		c.until(func() bool { return c.jobsOn("c") == 1 })
 	})
@@ -149,14 +152,14 @@ func TestAFollowerThatGetsOnlyHeartbeatsIsNotReady(t *testing.T) {
 		a := c.leader()
 		term := a.Term()
 		setDelay(losesLargePackets(func(l link) bool { return l.to == "c" }))
-		c.commit(sized(0, 10_000))
+		c.commit(sizedSubmit(0, 10_000))
 		time.Sleep(7 * time.Second)
 		require.ErrorContains(t, c.node("c").Ready(), "catching up")
 		for _, f := range a.Followers() {
 			require.Equal(t, f.Addr == "c", f.Stalled)
 		}
 		require.ErrorContains(t, a.remove(t.Context(), c.node("b").id()), "no quorum")
-		setDelay(thin(1))
+		setDelay(limitRate(1))
 		c.ready("c")
 		require.Equal(t, 1, c.jobsOn("c"))
 		require.Equal(t, term, a.Term())
@@ -169,35 +172,36 @@ func TestALeaderWhoseLargePacketsAreLostStepsDown(t *testing.T) {
 		a, began := c.leader(), time.Now()
 		defer time.AfterFunc(time.Minute, a.cancel).Stop()
 		setDelay(losesLargePackets(func(l link) bool { return l.from == "a" || l.to == "a" }))
-		_, err := a.Apply(a.Term(), sized(0, 10_000).Append(nil)).Wait()
+		_, err := a.Apply(a.Term(), sizedSubmit(0, 10_000).Append(nil)).Wait()
 		require.ErrorIs(t, err, wire.Uncertain)
 		require.ErrorContains(t, a.Ready(), "replication is stalled")
 		require.Contains(t, a.Stalls(), Stall{Cause: "replication", Active: true, StepDowns: 1})
 		require.Contains(t, c.log(), "stepping down")
-		c.commit(sized(0, 10_000))
+		c.commit(sizedSubmit(0, 10_000))
 		require.Less(t, time.Since(began), 7*time.Second)
 
-		setDelay(thin(1))
+		setDelay(limitRate(1))
 		c.ready("a")
 		require.Contains(t, a.Stalls(), Stall{Cause: "replication", StepDowns: 1})
 	})
 }
 
-func TestALeaderWhoseCommitsAreSlowButMovingStays(t *testing.T) {
+func TestLeaderWithSlowProgressDoesNotStepDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, setDelay := slowLinks(t)
 		a, began := c.leader(), time.Now()
 		defer time.AfterFunc(time.Minute, a.cancel).Stop()
 		term := a.Term()
-		setDelay(thin(30_000, "b", "c"))
-		c.commit(sized(0, 500_000))
+		setDelay(limitRate(30_000, "b", "c"))
+		c.commit(sizedSubmit(0, 500_000))
 		require.Greater(t, time.Since(began), 3*a.stallLimit())
 		require.Equal(t, term, a.Term())
 		require.NoError(t, a.Ready())
 	})
 }
 
-// An append that has waited in the network says nothing about the leader's present commit index.
+// An append that was delayed in the network carries a stale commit index, so a follower must not
+// conclude from it that it has caught up.
 func TestADelayedAppendDoesNotMakeAFollowerReady(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const jobs = 8
@@ -207,11 +211,11 @@ func TestADelayedAppendDoesNotMakeAFollowerReady(t *testing.T) {
 			if l.to != "c" {
 				return 0
 			}
-			return max(0, time.Until(release)) + thin(100_000, "c")(l, size)
+			return max(0, time.Until(release)) + limitRate(100_000, "c")(l, size)
 		})
 		time.Sleep(tickInterval)
 		for i := range jobs {
-			c.commit(sized(i, 300_000))
+			c.commit(sizedSubmit(i, 300_000))
 		}
 		time.Sleep(time.Until(release))
 		c.ready("c")

@@ -14,19 +14,20 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// elections is long enough for several of them.
-const elections = 10 * time.Second
+// severalElections is enough time for several elections.
+const severalElections = 10 * time.Second
 
-// A wiped node used to vote as its predecessor, and so elected a follower that had missed jobs.
+// Regression test: a wiped node voted under its previous identity, and so elected a follower that
+// lacked acknowledged jobs.
 func TestAWipedNodeDoesNotElectALaggingOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := three(t)
+		c := startThree(t)
 		c.kill("c")
 		c.submit("acknowledged")
 		c.kill("b")
 		c.wipe("a")
 		c.start("a", "c")
-		time.Sleep(elections)
+		time.Sleep(severalElections)
 		require.ErrorContains(t, c.node("a").Ready(), "cannot vote")
 		require.ErrorContains(t, c.node("c").Ready(), "no leader")
 		c.start("b")
@@ -35,26 +36,26 @@ func TestAWipedNodeDoesNotElectALaggingOne(t *testing.T) {
 	})
 }
 
-func TestAReplacementThatIsNotAdmittedYetDoesNotVoteEither(t *testing.T) {
+func TestReplacementDoesNotVoteBeforeAdmission(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := three(t)
+		c := startThree(t)
 		old := c.node("b").id()
 		c.wipe("b")
 		c.sever("a", "b", true)
 		c.start("b")
 		c.until(func() bool { return c.node("b").raft.Load() != nil })
-		for _, target := range []string{string(old), ""} { // version 1 names none
+		for _, target := range []string{string(old), ""} { // a version 1 node sends no target id
 			require.ErrorIs(t, c.node("c").client().Call(t.Context(), "b", peer.Log, "c", target), wire.Conflict)
 		}
 		c.kill("a")
-		time.Sleep(elections)
+		time.Sleep(severalElections)
 		require.Zero(t, c.node("c").Term())
 	})
 }
 
-func TestAWipedNodeWithoutPeersJoinsTheClusterThatContactsIt(t *testing.T) {
+func TestWipedNodeWithoutPeersRejoinsWhenContacted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := three(t)
+		c := startThree(t)
 		c.wipe("a")
 		n := c.open(Options{Addr: "a", FoundAfter: time.Second})
 		c.ready("a")
@@ -63,20 +64,20 @@ func TestAWipedNodeWithoutPeersJoinsTheClusterThatContactsIt(t *testing.T) {
 	})
 }
 
-func TestAFounderDoesNotServeAlone(t *testing.T) {
+func TestFoundingNodeNeedsMajorityToServe(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, "a", "b", "c")
 		c.sever("b", "a", true)
 		c.sever("c", "a", true)
 		c.start("a", "b", "c")
-		time.Sleep(elections)
+		time.Sleep(severalElections)
 		require.ErrorContains(t, c.node("a").Ready(), "1 of 3 founding peers")
 		c.sever("b", "a", false)
 		c.submit("on a majority")
 	})
 }
 
-func TestAJoinerThatDiesBeforeCatchingUpCostsNoQuorum(t *testing.T) {
+func TestJoinerCrashBeforeCatchUpKeepsQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, "a", "b")
 		a := c.open(Options{Addr: "a"})
@@ -84,7 +85,7 @@ func TestAJoinerThatDiesBeforeCatchingUpCostsNoQuorum(t *testing.T) {
 		c.start("b")
 		c.until(func() bool { return len(a.servers()) == 2 })
 		c.kill("b")
-		time.Sleep(elections)
+		time.Sleep(severalElections)
 		require.Equal(t, []string{"a"}, a.Nodes())
 		c.kill("a")
 		c.start("a")
@@ -94,7 +95,7 @@ func TestAJoinerThatDiesBeforeCatchingUpCostsNoQuorum(t *testing.T) {
 
 func TestAVoterThatMissedAPromotionElectsThePromotedNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := three(t)
+		c := startThree(t)
 		c.kill("c")
 		c.open(Options{Addr: "d", Peers: []string{"a", "d"}})
 		c.ready("d")
@@ -108,7 +109,7 @@ func TestAVoterThatMissedAPromotionElectsThePromotedNode(t *testing.T) {
 
 func TestRemovalKeepsAQuorumAndIsFinal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := three(t)
+		c := startThree(t)
 		dead := c.node("c").id()
 		c.kill("c")
 		require.ErrorContains(t, c.leader().remove(t.Context(), c.node("b").id()), "no quorum")
@@ -122,7 +123,7 @@ func TestRemovalKeepsAQuorumAndIsFinal(t *testing.T) {
 
 func TestAMemberMovesToANewAddressWithItsDirectory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := three(t)
+		c := startThree(t)
 		c.kill("c")
 		c.dirs["d"], c.peers = c.dirs["c"], []string{"a", "b", "d"}
 		c.start("d")
@@ -152,29 +153,29 @@ func TestABackupIsRestoredFromAnyPeerOrRefused(t *testing.T) {
 
 func TestAFollowerThatCannotDialIsNotReady(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := three(t)
+		c := startThree(t)
 		c.kill("b")
 		c.sever("b", "a", true)
 		c.start("b")
-		time.Sleep(elections)
+		time.Sleep(severalElections)
 		require.ErrorContains(t, c.node("b").Ready(), "cannot connect to its leader")
 		c.sever("b", "a", false)
 		c.ready("b")
 	})
 }
 
-func TestARecoveredClusterTakesANodeWithoutHistoryButNoOldMember(t *testing.T) {
+func TestRecoveredClusterAdmitsEmptyNodeButNotOldMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := three(t)
+		c := startThree(t)
 		c.kill("c")
 		c.wipe("b")
-		c.start("b") // while a still claims to lead
+		c.start("b") // node a still considers itself the leader
 		c.until(func() bool { return c.node("b").raft.Load() != nil })
 		c.kill("a", "b")
 		_, err := Recover(c.dirs["a"])
 		require.NoError(t, err)
 		c.start("a", "b", "c")
-		time.Sleep(elections)
+		time.Sleep(severalElections)
 		c.ready("a", "b")
 		require.ErrorContains(t, c.node("c").Ready(), "this directory is obsolete")
 	})

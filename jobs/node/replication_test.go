@@ -9,11 +9,12 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// When the reply to the first entries after a snapshot was lost, the follower rejected the retry,
-// and the leader then searched backward through its whole log, one entry per request.
-func TestAFollowerAcceptsARetryOfTheEntriesAfterItsSnapshot(t *testing.T) {
+// Regression test: when the reply to the first entries after a snapshot was lost, the follower
+// rejected the retry. The leader then searched backward through its whole log, one entry per
+// request.
+func TestFollowerAcceptsResentEntriesAfterSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := three(t)
+		c := startThree(t)
 		time.Sleep(time.Second)
 		a, entry := c.leader(), new(raft.Log)
 		require.NoError(t, a.store.GetLog(2, entry))
@@ -28,13 +29,13 @@ func TestAFollowerAcceptsARetryOfTheEntriesAfterItsSnapshot(t *testing.T) {
 }
 
 // A deposed leader's uncommitted entries may reach beyond the snapshot that replaces them.
-func TestAFollowerContinuesAfterASnapshotThatContradictsItsLog(t *testing.T) {
+func TestFollowerReplicatesAfterSnapshotConflictingWithLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := threeInMemory(t)
 		a := c.leader()
 		c.kill("b", "c")
 		for i := range 50 {
-			a.Apply(a.Term(), sized(i, 10).Append(nil))
+			a.Apply(a.Term(), sizedSubmit(i, 10).Append(nil))
 		}
 		synctest.Wait()
 		stale := a.raft.Load().LastIndex()
@@ -46,7 +47,7 @@ func TestAFollowerContinuesAfterASnapshotThatContradictsItsLog(t *testing.T) {
 		require.NoError(t, leader.store.DeleteRange(0, leader.store.SnapshotIndex()))
 		require.Less(t, leader.store.SnapshotIndex(), stale)
 
-		c.sever("a", leader.o.Addr, true) // its request for admission would add an entry
+		c.sever("a", leader.o.Addr, true) // a join request from node a would add a log entry
 		c.start("a")
 		a = c.node("a")
 		c.until(func() bool { return a.store.SnapshotIndex() == leader.store.SnapshotIndex() })

@@ -17,7 +17,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// threeInMemory is three on simulated disks.
+// threeInMemory starts the nodes a, b and c on simulated disks, and waits until all are ready.
 func threeInMemory(t *testing.T) *cluster {
 	c := inMemory(t)
 	c.start(c.peers...)
@@ -25,7 +25,7 @@ func threeInMemory(t *testing.T) *cluster {
 	return c
 }
 
-// inMemory prepares a, b and c on simulated disks.
+// inMemory returns a cluster of the nodes a, b and c on simulated disks, without starting them.
 func inMemory(t *testing.T) *cluster {
 	c := newCluster(t, "a", "b", "c")
 	c.disks = map[string]vfs.FS{}
@@ -37,7 +37,7 @@ func inMemory(t *testing.T) *cluster {
 	return c
 }
 
-func sized(i, size int) wire.Submit {
+func sizedSubmit(i, size int) wire.Submit {
 	return wire.Submit{Job: wire.Job{ID: fmt.Sprint(i), Queue: "q", Payload: bytes.Repeat([]byte{byte(i)}, size)}}
 }
 
@@ -47,18 +47,18 @@ func (c *cluster) commit(q wire.Request) {
 	require.NoError(c.t, err)
 }
 
-func TestAJobSurvivesAPowerCutOnAllNodesRightAfterItsAcknowledgement(t *testing.T) {
+func TestAcknowledgedJobSurvivesPowerCutOnAllNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := threeInMemory(t)
 		for round := range 6 {
-			c.commit(sized(round, 10_000))
+			c.commit(sizedSubmit(round, 10_000))
 			for _, addr := range c.peers {
 				c.disks[addr] = c.disks[addr].(*vfs.MemFS).CrashClone(vfs.CrashCloneCfg{})
 			}
 			c.kill(c.peers...)
-			c.start(c.peers[round%3], c.peers[(round+1)%3]) // any majority has it
+			c.start(c.peers[round%3], c.peers[(round+1)%3]) // any two nodes must have the job
 			for i := range round + 1 {
-				require.Equal(t, sized(i, 10_000).Payload, c.job(fmt.Sprint(i)).Payload)
+				require.Equal(t, sizedSubmit(i, 10_000).Payload, c.job(fmt.Sprint(i)).Payload)
 			}
 			require.True(t, c.leader().save())
 			c.start(c.peers[(round+2)%3])
@@ -67,7 +67,7 @@ func TestAJobSurvivesAPowerCutOnAllNodesRightAfterItsAcknowledgement(t *testing.
 	})
 }
 
-func TestABacklogReachesALaggingNodeAndItsSpaceComesBack(t *testing.T) {
+func TestLaggingNodeCatchesUpAfterBacklogIsReclaimed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const jobs = 12
 		c := threeInMemory(t)
@@ -75,7 +75,7 @@ func TestABacklogReachesALaggingNodeAndItsSpaceComesBack(t *testing.T) {
 		a := c.leader()
 		request := &raft.AppendEntriesRequest{}
 		for i := range jobs {
-			c.commit(sized(i, wire.MaxPayload))
+			c.commit(sizedSubmit(i, wire.MaxPayload))
 			request.Entries = append(request.Entries, &raft.Log{Index: a.raft.Load().LastIndex(), Term: a.Term()})
 		}
 		require.Error(t, a.transport.AppendEntries("c", "c", request, new(raft.AppendEntriesResponse)))
@@ -98,6 +98,6 @@ func TestABacklogReachesALaggingNodeAndItsSpaceComesBack(t *testing.T) {
 		c.start("c")
 		c.until(func() bool { return c.node("c").machine.applied.Load() >= int64(a.store.SnapshotIndex()) })
 		require.Greater(t, c.node("c").store.SnapshotIndex(), uint64(jobs))
-		c.node("c").View(func(s *queue.State) { require.Equal(t, sized(0, wire.MaxPayload).Payload, s.Get("0").Payload) })
+		c.node("c").View(func(s *queue.State) { require.Equal(t, sizedSubmit(0, wire.MaxPayload).Payload, s.Get("0").Payload) })
 	})
 }

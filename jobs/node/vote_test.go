@@ -28,7 +28,8 @@ func (c *cluster) elect(addr string) {
 	})
 }
 
-// staleVote returns a stopped cluster in which b's latest vote went to a, and a lacks a job.
+// staleVote returns a stopped cluster in which node b last voted for node a, and node a lacks an
+// acknowledged job.
 func staleVote(t *testing.T) *cluster {
 	c := threeInMemory(t)
 	c.kill("c")
@@ -47,7 +48,8 @@ func staleVote(t *testing.T) *cluster {
 	return c
 }
 
-// requireStaleNodeLoses lets a ask b for its vote, without a pre-vote.
+// requireStaleNodeLoses makes node a request node b's vote without a pre-vote, and checks that the
+// acknowledged job, which node a lacks, survives.
 func (c *cluster) requireStaleNodeLoses() {
 	c.start("a", "b")
 	c.node("a").transport.Campaign()
@@ -57,16 +59,16 @@ func (c *cluster) requireStaleNodeLoses() {
 	require.NotNil(c.t, c.job("acknowledged"))
 }
 
-// fuse is a disk that loses power before a chosen write.
-type fuse struct {
+// powerCutter injects a power cut into a disk just before a chosen write.
+type powerCutter struct {
 	sync.Mutex
 	disk  *vfs.MemFS
 	rnd   *rand.Rand
-	left  int        // writes until then; 0 = not armed
-	after *vfs.MemFS // what the power cut has left
+	left  int        // counts writes down to the power cut; 0 or less if not armed
+	after *vfs.MemFS // disk contents after the power cut; nil until then
 }
 
-func (f *fuse) inject(op errorfs.Op) error {
+func (f *powerCutter) inject(op errorfs.Op) error {
 	f.Lock()
 	defer f.Unlock()
 	if op.Kind.ReadOrWrite() != errorfs.OpIsWrite {
@@ -81,8 +83,9 @@ func (f *fuse) inject(op errorfs.Op) error {
 	return nil
 }
 
-// burn arms the fuse while f runs, and returns nil if it did not blow.
-func (f *fuse) burn(writes int, do func()) *vfs.MemFS {
+// cutDuring calls do with a power cut scheduled before write number writes. It returns the disk contents
+// after the cut, or nil if do made fewer writes.
+func (f *powerCutter) cutDuring(writes int, do func()) *vfs.MemFS {
 	f.Lock()
 	f.left = writes
 	f.Unlock()
@@ -102,10 +105,10 @@ func TestAnElectionSurvivesACrashAtEveryWrite(t *testing.T) {
 			t.Run(fmt.Sprint(candidate, write), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					c := staleVote(t)
-					f := &fuse{disk: c.disks["b"].(*vfs.MemFS), rnd: rand.New(rand.NewPCG(*seeds, uint64(write)))}
+					f := &powerCutter{disk: c.disks["b"].(*vfs.MemFS), rnd: rand.New(rand.NewPCG(*seeds, uint64(write)))}
 					c.disks["b"] = errorfs.Wrap(f.disk, errorfs.InjectorFunc(f.inject))
 					c.start("b", "c")
-					after := f.burn(write, func() {
+					after := f.cutDuring(write, func() {
 						c.node(candidate).transport.Campaign()
 						time.Sleep(4 * tickInterval)
 					})
@@ -123,8 +126,9 @@ func TestAnElectionSurvivesACrashAtEveryWrite(t *testing.T) {
 	}
 }
 
-// Earlier releases could leave a vote's new term beside the previous candidate.
-func TestAVoteThatAReleaseLeftTornIsNotRepeated(t *testing.T) {
+// Earlier releases could crash while storing a vote, leaving the new term paired with the previous
+// candidate.
+func TestTornVoteFromOlderReleaseIsNotRegranted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := staleVote(t)
 		s, err := store.Open(store.Options{Dir: c.dirs["b"], FS: c.disks["b"]})

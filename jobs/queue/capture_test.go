@@ -13,8 +13,9 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// A snapshot that is taken in steps equals one taken at once, whatever happens between the steps.
-func TestASnapshotInStepsIgnoresLaterChanges(t *testing.T) {
+// An incremental snapshot equals one taken all at once at its start, whichever requests are applied
+// between its steps.
+func TestIncrementalSnapshotIgnoresLaterChanges(t *testing.T) {
 	for seed := range uint64(40) {
 		r, rnd := newRig(t), rand.New(rand.NewPCG(seed, 1))
 		ids := []int{20, 3 * captureStep}[bit(seed%8 == 0)]

@@ -10,7 +10,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// jump is an outage or a clock jump that the leader noticed.
+// jump moves the clock by d and applies an entry with Resume set, as a leader does after an outage
+// or a clock jump.
 func (r *rig) jump(d time.Duration) {
 	r.at = r.at.Add(d)
 	_, err := r.Apply(nil, Header{Now: r.at, Version: rules.Newest, Resume: true}.Append(nil))
@@ -18,7 +19,7 @@ func (r *rig) jump(d time.Duration) {
 }
 
 func (r *rig) submitSince(id string, since time.Time) error {
-	_, err := wire.ReadIndex(r.apply(wire.Submit{Job: work(id), Since: since}))
+	_, err := wire.ReadIndex(r.apply(wire.Submit{Job: testJob(id), Since: since}))
 	return err
 }
 
@@ -31,7 +32,7 @@ func TestLeasesAndRetentionPauseOverAnOutageOrClockJump(t *testing.T) {
 	for _, gap := range []time.Duration{time.Hour, -time.Hour} {
 		r := newRig(t)
 		r.complete("done", r.at)
-		require.NoError(t, r.submit(work("a")))
+		require.NoError(t, r.submit(testJob("a")))
 		r.lease("w")
 		r.pass(59 * time.Second)
 		r.jump(gap)
@@ -39,13 +40,13 @@ func TestLeasesAndRetentionPauseOverAnOutageOrClockJump(t *testing.T) {
 		require.Equal(t, wire.Running, r.Get("a").State)
 		r.pass(time.Second)
 		require.Equal(t, wire.Waiting, r.Get("a").State)
-		require.ErrorIs(t, r.submit(work("done")), wire.Exists)
+		require.ErrorIs(t, r.submit(testJob("done")), wire.Exists)
 		r.pass(wire.Keep)
 		require.Nil(t, r.Get("done"))
 	}
 }
 
-func TestAForgottenIdIsNotCreatedAgainWhenTheClockReturns(t *testing.T) {
+func TestExpiredIDIsNotRecreatedAfterClockMovesBack(t *testing.T) {
 	for _, skew := range []time.Duration{0, time.Minute, -16 * time.Minute} {
 		r := newRig(t)
 		since := r.at.Add(skew)
@@ -58,7 +59,7 @@ func TestAForgottenIdIsNotCreatedAgainWhenTheClockReturns(t *testing.T) {
 	}
 }
 
-func TestNewJobsAreAcceptedAfterAClockThatWasAheadIsCorrected(t *testing.T) {
+func TestNewJobsAreAcceptedAfterFastClockIsCorrected(t *testing.T) {
 	r := newRig(t)
 	ahead := r.at
 	r.complete("a", ahead)
@@ -75,10 +76,10 @@ func TestFenceRefusesAClockBeforeTheLastRestore(t *testing.T) {
 	require.ErrorContains(t, r.Fence(r.at.Add(-time.Hour)), "set the clock")
 }
 
-func TestAClockSetBackMovesASnoozeButNotARescheduledTime(t *testing.T) {
+func TestBackwardClockJumpShiftsSnoozeButNotReschedule(t *testing.T) {
 	r := newRig(t)
-	require.NoError(t, r.submit(work("snoozed")))
-	require.NoError(t, r.submit(work("rescheduled")))
+	require.NoError(t, r.submit(testJob("snoozed")))
+	require.NoError(t, r.submit(testJob("rescheduled")))
 	for range 2 {
 		j := r.lease("w")
 		require.NoError(t, r.do(wire.Snooze{ID: j.ID, Token: j.Token, Delay: time.Minute}))

@@ -33,9 +33,9 @@ func TestARetriedLeaseGetsTheSameJobsAndSpendsNoTry(t *testing.T) {
 	require.False(t, r.Granted("x"))
 }
 
-func TestARetriedLeaseDoesNotTakeAJobFromItsNextWorker(t *testing.T) {
+func TestRetriedLeaseDoesNotTakeReassignedJob(t *testing.T) {
 	r := newRig(t)
-	require.NoError(t, r.submit(work("a")))
+	require.NoError(t, r.submit(testJob("a")))
 	r.leaseAs("x", 1, false)
 	r.pass(time.Minute)
 	require.Len(t, r.leaseAs("y", 1, false), 1)

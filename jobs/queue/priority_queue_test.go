@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestALineAlwaysYieldsItsLeastJob(t *testing.T) {
+func TestPriorityQueueMatchesSortedSlice(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 2))
 	for _, disorder := range []int64{1, 5, 1000} {
 		var model []*job
@@ -39,7 +39,7 @@ func TestALineAlwaysYieldsItsLeastJob(t *testing.T) {
 	}
 }
 
-// The default limit on records is computed from these sizes.
+// The default limit on the number of records is computed from these struct sizes.
 func TestAJobStaysWithinItsSizeClass(t *testing.T) {
 	require.LessOrEqual(t, int(unsafe.Sizeof(job{})), 112)
 	require.LessOrEqual(t, int(unsafe.Sizeof(details{})), 80)

@@ -11,14 +11,14 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-func TestAnIdMakesOneJobUntilItIsForgottenAndThenNoneThatIsTooOld(t *testing.T) {
+func TestSubmitDeduplicatesByIDAndRejectsExpiredRetry(t *testing.T) {
 	r := newRig(t)
-	first := wire.Submit{Job: work("a"), Since: r.at}
+	first := wire.Submit{Job: testJob("a"), Since: r.at}
 	index, err := wire.ReadIndex(r.apply(first))
 	require.NoError(t, err)
 	_, err = wire.ReadIndex(r.apply(first))
 	require.Equal(t, &wire.Refusal{Word: wire.Exists, Index: index, State: wire.Waiting}, err)
-	other := work("a")
+	other := testJob("a")
 	other.Payload = []byte("x")
 	require.ErrorIs(t, r.submit(other), wire.Conflict)
 
@@ -29,10 +29,10 @@ func TestAnIdMakesOneJobUntilItIsForgottenAndThenNoneThatIsTooOld(t *testing.T) 
 	require.Nil(t, r.Get("a"))
 	r.pass(time.Millisecond)
 	require.ErrorIs(t, r.do(first), wire.Expired)
-	require.NoError(t, r.submit(work("a")), "who does not say since when gets a new job")
+	require.NoError(t, r.submit(testJob("a")), "who does not say since when gets a new job")
 }
 
-func TestWorkersGetTheHighestPriorityThenTheOldestAndNothingBeforeItIsDue(t *testing.T) {
+func TestLeaseOrdersDueJobsByPriorityThenAge(t *testing.T) {
 	r := newRig(t)
 	for _, j := range []wire.Job{{ID: "later", Due: r.at.Add(time.Hour), Priority: 9}, {ID: "b"}, {ID: "c"}, {ID: "urgent", Priority: 1}} {
 		j.Queue = "q"
@@ -45,9 +45,9 @@ func TestWorkersGetTheHighestPriorityThenTheOldestAndNothingBeforeItIsDue(t *tes
 	require.Equal(t, "urgent", r.lease("w").ID, "its lease has ended")
 }
 
-func TestOnlyTheLatestTokenOfAJobSpeaksForIt(t *testing.T) {
+func TestOnlyLatestLeaseTokenIsAccepted(t *testing.T) {
 	r := newRig(t)
-	require.NoError(t, r.submit(work("a")))
+	require.NoError(t, r.submit(testJob("a")))
 	old := r.lease("w1")
 	r.pass(time.Minute)
 	require.NoError(t, r.do(wire.Renew{ID: "a", Token: old.Token, For: time.Minute}), "nobody else has it yet")
@@ -65,9 +65,9 @@ func TestOnlyTheLatestTokenOfAJobSpeaksForIt(t *testing.T) {
 	require.ErrorIs(t, r.do(wire.Finish{ID: "a", Token: 0}), wire.Stale)
 }
 
-func TestAFailedJobRunsAgainAfterAPauseThatDoublesUntilItsTriesAreSpent(t *testing.T) {
+func TestFailedJobRetriesWithExponentialBackoff(t *testing.T) {
 	r := newRig(t)
-	j := work("a")
+	j := testJob("a")
 	j.Tries, j.Backoff = 3, time.Second
 	require.NoError(t, r.submit(j))
 	for _, pause := range []time.Duration{time.Second, 2 * time.Second} {
@@ -90,11 +90,11 @@ func TestAFailedJobRunsAgainAfterAPauseThatDoublesUntilItsTriesAreSpent(t *testi
 	require.ErrorIs(t, r.do(wire.Retry{ID: "a"}), wire.Ended)
 }
 
-func TestACanceledJobRunsNoMore(t *testing.T) {
+func TestCanceledJobCannotBeLeasedOrRenewed(t *testing.T) {
 	r := newRig(t)
 	require.ErrorIs(t, r.do(wire.Cancel{ID: "a"}), wire.NoJob)
-	require.NoError(t, r.submit(work("a")))
-	require.NoError(t, r.submit(work("b")))
+	require.NoError(t, r.submit(testJob("a")))
+	require.NoError(t, r.submit(testJob("b")))
 	require.NoError(t, r.do(wire.Cancel{ID: "a"}))
 	b := r.lease("w")
 	require.Equal(t, "b", b.ID)
@@ -108,7 +108,7 @@ func TestACanceledJobRunsNoMore(t *testing.T) {
 func TestAListIsReadInPagesWithoutPayloads(t *testing.T) {
 	r := newRig(t)
 	for _, id := range strings.Split("abcdefg", "") {
-		require.NoError(t, r.submit(work(id)))
+		require.NoError(t, r.submit(testJob(id)))
 	}
 	require.NoError(t, r.do(wire.Finish{ID: "a", Token: r.lease("w").Token, Output: bytes.Repeat([]byte("x"), 5000)}))
 	var got string

@@ -13,8 +13,9 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// This covers what the model lacks: several queues, repeated and unconfirmed leases, timeouts and clock steps.
-func TestLimitsHoldAndARestoredReplicaAgreesUnderRepeatedRequests(t *testing.T) {
+// This test covers cases that the model test omits: several queues, repeated and unconfirmed
+// leases, timeouts and clock jumps.
+func TestRepeatedRequestsRespectLimitsAndReplicasAgree(t *testing.T) {
 	queues := []string{"q", "r"}
 	for seed := range uint64(5) {
 		rnd, r, replica := rand.New(rand.NewPCG(seed, 1)), newRig(t), New()

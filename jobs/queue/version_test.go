@@ -18,7 +18,7 @@ func (r *rig) applyVersion1(q wire.Request) []byte {
 	return reply
 }
 
-func TestTheDocumentedDefaultsAreThoseOfTheNewestVersion(t *testing.T) {
+func TestDocumentedDefaultsMatchNewestVersion(t *testing.T) {
 	require.Equal(t, []int{maxErrors, errorSize}, []int{wire.MaxErrors, wire.ListOutput})
 	require.Equal(t, []int64{defaultTries, defaultBackoff, maxBackoff, keepEnded, keepFailed}, []int64{
 		wire.DefaultTries, wire.DefaultBackoff.Milliseconds(), wire.MaxBackoff.Milliseconds(),
@@ -28,7 +28,7 @@ func TestTheDocumentedDefaultsAreThoseOfTheNewestVersion(t *testing.T) {
 
 func TestVersion1EntriesReplayByVersion1Rules(t *testing.T) {
 	r := newRig(t)
-	old := wire.Submit{Job: work("old"), Since: r.at.Add(-time.Hour)}
+	old := wire.Submit{Job: testJob("old"), Since: r.at.Add(-time.Hour)}
 	require.ErrorIs(t, wire.ReadOK(r.applyVersion1(old)), wire.Expired)
 	r.applyVersion1(wire.Submit{Job: wire.Job{ID: "a", Queue: "q", Tries: wire.MaxTries + 1}})
 	require.NotNil(t, r.Get("a"), "limits are checked on arrival, not at replay")
@@ -40,9 +40,9 @@ func TestVersion1EntriesReplayByVersion1Rules(t *testing.T) {
 	require.ErrorIs(t, err, ErrNewerVersion)
 }
 
-func TestAFormat1SnapshotToleratesNewFieldsButNoChangedPayload(t *testing.T) {
+func TestFormat1SnapshotAcceptsNewFieldsAndDetectsCorruption(t *testing.T) {
 	r := newRig(t)
-	r.applyVersion1(wire.Submit{Job: work("a")})
+	r.applyVersion1(wire.Submit{Job: testJob("a")})
 	var b strings.Builder
 	require.NoError(t, r.Snapshot().Write(&b))
 	s, err := Read(strings.NewReader(strings.Replace(b.String(), "*5\r\n*14", "*6\r\n*14", 1) + "$3\r\nnew\r\n"))
@@ -52,9 +52,9 @@ func TestAFormat1SnapshotToleratesNewFieldsButNoChangedPayload(t *testing.T) {
 	require.ErrorContains(t, err, "damaged")
 }
 
-func TestEveryFlippedBitAndEveryTruncationOfABackupIsRefused(t *testing.T) {
+func TestBackupDetectsEveryBitFlipAndTruncation(t *testing.T) {
 	r := newRig(t)
-	require.NoError(t, r.submit(work("a")))
+	require.NoError(t, r.submit(testJob("a")))
 	r.leaseAs("x", 1, true)
 	var b bytes.Buffer
 	require.NoError(t, r.Snapshot().WriteBackup(&b))
@@ -70,12 +70,13 @@ func TestEveryFlippedBitAndEveryTruncationOfABackupIsRefused(t *testing.T) {
 	}
 }
 
-// A node of version 3 reads neither the history nor the fields that hold it.
+// Version 3 entries must record no job history, because a version 3 node cannot read the snapshot
+// fields that hold it.
 func TestVersion3RecordsNoHistory(t *testing.T) {
 	r := newRig(t)
 	for _, q := range []wire.Request{
-		wire.Submit{Job: work("a")}, wire.Lease{Queue: "q", Count: 1, For: time.Minute}, wire.Finish{ID: "a", Token: 2, Failed: true},
-		wire.Submit{Job: work("b")}, wire.Cancel{ID: "b"},
+		wire.Submit{Job: testJob("a")}, wire.Lease{Queue: "q", Count: 1, For: time.Minute}, wire.Finish{ID: "a", Token: 2, Failed: true},
+		wire.Submit{Job: testJob("b")}, wire.Cancel{ID: "b"},
 	} {
 		_, err := r.Apply(nil, q.Append(Header{Now: r.at, Version: 3}.Append(nil)))
 		require.NoError(t, err)
@@ -95,7 +96,7 @@ func TestVersion3RecordsNoHistory(t *testing.T) {
 
 func TestTheReasonOfAFailureSurvivesASnapshot(t *testing.T) {
 	r := newRig(t)
-	require.NoError(t, r.submit(work("a")))
+	require.NoError(t, r.submit(testJob("a")))
 	failure := wire.Finish{ID: "a", Token: r.lease("w").Token, Failed: true, Output: []byte("log")}
 	require.NoError(t, r.do(wire.WithReason{Request: failure, Reason: "signal: killed"}))
 	r.restart()

@@ -13,11 +13,12 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// Ending a job does not touch a member that has not subscribed to it: here that would block.
+// Ending a job must not touch a member that is not subscribed to its queue. The test holds the
+// member's lock, so any access would block.
 func TestEventsVisitOnlySubscribers(t *testing.T) {
 	t.Parallel()
 	s := start(t, Options{})
-	c, idle := primary(t, s), dial(t, s)
+	c, idle := dialLeader(t, s), dial(t, s)
 	require.NoError(t, wire.ReadOK(idle.do(wire.Join{Member: wire.Member{Name: "idle", Ends: []string{"other"}}})))
 	s.mu.Lock()
 	for member := range s.mu.members {
@@ -25,14 +26,14 @@ func TestEventsVisitOnlySubscribers(t *testing.T) {
 		defer member.mu.Unlock()
 	}
 	s.mu.Unlock()
-	c.do(work("a"))
+	c.do(testSubmit("a"))
 	require.NoError(t, wire.ReadOK(c.do(wire.Cancel{ID: "a"})))
 }
 
 func TestMembersMayShareAName(t *testing.T) {
 	t.Parallel()
 	s := start(t, Options{})
-	c, members := primary(t, s), []*client{dial(t, s), dial(t, s), dial(t, s)}
+	c, members := dialLeader(t, s), []*client{dial(t, s), dial(t, s), dial(t, s)}
 	for i, m := range members {
 		require.NoError(t, wire.ReadOK(m.do(wire.Join{Member: wire.Member{Name: "web", Info: fmt.Sprint(i), Ends: []string{"q", "q"}}})))
 	}
@@ -42,7 +43,7 @@ func TestMembersMayShareAName(t *testing.T) {
 		return err == nil && len(stats.Members) == 1 && stats.Members[0].Info == "1"
 	}, time.Minute, 10*time.Millisecond)
 	for _, id := range []string{"a", "b"} {
-		c.do(work(id))
+		c.do(testSubmit(id))
 		c.do(wire.Cancel{ID: id})
 		for _, m := range members[:2] {
 			e, err := wire.ReadEvent(m.next())
@@ -52,10 +53,10 @@ func TestMembersMayShareAName(t *testing.T) {
 	}
 }
 
-func TestBriefStatsOmitWhatGrows(t *testing.T) {
+func TestBriefStatsOmitQueuesAndMembers(t *testing.T) {
 	t.Parallel()
-	c := primary(t, start(t, Options{}))
-	c.send(work("a"), wire.Pause{Queue: "q"}, wire.Join{Member: wire.Member{Name: "w"}})
+	c := dialLeader(t, start(t, Options{}))
+	c.send(testSubmit("a"), wire.Pause{Queue: "q"}, wire.Join{Member: wire.Member{Name: "w"}})
 	for range 3 {
 		c.next()
 	}
@@ -68,28 +69,29 @@ func TestBriefStatsOmitWhatGrows(t *testing.T) {
 func TestASlowReadDelaysNoSubmit(t *testing.T) {
 	t.Parallel()
 	s := start(t, Options{})
-	c := primary(t, s)
-	c.do(work("a"))
+	c := dialLeader(t, s)
+	c.do(testSubmit("a"))
 	require.NoError(t, s.node.Read(s.node.Term()).DoThen(func(state *queue.State) func() {
 		job := state.BeginGet("a")
 		return func() {
 			require.NoError(t, wire.ReadOK(c.do(wire.Cancel{ID: "a"})))
-			_, err := wire.ReadIndex(c.do(work("b")))
+			_, err := wire.ReadIndex(c.do(testSubmit("b")))
 			require.NoError(t, err)
-			require.Equal(t, work("a").Payload, job().Payload)
+			require.Equal(t, testSubmit("a").Payload, job().Payload)
 		}
 	}))
 }
 
-// Scattered survivors do not keep their neighbors' space: a node needs twice its payloads, and 4 MiB of log.
-func TestSparseSurvivorsFitTheDocumentedBound(t *testing.T) {
+// The space of canceled jobs is reclaimed even if live jobs are scattered among them. A node needs
+// at most twice the size of its live payloads, plus 4 MiB of log.
+func TestSparseLiveJobsStayWithinDiskBound(t *testing.T) {
 	if testing.Short() {
 		t.Skip("writes 40 MB")
 	}
 	t.Parallel()
 	const count, size = 40_000, 1000
 	dir := t.TempDir()
-	c := primary(t, start(t, Options{Dir: dir}))
+	c := dialLeader(t, start(t, Options{Dir: dir}))
 	payload := func(id int) []byte { return fmt.Appendf(nil, "%*d", size, id) }
 	for first := 0; first < count; first += 100 {
 		var requests []wire.Request

@@ -11,7 +11,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func TestASetAgreesWithAPlainMapWhateverIsAddedAndRemoved(t *testing.T) {
+func TestSetMatchesMapUnderRandomOperations(t *testing.T) {
 	const size = 40
 	for seed := range uint64(200) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
@@ -24,7 +24,7 @@ func TestASetAgreesWithAPlainMapWhateverIsAddedAndRemoved(t *testing.T) {
 				s.Remove(n)
 				delete(model, n)
 			default:
-				last := n + rnd.Int64N(6) - 1 // also none at all
+				last := n + rnd.Int64N(6) - 1 // the range is sometimes empty
 				s.Add(n, last)
 				for i := n; i <= last; i++ {
 					model[i] = true

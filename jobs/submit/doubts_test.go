@@ -13,13 +13,14 @@ import (
 	"github.com/fdengine/fullduplex/jobs/submit"
 )
 
-// opened lets in be read as often as one likes.
+// opened returns a function that opens a new reader of in on each call.
 func opened(in string) func() (io.ReadCloser, error) {
 	return func() (io.ReadCloser, error) { return io.NopCloser(strings.NewReader(in)), nil }
 }
 
-// Jobs without an id whose run was killed were sent again by --maybe resend, although a stream shows their lines.
-func TestJobsInDoubtThatTheTargetHasAreNotSentAgain(t *testing.T) {
+// Regression test: after a kill, --maybe resend resent jobs without an ID although they could be
+// found in the stream by line number.
+func TestInDoubtJobsFoundOnTargetAreNotResent(t *testing.T) {
 	in := numbered(10)
 	d := newDiary(t)
 	_, err := d.run(in, &fake{answer: func(c call) error {
@@ -36,7 +37,7 @@ func TestJobsInDoubtThatTheTargetHasAreNotSentAgain(t *testing.T) {
 	doubts, err := submit.FindDoubts(opened(in), o, &fake{})
 	require.NoError(t, err)
 	require.Equal(t, 4, doubts.Count())
-	for _, found := range []string{"1", "7", "7", "10"} { // a copy more than there can be changes nothing
+	for _, found := range []string{"1", "7", "7", "10"} { // the extra copy of line 7 has no effect
 		doubts.Found([]byte(found), []byte("default"), []byte("job "+found))
 	}
 	doubts.Found([]byte("8"), []byte("default"), []byte("another's"))
@@ -62,7 +63,7 @@ func TestJobsInDoubtThatTheTargetHasAreNotSentAgain(t *testing.T) {
 	require.Equal(t, []state.Range{{First: 8, Last: 9}}, d.past().Twice.Ranges())
 }
 
-func TestAJobInDoubtIsNotTakenForAnEqualOneThatWasTaken(t *testing.T) {
+func TestInDoubtJobIsNotConfusedWithIdenticalAcknowledgedJob(t *testing.T) {
 	line := `{"id":"same","queue":"q","payload":1}` + "\n"
 	in := line + line + line
 	past := &state.Past{Sent: 3}
@@ -85,8 +86,9 @@ func TestAJobInDoubtIsNotTakenForAnEqualOneThatWasTaken(t *testing.T) {
 	require.Zero(t, landed.Count(), "both may be of line 1")
 }
 
-// A run that verified after an earlier one had sent its jobs in doubt again called their copies an error.
-func TestCopiesOfJobsThatWereSentAgainInDoubtAreExplainedInEachLaterRun(t *testing.T) {
+// Regression test: after one run had resent in-doubt jobs, verification in a later run reported the
+// duplicates as an error.
+func TestLaterRunsAttributeDuplicatesToResend(t *testing.T) {
 	in := numbered(4)
 	found := func(l *submit.Ledger, ids ...string) submit.Verdict {
 		for _, id := range ids {
@@ -102,7 +104,7 @@ func TestCopiesOfJobsThatWereSentAgainInDoubtAreExplainedInEachLaterRun(t *testi
 		return nil
 	}}, submit.Options{})
 	require.NoError(t, err)
-	for range 2 { // the one that sends it again, and a later one
+	for range 2 { // the run that resends the job, then a later run
 		l := submit.NewLedger()
 		a, err := d.run(in, &fake{}, submit.Options{Ledger: l, ResendMaybe: true})
 		require.NoError(t, err)
@@ -116,7 +118,7 @@ func TestCopiesOfJobsThatWereSentAgainInDoubtAreExplainedInEachLaterRun(t *testi
 	require.Equal(t, submit.Verdict{Duplicated: 2, Resent: 1, Excess: 1}, found(l, "1", "1", "2", "3", "3", "4"))
 }
 
-func TestCopiesThatAnEarlierRunWasAllowedToMakeAreExplained(t *testing.T) {
+func TestDuplicatesFromEarlierRetriesAreNotExcess(t *testing.T) {
 	past := &state.Past{Sent: 2, Again: 2}
 	past.Acked.Add(1, 2)
 	l := submit.NewLedger()
@@ -131,7 +133,7 @@ func TestCopiesThatAnEarlierRunWasAllowedToMakeAreExplained(t *testing.T) {
 	require.Equal(t, submit.Verdict{Duplicated: 2, Resent: 2}, l.Verdict())
 }
 
-func TestACopyOfAJobWhoseIDIsRememberedIsAlwaysTooMuch(t *testing.T) {
+func TestDuplicateOfDeduplicatedJobIsAlwaysExcess(t *testing.T) {
 	line := `{"id":"a","queue":"q","payload":1}` + "\n"
 	l := submit.NewLedger()
 	f := &fake{sends: 3, traits: func(submit.Job) submit.Traits { return submit.Traits{Once: true} }, answer: func(c call) error {

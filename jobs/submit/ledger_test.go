@@ -10,7 +10,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/submit"
 )
 
-func TestAReadBackFindsWhatIsLostDoubledOrStrange(t *testing.T) {
+func TestReadBackFindsLostDuplicatedAndUnknownJobs(t *testing.T) {
 	l := submit.NewLedger()
 	f := &fake{answer: func(c call) error {
 		switch {
@@ -31,14 +31,14 @@ func TestAReadBackFindsWhatIsLostDoubledOrStrange(t *testing.T) {
 
 	found(1)
 	found(2)
-	found(2) // doubled
+	found(2) // duplicated
 	found(3)
-	found(6) // landed
+	found(6) // in doubt, but stored
 	found(7)
-	found(7)  // landed, and doubled
-	found(10) // said to be not sent
+	found(7)  // in doubt, but stored twice
+	found(10) // stored although reported as not sent
 	l.Found([]byte("4"), []byte("default"), []byte("job 4 altered"))
-	l.Found([]byte("5j"), []byte("efault"), []byte("ob 5")) // the same bytes, other borders
+	l.Found([]byte("5j"), []byte("efault"), []byte("ob 5")) // the bytes of job 5 with different field boundaries
 	require.Equal(t, submit.Verdict{Lost: 2, Duplicated: 2, Excess: 3, Landed: 2, Unsent: 1, Strange: 2}, l.Verdict())
 }
 
@@ -55,7 +55,7 @@ func TestEqualJobsAreCountedTogether(t *testing.T) {
 	require.Equal(t, submit.Verdict{Duplicated: 1, Excess: 1}, l.Verdict())
 }
 
-func TestCopiesAreInExcessOnlyBeyondTheSends(t *testing.T) {
+func TestOnlyCopiesBeyondSendCountAreExcess(t *testing.T) {
 	l := submit.NewLedger()
 	_, err := run(t, "job 1\n", &fake{sends: 3}, submit.Options{Ledger: l})
 	require.NoError(t, err)

@@ -82,12 +82,12 @@ func TestTheAccountOfAMixedRunAddsUp(t *testing.T) {
 	}
 }
 
-func TestAJobWhoseOutcomeIsStillOpenAtTheEndIsWaitedFor(t *testing.T) {
+func TestRunWaitsForOutstandingJobs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fake{async: true}
 		f.answer = func(c call) error {
 			if c.line == 5 {
-				time.Sleep(time.Minute) // the bubble's clock
+				time.Sleep(time.Minute) // on synctest's fake clock
 			}
 			return nil
 		}
@@ -98,7 +98,7 @@ func TestAJobWhoseOutcomeIsStillOpenAtTheEndIsWaitedFor(t *testing.T) {
 	})
 }
 
-func TestAnInterruptedRunDrainsWithinItsBoundAndSettlesTheRest(t *testing.T) {
+func TestInterruptedRunDrainsUntilTimeoutAndSettlesTheRest(t *testing.T) {
 	for name, tc := range map[string]struct {
 		drain, took time.Duration
 	}{
@@ -136,7 +136,7 @@ func TestAnInterruptedRunDrainsWithinItsBoundAndSettlesTheRest(t *testing.T) {
 	}
 }
 
-func TestAnInterruptionWhileTheWindowIsFullIsHeard(t *testing.T) {
+func TestInterruptStopsRunWithFullWindow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fake{answer: func(call) error { return errOpen }}
 		r, err := submit.New(submit.Options{Window: 4, Drain: time.Second})
@@ -150,7 +150,8 @@ func TestAnInterruptionWhileTheWindowIsFullIsHeard(t *testing.T) {
 	})
 }
 
-// room is a Target that has room for some jobs and lets the next one wait until its context ends.
+// room is a Target that accepts a limited number of jobs, left. After that, Submit blocks until its
+// context is done.
 type room struct {
 	taker
 	left int
@@ -165,7 +166,7 @@ func (r *room) Submit(ctx context.Context, j submit.Job, t *submit.Ticket, d sub
 	return r.taker.Submit(ctx, j, t, d)
 }
 
-func TestAJobInterruptedWhileItWaitsForRoomStaysInTheInput(t *testing.T) {
+func TestJobInterruptedInSubmitIsNotConsumed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, err := submit.New(submit.Options{})
 		require.NoError(t, err)
@@ -196,14 +197,14 @@ func TestAHopelessOutcomeEndsTheRun(t *testing.T) {
 	require.Zero(t, a.Unsettled())
 }
 
-func TestARateIsKeptAndNotMadeUpForAfterAStall(t *testing.T) {
+func TestRateLimitDoesNotBurstAfterAStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		begin := time.Now()
 		var at []time.Duration
 		f := &fake{answer: func(c call) error {
 			at = append(at, time.Since(begin))
 			if c.line == 500 {
-				time.Sleep(time.Minute) // a stall of the server, which holds the submitter up
+				time.Sleep(time.Minute) // a server stall that blocks the submitter
 			}
 			return nil
 		}}
@@ -215,7 +216,7 @@ func TestARateIsKeptAndNotMadeUpForAfterAStall(t *testing.T) {
 	})
 }
 
-func TestAHighRateIsKeptToo(t *testing.T) {
+func TestHighRateLimitIsAccurate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		begin := time.Now()
 		_, err := run(t, numbered(50_000), &fake{}, submit.Options{Rate: 25_000})
@@ -246,7 +247,7 @@ func TestEachLineOfASlowPipeIsSubmittedAtOnce(t *testing.T) {
 	})
 }
 
-func TestAReadErrorEndsTheRunAndWhatWasReadIsSettled(t *testing.T) {
+func TestReadErrorStopsRunAfterSettlingEarlierJobs(t *testing.T) {
 	broken := errors.New("disk on fire")
 	f := &fake{async: true}
 	r, err := submit.New(submit.Options{})
@@ -261,7 +262,7 @@ type errReader struct{ err error }
 
 func (e errReader) Read([]byte) (int, error) { return 0, e.err }
 
-func TestAllFaultsOfTheOptionsAreToldAtOnce(t *testing.T) {
+func TestInvalidOptionsAreReportedTogether(t *testing.T) {
 	_, err := submit.New(submit.Options{MaxLine: -1, Window: 1 << 30, Rate: -3, FromLine: -2, Format: 9})
 	for _, want := range []string{"MaxLine is -1", "Window is 1073741824", "Rate is -3", "FromLine is -2", "Format is 9"} {
 		require.ErrorContains(t, err, want)
@@ -270,7 +271,8 @@ func TestAllFaultsOfTheOptionsAreToldAtOnce(t *testing.T) {
 
 func TestSubmittingCostsNoAllocationPerJob(t *testing.T) {
 	const n = 20_000
-	// Plain lines: json.Valid keeps its scanner in a sync.Pool, which forgets on purpose under the race detector.
+	// Use plain lines, not NDJSON: json.Valid keeps its scanner in a sync.Pool, which drops items
+	// at random under the race detector and so causes allocations.
 	in := []byte(strings.Repeat("a job\n", n))
 	got := testing.AllocsPerRun(1, func() {
 		r, err := submit.New(submit.Options{Window: 256})
@@ -281,7 +283,7 @@ func TestSubmittingCostsNoAllocationPerJob(t *testing.T) {
 	require.Less(t, got, float64(n/20), "set-up and one ticket per window slot, but nothing per job")
 }
 
-// taker answers at once and allocates nothing.
+// taker is a Target that acknowledges every job immediately, without allocating.
 type taker struct{}
 
 func (taker) Traits(submit.Job) submit.Traits { return submit.Traits{} }

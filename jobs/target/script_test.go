@@ -14,7 +14,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/target"
 )
 
-// submitted runs in through to.
+// submitted submits the input in to the target and returns the run's account.
 func submitted(t *testing.T, to target.Target, in string) submit.Account {
 	t.Helper()
 	r, err := submit.New(submit.Options{Format: formatOf(in), IDPrefix: "t:"})
@@ -30,7 +30,7 @@ const threeJobs = `{"id":"a","payload":1}
 {"id":"a","payload":4}
 `
 
-func TestAJobWhoseIDIsKnownIsAnsweredAndNotAddedAgain(t *testing.T) {
+func TestKnownIDIsAcknowledgedWithoutAddingTheJob(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	for _, kind := range []string{"stream", "list"} {
@@ -51,7 +51,7 @@ func TestAJobWhoseIDIsKnownIsAnsweredAndNotAddedAgain(t *testing.T) {
 	}
 }
 
-func TestAnIDIsNotRememberedWhenItsJobCouldNotBeAdded(t *testing.T) {
+func TestIDIsNotStoredWhenAddingItsJobFails(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	to := open(t, streamURL(s, "in"), target.Options{})
@@ -68,7 +68,7 @@ func TestAnIDIsNotRememberedWhenItsJobCouldNotBeAdded(t *testing.T) {
 	require.Equal(t, 1, s.Int("XLEN", "in"), "only the job without an id")
 }
 
-func TestAServerThatForgetsTheScriptIsToldItAgain(t *testing.T) {
+func TestScriptIsReloadedAfterScriptFlush(t *testing.T) {
 	t.Parallel()
 	const n = 5000
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
@@ -99,7 +99,7 @@ func TestAServerThatForgetsTheScriptIsToldItAgain(t *testing.T) {
 	require.Contains(t, s.Text("INFO", "errorstats"), "errorstat_NOSCRIPT", "and was not known at times")
 }
 
-// lineReader gives one line per Read; an empty one ends it.
+// lineReader returns line(0), line(1) and so on, one per Read. An empty string means EOF.
 type lineReader struct {
 	n    int
 	line func(i int) string

@@ -18,8 +18,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 )
 
-// bubble runs f with a dialer that leads to a scripted server, in a synctest bubble. That server answers each command
-// with its first argument.
+// bubble connects d to a scripted server and runs f, in a synctest bubble. By default the server
+// answers each command with its first argument.
 func bubble(t *testing.T, script func(req scripted.Request) scripted.Action, d *Dialer, f func(t *testing.T, s *scripted.Server, c *client)) {
 	synctest.Test(t, func(t *testing.T) {
 		s := scripted.New(scripted.Options{Script: func(_ *scripted.ServerConn, req scripted.Request) scripted.Action { return script(req) }})
@@ -38,7 +38,7 @@ func bubble(t *testing.T, script func(req scripted.Request) scripted.Action, d *
 	})
 }
 
-// first does a once, with the request of that token.
+// first returns a server script that applies a to the first request with the given token.
 func first(token string, a scripted.Action) func(scripted.Request) scripted.Action {
 	return func(req scripted.Request) (now scripted.Action) {
 		if req.Token() == token {
@@ -48,27 +48,27 @@ func first(token string, a scripted.Action) func(scripted.Request) scripted.Acti
 	}
 }
 
-// resent says whether a client such as go-redis takes err for one after which it sends a command again.
-func resent(err error) bool {
+// libraryWouldResend reports whether a client library such as go-redis would resend a command after err.
+func libraryWouldResend(err error) bool {
 	var timeout interface{ Timeout() bool }
 	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.As(err, &timeout) || errors.As(err, new(net.Error))
 }
 
-func TestWhatMayBeRepeatedIsReplayedUnseen(t *testing.T) {
+func TestIdempotentCommandsAreReplayedTransparently(t *testing.T) {
 	bubble(t, first("a", scripted.DropAfter()), new(Dialer), func(t *testing.T, s *scripted.Server, c *client) {
 		c.do([]string{"GET a", "GET b"}, "$1 a", "$1 b")
 		require.Equal(t, 2, s.Executions("a"))
 	})
 }
 
-func TestWhatMayHaveRunAndMustNotRunTwiceEndsWithAnErrorAtWhichNoClientSendsAgain(t *testing.T) {
+func TestInDoubtWriteFailsWithNonRetryableError(t *testing.T) {
 	bubble(t, first("a", scripted.DropAfter()), new(Dialer), func(t *testing.T, s *scripted.Server, c *client) {
 		c.do([]string{"GET x"}, "$1 x")
 		c.send("INCR a", "GET b")
 		_, err := c.read()
 		require.ErrorIs(t, err, fdengine.ErrMaybeExecuted)
 		require.Equal(t, fdengine.MaybeExecuted, fdengine.FateOf(err))
-		require.False(t, resent(err), err)
+		require.False(t, libraryWouldResend(err), err)
 		_, again := c.conn.Write(request("INCR c"))
 		require.Equal(t, err, again)
 		require.Equal(t, 1, s.Executions("a"))
@@ -76,7 +76,7 @@ func TestWhatMayHaveRunAndMustNotRunTwiceEndsWithAnErrorAtWhichNoClientSendsAgai
 	})
 }
 
-func TestBehindASocketThatIsAnErrorReplyAndTheConnectionGoesOn(t *testing.T) {
+func TestErrorRepliesReportUncertainAndKeepTheConnection(t *testing.T) {
 	bubble(t, first("a", scripted.DropAfter()), &Dialer{ErrorReplies: true}, func(t *testing.T, s *scripted.Server, c *client) {
 		c.send("INCR a", "INCR b")
 		require.Contains(t, c.reply(), "-UNCERTAIN ")
@@ -86,7 +86,7 @@ func TestBehindASocketThatIsAnErrorReplyAndTheConnectionGoesOn(t *testing.T) {
 	})
 }
 
-func TestARefusalThatPassesIsNotSeenAndNothingOvertakesWhatWasRefused(t *testing.T) {
+func TestTransientRefusalIsRetriedWithoutReordering(t *testing.T) {
 	for _, refusal := range []string{"LOADING soon", "BUSY for a moment", "READONLY no primary"} {
 		bubble(t, first("a", scripted.Refuse(refusal)), new(Dialer), func(t *testing.T, s *scripted.Server, c *client) {
 			c.send("INCR a")
@@ -96,12 +96,12 @@ func TestARefusalThatPassesIsNotSeenAndNothingOvertakesWhatWasRefused(t *testing
 		})
 	}
 	bubble(t, first("b", scripted.Refuse("BUSY for a moment")), new(Dialer), func(t *testing.T, s *scripted.Server, c *client) {
-		c.do([]string{"INCR a", "INCR b", "INCR c"}, "$1 a", "-BUSY for a moment", "$1 c") // as without the dialer
+		c.do([]string{"INCR a", "INCR b", "INCR c"}, "$1 a", "-BUSY for a moment", "$1 c") // the same replies as on a direct connection
 		require.Equal(t, []string{"a", "c"}, s.Order())
 	})
 }
 
-func TestADeadlineIsATimeoutOnlyWhereACommandMayRunTwice(t *testing.T) {
+func TestDeadlineIsATimeoutOnlyForIdempotentCommands(t *testing.T) {
 	bubble(t, first("slow", scripted.Delay(3*time.Second)), new(Dialer), func(t *testing.T, s *scripted.Server, c *client) {
 		c.send("GET slow")
 		require.NoError(t, c.conn.SetReadDeadline(time.Now().Add(time.Second)))
@@ -115,18 +115,18 @@ func TestADeadlineIsATimeoutOnlyWhereACommandMayRunTwice(t *testing.T) {
 		require.NoError(t, c.conn.SetDeadline(time.Now().Add(time.Second)))
 		_, err := c.read()
 		require.ErrorIs(t, err, fdengine.ErrMaybeExecuted)
-		require.False(t, resent(err), err)
-		_, err = c.conn.Write(request("GET b")) // it must not overtake the other one
+		require.False(t, libraryWouldResend(err), err)
+		_, err = c.conn.Write(request("GET b")) // must not overtake the pending INCR
 		require.ErrorIs(t, err, fdengine.ErrMaybeExecuted)
 	})
 }
 
-func TestABlockingCommandWhoseConnectionIsLostMayHaveTakenSomething(t *testing.T) {
+func TestBlockingCommandIsMaybeExecutedAfterConnectionLoss(t *testing.T) {
 	bubble(t, first("q", scripted.DropAfter()), new(Dialer), func(t *testing.T, s *scripted.Server, c *client) {
 		c.send("BLPOP q 0")
 		_, err := c.read()
 		require.ErrorIs(t, err, fdengine.ErrMaybeExecuted)
-		require.False(t, resent(err), err)
+		require.False(t, libraryWouldResend(err), err)
 	})
 	bubble(t, first("q", scripted.DropAfter()), &Dialer{ErrorReplies: true}, func(t *testing.T, s *scripted.Server, c *client) {
 		c.send("BLPOP q 0")
@@ -135,7 +135,7 @@ func TestABlockingCommandWhoseConnectionIsLostMayHaveTakenSomething(t *testing.T
 	})
 }
 
-func TestWhatWasNotSentSaysSo(t *testing.T) {
+func TestUnsentCommandIsReportedAsNotSent(t *testing.T) {
 	d := new(Dialer)
 	d.Options.Engine.MaxOutage = time.Second
 	bubble(t, first("", scripted.Action{}), d, func(t *testing.T, s *scripted.Server, c *client) {
@@ -156,7 +156,7 @@ func TestWhatWasNotSentSaysSo(t *testing.T) {
 	})
 }
 
-func TestCloseEndsReadAndWrite(t *testing.T) {
+func TestCloseFailsReadAndWrite(t *testing.T) {
 	bubble(t, first("a", scripted.Stall()), new(Dialer), func(t *testing.T, s *scripted.Server, c *client) {
 		c.send("GET a")
 		go func() {
@@ -182,11 +182,12 @@ func TestAPipelineThatPartlyRanIsNotReportedAsNotSent(t *testing.T) {
 		c.do([]string{"INCR a", "BLPOP q 0"}, "$1 a")
 		_, err := c.read()
 		require.ErrorIs(t, err, fdengine.ErrMaybeExecuted)
-		require.False(t, resent(err), err)
+		require.False(t, libraryWouldResend(err), err)
 	})
 }
 
-// The first pipeline of a connection is run by its worker, and the second on the express path.
+// A connection's first pipeline runs on its worker goroutine, and the second on the express path.
+// The test covers both.
 func TestReadIsNotReplayedAfterLaterWrite(t *testing.T) {
 	for _, express := range []bool{false, true} {
 		bubble(t, first("k", scripted.DropAfter()), new(Dialer), func(t *testing.T, s *scripted.Server, c *client) {
@@ -197,7 +198,7 @@ func TestReadIsNotReplayedAfterLaterWrite(t *testing.T) {
 			c.send("GET k", "SET k 0")
 			_, err := c.read()
 			require.ErrorIs(t, err, fdengine.ErrMaybeExecuted)
-			require.False(t, resent(err))
+			require.False(t, libraryWouldResend(err))
 			require.Equal(t, 1, s.Executions("k"))
 		})
 	}

@@ -16,8 +16,8 @@ func TestAProbeBorrowsASessionOnlyForItsPing(t *testing.T) {
 	proxied(t, d, Peer{Probe: true}).do([]string{"PING", "GET k"}, "+PONG", "-NOAUTH Authentication required.")
 }
 
-// A session that can no longer log in says nothing about the server.
-func TestAProbePassesOverARevokedSession(t *testing.T) {
+// A session whose credentials were revoked must not make the server look unhealthy.
+func TestProbeSkipsARevokedSession(t *testing.T) {
 	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})
 	d.Options.Addr = s.Addr()

@@ -11,7 +11,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-func TestManyVirtualConnectionsAreOneAtTheServer(t *testing.T) {
+func TestVirtualConnectionsShareOneServerConnection(t *testing.T) {
 	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})
 	var all sync.WaitGroup
@@ -47,10 +47,10 @@ func TestRequestsMayArriveInPieces(t *testing.T) {
 	require.Error(t, err)
 	require.Contains(t, c.reply(), "-ERR Protocol error")
 	c = dial(t, d, s.Addr())
-	c.do([]string{"GET k"}, bulk(large)) // the others do not notice
+	c.do([]string{"GET k"}, bulk(large)) // the protocol error does not affect other clients
 }
 
-func TestRepliesStayInOrderForWhoIsAlwaysBehind(t *testing.T) {
+func TestRepliesStayInOrderForALaggingReader(t *testing.T) {
 	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})
 	c := dial(t, d, s.Addr())
@@ -62,20 +62,20 @@ func TestRepliesStayInOrderForWhoIsAlwaysBehind(t *testing.T) {
 	}
 }
 
-func TestWhatNeedsAConnectionOfItsOwnGetsOneUntilThatIsOver(t *testing.T) {
+func TestDedicatedConnectionIsHeldOnlyWhileNeeded(t *testing.T) {
 	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})
 	a, b := dial(t, d, s.Addr()), dial(t, d, s.Addr())
 
 	a.do([]string{"RPUSH q 1", "BLPOP q 0"}, ":1", "*2 $1 q $1 1")
 	a.send("BLPOP q 0")
-	b.do([]string{"PING"}, "+PONG") // it does not wait for a
+	b.do([]string{"PING"}, "+PONG") // b is not blocked by a's BLPOP
 	b.do([]string{"RPUSH q 2"}, ":1")
 	require.Equal(t, "*2 $1 q $1 2", a.reply())
 
 	a.do([]string{"MULTI"}, "+OK")
 	a.do([]string{"INCR n"}, "+QUEUED")
-	b.do([]string{"INCR n"}, ":1") // it is not in that transaction
+	b.do([]string{"INCR n"}, ":1") // b's command is not part of a's transaction
 	a.do([]string{"EXEC"}, "*1 :2")
 
 	a.do([]string{"WATCH n", "GET n"}, "+OK", "$1 2")
@@ -89,7 +89,7 @@ func TestWhatNeedsAConnectionOfItsOwnGetsOneUntilThatIsOver(t *testing.T) {
 	a.do([]string{"EXEC"}, "-ERR EXEC without MULTI")
 }
 
-func TestASubscriptionHasAConnectionOfItsOwn(t *testing.T) {
+func TestSubscriptionUsesADedicatedConnection(t *testing.T) {
 	t.Parallel()
 	for _, hello := range []string{"HELLO 2", "HELLO 3"} {
 		s, d := server(t, testserver.RedisOptions{})
@@ -106,10 +106,10 @@ func TestASubscriptionHasAConnectionOfItsOwn(t *testing.T) {
 	}
 }
 
-func TestTheSessionIsThatOfTheClient(t *testing.T) {
+func TestEachClientHasItsOwnSessionState(t *testing.T) {
 	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{Password: "secret"})
-	d.FindCluster = true // there is none
+	d.FindCluster = true // although the server is standalone
 	s.Text("ACL", "SETUSER", "ann", "on", ">pw", "+@all", "~*")
 	a, b := dial(t, d, s.Addr()), dial(t, d, s.Addr())
 	a.send("GET k")
@@ -136,7 +136,7 @@ func TestTheSessionIsThatOfTheClient(t *testing.T) {
 	require.Error(t, err)
 }
 
-func TestAPauseOfTheServerCanBeEnded(t *testing.T) {
+func TestClientUnpauseReachesAPausedServer(t *testing.T) {
 	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})
 	a, b := dial(t, d, s.Addr()), dial(t, d, s.Addr())

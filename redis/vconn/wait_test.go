@@ -21,7 +21,8 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// WAIT ran on a connection that had not made the writes, and confirmed them for a halted replica.
+// On a connection other than the one that made the writes, WAIT could count a paused replica as up
+// to date.
 func TestWaitCoversTheClientsOwnWrites(t *testing.T) {
 	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{Args: []string{"--repl-diskless-sync-delay", "0", "--repl-ping-replica-period", "1000"}})
@@ -91,8 +92,9 @@ func TestWaitConfirmsNothingOnAnotherServer(t *testing.T) {
 	}
 }
 
-// The write takes a dedicated connection to one server, and WAIT would take one to the other.
-func TestWaitConfirmsNothingThatALinkWroteElsewhere(t *testing.T) {
+// The write runs on a dedicated connection to one server, but WAIT would get a connection to the
+// other server.
+func TestWaitDoesNotConfirmDedicatedWriteToAnotherServer(t *testing.T) {
 	t.Parallel()
 	usual, _ := testserver.StartReplicated(t)
 	other, d := server(t, testserver.RedisOptions{})
@@ -104,12 +106,12 @@ func TestWaitConfirmsNothingThatALinkWroteElsewhere(t *testing.T) {
 	c.do([]string{"GET k"}, "$-1")
 	balancer.SetBackend(other.Addr())
 	c.do([]string{"WATCH k", "MULTI", "SET k 1", "EXEC"}, "+OK", "+OK", "+QUEUED", "*1 +OK")
-	dial(t, d, balancer.Addr()).do([]string{"WATCH z"}, "+OK") // it keeps that connection
+	dial(t, d, balancer.Addr()).do([]string{"WATCH z"}, "+OK") // occupies the dedicated connection that made the write
 	balancer.SetBackend(usual.Addr())
 	require.Contains(t, c.ask("WAIT 1 0"), "-UNCERTAIN")
 }
 
-// proxied returns a client as a proxy makes it.
+// proxied returns a client whose connection comes from DialFor, as in a proxy.
 func proxied(t *testing.T, d *Dialer, peer Peer) *client {
 	conn := d.DialFor(peer)
 	t.Cleanup(func() { _ = conn.Close() })
@@ -156,7 +158,8 @@ func TestWaitOnANewConnectionCoversEarlierWrites(t *testing.T) {
 	dial(t, d, s.Addr()).do([]string{"WAIT 1 0"}, ":1")
 }
 
-// The write may be lost with the server, and another one would confirm the resent WAIT.
+// The write may have been lost with the server. A different server could still confirm a resent
+// WAIT.
 func TestWaitThatLosesItsServerIsNotResent(t *testing.T) {
 	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})
@@ -169,12 +172,12 @@ func TestWaitThatLosesItsServerIsNotResent(t *testing.T) {
 	s.Kill9()
 	_, err := inProcess.read()
 	require.ErrorIs(t, err, fdengine.ErrMaybeExecuted)
-	require.False(t, resent(err), err)
+	require.False(t, libraryWouldResend(err), err)
 	require.Contains(t, remote.reply(), "-UNCERTAIN")
 	remote.requireClosed()
 }
 
-func TestClusterWaitCoversForgottenWritesIfItAsksForMore(t *testing.T) {
+func TestClusterWaitForMoreReplicasCoversEarlierWrites(t *testing.T) {
 	t.Parallel()
 	nodes := testserver.StartCluster(t, "--cluster-node-timeout", "60000")
 	d := &Dialer{FindCluster: true}
@@ -185,7 +188,7 @@ func TestClusterWaitCoversForgottenWritesIfItAsksForMore(t *testing.T) {
 	c.do([]string{"SET a 1", "WAIT 1 0"}, "+OK", ":1")
 	c.do([]string{"SET a 2", "HELLO 3"}, "+OK")
 	c.reply()
-	c.do([]string{"WAIT 1 0"}, ":1") // for the write of an earlier session
+	c.do([]string{"WAIT 1 0"}, ":1") // covers the write made before HELLO changed the session
 	nodes.Replica(first).Stop()
 	c.do([]string{"SET b 1", "WAIT 1 0"}, "+OK", ":1")
 	c.do([]string{"SET b 2", "WAIT 2 100"}, "+OK", ":0")
@@ -194,8 +197,8 @@ func TestClusterWaitCoversForgottenWritesIfItAsksForMore(t *testing.T) {
 	dial(t, d, second.Addr()).do([]string{"WAIT 1 20"}, ":0")
 }
 
-// inTurn makes a dialer's connections go to each address in turn, as a name with several does.
-func inTurn(d *Dialer, dial dialFunc, addrs ...string) {
+// dialRoundRobin makes d dial addrs in round-robin order, like a DNS name with several addresses.
+func dialRoundRobin(d *Dialer, dial dialFunc, addrs ...string) {
 	var dials atomic.Int64
 	d.Options.DialFunc = func(ctx context.Context, network, _ string) (net.Conn, error) {
 		return dial(ctx, network, addrs[int(dials.Add(1))%len(addrs)])
@@ -217,7 +220,7 @@ func TestWaitWorksBehindTwoAddressesOfOneServer(t *testing.T) {
 		d := new(Dialer)
 		d.Options.Username, d.Options.Password = login[0], login[1]
 		defer d.Close()
-		inTurn(d, new(net.Dialer).DialContext, fronts...)
+		dialRoundRobin(d, new(net.Dialer).DialContext, fronts...)
 		c := dial(t, d, "balancer:6379")
 		c.do([]string{"GET none", "SET k 1", "WAIT 1 0"}, "$-1", "+OK", ":1")
 		c.do([]string{"WATCH k", "MULTI", "SET k 2", "EXEC", "WAIT 1 0"}, "+OK", "+OK", "+QUEUED", "*1 +OK", ":1")
@@ -225,7 +228,7 @@ func TestWaitWorksBehindTwoAddressesOfOneServer(t *testing.T) {
 }
 
 // Servers in containers, or behind local tunnels, often report the same address for themselves.
-func TestWaitTellsApartServersWithEqualLocalAddresses(t *testing.T) {
+func TestWaitDistinguishesServersWithEqualLocalAddresses(t *testing.T) {
 	for _, renew := range []bool{false, true} {
 		for runID, want := range map[string]string{"first": ":1", "second": "-UNCERTAIN"} {
 			synctest.Test(t, func(t *testing.T) {
@@ -243,7 +246,7 @@ func TestWaitTellsApartServersWithEqualLocalAddresses(t *testing.T) {
 				}
 				d := &Dialer{ErrorReplies: true, Options: redis.Options{MaxAge: time.Minute}}
 				defer d.Close()
-				inTurn(d, network.Dial, "a", "b")
+				dialRoundRobin(d, network.Dial, "a", "b")
 				c := dial(t, d, "balancer:6379")
 				if c.do([]string{"SET k 1"}, "$1 k"); renew { // the WAIT then reaches the server of the write again
 					time.Sleep(90 * time.Second)
@@ -276,7 +279,7 @@ func TestClusterWaitSkipsNoMasterBehindAGateway(t *testing.T) {
 	require.NotSame(t, behind, healthy)
 	c := dial(t, d, behind.Addr())
 	c.do([]string{"DBSIZE"}, ":0")
-	healthy.Text("CLIENT", "KILL", "TYPE", "normal") // it becomes the last to be reached through the gateway
+	healthy.Text("CLIENT", "KILL", "TYPE", "normal") // after the reconnect, the gateway's latest connection leads to this master
 	c.do([]string{"GET b"}, "$-1")
 	nodes.Replica(behind).Stop()
 	c.do([]string{"SET b 1", "SET a 1"}, "+OK", "+OK")

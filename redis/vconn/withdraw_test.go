@@ -17,7 +17,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// readWithin returns the error of a read that must fail.
+// readWithin sets a read deadline d from now, reads until a read fails, and returns the error.
 func (c *client) readWithin(d time.Duration) error {
 	require.NoError(c.t, c.conn.SetReadDeadline(time.Now().Add(d)))
 	for {
@@ -34,13 +34,13 @@ func requireUnsent(t *testing.T, err error) {
 	require.NotErrorIs(t, err, context.Canceled)
 }
 
-func TestADeadlineWithdrawsACommandThatNeverLeft(t *testing.T) {
+func TestDeadlineWithdrawsAnUnsentCommand(t *testing.T) {
 	pipelines := map[string][]string{
 		"one": {"RPUSH q a"}, "pipeline": {"GET q", "RPUSH q a", "RPUSH q b"}, "transaction": {"MULTI", "RPUSH q a", "EXEC"},
 		"blocking": {"BLPOP q 0"}, "large": {"RPUSH q " + strings.Repeat("x", maxShared)}, "set-up": {"HELLO 3", "SET q 1"},
 	}
 	for name, commands := range pipelines {
-		for _, before := range []string{"", "GET a", "INCR a"} { // after a write, the express path is open
+		for _, before := range []string{"", "GET a", "INCR a"} { // a preceding write enables the express path
 			for _, replies := range []bool{false, true} {
 				t.Run(name+"/"+before, func(t *testing.T) {
 					d := &Dialer{ErrorReplies: replies, FindCluster: replies}
@@ -57,7 +57,7 @@ func TestADeadlineWithdrawsACommandThatNeverLeft(t *testing.T) {
 						began := time.Now()
 						err := c.readWithin(3 * time.Second)
 						requireUnsent(t, err)
-						require.Equal(t, name == "set-up", resent(err), "a library retries what it would after any deadline")
+						require.Equal(t, name == "set-up", libraryWouldResend(err), "a library retries what it would after any deadline")
 						require.Equal(t, 3*time.Second, time.Since(began))
 						s.RefuseConns(false)
 						require.Equal(t, "$4 kept", other.reply())
@@ -105,7 +105,7 @@ func TestADeadlineKeepsACommandThatCanStillBeAnswered(t *testing.T) {
 }
 
 // A library writes a long pipeline in pieces, and resends all of it after a timeout.
-func TestADeadlineDoesNotCallAPartlyRunPipelineUnsent(t *testing.T) {
+func TestDeadlineDoesNotReportPartlyRunPipelineAsNotSent(t *testing.T) {
 	for _, before := range []string{"GET x", "INCR x"} {
 		bubble(t, first("", scripted.Action{}), new(Dialer), func(t *testing.T, s *scripted.Server, c *client) {
 			c.ask(before)
@@ -118,7 +118,7 @@ func TestADeadlineDoesNotCallAPartlyRunPipelineUnsent(t *testing.T) {
 			c.send("INCR b")
 			err := c.readWithin(time.Second)
 			require.ErrorIs(t, err, fdengine.ErrMaybeExecuted)
-			require.False(t, resent(err), err)
+			require.False(t, libraryWouldResend(err), err)
 		})
 	}
 }
@@ -150,7 +150,7 @@ func TestTheTimeoutOfALoginNamesItsCause(t *testing.T) {
 	}
 }
 
-func TestMaxOutageDoesNotCallAPartlyRunPipelineUnsent(t *testing.T) {
+func TestMaxOutageDoesNotReportPartlyRunPipelineAsNotSent(t *testing.T) {
 	for _, before := range []string{"GET x", "INCR x"} {
 		for _, rest := range []string{"INCR b", "GET b", "BLPOP b 0"} {
 			for _, read := range []bool{false, true} {
@@ -174,7 +174,7 @@ func TestMaxOutageDoesNotCallAPartlyRunPipelineUnsent(t *testing.T) {
 					}
 					require.NotErrorIs(t, err, fdengine.ErrNotSent)
 					require.ErrorIs(t, err, fdengine.ErrMaybeExecuted)
-					require.False(t, resent(err), err)
+					require.False(t, libraryWouldResend(err), err)
 				})
 			}
 		}

@@ -7,17 +7,18 @@ import (
 	"strings"
 )
 
-// absolute is a time of expiry far from now, in seconds since 1970. Relative ones end before it.
-const absolute = 4_000_000_000
+// absoluteExpiry is an expiry time in the far future, in Unix seconds. All relative expiries in the tests
+// fall before it.
+const absoluteExpiry = 4_000_000_000
 
-// kinds are the words for keys, by what they usually hold. Those of the words t, short strings, and sorted, lists, are
-// not among them and never hold anything else.
+// kinds lists the key placeholders, named after the type that such a key usually holds. It omits
+// "t" (short strings) and "sorted" (lists), whose keys never hold another type.
 const kinds = "string hash list set zset stream bitmap hll geo"
 
-// keysOfAKind is how many keys there are of each.
+// keysOfAKind is the number of keys per caller and key placeholder.
 const keysOfAKind = 8
 
-func (w *writer) key(kind string) any {
+func (w *generator) key(kind string) any {
 	name := fmt.Sprintf("%d:%s:%d", w.caller, kind, w.IntN(keysOfAKind))
 	if w.IntN(2) == 0 {
 		return []byte(name)
@@ -25,8 +26,8 @@ func (w *writer) key(kind string) any {
 	return name
 }
 
-// word gives a word of a row its random meaning; one that has none stands for itself.
-func (w *writer) word(name string) any {
+// word expands a placeholder to a random argument. Any other word is returned unchanged.
+func (w *generator) word(name string) any {
 	switch name {
 	case "string", "hash", "list", "set", "zset", "stream", "bitmap", "hll", "geo":
 		if w.IntN(25) == 0 {
@@ -74,9 +75,9 @@ func (w *writer) word(name string) any {
 	case "ttlms":
 		return int64(1000 * (10_000 + 1000*w.IntN(20)))
 	case "at":
-		return int64(absolute + w.IntN(1000))
+		return int64(absoluteExpiry + w.IntN(1000))
 	case "atms":
-		return int64(absolute+w.IntN(1000)) * 1000
+		return int64(absoluteExpiry+w.IntN(1000)) * 1000
 	case "score":
 		return []any{"-inf", "+inf", int64(w.IntN(40) - 20), "(" + strconv.Itoa(w.IntN(40)-20), w.Float64() * 20}[w.IntN(5)]
 	case "lex":
@@ -107,7 +108,7 @@ func (w *writer) word(name string) any {
 	return name
 }
 
-func (w *writer) integer() any {
+func (w *generator) integer() any {
 	switch w.IntN(6) {
 	case 0:
 		return int64(w.Uint64())
@@ -119,7 +120,7 @@ func (w *writer) integer() any {
 	return int64(w.IntN(200) - 100)
 }
 
-func (w *writer) double() any {
+func (w *generator) double() any {
 	switch w.IntN(8) {
 	case 0:
 		return []any{"inf", "-inf", "+inf", "1e308", "5e-324", "3.0e3", "0", "-0", "nan"}[w.IntN(9)]
@@ -131,8 +132,9 @@ func (w *writer) double() any {
 	return int64(w.IntN(40) - 20)
 }
 
-// value is what is stored: often short, sometimes empty, a number or binary, seldom large.
-func (w *writer) value() any {
+// value returns a random value to store: often short, sometimes empty, numeric or binary, and
+// rarely large.
+func (w *generator) value() any {
 	switch n := w.IntN(300); {
 	case n == 0:
 		return bytesOf(w.Rand, 1<<(14+w.IntN(5))) // 16 KiB to 256 KiB
@@ -154,7 +156,7 @@ func (w *writer) value() any {
 	return fmt.Sprintf("value %d", w.IntN(1000))
 }
 
-// bytesOf gives bytes that are random in parts, so that a server that compresses has something to do.
+// bytesOf returns n random bytes with repeating patterns, so that the server can compress them.
 func bytesOf(r *rand.Rand, n int) []byte {
 	b := make([]byte, n)
 	var x uint64

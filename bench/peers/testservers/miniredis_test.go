@@ -89,7 +89,7 @@ var modes = map[string]func(redis.Options) (*redis.Client, error){
 }
 
 // miniredis runs the rest of a transaction after it has refused a command.
-func TestTransactionNamesAMissingCommand(t *testing.T) {
+func TestTxErrorIdentifiesUnknownCommand(t *testing.T) {
 	p := connect(t, redis.Options{Addr: miniredis.RunT(t).Addr()}).TxPipeline()
 	before, missing, after := p.Incr("n"), p.Do("LCS", "a", "b"), p.Incr("n")
 	var failed *redis.TxError
@@ -102,7 +102,7 @@ func TestTransactionNamesAMissingCommand(t *testing.T) {
 
 func errOf[T any](_ T, err error) error { return err }
 
-func TestOlderCommandsStandIn(t *testing.T) {
+func TestClientFallsBackToOlderCommands(t *testing.T) {
 	m := miniredis.RunT(t)
 	m.Server().SetPreHook(func(p *server.Peer, name string, _ ...string) bool {
 		lacks := strings.HasPrefix(name, "PEXPIRE") || strings.HasSuffix(name, "_RO")
@@ -131,7 +131,7 @@ func TestOlderCommandsStandIn(t *testing.T) {
 	require.ErrorContains(t, c.Do(bg, redis.NewCmd("PEXPIRE", "k", 1)), "unknown command", "a Cmd is sent as it is")
 }
 
-// With no limit on an outage, only a permanent error ends these calls.
+// MaxOutage is unlimited here, so the calls can fail only with a permanent error.
 func TestMissingFeatureFailsAtOnce(t *testing.T) {
 	m := miniredis.RunT(t)
 	for want, o := range map[string]redis.Options{
@@ -149,7 +149,7 @@ func TestMissingFeatureFailsAtOnce(t *testing.T) {
 	}
 }
 
-func TestOtherFeaturesWork(t *testing.T) {
+func TestClientFeaturesWorkOnMiniredis(t *testing.T) {
 	m := miniredis.RunT(t)
 	ctx, cancel := context.WithTimeout(bg, time.Minute)
 	defer cancel()
@@ -188,7 +188,7 @@ func TestOtherFeaturesWork(t *testing.T) {
 	require.NoError(t, errors.Join(job.Delete(ctx), consumer.Close()))
 }
 
-// A module's cursor is imitated here, because the servers of the other tests have no modules.
+// The test mocks a module's cursor command, because the real test servers have no modules.
 func TestLostCursorReadIsNotReplayed(t *testing.T) {
 	for name, wantRuns := range map[string]int32{"FT.CURSOR": 1, "FT.SEARCH": 2} {
 		for _, virtual := range []bool{false, true} {

@@ -2,22 +2,22 @@ package memnet
 
 import "time"
 
-// sendLocked puts c on its way: at once when the lane is neither delayed nor dripping, else behind what is
-// already travelling.
+// sendLocked delivers c at once if the lane has no delay, no drip and no chunks in transit.
+// Otherwise it queues c after those chunks.
 func (l *lane) sendLocked(c chunk) {
-	if f := &l.faults; f.delay == 0 && f.drip == 0 && len(l.onWay) == 0 {
+	if f := &l.faults; f.delay == 0 && f.drip == 0 && len(l.inTransit) == 0 {
 		l.arriveLocked(c)
 		return
 	}
 	c.due = time.Now().Add(l.faults.delay)
-	l.onWay = append(l.onWay, c)
+	l.inTransit = append(l.inTransit, c)
 	l.advanceLocked()
 }
 
 func (l *lane) arriveLocked(c chunk) {
 	if c.end {
 		l.endArrived = true
-		l.p.mu.lanes[0].wakeLocked() // a writer of the other lane may learn that its reader is gone
+		l.p.mu.lanes[0].wakeLocked() // this EOF can fail a blocked Write on the opposite lane
 		l.p.mu.lanes[1].wakeLocked()
 		return
 	}
@@ -25,12 +25,12 @@ func (l *lane) arriveLocked(c chunk) {
 	l.readable.Broadcast()
 }
 
-// advanceLocked lets everything arrive that is due and sets the timer for the next. Under drip one byte arrives
-// per interval.
+// advanceLocked delivers all chunks that are due and sets the timer for the next one. With Drip, it
+// delivers one byte per interval.
 func (l *lane) advanceLocked() {
 	now := time.Now()
-	for len(l.onWay) > 0 {
-		c := &l.onWay[0]
+	for len(l.inTransit) > 0 {
+		c := &l.inTransit[0]
 		due := c.due
 		if drip := l.faults.drip; drip > 0 && !c.end {
 			if next := l.lastDrip.Add(drip); next.After(due) {
@@ -51,10 +51,10 @@ func (l *lane) advanceLocked() {
 			l.lastDrip = now
 		}
 		done := *c
-		l.onWay = l.onWay[1:]
+		l.inTransit = l.inTransit[1:]
 		l.arriveLocked(done)
 	}
-	l.onWay = nil
+	l.inTransit = nil
 	l.disarmLocked()
 }
 
@@ -78,15 +78,15 @@ func (l *lane) disarmLocked() {
 	}
 }
 
-// deadline is one of the two deadlines of an end.
+// deadline is the read or write deadline of one end of a pipe.
 type deadline struct {
 	timer   *time.Timer
 	gen     int
 	expired bool
 }
 
-// setLocked moves the deadline; the timer of an older one that fires late changes nothing. wake runs under the
-// lock p when the new one passes.
+// setLocked replaces the deadline with t, and invalidates the previous timer. When t passes, wake
+// is called with p.mu held.
 func (d *deadline) setLocked(p *pair, t time.Time, wake func()) {
 	d.gen++
 	if d.timer != nil {

@@ -19,13 +19,14 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// patience bounds what is expected to happen; quiet is how long nothing must happen.
+// patience is the timeout for an expected event. quiet is how long a test waits to confirm that
+// nothing arrives.
 const (
-	patience = 20 * time.Second
-	quiet    = 60 * time.Millisecond
+	waitTimeout = 20 * time.Second
+	quiet       = 60 * time.Millisecond
 )
 
-// rig is a backend that accepts and does nothing, and a proxy before it.
+// rig is a relay in front of a backend listener, whose connections the test accepts itself.
 type rig struct {
 	*Relay
 	backend *net.TCPListener
@@ -51,12 +52,12 @@ func (r *rig) connect(t *testing.T, arm func(l *Link)) (client, server net.Conn,
 	})
 	client, err := net.Dial("tcp", r.Addr())
 	require.NoError(t, err)
-	require.NoError(t, r.backend.SetDeadline(time.Now().Add(patience)))
+	require.NoError(t, r.backend.SetDeadline(time.Now().Add(waitTimeout)))
 	server, err = r.backend.Accept()
 	require.NoError(t, err)
 	for _, c := range []net.Conn{client, server} {
 		t.Cleanup(func() { _ = c.Close() })
-		require.NoError(t, c.SetDeadline(time.Now().Add(patience)))
+		require.NoError(t, c.SetDeadline(time.Now().Add(waitTimeout)))
 	}
 	return client, server, <-links
 }
@@ -75,8 +76,8 @@ func receive(t *testing.T, c net.Conn, text string) {
 	require.Equal(t, text, string(b))
 }
 
-// ends requires that text arrives, and then a FIN.
-func ends(t *testing.T, c net.Conn, text string) {
+// receiveThenEOF requires that text arrives, and then a FIN.
+func receiveThenEOF(t *testing.T, c net.Conn, text string) {
 	t.Helper()
 	b, err := io.ReadAll(c)
 	require.NoError(t, err)
@@ -88,21 +89,21 @@ func silent(t *testing.T, c net.Conn) {
 	require.NoError(t, c.SetReadDeadline(time.Now().Add(quiet)))
 	_, err := c.Read(make([]byte, 1))
 	require.ErrorIs(t, err, os.ErrDeadlineExceeded)
-	require.NoError(t, c.SetReadDeadline(time.Now().Add(patience)))
+	require.NoError(t, c.SetReadDeadline(time.Now().Add(waitTimeout)))
 }
 
-func TestBytesAndEndsPassBothWays(t *testing.T) {
+func TestRelayForwardsDataAndEOF(t *testing.T) {
 	c, s, l := newRig(t, Options{}).connect(t, nil)
 	send(t, c, "request")
 	receive(t, s, "request")
 	send(t, s, "reply")
 	require.NoError(t, s.Close())
-	ends(t, c, "reply")
+	receiveThenEOF(t, c, "reply")
 	require.NoError(t, c.Close())
 	<-l.Done()
 }
 
-func TestAFrozenDirectionKeepsBytesAndTheEndUntilItIsThawed(t *testing.T) {
+func TestFreezeDelaysDataAndEOFUntilThaw(t *testing.T) {
 	c, s, l := newRig(t, Options{}).connect(t, nil)
 	l.Freeze(Requests)
 	send(t, c, "held")
@@ -112,18 +113,18 @@ func TestAFrozenDirectionKeepsBytesAndTheEndUntilItIsThawed(t *testing.T) {
 	l.Reset(Client)
 	silent(t, s)
 	l.Thaw(BothWays)
-	ends(t, s, "held")
+	receiveThenEOF(t, s, "held")
 	require.NoError(t, s.Close())
 	<-l.Done()
 }
 
-func TestACutIsAFINToBothSidesAndAResetIsOneToo(t *testing.T) {
+func TestCutSendsFINAndResetSendsRST(t *testing.T) {
 	r := newRig(t, Options{})
 	c, s, l := r.connect(t, nil)
 	l.Freeze(BothWays)
 	l.Cut()
-	ends(t, c, "")
-	ends(t, s, "")
+	receiveThenEOF(t, c, "")
+	receiveThenEOF(t, s, "")
 
 	c, s, l = r.connect(t, nil)
 	l.Freeze(BothWays)
@@ -135,22 +136,22 @@ func TestACutIsAFINToBothSidesAndAResetIsOneToo(t *testing.T) {
 	<-l.Done()
 }
 
-func TestAHalfCloseEndsOneDirectionOnly(t *testing.T) {
+func TestHalfCloseClosesOnlyOneDirection(t *testing.T) {
 	c, s, l := newRig(t, Options{}).connect(t, nil)
 	l.HalfClose(Requests)
-	ends(t, s, "")
+	receiveThenEOF(t, s, "")
 	send(t, s, "reply")
 	receive(t, c, "reply")
 }
 
-func TestACutAfterNBytesHandsOnExactlyThose(t *testing.T) {
+func TestCutAtForwardsExactlyNBytes(t *testing.T) {
 	c, s, _ := newRig(t, Options{}).connect(t, func(l *Link) { l.Lanes(Requests)[0].CutAt(3, memnet.Cut{}) })
 	send(t, c, "12345")
-	ends(t, s, "123")
-	ends(t, c, "")
+	receiveThenEOF(t, s, "123")
+	receiveThenEOF(t, c, "")
 }
 
-func TestConnectionsAreRefusedAndGoElsewhereAsToldAndOthersLiveOn(t *testing.T) {
+func TestRefuseAndSetBackendAffectOnlyNewConnections(t *testing.T) {
 	r := newRig(t, Options{})
 	c, s, _ := r.connect(t, nil)
 	r.Refuse()
@@ -174,7 +175,7 @@ func TestConnectionsAreRefusedAndGoElsewhereAsToldAndOthersLiveOn(t *testing.T) 
 	receive(t, s, "still there")
 }
 
-func TestFilterRewritesOneDirectionAndSeesItsEnd(t *testing.T) {
+func TestFilterRewritesOneDirectionAndSeesEOF(t *testing.T) {
 	for _, direct := range []bool{false, true} {
 		c, s, _ := newRig(t, Options{Direct: direct}).connect(t, func(l *Link) {
 			l.SetFilter(Requests, func(_ context.Context, data []byte) []byte {
@@ -186,7 +187,7 @@ func TestFilterRewritesOneDirectionAndSeesItsEnd(t *testing.T) {
 		})
 		send(t, c, "request ")
 		require.NoError(t, c.(*net.TCPConn).CloseWrite())
-		ends(t, s, "REQUEST end")
+		receiveThenEOF(t, s, "REQUEST end")
 		send(t, s, "reply")
 		receive(t, c, "reply")
 	}
@@ -205,8 +206,8 @@ func TestCutDropsTheBytesOfABlockedFilter(t *testing.T) {
 		send(t, c, "held")
 		<-blocked
 		l.Cut()
-		ends(t, s, "")
-		ends(t, c, "")
+		receiveThenEOF(t, s, "")
+		receiveThenEOF(t, c, "")
 	}
 }
 
@@ -214,8 +215,8 @@ func TestDirectLinkClosesWithTheServer(t *testing.T) {
 	c, s, l := newRig(t, Options{Direct: true}).connect(t, nil)
 	send(t, s, "reply")
 	require.NoError(t, s.Close())
-	<-l.Done() // although the client is still open
-	ends(t, c, "reply")
+	<-l.Done() // the link closes although the client's socket is still open
+	receiveThenEOF(t, c, "reply")
 }
 
 func TestWithLatencyDelaysRepliesInOrder(t *testing.T) {
@@ -232,6 +233,6 @@ func TestWithLatencyDelaysRepliesInOrder(t *testing.T) {
 	send(t, s, "first ")
 	send(t, s, "second")
 	require.NoError(t, s.Close())
-	ends(t, c, "first second")
+	receiveThenEOF(t, c, "first second")
 	require.GreaterOrEqual(t, time.Since(start), rtt)
 }

@@ -19,7 +19,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// rig is a server and a network to dial it on, inside a bubble.
+// rig is a server and the in-memory network that it listens on, inside a synctest bubble.
 type rig struct {
 	*scripted.Server
 	net *memnet.Network
@@ -70,7 +70,7 @@ func expectEnd(t *testing.T, c net.Conn, want error) {
 	require.Zero(t, n)
 }
 
-// silent says that nothing can be read from c now.
+// silent requires that c has no bytes to read.
 func silent(t *testing.T, c *memnet.Conn) {
 	t.Helper()
 	synctest.Wait()
@@ -80,7 +80,7 @@ func silent(t *testing.T, c *memnet.Conn) {
 func TestARequestIsExecutedCountedLoggedAndAnswered(t *testing.T) {
 	inBubble(t, scripted.Options{}, func(t *testing.T, r rig) {
 		a, b := r.dial(t), r.dial(t)
-		r.FreezeExec(true) // so that both arrive before one is answered
+		r.FreezeExec(true) // so that both ECHO requests arrive before either is answered
 		send(t, a, "PING", "ECHO one x y", "echo two")
 		synctest.Wait()
 		r.FreezeExec(false)
@@ -108,7 +108,7 @@ func TestARequestIsExecutedCountedLoggedAndAnswered(t *testing.T) {
 	})
 }
 
-func TestARequestThatArrivesByteByByteIsOneRequest(t *testing.T) {
+func TestRequestArrivingByteByByteIsReassembled(t *testing.T) {
 	inBubble(t, scripted.Options{}, func(t *testing.T, r rig) {
 		c := r.dial(t)
 		c.Out().Drip(time.Millisecond)
@@ -117,7 +117,7 @@ func TestARequestThatArrivesByteByByteIsOneRequest(t *testing.T) {
 	})
 }
 
-func TestACutRequestIsNotExecuted(t *testing.T) {
+func TestTruncatedRequestIsNotExecuted(t *testing.T) {
 	inBubble(t, scripted.Options{}, func(t *testing.T, r rig) {
 		c := r.dial(t)
 		raw := scripted.AppendRequest(nil, "ECHO", "whole")
@@ -133,12 +133,12 @@ func TestACutRequestIsNotExecuted(t *testing.T) {
 	})
 }
 
-func TestEachActionDoesWhatItSays(t *testing.T) {
+func TestEachActionProducesExpectedRepliesAndExecutions(t *testing.T) {
 	for _, tc := range []struct {
 		name     string
 		action   scripted.Action
-		wire     string // what the client reads for "ECHO a", "ECHO b" when a draws the action
-		end      error  // then; nil: the connection lives and is silent
+		wire     string // bytes that the client reads after "ECHO a", "ECHO b", with the action applied to a
+		end      error  // error of the next read; nil if the connection stays open and silent
 		executed string
 	}{
 		{"default", scripted.Action{}, "$1\r\na\r\n$1\r\nb\r\n", nil, "a b"},
@@ -180,7 +180,7 @@ func TestEachActionDoesWhatItSays(t *testing.T) {
 	}
 }
 
-func TestClientKillEndsAZombieBeforeItExecutesMore(t *testing.T) {
+func TestClientKillDiscardsQueuedRequests(t *testing.T) {
 	script := func(c *scripted.ServerConn, q scripted.Request) scripted.Action {
 		if q.Token() == "slow" {
 			return scripted.Delay(time.Second)
@@ -211,7 +211,7 @@ func TestClientKillEndsAZombieBeforeItExecutesMore(t *testing.T) {
 	})
 }
 
-func TestAClientThatLeavesHasWhatItSentExecuted(t *testing.T) {
+func TestQueuedRequestsExecuteAfterClientCloses(t *testing.T) {
 	inBubble(t, scripted.Options{}, func(t *testing.T, r rig) {
 		c := r.dial(t)
 		r.FreezeExec(true)
@@ -231,7 +231,7 @@ func TestWithoutReadAheadAServerDoesNotReadWhileItWrites(t *testing.T) {
 		r.net.Pipe = memnet.Options{ToServer: 64, ToClient: 1}
 		c := r.dial(t)
 		send(t, c, "ECHO a")
-		synctest.Wait() // the server is stuck in its answer
+		synctest.Wait() // the server is blocked writing its reply
 		send(t, c, "ECHO b")
 		synctest.Wait()
 		require.Equal(t, 1, r.Arrived())
@@ -239,7 +239,7 @@ func TestWithoutReadAheadAServerDoesNotReadWhileItWrites(t *testing.T) {
 	})
 }
 
-func TestGarbageDrawsAProtocolErrorAndTheEnd(t *testing.T) {
+func TestMalformedRequestGetsProtocolErrorAndClose(t *testing.T) {
 	for _, garbage := range []string{"hello\r\n", "*1\r\n+x\r\n", "*x\r\n", "*1\r\n$3\r\nabcde", "*1\r\n$-2\r\n", "*" + strings.Repeat("1", 40)} {
 		inBubble(t, scripted.Options{}, func(t *testing.T, r rig) {
 			c := r.dial(t)
@@ -253,7 +253,7 @@ func TestGarbageDrawsAProtocolErrorAndTheEnd(t *testing.T) {
 	}
 }
 
-func TestCloseEndsEveryGoroutineWhateverTheyWaitFor(t *testing.T) {
+func TestCloseStopsAllBlockedGoroutines(t *testing.T) {
 	script := func(c *scripted.ServerConn, q scripted.Request) scripted.Action {
 		switch q.Token() {
 		case "sleep":

@@ -19,12 +19,12 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func TestAClusterNodeFindsRoomForItsSecondPort(t *testing.T) {
+func TestClusterNodeCanBindItsBusPort(t *testing.T) {
 	r := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--cluster-enabled", "yes"}})
 	require.Contains(t, r.Text("CLUSTER", "INFO"), "cluster_state:fail")
 }
 
-func TestAStrangerOnThePortIsNotTakenForTheServer(t *testing.T) {
+func TestRestartFailsIfAnotherServerOwnsThePort(t *testing.T) {
 	stranger := testserver.StartRedis(t, testserver.RedisOptions{})
 	f := &fakeTB{TB: t}
 	f.play(func() {
@@ -37,7 +37,8 @@ func TestAStrangerOnThePortIsNotTakenForTheServer(t *testing.T) {
 	require.Regexp(t, `^restart of \S+-server`, f.failed)
 }
 
-// fakeTB is a test whose end is looked at. Skip and Fatal end its goroutine as the real ones do.
+// fakeTB is a testing.TB that records the messages of Skip and Fatal. Like the real methods, they
+// exit the calling goroutine.
 type fakeTB struct {
 	testing.TB
 	skipped, failed string
@@ -53,7 +54,7 @@ func (f *fakeTB) Fatalf(format string, args ...any) {
 	runtime.Goexit()
 }
 
-// play runs fn as the body of f, with its cleanups.
+// play runs fn as a test body in a new goroutine, runs the cleanups, and waits for both.
 func (f *fakeTB) play(fn func()) {
 	done := make(chan struct{})
 	go func() {
@@ -68,7 +69,7 @@ func (f *fakeTB) play(fn func()) {
 	<-done
 }
 
-func TestAMissingBinarySkipsAndFailsWhereServersAreRequired(t *testing.T) {
+func TestMissingBinarySkipsUnlessServersAreRequired(t *testing.T) {
 	if testing.Short() {
 		t.Skip("-short: no server is started")
 	}
@@ -88,7 +89,7 @@ func TestAMissingBinarySkipsAndFailsWhereServersAreRequired(t *testing.T) {
 	require.Empty(t, f.skipped)
 }
 
-func TestAServerThatCannotStartFailsTheTestWithItsOutput(t *testing.T) {
+func TestStartupFailureReportsServerOutput(t *testing.T) {
 	if testing.Short() {
 		t.Skip("-short: no server is started")
 	}
@@ -101,7 +102,7 @@ func TestAServerThatCannotStartFailsTheTestWithItsOutput(t *testing.T) {
 	require.Contains(t, f.failed, "no-such-directive")
 }
 
-// script writes an executable that stands for a server binary.
+// script writes a shell script to use as a fake server binary, and returns its path.
 func script(t *testing.T, text string) string {
 	t.Helper()
 	if runtime.GOOS == "windows" {
@@ -124,7 +125,7 @@ func TestABuildWithoutTLSIsSkipped(t *testing.T) {
 	require.Contains(t, f.skipped, "Bad directive")
 }
 
-func TestAPortThatWasTakenMeanwhileIsGivenUpForAnother(t *testing.T) {
+func TestStartRetriesWhenPortIsInUse(t *testing.T) {
 	marks := t.TempDir()
 	binary := script(t, `
 if [ ! -e "$1/second" ]; then touch "$1/second"; echo "Address already in use"; exit 1; fi

@@ -16,7 +16,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/internal/jobdtest"
 )
 
-// make failover raises these.
+// These flags size the failover tests. "make failover" sets larger values.
 var (
 	count    = flag.Int("failover.faults", 3, "faults, the kinds by turns")
 	every    = flag.Duration("failover.every", 300*time.Millisecond, "time between two of them, twice")
@@ -26,7 +26,8 @@ var (
 	control  = flag.Bool("failover.control", false, "also run what must find duplicates")
 )
 
-// faults are what happens to a cluster of three. Each leaves it whole.
+// faults lists the faults to inject into a three-node cluster. Each one ends with all nodes running
+// again.
 var faults = []struct {
 	name string
 	run  func(c *nodes)
@@ -37,7 +38,7 @@ var faults = []struct {
 		c.primary()
 		c.restart(p)
 	}},
-	{"primary killed", func(c *nodes) { // again: by now it is one that was killed before, or had to catch up
+	{"primary killed", func(c *nodes) { // repeated, to kill a primary that may have restarted or caught up
 		p := c.primary()
 		p.Process().Kill()
 		c.primary()
@@ -64,17 +65,18 @@ var faults = []struct {
 	}},
 }
 
-// outcome is what submitters were told, and what is there.
+// outcome compares the jobs that were acknowledged to the submitters with the jobs that the cluster
+// stores.
 type outcome struct {
 	acked, unique, duplicates, lost int
-	again                           int // acknowledged only when they were sent again
+	resent                          int // jobs acknowledged only after a resend
 	kills                           int
 	took                            time.Duration
-	silence                         map[string][]time.Duration // the longest one of each fault, in order of length
+	ackGaps                         map[string][]time.Duration // by fault name: the longest acknowledgement gap of each injection, sorted
 }
 
-// submitOver submits jobs without a pause while things happen to the nodes.
-func submitOver(c *nodes, count int) (o outcome) {
+// submitDuringFaults submits jobs continuously while it injects count faults, then reads all jobs back.
+func submitDuringFaults(c *nodes, count int) (o outcome) {
 	stop := make(chan struct{})
 	g := &gaps{}
 	var wg sync.WaitGroup
@@ -85,14 +87,14 @@ func submitOver(c *nodes, count int) (o outcome) {
 		wg.Go(func() { errs[i] = all[i].run() })
 	}
 	began := time.Now()
-	o.silence = map[string][]time.Duration{}
+	o.ackGaps = map[string][]time.Duration{}
 	for i := range count {
 		f := faults[i%len(faults)]
 		time.Sleep(*every)
 		g.next()
 		f.run(c)
 		time.Sleep(*every)
-		o.silence[f.name] = append(o.silence[f.name], g.next())
+		o.ackGaps[f.name] = append(o.ackGaps[f.name], g.next())
 		o.kills += map[string]int{"primary killed": 1, "all killed at once": 3}[f.name]
 	}
 	o.took = time.Since(began)
@@ -108,7 +110,7 @@ func submitOver(c *nodes, count int) (o outcome) {
 	c.t.Logf("the faults took %v, and reading the jobs back %v", o.took.Round(time.Second), (time.Since(began) - o.took).Round(time.Second))
 	for _, s := range all {
 		o.acked += len(s.acked)
-		o.again += s.again
+		o.resent += s.resent
 		for _, id := range s.acked {
 			if there[id] == 0 {
 				o.lost++
@@ -119,19 +121,19 @@ func submitOver(c *nodes, count int) (o outcome) {
 		o.duplicates += n - 1
 	}
 	o.unique = len(there)
-	for _, s := range o.silence {
+	for _, s := range o.ackGaps {
 		slices.Sort(s)
 	}
 	return o
 }
 
-func TestNoAcknowledgedJobIsLostOrDoubledWhateverHappensToPrimaries(t *testing.T) {
-	o := submitOver(startNodes(t, 3, *failover), *count)
-	for name, s := range o.silence {
+func TestFaultsToPrimariesLoseAndDuplicateNoAcknowledgedJob(t *testing.T) {
+	o := submitDuringFaults(startNodes(t, 3, *failover), *count)
+	for name, s := range o.ackGaps {
 		t.Logf("longest time without an acknowledgement, %s: median %v, at most %v", name, s[len(s)/2], s[len(s)-1])
 	}
-	t.Logf("%d acknowledged a second, %d of all only when they were sent again", int(float64(o.acked)/o.took.Seconds()), o.again)
-	killed := o.silence["primary killed"]
+	t.Logf("%d acknowledged a second, %d of all only when they were sent again", int(float64(o.acked)/o.took.Seconds()), o.resent)
+	killed := o.ackGaps["primary killed"]
 	t.Logf("failover: kills=%d acked=%d unique=%d duplicates=%d lost=%d gap_ms_p50=%d gap_ms_max=%d", o.kills, o.acked,
 		o.unique, o.duplicates, o.lost, killed[len(killed)/2].Milliseconds(), killed[len(killed)-1].Milliseconds())
 	require.Zero(t, o.lost)
@@ -139,8 +141,9 @@ func TestNoAcknowledgedJobIsLostOrDoubledWhateverHappensToPrimaries(t *testing.T
 	require.Equal(t, o.acked, o.unique)
 }
 
-// The control: the same run finds duplicates when jobd is built without the lines that prevent them.
-func TestWithoutTheCheckOfIdsTheSameRunFindsDuplicates(t *testing.T) {
+// This is the negative control of the failover test: the same run must find duplicates when jobd is
+// built without its check for existing IDs.
+func TestSameRunFindsDuplicatesWithoutTheIDCheck(t *testing.T) {
 	const file = "queue/limits.go"
 	source, err := os.ReadFile("../../" + file)
 	require.NoError(t, err)
@@ -152,7 +155,7 @@ func TestWithoutTheCheckOfIdsTheSameRunFindsDuplicates(t *testing.T) {
 	name, err := jobdtest.Build(t.TempDir(), jobdtest.Overlay{file: strings.Replace(string(source), check, "if j := (*job)(nil);", 1)})
 	require.NoError(t, err)
 	for run := 1; ; run++ {
-		o := submitOver(startNodesOf(t, name, 3, *failover), 2)
+		o := submitDuringFaults(startNodesOf(t, name, 3, *failover), 2)
 		t.Logf("run %d: %d acknowledged, %d duplicates", run, o.acked, o.duplicates)
 		if o.duplicates > 0 {
 			return

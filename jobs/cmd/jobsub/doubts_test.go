@@ -12,9 +12,9 @@ import (
 	"github.com/fdengine/fullduplex/jobs/state"
 )
 
-// killedAfter makes a state file that of a run which was killed when it had sent all lines and had seen the answers of
-// the first ones only.
-func killedAfter(t *testing.T, path string, answered int64) {
+// simulateKillAfter rewrites the state file at path as if its run had been killed after sending all
+// lines, with only lines 1 to answered acknowledged.
+func simulateKillAfter(t *testing.T, path string, answered int64) {
 	t.Helper()
 	past, err := state.Load(path)
 	require.NoError(t, err)
@@ -36,8 +36,9 @@ func tenLines(t *testing.T) string {
 	return file(t, s)
 }
 
-// Jobs without an id on a stream carry their line, and were sent again all the same.
-func TestJobsInDoubtAreLookedForWhereTheTargetShowsThem(t *testing.T) {
+// Regression test: in-doubt jobs without an ID were resent to a stream, although their entries can
+// be found by line number.
+func TestResumeLooksUpInDoubtJobsOnTheTarget(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	b := testserver.StartBeanstalkd(t)
@@ -63,7 +64,7 @@ func TestJobsInDoubtAreLookedForWhereTheTargetShowsThem(t *testing.T) {
 			args := []string{"submit", "--quiet", "--to", tc.to, "--resume", statefile, tc.in}
 			code, _, errs := jobsub("", args...)
 			require.Zero(t, code, errs)
-			killedAfter(t, statefile, 6)
+			simulateKillAfter(t, statefile, 6)
 			if tc.forget == nil {
 				code, out, errs := jobsub("", args...)
 				require.Zero(t, code, errs)
@@ -91,15 +92,15 @@ func TestJobsInDoubtAreLookedForWhereTheTargetShowsThem(t *testing.T) {
 	}
 }
 
-// The copies that --maybe resend had made were called an error by each later --verify.
-func TestAVerifyAfterAnAcceptedResendExplainsTheCopies(t *testing.T) {
+// Regression test: every later --verify reported the duplicates from --maybe resend as an error.
+func TestVerifyAttributesDuplicatesToEarlierResend(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	statefile := filepath.Join(t.TempDir(), "state")
 	args := []string{"submit", "--quiet", "--to", "redis://" + s.Addr() + "?list=l", "--resume", statefile, tenLines(t)}
 	code, _, errs := jobsub("", args...)
 	require.Zero(t, code, errs)
-	killedAfter(t, statefile, 6)
+	simulateKillAfter(t, statefile, 6)
 	code, out, errs := jobsub("", append(args, "--maybe", "resend", "--verify")...)
 	require.Zero(t, code, errs)
 	require.Contains(t, out, "account: accepted=4 answered=4 not_sent=0 maybe=0 lost=0 duplicated=4 ")
@@ -115,7 +116,7 @@ func TestAVerifyAfterAnAcceptedResendExplainsTheCopies(t *testing.T) {
 	require.Contains(t, out, "lost=0 duplicated=5 ")
 }
 
-func TestAnIDThatComesTwiceInTheInputIsNotSaidToBeFromBefore(t *testing.T) {
+func TestRepeatedInputIDIsNotReportedAsPreexisting(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	code, out, errs := jobsub("{\"id\":\"a\",\"payload\":1}\n{\"id\":\"a\",\"payload\":2}\n{\"id\":\"a\",\"payload\":1}\n",

@@ -31,7 +31,7 @@ func compressed(t *testing.T, text string) string {
 	return b.String()
 }
 
-func TestSavedFilesGiveTheirJobsOrNameTheProblem(t *testing.T) {
+func TestInputFormatsParseOrReportTheProblem(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	const x, y = `{"a":"01","b":"x"}`, `{"a":"2","b":"y"}`
@@ -43,7 +43,7 @@ func TestSavedFilesGiveTheirJobsOrNameTheProblem(t *testing.T) {
 		{"f.csv", "\ufeff\ufeff\"a\",b\n01,x\n", x, ""},
 		{"f.csv", "\u00a0\f\n{\"payload\":1}\n", "1", ""},
 		{"f.json", "{\r\"payload\":[1, 2]}\n", "[1, 2]", ""},
-		{"f.txt --format lines", "\ufeff\ufeffx\n", "\ufeffx", ""}, // released states checksum the second mark
+		{"f.txt --format lines", "\ufeff\ufeffx\n", "\ufeffx", ""}, // a second BOM is data: checksums in existing state files include it
 		{"f.csv", "a,b", "", ""},
 		{"f.txt --format csv", "a, b\r01, \"x\"\r2, y", both, ""},
 		{"F.CSV", "\ufeffa;b;\r\n;;\r\n01;x;\r\n\r\n2;y;\r\n", both, ""},
@@ -130,8 +130,9 @@ func TestATruncatedDownloadResumesWithTheWholeFile(t *testing.T) {
 	}
 }
 
-// Released versions submitted a file with CR line ends as one job.
-func TestAReleasedStateOfACROnlyFileSendsNothingAgain(t *testing.T) {
+// Released versions submitted a file with CR line endings as one job. Resuming such a run must not
+// submit its lines again.
+func TestResumeOfOldCROnlyStateResendsNothing(t *testing.T) {
 	const to = "redis://127.0.0.1:1/0?stream=jobs"
 	path := namedFile(t, "state", "")
 	j, err := state.Open(path)
@@ -149,7 +150,7 @@ func TestAReleasedStateOfACROnlyFileSendsNothingAgain(t *testing.T) {
 	require.Contains(t, errs, "carriage return")
 }
 
-func TestDoubtfulRowsAreReported(t *testing.T) {
+func TestSuspiciousCSVRowsAreReported(t *testing.T) {
 	t.Parallel()
 	code, out, errs := jobsub("Sales\nitem,price\n,EUR\ntea,2\nTotal,2\n", "submit", "--dry-run", "--to", "embedded:", "--format", "csv")
 	require.Zero(t, code, errs)

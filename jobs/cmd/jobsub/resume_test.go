@@ -21,14 +21,14 @@ import (
 	"github.com/fdengine/fullduplex/jobs/submit"
 )
 
-// make resumerun raises these.
+// These flags size the interruption tests. "make resumerun" sets larger values.
 var (
 	resumeJobs  = flag.Int("resume.jobs", 3000, "jobs of the tests that interrupt jobsub")
 	resumeCount = flag.Int("resume.count", 2, "interruptions of each kind")
 	resumeRate  = flag.Int("resume.rate", 3000, "jobs per second")
 )
 
-// bigFile writes n jobs, with ids or as plain lines.
+// bigFile writes a file of n jobs, as NDJSON with IDs or as plain lines, and returns its path.
 func bigFile(t *testing.T, n int, ids bool) string {
 	t.Helper()
 	var b bytes.Buffer
@@ -42,15 +42,16 @@ func bigFile(t *testing.T, n int, ids bool) string {
 	return file(t, b.String())
 }
 
-// until sends sig to the process once it reads jobs and size says that so many are there, or lets it end by itself.
-func until(t *testing.T, b *built, sig os.Signal, size func() int, at int) {
+// signalAndWait waits for the process b to exit. It sends sig once size, the number of jobs on the server,
+// has grown and reached at.
+func signalAndWait(t *testing.T, b *jobsubProcess, sig os.Signal, size func() int, at int) {
 	t.Helper()
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
-	at = max(at, size()+1) // before it has its handler it would die of an interrupt as of any signal
+	at = max(at, size()+1) // a new job proves that the process has installed its signal handler
 	ended := make(chan struct{})
 	go func() {
-		_ = b.Wait() // its exit code says more
+		_ = b.Wait() // callers check the exit code instead
 		close(ended)
 	}()
 	for sent := false; ; {
@@ -58,7 +59,7 @@ func until(t *testing.T, b *built, sig os.Signal, size func() int, at int) {
 		case <-tick.C:
 			if !sent && size() >= at {
 				sent = true
-				_ = b.Process.Signal(sig) // fails only when it has ended by itself
+				_ = b.Process.Signal(sig) // fails only if the process has already exited
 			}
 		case <-ended:
 			return
@@ -66,8 +67,9 @@ func until(t *testing.T, b *built, sig os.Signal, size func() int, at int) {
 	}
 }
 
-// interrupted runs the command line again and again and ends it at random, by each signal in turn. It returns how often it
-// was ended in the middle of the input. Its callers are not parallel, so that the signals are on time.
+// interrupted runs jobsub with args repeatedly and stops each run at a random point, alternating
+// between SIGINT and SIGKILL. It returns the number of runs that stopped before the whole input was
+// acknowledged. Its callers do not run in parallel, so that the signals arrive in time.
 func interrupted(t *testing.T, statefile string, ids bool, jobs int, size func() int, args ...string) (cut int) {
 	t.Helper()
 	seed := uint64(time.Now().UnixNano())
@@ -81,7 +83,7 @@ func interrupted(t *testing.T, statefile string, ids bool, jobs int, size func()
 		before, err := state.Load(statefile)
 		require.NoError(t, err)
 		b := start(t, args...)
-		until(t, b, signals[k%2], size, at)
+		signalAndWait(t, b, signals[k%2], size, at)
 		p, err := state.Load(statefile)
 		require.NoError(t, err)
 		whole := p.Acked.Watermark() == int64(jobs)
@@ -102,7 +104,7 @@ func interrupted(t *testing.T, statefile string, ids bool, jobs int, size func()
 	return cut
 }
 
-func TestInterruptedAndKilledAtRandomEachIDHasExactlyOneEntry(t *testing.T) {
+func TestInterruptedAndKilledRunsStoreEachIDOnce(t *testing.T) {
 	n := *resumeJobs
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	w := s.Witness()
@@ -150,7 +152,7 @@ func TestInterruptedAndKilledAtRandomEachIDHasExactlyOneEntry(t *testing.T) {
 	require.Contains(t, out, fmt.Sprintf("account: accepted=0 answered=0 not_sent=0 maybe=0 lost=? duplicated=? rate=0/s earlier=%d", n))
 }
 
-func TestInterruptedAndKilledAtRandomNoLineWithoutIDIsThereTwice(t *testing.T) {
+func TestInterruptedAndKilledRunsDuplicateNoLineWithoutID(t *testing.T) {
 	n := *resumeJobs
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	w := s.Witness()
@@ -202,7 +204,7 @@ func TestInterruptedAndKilledAtRandomNoLineWithoutIDIsThereTwice(t *testing.T) {
 	require.Len(t, elements(), n)
 }
 
-func TestAStateFileRefusesWhatItIsNotAbout(t *testing.T) {
+func TestResumeRejectsMismatchedInputTargetOrFlags(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	dir := t.TempDir()
@@ -238,8 +240,9 @@ func TestAStateFileRefusesWhatItIsNotAbout(t *testing.T) {
 	require.Equal(t, 2, s.Int("LLEN", "in"))
 }
 
-// Who had corrected a corrupt line was told that the file was another one, and not what to do.
-func TestACorrectedLineIsToldToGoIntoAFileOfItsOwn(t *testing.T) {
+// Regression test: after a user corrected a corrupt line, the error said only that the input was a
+// different file and gave no advice.
+func TestCorrectedInputErrorAdvisesASeparateFile(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	in := file(t, "{\"payload\":1}\noops\n")

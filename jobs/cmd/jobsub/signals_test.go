@@ -24,8 +24,8 @@ const (
 	testPoll = 5 * time.Millisecond
 )
 
-// built is the jobsub binary, running.
-type built struct {
+// jobsubProcess is a running jobsub process.
+type jobsubProcess struct {
 	*exec.Cmd
 	in   *os.File
 	out  bytes.Buffer
@@ -48,8 +48,8 @@ var binary = sync.OnceValues(func() (string, error) {
 
 var binaryDir string // removed by TestMain
 
-// start runs the binary. It is ended with the test.
-func start(t *testing.T, args ...string) *built {
+// start starts jobsub as a process, which is killed when the test ends.
+func start(t *testing.T, args ...string) *jobsubProcess {
 	t.Helper()
 	if runtime.GOOS == "windows" {
 		t.Skip("a process cannot be interrupted there")
@@ -58,7 +58,7 @@ func start(t *testing.T, args ...string) *built {
 	require.NoError(t, err)
 	in, pipe, err := os.Pipe()
 	require.NoError(t, err)
-	b := &built{Cmd: exec.Command(name, args...), in: pipe}
+	b := &jobsubProcess{Cmd: exec.Command(name, args...), in: pipe}
 	b.Stdin, b.Stdout = in, &b.out
 	errs, err := b.StderrPipe()
 	require.NoError(t, err)
@@ -66,7 +66,7 @@ func start(t *testing.T, args ...string) *built {
 	require.NoError(t, b.Start())
 	t.Cleanup(func() {
 		if b.ProcessState == nil {
-			_ = b.Process.Kill() // fails only when it has ended by itself
+			_ = b.Process.Kill() // fails only if the process has already exited
 			_ = b.Wait()
 		}
 		_ = in.Close()
@@ -75,8 +75,8 @@ func start(t *testing.T, args ...string) *built {
 	return b
 }
 
-// await reads standard error up to a line with text, and returns all of it so far.
-func (b *built) await(t *testing.T, text string) string {
+// await reads standard error through the first line that contains text, and returns what it read.
+func (b *jobsubProcess) await(t *testing.T, text string) string {
 	t.Helper()
 	var all strings.Builder
 	for {
@@ -90,22 +90,23 @@ func (b *built) await(t *testing.T, text string) string {
 }
 
 // end waits for the process and returns its exit code and the rest of standard error.
-func (b *built) end(t *testing.T) (int, string) {
+func (b *jobsubProcess) end(t *testing.T) (int, string) {
 	t.Helper()
 	var rest bytes.Buffer
 	_, err := rest.ReadFrom(b.errs)
 	require.NoError(t, err)
-	_ = b.Wait() // its exit code says more
+	_ = b.Wait() // the exit code is returned instead
 	return b.ProcessState.ExitCode(), rest.String()
 }
 
-func TestAnInterruptDrainsAccountsAndExits130(t *testing.T) {
+func TestInterruptDrainsPrintsAccountAndExits130(t *testing.T) {
 	t.Parallel()
 	for name, sig := range map[string]os.Signal{"SIGINT": os.Interrupt, "SIGTERM": syscall.SIGTERM} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			b := start(t, "submit", "--format", "lines", "--to", "embedded:", "--rate", "400", "--quiet")
-			// More than pipe and read buffers hold: when all is written, many jobs are on their way.
+			// Write more than the pipe and the read buffers hold, so that jobsub has accepted many
+			// jobs by the time the writes return.
 			line := strings.Repeat("x", 499) + "\n"
 			for range 1000 {
 				_, err := b.in.WriteString(line)
@@ -125,7 +126,7 @@ func TestAnInterruptDrainsAccountsAndExits130(t *testing.T) {
 	}
 }
 
-func TestAnInterruptWithASilentServerEndsWithinItsBound(t *testing.T) {
+func TestInterruptWithSilentServerExitsAfterDrainTimeout(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	b := start(t, "submit", "--format", "lines", "--to", "redis://"+s.Addr(), "--drain", "300ms")
@@ -147,7 +148,7 @@ func TestAnInterruptWithASilentServerEndsWithinItsBound(t *testing.T) {
 	require.Regexp(t, accountLine, lastLine(b.out.String()))
 }
 
-func TestASecondInterruptEndsAtOnceWithAnAccount(t *testing.T) {
+func TestSecondInterruptExitsImmediatelyWithAccount(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	b := start(t, "submit", "--format", "lines", "--to", "redis://"+s.Addr(), "--drain", "1h")

@@ -21,7 +21,7 @@ var chaosDisk = faultdisk.New
 
 var diskPatch = patch{"internal/store/store.go", "s.o.FS = vfs.Default", "s.o.FS = chaosDisk(o.Dir)"}
 
-func order(n *jobdtest.Node, o faultdisk.Order) error {
+func armDiskFault(n *jobdtest.Node, o faultdisk.Order) error {
 	text, err := json.Marshal(o)
 	if err != nil {
 		return err
@@ -29,24 +29,26 @@ func order(n *jobdtest.Node, o faultdisk.Order) error {
 	return jobdtest.ReplaceFile(faultdisk.ControlFile(n.Dir), text)
 }
 
-// withdraw removes an order. If the node has removed it first, it has taken effect.
-func withdraw(n *jobdtest.Node) (executed bool) {
+// disarmDiskFault removes n's disk fault control file. It reports whether the node had already removed it,
+// which means that the fault was triggered.
+func disarmDiskFault(n *jobdtest.Node) (executed bool) {
 	return errors.Is(os.Remove(faultdisk.ControlFile(n.Dir)), os.ErrNotExist)
 }
 
-// awaitEffect withdraws an order when the node has exited, or after timeout: a node without a leader
-// does not sync.
+// awaitEffect waits until n exits or timeout passes, then disarms the disk fault and reports
+// whether it was triggered. The timeout is needed because a node without a leader does not sync.
 func awaitEffect(ctx context.Context, n *jobdtest.Node, timeout time.Duration) (executed bool) {
 	for end := time.Now().Add(timeout); n.Process().Running() && time.Now().Before(end) && jobdtest.Sleep(ctx, 10*time.Millisecond); {
 	}
-	return withdraw(n)
+	return disarmDiskFault(n)
 }
 
-// stallSyncs lasts twice as long as other faults, so that it sometimes exceeds a leader's limit.
+// stallSyncs makes a node's syncs hang. It lasts twice as long as other faults, so that a stalled
+// leader sometimes has to step down.
 func (r *run) stallSyncs(ctx context.Context, f fault) error {
 	return r.withNode(ctx, f, anyNode, func(n *jobdtest.Node) error {
-		defer withdraw(n)
-		err := order(n, faultdisk.Order{Effect: faultdisk.Stall})
+		defer disarmDiskFault(n)
+		err := armDiskFault(n, faultdisk.Order{Effect: faultdisk.Stall})
 		jobdtest.Sleep(ctx, 2*f.duration)
 		return err
 	})
@@ -55,7 +57,7 @@ func (r *run) stallSyncs(ctx context.Context, f fault) error {
 // failSync fails one sync. The node must exit, having acknowledged nothing that the sync lost.
 func (r *run) failSync(ctx context.Context, f fault) error {
 	return r.withNode(ctx, f, anyNode, func(n *jobdtest.Node) error {
-		if err := order(n, faultdisk.Order{Effect: faultdisk.Fail, Skip: f.rand.IntN(8)}); err != nil {
+		if err := armDiskFault(n, faultdisk.Order{Effect: faultdisk.Fail, Skip: f.rand.IntN(8)}); err != nil {
 			return err
 		}
 		if !awaitEffect(ctx, n, 4*r.gap) {
@@ -72,7 +74,7 @@ func (r *run) failSync(ctx context.Context, f fault) error {
 func (r *run) cutPower(ctx context.Context, f fault) error {
 	return r.withNode(ctx, f, anyNode, func(n *jobdtest.Node) error {
 		o := faultdisk.Order{Effect: faultdisk.PowerCut, Skip: f.rand.IntN(8), Seed: f.rand.Uint64N(3)}
-		if err := order(n, o); err != nil {
+		if err := armDiskFault(n, o); err != nil {
 			return err
 		}
 		if err := r.awaitPowerCut(ctx, f, n, 4*r.gap); err != nil {
@@ -83,10 +85,11 @@ func (r *run) cutPower(ctx context.Context, f fault) error {
 	})
 }
 
-// awaitPowerCut kills the node itself if that does not reach the ordered sync in time.
+// awaitPowerCut waits for an armed power cut to kill n. If n does not reach the chosen sync within
+// timeout, awaitPowerCut kills it directly.
 func (r *run) awaitPowerCut(ctx context.Context, f fault, n *jobdtest.Node, timeout time.Duration) error {
 	if awaitEffect(ctx, n, timeout) {
-		return n.Process().AwaitExit(ctx, -1) // by a signal
+		return n.Process().AwaitExit(ctx, -1) // -1 means killed by a signal
 	}
 	r.log.Printf("%s: %s did not reach the sync, and is killed", f.name, n)
 	n.Process().Kill()

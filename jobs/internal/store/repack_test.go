@@ -13,16 +13,17 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// openEager opens a store that repacks at a quarter of the usual waste, which saves test data.
+// openEager opens a store whose repack threshold is a quarter of the default, so that tests need
+// less data.
 func openEager(t *testing.T, disk vfs.FS) *Store {
 	s := openOn(t, disk, "/")
 	s.memTable /= 4
 	return s
 }
 
-// sparse has 1.5 MB of payloads, of which those of every tenth job remain.
+// sparse returns a replica that has stored 1.5 MB of payloads and then canceled nine jobs in ten.
 func sparse(t *testing.T, disk vfs.FS) *replica {
-	r := found(t, openEager(t, disk))
+	r := createReplica(t, openEager(t, disk))
 	for first := uint64(0); first < 1500; first += 500 {
 		var requests []wire.Request
 		for id := first; id < first+500; id++ {
@@ -56,7 +57,8 @@ func (r *replica) repack() {
 	r.lineage = moves.To
 }
 
-// The survivors end up dense, and are intact whichever step a restart, backup or transfer interrupts.
+// After a repack, only the payloads of live jobs take up space. They stay intact if a restart or a
+// Reclaim occurs between the repack and the next checkpoint.
 func TestRepack(t *testing.T) {
 	for name, meanwhile := range map[string]func(r *replica, disk vfs.FS){
 		"nothing": func(*replica, vfs.FS) {},
@@ -99,7 +101,7 @@ func TestATransferSupersedesARepack(t *testing.T) {
 }
 
 func TestDenseChunksAreNotRepacked(t *testing.T) {
-	r := found(t, openOn(t, vfs.NewMem(), "/"))
+	r := createReplica(t, openOn(t, vfs.NewMem(), "/"))
 	var requests []wire.Request
 	for id := range uint64(50_000) {
 		requests = append(requests, submit(id, 10))
@@ -111,17 +113,18 @@ func TestDenseChunksAreNotRepacked(t *testing.T) {
 	require.Nil(t, moves)
 }
 
-// A read that has selected its jobs can load them while the state moves on.
+// A read that has already selected its jobs can still load their payloads after the jobs are
+// canceled and a checkpoint has begun.
 func TestReclaimWaitsForEarlierReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := found(t, openOn(t, vfs.NewMem(), "/"))
+		r := createReplica(t, openOn(t, vfs.NewMem(), "/"))
 		require.NoError(t, r.commit(command(2, submit(2, 100))))
 		release, finish := r.Hold(), r.state.BeginGet("2")
 		require.NoError(t, r.commit(command(3, wire.Cancel{ID: "2"})))
 		done := make(chan error)
 		go func() { done <- r.checkpoint() }()
 		synctest.Wait()
-		defer r.Hold()() // a later read does not delay it
+		defer r.Hold()() // a read that starts later does not delay Reclaim
 		require.Equal(t, submit(2, 100).Payload, finish().Payload)
 		release()
 		require.NoError(t, <-done)
@@ -129,10 +132,11 @@ func TestReclaimWaitsForEarlierReads(t *testing.T) {
 	})
 }
 
-// A page reads each block about once, even if its jobs ended in another order than it lists them.
+// Listing a page reads each block about once, even if the jobs' outputs were stored in a different
+// order from that of the page.
 func TestListReadsOutputsInStoredOrder(t *testing.T) {
 	const count = 1000
-	r := found(t, openOn(t, vfs.NewMem(), "/"))
+	r := createReplica(t, openOn(t, vfs.NewMem(), "/"))
 	var requests []wire.Request
 	for id := range count {
 		requests = append(requests, wire.Submit{Job: wire.Job{ID: fmt.Sprint(id), Queue: fmt.Sprint(id % 4)}})
@@ -160,7 +164,7 @@ func TestListReadsOutputsInStoredOrder(t *testing.T) {
 	require.ErrorIs(t, err, ErrDamaged)
 }
 
-func TestTheErrorsOfAJobOutliveTheLogAndARepack(t *testing.T) {
+func TestJobErrorsSurviveLogCompactionAndRepack(t *testing.T) {
 	disk := vfs.NewMem()
 	r := sparse(t, disk)
 	var want []string

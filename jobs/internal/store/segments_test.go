@@ -13,11 +13,11 @@ func TestLoadReturnsTheSameBytesInAnyOrderOfReads(t *testing.T) {
 	t.Parallel()
 	disk, rnd := vfs.NewMem(), rand.New(rand.NewPCG(1, 1))
 	logs := []*raft.Log{command(2, submit(2, 100_000)), command(3, submit(3, 100)), command(4, submit(4, 50_000))}
-	r := found(t, openOn(t, disk, "/"))
+	r := createReplica(t, openOn(t, disk, "/"))
 	require.NoError(t, r.StoreLogs(logs))
 	require.NoError(t, r.Close())
 
-	s := openOn(t, disk, "/") // no entry is cached now
+	s := openOn(t, disk, "/") // reopen the store to empty its entry cache
 	for range 200 {
 		l, most := logs[rnd.IntN(len(logs))], 1<<rnd.IntN(17)
 		for at, n := rnd.IntN(len(l.Data)), 0; at < len(l.Data) && n < 20; n++ {

@@ -21,7 +21,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-func TestDamageIsRefusedOrChangesNothing(t *testing.T) {
+func TestCorruptionIsDetectedOrHarmless(t *testing.T) {
 	t.Parallel()
 	r := filled(t)
 	require.NoError(t, r.Close())
@@ -48,7 +48,7 @@ func damageEachFile(t *testing.T, dir string) {
 				clear(b[at:min(len(b), at+512)])
 			case round%4 == 2:
 				b[at] ^= 1 << rnd.IntN(8)
-			default: // page headers and element tables
+			default: // flip a bit near the start of a page, in bbolt's header or element table
 				b[at/4096*4096+at%4096%96] ^= 1 << rnd.IntN(8)
 			}
 			if require.NoError(t, os.RemoveAll(name)); round > 0 {
@@ -72,7 +72,7 @@ func damageEachFile(t *testing.T, dir string) {
 func TestRandomAppendsAndTruncationsAlwaysReopen(t *testing.T) {
 	t.Parallel()
 	disk, rnd := vfs.NewMem(), rand.New(rand.NewPCG(3, 4))
-	r := found(t, openOn(t, disk, "/"))
+	r := createReplica(t, openOn(t, disk, "/"))
 	for range 8 * *effort {
 		index := r.index
 		var lost []*raft.Log
@@ -109,19 +109,19 @@ func TestDamageWhileOpenFailsEveryLaterWrite(t *testing.T) {
 	}
 }
 
-func TestAnInterruptedCreationIsEmpty(t *testing.T) {
+func TestInterruptedCreationLeavesEmptyStore(t *testing.T) {
 	s := open(t, t.TempDir())
 	var backup bytes.Buffer
-	require.NoError(t, witness(t, 9).Snapshot().WriteBackup(&backup))
+	require.NoError(t, expectedState(t, 9).Snapshot().WriteBackup(&backup))
 	_, err := s.Stage(&backup)
 	require.NoError(t, err)
 	require.True(t, s.Empty())
 	require.NoError(t, s.Close())
 	require.Empty(t, files(t, s.o.Dir))
-	found(t, open(t, s.o.Dir)).requireHistory(1)
+	createReplica(t, open(t, s.o.Dir)).requireHistory(1)
 }
 
-func TestASnapshotThatTheManifestDoesNotNameIsRemoved(t *testing.T) {
+func TestSnapshotNotInManifestIsRemoved(t *testing.T) {
 	r := filled(t)
 	name := r.path(snapshotDir, "20.X.state")
 	require.NoError(t, errors.Join(os.WriteFile(name, nil, 0o600), r.Close()))
@@ -148,7 +148,7 @@ func TestASnapshotDiscardsTheEntriesThatItContradicts(t *testing.T) {
 	}
 }
 
-func TestASnapshotOfAReplacedStateStaysReadableButIsNotSaved(t *testing.T) {
+func TestSupersededSnapshotIsReadableButNotSaved(t *testing.T) {
 	r := filled(t)
 	old, lineage := r.state.Snapshot(), r.lineage
 	defer old.Release()
@@ -158,10 +158,10 @@ func TestASnapshotOfAReplacedStateStaysReadableButIsNotSaved(t *testing.T) {
 	require.NoError(t, old.Write(io.Discard))
 }
 
-func TestSpaceComesBackAroundTheJobsThatRemain(t *testing.T) {
+func TestSpaceIsReclaimedBetweenLiveJobs(t *testing.T) {
 	t.Parallel()
 	const jobs, size = 200, 256 << 10
-	r := found(t, open(t, t.TempDir()))
+	r := createReplica(t, open(t, t.TempDir()))
 	var cancels []wire.Request
 	for id := range uint64(jobs) {
 		require.NoError(t, r.commit(command(r.index+1, submit(id, size), submit(jobs+id, 100))))
@@ -174,7 +174,7 @@ func TestSpaceComesBackAroundTheJobsThatRemain(t *testing.T) {
 	require.Eventually(t, func() bool {
 		var used int64
 		_ = filepath.Walk(r.o.Dir, func(name string, info fs.FileInfo, err error) error {
-			if err == nil && filepath.Ext(name) != ".log" { // those are recycled
+			if err == nil && filepath.Ext(name) != ".log" { // skip write-ahead log files, which Pebble recycles
 				used += info.Size()
 			}
 			return nil

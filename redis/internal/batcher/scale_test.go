@@ -11,15 +11,16 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// link is a Sender whose batches take a round trip, and some time on a server that runs one at a time.
+// link is a Sender that simulates a network and a server. Each batch takes roundTrip on the network
+// and service on the server, which runs one batch at a time.
 type link struct {
 	*rig
 	roundTrip, service time.Duration
 	unprepared         bool
 
-	server          chan struct{}
-	prepared, jobs  atomic.Int64
-	sending, widest atomic.Int64
+	server               chan struct{}
+	prepared, jobs       atomic.Int64
+	sending, peakSending atomic.Int64
 }
 
 func (l *link) Prepare(context.Context, int) bool {
@@ -31,8 +32,8 @@ func (l *link) Prepare(context.Context, int) bool {
 func (l *link) Send(_ context.Context, _ int, b *Batch) Result {
 	content, _ := b.Seal()
 	began := time.Now()
-	if n := l.sending.Add(1); n > l.widest.Load() {
-		l.widest.Store(n)
+	if n := l.sending.Add(1); n > l.peakSending.Load() {
+		l.peakSending.Store(n)
 	}
 	defer l.sending.Add(-1)
 	l.server <- struct{}{}
@@ -43,10 +44,11 @@ func (l *link) Send(_ context.Context, _ int, b *Batch) Result {
 	return Result{Added: content.Jobs, RoundTrip: time.Since(began)}
 }
 
-// run lets callers add one job after another for a time, and returns the most batches in flight.
+// run has each caller add jobs one after another for the given time. It returns the peak number of
+// batches in flight.
 func (l *link) run(t *testing.T, callers int, length time.Duration) int {
 	var all sync.WaitGroup
-	l.widest.Store(0)
+	l.peakSending.Store(0)
 	for range callers {
 		all.Go(func() {
 			for began := time.Now(); time.Since(began) < length; {
@@ -61,7 +63,7 @@ func (l *link) run(t *testing.T, callers int, length time.Duration) int {
 		})
 	}
 	all.Wait()
-	return int(l.widest.Load())
+	return int(l.peakSending.Load())
 }
 
 func withLink(t *testing.T, l *link, most int, test func(*testing.T)) {
@@ -85,7 +87,7 @@ func TestWorkersGrowOnASlowLinkAndShrinkAgain(t *testing.T) {
 	})
 }
 
-func TestWorkersDoNotGrowWhereThatCannotHelp(t *testing.T) {
+func TestWorkersDoNotGrowWithoutBenefit(t *testing.T) {
 	for name, c := range map[string]struct {
 		link       *link
 		most, want int
@@ -100,8 +102,9 @@ func TestWorkersDoNotGrowWhereThatCannotHelp(t *testing.T) {
 	}
 }
 
-// Once the link's own delay is forgotten, the workers' load must not pass for it.
-func TestWorkersDoNotCreepUpOnABusyServer(t *testing.T) {
+// When the measured shortest round trip expires, delay caused by the workers' own load must not be
+// mistaken for network latency.
+func TestWorkerCountStaysBoundedOnBusyServer(t *testing.T) {
 	l := &link{roundTrip: time.Millisecond, service: 10 * time.Millisecond}
 	withLink(t, l, 64, func(t *testing.T) {
 		require.LessOrEqual(t, l.run(t, 100, 20*scaleWindow), 16)

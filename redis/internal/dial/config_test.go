@@ -12,8 +12,8 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-func TestAnAnswerThatWasGivenUpIsNotRead(t *testing.T) {
-	withServer(t, normal, func(t *testing.T, c Config) {
+func TestCanceledAskDoesNotReadResult(t *testing.T) {
+	withServer(t, redis7Reply, func(t *testing.T, c Config) {
 		ctx, cancel := context.WithCancel(t.Context())
 		returned, ended := make(chan struct{}), make(chan struct{})
 		got, err := Ask(ctx, c, "server", func(to *int) []Step {
@@ -21,7 +21,7 @@ func TestAnAnswerThatWasGivenUpIsNotRead(t *testing.T) {
 				defer close(ended)
 				cancel()
 				for {
-					*to++ // a race with whoever reads it
+					*to++ // a data race if Ask reads the result after cancellation
 					select {
 					case <-returned:
 						return nil
@@ -37,9 +37,10 @@ func TestAnAnswerThatWasGivenUpIsNotRead(t *testing.T) {
 	})
 }
 
-// Checks that hold only for the server of a role are left out when a fixed address is asked.
-func TestAtDropsChecksOfTheRole(t *testing.T) {
-	withServer(t, normal, func(t *testing.T, c Config) {
+// Checks that apply only to the server that holds a role, such as CheckMember, are skipped for a
+// query to a fixed address.
+func TestAtSkipsRoleChecks(t *testing.T) {
+	withServer(t, redis7Reply, func(t *testing.T, c Config) {
 		c.Handshake.CheckMember = func(_ *Conn, id string) error {
 			require.Equal(t, "OK", id)
 			return pool.ErrForeign

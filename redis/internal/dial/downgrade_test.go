@@ -13,15 +13,16 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// A server that disconnects at HELLO gets the bare handshake, until the full one works again.
-func TestBareHandshakeIsUsedAndUndone(t *testing.T) {
+// If a server disconnects on HELLO, dials use the bare handshake until the full handshake works
+// again.
+func TestBareHandshakeFallbackIsTemporary(t *testing.T) {
 	var limited atomic.Bool
 	limited.Store(true)
 	withServer(t, func(cmd string) string {
 		if limited.Load() && strings.HasPrefix(cmd, "HELLO") {
 			return ""
 		}
-		return normal(cmd)
+		return redis7Reply(cmd)
 	}, func(t *testing.T, c Config) {
 		peer := c.Handshake.Peer
 		c.AllowBare(func() string { return "server" })
@@ -59,7 +60,7 @@ func TestRefusedStepIsOmittedForAWhile(t *testing.T) {
 			asked.Add(1)
 			return "-NOPERM no\r\n"
 		}
-		return normal(cmd)
+		return redis7Reply(cmd)
 	}, func(t *testing.T, c Config) {
 		for _, want := range []int32{1, 1, 2} {
 			require.NoError(t, connect(t.Context(), c))

@@ -16,8 +16,8 @@ import (
 
 const hello3 = "%1\r\n$5\r\nproto\r\n:3\r\n"
 
-// normal answers a handshake as a server of version 7 does.
-func normal(cmd string) string {
+// redis7Reply returns the reply of a Redis 7 server to a handshake command.
+func redis7Reply(cmd string) string {
 	switch {
 	case strings.HasPrefix(cmd, "HELLO"):
 		return hello3
@@ -33,8 +33,9 @@ func normal(cmd string) string {
 	return ok
 }
 
-// shake runs a handshake against script and returns the dial, what the server was asked, and the error.
-func shake(t *testing.T, h Handshake, d pool.Dial, script func(cmd string) string) (*pool.Conn, []string, error) {
+// runHandshake runs a handshake against script. It returns the connection, the requests that the server
+// received, and the handshake's error.
+func runHandshake(t *testing.T, h Handshake, d pool.Dial, script func(cmd string) string) (*pool.Conn, []string, error) {
 	t.Helper()
 	client, server := memnet.Pipe(memnet.Options{})
 	d.Conn = pool.NewConn(client, client, time.Time{})
@@ -47,7 +48,7 @@ func shake(t *testing.T, h Handshake, d pool.Dial, script func(cmd string) strin
 	return d.Conn, <-log, err
 }
 
-func TestASessionIsSetUpInOneRoundTripAndInThisOrder(t *testing.T) {
+func TestHandshakeSendsOrderedStepsInOneRoundTrip(t *testing.T) {
 	for name, tc := range map[string]struct {
 		h    Handshake
 		d    pool.Dial
@@ -73,7 +74,7 @@ func TestASessionIsSetUpInOneRoundTripAndInThisOrder(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			conn, log, err := shake(t, tc.h, tc.d, normal)
+			conn, log, err := runHandshake(t, tc.h, tc.d, redis7Reply)
 			require.NoError(t, err)
 			require.Equal(t, tc.want, log)
 			require.Equal(t, &Session{ID: 77, Addr: "10.0.0.1:555", Server: "server x"}, conn.Session)
@@ -82,10 +83,10 @@ func TestASessionIsSetUpInOneRoundTripAndInThisOrder(t *testing.T) {
 	}
 }
 
-func TestAServerWithoutHelloIsSetUpTheOldWay(t *testing.T) {
+func TestHandshakeFallsBackWithoutHello(t *testing.T) {
 	for _, refusal := range []string{"-ERR unknown command `HELLO`, with args beginning with: `3`, \r\n", "-NOPROTO unsupported protocol version\r\n"} {
 		authed := false
-		conn, log, err := shake(t, Handshake{DB: 2, Name: "me"}, pool.Dial{Username: "u", Password: "p"}, func(cmd string) string {
+		conn, log, err := runHandshake(t, Handshake{DB: 2, Name: "me"}, pool.Dial{Username: "u", Password: "p"}, func(cmd string) string {
 			switch {
 			case strings.HasPrefix(cmd, "HELLO"):
 				return refusal
@@ -96,7 +97,7 @@ func TestAServerWithoutHelloIsSetUpTheOldWay(t *testing.T) {
 			case cmd == "CLIENT INFO":
 				return "-ERR Unknown subcommand or wrong number of arguments for 'INFO'.\r\n"
 			}
-			return normal(cmd)
+			return redis7Reply(cmd)
 		})
 		require.NoError(t, err)
 		require.Equal(t, []string{"AUTH u p", "CLIENT SETNAME me", "SELECT 2", "CLIENT ID", "CLIENT INFO", "MULTI", "EXEC", "PING"}, log[len(log)-8:])
@@ -104,7 +105,7 @@ func TestAServerWithoutHelloIsSetUpTheOldWay(t *testing.T) {
 	}
 }
 
-func TestARefusedStepFailsTheDialAndSomeRefusalsForGood(t *testing.T) {
+func TestRefusedStepFailsDialTemporarilyOrPermanently(t *testing.T) {
 	for _, tc := range []struct {
 		at, reply string
 		permanent bool
@@ -136,11 +137,11 @@ func TestARefusedStepFailsTheDialAndSomeRefusalsForGood(t *testing.T) {
 	} {
 		t.Run(tc.at+" "+tc.reply, func(t *testing.T) {
 			d := pool.Dial{Username: "", Password: "secret", Fence: []any{&Session{ID: 9, Addr: "h:1"}}}
-			conn, _, err := shake(t, Handshake{Protocol: tc.protocol, DB: 3}, d, func(cmd string) string {
+			conn, _, err := runHandshake(t, Handshake{Protocol: tc.protocol, DB: 3}, d, func(cmd string) string {
 				if strings.HasPrefix(cmd, tc.at) {
 					return tc.reply + "\r\n"
 				}
-				return normal(cmd)
+				return redis7Reply(cmd)
 			})
 			require.Error(t, err)
 			require.Equal(t, tc.permanent, pool.IsPermanent(err), "%v", err)
@@ -154,7 +155,7 @@ func TestARefusedStepFailsTheDialAndSomeRefusalsForGood(t *testing.T) {
 	}
 }
 
-func TestMissingRightsAndUnknownCommandsThatAreNotNeededAreTolerated(t *testing.T) {
+func TestRefusedOptionalStepsAreTolerated(t *testing.T) {
 	for _, tc := range []struct{ at, reply string }{
 		{"CLIENT SETNAME", "-NOPERM this user has no permissions to run the 'client|setname' command"},
 		{"CLIENT ID", "-ERR unknown subcommand 'ID'. Try CLIENT HELP."},
@@ -165,11 +166,11 @@ func TestMissingRightsAndUnknownCommandsThatAreNotNeededAreTolerated(t *testing.
 		{"CLIENT KILL", "-NOPERM this user has no permissions to run the 'client|kill' command"},
 		{"PING", "-NOPERM this user has no permissions to run the 'ping' command"},
 	} {
-		conn, log, err := shake(t, Handshake{Protocol: 2, Name: "n"}, pool.Dial{Fence: []any{&Session{ID: 9, Addr: "h:1"}}}, func(cmd string) string {
+		conn, log, err := runHandshake(t, Handshake{Protocol: 2, Name: "n"}, pool.Dial{Fence: []any{&Session{ID: 9, Addr: "h:1"}}}, func(cmd string) string {
 			if strings.HasPrefix(cmd, tc.at) {
 				return tc.reply + "\r\n"
 			}
-			return normal(cmd)
+			return redis7Reply(cmd)
 		})
 		require.NoError(t, err, tc.reply)
 		require.Equal(t, "PING", log[len(log)-1])
@@ -179,8 +180,8 @@ func TestMissingRightsAndUnknownCommandsThatAreNotNeededAreTolerated(t *testing.
 	}
 }
 
-// A server that is full says so at once, unasked, and closes.
-func TestAFullServerIsAFailedDialWithItsOwnWords(t *testing.T) {
+// A server at its client limit sends an error before any request, and closes the connection.
+func TestDialErrorQuotesMaxClientsReply(t *testing.T) {
 	client, server := memnet.Pipe(memnet.Options{})
 	_, err := server.Write([]byte("-ERR max number of clients reached\r\n"))
 	require.NoError(t, err)
@@ -191,30 +192,31 @@ func TestAFullServerIsAFailedDialWithItsOwnWords(t *testing.T) {
 	require.NoError(t, errors.Join(client.Close(), server.Close()))
 }
 
-func TestWhatFollowsTheLastReplyIsLeftForTheHolder(t *testing.T) {
+func TestPushAfterHandshakeIsLeftUnread(t *testing.T) {
 	push := ">2\r\n+a\r\n+b\r\n"
-	conn, _, err := shake(t, Handshake{}, pool.Dial{}, func(cmd string) string {
+	conn, _, err := runHandshake(t, Handshake{}, pool.Dial{}, func(cmd string) string {
 		switch {
 		case cmd == "PING":
 			return "+PONG\r\n" + push + ">1\r\n+cut"
 		case strings.HasPrefix(cmd, "HELLO"):
 			return push + hello3 + push // pushes are not replies
 		}
-		return normal(cmd)
+		return redis7Reply(cmd)
 	})
 	require.NoError(t, err)
 	require.Equal(t, push+">1\r\n+cut", string(conn.Unread))
 }
 
-// A server that answered its handshake twice had its second answer waiting when the first command went out. The
-// engine did not pair the two, but could not know that the command had not run, and a NoRetry one failed for it.
-func TestAReplyBehindTheLastOneOfAHandshakeFailsTheDial(t *testing.T) {
+// An extra reply after the handshake must fail the dial. Otherwise the engine finds it only after
+// sending the first command. The engine then cannot tell whether that command ran, so a NoRetry
+// command fails.
+func TestExtraReplyAfterHandshakeFailsDial(t *testing.T) {
 	for _, surplus := range []string{"+OK\r\n", "-ERR x\r\n", "+st", "$536870912\r\n", "\r\n", ">1\r\n+a\r\n:1\r\n", ">1\r\n+a\r\n:"} {
-		conn, _, err := shake(t, Handshake{}, pool.Dial{}, func(cmd string) string {
+		conn, _, err := runHandshake(t, Handshake{}, pool.Dial{}, func(cmd string) string {
 			if cmd == "PING" {
 				return "+PONG\r\n" + surplus
 			}
-			return normal(cmd)
+			return redis7Reply(cmd)
 		})
 		require.Error(t, err, "%q", surplus)
 		require.False(t, pool.IsPermanent(err))
@@ -222,25 +224,25 @@ func TestAReplyBehindTheLastOneOfAHandshakeFailsTheDial(t *testing.T) {
 	}
 }
 
-func TestAHandshakeThatIsCutOrTooLargeFails(t *testing.T) {
+func TestTruncatedOrOversizedHandshakeFails(t *testing.T) {
 	for _, at := range []string{"HELLO", "CLIENT ID", "CLIENT INFO", "MULTI", "EXEC", "PING"} {
-		_, _, err := shake(t, Handshake{}, pool.Dial{}, func(cmd string) string {
+		_, _, err := runHandshake(t, Handshake{}, pool.Dial{}, func(cmd string) string {
 			if strings.HasPrefix(cmd, at) {
 				return ""
 			}
-			return normal(cmd)
+			return redis7Reply(cmd)
 		})
 		require.Error(t, err, at)
 		require.False(t, pool.IsPermanent(err))
 	}
-	_, _, err := shake(t, Handshake{}, pool.Dial{}, func(string) string { return "$100000000\r\n" })
+	_, _, err := runHandshake(t, Handshake{}, pool.Dial{}, func(string) string { return "$100000000\r\n" })
 	require.ErrorContains(t, err, "limit")
 }
 
-func TestAPasswordThatTheServerQuotesIsNotInTheError(t *testing.T) {
+func TestEchoedPasswordIsRedactedFromError(t *testing.T) {
 	const secret = "hunter2-very-secret"
 	for _, protocol := range []int{2, 3} {
-		_, _, err := shake(t, Handshake{Protocol: protocol}, pool.Dial{Password: secret}, func(cmd string) string {
+		_, _, err := runHandshake(t, Handshake{Protocol: protocol}, pool.Dial{Password: secret}, func(cmd string) string {
 			return "-ERR cannot do `" + cmd + "`\r\n"
 		})
 		require.ErrorContains(t, err, "***")
@@ -253,22 +255,22 @@ func TestNoAuthInReplyToHelloFallsBackToAuthFirst(t *testing.T) {
 	const noAuth = "-NOAUTH Authentication required.\r\n"
 	for _, afterAuth := range []string{hello3, "-ERR unknown command 'HELLO'\r\n", noAuth} {
 		authed := false
-		_, log, err := shake(t, Handshake{DB: 2, Tracking: afterAuth == hello3}, pool.Dial{Username: "u", Password: "p"}, func(cmd string) string {
+		_, log, err := runHandshake(t, Handshake{DB: 2, Tracking: afterAuth == hello3}, pool.Dial{Username: "u", Password: "p"}, func(cmd string) string {
 			switch authed = authed || cmd == "AUTH u p"; {
 			case !authed:
 				return noAuth
 			case strings.HasPrefix(cmd, "HELLO"):
 				return afterAuth
 			}
-			return normal(cmd)
+			return redis7Reply(cmd)
 		})
 		require.NoError(t, err, afterAuth)
 		require.Regexp(t, "AUTH u p,HELLO 3,.*SELECT 2", strings.Join(log, ","))
 	}
 }
 
-func TestAPasswordThatIsPartOfAnErrorCodeDoesNotHideTheCode(t *testing.T) {
-	_, _, err := shake(t, Handshake{}, pool.Dial{Password: "PASS"}, func(string) string { return "-WRONGPASS no\r\n" })
+func TestPasswordRedactionKeepsErrorCode(t *testing.T) {
+	_, _, err := runHandshake(t, Handshake{}, pool.Dial{Password: "PASS"}, func(string) string { return "-WRONGPASS no\r\n" })
 	require.Equal(t, "WRONGPASS", testTypes{}.ReplyOf(err).Code)
 	require.True(t, pool.IsPermanent(err))
 }

@@ -52,7 +52,7 @@ func TestTakeGivesUpInAnOutage(t *testing.T) {
 	for name, tc := range map[string]struct {
 		fault     error
 		failFast  bool
-		spent     time.Duration // of the outage, before Take
+		spent     time.Duration // how long the outage has lasted before Take
 		ctx, want time.Duration
 		causes    []error
 	}{
@@ -74,13 +74,13 @@ func TestTakeGivesUpInAnOutage(t *testing.T) {
 				requireNotSent(t, err, append(tc.causes, fdengine.ErrUnavailable)...)
 				require.Equal(t, tc.want, time.Since(start))
 				p.failDials(nil)
-				p.take(t, Lent) // the place is free again
+				p.take(t, Lent) // the failed Take no longer counts against the limit
 			})
 		})
 	}
 }
 
-func TestWaitForAPlaceIsNoOutage(t *testing.T) {
+func TestWaitForCapacityIsNotCountedAsOutage(t *testing.T) {
 	withPool(t, func(t *testing.T, p *fixture) {
 		start, loan := time.Now(), p.take(t, Lent)
 		time.AfterFunc(time.Minute, func() {
@@ -142,7 +142,7 @@ func TestTakeInsideADialIsRefused(t *testing.T) {
 	})
 }
 
-func TestCloseEndsWaitingTakes(t *testing.T) {
+func TestCloseFailsWaitingTakes(t *testing.T) {
 	for name, block := range map[string]func(*testing.T, *fixture){
 		"queued":      func(t *testing.T, p *fixture) { p.take(t, Lent) },
 		"dialing":     func(_ *testing.T, p *fixture) { p.failDials(memnet.ErrBlackHole) },
@@ -184,7 +184,7 @@ func TestLoanSurvivesCloseButNotKill(t *testing.T) {
 	})
 }
 
-func TestWaitOutlastsHoldsAndGoroutines(t *testing.T) {
+func TestWaitBlocksUntilHoldsAndGoroutinesFinish(t *testing.T) {
 	for name, use := range map[string]func(*fixture) bool{
 		"Hold": func(p *fixture) bool { time.AfterFunc(time.Second, p.Release); return p.Hold() },
 		"Go":   func(p *fixture) bool { return p.Go(func() { time.Sleep(time.Second) }) },

@@ -36,7 +36,7 @@ func TestFormerPrimaryIsClosedAfterGrace(t *testing.T) {
 	}
 }
 
-func TestClusterShutdownIsNoFailover(t *testing.T) {
+func TestClusterShutdownIsNotTreatedAsFailover(t *testing.T) {
 	withPool(t, func(t *testing.T, p *fixture) {
 		s := new(shard)
 		p.Shard = s
@@ -57,7 +57,7 @@ func TestShardThatNeverHadSlotsIsKept(t *testing.T) {
 	})
 }
 
-func TestMonitoredUsesNoPlace(t *testing.T) {
+func TestMonitoredDoesNotCountAgainstLimits(t *testing.T) {
 	withPool(t, func(t *testing.T, p *fixture) {
 		p.take(t, Blocking)
 		p.take(t, Lent)
@@ -70,7 +70,7 @@ func TestMonitoredUsesNoPlace(t *testing.T) {
 	})
 }
 
-// probed gives p a probe, and returns the server that answers it with role.
+// probed configures a probe for p, and returns the probed server, which reports the given role.
 func probed(t *testing.T, p *fixture, role string) *scripted.Server {
 	replies := scripted.DefaultHandshake()
 	replies["HELLO"] = "%1\r\n+role\r\n+" + role + "\r\n"
@@ -99,7 +99,7 @@ func TestProbeRunsOnlyDuringLongLoans(t *testing.T) {
 		}
 		require.Zero(t, server.Conns())
 
-		for round := range 2 { // the monitor stops in between
+		for round := range 2 { // the monitor stops between the rounds
 			loan := p.take(t, Lent)
 			time.Sleep(10 * leaseProbeEvery)
 			require.Equal(t, round+1, server.Conns(), "the checks share a connection")
@@ -112,7 +112,7 @@ func TestProbeRunsOnlyDuringLongLoans(t *testing.T) {
 	})
 }
 
-func TestDoubtRequestsRefreshAndClosesNothing(t *testing.T) {
+func TestFailedProbeRequestsRefreshWithoutClosing(t *testing.T) {
 	for name, role := range map[string]string{"demoted": "replica", "halted": "master"} {
 		t.Run(name, func(t *testing.T) {
 			withPool(t, func(t *testing.T, p *fixture) {

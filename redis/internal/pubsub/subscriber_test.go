@@ -52,7 +52,8 @@ func TestMessageWithoutPayloadIsDropped(t *testing.T) {
 	})
 }
 
-// A gap lasts from the last frame until all topics are confirmed again, and precedes later messages.
+// A gap lasts from the last received frame until all topics are confirmed again. It is reported
+// before any later message.
 func TestReconnectRestoresTopicsAndReportsGap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const delay = 100 * time.Millisecond
@@ -207,7 +208,7 @@ func TestUnansweredPingReconnects(t *testing.T) {
 	})
 }
 
-func TestSteadyMessageExtendsReadTimeout(t *testing.T) {
+func TestReadProgressExtendsReadTimeout(t *testing.T) {
 	for piece, cut := range map[int]bool{16 << 10: false, 4 << 10: true} {
 		synctest.Test(t, func(t *testing.T) {
 			n, server := unansweredPing(t)

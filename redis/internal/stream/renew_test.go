@@ -9,35 +9,35 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// distant is a view whose checks and claims take a round trip.
-type distant struct {
+// delayedView is a view that delays each check and claim by the round-trip time trip.
+type delayedView struct {
 	*view
 	trip time.Duration
 }
 
-func (d distant) Pending(ctx context.Context, r Range) ([]Pending, error) {
+func (d delayedView) Pending(ctx context.Context, r Range) ([]Pending, error) {
 	defer time.Sleep(d.trip)
 	return d.view.Pending(ctx, r)
 }
 
-func (d distant) Claim(ctx context.Context, c Claim) ([]Entry, error) {
+func (d delayedView) Claim(ctx context.Context, c Claim) ([]Entry, error) {
 	defer time.Sleep(d.trip)
 	return d.view.Claim(ctx, c)
 }
 
-func TestFastWorkersPayLittleForTheirTTR(t *testing.T) {
+func TestRenewalOverheadIsLowForFastWorkers(t *testing.T) {
 	for _, c := range []struct {
 		batch      int
 		trip, work time.Duration
 	}{
 		{100, 2 * time.Millisecond, 2 * time.Millisecond},   // one worker, which waits for its Ack
 		{1000, 2 * time.Millisecond, time.Millisecond / 4},  // several workers
-		{100, 10 * time.Millisecond, 10 * time.Millisecond}, // another region
+		{100, 10 * time.Millisecond, 10 * time.Millisecond}, // a server in another region
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			const jobs = 2000
 			w := (&model{length: jobs}).join(t, "a", c.batch)
-			w.c.group = distant{w.view, c.trip}
+			w.c.group = delayedView{w.view, c.trip}
 			began := time.Now()
 			for range jobs {
 				r := w.reserve()

@@ -45,7 +45,7 @@ func TestTrimIsRememberedAfterACanceledTouch(t *testing.T) {
 	})
 }
 
-func TestEntryCompletedElsewhereIsNotTakenForTrimmed(t *testing.T) {
+func TestEntryCompletedElsewhereIsNotTreatedAsTrimmed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &model{length: 2}
 		a := m.join(t, "a", 2)
@@ -60,7 +60,7 @@ func TestEntryCompletedElsewhereIsNotTakenForTrimmed(t *testing.T) {
 	})
 }
 
-// The claim of a trimmed entry fails like one that another consumer has won.
+// A claim of a trimmed entry fails in the same way as a claim that another consumer has won.
 func TestTrimmedBacklogIsNotListedAgainForEachEntry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := heldBy("dead", pageSize, 2*ttr)

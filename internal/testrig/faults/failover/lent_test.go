@@ -14,26 +14,27 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// tag is in a slot that the scenario moves; all keys and the sharded channel have it.
+// tag is a hash tag for a slot that the scenario migrates. Keys and sharded channels use it as a
+// prefix.
 var tag = "{" + keyIn(0, true) + "}"
 
 // listener checks that the published numbers arrive in sequence, except directly after a Missed. Servers that change
 // their roles forward messages to each other out of order, so the order is not checked for a second after a Missed.
 type listener struct {
 	*redis.Subscription
-	last, told atomic.Int64
-	wrong      error
+	last, gapsReported atomic.Int64
+	wrong              error
 }
 
 func (l *listener) run() {
-	gap, afterMissed := time.Now(), true // it may begin anywhere
+	gap, afterMissed := time.Now(), true // the first message may have any number
 	for {
 		m, err := l.Receive(context.Background())
 		if err != nil {
 			return
 		}
 		if m.Missed != nil {
-			l.told.Add(1)
+			l.gapsReported.Add(1)
 			gap, afterMissed = time.Now(), true
 			continue
 		}
@@ -46,8 +47,8 @@ func (l *listener) run() {
 	}
 }
 
-// lent has a BLPOP, a Watch, a Subscribe and an SSubscribe under way while their master steps down, while their slot
-// moves, and while their master dies.
+// lent keeps a BLPOP, a Watch, a Subscribe and an SSubscribe active during a planned failover, a
+// slot migration and a crash of their master.
 func (r *rig) lent() {
 	c := r.cluster()
 	r.keep(r.nodes())
@@ -90,7 +91,7 @@ func (r *rig) lent() {
 		r.keep(r.nodes())
 		r.wrong(r.operations.recovered())
 		popped := make(chan error, 1)
-		if i < 2 { // it is sent once: what a dead master did with it nobody knows
+		if i < 2 { // no BLPOP during the crash: it is not retried, so its outcome would be unknown
 			go func() {
 				cmd := redis.Build("BLPOP").Arg(tag + "list").ArgInt(0)
 				err := client.Blocking(ctx, cmd)
@@ -111,14 +112,14 @@ func (r *rig) lent() {
 		require.Eventually(r, func() bool {
 			return all.last.Load() > mark && shard.last.Load() > mark && watched.Load() > before
 		}, 20*time.Second, time.Millisecond, "fault %d", i)
-		r.say("%d:back_ms=%d", i, (time.Since(r.at) - r.elected).Milliseconds())
+		r.addSummary("%d:back_ms=%d", i, (time.Since(r.at) - r.elected).Milliseconds())
 	}
 	close(r.load.stop)
-	r.say("published=%d watched=%d watch_refused=%d gaps_told=%d,%d", published.Load(), watched.Load(), refused.Load(), all.told.Load(), shard.told.Load())
+	r.addSummary("published=%d watched=%d watch_refused=%d gaps_told=%d,%d", published.Load(), watched.Load(), refused.Load(), all.gapsReported.Load(), shard.gapsReported.Load())
 	r.wrong(errors.Join(all.Close(), shard.Close()))
 	r.all.Wait()
 	r.wrong(errors.Join(all.wrong, shard.wrong))
-	r.account()
+	r.verify()
 }
 
 func increment(ctx context.Context, c *redis.Client, key string) error {
@@ -133,7 +134,7 @@ func increment(ctx context.Context, c *redis.Client, key string) error {
 
 var blocked = regexp.MustCompile(` flags=b .* cmd=blpop `).MatchString
 
-// publish sends a message until a server says that it has taken it.
+// publish resends cmd until it succeeds or ctx is done.
 func publish(ctx context.Context, c *redis.Client, cmd *redis.Cmd) {
 	for c.Do(ctx, cmd) != nil && ctx.Err() == nil { //nolint:revive // the same one again
 	}

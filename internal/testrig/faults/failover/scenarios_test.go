@@ -23,7 +23,7 @@ import (
 
 var scenarios = []struct {
 	name   string
-	elects bool // the servers choose another one, unasked
+	elects bool // the scenario causes an automatic failover
 	run    func(r *rig)
 }{
 	{"nothing happens", false, func(r *rig) {
@@ -43,7 +43,7 @@ var scenarios = []struct {
 		r.begin(streams)
 		r.fault(func() { c.Nodes[0].Stop(); c.AwaitMaster(0, c.Nodes[0]) })
 		r.wrong(r.reached(0))
-		c.Nodes[0].Cont() // it runs what was sent to it
+		c.Nodes[0].Cont() // the resumed node executes the commands that it received while paused
 		r.end()
 	}},
 	{"a planned failover under single commands", false, func(r *rig) { r.planned(single) }},
@@ -51,7 +51,7 @@ var scenarios = []struct {
 	{"1,000 slots move back and forth", false, func(r *rig) {
 		c := r.cluster()
 		r.begin(single)
-		r.inFlight = r.owed()
+		r.inFlight = r.pending()
 		c.MoveSlots(0, 999, c.Nodes[0], c.Nodes[1])
 		c.MoveSlots(0, 999, c.Nodes[1], c.Nodes[0])
 		r.end()
@@ -61,7 +61,7 @@ var scenarios = []struct {
 		r.options.Engine.Queue, r.options.Engine.Window = 256, 256
 		c := r.cluster()
 		r.begin(single)
-		r.inFlight = r.owed()
+		r.inFlight = r.pending()
 		next := c.Add(nil)
 		c.Remove(c.Nodes[0], next)
 		r.end()
@@ -86,14 +86,14 @@ var scenarios = []struct {
 		next := r.replace(s, s.Nodes[0].Kill9)
 		s.Nodes[0].Restart()
 		role := s.Nodes[0].Text("ROLE")
-		next.Text("CLIENT", "KILL", "TYPE", "normal") // who asks now hears of two
+		next.Text("CLIENT", "KILL", "TYPE", "normal") // force a reconnect while two servers claim to be the primary
 		r.end()
-		r.say("old_says=%.7s", role[1:])
+		r.addSummary("old_says=%.7s", role[1:])
 	}},
 	{"the primary of a list dies, and replicas name wrong ones", true, func(r *rig) {
 		r.list(func(primary, replica *testserver.Redis) {
 			primary.Kill9()
-			time.Sleep(500 * time.Millisecond) // whoever decides takes a while
+			time.Sleep(500 * time.Millisecond) // simulate the delay before a manual promotion
 			replica.Text("REPLICAOF", "NO", "ONE")
 		})
 	}},
@@ -114,7 +114,7 @@ var scenarios = []struct {
 	{"scale-out to a fourth shard", false, func(r *rig) {
 		c := r.cluster()
 		r.begin(single)
-		r.inFlight = r.owed()
+		r.inFlight = r.pending()
 		c.MoveSlots(0, 999, c.Nodes[0], c.Add(nil))
 		r.end()
 		r.exact()
@@ -125,7 +125,7 @@ var scenarios = []struct {
 		c.Add(fourth)
 		c.MoveSlots(0, 999, c.Nodes[0], fourth)
 		r.begin(single)
-		r.inFlight = r.owed()
+		r.inFlight = r.pending()
 		c.MoveSlots(0, 999, fourth, c.Nodes[0])
 		r.wrong(r.reached(0)) // while the empty node still runs
 		c.Remove(fourth, c.Nodes[0])
@@ -143,8 +143,9 @@ func (r *rig) planned(k kind) {
 	r.exact()
 }
 
-// list has, beside the primary and its replica, two that follow each other, one that follows nobody who is there, and a
-// Sentinel, which names nobody.
+// list runs a fault against a client that finds the primary from a list of addresses. Besides the
+// primary and its replica, the list has two replicas of each other, a replica of an unreachable
+// address, and a Sentinel that monitors nothing.
 func (r *rig) list(fault func(primary, replica *testserver.Redis)) {
 	var all []*testserver.Redis
 	for range 5 {
@@ -174,7 +175,7 @@ func (r *rig) list(fault func(primary, replica *testserver.Redis)) {
 	r.end()
 }
 
-// independent is a client of servers that know nothing of each other.
+// independent is a client that shards keys across standalone servers.
 type independent struct{ *cluster.Shards[*redis.Client] }
 
 func (s independent) of(cmd fdengine.Command) *redis.Client {
@@ -226,7 +227,8 @@ func (r *rig) shards() {
 	}
 }
 
-// orphaned kills a master and its replica: then the others serve nothing either.
+// orphaned kills a master and its replica, which takes the whole cluster down. It then checks that
+// Shutdown meets its deadline and reports every pending command.
 func (r *rig) orphaned() {
 	c := r.cluster()
 	r.begin(single)
@@ -241,13 +243,13 @@ func (r *rig) orphaned() {
 		return last == before
 	}, 20*time.Second, 100*time.Millisecond)
 	close(r.load.stop)
-	owed := r.owed()
+	owed := r.pending()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	began := time.Now()
 	report, err := r.clients[0].Shutdown(ctx)
-	r.say("shutdown_ms=%d owed=%d report=%+v", time.Since(began).Milliseconds(), owed, report)
-	limit := time.Duration(tally.Count(10_000, 1500)) * time.Millisecond // only the full run has the machine to itself
+	r.addSummary("shutdown_ms=%d owed=%d report=%+v", time.Since(began).Milliseconds(), owed, report)
+	limit := time.Duration(tally.Count(10_000, 1500)) * time.Millisecond // the limit is tight only in the full run, which does not share the machine
 	if took := time.Since(began); took > limit || !errors.Is(err, context.DeadlineExceeded) {
 		r.wrong(fmt.Errorf("Shutdown took %v and returned %v", took, err))
 	}
@@ -258,20 +260,21 @@ func (r *rig) orphaned() {
 	c.Nodes[0].Restart()
 	c.Nodes[3].Restart()
 	c.AwaitHealthy()
-	r.account()
+	r.verify()
 }
 
-// drained calls Shutdown while the primary is dead. Accepted commands must complete on the next one.
+// drained calls Shutdown while the primary is dead. Accepted commands must complete on the new
+// primary.
 func (r *rig) drained() {
 	s := r.sentinel()
 	r.begin(single)
 	var report fdengine.Report
 	r.fault(func() {
-		for _, n := range s.Sentinels { // no election before Shutdown
+		for _, n := range s.Sentinels { // pause the Sentinels, so that no failover happens before Shutdown
 			n.Stop()
 		}
 		s.Nodes[0].Kill9()
-		time.Sleep(300 * time.Millisecond) // fills the queue
+		time.Sleep(300 * time.Millisecond) // let the load fill the client's queue
 		close(r.load.stop)
 		done := make(chan error, 1)
 		go func() {
@@ -287,14 +290,14 @@ func (r *rig) drained() {
 		r.wrong(<-done)
 	})
 	r.all.Wait()
-	r.say("report=%+v", report)
+	r.addSummary("report=%+v", report)
 	if report.Answered < waiting || report.NotSent+report.MaybeExecuted > 0 {
 		r.wrong(fmt.Errorf("Shutdown did not drain: %+v", report))
 	}
-	r.account()
+	r.verify()
 }
 
-// observer counts the commands of the load that it is told about, by several engines.
+// observer counts the XADD commands that the client's engines report to it.
 type observer struct{ atomic.Int64 }
 
 func (o *observer) Observe(e fdengine.Event) {
@@ -326,17 +329,17 @@ func (r *rig) observed() {
 	moved := r.clients[0].Stats().Engine.Moved
 	r.end()
 	r.exact()
-	r.say("moved=%d", moved)
+	r.addSummary("moved=%d", moved)
 	if n := r.begun.Load(); gated.Load() != n || twice.Load() > 0 || seen.Load() != n || moved == 0 {
 		r.wrong(fmt.Errorf("of %d commands a Gate saw %d, %d of them again, and an Observer %d; %d moved", n, gated.Load(), twice.Load(), seen.Load(), moved))
 	}
 }
 
 func TestScenarios(t *testing.T) {
-	var excess []time.Duration // how much longer than an election somebody waited
+	var excess []time.Duration // per scenario, the longest wait of a caller minus the failover time
 	for i, s := range scenarios {
 		if (i < 1 || i > 3) && !tally.Full() {
-			continue // make test has a killed, a halted and a demoted master
+			continue // the short run covers only a killed, a paused and a demoted master
 		}
 		t.Run(s.name, func(t *testing.T) {
 			r := &rig{T: t}

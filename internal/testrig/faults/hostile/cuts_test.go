@@ -9,39 +9,40 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/memnet"
 )
 
-// manner is how a connection ends.
-type manner struct {
-	how   memnet.Cut
-	vague bool
-	read  int
+// cutMode describes how a connection is cut.
+type cutMode struct {
+	how          memnet.Cut
+	inexactWrite bool
+	read         int
 }
 
-// manners are: what was sent arrives and then the end; all that was not read is lost; the same with a server that
-// reads slowly; and a connection that cannot say how far a failed write came.
-func manners() []manner {
-	return []manner{
+// cutModes returns four kinds of cut: a close after all sent bytes arrive, a reset that drops unread
+// bytes, the same reset with a server that reads slowly, and a cut where a failed write does not
+// report how many bytes it sent.
+func cutModes() []cutMode {
+	return []cutMode{
 		{},
 		{how: memnet.Cut{Reset: true, Drop: true}},
 		{how: memnet.Cut{Reset: true, Drop: true}, read: 16},
-		{vague: true},
+		{inexactWrite: true},
 	}
 }
 
-// sweep tells the stories of all offsets: in the full count for each variant and manner. In the short one each offset
-// has one variant and manner, in turn, and those at the ends of records have all variants; of the handshake's it has
-// every third.
+// sweep cuts the connection at every byte offset of one side. The full run tries every variant and
+// manner at each offset. The short run tries one combination per offset, plus all variants at
+// request and reply boundaries, and covers only every third offset of the handshake.
 func sweep(t *testing.T, k kit, of side) {
 	sizeOf := measured(t, k)
 	one := func(v variant, at, manner int) {
-		m := manners()[manner]
-		p := plan{variant: v, cut: cut{of, at}, how: m.how, vague: m.vague && of == requests, read: m.read}
-		judgeExactly(t, tell(t, k, p), sizeOf(v))
+		m := cutModes()[manner]
+		p := plan{variant: v, cut: cut{of, at}, how: m.how, inexactWrite: m.inexactWrite && of == requests, read: m.read}
+		judgeExactly(t, runPlan(t, k, p), sizeOf(v))
 	}
 	for i := range variants {
 		z := sizeOf(variantOf(i))
 		if tally.Full() {
 			for at := 0; at <= z.last(of); at++ {
-				for m := range manners() {
+				for m := range cutModes() {
 					one(variantOf(i), at, m)
 				}
 			}
@@ -49,7 +50,7 @@ func sweep(t *testing.T, k kit, of side) {
 		}
 		for n, end := range z.ends(of) {
 			for _, at := range []int{end - 1, end} {
-				one(variantOf(i), at, (i+n)%len(manners()))
+				one(variantOf(i), at, (i+n)%len(cutModes()))
 			}
 		}
 	}
@@ -58,7 +59,7 @@ func sweep(t *testing.T, k kit, of side) {
 		step = 3
 	}
 	for at := 0; !tally.Full() && at <= sizeOf(variantOf(0)).last(of); at += step {
-		one(variantOf(at/len(manners())%variants), at, at%len(manners()))
+		one(variantOf(at/len(cutModes())%variants), at, at%len(cutModes()))
 	}
 }
 
@@ -68,26 +69,26 @@ func each(t *testing.T, f func(t *testing.T, k kit), more ...kit) {
 	}
 }
 
-func TestAPipelineCutAtAnyByteOfItsRequestsEndsAsItsClassesSay(t *testing.T) {
+func TestCutAtAnyRequestByteRespectsRetryClasses(t *testing.T) {
 	each(t, func(t *testing.T, k kit) { sweep(t, k, requests) })
 }
 
-func TestAPipelineCutAtAnyByteOfItsRepliesEndsAsItsClassesSay(t *testing.T) {
+func TestCutAtAnyReplyByteRespectsRetryClasses(t *testing.T) {
 	each(t, func(t *testing.T, k kit) { sweep(t, k, responses) })
 }
 
-func TestACutAtAnyByteOfAHandshakeCostsNoCommandAnything(t *testing.T) {
-	each(t, func(t *testing.T, k kit) { sweep(t, k, setup) }, redisKit(2)) // which greets in another way
+func TestCutAtAnyHandshakeByteFailsNoCommand(t *testing.T) {
+	each(t, func(t *testing.T, k kit) { sweep(t, k, setup) }, redisKit(2)) // RESP2 has a different handshake
 }
 
-func TestTwoConnectionsCutOneAfterTheOtherKeepEveryPromise(t *testing.T) {
+func TestTwoConsecutiveCutsPreserveDeliveryGuarantees(t *testing.T) {
 	each(t, func(t *testing.T, k kit) {
 		r, sizeOf := tally.Rand(uint64(len(k.name))), measured(t, k)
 		for i := range tally.Count(40, 5000) {
 			v := variantOf(i % variants)
 			z := sizeOf(v)
-			m := manners()[r.IntN(4)]
-			p := plan{variant: v, how: m.how, vague: m.vague, read: m.read}
+			m := cutModes()[r.IntN(4)]
+			p := plan{variant: v, how: m.how, inexactWrite: m.inexactWrite, read: m.read}
 			switch r.IntN(3) {
 			case 0:
 				p.cut = cut{setup, r.IntN(z.hello + 1)}
@@ -101,7 +102,7 @@ func TestTwoConnectionsCutOneAfterTheOtherKeepEveryPromise(t *testing.T) {
 			} else {
 				p.second = cut{responses, r.IntN(z.responses + 1)}
 			}
-			s := tell(t, k, p)
+			s := runPlan(t, k, p)
 			judge(t, s)
 			require.Greater(t, len(s.conns), 1)
 		}

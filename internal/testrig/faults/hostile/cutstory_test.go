@@ -17,46 +17,46 @@ import (
 
 const budget = 1
 
-// variant says which commands of the pipeline may run again, and which of them comes first.
+// variant selects which commands of the pipeline are replayable, and which command comes first.
 type variant struct {
 	rotate                               int
 	pieceReplay, ghostReplay, flowReplay bool
 }
 
-// variants is how many there are.
+// variants is the number of pipeline variants that variantOf generates.
 const variants = 10
 
-// variantOf spreads the classes over the rotations: in two consecutive rounds of five each kind has both classes at
-// each position.
+// variantOf returns variant i. The variants go through the five rotations twice, and alternate the
+// retry classes so that each kind of command is tested both with and without replay.
 func variantOf(i int) variant {
 	odd := i/5%2 == 1
 	return variant{rotate: i % 5, pieceReplay: odd != (i%2 == 0), ghostReplay: odd, flowReplay: odd != (i%3 == 0)}
 }
 
-// side is what is cut.
+// side selects the part of the traffic in which a connection is cut.
 type side int
 
 const (
 	nothing   side = iota
-	setup          // what the client sends, counted from the start: inside the handshake
-	requests       // what it sends, counted from the end of the handshake
-	responses      // what the server answers, counted from the start
+	setup          // the client's handshake; offsets count from the start of the connection
+	requests       // the client's commands; offsets count from the end of the handshake
+	responses      // the server's replies; offsets count from the start of the connection
 )
 
-// cut is one end of a connection, at a byte.
+// cut is the side and byte offset at which a connection is cut.
 type cut struct {
 	side side
 	at   int
 }
 
-// plan is one story: how the first connection ends, and perhaps the second.
+// plan describes one run: how the first connection is cut, and optionally the second.
 type plan struct {
 	variant
 	cut
-	second cut // at counts from the start of the connection
-	how    memnet.Cut
-	vague  bool // the connection cannot tell how far a failed write came
-	read   int  // bytes that the server reads at a time
+	second       cut // cut of the second connection; its offset counts from the start of that connection
+	how          memnet.Cut
+	inexactWrite bool // a failed write does not report how many bytes it sent
+	read         int  // bytes that the server reads at a time
 }
 
 func (p plan) String() string {
@@ -64,22 +64,22 @@ func (p plan) String() string {
 	return fmt.Sprintf("%+v", plain(p))
 }
 
-// story is what a plan led to.
-type story struct {
+// cutResult is the result of running a plan.
+type cutResult struct {
 	plan
 	*pipeline
 	conns   []*conn
 	client  client
 	open    int   // connections that the client left open
-	taken   int64 // bytes of answers that the client read on the first connection
+	taken   int64 // reply bytes that the client read on the first connection
 	stats   fdengine.Stats
-	flowing bool // the first connection was the one on which the ghost's caller left
+	flowing bool // the first connection completed its handshake, so the canceled command was queued on it
 }
 
-// tell carries a plan out, inside a bubble.
-func tell(t *testing.T, k kit, p plan) (s *story) {
+// runPlan runs a plan inside a synctest bubble and returns the result.
+func runPlan(t *testing.T, k kit, p plan) (s *cutResult) {
 	synctest.Test(t, func(t *testing.T) {
-		s = &story{plan: p}
+		s = &cutResult{plan: p}
 		w := &server{dialect: k.dialect, read: p.read}
 		frozen, submitted, thaw := make(chan *conn, 1), make(chan struct{}), make(chan struct{})
 		thawed := sync.OnceFunc(func() { close(thaw) })
@@ -105,7 +105,7 @@ func tell(t *testing.T, k kit, p plan) (s *story) {
 		s.client, err = k.open(network, false, fdengine.Options{Budget: budget, BackoffMax: 20 * time.Millisecond})
 		require.NoError(t, err)
 		s.pipeline = k.five(p.variant)
-		defer func() { // a failed test must not leave goroutines, or the bubble hides why it failed
+		defer func() { // stop all goroutines after a failure, or synctest's deadlock panic would hide the cause
 			if t.Failed() {
 				thawed()
 				_ = s.client.Close()
@@ -133,13 +133,13 @@ func tell(t *testing.T, k kit, p plan) (s *story) {
 	return s
 }
 
-// arm prepares a connection, numbered from 1, for its end.
+// arm sets up the planned cut on connection n, counted from 1.
 func (p plan) arm(n int, client, server *memnet.Conn) {
 	c := p.second
 	if n == 1 {
 		c = p.cut
 	}
-	if n <= 2 && p.vague {
+	if n <= 2 && p.inexactWrite {
 		client.SetExactWrite(false)
 	}
 	switch {
@@ -153,7 +153,7 @@ func (p plan) arm(n int, client, server *memnet.Conn) {
 	}
 }
 
-// orNone makes a size for SetBuffer.
+// orNone converts a byte count to an argument of SetBuffer, which takes -1 for no buffer.
 func orNone(n int) int {
 	if n == 0 {
 		return -1
@@ -161,8 +161,9 @@ func orNone(n int) int {
 	return n
 }
 
-// submit queues the five, in order; leave lets the one caller go and returns when he has gone.
-func (s *story) submit(t *testing.T) (leave func()) {
+// submit queues the five commands in order. leave cancels the one synchronous call and waits for it
+// to return.
+func (s *cutResult) submit(t *testing.T) (leave func()) {
 	flow := s.client.Stream()
 	for _, c := range s.five {
 		switch c.role {
@@ -171,14 +172,14 @@ func (s *story) submit(t *testing.T) (leave func()) {
 		case streams:
 			require.NoError(t, flow.Submit(context.Background(), c.cmd, c))
 			s.next.cmd = onStream{flow, s.next.cmd}
-		case leaves:
+		case canceled:
 			ctx, cancel := context.WithCancel(context.Background())
 			done := make(chan struct{})
 			go func() {
 				c.Complete(c.cmd, s.client.Do(ctx, c.cmd))
 				close(done)
 			}()
-			synctest.Wait() // it is queued
+			synctest.Wait() // wait until the command is queued
 			leave = func() { cancel(); <-done }
 		}
 	}
@@ -191,8 +192,8 @@ type onStream struct {
 	fdengine.Command
 }
 
-// finish waits for all outcomes, sends what comes after, and ends the client.
-func (s *story) finish(t *testing.T) {
+// finish waits for all outcomes, sends the two follow-up commands, and shuts the client down.
+func (s *cutResult) finish(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	for _, c := range s.five {

@@ -12,25 +12,28 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// The callers here wait for each command before they send the next.
+// The callers in this file are synchronous: each waits for a command's result before it sends the
+// next.
 
-// patience makes the ctx of one call: one caller in twelve leaves early.
-func (l *load) patience(rng *rand.Rand) (context.Context, context.CancelFunc) {
+// callContext returns the context for one call. One call in twelve gets a random timeout of up to 15
+// ms.
+func (l *load) callContext(rng *rand.Rand) (context.Context, context.CancelFunc) {
 	if rng.IntN(12) > 0 {
 		return context.Background(), func() {}
 	}
 	return context.WithTimeout(context.Background(), time.Duration(rng.IntN(15_000))*time.Microsecond)
 }
 
-// counter is what one caller of INCR was told; the key is its own.
+// counter records the outcomes of one caller that sends INCR on its own key.
 type counter struct {
 	key       string
 	ok, maybe int64
-	last      int64 // the highest answer
+	last      int64 // highest value that INCR returned
 	wrongs    []error
 }
 
-// judge compares with what the server has.
+// judge compares the recorded outcomes with the counter's value on the server, and returns all
+// violations.
 func (c *counter) judge(value int64) []error {
 	if value < c.ok || value > c.ok+c.maybe || value < c.last {
 		return append(c.wrongs, fmt.Errorf("%s is %d: %d were answered, the last with %d, and %d may have run",
@@ -41,11 +44,11 @@ func (c *counter) judge(value int64) []error {
 
 func (l *load) count(c *counter, rng *rand.Rand) {
 	for l.running() {
-		ctx, cancel := l.patience(rng)
+		ctx, cancel := l.callContext(rng)
 		cmd := redis.Incr(c.key)
 		err := l.redis.Do(ctx, cmd)
 		cancel()
-		switch w, wrong := whatTold(err); {
+		switch w, wrong := classify(err); {
 		case wrong != nil:
 			c.wrongs = append(c.wrongs, wrong)
 		case w == answered:
@@ -63,27 +66,30 @@ func (l *load) count(c *counter, rng *rand.Rand) {
 	}
 }
 
-// cell is what one caller of SET was told; the key is its own. The values are the numbers of the commands.
+// cell records the outcomes of one caller that sends SET on its own key. Each command writes its
+// sequence number.
 type cell struct {
-	key    string
-	told   []told
-	wrongs []error
+	key      string
+	outcomes []reportedOutcome
+	wrongs   []error
 }
 
-// fits reports whether value may be there: the last one answered, or a later one that may have run.
+// fits reports whether the key may hold value: that of the last acknowledged SET, or of a later SET
+// that may have run.
 func (c *cell) fits(value int) bool {
-	for i := len(c.told) - 1; i >= 0; i-- {
-		if i == value && (c.told[i] == maybe || c.told[i] == answered) {
+	for i := len(c.outcomes) - 1; i >= 0; i-- {
+		if i == value && (c.outcomes[i] == maybe || c.outcomes[i] == answered) {
 			return true
 		}
-		if c.told[i] == answered {
+		if c.outcomes[i] == answered {
 			return false
 		}
 	}
 	return value < 0
 }
 
-// judge compares with what the server has; nil for nothing.
+// judge compares the recorded outcomes with the key's value on the server, which is nil if the key
+// does not exist.
 func (c *cell) judge(value any) []error {
 	n := -1
 	if text, ok := value.(string); ok {
@@ -94,7 +100,7 @@ func (c *cell) judge(value any) []error {
 	}
 	if !c.fits(n) {
 		return append(c.wrongs, fmt.Errorf("%s is %d after %d commands, of which the last were told %v",
-			c.key, n, len(c.told), c.told[max(0, len(c.told)-20):]))
+			c.key, n, len(c.outcomes), c.outcomes[max(0, len(c.outcomes)-20):]))
 	}
 	return c.wrongs
 }
@@ -102,11 +108,11 @@ func (c *cell) judge(value any) []error {
 // set writes values and reads each back.
 func (l *load) set(c *cell, rng *rand.Rand) {
 	for l.running() {
-		ctx, cancel := l.patience(rng)
-		err := l.redis.Do(ctx, redis.Set(c.key, strconv.Itoa(len(c.told))))
+		ctx, cancel := l.callContext(rng)
+		err := l.redis.Do(ctx, redis.Set(c.key, strconv.Itoa(len(c.outcomes))))
 		cancel()
-		w, wrong := whatTold(err)
-		if c.told = append(c.told, w); w == answered {
+		w, wrong := classify(err)
+		if c.outcomes = append(c.outcomes, w); w == answered {
 			l.done[redisSite].Add(1)
 		}
 		get := redis.Get(c.key)
@@ -117,7 +123,7 @@ func (l *load) set(c *cell, rng *rand.Rand) {
 			}
 			if !c.fits(n) {
 				c.wrongs = append(c.wrongs, fmt.Errorf("%s was read as %d after %d commands, of which the last were told %v",
-					c.key, n, len(c.told), c.told[max(0, len(c.told)-20):]))
+					c.key, n, len(c.outcomes), c.outcomes[max(0, len(c.outcomes)-20):]))
 			}
 		}
 		if wrong != nil {
@@ -134,15 +140,15 @@ func atoi(text string, wrong error) (int, error) {
 	return n, wrong
 }
 
-// echo asks for tokens of its own back.
+// echo sends ECHO with unique tokens and checks that each reply matches its request.
 func (l *load) echo(name string, rng *rand.Rand) {
 	for i := 0; l.running(); i++ {
-		ctx, cancel := l.patience(rng)
+		ctx, cancel := l.callContext(rng)
 		token := fmt.Sprintf("%s-%d", name, i)
 		cmd := redis.Echo(token)
 		err := l.redis.Do(ctx, cmd)
 		cancel()
-		if _, wrong := whatTold(err); wrong != nil {
+		if _, wrong := classify(err); wrong != nil {
 			l.wrong(wrong)
 		}
 		if err == nil {
@@ -154,10 +160,10 @@ func (l *load) echo(name string, rng *rand.Rand) {
 	}
 }
 
-// add appends entries that must not be there twice.
+// add appends stream entries with XADD, which must run at most once.
 func (l *load) add(s *series, rng *rand.Rand) {
 	for l.running() {
-		ctx, cancel := l.patience(rng)
+		ctx, cancel := l.callContext(rng)
 		i, token := s.take()
 		cmd := redis.XAdd(s.name, "*", "t", token)
 		err := l.redis.Do(ctx, cmd)
@@ -166,7 +172,7 @@ func (l *load) add(s *series, rng *rand.Rand) {
 	}
 }
 
-// added notes the outcome of an XADD.
+// added records the outcome of an XADD.
 func (l *load) added(s *series, i int, cmd *redis.Cmd, err error) {
 	id := ""
 	if err == nil {
@@ -177,10 +183,10 @@ func (l *load) added(s *series, i int, cmd *redis.Cmd, err error) {
 	}
 }
 
-// put stores jobs; those of a series that allows it may be stored again.
+// put stores beanstalkd jobs. They may be replayed if the series allows more than one execution.
 func (l *load) put(s *series, rng *rand.Rand) {
 	for l.running() {
-		ctx, cancel := l.patience(rng)
+		ctx, cancel := l.callContext(rng)
 		i, token := s.take()
 		p := &beanstalkd.Put{Body: []byte(token), TTR: time.Hour, Replay: s.most > 1, Budget: s.most - 1}
 		_, err := l.tube.Put(ctx, p)
@@ -189,7 +195,7 @@ func (l *load) put(s *series, rng *rand.Rand) {
 	}
 }
 
-// stored notes the outcome of a put.
+// stored records the outcome of a put.
 func (l *load) stored(s *series, i int, p *beanstalkd.Put, err error) {
 	id := ""
 	if err == nil {
@@ -200,11 +206,11 @@ func (l *load) stored(s *series, i int, p *beanstalkd.Put, err error) {
 	}
 }
 
-// walk goes through a Stream one command at a time, and leaves some of them.
-func (l *load) walk(s *series, rng *rand.Rand) {
+// addOnStream sends XADD commands on a Stream one at a time, some of them with a short timeout.
+func (l *load) addOnStream(s *series, rng *rand.Rand) {
 	st := l.redis.Stream()
 	for l.running() {
-		ctx, cancel := l.patience(rng)
+		ctx, cancel := l.callContext(rng)
 		i, token := s.take()
 		cmd := redis.XAdd(s.name, "*", "t", token)
 		err := st.Do(ctx, cmd)
@@ -216,7 +222,7 @@ func (l *load) walk(s *series, rng *rand.Rand) {
 	}
 }
 
-// renew resets a broken Stream before its command i.
+// renew resets a broken Stream and records that a new epoch starts at command i.
 func (l *load) renew(st *fdengine.Stream, s *series, i int) {
 	if err := st.Reset(); err != nil {
 		l.wrong(err)

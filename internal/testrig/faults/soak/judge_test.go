@@ -15,8 +15,8 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// A judge that finds nothing proves nothing: here it is given what it must find.
-func TestTheJudgeFindsEachKindOfLie(t *testing.T) {
+// The checker must detect each kind of violation, or a passing soak run would prove nothing.
+func TestJudgeDetectsEachViolation(t *testing.T) {
 	fail := func(f carry.Fate, cause error) error { return &fdengine.CallError{Fate: f, Cause: cause} }
 	outcomes := map[byte]error{
 		'a': nil, 'm': fail(carry.MaybeExecuted, nil), 'n': fail(carry.NotSent, nil),
@@ -25,11 +25,11 @@ func TestTheJudgeFindsEachKindOfLie(t *testing.T) {
 	}
 	for _, tc := range []struct {
 		name   string
-		told   string // one letter for each command; '-' for none
+		told   string // the outcome of each command, as a key of outcomes; '-' for no outcome
 		most   int
 		epochs []int
-		has    string // numbers in the order of the server
-		want   string // in what is wrong; empty: nothing is
+		has    string // command numbers that the server stores, in order
+		want   string // substring of the expected error; empty if none is expected
 	}{
 		{"all is well", "aamnwl", 1, nil, "1 0", ""},
 		{"a maybe that ran", "am", 1, nil, "0 1", ""},
@@ -75,7 +75,7 @@ func TestTheJudgeFindsEachKindOfLie(t *testing.T) {
 	}
 }
 
-func TestTheJudgeFindsAForeignReplyAndASecondOutcome(t *testing.T) {
+func TestJudgeDetectsMismatchedReplyAndDuplicateOutcome(t *testing.T) {
 	s := newSeries("x", 1)
 	for _, id := range []string{"1-1", "1-2"} {
 		i, _ := s.take()
@@ -87,7 +87,7 @@ func TestTheJudgeFindsAForeignReplyAndASecondOutcome(t *testing.T) {
 	require.ErrorContains(t, errors.Join(s.judge(has)...), "told answered after answered")
 }
 
-func TestWhatWasAnsweredAndIsGoneIsMissing(t *testing.T) {
+func TestMissingReturnsAcknowledgedJobsNotStored(t *testing.T) {
 	s := newSeries("x", 2)
 	for _, id := range []string{"1", "2", ""} {
 		i, _ := s.take()
@@ -96,29 +96,29 @@ func TestWhatWasAnsweredAndIsGoneIsMissing(t *testing.T) {
 	require.Equal(t, []found{{"2", "x#1"}}, s.missing([]found{{"1", "x#0"}, {"3", "x#1"}}), "an earlier copy is another job")
 }
 
-func TestTheJudgeOfACounterAndOfACellKnowsWhatMayBe(t *testing.T) {
+func TestCounterAndCellAcceptOnlyPossibleValues(t *testing.T) {
 	c := counter{key: "c", ok: 5, maybe: 2, last: 6}
 	require.Error(t, errors.Join(c.judge(5)...), "below an answer")
 	require.NoError(t, errors.Join(c.judge(6)...))
 	require.NoError(t, errors.Join(c.judge(7)...))
 	require.Error(t, errors.Join(c.judge(8)...))
 
-	l := cell{key: "k", told: []told{answered, maybe, answered, notSent, maybe}}
+	l := cell{key: "k", outcomes: []reportedOutcome{answered, maybe, answered, notSent, maybe}}
 	for value, ok := range map[string]bool{"0": false, "1": false, "2": true, "3": false, "4": true, "5": false, "x": false} {
 		require.Equal(t, ok, errors.Join(l.judge(value)...) == nil, value)
 	}
 	require.Error(t, errors.Join(l.judge(nil)...))
-	require.NoError(t, errors.Join((&cell{told: []told{maybe, notSent}}).judge(nil)...))
+	require.NoError(t, errors.Join((&cell{outcomes: []reportedOutcome{maybe, notSent}}).judge(nil)...))
 }
 
-func TestADeadlineOfADialIsNoWithdrawal(t *testing.T) {
-	w, err := whatTold(&fdengine.CallError{Fate: carry.NotSent, Class: fdengine.ErrUnavailable, Cause: context.DeadlineExceeded})
+func TestDialTimeoutIsClassifiedAsNotSent(t *testing.T) {
+	w, err := classify(&fdengine.CallError{Fate: carry.NotSent, Class: fdengine.ErrUnavailable, Cause: context.DeadlineExceeded})
 	require.NoError(t, err)
 	require.Equal(t, notSent, w)
 }
 
-// All kinds of trouble are in every long round.
-func TestARoundOfAsManyTroublesAsKindsHasEachOfThem(t *testing.T) {
+// A full-length round includes every kind of fault, and the seed determines its plan.
+func TestFullRoundIncludesEveryFaultKind(t *testing.T) {
 	seen := map[string]bool{}
 	for _, p := range choose(tally.Rand(3), len(kinds), 1e9) {
 		seen[p.kind] = true

@@ -9,26 +9,26 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/relay"
 )
 
-// trouble is one choice of a round: what happens at which site, after how many more answers there.
-type trouble struct {
+// fault is one planned fault of a round: its kind, its target server and its timing.
+type fault struct {
 	kind  string
 	site  int
-	after int           // answers of the site before it begins
-	hold  time.Duration // how long it lasts
-	n     int           // a size, where the kind has one
+	after int           // replies to await from the server before the fault starts
+	hold  time.Duration // duration of the fault
+	n     int           // byte offset or other magnitude, for the kinds that need one
 	way   relay.Direction
 	side  relay.Side
 }
 
-func (t trouble) String() string {
+func (t fault) String() string {
 	return fmt.Sprintf("{%s %s after=%d hold=%v n=%d way=%d side=%d}",
 		t.kind, [...]string{"redis", "tube"}[t.site], t.after, t.hold, t.n, t.way, t.side)
 }
 
-// act is what a kind does; the rig is at rest before and after it, as far as troubles go.
-type act func(r *rig, t trouble)
+// act injects one kind of fault. No fault is active before the call or after it returns.
+type act func(r *rig, t fault)
 
-// kinds are what there is, in the order of the draw. A round of as many troubles has each of them once.
+// kinds lists every kind of fault. A round of len(kinds) faults has each kind once.
 var kinds = []struct {
 	name string
 	do   act
@@ -51,12 +51,13 @@ var kinds = []struct {
 	{"kill in a freeze", (*rig).killInFreeze},
 }
 
-// choose draws the troubles of a round: each kind in turn from a random place, so that even a few rounds see all.
-func choose(rng *rand.Rand, n int, timeout time.Duration) []trouble {
-	out := make([]trouble, n)
+// choose returns n random faults. It cycles through a random permutation of the kinds, so that even
+// a few rounds cover all of them.
+func choose(rng *rand.Rand, n int, timeout time.Duration) []fault {
+	out := make([]fault, n)
 	order := rng.Perm(len(kinds))
 	for i := range out {
-		out[i] = trouble{
+		out[i] = fault{
 			kind:  kinds[order[i%len(order)]].name,
 			site:  rng.IntN(sites),
 			after: 1 + rng.IntN(300),
@@ -69,7 +70,7 @@ func choose(rng *rand.Rand, n int, timeout time.Duration) []trouble {
 	return out
 }
 
-func (t trouble) do(r *rig) {
+func (t fault) do(r *rig) {
 	for _, k := range kinds {
 		if k.name == t.kind {
 			k.do(r, t)
@@ -79,7 +80,7 @@ func (t trouble) do(r *rig) {
 	panic("no such trouble: " + t.kind)
 }
 
-func (r *rig) kill(t trouble) {
+func (r *rig) kill(t fault) {
 	for _, s := range r.sites {
 		s.kills++
 		s.server.Kill9()
@@ -90,7 +91,7 @@ func (r *rig) kill(t trouble) {
 	}
 }
 
-func (r *rig) pause(t trouble) {
+func (r *rig) pause(t fault) {
 	for _, s := range r.sites {
 		s.server.Stop()
 	}
@@ -100,11 +101,11 @@ func (r *rig) pause(t trouble) {
 	}
 }
 
-func (r *rig) cut(t trouble) { r.sites[t.site].proxy.Each((*relay.Link).Cut) }
+func (r *rig) cut(t fault) { r.sites[t.site].proxy.Each((*relay.Link).Cut) }
 
-// reset leaves the server with what it has of a client that is gone, when only the client is reset; that lasts as
-// long as the trouble.
-func (r *rig) reset(t trouble) {
+// reset resets one or both sides of each connection. If only the client's side is reset, the
+// server's side stays open for the duration of the fault.
+func (r *rig) reset(t fault) {
 	s := r.sites[t.site]
 	links := s.proxy.Each(func(l *relay.Link) { l.Reset(t.side) })
 	r.hold(t.hold)
@@ -113,7 +114,7 @@ func (r *rig) reset(t trouble) {
 	}
 }
 
-func (r *rig) halfClose(t trouble) {
+func (r *rig) halfClose(t fault) {
 	s := r.sites[t.site]
 	links := s.proxy.Each(func(l *relay.Link) { l.HalfClose(t.way) })
 	r.hold(t.hold)
@@ -122,7 +123,7 @@ func (r *rig) halfClose(t trouble) {
 	}
 }
 
-func (r *rig) freeze(t trouble) {
+func (r *rig) freeze(t fault) {
 	links := r.sites[t.site].proxy.Each(func(l *relay.Link) { l.Freeze(t.way) })
 	r.hold(t.hold)
 	for _, l := range links {
@@ -130,8 +131,9 @@ func (r *rig) freeze(t trouble) {
 	}
 }
 
-// blackHole is freeze for connections to come as well, none of which is ever thawed.
-func (r *rig) blackHole(t trouble) {
+// blackHole freezes existing and new connections for the duration of the fault, and then resets
+// them.
+func (r *rig) blackHole(t fault) {
 	s := r.sites[t.site]
 	hole := func(l *relay.Link) { l.Freeze(relay.BothWays) }
 	s.proxy.OnLink(hole)
@@ -141,9 +143,10 @@ func (r *rig) blackHole(t trouble) {
 	s.proxy.Each(func(l *relay.Link) { l.Reset(relay.BothSides) })
 }
 
-// late keeps requests back until the client has gone on with another connection, and delivers them then: at the redis,
-// where old requests can be told from new ones by what they do to order and values, and at the site that was drawn.
-func (r *rig) late(t trouble) {
+// late holds requests back until the client has moved to another connection, and then delivers
+// them. It does this on the fault's server, and always on Redis, where stale requests show up as a
+// wrong order or value.
+func (r *rig) late(t fault) {
 	for site := range sites {
 		if site != redisSite && site != t.site {
 			continue
@@ -159,8 +162,9 @@ func (r *rig) late(t trouble) {
 	}
 }
 
-// lateAfterReset is late for a client that gets a reset from a middlebox, which still delivers its requests.
-func (r *rig) lateAfterReset(t trouble) {
+// lateAfterReset simulates a middlebox that resets the client's side of a connection and delivers
+// the buffered requests later.
+func (r *rig) lateAfterReset(t fault) {
 	s := r.sites[t.site]
 	links := s.proxy.Each(func(l *relay.Link) { l.Freeze(relay.Requests) })
 	r.hold(t.hold / 8)
@@ -173,16 +177,17 @@ func (r *rig) lateAfterReset(t trouble) {
 	}
 }
 
-func (r *rig) drip(t trouble) {
+func (r *rig) drip(t fault) {
 	r.slow(t, func(l *memnet.Lane) { l.Drip(time.Millisecond / time.Duration(1+t.n%50)) }, func(l *memnet.Lane) { l.Drip(0) })
 }
 
-func (r *rig) delay(t trouble) {
+func (r *rig) delay(t fault) {
 	r.slow(t, func(l *memnet.Lane) { l.Delay(time.Duration(1+t.n%30) * time.Millisecond) }, func(l *memnet.Lane) { l.Delay(0) })
 }
 
-// slow does begin to the lanes of all links, those to come too, and undoes it.
-func (r *rig) slow(t trouble, begin, undo func(*memnet.Lane)) {
+// slow applies begin to the lanes of existing and new connections, and applies undo when the fault
+// ends.
+func (r *rig) slow(t fault, begin, undo func(*memnet.Lane)) {
 	p := r.sites[t.site].proxy
 	lanes := func(f func(*memnet.Lane)) func(*relay.Link) {
 		return func(l *relay.Link) {
@@ -198,8 +203,8 @@ func (r *rig) slow(t trouble, begin, undo func(*memnet.Lane)) {
 	p.Each(lanes(undo))
 }
 
-// cutAt cuts the newest link within the next bytes of one direction, and waits until it has.
-func (r *rig) cutAt(t trouble) {
+// cutAt cuts the newest connection after t.n more bytes, and waits until the cut has happened.
+func (r *rig) cutAt(t fault) {
 	links := r.sites[t.site].proxy.Each(func(*relay.Link) {})
 	if len(links) == 0 {
 		return
@@ -212,7 +217,7 @@ func (r *rig) cutAt(t trouble) {
 }
 
 // cutHandshakes cuts every new connection within its first bytes.
-func (r *rig) cutHandshakes(t trouble) {
+func (r *rig) cutHandshakes(t fault) {
 	s := r.sites[t.site]
 	s.proxy.OnLink(func(l *relay.Link) {
 		for _, lane := range l.Lanes(t.way) {
@@ -225,7 +230,7 @@ func (r *rig) cutHandshakes(t trouble) {
 	s.proxy.Each((*relay.Link).Cut)
 }
 
-func (r *rig) refuse(t trouble) {
+func (r *rig) refuse(t fault) {
 	s := r.sites[t.site]
 	s.proxy.Refuse()
 	s.proxy.Each((*relay.Link).Cut)
@@ -235,18 +240,20 @@ func (r *rig) refuse(t trouble) {
 	}
 }
 
-// balancer is one that accepts and hangs up, having nobody behind it.
-func (r *rig) balancer(t trouble) {
+// balancer simulates a load balancer without backends, which accepts connections and closes them at
+// once.
+func (r *rig) balancer(t fault) {
 	s := r.sites[t.site]
-	s.proxy.SetBackend(r.nobody)
+	s.proxy.SetBackend(r.closingAddr)
 	s.proxy.Each((*relay.Link).Cut)
 	r.hold(t.hold)
 	s.proxy.SetBackend(s.addr)
 	s.proxy.Each((*relay.Link).Cut)
 }
 
-// killInFreeze kills a server of which the client learns nothing at once.
-func (r *rig) killInFreeze(t trouble) {
+// killInFreeze kills and restarts a server while its connections are frozen, so that the client may
+// not notice at once.
+func (r *rig) killInFreeze(t fault) {
 	s := r.sites[t.site]
 	s.kills++
 	links := s.proxy.Each(func(l *relay.Link) { l.Freeze(t.way) })
