@@ -3,7 +3,7 @@
 // of a [redis.Client]. A go-redis program changes its options:
 //
 //	var shared vconn.Dialer
-//	shared.Options.TLS = opts.TLSConfig // go-redis ignores it once it has a Dialer
+//	shared.Options.TLS = opts.TLSConfig // go-redis ignores TLSConfig if Dialer is set
 //	opts.Dialer = shared.DialContext
 //	rdb := redis.NewClient(opts)
 //
