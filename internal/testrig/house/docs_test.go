@@ -38,21 +38,10 @@ func bare(code string) string {
 	return regexp.MustCompile(`(?m)^func (main|Example\w*)\(`).ReplaceAllString(code, "func (")
 }
 
-// compiledCode returns the concatenated text of all Go files, normalized by bare.
-func compiledCode(t *testing.T) string {
-	var all strings.Builder
-	for _, name := range files(t, true) {
-		b, err := os.ReadFile(filepath.Join(root, name))
-		require.NoError(t, err)
-		all.WriteString(bare(string(b)))
-	}
-	return all.String()
-}
-
 // Every Go snippet in the documents must occur in an example or test, so that it compiles. So must
 // the calls in the last column of the migration tables.
 func TestGoSnippetsCompile(t *testing.T) {
-	compiled := compiledCode(t)
+	compiles := findsSnippets(t)
 	for name, text := range documents(t) {
 		var pieces []string
 		for _, m := range regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(text, -1) {
@@ -70,7 +59,7 @@ func TestGoSnippetsCompile(t *testing.T) {
 			}
 		}
 		for _, piece := range pieces {
-			if !strings.Contains(compiled, piece) {
+			if !compiles(piece) {
 				t.Errorf("%s has code that no example or test has:\n%s", name, piece)
 			}
 		}
