@@ -21,7 +21,8 @@ type outcomeChan chan error
 
 func (c outcomeChan) Complete(_ fdengine.Command, err error) { c <- err }
 
-// popCalls returns a function for each API that can run popSource once on a key.
+// popCalls returns a function for each client API that can run a script. Each runs the popSource
+// script once on a key.
 func popCalls(c *Client) map[string]func(key string) (string, error) {
 	text := func(r Reply, err error) (string, error) {
 		if err != nil {
@@ -69,7 +70,8 @@ func fillList(s *testserver.Redis, key string, n int) {
 	}
 }
 
-// requirePops pops twice with each of the popCalls, and expects consecutive elements.
+// requirePops pops the list at key twice with each function from popCalls, and expects the numbers
+// 0, 1, 2 and so on. It returns how many it popped.
 func requirePops(t *testing.T, c *Client, key string) (popped int) {
 	t.Helper()
 	for name, pop := range popCalls(c) {
@@ -135,8 +137,8 @@ func TestScriptsFollowASlotToAFullServer(t *testing.T) {
 	requirePops(t, c, "jobs")
 }
 
-// keepBusy runs an endless script with send, and returns once s replies BUSY. ended waits for the
-// script's outcome.
+// keepBusy calls the send function, which must run an endless script, and returns once s replies
+// BUSY. The returned function waits for the script's outcome.
 func keepBusy(t *testing.T, s *testserver.Redis, send func() error) (ended func() error) {
 	t.Helper()
 	outcome := make(chan error, 1)
@@ -190,7 +192,8 @@ func TestKillReachesABusyServer(t *testing.T) {
 	}
 }
 
-// A connection that is due for renewal cannot be replaced while the server is busy.
+// While a script keeps the server busy, a connection past its MaxAge cannot be replaced. SCRIPT
+// KILL must still get through.
 func TestKillReachesABusyServerAtARenewal(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{Args: []string{"--lua-time-limit", "10"}})

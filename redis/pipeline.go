@@ -119,7 +119,7 @@ func (c *commands) doEach(ctx context.Context, cmds []*Cmd, errs []error) {
 		_ = conn.doBatch(ctx, cmds, errs)
 		return
 	}
-	if slices.ContainsFunc(cmds, (*Cmd).mayWrite) { // the Doer may wrap a Client with replica reads
+	if slices.ContainsFunc(cmds, (*Cmd).mayWrite) { // the Doer may wrap a Client that reads from replicas, which could lack the writes
 		ctx = WithPrimary(ctx)
 	}
 	for i, cmd := range cmds {

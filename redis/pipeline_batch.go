@@ -10,9 +10,9 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/command"
 )
 
-// pipelineBatch is the pooled state of a pipeline between its first command and Exec. While only
-// the engine needs to see the commands, they are stored pre-encoded in encodedParts. Otherwise each
-// command has its own typedCall.
+// pipelineBatch is the pooled state of a pipeline between its first command and Exec. The commands
+// are stored pre-encoded in encodedParts as long as no code but the engine needs to inspect them.
+// Otherwise each command has its own typedCall.
 type pipelineBatch struct {
 	count   int
 	results resultSlabs
@@ -23,7 +23,7 @@ type pipelineBatch struct {
 	parts    []*encodedPart
 	hasRead  bool // parts contains a read
 	exposes  bool // parts contains a write after a read
-	building bool // scratch is in use; still set at the next command if an encoder panicked
+	building bool // the scratch call is in use; stays set if a command's encoder panicked
 	scratch  typedCall
 	later    command.Footprints // scratch space for encodedPart.markExposed
 	extra    command.Extra      // scratch space for the arguments in encodedPart.markExposed
@@ -63,8 +63,8 @@ func (b *pipelineBatch) nextCall() *typedCall {
 	return &b.scratch
 }
 
-// add queues a call that was built in the result of nextCall. Exec will store its outcome in
-// result.
+// add queues a call that was obtained from pipelineBatch.nextCall and filled with a command. Exec
+// will store its outcome in result.
 func (p *Pipeline) add(call *typedCall, result pendingResult) {
 	b, o := p.batch, &p.target.settings
 	b.count++
@@ -258,7 +258,7 @@ func (b *pipelineBatch) release() {
 	if b.count > maxPooledBatch {
 		return
 	}
-	if b.building { // scratch was queued in b.cmds, or an encoder panicked
+	if b.building { // the scratch call was queued in b.cmds, or a command's encoder panicked
 		b.scratch.reset()
 		b.cmds = slices.DeleteFunc(b.cmds, func(c *Cmd) bool { return c == &b.scratch.cmd })
 	}

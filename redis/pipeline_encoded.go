@@ -28,8 +28,8 @@ type encodedPart struct {
 	errs       []error
 	submission attempt.Pipeline
 
-	// blocks and large hold the memory of the frames in replies. The engine's reader owns both
-	// during the submission.
+	// The blocks and large fields hold the memory of the reply frames. The engine's reader owns
+	// both while the part is submitted.
 	blocks []*replyBlock
 	free   []byte                       // the unused end of the last block
 	large  []*bytebufferpool.ByteBuffer // one buffer for each frame of spillFrom bytes or more
@@ -45,7 +45,7 @@ type encodedCmd struct {
 	words   int32
 	direct  directForm
 	status  bool // the result is a Status, so the reply is not kept
-	exposed bool // a read changed from Replay to NoRetry; see exposedReads
+	exposed bool // a read that must not be replayed, because a later write may change its result
 }
 
 // encodedReply is the reply to an encodedCmd.
@@ -130,8 +130,9 @@ func (p *encodedPart) argsOf(i int, extra *command.Extra) command.Args {
 	return a
 }
 
-// markExposed changes the reads in p whose result a later write may change to NoRetry; see
-// exposedReads. later holds the writes that follow p, and markExposed adds those of p.
+// markExposed finds the reads in p whose result a later write may change, and sets their retry
+// class to NoRetry. The later argument holds the writes that follow p, and markExposed adds the
+// writes of p to it.
 func (p *encodedPart) markExposed(later *command.Footprints, extra *command.Extra) {
 	for i := len(p.cmds) - 1; i >= 0; i-- {
 		cmd, args := &p.cmds[i], p.argsOf(i, extra)

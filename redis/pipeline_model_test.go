@@ -25,7 +25,7 @@ var (
 // sequentialKeys models one caller's keys by applying the caller's commands in order.
 type sequentialKeys struct {
 	*rand.Rand
-	keys   [2][]string // by slot
+	keys   [2][]string // one list of keys for each of two hash slots
 	values map[string]string
 }
 
@@ -130,7 +130,7 @@ func TestPipelinesDuringSlotMigration(t *testing.T) {
 		finish()
 		require.NoError(t, set.Err())
 		require.Equal(t, "new", nodes.Master(slotOfKey("c")).Text("GET", "{c}cart"))
-		if since7() { // older servers reply ASK
+		if since7() { // older servers reply ASK instead of TRYAGAIN
 			require.ErrorIs(t, err, ErrOvertaken)
 			require.ErrorIs(t, del.Err(), fdengine.ErrNotSent)
 			require.ErrorContains(t, del.Err(), "was not resent: redis: TRYAGAIN")
@@ -178,7 +178,7 @@ func TestPipelinesDuringSlotMigration(t *testing.T) {
 				}
 			})
 		}
-		progress := func() { // a pipeline with a refused command may wait for the migration to end
+		progress := func() { // the wait is bounded, because a refused pipeline may stall until the migration ends
 			for goal, end := pipelines.Load()+8, time.Now().Add(20*time.Millisecond); pipelines.Load() < goal && time.Now().Before(end); {
 				time.Sleep(time.Millisecond)
 			}

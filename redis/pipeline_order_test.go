@@ -58,8 +58,8 @@ func TestExposedReads(t *testing.T) {
 	}
 }
 
-// replyLoser simulates a lost reply. If armed is set when a request containing "lost" is written,
-// all later reads fail.
+// replyLoser is a connection that simulates a lost reply. If its armed flag is set when a request
+// containing "lost" is written, all later reads fail.
 type replyLoser struct {
 	net.Conn
 	armed *atomic.Bool

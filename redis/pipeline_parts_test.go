@@ -40,8 +40,9 @@ func TestSlowDecoderDoesNotDelayALaterPart(t *testing.T) {
 	})
 }
 
-// The buffer for short replies is reused however many pipelines have run. A bytebufferpool.Pool starts to
-// drop buffers by their length after 42,000 uses.
+// The buffer for short replies must be reused however many pipelines have run. A
+// bytebufferpool.Pool would fail this test: after 42,000 uses it starts to drop buffers that are
+// larger than the usual length.
 func TestPartAllocatesNoReplyBufferAfterManyPipelines(t *testing.T) {
 	if raceEnabled() {
 		t.Skip("the race detector makes sync.Pool drop items")

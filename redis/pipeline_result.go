@@ -69,7 +69,7 @@ type resultSlabs struct {
 
 const (
 	minSlab, maxSlab = 8, 512    // smallest and largest number of Results in a block
-	maxSlabBytes     = 256 << 10 // limit on earlier replies that partly used blocks may keep alive
+	maxSlabBytes     = 256 << 10 // most bytes of earlier replies that the Results in partly used blocks may keep alive
 )
 
 type resultSlab[T any] struct {

@@ -23,7 +23,7 @@ type laneOutcome struct {
 	result       lane.Result // the script's parsed result, if it returned one
 	sends        int
 	class, cause error // Class and Cause of the CallError, if this attempt fails the batch
-	fastFailed   bool  // the transaction form does not work with this server or ACL user
+	fastFailed   bool  // pushing jobs in a transaction does not work with this server or ACL user
 	busy         bool  // the server refused it temporarily, and the engine did not retry it
 
 	roundTrip time.Duration // time from submission to outcome
@@ -88,8 +88,9 @@ func (s *sender) newBatchCmd(d *delivery, earlier int, now time.Time) *batchCmd 
 	return cmd
 }
 
-// sendConfirmed sends cmd and waits for the WAIT that confirms it. t is its permission to send; if
-// t is nil, sendConfirmed first waits for one. An error means that the batch itself got no reply.
+// sendConfirmed sends cmd and waits for the WAIT that confirms it. t is the permission to send
+// before the connection's next WAIT; if t is nil, sendConfirmed first waits for that permission. An
+// error means that the batch itself got no reply.
 func (s *sender) sendConfirmed(ctx context.Context, cmd *batchCmd, t *turn, deadline time.Time) error {
 	if t == nil {
 		next, err := s.takeTurn(ctx, deadline)
@@ -120,7 +121,7 @@ func (s *sender) useFast(size int, now time.Time) bool {
 	if at := s.fastRefused.Load(); at != nil && now.Sub(*at) < dial.RefusalsLast {
 		return false
 	}
-	return !s.client.dial.Handshake.Peer.Bare() // a minimal handshake for proxies has not checked that MULTI works
+	return !s.client.dial.Handshake.Peer.Bare() // the minimal handshake that is used with proxies does not check that MULTI works
 }
 
 // failedAttempt classifies the error of a command that got no reply.
@@ -131,7 +132,7 @@ func failedAttempt(err error) laneOutcome {
 	}
 	a := laneOutcome{sends: e.Sends, class: e.Class, cause: e.Cause}
 	if errors.Is(a.cause, fdengine.ErrNotSent) || errors.Is(a.cause, fdengine.ErrMaybeExecuted) {
-		a.cause = errors.New(a.cause.Error()) // hide the fate in a Gate's or OnConnect's error; the jobs' fate may differ
+		a.cause = errors.New(a.cause.Error()) // a Gate's or OnConnect's error may carry a fate other than the jobs', so keep only its text
 	}
 	a.Last = errors.Is(err, fdengine.ErrBudget) || errors.Is(err, fdengine.ErrTooLarge)
 	switch {
@@ -260,7 +261,8 @@ func (c *batchCmd) Verdict(frames []byte, _ bool) (v fdengine.Verdict) {
 	case v.Then == fdengine.Reroute:
 		via.redirected = c
 	case v.Then == fdengine.RetryHere && v.Conn == fdengine.Keep:
-		// Let the sender retry, since a retry by the engine would bypass the WAIT rounds.
+		// Let the sender retry, since a retry by the engine would not wait for its turn between
+		// WAITs.
 		v.Then, c.outcome.busy = fdengine.Deliver, true
 	}
 	return v

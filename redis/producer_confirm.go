@@ -149,7 +149,8 @@ func (c *confirmer) Reroute(h fdengine.Hint) *fdengine.Engine {
 	return to.engine
 }
 
-// overdue reports whether the oldest pending reply is later than the WAIT timeout can account for.
+// overdue reports whether the oldest pending command has waited longer than the WAIT timeout plus
+// maxSilence.
 func (c *confirmer) overdue() bool { return c.engine.Stats().OldestAge > c.group.Timeout()+maxSilence }
 
 // leaveFormerPrimary closes the connection if it leads to a server other than the new primary. It
@@ -165,8 +166,8 @@ func (c *confirmer) leaveFormerPrimary(primary string) {
 // do queues a batch, ends the given turn, and waits for the batch's reply. It does not wait for the
 // confirmation.
 func (c *confirmer) do(ctx context.Context, cmd *batchCmd, turn *groupwait.Turn) error {
-	// Extend the timeout by the WAITs ahead of the batch. If it timed out in the server's input
-	// buffer, the fate of its jobs would be unknown.
+	// Extend the batch's timeout by the time that the WAITs ahead of it may block. If it timed out
+	// while still in the server's input buffer, the fate of its jobs would be unknown.
 	cmd.spec.Timeout += turn.Delay
 	cmd.confirmer.Store(c)
 	done := make(resultChannel, 1)
@@ -185,7 +186,7 @@ func (c *confirmer) do(ctx context.Context, cmd *batchCmd, turn *groupwait.Turn)
 		select {
 		case err := <-done:
 			return err
-		case <-time.After(10 * time.Millisecond): // Withdraw misses a batch that is being redirected, so repeat it
+		case <-time.After(10 * time.Millisecond): // Withdraw misses a batch that is being redirected, so call it again
 		}
 	}
 }
@@ -278,7 +279,8 @@ func (s *sender) waitTime(attempts int) time.Duration {
 }
 
 // unconfirmed changes the outcome of an applied batch whose confirmation failed with err. The
-// outcome becomes Unconfirmable if WAIT can never succeed, and otherwise Short.
+// outcome becomes lane.Unconfirmable if WAIT can never succeed, and otherwise lane.Short (not
+// confirmed yet).
 func (a *laneOutcome) unconfirmed(err error) {
 	a.Outcome, a.cause = lane.Short, err
 	if e, ok := errors.AsType[*ServerError](err); ok {

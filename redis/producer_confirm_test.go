@@ -32,8 +32,8 @@ func TestProducerWaitsForReplicas(t *testing.T) {
 		require.NoError(t, r.add("a"))
 		require.Equal(t, []string{"a"}, form.stored(t, replica))
 
-		// The first attempt runs on another connection, so WAIT covers the job only if the resend
-		// also writes.
+		// The first attempt runs on another connection. WAIT covers only the writes of its own
+		// connection, so the resend must write too, although it is a duplicate.
 		replica.Stop()
 		r.onNextBatch(func(w producerRequest) bool {
 			w.raw, _, _ = bytes.Cut(w.raw, []byte("*3\r\n$4\r\nWAIT"))
@@ -116,7 +116,7 @@ func TestProducerSendsNoJobThatCannotBeConfirmed(t *testing.T) {
 				err := call()
 				requireFate(t, fdengine.NotSent, err)
 				require.NotErrorIs(t, err, ErrUnconfirmed)
-				return strings.Contains(err.Error(), cause) // otherwise the short Timeout expired first
+				return strings.Contains(err.Error(), cause) // the cause is absent if the short Timeout expired first
 			})
 		}
 		require.Empty(t, r.stored())
@@ -258,7 +258,7 @@ func TestProducerFollowsItsSlot(t *testing.T) {
 			lanes, err := home.Do("KEYS", "jobs:producer:*")
 			require.NoError(t, err)
 			migrateKey(nodes, lanes.([]any)[0].(string))
-			awaitJobs(t, p) // each batch follows an ASK
+			awaitJobs(t, p) // each batch is now redirected by ASK
 			finish()
 		})
 		requireEachOnce(t, jobs, fastForm.stored(t, nodes.Master(slot)))

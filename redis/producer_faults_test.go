@@ -270,7 +270,7 @@ func TestProducerFallsBackToScriptWhenACLDeniesFastForm(t *testing.T) {
 			r.do("CLIENT", "KILL", "USER", "app")
 			require.NoError(t, r.client.Ping(bg))
 		}
-		r.evict() // without its lane, the fast form would have to undo the push
+		r.evict() // with the lane gone, a push in a transaction would have to be undone
 		require.NoError(t, r.add("b"), right)
 		r.onNextBatch(func(w producerRequest) bool { r.deliver(w); return w.kind == "script" })
 		require.NoError(t, r.add("c"), right)

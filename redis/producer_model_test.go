@@ -138,8 +138,8 @@ func (m *producerModel) interceptRequest(w producerRequest) (cut bool) {
 	return cut
 }
 
-// injectFault injects a random fault: it changes the server's state or cancels a job. sending is the
-// request that awaits its reply, if any.
+// injectFault injects a random fault: it changes the server's state or cancels a job. The sending
+// argument is the request that awaits its reply, if any.
 func (m *producerModel) injectFault(sending []byte) {
 	fault := m.rng.IntN(12)
 	if fault < 4 {
@@ -196,8 +196,8 @@ func (m *producerModel) takeSnapshot() {
 	}
 }
 
-// rollBack restores the snapshot, like a failover to a lagging replica. Completed jobs may be lost
-// as a result, but the jobs in sending may not.
+// rollBack restores the snapshot, like a failover to a lagging replica. It records the removed jobs
+// as permitted losses, except those in the request that awaits its reply (the sending argument).
 func (m *producerModel) rollBack(sending []byte) {
 	m.logf("the server is rolled back")
 	before := m.stored()

@@ -48,7 +48,7 @@ func TestProducersShareAWait(t *testing.T) {
 	errs := make(chan error, len(queues))
 	for _, p := range queues {
 		require.NoError(t, p.PushAsync(bg, "second", func(err error) { errs <- err }))
-		time.Sleep(2 * time.Millisecond) // a burst would share a round even if no batch were held back
+		time.Sleep(2 * time.Millisecond) // spread out, because jobs that arrive together would share a WAIT anyway
 	}
 	awaitWait(t, master)
 	require.Empty(t, errs)
@@ -136,9 +136,9 @@ func TestProducerAddsLanesOnlyIfLanesIsUnset(t *testing.T) {
 	}
 }
 
-// Until a connection has reached its server once, a limit of 5 s replaces the default MaxOutage.
-// This also applies to the connection for confirmed batches, so the test uses that connection to
-// exceed the default limit quickly.
+// The default MaxOutage is too long to wait for in a test, but it is only 5 s for a connection that
+// has never reached its server. The test therefore starts the outage before the connection for
+// confirmed batches first dials.
 func TestProducerOutlastsOnlyTheDefaultMaxOutage(t *testing.T) {
 	topologyTest(t)
 	master, _ := replicatedPair(t)

@@ -18,7 +18,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// producerForm describes a producer variant: a list in the fast or script form, or a stream.
+// producerForm describes a producer variant: a list that is pushed to in a transaction (the fast
+// form) or from a script, or a stream.
 type producerForm struct {
 	name    string
 	stream  bool
@@ -46,7 +47,7 @@ func eachForm(t *testing.T, test func(t *testing.T, r *producerRig)) {
 	}
 }
 
-// jobPadding makes a single job large enough for the fast form.
+// jobPadding makes a single job large enough to be pushed in a transaction.
 var jobPadding = strings.Repeat(".", fastFrom)
 
 // testProducer wraps a list or stream producer. Its jobs are identified by name.
@@ -127,7 +128,7 @@ type producerRig struct {
 
 // producerRequest is a producer's request, intercepted as the client writes it.
 type producerRequest struct {
-	kind string // create, probe, script or fast
+	kind string // "create" (a lane), "probe" (an empty batch), or jobs sent as "script" or "fast" (a transaction)
 	raw  []byte
 }
 
@@ -225,7 +226,8 @@ func (r *producerRig) holdNextBatch() (held <-chan struct{}, release func()) {
 	return arrived, release
 }
 
-// deliver lets the server run a request on a connection that the client cannot fence.
+// deliver runs an intercepted request on a separate connection, which the client does not know and
+// so cannot kill.
 func (r *producerRig) deliver(w producerRequest) {
 	conn, err := net.Dial("tcp", r.server.Addr())
 	if err == nil {

@@ -68,7 +68,8 @@ func (s *sender) Send(ctx context.Context, worker int, b *batcher.Batch) (r batc
 			return batcher.Result{Err: err}
 		}
 	}
-	// Seal the batch only once it may be sent, so that jobs can be added and withdrawn until then.
+	// Wait for permission to send before sealing the batch, so that jobs can still be added and
+	// withdrawn during the wait.
 	first, err := s.takeTurn(ctx, ready.Deadline())
 	if err != nil && s.closed(ctx) {
 		return batcher.Result{Err: s.closedError()}
@@ -235,7 +236,7 @@ func (s *sender) deliver(ctx context.Context, d *delivery) (next lane.Next) {
 	for attempts, cuts := 0, 0; ; attempts++ {
 		began := time.Now()
 		a := s.attempt(ctx, d, attempts, began)
-		if d.batch == nil && a.cause == groupwait.ErrDisconnected { // a proxy may disconnect at every WAIT
+		if d.batch == nil && a.cause == groupwait.ErrDisconnected { // limit the probe's attempts, since a proxy may disconnect at every WAIT
 			if cuts++; cuts > smallBudget {
 				a.Last, a.class = true, fdengine.ErrBudget
 			}
@@ -255,8 +256,8 @@ func (s *sender) deliver(ctx context.Context, d *delivery) (next lane.Next) {
 }
 
 // conclude records why the attempt a failed, and marks it as the last one if the deadline has
-// passed or the producer is closed. before is the cause of the previous attempt's failure, which is
-// reported in place of a bare timeout.
+// passed or the producer is closed. The before argument is the cause of the previous attempt's
+// failure, which is reported in place of a bare timeout.
 func (s *sender) conclude(ctx context.Context, call *retry.Record, a *laneOutcome, before error) {
 	if a.Outcome == lane.Applied {
 		if s.lastErr.Load() != nil {
@@ -266,7 +267,8 @@ func (s *sender) conclude(ctx context.Context, call *retry.Record, a *laneOutcom
 	}
 	waiting := a.Outcome != lane.Refused && a.Outcome != lane.Gone && a.Outcome != lane.Unknown
 	if a.Wait = s.keepsWaiting(call, a); a.Wait && !errors.Is(a.cause, fdengine.ErrUnavailable) {
-		// Keep ErrUnavailable in the cause, since a timeout may replace the class.
+		// Keep ErrUnavailable in the cause, since ErrTimeout may later replace it as the error's
+		// class.
 		a.cause = fmt.Errorf("%w: %w", fdengine.ErrUnavailable, a.cause)
 	}
 	switch closed := s.closed(ctx); {
@@ -287,9 +289,9 @@ func (s *sender) conclude(ctx context.Context, call *retry.Record, a *laneOutcom
 	}
 }
 
-// keepsWaiting reports whether the attempt a hit an outage that the batch should keep waiting through.
-// If MaxOutage is not set, only the producer's Timeout applies, because the default MaxOutage is no
-// longer than Sentinel's default failover time.
+// keepsWaiting reports whether the attempt a hit an outage that the batch should keep waiting
+// through. If MaxOutage is not set, only the producer's Timeout limits the wait, because the
+// default MaxOutage could expire before a Sentinel failover with default settings completes.
 func (s *sender) keepsWaiting(call *retry.Record, a *laneOutcome) bool {
 	switch {
 	case a.class != fdengine.ErrUnavailable || a.cause == nil || pool.IsPermanent(a.cause):

@@ -375,7 +375,8 @@ func TestProducerRidesOutAnOutage(t *testing.T) {
 	require.Equal(t, []string{"patient"}, fastForm.stored(t, s))
 }
 
-// A batch in doubt is resent although the client's own limits would fail it.
+// A batch that may have been appended is resent, even if the client's Gate, retry budget and
+// FailFast would fail another command.
 func TestProducerResendsInDoubtBatchDespiteClientLimits(t *testing.T) {
 	t.Parallel()
 	var vetoes atomic.Int32

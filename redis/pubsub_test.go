@@ -49,8 +49,8 @@ func TestMessagesInterleavedWithConfirmationsAreDelivered(t *testing.T) {
 			synctest.Wait()
 			require.Equal(t, []string{"before x on 0", "after x on 0", "before y on 0", "after y on 0"}, received(t, sub.box, 4))
 
-			// The gap begins with the last data received from the server, and ends when all
-			// subscriptions are confirmed again.
+			// The gap that Missed reports begins with the last data received from the server, and
+			// ends when all subscriptions are confirmed again.
 			heard := time.Now()
 			time.Sleep(7 * time.Second)
 			r.server.CloseConns()

@@ -117,7 +117,7 @@ func TestReadOnlyErrorRedialsOnceAndWritesRunOnce(t *testing.T) {
 	defer func() { require.NoError(t, a.Close()) }()
 	var dials atomic.Int32
 	c, err := New(Options{Addr: "db.test:6379", DialFunc: func(ctx context.Context, network, addr string) (net.Conn, error) {
-		target := addrA // what the name resolves to at first
+		target := addrA // the address that db.test resolves to on the first dial
 		if dials.Add(1) > 1 {
 			target = addrB
 		}
