@@ -8,14 +8,18 @@ import (
 	"github.com/fdengine/fullduplex/panics"
 )
 
-// A worker carries one batch per round trip, so on a slow link batches wait for a worker. More workers
-// remove that wait. But they also make batches smaller, which only adds to the load of a busy server.
-// The queue therefore compares the wait for a worker with the queueing delay in the round trip, which is
-// its excess over the shortest recent one. Only successful batches are measured, so no worker is added
-// while the server does not answer.
+// A worker sends one batch per round trip, so on a slow link batches wait for a free worker. More
+// workers remove that wait, but they also make batches smaller, which only adds to the load of a
+// busy server.
+//
+// The queue therefore measures the excess of each round trip over the shortest recent one, as a
+// sign of server load. It removes a worker if the excess is longer than that shortest round trip.
+// Otherwise it adds one if a batch has waited for a worker for longer than the excess. Only
+// successful batches are measured, so no worker is added while the server does not answer.
 
-// scaleWindow is the minimum time for which a shortest round trip stays valid. Each window starts
-// with the minimum number of workers, so that their own load is not mistaken for a slower link.
+// scaleWindow is the minimum length of a window, the period over which the shortest round trip is
+// measured. Each window starts with the minimum number of workers, so that the load from extra
+// workers is not mistaken for a slower link.
 const scaleWindow = 5 * time.Second
 
 // scale is how many workers the queue has and wants. The queue's lock guards it.

@@ -25,7 +25,7 @@ func (q *Queue) abort(worker int, b *Batch, cause error) *Batch {
 	q.sender.Panicked(cause)
 	b.Pin()
 	err := &fdengine.CallError{Fate: fdengine.MaybeExecuted, Cause: cause}
-	if b.stage == filling { // only this worker changes the stage
+	if b.stage == filling { // read without the lock: only this worker changes b.stage
 		err.Fate = fdengine.NotSent
 	}
 	return q.finish(worker, b, Result{Err: err})
@@ -79,7 +79,7 @@ func tally(r Result, jobs int) (t Tally) {
 func shift(list *[]*Batch) (first *Batch) {
 	switch all := *list; len(all) {
 	case 0:
-	case 1: // keeps the capacity
+	case 1: // the last element: truncate the list, so that its array is reused
 		first, all[0], *list = all[0], nil, all[:0]
 	default:
 		first, all[0], *list = all[0], nil, all[1:]

@@ -219,7 +219,7 @@ func (s *Cache) Hit(a *command.Args) *Reply {
 // Miss counts a read that goes to the server.
 func (s *Cache) Miss() { s.misses.Add(1) }
 
-// Stats has the fields of redis.CacheStats.
+// Stats holds the cache's counters. It has the same fields as redis.CacheStats.
 type Stats struct {
 	Keys, Bytes  int
 	Hits, Misses uint64

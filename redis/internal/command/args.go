@@ -17,7 +17,7 @@ type Args struct {
 	Enc   []byte
 	Extra *Extra // usually nil
 	N     int32
-	Named bool // the first argument is text
+	Named bool // the command's name (argument 0) was given as text
 }
 
 // Extra holds the fields that few commands need, which keeps Args small.
@@ -57,7 +57,8 @@ func (a *Args) Size() int {
 	return size
 }
 
-// Payload is an argument that is kept by reference, in String or Bytes. It belongs at Enc[At:].
+// Payload is a large argument whose data is kept by reference, in the String or Bytes field. In the
+// request, that data is inserted at offset At of Args.Enc.
 type Payload struct {
 	At     int
 	String string
@@ -74,14 +75,14 @@ func (a *Args) AddPayload(size int, l Payload) {
 	a.Enc[at] = '$' // a bulk header differs from an array header only in this byte
 	more := a.EnsureExtra()
 	more.Payloads = slices.Grow(more.Payloads, 1)[:len(more.Payloads)+1]
-	last := &more.Payloads[len(more.Payloads)-1] // copying l as a whole would stall the CPU on recent stores
+	last := &more.Payloads[len(more.Payloads)-1] // set field by field: copying the just-written l whole stalls the CPU
 	last.At, last.String, last.Bytes = len(a.Enc)-2, l.String, l.Bytes
 }
 
 // AppendTo appends the encoded request to dst.
 func (a *Args) AppendTo(dst []byte) []byte { return a.AppendWith(dst, a.Payloads()) }
 
-// AppendWith is like AppendTo, but inserts only the payloads in large.
+// AppendWith is like AppendTo, but inserts the data of only the given payloads.
 func (a *Args) AppendWith(dst []byte, large []Payload) []byte {
 	dst = resp.AppendArrayHeader(dst, int(a.N))
 	from := 0

@@ -20,7 +20,7 @@ type Entry struct {
 	Replica   bool     // a replica may serve the command; see replicaServes
 	Rescue    Rescue
 	HasOlder  bool // an equivalent exists for older servers; see Older
-	Plain     bool // built in, can share a connection, and has no older form, Rescue or cursor
+	Plain     bool // a built-in command that can share a connection and needs no fallback, Rescue or cursor handling
 	Key       KeyRule
 	specs     []KeySpec
 
@@ -30,8 +30,8 @@ type Entry struct {
 	Unchecked bool // some servers do not check the slots of its keys; see slotGuard in package redis
 
 	variant *Entry // replaces this entry for certain options; see With
-	usual   int32  // an argument count that never selects variant, or 0
-	option  string // for a module's command, the option that selects variant
+	usual   int32  // an argument count for which the variant entry never applies; 0: none
+	option  string // for a module's command, the option for which the variant entry applies
 }
 
 // MaxWord is the maximum length of a name in the table.
@@ -107,7 +107,7 @@ func buildTable() map[string]*Entry {
 				e.Class = carry.Replay
 			}
 		}
-		if e.Conflict != Shares { // it affects one connection, whatever its routing tips say
+		if e.Conflict != Shares { // such a command affects one connection, so ignore its routing tips
 			e.Scope = OneMaster
 		}
 		if e.Conflict == subscribes {
@@ -148,7 +148,7 @@ func (e *Entry) choose(a *Args) *Entry {
 		varies = !onlyExpiry(a)
 	case "XREAD", "XREADGROUP":
 		varies = afterOption(a, 1, "BLOCK") == 0
-	case "CLUSTER|SLOT-STATS": // rankings cannot be concatenated
+	case "CLUSTER|SLOT-STATS": // with ORDERBY, the nodes' sorted replies cannot be concatenated
 		varies = a.Count() > 2 && IsWord(a.At(2), "ORDERBY")
 	default:
 		varies = hasWord(a, e.option)

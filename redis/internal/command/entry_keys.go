@@ -1,6 +1,7 @@
 package command
 
-// KeyRule is a shortcut to the first key of a command, which routing needs on every call.
+// KeyRule is how to find the first key of a command. Routing needs that key on every call, so the
+// common cases skip the key specs.
 type KeyRule uint8
 
 const (

@@ -7,9 +7,10 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 )
 
-// A command is Replay if running it twice in a row leaves the same data and gives the same reply as
-// running it once. That holds for commands with the readonly flag, for HELP subcommands and for the
-// two lists below, but not for statefulReads. Everything else is NoRetry.
+// A command has the retry class Replay if running it twice in a row leaves the same data and gives
+// the same reply as running it once. That holds for commands with the readonly flag, for HELP
+// subcommands and for those in idempotentWrites and introspection, but not for those in
+// statefulReads. All other commands have the class NoRetry.
 
 // idempotentWrites lists the writes that replace the whole value that they name. DEL, SADD, HSET
 // and EXPIRE are excluded: their second reply differs, or they act on whatever value exists by
@@ -95,7 +96,8 @@ func onlyExpiry(a *Args) bool {
 	return true
 }
 
-// AnswersOld reports whether a SET has the GET option, in which case a null reply is the old value.
+// AnswersOld reports whether a SET has the GET option. Its reply is then the old value, so null
+// means that the key did not exist.
 func AnswersOld(a *Args) bool {
 	var c argCursor
 	for i := 3; i < a.Count(); i++ {

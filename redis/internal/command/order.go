@@ -85,7 +85,8 @@ func (s *Footprints) of(e *Entry) footprint {
 	return f
 }
 
-// eachName yields the hashes of the keys, the channel or the container command.
+// eachName yields a hash for each piece of state that a command touches. Depending on f, that is
+// each of its keys, its channel, or its container command, such as CONFIG.
 func eachName(e *Entry, a *Args, f footprint, yield func(uint64)) {
 	switch f {
 	case ownKeys:

@@ -16,7 +16,7 @@ import (
 // Config describes the connections to one server. It is copied freely; the copies share Peer.
 type Config struct {
 	Pool      pool.Options             // Handshake, Size and TLSFor are set later, by PoolOptions
-	TLSName   string                   // the host of a URL with several servers; see TLSFor
+	TLSName   string                   // the URL's host, which certificates may name if the URL has several servers; see TLSFor
 	Map       func(addr string) string // translates the addresses that servers announce; may be nil
 	Handshake Handshake
 
@@ -39,9 +39,10 @@ type Types interface {
 	ReplyOf(err error) *failure.Reply
 	// NotAtomic returns the error of every transaction on a connection that refused MULTI.
 	NotAtomic(*failure.Reply) error
-	// Session returns the value for pool.Conn.Session, which shares its memory with s.
+	// Session converts s to the value stored in pool.Conn.Session. The result points to the same
+	// memory as s.
 	Session(s *Session) any
-	// SessionOf reverses Session. It returns nil for any other value.
+	// SessionOf converts a result of the Session method back. It returns nil for any other value.
 	SessionOf(any) *Session
 }
 

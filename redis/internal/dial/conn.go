@@ -139,9 +139,10 @@ func (w *Conn) Exchange(steps []Step) error {
 	case answered == 0 && errors.As(err, new(*resp.ProtocolError)):
 		return fmt.Errorf("redis: %w: %w", pool.ErrForeign, err)
 	case w.refusal != nil:
-		// Wrap neither error, so that neither is misdiagnosed. A proxy may refuse one command and
-		// then disconnect, so the refusal need not be about this client. And since the server has
-		// replied, err is not a TLS mismatch.
+		// Quote both errors without wrapping them, so that callers draw no wrong conclusion from
+		// their types. A proxy may refuse one command and then disconnect, so the refusal need not
+		// mean that this client is rejected. And since the server has replied, err is not a TLS
+		// mismatch.
 		return fmt.Errorf("%s was not answered (%v) after the error reply: %v", steps[answered].Name, err, w.types.ServerError(w.refusal))
 	}
 	return fmt.Errorf("%s was not answered: %w", steps[answered].Name, err)

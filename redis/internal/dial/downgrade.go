@@ -12,29 +12,30 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// A downgraded connection lacks part of the handshake: RESP3, its name or fencing. There are three
-// causes:
+// A downgraded connection lacks something that the handshake normally provides: RESP3, the client
+// name, or fencing (killing earlier connections on the server). There are three causes:
 //
-//   - The server refused those commands.
-//   - A fence could have killed another client (traits.unfenced).
-//   - The server seems to be a proxy that disconnects on those commands, so it gets a bare
+//   - The server refused the commands for it.
+//   - Fencing was skipped, because it could have killed another client (traits.unfenced).
+//   - The server seems to be a proxy that disconnects on optional commands, so it gets a bare
 //     handshake with only the required ones (traits.bare).
 //
-// A bad network looks the same as such a proxy, so that guess is rechecked for as long as it is
-// used.
+// A bad network looks the same as such a proxy, so the full handshake is retried for as long as the
+// bare one is in use.
 
 const (
-	// A server that has answered CLIENT ID is treated as a limited proxy only after it has
-	// disconnected during provenHangUps consecutive handshakes that span at least provenFor.
+	// A server that has answered CLIENT ID before is unlikely to be a proxy. It gets the bare
+	// handshake only after it has disconnected during provenHangUps consecutive handshakes that
+	// span at least provenFor.
 	provenHangUps, provenFor = 4, 3 * time.Second
 
 	confirmations  = 2           // full handshakes to try before the first bare connection is used
-	confirmTimeout = time.Second // limit for all those tries; some proxies ignore unknown commands
+	confirmTimeout = time.Second // total timeout for those handshakes, as some proxies never answer unknown commands
 
 	recheckMin, recheckMax = 100 * time.Millisecond, 30 * time.Second // backoff range of RecheckBare
 )
 
-// Stats has the fields of redis.HandshakeStats.
+// Stats counts downgraded connections. It has the same fields as redis.HandshakeStats.
 type Stats struct {
 	Downgraded int
 	Downgrades uint64
@@ -111,8 +112,8 @@ func (p *Peer) afterBreak(known traits, hungUp bool) traits {
 	return next
 }
 
-// confirm tests a new guess that the server is a limited proxy by trying the full handshake. If
-// that succeeds, it resets known.
+// confirm tries the full handshake, to test a new guess that the server needs the bare one. If the
+// full handshake succeeds, it clears the traits in *known.
 func (p *Peer) confirm(ctx context.Context, known *traits) {
 	limit := confirmTimeout
 	if end, ok := ctx.Deadline(); ok {
@@ -147,7 +148,7 @@ func (c Config) AllowBare(addr func() string) {
 		full := c
 		full.Handshake.Peer = new(Peer)
 		_, err := Ask(ctx, full, addr(), func(*struct{}) []Step {
-			return []Step{fence(&Session{ID: math.MaxInt64, Addr: "127.0.0.1:1"}, new(traits))} // no client has this id
+			return []Step{fence(&Session{ID: math.MaxInt64, Addr: "127.0.0.1:1"}, new(traits))} // tests CLIENT KILL with an id that no client has
 		})
 		return err == nil
 	}
@@ -177,7 +178,7 @@ func (c Config) RecheckBare(ctx context.Context, shared, dedicated *pool.Pool) {
 			}
 		}
 		select {
-		case <-p.bareInUse: // drop a stale signal: that connection is replaced below
+		case <-p.bareInUse: // drop the signal of a bare connection that is replaced below anyway
 		default:
 		}
 		p.proven.Store(true)
@@ -185,7 +186,7 @@ func (c Config) RecheckBare(ctx context.Context, shared, dedicated *pool.Pool) {
 		restored = time.Now()
 		dedicated.Expire(restored) // Evict would interrupt loans and subscriptions
 		shared.Evict(restored)
-		if c.Pool.OnConnect != nil { // evict again later, to catch a connection still in that hook
+		if c.Pool.OnConnect != nil { // evict again later, to catch a bare connection that is still in OnConnect
 			sweep = time.After(cmp.Or(c.Pool.DialTimeout, recheckMax))
 		}
 	}

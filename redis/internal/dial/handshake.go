@@ -17,7 +17,8 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
-// Session has the same fields as redis.Session, so pointers to them are convertible.
+// Session identifies a connection on the server. It has the same fields as redis.Session, so
+// pointers to them are convertible.
 type Session struct {
 	ID           int64
 	Addr, Server string
@@ -34,7 +35,8 @@ type Handshake struct {
 	Tracking bool // enable CLIENT TRACKING
 	Types    Types
 
-	// LoginOnly omits the standard steps after authentication, which a server that is not serving refuses.
+	// LoginOnly omits the standard steps after authentication, because a server that is busy or
+	// loading refuses them.
 	LoginOnly bool
 
 	// CheckMember, if not nil, rejects a server outside the cluster. id is the server's reply to
@@ -50,7 +52,7 @@ type Step struct {
 	Args     []any
 	Optional bool                 // the server may lack or deny it
 	Read     func([]byte) error   // checks a successful reply; may be nil
-	Denied   func(*failure.Reply) // receives an error reply; if nil, later handshakes omit a refused step
+	Denied   func(*failure.Reply) // called with an error reply; if nil, a refused optional step is left out of later handshakes
 	login    bool                 // the step is a HELLO with credentials
 	authed   bool                 // the step is a HELLO after a successful AUTH
 	refused  bool                 // set if the server refused it
@@ -103,17 +105,17 @@ func (h Handshake) Run(ctx context.Context, d *pool.Dial) error {
 	return err
 }
 
-// runSteps runs the handshake. If the last handshake was unanswered or the peer is bare, it first
-// sends the required commands one by one. A bare peer gets only those. After a failure, served
-// reports whether they were answered.
+// runSteps runs the handshake. If the last handshake got no answer, it first sends the required
+// commands one by one. A peer that needs the bare handshake gets only those. After a failure, the
+// served result reports whether the required commands were answered.
 func (h Handshake) runSteps(w *Conn, d *pool.Dial, known *traits) (served bool, err error) {
 	if known.unanswered || known.bare {
 		for _, s := range append(append(login(d), h.database()...), ping()) {
-			if err := w.Exchange([]Step{s}); err != nil { // one by one: the error names the step
+			if err := w.Exchange([]Step{s}); err != nil { // sent one by one, so that an error names the step that failed
 				return false, err
 			}
 		}
-		if w.refusal != nil { // PING is denied, or the server is about to close the connection
+		if w.refusal != nil { // PING was refused: repeat it to see whether the server now disconnects
 			if err := w.Exchange([]Step{ping()}); err != nil {
 				return false, err
 			}
@@ -233,7 +235,8 @@ func (h Handshake) session(d *pool.Dial, known *traits) []Step {
 		case old.identifiable():
 			steps = append(steps, fence(old, known))
 		case d.PeerClosed(i) && old.Addr == fmt.Sprint(d.Conn.RemoteAddr())+":0":
-			// The server itself closed this Unix connection: there is no proxy in between.
+			// No fence is needed: this Unix connection had no proxy in between, and the server
+			// itself closed it.
 		default:
 			known.unfenced = true
 		}
@@ -297,7 +300,7 @@ func (s *Step) check(types Types, frame []byte, refused *failure.Reply) error {
 	case s.login && refused.Code == "NOAUTH":
 		return errAuthFirst
 	case s.authed && refused.Code == "NOAUTH" && !failure.HasPrefixFold(refused.Message, "HELLO must be called"):
-		s.refused = true // a server that has HELLO would reply "HELLO must be called" if AUTH had no effect
+		s.refused = true // this NOAUTH lacks the text that servers with HELLO use, so HELLO is unsupported
 		return ErrNoHello
 	case s.Name == "SELECT" && failure.HasPrefixFold(refused.Message, "SELECT is not allowed in cluster mode"):
 		return pool.Permanent(fmt.Errorf("DB is %d, but on this server a cluster has database 0 only: %w", s.Args[0], types.ServerError(refused)))

@@ -18,14 +18,14 @@ type Peer struct {
 
 	logger     *pool.Logger
 	downgrades atomic.Uint64
-	missing    atomic.Pointer[string] // traits.missing of the last successful handshake
+	missing    atomic.Pointer[string] // the commands that the last successful handshake lacked
 	proven     atomic.Bool            // the server has answered CLIENT ID
 
-	unfenced       atomic.Bool // traits.unfenced of the last successful handshake
+	unfenced       atomic.Bool // the last successful handshake left an earlier session unfenced
 	unfencedLogged atomic.Pointer[time.Time]
 
-	// AllowBare sets probe and bareInUse before the first dial. If they are nil, the handshake is
-	// never bare.
+	// AllowBare sets the next two fields before the first dial. If they are nil, the full handshake
+	// is always used.
 	probe     func(context.Context) bool // reports whether a full handshake succeeds on a new connection
 	bareInUse chan struct{}              // wakes RecheckBare
 }
@@ -56,7 +56,8 @@ func (p *Peer) load() traits {
 	return traits{}
 }
 
-// rotationGrace is how long rotated credentials may lag behind the server.
+// rotationGrace is how long a login refusal counts as temporary if credentials rotate, because the
+// client may get the new ones later than the server.
 const rotationGrace = 2 * time.Second
 
 // applyRotationGrace returns the error to report for a handshake. If credentials rotate, it reports permanent

@@ -17,15 +17,16 @@ type Finder interface {
 	Done() <-chan struct{}
 }
 
-// NewPrimaries returns a Finder that asks each of addrs for its role. moved receives a new primary
-// that was found outside a dial.
+// NewPrimaries returns a Finder that asks each of addrs for its role. It calls the moved function
+// with the address of a new primary that it finds outside a dial.
 func NewPrimaries(c dial.Config, addrs []string, moved func(addr string)) Finder {
 	addrs, _ = cluster.ParseAddrs(addrs, 6379)
 	return cluster.NewMasters(cluster.MastersOptions{Addrs: addrs, Map: c.Map, Ask: roleAsker(c), Moved: moved})
 }
 
 // NewSentinels returns a Finder that asks the Sentinels at addrs. c configures connections to the
-// servers that they name, and moved is as for NewPrimaries.
+// servers that they name. It calls the moved function with the address of a new primary that it
+// finds outside a dial.
 func NewSentinels(c dial.Config, s Sentinels, addrs []string, moved func(addr string)) Finder {
 	return s.finder(addrs, roleAsker(c), moved)
 }

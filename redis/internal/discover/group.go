@@ -91,8 +91,8 @@ type member struct {
 	done   chan struct{}
 }
 
-// Find implements Finder. The first call also subscribes the member to failovers, which its client
-// cannot handle yet when it calls Join.
+// Find implements Finder. The first call also registers the member for failover notifications. Join
+// cannot do that, because the client is not yet ready to handle them.
 func (m *member) Find(ctx context.Context, failed bool) (string, error) {
 	m.enlist.Do(func() {
 		m.group.mu.Lock()
@@ -102,7 +102,8 @@ func (m *member) Find(ctx context.Context, failed bool) (string, error) {
 	return m.Finder.Find(ctx, failed)
 }
 
-// Close leaves the group, and must be called once. A call of moved may still be running.
+// Close leaves the group, and must be called once. The member's failover callback may still be
+// running when it returns.
 func (m *member) Close() {
 	m.enlist.Do(func() {})
 	m.group.mu.Lock()

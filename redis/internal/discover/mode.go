@@ -69,7 +69,8 @@ func askMode(ctx context.Context, c dial.Config, addr string) (a Mode) {
 			a.Err = err
 		}
 		if refusal := c.Handshake.Types.ReplyOf(err); refusal != nil && refusal.Code == "BUSY" {
-			// The user may want to send SCRIPT KILL, so retry with a handshake that only logs in.
+			// A script is blocking the server. Retry with a handshake that only logs in, so that
+			// the user can still connect and send SCRIPT KILL.
 			c.Handshake.LoginOnly, c.Handshake.Name, c.Handshake.Peer = true, "", new(dial.Peer)
 		}
 		pause = c.Backoff.Pause(failures)

@@ -25,7 +25,8 @@ func Role(ctx context.Context, c dial.Config, addr string) (cluster.Role, error)
 			for i, field := range []string{"run_id", "master_replid", "master_replid2"} {
 				role.Lineage[i] = strings.TrimLeft(InfoValue(reply, field), "0") // all zeros: none
 			}
-			// master_sync_in_progress proves nothing: it is also set while a SYNC is being refused.
+			// Ignore master_sync_in_progress: it is also set while the primary refuses to sync this
+			// replica.
 			role.LinkDown = InfoValue(reply, "master_link_status") == "down"
 			role.SyncPending = bytes.Contains(reply, []byte(",state=wait_bgsave")) || bytes.Contains(reply, []byte(",state=send_bulk"))
 			return nil
