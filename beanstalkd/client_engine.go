@@ -36,7 +36,8 @@ func (c *Client) SubmitAll(ctx context.Context, puts iter.Seq[*Put]) iter.Seq2[*
 // Withdraw cancels a command that was passed to Submit. See [fdengine.Engine.Withdraw].
 func (c *Client) Withdraw(cmd fdengine.Command) { c.engine.Withdraw(cmd) }
 
-// Stream returns an ordered sequence of commands that stops sending after one that may not have run.
+// Stream returns a stream, which sends commands in order. Once a command may not have run, the
+// stream sends none of the later ones.
 func (c *Client) Stream() *fdengine.Stream { return c.engine.Stream() }
 
 // Ping checks that the server answers.
@@ -56,5 +57,5 @@ func (c *Client) Shutdown(ctx context.Context) (fdengine.Report, error) {
 }
 
 // Close fails all pending commands with [fdengine.ErrClosed] and closes the connection, without
-// waiting. [Client.Done] waits.
+// waiting. Use [Client.Done] to wait until the client has stopped.
 func (c *Client) Close() error { return c.engine.Close() }

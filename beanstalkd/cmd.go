@@ -80,9 +80,9 @@ func (c *Cmd) AppendRequest(dst []byte) ([]byte, error) {
 func (c *Cmd) Preamble(request []byte) int { return preamble(request, c.encoded) }
 
 // preamble returns how many leading bytes of request can reach the server without running the
-// command. That is all but the last byte, because `use` affects only its connection. It returns 0
-// if the length is not the encoded one, which means that a type embedding the command changed the
-// request.
+// command. That is all but the last byte: a preceding `use` may run, but it affects only its
+// connection. encoded is the length that this package gave the request. If the actual length
+// differs, a type that embeds the command has changed the request, and preamble returns 0.
 func preamble(request []byte, encoded int) int {
 	if len(request) != encoded {
 		return 0

@@ -17,10 +17,10 @@ type verb struct {
 	validReplies words // the reply words that are valid for the command
 }
 
-// table describes every command except `put`. It is read-only. The class Replay marks commands that
-// leave the same state and give the same reply whether they run once or twice in a row. A reserve
-// can be retried after a lost connection, because the server has then released the job. Watch and
-// ignore can be retried too.
+// table describes every command except `put`. It is read-only. The class Replay, which allows a
+// retry, marks commands that leave the same state and give the same reply whether they run once or
+// twice in a row. A reserve can be retried after a lost connection, because the server has then
+// released the job. So can `watch` and `ignore`, which affect only their connection.
 var table = map[string]verb{
 	"peek":                 {class: carry.Replay, validReplies: found},
 	"peek-ready":           {class: carry.Replay, validReplies: found, usesTube: true},

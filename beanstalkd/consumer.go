@@ -42,8 +42,8 @@ type Consumer struct {
 	running     sync.WaitGroup // counts the goroutines of all sessions
 	done        chan struct{}
 
-	// cmdLock is a lock that is held while a command is in flight. It guards session, failures and
-	// timingOut, and the reservations of every session.
+	// cmdLock is a lock that is held while a command is in flight. It guards the session, failures
+	// and timingOut fields, and the reservations of every session.
 	cmdLock   chan struct{}
 	session   *session  // the latest session; nil before the first dial
 	failures  int       // failed dials and connections since the last reply
@@ -122,7 +122,7 @@ func (c *Consumer) Do(ctx context.Context, cmd *Cmd) error {
 // call holds the parameters of a Consumer call that are not part of its Cmd.
 type call struct {
 	held  *reservation  // reservation of the job that the command acts on; nil for other commands
-	takes time.Duration // how long the server may block before it replies, or the constant forever
+	takes time.Duration // how long the server may block before it replies; the constant forever = no limit
 	until time.Time     // when the timeout of a reserve expires; zero if there is none
 }
 
@@ -160,7 +160,7 @@ func (c *Consumer) do(ctx context.Context, cmd *Cmd, k call) (*reservation, erro
 		defer func() { <-c.cmdLock }()
 	case <-expired:
 		select {
-		case c.cmdLock <- struct{}{}: // a polling reserve makes its last attempt at the deadline
+		case c.cmdLock <- struct{}{}: // the deadline has passed, but a polling reserve still makes a last attempt if the lock is free
 			defer func() { <-c.cmdLock }()
 		default:
 			return fail(ErrTimedOut)
@@ -226,8 +226,8 @@ func (c *Consumer) do(ctx context.Context, cmd *Cmd, k call) (*reservation, erro
 // because other consumers also reserve damaged jobs and release them in a different order.
 const maxTorn = 3
 
-// settle decodes the reply r into cmd, and closes the connection if the verdict requires it. It
-// also records changes to the watch list, for the next connection.
+// settle decodes the reply r into cmd, and closes the connection if the reply shows that it is no
+// longer usable. It also records changes to the watch list, for the next connection.
 func (c *Consumer) settle(s *session, cmd *Cmd, r fdengine.Reply) error {
 	verdict := cmd.Verdict(r.Frame, r.Maybe)
 	err := cmd.DecodeReply(r)

@@ -37,7 +37,7 @@ var (
 	ErrReservationLost = errors.New("beanstalkd: reservation lost")
 )
 
-// ServerError is an error reply from the server. Its fate is Answered.
+// ServerError is an error reply from the server. [fdengine.FateOf] reports it as Answered.
 type ServerError struct {
 	Code string // the reply word, such as NOT_FOUND
 }
@@ -125,8 +125,8 @@ func (e *LostError) Is(target error) bool { return target == ErrReservationLost 
 func (e *LostError) Unwrap() error { return e.Cause }
 
 // Recognise classifies an error reply for cluster.NewEquals, which decides whether to try another
-// server. A server that is draining or out of memory has not stored the job, and counts as not
-// accepting.
+// server. A server that is draining or out of memory has not stored the job, so the result for it
+// is policy.NotAccepting.
 func Recognise(err error) policy.Reason {
 	switch {
 	case errors.As(err, new(*WrongTubeError)): // the command ran, although in the wrong tube

@@ -18,8 +18,8 @@ var errUnsolicited = errors.New("beanstalkd: unsolicited reply from server")
 
 // handshake returns the pool's Handshake function, which sets the used tube and the watched tubes.
 // A final list-tube-used verifies that the server responds and that the `use` took effect. All
-// commands are pipelined. watched is called at each dial; if it is nil, the server's default watch
-// list stays.
+// commands are pipelined. The watched function is called at each dial and returns the tubes to
+// watch; if it is nil, the server's default watch list stays.
 func handshake(tube string, watched func() []string) func(context.Context, *pool.Dial) error {
 	return func(ctx context.Context, d *pool.Dial) error {
 		cmds := []*Cmd{ofTube("use", tube)}

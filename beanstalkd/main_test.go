@@ -32,8 +32,9 @@ type fake struct {
 	net *memnet.Network
 }
 
-// replyTo returns a script that answers requests with the prefix begin with reply. Other requests go to
-// the script then, or get the normal reply if then is nil.
+// replyTo returns a server script that answers with reply if a request starts with the prefix in
+// begin. Other requests go to the fallback script in the last argument, or get the normal reply if
+// that is nil.
 func replyTo(begin, reply string, then func(r request) string) func(r request) string {
 	return func(r request) string {
 		switch {

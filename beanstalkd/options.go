@@ -44,8 +44,8 @@ type Options struct {
 	MaxAge      time.Duration // connections this old are replaced without failing a command; default none
 	DialFunc    func(ctx context.Context, network, addr string) (net.Conn, error)
 
-	// Engine tunes queue, window, timeouts, budget and hooks. Its Protocol, Leaser, Ping and OnPush must be
-	// left empty.
+	// Engine sets the engine's queue size, in-flight window, timeouts, retry budget and hooks. Its
+	// Protocol, Leaser, Ping and OnPush fields must be left empty.
 	Engine fdengine.Options
 }
 
@@ -83,8 +83,8 @@ func (o Options) validateConsumer(watched []string) error {
 	return errors.Join(faults...)
 }
 
-// rejectUnused returns an error for each field of the struct options that is set but would have no
-// effect. reaches reports whether a field has an effect.
+// rejectUnused returns an error for each field of options, a struct, that is set but would have no
+// effect. The reaches function reports whether the named field has an effect.
 func rejectUnused(prefix string, options any, reaches func(field string) bool) (faults []error) {
 	for f, v := range reflect.ValueOf(options).Fields() {
 		if !v.IsZero() && !reaches(f.Name) {
@@ -98,7 +98,8 @@ func rejectUnused(prefix string, options any, reaches func(field string) bool) (
 func (o Options) tube() string { return cmp.Or(o.Tube, "default") }
 
 // pool returns the pool options. The pool has room for one connection in use and one being
-// replaced. watched is passed to the handshake.
+// replaced. The watched function, if not nil, returns the tubes that each new connection must
+// watch.
 func (o Options) pool(watched func() []string) pool.Options {
 	return pool.Options{
 		Network: o.Network, Addr: o.Addr, DialFunc: o.DialFunc, TLS: o.TLS, DialTimeout: o.DialTimeout,

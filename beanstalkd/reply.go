@@ -31,12 +31,14 @@ func (p *protocol) Verdict(frame []byte, maybe bool) fdengine.Verdict {
 	return verdictOf(r.Word)
 }
 
-// verdictOf returns the verdict for a reply word. Replies other than errors are simply delivered.
+// verdictOf returns the verdict for a reply word, which tells the engine whether to deliver the
+// reply or retry the command. Replies other than errors are simply delivered.
 //
-// RanNo means that the command did not run, so even a NoRetry command may be retried. OUT_OF_MEMORY
-// is retried on the same server, since that condition is usually temporary. DRAINING is rerouted if
-// there is a Rerouter, and is otherwise returned to the caller. If the server could not parse a
-// request, it may be reading a job body as commands, so the connection is closed.
+// A verdict with RanNo states that the command did not run, so even a NoRetry command may be
+// retried. OUT_OF_MEMORY is retried on the same server, since that condition is usually temporary.
+// DRAINING is rerouted if the engine has a Rerouter, and is otherwise returned to the caller. If
+// the server could not parse a request, it may be reading a job body as commands, so the connection
+// is closed.
 func verdictOf(w beanstalk.Word) fdengine.Verdict {
 	switch w {
 	case beanstalk.Draining:
@@ -76,8 +78,9 @@ type answer struct {
 	invalid string         // why the reply is not valid for its command; empty if it is valid
 }
 
-// parseAnswer parses the reply frames of one command, whose valid reply words are in can. tube is the
-// argument of the preceding `use`, or empty if none was sent.
+// parseAnswer parses the reply frames of one command. The can argument is the set of reply words
+// that are valid for the command. tube is the argument of the preceding `use`, or empty if none was
+// sent.
 func parseAnswer(frames []byte, tube string, can words) (a answer) {
 	if tube != "" {
 		r, rest, odd := parseFirst(frames, setOf(beanstalk.Using))
@@ -96,8 +99,9 @@ func parseAnswer(frames []byte, tube string, can words) (a answer) {
 	return a
 }
 
-// parseFirst parses the first reply in frames. If the reply is malformed, or is neither in can nor a
-// general error, odd describes the problem.
+// parseFirst parses the first reply in frames. The can argument is the set of reply words that are
+// valid for the command, besides the errors that any command can get. If the reply is malformed or
+// not valid, the odd result describes the problem.
 func parseFirst(frames []byte, can words) (r beanstalk.Reply, rest []byte, odd string) {
 	r, n, err := beanstalk.Parse(frames)
 	switch {

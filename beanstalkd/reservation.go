@@ -34,8 +34,9 @@ type reservations struct {
 	pruneAt int
 }
 
-// track records the outcome of a command, which was for the job of held unless that is nil. It
-// returns a new reservation if the command has reserved a job.
+// track updates the session's reservations after cmd has finished with err. held is the reservation
+// that cmd acted on, or nil. If cmd reserved a job, track returns the new reservation and marks any
+// earlier one of that job as superseded.
 func (s *session) track(cmd *Cmd, held *reservation, err error) *reservation {
 	if err == nil && held != nil && cmd.name == "delete" {
 		delete(s.latest, held.id)

@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// forever is the value of call.takes for a reserve without a timeout.
+// forever stands in for a duration in the call.takes field. It means that the server may block
+// without limit, as it does for a reserve without a timeout.
 const forever = -1
 
 // Reserve waits for a job until ctx is done. It returns ErrDeadlineSoon if there is no job and the
@@ -23,8 +24,10 @@ func (c *Consumer) Reserve(ctx context.Context) (*Job, error) {
 // With 0 it does not wait for a job, but like any other command it waits for a connection.
 //
 // A positive timeout includes reconnects and the wait for other goroutines' commands. The server
-// counts in seconds, so a reconnect can prolong it by one. If it expires while the server is
-// unreachable, the error also matches [fdengine.ErrUnavailable], and after MaxOutage only that.
+// counts in seconds, so a reconnect can prolong the timeout by one second. If the timeout expires
+// while the server is unreachable, the error matches both ErrTimedOut and
+// [fdengine.ErrUnavailable]. Each time such an outage has lasted for MaxOutage, one call returns an
+// error that matches only ErrUnavailable.
 func (c *Consumer) ReserveWithTimeout(ctx context.Context, d time.Duration) (*Job, error) {
 	n, err := seconds("the reserve timeout", d)
 	n = min(n, math.MaxInt32) // the largest timeout that the server can parse
@@ -47,8 +50,8 @@ func (c *Consumer) ReserveJob(ctx context.Context, id uint64) (*Job, error) {
 
 // reserveInSteps waits for a job by sending a series of reserves, each with a timeout of at most
 // PingEvery. They replace pings, which the server does not answer during a reserve. Timeouts are
-// whole seconds, so a PingEvery below one second results in polling. A zero until means no
-// deadline.
+// whole seconds, so a PingEvery below one second results in polling. The until argument is the
+// overall deadline, or zero for none.
 func (c *Consumer) reserveInSteps(ctx context.Context, until time.Time) (*Job, error) {
 	step := min(c.ping/time.Second, math.MaxInt32)
 	for {

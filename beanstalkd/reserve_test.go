@@ -19,8 +19,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// idleClosingConn is a connection that closes when its client has not written for the duration idle, as a
-// load balancer would.
+// idleClosingConn is a connection that closes when its client has written nothing for a set time,
+// as a load balancer would.
 type idleClosingConn struct {
 	net.Conn
 	idle  time.Duration

@@ -28,10 +28,10 @@ type session struct {
 	begun       bool          // part of a reply has been read; used only by the reader
 	due         atomic.Int64  // the read deadline, in nanoseconds after opened
 	opened      time.Time
-	askedAt     time.Time // time of the last request; used only by the caller of exchange
+	askedAt     time.Time // time of the last request; used only by the goroutine that sends a request
 
 	reservations
-	traffic chan struct{} // signals a write to keepAlive; nil without pings
+	traffic chan struct{} // tells the keepAlive goroutine that a request was written; nil without pings
 }
 
 // open returns a new session for conn and starts its reader. The reader runs continuously, so that
@@ -100,9 +100,9 @@ func (s *session) read() error {
 	}
 }
 
-// Read implements io.Reader for receive. Like exchange, it sets deadlines directly on the user's
-// connection, which avoids the goroutine that pool.Conn would start. That is safe because these
-// calls already run under panic recovery.
+// Read implements io.Reader for the session's reader goroutine. It sets deadlines directly on the
+// underlying connection, because going through pool.Conn would start a goroutine. The connection is
+// user code and may panic, but Read already runs under panic recovery.
 func (s *session) Read(b []byte) (int, error) {
 	if s.begun && s.readTimeout > 0 {
 		_ = s.conn.Conn.SetReadDeadline(s.expect(time.Now().Add(s.readTimeout)))
@@ -129,10 +129,10 @@ func (s *session) expect(deadline time.Time) time.Time {
 
 var errIdleClosed = errors.New("beanstalkd: the server closed the idle connection or sent an unsolicited reply")
 
-// exchange writes one request and returns its reply. The server may block for the duration takes,
-// and the reply must begin within the read timeout after that. If no reply arrives, exchange closes
-// the connection, because a job reserved by a late reply would reach no caller, and returns the
-// cause. sent reports whether the server may have received the whole request.
+// exchange writes one request and returns its reply. The takes argument is how long the server may
+// block, and the reply must begin within the read timeout after that. If no reply arrives, exchange
+// closes the connection, because a job reserved by a late reply would reach no caller, and returns
+// the cause. The sent result reports whether the server may have received the whole request.
 func (s *session) exchange(ctx context.Context, req []byte, takes time.Duration) (
 	reply []byte, sent bool, why error,
 ) {

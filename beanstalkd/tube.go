@@ -10,8 +10,8 @@ import (
 
 // tubes holds a client's settings for selecting tubes. Either the handshake selects one tube for
 // the whole connection, or every command sends its own `use`. The modes cannot be mixed, because a
-// command without a `use` would run in the tube of the previous command. The gate stores this
-// pointer in each Put or Cmd; it is nil in a command that has not passed a gate.
+// command without a `use` would run in the tube of the previous command. On submission, the gate
+// method stores a pointer to these settings in each Put or Cmd; until then, that pointer is nil.
 type tubes struct {
 	own   string
 	many  bool

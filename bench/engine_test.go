@@ -106,8 +106,9 @@ func submit(tb testing.TB, f *fixture) func(int) error {
 // replay returns a send function that makes the server drop each batch once, so that it is
 // replayed. It supports only one caller.
 //
-// After a reconnect, the engine doubles its batch size until it reaches the window. The window here
-// is one batch, so this slow start finishes before the next connection is dropped.
+// After a reconnect, the engine starts with few commands in flight and doubles their number up to
+// its window size. The window here is only as large as one batch, so this slow start finishes
+// before the next connection is dropped.
 func replay(tb testing.TB, f *fixture) func(int) error {
 	f.engine = newEngine(tb, f.addr, f.depth)
 	send := doBatch(tb, f)

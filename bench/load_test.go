@@ -24,17 +24,18 @@ type load struct {
 	rtt                  time.Duration
 }
 
-// fixture is a load with its server and engine.
+// fixture holds the parameters of one benchmark, with the echo server and the engine that it runs
+// on.
 type fixture struct {
 	load
 	server *echo.Server
-	addr   string // server address, including the added round-trip time
+	addr   string // address to dial; connections to it have the added round-trip time
 	engine *fdengine.Engine
 	cmd    *echo.Cmd
 }
 
-// method sets up one way of sending commands. Callers call send concurrently, with n from 1 to
-// depth.
+// method sets up one way of sending commands. It returns a function that sends n commands.
+// Goroutines call that function concurrently, with n from 1 to the load's pipeline depth.
 type method func(testing.TB, *fixture) (send func(n int) error)
 
 func newFixture(tb testing.TB, l load) *fixture {

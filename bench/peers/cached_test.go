@@ -18,8 +18,8 @@ import (
 // Each call builds the command and reads a small value as a string. The clients alternate every few
 // tens of milliseconds, so that load on the machine affects them equally.
 //
-// All metrics are medians. The ratio metric is this library's speed divided by that of rueidis. The
-// reset metrics are for callers that reuse their Cmd.
+// All metrics are medians. The "ratio" metric is this library's speed divided by that of rueidis.
+// Metrics with "reset" in their name are for callers that reuse their Cmd.
 func BenchmarkCachedHit(b *testing.B) {
 	s := testserver.StartRedis(b, testserver.RedisOptions{})
 	own, err := redis.New(redis.Options{Addr: s.Addr(), CacheBytes: 64 << 20})

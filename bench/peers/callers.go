@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// client is a connected contender.
+// client is a connected instance of a client library under test.
 type client struct {
 	// caller returns the call that the i-th goroutine repeats. It sends one or more commands, waits
 	// for the replies and checks them.
@@ -24,12 +24,12 @@ type client struct {
 // to its cost.
 const sampleEvery = 17
 
-// callerGroup runs a load's goroutines. They are parked between slices, because growing new stacks
-// would be a large part of a short slice.
+// callerGroup runs the goroutines that call a client. They are parked between the timed slices of a
+// measurement, because growing new stacks would be a large part of a short slice.
 type callerGroup struct {
 	client   client
 	commands int // commands per call
-	work     int // iterations of spin after a call
+	work     int // busy-loop iterations after each call, to simulate application work
 
 	wake           []chan struct{}
 	active, alive  sync.WaitGroup
@@ -39,8 +39,8 @@ type callerGroup struct {
 	errs           []error // indexed by goroutine
 }
 
-// startCallers starts the goroutines of l and takes ownership of c. spins is the result of
-// calibrate.
+// startCallers starts one goroutine for each caller in l, and takes ownership of c. spins is the
+// number of busy-loop iterations that take one microsecond.
 func startCallers(c client, l load, spins float64) *callerGroup {
 	g := &callerGroup{
 		client: c, commands: max(l.batch, 1), work: int(float64(l.work) * spins),

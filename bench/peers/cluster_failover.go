@@ -132,7 +132,8 @@ func askNodes(addrs []string, args ...string) (reply any, addr string, err error
 	return nil, "", err
 }
 
-// failoverTable runs clusterFailover for each client on a new cluster, in a third of the rounds.
+// failoverTable runs the failover scenario for each client on a new cluster, and formats the
+// results. It repeats the scenario a third as often as the run has rounds, but at least once.
 func (r *run) failoverTable() string {
 	outages := map[string][]outage{}
 	for range max(r.options.roundCount()/3, 1) {

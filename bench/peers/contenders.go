@@ -9,7 +9,7 @@ import (
 type contender struct {
 	name    string
 	open    func(addr string, l load) (client, error)
-	measure func(addr string) (result, error) // replaces open for a measurement that is not a loop of calls
+	measure func(addr string) (result, error) // if set, used instead of the open field, for a measurement that is not a loop of calls
 }
 
 const (
@@ -26,8 +26,8 @@ var (
 		{name: "rueidis 20us", open: storeClient(openRueidis(delay))},
 		{name: "valkey-go 20us", open: storeClient(openValkey(delay))},
 	}
-	// redisClients adds the autopipelining modes of go-redis, which do not apply to explicit
-	// pipelines.
+	// redisClients is pipelineClients plus the autopipelining modes of go-redis, which do not apply
+	// to explicit pipelines.
 	redisClients = slices.Concat(pipelineClients, []contender{
 		{name: "go-redis auto", open: storeClient(openAutoPipeline(false))},
 		{name: "go-redis duplex", open: storeClient(openAutoPipeline(true))},

@@ -11,7 +11,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// eachContender runs two minimal slices of each contender of l, and passes their error to check.
+// eachContender measures each client of l twice, for the shortest possible time, and passes any
+// error to the check function.
 func eachContender(t *testing.T, l load, addr string, check func(t *testing.T, err error)) {
 	l.callers = 2
 	for _, who := range l.contenders {
