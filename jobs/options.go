@@ -51,7 +51,8 @@ type Options struct {
 	wait  time.Duration // how long the server may delay a reply; added to the read timeout
 	waits *waits        // the pending Wait calls of the Client that owns these options
 
-	// ParseURL sets ca to the tls-ca file, and parsedCA to the pool that it stored in TLS.RootCAs.
+	// If the URL names a tls-ca file, ParseURL sets ca to a reloader for that file, and parsedCA to
+	// the certificate pool that it stored in TLS.RootCAs.
 	ca       *certs.Files[x509.CertPool]
 	parsedCA *x509.CertPool
 }

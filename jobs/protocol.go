@@ -47,7 +47,7 @@ func classify(frame []byte) (v fdengine.Verdict, answer bool) {
 	case r.Word == wire.Uncertain:
 		return fdengine.Verdict{Then: fdengine.RetryHere, Conn: fdengine.Retire, Err: r}, false
 	case r.Word == wire.NotJoined:
-		return fdengine.Verdict{Conn: fdengine.Retire, Err: r}, false // the handshake of a new connection joins again
+		return fdengine.Verdict{Conn: fdengine.Retire, Err: r}, false // reconnect, since the handshake registers the client as a member again
 	}
 	return fdengine.Verdict{}, true
 }

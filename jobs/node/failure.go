@@ -34,7 +34,8 @@ const replaceAdvice = "Keep this directory. If the other nodes have a leader (jo
 	"--peers and an empty directory. Otherwise start the missing nodes and wait for their election. Only if a majority of the " +
 	"directories is lost for good, run jobd recover on an intact one or --restore a backup; both can lose jobs"
 
-// advise adds the safe next step to an error about a directory.
+// advise adds the data directory's path to err and, for known causes, what the operator should do
+// next.
 func advise(dir string, err error) error {
 	advice := ""
 	switch {

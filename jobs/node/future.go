@@ -14,7 +14,7 @@ import (
 // reflection. A test checks that the field exists.
 func abortOn(done chan struct{}, f raft.Future) (accepted bool) {
 	v := reflect.ValueOf(f)
-	if v.Kind() != reflect.Pointer { // an immediate error
+	if v.Kind() != reflect.Pointer { // Raft rejected the request at once, so f holds only an error
 		return false
 	}
 	if field := v.Elem().FieldByName("ShutdownCh"); field.CanSet() {

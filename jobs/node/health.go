@@ -98,8 +98,8 @@ func (n *Node) caughtUp() bool {
 	return commit != 0 && n.raft.Load().AppliedIndex() >= commit && !n.store.HasChanges(uint64(n.machine.applied.Load()), commit)
 }
 
-// view returns the status of all members. It surveys them, and on the leader it also uses their
-// replication progress.
+// view returns the status of all members, which it gets by querying each one. On the leader, it
+// also uses their replication progress.
 func (n *Node) view(ctx context.Context) peer.View {
 	answers := n.surveyMembers(ctx, surveyTimeout)
 	v, followers := peer.View{From: n.o.Addr, Leader: n.leader()}, n.Followers()

@@ -45,7 +45,7 @@ func (n *Node) join() {
 // describes what the node is still waiting for, or is empty.
 func (n *Node) rejoin() (why string, err error) {
 	id := n.store.Identity()
-	if !id.Admitted && n.store.WasMember(n.id(), n.raft.Load().CommitIndex()) { // the reply to ADD was lost
+	if !id.Admitted && n.store.WasMember(n.id(), n.raft.Load().CommitIndex()) { // the node was admitted, but the reply to its ADD request was lost
 		return "joining the cluster", n.markAdmitted()
 	}
 	self, _ := n.server(n.id())
@@ -69,7 +69,7 @@ func (n *Node) rejoin() (why string, err error) {
 	leader := leaders[0].Leader
 	why = "waiting for the log from " + leader
 	if leaders[0].Version < 2 {
-		if listed { // version 1 would add a removed node again
+		if listed { // do not ask to join: a version 1 leader would add even a removed node again
 			return why, nil
 		}
 		if err := n.client().ConfirmLeader(n.ctx, leader); err != nil {

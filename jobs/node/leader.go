@@ -26,7 +26,8 @@ func (n *Node) leads(term uint64) bool {
 // lead calls leadTerm for each term in which this node becomes the leader.
 func (n *Node) lead() {
 	for r := n.raft.Load(); n.nextTick(r); {
-		// The barrier applies everything that earlier leaders acknowledged.
+		// Before serving, wait for a Raft barrier, so that every entry that earlier leaders
+		// acknowledged has been applied.
 		began, term := time.Now(), r.CurrentTerm()
 		if n.leads(term) && await(n.ctx, r.Barrier(enqueueTimeout)) == nil && n.leads(term) {
 			n.leadTerm(r, term, time.Since(began))
@@ -74,8 +75,8 @@ func (n *Node) leadTerm(r *raft.Raft, term uint64, catchUp time.Duration) {
 	}
 }
 
-// observeClock reads the clock, and records an outage if outage is set. It returns the time, and
-// whether the next log entry must mark an outage.
+// observeClock returns the current time, and whether the next log entry must be marked as following
+// an outage. Passing true for outage requests that mark.
 func (n *Node) observeClock(outage bool) (now time.Time, resume bool) {
 	n.proposer.Lock()
 	defer n.proposer.Unlock()

@@ -41,8 +41,9 @@ func (l Limits) withDefaults(disk, memory int64) Limits {
 		l.MaxRecords = cmp.Or(l.MaxRecords, max(minRecords, (memory-baseMemory)/recordMemory))
 	}
 	l.MaxRecords = cmp.Or(l.MaxRecords, defaultMaxJobs)
-	// A snapshot transfer stores a second copy. The margin is for the job records, the write-ahead
-	// files and the blocks that the file system keeps for itself.
+	// MaxBytes defaults to half of the disk after a margin, because a snapshot transfer stores a
+	// second copy of the payloads. The margin is for the job records, the write-ahead files and the
+	// blocks that the file system keeps for itself.
 	margin := max(disk/10, min(disk/4, 2*store.WorkingSpace))
 	l.MaxBytes = cmp.Or(l.MaxBytes, (disk-margin)/2, -1)
 	l.MinFree = cmp.Or(l.MinFree, min(max(disk/10, 64<<20), 1<<30, disk/2), -1)
@@ -89,8 +90,8 @@ type volume struct{ jobs, bytes int64 }
 func (v volume) plus(w volume) volume  { return volume{v.jobs + w.jobs, v.bytes + w.bytes} }
 func (v volume) minus(w volume) volume { return volume{v.jobs - w.jobs, v.bytes - w.bytes} }
 
-// occupancy is a reading of the state's size and of the members' capacities. This node's capacity
-// comes first in members.
+// occupancy holds the amount of stored jobs and each member's capacity at one moment. This node is
+// first in the members slice.
 type occupancy struct {
 	volume
 	records int64
@@ -113,8 +114,9 @@ type breach struct {
 	addr  string
 }
 
-// check returns the first limit that would be exceeded if the state grew by added and each disk by
-// written. It returns nil if there is none.
+// check returns the first limit that new jobs would exceed, or nil. The added argument counts
+// against the limits on jobs and bytes, and the written argument against each member's free disk
+// space.
 func (o *occupancy) check(added, written volume) *breach {
 	for _, m := range o.members {
 		switch {

@@ -26,16 +26,16 @@ type machine struct {
 	state  *queue.State
 	broken error // set once an entry cannot be read; no later entry is applied
 	logged int64 // bytes of log applied
-	saved  int64 // value of logged at the latest stored snapshot
+	saved  int64 // value of the logged field when the latest stored snapshot was taken
 
 	replies []byte // reused buffer, so that an entry's replies take one allocation
 
-	savedFootprint int64 // footprint of the state at the latest stored snapshot
+	savedFootprint int64 // estimated disk size of the state at the latest stored snapshot, in bytes
 	lineage        store.Lineage
 
-	applied      atomic.Int64  // index of the latest applied entry; Raft's own includes queued entries
+	applied      atomic.Int64  // index of the latest applied entry; Raft's applied index also counts queued ones
 	membersIndex atomic.Uint64 // index of the latest applied membership change
-	hasApplied   atomic.Bool   // a command has been applied, so some leader has served
+	hasApplied   atomic.Bool   // a command entry has been applied, which proves that some leader has served requests
 
 	store  *store.Store
 	served *atomic.Uint64 // latest term in which this node served; only its entries need replies

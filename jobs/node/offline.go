@@ -74,7 +74,7 @@ func replay(s *store.Store) (_ *queue.State, sum Summary, err error) {
 	for sum.Term, sum.Index = meta.Term, meta.Index; m.broken == nil; {
 		var l raft.Log
 		if err := s.GetLog(sum.Index+1, &l); errors.Is(err, raft.ErrLogNotFound) || err == nil && l.Term < sum.Term {
-			break // the end, or a stale suffix from before an installed snapshot
+			break // the log ends here, or continues with stale entries from before an installed snapshot
 		} else if err != nil {
 			return nil, sum, err
 		}

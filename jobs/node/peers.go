@@ -76,7 +76,8 @@ func (n *Node) answer(q peer.Request) ([]byte, error) {
 	return nil, wire.Refuse(wire.Invalid, "unknown request %.20q", q.Verb)
 }
 
-// noteCaller remembers a node whose cluster expects a member at this address.
+// noteCaller records the sender of q if q shows that the sender's cluster expects a member at this
+// node's address. It logs a warning the first time, unless this node has no cluster (own is empty).
 func (n *Node) noteCaller(q peer.Request, own string) {
 	if q.Verb != peer.Who && q.Verb != peer.Log || q.Args[0] == "" {
 		return
@@ -92,9 +93,10 @@ func (n *Node) acceptRaft(from, target string) ([]byte, error) {
 	if target == string(n.id()) {
 		return resp.AppendBulkString(nil, target), nil
 	}
-	// A version 1 node sends no target id. Accepting it is safe if this node's log lists it as a
-	// member, because it then has every entry of its predecessor. It is also safe from the sponsor,
-	// a leader that has proved its quorum without this node.
+	// A version 1 node does not send the id of the node that it is dialing. Its connection is safe
+	// to accept if this node's log lists this node as a member, because the log then has every
+	// entry of the previous node at this address. It is also safe from the leader that is admitting
+	// this node (n.sponsor), which has proved its quorum without this node.
 	_, listed := n.server(n.id())
 	if sponsor := n.sponsor.Load(); target == "" && (listed || sponsor != nil && *sponsor == from) {
 		return wire.AppendOK(nil), nil

@@ -36,7 +36,7 @@ func (e *stallError) Error() string { return e.text }
 type stalls struct {
 	current   atomic.Pointer[stallError] // nil while there is progress
 	stepDowns [len(stallCauses)]atomic.Uint64
-	abandon   atomic.Pointer[chan struct{}] // closed to release the callers that wait for entries
+	abandon   atomic.Pointer[chan struct{}] // closed on resignation or shutdown, to unblock callers that wait for a commit
 }
 
 // Stalls returns the status of each possible cause of a stall.
@@ -59,7 +59,7 @@ func (n *Node) stallLimit() time.Duration { return 4*time.Second + n.o.Failover 
 func (n *Node) watchProgress() {
 	defer func() { close(*n.stalls.abandon.Load()) }()
 	r := n.raft.Load()
-	commit, committed := r.CommitIndex(), time.Now() // committed is when commit last advanced or nothing was pending
+	commit, committed := r.CommitIndex(), time.Now() // the commit index, and when it last advanced or no entry was pending
 	for pause(n.ctx, tickInterval) {
 		term := r.CurrentTerm()
 		if index := r.CommitIndex(); index != commit || index >= r.LastIndex() || !n.leads(term) {

@@ -83,8 +83,8 @@ func (f *powerCutter) inject(op errorfs.Op) error {
 	return nil
 }
 
-// cutDuring calls do with a power cut scheduled before write number writes. It returns the disk contents
-// after the cut, or nil if do made fewer writes.
+// cutDuring calls do, and cuts the power just before the nth disk write, where n is the writes
+// argument. It returns the disk contents after the cut, or nil if do made fewer writes.
 func (f *powerCutter) cutDuring(writes int, do func()) *vfs.MemFS {
 	f.Lock()
 	f.left = writes

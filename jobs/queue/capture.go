@@ -48,7 +48,7 @@ func (s *State) BeginSnapshot() (finish func(view func(step func())) *Snapshot) 
 func (s *State) advance(c *capture) {
 	rest := s.jobs[sort.Search(len(s.jobs), func(i int) bool { return s.jobs[i].index > c.done }):]
 	for range captureStep {
-		at := cmp.Or(c.indexes.next(c.done), math.MaxUint64) // a job copied early may have been removed since
+		at := cmp.Or(c.indexes.next(c.done), math.MaxUint64) // include jobs that were copied early, which the State may have removed since
 		if len(rest) > 0 {
 			at = min(at, rest[0].index)
 		}

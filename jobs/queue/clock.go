@@ -31,16 +31,17 @@ func (j *job) hasRelativeDue() bool {
 	return (j.runs > 0 || d.started != 0) && !d.rescheduled
 }
 
-// mayBeForgotten reports whether an unknown id, first sent at since, may belong to a job that has
-// already run and was deleted after its retention period.
+// mayBeForgotten reports whether a submit with an unknown job id may repeat a job that has already
+// run and was deleted after its retention period. The since argument is the time at which the
+// client first sent the submit.
 func (s *State) mayBeForgotten(since int64) bool {
 	old := since < s.now-keepEnded
 	switch {
 	case s.version < 2:
 		return old
 	case s.now < s.rewound+clockSkew && max(since-s.now, s.now-since) < clockSkew:
-		// The horizon was set by a clock that ran ahead. Trusting it would refuse every new job
-		// until real time caught up.
+		// The clock was recently set back, so s.horizon, the latest submit time of any deleted job,
+		// may lie in the future. Trusting it would refuse every new job until real time caught up.
 		return false
 	case old: // the submit may have got an EXISTS reply at any time while the job was retained
 		return since <= s.horizon+keepEnded
@@ -48,8 +49,9 @@ func (s *State) mayBeForgotten(since int64) bool {
 	return since <= s.horizon
 }
 
-// maxIdle is the longest time between log entries, in milliseconds, while timers are pending. It
-// bounds the idle time that resume can mistake for an outage.
+// maxIdle is the longest time between log entries, in milliseconds, while timers are pending. An
+// outage is measured from the previous entry, so this bounds the idle time that is counted as part
+// of it.
 const maxIdle = 10 * 1000
 
 // Overdue reports whether an entry without requests is needed to advance the timers.

@@ -6,7 +6,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// runError is a compact wire.RunError. Its output is one of the job's values.
+// runError is a compact wire.RunError. Its output is stored in the same way as the job's payload
+// and output.
 type runError struct {
 	at     int64
 	run    int
@@ -16,8 +17,8 @@ type runError struct {
 	memory *[]byte // holds the output if it is not in storage (output.Segment is 0)
 }
 
-// stamp returns the timestamp to record in a job's history. Before version 4 it returns 0, so that
-// the state matches that of replicas running older releases.
+// stamp returns the timestamp to record in a job's history. Before cluster version 4 it returns 0,
+// so that the state matches that of replicas running older releases.
 func (s *State) stamp() int64 {
 	if s.version < 4 {
 		return 0
@@ -31,7 +32,7 @@ func (s *State) countFailure(j *job, output []byte, reason string) {
 		return
 	}
 	x := j.editExtras()
-	if j.runs == 1 && x.failingSince == 0 { // if it already failed before version 4, failingSince stays 0
+	if j.runs == 1 && x.failingSince == 0 { // first failure; for a job that failed before version 4, the time stays unknown (0)
 		s.setFailingSince(j, s.now)
 	}
 	if len(x.errors) == maxErrors {

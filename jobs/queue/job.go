@@ -24,7 +24,7 @@ type job struct {
 	index            uint64
 	hash             uint64 // hash of the queue name and payload
 	at               int64  // when its timer expires or, for a ready job, when it became ready
-	seen             int64  // the later of the submit's SINCE time and the job's end; 0 in version 1
+	seen             int64  // when the submit was first sent or the job ended, whichever is later; 0 in version 1
 	submitted, ended int64  // timestamps; 0 before version 4
 	backoff          int32  // in milliseconds
 	place            int32  // position in the priority queue that holds the job
@@ -56,7 +56,7 @@ type extras struct {
 	memory       [fixedValues][]byte // payload and output, if they are not in storage
 	errors       []runError          // oldest first
 	failingSince int64
-	request      uint64 // replaceKey of the REPLACE that created the job
+	request      uint64 // hash of the REPLACE request that created the job; see replaceKey
 	rank         uint64 // 0 until the job wakes from a snooze; see job.rank
 }
 

@@ -24,7 +24,7 @@ func (s *State) lease(q wire.LeaseNext) (leased []*job) {
 	if g := s.grants[q.ID]; g != nil {
 		return s.replay(g, q.For)
 	}
-	if q.Finish != nil && s.entryLeased >= maxLeased { // an entry can hold many finish-and-lease requests
+	if q.Finish != nil && s.entryLeased >= maxLeased { // cap the total that the finish-and-lease requests of one log entry lease
 		return nil
 	}
 	for size := 0; len(leased) < q.Count && size < maxLeased; {
@@ -55,7 +55,8 @@ func (s *State) lease(q wire.LeaseNext) (leased []*job) {
 	return leased
 }
 
-// leasedSize returns the number of bytes that a job counts toward maxLeased.
+// leasedSize returns the number of bytes that a job counts toward the size limit of a reply,
+// maxLeased.
 func (s *State) leasedSize(j *job) int {
 	if s.version < 5 {
 		return j.size(payload)
@@ -149,7 +150,8 @@ func (s *State) attach(j *job, id string) {
 	j.edit().grant, g.jobs = g, append(g.jobs, j)
 }
 
-// detach drops the deadline and the grant of the job's latest lease.
+// detach deletes the job's run deadline, and removes the job from the stored result (grant) of its
+// latest LEASE request.
 func (s *State) detach(j *job) {
 	delete(s.deadlines, j.id)
 	g := j.view().grant
@@ -163,7 +165,8 @@ func (s *State) detach(j *job) {
 	}
 }
 
-// hold starts or extends the job's lease, up to its deadline.
+// hold starts or extends the job's lease for d, but not beyond the deadline of the run, if it has
+// one.
 func (s *State) hold(j *job, d time.Duration) {
 	until := s.now + d.Milliseconds()
 	if limit, ok := s.deadlines[j.id]; ok {
@@ -172,9 +175,9 @@ func (s *State) hold(j *job, d time.Duration) {
 	s.setTimer(j, running, until)
 }
 
-// leased returns the job if token is its latest token. A match proves that the worker received the
-// job, so the lease becomes confirmed. The lease may have expired: the worker may still renew or
-// finish the job until another worker leases it.
+// leased returns the job if token is the token of its latest lease. A match proves that the worker
+// received the job, so the lease becomes confirmed. The lease may have expired: the worker may
+// still renew or finish the job until another worker leases it.
 func (s *State) leased(id string, token uint64) (*job, error) {
 	if j := s.willChange(s.find(id)); j != nil && token != 0 && j.view().token == token {
 		if j.view().unconfirmed {
@@ -186,7 +189,8 @@ func (s *State) leased(id string, token uint64) (*job, error) {
 	return nil, wire.Refuse(wire.Stale, "the lease is lost: it expired, or the job finished or was canceled")
 }
 
-// lostSlot reports whether the job's lease has expired, and its queue has no room to resume it.
+// lostSlot reports whether the job's lease has expired and cannot be resumed, because its queue is
+// at its limit of running jobs.
 func (s *State) lostSlot(j *job) bool { return j.state != running && !s.hasSlot(j.queue) }
 
 func (s *State) renew(q wire.Renew) error {

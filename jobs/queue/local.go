@@ -41,8 +41,8 @@ func (c *Snapshot) WriteLocal(to io.Writer) error {
 	return err
 }
 
-// ParseLocal verifies and parses the output of [Snapshot.WriteLocal]. The result retains b, and
-// does not pin the storage.
+// ParseLocal verifies and parses the output of [Snapshot.WriteLocal]. The result retains b. It does
+// not call Storage.Pin, so it does not keep the stored values from being reclaimed.
 func ParseLocal(b []byte, storage Storage) (*Snapshot, error) {
 	end := len(b) - 8
 	if end < 0 || xxhash.Sum64(b[:end]) != binary.BigEndian.Uint64(b[end:]) {

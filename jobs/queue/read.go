@@ -66,7 +66,7 @@ func (s *State) beginList(q wire.List, noOutput bool) (finish func() wire.Page) 
 			next = rest[0].index
 			break
 		}
-		if len(r.records) == cap(r.records) { // a page tends to be tiny or full
+		if len(r.records) == cap(r.records) { // grow in large steps, since a page tends to have very few jobs or the maximum
 			r.records = slices.Grow(r.records, min(count-len(r.records), 1+32*len(r.records)))
 		}
 		if q.Newest {
@@ -90,7 +90,8 @@ func (s *State) listed(q wire.List) *indexSet {
 	return new(indexSet)
 }
 
-// selected is like matching, but takes the state by name. An unknown name matches no job.
+// selected returns the indexes of a queue's jobs in the named state. An empty queue or state name
+// selects all. An unknown state name matches no job.
 func (s *State) selected(queue string, name wire.State) *indexSet {
 	if is := slices.Index(names[:], name); is >= 0 {
 		return s.matching(queue, state(is))
@@ -109,7 +110,8 @@ func seek(jobs []*job, index uint64) []*job {
 	return jobs[sort.Search(min(end-end/2, len(jobs)), func(i int) bool { return jobs[i].index >= index }):]
 }
 
-// Last returns the highest index issued so far.
+// Last returns the highest number issued so far from the sequence that job indexes and lease tokens
+// share.
 func (s *State) Last() uint64 { return s.last }
 
 // Ready reports whether a lease of that queue would get a job.
