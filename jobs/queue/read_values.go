@@ -60,7 +60,8 @@ func (r *recordLoader) add(j *job, full bool) {
 	}
 }
 
-// addValue puts a value, without its first skip bytes, into a field of the latest record.
+// addValue puts the payload or output of j that which selects into the given field of the latest
+// record, omitting the first skip bytes. A value that is in storage is only scheduled for loading.
 func (r *recordLoader) addValue(j *job, which, field, skip int) {
 	ref, to := j.ref(which), target{len(r.records) - 1, field}
 	switch r.size += int(ref.Size) - skip; {

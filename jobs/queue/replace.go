@@ -47,8 +47,8 @@ func (s *State) replace(j *job, q *wire.Submit) {
 	if key := old.viewExtras().request; key != 0 {
 		s.remember(replaceReceipt(key), string(wire.AppendError(nil, old.duplicate(old.hash))))
 	}
-	j.seen = max(j.seen, old.seen) // the id stays known, so s.horizon need not advance
-	s.assign(j, q.Queue)           // before the removal, which could delete the queue and its totals
+	j.seen = max(j.seen, old.seen) // the new job inherits this time, so the id need not count as forgotten
+	s.assign(j, q.Queue)           // do this first: removing the old job could delete the queue and its totals
 	s.remove(old)
 	s.table.add(j)
 }

@@ -8,8 +8,8 @@ import (
 func (s *State) submit(q wire.Submit) (uint64, error) {
 	sum, since := hash(&q.Job), wire.Millis(q.Since)
 	if err := s.checkSubmit(&q, sum); err != nil {
-		// Advance seen, so that mayBeForgotten detects a retry of this submit after the job is
-		// deleted, whatever the retention period.
+		// Advance j.seen, so that a retry of this submit is still recognized as a possible
+		// duplicate after the job is deleted, whatever the retention period. See mayBeForgotten.
 		if j := s.find(q.ID); j != nil && j.hash == sum && s.version >= 3 {
 			s.willChange(j).seen = max(j.seen, min(since, s.now)-keepEnded)
 		}
@@ -131,7 +131,7 @@ func (s *State) releaseLease(j *job, due int64) {
 	s.detach(j)
 	d := j.edit()
 	d.token, d.unconfirmed, d.due = 0, false, due
-	if j.runs--; j.runs == 0 { // an expiry of this lease no longer counts as a failure
+	if j.runs--; j.runs == 0 { // no counted run is left, so clear any failure that this lease's expiry recorded
 		s.setFailingSince(j, 0)
 	}
 	s.readyAt(j, due)

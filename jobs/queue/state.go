@@ -36,8 +36,8 @@ type State struct {
 	bytes   [2]int64 // total size of all payloads, and of all outputs
 
 	entry       currentEntry
-	loaded      [fixedValues][]byte // buffers for replies
-	entryLeased int                 // bytes leased by the current entry
+	loaded      [fixedValues][]byte // reused buffers for loading a payload and an output into a reply
+	entryLeased int                 // total size in bytes of the jobs leased by the log entry being applied
 }
 
 // counters are the scalar fields of a State.
@@ -45,8 +45,8 @@ type counters struct {
 	version int
 	now     int64  // time of the latest entry; may move backward
 	last    uint64 // highest number issued as an index, token or rank
-	horizon int64  // no forgotten job was first sent after this time
-	rewound int64  // after the clock was set back: horizon may be wrongly ahead, up to this time
+	horizon int64  // latest first-send time of any deleted job; a submit sent later is not a repeat of one
+	rewound int64  // if the clock was set back, horizon may be too high, but no higher than this time
 }
 
 // New returns an empty State that keeps payloads and outputs in memory.
@@ -188,7 +188,7 @@ func (s *State) fireTimers() {
 
 // ready makes the job available for leasing.
 func (s *State) ready(j *job) {
-	if j.view().snoozed { // move it to the back, or jobs that poll could starve the queue
+	if j.view().snoozed { // move it to the back, or jobs that snooze repeatedly could starve the others
 		s.last++
 		j.edit().snoozed, j.editExtras().rank = false, s.last
 	}

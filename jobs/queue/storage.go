@@ -22,7 +22,8 @@ type Storage interface {
 	Pin() (release func())
 }
 
-// A job's values are numbered: the payload, the output, and then the output of each error.
+// A job's byte strings, called its values, are numbered in this order: the payload, the output, and
+// then the output of each error. Parameters named "which" take these numbers.
 const (
 	payload = iota
 	output
@@ -31,8 +32,8 @@ const (
 
 func (j *job) values() int { return fixedValues + len(j.viewExtras().errors) }
 
-// ref returns the location of the value numbered which. A Segment of 0 means that the value is in
-// memory.
+// ref returns the location of the payload or output that the argument selects. A Segment of 0 means
+// that it is in memory.
 func (j *job) ref(which int) Ref {
 	switch which {
 	case payload:
@@ -43,8 +44,8 @@ func (j *job) ref(which int) Ref {
 	return j.viewExtras().errors[which-fixedValues].output
 }
 
-// inMemory returns a value that is held in memory. If which selects the output of an error, that
-// output must not be empty.
+// inMemory returns the selected payload or output, which must be held in memory. If it is the
+// output of an error, it must not be empty.
 func (j *job) inMemory(which int) []byte {
 	if which < fixedValues {
 		return j.viewExtras().memory[which]
@@ -84,7 +85,8 @@ func (j *job) set(which int, b []byte, at Ref) {
 	}
 }
 
-// load returns a value without its first skip bytes. It may use buf.
+// load returns the selected payload or output without its first skip bytes. The result may be
+// stored in buf.
 func (j *job) load(from Storage, buf []byte, which, skip int) ([]byte, error) {
 	switch ref := j.ref(which); {
 	case ref.Size == 0:
@@ -154,7 +156,8 @@ func (s *State) value(buf []byte, j *job, which int) []byte {
 	return b
 }
 
-// borrowValue is like value, but the next call may overwrite the result.
+// borrowValue is like [State.value], but loads into a shared buffer that the next call may
+// overwrite.
 func (s *State) borrowValue(j *job, which int) []byte {
 	s.loaded[which] = slices.Grow(s.loaded[which], j.size(which))
 	return s.value(s.loaded[which], j, which)

@@ -21,7 +21,8 @@ type slot struct {
 	position uint32 // 1-based position in table.jobs; 0 if the slot is free
 }
 
-// idSeed differs between replicas. No result depends on the order of the slots.
+// idSeed seeds the hash of job ids. It differs between replicas, which is safe because no result
+// depends on the order of the hash table's slots.
 var idSeed = maphash.MakeSeed()
 
 func hashID(id string) uint32 { return uint32(maphash.String(idSeed, id)) }

@@ -38,7 +38,8 @@ func (s *State) timeOut(j *job) {
 	s.failRun(j, reason, byBackoff, "")
 }
 
-// shiftDeadlines moves the deadlines across a gap in time, as resume does with leases.
+// shiftDeadlines moves the run deadlines after an outage or a clock jump, so that each run keeps
+// the time that it had left, and has at least leaseGrace.
 func (s *State) shiftDeadlines(now int64) {
 	for id, d := range s.deadlines {
 		s.deadlines[id] = deadline{d.timeout, d.grace, now + max(d.at-s.now, leaseGrace)}

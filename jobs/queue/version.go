@@ -30,7 +30,7 @@ const (
 	maxBackoff     = 60 * 60 * 1000
 	keepEnded      = 15 * 60 * 1000
 	keepFailed     = 7 * 24 * 60 * 60 * 1000
-	maxLeased      = 4 << 20 // no more jobs are added to a lease or page of this many bytes; see leasedSize
+	maxLeased      = 4 << 20 // bytes at which a lease reply or a list page takes no more jobs; see leasedSize
 	timersPerEntry = 10_000
 
 	// Since version 2.
@@ -48,7 +48,7 @@ const (
 	maxErrors  = 5
 	errorSize  = 1 << 10 // bytes kept from the end of a failed run's output
 	maxLimited = 10_000
-	rateBurst  = 100 // time by which job starts may run ahead of the rate; longer than a leader tick
+	rateBurst  = 100 // how early a job may start under a rate limit; longer than the leader's tick interval
 
 	// Since version 5.
 	recordOverhead = 320 // bytes of a record's numbers and framing in a reply
@@ -110,8 +110,8 @@ func (s *State) Version() int { return s.version }
 
 func (s *State) upgrade(to int) {
 	if s.version < 2 && s.last > 0 {
-		// Version 1 recorded neither the horizon of forgotten jobs nor when a job ended, so derive
-		// both.
+		// Version 1 recorded neither how recent the deleted jobs were (s.horizon) nor when a job
+		// ended (j.seen), so derive both from the retention periods.
 		s.horizon = s.now - keepEnded
 		s.updateTimers(func(j *job) {
 			if j.hasEnded() {

@@ -38,12 +38,12 @@ type conn struct {
 	// The reader goroutine owns the following fields.
 	authenticated bool   // the client has authenticated, or no secret is required
 	run           []byte // concatenated write requests that will form the next log entry
-	count         int    // number of requests in run
+	count         int    // number of requests in the run field
 	batch         *node.Batch
 
 	mu struct {
 		sync.Mutex
-		term   uint64 // leader term that the connection is bound to; 0 = none yet, never = refused
+		term   uint64 // leader term that the connection is bound to; 0 if none yet, the constant never if refused
 		member *wire.Joined
 	}
 }
@@ -105,8 +105,8 @@ func (c *conn) read(first byte) {
 	}
 }
 
-// setReadDeadline sets the read deadline. It is linger if the connection's term has ended,
-// wire.MemberTimeout for a joined client, and none otherwise.
+// setReadDeadline sets the read timeout to the linger constant if the connection's leader term has
+// ended, or else to wire.MemberTimeout for a joined client. Other connections have no read timeout.
 func (c *conn) setReadDeadline() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -120,9 +120,9 @@ func (c *conn) setReadDeadline() {
 	_ = c.SetReadDeadline(until)
 }
 
-// boundTerm returns the leader term that the connection is bound to. The first request binds it to the
-// current term, and a HELLO (again is true) rebinds it. Until then a refused connection stays
-// refused, so that no request runs after an earlier one was refused.
+// boundTerm returns the leader term that the connection is bound to. The first request binds it to
+// the current term, and a HELLO, which passes true for again, rebinds it. A refused connection
+// stays refused until the next HELLO, so that no request runs after an earlier one was refused.
 func (c *conn) boundTerm(again bool) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -150,7 +150,7 @@ func (c *conn) refuseIfRedirected(err error) {
 	}
 }
 
-// write writes replies in order, and pushes between them.
+// write writes the replies in request order, and writes push messages between replies.
 func (c *conn) write() {
 	var out []byte
 	to := c.replyShare.Writer(c.Conn, c.interrupt)

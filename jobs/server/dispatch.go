@@ -7,8 +7,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// dispatch dispatches one request. Write requests that arrive together are collected into one log
-// entry.
+// dispatch parses and handles one request. Write requests that arrive together are collected into
+// one log entry.
 func (c *conn) dispatch(frame []byte) {
 	q, err := wire.ReadRequest(frame)
 	hello, greets := q.(wire.Hello)
@@ -43,7 +43,7 @@ func (c *conn) dispatch(frame []byte) {
 // checkVersion refuses a request that needs a newer cluster version than the current one.
 func (c *conn) checkVersion(q wire.Request) error {
 	n, need := c.s.node, wire.MinVersion(q)
-	if need < 3 { // not refused: a LEASE drops its version 2 options in an older cluster
+	if need < 3 { // every cluster can run it: version 1 ignores the version 2 options of a LEASE
 		return nil
 	}
 	term := c.boundTerm(false) // read the term first, since the version is valid only within a term

@@ -32,7 +32,7 @@ func (s *Server) routes() http.Handler {
 			fmt.Fprintln(w, "ok")
 		case s.authorized(r):
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
-		default: // the reason may name other nodes
+		default: // do not reveal the reason, which may name other nodes
 			http.Error(w, "not ready", http.StatusServiceUnavailable)
 		}
 	})

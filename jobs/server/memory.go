@@ -9,20 +9,21 @@ import (
 )
 
 // Memory budgets, in bytes, for the large request and reply buffers of all connections. Waiting for
-// a budget needs no deadline, because a client that stalls while holding a share is disconnected.
+// memory needs no deadline, because a client that stalls while it holds part of a budget is
+// disconnected.
 const (
 	frameTotal   = 48 << 20
 	replyTotal   = 48 << 20
-	stallTimeout = 2 * time.Second // how long a client with a share may stall; below the clients' default read timeout
+	stallTimeout = 2 * time.Second // how long a client that holds budgeted memory may stall; below the clients' default read timeout
 
-	maxLoading = 8 // most replies loaded from disk at once; they hold no share of the budget yet
+	maxLoading = 8 // most replies loaded from disk at once; their memory is not yet charged to the budget
 
 	frameSlack = 4 << 10 // bytes allowed for the fields around a payload
 	fullPage   = 5 << 20 // about the largest reply to a LIST
 )
 
 // inbox is the read buffer of a connection. A frame larger than maxEntry gets a buffer of its own,
-// with a share of frameTotal.
+// which is charged to the frameTotal memory budget.
 type inbox struct {
 	buf   []byte // bytes received but not yet parsed
 	small []byte // the regular buffer, set aside while buf is a large one; else nil
@@ -93,7 +94,7 @@ func (r read) append(dst []byte) []byte {
 	return reply
 }
 
-// loading returns load, limited to maxLoading concurrent calls.
+// loading wraps the load function so that at most maxLoading such calls run at once in the server.
 func (s *Server) loading(load func()) func() {
 	return func() {
 		s.loads <- struct{}{}

@@ -16,8 +16,8 @@ type order struct {
 	// The reader goroutine owns these three fields. deferred counts the deferred requests, which
 	// are numbered from 1.
 	deferred uint64
-	all      uint64      // number of the latest deferred request that can observe any job
-	byID     [256]uint64 // number of the latest deferred GET, indexed by a hash of the job id
+	all      uint64      // sequence number of the latest deferred request that can observe any job
+	byID     [256]uint64 // sequence number of the latest deferred GET, indexed by a hash of the job id
 
 	finished atomic.Uint64
 	wake     chan struct{}

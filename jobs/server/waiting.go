@@ -158,8 +158,8 @@ func (l lease) try() (got []byte, err error) {
 	return got, err
 }
 
-// leave removes me from its queues and wakes the next waiter of each queue that still has work. It
-// holds the state's lock meanwhile, so that no wakeup goes to the departing waiter.
+// leave removes the given waiter from its queues and wakes the next waiter of each queue that still
+// has work. It holds the state's lock meanwhile, so that no wakeup goes to the departing waiter.
 func (l lease) leave(me *waiter) {
 	s := l.c.s
 	s.node.View(func(state *queue.State) {

@@ -11,7 +11,7 @@ import (
 type watches struct {
 	ids   map[string]struct{}
 	ended []string      // ids of ended jobs whose notification is not yet written
-	wake  chan struct{} // signals the writer that ended is not empty
+	wake  chan struct{} // signals the writer goroutine that the ended slice is not empty
 }
 
 // watch handles a WATCH request. The caller holds the state's lock, so the job cannot end before

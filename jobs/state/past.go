@@ -34,7 +34,7 @@ type Past struct {
 	Free   Set    // lines up to Sent that the target definitely did not accept
 	Twice  Set    // lines up to Sent that were resent while in doubt
 	Told   Set    // corrupt lines that have been reported to the user
-	Again  int64  // highest limit of any run on resending a job that may have been accepted
+	Again  int64  // most resends that any earlier run allowed for a job that may have been accepted
 	Lost   Set    // lines acknowledged, then possibly lost by the target, and not acknowledged since
 }
 
@@ -138,7 +138,7 @@ func (p *Past) apply(r *record) {
 	for _, x := range r.reported.r {
 		p.Told.Add(x.First, x.Last)
 	}
-	for _, x := range r.lost.r { // must come after acked and known, which may hold the same lines
+	for _, x := range r.lost.r { // apply losses last, since r.acked and r.known may hold the same lines
 		p.Acked.RemoveRange(x.First, x.Last)
 		p.Known.RemoveRange(x.First, x.Last)
 		p.Lost.Add(x.First, x.Last)

@@ -25,8 +25,8 @@ type Account struct {
 	// run. It is 0 if there is none.
 	Open int64 `json:"first_open"`
 
-	// Lost counts the answered jobs that a read-back did not find, or else the lines of a
-	// LossError. It is nil if unknown.
+	// Lost counts the answered jobs that were not found when the target was read back. Without a
+	// read-back, it counts the lines that a LossError reported. It is nil if unknown.
 	Lost       *int64 `json:"lost"`
 	Duplicated *int64 `json:"duplicated"` // extra copies of jobs that a read-back found; nil = not verified
 
@@ -44,9 +44,9 @@ func (a Account) Rate() float64 {
 	return float64(a.Answered) / a.Elapsed.Seconds()
 }
 
-// String returns the account line that is printed at the end of every run. Counts that were not
-// verified are shown as "?". The counts once, earlier and corrupt appear only if they are nonzero,
-// and known appears together with once.
+// String returns the summary line that is printed at the end of every run. Counts that were not
+// verified are shown as "?". The counts "once", "earlier" and "corrupt" appear only if they are
+// nonzero, and "known" appears together with "once".
 func (a Account) String() string {
 	s := fmt.Sprintf("account: accepted=%d answered=%d not_sent=%d maybe=%d lost=%s duplicated=%s rate=%.0f/s",
 		a.Accepted, a.Answered, a.NotSent, a.Maybe, known(a.Lost), known(a.Duplicated), a.Rate())

@@ -13,7 +13,7 @@ import (
 // concurrent use.
 type Doubts struct {
 	lines map[uint64][]int64
-	sure  map[uint64]int // by job key: most copies that identical, acknowledged jobs can account for
+	sure  map[uint64]int // by job key: how many copies in the target may belong to identical jobs that were acknowledged
 	own   bool           // some jobs have an id from the input, so they may be identical to other jobs
 	found state.Set
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // Limits on the items and bytes of one batch. The last line of a batch may exceed the byte limit.
-// With a journal the larger, synced limits apply, because each batch costs an fsync.
+// With a journal, the larger syncedItems and syncedBytes apply, because each batch costs an fsync.
 const (
 	batchItems = 256
 	batchBytes = 64 << 10
