@@ -40,8 +40,9 @@ func (s *State) mayBeForgotten(since int64) bool {
 	case s.version < 2:
 		return old
 	case s.now < s.rewound+clockSkew && max(since-s.now, s.now-since) < clockSkew:
-		// The clock was recently set back, so s.horizon, the latest submit time of any deleted job,
-		// may lie in the future. Trusting it would refuse every new job until real time caught up.
+		// The clock was recently set back, so s.horizon, the upper bound on the submit times of
+		// deleted jobs, may lie in the future. Trusting it would refuse every new job until real
+		// time caught up.
 		return false
 	case old: // the submit may have got an EXISTS reply at any time while the job was retained
 		return since <= s.horizon+keepEnded

@@ -156,7 +156,7 @@ func (s *State) value(buf []byte, j *job, which int) []byte {
 	return b
 }
 
-// borrowValue is like [State.value], but loads into a shared buffer that the next call may
+// borrowValue is like the value method, but loads into a shared buffer that the next call may
 // overwrite.
 func (s *State) borrowValue(j *job, which int) []byte {
 	s.loaded[which] = slices.Grow(s.loaded[which], j.size(which))

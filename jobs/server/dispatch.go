@@ -43,7 +43,7 @@ func (c *conn) dispatch(frame []byte) {
 // checkVersion refuses a request that needs a newer cluster version than the current one.
 func (c *conn) checkVersion(q wire.Request) error {
 	n, need := c.s.node, wire.MinVersion(q)
-	if need < 3 { // every cluster can run it: version 1 ignores the version 2 options of a LEASE
+	if need < 3 { // allowed in any cluster: under version 1, the leader drops a LEASE's version 2 options
 		return nil
 	}
 	term := c.boundTerm(false) // read the term first, since the version is valid only within a term
