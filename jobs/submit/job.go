@@ -33,12 +33,12 @@ type Ticket struct {
 	Traits  Traits
 	Sends   int  // set by the Target before Done: how many times it sent the job, as far as it knows
 	Known   bool // set by the Target before Done: the id already existed, so the job was not added
-	Resumed bool // an earlier run may have sent the job, and the user accepts no duplicate
+	Resumed bool // an earlier run may have sent the job, and Options.ResendMaybe is off, so it must not be duplicated
 	Carrier any  // for the Target's use, such as an encoded command; preserved when the ticket is reused
 
 	key        uint64 // the job's key in the Ledger, if the run has one
 	doubt      bool   // an earlier run may have sent the job
-	priorSends int    // most times that earlier runs may have sent the job
+	priorSends int    // upper bound on how many times earlier runs sent the job
 	fate       carry.Fate
 	err        error
 }

@@ -32,7 +32,8 @@ type entry struct {
 	tracked                               bool
 }
 
-// copies returns how many copies the target may hold if no job was duplicated by a resend.
+// copies returns how many copies of this group's job the target may hold, assuming that no resend
+// created a duplicate.
 func (e *entry) copies() int32 {
 	if e.once { // a job reported as known matched an existing copy and added none
 		return max(e.sure, min(1, e.known+e.open))
@@ -63,7 +64,7 @@ func key(id, queue, payload []byte) uint64 {
 }
 
 func (l *Ledger) settled(t *Ticket) {
-	if t.err == nil || t.fate == carry.MaybeExecuted { // a refused job may have another job's id
+	if t.err == nil || t.fate == carry.MaybeExecuted { // do not track a refused job by id, since the id may belong to another job
 		l.track(Job{Line: t.Line, ID: t.ID}, t.Traits, t.key)
 	}
 	e := l.jobs[t.key]
@@ -82,7 +83,7 @@ func (l *Ledger) settled(t *Ticket) {
 	l.jobs[t.key] = e
 }
 
-// sent adds n sends of one job.
+// sent records that one job of the group was sent n times.
 func (e *entry) sent(traits Traits, n int) {
 	if e.once = e.once || traits.Once; traits.Once {
 		n = min(n, 1) // deduplication allows one copy, however often the job was sent
@@ -91,7 +92,7 @@ func (e *entry) sent(traits Traits, n int) {
 	e.tracked = traits.Tracked
 }
 
-// earlier adds a job that the target stored during an earlier run.
+// earlier records a job that the target stored during an earlier run. k is the job's key.
 func (l *Ledger) earlier(k uint64, traits Traits, sends int, known bool) {
 	e := l.jobs[k]
 	e.sent(traits, sends)
@@ -154,8 +155,8 @@ func (l *Ledger) Expired(n int64) { l.expired += n }
 type Verdict struct {
 	Lost       int64 `json:"lost"`       // jobs that were acknowledged but not found
 	Duplicated int64 `json:"duplicated"` // copies found beyond the number submitted
-	Excess     int64 `json:"excess"`     // Duplicated copies beyond even the number of sends
-	Resent     int64 `json:"resent"`     // Duplicated copies explained by this or an earlier run resending jobs in doubt
+	Excess     int64 `json:"excess"`     // duplicates that resending cannot explain: more copies than sends
+	Resent     int64 `json:"resent"`     // duplicates explained by this or an earlier run resending jobs in doubt
 	Landed     int64 `json:"landed"`     // jobs with an uncertain outcome that were found
 	Before     int64 `json:"before"`     // jobs whose id already existed, with another payload or outside the range read back
 	Unsent     int64 `json:"unsent"`     // jobs reported as not sent but found, which is a bug in the client

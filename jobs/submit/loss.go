@@ -63,8 +63,8 @@ func lossesIn(err error) (losses []error) {
 	return losses
 }
 
-// revoke records the lines named by losses as lost in the account, the journal and the report.
-// Every element of losses must be a *LossError.
+// revoke marks the input lines that the given errors name as lost, in the run's Account, the
+// journal and the report. Every element of losses must be a *LossError.
 func (r *Run) revoke(losses []error) error {
 	var ranges []state.Range
 	for _, loss := range losses {
@@ -75,7 +75,7 @@ func (r *Run) revoke(losses []error) error {
 	for _, x := range ranges {
 		lines.Add(x.First, x.Last)
 	}
-	for _, x := range slices.Concat(r.o.Past.Acked.Ranges(), r.landed.Ranges()) { // not sent by this run
+	for _, x := range slices.Concat(r.o.Past.Acked.Ranges(), r.landed.Ranges()) { // exclude lines that this run did not send
 		lines.RemoveRange(x.First, x.Last)
 	}
 	if lines.Count() == 0 {

@@ -22,7 +22,7 @@ type Options struct {
 	Drain    time.Duration // how long an interrupted run waits for replies; default 10 s, negative = no wait
 	Strict   bool          // stop the run at the first corrupt line
 
-	Input  Input             // details of the format
+	Input  Input             // format-specific parsing options, such as the CSV delimiter
 	Notice func(text string) // receives warnings about the input, on the goroutine of Run
 
 	Past        *state.Past    // progress of earlier runs on the same input; nil = none. See CheckInput

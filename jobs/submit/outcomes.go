@@ -24,9 +24,9 @@ type outcomeQueue struct {
 
 	mu struct {
 		sync.Mutex
-		counts  Account // holds the outcome counts, Open and Lost
+		counts  Account // only the outcome counts and the Open and Lost fields are set
 		settled []*Ticket
-		wakeAt  int // signal wake when this many tickets are settled; 0 = Run is not waiting
+		wakeAt  int // number of settled tickets at which to signal the wake channel; 0 = Run is not waiting
 		start   time.Time
 		end     time.Time // when the run finished; zero until then
 	}
@@ -43,7 +43,7 @@ func (d *outcomeQueue) Done(t *Ticket, err error) {
 	t.err, t.fate = err, fdengine.FateOf(err)
 	left := err != nil
 	if t.Resumed && t.Traits.Resumable && !t.Traits.Once && errors.Is(err, wire.Full) {
-		t.doubt = false // had an earlier run delivered this id, the reply would be EXISTS or EXPIRED
+		t.doubt = false // jobd replied FULL; had an earlier run delivered the job, it would reply EXISTS or EXPIRED
 	}
 	if t.doubt && err != nil {
 		t.fate = carry.MaybeExecuted // this send failed, but the earlier run's send may have succeeded
@@ -67,14 +67,16 @@ func (d *outcomeQueue) Done(t *Ticket, err error) {
 	}
 }
 
-// markUnfinished records line as unfinished, for Account.Open.
+// markUnfinished records that an input line failed or was lost. Account.Open is the lowest such
+// line.
 func (d *outcomeQueue) markUnfinished(line int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.markUnfinishedLocked(line)
 }
 
-// lose counts lines, which must not be empty, as lost and unfinished.
+// lose records the given input lines as lost, which updates Account.Lost and Account.Open. The set
+// must not be empty.
 func (d *outcomeQueue) lose(lines *state.Set) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -97,15 +99,15 @@ func (d *outcomeQueue) accept(line int64) {
 	}
 }
 
-// withdraw undoes accept for a job that the target did not take. line is the last line processed
-// before that job.
+// withdraw reverses the accept method for a job that the target did not take. line is the last
+// input line processed before that job.
 func (d *outcomeQueue) withdraw(line int64) {
 	d.accepted.Add(-1)
 	d.line.Store(line)
 }
 
-// collect appends all settled tickets to into and returns the result. If there are none, it
-// arranges for wake to be signaled once need tickets are settled.
+// collect appends all settled tickets to the given slice and returns the result. If there are none,
+// it arranges for the wake channel to be signaled once the number of settled tickets reaches need.
 func (d *outcomeQueue) collect(into []*Ticket, need int) []*Ticket {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -124,7 +124,7 @@ func (r *Run) record(t *Ticket) {
 		if t.Known {
 			r.o.Journal.Known(t.Line)
 		}
-	case t.fate != carry.MaybeExecuted: // a failed job that was in doubt stays in doubt
+	case t.fate != carry.MaybeExecuted: // certainly not stored; a job that may have been stored stays in doubt
 		r.o.Journal.Free(t.Line)
 	}
 }

@@ -235,7 +235,7 @@ func (r *Run) skip(it *item, traits Traits) {
 	}
 }
 
-// priorSends returns the most times that earlier runs may have sent a job.
+// priorSends returns an upper bound on how many times earlier runs sent a job.
 func (r *Run) priorSends(it *item) int {
 	n := 1 + int(r.o.Past.Again)
 	if r.o.Past.Twice.Has(it.job.Line) {

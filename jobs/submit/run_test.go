@@ -150,8 +150,8 @@ func TestInterruptStopsRunWithFullWindow(t *testing.T) {
 	})
 }
 
-// room is a Target that accepts a limited number of jobs, left. After that, Submit blocks until its
-// context is done.
+// room is a Target that accepts only as many jobs as its left field allows. After that, Submit
+// blocks until its context is done.
 type room struct {
 	taker
 	left int

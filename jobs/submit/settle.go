@@ -41,9 +41,9 @@ func (r *Run) ticket(ctx context.Context) (*Ticket, error) {
 	}
 }
 
-// collect records the outcomes received so far and frees their tickets. If there are none, it
-// requests a wakeup after need outcomes. It returns ErrHopeless if an outcome must stop the run, or
-// an error from writing the report.
+// collect records the outcomes received so far and frees their tickets. If there are none, it asks
+// to be woken once the given number of outcomes has arrived. It returns ErrHopeless if an outcome
+// must stop the run, or an error from writing the report.
 func (r *Run) collect(need int) error {
 	from := len(r.free)
 	r.free = r.outcomes.collect(r.free, need)
@@ -99,7 +99,7 @@ func (r *Run) settleAll(ctx context.Context) error {
 			return first
 		}
 		if len(r.free) > had {
-			continue // collect requests a wakeup only when it finds no outcomes
+			continue // loop again: r.collect arranges a wakeup only when it finds no outcomes
 		}
 		select {
 		case <-r.outcomes.wake:
@@ -137,7 +137,7 @@ func (r *Run) shutdown(to Target) error {
 	wait, stop := context.WithTimeout(context.Background(), settleGrace)
 	defer stop()
 	err = errors.Join(err, r.settleAll(wait))
-	err = errors.Join(err, r.revoke(losses)) // must follow the recording of the last acknowledgment
+	err = errors.Join(err, r.revoke(losses)) // do this last, or a late acknowledgment could overwrite a recorded loss
 	r.outcomes.stop()
 	if open = r.made - len(r.free); open > 0 {
 		err = errors.Join(err, fmt.Errorf("the target reported no outcome for %d jobs", open))

@@ -54,8 +54,8 @@ func newSource(in io.Reader, o Options, checksum bool) *source {
 	return s
 }
 
-// next returns a record, or the error that ends the input. An error leaves n and sum unchanged, so
-// a truncated file can be resumed with a complete copy.
+// next returns a record, or the error that ends the input. An error leaves the record count and the
+// checksum unchanged, so a run on a truncated file can be resumed with a complete copy.
 func (s *source) next() (r records.Record, err error) {
 	if s.lines != nil {
 		if r.Data, r.Number, err = s.lines.next(); errors.Is(err, ErrLineTooLong) {

@@ -42,8 +42,8 @@ func (l *ackLog) add(line int64, withID bool) {
 
 // doubtful returns the lines whose jobs may be missing after the server lost data. withID selects
 // the kind of job for which the loss was detected: those with ids or those without. Among jobs of
-// that kind, since counts the newest ones, which are safe, and lost counts the missing ones just
-// before them.
+// that kind, the since argument counts the newest ones, which were stored after the loss and are
+// safe. The lost argument counts the missing ones just before them.
 //
 // A failover loses a suffix of all writes, so jobs of the other kind are in doubt back to the last
 // surviving job of the selected kind.

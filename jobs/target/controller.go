@@ -24,12 +24,12 @@ type controller struct {
 	ids     IDs
 	retries retries
 	run     string // prefix of the ids generated for this run
-	// mark is the start position, "INDEX RUN BEGAN". INDEX is the last job index before the first
-	// run, and RUN and BEGAN are that run's id prefix and start time. Older state files have only
-	// INDEX.
+	// mark records where the first run started, as "INDEX RUN BEGAN". INDEX is the last job index
+	// before that run, RUN is its id prefix, and BEGAN is its start time. Older state files have
+	// only INDEX.
 	mark    string
 	began   time.Time // start of the first run; zero if that run's id prefix is unknown
-	resumed bool      // run and began come from an earlier run
+	resumed bool      // the run and began fields were restored from an earlier run
 	unended *unended
 	replace bool
 	dead    deadIDs
@@ -107,7 +107,7 @@ func (t *controller) Submit(ctx context.Context, job submit.Job, ticket *submit.
 			s.Since = t.began // if jobd may have forgotten the id, get EXPIRED instead of a duplicate
 		}
 	} else if t.replace {
-		s.Replace = t.run // a resumed run uses the same token, so no job is replaced twice
+		s.Replace = t.run // the REPLACE request id; a resumed run reuses it, so no job is replaced twice
 	}
 	return t.client.Engine().Submit(ctx, s, s)
 }

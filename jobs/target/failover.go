@@ -57,7 +57,7 @@ func (f *failover) ReadBack(ctx context.Context, found func(id, queue, payload [
 func (f *failover) Traits(job submit.Job) submit.Traits { return f.ts[0].Traits(job) }
 
 // relay tracks one job while it is tried on one tube after another. It is stored as the ticket's
-// Carrier, and holds each tube's own carrier in of.
+// Carrier, so it keeps each tube's own Carrier value in the slice named "of".
 type relay struct {
 	f         *failover
 	of        []any
@@ -65,7 +65,7 @@ type relay struct {
 	attempted []int
 	done      submit.Done
 	job       submit.Job
-	kept      []byte // buffer that holds the bytes of job
+	kept      []byte // backs the byte slices of the job field
 }
 
 // Submit implements submit.Target.

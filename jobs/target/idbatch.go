@@ -59,10 +59,10 @@ type idBatch struct {
 	deadline time.Time
 	eval     redis.Cmd
 
-	flags   string // one flag per processed job, from the reply of batchScript
-	refusal error  // error for the jobs that flags does not cover
+	flags   string // from the reply of batchScript, one per processed job: 1 if added, 0 if its id was known
+	refusal error  // error for the remaining jobs, which the script did not process
 	maybe   bool   // an earlier attempt may have run
-	added   []bool // per job: an attempt that got a reply added the job
+	added   []bool // per job: whether the reply to any attempt reported the job as added
 }
 
 func (b *idBatch) build(jobs []*orderedJob) {

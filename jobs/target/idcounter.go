@@ -15,17 +15,17 @@ const (
 )
 
 // idCounter detects that the server has lost acknowledged jobs with ids. (For jobs without ids, the
-// Redis producer's lane key does that.) A batch's number is the total of jobs sent up to and
-// including that batch. The counter's key holds "NUMBER PREVIOUS": the highest batch number and the
-// number that it replaced. The key is written atomically with the jobs, so a failover rolls both
-// back to the same point.
+// Redis producer detects that with a key of its own.) A batch's number is the total of jobs sent up
+// to and including that batch. The counter's key holds "NUMBER PREVIOUS": the highest batch number
+// and the number that it replaced. The key is written atomically with the jobs, so a failover rolls
+// both back to the same point.
 //
-// Only the batch in flight may access the fields, except for vanished.
+// Only the batch in flight may access the fields, except for the atomic vanished field.
 type idCounter struct {
 	key      string
 	last     int64     // number of the current batch
 	first    int64     // number of the batch before it
-	acked    int64     // number of the last acknowledged job
+	acked    int64     // position of the last acknowledged job among all jobs sent, from 1
 	began    time.Time // when the current batch was started
 	renewed  time.Time // earliest time at which the key's current TTL may have started
 	lost     int64     // upper bound on the acknowledged jobs lost; 0 unless a loss is proven

@@ -11,8 +11,8 @@ import (
 type IDs uint8
 
 const (
-	IDsAuto   IDs = iota // jobs with an id in the input; none in the embedded server
-	IDsAlways            // also jobs whose id was generated from the file name and line
+	IDsAuto   IDs = iota // deduplicate jobs that have an id in the input, except in the embedded server
+	IDsAlways            // also deduplicate jobs whose id was generated from the file name and line
 	IDsNever
 )
 

@@ -33,7 +33,7 @@ type idSender struct {
 	timeout  time.Duration // time limit for one batch, including retries
 	close    context.CancelFunc
 	wake     chan struct{} // capacity 1; signals a new job or the start of draining
-	done     chan struct{} // closed when every job has settled after drain or close
+	done     chan struct{} // closed once the sender is draining or closed and every job has an outcome
 
 	mu struct {
 		sync.Mutex

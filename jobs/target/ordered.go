@@ -244,7 +244,7 @@ type orderedJob struct {
 
 	body []byte     // encoded element, if the target is a list
 	job  submit.Job // copy of the job; set only if it has an id
-	kept []byte     // buffer that holds the bytes of job
+	kept []byte     // backs the byte slices of the job field
 }
 
 func (j *orderedJob) settle(err error) {

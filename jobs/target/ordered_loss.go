@@ -59,7 +59,8 @@ func (q *ordered) hasLoss() bool {
 	return q.mu.idLoss != nil
 }
 
-// lossError returns the *submit.LossError of a proven loss, or nil. Call it after wait.
+// lossError returns the *submit.LossError of a proven loss, or nil. Call it after q.wait has
+// returned.
 func (q *ordered) lossError() error {
 	loss, byLane := errors.AsType[*redis.LossError](q.producer.Check(context.Background())) // a stopped producer does no I/O here
 	q.mu.Lock()
@@ -81,8 +82,8 @@ func (q *ordered) lossError() error {
 	return &submit.LossError{Target: q.t.name, Lines: q.mu.acked.doubtful(false, lost, since)}
 }
 
-// warning returns the text for Part.Warning if a tracking key vanished but no loss was proven, and
-// "" otherwise.
+// warning returns the text for Part.Warning if a Redis key that is used to detect lost jobs
+// vanished but no loss was proven. Otherwise it returns "".
 func (q *ordered) warning() string {
 	if q.hasLoss() || q.producer.Stats().LanesLost == 0 && !q.ids.counter.vanished.Load() {
 		return ""

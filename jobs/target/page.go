@@ -11,7 +11,7 @@ import (
 // page is a command that reads one page of a stream. It is safe to retry.
 type page struct {
 	retryingCmd
-	found   func(id, queue, payload []byte) // called for each entry; nil if only last is needed
+	found   func(id, queue, payload []byte) // called for each entry; nil if only the last entry's id is needed
 	entries int
 	bytes   int    // size of the reply
 	last    string // id of the last entry read; an empty reply leaves it unchanged

@@ -33,8 +33,8 @@ func (s *spec) take(name string) (value string, ok bool, err error) {
 	return strings.Join(values, ""), len(values) == 1, nil
 }
 
-// unknown removes every parameter that is not in known from the query, and returns an error for
-// each. own names further valid parameters for the error text.
+// unknown removes from the query every parameter that the known argument does not list, and returns
+// an error for each. The own argument names further valid parameters, only for the error text.
 func (s *spec) unknown(own string, known ...string) (faults []error) {
 	odd := func(c rune) bool { return c != '_' && c != '-' && (c < 'a' || c > 'z') && (c < 'A' || c > 'Z') }
 	for _, name := range slices.Sorted(maps.Keys(s.query)) {
