@@ -61,7 +61,7 @@ type waits struct {
 	mu    struct {
 		sync.Mutex
 		byID      map[string]map[*waiter]struct{}
-		abandoned map[string]struct{} // ids without a waiter that the server may still watch
+		abandoned map[string]struct{} // ids of jobs that no Wait call needs any more, but that the server may still watch
 	}
 }
 
@@ -153,7 +153,7 @@ func (c *Client) tendWaits() {
 		abandoned, waiting := ws.takeAbandoned()
 		for ids := range slices.Chunk(abandoned, wire.MaxCount) {
 			_ = c.ok(ctx, wire.Unwatch{IDs: ids}) // a failure is harmless, since watches die with their connection
-			ws.wake(ids...)                       // a Wait that began meanwhile may have lost its watch
+			ws.wake(ids...)                       // a Wait that began during the UNWATCH may have lost its watch, so make it watch again
 		}
 		if !waiting {
 			continue

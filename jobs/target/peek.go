@@ -19,12 +19,13 @@ var ErrNoMark = errors.New("no start position was recorded (the first run had no
 // peekAtOnce is the number of peek commands sent in one batch.
 const peekAtOnce = 512
 
-// ReadBack implements Target. beanstalkd cannot list a tube, but its job ids increase, so ReadBack
-// peeks at every id between the start mark and a new end mark. It misses deleted jobs, and includes
-// jobs put into other tubes in that time. It uses a separate connection.
+// ReadBack implements Target. beanstalkd cannot list a tube, but its job ids increase. So ReadBack
+// puts a marker job, and peeks at every id between it and the marker job that the first run put at
+// its start. It misses deleted jobs, and includes jobs put into other tubes in that time. It uses a
+// separate connection.
 //
-// A draining server refuses the end mark. ReadBack then stops once it is past this run's last job
-// and has seen a long run of unused ids.
+// A draining server refuses the new marker job. ReadBack then stops once it is past this run's last
+// job and has seen many consecutive unused ids.
 func (t *tube) ReadBack(ctx context.Context, found func(id, queue, payload []byte)) (err error) {
 	from, err := strconv.ParseUint(t.mark, 10, 64)
 	if err != nil {

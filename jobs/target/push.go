@@ -30,7 +30,7 @@ type push struct {
 	sends      int    // number of sends by earlier commands for this job
 	body       []byte // encoded element, if the target is a list
 	job        submit.Job
-	kept       []byte // holds the bytes of job, in case the script must be resent with EVAL
+	kept       []byte // backs the job's byte slices, in case the script must be resent with EVAL
 }
 
 // build prepares p to add job. The job's bytes must stay valid until p has been submitted.
@@ -128,8 +128,9 @@ func (p *push) complete(err error) {
 	done.Done(t, err)
 }
 
-// refusedForTooLong converts the last temporary refusal of a command whose retries timed out to
-// ErrUnavailable. Every reply was a refusal, so the fate is NotSent unless some send got no reply.
+// refusedForTooLong returns an ErrUnavailable for a command that the server kept refusing until its
+// retries timed out. err is the last refusal. The job's fate is NotSent, unless some send got no
+// reply and so may have run.
 func (p *push) refusedForTooLong(err error) error {
 	e := &fdengine.CallError{Fate: carry.NotSent, Sends: p.ticket.Sends, Class: fdengine.ErrUnavailable, Cause: err}
 	if p.maybe || fdengine.FateOf(err) == carry.MaybeExecuted {

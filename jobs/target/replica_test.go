@@ -184,8 +184,9 @@ func TestJobsWithIDsAreStoredOnceAcrossTemporaryDemotion(t *testing.T) {
 	}
 }
 
-// refuseFor sleeps for d and then, for slow machines, until the refusal count of to exceeds
-// refusals. It gives up after another 20 seconds, and the caller's assertion then fails.
+// refuseFor sleeps for d and then, for slow machines, until the target has counted more than the
+// given number of refusals. It gives up after another 20 seconds, and the caller's assertion then
+// fails.
 func refuseFor(d time.Duration, refusals uint64, to target.Target) {
 	time.Sleep(d)
 	for end := time.Now().Add(20 * time.Second); to.Engine().Refusals <= refusals && time.Now().Before(end); {

@@ -18,10 +18,10 @@ import (
 type server struct {
 	name    string
 	client  *redis.Client // submits the jobs
-	reader  *redis.Client // runs all other commands; outlives Shutdown, since the URL's node may be down by then
+	reader  *redis.Client // runs all other commands; stays open after Shutdown, since redialing the URL's node may fail
 	options redis.Options
 	key     string
-	slotKey []byte // key as bytes, for cluster routing
+	slotKey []byte // the key of the stream or list as bytes, for cluster routing
 	idsKey  string // key of the set of ids
 	list    bool
 	body    body // how a job is encoded as a list element
@@ -29,8 +29,9 @@ type server struct {
 	retries retries
 	mark    string      // the stream's last entry id, or the list's length, when the first run began
 	loaded  atomic.Bool // the server has cached the script, so EVALSHA can be used
-	// writeOnly is set once a NOPERM reply suggests that the user may not read the keys. If the
-	// user may not run scripts at all, the job is tried twice before it fails.
+	// writeOnly is set once a NOPERM reply suggests that the user may not read the keys. The script
+	// is then sent without declaring them. If the real cause is that the user may not run scripts,
+	// the job fails on that second attempt.
 	writeOnly atomic.Bool
 	resender  resender
 	ordered   *ordered // nil without Options.Idempotent

@@ -7,7 +7,7 @@ import (
 
 // A read-back requests pages of about pageBytes. Pages are large because a server may scan the
 // stream from its start for each page. Sizing them in bytes bounds memory whatever the size of a
-// job. The other two constants count entries.
+// job. firstPage and maxPage are the initial and the maximum number of entries per page.
 const (
 	firstPage = 1_000
 	maxPage   = 200_000

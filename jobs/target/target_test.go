@@ -51,7 +51,7 @@ func mixedJobs(n int) string {
 func TestJobsReachTheEmbeddedServerByteForByte(t *testing.T) {
 	t.Parallel()
 	to := open(t, "embedded:", target.Options{})
-	before := to.Engine().Accepted // Settled may not include the reply to Open's command yet
+	before := to.Engine().Accepted // use Accepted: the Settled count may not include the command that Open sent yet
 	a, v := submitAll(t, to, mixedJobs(2_000))
 	require.EqualValues(t, 2_000, a.Answered)
 	require.Zero(t, a.Failed)

@@ -124,7 +124,7 @@ func (t *controller) watch(ctx context.Context, ids map[string]bool) (err error)
 }
 
 const (
-	fullPassInterval = time.Minute // far below the shortest retention, so no result expires unseen
+	fullPassInterval = time.Minute // how often all jobs are polled; far below the shortest retention, so no result expires unseen
 	lastPassTimeout  = time.Second // limits the final poll, which updates the counts of an interrupted wait
 	maxBatch         = 1 << 15     // most jobs polled in one batch
 )

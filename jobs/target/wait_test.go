@@ -28,7 +28,7 @@ func countReplies(t *testing.T, backend string) (addr string, replies *atomic.In
 // A wait reads few jobs other than its own. While its oldest job is unfinished, it reads only one
 // job per poll.
 func TestWaitReadsFewJobsOfOthers(t *testing.T) {
-	const own, others, record = 200, 50, 200 // own jobs; jobs in total per own job; reply bytes per job
+	const own, others, record = 200, 50, 200 // jobs waited for; jobs submitted for each of those; reply bytes per job
 	s, err := jobserver.Start(jobserver.Options{Dir: t.TempDir(), Addr: "127.0.0.1:0", Log: slog.New(slog.DiscardHandler)})
 	require.NoError(t, err)
 	defer s.Close()

@@ -42,7 +42,7 @@ type Retention struct {
 // Filter selects the jobs of a bulk operation.
 type Filter struct {
 	Queue string // empty means all queues
-	State State  // default: failed jobs for a retry, waiting and running jobs for a cancel
+	State State  // state of the jobs to select; default: failed for a retry, waiting and running for a cancel
 }
 
 // Progress is the reply to a [Bulk] step.
