@@ -60,8 +60,8 @@ func Interrupted(ctx context.Context, outage error) error {
 	return Unavailable(Canceled(ctx, carry.NotSent), WithFate(ctx, carry.NotSent, outage).Cause)
 }
 
-// WithFate turns the error of an auxiliary request into that of the caller's command. It keeps the
-// class and cause, and drops the request's own fate.
+// WithFate returns the error for a caller's command whose auxiliary request, such as a PING, failed
+// with err. The result has the given fate, and the class and cause of err.
 func WithFate(ctx context.Context, fate carry.Fate, err error) *fdengine.CallError {
 	e := &fdengine.CallError{Fate: fate, Cause: err}
 	if inner, ok := errors.AsType[*fdengine.CallError](err); ok {

@@ -42,7 +42,8 @@ func Redact(text, secret string) string {
 		for n < len(text) && strings.Contains(secret, text[:n+1]) {
 			n++
 		}
-		// Masking a short secret inside the server's own words would reveal it.
+		// A short match is not masked if it starts or ends inside a word: the reader could guess
+		// the missing letters, and so the secret.
 		at := len(whole) - len(text)
 		if n >= least && (n >= 8 || !insideWord(whole, at) && !insideWord(whole, at+n)) {
 			b.WriteString("***")

@@ -63,9 +63,9 @@ func ParseView(text string) (v View, err error) {
 	return v, nil
 }
 
-// Coverage checks the slots that each node claims in its own view. The views must come from
-// distinct nodes. complete reports that the claims cover as many slots as any view has assigned.
-// settled reports that no slot is claimed twice or is migrating.
+// Coverage checks the slots that each node claims for itself in its own view. The views must come
+// from distinct nodes. complete is true if the claims cover as many slots as any single view lists
+// for the whole cluster. settled is true if no slot is claimed twice or is migrating.
 func Coverage(views []View) (complete, settled bool) {
 	var claims [][2]int
 	assigned, settled := 0, true

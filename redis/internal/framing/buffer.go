@@ -18,7 +18,7 @@ const (
 
 var (
 	pooled [chunkLog + 1]sync.Pool // pools of *[]byte, indexed by log2 of the capacity
-	boxes  sync.Pool               // empty *[]byte, so that Release does not allocate
+	boxes  sync.Pool               // reusable empty *[]byte, so that Release can pool a buffer without allocating
 )
 
 // Grow prepares an append of n bytes: it returns b, or a copy of it with enough room. Sizes beyond

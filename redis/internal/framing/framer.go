@@ -87,7 +87,7 @@ func (f *Framer) Feed(b []byte, out *Queue) (err error) {
 	case cap(f.pending) > ownSize:
 		used := f.pending
 		f.pending = extend(nil, data[at:])
-		Release(used) // safe: Release ignores a buffer large enough for out to have adopted it
+		Release(used) // safe even if out now owns this buffer: out adopts only sizes that Release ignores
 	default:
 		f.pending = extend(f.pending[:0], data[at:])
 	}

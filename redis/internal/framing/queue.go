@@ -6,7 +6,7 @@ type Queue struct {
 	chunks [][]byte
 	size   int
 	spare  []byte // a small empty buffer for the next Append
-	grown  bool   // chunks has had several elements, so its backing array may be large
+	grown  bool   // the chunks slice has held several elements, so its backing array may be large
 }
 
 // Len returns the number of queued bytes.

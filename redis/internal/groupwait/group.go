@@ -1,13 +1,12 @@
-// Package groupwait lets the writes on one connection share their WAIT commands. It knows neither
-// commands nor connections: its user sends the writes, and reports the replies in the order of their
-// arrival.
+// Package groupwait lets the writes on one connection share their WAIT commands. It does no I/O:
+// the caller sends the writes, and reports the replies in the order of their arrival.
 //
-// A WAIT covers every earlier write of its connection, and blocks all later commands. Writes therefore
-// go in rounds, each followed by one WAIT. A write that would sit behind a blocked WAIT is held back
-// in the client, where it is certainly unsent.
+// A WAIT covers every earlier write of its connection, and blocks all later commands. Writes
+// therefore go in rounds, each followed by one WAIT. A write that would sit behind a blocked WAIT
+// is held back in the client, where it is certainly unsent.
 //
-// A confirmation does not depend on the rounds. It applies to exactly the writes whose replies
-// preceded its own on the same connection.
+// The rounds only schedule the WAITs. A successful WAIT confirms exactly the writes whose replies
+// preceded its own reply on the same connection, whatever their round.
 package groupwait
 
 import (
@@ -54,7 +53,7 @@ type Group struct {
 		link      time.Duration // the shortest round trip of a write on this connection; 0: unknown
 		changedAt time.Time     // when the connection last closed or opened
 		repliedAt time.Time     // when the last write was answered
-		shortfall error         // why the last WAIT did not confirm; nil if it did
+		shortfall error         // why the last WAIT did not confirm its writes; nil if it did
 	}
 }
 
@@ -138,7 +137,7 @@ func (g *Group) dueLocked() time.Duration {
 		return 0
 	}
 	timeout := g.mu.wanted
-	if g.mu.waits == 0 { // a replayed or redirected write has no WAIT behind it
+	if g.mu.waits == 0 { // also cover replayed or redirected writes, which no WAIT follows yet
 		for _, w := range g.mu.written {
 			timeout = max(timeout, w.wait)
 		}
@@ -163,7 +162,7 @@ func (g *Group) Written(sent time.Time, wait time.Duration) *Write {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.mu.written, g.mu.repliedAt = append(g.mu.written, w), now
-	if took := now.Sub(sent); !sent.Before(g.mu.changedAt) { // otherwise took includes a dial or an outage
+	if took := now.Sub(sent); !sent.Before(g.mu.changedAt) { // skip a write from before the connection changed: its time includes the reconnect
 		g.mu.link = min(took, cmp.Or(g.mu.link, took))
 	}
 	return w
@@ -198,13 +197,14 @@ func (g *Group) Answered(shortfall error) {
 	switch g.mu.shortfall = shortfall; {
 	case shortfall != nil, g.mu.link == 0:
 		g.mu.depth = 1
-	case len(g.mu.written) > 0 && (g.mu.depth > 1 || g.mu.waits == 1): // no WAIT with a long timeout remains
+	case len(g.mu.written) > 0 && (g.mu.depth > 1 || g.mu.waits == 1): // allow more overlap only if no other WAIT with a long timeout is outstanding
 		g.mu.depth = depthFor(g.mu.link, time.Since(g.mu.repliedAt))
 	}
 	g.settleLocked(shortfall)
 }
 
-// depthFor returns how many rounds may overlap without their WAITs queueing on the server.
+// depthFor returns how many rounds may overlap without their WAITs queueing on the server. link is
+// the round-trip time, and blocked is how long the last WAIT blocked the connection.
 func depthFor(link, blocked time.Duration) int {
 	depth := 1
 	if blocked < negligible {

@@ -58,8 +58,8 @@ var errMissedWrite = errors.New("redis: the read ran ahead of an earlier write o
 // review checks the order after a round. It fails the refused commands that a later command has
 // overtaken, and schedules a resend of the reads that ran ahead of a pending write.
 func (r *recovery) review() {
-	ran, finished := r.footprints(), r.footprints() // finished omits the commands that will be replayed
-	tooLate := map[*member]bool{}                   // the reads that can no longer be repeated
+	ran, finished := r.footprints(), r.footprints() // commands that may have run; the second set omits those to be replayed
+	tooLate := map[*member]bool{}                   // reads that cannot be repeated, because a later conflicting write may have run
 	for i := len(r.members) - 1; i >= 0; i-- {
 		switch m := &r.members[i]; {
 		case m.pending && m.refused:
@@ -75,7 +75,7 @@ func (r *recovery) review() {
 			tooLate[m] = true
 		}
 	}
-	var ahead *footprints // the pending members; nil until there is one
+	var ahead *footprints // state touched by the pending commands so far; nil until there is one
 	for i := range r.members {
 		m := &r.members[i]
 		if !m.pending && ahead != nil && fdengine.FateOf(m.err) == fdengine.Answered && r.repeatable(m) && ahead.conflicts(m) {
@@ -107,11 +107,11 @@ func (r *recovery) overtaken(m *member, cause error) {
 	r.decide(m, retry.Final(&fdengine.CallError{Fate: fdengine.NotSent, Sends: m.record.Sends, Class: ErrOvertaken, Cause: cause}))
 }
 
-// plan returns the pending members that may be sent now, in order, and sets their engines. Two
-// conflicting members never go to different engines.
+// plan returns the pending commands that may be sent now, in order, and sets their engines. Two
+// conflicting commands never go to different engines.
 //
-// A member that waits for the backoff blocks the members that depend on it. When the backoff ends
-// it is sent without them, as a probe of whether they are worth sending.
+// A command that waits for the backoff holds back the later ones that conflict with it. When the
+// backoff ends it is sent without them, to test whether the server accepts it now.
 func (r *recovery) plan() (members []*member) {
 	due := !time.Now().Before(r.due)
 	if due {
@@ -135,7 +135,7 @@ func (r *recovery) plan() (members []*member) {
 			blocking.add(m)
 		}
 		if blocked {
-			m.decision.Action = retry.Resend // wait for the earlier members, not for the backoff
+			m.decision.Action = retry.Resend // wait for the earlier conflicting commands, not for the backoff
 		}
 		if blocked || waits && !due {
 			continue

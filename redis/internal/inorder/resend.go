@@ -23,7 +23,7 @@ type member struct {
 
 	pending  bool             // the command has no final outcome yet
 	decision retry.Decision   // the retry decision that made it pending
-	to       *fdengine.Engine // the redirect target, to which record.Prefix applies; nil: Source.Home
+	to       *fdengine.Engine // the engine that a redirect named, which needs record.Prefix; nil: ask Source.Home
 	refused  bool             // the last send was refused
 	lost     bool             // the last send got no reply and may have run
 }
@@ -56,7 +56,7 @@ func (b *Batch) settle(ctx context.Context, call *retry.Record, p *attempt.Pipel
 		r.review()
 		if sent = r.plan(); len(sent) == 0 && slices.ContainsFunc(r.members, func(m member) bool { return m.pending }) {
 			r.call.Sleep(ctx, r.due)
-			r.due = time.Now() // a cancel or Close cuts the pause short; the resend then fails
+			r.due = time.Now() // end the backoff even if a cancel or Close interrupted it; the resend then fails
 			sent = r.plan()
 		}
 		r.send(sent)
@@ -106,7 +106,7 @@ func (r *recovery) outcomeOf(m *member) retry.Outcome {
 }
 
 // decide applies the retry policy to outcome o: m either stays pending or gets its final outcome.
-// All members share GaveUp, so that the whole call waits out only one outage.
+// All commands share the call's GaveUp flag, so that the whole call waits for MaxOutage only once.
 func (r *recovery) decide(m *member, o retry.Outcome) {
 	m.record.GaveUp = r.call.GaveUp
 	m.decision = m.record.Apply(r.ctx, o)

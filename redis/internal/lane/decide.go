@@ -44,8 +44,8 @@ type State struct {
 	// Maybe is set once an attempt has or may have run, and is never cleared. A job that fails is
 	// then MaybeExecuted, whatever the outcome of the last attempt.
 	Maybe bool
-	// Unconfirmed is set while the latest informative reply for the batch is a Result that was not
-	// confirmed.
+	// Unconfirmed is set when an attempt returns a Result that WAIT did not confirm. It stays set
+	// through attempts that fail to reach the server or get no reply.
 	Unconfirmed bool
 }
 
@@ -76,11 +76,11 @@ func Decide(s State, a Attempt) (Next, State) {
 	case Misrouted:
 		next = Resend
 	case Unavailable:
-		if s.Maybe || a.Wait { // with Maybe set, only a resend can show whether the batch ran
+		if s.Maybe || a.Wait { // if the batch may have run, only a resend can show whether it did
 			next = Resend
 		}
 	case Refused:
-		if s.Unconfirmed = false; a.Fast { // the script form needs fewer ACL permissions
+		if s.Unconfirmed = false; a.Fast { // retry in the script form, which needs fewer ACL permissions
 			next = Resend
 		}
 	case Gone:

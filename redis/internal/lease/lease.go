@@ -38,7 +38,8 @@ type Shard interface {
 	ClusterClosing() bool
 }
 
-// Kind selects the limit that a loan counts against. Its value is the name of that option.
+// Kind selects the limit that a loan counts against. Its value is the name of the Options field
+// that sets the limit.
 type Kind string
 
 // The kinds of loan.
@@ -60,7 +61,7 @@ type Pool struct {
 	reached        atomic.Bool                // some dial has succeeded
 
 	shut  context.CancelFunc // cancels Open; called under mu
-	users sync.WaitGroup     // loans and goroutines; incremented under mu, before Open is done
+	users sync.WaitGroup     // counts loans and goroutines; incremented only under mu while the pool is open
 	idle  chan struct{}      // closed when Open is done and no command is running
 	mu    struct {
 		sync.Mutex
@@ -90,7 +91,7 @@ func (l *Pool) Go(f func()) bool { return l.enter(func() { l.users.Go(f) }) }
 // Begin counts n running commands, each of which needs a Finish. It reports false if the pool is closed.
 func (l *Pool) Begin(n int) bool { return l.enter(func() { l.mu.running += n }) }
 
-// Wait returns when the pool has been killed and nothing uses it.
+// Wait returns once Kill has been called and all loans, holds and goroutines have ended.
 func (l *Pool) Wait() {
 	<-l.Alive.Done()
 	l.users.Wait()
@@ -136,7 +137,8 @@ type dialOutage struct {
 	last  error
 }
 
-// enter runs count under the lock, unless the pool is closed, and reports whether it did.
+// enter calls the count function under the lock, unless the pool is closed. It reports whether it
+// called the function.
 func (l *Pool) enter(count func()) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -164,7 +166,7 @@ func (l *Pool) dial(ctx context.Context, end time.Time, once bool) (*pool.Conn, 
 	limited, cancel := context.WithDeadline(ctx, end)
 	defer cancel()
 	var trace *dialtrace.Trace
-	if !l.reached.Load() { // trace only until the first success, which rules out a TLS mismatch
+	if !l.reached.Load() { // trace dials to diagnose a TLS mismatch; one successful dial rules that out
 		limited, trace = dialtrace.With(limited)
 	}
 	var last error
@@ -205,7 +207,8 @@ func expired(ctx context.Context) bool {
 	return ok && !time.Now().Before(end)
 }
 
-// Pause waits for the backoff after a number of failures, or until moves announces another address.
+// Pause waits for the backoff after the given number of failures. It returns early if the moves
+// channel signals that the primary has a new address.
 func (l *Pool) Pause(ctx context.Context, failures int, moves <-chan struct{}) {
 	select {
 	case <-moves:
@@ -215,8 +218,8 @@ func (l *Pool) Pause(ctx context.Context, failures int, moves <-chan struct{}) {
 	}
 }
 
-// Finish records the outcome of a command counted by Begin, for the report of a Shutdown in
-// progress. On a cluster, the Shutdown starts before each master's Pool is closed.
+// Finish ends a command counted by Begin. During a Shutdown it also counts the command's fate for
+// the report. That includes a cluster's Shutdown that has not closed this Pool yet.
 func (l *Pool) Finish(err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -46,8 +46,8 @@ type heldConn struct {
 	stale time.Time // when it was first seen to lead to a former master
 }
 
-// lease makes one attempt to get a connection, and monitors it until release is called. The caller
-// must be counted in leases.users.
+// lease makes one attempt to get a connection, and monitors it until the returned function is
+// called. The caller must be counted in the WaitGroup Pool.users.
 func (m *leaseMonitor) lease(ctx context.Context) (conn *pool.Conn, release func(), err error) {
 	l := m.leases
 	h := &heldConn{since: time.Now()}
@@ -82,8 +82,8 @@ func (m *leaseMonitor) retired() bool {
 	return l.Shard != nil && l.Open.Err() != nil && !l.Shard.ClusterClosing()
 }
 
-// departed reports whether the shard has lost its last slot since the previous call. It detects
-// this earlier than retired, which becomes true only after the shared connection has drained.
+// departed reports whether the shard has lost its last slot since the previous call. The retired
+// method detects that too, but only after the shared connection has drained.
 func (m *leaseMonitor) departed() bool {
 	owns := m.leases.Shard != nil && m.leases.Shard.OwnsSlots()
 	return m.owned.Swap(owns) && !owns
@@ -112,7 +112,7 @@ func (m *leaseMonitor) run() {
 		if due && m.leases.NewProbe != nil {
 			probed = time.Now()
 			if oldest.conn == nil || !offerTarget(targets, oldest.conn.Addr()) {
-				m.leases.Refresh() // a dial or the previous probe hangs
+				m.leases.Refresh() // cannot probe: the dial or the previous probe has not finished
 			}
 		}
 		select {
@@ -131,8 +131,9 @@ func offerTarget(targets chan<- string, addr string) bool {
 	}
 }
 
-// sweep returns the connections to close, the oldest lease on the current master (one that begins now
-// if there is none), and whether the monitor is still needed.
+// sweep returns the connections to close, the longest-held connection to the current master, and
+// whether the monitor is still needed. If the master has no held connection, oldest has only its
+// start time set, to now.
 func (m *leaseMonitor) sweep(now time.Time) (expired []*pool.Conn, oldest heldConn, running bool) {
 	departed, closed := m.departed(), m.leases.Alive.Err() != nil
 	oldest.since = now

@@ -23,7 +23,7 @@ var (
 // that matches both yields no duplicates. Lock order: keyspaceFeeds.mu, then Subscription.mu.
 type keyspaceFeeds struct {
 	parent  *Subscription
-	running sync.WaitGroup // incremented under mu, before the parent's ctx is done
+	running sync.WaitGroup // counts the feeds' goroutines; incremented only under mu, before the parent's ctx is done
 	mu      struct {
 		sync.Mutex
 		topics map[topic]*int // number of completed or pending subscribe calls for each topic
@@ -119,7 +119,7 @@ func (k *keyspaceFeeds) loadTopology(ctx context.Context) error {
 	if started {
 		return nil
 	}
-	return k.parent.host.Cluster.Reload(ctx) // a shard that is found later is reported as a gap
+	return k.parent.host.Cluster.Reload(ctx) // a shard that is discovered later would be reported as missed messages
 }
 
 // reconcileLocked starts and stops feeds so that each shard has one. There are no feeds without
@@ -165,8 +165,9 @@ func (k *keyspaceFeeds) followShards() {
 }
 
 // startLocked starts a feed, which subscribes to the current topics as it would after a reconnect.
-// A new shard serves imported keys before it owns a slot, so its missed notifications are reported
-// as starting at the first subscription.
+// A new shard serves imported keys before it appears in the slot map, so it is unknown since when
+// its notifications were missed. The reported gap therefore starts at the time of the first
+// subscription.
 func (k *keyspaceFeeds) startLocked(master *Host) {
 	feed := New(k.parent.ctx, master, k.parent.sink)
 	for t := range k.mu.topics {

@@ -23,7 +23,7 @@ const (
 func (s *subscriber) renewLogin() time.Time {
 	o := &s.host.Dial.Pool
 	s.mu.Lock()
-	busy := s.mu.sent > 0 // a slow Credentials call must not delay outstanding replies
+	busy := s.mu.sent > 0 // postpone the renewal: a slow Credentials call would delay the pending replies
 	s.mu.Unlock()
 	if busy || !s.resp3 || o.Credentials == nil {
 		return time.Time{}

@@ -108,7 +108,8 @@ func (s *Subscription) downtime() time.Duration {
 	return time.Since(s.mu.lost)
 }
 
-// await waits for the replies to rs. Only an explicit MaxOutage limits the wait for a connection.
+// await waits for the replies to rs. While there is no connection, it gives up after Host.MaxOutage
+// if that is positive.
 func (s *Subscription) await(ctx context.Context, rs []*request) error {
 	var refused, ended error
 	var outage <-chan time.Time
@@ -196,8 +197,8 @@ func (s *Subscription) unlock() {
 	}
 }
 
-// pruneLocked completes and removes the queued requests that a new connection does not need, such
-// as unsubscribes: it starts without topics.
+// pruneLocked completes and removes the queued requests that a new connection does not need. For
+// example, it needs no unsubscribes, because it starts without subscriptions.
 func (s *Subscription) pruneLocked() {
 	s.mu.queue = slices.DeleteFunc(s.mu.queue, func(r *request) bool {
 		if r.callers > 0 && !r.answered && (r.verb == "ping" || s.mu.topics[r.topic] == r) {
