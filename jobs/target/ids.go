@@ -6,12 +6,12 @@ import (
 	"github.com/fdengine/fullduplex/jobs/submit"
 )
 
-// IDs selects which jobs a Redis target deduplicates by id. Such a job is added once, however often
-// it is sent.
+// IDs selects which jobs a Redis or jobd target deduplicates by id. Such a job is added once,
+// however often it is sent.
 type IDs uint8
 
 const (
-	IDsAuto   IDs = iota // deduplicate jobs that have an id in the input, except in the embedded server
+	IDsAuto   IDs = iota // deduplicate jobs that have an id in the input
 	IDsAlways            // also deduplicate jobs whose id was generated from the file name and line
 	IDsNever
 )
