@@ -56,12 +56,12 @@ type Worker struct {
 
 const (
 	leaseWait = time.Second     // how long a LEASE waits for work
-	stopWait  = 5 * time.Second // how long a stopping worker waits for the LEASE in flight, and for hand-backs
+	stopWait  = 5 * time.Second // how long a stopping worker waits for the LEASE in flight, and for its unfinished jobs to be handed back
 
-	defaultGrace = 500 * time.Millisecond // within the extra second that the server allows after a run timeout
+	defaultGrace = 500 * time.Millisecond // default Grace; below the extra second that the server waits after a run timeout
 
 	// These two constants apply to clusters below version 3.
-	probeInterval = 10 * time.Second       // time between attempts to use the newer requests
+	probeInterval = 10 * time.Second       // time between attempts to use the version 3 requests
 	pollWait      = 100 * time.Millisecond // how long a LEASE waits when several queues are polled in turn
 )
 
@@ -127,7 +127,7 @@ func (w Worker) Run(ctx context.Context) (err error) {
 		r.overdue, r.reporting = overdue.Done(), reporting
 	}
 	var wg sync.WaitGroup
-	defer wg.Wait() // runs after leases is closed, so no further job can arrive
+	defer wg.Wait() // runs after the leases client is closed, so no further job can arrive
 	w.Options.Member, w.Options.wait = &wire.Member{Name: w.Name, Info: w.Info}, leaseWait
 	leases, err := New(w.Options)
 	if err != nil {
@@ -182,9 +182,10 @@ func outlive(ctx context.Context, d time.Duration) (context.Context, context.Can
 	}
 }
 
-// runner is the state of a running Worker. It uses two clients. On leases, one LEASE waits for work
-// on behalf of all idle slots. On results, where no request waits for work, a busy slot reports its
-// job and leases the next one in the same request.
+// runner is the state of a running Worker, which has one slot for each job that it can run at once.
+// It uses two clients. On the leases client, one LEASE waits for work on behalf of all idle slots.
+// On the results client, where no request waits for work, a busy slot reports its job and leases
+// the next one in the same request.
 type runner struct {
 	Worker
 	leases, results *Client
@@ -202,6 +203,7 @@ func (r *runner) leaseNext(ctx context.Context, c *Client, count int, wait time.
 }
 
 // probe calls send, unless the cluster has recently refused that kind of request as unsupported.
+// refused holds the time of the last such refusal.
 func probe(refused *atomic.Pointer[time.Time], send func() ([]Record, error)) ([]Record, error) {
 	if at := refused.Load(); at != nil && time.Since(*at) < probeInterval {
 		return nil, ErrUnsupported

@@ -42,15 +42,15 @@ func (o outcome) reason() string {
 // errHandBack is the outcome of a run that StopTimeout has interrupted.
 var errHandBack = &delayError{error: ErrStopped, snooze: true}
 
-// work runs one job and reports its outcome. Unless the context chaining is done, it also leases
+// work runs one job and reports its outcome. Unless its context argument is done, it also leases
 // and returns the next job if one is ready.
 func (r *runner) work(chaining context.Context, j *Record) *Record {
-	// The server counts a job's last try only once it is confirmed, so that a lost lease cannot
-	// fail a job that never ran.
+	// The server counts a job's last try only once the worker has confirmed it with a RENEW, so
+	// that a lost lease cannot fail a job that never ran.
 	if j.Runs >= j.Tries && !r.isOverdue() && errors.Is(r.results.Confirm(r.reporting, j, r.Lease), ErrStale) {
 		return nil
 	}
-	if r.isOverdue() { // release directly: on an older cluster, report would fail a job that never ran
+	if r.isOverdue() { // release the job here: on an older cluster, the report method would fail it although it never ran
 		if err := r.results.Release(r.reporting, j); err != nil {
 			r.Options.Logger.Log(slog.LevelWarn, "failed to hand back a job that has not run; its lease will expire", "job", j.ID, "reason", err)
 		}
@@ -58,7 +58,7 @@ func (r *runner) work(chaining context.Context, j *Record) *Record {
 	}
 	o := r.run(j)
 	if o.err != nil && len(o.output) == 0 {
-		o.output = fmt.Append(nil, o.err) // survives a panic in Error
+		o.output = fmt.Append(nil, o.err) // fmt.Append recovers if the error's Error method panics
 	}
 	o.output = o.output[max(0, len(o.output)-wire.MaxOutput):]
 	next, err := r.report(j, o, chaining.Err() == nil)
@@ -169,7 +169,8 @@ func (r *runner) renew(ctx context.Context, j *Record) error {
 func (r *runner) handle(ctx context.Context, j *Record) (o outcome) {
 	o.err = panics.Isolate("Handle", func() (err error) {
 		o.output, err = r.Handle(ctx, j)
-		// Walk the error's chain inside the panic boundary: Unwrap panics on a nil pointer.
+		// Walk the error's chain here, where panics are recovered: the Unwrap method of a typed nil
+		// pointer may panic.
 		_, _ = errors.AsType[*panics.Error](err)
 		return err
 	})
@@ -225,7 +226,7 @@ func (r *runner) handleWithin(ctx context.Context, j Record, limit time.Duration
 	} else {
 		o.output = []byte(timedOut.Error())
 	}
-	if e, ok := errors.AsType[*delayError](o.err); ok && e.snooze { // a run that timed out spends its try
+	if e, ok := errors.AsType[*delayError](o.err); ok && e.snooze { // ignore a snooze, because a run that timed out must count as a try
 		o.err = nil
 	}
 	return outcome{o.output, errors.Join(timedOut, o.err), true}

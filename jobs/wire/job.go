@@ -65,13 +65,15 @@ type Record struct {
 	Worker string    // the worker that last leased it
 	Output []byte    // result or error output of the last finished run
 
-	// A time is zero if the event has not happened, or happened before cluster version 4.
+	// Each of these four times is zero if its event has not happened, or happened before cluster
+	// version 4.
 	Submitted    time.Time
 	Started      time.Time // start of the latest run
 	Ended        time.Time
 	FailingSince time.Time // the first failure since the job was submitted or retried manually; zero once it is done
-	// Errors are the last MaxErrors failed runs, oldest first. A List without Full returns only the
-	// last one. Leases, and replies without outputs, contain none.
+	// Errors are the last MaxErrors failed runs, oldest first. A LIST request without List.Full
+	// returns only the last one. Errors is empty in the reply to a LEASE, and in replies that omit
+	// outputs.
 	Errors []RunError
 }
 
@@ -92,7 +94,7 @@ func (j *Record) hasHistory() bool {
 
 // AppendRecord appends the encoding of one job, as used inside replies.
 func AppendRecord(dst []byte, j *Record) []byte {
-	n := 14 // omit trailing zero fields, so that snapshots of earlier versions keep their format
+	n := 14 // number of fields; later ones are omitted if zero, so that snapshots of earlier versions keep their format
 	if j.hasHistory() {
 		n = 20
 	} else if j.Timeout != 0 {

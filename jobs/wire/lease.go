@@ -23,8 +23,8 @@ func (q Abort) Append(dst []byte) []byte {
 // and decoded as the embedded LeaseOnce.
 type LeaseNext struct {
 	LeaseOnce
-	// Queues are served in addition to Queue. Each job comes from the least recently served queue
-	// that has one ready.
+	// Queues names more queues to lease from, in addition to Lease.Queue. Each job comes from the
+	// least recently served queue that has one ready.
 	Queues []string
 	// Timeout limits each run, unless the job's own timeout is shorter. Zero means no limit.
 	Timeout time.Duration

@@ -26,7 +26,8 @@ func (q WithReason) Append(dst []byte) []byte {
 }
 
 // withReason wraps q in a WithReason, or returns q itself if reason is nil. An empty reason is
-// wrapped too, so that it requires version 5: the request enters the log exactly as it was sent.
+// wrapped too, so that the request still needs cluster version 5. It enters the Raft log exactly as
+// it was sent, and older nodes cannot parse its REASON option.
 func withReason(q Request, reason *string) Request {
 	if reason == nil {
 		return q

@@ -35,11 +35,11 @@ const Uncertain Word = "UNCERTAIN"
 
 // These codes are final: the command changed nothing, and resending it would not either.
 const (
-	Exists    Word = "EXISTS"   // a job with this id, queue and payload exists at Index
+	Exists    Word = "EXISTS"   // a job with this id, queue and payload exists; Refusal.Index is its index
 	Conflict  Word = "CONFLICT" // the id belongs to a different job
 	Expired   Word = "EXPIRED"  // the submit is too old to be deduplicated
 	NoJob     Word = "NOJOB"
-	Ended     Word = "ENDED" // the job has ended; for RETRY, it has not failed; for RESCHEDULE, it is not waiting
+	Ended     Word = "ENDED" // the job has ended; RETRY gets this if the job has not failed, and RESCHEDULE if it is not waiting
 	Stale     Word = "STALE"
 	NotJoined Word = "NOTJOINED"
 	NoAuth    Word = "NOAUTH"

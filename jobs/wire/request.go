@@ -52,7 +52,7 @@ type (
 		// unique to the request; empty = none.
 		ID string
 		// Confirm promises that the worker sends a RENEW before it begins a job's last try (Runs ==
-		// Tries). If the lease expires without one, the try is not counted.
+		// Tries). If the lease expires without that RENEW, the try is not counted.
 		Confirm bool
 	}
 	Renew struct {

@@ -30,7 +30,8 @@ type (
 		Due       time.Time
 		RequestID string
 	}
-	// CancelOnce is a CANCEL with a request id, so that its retry cannot cancel a replacement of the job.
+	// CancelOnce is a CANCEL with a request id. If it is resent, it cannot cancel a newer job that
+	// has taken the same job ID.
 	CancelOnce struct{ ID, RequestID string }
 	// Limit sets both limits of a queue.
 	Limit struct {

@@ -67,10 +67,10 @@ const (
 	MaxRate    = 1_000_000
 
 	MaxWait       = time.Minute          // time that a LEASE may wait for a job
-	MaxLease      = 24 * time.Hour       // duration of a lease
+	MaxLease      = 24 * time.Hour       // longest duration of a lease
 	MaxBackoff    = time.Hour            // the retry delay doubles with each run, up to this limit
-	MaxTimeout    = 30 * 24 * time.Hour  // timeout of a run
-	MaxDelay      = 366 * 24 * time.Hour // delay of a Snooze or FailAfter
+	MaxTimeout    = 30 * 24 * time.Hour  // longest timeout of a run
+	MaxDelay      = 366 * 24 * time.Hour // longest delay of a Snooze or FailAfter
 	MemberTimeout = 15 * time.Second
 
 	Keep       = 15 * time.Minute   // default and minimum retention of ended jobs, and so of their ids

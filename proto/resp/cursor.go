@@ -22,7 +22,7 @@ func (r *Reader) peek() (value, error) {
 	}
 }
 
-// at decodes the value or header at pos.
+// at decodes the value or aggregate header at offset r.pos.
 func (r *Reader) at() (value, error) {
 	b := r.buf[r.pos:]
 	i := bytes.IndexByte(b, '\n')

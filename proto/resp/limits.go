@@ -9,7 +9,7 @@ import (
 // Limits bound what a Scanner accepts. A zero field takes its default, a negative one means no limit.
 type Limits struct {
 	Depth    int // nesting depth of aggregates; default 128
-	Elements int // values announced but not yet scanned (a map counts keys and values); default 1<<27
+	Elements int // values that aggregate headers declared and that are not yet scanned (a map counts keys and values); default 1<<27
 	Line     int // bytes of one line with its CRLF, for text types; default 1 MiB
 	Bulk     int // bytes of one bulk payload; default DefaultBulk
 }
@@ -37,8 +37,9 @@ func (l Limits) Validate() error {
 	return errors.Join(errs...)
 }
 
-// withDefaults resolves zero and negative fields. "No limit" becomes MaxInt/16, so that sums and
-// the minimum size of the announced values cannot overflow.
+// withDefaults resolves zero and negative fields. "No limit" becomes MaxInt/16, so that the Scanner
+// cannot overflow an int when it adds lengths, or multiplies a count of values by their minimum
+// size.
 func (l Limits) withDefaults() Limits {
 	const none = math.MaxInt / 16
 	for _, f := range []struct {

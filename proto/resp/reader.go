@@ -17,7 +17,7 @@ import (
 type Reader struct {
 	buf []byte
 	pos int
-	own bool // buf is a private copy, which unpair may modify
+	own bool // buf is a private copy of the frame, which the unpair method may modify
 }
 
 // NewReader returns a Reader at the first value of frame, which may hold several frames one after another.
@@ -64,7 +64,7 @@ func (r *Reader) Int() (int64, error) {
 		return 0, err
 	}
 	switch v.t {
-	case TypeInt, TypeBulk, TypeSimple, TypeBigNumber, TypeDouble: // a score is a string in RESP2, but a double in RESP3
+	case TypeInt, TypeBulk, TypeSimple, TypeBigNumber, TypeDouble: // includes doubles, because RESP3 sends a sorted set's score as one; RESP2 sends a string
 		if n, ok := parseInt(v.text); ok {
 			return n, nil
 		}

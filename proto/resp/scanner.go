@@ -24,7 +24,7 @@ type Scanner struct {
 	pending   int     // length of the payload at pos, with its CRLF; 0 if a header is at pos
 	remaining int     // number of values still expected, including the one at pos
 	stack     []level // open aggregates, outermost first
-	bulk      Type    // type of the pending payload
+	bulk      Type    // type of the bulk value whose payload is at pos
 	root      Type    // type of the frame, ignoring attributes; 0 until it is seen
 	visited   int     // bytes examined so far; lets a test check that the cost is linear
 	err       error
