@@ -223,8 +223,8 @@ func (c *Client) Masters() []*Client {
 	return masters
 }
 
-// MasterOf returns the element of Masters that owns key in the current slot map, or for a nil key any
-// responsive one. Interceptors rewrite key first, with a background context.
+// MasterOf returns the element of [Client.Masters] that owns key in the current slot map, or any
+// responsive master if key is nil. Interceptors rewrite key first, with a background context.
 func (c *Client) MasterOf(key []byte) *Client {
 	if key != nil && c.hooks != nil {
 		key = []byte(c.hooks.rewriteKey(string(key)))

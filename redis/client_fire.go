@@ -10,7 +10,8 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
-// reconnectWait is the default timeout of a fired command that waits during an outage.
+// reconnectWait is the default timeout of a command from Client.Fire that waits for a reconnect
+// during an outage.
 const reconnectWait = time.Second
 
 // FireStats counts the commands of [Client.Fire]. When no command is pending, Calls is the sum of
@@ -37,7 +38,8 @@ func (s *fireState) stats() FireStats {
 	}
 }
 
-// firedCmd is the client's copy of a fired command, and its completion.
+// firedCmd is the client's copy of a command passed to Client.Fire. It also serves as that
+// command's completion.
 type firedCmd struct {
 	cmd     Cmd
 	counts  *fireState
@@ -46,8 +48,8 @@ type firedCmd struct {
 
 var firedCmds = sync.Pool{New: func() any { return new(firedCmd) }}
 
-// load copies cmd into f without modifying it, so several goroutines may fire the same Cmd. Large
-// arguments are not copied, because they are encoded before TrySubmit returns.
+// load copies cmd into f without modifying cmd, so several goroutines may pass the same Cmd to
+// Client.Fire. Large arguments are not copied, because they are encoded before TrySubmit returns.
 func (f *firedCmd) load(cmd *Cmd) {
 	enc := append(f.cmd.args.Enc[:0], cmd.args.Enc...)
 	f.cmd.args, f.cmd.lookedUp = cmd.args, false

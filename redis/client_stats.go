@@ -100,11 +100,13 @@ type Stats struct {
 	Handshake HandshakeStats // in a cluster, set for the whole client and zero for each of its Masters
 }
 
-// HandshakeStats describes connections that lack RESP3, a name or fencing, because the server or a
-// proxy refuses HELLO or CLIENT, or because a failed connection has no address of its own, as on a
-// Unix socket. Options.Engine.Logger reports which commands are missing.
+// HandshakeStats describes connections that lack RESP3, a client name or fencing. Fencing kills a
+// failed connection on the server, so that its commands cannot run late. These features are missing
+// if the server or a proxy refuses HELLO or CLIENT. Fencing is also missing if the failed
+// connection has no address of its own, as on a Unix socket. Options.Engine.Logger reports which
+// commands are missing.
 type HandshakeStats struct {
-	Downgraded int    // 1 if the last handshake lacked one of these features, else 0
+	Downgraded int    // 1 if the last handshake lacked RESP3, a client name or fencing, else 0
 	Downgrades uint64 // total number of such handshakes
 }
 

@@ -25,7 +25,7 @@ type router struct {
 	closing   atomic.Bool                                  // new calls are rejected
 	stopped   chan struct{}                                // closed when all nodes are done
 
-	targets struct { // lock order: before mu; also held while shards is replaced
+	targets struct { // redirect targets outside the slot map; lock it before mu, and to replace the shards field
 		sync.Mutex
 		byAddr map[string]redirectTarget
 	}
@@ -41,8 +41,9 @@ type router struct {
 // onConnectKey is the context key that marks a ctx passed to Options.OnConnect by this router.
 type onConnectKey struct{ *router }
 
-// dialing reports whether ctx belongs to the OnConnect of any shard. Waiting there for another
-// shard could deadlock, because its OnConnect may need this connection. r may be nil.
+// dialing reports whether ctx was passed to Options.OnConnect for any shard. Waiting inside
+// OnConnect for another shard could deadlock, because that shard's OnConnect may need the
+// connection being set up. r may be nil.
 func (r *router) dialing(ctx context.Context) bool {
 	return r != nil && ctx.Value(onConnectKey{r}) != nil
 }
@@ -80,8 +81,8 @@ func newRouter(o Options) *router {
 	return r
 }
 
-// addNode starts a node for a shard, or for a redirect target if the address target is not empty.
-// It returns nil if the router is closed.
+// addNode starts a node for a shard. If target is not empty, the node is instead for that address,
+// which a redirect named and the slot map lacks. It returns nil if the router is closed.
 func (r *router) addNode(target string) *node {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -153,7 +154,8 @@ func (r *router) changed(old, next cluster.Topology) {
 	}
 	follow := func(c *node, shard int) {
 		if addr := s.master(shard); addr != "" {
-			// An old master that is still in the slot map was demoted and will answer, even if late.
+			// Abort the connection only if the old master is stalled and has left the slot map. One
+			// that is still in the map was demoted and will answer, even if late.
 			conn := c.pool.conn.Load()
 			c.moved(addr, conn != nil && s.byAddr[conn.Addr()] == nil && c.silent())
 		}
@@ -174,8 +176,9 @@ func (r *router) changed(old, next cluster.Topology) {
 	}
 }
 
-// replaceShards assigns a node to each shard of next, and publishes and returns the result. It
-// returns nil if the router is closed. It also returns the remaining redirect targets.
+// replaceShards assigns a node to each shard of the topology next, stores the result in r.shards
+// and returns it. It returns nil if the router is closed. It also returns the remaining redirect
+// targets, the nodes that are known only from redirects.
 func (r *router) replaceShards(old, next cluster.Topology) (*shards, map[string]redirectTarget) {
 	fallback := r.likelyUp(next, old.Covered() == 0)
 	r.targets.Lock()

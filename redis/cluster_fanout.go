@@ -53,8 +53,9 @@ func (r *router) fanOut(ctx context.Context, call *retry.Record, cmd *Cmd) error
 		case <-ctx.Done():
 		}
 	}()
-	// Use a copy of the record, so that giving up on a changing topology does not count as an
-	// outage for the rest of a pipeline. Each attempt queries every node, so use the full backoff.
+	// Use a copy of the retry record, so that giving up on a changing topology does not count as an
+	// outage for the rest of a pipeline. Each attempt is costly because it queries every node, so
+	// let the backoff grow to its maximum.
 	settling := *call
 	settling.Class, settling.MaxOutage, settling.Doublings = cmd.Class(), min(settleWait, call.MaxOutage), retry.FullBackoff
 	for {
@@ -86,7 +87,7 @@ func (r *router) fanOut(ctx context.Context, call *retry.Record, cmd *Cmd) error
 type broadcast struct {
 	router  *router
 	cmd     *Cmd
-	call    *retry.Record // read-only while the nodes are queried; the context carries its deadline
+	call    *retry.Record // the call's retry record; read-only while the nodes are queried, so the context carries its deadline
 	members []*member
 	seen    map[string]bool // IDs of the nodes found so far
 }
@@ -107,7 +108,8 @@ func (b *broadcast) run(ctx context.Context) ([]byte, error) {
 		return nil, failure.NotSent(fdengine.ErrClosed, nil)
 	}
 	if e.Rescue == command.Interrupts && r.shards.Load().Covered() == 0 {
-		// Seeds that are busy with a script return no slot map.
+		// There is no slot map yet, and seed nodes that are busy with a script return none. If the
+		// PING brings no map either, send the command directly to the seeds.
 		if outage := r.any().engine.Do(ctx, Ping().FailFast()); r.shards.Load().Covered() == 0 {
 			one := b.copyOfCmd()
 			if err := r.options.gate(ctx, one); err != nil {
@@ -137,7 +139,7 @@ func (b *broadcast) run(ctx context.Context) ([]byte, error) {
 		}
 	}()
 	targets := b.members
-	surveyed := e.Merge != fanout.Any // skip for SCRIPT KILL, whose busy node answers no other command
+	surveyed := e.Merge != fanout.Any // do not query the nodes first for SCRIPT KILL: a busy node answers no other command
 	if surveyed {
 		if err := b.survey(ctx, s); err != nil {
 			return nil, failure.WithFate(ctx, carry.NotSent, err)
@@ -172,7 +174,7 @@ func (b *broadcast) copyOfCmd() *Cmd {
 // concerns reports whether n, a node listed by another node, must be contacted for this command.
 func (b *broadcast) concerns(n fanout.Node) bool {
 	e := b.cmd.entry
-	if n.Failed && len(n.Slots) == 0 { // a failed node without slots could rejoin having missed the command
+	if n.Failed && len(n.Slots) == 0 { // usually skipped, but it could rejoin having missed a command for all nodes
 		return e.Scope == command.AllNodes && e.Class != carry.Replay
 	}
 	return n.Master || e.Scope != command.AllShards
@@ -191,7 +193,7 @@ func (b *broadcast) survey(ctx context.Context, s *shards) error {
 			return errUnsettled
 		case m.err != nil:
 			return m.err
-		case !b.seen[m.view.Self.ID]: // skip duplicates: a removed shard's node connects to another master
+		case !b.seen[m.view.Self.ID]: // skip a server seen before: the client of a removed shard connects to another master
 			b.seen[m.view.Self.ID], known = true, append(known, m)
 		}
 	}
@@ -246,7 +248,7 @@ func (b *broadcast) contactPeers(ctx context.Context, from []*member, s *shards)
 }
 
 // verify runs after the command has run on all nodes. It checks that m's view of the cluster has
-// not changed since the survey.
+// not changed since the survey method queried it, before the command.
 func (b *broadcast) verify(ctx context.Context, m *member) error {
 	now, err := m.askView(ctx, b)
 	if err != nil {
@@ -300,9 +302,9 @@ func (b *broadcast) outcome(ctx context.Context, targets []*member) ([]byte, err
 type member struct {
 	id, addr string
 	dial     dial.Config
-	shared   *node // the node with the shared connection; if nil, direct is used
+	shared   *node // the node whose shared connection is used; if nil, the temporary connection in the direct field is used
 	direct   *dial.Conn
-	release  func() // closes direct
+	release  func() // closes the temporary connection
 
 	view  fanout.View
 	reply []byte
@@ -312,7 +314,8 @@ type member struct {
 // connect makes one attempt to open the temporary connection, which is closed when ctx is done.
 func (m *member) connect(ctx context.Context) error {
 	c := m.dial.At(m.addr)
-	// Use a separate Peer, so that a dead node cannot downgrade the handshake with other nodes.
+	// A Peer remembers failed handshakes. Use a separate one, so that a dead node cannot make the
+	// client downgrade its handshake with other nodes.
 	c.Handshake.Peer = dial.NewPeer(c.Pool.Credentials != nil, nil)
 	p, err := pool.New(c.PoolOptions())
 	if err != nil {
@@ -350,7 +353,8 @@ func (m *member) do(ctx context.Context, cmd *Cmd) error {
 	case fate == carry.NotSent:
 		return failure.NotSent(nil, errors.Join(ctx.Err(), err))
 	}
-	// An oversized reply is Answered, but does not show whether the command succeeded.
+	// Report MaybeExecuted even for an oversized reply. Its fate is Answered, but it does not show
+	// whether the command succeeded.
 	return &fdengine.CallError{Fate: carry.MaybeExecuted, Sends: 1, Cause: errors.Join(ctx.Err(), err)}
 }
 

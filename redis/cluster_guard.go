@@ -61,7 +61,8 @@ func newGuardedCmd(cmd fdengine.Command, guard *Cmd) *guardedCmd {
 // Spec implements fdengine.Speccer.
 func (g *guardedCmd) Spec() fdengine.Spec { return g.spec }
 
-// DecodeReply implements fdengine.Command. It hides the guard's reply and index from the caller.
+// DecodeReply implements fdengine.Command. It hides the added EXISTS from the caller: neither its
+// reply nor its index in a TxError is exposed.
 func (g *guardedCmd) DecodeReply(r fdengine.Reply) error {
 	err := g.Tx.DecodeReply(r)
 	if e, ok := errors.AsType[*TxError](err); ok {
@@ -77,8 +78,8 @@ func (g *guardedCmd) DecodeReply(r fdengine.Reply) error {
 }
 
 // checkPinned checks that master can serve a command that will be sent unwrapped, in a Stream or on
-// a dedicated connection. If the command needs a slot guard, checkPinned sends the guard first. A
-// nil router accepts every command.
+// a dedicated connection. If the server would not check the slots of the command's keys,
+// checkPinned first sends an EXISTS of those keys. A nil router accepts every command.
 func (r *router) checkPinned(ctx context.Context, call *retry.Record, master *node, cmd fdengine.Command) error {
 	if r == nil {
 		return nil

@@ -36,9 +36,10 @@ func (r *router) nodeAt(announced string) *node {
 	return c
 }
 
-// target returns the node for an announced address, and creates a redirect target if needed. exists
-// reports whether the node is in the slot map or has answered a probe. Queued commands may be
-// rerouted only to such a node, because a script can fake a redirect.
+// target returns the node for the address in a redirect. If the slot map lacks that address, it
+// creates a redirectTarget for it. exists reports whether the node is in the slot map or has
+// answered a probe. Queued commands may be rerouted only to such a node, because a script can fake
+// a redirect.
 func (r *router) target(announced string) (_ *node, exists bool) {
 	addr := cluster.Announced(announced, "", r.options.Map)
 	s := r.shards.Load()

@@ -75,7 +75,7 @@ func (r *router) route(s *shards, cmd fdengine.Command) *node {
 		}
 	}
 	if c, ok := cmd.(*Cmd); ok && !c.entry.Known && c.args.Count() > 1 {
-		return s.at(c.args.At(1)) // a module may keep an index or cursor of that name on one node
+		return s.at(c.args.At(1)) // route by the first argument: it may name a module's index or cursor that exists on one node only
 	}
 	return r.any()
 }
@@ -124,7 +124,8 @@ func (r *router) any() *node {
 	return s.nodes[s.fallback]
 }
 
-// oneSlot reports whether the first keys of the commands share a slot. The server checks the others.
+// oneSlot reports whether the first keys of the commands share a slot. The server checks their
+// remaining keys.
 func (t *Tx) oneSlot() bool {
 	first := -1
 	for _, c := range t.cmds {
@@ -161,11 +162,11 @@ func (r *router) checkScope(e *command.Entry, pinned bool) error {
 		return nil
 	}
 	if pinned && (e.Word == "SCRIPT|LOAD" || e.Word == "SCRIPT|EXISTS" || strings.HasPrefix(e.Word, "CLIENT|")) {
-		return nil // these only support the other commands on this master
+		return nil // allowed, because they only prepare for other commands sent to the same master
 	}
 	all := r.shards.Load().Shards()
 	single := len(all) == 1 && (e.Scope != command.AllNodes || len(all[0].Nodes) == 1)
-	if single && (pinned || e.Scope != command.InTurn) { // Client.Do always uses cluster-wide SCAN cursors
+	if single && (pinned || e.Scope != command.InTurn) { // even with one shard, a SCAN through Client.Do must use a cluster-wide cursor
 		return nil
 	}
 	switch e.Scope {
@@ -235,7 +236,7 @@ func (r *router) do(ctx context.Context, call *retry.Record, cmd fdengine.Comman
 		}
 	}
 	sent := wrapForCluster(cmd)
-	if m, ok := sent.(*wrappedScript); ok && !m.fast { // if the ACL denies MULTI, a script cannot follow a redirect
+	if m, ok := sent.(*wrappedScript); ok && !m.fast { // wait for the slot map: if the ACL denies MULTI, a misrouted script cannot follow a redirect
 		if err := r.awaitTopology(ctx, call); errors.Is(err, fdengine.ErrUnavailable) {
 			return err
 		}

@@ -127,8 +127,9 @@ func (s *shards) scanOrder() (masters []*node, layout uint64) {
 	return masters, hash.Sum64() % (1 << layoutBits)
 }
 
-// scanCheck asks every master for its state and returns the check bits of a cursor. If they are the
-// same before and after a scan, and no migration is open at either time, no key has changed servers.
+// scanCheck asks every master for its state, and returns the low bits of a cluster-wide cursor: the
+// hashes of the list of masters and of their state. If these are the same before and after a scan,
+// and no migration is open at either time, no key has changed servers.
 func (r *router) scanCheck(ctx context.Context, call *retry.Record) (uint64, error) {
 	if err := r.awaitTopology(ctx, call); err != nil {
 		return 0, err

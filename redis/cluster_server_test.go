@@ -148,7 +148,7 @@ func TestEveryClientMethodWorksInClusterMode(t *testing.T) {
 	ctx, cancel := context.WithTimeout(bg, time.Minute)
 	defer cancel()
 	var early sync.WaitGroup
-	for g := range 16 { // first, while the slot map is not loaded yet
+	for g := range 16 { // start these Streams first, while the slot map is not loaded yet
 		early.Go(func() { require.NoError(t, c.Stream().Do(ctx, Set(fmt.Sprint("do", g, "-0"), "early"))) })
 	}
 	early.Wait()

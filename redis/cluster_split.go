@@ -15,7 +15,8 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
-// splitCmd is a typed MGET, DEL, UNLINK or EXISTS whose keys are in several slots.
+// splitCmd is an MGET, DEL, UNLINK or EXISTS from a typed method such as Client.MGet, whose keys
+// are in several slots.
 type splitCmd struct {
 	cmd   *Cmd
 	keys  [][]byte
@@ -184,8 +185,8 @@ func (s *splitCmd) merge() ([]byte, error) {
 	return bytes.Join(frames, nil), nil
 }
 
-// splitPipeline is like pipeline, but first splits by slot the commands whose keys span several
-// slots.
+// splitPipeline is like the pipeline method, but first splits each command whose keys span several
+// slots into one part per slot.
 func (r *router) splitPipeline(ctx context.Context, call *retry.Record, cmds []*Cmd, errs []error, replicas bool) {
 	if !slices.ContainsFunc(cmds, (*Cmd).needsSplit) {
 		r.pipeline(ctx, call, cmds, errs, replicas)

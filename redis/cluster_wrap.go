@@ -22,7 +22,7 @@ func wrapForCluster(cmd fdengine.Command) fdengine.Command {
 			m.tx.cmds = m.one[:]
 			return m
 		}
-	case !c.entry.Known: // not in a transaction, inside which a module cannot query other masters
+	case !c.entry.Known: // unlike a script, it gets no MULTI: inside a transaction a module cannot query other masters
 		return &unknownCmd{c, wrapper{inner: c}}
 	}
 	return cmd
@@ -108,8 +108,9 @@ func (m *wrappedScript) AppendRequest(dst []byte) ([]byte, error) {
 	return append(out, execRequest...), nil
 }
 
-// Preamble implements fdengine.Preambler. The preamble ends before the script's last byte, because
-// the script runs without EXEC if the ACL denies MULTI.
+// Preamble implements fdengine.Preambler: it returns how many bytes of request can be sent without
+// any effect. These end before the script's last byte rather than EXEC's, because the script runs
+// without EXEC if the ACL denies MULTI.
 func (m *wrappedScript) Preamble(request []byte) int {
 	if m.bare {
 		return len(request) - 1

@@ -24,12 +24,13 @@ import (
 // Arguments are encoded as they are added. A []byte of 16 KiB or more is kept by reference instead, and
 // must not change until the call that submits the command returns. It is not read after that.
 type Cmd struct {
-	// Programs make a Cmd for each command, so it is limited to two cache lines of 64 bytes. The answer
-	// moves between the CPUs of the submitter and the reader, and has a cache line of its own.
+	// Programs make a Cmd for each command, so it is limited to two cache lines of 64 bytes. The
+	// answer struct is allocated separately and has a cache line of its own, because it moves
+	// between the CPUs of the submitter and the connection's reader.
 	args     command.Args
 	class    carry.Class
 	classSet bool // class was set by WithClass
-	lookedUp bool // entry is valid
+	lookedUp bool // the entry field is valid
 	fast     bool // set by Cmd.FailFast
 	split    bool // in a cluster, the command may be split by slot
 	part     bool // the command is a multi-key part of a split command
@@ -49,9 +50,9 @@ type Cmd struct {
 type answer struct {
 	reply    []byte     // the whole frame
 	err      error      // returned instead of the reply: a *ServerError, or the failure of a Tx
-	call     *typedCall // the typed call that owns the command; nil if the user does
+	call     *typedCall // state of the typed method, such as Client.Get, that owns the command; nil if the user owns it
 	answered bool
-	copied   bool // the typed call decoded the reply directly, so reply is not set
+	copied   bool // the typed method decoded the reply directly, so the reply field is not set
 	small    [14]byte
 }
 
@@ -273,7 +274,7 @@ func limitsOf(cmd fdengine.Command) fdengine.Spec {
 		if v != nil {
 			return fdengine.Spec{Class: v.Class(), Budget: int(v.budget), Timeout: v.timeout, FailFast: v.fast}
 		}
-	case *Tx: // only the engine replays a transaction, so its class does not matter
+	case *Tx: // Class stays unset: only the engine replays a transaction, and it reads the class from Tx.Spec
 		return fdengine.Spec{Budget: v.budget, Timeout: v.timeout, FailFast: v.fast}
 	case RefusedWhole:
 		return limitsOf(v.Cmd)
@@ -305,7 +306,8 @@ func (c *Cmd) AppendRequest(dst []byte) ([]byte, error) {
 	return c.appendTo(dst), nil
 }
 
-// AppendSplit implements fdengine.Splitter for typed calls whose last large argument is a string.
+// AppendSplit implements fdengine.Splitter. It splits only the command of a typed method, such as
+// Client.Set, whose last large argument is a string.
 func (c *Cmd) AppendSplit(submitted fdengine.Command, dst []byte) (request []byte, at int, payload string) {
 	large := c.args.Payloads()
 	last := len(large) - 1
@@ -321,7 +323,7 @@ func (c *Cmd) appendTo(dst []byte) []byte { return c.args.AppendTo(dst) }
 
 // clearReply clears the previous reply, and allocates c.answer if needed.
 func (c *Cmd) clearReply() {
-	if c.cached != nil { // test first, so that the reader does not dirty this cache line
+	if c.cached != nil { // write only if needed, so that the connection's reader does not dirty this cache line
 		c.cached = nil
 	}
 	if c.answer == nil {

@@ -14,8 +14,8 @@ import (
 // engine, so it skips the retry.Record and the dispatcher. The commands also encode themselves,
 // which saves the engine's checks for optional interfaces.
 
-// cmdEncoder is a Cmd that implements attempt.Encoder. It is a type of its own, so that Cmd exports no
-// further method, and a type that embeds a Cmd does not inherit the shortcut.
+// cmdEncoder is a Cmd that implements attempt.Encoder. It is a type of its own, so that Cmd exports
+// no further method, and a type that embeds a Cmd does not inherit this faster encoding.
 type cmdEncoder Cmd
 
 // encoderOf returns a *Cmd as a *cmdEncoder, which the engine encodes faster but otherwise treats
@@ -56,8 +56,9 @@ func (d *cmdEncoder) Encode(dst []byte, limit int, split bool) (request []byte, 
 	return a.AppendWith(dst, large), tail, payload
 }
 
-// valueCall and statusCall encode a typed call on the fast path. They also decode the reply
-// themselves, so that the connection's reader touches as little of the call's memory as possible.
+// valueCall and statusCall encode the call of a typed method, such as Client.Get, on the fast path.
+// They also decode the reply themselves, so that the connection's reader touches as little of the
+// call's memory as possible.
 type (
 	valueCall  typedCall
 	statusCall struct{ *valueCall } // for calls that ignore their reply unless it is an error

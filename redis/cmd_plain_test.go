@@ -6,8 +6,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A renamed command has the same description as the built-in command, but must not take the
-// built-in command's fast path.
+// A renamed command gets a copy of the built-in command's table entry. It must still not take the
+// fast path, which skips the wrapper that lets it follow a redirect.
 func TestReusedRenamedCommandFollowsARedirect(t *testing.T) {
 	t.Parallel()
 	nodes, c := startCluster(t, "--rename-command", "INCR", "X.INCR")
