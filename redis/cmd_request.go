@@ -45,8 +45,9 @@ func (r *Request) Keys() iter.Seq[[]byte] {
 // Cmd converts the request to a Cmd, which takes ownership of Frame.
 func (r *Request) Cmd() *Cmd { return &Cmd{args: r.args} }
 
-// JudgeAll returns the verdict on the replies to n requests that were sent as one command, or with
-// tx as a transaction from MULTI to EXEC. A refusal leads to a retry only if none of them ran.
+// JudgeAll returns the verdict on the replies to n requests that were sent as one command. If tx is
+// set, the requests are a transaction from MULTI to EXEC. A refusal leads to a retry only if none
+// of the requests ran.
 func JudgeAll(replies []byte, n int, tx bool) fdengine.Verdict {
 	if tx {
 		return (&Tx{cmds: make([]*Cmd, n-2)}).Verdict(replies, false)

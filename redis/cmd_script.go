@@ -41,9 +41,9 @@ func (s *Script) ReadOnly() *Script {
 	return &c
 }
 
-// RefusedWhole returns a Script that RunScript retries as the type [RefusedWhole] describes. The
-// caller must give the guarantees listed there. A Cmd from EvalSha or Eval needs that wrapper
-// itself.
+// RefusedWhole returns a copy of s that RunScript retries after a transient error reply, such as
+// READONLY. The caller must give the guarantees listed at the type [RefusedWhole]. A Cmd from
+// EvalSha or Eval is not marked: wrap it in that type yourself.
 func (s *Script) RefusedWhole() *Script {
 	c := *s
 	c.whole = true
@@ -93,7 +93,8 @@ func needsSource(err error, known *Cmd) bool {
 		return false
 	}
 	if t, ok := errors.AsType[*TxError](err); ok && t.Aborted {
-		// EVAL outside a transaction may still pass the ACL or maxmemory check.
+		// The transaction was aborted. A plain EVAL, without MULTI, may still pass the ACL or
+		// maxmemory check.
 		return fdengine.FateOf(err) != carry.MaybeExecuted && (e.Code == "NOPERM" || e.Code == "OOM" || e.unknownScript() || e.unknownCommand())
 	}
 	if !e.unknownScript() {

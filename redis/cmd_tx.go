@@ -35,7 +35,7 @@ type Tx struct {
 }
 
 const (
-	maxTx = 65535 - 2 // the engine counts frames in 16 bits
+	maxTx = 65535 - 2 // maximum commands in a Tx: the engine counts replies in 16 bits, and MULTI and EXEC take two
 
 	multiRequest = "*1\r\n$5\r\nMULTI\r\n"
 	execRequest  = "*1\r\n$4\r\nEXEC\r\n"
@@ -175,7 +175,7 @@ type txReply struct {
 	// cause is the error reply to MULTI, or else to the first refused command, or else to EXEC. It
 	// is nil if EXEC ran.
 	cause       *ServerError
-	index       int  // index of the first refused command; -1 if there is none or ran is set
+	index       int  // index of the first refused command; -1 if there is none, or if the ran field is set
 	multiDenied bool // MULTI was denied, so the server handled each command by itself
 	open        bool // EXEC was refused, and the transaction is still open
 	ran         bool // MULTI was refused, and a command then ran outside the transaction
@@ -227,7 +227,7 @@ func (t *Tx) Verdict(frames []byte, maybe bool) fdengine.Verdict {
 		return fdengine.Verdict{}
 	}
 	v := verdictOf(x.cause, "")
-	if x.open { // later commands would be queued and never run
+	if x.open { // close the connection: it is still inside MULTI, so later commands would be queued and never run
 		return fdengine.Verdict{Conn: fdengine.Cut, Err: x.cause}
 	}
 	if x.ran {

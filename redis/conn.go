@@ -40,7 +40,7 @@ type Conn struct {
 	node    *node
 	conn    *pool.Conn
 	stream  *dial.Conn
-	loan    lease.Loan // zero for the Conn of OnConnect
+	loan    lease.Loan // the connection's lease from the pool; zero for the Conn passed to Options.OnConnect
 
 	lost    error // if set, why the connection is unusable
 	refused error // the refusal that retired the connection, such as READONLY
@@ -124,7 +124,7 @@ func (c *Conn) send(ctx context.Context, call *retry.Record, cmd fdengine.Comman
 			c.wrote = c.wrote || slices.ContainsFunc(v.cmds, c.canConfirm)
 		}
 		if err == nil || errors.Is(err, ErrTxAborted) {
-			c.watches = false // EXEC was answered
+			c.watches = false // EXEC was answered, which ends any WATCH
 		} else if errors.Is(err, ErrSessionLost) || errors.As(err, &t) && t.Aborted && c.node.refusedAsFormerPrimary(err) {
 			return fmt.Errorf("%w: %w", ErrTxAborted, err)
 		}

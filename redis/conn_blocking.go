@@ -37,8 +37,8 @@ func (n *node) unblock(conn *pool.Conn, answered <-chan struct{}) bool {
 			return true
 		default:
 		}
-		// Pending data on the socket may be a close by a restarted server, which could have reused
-		// the client id.
+		// Send CLIENT UNBLOCK only while the blocked socket has nothing to read. If it is readable,
+		// the server may have restarted and given the client id to another client.
 		if conn.Quiet() && n.dispatch(ctx, Build("CLIENT").Arg("UNBLOCK").ArgInt(session.ID)) != nil {
 			return false
 		}

@@ -38,7 +38,7 @@ func (c *Conn) run(ctx context.Context, cmd fdengine.Command, hold time.Duration
 		return failure.NotSent(nil, err)
 	}
 	spec, req := raw.Settings, raw.Encoded
-	own := c.node.policy.Begin(spec) // the caller's retry.Record lacks the timeout of a custom command
+	own := c.node.policy.Begin(spec) // apply the command's own timeout, which the caller's retry.Record lacks for a custom command
 	ctx, cancel := own.Bound(ctx)
 	defer cancel()
 	if ctx.Err() != nil {
@@ -113,9 +113,9 @@ func (c *Conn) replyTimeout(hold time.Duration) time.Duration {
 	return timeout
 }
 
-// exchange writes r and reads its reply; on error, fate is the request's fate. skip is the byte
-// length of the reply's first r.Settings.Skip frames. They are left in the reply, because the
-// verdict needs them.
+// exchange writes r and reads its reply; on error, fate is the request's fate. The first
+// r.Settings.Skip frames of the reply are not meant for the command's decoder, and skip is their
+// length in bytes. They are left in the reply, because the verdict needs them.
 func (c *Conn) exchange(r *dial.Request, hold time.Duration) (skip int, fate carry.Fate, err error) {
 	skipped := r.Settings.Skip
 	r.Settings = fdengine.Spec{Frames: max(r.Settings.Frames, 1)}
@@ -211,7 +211,7 @@ func (c *Conn) decode(cmd fdengine.Command, reply []byte, skip int) error {
 			c.dirty, c.refused = true, v.Err // for example, the server is no longer the primary
 		}
 		if v.Conn != fdengine.Keep {
-			c.node.backend.refresh() // even if a script may have produced the error
+			c.node.backend.refresh() // re-check the topology, even if a script may have produced the error
 		}
 		c.target = c.node.redirected(v)
 		err := cmd.DecodeReply(fdengine.Reply{Frame: reply[skip:], Sends: 1})

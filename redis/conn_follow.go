@@ -85,7 +85,7 @@ func (f *firstCommand) attempt(ctx context.Context, call *retry.Record, conn *Co
 		o, f.target = retry.Redirected(err, v.Hint), conn.target
 	case v.Then != fdengine.Deliver, errors.Is(err, ErrMasterChanged) && (f.watch || unsent):
 	case unsent && errors.Is(err, ErrSessionLost) && !f.watch && ctx.Err() == nil:
-		o.Sent = carry.Part // count it against the budget, in case no server ever accepts the request
+		o.Sent = carry.Part // count the attempt against the retry budget, in case no server ever accepts the request
 	default:
 		return retry.Final(err)
 	}

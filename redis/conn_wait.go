@@ -138,10 +138,10 @@ func (c *Conn) canConfirm(cmd *Cmd) bool {
 // isWait reports whether c is WAIT or WAITAOF. c must have been looked up.
 func (c *Cmd) isWait() bool { return c.entry.Word == "WAIT" || c.entry.Word == "WAITAOF" }
 
-// waitWithoutWrite handles a WAIT or WAITAOF that comes before the borrower's first write, when the
-// server would count replicas that lack the caller's writes. If the command requests
-// acknowledgements, it is refused. Otherwise it is sent, and its reply is replaced with zero
-// acknowledgements.
+// waitWithoutWrite handles a WAIT or WAITAOF on a Conn whose borrower has not written on it yet.
+// The server waits only for the writes of this connection, so it would count replicas that lack the
+// caller's writes on other connections. If the command requests acknowledgements, it is refused.
+// Otherwise it is sent, and its reply is replaced with zero acknowledgements.
 func (c *Conn) waitWithoutWrite(ctx context.Context, cmd *Cmd) error {
 	for i := 1; i < cmd.args.Count()-1; i++ {
 		if string(cmd.args.At(i)) != "0" {

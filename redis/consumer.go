@@ -69,9 +69,9 @@ type StreamConsumer struct {
 	ctx   context.Context // done once Close is called
 	close context.CancelFunc
 
-	busy   chan struct{} // a lock that Reserve and Close hold; it guards state
+	busy   chan struct{} // a lock that Reserve and Close hold; it guards the state field
 	state  *stream.Consumer
-	closed atomic.Bool // Close has finished, and state no longer changes
+	closed atomic.Bool // Close has finished, and the state field no longer changes
 }
 
 // NewStreamConsumer returns a StreamConsumer. It sends nothing before the first Reserve.

@@ -75,9 +75,9 @@ func TestConsumerSurvivesRestartAndGroupDeletion(t *testing.T) {
 	require.Equal(t, "0", s.Text("XLEN", "jobs"))
 }
 
-// The timeout doubles after a cancellation and halves after a job, so that on any machine it
-// expires in every phase of Reserve. With a fixed timeout shorter than a dial, a cut connection
-// would never be replaced.
+// The test's timeout for Reserve doubles each time it expires and halves after each job, so that on
+// any machine it expires in every phase of Reserve. With a fixed timeout shorter than a dial, a cut
+// connection would never be replaced.
 func TestACancelledReserveLosesNothing(t *testing.T) {
 	t.Parallel()
 	s, jobs := start(t, testserver.RedisOptions{}), sized(200, 500)
@@ -166,8 +166,8 @@ func TestJobsAreDeliveredOnceDespiteConnectionLoss(t *testing.T) {
 	require.Zero(t, pendingOf(t, producer))
 }
 
-// lossy is a client that simulates lost replies. The next successful command with a name in next
-// returns the mapped error, although the server has run it.
+// lossy is a client that simulates lost replies. Its next field maps command names to errors. The
+// next successful command of such a name returns that error, although the server has run it.
 type lossy struct {
 	*Client
 	next map[string]error
@@ -194,7 +194,7 @@ func TestConsumerRecoversOnlyEntriesOfLostReplies(t *testing.T) {
 	s := start(t, testserver.RedisOptions{})
 	l := &lossy{connect(t, Options{Addr: s.Addr()}), map[string]error{}}
 	c := consume(t, l, "me", func(o *StreamOptions) { o.TTR = 30 * time.Minute })
-	ctx, cancel := context.WithTimeout(bg, time.Minute) // less than TTR
+	ctx, cancel := context.WithTimeout(bg, time.Minute) // shorter than the TTR, so no job is redelivered because it expired
 	defer cancel()
 	reserve := func(id string, deliveries int) {
 		t.Helper()

@@ -208,8 +208,8 @@ func TestConsumerTouchDoesNotUndoARelease(t *testing.T) {
 	require.GreaterOrEqual(t, pendingEntry(t, client, job.ID).Idle, time.Hour)
 }
 
-// Another worker gets the job between the check of ownership and the claim, or between a release
-// and its retry.
+// A consumer must not take a job back from another worker. Here that worker gets the job between
+// the consumer's ownership check and its XCLAIM, or between a release and its retry.
 func TestConsumerNeverDisplacesAnotherWorker(t *testing.T) {
 	s, client := withJobs(t, 3)
 	h := hookable(client)

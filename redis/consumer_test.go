@@ -165,7 +165,7 @@ func TestConsumersShareJobsAndCloseReleasesPrefetched(t *testing.T) {
 		}
 	}
 	for range 4 {
-		wg.Go(func() { share(a, 26) }) // 104 in total, so six jobs of the last batch stay prefetched
+		wg.Go(func() { share(a, 26) }) // a takes 104 jobs in batches of 10, so six jobs of its last batch stay prefetched
 		wg.Go(func() { share(b, 100) })
 	}
 	wg.Wait()

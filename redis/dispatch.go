@@ -38,7 +38,7 @@ type core struct {
 	sharded bool // this is a cluster's router, or one of its nodes
 
 	handle    *Client // the Client for this core that has no hooks
-	options   Options // the result of Options.sealed
+	options   Options // the client's options, with the password hidden by Options.sealed
 	dial      dial.Config
 	host      pubsub.Host
 	leases    *lease.Pool
@@ -62,7 +62,8 @@ type backend interface {
 	// between calls.
 	streamEngine(ctx context.Context, cmd fdengine.Command, slot *atomic.Int32) (*fdengine.Engine, error)
 	stats() Stats
-	// drain closes the lease pool and waits for the accepted commands, whereas abort fails them.
+	// drain closes the pool of dedicated connections and waits for the accepted commands. The abort
+	// method fails those commands instead.
 	drain(ctx context.Context) (fdengine.Report, error)
 	abort() error
 }
@@ -84,8 +85,9 @@ func (c *core) initLeases(o lease.Options) {
 	c.policy.Closed = c.leases.Alive.Done()
 }
 
-// begin returns the retry.Record for a call that sends cmd. The record has the limits of cmd only
-// if that is one of this package's types. The limits of other types apply to each send separately.
+// begin returns the retry.Record for a call that sends cmd. The record has cmd's retry and timeout
+// settings only if cmd is one of this package's types. For other types, those settings apply to
+// each send separately, not to the whole call.
 func (c *core) begin(cmd fdengine.Command) retry.Record { return c.policy.Begin(limitsOf(cmd)) }
 
 // dispatch sends one command and waits for its reply.
@@ -102,8 +104,8 @@ func (c *core) dispatch(ctx context.Context, cmd fdengine.Command) error {
 	return c.dispatchRecorded(ctx, cmd)
 }
 
-// plainEngine returns the engine for cmd if cmd can take the fast path, because it needs no lookup,
-// replacement, diversion, wrapping or splitting. Otherwise it returns nil. In a cluster it also
+// plainEngine returns the engine for cmd if cmd can take the fast path: it is a built-in command
+// that is sent unchanged on one shared connection. Otherwise it returns nil. In a cluster it also
 // returns the router, through which the command must be sent.
 func (c *core) plainEngine(cmd *Cmd) (*fdengine.Engine, *router) {
 	switch e := cmd.tableEntry(); {
@@ -142,13 +144,15 @@ func (c *core) dispatchCall(ctx context.Context, call *retry.Record, cmd fdengin
 	return sendOrOlder(ctx, call, cmd, func() error { return c.divert(ctx, call, cmd) })
 }
 
-// divert sends cmd by the path that it needs: a dedicated connection, the cursor check, the router,
-// the rescue path, a replica, or the shared connection.
+// divert chooses how to send cmd, and sends it. A blocking command gets a dedicated connection, a
+// scan has its cursor checked, and a cluster's command goes to the router. A command that must
+// reach a busy server, such as SCRIPT KILL, goes to node.rescue. Any other command goes to a
+// replica or over the shared connection.
 func (c *core) divert(ctx context.Context, call *retry.Record, cmd fdengine.Command) error {
 	v, _ := cmd.(*Cmd)
 	switch {
 	case v != nil && v.entry.Conflict == command.Blocks && v.typed():
-		// A typed blocking call can arrive here through a custom Doer.
+		// A blocking typed method, such as BLPop, can arrive here through a custom Doer.
 		return c.dispatchBlocking(ctx, call, v)
 	case cursorCommand(cmd) != nil:
 		return c.dispatchScan(ctx, call, v)
@@ -195,7 +199,7 @@ func failAll(errs []error, err error) error {
 // interceptors have already created a record.
 func (c *core) dispatchSubmit(ctx context.Context, call *retry.Record, cmd fdengine.Command, done fdengine.Completion) error {
 	if c.router == nil {
-		_ = c.resolve(ctx, nil, cmd, false) // do not wait: only a cluster needs the description, for routing
+		_ = c.resolve(ctx, nil, cmd, false) // do not wait for the server to describe an unknown command: only a cluster needs that, for routing
 		if call == nil {
 			return c.node.engine.Submit(ctx, encoderOf(cmd), done)
 		}
@@ -227,7 +231,8 @@ func (c *core) dispatchTrySubmit(cmd fdengine.Command, done fdengine.Completion)
 // did. It always reports false in a cluster.
 func (c *core) cacheHit(cmd fdengine.Command) bool {
 	read, ok := cmd.(*Cmd)
-	// No check for a cacheable read is needed, because the cache holds no others.
+	// There is no need to check that cmd is cacheable, because the cache holds replies only to
+	// cacheable reads.
 	return ok && c.router == nil && c.node.cache.Current() && read.answerFrom(c.node.cache)
 }
 
