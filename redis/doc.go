@@ -39,9 +39,10 @@
 //
 // # Enqueuing jobs
 //
-// A [ListProducer] or [StreamProducer] appends jobs without that doubt. It sends them in numbered
-// batches, which the server deduplicates, so a lost connection causes neither an error nor a
-// duplicate. With Replicas in [ProducerOptions], a call also waits until replicas hold its job.
+// A [ListProducer] or [StreamProducer] appends jobs in a way that is safe to resend. It sends them
+// in numbered batches, which the server deduplicates, so a lost connection causes neither an error
+// nor a duplicate. With Replicas in [ProducerOptions], a call also waits until replicas hold its
+// job.
 //
 //	p, err := redis.NewListProducer(c, redis.ProducerOptions{Key: "jobs"})
 //	if err != nil {
@@ -165,9 +166,9 @@
 // A URL with several hosts has the credentials once. [ParseURL] refuses repeated credentials, but
 // different ones before each host can pass for one password that contains an @.
 //
-// If a server has answered CLIENT ID before, the client falls back to the minimal handshake only
-// after the full one has kept breaking for 3 s. Once the full handshake works again, the client
-// replaces the shared connection and stops reusing the dedicated ones.
+// If a server has answered CLIENT ID before, the client falls back to the minimal handshake (see
+// [HandshakeStats]) only after the full one has kept breaking for 3 s. Once the full handshake
+// works again, the client replaces the shared connection and stops reusing the dedicated ones.
 //
 // Push messages do not count as progress for ReadTimeout, except on a subscription. A lent [Conn]
 // refuses WAIT and WAITAOF until you have written on it, unless they request nothing, as WAIT 0
@@ -211,8 +212,8 @@
 // any client of this package. It holds a 16-bit hash of the cluster's state, so one change in
 // 65,536 goes unnoticed. For other cursors sent with Do, the client remembers the server of at
 // least the last 4,096. It misses a change of server if the new one has issued the same cursor to
-// another scan. Iterators have neither limit, but on a Stream or an engine they are unchecked
-// without INFO.
+// another scan. Iterators have neither limit, but on a Stream or an engine they need INFO to detect
+// a change of server.
 //
 // The client caches the descriptions of up to 1,024 unknown commands, and refreshes each after a
 // minute. These calls do not wait for a description: TrySubmit, Fire, Submit outside a cluster, and
@@ -266,10 +267,10 @@
 // a short time to be answered, 200 ms on a fast link. A redirected batch can wait on the server
 // behind a blocked WAIT, and is in doubt if its Timeout ends first.
 //
-// With the default Lanes, a producer opens more lanes while batches wait longer for a lane than at
-// the server. It opens none while the server is unreachable or busy, and stops using spare lanes
-// within seconds. A loss of acknowledged jobs goes undetected if their lane is lost too, or is not
-// used again.
+// Each batch in flight occupies one of a producer's lanes. With the default ProducerOptions.Lanes,
+// a producer opens more lanes while batches wait longer for a lane than at the server. It opens
+// none while the server is unreachable or busy, and stops using spare lanes within seconds. A loss
+// of acknowledged jobs goes undetected if their lane is lost too, or is not used again.
 //
 // A job of a StreamConsumer has its whole TTR, however long it was prefetched. If its entry arrived
 // more than 100 ms ago, or a twentieth of the TTR if that is less, Reserve spends two round trips

@@ -67,7 +67,7 @@ func TestFewBrokenHandshakesCauseNoDowngrade(t *testing.T) {
 		drops.Store(n)
 		bubble(t, dropsAtHello(&drops), Options{}, func(t *testing.T, r *rig) {
 			require.Contains(t, echoVia(t, r, r.doShared), "HELLO CLIENT")
-			drops.Store(7) // more failures are tolerated once the server is known to support fencing
+			drops.Store(7) // the client tolerates more broken handshakes once the server has answered CLIENT ID
 			r.server.CloseConns()
 			require.Contains(t, echoVia(t, r, r.doShared), "HELLO CLIENT")
 			require.Zero(t, r.Stats().Handshake)
@@ -146,7 +146,7 @@ func TestDeniedFenceIsADowngrade(t *testing.T) {
 	require.Zero(t, c.Stats().Handshake)
 	conn.lost = dial.ErrSurplus
 	conn.Close()
-	require.NoError(t, c.Blocking(bg, NewCmd("BLPOP", "q", "0.01"))) // Redis 6.2 rounds 0.001 down to forever
+	require.NoError(t, c.Blocking(bg, NewCmd("BLPOP", "q", "0.01"))) // Redis 6.2 rounds a timeout of 0.001 down to 0, which means forever
 	require.Equal(t, 1, c.Stats().Handshake.Downgraded)
 	require.Positive(t, c.Stats().Handshake.Downgrades)
 }

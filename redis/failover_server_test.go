@@ -38,8 +38,9 @@ var writeKinds = map[string]func(ctx context.Context, c *Client, key string) err
 	"a stream": func(ctx context.Context, c *Client, key string) error { return c.Stream().Do(ctx, Incr(key+"stream")) },
 }
 
-// useAll writes to key concurrently in every way listed in kinds. stop waits until each way has
-// succeeded ten more times in a row, and returns all errors by the name of the way.
+// useAll keeps writing to key concurrently with every function in writeKinds. The returned stop
+// function waits until each has succeeded ten more times in a row, and returns all errors by their
+// name in writeKinds.
 func useAll(t *testing.T, c *Client, key string) (stop func() map[string][]error) {
 	ctx, cancel := context.WithTimeout(bg, time.Minute)
 	var all sync.WaitGroup
@@ -199,7 +200,7 @@ func TestPlannedFailoverIsFollowedOnceSentinelsAnnounceIt(t *testing.T) {
 	t.Parallel()
 	skipOnCluster(t, ownTopology)
 	s := testserver.StartSentinel(t)
-	for _, n := range s.Sentinels { // restore the default periods, with which the old primary accepts writes for 8 s
+	for _, n := range s.Sentinels { // restore Sentinel's default publish and INFO intervals, with which the old primary accepts writes for 8 s
 		if since7() {
 			n.Text("SENTINEL", "DEBUG", "PUBLISH-PERIOD", "2000", "INFO-PERIOD", "10000")
 		}

@@ -205,7 +205,7 @@ func TestClusterWideCommandsAreCompleteOrFail(t *testing.T) {
 // Valkey 9.1 runs MSETEX on whichever node receives it, where no reader finds the keys.
 func TestMSETEXNeverWritesToTheWrongNode(t *testing.T) {
 	binary := testserver.ChooseRedis(t, testserver.Version{Major: 8, Minor: 4}, testserver.Version{Valkey: true, Major: 9, Minor: 1})
-	t.Setenv("FULLDUPLEX_REDIS_SERVER", binary) // for all nodes
+	t.Setenv("FULLDUPLEX_REDIS_SERVER", binary) // every node of the cluster runs this binary
 	nodes, _ := startCluster(t, "--cluster-node-timeout", "5000", "--cluster-replica-no-failover", "yes")
 	ways := map[string]func(*Client, *Cmd) error{
 		"Do":      func(c *Client, cmd *Cmd) error { return c.Do(bg, cmd) },

@@ -14,7 +14,8 @@ import (
 )
 
 // A load balancer can close the client's side of a connection and still deliver its requests to the
-// server.
+// server. The client must kill (fence) that connection on the server, or a late write could
+// overwrite a newer one.
 func TestFenceAfterPeerClose(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]func(*relay.Link){
@@ -47,8 +48,8 @@ func TestFenceAfterPeerClose(t *testing.T) {
 	}
 }
 
-// A restarted server reuses client ids, so a fence by id without an address could kill another
-// client.
+// A restarted server reuses client ids, so killing (fencing) an old connection by its id alone,
+// without its address, could kill another client.
 func TestNoFenceByIDAloneAfterReset(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
@@ -64,7 +65,8 @@ func TestNoFenceByIDAloneAfterReset(t *testing.T) {
 	require.Equal(t, 1, c.Stats().Handshake.Downgraded)
 }
 
-// All clients of a Unix socket have one address, so a fence would hit whichever client has the old id.
+// All clients of a Unix socket have one address, so a fence (a CLIENT KILL of the old connection)
+// would hit whichever client now has the old id.
 func TestNoFenceOnUnixSocket(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{Unix: true})

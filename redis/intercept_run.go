@@ -13,11 +13,11 @@ import (
 )
 
 // Interceptors rewrite a call in place, because callers, Gates and completions must keep seeing the
-// caller's own *Cmd. Each step saves the commands first, and Call.end restores them in reverse
-// order.
+// caller's own *Cmd. The commands are saved before each change, and Call.end undoes the changes in
+// reverse order.
 
-// layer records one interceptor step, which Call.end must undo by restoring the commands or running
-// After.
+// layer records what Call.end must do for one step of the interceptors: restore the commands that
+// the step changed, or run an Interceptor.After.
 type layer struct {
 	ctx   context.Context
 	after func(context.Context, *Call, error) // may be nil
@@ -46,8 +46,8 @@ func (call *Call) run(ctx context.Context, r *retry.Record, send func(context.Co
 	return err
 }
 
-// runBatch is like run for a pipeline. If an interceptor refuses the call, it fills errs with that
-// error.
+// runBatch is like Call.run, for a pipeline. If an interceptor refuses the call, it fills errs with
+// that error.
 func (call *Call) runBatch(ctx context.Context, r *retry.Record, errs []error, send func(context.Context) error) error {
 	sent := false
 	err := call.run(ctx, r, func(ctx context.Context) error {
@@ -60,7 +60,8 @@ func (call *Call) runBatch(ctx context.Context, r *retry.Record, errs []error, s
 	return err
 }
 
-// submit is like run for an asynchronous call. The After functions run just before done is called.
+// submit is like Call.run, for an asynchronous call. The Interceptor.After functions run just
+// before done is called.
 func (call *Call) submit(ctx context.Context, r *retry.Record, done fdengine.Completion, send func(context.Context, fdengine.Completion) error) error {
 	call.async = true
 	ctx, err := call.begin(ctx, r)
@@ -80,7 +81,7 @@ func (call *Call) submit(ctx context.Context, r *retry.Record, done fdengine.Com
 	return err
 }
 
-// trySubmit is like submit for a call that has no context and must not block.
+// trySubmit is like Call.submit, for a call that has no context and must not block.
 func (call *Call) trySubmit(done fdengine.Completion, send func(fdengine.Completion) error) error {
 	call.noWait = true
 	return call.submit(context.Background(), nil, done, func(_ context.Context, done fdengine.Completion) error { return send(done) })
@@ -97,9 +98,9 @@ func (c interceptedCompletion) Complete(cmd fdengine.Command, err error) {
 	c.call.end(err)
 }
 
-// begin runs Before and Key of each interceptor. If it succeeds, the caller must call end once. If
-// it fails or panics, it has already called end. r is the call's retry record; it may be nil if the
-// call never waits for a command lookup.
+// begin runs the Before and Key functions of each interceptor. If it succeeds, the caller must call
+// Call.end once. If it fails or panics, it has already called Call.end. r is the call's retry
+// record; it may be nil if the call never waits for a command lookup.
 func (call *Call) begin(ctx context.Context, r *retry.Record) (_ context.Context, err error) {
 	err = errPanicked
 	defer func() {
@@ -115,7 +116,7 @@ func (call *Call) begin(ctx context.Context, r *retry.Record) (_ context.Context
 	firstOfUser := len(chain) - len(call.hooks.interceptors())
 	var unresolved error // a lookup error, returned only after every interceptor has seen the call
 	for i, in := range chain {
-		if i == firstOfUser { // prepare after the tracer has started, so that its span includes the lookup
+		if i == firstOfUser { // call the prepare method after the tracer has started, so that its span includes the command lookup
 			unresolved = call.prepare(ctx, r)
 		}
 		if in.Before != nil {
@@ -142,7 +143,7 @@ func (call *Call) prepare(ctx context.Context, r *retry.Record) error {
 	err := call.resolve(ctx, r)
 	for _, cmd := range call.Cmds {
 		if cmd.typed() {
-			cmd.call.direct = keepFrame // After may read the reply
+			cmd.call.direct = keepFrame // keep the reply's frame, because Interceptor.After may read it
 		}
 	}
 	if call.async && slices.ContainsFunc(call.Cmds, func(c *Cmd) bool { return c.args.Extra != nil }) {

@@ -304,7 +304,7 @@ func TestInterceptorsRunOnceOnEveryPath(t *testing.T) {
 			reset("SET p:k old")
 			hot := plain.WithInterceptors(prefixing("p:")).WithCache(time.Hour)
 			hits := plain.Stats().Cache.Hits
-			pollUntil(t, func() bool { // invalidations caused by reset may still arrive
+			pollUntil(t, func() bool { // poll, because invalidations from resetting the keys above may still arrive
 				require.NoError(t, equal(t, "old")(hot.Get(bg, "k")))
 				return plain.Stats().Cache.Hits > hits
 			})

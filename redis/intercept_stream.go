@@ -9,9 +9,10 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 )
 
-// stream returns a Stream whose commands pass through h. The interceptors run in the
-// fdengine.Stream.Trace hook, which cannot reject a command. The hook therefore records a refusal,
-// and the engine selector, which runs next, returns it.
+// stream returns a Stream whose commands pass through the interceptors of h. They run in the
+// fdengine.Stream.Trace hook, which cannot reject a command. The hook therefore only records an
+// interceptor's error. The function that selects the command's engine runs next, and returns that
+// error.
 func (h *hooks) stream() *fdengine.Stream {
 	var refused refusals
 	var slot atomic.Int32
@@ -31,7 +32,7 @@ func (h *hooks) stream() *fdengine.Stream {
 		ctx, err := call.begin(ctx, &record)
 		if err != nil {
 			if e, ok := err.(*fdengine.CallError); ok && e.Class == nil {
-				err = e.Cause // the Stream adds the fate
+				err = e.Cause // unwrap the error, because the Stream wraps it with a fate again
 			}
 			return ctx, refused.add(cmd, err)
 		}

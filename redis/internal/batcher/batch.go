@@ -18,7 +18,7 @@ type Batch struct {
 
 	queue       *Queue
 	done        chan struct{} // closed when result is set
-	unconfirmed atomic.Int32  // number of leading jobs known to be appended while Send is still running
+	unconfirmed atomic.Int32  // number of leading jobs that the server has appended, while Sender.Send still awaits their confirmation
 
 	// The queue's lock guards these fields until the batch is sealed. Then its worker owns them.
 	*buffer
@@ -44,7 +44,7 @@ const (
 
 // buffer is the memory of a batch, which is reused.
 type buffer struct {
-	body []byte // the words of all jobs, as bulk strings
+	body []byte // the command arguments (words) of all jobs, as RESP bulk strings
 	jobs []job
 }
 
@@ -55,8 +55,8 @@ type job struct {
 
 var buffers = sync.Pool{New: func() any { return new(buffer) }}
 
-// Size returns the number of bytes that a job counts against the limits. It exceeds the job's
-// encoded size by more than 16 bytes.
+// Size returns the number of bytes that a job counts against the queue's [Limits]; words are the
+// job's command arguments. The result exceeds the job's encoded size by more than 16 bytes.
 func Size(words []string) int {
 	const perJob, perWord = int(unsafe.Sizeof(job{})), len("$1234567890\r\n\r\n")
 	size := perJob
@@ -88,7 +88,8 @@ func (b *Batch) add(words []string, size int, done Callback) int {
 
 // Content is the jobs of a sealed batch.
 type Content struct {
-	// Body is the encoded words. Its memory is reused after Sender.Send returns, unless Pin was called.
+	// Body holds the command arguments of all jobs, as RESP bulk strings. Its memory is reused
+	// after Sender.Send returns, unless Batch.Pin was called.
 	Body        string
 	Jobs, Words int
 }
@@ -114,7 +115,7 @@ func (b *Batch) Seal() (Content, bool) {
 	return c, true
 }
 
-// Widths yields the number of words of each job of a sealed batch.
+// Widths yields the number of command arguments of each job of a sealed batch.
 func (b *Batch) Widths() iter.Seq[int] {
 	return func(yield func(int) bool) {
 		for i, j := range b.jobs {
@@ -138,7 +139,8 @@ func (b *Batch) position(i int) (at int, withdrawn bool) {
 // returns.
 func (b *Batch) Pin() { b.pinned = true }
 
-// SetUnconfirmed records how many leading jobs are appended and await their confirmation.
+// SetUnconfirmed records how many leading jobs the server has appended, while their confirmation by
+// replicas or fsync is still pending.
 func (b *Batch) SetUnconfirmed(n int) { b.unconfirmed.Store(int32(n)) }
 
 // recycle returns the buffer of a finished batch to the pool, unless it is pinned or too large.
@@ -155,7 +157,7 @@ func (b *Batch) recycle(maxBytes int) {
 type Result struct {
 	Added       int      // how many leading jobs were appended
 	IDs         []string // ids of the appended jobs, if they have ids
-	Unconfirmed error    // error of the appended jobs; nil if they succeeded
+	Unconfirmed error    // why the appended jobs were not confirmed; nil if they succeeded
 	Err         error    // error of the jobs that were not appended
 
 	RoundTrip time.Duration // set only if the batch succeeded on its first send

@@ -9,12 +9,13 @@ import (
 // the server, so a new batch waits for those callers. The wait needs no timer: the callers are
 // runnable, and each decrements Queue.woken before it returns to user code.
 
-// maxGather is the age at which a batch stops waiting for woken callers; the next Add checks it.
-// Without it, callers that compute for long would move in lockstep and leave the CPU idle during
-// each round trip.
+// maxGather is the age at which a batch stops waiting for woken callers to add their next jobs; the
+// next Queue.Add checks the age. Without this limit, callers that compute for long between jobs
+// would all wait for the same batch, and leave the CPU idle during each round trip.
 const maxGather = 200 * time.Microsecond
 
-// Gather lets runnable callers add their jobs to b. Call it just before Seal.
+// Gather briefly waits or yields, so that callers that are ready to run can add their jobs to b.
+// Call it just before Seal.
 func (b *Batch) Gather() {
 	if gathered := b.queue.beginGather(b); gathered != nil {
 		<-gathered
@@ -23,7 +24,8 @@ func (b *Batch) Gather() {
 	}
 }
 
-// beginGather returns a channel that is closed when b should stop waiting, or nil if it should not wait.
+// beginGather returns a channel that is closed when b should stop waiting for more jobs, or nil if
+// it should not wait at all.
 func (q *Queue) beginGather(b *Batch) <-chan struct{} {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -46,7 +48,7 @@ func (q *Queue) checkGatherLocked() {
 	}
 }
 
-// resumed records that a woken caller is returning from Ticket.Wait.
+// resumed records that a caller, woken by its finished batch, is returning from Ticket.Wait.
 func (q *Queue) resumed() {
 	if q.woken.Add(-1) == 0 {
 		q.mu.Lock()

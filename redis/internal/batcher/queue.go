@@ -32,7 +32,8 @@ type Sender interface {
 	// worker is an index below the maximum number of workers, and no two concurrent calls share it.
 	// Close cancels ctx.
 	Send(ctx context.Context, worker int, b *Batch) Result
-	// Prepare makes an added worker ready for Send, and reports whether it succeeded.
+	// Prepare makes a worker that was added beyond Limits.Workers ready for Send, and reports
+	// whether it succeeded.
 	Prepare(ctx context.Context, worker int) bool
 	// Wake is called before an idle queue accepts a job. Returning false rejects the job.
 	Wake() bool
@@ -63,7 +64,7 @@ type Queue struct {
 	stopped chan struct{} // closed when no more jobs are accepted
 	done    chan struct{} // closed when the queue is stopped and its last goroutine has exited
 
-	firstBlocked chan struct{} // held by the first of the blocked callers, which keeps them in FIFO order
+	firstBlocked chan struct{} // a lock held by the first of the callers that wait for room, which keeps them in FIFO order
 	room         chan struct{} // wakes the first blocked caller when room is freed
 
 	woken atomic.Int32 // callers whose batch has finished, and that are still in Ticket.Wait
@@ -184,7 +185,7 @@ func (q *Queue) openLocked() *Batch {
 	return b
 }
 
-// seal is the locked part of Batch.Seal.
+// seal is the part of Batch.Seal that runs under the queue's lock.
 func (q *Queue) seal(b *Batch) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
