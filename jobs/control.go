@@ -12,16 +12,18 @@ import (
 )
 
 // WithRequestID returns a view of c whose management calls and [Client.Replace] are safe to repeat,
-// even from another process: a repeat with the same id, method and target returns the first result
-// and changes nothing. Refusals are not stored, and the cluster keeps its latest 32,768 results. An
-// empty id gives each call a random one, as c does. The view shares c's connection; close only c.
+// even from another process: a call with the same id and method, on the same job, queue or filter,
+// returns the first result and changes nothing. Refusals are not stored, and the cluster keeps its
+// latest 32,768 results. An empty id gives each call a random one, as c does. The view shares c's
+// connection; close only c.
 func (c *Client) WithRequestID(id string) *Client {
 	view := *c
 	view.requestID = id
 	return &view
 }
 
-// idFor returns the request id for an operation and its target.
+// idFor returns the request id for one call. scope names the operation and what it acts on, such as
+// "cancel" and a job id.
 func (c *Client) idFor(scope ...string) string {
 	if c.requestID == "" {
 		return rand.Text()

@@ -38,7 +38,7 @@ var faults = []struct {
 		c.primary()
 		c.restart(p)
 	}},
-	{"primary killed", func(c *nodes) { // repeated, to kill a primary that may have restarted or caught up
+	{"primary killed", func(c *nodes) { // listed twice, so that the second kill may hit a node that has just restarted or caught up
 		p := c.primary()
 		p.Process().Kill()
 		c.primary()

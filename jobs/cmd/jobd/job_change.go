@@ -95,8 +95,9 @@ A running job stops when its worker next renews the lease.`,
 	return withSelection(s, c, &f, "canceled", (*jobs.Client).Cancel, (*jobs.Client).CancelAll)
 }
 
-// withSelection makes c act on a selection of jobs. It calls one for each job id in the arguments,
-// or many for the filter f if --queue or --all is given. past is the verb to print on success.
+// withSelection makes c act on a selection of jobs. It calls the function one for each job id in
+// the arguments, or the function many with the filter f if --queue or --all is given. The past
+// argument is the past-tense verb to print on success.
 func withSelection(s std, c *cobra.Command, f *jobs.Filter, past string,
 	one func(*jobs.Client, context.Context, string) error, many func(*jobs.Client, context.Context, jobs.Filter) (int, error),
 ) *cobra.Command {

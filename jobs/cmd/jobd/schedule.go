@@ -210,9 +210,10 @@ func (s *scheduler) submitBatch(ctx context.Context, runs []cronRun, now time.Ti
 	return nil
 }
 
-// submission returns the command that submits j. Its Since is the earliest time at which any
-// scheduler could have created the run. A FULL refusal proves that the run did not exist yet and
-// moves Since forward, so a refused run does not expire while it is being retried.
+// submission returns the command that submits j. Its Since field is the earliest time at which any
+// scheduler could have created the run. A FULL refusal proves that the run did not exist yet, so
+// Since moves to the time of that attempt. The server therefore does not answer EXPIRED while a
+// refused run is being retried.
 func (r cronRun) submission(j wire.Job) *jobs.Submission {
 	return &jobs.Submission{Job: j, Since: cmp.Or(r.refused, r.Due.Add(-submitAhead))}
 }

@@ -37,7 +37,7 @@ func TestASchedulerRetriesARunThatAFullClusterRefused(t *testing.T) {
 // longer than its deduplication window answered EXPIRED, and the run was dropped.
 func TestARefusedRunOutlastsTheDeduplicationWindow(t *testing.T) {
 	due := time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)
-	for _, line := range []string{"@daily q", "@daily  q"} { // the second spelling also reserves a legacy ID
+	for _, line := range []string{"@daily q", "@daily  q"} { // the second line is not in canonical form, so the scheduler also claims its legacy ID
 		var clock atomic.Pointer[time.Time]
 		c, err := jobs.New(jobs.Options{Addrs: []string{scriptedServer(t, func(q wire.Submit) string {
 			switch now := clock.Load(); {

@@ -84,8 +84,8 @@ func (f *flags) warnAtStartup(to io.Writer) {
 	}
 }
 
-// usageError marks a command-line error as incurable. For the root command, it also suggests the
-// command that the user probably meant.
+// usageError marks a command-line error as one that a restart cannot fix. For the root command, it
+// also suggests the command that the user probably meant.
 func usageError(c *cobra.Command, err error) error {
 	if guess := guessCommand(c.Flags().Arg(0)); err != nil && guess != "" && !c.HasParent() {
 		err = fmt.Errorf("%w\n%q is not a command; try \"%s\"", err, c.Flags().Arg(0), guess)

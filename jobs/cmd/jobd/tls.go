@@ -28,8 +28,8 @@ func (t *tlsFiles) open(cert, key, ca string) (_ *tls.Config, err error) {
 		err = errors.New("both flags are required for TLS")
 	}
 	if err != nil {
-		// Do not mark a mismatched key as incurable, since a renewal replaces the two files one
-		// after the other.
+		// A key that does not match the certificate is not marked as a permanent failure, since a
+		// renewal replaces the two files one after the other.
 		if cert == "" || key == "" || lacksPEM(cert, "CERTIFICATE") || lacksPEM(key, "PRIVATE KEY") {
 			err = incurable.Mark(err)
 		}

@@ -63,7 +63,7 @@ func (e *exitCodes) interpret(j *jobs.Record, output []byte, err error) (summary
 		code = exit.ExitCode()
 	}
 	failed := fmt.Sprintf("run %d of %d failed: %v", j.Runs, j.Tries, err)
-	switch { // the caller appends "after DURATION"; ", ended" separates that from the summary
+	switch { // the caller appends "after DURATION"; some summaries add ", ended" so that this reads as the run time
 	case err == nil:
 		return "done", nil
 	case errors.Is(err, jobs.ErrStopped):

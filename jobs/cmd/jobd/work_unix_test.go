@@ -163,7 +163,8 @@ func TestATimeoutEndsTheProcessGroup(t *testing.T) {
 	}
 }
 
-// Wrapper scripts override a --queue by repeating it.
+// Wrapper scripts override --queue by repeating the flag, so a worker must serve only the last
+// value.
 func TestAWorkerLeavesOverriddenAndDefaultQueuesAlone(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 1, time.Second)
@@ -172,7 +173,7 @@ func TestAWorkerLeavesOverriddenAndDefaultQueuesAlone(t *testing.T) {
 	require.NoError(t, err)
 	cluster.role("work", "--queue", "default", "--queue", "x", "--", "true")
 	untouchedAfter := func(queue string) {
-		for _, id := range []string{"1", "2"} { // round-robin would reach the other queue in between
+		for _, id := range []string{"1", "2"} { // two jobs, since a worker that also served "default" would take its job between them
 			runToEnd(t, c, wire.Job{ID: queue + id, Queue: queue})
 		}
 		j, err := c.Get(t.Context(), "other")

@@ -58,7 +58,7 @@ acknowledged them. The engine replays those commands. The demo fails if it repla
 			w.target, w.options = to, f.submitOptions()
 			w.options.Format = submit.FormatNDJSON
 			in, out := io.Pipe()
-			go func() { _ = out.CloseWithError(writeJobs(out, files, jobs)) }() // returns when the run closes in
+			go func() { _ = out.CloseWithError(writeJobs(out, files, jobs)) }() // writeJobs also returns if the run closes the pipe's read end
 			w.in, w.jobs, w.verify = in, int64(jobs), true
 			if cuts > 0 {
 				w.target.WrapListener = spreadCuts(cuts, jobs, files)

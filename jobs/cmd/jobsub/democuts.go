@@ -8,10 +8,12 @@ import (
 	"github.com/fdengine/fullduplex/jobs/internal/cutter"
 )
 
-// maxCuts stays below the 16 retries of a job, which may be in flight during every cut.
+// maxCuts is the largest value of --cuts. It is below a job's limit of 16 retries, because one job
+// may be in flight at every connection cut.
 const maxCuts = 10
 
-// minBytesPerCut exceeds the handshake, so that a cut always interrupts jobs.
+// minBytesPerCut is the fewest bytes that the server reads from a connection before cutting it. It
+// exceeds the size of the handshake, so that a cut always interrupts jobs.
 const minBytesPerCut = 1 << 10
 
 // checkCuts validates --cuts. Only the connections of the embedded server can be cut.
@@ -25,7 +27,8 @@ func checkCuts(cuts int, embedded bool) error {
 	return nil
 }
 
-// spreadCuts returns a listener wrapper that spreads the cuts over a run of that many jobs.
+// spreadCuts returns a listener wrapper that cuts connections the given number of times, spread
+// over the bytes that the demo's jobs are estimated to take.
 func spreadCuts(cuts, jobs int, files []fileInfo) func(net.Listener) net.Listener {
 	const emptyPayload = len(`{"path":"","size":0,"xxh64":"0123456789abcdef"}`)
 	var pathBytes int
@@ -38,7 +41,8 @@ func spreadCuts(cuts, jobs int, files []fileInfo) func(net.Listener) net.Listene
 	return func(l net.Listener) net.Listener { return cutter.Listener(l, cuts, every) }
 }
 
-// explainCuts adds the result of --cuts to the report of a run. A run without a replay fails.
+// explainCuts adds the result of --cuts to the report of a run. It fails the run if no command was
+// replayed.
 func explainCuts(e *runResult) {
 	if e.verdict == nil {
 		return // interrupted, or failed before the read-back

@@ -34,8 +34,8 @@ func TestDemoReplaysAfterCuts(t *testing.T) {
 	}
 	replayed := number(`cut 3 times in mid-run; the engine reconnected and replayed (\d+) unanswered commands`)
 	require.LessOrEqual(t, replayed, 3*64)
-	// The known count confirms the replay from the server's side: before each cut the server had
-	// stored at least one job, whose ID it then recognized.
+	// The known= counter, of jobs whose ID the server already had, confirms the replay: before each
+	// cut the server had stored at least one job that was then sent again.
 	require.Positive(t, number(`known=(\d+)`))
 	require.LessOrEqual(t, number(`known=(\d+)`), replayed)
 }

@@ -22,11 +22,11 @@ type runResult struct {
 	verdict     *submit.Verdict // nil: not verified
 	verifyErr   error
 	parts       []target.Part
-	accounts    []submit.Account // indexed like parts; trailing targets without jobs may be missing
+	accounts    []submit.Account // job counts per target, indexed like parts; trailing targets without jobs may be missing
 	reasons     []submit.Reason
 	ends        target.Ends    // final states of the jobs; set only with --wait
 	engine      fdengine.Stats // the counters of the target's connections after the last job
-	notes       []string       // further lines to print before the account
+	notes       []string       // further lines to print before the final "account:" line
 }
 
 // provedLoss reports whether a target has provably lost acknowledged jobs.
@@ -75,7 +75,8 @@ func (e *runResult) perTarget() []part {
 	return ps
 }
 
-// finish prints the run's messages and then the account line, and returns the exit code.
+// finish prints the run's messages and then the "account:" line of job counts, and returns the exit
+// code.
 func (w *work) finish(e runResult) int {
 	if e.verdict != nil {
 		e.account.Lost, e.account.Duplicated = &e.verdict.Lost, &e.verdict.Duplicated
@@ -123,7 +124,7 @@ func (w *work) newCorrupt(a submit.Account) int64 {
 	return a.Corrupt - a.Told
 }
 
-// printMessages prints the errors, warnings and advice that precede the account line.
+// printMessages prints the errors, warnings and advice that precede the final "account:" line.
 func (w *work) printMessages(e runResult) {
 	a := e.account
 	if e.err != nil {

@@ -87,8 +87,8 @@ func (f *flags) collectParseErrors(c *cobra.Command, names ...string) {
 	}
 }
 
-// validate validates the shared flags and the targets. It returns the options for target.Open and all
-// errors that it found.
+// validate checks the shared flags and the target URLs. It returns the options for target.Open and
+// all errors that it found.
 func (f *flags) validate(c *cobra.Command) (o target.Options, faults []error) {
 	faults = slices.Clone(f.bad)
 	bad := func(format string, args ...any) { faults = append(faults, fmt.Errorf(format, args...)) }

@@ -7,9 +7,9 @@ import (
 
 // resolveFormat reconciles --format with the format in a state file when either is "auto".
 //
-// New state files store the detected format. A file that stores "auto" comes from a version in
-// which that was the default. Its run can therefore be resumed without --format, and its jobs were
-// sharded by the legacy hash.
+// New state files store the detected format. A file that stores "auto" comes from an older version,
+// in which "auto" was the default. Its run can therefore be resumed without --format, and its jobs
+// were assigned to targets by that version's hash function.
 func (w *work) resolveFormat(past *state.Past) error {
 	if past.Origin.Settings["format"] == "ndjson" && !w.formatGiven { // the state file overrides the input's extension
 		w.options.Format, w.settings["format"] = submit.FormatNDJSON, "ndjson"

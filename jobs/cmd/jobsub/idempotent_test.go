@@ -99,9 +99,10 @@ func TestIdempotentLeavesNoMaybeAndStoresTheSameData(t *testing.T) {
 	t.Parallel()
 	primary, replica := testserver.StartReplicated(t)
 	for _, kind := range []string{"?list=", "?body=job&list=", "?stream="} {
-		// The replies are shortest if every batch fills the window of 25. Even then these sizes
-		// force more than 8 connections: the replies to 50 jobs with IDs and 50 without take over
-		// 90 bytes for a list, and 750 for a stream.
+		// The job count and the reply bytes per connection are chosen to force more than 8
+		// connections, even if every batch fills the window of 25 jobs, which gives the fewest
+		// reply bytes. The replies to 50 jobs with IDs and 50 without then take over 90 bytes for a
+		// list, and 750 for a stream.
 		jobs, cutAfter := 7000, int64(600)
 		if kind == "?stream=" {
 			jobs, cutAfter = 2000, 1500
@@ -176,8 +177,8 @@ func TestIdempotentReportsMissingPermissionsAndRefusals(t *testing.T) {
 	require.Equal(t, 50, s.Int("SCARD", "jobs:ids"))
 }
 
-// A job with a known ID causes no write, and since Redis 7.2 a WAIT after it succeeds even without
-// a replica.
+// A job whose ID the server already has causes no write, and since Redis 7.2 a WAIT after it
+// succeeds even without a replica. jobsub must not take that as confirmation of the job.
 func TestAJobThatNoReplicaHoldsIsNotAcknowledged(t *testing.T) {
 	t.Parallel()
 	for name, job := range map[string]string{"no id": `{"payload":1}`, "known id": `{"id":"known","payload":1}`} {

@@ -60,8 +60,8 @@ func (f *inputFlags) apply(w *work) (faults []error) {
 		bad("--delimiter, --header-line, --id-column, --queue-column and --encoding need --format csv or tsv")
 	}
 	o.Input.Table, o.Input.Raw = f.table, f.raw
-	// The delimiter and the header line need no entry in settings, because the input's checksum
-	// covers them.
+	// The delimiter and the header line need not be stored in the state file's settings, because
+	// its checksum of the input covers them.
 	if f.raw {
 		w.settings["raw"] = "true"
 	}

@@ -93,7 +93,8 @@ func (w *work) begin(ctx context.Context, j *state.Journal, t target.Target, r *
 	return nil
 }
 
-// detectHash keeps each job on the target that earlier runs chose for it.
+// detectHash detects which hash function earlier runs used to assign job ids to targets, so that
+// each job stays on the same target.
 func (w *work) detectHash(ctx context.Context, t target.Target) error {
 	f, err := w.reopen()
 	if err != nil {

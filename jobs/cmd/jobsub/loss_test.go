@@ -19,8 +19,8 @@ import (
 // it has written the line's error message.
 const pause = "pause\n"
 
-// stepWriter stands in for standard error. It runs the next of steps whenever jobsub reports a
-// pause line.
+// stepWriter stands in for standard error. Whenever jobsub reports a pause line as corrupt, it
+// calls the next function in its steps field.
 type stepWriter struct {
 	text  strings.Builder
 	steps []func()
@@ -34,7 +34,8 @@ func (w *stepWriter) Write(p []byte) (int, error) {
 	return w.text.Write(p)
 }
 
-// stepped runs jobsub submit --json and calls the next of steps at each pause line in the input.
+// stepped runs jobsub submit --json. At each pause line in the input, it calls the next function in
+// the steps argument.
 func stepped(t *testing.T, args []string, steps ...func()) (s summary, errs string) {
 	t.Helper()
 	var out bytes.Buffer
@@ -115,7 +116,7 @@ func TestProvenLossFailsTheRunAndIsResumed(t *testing.T) {
 	server := testserver.StartRedis(t, testserver.RedisOptions{})
 	for name, tc := range map[string]struct {
 		kind  string
-		input string // for script: kept jobs | lost jobs | batch that reveals the loss | later jobs
+		input string // argument of the script function: kept jobs | lost jobs | batch that reveals the loss | later jobs
 		lines string // lost lines, as the error message shows them
 		lost  []int64
 		maybe int64 // expected number of in-doubt jobs in the resumed run

@@ -120,8 +120,8 @@ func TestJSONIsAloneOnStandardOutput(t *testing.T) {
 }
 
 // Regression test: a user with write-only access to a key could not submit. jobsub read the
-// stream's position before sending, and its script declared its keys, which requires both read and
-// write permission.
+// stream's last entry ID before sending, and its Lua script declared its keys, which requires both
+// read and write permission.
 func TestWriteOnlyUserCanSubmitAndResume(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})

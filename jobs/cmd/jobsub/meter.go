@@ -17,7 +17,8 @@ type meter struct {
 
 func newMeter(t submit.Target) *meter { return &meter{Target: t} }
 
-// stamp is the meter's state for one ticket. It is stored as the ticket's Carrier.
+// stamp holds the submit time and the completion callback of one job in flight. Between jobs it is
+// kept for reuse in the Carrier field of the job's submit.Ticket.
 type stamp struct {
 	m    *meter
 	own  any // the wrapped target's Ticket.Carrier

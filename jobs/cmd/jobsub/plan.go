@@ -34,8 +34,8 @@ type plannedPart struct {
 }
 
 // plan performs a dry run: it validates the input, prints what would be sent, and returns the exit
-// code. It opens no connection and writes no file. If wrong, the error from parsing the command
-// line, is not nil, plan only reports it.
+// code. It opens no connection and writes no file. The wrong argument is the error from parsing the
+// command line; if it is not nil, plan only reports it.
 func (w *work) plan(ctx context.Context, wrong error) (code int) {
 	p, err := w.planOf(ctx, wrong)
 	p.DryRun = true

@@ -42,8 +42,8 @@ func bigFile(t *testing.T, n int, ids bool) string {
 	return file(t, b.String())
 }
 
-// signalAndWait waits for the process b to exit. It sends sig once size, the number of jobs on the server,
-// has grown and reached at.
+// signalAndWait waits for the process b to exit. It sends sig once the number of jobs on the
+// server, which the size function returns, has grown and is no less than the at argument.
 func signalAndWait(t *testing.T, b *jobsubProcess, sig os.Signal, size func() int, at int) {
 	t.Helper()
 	tick := time.NewTicker(time.Millisecond)

@@ -9,8 +9,8 @@ import (
 )
 
 // interruptible returns a context that is canceled by a signal. The first SIGINT or SIGTERM calls
-// first and cancels ctx. The second calls last and exits the process. stop restores the previous
-// signal handling.
+// the function first and cancels ctx. A second signal calls the function last and exits the
+// process. The returned stop function restores the previous signal handling.
 func interruptible(parent context.Context, first, last func()) (ctx context.Context, stop func()) {
 	ctx, cancel := context.WithCancel(parent)
 	signals := make(chan os.Signal, 2)

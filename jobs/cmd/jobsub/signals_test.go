@@ -133,7 +133,7 @@ func TestInterruptWithSilentServerExitsAfterDrainTimeout(t *testing.T) {
 	_, err := b.in.WriteString("one\n")
 	require.NoError(t, err)
 	require.Eventually(t, func() bool { return s.Int("XLEN", "jobs") == 1 }, testWait, testPoll)
-	s.Text("PING") // the reply to XLEN can overtake the reply to the first job
+	s.Text("PING") // an extra round trip, since XLEN may be answered before the server has replied to the first job
 	s.Stop()
 	_, err = b.in.WriteString("two\nthree\n")
 	require.NoError(t, err)
@@ -155,7 +155,7 @@ func TestSecondInterruptExitsImmediatelyWithAccount(t *testing.T) {
 	_, err := b.in.WriteString("one\n")
 	require.NoError(t, err)
 	require.Eventually(t, func() bool { return s.Int("XLEN", "jobs") == 1 }, testWait, testPoll)
-	s.Text("PING") // the reply to XLEN can overtake the reply to the first job
+	s.Text("PING") // an extra round trip, since XLEN may be answered before the server has replied to the first job
 	s.Stop()
 	_, err = b.in.WriteString("two\n")
 	require.NoError(t, err)

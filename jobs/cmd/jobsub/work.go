@@ -17,7 +17,8 @@ import (
 // readBackTimeout limits how long reading the jobs back from the target may take.
 const readBackTimeout = 10 * time.Minute
 
-// work is one run of submit or demo, from opening the target to the account line.
+// work is one run of the submit or demo command, from opening the target to printing the final job
+// counts.
 type work struct {
 	std
 	flags
@@ -44,8 +45,8 @@ func hopeless(err error) bool {
 		errors.Is(err, target.ErrBody) || errors.Is(err, fdengine.ErrTimeout) || errors.Is(err, redis.ErrUnconfirmed)
 }
 
-// do performs the run, prints its result and returns the exit code. If wrong, the error from
-// parsing the command line, is not nil, do only reports it.
+// do performs the run, prints its result and returns the exit code. The wrong argument is the error
+// from parsing the command line; if it is not nil, do only reports it.
 func (w *work) do(parent context.Context, wrong error) int {
 	end := w.attempt(parent, wrong)
 	return w.finish(end)
@@ -101,7 +102,7 @@ func (w *work) attempt(parent context.Context, wrong error) (end runResult) {
 	running.Store(r)
 	t, err := target.Open(ctx, w.to, w.target)
 	if err != nil && ctx.Err() != nil {
-		// Interrupted while connecting. No job was accepted, so the account is all zeros.
+		// Interrupted while connecting. No job was accepted, so all job counts are zero.
 		return runResult{err: submit.ErrInterrupted, interrupted: true}
 	}
 	if err != nil {
@@ -154,7 +155,8 @@ func (w *work) corrupt(line int64, err error) {
 	}
 }
 
-// verify reads the jobs back from the target and compares them with the ledger.
+// verify reads the jobs back from the target and compares them with l, the record of the jobs that
+// were sent.
 func verify(ctx context.Context, to target.Target, l *submit.Ledger) (*submit.Verdict, error) {
 	ctx, cancel := context.WithTimeout(ctx, readBackTimeout)
 	defer cancel()
