@@ -12,8 +12,8 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// handshake authenticates a new connection, and succeeds only on the leader. If Member is set, it
-// also joins, before any request is resent on the connection.
+// handshake authenticates a new connection, and succeeds only on the leader. If o.Member is set, it
+// also registers the client as that member, before any request is resent on the connection.
 func (o *Options) handshake(ctx context.Context, d *pool.Dial) error {
 	requests := greeting{wire.Hello{Secret: o.Secret}}
 	if o.Member != nil {
@@ -33,7 +33,7 @@ func (o *Options) handshake(ctx context.Context, d *pool.Dial) error {
 		return handshakeError(err)
 	}
 	d.Conn.Session = w
-	if o.waits != nil { // a new connection has missed events, and has no watches
+	if o.waits != nil { // report a gap in the events: a new connection has missed some, and watches no jobs yet
 		d.Conn.Unread = append(wire.AppendEvent(nil, &wire.Event{Kind: wire.Gap}), d.Conn.Unread...)
 	}
 	return nil

@@ -11,7 +11,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/internal/jobdtest"
 )
 
-// run is the state of one check.
+// run is the state of one run of the backlog command.
 type run struct {
 	*jobdtest.Cluster
 	members []*jobdtest.Node

@@ -108,7 +108,7 @@ func readAll(names []string) (contents [][]byte, err error) {
 	return contents, nil
 }
 
-// Loaded returns the value without looking at the files.
+// Loaded returns the value that was last parsed, without checking the files for changes.
 func (f *Files[T]) Loaded() *T { return f.value.Load() }
 
 // Current reloads the files if they have changed. It returns the previous value while they are

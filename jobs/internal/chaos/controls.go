@@ -13,8 +13,9 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// controls is the load that uses snooze, hand-back, queue limits and replace. It starts while the
-// cluster has mixed versions, and accepts UNSUPPORTED only until the upgrade is complete.
+// controls is the part of the test load that uses snooze, hand-back, queue limits and Replace. It
+// starts while the cluster has mixed versions, and accepts UNSUPPORTED only until the upgrade is
+// complete.
 type controls struct {
 	*load
 	cancel                context.CancelFunc // aborts all requests
@@ -121,11 +122,11 @@ func (c *controls) watchLimits(ctx, stopping context.Context) error {
 	return client.SetLimits(ctx, limitedQueue, jobs.QueueLimits{})
 }
 
-// poll checks that snoozing jobs do not starve other jobs. It submits parent jobs that snooze until
-// their child has run, and then the child. The parents alone would keep the only worker busy. The
-// leases never expire, so a parent reruns only after a snooze.
+// poll checks that snoozing jobs do not starve other jobs. It submits several parent jobs, each of
+// which snoozes until a child job has run, and then submits that child. The parents alone would
+// keep the only worker busy. The leases never expire, so a parent reruns only after a snooze.
 func (c *controls) poll(ctx, stopping context.Context) error {
-	if !jobdtest.Sleep(stopping, 500*time.Millisecond) || !c.oneTry.Load() { // earlier versions starve the child
+	if !jobdtest.Sleep(stopping, 500*time.Millisecond) || !c.oneTry.Load() { // wait for the upgrade, since earlier versions starve the child job
 		return nil
 	}
 	client, left, child := c.cluster.Client, 0, ""

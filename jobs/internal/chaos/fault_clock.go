@@ -10,7 +10,7 @@ import (
 
 const (
 	maxSkew = 30 * time.Second
-	jump    = 20 * time.Minute // longer than wire.Keep
+	jump    = 20 * time.Minute // size of a clock jump; longer than wire.Keep
 
 	clockVariable = "JOBD_CHAOS_CLOCK"
 )

@@ -94,8 +94,8 @@ func (r *run) staleMajority(ctx context.Context, f fault) error {
 	if err != nil {
 		return err
 	}
-	// Keep the leader out of the stale nodes, so that any term they win supersedes the leader's
-	// log.
+	// Put the leader last, so that it is not one of the stale nodes. Any term that they win then
+	// supersedes the leader's log.
 	nodes := append(jobdtest.Without(r.targets(ctx, f), leader), leader)
 	minority := (len(nodes) - 1) / 2
 	stale, wiped, intact := nodes[:minority], nodes[minority], nodes[minority+1:]

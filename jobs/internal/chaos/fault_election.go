@@ -50,8 +50,8 @@ func cutElection(syncs int) kind {
 	}}
 }
 
-// electWithout kills absent and makes winner the leader, which forces the third member to vote for
-// winner. It then restarts absent with flags.
+// electWithout kills the node absent and makes the node winner the leader, which needs the third
+// member's vote. It then restarts the killed node with flags.
 func (r *run) electWithout(ctx context.Context, winner, absent *jobdtest.Node, flags ...string) error {
 	absent.Process().Kill()
 	if err := jobdtest.Await(ctx, winner.Name+" to lead", func() error {

@@ -7,8 +7,9 @@ import (
 	"github.com/fdengine/fullduplex/jobs/internal/jobdtest"
 )
 
-// degrade runs change, which reduces redundancy, and blocks other such changes until every member
-// has reported ready. Other faults continue meanwhile, even on a node that is joining.
+// degrade runs the change function, which reduces the cluster's redundancy, and blocks other such
+// changes until every member has reported ready. Other faults continue meanwhile, even on a node
+// that is joining.
 func (r *run) degrade(ctx context.Context, change func() error) error {
 	r.degraded.Lock()
 	defer r.degraded.Unlock()

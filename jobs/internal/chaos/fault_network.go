@@ -97,7 +97,8 @@ func (r *run) cutConnections(ctx context.Context, f fault) error {
 	return ctx.Err()
 }
 
-// hold stalls flows for the fault's duration. Their data is then discarded or delivered late.
+// hold stalls the relayed traffic that the filter matches, for the fault's duration. The held data
+// is then discarded or delivered late.
 func (r *run) hold(ctx context.Context, f fault, discard bool, match jobdtest.Filter) error {
 	release := r.cluster.Network.Hold(match)
 	defer release()

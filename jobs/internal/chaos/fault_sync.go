@@ -11,7 +11,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/internal/jobdtest"
 )
 
-// diskSource is added to package store, and diskPatch makes the store use it.
+// diskSource is a source file that the chaos build adds to package store. With diskPatch, it makes
+// the store use the fault-injecting file system.
 const diskSource = `package store
 
 import "github.com/fdengine/fullduplex/jobs/internal/chaos/faultdisk"

@@ -51,12 +51,12 @@ type ledger struct {
 		sync.Mutex
 		jobs                   map[string]*entry
 		acked                  int
-		tokens                 map[uint64]string               // job id by token
-		lastToken              map[string]uint64               // latest token of each worker that leases one job at a time
+		tokens                 map[uint64]string               // job id by fencing token
+		lastToken              map[string]uint64               // latest fencing token of each worker that leases one job at a time
 		violations             map[violation]map[string]string // evidence by job id
 		uses                   map[use]int
-		starts                 map[uint64]time.Time // start time of each run in limitedQueue, by token
-		limitedFrom, limitedTo uint64               // range of tokens for which the queue limits were in force
+		starts                 map[uint64]time.Time // start time of each run in limitedQueue, by fencing token
+		limitedFrom, limitedTo uint64               // range of fencing tokens issued while the queue limits were in force
 	}
 }
 
@@ -153,8 +153,8 @@ func (e *entry) spent() (n int) {
 	return n
 }
 
-// ranInOrder records a run by a worker that leases one job at a time, so that its tokens must
-// increase across jobs.
+// ranInOrder records a run by a worker that leases one job at a time, whose fencing tokens must
+// therefore increase from job to job.
 func (l *ledger) ranInOrder(j *wire.Record) {
 	l.ran(j)
 	l.mu.Lock()
@@ -173,7 +173,8 @@ func (l *ledger) audit(listing []wire.Record, began, retainedSince time.Time) {
 	defer l.mu.Unlock()
 	listed, indexes := map[string]bool{}, map[string]uint64{}
 	for _, j := range listing {
-		// A job that is replaced between two pages is listed again. sawGeneration checks those indexes.
+		// A job that is replaced between two pages is listed again, with a new index. The
+		// sawGeneration method checks the indexes of replaced jobs.
 		e := l.observeLocked(j.ID, j.Index)
 		replacement := e != nil && e.generations != nil && j.Index > indexes[j.ID]
 		if listed[j.ID] && !replacement {

@@ -9,8 +9,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// use identifies a feature. The ledger counts how often each is used, to show that a chaos run
-// exercised it.
+// use identifies a jobd feature, such as snooze or hand-back. The ledger counts how often each is
+// used, to show that a chaos run exercised it.
 type use int
 
 const (
@@ -43,9 +43,9 @@ func (l *ledger) ranLimited(j *wire.Record) (end use) {
 	return end
 }
 
-// sawLimited checks a sample of limitedQueue's stats, taken while its limits are set. last is the
-// highest token at that time. Jobs that started before the limits were set may exceed them at
-// first.
+// sawLimited checks a sample of limitedQueue's stats, taken while its limits are set. The last
+// argument is the highest fencing token at that time. Jobs that started before the limits were set
+// may exceed them at first.
 func (l *ledger) sawLimited(q wire.Queue, last uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -76,9 +76,9 @@ func (l *ledger) auditRateLocked() {
 	}
 }
 
-// ranPolling records a run of j in pollingQueue. waiting is empty, or the id of a job that was
-// ready before j's first run and has not run yet, in which case j will snooze. ranPolling reports
-// false if j overtakes that job more than once.
+// ranPolling records a run of j in pollingQueue. The waiting argument is empty, or the id of
+// another job that was ready before j's first run and has not run yet, in which case j will snooze.
+// ranPolling reports false if j runs ahead of that job more than once.
 func (l *ledger) ranPolling(j *wire.Record, waiting string) (fair bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

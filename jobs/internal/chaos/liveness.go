@@ -14,8 +14,8 @@ import (
 // resigns after 4.5 s and an election takes up to 1.5 s. The rest is a margin for a busy machine.
 const resumeLimit = 20 * time.Second
 
-// requireService checks that the cluster accepts a large job within r.resume. Call it only while a
-// majority is healthy.
+// requireService checks that the cluster accepts a large job within the time limit r.resume. Call
+// it only while a majority is healthy.
 func (r *run) requireService(ctx context.Context) error { return r.requireServiceWithin(ctx, r.resume) }
 
 func (r *run) requireServiceWithin(ctx context.Context, limit time.Duration) error {

@@ -21,7 +21,7 @@ const (
 	retryQueue   = "retry"   // its workers are killed, and fail some first attempts
 	bulkQueue    = "bulk"    // large payloads, which cause snapshots
 	backlogQueue = "backlog" // has no worker until the end, so its jobs must survive every fault
-	limitedQueue = "limited" // see controls
+	limitedQueue = "limited" // has queue limits; used by the controls type
 	replaceQueue = "replace"
 	pollingQueue = "polling"
 

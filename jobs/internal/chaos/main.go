@@ -32,7 +32,7 @@ type options struct {
 	gap     time.Duration
 	revert  string
 	verbose bool
-	resume  time.Duration // see resumeLimit
+	resume  time.Duration // time within which a healthy majority must accept a job; see resumeLimit
 }
 
 func main() {

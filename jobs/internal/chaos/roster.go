@@ -10,7 +10,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/internal/jobdtest"
 )
 
-// The cluster starts with minMembers and stays within these bounds.
+// minMembers and maxMembers bound the size of the cluster, which starts with minMembers nodes.
 const minMembers, maxMembers = 3, 5
 
 // roster tracks the intended membership, and which nodes a fault has claimed. Only the claimant may

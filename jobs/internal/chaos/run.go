@@ -34,8 +34,8 @@ type run struct {
 	injected      atomic.Int64
 	slowestResume time.Duration // longest wait in requireService, whose calls never overlap
 
-	// degraded admits one disk fault or membership change at a time, so that a majority of the
-	// voters always keeps its data. It is taken before a node is claimed.
+	// The degraded lock admits one disk fault or membership change at a time, so that a majority of
+	// the voters always keeps its data. A fault takes it before claiming a node in the roster.
 	degraded sync.Mutex
 }
 

@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// kind is a kind of fault. inject causes the fault and returns once it has been repaired.
+// kind is a type of fault. Its inject function causes the fault and returns once it has been
+// repaired.
 type kind struct {
 	name   string
 	inject func(*run, context.Context, fault) error
@@ -49,8 +50,8 @@ var (
 	killAll       = kind{"kill all", (*run).killAll}
 )
 
-// electionSyncs is the number of syncs in an election if the candidate stores its term in one and
-// its vote in two.
+// electionSyncs is the number of disk syncs that a candidate makes in an election, if it needs one
+// to store its term and two to store its vote.
 const electionSyncs = 3
 
 // fault is a scheduled fault.

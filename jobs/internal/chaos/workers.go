@@ -69,7 +69,7 @@ type workers struct {
 	cluster     *jobdtest.Cluster
 	ledger      *ledger
 	once, retry []*worker
-	runs        string // the file that script appends to
+	runs        string // path of the file to which the workers' shell script appends each run
 	collected   int    // bytes of the runs file already added to the ledger
 
 	// One entry for each jobs.Worker that runs inside this process.

@@ -6,9 +6,9 @@ import (
 	"sync/atomic"
 )
 
-// Listener wraps l. A connection that has read at least every bytes is closed in place of its next
-// write, until cuts connections have been closed. The server has then received requests whose
-// replies the client never sees.
+// Listener wraps l so that it cuts connections. Once a connection has read the number of bytes
+// given by every, it is closed in place of its next write. The server has then received requests
+// whose replies the client never sees. The cuts argument limits how many connections are closed.
 func Listener(l net.Listener, cuts int, every int64) net.Listener {
 	wrapped := &listener{Listener: l, every: every}
 	wrapped.cutsLeft.Store(int64(cuts))

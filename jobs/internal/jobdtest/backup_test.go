@@ -19,7 +19,7 @@ func TestBackUpOnlineAndRestore(t *testing.T) {
 	f.jobd("backup", "--to", f.URL(), file)
 	saved := slices.Clone(f.acked)
 
-	// Advance the term, the jobs and the tokens beyond those in the backup.
+	// Advance the Raft term, the jobs and the fencing tokens beyond those in the backup.
 	require.NoError(t, leader.Process().Terminate(f.ctx))
 	f.submit(20)
 	token := f.nextToken()

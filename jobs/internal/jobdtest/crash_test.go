@@ -112,8 +112,8 @@ func crashAtSeededPoints(t *testing.T, scenario func(*fixture, crashFunc)) {
 	}
 }
 
-// killAfter kills p when dir has changed limit times or awaitDone returns. It returns the number of
-// changes seen.
+// killAfter kills p once the number of changes to dir reaches limit, or when awaitDone returns. It
+// returns the number of changes seen.
 func killAfter(t *testing.T, p Process, dir string, limit int, awaitDone func() error) (changes int) {
 	defer p.Kill()
 	done := make(chan error, 1)
@@ -144,8 +144,8 @@ func fingerprint(dir string) string {
 	return b.String()
 }
 
-// slowDisk returns a wrapper that pauses before each sync, rename and removal, so that polling
-// sees the states between them.
+// slowDisk returns a command prefix that makes a process pause before each sync, rename and
+// removal, so that polling its directory sees the states between them.
 func slowDisk(t *testing.T) []string {
 	wrapper, err := strace("/^(f(data)?sync|rename.*|unlink.*)$", "delay_enter=4000")
 	if err != nil {

@@ -37,7 +37,7 @@ type Network struct {
 type rule struct {
 	match Filter
 	rate  int // bytes per second; 0 holds the data instead
-	above int // only chunks above this size are held; if negative, so is end of stream
+	above int // only chunks of more bytes than this are held; if negative, the end of the stream is held too
 }
 
 // largePacket is the chunk size above which HoldLarge stalls a flow. TLS handshakes and heartbeats

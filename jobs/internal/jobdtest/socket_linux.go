@@ -70,7 +70,7 @@ func remoteSocket(conn net.Conn) string {
 	}
 	kernel := os.NewFile(uintptr(fd), "sock_diag")
 	defer kernel.Close()
-	var reply diagReply // an error reply includes the request, so it also fills this struct
+	var reply diagReply // a netlink error reply echoes the request, so it too is long enough to fill this struct
 	if binary.Write(kernel, binary.NativeEndian, q) != nil || binary.Read(kernel, binary.NativeEndian, &reply) != nil ||
 		reply.Header.Type != unix.SOCK_DIAG_BY_FAMILY || reply.Inode == 0 {
 		return ""

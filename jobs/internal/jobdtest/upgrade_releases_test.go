@@ -135,7 +135,8 @@ func (f *fixture) leasePayloads(queue string, count int) (payloads []string) {
 	return payloads
 }
 
-// requireLimitsChange sets one limit at a time, and then reuses the first request id.
+// requireLimitsChange sets a queue's two limits one at a time. It then checks that a call that
+// reuses the first request id changes nothing.
 func (f *fixture) requireLimitsChange(queue string) {
 	change := func(id string, c jobs.LimitsChange) jobs.QueueLimits {
 		limits, err := f.Client.WithRequestID(id).ChangeLimits(f.ctx, queue, c)

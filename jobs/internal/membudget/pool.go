@@ -25,7 +25,7 @@ type Pool struct {
 		free      int       // negative while the pool is overdrawn
 		waiters   []*waiter // oldest first
 		overdrawn context.Context
-		signal    context.CancelFunc // cancels overdrawn
+		signal    context.CancelFunc // cancels the context in the overdrawn field
 	}
 }
 
@@ -36,8 +36,8 @@ type waiter struct {
 	granted    chan struct{}
 }
 
-// New returns a pool of total bytes. While any share is waiting to grow, a transfer that holds
-// another share is interrupted if it makes no progress for the duration patience.
+// New returns a pool of total bytes. While any share is waiting to grow, a read or write through
+// another share is interrupted if it makes no progress for the time given by patience.
 func New(total int, patience time.Duration) *Pool {
 	p := &Pool{total: total, stallTimeout: patience}
 	p.mu.free = total

@@ -67,7 +67,8 @@ type disk struct {
 	}
 }
 
-// file records how to undo its unsynced writes. The disk's lock guards undo and closed.
+// file is an open file that records how to undo its unsynced writes. The disk's lock guards the
+// undo and closed fields.
 type file struct {
 	vfs.File
 	d    *disk
@@ -144,7 +145,8 @@ func (f *file) forgetLocked(n int) {
 	}
 }
 
-// revertLocked undoes all but the oldest keep unsynced writes.
+// revertLocked undoes the unsynced writes, except for the oldest ones, whose number is given by
+// keep.
 func (f *file) revertLocked(keep int) {
 	for _, c := range slices.Backward(f.undo[keep:]) {
 		if _, err := f.raw.WriteAt(c.old, c.at); err != nil || f.raw.Truncate(c.size) != nil {
