@@ -13,7 +13,8 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// The contenders that enqueue jobs. The names with WAIT have one replica confirm each job.
+// The names of the clients that enqueue jobs. Those with WAIT in their name wait for one replica to
+// confirm each job.
 const (
 	producer     = "producer"
 	producerWait = "producer, WAIT"
@@ -58,8 +59,9 @@ var enqueuers = map[string]func(destination) (enqueuer, error){
 	goRedisWait:  func(d destination) (enqueuer, error) { return openGoRedisPush(d, true), nil },
 }
 
-// enqueuing returns a contender for each named enqueuer. After each time slice, the contender
-// checks that the server holds one job per call, and deletes the jobs.
+// enqueuing returns a benchmark contender for each of the named clients that enqueue jobs. After
+// each time slice, the contender checks that the server holds one job per call, and deletes the
+// jobs.
 func enqueuing(names ...string) (contenders []contender) {
 	for _, name := range names {
 		contenders = append(contenders, contender{name: name, open: func(addr string, l load) (client, error) {

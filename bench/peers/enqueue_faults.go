@@ -74,8 +74,8 @@ func underFailover(tb testing.TB, who string, length time.Duration) faultCounts 
 	})
 }
 
-// enqueueDuring has 256 callers add numbered jobs, with 10 ms between their calls, while fault runs.
-// It counts the jobs on the server that fault returns.
+// enqueueDuring has 256 callers add numbered jobs, with 10 ms between their calls, while the fault
+// function runs. It then counts the jobs on the server that this function returns.
 func enqueueDuring(tb testing.TB, who string, to destination, fault func() *testserver.Redis) (h faultCounts) {
 	e, err := enqueuers[who](to)
 	if err != nil {

@@ -7,10 +7,10 @@ import (
 	"time"
 )
 
-// load is a pattern of calls, with the contenders that run it.
+// load is one benchmark workload: a pattern of calls, with the clients (contenders) that run it.
 type load struct {
 	name       string
-	server     string      // kind of server; see serve
+	server     string      // kind of server to start; the serve function lists the kinds
 	contenders []contender // the first is the subject: ratios compare it with the others
 	schedule   schedule
 	callers    int
@@ -33,7 +33,8 @@ const (
 	asyncSets                 // SETs that are submitted one by one and then awaited
 )
 
-// schedule is how long each contender runs in a round.
+// schedule sets how long each client runs in one round of the benchmark: a warm-up, followed by a
+// number of timed slices.
 type schedule struct {
 	warmUp time.Duration // 0 means no warm-up
 	slices int
@@ -46,7 +47,8 @@ var (
 	halved   = schedule{warmUp: standard.warmUp, slices: 4, slice: standard.slice, halved: true}
 	// A time slice must span many round trips, or ramp-up and ramp-down would dominate the result.
 	longLink = schedule{warmUp: time.Millisecond, slices: 1, slice: 600 * time.Millisecond, halved: true}
-	// The warm-up lets a producer open its lanes, which takes several round trips.
+	// The warm-up lets a producer open its lanes (ordered job sequences), which takes several round
+	// trips.
 	slowLink = schedule{warmUp: 400 * time.Millisecond, slices: 2, slice: 500 * time.Millisecond, halved: true}
 	oneShot  = schedule{slices: 1, halved: true}
 )
@@ -83,8 +85,9 @@ var (
 		load{name: "64 computing callers, 0.5 ms", server: "0.5 ms", callers: 64, work: 20},
 		load{name: "256 computing callers, 2 ms", server: "2 ms", callers: 256, work: 20},
 	)
-	// In the sweep loads, the CPU time for one call by every caller is about one round-trip time.
-	// Callers that move in lockstep lose the most throughput at that point.
+	// In these loads, the CPU time that all callers together spend on one call each is about one
+	// round-trip time. If the callers all compute and then all wait at the same time, this is where
+	// they lose the most throughput.
 	sweep = slices.Concat(group(redisClients, halved,
 		load{name: "40 callers, 100 us of work, 2 ms", server: "2 ms", callers: 40, work: 100},
 		load{name: "16 callers, 300 us of work, 2 ms", server: "2 ms", callers: 16, work: 300},

@@ -31,7 +31,8 @@ func (o options) roundCount() int {
 // scenarios.
 func (o options) filtered() bool { return o.loads != "" || o.peers != "" }
 
-// writes reports whether the run updates the documents. Only complete sections may replace old ones.
+// writes reports whether the run updates the results in the documentation. A quick or filtered run
+// does not, because only a completely measured section may replace an old one.
 func (o options) writes() bool {
 	return o.write && !o.quick && !o.filtered() && (o.targets == "" || o.targets == producerTargets)
 }

@@ -15,7 +15,8 @@ import (
 // killed.
 const processTimeout = 2 * time.Minute
 
-// process is the driver's handle on a worker or server process. See answer for the protocol.
+// process is the driver's handle on a worker or server process. The answer function documents the
+// protocol between them.
 type process struct {
 	cmd *exec.Cmd
 	in  io.WriteCloser
@@ -57,7 +58,7 @@ func (p *process) killAfterTimeout() *time.Timer {
 
 // request asks worker p to measure for the given length of time, and returns its reply.
 func request[R any](p *process, length time.Duration) (R, error) {
-	// The write fails only if the worker has exited, and then receive reports why.
+	// The write fails only if the worker has exited, and then reading the reply reports why.
 	_ = json.NewEncoder(p.in).Encode(length)
 	return receive[R](p)
 }

@@ -10,7 +10,8 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// million is how many commands a silent server leaves unanswered before it resets the connection.
+// million is how many commands the server of the replay benchmark leaves unanswered before it
+// resets the connection.
 const million = 1_000_000
 
 // stateless is a command that can be in flight many times at once, because it checks its reply

@@ -102,7 +102,8 @@ func (rs results) row(l load, names []string, by metric) []string {
 	return row
 }
 
-// summary formats a table of the results of the targets that include selects, without their limits.
+// summary formats a table of the measured results for the performance targets, without their
+// limits. The include function selects the targets.
 func (rs results) summary(include func(target) bool) string {
 	var rows [][]string
 	for _, t := range targets {
@@ -116,14 +117,15 @@ func (rs results) summary(include func(target) bool) string {
 // diagnostics returns the part of the report that is printed but not written to the documents.
 func (r *run) diagnostics() string {
 	text := titled("Ratio to the baseline, "+r.options.baseline, r.results.baselineTable(r.loads))
-	if r.options.peers == "" { // the limits refer to the best of all peers
+	if r.options.peers == "" { // the targets are ratios to the best peer, so they need all peers measured
 		text += titled("Targets", r.results.verdicts())
 	}
 	return text + fmt.Sprintf("A fixed computation on all CPUs before each round took %.2f times its best single-CPU time (median; worst %.2f).\n",
 		median(r.disturbances), slices.Max(r.disturbances))
 }
 
-// verdicts compares each target whose loads were measured with its limits.
+// verdicts formats a table that shows whether each performance target was met. It omits targets
+// whose loads were not measured.
 func (rs results) verdicts() string {
 	var rows [][]string
 	for _, t := range targets {
@@ -134,8 +136,8 @@ func (rs results) verdicts() string {
 	return markdown([]string{"ratio to the best peer, unless stated", "result", "required", "goal"}, rows)
 }
 
-// baselineTable compares the subject of each load with the baseline. It marks the ratios whose
-// intervals exclude 1.
+// baselineTable formats a table that compares this library with its baseline build in each load. It
+// marks the ratios whose confidence intervals exclude 1.
 func (rs results) baselineTable(loads []load) string {
 	var rows [][]string
 	against := []string{baseline}

@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// sampleRun has three rounds in which the subject has 0.9 of the best peer's CPU time and rate, and
-// the baseline has half of the subject's.
+// sampleRun returns a run of three rounds. In it, this library has 0.9 times the CPU time and
+// throughput of the best other client, and the baseline build has half of this library's.
 func sampleRun() *run {
 	r := &run{options: options{rounds: 3, baseline: "v1"}, loads: clientLoads, disturbances: []float64{1}, results: results{}}
 	for _, l := range r.loads {

@@ -61,7 +61,8 @@ func (rs results) values(l load, who string, by metric) []float64 {
 }
 
 // mean returns a contender's geometric mean, or 0 if it was not measured. It is derived from the
-// ratio to the subject, so that it stays comparable if the contender ran in fewer rounds.
+// ratio to the load's first contender, so that it stays comparable if the contender ran in fewer
+// rounds.
 func (rs results) mean(l load, who string, by metric) float64 {
 	ratio := geometricMean(rs.ratios(l, who, by))
 	if ratio == 0 {
@@ -70,7 +71,7 @@ func (rs results) mean(l load, who string, by metric) float64 {
 	return geometricMean(rs.values(l, l.subject(), by)) / ratio
 }
 
-// ratios returns the ratio of the subject to another contender in each round.
+// ratios returns, for each round, the ratio of the load's first contender to another one.
 func (rs results) ratios(l load, other string, by metric) []float64 {
 	own, ratios := rs.values(l, l.subject(), by), rs.values(l, other, by)
 	for round, theirs := range ratios {
@@ -90,7 +91,7 @@ func (rs results) best(l load, among []string, by metric) (best string) {
 	return best
 }
 
-// compare returns the ratio of the subject to the best of some contenders.
+// compare returns the ratio of the load's first contender to the best of those named in among.
 func (rs results) compare(l load, among []string, by metric) estimate {
 	return estimateOf(rs.ratios(l, rs.best(l, among, by), by))
 }

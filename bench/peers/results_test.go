@@ -19,8 +19,8 @@ func TestOnlyPeersThatTrailInBothMetricsAreEliminated(t *testing.T) {
 	}
 	require.Equal(t, kept, rs.remaining(l))
 
-	// An eliminated peer must stay out, or its rounds would be paired with the wrong rounds of the
-	// subject.
+	// An eliminated peer must stay out, or its results would be compared with this library's
+	// results from other rounds.
 	delete(round, "behind")
 	round["fast"] = result{rate: 0.1, cpu: 99}
 	rs.add(l, round)

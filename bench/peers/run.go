@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// baseline is the contender that runs a load's subject in another build of the library.
+// baseline is the name of the extra contender that runs a load with another build of this library.
 const baseline = "baseline"
 
 // run is the driver's state.
@@ -16,7 +16,7 @@ type run struct {
 	options         options
 	loads           []load
 	baselineProgram string  // path of the baseline build; empty if there is none
-	spins           float64 // spin iterations per microsecond, from calibrate
+	spins           float64 // busy-loop iterations per microsecond, as measured on this machine
 	begun           time.Time
 
 	results      results
@@ -44,8 +44,8 @@ func (r *run) measureLoads() {
 	}
 }
 
-// measureRound starts a new server and a new worker for each remaining contender, in random order,
-// and lets the workers alternate.
+// measureRound measures one round of l. It starts a new server and, in random order, a worker
+// process for each contender that has not been eliminated. The workers then take turns running.
 func (r *run) measureRound(l load) (map[string]result, error) {
 	names := r.results.remaining(l)
 	if r.baselineProgram != "" {
@@ -56,7 +56,7 @@ func (r *run) measureRound(l load) (map[string]result, error) {
 	var addr string
 	workers := map[string]*process{}
 	for _, name := range names {
-		if addr == "" || l.server == "silent" { // a silent server works only once
+		if addr == "" || l.server == "silent" { // the "silent" server stages its connection reset only once
 			server, listening, err := startServer(l.server)
 			if err != nil {
 				return nil, err
@@ -89,8 +89,9 @@ func (r *run) measureRound(l load) (map[string]result, error) {
 	return measured, nil
 }
 
-// alternate warms up each contender, then runs their slices one at a time and returns the means.
-// Each pass reverses the order, which cancels a steady drift in the machine's speed.
+// alternate warms up each contender, then runs their timed slices one at a time and returns each
+// contender's mean result. Each pass over the contenders reverses their order, which cancels a
+// steady drift in the machine's speed.
 func alternate(names []string, s schedule, measure func(name string, length time.Duration) (result, error)) (map[string]result, error) {
 	order, measured := slices.Clone(names), map[string][]result{}
 	pass := func(length time.Duration) error {

@@ -15,7 +15,8 @@ func spin(n int) {
 	runtime.KeepAlive(x) // keeps the loop from being optimized away
 }
 
-// calibrate returns how many iterations of spin take a microsecond on an undisturbed CPU.
+// calibrate returns how many iterations of the spin function's busy loop take a microsecond on an
+// undisturbed CPU.
 func calibrate() float64 {
 	const iterations = 50_000
 	best := time.Hour

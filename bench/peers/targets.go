@@ -14,8 +14,8 @@ type target struct {
 	headline   bool     // shown in the README
 }
 
-// producerTargets is the id of the producer's targets, which have their own section in
-// docs/PERFORMANCE.md.
+// producerTargets is the id shared by the performance targets for the job producer, which have
+// their own section in docs/PERFORMANCE.md.
 const producerTargets = "P"
 
 var targets = []target{
@@ -52,7 +52,8 @@ var targets = []target{
 	{id: producerTargets, title: "the same, 200 queues with one caller each", loads: confirmed[1:], by: rate, against: []string{goRedisWait}},
 }
 
-// evaluate returns the target's result, which is zero unless all its loads were measured.
+// evaluate returns the measured value to compare with the target's limits. It is zero unless all
+// the target's loads were measured.
 func (t target) evaluate(rs results) estimate {
 	var (
 		series [][]float64 // samples, indexed by load and then by round

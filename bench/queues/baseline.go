@@ -8,8 +8,9 @@ import (
 	"strings"
 )
 
-// baselineBinary returns the path of the baseline's jobd. Unless name is a file, it builds that
-// commit into bin, which must be inside the repository. The client stays the current one.
+// baselineBinary returns the path of the jobd binary to compare against. name is either that binary
+// or a Git commit. A commit is built into the directory bin, which must be inside the repository.
+// Only the server is built; the benchmark always uses the current client.
 func baselineBinary(ctx context.Context, name, bin string) (string, error) {
 	if info, err := os.Stat(name); err == nil && info.Mode().IsRegular() {
 		return filepath.Abs(name)

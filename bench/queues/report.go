@@ -24,7 +24,8 @@ are those of the largest node, and exclude the read-back.
 `, natsVersion, time.Now().Format(time.DateOnly), runtime.GOOS, runtime.GOARCH, runtime.NumCPU(), runtime.Version(), parallel, sample)
 }
 
-// row is one metric of the report, with at most one target for jobd.
+// row is one metric of the report. It may set one limit for jobd: a minimum ratio or a maximum
+// value.
 type row struct {
 	name               string
 	value              func(result) float64

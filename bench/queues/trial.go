@@ -30,7 +30,7 @@ type system interface {
 	stream(ctx context.Context, first, end int) error
 	// work runs at least count jobs and waits until their completions are confirmed.
 	work(ctx context.Context, count int, l *ledger) error
-	// readRest reads back the jobs that work did not run and records them in l.
+	// readRest reads back the jobs that the work method did not run, and records them in l.
 	readRest(ctx context.Context, l *ledger) error
 }
 
@@ -74,7 +74,7 @@ func trial(ctx context.Context, name, bin string, backlog, sample int) (result, 
 }
 
 func measure(ctx context.Context, c *cluster, backlog, sample int) (r result, err error) {
-	last := 1 + sample + backlog // jobs 0 and last are the readiness probes of the two starts
+	last := 1 + sample + backlog // the first and the last job test readiness after the start and the restart
 	l := newLedger(last + 1)
 	if err := c.start(ctx, 0); err != nil {
 		return r, err

@@ -14,7 +14,7 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// ours runs the program of one caller through the library.
+// ours runs the generated commands of one caller through this library.
 type ours struct {
 	*redis.Client
 	results []string
@@ -74,7 +74,7 @@ func (o *ours) program(ctx context.Context, p *program) {
 		case tx:
 			o.tx(ctx, pc)
 		case blocking:
-			o.open.Wait() // blocking commands use another connection and must not overtake
+			o.open.Wait() // blocking commands use another connection and must not overtake earlier commands
 			for j := range pc.ops {
 				c := newCmd(&pc.ops[j])
 				err := o.Blocking(ctx, c)
@@ -161,7 +161,7 @@ func (o *ours) script(ctx context.Context, pc *segment) {
 	}
 }
 
-// evalParts splits a command generated from evalRow into its script, keys and arguments.
+// evalParts splits a generated EVAL command into its script, keys and arguments.
 func evalParts(o *op) (source string, keys []string, args []any) {
 	for _, k := range o.args[3:5] {
 		if b, ok := k.([]byte); ok {

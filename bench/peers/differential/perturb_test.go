@@ -13,8 +13,9 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// corruptingConn is a connection that corrupts its traffic once, by replacing the first occurrence of old
-// with new. Both must have the same length, and old must not span two reads or writes.
+// corruptingConn is a connection that corrupts its traffic once: it replaces the first occurrence
+// of the text in the old field with that in the new field. Both must have the same length, and the
+// occurrence must not span two reads or writes.
 type corruptingConn struct {
 	net.Conn
 	old, new     string
@@ -81,7 +82,7 @@ func TestComparisonDetectsCorruptedTraffic(t *testing.T) {
 				return &corruptingConn{conn, tc.old, tc.new, tc.inward, &done}, err
 			}})
 			require.NoError(t, c.Ping(t.Context()))
-			done.Store(tc.old == "") // reset, in case the handshake matched old
+			done.Store(tc.old == "") // rearm the corruption, in case the handshake has used it up
 			p := fixedProgram(batch, cmds...)
 			got, want := runOurs(t, c, p), runTheirs(t, second.Addr(), 3, p)
 			require.True(t, done.Load(), "the change found no place")

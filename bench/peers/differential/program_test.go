@@ -44,7 +44,7 @@ const (
 	script                   // EvalScript, and Script.Run in go-redis
 )
 
-// segment is a run of consecutive commands that are sent through the same API.
+// segment is a run of consecutive commands that are sent through the same API, such as DoBatch.
 type segment struct {
 	mode  sendMode
 	ops   []op
@@ -68,7 +68,8 @@ type generator struct {
 	used   map[string]int
 }
 
-// generateProgram generates a program of n commands. It counts the uses of each template in used.
+// generateProgram generates a program of n commands. It counts the uses of each command template in
+// the used map.
 func generateProgram(seed uint64, caller, version, n int, used map[string]int) *program {
 	w := &generator{Rand: rand.New(rand.NewPCG(seed, uint64(caller))), caller: caller, resp: version, used: used}
 	p := &program{caller: caller}
@@ -101,7 +102,7 @@ func (w *generator) nextSegment(room int) segment {
 	return w.fill(submit, 1+w.IntN(min(300, room)))
 }
 
-// fill generates a segment of n commands from randomly chosen families.
+// fill generates a segment of n commands from randomly chosen groups of command templates.
 func (w *generator) fill(m sendMode, n int) segment {
 	pc := segment{mode: m, ops: make([]op, n)}
 	for i := range pc.ops {
@@ -125,8 +126,8 @@ func (w *generator) each(m sendMode, rows []commandTemplate, n int) segment {
 	return pc
 }
 
-// commandTemplate is a command template. Lowercase words in text are placeholders for random arguments, and
-// other words are literal.
+// commandTemplate is a pattern for generating random commands. Lowercase words in its text field
+// are placeholders for random arguments, and other words are literal.
 type commandTemplate struct {
 	text      string
 	shape     shape

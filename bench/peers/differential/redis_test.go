@@ -15,8 +15,9 @@ import (
 // callers is how many programs run at the same time.
 const callers = 4
 
-// Thresholds for the number of commands in a run. With at least some, the common kinds of reply
-// must occur. With at least many, every command template must be used.
+// Thresholds for the number of commands in a run. In a run of at least minForReplyKinds commands,
+// the common kinds of reply must occur. In one of at least minForAllTemplates, every command
+// template must be used.
 const (
 	minForReplyKinds   = 2_000
 	minForAllTemplates = 20_000

@@ -129,7 +129,7 @@ var scriptRows = []commandTemplate{
 	{text: "FCALL function 1 any small", noCorrupt: true}, {text: "FCALL_RO function 1 any small", noCorrupt: true},
 }
 
-// wrongRows are invalid commands, which the server rejects without further corruption.
+// wrongRows are templates of commands that are invalid as written, so the server rejects them.
 var wrongRows = []commandTemplate{
 	{text: "NOSUCHCOMMAND value small"}, {text: "GET"}, {text: "SET string"}, {text: "SET string value EX abc"}, {text: "SET string value NX XX"},
 	{text: "INCR hash"}, {text: "LPUSH zset value"}, {text: "HGET list field"}, {text: "SADD hash member"}, {text: "ZADD stream double member"},

@@ -21,7 +21,8 @@ const (
 	dump            // a DUMP payload; compared in full for strings and lists, otherwise by type
 )
 
-// normalize normalizes the reply v according to o.shape.
+// normalize removes the parts of the reply v that may differ between identical servers, such as the
+// order of a set. o.shape selects the rule.
 func (o *op) normalize(v any) any {
 	switch o.shape {
 	case bag:

@@ -14,13 +14,14 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// typedCase calls methods of both clients. By default go-redis gets the same name and arguments.
+// typedCase describes a call of a typed command method on both clients, whose results are compared.
+// By default, go-redis is called with the same method name and arguments.
 type typedCase struct {
 	methods, theirName string
 	args, theirArgs    []any
 	unordered          bool
 	unit               time.Duration // unit of the integers that go-redis returns for times
-	only               string        // if set, the case runs only in this entry of states
+	only               string        // if set, the case runs only on the initial data set of this name
 }
 
 func on(methods string, args ...any) typedCase {
@@ -84,8 +85,8 @@ func convertArg(v reflect.Value, to reflect.Type) reflect.Value {
 	return out
 }
 
-// callTheirs calls go-redis and returns its result as tokens, adapted to the result type of this
-// library's method.
+// callTheirs calls go-redis and returns its result as a list of strings for comparison. It adapts
+// the result to the type that this library's method returns.
 func (k typedCase) callTheirs(ctx context.Context, peer *goredis.Client, name string, ours reflect.Type) []string {
 	method := reflect.ValueOf(peer).MethodByName(cmp.Or(k.theirName, strings.TrimSuffix(name, "Bytes")))
 	out := callWith(method, append([]any{ctx}, k.theirArgs...))[0].MethodByName("Result").Call(nil)

@@ -19,8 +19,8 @@ const (
 
 var future = time.Unix(4133980800, 0)
 
-// typedCases returns all cases. They use the keys that states creates; the keys "no" and "to" never
-// exist beforehand.
+// typedCases returns all cases. They use the keys of the initial data sets in the states variable;
+// the keys "no" and "to" never exist beforehand.
 func typedCases(dump, functions string) []typedCase {
 	return slices.Concat(keyCases(dump), stringCases(), collectionCases(), sortedSetCases(), streamCases(), geoCases(), scriptCases(functions))
 }

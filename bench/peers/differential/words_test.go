@@ -11,8 +11,9 @@ import (
 // fall before it.
 const absoluteExpiry = 4_000_000_000
 
-// kinds lists the key placeholders, named after the type that such a key usually holds. It omits
-// "t" (short strings) and "sorted" (lists), whose keys never hold another type.
+// kinds lists the words that stand for a key in a command template. Each is named after the type
+// that such a key usually holds. The list omits "t" (short strings) and "sorted" (lists), whose
+// keys never hold another type.
 const kinds = "string hash list set zset stream bitmap hll geo"
 
 // keysOfAKind is the number of keys per caller and key placeholder.

@@ -210,7 +210,7 @@ func TestLostCursorReadIsNotReplayed(t *testing.T) {
 			o, d, cmd := redis.Options{Addr: m.Addr()}, new(vconn.Dialer), redis.NewCmd(name, "READ", "index", 1)
 			if virtual {
 				o.DialFunc = d.DialContext
-				cmd.WithClass(fdengine.NoRetry) // only the Dialer may replay it
+				cmd.WithClass(fdengine.NoRetry) // the client must not retry it, so that any replay comes from the Dialer
 			}
 			err := connect(t, o).Do(bg, cmd)
 			require.NoError(t, d.Close())
