@@ -21,10 +21,10 @@ type Encoder[Command any] interface {
 	// Describe returns the caller's original command and its traits. User code sees only that
 	// command, never the Encoder.
 	Describe() (Command, Traits)
-	// Encode appends the request to dst, which is empty. If split is set, it may return a payload
-	// separately, which belongs before the last tail bytes of request. It returns nil if it would
-	// copy much more than limit bytes, or if the command is invalid; the engine then submits the
-	// command in the normal way.
+	// Encode appends the request to dst, which is empty. If split is set, it may return a large
+	// value separately as payload, which on the wire goes before the last tail bytes of request. It
+	// returns nil if it would copy much more than limit bytes, or if the command is invalid; the
+	// engine then submits the original command like any other.
 	Encode(dst []byte, limit int, split bool) (request []byte, tail int, payload string)
 }
 
@@ -33,7 +33,7 @@ type Traits struct {
 	Class    carry.Class
 	Opaque   bool
 	FailFast bool
-	Receives bool // the Encoder may decode the reply itself, because no caller will look for the original command
+	Receives bool // the engine may keep the Encoder in place of the original command, and pass the reply to it
 	Budget   int32
 	Timeout  time.Duration
 }
@@ -45,7 +45,7 @@ type Requests struct {
 	Payloads []Payload // large values, in wire order
 	List     []Request
 
-	oversized int // consecutive calls of Reset at which Bytes used little of its capacity
+	oversized int // number of consecutive Reset calls that found Bytes using little of its capacity
 }
 
 // Payload is a large value that is kept by reference. It belongs at Bytes[At:].
@@ -98,7 +98,8 @@ func (r *Requests) Append(dst []byte, from, to int) []byte {
 	return append(dst, r.Bytes[at:end.Bytes]...)
 }
 
-// Reset empties r. It keeps r's memory, unless that was far too large at many consecutive calls.
+// Reset empties r. It keeps r's buffers for reuse, unless many consecutive calls have found them
+// far larger than their content.
 func (r *Requests) Reset() {
 	const small, patience = 64 << 10, 64
 	if r.oversized++; cap(r.Bytes) <= max(small, 8*len(r.Bytes)) {
@@ -119,7 +120,8 @@ type Encoded struct {
 	Receiver Receiver
 }
 
-// Receiver handles the replies and names of the commands in an [Encoded]. i is a command's index.
+// Receiver decodes the replies to the commands in an [Encoded], and provides their names. In both
+// methods, i is the command's index.
 type Receiver interface {
 	// Receive decodes the reply to command i, like fdengine.Command.DecodeReply.
 	Receive(i int, frame []byte) error

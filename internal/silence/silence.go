@@ -14,13 +14,14 @@ const (
 	// sends fewer within one timeout counts as silent.
 	Progress = 16 << 10
 
-	// IdleGap is the time since the last write after which the socket is checked before the next
-	// write. The process may have been paused meanwhile, so its reader may not have seen a close
-	// yet.
+	// IdleGap is how long a connection may go without a write before the next write must first
+	// check the socket. The process may have been paused in that time, so the connection's reader
+	// may not have noticed yet that the server closed it.
 	IdleGap = 10 * time.Millisecond
 
-	// BusyGap replaces IdleGap while replies are outstanding. Data in the socket is normal then, and
-	// waiting for the reader would cost throughput on a slow link.
+	// BusyGap replaces IdleGap while replies are outstanding. It is longer because unread data in
+	// the socket is normal then, and delaying a write until the reader has consumed that data would
+	// cost throughput on a slow link.
 	BusyGap = 250 * time.Millisecond
 
 	// MaxGrace limits the extension of an expired read timeout.
@@ -37,9 +38,10 @@ func Readable(s Socket) (readable bool) {
 	return readable
 }
 
-// Grace returns a one-time extension of an expired read timeout on s. An expired deadline fails a
-// Read even if data is waiting, as happens after a pause of this process. late is how long after
-// its deadline the timeout was noticed; it reveals a pause on connections that cannot be inspected.
+// Grace returns a one-time extension of an expired read timeout on s. One is needed because an
+// expired deadline fails a Read even if data is waiting, as happens after a pause of this process.
+// late is how long after its deadline the timeout was noticed. If s has no data or cannot be
+// inspected, late is taken as the length of a pause and returned, up to MaxGrace.
 func Grace(s Socket, late time.Duration) time.Duration {
 	if Readable(s) {
 		return MaxGrace

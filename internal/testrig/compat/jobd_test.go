@@ -18,8 +18,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// populate creates a job in every state, with ids that start with prefix. Each leased job has its
-// own queue of the same name.
+// populate creates a job in every state, with ids that start with prefix. Each job that it leases
+// is in a queue of its own, named after the job's id.
 func populate(t *testing.T, conn *testserver.Witness, prefix string) {
 	ask(t, conn, "SUBMIT %s-plain ready \x00\xff\r\n", prefix)
 	ask(t, conn, "SUBMIT %s-urgent ready ü PRIORITY 7 TRIES 3 BACKOFF 250", prefix)

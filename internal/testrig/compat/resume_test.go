@@ -66,8 +66,8 @@ func (c resumeCase) record(t *testing.T, conn *testserver.Witness, name string) 
 		out, err := c.submit(t, dir, jobs, "")
 		require.NoError(t, err, out)
 	}
-	// The state file is append-only, so this prefix simulates a crash before the last
-	// acknowledgements.
+	// The state file is append-only, so keeping only its first lines simulates a crash before the
+	// last acknowledgements were recorded.
 	var fixture resumeFixture
 	for line := range strings.Lines(read(t, dir, "state")) {
 		if fixture.State += line; strings.HasPrefix(line, "s=16 ") {

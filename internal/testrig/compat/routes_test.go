@@ -122,7 +122,8 @@ func (f *facts) addTimingRoutes(t *testing.T, api *testserver.Process) {
 	f.addRoutes(t, "jobd api", api, "GET /jobs?queue=t&retrying=true&order=newest")
 }
 
-// leaseToken returns the token of the one job that request leases.
+// leaseToken sends a lease request, which must return exactly one job, and returns that job's lease
+// token.
 func leaseToken(t *testing.T, api *testserver.Process, request string) string {
 	var leased struct{ Jobs []struct{ Token string } }
 	_, _, body := fetch(t, api, request)

@@ -38,7 +38,7 @@ type witness struct {
 	mu         sync.Mutex
 	holds      []*hold
 	deliveries map[int]int
-	overrun    map[int]*hold // by job, the last reservation that its worker abandoned to expire
+	overrun    map[int]*hold // for each job, the last reservation that its worker deliberately let expire
 	finished   map[int]bool
 }
 

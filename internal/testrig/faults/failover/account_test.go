@@ -28,8 +28,8 @@ type caller struct {
 	mu     struct {
 		sync.Mutex
 		outcomes []outcome
-		epoch    int  // incremented each time the broken Stream is reset
-		broken   bool // a command has failed in this epoch
+		epoch    int  // number of times that the Stream has been reset after a failure
+		broken   bool // a command has failed since the Stream was last reset
 		last     time.Time
 		gap      time.Duration // longest interval between two successful replies
 	}
@@ -174,7 +174,7 @@ func (c *caller) judge(ran map[entry]bool, has []entry, safe time.Time) (lost in
 		}
 		if c.stream != nil && runs[n] > 0 && gap >= 0 {
 			wrong(n, "ran behind %d %+v", gap, c.mu.outcomes[gap])
-		} else if runs[n] == 0 && gap < 0 && o.fate != carry.Answered { // an error reply is no gap: commands in flight after it may still run
+		} else if runs[n] == 0 && gap < 0 && o.fate != carry.Answered { // later commands may run after one that got an error reply, because they were already in flight
 			gap = n
 		}
 	}

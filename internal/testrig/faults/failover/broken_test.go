@@ -50,8 +50,8 @@ func (r resendingClient) Do(ctx context.Context, cmd fdengine.Command) error {
 	return err
 }
 
-// repeated reports whether n stores more entries for some synchronous NoRetry caller than the
-// caller has sent commands.
+// repeated reports whether server n shows that a NoRetry command ran twice: it stores more entries
+// for some synchronous NoRetry caller than that caller has sent commands.
 func (r *rig) repeated(n *testserver.Redis) bool {
 	return slices.ContainsFunc(r.callers[:waiting], func(c *caller) bool {
 		reply, err := n.Do("XLEN", c.key)

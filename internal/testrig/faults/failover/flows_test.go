@@ -13,8 +13,9 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// flow is an operation in which one client sends numbers and another receives them. Its plain fields are
-// read after both have stopped.
+// flow is an operation in which one client sends numbers and another receives them. The fields
+// other than operation are unsynchronized, so they are checked only after both clients have
+// stopped.
 type flow struct {
 	operation
 	acked    []int64

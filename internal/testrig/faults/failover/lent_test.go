@@ -18,8 +18,9 @@ import (
 // prefix.
 var tag = "{" + keyIn(0, true) + "}"
 
-// listener checks that the published numbers arrive in sequence, except directly after a Missed. Servers that change
-// their roles forward messages to each other out of order, so the order is not checked for a second after a Missed.
+// listener is a subscriber that checks that the published numbers arrive in sequence. It skips the
+// check for the first message after a Missed notice of possible loss, and for one second after that
+// notice, because servers that change their roles forward messages to each other out of order.
 type listener struct {
 	*redis.Subscription
 	last, gapsReported atomic.Int64

@@ -65,8 +65,8 @@ func (l *load) start(stream func() *fdengine.Stream) {
 	}
 }
 
-// keyIn returns a key for caller i. Its slot is below 1000 if low is set, and otherwise belongs to
-// another master.
+// keyIn returns a key for caller i. If low is set, its slot is below 1000, on the first master.
+// Otherwise its slot is on another master.
 func keyIn(i int, low bool) string {
 	for n := 0; ; n++ {
 		key := fmt.Sprintf("c%d.%d", i, n)
@@ -141,8 +141,8 @@ func (l *load) submit(c *caller) {
 	}
 }
 
-// renew resets the Stream of c if it is broken, and starts a new epoch. It pauses first, because an
-// outage would otherwise cause thousands of rejected commands.
+// renew resets the Stream of c if a command on it has failed, and increments c's epoch. It pauses
+// before the reset, because an outage would otherwise cause thousands of rejected commands.
 func (l *load) renew(c *caller) {
 	c.mu.Lock()
 	broken := c.mu.broken

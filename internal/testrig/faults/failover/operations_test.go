@@ -18,8 +18,9 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// operations runs every kind of call beside the main load. It has its own clients, so that the counts
-// of the main load stay exact and its traffic does not reveal a failover to the receiver.
+// operations runs every kind of client call repeatedly, beside the main load. It has its own
+// sending and receiving clients, so that the counts of the main load stay exact, and so that the
+// receiving client does not learn of a failover through the main load's commands.
 type operations struct {
 	sender, receiver *redis.Client
 	replicated       bool // the masters have replicas
@@ -34,7 +35,8 @@ type operations struct {
 	running sync.WaitGroup
 }
 
-// operation is the progress of one kind of call. Its attempts are numbered from 1.
+// operation tracks the attempts and errors of one kind of client call that is repeated throughout a
+// scenario. Its attempts are numbered from 1.
 type operation struct {
 	name             string
 	begun, succeeded atomic.Int64 // numbers of the latest attempt started and the latest that succeeded
@@ -167,7 +169,8 @@ func (o *operations) startScans() error {
 	return nil
 }
 
-// startCachedReads checks read-your-writes, unless the servers have lost the write.
+// startCachedReads repeatedly writes a key and checks that a cached read returns the new value. A
+// stale value is accepted only if the servers have lost the write.
 func (o *operations) startCachedReads() {
 	key := tag + "own"
 	o.repeat("Cached after a write", func(op *operation, n int64) error {

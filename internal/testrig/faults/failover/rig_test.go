@@ -218,7 +218,7 @@ func (r *rig) exact() {
 	if n := r.refused.Load() + r.maybe.Load() + int64(r.lost); n > 0 {
 		r.wrong(fmt.Errorf("%d commands got an error or were lost", n))
 	}
-	if tally.Full() { // on a busy machine the cluster bus itself drops messages
+	if tally.Full() { // only in the full run: on a busy machine the cluster bus itself drops messages
 		for _, f := range r.operations.flows {
 			r.wrong(f.exactlyOnce())
 		}

@@ -127,7 +127,7 @@ var scenarios = []struct {
 		r.begin(single)
 		r.inFlight = r.pending()
 		c.MoveSlots(0, 999, fourth, c.Nodes[0])
-		r.wrong(r.reached(0)) // while the empty node still runs
+		r.wrong(r.reached(0)) // check for recovery before the node that lost its slots is removed
 		c.Remove(fourth, c.Nodes[0])
 		r.end()
 		r.exact()

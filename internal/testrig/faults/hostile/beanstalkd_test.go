@@ -50,10 +50,10 @@ func (beanstalkServer) handle(c *conn, words []string) (reply string, greeted bo
 		c.run(body)
 		return fmt.Sprintf("FOUND %s %d\r\n%s\r\n", words[1], len(body), body), false
 	}
-	return "TIMED_OUT\r\n", false // reserve-with-timeout
+	return "TIMED_OUT\r\n", false // the reply to reserve-with-timeout
 }
 
-// number derives a four-digit job id from a token.
+// number derives a four-digit job id from token, the "tube/body" string that identifies a put.
 func number(token string) (n uint64) {
 	for _, b := range []byte(token) {
 		n = n*131 + uint64(b)

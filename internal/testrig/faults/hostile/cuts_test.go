@@ -28,9 +28,10 @@ func cutModes() []cutMode {
 	}
 }
 
-// sweep cuts the connection at every byte offset of one side. The full run tries every variant and
-// manner at each offset. The short run tries one combination per offset, plus all variants at
-// request and reply boundaries, and covers only every third offset of the handshake.
+// sweep cuts the connection at every byte offset of one side: the handshake, the requests or the
+// replies. The full run tries every pipeline variant and kind of cut at each offset. The short run
+// tries one combination per offset, plus all variants at request and reply boundaries, and covers
+// only every third offset of the handshake.
 func sweep(t *testing.T, k kit, of side) {
 	sizeOf := measured(t, k)
 	one := func(v variant, at, manner int) {

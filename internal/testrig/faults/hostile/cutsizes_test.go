@@ -41,7 +41,7 @@ func measure(t *testing.T, k kit, v variant) (z sizes) {
 	require.Len(t, s.conns, 1)
 	c := s.conns[0]
 	z.hello = c.hello
-	ends := map[int]int{} // maps bytes received to the reply bytes sent by then
+	ends := map[int]int{} // maps the offset at which a request ends to the total reply bytes up to that request
 	for _, m := range c.marks {
 		ends[m.got] = m.back
 	}

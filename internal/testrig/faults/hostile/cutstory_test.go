@@ -26,8 +26,8 @@ type variant struct {
 // variants is the number of pipeline variants that variantOf generates.
 const variants = 10
 
-// variantOf returns variant i. The variants go through the five rotations twice, and alternate the
-// retry classes so that each kind of command is tested both with and without replay.
+// variantOf returns pipeline variant i. Each of the five commands comes first in two variants. The
+// retry classes alternate, so that each kind of command is tested both with and without replay.
 func variantOf(i int) variant {
 	odd := i/5%2 == 1
 	return variant{rotate: i % 5, pieceReplay: odd != (i%2 == 0), ghostReplay: odd, flowReplay: odd != (i%3 == 0)}
@@ -161,8 +161,8 @@ func orNone(n int) int {
 	return n
 }
 
-// submit queues the five commands in order. leave cancels the one synchronous call and waits for it
-// to return.
+// submit queues the pipeline's five commands in order. One of them is a synchronous call; the
+// returned function cancels that call and waits for it to return.
 func (s *cutResult) submit(t *testing.T) (leave func()) {
 	flow := s.client.Stream()
 	for _, c := range s.five {

@@ -50,7 +50,7 @@ type call struct {
 	role   role
 	replay bool
 	enc    []byte       // the encoded request
-	tokens []string     // tokens that the server records when it executes the command
+	tokens []string     // strings that identify the command in the server's record of executions
 	own    func() error // returns an error if the reply does not belong to this command
 
 	since time.Time
@@ -60,8 +60,8 @@ type call struct {
 	took  time.Duration
 }
 
-// newCall returns a call for cmd. like must be an identical command; it is encoded to get the
-// request bytes.
+// newCall returns a call for cmd. The argument like must be a second, identical command, which is
+// encoded to get the request bytes.
 func newCall(name string, replay bool, cmd, like fdengine.Command, own func() error, tokens ...string) *call {
 	enc, err := like.AppendRequest(nil)
 	if err != nil {

@@ -28,10 +28,10 @@ type server struct {
 	dialect
 	tls     *tls.Config
 	read    int                                  // size of the read buffer in bytes; 0 means 64 KiB
-	greeted func(c *conn) (hold <-chan struct{}) // called before the last handshake reply; reading then pauses until hold is closed
+	greeted func(c *conn) (hold <-chan struct{}) // called before the last handshake reply; reading then pauses until the returned channel is closed
 	welcome func(c *conn)                        // called instead of sending the first reply on the first connection
-	turn    int                                  // which command of the first connection triggers evil, counted from 1
-	evil    func(c *conn, reply string)          // called instead of sending the reply to command number turn
+	turn    int                                  // the command on the first connection, counted from 1, whose reply the evil hook replaces
+	evil    func(c *conn, reply string)          // called instead of sending the reply to the command that the turn field selects
 	over    chan struct{}                        // closed when the server shuts down
 	wg      sync.WaitGroup
 	mu      struct {
@@ -51,7 +51,7 @@ type conn struct {
 	got   []byte   // all bytes read
 	hello int      // length of the handshake in got; -1 if it did not complete
 	marks []mark   // one per request
-	ran   []string // tokens of the executed commands, in order; guarded by server.mu
+	ran   []string // identifying strings of the executed commands, in order; guarded by server.mu
 
 	multi  bool // between MULTI and EXEC
 	queued []string
@@ -168,7 +168,7 @@ func (s *server) conn(i int) *conn {
 	return s.mu.conns[i]
 }
 
-// times returns how often the command with the given token was executed.
+// times returns how often the command that token identifies was executed.
 func (s *server) times(token string) (n int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -17,13 +17,14 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// The load of TestFailovers.
+// The number of callers, their pause between jobs, and the producers' timeout in TestFailovers.
 const (
 	failoverCallers = 16
 	failoverPause   = 10 * time.Millisecond
 	failoverTimeout = 5 * time.Second
-	// downtime is how long a crashed primary stays down after its replacement. It outlasts an
-	// unconfirmed batch and the batch that waits behind it.
+	// downtime is how long a crashed primary stays down after it is replaced. It is long enough for
+	// two batches to time out in turn: one that lacks its replicas' confirmation, and the one that
+	// waits behind it.
 	downtime = 2*failoverTimeout + time.Second
 )
 

@@ -64,14 +64,16 @@ func (d *deployment) sleepUpTo(limit time.Duration) {
 	time.Sleep(limit/10 + time.Duration(d.rnd.Int64N(int64(limit-limit/10))))
 }
 
-// cutWithin cuts each connection to the primary after some more bytes in one direction.
+// cutWithin cuts each connection to the primary after a random number of further bytes, at most
+// 2,000, in the given direction.
 func (d *deployment) cutWithin(direction relay.Direction) {
 	after, how := 1+d.rnd.Int64N(2000), memnet.Cut{Reset: d.rnd.IntN(2) == 0, Drop: d.rnd.IntN(2) == 0}
 	d.proxies[d.primary().Addr()].Each(func(l *relay.Link) { l.Lanes(direction)[0].CutAfter(after, how) })
 }
 
-// abandon holds back one direction, and then resets the client's side only. Requests that were held
-// reach the server while the client resends them on a new connection.
+// abandon stalls one direction of each connection to the primary, resets only the client's side,
+// and then resumes delivery. Stalled requests thus reach the server while the client resends them
+// on a new connection.
 func (d *deployment) abandon(direction relay.Direction) {
 	links := d.proxies[d.primary().Addr()].Each(func(l *relay.Link) { l.Freeze(direction) })
 	d.sleepUpTo(200 * time.Millisecond)

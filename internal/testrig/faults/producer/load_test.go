@@ -32,7 +32,7 @@ type queue struct {
 	name    string
 	stream  bool
 	control bool   // fed with plain RPUSH
-	padding string // appended to each job, because only batches of 1 KiB or more use the fast form
+	padding string // appended to each job, because only batches of 1 KiB or more are pushed in a transaction (the fast form)
 	options redis.ProducerOptions
 
 	callers   int           // 1 if the calls are asynchronous
@@ -123,7 +123,8 @@ func (q *queue) useStream(t *testing.T, c *redis.Client) {
 	}
 }
 
-// The pace of the callers. It keeps batches in flight, and the queues small enough to migrate.
+// The number and pace of the callers. The load is high enough to keep batches in flight, and low
+// enough that the queues stay small and can be migrated.
 const (
 	blockingCallers = 24
 	asyncBurst      = 20
@@ -144,7 +145,7 @@ func (q *queue) feed(stop context.Context, callers *sync.WaitGroup, rnd *rand.Ra
 					continue
 				}
 				timeout := time.Hour
-				if q.impatient(i) { // a short timeout, which may expire before or after the batch is sealed
+				if q.impatient(i) { // a short timeout, which may expire before or after the job's batch is sealed for sending
 					timeout = time.Duration(rnd.Int64N(int64(pause)))
 				}
 				ctx, cancel := context.WithTimeout(context.Background(), timeout)
