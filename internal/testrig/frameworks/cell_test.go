@@ -8,13 +8,13 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// outcome is the result of one run.
+// outcome holds the job counts, worker exits and errors of one run of a framework under a fault.
 type outcome struct {
 	tally
 	complete   bool
 	confirmed  int
 	exits      int
-	idleExits  int // the number of those exits that were by idle workers
+	idleExits  int // exits of idle workers, which are also counted in exits
 	errors     int // failed attempts to enqueue a job
 	lateErrors int // failed attempts to enqueue a job after the server recovered
 }

@@ -38,6 +38,7 @@ type framework struct {
 	crashInJob bool
 }
 
+// frameworks describes each job framework, by name. The interpreter paths are absolute, because
 // Debian's packages are visible only to Debian's interpreters, which may not be first in PATH.
 var frameworks = map[string]framework{
 	"sidekiq": {interpreter: "/usr/bin/ruby", program: "sidekiq_app.rb", onFailure: "reply", poppers: 5},

@@ -96,8 +96,8 @@ func (r *run) injectFault() history {
 	return crashed
 }
 
-// awaitProducer gives the producer time to replace its broken connections. If it does not recover,
-// the later calls of add fail the run.
+// awaitProducer gives the producer time to replace its broken connections. It does not report a
+// producer that fails to recover, because the later attempts to enqueue jobs will.
 func (r *run) awaitProducer() {
 	streak := 0
 	poll(func() bool {

@@ -78,7 +78,8 @@ func (s *servers) startProxy(onFailure string) {
 			}
 			return args
 		},
-		// Unlike a PING, the log proves that the port belongs to this process.
+		// Check the proxy's log for its address, because a PING could be answered by another
+		// process that has taken the port.
 		Ready: func(_ context.Context, at testserver.Ask) error {
 			text, err := os.ReadFile(log)
 			if err == nil && !strings.Contains(string(text), "address="+at.Addr) {

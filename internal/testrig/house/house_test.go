@@ -174,7 +174,7 @@ func TestProductCodeDoesNotImportTheTestRig(t *testing.T) {
 }
 
 func TestEveryTestedPackageChecksForGoroutineLeaks(t *testing.T) {
-	looks := map[string]bool{} // by directory
+	looks := map[string]bool{} // whether the tests in each directory check for goroutine leaks
 	for _, name := range files(t, true) {
 		if strings.HasSuffix(name, "_test.go") {
 			b, err := os.ReadFile(filepath.Join(root, name))

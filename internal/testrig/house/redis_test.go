@@ -61,7 +61,7 @@ func TestRedisChecksClusterModeOnlyInListedFunctions(t *testing.T) {
 	want := []string{
 		"client.go Engine", "client.go MasterAt", // their results depend on the mode by definition
 		"node_read.go forReplicas", "node_replicas.go connect", // cluster replicas have additional rules
-		"producer.go validateFor", // lanes must share the key's slot
+		"producer.go validateFor", // in a cluster, a producer's deduplication keys must be in the slot of its queue's key
 	}
 	selects := func(e ast.Node, field string) bool {
 		s, ok := e.(*ast.SelectorExpr)

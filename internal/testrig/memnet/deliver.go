@@ -2,8 +2,8 @@ package memnet
 
 import "time"
 
-// sendLocked delivers c at once if the lane has no delay, no drip and no chunks in transit.
-// Otherwise it queues c after those chunks.
+// sendLocked delivers c at once if neither Lane.Delay nor Lane.Drip is in effect and no chunks are
+// in transit. Otherwise it queues c after those chunks.
 func (l *lane) sendLocked(c chunk) {
 	if f := &l.faults; f.delay == 0 && f.drip == 0 && len(l.inTransit) == 0 {
 		l.arriveLocked(c)
@@ -25,8 +25,8 @@ func (l *lane) arriveLocked(c chunk) {
 	l.readable.Broadcast()
 }
 
-// advanceLocked delivers all chunks that are due and sets the timer for the next one. With Drip, it
-// delivers one byte per interval.
+// advanceLocked delivers all chunks that are due and sets the timer for the next one. If Lane.Drip
+// has limited the rate, it delivers one byte per interval.
 func (l *lane) advanceLocked() {
 	now := time.Now()
 	for len(l.inTransit) > 0 {

@@ -8,8 +8,8 @@ import (
 )
 
 // lane is one direction of a pipe. A byte passes through three states: accepted (counted by a
-// Write), arrived (past any delay or drip) and taken (returned by a Read). All fields are guarded
-// by p.mu.
+// Write), arrived (past any delay or rate limit) and taken (returned by a Read). All fields are
+// guarded by p.mu.
 type lane struct {
 	p         *pair
 	buf       []byte // buf[head:] holds the bytes accepted but not yet read

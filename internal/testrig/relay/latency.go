@@ -28,13 +28,13 @@ func WithLatency(tb testing.TB, target string, rtt time.Duration) string {
 // backpressure.
 const maxChunks = 1024
 
-// delayLine is a stream's buffer that delivers each write after a fixed delay. Benchmarks use it
-// instead of memnet.Lane.Delay, which is less precise and copies more.
+// delayLine buffers one direction of a link, and delivers each write after a fixed delay.
+// Benchmarks use it instead of memnet.Lane.Delay, which is less precise and copies more.
 type delayLine struct {
 	delay time.Duration
 	timer *timer
 	held  chan chunk
-	free  chan []byte // buffers of delivered chunks
+	free  chan []byte // buffers of delivered chunks, kept for reuse
 }
 
 type chunk struct {

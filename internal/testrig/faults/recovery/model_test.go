@@ -60,7 +60,7 @@ func expect(p *path, c *column, cluster bool) outcome {
 		}
 		m.onReplica = false
 	}
-	if m.failed && p.is(several) { // SERVERS.md: the other master has run its part
+	if m.failed && p.is(several) { // SERVERS.md: the other master has already run its part of the call
 		m.fate = fdengine.MaybeExecuted
 	}
 	return m.outcome
@@ -78,7 +78,8 @@ func (m *model) fail(fate fdengine.Fate, class error, code string) bool {
 	return false
 }
 
-// lasts expects the call to take between d and d+late. A Timeout may fire 5 ms late.
+// lasts records that the call must take between d and d+late. The margin is needed because a
+// Timeout may fire 5 ms late.
 func (m *model) lasts(d, late time.Duration) { m.atLeast, m.atMost = d, d+late }
 
 // interrupted records that the call fails because of its timeout or cancellation.
@@ -93,7 +94,7 @@ func (m *model) unreachable() {
 	switch {
 	case m.column.timeout && !m.is(fateOnly):
 		m.interrupted(fdengine.NotSent)
-	case m.column.failFast, m.is(fateOnly): // Fire waits a second at most
+	case m.column.failFast, m.is(fateOnly): // the Fire method waits at most a second for a connection
 		m.atMost = time.Second + limit
 		m.fail(fdengine.NotSent, fdengine.ErrUnavailable, "")
 	default:
@@ -191,7 +192,7 @@ func (m *model) refused(f fault) bool {
 	case m.is(deduplicated) && m.maybe: // PRODUCER.md: only a successful resend shows whether the batch was stored
 		m.atMost = 3 * time.Minute
 		return m.fail(fdengine.MaybeExecuted, fdengine.ErrTimeout, "")
-	case retires && m.is(fateOnly): // Fire does not wait in an outage
+	case retires && m.is(fateOnly): // the Fire method does not wait for an outage to end
 		m.atLeast = 0
 		return m.fail(fdengine.NotSent, nil, "")
 	case m.is(deduplicated), retires && !m.is(dedicated|virtual):

@@ -38,7 +38,7 @@ const (
 	lent                // the caller holds a connection from Lend
 	watch               // the command under test is the WATCH that Client.Watch sends
 	waits               // sent with DoAndWait
-	cursor              // the client checks which server process issued the cursor
+	cursor              // a scan, for which the client checks which server process issued the cursor
 	cached              // a cached read, sent in a transaction that tracks its key
 	fromReplica         // the first send goes to a replica
 	several             // another part of the call runs on the second master
@@ -47,7 +47,7 @@ const (
 	clusterOnly         // tested only on a cluster; on a single server it is a plain command
 	deduplicated        // a producer's batch, which the server deduplicates
 	hasOlder            // the typed method falls back to an older command on servers that lack the new one
-	fateOnly            // the caller learns only the fate
+	fateOnly            // sent with Fire, so the caller learns only the command's fate and not its reply
 	virtual             // sent through vconn, without call options, context or interceptors
 	noCallOptions       // no Timeout or FailFast
 )

@@ -34,15 +34,15 @@ type deployment struct {
 	listeners []net.Listener
 	conns     []net.Conn
 	down      bool
-	owner     string // address of the master that owns slot
-	migrated  bool   // key has moved to the other master, but its slot has not
+	owner     string // address of the master that owns the hash slot of the key under test
+	migrated  bool   // the key under test has moved to the other master, but its slot has not
 	epoch     int
-	lanes     map[string]string // the last batch number of each producer's lane
+	lanes     map[string]string // last batch number stored under each of a producer's deduplication keys (lanes)
 
 	isSubject func(words []string) bool // recognizes the command under test; nil during setup
 	faults    []fault                   // faults not yet applied
-	sends     [][]string                // requests received for the command under test, except detours
-	detours   int                       // sends to a node that has already redirected the subject
+	sends     [][]string                // requests received for the command under test, except those counted in detours
+	detours   int                       // sends of the command under test to a node that has already redirected it
 	runs      int
 }
 

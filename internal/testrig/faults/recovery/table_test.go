@@ -66,7 +66,8 @@ func applies(p *path, c *column, cluster bool) bool {
 	return false
 }
 
-// matches reports whether words are the request that a pattern of path.request describes.
+// matches reports whether the request made of words matches pattern, which has the format of
+// path.request.
 func matches(pattern string, words []string) bool {
 	request := strings.Join(words, "|")
 	if head, tail, ok := strings.Cut(pattern, "*"); ok {

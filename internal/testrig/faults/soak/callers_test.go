@@ -222,7 +222,7 @@ func (l *load) addOnStream(s *series, rng *rand.Rand) {
 	}
 }
 
-// renew resets a broken Stream and records that a new epoch starts at command i.
+// renew resets a broken Stream, and records in s that command i is the first one after the reset.
 func (l *load) renew(st *fdengine.Stream, s *series, i int) {
 	if err := st.Reset(); err != nil {
 		l.wrong(err)

@@ -25,7 +25,7 @@ func TestJudgeDetectsEachViolation(t *testing.T) {
 	}
 	for _, tc := range []struct {
 		name   string
-		told   string // the outcome of each command, as a key of outcomes; '-' for no outcome
+		told   string // one letter per command for its reported outcome, as in the outcomes map; '-' for no outcome
 		most   int
 		epochs []int
 		has    string // command numbers that the server stores, in order

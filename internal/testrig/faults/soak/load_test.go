@@ -130,7 +130,7 @@ func (l *load) rest(d time.Duration) {
 	}
 }
 
-// wrong records a violation that belongs to no series, counter or cell.
+// wrong records a violation that is not tied to the data of any one caller.
 func (l *load) wrong(err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -45,7 +45,7 @@ func classify(err error) (reportedOutcome, error) {
 		return answered, fmt.Errorf("an answer that nothing here can cause: %w", err)
 	case carry.NotSent:
 		// A dial timeout also matches DeadlineExceeded, but unlike the caller's deadline it sets
-		// Class.
+		// CallError.Class.
 		if ce := new(fdengine.CallError); errors.Is(err, context.DeadlineExceeded) && errors.As(err, &ce) && ce.Class == nil {
 			return withdrawn, nil
 		}
@@ -60,7 +60,7 @@ func classify(err error) (reportedOutcome, error) {
 type series struct {
 	name   string
 	most   int   // maximum number of executions of one command
-	epochs []int // numbers of the commands that start an epoch of the Stream; nil without a Stream
+	epochs []int // first command of each epoch, which lasts until the Stream is reset; nil without a Stream
 
 	mu struct {
 		sync.Mutex
@@ -81,7 +81,7 @@ func (s *series) take() (i int, token string) {
 	return i, s.name + "#" + strconv.Itoa(i)
 }
 
-// note records the outcome of command i. It must be called exactly once for each token.
+// note records the outcome of command i. It must be called exactly once for each command.
 func (s *series) note(i int, id string, err error) reportedOutcome {
 	w, wrong := classify(err)
 	s.mu.Lock()
@@ -152,7 +152,8 @@ func (s *series) judge(has []found) (wrongs []error) {
 	return wrongs
 }
 
-// missing returns the commands that were acknowledged with an id that is not in has.
+// missing returns the acknowledged commands whose entry or job id is absent from has, the server's
+// data.
 func (s *series) missing(has []found) (out []found) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -168,9 +169,9 @@ func (s *series) missing(has []found) (out []found) {
 	return out
 }
 
-// mayFollow reports whether command i may run directly after command last although their numbers are
-// not adjacent. That is allowed if every skipped command of the epoch of i was withdrawn or
-// refused.
+// mayFollow reports whether command i may run directly after command last although their numbers
+// are not adjacent. That is allowed if every command that was skipped, since the last reset of the
+// Stream before i, was withdrawn or refused.
 func (s *series) mayFollow(last, i int) bool {
 	for k := i; k > last; k-- {
 		if s.begins(k) {
@@ -183,13 +184,13 @@ func (s *series) mayFollow(last, i int) bool {
 	return true
 }
 
-// begins reports whether an epoch of the Stream begins at i.
+// begins reports whether command i is the first on a new or freshly reset Stream.
 func (s *series) begins(i int) bool {
 	_, ok := slices.BinarySearch(s.epochs, i)
 	return ok
 }
 
-// gaps checks that, within each epoch of a Stream, no command ran after one that did not run.
+// gaps checks that, between two resets of a Stream, no command ran after one that did not run.
 // Withdrawn and refused commands are exempt.
 func (s *series) gaps(runs []int, wrong func(int, string, ...any)) {
 	gap := -1

@@ -52,7 +52,7 @@ func oneRound(t *testing.T, round uint64) {
 	}
 	r.stopLoad()
 
-	// A caller can return before the reader has added its outcome to the counters.
+	// A call can return before the engine's reader goroutine has counted it in Stats.
 	r.until("all accepted commands to be counted as settled", func() bool {
 		even := func(s fdengine.Stats) bool { return s.Accepted == s.Settled && s.QueueCommands == 0 }
 		return even(r.redis.Stats().Engine) && even(r.tube.Usage().Engine)

@@ -59,7 +59,7 @@ func (l *load) submitBursts(s *series, rng *rand.Rand) {
 	}
 }
 
-// taken returns the number of tokens issued so far.
+// taken returns the number of commands that the series has issued so far.
 func (s *series) taken() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
