@@ -47,7 +47,7 @@ func New(c *jobs.Client) http.Handler {
 	return http.NewCrossOriginProtection().Handler(mux) // prevent cross-site request forgery
 }
 
-// routes returns the routes of openapi.json by their patterns.
+// routes returns the routes that openapi.json describes, keyed by their http.ServeMux patterns.
 func routes(c *jobs.Client, m memory) map[string]route {
 	s, list := service{c, m, uploadClient(c)}, strings.Fields
 	bulk := func(change func(*jobs.Client, context.Context, jobs.Filter) (int, error)) route {

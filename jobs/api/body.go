@@ -110,7 +110,7 @@ func fieldsOf(t reflect.Type) map[string]field {
 
 func (f field) fromJSON(into reflect.Value, value []byte) error {
 	if isKey := f.name == "id" || f.name == "queue" || f.name == "queues" || f.name == "request_id"; isKey && !isUnicode(value) {
-		return fmt.Errorf("%s is not valid UTF-8", f.name) // decoding could make two different keys equal
+		return fmt.Errorf("%s is not valid UTF-8", f.name) // decoding replaces invalid characters, which could make two different ids or names equal
 	}
 	switch t := into.Type(); {
 	case t == reflect.TypeFor[json.RawMessage]():

@@ -12,7 +12,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// idempotent returns a client whose changes are deduplicated by the request's id, if it has one.
+// idempotent returns a client that sends the request_id parameter of r, if present, with each
+// change, so that repeating r does not repeat the change.
 func (s service) idempotent(r *http.Request) *jobs.Client {
 	return s.WithRequestID(param(r, "request_id"))
 }
@@ -75,8 +76,8 @@ type retention struct {
 	Failed millis `json:"failed_ms"`
 }
 
-// fromRetention converts r to its JSON form. An older server reports zeros, which are replaced by
-// its fixed retention periods.
+// fromRetention converts r to its JSON form. An older server has fixed retention periods and
+// reports zeros, so a zero is replaced by the fixed period.
 func fromRetention(r jobs.Retention) retention {
 	return retention{toMillis(cmp.Or(r.Done, wire.Keep)), toMillis(cmp.Or(r.Failed, wire.KeepFailed))}
 }

@@ -19,7 +19,7 @@ const (
 	replyTotal = 32 << 20 // responses with jobs, lists, statistics or batch results
 	leaseTotal = 48 << 20 // responses with leased jobs; separate, so that readers cannot delay workers
 
-	stallTimeout = 5 * time.Second // how long a client may stall while other requests wait for its memory
+	stallTimeout = 5 * time.Second // how long an HTTP client may stall a transfer while other requests wait for the memory that it holds
 
 	itemSize   = 512     // bytes charged per job (besides payload and outputs), queue or member
 	leaseLimit = 4 << 20 // a node stops adding jobs to a lease reply at this many bytes
@@ -57,7 +57,8 @@ type held struct {
 	write func(io.Writer) error
 }
 
-// encoded returns a response that holds share and encodes answer as JSON in one piece.
+// encoded returns a response that encodes answer as JSON in one piece, and keeps share, its memory
+// reservation, until it is written.
 func encoded(share *membudget.Share, answer any) held {
 	return held{share, func(w io.Writer) error { return text.WriteJSON(w, answer) }}
 }

@@ -34,9 +34,9 @@ const (
 // direction, and must return when ctx is canceled. It must not retain data.
 type Filter func(ctx context.Context, data []byte) []byte
 
-// Link is one connection through the relay: two sockets and, unless it is direct, a pipe between
-// them. Faults may be injected from any goroutine, also after the link has closed. When one side
-// closes, the other receives the buffered bytes and then a FIN.
+// Link is one connection through the relay: two sockets and, unless Options.Direct is set, an
+// in-memory pipe between them. Faults may be injected from any goroutine, also after the link has
+// closed. When one side closes, the other receives the buffered bytes and then a FIN.
 type Link struct {
 	client, server    *net.TCPConn
 	near, far         *memnet.Conn // the client's and the server's end of the pipe; nil if direct
@@ -115,7 +115,7 @@ func (l *Link) Cut() {
 	} else {
 		l.near.Out().CutAfter(0, memnet.Cut{Drop: true})
 	}
-	l.cancel() // last, so that bytes released by a blocked filter are dropped
+	l.cancel() // cancel last, so that any bytes that a blocked filter then returns are dropped
 }
 
 // Reset closes the sockets s with a RST. The other side sees an ordinary end of stream.

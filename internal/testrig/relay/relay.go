@@ -18,7 +18,7 @@ type Options struct {
 	// between them. A direct link has no lanes, so it cannot be frozen or half-closed. Both of its
 	// sockets are closed when the server's stream ends.
 	Direct bool
-	// OnLink is the initial callback of [Relay.OnLink].
+	// OnLink, if set, is called for each new link until the [Relay.OnLink] method replaces it.
 	OnLink func(*Link)
 }
 

@@ -16,7 +16,7 @@ type Cmd struct {
 	Verb   string     // default ECHO
 	Token  string     // the server counts executions of this string and replies with it
 	Args   []string   // arguments after the token
-	Prefix [][]string // requests sent first, in the same record; set Traits.Frames and Traits.Skip to match
+	Prefix [][]string // extra requests sent before the main one, as part of this command; set Traits.Frames and Traits.Skip to match
 	Traits fdengine.Spec
 
 	// Injected errors and panics.

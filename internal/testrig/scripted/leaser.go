@@ -168,7 +168,8 @@ func (l *Leaser) Put(c *pool.Conn) {
 	}
 }
 
-// Remove ends the lease of c, closes it and records why for Reasons.
+// Remove ends the lease of c and closes it. It adds the error why to the list that [Leaser.Reasons]
+// returns.
 func (l *Leaser) Remove(c *pool.Conn, why error) {
 	if !l.endLease(c, "Remove") {
 		return
@@ -179,7 +180,8 @@ func (l *Leaser) Remove(c *pool.Conn, why error) {
 	_ = c.Close()
 }
 
-// endLease ends the lease of c. If c is not leased, it records an error for Check and returns false.
+// endLease ends the lease of c. If c is not leased, it returns false and records an error, which
+// [Leaser.Check] reports.
 func (l *Leaser) endLease(c *pool.Conn, how string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

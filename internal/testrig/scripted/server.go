@@ -31,7 +31,8 @@ type Options struct {
 	// which a connection's id is its index + 1.
 	Handshake map[string]string
 
-	// ClientAddrs makes CLIENT INFO report an address, without which the Redis client does not fence.
+	// ClientAddrs makes CLIENT INFO report an address. Without one, the Redis client does not fence
+	// its abandoned connections with CLIENT KILL.
 	ClientAddrs bool
 
 	// OnHandshake is like Script, but is called for handshake verbs.

@@ -74,9 +74,9 @@ func (c *Cluster) meet(n, other *Redis) {
 	n.Text("CLUSTER", "MEET", "127.0.0.1", strconv.Itoa(other.place.Port))
 }
 
-// replicate makes n a replica of master once all nodes know each other. A node that is still in its
-// handshake with either would miss the change until the next ping, which can take half the node
-// timeout.
+// replicate makes n a replica of master once all nodes know each other. It waits because a node
+// that is still in its handshake with n or master would miss the role change until the next ping,
+// which can take half the node timeout.
 func (c *Cluster) replicate(n, master *Redis) {
 	c.tb.Helper()
 	id := master.Text("CLUSTER", "MYID")
@@ -190,7 +190,7 @@ func view(n *Redis) []string {
 	for line := range strings.Lines(text(v)) {
 		f := strings.Fields(line)
 		if strings.Contains(f[2], "handshake") {
-			continue // Valkey can list a known node a second time in this state, for up to the node timeout
+			continue // Valkey can list a known node a second time with the handshake flag, for up to the node timeout
 		}
 		nodes = append(nodes, fmt.Sprint(f[0], strings.TrimPrefix(f[2], "myself,"), f[3], f[8:]))
 	}

@@ -143,8 +143,8 @@ func (r *Redis) dial(ctx context.Context, addr string) (*Witness, error) {
 	return w, nil
 }
 
-// tlsArgs creates a certificate and returns the server's TLS arguments. It calls Missing if binary
-// lacks TLS support.
+// tlsArgs creates a certificate and returns the server's TLS arguments. If binary lacks TLS
+// support, it skips or fails the test; see [Missing].
 func (r *Redis) tlsArgs(tb testing.TB, binary string) []string {
 	tb.Helper()
 	cert := NewCertificate(tb)

@@ -103,7 +103,8 @@ func (s *Sentinel) primary(old *Redis) (primary *Redis, err error) {
 	return primary, nil
 }
 
-// Failover makes the Sentinels replace a healthy primary. Its results are those of AwaitPrimary.
+// Failover makes the Sentinels replace a healthy primary. It returns the new primary and the time
+// waited for it.
 func (s *Sentinel) Failover() (*Redis, time.Duration) {
 	s.tb.Helper()
 	old, _ := s.AwaitPrimary(nil)

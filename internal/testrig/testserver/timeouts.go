@@ -5,8 +5,9 @@ import (
 	"time"
 )
 
-// ShortTimeout is a value for a timeout that a test expects to expire, but that also applies to a
-// dial or round trip that must succeed. It is far above the scheduling delays of a busy machine.
+// ShortTimeout is for a timeout setting that must expire at one point of a test, but that also
+// limits other dials or round trips, which must succeed. It is far above the scheduling delays of a
+// busy machine.
 const ShortTimeout = 2 * time.Second
 
 // Escalate calls try with a timeout that doubles from 10 ms, until try reports that its operation
