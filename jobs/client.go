@@ -131,7 +131,8 @@ func (c *Client) Get(ctx context.Context, id string) (*Record, error) {
 	return do(ctx, c, wire.Get{ID: id}, wire.ReadJob)
 }
 
-// BriefGet is [Client.Get] without Payload and Output. Only an older server still sends them.
+// BriefGet is like [Client.Get], but omits Payload and Output. An older server still sends them,
+// and the client then discards them.
 func (c *Client) BriefGet(ctx context.Context, id string) (*Record, error) {
 	j, err := do(ctx, c, wire.GetBrief{ID: id}, wire.ReadJob)
 	if errors.Is(err, ErrInvalid) { // an older server lacks the brief request
@@ -142,13 +143,15 @@ func (c *Client) BriefGet(ctx context.Context, id string) (*Record, error) {
 	return j, err
 }
 
-// List returns a page of jobs, oldest first unless q.Newest is set. Pass its Next as q.After for the
-// following page. Only the last page is short, unless q.Full is set. An unknown q.State is an error.
+// List returns a page of jobs, oldest first unless q.Newest is set. Pass the page's Next as q.After
+// to get the following page. Only the last page has fewer jobs than requested, unless q.Full is
+// set: pages with payloads are also limited in size. An unknown q.State is an error.
 func (c *Client) List(ctx context.Context, q Query) (page Page, err error) {
 	return fillPage(q, func(q Query) (Page, error) { return do(ctx, c, q, wire.ReadPage) })
 }
 
-// ListNoOutput is [Client.List] without the outputs of the jobs. Only an older server still sends them.
+// ListNoOutput is like [Client.List], but omits the outputs of the jobs. An older server still
+// sends them, and the client then discards them.
 func (c *Client) ListNoOutput(ctx context.Context, q Query) (Page, error) {
 	return fillPage(q, func(q Query) (Page, error) {
 		p, err := do(ctx, c, wire.ListNoOutput(q), wire.ReadPage)

@@ -45,8 +45,8 @@ func hasRoom(pool *membudget.Pool, size int) bool {
 	return share.TrySet(size)
 }
 
-// occupy fills pool until only a small probe fits, so that a large request must wait. awaitWaiter
-// blocks until a request is waiting, and release frees the memory.
+// occupy reserves nearly all of pool, so that a large request must wait. Of the returned functions,
+// awaitWaiter blocks until a request is waiting, and release frees the memory.
 func occupy(t *testing.T, pool *membudget.Pool) (awaitWaiter, release func()) {
 	const probe = membudget.Small + 1
 	share := pool.NewShare()
@@ -241,8 +241,8 @@ func TestStreamedEncodingMatchesBufferedEncoding(t *testing.T) {
 	const awkward = "é€😀<\u2028\u202e\x7f\xff\x80\x80\x80\x80\xe2\x82"
 	var all []jobs.Record
 	for shift := range len(awkward) {
-		// Shift the value so that the first piece ends at each byte of awkward in turn. The value
-		// for shift 0 is long enough for several pieces.
+		// Shift the value so that its first encoded piece ends at each byte of the string awkward
+		// in turn. The value for shift 0 is long enough for several pieces.
 		size := pieceSize + 2*len(awkward)
 		if shift == 0 {
 			size *= 3

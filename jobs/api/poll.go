@@ -43,7 +43,7 @@ func draining(ctx context.Context) <-chan struct{} {
 type leaser struct {
 	shared *jobs.Client
 	memory *membudget.Pool
-	idle   chan *jobs.Client // unbuffered; park sends unused clients here for reuse
+	idle   chan *jobs.Client // unbuffered; the park method offers unused clients here for reuse
 	gates  pollGates
 	sizes  leaseSizes
 	mu     struct {
@@ -82,9 +82,9 @@ func (l *leaser) begin(ctx context.Context, id string) (_ context.Context, end f
 	}, nil
 }
 
-// lease waits up to q.Wait for jobs. Before leasing, it grows share to the expected size of the
-// reply, so that no lease expires while its jobs wait for memory. If recent replies were small, it
-// does not wait for memory.
+// lease waits up to q.Wait for jobs. Before leasing, it grows share, the request's memory
+// reservation, to the expected size of the reply, so that no lease expires while its jobs wait for
+// memory. If recent replies were small, it does not wait for memory.
 func (l *leaser) lease(ctx context.Context, share *membudget.Share, q jobs.Lease, o jobs.LeaseOptions) (leased []jobs.Record, _ error) {
 	ctx, end, err := l.begin(ctx, o.RequestID)
 	if err != nil {
@@ -98,7 +98,7 @@ func (l *leaser) lease(ctx context.Context, share *membudget.Share, q jobs.Lease
 		if err = share.Grow(ctx, size, size); err == nil {
 			leased, err = l.attempt(ctx, share, queues, q, o, deadline)
 		}
-		if !errors.Is(err, errOverdrawn) { // otherwise retry; the same request id recovers jobs already leased
+		if !errors.Is(err, errOverdrawn) { // retry after errOverdrawn; the same request id recovers any jobs already leased
 			break
 		}
 	}
@@ -108,9 +108,9 @@ func (l *leaser) lease(ctx context.Context, share *membudget.Share, q jobs.Lease
 	return leased, err
 }
 
-// attempt leases the jobs that are ready. If there are none, it releases share and waits for jobs
-// until the deadline. It fails with errOverdrawn if lease replies have far exceeded the memory
-// budget and this request's share may be too small for its reply.
+// attempt leases the jobs that are ready. If there are none, it releases the memory reserved in
+// share and waits for jobs until the deadline. It fails with errOverdrawn if lease replies have far
+// exceeded the memory budget and this request's reservation may be too small for its reply.
 func (l *leaser) attempt(ctx context.Context, share *membudget.Share, queues string, q jobs.Lease, o jobs.LeaseOptions, deadline time.Time) ([]jobs.Record, error) {
 	overdrawn := l.memory.Overdrawn()
 	unreserved, cancel := context.WithCancelCause(ctx)
@@ -139,8 +139,9 @@ func (l *leaser) attempt(ctx context.Context, share *membudget.Share, queues str
 	return leased, err
 }
 
-// onConnection polls for jobs on a dedicated connection until the deadline passes or waiting is
-// done. It then sets share to the size of the leased jobs and confirms those on their last try.
+// onConnection polls for jobs on a dedicated connection until the deadline passes or the waiting
+// context is done. It then resizes the memory reservation share to fit the leased jobs, and calls
+// Client.Confirm for those on their last try.
 func (l *leaser) onConnection(ctx, waiting context.Context, share *membudget.Share, q jobs.Lease, o jobs.LeaseOptions, deadline time.Time) (leased []jobs.Record, err error) {
 	var c *jobs.Client
 	select {
@@ -199,9 +200,10 @@ func poll(ctx context.Context, c *jobs.Client, q jobs.Lease, o jobs.LeaseOptions
 	}
 }
 
-// confirm confirms the leased jobs that are on their last try, and returns the jobs whose lease is
-// still held. A last try is spent only here. Otherwise a job could fail without running, if the
-// HTTP client disconnected while the lease was being committed.
+// confirm calls Client.Confirm for each leased job that is on its last try, and returns the jobs
+// whose lease is still held. A last try counts as used only after that call. If leasing alone used
+// it up, a job could fail without ever running when the HTTP client disconnected while the lease
+// was being committed.
 func confirm(ctx context.Context, c *jobs.Client, leased []jobs.Record, d time.Duration) (held []jobs.Record, _ error) {
 	errs := make([]error, len(leased))
 	var wg sync.WaitGroup

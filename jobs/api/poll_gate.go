@@ -25,8 +25,9 @@ type pollGate struct {
 	users int // requests that hold or await a slot; guarded by the lock of pollGates
 }
 
-// pass waits for a free slot in the gate of queues, and calls poll while holding it. It returns
-// without calling poll if the deadline passes, ctx is done or the server starts draining.
+// pass waits until fewer than pollsAtLeader requests are polling the given queues, and then calls
+// poll. It returns without calling poll if the deadline passes, ctx is done or the server starts
+// draining.
 func (gs *pollGates) pass(ctx context.Context, queues string, deadline time.Time, poll func()) {
 	g := gs.count(queues, 1)
 	defer gs.count(queues, -1)

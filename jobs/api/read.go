@@ -18,7 +18,8 @@ func (s service) get(r *http.Request) (int, any, error) {
 	return http.StatusOK, answer, err
 }
 
-// jobAnswer returns the state and the [detail] of the job that read returns. It may call read twice.
+// jobAnswer calls read to get a job, and returns the job's state and a response body in the format
+// of [detail]. It calls read again if it had to wait for memory.
 func (s service) jobAnswer(ctx context.Context, read func() (*jobs.Record, error)) (jobs.State, any, error) {
 	j, share, err := fetch(ctx, s.memory.replies, func() (*jobs.Record, int, error) {
 		j, err := read()
@@ -80,7 +81,8 @@ const (
 	outagePause = 100 * time.Millisecond // pause before retrying a wait while there is no leader
 )
 
-// waiter serves the long polls for the end of a job. They share the client's connection.
+// waiter serves the long polls that wait for a job to end. They all use the shared jobd client's
+// connection.
 type waiter struct {
 	service
 	active atomic.Int64

@@ -24,7 +24,7 @@ type route struct {
 	unsupported []string // unsupported names that a client might expect to work; refused even if lenient
 	body        int64    // size limit of the JSON body, in bytes; 0 = the route takes no body
 	lenient     bool     // unknown input only gets a warning, because earlier releases ignored it
-	bulk        bool     // like lenient, but only for the fields of a body
+	bulk        bool     // a bulk change: unknown body fields only get a warning, but unknown query parameters are refused
 
 	bodies *membudget.Pool
 }
@@ -156,7 +156,7 @@ func (in *input) readStrayBody() error {
 	case !in.tolerates(bodyField):
 		return errors.New("unexpected body: this route takes only query parameters")
 	case body[0] == '{' && json.Valid(body):
-	case in.bulk && (body[0] == '{' || body[0] == '['): // probably selects jobs; ignoring it would affect too many
+	case in.bulk && (body[0] == '{' || body[0] == '['): // the body probably holds a filter; ignoring it would change too many jobs
 		return fmt.Errorf("unexpected body: want an object of at most %d bytes, or none", maxStrayBody)
 	default:
 		return in.readPairs(bodyField, string(body))
@@ -217,7 +217,8 @@ func (in *input) ignore(kind, name string) {
 	in.warnings = append(in.warnings, fmt.Sprintf("ignored the %s %+.32q", kind, name))
 }
 
-// resembles returns the name in params or lacks that a client probably meant, or "".
+// resembles returns the accepted or unsupported parameter that a client probably meant by name, or
+// "" if there is none.
 func (rt route) resembles(name string) string {
 	name = strings.ReplaceAll(strings.ToLower(strings.Trim(name, " ?[]")), "-", "_")
 	for _, known := range slices.Concat(rt.params, rt.unsupported) {

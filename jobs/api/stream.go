@@ -25,7 +25,8 @@ type jobWriter struct {
 	scratch       []byte
 }
 
-// streamed returns a response that holds share and whose JSON is streamed by write.
+// streamed returns a response whose JSON is produced piece by piece by the write function. The
+// response keeps share, its memory reservation, until it is written.
 func streamed(share *membudget.Share, write func(*jobWriter)) held {
 	return held{share, func(to io.Writer) error {
 		w := jobWriter{Writer: bufio.NewWriterSize(to, membudget.Block)}

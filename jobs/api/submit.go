@@ -42,7 +42,7 @@ func (q *submission) toJob() (wire.Job, error) {
 	err := cmp.Or(both, q.Backoff.check("backoff_ms", wire.MaxBackoff), q.Timeout.check("timeout_ms", wire.MaxTimeout))
 	switch most := wire.MaxPayload + envelope; {
 	case err != nil:
-	case len(payload) > most: // maxBody is larger only to allow for base64
+	case len(payload) > most: // the body's size limit allows for base64, so it does not catch every oversized payload
 		err = &http.MaxBytesError{Limit: int64(most)}
 	case q.Replace && (q.ID == "" || q.RequestID == ""):
 		err = bad(errors.New("replace needs the job's id, and a request_id in the body that is new for each replacement"))

@@ -100,7 +100,7 @@ func clampDate(t time.Time) time.Time {
 		return first
 	case t.After(last):
 		return last
-	case t.Year() > last.Year(): // the year has five digits only in t's own time zone
+	case t.Year() > last.Year(): // the year has five digits in t's own time zone, but four in UTC
 		return t.UTC()
 	}
 	return t
@@ -167,8 +167,8 @@ func fromStats(s *wire.Stats) stats {
 }
 
 // fromMember converts a member to its JSON form, keeping only the first word of Info. Older
-// versions of jobd work put their whole command line there, which may hold secrets, and they cannot
-// be distinguished from other members.
+// versions of the "jobd work" command put their whole command line there, which may hold secrets.
+// They cannot be distinguished from other members, so every Info is shortened.
 func fromMember(m wire.Joined) worker {
 	w := worker{Name: m.Name, Role: "worker", Addr: m.Addr, Since: clampDate(m.Since)}
 	w.Info, _, _ = strings.Cut(m.Info, " ")

@@ -16,9 +16,9 @@ type loadedBody struct {
 
 func bodyOf(r *http.Request) []byte { return r.Body.(loadedBody).data }
 
-// readBody reads a request body of up to limit bytes. It grows its buffer and share as bytes
-// arrive. It consumes the whole body, because only then does net/http watch for the client to
-// disconnect.
+// readBody reads a request body of up to limit bytes. As bytes arrive, it grows its buffer and the
+// memory reservation share. It consumes the whole body, because only then does net/http watch for
+// the client to disconnect.
 func readBody(w http.ResponseWriter, r *http.Request, limit int64, share *membudget.Share) ([]byte, error) {
 	from, peak := http.MaxBytesReader(w, r.Body, limit), int(limit)+1 // one extra byte to detect the end of the body
 	size := 4 << 10
@@ -35,7 +35,7 @@ func readBody(w http.ResponseWriter, r *http.Request, limit int64, share *membud
 			size = peak
 		}
 		began := time.Now()
-		if r.ProtoMajor > 1 { // do not wait: an unread body would block the other HTTP/2 streams
+		if r.ProtoMajor > 1 { // do not wait for memory: an unread body would block the other HTTP/2 streams
 			share.Set(size - 1)
 		} else if err := share.Grow(r.Context(), size-1, peak-1); err != nil {
 			return nil, err
@@ -43,7 +43,7 @@ func readBody(w http.ResponseWriter, r *http.Request, limit int64, share *membud
 		if share.Held() > 0 {
 			deadlines.extend(time.Since(began))
 		}
-		if len(body) == size { // only a middleware that replaces the body can cause this
+		if len(body) == size { // the body exceeds its Content-Length, which only a middleware that replaces the body can cause
 			peak = int(limit) + 1
 			continue
 		}

@@ -80,7 +80,7 @@ func serveAPI(ctx context.Context, o jobs.Options, f *apiFlags, s std) error {
 	hangups := catchHangups()
 	catchSIGPIPE()
 	f.tls.logger = slog.New(slog.NewTextHandler(s.err, nil))
-	var routes struct{ http.Handler } // set only after listening, since creating the client joins the cluster
+	var routes struct{ http.Handler } // filled in once the port is open, because creating the client registers this process as a member
 	srv, err := f.server(&routes)
 	if err != nil {
 		return err
@@ -91,7 +91,7 @@ func serveAPI(ctx context.Context, o jobs.Options, f *apiFlags, s std) error {
 		return err
 	}
 	defer l.Close()
-	o.FailFast, o.MaxOutage = true, 5*time.Second // MaxOutage applies to a server that is reachable but busy
+	o.FailFast, o.MaxOutage = true, 5*time.Second // FailFast covers unreachable servers; MaxOutage covers one that is reachable but busy
 	o.Member = jobs.NewMember("api")
 	client, err := jobs.New(o)
 	if err != nil {

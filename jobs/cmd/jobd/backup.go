@@ -121,7 +121,7 @@ func (a *admin) requestBackup(ctx context.Context) (io.ReadCloser, error) {
 		return nil, err
 	}
 	if secret := a.client.Secret; secret != "" {
-		if !utf8.ValidString(secret) { // a header cannot carry UTF-16
+		if !utf8.ValidString(secret) { // probably read from a UTF-16 file; decode it, because a header cannot carry UTF-16
 			secret = textfile.Secret(secret)
 		}
 		request.Header.Set("Authorization", "Bearer "+secret)

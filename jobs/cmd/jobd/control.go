@@ -60,8 +60,8 @@ func withClient(s std, c *cobra.Command, action clientAction) *cobra.Command {
 
 var errNoSuchJob = errors.New("no such job; its retention may have passed (see jobd retention get)")
 
-// forEachArg returns an action that applies change to every argument, even after an error. It
-// prints each success, prefixed with the verb in past.
+// forEachArg returns an action that applies change to every argument, even after an error. For each
+// success it prints a verb in the past tense, such as "paused", and the argument.
 func forEachArg(s std, past string, change func(*jobs.Client, context.Context, string) error) clientAction {
 	return func(ctx context.Context, client *jobs.Client, args []string) error {
 		var errs []error

@@ -23,8 +23,8 @@ type entry struct {
 	payload []byte // shared by all jobs of this entry
 
 	hash       uint64   // hash of the line in canonical form; identifies the entry
-	legacyHash uint64   // hash of the line as written; see claimLegacyID
-	warnings   []string // for the lines since the previous entry; the last entry also gets those for later lines
+	legacyHash uint64   // hash of the line as written, from which older schedulers derive job ids; see claimLegacyID
+	warnings   []string // warnings about the lines since the previous entry; the last entry also gets those about later lines
 }
 
 var assignment = regexp.MustCompile(`^([A-Za-z_]\w*)\s*=\s*(?:"(.*)"|'(.*)'|(.*))$`) // read-only

@@ -14,8 +14,9 @@ import (
 )
 
 const (
-	// maxShift bounds a daylight-saving change. As in cron(8), a shift of this size or more is
-	// treated as a correction of the time zone.
+	// maxShift separates daylight-saving changes from other clock changes. As in cron(8), a change
+	// of this size or more is treated as a correction of the time zone, and no runs are adjusted
+	// for it.
 	maxShift = 3 * time.Hour
 	// starBit marks an unrestricted field of a cron.SpecSchedule.
 	starBit = 1 << 63
@@ -100,7 +101,7 @@ func parseCronTime(fields []string, zone *time.Location) (cronTime, error) {
 	if len(fields) == 5 {
 		star := func(i int) bool { return strings.IndexAny(fields[i], "*?") == 0 }
 		c.fixed = !star(0) && !star(1)
-		if star(2) || star(4) { // unlike Vixie cron, the library does not treat */2 as unrestricted
+		if star(2) || star(4) { // Vixie cron treats a day field such as */2 as unrestricted, but package cron does not
 			c.dayStep = (c.spec.Dom|c.spec.Dow)&starBit == 0
 			c.spec.Dom |= starBit
 		}
