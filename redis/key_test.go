@@ -126,8 +126,8 @@ func TestKeysOfEveryCommandMatchServerGetKeys(t *testing.T) {
 	}
 }
 
-// A node without slots must refuse every command with a key. A command that such a node runs anyway
-// needs a slotGuard.
+// A node without slots must refuse every command with a key. If the server runs such a command
+// anyway, the client has to protect it; see the slotGuard function.
 func TestTheServerChecksTheSlotOfEveryUnguardedCommand(t *testing.T) {
 	t.Parallel()
 	w := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--cluster-enabled", "yes"}}).Witness()

@@ -56,8 +56,9 @@ func clientFactory(t *testing.T, build func(Options) (*Client, error), o Options
 // dedicatedTag is a hash tag in slot 0.
 const dedicatedTag = "{06S}"
 
-// holdDedicated opens each kind of dedicated connection to the server old, each on an otherwise
-// idle client. verify checks that all of them have moved to the server next or have failed.
+// holdDedicated opens each kind of dedicated connection to the old server, each on an otherwise
+// idle client. The returned function checks that all of them have failed or have moved to the
+// server that is passed to it.
 func holdDedicated(t *testing.T, client func() *Client, old *testserver.Redis) (verify func(next *testserver.Redis)) {
 	const tag = dedicatedTag
 	require.Zero(t, cluster.Slot([]byte(tag)))

@@ -103,7 +103,7 @@ func (n *node) newProtocol(addr string, conn *pool.Conn) *protocol {
 func (n *node) reap() {
 	<-n.engine.Done()
 	if n.leases.Close() {
-		n.leases.Kill() // no Shutdown is waiting for the dedicated connections
+		n.leases.Kill() // the pool was still open, so no Shutdown is draining it: close its connections now
 	}
 	n.leases.Wait()
 	_ = n.pool.Close()
@@ -170,7 +170,7 @@ type sharedPool struct {
 	renewing   atomic.Bool               // conn reached its maximum age, and its replacement is being dialed
 	dialFailed atomic.Bool               // the last dial failed, for a shared or a dedicated connection
 	stalled    atomic.Bool               // the server has stopped answering; set by watchSilence
-	failedAt   atomic.Pointer[time.Time] // time of the last failed dial; set before unreached
+	failedAt   atomic.Pointer[time.Time] // time of the last failed dial; stored before dialFailed is set
 }
 
 // Dialing reports whether ctx belongs to a dial that the shared connection may have to wait for.

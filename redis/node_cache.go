@@ -52,7 +52,8 @@ func (t *trackedRead) AppendRequest(dst []byte) ([]byte, error) {
 	return t.tx.AppendRequest(append(dst, "*3\r\n$6\r\nCLIENT\r\n$7\r\nCACHING\r\n$3\r\nYES\r\n"...))
 }
 
-// Preamble implements fdengine.Preambler: none of the requests has a lasting effect.
+// Preamble implements fdengine.Preambler. None of the requests has a lasting effect, so it counts
+// all but the last byte as preamble.
 func (t *trackedRead) Preamble(request []byte) int { return len(request) - 1 }
 
 // Verdict implements fdengine.Verdicter.
@@ -80,7 +81,7 @@ func (t *trackedRead) DecodeReply(r fdengine.Reply) error {
 		if ms < 0 || left > t.ttl {
 			left = t.ttl
 		}
-		if ms == -2 && t.cluster { // if the slot moves, the old master sends no invalidation for a missing key
+		if ms == -2 && t.cluster { // the key is missing: cache that briefly, as no invalidation comes if its slot moves
 			left = min(left, time.Second)
 		}
 		key, _ := t.Key()
@@ -89,7 +90,8 @@ func (t *trackedRead) DecodeReply(r fdengine.Reply) error {
 	return nil
 }
 
-// answered is the engine's OnReply for a client with a cache.
+// answered is the engine's OnReply hook for a client with a cache. It invalidates the entries that
+// the request may have changed, and then calls the user's hook.
 func (n *node) answered(request []byte) {
 	n.cache.Written(request)
 	if f := n.options.Engine.OnReply; f != nil {

@@ -63,7 +63,7 @@ func (c *core) continueScan(ctx context.Context, call *retry.Record, cmd *Cmd, a
 		server, err = master.doIdentified(ctx, call, cmd, func() bool {
 			r := resp.NewReader(cmd.reply)
 			cursor.value, _ = readCursor(&r)
-			return issuer != "" || cursor.value != "0" // a scan of one page needs no check
+			return issuer != "" || cursor.value != "0" // no need to identify the server if the whole scan was one page
 		})
 		return err
 	}
@@ -122,9 +122,9 @@ func (l *cursorLog) record(c issuedCursor, server string) {
 	l.mu.recent[c] = server
 }
 
-// doIdentified sends the read-only cmd. If needed returns true after the reply, it also returns the
-// identity of the server process that answered. It resends cmd if the connection is lost before the
-// server is identified.
+// doIdentified sends the read-only cmd. After the reply it calls the needed function, and if that
+// reports true, it returns the identity of the server process that answered. It resends cmd if the
+// connection is lost before the server is identified.
 func (n *node) doIdentified(ctx context.Context, call *retry.Record, cmd *Cmd, needed func() bool) (string, error) {
 	for {
 		sent := &locatedCmd{Cmd: cmd, master: n}

@@ -135,7 +135,7 @@ func (p *trackingProtocol) Next(buf []byte) (n, need int, kind fdengine.Kind, er
 		return n, need, kind, err
 	}
 	at, scan := nested.Offset, resp.NewScanner(p.limits)
-	if n, need, _, err = scan.Next(buf[at:]); n == 0 { // incomplete push; the next call fails at the same offset and returns here
+	if n, need, _, err = scan.Next(buf[at:]); n == 0 { // the push is incomplete; the next call finds it at the same offset
 		return 0, at + need, fdengine.KindReply, err
 	}
 	push := bytes.Clone(buf[at : at+n])

@@ -114,8 +114,8 @@ type replicaCall struct {
 	interrupt context.CancelFunc // cancels the wait for a batch; nil for a single read
 	served    bool               // all the replica's replies are final; set before hedge.Timer.Stop
 
-	// These fields hold the reads that are sent to the primary. The hedged attempt owns them until
-	// it is done.
+	// These fields hold the reads that are sent to the primary. The goroutine of hedgeOnPrimary
+	// owns them until it returns.
 	copies   []*Cmd // copies of the unanswered tail of cmds; askPrimary reuses the slice
 	outcomes []error
 	history  []retry.Record // the retry record of each of copies, for askPrimary
@@ -234,7 +234,7 @@ func (c *replicaCall) askReplica() {
 		defer c.interrupt()
 	}
 	c.submission.Context, c.submission.Began = ctx, c.call.Began
-	ctx = &c.submission // not marked as gated, so that the Gate also checks a fallback to the primary
+	ctx = &c.submission // no Gated flag is set, so the Gate checks both this send and a fallback to the primary
 	c.set.hedges.Watch(&c.Call, c.sentAt.Add(c.hedgeDelay(c.sentAt)))
 	if len(c.cmds) > 1 {
 		_ = engine.DoBatch(ctx, c.sent, c.errs)
@@ -266,8 +266,8 @@ func (c *replicaCall) hedgeDelay(now time.Time) time.Duration {
 // the caller still waits for the replica. Once the primary has answered, it cancels that wait.
 func (c *replicaCall) hedgeOnPrimary(a *hedge.Attempt) {
 	engine := c.replica.node.engine
-	// A short deadline of the caller does not prove the replica slow, so judge it by its oldest
-	// pending command.
+	// The hedge may have started early because the caller's deadline is short. So mark the replica
+	// unusable only if its oldest pending command has nearly reached replicaTimeout.
 	if engine.Stats().OldestAge >= replicaTimeout*9/10 {
 		c.replica.usable.Store(false)
 	}
@@ -296,7 +296,7 @@ func (c *replicaCall) hedgeOnPrimary(a *hedge.Attempt) {
 	}
 	var pause time.Duration
 	if slices.ContainsFunc(c.outcomes, func(err error) bool { return fdengine.FateOf(err) != fdengine.Answered }) {
-		pause = replicaTimeout - time.Since(c.sentAt) // the primary failed, so give the replica its full time
+		pause = replicaTimeout - time.Since(c.sentAt) // the primary did not answer, so wait for the replica until replicaTimeout
 	}
 	for ; ; pause = 5 * time.Millisecond { // repeat, because Withdraw misses a read that is not queued yet
 		select {
@@ -337,9 +337,10 @@ func (c *replicaCall) askPrimary(ctx context.Context, call *retry.Record, indexe
 	return c.outcomes
 }
 
-// confirmBriefly is like askPrimary with a short timeout, for a primary that may have died since
-// the last check. If the primary does not answer, the replica's empty replies are accepted, unless
-// a slot may be migrating. It returns the indexes of the reads that still need the primary.
+// confirmBriefly sends reads to the primary, to confirm the empty replies that the replica gave for
+// some of them. It uses a short timeout, because the primary may have died since the last check. If
+// the primary does not answer, the empty replies are accepted, unless a slot may be migrating. It
+// returns the indexes of the reads that still need the primary.
 func (c *replicaCall) confirmBriefly(indexes []int) (rest []int) {
 	ctx, cancel := context.WithTimeout(c.ctx, c.hedgeDelay(time.Now()))
 	defer cancel()

@@ -43,8 +43,8 @@ type ReplicaStats struct {
 type replicaSet struct {
 	primary *node
 	members atomic.Pointer[[]*replica] // written only by replicaSet.run
-	// required is the position that a usable replica must have reached. It is zero until the
-	// primary has answered, and is written only by replicaSet.run.
+	// required is the position in the replication stream that a usable replica must have reached.
+	// It is zero until the primary has answered, and is written only by replicaSet.run.
 	required         atomic.Pointer[replicationPoint]
 	reads, fallbacks atomic.Uint64
 	hedges           hedge.Timer
@@ -52,10 +52,10 @@ type replicaSet struct {
 	maxStale    time.Duration // Options.ReplicaMaxStale
 	wanted      chan struct{} // capacity 1; signals that a read is waiting for a server
 	checked     chan struct{} // closed after the first check
-	trustsEmpty atomic.Bool   // accept empty replies: the primary is silent and no slot is migrating
+	trustsEmpty atomic.Bool   // accept replicas' empty replies unconfirmed: the primary does not answer and no slot is migrating
 
 	// The fields below are owned by the goroutine of replicaSet.run.
-	last          replicationPoint // the primary's position at the last check that it answered
+	last          replicationPoint // the primary's replication position at the last check that it answered
 	missingChecks int              // consecutive checks at which some online replicas were not usable
 	warned        bool             // the warning that the primary refuses INFO has been logged
 	closing       sync.WaitGroup
@@ -202,8 +202,8 @@ func (s *replicaSet) check(ctx context.Context) {
 	case ctx.Err() != nil:
 		return
 	case discover.InfoValue(info, "role") == "master":
-		// Require the position from the previous check. Under steady writes, no replica would have
-		// the current one.
+		// Require replicas to have reached the primary's replication offset of the previous check.
+		// Under steady writes, no replica would have reached the current offset.
 		now := replicationPointOf(info)
 		if now.at = asked; now.id != s.last.id {
 			s.last = now
@@ -230,7 +230,8 @@ func (s *replicaSet) check(ctx context.Context) {
 		all.Go(func() { s.checkReplica(ctx, r, stale) })
 	}
 	all.Wait()
-	// The slot map may not have a new replica yet. Reload it at doubling intervals.
+	// If some online replicas are not usable, the slot map may not list them yet. Reload it after
+	// 1, 2, 4, ... such checks in a row.
 	if s.missingChecks++; len(online) <= s.stats().Usable {
 		s.missingChecks = 0
 	} else if s.primary.owner != nil && s.missingChecks&(s.missingChecks-1) == 0 {
@@ -246,7 +247,7 @@ func (s *replicaSet) checkReplica(ctx context.Context, r *replica, stale bool) {
 	announced := discover.InfoValue(info, "replica_announced") != "0"
 	if s.maxStale > 0 && s.hasFollowed(info) {
 		r.currentAt = s.currentAt(r.currentAt, info, asked)
-		if !stale && !s.follows(info) && r.usable.Load() { // the link is down, so check whether the primary has just died
+		if !stale && !s.follows(info) && r.usable.Load() { // the replica lost its replication link, so check whether the primary has just died
 			_, err := s.primary.replicationInfo(ctx)
 			stale = fdengine.FateOf(err) != fdengine.Answered
 		}
@@ -269,8 +270,8 @@ func (s *replicaSet) currentAt(known time.Time, info []byte, asked time.Time) ti
 			known = point.at
 		}
 	}
-	// Also use the replica's own link times. They are less exact: it notices a stalled primary only
-	// after repl-timeout, and may still be catching up.
+	// Also use the time at which the replica last heard from the primary. That is less exact: the
+	// replica notices a stalled primary only after repl-timeout, and may still be catching up.
 	field := "master_last_io_seconds_ago"
 	if discover.InfoValue(info, "master_link_status") != "up" {
 		if field = "master_link_down_since_seconds"; s.last.id != "" {

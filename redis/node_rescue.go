@@ -30,7 +30,7 @@ func (n *node) rescue(ctx context.Context, call *retry.Record, cmd *Cmd) error {
 			return err
 		}
 		addrs, call.Gated = []string{conn.Addr()}, true
-	case interrupts || mustDial && !n.discovers(): // with discovery, the refusing server may no longer be the primary
+	case interrupts || mustDial && !n.discovers(): // with several servers, the one that refuses may no longer be the primary
 		fast := call.FailFast
 		call.Start()
 		call.FailFast = true

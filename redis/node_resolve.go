@@ -32,7 +32,8 @@ func (c *core) resolveAll(ctx context.Context, call *retry.Record, cmds []*Cmd, 
 	if !slices.ContainsFunc(cmds, unknown) {
 		return nil
 	}
-	// A lookup for one command must not make another miss its deadline.
+	// Do not wait for lookups if any command has a timeout or fails fast: a lookup for one command
+	// could make another miss its deadline.
 	wait = wait && call.Timeout == 0 && !call.FailFast &&
 		!slices.ContainsFunc(cmds, func(cmd *Cmd) bool { return cmd != nil && (cmd.timeout > 0 || cmd.fast) })
 	for _, cmd := range cmds {

@@ -23,7 +23,7 @@ func (n *node) initDiscovery(setup nodeSetup) {
 	if n.options.ReplicaReads {
 		n.replicas = newReplicaSet(n)
 	}
-	moved := func(addr string) { n.moved(addr, true) } // abort, since writes that the old primary accepts would be lost
+	moved := func(addr string) { n.moved(addr, true) } // close the old connections at once: the old primary's writes would be lost
 	switch o := &n.options; {
 	case o.MasterName != "":
 		n.finder = o.group.Join(n.dial, o.sentinels(), o.Addrs, moved)
@@ -75,7 +75,7 @@ func (n *node) startDiscovery() {
 		return
 	}
 	if n.finder == nil {
-		n.moved(n.options.Addr, false) // else the first dial counts as a move, which skips the next backoff
+		n.moved(n.options.Addr, false) // record the address, or the first dial would look like a failover and skip the next backoff
 		n.sharedDial().AllowBare(func() string { return *n.primary.Load() })
 		r.running.Go(func() { n.dial.RecheckBare(ctx, n.pool.Pool, n.leases.Conns) })
 	}
@@ -136,12 +136,12 @@ const (
 	rolePollEvery    = 2 * time.Second
 )
 
-// roleChecker detects that a client's server is no longer the primary when no reply proves it. A
-// script can fake a READONLY, so such a reply only triggers a check. The checker never resends
-// commands.
+// roleChecker checks whether a client's server is still the primary, when an error reply suggests
+// otherwise. A script can fake a READONLY, so such a reply only triggers a check. The checker never
+// resends commands.
 type roleChecker struct {
 	node     *node
-	suspect  chan *pool.Conn        // capacity 1; requests a check of the connection sent, which may be nil
+	suspect  chan *pool.Conn        // capacity 1; carries the connection whose role to check, which may be nil
 	redirect atomic.Pointer[string] // the address in the last REDIRECT reply, or nil
 	cancel   context.CancelFunc
 	running  sync.WaitGroup
@@ -200,7 +200,7 @@ func (r *roleChecker) checkAddr(ctx context.Context, suspect *pool.Conn) {
 	c, began := r.node, time.Now()
 	ctx, cancel := context.WithTimeout(ctx, 2*roleCheckTimeout)
 	defer cancel()
-	dial.Sleep(ctx, 20*time.Millisecond) // after an unambiguous refusal the engine reconnects by itself
+	dial.Sleep(ctx, 20*time.Millisecond) // give the engine time to reconnect by itself, as it does after a clear refusal
 	shared := suspect != nil && suspect == c.pool.conn.Load()
 	if shared {
 		switch r.sharedRole(ctx) {

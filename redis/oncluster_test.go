@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestOnCluster repeats, on a cluster of one node, the tests that reach cluster code which no other
-// test does. See onCluster.
+// TestOnCluster reruns selected tests on a cluster of one node, because they reach cluster code
+// that no other test covers. See the onCluster function.
 func TestOnCluster(t *testing.T) {
 	if os.Getenv("FULLDUPLEX_REDIS_CLUSTER") != "" {
 		t.Skip("FULLDUPLEX_REDIS_CLUSTER selects the mode")

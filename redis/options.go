@@ -196,8 +196,8 @@ func (o Options) sealed() Options {
 	return o
 }
 
-// engine returns the options for an engine that leases its connections from l. node.engineOptions
-// overrides their Protocol.
+// engine returns the options for an engine that leases its connections from l. The method
+// node.engineOptions later replaces the Protocol field of the result.
 func (o Options) engine(l pool.Leaser) fdengine.Options {
 	eo, addr, limits := o.Engine, o.Addr, o.limits()
 	eo.Protocol = func() fdengine.Protocol { return newProtocol(addr, limits) }

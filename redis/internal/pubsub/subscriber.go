@@ -26,7 +26,7 @@ import (
 type subscriber struct {
 	*Subscription
 	feed     bool   // the subscription is a shard's feed in a keyspaceFeeds
-	gap      Missed // the gap since the connection was lost
+	gap      Missed // the period of missed messages since the connection was lost
 	failures int    // failed connections since the last frame from the server
 
 	// The remaining fields describe the current connection.
@@ -53,7 +53,7 @@ func (s *subscriber) reconnect() error {
 		if s.failures == 0 {
 			reported = time.Now()
 		} else if s.feed && time.Since(reported) >= s.host.Dial.MaxOutage && s.subscribed() && s.ctx.Err() == nil {
-			reported = time.Now() // report it now, or the other shards' events would hide this outage
+			reported = time.Now() // report the outage now: the other shards' events would make the subscription look healthy
 			s.sink.Miss(Missed{From: s.gap.From, To: reported, Cause: fmt.Errorf("%w: %w", fdengine.ErrUnavailable, err)})
 		}
 		s.mu.Lock()
@@ -92,7 +92,7 @@ func (s *subscriber) master() *Host {
 			return s.host.Cluster.HostOf([]byte(t.name))
 		}
 	}
-	if s.failures > 1 { // the preferred master may be down without a replacement
+	if s.failures > 1 { // try each master in turn: the preferred one may be down without a replacement
 		masters := s.host.Cluster.Hosts()
 		return masters[s.failures%len(masters)]
 	}
@@ -128,7 +128,7 @@ func (s *subscriber) listen() (err error) {
 	}()
 	return panics.Catch("subscription", func() error {
 		if s.feed && !master.Leases.Shard.OwnsSlots() {
-			return errShardLeft // the shard's client now dials another shard's master
+			return errShardLeft // the shard has no slots, so its client now dials another shard's master
 		}
 		s.resp3, s.loginDue = false, conn.Expires()
 		s.begin(s.host.Dial.Wrap(conn))
@@ -170,7 +170,8 @@ func (s *subscriber) begin(stream *dial.Conn) {
 	}
 }
 
-// complete reports the gap, and then the messages that arrived while topics were being restored.
+// complete runs once all topics are resubscribed. It reports the period of missed messages to the
+// sink, and then delivers the messages that were held back meanwhile.
 func (s *subscriber) complete() {
 	s.gap.To = s.lastFrame
 	s.sink.Miss(s.gap)
@@ -231,7 +232,7 @@ func (s *subscriber) write() error {
 		return nil
 	}
 	if len(req) > 0 {
-		now = time.Now() // renewLogin may have taken long
+		now = time.Now() // read the clock again, since renewLogin may have been slow
 		s.restartTimeout(now)
 		if _, err := s.stream.Write(req, o.WriteTimeout); err != nil {
 			return err

@@ -26,8 +26,9 @@ const (
 type Outcome struct {
 	Err    error // what the caller gets if no attempt follows; nil: success
 	Remedy Remedy
-	// Sent determines whether the attempt may have run, and whether it counts against the budget.
-	// It is also carry.None for a refusal that proves that the command did not run.
+	// Sent is how much of the request was written. That determines whether the attempt may have
+	// run, and whether it counts against the retry budget. It is carry.None for a request that was
+	// written but provably did not run.
 	Sent      carry.Sent
 	Discarded bool // the command ran, but its reply was discarded; set Sent to carry.None
 	Served    bool // the server held a blocking command for a while, so any earlier outage is over
@@ -118,7 +119,7 @@ func Decide(r Record, o Outcome, now time.Time) (Record, Decision) {
 	case o.Canceled != nil:
 		return next, next.interrupt(o.Err, nil, o.Canceled)
 	case o.Remedy == Again, o.Remedy == Replace:
-		next.Gated = r.Gated && o.Remedy == Again // a Gate may have other rules for the new command
+		next.Gated = r.Gated && o.Remedy == Again // a replacement command must pass the engine's Gate check again
 		return next, Decision{Action: Resend}
 	}
 	if o.Served {
@@ -149,8 +150,8 @@ func Decide(r Record, o Outcome, now time.Time) (Record, Decision) {
 	return next, d
 }
 
-// end returns the decision that finishes the call with the error of the last attempt. If that
-// error's fate would hide an earlier execution, it becomes MaybeExecuted.
+// end returns the decision that finishes the call with the error of the last attempt. If an earlier
+// attempt may have run and the error's fate does not show that, the fate becomes MaybeExecuted.
 func (r *Record) end(o Outcome) Decision {
 	err := o.Err
 	fate := fdengine.FateOf(err)

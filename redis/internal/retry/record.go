@@ -66,7 +66,7 @@ type Record struct {
 	Discarded bool      // the command has run, but its reply was discarded
 
 	pauses, redirects int
-	continued         bool // the next send is not the call's first step
+	continued         bool // the call has already started, so the next send must carry its retry state
 	policy            *Policy
 }
 
@@ -170,8 +170,9 @@ func (r *Record) count(err error) error {
 		r.Sends++
 		return err
 	}
-	// The error does not show which of the engine's earlier sends were merely refused. Charging
-	// them all keeps the command within its budget.
+	// The engine may have sent the command several times, and the error does not show which of
+	// those sends were merely refused. Count all resends against the retry budget, so that it is
+	// never exceeded.
 	if replays := failed.Sends - r.Sends - 1; failed.Fate == fdengine.MaybeExecuted && replays > 0 {
 		r.Maybe, r.Charged = true, min(r.Charged+replays, r.Budget)
 	}

@@ -9,11 +9,13 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 )
 
-// XCLAIM does not check an entry's owner, but it checks the idle time, which every claim resets.
-// XPENDING followed by an XCLAIM that requires the observed idle time is therefore a
-// compare-and-swap for one TTR (time to run). Another consumer cannot claim the entry before its
-// idle time reaches the TTR, and after that claim the idle time has to grow to the observed value
-// again. Once this window has passed, the check is repeated.
+// XCLAIM does not check an entry's owner, but it can require a minimum idle time, and every claim
+// resets the idle time. So XPENDING followed by an XCLAIM that requires the observed idle time acts
+// as a compare-and-swap: it fails if another consumer has claimed the entry in between.
+//
+// That holds for one TTR (time to run) after the XPENDING. Another consumer cannot claim the entry
+// before its idle time reaches the TTR, and after that claim the idle time has to grow to the
+// observed value again. If the XCLAIM cannot be sent within that time, the XPENDING is repeated.
 
 // member is the part of a consumer that never changes, and so may be used without a lock.
 type member struct {
@@ -48,22 +50,23 @@ func (m member) observe(p Pending, asked time.Time) *observation {
 	return &observation{p, asked}
 }
 
-// maxClaims limits the XCLAIM attempts of one swap that reached the server or may have.
+// maxClaims limits the XCLAIM attempts in one call of member.swap. An attempt that is abandoned
+// because its XPENDING check became too old does not count.
 const maxClaims = 4
 
 // errWindow is the cause of a claim that was abandoned because its XPENDING check had become too
 // old.
 var errWindow = errors.New("redis: the check before a claim is out of date")
 
-// trim is the evidence that an entry was trimmed or deleted from the stream. Since Redis 7, XCLAIM
-// removes such an entry from the pending list and does not return it. The server then has no record
-// of it, so its holder has to remember the claim.
+// trim is how certain it is that an entry was trimmed or deleted from the stream. Since Redis 7,
+// XCLAIM removes such an entry from the pending list and does not return it. The server then has no
+// record of the entry, so the consumer has to remember the result of its claim.
 type trim uint8
 
 const (
 	trimUnknown   trim = iota
 	trimSuspected      // the last claim did not return the entry, or its reply was lost
-	trimConfirmed      // after that, the entry was not pending
+	trimConfirmed      // a later XPENDING did not list the entry either
 )
 
 // trimAfter returns the trim evidence for a pending entry that a claim did not return. err is the
@@ -75,10 +78,11 @@ func trimAfter(err error) trim {
 	return trimUnknown
 }
 
-// swap claims an entry if decide accepts its current state, and updates the trim evidence in t.
-// seen is an optional observation from a scan. It returns the claimed entry, or nil if the entry is
-// not pending or decide declined it. doubt reports that an earlier attempt may have succeeded; in
-// that case decide was called again with the new state.
+// swap claims an entry if the decide function accepts its current state, and records in *t whether
+// the entry seems trimmed. If seen is not nil, it replaces the first XPENDING check. swap returns
+// the claimed entry, or nil if the entry is not pending or decide declined it. The doubt result is
+// true if a claim lost its reply and may have succeeded; decide was then called again with the new
+// state.
 func (m member) swap(ctx context.Context, id string, t *trim, seen *observation, decide func(Pending) (Claim, bool)) (
 	claimed *Entry, doubt bool, err error,
 ) {
@@ -113,7 +117,7 @@ func (m member) swap(ctx context.Context, id string, t *trim, seen *observation,
 		case err == nil && scanned: // another consumer was faster, or the entry is deleted
 			return nil, false, nil
 		case errors.Is(err, errWindow):
-			window *= 2 // so that a link slower than the TTR still makes progress
+			window *= 2 // allow more time, or a round trip longer than the TTR would never get a claim sent
 		case err == nil, fate == carry.MaybeExecuted && ctx.Err() == nil:
 			claims++
 		default:

@@ -24,13 +24,13 @@ type Consumer struct {
 	joined  bool // the group has answered a command, so it may list this consumer
 
 	last   string // the highest id taken; recovery looks only at higher ids
-	behind bool   // there may be unknown pending entries above last
+	behind bool   // entries with ids above c.last may be pending for this consumer without its knowledge
 
 	// The server may run a read from a lost connection late, after the check for pending entries.
-	// That read's entries then lie between last and the first entry of the next read.
+	// That read's entries then have ids between c.last and the first entry of the next read.
 	inDoubt bool                           // a read lost its reply, and no read has been answered since
 	wasCut  bool                           // some read has lost its reply
-	gap     struct{ after, before string } // the ids still to check, exclusive; none if before is empty
+	gap     struct{ after, before string } // the range of ids, exclusive, in which to look for a late read's entries; none if before is empty
 
 	epoch   *epoch
 	highest string // the highest id taken, kept across Reset to detect a rewound group
@@ -43,7 +43,7 @@ type candidate struct {
 	trim  trim
 
 	expired  *observation // set if a scan found the entry expired
-	count    int          // delivery count while it waits here; negative if this consumer does not own it yet
+	count    int          // expected delivery count on the server; negative if this consumer does not own the entry yet
 	claiming int          // delivery count that a claim attempt may have set; 0 = no attempt
 }
 
@@ -60,8 +60,9 @@ func (c *Consumer) Reset() {
 	c.current, c.ahead, c.last, c.gap.before, c.scan.pass = nil, nil, noID, "", pass{}
 }
 
-// Next takes one step toward a delivery. It returns nil if more steps are needed. An error loses
-// no entry, unless the server refuses that entry; it is then left to expire.
+// Next takes one step toward a delivery. It returns nil if more steps are needed. After an error, a
+// later call retries the same entry, unless the server refused the entry; it is then left to
+// expire.
 func (c *Consumer) Next(ctx context.Context) (r *Reservation, err error) {
 	c.scan.resume()
 	c.pace.resume(c.freshFor())
@@ -77,15 +78,16 @@ func (c *Consumer) Next(ctx context.Context) (r *Reservation, err error) {
 	if r != nil {
 		c.pace.count()
 	}
-	// After an error, run recovery next. It uses the shared connection, which waits out an outage.
+	// After an error, check for unknown pending entries next. That check uses the shared
+	// connection, which waits out an outage.
 	c.behind = c.behind || err != nil
 	return r, err
 }
 
 // choose selects the next entry as c.current, or takes one step toward finding one.
 func (c *Consumer) choose(ctx context.Context) error {
-	// Recover before scanning: recovery could otherwise mistake a reclaimed entry for an unknown
-	// one.
+	// Look for unknown pending entries before scanning for expired ones. Otherwise an entry that
+	// the scan has just reclaimed could be mistaken for an unknown one.
 	switch scan := c.scan.hasTurn(); {
 	case c.recovering() && (scan || len(c.ahead) == 0):
 		return c.recover(ctx)
@@ -211,7 +213,7 @@ func (c *Consumer) take(ctx context.Context, e *candidate) (ok bool, err error) 
 			return Claim{}, false
 		}
 		if p.Consumer == c.name && p.Deliveries == e.claiming {
-			e.count = e.claiming // in case the next attempt does not run
+			e.count = e.claiming // our earlier claim succeeded; remember its count in case the next one fails to run
 		}
 		if e.claiming = p.Deliveries; !counted {
 			e.claiming++

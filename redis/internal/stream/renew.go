@@ -21,7 +21,8 @@ type pace struct {
 	delivered time.Time // when an entry was delivered; zero if the last step was not a delivery
 }
 
-// resume starts a step. It resets the streak if at least pause has passed since the last delivery.
+// resume is called at the start of Consumer.Next. It resets the count of consecutive deliveries if
+// the given pause has passed since the last one.
 func (p *pace) resume(pause time.Duration) {
 	if !p.delivered.IsZero() && time.Since(p.delivered) >= pause {
 		p.streak = 0
@@ -45,8 +46,9 @@ func (c *Consumer) renew(ctx context.Context, e *candidate) (bool, error) {
 	}
 	wanted := byID(next)
 	wanted[e.ID] = e
-	// A single MinIdle is a weak guard for entries of different ages, so claim only entries that
-	// cannot expire before the claim's deadline.
+	// XCLAIM takes one minimum idle time for all entries, which cannot prove that each is still
+	// ours. So claim only entries that cannot expire, and go to another consumer, before the
+	// claim's deadline.
 	claim := Claim{MinIdle: c.ttr, Deliveries: e.count}
 	for _, p := range list {
 		if wanted[p.ID] != nil && p.Deliveries == e.count && p.Idle < c.ttr/2 {

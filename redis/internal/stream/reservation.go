@@ -76,7 +76,7 @@ func (r *Reservation) Release(ctx context.Context) (held bool, err error) {
 	held, doubt, err := r.setIdle(ctx, r.member.expiry())
 	held = held || doubt // a release whose reply was lost may have passed the entry to another worker
 	if held {
-		r.trim = trimUnknown // not trimmed: another worker may have completed the entry
+		r.trim = trimUnknown // the entry may be missing because another worker completed it, not because of a trim
 	}
 	r.released = r.released || held || r.trimmed()
 	if err == nil && r.trimmed() {

@@ -29,7 +29,7 @@ const (
 type scan struct {
 	pass
 	due    time.Time // when the next pass or page is due
-	spread bool      // the one-time jump to a random position in a long list is done
+	spread bool      // the scan has skipped to a random position in a long list, which it does only once
 
 	yield      bool      // a new entry goes next, if there is one
 	yieldUntil time.Time // new entries have priority until this time
@@ -91,7 +91,7 @@ func (c *Consumer) findExpired(ctx context.Context) error {
 	switch {
 	case len(s.expired) == 0:
 		err = c.nextPage(ctx)
-	case bits.OnesCount(s.misses) == 1: // after 1, 2, 4, ... misses, because trimmed entries are misses too
+	case bits.OnesCount(s.misses) == 1: // reload only after 1, 2, 4, ... failed claims, since trimmed entries make claims fail too
 		err = c.reloadPage(ctx)
 	case time.Since(s.expired[0].asked) >= c.freshFor():
 		err = c.recheck(ctx)
@@ -143,7 +143,7 @@ func (c *Consumer) nextPage(ctx context.Context) error {
 	last := list[len(list)-1].ID
 	s.rest, s.more = r, len(expired) > 0
 	s.rest.From = "(" + last
-	if !s.more && !s.spread { // consumers that start together then cover different parts of the list
+	if !s.more && !s.spread { // skip ahead at random, so that consumers that start together scan different parts
 		s.rest.From, s.spread = randomID(last, r.To), true
 	}
 	return nil
@@ -163,7 +163,8 @@ func (c *Consumer) reloadPage(ctx context.Context) error {
 	return nil
 }
 
-// recheck renews the observation of the next entry. If that is no longer expired, it reloads the page.
+// recheck queries the state of the next expired entry again. If the entry is no longer expired, it
+// reloads the page.
 func (c *Consumer) recheck(ctx context.Context) error {
 	id := c.scan.expired[0].ID
 	_, expired, err := c.listExpired(ctx, Range{From: id, To: id, Count: 1})

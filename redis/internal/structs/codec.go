@@ -17,11 +17,12 @@ import (
 // codec encodes and decodes the values of one type. A hash may hold a value in several forms:
 //
 //   - Earlier releases used the first that applied of: MarshalText, the number of a signed integer,
-//     MarshalBinary, and the plain form. They ignored methods with a pointer receiver.
+//     MarshalBinary, and the plain form (the value as its underlying type). They ignored methods
+//     with a pointer receiver.
 //   - go-redis uses MarshalBinary.
 //
-// Where two forms look alike, decode assumes the form of earlier releases, and encode avoids the
-// other.
+// If stored data is valid in two forms, decoding assumes the form of earlier releases, and encoding
+// avoids the other form.
 type codec struct {
 	t        reflect.Type // the type with its pointers removed
 	pointers int          // number of pointer levels removed from t
@@ -37,8 +38,8 @@ type codec struct {
 	// keys come from MarshalText, or from MarshalBinary if the type has only that.
 	names map[string]reflect.Value
 	// added has the indexes of the fields that t adds to an embedded marshaler, if t has both a
-	// text and a binary form. The methods of write may then be promoted from the embedded type, and
-	// ignore those fields.
+	// text and a binary form. The marshal method in use may then be promoted from the embedded
+	// type, and ignore those fields.
 	added [][]int
 }
 
@@ -93,13 +94,13 @@ func newCodec(t reflect.Type) *codec {
 	if scans {
 		forms = forms[:1]
 	}
-	// A string type without a marshal method is still decoded by its unmarshal method, which may
-	// check or normalize the text. Without a marshal method, ScanRedis is assumed to expect the
-	// plain form.
+	// There are two exceptions for a type without a marshal method. A string type is still decoded
+	// by its unmarshal method, which may check or normalize the text. And a ScanRedis method is
+	// assumed to parse the plain form itself.
 	c.wasPlain = wasPlain && (forms[0].marshal != nil || !scans && c.t.Kind() != reflect.String)
 	c.read = slices.DeleteFunc(forms, func(f *form) bool { return f.unmarshal == nil })
 	if zero.CanUint() && c.write == binary && len(c.read) == 0 {
-		c.names = enumNames(c.t, binary, 255) // the method may keep only the low byte
+		c.names = enumNames(c.t, binary, 255) // ignore clashes above 255: MarshalBinary may write only the low byte
 	}
 	if !scans && text.complete() && binary.complete() {
 		c.added = addedFields(c.t, nil)
@@ -225,8 +226,9 @@ func (c *codec) decodeForms(v reflect.Value, text string) error {
 		return c.read[0].unmarshal(v.Addr(), []byte(text))
 	}
 	p, exact, err := c.read[0].guess(c.t, text)
-	// Unmarshal methods often accept more spellings than marshal produces. So an inexact match of
-	// printable text is usually kept, without trying the second form.
+	// Unmarshal methods often accept more spellings than marshal methods produce. So if the first
+	// form parses printable text, its result is usually kept even if it marshals back to different
+	// text.
 	if len(c.read) > 1 && !exact && (err != nil || !printable(text) || c.wasPlain && isText || c.write != nil && !c.writesText(p)) {
 		other, otherExact, otherErr := c.read[1].guess(c.t, text)
 		if otherExact || err != nil && otherErr == nil && (c.read[1].marshal == nil || c.added != nil) {

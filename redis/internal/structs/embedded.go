@@ -31,9 +31,10 @@ func marshals(t reflect.Type) bool {
 	return textForm(t).marshal != nil || binaryForm(t).marshal != nil
 }
 
-// keepAdded returns the form in which to store the addressable v. That is text, its usual form,
-// unless text drops a field in c.added that the other form keeps. Reflection cannot distinguish
-// promoted methods from declared ones, so it compares what each form restores.
+// keepAdded returns the string to store for the addressable v. That is normally the text argument,
+// v in its usual form. If that form loses a field listed in c.added and the type's other form keeps
+// it, the other form is used. Reflection cannot distinguish promoted methods from declared ones, so
+// keepAdded compares the fields that each form restores.
 func (c *codec) keepAdded(v reflect.Value, text string) (string, error) {
 	usual, _, _ := c.write.guess(c.t, text)
 	dropped := slices.DeleteFunc(slices.Clone(c.added), func(at []int) bool { return !isSet(v, at) || isSet(usual, at) })
