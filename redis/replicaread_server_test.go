@@ -27,7 +27,8 @@ func awaitReadsOn(t *testing.T, c *Client, s *testserver.Redis, key string) {
 	})
 }
 
-// markedPair is a primary and a writable replica whose key "who" names the server that answers.
+// markedPair is a client of a primary and a writable replica. Each server stores its own name in
+// the key "who", so a read shows which one answered.
 type markedPair struct {
 	*Client
 	t                *testing.T
@@ -95,7 +96,7 @@ func TestOnlyPlainReadsGoToReplicas(t *testing.T) {
 	<-p.Done()
 	pollUntil(t, func() bool {
 		return discover.InfoValue([]byte(p.replica.Text("INFO", "clients")), "connected_clients") == "2"
-	}) // only the primary and the test's own connection remain
+	}) // the replica's only remaining clients are the primary and the test's own connection
 }
 
 func TestShutdownWaitsForAReadOnAReplica(t *testing.T) {
@@ -245,7 +246,7 @@ func TestReplicaReadsInACluster(t *testing.T) {
 		o.Addrs = []string{replica.Addr()} // other nodes list the replica only after they have learned its replication offset
 		master.Kill9()
 		requireStaleReads(t, c, func() *Client { return connectCluster(t, o) })
-		pollUntil(t, func() bool { // a new client's first call is a read that spans slots
+		pollUntil(t, func() bool { // an MGET across slots must also work as a new client's first call
 			fresh := connectCluster(t, o)
 			defer fresh.Close()
 			values, err := fresh.With(CallOptions{Timeout: testserver.ShortTimeout * 2}).MGet(bg, "a", "b")
@@ -260,8 +261,8 @@ func TestReplicaReadsInACluster(t *testing.T) {
 }
 
 // requireStaleReads checks that "a" and a missing key can be read while the primary is down. It
-// uses c once c has noticed the failure, and then a new client. It polls, because a client's
-// replica checks can time out on a busy machine.
+// reads with c after c has noticed the failure, and then with a new client. It polls, because a
+// client's replica checks can time out on a busy machine.
 func requireStaleReads(t *testing.T, c *Client, newClient func() *Client) {
 	t.Helper()
 	reads := func(c *Client) bool {

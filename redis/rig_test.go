@@ -103,8 +103,9 @@ func submitAll(t *testing.T, s fdengine.Submitter, cmds []*Cmd) []error {
 	return errs
 }
 
-// echoes starts goroutines that send ECHO with unique tokens until stop is closed. A mismatched
-// reply fails the test. wait waits for the goroutines and returns the number of commands they sent.
+// echoes starts goroutines that send ECHO with unique arguments until stop is closed. A mismatched
+// reply fails the test. The returned function waits for the goroutines and returns the number of
+// commands they sent.
 func echoes(t *testing.T, c *Client, callers int, stop <-chan struct{}) (wait func() int) {
 	var wg sync.WaitGroup
 	counts := make([]int, callers)
@@ -152,8 +153,8 @@ func requireMaybe(t *testing.T, err error) {
 	require.Equal(t, carry.MaybeExecuted, fdengine.FateOf(err), "%v", err)
 }
 
-// onceAt returns a server script that applies a to the first attempt of the request with the given
-// token, and answers all other requests normally.
+// onceAt returns a server script that applies the action a to the first attempt of the request
+// whose first argument is token, and answers all other requests normally.
 func onceAt(token string, a scripted.Action) func(*scripted.ServerConn, scripted.Request) scripted.Action {
 	return func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
 		if req.Token() == token && req.Attempt == 1 {

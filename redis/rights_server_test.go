@@ -30,7 +30,7 @@ func TestTransactionDeniedByACLRunsNoCommand(t *testing.T) {
 				require.Zero(t, s.Int("DBSIZE"))
 			}
 			c := connect(t, Options{Addr: s.Addr(), Username: user, Password: "pw", Protocol: version})
-			refused(c.Do(bg, NewTx(Incr("n"), Incr("n")))) // before the first handshake
+			refused(c.Do(bg, NewTx(Incr("n"), Incr("n")))) // submitted before a handshake has shown that MULTI is denied
 			refused(c.Do(bg, NewTx(Incr("n"))))
 			refused(c.Stream().Do(bg, NewTx(Incr("n"))))
 			out := newOutcome()

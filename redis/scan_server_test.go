@@ -12,7 +12,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// scanAcross counts the distinct keys that Keys yields. It calls change after the first key.
+// scanAcross counts the distinct keys that the Keys iterator yields. It calls the change function
+// after the first key.
 func scanAcross(d Doer, change func()) (int, error) {
 	seen := map[string]bool{}
 	for key, err := range Keys(bg, d, "key:*") {

@@ -16,7 +16,7 @@ import (
 
 func slotOfKey(key string) int { return int(cluster.Slot([]byte(key))) }
 
-// migrateKey moves one key to the target of beginMove.
+// migrateKey moves one key to the master to which beginMove migrates its slot.
 func migrateKey(nodes *testserver.Cluster, key string) {
 	migrateKeyTo(key, nodes.Master(slotOfKey(key)), nodes.Master((slotOfKey(key)+cluster.Slots/2)%cluster.Slots))
 }

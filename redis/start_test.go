@@ -13,9 +13,10 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// onCluster reports whether start makes each server a Redis Cluster of one node, and connect uses
-// NewCluster for it. A program that changes only the constructor must see the same behavior.
-// FULLDUPLEX_REDIS_CLUSTER=1 selects that for all tests, as make matrix does.
+// onCluster reports whether the test runs in cluster mode, in which each server is a Redis Cluster
+// of one node and clients come from NewCluster. The mode checks that a program that changes only
+// the constructor sees the same behavior. FULLDUPLEX_REDIS_CLUSTER=1 selects it for all tests, as
+// "make matrix" does.
 func onCluster(t *testing.T) bool {
 	return os.Getenv("FULLDUPLEX_REDIS_CLUSTER") == "1" || strings.HasPrefix(t.Name(), "TestOnCluster/")
 }

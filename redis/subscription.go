@@ -50,7 +50,7 @@ type Subscription struct {
 	cancel context.CancelFunc
 	done   chan struct{}
 	out    chan Message
-	once   sync.Once // starts the goroutine that writes to out
+	once   sync.Once // starts the goroutine that feeds the out channel
 }
 
 // Subscribe subscribes to channels. It returns when the server has confirmed all of them, or ctx is
@@ -125,14 +125,14 @@ func (c *core) subscribe(ctx context.Context, o SubscribeOptions) (s *Subscripti
 	return s, nil
 }
 
-// run serves the subscription until it is closed. It then waits for the goroutine of Channel to
-// exit, and releases the subscription's hold on the lease pool.
+// run serves the subscription until it is closed. It then waits for the goroutine started by the
+// Channel method to exit, and releases the subscription's hold on the lease pool.
 func (s *Subscription) run(held *lease.Pool) {
 	defer held.Release()
 	defer func() {
 		s.cancel()
 		s.once.Do(func() { close(s.out) })
-		for range s.out { // wait for the goroutine of Channel to close it
+		for range s.out { // wait until the goroutine started by the Channel method closes s.out
 		}
 		close(s.done)
 	}()
@@ -268,7 +268,7 @@ func (m *Missed) add(n Missed) {
 // inbox is the bounded buffer between the connections of a subscription and any number of receivers.
 type inbox struct {
 	limit   int  // capacity in messages
-	block   bool // put waits for room instead of dropping
+	block   bool // when full, the put method waits for room instead of dropping the message
 	changed sync.Cond
 	mu      struct {
 		sync.Mutex
@@ -355,8 +355,8 @@ func (b *inbox) receive(ctx context.Context) (m Message, err error) {
 	}
 }
 
-// end closes the inbox with err, unless it is already closed. put then discards messages, and
-// receive returns err once the queue is empty.
+// end closes the inbox with err, unless it is already closed. The put method then discards
+// messages, and the receive method returns err once the queue is empty.
 func (b *inbox) end(err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

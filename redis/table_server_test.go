@@ -18,7 +18,7 @@ import (
 
 // serverCommand is a command, or a subcommand, as COMMAND describes it.
 type serverCommand struct {
-	words string // "GET", "CONFIG SET"
+	words string // the full name, such as "GET" or "CONFIG SET"
 	arity int    // number of words, including the name; -n means at least n
 	flags []string
 	subs  bool
@@ -37,11 +37,11 @@ func serverCommands(t *testing.T, c *Client) (out []serverCommand) {
 			sc.flags = append(sc.flags, f.(string))
 		}
 		var subs []any
-		if len(row) > 9 { // since Redis 7.0
+		if len(row) > 9 { // Redis 7.0 and later list the subcommands
 			subs = row[9].([]any)
 		}
 		sc.subs = len(subs) > 0 || len(row) <= 9 && command.Entries[sc.words] != nil && command.Entries[sc.words].Container
-		if sc.words == "STRALGO" { // only Redis 6 has it; it is looked up at run time
+		if sc.words == "STRALGO" { // only Redis 6 has it, so the client asks the server about it at run time
 			return
 		}
 		out = append(out, sc)

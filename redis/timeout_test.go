@@ -162,7 +162,7 @@ func TestTimeoutBoundsTheWholeCall(t *testing.T) {
 		"a master is mute": {warm: true},
 	} {
 		for path, call := range limitedCalls {
-			if path == "long pipeline" && !tc.warm { // this case is slow to build, and waits for the slot map like the others
+			if path == "long pipeline" && !tc.warm { // skipped: it is slow to build, and would only wait for the slot map like the other paths
 				continue
 			}
 			t.Run(situation+"/"+path, func(t *testing.T) {
@@ -221,8 +221,8 @@ func TestPipelineOfSplitCommandsWaitsOutOneOutage(t *testing.T) {
 	})
 }
 
-// When a part of a pipeline is split after TRYAGAIN, the time spent waiting for that reply must not
-// count as an outage.
+// A multi-key command in a pipeline is split after a slow TRYAGAIN reply. The time spent waiting
+// for that reply must not count as an outage, which would prevent a later retry.
 func TestSlowPipelineStillRetriesAfterADividedPart(t *testing.T) {
 	for name, replies := range map[string][]string{
 		"in the first attempt": {":1", "-TRYAGAIN", ":1", "-CLUSTERDOWN"},
@@ -251,8 +251,8 @@ func TestSlowPipelineStillRetriesAfterADividedPart(t *testing.T) {
 	}
 }
 
-// Each step takes most of the timeout, so the call would succeed only if the timeout wrongly
-// restarted at each step.
+// Each call needs several round trips, and each of those takes most of the timeout. The timeout
+// must cover them all, and not restart at each one.
 func TestTimeoutSpansTheStepsOfACall(t *testing.T) {
 	slow := scripted.Options{Script: func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
 		a := scripted.Action{Delay: 80 * time.Millisecond}
@@ -275,7 +275,8 @@ func TestTimeoutSpansTheStepsOfACall(t *testing.T) {
 	}
 }
 
-// A new client connects first, to learn whether the server has the command.
+// Before a new client sends a hash field expiry command in a pipeline, it connects to learn whether
+// the server has that command. The timeout must include this wait.
 func TestTimeoutSpansTheFirstDialOfAFieldExpiry(t *testing.T) {
 	mute := func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
 		if req.Verb() == "PING" {

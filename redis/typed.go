@@ -54,12 +54,12 @@ type CallOptions struct {
 // for any [Doer]. It is immutable, and safe for concurrent use if its target is.
 type Commands struct{ commands }
 
-// commands implements the typed methods. Exactly one of shared and doer is set.
+// commands implements the typed methods. Exactly one of the shared and doer fields is set.
 type commands struct {
 	shared   *Client
 	doer     Doer
 	settings CallOptions
-	cacheTTL time.Duration // if positive, reads use the client-side cache of shared
+	cacheTTL time.Duration // if positive, reads use the Client's client-side cache, with this time to live
 }
 
 // Typed returns the typed methods of d, such as a Client, a Conn or a Stream. Commands are pooled,
@@ -105,8 +105,8 @@ func (c *commands) WithCache(ttl time.Duration) *Commands {
 	return view
 }
 
-// send routes a typed call like any other command and waits for its reply. encoder is submitted in
-// place of the call if it can take the fast path.
+// send routes a typed call like any other command and waits for its reply. If the call can go
+// straight to an engine, the encoder argument is submitted in its place.
 func (c *commands) send(ctx context.Context, call *typedCall, encoder fdengine.Command) error {
 	if err := call.seal(&c.settings); err != nil || call.noop {
 		return err

@@ -31,8 +31,8 @@ func newOpcode(name string) *opcode {
 // typedCall is a pooled Cmd with the memory that it needs. Users never hold one, and the engine is
 // done with a command when Do returns, so it can be recycled even after a cancellation.
 //
-// A call moves between CPUs. To dirty few cache lines, the fields are ordered by how often they are
-// written, and reset skips those that are still zero.
+// Goroutines on different CPUs write to a call. To dirty few cache lines, the fields are ordered by
+// how often they are written, and the reset method skips those that are still zero.
 type typedCall struct {
 	cmd    Cmd
 	answer answer
@@ -40,9 +40,9 @@ type typedCall struct {
 	direct   directForm
 	noop     bool  // an argument list is empty: send nothing and return the zero value
 	deferred bool  // the call is queued in a pipeline, so the caller's bytes must be copied
-	forPart  bool  // this is a pipeline's scratch call for encoded parts; never changes
-	spilled  bool  // request or reply holds a pooled buffer
-	decoded  bool  // decoder fields other than readyText are set, so reset must clear them
+	forPart  bool  // a pipeline reuses this call to build commands for its encodedParts; never changes
+	spilled  bool  // the request or reply field holds a pooled buffer
+	decoded  bool  // decoder fields other than readyText are set, and must be cleared before reuse
 	invalid  error // the error for the first rejected argument
 	result   pendingResult
 	decoder  decoder
@@ -92,7 +92,7 @@ type spill struct {
 }
 
 // reserve prepares b for n more bytes. It returns b itself, or a copy in a pooled buffer if the
-// total reaches spillFrom.
+// total reaches spillFrom bytes.
 func (c *typedCall) reserve(s *spill, from *bytebufferpool.Pool, b []byte, n int) []byte {
 	if len(b)+n < spillFrom {
 		return b
@@ -257,7 +257,7 @@ func (c *typedCall) resetRequest() {
 	if cmd.args.Extra != nil {
 		clear(c.more.Payloads)
 		c.more.Payloads, c.more.Invalid = c.more.Payloads[:0], nil
-		c.firstLarge[0] = command.Payload{} // clear it too, since Payloads may have moved to a larger array
+		c.firstLarge[0] = command.Payload{} // cleared separately, since Payloads may have outgrown this initial array
 		cmd.args.Extra = nil
 	}
 	if c.spilled {

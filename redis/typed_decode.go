@@ -16,7 +16,7 @@ type decoder struct {
 	readyText  string
 	readyBytes []byte
 
-	inSeconds bool // a fallback command for older servers replied, in seconds
+	inSeconds bool // the reply is in seconds, because an older command was sent in place of the millisecond one
 
 	r   resp.Reader
 	err error
@@ -187,7 +187,7 @@ func (d *decoder) fields(read func(name []byte) (consumed bool)) {
 }
 
 // decodePairs reads a map, a flat array or an array of pairs; which one depends on the protocol.
-// pair reads two values, of which the first is a scalar.
+// The pair function reads two values, of which the first is a scalar.
 func decodePairs[T any](d *decoder, pair func(*decoder) T) []T {
 	n := d.array()
 	if n == 0 || d.r.Type() != resp.TypeArray {

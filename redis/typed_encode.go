@@ -41,8 +41,8 @@ func (c *typedCall) strs(all []string) *typedCall {
 	return c
 }
 
-// value appends a payload argument, which routing never reads. A large one is referenced instead of
-// copied.
+// value appends a data argument, one that is not needed to route the command. A large one is
+// referenced instead of copied.
 func (c *typedCall) value(s string) *typedCall {
 	if len(s) < referenceFrom || c.forPart && len(s) < partReferenceFrom || len(c.more.Payloads) == maxReferences {
 		return c.str(s)

@@ -44,7 +44,7 @@ func sendOrOlder(ctx context.Context, call *retry.Record, cmd fdengine.Command, 
 		return send()
 	}
 	err := send()
-	if lacksCommand(err) && c.hasOlder() { // check again: a Client behind a custom Doer may have replaced it already
+	if lacksCommand(err) && c.hasOlder() { // check again: a Client behind a custom Doer may already have switched to the older command
 		c.call.useOlder()
 		if next := replace(err); !lacksCommand(next) {
 			err = next
@@ -73,7 +73,7 @@ func (c *commands) viaDoer(ctx context.Context, cmd *Cmd) error {
 	call, first := doerPolicy.Begin(limitsOf(cmd)), true
 	call.Start()
 	return sendOrOlder(ctx, &call, cmd, func() error {
-		if first { // the first send uses the command's own timeout, which is cheaper
+		if first { // the first send uses the command's own timeout, which is cheaper than a context deadline
 			first = false
 			return c.doer.Do(ctx, cmd)
 		}
@@ -89,8 +89,8 @@ func expiresFields(e *command.Entry) bool { return e.HasOlder && strings.HasPref
 
 // adapt replaces the hash field expiry commands of a pipeline with older equivalents if the server
 // lacks them. It must do so before sending, because a resend would reorder the pipeline or split
-// its transaction. Only a handshake shows what the server lacks, so adapt waits for the first one
-// unless connected is set.
+// its transaction. Only a handshake shows what the server lacks, so it waits for the client's first
+// handshake unless the connected argument is true.
 func (c *core) adapt(ctx context.Context, call *retry.Record, cmds []*Cmd, connected bool) error {
 	var asked *command.Entry
 	var lacks bool
@@ -130,8 +130,8 @@ func (n *node) awaitHandshake(ctx context.Context, call *retry.Record) error {
 }
 
 // lacks reports whether the server is known not to have the named command. It probes only a server
-// whose handshake was downgraded. The probe is the name without arguments, so the command cannot
-// run.
+// that refused part of the handshake. The probe is the name without arguments, so the command
+// cannot run.
 func (n *node) lacks(ctx context.Context, call *retry.Record, name string) bool {
 	peer := n.dial.Handshake.Peer
 	if peer.Stats().Downgraded == 0 || peer.Bare() || n.catalog.Get([]byte(name)) != nil {
@@ -140,7 +140,7 @@ func (n *node) lacks(ctx context.Context, call *retry.Record, name string) bool 
 	probe := Build(name).FailFast()
 	err := call.DoAuxiliary(ctx, n.engine, probe)
 	if probe.replied() && !lacksCommand(err) {
-		n.catalog.Put(name, nil, new(command.Description)) // remember that the command exists; built-in names have no other entry
+		n.catalog.Put(name, nil, new(command.Description)) // remember that the command exists; the catalog has no other use for built-in names
 	}
 	return lacksCommand(err)
 }

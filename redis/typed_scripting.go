@@ -69,7 +69,7 @@ func (c *typedCall) scalars(args []any) *typedCall {
 		_, duration := arg.(time.Duration) // rejected, because only the script knows which unit it expects
 		_, marshaler := arg.(encoding.BinaryMarshaler)
 		switch v := reflect.ValueOf(arg); {
-		case marshaler: // Cmd.Args would send its marshaled form, not its underlying value
+		case marshaler: // rejected, because Cmd.Args would send its marshaled form, not its underlying value
 			c.reject("argument " + strconv.Itoa(i+1) + " has a MarshalBinary method: pass its bytes or text")
 		case v.Kind() == reflect.String:
 			c.str(v.String())

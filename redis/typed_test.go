@@ -228,7 +228,7 @@ func TestTypedCallsAllocateOnlyTheirResult(t *testing.T) {
 	check("ZAdd", 0, func() error { return errOnly(c.ZAdd(ctx, "z", Z{1.5, id})) })
 	check("ZRangeWithScores", 2, func() error { return errOnly(c.ZRangeWithScores(ctx, "z", 0, -1)) })
 	if onCluster(t) {
-		return // routing allocates for each script and batch
+		return // cluster routing allocates for each script and batch
 	}
 	check("Eval", 1, func() error { return errOnly(c.Eval(ctx, "return 1", []string{id}, id, len(large))) })
 	check("Pipeline", 0, func() error {

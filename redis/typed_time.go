@@ -66,7 +66,8 @@ func (c *typedCall) timeout(d time.Duration) *typedCall {
 	if d <= 0 || d == Forever {
 		return c.ttlOrZero(d)
 	}
-	// A server that truncates to milliseconds can turn 0.001 into 0.
+	// Send at least 2 ms: a server that truncates to milliseconds can turn 0.001 s into 0, which
+	// means no timeout.
 	return c.float(float64(max(millis(d), 2)) / 1000)
 }
 
