@@ -16,7 +16,8 @@ const (
 	minPercent = 40
 )
 
-// percentFor returns the GOGC value for a live heap of that many bytes, of which some are transient.
+// percentFor returns the GOGC value for a live heap of the given size in bytes. The transient
+// argument is the part of that heap that will soon be garbage.
 func percentFor(live, transient int64) int {
 	lasting := max(live-transient, 0)
 	return int(max(100*headroom, minPercent*lasting) / max(live, headroom))

@@ -23,7 +23,7 @@ func TestGOGCFollowsTheLiveHeap(t *testing.T) {
 	await(40)
 	snapshot := make([]byte, 80<<20)
 	release := Transient(int64(len(snapshot)))
-	await(27) // 40% of 170 MiB is 27% of the 250 MiB heap
+	await(27) // the heap may grow by 40% of the 170 MiB that is not transient, which is 27% of all 250 MiB
 	release()
 	await(40)
 	runtime.KeepAlive(snapshot)

@@ -149,7 +149,7 @@ func (c Client) DialRaft(ctx context.Context, node, addr string) (net.Conn, erro
 	}
 	r := resp.NewReader(reply)
 	answered, err := r.Text()
-	if answered == "OK" { // version 1 does not check the target
+	if answered == "OK" { // a version 1 node does not check the requested node id, so ask for its id
 		var i Info
 		i, err = c.Who(ctx, addr)
 		answered = i.Node

@@ -63,8 +63,9 @@ func ReadRequest(from io.Reader) (q Request, err error) {
 	return q, err
 }
 
-// readFrame reads one frame, whose first bytes may be given in begun. It cannot read past the
-// frame, because the other side sends nothing more until it gets a reply.
+// readFrame reads one frame. The begun argument holds any of its first bytes that were already
+// read. It cannot read past the frame, because the other side sends nothing more until it gets a
+// reply.
 func readFrame(from io.Reader, begun ...byte) ([]byte, error) {
 	s := resp.NewScanner(resp.Limits{})
 	for buf := append(make([]byte, 0, 16<<10), begun...); len(buf) < cap(buf); {

@@ -61,8 +61,8 @@ func terminate(leader *os.Process) {
 	_ = syscall.Kill(-leader.Pid, syscall.SIGCONT) // a suspended process cannot handle SIGTERM
 }
 
-// alive reports whether any process in the group is still running. Like kill, it also addresses the
-// leader directly, in case the leader has moved to another group.
+// alive reports whether any process in the group is still running. It also checks the leader by its
+// own pid, in case the leader has moved to another group.
 func alive(leader *os.Process) bool {
 	return leader.Signal(syscall.Signal(0)) == nil || syscall.Kill(-leader.Pid, 0) == nil && !onlyZombies(leader.Pid)
 }

@@ -11,8 +11,8 @@ import (
 
 // These timeouts apply when background processes still hold the pipes after the command has exited.
 const (
-	flushWait = 500 * time.Millisecond // how long output is still collected, for filters such as tee
-	linger    = 10 * time.Second       // how long the pipes stay open, so that short tasks avoid SIGPIPE
+	flushWait = 500 * time.Millisecond // how long after the exit output is still collected, for filters such as tee
+	linger    = 10 * time.Second       // how long after the exit the pipes stay open, so that short background tasks avoid SIGPIPE
 )
 
 // pipes feeds a command's input and collects its output. With the pipes of os/exec, Wait would also

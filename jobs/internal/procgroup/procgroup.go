@@ -68,7 +68,7 @@ func (c Command) supervise(ctx context.Context, cmd *exec.Cmd, p *pipes) error {
 // own children.
 func (c Command) stop(leader *os.Process) {
 	terminate(leader)
-	defer kill(leader) // also covers a process that was forked while alive scanned the group
+	defer kill(leader) // also kills a process that was forked during the last scan of the group
 	deadline := time.After(c.Grace)
 	for alive(leader) {
 		select {

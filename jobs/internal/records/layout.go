@@ -17,7 +17,7 @@ const (
 	sampleBytes = 1 << 20
 )
 
-// These patterns are read-only.
+// These read-only patterns match a "sep=" line, which declares the delimiter, and a numeric value.
 var (
 	sepLine = regexp.MustCompile(`^"?(?i:sep)=([\t[:punct:]])["\t,;\r\n]`)
 	numeric = regexp.MustCompile(`^[-+]?[0-9][-0-9.,:/ ]*$`) // a number, date or time
@@ -145,8 +145,9 @@ func score(sample []sampleRow) int {
 	return n
 }
 
-// findHeader returns the header row, skipping any title rows. If the result could also be a title
-// or data, doubt explains why. column is a name that the header must contain, or empty.
+// findHeader returns the header row, skipping any title rows. If that row could also be a title or
+// data, the doubt result explains why. The column argument is a name that the header must contain,
+// or empty.
 func findHeader(sample []sampleRow, column string) (header sampleRow, doubt string) {
 	if score(sample) == 0 {
 		return findSingleHeader(sample, column)

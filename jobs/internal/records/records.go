@@ -36,7 +36,7 @@ type scanner struct {
 	max  int
 	buf  []byte
 	size int    // size of the record, including bytes that did not fit in buf
-	sum  uint64 // FNV-1a checksum; state files store it, so its input must never change
+	sum  uint64 // FNV-1a checksum of the input so far; state files store it, so what is hashed must never change
 }
 
 func newScanner(r io.Reader, limit int) scanner {

@@ -18,8 +18,9 @@ var (
 	manifestKey = []byte("manifest")
 )
 
-// head is a record that is written with every commit. Its sums detect an older manifest, or
-// overwritten log entries, that have reappeared because a database file was lost.
+// head is a record that is written with every commit. Its TermSum and ManifestSum fields detect
+// overwritten log entries, or an older manifest, that have reappeared because a database file was
+// lost.
 type head struct {
 	Commit      uint64
 	Log         bounds
@@ -31,12 +32,12 @@ type head struct {
 type writer struct {
 	sync.Mutex
 	head      head
-	mark      vfs.File // the open mark file; nil until the label is committed
+	mark      vfs.File // the open mark file (see markFile); nil until the directory's label is committed
 	markDirty bool
 }
 
-// commitLocked commits the batch that fill builds, together with h as the new head. After a synced
-// commit it also advances the mark file.
+// commitLocked commits the batch that the fill function builds, together with h as the new head
+// record. After a synced commit it also writes the commit's number to the mark file.
 func (s *Store) commitLocked(h head, o *pebble.WriteOptions, size int, fill func(*pebble.Batch)) error {
 	h.Commit++
 	err := s.write(o, size, func(b *pebble.Batch) {
@@ -83,7 +84,7 @@ func (s *Store) updateLocked(f func(*manifest, *bounds)) error {
 // weakens the check. It fits in one sector, so a power cut cannot tear it.
 const (
 	markFile    = "log"
-	newMarkFile = "log.new" // read in preference to markFile, which a migration still needs as the old log
+	newMarkFile = "log.new" // read in preference to markFile, because during a migration that name still holds the old format's log
 	markSize    = 8 + sumSize
 )
 

@@ -25,8 +25,9 @@ const (
 	migratingFile = "node.tmp"
 )
 
-// label is the content of nodeFile. Format 1 has only Cluster and Node. Later formats omit Cluster,
-// which makes a format 1 program refuse the directory.
+// label is the content of nodeFile, which identifies the directory's format and node. Format 1 has
+// only Cluster and Node. Later formats omit Cluster, which makes a format 1 program refuse the
+// directory.
 type label struct {
 	Format  int    `json:"format"`
 	Cluster string `json:"cluster,omitempty"`

@@ -41,9 +41,9 @@ func (s *Store) databaseOptions(mode openMode) *pebble.Options {
 			BlobFileRewriteBegin: s.beginRewrite, BlobFileRewriteEnd: s.endRewrite,
 		},
 	}
-	// Only the head key makes a flushed table overlap an older one, so one level below L0 is
-	// enough. Target file sizes are large because a table's size includes the values that it refers
-	// to, and each table costs a sync.
+	// Only the key of the head record, which every commit rewrites, makes a flushed table overlap
+	// an older one, so one level below L0 is enough. Target file sizes are large because a table's
+	// size includes the values that it refers to, and each table costs a sync.
 	o.L0CompactionThreshold, o.LBaseMaxBytes = 16, 1<<50
 	o.TargetFileSizes[0], o.TargetFileSizes[1] = 4*memTableSize, 64<<20
 	o.Levels[0].BlockSize = 32 << 10
@@ -123,8 +123,8 @@ func (s *Store) use(f func(*pebble.DB) error) error {
 	return s.Err()
 }
 
-// write commits one batch that fill builds. fill may ignore errors, because adding to an unindexed
-// batch cannot fail.
+// write commits one batch, which the fill function builds. That function may ignore errors, because
+// adding to an unindexed batch cannot fail.
 func (s *Store) write(o *pebble.WriteOptions, size int, fill func(*pebble.Batch)) error {
 	defer s.pending.begin()()
 	return s.use(func(db *pebble.DB) error {

@@ -108,7 +108,7 @@ func (d *legacy) describeFormat1(l label) error {
 		return err
 	}
 	var newest raft.SnapshotMeta
-	for _, e := range all { // use only the names, so that a damaged newest snapshot is not skipped
+	for _, e := range all { // choose by directory name alone, so that a damaged newest snapshot is not skipped
 		named := raft.SnapshotMeta{ID: e.Name()}
 		_, err := fmt.Sscanf(named.ID, "%d-%d-", &named.Term, &named.Index)
 		if err == nil && !strings.HasSuffix(named.ID, ".tmp") && compareMeta(named, newest) >= 0 {

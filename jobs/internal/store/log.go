@@ -59,9 +59,10 @@ func (s *Store) GetLog(index uint64, l *raft.Log) error {
 func (s *Store) Describe(index uint64, l *raft.Log) error {
 	e, ok := s.log.get(index)
 	if !ok && index == s.SnapshotIndex()+1 {
-		// Return a placeholder. Raft keeps its cached last index even after a snapshot has
-		// discarded the log, and appends below that index only after a conflict. Term 0 conflicts
-		// with every entry, and Fill rejects it.
+		// Return a placeholder entry with term 0. Raft keeps its cached last index even after a
+		// snapshot has discarded the log, and overwrites entries below that index only if their
+		// terms conflict with the leader's. Term 0 conflicts with every entry, and the Fill method
+		// rejects the placeholder.
 		*l = raft.Log{Index: index, Type: raft.LogCommand}
 		return s.Err()
 	}

@@ -18,7 +18,8 @@ type Identity struct {
 	Admitted bool   `json:"admitted,omitempty"` // this node is, or once was, a member of the cluster
 }
 
-// manifest describes, together with the head, everything that the directory must contain.
+// manifest describes, together with the head record of the latest commit, everything that the
+// directory must contain.
 type manifest struct {
 	Identity
 	Snapshot    raft.SnapshotMeta `json:"snapshot"` // zero if there is none

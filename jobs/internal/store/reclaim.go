@@ -42,8 +42,8 @@ func appendSpan(all []liveSpan, p liveSpan) []liveSpan {
 	return append(all, p)
 }
 
-// pins tracks the readers of earlier states. For each reader, ends holds the first log index that
-// it cannot refer to.
+// pins tracks the readers of earlier queue states, whose data must not be deleted. For each reader,
+// the ends field holds the first log index that the reader cannot refer to.
 type pins struct {
 	sync.Mutex
 	ends []uint64
@@ -104,11 +104,11 @@ func (h *holds) wait() {
 	}
 }
 
-// horizon holds the values that determine what Reclaim may delete.
+// horizon identifies the snapshot and the log indexes that determine which data Reclaim may delete.
 type horizon struct {
 	snapshot string
 	index    uint64 // the log needs no earlier entry
-	pinned   uint64 // if nonzero, all imports and the entries before this index are pinned
+	pinned   uint64 // if nonzero, readers still need all imported segments and the entries before this index
 }
 
 // Reclaim deletes the chunks that neither the snapshot nor the log needs, and frees their disk

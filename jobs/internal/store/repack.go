@@ -14,12 +14,12 @@ import (
 )
 
 // A single live value keeps its whole chunk on disk. Repacking copies such values into new
-// segments, which are numbered like imported ones. The state then adopts the new locations and the
-// new lineage, and after its next snapshot the old chunks are garbage. If the process exits before
-// that snapshot, the copies are garbage instead.
+// segments, which are numbered like the segments imported from a snapshot. The queue state then
+// adopts the new locations and a new [Lineage], and after its next snapshot the old chunks are
+// garbage. If the process exits before that snapshot, the copies are garbage instead.
 
 const (
-	valueOverhead = 256     // request bytes allowed around each value before they count as waste
+	valueOverhead = 256     // bytes of request encoding per stored value that do not count as waste
 	maxMoves      = 1 << 19 // values per repack, which bounds its memory
 	loadBatch     = 4096    // values loaded at a time during a repack
 )
@@ -28,12 +28,13 @@ const (
 type imports struct {
 	sync.Mutex
 	wanted  atomic.Int32 // number of incoming snapshots waiting for the lock; a repack then stops early
-	checked horizon      // horizon at which Repack last looked for waste
+	checked horizon      // snapshot and log position at which Repack last looked for waste
 	unsaved atomic.Pointer[unsavedSegments]
 }
 
-// unsavedSegments describes the repacked segments from first on. The state uses them, although the
-// snapshot with the given id does not refer to them.
+// unsavedSegments describes repacked segments that the queue state uses, although the stored
+// snapshot does not refer to them. Its fields are that snapshot's id and the number of the first
+// such segment.
 type unsavedSegments struct {
 	snapshot string
 	first    uint64
@@ -105,8 +106,9 @@ func (s *Store) Repack(ctx context.Context, limit int64) (*Moves, error) {
 	return moves, nil
 }
 
-// sparseSpans returns the live spans below the segment end that are more than one fifth waste, and
-// the total of that waste. It stops once their live bytes reach limit, and reads no values.
+// sparseSpans returns the live spans that are more than one fifth waste, among the segments
+// numbered below end, and the total of that waste. It stops once their live bytes reach limit, and
+// reads no values.
 func (s *Store) sparseSpans(live []liveSpan, end uint64, limit int64) (sparse []span, waste int64, err error) {
 	err = s.scan(nil, address{end, 0}.key(), func(it *pebble.Iterator) error {
 		ok, values := it.First(), 0

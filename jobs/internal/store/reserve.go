@@ -27,8 +27,8 @@ const (
 type reserve struct {
 	sync.Mutex
 	fs      vfs.FS       // the underlying file system; unlike Options.FS, it never releases pieces
-	held    atomic.Int64 // pieces 1 to held are allocated; more may remain from an earlier run
-	adopted bool         // pieces left by an earlier run have been added to held
+	held    atomic.Int64 // number of allocated pieces, which count from 1; more may remain from an earlier run
+	adopted bool         // pieces left by an earlier run have been counted in the held field
 }
 
 // memTableFor returns the size of a write buffer, scaled down for a small disk. Write-ahead files
@@ -56,7 +56,7 @@ func (s *Store) Reserve(bytes int64) {
 	if runtime.GOOS != "linux" || s.Err() != nil {
 		return
 	}
-	if !r.adopted { // reallocate old pieces: in a copied directory they have no space
+	if !r.adopted { // reallocate the pieces of an earlier run, since copying a directory drops their preallocated space
 		for last := s.lastPiece(); r.held.Load() < last && s.allocateLocked(); {
 		}
 		r.adopted = true

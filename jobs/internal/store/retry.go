@@ -13,7 +13,8 @@ type retryFS struct {
 	s *Store
 }
 
-// withSpace retries f while the disk is full and the reserve lasts.
+// withSpace retries f while the disk is full, each time freeing a piece of the reserved disk space,
+// until none is left.
 func (fs retryFS) withSpace(f func() error) error {
 	err := f()
 	for more := true; more && diskFull(err); err = f() {

@@ -17,7 +17,7 @@ import (
 // rest of the segment.
 const (
 	chunkSize = 4 << 10
-	entryBase = 1 << 40 // a log entry's segment is entryBase plus its index; imports count from 1
+	entryBase = 1 << 40 // a log entry's segment number is entryBase plus its index; imported segments count from 1
 )
 
 // address is the key of a chunk.

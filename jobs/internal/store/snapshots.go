@@ -77,7 +77,8 @@ func (s *Store) Save(to raft.SnapshotSink, c *queue.Snapshot, lineage Lineage) e
 	return s.saveLocked(k.meta, c, func(*manifest, *bounds) {})
 }
 
-// install saves a state that replaces the current one.
+// install stores a snapshot of state, and keeps state for TakeState to return in place of the
+// current one.
 func (s *Store) install(meta raft.SnapshotMeta, state *queue.State, also func(*manifest, *bounds)) error {
 	c := state.Snapshot()
 	defer c.Release()
@@ -90,7 +91,7 @@ func (s *Store) install(meta raft.SnapshotMeta, state *queue.State, also func(*m
 	return err
 }
 
-// saveLocked writes a snapshot file and records it in the manifest. The callback also can add
+// saveLocked writes a snapshot file and records it in the manifest. The callback argument can add
 // further changes to the same commit. That commit syncs the imported payloads too.
 func (s *Store) saveLocked(meta raft.SnapshotMeta, c *queue.Snapshot, also func(*manifest, *bounds)) error {
 	old, name, sum := s.Snapshot(), filepath.Join(snapshotDir, meta.ID), xxhash.New()

@@ -133,7 +133,7 @@ func (s *Store) open() error {
 // prepareWrites makes the directory ready for writing. It completes or cleans up any operation that
 // a crash interrupted.
 func (s *Store) prepareWrites() error {
-	// A killed process may have left the label renamed but not durable.
+	// A killed process may have renamed the label file into place without syncing the directory.
 	if err := s.syncDir(); err != nil {
 		return err
 	}
