@@ -65,8 +65,9 @@ type Masters struct {
 	// term is the election number (Role.Term) of the last primary found. A primary with a lower one
 	// is ignored at first. Only the poller's goroutine uses it.
 	term uint64
-	// lowerTerm measures how long the server at lowerAddr has been the only primary while its term
-	// is below that of the last primary. Only the poller's goroutine uses these two fields.
+	// lowerTerm measures how long the server at lowerAddr has been the only primary while its
+	// election number (Role.Term) is below that of the last primary. Only the poller's goroutine
+	// uses these two fields.
 	lowerTerm debounce
 	lowerAddr string
 	// lineage holds the IDs of the last primary found among the configured addresses: for Redis,

@@ -125,7 +125,7 @@ func TestMastersCachesPrimaryAddress(t *testing.T) {
 	require.Equal(t, 2, g.asked)
 }
 
-// Moved makes a pool redial at once, and that dial must not be given the old primary.
+// The Moved hook makes a pool redial at once, and that dial must not be given the old primary.
 func TestFindDuringMovedWaitsForNewPrimary(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		servers, found := &fakeServers{}, make(chan string, 1)

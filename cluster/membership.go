@@ -58,7 +58,8 @@ func (r *Refresher) replacement(old Topology, addrs []string, all []result[Topol
 		}
 		seed := slices.Contains(r.o.Seeds, addrs[i])
 		// Adopt the other cluster at once if it answers at a majority of the old node addresses. Do
-		// so too if it answers at a seed but at no old node address, and no query timed out.
+		// so too if it answers at a configured address (a seed) but at no old node address, and no
+		// query timed out.
 		if 2*votes > min(len(known), MaxAddrs) || seed && votes == 0 && !timedOut {
 			return s.answer, true
 		}
@@ -66,7 +67,8 @@ func (r *Refresher) replacement(old Topology, addrs []string, all []result[Topol
 			next, ok = s.answer, true
 		}
 	}
-	// The seed may be just one reused address, so give the old nodes 30 s to come back.
+	// The other cluster may merely have taken over one configured address, so give the old nodes 30
+	// s to come back.
 	return next, r.foreignSeed.accept(ok, 30*time.Second) && ok
 }
 
@@ -141,8 +143,8 @@ func (m *Masters) rejectForeign(all []result[Role]) {
 			all[i].err = fmt.Errorf("%s: %w", m.o.Addrs[i], errForeign)
 		}
 	}
-	// A replica may refer to a rejected server by an unlisted address, so do not follow replicas
-	// whose link is down.
+	// A replica may know a rejected server by an address that is not in our list, and so lead back
+	// to it. Therefore ignore the primary that a replica names if its replication link is down.
 	if slices.ContainsFunc(all, func(s result[Role]) bool { return errors.Is(s.err, errForeign) && !s.answer.SyncPending }) {
 		for i, s := range all {
 			if s.answer.LinkDown {

@@ -68,7 +68,8 @@ func TestSentinelIgnoresForeignDeployment(t *testing.T) {
 	}
 }
 
-// The seeds' vote selects the cluster, even if a foreign node answers first and covers all slots.
+// The client picks the cluster that most configured addresses belong to, even if a node of another
+// cluster answers first and covers all slots.
 func TestSeedsOutvoteForeignNodeAtStartup(t *testing.T) {
 	for _, seeds := range [][]string{{"a:1", "b:1", "b2:1"}, {"a:1", "b:1"}, {"a:1", "d:1", "e:1", "f:1", "b:1", "b2:1"}} {
 		synctest.Test(t, func(t *testing.T) {

@@ -19,9 +19,9 @@ import (
 // overlap, and all callers that wait for a round share its result. The poller is idle until the
 // first call of trigger or wait.
 type poller[T any] struct {
-	// poll queries the servers once. interval is the time until the next periodic call, which the
-	// poller shortens at random by up to a quarter. Only the poller's goroutine calls poll, so
-	// state that only poll uses needs no lock.
+	// poll queries the servers once. Its interval result is the time until the next periodic call,
+	// which the poller shortens at random by up to a quarter. Only the poller's goroutine calls
+	// this function, so state that nothing else uses needs no lock.
 	poll func(ctx context.Context) (answer T, interval time.Duration, err error)
 	// pace returns the minimum gap between the starts of two polls, and the maximum random delay
 	// added before each poll so that many clients do not poll in lockstep.
@@ -40,7 +40,7 @@ type poller[T any] struct {
 		// answer take this pointer and wait for its done channel. It is never nil.
 		next    *round[T]
 		current *round[T]      // receives the result of the running poll; nil if none is running
-		refused *partlyRefused // the last poll's error if it was a partlyRefused; otherwise nil
+		refused *partlyRefused // the last poll's error if some servers refused the client and the rest did not answer; otherwise nil
 	}
 }
 
@@ -129,7 +129,7 @@ func (r *poller[T]) run() {
 		r.mu.Lock()
 		current := r.mu.next
 		r.mu.next, r.mu.current = newRound[T](), current
-		select { // this round satisfies all triggers so far
+		select { // the poll that starts now also serves any pending request for one
 		case <-r.wake:
 		default:
 		}
@@ -161,7 +161,7 @@ type firstPoll struct{}
 // timeout for slow servers.
 const refusalGrace = 300 * time.Millisecond
 
-// errNoAnswer is the result of a server that had not replied when askAll returned.
+// errNoAnswer is the result of a server that had not replied when the wait for answers ended.
 var errNoAnswer = errors.New("no answer in time")
 
 // askAll calls ask for all addrs concurrently, and returns the results in the same order. Servers
@@ -284,8 +284,8 @@ func (e *partlyRefused) Unwrap() error { return e.causes }
 type debounce struct{ since time.Time }
 
 // accept reports whether to use the latest answer from the servers. A normal answer is accepted at
-// once. A suspicious one, marked by setting worse, is accepted only when all answers have been
-// suspicious for at least the given delay.
+// once. A suspicious one, for which the worse argument is true, is accepted only when all answers
+// have been suspicious for at least the given delay.
 func (d *debounce) accept(worse bool, delay time.Duration) bool {
 	if !worse {
 		d.since = time.Time{}

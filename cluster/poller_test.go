@@ -9,8 +9,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Listen receives the context of the polls. A Find with that context must not link the polls' trace
-// to itself, or Explain would never return.
+// The SentinelOptions.Listen callback receives the poller's own context, and may pass it to Find.
+// That must not link the poller's dial trace to itself, or the trace's Explain method would loop
+// forever.
 func TestWaitWithThePollersOwnContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var p poller[string]

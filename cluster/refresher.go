@@ -49,7 +49,7 @@ type Refresher struct {
 	lessCoverage debounce
 	// foreignSeed delays a switch to a different cluster that answers at a configured address
 	// (o.Seeds) while all known nodes are unreachable. The delay of 30 s gives those nodes time to
-	// come back. Refresher.replacement has the exceptions.
+	// come back. See the replacement method for the cases in which the switch is immediate.
 	foreignSeed debounce
 	// noMember is set if no node of the known cluster answered the last poll. The next poll then
 	// queries the configured addresses and all known nodes, instead of a sample.

@@ -53,8 +53,8 @@ func rejectOutvoted(seeds []string, all []result[Topology]) {
 		listed, size := 0, 0
 		for _, shard := range s.answer.shards {
 			for _, n := range shard.Nodes {
-				// A node without an address counts as a listed seed, because a cluster drops a
-				// node's address when a foreign node answers there.
+				// Count a node without an address as if it had a configured address, because a
+				// cluster drops a node's address when a node of another cluster answers there.
 				if size++; n.Addr == "" || slices.Contains(seeds, n.Addr) {
 					listed++
 				}

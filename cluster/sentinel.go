@@ -66,15 +66,16 @@ type SentinelOptions struct {
 type Sentinel struct {
 	o      SentinelOptions
 	poller poller[candidates]
-	// listen passes listenLoop the address of the next Sentinel whose failover events it should
-	// subscribe to. Its capacity is 1.
+	// listen passes the listenLoop goroutine the address of the next Sentinel whose failover events
+	// it should subscribe to. Its capacity is 1.
 	listen chan string
 	// listening is true from when a subscription to a Sentinel's failover events is requested until
 	// it has ended. It ensures that there is only one at a time.
 	listening atomic.Bool
 	done      chan struct{} // closed once the poller and listenLoop have exited
 
-	// The fields below are owned by the poller's goroutine, except known, which Find also uses.
+	// The fields below are owned by the poller's goroutine, except the known field, which Find also
+	// uses.
 
 	// learned holds the addresses of the Sentinels that are not configured but were reported by
 	// other Sentinels. The value is true if that Sentinel answered the last poll.
@@ -104,8 +105,9 @@ type Sentinel struct {
 // candidates is the result of one poll of the Sentinels.
 type candidates struct {
 	masters []string // candidate master addresses, the most likely first
-	// known is the value of Sentinel.known after the poll. Find replaces only this value, so that a
-	// slow call cannot restore an address that a later poll has cleared.
+	// known is the pointer that the Sentinel's address cache held after this poll. Find updates the
+	// cache only if it still holds this pointer, so that a slow call cannot restore an address that
+	// a later poll has cleared.
 	known *string
 }
 
@@ -210,7 +212,7 @@ func (s *Sentinel) startListening(addrs []string, all []result[Master]) {
 func (s *Sentinel) poll(ctx context.Context) (_ []string, interval time.Duration, err error) {
 	const retryInterval = time.Second
 	addrs := slices.Clone(s.o.Sentinels)
-	voters := len(addrs) // learned Sentinels count only if they answered last round
+	voters := len(addrs) // Sentinels that are not configured count only if they answered the last poll
 	for addr, answered := range s.learned {
 		addrs = append(addrs, addr)
 		if answered {
@@ -240,7 +242,7 @@ func (s *Sentinel) poll(ctx context.Context) (_ []string, interval time.Duration
 		return s.masters, retryInterval, nil
 	}
 	interval = 10 * time.Second
-	if len(masters) > 1 { // a failover is propagating, and epochs may be unavailable
+	if len(masters) > 1 { // the Sentinels disagree: a failover is propagating, and they may report no epochs
 		interval = retryInterval
 		if s.o.Role != nil {
 			i := max(s.firstPrimary(ctx, masters), 0)
@@ -308,7 +310,7 @@ func (s *Sentinel) learn(addrs []string, all []result[Master]) {
 		s.learned = learned
 		return
 	}
-	for addr := range s.learned { // unreachable Sentinels must not count as voters
+	for addr := range s.learned { // unreachable Sentinels must not count toward the size of a majority
 		s.learned[addr] = all[slices.Index(addrs, addr)].err == nil
 	}
 }

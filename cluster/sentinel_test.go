@@ -59,8 +59,8 @@ func (s *fakeSentinels) setReplies(replies ...string) {
 }
 
 // withSentinel runs f in a synctest bubble with three Sentinels that agree on master a:1 in epoch
-// 5. find forces a query and returns the address or the error text. moved counts the calls of
-// Moved.
+// 5. The find function forces a query and returns the address or the error text. The moved counter
+// counts the calls of the SentinelOptions.Moved hook.
 func withSentinel(t *testing.T, f func(t *testing.T, s *fakeSentinels, find func() string, moved *atomic.Int64)) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &fakeSentinels{}

@@ -92,8 +92,8 @@ func (r Reason) Kind() Kind {
 	return Terminal
 }
 
-// builtinReasons are the reasons that only Classify may assign, based on the fields of a Result.
-// Callers cannot supply them when they classify an error themselves.
+// builtinReasons are the reasons that only the Classify function may assign, based on the fields of
+// a Result. Callers cannot supply them when they classify an error themselves.
 var builtinReasons = []Reason{UserInterrupted, InDoubt, StartupTimeout, Succeeded}
 
 // ParseReason returns the Reason with the name s, such as "rate_limited", for callers that classify

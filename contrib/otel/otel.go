@@ -35,7 +35,7 @@ func Trace(c *redis.Client, o redis.Options, from trace.TracerProvider) *Client 
 
 type tracer struct {
 	trace.Tracer
-	always trace.SpanStartEventOption // attributes for every span; end replaces the configured address with the actual one
+	always trace.SpanStartEventOption // attributes for every span; the actual server address replaces the configured one when the span ends
 }
 
 // StartCall implements redis.Tracer.
@@ -70,7 +70,8 @@ var classes = []error{
 }
 
 // end records a call's result and ends its span. A null reply is not an error. The attribute
-// error.type is the code of the server's error reply, or else the command's fate.
+// error.type is the code of the server's error reply, or else the result of fdengine.FateOf, which
+// shows whether the command may have run.
 func end(span trace.Span, r redis.CallResult) {
 	defer span.End()
 	if !span.IsRecording() {

@@ -14,7 +14,8 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 )
 
-// Collector exports the Stats of any number of clients. Each scrape calls stats once:
+// Collector exports the Stats of any number of clients. Each scrape makes one call to the function
+// that was passed to NewCollector:
 //
 //	stats := func() map[string]any { return map[string]any{"cache": c.Stats(), "jobs": jobs.Usage()} }
 //	registry.MustRegister(fdprometheus.NewCollector(stats))
@@ -29,12 +30,12 @@ import (
 //     "key".
 type Collector struct{ stats func() map[string]any }
 
-// NewCollector returns a Collector for the values that stats returns. stats may be called from any
-// goroutine.
+// NewCollector returns a Collector for the values that the stats function returns. That function
+// may be called from any goroutine.
 func NewCollector(stats func() map[string]any) *Collector { return &Collector{stats} }
 
 // Describe implements prometheus.Collector. It sends no descriptors, because the set of metrics
-// depends on what stats returns.
+// depends on the statistics returned at each scrape.
 func (c *Collector) Describe(chan<- *prometheus.Desc) {}
 
 // Collect implements prometheus.Collector.
