@@ -74,7 +74,7 @@ func parseFlags(args []string, stderr io.Writer) (c *config, err error) {
 	flags.BoolVar(&c.version, "version", false, "print the version and exit")
 	if err = flags.Parse(args); err == nil && *variable != "" && flags.NArg() == 0 {
 		if err = flags.Parse(splitWords(os.Getenv(*variable))); err == nil && flags.NArg() == 0 {
-			err = flags.Parse(args) // parse again, so that the command line overrides the variable
+			err = flags.Parse(args) // parse again, so that the command line overrides flags from the environment
 		}
 	}
 	switch {
@@ -101,8 +101,8 @@ func parseFlags(args []string, stderr io.Writer) (c *config, err error) {
 	return c, c.validate()
 }
 
-// splitWords splits a variable as systemd does for $NAME in a command: at white space, except in
-// quotes or after a backslash.
+// splitWords splits the value of an environment variable into arguments, as systemd does for $NAME
+// in a command: at white space, except in quotes or after a backslash.
 func splitWords(text string) (words []string) {
 	var word []byte
 	var quote byte

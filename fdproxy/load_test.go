@@ -26,7 +26,7 @@ type counter struct {
 }
 
 // add sends batches of INCR until ctx is done or the connection closes. It starts to read the
-// replies once begin is closed.
+// replies once the begin channel is closed.
 func (c *counter) add(ctx context.Context, conn net.Conn, batch int, begin <-chan struct{}) {
 	defer conn.Close()
 	request := strings.Repeat(fmt.Sprintf("*2\r\n$4\r\nINCR\r\n$%d\r\n%s\r\n", len(c.key), c.key), batch)

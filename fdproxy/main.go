@@ -66,7 +66,8 @@ func run(ctx context.Context, args []string, stderr io.Writer) error {
 		return fmt.Errorf("--listen: %w", err)
 	}
 	if c.cert != "" {
-		// An unread session ticket would turn a client's close into a reset, which discards its last commands.
+		// Disable session tickets. If a client closes without reading its ticket, the close becomes
+		// a TCP reset, which discards its last commands.
 		l = tls.NewListener(l, &tls.Config{MinVersion: tls.VersionTLS12, SessionTicketsDisabled: true, GetCertificate: files.certificate})
 	}
 	p := &proxy{config: c, dialer: &vconn.Dialer{

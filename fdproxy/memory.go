@@ -9,8 +9,9 @@ import (
 
 const (
 	releaseEvery = 10 * time.Second
-	// releaseAgain is the shorter interval after a release that freed memory. Pooled buffers and
-	// grown stacks take several garbage collections to be freed.
+	// releaseAgain is how soon to return memory to the operating system again if the last attempt
+	// freed some. It is short because pooled buffers and grown stacks take several garbage
+	// collections to be freed.
 	releaseAgain = time.Second
 )
 

@@ -26,7 +26,7 @@ type proxy struct {
 		sync.Mutex
 		clients   map[net.Conn]*vconn.Conn
 		connected int // clients still connected; departed ones stay in the map until their commands have run
-		refusing  int // clients beyond the limit that are being sent the error
+		refusing  int // number of clients over the connection limit that are still being sent their error reply
 
 		accepted, refused uint64
 	}

@@ -10,8 +10,8 @@ type readBuffer [64 << 10]byte
 
 var readBuffers = sync.Pool{New: func() any { return new(readBuffer) }}
 
-// pumpReader passes all data from a reader to deliver. It waits with a small buffer, and borrows a
-// large one while its reads come back full.
+// pumpReader passes all data from a reader to the deliver callback. It waits for data with a small
+// buffer, and borrows a large one as long as its reads fill the buffer.
 func pumpReader(from io.Reader, deliver func([]byte)) {
 	small := make([]byte, 4<<10)
 	read := func(buf []byte) (full bool, err error) {

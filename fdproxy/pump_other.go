@@ -4,5 +4,5 @@ package main
 
 import "net"
 
-// pump passes all data from a client to deliver.
+// pump passes all data from a client to the deliver callback.
 func pump(client net.Conn, deliver func([]byte)) { pumpReader(client, deliver) }

@@ -7,7 +7,8 @@ import (
 	"syscall"
 )
 
-// pump passes all data from a client to deliver. On a plain socket it waits without a buffer.
+// pump passes all data from a client to the deliver callback. On a socket without TLS, it holds no
+// buffer while it waits for data.
 func pump(client net.Conn, deliver func([]byte)) {
 	socket, plain := client.(syscall.Conn)
 	if !plain {
@@ -31,7 +32,8 @@ func pump(client net.Conn, deliver func([]byte)) {
 		}
 		return err != syscall.EAGAIN
 	}
-	// deliver may block, so call it outside raw.Read: Close waits for a running raw.Read.
+	// The deliver callback may block, so call it outside raw.Read: Close waits for a running
+	// raw.Read.
 	for raw.Read(read) == nil && n > 0 {
 		deliver(buf[:n])
 		readBuffers.Put(buf)

@@ -99,7 +99,8 @@ func (s *secrets) credentials(context.Context) (username, password string, err e
 	return s.server.Username, *s.password.Load(), nil
 }
 
-// reloadOnHangup calls load on each SIGHUP, until stop is called.
+// reloadOnHangup reloads the certificate and password files on each SIGHUP, until the returned
+// function is called.
 func (s *secrets) reloadOnHangup(log *slog.Logger) (stop func()) {
 	hangups, done := make(chan os.Signal, 1), make(chan struct{})
 	signal.Notify(hangups, syscall.SIGHUP)
@@ -128,7 +129,7 @@ var (
 // withoutPasswords hides the credentials of a URL in an error, which may quote a misplaced argument.
 func withoutPasswords(message string) string {
 	message = urlUser.ReplaceAllStringFunc(message, func(match string) string {
-		if match == "://user:@" { // the example in validate's error message
+		if match == "://user:@" { // not a secret, but the example URL in one of our own error messages
 			return match
 		}
 		return "://***@"

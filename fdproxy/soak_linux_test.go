@@ -83,7 +83,8 @@ func (s soakStep) run(conn net.Conn) error {
 	}
 }
 
-// runAll runs a step for each client, a thousand at a time.
+// runAll sends each client's requests and waits for the replies, for a thousand clients at a time.
+// The step function returns the requests of the i-th client.
 func runAll(t *testing.T, clients []net.Conn, step func(i int) soakStep) {
 	var all sync.WaitGroup
 	places := make(chan struct{}, 1000)

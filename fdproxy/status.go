@@ -17,7 +17,7 @@ import (
 
 const healthTimeout = 2 * time.Second
 
-// statusHandler serves the status page, the metrics and the health checks. The context serving is
+// statusHandler serves the status page, the metrics and the health checks. The given context is
 // canceled at SIGTERM, after which the readiness checks fail.
 func (p *proxy) statusHandler(serving context.Context) http.Handler {
 	live := func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") }

@@ -164,7 +164,7 @@ func (b *balancer) try(member int) (policy.Result, policy.Reason, error) {
 		startup = 0
 	}
 	r, err := b.streams.Run(m.Command(b.args), startup, b.signals)
-	if err != nil && r.Interrupted { // a hangup makes the terminal unwritable, and is still an interrupt
+	if err != nil && r.Interrupted { // a hangup makes writes to the terminal fail, but must count as an interrupt
 		b.logf("%s: %v", m.Name, err)
 		return policy.Result{Err: err, Interrupted: true}, 0, nil
 	}
@@ -201,11 +201,12 @@ func printPrefixed(to io.Writer, prefix string, message any) {
 }
 
 // firstMember returns the index of the member to try first: the one after the last member that
-// succeeded, or 0 if that is unknown. It logs a warning if the saved position cannot be read.
+// succeeded, or 0 if that is unknown. It logs a warning if the file that records the last success
+// cannot be read.
 func firstMember(log io.Writer, pool string, members []string) int {
 	file, err := lastFile(pool)
 	if err != nil {
-		return 0 // saving the position reports this error later
+		return 0 // this error is reported later, when the successful model is saved
 	}
 	last, err := policy.LoadLast(file)
 	if err != nil {

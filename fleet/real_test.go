@@ -72,8 +72,8 @@ func TestCurlFailsOverOnlyIfRequestHadNoEffect(t *testing.T) {
 }
 
 // onTerminal runs the test binary as fleet on a pseudo-terminal, through the given shell script. It
-// returns the exit code and all terminal output. Whenever the output ends with a key of press,
-// onTerminal types the corresponding value.
+// returns the exit code and all terminal output. The press argument maps prompts to keystrokes:
+// whenever the output ends with a prompt, onTerminal types its keystrokes.
 func onTerminal(t *testing.T, conf, script string, press map[string]string) (code int, seen string) {
 	file := filepath.Join(home(t), "fleet.toml")
 	require.NoError(t, os.WriteFile(file, []byte(models+conf), 0o600))

@@ -33,7 +33,7 @@ func (b blocking) Write(p []byte) (written int, err error) {
 }
 
 // retry reports whether an operation that returned err should be retried. If err is EAGAIN, it
-// first waits for the poll event.
+// first waits until the file is ready for event, such as POLLIN.
 func (b blocking) retry(err error, event int16) bool {
 	if !errors.Is(err, syscall.EAGAIN) {
 		return false

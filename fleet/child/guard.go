@@ -14,7 +14,8 @@ import (
 // forwarded. The guard is a shell in a third session that waits for EOF on a pipe from this
 // process.
 //
-// A nil guard does nothing. Without /bin/sh, dieWithParent is the only protection.
+// A nil guard does nothing. Without /bin/sh, the only protection is Linux's parent-death signal;
+// see dieWithParent.
 type guard struct {
 	shell *exec.Cmd
 	pipe  io.WriteCloser

@@ -18,8 +18,9 @@ const maxReplay = 64 << 20
 var ErrInputGone = errors.New("cannot replay more than 64 MiB of piped input: redirect standard input from a file")
 
 // input reads standard input on behalf of successive programs. They share one reader goroutine,
-// because a pending read cannot be canceled when a program exits. If keep is positive, each program
-// gets the input from the start. Otherwise it gets only the bytes that no earlier program received.
+// because a pending read cannot be canceled when a program exits. The keep field is the number of
+// bytes to retain for replay. If it is positive, each program gets the input from the start.
+// Otherwise a program gets only the bytes that no earlier program received.
 type input struct {
 	from  io.Reader
 	keep  int
@@ -38,7 +39,8 @@ func newInput(from io.Reader, keep int) *input {
 	return in
 }
 
-// readAhead is the number of bytes that input may buffer beyond those kept for replay.
+// readAhead is the number of bytes of standard input that may be buffered beyond those kept for
+// replay.
 const readAhead = 64 << 10
 
 func (in *input) read() {
@@ -63,8 +65,8 @@ func (in *input) read() {
 type inputCursor struct {
 	in      *input
 	at      int64 // bytes delivered so far, as an offset in the input
-	stopped bool  // stop has been called
-	err     error // read error that next presented to the program as the end of input
+	stopped bool  // the stop method has been called
+	err     error // read error that cut the input short; the program saw only the end of input
 }
 
 // feed returns a cursor over the input for a new program, and starts the reader goroutine on first
@@ -80,7 +82,7 @@ func (in *input) feed() (*inputCursor, error) {
 }
 
 // next returns the next chunk to write to the program, blocking until one is available. It returns
-// an empty chunk at the end of the input, or after stop.
+// an empty chunk at the end of the input, or once the cursor has been stopped.
 func (f *inputCursor) next() []byte {
 	in := f.in
 	in.mu.Lock()
@@ -106,7 +108,7 @@ func (f *inputCursor) next() []byte {
 	return chunk
 }
 
-// stop unblocks next and makes it return nil from then on.
+// stop makes pending and later calls of the next method return nil.
 func (f *inputCursor) stop() {
 	f.in.mu.Lock()
 	defer f.in.mu.Unlock()

@@ -18,7 +18,7 @@ import (
 type link struct {
 	s                     *Streams
 	p                     *program
-	stdin, stdout, stderr ends         // unused ends are nil; in interactive mode stdin.ours is stdout.ours
+	stdin, stdout, stderr ends         // unused ends are nil; in interactive mode, stdin and stdout share one pseudo-terminal
 	cursor                *inputCursor // source of the program's stdin; nil if the program reads it directly
 	savedTerminal         *term.State
 	wg                    sync.WaitGroup
@@ -103,8 +103,8 @@ const (
 	maxAfterExit = 1 << 20
 )
 
-// drain passes everything that it reads to write. It returns at EOF, or once the program has exited
-// and its remaining output is read.
+// drain passes everything that it reads to the write callback. It returns at EOF, or once the
+// program has exited and its remaining output is read.
 func (l *link) drain(from *os.File, write func([]byte)) {
 	buf := make([]byte, 32<<10)
 	for left := 0; left < maxAfterExit; {

@@ -65,13 +65,13 @@ const (
 
 // Run connects c to the streams and runs it. It returns when c has exited and all its output has
 // been forwarded, without waiting for processes that c left behind. startup is how long c may take
-// to produce its first output; 0 means no limit. Signals received on signals are forwarded to c and
-// its children, which are killed if this process dies first.
+// to produce its first output; 0 means no limit. Signals that arrive on the signals channel are
+// forwarded to c and its children, which are killed if this process dies first.
 //
 // An error means that c could not be started, or that part of its input or output was lost. In the
 // second case c has run.
 func (s *Streams) Run(c *exec.Cmd, startup time.Duration, signals <-chan os.Signal) (Result, error) {
-	runtime.LockOSThread() // dieWithParent ties the program to this thread
+	runtime.LockOSThread() // on Linux, the program is killed when the thread that started it exits
 	defer runtime.UnlockOSThread()
 	p := &program{cmd: c, guard: startGuard()}
 	defer p.guard.release()

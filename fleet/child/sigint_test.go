@@ -8,7 +8,8 @@ import (
 )
 
 // A shell starts background jobs with SIGINT ignored, and the programs that the tests interrupt
-// would inherit that. A handled signal has its default action in a child.
+// would inherit that. Installing a handler prevents it, because a child resets a handled signal to
+// its default action.
 func init() {
 	if signal.Ignored(os.Interrupt) {
 		signal.Notify(make(chan os.Signal, 1), os.Interrupt)

@@ -27,8 +27,8 @@ type Streams struct {
 	// as it is pressed. If only one of them is a terminal, fleet is part of a pipeline, and the
 	// keys may be meant for another command.
 	interactive bool
-	start       int64  // offset at which each program starts reading, if in is seekable; otherwise -1
-	input       *input // shared reader of in; nil if programs read it directly
+	start       int64  // offset at which each program starts reading, if standard input is seekable; otherwise -1
+	input       *input // shared reader of standard input; nil if programs read it directly
 
 	stdout string // end of the latest program's output; a slice would make Streams incomparable
 }
@@ -69,8 +69,8 @@ func pipe() (e ends, err error) {
 	return e, err
 }
 
-// output creates the pipe, or the pseudo-terminal if to is a terminal, that carries a program's
-// output to that file.
+// output creates the channel that carries a program's output to the given file: a pseudo-terminal
+// if that file is a terminal, and otherwise a pipe.
 func (s *Streams) output(to *os.File) (e ends, err error) {
 	if !isTerminal(to) {
 		e.ours, e.theirs, err = os.Pipe()
@@ -100,8 +100,8 @@ func openPTY() (e ends, err error) {
 	return ends{os.NewFile(uintptr(fd), ours.Name()), its}, err
 }
 
-// resize sets the pseudo-terminal f to the size of the terminal as. It avoids f.Fd, which would
-// switch f to blocking mode.
+// resize sets the pseudo-terminal f to the size of the terminal in the second argument. It avoids
+// f.Fd, which would switch f to blocking mode.
 func resize(f, as *os.File) error {
 	size, err := unix.IoctlGetWinsize(int(as.Fd()), unix.TIOCGWINSZ)
 	if err != nil {
@@ -110,7 +110,7 @@ func resize(f, as *os.File) error {
 	return control(f, func(fd int) error { return unix.IoctlSetWinsize(fd, unix.TIOCSWINSZ, size) })
 }
 
-// control calls do with the descriptor of f.
+// control calls the given function with the descriptor of f.
 func control(f *os.File, do func(fd int) error) error {
 	conn, err := f.SyscallConn()
 	if err != nil {

@@ -64,7 +64,7 @@ func runAsync(s *Streams, script string, signals chan os.Signal) <-chan Result {
 		res, err := s.Run(exec.Command("sh", "-c", script), 0, signals)
 		if err != nil {
 			res.Signal = err.Error()
-			_, _ = s.out.WriteString(res.Signal) // shows the error in the failure message of await
+			_, _ = s.out.WriteString(res.Signal) // puts the error on the screen, which a failing test prints
 		}
 		done <- res
 	}()
@@ -85,7 +85,7 @@ func TestTerminalIsPassedThroughToProgram(t *testing.T) {
 	s.await("got hello\r\n")
 	s.size(30, 90)
 	signals <- syscall.SIGWINCH
-	signals <- syscall.SIGWINCH // received only after the first was handled
+	signals <- syscall.SIGWINCH // this second signal is received only after the first was handled
 	s.press("\r")
 	s.await("30 90\r\n")
 	require.Equal(t, Result{Stderr: []byte("why\r\n")}, <-done)

@@ -44,11 +44,11 @@ func kindOf(value any) kind {
 	return kindTime
 }
 
-// shape describes a valid value. It serves only to explain a file that the decoder has rejected,
-// since the decoder's own messages name Go types.
+// shape describes the type and structure that a TOML value must have. It serves only to explain a
+// file that the decoder has rejected, since the decoder's own messages name Go types.
 type shape struct {
 	kind kind
-	want string            // completes the sentence "want ..."
+	want string            // describes a valid value in an error message, after the word "want"
 	keys map[string]*shape // shape of each value, for a table with fixed keys
 	each *shape            // shape of all elements of an array, or of a table with arbitrary keys
 }
@@ -82,7 +82,7 @@ var (
 	}}
 )
 
-// deviations are the differences between a file and fileShape.
+// deviations are the ways in which a configuration file differs from the expected structure.
 type deviations struct {
 	mistyped []string          // a message for each value of the wrong kind
 	unknown  map[string]string // maps each unknown key to a list of the keys that are valid there

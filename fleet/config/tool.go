@@ -81,8 +81,8 @@ func (t *Tool) RecogniseOutput(exit int, stdout, stderr []byte) policy.Reason {
 // plainLines converts a terminal's CRLF line endings to LF.
 func plainLines(b []byte) []byte { return bytes.ReplaceAll(b, []byte("\r\n"), []byte("\n")) }
 
-// mergedWith merges t with the built-in definition known, and returns the result. t's rules take
-// precedence.
+// mergedWith merges t with the given built-in definition of the same tool, and returns the result.
+// t's rules take precedence.
 func (t *Tool) mergedWith(known *Tool) *Tool {
 	return &Tool{Command: t.Command, Silent: t.Silent || known.Silent, Failures: slices.Concat(t.Failures, known.Failures)}
 }

@@ -35,7 +35,7 @@ type State struct {
 	Gated    bool          // the command has already passed Options.Gate
 	History
 	Prefix Prefix
-	Held   Held // Returned.Held of the command that is being resent, or nil
+	Held   Held // if the command is being resent, the Held field of its Returned error; otherwise nil
 }
 
 // Context is a context that applies its State to the command of Engine.Do or Submit, or to each
@@ -50,19 +50,21 @@ type Context struct {
 // any more of its commands. Each command that it would have resent, or has not sent yet, gets a
 // [Returned] as its error. The client decides which of them to resend, and in which order.
 //
-// DoBatch accepts only as many commands as fit in one submission; see Submitted. Its own result
-// shows only whether there was an error.
+// DoBatch accepts only as many commands as fit in one submission; see the Submitted field. The
+// error that DoBatch returns shows only whether anything failed.
 type Pipeline struct {
 	context.Context
 	State            // the state of every command, unless Each is set
 	Each     []State // a separate state for each command
 	NoReplay []bool  // State.NoReplay for each command; may be nil
-	// Resend means that the commands are being resent after a [Returned] error, and requires Each.
-	// The engine accepts them all, even if its queue is full or it is shutting down. It returns
-	// those that are refused again, but halts the others only when that connection closes.
+	// Resend means that the commands are being resent after a [Returned] error. The Each field must
+	// then be set. The engine accepts all the commands, even if its queue is full or it is shutting
+	// down. It hands back those that are refused again, but stops sending the others only when the
+	// connection that carried the refusal closes.
 	Resend bool
-	// Encoded, if set, is submitted in place of the commands. DoBatch accepts all of it. The errs
-	// passed to DoBatch must all be nil.
+	// Encoded, if set, holds requests that the client has already encoded, and is submitted in
+	// place of the commands. DoBatch accepts all of them. The errs passed to DoBatch must all be
+	// nil.
 	Encoded *Encoded
 
 	// The engine sets the remaining fields.
@@ -79,11 +81,11 @@ type Pipeline struct {
 // client. The type parameter Engine is always *fdengine.Engine.
 type Returned[Engine any] struct {
 	Err     error      // the command's outcome if it is not resent
-	History            // Sends includes the last attempt; Charged and Maybe do not
+	History            // the Sends field counts the last attempt; the Charged and Maybe fields leave it out
 	Sent    carry.Sent // how much of the last attempt was sent; also None if a refusal proves that it did not run
 	Refused bool       // the last attempt got an error reply
 	To      Engine     // the redirect target; nil if there is no redirect or its target is unknown
-	Prefix  Prefix     // requests to send to To ahead of the command
+	Prefix  Prefix     // requests to send to the redirect target ahead of the command
 	Held    Held       // nil if the engine never accepted the command
 }
 
@@ -92,13 +94,13 @@ func (r *Returned[Engine]) Error() string { return r.Err.Error() }
 // Held represents a [Returned] command in its engine's statistics, which count the command as
 // queued until it is resent or settled.
 type Held interface {
-	// Settle counts the command as finished with err. It does nothing if an engine has accepted the
-	// resend.
+	// Settle counts the command as finished with err. It does nothing if the command was resent and
+	// an engine has accepted it.
 	Settle(err error)
 }
 
-// Fallback is a command with an alternative request. The engine calls Fallback whenever it retries
-// the command after a refusal, and sends the alternative at once to the same server.
+// Fallback is a command with an alternative request. Whenever the engine retries the command after
+// a refusal, it calls the Fallback method and sends the alternative at once to the same server.
 type Fallback interface {
 	// Fallback returns the request that replaces the refused one, or nil to retry the refused one
 	// unchanged. The result may alias request. The command's Spec and Preamble must then describe
