@@ -42,7 +42,7 @@ func (c *Client) LeaseWith(ctx context.Context, q Lease, o LeaseOptions) ([]Reco
 		q.Wait = min(left, c.o.leaseStep())
 		began := time.Now()
 		leased, err := c.leaseOnce(ctx, q, o)
-		superseded := time.Since(began) < q.Wait*9/10 // an early reply means that another call reused the request id
+		superseded := time.Since(began) < q.Wait*9/10 // an early reply without jobs means that another call reused the request id
 		if err != nil || len(leased) > 0 || q.Wait == left || superseded || !time.Now().Before(end) {
 			return leased, err
 		}

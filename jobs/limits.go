@@ -32,9 +32,9 @@ func (c *Client) SetLimits(ctx context.Context, queue string, l QueueLimits) err
 	return c.ok(ctx, wire.Limit{Queue: queue, QueueLimits: l, RequestID: c.idFor("limit", queue)})
 }
 
-// ChangeLimits atomically sets those limits of a queue that change specifies, and returns the
-// limits now in force. These may differ from change if the call repeats an earlier request id; see
-// [Client.WithRequestID].
+// ChangeLimits atomically sets those limits of a queue that the change argument specifies, and
+// returns the limits now in force. These may differ from the requested ones if the call repeats an
+// earlier request id; see [Client.WithRequestID].
 //
 // At cluster version 4 the call is not atomic. It reads an unspecified limit and writes it back, so
 // it may undo a concurrent change of that limit.

@@ -11,16 +11,17 @@ import (
 )
 
 const (
-	maxUnapplied    = 32 << 20         // payload bytes in flight, over all connections
+	maxUnapplied    = 32 << 20         // admitted but unapplied payload bytes, over all connections, above which submits wait
 	refusalInterval = 10 * time.Second // minimum time between log messages about refusals
 )
 
-// admission enforces the limits before submits enter the log. Far from a limit it uses a cheap
-// overestimate: the latest occupancy reading plus every admitted job that is not known to be
-// applied. When the estimate exceeds a limit, it waits for the entries in flight and decides on
-// exact numbers.
+// admission enforces the node's [Limits] before submits enter the log. Far from a limit it uses a
+// cheap overestimate: the latest reading of how much the queue holds (its occupancy), plus every
+// admitted job that is not known to be applied. When the estimate exceeds a limit, it waits for the
+// entries in flight and decides on exact numbers.
 //
-// Its volumes are running totals: surveyed <= applied <= proposed <= admitted.
+// Its fields of type volume are running totals of submits: surveyed <= applied <= proposed <=
+// admitted.
 type admission struct {
 	proposed struct { // locked after mu; held while an entry is proposed
 		sync.Mutex
@@ -33,7 +34,7 @@ type admission struct {
 	mu struct {
 		sync.Mutex
 		admitted  volume
-		applied   volume // submits that are known to be included in occupancy
+		applied   volume // submits that the occupancy field is known to include
 		surveyed  volume // submits applied before the members last reported their free space
 		occupancy occupancy
 		term      uint64    // Raft term in which occupancy was read
@@ -49,8 +50,9 @@ func (a *admission) proposedSoFar() volume {
 	return a.proposed.volume
 }
 
-// Batch admits the submits of one connection's next entry. After a job is admitted, [Batch.Apply]
-// must follow promptly. A Batch is reusable and belongs to one goroutine.
+// Batch checks one connection's submits against the limits, and reserves room for those that go
+// into its next log entry. After a job is admitted, [Batch.Apply] must follow promptly. A Batch is
+// reusable and belongs to one goroutine.
 type Batch struct {
 	n        *Node
 	admitted volume
@@ -83,8 +85,9 @@ func (b *Batch) Admit(term uint64, q wire.Submit) (err error) {
 	a.Lock()
 	defer a.Unlock()
 	var over *breach
-	// Entries proposed during the wait may be counted twice, so loop until all are applied. The
-	// loop terminates because no other job is admitted meanwhile.
+	// Entries proposed during the wait may be counted twice, in the occupancy and as still in
+	// flight, so loop until all are applied. The loop terminates because no other job is admitted
+	// meanwhile.
 	for over == nil || a.applied != n.admission.proposedSoFar() || over.limit == diskLimit && a.surveyed != a.applied {
 		if term == 0 || n.Term() != term || b.awaitAppliedLocked(term) != nil {
 			return n.Refusal()

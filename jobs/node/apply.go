@@ -13,21 +13,22 @@ import (
 
 const (
 	enqueueTimeout = 5 * time.Second
-	maxStall       = time.Second // a longer gap in the leader's time or progress is an outage
+	maxStall       = time.Second // a longer jump of the leader's clock, or pause in applying entries, counts as an outage
 )
 
 // proposer timestamps log entries. Its lock is held until Raft has queued the entry, so that the
 // log is in timestamp order and no later entry overtakes one that marks an outage.
 type proposer struct {
 	sync.Mutex
-	resume  bool      // the next entry marks an outage
+	resume  bool      // an outage has occurred, which the next entry's header must record
 	clock   time.Time // latest wall clock reading, without a monotonic part
-	applied int64     // applied index at the latest proposal; since is when it was first seen
+	applied int64     // applied index at the latest proposal; the since field is when that index was first seen
 	since   time.Time
 }
 
-// observeLocked reads the clock. The leader does so at every tick, so a large step means that the
-// clock jumped or the process was paused.
+// observeLocked reads the wall clock, and notes an outage if it differs from the last reading by
+// more than maxStall. The leader reads it at every tick, so such a step means that the clock jumped
+// or the process was paused.
 func (p *proposer) observeLocked() time.Time {
 	now := wallClock().Round(0)
 	p.resume = p.resume || now.Sub(p.clock).Abs() > maxStall
@@ -65,7 +66,7 @@ func (n *Node) propose(term uint64, requests []byte) Pending {
 	entry := appendTerm(make([]byte, 0, 32+len(requests)), term)
 	n.proposer.Lock()
 	defer n.proposer.Unlock()
-	abandon := *n.stalls.abandon.Load() // load before checking the term: resign ends the term, then replaces the channel
+	abandon := *n.stalls.abandon.Load() // load before checking the term: the resign method ends the term, then replaces this channel
 	if term == 0 || n.Term() != term {
 		return Pending{err: n.Refusal()}
 	}

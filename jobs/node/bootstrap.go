@@ -37,8 +37,8 @@ func (n *Node) contacts() []string {
 	return n.others(all)
 }
 
-// findLeaders queries every other node that one of the answers names as leader, even if it was not
-// surveyed. It returns the answers of those that claim to lead.
+// findLeaders queries every other node that one of the answers names as leader, even if that node
+// was not among those asked. It returns the answers of those that claim to lead.
 func (n *Node) findLeaders(answers map[string]peer.Info) (leaders []peer.Info) {
 	var hints []string
 	for _, a := range answers {

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	snapshotBytes  = 16 << 20  // minimum bytes of new entries or garbage for a snapshot under load
-	idleGarbage    = 256 << 10 // minimum bytes of garbage for a snapshot on an idle or nearly full node
+	snapshotBytes  = 16 << 20  // minimum bytes of new entries or garbage that trigger a snapshot under load
+	idleGarbage    = 256 << 10 // minimum bytes of garbage that trigger a snapshot on an idle or nearly full node
 	idleBytes      = 16 << 10  // a node that logs fewer bytes per upkeepInterval is idle
 	upkeepInterval = time.Second
 	minRepack      = 64 << 20 // bytes that one repack may copy, or 1/8 of the state if that is more
@@ -92,8 +92,9 @@ func (n *Node) repack() bool {
 	return true
 }
 
-// relocate applies moves to the next batch of jobs, unless a received snapshot has replaced the
-// state. The store rejects snapshots taken between the first batch and the last.
+// relocate updates the next batch of jobs with the new locations of their repacked values, unless a
+// received snapshot has replaced the state. The store rejects snapshots taken between the first
+// batch and the last.
 func (m *machine) relocate(moves *store.Moves, after uint64) (next uint64, more bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -15,7 +15,7 @@ import (
 const (
 	capacityInterval = time.Second
 	capacityTimeout  = 500 * time.Millisecond
-	capacityTTL      = 5 * time.Second // a member that is silent for this long no longer limits the cluster
+	capacityTTL      = 5 * time.Second // how long a member's last reported capacity counts toward the cluster's limits
 
 	minReserve = 8 << 20
 )
@@ -82,7 +82,7 @@ func (n *Node) watchDisk() {
 	}
 }
 
-// memberCapacity is a member's answer to a survey.
+// memberCapacity is the limits and free disk space that one member has reported.
 type memberCapacity struct {
 	peer.Capacity
 	addr  string

@@ -107,7 +107,7 @@ func (n *Node) campaignIfGone(leader string) {
 		}
 	}
 	if int64(r.LastIndex())-n.machine.applied.Load() > maxLag {
-		pause(ctx, 300*time.Millisecond) // still replaying: another node could serve sooner
+		pause(ctx, 300*time.Millisecond) // this node is still applying its log, so let another that could serve sooner go first
 	}
 	// Campaign skips the pre-vote, so a quorum must confirm that the leader is gone. One bad link
 	// must not start an election.
@@ -147,7 +147,7 @@ func (n *Node) goneForQuorum(ctx context.Context, leader string) bool {
 	}
 	votes := 0
 	for range voters {
-		if err := <-answers; err == nil || errors.Is(err, wire.NoMaster) { // version 1 nodes reply with NoMaster
+		if err := <-answers; err == nil || errors.Is(err, wire.NoMaster) { // version 1 nodes refuse GONE with NoMaster, which counts as agreement
 			if votes++; votes > len(voters)/2 {
 				return true
 			}

@@ -27,7 +27,7 @@ func (f snapshots) List() ([]*raft.SnapshotMeta, error) {
 }
 
 func (f snapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
-	unpin := sync.OnceFunc(f.s.Pin()) // the pin covers this snapshot, since it already exists
+	unpin := sync.OnceFunc(f.s.Pin()) // keeps Reclaim from deleting this snapshot's payloads, which were all stored before the pin
 	meta, c, err := f.read(id)
 	if err == nil {
 		meta.Size, err = c.Size()
@@ -91,7 +91,7 @@ func (k *sink) ID() string { return k.meta.ID }
 
 func (k *sink) Write(b []byte) (int, error) {
 	if k.pipe == nil {
-		k.s.imports.lock() // unlocked by finish
+		k.s.imports.lock() // unlocked by the finish method
 		var r *io.PipeReader
 		r, k.pipe = io.Pipe()
 		k.wg.Go(func() {

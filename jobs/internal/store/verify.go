@@ -93,7 +93,7 @@ func (s *Store) verifyChunks(h head) error {
 	})
 }
 
-// verifyEmpty checks that a directory without a label holds no history.
+// verifyEmpty checks that a directory without a label file (nodeFile) holds no history.
 func (s *Store) verifyEmpty() error {
 	if s.exists(creatingFile) {
 		return nil

@@ -23,8 +23,9 @@ func (t *Transport) heartbeat(rpc raft.RPC) {
 		t.deliver(rpc)
 		return
 	}
-	// Send the work counter in LastLog, and set NoRetryBackoff to flag that. Raft ignores both
-	// fields in a successful response, and never sets NoRetryBackoff in one.
+	// Report this node's work counter (see the work method) in LastLog, and set NoRetryBackoff to
+	// show that the counter is present. Raft ignores both fields in a successful response, and
+	// never sets NoRetryBackoff in one.
 	rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: header, Term: term, Success: true, NoRetryBackoff: true, LastLog: t.work()}, nil)
 	select {
 	case t.inbox <- unanswered(rpc): // resets the election timer
@@ -32,7 +33,8 @@ func (t *Transport) heartbeat(rpc raft.RPC) {
 	}
 }
 
-// maxDiskWait is how long a disk operation may take before the work counter stops advancing.
+// maxDiskWait is how long a disk operation may take before this node stops reporting progress to
+// the leader.
 const maxDiskWait = time.Second
 
 // work returns the work counter, which changes while this node receives entries, applies them or

@@ -14,7 +14,8 @@ const (
 	// maxWriteStall replaces idleTimeout for writing a snapshot to a node that does not send
 	// progress reports.
 	maxWriteStall = time.Minute
-	// writeChunk is the maximum number of bytes that must be written within one timeout.
+	// writeChunk is the size in bytes of the pieces that a large write is split into. Each piece
+	// has its own timeout.
 	writeChunk = 256 << 10
 )
 
@@ -56,9 +57,9 @@ func (c *outgoing) SetDeadline(t time.Time) error {
 	return nil
 }
 
-// withTimeout runs one read or write under idleTimeout. If the other node does not send progress reports
-// and fallback is longer, the timeout is fallback, because such a node is silent while it installs
-// a snapshot.
+// withTimeout runs one read or write under idleTimeout. If the other node does not send progress
+// reports, it uses the longer of idleTimeout and the fallback argument, because such a node is
+// silent while it installs a snapshot.
 func (c *outgoing) withTimeout(fallback time.Duration, op func([]byte) (int, error), b []byte) (int, error) {
 	timeout := idleTimeout
 	if fallback > idleTimeout && !c.progress().reports {

@@ -17,8 +17,8 @@ type Progress struct {
 	Current time.Time // the follower has every entry that the leader had at this time
 	Err     error     // error of the latest request
 
-	// goal was the leader's last index at goalTime. When Match reaches goal, Current advances to
-	// goalTime.
+	// The goal field was the leader's last index at goalTime. When Match reaches that index,
+	// Current advances to goalTime.
 	goal     uint64
 	goalTime time.Time
 
@@ -27,8 +27,8 @@ type Progress struct {
 	inFlight bool
 	worked   time.Time // when the follower last reported progress on the request in flight
 
-	reports bool   // the follower's heartbeat replies carry a work counter, unlike older releases
-	work    uint64 // latest value of the work counter
+	reports bool   // the follower's heartbeat replies carry a counter of its progress, which older releases omit
+	work    uint64 // latest value of that progress counter
 }
 
 // Stalled reports whether replication has waited for longer than limit without any progress.
@@ -62,8 +62,8 @@ func (p *Progress) report(a *raft.AppendEntriesResponse) {
 	p.reports, p.work = a.NoRetryBackoff, a.LastLog
 }
 
-// answered records the follower's reply to a request sent at the given time. match is the index
-// that the reply acknowledges, and last is the leader's last index.
+// answered records the follower's reply to a request sent at the given time. The match argument is
+// the index that the reply acknowledges, and the last argument is the leader's last index.
 func (p *Progress) answered(sent time.Time, match, last uint64) {
 	if p.Err = nil; sent.After(p.Contact) {
 		p.Contact = sent

@@ -16,8 +16,8 @@ type resignation struct {
 
 // Resign ends this node's leadership in that term without Raft's main loop, which may be blocked on
 // the disk. All further requests in the term fail, including heartbeats, and the connections to the
-// followers are closed. The node then requests no votes for the duration abstain, because it has
-// the longest log and could win again.
+// followers are closed. The node then requests no votes for the time given by abstain, because it
+// has the longest log and could win again.
 func (t *Transport) Resign(term uint64, abstain time.Duration) {
 	t.resigned.Store(&resignation{term, time.Now().Add(abstain)})
 	t.streams.closeDialed()

@@ -53,8 +53,8 @@ func (c *stream) Close() error {
 	return c.Conn.Close()
 }
 
-// closeWithContext returns a wrapper of conn, and closes conn when ctx is done. If the wrapper is closed first,
-// it calls closed.
+// closeWithContext returns a wrapper of conn, and closes conn when ctx is done. If the wrapper is
+// closed before then, it runs the callback argument.
 func closeWithContext(ctx context.Context, conn net.Conn, closed func()) net.Conn {
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	return &stream{Conn: conn, closed: func() {

@@ -38,15 +38,15 @@ type Transport struct {
 	inbox        chan raft.RPC
 	commits      commits
 	installing   atomic.Bool   // Raft is processing a snapshot, and is not waiting for its data
-	installTicks atomic.Uint64 // heartbeats answered while installing was set
+	installTicks atomic.Uint64 // heartbeats answered while the installing field was true
 	lastWork     atomic.Uint64 // work counter as last reported to the leader
 	resigned     atomic.Pointer[resignation]
 	wg           sync.WaitGroup
 	mu           struct {
 		sync.Mutex
-		term      uint64 // the term that followers describes
+		term      uint64 // the Raft term that the followers map describes
 		followers map[raft.ServerID]Progress
-		changed   chan struct{} // closed at the next change to followers; nil if there are no waiters
+		changed   chan struct{} // closed at the next change to the followers map; nil if there are no waiters
 	}
 }
 
