@@ -34,8 +34,9 @@ type run struct {
 	injected      atomic.Int64
 	slowestResume time.Duration // longest wait in requireService, whose calls never overlap
 
-	// The degraded lock admits one disk fault or membership change at a time, so that a majority of
-	// the voters always keeps its data. A fault takes it before claiming a node in the roster.
+	// degraded is a lock that admits one disk fault or membership change at a time, so that a
+	// majority of the voters always keeps its data. A fault takes it before claiming a node in the
+	// roster.
 	degraded sync.Mutex
 }
 
