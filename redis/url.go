@@ -66,7 +66,7 @@ func ParseURL(s string) (Options, error) {
 				return Options{}, errors.New("redis: URL: a host is missing; write redis://host:port,host:port")
 			}
 			if u.Port() != "" {
-				host = o.Addr // without a port, the default depends on whether it is a Sentinel
+				host = o.Addr // only if a port was given: the default port is chosen later, and differs for a Sentinel
 			}
 			o.Addrs, o.Addr = slices.Concat([]string{host}, more, q["addr"]), ""
 			if o.TLS != nil {
@@ -96,8 +96,8 @@ func ParseURL(s string) (Options, error) {
 	return o, o.Validate()
 }
 
-// cutHosts returns the URL s with only its first host, and the removed hosts in more. userinfo is
-// the text before the hosts, with its escapes and its final @.
+// cutHosts splits the URL s into single, which is s with only its first host, and more, the other
+// hosts. The userinfo result is the text before the hosts, with its escapes and its final @.
 func cutHosts(s string) (single, userinfo string, more []string) {
 	_, rest, _ := strings.Cut(s, "://")
 	end := strings.IndexAny(rest+"/", "/?#")

@@ -38,8 +38,8 @@ const (
 // upstream is what all backends for one address know about the server or cluster there.
 type upstream struct {
 	scripts      scriptcache.Cache
-	flushes      atomic.Uint64 // number of SCRIPT FLUSH commands
-	connects     atomic.Uint64 // number of connects; each may have reached a new server process
+	flushes      atomic.Uint64 // number of SCRIPT FLUSH commands that clients have run
+	connects     atomic.Uint64 // number of shared connections established; each may have reached a restarted server
 	standalone   atomic.Bool   // known not to be a cluster
 	limitsOutput atomic.Bool   // the server disconnects a client whose replies exceed a limit
 }
@@ -53,7 +53,7 @@ type backend struct {
 	close    context.CancelFunc
 	done     chan struct{} // closed when the client has shut down
 
-	ready  chan struct{} // closed when client or err is set
+	ready  chan struct{} // closed when the client field or the err field is set
 	client *redis.Client
 	err    error
 
@@ -68,14 +68,14 @@ type backend struct {
 
 	dialError atomic.Pointer[string] // error text of the last failed dial
 
-	checking chan struct{} // lock for checked; a channel, so that waiting for it can be canceled
+	checking chan struct{} // serializes login checks and guards the checked field; a channel, so that waiting can be canceled
 	checked  time.Time     // when the last successful login check began
 
 	// Guarded by the dialer's lock.
 	refs     int
 	writers  int // virtual connections that may need the backend for a WAIT; they only prevent its idle expiry
 	released time.Time
-	expiry   *time.Timer // runs expire; nil before the first release
+	expiry   *time.Timer // calls the expire method spareTime after the last release; nil before the first release
 }
 
 // acquire returns the backend of a session, creating it if needed. The caller must release it.
@@ -100,7 +100,8 @@ func (d *Dialer) acquire(s session) *backend {
 	return b
 }
 
-// release drops a reference, and closes backends that never connected or exceed maxUnused.
+// release drops a reference to b. After the last one, it closes b if it never connected, and closes
+// unused backends in excess of maxUnused.
 func (b *backend) release() {
 	d := b.dialer
 	d.mu.Lock()
@@ -138,8 +139,8 @@ func (b *backend) addWriters(n int) {
 	}
 }
 
-// expire closes b if it is unused. The last backend of an address stays open, to preserve what its
-// upstream knows about the server.
+// expire closes b if it is unused. The last backend of an address stays open, to preserve what is
+// known about the server there, such as its scripts.
 func (b *backend) expire() {
 	d := b.dialer
 	d.mu.Lock()
@@ -209,7 +210,7 @@ func (b *backend) options() redis.Options {
 	if !s.inherited {
 		o.Username, o.Password, o.Credentials = s.username, s.password, nil
 	} else if o.Credentials != nil {
-		o.Username = "" // the session's username is only a label here
+		o.Username = "" // the Credentials function supplies the username; the session's is only a label
 	}
 	o.Lent = cmp.Or(o.Lent, math.MaxInt32)
 	o.MaxIdle, o.IdleTimeout = cmp.Or(o.MaxIdle, maxSpare), cmp.Or(o.IdleTimeout, spareTime)
@@ -255,7 +256,8 @@ func (d *Dialer) dialReal(ctx context.Context, network, addr string, loginInClea
 	return conn, err
 }
 
-// retrying reports whether open is still running and its first attempt reached no server.
+// retrying reports whether the backend is still creating its client, after a first attempt that
+// reached no server.
 func (b *backend) retrying() bool {
 	return b.opened() == nil && b.dials.Load() > int64(max(len(b.dialer.Options.Addrs), 1))
 }
@@ -270,7 +272,7 @@ func (b *backend) onConnect(ctx context.Context, c *redis.Conn) error {
 	}
 	shared := ctx.Value(forLink{}) == nil
 	if b.servers.note(ctx, c, shared); !shared {
-		return nil // the remaining setup is done on the server's shared connection
+		return nil // the remaining setup is needed only on a shared connection
 	}
 	if pooled, ok := conn.(*pool.Conn); ok && b.dialer.FindCluster && !b.upstream.standalone.Load() {
 		b.dialed.Store(fmt.Sprint(conn.RemoteAddr()), pooled.Addr())

@@ -70,7 +70,7 @@ func (w *worker) onMasters(r *redis.Request, all bool) outcomes {
 	}
 	x := exchangeOf(r)
 	var err error
-	if len(r.Frame) <= maxShared && (w.cluster || r.Name == "CLIENT|KILL") { // SKIPME protects the shared connection
+	if len(r.Frame) <= maxShared && (w.cluster || r.Name == "CLIENT|KILL") { // CLIENT KILL spares its sender by default (SKIPME), here the shared connection
 		err = w.share(w.backend.client, x)
 	} else {
 		x.exclusive = w.needsLink(r)
@@ -90,7 +90,7 @@ func (w *worker) listClients(r *redis.Request) error {
 		return err
 	}
 	neighbours := w.neighbours()
-	linkLines := map[string]string{} // CLIENT LIST lines of links, keyed by their id and addr fields
+	linkLines := map[string]string{} // CLIENT LIST lines of dedicated connections, keyed by their id and addr fields
 	start := func(l *link) string { return fmt.Sprintf("id=%d addr=%s", l.server.ID, l.server.Addr) }
 	for _, d := range neighbours {
 		if d.link != nil {
@@ -140,7 +140,7 @@ func (w *worker) killClients(r *redis.Request) error {
 	}
 	victims := slices.DeleteFunc(w.neighbours(), func(d description) bool { return !d.matches(filters, w.Conn, !byAddress) })
 	if w.cluster && len(victims) == 0 && filtersBy("ID") {
-		w.answer(":0\r\n") // a real client id means a different client on each master
+		w.answer(":0\r\n") // kill nothing: a real client id means a different client on each master
 		return nil
 	}
 	// If the filter selects virtual connections by id or address, one master is enough: it only has
@@ -158,7 +158,7 @@ func (w *worker) killClients(r *redis.Request) error {
 		}
 	}
 	for _, d := range victims {
-		if d.link == nil || filtersBy("ID", "ADDR", "LADDR") { // otherwise the server's count includes its link
+		if d.link == nil || filtersBy("ID", "ADDR", "LADDR") { // otherwise the server has already counted its dedicated connection
 			killed++
 		}
 		d.conn.abort(io.EOF)
@@ -177,7 +177,7 @@ func (w *worker) killClients(r *redis.Request) error {
 }
 
 // withNeighbour calls f with the identity of the virtual connection that has the given id, if that
-// connection has a link. The link is not released during the call.
+// connection has a link (a dedicated connection). The link is not released during the call.
 func (w *worker) withNeighbour(id string, f func(*identity)) {
 	n, _ := strconv.ParseInt(id, 10, 64)
 	w.dialer.mu.Lock()
@@ -202,7 +202,7 @@ func (w *worker) unblockClient(r *redis.Request) error {
 	w.withNeighbour(args[2], func(id *identity) {
 		if id.blocked {
 			target = id.link
-			target.dirty.Store(true) // CLIENT UNBLOCK must not hit the link's next user
+			target.dirty.Store(true) // prevent reuse, so that CLIENT UNBLOCK cannot hit the connection's next user
 		}
 	})
 	// Check the ACL and the syntax on this client's shared connection. On a cluster a real client

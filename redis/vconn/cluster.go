@@ -15,8 +15,9 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/keyspace"
 )
 
-// scatter runs the stateless requests at the start of data in parallel, and returns their length.
-// It stops before the second request for any slot, which could overtake a redirected first one.
+// scatter runs the stateless requests at the start of data in parallel, and returns their length in
+// bytes. It stops before a second request for the same slot, which could overtake the first if that
+// one is redirected.
 func (w *worker) scatter(data []byte) (n int, err error) {
 	var (
 		cmds    []*redis.Cmd
@@ -91,7 +92,8 @@ func (w *worker) doAnywhere(cmd *redis.Cmd, preferred *redis.Client) error {
 	return w.withoutKey(w.backend.client, cmd.Spec(), do)
 }
 
-// gather passes the reply or the error of one request run by scatter to the client.
+// gather passes the reply or the error of one request to the client, after the scatter method has
+// run it.
 func (w *worker) gather(r *redis.Request, cmd *redis.Cmd, err error) error {
 	reply, unanswered := redis.As(cmd, (*resp.Reader).Raw)
 	refusal, refused := errors.AsType[*redis.ServerError](err)
@@ -149,11 +151,12 @@ func (w *worker) partialSubscription(r *redis.Request) bool {
 		slices.ContainsFunc(words(r), keyspace.Is)
 }
 
-// watch is the link to the master of the watched slot. Only WATCH and the transaction use it.
+// watch is a dedicated connection to the master of the watched slot. Only WATCH and the transaction
+// use it.
 type watch struct {
 	*link
 	key       []byte // the first watched key
-	importing bool   // the link goes to the master that is importing the slot and already has key
+	importing bool   // connected to the master that is importing the slot and already has the first watched key
 	lost      bool   // a key could not be watched, so EXEC must abort
 }
 

@@ -104,7 +104,7 @@ func TestScriptsOwnRedirectIsNotFollowed(t *testing.T) {
 	d.Options.Engine.MaxOutage = time.Second
 	t.Cleanup(func() { _ = d.Close() })
 	c := dial(t, d, nodes.Addrs()[0])
-	script := `redis.call('INCR',KEYS[1]);return(redis.error_reply('MOVED\0321\032` + nodes.Addrs()[0] + `'))` // ask splits at literal spaces
+	script := `redis.call('INCR',KEYS[1]);return(redis.error_reply('MOVED\0321\032` + nodes.Addrs()[0] + `'))` // \032 is a space, escaped because c.ask splits arguments at spaces
 	require.Contains(t, c.ask("EVAL", script, "1", "runs", strings.Repeat("x", maxShared)), "-UNCERTAIN")
 	c.do([]string{"GET runs"}, "$1 1")
 }

@@ -43,9 +43,9 @@ type Conn struct {
 	readable, writable, work chan struct{} // wake Read, Write and the worker
 	readBy, writeBy          atomic.Int64  // deadlines in Unix nanoseconds; 0: none
 
-	// partlyRan is set if a step has completed since the client last had no replies outstanding.
-	// The unanswered requests then belong to a partly executed pipeline, which must not be retried
-	// as a whole.
+	// partlyRan is set if some request has completed since the client last had no replies
+	// outstanding. The unanswered requests then belong to a partly executed pipeline, which must
+	// not be retried as a whole.
 	partlyRan atomic.Bool
 
 	express express
@@ -54,13 +54,13 @@ type Conn struct {
 		sync.Mutex
 		framer   framing.Framer
 		in       framing.Queue // complete requests
-		batch    []byte        // the requests that the worker is running; a chunk taken from in
+		batch    []byte        // the requests that the worker is running; a chunk taken from the input queue
 		inErr    error         // returned by Write once the input is closed
 		invalid  error         // the protocol error that follows the last request
 		admitted bool          // the client is logged in, or its session was accepted before
 
 		out    framing.Queue // replies that the client has not read
-		head   []byte        // the replies that Read is returning; a chunk taken from out
+		head   []byte        // the replies that Read is returning; a chunk taken from the output queue
 		taken  int           // bytes of head that were read
 		read   int           // bytes read in total
 		outErr error         // returned by Read after the last reply
@@ -74,7 +74,7 @@ type Conn struct {
 		active    time.Time   // time of the last input, output or completed request
 
 		timer *time.Timer // wakes Read at the read deadline
-		fires int64       // when timer fires, in Unix nanoseconds; 0: not armed
+		fires int64       // when the read deadline timer fires, in Unix nanoseconds; 0: not armed
 	}
 }
 
@@ -123,7 +123,8 @@ func (c *Conn) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// accept queues the requests in b, and reports whether they take the express path.
+// accept queues the requests in b, and reports whether they take the express path, which bypasses
+// the worker.
 func (c *Conn) accept(b []byte) (express bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -170,7 +171,8 @@ func (c *Conn) awaitRoomLocked() error {
 		case queued < readAhead:
 			return nil
 		case c.mu.identity.blocked && queued < c.mu.framer.Limit:
-			// Keep reading, so that a disconnect can cancel the blocking command.
+			// Keep accepting requests, so that a proxy keeps reading its socket and notices a
+			// disconnect, which cancels the blocking command.
 			return nil
 		case c.mu.admitted && queued < stalledReadAhead && time.Since(c.mu.waiting.since) >= stallAfter:
 			return nil
@@ -215,7 +217,8 @@ func (c *Conn) Read(p []byte) (int, error) {
 	return 0, nil
 }
 
-// take copies buffered replies to p. If there are none and no error, it arms the deadline.
+// take copies buffered replies to p. If there are none and no error, it arms the timer for the read
+// deadline.
 func (c *Conn) take(p []byte) (n int, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -286,7 +289,7 @@ func (c *Conn) nothingToReadLocked() error {
 	by := c.readBy.Load()
 	late := by != 0 && time.Now().UnixNano() >= by
 	switch unsent, withdrawn := c.mu.outErr.(unsentTimeout); {
-	case withdrawn && !late: // a polling client must see a closed connection, not a timeout
+	case withdrawn && !late: // the deadline was extended after it closed the connection: do not report a timeout
 		return unsent.unsentError
 	case c.mu.outErr != nil:
 		return c.mu.outErr

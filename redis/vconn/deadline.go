@@ -46,7 +46,7 @@ func timeFromNanos(nanos int64) (t time.Time) {
 // deadlineErrorLocked returns the error for an expired deadline. It may release the lock temporarily.
 func (c *Conn) deadlineErrorLocked() error {
 	unsafe := unsafeToRetry(c.mu.batch) || slices.ContainsFunc(c.mu.in.Chunks(), unsafeToRetry)
-	if unsafe || setsUpSession(c.mu.batch) { // a library reports a failed session setup as its command's error
+	if unsafe || setsUpSession(c.mu.batch) { // session setup too, because a library reports its failure as the user command's error
 		if err := c.withdrawLocked(!unsafe); err != nil {
 			return err
 		}

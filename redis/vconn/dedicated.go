@@ -19,13 +19,14 @@ var (
 	errLinkLost   = &fdengine.CallError{Fate: fdengine.MaybeExecuted, Sends: 1, Cause: errors.New("the dedicated connection was lost")}
 	errRedirected = &fdengine.CallError{Fate: fdengine.NotSent, Class: fdengine.ErrUnavailable, Cause: errors.New("no master serves the slot")}
 
-	// errScriptRedirected replaces a redirect that a script may have returned after it ran.
+	// errScriptRedirected is reported for a redirect that may be a script's own return value, in
+	// which case the script has run.
 	errScriptRedirected = &fdengine.CallError{Fate: fdengine.MaybeExecuted, Sends: 1, Cause: errRedirected.Cause}
 )
 
-// onLink runs one request on the held link, or on a borrowed one. Any failure closes the virtual
-// connection, because job workers and subscribers recover from a disconnect but not from an unknown
-// error reply.
+// onLink runs one request on the dedicated connection that the client holds, or on a borrowed one.
+// Any failure closes the virtual connection, because job workers and subscribers recover from a
+// disconnect but not from an unknown error reply.
 func (w *worker) onLink(r *redis.Request) (err error) {
 	if w.partialSubscription(r) {
 		w.answer("-ERR keyspace notifications are not supported in front of a cluster: subscribe at each master\r\n")
@@ -59,7 +60,8 @@ func (w *worker) onLink(r *redis.Request) (err error) {
 	return nil
 }
 
-// onHeld runs x on a link with state, which cannot move to another server.
+// onHeld runs x on a dedicated connection that holds the client's server-side state, so x cannot
+// move to another server.
 func (w *worker) onHeld(l *link, x *exchange) error {
 	w.waitFor(false, l.master)
 	err := w.roundTrip(l, x)
@@ -80,8 +82,9 @@ func (w *worker) onHeld(l *link, x *exchange) error {
 	return nil
 }
 
-// onBorrowed runs x on a newly borrowed link. If the server refuses x without executing it, because
-// of a redirect or a failover, x is retried. The caller must pass the returned link to settle.
+// onBorrowed runs x on a newly borrowed dedicated connection. If the server refuses x without
+// executing it, because of a redirect or a failover, x is retried. The caller must pass the
+// returned link to the settle method.
 func (w *worker) onBorrowed(x *exchange) (_ *link, failure error) {
 	policy := retry.NewPolicy(w.dialer.Options.Engine)
 	// Allow only one retry, because the request's size may be why the server closed the link.
@@ -133,7 +136,8 @@ func (w *worker) onBorrowed(x *exchange) (_ *link, failure error) {
 // gets the server's error reply.
 var errRefused = errors.New("the server refused the request")
 
-// attempt sends x on a borrowed link. target is the master that a redirect names, or nil.
+// attempt sends x on a borrowed dedicated connection. The target result is the master that a
+// redirect names, or nil.
 func (w *worker) attempt(l *link, x *exchange) (_ retry.Outcome, target *redis.Client) {
 	switch err := w.roundTrip(l, x); {
 	case err == nil:
@@ -155,7 +159,8 @@ func (w *worker) attempt(l *link, x *exchange) (_ retry.Outcome, target *redis.C
 	if v.Conn == fdengine.Retire || redirected && len(v.Hint.Prefix) == 0 {
 		w.backend.client.RefreshTopology()
 	}
-	// UNBLOCKED means here that the stream was deleted. On a cluster it may have migrated instead.
+	// UNBLOCKED means here that the stream that the command waited on was deleted. On a cluster it
+	// may have migrated instead.
 	deleted := !w.cluster && v.Conn == fdengine.Keep && hasCode(x.reply, "UNBLOCKED")
 	switch {
 	case deleted || v.Ran != fdengine.RanNo:
@@ -198,9 +203,9 @@ func (w *worker) redirectTarget(from *link, v fdengine.Verdict) *redis.Client {
 func (w *worker) roundTrip(l *link, x *exchange) (err error) {
 	var inputEnd <-chan struct{}
 	if x.blocks {
-		// Do not block for a client that has closed the connection. One that closed only its
-		// sending side may still be waiting, but is treated as gone if the step has been delayed
-		// for over a second.
+		// Do not send a blocking command for a client that has closed the connection. One that
+		// closed only its sending side may still be waiting, but is treated as gone if the command
+		// has been delayed for over a second.
 		if step, leftAt, closed := w.departure(); closed || !leftAt.IsZero() && time.Since(step.since) > time.Second {
 			return io.EOF
 		}
@@ -281,9 +286,9 @@ func (w *worker) interrupt(l *link) error {
 	w.mu.Lock()
 	w.mu.waiting.since = time.Now()
 	w.mu.Unlock()
-	// A server that sees EOF drops any reply that it has not yet written. CLIENT UNBLOCK avoids
-	// that loss but is slower, so it is not used for a client that has left, which must stop
-	// popping at once.
+	// Closing the socket cancels the command, but the server then drops any reply that it has not
+	// yet written. CLIENT UNBLOCK avoids that loss but is slower, so it is not used for a client
+	// that has left, which must stop popping at once.
 	if leftAt.IsZero() && l.server.ID != 0 {
 		x := single("CLIENT", "UNBLOCK", strconv.FormatInt(l.server.ID, 10))
 		x.spec = fdengine.Spec{Frames: 1, Timeout: time.Second, FailFast: true}

@@ -74,7 +74,7 @@ type Dialer struct {
 
 	counters counters
 	answered recentAnswers
-	retiring struct { // lock order: retiring, then mu
+	retiring struct { // locked while a closed backend's counters move to the totals; lock it before mu
 		sync.Mutex
 		counted Usage // the counters of closed backends
 	}

@@ -33,11 +33,11 @@ type exchange struct {
 	exclusive bool          // must run on a dedicated connection
 	blocks    bool
 	pubsub    bool // the replies are subscription confirmations, or one error
-	asking    bool // send ASKING first, to follow an ASK redirect on a link
+	asking    bool // send ASKING first, to follow an ASK redirect on a dedicated connection
 
 	reply     []byte
-	got       int   // number of frames in reply
-	unwritten error // error of the last write to a link, if that write sent no bytes
+	got       int   // number of reply frames received so far
+	unwritten error // error of the last write to a dedicated connection, if that write sent no bytes
 }
 
 // single returns an exchange for one idempotent command.
@@ -125,8 +125,8 @@ func (x *exchange) do(ctx context.Context, client *redis.Client) error {
 	return client.Do(ctx, x)
 }
 
-// execute runs x on the held link, a borrowed link or the shared connection, as x requires. The
-// caller must pass the returned link to settle.
+// execute runs x on the client's own dedicated connection, a borrowed one or the shared connection,
+// as x requires. The caller must pass the returned link to the settle method.
 func (w *worker) execute(x *exchange) (*link, error) {
 	switch {
 	case w.held != nil && !w.cluster:
@@ -189,8 +189,9 @@ func (w *worker) forward(r *redis.Request, data []byte) (n int, err error) {
 	return w.checkScripts(n, x.spec.Frames)
 }
 
-// classOfGroup returns the retry class of a group that has a write after a read. spec.Class must be
-// the lowest class of its requests.
+// classOfGroup returns the retry class of a group of requests: NoRetry if a write may change the
+// result of an earlier read, and otherwise spec.Class, which must be the lowest class of the
+// requests.
 func classOfGroup(spec fdengine.Spec, requests []byte) fdengine.Class {
 	if spec.Class == fdengine.Replay && spec.Frames > 1 && redis.OverwritesRead(requests) {
 		return fdengine.NoRetry
@@ -209,7 +210,7 @@ func (w *worker) needsLink(r *redis.Request) bool {
 	}
 	switch r.Name { // frequent commands with short replies
 	case "SET":
-		return r.Class != fdengine.Replay // it may have the GET option
+		return r.Class != fdengine.Replay // a SET that is not replayable may have the GET option, whose reply can be large
 	case "PING":
 		return framing.Count(r.Frame) > 1
 	case "SETEX", "SETNX", "MSET", "DEL", "UNLINK", "EXISTS", "EXPIRE", "PEXPIRE", "TTL", "PTTL", "INCR", "INCRBY", "DECR", "DECRBY",

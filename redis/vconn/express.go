@@ -7,10 +7,10 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// express is the fast path that bypasses the worker. It applies when the worker is idle in state
-// sharing, and a Write brings one group of commands whose replies change no state. Write submits
-// the group and the engine's reader delivers the replies, which saves two goroutine switches. The
-// worker handles failures.
+// express is the fast path that bypasses the worker. It applies when the worker is idle, the client
+// uses the shared connection, and a Write brings one group of commands whose replies change no
+// state. Write submits the group and the engine's reader delivers the replies, which saves two
+// goroutine switches. The worker handles failures.
 //
 // The connection's lock guards all fields. Those that describe a group do not change while it runs.
 type express struct {
@@ -19,7 +19,7 @@ type express struct {
 	// Set by the worker.
 	open    bool
 	backend *backend
-	writes  bool // the backend is already in the worker's writeLog
+	writes  bool // writes may take this path, because the worker has already logged the backend for WAIT
 
 	running bool
 	request []byte
@@ -63,7 +63,7 @@ func (e *express) claimLocked() bool {
 }
 
 func (e *express) submit() {
-	if e.backend.client.Engine().TrySubmit(e, e) != nil { // the worker waits for room, or reports the error
+	if e.backend.client.Engine().TrySubmit(e, e) != nil { // leave it to the worker, which can wait for room or report the error
 		e.handBack(nil)
 	}
 }

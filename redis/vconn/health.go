@@ -9,8 +9,8 @@ import (
 )
 
 // pingForProbe runs a health check's PING on a shared connection that other clients use. The
-// check's own session might need a new connection, which a server at maxclients refuses. done is
-// false if no such shared connection exists.
+// check's own session might need a new connection, which a server at maxclients refuses. The done
+// result is false if no such shared connection exists.
 func (w *worker) pingForProbe() (done bool, err error) {
 	masters := w.dialer.serving(w.addr)
 	if len(masters) == 0 {
@@ -32,8 +32,9 @@ func (w *worker) pingForProbe() (done bool, err error) {
 	return true, nil
 }
 
-// serving returns the masters of the backends for address a that have clients. If no backend has
-// any, it returns the connected masters of the unused backends. Responsive masters come first.
+// serving returns the masters of those backends for address a that virtual connections are using.
+// If none is in use, it returns the connected masters of the unused backends. Responsive masters
+// come first.
 func (d *Dialer) serving(a addr) []*redis.Client {
 	var used, unused []*redis.Client
 	d.mu.Lock()

@@ -24,9 +24,9 @@ type identity struct {
 	session       session
 	labels        labels
 	command       string
-	queued        int // requests of the open transaction, including MULTI
+	queued        int // number of requests in the open transaction, including MULTI
 	subscriptions [subscriptionKinds]int
-	link          *link // the link that the client is blocked on or holds
+	link          *link // the dedicated connection that the client is blocked on or holds
 	blocked       bool
 	monitoring    bool
 }
@@ -173,9 +173,9 @@ func (c *Conn) describe() description {
 	}}
 }
 
-// line formats the client's CLIENT LIST line, with the same fields as the server's line in
-// template. If own is set, template describes the client's own link, and supplies the flags and the
-// values that only the server knows.
+// line formats the client's CLIENT LIST line, with the same fields as template, which is a line
+// from the server. If own is true, the template describes the client's own dedicated connection,
+// and supplies the flags and the values that only the server knows.
 func (d description) line(template string, own bool) string {
 	fields := strings.Fields(template)
 	for i, field := range fields {

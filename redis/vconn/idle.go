@@ -33,7 +33,7 @@ func (c *Conn) checkIdle() {
 }
 
 // closeIfIdle closes the connection if it is idle, or rearms the timer. It reports whether it
-// closed it. A request that is lost this way has not run.
+// closed it. A request that arrives just as the connection closes does not run.
 func (c *Conn) closeIfIdle() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -24,15 +24,15 @@ const (
 	silentOutage = 5 * time.Second
 )
 
-// waiting describes what the worker's current step waits for.
+// waiting describes what the worker's current step (one request or a group of them) waits for.
 type waiting struct {
 	since   time.Time
 	opening *backend
 	masters []*redis.Client
-	dialing bool // the step is waiting for a link to be dialed
+	dialing bool // the worker is waiting for a dedicated connection to be dialed
 }
 
-// waitFor records the masters on which the current step depends.
+// waitFor records the masters on which the worker's current requests depend.
 func (c *Conn) waitFor(dialing bool, masters ...*redis.Client) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -103,7 +103,7 @@ func (c *Conn) leave() {
 	}
 }
 
-// departure returns what the current step waits for, when the client left (zero if it has not), and
+// departure returns what the worker is waiting for, when the client left (zero if it has not), and
 // whether it called Close.
 func (c *Conn) departure() (w waiting, leftAt time.Time, closed bool) {
 	c.mu.Lock()
@@ -149,7 +149,8 @@ func (c *Conn) dialFails(master *redis.Client) bool {
 	return ok && !isTimeout(failure)
 }
 
-// inOutage reports whether the current step of a client that has left waits for a failed server.
+// inOutage reports whether the running requests of a client that has left are waiting for a failed
+// server.
 func (c *Conn) inOutage() bool {
 	w, leftAt, _ := c.departure()
 	slow := time.Since(w.since) > silentOutage

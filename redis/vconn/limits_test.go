@@ -67,7 +67,7 @@ func TestClientThatNeverReadsIsDisconnected(t *testing.T) {
 		for n := 0; err == nil; n++ {
 			require.Less(t, n, 20)
 			_, err = c.conn.Write(request("GET " + value))
-			time.Sleep(2 * time.Second) // else the read-ahead of a waiting worker may take all requests
+			time.Sleep(2 * time.Second) // outlast the worker's wait for a slow reader, during which Write only queues requests
 		}
 		require.ErrorIs(t, err, ErrUnread)
 		_, err = c.read()
@@ -84,7 +84,7 @@ func TestInlineCommandsParseAsInRedis(t *testing.T) {
 		`ECHO a"b c"`, `ECHO a\nb`, `ECHO "a"b`, `ECHO "a`, `ECHO 'a`, `ECHO "a\`, `ECHO "\x4"`,
 	} {
 		if line == `ECHO "a"b` && testserver.RedisVersion().Valkey {
-			continue // the syntax is that of Redis; newer Valkey joins the two parts
+			continue // the dialer rejects this line as Redis does; newer Valkey joins the two parts
 		}
 		var replies []string
 		real, err := net.Dial("tcp", s.Addr())

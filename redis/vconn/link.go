@@ -21,7 +21,7 @@ type link struct {
 	conn    net.Conn
 	server  redis.Session
 	frames  chan []byte // closed when the connection is lost
-	stop    func() bool // stops conn from being closed along with the virtual connection
+	stop    func() bool // unregisters the callback that closes conn when the virtual connection closes
 
 	// Other clients' workers also set these two flags, when their commands use the link's id.
 	dirty  atomic.Bool // the link must not be reused
@@ -39,7 +39,8 @@ type link struct {
 // forLink is the context key that marks a dial as being for a link.
 type forLink struct{}
 
-// awaitServer waits until master's shared connection is up, which also restores the cached scripts.
+// awaitServer waits until master's shared connection is up. The setup of that connection reloads
+// the cached scripts.
 func awaitServer(ctx context.Context, master *redis.Client) error {
 	if master.Engine().Stats().State != running {
 		if err := master.Do(ctx, single("PING")); err != nil {
@@ -132,8 +133,8 @@ func (l *link) incoming() <-chan []byte {
 
 func (l *link) hasState() bool { return l.watching || l.subscribed() || l.pinned.Load() }
 
-// settle keeps l as the held link if it has server-side state after a step, and otherwise releases
-// it.
+// settle decides what happens to l after a request. The worker keeps it if it has server-side
+// state, and otherwise releases it.
 func (w *worker) settle(l *link) {
 	switch {
 	case l == nil:

@@ -18,8 +18,8 @@ import (
 // the server. AUTH is never sent on a shared connection: Redis 8 drops the reply to a failed AUTH
 // while earlier replies are buffered, which would give each later reply to the wrong client.
 
-// logIn runs AUTH, HELLO or SELECT for a client that is logged out. done is false if it did not
-// handle the request; the caller must then call admit.
+// logIn runs AUTH, HELLO or SELECT for a client that is logged out. The done result is false if it
+// did not handle the request; the caller must then call the admit method.
 func (w *worker) logIn(r *redis.Request) (done bool, err error) {
 	if r.Name != "AUTH" && r.Name != "HELLO" && r.Name != "SELECT" || framing.CheckLoginLimits(r.Frame) != nil {
 		return false, nil
@@ -82,7 +82,7 @@ func (w *worker) checkAnonymous(b *backend) error {
 	maxAge := time.Second
 	if b.identified.Load() && !b.noACL.Load() {
 		x := single("ACL", "GETUSER", "default")
-		x.spec.Timeout = time.Second // the client may be connecting to lift a CLIENT PAUSE
+		x.spec.Timeout = time.Second // do not wait out a CLIENT PAUSE, which this client may be connecting to lift
 		if err := w.share(b.client, x); err != nil && !errors.Is(err, fdengine.ErrTimeout) {
 			return err
 		}
@@ -129,7 +129,7 @@ func (w *worker) checkPassword(b *backend) error {
 		}
 		defer w.release(l)
 		if b.checked.Equal(b.created) || time.Since(b.checked) > time.Second {
-			l.dirty.Store(true) // only frequent logins are worth an idle connection
+			l.dirty.Store(true) // close the connection afterwards: only frequent logins justify keeping it in the pool
 		}
 		if err := w.roundTrip(l, x); err != nil || !isError(x.reply) {
 			return err
@@ -139,8 +139,8 @@ func (w *worker) checkPassword(b *backend) error {
 	})
 }
 
-// check verifies a backend's login, with only one verification running at a time. It skips verify
-// if a successful verification began at most maxAge before this call.
+// check verifies a backend's login by calling the verify function, one call at a time. It skips the
+// call if a successful verification began at most maxAge earlier.
 func (w *worker) check(b *backend, maxAge time.Duration, verify masterStep) error {
 	asked := time.Now()
 	// Wait for the server before taking the lock, so that clients wait out an outage in parallel.

@@ -12,8 +12,8 @@ import (
 )
 
 // Any master of a cluster can serve a login or a command without a key, so a stalled master must
-// not delay these. An idempotent step moves to another master when the first is slow. Any other
-// step is sent once, to a master that has just answered.
+// not delay these. An idempotent operation moves to another master when the first is slow. Any
+// other operation is sent once, to a master that has just answered.
 
 const (
 	// slowMasterDelay is how long to wait for a master's reply before trying another master.
@@ -23,7 +23,8 @@ const (
 	recentAnswerAge = 2 * time.Millisecond
 )
 
-// masterStep runs a step on one master. It must return when ctx is done.
+// masterStep is a step: an operation, such as a command or a login check, that runs on the given
+// master. It must return when ctx is done.
 type masterStep func(ctx context.Context, master *redis.Client) error
 
 // candidates returns the masters of a cluster in the order in which to try them. The preferred one
@@ -80,16 +81,16 @@ func firstToAnswer(ctx context.Context, masters []*redis.Client) (*redis.Client,
 	}
 }
 
-// withoutKey runs the step of a command that any master of a cluster can serve.
+// withoutKey calls the step function to run a command that any master of a cluster can serve.
 func (w *worker) withoutKey(client *redis.Client, spec fdengine.Spec, step masterStep) error {
-	if spec.Class == fdengine.Replay && !spec.Opaque { // moving a slow script would block every master in turn
+	if spec.Class == fdengine.Replay && !spec.Opaque { // not scripts: a slow one would be retried on every master, and block each in turn
 		return w.onAnyMaster(client, step)
 	}
 	return w.onAnswering(client, client.MasterOf(nil), step)
 }
 
-// onAnswering runs a step once, on the preferred master if it is responsive and otherwise on
-// another.
+// onAnswering calls the step function once, on the preferred master if it is responsive and
+// otherwise on another.
 func (w *worker) onAnswering(client, preferred *redis.Client, step masterStep) error {
 	master, err := w.answering(client, preferred)
 	if err != nil {
@@ -124,8 +125,8 @@ func (w *worker) masterFor(key []byte) (*redis.Client, error) {
 	return w.answering(w.backend.client, w.masterOf(nil))
 }
 
-// onAnyMaster runs an idempotent step on client's server. On a cluster it moves the step to another
-// master whenever the current one is slow.
+// onAnyMaster calls the step function, which must be idempotent, on client's server. On a cluster
+// it cancels the call and repeats it on another master whenever the current one is slow.
 func (w *worker) onAnyMaster(client *redis.Client, step masterStep) error {
 	if client.Engine() != nil {
 		w.waitFor(false, client)
@@ -148,8 +149,8 @@ func (w *worker) onAnyMaster(client *redis.Client, step masterStep) error {
 	}
 }
 
-// overtaken is the cause with which a step is canceled when its master is unresponsive and another
-// master answers.
+// overtaken is the cause with which a masterStep is canceled when its master is unresponsive and
+// another master answers.
 type overtaken struct{ by *redis.Client }
 
 func (overtaken) Error() string { return "another master answers sooner" }

@@ -53,7 +53,7 @@ func TestFrozenMasterBlocksOnlyItsOwnKeys(t *testing.T) {
 	for _, n := range nodes.Nodes {
 		n.Text("ACL", "SETUSER", "ann", "on", ">pw", "+@all", "~*", "&*")
 		n.Text("ACL", "SETUSER", "bob", "on", ">pw", "+@all", "~*", "&*")
-		n.Text("ACL", "SETUSER", "default", "-acl") // so that each anonymous client needs a new connection
+		n.Text("ACL", "SETUSER", "default", "-acl") // without ACL GETUSER, checking an anonymous client takes a new connection
 	}
 	frozen, live := nodes.Master(0), keyOn(1)
 	// Each case has its own Dialer, which has not noticed the freeze yet.
