@@ -73,7 +73,7 @@ func (p *plaintextAddrs) dial(ctx context.Context, dial dialFunc, network, addr 
 			"in vconn.Dialer.Options, or give fdproxy a rediss:// URL: %w", err)
 	}
 	p.add(addr)
-	return dial(ctx, network, addr) // a server may close the connection after a refusal
+	return dial(ctx, network, addr) // dial again, since a server may close the connection after refusing the probe
 }
 
 // probe sends one command and returns the reply. It gives up shortly before the deadline of ctx, at

@@ -62,7 +62,8 @@ func (l *link) classify(frame []byte, subscribing bool, protocol int) frameKind 
 	}
 	r := resp.NewReader(frame)
 	push := r.Type() == resp.TypePush
-	// In RESP2 a subscribed client can run no command whose reply looks like a message.
+	// In RESP2 a message is a plain array. It cannot be confused with a reply, because a subscribed
+	// client can run no command whose reply looks like a message.
 	if !push && (r.Type() != resp.TypeArray || protocol != 2 || !subscribing && !l.subscribed()) {
 		return replyFrame
 	}
@@ -87,8 +88,8 @@ func (l *link) classify(frame []byte, subscribing bool, protocol int) frameKind 
 	return replyFrame
 }
 
-// relay passes an unsolicited frame from the held link to the client. A nil frame means that the
-// link is lost.
+// relay passes an unsolicited frame from the client's dedicated connection to the client. A nil
+// frame means that the connection is lost.
 func (w *worker) relay(frame []byte) error {
 	if frame == nil {
 		return errReconnect
@@ -108,7 +109,7 @@ func (w *worker) suppresses(frame []byte, kind frameKind) bool {
 
 func (w *worker) push(frame []byte, kind frameKind) error {
 	if kind == confirmationFrame && w.cluster {
-		return errReconnect // a shard channel has moved, which a client of one server does not expect
+		return errReconnect // a sharded channel has moved to another master, which a non-cluster client does not expect
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()

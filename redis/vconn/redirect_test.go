@@ -74,7 +74,7 @@ func TestRedirectsAreHiddenInEveryConnectionState(t *testing.T) {
 		c.requireClosed()
 	})
 	run("a refused DEL does not erase a later SET", func(t *testing.T, c *client) {
-		testserver.NeedVersion(t, 7, 0) // older servers reply ASK
+		testserver.NeedVersion(t, 7, 0) // older servers reply ASK instead of TRYAGAIN
 		slot := int(cluster.Slot([]byte("c")))
 		from, to := nodes.Master(slot), nodes.Master(16383)
 		from.Text("SET", "{c}cart", "old")

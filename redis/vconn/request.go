@@ -55,7 +55,8 @@ func stateless(r *redis.Request) bool {
 	return r.Shares && !ambiguous(r)
 }
 
-// hasSideEffect reports whether the reply to a stateless request must pass through observe.
+// hasSideEffect reports whether a stateless request affects the scripts or server settings that
+// this package tracks, so that worker.observe must see its reply.
 func hasSideEffect(r *redis.Request) bool { return usesScript(r) || r.Name == "CONFIG|SET" }
 
 // ambiguous reports whether the server may treat r as a stateful command although the command table

@@ -17,10 +17,10 @@ import (
 
 // usedScripts records the scripts that one client expects the server to have.
 type usedScripts struct {
-	connects map[string]uint64 // by digest: upstream.connects when the script was last used
-	overflow uint64            // upstream.connects when a script first did not fit in the map; 0: all fit
-	flushes  uint64            // upstream.flushes when this record was started
-	lost     int               // number of NOSCRIPT replies in the current step that are due to a reconnect
+	connects map[string]uint64 // by digest: the count of shared connections (upstream.connects) at the script's last use
+	overflow uint64            // the count of shared connections when a script first did not fit in the map; 0: all fit
+	flushes  uint64            // the count of SCRIPT FLUSH commands when this record was started
+	lost     int               // number of NOSCRIPT replies to the current requests that are due to a reconnect
 }
 
 func usesScript(r *redis.Request) bool {
@@ -71,9 +71,9 @@ func (w *worker) observeScript(r *redis.Request, reply []byte) {
 	}
 }
 
-// checkScripts completes a step that ran n bytes of requests. If one of its scripts was lost in a
-// reconnect, it returns errReconnect to close the connection. If no command of the step ran, it
-// also drops the replies.
+// checkScripts completes a group of commands whose requests took n bytes. If one of their scripts
+// was lost in a reconnect, it returns errReconnect to close the connection. If that made every
+// command of the group fail, it also drops the replies.
 func (w *worker) checkScripts(n, commands int) (int, error) {
 	switch w.scripts.lost {
 	case 0:

@@ -52,7 +52,7 @@ func (b *backend) findElsewhere(ctx context.Context, o redis.Options) (*redis.Cl
 	if len(addrs) == 0 {
 		return nil, nil
 	}
-	client, err := redis.Open(ctx, withAddr(o, addrs[0])) // this call detects a refused login
+	client, err := redis.Open(ctx, withAddr(o, addrs[0])) // unlike NewCluster below, Open connects and so detects a refused login
 	defer discard(client)
 	if err != nil || client.Engine() != nil {
 		return nil, err
@@ -64,8 +64,9 @@ func (b *backend) findElsewhere(ctx context.Context, o redis.Options) (*redis.Cl
 	return redis.NewCluster(o)
 }
 
-// answeringAddrs returns the addresses of up to two responsive masters. Two are enough for a
-// majority when the configured seed node does not answer.
+// answeringAddrs returns the addresses of up to two responsive masters. Cluster detection waits for
+// a majority of the addresses that it is given, and two outnumber a configured seed that does not
+// answer.
 func (b *backend) answeringAddrs(ctx context.Context) (addrs []string) {
 	const want, mostAsked = 2, 4
 	backends := b.dialer.backends()

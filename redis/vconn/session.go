@@ -127,7 +127,8 @@ func (w *worker) changeSession(r *redis.Request) (err error) {
 	return err
 }
 
-// enter switches to the backend of a new session if the server accepts the request there.
+// enter switches to the backend of a new session if the server accepts the request on that
+// backend's connection.
 func (w *worker) enter(r *redis.Request, change sessionChange) error {
 	if w.mustLogIn(change.session) {
 		return w.fail(errNoAuth, 1)
@@ -170,8 +171,8 @@ func (w *worker) enter(r *redis.Request, change sessionChange) error {
 	return nil
 }
 
-// pinSession keeps a link for a session that no handshake can set up, such as that of a user who
-// may not SELECT the current database.
+// pinSession runs r on a dedicated connection, which the client then keeps. It is for a session
+// that no handshake can set up, such as that of a user who may not SELECT the current database.
 func (w *worker) pinSession(r *redis.Request) error {
 	l, err := w.borrow(w.masterOf(nil))
 	if err != nil {

@@ -23,9 +23,9 @@ type state uint8
 
 const (
 	loggedOut  state = iota // only AUTH and HELLO run
-	sharing                 // commands use the shared connection, or borrow a link for one step
-	holding                 // commands use the held link; on a cluster, only stateful ones do
-	subscribed              // all commands use the held link, where the server refuses most
+	sharing                 // commands use the shared connection, or briefly borrow a dedicated one
+	holding                 // commands use the client's own dedicated connection; on a cluster, only stateful ones do
+	subscribed              // all commands use the client's own dedicated connection, where the server refuses most
 	queuing                 // commands are added to the transaction
 )
 
@@ -149,7 +149,7 @@ func (w *worker) observe(r *redis.Request, reply []byte, l *link) []byte {
 	case "AUTH", "HELLO", "SELECT":
 		change, ok := w.sessionChange(r)
 		if !ok {
-			l.pinned.Store(true) // only the server knows the session now
+			l.pinned.Store(true) // the request was accepted but could not be parsed, so only this connection has the session
 			return reply
 		}
 		w.session, w.labels.name, w.loggedIn = change.session, change.name, true

@@ -30,9 +30,9 @@ const (
 type transaction struct {
 	exchange
 	answered  int  // number of requests already answered, including MULTI
-	validated int  // number of stateless commands that validate sent and the server accepted
+	validated int  // number of stateless commands that the server accepted in a trial MULTI; see worker.validate
 	aborted   bool // a command was refused, so EXEC must run nothing
-	observed  bool // a result may change the client's state
+	observed  bool // the result of some command may change the client's state
 	writes    bool
 	crossSlot bool
 }
@@ -248,9 +248,8 @@ func (w *worker) exec(exec *redis.Request) (err error) {
 
 var errNotAtomic = &fdengine.CallError{Fate: fdengine.MaybeExecuted, Sends: 1, Cause: errors.New("the server refused MULTI and ran the commands one by one")}
 
-// relayTx passes the remaining replies of a transaction to the client. result is the reply to EXEC,
-// or nil if the commands ran outside MULTI. clean reports whether the server has left the MULTI
-// state.
+// relayTx passes the remaining replies of a transaction to the client. It returns the reply to
+// EXEC, or nil if the commands ran outside MULTI, and whether the server has left the MULTI state.
 func (w *worker) relayTx(tx *transaction, l *link) (result []byte, clean bool) {
 	replies := tx.reply
 	multi := nextReply(&replies)
@@ -281,7 +280,8 @@ func (w *worker) relayTx(tx *transaction, l *link) (result []byte, clean bool) {
 	return result, !isError(multi) && (!isError(result) || hasCode(result, "EXECABORT"))
 }
 
-// observeResults passes the reply to EXEC to the client, and calls observe for each result in it.
+// observeResults passes the reply to EXEC to the client, and applies the effect of each result in
+// it on the client's state.
 func (w *worker) observeResults(tx *transaction, acknowledgements, results []byte, l *link) {
 	header := bytes.IndexByte(results, '\n') + 1
 	w.reply, results = append(w.reply, results[:header]...), results[header:]

@@ -30,7 +30,8 @@ func TestTransactionSentInPiecesIsAtomic(t *testing.T) {
 	require.Equal(t, "", s.Text("GET", "x")+s.Text("GET", "y"))
 
 	c.do([]string{"PING"}, "+PONG")
-	// Queued commands are not validated during an outage, which ends just after the first reply.
+	// During an outage, queued commands are not checked with the server. The engine marks the
+	// outage as over only just after the first reply, so wait for that.
 	eventually(t, "the outage has ended", func() bool {
 		for _, stats := range d.Stats() {
 			if stats.Engine.Outage > 0 {

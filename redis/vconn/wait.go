@@ -17,9 +17,10 @@ import (
 )
 
 // WAIT covers only the writes of its own connection, and must not block the shared connection. So
-// it runs on a link, after a marker write that is replicated later than the client's writes. This
-// is valid only if those writes went to the same server process. The marker is sent even for a
-// client without writes, since its library may have made them on another connection.
+// it runs on a dedicated connection, after a dummy write (the marker) that is replicated later than
+// the client's writes. This is valid only if those writes went to the same server process. The
+// marker is sent even for a client without writes, since its library may have made them on another
+// connection.
 
 // maxWriteTargets bounds a writeLog, which can grow with each change of session.
 const maxWriteTargets = 1024
@@ -30,12 +31,12 @@ type writeLog []writeTarget
 type writeTarget struct {
 	backend    *backend // the backend of the session that made the writes
 	master     *redis.Client
-	connection uint64   // fdengine.Stats.Sessions at the first write
-	moved      uint64   // fdengine.Stats.Moved at the first write
-	renewals   uint64   // fdengine.Stats.Renewals at the first write
-	failures   uint64   // fdengine.Stats.LeaseErrors at the first write
-	switches   uint64   // serverLog.switches at the first write
-	server     serverID // the shared connection's server; if it was down, zero until waitTargets sets it
+	connection uint64   // the engine's count of connections (Stats.Sessions) at the first write
+	moved      uint64   // the engine's count of redirected commands at the first write
+	renewals   uint64   // the engine's count of planned reconnects at the first write
+	failures   uint64   // the engine's count of failed attempts to get a connection at the first write
+	switches   uint64   // how often the shared connection had changed servers at the first write
+	server     serverID // the shared connection's server; if that was down, zero until the client sends WAIT
 }
 
 // unbroken reports whether an engine with statistics s still has the connection that carried the
@@ -81,8 +82,8 @@ func (w *worker) noteServer(l *link) {
 	w.serverMismatch = w.serverMismatch || shared != serverID{} && !sameServer(shared, servers.ofLink(l.conn))
 }
 
-// noteWrite adds the target of a write to the writeLog. Call it before the write is sent. A write
-// without a key may reach any master.
+// noteWrite records in the writeLog which master receives a write. Call it before the write is
+// sent. A write without a key may reach any master.
 func (w *worker) noteWrite(key []byte) {
 	switch {
 	case w.held != nil && !w.cluster:
@@ -103,7 +104,8 @@ var errUnconfirmable = &fdengine.CallError{
 }
 
 // waitTargets checks that the client's writes can be confirmed, and returns the masters to send
-// WAIT to. On a cluster, everywhere adds the masters that are not in the writeLog.
+// WAIT to. On a cluster, if everywhere is true, these include the masters that are not in the
+// writeLog.
 func (w *worker) waitTargets(everywhere bool) (targets writeLog, err error) {
 	for i := range w.writes {
 		t := &w.writes[i]
@@ -121,8 +123,8 @@ func (w *worker) waitTargets(everywhere bool) (targets writeLog, err error) {
 	if !w.cluster {
 		return writeLog{{backend: w.backend, master: w.backend.client}}, nil
 	}
-	// Do not merge targets with equal server ids: masters behind one gateway look identical until
-	// waitOn has a link to each.
+	// Do not merge entries with equal server ids: masters behind one gateway look identical until
+	// the waitOn method has a dedicated connection to each.
 	if targets = slices.Clone(w.writes); everywhere {
 		for _, master := range w.backend.client.Masters() {
 			targets.note(w.backend, master)
@@ -136,13 +138,14 @@ func (w *worker) waitForReplicas(r *redis.Request) error {
 	args := words(r)
 	timeout, err := strconv.ParseInt(args[len(args)-1], 10, 64)
 	if err != nil || timeout < 0 {
-		return w.onLink(r) // the server refuses it
+		return w.onLink(r) // the timeout is invalid: let the server produce the error reply
 	}
 	if len(w.writes) == 0 {
 		w.serverMismatch = false
 	}
 	// Writes that an earlier WAIT removed from the log may be on any master, and were confirmed
-	// only for that WAIT's counts. So different counts must be checked on all masters.
+	// only for the number of acknowledgements that it asked for. So a WAIT that asks for a
+	// different number must go to all masters.
 	wanted := args[1 : len(args)-1]
 	demand := strings.Join(wanted, " ")
 	targets, err := w.waitTargets(len(w.writes) == 0 || w.confirmed != "" && w.confirmed != demand)
@@ -199,8 +202,9 @@ func (w *worker) waitForReplicas(r *redis.Request) error {
 	return nil
 }
 
-// othersAnswer reports whether the targets that are not in the writeLog answer a PING within the
-// WAIT's timeout. A stalled master must not delay a client that may never have written to it.
+// othersAnswer reports whether the masters in targets that are not in the writeLog answer a PING
+// within the WAIT's timeout. A stalled master must not delay a client that may never have written
+// to it.
 func (w *worker) othersAnswer(targets writeLog, millis int64) bool {
 	limit := time.Duration(min(millis, math.MaxInt32)) * time.Millisecond
 	ctx, cancel := context.WithTimeout(w.ctx, max(limit, slowMasterDelay))
@@ -292,7 +296,7 @@ func (w *worker) waitOn(t writeTarget, command string, x *exchange) (reply []byt
 // visible to other clients come first.
 func (w *worker) markers(t writeTarget, command string) (markers []*exchange) {
 	name := fmt.Sprint("fullduplex:wait:", w.id)
-	if !w.cluster && command == "WAIT" { // messages are not in the AOF, nor in a cluster's replication stream
+	if !w.cluster && command == "WAIT" { // SPUBLISH is no marker otherwise: it reaches neither the AOF nor a cluster's replication stream
 		markers = append(markers, single("SPUBLISH", name, ""))
 	}
 	for i := range 1 << 17 { // enough tries to find a key even for a master with one slot

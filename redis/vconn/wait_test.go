@@ -248,7 +248,7 @@ func TestWaitDistinguishesServersWithEqualLocalAddresses(t *testing.T) {
 				defer d.Close()
 				dialRoundRobin(d, network.Dial, "a", "b")
 				c := dial(t, d, "balancer:6379")
-				if c.do([]string{"SET k 1"}, "$1 k"); renew { // the WAIT then reaches the server of the write again
+				if c.do([]string{"SET k 1"}, "$1 k"); renew { // after a renewal, the round robin sends WAIT to the server of the first write
 					time.Sleep(90 * time.Second)
 					c.do([]string{"SET k 2"}, "$1 k")
 				}

@@ -11,7 +11,7 @@ import (
 )
 
 // The only way to learn whether a command has been sent is to cancel it, which closes the virtual
-// connection. So an expired deadline cancels a step only if it seems to be waiting for a
+// connection. So an expired deadline cancels a command only if it seems to be waiting for a
 // connection. If it was sent after all, the client gets the same error as without the cancellation.
 
 // errWithdrawn is the cancellation cause when an expired deadline closes a connection.
@@ -70,7 +70,8 @@ func (c *Conn) withdrawLocked(idempotent bool) error {
 	return c.mu.outErr
 }
 
-// unsentReason returns why the step cannot be sent, or "" if no reason is apparent.
+// unsentReason returns why the worker's current requests cannot be sent, or "" if no reason is
+// apparent.
 func (w *waiting) unsentReason() string {
 	why := "no connection to the server yet"
 	if w.opening != nil {

@@ -159,7 +159,7 @@ func TestMaxOutageDoesNotReportPartlyRunPipelineAsNotSent(t *testing.T) {
 				bubble(t, first("", scripted.Action{}), d, func(t *testing.T, s *scripted.Server, c *client) {
 					c.ask(before)
 					synctest.Wait()
-					if c.send("INCR a"); read { // the rest is then a pipeline of its own
+					if c.send("INCR a"); read { // once this reply is read, the later commands count as a new pipeline
 						c.reply()
 					}
 					synctest.Wait()

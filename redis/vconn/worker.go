@@ -31,21 +31,21 @@ type worker struct {
 	labels   labels
 	replies  replyMode
 	tx       *transaction
-	held     *link  // the link with this client's server-side state; nil if there is none
-	watch    *watch // the separate link for WATCH; used only on a cluster
+	held     *link  // the dedicated connection with this client's server-side state; nil if there is none
+	watch    *watch // the separate dedicated connection for WATCH; used only on a cluster
 	scripts  usedScripts
 
 	writes         writeLog
-	serverMismatch bool       // a link reached a different server than the shared connection
-	written        []*backend // backends of earlier sessions that the field writes still refers to
-	confirmed      string     // the count arguments of the last WAIT that cleared the field writes
+	serverMismatch bool       // a dedicated connection reached a different server than the shared one
+	written        []*backend // backends of earlier sessions that the write log still refers to
+	confirmed      string     // the acknowledgement counts requested by the last WAIT that cleared the write log
 
 	reply     []byte   // the replies of the current step
 	pushes    []byte   // pushes received between the current step's replies; delivered after them
 	muted     bool     // the current step's reply is dropped
 	x         exchange // reused for each group
 	groupSize int
-	pausedAt  int    // 1 + bytes that the client had read when pace last waited
+	pausedAt  int    // 1 + bytes that the client had read when the worker last paused for it to catch up
 	command   string // name of the last command, for CLIENT LIST
 }
 
@@ -118,8 +118,8 @@ func blocksForLong(data []byte) bool {
 }
 
 // dropAnswered frees batch[:at], whose requests are answered, unless most of the batch is still to
-// run. Only unsafeToRetry still needs those bytes, so one short request replaces them. It returns
-// the new batch and offset.
+// run. One short request replaces those bytes, to preserve whether the batch is unsafe to retry. It
+// returns the new batch and offset.
 func (w *worker) dropAnswered(batch []byte, at int) ([]byte, int) {
 	if 2*at < len(batch) {
 		return batch, at
