@@ -47,8 +47,8 @@ var (
 	halved   = schedule{warmUp: standard.warmUp, slices: 4, slice: standard.slice, halved: true}
 	// A time slice must span many round trips, or ramp-up and ramp-down would dominate the result.
 	longLink = schedule{warmUp: time.Millisecond, slices: 1, slice: 600 * time.Millisecond, halved: true}
-	// The warm-up lets a producer open its lanes (ordered job sequences), which takes several round
-	// trips.
+	// The warm-up lets a producer open its lanes (one deduplication key for each batch in flight),
+	// which takes several round trips.
 	slowLink = schedule{warmUp: 400 * time.Millisecond, slices: 2, slice: 500 * time.Millisecond, halved: true}
 	oneShot  = schedule{slices: 1, halved: true}
 )
