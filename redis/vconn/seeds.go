@@ -64,8 +64,8 @@ func (b *backend) findElsewhere(ctx context.Context, o redis.Options) (*redis.Cl
 	return redis.NewCluster(o)
 }
 
-// answeringAddrs returns the addresses of up to two responsive masters. Cluster detection waits for
-// a majority of the addresses that it is given, and two outnumber a configured seed that does not
+// answeringAddrs returns the addresses of up to two responsive masters. A new cluster client waits
+// for a majority of its seed addresses to agree, and two outnumber a configured seed that does not
 // answer.
 func (b *backend) answeringAddrs(ctx context.Context) (addrs []string) {
 	const want, mostAsked = 2, 4
