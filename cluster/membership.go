@@ -67,8 +67,8 @@ func (r *Refresher) replacement(old Topology, addrs []string, all []result[Topol
 			next, ok = s.answer, true
 		}
 	}
-	// The other cluster may merely have taken over one configured address, so give the old nodes 30
-	// s to come back.
+	// The other cluster may merely have taken over one configured address, so give the old nodes
+	// 30 s to come back.
 	return next, r.foreignSeed.accept(ok, 30*time.Second) && ok
 }
 

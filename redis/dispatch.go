@@ -105,8 +105,8 @@ func (c *core) dispatch(ctx context.Context, cmd fdengine.Command) error {
 }
 
 // plainEngine returns the engine for cmd if cmd can take the fast path: it is a built-in command
-// that is sent unchanged on one shared connection. Otherwise it returns nil. In a cluster it also
-// returns the router, through which the command must be sent.
+// that is sent unchanged on one primary's shared connection. Otherwise it returns nil. In a cluster
+// it also returns the router, through which the command must be sent.
 func (c *core) plainEngine(cmd *Cmd) (*fdengine.Engine, *router) {
 	switch e := cmd.tableEntry(); {
 	case !e.Plain || c.options.ReplicaReads && e.Replica:
@@ -144,10 +144,10 @@ func (c *core) dispatchCall(ctx context.Context, call *retry.Record, cmd fdengin
 	return sendOrOlder(ctx, call, cmd, func() error { return c.divert(ctx, call, cmd) })
 }
 
-// divert chooses how to send cmd, and sends it. A blocking command gets a dedicated connection, a
-// scan has its cursor checked, and a cluster's command goes to the router. A command that must
-// reach a busy server, such as SCRIPT KILL, goes to node.rescue. Any other command goes to a
-// replica or over the shared connection.
+// divert chooses how to send cmd, and sends it. The command of a blocking typed method gets a
+// dedicated connection, a scan has its cursor checked, and a cluster's command goes to the router.
+// A command that must reach a busy server, such as SCRIPT KILL, goes to node.rescue. Any other
+// command goes to a replica or over the shared connection.
 func (c *core) divert(ctx context.Context, call *retry.Record, cmd fdengine.Command) error {
 	v, _ := cmd.(*Cmd)
 	switch {

@@ -130,8 +130,8 @@ func (n *node) awaitHandshake(ctx context.Context, call *retry.Record) error {
 }
 
 // lacks reports whether the server is known not to have the named command. It probes only a server
-// that refused part of the handshake. The probe is the name without arguments, so the command
-// cannot run.
+// whose handshake was downgraded (see HandshakeStats). The probe is the name without arguments, so
+// the command cannot run.
 func (n *node) lacks(ctx context.Context, call *retry.Record, name string) bool {
 	peer := n.dial.Handshake.Peer
 	if peer.Stats().Downgraded == 0 || peer.Bare() || n.catalog.Get([]byte(name)) != nil {

@@ -45,7 +45,7 @@ type counters struct {
 	version int
 	now     int64  // time of the latest entry; may move backward
 	last    uint64 // highest number issued as an index, token or rank
-	horizon int64  // no deleted job was first sent after this time, so a later submit is not a repeat of one
+	horizon int64  // no deleted job was first sent after this time; see mayBeForgotten
 	rewound int64  // if the clock was set back, horizon may be too high, but no higher than this time
 }
 

@@ -63,8 +63,8 @@ local result = table.concat(ids, ' ')
 // checkScript is the last command of the fast form, and follows a plain push in a transaction. If
 // the batch is new, it records the batch's number in the lane. Otherwise, or if one of its commands
 // fails, it undoes the push with LTRIM; after a failure it replies "undone". Its LLEN detects a
-// push that failed because the key is not a list. The rest of ARGV is the LTRIM range that removes
-// the pushed jobs.
+// push that failed because the key is not a list. The rest of ARGV is the range that LTRIM keeps:
+// the list without the pushed jobs.
 const checkScript = `redis.replicate_commands()
 local key, lane, number = KEYS[1], KEYS[2], ARGV[1]
 local result

@@ -131,9 +131,9 @@ func offerTarget(targets chan<- string, addr string) bool {
 	}
 }
 
-// sweep returns the connections to close, the longest-held connection to the current master, and
-// whether the monitor is still needed. If the master has no held connection, oldest has only its
-// start time set, to now.
+// sweep returns the connections to close, the oldest lease on the current master, and whether the
+// monitor is still needed. That lease has no connection if it is still dialing. If there is no such
+// lease, oldest has only its start time set, to now.
 func (m *leaseMonitor) sweep(now time.Time) (expired []*pool.Conn, oldest heldConn, running bool) {
 	departed, closed := m.departed(), m.leases.Alive.Err() != nil
 	oldest.since = now
