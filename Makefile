@@ -85,7 +85,7 @@ vuln: ## Look for known vulnerabilities (DB=)
 ##@ Long tests of all modules
 .PHONY: volume
 
-# make test runs the same tests with fewer seeds and less data.
+# make test runs the same tests with fewer seeds and less data, and the chaos run without -race.
 volume: export FULLDUPLEX_REQUIRE_SERVERS := 1
 volume: servers ## Run the seeded and volume tests at their full size
 	$(GO) test -count=1 -parallel 8 -timeout $(TIMEOUT) ./redis -redis.full
@@ -94,6 +94,7 @@ volume: servers ## Run the seeded and volume tests at their full size
 	$(GO) test -count=1 ./jobs/internal/store -store.effort=2
 	$(GO) test -count=1 ./jobs/node -node.seeds=4
 	$(GO) test -count=1 ./jobs/internal/jobdtest -run Crash -crash.points=5
+	$(GO) test -count=1 -race ./jobs/internal/chaos -run ShortRun
 
 ##@ Long tests of the engine
 .PHONY: model faults fuzz cover mutants

@@ -25,7 +25,7 @@ func TestAShortRunLosesNothing(t *testing.T) {
 		t.Skip("takes about a minute")
 	}
 	var out strings.Builder
-	// Relax the resume limit, because the relays run under the race detector and alongside other
+	// Relax the resume limit, because the relays may run under the race detector, or beside other
 	// packages' tests. make chaos checks the real limit.
 	o := options{seed: 1, faults: 40, gap: 250 * time.Millisecond, verbose: true, resume: 2 * time.Minute}
 	require.True(t, chaos(t.Context(), o, io.MultiWriter(&out, t.Output())))
