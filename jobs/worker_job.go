@@ -169,7 +169,10 @@ func (r *runner) renew(ctx context.Context, j *Record) error {
 func (r *runner) handle(ctx context.Context, j *Record) (o outcome) {
 	o.err = panics.Isolate("Handle", func() (err error) {
 		o.output, err = r.Handle(ctx, j)
-		// Walk the error's chain inside the panic boundary: Unwrap panics on a nil pointer.
+		// Unwrap, Is and As can panic on a nil pointer, so make each later check of the error's
+		// chain once inside the panic boundary.
+		_ = errors.Is(err, ErrDoNotRetry)
+		_, _ = errors.AsType[*delayError](err)
 		_, _ = errors.AsType[*panics.Error](err)
 		return err
 	})

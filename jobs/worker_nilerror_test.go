@@ -10,6 +10,7 @@ import (
 
 	"github.com/fdengine/fullduplex/jobs"
 	"github.com/fdengine/fullduplex/jobs/server"
+	"github.com/fdengine/fullduplex/panics"
 )
 
 // If a handler returns a typed nil pointer as its error, the job fails and the worker survives,
@@ -17,7 +18,12 @@ import (
 func TestWorkerSurvivesNilPointerError(t *testing.T) {
 	o := jobs.Options{Addrs: []string{start(t, server.Options{}).Addr()}}
 	c := connect(t, o)
-	for id, failure := range map[string]error{"in-error": (*net.ParseError)(nil), "in-unwrap": (*fs.PathError)(nil)} {
+	for id, failure := range map[string]error{
+		"in-error":  (*net.ParseError)(nil),
+		"in-unwrap": (*fs.PathError)(nil),
+		"in-is":     (*jobs.Refusal)(nil),
+		"as-panic":  (*panics.Error)(nil),
+	} {
 		_, err := c.Submit(t.Context(), jobs.Job{ID: id, Queue: id, Tries: 1})
 		require.NoError(t, err)
 		ctx, stop := context.WithCancel(t.Context())
