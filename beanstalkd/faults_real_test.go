@@ -200,7 +200,6 @@ func TestLateDeleteKeepsAnotherWorkersJob(t *testing.T) {
 }
 
 func TestDeadlineSoonPrecedesReservationLoss(t *testing.T) {
-	t.Parallel()
 	srv := testserver.StartBeanstalkd(t)
 	c := realClient(t, srv.Addr(), nil)
 	_, err := c.Put(bg, &Put{Body: []byte("x"), TTR: time.Second})

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"math/rand/v2"
 	"net"
+	"runtime"
 	"strconv"
+	"syscall"
 )
 
 // The range is below the ephemeral ports. Otherwise an outgoing connection could take the port of a
@@ -35,7 +37,7 @@ func Reserve(n int) (first int, release func(), err error) {
 				break
 			}
 			locks = append(locks, lock)
-			if l, err := net.Listen("tcp", Addr(port)); err != nil || l.Close() != nil {
+			if !unused(port) {
 				break
 			}
 			if len(locks) == n {
@@ -45,4 +47,16 @@ func Reserve(n int) (first int, release func(), err error) {
 		release()
 	}
 	return 0, nil, errors.New("no free port")
+}
+
+// unused reports whether a listener can bind port.
+func unused(port int) bool {
+	// A child that is forked during the probe would keep the port bound until its exec. On other
+	// systems package net takes this lock itself, so it cannot be held here.
+	if runtime.GOOS == "linux" {
+		syscall.ForkLock.RLock()
+		defer syscall.ForkLock.RUnlock()
+	}
+	l, err := net.Listen("tcp", Addr(port))
+	return err == nil && l.Close() == nil
 }

@@ -25,8 +25,8 @@ type Process struct {
 	done   chan struct{}
 }
 
-// Start starts cmd with [KillWithParent]. Unless cmd.Stdout is set, it appends the standard output
-// and standard error to the file log.
+// Start starts cmd with [KillWithParent]. It appends the standard output and the standard error to
+// the file log, except where cmd already has a writer for them.
 func Start(cmd *exec.Cmd, log string) (*Process, error) {
 	file, err := os.OpenFile(log, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
@@ -38,7 +38,10 @@ func Start(cmd *exec.Cmd, log string) (*Process, error) {
 		return nil, err
 	}
 	if cmd.Stdout == nil {
-		cmd.Stdout, cmd.Stderr = file, file
+		cmd.Stdout = file
+	}
+	if cmd.Stderr == nil {
+		cmd.Stderr = file
 	}
 	KillWithParent(cmd)
 	if err := cmd.Start(); err != nil {
