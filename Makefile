@@ -86,15 +86,17 @@ vuln: ## Look for known vulnerabilities (DB=)
 .PHONY: volume
 
 # make test runs the same tests with fewer seeds and less data, and the chaos run without -race.
+RACE_TEST = $(GO) test -race -count=1 -parallel 8 -timeout $(TIMEOUT)
 volume: export FULLDUPLEX_REQUIRE_SERVERS := 1
 volume: servers ## Run the seeded and volume tests at their full size
-	$(GO) test -count=1 -parallel 8 -timeout $(TIMEOUT) ./redis -redis.full
-	$(GO) test -count=1 ./redis/vconn -run Random -differential.seeds=6
-	$(GO) test -count=1 -parallel 8 $(RIG)/faults/recovery ./jobs/target ./jobs/cmd/jobsub -args -faults.full
-	$(GO) test -count=1 ./jobs/internal/store -store.effort=2
-	$(GO) test -count=1 ./jobs/node -node.seeds=4
-	$(GO) test -count=1 ./jobs/internal/jobdtest -run Crash -crash.points=5
-	$(GO) test -count=1 -race ./jobs/internal/chaos -run ShortRun
+	$(RACE_TEST) ./redis -redis.full
+	$(GO) test -count=1 ./redis -run Alloc -redis.full
+	$(RACE_TEST) ./redis/vconn -run Random -differential.seeds=6
+	$(RACE_TEST) $(RIG)/faults/recovery ./jobs/target ./jobs/cmd/jobsub -args -faults.full
+	$(RACE_TEST) ./jobs/internal/store -store.effort=2
+	$(RACE_TEST) ./jobs/node -node.seeds=4
+	$(RACE_TEST) ./jobs/internal/jobdtest -run Crash -crash.points=5
+	$(RACE_TEST) ./jobs/internal/chaos -run ShortRun
 
 ##@ Long tests of the engine
 .PHONY: model faults fuzz cover mutants
