@@ -169,13 +169,18 @@ func (r *runner) renew(ctx context.Context, j *Record) error {
 func (r *runner) handle(ctx context.Context, j *Record) (o outcome) {
 	o.err = panics.Isolate("Handle", func() (err error) {
 		o.output, err = r.Handle(ctx, j)
-		// Unwrap, Is and As can panic on a nil pointer, so make each later check of the error's
-		// chain once inside the panic boundary.
-		_ = errors.Is(err, ErrDoNotRetry)
-		_, _ = errors.AsType[*delayError](err)
-		_, _ = errors.AsType[*panics.Error](err)
 		return err
 	})
+	// An error's Unwrap, Is or As method can panic, as on a nil pointer. Try each later check of the
+	// error's chain inside a panic boundary, and report such a panic in place of the error.
+	if err := panics.Isolate("Handle", func() error {
+		_ = errors.Is(o.err, ErrDoNotRetry)
+		_, _ = errors.AsType[*delayError](o.err)
+		_, _ = errors.AsType[*panics.Error](o.err)
+		return nil
+	}); err != nil {
+		o.err = err
+	}
 	if p, ok := errors.AsType[*panics.Error](o.err); ok {
 		r.Options.Logger.Log(slog.LevelError, "a handler panicked", "job", j.ID, "queue", j.Queue, "err", p, "stack", string(p.Stack))
 	}

@@ -13,8 +13,8 @@ import (
 	"github.com/fdengine/fullduplex/panics"
 )
 
-// If a handler returns a typed nil pointer as its error, the job fails and the worker survives,
-// although the error's methods panic.
+// If a handler returns or panics with a typed nil pointer as its error, the job fails and the worker
+// survives, although the error's methods panic.
 func TestWorkerSurvivesNilPointerError(t *testing.T) {
 	o := jobs.Options{Addrs: []string{start(t, server.Options{}).Addr()}}
 	c := connect(t, o)
@@ -23,12 +23,16 @@ func TestWorkerSurvivesNilPointerError(t *testing.T) {
 		"in-unwrap": (*fs.PathError)(nil),
 		"in-is":     (*jobs.Refusal)(nil),
 		"as-panic":  (*panics.Error)(nil),
+		"panicked":  (*fs.PathError)(nil),
 	} {
 		_, err := c.Submit(t.Context(), jobs.Job{ID: id, Queue: id, Tries: 1})
 		require.NoError(t, err)
 		ctx, stop := context.WithCancel(t.Context())
 		require.NoError(t, jobs.Worker{Options: o, Queue: id, Handle: func(context.Context, *jobs.Record) ([]byte, error) {
 			stop()
+			if id == "panicked" {
+				panic(failure)
+			}
 			return nil, failure
 		}}.Run(ctx))
 		j, err := c.Get(t.Context(), id)
