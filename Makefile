@@ -86,7 +86,7 @@ vuln: ## Look for known vulnerabilities (DB=)
 .PHONY: volume
 
 # make test runs the same tests with fewer seeds and less data, and the chaos run without -race.
-RACE_TEST = $(GO) test -race -count=1 -parallel 8 -timeout $(TIMEOUT)
+RACE_TEST = GORACE=atexit_sleep_ms=0 $(GO) test -race -count=1 -parallel 8 -timeout $(TIMEOUT)
 volume: export FULLDUPLEX_REQUIRE_SERVERS := 1
 volume: servers ## Run the seeded and volume tests at their full size
 	$(RACE_TEST) ./redis -redis.full
