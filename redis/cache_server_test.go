@@ -47,7 +47,8 @@ func TestCachedReadHitsUntilKeyChanges(t *testing.T) {
 	}
 	for i, change := range changes {
 		s.Text(strings.Fields(change.write)...)
-		require.NoError(t, c.Ping(ctx)) // earlier invalidations arrive before the PING reply
+		// The write's invalidation arrives before the PING reply.
+		require.NoError(t, c.Ping(ctx))
 		for range 3 {
 			require.Equal(t, change.now, text(t, c, redis.Get("k")), change.write)
 		}
@@ -192,7 +193,9 @@ func race(t *testing.T, c *redis.Client, write func(key, value string) error, tr
 			for i := k; !stop.Load(); i++ {
 				read(i % len(known))
 				if i%64 == 0 {
-					time.Sleep(50 * time.Microsecond) // hits never block, and would starve the writers
+					// Cache hits never block, so without a pause the readers would starve the
+					// writers.
+					time.Sleep(50 * time.Microsecond)
 				}
 			}
 		})

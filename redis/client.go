@@ -113,7 +113,8 @@ func Open(ctx context.Context, o Options) (*Client, error) {
 	case answer.Mode != "cluster":
 		return New(o)
 	}
-	if o.DB != 0 { // not every cluster supports databases other than 0
+	// Not every cluster supports databases other than 0, so check that this one does.
+	if o.DB != 0 {
 		if _, err := discover.Slots(limited, o.dialConfig(), answer.Addr); pool.IsPermanent(err) {
 			return nil, failure.NotSent(fdengine.ErrUnavailable, err)
 		}
@@ -121,7 +122,8 @@ func Open(ctx context.Context, o Options) (*Client, error) {
 	return NewCluster(o)
 }
 
-// view returns a new Client that shares c and uses the given hooks, which may be nil.
+// view returns a new Client that shares c's connections and state, and uses the tracer and
+// interceptors in h, which may be nil.
 func (c *core) view(h *hooks) *Client {
 	v := &Client{core: c, hooks: h}
 	v.shared = v
@@ -245,7 +247,8 @@ func (c *Client) MasterAt(addr string) *Client {
 	return nil
 }
 
-// handleOf returns the Client to give to c's user for node n. It has c's interceptors.
+// handleOf returns the Client that represents node n to c's callers, as in the result of Masters.
+// It has c's interceptors.
 func (c *Client) handleOf(n *node) *Client {
 	switch {
 	case n == c.node:

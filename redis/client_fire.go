@@ -41,9 +41,11 @@ func (s *fireState) stats() FireStats {
 // firedCmd is the client's copy of a command passed to Client.Fire. It also serves as that
 // command's completion.
 type firedCmd struct {
-	cmd     Cmd
-	counts  *fireState
-	waiting *atomic.Bool // the fireState.waiting flag that this command set and must clear, or nil
+	cmd    Cmd
+	counts *fireState
+	// waiting is the client's flag that a command awaits a reconnect, if this command set it and so
+	// must clear it. Otherwise it is nil.
+	waiting *atomic.Bool
 }
 
 var firedCmds = sync.Pool{New: func() any { return new(firedCmd) }}

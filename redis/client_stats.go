@@ -24,7 +24,8 @@ func (r *router) stats() (sum Stats) {
 			delete(open, c)
 		}
 	}
-	for c := range open { // the remaining nodes are draining or have no slots
+	// The nodes left in open are draining or have no slots; add only their counters.
+	for c := range open {
 		sum.addCounters(c.stats())
 	}
 	sum.Producers = r.producers.stats()

@@ -15,17 +15,22 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/pubsub"
 )
 
-// router is the client of a cluster. It has a node for each shard, and selects one for each command.
+// router is the client of a cluster. It has a node (a client of one master) for each shard, and
+// selects a node for each command.
 type router struct {
 	core
 
 	refresher *cluster.Refresher
-	seedViews map[string]*atomic.Pointer[cluster.Topology] // the last slot map from each seed address; the keys are fixed
-	shards    atomic.Pointer[shards]                       // written only by the refresher's goroutine
-	closing   atomic.Bool                                  // new calls are rejected
-	stopped   chan struct{}                                // closed when all nodes are done
+	// seedViews holds the last slot map received from each seed address. Its set of keys never
+	// changes.
+	seedViews map[string]*atomic.Pointer[cluster.Topology]
+	shards    atomic.Pointer[shards] // written only by the refresher's goroutine
+	closing   atomic.Bool            // new calls are rejected
+	stopped   chan struct{}          // closed when all nodes are done
 
-	targets struct { // redirect targets outside the slot map; lock it before mu, and to replace the shards field
+	// targets holds the nodes that a redirect named and the slot map lacks. Take its lock before
+	// mu, and hold it while replacing the shards field.
+	targets struct {
 		sync.Mutex
 		byAddr map[string]redirectTarget
 	}
@@ -53,7 +58,7 @@ type shards struct {
 	cluster.Topology
 	nodes    []*node // indexed by shard; a single node until the first slot map arrives
 	byAddr   map[string]*node
-	fallback int // the shard for commands without a known owner; its master redirects them
+	fallback int // index of the shard that gets, and redirects, commands whose owner is unknown
 }
 
 func newRouter(o Options) *router {
@@ -192,7 +197,7 @@ func (r *router) replaceShards(old, next cluster.Topology) (*shards, map[string]
 		case before >= 0:
 			c = was.nodes[before]
 		case i == s.fallback && len(old.Shards()) == 0:
-			c = was.nodes[0] // the single node from before the first slot map
+			c = was.nodes[0] // reuse the node that served all commands before the first slot map
 		case c != nil:
 			delete(r.targets.byAddr, s.master(i))
 		default:
@@ -248,7 +253,8 @@ func (r *router) drain(ctx context.Context) (report fdengine.Report, err error) 
 	}
 	r.each(func(c *node) {
 		c.leases.Close()
-		_, cut := c.engine.Shutdown(ctx) // Shutdown's report would omit the commands flushed above
+		// Discard Shutdown's report, because it omits the commands that were flushed above.
+		_, cut := c.engine.Shutdown(ctx)
 		one := c.reportSince(before[c])
 		cut = errors.Join(cut, c.leases.Drain(ctx, &one))
 		mu.Lock()

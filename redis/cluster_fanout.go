@@ -35,8 +35,9 @@ const (
 	replicaWait = 2 * time.Second // dial timeout for a replica whose reply is not required
 )
 
-// fanOut runs cmd on all nodes in its scope and merges the replies. The slot map may be stale, so
-// it asks the nodes for their roles and slots before the command and again after it.
+// fanOut runs cmd on all nodes that it concerns, such as all masters, and merges the replies. The
+// slot map may be stale, so it asks the nodes for their roles and slots before the command and
+// again after it.
 func (r *router) fanOut(ctx context.Context, call *retry.Record, cmd *Cmd) error {
 	cmd.clearReply()
 	if err := cmd.check(); err != nil {
@@ -85,9 +86,11 @@ func (r *router) fanOut(ctx context.Context, call *retry.Record, cmd *Cmd) error
 
 // broadcast holds the state of one attempt to run a command on several nodes of a cluster.
 type broadcast struct {
-	router  *router
-	cmd     *Cmd
-	call    *retry.Record // the call's retry record; read-only while the nodes are queried, so the context carries its deadline
+	router *router
+	cmd    *Cmd
+	// call is the caller's retry state. It is read-only while the nodes are queried, so its
+	// deadline is enforced through the context instead.
+	call    *retry.Record
 	members []*member
 	seen    map[string]bool // IDs of the nodes found so far
 }
@@ -139,7 +142,9 @@ func (b *broadcast) run(ctx context.Context) ([]byte, error) {
 		}
 	}()
 	targets := b.members
-	surveyed := e.Merge != fanout.Any // do not query the nodes first for SCRIPT KILL: a busy node answers no other command
+	// For SCRIPT KILL, skip the query of the nodes' roles and slots: a node that is busy with a
+	// script answers no other command.
+	surveyed := e.Merge != fanout.Any
 	if surveyed {
 		if err := b.survey(ctx, s); err != nil {
 			return nil, failure.WithFate(ctx, carry.NotSent, err)
@@ -174,7 +179,9 @@ func (b *broadcast) copyOfCmd() *Cmd {
 // concerns reports whether n, a node listed by another node, must be contacted for this command.
 func (b *broadcast) concerns(n fanout.Node) bool {
 	e := b.cmd.entry
-	if n.Failed && len(n.Slots) == 0 { // usually skipped, but it could rejoin having missed a command for all nodes
+	// A failed node without slots is skipped, unless the command is for all nodes and is not safe
+	// to run twice. The node could otherwise rejoin having missed that command.
+	if n.Failed && len(n.Slots) == 0 {
 		return e.Scope == command.AllNodes && e.Class != carry.Replay
 	}
 	return n.Master || e.Scope != command.AllShards
@@ -193,7 +200,9 @@ func (b *broadcast) survey(ctx context.Context, s *shards) error {
 			return errUnsettled
 		case m.err != nil:
 			return m.err
-		case !b.seen[m.view.Self.ID]: // skip a server seen before: the client of a removed shard connects to another master
+		// Keep each server only once. Two members can reach the same server, because the client of
+		// a removed shard connects to another master.
+		case !b.seen[m.view.Self.ID]:
 			b.seen[m.view.Self.ID], known = true, append(known, m)
 		}
 	}
@@ -205,7 +214,8 @@ func (b *broadcast) survey(ctx context.Context, s *shards) error {
 	var views []fanout.View
 	for _, m := range b.members {
 		views = append(views, m.view)
-		if (m.shared == nil) == (len(m.view.Self.Slots) > 0) { // the slot map is stale
+		// The slot map is stale if it lacks a node that has slots, or lists one that has none.
+		if (m.shared == nil) == (len(m.view.Self.Slots) > 0) {
 			b.router.refresher.Refresh("")
 		}
 	}
@@ -247,8 +257,8 @@ func (b *broadcast) contactPeers(ctx context.Context, from []*member, s *shards)
 	return peers
 }
 
-// verify runs after the command has run on all nodes. It checks that m's view of the cluster has
-// not changed since the survey method queried it, before the command.
+// verify runs after the command has run on all nodes. It checks that m's view of the cluster is the
+// same as before the command.
 func (b *broadcast) verify(ctx context.Context, m *member) error {
 	now, err := m.askView(ctx, b)
 	if err != nil {
@@ -267,7 +277,7 @@ func (b *broadcast) verify(ctx context.Context, m *member) error {
 // outcome merges the replies, or reports a failure with the fate of the command as a whole.
 func (b *broadcast) outcome(ctx context.Context, targets []*member) ([]byte, error) {
 	var replies [][]byte
-	var failed *member // the most informative failure
+	var failed *member // the node whose error is the most informative
 	fates := map[carry.Fate]int{}
 	for _, m := range targets {
 		if fates[fdengine.FateOf(m.err)]++; m.err == nil {
@@ -287,7 +297,7 @@ func (b *broadcast) outcome(ctx context.Context, targets []*member) ([]byte, err
 		}
 		return frame, nil
 	case len(replies) == 0 && fates[carry.Answered] == len(targets):
-		return nil, failed.err // every node rejected it
+		return nil, failed.err // every node replied with an error
 	}
 	err := failure.WithFate(ctx, carry.MaybeExecuted, failed.err)
 	if fates[carry.NotSent] == len(targets) {
@@ -297,8 +307,9 @@ func (b *broadcast) outcome(ctx context.Context, targets []*member) ([]byte, err
 	return nil, err
 }
 
-// member is a node in one fan-out. A master in the slot map is reached over its shared connection,
-// which keeps the order of commands. Any other node gets a temporary connection.
+// member is one of the nodes that a cluster-wide command is sent to. A master in the slot map is
+// reached over its shared connection, which keeps the order of commands. Any other node gets a
+// temporary connection.
 type member struct {
 	id, addr string
 	dial     dial.Config
@@ -353,8 +364,8 @@ func (m *member) do(ctx context.Context, cmd *Cmd) error {
 	case fate == carry.NotSent:
 		return failure.NotSent(nil, errors.Join(ctx.Err(), err))
 	}
-	// Report MaybeExecuted even for an oversized reply. Its fate is Answered, but it does not show
-	// whether the command succeeded.
+	// Report MaybeExecuted even if the reply arrived but was too large to read. Such a reply
+	// normally counts as Answered, but it does not show whether the command succeeded.
 	return &fdengine.CallError{Fate: carry.MaybeExecuted, Sends: 1, Cause: errors.Join(ctx.Err(), err)}
 }
 

@@ -39,7 +39,8 @@ func slotGuard(cmd fdengine.Command) (guard *Cmd) {
 	return guard
 }
 
-// guardedCmd runs a Cmd or Tx in one transaction with its slot guard, an EXISTS that comes last.
+// guardedCmd runs a Cmd or Tx in one transaction with a final EXISTS of its keys. The EXISTS makes
+// the server check the slots of keys that it would otherwise accept unchecked.
 type guardedCmd struct {
 	Tx
 	wrapper
@@ -77,9 +78,9 @@ func (g *guardedCmd) DecodeReply(r fdengine.Reply) error {
 	return err
 }
 
-// checkPinned checks that master can serve a command that will be sent unwrapped, in a Stream or on
-// a dedicated connection. If the server would not check the slots of the command's keys,
-// checkPinned first sends an EXISTS of those keys. A nil router accepts every command.
+// checkPinned checks that master can serve a command that is tied to it by a Stream or a dedicated
+// connection. If the server would not check the slots of the command's keys, checkPinned first
+// sends an EXISTS of those keys. A nil router accepts every command.
 func (r *router) checkPinned(ctx context.Context, call *retry.Record, master *node, cmd fdengine.Command) error {
 	if r == nil {
 		return nil
@@ -94,7 +95,7 @@ func (r *router) checkPinned(ctx context.Context, call *retry.Record, master *no
 	ctx, cancel := call.Bound(ctx)
 	defer cancel()
 	guard.fast = call.FailsFast()
-	s := master.engine.Stream() // a Stream does not follow redirects
+	s := master.engine.Stream() // use a Stream, so that a redirect is returned instead of followed
 	defer s.Close()
 	if err := s.Do(ctx, guard); err != nil {
 		r.Learn(err)

@@ -17,7 +17,7 @@ const (
 	// maxTargets limits the number of redirect targets, which are nodes outside the slot map. At
 	// the limit, a redirected command is retried until the slot map includes its node.
 	maxTargets = 256
-	// targetIdle is how long an unused redirect target is kept open.
+	// targetIdle is how long an unused node that is known only from a redirect is kept open.
 	targetIdle = 30 * time.Second
 )
 
@@ -52,7 +52,7 @@ func (r *router) target(announced string) (_ *node, exists bool) {
 	}
 	r.targets.Lock()
 	defer r.targets.Unlock()
-	if c = r.shards.Load().byAddr[addr]; c != nil { // the slot map changed meanwhile
+	if c = r.shards.Load().byAddr[addr]; c != nil { // a new slot map may have added addr by now
 		return c, true
 	}
 	t := r.targets.byAddr[addr]
@@ -70,7 +70,7 @@ func (r *router) target(announced string) (_ *node, exists bool) {
 	return t.node, t.reached
 }
 
-// probeTarget probes the redirect target at addr, and records whether it answered.
+// probeTarget contacts the node at addr, which a redirect named, and records whether it answered.
 func (r *router) probeTarget(ctx context.Context, addr string) {
 	_, err := discover.Slots(ctx, r.dial, addr)
 	if err != nil {
@@ -111,7 +111,7 @@ func (r *router) Learn(err error) {
 	r.refresher.Refresh(cluster.Announced(verdictOf(e, "").Hint.Addr, "", r.options.Map))
 }
 
-// expireTargets periodically closes the redirect targets that are no longer in use, until the
+// expireTargets periodically closes the unused nodes that are known only from redirects, until the
 // router is closed.
 func (r *router) expireTargets() {
 	for {

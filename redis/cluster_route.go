@@ -92,7 +92,9 @@ func (r *router) check(cmd fdengine.Command, pinned bool) error {
 		}
 		_, keyed := v.Key()
 		for _, c := range v.cmds {
-			keyed = keyed || c.tableEntry().Script // a script selects a master even if it has no keys
+			// A script ties the transaction to one master as a key does, even if the script has no
+			// keys.
+			keyed = keyed || c.tableEntry().Script
 		}
 		for _, c := range v.cmds {
 			if err := r.checkScope(c.tableEntry(), pinned || keyed); err != nil {
@@ -147,7 +149,9 @@ func (r *router) awaitTopology(ctx context.Context, call *retry.Record) error {
 	if r.hasTopology() {
 		return nil
 	}
-	if err := call.DoAuxiliary(ctx, r.any().engine, Ping()); err != nil && !r.hasTopology() { // an ACL may deny PING
+	// The PING makes the client connect and load the slot map. Its error is ignored if the map
+	// arrived, because an ACL may deny PING.
+	if err := call.DoAuxiliary(ctx, r.any().engine, Ping()); err != nil && !r.hasTopology() {
 		return failure.WithFate(ctx, carry.NotSent, err)
 	}
 	return nil
@@ -162,11 +166,13 @@ func (r *router) checkScope(e *command.Entry, pinned bool) error {
 		return nil
 	}
 	if pinned && (e.Word == "SCRIPT|LOAD" || e.Word == "SCRIPT|EXISTS" || strings.HasPrefix(e.Word, "CLIENT|")) {
-		return nil // allowed, because they only prepare for other commands sent to the same master
+		return nil // these commands only prepare for later ones to the same master, so one master suffices
 	}
 	all := r.shards.Load().Shards()
 	single := len(all) == 1 && (e.Scope != command.AllNodes || len(all[0].Nodes) == 1)
-	if single && (pinned || e.Scope != command.InTurn) { // even with one shard, a SCAN through Client.Do must use a cluster-wide cursor
+	// With a single shard, one master gives the whole result. The exception is a SCAN through
+	// Client.Do, which must still use a cluster-wide cursor.
+	if single && (pinned || e.Scope != command.InTurn) {
 		return nil
 	}
 	switch e.Scope {
@@ -221,7 +227,8 @@ func (r *router) do(ctx context.Context, call *retry.Record, cmd fdengine.Comman
 			return r.fanOut(ctx, call, c)
 		}
 		replicas := r.options.ReplicaReads && r.forReplicas(ctx, c)
-		if replicas && r.options.ReplicaMaxStale > 0 { // without a slot map the replicas of a dead master are unknown
+		// Wait for the slot map: without it, the replicas of a dead master are unknown.
+		if replicas && r.options.ReplicaMaxStale > 0 {
 			if err := r.awaitTopology(ctx, call); err != nil {
 				return err
 			}
@@ -244,7 +251,9 @@ func (r *router) do(ctx context.Context, call *retry.Record, cmd fdengine.Comman
 	send := func(master *node) error { return call.Do(ctx, master.engine, encoderOf(sent)) }
 	err := r.on(ctx, call, cmd, send)
 	if err != nil && (errors.Is(err, errForAll) || errors.Is(err, errPerMaster)) && r.awaitTopology(ctx, call) == nil {
-		return r.on(ctx, call, cmd, send) // the cluster may turn out to have a single shard
+		// Try again now that the slot map is loaded: if it has a single shard, one master can serve
+		// the command.
+		return r.on(ctx, call, cmd, send)
 	}
 	return err
 }

@@ -328,7 +328,7 @@ func TestEveryClientMethodWorksInClusterMode(t *testing.T) {
 // the redirect.
 func TestTransactionsFollowRedirectsWithoutHost(t *testing.T) {
 	t.Parallel()
-	testserver.NeedVersion(t, 7, 0) // cluster-preferred-endpoint-type
+	testserver.NeedVersion(t, 7, 0) // cluster-preferred-endpoint-type was added in Redis 7.0
 	nodes, _ := startCluster(t, "--cluster-preferred-endpoint-type", "unknown-endpoint")
 	for i := range 8 {
 		c, err := NewCluster(Options{Addrs: nodes.Addrs()[:1]})

@@ -21,7 +21,7 @@ type splitCmd struct {
 	cmd   *Cmd
 	keys  [][]byte
 	parts []*splitPart
-	maybe bool // a part may already have run before it was resent key by key
+	maybe bool // an earlier send of some of the keys may have run before they were resent one by one
 }
 
 // splitPart is the part of a splitCmd that holds some keys of one slot. Duplicate keys share a slot
@@ -72,9 +72,9 @@ func (p *splitPart) add(key []byte, position int) {
 	p.cmd.ArgBytes(key).part = len(p.positions) > 1
 }
 
-// divisiblePart wraps a multi-key part of a split command for sending. While a slot migrates, its
-// keys may be on two nodes. The wrapper delivers TRYAGAIN instead of waiting for the migration, so
-// that the part can be resent key by key.
+// divisiblePart wraps the command for several keys of one slot, split off from a multi-slot command
+// such as MGET. While that slot migrates, its keys may be on two nodes. The wrapper delivers
+// TRYAGAIN instead of waiting for the migration, so that the keys can be resent one by one.
 type divisiblePart struct{ *Cmd }
 
 // Verdict implements fdengine.Verdicter.
@@ -86,8 +86,8 @@ func (divisiblePart) Verdict(frames []byte, _ bool) fdengine.Verdict {
 	return verdictOf(e, "")
 }
 
-// divideRefused replaces each part that got TRYAGAIN with one part per key, and adds the new parts
-// to b.
+// divideRefused replaces each per-slot part of the command that got TRYAGAIN with one part per key,
+// and adds the new parts to b.
 func (s *splitCmd) divideRefused(ctx context.Context, b *splitBatch) {
 	for _, p := range s.parts {
 		if !p.cmd.part || codeOf(p.err) != "TRYAGAIN" {
@@ -109,8 +109,8 @@ func (s *splitCmd) divideRefused(ctx context.Context, b *splitBatch) {
 	}
 }
 
-// finish merges the parts' results into the reply that a single server would have given, and stores
-// that reply or the error in the original command.
+// finish merges the results of the per-slot commands into the reply that a single server would have
+// given, and stores that reply or the error in the original command.
 func (s *splitCmd) finish(ctx context.Context) error {
 	err := s.failure(ctx)
 	if err == nil {
@@ -124,8 +124,8 @@ func (s *splitCmd) finish(ctx context.Context) error {
 	return err
 }
 
-// failure returns nil if all parts succeeded. If no part can have run, it returns the first part's
-// error. Otherwise it returns an error that matches ErrIncomplete.
+// failure returns nil if all per-slot parts of the command succeeded. If no part can have run, it
+// returns the first part's error. Otherwise it returns an error that matches ErrIncomplete.
 func (s *splitCmd) failure(ctx context.Context) error {
 	var first error
 	confirmed, maybe := 0, s.maybe
@@ -148,8 +148,8 @@ func (s *splitCmd) failure(ctx context.Context) error {
 
 var errValueCount = errors.New("redis: the reply to MGET does not have one value for each key")
 
-// merge builds one reply from the parts: the sum of their counts, or for MGET their values in key
-// order.
+// merge builds one reply from those of the per-slot commands: the sum of their counts, or for MGET
+// their values in key order.
 func (s *splitCmd) merge() ([]byte, error) {
 	var sum int64
 	var frames [][]byte // for MGET: the array header, then one value per key
@@ -213,25 +213,28 @@ func (r *router) splitPipeline(ctx context.Context, call *retry.Record, cmds []*
 	call.GaveUp = b.call.GaveUp
 }
 
-// splitBatch collects the unsplit commands and the parts of split commands that can be sent
-// together.
+// splitBatch collects commands that can be sent together: whole commands, and the per-slot parts of
+// those whose keys span several slots.
 type splitBatch struct {
-	router    *router
-	call      retry.Record
-	replicas  bool // the batch may be sent to replicas
-	cmds      []*Cmd
-	errs      []*error // where to store the result of each of cmds
-	splits    []*splitCmd
-	results   []*error        // where to store the result of each of splits
-	divisible map[uint16]bool // for each slot with a multi-key part, whether that part writes
+	router   *router
+	call     retry.Record
+	replicas bool // the batch may be sent to replicas
+	cmds     []*Cmd
+	errs     []*error // where to store the result of each of cmds
+	splits   []*splitCmd
+	results  []*error // where to store the result of each of splits
+	// divisible has an entry for each slot with a multi-key command that may have to be resent key
+	// by key. The value is true if that command writes.
+	divisible map[uint16]bool
 }
 
 func (b *splitBatch) add(cmd *Cmd, err *error) {
 	b.cmds, b.errs = append(b.cmds, cmd), append(b.errs, err)
 }
 
-// conflicts reports whether the batch must be flushed before cmd is added. That is the case if cmd
-// could overtake a part that is resent key by key, and either of them writes.
+// conflicts reports whether the batch must be flushed before cmd is added. A multi-key command in
+// the batch may be resent key by key after TRYAGAIN, and cmd would then overtake it. That is a
+// conflict if they share a slot and either of them writes.
 func (b *splitBatch) conflicts(cmd *Cmd) bool {
 	for key := range cmd.Keys() {
 		if writes, ok := b.divisible[cluster.Slot(key)]; ok && (writes || cmd.entry.Writes) {
@@ -241,8 +244,8 @@ func (b *splitBatch) conflicts(cmd *Cmd) bool {
 	return false
 }
 
-// flush sends the batch, resends refused parts key by key, stores all results and empties the
-// batch.
+// flush sends the batch, resends the multi-key commands that got TRYAGAIN key by key, stores all
+// results and empties the batch.
 func (b *splitBatch) flush(ctx context.Context) {
 	b.send(ctx)
 	for _, s := range b.splits {

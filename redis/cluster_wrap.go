@@ -22,14 +22,16 @@ func wrapForCluster(cmd fdengine.Command) fdengine.Command {
 			m.tx.cmds = m.one[:]
 			return m
 		}
-	case !c.entry.Known: // unlike a script, it gets no MULTI: inside a transaction a module cannot query other masters
+	// An unknown command may belong to a module. Unlike a script, it is not wrapped in MULTI and
+	// EXEC, because inside a transaction a module cannot query other masters.
+	case !c.entry.Known:
 		return &unknownCmd{c, wrapper{inner: c}}
 	}
 	return cmd
 }
 
-// wrapper is embedded in the types that wrap a caller's command. It lets the Gate and the
-// completion receive the original command.
+// wrapper is embedded in the types that wrap a caller's command. It holds the original command, so
+// that the caller's Gate and completion callbacks receive that instead of the wrapped one.
 type wrapper struct {
 	inner fdengine.Command
 	done  fdengine.Completion // the caller's completion for inner

@@ -29,11 +29,11 @@ type Cmd struct {
 	// between the CPUs of the submitter and the connection's reader.
 	args     command.Args
 	class    carry.Class
-	classSet bool // class was set by WithClass
+	classSet bool // the class field was set by WithClass
 	lookedUp bool // the entry field is valid
 	fast     bool // set by Cmd.FailFast
-	split    bool // in a cluster, the command may be split by slot
-	part     bool // the command is a multi-key part of a split command
+	split    bool // in a cluster, the command may be split into one command per slot
+	part     bool // the command holds several keys of one slot, split off from a multi-slot command
 	budget   int16
 
 	// The connection's reader needs only the next two fields and args.Extra, so they share the
@@ -48,11 +48,13 @@ type Cmd struct {
 
 // answer holds the reply to a command.
 type answer struct {
-	reply    []byte     // the whole frame
-	err      error      // returned instead of the reply: a *ServerError, or the failure of a Tx
-	call     *typedCall // state of the typed method, such as Client.Get, that owns the command; nil if the user owns it
+	reply []byte // the whole frame
+	err   error  // returned instead of the reply: a *ServerError, or the failure of a Tx
+	// call is the state of the command method, such as Client.Get, that created this command. It is
+	// nil if the user created the command.
+	call     *typedCall
 	answered bool
-	copied   bool // the typed method decoded the reply directly, so the reply field is not set
+	copied   bool // a method such as Client.Get decoded the reply directly, so the reply field is not set
 	small    [14]byte
 }
 
@@ -148,7 +150,9 @@ func (c *Cmd) add(arg any) (err error) {
 	default:
 		to := c.arg(false)
 		if to.Enc, err = resp.AppendArg(to.Enc, arg); err != nil {
-			to.Enc = resp.AppendBulkString(to.Enc, "") // placeholder, so that the encoding matches the argument count
+			// Encode an empty string instead of the invalid argument, so that the argument count
+			// stays correct.
+			to.Enc = resp.AppendBulkString(to.Enc, "")
 		}
 	}
 	return err
@@ -306,8 +310,9 @@ func (c *Cmd) AppendRequest(dst []byte) ([]byte, error) {
 	return c.appendTo(dst), nil
 }
 
-// AppendSplit implements fdengine.Splitter. It splits only the command of a typed method, such as
-// Client.Set, whose last large argument is a string.
+// AppendSplit implements fdengine.Splitter: it returns the last large argument separately from the
+// rest of the request. It does so only if that argument is a string and the command was created by
+// a method such as Client.Set.
 func (c *Cmd) AppendSplit(submitted fdengine.Command, dst []byte) (request []byte, at int, payload string) {
 	large := c.args.Payloads()
 	last := len(large) - 1
@@ -323,7 +328,9 @@ func (c *Cmd) appendTo(dst []byte) []byte { return c.args.AppendTo(dst) }
 
 // clearReply clears the previous reply, and allocates c.answer if needed.
 func (c *Cmd) clearReply() {
-	if c.cached != nil { // write only if needed, so that the connection's reader does not dirty this cache line
+	// Skip a redundant store: it would make the connection's reader dirty a cache line that the
+	// submitter also uses.
+	if c.cached != nil {
 		c.cached = nil
 	}
 	if c.answer == nil {

@@ -100,8 +100,8 @@ func (r *router) plainEngine(cmd *Cmd) *fdengine.Engine {
 	return r.any().engine
 }
 
-// sendPlain sends cmd on the fast path to the engine e, as returned by plainEngine, and waits for
-// its reply. encoder is the form of cmd that is submitted.
+// sendPlain sends cmd directly to e, the engine of its shard, and waits for the reply. encoder is
+// the form of cmd that is submitted.
 func (r *router) sendPlain(ctx context.Context, e *fdengine.Engine, cmd *Cmd, encoder fdengine.Command) error {
 	var began time.Time
 	if cmd.timeout > 0 {
@@ -114,8 +114,8 @@ func (r *router) sendPlain(ctx context.Context, e *fdengine.Engine, cmd *Cmd, en
 	return err
 }
 
-// resend retries cmd through normal routing, after its fast-path send failed with err because the
-// shard has left the cluster.
+// resend retries cmd through normal routing. It is called when a direct send to a shard's engine
+// failed with err because that shard has left the cluster.
 func (r *router) resend(ctx context.Context, began time.Time, cmd *Cmd, err error) error {
 	call := r.begin(cmd)
 	if again, err := call.Next(ctx, retry.NotRun(call.Adopt(began, err), retry.Again)); !again {

@@ -49,7 +49,8 @@ func (c *Cmd) Err() error {
 
 // Int64 returns the reply as an integer. It also parses numeric text.
 func (c *Cmd) Int64() (n int64, err error) {
-	r, err := c.Reader() // the scalar accessors avoid As, whose reader escapes to the heap
+	// Do not use the As function here: it would move the reader to the heap.
+	r, err := c.Reader()
 	if err == nil {
 		n, err = r.Int()
 	}

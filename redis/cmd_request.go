@@ -15,10 +15,10 @@ type Request struct {
 	Frame  []byte // the encoded request
 	Name   string // upper case, with the subcommand as in CLIENT|ID; empty if not in the built-in table
 	Class  carry.Class
-	Opaque bool // a script or module may produce the reply; see fdengine.Spec
+	Opaque bool // it is a script or module command, which may return any error after writing
 	Shares bool // the command may run on a shared connection
 	Blocks bool // the command needs a dedicated connection, but only because it may block
-	Spread bool // in a cluster only Client.Do routes it correctly; it may concern several nodes
+	Spread bool // the command may concern several cluster nodes; only Client.Do routes it correctly
 	Writes bool // it may modify data: a write, a script that is not read-only, or an unknown command
 
 	args  command.Args

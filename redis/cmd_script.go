@@ -101,7 +101,8 @@ func needsSource(err error, known *Cmd) bool {
 		return false
 	}
 	exists, _ := SliceOf(known, (*resp.Reader).Bool)
-	return len(exists) != 1 || !exists[0] // if the script exists, NOSCRIPT was its own return value
+	// If the server has the script cached, then the script ran and returned NOSCRIPT itself.
+	return len(exists) != 1 || !exists[0]
 }
 
 // wrapIfRefusedWhole wraps cmd in a RefusedWhole if s was made by Script.RefusedWhole.
@@ -141,7 +142,7 @@ func (r RefusedWhole) Spec() fdengine.Spec {
 func (r RefusedWhole) Verdict(frames []byte, _ bool) (v fdengine.Verdict) {
 	if e := errorOf(frames); e != nil {
 		if v = verdictOf(e, ""); v.Then == fdengine.Deliver {
-			return fdengine.Verdict{} // the script's own error
+			return fdengine.Verdict{} // the error is not transient, so deliver it as the script's result
 		}
 		v.Ran = fdengine.RanNo
 	}

@@ -174,8 +174,10 @@ type txReply struct {
 	exec   []byte
 	// cause is the error reply to MULTI, or else to the first refused command, or else to EXEC. It
 	// is nil if EXEC ran.
-	cause       *ServerError
-	index       int  // index of the first refused command; -1 if there is none, or if the ran field is set
+	cause *ServerError
+	// index is the position of the first refused command. It is -1 if there is none, or if a
+	// command ran outside the transaction.
+	index       int
 	multiDenied bool // MULTI was denied, so the server handled each command by itself
 	open        bool // EXEC was refused, and the transaction is still open
 	ran         bool // MULTI was refused, and a command then ran outside the transaction
@@ -275,7 +277,9 @@ func (x *txReply) results() ([][]byte, error) {
 	}
 	all, err := remainingValues(r)
 	for i := 0; len(all) < len(x.queued) && i <= len(all); i++ {
-		if errorOf(x.queued[i]) != nil { // miniredis runs the other commands after it has refused one
+		// miniredis runs the other commands after it has refused one, and omits the refused one
+		// from the reply to EXEC. Insert its error in that place.
+		if errorOf(x.queued[i]) != nil {
 			all = slices.Insert(all, i, x.queued[i])
 		}
 	}

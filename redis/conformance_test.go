@@ -80,7 +80,9 @@ func TestConformance(t *testing.T) {
 			}
 			defer conn.Close()
 			if name == "two requests" {
-				defer conn.Reuse() // otherwise each call dials, and the injected cuts hit the handshake
+				// Return the connection to the pool. Otherwise each call would dial, and the
+				// injected disconnects would hit the handshake instead of the commands.
+				defer conn.Reuse()
 			}
 			return operation(ctx, conn.Do, key)
 		})

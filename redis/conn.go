@@ -35,7 +35,7 @@ type Conn struct {
 	commands
 
 	hooks   *hooks  // nil without a tracer or interceptors
-	unbound *router // in a cluster, set until the first command selects a shard and a connection
+	unbound *router // the cluster's router, until the first command selects a shard; then nil
 	lender  *router // the cluster that lent the Conn; nil if a single node lent it
 	node    *node
 	conn    *pool.Conn
@@ -43,16 +43,16 @@ type Conn struct {
 	loan    lease.Loan // the connection's lease from the pool; zero for the Conn passed to Options.OnConnect
 
 	lost    error // if set, why the connection is unusable
-	refused error // the refusal that retired the connection, such as READONLY
+	refused error // the error reply, such as READONLY, that made the connection unfit for reuse
 	dirty   bool  // the connection's state has changed, so it must not be reused
 	watches bool  // a WATCH may be in effect
 	single  bool  // the Conn belongs to Client.Watch, which allows one transaction
 	txSent  bool  // the one transaction of Client.Watch has been sent
-	wrote   bool  // the borrower has sent a write, which WAIT can confirm
+	wrote   bool  // a write was sent through this Conn, so WAIT has something to confirm
 	closed  bool
 
 	asking  bool             // the next command follows an ASK redirect
-	refusal fdengine.Verdict // verdict on the last reply if it allows a retry; otherwise zero
+	refusal fdengine.Verdict // how to retry the last command if its reply allows that; otherwise zero
 	target  *node            // the node that the last reply redirected to, if it is known
 }
 
@@ -141,13 +141,15 @@ func (c *Conn) send(ctx context.Context, call *retry.Record, cmd fdengine.Comman
 func (c *Conn) completed(cmd *Cmd, err error) error {
 	c.wrote = c.wrote || fdengine.FateOf(err) == carry.Answered && c.canConfirm(cmd)
 	if c.watches && cmd.entry.Conflict != command.Watches && !cmd.Spec().Opaque && c.node.refusedAsFormerPrimary(err) {
-		return fmt.Errorf("%w: %w", ErrTxAborted, err) // the new primary does not watch the keys
+		// Report the transaction as aborted: the WATCH was on the old primary, and the new one does
+		// not watch the keys.
+		return fmt.Errorf("%w: %w", ErrTxAborted, err)
 	}
 	return err
 }
 
-// admit resolves unknown commands in cmd, and returns an error if this connection's master cannot
-// serve cmd correctly by itself.
+// admit looks up on the server any command in cmd that the built-in table lacks. It returns an
+// error if this connection's master cannot serve cmd correctly by itself.
 func (c *Conn) admit(ctx context.Context, call *retry.Record, cmd fdengine.Command) error {
 	if c.closed || !c.lent() || c.stale() {
 		return nil

@@ -38,7 +38,9 @@ func (c *Conn) run(ctx context.Context, cmd fdengine.Command, hold time.Duration
 		return failure.NotSent(nil, err)
 	}
 	spec, req := raw.Settings, raw.Encoded
-	own := c.node.policy.Begin(spec) // apply the command's own timeout, which the caller's retry.Record lacks for a custom command
+	// Apply the command's own timeout here. The caller has not applied it if the command's type is
+	// defined outside this package.
+	own := c.node.policy.Begin(spec)
 	ctx, cancel := own.Bound(ctx)
 	defer cancel()
 	if ctx.Err() != nil {
@@ -54,15 +56,18 @@ func (c *Conn) run(ctx context.Context, cmd fdengine.Command, hold time.Duration
 		return failure.NotSent(nil, fmt.Errorf("%w: %w", ErrSessionLost, c.lost))
 	}
 
-	c.lost = errNoReturn // stays set if a decoder calls runtime.Goexit
+	// This error is overwritten below, unless a decoder calls runtime.Goexit.
+	c.lost = errNoReturn
 	answered := c.interrupt(ctx, hold)
 	skip, fate, err := c.exchange(&raw, hold)
 	cut := answered()
 	c.node.cache.Written(req)
 	if err != nil {
 		c.lost = cmp.Or(cut, err)
-		_ = c.conn.Abort()                                          // the server must not continue the command
-		if _, ok := cmd.(*connBatch); ok && fate != carry.NotSent { // an oversized reply does not show which commands ran
+		_ = c.conn.Abort() // the server must not continue the command
+		// A batch that was sent is MaybeExecuted even if its reply arrived but was too large to
+		// read: that reply does not show which commands ran.
+		if _, ok := cmd.(*connBatch); ok && fate != carry.NotSent {
 			e := c.failed(ctx, carry.MaybeExecuted, err, cut)
 			e.Fate = carry.MaybeExecuted
 			return e
@@ -206,9 +211,9 @@ func (c *Conn) decode(cmd fdengine.Command, reply []byte, skip int) error {
 			v = j.Verdict(reply, false)
 		}
 		s, ok := cmd.(fdengine.Speccer)
-		own := ok && v.Ran == fdengine.RanNo && s.Spec().Opaque // the error may be a script's own return value
+		own := ok && v.Ran == fdengine.RanNo && s.Spec().Opaque // a script may have made up the error itself
 		if v.Conn != fdengine.Keep && !own {
-			c.dirty, c.refused = true, v.Err // for example, the server is no longer the primary
+			c.dirty, c.refused = true, v.Err // stop reusing the connection, as after a READONLY reply
 		}
 		if v.Conn != fdengine.Keep {
 			c.node.backend.refresh() // re-check the topology, even if a script may have produced the error

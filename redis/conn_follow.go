@@ -80,8 +80,8 @@ func (f *firstCommand) attempt(ctx context.Context, call *retry.Record, conn *Co
 	o, unsent := retry.NotRun(err, retry.Later), fdengine.FateOf(err) == carry.NotSent
 	switch v := conn.refusal; {
 	case v.Then == fdengine.Reroute && conn.target != nil && !f.migrating:
-		// Follow the redirect, except during a migration, when the other keys of a transaction may
-		// not have moved yet.
+		// Follow the redirect. A WATCH does not follow it while the slot is migrating, because the
+		// transaction's other keys may not have moved yet.
 		o, f.target = retry.Redirected(err, v.Hint), conn.target
 	case v.Then != fdengine.Deliver, errors.Is(err, ErrMasterChanged) && (f.watch || unsent):
 	case unsent && errors.Is(err, ErrSessionLost) && !f.watch && ctx.Err() == nil:
@@ -101,7 +101,8 @@ func (f *firstCommand) run(ctx context.Context, call *retry.Record, conn *Conn) 
 	if c, ok := cmd.(*Cmd); ok && c.tableEntry().Script && conn.node.owner != nil || conn.lender != nil && slotGuard(cmd) != nil {
 		cmd = wrapForCluster(cmd)
 	}
-	err = errNoReturn // stays set if a callback calls runtime.Goexit
+	// This error is overwritten below, unless a callback calls runtime.Goexit.
+	err = errNoReturn
 	defer func() {
 		if conn.asking = false; err != nil {
 			conn.Close()
@@ -117,8 +118,8 @@ func (f *firstCommand) run(ctx context.Context, call *retry.Record, conn *Conn) 
 	return err
 }
 
-// redirected passes a redirect from a dedicated connection to the Rerouter. In a cluster it returns the
-// node that the redirect leads to, if that is known and is not n.
+// redirected passes a redirect received on a dedicated connection to the engine's Rerouter, if any.
+// In a cluster it returns the node that the redirect leads to, if that is known and is not n.
 func (n *node) redirected(v fdengine.Verdict) *node {
 	switch r := n.options.Engine.Rerouter; {
 	case r == nil || v.Then != fdengine.Reroute:

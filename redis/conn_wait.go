@@ -194,7 +194,9 @@ func (c *core) doAndWait(ctx context.Context, call *retry.Record, cmd fdengine.C
 		return acks, nil
 	}
 	if e, ok := errors.AsType[*fdengine.CallError](err); ok {
-		err = errors.Join(e.Class, e.Cause) // drop the fate of WAIT, since the write itself succeeded
+		// Drop the fate of the failed WAIT (whether it ran), so that it is not mistaken
+		// for that of the write, which succeeded.
+		err = errors.Join(e.Class, e.Cause)
 	}
 	return acks, &fdengine.CallError{Fate: carry.Answered, Sends: 1, Class: ErrUnconfirmed, Cause: err}
 }

@@ -261,7 +261,8 @@ func TestEntriesTakenLateByACutReadDoNotWaitForTheTTR(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	client := connect(t, Options{Addr: s.Addr()})
-	for _, jobs := range []int{5, 25} { // with 5 the next read is empty; with 25 it returns later entries
+	// The read that follows the late one is empty with 5 jobs, and returns further entries with 25.
+	for _, jobs := range []int{5, 25} {
 		s.Text("FLUSHALL")
 		addJobs(t, client, 0, jobs)
 		c := consume(t, &lateRead{Client: client}, "me", func(o *StreamOptions) { o.TTR = time.Hour })
@@ -269,7 +270,8 @@ func TestEntriesTakenLateByACutReadDoNotWaitForTheTTR(t *testing.T) {
 		defer cancel()
 		seen := map[string]int{}
 		for range jobs {
-			job, err := c.Reserve(ctx) // left unacknowledged: a held job must not be redelivered
+			// Jobs stay unacknowledged, to check that none is redelivered while it is reserved.
+			job, err := c.Reserve(ctx)
 			require.NoError(t, err)
 			seen[job.Fields["n"]]++
 		}

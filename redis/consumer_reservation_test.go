@@ -102,7 +102,8 @@ func TestConsumerSlowFailureStarvesNoNewJob(t *testing.T) {
 			return
 		}
 		require.Less(t, failures, 2, "the failing job was redelivered twice in a row")
-		awaitAge(t, client, job.ID, 1050*time.Millisecond) // the work outlasts the pause between scans
+		// Hold the job for longer than the consumer's pause between scans for jobs to redeliver.
+		awaitAge(t, client, job.ID, 1050*time.Millisecond)
 		require.NoError(t, job.Release(bg))
 	}
 }

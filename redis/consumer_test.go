@@ -165,7 +165,9 @@ func TestConsumersShareJobsAndCloseReleasesPrefetched(t *testing.T) {
 		}
 	}
 	for range 4 {
-		wg.Go(func() { share(a, 26) }) // a takes 104 jobs in batches of 10, so six jobs of its last batch stay prefetched
+		// Consumer a takes 4*26 = 104 jobs in batches of 10, so six jobs of its last batch stay
+		// prefetched.
+		wg.Go(func() { share(a, 26) })
 		wg.Go(func() { share(b, 100) })
 	}
 	wg.Wait()
@@ -187,7 +189,8 @@ func TestUnackedJobCountsItsDeliveries(t *testing.T) {
 	s := start(t, testserver.RedisOptions{})
 	client := connect(t, Options{Addr: s.Addr()})
 	addJobs(t, client, 0, 10)
-	for i := range 5 { // each consumer prefetches all ten jobs and is abandoned during the first
+	// Each consumer prefetches all ten jobs, and is abandoned while it holds the first job.
+	for i := range 5 {
 		c := consume(t, client, "me", nil)
 		job, err := c.Reserve(bg)
 		require.NoError(t, err)

@@ -26,8 +26,9 @@ import (
 // commands that need another connection. Finally, a node sends the command. The lower layers hold a
 // *core or *node and never call a method of Client, so interceptors run only once.
 
-// core is the state that a node and a router have in common, shared by all views of a Client. Its
-// fields are set before first use.
+// core is the state common to a client of one server (node) and a client of a cluster (router).
+// Clients that differ only in their interceptors or tracer share one core. Its fields are set
+// before first use.
 type core struct {
 	// Exactly one of node and router is set, and backend holds the same value. The hot paths test
 	// router directly, because a call through the backend interface would make their closures
@@ -37,7 +38,7 @@ type core struct {
 	backend backend
 	sharded bool // this is a cluster's router, or one of its nodes
 
-	handle    *Client // the Client for this core that has no hooks
+	handle    *Client // a Client that uses this core without a tracer or interceptors
 	options   Options // the client's options, with the password hidden by Options.sealed
 	dial      dial.Config
 	host      pubsub.Host
@@ -50,8 +51,8 @@ type core struct {
 	done      chan struct{}
 }
 
-// backend holds the operations that a node and a router implement differently, apart from sending
-// commands.
+// backend holds the operations that a client of one server (node) and a client of a cluster
+// (router) implement differently, apart from sending commands.
 type backend interface {
 	primaries() []*node
 	// primaryOf returns the node that owns key, or any responsive primary if key is nil.
@@ -118,7 +119,7 @@ func (c *core) plainEngine(cmd *Cmd) (*fdengine.Engine, *router) {
 }
 
 // takesEncoded reports whether a pipeline can be sent pre-encoded: it goes to a single engine, and
-// no Gate or routing needs to inspect its commands.
+// neither the Gate callback nor routing needs to inspect its commands.
 func (c *core) takesEncoded() bool {
 	return c.router == nil && !c.options.ReplicaReads && c.options.Engine.Gate == nil
 }
@@ -130,8 +131,8 @@ func (c *core) dispatchRecorded(ctx context.Context, cmd fdengine.Command) error
 	return c.dispatchCall(ctx, &call, cmd)
 }
 
-// dispatchCall sends cmd under an existing retry record, and waits for its reply. It first resolves
-// unknown commands and adapts them to older servers.
+// dispatchCall sends cmd under an existing retry record, and waits for its reply. It first asks the
+// server to describe commands that the built-in table lacks, and adapts commands to older servers.
 func (c *core) dispatchCall(ctx context.Context, call *retry.Record, cmd fdengine.Command) error {
 	if err := c.resolve(ctx, call, cmd, true); err != nil {
 		return err
@@ -173,7 +174,9 @@ func (c *core) dispatchBatch(ctx context.Context, call *retry.Record, cmds []*Cm
 	}
 	call.Start()
 	err := c.resolveAll(ctx, call, cmds, true)
-	if err == nil || c.router != nil { // in a cluster, go on despite an error: other shards may be available
+	// In a cluster, continue even if the lookup of unknown commands failed: other shards may be
+	// available.
+	if err == nil || c.router != nil {
 		err = c.adapt(ctx, call, cmds, false)
 	}
 	switch {
@@ -195,8 +198,8 @@ func failAll(errs []error, err error) error {
 	return err
 }
 
-// dispatchSubmit queues a command, and waits while the queue is full. call is nil unless the
-// interceptors have already created a record.
+// dispatchSubmit queues a command, and waits while the queue is full. call is the retry state that
+// the interceptors created, or nil if there is none yet.
 func (c *core) dispatchSubmit(ctx context.Context, call *retry.Record, cmd fdengine.Command, done fdengine.Completion) error {
 	if c.router == nil {
 		_ = c.resolve(ctx, nil, cmd, false) // do not wait for the server to describe an unknown command: only a cluster needs that, for routing
@@ -222,7 +225,7 @@ func (c *core) dispatchTrySubmit(cmd fdengine.Command, done fdengine.Completion)
 	if c.router == nil {
 		return c.node.engine.TrySubmit(encoderOf(cmd), done)
 	}
-	call := c.begin(nil) // TrySubmit never waits, so the record needs no limits
+	call := c.begin(nil) // TrySubmit never waits, so the retry record needs no timeout or budget
 	sent, completion := wrapAsync(cmd, done)
 	return c.router.on(ctx, &call, cmd, func(master *node) error { return master.engine.TrySubmit(encoderOf(sent), completion) })
 }

@@ -64,7 +64,9 @@ func (r *Reader) Int() (int64, error) {
 		return 0, err
 	}
 	switch v.t {
-	case TypeInt, TypeBulk, TypeSimple, TypeBigNumber, TypeDouble: // includes doubles, because RESP3 sends a sorted set's score as one; RESP2 sends a string
+	// TypeDouble is accepted because RESP3 sends a sorted set's score as a double, and RESP2 as a
+	// string.
+	case TypeInt, TypeBulk, TypeSimple, TypeBigNumber, TypeDouble:
 		if n, ok := parseInt(v.text); ok {
 			return n, nil
 		}

@@ -20,7 +20,7 @@ type level struct {
 type Scanner struct {
 	lim       Limits
 	pos       int     // offset in the frame of the first value not yet consumed
-	seen      int     // offset up to which the line at pos has been searched
+	seen      int     // offset up to which the line at pos has been searched for its line feed
 	pending   int     // length of the payload at pos, with its CRLF; 0 if a header is at pos
 	remaining int     // number of values still expected, including the one at pos
 	stack     []level // open aggregates, outermost first

@@ -219,7 +219,8 @@ func TestScanningKeepsNoReferenceAndAllocatesNothing(t *testing.T) {
 	require.Zero(t, testing.AllocsPerRun(100, scan))
 	_, _, _, err := s.Next([]byte("$5\r\nab"))
 	require.NoError(t, err)
-	n, _, _, err := s.Next([]byte("$5\r\nabcde\r\n")) // the same bytes in a different buffer
+	// The partial frame from above is completed in a different buffer.
+	n, _, _, err := s.Next([]byte("$5\r\nabcde\r\n"))
 	require.NoError(t, err)
 	require.Equal(t, 11, n)
 }
