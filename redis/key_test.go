@@ -54,7 +54,7 @@ func getKeys(t *testing.T, s *testserver.Witness, cmd *Cmd) (keys []string) {
 		ask = append(ask, string(cmd.args.At(i)))
 	}
 	reply, err := s.Do(ask...)
-	if err != nil { // "Invalid arguments" is the reply to a count of zero
+	if err != nil { // the command has no keys; a key count of zero gives "Invalid arguments"
 		require.Regexp(t, "no key arguments|Invalid arguments", err.Error(), ask)
 		return nil
 	}
@@ -109,7 +109,7 @@ func TestKeysOfEveryCommandMatchServerGetKeys(t *testing.T) {
 	for _, cmd := range sampleCommands(t, s) {
 		frame := cmd.appendTo(nil)
 		want, shown := getKeys(t, w, cmd), encoded(t, frame)
-		if shown[0] == "PFMERGE a1" { // GETKEYS of some servers fails if there is no source
+		if shown[0] == "PFMERGE a1" { // some servers fail COMMAND GETKEYS for a PFMERGE without a source
 			want = []string{"a1"}
 		}
 		require.ElementsMatch(t, want, keyStrings(cmd.Keys()), shown)
@@ -120,7 +120,7 @@ func TestKeysOfEveryCommandMatchServerGetKeys(t *testing.T) {
 			want = keyStrings(cmd.Keys())
 		}
 		if slices.Contains([]string{"PUBLISH", "SPUBLISH", "CLUSTERSCAN"}, cmd.Name()) {
-			want = []string{"a1"} // not a key, but it selects the slot
+			want = []string{"a1"} // the first argument is not a key, but it selects the slot
 		}
 		require.Equal(t, append(want, "-")[0], keyOf(cmd), shown)
 	}
@@ -132,7 +132,8 @@ func TestTheServerChecksTheSlotOfEveryUnguardedCommand(t *testing.T) {
 	t.Parallel()
 	w := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--cluster-enabled", "yes"}}).Witness()
 	for _, cmd := range sampleCommands(t, start(t, testserver.RedisOptions{})) {
-		if keyStrings(cmd.Keys()) == nil || slotGuard(cmd) != nil || cmd.Name() == "MIGRATE" { // MIGRATE would dial its target
+		// Skip MIGRATE too, because the server would connect to the address in its arguments.
+		if keyStrings(cmd.Keys()) == nil || slotGuard(cmd) != nil || cmd.Name() == "MIGRATE" {
 			continue
 		}
 		words := strings.Fields(encoded(t, cmd.appendTo(nil))[0])

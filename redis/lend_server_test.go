@@ -107,7 +107,7 @@ func TestACancelledPopLosesNoJob(t *testing.T) {
 	do(t, c, Echo("connected"))
 	var first, late atomic.Int64
 	var wg sync.WaitGroup
-	for range lanes { // dial now, so that no deadline below cancels a dial
+	for range lanes { // open all connections now, so that no deadline below cancels a dial
 		wg.Go(func() { require.NoError(t, c.Blocking(bg, split("BLPOP warm 0"))) })
 	}
 	awaitBlocked(t, s, lanes)

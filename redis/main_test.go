@@ -15,7 +15,8 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 var fullSize = flag.Bool("redis.full", false, "run the seeded and volume tests at their full size")
 
-// sized returns the size of a seeded or volume test: full with -redis.full, and otherwise short.
+// sized returns the size of a randomized or high-volume test: the full argument if the -redis.full
+// flag is set, and otherwise the short argument.
 func sized(short, full int) int {
 	if *fullSize {
 		return full

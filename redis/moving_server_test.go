@@ -81,7 +81,7 @@ func TestCrossShardOnConnectDoesNotDeadlock(t *testing.T) {
 	keys := keysOf(known)
 	var c *Client
 	var done atomic.Int32
-	// No dial timeout may resolve a deadlock between the hooks.
+	// The dial timeout is long, so that it cannot hide a deadlock between the hooks by ending it.
 	c, err := NewCluster(Options{Addrs: nodes.Addrs()[:1], DialTimeout: time.Hour, OnConnect: func(ctx context.Context, _ *Conn) error {
 		for _, key := range keys {
 			if err := c.Do(ctx, Get(key)); err != nil && !errors.Is(err, Nil) && !errors.Is(err, fdengine.ErrReentrant) {

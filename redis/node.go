@@ -143,7 +143,8 @@ func (n *node) drain(ctx context.Context) (fdengine.Report, error) {
 
 func (n *node) abort() error { return n.engine.Close() }
 
-// reportSince counts, by fate, the commands that have finished since the given snapshot was taken.
+// reportSince counts the commands that have finished since the snapshot was taken, by fate:
+// answered, not sent or maybe executed.
 func (n *node) reportSince(was fdengine.Stats) fdengine.Report {
 	now := n.engine.Stats()
 	return fdengine.Report{
@@ -181,7 +182,8 @@ func (p *sharedPool) Dialing(ctx context.Context) bool {
 // connected reports whether there is a shared connection. One that is being replaced because of its
 // age counts as connected.
 func (p *sharedPool) connected() bool {
-	// Load conn again, in case a renewal finished between the first two loads.
+	// Load p.conn twice, in case the new connection arrived between the first load and that of
+	// p.renewing.
 	return p.conn.Load() != nil || p.renewing.Load() || p.conn.Load() != nil
 }
 

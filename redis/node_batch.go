@@ -69,8 +69,8 @@ func (n *node) sendBatch(ctx context.Context, call *retry.Record, r *router, cmd
 	return err
 }
 
-// recoverPart retries or fails the unresolved commands of p, which was already sent to n, so that
-// all outcomes are final. cmds holds the same commands as Cmd values.
+// recoverPart retries or fails the unresolved commands of p, a part of a pipeline that was already
+// sent to n, so that all outcomes are final. cmds holds the same commands as Cmd values.
 func (n *node) recoverPart(ctx context.Context, call *retry.Record, p *encodedPart, cmds []*Cmd) {
 	b := n.newBatch(nil, cmds)
 	for i := range p.cmds {

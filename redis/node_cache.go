@@ -34,7 +34,7 @@ type trackedRead struct {
 	tx      Tx
 	cluster bool
 	waited  bool // the last reply was a transient refusal, which the engine retries
-	again   bool // resend without the cache: the read was redirected, or the ACL denied a step
+	again   bool // resend without the cache: the read was redirected, or the ACL denied a helper command
 }
 
 // Spec implements fdengine.Speccer.
@@ -52,15 +52,16 @@ func (t *trackedRead) AppendRequest(dst []byte) ([]byte, error) {
 	return t.tx.AppendRequest(append(dst, "*3\r\n$6\r\nCLIENT\r\n$7\r\nCACHING\r\n$3\r\nYES\r\n"...))
 }
 
-// Preamble implements fdengine.Preambler. None of the requests has a lasting effect, so it counts
-// all but the last byte as preamble.
+// Preamble implements fdengine.Preambler. None of the requests has a lasting effect, so it reports
+// all but the last byte as harmless: a partly written read counts as not sent.
 func (t *trackedRead) Preamble(request []byte) int { return len(request) - 1 }
 
 // Verdict implements fdengine.Verdicter.
 func (t *trackedRead) Verdict(frames []byte, maybe bool) fdengine.Verdict {
 	v := t.tx.Verdict(frames, maybe)
 	if t.waited = v.Then == fdengine.RetryHere; v.Then == fdengine.Reroute {
-		// Do not redirect: the tracking belongs to this connection.
+		// Do not let the engine follow the redirect: key tracking for this cache works only on this
+		// connection.
 		return fdengine.Verdict{}
 	}
 	return v
@@ -120,9 +121,9 @@ type CacheStats struct {
 	Hits, Misses uint64 // number of reads answered from the cache, and sent to the server
 }
 
-// fromCache answers read from the cache, and reports false for a miss. count is the number of
-// opaque writes, whose keys are unknown, that preceded the read. If their invalidations may not
-// have arrived yet, it first waits for a PING.
+// fromCache answers the read command from the cache, and reports false for a miss. count is the
+// number of earlier writes whose keys are unknown. If their invalidations may not have arrived yet,
+// it first waits for a PING.
 func (n *node) fromCache(ctx context.Context, call *retry.Record, read *Cmd, count uint64) (bool, error) {
 	if !n.cache.Synced(count) {
 		if n.cache.Lookup(&read.args) == nil {

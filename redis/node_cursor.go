@@ -36,8 +36,8 @@ func errServerChanged() error {
 // cursorCommand returns cmd if it is a SCAN, HSCAN, SSCAN or ZSCAN, and otherwise nil.
 func cursorCommand(cmd fdengine.Command) *Cmd {
 	c, ok := cmd.(*Cmd)
-	// Every Do passes here. Nearly all commands are ruled out by one letter of "$4\r\nSCAN" or
-	// "$5\r\nHSCAN".
+	// Every call of Do runs this check, so it must be fast. One letter of the encoded name, the C
+	// of "$4\r\nSCAN" or "$5\r\nHSCAN", rules out nearly all other commands.
 	if !ok || c == nil || len(c.args.Enc) < 9 || c.args.Enc[5]|0x20 != 'c' && c.args.Enc[6]|0x20 != 'c' {
 		return nil
 	}
@@ -195,7 +195,7 @@ func (l *locatedCmd) Verdict(frames []byte, _ bool) fdengine.Verdict {
 	return v
 }
 
-// iteration holds the position of one scanAll loop.
+// iteration holds the state of one scan between its pages.
 type iteration struct {
 	cursor string
 	server string // identity of the server process that issued the cursor

@@ -16,7 +16,7 @@ import (
 type protocol struct {
 	scan     *resp.Scanner
 	host     string // the server's host, for redirects that name only a port
-	answered bool   // a reply has been seen
+	answered bool   // a reply has arrived on this connection
 	follows  bool   // the client handles REDIRECT by reconnecting, without a Rerouter
 	watcher  dial.Watcher
 }
@@ -39,7 +39,7 @@ func (p *protocol) Next(buf []byte) (n, need int, kind fdengine.Kind, err error)
 	case err != nil:
 		return 0, 0, 0, err
 	case k == resp.Push:
-		return n, need, fdengine.KindPush, nil // also for an incomplete push
+		return n, need, fdengine.KindPush, nil // report the kind even if the push is incomplete and n is 0
 	case n == 0:
 		return 0, need, 0, nil
 	}
@@ -69,7 +69,8 @@ func (p *protocol) Verdict(frame []byte, maybe bool) fdengine.Verdict {
 // errorOf parses a complete frame as an error reply, skipping any attributes. It returns nil for
 // any other reply.
 func errorOf(frame []byte) *ServerError {
-	if len(frame) == 0 || frame[0] == '+' || frame[0] == '$' || frame[0] == ':' { // saves a call for most replies
+	// Fast path: the most common reply types are not errors.
+	if len(frame) == 0 || frame[0] == '+' || frame[0] == '$' || frame[0] == ':' {
 		return nil
 	}
 	return (*ServerError)(failure.Parse(frame))

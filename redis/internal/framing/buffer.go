@@ -9,7 +9,7 @@ import (
 // share, and returns them after each use. So the memory of an idle connection does not depend on
 // its past traffic.
 const (
-	ownSize = 1 << 10 // the largest buffer that Release leaves to its owner
+	ownSize = 1 << 10 // Release does not pool buffers of up to this many bytes
 
 	// ChunkSize is the largest pooled buffer, and the size up to which a Queue joins appended data.
 	ChunkSize = 1 << chunkLog

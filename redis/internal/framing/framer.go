@@ -34,8 +34,8 @@ type Framer struct {
 	Requests uint64 // number of requests found so far
 
 	pending []byte // the incomplete request
-	pos     int    // number of validated bytes in pending
-	left    int    // number of arguments still expected after pos
+	pos     int    // number of bytes of the incomplete request that are validated
+	left    int    // number of that request's arguments that are not validated yet
 	visited int    // number of headers read; lets a test check that the cost is linear
 }
 
@@ -87,7 +87,8 @@ func (f *Framer) Feed(b []byte, out *Queue) (err error) {
 	case cap(f.pending) > ownSize:
 		used := f.pending
 		f.pending = extend(nil, data[at:])
-		Release(used) // safe even if out now owns this buffer: out adopts only sizes that Release ignores
+		// The out queue may now own this buffer, but only if it is of a size that Release ignores.
+		Release(used)
 	default:
 		f.pending = extend(f.pending[:0], data[at:])
 	}
@@ -143,7 +144,7 @@ func (f *Framer) tooLarge() error {
 // number reads a decimal without leading zeros and its CRLF at data[at:]. end is 0 if the line is
 // incomplete.
 func number(data []byte, at int) (n, end int, ok bool) {
-	if at+2 < len(data) && data[at]-'0' <= 9 && data[at+1] == '\r' { // the most common case
+	if at+2 < len(data) && data[at]-'0' <= 9 && data[at+1] == '\r' { // fast path for a single digit
 		return int(data[at] - '0'), at + 3, data[at+2] == '\n'
 	}
 	sign := 1

@@ -17,13 +17,14 @@ import (
 	"time"
 )
 
-// Rounds overlap only while WAITs return quickly. Overlapping WAITs get a short timeout, so that
-// the rounds in flight are answered soon if a replica fails.
+// A round is a group of writes followed by one WAIT. Several rounds are in flight at once only
+// while WAITs return quickly. Their WAITs then get a short timeout, so that they are answered soon
+// if a replica fails.
 const (
 	// negligible is the limit below which a round trip or a WAIT is mostly CPU time, not waiting.
 	negligible = time.Millisecond
-	// localDepth is the number of overlapping rounds that keeps client, primary and replica all
-	// busy. maxDepth is the limit on a slow link.
+	// localDepth is the number of outstanding WAITs that keeps client, primary and replica all
+	// busy. maxDepth is the most that may be outstanding on a slow link.
 	localDepth, maxDepth = 2, 16
 
 	quickWait = 100 * time.Millisecond // timeout of an overlapping WAIT, on top of the round trip
@@ -40,10 +41,10 @@ type Group struct {
 
 	mu struct {
 		sync.Mutex
-		members int           // number of Turns in the open round that have not ended
-		wanted  time.Duration // timeout for the open round's WAIT; 0 while the round has no write
-		held    int           // callers of Join that wait for the next round
-		opened  chan struct{} // closed to admit the held callers to the next round
+		members int           // writers that have joined the next WAIT and not yet called Turn.End
+		wanted  time.Duration // timeout for the next WAIT; 0 until a write is queued for it
+		held    int           // number of callers that are blocked in Join
+		opened  chan struct{} // closed to wake the callers that are blocked in Join
 
 		waits   int           // WAITs that were sent and have not ended
 		timeout time.Duration // timeout of the last WAIT sent
@@ -85,7 +86,8 @@ func (g *Group) Join(ctx context.Context, deadline time.Time) (Turn, error) {
 	return Turn{group: g, Delay: time.Duration(g.mu.waits+1) * (quickWait + g.mu.link + serverTick)}, nil
 }
 
-// holdLocked waits until the caller is admitted to a round. It releases the lock while it waits.
+// holdLocked waits until the caller may join the next group of writes that share a WAIT. It
+// releases the lock while it waits.
 func (g *Group) holdLocked(ctx context.Context, deadline time.Time) error {
 	if g.mu.held++; g.mu.opened == nil {
 		g.mu.opened = make(chan struct{})
@@ -114,7 +116,8 @@ func (t *Turn) End(wait time.Duration) {
 	}
 }
 
-// advance applies a change under the lock. It then admits the held callers or sends a WAIT, if either is due.
+// advance calls the change function under the lock. It then wakes the callers that are blocked in
+// Join or sends a WAIT, if either is due.
 func (g *Group) advance(change func()) {
 	g.mu.Lock()
 	if change(); g.mu.waits < g.mu.depth && g.mu.held > 0 {
@@ -162,7 +165,9 @@ func (g *Group) Written(sent time.Time, wait time.Duration) *Write {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.mu.written, g.mu.repliedAt = append(g.mu.written, w), now
-	if took := now.Sub(sent); !sent.Before(g.mu.changedAt) { // skip a write from before the connection changed: its time includes the reconnect
+	// Measure the round trip, unless the write predates this connection and so includes a
+	// reconnect.
+	if took := now.Sub(sent); !sent.Before(g.mu.changedAt) {
 		g.mu.link = min(took, cmp.Or(g.mu.link, took))
 	}
 	return w
@@ -197,14 +202,15 @@ func (g *Group) Answered(shortfall error) {
 	switch g.mu.shortfall = shortfall; {
 	case shortfall != nil, g.mu.link == 0:
 		g.mu.depth = 1
-	case len(g.mu.written) > 0 && (g.mu.depth > 1 || g.mu.waits == 1): // allow more overlap only if no other WAIT with a long timeout is outstanding
+	// Recompute how many WAITs may overlap, unless another WAIT with a long timeout is outstanding.
+	case len(g.mu.written) > 0 && (g.mu.depth > 1 || g.mu.waits == 1):
 		g.mu.depth = depthFor(g.mu.link, time.Since(g.mu.repliedAt))
 	}
 	g.settleLocked(shortfall)
 }
 
-// depthFor returns how many rounds may overlap without their WAITs queueing on the server. link is
-// the round-trip time, and blocked is how long the last WAIT blocked the connection.
+// depthFor returns how many WAITs may be outstanding without queueing on the server. link is the
+// round-trip time, and blocked is how long the last WAIT blocked the connection.
 func depthFor(link, blocked time.Duration) int {
 	depth := 1
 	if blocked < negligible {

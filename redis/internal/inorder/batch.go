@@ -42,11 +42,12 @@ type Batch struct {
 	Source  Source
 	Engine  *fdengine.Engine // the engine for the first attempt
 	Sharded bool             // commands touch only the keys that they name; see command.NewFootprints
-	// Records has one entry for each command if they have been sent before, and is otherwise nil.
+	// Records holds each command's retry state if the commands have been sent before, and is
+	// otherwise nil.
 	Records []retry.Record
 
 	cmds       []fdengine.Command
-	noReplay   []bool // empty, or one for each command
+	noReplay   []bool // per command, whether NoReplay was called; empty if it never was
 	states     []attempt.State
 	errs       []error // used if the caller of Do passes nil for errs
 	submission attempt.Pipeline

@@ -10,7 +10,8 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
-// footprints records the state that a set of pipeline commands reads or changes.
+// footprints records the keys and other server state that a set of pipeline commands reads or
+// changes.
 type footprints struct {
 	source Source
 	set    command.Footprints
@@ -55,11 +56,13 @@ func (r *recovery) survivesReplay(m *member) bool {
 
 var errMissedWrite = errors.New("redis: the read ran ahead of an earlier write of its pipeline")
 
-// review checks the order after a round. It fails the refused commands that a later command has
-// overtaken, and schedules a resend of the reads that ran ahead of a pending write.
+// review checks the order of execution after each send or resend of the pipeline. It fails the
+// refused commands that a later command has overtaken, and schedules a resend of the reads that ran
+// ahead of a write that is still to be resent.
 func (r *recovery) review() {
-	ran, finished := r.footprints(), r.footprints() // commands that may have run; the second set omits those to be replayed
-	tooLate := map[*member]bool{}                   // reads that cannot be repeated, because a later conflicting write may have run
+	// Both sets hold commands that may have run. The second omits those that will be replayed.
+	ran, finished := r.footprints(), r.footprints()
+	tooLate := map[*member]bool{} // reads that cannot be repeated, because a later conflicting write may have run
 	for i := len(r.members) - 1; i >= 0; i-- {
 		switch m := &r.members[i]; {
 		case m.pending && m.refused:
@@ -75,7 +78,8 @@ func (r *recovery) review() {
 			tooLate[m] = true
 		}
 	}
-	var ahead *footprints // state touched by the pending commands so far; nil until there is one
+	// Keys and state that the earlier commands still to be resent touch; nil if there are none.
+	var ahead *footprints
 	for i := range r.members {
 		m := &r.members[i]
 		if !m.pending && ahead != nil && fdengine.FateOf(m.err) == fdengine.Answered && r.repeatable(m) && ahead.conflicts(m) {
@@ -95,7 +99,7 @@ func (r *recovery) review() {
 	}
 }
 
-// refusalIn returns the server's error without the fate of its command.
+// refusalIn returns the server's error in err, without the CallError that wraps it.
 func refusalIn(err error) error {
 	if e, ok := err.(*fdengine.CallError); ok {
 		return e.Cause

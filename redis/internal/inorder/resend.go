@@ -14,18 +14,20 @@ import (
 
 type returned = attempt.Returned[*fdengine.Engine]
 
-// member is the state of one pipeline command during a recovery.
+// member is the state of one command while the failed commands of its pipeline are retried.
 type member struct {
 	index  int
 	record retry.Record
 	engine *fdengine.Engine // the engine of the last send
 	err    error            // the error of the last send, or the final outcome
 
-	pending  bool             // the command has no final outcome yet
-	decision retry.Decision   // the retry decision that made it pending
-	to       *fdengine.Engine // the engine that a redirect named, which needs record.Prefix; nil: ask Source.Home
-	refused  bool             // the last send was refused
-	lost     bool             // the last send got no reply and may have run
+	pending  bool           // the command has no final outcome yet
+	decision retry.Decision // how to retry the command, if it is pending
+	// to is the engine that a redirect named; record.Prefix must precede the command there. If it
+	// is nil, Source.Home picks the engine.
+	to      *fdengine.Engine
+	refused bool // the last send was refused
+	lost    bool // the last send got no reply and may have run
 }
 
 // recovery retries one submitted part of a Batch after its first failure. It works in rounds: each
@@ -35,7 +37,7 @@ type recovery struct {
 	ctx     context.Context
 	call    retry.Record // a copy, so that the caller's record does not escape to the heap
 	members []member
-	due     time.Time // end of the backoff shared by the waiting members; may be zero
+	due     time.Time // when the commands' shared backoff ends; zero if there is none
 }
 
 // settle turns errs, the results of the part p that starts at index from, into final outcomes.
@@ -90,7 +92,9 @@ func (r *recovery) outcomeOf(m *member) retry.Outcome {
 			m.to, m.record.Prefix = nil, attempt.Prefix{}
 			return retry.NotRun(m.err, retry.Again)
 		}
-		if e, ok := m.err.(*fdengine.CallError); ok && e.Sends < m.record.Sends { // the engine rejected the resend
+		// If the engine rejected the resend, its error omits the earlier sends. Restore their
+		// count.
+		if e, ok := m.err.(*fdengine.CallError); ok && e.Sends < m.record.Sends {
 			m.err = &fdengine.CallError{Fate: e.Fate, Sends: m.record.Sends, Class: e.Class, Cause: e.Cause}
 		}
 		return retry.Final(m.err)

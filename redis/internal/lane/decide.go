@@ -16,7 +16,8 @@ const (
 	Misrouted
 	// Refused means that the server declined the attempt, which had no effect.
 	Refused
-	// Gone means that the attempt had no effect, because the lane is missing.
+	// Gone means that the attempt had no effect, because the lane's deduplication key is missing on
+	// the server.
 	Gone
 	// Applied means that the reply holds the batch's [Result], and needs no further confirmation.
 	Applied
@@ -33,8 +34,8 @@ func (o Outcome) HasResult() bool { return o >= Applied }
 // Attempt is the input of [Decide]. It may stand for several sends, because the engine retries too.
 type Attempt struct {
 	Outcome Outcome
-	Maybe   bool // one of the sends before the last may have run
-	Fast    bool // the attempt used the fast form; see Request
+	Maybe   bool // a send before the attempt's last one may have run
+	Fast    bool // the jobs were pushed in a MULTI transaction, not by a script
 	Wait    bool // the producer should wait out the current outage
 	Last    bool // no attempt may follow: the deadline has passed, or the producer is closed
 }
@@ -55,9 +56,9 @@ type Next uint8
 const (
 	Fail              Next = iota // fail all jobs
 	Settle                        // report the Result
-	SettleUnconfirmed             // report the last Result, with the added jobs as unconfirmed
-	Resend                        // send the batch again in the script form, under the same number
-	Reopen                        // move the jobs to a new lane
+	SettleUnconfirmed             // report the last Result, but mark its jobs as not confirmed by WAIT
+	Resend                        // send the batch again as one EVAL, with the same batch number
+	Reopen                        // send the jobs again under a new deduplication key
 )
 
 // Decide returns what to do with a batch after an attempt, and the batch's new state.
@@ -80,7 +81,8 @@ func Decide(s State, a Attempt) (Next, State) {
 			next = Resend
 		}
 	case Refused:
-		if s.Unconfirmed = false; a.Fast { // retry in the script form, which needs fewer ACL permissions
+		// If a transaction was refused, retry as one EVAL, which needs fewer ACL permissions.
+		if s.Unconfirmed = false; a.Fast {
 			next = Resend
 		}
 	case Gone:

@@ -19,23 +19,26 @@ import (
 )
 
 const (
-	// TTL is how long a lane outlives its last batch.
+	// TTL is how long a lane's deduplication key stays on the server after its last batch.
 	TTL = 10 * time.Minute
-	// MaxTimeout bounds the time for which a batch is resent, so that its lane cannot expire meanwhile.
+	// MaxTimeout bounds the time for which a batch is resent, so that its deduplication key cannot
+	// expire meanwhile.
 	MaxTimeout = TTL / 5
 
-	// Initial is the value of a new lane.
+	// Initial is the value of a new deduplication key.
 	Initial = "0 0"
-	// Probe is the number of an empty batch that checks a new lane. The server treats it as a
-	// repeat, so it needs the same permissions and confirmation as the resend of a real batch.
+	// Probe is the batch number of an empty batch that tests a new deduplication key. The server
+	// treats it as a duplicate, so it needs the same permissions and confirmation as the resend of
+	// a real batch.
 	Probe = 0
 )
 
-// Lane is the producer's view of one lane. The zero value is a lane that does not exist yet.
+// Lane is the producer's view of one lane: a key on the server that deduplicates batches by their
+// number. The zero value is a lane that does not exist yet.
 type Lane struct {
 	Name    string
-	Probed  bool // the probe succeeded, so the lane may carry jobs
-	InDoubt bool // the last batch ended without a certain result
+	Probed  bool // an empty test batch succeeded, so jobs may be sent
+	InDoubt bool // it is unknown whether the last batch was appended
 
 	renewed time.Time // the key's TTL began no earlier than this
 	last    uint64    // the highest batch number assigned so far
@@ -53,7 +56,8 @@ func New(key, random string, now time.Time) Lane {
 	return Lane{Name: key + ":producer:" + tag + random, renewed: now}
 }
 
-// SharesSlot reports whether the lanes of key are in its cluster slot.
+// SharesSlot reports whether the deduplication keys for the queue at key are in the queue's cluster
+// slot.
 func SharesSlot(key string) bool { return hasTag(key) || !strings.ContainsAny(key, "{}") }
 
 func hasTag(key string) bool {
@@ -61,7 +65,8 @@ func hasTag(key string) bool {
 	return strings.IndexByte(rest, '}') > 0
 }
 
-// Usable reports whether the lane was created and has at least half of its TTL left.
+// Usable reports whether the lane's key was created on the server and has at least half of its TTL
+// left.
 func (l *Lane) Usable(now time.Time) bool { return l.Name != "" && now.Sub(l.renewed) < TTL/2 }
 
 // Next returns the number for a new batch with the given job count. Numbers advance by that count,

@@ -8,7 +8,7 @@ import (
 // Result is what the server did with a batch.
 type Result struct {
 	Repeat   bool     // an earlier send had run, and this is its stored result
-	Previous uint64   // the number that the lane held before the batch
+	Previous uint64   // the batch number that the deduplication key held before this batch
 	Added    int      // how many of the leading jobs were appended
 	IDs      []string // ids of the appended stream entries
 	Err      string   // the error reply that stopped the remaining jobs
@@ -22,7 +22,7 @@ func (r *Request) Parse(reply string) (Outcome, Result) {
 		return Gone, Result{}
 	case r.Fast && status == "undone":
 		return Refused, Result{}
-	case r.Fast && status == "stale": // a proxy sent the request twice
+	case r.Fast && status == "stale": // the batch number was already used: a proxy sent it twice
 		return NoReply, Result{}
 	case status != "ran" && status != "again":
 		return Unknown, Result{}
@@ -39,7 +39,7 @@ func (r *Request) Parse(reply string) (Outcome, Result) {
 		appended, result.Err = ids, cleanError(text)
 	}
 	switch {
-	case appended == "?": // the script stopped after it had recorded the number
+	case appended == "?": // the script recorded the batch number, but stopped before storing a result
 		return Unknown, Result{}
 	case appended == "":
 	case r.Verb == XAdd:

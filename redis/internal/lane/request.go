@@ -50,7 +50,7 @@ type Request struct {
 
 	// First and Layout apply only to streams.
 	First  string // the argument of XADD that follows the key
-	Layout string // the number of words of each job; see [Layout]
+	Layout string // how many arguments each job has, as encoded by the [Layout] function
 }
 
 // Layout run-length encodes the number of words in each stream job: "2x100 4x1" is 100 jobs of 2
@@ -69,14 +69,16 @@ func Layout(widths iter.Seq[int]) string {
 	return string(fmt.Appendf(runs, "%dx%d", last, count))
 }
 
-// The number of commands in the fast form's transaction, and the positions of their results.
+// The number of commands in the transaction that Request.Fast selects, and the positions of their
+// results.
 const (
 	FastCommands = 3
 	FastPush     = 1
 	FastCheck    = 2
 )
 
-// Overhead bounds the size of a request for key without its jobs and their layout.
+// Overhead returns an upper bound on the bytes of a request for key, excluding the jobs and the
+// [Layout] argument.
 func Overhead(key string) int { return len(addScript) + 5*len(key) + 512 }
 
 // Frames returns the number of replies to r.

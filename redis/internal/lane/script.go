@@ -33,7 +33,8 @@ local refused = refusal('SET', redis.pcall('SET', lane, number .. ' ' .. last ..
 if refused then return refused end
 `
 
-// finish is the common end of the append scripts. It stores the result in the lane and returns it.
+// finish is the common end of the append scripts. It stores the result in the deduplication key and
+// returns it.
 const finish = `redis.pcall('SET', lane, number .. ' ' .. last .. ' ' .. result, 'PX', ttl)
 return 'ran ' .. last .. ' ' .. result`
 
@@ -60,11 +61,11 @@ add()
 local result = table.concat(ids, ' ')
 ` + finish
 
-// checkScript is the last command of the fast form, and follows a plain push in a transaction. If
-// the batch is new, it records the batch's number in the lane. Otherwise, or if one of its commands
-// fails, it undoes the push with LTRIM; after a failure it replies "undone". Its LLEN detects a
-// push that failed because the key is not a list. The rest of ARGV is the range that LTRIM keeps:
-// the list without the pushed jobs.
+// checkScript follows a plain push in a transaction, as its last command. If the batch is new, it
+// records the batch's number in the deduplication key. Otherwise, or if one of its commands fails,
+// it undoes the push with LTRIM; after a failure it replies "undone". Its LLEN detects a push that
+// failed because the key is not a list. The rest of ARGV is the range that LTRIM keeps: the list
+// without the pushed jobs.
 const checkScript = `redis.replicate_commands()
 local key, lane, number = KEYS[1], KEYS[2], ARGV[1]
 local result

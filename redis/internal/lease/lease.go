@@ -23,7 +23,7 @@ import (
 // Options describe the primary that a Pool lends connections to.
 type Options struct {
 	Conns          *pool.Pool // nil for the Pool of a whole cluster, which only tracks subscriptions
-	Blocking, Lent int        // maximum number of concurrent loans of each Kind
+	Blocking, Lent int        // how many connections of each Kind may be lent at once
 	Backoff        pool.Backoff
 
 	Dialed   func(error)            // called with the result of each attempt to get a connection
@@ -38,11 +38,11 @@ type Shard interface {
 	ClusterClosing() bool
 }
 
-// Kind selects the limit that a loan counts against. Its value is the name of the Options field
-// that sets the limit.
+// Kind selects the limit that a borrowed connection counts against. Its value is the name of the
+// Options field that sets the limit.
 type Kind string
 
-// The kinds of loan.
+// The kinds of borrowed connection, each with its own limit.
 const (
 	Blocking Kind = "Blocking"
 	Lent     Kind = "Lent"
@@ -62,7 +62,7 @@ type Pool struct {
 
 	shut  context.CancelFunc // cancels Open; called under mu
 	users sync.WaitGroup     // counts loans and goroutines; incremented only under mu while the pool is open
-	idle  chan struct{}      // closed when Open is done and no command is running
+	idle  chan struct{}      // closed once the pool has stopped lending and no command is running
 	mu    struct {
 		sync.Mutex
 		running int    // number of running commands
@@ -97,8 +97,9 @@ func (l *Pool) Wait() {
 	l.users.Wait()
 }
 
-// Monitored makes one attempt to get a connection that counts against no limit, and monitors it until
-// release is called. The caller must have a Hold.
+// Monitored makes one attempt to get a connection that counts against no limit. Until release is
+// called, the connection is closed if its server stops being the primary. The caller must have
+// called [Pool.Hold].
 func (l *Pool) Monitored(ctx context.Context) (conn *pool.Conn, release func(), err error) {
 	return l.monitor.lease(ctx)
 }
@@ -106,14 +107,14 @@ func (l *Pool) Monitored(ctx context.Context) (conn *pool.Conn, release func(), 
 // Stale reports whether conn leads to a former primary.
 func (l *Pool) Stale(conn *pool.Conn) bool { return l.monitor.stale(conn) }
 
-// Loan is a connection from Take.
+// Loan is a connection borrowed with [Pool.Take].
 type Loan struct {
 	Conn *pool.Conn // nil in the zero Loan
 
 	from      *Pool
 	semaphore chan struct{}
 	unmonitor func()
-	release   func() bool // reports false if Kill has ended the loan
+	release   func() bool // reports false if Pool.Kill has already taken the connection back
 }
 
 // Return ends the loan. A reusable connection goes back to the pool. Any other is closed, with why
@@ -149,7 +150,8 @@ func (l *Pool) enter(count func()) bool {
 	return true
 }
 
-// DialOnce makes one attempt to get a connection, which is neither counted nor monitored.
+// DialOnce makes one attempt to get a connection. The connection counts against no limit, and is
+// not closed after a failover.
 func (l *Pool) DialOnce(ctx context.Context) (*pool.Conn, error) {
 	conn, err := l.Conns.Lease(ctx)
 	l.Dialed(err)
@@ -160,8 +162,8 @@ func (l *Pool) DialOnce(ctx context.Context) (*pool.Conn, error) {
 	return conn, err
 }
 
-// dial gets a monitored connection. It retries until end, or makes a single attempt if once is set.
-// The returned function stops the monitoring.
+// dial gets a connection that is monitored for a change of primary. It retries until the time end,
+// or makes a single attempt if once is set. The returned function stops the monitoring.
 func (l *Pool) dial(ctx context.Context, end time.Time, once bool) (*pool.Conn, func(), error) {
 	limited, cancel := context.WithDeadline(ctx, end)
 	defer cancel()
@@ -187,7 +189,7 @@ func (l *Pool) dial(ctx context.Context, end time.Time, once bool) (*pool.Conn, 
 			return nil, nil, interrupted()
 		case !errors.Is(err, context.DeadlineExceeded):
 			last = err
-		case expired(ctx): // the dial saw ctx's deadline before ctx did; this is not an outage
+		case expired(ctx): // the dial hit ctx's deadline before ctx.Err was set; this is not an outage
 			<-ctx.Done()
 			return nil, nil, interrupted()
 		}
@@ -242,7 +244,7 @@ func (l *Pool) Close() (first bool) {
 	}
 	l.shut()
 	l.mu.Unlock()
-	if l.Conns != nil { // nil for a whole cluster
+	if l.Conns != nil { // the Pool of a whole cluster has no connection pool
 		_ = l.Conns.Close() // cancels dials; its error is not actionable
 	}
 	return first

@@ -34,7 +34,7 @@ type leaseMonitor struct {
 	mu     struct {
 		sync.Mutex
 		running bool
-		used    time.Time // when the last lease began
+		used    time.Time // when a dedicated connection was last requested
 		held    map[*heldConn]struct{}
 	}
 }
@@ -76,14 +76,14 @@ func (m *leaseMonitor) lease(ctx context.Context) (conn *pool.Conn, release func
 // stale reports whether conn leads to a former master.
 func (m *leaseMonitor) stale(conn *pool.Conn) bool { return conn.ShouldHandoff() || m.retired() }
 
-// retired reports whether the client was shut down because its shard left the cluster.
+// retired reports whether the shard's client was shut down because the shard left the cluster.
 func (m *leaseMonitor) retired() bool {
 	l := m.leases
 	return l.Shard != nil && l.Open.Err() != nil && !l.Shard.ClusterClosing()
 }
 
-// departed reports whether the shard has lost its last slot since the previous call. The retired
-// method detects that too, but only after the shared connection has drained.
+// departed reports whether the shard has lost its last slot since the previous call. The shutdown
+// of the shard's client shows that too, but only after the shared connection has drained.
 func (m *leaseMonitor) departed() bool {
 	owns := m.leases.Shard != nil && m.leases.Shard.OwnsSlots()
 	return m.owned.Swap(owns) && !owns
@@ -131,9 +131,9 @@ func offerTarget(targets chan<- string, addr string) bool {
 	}
 }
 
-// sweep returns the connections to close, the oldest lease on the current master, and whether the
-// monitor is still needed. That lease has no connection if it is still dialing. If there is no such
-// lease, oldest has only its start time set, to now.
+// sweep returns the connections to close, the longest-held connection to the current master, and
+// whether the monitor is still needed. oldest.conn is nil if that connection is still being dialed.
+// If there is no such connection, only oldest.since is set, to now.
 func (m *leaseMonitor) sweep(now time.Time) (expired []*pool.Conn, oldest heldConn, running bool) {
 	departed, closed := m.departed(), m.leases.Alive.Err() != nil
 	oldest.since = now
@@ -158,7 +158,8 @@ func (m *leaseMonitor) sweep(now time.Time) (expired []*pool.Conn, oldest heldCo
 	return expired, oldest, m.mu.running
 }
 
-// probe checks each address from targets, and requests a refresh unless the check succeeds.
+// probe checks the server at each address from the targets channel, and requests a topology refresh
+// if a check fails.
 func (m *leaseMonitor) probe(ctx context.Context, targets <-chan string) {
 	p := m.leases.NewProbe()
 	defer p.Close()

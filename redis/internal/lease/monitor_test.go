@@ -70,7 +70,8 @@ func TestMonitoredDoesNotCountAgainstLimits(t *testing.T) {
 	})
 }
 
-// probed configures a probe for p, and returns the probed server, which reports the given role.
+// probed makes p's monitor check the role of a scripted server, and returns that server, which
+// reports the given role.
 func probed(t *testing.T, p *fixture, role string) *scripted.Server {
 	replies := scripted.DefaultHandshake()
 	replies["HELLO"] = "%1\r\n+role\r\n+" + role + "\r\n"

@@ -22,8 +22,10 @@ var (
 // parent's sink. Feeds deliver only notifications and the parent only other messages, so a pattern
 // that matches both yields no duplicates. Lock order: keyspaceFeeds.mu, then Subscription.mu.
 type keyspaceFeeds struct {
-	parent  *Subscription
-	running sync.WaitGroup // counts the feeds' goroutines; incremented only under mu, before the parent's ctx is done
+	parent *Subscription
+	// running counts the per-shard goroutines. It is incremented only under mu, before the parent
+	// Subscription's ctx is done.
+	running sync.WaitGroup
 	mu      struct {
 		sync.Mutex
 		topics map[topic]*int // number of completed or pending subscribe calls for each topic
@@ -55,7 +57,8 @@ func splitKeyspace(form string, names []string) (local, broadcast []string) {
 	return local, broadcast
 }
 
-// ask subscribes or unsubscribes on the parent and all feeds. A failed subscribe is undone on all.
+// ask subscribes or unsubscribes on the parent Subscription and on its per-shard subscriptions. A
+// failed subscribe is undone on all of them.
 func (k *keyspaceFeeds) ask(ctx context.Context, verb, form string, local, broadcast []string) error {
 	s := k.parent
 	if verb == "subscribe" {
@@ -86,7 +89,7 @@ func (k *keyspaceFeeds) ask(ctx context.Context, verb, form string, local, broad
 	for feed, requests := range pending {
 		if err == nil {
 			if err = feed.await(ctx, requests); feed.ctx.Err() != nil {
-				err = s.closed() // nil if only this feed was closed, not the parent
+				err = s.closed() // it is no error if only this shard's subscription was closed
 			}
 		}
 	}
@@ -110,8 +113,8 @@ func (k *keyspaceFeeds) ask(ctx context.Context, verb, form string, local, broad
 	return err
 }
 
-// loadTopology refreshes the slot map before the first feeds start. After that, the feeds'
-// connection monitors keep it current.
+// loadTopology refreshes the slot map before the first per-shard subscriptions start. After that,
+// their connection monitors keep it current.
 func (k *keyspaceFeeds) loadTopology(ctx context.Context) error {
 	k.mu.Lock()
 	started := len(k.mu.feeds) > 0
@@ -119,11 +122,12 @@ func (k *keyspaceFeeds) loadTopology(ctx context.Context) error {
 	if started {
 		return nil
 	}
-	return k.parent.host.Cluster.Reload(ctx) // a shard that is discovered later would be reported as missed messages
+	// Find all shards now, because one that is found later is reported as a gap in the messages.
+	return k.parent.host.Cluster.Reload(ctx)
 }
 
-// reconcileLocked starts and stops feeds so that each shard has one. There are no feeds without
-// topics, unless adding is set because topics are about to be added.
+// reconcileLocked starts and stops per-shard subscriptions (feeds) so that each shard has one.
+// Without topics it keeps none, unless adding is set because topics are about to be added.
 func (k *keyspaceFeeds) reconcileLocked(adding bool) {
 	if k.parent.ctx.Err() != nil {
 		return
@@ -164,10 +168,10 @@ func (k *keyspaceFeeds) followShards() {
 	}
 }
 
-// startLocked starts a feed, which subscribes to the current topics as it would after a reconnect.
-// A new shard serves imported keys before it appears in the slot map, so it is unknown since when
-// its notifications were missed. The reported gap therefore starts at the time of the first
-// subscription.
+// startLocked starts the keyspace subscription of one shard, which subscribes to the current topics
+// as it would after a reconnect. A new shard serves imported keys before it appears in the slot
+// map, so its notifications may have been missed for an unknown time. The reported gap therefore
+// starts at the time of the first subscription.
 func (k *keyspaceFeeds) startLocked(master *Host) {
 	feed := New(k.parent.ctx, master, k.parent.sink)
 	for t := range k.mu.topics {
@@ -187,7 +191,8 @@ func (k *keyspaceFeeds) startLocked(master *Host) {
 	})
 }
 
-// wait returns when all feeds have stopped. The parent's ctx must be done.
+// wait returns when all per-shard subscriptions have stopped. The parent Subscription's ctx must be
+// done.
 func (k *keyspaceFeeds) wait() {
 	k.mu.Lock()
 	clear(k.mu.feeds)

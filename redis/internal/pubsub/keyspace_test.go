@@ -13,8 +13,8 @@ import (
 
 const expired = "__keyevent@0__:expired"
 
-// In these tests, connection 0 of the first node belongs to the parent subscription, and connection
-// 1 to that node's feed.
+// In these tests, connection 0 of the first node belongs to the caller's Subscription, and
+// connection 1 to the internal subscription that receives that node's keyspace notifications.
 
 func TestNotificationsUseEveryShard(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

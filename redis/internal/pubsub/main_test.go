@@ -213,7 +213,7 @@ func (r *recorder) received() []string {
 	return slices.Clone(r.events)
 }
 
-// gap returns the only Missed so far.
+// gap returns the only report of missed messages that the recorder has received so far.
 func (r *recorder) gap(t *testing.T) Missed {
 	t.Helper()
 	synctest.Wait()

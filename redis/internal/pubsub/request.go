@@ -15,8 +15,8 @@ import (
 
 // request is one command of a Subscription. While there is no connection, it stays queued.
 type request struct {
-	verb     string // the command in lower case, as in the server's confirmation; or ping or auth
-	login    []any  // the arguments of auth; cleared once it is written
+	verb     string // the command's name in lower case, such as "psubscribe", "ping" or "auth"
+	login    []any  // the arguments of an AUTH request; cleared once it is written
 	topic    topic
 	callers  int           // number of calls that wait for the reply or have received it
 	written  bool          // the request was written on some connection

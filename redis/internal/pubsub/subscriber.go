@@ -25,18 +25,18 @@ import (
 // request and then interrupt its Read with an expired deadline.
 type subscriber struct {
 	*Subscription
-	feed     bool   // the subscription is a shard's feed in a keyspaceFeeds
+	feed     bool   // the subscription is internal, and receives one shard's keyspace notifications
 	gap      Missed // the period of missed messages since the connection was lost
 	failures int    // failed connections since the last frame from the server
 
 	// The remaining fields describe the current connection.
 	stream      *dial.Conn
 	lastFrame   time.Time // when the last frame arrived
-	since       time.Time // start of ReadTimeout: the last frame received or request sent
+	since       time.Time // ReadTimeout counts from this time: the last frame received or request sent
 	arrived     int       // bytes of the next frame that had arrived when ReadTimeout started
 	extended    bool      // ReadTimeout was already extended by silence.Grace
 	unconfirmed int       // restored subscriptions that the server has not yet confirmed
-	early       []Message // messages held back while unconfirmed is positive
+	early       []Message // messages held back until all subscriptions are restored
 	resp3       bool      // the server has sent a push frame, so it speaks RESP3
 	loginDue    time.Time // when the credentials are renewed; zero: never
 }
@@ -53,7 +53,9 @@ func (s *subscriber) reconnect() error {
 		if s.failures == 0 {
 			reported = time.Now()
 		} else if s.feed && time.Since(reported) >= s.host.Dial.MaxOutage && s.subscribed() && s.ctx.Err() == nil {
-			reported = time.Now() // report the outage now: the other shards' events would make the subscription look healthy
+			// Report this shard's outage without waiting for its end. Otherwise the other shards'
+			// events would make the subscription look healthy.
+			reported = time.Now()
 			s.sink.Miss(Missed{From: s.gap.From, To: reported, Cause: fmt.Errorf("%w: %w", fdengine.ErrUnavailable, err)})
 		}
 		s.mu.Lock()
@@ -115,20 +117,22 @@ func (s *subscriber) listen() (err error) {
 	defer unmonitor()
 	abort := func() { _ = conn.Abort() }
 	defer context.AfterFunc(s.ctx, abort)()
-	defer context.AfterFunc(master.Leases.Alive, abort)() // canceled if the master's shard leaves the cluster
+	// Also abort the connection if the master's shard leaves the cluster, which cancels Alive.
+	defer context.AfterFunc(master.Leases.Alive, abort)()
 	defer func() {
 		if master.Leases.Stale(conn) {
 			err = fmt.Errorf("%w: %w", lease.ErrMasterChanged, err)
 		}
 		s.end(err)
 		if s.ctx.Err() != nil {
-			err = nil // a clean close, so the pool need not fence the connection
+			err = nil // report a clean close, so that the pool does not kill the connection on the server
 		}
 		master.Leases.Conns.Remove(conn, err)
 	}()
 	return panics.Catch("subscription", func() error {
 		if s.feed && !master.Leases.Shard.OwnsSlots() {
-			return errShardLeft // the shard has no slots, so its client now dials another shard's master
+			// The shard has no slots, so this connection leads to another shard's master.
+			return errShardLeft
 		}
 		s.resp3, s.loginDue = false, conn.Expires()
 		s.begin(s.host.Dial.Wrap(conn))
@@ -214,7 +218,7 @@ func (s *subscriber) write() error {
 		if len(s.mu.queue) == 0 && every > 0 && now.Sub(s.lastFrame) >= every {
 			s.requestLocked("ping", topic{})
 		}
-		s.mu.sent = min(len(s.mu.queue), 256) // bounded, because no reply is read during the write
+		s.mu.sent = min(len(s.mu.queue), 256) // limit the size of the write, since no reply is read during it
 		for _, r := range s.mu.queue[:s.mu.sent] {
 			words := []any{strings.ToUpper(r.verb)}
 			if r.verb == "auth" {

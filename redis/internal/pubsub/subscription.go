@@ -33,7 +33,7 @@ type Cluster interface {
 	HostOf(channel []byte) *Host
 	// Learn refreshes the topology after a connection failed with err.
 	Learn(err error)
-	// Reload refreshes the topology and waits until there is one.
+	// Reload refreshes the topology and waits until a slot map is available.
 	Reload(ctx context.Context) error
 }
 
@@ -64,7 +64,7 @@ type Subscription struct {
 
 	host   *Host
 	sink   Sink
-	feeds  *keyspaceFeeds // nil outside a cluster
+	feeds  *keyspaceFeeds // the per-shard subscriptions to keyspace notifications; nil outside a cluster
 	ctx    context.Context
 	cancel context.CancelFunc
 	done   chan struct{} // closed when the subscription's goroutines have exited

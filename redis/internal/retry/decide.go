@@ -15,11 +15,11 @@ type Remedy uint8
 
 const (
 	None      Remedy = iota // no retry: the error is final
-	Again                   // resend at once, perhaps by another route
+	Again                   // resend at once, perhaps to another server
 	Replace                 // send an equivalent command at once
 	Later                   // resend after a backoff, within MaxOutage
 	Elsewhere               // resend to the target of a redirect
-	waited                  // internal: the backoff of the last decision is over
+	waited                  // resend now that the backoff is over; used only inside this package
 )
 
 // Outcome describes one attempt.
@@ -31,7 +31,7 @@ type Outcome struct {
 	// written but provably did not run.
 	Sent      carry.Sent
 	Discarded bool // the command ran, but its reply was discarded; set Sent to carry.None
-	Served    bool // the server held a blocking command for a while, so any earlier outage is over
+	Served    bool // the server kept a blocking command waiting, which shows that any outage is over
 
 	Target string         // address in a redirect
 	Prefix attempt.Prefix // requests to send first after a redirect, such as ASKING
@@ -119,7 +119,9 @@ func Decide(r Record, o Outcome, now time.Time) (Record, Decision) {
 	case o.Canceled != nil:
 		return next, next.interrupt(o.Err, nil, o.Canceled)
 	case o.Remedy == Again, o.Remedy == Replace:
-		next.Gated = r.Gated && o.Remedy == Again // a replacement command must pass the engine's Gate check again
+		// Only a resend of the same command may skip the engine's Gate hook; a replacement must
+		// pass it.
+		next.Gated = r.Gated && o.Remedy == Again
 		return next, Decision{Action: Resend}
 	}
 	if o.Served {

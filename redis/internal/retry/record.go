@@ -51,7 +51,7 @@ func NewPolicy(o fdengine.Options) Policy {
 // Record is the state of one call across its attempts. It belongs to one goroutine. For a first
 // send it needs no allocation and no clock reading, unless the call has a timeout.
 type Record struct {
-	attempt.State // the deadline, FailFast, the sends so far and the ASKING of a pending redirect
+	attempt.State // the deadline, the FailFast flag, the sends so far, and any ASKING to send first
 
 	Class     fdengine.Class
 	Budget    int
@@ -70,7 +70,7 @@ type Record struct {
 	policy            *Policy
 }
 
-// Begin returns the record of a call with the limits and class in s.
+// Begin returns the retry state of a new call, with the limits and the retry class in s.
 func (p *Policy) Begin(s fdengine.Spec) Record {
 	return Record{
 		State: attempt.State{Timeout: max(s.Timeout, 0), FailFast: s.FailFast},
@@ -116,8 +116,8 @@ func (r *Record) Expired(now time.Time) bool {
 	return !end.IsZero() && !now.Before(end)
 }
 
-// Served reports whether a blocking command sent at the given time has been held long enough to
-// show that its server was working.
+// Served reports whether a blocking command sent at the given time has waited on its server long
+// enough to show that the server was working.
 func (r *Record) Served(sent time.Time) bool {
 	return time.Since(sent) > min(time.Second, r.MaxOutage/2)
 }
@@ -139,8 +139,9 @@ func (r *Record) Submission() attempt.State {
 	return s
 }
 
-// attach returns the context for the next send, which carries the retry state. For a call's first
-// step it returns ctx unchanged, because the engine reads the same limits from the command.
+// attach returns the context for the next send, which carries the retry state. If the call has not
+// sent or waited yet, it returns ctx unchanged, because the engine reads the same limits from the
+// command.
 func (r *Record) attach(ctx context.Context) context.Context {
 	first := !r.continued
 	if r.step(); !first {
@@ -163,7 +164,8 @@ func (r *Record) Adopt(began time.Time, err error) error {
 	return r.count(err)
 }
 
-// count adds the sends of a submission that returned err to r, and returns the error of the call.
+// count records in r how often the engine sent the command before it returned err. It returns the
+// error of the call.
 func (r *Record) count(err error) error {
 	failed, ok := err.(*fdengine.CallError)
 	if !ok {

@@ -6,8 +6,8 @@ import (
 	"math/rand/v2"
 )
 
-// Bounds returns From and To as inclusive ids, because test servers such as miniredis lack
-// exclusive ones.
+// Bounds returns r.From and r.To as inclusive stream ids, because test servers such as miniredis do
+// not support exclusive ones.
 func (r Range) Bounds() (from, to string) {
 	var ms, seq uint64
 	exclusive := func(bound string) bool {

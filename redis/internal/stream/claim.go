@@ -24,9 +24,9 @@ type member struct {
 	ttr   time.Duration
 }
 
-// grace is the extra time after its TTR before an entry may be reclaimed. It lets a recently
-// prefetched entry be delivered without a round trip, and covers the reply's transit time to the
-// consumer.
+// grace is the extra time after an entry's TTR (time to run) before it may be reclaimed. It lets a
+// recently prefetched entry be delivered without a round trip, and covers the reply's transit time
+// to the consumer.
 func (m member) grace() time.Duration { return min(m.ttr/10, 200*time.Millisecond) }
 
 // expiry is the idle time at which an entry may be reclaimed. The server counts in milliseconds.
@@ -69,8 +69,8 @@ const (
 	trimConfirmed      // a later XPENDING did not list the entry either
 )
 
-// trimAfter returns the trim evidence for a pending entry that a claim did not return. err is the
-// claim's error.
+// trimAfter returns how certain it is that a pending entry was trimmed from the stream, after an
+// XCLAIM did not return it. err is the error of the XCLAIM.
 func trimAfter(err error) trim {
 	if err == nil || fdengine.FateOf(err) == carry.MaybeExecuted {
 		return trimSuspected
@@ -114,10 +114,12 @@ func (m member) swap(ctx context.Context, id string, t *trim, seen *observation,
 		}
 		*t = trimAfter(err)
 		switch {
-		case err == nil && scanned: // another consumer was faster, or the entry is deleted
+		case err == nil && scanned: // another consumer claimed the entry first, or it was deleted
 			return nil, false, nil
 		case errors.Is(err, errWindow):
-			window *= 2 // allow more time, or a round trip longer than the TTR would never get a claim sent
+			// Allow more time between XPENDING and XCLAIM. Otherwise no XCLAIM would ever be sent
+			// on a link whose round trip exceeds the TTR.
+			window *= 2
 		case err == nil, fate == carry.MaybeExecuted && ctx.Err() == nil:
 			claims++
 		default:

@@ -101,7 +101,7 @@ func (c *Consumer) release(ctx context.Context, entries []candidate) error {
 	list, err := c.group.Pending(ctx, Range{From: entries[0].ID, To: entries[len(entries)-1].ID, Count: c.batch, Consumer: c.name})
 	claim := Claim{MinIdle: c.expiry(), Idle: c.expiry(), Deliveries: -1}
 	if entries[0].Fields != nil {
-		claim.Deliveries = entries[0].count - 1 // the read counted a delivery that did not happen
+		claim.Deliveries = entries[0].count - 1 // undo the delivery that the prefetch counted
 	}
 	for _, p := range list {
 		if e := wanted[p.ID]; e != nil && e.count == p.Deliveries {
@@ -112,7 +112,7 @@ func (c *Consumer) release(ctx context.Context, entries []candidate) error {
 		return err
 	}
 	if _, err = c.claimAll(ctx, asked.Add(c.ttr), claim, wanted); errors.Is(err, errWindow) {
-		return nil // a TTR has passed, so the entries expire on their own
+		return nil // too late to release the entries, but they expire on their own
 	}
 	return err
 }

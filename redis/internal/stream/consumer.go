@@ -18,22 +18,24 @@ type Consumer struct {
 	batch int
 
 	current *candidate  // the entry being delivered; kept for the next try if delivery is interrupted
-	ahead   []candidate // prefetched or recovered entries, in order of id
+	ahead   []candidate // entries that were prefetched or found pending for this consumer, in order of id
 	scan    scan
 	pace    pace
 	joined  bool // the group has answered a command, so it may list this consumer
 
-	last   string // the highest id taken; recovery looks only at higher ids
+	last   string // the highest entry id taken; the search for unknown pending entries starts above it
 	behind bool   // entries with ids above c.last may be pending for this consumer without its knowledge
 
 	// The server may run a read from a lost connection late, after the check for pending entries.
 	// That read's entries then have ids between c.last and the first entry of the next read.
-	inDoubt bool                           // a read lost its reply, and no read has been answered since
-	wasCut  bool                           // some read has lost its reply
-	gap     struct{ after, before string } // the range of ids, exclusive, in which to look for a late read's entries; none if before is empty
+	inDoubt bool // a read lost its reply, and no read has been answered since
+	wasCut  bool // an XREADGROUP of this consumer has lost its reply at some time
+	// The exclusive range of ids that may hold the entries of an XREADGROUP that lost its reply and
+	// ran late. There is no such range if the before field is empty.
+	gap struct{ after, before string }
 
 	epoch   *epoch
-	highest string // the highest id taken, kept across Reset to detect a rewound group
+	highest string // the highest entry id taken; kept across Reset to detect that ids are delivered again
 }
 
 // candidate is an entry that may be delivered after a check that no other worker holds it.
@@ -42,7 +44,7 @@ type candidate struct {
 	read  time.Time // when the entry was prefetched or last renewed; zero if not prefetched
 	trim  trim
 
-	expired  *observation // set if a scan found the entry expired
+	expired  *observation // the entry's XPENDING state if it was found expired, and otherwise nil
 	count    int          // expected delivery count on the server; negative if this consumer does not own the entry yet
 	claiming int          // delivery count that a claim attempt may have set; 0 = no attempt
 }
@@ -60,9 +62,9 @@ func (c *Consumer) Reset() {
 	c.current, c.ahead, c.last, c.gap.before, c.scan.pass = nil, nil, noID, "", pass{}
 }
 
-// Next takes one step toward a delivery. It returns nil if more steps are needed. After an error, a
-// later call retries the same entry, unless the server refused the entry; it is then left to
-// expire.
+// Next does one unit of work toward a delivery, such as a read or a claim. It returns nil if it
+// must be called again. After an error, a later call retries the same entry, unless the server
+// refused the entry; it is then left to expire.
 func (c *Consumer) Next(ctx context.Context) (r *Reservation, err error) {
 	c.scan.resume()
 	c.pace.resume(c.freshFor())
@@ -133,7 +135,7 @@ func (c *Consumer) recover(ctx context.Context) error {
 	return nil
 }
 
-// prefetch reads new entries. It waits for them until the next scan is due.
+// prefetch reads new entries. It waits for them until the next scan for expired entries is due.
 func (c *Consumer) prefetch(ctx context.Context) error {
 	block, read := c.scan.wait(), time.Now()
 	entries, err := c.group.Read(ctx, c.batch, block)
@@ -175,7 +177,8 @@ func (c *Consumer) took(id string) {
 	}
 }
 
-// deliver starts the TTR of a candidate. It returns nil if the entry is gone or held elsewhere.
+// deliver reserves the entry e and starts its TTR (time to run). It returns nil if the entry is
+// gone or another worker holds it.
 func (c *Consumer) deliver(ctx context.Context, e *candidate) (*Reservation, error) {
 	if prefetched := !e.read.IsZero(); prefetched {
 		if time.Since(e.read) < c.freshFor() {
@@ -187,8 +190,8 @@ func (c *Consumer) deliver(ctx context.Context, e *candidate) (*Reservation, err
 			return c.reservation(e), nil
 		}
 	}
-	// A late reply has used up a part of the TTR. The claim is repeated only once, because every
-	// reply is late on a slow link.
+	// A late reply to the claim uses up a part of the entry's time to run, so claim again to
+	// restart it. Do that only once, because every reply is late on a slow link.
 	for range 2 {
 		began := time.Now()
 		if ok, err := c.take(ctx, e); !ok {
@@ -201,7 +204,7 @@ func (c *Consumer) deliver(ctx context.Context, e *candidate) (*Reservation, err
 	return c.reservation(e), nil
 }
 
-// take claims a candidate for this consumer and reports whether it can be delivered.
+// take claims the entry e for this consumer and reports whether it can be delivered.
 func (c *Consumer) take(ctx context.Context, e *candidate) (ok bool, err error) {
 	counted := e.Fields != nil // the prefetching read has already counted this delivery
 	var seen *observation
@@ -213,7 +216,9 @@ func (c *Consumer) take(ctx context.Context, e *candidate) (ok bool, err error) 
 			return Claim{}, false
 		}
 		if p.Consumer == c.name && p.Deliveries == e.claiming {
-			e.count = e.claiming // our earlier claim succeeded; remember its count in case the next one fails to run
+			// Our earlier claim succeeded. Keep its delivery count, in case the next claim does not
+			// run.
+			e.count = e.claiming
 		}
 		if e.claiming = p.Deliveries; !counted {
 			e.claiming++
@@ -236,8 +241,8 @@ func (c *Consumer) take(ctx context.Context, e *candidate) (ok bool, err error) 
 	return true, nil
 }
 
-// mayTake reports whether a candidate in state p can be delivered without taking it from another
-// worker.
+// mayTake reports whether the entry e, whose XPENDING state is p, can be delivered without taking
+// it from another worker.
 func (c *Consumer) mayTake(e *candidate, p Pending) bool {
 	if p.Consumer == c.name && e.claiming > 0 && p.Deliveries == e.claiming {
 		return true // our earlier claim succeeded, but its reply was lost

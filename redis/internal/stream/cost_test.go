@@ -25,7 +25,7 @@ func (m *meter) total() (n int) {
 	return n
 }
 
-// metered is a view that counts its commands in meter and simulates a round trip of 1 ms.
+// metered is a simulated Group that counts its commands in a meter and adds a round trip of 1 ms.
 type metered struct {
 	*view
 	meter *meter
@@ -78,7 +78,8 @@ func (m *meter) attach(w worker) worker {
 	return w
 }
 
-// heldBy returns a model with n entries, all pending for consumer name with the given idle time.
+// heldBy returns a simulated consumer group with n entries, all pending for the named consumer with
+// the given idle time.
 func heldBy(name string, n int, idle time.Duration) *model {
 	m := &model{length: n, read: n}
 	for i := range n {
@@ -95,7 +96,8 @@ func TestCommandCountOfWaitingWorker(t *testing.T) {
 			w.afterRead = func() { time.Sleep(250 * time.Millisecond) } // simulates waiting for the entry
 			w.run(1, 0)
 		}
-		// One XPENDING is for recovery, and the other 50 are summaries, one per second.
+		// One XPENDING looks for this consumer's leftover entries. The other 50 summarize the
+		// pending list, one per second.
 		require.Equal(t, map[string]int{"XREADGROUP": 200, "XACK": 200, "XPENDING": 51}, cost.calls)
 	})
 }
@@ -121,7 +123,7 @@ func TestCommandCountOfTakeover(t *testing.T) {
 				m, cost := heldBy("dead", jobs, 2*ttr), newMeter()
 				ctx, finish := context.WithCancel(t.Context())
 				defer finish()
-				var done []string // guarded by cost
+				var done []string // guarded by the lock of the cost meter
 				var wg sync.WaitGroup
 				for i := range consumers {
 					c := cost.attach(m.join(t, fmt.Sprint("c", i), 10)).c

@@ -12,13 +12,15 @@ import (
 // round trips, so one claim also renews the entries that they are likely to take next. For a slow
 // worker no further entries are renewed, so they still expire and go to other consumers.
 
-// freshFor is how long a prefetched entry stays fresh after it was read or renewed.
+// freshFor is how long after its read or renewal a prefetched entry may be delivered without a
+// round trip.
 func (m member) freshFor() time.Duration { return m.grace() / 2 }
 
-// pace estimates how many entries the workers take within one freshFor interval.
+// pace estimates how many prefetched entries the workers take before those entries need another
+// claim.
 type pace struct {
-	streak    int       // deliveries since the last renewal or pause
-	delivered time.Time // when an entry was delivered; zero if the last step was not a delivery
+	streak    int       // deliveries since the last call of Consumer.renew, or since the workers paused
+	delivered time.Time // when an entry was delivered; zero if the last Consumer.Next delivered none
 }
 
 // resume is called at the start of Consumer.Next. It resets the count of consecutive deliveries if
@@ -77,8 +79,8 @@ func byID(entries []candidate) map[string]*candidate {
 	return index
 }
 
-// claimAll claims several candidates, like claimBefore. It returns those that were claimed, and
-// marks the others as possibly trimmed.
+// claimAll claims the wanted entries with one XCLAIM, which it does not send after the deadline. It
+// returns those that were claimed, and marks the others as possibly trimmed.
 func (m member) claimAll(ctx context.Context, deadline time.Time, claim Claim, wanted map[string]*candidate) ([]*candidate, error) {
 	entries, err := m.claimBefore(ctx, deadline, claim)
 	for _, id := range claim.IDs {

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// delayedView is a view that delays each check and claim by the round-trip time trip.
+// delayedView is a simulated Group that delays each XPENDING and XCLAIM by a round-trip time.
 type delayedView struct {
 	*view
 	trip time.Duration

@@ -19,10 +19,10 @@ type Reservation struct {
 	member member
 	epoch  *epoch
 
-	completed atomic.Bool // an acknowledgement has run, or may have
+	completed atomic.Bool // an XACK of the entry has run, or may have
 
 	busy     chan struct{} // a lock that serializes Touch and Release and guards the fields below
-	released bool          // a release has run, or may have
+	released bool          // the entry was released for redelivery, or may have been
 	trim     trim
 }
 
@@ -39,7 +39,7 @@ func (r *Reservation) trimmed() bool { return r.trim == trimConfirmed && !r.comp
 // rolled back by a failover. Delivery counts then restart, so they cannot identify reservations
 // from an earlier epoch.
 type epoch struct {
-	from string // the first id that was delivered again at the start of this epoch
+	from string // the first entry id that was delivered again after the group was rewound
 	next atomic.Pointer[epoch]
 }
 
@@ -74,7 +74,9 @@ func (r *Reservation) Release(ctx context.Context) (held bool, err error) {
 	}
 	defer r.unlock()
 	held, doubt, err := r.setIdle(ctx, r.member.expiry())
-	held = held || doubt // a release whose reply was lost may have passed the entry to another worker
+	// A release that lost its reply counts as a success, since it may be why the entry is no longer
+	// ours.
+	held = held || doubt
 	if held {
 		r.trim = trimUnknown // the entry may be missing because another worker completed it, not because of a trim
 	}

@@ -28,12 +28,12 @@ const (
 // a job that keeps failing nor a backlog of new jobs starves the other kind.
 type scan struct {
 	pass
-	due    time.Time // when the next pass or page is due
-	spread bool      // the scan has skipped to a random position in a long list, which it does only once
+	due    time.Time // when to read the pending list again
+	spread bool      // the one-time jump to a random position in a long pending list is done
 
-	yield      bool      // a new entry goes next, if there is one
+	yield      bool      // deliver one new entry, if there is one, before the next expired entry
 	yieldUntil time.Time // new entries have priority until this time
-	delivered  time.Time // when an expired entry was delivered; zero if the last step delivered none
+	delivered  time.Time // when an expired entry was delivered; zero if the last Consumer.Next delivered none
 
 	closed []string // consumers whose prefetched entries were reclaimed after they closed
 }
@@ -41,11 +41,11 @@ type scan struct {
 // pass is the progress of one pass over the pending list.
 type pass struct {
 	rest Range // the query for the next page; zero after the last page
-	more bool  // the next page is due at once
+	more bool  // read the next page of the pending list without a pause
 
 	expired []*observation // the expired entries of the current page that are still to try
 	span    Range          // the query that lists the page's expired entries again
-	misses  uint           // entries tried since the last delivery
+	misses  uint           // expired entries tried since one was last delivered
 }
 
 // resume gives new entries priority for as long as the worker spent on the last expired entry.
@@ -84,14 +84,16 @@ func (s *scan) reclaimed(p Pending) {
 	}
 }
 
-// findExpired sets c.current to the next expired entry of the pass, if there is one.
+// findExpired sets c.current to the next expired entry in the pending list, if there is one.
 func (c *Consumer) findExpired(ctx context.Context) error {
 	s := &c.scan
 	var err error
 	switch {
 	case len(s.expired) == 0:
 		err = c.nextPage(ctx)
-	case bits.OnesCount(s.misses) == 1: // reload only after 1, 2, 4, ... failed claims, since trimmed entries make claims fail too
+	// A failed claim suggests a competing consumer, so list the page again. Do that only after 1,
+	// 2, 4, ... failures, since trimmed entries make claims fail too.
+	case bits.OnesCount(s.misses) == 1:
 		err = c.reloadPage(ctx)
 	case time.Since(s.expired[0].asked) >= c.freshFor():
 		err = c.recheck(ctx)

@@ -26,7 +26,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // model is a consumer group whose stream has the entries 1-0 to length-0.
 type model struct {
 	length, read int
-	trimmed      int     // the entries up to trimmed-0 are no longer in the stream
+	trimmed      int     // the entries with ids up to "<trimmed>-0" are no longer in the stream
 	pending      []*slot // in order of id
 }
 
@@ -35,7 +35,7 @@ type slot struct {
 	since time.Time
 }
 
-// view is a model as one consumer sees it.
+// view is the simulated consumer group as one consumer sees it. It implements Group.
 type view struct {
 	Group // nil; supplies the methods that these tests do not call
 	*model
@@ -69,7 +69,7 @@ func (v *view) Pending(_ context.Context, r Range) (list []Pending, _ error) {
 			break
 		}
 		if r.Consumer != "" && r.Consumer != s.Consumer {
-			continue // not counted: the server keeps a separate list per consumer
+			continue // not counted as visited, since a real server keeps a list per consumer
 		}
 		v.visited++
 		if s.Idle = time.Since(s.since); s.Idle >= r.MinIdle {
@@ -199,7 +199,7 @@ func TestReleaseOvertakesPrefetchedJobsAfterATimeout(t *testing.T) {
 		w := (&model{length: 1000}).join(t, "a", 1000)
 		w.release(w.reserve())
 		released := time.Now()
-		time.Sleep(200 * time.Millisecond) // the next entry needs a claim
+		time.Sleep(200 * time.Millisecond) // the prefetched entries become too old to deliver without a claim
 		ctx, cancel := context.WithCancel(t.Context())
 		w.beforeClaim = cancel
 		_, err := w.c.Next(ctx)

@@ -27,10 +27,10 @@ type codec struct {
 	t        reflect.Type // the type with its pointers removed
 	pointers int          // number of pointer levels removed from t
 
-	write *form   // the form that encode uses; nil: the plain form
-	read  []*form // the forms that have an unmarshal method, most likely first
-	// wasPlain means that t has marshal or unmarshal methods, but earlier releases stored its plain
-	// form.
+	write *form   // the marshal methods to encode with; nil: store the value as its underlying type
+	read  []*form // the encodings that t can unmarshal, most likely first
+	// wasPlain means that t has marshal or unmarshal methods, but earlier releases ignored them and
+	// stored the value as its underlying type.
 	wasPlain bool
 	// oneWay means that earlier releases stored text for which t has no unmarshal method.
 	oneWay bool
@@ -100,7 +100,9 @@ func newCodec(t reflect.Type) *codec {
 	c.wasPlain = wasPlain && (forms[0].marshal != nil || !scans && c.t.Kind() != reflect.String)
 	c.read = slices.DeleteFunc(forms, func(f *form) bool { return f.unmarshal == nil })
 	if zero.CanUint() && c.write == binary && len(c.read) == 0 {
-		c.names = enumNames(c.t, binary, 255) // ignore clashes above 255: MarshalBinary may write only the low byte
+		// Compare only the values up to 255. MarshalBinary may write only the low byte, so larger
+		// values would repeat their output.
+		c.names = enumNames(c.t, binary, 255)
 	}
 	if !scans && text.complete() && binary.complete() {
 		c.added = addedFields(c.t, nil)
@@ -165,7 +167,8 @@ func (c *codec) encode(v reflect.Value) (any, error) {
 		if err == nil && c.added != nil {
 			return c.keepAdded(v, string(data))
 		}
-		if named, ok := c.names[string(data)]; ok && !named.Equal(v) { // data is the name of another value
+		// The stored data would decode to a different enum value.
+		if named, ok := c.names[string(data)]; ok && !named.Equal(v) {
 			if c.oneWay {
 				return v.Interface().(encoding.TextMarshaler).MarshalText()
 			}
@@ -207,7 +210,8 @@ func (c *codec) decode(v reflect.Value, text string) error {
 	return nil
 }
 
-// decodeForms parses text into v, trying the forms in which a struct field may have been stored.
+// decodeForms parses text into v, trying each encoding in which a struct field may have been
+// stored.
 func (c *codec) decodeForms(v reflect.Value, text string) error {
 	isText := c.t.Kind() == reflect.String
 	if named, ok := c.names[text]; ok {
@@ -264,7 +268,7 @@ func (c *codec) decodePlain(v reflect.Value, text string) error {
 	return nil
 }
 
-// writesText reports whether the stored form of *p is printable.
+// writesText reports whether *p is stored as printable text.
 func (c *codec) writesText(p reflect.Value) bool {
 	text, _ := c.write.try(p)
 	return printable(text)

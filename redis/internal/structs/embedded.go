@@ -31,10 +31,11 @@ func marshals(t reflect.Type) bool {
 	return textForm(t).marshal != nil || binaryForm(t).marshal != nil
 }
 
-// keepAdded returns the string to store for the addressable v. That is normally the text argument,
-// v in its usual form. If that form loses a field listed in c.added and the type's other form keeps
-// it, the other form is used. Reflection cannot distinguish promoted methods from declared ones, so
-// keepAdded compares the fields that each form restores.
+// keepAdded returns the string to store for the addressable v, a struct that embeds a marshaler and
+// adds fields of its own (c.added). That is normally the text argument, v's usual encoding. If that
+// encoding loses an added field and the other one (text or binary) keeps it, the other is used.
+// Reflection cannot distinguish promoted methods from declared ones, so keepAdded compares the
+// fields that each encoding restores.
 func (c *codec) keepAdded(v reflect.Value, text string) (string, error) {
 	usual, _, _ := c.write.guess(c.t, text)
 	dropped := slices.DeleteFunc(slices.Clone(c.added), func(at []int) bool { return !isSet(v, at) || isSet(usual, at) })

@@ -21,8 +21,8 @@ type form struct {
 
 type scanner interface{ ScanRedis(string) error }
 
-// newForm returns the form of t that uses the marshaler interface M and the unmarshaler interface
-// U.
+// newForm returns the pair of methods by which t implements the marshaler interface M and the
+// unmarshaler interface U.
 func newForm[M, U any](t reflect.Type, marshal func(M) ([]byte, error), unmarshal func(U, []byte) error) *form {
 	f := &form{byValue: t.Implements(reflect.TypeFor[M]())}
 	if reflect.PointerTo(t).Implements(reflect.TypeFor[M]()) {
@@ -56,8 +56,8 @@ func binaryForm(t reflect.Type) *form {
 
 func (f *form) complete() bool { return f.marshal != nil && f.unmarshal != nil }
 
-// guess unmarshals text that may be in a different form, and recovers if the method panics on it.
-// It returns a pointer to a new t, and whether that value marshals back to exactly text.
+// guess unmarshals text that may be in a different encoding, and recovers if the method panics on
+// it. It returns a pointer to a new t, and whether that value marshals back to exactly text.
 func (f *form) guess(t reflect.Type, text string) (p reflect.Value, exact bool, err error) {
 	p = reflect.New(t)
 	err = panics.Catch("unmarshal", func() error { return f.unmarshal(p, []byte(text)) })
@@ -76,7 +76,7 @@ func (f *form) try(p reflect.Value) (text string, ok bool) {
 
 // The plain form of a value is that of its underlying type: a number, text, bytes or a boolean.
 
-// plain returns v as its underlying type, or nil if it has no plain form.
+// plain returns v as its underlying type, or nil if that is not a number, text, bytes or a boolean.
 func plain(v reflect.Value) any {
 	switch {
 	case v.CanInt():
@@ -127,7 +127,8 @@ func parsePlain(v reflect.Value, text string) (err error) {
 	return err
 }
 
-// exactPlain returns the t whose plain form is exactly text, if there is one.
+// exactPlain returns the value of type t that is stored as exactly text if its marshal methods are
+// ignored. ok is false if there is none.
 func exactPlain(t reflect.Type, text string) (v reflect.Value, ok bool) {
 	v = reflect.New(t).Elem()
 	return v, parsePlain(v, text) == nil && textOf(plain(v)) == text

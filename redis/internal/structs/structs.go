@@ -19,8 +19,8 @@ type field struct {
 	omitEmpty bool
 	repeats   bool // an earlier field has the same name
 	codec     *codec
-	// unstored is the reason why the field cannot be stored, or "". Such a field is an error in
-	// Pairs unless its value is redundant, and Scan skips it.
+	// unstored is the reason why the field cannot be stored, or "". Pairs returns an error for such
+	// a field, unless omitting it loses no data. Scan skips it.
 	unstored string
 	hiddenBy []int // the index of an outer field with the same name
 	unnamed  bool  // the field is tagged inline, but has neither a name nor tagged fields

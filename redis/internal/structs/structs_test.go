@@ -281,7 +281,8 @@ func TestStoredFormsOfFields(t *testing.T) {
 	}
 }
 
-// A struct without tagged fields has nothing to inline, so a named field of it is stored whole.
+// A field that is tagged inline and has a name is stored as one value if its type has no tagged
+// fields.
 func TestInlineDropsNoValue(t *testing.T) {
 	type event struct {
 		At time.Time `redis:"at,inline"`
