@@ -125,7 +125,8 @@ func TestMastersCachesPrimaryAddress(t *testing.T) {
 	require.Equal(t, 2, g.asked)
 }
 
-// The Moved hook makes a pool redial at once, and that dial must not be given the old primary.
+// The Moved callback, which reports a new primary, makes a connection pool redial at once. That
+// dial calls Find, which must not return the old primary.
 func TestFindDuringMovedWaitsForNewPrimary(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		servers, found := &fakeServers{}, make(chan string, 1)
@@ -156,8 +157,9 @@ func TestFindWithoutAddressesFails(t *testing.T) {
 	}
 }
 
-// A lower term is accepted once its leader has been the only one for 2 s. The steps of a script are
-// 1.2 s apart, and follow a primary with term 8.
+// A primary whose election term is lower than the last primary's is accepted once it has been the
+// only primary for 2 s. Each test case starts with a primary in term 8, and changes the servers'
+// states every 1.2 s.
 func TestMastersAcceptsLoneLowerTerm(t *testing.T) {
 	for name, script := range map[string][]string{
 		"a fresh server":         {"a=master:1 -> ", "a=master:1 -> ", "a=master:1 -> a", "a=master:1 -> a", "b=master:2 -> b"},

@@ -67,8 +67,8 @@ func (r *Refresher) replacement(old Topology, addrs []string, all []result[Topol
 			next, ok = s.answer, true
 		}
 	}
-	// The other cluster may merely have taken over one configured address, so give the old nodes
-	// 30 s to come back.
+	// A different cluster that answers at a configured address may merely have taken over that one
+	// address. Give the known cluster's nodes 30 s to come back before switching.
 	return next, r.foreignSeed.accept(ok, 30*time.Second) && ok
 }
 
@@ -78,7 +78,7 @@ func (r *Refresher) replacement(old Topology, addrs []string, all []result[Topol
 func (s *Sentinel) rejectForeign(addrs []string, all []result[Master]) {
 	found, _ := splitResults(all)
 	masters, group := s.masters, s.group
-	if len(masters) == 0 { // on the first poll, the majority's master defines the deployment
+	if len(masters) == 0 { // no master is known yet, so trust the one that most of the answers name
 		votes := map[string]int{}
 		for _, m := range found {
 			if votes[m.Addr]++; 2*votes[m.Addr] > len(found) {
@@ -128,14 +128,16 @@ func (m *Masters) rejectForeign(all []result[Role]) {
 		return // no server of the known deployment answered, so there is none to prefer
 	}
 	serving := slices.ContainsFunc(all, func(s result[Role]) bool { return m.sharesLineage(s) && s.answer.Primary })
-	// If the last primary answers but was demoted, the switch to another server is deliberate.
+	// If the last primary answers but is now a replica, it was demoted on purpose. Reject no server
+	// then, since the new primary may be an unknown one.
 	i := slices.Index(m.o.Addrs, *m.known.Load())
 	if !serving && i >= 0 && m.sharesLineage(all[i]) {
 		return
 	}
 	for i, s := range all {
-		// A restarted primary has new IDs, like a foreign server. So if this deployment has no
-		// primary, accept a server that one of its replicas synchronizes with.
+		// A restarted primary has new run and replication IDs, so it looks like a server of another
+		// deployment. If no known server is a primary, accept an unknown one that a known replica
+		// synchronizes with.
 		followed := !serving && slices.ContainsFunc(all, func(r result[Role]) bool {
 			return m.sharesLineage(r) && r.answer.Master == m.o.Addrs[i] && (!r.answer.LinkDown || s.answer.SyncPending)
 		})
@@ -143,8 +145,9 @@ func (m *Masters) rejectForeign(all []result[Role]) {
 			all[i].err = fmt.Errorf("%s: %w", m.o.Addrs[i], errForeign)
 		}
 	}
-	// A replica may know a rejected server by an address that is not in our list, and so lead back
-	// to it. Therefore ignore the primary that a replica names if its replication link is down.
+	// The search for the primary also tries the addresses that replicas replicate from. One of
+	// those may be another address of a server just rejected as foreign, so ignore the address if
+	// the replica's link to it is down.
 	if slices.ContainsFunc(all, func(s result[Role]) bool { return errors.Is(s.err, errForeign) && !s.answer.SyncPending }) {
 		for i, s := range all {
 			if s.answer.LinkDown {

@@ -39,8 +39,10 @@ type poller[T any] struct {
 		// next is where the next poll to start will store its result. Callers that need a fresh
 		// answer take this pointer and wait for its done channel. It is never nil.
 		next    *round[T]
-		current *round[T]      // receives the result of the running poll; nil if none is running
-		refused *partlyRefused // the last poll's error if some servers refused the client and the rest did not answer; otherwise nil
+		current *round[T] // receives the result of the running poll; nil if none is running
+		// refused is the last poll's error if some servers refused the client, as for a wrong
+		// password, and the rest did not answer. Otherwise it is nil.
+		refused *partlyRefused
 	}
 }
 
@@ -83,8 +85,9 @@ func (r *poller[T]) wait(ctx context.Context, joinCurrent bool) (answer T, err e
 	r.mu.Unlock()
 	waiter := dialtrace.From(ctx)
 	waiter.Follow(r.trace)
-	// If a server refused the client in the last poll, return that error shortly before ctx
-	// expires. A silent server can make the poll outlast ctx, whose error would hide the refusal.
+	// If a server refused the client in the last poll, as for a wrong password, return that error
+	// shortly before ctx expires. Otherwise a server that never replies could delay the new poll
+	// past the deadline, and the caller would see only a timeout.
 	var expiring <-chan time.Time
 	if deadline, ok := ctx.Deadline(); ok && refused != nil {
 		expiring = time.After(time.Until(deadline) * 9 / 10)
@@ -129,7 +132,7 @@ func (r *poller[T]) run() {
 		r.mu.Lock()
 		current := r.mu.next
 		r.mu.next, r.mu.current = newRound[T](), current
-		select { // the poll that starts now also serves any pending request for one
+		select { // discard any pending request for a poll, since one is starting now
 		case <-r.wake:
 		default:
 		}
@@ -208,7 +211,7 @@ func askAll[T any](ctx context.Context, addrs []string, limit time.Duration,
 		case o := <-outcomes:
 			all[o.i] = o.result
 			if graceOver == nil && enough(all) {
-				graceOver = time.After(grace) // give the remaining servers a last chance
+				graceOver = time.After(grace) // the answers suffice; wait only briefly for the others
 			}
 			if o.err == nil {
 				first, refusalOver = false, nil
@@ -246,12 +249,15 @@ func splitResults[T any](all []result[T]) (good []T, cause error) {
 	if len(transient)+len(good) == 0 {
 		return nil, errors.Join(permanent...)
 	}
-	// Another server may work, so callers must keep retrying.
+	// Not every server failed permanently, so the returned error must not be marked permanent: that
+	// would stop the callers from retrying.
 	if permanent = slices.DeleteFunc(permanent, func(err error) bool { return !refusedDial(err) }); len(good) > 0 || len(permanent) == 0 {
 		return good, errors.Join(transient...)
 	}
 	for i, err := range transient {
-		if errors.Is(err, context.DeadlineExceeded) { // keep only the text: a caller would mistake it for its own deadline
+		// Keep only the text of a query's timeout error, or a caller would mistake it for the
+		// expiry of its own context.
+		if errors.Is(err, context.DeadlineExceeded) {
 			transient[i] = errors.New(err.Error())
 		}
 	}
@@ -272,7 +278,7 @@ func refusedDial(err error) bool {
 // did not answer. It is not permanent, because one of those may work later.
 type partlyRefused struct {
 	all    error // all servers' errors; supplies the error text
-	causes error // the errors for Unwrap, with the pool.Permanent marks removed
+	causes error // returned by Unwrap; omits the pool.Permanent wrappers so that callers retry
 }
 
 func (e *partlyRefused) Error() string { return e.all.Error() }

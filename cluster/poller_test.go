@@ -9,8 +9,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The SentinelOptions.Listen callback receives the poller's own context, and may pass it to Find.
-// That must not link the poller's dial trace to itself, or the trace's Explain method would loop
+// The SentinelOptions.Listen callback receives the context of the goroutine that polls the
+// Sentinels, and may pass it to Find. Find links the dialtrace.Trace in its context to that
+// goroutine's Trace. Here both are the same, and a link to itself would make Trace.Explain loop
 // forever.
 func TestWaitWithThePollersOwnContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -123,7 +123,7 @@ func (r *Refresher) pace() (gap, jitter time.Duration) {
 		nodes += len(s.Nodes)
 	}
 	if nodes == 0 {
-		return 20 * time.Millisecond, 0 // callers are blocked until the first topology loads
+		return 20 * time.Millisecond, 0 // no topology is known yet and callers wait for it, so reload quickly
 	}
 	gap = min(max(100*time.Millisecond, time.Duration(nodes)*2*time.Millisecond), 5*time.Second)
 	return gap, gap
@@ -168,7 +168,8 @@ func (r *Refresher) poll(ctx context.Context) (_ Topology, interval time.Duratio
 	if next.covered == 0 {
 		return old, retryInterval, fmt.Errorf("%w: no slot has a master", ErrClusterNotReady)
 	}
-	// Losing slots usually means that the node has a partial view, so wait for a better answer.
+	// A topology that covers fewer hash slots than the current one usually comes from a node with a
+	// partial view. Accept it only after 10 s without a better one.
 	if !r.lessCoverage.accept(next.covered < old.covered, 10*time.Second) {
 		return old, retryInterval, nil
 	}
@@ -213,7 +214,7 @@ func (r *Refresher) askAll(ctx context.Context, old Topology, addrs []string, li
 			}
 		}
 		if t = NewTopology(rows); !old.related(t) {
-			return t, errForeign // keep the answer, in case the whole cluster was replaced
+			return t, errForeign // t is still adopted if the known cluster proves to have been replaced
 		}
 		return t, nil
 	}, func(all []result[Topology]) bool {
@@ -236,7 +237,8 @@ func (r *Refresher) pickNodes(t Topology, redirect string) []string {
 		addrs, limit = slices.Clone(r.o.Seeds), MaxAddrs
 	}
 	rand.Shuffle(len(addrs), func(i, j int) { addrs[i], addrs[j] = addrs[j], addrs[i] })
-	// No known node answered last time, so widen the search to all seeds and up to MaxAddrs nodes.
+	// No known node answered the last poll, so query all configured addresses and up to MaxAddrs
+	// known nodes.
 	if r.noMember {
 		addrs = append(addrs[:min(MaxAddrs, len(addrs))], r.o.Seeds...)
 		slices.Sort(addrs)

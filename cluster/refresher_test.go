@@ -51,8 +51,8 @@ func (n *fakeNodes) seen() []string {
 	return n.asked
 }
 
-// withRefresher runs f in a synctest bubble, with a Refresher that has loaded fullView from its
-// seed s:1.
+// withRefresher runs f in a synctest bubble, with a Refresher that has already loaded the complete
+// topology (fullView) from its configured address, "s:1".
 func withRefresher(t *testing.T, o cluster.RefresherOptions, f func(t *testing.T, n *fakeNodes, r *cluster.Refresher)) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &fakeNodes{views: map[string]string{"s:1": fullView}}
@@ -75,8 +75,9 @@ func withRefresher(t *testing.T, o cluster.RefresherOptions, f func(t *testing.T
 	})
 }
 
-// sameView returns a map for fakeNodes in which nodes a, a2, b and b2 all report view, except that
-// the node at address dead is left out.
+// sameView returns a map from node address to reported topology, for fakeNodes. The nodes a, a2, b
+// and b2 all report the topology given as view. The node at the address given as dead is left out,
+// so it refuses connections.
 func sameView(view, dead string) map[string]string {
 	views := map[string]string{"a:1": view, "a2:1": view, "b:1": view, "b2:1": view}
 	delete(views, dead)

@@ -6,8 +6,9 @@ import (
 	"slices"
 )
 
-// Until the first topology is loaded no node ID is known, so the seed addresses vote on which
-// cluster is the intended one.
+// At startup no node ID is known, so a node of another cluster cannot be recognized. If the
+// configured addresses (seeds) lead to different clusters, the client uses the one that most of
+// them belong to.
 
 // seedVotes counts how many of the configured addresses, whose answers are in all, belong to the
 // same cluster as t, that is, report a node ID that t has too. At startup, the cluster with the
@@ -31,7 +32,8 @@ func seedsAgree(seeds []string, all []result[Topology]) bool {
 		}
 		votes, listed := seedVotes(s.answer, all), s.answer.addrs()
 		for i, other := range all {
-			// A seed that has not replied yet counts too, if the topology lists its address.
+			// A configured address that has not replied yet counts as a vote for this cluster if
+			// the cluster's topology lists it.
 			if errors.Is(other.err, errNoAnswer) && slices.Contains(listed, seeds[i]) {
 				votes++
 			}
@@ -53,14 +55,16 @@ func rejectOutvoted(seeds []string, all []result[Topology]) {
 		listed, size := 0, 0
 		for _, shard := range s.answer.shards {
 			for _, n := range shard.Nodes {
-				// Count a node without an address as if it had a configured address, because a
-				// cluster drops a node's address when a node of another cluster answers there.
+				// Count the nodes that are at configured addresses. Include nodes without an
+				// address: a cluster forgets a node's address when a node of another cluster
+				// answers there, so it may have been a configured one.
 				if size++; n.Addr == "" || slices.Contains(seeds, n.Addr) {
 					listed++
 				}
 			}
 		}
-		// Ties go to the topology that lists the most seeds, then to the one with the most nodes.
+		// Choose the cluster that answered at the most configured addresses. Ties go to the one
+		// whose topology lists the most of those addresses, then to the one with the most nodes.
 		if score := []int{seedVotes(s.answer, all), listed, size}; slices.Compare(score, highest) > 0 {
 			winner, highest = s.answer, score
 		}

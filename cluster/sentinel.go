@@ -74,8 +74,8 @@ type Sentinel struct {
 	listening atomic.Bool
 	done      chan struct{} // closed once the poller and listenLoop have exited
 
-	// The fields below are owned by the poller's goroutine, except the known field, which Find also
-	// uses.
+	// Only the goroutine that polls the Sentinels uses the fields below. The exception is s.known,
+	// the cached master address, which the Find method also uses.
 
 	// learned holds the addresses of the Sentinels that are not configured but were reported by
 	// other Sentinels. The value is true if that Sentinel answered the last poll.
@@ -86,8 +86,9 @@ type Sentinel struct {
 	// known caches the master address that Find returned last. It is reset to "" when the master
 	// changes, before the Moved callback runs, so that Find stops returning the old one.
 	known atomic.Pointer[string]
-	// epoch is the Master.Epoch that the Sentinels reported for the current master. Reports with a
-	// lower one are ignored as outdated, except in the cases listed in the type's comment.
+	// epoch is the config-epoch (failover number) that the Sentinels reported for the current
+	// master. Reports with a lower one are ignored as outdated, except in the cases listed in the
+	// comment on the Sentinel type.
 	epoch uint64
 	// lowerEpoch times the period in which a majority of the Sentinels reports an epoch below
 	// s.epoch. Such reports look outdated and are ignored at first. After a minute, the Sentinels
@@ -105,9 +106,9 @@ type Sentinel struct {
 // candidates is the result of one poll of the Sentinels.
 type candidates struct {
 	masters []string // candidate master addresses, the most likely first
-	// known is the pointer that the Sentinel's address cache held after this poll. Find updates the
-	// cache only if it still holds this pointer, so that a slow call cannot restore an address that
-	// a later poll has cleared.
+	// known is the value of Sentinel.known, the cached master address, at the end of this poll.
+	// Find replaces the cached address only if it is still this pointer, so that a slow Find cannot
+	// restore an address that a later poll has cleared.
 	known *string
 }
 
@@ -173,8 +174,8 @@ func (s *Sentinel) listenLoop() {
 		select {
 		case addr := <-s.listen:
 			if panics.Isolate("Listen", func() error { return s.o.Listen(s.poller.ctx, addr) }) != nil {
-				// No backoff is needed: the next address arrives only with the next poll, which
-				// this failure does not trigger. The periodic one is due within 10 s.
+				// The subscription failed. No backoff is needed, because it is retried only after
+				// the next poll of the Sentinels, which is due within 10 s.
 				s.listening.Store(false)
 				continue
 			}
@@ -212,7 +213,9 @@ func (s *Sentinel) startListening(addrs []string, all []result[Master]) {
 func (s *Sentinel) poll(ctx context.Context) (_ []string, interval time.Duration, err error) {
 	const retryInterval = time.Second
 	addrs := slices.Clone(s.o.Sentinels)
-	voters := len(addrs) // Sentinels that are not configured count only if they answered the last poll
+	// A majority is computed over the configured Sentinels and the discovered ones that answered
+	// the last poll.
+	voters := len(addrs)
 	for addr, answered := range s.learned {
 		addrs = append(addrs, addr)
 		if answered {
@@ -236,13 +239,16 @@ func (s *Sentinel) poll(ctx context.Context) (_ []string, interval time.Duration
 	persisted := s.lowerEpoch.accept(lower && majority, time.Minute)
 	gone := lower && majority && s.o.Role != nil && s.firstPrimary(ctx, s.masters) < 0
 	gone = s.masterDead.accept(gone, 2*time.Second) && gone
-	// If all Sentinels answer and the master is unchanged, only the epoch was reset.
+	// If all Sentinels answer and still name the same master, a lower epoch means only that their
+	// failover count was reset, so it is safe to accept.
 	confirmed := len(found) >= voters && slices.Equal(masters, s.masters)
 	if lower && !(majority && persisted) && !gone && !confirmed {
 		return s.masters, retryInterval, nil
 	}
 	interval = 10 * time.Second
-	if len(masters) > 1 { // the Sentinels disagree: a failover is propagating, and they may report no epochs
+	// Reports with the same epoch name different masters, as when the Sentinels report no epochs
+	// and only some have learned of a failover. Poll again soon.
+	if len(masters) > 1 {
 		interval = retryInterval
 		if s.o.Role != nil {
 			i := max(s.firstPrimary(ctx, masters), 0)
@@ -305,12 +311,14 @@ func (s *Sentinel) learn(addrs []string, all []result[Master]) {
 			}
 		}
 	}
-	// Replace the previous set, unless the answers mention no further Sentinel at all.
+	// Replace the set of discovered (not configured) Sentinels, unless the answers name none.
 	if len(learned) > 0 {
 		s.learned = learned
 		return
 	}
-	for addr := range s.learned { // unreachable Sentinels must not count toward the size of a majority
+	// Record which discovered Sentinels answered, so that unreachable ones do not raise the number
+	// needed for a majority.
+	for addr := range s.learned {
 		s.learned[addr] = all[slices.Index(addrs, addr)].err == nil
 	}
 }
@@ -335,11 +343,11 @@ func elect(found []Master, before []string) (masters []string, epoch uint64, dow
 		votes[m.Addr] += 2
 		up[m.Addr] = up[m.Addr] || !m.Down
 	}
-	// Half a vote for the previous master breaks a tie in its favor.
+	// Each report counts as 2, so adding 1 for the previous master breaks only a tie in its favor.
 	if len(before) > 0 && votes[before[0]] > 0 {
 		votes[before[0]]++
 	}
 	slices.SortStableFunc(masters, func(a, b string) int { return cmp.Compare(votes[b], votes[a]) })
-	// The winner counts as down only if every report that voted for it says so.
+	// The chosen master counts as down only if every Sentinel that voted for it says so.
 	return masters, epoch, !up[masters[0]]
 }

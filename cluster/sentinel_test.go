@@ -127,8 +127,9 @@ func TestSentinelPollDetectsMissedFailover(t *testing.T) {
 	})
 }
 
-// An event triggers a prompt refresh, because after a planned failover the old master accepts
-// writes for some seconds and loses them. A denied subscription triggers no refresh.
+// A Sentinel's failover event makes the client look up the master promptly, because after a planned
+// failover the old master accepts writes for some seconds and loses them. A refused subscription to
+// those events causes no lookup.
 func TestSentinelEventTriggersRefresh(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &fakeSentinels{}

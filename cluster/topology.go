@@ -126,7 +126,7 @@ func (t Topology) Shard(slot uint16) int {
 //   - They have any other node in common.
 //   - The new shard took more slots from that old shard than from any other unmatched one.
 func Continue(old, next Topology) (from, gone []int) {
-	at := map[string]int{} // node name to the index of its shard in old
+	at := map[string]int{} // maps each node's ID or address to the index of its shard in old
 	for i, s := range old.shards {
 		for _, n := range s.Nodes {
 			at[n.name()] = i
@@ -156,9 +156,10 @@ func Continue(old, next Topology) (from, gone []int) {
 		if from[i] >= 0 {
 			continue
 		}
-		// Match by slots. A promoted replica may be missing from old, because servers do not list a
-		// replica that has received no data yet.
-		had, most := make([]int, len(old.shards)+1), 0 // slot counts, indexed by 1 + index in old
+		// No old shard was matched by its nodes, so pick the unmatched one that owned most of this
+		// shard's slots. A promoted replica may be missing from the old topology, because servers
+		// do not list a replica that has received no data yet.
+		had, most := make([]int, len(old.shards)+1), 0 // had[j+1] counts slots taken from old shard j
 		for _, r := range s.Slots {
 			for slot := int(r.First); slot <= int(r.Last); slot++ {
 				if was := old.Shard(uint16(slot)) + 1; was > 0 && !taken[was-1] {
@@ -214,8 +215,9 @@ func bestTopology(answers []Topology, redirected bool) Topology {
 		if redirected && i == 0 {
 			agree = len(answers) + 1
 		}
-		// Other ties go to the answer that most nodes agree with, because a partitioned node keeps
-		// reporting the old masters, and then to the earliest answer.
+		// Prefer the answer that covers the most hash slots. In a tie, prefer the one that most
+		// nodes agree with, because a partitioned node keeps reporting the old masters, and then
+		// the earliest.
 		if a.covered > chosen.covered || a.covered == chosen.covered && agree > votes {
 			chosen, votes = a, agree
 		}

@@ -38,7 +38,8 @@ SIGHUP reloads the certificate and the password file. SIGTERM drains the clients
 Usage: fdproxy [flags]
 `
 
-// minRequestLimit is the lowest allowed --max-request. It leaves room for a login request.
+// minRequestLimit is the lowest allowed value of --max-request, in bytes. It is large enough for a
+// client's AUTH or HELLO command.
 const minRequestLimit = 1 << 10
 
 // config holds the flags.

@@ -32,7 +32,8 @@ const errorReplyHint = "a client got UNCERTAIN or UNAVAILABLE for a failed comma
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	signal.Ignore(syscall.SIGPIPE) // the process reading the log may exit after a hangup
+	// Keep serving if the process that reads our log exits, as it may after a terminal hangup.
+	signal.Ignore(syscall.SIGPIPE)
 	if err := run(ctx, os.Args[1:], os.Stderr); err != nil && !errors.Is(err, flag.ErrHelp) {
 		fmt.Fprintln(os.Stderr, "fdproxy:", withoutPasswords(err.Error()))
 		stop()

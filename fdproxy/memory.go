@@ -27,7 +27,8 @@ func releaseMemory(ctx context.Context) {
 		case <-time.After(wait):
 		}
 		before, now := memoryUse()
-		if wait = releaseEvery; now > cycles+1 { // the GC is running anyway: the proxy is busy
+		// Skip the forced garbage collection if several ran during the wait: the proxy is busy.
+		if wait = releaseEvery; now > cycles+1 {
 			continue
 		}
 		debug.FreeOSMemory()

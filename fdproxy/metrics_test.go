@@ -60,7 +60,8 @@ func TestMetricsFollowClientsCommandsErrorsAndOutages(t *testing.T) {
 	for range 2 {
 		requireReply(t, conn, r, "INCR k", "-ERR value is not an integer or out of range")
 	}
-	requireReply(t, conn, r, "ECHO \"\\n-\"\r\nEXEC", "$2") // only the second reply is an error
+	// Two commands: ECHO's reply only looks like an error, and EXEC's is one.
+	requireReply(t, conn, r, "ECHO \"\\n-\"\r\nEXEC", "$2")
 	for range 3 {
 		_, _ = r.ReadString('\n')
 	}

@@ -57,7 +57,7 @@ func TestOnFailureChoosesBetweenAnErrorReplyAndADisconnect(t *testing.T) {
 	require.EqualValues(t, 1, hints.Load(), "only the first error reply is logged")
 }
 
-// hintCounter is a log writer that counts the hints to use --on-failure=close.
+// hintCounter is a log writer that counts the log messages that recommend --on-failure=close.
 type hintCounter struct{ atomic.Int32 }
 
 func (h *hintCounter) Write(line []byte) (int, error) {

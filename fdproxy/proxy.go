@@ -13,19 +13,24 @@ import (
 	"github.com/fdengine/fullduplex/redis/vconn"
 )
 
-// proxy accepts Redis clients and connects each to its own virtual connection.
+// proxy accepts Redis clients and gives each a vconn.Conn, a virtual connection that shares the
+// real connection to the server.
 type proxy struct {
 	*config
 	dialer *vconn.Dialer
-	hint   func() // called before each error reply caused by an outage; optional
+	// hint, if not nil, is called before each error reply caused by an outage. It logs advice to
+	// use --on-failure=close.
+	hint func()
 
-	downSince atomic.Pointer[time.Time] // start of the current run of failed health checks
+	downSince atomic.Pointer[time.Time] // when the health checks began to fail; nil while they pass
 
 	all sync.WaitGroup // the goroutines that serve or refuse clients
 	mu  struct {
 		sync.Mutex
-		clients   map[net.Conn]*vconn.Conn
-		connected int // clients still connected; departed ones stay in the map until their commands have run
+		clients map[net.Conn]*vconn.Conn
+		// connected is the number of clients that are still connected. The clients map also holds
+		// disconnected ones until their commands have run.
+		connected int
 		refusing  int // number of clients over the connection limit that are still being sent their error reply
 
 		accepted, refused uint64
@@ -57,7 +62,7 @@ func (p *proxy) serve(ctx context.Context, l net.Listener) error {
 			return nil
 		case errors.Is(err, net.ErrClosed):
 			return err
-		case err != nil: // such as too many open files
+		case err != nil: // a temporary error, such as too many open files: retry shortly
 			time.Sleep(10 * time.Millisecond)
 		default:
 			p.admit(client)
@@ -65,7 +70,7 @@ func (p *proxy) serve(ctx context.Context, l net.Listener) error {
 	}
 }
 
-// admit gives a client its virtual connection, unless there are too many.
+// admit starts serving a newly accepted client, or refuses it if --max-clients is reached.
 func (p *proxy) admit(client net.Conn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -78,7 +83,7 @@ func (p *proxy) admit(client net.Conn) {
 	drop := func() { cut(client) }
 	peer := vconn.Peer{Trusted: p.trusts(client.RemoteAddr()), OnUnread: drop, OnIdle: drop, OnErrorReply: p.hint}
 	if peer.LocalAddr = client.LocalAddr().String(); client.LocalAddr().Network() == "unix" {
-		peer.LocalAddr += ":0" // the format that a server uses for Unix sockets
+		peer.LocalAddr += ":0" // Redis shows the address of a Unix socket as path:0
 		peer.Addr = peer.LocalAddr
 	} else {
 		peer.Addr = client.RemoteAddr().String()
@@ -92,8 +97,8 @@ func (p *proxy) admit(client net.Conn) {
 	p.all.Go(func() { p.serveClient(client, conn) })
 }
 
-// refuseLocked sends a client the server's error for too many clients, and closes it. It uses a
-// goroutine, because the write may need a TLS handshake.
+// refuseLocked sends a client the error "max number of clients reached", as Redis does, and closes
+// the connection. It uses a goroutine, because the write may need a TLS handshake.
 func (p *proxy) refuseLocked(client net.Conn) {
 	if p.mu.refusing == maxRefusing {
 		cut(client)
@@ -110,7 +115,8 @@ func (p *proxy) refuseLocked(client net.Conn) {
 	})
 }
 
-// cut closes a socket without a TLS alert, which could block.
+// cut closes a client's socket at once. It skips the TLS close_notify alert, because writing that
+// could block.
 func cut(client net.Conn) {
 	if secure, ok := client.(*tls.Conn); ok {
 		client = secure.NetConn()

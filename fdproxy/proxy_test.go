@@ -202,7 +202,8 @@ func TestTheStatusPageShowsEachConnection(t *testing.T) {
 		Engine  struct{ Answered int }
 	}
 	answered := func() int { return stats[s.Addr()+" db 3 RESP2"].Engine.Answered }
-	for end := time.Now().Add(time.Minute); answered() < 2 && time.Now().Before(end); { // a reply is counted after it is forwarded
+	// Poll, because the statistics count a reply only after the client was sent it.
+	for end := time.Now().Add(time.Minute); answered() < 2 && time.Now().Before(end); {
 		_, body := get(t, page, "/?stats")
 		require.NoError(t, json.Unmarshal([]byte(body), &stats))
 	}
@@ -237,8 +238,8 @@ func TestIdleTimeoutDisconnectsLeakedClients(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	s.Int("SETRANGE", "big", "5000000", "x")
 	socket, _ := start(t, s.Addr(), "--max-clients", "1", "--idle-timeout", "200ms")
-	// For clients that never read the reply to GET big, the timeout must interrupt the proxy's
-	// blocked write.
+	// Some of these clients request a 5 MB value and never read it. The idle timeout must
+	// disconnect them although the proxy is blocked in writing the reply.
 	for _, requests := range []string{"", "GET big\r\n", "GET big\r\nQUIT\r\n", "last"} {
 		require.Eventually(t, func() bool {
 			conn, r := connect(t, socket)

@@ -41,7 +41,8 @@ func TestSIGHUPReloadsTheCertificateAndThePassword(t *testing.T) {
 			return false
 		}
 		defer conn.Close()
-		_, _ = io.WriteString(conn, "SELECT 1\r\n") // needs a new connection to the server
+		// Selecting another database makes the proxy dial the server with the reloaded password.
+		_, _ = io.WriteString(conn, "SELECT 1\r\n")
 		reply, _ := bufio.NewReader(conn).ReadString('\n')
 		return reply == "+OK\r\n"
 	}, time.Minute, 10*time.Millisecond)

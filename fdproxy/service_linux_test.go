@@ -28,7 +28,8 @@ func TestTheServiceHidesItsPasswordAndOpensItsSocketToItsGroup(t *testing.T) {
 	}
 	self, err := os.Executable()
 	require.NoError(t, err)
-	// A shell expands the line nearly as systemd does.
+	// Run the unit file's ExecStart line through a shell, which expands its variables nearly as
+	// systemd does.
 	cmd := exec.Command("sh", "-c", "umask "+setting("UMask")+"; exec "+strings.Replace(setting("ExecStart"), "/usr/bin/fdproxy", `"$0"`, 1), self)
 	var log strings.Builder
 	cmd.Env, cmd.Stderr = []string{asProxy + "=1", "FDPROXY_FLAGS=--to redis://:hunter2@" + s.Addr() + " --listen " + socket}, &log

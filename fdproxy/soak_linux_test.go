@@ -106,8 +106,10 @@ func TestSoakReturnsToItsStartingMemoryAndConnections(t *testing.T) {
 		return fmt.Sprintf("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$%d\r\n%s\r\n", size, strings.Repeat("x", size))
 	}
 	set, larger := setOf(50_000), setOf(300_000)
-	// Each client idles in one of these states before and after the bursts. After a burst, a large
-	// value is sent in the same write as the requests that enter the state.
+	// Each entry has the requests that put a connection into a state, such as an open MULTI or a
+	// subscription, and those that end it. Each client idles in one such state before and after the
+	// bursts of load. After a burst, it sends a large value in the same write as the requests that
+	// enter the state.
 	states := []struct{ enter, leave soakStep }{
 		{soakStep{"ECHO in\r\n", "in"}, soakStep{"ECHO out\r\n", "out"}},
 		{soakStep{"MULTI\r\nPING\r\n", "QUEUED"}, soakStep{"EXEC\r\n", "PONG"}},

@@ -50,7 +50,7 @@ func (p *proxy) check() (outage time.Duration, err error) {
 	return time.Since(*cmp.Or(p.downSince.Load(), &began)), err
 }
 
-// ping sends a PING through a virtual connection, as a client would.
+// ping sends a PING to the server along the same path as a client's commands.
 func (p *proxy) ping() error {
 	conn := p.dialer.DialFor(vconn.Peer{Trusted: true, Probe: true})
 	defer conn.Close()
@@ -63,7 +63,9 @@ func (p *proxy) ping() error {
 		return err
 	}
 	switch code, _, _ := strings.Cut(strings.TrimSpace(reply), " "); code {
-	case "+PONG", "-NOAUTH", "-NOPERM": // a login error is healthy: clients may have their own credentials
+	// Even an authentication error shows that the server is up, and clients may have their own
+	// credentials.
+	case "+PONG", "-NOAUTH", "-NOPERM":
 		return nil
 	}
 	return errors.New(strings.TrimSpace(reply[1:]))

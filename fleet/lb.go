@@ -88,7 +88,7 @@ func lbCommand(load func() (*config.Config, error), code *int, in, out, errs *os
 	return c
 }
 
-// balancer is one run of fleet lb.
+// balancer holds the state of one "fleet lb" command, which tries the tools of a pool in turn.
 type balancer struct {
 	pool    string
 	models  []*config.Model
@@ -103,10 +103,11 @@ type balancer struct {
 // run tries the pool's models and returns fleet's exit code. An error means that a tool could not
 // be started, or that its input or output was lost.
 func (b *balancer) run() (int, error) {
-	// A signal that is ignored, as under nohup, stays ignored, and the tool inherits that.
+	// Catch SIGINT and SIGHUP only if they are not ignored, as under nohup. An ignored signal then
+	// stays ignored, in the child process too.
 	ends := append(slices.DeleteFunc([]os.Signal{syscall.SIGINT, syscall.SIGHUP}, signal.Ignored), syscall.SIGTERM, syscall.SIGQUIT)
-	// Catching SIGPIPE turns a closed pipe into a write error. It stays caught, since reporting that
-	// error may write to the same pipe.
+	// Catch SIGPIPE, so that writing to a closed pipe returns an error instead of killing fleet.
+	// The handler is never removed, since the error message may go to the same pipe.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	b.signals = make(chan os.Signal, 16)
 	signal.Notify(b.signals, append(ends, syscall.SIGWINCH)...)
@@ -164,7 +165,9 @@ func (b *balancer) try(member int) (policy.Result, policy.Reason, error) {
 		startup = 0
 	}
 	r, err := b.streams.Run(m.Command(b.args), startup, b.signals)
-	if err != nil && r.Interrupted { // a hangup makes writes to the terminal fail, but must count as an interrupt
+	// When the terminal hangs up, writes to it fail. Report that as an interrupt, not as lost
+	// output.
+	if err != nil && r.Interrupted {
 		b.logf("%s: %v", m.Name, err)
 		return policy.Result{Err: err, Interrupted: true}, 0, nil
 	}
@@ -206,7 +209,7 @@ func printPrefixed(to io.Writer, prefix string, message any) {
 func firstMember(log io.Writer, pool string, members []string) int {
 	file, err := lastFile(pool)
 	if err != nil {
-		return 0 // this error is reported later, when the successful model is saved
+		return 0 // saving the next success needs the same path, and reports this error then
 	}
 	last, err := policy.LoadLast(file)
 	if err != nil {

@@ -23,8 +23,8 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// models is the start of every test configuration. It defines shell scripts as models that succeed
-// or fail in the way that their names suggest.
+// models is the TOML text that every test configuration starts with. It defines shell scripts for
+// fleet to run, which succeed or fail in the way that their names suggest.
 const models = `
 [tools.sh]
 failures = [
@@ -66,7 +66,7 @@ func fleet(t *testing.T, conf string, args ...string) (code int, out, errs strin
 	return code, read(o), read(e)
 }
 
-// home gives the test an empty home directory, so that no pool has a recorded last success.
+// home gives the test an empty home directory, so that fleet finds no saved round-robin position.
 func home(t *testing.T) string {
 	dir := t.TempDir()
 	t.Setenv("HOME", dir)
@@ -245,8 +245,9 @@ func TestRulesSeeStandardOutputOnlyOnRequest(t *testing.T) {
 		"stdout = 'usage limit', stderr = 'else'": false,
 		"stdout = 'usage limit', exit = 2":        false,
 		"stdout = 'oops'":                         false,
-		"stdout = 'beginning'":                    false, // more than 4,096 bytes before the end
-		"stderr = 'usage limit'":                  false,
+		// Rules see only the last 4,096 bytes of output, and "beginning" is printed before those.
+		"stdout = 'beginning'":   false,
+		"stderr = 'usage limit'": false,
 	} {
 		home(t)
 		conf := "p = ['limited', 'good']\n[tools.t]\ncommand = 'sh'\nsilent = true\nfailures = [{ " + rule + ", reason = 'rate_limited' }]\n" +

@@ -115,8 +115,8 @@ func poolsCommand(load func() (*config.Config, error)) *cobra.Command {
 	}
 }
 
-// show prints one pool's models, starting with the next one to be tried. It does not check whether
-// they can be started; fleet check does that.
+// show prints the members of the named pool, starting with the one that "fleet lb" would try next.
+// It does not check whether they can be started; "fleet check" does that.
 func show(out, errs io.Writer, conf *config.Config, name string) error {
 	members := conf.Pools[name]
 	first := firstMember(errs, name, members)

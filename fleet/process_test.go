@@ -20,8 +20,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// process returns a command that runs pool p in a process of its own, after the shell commands in
-// prelude. The pool's models run the given scripts.
+// process returns a command that runs fleet in its own process, after the shell commands in
+// prelude. It uses a pool named "p", with one member for each of the given shell scripts.
 func process(t *testing.T, prelude string, scripts ...string) *exec.Cmd {
 	dir := home(t)
 	var names, tables string
@@ -238,7 +238,8 @@ func TestToolPathAndPWDFollowWorkingDirectory(t *testing.T) {
 	require.NoError(t, err)
 	for _, dir := range []string{"start", "start/work", "start/work/bin", "elsewhere/bin", "elsewhere/deep"} {
 		require.NoError(t, os.MkdirAll(filepath.Join(root, dir), 0o700))
-		// A shell corrects PWD, so the tool that reports it must not be a script.
+		// Use env to print PWD. A shell script would hide a wrong value, because a shell resets PWD
+		// when it starts.
 		env, err := exec.LookPath("env")
 		require.NoError(t, err)
 		require.NoError(t, os.Symlink(env, filepath.Join(root, dir, "env")))

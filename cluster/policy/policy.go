@@ -15,7 +15,7 @@ import (
 type Mode uint8
 
 const (
-	SafeOnly Mode = iota // fail over only if the failure's Kind is FailoverSafe
+	SafeOnly Mode = iota // try the next server only if that is harmless and may help (FailoverSafe)
 	Off                  // never fail over: make a single attempt
 	Always               // fail over after any failure except UserInterrupted and InDoubt
 )
@@ -40,8 +40,8 @@ func ParseMode(s string) (Mode, error) {
 type Kind uint8
 
 const (
-	Terminal     Kind = iota // another member would probably fail too, or must not be tried
-	FailoverSafe             // another member may succeed, and trying one is harmless
+	Terminal     Kind = iota // a failure; another server would probably fail too, or must not be tried
+	FailoverSafe             // a failure; another server may succeed, and trying one is harmless
 	Success                  // the attempt succeeded, so no failover is needed
 )
 
@@ -163,7 +163,7 @@ func (m Mode) Next(r Reason) bool {
 // work if another fails. These members are numbered from 0 to Size-1. It is not a connection pool.
 type Pool struct {
 	Size  int
-	First int // index of the member to try first
+	First int // index of the server or program to try first
 }
 
 // PickNext chooses which member of a failover group, such as a server, to try next. It goes round

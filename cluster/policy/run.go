@@ -12,13 +12,13 @@ type Attempt struct {
 	Err    error // why the attempt failed; nil if it reported no error
 }
 
-// End is the reason why [Run] stopped trying members.
+// End is the reason why [Run] stopped trying one server or process after another.
 type End uint8
 
 const (
 	TerminalFailure      End = iota // the last attempt's failure does not allow a failover
-	PolicyOff                       // the only attempt failed, and the mode is Off
-	RecoverableExhausted            // every member was tried
+	PolicyOff                       // the only attempt failed, and failover is turned off
+	RecoverableExhausted            // every server or process was tried and failed
 	Interrupted                     // the user interrupted the run
 	Done                            // the last attempt succeeded
 )

@@ -13,7 +13,7 @@ func TestRunFailsOverAccordingToMode(t *testing.T) {
 	const good = policy.Succeeded
 	for name, tc := range map[string]struct {
 		mode     policy.Mode
-		reasons  [3]policy.Reason // the outcome of each member's attempt
+		reasons  [3]policy.Reason // how the attempt on each of the three servers ends
 		end      policy.End
 		attempts []int
 	}{

@@ -26,10 +26,10 @@ func spin(n int) {
 	runtime.KeepAlive(x) // keeps the compiler from removing the computation
 }
 
-// BenchmarkCallersThatWork compares the go-redis pool with virtual connections, using 64 goroutines
-// that compute for 20 us between calls. The two setups alternate every 100 ms, so that other load
-// on the machine affects both equally. The ratio metric is the number of calls on virtual
-// connections divided by the number on the go-redis pool.
+// BenchmarkCallersThatWork compares go-redis on its own connection pool with go-redis on package
+// vconn, whose virtual connections share one socket. It uses 64 goroutines that compute for 20 us
+// between calls. The two setups alternate every 100 ms, so that other load on the machine affects
+// both equally. The ratio metric is the number of calls with vconn divided by the number without.
 func BenchmarkCallersThatWork(b *testing.B) {
 	s := testserver.StartRedis(b, testserver.RedisOptions{})
 	var d vconn.Dialer

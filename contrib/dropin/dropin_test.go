@@ -1,4 +1,5 @@
-// Package dropin_test tests virtual connections with unmodified third-party Redis clients.
+// Package dropin_test tests unmodified third-party Redis clients on package vconn, whose virtual
+// connections share one connection to the server.
 package dropin_test
 
 import (
@@ -107,8 +108,8 @@ func TestTransactionsAndSubscriptionsOfGoRedisWork(t *testing.T) {
 	all.Wait()
 }
 
-// This test fails without virtual connections, because go-redis resends a command when its
-// connection is closed.
+// On plain sockets, go-redis resends a command when its connection is closed, and so may push a
+// value twice. On the connections of package vconn it must not.
 func TestNoDuplicatePushWhenServerIsKilled(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--appendonly", "yes", "--appendfsync", "always"}})
 	rdb := goredis.NewClient(&goredis.Options{Addr: s.Addr(), Dialer: dialer(t).DialContext, PoolSize: 50})
@@ -184,7 +185,7 @@ func pushToDeadServer(t *testing.T, maxOutage time.Duration) {
 	await()
 	s.Kill9()
 	require.Eventually(t, func() bool { return d.Usage().Shared == 0 }, time.Minute, time.Millisecond)
-	for range 2 { // on the old connection, and then on a new one
+	for range 2 { // the first push uses the connection from before the kill, the second a new one
 		err := rdb.WithTimeout(time.Second).RPush(t.Context(), "q", "a").Err()
 		require.ErrorIs(t, err, fdengine.ErrNotSent)
 		require.Equal(t, fdengine.NotSent, fdengine.FateOf(err))

@@ -35,7 +35,9 @@ func Trace(c *redis.Client, o redis.Options, from trace.TracerProvider) *Client 
 
 type tracer struct {
 	trace.Tracer
-	always trace.SpanStartEventOption // attributes for every span; the actual server address replaces the configured one when the span ends
+	// always holds the attributes that every span starts with. They include the configured server
+	// address, which is replaced by the actual one when the span ends.
+	always trace.SpanStartEventOption
 }
 
 // StartCall implements redis.Tracer.

@@ -28,7 +28,8 @@ func TestProducerSpansShowReplaysLostLanesAndLosses(t *testing.T) {
 	earlier := server.Text("GET", lane)
 	proxy.Each(func(l *relay.Link) { l.Lanes(relay.Replies)[0].CutAfter(1, memnet.Cut{Drop: true}) })
 	push()
-	server.Text("SET", lane, earlier) // simulates a failover to a lagging replica
+	// Roll back the producer's deduplication key, as a failover to a lagging replica would.
+	server.Text("SET", lane, earlier)
 	push()
 	server.Text("DEL", lane)
 	push()

@@ -100,9 +100,9 @@ func snake(name string) string {
 	return b.String()
 }
 
-// Durations is a histogram of command latency from submission to outcome, by command name and fate.
-// Register it as a prometheus.Collector, and set it as Options.Engine.Observer of one or more
-// clients.
+// Durations is a histogram of command latency from submission to outcome. Its labels are the
+// command's name and its fdengine.Fate, which tells whether the server may have run it. Register it
+// as a prometheus.Collector, and set it as Options.Engine.Observer of one or more clients.
 type Durations struct{ *prometheus.HistogramVec }
 
 // NewDurations returns a Durations with the given buckets, in seconds. The default is

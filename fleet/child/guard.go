@@ -23,7 +23,8 @@ type guard struct {
 
 const guardScript = `read group && [ "$group" ] && ! read released && kill -s KILL -- "-$group"`
 
-// startGuard starts the guard shell. It returns nil if that fails.
+// startGuard starts a watchdog shell that kills a child's process group if this process dies. It
+// returns nil if the shell cannot be started.
 func startGuard() *guard {
 	shell := exec.Command("/bin/sh", "-c", guardScript, "fleet-guard")
 	shell.Dir, shell.Env, shell.SysProcAttr = "/", []string{}, &syscall.SysProcAttr{Setsid: true}
@@ -34,15 +35,15 @@ func startGuard() *guard {
 	return &guard{shell, pipe}
 }
 
-// watch sends the guard the id of the process group to kill.
+// watch tells the watchdog shell which process group to kill if this process dies.
 func (g *guard) watch(group int) {
 	if g != nil {
-		_, _ = fmt.Fprintln(g.pipe, group) // fails only if the guard was killed
+		_, _ = fmt.Fprintln(g.pipe, group) // fails only if the watchdog shell was killed
 	}
 }
 
-// release stops the guard without killing the group, so processes that the program left behind keep
-// running. It is idempotent.
+// release stops the watchdog shell without killing the child's process group, so processes that the
+// child left behind keep running. It is idempotent.
 func (g *guard) release() {
 	if g != nil && g.shell.ProcessState == nil {
 		_, _ = fmt.Fprintln(g.pipe)

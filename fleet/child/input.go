@@ -61,16 +61,17 @@ func (in *input) read() {
 	}
 }
 
-// inputCursor is one program's position in the input.
+// inputCursor tracks how much of this process's standard input one child program has been given.
 type inputCursor struct {
 	in      *input
-	at      int64 // bytes delivered so far, as an offset in the input
-	stopped bool  // the stop method has been called
-	err     error // read error that cut the input short; the program saw only the end of input
+	at      int64 // input offset of the next byte to give to the program
+	stopped bool  // set by the stop method; the program gets no more input
+	err     error // error from reading standard input, which the program saw as a plain EOF
 }
 
-// feed returns a cursor over the input for a new program, and starts the reader goroutine on first
-// use. It returns ErrInputGone if the start of replayed input has been dropped.
+// feed returns a cursor from which a new child program gets standard input, and starts the reader
+// goroutine on first use. It returns ErrInputGone if the program must get the input from the start,
+// but the first bytes are no longer buffered.
 func (in *input) feed() (*inputCursor, error) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -95,13 +96,14 @@ func (f *inputCursor) next() []byte {
 	}
 	chunk := in.buf[f.at-in.dropped:]
 	chunk = chunk[:min(len(chunk), readAhead)]
-	// An input that is not open for reading, as nohup may leave it, is empty rather than broken.
+	// Record a read error, except EBADF: nohup may leave standard input not open for reading, and
+	// that counts as empty input.
 	if len(chunk) == 0 && in.err != io.EOF && !errors.Is(in.err, syscall.EBADF) {
 		f.err = in.err
 	}
 	f.at += int64(len(chunk))
 	if drop := min(int(f.at-in.dropped), len(in.buf)-in.keep); drop > 0 {
-		in.buf = in.buf[drop:] // chunk stays valid, since appends only write after it
+		in.buf = in.buf[drop:] // the dropped bytes are never overwritten, so chunk stays valid
 		in.dropped += int64(drop)
 		in.changed.Broadcast()
 	}

@@ -16,16 +16,19 @@ import (
 
 // link copies data between this process's standard streams and one program.
 type link struct {
-	s                     *Streams
-	p                     *program
-	stdin, stdout, stderr ends         // unused ends are nil; in interactive mode, stdin and stdout share one pseudo-terminal
-	cursor                *inputCursor // source of the program's stdin; nil if the program reads it directly
+	s *Streams
+	p *program
+	// The pipe or pseudo-terminal of each stream; files that are not in use are nil. In interactive
+	// mode, stdin and stdout share one pseudo-terminal.
+	stdin, stdout, stderr ends
+	cursor                *inputCursor // supplies the program's stdin; nil if the program inherits ours
 	savedTerminal         *term.State
 	wg                    sync.WaitGroup
 
-	// Each stream's goroutine owns that stream's fields below until the goroutines have exited.
+	// Only the goroutine that copies a stream (stdout or stderr) may use that stream's fields
+	// below, until the copying goroutines have exited.
 	stdoutTail, stderrTail tail
-	stdoutErr, stderrErr   error // the first failed write
+	stdoutErr, stderrErr   error // the first error in forwarding each stream
 }
 
 // start starts the program and the goroutines that copy its streams.
@@ -41,7 +44,7 @@ func (l *link) start() (err error) {
 	l.p.guard.watch(l.p.cmd.Process.Pid)
 	for _, e := range []*ends{&l.stdin, &l.stdout, &l.stderr} {
 		if e.theirs != nil {
-			_ = e.theirs.Close() // the program has its own copy
+			_ = e.theirs.Close() // the child process has inherited its own copy of this descriptor
 			e.theirs = nil
 		}
 	}
@@ -53,8 +56,8 @@ func (l *link) start() (err error) {
 	return nil
 }
 
-// end copies the program's remaining output and closes the link. It reports any input or output
-// that was lost.
+// end copies the remaining output of a program that has exited, and closes its pipes and
+// pseudo-terminals. It returns an error if any input or output was lost.
 func (l *link) end() error {
 	if l.cursor != nil {
 		l.cursor.stop()
@@ -76,7 +79,7 @@ func lost(action string, err error) error {
 		return nil
 	}
 	if e, ok := errors.AsType[*os.PathError](err); ok {
-		err = e.Err // the path is only a placeholder, such as /dev/stdout
+		err = e.Err // omit the path, which is only a generic name such as /dev/stdout
 	}
 	return fmt.Errorf("cannot %s: %w", action, err)
 }
@@ -85,7 +88,9 @@ func lost(action string, err error) error {
 func (l *link) close() (err error) {
 	for _, f := range []*os.File{l.stdin.theirs, l.stdout.theirs, l.stderr.theirs, l.stdin.ours, l.stdout.ours, l.stderr.ours} {
 		if f != nil {
-			_ = f.Close() // no data is pending; in interactive mode one file is closed twice
+			// Ignore errors: no data is pending, and a terminal shared by stdin and stdout is
+			// closed twice.
+			_ = f.Close()
 		}
 	}
 	if l.savedTerminal != nil {
@@ -112,7 +117,8 @@ func (l *link) drain(from *os.File, write func([]byte)) {
 			_ = from.SetReadDeadline(time.Now().Add(drainTimeout))
 		}
 		n, err := from.Read(buf)
-		if errors.Is(err, os.ErrDeadlineExceeded) { // on a busy machine the deadline can pass before the first read
+		// On a busy machine the deadline can pass before Read runs, so check for waiting data.
+		if errors.Is(err, os.ErrDeadlineExceeded) {
 			n, err = readNow(from, buf)
 		}
 		if n > 0 {
@@ -188,7 +194,7 @@ func (l *link) interrupts(keys []byte) (yes bool) {
 // resize sets the pseudo-terminals to the current size of the user's terminal.
 func (l *link) resize() {
 	for _, e := range []ends{l.stdout, l.stderr} {
-		_ = resize(e.ours, l.s.out) // fails harmlessly for a pipe
+		_ = resize(e.ours, l.s.out) // the error is ignored: the stream may be a pipe, which has no size
 	}
 }
 

@@ -55,8 +55,8 @@ type program struct {
 	interrupted atomic.Bool
 }
 
-// Output states of a program. The first output can race with the startup timeout, so both use
-// CompareAndSwap on the initial value, and the first one wins.
+// Values of program.outputState. A program's first output can race with its startup timeout. Each
+// tries to replace noOutput with CompareAndSwap, so only the earlier one takes effect.
 const (
 	noOutput int32 = iota
 	sawOutput
@@ -71,7 +71,8 @@ const (
 // An error means that c could not be started, or that part of its input or output was lost. In the
 // second case c has run.
 func (s *Streams) Run(c *exec.Cmd, startup time.Duration, signals <-chan os.Signal) (Result, error) {
-	runtime.LockOSThread() // on Linux, the program is killed when the thread that started it exits
+	// Keep this thread alive: Linux kills the child when the thread that started it exits.
+	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	p := &program{cmd: c, guard: startGuard()}
 	defer p.guard.release()
@@ -84,7 +85,7 @@ func (s *Streams) Run(c *exec.Cmd, startup time.Duration, signals <-chan os.Sign
 	}
 	exited := make(chan struct{})
 	go func() {
-		_ = c.Wait() // c.ProcessState has the details
+		_ = c.Wait() // the exit status is read from c.ProcessState
 		close(exited)
 	}()
 	timedOut := p.wait(exited, startup, signals, l.resize)
@@ -115,7 +116,7 @@ func (p *program) wait(exited <-chan struct{}, startup time.Duration, signals <-
 		select {
 		case <-exited:
 			if timedOut {
-				p.signal(syscall.SIGKILL) // its leftover children must not continue the work
+				p.signal(syscall.SIGKILL) // kill any children that the timed-out program left running
 			}
 			return timedOut
 		case <-late:

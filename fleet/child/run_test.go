@@ -21,7 +21,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// rig holds the Streams of a process that was started without a terminal.
+// rig is a test fixture that runs programs with standard streams that are not a terminal.
 type rig struct {
 	*Streams
 	t       *testing.T
@@ -113,7 +113,9 @@ func TestStartupTimeoutKillsProgramAndChildren(t *testing.T) {
 	require.Equal(t, Result{Code: -1, Signal: "SIGTERM", TimedOut: true}, res)
 
 	signal.Ignore(syscall.SIGTERM) // the program and its child inherit the ignored signal
-	defer func() {                 // signal.Reset does not undo signal.Ignore
+	// Restore the default handling of SIGTERM with Notify and Stop, since signal.Reset does not
+	// undo signal.Ignore.
+	defer func() {
 		signal.Notify(r.signals, syscall.SIGTERM)
 		signal.Stop(r.signals)
 	}()
@@ -178,7 +180,7 @@ func TestForwardedSignalAlwaysMarksResultInterrupted(t *testing.T) {
 	res := r.sh(0, "trap 'exit 5' INT; echo ready >&2; while :; do sleep 0.1; done")
 	require.Equal(t, Result{Code: 5, Interrupted: true, Stderr: []byte("ready\n")}, res)
 
-	r.signals <- syscall.SIGTERM // before the program has started
+	r.signals <- syscall.SIGTERM // a signal that arrives before the program starts is forwarded too
 	require.Equal(t, Result{Code: -1, Signal: "SIGTERM", Interrupted: true}, r.sh(0, "sleep 100"))
 }
 

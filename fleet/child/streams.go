@@ -30,7 +30,9 @@ type Streams struct {
 	start       int64  // offset at which each program starts reading, if standard input is seekable; otherwise -1
 	input       *input // shared reader of standard input; nil if programs read it directly
 
-	stdout string // end of the latest program's output; a slice would make Streams incomparable
+	// stdout holds the last 4,096 bytes of the latest program's standard output. It is a string
+	// because a slice field would keep Streams from being compared with ==.
+	stdout string
 }
 
 // NewStreams returns Streams for the given files, usually os.Stdin, os.Stdout and os.Stderr. From
@@ -40,7 +42,8 @@ func NewStreams(in, out, err *os.File) *Streams {
 	at, noFile := in.Seek(0, io.SeekCurrent)
 	switch {
 	case isTerminal(in) && inBackground(in):
-		s.input = newInput(strings.NewReader(""), 0) // keyboard input belongs to the foreground process
+		// This is a background job, which must not read the keyboard, so programs get empty input.
+		s.input = newInput(strings.NewReader(""), 0)
 	case isTerminal(in) && isTerminal(out):
 		s.interactive, s.input = true, newInput(blocking{in}, 0)
 	case isTerminal(in):
@@ -79,7 +82,9 @@ func (s *Streams) output(to *os.File) (e ends, err error) {
 	if e, err = openPTY(); err != nil {
 		return e, err
 	}
-	if !s.interactive { // the user's terminal still translates newlines, which must not happen twice
+	// The user's terminal already turns LF into CRLF, so stop the pseudo-terminal from doing so
+	// too.
+	if !s.interactive {
 		_, err = term.MakeRaw(int(e.theirs.Fd()))
 	}
 	return e, errors.Join(err, resize(e.ours, to))
@@ -92,7 +97,7 @@ func openPTY() (e ends, err error) {
 	if err != nil {
 		return e, err
 	}
-	defer ours.Close() // the result uses a duplicate of this descriptor
+	defer ours.Close() // the returned file is a duplicate, so the original can be closed
 	fd, err := unix.FcntlInt(ours.Fd(), unix.F_DUPFD_CLOEXEC, 0)
 	if err == nil {
 		err = unix.SetNonblock(fd, true)

@@ -85,7 +85,7 @@ func TestTerminalIsPassedThroughToProgram(t *testing.T) {
 	s.await("got hello\r\n")
 	s.size(30, 90)
 	signals <- syscall.SIGWINCH
-	signals <- syscall.SIGWINCH // this second signal is received only after the first was handled
+	signals <- syscall.SIGWINCH // the channel accepts this repeat only after the first resize is done
 	s.press("\r")
 	s.await("30 90\r\n")
 	require.Equal(t, Result{Stderr: []byte("why\r\n")}, <-done)

@@ -10,8 +10,8 @@ import (
 	"strings"
 )
 
-// Ready returns an error if m cannot be started: its tool is not defined, or the tool's executable
-// or m's working directory is missing.
+// Ready returns an error if the program that m runs cannot be started: the configuration does not
+// define that tool, or its executable or working directory is missing.
 func (m *Model) Ready() error {
 	if m.Runs == nil && m.Tool == "" {
 		return fmt.Errorf(`model %q: the key tool is missing: set it to "curl" or to a name in [tools]`, m.Name)

@@ -25,7 +25,8 @@ type Config struct {
 	Tools  map[string]*Tool    `toml:"tools"`
 }
 
-// Model is one member of a pool: a tool with its arguments, environment and working directory.
+// Model is one of the interchangeable alternatives that fleet can run, such as one server or
+// account. It is a command-line tool with its arguments, environment and working directory.
 type Model struct {
 	Name string            `toml:"-"`
 	Tool string            `toml:"tool"`
@@ -87,8 +88,8 @@ func (c *Config) resolve() error {
 // ErrNoPool matches the error for a pool that is not defined.
 var ErrNoPool = errors.New("no such pool")
 
-// Pool returns the models of a pool. The error joins every problem that would prevent one of them
-// from running.
+// Pool returns the interchangeable models (tool invocations) in the named pool. The error joins
+// every problem that would prevent one of them from running.
 func (c *Config) Pool(name string) ([]*Model, error) {
 	members, ok := c.Pools[name]
 	if !ok {

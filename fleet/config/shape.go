@@ -113,7 +113,7 @@ func (d *deviations) compare(path string, value any, s *shape) {
 		for _, name := range slices.Sorted(maps.Keys(value)) {
 			inner := s.each
 			if inner == nil {
-				inner = s.keys[strings.ToLower(name)] // the decoder ignores case too
+				inner = s.keys[strings.ToLower(name)] // the TOML decoder also ignores the case of keys
 			}
 			if inner == nil {
 				valid := slices.Sorted(maps.Keys(s.keys))
@@ -148,7 +148,9 @@ func explain(file string, text []byte, err error) error {
 			faults = append(faults, fmt.Errorf("%s:%d: unknown key %s%s", file, line, strings.Join(e.Key(), "."), want))
 		}
 	} else if len(d.mistyped) <= 1 {
-		file = place(file, err) // the decoder reports the position of only one error
+		// Add the line and column only for a single error, since the decoder gives only one
+		// position.
+		file = place(file, err)
 	}
 	for _, message := range d.mistyped {
 		faults = append(faults, fmt.Errorf("%s: %s", file, message))

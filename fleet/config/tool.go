@@ -13,10 +13,10 @@ import (
 // Tool is a program, with the rules that classify its failures.
 type Tool struct {
 	Command string `toml:"command"` // default: the name of the tool
-	// Silent disables the startup timeout, for a tool that may work for a long time before it
-	// prints anything.
+	// Silent disables the startup timeout, which kills a tool that prints nothing in its first 3 s.
+	// Set it for a tool that may work for longer before it prints anything.
 	Silent   bool   `toml:"silent"`
-	Failures []Rule `toml:"failures"` // the first matching rule applies
+	Failures []Rule `toml:"failures"` // rules that classify a failed run; the first match applies
 }
 
 // Rule recognises a failure by its exit code and the end of its output. Every condition that is set
@@ -25,7 +25,7 @@ type Rule struct {
 	Exit   *int   `toml:"exit"`   // nil matches any exit code, and also death by a signal
 	Stderr string `toml:"stderr"` // Go regular expression; lines of output end with \n
 	Reason string `toml:"reason"`
-	Stdout string `toml:"stdout"` // like Stderr, for standard output
+	Stdout string `toml:"stdout"` // like Stderr, a regular expression, but matched against standard output
 
 	stdout, stderr *regexp.Regexp
 	reason         policy.Reason

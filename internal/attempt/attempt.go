@@ -1,8 +1,8 @@
-// Package attempt is the engine's internal interface for calls that take several submissions, and
-// for commands that a client has encoded itself. A client passes a [Context] or a [Pipeline] as the
-// context of a submission, which keeps these entry points out of the exported API. The engine
-// recognizes them by their type, so they must be the outermost context; user code sees only the
-// context inside.
+// Package attempt is the engine's internal interface for commands that a client submits more than
+// once, as after a redirect, and for commands that a client has encoded itself. A client passes a
+// [Context] or a [Pipeline] as the context argument of the engine's methods, which keeps these
+// features out of the exported API. The engine recognizes them by their type, so they must be the
+// outermost context; user code sees only the context inside.
 package attempt
 
 import (
@@ -15,31 +15,33 @@ import (
 // History records the earlier sends of a command: their number, and whether any may have run.
 type History struct {
 	Sends   int
-	Charged int  // sends that count against the retry budget
-	Maybe   bool // an earlier send may have run
+	Charged int  // number of sends that count against the command's retry limit
+	Maybe   bool // the server may have executed an earlier send
 }
 
 // Prefix holds the requests, such as ASKING, that must precede a command after a redirect.
 type Prefix struct {
 	Requests []byte
-	Frames   int // number of replies to Requests
+	Frames   int // number of replies that the server sends for these requests
 }
 
-// State is the retry state that the engine needs to continue a call from an earlier submission. The
-// zero value has no effect.
+// State holds what the engine needs to know about a command that a client submits again, as after a
+// redirect: its start time, retry settings and earlier sends. The zero value has no effect.
 type State struct {
-	Began    time.Time     // timeouts count from here; zero: from the submission
-	Timeout  time.Duration // applies in addition to the command's own timeout; 0: none
+	Began    time.Time     // start time for the command's timeouts; if zero, the time of submission
+	Timeout  time.Duration // a time limit in addition to the command's own timeout; 0 means none
 	FailFast bool          // has the same effect as FailFast in the command's Spec
-	NoReplay bool          // treat the command as NoRetry, regardless of its Spec
-	Gated    bool          // the command has already passed Options.Gate
+	NoReplay bool          // never resend the command if it may have run (NoRetry), whatever its Spec says
+	Gated    bool          // the engine's Options.Gate hook has already admitted the command
 	History
 	Prefix Prefix
-	Held   Held // if the command is being resent, the Held field of its Returned error; otherwise nil
+	// Held is the handle that keeps a resent command counted as queued in the engine's statistics.
+	// It comes from the command's Returned error, and is nil if the command is not being resent.
+	Held Held
 }
 
-// Context is a context that applies its State to the command of Engine.Do or Submit, or to each
-// command of DoBatch.
+// Context is a context that carries a command's retry settings and earlier sends (its State) to the
+// engine. They apply to the command of Engine.Do or Submit, or to each command of DoBatch.
 type Context struct {
 	context.Context
 	State
@@ -54,48 +56,56 @@ type Context struct {
 // error that DoBatch returns shows only whether anything failed.
 type Pipeline struct {
 	context.Context
-	State            // the state of every command, unless Each is set
-	Each     []State // a separate state for each command
-	NoReplay []bool  // State.NoReplay for each command; may be nil
-	// Resend means that the commands are being resent after a [Returned] error. The Each field must
-	// then be set. The engine accepts all the commands, even if its queue is full or it is shutting
-	// down. It hands back those that are refused again, but stops sending the others only when the
-	// connection that carried the refusal closes.
+	State            // retry settings and earlier sends of every command, unless Each is set
+	Each     []State // retry settings and earlier sends, one entry per command
+	NoReplay []bool  // for each command, whether it must not be resent if it may have run; may be nil
+	// Resend means that the client is resubmitting commands that the engine handed back with a
+	// [Returned] error. The Each field must then be set. The engine accepts all the commands, even
+	// if its queue is full or it is shutting down. If the server refuses one again, the engine
+	// hands it back, but keeps sending the others until the connection that carried the refusal
+	// closes.
 	Resend bool
-	// Encoded, if set, holds requests that the client has already encoded, and is submitted in
-	// place of the commands. DoBatch accepts all of them. The errs passed to DoBatch must all be
-	// nil.
+	// Encoded, if set, holds requests that the client has already encoded. DoBatch submits all of
+	// them in place of its command arguments. Every element of the error slice passed to DoBatch
+	// must be nil.
 	Encoded *Encoded
 
 	// The engine sets the remaining fields.
 	Submitted int // number of leading commands that DoBatch accepted
-	// Release is set if the pipeline was halted, unless Resend is set. The engine's Flush and
-	// Shutdown wait until the client has called it.
+	// Release is set by the engine if it stopped sending the pipeline and handed commands back to
+	// the client, unless Resend is set. The engine's Flush and Shutdown methods wait until the
+	// client has called it.
 	Release func()
-	// Retained is set if the engine may still read the requests of Encoded, as after a
-	// cancellation. Those requests must then never be modified.
+	// Retained is set if the engine may still read the request bytes in the Encoded field after
+	// DoBatch has returned, as after a cancellation. The client must then never modify them.
 	Retained bool
 }
 
-// Returned is the error with which the engine hands a command of a halted [Pipeline] back to the
-// client. The type parameter Engine is always *fdengine.Engine.
+// Returned is the error with which the engine hands a command back to the client after it has
+// stopped sending a [Pipeline], so that the client can resend the commands in order. The type
+// parameter Engine is always *fdengine.Engine.
 type Returned[Engine any] struct {
-	Err     error      // the command's outcome if it is not resent
-	History            // the Sends field counts the last attempt; the Charged and Maybe fields leave it out
-	Sent    carry.Sent // how much of the last attempt was sent; also None if a refusal proves that it did not run
-	Refused bool       // the last attempt got an error reply
-	To      Engine     // the redirect target; nil if there is no redirect or its target is unknown
-	Prefix  Prefix     // requests to send to the redirect target ahead of the command
-	Held    Held       // nil if the engine never accepted the command
+	Err error // the error to report if the client does not resend the command
+	// History describes the command's sends so far. The latest send is included in History.Sends,
+	// but not yet in History.Charged or History.Maybe.
+	History
+	// Sent is how much of the request was written in the latest attempt. It is also carry.None if
+	// the server's error reply proves that the command did not run.
+	Sent    carry.Sent
+	Refused bool   // the last attempt got an error reply
+	To      Engine // engine of the server that the command was redirected to; nil if none or unknown
+	Prefix  Prefix // requests to send to the redirect target ahead of the command
+	Held    Held   // keeps the command counted as queued; nil if the engine never accepted it
 }
 
 func (r *Returned[Engine]) Error() string { return r.Err.Error() }
 
-// Held represents a [Returned] command in its engine's statistics, which count the command as
-// queued until it is resent or settled.
+// Held is a handle to a command that the engine has handed back to the client in a [Returned]
+// error. The engine's statistics count the command as queued until it is resent or Settle is
+// called.
 type Held interface {
-	// Settle counts the command as finished with err. It does nothing if the command was resent and
-	// an engine has accepted it.
+	// Settle records in the engine's statistics that the command has finished with err. It does
+	// nothing if the command was resent and an engine has accepted it.
 	Settle(err error)
 }
 

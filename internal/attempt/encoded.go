@@ -18,17 +18,20 @@ const (
 // checking for optional interfaces and without recovering panics. It is one request with one reply
 // frame, and has no Verdict method. The type parameter Command is always fdengine.Command.
 type Encoder[Command any] interface {
-	// Describe returns the caller's original command and its traits. User code sees only that
-	// command, never the Encoder.
+	// Describe returns the caller's original command, which the Encoder wraps, and its retry and
+	// timeout settings. User code sees only that command, never the Encoder.
 	Describe() (Command, Traits)
-	// Encode appends the request to dst, which is empty. If split is set, it may return a large
-	// value separately as payload, which on the wire goes before the last tail bytes of request. It
-	// returns nil if it would copy much more than limit bytes, or if the command is invalid; the
-	// engine then submits the original command like any other.
+	// Encode appends the command in wire format to dst, which is empty. If split is true, it may
+	// leave a large value out of the request and return it as payload, to avoid a copy. The engine
+	// then sends request[:len(request)-tail], the payload, and the rest of the request.
+	//
+	// Encode returns a nil request if it would copy much more than limit bytes, or if the command
+	// is invalid. The engine then submits the original command like any other.
 	Encode(dst []byte, limit int, split bool) (request []byte, tail int, payload string)
 }
 
-// Traits holds the settings of an [Encoder], in place of an fdengine.Spec.
+// Traits holds the retry and timeout settings of an [Encoder]'s command. Other commands give these
+// in an fdengine.Spec.
 type Traits struct {
 	Class    carry.Class
 	Opaque   bool
@@ -42,19 +45,20 @@ type Traits struct {
 // To add one, append to Bytes and Payloads, and call End.
 type Requests struct {
 	Bytes    []byte
-	Payloads []Payload // large values, in wire order
+	Payloads []Payload // large values that are not copied into Bytes, in wire order
 	List     []Request
 
 	oversized int // number of consecutive Reset calls that found Bytes using little of its capacity
 }
 
-// Payload is a large value that is kept by reference. It belongs at Bytes[At:].
+// Payload is a large argument that is referenced instead of copied into Requests.Bytes. On the
+// wire, it is inserted at offset At of those bytes.
 type Payload struct {
 	At    int
 	Value string
 }
 
-// Request is one command of [Requests].
+// Request records where one encoded command ends in a [Requests] buffer, and its settings.
 type Request struct {
 	end    Position
 	Class  carry.Class
@@ -111,12 +115,13 @@ func (r *Requests) Reset() {
 	r.Bytes, r.Payloads, r.List = r.Bytes[:0], r.Payloads[:0], r.List[:0]
 }
 
-// Encoded is one part of a [Pipeline] that the client has encoded itself. It has no Command values
-// to pass to a Gate, so it must not be submitted to an engine that has a Gate. The engine's writer
-// copies each request as a whole, so requests should be small.
+// Encoded holds a batch of a [Pipeline]'s commands that the client has already put in wire format.
+// It must not be submitted to an engine with an Options.Gate hook, because it has no Command values
+// to pass to that hook. The engine's writer copies each request as a whole, so requests should be
+// small.
 type Encoded struct {
 	Requests
-	Budget   int // Spec.Budget of each command
+	Budget   int // retry limit of each command, as in fdengine.Spec.Budget
 	Receiver Receiver
 }
 
@@ -125,6 +130,6 @@ type Encoded struct {
 type Receiver interface {
 	// Receive decodes the reply to command i, like fdengine.Command.DecodeReply.
 	Receive(i int, frame []byte) error
-	// Name returns the name of a command for the Observer.
+	// Name returns the name of command i, for the events sent to the fdengine.Observer.
 	Name(i int) string
 }

@@ -44,14 +44,15 @@ func From(ctx context.Context) *Trace {
 	return t
 }
 
-// Begin records the start of a handshake with addr, unless an earlier one is still unanswered.
+// Begin records the start of a TLS handshake with addr, unless an earlier one is still unanswered.
 func (t *Trace) Begin(addr string) {
 	for ; t != nil; t = t.parent {
 		t.waiting.CompareAndSwap(nil, &handshake{addr, time.Now()})
 	}
 }
 
-// End records that addr has answered or refused a dial.
+// End records that the server at addr has answered or refused a dial, so that its TLS handshake no
+// longer counts as unanswered.
 func (t *Trace) End(addr string) {
 	for ; t != nil; t = t.parent {
 		if h := t.waiting.Load(); h != nil && h.addr == addr {
@@ -60,16 +61,17 @@ func (t *Trace) End(addr string) {
 	}
 }
 
-// Follow makes t also report the handshakes of other. Use it while t's dial waits for a lookup that
-// runs with another context, and call Follow(nil) afterwards. It does nothing if other is t.
+// Follow makes t also report the unanswered TLS handshakes recorded in the other Trace. Use it
+// while t's dial waits for a server lookup, such as a Sentinel query, that dials with another
+// context. Call Follow(nil) afterwards. It does nothing if other is t.
 func (t *Trace) Follow(other *Trace) {
 	if t != nil && t != other {
 		t.follows.Store(other)
 	}
 }
 
-// Explain wraps err in a description of the unanswered handshake. It returns err itself if there is
-// none, or if err is nil.
+// Explain adds to err that a server is not answering the TLS handshake, if t has recorded such a
+// handshake. It returns err itself if there is none, or if err is nil.
 func (t *Trace) Explain(err error) error {
 	if t == nil || err == nil {
 		return err

@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// Progress is how many bytes of an unfinished reply restart the read timeout. A server that
-	// sends fewer within one timeout counts as silent.
+	// Progress is how many bytes of an unfinished reply must arrive to restart the read timeout. A
+	// server that sends fewer within one timeout counts as unresponsive.
 	Progress = 16 << 10
 
 	// IdleGap is how long a connection may go without a write before the next write must first
@@ -19,12 +19,14 @@ const (
 	// may not have noticed yet that the server closed it.
 	IdleGap = 10 * time.Millisecond
 
-	// BusyGap replaces IdleGap while replies are outstanding. It is longer because unread data in
-	// the socket is normal then, and delaying a write until the reader has consumed that data would
-	// cost throughput on a slow link.
+	// BusyGap is how long a connection with outstanding replies may go without a write before the
+	// next write must first check whether the server has closed the socket. It is longer than
+	// IdleGap because unread data in the socket is normal then, and delaying a write until the
+	// reader has consumed that data would cost throughput on a slow link.
 	BusyGap = 250 * time.Millisecond
 
-	// MaxGrace limits the extension of an expired read timeout.
+	// MaxGrace is the most extra time that a read gets after its timeout has expired, in case this
+	// process was paused and the server was not at fault.
 	MaxGrace = 250 * time.Millisecond
 )
 

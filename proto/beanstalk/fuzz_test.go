@@ -9,7 +9,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/frames"
 )
 
-// counted returns a new Scanner and a pointer to its count of examined bytes.
+// counted returns a new Scanner and a pointer to the number of input bytes that it has examined.
 func counted() (frames.Scanner[Kind], *int) {
 	s := NewScanner(Limits{})
 	return s, &s.visited

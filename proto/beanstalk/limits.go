@@ -7,8 +7,10 @@ import (
 
 // Limits bound what a Scanner accepts. A zero field takes its default, a negative one means no limit.
 type Limits struct {
-	Line int // bytes of a reply line with its CRLF; default 1 KiB, over four times the longest valid line
-	Body int // bytes of a body without its line end; default DefaultBody
+	// Line is the maximum bytes in a reply line, with its CRLF. The default is 1 KiB, over four
+	// times the longest valid line.
+	Line int
+	Body int // maximum bytes in a body, without its CRLF; default DefaultBody
 }
 
 const (
@@ -30,8 +32,8 @@ func (l Limits) Validate() error {
 // longestLine is the length of the longest valid reply line: USING with a name of MaxName bytes.
 const longestLine = len("USING ") + MaxName + 2
 
-// withDefaults resolves zero and negative fields. "No limit" becomes a value small enough that sums
-// cannot overflow.
+// withDefaults replaces zero fields with their defaults. It replaces negative fields, which mean no
+// limit, with a large value that still cannot overflow an int when lengths are added.
 func (l Limits) withDefaults() Limits {
 	const none = math.MaxInt / 4
 	for _, f := range []struct {

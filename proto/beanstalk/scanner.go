@@ -16,7 +16,7 @@ const (
 // error.
 type Scanner struct {
 	lim     Limits
-	seen    int // offset up to which the current line has been searched
+	seen    int // offset at which the search for the end of the current line resumes
 	total   int // length of the current reply; 0 until its line is parsed
 	visited int // bytes examined so far; lets a test check that the cost is linear
 	err     error

@@ -10,13 +10,13 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/frames"
 )
 
-// counted returns a new Scanner and a pointer to its count of examined bytes.
+// counted returns a new Scanner and a pointer to the number of input bytes that it has examined.
 func counted() (frames.Scanner[Kind], *int) {
 	s := NewScanner(Limits{})
 	return s, &s.visited
 }
 
-// FuzzScanner runs frames.Check on arbitrary input.
+// FuzzScanner runs the shared checks for reply scanners, frames.Check, on arbitrary input.
 func FuzzScanner(f *testing.F) {
 	for i, l := range legal {
 		f.Add([]byte(l.frame+legal[(i+7)%len(legal)].frame), uint8(i%11+1))

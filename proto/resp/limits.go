@@ -8,10 +8,12 @@ import (
 
 // Limits bound what a Scanner accepts. A zero field takes its default, a negative one means no limit.
 type Limits struct {
-	Depth    int // nesting depth of aggregates; default 128
-	Elements int // values that aggregate headers declared and that are not yet scanned (a map counts keys and values); default 1<<27
-	Line     int // bytes of one line with its CRLF, for text types; default 1 MiB
-	Bulk     int // bytes of one bulk payload; default DefaultBulk
+	Depth int // maximum nesting depth of arrays, maps and other aggregates; default 128
+	// Elements is the maximum number of values that aggregate headers have announced but that are
+	// not yet scanned. A map's keys and values both count. The default is 1<<27.
+	Elements int
+	Line     int // maximum bytes in a line of text, such as a simple string, with its CRLF; default 1 MiB
+	Bulk     int // maximum bytes in one bulk string; default DefaultBulk
 }
 
 // DefaultBulk is the default of Limits.Bulk, in bytes. It equals the servers' default size limit
@@ -37,9 +39,9 @@ func (l Limits) Validate() error {
 	return errors.Join(errs...)
 }
 
-// withDefaults resolves zero and negative fields. "No limit" becomes MaxInt/16, so that the Scanner
-// cannot overflow an int when it adds lengths, or multiplies a count of values by their minimum
-// size.
+// withDefaults replaces zero fields with their defaults. It replaces negative fields, which mean no
+// limit, with MaxInt/16, so that the Scanner cannot overflow an int when it adds lengths, or
+// multiplies a count of values by their minimum size.
 func (l Limits) withDefaults() Limits {
 	const none = math.MaxInt / 16
 	for _, f := range []struct {
