@@ -56,7 +56,7 @@ func (n *node) doReads(ctx context.Context, call *retry.Record, cmds []*Cmd, err
 
 // read tries cmd on a replica, and then if necessary on the primary.
 func (s *replicaSet) read(ctx context.Context, call *retry.Record, cmd *Cmd) error {
-	if cmd.timeout > 0 { // only a timeout needs the start time
+	if cmd.timeout > 0 { // record the start time, which only a command with a timeout needs
 		call.Start()
 	}
 	s.awaitServer(ctx, call, cmd)
@@ -71,8 +71,8 @@ func (s *replicaSet) read(ctx context.Context, call *retry.Record, cmd *Cmd) err
 	return err
 }
 
-// replicaChunk is how many commands of a batch go to one replica at a time, so that a stalled
-// replica delays a long batch only once.
+// replicaChunk is how many commands of a batch go to one replica at a time. A replica that stalls
+// is skipped for the later chunks, so it delays a long batch only once.
 const replicaChunk = 4096
 
 // readBatch tries cmds on replicas, in chunks, and falls back to the primary where necessary. It
@@ -104,21 +104,21 @@ type replicaCall struct {
 	replica    *replica
 	cmds       []*Cmd
 	reads      []replicaRead      // one wrapper for each of cmds
-	sent       []fdengine.Command // pointers to the elements of reads, as submitted
+	sent       []fdengine.Command // pointers to the elements of the reads field, for the engine
 	errs       []error
-	records    []retry.Record // retry records of the reads that fall back, indexed like cmds
+	records    []retry.Record // retry state of each read that falls back to the primary, indexed like cmds
 	submission retry.Context
 
 	sentAt    time.Time
 	answered  atomic.Int32       // how many reads the replica has replied to
 	interrupt context.CancelFunc // cancels the wait for a batch; nil for a single read
-	served    bool               // all the replica's replies are final; set before hedge.Timer.Stop
+	served    bool               // the replica's replies need no fallback; set before hedge.Timer.Stop
 
 	// These fields hold the reads that are sent to the primary. The goroutine of hedgeOnPrimary
 	// owns them until it returns.
-	copies   []*Cmd // copies of the unanswered tail of cmds; askPrimary reuses the slice
+	copies   []*Cmd // copies of the cmds that the replica has not answered; askPrimary reuses the slice
 	outcomes []error
-	history  []retry.Record // the retry record of each of copies, for askPrimary
+	history  []retry.Record // the retry state of each command in the copies field; used by askPrimary
 }
 
 var replicaCalls = sync.Pool{New: func() any {
@@ -200,7 +200,7 @@ func (c *replicaCall) fallsBack(i int) bool {
 	c.records = slices.Grow(c.records, len(c.cmds)-len(c.records))[:len(c.cmds)]
 	r := &c.records[i]
 	*r = c.call.For(c.cmds[i].Spec())
-	r.Budget = max(r.Budget, 1) // the primary is asked even if the read has no retries
+	r.Budget = max(r.Budget, 1) // allow the fallback to the primary even if the read's retry budget is zero
 	again, err := r.Next(c.ctx, o)
 	if !again {
 		c.errs[i] = err
@@ -219,8 +219,8 @@ func isFinal(err error) bool {
 	return err == nil || ok && refused.Code == "WRONGTYPE"
 }
 
-// askReplica sends the reads to the replica and fills c.errs. If the reads were hedged, it also
-// waits for c.copies and c.outcomes.
+// askReplica sends the reads to the replica and fills c.errs. If the replica was slow and copies of
+// the reads went to the primary, it also waits for their outcomes.
 func (c *replicaCall) askReplica() {
 	c.sentAt = time.Now()
 	c.reads = slices.Grow(c.reads, len(c.cmds))[:len(c.cmds)]
@@ -234,7 +234,9 @@ func (c *replicaCall) askReplica() {
 		defer c.interrupt()
 	}
 	c.submission.Context, c.submission.Began = ctx, c.call.Began
-	ctx = &c.submission // no Gated flag is set, so the Gate checks both this send and a fallback to the primary
+	// This context does not mark the reads as having passed Engine.Gate, so the Gate checks both
+	// this send and any fallback to the primary.
+	ctx = &c.submission
 	c.set.hedges.Watch(&c.Call, c.sentAt.Add(c.hedgeDelay(c.sentAt)))
 	if len(c.cmds) > 1 {
 		_ = engine.DoBatch(ctx, c.sent, c.errs)
@@ -247,8 +249,8 @@ func (c *replicaCall) askReplica() {
 	}
 }
 
-// hedgeDelay returns how long to wait for one server before trying the other. That is half of the call's
-// remaining time, and at most replicaTimeout.
+// hedgeDelay returns how long a read waits for the replica before it also tries the primary, or the
+// reverse. That is half of the call's remaining time, and at most replicaTimeout.
 func (c *replicaCall) hedgeDelay(now time.Time) time.Duration {
 	share := replicaTimeout
 	for _, cmd := range c.cmds {
@@ -266,8 +268,8 @@ func (c *replicaCall) hedgeDelay(now time.Time) time.Duration {
 // the caller still waits for the replica. Once the primary has answered, it cancels that wait.
 func (c *replicaCall) hedgeOnPrimary(a *hedge.Attempt) {
 	engine := c.replica.node.engine
-	// The hedge may have started early because the caller's deadline is short. So mark the replica
-	// unusable only if its oldest pending command has nearly reached replicaTimeout.
+	// With a short deadline, the primary is tried early, even if the replica is healthy. So mark
+	// the replica unusable only if its oldest pending command has waited nearly replicaTimeout.
 	if engine.Stats().OldestAge >= replicaTimeout*9/10 {
 		c.replica.usable.Store(false)
 	}
@@ -298,7 +300,9 @@ func (c *replicaCall) hedgeOnPrimary(a *hedge.Attempt) {
 	if slices.ContainsFunc(c.outcomes, func(err error) bool { return fdengine.FateOf(err) != fdengine.Answered }) {
 		pause = replicaTimeout - time.Since(c.sentAt) // the primary did not answer, so wait for the replica until replicaTimeout
 	}
-	for ; ; pause = 5 * time.Millisecond { // repeat, because Withdraw misses a read that is not queued yet
+	// Cancel the replica's read repeatedly, because Withdraw has no effect until the read is
+	// queued.
+	for ; ; pause = 5 * time.Millisecond {
 		select {
 		case <-a.Returned:
 			return
@@ -337,10 +341,11 @@ func (c *replicaCall) askPrimary(ctx context.Context, call *retry.Record, indexe
 	return c.outcomes
 }
 
-// confirmBriefly sends reads to the primary, to confirm the empty replies that the replica gave for
-// some of them. It uses a short timeout, because the primary may have died since the last check. If
-// the primary does not answer, the empty replies are accepted, unless a slot may be migrating. It
-// returns the indexes of the reads that still need the primary.
+// confirmBriefly sends reads to the primary, because the replica's replies to some of them were
+// empty, which may mean that the key has migrated. It uses a short timeout, because the primary may
+// have died since the last health check. If the primary does not answer, the empty replies are
+// accepted, unless a slot may be migrating. It returns the indexes of the reads that still need the
+// primary.
 func (c *replicaCall) confirmBriefly(indexes []int) (rest []int) {
 	ctx, cancel := context.WithTimeout(c.ctx, c.hedgeDelay(time.Now()))
 	defer cancel()
@@ -368,8 +373,10 @@ func (c *replicaCall) confirmBriefly(indexes []int) (rest []int) {
 // no error reply is retried.
 type replicaRead struct {
 	*Cmd
-	of    *replicaCall
-	empty []byte // the replica's empty reply, pending confirmation; only with ReplicaMaxStale
+	of *replicaCall
+	// The replica's reply, if it suggests a missing key. It is kept only with ReplicaMaxStale, for
+	// use if the primary does not answer.
+	empty []byte
 }
 
 // Spec implements fdengine.Speccer.

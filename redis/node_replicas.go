@@ -32,7 +32,8 @@ const (
 
 var errNotInSync = fmt.Errorf("%w: this server is not a synchronized replica of the primary", cluster.ErrClusterNotReady)
 
-// ReplicaStats describes the reads of Options.ReplicaReads. Each part of a split command is one read.
+// ReplicaStats counts the reads that Options.ReplicaReads allows on replicas. A multi-key command
+// that is split by slot counts as one read per part.
 type ReplicaStats struct {
 	Usable    int    // replicas that serve reads now
 	Reads     uint64 // reads served by a replica
@@ -42,17 +43,19 @@ type ReplicaStats struct {
 // replicaSet tracks which replicas of one primary may serve reads.
 type replicaSet struct {
 	primary *node
-	members atomic.Pointer[[]*replica] // written only by replicaSet.run
+	members atomic.Pointer[[]*replica] // the known replicas; written only by replicaSet.run
 	// required is the position in the replication stream that a usable replica must have reached.
 	// It is zero until the primary has answered, and is written only by replicaSet.run.
 	required         atomic.Pointer[replicationPoint]
 	reads, fallbacks atomic.Uint64
 	hedges           hedge.Timer
 
-	maxStale    time.Duration // Options.ReplicaMaxStale
-	wanted      chan struct{} // capacity 1; signals that a read is waiting for a server
-	checked     chan struct{} // closed after the first check
-	trustsEmpty atomic.Bool   // accept replicas' empty replies unconfirmed: the primary does not answer and no slot is migrating
+	maxStale time.Duration // Options.ReplicaMaxStale
+	wanted   chan struct{} // capacity 1; signals that a read is waiting for a server
+	checked  chan struct{} // closed after the first health check of the replicas
+	// trustsEmpty is set while a replica's reply that suggests a missing key is accepted without
+	// asking the primary: the primary does not answer, and no slot is migrating.
+	trustsEmpty atomic.Bool
 
 	// The fields below are owned by the goroutine of replicaSet.run.
 	last          replicationPoint // the primary's replication position at the last check that it answered
@@ -67,12 +70,13 @@ type replica struct {
 	// expires is when the replica's data becomes older than Options.ReplicaMaxStale. It is nil
 	// while the primary answers.
 	expires   atomic.Pointer[time.Time]
-	currentAt time.Time // the replica has all writes before this time; used only by checkReplica
+	currentAt time.Time // the replica has all writes made before this time; used only by checkReplica
 }
 
 func (r *replica) serves() bool {
 	expires := r.expires.Load()
-	if expires == nil { // the primary is up, and can serve reads while the replica reconnects
+	// The primary is up, so skip a replica that is reconnecting: the primary can serve the read.
+	if expires == nil {
 		return r.usable.Load() && r.node.pool.conn.Load() != nil
 	}
 	return r.usable.Load() && r.node.pool.connected() && time.Now().Before(*expires)
@@ -101,9 +105,10 @@ func newReplicaSet(primary *node) *replicaSet {
 // minReplicaPoll up to maxReplicaPoll.
 const minReplicaPoll, maxReplicaPoll = 5 * time.Millisecond, 250 * time.Millisecond
 
-// awaitServer waits until the primary is connected or a replica is usable, within the limits of
-// cmds. It only waits with Options.ReplicaMaxStale: a replica may then become usable first, so the
-// reads must not be queued for the primary.
+// awaitServer waits until the primary is connected or a replica is usable, subject to the timeouts
+// and FailFast settings of cmds. It returns at once unless Options.ReplicaMaxStale is set. With
+// that option a replica may become usable before the primary, so the reads must not be queued for
+// the primary yet.
 func (s *replicaSet) awaitServer(ctx context.Context, call *retry.Record, cmds ...*Cmd) {
 	found := func() bool {
 		return s.primary.pool.conn.Load() != nil || slices.ContainsFunc(*s.members.Load(), (*replica).serves)
@@ -118,7 +123,8 @@ func (s *replicaSet) awaitServer(ctx context.Context, call *retry.Record, cmds .
 	wait := call.For(loosestSpec(cmds))
 	ctx, cancel := wait.Bound(ctx)
 	defer cancel()
-	if wait.FailFast { // wait only for the first replica check or connection
+	// Wait only until the replicas have been checked once or the primary has connected.
+	if wait.FailFast {
 		select {
 		case <-s.checked:
 		case <-s.primary.engine.Ready():
@@ -167,8 +173,8 @@ func (s *replicaSet) stats() (stats ReplicaStats) {
 	return stats
 }
 
-// run checks the replicas periodically, starting with the client's first connection or waiting
-// read. It closes them when the client is closed.
+// run checks the replicas periodically. It starts once the client first connects or a read waits
+// for a server, and closes the replicas' nodes when the client is closed.
 func (s *replicaSet) run() {
 	l := s.primary.leases
 	select {
@@ -230,8 +236,8 @@ func (s *replicaSet) check(ctx context.Context) {
 		all.Go(func() { s.checkReplica(ctx, r, stale) })
 	}
 	all.Wait()
-	// If some online replicas are not usable, the slot map may not list them yet. Reload it after
-	// 1, 2, 4, ... such checks in a row.
+	// If some replicas that the primary reports as online are not usable, the slot map may not list
+	// them yet. Reload the map when that has happened 1, 2, 4, ... times in a row.
 	if s.missingChecks++; len(online) <= s.stats().Usable {
 		s.missingChecks = 0
 	} else if s.primary.owner != nil && s.missingChecks&(s.missingChecks-1) == 0 {
@@ -285,9 +291,9 @@ func (s *replicaSet) currentAt(known time.Time, info []byte, asked time.Time) ti
 	return known
 }
 
-// hasFollowed reports whether the INFO reply info comes from a replica that has been connected to
-// the primary since it started. The replication ID is compared only if the client has ever reached
-// the primary.
+// hasFollowed reports whether info, an INFO reply, comes from a replica that has connected to the
+// primary at least once since it started. If the client has ever reached the primary, the
+// replication IDs must match too.
 func (s *replicaSet) hasFollowed(info []byte) bool {
 	id := s.required.Load().id
 	return discover.InfoValue(info, "role") == "slave" && discover.InfoValue(info, "master_link_down_since_seconds") != "-1" &&

@@ -30,7 +30,10 @@ func (n *node) rescue(ctx context.Context, call *retry.Record, cmd *Cmd) error {
 			return err
 		}
 		addrs, call.Gated = []string{conn.Addr()}, true
-	case interrupts || mustDial && !n.discovers(): // with several servers, the one that refuses may no longer be the primary
+	// Try the shared connection without waiting, to learn whether its handshake is refused. A
+	// client with several servers does this only for a command that interrupts a script, because
+	// the refusing server may no longer be the primary.
+	case interrupts || mustDial && !n.discovers():
 		fast := call.FailFast
 		call.Start()
 		call.FailFast = true
@@ -72,9 +75,9 @@ func (o *Options) gate(ctx context.Context, cmd *Cmd) error {
 	return nil
 }
 
-// refusingAddrs returns the servers that may have caused the outage by refusing the handshake. If
-// guess is set and no server could be identified as the primary, it returns all of Options.Addrs,
-// or the last known primary for Sentinel and cluster clients.
+// refusingAddrs returns the addresses of the servers that may have caused the outage error by
+// refusing a handshake. If the dial found no primary and guess is set, it returns all of
+// Options.Addrs, or for Sentinel and cluster clients the last known primary.
 func (n *node) refusingAddrs(outage error, guess bool) []string {
 	dial, ok := errors.AsType[*pool.DialError](outage)
 	switch code := codeOf(outage); {

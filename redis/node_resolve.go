@@ -13,9 +13,9 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
-// resolve attaches the server's description to each command in cmd that the built-in table lacks.
-// If wait is false, it uses only cached descriptions, looks the others up in the background and
-// never fails; call may then be nil.
+// resolve attaches a description from COMMAND INFO to cmd, or to each command of a transaction, if
+// the built-in command table lacks it. If wait is false, it uses only cached descriptions, looks
+// the others up in the background and never fails; call may then be nil.
 func (c *core) resolve(ctx context.Context, call *retry.Record, cmd fdengine.Command, wait bool) error {
 	switch v := cmd.(type) {
 	case *Cmd:
@@ -76,11 +76,12 @@ func (c *core) resolveCmd(ctx context.Context, call *retry.Record, cmd *Cmd, wai
 type infoQuery struct {
 	node *node
 	name string
-	old  *command.Description // the description currently in the catalog; may be nil
+	old  *command.Description // the cached description of the command, or nil
 	cmd  Cmd
 }
 
-// safe reports whether a handshake has shown that the peer tolerates COMMAND. Some proxies disconnect.
+// safe reports whether a handshake has shown that COMMAND can be sent. Some proxies close the
+// connection when they receive it.
 func (q *infoQuery) safe() bool { return q.node.hasConnected() && !q.node.dial.Handshake.Peer.Bare() }
 
 // hasConnected reports whether the shared connection has ever completed a handshake.
@@ -107,7 +108,9 @@ func (q *infoQuery) run(ctx context.Context, call *retry.Record) (*command.Descr
 	if fdengine.FateOf(err) == carry.Answered && q.safe() {
 		err = call.DoAuxiliary(ctx, q.node.engine, q.request())
 	}
-	if d := q.store(err); d != nil || errors.Is(err, fdengine.ErrClosed) { // ErrClosed may mean only that this shard was removed
+	// After ErrClosed, go on without a description: the client may be open, and only this shard
+	// removed.
+	if d := q.store(err); d != nil || errors.Is(err, fdengine.ErrClosed) {
 		return d, nil
 	}
 	return nil, failure.WithFate(ctx, carry.NotSent, err)
@@ -134,8 +137,8 @@ func (q *infoQuery) Complete(_ fdengine.Command, err error) {
 	q.old.Pending.Store(false)
 }
 
-// store caches the result of the query in the catalog and returns it. It returns nil if the server
-// was not reached.
+// store caches the command description that the query returned, and returns it. It returns nil if
+// the server was not reached.
 func (q *infoQuery) store(err error) *command.Description {
 	if fdengine.FateOf(err) != carry.Answered && !errors.Is(err, fdengine.ErrBudget) {
 		return nil

@@ -23,7 +23,9 @@ func (n *node) initDiscovery(setup nodeSetup) {
 	if n.options.ReplicaReads {
 		n.replicas = newReplicaSet(n)
 	}
-	moved := func(addr string) { n.moved(addr, true) } // close the old connections at once: the old primary's writes would be lost
+	// After a failover, close the old connections at once, because writes to the old primary would
+	// be lost.
+	moved := func(addr string) { n.moved(addr, true) }
 	switch o := &n.options; {
 	case o.MasterName != "":
 		n.finder = o.group.Join(n.dial, o.sentinels(), o.Addrs, moved)
@@ -46,7 +48,8 @@ func (n *node) initDiscovery(setup nodeSetup) {
 			addr, err = setup.find(ctx, n, failed)
 		}
 		if err == nil {
-			n.primary.CompareAndSwap(before, &addr) // keep the address of a failover that was reported meanwhile
+			// Store addr only if no failover has changed the primary's address during the lookup.
+			n.primary.CompareAndSwap(before, &addr)
 		}
 		return addr, err
 	}
@@ -75,7 +78,9 @@ func (n *node) startDiscovery() {
 		return
 	}
 	if n.finder == nil {
-		n.moved(n.options.Addr, false) // record the address, or the first dial would look like a failover and skip the next backoff
+		// Record the address now. Otherwise the first dial would look like a failover, which skips
+		// the next reconnect backoff.
+		n.moved(n.options.Addr, false)
 		n.sharedDial().AllowBare(func() string { return *n.primary.Load() })
 		r.running.Go(func() { n.dial.RecheckBare(ctx, n.pool.Pool, n.leases.Conns) })
 	}
@@ -131,7 +136,7 @@ const maxSilence = time.Second
 func (n *node) silent() bool { return n.engine.Stats().OldestAge > maxSilence }
 
 const (
-	roleCheckGap     = 250 * time.Millisecond // minimum interval between checks that replies trigger
+	roleCheckGap     = 250 * time.Millisecond // minimum interval between role checks caused by error replies
 	roleCheckTimeout = 2 * time.Second
 	rolePollEvery    = 2 * time.Second
 )
@@ -206,15 +211,17 @@ func (r *roleChecker) checkAddr(ctx context.Context, suspect *pool.Conn) {
 		switch r.sharedRole(ctx) {
 		case "master":
 			return
-		case "": // a proxy may not report a role; reconnecting is harmless
+		// No role was reported, as behind some proxies. Replace the connection anyway, which is
+		// harmless.
+		case "":
 			suspect.MarkHandoff()
 			return
 		}
 	} else if c.leases.Conns.Stats().Open == 0 || c.dial.Handshake.Peer.Bare() {
 		return
 	}
-	// A dedicated connection cannot be queried here. It is stale if the address now leads to
-	// another server.
+	// The role of a dedicated connection's server cannot be queried here. So dial the address
+	// again, and treat the connection as stale if the new one reaches a different server.
 	server, primary := r.dialAgain(ctx)
 	stale := func(conn *pool.Conn) bool { return conn != nil && serverBehind(conn) != server }
 	if primary && (shared || stale(suspect)) {
@@ -279,7 +286,7 @@ func (r *roleChecker) resolve(ctx context.Context, _ bool) (addr string, _ error
 
 // Inspect implements dial.Inspector.
 func (r *roleChecker) Inspect(conn *pool.Conn, frame []byte) {
-	// Servers and scripts may put their own text before the code.
+	// Search the whole reply, because servers and scripts may put text before the error code.
 	has := func(code string) bool { return bytes.Contains(frame, []byte(code)) }
 	switch c := r.node; {
 	case has("REDIRECT "):

@@ -57,7 +57,7 @@ func TestOnConnectWorksWhileTheClientShutsDown(t *testing.T) {
 
 func TestOnConnectRunsOnEachConnectionAndRejectsReentrantCalls(t *testing.T) {
 	t.Parallel()
-	testserver.NeedVersion(t, 7, 0) // CLIENT NO-EVICT
+	testserver.NeedVersion(t, 7, 0) // CLIENT NO-EVICT needs Redis 7.0
 	s := start(t, testserver.RedisOptions{})
 	var c *Client
 	var shared, lent atomic.Int32

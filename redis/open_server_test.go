@@ -28,7 +28,7 @@ func TestOpenDetectsTheTopology(t *testing.T) {
 	one := testserver.StartRedis(t, testserver.RedisOptions{})
 	require.NotNil(t, opened(t, redis.Options{Addr: one.Addr()}).Engine())
 	nodes := testserver.StartCluster(t, "--cluster-node-timeout", "60000")
-	for _, n := range nodes.Nodes[2:4] { // a master, and a replica
+	for _, n := range nodes.Nodes[2:4] { // use a master as the seed, then a replica
 		require.Len(t, opened(t, redis.Options{Addrs: []string{testserver.FreeAddr(t), n.Addr()}}).Masters(), 3)
 	}
 	watched := testserver.StartSentinel(t)

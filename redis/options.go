@@ -207,15 +207,15 @@ func (o Options) engine(l pool.Leaser) fdengine.Options {
 }
 
 // dedicatedPool returns the options for the pool of dedicated connections. Its size is unlimited,
-// because lease.Pool enforces the limits.
+// because lease.Pool enforces Options.Blocking and Options.Lent.
 func (o Options) dedicatedPool(c dial.Config) pool.Options {
 	po := c.PoolOptions()
 	po.Size, po.IdleTimeout, po.MaxIdle = math.MaxInt32, o.IdleTimeout, o.MaxIdle
 	return po
 }
 
-// maxAge returns the lower of MaxAge and Engine.MaxHold, so that either option renews every
-// connection.
+// maxAge returns the age at which connections are replaced: the lower of MaxAge and Engine.MaxHold,
+// ignoring one that is not set.
 func (o Options) maxAge() time.Duration {
 	if hold := o.Engine.MaxHold; hold > 0 && (o.MaxAge <= 0 || hold < o.MaxAge) {
 		return hold

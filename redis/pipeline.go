@@ -79,8 +79,8 @@ func (p *Pipeline) Discard() {
 
 // Exec sends the queued commands and waits for their replies. It returns the error of the
 // transaction, or else that of the first command that failed. Nil is not a failure: only the
-// command's own Result reports it. Use each Result's error to learn whether that command ran;
-// that of Exec has the fate NotSent only if no command was sent.
+// command's own Result reports it. Use each Result's error to learn whether that command ran. The
+// error of Exec matches fdengine.ErrNotSent only if no command was sent.
 func (p *Pipeline) Exec(ctx context.Context) (first error) {
 	b := p.batch
 	if b == nil {
@@ -119,7 +119,9 @@ func (c *commands) doEach(ctx context.Context, cmds []*Cmd, errs []error) {
 		_ = conn.doBatch(ctx, cmds, errs)
 		return
 	}
-	if slices.ContainsFunc(cmds, (*Cmd).mayWrite) { // the Doer may wrap a Client that reads from replicas, which could lack the writes
+	// Send the reads to the primary too: the Doer may wrap a Client that reads from replicas, which
+	// could lack this pipeline's writes.
+	if slices.ContainsFunc(cmds, (*Cmd).mayWrite) {
 		ctx = WithPrimary(ctx)
 	}
 	for i, cmd := range cmds {

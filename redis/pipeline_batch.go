@@ -16,14 +16,14 @@ import (
 type pipelineBatch struct {
 	count   int
 	results resultSlabs
-	first   error // the first failure among the settled results
-	anySent bool  // the command of some settled result may have been sent
+	first   error // the first error that a command's Result received, other than Nil
+	anySent bool  // at least one finished command may have been sent
 
-	encodes  bool // the commands are stored pre-encoded in parts, not in calls
+	encodes  bool // the commands are stored as bytes in the parts field, not as typedCalls
 	parts    []*encodedPart
-	hasRead  bool // parts contains a read
-	exposes  bool // parts contains a write after a read
-	building bool // the scratch call is in use; stays set if a command's encoder panicked
+	hasRead  bool // the parts field holds a read command
+	exposes  bool // the parts field holds a write command that follows a read
+	building bool // a command is being built in the scratch field; stays set if its encoder panicked
 	scratch  typedCall
 	later    command.Footprints // scratch space for encodedPart.markExposed
 	extra    command.Extra      // scratch space for the arguments in encodedPart.markExposed
@@ -32,7 +32,7 @@ type pipelineBatch struct {
 	cmds    []*Cmd // the Cmd of each queued typedCall
 	errs    []error
 	invalid error // error of the first command with a rejected argument
-	unsent  int   // number of commands that are invalid or no-ops
+	unsent  int   // number of commands that are not sent: invalid ones and no-ops
 	tx      Tx
 }
 
@@ -118,7 +118,7 @@ func (b *pipelineBatch) expandParts(o *CallOptions) {
 	b.encodes, b.parts = false, b.parts[:0]
 }
 
-// sendParts runs the encoded commands, a part at a time, and settles their results.
+// sendParts sends the pre-encoded commands, one encodedPart at a time, and fills in their Results.
 func (b *pipelineBatch) sendParts(ctx context.Context, target *commands) {
 	n, o := target.shared.node, &target.settings
 	call := n.begin(nil)
@@ -140,8 +140,8 @@ func (b *pipelineBatch) sendParts(ctx context.Context, target *commands) {
 			b.releaseCalls()
 		}
 	}
-	// Decode only after all parts were sent, so that slow decoders do not use up the timeout of a
-	// later part.
+	// Decode replies only after all commands were sent, so that slow decoders do not use up the
+	// pipeline's timeout while commands are still unsent.
 	for i, part := range b.parts {
 		b.settlePart(part)
 		part.release()
@@ -149,7 +149,7 @@ func (b *pipelineBatch) sendParts(ctx context.Context, target *commands) {
 	}
 }
 
-// settlePart settles the results of a part whose outcomes are final.
+// settlePart fills in the Results of the commands in part, which must need no more retries.
 func (b *pipelineBatch) settlePart(part *encodedPart) {
 	var call *typedCall // reused to decode each reply
 	for i, err := range part.errs {
@@ -185,7 +185,7 @@ func (b *pipelineBatch) note(err error) {
 	}
 }
 
-// sendCalls runs a batch that is stored as typedCalls, and settles its results.
+// sendCalls sends a batch that is stored as typedCalls, and fills in its Results.
 func (b *pipelineBatch) sendCalls(ctx context.Context, target *commands, atomic bool) {
 	sent := b.cmds
 	if b.unsent > 0 {
@@ -204,8 +204,8 @@ func (b *pipelineBatch) sendCalls(ctx context.Context, target *commands, atomic 
 	b.settleCalls(b.errs)
 }
 
-// settleCalls settles the results of b.cmds and resets their calls. errs has one outcome for each
-// command that was sent.
+// settleCalls fills in the Results of b.cmds and resets their typedCalls. errs has one outcome for
+// each command that was sent.
 func (b *pipelineBatch) settleCalls(errs []error) {
 	for _, cmd := range b.cmds {
 		call, err := cmd.call, cmd.call.invalid
@@ -236,7 +236,9 @@ func (b *pipelineBatch) transact(ctx context.Context, target *commands, cmds []*
 		}
 	}
 	if failed != nil && failed.Index >= 0 && b.unsent > 0 {
-		failed.Index = slices.Index(b.cmds, cmds[failed.Index]) // the caller's index also counts the unsent no-ops
+		// Convert the index among the sent commands to one among all queued commands, including
+		// no-ops.
+		failed.Index = slices.Index(b.cmds, cmds[failed.Index])
 	}
 	return err
 }
@@ -258,7 +260,7 @@ func (b *pipelineBatch) release() {
 	if b.count > maxPooledBatch {
 		return
 	}
-	if b.building { // the scratch call was queued in b.cmds, or a command's encoder panicked
+	if b.building { // b.scratch was not reset: it was queued in b.cmds, or its encoder panicked
 		b.scratch.reset()
 		b.cmds = slices.DeleteFunc(b.cmds, func(c *Cmd) bool { return c == &b.scratch.cmd })
 	}

@@ -24,15 +24,15 @@ type encodedPart struct {
 	attempt.Encoded
 	cmds       []encodedCmd
 	decodes    bool           // at least one command needs its reply kept for decoding
-	replies    []encodedReply // one per command once sent; empty unless decodes is set
+	replies    []encodedReply // one entry per sent command; empty if the decodes field is false
 	errs       []error
 	submission attempt.Pipeline
 
 	// The blocks and large fields hold the memory of the reply frames. The engine's reader owns
 	// both while the part is submitted.
 	blocks []*replyBlock
-	free   []byte                       // the unused end of the last block
-	large  []*bytebufferpool.ByteBuffer // one buffer for each frame of spillFrom bytes or more
+	free   []byte                       // the unused space at the end of the last replyBlock
+	large  []*bytebufferpool.ByteBuffer // one buffer for each reply of at least spillFrom bytes
 }
 
 type replyBlock [4 * spillFrom]byte
@@ -44,14 +44,14 @@ type encodedCmd struct {
 	entry   *command.Entry
 	words   int32
 	direct  directForm
-	status  bool // the result is a Status, so the reply is not kept
+	status  bool // the command returns only an error, so its reply is not kept
 	exposed bool // a read that must not be replayed, because a later write may change its result
 }
 
 // encodedReply is the reply to an encodedCmd.
 type encodedReply struct {
-	copied bool   // the reply is a bulk string, whose value was copied to text or bytes
-	bytes  []byte // the value if copied is set; otherwise the whole frame
+	copied bool   // the reply is a bulk string, whose value is in the text or bytes field
+	bytes  []byte // the bulk string's value if the copied field is set; otherwise the whole frame
 	text   string
 }
 
@@ -81,15 +81,15 @@ func (p *encodedPart) full() bool {
 	return len(p.cmds) == attempt.PartCommands || p.Size() >= attempt.PartBytes
 }
 
-// encodable reports whether the finished call can be stored in an encodedPart: it can be sent
-// unchanged, and is small enough to copy.
+// encodable reports whether the fully built command in c can be stored in an encodedPart: it can be
+// sent unchanged, and is small enough to copy.
 func (c *typedCall) encodable() bool {
 	e := c.cmd.entry
 	return !c.unsent() && (e.Plain || e.Known && e.Conflict == command.Shares && !expiresFields(e)) && c.cmd.args.Size() <= maxEncoded
 }
 
-// add appends a call for which encodable is true. Its large arguments are all strings, because a
-// pipelined call does not keep the caller's byte slices.
+// add appends the command in call, which must be encodable. Large arguments are stored by
+// reference. They are all strings, because a pipeline copies the caller's byte slices.
 func (p *encodedPart) add(call *typedCall, result pendingResult) {
 	cmd, from := &call.cmd, len(p.Bytes)
 	all := append(resp.AppendArrayHeader(p.Bytes, cmd.args.Count()), cmd.args.Enc...)
@@ -240,7 +240,8 @@ func (p *encodedPart) collapse(cmds []*Cmd) {
 	}
 }
 
-// send submits p to n and fills p.errs. It returns false if some outcomes are not final yet.
+// send sends the commands of p to n and fills p.errs. It returns false if some of the failed
+// commands may still need a retry.
 func (p *encodedPart) send(ctx context.Context, n *node, call *retry.Record, o *CallOptions) (final bool) {
 	p.errs, p.Budget = slices.Grow(p.errs, len(p.cmds))[:len(p.cmds)], min(o.Budget, math.MaxInt16)
 	if p.decodes {

@@ -106,7 +106,7 @@ func (m *sequentialKeys) run(ctx context.Context, c *Client) (overtaken int, _ e
 			return 0, fmt.Errorf("command %d of %q, of which Exec returned %v: %w", i, texts, reported, err)
 		case read || fdengine.FateOf(err) == fdengine.NotSent:
 			overtaken++
-		default: // a split DEL ran for only some keys, which the model cannot follow
+		default: // a DEL across slots deleted only some keys; the model cannot know which, so clear all
 			clear(m.values)
 			_, err := c.Del(ctx, append(m.keys[0][:len(m.keys[0]):len(m.keys[0])], m.keys[1]...)...)
 			return overtaken + 1, err
@@ -130,7 +130,7 @@ func TestPipelinesDuringSlotMigration(t *testing.T) {
 		finish()
 		require.NoError(t, set.Err())
 		require.Equal(t, "new", nodes.Master(slotOfKey("c")).Text("GET", "{c}cart"))
-		if since7() { // older servers reply ASK instead of TRYAGAIN
+		if since7() { // only Redis 7.0 and later reply TRYAGAIN here; older servers reply ASK
 			require.ErrorIs(t, err, ErrOvertaken)
 			require.ErrorIs(t, del.Err(), fdengine.ErrNotSent)
 			require.ErrorContains(t, del.Err(), "was not resent: redis: TRYAGAIN")
@@ -178,7 +178,9 @@ func TestPipelinesDuringSlotMigration(t *testing.T) {
 				}
 			})
 		}
-		progress := func() { // the wait is bounded, because a refused pipeline may stall until the migration ends
+		// Wait for more pipelines to finish, but only briefly: one that got TRYAGAIN may stall
+		// until the slot migration ends.
+		progress := func() {
 			for goal, end := pipelines.Load()+8, time.Now().Add(20*time.Millisecond); pipelines.Load() < goal && time.Now().Before(end); {
 				time.Sleep(time.Millisecond)
 			}

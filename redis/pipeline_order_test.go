@@ -100,7 +100,8 @@ func TestReadIsNotReplayedAfterLaterWrite(t *testing.T) {
 	require.NoError(t, set.Err())
 	require.Equal(t, []string{"kept", "0"}, []string{other.Val(), after.Val()})
 
-	// Outside the pipeline, the same read command is replayed again.
+	// A read that could not be replayed in a pipeline, because a write followed it, can be replayed
+	// when it is later sent alone.
 	read := Get("{k}lost")
 	require.NoError(t, c.DoBatch(ctx, []*Cmd{read, Set("{k}lost", 1)}, nil))
 	armed.Store(true)

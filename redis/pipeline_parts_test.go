@@ -66,14 +66,14 @@ type heapProbe struct{ live int }
 func (h *heapProbe) UnmarshalText([]byte) error {
 	var m runtime.MemStats
 	runtime.GC()
-	runtime.GC() // empties the pools
+	runtime.GC() // the second collection empties every sync.Pool
 	runtime.ReadMemStats(&m)
 	h.live = int(m.HeapAlloc)
 	return nil
 }
 
-// When a part of a pipeline fails, its requests are copied into individual calls. These copies must
-// not accumulate from part to part.
+// A long pipeline is sent in parts. When one fails, its requests are copied into individual calls
+// for a retry. These copies must not accumulate from part to part.
 func TestFailedPartsKeepNoCopyOfTheirRequests(t *testing.T) {
 	server := scripted.Options{Script: func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
 		if req.Token() == "hash" {
@@ -81,7 +81,8 @@ func TestFailedPartsKeepNoCopyOfTheirRequests(t *testing.T) {
 		}
 		return scripted.Action{}
 	}}
-	// Each value is rejected, as it would be after a cancel or a timeout.
+	// The low MaxRequest makes each command with a large value fail, as it would after a
+	// cancellation or a timeout.
 	bubble(t, server, Options{Engine: fdengine.Options{MaxRequest: 1000}}, func(t *testing.T, r *rig) {
 		const size = 8 * attempt.PartBytes
 		var queued heapProbe

@@ -64,12 +64,14 @@ func (r *Result[T]) settle(call *typedCall, err error) error {
 // resultSlabs allocates Results in blocks. A Result is never reused, so a caller may keep it.
 type resultSlabs struct {
 	byType []interface{ drop() }
-	bytes  int // size of the replies decoded since the blocks were last dropped
+	bytes  int // total size of the replies decoded since trim last dropped the blocks of Results
 }
 
 const (
-	minSlab, maxSlab = 8, 512    // smallest and largest number of Results in a block
-	maxSlabBytes     = 256 << 10 // most bytes of earlier replies that the Results in partly used blocks may keep alive
+	minSlab, maxSlab = 8, 512 // smallest and largest number of Results in a block
+	// Results are allocated in blocks, and a partly used block keeps its earlier Results' replies
+	// alive. maxSlabBytes limits the total size of those replies.
+	maxSlabBytes = 256 << 10
 )
 
 type resultSlab[T any] struct {
@@ -98,8 +100,8 @@ func newResult[T any](all *resultSlabs, decode func(*decoder) T) *Result[T] {
 	return r
 }
 
-// trim drops the current blocks if their completed Results keep more than maxSlabBytes of replies
-// alive.
+// trim drops the partly used blocks of Results if their completed Results keep more than
+// maxSlabBytes of replies alive.
 func (all *resultSlabs) trim() {
 	if all.bytes > maxSlabBytes {
 		for _, s := range all.byType {

@@ -17,7 +17,8 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/command"
 )
 
-// A caller that resends after NotSent would run the other commands twice.
+// If Exec reported NotSent although some commands were sent, a caller that resends the pipeline
+// would run those twice.
 func TestExecIsNotSentOnlyIfNoCommandWasSent(t *testing.T) {
 	t.Parallel()
 	c, s, ctx := typedClient(t)
@@ -134,8 +135,8 @@ func TestABlockingMethodWorksThroughAWrappingDoer(t *testing.T) {
 	require.Equal(t, KeyValue{"jobs", "a"}, job)
 }
 
-// The cache finds the written keys by parsing the request, which holds large values only by
-// reference.
+// To invalidate entries, the client-side cache finds the written keys by parsing the request. That
+// must work although the request holds large values only by reference.
 func TestTheCacheSeesTypedWritesOfLargeValues(t *testing.T) {
 	t.Parallel()
 	c, _, ctx := typedClient(t)

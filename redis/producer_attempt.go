@@ -23,16 +23,16 @@ type laneOutcome struct {
 	result       lane.Result // the script's parsed result, if it returned one
 	sends        int
 	class, cause error // Class and Cause of the CallError, if this attempt fails the batch
-	fastFailed   bool  // pushing jobs in a transaction does not work with this server or ACL user
-	busy         bool  // the server refused it temporarily, and the engine did not retry it
+	fastFailed   bool  // this server or ACL user does not allow pushing jobs in a transaction
+	busy         bool  // the server refused the command temporarily, and the engine did not retry it
 
 	roundTrip time.Duration // time from submission to outcome
 }
 
 const (
-	// batchBudget is the retry budget of a batch, so high that its deadline expires first. A probe
-	// or an oversized job gets smallBudget, because the request itself may be what makes a proxy or
-	// the server disconnect.
+	// batchBudget is the retry budget of a batch, so high that its deadline expires first. An empty
+	// test batch or an oversized job gets smallBudget, because the request itself may be what makes
+	// a proxy or the server disconnect.
 	batchBudget, smallBudget = 1000, 8
 	// fastFrom is the batch size, in bytes, from which pushing in a transaction (the fast form) is
 	// cheaper than pushing from the script.
@@ -59,7 +59,8 @@ func (s *sender) attempt(ctx context.Context, d *delivery, earlier int, now time
 		}
 		cmd.outcome = cmd.refusals.failed(err)
 		if _, ok := errors.AsType[*TxError](err); ok && cmd.Fast && cmd.outcome.Outcome == lane.Unavailable {
-			cmd.outcome.Outcome, cmd.outcome.fastFailed = lane.Refused, true // MULTI is denied
+			// The transaction failed unsent because the ACL denies MULTI.
+			cmd.outcome.Outcome, cmd.outcome.fastFailed = lane.Refused, true
 		}
 	}
 	cmd.outcome.Fast, cmd.outcome.roundTrip = cmd.Fast, time.Since(cmd.sent)
@@ -121,7 +122,9 @@ func (s *sender) useFast(size int, now time.Time) bool {
 	if at := s.fastRefused.Load(); at != nil && now.Sub(*at) < dial.RefusalsLast {
 		return false
 	}
-	return !s.client.dial.Handshake.Peer.Bare() // the minimal handshake that is used with proxies does not check that MULTI works
+	// Use no transaction after the minimal handshake for proxies, which does not check that MULTI
+	// works.
+	return !s.client.dial.Handshake.Peer.Bare()
 }
 
 // failedAttempt classifies the error of a command that got no reply.
@@ -132,14 +135,16 @@ func failedAttempt(err error) laneOutcome {
 	}
 	a := laneOutcome{sends: e.Sends, class: e.Class, cause: e.Cause}
 	if errors.Is(a.cause, fdengine.ErrNotSent) || errors.Is(a.cause, fdengine.ErrMaybeExecuted) {
-		a.cause = errors.New(a.cause.Error()) // a Gate's or OnConnect's error may carry a fate other than the jobs', so keep only its text
+		// Keep only the text of an error from a Gate or OnConnect. If it matched ErrNotSent or
+		// ErrMaybeExecuted, it could misreport whether the jobs were sent.
+		a.cause = errors.New(a.cause.Error())
 	}
 	a.Last = errors.Is(err, fdengine.ErrBudget) || errors.Is(err, fdengine.ErrTooLarge)
 	switch {
 	case e.Fate != fdengine.NotSent:
 		a.Outcome = lane.NoReply
 	case e.Class == fdengine.ErrClosed, errors.Is(err, pool.ErrClosed):
-		a.Outcome = lane.Misrouted // the shard was removed; the caller checks for a closed client
+		a.Outcome = lane.Misrouted // the shard was removed, or the client closed, which the caller checks
 	default:
 		a.Outcome = lane.Unavailable
 	}
@@ -151,7 +156,9 @@ func failedAttempt(err error) laneOutcome {
 func refusedAttempt(command string, e *ServerError) laneOutcome {
 	a := laneOutcome{cause: refusedBy(command, e)}
 	switch v := verdictOf(e, ""); {
-	case v.Ran == fdengine.RanNo && v.Then != fdengine.Deliver, e.Code == "UNAVAILABLE": // fdproxy sends UNAVAILABLE
+	// The command did not run, and the refusal is temporary. UNAVAILABLE is fdproxy's code for
+	// that.
+	case v.Ran == fdengine.RanNo && v.Then != fdengine.Deliver, e.Code == "UNAVAILABLE":
 		a.Outcome, a.class = lane.Unavailable, fdengine.ErrUnavailable
 	case v.Ran == fdengine.RanNo, forbidden(e), e.Code == "OOM", e.Code == "MISCONF", e.Code == "CROSSSLOT":
 		a.Outcome = lane.Refused
@@ -197,7 +204,7 @@ func (l *refusalLog) failed(err error) laneOutcome {
 	return a
 }
 
-// createCmd is the SET that creates a lane.
+// createCmd is the SET that creates a lane, the key that deduplicates a producer's batches.
 type createCmd struct {
 	*Cmd
 	*refusalLog
@@ -222,8 +229,8 @@ type batchCmd struct {
 	outcome  laneOutcome // the outcome according to the last reply
 	refusals refusalLog
 
-	// These are set only if the batch is to be confirmed.
-	confirmer atomic.Pointer[confirmer] // the confirmer whose engine holds the command; a redirect changes it
+	// The fields below are set only if the batch must be confirmed by WAIT or WAITAOF.
+	confirmer atomic.Pointer[confirmer] // the confirmer that holds this command; changes on a redirect
 	wait      time.Duration             // the timeout to request for the WAIT
 	write     *groupwait.Write          // set once a reply shows that there is a write to confirm
 }
@@ -261,8 +268,8 @@ func (c *batchCmd) Verdict(frames []byte, _ bool) (v fdengine.Verdict) {
 	case v.Then == fdengine.Reroute:
 		via.redirected = c
 	case v.Then == fdengine.RetryHere && v.Conn == fdengine.Keep:
-		// Let the sender retry, since a retry by the engine would not wait for its turn between
-		// WAITs.
+		// Let the producer resend the batch. It first obtains permission to send before the
+		// connection's next WAIT, which a retry by the engine would not do.
 		v.Then, c.outcome.busy = fdengine.Deliver, true
 	}
 	return v
@@ -305,7 +312,7 @@ func (c *batchCmd) readScript(frame []byte) fdengine.Verdict {
 	return fdengine.Verdict{}
 }
 
-// readTx sets the outcome from the replies to the fast form, which is a transaction.
+// readTx sets the outcome from the replies to a batch that was sent as a transaction.
 func (c *batchCmd) readTx(frames []byte) (v fdengine.Verdict) {
 	var commands [lane.FastCommands]*Cmd
 	tx := Tx{cmds: commands[:]}
@@ -331,7 +338,9 @@ func (c *batchCmd) readTx(frames []byte) (v fdengine.Verdict) {
 	case errorOf(results[lane.FastPush]) != nil:
 		e := errorOf(results[lane.FastPush])
 		c.outcome = laneOutcome{Attempt: lane.Attempt{Outcome: lane.Applied}, result: lane.Result{Err: e.Code + " " + e.Message}}
-	case errorOf(results[lane.FastCheck]) != nil: // the jobs may be in the list but not recorded in the lane: never resend them
+	// The script that records the batch for deduplication failed, so its jobs may be in the list
+	// unrecorded. Never resend them.
+	case errorOf(results[lane.FastCheck]) != nil:
 		c.outcome = laneOutcome{cause: refusedBy("EVAL", errorOf(results[lane.FastCheck]))}
 	default:
 		c.readScript(results[lane.FastCheck])

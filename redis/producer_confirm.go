@@ -36,7 +36,8 @@ type confirmer struct {
 	}
 }
 
-// confirmer returns the confirmer of n for o, or nil if n is closed. It does not block.
+// confirmer returns the confirmer that sends batches to n and confirms them with the WAIT options
+// o, or nil if n is closed. It does not block.
 func (n *node) confirmer(o WaitOptions) *confirmer {
 	set, l := n.producers, n.leases
 	set.mu.Lock()
@@ -116,8 +117,8 @@ func (c *confirmer) Remove(conn *pool.Conn, why error) {
 	c.Pool.Remove(conn, why)
 }
 
-// use records that the engine now uses conn, which may be nil. It resets the WAIT group, because a
-// WAIT cannot confirm batches that were sent on another connection.
+// use records that the engine now uses conn, which may be nil. It resets the tracking of batches
+// that await a WAIT, because a WAIT cannot confirm batches that were sent on another connection.
 func (c *confirmer) use(conn *pool.Conn) {
 	c.group.Reset()
 	c.mu.Lock()
@@ -163,8 +164,8 @@ func (c *confirmer) leaveFormerPrimary(primary string) {
 	}
 }
 
-// do queues a batch, ends the given turn, and waits for the batch's reply. It does not wait for the
-// confirmation.
+// do queues a batch, ends turn (the permission to send it before the next WAIT), and waits for the
+// batch's reply. It does not wait for the WAIT that confirms the batch.
 func (c *confirmer) do(ctx context.Context, cmd *batchCmd, turn *groupwait.Turn) error {
 	// Extend the batch's timeout by the time that the WAITs ahead of it may block. If it timed out
 	// while still in the server's input buffer, the fate of its jobs would be unknown.
@@ -211,7 +212,7 @@ func (c *confirmer) sendWait(timeout time.Duration) {
 	}
 }
 
-// waitCmd is the WAIT or WAITAOF that ends a round of batches.
+// waitCmd is the WAIT or WAITAOF that confirms the batches sent before it on its connection.
 type waitCmd struct {
 	confirmer *confirmer
 	request   *Cmd
@@ -278,7 +279,7 @@ func (s *sender) waitTime(attempts int) time.Duration {
 	return min(first<<min(attempts, 20), s.client.options.longestWait())
 }
 
-// unconfirmed changes the outcome of an applied batch whose confirmation failed with err. The
+// unconfirmed changes the outcome of a batch that was appended, but whose WAIT failed with err. The
 // outcome becomes lane.Unconfirmable if WAIT can never succeed, and otherwise lane.Short (not
 // confirmed yet).
 func (a *laneOutcome) unconfirmed(err error) {

@@ -67,7 +67,8 @@ func TestProducerReportsUnconfirmedJobs(t *testing.T) {
 	r.sender.options.Timeout = 200 * time.Millisecond
 	var id string
 	var err error
-	pollUntil(t, func() bool { // on a slow machine the deadline can precede the first reply
+	// Retry, because on a slow machine the timeout can expire before the first reply.
+	pollUntil(t, func() bool {
 		id, err = r.push(bg, "b")
 		return fdengine.FateOf(err) == fdengine.Answered
 	})
@@ -76,8 +77,8 @@ func TestProducerReportsUnconfirmedJobs(t *testing.T) {
 	require.Len(t, r.do("XRANGE", "jobs", id, id), 1)
 	require.EqualValues(t, 1, r.Stats().Unconfirmed)
 
-	// A batch that was answered but not confirmed has run. Its jobs must be resent on the same
-	// lane, and are in doubt if the lane is lost.
+	// A batch that was answered but not confirmed has run. It must be resent with the same
+	// deduplication key, and its jobs are in doubt if that key is lost.
 	r.awaitIdle()
 	r.sender.options.Timeout = time.Minute
 	ctx, cancel := context.WithCancel(bg)
@@ -213,7 +214,7 @@ func produceDuring(t *testing.T, p testProducer, fault func()) (jobs []string) {
 	}()
 	for range 4 {
 		all.Go(func() {
-			for ; !stop.Load(); time.Sleep(5 * time.Millisecond) { // keeps the list short
+			for ; !stop.Load(); time.Sleep(5 * time.Millisecond) { // the sleep limits the number of jobs
 				if err := p.add(fmt.Sprint(next.Add(1))); err != nil {
 					t.Error(err)
 					return
@@ -250,7 +251,8 @@ func TestProducerFollowsItsSlot(t *testing.T) {
 		jobs := produceDuring(t, p, func() {
 			finish := beginMove(nodes, "jobs")
 			home.Text("CONFIG", "RESETSTAT")
-			migrateKey(nodes, "jobs") // separates the list from its lane key, which stalls the producer
+			// Move the list without the producer's deduplication key, which stalls the producer.
+			migrateKey(nodes, "jobs")
 			pollUntil(t, func() bool {
 				refused := home.Text("INFO", "errorstats")
 				return strings.Contains(refused, "errorstat_ASK") || strings.Contains(refused, "errorstat_TRYAGAIN")
@@ -273,7 +275,8 @@ func TestProducerFollowsItsSlot(t *testing.T) {
 func TestProducerLosesNoConfirmedJobInAFailover(t *testing.T) {
 	topologyTest(t)
 	master, replica := replicatedPair(t)
-	other := testserver.StartRedis(t, testserver.RedisOptions{}) // acknowledges writes for the new primary
+	// This server replicates the future primary, so that WAIT can succeed after the failover.
+	other := testserver.StartRedis(t, testserver.RedisOptions{})
 	makeReplica(other, replica)
 	c := connect(t, Options{Addrs: []string{master.Addr(), replica.Addr()}})
 	jobs := produceDuring(t, fastForm.open(t, c, ProducerOptions{Replicas: 1}), func() {

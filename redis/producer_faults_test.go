@@ -104,7 +104,8 @@ func TestProducerStopsOnFailure(t *testing.T) {
 	})
 }
 
-// A delayed SET could recreate an evicted lane, which would then accept a batch a second time.
+// If the SET that creates a deduplication key is delayed, it could recreate the key after an
+// eviction. The server would then accept a batch a second time.
 func TestProducerAbandonsALaneWhoseCreationIsInDoubt(t *testing.T) {
 	eachForm(t, func(t *testing.T, r *producerRig) {
 		var late producerRequest
@@ -206,7 +207,7 @@ func TestProducerRefusalsNameTheirCause(t *testing.T) {
 		verb := string(r.sender.verb)
 		for _, c := range []struct {
 			fault string
-			open  bool // the lane is open before the fault
+			open  bool // the producer has created its deduplication key before the fault
 			fate  fdengine.Fate
 			cause string
 		}{
@@ -266,11 +267,11 @@ func TestProducerFallsBackToScriptWhenACLDeniesFastForm(t *testing.T) {
 		r := newProducerRig(t, s, fastForm, Options{})
 		require.NoError(t, r.add("a"))
 		r.do("ACL", "SETUSER", "app", right)
-		if right == "-multi" { // the permission for MULTI is checked during the handshake
+		if right == "-multi" { // reconnect, since only a handshake checks the permission for MULTI
 			r.do("CLIENT", "KILL", "USER", "app")
 			require.NoError(t, r.client.Ping(bg))
 		}
-		r.evict() // with the lane gone, a push in a transaction would have to be undone
+		r.evict() // without the deduplication key, a push in a transaction would have to be undone
 		require.NoError(t, r.add("b"), right)
 		r.onNextBatch(func(w producerRequest) bool { r.deliver(w); return w.kind == "script" })
 		require.NoError(t, r.add("c"), right)
@@ -281,7 +282,8 @@ func TestProducerFallsBackToScriptWhenACLDeniesFastForm(t *testing.T) {
 func TestProducerReportsEachJobOfAPartialBatch(t *testing.T) {
 	t.Parallel()
 	r := newProducerRig(t, start(t, testserver.RedisOptions{}), streamForm, Options{})
-	r.do("XADD", "jobs", "18446744073709551615-18446744073709551612", "job", "old") // three ids are left
+	// This entry leaves room for only three more IDs in the stream.
+	r.do("XADD", "jobs", "18446744073709551615-18446744073709551612", "job", "old")
 	held, release := r.holdNextBatch()
 	errs := make(chan error, 5)
 	for _, job := range []string{"a", "b", "c", "d", "e"} {
@@ -404,7 +406,7 @@ func TestProducerWaitsOutADemotion(t *testing.T) {
 		r.intercept(func(producerRequest) bool {
 			if sends++; sends == 3 {
 				r.do("REPLICAOF", "NO", "ONE")
-				r.evict() // READONLY proves that the job was not added, so it may move to a new lane
+				r.evict() // READONLY proves that the job was not added, so it may use a new deduplication key
 			}
 			return false
 		})
@@ -421,7 +423,8 @@ func TestProducerTimeoutNamesTheRefusal(t *testing.T) {
 	r.sender.options.Timeout = 50 * time.Millisecond
 	r.do("CONFIG", "SET", "min-replicas-to-write", "1")
 	for _, p := range []testProducer{r.testProducer, r.form.open(t, r.client, ProducerOptions{Timeout: 50 * time.Millisecond})} {
-		pollUntil(t, func() bool { // on a slow machine the deadline can precede the first reply
+		// Retry, because on a slow machine the timeout can expire before the first reply.
+		pollUntil(t, func() bool {
 			err := p.add("b")
 			return errors.Is(err, fdengine.ErrTimeout) && codeOf(err) == "NOREPLICAS"
 		})

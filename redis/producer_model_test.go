@@ -23,8 +23,9 @@ var (
 	producerRounds = flag.Int("producer.rounds", 80, "rounds of jobs per seed")
 )
 
-// Under any faults, no job is duplicated, no job that was reported as not added exists, and a success
-// is missing only after a rollback. Lost replies and late copies alone cause no error.
+// Under any faults, no job is duplicated, and no job that was reported as not added exists. A job
+// that was reported as added is missing only after the server's data was rolled back. Lost replies
+// and delayed copies of requests alone cause no error.
 func TestProducerModel(t *testing.T) {
 	eachForm(t, func(t *testing.T, r *producerRig) {
 		for seed := *producerSeed; seed < *producerSeed+uint64(cmp.Or(*producerSeeds, sized(1, 3))); seed++ {
@@ -45,11 +46,11 @@ func TestProducerModel(t *testing.T) {
 }
 
 // producerModel injects faults between a producer and its server, and tracks which errors and
-// losses they justify. Faults happen between rounds or just before a write, so the server never
-// runs anything else meanwhile.
+// losses they justify. The test submits jobs in rounds. Faults happen between rounds or just before
+// the client writes a request, so the server never runs anything else meanwhile.
 type producerModel struct {
 	*producerRig
-	lock sync.Mutex // guards the fields below during a round
+	lock sync.Mutex // guards the fields below while jobs are in flight
 	rng  *rand.Rand
 	log  []string
 
@@ -59,10 +60,10 @@ type producerModel struct {
 	late       []producerRequest
 	snapshot   map[string]string // for a rollback: the DUMP of each key
 
-	faults    int    // number of faults still to inject in this round
-	cancel    func() // cancels this round's last job
-	disturbed bool   // this round had a fault that may fail a job
-	suspect   bool   // the lane may be gone
+	faults    int    // number of faults still to inject in the current round of jobs
+	cancel    func() // cancels the last job of the current round of jobs
+	disturbed bool   // a fault that may fail a job was injected in the current round of jobs
+	suspect   bool   // the producer's deduplication key may be gone
 }
 
 func (m *producerModel) logf(format string, args ...any) {
@@ -114,8 +115,8 @@ func (m *producerModel) round() {
 	}
 }
 
-// interceptRequest is the intercept hook. It randomly passes the request through, loses its reply or delays
-// it, and may inject further faults.
+// interceptRequest is called before each request of the producer is written. It randomly passes the
+// request through, loses its reply or delays it, and may inject further faults.
 func (m *producerModel) interceptRequest(w producerRequest) (cut bool) {
 	m.lock.Lock()
 	defer m.lock.Unlock()
@@ -175,7 +176,7 @@ func (m *producerModel) heal() {
 	m.logf("memory and rights are restored")
 	m.do("CONFIG", "SET", "maxmemory", "0")
 	m.do("ACL", "SETUSER", "app", "+@all")
-	m.sender.fastRefused.Store(nil) // as if the refusal had expired after a minute
+	m.sender.fastRefused.Store(nil) // let the producer try transactions again, as it would after a minute
 }
 
 func (m *producerModel) deliverLate() {

@@ -19,7 +19,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// openQueues returns producers for the lists q0, q1 and so on, each with a lane that has carried the job "first".
+// openQueues returns producers for the lists q0, q1 and so on. Each has already added the job
+// "first", and so has created a deduplication key.
 func openQueues(t *testing.T, c *Client, n int, o ProducerOptions) (queues []*ListProducer) {
 	for i := range n {
 		o.Key = fmt.Sprint("q", i)
@@ -43,7 +44,7 @@ func TestProducersShareAWait(t *testing.T) {
 	topologyTest(t)
 	master, replica := replicatedPair(t)
 	queues := openQueues(t, connect(t, Options{Addr: master.Addr()}), 200, ProducerOptions{Replicas: 1})
-	replica.Stop() // holds the first WAIT until all queues have a job
+	replica.Stop() // the paused replica blocks the first WAIT until all queues have a job
 	master.Text("CONFIG", "RESETSTAT")
 	errs := make(chan error, len(queues))
 	for _, p := range queues {
@@ -84,14 +85,15 @@ func TestProducerOutcomesAreCertainWhileOnlyReplicaIsDown(t *testing.T) {
 	queues := openQueues(t, c, 20, ProducerOptions{Replicas: 1})
 	pollUntil(t, func() bool { _, busy := c.producers.snapshot(false); return len(busy) == 0 })
 	replica.Kill9()
-	const jobs = 6 // more jobs than a queue has lanes
+	const jobs = 6 // more than the number of batches that a producer may have in flight
 	errs := make([][jobs]error, len(queues))
 	var all sync.WaitGroup
 	for i, p := range queues {
 		p.sender.options.Timeout = testserver.ShortTimeout * time.Duration(1+i%2)
 		for job := range jobs {
 			all.Go(func() {
-				time.Sleep(time.Duration(i+len(queues)*job) * 5 * time.Millisecond) // spreads the jobs over several WAIT rounds
+				// Spread the jobs over several WAIT commands.
+				time.Sleep(time.Duration(i+len(queues)*job) * 5 * time.Millisecond)
 				errs[i][job] = p.Push(bg, job)
 			})
 		}
@@ -165,7 +167,8 @@ func TestProducerOutlastsOnlyTheDefaultMaxOutage(t *testing.T) {
 			require.NotErrorIs(t, err, fdengine.ErrTimeout)
 			continue
 		}
-		pollUntil(t, func() bool { return p.sender.lastErr.Load() != nil || len(result) > 0 }) // the engine has given up
+		// Wait until the engine has given up on the first attempt.
+		pollUntil(t, func() bool { return p.sender.lastErr.Load() != nil || len(result) > 0 })
 		down.Store(false)
 		require.NoError(t, <-result)
 		require.Equal(t, []string{"a"}, fastForm.stored(t, master))

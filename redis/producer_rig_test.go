@@ -36,7 +36,7 @@ var (
 	}
 )
 
-// eachForm runs test for each form, in parallel, with a server of its own.
+// eachForm runs test for each producer variant, in parallel, each with its own server.
 func eachForm(t *testing.T, test func(t *testing.T, r *producerRig)) {
 	t.Parallel()
 	for _, form := range producerForms {
@@ -107,8 +107,8 @@ func (f producerForm) stored(t *testing.T, s *testserver.Redis) []string {
 	return jobs
 }
 
-// producerRig is a producer with one lane on a real server, whose requests the test can intercept. The
-// client is the ACL user "app".
+// producerRig is a producer on a real server, with at most one batch in flight, whose requests the
+// test can intercept. The client is the ACL user "app".
 type producerRig struct {
 	testProducer
 	t      *testing.T
@@ -128,7 +128,9 @@ type producerRig struct {
 
 // producerRequest is a producer's request, intercepted as the client writes it.
 type producerRequest struct {
-	kind string // "create" (a lane), "probe" (an empty batch), or jobs sent as "script" or "fast" (a transaction)
+	// kind is "create" (sets a deduplication key), "probe" (an empty batch), "script" (jobs in a
+	// script) or "fast" (jobs in a transaction).
+	kind string
 	raw  []byte
 }
 
@@ -151,7 +153,7 @@ func (r *producerRig) reopen(o ProducerOptions) {
 	r.testProducer = r.form.open(r.t, r.client, o)
 }
 
-// do runs a command on the witness connection, which bypasses the client. Any goroutine may call
+// do runs a command on the test's own connection, which bypasses the client. Any goroutine may call
 // it.
 func (r *producerRig) do(args ...string) any {
 	r.witness.Lock()

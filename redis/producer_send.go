@@ -25,29 +25,32 @@ import (
 // lane.Decide and keepsWaiting.
 type sender struct {
 	client  *core
-	hooks   *hooks          // may be nil
+	hooks   *hooks          // the interceptors and tracer; may be nil
 	options ProducerOptions // with the defaults filled in
 	verb    lane.Verb
 	key     []byte
 	first   string // for a stream: the XADD argument that follows the key
 	maxJob  int    // size limit of a job in bytes, as counted by batcher.Size
 	queue   *batcher.Queue
-	lanes   []*lane.Lane // one per worker, which owns it until the queue is done; nil until first use
+	// lanes holds the deduplication state of each worker, which owns its element until the queue is
+	// done. An element is nil until its first use.
+	lanes []*lane.Lane
 
 	succeeded   atomic.Pointer[time.Time] // when a batch last succeeded
-	fastRefused atomic.Pointer[time.Time] // when the transaction form of a batch last failed
+	fastRefused atomic.Pointer[time.Time] // when pushing a batch in a transaction last failed
 	lastErr     atomic.Pointer[error]     // the error of the last attempt; nil if it succeeded
 	loss        atomic.Pointer[LossError] // the loss that stopped the producer; set only with StopOnFailure
-	reached     atomic.Bool               // a lane has been created, so the server was reached
-	deleted     atomic.Bool               // a Shutdown has already tried to delete the lanes
+	reached     atomic.Bool               // a deduplication key was created, so the server was reached
+	deleted     atomic.Bool               // a Shutdown has already tried to delete the deduplication keys
 
 	counts ProducerStats // guarded by the lock of client.producers
 }
 
 const (
-	// maxVanished is how many new lanes in a row may vanish before the producer gives up.
+	// maxVanished is how many newly created deduplication keys in a row may vanish from the server
+	// before the producer gives up.
 	maxVanished = 8
-	// deleteTimeout bounds the deletion of lanes.
+	// deleteTimeout is the timeout for deleting a producer's deduplication keys.
 	deleteTimeout = time.Second
 )
 
@@ -68,8 +71,8 @@ func (s *sender) Send(ctx context.Context, worker int, b *batcher.Batch) (r batc
 			return batcher.Result{Err: err}
 		}
 	}
-	// Wait for permission to send before sealing the batch, so that jobs can still be added and
-	// withdrawn during the wait.
+	// Wait for permission to send before fixing the batch's contents, so that jobs can still be
+	// added and withdrawn while earlier batches are being confirmed.
 	first, err := s.takeTurn(ctx, ready.Deadline())
 	if err != nil && s.closed(ctx) {
 		return batcher.Result{Err: s.closedError()}
@@ -143,16 +146,17 @@ func (s *sender) closedError() error {
 	return failure.NotSent(fdengine.ErrClosed, nil)
 }
 
-// begin returns the retry record for sending a batch or opening a lane. Only its deadline and
-// backoff are used, because lane.Decide determines when a batch may be resent.
+// begin returns the retry record for sending a batch or setting up its deduplication key. Only the
+// record's deadline and backoff are used, because lane.Decide determines when a batch may be
+// resent.
 func (s *sender) begin() retry.Record {
 	call := s.client.policy.Begin(fdengine.Spec{Timeout: s.options.Timeout})
 	call.Start()
 	return call
 }
 
-// open makes the lane l ready for jobs. It creates the lane's key if necessary, and then sends a
-// probe, which is an empty batch. Its error has the fate NotSent.
+// open makes l ready for jobs. It creates the lane's deduplication key if necessary, and then tests
+// it with an empty batch. Any error has the fate NotSent.
 func (s *sender) open(ctx context.Context, call retry.Record, l *lane.Lane) (err error) {
 	ctx, end := s.span(ctx, "PRODUCER OPEN", 0)
 	defer func() { end(err) }()
@@ -181,9 +185,9 @@ func openError(class, cause error) error {
 	return jobError(fdengine.NotSent, 0, class, fmt.Errorf("redis: the producer cannot open a lane: %w", cmp.Or(cause, class)))
 }
 
-// create creates a new lane on the server and stores it in l. If the reply is lost, it retries
-// under a new name. Otherwise a delayed copy of the SET could recreate the lane after an eviction,
-// and batches that were already appended would be accepted again.
+// create creates a new deduplication key on the server and records it in l. If the reply is lost,
+// it retries under a new name. With the same name, a delayed copy of the SET could recreate the key
+// after an eviction, and batches that were already appended would be accepted again.
 func (s *sender) create(ctx context.Context, call retry.Record, l *lane.Lane) (a laneOutcome) {
 	for failures := 0; ; failures++ {
 		fresh := lane.New(s.options.Key, rand.Text(), time.Now())
@@ -198,7 +202,7 @@ func (s *sender) create(ctx context.Context, call retry.Record, l *lane.Lane) (a
 			return laneOutcome{Attempt: lane.Attempt{Outcome: lane.Applied}}
 		}
 		if ctx.Err() != nil {
-			*l = lane.Lane{Name: fresh.Name} // keep only the name, so that Shutdown deletes the key
+			*l = lane.Lane{Name: fresh.Name} // the SET may have run, so Shutdown must delete this key
 		}
 		before := a.cause
 		if e, ok := errors.AsType[*ServerError](err); ok && set.replied() {
@@ -214,14 +218,15 @@ func (s *sender) create(ctx context.Context, call retry.Record, l *lane.Lane) (a
 	}
 }
 
-// delivery tracks the attempts to send one numbered batch on one lane. For a probe, batch is nil.
+// delivery tracks the attempts to send one numbered batch under one deduplication key. The batch
+// field is nil for a probe, an empty batch that tests the key.
 type delivery struct {
 	lane    *lane.Lane
 	number  uint64
 	batch   *batcher.Batch
 	content batcher.Content
 	call    retry.Record
-	turn    *turn // permission to send the first attempt, if it was already obtained
+	turn    *turn // permission to send before the next WAIT, if already obtained for the first attempt
 
 	state  lane.State
 	sends  int
@@ -236,14 +241,15 @@ func (s *sender) deliver(ctx context.Context, d *delivery) (next lane.Next) {
 	for attempts, cuts := 0, 0; ; attempts++ {
 		began := time.Now()
 		a := s.attempt(ctx, d, attempts, began)
-		if d.batch == nil && a.cause == groupwait.ErrDisconnected { // limit the probe's attempts, since a proxy may disconnect at every WAIT
+		// Limit the attempts of an empty test batch, since a proxy may disconnect at every WAIT.
+		if d.batch == nil && a.cause == groupwait.ErrDisconnected {
 			if cuts++; cuts > smallBudget {
 				a.Last, a.class = true, fdengine.ErrBudget
 			}
 		}
 		s.conclude(ctx, &d.call, &a, d.last.cause)
 		d.last, d.sends = a, d.sends+a.sends
-		if d.batch == nil { // a probe has no jobs, so it does not matter whether it ran
+		if d.batch == nil { // an empty test batch has no jobs, so it does not matter whether it ran
 			d.state, a.Maybe = lane.State{}, false
 		}
 		next, d.state = lane.Decide(d.state, a.Attempt)
@@ -314,7 +320,8 @@ func (s *sender) hasReachedServer() bool {
 	}
 }
 
-// observe updates the lane and the statistics after the attempt that began at the given time.
+// observe updates the deduplication state in d.lane, and the statistics, after the attempt that
+// began at the given time.
 func (s *sender) observe(ctx context.Context, d *delivery, began time.Time) {
 	a := &d.last
 	if a.fastFailed {
@@ -322,7 +329,9 @@ func (s *sender) observe(ctx context.Context, d *delivery, began time.Time) {
 	}
 	if a.Outcome.HasResult() {
 		d.result = a.result
-		if !a.Fast || a.result.Err == "" { // if the transaction's push failed, the script did not update the lane
+		// Skip a transaction whose push failed, because its script did not update the deduplication
+		// key.
+		if !a.Fast || a.result.Err == "" {
 			s.observeResult(ctx, d, began)
 		}
 	}
@@ -331,11 +340,14 @@ func (s *sender) observe(ctx context.Context, d *delivery, began time.Time) {
 		s.event(ctx, "PRODUCER LANE LOST", ErrLaneLost, func(n *ProducerStats) { n.LanesLost++ })
 		*d.lane = lane.Lane{}
 	case lane.Unknown, lane.Unconfirmable:
-		if d.batch != nil { // drop the lane, so that a new probe finds the fault before more jobs are sent
+		// Abandon the deduplication key. The next one is tested with an empty batch, which finds
+		// the fault before more jobs are sent.
+		if d.batch != nil {
 			*d.lane = lane.Lane{}
 		}
 	case lane.Short:
-		if len(s.client.options.Addrs) > 0 { // the replicas may have switched to a new primary
+		// Too few replicas confirmed the batch, so check whether they now follow a new primary.
+		if len(s.client.options.Addrs) > 0 {
 			s.client.backend.refresh()
 		}
 	}
@@ -407,7 +419,7 @@ func (s *sender) explain(fate fdengine.Fate, class, cause error) error {
 	return jobError(fate, 0, class, cause)
 }
 
-// shutdown drains the queue and deletes the lanes.
+// shutdown drains the queue and deletes the producer's deduplication keys on the server.
 func (s *sender) shutdown(ctx context.Context) (fdengine.Report, error) {
 	report, err := s.queue.Drain(ctx)
 	if err != nil || ctx.Err() != nil || s.deleted.Swap(true) {
@@ -417,7 +429,7 @@ func (s *sender) shutdown(ctx context.Context) (fdengine.Report, error) {
 	return report, nil
 }
 
-// check implements Check by opening and deleting a separate lane, which no worker uses.
+// check implements Check by creating, testing and deleting a deduplication key that no worker uses.
 func (s *sender) check(ctx context.Context) error {
 	if s.queue.Stopped() {
 		return s.closedError()
@@ -431,8 +443,8 @@ func (s *sender) check(ctx context.Context) error {
 	return err
 }
 
-// delete tries to delete the given lanes, except those with a batch whose outcome is unknown. Lanes
-// that are not deleted expire.
+// delete tries to delete the lanes' deduplication keys on the server, except for lanes with a batch
+// whose outcome is unknown. Keys that are not deleted expire.
 func (s *sender) delete(ctx context.Context, lanes ...*lane.Lane) {
 	var names []string
 	for _, l := range lanes {

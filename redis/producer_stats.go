@@ -27,9 +27,10 @@ type ProducerStats struct {
 	Batches      uint64 // batches sent, not counting resends
 	Deduplicated uint64 // resends that the server recognized and did not append again
 	LanesOpened  uint64
-	LanesLost    uint64 // lanes found missing: evicted, flushed, or lost in a failover or restart
-	// Losses counts the times that a lane revealed the loss of acknowledged jobs, as in a failover.
-	// Each is logged to Engine.Logger. If the lane itself was lost too, only LanesLost counts it.
+	LanesLost    uint64 // deduplication keys lost to an eviction, flush, failover or restart
+	// Losses counts the times that a deduplication key revealed the loss of acknowledged jobs, as
+	// in a failover. Each is logged to Engine.Logger. If that key was lost too, only LanesLost
+	// counts it.
 	Losses uint64
 	Panics uint64 // panics recovered from callbacks and tracers
 }
@@ -167,7 +168,7 @@ func (s *sender) span(ctx context.Context, name string, jobs int) (_ context.Con
 		}
 	}
 	call := &Call{Name: name, hooks: s.hooks.traced, size: jobs, key: s.key}
-	catch(func() { ctx, _ = call.begin(ctx, nil) }) // a tracer cannot refuse a call
+	catch(func() { ctx, _ = call.begin(ctx, nil) }) // ignore the error, since a tracer cannot refuse a call
 	return ctx, func(err error) { catch(func() { call.end(err) }) }
 }
 

@@ -192,7 +192,7 @@ func TestProducerBoundsItsMemory(t *testing.T) {
 			job := fmt.Sprint(i)
 			want, buf = append(want, job), append(append(buf[:0], job...), jobPadding[:100]...)
 			if i == jobs/2 {
-				buf = append(buf, strings.Repeat(".", limit)...) // larger than the queue
+				buf = append(buf, strings.Repeat(".", limit)...) // this one job exceeds QueueBytes
 			}
 			err = list.PushAsync(bg, buf, func(error) { order = append(order, job) })
 		}
@@ -358,7 +358,8 @@ func TestProducerRidesOutAnOutage(t *testing.T) {
 	require.ErrorIs(t, err, fdengine.ErrTimeout)
 
 	impatient := fastForm.open(t, c, ProducerOptions{})
-	pollUntil(t, func() bool { // on a slow machine the deadline can precede the call
+	// Retry, because on a slow machine the context can expire before the call starts.
+	pollUntil(t, func() bool {
 		ctx, cancel := context.WithTimeout(bg, 20*time.Millisecond)
 		defer cancel()
 		_, err = impatient.push(ctx, "canceled")

@@ -21,7 +21,8 @@ import (
 // twemproxy starts a twemproxy in front of s and returns its address.
 func twemproxy(t *testing.T, s *testserver.Redis) string {
 	if _, err := exec.LookPath("nutcracker"); err != nil {
-		t.Skip("twemproxy is not installed (Debian package nutcracker)") // an optional dependency
+		// Skip rather than fail, because twemproxy is optional.
+		t.Skip("twemproxy is not installed (Debian package nutcracker)")
 	}
 	p := testserver.Start(t, testserver.Spec{
 		Binary: "nutcracker", Package: "nutcracker",

@@ -27,7 +27,7 @@ func next(t *testing.T, s *Subscription) Message {
 
 func TestEverySubscriptionKindReceivesInRESP2AndRESP3(t *testing.T) {
 	t.Parallel()
-	testserver.NeedVersion(t, 7, 0) // sharded channels
+	testserver.NeedVersion(t, 7, 0) // sharded channels need Redis 7.0
 	s := start(t, testserver.RedisOptions{})
 	ctx := context.Background()
 	for _, version := range []int{2, 3} {
@@ -184,7 +184,7 @@ func TestChannelClosesWithItsSubscription(t *testing.T) {
 
 func TestRefusedChannelLeavesTheSubscriptionUsable(t *testing.T) {
 	t.Parallel()
-	testserver.NeedVersion(t, 7, 0) // sharded channels
+	testserver.NeedVersion(t, 7, 0) // sharded channels need Redis 7.0
 	s := start(t, testserver.RedisOptions{})
 	s.Text("ACL", "SETUSER", "worker", "on", ">pw", "~*", "resetchannels", "&good*", "+@all")
 	c := connect(t, Options{Addr: s.Addr(), Username: "worker", Password: "pw"})

@@ -15,7 +15,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// scriptRefusals lists refusals in the form in which they reach the caller of a script.
+// scriptRefusals lists error replies with which a server refuses to run a command, in the form in
+// which they reach the caller of a script.
 var scriptRefusals = []string{
 	"READONLY You can't write against a read only replica. script: a9c3, on @user_script:1.",
 	"ERR Error running script (call to f_x): @user_script:1: @user_script: 1: -READONLY You can't write against a read only replica.",

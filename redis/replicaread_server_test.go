@@ -145,7 +145,7 @@ func TestReplicaReadsFallBack(t *testing.T) {
 	})
 	t.Run("lagging, then unlinked", func(t *testing.T) {
 		p := readFromPair(t, Options{})
-		p.replica.Text("CLIENT", "PAUSE", "120000", "WRITE") // also holds back replication
+		p.replica.Text("CLIENT", "PAUSE", "120000", "WRITE") // this also pauses replication
 		p.primary.Text("INCR", "n")
 		p.await("primary")
 		p.replica.Text("CLIENT", "UNPAUSE")
@@ -183,7 +183,8 @@ func TestReplicaReadsFollowASentinelFailover(t *testing.T) {
 	require.NoError(t, err)
 	c := connect(t, o)
 	require.NoError(t, c.Set(bg, "k", "old"))
-	pollUntil(t, func() bool { // a busy machine may cause a failover of its own
+	// Poll, because a busy machine may cause an unplanned failover.
+	pollUntil(t, func() bool {
 		_, _ = c.Get(bg, "k")
 		serving := 0
 		for _, node := range s.Nodes {
@@ -253,7 +254,8 @@ func TestReplicaReadsInACluster(t *testing.T) {
 			return err == nil && values[0] == Some("a")
 		})
 
-		other.Text("CLUSTER", "SETSLOT", fmt.Sprint(slotOfKey("a")), "IMPORTING", id) // the missing key may now be on the importing node
+		// With the slot being imported, a key that the replica lacks may be on the importing node.
+		other.Text("CLUSTER", "SETSLOT", fmt.Sprint(slotOfKey("a")), "IMPORTING", id)
 		pollUntil(t, func() bool {
 			return errors.Is(second(c.With(CallOptions{FailFast: true}).Get(bg, "{a}missing")), fdengine.ErrUnavailable)
 		})

@@ -87,7 +87,7 @@ func TestUnknownCommandsAreRoutedByTheirDescription(t *testing.T) {
 	few, err := NewCluster(Options{Addrs: nodes.Addrs()[:1], Username: "few", Password: "pw"})
 	require.NoError(t, err)
 	defer func() { _ = few.Close(); <-few.Done() }()
-	for i := range 30 { // without COMMAND the client guesses the node, and follows redirects
+	for i := range 30 { // this user may not run COMMAND, so the client guesses nodes and follows redirects
 		key := fmt.Sprint("z", i)
 		do(t, few, NewCmd("X.UNION", 1, key))
 		require.NoError(t, few.Do(bg, NewTx(NewCmd("X.UNION", 1, key), Get(key))))

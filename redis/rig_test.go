@@ -74,7 +74,7 @@ func (r *rig) hold(t *testing.T, cmds []*Cmd) []*outcome {
 	return outs
 }
 
-// outcome is a completion for one command.
+// outcome is an fdengine.Completion that records the result of one command.
 type outcome struct {
 	done chan struct{}
 	cmd  fdengine.Command

@@ -56,7 +56,7 @@ func TestStaleCredentialsAreRefetchedAfterRotation(t *testing.T) {
 				require.NoError(t, err)
 			}
 			require.NoError(t, <-lent)
-			for { // the subscription must reconnect too
+			for { // publish until the subscription has reconnected and receives the message
 				n, err := do(t, c, Publish("news", "x")).Int64()
 				require.NoError(t, err)
 				if n > 0 {

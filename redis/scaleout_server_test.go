@@ -35,7 +35,7 @@ func TestRedirectsAreFollowedDuringScaleOutAndScaleIn(t *testing.T) {
 	require.NoError(t, c.Blocking(ctx, NewCmd("BLPOP", "{a}list", 0)))
 	require.Equal(t, 1, to.Int("DBSIZE"))
 
-	pollUntil(t, func() bool { // the deadline may pass before the first redirect
+	pollUntil(t, func() bool { // retry, because the deadline may pass before the first redirect
 		short, cancel := context.WithTimeout(ctx, 300*time.Millisecond)
 		defer cancel()
 		err := c.Watch(short, func(*Conn) error { return nil }, "a")

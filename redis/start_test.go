@@ -39,7 +39,7 @@ func denyClient(sub string) string {
 	return "-client"
 }
 
-// Common reasons for skipOnCluster.
+// These are common reasons to skip a test in cluster mode, for passing to skipOnCluster.
 const (
 	noReplicaOf = "there is no REPLICAOF"
 	oneDatabase = "there is one database"

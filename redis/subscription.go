@@ -101,7 +101,8 @@ func (c *core) subscribe(ctx context.Context, o SubscribeOptions) (s *Subscripti
 	if o.Buffer < 0 {
 		return nil, fmt.Errorf("redis: Buffer is %d, it must be at least 0", o.Buffer)
 	}
-	if c.router.dialing(ctx) || c.backend.primaryOf(nil).leases.Conns.Dialing(ctx) { // inside OnConnect, waiting would deadlock
+	// A call from inside OnConnect must fail, because waiting for the connection would deadlock.
+	if c.router.dialing(ctx) || c.backend.primaryOf(nil).leases.Conns.Dialing(ctx) {
 		return nil, failure.NotSent(fdengine.ErrReentrant, nil)
 	}
 	if !c.leases.Hold() {
@@ -126,7 +127,7 @@ func (c *core) subscribe(ctx context.Context, o SubscribeOptions) (s *Subscripti
 }
 
 // run serves the subscription until it is closed. It then waits for the goroutine started by the
-// Channel method to exit, and releases the subscription's hold on the lease pool.
+// Channel method to exit, and calls held.Release, for which the client's shutdown waits.
 func (s *Subscription) run(held *lease.Pool) {
 	defer held.Release()
 	defer func() {
@@ -274,7 +275,7 @@ type inbox struct {
 		sync.Mutex
 		queue  []Message // messages and gap reports, oldest first
 		held   int       // number of messages in queue, not counting gap reports
-		missed Missed    // the gap that follows the last element of queue
+		missed Missed    // lost messages not yet reported in the queue field; they follow its last element
 		err    error     // why the inbox was closed; nil while it is open
 	}
 }
@@ -305,7 +306,7 @@ func (b *inbox) put(m Message) {
 	}
 }
 
-// miss records a gap after the messages in the queue.
+// miss records that messages were lost after those now in the queue.
 func (b *inbox) miss(m Missed) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -313,7 +314,7 @@ func (b *inbox) miss(m Missed) {
 	b.changed.Broadcast()
 }
 
-// flushLocked appends the recorded gap, if any, to the queue.
+// flushLocked appends the pending report of lost messages, if any, to the queue.
 func (b *inbox) flushLocked() {
 	if m := b.mu.missed; m != (Missed{}) {
 		b.mu.queue = append(b.mu.queue, Message{Missed: &m})

@@ -41,7 +41,9 @@ func serverCommands(t *testing.T, c *Client) (out []serverCommand) {
 			subs = row[9].([]any)
 		}
 		sc.subs = len(subs) > 0 || len(row) <= 9 && command.Entries[sc.words] != nil && command.Entries[sc.words].Container
-		if sc.words == "STRALGO" { // only Redis 6 has it, so the client asks the server about it at run time
+		// Only Redis 6 has STRALGO, so the built-in table omits it and the client looks it up at
+		// run time.
+		if sc.words == "STRALGO" {
 			return
 		}
 		out = append(out, sc)

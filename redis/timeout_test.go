@@ -162,7 +162,9 @@ func TestTimeoutBoundsTheWholeCall(t *testing.T) {
 		"a master is mute": {warm: true},
 	} {
 		for path, call := range limitedCalls {
-			if path == "long pipeline" && !tc.warm { // skipped: it is slow to build, and would only wait for the slot map like the other paths
+			// Skip the long pipeline on a new client: it is slow to build, and would only wait for
+			// the slot map like the other calls.
+			if path == "long pipeline" && !tc.warm {
 				continue
 			}
 			t.Run(situation+"/"+path, func(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 )
 
 func TestNodeCertificateMayNameTheNodeOrURLHost(t *testing.T) {
-	cert := testserver.NewCertificate(t) // for localhost and 127.0.0.1
+	cert := testserver.NewCertificate(t) // the certificate is valid for localhost and 127.0.0.1
 	l, err := tls.Listen("tcp", "127.0.0.1:0", cert.Server)
 	require.NoError(t, err)
 	server := scripted.New(scripted.Options{})

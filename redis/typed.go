@@ -106,7 +106,7 @@ func (c *commands) WithCache(ttl time.Duration) *Commands {
 }
 
 // send routes a typed call like any other command and waits for its reply. If the call can go
-// straight to an engine, the encoder argument is submitted in its place.
+// straight to an engine, send submits encoder, another Command for the same request, instead.
 func (c *commands) send(ctx context.Context, call *typedCall, encoder fdengine.Command) error {
 	if err := call.seal(&c.settings); err != nil || call.noop {
 		return err
@@ -127,7 +127,7 @@ func (c *commands) route(ctx context.Context, call *typedCall) error {
 	cmd := &call.cmd
 	switch {
 	case c.shared == nil:
-		call.direct = keepFrame // a custom Doer may read the reply
+		call.direct = keepFrame // keep the raw reply, because a custom Doer may read it
 		return c.viaDoer(ctx, cmd)
 	case cmd.entry.Conflict == command.Blocks:
 		return c.shared.Blocking(ctx, cmd)

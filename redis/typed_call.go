@@ -40,7 +40,7 @@ type typedCall struct {
 	direct   directForm
 	noop     bool  // an argument list is empty: send nothing and return the zero value
 	deferred bool  // the call is queued in a pipeline, so the caller's bytes must be copied
-	forPart  bool  // a pipeline reuses this call to build commands for its encodedParts; never changes
+	forPart  bool  // a pipeline builds each command in this call, then copies it out; never changes
 	spilled  bool  // the request or reply field holds a pooled buffer
 	decoded  bool  // decoder fields other than readyText are set, and must be cleared before reuse
 	invalid  error // the error for the first rejected argument
@@ -65,8 +65,8 @@ const (
 const (
 	spillFrom     = 2 << 10 // size in bytes from which a request or reply uses a pooled buffer
 	referenceFrom = 128     // size in bytes from which a value is referenced instead of copied
-	// partReferenceFrom replaces referenceFrom for commands in an encodedPart, where a reference
-	// saves less.
+	// partReferenceFrom is the size in bytes from which a pre-encoded pipeline references a value
+	// instead of copying it. It exceeds referenceFrom because a reference saves less there.
 	partReferenceFrom = 384
 	maxReferences     = 64 // most referenced values per call; further ones are copied
 )
@@ -189,7 +189,8 @@ func (c *typedCall) seal(o *CallOptions) error {
 
 // keep stores the reply frame in the call. It runs on the connection's reader goroutine.
 func (c *typedCall) keep(frame []byte) error {
-	if c.cmd.entry.Key == command.NoKey { // a keyless command may be fanned out, and merging needs the frames
+	// Keep the raw reply: a keyless command may go to every master, and their replies are merged.
+	if c.cmd.entry.Key == command.NoKey {
 		return c.keepAs(keepFrame, frame)
 	}
 	return c.keepAs(c.direct, frame)
@@ -257,7 +258,8 @@ func (c *typedCall) resetRequest() {
 	if cmd.args.Extra != nil {
 		clear(c.more.Payloads)
 		c.more.Payloads, c.more.Invalid = c.more.Payloads[:0], nil
-		c.firstLarge[0] = command.Payload{} // cleared separately, since Payloads may have outgrown this initial array
+		// Clear the initial backing array too, since Payloads may have moved to a larger one.
+		c.firstLarge[0] = command.Payload{}
 		cmd.args.Extra = nil
 	}
 	if c.spilled {
@@ -267,7 +269,7 @@ func (c *typedCall) resetRequest() {
 	if cmd.cached != nil || cmd.answer != &c.answer { // a custom Doer may have overwritten the command
 		cmd.cached, cmd.answer = nil, &c.answer
 	}
-	// The remaining fields are overwritten by opcode.start.
+	// Fields that are not reset here are overwritten by opcode.start when the call is reused.
 	cmd.args.Enc = cmd.args.Enc[:0]
 	cmd.class, cmd.classSet, cmd.fast, cmd.split, cmd.part, cmd.budget, cmd.timeout = 0, false, false, false, false, 0, 0
 }
