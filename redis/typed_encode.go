@@ -64,13 +64,14 @@ func (c *typedCall) reference(size int, payload command.Payload) *typedCall {
 	return c
 }
 
-// anySlots appends keys, and marks the command as one that a cluster may split by slot.
+// anySlots appends keys that may be in different cluster slots, and marks the command as one that
+// may be split into one command per slot.
 func (c *typedCall) anySlots(keys []string) *typedCall {
 	c.cmd.split = true
 	return c.strs(keys)
 }
 
-// skipEmpty makes the call a no-op if n, the length of its argument list, is zero.
+// skipEmpty makes the call a no-op if n, the length of a list that the caller passed, is zero.
 func (c *typedCall) skipEmpty(n int) *typedCall {
 	c.noop = n == 0
 	return c
@@ -99,7 +100,7 @@ func (c *typedCall) valuesBytes(all [][]byte) *typedCall {
 	return c
 }
 
-// alternating appends names and their values.
+// alternating appends a list in which names alternate with their values.
 func (c *typedCall) alternating(all []string) *typedCall {
 	if len(all)%2 != 0 {
 		return c.reject("the last key or field has no value")

@@ -20,7 +20,7 @@ func (c *Cmd) hasOlder() bool {
 	if c == nil || !c.typed() || !c.entry.HasOlder {
 		return false
 	}
-	_, raw := c.call.result.(*Result[Reply]) // with Pipeline.Do, the user chose the command
+	_, raw := c.call.result.(*Result[Reply]) // a raw command from Pipeline.Do is never replaced
 	return !raw
 }
 
@@ -65,7 +65,7 @@ func lacksCommand(err error) bool {
 // deadline can be passed to such a Doer only in the context.
 var doerPolicy = retry.NewPolicy(fdengine.Options{})
 
-// viaDoer sends a typed command through a target other than a Client.
+// viaDoer sends a typed command through a Doer that is not a Client.
 func (c *commands) viaDoer(ctx context.Context, cmd *Cmd) error {
 	if _, ok := c.doer.(*Conn); ok || !cmd.hasOlder() {
 		return c.doer.Do(ctx, cmd)
@@ -140,7 +140,9 @@ func (n *node) lacks(ctx context.Context, call *retry.Record, name string) bool 
 	probe := Build(name).FailFast()
 	err := call.DoAuxiliary(ctx, n.engine, probe)
 	if probe.replied() && !lacksCommand(err) {
-		n.catalog.Put(name, nil, new(command.Description)) // remember that the command exists; the catalog has no other use for built-in names
+		// Record that the command exists, so that it is not probed again. An empty description is
+		// enough, because the catalog is not otherwise used for built-in commands.
+		n.catalog.Put(name, nil, new(command.Description))
 	}
 	return lacksCommand(err)
 }

@@ -18,7 +18,7 @@ import (
 // ScanArgs are the options of the scan iterators.
 type ScanArgs struct {
 	Match string // a glob pattern; empty: all
-	Count int64  // a hint for the work per page; 0 = 1,000 in an iterator, else the server's default
+	Count int64  // hint for the work per page; 0 = 1,000 in an iterator, else the server's default
 	Type  string // for ScanIter only: a data type such as "hash"; empty: all
 }
 
@@ -111,7 +111,8 @@ func Keys(ctx context.Context, d Doer, pattern string) iter.Seq2[string, error] 
 func scanAll[T any](ctx context.Context, d Doer, build func(cursor string) *Cmd, read func(*resp.Reader) ([]T, error)) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		it := &iteration{cursor: "0"}
-		// The context carries the iteration to Client.Do, even through a wrapping Doer.
+		// The context carries the scan's state to Client.Do, even through a Doer that wraps the
+		// Client.
 		ctx := context.WithValue(ctx, iterationKey{}, it)
 		for restarts := 0; ; {
 			page, err := Ask(ctx, iterationDoer{d, it}, build(it.cursor), func(c *Cmd) ([]T, error) {

@@ -11,7 +11,8 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/command"
 )
 
-// opScriptArgs is an opcode without a command name. Its calls only encode script arguments.
+// opScriptArgs is a command descriptor without a command name. It is used only to encode the
+// arguments of a script.
 var opScriptArgs = &opcode{entry: command.Entries["EVALSHA"]}
 
 // RunScript runs a script by its digest, or by its source if the server lacks it. Arguments and
@@ -49,7 +50,7 @@ func (p *Pipeline) RunScript(s *Script, keys []string, args ...any) *Result[Repl
 	return enqueue(p, s.bySource(s.opcode().beginIn(p, keepFrame), keys, args), (*decoder).reply)
 }
 
-// opcode returns the opcode that runs the script from its source: EVAL or EVAL_RO.
+// opcode returns the descriptor of the command that runs the script's source: EVAL or EVAL_RO.
 func (s *Script) opcode() *opcode {
 	if s.read {
 		return opEVALRO

@@ -106,7 +106,7 @@ func (c *typedCall) xReadArgs(a XReadArgs) *typedCall {
 // XReadGroupArgs are the arguments of XReadGroup; see also [XReadArgs].
 type XReadGroupArgs struct {
 	Group, Consumer string
-	Streams         []string // the ID ">" reads new entries, any other the consumer's pending ones
+	Streams         []string // all keys, then an ID for each: ">" reads new entries, any other pending ones
 	Count           int64
 	Block           time.Duration
 	NoAck           bool          // do not track the entries as pending
@@ -123,8 +123,8 @@ type NackMode string
 
 // The ways in which XNack can change the delivery count.
 const (
-	NackSilent NackMode = "SILENT" // the delivery does not count
-	NackFail   NackMode = "FAIL"   // the delivery counts
+	NackSilent NackMode = "SILENT" // the delivery being rejected is not counted
+	NackFail   NackMode = "FAIL"   // the delivery being rejected is counted
 	NackFatal  NackMode = "FATAL"  // the delivery count is set to its maximum
 )
 

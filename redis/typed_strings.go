@@ -164,7 +164,7 @@ type BitFieldOp struct {
 	Encoding string // signedness and width, such as "u8" or "i16"
 	Offset   int64  // position of the field, in bits
 	Value    int64
-	Overflow Overflow // for this operation only
+	Overflow Overflow // the overflow policy; it does not carry over to later operations
 }
 
 func (c *typedCall) bitFieldOps(ops []BitFieldOp) *typedCall {

@@ -66,7 +66,9 @@ func ParseURL(s string) (Options, error) {
 				return Options{}, errors.New("redis: URL: a host is missing; write redis://host:port,host:port")
 			}
 			if u.Port() != "" {
-				host = o.Addr // only if a port was given: the default port is chosen later, and differs for a Sentinel
+				// Keep the port only if the URL gave one. The default port is chosen later, because
+				// it differs for a Sentinel.
+				host = o.Addr
 			}
 			o.Addrs, o.Addr = slices.Concat([]string{host}, more, q["addr"]), ""
 			if o.TLS != nil {
@@ -232,7 +234,8 @@ func (o *Options) query(u *url.URL, db string) error {
 	if len(o.Addrs) > 0 {
 		q.Del("addr")
 	}
-	// An unescaped ? or & turns the rest of a password into the name of a parameter.
+	// An unescaped ? or & turns the rest of a password into the name of a parameter, so errors must
+	// not quote names if the query may hold a password.
 	secret := strings.Contains(u.RawQuery, "@") || strings.Contains(u.RawQuery, "password=")
 	faults := []error{o.sentinelUser(u.User, q)}
 	for _, name := range slices.Sorted(maps.Keys(q)) {

@@ -8,8 +8,8 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 )
 
-// The protocol extends the verdicts of package failure: it fills in a redirect's missing host,
-// attaches the server's error, and handles REDIRECT.
+// The Redis protocol adapter completes package failure's classification of an error reply: it fills
+// in a redirect's missing host, attaches the server's error, and handles REDIRECT.
 func TestProtocolCompletesTheVerdict(t *testing.T) {
 	moved := func(addr string) fdengine.Verdict {
 		return fdengine.Verdict{Then: fdengine.Reroute, Ran: fdengine.RanNo, Hint: fdengine.Hint{Addr: addr}}

@@ -27,7 +27,9 @@ redis.register_function{function_name='say', callback=function(_, a) return redi
 		"NOAUTH Authentication required.", "UNBLOCKED so", "MOVED 1 " + nowhere, "ASK 1 " + nowhere,
 	}
 	for _, row := range failure.Refusals {
-		if row.Verdict.Ran == fdengine.RanNo { // the other rows are errors that the server reports about a script
+		// Use only errors that mean that a command did not run. The others are errors that the
+		// server reports about a script.
+		if row.Verdict.Ran == fdengine.RanNo {
 			words = append(words, row.Code+" "+row.Text+" mine")
 		}
 	}
@@ -68,8 +70,8 @@ redis.register_function{function_name='say', callback=function(_, a) return redi
 	}
 }
 
-// RefusedWhole makes only retryable refusals count as the server's. Any other error is the script's
-// own result and must not affect the connection.
+// For a script marked RefusedWhole, only retryable errors are taken to come from the server. Any
+// other error is the script's own result and must not affect the connection.
 func TestRefusedWholeScriptsOwnErrorsKeepTheConnection(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})

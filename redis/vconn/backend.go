@@ -22,29 +22,31 @@ import (
 )
 
 const (
-	// maxUnused is the maximum number of backends kept open without a virtual connection. Without
-	// the limit, each password rotation would leave a backend behind.
+	// maxUnused is the maximum number of backends (shared Redis clients) kept open while no virtual
+	// connection uses them. Without the limit, each password rotation would leave one behind.
 	maxUnused = 8
-	// maxSpare is the default number of idle dedicated connections that a backend keeps per
-	// master.
+	// maxSpare is the default number of idle dedicated connections that each shared Redis client
+	// keeps per master.
 	maxSpare = 8
-	// spareTime is how long an idle dedicated connection or an unused backend is kept. Both count
-	// toward the server's maxclients limit, which other sessions and programs share.
+	// spareTime is how long an idle dedicated connection or an unused shared one is kept. Both
+	// count toward the server's maxclients limit, which other sessions and programs share.
 	spareTime = 5 * time.Second
 
 	defaultReadTimeout = 30 * time.Second
 )
 
-// upstream is what all backends for one address know about the server or cluster there.
+// upstream is what is known about the server or cluster at one address. All backends (shared Redis
+// clients) for that address use the same one.
 type upstream struct {
 	scripts      scriptcache.Cache
 	flushes      atomic.Uint64 // number of SCRIPT FLUSH commands that clients have run
-	connects     atomic.Uint64 // number of shared connections established; each may have reached a restarted server
-	standalone   atomic.Bool   // known not to be a cluster
+	connects     atomic.Uint64 // shared connections opened so far; each may have reached a restarted server
+	standalone   atomic.Bool   // the server is known not to be a cluster
 	limitsOutput atomic.Bool   // the server disconnects a client whose replies exceed a limit
 }
 
-// backend holds the redis.Client that is shared by all virtual connections with the same session.
+// backend holds the redis.Client that is shared by all virtual connections with the same session:
+// the same server, protocol version, database and credentials.
 type backend struct {
 	dialer   *Dialer
 	session  session
@@ -71,14 +73,17 @@ type backend struct {
 	checking chan struct{} // serializes login checks and guards the checked field; a channel, so that waiting can be canceled
 	checked  time.Time     // when the last successful login check began
 
-	// Guarded by the dialer's lock.
-	refs     int
-	writers  int // virtual connections that may need the backend for a WAIT; they only prevent its idle expiry
+	// The following fields are guarded by the dialer's lock.
+	refs int
+	// writers counts the virtual connections that wrote through this backend and may still send a
+	// WAIT for those writes. They keep it from expiring when idle, but not from being evicted.
+	writers  int
 	released time.Time
-	expiry   *time.Timer // calls the expire method spareTime after the last release; nil before the first release
+	expiry   *time.Timer // closes the backend when unused for spareTime; nil before the first release
 }
 
-// acquire returns the backend of a session, creating it if needed. The caller must release it.
+// acquire returns the backend (shared Redis client) for s, creating it if needed. The caller must
+// release it.
 func (d *Dialer) acquire(s session) *backend {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -130,7 +135,8 @@ func (b *backend) release() {
 	}
 }
 
-// addWriters adds n to the number of virtual connections that may need b for a WAIT.
+// addWriters adds n to the number of virtual connections that wrote through b and may still need it
+// to confirm those writes with WAIT.
 func (b *backend) addWriters(n int) {
 	b.dialer.mu.Lock()
 	defer b.dialer.mu.Unlock()
@@ -215,9 +221,12 @@ func (b *backend) options() redis.Options {
 	o.Lent = cmp.Or(o.Lent, math.MaxInt32)
 	o.MaxIdle, o.IdleTimeout = cmp.Or(o.MaxIdle, maxSpare), cmp.Or(o.IdleTimeout, spareTime)
 	o.Engine.ReadTimeout = cmp.Or(o.Engine.ReadTimeout, defaultReadTimeout)
-	o.Engine.MaxReply = cmp.Or(o.Engine.MaxReply, math.MaxInt32) // the limit applies to all replies of a pipeline together
+	// The default is high, because this limit applies to all replies of a pipeline together.
+	o.Engine.MaxReply = cmp.Or(o.Engine.MaxReply, math.MaxInt32)
 	if b.upstream.connects.Load() > 0 {
-		o.Engine.MaxOutage = cmp.Or(o.Engine.MaxOutage, defaults.MaxOutage) // an earlier connect proved the address valid
+		// An earlier connection proved the address valid, so use the full outage limit instead of
+		// the shorter one for an engine that has never connected.
+		o.Engine.MaxOutage = cmp.Or(o.Engine.MaxOutage, defaults.MaxOutage)
 	}
 	o.DialFunc, o.OnConnect = b.dial, b.onConnect
 	discover.SetGroup(&o, &b.dialer.sentinels)

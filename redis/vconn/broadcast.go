@@ -60,8 +60,8 @@ func (b *backend) doDedicated(ctx context.Context, master *redis.Client, x *exch
 	return lent.Do(ctx, x)
 }
 
-// refusal returns the first error reply, or nil. It ignores "No such client", because the target of
-// a CLIENT KILL exists on at most one master.
+// refusal returns the first error reply, or nil. It ignores "No such client", because the client
+// that a CLIENT KILL names exists on at most one master.
 func (o outcomes) refusal() []byte {
 	for _, reply := range o.replies {
 		if isError(reply) && !hasCode(reply, "ERR No such client") {

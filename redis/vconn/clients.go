@@ -70,7 +70,9 @@ func (w *worker) onMasters(r *redis.Request, all bool) outcomes {
 	}
 	x := exchangeOf(r)
 	var err error
-	if len(r.Frame) <= maxShared && (w.cluster || r.Name == "CLIENT|KILL") { // CLIENT KILL spares its sender by default (SKIPME), here the shared connection
+	// Send CLIENT KILL on the shared connection: the server spares the sender by default (SKIPME),
+	// so the shared connection survives.
+	if len(r.Frame) <= maxShared && (w.cluster || r.Name == "CLIENT|KILL") {
 		err = w.share(w.backend.client, x)
 	} else {
 		x.exclusive = w.needsLink(r)
@@ -140,7 +142,9 @@ func (w *worker) killClients(r *redis.Request) error {
 	}
 	victims := slices.DeleteFunc(w.neighbours(), func(d description) bool { return !d.matches(filters, w.Conn, !byAddress) })
 	if w.cluster && len(victims) == 0 && filtersBy("ID") {
-		w.answer(":0\r\n") // kill nothing: a real client id means a different client on each master
+		// Kill nothing: the id is not a virtual connection's, and a server-assigned id means a
+		// different client on each master.
+		w.answer(":0\r\n")
 		return nil
 	}
 	// If the filter selects virtual connections by id or address, one master is enough: it only has
@@ -158,7 +162,8 @@ func (w *worker) killClients(r *redis.Request) error {
 		}
 	}
 	for _, d := range victims {
-		if d.link == nil || filtersBy("ID", "ADDR", "LADDR") { // otherwise the server has already counted its dedicated connection
+		// Count the victim unless the server already has, by killing its dedicated connection.
+		if d.link == nil || filtersBy("ID", "ADDR", "LADDR") {
 			killed++
 		}
 		d.conn.abort(io.EOF)
@@ -229,8 +234,8 @@ func (w *worker) unblockClient(r *redis.Request) error {
 	return nil
 }
 
-// track runs CLIENT TRACKING. If REDIRECT names a virtual connection, it substitutes the server's
-// id for that connection's link.
+// track runs CLIENT TRACKING. If REDIRECT names a virtual connection, it substitutes the id that
+// the server gave to that client's dedicated connection.
 func (w *worker) track(r *redis.Request) error {
 	args := words(r)
 	var redirect int64

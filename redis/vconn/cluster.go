@@ -15,9 +15,9 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/keyspace"
 )
 
-// scatter runs the stateless requests at the start of data in parallel, and returns their length in
-// bytes. It stops before a second request for the same slot, which could overtake the first if that
-// one is redirected.
+// scatter runs the leading requests of data that need no connection state, in parallel on a
+// cluster, and returns their length in bytes. It stops before a second request for the same slot,
+// which could overtake the first if that one is redirected.
 func (w *worker) scatter(data []byte) (n int, err error) {
 	var (
 		cmds    []*redis.Cmd
@@ -119,7 +119,8 @@ func (w *worker) gather(r *redis.Request, cmd *redis.Cmd, err error) error {
 	return nil
 }
 
-// statefulOnCluster runs a stateful request whose meaning differs when there are several masters.
+// statefulOnCluster runs a request that uses connection state, such as WATCH, on a cluster, where
+// it may need different handling than on a single server.
 func (w *worker) statefulOnCluster(r *redis.Request) error {
 	switch {
 	case r.Name == "WATCH":
@@ -127,7 +128,8 @@ func (w *worker) statefulOnCluster(r *redis.Request) error {
 	case is(r, "UNWATCH"):
 		w.answer(replyOK)
 		return w.unwatch()
-	case is(r, "READONLY"), is(r, "READWRITE"), is(r, "ASKING"): // masters serve all commands
+	case is(r, "READONLY"), is(r, "READWRITE"), is(r, "ASKING"):
+		// These are no-ops here, because the dialer routes every command to a master itself.
 		w.answer(replyOK)
 	case (r.Name == "CLIENT|TRACKING" || r.Name == "CLIENT|NO-TOUCH") && bytes.EqualFold(argument(r, 2), []byte("ON")):
 		w.answer(errorReply("ERR " + strings.ReplaceAll(r.Name, "|", " ") + " is not supported in front of a cluster"))
@@ -145,7 +147,7 @@ func (w *worker) statefulOnCluster(r *redis.Request) error {
 }
 
 // partialSubscription reports whether r subscribes to keyspace notifications on a cluster with
-// several masters. A single link would receive only the notifications of its own master.
+// several masters. One dedicated connection would receive only the notifications of its own master.
 func (w *worker) partialSubscription(r *redis.Request) bool {
 	return w.cluster && (r.Name == "SUBSCRIBE" || r.Name == "PSUBSCRIBE") && len(w.backend.client.Masters()) > 1 &&
 		slices.ContainsFunc(words(r), keyspace.Is)

@@ -28,7 +28,7 @@ type Conn struct {
 	dialer  *Dialer
 	addr    addr
 	peer    Peer
-	proxied bool // the client is connected through a proxy's socket, so it never sees Read's error
+	proxied bool // the client is behind a proxy's socket, so it never sees Read's error
 	id      int64
 	created time.Time
 
@@ -40,7 +40,7 @@ type Conn struct {
 	done     chan struct{} // closed when the worker has exited
 
 	reading, writing         sync.Mutex    // serialize calls of Read and of Write
-	readable, writable, work chan struct{} // wake Read, Write and the worker
+	readable, writable, work chan struct{} // these wake Read, Write and the worker goroutine, respectively
 	readBy, writeBy          atomic.Int64  // deadlines in Unix nanoseconds; 0: none
 
 	// partlyRan is set if some request has completed since the client last had no replies
@@ -53,16 +53,16 @@ type Conn struct {
 	mu struct {
 		sync.Mutex
 		framer   framing.Framer
-		in       framing.Queue // complete requests
+		in       framing.Queue // complete requests that wait to be run
 		batch    []byte        // the requests that the worker is running; a chunk taken from the input queue
 		inErr    error         // returned by Write once the input is closed
 		invalid  error         // the protocol error that follows the last request
-		admitted bool          // the client is logged in, or its session was accepted before
+		admitted bool          // the client is logged in, or the server accepted the same login before
 
 		out    framing.Queue // replies that the client has not read
 		head   []byte        // the replies that Read is returning; a chunk taken from the output queue
-		taken  int           // bytes of head that were read
-		read   int           // bytes read in total
+		taken  int           // number of bytes of the head field that Read has returned
+		read   int           // total bytes of replies that the client has read
 		outErr error         // returned by Read after the last reply
 
 		waiting  waiting
@@ -123,8 +123,8 @@ func (c *Conn) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// accept queues the requests in b, and reports whether they take the express path, which bypasses
-// the worker.
+// accept queues the requests in b. It reports whether the caller must submit them directly to the
+// shared connection, bypassing the worker goroutine.
 func (c *Conn) accept(b []byte) (express bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -256,7 +256,8 @@ func (c *Conn) WriteTo(w io.Writer) (total int64, err error) {
 		case next == nil:
 			<-c.readable
 		default:
-			n, err = w.Write(next[:min(len(next), 4*maxReusedBuffer)]) // write in pieces, so that progress is recorded
+			// Write in pieces, so that a slow client is still seen to be reading.
+			n, err = w.Write(next[:min(len(next), 4*maxReusedBuffer)])
 		}
 	}
 }
@@ -289,7 +290,9 @@ func (c *Conn) nothingToReadLocked() error {
 	by := c.readBy.Load()
 	late := by != 0 && time.Now().UnixNano() >= by
 	switch unsent, withdrawn := c.mu.outErr.(unsentTimeout); {
-	case withdrawn && !late: // the deadline was extended after it closed the connection: do not report a timeout
+	case withdrawn && !late:
+		// The connection was closed at a deadline that has since been extended, so the error must
+		// no longer be a timeout.
 		return unsent.unsentError
 	case c.mu.outErr != nil:
 		return c.mu.outErr

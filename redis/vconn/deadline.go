@@ -46,7 +46,10 @@ func timeFromNanos(nanos int64) (t time.Time) {
 // deadlineErrorLocked returns the error for an expired deadline. It may release the lock temporarily.
 func (c *Conn) deadlineErrorLocked() error {
 	unsafe := unsafeToRetry(c.mu.batch) || slices.ContainsFunc(c.mu.in.Chunks(), unsafeToRetry)
-	if unsafe || setsUpSession(c.mu.batch) { // session setup too, because a library reports its failure as the user command's error
+	// Try to cancel unsent commands, so that the error can say that they did not run. Do so for
+	// HELLO, AUTH and SELECT too, because a library reports their failure as the error of the
+	// user's command.
+	if unsafe || setsUpSession(c.mu.batch) {
 		if err := c.withdrawLocked(!unsafe); err != nil {
 			return err
 		}

@@ -53,7 +53,9 @@ func (w *worker) onLink(r *redis.Request) (err error) {
 		x.reply = []byte("-CROSSSLOT the shard channels of one connection must be on one master\r\n")
 	}
 	if x.pubsub && !isError(x.reply) {
-		w.muted = false // confirmations are pushes, which CLIENT REPLY does not suppress
+		// Deliver subscription confirmations even with CLIENT REPLY OFF or SKIP, as the server
+		// does.
+		w.muted = false
 	}
 	w.pass(w.observe(r, x.reply, l))
 	w.settle(l)
@@ -84,10 +86,11 @@ func (w *worker) onHeld(l *link, x *exchange) error {
 
 // onBorrowed runs x on a newly borrowed dedicated connection. If the server refuses x without
 // executing it, because of a redirect or a failover, x is retried. The caller must pass the
-// returned link to the settle method.
+// returned connection to the settle method, which keeps or releases it.
 func (w *worker) onBorrowed(x *exchange) (_ *link, failure error) {
 	policy := retry.NewPolicy(w.dialer.Options.Engine)
-	// Allow only one retry, because the request's size may be why the server closed the link.
+	// Allow only one retry after a lost connection, because the request's size may be why the
+	// server closed it.
 	call := policy.Begin(fdengine.Spec{Class: x.spec.Class, Budget: 1})
 	call.NoReplay = x.blocks
 	defer func() {
@@ -110,7 +113,9 @@ func (w *worker) onBorrowed(x *exchange) (_ *link, failure error) {
 		sent := time.Now()
 		o, target := w.attempt(l, x)
 		o.Served = x.blocks && call.Served(sent)
-		d := call.Apply(context.Background(), o) // if the client has left, the next borrow fails
+		// No cancelable context is needed: if the client has left, the next attempt to borrow a
+		// connection fails.
+		d := call.Apply(context.Background(), o)
 		if !d.Action.Again() && (o.Err == nil || o.Err == errRefused) {
 			return l, nil
 		}
@@ -159,8 +164,8 @@ func (w *worker) attempt(l *link, x *exchange) (_ retry.Outcome, target *redis.C
 	if v.Conn == fdengine.Retire || redirected && len(v.Hint.Prefix) == 0 {
 		w.backend.client.RefreshTopology()
 	}
-	// UNBLOCKED means here that the stream that the command waited on was deleted. On a cluster it
-	// may have migrated instead.
+	// On a single server, UNBLOCKED means that the stream that the command waited on was deleted,
+	// so a retry is pointless. On a cluster the stream may have migrated instead.
 	deleted := !w.cluster && v.Conn == fdengine.Keep && hasCode(x.reply, "UNBLOCKED")
 	switch {
 	case deleted || v.Ran != fdengine.RanNo:
@@ -199,7 +204,8 @@ func (w *worker) redirectTarget(from *link, v fdengine.Verdict) *redis.Client {
 	return w.backend.client.MasterAt(net.JoinHostPort(host, port))
 }
 
-// roundTrip sends x on a link and collects its replies. After an error the link is not reusable.
+// roundTrip sends x on the dedicated connection l and collects its replies. After an error l is not
+// reusable.
 func (w *worker) roundTrip(l *link, x *exchange) (err error) {
 	var inputEnd <-chan struct{}
 	if x.blocks {
@@ -231,7 +237,9 @@ func (w *worker) roundTrip(l *link, x *exchange) (err error) {
 			x.unwritten = err
 		}
 		l.dirty.Store(true)
-		_ = l.conn.SetReadDeadline(time.Now().Add(time.Second)) // the server may have sent an error reply first
+		// The write failed, but read briefly: the server may have sent an error reply before
+		// closing.
+		_ = l.conn.SetReadDeadline(time.Now().Add(time.Second))
 	}
 	other := w.held
 	if other == l {
@@ -253,8 +261,8 @@ func (w *worker) roundTrip(l *link, x *exchange) (err error) {
 	return err
 }
 
-// receive handles a frame that arrives while x is unanswered. A nil frame means that the link is
-// lost.
+// receive handles a frame that arrives on the dedicated connection l while x is unanswered. A nil
+// frame means that l is lost.
 func (w *worker) receive(l *link, x *exchange, frame []byte) error {
 	if frame == nil {
 		return errLinkLost

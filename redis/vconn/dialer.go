@@ -74,16 +74,18 @@ type Dialer struct {
 
 	counters counters
 	answered recentAnswers
-	retiring struct { // locked while a closed backend's counters move to the totals; lock it before mu
+	// retiring is locked while the counters of a closed backend (shared Redis client) are added to
+	// the dialer's totals. Lock it before mu.
+	retiring struct {
 		sync.Mutex
-		counted Usage // the counters of closed backends
+		counted Usage // the summed counters of shared Redis clients that have closed
 	}
 
 	mu struct {
 		sync.Mutex
 		backends map[session]*backend
-		running  map[*backend]struct{} // all backends, including those that are closing
-		conns    map[int64]*Conn       // by id, while their workers run
+		running  map[*backend]struct{} // all shared Redis clients, including those that are closing
+		conns    map[int64]*Conn       // virtual connections by id, until their worker goroutines exit
 		departed map[int64]*Conn       // connections whose clients left with commands unanswered
 		lastID   int64
 		closed   bool
@@ -190,7 +192,7 @@ func (d *Dialer) forget(c *Conn) {
 	delete(d.mu.departed, c.id)
 }
 
-// backends returns the backends, oldest first.
+// backends returns the dialer's backends (shared Redis clients), oldest first.
 func (d *Dialer) backends() []*backend {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -251,7 +253,7 @@ func (d *Dialer) Stats() map[string]redis.Stats {
 	for _, b := range d.backends() {
 		if client := b.opened(); client != nil {
 			name := b.session.String()
-			if seen[name]++; seen[name] > 1 { // sessions that differ only in the password
+			if seen[name]++; seen[name] > 1 { // names are equal if only the passwords differ
 				name += fmt.Sprint(" #", seen[name])
 			}
 			all[name] = client.Stats()

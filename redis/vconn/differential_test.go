@@ -21,7 +21,8 @@ var (
 	firstSeed = flag.Int("differential.first", 1, "seed of the first one")
 )
 
-// The commands of the random programs. % stands for one of three keys or channels.
+// The commands from which random test sequences are built. % stands for one of three keys or
+// channels.
 var (
 	dataCommands = []string{
 		"SET % 1", "GET %", "INCR %", "DEL %", "RPUSH l% x", "LPOP l%", "INCR l%", "HGETALL h", "HSET h f %", "PING", "ECHO %", "DBSIZE",
@@ -83,7 +84,7 @@ func (p *comparedClient) next() string {
 // agree reports whether two replies match, ignoring the differences that docs/FDPROXY.md lists.
 func agree(direct, virtual string) bool {
 	switch {
-	case virtual == "+RESET" && direct == noAuth: // Redis 6.2
+	case virtual == "+RESET" && direct == noAuth: // Redis 6.2 refuses RESET before a login
 		return true
 	case strings.Contains(direct+virtual, "NOAUTH "): // servers differ in whether they check the syntax first
 		return direct[0] == '-' && virtual[0] == '-'
@@ -180,7 +181,8 @@ func compareProgram(t *testing.T, servers [2]*testserver.Redis, seed int) {
 	}
 }
 
-// The commands of the programs that test CLIENT REPLY. Only another client writes to the key t.
+// The commands of the random sequences that test CLIENT REPLY. The key t is written only by a
+// client other than the one under test.
 var (
 	replyModes   = []string{"CLIENT REPLY ON", "CLIENT REPLY OFF", "CLIENT REPLY SKIP", "CLIENT REPLY skip", "CLIENT REPLY x", "CLIENT REPLY"}
 	modeCommands = []string{

@@ -12,9 +12,9 @@ import (
 )
 
 const (
-	// firstGroup is the initial limit on the requests in a group. A group's replies are buffered
-	// together, so the limit adapts, up to maxGroup, to keep them at about 1 MiB (the constant
-	// large).
+	// firstGroup is the initial limit on how many pipelined requests are sent together. Their
+	// replies are buffered together, so the limit adapts, up to maxGroup, to keep those at about 1
+	// MiB.
 	firstGroup = 64
 	maxGroup   = 256
 	large      = 1 << 20
@@ -79,7 +79,7 @@ func (x *exchange) AppendRequest(dst []byte) ([]byte, error) { return append(dst
 
 // Preamble implements fdengine.Preambler.
 func (x *exchange) Preamble(request []byte) int {
-	if x.spec.Atomic { // nothing runs before EXEC
+	if x.spec.Atomic { // a transaction cannot run until the last byte of EXEC is sent
 		return len(request) - 1
 	}
 	return firstRequest(request, x.spec.Frames) - 1
@@ -126,7 +126,8 @@ func (x *exchange) do(ctx context.Context, client *redis.Client) error {
 }
 
 // execute runs x on the client's own dedicated connection, a borrowed one or the shared connection,
-// as x requires. The caller must pass the returned link to the settle method.
+// as x requires. The caller must pass the returned connection to the settle method, which keeps or
+// releases it.
 func (w *worker) execute(x *exchange) (*link, error) {
 	switch {
 	case w.held != nil && !w.cluster:
@@ -137,8 +138,8 @@ func (w *worker) execute(x *exchange) (*link, error) {
 	return nil, w.share(w.backend.client, x)
 }
 
-// forward runs the stateless requests at the start of data as one group, and returns their length.
-// r is the first of them, already parsed.
+// forward sends the leading requests of data that need no connection state as one pipeline, and
+// returns their length in bytes. r is the first of them, already parsed.
 func (w *worker) forward(r *redis.Request, data []byte) (n int, err error) {
 	x := &w.x
 	x.spec, x.exclusive = fdengine.Spec{Class: r.Class, Opaque: r.Opaque}, w.needsLink(r)
@@ -208,7 +209,8 @@ func (w *worker) needsLink(r *redis.Request) bool {
 	if !w.backend.upstream.limitsOutput.Load() {
 		return false
 	}
-	switch r.Name { // frequent commands with short replies
+	// Frequent commands whose replies are known to be short can stay on the shared connection.
+	switch r.Name {
 	case "SET":
 		return r.Class != fdengine.Replay // a SET that is not replayable may have the GET option, whose reply can be large
 	case "PING":

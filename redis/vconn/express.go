@@ -7,19 +7,21 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// express is the fast path that bypasses the worker. It applies when the worker is idle, the client
-// uses the shared connection, and a Write brings one group of commands whose replies change no
-// state. Write submits the group and the engine's reader delivers the replies, which saves two
-// goroutine switches. The worker handles failures.
+// express is the fast path that bypasses a virtual connection's worker goroutine. It applies when
+// the worker is idle, the client uses the shared connection, and a Write brings one group of
+// commands whose replies change no state. Write submits the group and the engine's reader delivers
+// the replies, which saves two goroutine switches. The worker handles failures.
 //
 // The connection's lock guards all fields. Those that describe a group do not change while it runs.
 type express struct {
 	conn *Conn
 
-	// Set by the worker.
+	// The worker goroutine sets the next three fields when it enables this fast path.
 	open    bool
 	backend *backend
-	writes  bool // writes may take this path, because the worker has already logged the backend for WAIT
+	// writes is set if write commands may bypass the worker too, because it has already recorded
+	// this server as one that a later WAIT must cover.
+	writes bool
 
 	running bool
 	request []byte
@@ -27,7 +29,8 @@ type express struct {
 	err     error
 }
 
-// openExpressLocked lets Write use the express path until the worker wakes.
+// openExpressLocked lets Write submit commands directly to the shared connection, if the client's
+// state allows that, until the worker goroutine next wakes.
 func (w *worker) openExpressLocked() {
 	e := &w.express
 	e.open = w.mu.batch == nil && w.state() == sharing && !w.cluster && w.replies == repliesOn && w.groupSize >= firstGroup &&
@@ -37,8 +40,8 @@ func (w *worker) openExpressLocked() {
 	}
 }
 
-// claimLocked takes the current batch for the express path if it qualifies, and reports whether it
-// did.
+// claimLocked takes the pending batch of requests for direct submission, bypassing the worker
+// goroutine, if the batch qualifies. It reports whether it did.
 func (e *express) claimLocked() bool {
 	c := e.conn
 	if !e.open || c.mu.batch == nil || len(c.mu.batch) > maxShared || c.behindLocked() || e.backend.upstream.limitsOutput.Load() {
@@ -63,12 +66,15 @@ func (e *express) claimLocked() bool {
 }
 
 func (e *express) submit() {
-	if e.backend.client.Engine().TrySubmit(e, e) != nil { // leave it to the worker, which can wait for room or report the error
+	// If the engine does not take the requests at once, leave them to the worker goroutine, which
+	// can wait for room or report the error.
+	if e.backend.client.Engine().TrySubmit(e, e) != nil {
 		e.handBack(nil)
 	}
 }
 
-// handBack returns the batch to the worker, which runs it if err is nil and otherwise reports err.
+// handBack returns the requests that took the fast path to the worker goroutine, which runs them if
+// err is nil and otherwise reports err.
 func (e *express) handBack(err error) {
 	e.conn.mu.Lock()
 	defer e.conn.mu.Unlock()
@@ -76,7 +82,7 @@ func (e *express) handBack(err error) {
 	signal(e.conn.work)
 }
 
-// Name labels the group in metrics.
+// Name labels the submitted requests in metrics.
 func (e *express) Name() string { return nameOf(e.request, e.spec) }
 
 // Spec implements fdengine.Speccer.
@@ -93,7 +99,8 @@ func (e *express) Verdict(replies []byte, _ bool) fdengine.Verdict {
 	return redis.JudgeAll(replies, e.spec.Frames, false)
 }
 
-// DecodeReply implements fdengine.Command. The next group may start as soon as it returns.
+// DecodeReply implements fdengine.Command. As soon as it returns, e may be reused for the client's
+// next requests.
 func (e *express) DecodeReply(r fdengine.Reply) error {
 	c, replies := e.conn, r.Frame
 	if len(replies) > maxReusedBuffer {
@@ -112,7 +119,9 @@ func (e *express) DecodeReply(r fdengine.Reply) error {
 	if !e.open || c.mu.in.Len() > 0 {
 		signal(c.work)
 	}
-	e.open = e.open && len(replies)*firstGroup <= e.spec.Frames*large // after large replies, the worker must form smaller groups
+	// After large replies, disable this fast path, so that the worker goroutine sends fewer
+	// requests at a time.
+	e.open = e.open && len(replies)*firstGroup <= e.spec.Frames*large
 	return nil
 }
 
@@ -123,8 +132,8 @@ func (e *express) Complete(_ fdengine.Command, err error) {
 	}
 }
 
-// awaitExpress closes the express path and waits for its running group, if any. If the group
-// failed, it reports the failure to the client.
+// awaitExpress stops Write from submitting commands directly to the shared connection, and waits
+// for any that it has submitted. If those failed, it reports the failure to the client.
 func (w *worker) awaitExpress() error {
 	for e := &w.express; ; {
 		w.mu.Lock()

@@ -34,7 +34,8 @@ func notSent(err error) error {
 		return err
 	}
 	if fdengine.FateOf(err) == fdengine.MaybeExecuted && errors.As(err, new(*fdengine.CallError)) {
-		err = errors.New(err.Error()) // drop the fate: it is that of an internal probe, not of the command
+		// Drop the wrapped MaybeExecuted: it describes an internal command, not the client's.
+		err = errors.New(err.Error())
 	}
 	return &fdengine.CallError{Fate: fdengine.NotSent, Cause: err}
 }
@@ -54,8 +55,8 @@ var oneLine = strings.NewReplacer("\r", " ", "\n", " ")
 
 func errorReply(text string) string { return "-" + oneLine.Replace(text) + "\r\n" }
 
-// fail reports that n stateless commands failed with err. It either gives the client error replies,
-// or returns the error with which the connection must close.
+// fail reports that n commands, which use no connection state, failed with err. It either gives the
+// client error replies, or returns the error with which the connection must close.
 func (w *worker) fail(err error, n int) error {
 	refusal, refused := errors.AsType[*redis.ServerError](err)
 	fate := fdengine.FateOf(err)
@@ -74,7 +75,9 @@ func (w *worker) fail(err error, n int) error {
 		w.answer(strings.Repeat(errorReply("ERR "+err.Error()), n))
 	case w.ctx.Err() != nil:
 		return connectionError(err)
-	case !w.dialer.ErrorReplies || w.muted: // CLIENT REPLY would suppress the error reply and hide the failure
+	case !w.dialer.ErrorReplies || w.muted:
+		// With CLIENT REPLY OFF or SKIP an error reply would be dropped, so close the connection
+		// then too.
 		w.counters.countFailed(fate, n)
 		return connectionError(err)
 	default:

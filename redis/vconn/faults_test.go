@@ -38,7 +38,8 @@ func bubble(t *testing.T, script func(req scripted.Request) scripted.Action, d *
 	})
 }
 
-// first returns a server script that applies a to the first request with the given token.
+// first returns a server script that applies the action a to the first request whose first argument
+// equals token.
 func first(token string, a scripted.Action) func(scripted.Request) scripted.Action {
 	return func(req scripted.Request) (now scripted.Action) {
 		if req.Token() == token {
@@ -130,7 +131,7 @@ func TestBlockingCommandIsMaybeExecutedAfterConnectionLoss(t *testing.T) {
 	})
 	bubble(t, first("q", scripted.DropAfter()), &Dialer{ErrorReplies: true}, func(t *testing.T, s *scripted.Server, c *client) {
 		c.send("BLPOP q 0")
-		_, err := c.read() // workers recover from a disconnect, and exit at an unknown error reply
+		_, err := c.read() // job workers survive a disconnect, but exit at an unknown error reply
 		require.ErrorIs(t, err, fdengine.ErrMaybeExecuted)
 	})
 }
@@ -186,8 +187,8 @@ func TestAPipelineThatPartlyRanIsNotReportedAsNotSent(t *testing.T) {
 	})
 }
 
-// A connection's first pipeline runs on its worker goroutine, and the second on the express path.
-// The test covers both.
+// A connection's first pipeline runs on its worker goroutine, whereas Write submits the second
+// directly to the shared connection. The test covers both paths.
 func TestReadIsNotReplayedAfterLaterWrite(t *testing.T) {
 	for _, express := range []bool{false, true} {
 		bubble(t, first("k", scripted.DropAfter()), new(Dialer), func(t *testing.T, s *scripted.Server, c *client) {

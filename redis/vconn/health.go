@@ -23,7 +23,9 @@ func (w *worker) pingForProbe() (done bool, err error) {
 		err = w.share(master, x)
 	}
 	switch {
-	case loginRefused(err), errors.Is(err, fdengine.ErrClosed): // only this session has failed; the server is not down
+	case loginRefused(err), errors.Is(err, fdengine.ErrClosed):
+		// Only the chosen shared connection has failed, not the server, so let the health check use
+		// its own.
 		return false, nil
 	case err != nil:
 		return true, w.fail(err, 1)
@@ -32,9 +34,9 @@ func (w *worker) pingForProbe() (done bool, err error) {
 	return true, nil
 }
 
-// serving returns the masters of those backends for address a that virtual connections are using.
-// If none is in use, it returns the connected masters of the unused backends. Responsive masters
-// come first.
+// serving returns the masters of the shared Redis clients for address a that virtual connections
+// are using. If no such client is in use, it returns the connected masters of the unused ones.
+// Responsive masters come first.
 func (d *Dialer) serving(a addr) []*redis.Client {
 	var used, unused []*redis.Client
 	d.mu.Lock()

@@ -19,7 +19,8 @@ func validLabel(s string) bool {
 	return len(s) <= maxReusedBuffer && !strings.ContainsFunc(s, func(c rune) bool { return c < '!' || c > '~' })
 }
 
-// identity is the part of a worker's state that other clients can see.
+// identity is the part of a virtual connection's state that other clients can see, as in CLIENT
+// LIST.
 type identity struct {
 	session       session
 	labels        labels
@@ -33,7 +34,8 @@ type identity struct {
 
 func (id *identity) subscribed() bool { return id.subscriptions != [subscriptionKinds]int{} }
 
-// publishLocked makes the worker's state visible to Write and to other clients.
+// publishLocked copies the worker goroutine's state to the locked fields of the Conn, where Write
+// and other clients can see it.
 func (w *worker) publishLocked() {
 	w.mu.admitted = w.loggedIn || w.session.inherited
 	id := &w.mu.identity
@@ -90,7 +92,8 @@ func (l *labels) attribute(name string) *string {
 	return nil
 }
 
-// observeIdentity replaces a real connection's identity in a reply with the client's.
+// observeIdentity handles the reply to a CLIENT subcommand such as ID or INFO. It replaces the real
+// connection's details in the reply with those of the virtual connection.
 func (w *worker) observeIdentity(r *redis.Request, reply []byte, l *link) []byte {
 	switch r.Name {
 	case "CLIENT|ID":

@@ -20,11 +20,12 @@ import (
 
 const (
 	outagePoll = 20 * time.Millisecond
-	// silentOutage is how long a dial or a series of refusals may last before it counts as an outage.
+	// silentOutage is how long a dial may take, or the server may keep refusing commands, before
+	// that counts as an outage.
 	silentOutage = 5 * time.Second
 )
 
-// waiting describes what the worker's current step (one request or a group of them) waits for.
+// waiting describes what a virtual connection's running requests are waiting for, and since when.
 type waiting struct {
 	since   time.Time
 	opening *backend
@@ -103,8 +104,8 @@ func (c *Conn) leave() {
 	}
 }
 
-// departure returns what the worker is waiting for, when the client left (zero if it has not), and
-// whether it called Close.
+// departure returns three things: what the running requests are waiting for, the time at which the
+// client left (zero if it has not), and whether it called Close.
 func (c *Conn) departure() (w waiting, leftAt time.Time, closed bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -120,7 +121,8 @@ func (c *Conn) watchForOutage() {
 	for probed := false; !c.inOutage(); {
 		w, _, _ := c.departure()
 		for _, master := range w.masters {
-			// An engine in backoff does not know whether the server is back, so probe with a dial.
+			// An engine that is waiting to reconnect does not know whether the server is back, so
+			// probe with a dial.
 			if s := master.Engine().Stats(); !probed && s.Outage > 0 && s.State != running {
 				if probed = true; c.dialFails(master) {
 					return
@@ -161,14 +163,14 @@ func (c *Conn) inOutage() bool {
 		waited, left := time.Since(w.since), time.Since(leftAt)
 		s := master.Engine().Stats()
 		failed := s.LastError != "" && s.LastErrorAge <= waited
-		recovered := s.State == running && s.SessionAge > left // reconnected before the client left
+		recovered := s.State == running && s.SessionAge > left // the server was back before the client left
 		refused := s.QueueCommands > 0 && s.InFlightCommands == 0
 		return failed && !recovered || slow && (w.dialing || s.State != running || refused) || waited > defaults.MaxOutage
 	})
 }
 
 // withdrawDeparted aborts the connections whose clients left during an outage. It runs on each
-// reconnect, because polling every outagePoll could miss a short outage.
+// reconnect, because periodic polling could miss a short outage.
 func (d *Dialer) withdrawDeparted() {
 	d.mu.Lock()
 	departed := slices.Collect(maps.Values(d.mu.departed))

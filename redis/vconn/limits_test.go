@@ -67,7 +67,9 @@ func TestClientThatNeverReadsIsDisconnected(t *testing.T) {
 		for n := 0; err == nil; n++ {
 			require.Less(t, n, 20)
 			_, err = c.conn.Write(request("GET " + value))
-			time.Sleep(2 * time.Second) // outlast the worker's wait for a slow reader, during which Write only queues requests
+			// Outlast the time for which the connection pauses for a slow reader. During that
+			// pause, requests are only queued and produce no replies.
+			time.Sleep(2 * time.Second)
 		}
 		require.ErrorIs(t, err, ErrUnread)
 		_, err = c.read()
@@ -132,8 +134,8 @@ func TestUnusedSessionsKeepFewConnections(t *testing.T) {
 		}
 		require.NoError(t, c.conn.Close())
 	}
-	// The long-lived client accounts for up to two more connections: it holds its previous session
-	// until the next one is ready.
+	// The long-lived client accounts for up to two more connections: it keeps the shared connection
+	// for its old password until the one for the new password is ready.
 	eventually(t, "connections are closed", func() bool { return connections(s) <= maxUnused+2 })
 	long.do([]string{"GET n"}, bulk(fmt.Sprint(6*maxUnused)))
 	long.do([]string{"AUTH ann wrong"}, "-WRONGPASS invalid username-password pair or user is disabled.")

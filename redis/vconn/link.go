@@ -14,7 +14,7 @@ import (
 // link is a dedicated connection: a real one that a virtual connection has borrowed. It returns to
 // the pool only if the server's replies prove that it has no state.
 type link struct {
-	// These fields never change.
+	// The following group of fields never changes.
 	backend *backend
 	master  *redis.Client
 	lent    *redis.Conn
@@ -23,20 +23,21 @@ type link struct {
 	frames  chan []byte // closed when the connection is lost
 	stop    func() bool // unregisters the callback that closes conn when the virtual connection closes
 
-	// Other clients' workers also set these two flags, when their commands use the link's id.
-	dirty  atomic.Bool // the link must not be reused
-	pinned atomic.Bool // the link has server-side state that lasts until RESET
+	// Other clients' goroutines also set these two flags, when their CLIENT UNBLOCK or CLIENT
+	// TRACKING names the client that holds this connection.
+	dirty  atomic.Bool // the connection must not return to the pool
+	pinned atomic.Bool // the connection has server-side state that lasts until RESET
 
-	// Owned by the worker.
+	// Only the goroutine of the borrowing virtual connection uses the following fields.
 	named         bool // the client's name was set with CLIENT SETNAME
-	skip          int  // number of replies to prepended commands that are still to be dropped
+	skip          int  // replies to internal commands, such as ASKING, still to be dropped
 	watching      bool
 	monitoring    bool
 	redirect      int64 // the virtual connection id given to CLIENT TRACKING REDIRECT
 	subscriptions [subscriptionKinds]int
 }
 
-// forLink is the context key that marks a dial as being for a link.
+// forLink is the context key that marks a dial as being for a dedicated connection.
 type forLink struct{}
 
 // awaitServer waits until master's shared connection is up. The setup of that connection reloads
@@ -50,7 +51,7 @@ func awaitServer(ctx context.Context, master *redis.Client) error {
 	return nil
 }
 
-// borrow gets a link to a master for the client's commands.
+// borrow gets a dedicated connection to master for the client's commands.
 func (w *worker) borrow(master *redis.Client) (*link, error) {
 	l, err := w.borrowFrom(w.ctx, w.backend, master)
 	if err == nil {
@@ -58,12 +59,15 @@ func (w *worker) borrow(master *redis.Client) (*link, error) {
 	}
 	if err == nil && w.labels.name != "" && l.server.ID != 0 {
 		l.named = true
-		l.prepend("CLIENT", "SETNAME", w.labels.name) // visible in CLIENT LIST on the server and through other proxies
+		// Name the real connection, so that the client shows in CLIENT LIST on the server and
+		// through other proxies.
+		l.prepend("CLIENT", "SETNAME", w.labels.name)
 	}
 	return l, err
 }
 
-// borrowFrom gets a link to a master of b. It is closed when ctx ends.
+// borrowFrom gets a dedicated connection to master, one of b's servers. The connection is closed
+// when ctx ends.
 func (w *worker) borrowFrom(ctx context.Context, b *backend, master *redis.Client) (*link, error) {
 	w.waitFor(false, master)
 	if err := awaitServer(ctx, master); err != nil {
@@ -91,7 +95,7 @@ func (l *link) prepend(words ...string) {
 	_, _ = l.conn.Write(appendRequest(nil, words...))
 }
 
-// read passes frames to the worker until the connection fails or release interrupts it.
+// read passes incoming frames to l.frames until the connection fails or is released.
 func (l *link) read(buf []byte) {
 	defer close(l.frames)
 	const small = 4 << 10
@@ -133,8 +137,8 @@ func (l *link) incoming() <-chan []byte {
 
 func (l *link) hasState() bool { return l.watching || l.subscribed() || l.pinned.Load() }
 
-// settle decides what happens to l after a request. The worker keeps it if it has server-side
-// state, and otherwise releases it.
+// settle decides what happens to the dedicated connection l after a request. The worker keeps l if
+// l has server-side state, and otherwise releases it.
 func (w *worker) settle(l *link) {
 	switch {
 	case l == nil:
@@ -145,7 +149,7 @@ func (w *worker) settle(l *link) {
 	}
 }
 
-// release returns a link to the pool, or closes it.
+// release returns a dedicated connection to the pool, or closes it.
 func (w *worker) release(l *link) {
 	if w.held == l {
 		w.held = nil
@@ -171,8 +175,8 @@ func (w *worker) release(l *link) {
 	l.backend.release()
 }
 
-// restoreName removes the client's name from the link, and reports whether it succeeded. Its
-// timeout is short, because it delays the client's reply.
+// restoreName removes the client's name from the dedicated connection, and reports whether it
+// succeeded. Its timeout is short, because it delays the client's reply.
 func (l *link) restoreName() bool {
 	if !l.named {
 		return true

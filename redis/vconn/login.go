@@ -46,7 +46,7 @@ func (w *worker) admit() (err error) {
 	if w.backend.connected.Load() {
 		err = w.checkAnonymous(w.backend)
 	} else {
-		err = w.share(w.backend.client, single("PING")) // the first handshake checks the login
+		err = w.share(w.backend.client, single("PING")) // forces a handshake, which checks the login
 	}
 	if err != nil {
 		w.disconnect()
@@ -116,7 +116,8 @@ func (w *worker) checkAnonymous(b *backend) error {
 	})
 }
 
-// checkPassword sends the session's credentials on a link. A refusal is a *redis.ServerError.
+// checkPassword checks b's credentials by sending AUTH on a dedicated connection. A refusal is a
+// *redis.ServerError.
 func (w *worker) checkPassword(b *backend) error {
 	return w.check(b, 0, func(ctx context.Context, master *redis.Client) error {
 		x := single("AUTH", b.session.username, b.session.password)
@@ -139,8 +140,8 @@ func (w *worker) checkPassword(b *backend) error {
 	})
 }
 
-// check verifies a backend's login by calling the verify function, one call at a time. It skips the
-// call if a successful verification began at most maxAge earlier.
+// check verifies that the server still accepts b's login by calling the verify function, one call
+// at a time. It skips the call if a successful verification began at most maxAge earlier.
 func (w *worker) check(b *backend, maxAge time.Duration, verify masterStep) error {
 	asked := time.Now()
 	// Wait for the server before taking the lock, so that clients wait out an outage in parallel.

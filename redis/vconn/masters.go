@@ -23,8 +23,8 @@ const (
 	recentAnswerAge = 2 * time.Millisecond
 )
 
-// masterStep is a step: an operation, such as a command or a login check, that runs on the given
-// master. It must return when ctx is done.
+// masterStep is an operation, such as a command or a login check, that runs on the given master. It
+// must return when ctx is done.
 type masterStep func(ctx context.Context, master *redis.Client) error
 
 // candidates returns the masters of a cluster in the order in which to try them. The preferred one
@@ -116,8 +116,8 @@ func (w *worker) answering(client, preferred *redis.Client) (*redis.Client, erro
 	return master, err
 }
 
-// masterFor returns the master from which to borrow a link for a command with the given key. For a
-// nil key it returns a responsive master.
+// masterFor returns the master from which to borrow a dedicated connection for a command with the
+// given key. For a nil key it returns a responsive master.
 func (w *worker) masterFor(key []byte) (*redis.Client, error) {
 	if key != nil || !w.cluster {
 		return w.masterOf(key), nil
@@ -132,7 +132,8 @@ func (w *worker) onAnyMaster(client *redis.Client, step masterStep) error {
 		w.waitFor(false, client)
 		return step(w.ctx, client)
 	}
-	// The wait doubles with each move, so that a step that is slow on every master still finishes.
+	// The wait doubles with each change of master, so that an operation that is slow on every
+	// master still finishes.
 	for master, wait := candidates(client, client.MasterOf(nil))[0], slowMasterDelay; ; wait *= 2 {
 		w.waitFor(false, master)
 		ctx, cancel := context.WithCancelCause(w.ctx)
@@ -149,8 +150,8 @@ func (w *worker) onAnyMaster(client *redis.Client, step masterStep) error {
 	}
 }
 
-// overtaken is the cause with which a masterStep is canceled when its master is unresponsive and
-// another master answers.
+// overtaken is the cause with which an operation on one master is canceled when that master is
+// unresponsive and another one answers.
 type overtaken struct{ by *redis.Client }
 
 func (overtaken) Error() string { return "another master answers sooner" }

@@ -63,7 +63,7 @@ func TestFrozenMasterBlocksOnlyItsOwnKeys(t *testing.T) {
 		want     string // substring expected in the last reply
 	}{
 		{false, []string{"AUTH ann pw", "GET " + live}, "$-1"},
-		{false, []string{"AUTH bob pw", "GET " + live}, "$-1"}, // a new session
+		{false, []string{"AUTH bob pw", "GET " + live}, "$-1"}, // new credentials need a new shared connection
 		{false, []string{"AUTH ann wrong"}, "-WRONGPASS"},
 		{false, []string{"HELLO 3 AUTH ann pw SETNAME x"}, "proto :3"},
 		{false, []string{"PING"}, "+PONG"},

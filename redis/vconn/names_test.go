@@ -38,7 +38,7 @@ func TestEveryRequestHasANameInMetrics(t *testing.T) {
 	names := &sampledNames{seen: map[string]bool{}}
 	d.Options.Engine.Observer = names
 	c := dial(t, d, s.Addr())
-	for range 20 { // covers both the worker and the express path
+	for range 20 { // repeat, to cover requests that bypass the worker goroutine as well
 		c.ask("get", "k")
 	}
 	c.ask("OBJECT", "ENCODING", "k")

@@ -54,8 +54,8 @@ const (
 	pushFrame                   // sent by the server without a request
 )
 
-// classify returns the kind of a frame. For a confirmation it also updates the link's subscription
-// counts.
+// classify returns the kind of a frame. For a subscribe or unsubscribe confirmation it also updates
+// l's subscription counts.
 func (l *link) classify(frame []byte, subscribing bool, protocol int) frameKind {
 	if l.monitoring && frame[0] == '+' && '0' <= frame[1] && frame[1] <= '9' {
 		return pushFrame
@@ -76,7 +76,8 @@ func (l *link) classify(frame []byte, subscribing bool, protocol int) frameKind 
 	if kind, ok := subscriptionKind(strings.ToUpper(string(word))); ok {
 		_ = r.Skip()
 		total, _ := r.Int()
-		if l.subscriptions[kind] = 0; kind != shardChannels { // channels and patterns are counted together
+		// The server reports one total for channels and patterns, so subtract the other kind.
+		if l.subscriptions[kind] = 0; kind != shardChannels {
 			total -= int64(l.subscriptions[channels] + l.subscriptions[patterns])
 		}
 		l.subscriptions[kind] = int(total)

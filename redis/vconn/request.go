@@ -42,12 +42,14 @@ func requests(data []byte) iter.Seq[redis.Request] {
 // is reports whether r is the named command without arguments.
 func is(r *redis.Request, name string) bool { return r.Name == name && framing.Count(r.Frame) == 1 }
 
-// stateless reports whether r has the same effect and reply on any connection of the session.
+// stateless reports whether r has the same effect and reply on any connection with the same login,
+// database and protocol version.
 func stateless(r *redis.Request) bool {
 	switch r.Name {
 	case "CLIENT|ID", "CLIENT|INFO", "CLIENT|GETNAME", "CLIENT|GETREDIR", "CLIENT|LIST", "CLIENT|KILL", "CLIENT|UNBLOCK":
 		return false
-	case "CLIENT|UNPAUSE": // the shared connection may be paused
+	case "CLIENT|UNPAUSE":
+		// It must not queue behind a paused command on the shared connection.
 		return false
 	case "DEBUG": // DEBUG may send extra frames
 		return false
@@ -55,15 +57,15 @@ func stateless(r *redis.Request) bool {
 	return r.Shares && !ambiguous(r)
 }
 
-// hasSideEffect reports whether a stateless request affects the scripts or server settings that
-// this package tracks, so that worker.observe must see its reply.
+// hasSideEffect reports whether r affects the scripts or server settings that this package tracks,
+// so that its reply must be inspected.
 func hasSideEffect(r *redis.Request) bool { return usesScript(r) || r.Name == "CONFIG|SET" }
 
 // ambiguous reports whether the server may treat r as a stateful command although the command table
 // does not. For example, servers compare some words only up to a NUL byte.
 func ambiguous(r *redis.Request) bool {
 	switch r.Name {
-	case "CLIENT": // an unknown subcommand
+	case "CLIENT": // the name lacks a "|SUBCOMMAND" suffix only if the subcommand is unknown
 		return true
 	case "":
 		return bytes.IndexByte(argument(r, 0), 0) >= 0
@@ -123,7 +125,8 @@ func nextReply(replies *[]byte) []byte {
 		return nil
 	}
 	end := len(value)
-	if all[0] == byte(resp.TypeAttribute) { // Raw omits a leading attribute
+	// Raw omits a leading RESP3 attribute, so scan for the real end of the value.
+	if all[0] == byte(resp.TypeAttribute) {
 		end, _, _, _ = resp.NewScanner(anyReply).Next(all)
 	}
 	*replies = all[end:]
@@ -160,7 +163,7 @@ func (w *worker) resolve(r *redis.Request) error {
 		w.waitFor(false, w.backend.client)
 		return w.backend.client.Resolve(w.ctx, r)
 	}
-	resolved := *r // so that r does not escape to the heap
+	resolved := *r // the closure captures a copy, so that r does not escape to the heap
 	err := w.onAnyMaster(w.backend.client, func(ctx context.Context, master *redis.Client) error { return master.Resolve(ctx, &resolved) })
 	*r = resolved
 	return err

@@ -17,10 +17,14 @@ import (
 
 // usedScripts records the scripts that one client expects the server to have.
 type usedScripts struct {
-	connects map[string]uint64 // by digest: the count of shared connections (upstream.connects) at the script's last use
-	overflow uint64            // the count of shared connections when a script first did not fit in the map; 0: all fit
-	flushes  uint64            // the count of SCRIPT FLUSH commands when this record was started
-	lost     int               // number of NOSCRIPT replies to the current requests that are due to a reconnect
+	// connects maps a script's digest to how many shared connections had been opened at its last
+	// use. A higher count now means that a reconnect may have lost the script.
+	connects map[string]uint64
+	// overflow is how many shared connections had been opened when a script first did not fit in
+	// the connects map; 0 if all fit.
+	overflow uint64
+	flushes  uint64 // the count of SCRIPT FLUSH commands when this record was started
+	lost     int    // number of NOSCRIPT replies to the current requests that are due to a reconnect
 }
 
 func usesScript(r *redis.Request) bool {
@@ -71,9 +75,10 @@ func (w *worker) observeScript(r *redis.Request, reply []byte) {
 	}
 }
 
-// checkScripts completes a group of commands whose requests took n bytes. If one of their scripts
-// was lost in a reconnect, it returns errReconnect to close the connection. If that made every
-// command of the group fail, it also drops the replies.
+// checkScripts checks the given number of just answered commands for scripts that were lost in a
+// reconnect. If there is one, it returns errReconnect to close the connection. It returns n, the
+// requests' length in bytes, unless every command failed that way; then it drops the replies and
+// returns 0.
 func (w *worker) checkScripts(n, commands int) (int, error) {
 	switch w.scripts.lost {
 	case 0:

@@ -9,11 +9,11 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// A new session has to discover the cluster, but the configured seed node may be down. It can then
-// use the masters that the open sessions already know.
+// The shared client for a new login or database has to discover the cluster, but the configured
+// seed node may be down. It can then use the masters that the dialer's other clients already know.
 
-// find is like redis.Open, but also tries the masters known to other sessions if the configured
-// servers are slow.
+// find is like redis.Open, but if the configured servers are slow it also tries the masters known
+// to the dialer's other shared clients.
 func (b *backend) find(ctx context.Context, o redis.Options) (*redis.Client, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -45,8 +45,8 @@ func (b *backend) find(ctx context.Context, o redis.Options) (*redis.Client, err
 	return client, err
 }
 
-// findElsewhere opens the cluster through responsive masters known to another session. It returns
-// nil, nil if there are none.
+// findElsewhere opens the cluster through responsive masters known to another of the dialer's
+// shared clients. It returns nil, nil if there are none.
 func (b *backend) findElsewhere(ctx context.Context, o redis.Options) (*redis.Client, error) {
 	addrs := b.answeringAddrs(ctx)
 	if len(addrs) == 0 {

@@ -109,7 +109,7 @@ func TestSubscriptionUsesADedicatedConnection(t *testing.T) {
 func TestEachClientHasItsOwnSessionState(t *testing.T) {
 	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{Password: "secret"})
-	d.FindCluster = true // although the server is standalone
+	d.FindCluster = true // cluster detection must also work with this standalone server
 	s.Text("ACL", "SETUSER", "ann", "on", ">pw", "+@all", "~*")
 	a, b := dial(t, d, s.Addr()), dial(t, d, s.Addr())
 	a.send("GET k")

@@ -46,19 +46,20 @@ func addressesOf(conn net.Conn) serverID {
 	return id
 }
 
-// serverLog records the servers that the connections of one backend have reached.
+// serverLog records the servers that the connections of one shared Redis client have reached.
 type serverLog struct {
 	mu struct {
 		sync.Mutex
 		byRemote map[string]serverID // server of the latest shared connection, by remote address
 		byDialed map[string]serverID // server of the latest shared connection, by dialed address
-		runIDs   map[serverID]string // run_id, keyed by the result of addressesOf
+		runIDs   map[serverID]string // each server's run_id, keyed by its serverID without the runID field
 		switches uint64              // number of shared connections that reached a different server than their predecessor
 	}
 }
 
 // note records the server of a new connection. It asks for the run_id only if the dialed name may
-// have several addresses. It skips a link whose addresses match those of the shared connection.
+// have several addresses. It skips a dedicated connection whose addresses match those of the shared
+// connection.
 func (l *serverLog) note(ctx context.Context, c *redis.Conn, shared bool) {
 	conn, _ := c.NetConn()
 	addresses := addressesOf(conn)

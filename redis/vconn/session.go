@@ -39,14 +39,16 @@ func (s session) String() string {
 type sessionChange struct {
 	session session
 	name    string
-	login   bool     // the request carries credentials
-	words   []string // the request without HELLO's options; a no-op on a connection of the new session
-	invalid string   // the reply to a malformed request
+	login   bool // the request carries credentials
+	// words is the request without HELLO's options. It changes nothing on a connection that already
+	// has the new settings, so it is safe to send on the shared one.
+	words   []string
+	invalid string // the reply to a malformed request
 }
 
 func (c *sessionChange) logIn(username, password string) {
 	if username == "" && password == "" {
-		username = "default" // distinguishes this from an anonymous session
+		username = "default" // without a username, this login would look like no login at all
 	}
 	c.login, c.session.inherited, c.session.username, c.session.password = true, false, username, password
 }
@@ -66,7 +68,8 @@ func (w *worker) sessionChange(r *redis.Request) (c sessionChange, ok bool) {
 		c.session.db, _ = strconv.Atoi(args[1])
 		return c, c.session.db >= 0 && c.session.db <= 1<<30 && strconv.Itoa(c.session.db) == args[1]
 	case r.Name == "AUTH" && len(args) == 2 && args[1] == "" && w.session.anonymous():
-		c.invalid = errorReply(refusalText(&redis.ServerError{Code: "WRONGPASS"})) // a handshake cannot send an empty password
+		// Refuse the login here, because a handshake cannot send an empty password.
+		c.invalid = errorReply(refusalText(&redis.ServerError{Code: "WRONGPASS"}))
 	case r.Name == "AUTH" && len(args) == 2:
 		c.logIn("", args[1])
 	case r.Name == "AUTH" && len(args) == 3:
@@ -127,8 +130,8 @@ func (w *worker) changeSession(r *redis.Request) (err error) {
 	return err
 }
 
-// enter switches to the backend of a new session if the server accepts the request on that
-// backend's connection.
+// enter runs AUTH, HELLO or SELECT by moving the client to the shared connection that has the new
+// settings, if the server accepts the request there.
 func (w *worker) enter(r *redis.Request, change sessionChange) error {
 	if w.mustLogIn(change.session) {
 		return w.fail(errNoAuth, 1)
@@ -137,8 +140,8 @@ func (w *worker) enter(r *redis.Request, change sessionChange) error {
 	b, err := w.open(change.session)
 	if err == nil {
 		defer b.release()
-		// A new backend's handshake checks the password, with one exception: HELLO accepts any
-		// password if the server has none set.
+		// A new shared connection's handshake checks the password, so no separate check is needed,
+		// with one exception: HELLO accepts any password if the server has none set.
 		switch fresh := !b.connected.Load(); {
 		case change.login && (!fresh || b.session.protocol == 3 && b.session.username == ""):
 			err = w.checkPassword(b)
@@ -164,15 +167,16 @@ func (w *worker) enter(r *redis.Request, change sessionChange) error {
 	case refused && (pool.IsPermanent(err) || loginRefused(err)):
 		w.answer(errorReply(refusalText(refusal)))
 	default:
-		// go-redis unwraps one layer of an error from a new connection, so add a layer to preserve
-		// the fate.
+		// go-redis unwraps one layer of an error from a new connection, so add a layer to keep the
+		// error recognizable as NotSent.
 		return fmt.Errorf("%w", w.failAndClose(notSent(err)))
 	}
 	return nil
 }
 
-// pinSession runs r on a dedicated connection, which the client then keeps. It is for a session
-// that no handshake can set up, such as that of a user who may not SELECT the current database.
+// pinSession runs r on a dedicated connection, which the client then keeps. It is for a combination
+// of login and database that no handshake can set up, such as a user who may not SELECT the current
+// database.
 func (w *worker) pinSession(r *redis.Request) error {
 	l, err := w.borrow(w.masterOf(nil))
 	if err != nil {

@@ -132,8 +132,9 @@ func (w *worker) stateful(r *redis.Request) error {
 	return w.onLink(r)
 }
 
-// observe applies the effect of a request that the server has answered, and returns the reply for
-// the client. l is the link that carried it; nil for the shared connection.
+// observe updates the client's state for a request that the server has answered, and returns the
+// reply for the client. l is the dedicated connection that carried it; nil for the shared
+// connection.
 func (w *worker) observe(r *redis.Request, reply []byte, l *link) []byte {
 	if usesScript(r) {
 		w.observeScript(r, reply)
@@ -149,7 +150,9 @@ func (w *worker) observe(r *redis.Request, reply []byte, l *link) []byte {
 	case "AUTH", "HELLO", "SELECT":
 		change, ok := w.sessionChange(r)
 		if !ok {
-			l.pinned.Store(true) // the request was accepted but could not be parsed, so only this connection has the session
+			// The server accepted a request that this package cannot parse. Its effect cannot be
+			// reproduced on another connection, so the client keeps this one.
+			l.pinned.Store(true)
 			return reply
 		}
 		w.session, w.labels.name, w.loggedIn = change.session, change.name, true
@@ -166,7 +169,7 @@ func (w *worker) observe(r *redis.Request, reply []byte, l *link) []byte {
 	return reply
 }
 
-// observe tracks the state that the server keeps for the link.
+// observe records the state, such as a WATCH, that r has left on this dedicated connection.
 func (l *link) observe(r *redis.Request, reply []byte) {
 	ok := !isError(reply)
 	switch r.Name {
@@ -177,7 +180,9 @@ func (l *link) observe(r *redis.Request, reply []byte) {
 	case "EXEC":
 		l.watching = l.watching && !ok && !hasCode(reply, "EXECABORT")
 	case "AUTH", "HELLO", "SELECT", "CLIENT|SETNAME", "CLIENT|SETINFO", "DEBUG":
-		l.dirty.Store(true) // even a failed HELLO may have partly taken effect
+		// Do not reuse the connection, even after an error: a failed HELLO may have partly taken
+		// effect.
+		l.dirty.Store(true)
 	default:
 		l.monitoring = l.monitoring || ok && r.Name == "MONITOR"
 		if _, pubsub := subscriptionKind(r.Name); ok && !pubsub && (!r.Shares && !r.Blocks || ambiguous(r)) {
@@ -208,7 +213,8 @@ func (w *worker) reset() error {
 	return nil
 }
 
-// replyMode is the setting of CLIENT REPLY. The server always replies, and the worker drops replies.
+// replyMode is the setting of CLIENT REPLY. It is emulated: the server always replies, and the
+// virtual connection drops the replies that the mode suppresses.
 type replyMode uint8
 
 const (

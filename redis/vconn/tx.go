@@ -29,8 +29,10 @@ const (
 // that and can follow a failover or redirect.
 type transaction struct {
 	exchange
-	answered  int  // number of requests already answered, including MULTI
-	validated int  // number of stateless commands that the server accepted in a trial MULTI; see worker.validate
+	answered int // number of requests already answered, including MULTI
+	// validated counts the commands without connection state that the server accepted when each was
+	// tried between MULTI and DISCARD.
+	validated int
 	aborted   bool // a command was refused, so EXEC must run nothing
 	observed  bool // the result of some command may change the client's state
 	writes    bool
@@ -254,7 +256,7 @@ func (w *worker) relayTx(tx *transaction, l *link) (result []byte, clean bool) {
 	replies := tx.reply
 	multi := nextReply(&replies)
 	acknowledgements := replies
-	var unreported []byte // the first error reply to a command already acknowledged with QUEUED
+	var unreported []byte // first server error for a command that the client was told is QUEUED
 	accepted := false
 	for i := 1; i < tx.spec.Frames-1; i++ {
 		reply := nextReply(&replies)

@@ -98,7 +98,8 @@ func (d *Dialer) Usage() Usage {
 			if s.State == running {
 				u.Shared++
 			}
-			// An engine without work does not dial, so it cannot know that its outage is over.
+			// Count an outage only if commands are waiting. An idle engine does not dial, so it
+			// cannot know that its outage is over.
 			if s.QueueCommands+s.InFlightCommands > 0 {
 				u.Outage = max(u.Outage, s.Outage)
 			}
@@ -112,7 +113,8 @@ func (u *Usage) addCounters(s fdengine.Stats) {
 	u.Retries += s.Replays + s.Refusals
 }
 
-// retire adds the counters of a closed backend to the dialer's totals, and unregisters the backend.
+// retire adds the counters of b, whose Redis client has closed, to the dialer's totals, and
+// unregisters b.
 func (b *backend) retire() {
 	d := b.dialer
 	d.retiring.Lock()

@@ -22,25 +22,29 @@ import (
 // marker is sent even for a client without writes, since its library may have made them on another
 // connection.
 
-// maxWriteTargets bounds a writeLog, which can grow with each change of session.
+// maxWriteTargets bounds the list of servers that a client's next WAIT must cover. The list can
+// grow with each change of login, database or protocol version.
 const maxWriteTargets = 1024
 
 // writeLog lists the servers to which a client has written since a WAIT last confirmed its writes.
 type writeLog []writeTarget
 
 type writeTarget struct {
-	backend    *backend // the backend of the session that made the writes
+	backend    *backend // the shared Redis client through which the writes were sent
 	master     *redis.Client
-	connection uint64   // the engine's count of connections (Stats.Sessions) at the first write
-	moved      uint64   // the engine's count of redirected commands at the first write
-	renewals   uint64   // the engine's count of planned reconnects at the first write
-	failures   uint64   // the engine's count of failed attempts to get a connection at the first write
-	switches   uint64   // how often the shared connection had changed servers at the first write
-	server     serverID // the shared connection's server; if that was down, zero until the client sends WAIT
+	connection uint64 // the engine's count of connections (Stats.Sessions) at the client's first write
+	moved      uint64 // the engine's count of redirected commands at the client's first write
+	renewals   uint64 // the engine's count of planned reconnects at the client's first write
+	failures   uint64 // the engine's count of failures to get a connection at the client's first write
+	switches   uint64 // reconnects that had reached a different server, as of the client's first write
+	// server identifies the server that got the writes. If the shared connection was down at the
+	// first write, it is zero until the client sends WAIT.
+	server serverID
 }
 
 // unbroken reports whether an engine with statistics s still has the connection that carried the
-// writes. Renewed connections count too, if each reached the same server at the first attempt.
+// client's writes. Planned reconnects are tolerated if each reached the same server at the first
+// attempt.
 func (t *writeTarget) unbroken(s fdengine.Stats) bool {
 	servers := &t.backend.servers
 	return s.Sessions == t.connection ||
@@ -66,7 +70,8 @@ func (log *writeLog) note(b *backend, master *redis.Client) {
 	})
 }
 
-// forgetWrites empties the writeLog, and lets the backends of earlier sessions expire.
+// forgetWrites clears the list of servers that the next WAIT must cover, and lets the shared
+// clients that were kept open only for that WAIT expire.
 func (w *worker) forgetWrites() {
 	for _, b := range w.written {
 		b.addWriters(-1)
@@ -74,16 +79,16 @@ func (w *worker) forgetWrites() {
 	w.writes, w.written, w.serverMismatch = nil, nil, false
 }
 
-// noteServer records whether l reaches a different server than the shared connection. Call it for a
-// link that may carry writes or a WAIT.
+// noteServer records whether the dedicated connection l reaches a different server than the shared
+// connection. Call it if l may carry writes or a WAIT.
 func (w *worker) noteServer(l *link) {
 	servers := &l.backend.servers
 	shared := servers.ofShared(l.master.Engine().Stats().Addr)
 	w.serverMismatch = w.serverMismatch || shared != serverID{} && !sameServer(shared, servers.ofLink(l.conn))
 }
 
-// noteWrite records in the writeLog which master receives a write. Call it before the write is
-// sent. A write without a key may reach any master.
+// noteWrite records which master receives a write, so that a later WAIT covers it. Call it before
+// the write is sent. A write without a key may reach any master.
 func (w *worker) noteWrite(key []byte) {
 	switch {
 	case w.held != nil && !w.cluster:
@@ -104,8 +109,7 @@ var errUnconfirmable = &fdengine.CallError{
 }
 
 // waitTargets checks that the client's writes can be confirmed, and returns the masters to send
-// WAIT to. On a cluster, if everywhere is true, these include the masters that are not in the
-// writeLog.
+// WAIT to. On a cluster, if everywhere is true, these include the masters with no recorded write.
 func (w *worker) waitTargets(everywhere bool) (targets writeLog, err error) {
 	for i := range w.writes {
 		t := &w.writes[i]
@@ -123,8 +127,8 @@ func (w *worker) waitTargets(everywhere bool) (targets writeLog, err error) {
 	if !w.cluster {
 		return writeLog{{backend: w.backend, master: w.backend.client}}, nil
 	}
-	// Do not merge entries with equal server ids: masters behind one gateway look identical until
-	// the waitOn method has a dedicated connection to each.
+	// Keep one entry per master even if their serverIDs are equal: masters behind one gateway look
+	// identical until there is a dedicated connection to each.
 	if targets = slices.Clone(w.writes); everywhere {
 		for _, master := range w.backend.client.Masters() {
 			targets.note(w.backend, master)
@@ -143,9 +147,9 @@ func (w *worker) waitForReplicas(r *redis.Request) error {
 	if len(w.writes) == 0 {
 		w.serverMismatch = false
 	}
-	// Writes that an earlier WAIT removed from the log may be on any master, and were confirmed
-	// only for the number of acknowledgements that it asked for. So a WAIT that asks for a
-	// different number must go to all masters.
+	// Writes that an earlier WAIT confirmed are no longer tracked and may be on any master. They
+	// were confirmed only for the number of acknowledgements that it asked for, so a WAIT that asks
+	// for a different number must go to all masters.
 	wanted := args[1 : len(args)-1]
 	demand := strings.Join(wanted, " ")
 	targets, err := w.waitTargets(len(w.writes) == 0 || w.confirmed != "" && w.confirmed != demand)
@@ -202,9 +206,9 @@ func (w *worker) waitForReplicas(r *redis.Request) error {
 	return nil
 }
 
-// othersAnswer reports whether the masters in targets that are not in the writeLog answer a PING
-// within the WAIT's timeout. A stalled master must not delay a client that may never have written
-// to it.
+// othersAnswer reports whether those masters in targets that have no recorded write from the client
+// answer a PING within the WAIT's timeout. A stalled master must not delay a client that may never
+// have written to it.
 func (w *worker) othersAnswer(targets writeLog, millis int64) bool {
 	limit := time.Duration(min(millis, math.MaxInt32)) * time.Millisecond
 	ctx, cancel := context.WithTimeout(w.ctx, max(limit, slowMasterDelay))
@@ -251,11 +255,13 @@ func (w *worker) failWait(err error) error {
 	return connectionError(errUnconfirmable)
 }
 
-// minWaitMillis is the minimum WAIT timeout for each further master, so that its replicas can still
-// acknowledge when the client's timeout is used up.
+// minWaitMillis is the minimum timeout of the WAIT sent to each master of a cluster after the
+// first, so that its replicas can still acknowledge when the client's timeout is used up.
 const minWaitMillis = 20
 
-// waitOn sends a marker write and then the WAIT in x to one master, and returns the reply.
+// waitOn sends the WAIT in x to one master on a dedicated connection, and returns the reply. A
+// dummy write goes first, so that the WAIT also covers the client's earlier writes on other
+// connections.
 func (w *worker) waitOn(t writeTarget, command string, x *exchange) (reply []byte, err error) {
 	l := w.held
 	if l == nil || w.cluster {
@@ -292,14 +298,17 @@ func (w *worker) waitOn(t writeTarget, command string, x *exchange) (reply []byt
 	return append([]byte("-ERR "+command+" cannot cover writes on a shared connection: "), reply[1:]...), nil
 }
 
-// markers returns alternative marker writes, which are replicated but leave no data. Those least
-// visible to other clients come first.
+// markers returns the dummy writes to try before a WAIT. Each is replicated but leaves no data.
+// Those least visible to other clients come first.
 func (w *worker) markers(t writeTarget, command string) (markers []*exchange) {
 	name := fmt.Sprint("fullduplex:wait:", w.id)
-	if !w.cluster && command == "WAIT" { // SPUBLISH is no marker otherwise: it reaches neither the AOF nor a cluster's replication stream
+	// SPUBLISH works as the dummy write only for WAIT on a single server: it reaches neither the
+	// AOF nor a cluster's replication stream.
+	if !w.cluster && command == "WAIT" {
 		markers = append(markers, single("SPUBLISH", name, ""))
 	}
-	for i := range 1 << 17 { // enough tries to find a key even for a master with one slot
+	// Search for a key that this master owns. The bound is enough even if it has only one slot.
+	for i := range 1 << 17 {
 		if key := fmt.Sprint(name, ":", i); t.backend.client.MasterOf([]byte(key)) == t.master {
 			x := single("SET", key, "", "PX", "1000")
 			x.request, x.spec.Frames = appendRequest(x.request, "DEL", key), 2
@@ -309,8 +318,9 @@ func (w *worker) markers(t writeTarget, command string) (markers []*exchange) {
 	return markers
 }
 
-// unconfirmed returns zero acknowledgements in place of the result of a WAIT or WAITAOF that ran
-// without a marker write, as in a transaction. Other results are returned unchanged.
+// unconfirmed returns zero acknowledgements in place of the result of a WAIT or WAITAOF that may
+// not cover the client's writes on other connections, as in a transaction. Other results are
+// returned unchanged.
 func unconfirmed(r *redis.Request, result []byte) []byte {
 	switch {
 	case isError(result):

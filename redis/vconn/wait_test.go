@@ -188,7 +188,7 @@ func TestClusterWaitForMoreReplicasCoversEarlierWrites(t *testing.T) {
 	c.do([]string{"SET a 1", "WAIT 1 0"}, "+OK", ":1")
 	c.do([]string{"SET a 2", "HELLO 3"}, "+OK")
 	c.reply()
-	c.do([]string{"WAIT 1 0"}, ":1") // covers the write made before HELLO changed the session
+	c.do([]string{"WAIT 1 0"}, ":1") // also covers the write on the shared connection used before HELLO
 	nodes.Replica(first).Stop()
 	c.do([]string{"SET b 1", "WAIT 1 0"}, "+OK", ":1")
 	c.do([]string{"SET b 2", "WAIT 2 100"}, "+OK", ":0")
@@ -248,7 +248,9 @@ func TestWaitDistinguishesServersWithEqualLocalAddresses(t *testing.T) {
 				defer d.Close()
 				dialRoundRobin(d, network.Dial, "a", "b")
 				c := dial(t, d, "balancer:6379")
-				if c.do([]string{"SET k 1"}, "$1 k"); renew { // after a renewal, the round robin sends WAIT to the server of the first write
+				// After a planned reconnect, the round robin sends WAIT to the server of the first
+				// write.
+				if c.do([]string{"SET k 1"}, "$1 k"); renew {
 					time.Sleep(90 * time.Second)
 					c.do([]string{"SET k 2"}, "$1 k")
 				}

@@ -40,7 +40,8 @@ func TestDeadlineWithdrawsAnUnsentCommand(t *testing.T) {
 		"blocking": {"BLPOP q 0"}, "large": {"RPUSH q " + strings.Repeat("x", maxShared)}, "set-up": {"HELLO 3", "SET q 1"},
 	}
 	for name, commands := range pipelines {
-		for _, before := range []string{"", "GET a", "INCR a"} { // a preceding write enables the express path
+		// After an earlier write command, the next one bypasses the worker goroutine.
+		for _, before := range []string{"", "GET a", "INCR a"} {
 			for _, replies := range []bool{false, true} {
 				t.Run(name+"/"+before, func(t *testing.T) {
 					d := &Dialer{ErrorReplies: replies, FindCluster: replies}

@@ -26,7 +26,7 @@ type worker struct {
 
 	session  session
 	loggedIn bool
-	backend  *backend // the backend of session; nil until it is needed
+	backend  *backend // the shared Redis client for the current session; nil until it is needed
 	cluster  bool
 	labels   labels
 	replies  replyMode
@@ -37,16 +37,18 @@ type worker struct {
 
 	writes         writeLog
 	serverMismatch bool       // a dedicated connection reached a different server than the shared one
-	written        []*backend // backends of earlier sessions that the write log still refers to
-	confirmed      string     // the acknowledgement counts requested by the last WAIT that cleared the write log
+	written        []*backend // shared clients used earlier, kept open so that WAIT can confirm their writes
+	confirmed      string     // the acknowledgement counts that the last successful WAIT asked for
 
-	reply     []byte   // the replies of the current step
-	pushes    []byte   // pushes received between the current step's replies; delivered after them
-	muted     bool     // the current step's reply is dropped
-	x         exchange // reused for each group
+	reply     []byte   // the replies to the requests being run
+	pushes    []byte   // pushes that arrived amid the current replies; delivered after them
+	muted     bool     // CLIENT REPLY suppresses the replies to the requests being run
+	x         exchange // reused for each run of requests that are sent together
 	groupSize int
-	pausedAt  int    // 1 + bytes that the client had read when the worker last paused for it to catch up
-	command   string // name of the last command, for CLIENT LIST
+	// pausedAt is 1 plus the bytes that the client had read when the worker last paused for it to
+	// catch up; 0 if it has never paused.
+	pausedAt int
+	command  string // name of the last command, for CLIENT LIST
 }
 
 func (w *worker) run() {
@@ -99,11 +101,15 @@ func (w *worker) serve() error {
 		}
 		switch {
 		case err == nil:
-		case errors.Is(err, fdengine.ErrNotSent) && w.partlyRan.Load(): // the pipeline began in an earlier batch
+		case errors.Is(err, fdengine.ErrNotSent) && w.partlyRan.Load():
+			// Part of the client's pipeline ran in an earlier batch, so it must not be reported as
+			// not sent.
 			return &uncertainError{err.Error()}
 		case !errors.Is(err, errReconnect):
 			return err
-		case unsafeToRetry(batch[:at]): // after io.EOF a client library resends its whole pipeline
+		case unsafeToRetry(batch[:at]):
+			// Do not return io.EOF, after which a client library would resend its whole pipeline,
+			// including the part that ran.
 			return &uncertainError{err.Error()}
 		default:
 			return io.EOF
@@ -118,8 +124,8 @@ func blocksForLong(data []byte) bool {
 }
 
 // dropAnswered frees batch[:at], whose requests are answered, unless most of the batch is still to
-// run. One short request replaces those bytes, to preserve whether the batch is unsafe to retry. It
-// returns the new batch and offset.
+// run. A placeholder request (PING or EXEC, never sent) replaces those bytes, so that the batch
+// still shows whether it is unsafe to retry. It returns the new batch and offset.
 func (w *worker) dropAnswered(batch []byte, at int) ([]byte, int) {
 	if 2*at < len(batch) {
 		return batch, at
@@ -177,8 +183,9 @@ func (w *worker) next() ([]byte, error) {
 	}
 }
 
-// idle waits for new work or a frame from a link. If the client is behind with reading, it does not
-// read the link, so that messages stay in the server's bounded output buffer.
+// idle waits for new work or a frame from the client's dedicated connection. If the client is
+// behind with reading, it does not read that connection, so that messages stay in the server's
+// bounded output buffer.
 func (w *worker) idle(behind bool) error {
 	w.groupSize = min(w.groupSize, firstGroup)
 	if behind || w.held == nil && w.watch == nil {
@@ -199,7 +206,8 @@ func (w *worker) idle(behind bool) error {
 	}
 }
 
-// commit hands the step's replies to Read, and reports whether the client is behind with reading.
+// commit hands the replies to the requests just run to Read, and reports whether the client is
+// behind with reading.
 func (w *worker) commit(batchDone bool) (behind bool) {
 	if w.muted {
 		w.reply, w.muted = w.reply[:0], false
@@ -252,7 +260,7 @@ func (w *worker) progress() (read int, behind bool) {
 
 func (w *worker) answer(reply string) { w.reply = append(w.reply, reply...) }
 
-// pass appends a server reply, which may be large, to the replies of the current step.
+// pass appends a server reply, which may be large, to the replies that the client gets next.
 func (w *worker) pass(reply []byte) {
 	if len(w.reply) == 0 {
 		w.reply = framing.Grow(w.reply, len(reply))
@@ -260,7 +268,8 @@ func (w *worker) pass(reply []byte) {
 	w.reply = append(w.reply, reply...)
 }
 
-// connect makes sure that there is a backend for the session.
+// connect makes sure that w.backend is the shared Redis client for the current login, database and
+// protocol version.
 func (w *worker) connect() (err error) {
 	if w.backend == nil || w.backend.session != w.session {
 		w.disconnect()
@@ -269,7 +278,7 @@ func (w *worker) connect() (err error) {
 	return err
 }
 
-// open acquires the backend of a session and waits until its client is ready.
+// open acquires the backend (shared Redis client) for s and waits until it is ready.
 func (w *worker) open(s session) (*backend, error) {
 	b := w.dialer.acquire(s)
 	w.mu.Lock()
