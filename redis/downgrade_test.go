@@ -67,7 +67,9 @@ func TestFewBrokenHandshakesCauseNoDowngrade(t *testing.T) {
 		drops.Store(n)
 		bubble(t, dropsAtHello(&drops), Options{}, func(t *testing.T, r *rig) {
 			require.Contains(t, echoVia(t, r, r.doShared), "HELLO CLIENT")
-			drops.Store(7) // the client tolerates more broken handshakes once the server has answered CLIENT ID
+			// The server has now answered CLIENT ID, so even 7 dropped handshakes must cause no
+			// downgrade.
+			drops.Store(7)
 			r.server.CloseConns()
 			require.Contains(t, echoVia(t, r, r.doShared), "HELLO CLIENT")
 			require.Zero(t, r.Stats().Handshake)
@@ -151,8 +153,9 @@ func TestDeniedFenceIsADowngrade(t *testing.T) {
 	require.Positive(t, c.Stats().Handshake.Downgrades)
 }
 
-// The probe that re-checks a downgrade must include the fence (CLIENT KILL). Otherwise it would
-// keep undoing a downgrade that is needed.
+// The trial handshake that checks whether a downgrade is still needed must include CLIENT KILL.
+// Otherwise it would succeed on a proxy that disconnects at that command, and keep undoing the
+// downgrade.
 func TestProxyThatDisconnectsAtKillStaysUsable(t *testing.T) {
 	var lost atomic.Bool
 	so := scripted.Options{
@@ -161,7 +164,9 @@ func TestProxyThatDisconnectsAtKillStaysUsable(t *testing.T) {
 			return scripted.Action{DropBefore: req.Verb() == "CLIENT" && req.Token() == "KILL"}
 		},
 		Script: func(*scripted.ServerConn, scripted.Request) scripted.Action {
-			return scripted.Action{Mute: !lost.Swap(true)} // the first command times out, which triggers a fence
+			// The first command gets no reply, so the client times out, redials and sends CLIENT
+			// KILL.
+			return scripted.Action{Mute: !lost.Swap(true)}
 		},
 	}
 	bubble(t, so, Options{}, func(t *testing.T, r *rig) {

@@ -48,7 +48,7 @@ func (e *ServerError) Error() string {
 	return "redis: " + e.Code + " " + e.Message
 }
 
-// Fate returns carry.Answered.
+// Fate returns carry.Answered, because the server replied to the command.
 func (e *ServerError) Fate() carry.Fate { return carry.Answered }
 
 func (e *ServerError) unknownCommand() bool {
@@ -70,7 +70,7 @@ func (e *NotSharedError) Error() string {
 // Is matches ErrNotShared.
 func (e *NotSharedError) Is(target error) bool { return target == ErrNotShared }
 
-// Fate returns carry.NotSent.
+// Fate returns carry.NotSent, because the command was rejected before it was queued.
 func (e *NotSharedError) Fate() carry.Fate { return carry.NotSent }
 
 // publicError converts an error of package resp to Nil or a *ServerError.

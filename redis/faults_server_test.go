@@ -27,7 +27,8 @@ func TestWatchSeesUnmigratedKeysOfItsSlot(t *testing.T) {
 	go func() {
 		done <- c.Watch(bg, func(tx *Conn) error { return tx.Do(bg, NewTx(NewCmd("INCRBY", "{a}balance", 10))) }, "{a}lock")
 	}()
-	pollUntil(t, func() bool { // wait until Watch has retried on the source after an ASK
+	// Wait for a second ASK, which shows that Watch retried on the slot's old master.
+	pollUntil(t, func() bool {
 		return len(done) > 0 || counterOf(source, "errorstats", "errorstat_ASK:count") >= 2
 	})
 	finish()
@@ -66,7 +67,8 @@ func TestScanSurvivesReorderingOfMasters(t *testing.T) {
 	missing := map[string]bool{}
 	var cmds []*Cmd
 	for i := range 5000 {
-		if key := strconv.Itoa(i); cluster.Slot([]byte(key)) > 0 { // slot 0 is the only one that moves
+		// Skip the keys of slot 0, which this test migrates.
+		if key := strconv.Itoa(i); cluster.Slot([]byte(key)) > 0 {
 			missing[key] = true
 			cmds = append(cmds, Set(key, 1))
 		}

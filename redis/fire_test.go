@@ -85,8 +85,8 @@ func TestFireDoesNotBlockOnFullQueue(t *testing.T) {
 	})
 }
 
-// An idle client does not redial, so its last dial failure may be out of date and must not make
-// Fire drop commands.
+// An idle client does not redial, so the server may have recovered since the last failed dial. Fire
+// must not drop commands because of that old failure.
 func TestFireLosesNothingOfABurstLongAfterAnOutage(t *testing.T) {
 	var up atomic.Pointer[rig]
 	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {

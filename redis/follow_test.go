@@ -16,8 +16,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// Callers that queue for a dedicated connection must all fail after one MaxOutage, not each after a
-// further one.
+// During an outage, callers that queue for a dedicated connection must all fail after MaxOutage.
+// Their waits must not add up.
 func TestMaxOutageBoundsQueuedDedicatedCalls(t *testing.T) {
 	o := Options{Blocking: 1, Lent: 1, DialFunc: func(context.Context, string, string) (net.Conn, error) { return nil, syscall.ECONNREFUSED }}
 	o.Engine.MaxOutage = 100 * time.Millisecond

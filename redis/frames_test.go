@@ -24,7 +24,8 @@ func TestUnusualValidFramesKeepRepliesInSync(t *testing.T) {
 			for _, err := range submitAll(t, r, []*Cmd{odd, next}) {
 				require.NoError(t, err, name)
 			}
-			_, err := odd.Int64() // reading it as the wrong type is harmless
+			// Decoding the reply as the wrong type fails, but must not affect the next reply.
+			_, err := odd.Int64()
 			require.Error(t, err, name)
 			got, err := next.Text()
 			require.NoError(t, err, name)
@@ -46,7 +47,8 @@ func TestPushesGoToTheHandlerAndNeverToACommand(t *testing.T) {
 		}
 	}}
 	bubble(t, scripted.Options{Script: func(c *scripted.ServerConn, req scripted.Request) scripted.Action {
-		return scripted.Action{PushBefore: []byte(push), PushAfter: []byte(push + push)} // sent together with the reply
+		// The pushes surround the reply.
+		return scripted.Action{PushBefore: []byte(push), PushAfter: []byte(push + push)}
 	}}, o, func(t *testing.T, r *rig) {
 		var cmds []*Cmd
 		for i := range 50 {

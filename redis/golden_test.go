@@ -20,8 +20,8 @@ import (
 
 var update = flag.Bool("update", false, "write testdata/refusals*.golden from what the server says")
 
-// refusalCases lists commands that a real server refuses, each with its setup commands and the expected
-// verdict.
+// refusalCases lists commands that a real server refuses, each with its setup commands and the
+// fdengine.Verdict expected for the error reply.
 var refusalCases = []struct {
 	name   string
 	before []string // setup commands, run on a fresh server
@@ -49,8 +49,8 @@ var refusalCases = []struct {
 	{"not a database", nil, "SELECT 99", fdengine.Verdict{}},
 }
 
-// The refusals are recorded from a real server and compared with it on every run, so that the
-// fixtures cannot differ from real replies.
+// The golden file holds error replies recorded from a real server. Every run compares them with a
+// live server's replies, so that the file cannot go out of date.
 func TestRealRefusalsMatchGoldenFileAndVerdicts(t *testing.T) {
 	t.Parallel()
 	checkRefusals(t)
@@ -75,7 +75,7 @@ func checkRefusals(t *testing.T) {
 	host, port := silentPrimary(t)
 	var got bytes.Buffer
 	for _, p := range refusalCases {
-		if p.name == "no replicas, script" && !since7() { // 6.2 lets the script write
+		if p.name == "no replicas, script" && !since7() { // Redis 6.2 does not refuse the script's write
 			continue
 		}
 		s := start(t, testserver.RedisOptions{})
@@ -107,7 +107,7 @@ func checkRefusals(t *testing.T) {
 		require.Equal(t, p.v, v, "%s: %s", p.name, frame)
 		got.WriteString(p.name + ": " + string(frame[:len(frame)-2]) + "\n")
 	}
-	if path == "" { // other versions differ in wording; their verdicts were checked above
+	if path == "" { // this server version has no golden file, so only the verdicts are checked
 		return
 	}
 	if *update {

@@ -13,8 +13,8 @@ import (
 
 func message(i int) Message { return Message{Channel: "c", Payload: []byte(fmt.Sprint(i))} }
 
-// received takes n messages from b and returns each as text: its payload, or a description of the
-// gap.
+// received takes n messages from b and returns each as text: its payload or, for a notice of missed
+// messages, a description of that notice.
 func received(t *testing.T, b *inbox, n int) (out []string) {
 	for range n {
 		m, err := b.receive(context.Background())

@@ -59,8 +59,8 @@ type Call struct {
 	tx        *Tx    // set if the call is a transaction
 	size      int    // the value for CallInfo.BatchSize
 	key       []byte // the first key after rewriting; nil if there is none
-	opaque    bool   // the command has a custom type
-	async     bool   // the caller may reuse its arguments before the call ends
+	opaque    bool   // the command is a custom fdengine.Command, so its keys are unknown
+	async     bool   // the call is asynchronous, so the caller may reuse its arguments before it ends
 	noWait    bool   // the call must not block
 	keysFinal bool   // the keys have already been rewritten by Interceptor.Key
 	entered   []layer
@@ -94,8 +94,8 @@ func (c *Client) WithInterceptors(interceptors ...Interceptor) *Client {
 	return c.withHooks(t, slices.Concat(c.hooks.interceptors(), interceptors))
 }
 
-// hooks holds the tracer and interceptors of a Client view. Only the views field changes after
-// construction.
+// hooks holds the tracer and interceptors of a Client made by WithTracer or WithInterceptors. Only
+// the views field changes after construction.
 type hooks struct {
 	core     *core
 	tracer   Tracer        // may be nil

@@ -12,9 +12,9 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
-// Interceptors rewrite a call in place, because callers, Gates and completions must keep seeing the
-// caller's own *Cmd. The commands are saved before each change, and Call.end undoes the changes in
-// reverse order.
+// Interceptors rewrite a call's commands in place, not in a copy, because callers, fdengine Gates
+// and completion callbacks must keep seeing the caller's own *Cmd. The commands are saved before
+// each change, and Call.end undoes the changes in reverse order.
 
 // layer records what Call.end must do for one step of the interceptors: restore the commands that
 // the step changed, or run an Interceptor.After.
@@ -30,8 +30,8 @@ type savedCmd struct {
 }
 
 // run passes a synchronous call through the interceptors and calls send. If call is nil, it only
-// calls send. send must not call methods of Client. r is the call's retry record, and may be nil;
-// see Call.begin.
+// calls send. send must not call methods of Client. r holds the call's timeout and retry state, and
+// may be nil; see Call.begin.
 func (call *Call) run(ctx context.Context, r *retry.Record, send func(context.Context) error) error {
 	if call == nil {
 		return send(ctx)
@@ -94,13 +94,14 @@ type interceptedCompletion struct {
 
 // Complete implements fdengine.Completion.
 func (c interceptedCompletion) Complete(cmd fdengine.Command, err error) {
-	defer c.next.Complete(cmd, err) // even if an interceptor panics
+	defer c.next.Complete(cmd, err) // deferred, so that the completion runs even if an interceptor panics
 	c.call.end(err)
 }
 
 // begin runs the Before and Key functions of each interceptor. If it succeeds, the caller must call
-// Call.end once. If it fails or panics, it has already called Call.end. r is the call's retry
-// record; it may be nil if the call never waits for a command lookup.
+// Call.end once. If it fails or panics, it has already called Call.end. r holds the call's timeout
+// and retry state; it may be nil if the call never waits for the server to describe an unknown
+// command.
 func (call *Call) begin(ctx context.Context, r *retry.Record) (_ context.Context, err error) {
 	err = errPanicked
 	defer func() {
@@ -114,9 +115,11 @@ func (call *Call) begin(ctx context.Context, r *retry.Record) (_ context.Context
 	}
 	chain := call.hooks.chain
 	firstOfUser := len(chain) - len(call.hooks.interceptors())
-	var unresolved error // a lookup error, returned only after every interceptor has seen the call
+	var unresolved error // error from looking up unknown commands; returned after all interceptors have run
 	for i, in := range chain {
-		if i == firstOfUser { // call the prepare method after the tracer has started, so that its span includes the command lookup
+		// Look up unknown commands after the tracer has started, so that its span includes the
+		// lookup.
+		if i == firstOfUser {
 			unresolved = call.prepare(ctx, r)
 		}
 		if in.Before != nil {
@@ -154,9 +157,9 @@ func (call *Call) prepare(ctx context.Context, r *retry.Record) error {
 	return err
 }
 
-// resolve looks up the call's unknown commands on the server. If no interceptor has a Key function,
-// it waits for the lookup only where the call would wait without interceptors. Otherwise it has to
-// wait, but not beyond the call's shortest timeout.
+// resolve asks the server to describe the call's unknown commands. If an interceptor rewrites keys,
+// it needs their positions, so resolve waits for the answer, up to the call's shortest timeout.
+// Otherwise it waits only if the call would also wait without interceptors.
 func (call *Call) resolve(ctx context.Context, r *retry.Record) error {
 	if !slices.ContainsFunc(call.Cmds, unknown) {
 		return nil
@@ -184,9 +187,9 @@ func (call *Call) resolve(ctx context.Context, r *retry.Record) error {
 	return nil
 }
 
-// save records the current state of the commands in a new layer, and returns that state. Callers
-// compute their changes from the saved state, so that a Cmd that appears twice in a pipeline is not
-// changed twice.
+// save records the current state of the commands for Call.end to restore, and returns that state.
+// Callers compute their changes from the saved state, so that a Cmd that appears twice in a
+// pipeline is not changed twice.
 func (call *Call) save() []savedCmd {
 	saved := make([]savedCmd, len(call.Cmds))
 	for i, cmd := range call.Cmds {
@@ -212,8 +215,8 @@ func (call *Call) rewrite(f func(key string) string) error {
 	return nil
 }
 
-// end undoes the call's layers in reverse order, restoring the commands and running each After with
-// err. It continues even if an After panics.
+// end unwinds the interceptors in reverse order: it restores the commands that they changed and
+// runs each Interceptor.After with err. It continues even if one of those panics.
 func (call *Call) end(err error) {
 	last := len(call.entered) - 1
 	if last < 0 {

@@ -103,7 +103,8 @@ func interceptedPaths() []interceptedPath {
 		{"Tx", "MULTI", "", func(t T, c *Client) error { return c.Do(bg, NewTx(Incr("k"), Get("k"))) }},
 		{"Watch", "WATCH,INCR,MULTI INCR", "", func(t T, c *Client) error {
 			err := c.Watch(bg, func(tx *Conn) error { return cmp.Or(second(c.Incr(bg, "k")), tx.TxPipelined(bg, fill)) }, "k")
-			if errors.Is(err, ErrTxAborted) { // the abort shows that WATCH and INCR used the same key
+			// Expected: the abort shows that WATCH and INCR were sent with the same key.
+			if errors.Is(err, ErrTxAborted) {
 				return nil
 			}
 			return cmp.Or(err, errors.New("not aborted"))
@@ -167,7 +168,8 @@ func interceptedPaths() []interceptedPath {
 		{"MasterOf", "INCR", "", func(t T, c *Client) error {
 			master := c.MasterOf([]byte("k"))
 			require.Contains(t, pointers(c.Masters()), pointers([]*Client{master})[0])
-			return onLent(master, func(conn *Conn) error { return conn.Do(bg, Incr("k")) }) // a lent connection follows no redirect
+			// A lent connection follows no redirect, so this succeeds only on the key's master.
+			return onLent(master, func(conn *Conn) error { return conn.Do(bg, Incr("k")) })
 		}},
 		{"subscription", "SUBSCRIBE,PSUBSCRIBE,PUBLISH", "SET p:k v", func(t T, c *Client) error {
 			s, err := c.Subscribe(bg, "news")
@@ -246,8 +248,8 @@ func eachDeployment(t *testing.T, test func(t *testing.T, masters []*testserver.
 	})
 }
 
-// storedKeys returns the sorted keys of all masters. The keys of producer lanes are left out and
-// only counted.
+// storedKeys returns the sorted keys of all masters. The deduplication keys of producers are left
+// out, and their number is returned in lanes.
 func storedKeys(t *testing.T, masters []*testserver.Redis) (keys []string, lanes int) {
 	for _, m := range masters {
 		all, err := m.Do("KEYS", "*")

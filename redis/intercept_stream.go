@@ -27,12 +27,13 @@ func (h *hooks) stream() *fdengine.Stream {
 	}
 	s.Trace(func(ctx context.Context, cmd fdengine.Command) (context.Context, func(error)) {
 		call := h.newCall(cmd)
-		call.async, call.noWait = true, ctx == context.Background() // TrySubmit passes context.Background()
+		// A background context may come from TrySubmit, which must not block.
+		call.async, call.noWait = true, ctx == context.Background()
 		record := h.core.begin(cmd)
 		ctx, err := call.begin(ctx, &record)
 		if err != nil {
 			if e, ok := err.(*fdengine.CallError); ok && e.Class == nil {
-				err = e.Cause // unwrap the error, because the Stream wraps it with a fate again
+				err = e.Cause // unwrap the error, because the Stream wraps it in a CallError again
 			}
 			return ctx, refused.add(cmd, err)
 		}
@@ -42,9 +43,9 @@ func (h *hooks) stream() *fdengine.Stream {
 }
 
 // refusals holds the errors of a Stream's calls that an interceptor refused, until those calls
-// finish. Custom commands that are not pointers can have the same map key, so entries are
-// reference-counted. A concurrent call may then be refused along with another, but a refused call
-// is never sent.
+// finish. It is keyed by command. Custom commands that are not pointers can share a key, so entries
+// are reference-counted. A call that shares its key with a refused one may then be refused too, but
+// a refused call is never sent.
 type refusals struct {
 	mu    sync.Mutex
 	byCmd map[any]refusal // keyed by identityOf(cmd)

@@ -80,7 +80,7 @@ func TestInterceptorPanicRestoresCmds(t *testing.T) {
 			require.Equal(t, "SET a 1, SET b 2", words(cmds[0])+", "+words(cmds[1]), stage)
 			require.Equal(t, []string{"PIPELINE SET"}, log.after, stage)
 			require.NoError(t, r.DoBatch(bg, cmds, nil), stage)
-			if stage == "After" { // the completion still runs
+			if stage == "After" { // a panic in After must not keep Submit's completion from running
 				require.NoError(t, awaited(func(done fdengine.Completion) error { return c.Submit(bg, cmds[0], done) }))
 				require.Equal(t, "SET a 1", words(cmds[0]))
 			}
@@ -118,7 +118,8 @@ func TestRewritingFindsEveryKey(t *testing.T) {
 	}
 }
 
-// A key that cannot be located must not reach the server without its prefix.
+// If the client cannot tell which arguments are keys, the interceptor cannot prefix them, so the
+// command must not be sent.
 func TestRewritingRefusesUnknownKeys(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})

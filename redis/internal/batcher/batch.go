@@ -12,20 +12,24 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// Batch is a group of jobs that is sent as one. Until it is sealed, jobs can join and leave it.
+// Batch is a group of jobs that are sent together. Jobs can be added and withdrawn until
+// [Batch.Seal] is called.
 type Batch struct {
 	Created time.Time
 
-	queue       *Queue
-	done        chan struct{} // closed when result is set
-	unconfirmed atomic.Int32  // number of leading jobs that the server has appended, while Sender.Send still awaits their confirmation
+	queue *Queue
+	done  chan struct{} // closed when result is set
+	// Number of leading jobs that the server has appended, but replicas or fsync have not yet
+	// confirmed.
+	unconfirmed atomic.Int32
 
-	// The queue's lock guards these fields until the batch is sealed. Then its worker owns them.
+	// The queue's lock guards these fields until Seal is called. Then the worker that sends the
+	// batch owns them.
 	*buffer
 	size      int   // sum of Size over the jobs, including withdrawn ones
 	live      int   // jobs that were not withdrawn
 	callbacks int   // jobs with a callback
-	withdrawn []int // positions in jobs, ascending
+	withdrawn []int // ascending indexes of the jobs that their callers withdrew
 	pinned    bool  // the buffer must not be reused
 	result    Result
 
@@ -42,14 +46,14 @@ const (
 	finished
 )
 
-// buffer is the memory of a batch, which is reused.
+// buffer holds the jobs of a batch. Later batches reuse it through a pool.
 type buffer struct {
 	body []byte // the command arguments (words) of all jobs, as RESP bulk strings
 	jobs []job
 }
 
 type job struct {
-	end, words int // end offset in body; number of bulk strings
+	end, words int // offset in buffer.body at which the job ends; number of its arguments
 	done       Callback
 }
 
@@ -143,7 +147,8 @@ func (b *Batch) Pin() { b.pinned = true }
 // replicas or fsync is still pending.
 func (b *Batch) SetUnconfirmed(n int) { b.unconfirmed.Store(int32(n)) }
 
-// recycle returns the buffer of a finished batch to the pool, unless it is pinned or too large.
+// recycle returns the buffer of a finished batch to the pool, unless Pin was called or the buffer
+// is too large.
 func (b *Batch) recycle(maxBytes int) {
 	if !b.pinned && cap(b.body) <= 3*maxBytes {
 		clear(b.jobs)
@@ -155,12 +160,12 @@ func (b *Batch) recycle(maxBytes int) {
 
 // Result is the outcome of a batch's jobs.
 type Result struct {
-	Added       int      // how many leading jobs were appended
+	Added       int      // number of jobs, from the start of the batch, that the server appended
 	IDs         []string // ids of the appended jobs, if they have ids
-	Unconfirmed error    // why the appended jobs were not confirmed; nil if they succeeded
+	Unconfirmed error    // why replicas or fsync did not confirm the appended jobs; nil on success
 	Err         error    // error of the jobs that were not appended
 
-	RoundTrip time.Duration // set only if the batch succeeded on its first send
+	RoundTrip time.Duration // duration of the send; 0 unless the first attempt succeeded
 }
 
 // outcome returns the id and the error of job i of a finished batch.
@@ -175,7 +180,7 @@ func (b *Batch) outcome(i int) (id string, err error) {
 	return id, r.Unconfirmed
 }
 
-// Ticket identifies an accepted job that has no callback.
+// Ticket lets a caller wait for the outcome of a job that it queued without a callback.
 type Ticket struct {
 	batch *Batch
 	index int
@@ -185,8 +190,8 @@ type Ticket struct {
 type Status uint8
 
 const (
-	Sealed      Status = iota // the job's batch is being sent, and the job may be appended
-	Unconfirmed               // the job was appended, but its batch still awaits confirmation
+	Sealed      Status = iota // the job's batch is being sent, so the server may append the job
+	Unconfirmed               // the server appended the job; replicas or fsync have yet to confirm it
 	Withdrawn                 // the job will never be sent
 	Finished                  // the job has an outcome
 )

@@ -8,8 +8,8 @@ import (
 
 // Drain rejects new jobs, and waits for the accepted ones and their callbacks. If ctx is done
 // first, it closes the queue. The report counts the jobs that finished during the call. Unfinished
-// jobs count as MaybeExecuted if their batch is sealed, and otherwise as NotSent. In a callback,
-// Drain returns fdengine.ErrReentrant without waiting.
+// jobs count as MaybeExecuted if their batch is being sent, and otherwise as NotSent. In a
+// callback, Drain returns fdengine.ErrReentrant without waiting.
 func (q *Queue) Drain(ctx context.Context) (r fdengine.Report, err error) {
 	q.mu.Lock()
 	before := q.mu.report
@@ -68,13 +68,13 @@ func (q *Queue) stopLocked() {
 	q.endIfDrainedLocked()
 }
 
-// endIfDrainedLocked cancels a stopped queue that has no jobs left, and closes done once its
-// goroutines have exited.
+// endIfDrainedLocked cancels the context of a stopped queue that has no jobs left, and closes
+// q.done once the queue's goroutines have exited.
 func (q *Queue) endIfDrainedLocked() {
 	if !q.mu.stopped || q.mu.ended || q.jobsLocked() > 0 {
 		return
 	}
-	q.cancel() // a worker may still be preparing to send jobs that were withdrawn
+	q.cancel() // interrupts any worker that still waits to send a batch whose jobs were all withdrawn
 	if q.mu.goroutines == 0 {
 		q.mu.ended = true
 		close(q.done)

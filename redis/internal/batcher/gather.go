@@ -5,13 +5,15 @@ import (
 	"time"
 )
 
-// Callers woken by a finished batch usually add their next job at once. A batch has a fixed cost on
-// the server, so a new batch waits for those callers. The wait needs no timer: the callers are
-// runnable, and each decrements Queue.woken before it returns to user code.
+// When a batch finishes, the callers that waited for it usually add their next job at once. Each
+// batch has a fixed cost on the server, so the next batch waits for those jobs. The wait needs no
+// timer: Queue.woken counts those callers, and each is runnable and decrements it before returning
+// to user code.
 
-// maxGather is the age at which a batch stops waiting for woken callers to add their next jobs; the
-// next Queue.Add checks the age. Without this limit, callers that compute for long between jobs
-// would all wait for the same batch, and leave the CPU idle during each round trip.
+// maxGather is the age at which a batch stops waiting for the callers of finished batches to add
+// their next jobs; the next Queue.Add checks the age. Without this limit, callers that compute for
+// long between jobs would all wait for the same batch, and leave the CPU idle during each round
+// trip.
 const maxGather = 200 * time.Microsecond
 
 // Gather briefly waits or yields, so that callers that are ready to run can add their jobs to b.

@@ -1,8 +1,9 @@
 // Package batcher groups the jobs of concurrent callers into batches, bounds their memory, and
-// delivers their outcomes. It knows nothing about lanes or connections: a [Sender] sends the batches.
+// delivers their outcomes. It knows nothing about deduplication or connections: a [Sender] sends
+// the batches.
 //
-// There is no timer. A batch fills until a worker is ready to send it, so batches grow with the load.
-// Workers, and the goroutine that runs callbacks, exist only while they have work.
+// There is no timer. A batch fills until a worker is ready to send it, so batches grow with the
+// load. Workers, and the goroutine that runs callbacks, exist only while they have work.
 package batcher
 
 import (
@@ -19,7 +20,7 @@ import (
 // its own, and one larger than Bytes is accepted only into an empty queue.
 type Limits struct {
 	Workers    int // number of batches that can be sent concurrently
-	MaxWorkers int // if above Workers, the queue adds workers up to this number while that helps
+	MaxWorkers int // if above Workers, the queue may grow to this many workers when batches wait for one
 	BatchJobs  int
 	BatchBytes int
 	Bytes      int // limit on the total size of unfinished jobs
@@ -28,9 +29,9 @@ type Limits struct {
 // Sender sends the batches of a [Queue] and receives its events. Wake, Rest, Count and Fatal run
 // under the queue's lock.
 type Sender interface {
-	// Send seals and sends b, or fails it unsealed. Batches are passed in the order of acceptance.
-	// worker is an index below the maximum number of workers, and no two concurrent calls share it.
-	// Close cancels ctx.
+	// Send calls b.Seal and sends b, or returns an error without doing either. Batches are passed
+	// in the order of acceptance. worker is an index below the maximum number of workers, and no
+	// two concurrent calls share it. Queue.Close cancels ctx.
 	Send(ctx context.Context, worker int, b *Batch) Result
 	// Prepare makes a worker that was added beyond Limits.Workers ready for Send, and reports
 	// whether it succeeded.
@@ -59,7 +60,7 @@ type Queue struct {
 	limits Limits
 	sender Sender
 
-	ctx     context.Context // passed to Send; canceled under mu
+	ctx     context.Context // passed to Sender.Send; canceled only while mu is held
 	cancel  context.CancelFunc
 	stopped chan struct{} // closed when no more jobs are accepted
 	done    chan struct{} // closed when the queue is stopped and its last goroutine has exited
@@ -75,20 +76,22 @@ type Queue struct {
 		sync.Mutex
 		open    *Batch   // the batch that takes new jobs; nil: none
 		waiting []*Batch // batches waiting for a worker, oldest first
-		free    []int    // workers that are not running; the last one starts next
+		free    []int    // indexes of idle workers; the last one gets the next batch
 		due     []*Batch // finished batches with callbacks left to run
 		scale   scale
 
-		gathering *Batch        // the open batch, while it waits in Gather; else nil
+		gathering *Batch        // the batch that is waiting in Batch.Gather for more jobs, or nil
 		gathered  chan struct{} // closed to wake the batch in Gather
 
-		jobs       [finished + 1]int // job counts by batch stage; a job counts until its callback has run
+		// Number of jobs in filling, sealed and finished batches; a job counts until its callback
+		// has run.
+		jobs       [finished + 1]int
 		bytes      int
 		blocked    int // callers waiting for room
 		goroutines int
 		dispatch   bool // a goroutine is running callbacks
 		stopped    bool
-		ended      bool // done is closed
+		ended      bool // the done channel has been closed
 		report     fdengine.Report
 	}
 }
@@ -164,7 +167,8 @@ func (q *Queue) awaitRoomLocked(ctx context.Context, size int) (err error) {
 		}
 	}
 	q.mu.blocked--
-	if err == fdengine.ErrReentrant && q.fitsLocked(size) { // a callback may overtake blocked callers
+	// A callback cannot wait, so it goes ahead of blocked callers if its job fits.
+	if err == fdengine.ErrReentrant && q.fitsLocked(size) {
 		return nil
 	}
 	return err

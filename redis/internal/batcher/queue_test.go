@@ -22,7 +22,8 @@ var unit = Size([]string{"a"})
 
 var errFatal = errors.New("fatal")
 
-// rig is a queue with one worker, whose sealed batches wait until the test finishes them.
+// rig is a queue with one worker. Each batch that it sends stays in flight until the test gives it
+// a result.
 type rig struct {
 	*Queue
 	t        *testing.T

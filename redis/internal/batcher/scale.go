@@ -29,8 +29,9 @@ type scale struct {
 	preparing int   // workers that are still in Sender.Prepare
 	spare     []int // indexes of removed workers; the last one is reused first
 
-	began            time.Time     // start of the current window
-	shortest, before time.Duration // shortest round trip in the current and the previous window; 0: none
+	began time.Time // start of the current measurement window; see scaleWindow
+	// Shortest round trip in the current and the previous measurement window; 0: none.
+	shortest, before time.Duration
 }
 
 // measure records a round trip. It returns the shortest recent round trip, and by how much this one

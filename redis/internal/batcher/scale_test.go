@@ -102,8 +102,8 @@ func TestWorkersDoNotGrowWithoutBenefit(t *testing.T) {
 	}
 }
 
-// When the measured shortest round trip expires, delay caused by the workers' own load must not be
-// mistaken for network latency.
+// The queue periodically measures its shortest round trip anew. It must not then mistake the server
+// delay that its own workers cause for network latency, and add more workers.
 func TestWorkerCountStaysBoundedOnBusyServer(t *testing.T) {
 	l := &link{roundTrip: time.Millisecond, service: 10 * time.Millisecond}
 	withLink(t, l, 64, func(t *testing.T) {

@@ -6,7 +6,8 @@ import (
 	"github.com/fdengine/fullduplex/panics"
 )
 
-// work sends b, which may be nil, and then the waiting batches until there are none.
+// work is the loop of one worker. It sends b and then the waiting batches, until none is left. It
+// does nothing if b is nil.
 func (q *Queue) work(worker int, b *Batch) {
 	exited := func(p *panics.Error) { go q.work(worker, q.abort(worker, b, p)) }
 	for b != nil {
@@ -32,7 +33,8 @@ func (q *Queue) abort(worker int, b *Batch, cause error) *Batch {
 }
 
 // finish gives the jobs of b their outcome, and returns the worker's next batch. If there is none,
-// the worker is free before any caller wakes, so that a lone caller keeps using one worker.
+// it marks the worker idle before it wakes the callers, so that a lone caller's next job goes to
+// the same worker.
 func (q *Queue) finish(worker int, b *Batch, r Result) *Batch {
 	defer close(b.done)
 	q.mu.Lock()

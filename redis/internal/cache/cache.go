@@ -16,16 +16,16 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
-// Cache holds replies by request. All replies come from one tracking connection, and only its
-// reader adds them. A Cache is safe for concurrent use. Stats, Lookup, Current, Track and Written
-// accept a nil Cache.
+// Cache holds replies by request. All replies come from one connection with CLIENT TRACKING on, and
+// only that connection's reader goroutine adds them. A Cache is safe for concurrent use. The
+// methods Stats, Lookup, Current, Track and Written accept a nil Cache.
 type Cache struct {
 	limit        int                       // maximum size in bytes
-	conn         atomic.Pointer[pool.Conn] // the tracking connection, or nil
+	conn         atomic.Pointer[pool.Conn] // the connection with CLIENT TRACKING on, or nil
 	hits, misses atomic.Uint64
-	writes       [stripes]atomic.Uint64 // counts of this client's writes, indexed by stripeOf(key)
+	writes       [stripes]atomic.Uint64 // counts of this client's writes, indexed by a hash of the key
 	opaque       atomic.Uint64          // count of this client's writes whose keys are not all known
-	synced       atomic.Uint64          // count of opaque writes whose invalidations have been delivered
+	synced       atomic.Uint64          // count of writes with unknown keys whose invalidations have arrived
 	mu           struct {
 		sync.RWMutex
 		replies map[string]*Reply // keyed by the encoded arguments
@@ -35,7 +35,7 @@ type Cache struct {
 	}
 }
 
-// cachedKey groups the replies that one invalidation drops.
+// cachedKey groups the cached replies for one Redis key, which are invalidated together.
 type cachedKey struct {
 	requests []string // the encoded arguments of the key's cached requests
 	bytes    int
@@ -97,7 +97,7 @@ func (s *Cache) Join(a *command.Args, failFast bool) (f *Fetch, leader bool) {
 	return f, true
 }
 
-// Finish releases the callers that wait for f.
+// Finish ends the shared read f with err, and wakes the callers that wait for it.
 func (s *Cache) Finish(f *Fetch, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -235,8 +235,8 @@ func (s *Cache) Stats() Stats {
 	return Stats{Keys: len(s.mu.keys), Bytes: s.mu.bytes, Hits: s.hits.Load(), Misses: s.misses.Load()}
 }
 
-// fetchWait bounds the wait for another caller's read. Without it, a callback that waits on the
-// connection's reader goroutine would deadlock.
+// fetchWait bounds the wait for another caller's read of the same request. A callback that runs on
+// the connection's reader goroutine blocks that read, so an unbounded wait there would deadlock.
 const fetchWait = 5 * time.Second
 
 // Await waits for the fetch. If it failed because of an outage, Await returns that failure, so that

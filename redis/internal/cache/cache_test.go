@@ -163,7 +163,7 @@ func TestEvictionSparesUsedKeys(t *testing.T) {
 	reads := []string{"GET a", "GET b", "GET c", "GET d"}
 	room := tracked(1<<20, reads[:3]...).Stats().Bytes
 	for range 100 {
-		s := tracked(room, reads...) // the first eviction marks all keys as unused
+		s := tracked(room, reads...) // filling the cache causes an eviction, which marks all keys as unused
 		left := cached(s, reads...)
 		require.Len(t, left, 3)
 		s.Hit(args(left[0]))

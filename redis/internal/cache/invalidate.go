@@ -24,7 +24,8 @@ func stripeOf(key []byte) uint64 { return xxhash.Sum64(key) % stripes }
 func (s *Cache) Written(requests []byte) {
 	for s != nil && len(requests) > 0 {
 		a, n, err := command.Split(requests)
-		if err != nil || n > len(requests) { // a custom Command may use the inline format
+		// Count an unparsable request, such as an inline command, as a write with unknown keys.
+		if err != nil || n > len(requests) {
 			s.opaque.Add(1)
 			return
 		}
@@ -64,25 +65,26 @@ func (s *Cache) dropAll() {
 	s.clearLocked()
 }
 
-// Current reports whether the invalidations for all opaque writes, whose keys are not all known,
-// have arrived.
+// Current reports whether the server's invalidations have arrived for all of this client's writes
+// with unknown keys, such as scripts.
 func (s *Cache) Current() bool { return s != nil && s.opaque.Load() <= s.synced.Load() }
 
-// MarkSynced records that the invalidations for the first n opaque writes have arrived. Call it on
-// the reply to a request that was sent after those writes.
+// MarkSynced records that the invalidations have arrived for this client's first n writes with
+// unknown keys. Call it on the reply to a request that was sent after those writes.
 func (s *Cache) MarkSynced(n uint64) {
 	for old := s.synced.Load(); old < n && !s.synced.CompareAndSwap(old, n); {
 		old = s.synced.Load()
 	}
 }
 
-// Version is a snapshot of the write counters, taken before a read is sent.
+// Version is a snapshot of the counts of this client's writes, taken before a read is sent. It
+// reveals writes that happen while the read is in flight.
 type Version struct {
-	writes uint64 // write count of the stripe of the read's key
+	writes uint64 // count of writes to keys in the same hash bucket as the read's key
 	Opaque uint64 // count of writes with unknown keys; see Cache.Opaque
 }
 
-// Version returns the counters for a read of key.
+// Version returns the current write counts, to be taken before a read of key is sent.
 func (s *Cache) Version(key []byte) Version {
 	return Version{s.writes[stripeOf(key)].Load(), s.opaque.Load()}
 }
@@ -90,5 +92,6 @@ func (s *Cache) Version(key []byte) Version {
 // Opaque returns the number of this client's writes whose keys are not all known.
 func (s *Cache) Opaque() uint64 { return s.opaque.Load() }
 
-// Synced reports whether the invalidations of the first n opaque writes have arrived.
+// Synced reports whether the invalidations have arrived for this client's first n writes with
+// unknown keys.
 func (s *Cache) Synced(n uint64) bool { return s.synced.Load() >= n }

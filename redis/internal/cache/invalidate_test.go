@@ -63,6 +63,6 @@ func TestSyncCoversOnlyEarlierWrites(t *testing.T) {
 	require.False(t, s.Current())
 
 	s.MarkSynced(s.Opaque())
-	s.MarkSynced(first) // a late report does not undo a newer one
+	s.MarkSynced(first) // marking an older write as synced must not undo the line above
 	require.True(t, s.Current())
 }

@@ -15,14 +15,14 @@ import (
 // submitted.
 type Args struct {
 	Enc   []byte
-	Extra *Extra // usually nil
+	Extra *Extra // large arguments and any validation error; usually nil
 	N     int32
 	Named bool // the command's name (argument 0) was given as text
 }
 
 // Extra holds the fields that few commands need, which keeps Args small.
 type Extra struct {
-	Payloads []Payload // in argument order; Enc holds only their headers
+	Payloads []Payload // large arguments kept by reference, in order; Args.Enc holds only their headers
 	Invalid  error     // why the command cannot be sent
 }
 
@@ -48,7 +48,7 @@ func (a *Args) Payloads() []Payload {
 // Count returns the number of arguments, including the name.
 func (a *Args) Count() int { return int(a.N) }
 
-// Size returns the length of the encoded arguments with their payloads, in bytes.
+// Size returns the length in bytes of the encoded arguments, including those kept by reference.
 func (a *Args) Size() int {
 	size := len(a.Enc)
 	for i, large := 0, a.Payloads(); i < len(large); i++ {
@@ -72,10 +72,12 @@ const LargeFrom = 16 << 10
 func (a *Args) AddPayload(size int, l Payload) {
 	at := len(a.Enc)
 	a.Enc = append(resp.AppendArrayHeader(a.Enc, size), '\r', '\n')
-	a.Enc[at] = '$' // a bulk header differs from an array header only in this byte
+	a.Enc[at] = '$' // turn the array header just written into a bulk string header
 	more := a.EnsureExtra()
 	more.Payloads = slices.Grow(more.Payloads, 1)[:len(more.Payloads)+1]
-	last := &more.Payloads[len(more.Payloads)-1] // set field by field: copying the just-written l whole stalls the CPU
+	// Assign the fields one by one: copying the whole struct l just after it was written stalls the
+	// CPU.
+	last := &more.Payloads[len(more.Payloads)-1]
 	last.At, last.String, last.Bytes = len(a.Enc)-2, l.String, l.Bytes
 }
 
@@ -124,7 +126,7 @@ func (c *argCursor) seek(a *Args, at int) []byte {
 }
 
 // AppendUpper appends text in upper case. It returns nil if text exceeds the capacity of dst or
-// contains '|', which separates a subcommand in the table.
+// contains '|', which the command table uses to join a command and its subcommand.
 func AppendUpper(dst, text []byte) []byte {
 	if len(dst)+len(text) > cap(dst) || bytes.IndexByte(text, '|') >= 0 {
 		return nil
@@ -153,7 +155,7 @@ func (a *Args) All() iter.Seq[[]byte] {
 }
 
 // Replace returns a copy of a in which the argument at each index in values is replaced. The copy
-// shares only the bytes of payloads with a.
+// shares with a only the bytes of large arguments, which are kept by reference.
 func (a *Args) Replace(values map[int]string) Args {
 	out := Args{Enc: make([]byte, 0, len(a.Enc)+32*len(values)), N: a.N, Named: a.Named}
 	if a.Extra != nil {

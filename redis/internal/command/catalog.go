@@ -11,15 +11,15 @@ import (
 )
 
 const (
-	maxCatalog = 1024 // maximum number of names in a catalog
-	MaxName    = 128  // maximum length of a name that is looked up, in bytes
+	maxCatalog = 1024 // maximum number of command names in a Catalog
+	MaxName    = 128  // maximum length in bytes of a command name that is looked up on the server
 
-	DescribedFor = time.Minute // how long a description, or a denied lookup, is cached
-	missingFor   = time.Second // how long a missing command is cached; short, as a module may be loaded
+	DescribedFor = time.Minute // how long a reply to COMMAND INFO, or its denial, is cached
+	missingFor   = time.Second // how long "no such command" is cached; short, as a module may add the command
 )
 
-// Catalog caches the server's descriptions of commands that the table lacks. The zero value is
-// ready. Reading takes no lock.
+// Catalog caches the server's descriptions of commands that the built-in table lacks. The zero
+// value is ready. Reading takes no lock.
 type Catalog struct {
 	mu     sync.Mutex // serializes writers
 	byName atomic.Pointer[map[string]*Description]
@@ -42,8 +42,8 @@ func (c *Catalog) Get(name []byte) *Description {
 }
 
 // Put stores d and reports true, unless name already has a description other than old. A full
-// catalog first evicts the names that are not commands, so that misspelled names do not evict real
-// ones.
+// catalog first evicts the names that the server did not describe, so that misspelled names do not
+// evict real commands.
 func (c *Catalog) Put(name string, old, d *Description) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -10,7 +10,7 @@ import (
 type Conflict uint8
 
 const (
-	Shares Conflict = iota // no conflict
+	Shares Conflict = iota // the command may run on a shared connection
 	Blocks
 	subscribes
 	transacts
@@ -40,11 +40,11 @@ type HoldForm uint8
 
 const (
 	NoHold         HoldForm = iota
-	holdLast                // the last argument, in fractional seconds
-	holdFirst               // the first argument, in fractional seconds
-	HoldLastMillis          // the last argument, in milliseconds
-	holdOption              // the value of the BLOCK option, in milliseconds
-	holdUnknown             // position unknown; the wait is assumed to be unlimited
+	holdLast                // the timeout is the last argument, in fractional seconds
+	holdFirst               // the timeout is the first argument, in fractional seconds
+	HoldLastMillis          // the timeout is the last argument, in milliseconds
+	holdOption              // the timeout follows the BLOCK option, in milliseconds
+	holdUnknown             // the timeout's position is unknown, so the wait counts as unlimited
 )
 
 // HoldTime returns how long the server may delay its reply, or -1 for no limit. It returns 0 for a
@@ -102,7 +102,7 @@ var timeouts = map[HoldForm]string{
 // Explain returns how a command with a conflict would affect other callers, and what to use instead.
 func (e *Entry) Explain() (why, instead string) {
 	c := conflicts[e.Conflict]
-	if e.Hold == HoldLastMillis { // WAIT and WAITAOF
+	if e.Hold == HoldLastMillis { // only WAIT and WAITAOF end with a timeout in milliseconds
 		return c.why, "use Client.DoAndWait, or send the write and then this command on one connection from Client.Lend"
 	}
 	return c.why, c.instead

@@ -14,27 +14,31 @@ type Entry struct {
 	Hold      HoldForm // where a blocking command has its timeout
 	Known     bool     // the command is in the built-in table
 	Script    bool     // the reply may come from a user's script
-	Container bool     // the command has subcommands: look up NAME|SUB
+	Container bool     // the command has subcommands, whose entries are named NAME|SUB
 	Writes    bool     // the command may modify data
 	Cacheable bool     // Client.Cached may cache the reply
 	Replica   bool     // a replica may serve the command; see replicaServes
 	Rescue    Rescue
 	HasOlder  bool // an equivalent exists for older servers; see Older
-	Plain     bool // a built-in command that can share a connection and needs no fallback, Rescue or cursor handling
-	Key       KeyRule
-	specs     []KeySpec
+	// The command is built in, can share a connection, is not a scan, and has neither HasOlder nor
+	// Rescue set.
+	Plain bool
+	Key   KeyRule
+	specs []KeySpec
 
 	// The next three fields apply only in a cluster.
 	routing
-	Keyspace  bool // a fan-out could miss keys that are migrating; see spansKeyspace
-	Unchecked bool // some servers do not check the slots of its keys; see slotGuard in package redis
+	Keyspace bool // run on all shards, the command could miss migrating keys; see spansKeyspace
+	// Some servers run the command even if another node owns its keys; see slotGuard in package
+	// redis.
+	Unchecked bool
 
-	variant *Entry // replaces this entry for certain options; see With
-	usual   int32  // an argument count for which the variant entry never applies; 0: none
-	option  string // for a module's command, the option for which the variant entry applies
+	variant *Entry // the entry to use instead for certain options, such as SET with NX; see Entry.With
+	usual   int32  // argument count at which Entry.With skips the check for such options; 0: none
+	option  string // for a module's command, the option that selects the entry in the variant field
 }
 
-// MaxWord is the maximum length of a name in the table.
+// MaxWord is the maximum length of a command name in the built-in table.
 const MaxWord = 40
 
 // Conservative entries for commands without a description. They are NoRetry writes, and their first
@@ -107,7 +111,8 @@ func buildTable() map[string]*Entry {
 				e.Class = carry.Replay
 			}
 		}
-		if e.Conflict != Shares { // such a command affects one connection, so ignore its routing tips
+		// A blocking or stateful command affects one connection, so never send it to several nodes.
+		if e.Conflict != Shares {
 			e.Scope = OneMaster
 		}
 		if e.Conflict == subscribes {
@@ -159,8 +164,9 @@ func (e *Entry) choose(a *Args) *Entry {
 	return e
 }
 
-// Lookup finds a command in the table without allocating, and returns its entry and name. The name
-// is empty for an unknown command. For an unknown subcommand it is the container's name.
+// Lookup finds a command in the built-in table without allocating, and returns its entry and name.
+// The name is empty for an unknown command. For an unknown subcommand it is the parent command's
+// name.
 func Lookup(a *Args) (*Entry, string) {
 	if a.Count() == 0 {
 		return unknownEntry, ""

@@ -7,7 +7,7 @@ type KeyRule uint8
 const (
 	NoKey    KeyRule = iota
 	firstArg         // the first key is argument 1
-	bySpecs          // evaluate the key specs
+	bySpecs          // the first key is found by evaluating the command's key specs
 )
 
 func keyRuleOf(info *Info) KeyRule {

@@ -9,7 +9,7 @@ import (
 
 // A command has the retry class Replay if running it twice in a row leaves the same data and gives
 // the same reply as running it once. That holds for commands with the readonly flag, for HELP
-// subcommands and for those in idempotentWrites and introspection, but not for those in
+// subcommands and for the lists idempotentWrites and introspection, but not for the list
 // statefulReads. All other commands have the class NoRetry.
 
 // idempotentWrites lists the writes that replace the whole value that they name. DEL, SADD, HSET

@@ -23,7 +23,7 @@ type KeySpec struct {
 	Last, Limit int
 
 	Step   int  // distance between keys, at least 1
-	NotKey bool // selects a slot without being a key, like a sharded channel
+	NotKey bool // the argument selects a slot but is not a key, like a sharded channel
 }
 
 // Range returns the positions of the first and last key among argc arguments; last < first if there

@@ -17,10 +17,10 @@ type footprint uint8
 
 const (
 	noState    footprint = iota
-	ownKeys              // the keys in its arguments
-	anyKeys              // keys that cannot be listed
-	channel              // the subscribers of the channel that it publishes to
-	groupState           // server state that its container command manages, as for CONFIG GET
+	ownKeys              // the command touches the keys in its arguments
+	anyKeys              // the command may touch any key
+	channel              // the command affects the subscribers of the channel that it publishes to
+	groupState           // the subcommand touches server state of its parent command, as CONFIG GET does
 )
 
 // IsRead reports whether the command is idempotent and changes nothing.
@@ -47,9 +47,9 @@ func (e *Entry) footprint() footprint {
 // Footprints collects the state that some commands read or change.
 type Footprints struct {
 	sharded bool
-	byName  map[uint64]use // by the hash of a key or container command
-	data    use            // strongest access by any command that touches a key
-	unknown use            // strongest access by commands whose footprint is anyKeys
+	byName  map[uint64]use // access to each key, channel or parent command (such as CONFIG), by its hash
+	data    use            // whether any recorded command reads or changes a key
+	unknown use            // strongest access by recorded commands that may touch any key
 }
 
 // NewFootprints returns an empty collection. If sharded is set, each command is assumed to touch
@@ -59,7 +59,7 @@ func NewFootprints(sharded bool) Footprints {
 	return Footprints{sharded: sharded, byName: map[uint64]use{}}
 }
 
-// use is a level of access to some state, ordered from weakest to strongest.
+// use says whether some state is unused, read or changed. A greater value is a stronger access.
 type use uint8
 
 const (

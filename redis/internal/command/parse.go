@@ -53,7 +53,7 @@ func (p *parser) command(row []byte) (info Info, subs [][]byte) {
 	for _, flag := range p.texts(f[2]) {
 		info.Flags |= flagNames[flag]
 	}
-	if len(f) >= 10 { // since Redis 7.0
+	if len(f) >= 10 { // Redis 7.0 and later add tips, key specs and subcommands
 		for _, tip := range p.texts(f[7]) {
 			switch name, value, _ := strings.Cut(strings.ToLower(tip), ":"); name {
 			case "request_policy":

@@ -10,12 +10,12 @@ import (
 type Scope uint8
 
 const (
-	OneMaster  Scope = iota // any master
-	EachMaster              // several nodes whose replies cannot be merged: the caller must pick one
-	InTurn                  // the master that the command's cursor names, as for SCAN
-	AllShards               // all masters
-	AllCaches               // all masters, and the replicas that are reachable
-	AllNodes                // all masters and replicas
+	OneMaster  Scope = iota // any one master can run the command
+	EachMaster              // the nodes' replies cannot be merged, so the caller must pick a node
+	InTurn                  // the command runs on the master that its cursor names, as SCAN does
+	AllShards               // the command runs on all masters
+	AllCaches               // the command runs on all masters and the reachable replicas
+	AllNodes                // the command runs on all masters and replicas
 )
 
 // routing is how a command without a key runs in a cluster.
@@ -27,11 +27,12 @@ type routing struct {
 // routingOverrides sets the routing of commands whose tips are missing or "special", or would not
 // produce a single usable reply.
 var routingOverrides = map[string]routing{
-	"PING": {}, "INFO": {}, // callers expect one server's reply
+	"PING": {}, "INFO": {}, // sent to one node, since callers expect a single server's reply
 	"SCAN":      {Scope: InTurn},
 	"RANDOMKEY": {AllShards, fanout.Random},
 
-	// Scripts must stay usable while a replica is down. A node that lacks one replies NOSCRIPT.
+	// These skip unreachable replicas, so that scripts stay usable while one is down. A node that
+	// missed a script replies NOSCRIPT.
 	"SCRIPT|LOAD":  {AllCaches, fanout.Same},
 	"SCRIPT|FLUSH": {AllCaches, fanout.Same},
 
@@ -66,12 +67,13 @@ func routingOf(info *Info) routing {
 	case mergeable && info.Request == "all_nodes":
 		return routing{AllNodes, merge}
 	case info.Request == "special" && Table[info.Name] == nil:
-		return routing{} // a module-defined policy, such as a cursor routed with its index
+		return routing{} // a module-defined policy cannot be followed, so use one master
 	}
 	return routing{Scope: EachMaster}
 }
 
-// spansKeyspace reports whether a fan-out of the command could miss keys that move between shards.
+// spansKeyspace reports whether running the command on all shards could miss keys that move between
+// them.
 func spansKeyspace(info *Info) bool {
 	return info.Flags&(Write|ReadOnly) != 0 && !strings.HasPrefix(info.Name, "FUNCTION|") ||
 		strings.HasSuffix(info.Name, "KEYSINSLOT")

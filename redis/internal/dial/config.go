@@ -15,21 +15,24 @@ import (
 
 // Config describes the connections to one server. It is copied freely; the copies share Peer.
 type Config struct {
-	Pool      pool.Options             // Handshake, Size and TLSFor are set later, by PoolOptions
+	// The PoolOptions method fills in its Handshake, Size and TLSFor fields.
+	Pool      pool.Options
 	TLSName   string                   // the URL's host, which certificates may name if the URL has several servers; see TLSFor
 	Map       func(addr string) string // translates the addresses that servers announce; may be nil
 	Handshake Handshake
 
-	// Verify holds extra handshake steps that apply only to the server that Pool.Find returns.
+	// Verify holds extra handshake steps that check the server chosen by Pool.Find, such as its
+	// role. Dials to a fixed address skip them; see Config.At.
 	Verify []Step
-	// Inspector, if not nil, sees the error replies on every Conn from Wrap.
+	// Inspector, if not nil, sees the error replies on every Conn that the Wrap method returns.
 	Inspector Inspector
 
-	ReadTimeout, WriteTimeout time.Duration // negative: none
-	MaxOutage                 time.Duration // must be positive
-	MaxReply                  int           // size limit of a reply, in bytes
-	Limits                    resp.Limits
-	Backoff                   pool.Backoff
+	ReadTimeout, WriteTimeout time.Duration // a negative value disables the timeout
+	// How long a call waits for an unreachable server; must be positive.
+	MaxOutage time.Duration
+	MaxReply  int // size limit of a reply, in bytes
+	Limits    resp.Limits
+	Backoff   pool.Backoff
 }
 
 // Types converts to and from the exported types of package redis, which this package cannot import.
@@ -79,7 +82,7 @@ func Ask[T any](ctx context.Context, c Config, addr string, questions func(to *T
 	defer p.Close()
 	conn, err := p.Lease(ctx)
 	if err != nil {
-		return answer, err // not *to: an abandoned dial may still write to it
+		return answer, err // do not return *to: an abandoned dial may still write to it
 	}
 	p.Remove(conn, nil)
 	return *to, nil

@@ -22,9 +22,9 @@ type Conn struct {
 	Net     net.Conn
 	lease   *pool.Conn // the pooled connection behind Net
 	scan    *resp.Scanner
-	Unread  []byte       // received and not consumed
+	Unread  []byte       // bytes received but not yet consumed
 	Limit   int          // size limit of one frame, in bytes
-	secret  string       // redacted from all errors; empty: none
+	secret  string       // password to mask in all errors; may be empty
 	Pushed  func([]byte) // receives push frames that arrive between replies; may be nil
 	watcher Watcher
 	types   Types
@@ -77,7 +77,7 @@ func (r *Request) AppendRequest(dst []byte) ([]byte, error) {
 
 // DecodeReply implements fdengine.Command.
 func (r *Request) DecodeReply(reply fdengine.Reply) error {
-	r.Reply = reply.Frame // safe to keep: Exchange does not reuse the buffer
+	r.Reply = reply.Frame // safe to keep: fdengine.Exchange does not reuse the buffer
 	return nil
 }
 

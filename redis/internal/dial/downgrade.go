@@ -24,18 +24,23 @@ import (
 // bare one is in use.
 
 const (
-	// A server that has answered CLIENT ID before is unlikely to be a proxy. It gets the bare
-	// handshake only after it has disconnected during provenHangUps consecutive handshakes that
-	// span at least provenFor.
+	// A server that has answered CLIENT ID before is unlikely to be a proxy. The client falls back
+	// to the bare handshake (required commands only) only after such a server has disconnected
+	// during provenHangUps consecutive handshakes that span at least provenFor.
 	provenHangUps, provenFor = 4, 3 * time.Second
 
-	confirmations  = 2           // full handshakes to try before the first bare connection is used
-	confirmTimeout = time.Second // total timeout for those handshakes, as some proxies never answer unknown commands
+	// Full handshakes to try before settling for one with only the required commands.
+	confirmations = 2
+	// Total timeout for the trial handshakes in Peer.confirm; some proxies never answer unknown
+	// commands.
+	confirmTimeout = time.Second
 
-	recheckMin, recheckMax = 100 * time.Millisecond, 30 * time.Second // backoff range of RecheckBare
+	// Backoff range for retrying the full handshake in RecheckBare.
+	recheckMin, recheckMax = 100 * time.Millisecond, 30 * time.Second
 )
 
-// Stats counts downgraded connections. It has the same fields as redis.HandshakeStats.
+// Stats counts connections that lack RESP3, a client name or the killing of earlier connections. It
+// has the same fields as redis.HandshakeStats.
 type Stats struct {
 	Downgraded int
 	Downgrades uint64
@@ -64,8 +69,8 @@ func (t *traits) missing() string {
 	return strings.Join(names, ", ")
 }
 
-// report records a successful handshake with addr. It counts a downgrade, and logs when the set of
-// missing commands changes.
+// report records a successful handshake with addr. If the handshake lacked commands, it counts a
+// downgrade. It logs when the set of missing commands changes.
 func (p *Peer) report(addr string, known *traits) {
 	missing, reason := known.missing(), "the server refuses them"
 	if missing != "" || known.unfenced {
@@ -89,7 +94,8 @@ func (p *Peer) report(addr string, known *traits) {
 	}
 }
 
-// logUnfenced logs a skipped fence, at most once a minute: an outage may cause one at every dial.
+// logUnfenced logs that an earlier connection could not be killed on the server. It logs at most
+// once a minute, since during an outage that may happen at every dial.
 func (p *Peer) logUnfenced(addr string) {
 	if last := p.unfencedLogged.Load(); (last == nil || time.Since(*last) >= time.Minute) && p.unfencedLogged.CompareAndSwap(last, new(time.Now())) {
 		p.logger.Log(slog.LevelWarn, "connections are downgraded", "server", addr, "without", "CLIENT KILL",
@@ -97,8 +103,8 @@ func (p *Peer) logUnfenced(addr string) {
 	}
 }
 
-// afterBreak returns the peer's traits after a handshake that got no complete answer. hungUp means
-// that the server had first answered the commands that every proxy supports.
+// afterBreak returns what is known about the server after a handshake that got no complete answer.
+// hungUp means that the server had first answered the commands that every proxy supports.
 func (p *Peer) afterBreak(known traits, hungUp bool) traits {
 	next := traits{unanswered: true, killDenied: known.killDenied}
 	if !hungUp || p.probe == nil {
@@ -112,8 +118,8 @@ func (p *Peer) afterBreak(known traits, hungUp bool) traits {
 	return next
 }
 
-// confirm tries the full handshake, to test a new guess that the server needs the bare one. If the
-// full handshake succeeds, it clears the traits in *known.
+// confirm tests a new guess that the server disconnects on optional handshake commands, by trying
+// the full handshake again. If that succeeds, it resets *known.
 func (p *Peer) confirm(ctx context.Context, known *traits) {
 	limit := confirmTimeout
 	if end, ok := ctx.Deadline(); ok {
@@ -139,10 +145,10 @@ func (p *Peer) confirm(ctx context.Context, known *traits) {
 // RecheckBare afterwards.
 func (c Config) AllowBare(addr func() string) {
 	if len(c.Handshake.Steps) > 0 {
-		return // custom steps need the full handshake
+		return // no fallback: the caller's extra steps run only in the full handshake
 	}
 	p := c.Handshake.Peer
-	c.Pool.Logger = nil // a failed probe must not be logged as an outage
+	c.Pool.Logger = nil // a failed trial of the full handshake must not be logged as an outage
 	p.bareInUse = make(chan struct{}, 1)
 	p.probe = func(ctx context.Context) bool {
 		full := c
@@ -154,8 +160,9 @@ func (c Config) AllowBare(addr func() string) {
 	}
 }
 
-// RecheckBare tries the full handshake on a separate connection, with backoff, while bare
-// connections are in use. Once it succeeds they are replaced. It returns when ctx is done.
+// RecheckBare retries the full handshake on a separate connection, with backoff, while connections
+// that had the bare handshake (required commands only) are in use. Once it succeeds, they are
+// replaced. It returns when ctx is done.
 func (c Config) RecheckBare(ctx context.Context, shared, dedicated *pool.Pool) {
 	p := c.Handshake.Peer
 	var restored time.Time
@@ -178,15 +185,18 @@ func (c Config) RecheckBare(ctx context.Context, shared, dedicated *pool.Pool) {
 			}
 		}
 		select {
-		case <-p.bareInUse: // drop the signal of a bare connection that is replaced below anyway
+		case <-p.bareInUse: // discard a pending wake-up: the connection that sent it is replaced below
 		default:
 		}
 		p.proven.Store(true)
 		p.known.Store(new(traits))
 		restored = time.Now()
-		dedicated.Expire(restored) // Evict would interrupt loans and subscriptions
+		// Unlike Evict, Expire does not interrupt lent connections and subscriptions.
+		dedicated.Expire(restored)
 		shared.Evict(restored)
-		if c.Pool.OnConnect != nil { // evict again later, to catch a bare connection that is still in OnConnect
+		// A downgraded connection that is still in OnConnect escapes the eviction, so evict again
+		// later.
+		if c.Pool.OnConnect != nil {
 			sweep = time.After(cmp.Or(c.Pool.DialTimeout, recheckMax))
 		}
 	}

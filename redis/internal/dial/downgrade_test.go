@@ -13,8 +13,8 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// If a server disconnects on HELLO, dials use the bare handshake until the full handshake works
-// again.
+// If a server disconnects on HELLO, dials send only the required handshake commands until the full
+// handshake works again.
 func TestBareHandshakeFallbackIsTemporary(t *testing.T) {
 	var limited atomic.Bool
 	limited.Store(true)

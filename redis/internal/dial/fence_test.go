@@ -16,12 +16,13 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// Fencing kills a session only if it has a unique client address. Any other session is reported as
-// unfenced if it may still be alive.
+// The handshake kills (fences) an earlier connection only if it has a unique client address. Any
+// other connection that may still be alive is reported as not fenced.
 func TestFenceKillsOnlyIdentifiableSession(t *testing.T) {
 	timeout := errors.New("timeout")
 	for name, tc := range map[string]struct {
-		addr             string // the addr field of CLIENT INFO; the client dials "server"
+		// The old connection's addr in CLIENT INFO; the server's own address is "server".
+		addr             string
 		end              error
 		killed, reported bool
 	}{

@@ -24,9 +24,10 @@ type Session struct {
 	Addr, Server string
 }
 
-// Handshake sets up a session: it authenticates, selects the database, records what is needed to
-// fence the session later, fences earlier ones, and ends with a PING. All commands are sent at once
-// and every reply is checked. A server without HELLO costs a second round trip.
+// Handshake sets up a connection: it authenticates, selects the database, records the connection's
+// id and address so that it can be killed (fenced) later, kills earlier connections, and ends with
+// a PING. All commands are sent at once and every reply is checked. A server without HELLO costs a
+// second round trip.
 type Handshake struct {
 	Protocol int
 	DB       int
@@ -43,19 +44,21 @@ type Handshake struct {
 	// CLUSTER MYID, or "".
 	CheckMember func(w *Conn, id string) error
 
-	Steps []Step // sent after the standard ones
+	Steps []Step // extra commands, sent after the standard handshake
 }
 
 // Step is one command of a handshake.
 type Step struct {
 	Name     string // the command and subcommand, for errors
 	Args     []any
-	Optional bool                 // the server may lack or deny it
-	Read     func([]byte) error   // checks a successful reply; may be nil
-	Denied   func(*failure.Reply) // called with an error reply; if nil, a refused optional step is left out of later handshakes
-	login    bool                 // the step is a HELLO with credentials
-	authed   bool                 // the step is a HELLO after a successful AUTH
-	refused  bool                 // set if the server refused it
+	Optional bool               // the handshake continues if the server lacks or denies the command
+	Read     func([]byte) error // checks a successful reply; may be nil
+	// Receives the error reply to an optional step; if nil, later handshakes omit a refused
+	// optional step.
+	Denied  func(*failure.Reply)
+	login   bool // the step is a HELLO with credentials
+	authed  bool // the step is a HELLO after a successful AUTH
+	refused bool // set if the server refused it
 }
 
 // ErrNoHello means that the server lacks HELLO or the requested protocol version.
@@ -96,7 +99,8 @@ func (h Handshake) Run(ctx context.Context, d *pool.Dial) error {
 	case err == nil:
 		h.Peer.report(d.Conn.Addr(), &known)
 	case h.Types.ReplyOf(err) != nil, errors.Is(err, cluster.ErrClusterNotReady):
-		known.refused = refused // discard new refusals: a failing server may refuse anything
+		// Forget the commands refused in this handshake: a failing server may refuse anything.
+		known.refused = refused
 	default:
 		known = h.Peer.afterBreak(known, served)
 	}
@@ -106,8 +110,9 @@ func (h Handshake) Run(ctx context.Context, d *pool.Dial) error {
 }
 
 // runSteps runs the handshake. If the last handshake got no answer, it first sends the required
-// commands one by one. A peer that needs the bare handshake gets only those. After a failure, the
-// served result reports whether the required commands were answered.
+// commands (AUTH, SELECT, PING) one by one. A server that disconnects on optional commands gets
+// only those. After a failure, the served result reports whether the required commands were
+// answered.
 func (h Handshake) runSteps(w *Conn, d *pool.Dial, known *traits) (served bool, err error) {
 	if known.unanswered || known.bare {
 		for _, s := range append(append(login(d), h.database()...), ping()) {
@@ -235,8 +240,8 @@ func (h Handshake) session(d *pool.Dial, known *traits) []Step {
 		case old.identifiable():
 			steps = append(steps, fence(old, known))
 		case d.PeerClosed(i) && old.Addr == fmt.Sprint(d.Conn.RemoteAddr())+":0":
-			// No fence is needed: this Unix connection had no proxy in between, and the server
-			// itself closed it.
+			// The old connection needs no CLIENT KILL: it was a Unix socket with no proxy in
+			// between, and the server itself closed it.
 		default:
 			known.unfenced = true
 		}
@@ -300,7 +305,7 @@ func (s *Step) check(types Types, frame []byte, refused *failure.Reply) error {
 	case s.login && refused.Code == "NOAUTH":
 		return errAuthFirst
 	case s.authed && refused.Code == "NOAUTH" && !failure.HasPrefixFold(refused.Message, "HELLO must be called"):
-		s.refused = true // this NOAUTH lacks the text that servers with HELLO use, so HELLO is unsupported
+		s.refused = true // a server that has HELLO would reply "HELLO must be called", so this one lacks it
 		return ErrNoHello
 	case s.Name == "SELECT" && failure.HasPrefixFold(refused.Message, "SELECT is not allowed in cluster mode"):
 		return pool.Permanent(fmt.Errorf("DB is %d, but on this server a cluster has database 0 only: %w", s.Args[0], types.ServerError(refused)))

@@ -199,7 +199,7 @@ func TestPushAfterHandshakeIsLeftUnread(t *testing.T) {
 		case cmd == "PING":
 			return "+PONG\r\n" + push + ">1\r\n+cut"
 		case strings.HasPrefix(cmd, "HELLO"):
-			return push + hello3 + push // pushes are not replies
+			return push + hello3 + push // the handshake must not take these pushes for replies
 		}
 		return redis7Reply(cmd)
 	})

@@ -13,36 +13,38 @@ import (
 // Peer holds what earlier handshakes learned about the server, which may be a proxy that
 // disconnects on unsupported commands. All dials of a client share it. The zero value is ready.
 type Peer struct {
-	rotates bool // credentials are fetched anew for each dial; constant
+	rotates bool // credentials are fetched anew for each dial; set only by NewPeer
 	known   atomic.Pointer[traits]
 
 	logger     *pool.Logger
 	downgrades atomic.Uint64
 	missing    atomic.Pointer[string] // the commands that the last successful handshake lacked
-	proven     atomic.Bool            // the server has answered CLIENT ID
+	proven     atomic.Bool            // the server has answered CLIENT ID, so it is unlikely to be a proxy
 
-	unfenced       atomic.Bool // the last successful handshake left an earlier session unfenced
+	unfenced       atomic.Bool // the last successful handshake could not kill an earlier connection
 	unfencedLogged atomic.Pointer[time.Time]
 
 	// AllowBare sets the next two fields before the first dial. If they are nil, the full handshake
 	// is always used.
-	probe     func(context.Context) bool // reports whether a full handshake succeeds on a new connection
-	bareInUse chan struct{}              // wakes RecheckBare
+	probe func(context.Context) bool // reports whether a full handshake succeeds on a new connection
+	// Signals to RecheckBare that a connection was set up without the optional commands.
+	bareInUse chan struct{}
 }
 
-// traits is what is known about a peer. It is immutable once stored.
+// traits is what handshakes have revealed about a server. It is immutable once stored in a Peer.
 type traits struct {
 	refused        []string  // optional steps that the server refused, and that are now omitted
 	unanswered     bool      // the last handshake ended without an answer
 	bare           bool      // the peer disconnects on optional commands, so it gets only the required ones
-	permanentSince time.Time // start of a series of permanent refusals, or zero
+	permanentSince time.Time // when handshakes began to fail with permanent errors, or zero
 
-	refusedAt   time.Time // when the first entry of refused was added
-	killDenied  bool      // the last CLIENT KILL was not permitted
-	unfenced    bool      // the last handshake skipped the fence of a session that may be alive
-	hangUps     int       // consecutive handshakes that were disconnected after the required commands
+	refusedAt  time.Time // when the first step was added to the refused field
+	killDenied bool      // the last CLIENT KILL was not permitted
+	unfenced   bool      // the last handshake could not kill an earlier connection that may be alive
+	// Consecutive handshakes in which the server answered the required commands, then disconnected.
+	hangUps     int
 	firstHangUp time.Time // time of the first disconnect counted in hangUps
-	confirmed   bool      // Peer.confirm has verified that the peer needs a bare handshake
+	confirmed   bool      // Peer.confirm retried the full handshake, and it failed again
 }
 
 // RefusalsLast is how long a refused step is omitted from handshakes. It is then tried again,
@@ -91,8 +93,8 @@ func (t *traits) exchange(w *Conn, steps []Step) error {
 	return err
 }
 
-// NewPeer returns a Peer that logs downgrades. rotates means that credentials are fetched anew for
-// each dial.
+// NewPeer returns a Peer that logs when connections lack handshake features. rotates means that
+// credentials are fetched anew for each dial.
 func NewPeer(rotates bool, logger *pool.Logger) *Peer { return &Peer{rotates: rotates, logger: logger} }
 
 // Bare reports whether the server gets only the required commands of the handshake.

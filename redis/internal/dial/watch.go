@@ -5,7 +5,7 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// Inspector looks for signs of a role change in error replies.
+// Inspector examines error replies for signs that a server is no longer the primary.
 type Inspector interface {
 	// Inspect examines one error reply. conn is nil for the shared connection.
 	Inspect(conn *pool.Conn, frame []byte)

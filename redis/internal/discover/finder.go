@@ -12,7 +12,7 @@ import (
 // Finder locates the primary. Each dial calls Find, and Refresh requests a check in the background.
 type Finder interface {
 	Find(ctx context.Context, failed bool) (addr string, err error)
-	Refresh() // requests a background check
+	Refresh() // requests a background check of which server is the primary
 	Close()
 	Done() <-chan struct{}
 }

@@ -24,8 +24,8 @@ type Group struct {
 
 	mu struct {
 		sync.Mutex
-		finder  Finder    // nil before the first Join
-		members []*member // members that have called Find, oldest first
+		finder  Finder    // shared by all clients of the group; nil before the first Join
+		members []*member // clients that have called Find, oldest first
 	}
 }
 
@@ -69,7 +69,8 @@ func (g *Group) moved(addr string) {
 
 var errNoMember = errors.New("redis: no client has a login with which to ask for the role")
 
-// role asks a server for its role with each member's login in turn, until one is not refused.
+// role asks a server for its role, trying the credentials of each client in the group until the
+// server accepts one.
 func (g *Group) role(ctx context.Context, addr string) (role cluster.Role, err error) {
 	err = errNoMember
 	for _, m := range g.members() {

@@ -13,7 +13,7 @@ import (
 type Mode struct {
 	Addr string // address of the server that answered; empty: none did
 	Mode string // standalone, cluster or sentinel; empty if the server does not report it
-	Err  error  // the last failure, if none answered
+	Err  error  // the last failure, if no server answered
 }
 
 // Modes asks addrs concurrently and returns the most frequent answer; in a tie, cluster wins.

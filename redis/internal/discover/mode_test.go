@@ -15,7 +15,7 @@ func TestModesReturnsMostFrequentAnswer(t *testing.T) {
 	for name, tc := range map[string]struct {
 		servers   []replies
 		mode, err string
-		took      time.Duration // not checked if negative
+		took      time.Duration // how long Modes must take; not checked if negative
 	}{
 		"majority":          {[]replies{node, single, single}, "standalone", "", 0},
 		"tie":               {[]replies{single, node}, "cluster", "", 0},

@@ -23,7 +23,8 @@ func Role(ctx context.Context, c dial.Config, addr string) (cluster.Role, error)
 			return err
 		}}, {Name: "INFO", Optional: true, Read: func(reply []byte) error {
 			for i, field := range []string{"run_id", "master_replid", "master_replid2"} {
-				role.Lineage[i] = strings.TrimLeft(InfoValue(reply, field), "0") // all zeros: none
+				// An id of all zeros means that there is none.
+				role.Lineage[i] = strings.TrimLeft(InfoValue(reply, field), "0")
 			}
 			// Ignore master_sync_in_progress: it is also set while the primary refuses to sync this
 			// replica.
@@ -108,8 +109,8 @@ func HelloRole(reply []byte) string {
 	return ""
 }
 
-// OnlineReplicas returns the addresses of the online replicas among the first limit in a primary's
-// INFO reply. These are the announced addresses, which Sentinels use too.
+// OnlineReplicas reads up to limit replicas from a primary's INFO reply, and returns the addresses
+// of those that are online. These are the announced addresses, which Sentinels use too.
 func OnlineReplicas(info []byte, limit int) (addrs []string) {
 	for i := range limit {
 		fields := map[string]string{}

@@ -26,8 +26,9 @@ type Sentinels struct {
 }
 
 const (
-	sentinelPing    = time.Second     // idle time on the subscription before a PING is sent
-	sentinelSilence = 3 * time.Second // idle time before the subscription is replaced
+	// Idle time on the subscription to Sentinel events before a PING is sent.
+	sentinelPing    = time.Second
+	sentinelSilence = 3 * time.Second // silence after which a Sentinel subscription is replaced
 )
 
 // listen implements cluster.SentinelOptions.Listen. It waits until a Sentinel announces a failover
@@ -59,7 +60,8 @@ func (o Sentinels) listen(ctx context.Context, addr string) error {
 	if _, err := c.Write(req); err != nil {
 		return err
 	}
-	ping := time.AfterFunc(sentinelPing, func() { // ignore write errors: the read will fail too
+	// A failed write of this PING is ignored, since the read below fails too.
+	ping := time.AfterFunc(sentinelPing, func() {
 		_ = panics.Catch("conn.Write", func() error { _, err := c.Write([]byte("*1\r\n$4\r\nPING\r\n")); return err })
 	})
 	defer ping.Stop()
@@ -96,11 +98,12 @@ func (o Sentinels) ask(ctx context.Context, addr string) (cluster.Master, error)
 			m.Down = strings.Contains(fields["flags"], "o_down")
 			return err
 		}}, {Name: "SENTINEL GET-MASTER-ADDR-BY-NAME", Args: []any{o.MasterName}, Read: func(reply []byte) error {
-			// During a failover, SENTINEL MASTER returns the new epoch with the old address. This
-			// reply already has the new address.
+			// During a failover, SENTINEL MASTER returns the new epoch with the old address.
+			// GET-MASTER-ADDR-BY-NAME already returns the new address, so its reply wins.
 			r := resp.NewReader(reply)
 			if n, err := r.Array(); errors.Is(err, resp.ErrNull) {
-				// Return the same error as SENTINEL MASTER does.
+				// A null reply means that the master is unknown. Return the error that SENTINEL
+				// MASTER gives for that.
 				return pool.Permanent(o.Dial.Handshake.Types.ServerError(&failure.Reply{Code: "ERR", Message: "No such master with that name"}))
 			} else if err != nil || n != 2 {
 				return err

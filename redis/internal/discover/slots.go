@@ -88,7 +88,8 @@ func CheckMember(w *dial.Conn, known cluster.Topology, id string) error {
 		rows, err := ReadSlots(resp.NewReader(reply))
 		for _, row := range rows {
 			for _, node := range row.Nodes {
-				member = member || node.ID == "" || known.HasNode(node.ID) // a proxy may omit IDs
+				// A proxy may omit IDs, so a node without one counts as a member.
+				member = member || node.ID == "" || known.HasNode(node.ID)
 			}
 		}
 		return err

@@ -20,7 +20,8 @@ func Until(ctx context.Context, deadline time.Time) (context.Context, context.Ca
 	return context.WithDeadlineCause(ctx, deadline, fdengine.ErrTimeout)
 }
 
-// Timed sets the class of err to ErrTimeout if the deadline added by [Until] caused it.
+// Timed returns err with its Class set to fdengine.ErrTimeout if the deadline added by [Until]
+// caused it. Otherwise it returns err unchanged.
 func Timed(ctx context.Context, err error) error {
 	e, ok := err.(*fdengine.CallError)
 	if !ok || e.Class != nil || context.Cause(ctx) != fdengine.ErrTimeout || !errors.Is(e.Cause, context.DeadlineExceeded) {
@@ -61,7 +62,8 @@ func Interrupted(ctx context.Context, outage error) error {
 }
 
 // WithFate returns the error for a caller's command whose auxiliary request, such as a PING, failed
-// with err. The result has the given fate, and the class and cause of err.
+// with err. The result has the Class and Cause of err, and the given fate, which says whether the
+// command may have run.
 func WithFate(ctx context.Context, fate carry.Fate, err error) *fdengine.CallError {
 	e := &fdengine.CallError{Fate: fate, Cause: err}
 	if inner, ok := errors.AsType[*fdengine.CallError](err); ok {

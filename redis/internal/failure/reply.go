@@ -35,9 +35,9 @@ func Parse(frame []byte) *Reply {
 
 // refusal is one row of Refusals.
 type refusal struct {
-	Code    string           // must match exactly
-	Text    string           // prefix of the message, in any letter case; empty: any
-	Verdict fdengine.Verdict // Judge fills in Hint
+	Code    string           // the error code, which must match exactly
+	Text    string           // prefix of the message, in any letter case; empty matches any message
+	Verdict fdengine.Verdict // how to handle the reply; Judge adds the Hint for a redirect
 }
 
 // Refusals lists the error replies that need a retry, a redirect or a new connection. The first
@@ -48,13 +48,14 @@ var Refusals = []refusal{
 	{Code: "MASTERDOWN", Verdict: retryOnNewConn},
 	{Code: "READONLY", Text: "Can not run script", Verdict: fdengine.Verdict{Then: fdengine.RetryHere, Conn: fdengine.Retire}},
 	{Code: "READONLY", Verdict: retryOnNewConn},
-	{Code: "ERR", Text: "READONLY", Verdict: retryOnNewConn}, // the wording of some proxies
+	{Code: "ERR", Text: "READONLY", Verdict: retryOnNewConn}, // some proxies put ERR before READONLY
 	{Code: "BUSY", Verdict: Later},
 	{Code: "TRYAGAIN", Verdict: Later},
 	{Code: "CLUSTERDOWN", Verdict: Later},
 	{Code: "NOREPLICAS", Verdict: Later},
 	{Code: "UNBLOCKED", Text: "client unblocked via", Verdict: fdengine.Verdict{Ran: fdengine.RanNo}},
-	{Code: "UNBLOCKED", Text: "the stream key no longer exists", Verdict: Later}, // deleted, or migrated
+	// The stream was deleted, or its slot migrated.
+	{Code: "UNBLOCKED", Text: "the stream key no longer exists", Verdict: Later},
 	{Code: "UNBLOCKED", Verdict: retryOnNewConn},
 	{Code: "MOVED", Verdict: redirect},
 	{Code: "ASK", Verdict: redirect},
@@ -65,9 +66,11 @@ var Refusals = []refusal{
 }
 
 var (
-	// Later means that nothing ran, and the same connection may accept the command later.
+	// Later is the verdict for a command that did not run, and that may be retried on the same
+	// connection.
 	Later = fdengine.Verdict{Then: fdengine.RetryHere, Ran: fdengine.RanNo}
-	// retryOnNewConn is like Later, but the command needs a new connection.
+	// retryOnNewConn is the verdict for a command that did not run, and that may be retried on a
+	// new connection.
 	retryOnNewConn = fdengine.Verdict{Then: fdengine.RetryHere, Ran: fdengine.RanNo, Conn: fdengine.Retire}
 	redirect       = fdengine.Verdict{Then: fdengine.Reroute, Ran: fdengine.RanNo}
 )
@@ -79,8 +82,9 @@ const AskingRequest = "*1\r\n$6\r\nASKING\r\n"
 // more connections.
 const MaxClients = "max number of clients reached"
 
-// Judge returns the verdict on the error reply e, which may be nil. It does not set the verdict's
-// Err; the caller builds that from cause. host completes a redirect that names only a port.
+// Judge decides whether the error reply e, which may be nil, is delivered, retried or redirected.
+// It does not set the verdict's Err; the caller builds that from the cause result. host completes a
+// redirect that names only a port.
 func Judge(e *Reply, host string) (_ fdengine.Verdict, cause *Reply) {
 	if e == nil {
 		return fdengine.Verdict{}, nil

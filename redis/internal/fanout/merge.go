@@ -19,10 +19,10 @@ type Merge uint8
 // Sum, Min and Max apply to an integer, or to each integer of an array or map.
 const (
 	Same   Merge = iota // every node must succeed; the first reply is returned
-	Any                 // one node must succeed
-	Concat              // the elements of all replies
-	Union               // the distinct elements of all replies
-	Random              // any reply that is not null
+	Any                 // it is enough that one node succeeds
+	Concat              // the result has the elements of all replies
+	Union               // the result has the distinct elements of all replies
+	Random              // the result is any reply that is not null
 	Sum
 	Min
 	Max
@@ -65,7 +65,7 @@ func (m Merge) concat(replies [][]byte) ([]byte, error) {
 	var all [][]byte
 	for _, reply := range replies {
 		values, err := elements(reply)
-		if err != nil { // identical scalar replies, such as OK, merge into one
+		if err != nil { // the reply is a scalar, such as OK: all replies must be equal, and one is returned
 			if slices.ContainsFunc(replies, func(other []byte) bool { return !bytes.Equal(other, reply) }) {
 				return nil, errMismatch
 			}
