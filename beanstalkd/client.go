@@ -48,7 +48,7 @@ func New(o Options) (*Client, error) {
 	c := &Client{engine: e, pool: p, done: make(chan struct{})}
 	go func() {
 		<-e.Done()
-		_ = p.Close() // the caller could not act on this error
+		_ = p.Close() // this runs in the background, so nobody can receive the error
 		<-p.Done()
 		close(c.done)
 	}()

@@ -19,16 +19,16 @@ type Cmd struct {
 	// Class determines whether the command is retried when it may already have run. A Delete of
 	// class Replay succeeds if its retry finds no job; see Replayed.
 	Class   carry.Class
-	Budget  int           // most retries of a command that may have run; 0 = engine default, negative = none
-	Timeout time.Duration // counted from submission; may expire up to 5 ms late; 0 = none
+	Budget  int           // retry limit for a command that may have run; 0 = engine default, negative = none
+	Timeout time.Duration // time limit from submission; may expire up to 5 ms late; 0 = none
 
 	verb
 	name    string
 	tube    string // the tube that the command names, if any
-	request []byte // the encoded command, without the preceding `use`
+	request []byte // the encoded command, without any `use` command sent before it
 	argErr  error  // set if the arguments are invalid
 	tubes   *tubes
-	encoded int // length of the last encoded request, including its `use`
+	encoded int // length of the last encoded request, including any `use` command before it
 
 	answered bool
 	err      error
@@ -80,9 +80,10 @@ func (c *Cmd) AppendRequest(dst []byte) ([]byte, error) {
 func (c *Cmd) Preamble(request []byte) int { return preamble(request, c.encoded) }
 
 // preamble returns how many leading bytes of request can reach the server without running the
-// command. That is all but the last byte: a preceding `use` may run, but it affects only its
-// connection. encoded is the length that this package gave the request. If the actual length
-// differs, a type that embeds the command has changed the request, and preamble returns 0.
+// command. That is all but the last byte. (A `use` command at the start of request may run, but it
+// affects only its connection.) The encoded argument is the request's length as this package
+// encoded it. If the actual length differs, a type that embeds the command has changed the request,
+// and preamble returns 0.
 func preamble(request []byte, encoded int) int {
 	if len(request) != encoded {
 		return 0

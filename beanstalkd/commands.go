@@ -10,16 +10,17 @@ import (
 	"github.com/fdengine/fullduplex/proto/beanstalk"
 )
 
-// verb is a command's entry in the command table.
+// verb describes one beanstalkd command, such as peek or kick. It is an entry of the table
+// variable.
 type verb struct {
 	class        carry.Class
-	usesTube     bool  // acts on the tube in use
-	validReplies words // the reply words that are valid for the command
+	usesTube     bool  // the command acts on the tube that the connection selected with `use`
+	validReplies words // the replies, such as FOUND, that are valid for the command
 }
 
-// table describes every command except `put`. It is read-only. The class Replay, which allows a
-// retry, marks commands that leave the same state and give the same reply whether they run once or
-// twice in a row. A reserve can be retried after a lost connection, because the server has then
+// table describes every command except `put`. It is read-only. A command has the retry class Replay
+// (it may be resent) if it leaves the same state and gives the same reply whether it runs once or
+// twice in a row. A reserve can also be resent after a lost connection, because the server has then
 // released the job. So can `watch` and `ignore`, which affect only their connection.
 var table = map[string]verb{
 	"peek":                 {class: carry.Replay, validReplies: found},
@@ -58,7 +59,8 @@ func newCmd(name string, numbers ...uint64) *Cmd {
 	return &Cmd{Class: v.class, verb: v, name: name, request: beanstalk.AppendCommand(nil, name, numbers...)}
 }
 
-// inTube returns a command that acts on the connection's current tube, which must be the given one.
+// inTube returns a command that acts on the given tube without taking it as an argument: the
+// connection must select the tube with `use` first.
 func inTube(name, tube string, numbers ...uint64) *Cmd {
 	c := newCmd(name, numbers...)
 	c.tube = tube

@@ -34,7 +34,8 @@ func TestPutConforms(t *testing.T) {
 					return strconv.FormatUint(id, 10), err
 				},
 				Witness: func(key string) (int, string, error) {
-					if ids[key] == nil { // witness.Jobs reserves the jobs, so it returns each only once
+					// Cache the ids: witness.Jobs reserves the jobs, so it returns each only once.
+					if ids[key] == nil {
 						maps.Copy(ids, witness.Jobs(tube))
 					}
 					return len(ids[key]), strings.Join(ids[key], " "), nil

@@ -39,14 +39,14 @@ type Consumer struct {
 	backoff     pool.Backoff
 	ctx         context.Context // canceled when the Consumer is closed
 	close       context.CancelCauseFunc
-	running     sync.WaitGroup // counts the goroutines of all sessions
+	running     sync.WaitGroup // counts the goroutines of all connections, past and present
 	done        chan struct{}
 
 	// cmdLock is a lock that is held while a command is in flight. It guards the session, failures
-	// and timingOut fields, and the reservations of every session.
+	// and timingOut fields, and each connection's record of its reserved jobs.
 	cmdLock   chan struct{}
-	session   *session  // the latest session; nil before the first dial
-	failures  int       // failed dials and connections since the last reply
+	session   *session  // the latest connection; nil before the first dial
+	failures  int       // number of failed dials and lost connections since the last reply
 	timingOut time.Time // when reserves began to time out for lack of a connection, or zero
 
 	mu struct {
@@ -126,10 +126,10 @@ type call struct {
 	until time.Time     // when the timeout of a reserve expires; zero if there is none
 }
 
-// do waits until no other command is in flight, sends cmd and reads the reply. A command for a job
-// is sent only on the connection that reserved the job. Other commands are resent on a new
-// connection, as far as their class and budget allow. If the command reserved a job, do returns the
-// reservation.
+// do waits until no other command is in flight, sends cmd and reads the reply. A command for a
+// reserved job is sent only on the connection that reserved it. Other commands are resent on a new
+// connection after a failure, if cmd.Class and cmd.Budget allow. If the command reserved a job, do
+// returns the reservation.
 func (c *Consumer) do(ctx context.Context, cmd *Cmd, k call) (*reservation, error) {
 	if cmd.Timeout > 0 {
 		var cancel context.CancelFunc
@@ -148,7 +148,8 @@ func (c *Consumer) do(ctx context.Context, cmd *Cmd, k call) (*reservation, erro
 	if err != nil {
 		return fail(err)
 	}
-	if k.held != nil && k.held.superseded.Load() { // fail without waiting for the command lock
+	// The job was reserved again: fail without waiting for the lock.
+	if k.held != nil && k.held.superseded.Load() {
 		return fail(errSuperseded)
 	}
 	var expired <-chan time.Time
@@ -160,7 +161,8 @@ func (c *Consumer) do(ctx context.Context, cmd *Cmd, k call) (*reservation, erro
 		defer func() { <-c.cmdLock }()
 	case <-expired:
 		select {
-		case c.cmdLock <- struct{}{}: // the deadline has passed, but a polling reserve still makes a last attempt if the lock is free
+		case c.cmdLock <- struct{}{}:
+			// The deadline has passed, but if the lock is free, check once more for a ready job.
 			defer func() { <-c.cmdLock }()
 		default:
 			return fail(ErrTimedOut)
@@ -183,7 +185,7 @@ func (c *Consumer) do(ctx context.Context, cmd *Cmd, k call) (*reservation, erro
 			return fail(err)
 		}
 		takes, last := k.takes, false
-		if !k.until.IsZero() { // a resend waits only for the rest of the timeout
+		if !k.until.IsZero() { // ask the server to wait only for the time that is left
 			left, _ := seconds("", max(time.Until(k.until), 0))
 			takes, last = min(takes, time.Duration(left)*time.Second), left == 0
 			req = beanstalk.AppendCommand(nil, cmd.name, uint64(takes/time.Second))
@@ -222,8 +224,8 @@ func (c *Consumer) do(ctx context.Context, cmd *Cmd, k call) (*reservation, erro
 }
 
 // maxTorn is the number of incomplete job bodies after which a reserve fails. It is more than one,
-// because a connection can also fail in mid-body for unrelated reasons. The count is not per job,
-// because other consumers also reserve damaged jobs and release them in a different order.
+// because a connection can also fail in mid-body for unrelated reasons. All jobs count together:
+// other consumers also reserve and release damaged jobs, so each attempt may get a different one.
 const maxTorn = 3
 
 // settle decodes the reply r into cmd, and closes the connection if the reply shows that it is no
@@ -253,13 +255,14 @@ func (c *Consumer) ctxErr(ctx context.Context) error {
 	return context.Cause(c.ctx)
 }
 
-// lateDial is how long a dial may continue after the timeout of its reserve.
+// lateDial is how long a dial may continue after the reserve that needs the connection has timed
+// out.
 const lateDial = time.Second
 
-// connect returns the current session if it is alive, and otherwise dials a new one. It gives up at
-// the deadline until, unless that is zero. The first dial of a call always gets its whole
-// DialTimeout, so that short timeouts work on a slow link. redial is true if the call has already
-// lost a connection.
+// connect returns the current connection if it is alive, and otherwise dials a new one. The until
+// argument is the deadline for connecting, or zero for none. The first dial of a call may exceed it
+// and use the whole DialTimeout, so that short reserve timeouts work on a slow link. redial is true
+// if the call has already lost a connection.
 func (c *Consumer) connect(ctx context.Context, until time.Time, redial bool) (*session, error) {
 	if c.session != nil && c.session.ctx.Err() == nil {
 		return c.session, nil
@@ -274,7 +277,7 @@ func (c *Consumer) connect(ctx context.Context, until time.Time, redial bool) (*
 	for ; ; redial = true {
 		if c.failures > 0 {
 			pause := c.backoff.Pause(c.failures)
-			if c.outage > 0 { // leave time for at least one dial
+			if c.outage > 0 { // shorten the pause, so that at least one dial fits within MaxOutage
 				pause = min(pause, c.outage/2)
 			}
 			if !until.IsZero() {
@@ -303,7 +306,7 @@ func (c *Consumer) connect(ctx context.Context, until time.Time, redial bool) (*
 			continue // the next iteration returns the cancellation error
 		}
 		c.failures++
-		if err != context.DeadlineExceeded { // our own deadline must not replace the real dial error
+		if err != context.DeadlineExceeded { // keep an earlier dial error, which says more than a timeout
 			last = err
 		}
 		if pool.IsPermanent(err) || limited.Err() != nil && ctx.Err() == nil {
@@ -333,7 +336,7 @@ const closeWait = 5 * time.Second
 func (c *Consumer) cleanUp() {
 	gone := make(chan struct{})
 	go func() {
-		_ = c.pool.Close()      // the caller could not act on this error
+		_ = c.pool.Close()      // Close has already returned, so nobody can receive this error
 		c.cmdLock <- struct{}{} // never unlocked, so that no new session can be opened
 		c.running.Wait()
 		<-c.pool.Done()

@@ -246,7 +246,7 @@ func TestReadTimeoutExcludesUntimedReserveAndDial(t *testing.T) {
 	})
 	bubble(t, func(r request) string {
 		if r.Line == "use default" && r.Conn == 0 {
-			return mute // the dial hangs until its own timeout
+			return mute // leave the handshake unanswered, so that the first dial times out
 		}
 		return oneJob(r)
 	}, func(t *testing.T, s *fake) {

@@ -104,8 +104,8 @@ func (e *TornError) Error() string {
 func (e *TornError) Unwrap() error { return e.Cause }
 
 // LostError means that the Consumer no longer holds a job: the connection that reserved it is gone,
-// or its time to run has expired. It matches ErrReservationLost, and has the fate of the failed
-// command.
+// or its time to run has expired. It matches ErrReservationLost. [fdengine.FateOf] reports whether
+// the failed command may have run.
 type LostError struct {
 	ID    uint64
 	Cause error // the command's error: an *fdengine.CallError, or ErrNotFound

@@ -164,7 +164,7 @@ func TestWorkerRestartsLoseNoJobs(t *testing.T) {
 			require.ErrorIs(t, err, ErrReservationLost)
 			require.Equal(t, carry.NotSent, fdengine.FateOf(err))
 		}
-		end(t, worker) // closes while jobs are still reserved
+		end(t, worker) // close the worker while it still has reserved jobs
 	}
 	for body, n := range done {
 		require.Equal(t, 1, n, body)
@@ -186,7 +186,7 @@ func TestLateDeleteKeepsAnotherWorkersJob(t *testing.T) {
 	testserver.Escalate(t, func(timeout time.Duration) bool {
 		ctx, cancel := context.WithTimeout(context.Background(), timeout)
 		defer cancel()
-		_, err = first.Reserve(ctx) // the timeout closes the connection
+		_, err = first.Reserve(ctx) // when ctx expires, the Consumer closes its connection
 		return !errors.Is(err, fdengine.ErrNotSent)
 	})
 	require.ErrorIs(t, err, context.DeadlineExceeded)

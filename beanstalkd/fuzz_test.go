@@ -13,8 +13,8 @@ import (
 )
 
 // FuzzReply checks that no command panics on a reply that the Scanner accepts, alone or after the
-// reply to a `use`. An unexpected reply must cut the connection and have the fate MaybeExecuted. A
-// command must keep no reference to the frames.
+// reply to a `use`. An unexpected reply must close the connection and report that the command may
+// have run. A command must keep no reference to the buffer that held its reply.
 func FuzzReply(f *testing.F) {
 	for _, s := range []string{
 		"INSERTED 1\r\n", "BURIED 7\r\n", "BURIED\r\n", "RESERVED 3 5\r\nhello\r\n", "OK 14\r\n---\n- default\n\r\n", "OK 9\r\n---\na: b\n\r\n", "USING t\r\nINSERTED 2\r\n",

@@ -61,8 +61,8 @@ func (s *setup) AppendRequest(dst []byte) (_ []byte, err error) {
 	return dst, nil
 }
 
-// check decodes the next reply. It marks an error reply as pool.Permanent if a new connection would
-// get the same reply.
+// check decodes the next reply of the handshake. It marks an error reply as pool.Permanent if a new
+// connection would get the same reply.
 func (s *setup) check(frame []byte) error {
 	err := s.cmds[s.answered].DecodeReply(fdengine.Reply{Frame: frame})
 	switch {
@@ -76,7 +76,8 @@ func (s *setup) check(frame []byte) error {
 
 // run sends the commands and checks their replies.
 func (s *setup) run(ctx context.Context, conn *pool.Conn) error {
-	framing := &protocol{scan: beanstalk.NewScanner(beanstalk.Limits{Body: 1})} // no reply has a body
+	// Handshake replies have no body.
+	framing := &protocol{scan: beanstalk.NewScanner(beanstalk.Limits{Body: 1})}
 	_, err := fdengine.Exchange(ctx, conn, s, fdengine.ExchangeOptions{Protocol: framing, OnFrame: s.check})
 	malformed, ok := errors.AsType[*beanstalk.ProtocolError](err)
 	switch {

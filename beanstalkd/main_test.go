@@ -18,7 +18,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 type request = scripted.TubeRequest
 
-// Special actions that a server script can return in place of a reply.
+// Special values that the fake server's script function can return in place of a reply.
 const (
 	normal = scripted.Normal
 	mute   = scripted.Silent
@@ -32,9 +32,9 @@ type fake struct {
 	net *memnet.Network
 }
 
-// replyTo returns a server script that answers with reply if a request starts with the prefix in
-// begin. Other requests go to the fallback script in the last argument, or get the normal reply if
-// that is nil.
+// replyTo returns a script function for the fake server. It answers with reply if a request starts
+// with the prefix in the first argument. Other requests go to the script function in the last
+// argument, or get the normal reply if that is nil.
 func replyTo(begin, reply string, then func(r request) string) func(r request) string {
 	return func(r request) string {
 		switch {
@@ -105,8 +105,8 @@ func end(t *testing.T, c interface {
 	<-c.Done()
 }
 
-// requireBalanced checks that the counters of an idle client balance: every accepted command is settled, and
-// nothing is queued or in flight.
+// requireBalanced checks that the counters of an idle client balance: every accepted command has an
+// outcome, and nothing is queued or in flight.
 func requireBalanced(t *testing.T, u Usage) {
 	e := u.Engine
 	require.Equal(t, e.Accepted, e.Settled)

@@ -83,8 +83,8 @@ func (o Options) validateConsumer(watched []string) error {
 	return errors.Join(faults...)
 }
 
-// rejectUnused returns an error for each field of options, a struct, that is set but would have no
-// effect. The reaches function reports whether the named field has an effect.
+// rejectUnused returns an error for each field of the options struct that is set but would have no
+// effect. The function in the last argument reports whether a field, given by name, has an effect.
 func rejectUnused(prefix string, options any, reaches func(field string) bool) (faults []error) {
 	for f, v := range reflect.ValueOf(options).Fields() {
 		if !v.IsZero() && !reaches(f.Name) {

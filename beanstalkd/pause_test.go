@@ -15,7 +15,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/memnet"
 )
 
-// withPausedJob runs f with a reserved job, whose connection is not read for the next minute.
+// withPausedJob runs f with a reserved job. The client does not read the job's connection for the
+// next minute, as if its process were paused.
 func withPausedJob(t *testing.T, f func(t *testing.T, j *Job, server *memnet.Conn)) {
 	bubble(t, replyTo("delete", "DELETED\r\n", oneJob), func(t *testing.T, s *fake) {
 		var client, server *memnet.Conn

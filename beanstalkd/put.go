@@ -26,7 +26,7 @@ type Put struct {
 	// duplicates. Without it, a Put that may have been stored is never resent.
 	Replay  bool
 	Budget  int           // maximum number of resends with Replay; 0 = engine default, negative = none
-	Timeout time.Duration // counted from submission; may expire up to 5 ms late; 0 = none
+	Timeout time.Duration // time limit from submission; may expire up to 5 ms late; 0 = none
 
 	// ID is the id that the server assigned to the job. A server without a binlog counts from 1
 	// again after a restart, so ids can be reused.
@@ -84,8 +84,8 @@ func (p *Put) Verdict(frames []byte, maybe bool) fdengine.Verdict {
 	return a.verdict()
 }
 
-// answer parses the reply frames with parseAnswer. It also checks that a BURIED reply has a job id,
-// which only a put requires.
+// answer parses the replies to the put and to any `use` before it. It also treats BURIED without a
+// job id as invalid: that form answers release and bury, but never a put.
 func (p *Put) answer(frames []byte) answer {
 	a := parseAnswer(frames, p.tubes.use(p.Tube), inserted)
 	if a.invalid == "" && a.Word == beanstalk.Buried && !a.HasNumber {

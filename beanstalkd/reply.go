@@ -5,8 +5,8 @@ import (
 	"github.com/fdengine/fullduplex/proto/beanstalk"
 )
 
-// protocol implements fdengine.Protocol: it frames and classifies the replies of one session. Only
-// that session's reader uses it.
+// protocol implements fdengine.Protocol: it splits the input of one connection into replies and
+// classifies them. Only that connection's reader goroutine uses it.
 type protocol struct{ scan *beanstalk.Scanner }
 
 func newProtocol() fdengine.Protocol {
@@ -31,14 +31,14 @@ func (p *protocol) Verdict(frame []byte, maybe bool) fdengine.Verdict {
 	return verdictOf(r.Word)
 }
 
-// verdictOf returns the verdict for a reply word, which tells the engine whether to deliver the
-// reply or retry the command. Replies other than errors are simply delivered.
+// verdictOf returns the verdict for a reply's first word, which tells the engine whether to deliver
+// the reply or retry the command. Replies other than errors are simply delivered.
 //
 // A verdict with RanNo states that the command did not run, so even a NoRetry command may be
 // retried. OUT_OF_MEMORY is retried on the same server, since that condition is usually temporary.
-// DRAINING is rerouted if the engine has a Rerouter, and is otherwise returned to the caller. If
-// the server could not parse a request, it may be reading a job body as commands, so the connection
-// is closed.
+// After DRAINING, the command goes to another server if the engine has a Rerouter, and otherwise
+// fails. If the server could not parse a request, it may be reading a job body as commands, so the
+// connection is closed.
 func verdictOf(w beanstalk.Word) fdengine.Verdict {
 	switch w {
 	case beanstalk.Draining:
@@ -55,7 +55,7 @@ func verdictOf(w beanstalk.Word) fdengine.Verdict {
 	return fdengine.Verdict{}
 }
 
-// words is a bit set of reply words.
+// words is a bit set of reply kinds, each identified by its first word, such as INSERTED.
 type words uint64
 
 func setOf(ws ...beanstalk.Word) (s words) {
@@ -78,9 +78,9 @@ type answer struct {
 	invalid string         // why the reply is not valid for its command; empty if it is valid
 }
 
-// parseAnswer parses the reply frames of one command. The can argument is the set of reply words
-// that are valid for the command. tube is the argument of the preceding `use`, or empty if none was
-// sent.
+// parseAnswer parses the reply to one command, and to any `use` sent before it. tube is the
+// argument of that `use`, or empty if none was sent. The last argument is the set of replies that
+// are valid for the command.
 func parseAnswer(frames []byte, tube string, can words) (a answer) {
 	if tube != "" {
 		r, rest, odd := parseFirst(frames, setOf(beanstalk.Using))
@@ -99,9 +99,9 @@ func parseAnswer(frames []byte, tube string, can words) (a answer) {
 	return a
 }
 
-// parseFirst parses the first reply in frames. The can argument is the set of reply words that are
+// parseFirst parses the first reply in frames. The last argument is the set of replies that are
 // valid for the command, besides the errors that any command can get. If the reply is malformed or
-// not valid, the odd result describes the problem.
+// not valid, the last result describes the problem.
 func parseFirst(frames []byte, can words) (r beanstalk.Reply, rest []byte, odd string) {
 	r, n, err := beanstalk.Parse(frames)
 	switch {
@@ -113,9 +113,10 @@ func parseFirst(frames []byte, can words) (r beanstalk.Reply, rest []byte, odd s
 	return r, frames[n:], odd
 }
 
-// verdict returns the combined verdict for a command and its `use`. An invalid reply shows that
-// requests and replies are out of sync, so the connection is closed. After a refused `use`, the
-// command can still run in the previous tube; if it did, it is never retried.
+// verdict tells the engine how to handle the replies to a command and to the `use` sent before it.
+// An invalid reply shows that requests and replies are out of sync, so the connection is closed.
+// After a refused `use`, the command can still run in the previous tube; if it did, it is never
+// retried.
 func (a *answer) verdict() fdengine.Verdict {
 	if a.invalid != "" {
 		return fdengine.Verdict{Conn: fdengine.Cut}

@@ -9,8 +9,9 @@ import (
 	"weak"
 )
 
-// reservation is one delivery of a job. The server knows only which connection holds a job, so it
-// cannot tell a stale Job from the current one if the same connection has reserved the job again.
+// reservation is one delivery of a job to a Consumer. If a connection reserves the same job twice,
+// the server cannot tell commands for the first delivery from those for the second. The client
+// tracks deliveries so that it can reject the stale ones.
 type reservation struct {
 	session    *session
 	id         uint64
@@ -19,7 +20,8 @@ type reservation struct {
 
 var errSuperseded = errors.New("beanstalkd: this consumer has reserved the job again")
 
-// check returns the reason why no command may be sent for r, or nil.
+// check returns an error if r can no longer be used, because the job was reserved again or its
+// connection is closed.
 func (r *reservation) check() error {
 	if r.superseded.Load() {
 		return errSuperseded
@@ -27,8 +29,9 @@ func (r *reservation) check() error {
 	return context.Cause(r.session.ctx)
 }
 
-// reservations are the latest reservations of the jobs that one connection has reserved and not
-// deleted. The pointers are weak, so that the entries of discarded Jobs can be pruned.
+// reservations records the latest reservation of each job that one connection has reserved and not
+// deleted. The pointers are weak, so that an entry can be pruned once the application drops its
+// Job.
 type reservations struct {
 	latest  map[uint64]weak.Pointer[reservation]
 	pruneAt int

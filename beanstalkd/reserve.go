@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// forever stands in for a duration in the call.takes field. It means that the server may block
-// without limit, as it does for a reserve without a timeout.
+// forever is a special value for how long the server may block before it replies (call.takes). It
+// means no limit, as for a reserve without a timeout.
 const forever = -1
 
 // Reserve waits for a job until ctx is done. It returns ErrDeadlineSoon if there is no job and the
@@ -49,9 +49,9 @@ func (c *Consumer) ReserveJob(ctx context.Context, id uint64) (*Job, error) {
 }
 
 // reserveInSteps waits for a job by sending a series of reserves, each with a timeout of at most
-// PingEvery. They replace pings, which the server does not answer during a reserve. Timeouts are
-// whole seconds, so a PingEvery below one second results in polling. The until argument is the
-// overall deadline, or zero for none.
+// PingEvery. They keep the connection active in place of pings, which the server does not answer
+// during a reserve. Timeouts are whole seconds, so a PingEvery below one second results in polling.
+// The until argument is the overall deadline, or zero for none.
 func (c *Consumer) reserveInSteps(ctx context.Context, until time.Time) (*Job, error) {
 	step := min(c.ping/time.Second, math.MaxInt32)
 	for {
@@ -83,8 +83,9 @@ func (c *Consumer) reserve(ctx context.Context, cmd *Cmd, k call) (*Job, error) 
 }
 
 // timedOut returns the error cause for a reserve whose timeout expired without a working
-// connection. After MaxOutage the error no longer matches ErrTimedOut, so that a loop that ignores
-// timeouts still notices a lasting outage. The caller must hold the command lock.
+// connection. Once the outage has lasted for MaxOutage, it returns an error that does not match
+// ErrTimedOut, so that a loop that ignores timeouts still notices the outage. The caller must hold
+// c.cmdLock.
 func (c *Consumer) timedOut(since time.Time, cause error) error {
 	if c.timingOut.IsZero() {
 		c.timingOut = since

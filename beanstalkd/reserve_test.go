@@ -45,8 +45,8 @@ func (s *fake) behindBalancer(idle, ping time.Duration) func(*Options) {
 	}
 }
 
-// emptyTube is a script for a server with no ready jobs: a reserve waits until its timeout. Only
-// reserve-job returns a job.
+// emptyTube is a script function that makes the fake server act as if it had no ready jobs: a
+// reserve waits until its timeout. Only reserve-job returns a job.
 func emptyTube(r request) string {
 	var n time.Duration
 	if _, err := fmt.Sscanf(r.Line, "reserve-with-timeout %d", &n); err == nil {

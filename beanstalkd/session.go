@@ -26,7 +26,7 @@ type session struct {
 	asked       atomic.Bool   // a request is awaiting its reply
 	replies     chan []byte   // capacity 1, so that the reader never blocks
 	begun       bool          // part of a reply has been read; used only by the reader
-	due         atomic.Int64  // the read deadline, in nanoseconds after opened
+	due         atomic.Int64  // the read deadline, in nanoseconds since the session was opened
 	opened      time.Time
 	askedAt     time.Time // time of the last request; used only by the goroutine that sends a request
 
@@ -108,7 +108,8 @@ func (s *session) Read(b []byte) (int, error) {
 		_ = s.conn.Conn.SetReadDeadline(s.expect(time.Now().Add(s.readTimeout)))
 	}
 	n, err := s.conn.Read(b)
-	if n == 0 && errors.Is(err, os.ErrDeadlineExceeded) { // the process may have been paused
+	if n == 0 && errors.Is(err, os.ErrDeadlineExceeded) {
+		// The deadline may have passed only because this process was paused. If so, read once more.
 		if grace := silence.Grace(s.conn, time.Since(s.opened)-time.Duration(s.due.Load())); grace > 0 {
 			_ = s.conn.Conn.SetReadDeadline(time.Now().Add(grace))
 			n, err = s.conn.Read(b)
@@ -121,7 +122,7 @@ func (s *session) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// expect records a new read deadline and returns it.
+// expect stores a new read deadline in s.due and returns it. It does not set it on the connection.
 func (s *session) expect(deadline time.Time) time.Time {
 	s.due.Store(int64(deadline.Sub(s.opened)))
 	return deadline
@@ -129,16 +130,16 @@ func (s *session) expect(deadline time.Time) time.Time {
 
 var errIdleClosed = errors.New("beanstalkd: the server closed the idle connection or sent an unsolicited reply")
 
-// exchange writes one request and returns its reply. The takes argument is how long the server may
+// exchange writes one request and returns its reply. The last argument is how long the server may
 // block, and the reply must begin within the read timeout after that. If no reply arrives, exchange
-// closes the connection, because a job reserved by a late reply would reach no caller, and returns
-// the cause. The sent result reports whether the server may have received the whole request.
+// returns the cause. It also closes the connection, because a job reserved by a late reply would
+// reach no caller. The sent result reports whether the server may have received the whole request.
 func (s *session) exchange(ctx context.Context, req []byte, takes time.Duration) (
 	reply []byte, sent bool, why error,
 ) {
 	now := time.Now()
-	// If the process was paused, the reader may not have noticed yet that the server closed the
-	// connection.
+	// Input on an idle connection means that the server has closed it or sent an unsolicited reply.
+	// Check here, because the reader goroutine may not have noticed yet if this process was paused.
 	if now.Sub(s.askedAt) >= silence.IdleGap && silence.Readable(s.conn) {
 		s.cut(errIdleClosed)
 		return nil, false, context.Cause(s.ctx)
@@ -161,7 +162,7 @@ func (s *session) exchange(ctx context.Context, req []byte, takes time.Duration)
 		return err
 	})
 	if !stop() {
-		s.cut(ctx.Err()) // the AfterFunc callback may not have run yet
+		s.cut(ctx.Err()) // ctx is done; close now, as the AfterFunc callback may not have run yet
 	}
 	if err != nil {
 		s.cut(err)

@@ -71,7 +71,7 @@ func TestUnsolicitedDataClosesConsumerConnection(t *testing.T) {
 	}
 }
 
-// A command on a reserved job is never resent, so its fate must report whether the server may have
+// A command on a reserved job is never resent, so its error must report whether the server may have
 // read it.
 func TestJobCommandIsNotSentOnlyIfPartlyWritten(t *testing.T) {
 	const touch = "touch 7\r\n"
@@ -153,7 +153,7 @@ var errDown = errors.New("down")
 
 func TestConsumerCallFailsAfterMaxOutage(t *testing.T) {
 	bubble(t, nil, func(t *testing.T, s *fake) {
-		var fault atomic.Pointer[error] // a dial can outlive the call that started it
+		var fault atomic.Pointer[error] // atomic, because a dial can outlive the call that started it
 		fault.Store(&errDown)
 		s.net.OnDial = func(int, *memnet.Conn, *memnet.Conn) error { return *fault.Load() }
 		c := s.consumer(t, func(o *Options) { o.Engine.MaxOutage = 10 * time.Second })

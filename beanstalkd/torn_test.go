@@ -42,7 +42,7 @@ func TestTornJobFailsReserveWithItsID(t *testing.T) {
 			}, func(t *testing.T, s *fake) {
 				k := s.consumer(t, nil)
 				defer func() { _ = k.Close(); <-k.Done() }()
-				for range 2 { // each Reserve counts its attempts from zero
+				for range 2 { // the second Reserve must make as many attempts as the first
 					before, start := s.countRequests("reserve"), time.Now()
 					_, err := k.Reserve(bg)
 					var e *TornError
@@ -62,7 +62,8 @@ func TestTornJobFailsReserveWithItsID(t *testing.T) {
 	}
 }
 
-// With several consumers, one Reserve may receive two torn jobs alternately.
+// A Reserve must also fail if it alternately receives two different jobs with damaged bodies, as
+// can happen with several consumers.
 func TestAlternatingTornJobsFailReserve(t *testing.T) {
 	n := 0
 	bubble(t, func(r request) string {
@@ -82,8 +83,8 @@ func TestAlternatingTornJobsFailReserve(t *testing.T) {
 	})
 }
 
-// Reserve must keep retrying after fewer than maxTorn torn jobs. Connections that are dropped
-// before any reply do not count toward that limit.
+// Reserve must keep retrying after fewer than maxTorn jobs with incomplete bodies. Connections that
+// are dropped before any reply do not count toward that limit.
 func TestReserveSurvivesFewTornJobsAndDroppedConnections(t *testing.T) {
 	n := 0
 	bubble(t, func(r request) string {

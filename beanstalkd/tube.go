@@ -10,8 +10,8 @@ import (
 
 // tubes holds a client's settings for selecting tubes. Either the handshake selects one tube for
 // the whole connection, or every command sends its own `use`. The modes cannot be mixed, because a
-// command without a `use` would run in the tube of the previous command. On submission, the gate
-// method stores a pointer to these settings in each Put or Cmd; until then, that pointer is nil.
+// command without a `use` would run in the tube of the previous command. Each Put or Cmd gets a
+// pointer to these settings when it is submitted; until then, that pointer is nil.
 type tubes struct {
 	own   string
 	many  bool
@@ -19,9 +19,9 @@ type tubes struct {
 	next  func(ctx context.Context, cmd fdengine.Command) error
 }
 
-// gate implements the engine's Gate: it checks the job size and the tube, and attaches t to the
-// command. It runs on the caller's goroutine before a command is encoded, for every way of
-// submitting.
+// gate is the engine's admission hook (fdengine.Options.Gate). It checks the job size and the tube,
+// and stores t in the command. It runs on the caller's goroutine before any command is encoded,
+// however the command was submitted.
 func (t *tubes) gate(ctx context.Context, cmd fdengine.Command) error {
 	tube := ""
 	switch c := cmd.(type) {
@@ -46,8 +46,8 @@ func (t *tubes) gate(ctx context.Context, cmd fdengine.Command) error {
 	return nil
 }
 
-// use returns the tube to select with a `use` before a command for the tube want, or "" if no `use`
-// is needed.
+// use returns the tube to select with a `use` before a command that acts on the given tube, or ""
+// if no `use` is needed.
 func (t *tubes) use(want string) string {
 	switch {
 	case t == nil:

@@ -103,11 +103,11 @@ func submit(tb testing.TB, f *fixture) func(int) error {
 	})
 }
 
-// replay returns a send function that makes the server drop each batch once, so that it is
-// replayed. It supports only one caller.
+// replay returns a function that sends a batch of commands and makes the server drop the connection
+// once, so that the engine resends the batch. It supports only one caller.
 //
 // After a reconnect, the engine starts with few commands in flight and doubles their number up to
-// its window size. The window here is only as large as one batch, so this slow start finishes
+// its in-flight limit. The limit here is only as large as one batch, so this slow start finishes
 // before the next connection is dropped.
 func replay(tb testing.TB, f *fixture) func(int) error {
 	f.engine = newEngine(tb, f.addr, f.depth)

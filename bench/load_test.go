@@ -35,7 +35,7 @@ type fixture struct {
 }
 
 // method sets up one way of sending commands. It returns a function that sends n commands.
-// Goroutines call that function concurrently, with n from 1 to the load's pipeline depth.
+// Goroutines call that function concurrently, with n from 1 to the benchmark's pipeline depth.
 type method func(testing.TB, *fixture) (send func(n int) error)
 
 func newFixture(tb testing.TB, l load) *fixture {
@@ -83,7 +83,8 @@ func (f *fixture) drive(tb testing.TB, send func(int) error, total int) fdengine
 	return f.engine.Stats()
 }
 
-// run benchmarks m under each load. It uses b.N because b.Loop cannot be shared among goroutines.
+// run benchmarks the sending method m under each workload. It uses b.N because b.Loop cannot be
+// shared among goroutines.
 func run(b *testing.B, m method, loads []load) {
 	for _, l := range loads {
 		b.Run(fmt.Sprintf("callers=%d/depth=%d/size=%d/rtt=%dus", l.callers, l.depth, l.size, l.rtt.Microseconds()), func(b *testing.B) {

@@ -36,7 +36,7 @@ type Breaker struct {
 		sync.Mutex
 		failingSince time.Time // when dials began to fail; zero if the last dial succeeded
 		err          error     // error of the most recent failed dial
-		nextProbe    time.Time // when the open breaker admits its next command
+		nextProbe    time.Time // when the breaker next lets a command through while it rejects the others
 	}
 }
 

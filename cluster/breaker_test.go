@@ -42,7 +42,9 @@ func withBreaker(t *testing.T, f func(t *testing.T, dial *atomic.Pointer[error],
 		b := &cluster.Breaker{Next: next}
 		e, err := fdengine.New(fdengine.Options{Protocol: scripted.NewProtocol, Leaser: leaser, Gate: b.Gate, Observer: b})
 		require.NoError(t, err)
-		defer func() { // also if f fails, so that a bubble deadlock does not hide the failure
+		// Clean up even if f fails: leftover goroutines would make synctest report a deadlock,
+		// which would hide the failure.
+		defer func() {
 			_ = e.Close()
 			<-e.Done()
 			leaser.Close()
@@ -89,7 +91,8 @@ func TestBreakerFailsFastAndRecovers(t *testing.T) {
 	})
 }
 
-// The breaker must not stay open because a probe command never reports an outcome.
+// While it rejects commands, the breaker lets an occasional one through to cause a dial. It must
+// recover even if that command panics and never reports an outcome.
 func TestBreakerRecoversAfterProbePanics(t *testing.T) {
 	withBreaker(t, func(t *testing.T, dial *atomic.Pointer[error], call func(*scripted.Cmd) error) {
 		refused := fmt.Errorf("connection refused")

@@ -66,8 +66,8 @@ type Masters struct {
 	// is ignored at first. Only the poller's goroutine uses it.
 	term uint64
 	// lowerTerm measures how long the server at lowerAddr has been the only primary while its
-	// election number (Role.Term) is below that of the last primary. Only the poller's goroutine
-	// uses these two fields.
+	// election number (Role.Term) is below that of the last primary found. After 2 s, it is
+	// accepted anyway. Only the polling goroutine uses lowerTerm and lowerAddr.
 	lowerTerm debounce
 	lowerAddr string
 	// lineage holds the IDs of the last primary found among the configured addresses: for Redis,
@@ -180,8 +180,9 @@ func (m *Masters) minTerm(all []result[Role]) uint64 {
 // known is the address of the previous primary, or "", and wins a tie. all[i] is the result for
 // addrs[i].
 func pickPrimary(addrs []string, all []result[Role], known string, minTerm uint64) (addr string, term uint64) {
-	// If terms are equal, the address with the most replicas wins. The previous primary (known)
-	// outranks all others, so that a lagging replica cannot lead back to an older one.
+	// Among primaries with the same election number, the address with the most replicas wins. The
+	// previous primary gets a count that no other can reach, so that a lagging replica cannot lead
+	// back to an older primary.
 	support := map[string]int{known: len(all) + 1}
 	for _, s := range all {
 		if s.err == nil {
@@ -200,7 +201,8 @@ func pickPrimary(addrs []string, all []result[Role], known string, minTerm uint6
 		return addr, term
 	}
 	for _, s := range all {
-		// No listed server qualifies, so consider unlisted servers that replicas follow.
+		// None of the configured servers is an acceptable primary, so consider other addresses that
+		// replicas report as their primary.
 		named := s.answer.Master
 		if s.err == nil && named != "" && !slices.Contains(addrs, named) && better(named, s.answer.Term) {
 			addr, term = named, s.answer.Term

@@ -10,8 +10,9 @@ import (
 
 const libraryModule = "github.com/fdengine/fullduplex"
 
-// testrig is the directory of the test support packages in the library's module. A baseline build
-// uses the checkout's copy, because older commits have different paths and functions.
+// testrig is the directory of the test support packages in the library's module. When the benchmark
+// is built against an older commit for comparison, this directory still comes from the current
+// checkout, because older commits have different paths and functions.
 const testrig = "internal/testrig"
 
 // buildBaseline compiles the benchmark in the checkout at root against the library at commit, and

@@ -73,7 +73,7 @@ func BenchmarkCachedHit(b *testing.B) {
 						return other.DoCache(ctx, other.B().Get().Key(key).Cache(), time.Hour).ToString()
 					}
 				}
-				turn(ours) // fills the cache from the server
+				turn(ours) // an unmeasured first run fills the client's cache
 				turn(theirs)
 				misses := own.Stats().Cache.Misses
 				metrics := map[string][]float64{}

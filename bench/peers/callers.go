@@ -11,11 +11,11 @@ import (
 
 // client is a connected instance of a client library under test.
 type client struct {
-	// caller returns the call that the i-th goroutine repeats. It sends one or more commands, waits
-	// for the replies and checks them.
+	// caller returns the function that the i-th benchmark goroutine calls in a loop. That function
+	// sends one or more commands, waits for the replies and checks them.
 	caller func(i int) func() error
-	// verify, if set, runs untimed after each time slice. It receives the number of calls in that
-	// slice.
+	// verify, if set, checks the outcome after each timed interval of the benchmark, and is not
+	// timed itself. It receives the number of calls in that interval.
 	verify func(calls int64) error
 	close  func() error
 }
@@ -24,8 +24,9 @@ type client struct {
 // to its cost.
 const sampleEvery = 17
 
-// callerGroup runs the goroutines that call a client. They are parked between the timed slices of a
-// measurement, because growing new stacks would be a large part of a short slice.
+// callerGroup runs the goroutines that call a client. They are kept and parked between the timed
+// intervals of a benchmark, because new goroutines would spend much of a short interval growing
+// their stacks.
 type callerGroup struct {
 	client   client
 	commands int // commands per call
@@ -36,11 +37,11 @@ type callerGroup struct {
 	stop           atomic.Bool
 	calls, samples atomic.Int64
 	latencies      []time.Duration
-	errs           []error // indexed by goroutine
+	errs           []error // the error of each calling goroutine, or nil
 }
 
-// startCallers starts one goroutine for each caller in l, and takes ownership of c. spins is the
-// number of busy-loop iterations that take one microsecond.
+// startCallers starts one goroutine for each caller in the workload l, and takes ownership of c.
+// spins is the number of busy-loop iterations that take one microsecond.
 func startCallers(c client, l load, spins float64) *callerGroup {
 	g := &callerGroup{
 		client: c, commands: max(l.batch, 1), work: int(float64(l.work) * spins),
@@ -50,7 +51,7 @@ func startCallers(c client, l load, spins float64) *callerGroup {
 		call, wake := c.caller(i), make(chan struct{}, 1)
 		g.wake = append(g.wake, wake)
 		g.alive.Go(func() {
-			sequence := i // staggers the sampled calls
+			sequence := i // offset, so that the goroutines sample their latency on different calls
 			for range wake {
 				n, err := g.repeat(call, sequence)
 				sequence, g.errs[i] = sequence+n, err
@@ -62,7 +63,7 @@ func startCallers(c client, l load, spins float64) *callerGroup {
 	return g
 }
 
-// repeat runs call at least once, and then until the time slice is over or a call fails.
+// repeat runs call at least once, and then until the timed interval is over or a call fails.
 func (g *callerGroup) repeat(call func() error, sequence int) (n int, err error) {
 	for ; err == nil && (n == 0 || !g.stop.Load()); n++ {
 		if (sequence+n)%sampleEvery == 0 {
@@ -79,8 +80,8 @@ func (g *callerGroup) repeat(call func() error, sequence int) (n int, err error)
 	return n, err
 }
 
-// measure runs one time slice of the given length. Calls in flight at its end are completed and
-// counted.
+// measure runs the callers for the given length of time and returns the measurements. Calls in
+// flight at the end are completed and counted.
 func (g *callerGroup) measure(length time.Duration) (r result, err error) {
 	var before, after runtime.MemStats
 	g.stop.Store(false)

@@ -16,8 +16,8 @@ const (
 	longest    = 190
 )
 
-// chart returns an SVG bar chart on a logarithmic scale. For each load, it shows the ratio of this
-// library's result to that of the best other client, with its confidence interval.
+// chart returns an SVG bar chart on a logarithmic scale. For each workload, it shows the ratio of
+// this library's result to that of the best other client, with its confidence interval.
 func (rs results) chart() string {
 	var b strings.Builder
 	y := 0

@@ -18,13 +18,13 @@ import (
 // clusterFailover is the scenario in which a primary of a cluster is killed.
 const clusterFailover = "cluster failover"
 
-// outage is what a client's callers saw during clusterFailover.
+// outage records what a client's callers saw while a cluster replaced a killed primary.
 type outage struct {
 	NotRun     int     // errors that prove that the command did not run
-	Doubt      int     // other errors
-	Duplicates int     // executions beyond the number of calls that succeeded or are in doubt
+	Doubt      int     // errors after which the command may have run
+	Duplicates int     // executions in excess of the calls that succeeded or may have run
 	Gap        float64 // the longest time between two successes of a caller, in s
-	Election   float64 // from the kill until the new primary accepted a write, in s
+	Election   float64 // time from killing the primary until the new one accepted a write, in s
 }
 
 func measureOutage(c clusterClient, addr string, spins float64) (o outage, err error) {
@@ -133,7 +133,7 @@ func askNodes(addrs []string, args ...string) (reply any, addr string, err error
 }
 
 // failoverTable runs the failover scenario for each client on a new cluster, and formats the
-// results. It repeats the scenario a third as often as the run has rounds, but at least once.
+// results. The scenario is repeated once per three benchmark rounds, but at least once.
 func (r *run) failoverTable() string {
 	outages := map[string][]outage{}
 	for range max(r.options.roundCount()/3, 1) {

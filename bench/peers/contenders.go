@@ -7,9 +7,11 @@ import (
 
 // contender is a client library in one configuration.
 type contender struct {
-	name    string
-	open    func(addr string, l load) (client, error)
-	measure func(addr string) (result, error) // if set, used instead of the open field, for a measurement that is not a loop of calls
+	name string
+	open func(addr string, l load) (client, error)
+	// measure, if set, takes the whole measurement itself, and the open field is not used. It is
+	// for benchmarks that are not a loop of calls.
+	measure func(addr string) (result, error)
 }
 
 const (
@@ -37,7 +39,7 @@ var (
 	replayClients    = []contender{{name: ours, measure: measureReplay}}
 
 	peers    = contenderNames(redisClients[1:])
-	defaults = peers[:2] // the peers in their default settings
+	defaults = peers[:2] // names of the other clients that run with default settings
 )
 
 func contenderNames(contenders []contender) (names []string) {

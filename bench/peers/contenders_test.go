@@ -11,8 +11,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// eachContender measures each client of l twice, for the shortest possible time, and passes any
-// error to the check function.
+// eachContender measures each client of the workload l twice, for the shortest possible time, and
+// passes any error to the check function.
 func eachContender(t *testing.T, l load, addr string, check func(t *testing.T, err error)) {
 	l.callers = 2
 	for _, who := range l.contenders {

@@ -59,9 +59,8 @@ var enqueuers = map[string]func(destination) (enqueuer, error){
 	goRedisWait:  func(d destination) (enqueuer, error) { return openGoRedisPush(d, true), nil },
 }
 
-// enqueuing returns a benchmark contender for each of the named clients that enqueue jobs. After
-// each time slice, the contender checks that the server holds one job per call, and deletes the
-// jobs.
+// enqueuing returns the named job-enqueuing clients, set up for benchmarking. After each timed
+// interval, each of them checks that the server holds one job per call, and deletes the jobs.
 func enqueuing(names ...string) (contenders []contender) {
 	for _, name := range names {
 		contenders = append(contenders, contender{name: name, open: func(addr string, l load) (client, error) {

@@ -17,7 +17,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// enqueueFaults are the scenarios of the fault comparison. Each starts its own servers.
+// enqueueFaults are the scenarios that compare how clients enqueue jobs during failures. Each
+// starts its own servers.
 var enqueueFaults = map[string]func(tb testing.TB, who string, length time.Duration) faultCounts{
 	"cuts": underCuts, "failover": underFailover,
 }
@@ -25,7 +26,7 @@ var enqueueFaults = map[string]func(tb testing.TB, who string, length time.Durat
 // faultCounts counts the acknowledged, failed, duplicated and lost jobs of a fault scenario.
 type faultCounts struct{ Acked, Errors, Duplicated, Lost int }
 
-// measureFaultCounts runs a scenario outside a test.
+// measureFaultCounts runs the named fault scenario for one client, without needing `go test`.
 func measureFaultCounts(scenario, who string, length time.Duration) (h faultCounts, err error) {
 	logging.Disable()
 	err = errors.New("the scenario failed")
@@ -37,8 +38,8 @@ func measureFaultCounts(scenario, who string, length time.Duration) (h faultCoun
 	return h, err
 }
 
-// underCuts enqueues jobs through a relay that cuts each connection at its first reply after 250
-// ms.
+// underCuts enqueues jobs through a TCP relay that closes each connection at the first reply after
+// the connection is 250 ms old.
 func underCuts(tb testing.TB, who string, length time.Duration) faultCounts {
 	server, _ := testserver.StartReplicated(tb)
 	proxy, err := relay.New(server.Addr())
@@ -75,7 +76,7 @@ func underFailover(tb testing.TB, who string, length time.Duration) faultCounts 
 }
 
 // enqueueDuring has 256 callers add numbered jobs, with 10 ms between their calls, while the fault
-// function runs. It then counts the jobs on the server that this function returns.
+// function runs. It then counts the jobs on the server that the fault function returned.
 func enqueueDuring(tb testing.TB, who string, to destination, fault func() *testserver.Redis) (h faultCounts) {
 	e, err := enqueuers[who](to)
 	if err != nil {

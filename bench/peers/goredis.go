@@ -23,8 +23,9 @@ func openGoRedis(addr string, l load) (store, error) {
 	return goRedisStore(r, r.Close), nil
 }
 
-// openAutoPipeline returns an opener for go-redis with autopipelining, in full or half duplex. An
-// asyncSets load uses the asynchronous autopipeliner, and other loads use the blocking one.
+// openAutoPipeline returns a function that connects go-redis with autopipelining, in full or half
+// duplex. The workload that submits SETs without waiting (asyncSets) uses the asynchronous
+// autopipeliner, and the others use the blocking one.
 func openAutoPipeline(duplex bool) func(string, load) (store, error) {
 	return func(addr string, l load) (store, error) {
 		r := newGoRedis(addr, l)

@@ -11,19 +11,19 @@ import (
 type load struct {
 	name       string
 	server     string      // kind of server to start; the serve function lists the kinds
-	contenders []contender // the first is the subject: ratios compare it with the others
+	contenders []contender // clients to measure; ratios compare the first with the others
 	schedule   schedule
 	callers    int
 	work       int  // microseconds that each caller computes between calls
-	size       int  // bytes of a value
-	call       call // the zero value is a single command
+	size       int  // size of each value, in bytes
+	call       call // what each call sends; by default a single command
 	batch      int  // commands per call, if more than one
 	deadline   bool // each call has a context with a timeout
 	stream     bool // jobs go to a stream instead of a list
-	queues     int  // keys over which the callers are spread; 0 means 1
+	queues     int  // number of queues over which the callers are spread; 0 means 1
 }
 
-// call is the shape of one call to a Redis client.
+// call selects which commands one benchmark call sends to Redis, and how.
 type call int
 
 const (
@@ -34,26 +34,27 @@ const (
 )
 
 // schedule sets how long each client runs in one round of the benchmark: a warm-up, followed by a
-// number of timed slices.
+// number of timed intervals (slices).
 type schedule struct {
 	warmUp time.Duration // 0 means no warm-up
 	slices int
 	slice  time.Duration
-	halved bool // the load runs in half of the rounds, to save time
+	halved bool // the workload runs in only half of the benchmark's rounds, to save time
 }
 
 var (
 	standard = schedule{warmUp: 80 * time.Millisecond, slices: 6, slice: 50 * time.Millisecond}
 	halved   = schedule{warmUp: standard.warmUp, slices: 4, slice: standard.slice, halved: true}
-	// A time slice must span many round trips, or ramp-up and ramp-down would dominate the result.
+	// Each timed interval must span many round trips, or ramp-up and ramp-down would dominate the
+	// result.
 	longLink = schedule{warmUp: time.Millisecond, slices: 1, slice: 600 * time.Millisecond, halved: true}
-	// The warm-up lets a producer open its lanes (one deduplication key for each batch in flight),
-	// which takes several round trips.
+	// The long warm-up lets a job producer create its deduplication keys on the server (one for
+	// each batch in flight), which takes several round trips.
 	slowLink = schedule{warmUp: 400 * time.Millisecond, slices: 2, slice: 500 * time.Millisecond, halved: true}
 	oneShot  = schedule{slices: 1, halved: true}
 )
 
-// rounds returns how many of a run's total rounds the load takes part in.
+// rounds returns in how many of the benchmark's total rounds a workload with this schedule runs.
 func (s schedule) rounds(total int) int {
 	if s.halved {
 		return max(total/2, min(total, minRounds))
@@ -85,9 +86,9 @@ var (
 		load{name: "64 computing callers, 0.5 ms", server: "0.5 ms", callers: 64, work: 20},
 		load{name: "256 computing callers, 2 ms", server: "2 ms", callers: 256, work: 20},
 	)
-	// In these loads, the CPU time that all callers together spend on one call each is about one
-	// round-trip time. If the callers all compute and then all wait at the same time, this is where
-	// they lose the most throughput.
+	// In these workloads, each caller computes between calls, and one computation by every caller
+	// takes about one round-trip time in total. That is the worst case for a client that makes its
+	// callers all compute and then all wait together, instead of overlapping the two.
 	sweep = slices.Concat(group(redisClients, halved,
 		load{name: "40 callers, 100 us of work, 2 ms", server: "2 ms", callers: 40, work: 100},
 		load{name: "16 callers, 300 us of work, 2 ms", server: "2 ms", callers: 16, work: 300},
@@ -123,7 +124,7 @@ var (
 		load{name: "200 queues, one replica", server: "replicated", callers: 200, queues: 200},
 	)
 
-	// tenLoads are the loads over which the summary's geometric means are taken.
+	// tenLoads are the workloads over which the report's summary takes its geometric means.
 	tenLoads = slices.Concat(calling, pipelined[:2])
 
 	clientLoads   = slices.Concat(calling, pipelined, submitting, computing, sweep, alone, large, observed, putting, unanswered)
@@ -134,8 +135,8 @@ var (
 	)
 )
 
-// group sets the contenders and the schedule of each load. It also fills in the defaults: a plain
-// redis-server and values of 256 bytes.
+// group sets the clients to measure and the timing schedule of each workload. It also fills in the
+// defaults: a plain redis-server and values of 256 bytes.
 func group(contenders []contender, s schedule, loads ...load) []load {
 	for i := range loads {
 		l := &loads[i]
@@ -157,7 +158,7 @@ func loadNames(loads []load) (names []string) {
 	return names
 }
 
-// subject returns the name of the load's first contender, which is compared with the others.
+// subject returns the name of the workload's first client, which is compared with the others.
 func (l load) subject() string { return l.contenders[0].name }
 
 // value is what a SET stores and a GET expects.

@@ -44,7 +44,7 @@ func parseOptions() (o options) {
 	return o
 }
 
-// runDriver measures the selected loads, prints the results and updates the documents.
+// runDriver measures the selected workloads, prints the results and updates the documentation.
 func runDriver(o options) error {
 	loads, err := o.selectLoads()
 	if err != nil {

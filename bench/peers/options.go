@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// options are the driver's flags. See parseOptions.
+// options are the benchmark's command-line flags. See parseOptions.
 type options struct {
 	root                  string
 	write, cluster, quick bool
@@ -27,17 +27,18 @@ func (o options) roundCount() int {
 	return 10
 }
 
-// filtered reports whether loads or peers were selected by name. A filtered run skips the fault
-// scenarios.
+// filtered reports whether the flags select workloads or clients by name. Such a run skips the
+// fault-injection scenarios.
 func (o options) filtered() bool { return o.loads != "" || o.peers != "" }
 
-// writes reports whether the run updates the results in the documentation. A quick or filtered run
-// does not, because only a completely measured section may replace an old one.
+// writes reports whether the run updates the results in the documentation. A quick run, or one
+// limited to named workloads or clients, does not: partial results must not replace complete ones.
 func (o options) writes() bool {
 	return o.write && !o.quick && !o.filtered() && (o.targets == "" || o.targets == producerTargets)
 }
 
-// selectLoads returns the loads that pass every filter, each with the chosen peers only.
+// selectLoads returns the workloads that the flags select. Each keeps only the selected peers (the
+// clients that this library is compared with).
 func (o options) selectLoads() ([]load, error) {
 	loadName, err := regexp.Compile(o.loads)
 	peerName, err2 := regexp.Compile(o.peers)

@@ -15,8 +15,8 @@ import (
 // killed.
 const processTimeout = 2 * time.Minute
 
-// process is the driver's handle on a worker or server process. The answer function documents the
-// protocol between them.
+// process is a handle on a child process that runs a benchmark worker or a server. The comment on
+// func answer in worker.go describes the protocol for talking to a worker.
 type process struct {
 	cmd *exec.Cmd
 	in  io.WriteCloser

@@ -17,8 +17,9 @@ const (
 
 var errNoMarkers = errors.New("no markers")
 
-// publish writes the sections into docs/PERFORMANCE.md. For the client section, it also writes the
-// chart and, if the README has markers for them, the headline figures.
+// publish writes the sections into docs/PERFORMANCE.md. With the section that compares client
+// libraries, it also writes the chart and, if the README has markers for them, the headline
+// figures.
 func (r *run) publish(sections []section) error {
 	path := func(name string) string { return filepath.Join(r.options.root, name) }
 	for _, s := range sections {
@@ -41,7 +42,7 @@ func (r *run) publish(sections []section) error {
 	return nil
 }
 
-// fill replaces the text between the two markers of a section in a file.
+// fill writes s into a file, replacing the text between the section's begin and end markers.
 func fill(file string, s section) error {
 	document, err := os.ReadFile(file)
 	if err != nil {

@@ -18,7 +18,7 @@ const (
 // section is a generated part of docs/PERFORMANCE.md.
 type section struct{ command, text string }
 
-// table shows one metric, with a row per load and a column per contender.
+// table shows one metric, with a row per workload and a column per client.
 type table struct {
 	title string
 	loads []load
@@ -33,7 +33,8 @@ var clientTables = []table{
 	{"Throughput", slices.Concat(computing, sweep, alone, calling[1:3], pipelined, submitting), rate},
 }
 
-// sections formats the results of the selected loads, and runs the fault scenarios that belong to them.
+// sections formats the results of the selected workloads for the report. It also runs the
+// fault-injection scenarios that are reported with them.
 func (r *run) sections() (all []section) {
 	add := func(command string, loads []load, tables func() string, faults func() string) {
 		if !slices.ContainsFunc(r.loads, func(l load) bool { return slices.Contains(loadNames(loads), l.name) }) {
@@ -69,8 +70,8 @@ func (rs results) clusterReport() string {
 	return rs.byLoad(clusterLoads, rate) + rs.byLoad(clusterLoads, cpu)
 }
 
-// byLoad formats a table of one metric, with a row per load and a column for each contender of the
-// first load.
+// byLoad formats a table of one metric, with a row per workload and a column for each client of the
+// first workload.
 func (rs results) byLoad(loads []load, by metric) string {
 	names := contenderNames(loads[0].contenders)
 	var rows [][]string
@@ -93,7 +94,8 @@ func (rs results) producerReport() string {
 	return markdown(slices.Concat([]string{"thousand jobs/s", producer}, others, []string{"ratio to the peer"}), rows)
 }
 
-// row returns the cells of a table row: the load's name and the mean of each named contender.
+// row returns the cells of a table row: the workload's name and the mean result of each named
+// client.
 func (rs results) row(l load, names []string, by metric) []string {
 	row := []string{l.name}
 	for _, who := range names {
@@ -102,8 +104,8 @@ func (rs results) row(l load, names []string, by metric) []string {
 	return row
 }
 
-// summary formats a table of the measured results for the performance targets, without their
-// limits. The include function selects the targets.
+// summary formats a table with the measured value for each performance target that the include
+// function selects. It does not show the required values.
 func (rs results) summary(include func(target) bool) string {
 	var rows [][]string
 	for _, t := range targets {
@@ -117,7 +119,8 @@ func (rs results) summary(include func(target) bool) string {
 // diagnostics returns the part of the report that is printed but not written to the documents.
 func (r *run) diagnostics() string {
 	text := titled("Ratio to the baseline, "+r.options.baseline, r.results.baselineTable(r.loads))
-	if r.options.peers == "" { // the targets are ratios to the best peer, so they need all peers measured
+	// The performance targets are ratios to the best other client, so all must have run.
+	if r.options.peers == "" {
 		text += titled("Targets", r.results.verdicts())
 	}
 	return text + fmt.Sprintf("A fixed computation on all CPUs before each round took %.2f times its best single-CPU time (median; worst %.2f).\n",
@@ -125,7 +128,7 @@ func (r *run) diagnostics() string {
 }
 
 // verdicts formats a table that shows whether each performance target was met. It omits targets
-// whose loads were not measured.
+// whose workloads were not measured.
 func (rs results) verdicts() string {
 	var rows [][]string
 	for _, t := range targets {
@@ -136,8 +139,8 @@ func (rs results) verdicts() string {
 	return markdown([]string{"ratio to the best peer, unless stated", "result", "required", "goal"}, rows)
 }
 
-// baselineTable formats a table that compares this library with its baseline build in each load. It
-// marks the ratios whose confidence intervals exclude 1.
+// baselineTable formats a table that compares this library with another build of it (the baseline)
+// in each workload. It marks the ratios whose confidence intervals exclude 1.
 func (rs results) baselineTable(loads []load) string {
 	var rows [][]string
 	against := []string{baseline}

@@ -9,8 +9,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// sampleRun returns a run of three rounds. In it, this library has 0.9 times the CPU time and
-// throughput of the best other client, and the baseline build has half of this library's.
+// sampleRun returns a benchmark run of three rounds with made-up results. This library's CPU time
+// and throughput are both 0.9 times those of the best other client. The figures of the baseline
+// (another build of this library) are half of this library's.
 func sampleRun() *run {
 	r := &run{options: options{rounds: 3, baseline: "v1"}, loads: clientLoads, disturbances: []float64{1}, results: results{}}
 	for _, l := range r.loads {

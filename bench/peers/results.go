@@ -21,7 +21,8 @@ func (m metric) meets(value, limit float64) bool {
 	return value <= limit
 }
 
-// result holds the measurements of one contender in a slice or a round; 0 means not measured.
+// result holds one client's measurements for a timed interval, or their means over a benchmark
+// round. A value of 0 means not measured.
 type result [metrics]float64
 
 // column returns one metric of each result.
@@ -41,9 +42,9 @@ func meanResult(all []result) (mean result) {
 	return mean
 }
 
-// results holds the result of each round, by load name and contender name. Results at the same
-// index were measured in the same round: a failed round is recorded for no contender, and a
-// contender that misses a round misses all later ones.
+// results holds the result of each benchmark round, by workload name and client name. Results at
+// the same index were measured in the same round: a failed round is recorded for no client, and a
+// client that misses a round misses all later ones.
 type results map[string]map[string][]result
 
 func (rs results) add(l load, round map[string]result) {
@@ -55,14 +56,14 @@ func (rs results) add(l load, round map[string]result) {
 	}
 }
 
-// values returns a contender's value in each round.
+// values returns one metric of the named client in each benchmark round of the workload l.
 func (rs results) values(l load, who string, by metric) []float64 {
 	return column(rs[l.name][who], by)
 }
 
-// mean returns a contender's geometric mean, or 0 if it was not measured. It is derived from the
-// ratio to the load's first contender, so that it stays comparable if the contender ran in fewer
-// rounds.
+// mean returns a client's geometric mean over the benchmark rounds, or 0 if it was not measured. It
+// is derived from the per-round ratios to the workload's first client, so that it stays comparable
+// if this client ran in fewer rounds.
 func (rs results) mean(l load, who string, by metric) float64 {
 	ratio := geometricMean(rs.ratios(l, who, by))
 	if ratio == 0 {
@@ -71,7 +72,8 @@ func (rs results) mean(l load, who string, by metric) float64 {
 	return geometricMean(rs.values(l, l.subject(), by)) / ratio
 }
 
-// ratios returns, for each round, the ratio of the load's first contender to another one.
+// ratios returns, for each benchmark round, the result of the workload's first client divided by
+// that of the other named client.
 func (rs results) ratios(l load, other string, by metric) []float64 {
 	own, ratios := rs.values(l, l.subject(), by), rs.values(l, other, by)
 	for round, theirs := range ratios {
@@ -80,8 +82,8 @@ func (rs results) ratios(l load, other string, by metric) []float64 {
 	return ratios
 }
 
-// best returns the contender with the best mean over all rounds, or "" if none was measured.
-// Choosing it anew in each round would select noise.
+// best returns which of the named clients has the best mean over all benchmark rounds, or "" if
+// none was measured. Choosing the best in each round separately would favor lucky measurements.
 func (rs results) best(l load, among []string, by metric) (best string) {
 	for _, who := range among {
 		if v := rs.mean(l, who, by); v > 0 && (best == "" || by.meets(v, rs.mean(l, best, by))) {
@@ -91,20 +93,22 @@ func (rs results) best(l load, among []string, by metric) (best string) {
 	return best
 }
 
-// compare returns the ratio of the load's first contender to the best of those named in among.
+// compare returns the ratio of the result of the workload's first client to the best result among
+// the named clients.
 func (rs results) compare(l load, among []string, by metric) estimate {
 	return estimateOf(rs.ratios(l, rs.best(l, among, by), by))
 }
 
-// After minRounds, a peer is eliminated from a load if it trails the best peer by a factor of more
-// than eliminationMargin in both CPU time and throughput. That leaves more time for the peers that
-// decide the ratios.
+// After minRounds benchmark rounds, a competing client is dropped from a workload if it trails the
+// best competitor by a factor of more than eliminationMargin in both CPU time and throughput. That
+// leaves more time to measure the best ones, which this library is compared with.
 const (
 	minRounds         = 3
 	eliminationMargin = 1.3
 )
 
-// remaining returns the contenders of a load's next round.
+// remaining returns the clients to measure in the workload's next round: those not dropped for
+// being too slow.
 func (rs results) remaining(l load) []string {
 	names, rounds := contenderNames(l.contenders), len(rs[l.name][l.subject()])
 	if rounds < minRounds {

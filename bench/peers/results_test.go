@@ -19,8 +19,8 @@ func TestOnlyPeersThatTrailInBothMetricsAreEliminated(t *testing.T) {
 	}
 	require.Equal(t, kept, rs.remaining(l))
 
-	// An eliminated peer must stay out, or its results would be compared with this library's
-	// results from other rounds.
+	// A client that was dropped for being slow must stay out even if it now looks best. It has
+	// missed rounds, so its results would be paired with this library's results from other rounds.
 	delete(round, "behind")
 	round["fast"] = result{rate: 0.1, cpu: 99}
 	rs.add(l, round)

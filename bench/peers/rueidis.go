@@ -8,8 +8,9 @@ import (
 	"github.com/redis/rueidis"
 )
 
-// openRueidis returns an opener for rueidis. A positive delay sets MaxFlushDelay and selects a
-// single connection; otherwise the default number of connections is used.
+// openRueidis returns a function that connects a rueidis client. A positive delay sets
+// MaxFlushDelay and selects a single connection; otherwise the default number of connections is
+// used.
 func openRueidis(delay time.Duration) func(string, load) (store, error) {
 	return func(addr string, l load) (store, error) {
 		o := rueidis.ClientOption{InitAddress: []string{addr}, ForceSingleClient: true, DisableCache: true, TLSConfig: l.tls()}

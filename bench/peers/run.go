@@ -8,24 +8,25 @@ import (
 	"time"
 )
 
-// baseline is the name of the extra contender that runs a load with another build of this library.
+// baseline is the client name for another build of this library, which is measured for comparison.
 const baseline = "baseline"
 
-// run is the driver's state.
+// run holds the settings and results of one execution of the benchmark.
 type run struct {
 	options         options
 	loads           []load
-	baselineProgram string  // path of the baseline build; empty if there is none
+	baselineProgram string  // path of the benchmark built against another commit; empty if there is none
 	spins           float64 // busy-loop iterations per microsecond, as measured on this machine
 	begun           time.Time
 
 	results      results
-	disturbances []float64 // machine slowdown, sampled before each round of each load
+	disturbances []float64 // slowdown factors relative to an idle machine, one per round of each workload
 	failures     []error
 }
 
-// measureLoads runs one round of every load before it starts the next round. This spreads a load's
-// rounds over the whole run, so its confidence interval reflects slow changes in machine speed.
+// measureLoads runs one round of every workload before it starts the next round. This spreads a
+// workload's rounds over the whole run, so its confidence interval reflects slow changes in machine
+// speed.
 func (r *run) measureLoads() {
 	total := r.options.roundCount()
 	for round := range total {
@@ -44,8 +45,9 @@ func (r *run) measureLoads() {
 	}
 }
 
-// measureRound measures one round of l. It starts a new server and, in random order, a worker
-// process for each contender that has not been eliminated. The workers then take turns running.
+// measureRound measures one round of the workload l. It starts a new server and, in random order, a
+// worker process for each client that has not been dropped for being too slow. The workers then
+// take turns running.
 func (r *run) measureRound(l load) (map[string]result, error) {
 	names := r.results.remaining(l)
 	if r.baselineProgram != "" {
@@ -56,7 +58,9 @@ func (r *run) measureRound(l load) (map[string]result, error) {
 	var addr string
 	workers := map[string]*process{}
 	for _, name := range names {
-		if addr == "" || l.server == "silent" { // the "silent" server stages its connection reset only once
+		// Clients share one server, except that each needs its own "silent" server: that kind
+		// withholds replies and resets the connection only once.
+		if addr == "" || l.server == "silent" {
 			server, listening, err := startServer(l.server)
 			if err != nil {
 				return nil, err
@@ -89,8 +93,8 @@ func (r *run) measureRound(l load) (map[string]result, error) {
 	return measured, nil
 }
 
-// alternate warms up each contender, then runs their timed slices one at a time and returns each
-// contender's mean result. Each pass over the contenders reverses their order, which cancels a
+// alternate warms up each named client, then measures them in turn for short intervals and returns
+// each client's mean result. Each pass over the clients reverses their order, which cancels a
 // steady drift in the machine's speed.
 func alternate(names []string, s schedule, measure func(name string, length time.Duration) (result, error)) (map[string]result, error) {
 	order, measured := slices.Clone(names), map[string][]result{}
@@ -127,7 +131,8 @@ func (r *run) startWorker(program, task, who, addr string) (*process, error) {
 	return startProcess(program, "worker", task, who, addr, fmt.Sprint(r.spins))
 }
 
-// runScenario runs a fault scenario in a new worker. It records a failure in r.
+// runScenario runs a fault-injection scenario in a new worker process. If the worker fails, the
+// error is recorded in r.
 func runScenario[R any](r *run, scenario, who, addr string, length time.Duration) (got R) {
 	w, err := r.startWorker(os.Args[0], scenario, who, addr)
 	if err == nil {

@@ -22,7 +22,8 @@ type store struct {
 	close  func() error
 }
 
-// storeClient makes each caller repeat the load's call on its own key.
+// storeClient turns a function that connects a Redis client into a benchmark client. Each of its
+// goroutines repeats the workload's commands on a key of its own.
 func storeClient(open func(addr string, l load) (store, error)) func(string, load) (client, error) {
 	return func(addr string, l load) (client, error) {
 		s, err := open(addr, l)

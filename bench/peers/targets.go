@@ -2,15 +2,15 @@ package main
 
 import "slices"
 
-// target is a performance limit that the first contender must meet in the given loads. It is a
-// lower limit for throughput and an upper limit for other metrics.
+// target is a performance limit that this library must meet in the given workloads. It is a lower
+// limit for throughput and an upper limit for other metrics.
 type target struct {
 	id, title  string
 	loads      []load
 	by         metric
-	against    []string // the result is a ratio to the best of these contenders, or absolute if nil
+	against    []string // the limits apply to the ratio to the best of these clients; nil = absolute limits
 	must, goal float64  // required and desired limits; 0 means no limit
-	mean       bool     // the result is the geometric mean over the loads, and not the worst of them
+	mean       bool     // judge the geometric mean over the workloads instead of the worst one
 	headline   bool     // shown in the README
 }
 
@@ -52,11 +52,11 @@ var targets = []target{
 	{id: producerTargets, title: "the same, 200 queues with one caller each", loads: confirmed[1:], by: rate, against: []string{goRedisWait}},
 }
 
-// evaluate returns the measured value to compare with the target's limits. It is zero unless all
-// the target's loads were measured.
+// evaluate returns the measured value to compare with the performance target's limits. It is zero
+// unless all the target's workloads were measured.
 func (t target) evaluate(rs results) estimate {
 	var (
-		series [][]float64 // samples, indexed by load and then by round
+		series [][]float64 // samples, indexed by workload and then by round
 		worst  estimate
 	)
 	for _, l := range t.loads {
@@ -79,8 +79,9 @@ func (t target) evaluate(rs results) estimate {
 	return worst
 }
 
-// meansByRound returns the geometric mean over the loads in each round. Taking these as the samples
-// keeps the interval valid when a disturbance affects several loads of a round.
+// meansByRound returns, for each benchmark round, the geometric mean over the workloads. Noise on
+// the machine can affect several workloads of one round together, so only these means are
+// independent enough for a confidence interval.
 func meansByRound(series [][]float64) []float64 {
 	shortest := slices.MinFunc(series, func(a, b []float64) int { return len(a) - len(b) })
 	means := make([]float64, len(shortest))

@@ -7,7 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// measured adds a load to rs whose contenders have the given rate and CPU time in each round.
+// measured adds a workload with made-up results to rs. rounds maps each client to one number per
+// benchmark round, which serves as both its throughput and its CPU time.
 func measured(rs results, name string, rounds map[string][]float64) load {
 	rs[name] = map[string][]result{}
 	for who, values := range rounds {

@@ -8,8 +8,9 @@ import (
 	"github.com/valkey-io/valkey-go"
 )
 
-// openValkey returns an opener for valkey-go. A positive delay sets MaxFlushDelay and selects a
-// single connection; otherwise the default number of connections is used.
+// openValkey returns a function that connects a valkey-go client. A positive delay sets
+// MaxFlushDelay and selects a single connection; otherwise the default number of connections is
+// used.
 func openValkey(delay time.Duration) func(string, load) (store, error) {
 	return func(addr string, l load) (store, error) {
 		o := valkey.ClientOption{InitAddress: []string{addr}, ForceSingleClient: true, DisableCache: true, TLSConfig: l.tls()}

@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// runWorker is the main function of a worker process, which runs one contender in a load or a fault
-// scenario. If PEERS_CPUPROFILE is set, it writes a CPU profile to that file.
+// runWorker is the main function of a worker process, which runs one client library in a workload
+// or a fault-injection scenario. If PEERS_CPUPROFILE is set, it writes a CPU profile to that file.
 func runWorker(task, who, addr, spinsText string) error {
 	spins, err := strconv.ParseFloat(spinsText, 64)
 	if err != nil {
@@ -48,7 +48,8 @@ func runWorker(task, who, addr, spinsText string) error {
 	return fmt.Errorf("there is no contender %q in %q", who, task)
 }
 
-// runContender connects once and then measures a slice for each request.
+// runContender connects the client c once. For each duration that it reads from in, it then runs
+// the workload for that long and writes the measurements to out.
 func runContender(in io.Reader, out io.Writer, c contender, l load, addr string, spins float64) error {
 	if c.measure != nil {
 		return answer(in, out, func(time.Duration) (result, error) { return c.measure(addr) })
@@ -61,9 +62,10 @@ func runContender(in io.Reader, out io.Writer, c contender, l load, addr string,
 	return errors.Join(answer(in, out, g.measure), g.close())
 }
 
-// answer is the worker's side of the protocol. A request is a duration and its reply is the
-// measurement, both in JSON. The worker is idle between requests and exits when its input closes.
-// A failed measurement has no reply: the worker exits with the error on its standard error.
+// answer serves the parent process's requests in a benchmark worker. A request is a duration and
+// its reply is the measurement, both in JSON. The worker is idle between requests and exits when
+// its input closes. A failed measurement has no reply: the worker exits with the error on its
+// standard error.
 func answer[R any](in io.Reader, out io.Writer, measure func(time.Duration) (R, error)) error {
 	requests, replies := json.NewDecoder(in), json.NewEncoder(out)
 	for {

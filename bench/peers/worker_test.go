@@ -63,7 +63,7 @@ func TestWorkerFailureReachesTheDriver(t *testing.T) {
 	w, err := new(run).startWorker(os.Args[0], pipelined[0].name, ours, listen(t, "-ERR refused\r\n"))
 	require.NoError(t, err)
 	defer w.stop()
-	for range 2 { // the second time, the worker has exited
+	for range 2 { // the second request must get the same error, although the worker has exited
 		_, err = request[result](w, time.Millisecond)
 		require.ErrorContains(t, err, "ERR refused")
 	}

@@ -21,7 +21,8 @@ type cluster struct {
 	nodes []*process.Process
 }
 
-// start starts all nodes, submits the job numbered probe and returns once it is acknowledged.
+// start starts all nodes and waits until the cluster acknowledges a test job. probe is that job's
+// number.
 func (c *cluster) start(ctx context.Context, probe int) (err error) {
 	for i := range nodeCount {
 		args, err := c.nodeCommand(i, filepath.Join(c.dir, strconv.Itoa(i)))

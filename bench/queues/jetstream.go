@@ -63,7 +63,8 @@ func (s *jetStream) submit(ctx context.Context, job int) error {
 func (s *jetStream) stream(ctx context.Context, first, end int) error {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
-	client, err := jetstream.New(s.conn, jetstream.WithPublishAsyncMaxPending(4096), // as in jobs.Client.SubmitAll
+	// 4096 is the in-flight limit of jobs.Client.SubmitAll, which the jobd benchmark uses.
+	client, err := jetstream.New(s.conn, jetstream.WithPublishAsyncMaxPending(4096),
 		jetstream.WithPublishAsyncErrHandler(func(_ jetstream.JetStream, _ *nats.Msg, err error) { fail(err) }))
 	for job := first; job < end && err == nil && ctx.Err() == nil; job++ {
 		_, err = client.PublishAsync(queueName, payload(job), jetstream.WithMsgID(strconv.Itoa(job)), jetstream.WithStallWait(time.Minute))
@@ -120,13 +121,14 @@ func (s *jetStream) work(ctx context.Context, count int, l *ledger) error {
 func (s *jetStream) readRest(ctx context.Context, l *ledger) (err error) {
 	for progress := time.Now(); l.missing() > 0; {
 		if ctx.Err() != nil || time.Since(progress) > time.Minute {
-			return err // the ledger reports the missing jobs
+			return err // may be nil; missing jobs are reported later, when l is checked
 		}
 		before := l.missing()
 		if err = s.fetch(ctx, l); l.missing() < before {
 			progress = time.Now()
 		} else {
-			time.Sleep(100 * time.Millisecond) // the consumer may be electing a leader
+			// No progress; JetStream may be electing a leader for the consumer.
+			time.Sleep(100 * time.Millisecond)
 		}
 	}
 	return nil

@@ -11,7 +11,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// jobd is the system implementation for a jobd cluster with default flags.
+// jobd implements the system interface for a jobd cluster with default flags.
 type jobd struct {
 	binary string
 	addrs  []string
@@ -75,7 +75,7 @@ func (s *jobd) work(ctx context.Context, count int, l *ledger) error {
 	select {
 	case err := <-stopped:
 		return errors.Join(err, ctx.Err())
-	case <-ctx.Done(): // Run would block if the cluster is down
+	case <-ctx.Done(): // do not wait for w.Run, which may never return if the cluster is down
 		return ctx.Err()
 	}
 }

@@ -98,7 +98,8 @@ func run(ctx context.Context) error {
 				log.Printf("%s at %d jobs: %+.4v", name, backlog, r)
 				results[name] = append(results[name], r)
 			}
-			systems = append(systems[1:], systems[0]) // each system runs first in turn
+			// Rotate, so that a different system runs first in the next round.
+			systems = append(systems[1:], systems[0])
 		}
 		if len(results[baselineName]) == 0 || len(results[jetStreamName]) > 0 {
 			printTable(os.Stdout, backlog, results[jobdName], results[jetStreamName])

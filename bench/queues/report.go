@@ -24,8 +24,8 @@ are those of the largest node, and exclude the read-back.
 `, natsVersion, time.Now().Format(time.DateOnly), runtime.GOOS, runtime.GOARCH, runtime.NumCPU(), runtime.Version(), parallel, sample)
 }
 
-// row is one metric of the report. It may set one limit for jobd: a minimum ratio or a maximum
-// value.
+// row is one metric of the report. It may set one target for jobd: a minimum ratio to JetStream's
+// result, or a maximum value.
 type row struct {
 	name               string
 	value              func(result) float64
@@ -58,8 +58,8 @@ func printTable(to io.Writer, backlog int, ours, theirs []result) {
 	}
 }
 
-// printBaseline prints a table that compares jobd with the baseline. It includes the range of the
-// ratios, which shows whether a difference exceeds the noise.
+// printBaseline prints a table that compares jobd with another build of it (the baseline). It
+// includes the range of the ratios, which shows whether a difference exceeds the noise.
 func printBaseline(to io.Writer, backlog int, ours, base []result) {
 	fmt.Fprintf(to, "\n## Backlog: %d jobs, rounds: %d, against the baseline\n\n", backlog, len(base))
 	fmt.Fprintln(to, "| | jobd | baseline | ratio | lowest | highest |\n|---|---:|---:|---:|---:|---:|")

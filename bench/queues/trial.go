@@ -26,7 +26,7 @@ type system interface {
 	connect(ctx context.Context) error
 	close()
 	submit(ctx context.Context, job int) error
-	// stream pipelines the jobs from first up to, but excluding, end.
+	// stream submits the jobs numbered first to end-1, pipelined.
 	stream(ctx context.Context, first, end int) error
 	// work runs at least count jobs and waits until their completions are confirmed.
 	work(ctx context.Context, count int, l *ledger) error
@@ -41,7 +41,7 @@ type result struct {
 	RestartSeconds             float64
 }
 
-// trial measures one system on a new cluster, with the server binaries in bin.
+// trial measures the named queue system on a new cluster, with the server binaries in bin.
 func trial(ctx context.Context, name, bin string, backlog, sample int) (result, error) {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Minute+time.Duration(backlog)*time.Millisecond)
 	defer cancel()
@@ -74,7 +74,9 @@ func trial(ctx context.Context, name, bin string, backlog, sample int) (result, 
 }
 
 func measure(ctx context.Context, c *cluster, backlog, sample int) (r result, err error) {
-	last := 1 + sample + backlog // the first and the last job test readiness after the start and the restart
+	// Two extra jobs check that the cluster is ready: job 0 after the start, and this one after the
+	// restart.
+	last := 1 + sample + backlog
 	l := newLedger(last + 1)
 	if err := c.start(ctx, 0); err != nil {
 		return r, err

@@ -48,7 +48,8 @@ func (w *generator) source() string {
 	return fmt.Sprintf("%s -- %d.%d", lua[w.IntN(len(lua))], w.caller, w.IntN(3))
 }
 
-// lua expands a placeholder for a script or function. It reports false for any other word.
+// lua returns a random argument for a word of a command template that stands for a script or
+// function, such as "digest". It reports false for any other word.
 func (w *generator) lua(name string) (any, bool) {
 	switch name {
 	case "lua":

@@ -35,8 +35,8 @@ func (p *resultSlot) Complete(_ fdengine.Command, err error) {
 	p.o.open.Done()
 }
 
-// runOurs runs the programs concurrently over the single connection of c and returns each program's
-// outcomes.
+// runOurs runs the generated command sequences concurrently over the single connection of c, and
+// returns the outcomes of each sequence.
 func runOurs(t *testing.T, c *redis.Client, programs []*program) [][]string {
 	var callers sync.WaitGroup
 	runs := make([]*ours, len(programs))
@@ -175,7 +175,8 @@ func evalParts(o *op) (source string, keys []string, args []any) {
 // requireHealthy checks that the run used an undisturbed pipeline: no command was resent, one
 // connection lasted throughout, and commands were batched into writes.
 func requireHealthy(t *testing.T, c *redis.Client) {
-	require.NoError(t, c.Engine().Flush(t.Context())) // a reply is counted shortly after its delivery
+	// Wait for the counters, which are updated after replies are delivered.
+	require.NoError(t, c.Engine().Flush(t.Context()))
 	s := c.Stats().Engine
 	require.Equal(t, s.Accepted, s.Answered, "%+v", s)
 	require.Zero(t, s.Replays+s.Refusals+s.Cuts+s.Retired+s.Panics, "%+v", s)

@@ -45,7 +45,8 @@ func (w *corruptingConn) Write(b []byte) (int, error) {
 	return w.Conn.Write(b)
 }
 
-// fixedProgram returns a single program that sends cmds in mode m.
+// fixedProgram returns the commands for a test with a single caller, which sends cmds through the
+// API that m selects.
 func fixedProgram(m sendMode, cmds ...[]any) []*program {
 	pc := segment{mode: m}
 	for _, args := range cmds {

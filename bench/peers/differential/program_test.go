@@ -39,16 +39,16 @@ const (
 	batch                    // DoBatch
 	all                      // SubmitAll
 	do                       // Do, one at a time
-	tx                       // a transaction, in go-redis too
+	tx                       // MULTI and EXEC, with both clients
 	blocking                 // commands that may block, on a dedicated connection
-	script                   // EvalScript, and Script.Run in go-redis
+	script                   // EvalScript in this library, Script.Run in go-redis
 )
 
 // segment is a run of consecutive commands that are sent through the same API, such as DoBatch.
 type segment struct {
 	mode  sendMode
 	ops   []op
-	first int // index of the first command in its program
+	first int // index of the first command among all commands of its caller
 }
 
 // program holds the commands of one caller. Each caller has its own keys, so its replies do not
@@ -59,7 +59,8 @@ type program struct {
 	size     int
 }
 
-// generator generates a random program. The same seed and caller always produce the same program.
+// generator generates the random commands of one caller. The same seed and caller always produce
+// the same commands.
 type generator struct {
 	*rand.Rand
 	caller int
@@ -68,8 +69,8 @@ type generator struct {
 	used   map[string]int
 }
 
-// generateProgram generates a program of n commands. It counts the uses of each command template in
-// the used map.
+// generateProgram generates n random commands for one caller. It counts the uses of each command
+// template in the used map.
 func generateProgram(seed uint64, caller, version, n int, used map[string]int) *program {
 	w := &generator{Rand: rand.New(rand.NewPCG(seed, uint64(caller))), caller: caller, resp: version, used: used}
 	p := &program{caller: caller}
@@ -102,19 +103,20 @@ func (w *generator) nextSegment(room int) segment {
 	return w.fill(submit, 1+w.IntN(min(300, room)))
 }
 
-// fill generates a segment of n commands from randomly chosen groups of command templates.
+// fill generates n commands, to be sent through the API that m selects. Each comes from a randomly
+// chosen group of command templates.
 func (w *generator) fill(m sendMode, n int) segment {
 	pc := segment{mode: m, ops: make([]op, n)}
 	for i := range pc.ops {
 		pc.ops[i] = w.from(families[w.IntN(len(families))])
 		if m == tx {
-			pc.ops[i].raw = false // the reply is nested in the EXEC reply
+			pc.ops[i].raw = false // no raw bytes to compare: the reply is nested in the EXEC reply
 		}
 	}
 	return pc
 }
 
-// each generates a segment of n commands from the given templates.
+// each generates n commands from the given templates, to be sent through the API that m selects.
 func (w *generator) each(m sendMode, rows []commandTemplate, n int) segment {
 	pc := segment{mode: m, ops: make([]op, n)}
 	for i := range pc.ops {
@@ -131,7 +133,7 @@ func (w *generator) each(m sendMode, rows []commandTemplate, n int) segment {
 type commandTemplate struct {
 	text      string
 	shape     shape
-	noCorrupt bool // never corrupt the arguments, which could make the reply nondeterministic
+	noCorrupt bool // never make the arguments invalid on purpose; the reply could be nondeterministic
 	noRaw     bool // go-redis does not return this reply's raw bytes unchanged
 }
 

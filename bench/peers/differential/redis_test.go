@@ -12,7 +12,7 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// callers is how many programs run at the same time.
+// callers is how many goroutines send generated commands at the same time.
 const callers = 4
 
 // Thresholds for the number of commands in a run. In a run of at least minForReplyKinds commands,
@@ -23,7 +23,8 @@ const (
 	minForAllTemplates = 20_000
 )
 
-// serverArgs are small limits that make values change their encoding often.
+// serverArgs are redis-server flags that set small size limits, so that values often change their
+// internal encoding.
 var serverArgs = []string{
 	"--hash-max-listpack-entries", "24", "--zset-max-listpack-entries", "24", "--set-max-intset-entries", "24",
 	"--list-max-listpack-size", "16", "--stream-node-max-entries", "10",
@@ -65,7 +66,8 @@ func dial(t *testing.T, o redis.Options) *redis.Client {
 	return c
 }
 
-// differences describes each command whose outcomes in got and want differ, in program order.
+// differences describes each generated command whose outcomes in got and want differ, in the order
+// in which each caller sent them.
 func differences(programs []*program, got, want [][]string) (out []string) {
 	for i, p := range programs {
 		for _, pc := range p.segments {

@@ -16,7 +16,7 @@ const (
 	scanBag         // a cursor, then values in unspecified order
 	scanPairs       // a cursor, then pairs in unspecified order
 	remaining       // a time to live; all positive values compare equal
-	until           // an expiry time; compared exactly only if it was set as an absolute time
+	until           // an expiry time; compared exactly only if the command set it as an absolute time
 	idle            // contains idle times of consumers or entries, which are ignored
 	dump            // a DUMP payload; compared in full for strings and lists, otherwise by type
 )
@@ -46,7 +46,8 @@ func (o *op) normalize(v any) any {
 		if n, ok := v.(int64); ok && n > 0 && n < absoluteExpiry {
 			return "some time"
 		}
-		if n, ok := v.(int64); ok && n > absoluteExpiry*100 && n < absoluteExpiry*1000 { // in milliseconds
+		// The same check for a time in milliseconds.
+		if n, ok := v.(int64); ok && n > absoluteExpiry*100 && n < absoluteExpiry*1000 {
 			return "some time"
 		}
 	case idle:

@@ -11,13 +11,15 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// theirs runs a program through go-redis, one command at a time on one connection.
+// theirs runs the generated commands of one caller through go-redis, one at a time on one
+// connection.
 type theirs struct {
 	conn    *goredis.Conn
 	results []string
 }
 
-// runTheirs runs the programs one after another and returns the outcomes of each.
+// runTheirs runs the generated command sequences through go-redis, one after another, and returns
+// the outcomes of each.
 func runTheirs(t *testing.T, addr string, version int, programs []*program) [][]string {
 	c := goredis.NewClient(&goredis.Options{
 		Addr: addr, Protocol: version, PoolSize: 1, MaxRetries: -1, ReadTimeout: ioTimeout, WriteTimeout: ioTimeout,

@@ -21,7 +21,7 @@ type typedCase struct {
 	args, theirArgs    []any
 	unordered          bool
 	unit               time.Duration // unit of the integers that go-redis returns for times
-	only               string        // if set, the case runs only on the initial data set of this name
+	only               string        // if set, names the only initial data set on which the case runs
 }
 
 func on(methods string, args ...any) typedCase {
@@ -172,7 +172,8 @@ func (k typedCase) flatten(v reflect.Value) (tokens []string) {
 		for f, e := range v.Fields() {
 			switch {
 			case !f.IsExported() || f.Name == "Valid" || slices.Contains(uncompared, f.Name):
-			case v.Type().Name() == "XInfoStream": // the clients order these fields differently
+			case v.Type().Name() == "XInfoStream":
+				// Include the field names: the two clients order these fields differently.
 				tokens = append(tokens, fmt.Sprint(f.Name, k.flatten(e)))
 			default:
 				tokens = append(tokens, k.flatten(e)...)

@@ -19,8 +19,9 @@ const (
 
 var future = time.Unix(4133980800, 0)
 
-// typedCases returns all cases. They use the keys of the initial data sets in the states variable;
-// the keys "no" and "to" never exist beforehand.
+// typedCases returns the method calls to compare between this library and go-redis. They use the
+// keys of the initial data sets in the states variable; the keys "no" and "to" never exist
+// beforehand.
 func typedCases(dump, functions string) []typedCase {
 	return slices.Concat(keyCases(dump), stringCases(), collectionCases(), sortedSetCases(), streamCases(), geoCases(), scriptCases(functions))
 }
@@ -99,7 +100,8 @@ func collectionCases() []typedCase {
 		on("LMPop", "RIGHT", 2, "no", "l"), on("LMove LMoveBytes", "l", "to", "LEFT", "RIGHT"), on("RPopLPush", "l", "to"),
 		on("LRange LRangeBytes LTrim", "l", 1, -2), on("LSet LSetBytes LRem LRemBytes", "l", 1, "a"),
 		on("LPos", "l", "a", redis.LPosArgs{Rank: 2}), on("LPosCount", "l", "a", 0, redis.LPosArgs{MaxLen: 3}),
-		// go-redis would round these timeouts up to a second.
+		// Send these to go-redis as raw commands, because its methods would round the timeouts up
+		// to a second.
 		on("BLPop", moment, "no", "l").raw("blpop no l 0.002"), on("BRPop", moment, "l").raw("brpop l 0.002"),
 		on("BLMPop", moment, "LEFT", 2, "l").raw("blmpop 0.002 1 l left count 2"),
 		on("BLMove BLMoveBytes", "l", "to", "LEFT", "RIGHT", moment).raw("blmove l to left right 0.002"),

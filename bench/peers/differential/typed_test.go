@@ -140,8 +140,8 @@ func typedMethods() (names []string) {
 }
 
 func TestEveryTypedMethodIsCompared(t *testing.T) {
-	// These methods describe or reconfigure the server, or take a struct. Package redis tests them
-	// directly against the server.
+	// These methods are not compared with go-redis: they describe or reconfigure the server, or
+	// take a struct. Package redis tests them directly against the server.
 	elsewhere := strings.Fields(`Info InfoMap Time Echo ConfigGet ConfigSet ConfigResetStat ConfigRewrite FlushDB FlushDBAsync FlushAll
 		FlushAllAsync MemoryUsage ClientList PubSubChannels PubSubNumSub PubSubNumPat HSetStruct HGetAllStruct`)
 	missing := slices.DeleteFunc(typedMethods(), func(name string) bool { return slices.Contains(elsewhere, name) })
@@ -160,7 +160,7 @@ func TestEveryDataCommandHasATypedMethod(t *testing.T) {
 	notData := strings.Fields("wait waitaof script|debug pfdebug pfselftest") // DoAndWait covers WAIT and WAITAOF
 	methods := typedMethods()
 	currentServers(t, func(t *testing.T, s *testserver.Redis) {
-		s.Need(t, "FUNCTION") // added in the same version as COMMAND DOCS
+		s.Need(t, "FUNCTION") // skip servers without COMMAND DOCS, which was added with FUNCTION
 		docs, err := goRedis(t, s.Addr(), 3).Do(context.Background(), "COMMAND", "DOCS").Result()
 		require.NoError(t, err)
 		checked := 0

@@ -11,12 +11,12 @@ import (
 // fall before it.
 const absoluteExpiry = 4_000_000_000
 
-// kinds lists the words that stand for a key in a command template. Each is named after the type
-// that such a key usually holds. The list omits "t" (short strings) and "sorted" (lists), whose
-// keys never hold another type.
+// kinds lists the words that stand for a key in a command template. Each is named after the Redis
+// type that such a key usually holds. Two more such words, "t" (short strings) and "sorted"
+// (lists), are left out because their keys never hold another type.
 const kinds = "string hash list set zset stream bitmap hll geo"
 
-// keysOfAKind is the number of keys per caller and key placeholder.
+// keysOfAKind is how many keys each caller has of each kind, such as hash or list.
 const keysOfAKind = 8
 
 func (w *generator) key(kind string) any {
@@ -27,7 +27,8 @@ func (w *generator) key(kind string) any {
 	return name
 }
 
-// word expands a placeholder to a random argument. Any other word is returned unchanged.
+// word returns a random argument for a placeholder in a command template, such as "integer". Any
+// other word is returned unchanged.
 func (w *generator) word(name string) any {
 	switch name {
 	case "string", "hash", "list", "set", "zset", "stream", "bitmap", "hll", "geo":
@@ -65,7 +66,7 @@ func (w *generator) word(name string) any {
 		return w.integer()
 	case "double":
 		return w.double()
-	case "decimal": // as text: the two clients write the same float64 in different ways
+	case "decimal": // sent as text, because the two clients format the same float64 differently
 		return strconv.FormatFloat(w.NormFloat64()*1000, 'f', 1+w.IntN(9), 64)
 	case "offset":
 		return int64(w.IntN(2000))
@@ -114,7 +115,7 @@ func (w *generator) integer() any {
 	case 0:
 		return int64(w.Uint64())
 	case 1:
-		return w.Uint64() // half of them are out of range
+		return w.Uint64() // half of these values exceed the range of int64
 	case 2:
 		return w.IntN(20000) - 10000
 	}

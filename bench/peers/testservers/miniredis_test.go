@@ -88,7 +88,8 @@ var modes = map[string]func(redis.Options) (*redis.Client, error){
 	"Open": func(o redis.Options) (*redis.Client, error) { return redis.Open(bg, o) },
 }
 
-// miniredis runs the rest of a transaction after it has refused a command.
+// Unlike Redis, miniredis runs the rest of a transaction after it has refused a command. The error
+// must still identify that command.
 func TestTxErrorIdentifiesUnknownCommand(t *testing.T) {
 	p := connect(t, redis.Options{Addr: miniredis.RunT(t).Addr()}).TxPipeline()
 	before, missing, after := p.Incr("n"), p.Do("LCS", "a", "b"), p.Incr("n")
@@ -131,7 +132,8 @@ func TestClientFallsBackToOlderCommands(t *testing.T) {
 	require.ErrorContains(t, c.Do(bg, redis.NewCmd("PEXPIRE", "k", 1)), "unknown command", "a Cmd is sent as it is")
 }
 
-// MaxOutage is unlimited here, so the calls can fail only with a permanent error.
+// A call must fail at once if the server lacks a required feature. MaxOutage is unlimited here, so
+// a client that treated the error as temporary would keep redialing.
 func TestMissingFeatureFailsAtOnce(t *testing.T) {
 	m := miniredis.RunT(t)
 	for want, o := range map[string]redis.Options{
@@ -210,7 +212,8 @@ func TestLostCursorReadIsNotReplayed(t *testing.T) {
 			o, d, cmd := redis.Options{Addr: m.Addr()}, new(vconn.Dialer), redis.NewCmd(name, "READ", "index", 1)
 			if virtual {
 				o.DialFunc = d.DialContext
-				cmd.WithClass(fdengine.NoRetry) // the client must not retry it, so that any replay comes from the Dialer
+				// Disable the client's retries, so that only vconn.Dialer can resend.
+				cmd.WithClass(fdengine.NoRetry)
 			}
 			err := connect(t, o).Do(bg, cmd)
 			require.NoError(t, d.Close())
