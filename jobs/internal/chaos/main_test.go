@@ -25,13 +25,8 @@ func TestAShortRunLosesNothing(t *testing.T) {
 		t.Skip("takes about a minute")
 	}
 	var out strings.Builder
-<<<<<<< HEAD
-	// Allow the cluster more time to resume service, because the relays run under the race detector
-	// and alongside other packages' tests. "make chaos" checks the real limit.
-=======
 	// Relax the resume limit, because the relays may run under the race detector, or beside other
 	// packages' tests. make chaos checks the real limit.
->>>>>>> main
 	o := options{seed: 1, faults: 40, gap: 250 * time.Millisecond, verbose: true, resume: 2 * time.Minute}
 	require.True(t, chaos(t.Context(), o, io.MultiWriter(&out, t.Output())))
 	require.Regexp(t, `\nsnoozed=[1-9]\d* handed_back=[1-9]\d* replaced=[1-9]\d* limit_checks=[1-9]\d* starvation_checks=[1-9]\d*\n`, out.String())
