@@ -175,7 +175,8 @@ func (s *Sentinel) listenLoop() {
 		case addr := <-s.listen:
 			if panics.Isolate("Listen", func() error { return s.o.Listen(s.poller.ctx, addr) }) != nil {
 				// The subscription failed. No backoff is needed, because it is retried only after
-				// the next poll of the Sentinels, which is due within 10 s.
+				// the next poll of the Sentinels, which this failure does not trigger. The periodic
+				// poll is due within 10 s.
 				s.listening.Store(false)
 				continue
 			}

@@ -156,9 +156,9 @@ func Continue(old, next Topology) (from, gone []int) {
 		if from[i] >= 0 {
 			continue
 		}
-		// No old shard was matched by its nodes, so pick the unmatched one that owned most of this
-		// shard's slots. A promoted replica may be missing from the old topology, because servers
-		// do not list a replica that has received no data yet.
+		// No old shard was matched by its nodes, so pick the unmatched one that owned the largest
+		// share of this shard's slots. A promoted replica may be missing from the old topology,
+		// because servers do not list a replica that has received no data yet.
 		had, most := make([]int, len(old.shards)+1), 0 // had[j+1] counts slots taken from old shard j
 		for _, r := range s.Slots {
 			for slot := int(r.First); slot <= int(r.Last); slot++ {
@@ -215,9 +215,9 @@ func bestTopology(answers []Topology, redirected bool) Topology {
 		if redirected && i == 0 {
 			agree = len(answers) + 1
 		}
-		// Prefer the answer that covers the most hash slots. In a tie, prefer the one that most
-		// nodes agree with, because a partitioned node keeps reporting the old masters, and then
-		// the earliest.
+		// Prefer the answer that covers the most hash slots. In a tie, prefer the redirect target's
+		// answer, then the one that most nodes agree with, because a partitioned node keeps
+		// reporting the old masters, and then the earliest.
 		if a.covered > chosen.covered || a.covered == chosen.covered && agree > votes {
 			chosen, votes = a, agree
 		}

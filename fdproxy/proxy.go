@@ -18,8 +18,8 @@ import (
 type proxy struct {
 	*config
 	dialer *vconn.Dialer
-	// hint, if not nil, is called before each error reply caused by an outage. It logs advice to
-	// use --on-failure=close.
+	// hint, if not nil, is called before each error reply caused by an outage. The first call logs
+	// advice to use --on-failure=close.
 	hint func()
 
 	downSince atomic.Pointer[time.Time] // when the health checks began to fail; nil while they pass

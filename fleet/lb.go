@@ -103,8 +103,8 @@ type balancer struct {
 // run tries the pool's models and returns fleet's exit code. An error means that a tool could not
 // be started, or that its input or output was lost.
 func (b *balancer) run() (int, error) {
-	// Catch SIGINT and SIGHUP only if they are not ignored, as under nohup. An ignored signal then
-	// stays ignored, in the child process too.
+	// Do not catch SIGINT or SIGHUP if it is ignored, as under nohup. The signal then stays
+	// ignored, in the child process too.
 	ends := append(slices.DeleteFunc([]os.Signal{syscall.SIGINT, syscall.SIGHUP}, signal.Ignored), syscall.SIGTERM, syscall.SIGQUIT)
 	// Catch SIGPIPE, so that writing to a closed pipe returns an error instead of killing fleet.
 	// The handler is never removed, since the error message may go to the same pipe.

@@ -71,7 +71,8 @@ const (
 // An error means that c could not be started, or that part of its input or output was lost. In the
 // second case c has run.
 func (s *Streams) Run(c *exec.Cmd, startup time.Duration, signals <-chan os.Signal) (Result, error) {
-	// Keep this thread alive: Linux kills the child when the thread that started it exits.
+	// Keep this thread alive: on Linux, the parent-death signal (see dieWithParent) kills the child
+	// when the thread that started it exits.
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	p := &program{cmd: c, guard: startGuard()}

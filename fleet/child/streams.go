@@ -82,8 +82,8 @@ func (s *Streams) output(to *os.File) (e ends, err error) {
 	if e, err = openPTY(); err != nil {
 		return e, err
 	}
-	// The user's terminal already turns LF into CRLF, so stop the pseudo-terminal from doing so
-	// too.
+	// Outside interactive mode, the user's terminal is not in raw mode and already turns LF into
+	// CRLF, so stop the pseudo-terminal from doing so too.
 	if !s.interactive {
 		_, err = term.MakeRaw(int(e.theirs.Fd()))
 	}

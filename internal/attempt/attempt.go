@@ -86,8 +86,8 @@ type Pipeline struct {
 // parameter Engine is always *fdengine.Engine.
 type Returned[Engine any] struct {
 	Err error // the error to report if the client does not resend the command
-	// History describes the command's sends so far. The latest send is included in History.Sends,
-	// but not yet in History.Charged or History.Maybe.
+	// History describes the command's sends so far. If the latest attempt wrote the whole request,
+	// it is included in History.Sends, but not yet in History.Charged or History.Maybe.
 	History
 	// Sent is how much of the request was written in the latest attempt. It is also carry.None if
 	// the server's error reply proves that the command did not run.

@@ -70,8 +70,8 @@ func (t *Trace) Follow(other *Trace) {
 	}
 }
 
-// Explain adds to err that a server is not answering the TLS handshake, if t has recorded such a
-// handshake. It returns err itself if there is none, or if err is nil.
+// Explain adds to err that a server is not answering the TLS handshake, if one has been unanswered
+// for at least stuckAfter. It returns err itself if there is none, or if err is nil.
 func (t *Trace) Explain(err error) error {
 	if t == nil || err == nil {
 		return err

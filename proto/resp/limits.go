@@ -13,7 +13,7 @@ type Limits struct {
 	// not yet scanned. A map's keys and values both count. The default is 1<<27.
 	Elements int
 	Line     int // maximum bytes in a line of text, such as a simple string, with its CRLF; default 1 MiB
-	Bulk     int // maximum bytes in one bulk string; default DefaultBulk
+	Bulk     int // maximum bytes in one bulk string, bulk error or verbatim string; default DefaultBulk
 }
 
 // DefaultBulk is the default of Limits.Bulk, in bytes. It equals the servers' default size limit
