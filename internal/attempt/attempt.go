@@ -93,7 +93,7 @@ type Returned[Engine any] struct {
 	// the server's error reply proves that the command did not run.
 	Sent    carry.Sent
 	Refused bool   // the last attempt got an error reply
-	To      Engine // engine of the server that the command was redirected to; nil if none or unknown
+	To      Engine // engine of the redirect target, or the same one after a Fallback; nil if none or unknown
 	Prefix  Prefix // requests to send to the redirect target ahead of the command
 	Held    Held   // keeps the command counted as queued; nil if the engine never accepted it
 }
