@@ -142,8 +142,8 @@ func (b *broadcast) run(ctx context.Context) ([]byte, error) {
 		}
 	}()
 	targets := b.members
-	// For SCRIPT KILL, skip the query of the nodes' roles and slots: a node that is busy with a
-	// script answers no other command.
+	// For SCRIPT KILL and FUNCTION KILL, skip the query of the nodes' roles and slots: a node that
+	// is busy with a script answers no other command.
 	surveyed := e.Merge != fanout.Any
 	if surveyed {
 		if err := b.survey(ctx, s); err != nil {

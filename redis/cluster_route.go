@@ -170,8 +170,8 @@ func (r *router) checkScope(e *command.Entry, pinned bool) error {
 	}
 	all := r.shards.Load().Shards()
 	single := len(all) == 1 && (e.Scope != command.AllNodes || len(all[0].Nodes) == 1)
-	// With a single shard, one master gives the whole result. The exception is a SCAN through
-	// Client.Do, which must still use a cluster-wide cursor.
+	// With a single shard, its master gives the whole result, unless the command must also reach
+	// replicas. A SCAN through Client.Do must still use a cluster-wide cursor.
 	if single && (pinned || e.Scope != command.InTurn) {
 		return nil
 	}

@@ -15,7 +15,7 @@ type Request struct {
 	Frame  []byte // the encoded request
 	Name   string // upper case, with the subcommand as in CLIENT|ID; empty if not in the built-in table
 	Class  carry.Class
-	Opaque bool // it is a script or module command, which may return any error after writing
+	Opaque bool // it is a script or an unknown command, which may return any error after writing
 	Shares bool // the command may run on a shared connection
 	Blocks bool // the command needs a dedicated connection, but only because it may block
 	Spread bool // the command may concern several cluster nodes; only Client.Do routes it correctly

@@ -23,7 +23,7 @@ type laneOutcome struct {
 	result       lane.Result // the script's parsed result, if it returned one
 	sends        int
 	class, cause error // Class and Cause of the CallError, if this attempt fails the batch
-	fastFailed   bool  // this server or ACL user does not allow pushing jobs in a transaction
+	fastFailed   bool  // pushing jobs in a transaction failed, so use the script for a while
 	busy         bool  // the server refused the command temporarily, and the engine did not retry it
 
 	roundTrip time.Duration // time from submission to outcome

@@ -346,7 +346,7 @@ func (s *sender) observe(ctx context.Context, d *delivery, began time.Time) {
 			*d.lane = lane.Lane{}
 		}
 	case lane.Short:
-		// Too few replicas confirmed the batch, so check whether they now follow a new primary.
+		// The batch was not confirmed, so check whether the replicas now follow a new primary.
 		if len(s.client.options.Addrs) > 0 {
 			s.client.backend.refresh()
 		}

@@ -106,7 +106,7 @@ func (c *typedCall) xReadArgs(a XReadArgs) *typedCall {
 // XReadGroupArgs are the arguments of XReadGroup; see also [XReadArgs].
 type XReadGroupArgs struct {
 	Group, Consumer string
-	Streams         []string // all keys, then an ID for each: ">" reads new entries, any other pending ones
+	Streams         []string // keys, then an ID for each: ">" for new entries, else this consumer's pending ones
 	Count           int64
 	Block           time.Duration
 	NoAck           bool          // do not track the entries as pending

@@ -57,7 +57,7 @@ type Conn struct {
 		batch    []byte        // the requests that the worker is running; a chunk taken from the input queue
 		inErr    error         // returned by Write once the input is closed
 		invalid  error         // the protocol error that follows the last request
-		admitted bool          // the client is logged in, or the server accepted the same login before
+		admitted bool          // the client is logged in, or uses the credentials of Dialer.Options
 
 		out    framing.Queue // replies that the client has not read
 		head   []byte        // the replies that Read is returning; a chunk taken from the output queue

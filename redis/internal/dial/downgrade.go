@@ -69,8 +69,9 @@ func (t *traits) missing() string {
 	return strings.Join(names, ", ")
 }
 
-// report records a successful handshake with addr. If the handshake lacked commands, it counts a
-// downgrade. It logs when the set of missing commands changes.
+// report records a successful handshake with addr. It counts a downgrade if the handshake lacked
+// commands or could not kill an earlier connection. It logs when the set of missing commands
+// changes.
 func (p *Peer) report(addr string, known *traits) {
 	missing, reason := known.missing(), "the server refuses them"
 	if missing != "" || known.unfenced {

@@ -140,8 +140,7 @@ func (r *Record) Submission() attempt.State {
 }
 
 // attach returns the context for the next send, which carries the retry state. If the call has not
-// sent or waited yet, it returns ctx unchanged, because the engine reads the same limits from the
-// command.
+// started yet, it returns ctx unchanged, because the engine reads the same limits from the command.
 func (r *Record) attach(ctx context.Context) context.Context {
 	first := !r.continued
 	if r.step(); !first {

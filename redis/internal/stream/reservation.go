@@ -74,8 +74,8 @@ func (r *Reservation) Release(ctx context.Context) (held bool, err error) {
 	}
 	defer r.unlock()
 	held, doubt, err := r.setIdle(ctx, r.member.expiry())
-	// A release that lost its reply counts as a success, since it may be why the entry is no longer
-	// ours.
+	// If a release lost its reply, report the reservation as held: that release may be why another
+	// worker now has the entry.
 	held = held || doubt
 	if held {
 		r.trim = trimUnknown // the entry may be missing because another worker completed it, not because of a trim
