@@ -171,20 +171,24 @@ func (r *runner) handle(ctx context.Context, j *Record) (o outcome) {
 		o.output, err = r.Handle(ctx, j)
 		return err
 	})
-	// An error's Unwrap, Is or As method can panic, as on a nil pointer. Try each later check of the
-	// error's chain inside a panic boundary, and report such a panic in place of the error.
-	if err := panics.Isolate("Handle", func() error {
-		_ = errors.Is(o.err, ErrDoNotRetry)
-		_, _ = errors.AsType[*delayError](o.err)
-		_, _ = errors.AsType[*panics.Error](o.err)
-		return nil
-	}); err != nil {
-		o.err = err
+	if o.err != nil && panicsOnInspection(o.err) {
+		o.err = fmt.Errorf("unusable error of type %T: %v", o.err, o.err) // %v, to drop the chain
 	}
 	if p, ok := errors.AsType[*panics.Error](o.err); ok {
 		r.Options.Logger.Log(slog.LevelError, "a handler panicked", "job", j.ID, "queue", j.Queue, "err", p, "stack", string(p.Stack))
 	}
 	return o
+}
+
+// panicsOnInspection reports whether one of the worker's checks of err panics, as the Unwrap, Is or
+// As method of a nil pointer can.
+func panicsOnInspection(err error) bool {
+	return panics.Isolate("Handle", func() error {
+		_ = errors.Is(err, ErrDoNotRetry)
+		_, _ = errors.AsType[*delayError](err)
+		_, _ = errors.AsType[*panics.Error](err)
+		return nil
+	}) != nil
 }
 
 // handleWithin calls the handler, and enforces the worker's StopTimeout and the run's timeout,
