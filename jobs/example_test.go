@@ -51,7 +51,8 @@ func ExampleWorker() {
 // A handler chooses when its job runs again.
 func ExampleSnooze() {
 	send := func(context.Context, []byte) error { return nil }
-	w := jobs.Worker{Queue: "mail", StopTimeout: 20 * time.Second}
+	o := jobs.Options{Addrs: []string{"localhost:9991"}}
+	w := jobs.Worker{Options: o, Queue: "mail"}
 	w.Handle = func(ctx context.Context, j *jobs.Record) ([]byte, error) {
 		if time.Now().Hour() < 8 {
 			return nil, jobs.Snooze(time.Hour) // spends no try

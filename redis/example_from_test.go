@@ -61,7 +61,8 @@ func TestMigrationGuideCallsWork(t *testing.T) {
 	sub, err := c.Subscribe(ctx, "news")
 	require.NoError(t, err)
 	require.NoError(t, sub.Close())
-	_, err = c.RunScript(ctx, atomically, []string{"n"}, 2)
+	script := atomically
+	_, err = c.RunScript(ctx, script, []string{"n"}, 2)
 	require.NoError(t, err)
 	args := []any{2}
 	_, err = c.RunScript(ctx, atomically, []string{"n"}, args...)
