@@ -90,7 +90,9 @@ func TestAnnouncedReturnsDialableAddress(t *testing.T) {
 		{"a", "a:1", nil, ""},
 		{"10.0.0.1:7", "a:1", nat, "example.com:17"},
 		{"10.0.0.2:7", "a:1", nat, ""},
-		{":7", "example.com:1", nat, "example.com:7"}, // a host taken from the announcing server's address is not translated
+		// The address has no host, so it gets the host of tc.from. That host is already dialable,
+		// so nat is not applied.
+		{":7", "example.com:1", nat, "example.com:7"},
 	} {
 		require.Equal(t, tc.want, cluster.Announced(tc.addr, tc.from, tc.translate), "%+v", tc)
 	}

@@ -157,9 +157,10 @@ func (call *Call) prepare(ctx context.Context, r *retry.Record) error {
 	return err
 }
 
-// resolve asks the server to describe the call's unknown commands. If an interceptor rewrites keys,
-// it needs their positions, so resolve waits for the answer, up to the call's shortest timeout.
-// Otherwise it waits only if the call would also wait without interceptors.
+// resolve asks the server to describe the call's unknown commands, including their key positions.
+// If an interceptor rewrites keys, resolve waits for the answer, up to the call's shortest timeout.
+// Otherwise it waits only if the same call would wait on a client without interceptors. It never
+// waits if call.noWait is set or r is nil.
 func (call *Call) resolve(ctx context.Context, r *retry.Record) error {
 	if !slices.ContainsFunc(call.Cmds, unknown) {
 		return nil

@@ -221,7 +221,8 @@ func (r *roleChecker) checkAddr(ctx context.Context, suspect *pool.Conn) {
 		return
 	}
 	// The role of a dedicated connection's server cannot be queried here. So dial the address
-	// again, and treat the connection as stale if the new one reaches a different server.
+	// again. If the new connection reaches a primary, an existing connection to any other server is
+	// stale.
 	server, primary := r.dialAgain(ctx)
 	stale := func(conn *pool.Conn) bool { return conn != nil && serverBehind(conn) != server }
 	if primary && (shared || stale(suspect)) {

@@ -260,7 +260,9 @@ func (b *pipelineBatch) release() {
 	if b.count > maxPooledBatch {
 		return
 	}
-	if b.building { // b.scratch was not reset: it was queued in b.cmds, or its encoder panicked
+	// The reusable call b.scratch still holds a command: either the command could not be copied
+	// into an encoded part and was queued in b.cmds instead, or its encoder panicked.
+	if b.building {
 		b.scratch.reset()
 		b.cmds = slices.DeleteFunc(b.cmds, func(c *Cmd) bool { return c == &b.scratch.cmd })
 	}

@@ -50,8 +50,8 @@ type encodedCmd struct {
 
 // encodedReply is the reply to an encodedCmd.
 type encodedReply struct {
-	copied bool   // the reply is a bulk string, whose value is in the text or bytes field
-	bytes  []byte // the bulk string's value if the copied field is set; otherwise the whole frame
+	copied bool   // the reply is a bulk string, and only its value was kept, in text or bytes
+	bytes  []byte // the whole reply frame, or a bulk string's value that was requested as []byte
 	text   string
 }
 

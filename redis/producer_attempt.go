@@ -22,7 +22,7 @@ type laneOutcome struct {
 	lane.Attempt
 	result       lane.Result // the script's parsed result, if it returned one
 	sends        int
-	class, cause error // Class and Cause of the CallError, if this attempt fails the batch
+	class, cause error // Class and Cause of the fdengine.CallError to report if the batch fails
 	fastFailed   bool  // pushing jobs in a transaction failed, so use the script for a while
 	busy         bool  // the server refused the command temporarily, and the engine did not retry it
 

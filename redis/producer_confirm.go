@@ -218,8 +218,9 @@ type waitCmd struct {
 	request   *Cmd
 }
 
-// Spec implements fdengine.Speccer. The WAIT fails fast, so that during an outage the batches wait
-// in the engine under their own limits, and not behind this command.
+// Spec implements fdengine.Speccer. The WAIT fails fast, so that it does not hold up later batches
+// during an outage. Each batch then waits in the engine, subject to its own deadline and FailFast
+// setting.
 func (w *waitCmd) Spec() fdengine.Spec { return fdengine.Spec{FailFast: true} }
 
 // AppendRequest implements fdengine.Command.

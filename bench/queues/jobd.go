@@ -81,7 +81,9 @@ func (s *jobd) work(ctx context.Context, count int, l *ledger) error {
 }
 
 func (s *jobd) readRest(ctx context.Context, l *ledger) error {
-	unaccounted := l.verified.Load() // completed jobs not yet seen in the listing
+	// Start with the number of jobs that the workers ran, and subtract one for each job that the
+	// server lists as done. The result must be zero.
+	unaccounted := l.verified.Load()
 	for j, err := range s.client.All(ctx, jobs.Query{Count: wire.MaxCount, Full: true}) {
 		switch {
 		case err != nil:

@@ -44,7 +44,8 @@ func From(ctx context.Context) *Trace {
 	return t
 }
 
-// Begin records the start of a TLS handshake with addr, unless an earlier one is still unanswered.
+// Begin records the start of a TLS handshake with addr in t and its ancestors. A Trace holds only
+// one handshake, so a Trace that already has an unanswered one keeps it and ignores this one.
 func (t *Trace) Begin(addr string) {
 	for ; t != nil; t = t.parent {
 		t.waiting.CompareAndSwap(nil, &handshake{addr, time.Now()})

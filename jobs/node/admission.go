@@ -56,7 +56,9 @@ func (a *admission) proposedSoFar() volume {
 type Batch struct {
 	n        *Node
 	admitted volume
-	inFlight bool // an earlier entry, which could free space, may not be applied yet
+	// inFlight is set while a log entry that this Batch proposed may not be applied yet. That entry
+	// could free space, so Admit waits for it before checking the limits.
+	inFlight bool
 }
 
 // NewBatch returns an empty Batch.

@@ -27,8 +27,9 @@ func (c *conn) reserve(q wire.Submit) bool {
 	return false
 }
 
-// rejected is the reply to a submit that exceeded a limit. The refusal is sent only after
-// confirming that this node is still the leader, because a newer leader may have the job.
+// rejected is the reply to a submit that exceeded a limit. The refusal is sent only after this node
+// has confirmed that it is still the leader. A newer leader may already have accepted the same job,
+// and the client must not be told that an accepted job was refused.
 type rejected struct {
 	node.Reading
 	reason error

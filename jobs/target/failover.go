@@ -52,8 +52,9 @@ func (f *failover) ReadBack(ctx context.Context, found func(id, queue, payload [
 	return nil
 }
 
-// Traits implements submit.Target. All tubes have the same traits, except for Part, which is set
-// when the job is sent.
+// Traits implements submit.Target. It returns the traits of the first beanstalkd tube, because all
+// of f's tubes have the same ones. Traits.Part, the index of the tube that receives the job, is not
+// known yet; relay.send sets it on the job's ticket.
 func (f *failover) Traits(job submit.Job) submit.Traits { return f.ts[0].Traits(job) }
 
 // relay tracks one job while it is tried on one tube after another. It is stored as the ticket's

@@ -40,8 +40,8 @@ type paced struct {
 	in    *strings.Reader
 	every int64         // bytes between checkpoints
 	left  int           // checkpoints remaining
-	ask   chan struct{} // receives a kill request at each checkpoint; buffered for all of them
-	done  chan struct{} // receives a value after each kill and restart
+	ask   chan struct{} // Read sends a kill request at each checkpoint; buffered, so it never blocks
+	done  chan struct{} // tells Read that the server has been killed and restarted
 	asked bool
 }
 

@@ -230,8 +230,9 @@ func TestVanishedLaneIsAWarning(t *testing.T) {
 	}
 }
 
-// The jobs of a batch that no replica confirmed are not acknowledged, so they must not affect which
-// lines are reported as lost.
+// A failover loses the acknowledged jobs of lines 5 to 8. The batch that reveals the loss (line 10)
+// is not confirmed by a replica, so its job counts as possibly stored. The report must list exactly
+// lines 5 to 8 as lost.
 func TestLossProvedByAnUnconfirmedBatch(t *testing.T) {
 	t.Parallel()
 	primary, replica := testserver.StartReplicated(t)

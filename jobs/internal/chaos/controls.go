@@ -13,9 +13,9 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// controls is the part of the test load that uses snooze, hand-back, queue limits and Replace. It
-// starts while the cluster has mixed versions, and accepts UNSUPPORTED only until the upgrade is
-// complete.
+// controls is the part of the test load that snoozes jobs, stops workers so that they return their
+// unfinished jobs to the queue, sets queue limits and calls Replace. It starts while the cluster
+// has mixed versions, and accepts UNSUPPORTED only until the upgrade is complete.
 type controls struct {
 	*load
 	cancel                context.CancelFunc // aborts all requests

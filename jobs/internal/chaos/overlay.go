@@ -15,8 +15,8 @@ type patch struct{ file, old, new string }
 // reverts maps each value of -revert to patches that remove one fix from jobd. They are negative
 // controls: a chaos run with one applied must fail.
 var reverts = map[string][]patch{
-	// An empty node starts Raft without a leader, and accepts traffic that is meant for an earlier
-	// node at its address.
+	// A node with an empty directory joins an existing cluster even if that has no leader, and
+	// accepts Raft connections that are meant for the node that had its address before.
 	"identity": {
 		{"node/bootstrap.go", "case exists:", `case exists:
 			for _, a := range answers {

@@ -20,7 +20,8 @@ type liveSpan struct {
 // allowance returns the bytes that the span may occupy before the excess counts as waste.
 func (p liveSpan) allowance() int64 { return int64(p.bytes) + valueOverhead*int64(p.values) }
 
-// liveSpans returns the chunks that a snapshot refers to, sorted and disjoint.
+// liveSpans returns sorted, disjoint spans (runs of consecutive chunks in one segment) that cover
+// exactly the chunks that snapshot c refers to.
 func liveSpans(c *queue.Snapshot) []liveSpan {
 	var all []liveSpan
 	for ref := range c.Refs() {

@@ -22,9 +22,10 @@ const (
 
 var errSuperseded = errors.New("a newer snapshot exists")
 
-// Lineage is the number of the last imported segment. It grows with each import, so it identifies
-// the snapshot from which a state descends. States of different lineages may store the same payload
-// at different locations.
+// Lineage identifies the payload locations that a queue state uses: states of different lineages
+// may store the same payload at different locations. It is the number of the last imported segment,
+// that is, the last one written by loading a snapshot's payloads or by repacking, and not by
+// appending a log entry. It grows with each import or repack.
 type Lineage uint64
 
 // snapshotState is the in-memory data about the snapshot that the manifest names. Its lock is held

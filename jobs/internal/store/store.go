@@ -162,7 +162,8 @@ func (s *Store) failWrite(err error) error {
 	return s.fail(err)
 }
 
-// Err returns the first damage or failed write, or nil.
+// Err returns the store's first failure, such as corrupt data ([ErrDamaged]) or a failed write
+// ([ErrWrite]), or nil if there has been none. After Close it always returns an error.
 func (s *Store) Err() error {
 	if err := s.failure.Load(); err != nil {
 		return *err

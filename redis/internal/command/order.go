@@ -17,8 +17,8 @@ type footprint uint8
 
 const (
 	noState    footprint = iota
-	ownKeys              // the command touches the keys in its arguments
-	anyKeys              // the command may touch any key
+	ownKeys              // the command reads or changes only the keys named in its arguments
+	anyKeys              // the command may read or change any key
 	channel              // the command affects the subscribers of the channel that it publishes to
 	groupState           // the subcommand touches server state of its parent command, as CONFIG GET does
 )

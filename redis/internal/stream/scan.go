@@ -31,7 +31,9 @@ type scan struct {
 	due    time.Time // when to read the pending list again
 	spread bool      // the one-time jump to a random position in a long pending list is done
 
-	yield      bool      // deliver one new entry, if there is one, before the next expired entry
+	// yield gives one new entry, if there is one, priority over the next expired entry. An expired
+	// entry is a pending entry that has been idle long enough to be reclaimed.
+	yield      bool
 	yieldUntil time.Time // new entries have priority until this time
 	delivered  time.Time // when an expired entry was delivered; zero if the last Consumer.Next delivered none
 

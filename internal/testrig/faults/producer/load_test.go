@@ -51,8 +51,10 @@ func (q *queue) key() string { return tag + q.name }
 
 func (q *queue) async() bool { return q.addAsync != nil }
 
-// newQueues returns a queue for each producer form and kind of call, many low-traffic queues, and
-// the control queue.
+// newQueues returns the queues of the test load. Each way of pushing (to a list in a transaction,
+// to a list from a script, and to a stream) gets one queue with blocking calls and one with
+// asynchronous calls. They are followed by many low-traffic lists, and by a control queue that uses
+// plain RPUSH to show what the faults do without a producer.
 func newQueues(t *testing.T, c *redis.Client, replicas int) (queues []*queue) {
 	for _, async := range []bool{false, true} {
 		for _, form := range []string{"fast", "script", "stream"} {
