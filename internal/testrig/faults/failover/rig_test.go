@@ -162,7 +162,7 @@ func (r *rig) shutdownClients() {
 		}
 		<-c.Done()
 	}
-	r.wrong(goleak.Find(r.ignore, goleak.IgnoreAnyFunction("github.com/fdengine/fullduplex/internal/testrig/testserver.(*Process).run.func1")))
+	r.wrong(goleak.Find(r.ignore, goleak.IgnoreAnyFunction("github.com/fdengine/fullduplex/internal/testrig/process.Start.func1")))
 }
 
 // verify shuts the clients down and compares each caller's outcomes with the commands that the
