@@ -45,7 +45,7 @@ quick: ## Test the core and the clients without servers, in under a minute (ARGS
 	$(GO) test -short -timeout $(TIMEOUT) $(QUICK_PACKAGES:%=./%) $(ARGS)
 
 # Tests whose server is missing are skipped and counted; FULLDUPLEX_REQUIRE_SERVERS=1 makes them fail.
-test: servers tools/bin/gotestsum ## Run all tests under the race detector, against real servers
+test: servers tools/bin/gotestsum ## Run all tests against real servers, nearly all under the race detector
 	@GO=$(GO) .ci/test $(TIMEOUT)
 
 compat: servers tools/bin/apidiff ## Compare API, flags, routes and stored formats with every release
