@@ -50,6 +50,6 @@
 //
 // [Exchange] runs a command in a handshake or on a dedicated connection, and package
 // [github.com/fdengine/fullduplex/fdengine/bindingtest] tests a binding. In the repository,
-// docs/PROTOCOL.md explains the client in examples/memcached, and docs/contributing/ENGINE.md the
+// docs/PROTOCOL.md explains the client in examples/memcached, and docs/ENGINE.md the
 // design.
 package fdengine

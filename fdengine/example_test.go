@@ -11,7 +11,7 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// What docs/contributing/ENGINE.md shows.
+// What docs/ENGINE.md shows.
 var _ = func(ctx context.Context, newProtocol func() fdengine.Protocol, p pool.Leaser, cmd fdengine.Command, cmds []fdengine.Command,
 	errs []error, completion fdengine.Completion, all iter.Seq[fdengine.Command], check func(error)) {
 	newPing := scripted.Ping

@@ -17,7 +17,7 @@ import (
 
 // evidence holds the observations of a finished run, collected from the client's connections, the
 // server and the command records. Its check methods compare them with the guarantees P1 to P11 of
-// docs/contributing/ENGINE.md.
+// docs/ENGINE.md.
 type evidence struct {
 	w          *world
 	execs      map[string]int    // number of executions, by token

@@ -27,7 +27,7 @@ var (
 )
 
 // TestModel runs random programs and checks the recorded network traffic, server executions and
-// outcomes against the guarantees P1 to P11 of docs/contributing/ENGINE.md. A failure prints its seed, which
+// outcomes against the guarantees P1 to P11 of docs/ENGINE.md. A failure prints its seed, which
 // -model.seed runs again.
 func TestModel(t *testing.T) {
 	first, last := *modelFirst, *modelFirst+uint64(*modelPrograms)
