@@ -2,7 +2,6 @@ package submit
 
 import (
 	"bytes"
-	"encoding/json"
 	"fmt"
 	"strconv"
 
@@ -55,6 +54,7 @@ type parser struct {
 	prefix string // prefix of generated ids
 	queue  []byte
 	id     []byte // reused buffer for the generated id
+	json   objectParser
 
 	raw, scheduling bool
 }
@@ -90,12 +90,12 @@ func (p *parser) parse(line []byte, number int64) (job Job, ok bool, err error) 
 	job = Job{Line: number, Queue: p.queue, Payload: line}
 	switch {
 	case p.format != FormatNDJSON && p.format != FormatJSON:
-	case p.raw:
-		if job.Payload = text; !json.Valid(text) {
-			err = errNotJSON
-		}
-	case !plainObject(text, &job):
-		err = looseObject(text, &job)
+	case !p.raw:
+		err = p.json.parse(text, &job)
+	case p.format == FormatJSON || p.json.Validate(text) == nil: // the reader has validated an element
+		job.Payload = text
+	default:
+		err = errNotJSON
 	}
 	if job.Schedule != nil && !p.scheduling {
 		err = errNeedsJobd
@@ -115,7 +115,7 @@ func (p *parser) parse(line []byte, number int64) (job Job, ok bool, err error) 
 // checkFirst refuses an input whose first record shows that it has another format.
 func (p *parser) checkFirst(r records.Record) error {
 	switch {
-	case p.raw && json.Valid(r.Data):
+	case p.raw && p.json.Validate(r.Data) == nil:
 		return nil
 	case p.format == FormatJSON && bytes.HasPrefix(r.Data, []byte("{")):
 		return checkFormat(r.Data, true, FormatNDJSON)
@@ -128,45 +128,3 @@ var utf8BOM = []byte("\xef\xbb\xbf") // read-only
 
 // trim removes a leading byte order mark and surrounding white space from line.
 func trim(line []byte) []byte { return bytes.TrimSpace(bytes.TrimPrefix(line, utf8BOM)) }
-
-// plainObject is the fast path for the usual layout {"id":"...","queue":"...","payload":...}. It
-// scans the payload only once. For any other text it returns false and leaves job unchanged.
-func plainObject(text []byte, job *Job) bool {
-	id, rest, ok := plainString(text, `{"id":"`)
-	if !ok {
-		return false
-	}
-	queue, rest, ok := plainString(rest, `,"queue":"`)
-	if !ok {
-		return false
-	}
-	rest, ok = bytes.CutPrefix(rest, []byte(`,"payload":`))
-	if !ok {
-		return false
-	}
-	rest, ok = bytes.CutSuffix(rest, []byte("}"))
-	// If more fields follow the payload, rest is not a single JSON value, so Valid rejects it.
-	if !ok || !json.Valid(rest) {
-		return false
-	}
-	job.ID, job.Queue, job.Payload = id, queue, bytes.TrimSpace(rest)
-	return true
-}
-
-// plainString parses text as head, then a non-empty ASCII string without escapes, then a closing
-// quote. It returns the string and the text after the quote.
-func plainString(text []byte, head string) (s, rest []byte, ok bool) {
-	text, ok = bytes.CutPrefix(text, []byte(head))
-	if !ok {
-		return nil, nil, false
-	}
-	for i, c := range text {
-		switch {
-		case c == '"':
-			return text[:i], text[i+1:], i > 0
-		case c < 0x20 || c >= 0x7f || c == '\\':
-			return nil, nil, false
-		}
-	}
-	return nil, nil, false
-}

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"strconv"
 	"time"
 
 	"github.com/fdengine/fullduplex/jobs/internal/timestamp"
@@ -30,12 +31,14 @@ var (
 )
 
 // schedule parses the object's scheduling fields. It returns nil if there are none.
-func (o *object) schedule() (_ *Schedule, err error) {
+func (p *objectParser) schedule(o *object) (_ *Schedule, err error) {
 	if len(o.priority)+len(o.due)+len(o.tries)+len(o.backoff)+len(o.timeout) == 0 {
 		return nil, nil
 	}
-	number := func(name string, least, most int64) (n int64) {
-		if raw := *o.field(name); raw != nil && (json.Unmarshal(plainInteger(raw), &n) != nil || n < least || n > most) {
+	number := func(name string, least, most int64) int64 {
+		raw := *o.field(name)
+		n, ok := parseInteger(raw)
+		if !ok || n < least || n > most {
 			err = cmp.Or(err, fmt.Errorf("%s %.40s: %w from %d to %d", name, raw, errNumber, least, most))
 		}
 		return n
@@ -48,7 +51,7 @@ func (o *object) schedule() (_ *Schedule, err error) {
 	}
 	if o.due != nil {
 		var invalid error
-		if s.Due, invalid = parseDue(o.due); invalid != nil {
+		if s.Due, invalid = p.parseDue(o.due); invalid != nil {
 			return nil, fmt.Errorf("due %.40s: %w", o.due, invalid)
 		}
 	}
@@ -57,23 +60,28 @@ func (o *object) schedule() (_ *Schedule, err error) {
 
 // exportedInteger matches integers in the forms 2.0 and "2", which data frames and table converters
 // produce.
-var exportedInteger = regexp.MustCompile(`^(?:(-?\d+)\.0+|"(-?\d+)(?:\.0+)?")$`) // read-only
+var exportedInteger = regexp.MustCompile(`^(?:(-?\d+)\.0+|"(-?(?:0|[1-9]\d*))(?:\.0+)?")$`) // read-only
 
-func plainInteger(raw []byte) []byte {
-	if raw[0] != '"' && !bytes.Contains(raw, []byte(".")) {
-		return raw
+// parseInteger parses a JSON value as an integer. It returns 0 for null or a missing field.
+func parseInteger(raw []byte) (n int64, ok bool) {
+	if len(raw) == 0 || raw[0] == 'n' {
+		return 0, true
 	}
-	return exportedInteger.ReplaceAll(raw, []byte("$1$2"))
+	if raw[0] == '"' || bytes.Contains(raw, []byte(".")) {
+		raw = exportedInteger.ReplaceAll(raw, []byte("$1$2"))
+	}
+	n, err := strconv.ParseInt(string(raw), 10, 64)
+	return n, err == nil
 }
 
 // parseDue parses the JSON value of the field "due". It returns the zero time for null.
-func parseDue(raw json.RawMessage) (due time.Time, err error) {
-	var text *string
-	if json.Unmarshal(raw, &text) != nil {
+func (p *objectParser) parseDue(raw json.RawMessage) (due time.Time, err error) {
+	switch raw[0] {
+	case 'n':
+	case '"':
+		due, err = timestamp.Parse(string(p.unquote(raw)))
+	default:
 		return due, errDue
-	}
-	if text != nil {
-		due, err = timestamp.Parse(*text)
 	}
 	if wire.Millis(due) < 0 {
 		return due, errDue

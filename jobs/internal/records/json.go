@@ -1,8 +1,6 @@
 package records
 
 import (
-	"bytes"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -18,15 +16,26 @@ type array struct {
 	n         int64
 	inside    bool // the reader is inside a top-level array
 	needComma bool
-	compact   bytes.Buffer
+	tokenizer Tokenizer
+	compact   []byte // buf without the white space between tokens
 }
+
+// nesting is the position of a scan inside a value.
+type nesting struct {
+	depth           int
+	quoted, escaped bool
+}
+
+// The bytes at which a scan stops, inside and outside a string. Both sets are read-only.
+var (
+	stringMarks = byteSet{'"': true, '\\': true}
+	valueMarks  = byteSet{'"': true, '{': true, '}': true, '[': true, ']': true, ',': true, ' ': true, '\t': true, '\r': true, '\n': true}
+)
 
 // NewJSON returns a Reader for a sequence of JSON values. Each element of a top-level array is a
 // record of its own. A syntax error ends the input, because the start of the next element is then
 // unknown.
 func NewJSON(r io.Reader, limit int) Reader { return &array{scanner: newScanner(r, limit)} }
-
-func isSpace(c byte) bool { return c == ' ' || c == '\n' || c == '\r' || c == '\t' }
 
 // Next implements Reader.
 func (a *array) Next() (Record, error) {
@@ -40,13 +49,13 @@ func (a *array) Next() (Record, error) {
 	}
 	a.needComma = a.inside
 	a.mix('\n')
-	a.compact.Reset()
 	if r.Err = a.checkSize(); r.Err == nil {
-		if err := json.Compact(&a.compact, a.buf); err != nil {
-			return r, fmt.Errorf("not valid JSON: %w", err)
+		if err := a.tokenizer.Validate(a.buf); err != nil {
+			return r, fmt.Errorf("not valid JSON: %v", err)
 		}
+		r.Data = a.compact
 	}
-	r.Data, r.Sum = a.compact.Bytes(), a.sum
+	r.Sum = a.sum
 	return r, nil
 }
 
@@ -74,40 +83,67 @@ func (a *array) seek() error {
 // scanValue collects one value without validating it.
 func (a *array) scanValue() error {
 	a.reset()
-	depth, quoted, escaped := 0, false, false
+	a.compact = a.compact[:0]
+	var at nesting
 	for {
-		c, err := a.in.ReadByte()
-		literal := depth == 0 && !quoted && a.size > 0
-		switch {
-		case err == io.EOF && literal && !a.inside:
+		switch _, err := a.in.Peek(1); {
+		case err == io.EOF && at == (nesting{}) && !a.inside:
 			return nil
 		case err == io.EOF:
 			return errTruncated
 		case err != nil:
 			return err
-		case literal && (isSpace(c) || c == ',' || c == ']'):
-			return a.in.UnreadByte()
 		}
-		a.add(c)
-		if quoted || !isSpace(c) {
-			a.mix(uint64(c))
-		}
-		switch {
-		case escaped:
-			escaped = false
-		case c == '"':
-			quoted = !quoted
-		case quoted:
-			escaped = c == '\\'
-		case c == '{' || c == '[':
-			depth++
-		case c == '}' || c == ']':
-			depth--
-		default:
-			continue
-		}
-		if depth <= 0 && !quoted {
+		block := a.block()
+		n, done := a.scanBlock(block, &at)
+		if a.take(block[:n]); done {
 			return nil
 		}
+		if a.size > a.max {
+			a.compact = a.compact[:0]
+		}
 	}
+}
+
+// scanBlock hashes and compacts the n bytes of block that belong to the current value, and reports
+// whether the value ends there.
+func (a *array) scanBlock(block []byte, at *nesting) (n int, done bool) {
+	start := 0 // of the bytes that are not in compact yet
+	for !done {
+		switch {
+		case !at.quoted:
+			n += a.hashUntil(block[n:], &valueMarks)
+		case !at.escaped:
+			n += a.hashUntil(block[n:], &stringMarks)
+		}
+		if n == len(block) {
+			break
+		}
+		c := block[n]
+		switch {
+		case at.escaped:
+			at.escaped = false
+		case c == '"':
+			at.quoted = !at.quoted
+		case at.quoted:
+			at.escaped = true
+		case at.depth == 0 && a.size+n > 0 && (isSpace(c) || c == ',' || c == ']'): // after a literal
+			done = true
+			continue
+		case isSpace(c):
+			a.compact = append(a.compact, block[start:n]...)
+			n = len(block) - len(SkipSpace(block[n:]))
+			start = n
+			continue
+		case c == '{' || c == '[':
+			at.depth++
+		case c == '}' || c == ']':
+			at.depth--
+		}
+		a.mix(uint64(c))
+		n++
+		done = at.depth <= 0 && !at.quoted
+	}
+	a.compact = append(a.compact, block[start:n]...)
+	return n, done
 }

@@ -110,7 +110,7 @@ func (o *TableOptions) detectLayout(in io.Reader) (io.Reader, error) {
 }
 
 func readSample(in io.Reader, delimiter byte, first int64) (sample []sampleRow) {
-	r := rows{scanner: newScanner(in, sampleBytes), delimiter: delimiter}
+	r := newRows(in, delimiter, sampleBytes)
 	if r.skipTo(first) != nil {
 		return nil
 	}

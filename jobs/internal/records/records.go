@@ -46,7 +46,9 @@ func newScanner(r io.Reader, limit int) scanner {
 // Buffered implements Reader.
 func (s *scanner) Buffered() bool { return s.in.Buffered() > 1024+s.size }
 
-func (s *scanner) mix(v uint64) { s.sum = (s.sum ^ v) * 1099511628211 }
+func fnv(sum, v uint64) uint64 { return (sum ^ v) * 1099511628211 }
+
+func (s *scanner) mix(v uint64) { s.sum = fnv(s.sum, v) }
 
 func (s *scanner) reset() { s.buf, s.size = s.buf[:0], 0 }
 
@@ -54,6 +56,33 @@ func (s *scanner) add(c byte) {
 	if s.size++; s.size <= s.max {
 		s.buf = append(s.buf, c)
 	}
+}
+
+// byteSet is a set of byte values.
+type byteSet [256]bool
+
+// block returns the input that is available without waiting. It is valid until the next read.
+func (s *scanner) block() []byte {
+	b, _ := s.in.Peek(s.in.Buffered()) // cannot fail for buffered bytes
+	return b
+}
+
+// hashUntil adds the bytes before the first one in stop to the checksum, and returns their number.
+// Each step of the hash waits for the previous one, so the search costs no extra time.
+func (s *scanner) hashUntil(block []byte, stop *byteSet) (n int) {
+	sum := s.sum
+	for ; n < len(block) && !stop[block[n]]; n++ {
+		sum = fnv(sum, uint64(block[n]))
+	}
+	s.sum = sum
+	return n
+}
+
+// take consumes b, which is the start of the current block, and adds it to the record.
+func (s *scanner) take(b []byte) {
+	s.buf = append(s.buf, b[:max(0, min(len(b), s.max-s.size))]...)
+	s.size += len(b)
+	_, _ = s.in.Discard(len(b)) // cannot fail for buffered bytes
 }
 
 func (s *scanner) checkSize() error {

@@ -16,7 +16,8 @@ var (
 type rows struct {
 	scanner
 	delimiter byte
-	lines     int64 // number of line endings consumed
+	special   byteSet // the bytes that can change the state inside a field
+	lines     int64   // number of line endings consumed
 	afterCR   bool
 
 	// The current row.
@@ -31,6 +32,12 @@ type span struct {
 	first, last int64 // numbers of the field's first and last line
 	breaks      int   // line breaks in the field, not counting empty lines
 	delimiters  int
+}
+
+func newRows(in io.Reader, delimiter byte, limit int) rows {
+	r := rows{scanner: newScanner(in, limit), delimiter: delimiter, special: byteSet{'"': true, '\r': true, '\n': true}}
+	r.special[delimiter] = true
+	return r
 }
 
 // readByte returns the next byte, converting CR and CRLF to LF.
@@ -92,6 +99,13 @@ func (r *rows) scanField() (more bool, err error) {
 	var inside span
 	var previous byte
 	for {
+		if state == plain || state == quoted {
+			block := r.block()
+			if n := r.hashUntil(block, &r.special); n > 0 {
+				previous, r.afterCR = block[n-1], false
+				r.take(block[:n])
+			}
+		}
 		c, err := r.readByte()
 		if err == io.EOF && state == quoted {
 			return false, errUnclosed
@@ -145,14 +159,18 @@ func (r *rows) scanField() (more bool, err error) {
 	}
 }
 
-// unquote returns the content of a quoted field. field must include the opening quote but not the
-// closing one.
+// unquote decodes a quoted field in place. field must include the opening quote but not the closing
+// one, and all other quotes must be doubled.
 func unquote(field []byte) []byte {
 	field = field[bytes.IndexByte(field, '"')+1:]
-	if bytes.IndexByte(field, '"') < 0 {
-		return field
+	out := field[:0]
+	for {
+		i := bytes.IndexByte(field, '"')
+		if i < 0 {
+			return append(out, field...)
+		}
+		out, field = append(out, field[:i+1]...), field[i+2:]
 	}
-	return bytes.ReplaceAll(field, []byte(`""`), []byte(`"`))
 }
 
 // width is the number of fields without the blank ones at the end.

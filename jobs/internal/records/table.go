@@ -43,6 +43,7 @@ type table struct {
 	begun     bool     // a row was returned
 	totaled   bool     // a row of totals was reported
 	strays    int      // number of suspicious quoted fields seen
+	decoded   []byte   // the fields that were converted from Windows-1252
 	out       []byte
 }
 
@@ -54,7 +55,7 @@ func NewTable(in io.Reader, o TableOptions) (Reader, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := &table{rows: rows{scanner: newScanner(in, o.Limit), delimiter: o.Delimiter}, o: o}
+	t := &table{rows: newRows(in, o.Delimiter, o.Limit), o: o}
 	if err = t.skipTo(o.HeaderLine); err == nil {
 		err = t.readHeader()
 	}
@@ -159,13 +160,18 @@ func (t *table) Next() (Record, error) {
 
 var totalLabel = regexp.MustCompile(`^(?i:(grand |sub)?totals?|sum):?$`) // read-only
 
+// isTotalLabel runs for every row, so it rules out most values by their length and first byte.
+func isTotalLabel(v []byte) bool {
+	return len(v) >= len("sum") && len(v) <= 16 && v[0] >= 'G' && totalLabel.Match(v)
+}
+
 // warnIfNotData warns about rows of units or totals, which spreadsheets put around their data. They
 // may be real jobs, so they are not skipped.
 func (t *table) warnIfNotData() {
 	switch first := bytes.TrimSpace(t.fields[0]); {
 	case !t.begun && len(first) == 0:
 		t.o.Notice(fmt.Sprintf("line %d starts with an empty field and may hold units; it counts as a job", t.line))
-	case !t.totaled && totalLabel.Match(first):
+	case !t.totaled && isTotalLabel(first):
 		t.totaled = true
 		t.o.Notice(fmt.Sprintf("line %d looks like a row of totals; it counts as a job", t.line))
 	}
@@ -240,36 +246,18 @@ func (t *table) decode() error {
 	case !t.o.Windows1252:
 		return errEncoding
 	}
+	out := t.decoded[:0]
 	for i, field := range t.fields {
-		t.fields[i] = nil
+		start := len(out)
 		for _, b := range field {
 			c := rune(b)
 			if b >= 0x80 && b < 0xa0 {
 				c = windows1252[b-0x80]
 			}
-			t.fields[i] = utf8.AppendRune(t.fields[i], c)
+			out = utf8.AppendRune(out, c)
 		}
+		t.fields[i] = out[start:]
 	}
+	t.decoded = out
 	return nil
-}
-
-// appendString appends valid UTF-8 as a JSON string. The encoding must never change, because jobd
-// refuses an id that is submitted again with a different payload.
-func appendString(dst, s []byte) []byte {
-	dst = append(dst, '"')
-	for _, c := range s {
-		switch {
-		case c == '"' || c == '\\':
-			dst = append(dst, '\\', c)
-		case c == '\n':
-			dst = append(dst, `\n`...)
-		case c == '\t':
-			dst = append(dst, `\t`...)
-		case c < ' ':
-			dst = fmt.Appendf(dst, `\u%04x`, c)
-		default:
-			dst = append(dst, c)
-		}
-	}
-	return append(dst, '"')
 }

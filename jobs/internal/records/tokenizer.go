@@ -1,0 +1,52 @@
+package records
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+
+	"github.com/go-json-experiment/json/jsontext"
+)
+
+// lenient accepts what encoding/json accepts: payloads are passed on, not interpreted.
+var lenient = []jsontext.Options{jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true)} // read-only
+
+// Tokenizer validates JSON values in memory, without copying them. The zero value is ready for use.
+type Tokenizer struct {
+	decoder jsontext.Decoder
+	in      bytes.Buffer // the decoder reads a Buffer in place
+}
+
+// Cut splits text into its first JSON value, without leading space, and the rest. If text ends too
+// early, the error matches io.EOF or io.ErrUnexpectedEOF.
+func (t *Tokenizer) Cut(text []byte) (value, rest []byte, err error) {
+	t.in = *bytes.NewBuffer(text)
+	t.decoder.Reset(&t.in, lenient...)
+	if value, err = t.decoder.ReadValue(); err != nil {
+		if syntax, ok := errors.AsType[*jsontext.SyntacticError](err); ok {
+			err = syntax.Err // its position is relative to text, not to the input
+		}
+		return nil, nil, err
+	}
+	end := int(t.decoder.InputOffset())
+	return text[end-len(value) : end], text[end:], nil
+}
+
+// Validate returns an error unless text is exactly one JSON value.
+func (t *Tokenizer) Validate(text []byte) error {
+	_, rest, err := t.Cut(text)
+	if rest = SkipSpace(rest); len(rest) > 0 {
+		return fmt.Errorf("invalid character %q after top-level value", rest[0])
+	}
+	return err
+}
+
+// SkipSpace returns text without leading JSON white space.
+func SkipSpace(text []byte) []byte {
+	for len(text) > 0 && isSpace(text[0]) {
+		text = text[1:]
+	}
+	return text
+}
+
+func isSpace(c byte) bool { return c == ' ' || c == '\n' || c == '\r' || c == '\t' }
