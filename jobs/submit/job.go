@@ -34,6 +34,7 @@ type Ticket struct {
 	Sends   int  // set by the Target before Done: how many times it sent the job, as far as it knows
 	Known   bool // set by the Target before Done: the id already existed, so the job was not added
 	Resumed bool // an earlier run may have sent the job, and Options.ResendMaybe is off, so it must not be duplicated
+	MayHold bool // the Target may delay the job until the next Flush; see Flusher
 	Carrier any  // for the Target's use, such as an encoded command; preserved when the ticket is reused
 
 	key        uint64 // the job's key in the Ledger, if the run has one
@@ -67,6 +68,14 @@ type Target interface {
 	// fails the remaining jobs. No Done call is outstanding when it returns. The error contains a
 	// [*LossError] for each server that has lost acknowledged jobs.
 	Shutdown(ctx context.Context) error
+}
+
+// Flusher is a Target that can collect jobs into batches. Run sets Ticket.MayHold for such a target,
+// and calls Flush before it waits for input, the rate limit or outcomes.
+type Flusher interface {
+	// Flush sends the held jobs. It is called on the goroutine that submitted them. While the target
+	// is full it may block until ctx is done, and then fails those jobs.
+	Flush(ctx context.Context)
 }
 
 // Done receives the outcome of a job. Its method does not block and is safe for concurrent use. err

@@ -23,6 +23,9 @@ func newPacer(perSecond float64) *pacer {
 	return &pacer{gap: time.Duration(float64(time.Second) / perSecond)}
 }
 
+// early reports whether wait would sleep now.
+func (p *pacer) early() bool { return p.gap > 0 && time.Until(p.due) >= time.Millisecond }
+
 // wait blocks until the next job may be sent, or returns ctx's error. It never sleeps for less than
 // a millisecond, so a high rate is sent in small bursts and needs no timer per job.
 func (p *pacer) wait(ctx context.Context) error {

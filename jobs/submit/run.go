@@ -37,6 +37,7 @@ type Run struct {
 	report   *reportWriter
 	free     []*Ticket // unused tickets; the goroutine of Run owns this field and those below
 	made     int
+	flusher  Flusher   // the target, if it can hold jobs
 	parts    []Account // one account per target, indexed by Traits.Part
 	failures reasons
 	corrupt  state.Set        // corrupt lines that no earlier run has reported
@@ -83,8 +84,10 @@ func (r *Run) Run(ctx context.Context, in io.Reader, to Target) (Account, error)
 		defer t.Stop()
 		r.tick = t.C
 	}
+	r.flusher, _ = to.(Flusher)
 	f := startFeed(in, r.o, &r.landed)
 	err := r.read(ctx, f, to)
+	r.sendHeld(ctx)
 	f.end(in)
 	// Keep only the first error from submitting and waiting, since it explains the most. Errors
 	// from the shutdown are joined to it.
@@ -132,6 +135,7 @@ func (r *Run) read(ctx context.Context, f *feed, to Target) error {
 				}
 			}
 			f.recycle(b)
+			r.sendHeld(ctx)
 		case <-r.tick:
 			if err := r.checkpoint(); err != nil {
 				return err
@@ -139,6 +143,13 @@ func (r *Run) read(ctx context.Context, f *feed, to Target) error {
 		case <-ctx.Done():
 			return ErrInterrupted
 		}
+	}
+}
+
+// sendHeld makes the target send the jobs that it has collected.
+func (r *Run) sendHeld(ctx context.Context) {
+	if r.flusher != nil {
+		r.flusher.Flush(ctx)
 	}
 }
 
@@ -157,6 +168,7 @@ func (r *Run) processItem(ctx context.Context, it *item, to Target) error {
 		if r.o.Past.Told.Has(it.job.Line) {
 			r.outcomes.reported.Add(1)
 		} else {
+			r.sendHeld(ctx) // the callback may block
 			r.o.Corrupt(it.job.Line, it.err)
 			r.corrupt.Add(it.job.Line, it.job.Line)
 		}
@@ -172,11 +184,15 @@ func (r *Run) processItem(ctx context.Context, it *item, to Target) error {
 		r.skip(it, traits)
 		return nil
 	}
+	if r.pace.early() {
+		r.sendHeld(ctx)
+	}
 	if err := r.pace.wait(ctx); err != nil {
 		return ErrInterrupted
 	}
 	select {
 	case <-r.tick:
+		r.sendHeld(ctx)
 		if err := r.checkpoint(); err != nil {
 			return err
 		}

@@ -27,8 +27,9 @@ func (r *Run) ticket(ctx context.Context) (*Ticket, error) {
 		}
 		if r.made < r.o.Window {
 			r.made++
-			return new(Ticket), nil
+			return &Ticket{MayHold: r.flusher != nil}, nil
 		}
+		r.sendHeld(ctx)
 		select {
 		case <-r.outcomes.wake:
 		case <-r.tick:

@@ -57,7 +57,7 @@ type idBatch struct {
 	counter  *idCounter
 	replicas int
 	deadline time.Time
-	eval     redis.Cmd
+	eval     []byte // the encoded EVAL; unlike a redis.Cmd, it keeps a buffer of this size for the next batch
 
 	flags   string // from the reply of batchScript, one per processed job: 1 if added, 0 if its id was known
 	refusal error  // error for the remaining jobs, which the script did not process
@@ -68,16 +68,32 @@ type idBatch struct {
 func (b *idBatch) build(jobs []*orderedJob) {
 	t := b.t
 	b.flags, b.refusal, b.maybe, b.added = "", nil, false, make([]bool, len(jobs))
-	b.eval.Reset("EVAL").Arg(batchScript).Arg("3").Arg(t.key).Arg(t.idsKey).Arg(b.counter.key).Arg(t.verb())
+	width := 7
 	if t.list {
-		b.eval.ArgInt(1)
-	} else {
-		b.eval.ArgInt(7)
+		width = 1
 	}
-	b.eval.ArgInt(b.counter.next(len(jobs))).ArgInt(counterTTL.Milliseconds())
+	head := []string{
+		"EVAL", batchScript, "3", t.key, t.idsKey, b.counter.key, t.verb(),
+		strconv.Itoa(width), fmt.Sprint(b.counter.next(len(jobs))), fmt.Sprint(counterTTL.Milliseconds()),
+	}
+	if cap(b.eval) > 2*batchBytes {
+		b.eval = nil
+	}
+	e := fmt.Appendf(b.eval[:0], "*%d\r\n", len(head)+len(jobs)*(1+width))
+	for _, word := range head {
+		e = resp.AppendBulkString(e, word)
+	}
 	for _, j := range jobs {
-		t.appendJob(b.eval.ArgBytes(j.job.ID), j.job, j.body)
+		if e = resp.AppendBulk(e, j.job.ID); t.list {
+			e = resp.AppendBulk(e, j.body)
+			continue
+		}
+		e = resp.AppendBulkString(e, "*")
+		e = resp.AppendBulk(resp.AppendBulkString(e, "id"), j.job.ID)
+		e = resp.AppendBulk(resp.AppendBulkString(e, "queue"), j.job.Queue)
+		e = resp.AppendBulk(resp.AppendBulkString(e, "payload"), j.job.Payload)
 	}
+	b.eval = e
 }
 
 // Name labels the command in metrics and traces.
@@ -96,9 +112,8 @@ func (b *idBatch) Spec() fdengine.Spec {
 
 // AppendRequest implements fdengine.Command.
 func (b *idBatch) AppendRequest(dst []byte) ([]byte, error) {
-	dst, err := b.eval.AppendRequest(dst)
-	if err != nil || b.replicas == 0 {
-		return dst, err
+	if dst = append(dst, b.eval...); b.replicas == 0 {
+		return dst, nil
 	}
 	readTimeout := cmp.Or(max(b.t.options.Engine.ReadTimeout, 0), defaults.ReadTimeout)
 	wait := max(min(readTimeout, time.Until(b.deadline))/2, time.Millisecond)

@@ -1,13 +1,16 @@
 package target
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/jobs/submit"
+	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis"
 )
 
@@ -15,48 +18,81 @@ import (
 // job.
 const maxKept = 16 << 10
 
-// push is the command that adds one job to a stream or a list. It is stored in the job's ticket and
-// reused with it, so that a job costs no allocation.
+// push is the command that adds one job, or a batch of jobs, to a stream or a list. It is reused
+// through its job's ticket or batchPool, so that a job costs no allocation.
 type push struct {
 	retryingCmd
-	t      *server
-	ticket *submit.Ticket
-	done   submit.Done
+	t    *server
+	jobs []pushedJob
+	kept []byte // backs the byte slices of the jobs
 
-	once       bool   // the job is added by the deduplicating script
-	fullScript bool   // the command is EVAL with the script's text, not EVALSHA
-	keys       bool   // the command passes the script's keys in KEYS
-	maybe      bool   // an earlier command for this job may have run
-	sends      int    // number of sends by earlier commands for this job
-	body       []byte // encoded element, if the target is a list
-	job        submit.Job
-	kept       []byte // backs the job's byte slices, in case the script must be resent with EVAL
+	pooled     bool // the push belongs to batchPool
+	once       bool // the jobs are added by the deduplicating script
+	fullScript bool // the command is EVAL with the script's text, not EVALSHA
+	keys       bool // the command passes the script's keys in KEYS
+	maybe      bool // an earlier command for these jobs may have run
+	earlier    int  // number of sends by earlier commands for these jobs
+	sends      int  // number of sends by all commands for these jobs
 }
 
-// build prepares p to add job. The job's bytes must stay valid until p has been submitted.
+// pushedJob is one job of a push.
+type pushedJob struct {
+	ticket             *submit.Ticket
+	done               submit.Done
+	id, queue, payload []byte // for a list, payload is the encoded element
+	refusal            error  // the script's error for this job alone
+}
+
+// build prepares p to add one job. The job's bytes must stay valid until p has been submitted.
 func (p *push) build(t *server, job submit.Job, ticket *submit.Ticket, done submit.Done) error {
-	p.t, p.ticket, p.done = t, ticket, done
-	p.once, p.maybe, p.sends = ticket.Traits.Once, false, 0
-	p.refused = false
-	if p.once {
-		p.kept, job = copyJob(p.kept, job)
-		p.job = job
+	p.begin(t, ticket.Traits.Once)
+	if err := p.add(job, ticket, done); err != nil {
+		return err
 	}
-	return p.encode(job, !t.loaded.Load())
+	p.encode(!t.loaded.Load())
+	return nil
 }
 
-// encode builds the Redis command for job. A job that is deduplicated by id uses the script, with
-// EVAL if whole is set and EVALSHA otherwise. The script is idempotent, so it is retried by
-// default. A plain XADD or RPUSH is not, so it is retried only if the user asked for retries and
-// thereby accepted duplicates.
-func (p *push) encode(job submit.Job, whole bool) (err error) {
-	t := p.t
-	verb := t.verb()
-	if t.list {
-		if p.body, err = t.body.append(p.body[:0], job); err != nil {
+// begin empties p for new jobs.
+func (p *push) begin(t *server, once bool) {
+	p.t, p.jobs, p.kept = t, p.jobs[:0], p.kept[:0]
+	p.once, p.maybe, p.refused, p.earlier, p.sends = once, false, false, 0, 0
+}
+
+// add appends a job to p.
+func (p *push) add(job submit.Job, ticket *submit.Ticket, done submit.Done) (err error) {
+	j := pushedJob{ticket: ticket, done: done}
+	if at := len(p.kept); p.t.body == bodyJob {
+		if p.kept, err = bodyJob.append(p.kept, job); err != nil {
 			return err
 		}
+		j.payload = p.kept[at:]
+	} else {
+		j.payload = p.keep(job.Payload)
 	}
+	if p.once || !p.t.list {
+		j.id, j.queue = p.keep(job.ID), p.keep(job.Queue)
+	}
+	p.jobs = append(p.jobs, j)
+	return nil
+}
+
+// keep returns b, or a copy if p may be encoded after Target.Submit has returned.
+func (p *push) keep(b []byte) []byte {
+	if !p.once && !p.pooled {
+		return b
+	}
+	p.kept = append(p.kept, b...)
+	return p.kept[len(p.kept)-len(b):]
+}
+
+// encode builds the Redis command. Jobs that are deduplicated by id use the script, with EVAL if
+// whole is set and EVALSHA otherwise. The script is idempotent, so it is retried by default. A
+// plain XADD or RPUSH is not, so it is retried only if the user asked for retries and thereby
+// accepted duplicates.
+func (p *push) encode(whole bool) {
+	t := p.t
+	verb := t.verb()
 	if p.once {
 		if p.fullScript = whole; whole {
 			p.Reset("EVAL").Arg(script)
@@ -68,31 +104,71 @@ func (p *push) encode(job submit.Job, whole bool) (err error) {
 		} else {
 			p.Arg("0")
 		}
-		p.Arg(t.key).Arg(t.idsKey).ArgBytes(job.ID).Arg(verb)
+		p.Arg(t.key).Arg(t.idsKey).Arg(verb)
 	} else {
 		p.Reset(verb).Arg(t.key)
 	}
-	t.appendJob(&p.Cmd, job, p.body)
+	for i := range p.jobs {
+		switch j := &p.jobs[i]; {
+		case !p.once && t.list:
+			p.ArgBytes(j.payload)
+		case !p.once:
+			p.Arg("*").Arg("id").ArgBytes(j.id).Arg("queue").ArgBytes(j.queue).Arg("payload").ArgBytes(j.payload)
+		case t.list:
+			p.ArgBytes(j.id).ArgBytes(j.payload)
+		default:
+			p.ArgBytes(j.id).ArgBytes(j.queue).ArgBytes(j.payload)
+		}
+	}
 	retries := t.retries.of(p.once)
 	p.WithClass(carry.NoRetry)
 	if retries > 0 {
 		p.WithClass(carry.Replay).WithBudget(retries)
 	}
-	return nil
 }
 
 // Key returns the key that routes the command in a cluster, even if the script declares no keys.
 func (p *push) Key() (key []byte, ok bool) { return p.t.slotKey, true }
 
-// known is the script's reply when the id already existed and nothing was added.
+// known is the script's result when the id already existed and nothing was added.
 const known = ":0\r\n"
 
 // DecodeReply implements fdengine.Command.
 func (p *push) DecodeReply(r fdengine.Reply) error {
-	p.ticket.Sends = p.sends + r.Sends
+	p.sends = p.earlier + r.Sends
 	p.maybe = p.maybe || r.Maybe
-	p.ticket.Known = p.once && string(r.Frame) == known
-	return p.Cmd.DecodeReply(r)
+	if err := p.Cmd.DecodeReply(r); err != nil || !p.once {
+		return err
+	}
+	if len(p.jobs) == 1 {
+		p.jobs[0].ticket.Known = string(r.Frame) == known
+		return nil
+	}
+	if err := p.decodeResults(r.Frame); err != nil {
+		return &fdengine.CallError{Fate: carry.MaybeExecuted, Sends: r.Sends, Cause: err}
+	}
+	return nil
+}
+
+// decodeResults reads the script's reply to a batch.
+func (p *push) decodeResults(frame []byte) error {
+	r := resp.NewReader(frame)
+	if n, err := r.Array(); err != nil || n != len(p.jobs) {
+		return cmp.Or(err, fmt.Errorf("%d results for %d jobs", n, len(p.jobs)))
+	}
+	for i := range p.jobs {
+		result, err := r.Raw()
+		if err != nil {
+			return err
+		}
+		j := &p.jobs[i]
+		if j.ticket.Known = string(result) == known; result[0] != ':' {
+			if _, j.refusal = replyText(result); j.refusal == nil {
+				return fmt.Errorf("unexpected result %.40q", result)
+			}
+		}
+	}
+	return nil
 }
 
 // completions routes the engine's outcomes to the tickets. One value serves all commands.
@@ -102,50 +178,61 @@ type completions struct{}
 func (completions) Complete(cmd fdengine.Command, err error) { cmd.(*push).complete(err) }
 
 func (p *push) complete(err error) {
-	if p.once {
-		if p.resendWithEval(err) {
+	if err != nil {
+		p.sends = max(p.sends, p.earlier+sends(err))
+		if p.once && p.resendWithEval(err) || p.resendSingly(err) {
 			return
 		}
-		if err == nil && p.fullScript {
-			p.t.loaded.Store(true)
-		}
+		err = p.explain(err)
+	} else if p.once && p.fullScript {
+		p.t.loaded.Store(true)
 	}
-	if err != nil && denied(err) {
+	if !p.pooled && cap(p.kept) > maxKept {
+		p.kept = nil
+	}
+	pooled, jobs := p.pooled, p.jobs // the last Done hands an unpooled p back with its ticket
+	for i := range jobs {
+		ticket, done, outcome := jobs[i].ticket, jobs[i].done, err
+		if err == nil && jobs[i].refusal != nil {
+			outcome = p.explain(jobs[i].refusal)
+		}
+		ticket.Sends, jobs[i] = p.sends, pushedJob{}
+		done.Done(ticket, outcome)
+	}
+	if pooled {
+		batchPool.Put(p)
+	}
+}
+
+// explain converts the error of the command, or of one of its jobs, to the outcome of a job.
+func (p *push) explain(err error) error {
+	if denied(err) {
 		err = p.t.explainAddDenial(err, p.once)
 	}
-	if p.refused && errors.As(err, new(*redis.ServerError)) {
-		err = p.refusedForTooLong(err)
-	} else if p.once {
-		if err != nil && p.maybe && fdengine.FateOf(err) != carry.MaybeExecuted {
-			err = &fdengine.CallError{Fate: carry.MaybeExecuted, Sends: p.sends, Cause: err}
-		}
+	switch {
+	case p.refused && errors.As(err, new(*redis.ServerError)):
+		return p.refusedForTooLong(err)
+	case p.once && p.maybe && fdengine.FateOf(err) != carry.MaybeExecuted:
+		return &fdengine.CallError{Fate: carry.MaybeExecuted, Sends: p.earlier, Cause: err}
 	}
-	t, done := p.ticket, p.done
-	if err != nil {
-		t.Sends = max(t.Sends, p.sends+sends(err))
-	}
-	p.release()
-	done.Done(t, err)
+	return err
 }
 
 // refusedForTooLong returns an ErrUnavailable for a command that the server kept refusing until its
 // retries timed out. err is the last refusal. The job's fate is NotSent, unless some send got no
 // reply and so may have run.
 func (p *push) refusedForTooLong(err error) error {
-	e := &fdengine.CallError{Fate: carry.NotSent, Sends: p.ticket.Sends, Class: fdengine.ErrUnavailable, Cause: err}
+	e := &fdengine.CallError{Fate: carry.NotSent, Sends: p.sends, Class: fdengine.ErrUnavailable, Cause: err}
 	if p.maybe || fdengine.FateOf(err) == carry.MaybeExecuted {
 		e.Fate = carry.MaybeExecuted
 	}
 	return e
 }
 
-// resendWithEval resends the job with EVAL if err shows that the script did not run, and reports whether
+// resendWithEval resends the jobs with EVAL if err shows that the script did not run, and reports whether
 // it did so. That happens if the server lacks the script, as after a restart or failover, or if the
 // user may not read the declared keys.
 func (p *push) resendWithEval(err error) bool {
-	if err == nil {
-		return false
-	}
 	switch se := refusal(err); {
 	case !p.fullScript && (se.Code == "NOSCRIPT" || se.Code == "ERR" && strings.HasPrefix(se.Message, "NOSCRIPT")):
 		p.t.loaded.Store(false)
@@ -154,29 +241,38 @@ func (p *push) resendWithEval(err error) bool {
 	default:
 		return false
 	}
-	p.sends = p.ticket.Sends
-	p.maybe = p.maybe || fdengine.FateOf(err) == carry.MaybeExecuted
-	if err := p.encode(p.job, true); err != nil {
-		return false // unreachable: the same job was encoded before
+	p.resend(err)
+	return true
+}
+
+// resendSingly handles a batch that lost its connection at every send, which suggests that the link
+// does not carry a request of that size. Later jobs are sent one by one. So are those of the batch,
+// if they are deduplicated and the user has set no limit on resends; it then returns true.
+func (p *push) resendSingly(err error) bool {
+	if len(p.jobs) == 1 || !errors.Is(err, fdengine.ErrBudget) && !errors.Is(err, fdengine.ErrPoisoned) {
+		return false
 	}
+	if p.t.unbatched.Store(true); !p.once || p.t.retries != 0 {
+		return false
+	}
+	for i := range p.jobs {
+		single := &push{t: p.t, jobs: p.jobs[i : i+1], once: true, maybe: p.maybe, sends: p.sends}
+		single.resend(err)
+	}
+	return true
+}
+
+// resend submits the jobs again with EVAL, after their command has failed with err.
+func (p *push) resend(err error) {
+	p.earlier = p.sends
+	p.maybe = p.maybe || fdengine.FateOf(err) == carry.MaybeExecuted
+	p.encode(true)
 	p.t.resender.add(func() {
 		// Submit blocks only until the queue has room or the client is closed.
 		if err := p.t.client.Submit(context.Background(), p, completions{}); err != nil {
 			p.complete(err)
 		}
 	})
-	return true
-}
-
-// release drops the references that p must not hold once Done is called, and frees large buffers.
-func (p *push) release() {
-	p.ticket, p.done, p.job = nil, nil, submit.Job{}
-	if cap(p.kept) > maxKept {
-		p.kept = nil
-	}
-	if cap(p.body) > maxKept {
-		p.body = nil
-	}
 }
 
 // sends returns how many times the command that failed with err was sent, or 0 if err is not a

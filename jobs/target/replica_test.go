@@ -31,21 +31,28 @@ type refuser struct {
 }
 
 func (r *refuser) script(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
-	id := ""
+	var ids []string
 	switch req.Verb() {
 	case "XREVRANGE":
 		return scripted.Reply("*0\r\n")
 	case "EVAL", "EVALSHA":
-		id = req.Args[7]
+		for i := 8; i < len(req.Args); i += 3 {
+			ids = append(ids, req.Args[i])
+		}
 	case "XADD":
-		id = req.Args[4]
+		ids = req.Args[4:5]
 	}
 	if r.refusing.Load() {
 		return scripted.Refuse(r.line)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.mu.added[id]++
+	for _, id := range ids {
+		r.mu.added[id]++
+	}
+	if len(ids) > 1 {
+		return scripted.Reply(fmt.Sprintf("*%d\r\n%s", len(ids), strings.Repeat(":1\r\n", len(ids))))
+	}
 	return scripted.Reply("$3\r\n1-0\r\n")
 }
 
@@ -86,9 +93,9 @@ func TestJobsAreHeldWhileServerRefusesWrites(t *testing.T) {
 	for _, line := range refusals {
 		for _, ids := range []bool{true, false} {
 			r := &refuser{line: line}
-			jobs := numbered(200)
+			jobs, twice := numbered(200), uint64(2*200) // refusals if each command gets two
 			if ids {
-				r.line, jobs = line+inScript, idJobs(200)
+				r.line, jobs, twice = line+inScript, idJobs(200), 2*2
 			}
 			t.Run(r.line, func(t *testing.T) {
 				t.Parallel()
@@ -96,7 +103,7 @@ func TestJobsAreHeldWhileServerRefusesWrites(t *testing.T) {
 				var outage sync.WaitGroup
 				defer outage.Wait()
 				outage.Go(func() {
-					refuseFor(2*time.Second, 400, to)
+					refuseFor(2*time.Second, twice, to)
 					r.refusing.Store(false)
 				})
 				a := submitted(t, to, jobs)
@@ -105,7 +112,7 @@ func TestJobsAreHeldWhileServerRefusesWrites(t *testing.T) {
 				for id, n := range r.mu.added {
 					require.Equal(t, 1, n, id)
 				}
-				require.Greater(t, to.Engine().Refusals, uint64(400))
+				require.Greater(t, to.Engine().Refusals, twice)
 			})
 		}
 	}

@@ -33,6 +33,8 @@ type server struct {
 	// is then sent without declaring them. If the real cause is that the user may not run scripts,
 	// the job fails on that second attempt.
 	writeOnly atomic.Bool
+	unbatched atomic.Bool // batches do not get through, so each job is a command
+	open      *push       // the batch that is being filled, or nil; owned by the goroutine that calls Flush
 	resender  resender
 	ordered   *ordered // nil without Options.Idempotent
 }
@@ -125,16 +127,6 @@ func (t *server) verb() string {
 	return "XADD"
 }
 
-// appendJob appends to c the arguments of XADD or RPUSH that follow the key. body is the encoded
-// element, and is used only for a list.
-func (t *server) appendJob(c *redis.Cmd, job submit.Job, body []byte) {
-	if t.list {
-		c.ArgBytes(body)
-		return
-	}
-	c.Arg("*").Arg("id").ArgBytes(job.ID).Arg("queue").ArgBytes(job.Queue).Arg("payload").ArgBytes(job.Payload)
-}
-
 // Traits implements submit.Target.
 func (t *server) Traits(job submit.Job) submit.Traits {
 	return submit.Traits{Once: t.ids.deduplicates(job), Bare: t.list && t.body == bodyPayload}
@@ -144,6 +136,11 @@ func (t *server) Traits(job submit.Job) submit.Traits {
 func (t *server) Submit(ctx context.Context, job submit.Job, ticket *submit.Ticket, done submit.Done) error {
 	if t.ordered != nil {
 		return t.ordered.submit(ctx, job, ticket, done)
+	}
+	if ticket.MayHold {
+		if held, err := t.hold(ctx, job, ticket, done); held || err != nil {
+			return err
+		}
 	}
 	p, _ := ticket.Carrier.(*push)
 	if p == nil {

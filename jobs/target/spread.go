@@ -76,6 +76,15 @@ func (s *spread) Submit(ctx context.Context, job submit.Job, t *submit.Ticket, d
 	return err
 }
 
+// Flush implements submit.Flusher.
+func (s *spread) Flush(ctx context.Context) {
+	for _, t := range s.ts {
+		if f, ok := t.(submit.Flusher); ok {
+			f.Flush(ctx)
+		}
+	}
+}
+
 // Done implements submit.Done.
 func (c *carriers) Done(t *submit.Ticket, err error) {
 	done := c.done

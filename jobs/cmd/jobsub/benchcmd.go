@@ -127,7 +127,7 @@ func (b *benchWork) do(c *cobra.Command) (code int, err error) {
 		res.CPUPerJob = (after - before) / time.Duration(max(1, account.Accepted))
 	}
 	if e := t.Engine(); e.Writes > 0 {
-		res.PerWrite = float64(e.Sent) / float64(e.Writes)
+		res.PerWrite = float64(account.Accepted-account.NotSent) / float64(e.Writes)
 	}
 	return b.print(res, runErr)
 }
