@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/attempt"
 	"github.com/fdengine/fullduplex/redis/internal/command"
 )
 
@@ -15,6 +16,8 @@ import (
 // Otherwise each command has its own typedCall.
 type pipelineBatch struct {
 	count   int
+	names   int // the keys that the later field has held for this pipeline
+	peak    int // the largest count or names so far, for which the batch still has room
 	results resultSlabs
 	first   error // the first error that a command's Result received, other than Nil
 	anySent bool  // at least one finished command may have been sent
@@ -36,7 +39,7 @@ type pipelineBatch struct {
 	tx      Tx
 }
 
-// maxPooledBatch is the largest batch whose slices are recycled, in commands.
+// maxPooledBatch is the largest batch whose slices and tables are recycled, in commands or keys.
 const maxPooledBatch = 1 << 16
 
 var pipelineBatches = sync.Pool{New: func() any {
@@ -130,6 +133,7 @@ func (b *pipelineBatch) sendParts(ctx context.Context, target *commands) {
 			part.markExposed(&b.later, &b.extra)
 		}
 		clear(b.extra.Payloads[:cap(b.extra.Payloads)])
+		b.names = b.later.Len()
 		b.later.Reset()
 	}
 	for _, part := range b.parts {
@@ -257,7 +261,8 @@ func (b *pipelineBatch) releaseCalls() {
 
 // release returns b to the pool. Its parts must have been released and its calls reset.
 func (b *pipelineBatch) release() {
-	if b.count > maxPooledBatch {
+	size := max(b.count, b.names)
+	if b.peak = max(b.peak, size); size > maxPooledBatch || outsized(b.peak, size, attempt.PartCommands) {
 		return
 	}
 	// The reusable call b.scratch still holds a command: either the command could not be copied
@@ -269,7 +274,7 @@ func (b *pipelineBatch) release() {
 	b.releaseCalls()
 	b.results.trim()
 	clear(b.parts)
-	b.count, b.first, b.anySent = 0, nil, false
+	b.count, b.names, b.first, b.anySent = 0, 0, nil, false
 	b.parts, b.hasRead, b.exposes, b.building = b.parts[:0], false, false, false
 	pipelineBatches.Put(b)
 }

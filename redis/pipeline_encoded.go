@@ -259,7 +259,7 @@ func (p *encodedPart) release() {
 		replyBlocks.Put(b)
 	}
 	for _, b := range p.large {
-		replyBuffers.Put(b)
+		recycle(&replyBuffers, b)
 	}
 	if len(p.blocks)+len(p.large) > 0 {
 		p.blocks, p.free, p.large = slices.Delete(p.blocks, 0, len(p.blocks)), nil, slices.Delete(p.large, 0, len(p.large))

@@ -2,6 +2,7 @@ package redis
 
 import (
 	"bytes"
+	"math/rand/v2"
 	"strings"
 	"sync"
 
@@ -113,10 +114,24 @@ func (c *typedCall) borrow(s *spill, from *bytebufferpool.Pool, b []byte) []byte
 func (s *spill) restore(to *bytebufferpool.Pool, b []byte) []byte {
 	if s.shared != nil {
 		s.shared.B, b = b, s.small
-		to.Put(s.shared)
+		recycle(to, s.shared)
 		*s = spill{}
 	}
 	return b[:0]
+}
+
+// recycle returns b to its pool, unless it is outsized.
+func recycle(to *bytebufferpool.Pool, b *bytebufferpool.ByteBuffer) {
+	if !outsized(cap(b.B), len(b.B), maxKept) {
+		to.Put(b)
+	}
+}
+
+// outsized reports whether to drop pooled memory because its capacity is above small and far above
+// its latest use. Steady small calls would otherwise keep it alive for ever. Only one such use in 16
+// drops it, so that a mix of large and small calls seldom allocates.
+func outsized(capacity, used, small int) bool {
+	return capacity > small && capacity/8 > used && rand.N(16) == 0
 }
 
 // begin starts a call. Inlining it into every generated method would only cost compile time.

@@ -122,6 +122,9 @@ func (s *Footprints) Exposes(e *Entry, a *Args) bool {
 	return false
 }
 
+// Len returns the number of distinct keys and other names in the collection.
+func (s *Footprints) Len() int { return len(s.byName) }
+
 // Reset empties the collection and keeps its memory.
 func (s *Footprints) Reset() {
 	clear(s.byName)
