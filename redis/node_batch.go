@@ -6,7 +6,9 @@ import (
 	"sync"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/attempt"
 	"github.com/fdengine/fullduplex/redis/internal/command"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
 	"github.com/fdengine/fullduplex/redis/internal/inorder"
 	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
@@ -97,7 +99,8 @@ func (n *node) newBatch(r *router, cmds []*Cmd) *nodeBatch {
 }
 
 func (b *nodeBatch) release() {
-	large := len(b.cmds) > maxPooledBatch
+	b.peak = max(b.peak, len(b.cmds))
+	large := len(b.cmds) > maxPooledBatch || outsized(b.peak, len(b.cmds), attempt.PartCommands)
 	if b.node, b.routed, b.cmds = nil, nil, nil; !large {
 		nodeBatches.Put(b)
 	}
@@ -109,6 +112,7 @@ type nodeBatch struct {
 	node   *node
 	routed *router // the router that selected the node, or nil
 	cmds   []*Cmd
+	peak   int // the most commands that the slices of Batch have held
 }
 
 var nodeBatches = sync.Pool{New: func() any { return new(nodeBatch) }}
@@ -133,7 +137,7 @@ func (b *nodeBatch) Left(e *fdengine.Engine, err error) bool {
 
 func (*nodeBatch) Refused(err error) bool {
 	e, _ := err.(*ServerError)
-	return verdictOf(e, "").Ran == fdengine.RanNo
+	return failure.ChangedNoKey((*failure.Reply)(e))
 }
 
 func (b *nodeBatch) Fail(i int, err error) { b.cmds[i].fail(err) }

@@ -117,6 +117,16 @@ func Judge(e *Reply, host string) (_ fdengine.Verdict, cause *Reply) {
 	return fdengine.Verdict{}, nil
 }
 
+// ChangedNoKey reports whether the error reply e, which may be nil, shows that its command changed no
+// key. That includes a script that was refused its first write, although it may have published.
+func ChangedNoKey(e *Reply) bool {
+	v, cause := Judge(e, "")
+	if cause == nil {
+		return e != nil && e.Code == "NOSCRIPT" && HasPrefixFold(e.Message, "No matching script")
+	}
+	return v.Ran == fdengine.RanNo || cause.Code == "READONLY" || cause.Code == "MASTERDOWN" || cause.Code == "NOREPLICAS"
+}
+
 // HasPrefixFold is a case-insensitive strings.HasPrefix.
 func HasPrefixFold(s, prefix string) bool {
 	return len(s) >= len(prefix) && strings.EqualFold(s[:len(prefix)], prefix)

@@ -30,7 +30,7 @@ type Source interface {
 	Home(i int) *fdengine.Engine
 	// Left reports whether err comes from the closed engine of a shard that has left the cluster.
 	Left(e *fdengine.Engine, err error) bool
-	// Refused reports whether err is an error reply that proves that its command did not run.
+	// Refused reports whether err is an error reply that proves that its command changed no key.
 	Refused(err error) bool
 	// Fail replaces the reply of a command with an error.
 	Fail(i int, err error)
