@@ -87,9 +87,10 @@ type Engine struct {
 		spare       [][]*call // empty slices left over from old batches, to reuse for queue
 
 		// halted counts the pipelines whose client may still resend commands, and held has those
-		// commands. They take no room in the queue.
-		halted int
-		held   map[*heldCall]struct{}
+		// commands. They keep their room in the queue, which is heldLoad.
+		halted   int
+		held     map[*heldCall]struct{}
+		heldLoad load
 
 		// hasDeadlines is set once any call with a deadline was submitted. Until then, timeout
 		// checks skip the search for expired calls.

@@ -19,7 +19,8 @@ func (l *load) sub(other load) {
 // fitsLocked reports whether the limits on pending commands and bytes leave room for c. A request
 // that exceeds the byte limit by itself fits only when no other call is pending.
 func (e *Engine) fitsLocked(c *call) bool {
-	pending, more := &e.mu.pending, c.load()
+	pending, more := e.mu.pending, c.load()
+	pending.add(e.mu.heldLoad)
 	return pending.calls+more.calls <= e.opt.Window+e.opt.Queue &&
 		(pending.calls == 0 || pending.bytes+more.bytes <= e.opt.WindowBytes+e.opt.QueueBytes)
 }

@@ -63,6 +63,12 @@ func (o *outage) maxWait(maxOutage time.Duration) int64 {
 	return int64(maxOutage)
 }
 
+// continuesAt reports whether a failure at the given time belongs to the recorded outage. limit is
+// the result of maxWait.
+func (o *outage) continuesAt(at, limit int64) bool {
+	return o.since != 0 && !(o.idle && limit > 0 && at-o.last > limit)
+}
+
 // explain adds the error of the last connection attempt to cause, the reason why a call failed.
 // Before the first failure it adds at most that the attempt is stuck in a TLS handshake.
 func (o *outage) explain(cause error) error {
@@ -98,7 +104,7 @@ func (e *Engine) attemptFailed(err error, began int64, conn *pool.Conn) (pause t
 		o.trusted = o.trusted || reached
 		limit := o.maxWait(e.opt.MaxOutage)
 		// began is when the failed dial started or, if conn was obtained, when conn failed.
-		if o.since == 0 || o.idle && limit > 0 && began-o.last > limit {
+		if !o.continuesAt(began, limit) {
 			// Start the outage. Restart it after a long idle period, in which the server may have
 			// been up.
 			o.since = began

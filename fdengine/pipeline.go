@@ -3,6 +3,7 @@ package fdengine
 import (
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/internal/attempt"
@@ -89,7 +90,11 @@ func (r *reader) returnRefused(c *call, v *Verdict, reply Reply, sent carry.Sent
 	e := r.s.e
 	ret := &returned{Sent: sent, Refused: true}
 	if v.Conn == Retire { // like a command that waits in vain for the next connection
-		ret.Err = &CallError{Fate: c.fate(), Sends: reply.Sends, Class: ErrUnavailable, Cause: v.cause(reply.Frame)}
+		fate := c.fate()
+		if sent == carry.Whole { // as for a script that was refused halfway
+			fate = carry.MaybeExecuted
+		}
+		ret.Err = &CallError{Fate: fate, Sends: reply.Sends, Class: ErrUnavailable, Cause: v.cause(reply.Frame)}
 	} else if _, ret.Err = r.decode(c, reply, true); ret.Err == nil { // only its prefix was refused
 		r.settle(c, carry.Answered, nil)
 		return
@@ -104,6 +109,9 @@ func (r *reader) returnRefused(c *call, v *Verdict, reply Reply, sent carry.Sent
 	e.change(func() {
 		if c.section.refused = true; !c.section.resent {
 			e.haltLocked(c.section)
+		}
+		if o := &e.mu.outage; v.Conn == Retire && r.goodReplies == 0 && o.continuesAt(e.now(), o.maxWait(e.opt.MaxOutage)) {
+			ret.Outage = e.base.Add(time.Duration(o.since))
 		}
 		e.returnLocked(c, settled, ret)
 	})
@@ -130,7 +138,10 @@ func (e *Engine) haltLocked(s *section) {
 	if s.broken = true; !s.resent {
 		e.mu.halted++
 	}
-	e.returnUnsentLocked(s.calls)
+	held := len(e.mu.held)
+	if e.returnUnsentLocked(s.calls); len(e.mu.held) > held {
+		e.pruneLocked() // or the returned calls would count twice
+	}
 	e.acceptWaitingLocked()
 }
 
@@ -170,7 +181,8 @@ func (e *Engine) returnLostLocked(c *call, part carry.Sent) {
 func (e *Engine) returnLocked(c *call, final uint32, ret *returned) {
 	ret.History = attempt.History{Sends: int(c.sends.Load()), Charged: int(c.charged), Maybe: c.maybe}
 	if c.counted {
-		held := &heldCall{call: call{engine: e, counted: true, maybe: c.maybe || ret.Sent == carry.Whole}}
+		held := &heldCall{call: call{engine: e, counted: true, maybe: c.maybe || ret.Sent == carry.Whole}, room: c.load()}
+		e.mu.heldLoad.add(held.room)
 		held.sends.Store(c.sends.Load())
 		if c.details != nil {
 			held.details = &details{start: c.start, name: c.name}
@@ -188,18 +200,25 @@ func (e *Engine) returnLocked(c *call, final uint32, ret *returned) {
 	e.mu.out.settle(c, final, c.fate(), ret)
 }
 
-// heldCall stands for a returned call in Stats and for the Observer, which thus count each command
-// once. It implements attempt.Held.
+// heldCall stands for a returned call in the limits, in Stats and for the Observer, which thus count
+// each command once. It implements attempt.Held.
 type heldCall struct {
-	call            // only the fields that outcomes.count reads
+	call    // only the fields that outcomes.count reads
+	room    load
 	retries *uint64 // the counter of its engine that a resend increments, or nil
 }
 
 // leaveLocked removes h from its engine, and reports whether it was still there.
 func (h *heldCall) leaveLocked() bool {
-	_, held := h.engine.mu.held[h]
-	delete(h.engine.mu.held, h)
-	return held
+	e := h.engine
+	if _, held := e.mu.held[h]; !held {
+		return false
+	}
+	e.mu.heldLoad.sub(h.room)
+	if delete(e.mu.held, h); len(e.mu.held) == 0 {
+		e.mu.held = nil // a map never shrinks
+	}
+	return true
 }
 
 // resumeLocked makes c, which the same engine has just accepted, count as the call that h stands for.
@@ -220,6 +239,7 @@ func (h *heldCall) moved() {
 	h.engine.change(func() {
 		if h.leaveLocked() {
 			h.engine.mu.count.Moved++
+			h.engine.acceptWaitingLocked()
 		}
 	})
 }
@@ -230,6 +250,7 @@ func (h *heldCall) Settle(err error) {
 	h.engine.change(func() {
 		if h.leaveLocked() {
 			h.engine.mu.out.count(&h.call, fate, err)
+			h.engine.acceptWaitingLocked()
 		}
 	})
 }
@@ -239,5 +260,5 @@ func (e *Engine) failHeldLocked(class error) {
 	for h := range e.mu.held {
 		e.mu.out.count(&h.call, h.fate(), &CallError{Fate: h.fate(), Sends: int(h.sends.Load()), Class: class})
 	}
-	clear(e.mu.held)
+	e.mu.held, e.mu.heldLoad = nil, load{}
 }

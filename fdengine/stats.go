@@ -80,7 +80,7 @@ func (e *Engine) stats() (s Stats, conn *pool.Conn, last error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	s, sess := e.mu.count, e.mu.sess
-	s.QueueCommands, s.QueueBytes = e.mu.pending.calls+len(e.mu.held), e.mu.pending.bytes
+	s.QueueCommands, s.QueueBytes = e.mu.pending.calls+e.mu.heldLoad.calls, e.mu.pending.bytes+e.mu.heldLoad.bytes
 	if sess != nil {
 		s.InFlightCommands, s.InFlightBytes = sess.inFlightLoad.calls, sess.inFlightLoad.bytes
 		s.QueueCommands -= s.InFlightCommands

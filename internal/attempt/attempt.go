@@ -96,13 +96,16 @@ type Returned[Engine any] struct {
 	To      Engine // engine of the redirect target, or the same one after a Fallback; nil if none or unknown
 	Prefix  Prefix // requests to send to the redirect target ahead of the command
 	Held    Held   // keeps the command counted as queued; nil if the engine never accepted it
+	// Outage is when the engine's current outage began, if the refusal continues one. MaxOutage counts
+	// from then.
+	Outage time.Time
 }
 
 func (r *Returned[Engine]) Error() string { return r.Err.Error() }
 
 // Held is a handle to a command that the engine has handed back to the client in a [Returned]
-// error. The engine's statistics count the command as queued until it is resent or Settle is
-// called.
+// error. The command keeps its room in the queue until it is resent or Settle is called, so the
+// client must not wait for more room meanwhile.
 type Held interface {
 	// Settle records in the engine's statistics that the command has finished with err. It does
 	// nothing if the command was resent and an engine has accepted it.

@@ -2,6 +2,7 @@ package inorder
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/attempt"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
 	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
@@ -38,6 +40,7 @@ type recovery struct {
 	call    retry.Record // a copy, so that the caller's record does not escape to the heap
 	members []member
 	due     time.Time // when the commands' shared backoff ends; zero if there is none
+	outage  error     // the refusal that shows the server to be unusable, until a refused command is answered
 }
 
 // settle turns errs, the results of the part p that starts at index from, into final outcomes.
@@ -45,10 +48,60 @@ func (b *Batch) settle(ctx context.Context, call *retry.Record, p *attempt.Pipel
 	if p.Release != nil {
 		defer p.Release()
 	}
-	r := recovery{Batch: b, ctx: ctx, call: *call, members: make([]member, len(errs))}
-	sent := make([]*member, len(errs))
+	r := recovery{Batch: b, ctx: ctx, call: *call}
+	all := make([]member, len(errs))
 	for i, err := range errs {
-		r.members[i] = member{index: from + i, record: r.recordOf(from + i), engine: b.Engine, err: err}
+		all[i] = member{index: from + i, record: r.recordOf(from + i), engine: b.Engine, err: err}
+	}
+	// The commands that were still waiting for room at the halt come last. They are offered again only
+	// when the others have their outcomes, because those hold the room that they need.
+	for rest := all; len(rest) > 0; {
+		n := 0
+		for n < len(rest) && !rest[n].neverAccepted() {
+			n++
+		}
+		r.members, rest = rest[:n], rest[n:]
+		r.runRounds()
+		// The offer grows only with success, so that repeated halts keep the work linear.
+		if release := r.offer(rest[:min(len(rest), max(2*n, minOffer))]); release != nil {
+			defer release()
+		}
+	}
+	call.GaveUp = r.call.GaveUp
+	for i := range errs {
+		errs[i] = all[i].err
+	}
+}
+
+// minOffer is the smallest number of commands that are offered again at a time.
+const minOffer = 8
+
+func (m *member) neverAccepted() bool {
+	ret, ok := m.err.(*returned)
+	return ok && ret.Held == nil
+}
+
+// offer submits the members that the engine has never accepted like a new part, and waits for their
+// results. It returns the Release of that submission.
+func (r *recovery) offer(members []member) (release func()) {
+	var unsent []*member
+	for i := range members {
+		if m := &members[i]; m.neverAccepted() {
+			m.record.Gated, unsent = true, append(unsent, m)
+		}
+	}
+	if len(unsent) == 0 {
+		return nil
+	}
+	p := &attempt.Pipeline{Context: r.ctx}
+	r.submit(r.Engine, p, unsent)
+	return p.Release
+}
+
+// runRounds resends r.members until each has its final outcome.
+func (r *recovery) runRounds() {
+	sent := make([]*member, len(r.members))
+	for i := range sent {
 		sent[i] = &r.members[i]
 	}
 	for len(sent) > 0 {
@@ -57,15 +110,11 @@ func (b *Batch) settle(ctx context.Context, call *retry.Record, p *attempt.Pipel
 		}
 		r.review()
 		if sent = r.plan(); len(sent) == 0 && slices.ContainsFunc(r.members, func(m member) bool { return m.pending }) {
-			r.call.Sleep(ctx, r.due)
+			r.call.Sleep(r.ctx, r.due)
 			r.due = time.Now() // end the backoff even if a cancel or Close interrupted it; the resend then fails
 			sent = r.plan()
 		}
 		r.send(sent)
-	}
-	call.GaveUp = r.call.GaveUp
-	for i := range errs {
-		errs[i] = r.members[i].err
 	}
 }
 
@@ -86,6 +135,9 @@ func (r *recovery) recordOf(i int) retry.Record {
 // command into m.
 func (r *recovery) outcomeOf(m *member) retry.Outcome {
 	ret, ok := m.err.(*returned)
+	if !ok && m.refused && fdengine.FateOf(m.err) == fdengine.Answered {
+		r.outage = nil
+	}
 	m.refused, m.lost, m.record.Gated = ok && ret.Refused, ok && !ret.Refused && ret.Sent == carry.Whole, true
 	if !ok {
 		if m.err != nil && r.Source.Left(m.engine, m.err) {
@@ -102,6 +154,12 @@ func (r *recovery) outcomeOf(m *member) retry.Outcome {
 	m.err, m.record.History, m.record.Held = ret.Err, ret.History, ret.Held
 	o := retry.Outcome{Err: ret.Err, Remedy: retry.Again, Sent: ret.Sent}
 	if ret.Refused {
+		if errors.Is(ret.Err, fdengine.ErrUnavailable) {
+			r.outage = refusalIn(ret.Err)
+		}
+		if since := &m.record.Since; !ret.Outage.IsZero() && (since.IsZero() || ret.Outage.Before(*since)) {
+			*since = ret.Outage
+		}
 		if o.Remedy, m.to = retry.Later, ret.To; ret.To != nil {
 			o.Remedy, o.Prefix = retry.Elsewhere, ret.Prefix
 		}
@@ -116,7 +174,7 @@ func (r *recovery) decide(m *member, o retry.Outcome) {
 	m.decision = m.record.Apply(r.ctx, o)
 	r.call.GaveUp = m.record.GaveUp
 	if m.pending = m.decision.Action.Again(); !m.pending {
-		r.finish(m, m.decision.Err)
+		r.finish(m, r.explain(m, m.decision.Err))
 	} else if end := m.decision.Until; m.decision.Action == retry.Wait {
 		if r.due.IsZero() {
 			r.due = m.record.PauseEnd(m.decision)
@@ -124,6 +182,21 @@ func (r *recovery) decide(m *member, o retry.Outcome) {
 			r.due = end
 		}
 	}
+}
+
+// explain adds the outage to err if m timed out or was canceled while it waited for a usable server,
+// as the engine does for the commands in its queue.
+func (r *recovery) explain(m *member, err error) error {
+	e, ok := err.(*fdengine.CallError)
+	switch {
+	case !ok || r.outage == nil || e.Sends > m.record.Sends || errors.Is(e, fdengine.ErrUnavailable):
+		return err
+	case !errors.Is(e, context.DeadlineExceeded) && !errors.Is(e, context.Canceled):
+		return err
+	case errors.Is(e, r.outage):
+		return failure.Unavailable(new(*e), nil)
+	}
+	return failure.Unavailable(new(*e), r.outage)
 }
 
 func (r *recovery) finish(m *member, err error) {
@@ -145,19 +218,21 @@ func (r *recovery) send(members []*member) {
 	}
 	var all sync.WaitGroup
 	for engine, members := range byEngine {
-		p := &attempt.Pipeline{Context: r.ctx, Resend: true}
-		var cmds []fdengine.Command
-		for _, m := range members {
-			m.record.GaveUp = r.call.GaveUp
-			cmds, p.Each = append(cmds, r.cmds[m.index]), append(p.Each, m.record.Submission())
-		}
-		all.Go(func() {
-			errs := make([]error, len(cmds))
-			_ = engine.DoBatch(p, cmds, errs)
-			for i, m := range members {
-				m.err = errs[i]
-			}
-		})
+		all.Go(func() { r.submit(engine, &attempt.Pipeline{Context: r.ctx, Resend: true}, members) })
 	}
 	all.Wait()
+}
+
+// submit sends members to engine as p, and waits for their results.
+func (r *recovery) submit(engine *fdengine.Engine, p *attempt.Pipeline, members []*member) {
+	var cmds []fdengine.Command
+	for _, m := range members {
+		m.record.GaveUp = r.call.GaveUp
+		cmds, p.Each = append(cmds, r.cmds[m.index]), append(p.Each, m.record.Submission())
+	}
+	errs := make([]error, len(cmds))
+	_ = engine.DoBatch(p, cmds, errs)
+	for i, m := range members[:p.Submitted] {
+		m.err = errs[i]
+	}
 }

@@ -38,6 +38,8 @@ type column struct {
 	cancel   bool // the call's context is canceled after limit
 	outage   bool // the servers are unreachable from the start
 	failFast bool
+	shared   bool // only for calls with a key that wait out refusals on the shared connection
+	second   bool // the same call has just failed under these faults
 }
 
 func refuse(code string) fault { return fault{code: code} }
@@ -99,6 +101,9 @@ var columns = []column{
 	{name: "OOM for ever", faults: []fault{always(refuse("OOM"))}},
 	{name: "TRYAGAIN for ever", faults: []fault{always(refuse("TRYAGAIN"))}},
 	{name: "READONLY for ever", faults: []fault{always(refuse("READONLY"))}},
+	{name: "READONLY for ever, second call", faults: []fault{always(refuse("READONLY"))}, shared: true, second: true},
+	{name: "READONLY until the timeout", faults: []fault{always(refuse("READONLY"))}, shared: true, timeout: true},
+	{name: "READONLY until the cancel", faults: []fault{always(refuse("READONLY"))}, shared: true, cancel: true},
 	{name: "cut, TRYAGAIN for ever", faults: []fault{cut, always(refuse("TRYAGAIN"))}},
 	{name: "TRYAGAIN until the timeout", faults: []fault{always(refuse("TRYAGAIN"))}, timeout: true},
 	{name: "TRYAGAIN until the cancel", faults: []fault{always(refuse("TRYAGAIN"))}, cancel: true},

@@ -15,6 +15,7 @@ type outcome struct {
 	fate   fdengine.Fate
 	class  error  // sentinel that the error must match; nil if the docs name none
 	code   string // code of the ServerError that the error must wrap; "" if the docs name none
+	outage bool   // the error must also match ErrUnavailable
 	runs   int
 	sends  []string // the requests that reach a server
 	more   bool     // the last request may be resent until a time limit expires
@@ -185,9 +186,15 @@ func (m *model) refused(f fault) bool {
 	}
 	if m.more = true; m.column.timeout || m.column.cancel {
 		m.maybe = m.maybe || m.is(deduplicated) && m.column.cancel // PRODUCER.md: canceling the call does not stop its batch
-		return m.interrupted(fdengine.NotSent)
+		if m.interrupted(fdengine.NotSent); retires {
+			m.outage, m.code = true, f.code
+		}
+		return false
 	}
-	m.lasts(maxOutage, prompt)
+	if m.lasts(maxOutage, prompt); m.column.second { // one more attempt, after the engine's backoff
+		m.more = false
+		m.lasts(0, maxOutage/2)
+	}
 	switch {
 	case m.is(deduplicated) && m.maybe: // PRODUCER.md: only a successful resend shows whether the batch was stored
 		m.atMost = 3 * time.Minute

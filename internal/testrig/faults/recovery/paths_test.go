@@ -49,6 +49,7 @@ const (
 	hasOlder            // the typed method falls back to an older command on servers that lack the new one
 	fateOnly            // sent with Fire, so the caller learns only the command's fate and not its reply
 	virtual             // sent through vconn, without call options, context or interceptors
+	pipelined           // follows a command on another key in a pipeline
 	noCallOptions       // no Timeout or FailFast
 )
 
@@ -88,17 +89,20 @@ var paths = []path{
 	}},
 	{"Stream write", byKey("INCR"), ordered, func(x *caller) error { return x.do(x.client.Stream().Do, redis.Incr(key)) }},
 	{"Stream read", byKey("GET"), ordered | idempotent, func(x *caller) error { return x.do(x.client.Stream().Do, redis.Get(key)) }},
-	{"pipelined write", byKey("INCR"), 0, func(x *caller) error {
+	{"pipelined write", byKey("INCR"), pipelined, func(x *caller) error {
 		return x.pipelined(func(p *redis.Pipeline) func() error { return p.Incr(key).Err })
 	}},
-	{"pipelined read", byKey("GET"), idempotent, func(x *caller) error {
+	{"pipelined read", byKey("GET"), pipelined | idempotent, func(x *caller) error {
 		return x.pipelined(func(p *redis.Pipeline) func() error { return p.Get(key).Err })
 	}},
-	{"pipelined script", eval, script, func(x *caller) error {
+	{"pipelined script", eval, pipelined | script, func(x *caller) error {
 		return x.pipelined(func(p *redis.Pipeline) func() error { return p.RunScript(lua, []string{key}, value).Err })
 	}},
-	{"pipelined idempotent script", eval, script | idempotent, func(x *caller) error {
+	{"pipelined idempotent script", eval, pipelined | script | idempotent, func(x *caller) error {
 		return x.pipelined(func(p *redis.Pipeline) func() error { return p.RunScript(lua.AllowReplay(), []string{key}, value).Err })
+	}},
+	{"pipeline of one write", byKey("INCR"), 0, func(x *caller) error {
+		return x.typed().Pipelined(x.ctx, func(p *redis.Pipeline) error { p.Incr(key); return nil })
 	}},
 	{"transaction", byKey("INCR"), transaction, func(x *caller) error {
 		p := x.typed().TxPipeline()

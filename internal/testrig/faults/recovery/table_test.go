@@ -22,9 +22,9 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// TestRecoveryTable runs every call path against every column of faults. With -faults.full it runs
-// each combination both with and without interceptors. Otherwise it alternates between the two, and
-// the seed decides which comes first.
+// TestRecoveryTable runs every call path against every column of faults. Each cell runs without
+// interceptors, which is the fast path. Every fourth, chosen by the seed, also runs with them; with
+// -faults.full all do.
 func TestRecoveryTable(t *testing.T) {
 	for i, p := range paths {
 		for j, topology := range []string{"one server", "cluster"} {
@@ -37,7 +37,7 @@ func TestRecoveryTable(t *testing.T) {
 					}
 					// Cells are not subtests, which would add thousands of lines to a verbose run.
 					for _, intercepted := range []bool{false, true} {
-						if !tally.Full() && intercepted != ((uint64(i+j+k)+tally.Seed())%2 == 0) {
+						if !tally.Full() && intercepted && (uint64(i+j+k)+tally.Seed())%4 != 0 {
 							continue
 						}
 						var err error
@@ -60,6 +60,8 @@ func applies(p *path, c *column, cluster bool) bool {
 	case (c.timeout || c.failFast) && p.is(noCallOptions), c.cancel && p.is(async|virtual):
 	case c.outage && p.is(lent) && !cluster && (c.timeout || c.failFast): // Lend dials, and takes no Timeout or FailFast
 	case c.endsAtDeadline() && !p.is(byDigest|hasOlder|cached): // only these paths have a fallback request that the deadline must suppress
+	case c.second && (p.is(cursor) || p.is(pipelined) && !cluster): // the reply to another request of the call ends the outage
+	case c.shared && p.is(dedicated|deduplicated|virtual|fateOnly|script|ordered|keyless):
 	default:
 		return true
 	}
@@ -115,6 +117,15 @@ func runCell(t *testing.T, p *path, c *column, cluster, intercepted bool) error 
 	d.isSubject, d.faults = p.isSubject, c.faults
 	d.mu.Unlock()
 
+	if c.second {
+		require.ErrorIs(t, p.call(x), fdengine.ErrUnavailable)
+		synctest.Wait()
+		before.Store(0)
+		after.Store(0)
+		d.mu.Lock()
+		d.sends = nil
+		d.mu.Unlock()
+	}
 	began := time.Now()
 	err := p.call(x)
 	took := time.Since(began)
@@ -134,6 +145,7 @@ func runCell(t *testing.T, p *path, c *column, cluster, intercepted bool) error 
 		check(fdengine.FateOf(err) == want.fate, "want the fate %q", want.fate)
 		if !p.is(fateOnly | virtual) {
 			check(want.class == nil || errors.Is(err, want.class), "want the class %q", want.class)
+			check(!want.outage || errors.Is(err, fdengine.ErrUnavailable), "want the outage as the cause")
 		}
 		if !p.is(fateOnly) && (!p.is(virtual) || want.fate == fdengine.Answered) {
 			e, _ := errors.AsType[*redis.ServerError](err)
