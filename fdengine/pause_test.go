@@ -23,11 +23,14 @@ import (
 // watchedConn counts how often its socket is inspected.
 type watchedConn struct {
 	*memnet.Pausable
-	looks atomic.Int32
+	looks  atomic.Int32
+	onLook func() // may be nil
 }
 
 func (c *watchedConn) SyscallConn() (syscall.RawConn, error) {
-	c.looks.Add(1)
+	if c.looks.Add(1); c.onLook != nil {
+		c.onLook()
+	}
 	return c.Pausable.SyscallConn()
 }
 
@@ -199,4 +202,30 @@ func TestProgressOfReplyExtendsExchange(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A write that has checked the socket, and then waits for a busy reader, does not check it again.
+func TestBusyReaderDoesNotRestartTheCheck(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("sockets cannot be inspected")
+	}
+	conn := new(watchedConn)
+	o := setup{Wrap: func(nc net.Conn) net.Conn {
+		conn.Pausable = &memnet.Pausable{Conn: nc.(*memnet.Conn)}
+		return conn
+	}}
+	o.Engine.OnPush = func([]byte) { time.Sleep(20 * time.Millisecond) }
+	bubble(t, o, func(t *testing.T, r *rig) {
+		require.NoError(t, r.Ping(bg))
+		pass(20 * time.Millisecond)
+		conn.looks.Store(0)
+		conn.onLook = func() {
+			if conn.looks.Load() < 50 {
+				r.server.Conn(0).Push([]byte(">1\r\n+p\r\n"))
+				time.Sleep(time.Microsecond) // the reader takes the push
+			}
+		}
+		require.NoError(t, r.Do(bg, scripted.Echo("a")))
+		require.EqualValues(t, 1, conn.looks.Load())
+	})
 }

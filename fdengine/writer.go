@@ -8,6 +8,8 @@ import (
 	"os"
 	"slices"
 	"time"
+
+	"github.com/fdengine/fullduplex/internal/silence"
 )
 
 const (
@@ -57,21 +59,25 @@ func (s *session) next() []*call {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	s.wroteLocked()
-	for checked := false; ; {
+	// A check of the socket stays valid while the batch waits for a busy reader. Otherwise each such
+	// wait would start the check over.
+	for checkedUntil := int64(0); ; {
 		if n := len(e.mu.queue); s.ending == reasonNone && n > 0 && !e.mu.queue[n-1].isPing() {
 			s.retireIfDueLocked()
 		}
 		switch {
 		case !s.dueLocked():
+			if len(e.mu.queue) == 0 {
+				checkedUntil = 0
+			}
 			e.park()
-			checked = false
 		case s.dead || s.ending != reasonNone || e.shouldExitLocked():
 			return nil
 		default:
 			now := e.now()
-			if !checked && s.wasQuietLocked(now) {
+			if now >= checkedUntil && s.wasQuietLocked(now) {
 				s.checkSocketLocked()
-				checked = true
+				checkedUntil = e.now() + int64(silence.BusyGap)
 			} else if calls := s.takeLocked(); len(calls) > 0 {
 				s.inFlight, s.copying, s.takenAt = append(s.inFlight, calls), true, now
 				return calls
