@@ -17,10 +17,12 @@ func Decode(in io.ReadCloser) io.ReadCloser {
 	return struct {
 		io.Reader
 		io.Closer
-	}{textfile.FromUTF16(&gunzip{in: bufio.NewReader(in)}), in}
+	}{textfile.FromUTF16(&gunzip{in: bufio.NewReaderSize(in, 64<<10)}), in}
 }
 
 // gunzip decompresses its input if that is gzip data. Errors are sticky.
+//
+// klauspost/compress is no substitute here: it reports some truncated headers as a clean end.
 type gunzip struct {
 	in     *bufio.Reader
 	out    io.Reader

@@ -2,6 +2,7 @@ package submit_test
 
 import (
 	"encoding/json"
+	"io"
 	"runtime"
 	"strings"
 	"testing"
@@ -94,7 +95,7 @@ func TestCorruptLinesAreReportedCountedAndSkipped(t *testing.T) {
 		`{"id":"x","queue":"q","Payload":1}`, // line 14: wrong letter case
 		`{"id":"x","id":"y","queue":"q","payload":1}`,       // line 15: duplicate field
 		`{"payload":null,"id":"x","queue":"q","payload":1}`, // line 16: duplicate field, first null
-		`{"id":"x","queue":"q","payload":1,"payload":2}`,    // line 17: duplicate field on the fast path
+		`{"id":"x","queue":"q","payload":1,"payload":2}`,    // line 17: duplicate field at the end
 		`{"id":2.0,"payload":1}`,                            // line 18: id 2 with a fraction
 		`{"id":2e0,"payload":1}`,                            // line 19: id 2 with an exponent
 		`{"id":-0,"payload":1}`,                             // line 20: id is negative zero
@@ -181,29 +182,34 @@ func TestParseFormat(t *testing.T) {
 	require.ErrorContains(t, err, `"xml"`)
 }
 
-// FuzzTheShortPathAgreesWithEncodingJSON checks that the fast path for compact lines with the
-// fields id, queue and payload gives the same job as the general parser.
-func FuzzTheShortPathAgreesWithEncodingJSON(f *testing.F) {
-	f.Add("a", "q", `{"x":1}`)
-	f.Add("a\\u0041", "q", `1`)
-	f.Add("a", "q", `1,"payload":2`)
-	f.Add("a", "q", `1,"id":"b"`)
-	f.Add("a\",\"id\":\"b", "q", ` "x" `)
-	f.Fuzz(func(t *testing.T, id, queue, payload string) {
-		line := `{"id":"` + id + `","queue":"` + queue + `","payload":` + payload + `}`
-		if strings.ContainsAny(line, "\r\n") || len(line) > 10_000 {
+func TestTruncatedGzipIsNeverACleanEnd(t *testing.T) {
+	whole := gzipped(t, "a\nb\n")
+	named := whole[:3] + "\x08" + whole[4:10] + "jobs.txt\x00" + whole[10:]
+	for n := 1; n < len(named); n++ {
+		_, err := io.ReadAll(submit.Decode(io.NopCloser(strings.NewReader(whole + named[:n]))))
+		require.ErrorContains(t, err, "truncated", n)
+	}
+}
+
+// A value is a payload exactly if encoding/json accepts it, and its bytes are unchanged.
+func FuzzPayloadsAgreeWithEncodingJSON(f *testing.F) {
+	for _, seed := range []string{`{"a": 1, "a": 2}`, "\"\xff\"", `"\ud800"`, ` 1e999 `, `01`, `1,"id":"b"`, `1}`, `[1,]`, ``} {
+		f.Add(seed)
+	}
+	for _, depth := range []int{10_000, 10_001} {
+		f.Add(strings.Repeat("[", depth) + strings.Repeat("]", depth))
+	}
+	f.Fuzz(func(t *testing.T, payload string) {
+		if strings.ContainsAny(payload, "\r\n") || len(payload) > 30_000 {
 			t.Skip()
 		}
-		short, long := &fake{}, &fake{}
-		a, err := run(t, line, short, submit.Options{Format: submit.FormatNDJSON})
-		require.NoError(t, err)
-		b, err := run(t, `{ `+line[1:], long, submit.Options{Format: submit.FormatNDJSON})
-		require.NoError(t, err)
-		require.Equal(t, b.Accepted, a.Accepted, line)
-		if a.Accepted == 1 {
-			require.True(t, json.Valid([]byte(line)))
-			x, y := short.mu.calls[0], long.mu.calls[0]
-			require.Equal(t, []string{y.id, y.queue, y.payload}, []string{x.id, x.queue, x.payload})
+		want, target := []string{"0"}, &fake{}
+		if json.Valid([]byte(payload)) {
+			want = append(want, strings.TrimSpace(payload))
 		}
+		const others = `, "id": "a", "queue": "q"}`
+		_, err := run(t, `{"payload":0}`+"\n"+`{"payload": `+payload+others, target, submit.Options{Format: submit.FormatNDJSON})
+		require.NoError(t, err)
+		require.Equal(t, want, target.payloads())
 	})
 }

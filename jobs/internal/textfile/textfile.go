@@ -67,6 +67,7 @@ func (r *reader) Read(p []byte) (int, error) {
 		var c rune
 		if c, r.err = r.char(); r.err == nil {
 			r.decoded.WriteRune(c)
+			r.decodeBuffered()
 		}
 	}
 	if r.decoded.Len() > 0 {
@@ -89,6 +90,21 @@ func (r *reader) skip(mark string) bool {
 	}
 	r.in.Discard(len(mark))
 	return true
+}
+
+// decodeBuffered converts the buffered input up to its first surrogate.
+func (r *reader) decodeBuffered() {
+	b, _ := r.in.Peek(r.in.Buffered())
+	out, n := r.decoded.AvailableBuffer(), 0
+	for ; n+2 <= len(b); n += 2 {
+		c := rune(r.order.Uint16(b[n:]))
+		if utf16.IsSurrogate(c) {
+			break
+		}
+		out = utf8.AppendRune(out, c)
+	}
+	r.decoded.Write(out)
+	r.in.Discard(n)
 }
 
 func (r *reader) char() (rune, error) {
