@@ -205,7 +205,7 @@ resumerun: servers ## Interrupt, kill and resume jobsub
 	cd jobs && $(GO) test -v -timeout 20m -run InterruptedAndKilled ./cmd/jobsub -args -resume.jobs=100000 -resume.count=10 -resume.rate=20000
 
 ##@ Benchmarks
-.PHONY: bench peers peers-cluster peers-jobs proxy
+.PHONY: bench bulk peers peers-cluster peers-jobs proxy
 
 # Needs no server, and prints in benchstat's format. ARGS passes flags such as -count=10.
 bench: ## Benchmark the engine (ARGS=)
@@ -224,6 +224,12 @@ peers: servers ## Benchmark against other clients (QUICK=1, BARS=, LOADS=, PEERS
 # docs/PERFORMANCE.md. It takes the same variables as peers; LOADS= and PEERS= skip the kill.
 peers-cluster: servers ## Benchmark against other Redis Cluster clients (QUICK=1, LOADS=, PEERS=, ROUNDS=, BASELINE=commit)
 	cd bench/peers && $(GO) build -o bin/peers . && bin/peers -cluster $(strip $(PEERS_FLAGS))
+
+# Prints a table, in about five minutes. Naming the files saves compiling the other clients.
+bulk: export FULLDUPLEX_REQUIRE_SERVERS := 1
+bulk: servers ## Benchmark jobsub against redis-cli --pipe (JOBS=, ROUNDS=, BASELINE=commit)
+	cd bench/peers && $(GO) test -timeout 60m -bench Bulk -benchtime 1x bulk_test.go stats.go -args \
+	  $(if $(JOBS),-bulk.jobs $(JOBS)) $(if $(ROUNDS),-bulk.rounds $(ROUNDS)) -bulk.baseline '$(BASELINE)'
 
 peers-jobs: ## Benchmark jobd against NATS JetStream (ARGS=)
 	@bench/queues/run $(ARGS)
