@@ -18,6 +18,8 @@ import (
 // you must before retrying any, pass an errs slice as long as cmds: errs[i] receives the result of
 // cmds[i]. Otherwise errs may be nil.
 func (e *Engine) DoBatch(ctx context.Context, cmds []Command, errs []error) error {
+	// With this context, which only the module's own clients can make, DoBatch submits a single part
+	// and returns refused commands instead of retrying them.
 	if a, ok := ctx.(*attempt.Pipeline); ok {
 		e.doPipeline(a, cmds, errs)
 		for _, err := range errs[:a.Submitted] {

@@ -101,7 +101,8 @@ type details struct {
 
 	// waiter wakes the Submit that is blocked until the queue has room for this call. It is nil if
 	// Submit is not blocked. The engine's lock guards it.
-	waiter *waiter
+	waiter   *waiter
+	accepted func() // see attempt.State.Accepted
 
 	refusedAt int64 // when the server first refused the command; 0 = never
 	// prefix is the size, in bytes and in reply frames, of the extra requests that the engine sends

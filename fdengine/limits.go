@@ -74,6 +74,9 @@ func (e *Engine) acceptLocked(c *call) {
 	e.mu.pending.add(more)
 	e.mu.queue = append(e.mu.queue, c)
 	c.notifyWaiterLocked(nil)
+	if c.details != nil && c.accepted != nil {
+		c.accepted()
+	}
 }
 
 // waiter holds the channels that a blocked Submit waits on. Both have capacity 1.

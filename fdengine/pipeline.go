@@ -28,11 +28,25 @@ func (e *Engine) doPipeline(a *attempt.Pipeline, cmds []Command, errs []error) {
 		p.encode(a.Context, e, cmds, errs, &a.State, a)
 	}
 	a.Submitted, a.Release = len(p.errs), nil
+	if a.Accepted != nil && a.Submitted >= len(cmds) {
+		p.onAccepted(a.Accepted)
+	}
 	e.admitPipeline(a, p)
 	if a.Retained = !p.await(a.Context, e); p.section.broken && !a.Resend {
 		a.Release = e.releaseHalted
 	}
 	e.parts.Put(p)
+}
+
+// onAccepted has f called when the last valid entry of p is accepted. Entries are accepted in order.
+func (p *part) onAccepted(f func()) {
+	for _, c := range slices.Backward(p.entries) {
+		if c.err == nil {
+			c.needDetails()
+			c.accepted = f
+			return
+		}
+	}
 }
 
 // admitPipeline offers the entries of p to the engine.

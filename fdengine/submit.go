@@ -27,6 +27,10 @@ func (e *Engine) do(ctx context.Context, cmd Command, s *Stream, a *attempt.Stat
 	}
 	err := e.prepare(ctx, c, cmd, a)
 	if err == nil {
+		if a != nil && a.Accepted != nil {
+			c.needDetails()
+			c.accepted = a.Accepted
+		}
 		c.parked.Store(true)
 		var wake bool
 		if wake, err = e.admit(c); wake {

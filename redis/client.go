@@ -137,7 +137,13 @@ func (c *Client) Do(ctx context.Context, cmd fdengine.Command) error {
 	if c.hooks == nil {
 		return c.dispatch(ctx, cmd)
 	}
+	return c.doRecorded(ctx, cmd, nil)
+}
+
+// doRecorded is Do without the fast path. accepted is nil, or as in attempt.State.
+func (c *Client) doRecorded(ctx context.Context, cmd fdengine.Command, accepted func()) error {
 	call := c.begin(cmd)
+	call.Accepted = accepted
 	return c.hooks.newCall(cmd).run(ctx, &call, func(ctx context.Context) error { return c.dispatchCall(ctx, &call, cmd) })
 }
 
@@ -174,7 +180,13 @@ func (c *Client) TrySubmit(cmd fdengine.Command, done fdengine.Completion) error
 // Use a [Tx] for a transaction, or [Client.Stream] to stop after a lost command. To pipeline
 // several transactions, use [fdengine.SubmitAll].
 func (c *Client) DoBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
+	return c.doBatch(ctx, cmds, errs, nil)
+}
+
+// doBatch is DoBatch. accepted is nil, or as in attempt.State.
+func (c *Client) doBatch(ctx context.Context, cmds []*Cmd, errs []error, accepted func()) error {
 	call := c.begin(nil)
+	call.Accepted = accepted
 	return c.hooks.newBatch("PIPELINE", cmds).runBatch(ctx, &call, errs, func(ctx context.Context) error {
 		return c.dispatchBatch(ctx, &call, cmds, errs)
 	})

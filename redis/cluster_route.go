@@ -270,7 +270,7 @@ func (r *router) doBatch(ctx context.Context, call *retry.Record, cmds []*Cmd, e
 			return failAll(errs, err)
 		}
 	}
-	from, replicas := 0, r.forReplicas(ctx, cmds...)
+	from, replicas, accepted := 0, r.forReplicas(ctx, cmds...), call.TakeAccepted()
 	for i, cmd := range cmds {
 		if cmd.tableEntry().Scope >= command.AllShards {
 			r.splitPipeline(ctx, call, cmds[from:i], errs[from:i], replicas)
@@ -279,6 +279,7 @@ func (r *router) doBatch(ctx context.Context, call *retry.Record, cmds []*Cmd, e
 			call.GaveUp = one.GaveUp
 		}
 	}
+	call.Accepted = accepted
 	r.splitPipeline(ctx, call, cmds[from:], errs[from:], replicas)
 	return fdengine.BatchError(errs[:len(cmds)]...)
 }
@@ -307,9 +308,23 @@ func (r *router) pipeline(ctx context.Context, call *retry.Record, cmds []*Cmd, 
 		}
 		p.cmds, p.indexes = append(p.cmds, cmd), append(p.indexes, i)
 	}
+	if accepted := call.Accepted; accepted != nil {
+		var left atomic.Int32
+		left.Store(int32(len(parts)))
+		for _, p := range parts {
+			p.call.Accepted = sync.OnceFunc(func() {
+				if left.Add(-1) == 0 {
+					accepted()
+				}
+			})
+		}
+	}
 	var all sync.WaitGroup
 	for master, p := range parts {
 		all.Go(func() {
+			if p.call.Accepted != nil {
+				defer p.call.Accepted() // a part that has finished holds up nothing, even if it was rejected
+			}
 			outcomes := make([]error, len(p.cmds))
 			if replicas {
 				master.replicas.readBatch(ctx, &p.call, p.cmds, outcomes)

@@ -192,6 +192,7 @@ func (r *router) splitPipeline(ctx context.Context, call *retry.Record, cmds []*
 		r.pipeline(ctx, call, cmds, errs, replicas)
 		return
 	}
+	accepted := call.TakeAccepted()
 	b := splitBatch{router: r, call: *call, replicas: replicas, divisible: map[uint16]bool{}}
 	for i, cmd := range cmds {
 		if b.conflicts(cmd) {
@@ -208,6 +209,9 @@ func (r *router) splitPipeline(ctx context.Context, call *retry.Record, cmds []*
 				b.divisible[cluster.Slot(s.keys[p.positions[0]])] = cmd.entry.Writes
 			}
 		}
+	}
+	if len(b.divisible) == 0 { // no further submission can follow
+		b.call.Accepted = accepted
 	}
 	b.flush(ctx)
 	call.GaveUp = b.call.GaveUp

@@ -78,6 +78,7 @@ const replicaChunk = 4096
 // readBatch tries cmds on replicas, in chunks, and falls back to the primary where necessary. It
 // fills errs.
 func (s *replicaSet) readBatch(ctx context.Context, call *retry.Record, cmds []*Cmd, errs []error) {
+	call.Accepted = nil // any read may yet be sent to another server
 	s.awaitServer(ctx, call, cmds...)
 	for len(cmds) > 0 {
 		n := min(len(cmds), replicaChunk)

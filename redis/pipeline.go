@@ -4,13 +4,12 @@ import (
 	"context"
 	"slices"
 
-	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/redis/internal/command"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
 // Pipeline queues typed commands and sends them together. Each method returns a [Result] that Exec
-// fills in. Arguments may be reused as soon as the method returns. After Exec or Discard the
+// fills in. Arguments may be reused as soon as the method returns. After Exec, Start or Discard the
 // pipeline is empty and can be used again; earlier results stay valid. It is not safe for
 // concurrent use.
 //
@@ -87,16 +86,8 @@ func (p *Pipeline) Exec(ctx context.Context) (first error) {
 		return nil
 	}
 	p.batch = nil
-	if b.encodes {
-		b.sendParts(ctx, &p.target)
-	} else {
-		b.sendCalls(ctx, &p.target, p.atomic)
-	}
-	if first = b.first; first != nil && b.anySent && !p.atomic {
-		first = fdengine.BatchError(first, nil)
-	}
-	b.release()
-	return first
+	b.send(ctx, &p.target, p.atomic, nil)
+	return b.settle(p.atomic)
 }
 
 // opAny is the opcode for Pipeline.Do, whose command name is known only at run time.

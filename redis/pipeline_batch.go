@@ -121,8 +121,34 @@ func (b *pipelineBatch) expandParts(o *CallOptions) {
 	b.encodes, b.parts = false, b.parts[:0]
 }
 
-// sendParts sends the pre-encoded commands, one encodedPart at a time, and fills in their Results.
-func (b *pipelineBatch) sendParts(ctx context.Context, target *commands) {
+// send sends the commands and waits for their outcomes. It touches no Result. Unless accepted is nil,
+// send may call it, also repeatedly, once engines have accepted all commands.
+func (b *pipelineBatch) send(ctx context.Context, target *commands, atomic bool, accepted func()) {
+	if b.encodes {
+		b.sendParts(ctx, target, accepted)
+	} else {
+		b.sendCalls(ctx, target, atomic, accepted)
+	}
+}
+
+// settle fills in the Results, releases b and returns the error of the pipeline. It is separate from
+// send, so that slow decoders do not use up the timeout while commands are still unsent.
+func (b *pipelineBatch) settle(atomic bool) (first error) {
+	for i, part := range b.parts {
+		b.settlePart(part)
+		part.release()
+		b.parts[i] = nil
+	}
+	b.settleCalls(b.errs)
+	if first = b.first; first != nil && b.anySent && !atomic {
+		first = fdengine.BatchError(first, nil)
+	}
+	b.release()
+	return first
+}
+
+// sendParts sends the pre-encoded commands, one encodedPart at a time.
+func (b *pipelineBatch) sendParts(ctx context.Context, target *commands, accepted func()) {
 	n, o := target.shared.node, &target.settings
 	call := n.begin(nil)
 	if o.Timeout > 0 {
@@ -136,20 +162,16 @@ func (b *pipelineBatch) sendParts(ctx context.Context, target *commands) {
 		b.names = b.later.Len()
 		b.later.Reset()
 	}
-	for _, part := range b.parts {
+	for i, part := range b.parts {
+		if i == len(b.parts)-1 {
+			call.Accepted = accepted
+		}
 		if !part.send(ctx, n, &call, o) {
 			part.expand(b, o)
 			n.recoverPart(ctx, &call, part, b.cmds)
 			part.collapse(b.cmds)
 			b.releaseCalls()
 		}
-	}
-	// Decode replies only after all commands were sent, so that slow decoders do not use up the
-	// pipeline's timeout while commands are still unsent.
-	for i, part := range b.parts {
-		b.settlePart(part)
-		part.release()
-		b.parts[i] = nil
 	}
 }
 
@@ -160,7 +182,7 @@ func (b *pipelineBatch) settlePart(part *encodedPart) {
 		result := part.cmds[i].result
 		b.anySent = b.anySent || fdengine.FateOf(err) != fdengine.NotSent
 		if status, ok := result.(*Status); ok {
-			status.err, status.decode = err, nil
+			status.finish(err)
 		} else {
 			if call == nil {
 				call = replyCalls.Get().(*typedCall)
@@ -189,8 +211,8 @@ func (b *pipelineBatch) note(err error) {
 	}
 }
 
-// sendCalls sends a batch that is stored as typedCalls, and fills in its Results.
-func (b *pipelineBatch) sendCalls(ctx context.Context, target *commands, atomic bool) {
+// sendCalls sends a batch that is stored as typedCalls, and fills b.errs.
+func (b *pipelineBatch) sendCalls(ctx context.Context, target *commands, atomic bool, accepted func()) {
 	sent := b.cmds
 	if b.unsent > 0 {
 		sent = slices.DeleteFunc(slices.Clone(sent), func(cmd *Cmd) bool { return cmd.call.unsent() })
@@ -199,13 +221,12 @@ func (b *pipelineBatch) sendCalls(ctx context.Context, target *commands, atomic 
 	switch {
 	case len(sent) == 0:
 	case atomic:
-		b.first = b.transact(ctx, target, sent)
+		b.first = b.transact(ctx, target, sent, accepted)
 	case target.shared != nil:
-		_ = target.shared.DoBatch(ctx, sent, b.errs)
+		_ = target.shared.doBatch(ctx, sent, b.errs, accepted)
 	default:
 		target.doEach(ctx, sent, b.errs)
 	}
-	b.settleCalls(b.errs)
 }
 
 // settleCalls fills in the Results of b.cmds and resets their typedCalls. errs has one outcome for
@@ -224,12 +245,12 @@ func (b *pipelineBatch) settleCalls(errs []error) {
 }
 
 // transact runs cmds as one transaction and fills b.errs.
-func (b *pipelineBatch) transact(ctx context.Context, target *commands, cmds []*Cmd) error {
+func (b *pipelineBatch) transact(ctx context.Context, target *commands, cmds []*Cmd, accepted func()) error {
 	o := &target.settings
 	b.tx = Tx{cmds: cmds, allowReplay: o.Retry == RetryAlways, budget: o.Budget, timeout: cmds[0].timeout, fast: o.FailFast}
 	err := b.invalid
 	if err == nil && target.shared != nil {
-		err = target.shared.Do(ctx, &b.tx)
+		err = target.shared.doRecorded(ctx, &b.tx, accepted)
 	} else if err == nil {
 		err = target.doer.Do(ctx, &b.tx)
 	}

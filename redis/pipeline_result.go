@@ -1,29 +1,47 @@
 package redis
 
-// Result is the outcome of one command of a [Pipeline]. It reports ErrNoReply until Exec returns,
-// and never changes afterwards. Results are allocated in blocks, so store the value rather than
-// the Result if you keep it for long.
+import "sync/atomic"
+
+// Result is the outcome of one command of a [Pipeline]. It reports ErrNoReply until Exec or
+// [StartedPipeline.Wait] fills it in, and never changes afterwards. Results are allocated in blocks,
+// so store the value rather than the Result if you keep it for long.
 type Result[T any] struct {
 	value  T
 	err    error
 	decode func(*decoder) T // nil once the Result has its outcome
+	// pending is 1 until value and err are set. It is accessed atomically, because Wait may run on
+	// another goroutine. An atomic type would make go vet reject programs that copy a Result.
+	pending uint32
+}
+
+// finish publishes the outcome.
+func (r *Result[T]) finish(err error) {
+	r.err, r.decode = err, nil
+	atomic.StoreUint32(&r.pending, 0)
 }
 
 // Status is the Result of a command that returns no value.
 type Status = Result[struct{}]
 
 // Result returns the value and error, as the Client method for the same command would.
-func (r *Result[T]) Result() (T, error) { return r.value, r.Err() }
+func (r *Result[T]) Result() (T, error) {
+	if atomic.LoadUint32(&r.pending) != 0 {
+		var zero T
+		return zero, ErrNoReply
+	}
+	return r.value, r.err
+}
 
 // Val returns the value, which is zero after an error.
-func (r *Result[T]) Val() T { return r.value }
+func (r *Result[T]) Val() T {
+	value, _ := r.Result()
+	return value
+}
 
 // Err returns the command's own error.
 func (r *Result[T]) Err() error {
-	if r.decode != nil {
-		return ErrNoReply
-	}
-	return r.err
+	_, err := r.Result()
+	return err
 }
 
 // NewResult returns a completed Result, for test doubles. If err is not nil, the value is zero.
@@ -42,7 +60,7 @@ func (s decodedStatus) settle(call *typedCall, err error) error {
 	if err == nil {
 		_, err = decodeCall(call, s.decode)
 	}
-	s.err, s.decode = err, nil
+	s.finish(err)
 	return err
 }
 
@@ -57,7 +75,7 @@ func (r *Result[T]) settle(call *typedCall, err error) error {
 	if err == nil && !call.noop && !(status && call.answer.answered) {
 		r.value, err = decodeCall(call, r.decode)
 	}
-	r.err, r.decode = err, nil
+	r.finish(err)
 	return err
 }
 
@@ -96,7 +114,7 @@ func newResult[T any](all *resultSlabs, decode func(*decoder) T) *Result[T] {
 	}
 	r := &s.block[s.used]
 	s.used++
-	r.decode = decode
+	r.decode, r.pending = decode, 1
 	return r
 }
 

@@ -38,6 +38,10 @@ type State struct {
 	// Held is the handle that keeps a resent command counted as queued in the engine's statistics.
 	// It comes from the command's Returned error, and is nil if the command is not being resent.
 	Held Held
+	// Accepted, if not nil, is called once Engine.Do, or DoBatch with a [Pipeline], has accepted its
+	// last command. It is not called if that fails first. It runs under the engine's lock, so it must
+	// not block.
+	Accepted func()
 }
 
 // Context is a context that carries a command's retry settings and earlier sends (its State) to the

@@ -132,6 +132,12 @@ func (r *Record) Bound(ctx context.Context) (context.Context, context.CancelFunc
 	return failure.Until(ctx, r.Deadline())
 }
 
+// TakeAccepted removes and returns r.Accepted. A call of several submissions restores it for the last.
+func (r *Record) TakeAccepted() (accepted func()) {
+	accepted, r.Accepted = r.Accepted, nil
+	return accepted
+}
+
 // Submission returns the retry state to pass to an engine with the next send.
 func (r *Record) Submission() attempt.State {
 	s := r.State
@@ -140,10 +146,10 @@ func (r *Record) Submission() attempt.State {
 }
 
 // attach returns the context for the next send, which carries the retry state. If the call has not
-// started yet, it returns ctx unchanged, because the engine reads the same limits from the command.
+// started yet, ctx usually stays unchanged, because the engine reads the same limits from the command.
 func (r *Record) attach(ctx context.Context) context.Context {
 	first := !r.continued
-	if r.step(); !first {
+	if r.step(); !first || r.Accepted != nil {
 		ctx = &attempt.Context{Context: ctx, State: r.Submission()}
 	}
 	r.Gated = true

@@ -104,6 +104,23 @@ var paths = []path{
 	{"pipeline of one write", byKey("INCR"), 0, func(x *caller) error {
 		return x.typed().Pipelined(x.ctx, func(p *redis.Pipeline) error { p.Incr(key); return nil })
 	}},
+	{"started write", byKey("INCR"), 0, func(x *caller) error {
+		p := x.typed().Pipeline()
+		p.Incr(key)
+		return p.Start(x.ctx).Wait()
+	}},
+	{"started read", byKey("GET"), pipelined | idempotent, func(x *caller) error {
+		p := x.typed().Pipeline()
+		p.Exists(otherKey)
+		result := p.Get(key)
+		_ = p.Start(x.ctx).Wait()
+		return result.Err()
+	}},
+	{"started transaction", byKey("INCR"), transaction, func(x *caller) error {
+		p := x.typed().TxPipeline()
+		p.Incr(key)
+		return p.Start(x.ctx).Wait()
+	}},
 	{"transaction", byKey("INCR"), transaction, func(x *caller) error {
 		p := x.typed().TxPipeline()
 		p.Incr(key)

@@ -1,0 +1,69 @@
+package redis
+
+import (
+	"context"
+	"sync"
+
+	"github.com/fdengine/fullduplex/panics"
+)
+
+// Start is like [Pipeline.Exec], but returns once the commands are queued, so that the caller can
+// build the next pipeline while they travel. p is empty afterwards. The Results report ErrNoReply
+// until [StartedPipeline.Wait] fills them in. ctx applies until the last reply, as in Exec.
+//
+// Start blocks while the queue is full. Pipelines that one goroutine starts are first written to each
+// server in that order. They are retried independently, like separate calls of [Client.Submit], so
+// after a refusal a later pipeline can overtake the rest of an earlier one. [Client.Shutdown] drains
+// started pipelines.
+//
+// To keep that order, Start also waits for all but the last step of a pipeline that needs several:
+// one of more than 8,192 commands or 8 MiB, or in a cluster one with a command for all shards or
+// for keys of several slots. On a Conn, a Stream, a custom Doer or a replica it waits for all replies.
+func (p *Pipeline) Start(ctx context.Context) *StartedPipeline {
+	s := &StartedPipeline{pipeline: *p}
+	if p.batch = nil; s.pipeline.batch == nil {
+		return s
+	}
+	queued := make(chan struct{}, 1)
+	notify := func() {
+		select {
+		case queued <- struct{}{}:
+		default:
+		}
+	}
+	s.sending.Go(func() {
+		defer notify()
+		s.err = panics.Guard("Pipeline.Start", func(exit *panics.Error) { s.err = exit }, func() error {
+			s.pipeline.batch.send(ctx, &s.pipeline.target, s.pipeline.atomic, notify)
+			return nil
+		})
+	})
+	<-queued
+	return s
+}
+
+// StartedPipeline is a pipeline that [Pipeline.Start] has queued. It runs whether or not Wait is
+// called, and needs no cleanup.
+type StartedPipeline struct {
+	sending sync.WaitGroup
+	settled sync.Once
+
+	// The sending goroutine owns these fields, and then the first call of Wait.
+	pipeline Pipeline
+	err      error
+}
+
+// Wait waits for the replies, fills in the pipeline's Results, and returns what [Pipeline.Exec] would.
+// A panic in an interceptor or a custom Doer is returned as a *panics.Error. Wait may be called
+// repeatedly and from any goroutine, but not from OnPush, which holds up the replies.
+func (s *StartedPipeline) Wait() error {
+	s.sending.Wait()
+	s.settled.Do(func() {
+		p := s.pipeline
+		if s.pipeline = (Pipeline{}); p.batch != nil && s.err == nil {
+			s.err = errPanicked // remains if a decoder panics
+			s.err = p.batch.settle(p.atomic)
+		}
+	})
+	return s.err
+}
