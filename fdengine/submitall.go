@@ -3,6 +3,7 @@ package fdengine
 import (
 	"context"
 	"iter"
+	"sync/atomic"
 )
 
 // submitAllWindow limits how many commands SubmitAll submits ahead of the results that it has
@@ -21,29 +22,20 @@ const submitAllWindow = 4096
 // SubmitAll goes on to the next. Breaking out of the loop does not cancel outstanding commands.
 func SubmitAll[C Command](ctx context.Context, s Submitter, in iter.Seq[C]) iter.Seq2[C, error] {
 	return func(yield func(C, error) bool) {
-		var pending []*outcome[C] // submitted and not yielded, oldest first
-		next := func() bool {
-			o := pending[0]
-			pending = pending[1:]
-			return yield(o.cmd, <-o.err)
-		}
+		pending := outcomeQueue[C]{wake: make(chan struct{}, 1)}
 		self := currentDispatcher()
 		for cmd := range in {
-			o := &outcome[C]{cmd, make(chan error, 1)}
+			o := pending.push(cmd)
 			if err := self.submitAwaited(ctx, s, cmd, o); err != nil {
-				o.err <- err
+				o.Complete(nil, err)
 			}
-			pending = append(pending, o)
-			for len(pending) > 0 && (len(pending) == submitAllWindow || len(pending[0].err) > 0) {
-				if !next() {
+			for pending.len > 0 && (pending.len == submitAllWindow || pending.head.met.Load()) {
+				if !yield(pending.pop()) {
 					return
 				}
 			}
 		}
-		for len(pending) > 0 {
-			if !next() {
-				return
-			}
+		for pending.len > 0 && yield(pending.pop()) {
 		}
 	}
 }
@@ -65,8 +57,55 @@ func (t *dispatcher) submitAwaited(ctx context.Context, s Submitter, cmd Command
 // interface, through which it receives that result.
 type outcome[C Command] struct {
 	cmd C
-	err chan error // capacity 1; receives the command's result
+	err error
+	// met is set by Complete and by outcomeQueue.pop. If pop comes first, it sleeps on wake.
+	met  atomic.Bool
+	wake chan struct{}
+	next *outcome[C]
 }
 
 // Complete passes the command's result to the SubmitAll loop, which yields it. It never blocks.
-func (o *outcome[C]) Complete(_ Command, err error) { o.err <- err }
+func (o *outcome[C]) Complete(_ Command, err error) {
+	if o.err = err; o.met.Swap(true) {
+		o.wake <- struct{}{}
+	}
+}
+
+// outcomeQueue holds the commands that SubmitAll has submitted and not yielded, oldest first. It
+// reuses its elements, and belongs to the loop's goroutine.
+type outcomeQueue[C Command] struct {
+	head, tail, free *outcome[C]
+	len              int
+	wake             chan struct{} // capacity 1
+}
+
+func (q *outcomeQueue[C]) push(cmd C) *outcome[C] {
+	if q.free == nil {
+		block := make([]outcome[C], max(q.len, 8))
+		for i := range block {
+			block[i].next, q.free = q.free, &block[i]
+		}
+	}
+	o := q.free
+	q.free, o.next, o.cmd, o.wake = o.next, nil, cmd, q.wake
+	if q.len++; q.len == 1 {
+		q.head = o
+	} else {
+		q.tail.next = o
+	}
+	q.tail = o
+	return o
+}
+
+// pop waits for the result of the oldest command, and removes it.
+func (q *outcomeQueue[C]) pop() (C, error) {
+	o := q.head
+	if !o.met.Load() && !o.met.Swap(true) {
+		<-q.wake
+	}
+	cmd, err := o.cmd, o.err
+	q.head, q.len = o.next, q.len-1
+	*o = outcome[C]{next: q.free}
+	q.free = o
+	return cmd, err
+}
