@@ -33,8 +33,9 @@ type Engine struct {
 	calls, parts, waiters sync.Pool
 	rejected, panicked    atomic.Uint64 // counters reported as Stats.Rejected and Stats.Panics
 
-	wake  chan struct{} // wakes the main loop or the writer when there is work; capacity 1
-	timer *time.Timer   // wakes the sweeper, the goroutine that enforces all timeouts
+	wake      chan struct{} // wakes the main loop or the writer when there is work; capacity 1
+	timer     *time.Timer   // wakes the sweeper, the goroutine that enforces all timeouts
+	holdTimer *time.Timer   // wakes the sweeper to end a hold; a whole sweep would cost too much
 	// stop is the context of dials and of the pauses between them.
 	stop context.Context
 	// stopNow interrupts any dial or pause between dials by canceling Engine.stop. It is called
@@ -82,6 +83,7 @@ type Engine struct {
 		out         outcomes
 		noticeReady *sync.Cond // wakes the dispatcher to run callbacks or to exit
 		count       Stats
+		hold        hold
 		parked      bool      // the main loop or the writer is asleep, waiting for work
 		sweepAt     int64     // when the timer for timeouts next fires; 0 if it is not set
 		spare       [][]*call // empty slices left over from old batches, to reuse for queue
@@ -130,15 +132,17 @@ func New(o Options) (*Engine, error) {
 		return nil, err
 	}
 	e := &Engine{
-		opt:    o,
-		base:   time.Now(),
-		wake:   make(chan struct{}, 1),
-		timer:  time.NewTimer(time.Hour),
-		ready:  make(chan struct{}),
-		exited: make(chan struct{}),
-		done:   make(chan struct{}),
+		opt:       o,
+		base:      time.Now(),
+		wake:      make(chan struct{}, 1),
+		timer:     time.NewTimer(time.Hour),
+		holdTimer: time.NewTimer(time.Hour),
+		ready:     make(chan struct{}),
+		exited:    make(chan struct{}),
+		done:      make(chan struct{}),
 	}
 	e.timer.Stop()
+	e.holdTimer.Stop()
 	e.backoff = pool.Backoff{Min: e.opt.BackoffMin, Max: e.opt.BackoffMax}
 	e.calls.New = func() any { return new(call) }
 	e.parts.New = func() any { return newPart() }

@@ -71,6 +71,9 @@ func (e *Engine) acceptLocked(c *call) {
 	if c.counted = !c.isPing(); c.counted {
 		e.mu.count.Accepted += uint64(more.calls)
 	}
+	if e.mu.hold.streak++; c.done == nil || e.mu.pending.calls == 0 {
+		e.mu.hold.streak = 0
+	}
 	e.mu.pending.add(more)
 	e.mu.queue = append(e.mu.queue, c)
 	c.notifyWaiterLocked(nil)

@@ -270,7 +270,7 @@ func (s *session) dueLocked() bool {
 func (s *session) mayWriteLocked() bool {
 	e := s.e
 	switch {
-	case len(e.mu.queue) == 0 || s.gatheringLocked():
+	case len(e.mu.queue) == 0 || s.holdsLocked() || s.gatheringLocked():
 		return false
 	case s.slowStart > 0, e.mu.queue[0].onLastSend():
 		return s.inFlightLoad.calls == 0

@@ -163,6 +163,9 @@ func (e *Engine) release(c *call) {
 //
 // While the queue is full, callers block in FIFO order until ctx is done. A deadline of ctx also
 // applies to the queued command.
+//
+// In a long burst of Submit calls, a command may wait up to about a millisecond for earlier replies,
+// so that writes are large. Any other submission, [Engine.Flush] and [Engine.Shutdown] end that wait.
 func (e *Engine) Submit(ctx context.Context, cmd Command, done Completion) error {
 	ctx, a := stateOf(ctx)
 	return e.submitFor(ctx, cmd, done, nil, a, true)
@@ -205,6 +208,7 @@ func (e *Engine) submitFor(ctx context.Context, cmd Command, done Completion, s 
 // wait is true, puts it on a waiting list. It never blocks: if it returns a waiter, the caller must
 // pass that to awaitRoom to wait for space in the queue.
 func (e *Engine) submit(c *call, wait bool) (w *waiter, err error) {
+	_, awaited := c.done.(attempt.Awaited)
 	e.change(func() {
 		// Only Submit needs a waiter. Do waits for the call's outcome anyway.
 		if err = e.admitLocked(c, wait); err == nil && wait && c.done != nil && !c.counted {
@@ -214,6 +218,9 @@ func (e *Engine) submit(c *call, wait bool) (w *waiter, err error) {
 			if !e.backlogAllowsLocked(c) || e.checkReentry.Load() {
 				c.alertLocked()
 			}
+		}
+		if awaited || !wait { // proxies use TrySubmit for clients that wait
+			e.mu.hold.streak = 0
 		}
 	})
 	return w, err

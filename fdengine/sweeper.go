@@ -58,6 +58,9 @@ func (e *Engine) sweep() {
 	for {
 		select {
 		case <-e.timer.C:
+		case <-e.holdTimer.C:
+			e.change(func() { e.mu.hold.armed = false })
+			continue
 		case <-e.exited:
 			return
 		}

@@ -198,6 +198,9 @@ type resultChannel chan error
 // Complete implements fdengine.Completion.
 func (r resultChannel) Complete(_ fdengine.Command, err error) { r <- err }
 
+// CallerAwaits implements attempt.Awaited.
+func (resultChannel) CallerAwaits() {}
+
 // sendWait queues a WAIT without blocking. If the queue is full, a goroutine submits the WAIT
 // later, and it still covers the earlier batches.
 func (c *confirmer) sendWait(timeout time.Duration) {

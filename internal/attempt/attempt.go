@@ -124,3 +124,7 @@ type Fallback interface {
 	// the new request.
 	Fallback(request []byte) []byte
 }
+
+// Awaited marks a completion for which the caller of Submit waits. The engine then never holds the
+// command back to fill a write.
+type Awaited interface{ CallerAwaits() }

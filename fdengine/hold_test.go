@@ -1,0 +1,70 @@
+package fdengine_test
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testrig/scripted"
+)
+
+// submitSingly submits n commands, and lets the writer run after each.
+func submitSingly(t *testing.T, s fdengine.Submitter, n int) {
+	for i := range n {
+		submitAll(t, s, &outcomes{}, scripted.Echo(itoa(i)))
+		synctest.Wait()
+	}
+}
+
+type awaitedOutcomes struct{ outcomes }
+
+func (*awaitedOutcomes) CallerAwaits() {}
+
+func TestBusySubmitterIsHeldUntil(t *testing.T) {
+	last := func() *scripted.Cmd { return scripted.Echo("last") }
+	for name, end := range map[string]func(*rig, *fdengine.Stream) error{
+		"replies":      func(r *rig, _ *fdengine.Stream) error { r.server.FreezeReplies(false); return nil },
+		"Do":           func(r *rig, _ *fdengine.Stream) error { return r.Do(bg, last()) },
+		"DoBatch":      func(r *rig, _ *fdengine.Stream) error { return r.DoBatch(bg, []fdengine.Command{last(), last()}, nil) },
+		"TrySubmit":    func(r *rig, _ *fdengine.Stream) error { return r.TrySubmit(last(), &outcomes{}) },
+		"awaited":      func(r *rig, _ *fdengine.Stream) error { return r.Submit(bg, last(), &awaitedOutcomes{}) },
+		"Flush":        func(r *rig, _ *fdengine.Stream) error { return r.Flush(bg) },
+		"Stream.Flush": func(_ *rig, s *fdengine.Stream) error { return s.Flush(bg) },
+		"Shutdown":     func(r *rig, _ *fdengine.Stream) error { _, err := r.Shutdown(bg); return err },
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, setup{}, func(t *testing.T, r *rig) {
+				require.NoError(t, r.Ping(bg))
+				synctest.Wait()
+				r.server.FreezeReplies(true)
+				stream, ended := r.Stream(), make(chan error)
+				submitSingly(t, stream, 128)
+				require.Zero(t, r.Stats().QueueCommands, "a short burst")
+				submitSingly(t, stream, 72)
+				require.Equal(t, 72, r.Stats().QueueCommands)
+				go func() { ended <- end(r, stream) }()
+				require.Zero(t, r.Stats().QueueCommands)
+				r.server.FreezeReplies(false)
+				require.NoError(t, <-ended)
+			})
+		})
+	}
+}
+
+func TestHoldIsBounded(t *testing.T) {
+	bubble(t, setup{}, func(t *testing.T, r *rig) {
+		require.NoError(t, r.Ping(bg))
+		synctest.Wait()
+		r.server.FreezeReplies(true)
+		submitSingly(t, r, 128+1024+3)
+		require.Equal(t, 3, r.Stats().QueueCommands, "a full batch is written")
+		pass(time.Millisecond)
+		require.Zero(t, r.Stats().QueueCommands)
+		submitSingly(t, r, 100)
+		require.Zero(t, r.Stats().QueueCommands, "a hold that gained little is not repeated at once")
+		r.server.FreezeReplies(false)
+	})
+}
