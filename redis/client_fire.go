@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/redis/internal/command"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
@@ -42,6 +43,7 @@ func (s *fireState) stats() FireStats {
 // command's completion.
 type firedCmd struct {
 	cmd    Cmd
+	extra  command.Extra
 	counts *fireState
 	// waiting is the client's flag that a command awaits a reconnect, if this command set it and so
 	// must clear it. Otherwise it is nil.
@@ -56,7 +58,7 @@ func (f *firedCmd) load(cmd *Cmd) {
 	enc := append(f.cmd.args.Enc[:0], cmd.args.Enc...)
 	f.cmd.args, f.cmd.lookedUp = cmd.args, false
 	if f.cmd.args.Enc = enc; cmd.args.Extra != nil {
-		f.cmd.args.Extra = new(*cmd.args.Extra)
+		f.extra, f.cmd.args.Extra = *cmd.args.Extra, &f.extra
 	}
 	f.cmd.inheritSettings(cmd)
 }
@@ -95,7 +97,7 @@ func (f *firedCmd) Complete(_ fdengine.Command, err error) {
 		f.counts.maybe.Add(1)
 	}
 	f.cmd.Reset("") // releases large buffers
-	f.counts, f.waiting = nil, nil
+	f.counts, f.waiting, f.extra = nil, nil, command.Extra{}
 	firedCmds.Put(f)
 }
 

@@ -25,7 +25,7 @@ import (
 // must not change until the call that submits the command returns. It is not read after that.
 type Cmd struct {
 	// Programs make a Cmd for each command, so it is limited to two cache lines of 64 bytes. The
-	// answer struct is allocated separately and has a cache line of its own, because it moves
+	// answer struct is separate, and usually has a cache line of its own, because it moves
 	// between the CPUs of the submitter and the connection's reader.
 	args     command.Args
 	class    carry.Class
@@ -38,7 +38,7 @@ type Cmd struct {
 
 	// The connection's reader needs only the next two fields and args.Extra, so they share the
 	// first cache line.
-	*answer              // nil until the first submission
+	*answer              // in a zero Cmd, nil until the first submission
 	cached  *cache.Reply // if not nil, a reply from the client-side cache, used instead of answer
 
 	entry   *command.Entry // the command table entry; valid once the command has been looked up
@@ -62,11 +62,17 @@ type answer struct {
 const maxKept = 64 << 10
 
 // NewCmd makes a command from its name and arguments, of the types that Args accepts.
-func NewCmd(args ...any) *Cmd { return new(Cmd).Args(args...) }
+func NewCmd(args ...any) *Cmd {
+	var room argRoom
+	for _, arg := range args {
+		room.addArg(arg, false)
+	}
+	return room.allocate().Args(args...)
+}
 
 // Build starts a command with the given name. The Arg methods add arguments to it without boxing
 // their values.
-func Build(name string) *Cmd { return new(Cmd).Arg(name) }
+func Build(name string) *Cmd { return new(cmdAndAnswer).init().Arg(name) }
 
 // Reset clears the arguments, settings and reply, and starts a new command as Build does.
 func (c *Cmd) Reset(name string) *Cmd {
@@ -144,7 +150,7 @@ func (c *Cmd) Args(args ...any) *Cmd {
 func (c *Cmd) add(arg any) (err error) {
 	switch v := arg.(type) {
 	case string:
-		c.Arg(v)
+		c.value(v)
 	case []byte:
 		c.ArgBytes(v)
 	default:

@@ -43,7 +43,7 @@ func (d *cmdEncoder) Encode(dst []byte, limit int, split bool) (request []byte, 
 	c := (*Cmd)(d)
 	a := &c.args
 	size, large := len(a.Enc), a.Payloads()
-	if last := len(large) - 1; split && last >= 0 && large[last].String != "" && c.typed() {
+	if last := len(large) - 1; split && last >= 0 && large[last].String != "" {
 		large, tail, payload = large[:last], size-large[last].At, large[last].String
 	}
 	for i := range large {

@@ -56,11 +56,13 @@ func (s *Script) Digest() string { return s.digest }
 // EvalSha makes the command that runs the script by its digest. A server that lacks the script replies
 // NOSCRIPT, so send Load first when you use it with Submit, a Stream or a Tx.
 func (s *Script) EvalSha(keys []string, args ...any) *Cmd {
-	return s.call("EVALSHA", s.digest, keys, args)
+	return s.call(opEVALSHA, opEVALSHARO, s.digest, keys, args)
 }
 
 // Eval makes the command that runs the script from its source, which the server then caches.
-func (s *Script) Eval(keys []string, args ...any) *Cmd { return s.call("EVAL", s.source, keys, args) }
+func (s *Script) Eval(keys []string, args ...any) *Cmd {
+	return s.call(opEVAL, opEVALRO, s.source, keys, args)
+}
 
 // Load makes the command that adds the script to the server's cache.
 func (s *Script) Load() *Cmd { return Build("SCRIPT").Arg("LOAD").Arg(s.source) }
@@ -73,9 +75,13 @@ func (s *Script) command(name string) string {
 	return name
 }
 
-func (s *Script) call(name, script string, keys []string, args []any) *Cmd {
-	c := putAll(Build(s.command(name)).Arg(script).ArgInt(int64(len(keys))), keys).Args(args...)
-	return c.WithClass(s.class)
+func (s *Script) call(op, readOnly *opcode, script string, keys []string, args []any) *Cmd {
+	if s.read {
+		op = readOnly
+	}
+	room := roomForValues(args...).plus(1)
+	room.bytes += roomForTexts(keys).bytes
+	return op.build(room, script).ArgInt(int64(len(keys))).texts(keys).Args(args...).built().WithClass(s.class)
 }
 
 // unknownScript reports whether e is NOSCRIPT, which some compatible servers and proxies prefix

@@ -149,7 +149,7 @@ func (call *Call) prepare(ctx context.Context, r *retry.Record) error {
 			cmd.call.direct = keepFrame // keep the reply's frame, because Interceptor.After may read it
 		}
 	}
-	if call.async && slices.ContainsFunc(call.Cmds, func(c *Cmd) bool { return c.args.Extra != nil }) {
+	if call.async && slices.ContainsFunc(call.Cmds, func(c *Cmd) bool { return c.args.Borrows() }) {
 		for i, was := range call.save() {
 			call.Cmds[i].args = was.args.Detached()
 		}

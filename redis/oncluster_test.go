@@ -22,6 +22,8 @@ func TestOnCluster(t *testing.T) {
 		"subscriptions":       TestEverySubscriptionKindReceivesInRESP2AndRESP3,
 		"lost subscription":   TestLostSubscriptionIsRestoredAndReportsTheGap,
 		"failed subscription": TestSubscribeToDeadServerFailsAtContextDeadline,
+		"started pipelines":   TestStartedPipelinesRunInOrder,
+		"Start does not wait": TestStartReturnsBeforeTheReplies,
 	} {
 		t.Run(name, test)
 	}

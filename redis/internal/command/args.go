@@ -181,9 +181,14 @@ func (a *Args) Replace(values map[int]string) Args {
 	return out
 }
 
+// Borrows reports whether a refers to a byte slice of the caller.
+func (a *Args) Borrows() bool {
+	return slices.ContainsFunc(a.Payloads(), func(p Payload) bool { return p.Bytes != nil })
+}
+
 // Detached returns arguments equal to a that do not refer to the caller's byte slices.
 func (a *Args) Detached() Args {
-	if !slices.ContainsFunc(a.Payloads(), func(p Payload) bool { return p.Bytes != nil }) {
+	if !a.Borrows() {
 		return *a
 	}
 	out := a.Replace(nil)

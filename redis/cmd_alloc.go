@@ -1,0 +1,183 @@
+package redis
+
+import "github.com/fdengine/fullduplex/redis/internal/command"
+
+// A builder measures its arguments first, and then allocates the Cmd together with its answer and
+// their buffer. A wrong measure costs only an allocation.
+
+// argRoom is the memory that the arguments of a command need.
+type argRoom struct {
+	bytes      int  // of their encoding
+	references bool // one value is kept by reference
+}
+
+// numberRoom is enough bytes for an encoded integer or option name.
+const numberRoom = 28
+
+// addText counts a string or []byte argument of the given length.
+func (r *argRoom) addText(length int) {
+	switch {
+	case length < 100:
+		r.bytes += length + len("$99\r\n\r\n")
+	case length < command.LargeFrom:
+		r.bytes += length + len("$16383\r\n\r\n")
+	default:
+		r.bytes += numberRoom
+	}
+}
+
+// addArg counts an argument of Cmd.Args. isValue means that it is not a key.
+func (r *argRoom) addArg(arg any, isValue bool) {
+	switch v := arg.(type) {
+	case string:
+		if isValue && !r.references && worthReferencing(v) {
+			r.references, r.bytes = true, r.bytes+len("$16383\r\n\r\n")
+		} else {
+			r.addText(len(v))
+		}
+	case []byte:
+		r.addText(len(v))
+	default:
+		r.bytes += numberRoom
+	}
+}
+
+func roomForValues[T any](values ...T) (r argRoom) {
+	for _, v := range values {
+		r.addArg(v, true)
+	}
+	return r
+}
+
+func roomForTexts(texts []string) (r argRoom) {
+	for _, s := range texts {
+		r.addText(len(s))
+	}
+	return r
+}
+
+// plus returns r with room for n more numbers or option names.
+func (r argRoom) plus(n int) argRoom {
+	r.bytes += n * numberRoom
+	return r
+}
+
+// worthReferencing reports whether a builder keeps s in the reference of the Cmd's own allocation.
+// Cmd.Arg references a longer string from a separate one, which Cmd.Reset frees.
+func worthReferencing(s string) bool { return len(s) >= referenceFrom && len(s) < command.LargeFrom }
+
+// value adds a string like Arg, but by reference if c has unused room for one.
+func (c *Cmd) value(s string) *Cmd {
+	if large := c.args.Payloads(); len(large) > 0 || cap(large) == 0 || !worthReferencing(s) {
+		return c.Arg(s)
+	}
+	c.arg(true).AddPayload(len(s), command.Payload{String: s})
+	return c
+}
+
+// cmdWith allocates an empty Cmd, its answer and a T at once.
+func cmdWith[T any]() (*Cmd, *T) {
+	all := new(struct {
+		cmdAndAnswer
+		rest T
+	})
+	return all.init(), &all.rest
+}
+
+type cmdAndAnswer struct {
+	cmd    Cmd
+	answer answer
+}
+
+func (c *cmdAndAnswer) init() *Cmd {
+	c.cmd.answer = &c.answer
+	return &c.cmd
+}
+
+// reference is the memory for one argument that is kept by reference.
+type reference struct {
+	extra    command.Extra
+	payloads [1]command.Payload
+}
+
+func (r *reference) lendTo(c *Cmd) *Cmd {
+	r.extra.Payloads, c.args.Extra = r.payloads[:0], &r.extra
+	return c
+}
+
+// allocate returns an empty Cmd with room r. The array lengths fill size classes of the Go allocator.
+func (r argRoom) allocate() *Cmd {
+	if r.references {
+		return allocateReferencing(r.bytes)
+	}
+	switch {
+	case r.bytes <= len(Cmd{}.inline):
+		c := new(cmdAndAnswer).init()
+		return c.encoded(c.inline[:0])
+	case r.bytes <= 128:
+		c, buf := cmdWith[[128]byte]()
+		return c.encoded(buf[:0])
+	case r.bytes <= 192:
+		c, buf := cmdWith[[192]byte]()
+		return c.encoded(buf[:0])
+	case r.bytes <= 320:
+		c, buf := cmdWith[[320]byte]()
+		return c.encoded(buf[:0])
+	case r.bytes <= 504:
+		c, buf := cmdWith[[504]byte]()
+		return c.encoded(buf[:0])
+	case r.bytes <= 824:
+		c, buf := cmdWith[[824]byte]()
+		return c.encoded(buf[:0])
+	case r.bytes <= 1208:
+		c, buf := cmdWith[[1208]byte]()
+		return c.encoded(buf[:0])
+	}
+	return new(cmdAndAnswer).init().encoded(make([]byte, 0, r.bytes))
+}
+
+func allocateReferencing(bytes int) *Cmd {
+	const medium = 168
+	if bytes > len(Cmd{}.inline) && bytes <= medium {
+		c, rest := cmdWith[struct {
+			reference
+			buf [medium]byte
+		}]()
+		return rest.lendTo(c).encoded(rest.buf[:0])
+	}
+	c, ref := cmdWith[reference]()
+	if bytes > medium {
+		return ref.lendTo(c).encoded(make([]byte, 0, bytes))
+	}
+	return ref.lendTo(c).encoded(c.inline[:0])
+}
+
+// build returns the command op with the given arguments, and with room for those that will follow.
+func (op *opcode) build(following argRoom, texts ...string) *Cmd {
+	following.bytes += len(op.head) + roomForTexts(texts).bytes
+	c := following.allocate()
+	c.args.Enc, c.args.N, c.args.Named = append(c.args.Enc, op.head...), op.words, true
+	c.entry = op.entry
+	return c.texts(texts)
+}
+
+func (c *Cmd) texts(all []string) *Cmd {
+	for _, s := range all {
+		c.Arg(s)
+	}
+	return c
+}
+
+// built finishes a command from opcode.build, which saves its lookup in the command table.
+func (c *Cmd) built() *Cmd {
+	c.entry, c.lookedUp = c.entry.With(&c.args), true
+	return c
+}
+
+// of returns the command op with exactly these arguments.
+func (op *opcode) of(texts ...string) *Cmd { return op.build(argRoom{}, texts...).built() }
+
+// withValues returns the command op for a key and values.
+func withValues[T Text](op *opcode, key string, values ...T) *Cmd {
+	return putAll(op.build(roomForValues(values...), key), values).built()
+}
