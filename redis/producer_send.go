@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/lanetrace"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis/internal/batcher"
@@ -32,6 +33,7 @@ type sender struct {
 	first   string // for a stream: the XADD argument that follows the key
 	maxJob  int    // size limit of a job in bytes, as counted by batcher.Size
 	queue   *batcher.Queue
+	trace   lanetrace.Tracer // set before the first job; usually nil
 	// lanes holds the deduplication state of each worker, which owns its element until the queue is
 	// done. An element is nil until its first use.
 	lanes []*lane.Lane
@@ -364,6 +366,9 @@ func (s *sender) observeResult(ctx context.Context, d *delivery, began time.Time
 		if s.options.StopOnFailure {
 			s.loss.Store(loss)
 		}
+		if s.trace != nil {
+			s.trace.Lost(lost)
+		}
 		s.event(ctx, "PRODUCER LOSS", loss, func(n *ProducerStats) { n.Losses++ })
 		s.client.options.Engine.Logger.Log(slog.LevelError, "the server has lost acknowledged jobs",
 			"server", s.client.serverOf(s.key), "key", s.options.Key, "jobs", lost, "batch", d.number, "previous", d.result.Previous)
@@ -382,6 +387,9 @@ func (s *sender) result(next lane.Next, d *delivery) (r batcher.Result) {
 			r.Unconfirmed = jobError(fdengine.Answered, d.sends, ErrUnconfirmed, cause)
 		} else if r.Added > 0 {
 			d.lane.Acknowledge()
+			if s.trace != nil {
+				s.trace.Acknowledged(lanetrace.Batch{Key: d.lane.Name, Number: int64(d.number), Jobs: d.content.Jobs, Added: r.Added})
+			}
 			s.succeeded.Store(new(time.Now()))
 			if d.sends == 1 {
 				r.RoundTrip = d.last.roundTrip
@@ -422,7 +430,7 @@ func (s *sender) explain(fate fdengine.Fate, class, cause error) error {
 // shutdown drains the queue and deletes the producer's deduplication keys on the server.
 func (s *sender) shutdown(ctx context.Context) (fdengine.Report, error) {
 	report, err := s.queue.Drain(ctx)
-	if err != nil || ctx.Err() != nil || s.deleted.Swap(true) {
+	if err != nil || ctx.Err() != nil || s.trace != nil && s.trace.KeepLane() || s.deleted.Swap(true) {
 		return report, err
 	}
 	s.delete(ctx, s.lanes...)
@@ -433,6 +441,9 @@ func (s *sender) shutdown(ctx context.Context) (fdengine.Report, error) {
 func (s *sender) check(ctx context.Context) error {
 	if s.queue.Stopped() {
 		return s.closedError()
+	}
+	if traced, ok := ctx.(lanetrace.Context); ok {
+		s.trace = traced.Tracer
 	}
 	var l lane.Lane
 	err := s.open(ctx, s.begin(), &l)

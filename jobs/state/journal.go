@@ -15,18 +15,27 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
+	"sync"
 )
 
 // Journal is an open state file. It is not safe for concurrent use. Flush and Close block on the
 // disk.
 type Journal struct {
-	path   string
-	f      *os.File
-	past   *Past
-	size   int64 // bytes in the file's complete records
-	next   record
-	sent   int64 // highest line passed to Sending, flushed or not
-	broken error // set once the file can no longer be written
+	path string
+	f    *os.File
+	past *Past
+	next record
+	sent int64 // highest line passed to Sending, flushed or not
+
+	evidence Evidence
+	file     struct { // serializes the writes of Flush and Evidence, which begin after Start
+		sync.Mutex
+		size     int64     // bytes in the file's complete records
+		broken   error     // set once the file can no longer be written
+		receipts []receipt // taken from the evidence, and not yet written
+		revoked  Set       // see Evidence.Revoke
+	}
 }
 
 // ErrBusy means that another process has the state file open.
@@ -55,7 +64,10 @@ func Open(path string) (_ *Journal, err error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Journal{path: path, f: f, past: past, size: whole, sent: past.Sent}, nil
+	j := &Journal{path: path, f: f, past: past, sent: past.Sent}
+	j.file.size, j.evidence.j = whole, j
+	j.evidence.mu.counters, j.evidence.mu.open = slices.Clone(past.counters), map[string]*openReceipt{}
+	return j, nil
 }
 
 // Past returns the state recorded by earlier runs.
@@ -68,7 +80,7 @@ func (j *Journal) Start(o Origin) error {
 		return err
 	}
 	// Truncate any torn write, so that the next record starts on a new line.
-	if err := j.f.Truncate(j.size); err != nil {
+	if err := j.f.Truncate(j.file.size); err != nil {
 		return err
 	}
 	if !j.past.Fresh {
@@ -133,32 +145,45 @@ func (j *Journal) Told(lines Set) {
 // not send the lines whose intent is unflushed. The records are kept, and the next Flush tries to
 // write them again. After a failed sync or truncation, every later write fails.
 func (j *Journal) Flush() error {
-	if j.next.empty() {
-		return nil
-	}
-	if err := j.append(j.next.encode()); err != nil {
-		return fmt.Errorf("state file: %w", err)
+	if err := j.write(j.next); err != nil {
+		return err
 	}
 	j.next.reset()
 	return nil
 }
 
-// append writes b after the last complete record and syncs. It truncates a partial write.
-func (j *Journal) append(b []byte) error {
-	if j.broken != nil {
-		return j.broken
-	}
-	_, err := j.f.WriteAt(b, j.size)
-	if err == nil {
-		if err = j.f.Sync(); err != nil {
-			j.broken = err // after a failed sync, the contents on disk are unknown
-			return err
-		}
-		j.size += int64(len(b))
+// write appends r together with the pending evidence, unless both are empty.
+func (j *Journal) write(r record) error {
+	j.file.Lock()
+	defer j.file.Unlock()
+	j.file.receipts = append(j.file.receipts, j.evidence.take()...)
+	if r.receipts = j.file.receipts; r.empty() {
 		return nil
 	}
-	if e := j.f.Truncate(j.size); e != nil {
-		j.broken = errors.Join(err, e)
+	r.lost = r.lost.Union(j.file.revoked)
+	if err := j.append(r.encode()); err != nil {
+		return fmt.Errorf("state file: %w", err)
+	}
+	j.file.receipts = nil
+	return nil
+}
+
+// append writes b after the last complete record and syncs. It truncates a partial write.
+func (j *Journal) append(b []byte) error {
+	if j.file.broken != nil {
+		return j.file.broken
+	}
+	_, err := j.f.WriteAt(b, j.file.size)
+	if err == nil {
+		if err = j.f.Sync(); err != nil {
+			j.file.broken = err // after a failed sync, the contents on disk are unknown
+			return err
+		}
+		j.file.size += int64(len(b))
+		return nil
+	}
+	if e := j.f.Truncate(j.file.size); e != nil {
+		j.file.broken = errors.Join(err, e)
 	}
 	return err
 }

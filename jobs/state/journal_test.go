@@ -201,10 +201,10 @@ func TestNothingCountsAsFlushedWhenTheDiskFails(t *testing.T) {
 	require.ErrorContains(t, j.Flush(), "state file")
 	require.NoError(t, full.Close())
 	j.f = good
-	if j.broken == nil {
+	if j.file.broken == nil {
 		t.Fatal("no mark that the end of the file is unknown")
 	}
-	require.True(t, errors.Is(j.Flush(), j.broken), "and stays so")
+	require.True(t, errors.Is(j.Flush(), j.file.broken), "and stays so")
 	require.Error(t, j.Close())
 	p, err := Load(path)
 	require.NoError(t, err)

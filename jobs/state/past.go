@@ -36,6 +36,8 @@ type Past struct {
 	Told   Set    // corrupt lines that have been reported to the user
 	Again  int64  // most resends that any earlier run allowed for a job that may have been accepted
 	Lost   Set    // lines acknowledged, then possibly lost by the target, and not acknowledged since
+
+	counters []Counter
 }
 
 // Doubts returns the number of lines in doubt; see [Past.Doubt].
@@ -142,6 +144,9 @@ func (p *Past) apply(r *record) {
 		p.Acked.RemoveRange(x.First, x.Last)
 		p.Known.RemoveRange(x.First, x.Last)
 		p.Lost.Add(x.First, x.Last)
+	}
+	for _, x := range r.receipts {
+		p.counters = setCounter(p.counters, x.Counter)
 	}
 	p.Again = max(p.Again, r.maxResends)
 }

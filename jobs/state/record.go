@@ -25,6 +25,7 @@ const magic = "jobsub-state 1 "
 //	d=17            lines in doubt that may nevertheless be resent from now on
 //	c=12            corrupt lines that have been reported to the user
 //	r=5             this or an earlier run may resend a possibly accepted job up to 5 times
+//	p=...           a Counter, and the positions of acknowledged lines in it; may be repeated
 //
 // A final record with no newline or a wrong checksum was torn by a crash, and is ignored. The sends
 // that it announced had not begun, and the lines that it acknowledged are in doubt.
@@ -84,10 +85,11 @@ type record struct {
 	reported      Set
 	lost          Set
 	maxResends    int64
+	receipts      []receipt
 }
 
 func (r *record) empty() bool {
-	n := 0
+	n := len(r.receipts)
 	for _, f := range r.sets() {
 		n += len(f.set.r)
 	}
@@ -141,6 +143,12 @@ func (r *record) encode() []byte {
 			}
 		}
 	}
+	for _, x := range r.receipts {
+		if len(b) > 0 {
+			b = append(b, ' ')
+		}
+		b = x.append(b)
+	}
 	return seal(b)
 }
 
@@ -168,6 +176,10 @@ func (r *record) decodeField(word string) (err error) {
 		return err
 	case "h=":
 		r.hash, err = strconv.ParseUint(value, 16, 64)
+		return err
+	case "p=":
+		x, err := decodeReceipt(value)
+		r.receipts = append(r.receipts, x)
 		return err
 	case "r=":
 		r.maxResends, err = strconv.ParseInt(value, 10, 64)

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"slices"
 	"sort"
 )
@@ -85,6 +86,16 @@ func (s *Set) Watermark() int64 {
 // Ranges returns the set's ranges in ascending order. The Set owns the slice, which is valid until
 // the Set changes.
 func (s *Set) Ranges() []Range { return s.r }
+
+// Union returns a new set with the lines of both sets.
+func (s *Set) Union(other Set) (all Set) {
+	ranges := slices.Concat(s.r, other.r)
+	slices.SortFunc(ranges, func(a, b Range) int { return cmp.Compare(a.First, b.First) })
+	for _, x := range ranges {
+		all.Add(x.First, x.Last)
+	}
+	return all
+}
 
 // Clone returns a deep copy of the set.
 func (s *Set) Clone() Set { return Set{slices.Clone(s.r)} }

@@ -1,7 +1,6 @@
 package submit
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -14,6 +13,8 @@ import (
 type LossError struct {
 	Target string    // the server's name
 	Lines  state.Set // includes the lines of all lost jobs, and possibly others
+	// Earlier means that Lines also applies to the jobs of earlier runs, which are otherwise exempt.
+	Earlier bool
 }
 
 // maxShownRanges is the maximum number of line ranges that the message of a LossError lists.
@@ -63,20 +64,39 @@ func lossesIn(err error) (losses []error) {
 	return losses
 }
 
+// linesOf returns the lines that a loss puts in doubt.
+func (r *Run) linesOf(loss *LossError) state.Set {
+	lines := loss.Lines.Clone()
+	if !loss.Earlier {
+		for _, x := range slices.Concat(r.o.Past.Acked.Ranges(), r.landed.Ranges()) {
+			lines.RemoveRange(x.First, x.Last)
+		}
+	}
+	return lines
+}
+
+// JournalLoss records a loss in the journal without waiting for the end of the run. It may be called
+// from any goroutine while Run is running.
+func (r *Run) JournalLoss(loss *LossError) error {
+	if r.o.Journal == nil {
+		return nil
+	}
+	return r.o.Journal.Evidence().Revoke(r.linesOf(loss))
+}
+
+// Abort takes the place of Run if losses are found before it. It accounts for and reports each
+// [*LossError] in cause, and returns cause joined with its own errors.
+func (r *Run) Abort(cause error) (Account, error) {
+	err := errors.Join(cause, r.revoke(lossesIn(cause)), r.report.flush())
+	return r.Account(), err
+}
+
 // revoke marks the input lines that the given errors name as lost, in the run's Account, the
 // journal and the report. Every element of losses must be a *LossError.
 func (r *Run) revoke(losses []error) error {
-	var ranges []state.Range
-	for _, loss := range losses {
-		ranges = append(ranges, loss.(*LossError).Lines.Ranges()...)
-	}
-	slices.SortFunc(ranges, func(a, b state.Range) int { return cmp.Compare(a.First, b.First) })
 	var lines state.Set
-	for _, x := range ranges {
-		lines.Add(x.First, x.Last)
-	}
-	for _, x := range slices.Concat(r.o.Past.Acked.Ranges(), r.landed.Ranges()) { // exclude lines that this run did not send
-		lines.RemoveRange(x.First, x.Last)
+	for _, loss := range losses {
+		lines = lines.Union(r.linesOf(loss.(*LossError)))
 	}
 	if lines.Count() == 0 {
 		return nil

@@ -41,19 +41,16 @@ func (l *ackLog) add(line int64, withID bool) {
 }
 
 // doubtful returns the lines whose jobs may be missing after the server lost data. withID selects
-// the kind of job for which the loss was detected: those with ids or those without. Among jobs of
-// that kind, the since argument counts the newest ones, which were stored after the loss and are
-// safe. The lost argument counts the missing ones just before them.
+// the kind of job for which the loss was detected: those with ids or those without. The lost argument
+// counts the missing jobs, which are the newest of that kind.
 //
 // A failover loses a suffix of all writes, so jobs of the other kind are in doubt back to the last
 // surviving job of the selected kind.
-func (l *ackLog) doubtful(withID bool, lost, since int64) (lines state.Set) {
+func (l *ackLog) doubtful(withID bool, lost int64) (lines state.Set) {
 	var found []state.Range // newest first
 	reached := false        // the scan has reached the last surviving job
 	for _, r := range slices.Backward(l.ranges) {
 		if r.withID == withID {
-			safe := min(since, r.Last-r.First+1)
-			since, r.Last = since-safe, r.Last-safe
 			n := r.Last - r.First + 1
 			if reached = n > lost; reached {
 				r.First = r.Last - lost + 1

@@ -10,16 +10,15 @@ import (
 
 func TestDoubtfulLines(t *testing.T) {
 	for _, tc := range []struct {
-		log         string // one character per line: n = job without an ID, i = job with an ID, . = not acknowledged by this server
-		lost, since int64
-		want        string // one character per line: x = in doubt
+		log  string // one character per line: n = job without an ID, i = job with an ID, . = not acknowledged by this server
+		lost int64
+		want string // one character per line: x = in doubt
 	}{
-		{"nnnnnn", 2, 1, "...xx."},
-		{"nnnnnn", 2, 0, "....xx"},
-		{"nn.n.n.n", 2, 2, ".x.x...."},
-		{"iniininn", 1, 2, "..xxxx.."},
-		{"innin", 1, 1, "..xx."},
-		{"iinn", 9, 1, "xxx."},
+		{"nnnnnn", 2, "....xx"},
+		{"nn.n.", 2, ".x.x."},
+		{"iniini", 1, "..xxxx"},
+		{"inni", 1, "..xx"},
+		{"iin", 9, "xxx"},
 	} {
 		var l ackLog
 		for i, kind := range tc.log {
@@ -27,7 +26,7 @@ func TestDoubtfulLines(t *testing.T) {
 				l.add(int64(i+1), kind == 'i')
 			}
 		}
-		lines := l.doubtful(false, tc.lost, tc.since)
+		lines := l.doubtful(false, tc.lost)
 		for i, mark := range tc.want {
 			require.Equal(t, mark == 'x', lines.Has(int64(i+1)), "%+v, line %d", tc, i+1)
 		}
@@ -41,9 +40,9 @@ func TestLossBeyondTheAckLogCoversAllEarlierLines(t *testing.T) {
 		l.add(2*n+3, false)
 	}
 	require.LessOrEqual(t, len(l.ranges), maxAckRanges)
-	lines := l.doubtful(false, 10, 0)
+	lines := l.doubtful(false, 10)
 	require.EqualValues(t, 10, lines.Count())
-	lines = l.doubtful(false, maxAckRanges+1, 0)
+	lines = l.doubtful(false, maxAckRanges+1)
 	for n := range int64(jobs) {
 		require.True(t, lines.Has(2*n+3))
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/lanetrace"
 	"github.com/fdengine/fullduplex/redis"
 )
 
@@ -106,8 +107,8 @@ func (s *idSender) run(ctx context.Context) {
 		case len(jobs) > 0:
 			b.build(jobs)
 			err := s.send(ctx, b)
-			if s.counter.lost > 0 {
-				s.q.lostIDs(s.counter.lost)
+			if err == nil && b.flags != "" {
+				s.q.Acknowledged(lanetrace.Batch{Key: s.counter.key, Number: s.counter.last, Jobs: len(jobs), Added: len(b.flags)})
 			}
 			b.settle(jobs, err)
 		case draining:
@@ -129,6 +130,9 @@ func (s *idSender) send(ctx context.Context, b *idBatch) error {
 	var unconfirmed error // error of the last attempt that ran but was not confirmed
 	for ctx.Err() == nil {
 		err := s.q.t.client.Do(ctx, b)
+		if s.counter.lost > 0 {
+			s.q.Lost(int(s.counter.lost))
+		}
 		switch {
 		case errors.Is(err, redis.ErrUnconfirmed):
 			unconfirmed = err

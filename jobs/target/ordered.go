@@ -5,11 +5,14 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/defaults"
+	"github.com/fdengine/fullduplex/internal/lanetrace"
+	"github.com/fdengine/fullduplex/jobs/state"
 	"github.com/fdengine/fullduplex/jobs/submit"
 	"github.com/fdengine/fullduplex/redis"
 )
@@ -30,6 +33,13 @@ type ordered struct {
 	stream   *redis.StreamProducer // nil for a list
 	ids      *idSender
 
+	onLoss    func(*submit.LossError) // may be nil
+	reporting sync.Mutex              // makes a batch wait until the loss that it proves is journaled; taken before mu
+	settling  sync.WaitGroup          // counts mu.batches
+	keepKeys  atomic.Bool             // a later run needs the keys of the counters
+	watcher   sync.WaitGroup
+	stopWatch context.CancelFunc
+
 	mu struct {
 		sync.Mutex
 		pending int           // jobs submitted and not settled
@@ -37,9 +47,10 @@ type ordered struct {
 		idle    chan struct{} // closed when pending falls to 0; nil if no job waits for that
 		halted  bool          // a job could not be delivered, so no later one is sent
 
-		acked  ackLog
-		ending laneEnding
-		idLoss *submit.LossError // loss detected by the idSender, or nil
+		acked   ackLog
+		batches []ackedBatch           // oldest first
+		latest  map[bool]state.Counter // for jobs with and without ids, as of the last acknowledged batch
+		loss    error                  // the first *submit.LossError, or nil
 	}
 }
 
@@ -60,7 +71,8 @@ func openOrdered(ctx context.Context, t *server, o Options) (q *ordered, err err
 	// comes first.
 	timeout := min(cmp.Or(o.MaxOutage, defaults.MaxOutage)+time.Second, redis.MaxProducerTimeout)
 	po := redis.ProducerOptions{Key: t.key, Replicas: o.Replicas, Timeout: timeout, StopOnFailure: true}
-	q = &ordered{t: t}
+	q = &ordered{t: t, onLoss: o.OnLoss}
+	q.mu.latest = map[bool]state.Counter{}
 	if t.list {
 		q.list, err = redis.NewListProducer(t.client, po)
 		q.producer = q.list
@@ -71,10 +83,14 @@ func openOrdered(ctx context.Context, t *server, o Options) (q *ordered, err err
 	if err != nil {
 		return nil, err
 	}
-	if err := q.producer.Check(ctx); err != nil {
+	if err := q.producer.Check(lanetrace.Context{Context: ctx, Tracer: q}); err != nil {
 		return nil, errors.Join(t.explainProduceDenial(err, o.Replicas), closeAndWait(q.producer))
 	}
 	q.ids = startIDSender(q, o.Replicas, timeout)
+	watching, stop := context.WithCancel(context.Background())
+	if q.stopWatch = stop; o.Replicas > 0 || o.Evidence != nil {
+		q.watcher.Go(func() { q.watch(watching) })
+	}
 	return q, nil
 }
 
@@ -138,7 +154,7 @@ func (q *ordered) enter(ctx context.Context, withID bool) error {
 	switch {
 	case ctx.Err() != nil:
 		return &fdengine.CallError{Fate: carry.NotSent, Cause: ctx.Err()}
-	case q.mu.idLoss != nil:
+	case q.mu.loss != nil:
 		return errAfterLoss
 	case q.mu.halted:
 		return &fdengine.CallError{Fate: carry.NotSent, Cause: errHalted}
@@ -211,13 +227,16 @@ func (q *ordered) isHalted() bool {
 	return q.mu.halted
 }
 
-// shutdown implements submit.Target.Shutdown.
-func (q *ordered) shutdown(ctx context.Context) error {
+// shutdown implements submit.Target.Shutdown. keep leaves the keys of the counters on the server.
+func (q *ordered) shutdown(ctx context.Context, keep bool) error {
+	q.keepKeys.Store(keep)
 	defer context.AfterFunc(ctx, q.close)()
 	q.ids.drain()
 	_, err := q.producer.Shutdown(ctx)
 	q.wait()
-	q.ids.counter.delete(ctx, q.t.client)
+	if !keep {
+		q.ids.counter.delete(ctx, q.t.client)
+	}
 	return errors.Join(err, q.lossError())
 }
 
@@ -231,6 +250,8 @@ func (q *ordered) close() {
 func (q *ordered) wait() {
 	<-q.producer.Done()
 	<-q.ids.done
+	q.stopWatch()
+	q.watcher.Wait()
 }
 
 // orderedJob is a job submitted through an [ordered]. It is stored in the job's ticket and reused
@@ -249,8 +270,9 @@ type orderedJob struct {
 
 func (j *orderedJob) settle(err error) {
 	q, ticket, done := j.q, j.ticket, j.done
-	q.record(ticket, err)
-	if err != nil {
+	if err == nil {
+		q.record(ticket)
+	} else {
 		err = q.failed(err, ticket.Traits.Once)
 	}
 	if fdengine.FateOf(err) != carry.NotSent {

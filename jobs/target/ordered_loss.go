@@ -3,11 +3,13 @@ package target
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/lanetrace"
+	"github.com/fdengine/fullduplex/jobs/state"
 	"github.com/fdengine/fullduplex/jobs/submit"
-	"github.com/fdengine/fullduplex/redis"
 )
 
 // errAfterLoss is the error of jobs that are not sent because the server has lost earlier ones. Its
@@ -16,76 +18,135 @@ var errAfterLoss = &fdengine.CallError{
 	Fate: carry.NotSent, Class: fdengine.ErrClosed, Cause: errors.New("the server has lost jobs that it had acknowledged"),
 }
 
-// laneEnding is the outcome of the producer's last batch. Any value other than laneSettled stops
-// the producer.
-type laneEnding uint8
+// stallInterval is how long a batch may be pending before its counter is read, and how often that
+// is repeated.
+const stallInterval = 200 * time.Millisecond
 
-const (
-	laneSettled     laneEnding = iota // every job that the batch appended was acknowledged
-	laneInDoubt                       // some of the appended jobs may have been acknowledged
-	laneUnconfirmed                   // none of the appended jobs was acknowledged
-)
+// ackedBatch is an acknowledged batch whose jobs are being settled.
+type ackedBatch struct {
+	counter    state.Counter
+	next, last int64 // positions of the jobs that are not yet settled
+}
 
-// record stores the outcome of a job, so that a loss detected later can be mapped to input lines.
-func (q *ordered) record(t *submit.Ticket, err error) {
+// Acknowledged implements lanetrace.Tracer. The idSender calls it too.
+func (q *ordered) Acknowledged(b lanetrace.Batch) {
+	before := b.Number - int64(b.Jobs)
+	c := state.Counter{Target: q.t.name, Key: b.Key, Number: b.Number, Time: time.Now().Unix(), Recreatable: b.Key == q.ids.counter.key}
+	q.settling.Add(1)
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	switch {
-	case err == nil:
-		q.mu.acked.add(t.Line, t.Traits.Once)
-	case t.Traits.Once:
-	case errors.Is(err, redis.ErrUnconfirmed):
-		q.mu.ending = laneUnconfirmed
-	case fdengine.FateOf(err) == carry.MaybeExecuted:
-		q.mu.ending = max(q.mu.ending, laneInDoubt)
+	q.mu.batches = append(q.mu.batches, ackedBatch{c, before + 1, before + int64(b.Added)})
+	q.mu.latest[q.mu.withIDs] = c
+}
+
+// record stores the acknowledgment of a job, so that a loss detected later can be mapped to input
+// lines.
+func (q *ordered) record(t *submit.Ticket) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.mu.acked.add(t.Line, t.Traits.Once)
+	b := &q.mu.batches[0]
+	if q.t.evidence != nil {
+		q.t.evidence.Add(b.counter, b.next, t.Line)
+	}
+	if b.next++; b.next > b.last {
+		q.mu.batches = q.mu.batches[1:]
+		q.settling.Done()
 	}
 }
 
-// lostIDs records that the server has lost the given number of most recently acknowledged jobs with
-// ids. Call it before settling the batch that revealed the loss.
-func (q *ordered) lostIDs(jobs int64) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.mu.idLoss = &submit.LossError{Target: q.t.name, Lines: q.mu.acked.doubtful(true, jobs, 0)}
+// Lost implements lanetrace.Tracer. The idSender calls it too.
+func (q *ordered) Lost(jobs int) {
+	q.settling.Wait()
+	q.lose(q.progress(), int64(jobs))
 }
 
-// hasLoss reports whether the producer or the idSender has detected lost jobs.
-func (q *ordered) hasLoss() bool {
-	if q.producer.Stats().Losses > 0 {
-		return true
+// KeepLane implements lanetrace.Tracer.
+func (q *ordered) KeepLane() bool { return q.keepKeys.Load() }
+
+// progress is the state of the sender that has the pending jobs.
+type progress struct {
+	waiting bool // jobs are pending, and all acknowledged ones are settled
+	withIDs bool
+	counter state.Counter // zero before the first acknowledgment
+}
+
+func (q *ordered) progress() progress {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.progressLocked()
+}
+
+func (q *ordered) progressLocked() progress {
+	return progress{q.mu.pending > 0 && len(q.mu.batches) == 0, q.mu.withIDs, q.mu.latest[q.mu.withIDs]}
+}
+
+// lose records and reports the loss of that many of a sender's last acknowledged jobs. It does
+// nothing if a loss is already known, or if the sender is no longer at the given state.
+func (q *ordered) lose(at progress, jobs int64) {
+	q.reporting.Lock()
+	defer q.reporting.Unlock()
+	var loss *submit.LossError
+	q.mu.Lock()
+	if q.mu.loss == nil && q.progressLocked() == at {
+		loss = &submit.LossError{Target: q.t.name, Lines: q.mu.acked.doubtful(at.withIDs, jobs)}
+		q.mu.loss = loss
 	}
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	return q.mu.idLoss != nil
+	q.mu.Unlock()
+	if loss != nil && q.onLoss != nil {
+		q.onLoss(loss)
+	}
 }
 
-// lossError returns the *submit.LossError of a proven loss, or nil. Call it after q.wait has
-// returned.
+// watch probes the server while a batch is stalled, until ctx is done.
+func (q *ordered) watch(ctx context.Context) {
+	for before := q.progress(); ; {
+		select {
+		case <-time.After(stallInterval):
+		case <-ctx.Done():
+			return
+		}
+		now := q.progress()
+		if now.waiting && now == before && !q.hasLoss() {
+			q.probe(ctx, now)
+		}
+		before = now
+	}
+}
+
+// probe reads the counter of a stalled batch on another connection. That reveals a loss while the
+// batch's reply waits for replicas, and records an outage before the process can be killed in it.
+func (q *ordered) probe(ctx context.Context, at progress) {
+	all := q.t.counters()
+	asked := all
+	if at.counter.Key != "" {
+		asked = []state.Counter{at.counter}
+	}
+	switch readings, err := readCounters(ctx, q.t.reader, asked, false); {
+	case ctx.Err() != nil:
+	case err != nil && len(all) > 0:
+		_ = q.t.evidence.Mark(all, state.Outage) // the journal's next flush retries the write, or fails the run
+	case err == nil && at.counter.Key != "":
+		// A lower number alone proves nothing here, since this connection may lead to an old primary.
+		if r := readings[0]; r.found && r.number > r.Number && r.previous < r.Number {
+			q.lose(at, r.Number-r.previous)
+		}
+	}
+}
+
+func (q *ordered) hasLoss() bool { return q.lossError() != nil }
+
+// lossError returns the *submit.LossError of a proven loss, or nil.
 func (q *ordered) lossError() error {
-	loss, byLane := errors.AsType[*redis.LossError](q.producer.Check(context.Background())) // a stopped producer does no I/O here
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.mu.idLoss != nil {
-		return q.mu.idLoss
-	}
-	if !byLane {
-		return nil
-	}
-	lost, since := int64(loss.Jobs), int64(loss.Since)
-	switch q.mu.ending {
-	case laneSettled:
-	case laneInDoubt:
-		lost, since = lost+since, 0
-	case laneUnconfirmed:
-		since = 0
-	}
-	return &submit.LossError{Target: q.t.name, Lines: q.mu.acked.doubtful(false, lost, since)}
+	return q.mu.loss
 }
 
-// warning returns the text for Part.Warning if a Redis key that is used to detect lost jobs
-// vanished but no loss was proven. Otherwise it returns "".
+// warning returns the text for Part.Warning if a Redis key that is used to detect lost jobs has
+// vanished. Otherwise it returns "".
 func (q *ordered) warning() string {
-	if q.hasLoss() || q.producer.Stats().LanesLost == 0 && !q.ids.counter.vanished.Load() {
+	if q.producer.Stats().LanesLost == 0 && !q.ids.counter.vanished.Load() {
 		return ""
 	}
 	return "a key that tracks this run's batches vanished in an eviction, a flush or a failover, " +

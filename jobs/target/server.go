@@ -1,6 +1,7 @@
 package target
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/jobs/state"
 	"github.com/fdengine/fullduplex/jobs/submit"
 	"github.com/fdengine/fullduplex/redis"
 )
@@ -37,6 +39,9 @@ type server struct {
 	open      *push       // the batch that is being filled, or nil; owned by the goroutine that calls Flush
 	resender  resender
 	ordered   *ordered // nil without Options.Idempotent
+
+	evidence *state.Evidence // nil without a journal
+	unproven atomic.Bool     // the last audit missed the key of a counter
 }
 
 func openServer(ctx context.Context, s spec, o Options) (*server, error) {
@@ -155,13 +160,14 @@ func (t *server) Submit(ctx context.Context, job submit.Job, ticket *submit.Tick
 
 // Shutdown implements submit.Target. ReadBack still works after it.
 func (t *server) Shutdown(ctx context.Context) error {
+	keep, audited := t.auditAtEnd(ctx)
 	var drained error
 	if t.ordered != nil {
-		drained = t.ordered.shutdown(ctx)
+		drained = t.ordered.shutdown(ctx, keep)
 	}
 	_, err := t.client.Shutdown(ctx)
 	t.resender.wait()
-	return errors.Join(drained, err)
+	return errors.Join(drained, audited, err)
 }
 
 // ReadBack implements Target.
@@ -183,8 +189,14 @@ func (t *server) ReadBack(ctx context.Context, found func(id, queue, payload []b
 // Parts implements Target.
 func (t *server) Parts() []Part {
 	p := Part{Name: t.name, Mark: t.mark}
+	if t.ordered != nil && t.ordered.hasLoss() {
+		return []Part{p}
+	}
+	if t.unproven.Load() {
+		p.Warning = unprovenWarning
+	}
 	if t.ordered != nil {
-		p.Warning = t.ordered.warning()
+		p.Warning = cmp.Or(t.ordered.warning(), p.Warning)
 	}
 	return []Part{p}
 }

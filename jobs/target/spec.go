@@ -155,7 +155,7 @@ func (s *spec) server(o Options) (*server, error) {
 	return &server{
 		name: s.name(), options: ro, key: s.key, slotKey: []byte(s.key), idsKey: s.key + ":ids", list: s.list, body: s.body,
 		ids: o.IDs, retries: retries(o.Retries),
-		mark: o.markOf(s.name()),
+		mark: o.markOf(s.name()), evidence: o.Evidence,
 	}, nil
 }
 

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/jobs/state"
 	"github.com/fdengine/fullduplex/jobs/submit"
 	"github.com/fdengine/fullduplex/redis"
 )
@@ -71,6 +72,11 @@ type Options struct {
 	Idempotent bool
 	// Replicas is how many replicas must hold a job before it is acknowledged. It implies Idempotent.
 	Replicas int
+	// Evidence, if set, records what Audit needs to check the jobs of an idempotent run later.
+	Evidence *state.Evidence
+	// OnLoss, if set, is called on a target's goroutine as soon as a batch proves a loss. Shutdown
+	// returns that loss too.
+	OnLoss func(*submit.LossError)
 
 	// Replace makes a job with an id replace an ended jobd job with that id. Other targets ignore it.
 	Replace bool

@@ -41,7 +41,7 @@ var mayImport = map[string][]string{
 	"cluster/policy":       {},
 	"cluster":              {"cluster/policy", "fdengine", "pool", "carry", "panics", "internal/dialtrace"},
 	"redis/internal/":      {"cluster", "fdengine", "pool", "carry", "panics", "proto/", "internal/goroutine", "internal/silence", "internal/attempt", "internal/defaults"},
-	"redis":                {"redis/internal/", "cluster", "cluster/policy", "fdengine", "pool", "carry", "panics", "proto/", "internal/attempt", "internal/dialtrace", "internal/defaults"},
+	"redis":                {"redis/internal/", "cluster", "cluster/policy", "fdengine", "pool", "carry", "panics", "proto/", "internal/attempt", "internal/dialtrace", "internal/lanetrace", "internal/defaults"},
 	"beanstalkd":           {"cluster", "cluster/policy", "fdengine", "pool", "carry", "panics", "proto/", "internal/silence", "internal/defaults"},
 	"redis/vconn":          {"redis", "redis/internal/", "pool", "panics", "carry", "fdengine", "cluster", "proto/", "internal/defaults"},
 	"fdproxy":              {"redis", "redis/vconn", "pool", "statuspage", "internal/version"},

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/fdengine/fullduplex/jobs/state"
 	"github.com/fdengine/fullduplex/jobs/submit"
@@ -21,7 +22,7 @@ func (w *work) openState() (*state.Journal, error) {
 		return nil, err
 	}
 	w.options.Journal, w.options.Past = j, j.Past()
-	w.target.Mark = j.Past().Mark
+	w.target.Mark, w.target.Evidence = j.Past().Mark, j.Evidence()
 	w.target.ReadBack = true // a later run may want to verify, or to look for jobs in doubt
 	if err := errors.Join(w.resolveFormat(j.Past()), w.checkInput(j.Past())); err != nil {
 		return nil, errors.Join(err, j.Close())
@@ -55,6 +56,21 @@ func (w *work) origin(parts []target.Part) state.Origin {
 		o.Targets = append(o.Targets, state.Place{Name: p.Name, Mark: p.Mark})
 	}
 	return o
+}
+
+// audit checks that the targets still have the jobs that earlier runs acknowledged.
+func (w *work) audit(ctx context.Context, j *state.Journal) ([]target.Part, error) {
+	if j == nil || !slices.ContainsFunc(j.Past().Origin.Targets, func(p state.Place) bool { return len(j.Evidence().Counters(p.Name)) > 0 }) {
+		return nil, nil
+	}
+	_, parts, _, err := target.Plan(w.to, w.target)
+	if err != nil {
+		return nil, err
+	}
+	if err := j.Start(w.origin(parts)); err != nil {
+		return nil, err
+	}
+	return parts, target.Audit(ctx, w.to, w.target, func(p target.Part) { w.sayEarly(p.Name + ": " + p.Warning) })
 }
 
 // begin starts the journal, if there is one. It then looks in the target for jobs that earlier runs

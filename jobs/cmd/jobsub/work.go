@@ -5,6 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
+	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -37,6 +40,30 @@ type work struct {
 	formatGiven bool          // --format is on the command line
 	skipCorrupt bool          // corrupt lines do not affect the exit code
 	corrupted   map[error]int // number of corrupt lines, by innermost error
+
+	said struct {
+		sync.Mutex
+		early []string // messages that were printed before the summary, which omits them
+	}
+}
+
+// say is std.say, made safe for the goroutines of the targets.
+func (w *work) say(format string, args ...any) {
+	w.said.Lock()
+	defer w.said.Unlock()
+	for line := range strings.SplitSeq(fmt.Sprintf(format, args...), "\n") {
+		if !slices.Contains(w.said.early, line) {
+			w.std.say("%s", line)
+		}
+	}
+}
+
+// sayEarly prints a line of the summary now instead of at the end.
+func (w *work) sayEarly(line string) {
+	w.said.Lock()
+	defer w.said.Unlock()
+	w.std.say("%s", line)
+	w.said.early = append(w.said.early, line)
 }
 
 // hopeless reports whether all later jobs would fail with err too, so that the run should stop.
@@ -100,7 +127,19 @@ func (w *work) attempt(parent context.Context, wrong error) (end runResult) {
 		return end
 	}
 	running.Store(r)
-	t, err := target.Open(ctx, w.to, w.target)
+	w.target.OnLoss = func(loss *submit.LossError) {
+		_ = r.JournalLoss(loss) // the run records the loss again at its end, and reports a failure then
+		w.sayEarly(loss.Error())
+	}
+	parts, err := w.audit(ctx, journal)
+	if lost := (runResult{err: err, parts: parts}); lost.provedLoss() {
+		lost.account, lost.err = r.Abort(errors.Join(err, report.create()))
+		return lost
+	}
+	var t target.Target
+	if err == nil {
+		t, err = target.Open(ctx, w.to, w.target)
+	}
 	if err != nil && ctx.Err() != nil {
 		// Interrupted while connecting. No job was accepted, so all job counts are zero.
 		return runResult{err: submit.ErrInterrupted, interrupted: true}

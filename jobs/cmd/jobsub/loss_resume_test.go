@@ -1,0 +1,124 @@
+package main
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/internal/testrig/relay"
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
+	"github.com/fdengine/fullduplex/jobs/state"
+)
+
+// A resumed run finds exactly the jobs that the server lost after the last batch, and finds them once.
+func TestResumeFindsALossAfterTheLastBatch(t *testing.T) {
+	t.Parallel()
+	server := testserver.StartRedis(t, testserver.RedisOptions{})
+	for _, input := range []string{"iii|iii", "nnn|nnn", "ini|nin", "iii|nin", "nnn|ini"} {
+		for _, kind := range []string{"list", "stream"} {
+			server.Text("FLUSHALL")
+			report := filepath.Join(t.TempDir(), "report")
+			args := []string{"--to", "redis://" + server.Addr() + "?" + kind + "=jobs", "--report", report,
+				"--resume", filepath.Join(t.TempDir(), "state"), file(t, script(input))}
+			var failover func()
+			s, errs := stepped(t, args, func() { awaitJobs(t, 3, server); failover = snapshot(t, server) })
+			require.Zero(t, s.Exit, errs)
+			failover()
+
+			s, errs = stepped(t, args)
+			require.Equal(t, exitFailed, s.Exit, input)
+			require.Equal(t, []int64{5, 6, 7}, lostLines(t, report), input)
+			require.Contains(t, errs, " lost=3 ")
+			for range 2 {
+				s, errs = stepped(t, append(args, "--maybe", "resend"))
+				require.Zero(t, s.Exit, errs)
+				require.NotContains(t, errs, "--verify")
+				require.Equal(t, 6, jobCount(server))
+			}
+		}
+	}
+}
+
+// A run does not delete the proof of a loss that no batch has noticed.
+func TestLossIsFoundAtTheEndOfARun(t *testing.T) {
+	t.Parallel()
+	server := testserver.StartRedis(t, testserver.RedisOptions{})
+	var failover func()
+	s, errs := stepped(t, []string{"--to", "redis://" + server.Addr(), "--resume", filepath.Join(t.TempDir(), "state"), file(t, script("inn|nnn|i"))},
+		func() { awaitJobs(t, 3, server); failover = snapshot(t, server) },
+		func() { awaitJobs(t, 6, server); failover() })
+	require.Equal(t, exitFailed, s.Exit, errs)
+	require.Contains(t, s.Error, "lines 5-7")
+}
+
+// After an outage, a resumed run warns if and only if the evidence is gone.
+func TestResumeAfterAnOutageWarnsWithoutEvidence(t *testing.T) {
+	t.Parallel()
+	server := testserver.StartRedis(t, testserver.RedisOptions{})
+	for _, expired := range []bool{false, true} {
+		server.Text("FLUSHALL")
+		link, path := relay.Start(t, server.Addr(), relay.Options{}), filepath.Join(t.TempDir(), "state")
+		args := []string{"--to", "redis://" + link.Addr(), "--resume", path, file(t, script("ini|i"))}
+		s, errs := stepped(t, append(args, "--max-outage", testserver.ShortTimeout.String()), func() {
+			awaitJobs(t, 3, server)
+			link.Refuse()
+			link.Each((*relay.Link).Cut)
+		})
+		require.Equal(t, exitFailed, s.Exit, errs)
+		require.NoError(t, link.Admit())
+		if expired {
+			server.Text("EVAL", "return redis.call('DEL', unpack(redis.call('KEYS', 'jobs:producer:*')))", "0")
+			backdate(t, path, s.Targets[0].Name)
+		}
+		s, errs = stepped(t, args)
+		require.Zero(t, s.Exit, errs)
+		require.Equal(t, expired, strings.Contains(errs, "--verify"), errs)
+		require.Equal(t, expired, s.Targets[0].Warning != "")
+		_, errs = stepped(t, args)
+		require.NotContains(t, errs, "--verify")
+	}
+}
+
+// backdate makes the counters in a state file a day old.
+func backdate(t *testing.T, path, target string) {
+	j, err := state.Open(path)
+	require.NoError(t, err)
+	for _, c := range j.Evidence().Counters(target) {
+		c.Time = time.Now().Add(-24 * time.Hour).Unix()
+		j.Evidence().Add(c, 1, 1)
+	}
+	require.NoError(t, j.Close())
+}
+
+// A loss is on disk while the batch that proved it still waits for a replica.
+func TestLossIsJournaledBeforeReplicasConfirm(t *testing.T) {
+	t.Parallel()
+	primary, replica := testserver.StartReplicated(t)
+	for _, input := range []string{"nnn|nnni|n|", "iii|iiin|i|"} {
+		primary.Text("FLUSHALL")
+		path := filepath.Join(t.TempDir(), "state")
+		var failover func()
+		s, errs := stepped(t, []string{"--replicas", "1", "--max-outage", "2m", "--to", "redis://" + primary.Addr() + "?read_timeout=1h",
+			"--resume", path, file(t, script(input))},
+			func() { awaitJobs(t, 3, primary); failover = snapshot(t, primary) },
+			func() {
+				awaitJobs(t, 7, primary)
+				awaitJobs(t, 7, replica)
+				require.Eventually(t, func() bool { return !waitsForReplicas(primary) }, testWait, testPoll)
+				failover()
+				replica.Stop()
+			},
+			func() {
+				defer replica.Cont()
+				require.Eventually(t, func() bool {
+					past, err := state.Load(path)
+					return err == nil && past.Lost.Count() == 4
+				}, testWait, testPoll)
+			})
+		require.Equal(t, exitFailed, s.Exit, errs)
+		require.Equal(t, 1, strings.Count(errs, "lines 5-8"), errs)
+	}
+}

@@ -1,0 +1,97 @@
+package state
+
+import (
+	"encoding/base64"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"net/url"
+	"strings"
+)
+
+// Counter describes a key on a target that counts the jobs sent to it, and that is stored and lost
+// together with them. The journal records the position of each acknowledged line in that count. If
+// the key later holds a lower number, the lines after that position are lost.
+type Counter struct {
+	Target string // as in Place.Name
+	Key    string
+	Number int64 // the key's number after the last acknowledged batch
+	Time   int64 // when that batch was acknowledged, in Unix seconds
+	Status Status
+
+	Recreatable bool // a batch that finds the key missing creates it again
+}
+
+// Status is what happened to a Counter after its last acknowledged batch.
+type Status uint8
+
+const (
+	Unchecked Status = iota // nothing is known, as after a kill
+	Outage                  // the target became unusable
+	Checked                 // the key was looked up, and may have been deleted since
+)
+
+// receipt is the state of a counter, and the lines that were acknowledged at consecutive positions.
+type receipt struct {
+	Counter
+	first int64  // position of the first line, from 1
+	lines []byte // two uvarints for each range of lines: its distance from the previous one, and its length
+}
+
+func packLines(lines Set) (b []byte) {
+	var last int64
+	for _, x := range lines.r {
+		b = binary.AppendUvarint(binary.AppendUvarint(b, uint64(x.First-last)), uint64(x.Last-x.First+1))
+		last = x.Last
+	}
+	return b
+}
+
+// linesAfter appends the ranges of the lines whose position is above the given one.
+func (r *receipt) linesAfter(dst []Range, position int64) ([]Range, error) {
+	skip, last := position-r.first+1, int64(0)
+	for b := r.lines; len(b) > 0; {
+		gap, n := binary.Uvarint(b)
+		length, m := binary.Uvarint(b[max(n, 0):])
+		if n <= 0 || m <= 0 {
+			return nil, errors.New("no range of lines")
+		}
+		first := last + int64(gap)
+		if last = first + int64(length) - 1; skip < int64(length) {
+			dst = append(dst, Range{first + max(skip, 0), last})
+		}
+		b, skip = b[n+m:], skip-int64(length)
+	}
+	return dst, nil
+}
+
+const receiptNumbers = "%d:%d:%d:%t:%d"
+
+func (r *receipt) append(b []byte) []byte {
+	b = fmt.Appendf(b, "p=%s,%s,"+receiptNumbers+",", url.QueryEscape(r.Target), url.QueryEscape(r.Key), r.Number, r.Time, r.Status, r.Recreatable, r.first)
+	return base64.RawStdEncoding.AppendEncode(b, r.lines)
+}
+
+func decodeReceipt(value string) (r receipt, err error) {
+	parts := strings.Split(value, ",")
+	if len(parts) != 4 {
+		return r, errors.New("no counter")
+	}
+	var errs [4]error
+	r.Target, errs[0] = url.QueryUnescape(parts[0])
+	r.Key, errs[1] = url.QueryUnescape(parts[1])
+	_, errs[2] = fmt.Sscanf(parts[2], receiptNumbers, &r.Number, &r.Time, &r.Status, &r.Recreatable, &r.first)
+	r.lines, errs[3] = base64.RawStdEncoding.DecodeString(parts[3])
+	return r, errors.Join(errs[:]...)
+}
+
+// setCounter replaces the counter with the key of c, or appends c.
+func setCounter(all []Counter, c Counter) []Counter {
+	for i := len(all) - 1; i >= 0; i-- {
+		if all[i].Key == c.Key {
+			all[i] = c
+			return all
+		}
+	}
+	return append(all, c)
+}
