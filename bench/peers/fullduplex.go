@@ -13,9 +13,19 @@ type counter struct{ events atomic.Int64 }
 
 func (c *counter) Observe(fdengine.Event) { c.events.Add(1) }
 
+// idleTracer records nothing, so it shows what tracing costs the client itself.
+type idleTracer struct{}
+
+func (idleTracer) StartCall(ctx context.Context, _ redis.CallInfo) (context.Context, func(redis.CallResult)) {
+	return ctx, func(redis.CallResult) {}
+}
+
 func openFullduplex(o fdengine.Observer) func(string, load) (store, error) {
 	return func(addr string, l load) (store, error) {
 		r, err := redis.New(redis.Options{Addr: addr, TLS: l.tls(), Engine: fdengine.Options{Observer: o}})
+		if err == nil && l.traced {
+			r = r.WithTracer(idleTracer{})
+		}
 		return fullduplexStore(r), err
 	}
 }
@@ -46,14 +56,8 @@ func fullduplexStore(c *redis.Client) store {
 			}
 			return checkMixed(value, n, func(i int) (string, int64, error) { return gets[i].Val(), counts[i].Val(), nil })
 		},
-		submit: func(ctx context.Context, key, value string, n int) error {
-			all := newCountdown(n)
-			for range n {
-				if err := c.Submit(ctx, redis.Set(key, value), all); err != nil {
-					return err
-				}
-			}
-			return all.wait()
+		submit: func(ctx context.Context, key, value string, n, spins int) error {
+			return submitEach(ctx, c, key, value, n, spins)
 		},
 		close: func() error {
 			err := c.Close()

@@ -39,9 +39,10 @@ func openAutoPipeline(duplex bool) func(string, load) (store, error) {
 			return store{}, errors.Join(err, r.Close())
 		}
 		s := goRedisStore(p, func() error { return errors.Join(p.Close(), r.Close()) })
-		s.submit = func(ctx context.Context, key, value string, n int) (err error) {
+		s.submit = func(ctx context.Context, key, value string, n, spins int) (err error) {
 			pending := make([]*redis.StatusCmd, n)
 			for i := range pending {
+				spin(spins)
 				pending[i] = p.Set(ctx, key, value, 0)
 			}
 			for _, cmd := range pending {

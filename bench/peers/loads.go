@@ -18,6 +18,8 @@ type load struct {
 	size       int  // size of each value, in bytes
 	call       call // what each call sends; by default a single command
 	batch      int  // commands per call, if more than one
+	spinsEach  int  // busy-loop iterations that produce one command of asyncSets
+	traced     bool // Fullduplex has a tracer; the peers have none
 	deadline   bool // each call has a context with a timeout
 	stream     bool // jobs go to a stream instead of a list
 	queues     int  // number of queues over which the callers are spread; 0 means 1
@@ -79,8 +81,10 @@ var (
 		load{name: "1 pipeline of 100", callers: 1, call: setPipeline, batch: 100},
 		load{name: "64 pipelines of 3", callers: 64, call: setPipeline, batch: 3},
 		load{name: "16 mixed pipelines of 99", callers: 16, call: mixedPipeline, batch: 99},
+		load{name: "16 pipelines of 100, tracer", callers: 16, call: setPipeline, batch: 100, traced: true},
 	)
 	submitting = group(redisClients, standard, load{name: "1 caller, Submit", callers: 1, call: asyncSets, batch: 1000})
+	streaming  = slices.Concat(streamingLoads("Submit", submitEach), streamingLoads("SubmitAll", submitAll), streamingLoads("Start", startPipelines))
 	computing  = group(redisClients, standard,
 		load{name: "64 computing callers", callers: 64, work: 20},
 		load{name: "64 computing callers, 0.5 ms", server: "0.5 ms", callers: 64, work: 20},
@@ -127,12 +131,14 @@ var (
 	// tenLoads are the workloads over which the report's summary takes its geometric means.
 	tenLoads = slices.Concat(calling, pipelined[:2])
 
-	clientLoads   = slices.Concat(calling, pipelined, submitting, computing, sweep, alone, large, observed, putting, unanswered)
+	clientLoads   = slices.Concat(calling, pipelined, submitting, streaming, computing, sweep, alone, large, observed, putting, unanswered)
 	producerLoads = slices.Concat(pushing, distant, confirmed)
-	clusterLoads  = group(clusterContenders(), standard,
+	clusterLoads  = slices.Concat(group(clusterContenders(), standard,
 		load{name: "cluster, 64 computing callers", server: "cluster", callers: 64, work: 20, size: 64},
 		load{name: "cluster, 256 computing callers", server: "cluster", callers: 256, work: 20, size: 64},
-	)
+	), group(clusterContenders()[:4], standard, // autopipelining does not apply
+		load{name: "cluster, 16 pipelines of 100", server: "cluster", callers: 16, call: setPipeline, batch: 100},
+	))
 )
 
 // group sets the clients to measure and the timing schedule of each workload. It also fills in the

@@ -29,8 +29,8 @@ var units = map[metric]string{rate: "thousand commands/s", cpu: "ns of CPU"}
 
 // clientTables are shown in docs/PERFORMANCE.md and in the chart.
 var clientTables = []table{
-	{"Client CPU per command", slices.Concat(calling, pipelined, submitting, large), cpu},
-	{"Throughput", slices.Concat(computing, sweep, alone, calling[1:3], pipelined, submitting), rate},
+	{"Client CPU per command", slices.Concat(calling, pipelined, submitting, streaming, large), cpu},
+	{"Throughput", slices.Concat(computing, sweep, alone, calling[1:3], pipelined, submitting, streaming), rate},
 }
 
 // sections formats the results of the selected workloads for the report. It also runs the

@@ -6,7 +6,9 @@ import (
 	"time"
 )
 
-// spin computes for n iterations.
+// spin computes for n iterations. It is not inlined, so that all clients run the same machine code.
+//
+//go:noinline
 func spin(n int) {
 	x := uint64(n)
 	for range n {

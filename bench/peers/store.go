@@ -17,8 +17,8 @@ type store struct {
 	// mixed sends one pipeline with n repetitions of SET key, GET key and INCR counter.
 	mixed func(ctx context.Context, key, value, counter string, n int) error
 	// submit sends n SETs without waiting, and then waits for all. A client without an asynchronous
-	// API leaves it nil, and uses a pipeline.
-	submit func(ctx context.Context, key, value string, n int) error
+	// API leaves it nil, and uses pipelines. spins is as load.spinsEach.
+	submit func(ctx context.Context, key, value string, n, spins int) error
 	close  func() error
 }
 
@@ -46,8 +46,16 @@ func storeClient(open func(addr string, l load) (store, error)) func(string, loa
 func (s store) call(l load, key, value string) func(context.Context) error {
 	switch n := l.batch; {
 	case l.call == asyncSets && s.submit != nil:
-		return func(ctx context.Context) error { return s.submit(ctx, key, value, n) }
-	case l.call == asyncSets || l.call == setPipeline:
+		return func(ctx context.Context) error { return s.submit(ctx, key, value, n, l.spinsEach) }
+	case l.call == asyncSets:
+		return func(ctx context.Context) (err error) {
+			for left := n; left > 0 && err == nil; left -= peerPipeline {
+				spin(min(left, peerPipeline) * l.spinsEach)
+				err = s.pipeline(ctx, key, value, min(left, peerPipeline))
+			}
+			return err
+		}
+	case l.call == setPipeline:
 		return func(ctx context.Context) error { return s.pipeline(ctx, key, value, n) }
 	case l.call == mixedPipeline:
 		counter := key + ":visits"
