@@ -10,6 +10,7 @@ import (
 // Start is like [Pipeline.Exec], but returns once the commands are queued, so that the caller can
 // build the next pipeline while they travel. p is empty afterwards. The Results report ErrNoReply
 // until [StartedPipeline.Wait] fills them in. ctx applies until the last reply, as in Exec.
+// Interceptors and the tracer run on a goroutine of the pipeline.
 //
 // Start blocks while the queue is full. Pipelines that one goroutine starts are first written to each
 // server in that order. They are retried independently, like separate calls of [Client.Submit], so
