@@ -55,6 +55,7 @@ type Conn struct {
 		framer   framing.Framer
 		in       framing.Queue // complete requests that wait to be run
 		batch    []byte        // the requests that the worker is running; a chunk taken from the input queue
+		answered history       // the finished batches of the current pipeline; empty behind a proxy
 		inErr    error         // returned by Write once the input is closed
 		invalid  error         // the protocol error that follows the last request
 		admitted bool          // the client is logged in, or uses the credentials of Dialer.Options
@@ -129,10 +130,11 @@ func (c *Conn) accept(b []byte) (express bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err := c.awaitRoomLocked(); err != nil {
-		return false, err
+		return false, c.pipelineErrorLocked(err)
 	}
 	c.touchLocked()
-	if c.mu.batch == nil && c.mu.in.Len()+c.unreadLocked()+len(c.mu.framer.Pending()) == 0 {
+	if !c.inPipelineLocked() {
+		c.mu.answered = history{}
 		c.partlyRan.Store(false)
 	}
 	before := c.mu.framer.Requests
@@ -202,8 +204,8 @@ func (c *Conn) endInputLocked(err error) {
 }
 
 // Read implements net.Conn. It returns buffered replies even after the deadline. If the deadline
-// passes while a non-idempotent command is unanswered, the error is not a timeout but matches
-// fdengine.ErrMaybeExecuted. If that command is still unsent because the server is down, it is
+// passes amid a pipeline with a non-idempotent command, the error is not a timeout but matches
+// fdengine.ErrMaybeExecuted. If the pipeline is still unsent because the server is down, it is
 // withdrawn and the connection closes with an error that matches fdengine.ErrNotSent.
 func (c *Conn) Read(p []byte) (int, error) {
 	c.reading.Lock()

@@ -2,7 +2,6 @@ package vconn
 
 import (
 	"os"
-	"slices"
 	"time"
 )
 
@@ -45,7 +44,7 @@ func timeFromNanos(nanos int64) (t time.Time) {
 
 // deadlineErrorLocked returns the error for an expired deadline. It may release the lock temporarily.
 func (c *Conn) deadlineErrorLocked() error {
-	unsafe := unsafeToRetry(c.mu.batch) || slices.ContainsFunc(c.mu.in.Chunks(), unsafeToRetry)
+	unsafe := c.pipelineUnsafeLocked()
 	// Try to cancel unsent commands, so that the error can say that they did not run. Do so for
 	// HELLO, AUTH and SELECT too, because a library reports their failure as the error of the
 	// user's command.

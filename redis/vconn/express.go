@@ -26,6 +26,7 @@ type express struct {
 	running bool
 	request []byte
 	spec    fdengine.Spec
+	history history // of the pipeline, including request
 	err     error
 }
 
@@ -49,12 +50,14 @@ func (e *express) claimLocked() bool {
 	}
 	spec := fdengine.Spec{Class: fdengine.Replay}
 	var read, writeAfterRead bool
+	e.history = c.mu.answered
 	for r := range requests(c.mu.batch) {
 		if spec.Frames == firstGroup || r.Opaque || r.Writes && !e.writes || !stateless(&r) || hasSideEffect(&r) {
 			return false
 		}
 		spec.Class, c.mu.identity.command = min(spec.Class, r.Class), r.Name
 		spec.Frames++
+		e.history.add(&r)
 		read, writeAfterRead = read || !r.Writes, writeAfterRead || read && r.Writes
 	}
 	if writeAfterRead {
@@ -112,7 +115,9 @@ func (e *express) DecodeReply(r fdengine.Reply) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.touchLocked()
-	c.partlyRan.Store(true)
+	if c.partlyRan.Store(true); !c.proxied {
+		c.mu.answered = e.history
+	}
 	c.deliverLocked(replies)
 	c.mu.in.Recycle(c.mu.batch)
 	c.mu.batch, e.running, e.request = nil, false, nil
@@ -142,7 +147,9 @@ func (w *worker) awaitExpress() error {
 		w.mu.Unlock()
 		switch {
 		case err != nil:
-			err = w.fail(err, frames)
+			if err = w.fail(err, frames); err == nil {
+				w.partlyRan.Store(true)
+			}
 			w.commit(true)
 			return err
 		case !running:

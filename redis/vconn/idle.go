@@ -46,7 +46,11 @@ func (c *Conn) closeIfIdle() bool {
 	case left > 0:
 		c.mu.idleTimer.Reset(left)
 	default:
-		c.discardOutputLocked(io.EOF)
+		if c.proxied || !c.pipelineUnsafeLocked() {
+			c.discardOutputLocked(io.EOF)
+		} else {
+			c.endInputLocked(io.EOF) // keep the replies: without them a library would resend the pipeline
+		}
 		c.abort(io.EOF)
 		return true
 	}

@@ -81,7 +81,7 @@ func (c *Conn) abort(cause error) {
 func (c *Conn) busy() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.mu.batch != nil || c.mu.in.Len() > 0 || len(c.mu.framer.Pending()) > 0
+	return c.unansweredLocked()
 }
 
 func (c *Conn) leave() {

@@ -75,10 +75,15 @@ func ambiguous(r *redis.Request) bool {
 	return false
 }
 
+// runsOnce reports whether r must not run twice.
+func runsOnce(r *redis.Request) bool {
+	return (r.Shares || r.Blocks) && r.Class == fdengine.NoRetry || r.Name == "EXEC"
+}
+
 // unsafeToRetry reports whether a second run of the requests could change data or replies.
 func unsafeToRetry(data []byte) bool {
 	for r := range requests(data) {
-		if (r.Shares || r.Blocks) && r.Class == fdengine.NoRetry || r.Name == "EXEC" {
+		if runsOnce(&r) {
 			return true
 		}
 	}

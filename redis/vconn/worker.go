@@ -77,9 +77,9 @@ func (w *worker) serve() error {
 		batch, err := w.next()
 		if err != nil {
 			w.muted = w.replies != repliesOn
-			w.commit(true)
+			w.commit(false)
 		}
-		at := 0
+		at, ran := 0, 0
 		for err == nil && at < len(batch) {
 			if at > maxReusedBuffer/16 && blocksForLong(batch[at:]) {
 				batch, at = w.dropAnswered(batch, at)
@@ -88,6 +88,9 @@ func (w *worker) serve() error {
 			n, err = w.step(batch[at:])
 			if at > 0 && errors.Is(err, fdengine.ErrNotSent) {
 				err = afterEarlierPart(err, batch[:at])
+			}
+			if ran = at; errors.Is(err, errReconnect) {
+				ran += n
 			}
 			if at += n; err == nil && w.tx == nil {
 				w.partlyRan.Store(true)
@@ -99,20 +102,8 @@ func (w *worker) serve() error {
 		if err != nil && w.ctx.Err() == nil && dueToOutage(err) {
 			w.counters.outage.Add(1)
 		}
-		switch {
-		case err == nil:
-		case errors.Is(err, fdengine.ErrNotSent) && w.partlyRan.Load():
-			// Part of the client's pipeline ran in an earlier batch, so it must not be reported as
-			// not sent.
-			return &uncertainError{err.Error()}
-		case !errors.Is(err, errReconnect):
-			return err
-		case unsafeToRetry(batch[:at]):
-			// Do not return io.EOF, after which a client library would resend its whole pipeline,
-			// including the part that ran.
-			return &uncertainError{err.Error()}
-		default:
-			return io.EOF
+		if err != nil {
+			return w.closingError(err, batch[:ran])
 		}
 	}
 }
@@ -221,6 +212,9 @@ func (w *worker) commit(batchDone bool) (behind bool) {
 	w.publishLocked()
 	w.mu.waiting.masters, w.mu.waiting.opening = w.mu.waiting.masters[:0], nil
 	if batchDone {
+		if !w.proxied {
+			w.mu.answered.addAll(w.mu.batch)
+		}
 		w.mu.in.Recycle(w.mu.batch)
 		w.mu.batch = nil
 		w.touchLocked()
