@@ -139,3 +139,78 @@ func TestInboxKeepsOrderAndReleasesMemory(t *testing.T) {
 	require.Less(t, cap(b.mu.queue), 2000)
 	require.Zero(t, b.mu.queue[:cap(b.mu.queue)][cap(b.mu.queue)-1].Payload)
 }
+
+func TestFullInboxWaitsOnlyBriefly(t *testing.T) {
+	const burst = 5000
+	for name, tt := range map[string]struct {
+		perMessage, longest time.Duration
+		drops               bool
+	}{
+		"fast":  {10 * time.Microsecond, 50 * time.Millisecond, false},
+		"slow":  {time.Millisecond, 250 * time.Millisecond, true},
+		"stuck": {time.Hour, 100 * time.Millisecond, true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			b := newInbox(10, false)
+			for range 2 { // a receiver that has caught up is waited for again
+				var waited time.Duration
+				go func() {
+					began := time.Now()
+					for i := range burst {
+						b.put(message(i))
+					}
+					waited = time.Since(began)
+				}()
+				got, dropped := 0, 0
+				for got+dropped < burst {
+					m, err := b.receive(bg)
+					require.NoError(t, err)
+					if time.Sleep(tt.perMessage); m.Missed != nil {
+						dropped += m.Missed.Dropped
+					} else {
+						got++
+					}
+				}
+				synctest.Wait()
+				require.Equal(t, tt.drops, dropped > 0, name)
+				require.InDelta(t, tt.longest, waited, float64(time.Millisecond), name)
+				time.Sleep(time.Second)
+			}
+		})
+	}
+}
+
+// A receiver that empties the buffer between long pauses must not slow the connection to its pace.
+func TestInboxLimitsItsShareOfWaiting(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newInbox(10, false)
+		go func() {
+			for (sink{b}).Err() == nil {
+				ctx, cancel := context.WithTimeout(bg, time.Microsecond)
+				if _, err := b.receive(ctx); err != nil {
+					time.Sleep(50 * time.Millisecond)
+				}
+				cancel()
+			}
+		}()
+		began := time.Now()
+		for i := range 4000 {
+			b.put(message(i))
+			time.Sleep(time.Millisecond)
+		}
+		b.end(errors.New("over"))
+		time.Sleep(50 * time.Millisecond)
+		require.LessOrEqual(t, time.Since(began), 5300*time.Millisecond)
+	})
+}
+
+func TestBlockingInboxOverflowIsBounded(t *testing.T) {
+	b, large := newInbox(1, true), Message{Payload: make([]byte, 1<<20)}
+	for range 100 {
+		b.addAsking(1)
+		b.put(large)
+		b.addAsking(-1)
+	}
+	require.Equal(t, 33, b.mu.held)
+	require.Equal(t, 67, b.mu.missed.Dropped)
+}

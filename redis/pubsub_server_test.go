@@ -187,7 +187,7 @@ func TestRefusedChannelLeavesTheSubscriptionUsable(t *testing.T) {
 	testserver.NeedVersion(t, 7, 0) // sharded channels need Redis 7.0
 	s := start(t, testserver.RedisOptions{})
 	s.Text("ACL", "SETUSER", "worker", "on", ">pw", "~*", "resetchannels", "&good*", "+@all")
-	c := connect(t, Options{Addr: s.Addr(), Username: "worker", Password: "pw"})
+	c := connect(t, Options{Addr: s.Addr(), Username: "worker", Password: "pw", Engine: fdengine.Options{MaxOutage: 2 * time.Second}})
 	ctx := context.Background()
 	_, err := c.Subscribe(ctx, "good", "bad")
 	require.Equal(t, "NOPERM", codeOf(err))
@@ -201,7 +201,7 @@ func TestRefusedChannelLeavesTheSubscriptionUsable(t *testing.T) {
 	do(t, c, Publish("good1", "x"))
 	require.Equal(t, "x", string(next(t, sub).Payload))
 
-	// If the login is refused on reconnect, the subscription closes and reports the cause.
+	// If the login is refused for MaxOutage, the subscription closes and reports the cause.
 	s.Text("ACL", "SETUSER", "worker", "resetpass", ">other")
 	s.Text("CLIENT", "KILL", "TYPE", "pubsub")
 	_, err = sub.Receive(ctx)

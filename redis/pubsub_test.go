@@ -145,3 +145,22 @@ func TestSubscriptionUsesTheEngineTimeouts(t *testing.T) {
 		require.WithinDuration(t, m.Missed.From.Add(time.Minute+time.Second), m.Missed.To, 500*time.Millisecond)
 	})
 }
+
+func TestRefusedLoginIsRetriedOnlyOnceEstablished(t *testing.T) {
+	so := scripted.Options{Script: func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
+		return scripted.Reply(confirm(3, req))
+	}}
+	bubble(t, so, Options{Password: "pw"}, func(t *testing.T, r *rig) {
+		sub, err := r.Subscribe(bg, "x")
+		require.NoError(t, err)
+		r.server.RefuseAll("WRONGPASS no")
+		r.server.CloseConns()
+		began := time.Now()
+		_, err = r.Subscribe(bg, "y")
+		require.Equal(t, "WRONGPASS", codeOf(err))
+		require.Zero(t, time.Since(began))
+		<-sub.Done()
+		require.Equal(t, "WRONGPASS", codeOf(sub.Err()))
+		require.WithinRange(t, time.Now(), began.Add(30*time.Second), began.Add(31*time.Second))
+	})
+}

@@ -21,8 +21,13 @@ type SubscribeOptions struct {
 	// Buffer is how many messages can be queued for the receiver; default 1024.
 	Buffer int
 	// Block stops reading from the server while the buffer is full. The server then buffers
-	// messages, and closes the connection at its own limit, which is reported as a Missed. Without
-	// Block, messages that do not fit are dropped, and a Missed in their position reports how many.
+	// messages, and closes the connection at its own limit, which is reported as a Missed. While a
+	// change or Ping waits for its confirmation, the buffer takes up to 32 MiB more, and drops
+	// messages beyond that.
+	//
+	// Without Block, a full buffer waits up to 100 ms for its receiver, and 250 ms for a whole burst.
+	// Then messages that do not fit are dropped without a wait, until the receiver has caught up. A
+	// Missed in their position reports how many.
 	Block bool
 }
 
@@ -143,6 +148,8 @@ func (s *Subscription) run(held *lease.Pool) {
 // ask sends a subscribe, unsubscribe or ping request through the interceptors and waits for its
 // confirmation. form is the command prefix: "", "p" or "s".
 func (s *Subscription) ask(ctx context.Context, verb, form string, names []string) error {
+	s.box.addAsking(1)
+	defer s.box.addAsking(-1)
 	if s.hooks == nil {
 		return s.topics.Ask(ctx, verb, form, names)
 	}
@@ -172,18 +179,31 @@ func (s *Subscription) SSubscribe(ctx context.Context, channels ...string) error
 // Unsubscribe removes channels and returns when the server has confirmed that. Buffered messages
 // are still delivered. On error, the channels may keep delivering messages until the connection
 // closes, but are not resubscribed after a reconnect.
+//
+// Without channels it does nothing, unlike in go-redis: see [Subscription.UnsubscribeAll].
 func (s *Subscription) Unsubscribe(ctx context.Context, channels ...string) error {
 	return s.ask(ctx, "unsubscribe", "", channels)
 }
 
-// PUnsubscribe unsubscribes from patterns.
+// PUnsubscribe unsubscribes from patterns. Without patterns it does nothing.
 func (s *Subscription) PUnsubscribe(ctx context.Context, patterns ...string) error {
 	return s.ask(ctx, "unsubscribe", "p", patterns)
 }
 
-// SUnsubscribe unsubscribes from sharded channels.
+// SUnsubscribe unsubscribes from sharded channels. Without channels it does nothing.
 func (s *Subscription) SUnsubscribe(ctx context.Context, channels ...string) error {
 	return s.ask(ctx, "unsubscribe", "s", channels)
+}
+
+// UnsubscribeAll is like Unsubscribe for all channels, patterns and sharded channels. The
+// subscription stays open.
+func (s *Subscription) UnsubscribeAll(ctx context.Context) (err error) {
+	for _, form := range []string{"", "p", "s"} {
+		if names := s.topics.Names(form); len(names) > 0 {
+			err = cmp.Or(err, s.ask(ctx, "unsubscribe", form, names))
+		}
+	}
+	return cmp.Or(err, s.Err())
 }
 
 // Ping sends a PING on the subscription's connection and waits for the reply.
@@ -194,7 +214,7 @@ func (s *Subscription) Ping(ctx context.Context) error {
 // Receive returns the next message, which may be a report with Missed set. It blocks until one
 // arrives or ctx is done. Once the subscription is closed, it returns the remaining buffered
 // messages and then an error. That is fdengine.ErrClosed after Close, or the permanent error that
-// prevents a reconnect, such as a wrong password.
+// prevents a reconnect, such as a login that has been refused for Engine.MaxOutage.
 func (s *Subscription) Receive(ctx context.Context) (Message, error) { return s.box.receive(ctx) }
 
 // Channel returns a channel that delivers the messages, as an alternative to Receive for range and
@@ -269,7 +289,7 @@ func (m *Missed) add(n Missed) {
 // inbox is the bounded buffer between the connections of a subscription and any number of receivers.
 type inbox struct {
 	limit   int  // capacity in messages
-	block   bool // when full, the put method waits for room instead of dropping the message
+	block   bool // when full, the put method waits for room without a time limit
 	changed sync.Cond
 	mu      struct {
 		sync.Mutex
@@ -277,6 +297,11 @@ type inbox struct {
 		held   int       // number of messages in queue, not counting gap reports
 		missed Missed    // lost messages not yet reported in the queue field; they follow its last element
 		err    error     // why the inbox was closed; nil while it is open
+
+		patience pubsub.Patience // limits the waits without block
+		asking   int             // calls that wait for a confirmation from the server
+		overflow int             // bytes by which queue has grown since it reached the limit
+		grown    bool            // the array of queue may be larger than the limit needs
 	}
 }
 
@@ -286,24 +311,71 @@ func newInbox(limit int, block bool) *inbox {
 	return b
 }
 
-// put adds a message to the queue. If the inbox is full, it waits for room if b.block is set, and
-// otherwise drops the message.
+// maxOverflow is how many bytes a blocking inbox takes beyond its limit, so that a confirmation
+// behind them can be read. It equals the backlog at which a server disconnects by default.
+const maxOverflow = 32 << 20
+
+// size estimates the memory of a queued message, in bytes.
+func (m *Message) size() int { return 64 + len(m.Channel) + len(m.Pattern) + len(m.Payload) }
+
+func (b *inbox) fullLocked() bool { return b.mu.held >= b.limit && b.mu.err == nil }
+
+// put adds a message to the queue. If the inbox is full, it waits or drops the message as
+// SubscribeOptions.Block describes.
 func (b *inbox) put(m Message) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for b.block && b.mu.held == b.limit && b.mu.err == nil {
+	for b.block && b.fullLocked() && b.mu.asking == 0 {
 		b.changed.Wait()
+	}
+	if !b.block && b.fullLocked() {
+		b.waitBrieflyLocked()
 	}
 	switch {
 	case b.mu.err != nil:
-	case b.mu.held == b.limit:
-		b.mu.missed.Dropped++
+		return
+	case !b.fullLocked():
+		b.mu.overflow = 0
+	case b.block && b.mu.overflow < maxOverflow:
+		b.mu.overflow, b.mu.grown = b.mu.overflow+m.size(), true
 	default:
-		b.flushLocked()
-		b.mu.queue = append(b.mu.queue, m)
-		b.mu.held++
-		b.changed.Broadcast()
+		b.mu.missed.Dropped++
+		return
 	}
+	b.flushLocked()
+	b.mu.queue = append(b.mu.queue, m)
+	b.mu.held++
+	b.changed.Broadcast()
+}
+
+// waitBrieflyLocked waits for room as long as b.mu.patience allows.
+func (b *inbox) waitBrieflyLocked() {
+	limit := b.mu.patience.Begin()
+	if limit <= 0 {
+		return
+	}
+	end := time.Now().Add(limit)
+	defer time.AfterFunc(limit, b.wake).Stop()
+	for b.fullLocked() && time.Now().Before(end) {
+		b.changed.Wait()
+	}
+	b.mu.patience.End(b.fullLocked())
+}
+
+// wake makes all waiters check their conditions.
+func (b *inbox) wake() {
+	b.mu.Lock() // so that the wakeup cannot fall between a check and Wait
+	defer b.mu.Unlock()
+	b.changed.Broadcast()
+}
+
+// addAsking counts the calls that wait for a confirmation. Their caller may be the receiver, so put
+// must not block meanwhile.
+func (b *inbox) addAsking(n int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.mu.asking += n
+	b.changed.Broadcast()
 }
 
 // miss records that messages were lost after those now in the queue.
@@ -316,8 +388,8 @@ func (b *inbox) miss(m Missed) {
 
 // flushLocked appends the pending report of lost messages, if any, to the queue.
 func (b *inbox) flushLocked() {
-	if m := b.mu.missed; m != (Missed{}) {
-		b.mu.queue = append(b.mu.queue, Message{Missed: &m})
+	if b.mu.missed != (Missed{}) {
+		b.mu.queue = append(b.mu.queue, Message{Missed: new(b.mu.missed)})
 		b.mu.missed = Missed{}
 	}
 }
@@ -328,14 +400,13 @@ func (b *inbox) receive(ctx context.Context) (m Message, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if len(b.mu.queue) == 0 && ctx.Done() != nil {
-		defer context.AfterFunc(ctx, func() {
-			b.mu.Lock() // so that the wakeup cannot fall between the ctx check and Wait
-			defer b.mu.Unlock()
-			b.changed.Broadcast()
-		})()
+		defer context.AfterFunc(ctx, b.wake)()
 	}
 	for {
 		if len(b.mu.queue) == 0 {
+			if b.mu.patience.CaughtUp(); b.mu.grown {
+				b.mu.queue, b.mu.grown = nil, false
+			}
 			b.flushLocked()
 		}
 		switch {
@@ -346,6 +417,7 @@ func (b *inbox) receive(ctx context.Context) (m Message, err error) {
 			b.mu.queue = b.mu.queue[1:]
 			if m.Missed == nil {
 				b.mu.held--
+				b.mu.overflow = max(b.mu.overflow-m.size(), 0)
 				b.changed.Broadcast()
 			}
 			return m, nil

@@ -180,6 +180,7 @@ func (k *keyspaceFeeds) startLocked(master *Host) {
 	feed.mu.queue = nil
 	k.mu.feeds[master] = feed
 	s := &subscriber{Subscription: feed, feed: true, gap: Missed{From: k.mu.since, Cause: errShardJoined}}
+	s.established = len(k.mu.topics) > 0 || k.parent.subscribed()
 	k.running.Go(func() {
 		defer close(feed.done)
 		if err := s.reconnect(); err != nil {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"time"
 
@@ -53,6 +54,26 @@ func (s *Subscription) Ask(ctx context.Context, verb, form string, names []strin
 		s.withdraw(rs)
 	}
 	return err
+}
+
+// Names returns the topics of one form that are subscribed or have a subscribe pending.
+func (s *Subscription) Names(form string) (names []string) {
+	var topics []topic
+	if k := s.feeds; k != nil {
+		k.mu.Lock()
+		topics = slices.Collect(maps.Keys(k.mu.topics))
+		k.mu.Unlock()
+	}
+	s.mu.Lock()
+	topics = slices.AppendSeq(topics, maps.Keys(s.mu.topics))
+	s.mu.Unlock()
+	for _, t := range topics {
+		if t.form == form {
+			names = append(names, t.name)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
 }
 
 func (s *Subscription) enqueue(verb, form string, names []string) []*request {

@@ -29,6 +29,10 @@ type subscriber struct {
 	gap      Missed // the period of missed messages since the connection was lost
 	failures int    // failed connections since the last frame from the server
 
+	established  bool      // the subscription has logged in before
+	refusals     int       // refusals since all topics were last restored; see outlasts
+	refusedSince time.Time // time of the first of them
+
 	// The remaining fields describe the current connection.
 	stream      *dial.Conn
 	lastFrame   time.Time // when the last frame arrived
@@ -41,13 +45,13 @@ type subscriber struct {
 	loginDue    time.Time // when the credentials are renewed; zero: never
 }
 
-// reconnect serves one connection after another. It returns nil when ctx is done, or the first
-// permanent error.
+// reconnect serves one connection after another. It returns nil when ctx is done, or the permanent
+// error that ends the subscription.
 func (s *subscriber) reconnect() error {
 	var reported time.Time // when the outage began or was last reported
 	for ; s.ctx.Err() == nil; s.failures++ {
 		err := s.listen()
-		if pool.IsPermanent(err) {
+		if pool.IsPermanent(err) && !s.outlasts(err) {
 			return err
 		}
 		if s.failures == 0 {
@@ -64,13 +68,13 @@ func (s *subscriber) reconnect() error {
 		if r := s.host.Cluster; r != nil {
 			r.Learn(err)
 		}
-		s.host.Leases.Pause(s.ctx, s.failures, nil)
+		s.host.Leases.Pause(s.ctx, max(s.failures, s.refusals), nil)
 	}
 	return nil
 }
 
 // subscribed reports whether any topic has been confirmed.
-func (s *subscriber) subscribed() bool {
+func (s *Subscription) subscribed() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, r := range s.mu.topics {
@@ -157,7 +161,7 @@ func (s *subscriber) listen() (err error) {
 // begin queues a resubscribe for each confirmed topic on a new connection, ahead of the waiting
 // requests.
 func (s *subscriber) begin(stream *dial.Conn) {
-	s.stream, s.lastFrame, s.early = stream, time.Now(), nil
+	s.stream, s.lastFrame, s.early, s.established = stream, time.Now(), nil, true
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var again []*request
@@ -170,7 +174,7 @@ func (s *subscriber) begin(stream *dial.Conn) {
 	s.mu.queue = append(again, s.mu.queue...)
 	s.mu.conn = stream.Net
 	if s.unconfirmed == 0 {
-		s.gap = Missed{} // without topics nothing was missed
+		s.gap, s.refusals = Missed{}, 0 // without topics nothing was missed
 	}
 }
 
@@ -179,7 +183,7 @@ func (s *subscriber) begin(stream *dial.Conn) {
 func (s *subscriber) complete() {
 	s.gap.To = s.lastFrame
 	s.sink.Miss(s.gap)
-	s.gap = Missed{}
+	s.gap, s.refusals = Missed{}, 0
 	for _, m := range s.early {
 		s.sink.Put(m)
 	}
