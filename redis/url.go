@@ -148,6 +148,7 @@ var parameters = map[string]func(o *Options, text string) error{
 	"max_retries":          func(o *Options, text string) error { return number(&o.Engine.Budget, text) },
 	"dial_timeout":         func(o *Options, text string) error { return parseDuration(&o.DialTimeout, text) },
 	"conn_max_lifetime":    func(o *Options, text string) error { return parseDuration(&o.MaxAge, text) },
+	"conn_max_idle_time":   func(o *Options, text string) error { return parseDuration(&o.IdleTimeout, text) },
 	"read_timeout":         func(o *Options, text string) error { return parseDuration(&o.Engine.ReadTimeout, text) },
 	"write_timeout":        func(o *Options, text string) error { return parseDuration(&o.Engine.WriteTimeout, text) },
 	"min_retry_backoff":    func(o *Options, text string) error { return parseDuration(&o.Engine.BackoffMin, text) },
@@ -162,7 +163,7 @@ var parameters = map[string]func(o *Options, text string) error{
 // unsupported lists the go-redis query parameters that are rejected, keyed by the reason.
 var unsupported = map[string]string{
 	"all callers share one connection": `pool_fifo pool_timeout min_idle_conns max_idle_conns max_active_conns
-		max_concurrent_dials pipeline_pool_size pipeline_min_idle_conns conn_max_idle_time idle_timeout
+		max_concurrent_dials pipeline_pool_size pipeline_min_idle_conns
 		conn_max_lifetime_jitter conn_max_lifetime_reap_interval`,
 	"buffers are sized automatically":                        "read_buffer_size write_buffer_size pipeline_read_buffer_size pipeline_write_buffer_size",
 	"Engine.MaxOutage bounds redials and redirects":          "dialer_retries dialer_retry_timeout max_redirects failing_timeout_seconds",
@@ -227,10 +228,12 @@ func (o *Options) query(u *url.URL, db string) error {
 	if db != "" {
 		q.Add("db", db)
 	}
-	for _, age := range q["max_conn_age"] {
-		q.Add("conn_max_lifetime", age)
+	for older, name := range map[string]string{"max_conn_age": "conn_max_lifetime", "idle_timeout": "conn_max_idle_time"} {
+		for _, value := range q[older] {
+			q.Add(name, value)
+		}
+		q.Del(older)
 	}
-	q.Del("max_conn_age")
 	if len(o.Addrs) > 0 {
 		q.Del("addr")
 	}

@@ -113,3 +113,11 @@ func TestURLWithCredentialsPerHostIsRefused(t *testing.T) {
 		require.Equal(t, []string{want, "b:2"}, []string{o.Password, o.Addr})
 	}
 }
+
+func TestURLSetsIdleTimeout(t *testing.T) {
+	for query, want := range map[string]time.Duration{"conn_max_idle_time=2m": 2 * time.Minute, "idle_timeout=-1": -time.Second} {
+		o, err := ParseURL("redis://h?" + query)
+		require.NoError(t, err)
+		require.Equal(t, want, o.IdleTimeout)
+	}
+}
