@@ -123,6 +123,9 @@ func (r *reader) read() error {
 			if isTimeout(err) && r.s.interrupted.Load() {
 				return nil
 			}
+			if last := len(r.refusals) - 1; last >= 0 {
+				return r.explain(err, r.buf[r.r:][r.refusals[last].from:r.refusals[last].to])
+			}
 			return err
 		}
 		r.makeRoom()
@@ -193,6 +196,9 @@ func (r *reader) answer() error {
 		}
 		c := r.head()
 		if c == nil || r.unsolicited > 0 {
+			if kind == KindRefusal {
+				return r.explain(errSurplus, rest[:n])
+			}
 			return errSurplus
 		}
 		if c.isRun() {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/internal/attempt"
 	"github.com/fdengine/fullduplex/panics"
 )
 
@@ -56,6 +57,9 @@ func (r *reader) applyVerdict(c *call, v Verdict, partly bool) error {
 				v.Hint = byProtocol.Hint
 			}
 			r.boundary = ""
+			if _, ok := c.cmd.(attempt.AtomicProbe); ok && !refused {
+				r.s.e.change(func() { r.s.conn.NotAtomic = nil })
+			}
 		}
 	}
 	// The refusal may come from a script, and then proves nothing about the connection.
@@ -142,6 +146,21 @@ func (v *Verdict) cause(frames []byte) error {
 		return v.Err
 	}
 	return fmt.Errorf("%.100q", frames)
+}
+
+// explain adds the text of an error reply to err, which is closing the connection, if that reply
+// is fatal. A server sends one as soon as it sees that a request is too large, so it may arrive
+// while the request is still being written.
+func (r *reader) explain(err error, refusal []byte) error {
+	var v Verdict
+	if panics.Catch("Verdict", func() error { v = r.proto.Verdict(refusal, false); return nil }) != nil || v.Conn != Cut {
+		return err
+	}
+	// The reply is not wrapped, because other commands fail with this error too.
+	if err == errSurplus {
+		return &FramingError{fmt.Errorf("the server closed the connection: %v", v.cause(refusal))}
+	}
+	return fmt.Errorf("%w after the error reply: %v", err, v.cause(refusal))
 }
 
 // tooLarge handles a frame that exceeds Options.MaxReply, and returns the error with which to close

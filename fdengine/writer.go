@@ -49,6 +49,9 @@ func (w *writer) run() error {
 		}
 		w.write(calls)
 	}
+	if w.size > maxWrite && !isTimeout(w.err) {
+		w.s.catchUp() // the server may have rejected the request's size: let the reader find the reason
+	}
 	return w.err
 }
 

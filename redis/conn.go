@@ -60,6 +60,8 @@ type Conn struct {
 // WATCH, SELECT and the like are allowed. If ctx is done before the reply to a non-blocking command, the
 // connection is cut. Once it is lost, errors match ErrSessionLost, and for a Tx also ErrTxAborted.
 // WAIT and WAITAOF need an earlier write on this Conn: see [ErrWaitWithoutWrite].
+//
+// If cmd has a Timeout above Engine.ReadTimeout, it may wait that long for its reply.
 func (c *Conn) Do(ctx context.Context, cmd fdengine.Command) error {
 	call := c.client().begin(cmd)
 	return c.hooks.newCall(cmd).on(c).run(ctx, &call, func(ctx context.Context) error { return c.do(ctx, &call, cmd) })
@@ -111,12 +113,14 @@ func (c *Conn) send(ctx context.Context, call *retry.Record, cmd fdengine.Comman
 		}
 		switch v.entry.Conflict {
 		case command.Watches:
+			c.probeMulti(ctx)
 			c.watches = true
 		case command.SetsUp, command.ChangesState:
 			c.dirty = true
 		}
 		return c.completed(v, c.run(ctx, dedicatedCmd{v}, v.entry.HoldTime(&v.args)))
 	case *Tx:
+		c.probeMulti(ctx)
 		c.txSent = c.single
 		err := c.run(ctx, v, 0)
 		var t *TxError
@@ -130,6 +134,7 @@ func (c *Conn) send(ctx context.Context, call *retry.Record, cmd fdengine.Comman
 		}
 		return err
 	case *wrappedScript, *guardedCmd:
+		c.probeMulti(ctx)
 		c.wrote = true
 		return c.run(ctx, v, 0)
 	}

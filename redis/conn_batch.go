@@ -51,8 +51,7 @@ func (c *Conn) runBatch(ctx context.Context, cmds []*Cmd, errs []error) {
 	}
 }
 
-// connBatch combines several commands into one request on a Conn. Their timeout is carried by the
-// context.
+// connBatch combines several commands into one request on a Conn. They all have the same timeout.
 type connBatch struct {
 	cmds    []*Cmd
 	replies [][]byte
@@ -60,7 +59,7 @@ type connBatch struct {
 
 // Spec implements fdengine.Speccer.
 func (b *connBatch) Spec() fdengine.Spec {
-	return fdengine.Spec{Frames: len(b.cmds)}
+	return fdengine.Spec{Frames: len(b.cmds), Timeout: b.cmds[0].Spec().Timeout}
 }
 
 // AppendRequest implements fdengine.Command.

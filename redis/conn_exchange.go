@@ -122,22 +122,30 @@ func (c *Conn) replyTimeout(hold time.Duration) time.Duration {
 // r.Settings.Skip frames of the reply are not meant for the command's decoder, and skip is their
 // length in bytes. They are left in the reply, because the verdict needs them.
 func (c *Conn) exchange(r *dial.Request, hold time.Duration) (skip int, fate carry.Fate, err error) {
-	skipped := r.Settings.Skip
+	skipped, timeout := r.Settings.Skip, c.replyTimeout(hold)
+	if r.Settings.Timeout > timeout && c.loan.IsLent() {
+		timeout = -1 // the context carries the command's timeout
+	}
 	r.Settings = fdengine.Spec{Frames: max(r.Settings.Frames, 1)}
 	if c.asking {
 		r.Encoded, r.PreambleLen = append([]byte(failure.AskingRequest), r.Encoded...), len(failure.AskingRequest)+r.PreambleLen
 		r.Settings.Frames, r.Settings.Skip = r.Settings.Frames+1, 1
 	}
 	i := -r.Settings.Skip
+	var last []byte
 	fate, err = c.stream.RoundTrip(r, fdengine.ExchangeOptions{
-		ReadTimeout: c.replyTimeout(hold), WriteTimeout: c.node.options.writeTimeout(),
+		ReadTimeout: timeout, WriteTimeout: c.node.options.writeTimeout(),
 		OnFrame: func(frame []byte) error {
+			last = frame
 			if i++; 0 < i && i <= skipped {
 				skip += len(frame)
 			}
 			return nil
 		},
 	})
+	if err != nil {
+		err = c.stream.Explain(err, last)
+	}
 	return skip, fate, err
 }
 

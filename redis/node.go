@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -42,6 +43,7 @@ func newNode(o Options, setup nodeSetup) (*node, error) {
 	n := &node{owner: setup.owner, pool: &sharedPool{owner: setup.owner}}
 	n.node, n.sharded = n, n.owner != nil
 	n.init(o, n)
+	n.pool.startMultiProbe = sync.OnceFunc(func() { n.leases.Go(n.probeMulti) })
 	n.dial.Handshake.Steps = setup.checks
 	leases := lease.Options{Dialed: n.pool.note}
 	if r := n.owner; r != nil {
@@ -168,6 +170,9 @@ type sharedPool struct {
 	addr    string                    // the address of that connection; owned by the engine's goroutine
 	cache   *cache.Cache              // the client-side cache, or nil
 
+	lacksMulti      atomic.Pointer[pool.Conn] // the latest connection, if it refuses MULTI
+	startMultiProbe func()
+
 	renewing   atomic.Bool               // conn reached its maximum age, and its replacement is being dialed
 	dialFailed atomic.Bool               // the last dial failed, for a shared or a dedicated connection
 	stalled    atomic.Bool               // the server has stopped answering; set by watchSilence
@@ -212,6 +217,10 @@ func (p *sharedPool) Lease(ctx context.Context) (*pool.Conn, error) {
 	p.conn.Store(c)
 	p.addr = c.Addr()
 	p.cache.Track(c)
+	if p.lacksMulti.Store(nil); c.NotAtomic != nil {
+		p.lacksMulti.Store(c)
+		p.startMultiProbe()
+	}
 	return c, nil
 }
 

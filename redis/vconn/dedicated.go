@@ -225,8 +225,10 @@ func (w *worker) roundTrip(l *link, x *exchange) (err error) {
 	if w.ctx.Err() != nil {
 		return notSent(context.Cause(w.ctx))
 	}
-	if pooled, ok := l.conn.(*pool.Conn); ok && x.spec.Atomic && pooled.NotAtomic != nil {
-		return notSent(pooled.NotAtomic)
+	if pooled, ok := l.conn.(*pool.Conn); ok && pooled.NotAtomic != nil {
+		if err := w.recheckMulti(l, pooled, x); err != nil {
+			return err
+		}
 	}
 	if x.asking {
 		l.prepend("ASKING")
@@ -259,6 +261,25 @@ func (w *worker) roundTrip(l *link, x *exchange) (err error) {
 		l.dirty.Store(true)
 	}
 	return err
+}
+
+// recheckMulti tries an empty transaction on a connection that has refused MULTI, if x needs or
+// prepares a transaction. It returns an error if x cannot be sent.
+func (w *worker) recheckMulti(l *link, conn *pool.Conn, x *exchange) error {
+	if !l.watching && (x.spec.Atomic || parse(x.request).Name == "WATCH") { // EXEC would end a WATCH
+		probe := &exchange{request: appendRequest([]byte(multiRequest), "EXEC"), spec: fdengine.Spec{Frames: 2}}
+		if err := w.roundTrip(l, probe); err != nil {
+			x.unwritten = err
+			return err
+		}
+		if !isError(probe.reply) {
+			conn.NotAtomic = nil
+		}
+	}
+	if x.spec.Atomic && conn.NotAtomic != nil {
+		return notSent(conn.NotAtomic)
+	}
+	return nil
 }
 
 // receive handles a frame that arrives on the dedicated connection l while x is unanswered. A nil

@@ -127,3 +127,13 @@ func TestInDoubtCommandIsNeverReportedAsUnavailable(t *testing.T) {
 		require.ErrorIs(t, err, fdengine.ErrMaybeExecuted)
 	})
 }
+
+func TestWatchWorksOnceMultiIsGranted(t *testing.T) {
+	t.Parallel()
+	s, d := server(t, testserver.RedisOptions{})
+	s.Text("ACL", "SETUSER", "default", "-multi")
+	c := dial(t, d, s.Addr())
+	c.do([]string{"WATCH a", "UNWATCH"}, "+OK", "+OK")
+	s.Text("ACL", "SETUSER", "default", "+multi")
+	c.do([]string{"WATCH a", "MULTI", "INCR a", "EXEC"}, "+OK", "+OK", "+QUEUED", "*1 :1")
+}

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/silence"
+	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
@@ -146,6 +148,28 @@ func (w *Conn) Exchange(steps []Step) error {
 		return fmt.Errorf("%s was not answered (%v) after the error reply: %v", steps[answered].Name, err, w.types.ServerError(w.refusal))
 	}
 	return fmt.Errorf("%s was not answered: %w", steps[answered].Name, err)
+}
+
+// Explain adds the server's reason to the error of a RoundTrip, if the server closed the connection
+// after a fatal error reply, as it does for an oversized request. last is the last frame received,
+// or nil.
+func (w *Conn) Explain(err error, last []byte) error {
+	// A failed write leaves the replies unread.
+	if (errors.Is(err, syscall.EPIPE) || errors.Is(err, syscall.ECONNRESET)) && w.lease.SetReadDeadline(time.Now().Add(silence.MaxGrace)) == nil {
+		_ = panics.Catch("conn.Read", func() error {
+			for {
+				frame, _, err := w.Frame()
+				if err != nil {
+					return err
+				}
+				last = frame
+			}
+		})
+	}
+	if v, reason := failure.Judge(failure.Parse(last), ""); v.Conn == fdengine.Cut {
+		return fmt.Errorf("%w after the error reply: %v", err, w.types.ServerError(reason))
+	}
+	return err
 }
 
 // Frame reads the next frame without sending a request. The result is never overwritten.

@@ -117,6 +117,9 @@ type Loan struct {
 	release   func() bool // reports false if Pool.Kill has already taken the connection back
 }
 
+// IsLent reports whether the loan is of the kind Lent.
+func (loan *Loan) IsLent() bool { return loan.from != nil && loan.semaphore == loan.from.lent }
+
 // Return ends the loan. A reusable connection goes back to the pool. Any other is closed, with why
 // as the reason.
 func (loan *Loan) Return(reusable bool, why error) {
