@@ -18,8 +18,8 @@ import (
 // job.
 const maxKept = 16 << 10
 
-// push is the command that adds one job, or a batch of jobs, to a stream or a list. It is reused
-// through its job's ticket or batchPool, so that a job costs no allocation.
+// push is the command that adds one job, or a batch of jobs with ids, to a stream or a list. It is
+// reused through its job's ticket or batchPool, so that a job costs no allocation.
 type push struct {
 	retryingCmd
 	t    *server
@@ -79,7 +79,7 @@ func (p *push) add(job submit.Job, ticket *submit.Ticket, done submit.Done) (err
 
 // keep returns b, or a copy if p may be encoded after Target.Submit has returned.
 func (p *push) keep(b []byte) []byte {
-	if !p.once && !p.pooled {
+	if !p.once {
 		return b
 	}
 	p.kept = append(p.kept, b...)
@@ -247,12 +247,12 @@ func (p *push) resendWithEval(err error) bool {
 
 // resendSingly handles a batch that lost its connection at every send, which suggests that the link
 // does not carry a request of that size. Later jobs are sent one by one. So are those of the batch,
-// if they are deduplicated and the user has set no limit on resends; it then returns true.
+// if the user has set no limit on resends; it then returns true.
 func (p *push) resendSingly(err error) bool {
 	if len(p.jobs) == 1 || !errors.Is(err, fdengine.ErrBudget) && !errors.Is(err, fdengine.ErrPoisoned) {
 		return false
 	}
-	if p.t.unbatched.Store(true); !p.once || p.t.retries != 0 {
+	if p.t.unbatched.Store(true); p.t.retries != 0 {
 		return false
 	}
 	for i := range p.jobs {

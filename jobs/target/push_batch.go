@@ -20,12 +20,12 @@ const (
 // every ticket.
 var batchPool = sync.Pool{New: func() any { return &push{pooled: true} }}
 
-// hold adds a job to the open batch, and reports whether it did. It first sends that batch if the job
-// cannot join it, which keeps the order of the jobs.
+// hold adds a job with an id to the open batch, and reports whether it did. It first sends that batch
+// if the job cannot join it, which keeps the order of the jobs.
 func (t *server) hold(ctx context.Context, job submit.Job, ticket *submit.Ticket, done submit.Done) (held bool, err error) {
-	once, size := ticket.Traits.Once, len(job.ID)+len(job.Queue)+len(job.Payload)
-	batchable := (once || t.list) && size <= pushBytes/2 && !t.unbatched.Load()
-	if p := t.open; p != nil && (!batchable || p.once != once || len(p.jobs) == pushJobs || len(p.kept)+size > pushBytes) {
+	size := len(job.ID)+len(job.Queue)+len(job.Payload)
+	batchable := ticket.Traits.Once && size <= pushBytes/2 && !t.unbatched.Load()
+	if p := t.open; p != nil && (!batchable || len(p.jobs) == pushJobs || len(p.kept)+size > pushBytes) {
 		t.Flush(ctx)
 	}
 	if !batchable {
@@ -37,7 +37,7 @@ func (t *server) hold(ctx context.Context, job submit.Job, ticket *submit.Ticket
 	p := t.open
 	if p == nil {
 		p = batchPool.Get().(*push)
-		p.begin(t, once)
+		p.begin(t, true)
 	}
 	if err := p.add(job, ticket, done); err != nil {
 		return false, err

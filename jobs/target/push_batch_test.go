@@ -49,7 +49,7 @@ func TestBatchesKeepOrderWithFewCommands(t *testing.T) {
 		witness := open(t, redisURL(s, kind, "in"), target.Options{})
 		a := submitted(t, open(t, "redis://u:pw@"+s.Addr()+"?"+kind+"=in", target.Options{}), in.String())
 		require.Equal(t, []int64{1750, 1500, 750, 0}, []int64{a.Answered, a.Once, a.Known, a.Failed})
-		require.Less(t, calls(s, "eval")+calls(s, "evalsha")+calls(s, "rpush"), 100)
+		require.Less(t, calls(s, "eval")+calls(s, "evalsha"), 50)
 		var got []string
 		require.NoError(t, witness.ReadBack(t.Context(), func(_, _, payload []byte) { got = append(got, string(payload)) }))
 		require.Equal(t, want, got)
