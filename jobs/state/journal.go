@@ -56,11 +56,7 @@ func Open(path string) (_ *Journal, err error) {
 	if err := lock(f); err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
-	b, err := os.ReadFile(path)
-	if err != nil {
-		return nil, err
-	}
-	past, whole, err := parse(path, b)
+	past, whole, err := parse(path, f)
 	if err != nil {
 		return nil, err
 	}

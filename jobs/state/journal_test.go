@@ -108,7 +108,7 @@ func TestTruncatedFileLoadsUpToLastCompleteLine(t *testing.T) {
 			}
 			kept += len(l)
 		}
-		want, _, err := parse("", whole[:kept])
+		want, _, err := parse("", bytes.NewReader(whole[:kept]))
 		require.NoError(t, err)
 
 		j := begin(t, path)
@@ -138,7 +138,7 @@ func TestCorruptionIsToleratedOnlyInLastLine(t *testing.T) {
 	for at := range last - 1 {
 		damaged := bytes.Clone(whole)
 		damaged[at] ^= 1
-		_, _, err := parse("file", damaged)
+		_, _, err := parse("file", bytes.NewReader(damaged))
 		require.Error(t, err, "byte %d", at)
 	}
 }

@@ -1,8 +1,10 @@
 package state
 
 import (
+	"bufio"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"maps"
 	"os"
@@ -59,42 +61,51 @@ func (p *Past) Doubt(n int64) bool { return n <= p.Sent && !p.Acked.Has(n) && !p
 // Load reads a state file without locking it. If the file is missing or empty, the result has Fresh
 // set.
 func Load(path string) (*Past, error) {
-	b, err := os.ReadFile(path)
+	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return &Past{Fresh: true}, nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	p, _, err := parse(path, b)
+	defer f.Close()
+	p, _, err := parse(path, f)
 	return p, err
 }
 
 // parse decodes the contents of a state file, and also returns the length of its complete records.
 // If the earlier runs sent nothing, it treats the file as empty, so the next run may use other
 // settings.
-func parse(path string, b []byte) (*Past, int64, error) {
-	p, whole, err := parseLines(path, b)
+func parse(path string, in io.Reader) (*Past, int64, error) {
+	p, whole, err := parseLines(path, bufio.NewReader(in))
 	if err == nil && p.Sent == 0 {
 		return &Past{Fresh: true}, 0, nil
 	}
 	return p, whole, err
 }
 
-func parseLines(path string, b []byte) (p *Past, whole int64, err error) {
+func parseLines(path string, in *bufio.Reader) (p *Past, whole int64, err error) {
 	p = &Past{Fresh: true}
-	text := strings.TrimPrefix(string(b), "\ufeff")
-	whole = int64(len(b) - len(text))
+	const bom = "\ufeff"
+	head, err := in.Peek(len(bom) + len(magic))
+	if err != nil && err != io.EOF {
+		return nil, 0, err
+	}
+	text := strings.TrimPrefix(string(head), bom)
+	skipped, _ := in.Discard(len(head) - len(text)) // these bytes are buffered
+	whole = int64(skipped)
 	if n := min(len(text), len(magic)); text[:n] != magic[:n] {
 		return nil, 0, fmt.Errorf("%s is not a jobsub state file", path)
 	}
 	for number := 1; ; number++ {
-		line, rest, ok := strings.Cut(text, "\n")
-		if !ok {
+		line, err := in.ReadString('\n')
+		if err == io.EOF {
 			return p, whole, nil
+		} else if err != nil {
+			return nil, 0, err
 		}
-		size := len(line) + 1
-		line = strings.TrimSuffix(line, "\r")
+		size := len(line)
+		line = strings.TrimSuffix(line[:size-1], "\r")
 		if number == 1 {
 			p.Origin, err = decodeOrigin(line)
 			p.Fresh = false
@@ -104,14 +115,13 @@ func parseLines(path string, b []byte) (p *Past, whole int64, err error) {
 				p.apply(&r)
 			}
 		}
-		if errors.Is(err, errChecksum) && number > 1 && rest == "" {
+		if _, end := in.Peek(1); errors.Is(err, errChecksum) && number > 1 && end == io.EOF {
 			return p, whole, nil // torn by a power loss: blocks may reach the disk in any order
 		}
 		if err != nil {
 			return nil, 0, fmt.Errorf("%s is damaged in line %d: %w", path, number, err)
 		}
 		whole += int64(size)
-		text = rest
 	}
 }
 
