@@ -96,8 +96,9 @@ func (f *firedCmd) Complete(_ fdengine.Command, err error) {
 	default:
 		f.counts.maybe.Add(1)
 	}
-	f.cmd.Reset("") // releases large buffers
-	f.counts, f.waiting, f.extra = nil, nil, command.Extra{}
+	f.extra = command.Extra{} // its payloads belong to the caller's Cmd
+	f.cmd.Reset("")           // releases large buffers
+	f.counts, f.waiting = nil, nil
 	firedCmds.Put(f)
 }
 

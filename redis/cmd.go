@@ -83,6 +83,7 @@ func (c *Cmd) Reset(name string) *Cmd {
 	if c.clearReply(); cap(c.reply) > maxKept {
 		c.reply = nil
 	}
+	clear(c.args.Payloads()) // they may be in the allocation of c
 	*c = Cmd{args: command.Args{Enc: enc}, answer: c.answer}
 	return c.Arg(name)
 }

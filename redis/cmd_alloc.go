@@ -63,7 +63,7 @@ func (r argRoom) plus(n int) argRoom {
 }
 
 // worthReferencing reports whether a builder keeps s in the reference of the Cmd's own allocation.
-// Cmd.Arg references a longer string from a separate one, which Cmd.Reset frees.
+// Cmd.Arg references every longer string anyway.
 func worthReferencing(s string) bool { return len(s) >= referenceFrom && len(s) < command.LargeFrom }
 
 // value adds a string like Arg, but by reference if c has unused room for one.
