@@ -66,9 +66,10 @@ func (e *Engine) Flush(ctx context.Context) error {
 }
 
 // stopAcceptingLocked makes the engine reject new calls, and fails those that wait to be accepted.
+// A shutdown spares the resends of a halted pipeline, which it drains.
 func (e *Engine) stopAcceptingLocked() {
 	e.mu.stopping = true
-	e.failUnsentLocked(e.closedClassLocked(), nil, func(c *call) bool { return !c.counted })
+	e.failUnsentLocked(e.closedClassLocked(), nil, func(c *call) bool { return !c.counted && (e.mu.closed || !c.isResent()) })
 	e.acceptWaitingLocked()
 }
 

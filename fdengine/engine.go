@@ -89,7 +89,7 @@ type Engine struct {
 		spare       [][]*call // empty slices left over from old batches, to reuse for queue
 
 		// halted counts the pipelines whose client may still resend commands, and held has those
-		// commands. They keep their room in the queue, which is heldLoad.
+		// commands. heldLoad is their sum; see fitsLocked.
 		halted   int
 		held     map[*heldCall]struct{}
 		heldLoad load

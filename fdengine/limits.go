@@ -20,7 +20,11 @@ func (l *load) sub(other load) {
 // that exceeds the byte limit by itself fits only when no other call is pending.
 func (e *Engine) fitsLocked(c *call) bool {
 	pending, more := e.mu.pending, c.load()
-	pending.add(e.mu.heldLoad)
+	// Returned commands hold up no other caller, except one that would otherwise start pipeline after
+	// pipeline while the server refuses them.
+	if e.mu.heldLoad.calls > 0 && c.section != nil && c.section.started {
+		pending.add(e.mu.heldLoad)
+	}
 	return pending.calls+more.calls <= e.opt.Window+e.opt.Queue &&
 		(pending.calls == 0 || pending.bytes+more.bytes <= e.opt.WindowBytes+e.opt.QueueBytes)
 }

@@ -27,7 +27,7 @@ func (e *Engine) doPipeline(a *attempt.Pipeline, cmds []Command, errs []error) {
 	} else {
 		p.encode(a.Context, e, cmds, errs, &a.State, a)
 	}
-	a.Submitted, a.Release = len(p.errs), nil
+	a.Submitted, a.Room, a.Release = len(p.errs), e.opt.Window+e.opt.Queue, nil
 	if a.Accepted != nil && a.Submitted >= len(cmds) {
 		p.onAccepted(a.Accepted)
 	}
@@ -53,7 +53,8 @@ func (p *part) onAccepted(f func()) {
 func (e *Engine) admitPipeline(a *attempt.Pipeline, p *part) {
 	var moved []*heldCall
 	e.change(func() {
-		p.section = section{calls: p.entries, resent: a.Resend}
+		p.section = section{calls: p.entries, resent: a.Resend, started: a.Accepted != nil}
+		var blocked []*call
 		for i, c := range p.entries {
 			if c.section = &p.section; !a.Resend {
 				e.admitEntryLocked(c)
@@ -63,6 +64,11 @@ func (e *Engine) admitPipeline(a *attempt.Pipeline, p *part) {
 			err := c.err
 			if err == nil {
 				err = e.readmitLocked(c)
+			}
+			if err == nil && a.Each[i].NeedsRoom {
+				blocked = append(blocked, c)
+			} else if err == nil {
+				e.acceptLocked(c)
 			}
 			switch {
 			case err != nil:
@@ -76,14 +82,17 @@ func (e *Engine) admitPipeline(a *attempt.Pipeline, p *part) {
 				moved = append(moved, held)
 			}
 		}
+		if len(blocked) > 0 {
+			e.waitAheadLocked(blocked)
+		}
 	})
 	for _, held := range moved {
 		held.moved()
 	}
 }
 
-// readmitLocked queues a command that was returned to its pipeline, whether or not the queue has
-// room. Like a redirect, it is part of the work that Shutdown waits for.
+// readmitLocked checks a command that was returned to its pipeline, which the caller must then
+// queue. Like a redirect, it is part of the work that Shutdown waits for.
 func (e *Engine) readmitLocked(c *call) error {
 	if e.shouldExitLocked() {
 		return notSent(e.closedClassLocked(), nil)
@@ -92,10 +101,23 @@ func (e *Engine) readmitLocked(c *call) error {
 		return err
 	}
 	c.noSession = e.mu.sess == nil
-	e.acceptLocked(c)
 	e.watchReaderLocked()
 	e.watchDeadlineLocked(c)
 	return nil
+}
+
+func (c *call) isResent() bool { return c.section != nil && c.section.resent }
+
+// waitAheadLocked lets the calls of a resend wait for room ahead of all new calls. They are older,
+// and a started pipeline may be waiting for their pipeline to finish.
+func (e *Engine) waitAheadLocked(calls []*call) {
+	at := 0
+	for at < len(e.mu.waiting) && e.mu.waiting[at].state.Load() == queued && e.mu.waiting[at].isResent() {
+		at++
+	}
+	e.mu.waiting = slices.Insert(e.mu.waiting, at, calls...)
+	e.sweepByLocked(e.now() + int64(pruneEvery))
+	e.acceptWaitingLocked()
 }
 
 // returnRefused returns a call that would otherwise be retried to its pipeline, and halts that unless

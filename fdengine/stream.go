@@ -55,6 +55,7 @@ type section struct {
 	calls   []*call // of a pipeline
 	resent  bool    // that pipeline is a resend, so an earlier halt already counts in Engine.mu.halted
 	refused bool    // one of its calls was returned after a refusal
+	started bool    // the caller of the pipeline waits only until it is accepted
 }
 
 // Stream returns a new [Stream] on e. An unused Stream costs nothing and need not be closed.

@@ -2,11 +2,11 @@ package redis
 
 import (
 	"context"
-	"fmt"
 	"runtime"
 	"strconv"
-	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -78,38 +78,62 @@ func TestPartlyRunScriptIsMaybeExecuted(t *testing.T) {
 	})
 }
 
-// Refused commands keep their room, and the others of their pipelines still wait for room, in order.
-func TestRefusedPipelinesStayWithinTheQueue(t *testing.T) {
-	const pipelines, length, room = 4, 200, 20
-	for _, refusal := range []string{"BUSY not now", readOnlyReply} {
-		o := Options{Engine: fdengine.Options{Window: room / 2, Queue: room / 2}}
-		bubble(t, busyFor(0), o, func(t *testing.T, r *rig) {
-			require.NoError(t, r.Ping(bg))
-			r.server.RefuseAll(refusal)
-			time.AfterFunc(time.Second, func() { r.server.RefuseAll("") })
-			var all sync.WaitGroup
-			errs := make([]error, pipelines)
-			for n := range pipelines {
-				all.Go(func() {
-					p := r.Pipeline()
-					for i := range length {
-						p.Set(fmt.Sprint(n, "-", i), "v")
-					}
-					errs[n] = p.Exec(bg)
-				})
+// While the server refuses, the rest of a pipeline stays outside the engine, and other callers pass.
+func TestRefusedPipelineMeetsBackpressure(t *testing.T) {
+	const length, room = 1000, 200
+	for _, refusal := range []string{"NOREPLICAS none", readOnlyReply} {
+		var healthy atomic.Bool
+		server := refusing(func(req scripted.Request) string {
+			if req.Verb() == "SET" && !healthy.Load() {
+				return refusal
 			}
-			for range 300 {
-				time.Sleep(10*time.Millisecond + time.Microsecond)
-				s := r.Stats().Engine
-				require.LessOrEqual(t, s.QueueCommands+s.InFlightCommands, room)
+			return ""
+		})
+		bubble(t, server, Options{Engine: fdengine.Options{Window: room / 2, Queue: room / 2}}, func(t *testing.T, r *rig) {
+			p, done := r.Pipeline(), make(chan error, 1)
+			for i := range length {
+				p.Set(strconv.Itoa(i), "v")
 			}
-			all.Wait()
-			require.Equal(t, make([]error, pipelines), errs)
-			for i := range pipelines * length {
-				require.Equal(t, 1, r.server.Executions(fmt.Sprint(i/length, "-", i%length)))
+			go func() { done <- p.Exec(bg) }()
+			time.Sleep(time.Second)
+			require.EqualValues(t, room, r.Stats().Engine.Accepted)
+			require.NoError(t, r.Do(bg, Get("bystander")))
+			healthy.Store(true)
+			require.NoError(t, <-done)
+			for i := range length {
+				require.Equal(t, 1, r.server.Executions(strconv.Itoa(i)))
 			}
 		})
 	}
+}
+
+// The commands behind one that stays refused pass through the queue in order, also in a Shutdown.
+func TestOneRefusedCommandHoldsUpNoOtherKey(t *testing.T) {
+	server := scripted.Options{Script: func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
+		if req.Token() == "stuck" {
+			return scripted.Refuse("TRYAGAIN later")
+		}
+		return scripted.Delay(time.Millisecond)
+	}}
+	bubble(t, server, Options{Engine: fdengine.Options{Window: 5, Queue: 5}}, func(t *testing.T, r *rig) {
+		p, done := r.Pipeline(), make(chan error, 1)
+		p.Set("stuck", "v")
+		var want []string
+		for i := range 500 {
+			want = append(want, strconv.Itoa(i))
+			p.Set(want[i], "v")
+		}
+		go func() { done <- p.Exec(bg) }()
+		time.AfterFunc(50*time.Millisecond, func() { _, _ = r.Shutdown(bg) })
+		for range 100 {
+			time.Sleep(10 * time.Millisecond)
+			synctest.Wait()
+			s := r.Stats().Engine
+			require.LessOrEqual(t, s.QueueCommands+s.InFlightCommands, 11)
+		}
+		require.Equal(t, want, r.server.Order())
+		require.Equal(t, "TRYAGAIN", codeOf(<-done))
+	})
 }
 
 // Each command names the outage, whether it was refused itself, halted or never accepted.

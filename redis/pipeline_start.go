@@ -13,9 +13,8 @@ import (
 // Interceptors and the tracer run on a goroutine of the pipeline.
 //
 // Start blocks while the queue is full. Pipelines that one goroutine starts are first written to each
-// server in that order. They are retried independently, like separate calls of [Client.Submit], so
-// after a refusal a later pipeline can overtake the rest of an earlier one. [Client.Shutdown] drains
-// started pipelines.
+// server in that order. They are retried independently: after a refusal, as in a failover, a later
+// pipeline can overtake all or part of an earlier one. [Client.Shutdown] drains started pipelines.
 //
 // To keep that order, Start also waits for all but the last step of a pipeline that needs several:
 // one of more than 8,192 commands or 8 MiB, or in a cluster one with a command for all shards or

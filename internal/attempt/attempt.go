@@ -38,6 +38,8 @@ type State struct {
 	// Held is the handle that keeps a resent command counted as queued in the engine's statistics.
 	// It comes from the command's Returned error, and is nil if the command is not being resent.
 	Held Held
+	// NeedsRoom means that no engine has accepted the command yet, so its resend waits for room.
+	NeedsRoom bool
 	// Accepted, if not nil, is called once Engine.Do, or DoBatch with a [Pipeline], has accepted its
 	// last command. It is not called if that fails first. It runs under the engine's lock, so it must
 	// not block.
@@ -65,7 +67,8 @@ type Pipeline struct {
 	NoReplay []bool  // for each command, whether it must not be resent if it may have run; may be nil
 	// Resend means that the client is resubmitting commands that the engine handed back with a
 	// [Returned] error. The Each field must then be set. The engine accepts all the commands, even
-	// if its queue is full or it is shutting down. If the server refuses one again, the engine
+	// if it is shutting down, and at once unless they have NeedsRoom set.
+	// If the server refuses one again, the engine
 	// hands it back, but keeps sending the others until the connection that carried the refusal
 	// closes.
 	Resend bool
@@ -76,6 +79,7 @@ type Pipeline struct {
 
 	// The engine sets the remaining fields.
 	Submitted int // number of leading commands that DoBatch accepted
+	Room      int // how many commands the engine holds at most
 	// Release is set by the engine if it stopped sending the pipeline and handed commands back to
 	// the client, unless Resend is set. The engine's Flush and Shutdown methods wait until the
 	// client has called it.
@@ -108,8 +112,8 @@ type Returned[Engine any] struct {
 func (r *Returned[Engine]) Error() string { return r.Err.Error() }
 
 // Held is a handle to a command that the engine has handed back to the client in a [Returned]
-// error. The command keeps its room in the queue until it is resent or Settle is called, so the
-// client must not wait for more room meanwhile.
+// error. The engine's statistics count the command as queued until it is resent or Settle is
+// called.
 type Held interface {
 	// Settle records in the engine's statistics that the command has finished with err. It does
 	// nothing if the command was resent and an engine has accepted it.

@@ -122,6 +122,7 @@ func (r *recovery) plan() (members []*member) {
 		r.due = time.Time{}
 	}
 	blocking, planned := r.footprints(), map[*fdengine.Engine]*footprints{}
+	room := r.roomForNew()
 	for i := range r.members {
 		m := &r.members[i]
 		if !m.pending {
@@ -131,7 +132,7 @@ func (r *recovery) plan() (members []*member) {
 		if engine == nil {
 			engine = r.Source.Home(m.index)
 		}
-		blocked := blocking.conflicts(m)
+		blocked := m.record.NeedsRoom && room == 0 || blocking.conflicts(m)
 		for other, content := range planned {
 			blocked = blocked || (waits || other != engine) && content.conflicts(m)
 		}
@@ -147,8 +148,24 @@ func (r *recovery) plan() (members []*member) {
 		if planned[engine] == nil {
 			planned[engine] = r.footprints()
 		}
-		planned[engine].add(m)
+		if planned[engine].add(m); m.record.NeedsRoom {
+			room--
+		}
 		m.engine, members = engine, append(members, m)
 	}
 	return members
+}
+
+// roomForNew returns how many commands that no engine has accepted yet the next round may send.
+func (r *recovery) roomForNew() int {
+	accepted := 0
+	for i := range r.members {
+		if m := &r.members[i]; m.pending && !m.record.NeedsRoom {
+			accepted++
+		}
+	}
+	if accepted >= r.room {
+		return 0
+	}
+	return r.room
 }

@@ -39,69 +39,25 @@ type recovery struct {
 	ctx     context.Context
 	call    retry.Record // a copy, so that the caller's record does not escape to the heap
 	members []member
-	due     time.Time // when the commands' shared backoff ends; zero if there is none
-	outage  error     // the refusal that shows the server to be unusable, until a refused command is answered
+	// room limits the commands that a round offers for the first time. It offers none while this many
+	// accepted ones are pending, so that lasting refusals do not draw the whole pipeline in.
+	room   int
+	due    time.Time // when the commands' shared backoff ends; zero if there is none
+	outage error     // the refusal that shows the server to be unusable, until a refused command is answered
 }
+
+// minRoom keeps a small queue from multiplying the rounds.
+const minRoom = 128
 
 // settle turns errs, the results of the part p that starts at index from, into final outcomes.
 func (b *Batch) settle(ctx context.Context, call *retry.Record, p *attempt.Pipeline, from int, errs []error) {
 	if p.Release != nil {
 		defer p.Release()
 	}
-	r := recovery{Batch: b, ctx: ctx, call: *call}
-	all := make([]member, len(errs))
+	r := recovery{Batch: b, ctx: ctx, call: *call, room: max(p.Room, minRoom), members: make([]member, len(errs))}
+	sent := make([]*member, len(errs))
 	for i, err := range errs {
-		all[i] = member{index: from + i, record: r.recordOf(from + i), engine: b.Engine, err: err}
-	}
-	// The commands that were still waiting for room at the halt come last. They are offered again only
-	// when the others have their outcomes, because those hold the room that they need.
-	for rest := all; len(rest) > 0; {
-		n := 0
-		for n < len(rest) && !rest[n].neverAccepted() {
-			n++
-		}
-		r.members, rest = rest[:n], rest[n:]
-		r.runRounds()
-		// The offer grows only with success, so that repeated halts keep the work linear.
-		if release := r.offer(rest[:min(len(rest), max(2*n, minOffer))]); release != nil {
-			defer release()
-		}
-	}
-	call.GaveUp = r.call.GaveUp
-	for i := range errs {
-		errs[i] = all[i].err
-	}
-}
-
-// minOffer is the smallest number of commands that are offered again at a time.
-const minOffer = 8
-
-func (m *member) neverAccepted() bool {
-	ret, ok := m.err.(*returned)
-	return ok && ret.Held == nil
-}
-
-// offer submits the members that the engine has never accepted like a new part, and waits for their
-// results. It returns the Release of that submission.
-func (r *recovery) offer(members []member) (release func()) {
-	var unsent []*member
-	for i := range members {
-		if m := &members[i]; m.neverAccepted() {
-			m.record.Gated, unsent = true, append(unsent, m)
-		}
-	}
-	if len(unsent) == 0 {
-		return nil
-	}
-	p := &attempt.Pipeline{Context: r.ctx}
-	r.submit(r.Engine, p, unsent)
-	return p.Release
-}
-
-// runRounds resends r.members until each has its final outcome.
-func (r *recovery) runRounds() {
-	sent := make([]*member, len(r.members))
-	for i := range sent {
+		r.members[i] = member{index: from + i, record: r.recordOf(from + i), engine: b.Engine, err: err}
 		sent[i] = &r.members[i]
 	}
 	for len(sent) > 0 {
@@ -110,11 +66,15 @@ func (r *recovery) runRounds() {
 		}
 		r.review()
 		if sent = r.plan(); len(sent) == 0 && slices.ContainsFunc(r.members, func(m member) bool { return m.pending }) {
-			r.call.Sleep(r.ctx, r.due)
+			r.call.Sleep(ctx, r.due)
 			r.due = time.Now() // end the backoff even if a cancel or Close interrupted it; the resend then fails
 			sent = r.plan()
 		}
 		r.send(sent)
+	}
+	call.GaveUp = r.call.GaveUp
+	for i := range errs {
+		errs[i] = r.members[i].err
 	}
 }
 
@@ -139,6 +99,7 @@ func (r *recovery) outcomeOf(m *member) retry.Outcome {
 		r.outage = nil
 	}
 	m.refused, m.lost, m.record.Gated = ok && ret.Refused, ok && !ret.Refused && ret.Sent == carry.Whole, true
+	m.record.NeedsRoom = ok && ret.Held == nil
 	if !ok {
 		if m.err != nil && r.Source.Left(m.engine, m.err) {
 			m.to, m.record.Prefix = nil, attempt.Prefix{}
@@ -218,21 +179,19 @@ func (r *recovery) send(members []*member) {
 	}
 	var all sync.WaitGroup
 	for engine, members := range byEngine {
-		all.Go(func() { r.submit(engine, &attempt.Pipeline{Context: r.ctx, Resend: true}, members) })
+		p := &attempt.Pipeline{Context: r.ctx, Resend: true}
+		var cmds []fdengine.Command
+		for _, m := range members {
+			m.record.GaveUp = r.call.GaveUp
+			cmds, p.Each = append(cmds, r.cmds[m.index]), append(p.Each, m.record.Submission())
+		}
+		all.Go(func() {
+			errs := make([]error, len(cmds))
+			_ = engine.DoBatch(p, cmds, errs)
+			for i, m := range members {
+				m.err = errs[i]
+			}
+		})
 	}
 	all.Wait()
-}
-
-// submit sends members to engine as p, and waits for their results.
-func (r *recovery) submit(engine *fdengine.Engine, p *attempt.Pipeline, members []*member) {
-	var cmds []fdengine.Command
-	for _, m := range members {
-		m.record.GaveUp = r.call.GaveUp
-		cmds, p.Each = append(cmds, r.cmds[m.index]), append(p.Each, m.record.Submission())
-	}
-	errs := make([]error, len(cmds))
-	_ = engine.DoBatch(p, cmds, errs)
-	for i, m := range members[:p.Submitted] {
-		m.err = errs[i]
-	}
 }
