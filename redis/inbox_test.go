@@ -214,3 +214,22 @@ func TestBlockingInboxOverflowIsBounded(t *testing.T) {
 	require.Equal(t, 33, b.mu.held)
 	require.Equal(t, 67, b.mu.missed.Dropped)
 }
+
+// A change by another goroutine costs a slow receiver no message, however large the backlog.
+func TestBlockingInboxWaitsForASlowReceiverDuringAChange(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, payload := newInbox(2, true), make([]byte, maxOverflow/8)
+		b.addAsking(1)
+		go func() {
+			for range 30 {
+				b.put(Message{Payload: payload})
+			}
+		}()
+		for range 30 {
+			time.Sleep(stuckAfter / 2)
+			m, err := b.receive(bg)
+			require.NoError(t, err)
+			require.Nil(t, m.Missed)
+		}
+	})
+}

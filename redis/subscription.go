@@ -22,8 +22,8 @@ type SubscribeOptions struct {
 	Buffer int
 	// Block stops reading from the server while the buffer is full. The server then buffers
 	// messages, and closes the connection at its own limit, which is reported as a Missed. While a
-	// change or Ping waits for its confirmation, the buffer takes up to 32 MiB more, and drops
-	// messages beyond that.
+	// change or Ping waits for its confirmation, the buffer takes up to 32 MiB more. Beyond that it
+	// drops messages, but only if the receiver has taken none for a second.
 	//
 	// Without Block, a full buffer waits up to 100 ms for its receiver, and 250 ms for a whole burst.
 	// Then messages that do not fit are dropped without a wait, until the receiver has caught up. A
@@ -301,6 +301,7 @@ type inbox struct {
 		patience pubsub.Patience // limits the waits without block
 		asking   int             // calls that wait for a confirmation from the server
 		overflow int             // bytes by which queue has grown since it reached the limit
+		stuck    bool            // the receiver has taken no message since a wait of stuckAfter
 		grown    bool            // the array of queue may be larger than the limit needs
 	}
 }
@@ -325,10 +326,9 @@ func (b *inbox) fullLocked() bool { return b.mu.held >= b.limit && b.mu.err == n
 func (b *inbox) put(m Message) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for b.block && b.fullLocked() && b.mu.asking == 0 {
-		b.changed.Wait()
-	}
-	if !b.block && b.fullLocked() {
+	if b.block {
+		b.blockLocked()
+	} else if b.fullLocked() {
 		b.waitBrieflyLocked()
 	}
 	switch {
@@ -348,18 +348,39 @@ func (b *inbox) put(m Message) {
 	b.changed.Broadcast()
 }
 
+// stuckAfter is how long a receiver may take no message before it is assumed to be the caller that
+// waits for a confirmation.
+const stuckAfter = time.Second
+
+// blockLocked waits until there is room, or until waiting would keep a confirmation from the receiver.
+func (b *inbox) blockLocked() {
+	for b.fullLocked() {
+		switch held := b.mu.held; {
+		case b.mu.asking == 0:
+			b.changed.Wait()
+		case b.mu.overflow < maxOverflow || b.mu.stuck:
+			return
+		default:
+			b.mu.stuck = b.waitWhileLocked(stuckAfter, func() bool { return b.fullLocked() && b.mu.held == held })
+		}
+	}
+}
+
 // waitBrieflyLocked waits for room as long as b.mu.patience allows.
 func (b *inbox) waitBrieflyLocked() {
-	limit := b.mu.patience.Begin()
-	if limit <= 0 {
-		return
+	if limit := b.mu.patience.Begin(); limit > 0 {
+		b.mu.patience.End(b.waitWhileLocked(limit, b.fullLocked))
 	}
+}
+
+// waitWhileLocked waits up to limit for a condition to end, and reports whether it still holds.
+func (b *inbox) waitWhileLocked(limit time.Duration, holds func() bool) bool {
 	end := time.Now().Add(limit)
 	defer time.AfterFunc(limit, b.wake).Stop()
-	for b.fullLocked() && time.Now().Before(end) {
+	for holds() && time.Now().Before(end) {
 		b.changed.Wait()
 	}
-	b.mu.patience.End(b.fullLocked())
+	return holds()
 }
 
 // wake makes all waiters check their conditions.
@@ -417,7 +438,7 @@ func (b *inbox) receive(ctx context.Context) (m Message, err error) {
 			b.mu.queue = b.mu.queue[1:]
 			if m.Missed == nil {
 				b.mu.held--
-				b.mu.overflow = max(b.mu.overflow-m.size(), 0)
+				b.mu.overflow, b.mu.stuck = max(b.mu.overflow-m.size(), 0), false
 				b.changed.Broadcast()
 			}
 			return m, nil
