@@ -57,7 +57,9 @@ func (e *express) claimLocked() bool {
 		}
 		spec.Class, c.mu.identity.command = min(spec.Class, r.Class), r.Name
 		spec.Frames++
-		e.history.add(&r)
+		if !c.proxied {
+			e.history.add(&r)
+		}
 		read, writeAfterRead = read || !r.Writes, writeAfterRead || read && r.Writes
 	}
 	if writeAfterRead {

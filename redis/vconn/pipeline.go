@@ -6,6 +6,8 @@ import (
 	"net"
 	"slices"
 
+	"github.com/cespare/xxhash/v2"
+
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/redis"
 )
@@ -16,15 +18,36 @@ import (
 
 // history summarizes the requests of a pipeline without keeping them.
 type history struct {
-	read bool // some request was a read
-	// unsafe is set if a second run could change data or replies. Keys are not kept, so that
-	// includes any write after a read.
-	unsafe bool
+	keys    [16]uint32 // hashes of the first keys that were read
+	reads   int        // how many elements of keys are set
+	readAny bool       // more keys were read than fit, or a read may depend on any key
+	unsafe  bool       // a second run could change data or replies
 }
 
 func (h *history) add(r *redis.Request) {
-	h.unsafe = h.unsafe || runsOnce(r) || h.read && r.Writes
-	h.read = h.read || r.Shares && !r.Writes
+	switch {
+	case runsOnce(r), r.Writes && h.readAny:
+		h.unsafe = true
+	case r.Writes && h.reads > 0:
+		for key := range r.Keys() {
+			h.unsafe = h.unsafe || slices.Contains(h.keys[:h.reads], uint32(xxhash.Sum64(key)))
+		}
+	case r.Writes, !r.Shares, h.readAny, r.Name == "PING", r.Name == "ECHO", r.Name == "TIME":
+	default:
+		h.addRead(r)
+	}
+}
+
+func (h *history) addRead(r *redis.Request) {
+	before := h.reads
+	for key := range r.Keys() {
+		if h.readAny = h.reads == len(h.keys); h.readAny {
+			return
+		}
+		h.keys[h.reads] = uint32(xxhash.Sum64(key))
+		h.reads++
+	}
+	h.readAny = h.reads == before || r.Opaque || r.Name == "SORT_RO"
 }
 
 func (h *history) addAll(data []byte) {
