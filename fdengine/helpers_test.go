@@ -181,6 +181,7 @@ func (o *events) of(kind fdengine.EventKind) (out []fdengine.Event) {
 func (r *rig) together(f func()) {
 	r.t.Helper()
 	require.NoError(r.t, r.Ping(bg))
+	synctest.Wait()
 	r.server.FreezeExec(true)
 	f()
 	synctest.Wait()

@@ -18,7 +18,10 @@ type hold struct {
 	// streak counts the calls that may be held, since the last other call, the last time that
 	// nothing was pending, and the last hold that gained little. They are the newest in the queue.
 	streak int
-	armed  bool // Engine.holdTimer is running
+	// replied is set if a reply has arrived since nothing was pending. Until then the burst is shorter
+	// than a round trip.
+	replied bool
+	armed   bool // Engine.holdTimer is running
 }
 
 // holdsLocked reports whether the queued calls should wait for the outstanding replies. If so, it
@@ -27,7 +30,7 @@ func (s *session) holdsLocked() bool {
 	e := s.e
 	h, n := &e.mu.hold, len(e.mu.queue)
 	switch {
-	case h.streak < max(holdFrom, n), s.inFlightLoad.calls == 0:
+	case h.streak < max(holdFrom, n), !h.replied, s.inFlightLoad.calls == 0:
 		return false
 	case n >= min(maxHeldCalls, e.opt.Window/4), s.queuedBytesLocked() >= min(maxHeldBytes, e.opt.WindowBytes/4):
 		return false

@@ -19,6 +19,30 @@ func submitSingly(t *testing.T, s fdengine.Submitter, n int) {
 	}
 }
 
+var slowFirst = setup{Server: script{"slow": always(scripted.Delay(10 * time.Microsecond))}.options()}
+
+// beginBurst submits two commands, and freezes the server's replies after the first.
+func beginBurst(t *testing.T, r *rig) {
+	require.NoError(t, r.Ping(bg))
+	synctest.Wait()
+	for range 2 {
+		submitAll(t, r, &outcomes{}, scripted.Echo("slow"))
+		synctest.Wait()
+	}
+	pass(15 * time.Microsecond)
+	r.server.FreezeReplies(true)
+	pass(15 * time.Microsecond)
+}
+
+func TestBurstWithinARoundTripIsNotHeld(t *testing.T) {
+	bubble(t, setup{}, func(t *testing.T, r *rig) {
+		r.together(func() {
+			submitSingly(t, r, 300)
+			require.Zero(t, r.Stats().QueueCommands)
+		})
+	})
+}
+
 type awaitedOutcomes struct{ outcomes }
 
 func (*awaitedOutcomes) CallerAwaits() {}
@@ -36,12 +60,10 @@ func TestBusySubmitterIsHeldUntil(t *testing.T) {
 		"Shutdown":     func(r *rig, _ *fdengine.Stream) error { _, err := r.Shutdown(bg); return err },
 	} {
 		t.Run(name, func(t *testing.T) {
-			bubble(t, setup{}, func(t *testing.T, r *rig) {
-				require.NoError(t, r.Ping(bg))
-				synctest.Wait()
-				r.server.FreezeReplies(true)
+			bubble(t, slowFirst, func(t *testing.T, r *rig) {
+				beginBurst(t, r)
 				stream, ended := r.Stream(), make(chan error)
-				submitSingly(t, stream, 128)
+				submitSingly(t, stream, 126)
 				require.Zero(t, r.Stats().QueueCommands, "a short burst")
 				submitSingly(t, stream, 72)
 				require.Equal(t, 72, r.Stats().QueueCommands)
@@ -55,11 +77,9 @@ func TestBusySubmitterIsHeldUntil(t *testing.T) {
 }
 
 func TestHoldIsBounded(t *testing.T) {
-	bubble(t, setup{}, func(t *testing.T, r *rig) {
-		require.NoError(t, r.Ping(bg))
-		synctest.Wait()
-		r.server.FreezeReplies(true)
-		submitSingly(t, r, 128+1024+3)
+	bubble(t, slowFirst, func(t *testing.T, r *rig) {
+		beginBurst(t, r)
+		submitSingly(t, r, 126+1024+3)
 		require.Equal(t, 3, r.Stats().QueueCommands, "a full batch is written")
 		pass(time.Millisecond)
 		require.Zero(t, r.Stats().QueueCommands)
