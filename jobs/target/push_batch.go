@@ -10,10 +10,11 @@ import (
 )
 
 // Limits of one push of several jobs. They are small, so that many pushes are in flight at once,
-// other clients of the server are not delayed, and the server exceeds maxmemory by little.
+// other clients of the server are not delayed, and the server exceeds maxmemory by little. A slow
+// link must also carry a whole push within ReadTimeout.
 const (
 	pushJobs  = 128
-	pushBytes = 16 << 10
+	pushBytes = 4 << 10
 )
 
 // batchPool holds the pushes that collect several jobs. Their buffers are too large to keep one in
@@ -23,7 +24,7 @@ var batchPool = sync.Pool{New: func() any { return &push{pooled: true} }}
 // hold adds a job with an id to the open batch, and reports whether it did. It first sends that batch
 // if the job cannot join it, which keeps the order of the jobs.
 func (t *server) hold(ctx context.Context, job submit.Job, ticket *submit.Ticket, done submit.Done) (held bool, err error) {
-	size := len(job.ID)+len(job.Queue)+len(job.Payload)
+	size := len(job.ID) + len(job.Queue) + len(job.Payload)
 	batchable := ticket.Traits.Once && size <= pushBytes/2 && !t.unbatched.Load()
 	if p := t.open; p != nil && (!batchable || len(p.jobs) == pushJobs || len(p.kept)+size > pushBytes) {
 		t.Flush(ctx)

@@ -120,7 +120,7 @@ func TestBatchesAreNotHeld(t *testing.T) {
 func TestBatchesSurviveCuts(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
-	for limit, jobs := range map[int64]int{8 << 10: 20, 50 << 10: 400} {
+	for limit, jobs := range map[int64]int{3 << 10: 10, 50 << 10: 400} {
 		link := relay.Start(t, s.Addr(), relay.Options{OnLink: func(l *relay.Link) {
 			l.Lanes(relay.Requests)[0].CutAfter(limit, memnet.Cut{})
 		}})
