@@ -157,7 +157,7 @@ func (r *reader) returnRefused(c *call, v *Verdict, reply Reply, sent carry.Sent
 // unanswered calls. A resend is not halted earlier, because a pipeline that is refused throughout would
 // then be returned and encoded again once for each window.
 func (e *Engine) haltResendsLocked(tail []*call) {
-	for _, c := range slices.Concat(tail, e.mu.queue) {
+	for _, c := range slices.Concat(tail, e.mu.queue, e.mu.waiting) {
 		// The section of a finished call may belong to another pipeline by now.
 		if state := c.state.Load(); (state == queued || state == sent) && c.inPipeline() && c.section.refused {
 			e.haltLocked(c.section)

@@ -146,3 +146,24 @@ func TestStreamTimeoutIncludesThePick(t *testing.T) {
 		require.InDelta(t, 102, time.Since(began).Milliseconds(), 3)
 	})
 }
+
+// The rest of a refused resend must not run first on the next connection, even if it waits for room.
+func TestResendThatWaitsForRoomIsHaltedWithItsConnection(t *testing.T) {
+	server := firstSends(map[string]scripted.Action{"a": scripted.Refuse("READONLY")})
+	bubble(t, setup{Server: server, Engine: fdengine.Options{Window: 1, Queue: 1}}, func(t *testing.T, r *rig) {
+		results := make(chan []error, 1)
+		r.together(func() {
+			submitAll(t, r, &outcomes{}, echoes("other", 2, carry.NoRetry)...)
+			go func() {
+				results <- r.pipeline(&attempt.Pipeline{Resend: true, Each: []attempt.State{{}, {NeedsRoom: true}}}, "a b")
+			}()
+			synctest.Wait()
+			go r.pipeline(&attempt.Pipeline{Resend: true, Each: make([]attempt.State, 2)}, "c d") // keeps the queue full
+		})
+		for _, err := range <-results {
+			require.IsType(t, new(returned), err)
+		}
+		require.NoError(t, r.Flush(bg))
+		require.Zero(t, r.server.Executions("b"))
+	})
+}
