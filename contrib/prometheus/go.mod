@@ -3,7 +3,7 @@ module github.com/fdengine/fullduplex/contrib/prometheus
 go 1.26.0
 
 require (
-	github.com/fdengine/fullduplex v0.0.0-20261227204952-ce9c8a6f0c69
+	github.com/fdengine/fullduplex v0.0.0-20261227205607-75734b82478e
 	github.com/prometheus/client_golang v1.25.0
 	github.com/stretchr/testify v1.12.1
 	go.uber.org/goleak v1.3.0
