@@ -148,7 +148,7 @@ const closeWait = 5 * time.Second
 // Close interrupts Reserve and releases the prefetched entries, which other consumers then get in
 // about a second. It returns an error if the release failed, in which case they are redelivered
 // after the TTR. If prefetched entries are lost because they were trimmed from the stream, it
-// returns an error with their count.
+// returns an error with the count of those that had not expired.
 //
 // If the reply to a read was lost, Close looks for that read's entries for up to a second; any that
 // it misses wait for the TTR. Reserved jobs can still be completed. Close takes at most 5 s plus
@@ -209,12 +209,13 @@ func (j *Job) completed(ctx context.Context, err error) error {
 }
 
 // Touch restarts the TTR, or returns [ErrReservationLost]. It still succeeds after the TTR if the
-// job has not been redelivered yet, and after the entry was trimmed from the stream.
+// job has not been redelivered yet. Within the TTR, it also succeeds if the entry was trimmed from
+// the stream.
 func (j *Job) Touch(ctx context.Context) error { return lostUnless(j.reservation.Touch(ctx)) }
 
 // Release returns the job for redelivery in about a second, or returns [ErrReservationLost].
 // A job whose entry was trimmed from the stream cannot be redelivered. Since Redis 7, Release then
-// returns ErrReservationLost too, with a cause that names the trim.
+// returns ErrReservationLost too, with a cause that names the trim if the TTR has not passed.
 func (j *Job) Release(ctx context.Context) error { return lostUnless(j.reservation.Release(ctx)) }
 
 func lostUnless(held bool, err error) error {

@@ -58,61 +58,45 @@ const maxClaims = 4
 // old.
 var errWindow = errors.New("redis: the check before a claim is out of date")
 
-// trim is how certain it is that an entry was trimmed or deleted from the stream. Since Redis 7,
-// XCLAIM removes such an entry from the pending list and does not return it. The server then has no
-// record of the entry, so the consumer has to remember the result of its claim.
-type trim uint8
-
-const (
-	trimUnknown   trim = iota
-	trimSuspected      // the last claim did not return the entry, or its reply was lost
-	trimConfirmed      // a later XPENDING did not list the entry either
-)
-
-// trimAfter returns how certain it is that a pending entry was trimmed from the stream, after an
-// XCLAIM did not return it. err is the error of the XCLAIM.
-func trimAfter(err error) trim {
-	if err == nil || fdengine.FateOf(err) == carry.MaybeExecuted {
-		return trimSuspected
-	}
-	return trimUnknown
-}
-
-// swap claims an entry if the decide function accepts its current state, and records in *t whether
-// the entry seems trimmed. If seen is not nil, it replaces the first XPENDING check. swap returns
+// swap claims an entry if the decide function accepts its current state, and records the server's
+// replies in own. If seen is not nil, it replaces the first XPENDING check. swap returns
 // the claimed entry, or nil if the entry is not pending or decide declined it. The doubt result is
 // true if a claim lost its reply and may have succeeded; decide was then called again with the new
 // state.
-func (m member) swap(ctx context.Context, id string, t *trim, seen *observation, decide func(Pending) (Claim, bool)) (
+func (m member) swap(ctx context.Context, id string, own *ownership, seen *observation, decide func(Pending) (Claim, bool)) (
 	claimed *Entry, doubt bool, err error,
 ) {
 	window := m.ttr
-	for claims := 0; claims < maxClaims; seen = nil {
+	// Even the last claim is followed by an XPENDING if it was answered, to detect a trim.
+	for claims := 0; claims < maxClaims || err == nil; seen = nil {
 		scanned := seen != nil
 		if !scanned {
 			asked := time.Now()
 			list, err := m.group.Pending(ctx, Range{From: id, To: id, Count: 1})
-			if err == nil && len(list) == 0 && *t == trimSuspected {
-				*t = trimConfirmed
+			if err == nil && len(list) == 0 {
+				own.vanished()
 			}
-			if err != nil || len(list) == 0 {
+			if err != nil || len(list) == 0 || claims == maxClaims {
 				return nil, doubt, err
 			}
-			seen, *t = m.observe(list[0], asked), trimUnknown
+			seen = m.observe(list[0], asked)
 		}
 		claim, ok := decide(seen.Pending)
 		if !ok {
+			*own = ownership{}
 			return nil, doubt, nil
 		}
+		own.listed(m, seen)
 		claim.IDs, claim.MinIdle = []string{id}, seen.Idle
 		var entries []Entry
+		sent := time.Now()
 		entries, err = m.claimBefore(ctx, seen.asked.Add(window), claim)
+		own.claimed(m, claim, sent, len(entries) > 0, err)
 		fate := fdengine.FateOf(err)
 		doubt = doubt || fate == carry.MaybeExecuted
 		if len(entries) > 0 {
 			return &entries[0], doubt, nil
 		}
-		*t = trimAfter(err)
 		switch {
 		case err == nil && scanned: // another consumer claimed the entry first, or it was deleted
 			return nil, false, nil

@@ -30,27 +30,15 @@ func (c *Consumer) Close(ctx context.Context) error {
 	return err
 }
 
-// countTrimmed counts the prefetched entries that were trimmed: this consumer's claim did not
-// return them, and they are no longer pending. The entries come from one read, so one XPENDING
-// range covers them.
-func (c *Consumer) countTrimmed(ctx context.Context, entries []candidate) int {
-	suspects := map[string]bool{}
+// countTrimmed counts the prefetched entries that are known to be trimmed.
+func (c *Consumer) countTrimmed(ctx context.Context, entries []candidate) (n int) {
+	_ = c.findTrimmed(ctx, entries) // a failure only lowers the count
 	for _, e := range entries {
-		if e.Fields != nil && e.trim != trimUnknown {
-			suspects[e.ID] = true
+		if e.Fields != nil && e.own.trimmed {
+			n++
 		}
 	}
-	if len(suspects) == 0 {
-		return 0
-	}
-	list, err := c.group.Pending(ctx, Range{From: entries[0].ID, To: entries[len(entries)-1].ID, Count: c.batch})
-	if err != nil {
-		return 0
-	}
-	for _, p := range list {
-		delete(suspects, p.ID)
-	}
-	return len(suspects)
+	return n
 }
 
 // unknownWait is the timeout of releaseUnknown. It is short because a lost reply often means an
@@ -105,6 +93,7 @@ func (c *Consumer) release(ctx context.Context, entries []candidate) error {
 	}
 	for _, p := range list {
 		if e := wanted[p.ID]; e != nil && e.count == p.Deliveries {
+			e.own.listed(c.member, c.observe(p, asked))
 			claim.IDs, claim.MinIdle = append(claim.IDs, p.ID), min(claim.MinIdle, p.Idle)
 		}
 	}

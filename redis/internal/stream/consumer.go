@@ -42,7 +42,7 @@ type Consumer struct {
 type candidate struct {
 	Entry           // Fields is nil unless the entry was prefetched
 	read  time.Time // when the entry was prefetched or last renewed; zero if not prefetched
-	trim  trim
+	own   ownership
 
 	expired  *observation // the entry's XPENDING state if it was found expired, and otherwise nil
 	count    int          // expected delivery count on the server; negative if this consumer does not own the entry yet
@@ -137,12 +137,9 @@ func (c *Consumer) recover(ctx context.Context) error {
 
 // prefetch reads new entries. It waits for them until the next scan for expired entries is due.
 func (c *Consumer) prefetch(ctx context.Context) error {
-	block, read := c.scan.wait(), time.Now()
+	block, sent := c.scan.wait(), time.Now()
 	entries, err := c.group.Read(ctx, c.batch, block)
-	// Count the entries' age from the reply, unless it came so late that they may have expired.
-	if time.Since(read) <= block+c.ttr {
-		read = time.Now()
-	}
+	read, own := c.readTime(sent, block), ownership{until: c.expiresAt(sent, 0)}
 	if len(entries) == 0 {
 		c.scan.nothingNew()
 	}
@@ -161,11 +158,25 @@ func (c *Consumer) prefetch(ctx context.Context) error {
 	}
 	c.inDoubt, c.behind = false, c.inDoubt
 	for _, e := range entries {
-		c.ahead = append(c.ahead, candidate{Entry: e, read: read, count: 1})
+		c.ahead = append(c.ahead, candidate{Entry: e, read: read, own: own, count: 1})
 		c.took(e.ID)
 		c.scan.yield = true // a worker is waiting, so deliver this entry before any scan that is due
 	}
 	return nil
+}
+
+// serverTick is how late a blocking read can time out, at the server's default hz of 10.
+const serverTick = 100 * time.Millisecond
+
+// readTime returns the time from which the entries of a read that has just returned are fresh. That
+// is now, unless they could expire while fresh. A reply within the blocking time is trusted even if
+// the TTR is shorter, or every job of a waiting worker would need a claim.
+func (m member) readTime(sent time.Time, block time.Duration) time.Time {
+	trusted := m.ttr + m.grace()
+	if block > 0 {
+		trusted = max(trusted, block+serverTick)
+	}
+	return sent.Add(min(time.Since(sent), trusted-m.freshFor()))
 }
 
 func (c *Consumer) took(id string) {
@@ -191,13 +202,14 @@ func (c *Consumer) deliver(ctx context.Context, e *candidate) (*Reservation, err
 		}
 	}
 	// A late reply to the claim uses up a part of the entry's time to run, so claim again to
-	// restart it. Do that only once, because every reply is late on a slow link.
-	for range 2 {
+	// restart it. Every reply is late on a slow link, so after that claim again only if the entry
+	// may have expired.
+	for i := range maxClaims {
 		began := time.Now()
 		if ok, err := c.take(ctx, e); !ok {
 			return nil, err
 		}
-		if time.Since(began) < c.ttr/10 {
+		if time.Since(began) < c.ttr/10 || e.own.trimmed || i > 0 && e.own.exclusive() {
 			break
 		}
 	}
@@ -211,7 +223,7 @@ func (c *Consumer) take(ctx context.Context, e *candidate) (ok bool, err error) 
 	if e.claiming == 0 {
 		seen = e.expired
 	}
-	claimed, _, err := c.swap(ctx, e.ID, &e.trim, seen, func(p Pending) (Claim, bool) {
+	claimed, _, err := c.swap(ctx, e.ID, &e.own, seen, func(p Pending) (Claim, bool) {
 		if !c.mayTake(e, p) {
 			return Claim{}, false
 		}
@@ -226,8 +238,10 @@ func (c *Consumer) take(ctx context.Context, e *candidate) (ok bool, err error) 
 		return Claim{Deliveries: e.claiming, Fetch: !counted}, true
 	})
 	switch {
-	case claimed == nil: // no other consumer can get a trimmed entry, so deliver it if it was prefetched
-		return counted && e.trim == trimConfirmed, err
+	case claimed == nil:
+		// No other consumer can get a trimmed entry, so deliver it if it was read. That excludes a
+		// redelivery, which its earlier holder can complete at any time.
+		return counted && e.own.trimmed && e.count == 1, err
 	case counted:
 	case claimed.Fields == nil: // Redis 6.2 keeps a deleted entry pending
 		return false, c.group.Ack(ctx, e.ID)
@@ -237,7 +251,7 @@ func (c *Consumer) take(ctx context.Context, e *candidate) (ok bool, err error) 
 	if e.expired != nil {
 		c.scan.reclaimed(e.expired.Pending)
 	}
-	*e = candidate{Entry: e.Entry, count: e.claiming}
+	*e = candidate{Entry: e.Entry, own: e.own, count: e.claiming}
 	return true, nil
 }
 
@@ -254,5 +268,5 @@ func (c *Consumer) mayTake(e *candidate, p Pending) bool {
 }
 
 func (c *Consumer) reservation(e *candidate) *Reservation {
-	return &Reservation{Entry: e.Entry, Deliveries: e.count, member: c.member, epoch: c.epoch, busy: make(chan struct{}, 1), trim: e.trim}
+	return &Reservation{Entry: e.Entry, Deliveries: e.count, member: c.member, epoch: c.epoch, busy: make(chan struct{}, 1), own: e.own}
 }

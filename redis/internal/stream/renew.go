@@ -38,7 +38,7 @@ func (p *pace) count() { p.streak, p.delivered = p.streak+1, time.Now() }
 // if e still needs a claim of its own.
 func (c *Consumer) renew(ctx context.Context, e *candidate) (bool, error) {
 	next := c.ahead[:min(2*c.pace.streak, len(c.ahead))]
-	if c.pace.streak = 0; len(next) == 0 || e.trim != trimUnknown {
+	if c.pace.streak = 0; len(next) == 0 || e.own.missed {
 		return false, nil
 	}
 	asked := time.Now()
@@ -54,6 +54,7 @@ func (c *Consumer) renew(ctx context.Context, e *candidate) (bool, error) {
 	claim := Claim{MinIdle: c.ttr, Deliveries: e.count}
 	for _, p := range list {
 		if wanted[p.ID] != nil && p.Deliveries == e.count && p.Idle < c.ttr/2 {
+			wanted[p.ID].own.listed(c.member, c.observe(p, asked))
 			claim.IDs, claim.MinIdle = append(claim.IDs, p.ID), min(claim.MinIdle, p.Idle)
 		}
 	}
@@ -64,6 +65,9 @@ func (c *Consumer) renew(ctx context.Context, e *candidate) (bool, error) {
 	renewed, err := c.claimAll(ctx, asked.Add(c.ttr/2), claim, wanted)
 	for _, r := range renewed {
 		r.read = sent
+	}
+	if err == nil && len(renewed) < len(claim.IDs) {
+		err = c.findTrimmed(ctx, next) // their turn may come too late to prove a trim
 	}
 	if errors.Is(err, errWindow) {
 		return false, nil
@@ -80,16 +84,19 @@ func byID(entries []candidate) map[string]*candidate {
 }
 
 // claimAll claims the wanted entries with one XCLAIM, which it does not send after the deadline. It
-// returns those that were claimed, and marks the others as possibly trimmed.
+// returns those that were claimed.
 func (m member) claimAll(ctx context.Context, deadline time.Time, claim Claim, wanted map[string]*candidate) ([]*candidate, error) {
+	sent := time.Now()
 	entries, err := m.claimBefore(ctx, deadline, claim)
-	for _, id := range claim.IDs {
-		wanted[id].trim = trimAfter(err)
+	returned := make(map[string]bool, len(entries))
+	for _, e := range entries {
+		returned[e.ID] = true
 	}
 	var claimed []*candidate
-	for _, entry := range entries {
-		if e := wanted[entry.ID]; e != nil {
-			e.trim, claimed = trimUnknown, append(claimed, e)
+	for _, id := range claim.IDs {
+		wanted[id].own.claimed(m, claim, sent, returned[id], err)
+		if returned[id] {
+			claimed = append(claimed, wanted[id])
 		}
 	}
 	return claimed, err

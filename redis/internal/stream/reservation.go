@@ -23,7 +23,7 @@ type Reservation struct {
 
 	busy     chan struct{} // a lock that serializes Touch and Release and guards the fields below
 	released bool          // the entry was released for redelivery, or may have been
-	trim     trim
+	own      ownership
 }
 
 // ErrTrimmed is the error of a release whose entry is no longer in the stream.
@@ -33,7 +33,7 @@ var ErrTrimmed = errors.New("the entry was trimmed or deleted from the stream, a
 func (r *Reservation) Complete() { r.completed.Store(true) }
 
 // trimmed reports whether the entry is no longer pending because it was trimmed, not acknowledged.
-func (r *Reservation) trimmed() bool { return r.trim == trimConfirmed && !r.completed.Load() }
+func (r *Reservation) trimmed() bool { return r.own.trimmed && !r.completed.Load() }
 
 // epoch is a period that lasts until the group is rewound: recreated, reset by XGROUP SETID, or
 // rolled back by a failover. Delivery counts then restart, so they cannot identify reservations
@@ -77,9 +77,6 @@ func (r *Reservation) Release(ctx context.Context) (held bool, err error) {
 	// If a release lost its reply, report the reservation as held: that release may be why another
 	// worker now has the entry.
 	held = held || doubt
-	if held {
-		r.trim = trimUnknown // the entry may be missing because another worker completed it, not because of a trim
-	}
 	r.released = r.released || held || r.trimmed()
 	if err == nil && r.trimmed() {
 		err = ErrTrimmed
@@ -88,7 +85,7 @@ func (r *Reservation) Release(ctx context.Context) (held bool, err error) {
 }
 
 func (r *Reservation) setIdle(ctx context.Context, idle time.Duration) (held, doubt bool, err error) {
-	claimed, doubt, err := r.member.swap(ctx, r.ID, &r.trim, nil, func(p Pending) (Claim, bool) {
+	claimed, doubt, err := r.member.swap(ctx, r.ID, &r.own, nil, func(p Pending) (Claim, bool) {
 		return Claim{Idle: idle, Deliveries: p.Deliveries}, r.holds(p) // without an explicit count, miniredis would increment it
 	})
 	if doubt && err != nil && fdengine.FateOf(err) != carry.MaybeExecuted {

@@ -37,7 +37,6 @@ type slot struct {
 
 // view is the simulated consumer group as one consumer sees it. It implements Group.
 type view struct {
-	Group // nil; supplies the methods that these tests do not call
 	*model
 	name                    string
 	beforeClaim, afterClaim func()
@@ -120,6 +119,8 @@ func (v *view) Ack(_ context.Context, id string) error {
 	v.pending = slices.DeleteFunc(v.pending, func(s *slot) bool { return s.ID == id })
 	return nil
 }
+
+func (v *view) RemoveIfEmpty(context.Context, string) error { return nil }
 
 const ttr = 10 * time.Second
 
@@ -243,7 +244,7 @@ func TestJobHasItsWholeTTRAfterAnyWait(t *testing.T) {
 
 // Network delay of a read's reply is charged to the job's TTR. Only if the delay may exceed the TTR
 // is the job checked and claimed again.
-func TestLateReadIsCheckedOnlyAfterBlockPlusTTR(t *testing.T) {
+func TestLateReadIsCheckedOnlyAfterTheTTR(t *testing.T) {
 	for delay, idle := range map[time.Duration]time.Duration{
 		800 * time.Millisecond:             800 * time.Millisecond,
 		scanEvery + ttr + time.Millisecond: 0,

@@ -74,3 +74,114 @@ func TestTrimmedBacklogIsNotListedAgainForEachEntry(t *testing.T) {
 		require.Less(t, w.visited, 12*pageSize)
 	})
 }
+
+// rival returns a function in which another consumer waits for n entries and completes them. It
+// then adds a new entry.
+func (m *model) rival(t *testing.T, n int) func() {
+	return func() {
+		m.join(t, "rival", 1).run(n, 0)
+		m.length++
+	}
+}
+
+func TestEntryCompletedBeforeAClaimIsNotTrimmed(t *testing.T) {
+	for name, check := range map[string]func(worker, *Reservation){
+		"Next":  func(w worker, _ *Reservation) { require.Equal(w.t, "3-0", w.reserve().ID) },
+		"Close": func(w worker, _ *Reservation) { require.NoError(w.t, w.c.Close(w.t.Context())) },
+		"Touch": func(w worker, r *Reservation) {
+			held, err := r.Touch(w.t.Context())
+			require.NoError(w.t, err)
+			require.False(w.t, held)
+		},
+		"Release": func(w worker, r *Reservation) {
+			held, err := r.Release(w.t.Context())
+			require.NoError(w.t, err)
+			require.False(w.t, held)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := (&model{length: 2}).join(t, "a", 2)
+				r := w.reserve()
+				time.Sleep(ttr) // the entries expire between XPENDING and XCLAIM
+				w.beforeClaim = w.rival(t, 2)
+				check(w, r)
+			})
+		})
+	}
+}
+
+func TestEntryCompletedAfterALostReleaseIsNotTrimmed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := (&model{length: 2}).join(t, "a", 2)
+		w.run(1, 0)
+		w.loseClaim, w.afterClaim = true, w.rival(t, 1)
+		err := w.c.Close(t.Context())
+		require.Error(t, err)
+		require.NotContains(t, err.Error(), "trimmed")
+	})
+}
+
+func TestEntryCompletedByItsEarlierHolderIsNotRedelivered(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := heldBy("slow", 1, 2*ttr).join(t, "a", 1)
+		w.afterClaim = func() {
+			time.Sleep(ttr / 2) // a late reply causes a second claim
+			w.beforeClaim = func() { w.pending, w.length = nil, 2 }
+		}
+		require.Equal(t, "2-0", w.reserve().ID)
+	})
+}
+
+func TestEntryCompletedDuringALateReplyIsNotDelivered(t *testing.T) {
+	for name, delay := range map[string]func(worker){
+		"read": func(w worker) {
+			w.afterRead = func() {
+				time.Sleep(w.c.expiry())
+				w.rival(w.t, 1)()
+			}
+		},
+		"second claim": func(w worker) {
+			w.release(w.reserve())
+			w.afterClaim = func() {
+				time.Sleep(ttr / 2)
+				w.afterClaim = w.rival(w.t, 1)
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := (&model{length: 1}).join(t, "a", 1)
+				delay(w)
+				require.Equal(t, "2-0", w.reserve().ID)
+			})
+		})
+	}
+}
+
+func TestTrimFoundInTimeOutlastsTheTTR(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := (&model{length: 8}).join(t, "a", 8)
+		w.warmUp()
+		w.trimmed = 8
+		for n := 5; n <= 8; n++ {
+			r := w.reserve()
+			require.Equal(t, fmt.Sprint(n, "-0"), r.ID)
+			time.Sleep(2 * ttr)
+			held, err := r.Touch(t.Context())
+			require.NoError(t, err)
+			require.True(t, held)
+		}
+	})
+}
+
+func TestRedeliveredEntryIsTouchedAfterATrim(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := heldBy("dead", 1, 2*ttr).join(t, "a", 1)
+		r := w.reserve()
+		w.trimmed = 1
+		held, err := r.Touch(t.Context())
+		require.NoError(t, err)
+		require.True(t, held)
+	})
+}
