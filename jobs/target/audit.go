@@ -66,7 +66,9 @@ func (s *spec) audit(ctx context.Context, o Options, warn func(Part)) (err error
 	if err := t.revokeLost(readings); err != nil {
 		return err
 	}
-	if slices.ContainsFunc(readings, reading.unproven) {
+	if unproven, err := t.anyUnproven(readings); err != nil {
+		return err
+	} else if unproven {
 		warn(Part{Name: t.name, Warning: unprovenWarning})
 	}
 	var found []state.Counter // a missing key keeps its warning until a run ends normally
@@ -96,7 +98,11 @@ func (t *server) auditAtEnd(ctx context.Context) (keep bool, err error) {
 	if err := t.revokeLost(readings); err != nil {
 		return true, err
 	}
-	t.unproven.Store(slices.ContainsFunc(readings, reading.unproven))
+	unproven, err := t.anyUnproven(readings)
+	if err != nil {
+		return true, err
+	}
+	t.unproven.Store(unproven)
 	if halted { // the server answers, but may be about to be replaced
 		return true, t.evidence.Mark(counters, state.Outage)
 	}
@@ -134,6 +140,20 @@ func (t *server) revokeLost(readings []reading) error {
 		return nil
 	}
 	return errors.Join(&submit.LossError{Target: t.name, Lines: lost, Earlier: true}, t.evidence.Revoke(lost))
+}
+
+// anyUnproven reports whether readings leave an acknowledged job at risk. A counter whose jobs were
+// all revoked has none.
+func (t *server) anyUnproven(readings []reading) (bool, error) {
+	for _, r := range readings {
+		if !r.unproven() {
+			continue
+		}
+		if lines, err := t.evidence.LinesAfter(r.Key, 0); err != nil || lines.Count() > 0 {
+			return true, err
+		}
+	}
+	return false, nil
 }
 
 // reading is a counter together with the value of its key, which is a producer's lane or that of an

@@ -82,6 +82,37 @@ func TestResumeAfterAnOutageWarnsWithoutEvidence(t *testing.T) {
 	}
 }
 
+// A missing key deserves a warning only while a job that it counted is still taken as acknowledged.
+func TestResumeDoesNotWarnOfARepairedLoss(t *testing.T) {
+	t.Parallel()
+	server := testserver.StartRedis(t, testserver.RedisOptions{})
+	for _, input := range []string{"iii|ini|i", "nnn|nin|i"} { // the failover loses the second counter's key
+		server.Text("FLUSHALL")
+		link := relay.Start(t, server.Addr(), relay.Options{})
+		args := []string{"--to", "redis://" + link.Addr(), "--resume", filepath.Join(t.TempDir(), "state"), file(t, script(input))}
+		var failover func()
+		s, errs := stepped(t, append(args, "--max-outage", testserver.ShortTimeout.String()),
+			func() { awaitJobs(t, 3, server); failover = snapshot(t, server) },
+			func() {
+				awaitJobs(t, 6, server)
+				link.Refuse()
+				link.Each((*relay.Link).Cut)
+			})
+		require.Equal(t, exitFailed, s.Exit, errs)
+		failover()
+		require.NoError(t, link.Admit())
+
+		s, errs = stepped(t, args)
+		require.Contains(t, s.Error, "lines 5-", errs)
+		require.NotContains(t, errs, "vanished")
+		s, errs = stepped(t, append(args, "--maybe", "resend"))
+		require.Zero(t, s.Exit, errs)
+		require.NotContains(t, errs, "vanished")
+		require.Empty(t, s.Targets[0].Warning)
+		require.Equal(t, 7, jobCount(server))
+	}
+}
+
 // backdate makes the counters in a state file a day old.
 func backdate(t *testing.T, path, target string) {
 	j, err := state.Open(path)
