@@ -1,42 +1,51 @@
 package fdengine_test
 
 import (
+	"bufio"
+	"bytes"
 	"context"
 	"fmt"
-	"iter"
-	"slices"
+	"net"
 
 	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// What docs/ENGINE.md shows.
-var _ = func(ctx context.Context, newProtocol func() fdengine.Protocol, p pool.Leaser, cmd fdengine.Command, cmds []fdengine.Command,
-	errs []error, completion fdengine.Completion, all iter.Seq[fdengine.Command], check func(error)) {
-	newPing := scripted.Ping
-	e, err := fdengine.New(fdengine.Options{Protocol: newProtocol, Leaser: p, Ping: newPing})
-	check(err)
-	check(e.Do(ctx, cmd))                                   // wait for the outcome
-	check(e.DoBatch(ctx, cmds, errs))                       // pipeline, and wait for all
-	check(e.Submit(ctx, cmd, completion))                   // asynchronous; blocks if the queue is full
-	check(e.TrySubmit(cmd, completion))                     // never blocks: ErrQueueFull
-	for cmd, err := range fdengine.SubmitAll(ctx, e, all) { // any number, in bounded memory
-		fmt.Println(cmd, err)
-	}
-	s := e.Stream()                // ordered; stops at the first failure
-	report, err := e.Shutdown(ctx) // drain, bounded by ctx
-	fmt.Println(s, report, err)
+type lines struct{} // the protocol: each reply is one line
+
+func (lines) Verdict([]byte, bool) fdengine.Verdict { return fdengine.Verdict{} }
+func (lines) Next(buf []byte) (n, need int, kind fdengine.Kind, err error) {
+	return bytes.IndexByte(buf, '\n') + 1, 0, fdengine.KindReply, nil
 }
 
-// The snippets in the comments of the package and of SubmitAll.
-var _ = func(ctx context.Context, engine *fdengine.Engine, cmds []fdengine.Command, err error) {
-	switch fdengine.FateOf(err) {
-	case fdengine.Answered: // the server replied; err may be nil
-	case fdengine.NotSent: // not executed, so safe to retry
-	case fdengine.MaybeExecuted: // unknown; check before you retry
-	}
-	for cmd, err := range fdengine.SubmitAll(ctx, engine, slices.Values(cmds)) {
-		fmt.Println(cmd, err)
-	}
+type say struct { // a command
+	text  string
+	class fdengine.Class
+}
+
+func (c say) Spec() fdengine.Spec                      { return fdengine.Spec{Class: c.class} }
+func (c say) AppendRequest(dst []byte) ([]byte, error) { return fmt.Appendln(dst, c.text), nil }
+func (c say) DecodeReply(r fdengine.Reply) error       { fmt.Printf("%s", r.Frame); return nil }
+
+func dialFlaky(context.Context, string, string) (net.Conn, error) { // the server echoes one line and hangs up
+	client, server := net.Pipe()
+	go func() { line, _ := bufio.NewReader(server).ReadBytes('\n'); server.Write(line); server.Close() }()
+	return client, nil
+}
+
+// Three commands share a write, and the connection is cut after the first reply. The engine replays
+// the GET, but not the INCR, which may have run.
+func Example() {
+	conns, _ := pool.New(pool.Options{Addr: "flaky:1", DialFunc: dialFlaky}) // New fails only for invalid options
+	defer conns.Close()
+	e, _ := fdengine.New(fdengine.Options{Leaser: conns, Protocol: func() fdengine.Protocol { return lines{} }})
+	defer e.Close()
+	cmds := []fdengine.Command{say{"GET a", fdengine.Replay}, say{"INCR n", fdengine.NoRetry}, say{"GET b", fdengine.Replay}}
+	errs := make([]error, len(cmds))
+	e.DoBatch(context.Background(), cmds, errs)
+	fmt.Println("INCR n:", fdengine.FateOf(errs[1]))
+	// Output:
+	// GET a
+	// GET b
+	// INCR n: maybe executed
 }

@@ -30,9 +30,8 @@ func (s spill) Remove(c *pool.Conn, why error) { c.Owner().Remove(c, why) }
 var _ pool.Leaser = spill{}
 
 func Example_spill() {
-	near, far := &peer{}, &peer{}
-	first, _ := pool.New(pool.Options{Addr: "near.test:1", DialFunc: near.dial, Size: 1, FailWhenFull: true})
-	second, _ := pool.New(pool.Options{Addr: "far.test:1", DialFunc: far.dial})
+	first, _ := pool.New(pool.Options{Addr: "near.test:1", DialFunc: dialPipe, Size: 1, FailWhenFull: true})
+	second, _ := pool.New(pool.Options{Addr: "far.test:1", DialFunc: dialPipe})
 	defer second.Close()
 	defer first.Close()
 
