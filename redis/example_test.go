@@ -2,14 +2,20 @@ package redis_test
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"log"
-	"sync"
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/redis"
+)
+
+// Several examples share a client and a context.
+var (
+	c   *redis.Client
+	ctx = context.Background()
 )
 
 func Example() {
@@ -33,6 +39,45 @@ func Example() {
 	fmt.Println(text, err)
 }
 
+func Example_quickStart() {
+	c, err := redis.New(redis.Options{Addr: "127.0.0.1:6379"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+
+	n, err := c.Incr(context.Background(), "visits")
+	if err != nil {
+		log.Fatalf("%v (fate: %v)", err, fdengine.FateOf(err)) // NotSent, MaybeExecuted or Answered
+	}
+	log.Println("visit", n)
+}
+
+func ExampleAsk() {
+	c, err := redis.New(redis.Options{Addr: "localhost:6379"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+	ctx := context.Background()
+	fmt.Println(c.Do(ctx, redis.SetEX("greeting", "hello", time.Minute)))
+	fmt.Println(redis.Ask(ctx, c, redis.Get("greeting"), (*redis.Cmd).Text))
+	fmt.Println(redis.Ask(ctx, c, redis.IncrBy("visits", 2), (*redis.Cmd).Int64))
+	fmt.Println(c.Do(ctx, redis.HSet("user:1", user{"Ann", time.Now()})))
+	fmt.Println(redis.Ask(ctx, c, redis.HGetAll("user:1"), redis.Struct[user]))
+	fmt.Println(redis.Ask(ctx, c, redis.HGetAll("user:1"), (*redis.Cmd).StringMap))
+	fmt.Println(redis.Ask(ctx, c, redis.XAdd("log", "*", "user", 1, "did", "log in"), (*redis.Cmd).Text))
+	for key, err := range c.ScanIter(ctx, redis.ScanArgs{Match: "user:*"}) {
+		fmt.Println(key, err)
+	}
+}
+
+// user is stored as a hash. Its struct tags are the same as for go-redis.
+type user struct {
+	Name  string    `redis:"name"`
+	Since time.Time `redis:"since"`
+}
+
 // The three ways in which a command that must not run twice can fail.
 func ExampleIncr() {
 	c, err := redis.New(redis.Options{Addr: "127.0.0.1:6379"})
@@ -54,102 +99,101 @@ func ExampleIncr() {
 	}
 }
 
-// pushes is a completion callback for many commands.
-type pushes struct{ sync.WaitGroup }
-
-func (p *pushes) Complete(cmd fdengine.Command, err error) {
-	if err != nil {
-		log.Println(cmd, fdengine.FateOf(err), err)
+// The fate of an error reports whether the command may have run.
+func Example_maybeExecuted() {
+	n, err := c.Incr(ctx, "orders")
+	switch fate := fdengine.FateOf(err); {
+	case err == nil:
+		fmt.Println("order", n)
+	case fate == fdengine.NotSent:
+		fmt.Println("not counted, safe to retry:", err)
+	case fate == fdengine.MaybeExecuted:
+		fmt.Println("counted once or not at all:", err)
+	default:
+		fmt.Println("error reply:", err)
 	}
-	p.Done()
 }
 
-// Submit many commands asynchronously, then wait for all of them.
-func ExampleClient_Submit() {
-	c, err := redis.New(redis.Options{Addr: "localhost:6379"})
-	if err != nil {
+// An idempotency key makes an increment safe to retry for a day.
+func Example_deduplicate() {
+	credit := redis.NewScript(`
+		if redis.call("EXISTS", KEYS[2]) == 0 then
+			redis.call("INCRBY", KEYS[1], ARGV[1])
+			redis.call("SET", KEYS[2], 1, "EX", 86400)
+		end
+		return 1`).AllowReplay()
+	_, err := c.RunScript(ctx, credit, []string{"{ann}:balance", "{ann}:payment:17"}, 25)
+	fmt.Println(err)
+}
+
+func Example_leaderboard() {
+	if _, err := c.ZIncrBy(ctx, "scores", 25, "ann"); err != nil {
 		log.Fatal(err)
 	}
-	defer c.Close()
-	all := new(pushes)
-	for i := range 1000 {
-		cmd := redis.RPush("jobs", i)
-		all.Add(1)
-		if err := c.Submit(context.Background(), cmd, all); err != nil {
-			all.Complete(cmd, err) // it was not queued
-		}
-	}
-	all.Wait()
+	fmt.Println(c.ZRevRangeWithScores(ctx, "scores", 0, 9))
 }
 
-// OnConnect loads a function library on every new connection, so the current primary always has it.
-func ExampleOptions_onConnect() {
-	const library = "#!lua name=mine\nredis.register_function('hello', function() return 'hello' end)"
-	c, err := redis.New(redis.Options{
-		Addrs: []string{"sentinel-1:26379", "sentinel-2:26379"}, MasterName: "mymaster",
-		OnConnect: func(ctx context.Context, c *redis.Conn) error {
-			return c.Do(ctx, redis.NewCmd("FUNCTION", "LOAD", "REPLACE", library))
-		},
-	})
-	if err != nil {
-		log.Fatal(err)
+func Example_lock() {
+	unlock := redis.NewScript(`return redis.call("GET", KEYS[1]) == ARGV[1] and redis.call("DEL", KEYS[1])`)
+	token := rand.Text()
+	if ok, err := c.SetNX(ctx, "lock", token, 30*time.Second); !ok {
+		log.Println("not locked:", err)
+		return
 	}
-	defer c.Close()
-	fmt.Println(redis.Ask(context.Background(), c, redis.NewCmd("FCALL", "hello", 0), (*redis.Cmd).Text))
+	defer c.RunScript(ctx, unlock, []string{"lock"}, token)
+	fmt.Println("working")
 }
 
-func ExampleClient_Blocking() {
-	c, err := redis.New(redis.Options{Addr: "localhost:6379"})
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer c.Close()
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
-	defer cancel()
-	pop := redis.NewCmd("BLPOP", "jobs", 0)
-	if err := c.Blocking(ctx, pop); err != nil {
-		log.Fatal(err) // context.DeadlineExceeded: nothing was popped
-	}
-	job, err := pop.Strings()
-	fmt.Println(job, err)
-}
+var errBusy = errors.New("another one has the lock")
 
-func ExampleClient_Watch() {
+// unlock releases a lock if the caller still owns it.
+var unlock = redis.NewScript(`return redis.call("GET", KEYS[1]) == ARGV[1] and redis.call("DEL", KEYS[1])`)
+
+func ExampleClient_SetNX_lock() {
 	c, err := redis.New(redis.Options{Addr: "localhost:6379"})
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer c.Close()
 	ctx := context.Background()
-	double := func(tx *redis.Conn) error {
-		n, err := redis.Ask(ctx, tx, redis.Get("n"), (*redis.Cmd).Int64)
-		if err != nil && !errors.Is(err, redis.Nil) {
-			return err
-		}
-		return tx.Do(ctx, redis.NewTx(redis.Set("n", 2*n)))
+	taken, err := c.SetNX(ctx, "lock", "me", 30*time.Second)
+	if err == nil && !taken {
+		err = errBusy
 	}
-	for err = redis.ErrTxAborted; errors.Is(err, redis.ErrTxAborted); {
-		err = c.Watch(ctx, double, "n")
+	if err != nil {
+		log.Fatal(err) // with fdengine.MaybeExecuted, the lock may be held until it expires
 	}
-	fmt.Println(err)
+	defer c.RunScript(ctx, unlock, []string{"lock"}, "me")
+	fmt.Println("working")
 }
 
-func ExampleClient_Subscribe() {
+// take subtracts ARGV[1] from a stock counter. If the stock is too low, it changes nothing and
+// returns -1.
+var take = redis.NewScript(`
+	if tonumber(redis.call("GET", KEYS[1]) or 0) < tonumber(ARGV[1]) then return -1 end
+	return redis.call("DECRBY", KEYS[1], ARGV[1])`)
+
+func ExampleClient_RunScript_stock() {
 	c, err := redis.New(redis.Options{Addr: "localhost:6379"})
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer c.Close()
-	sub, err := c.Subscribe(context.Background(), "news")
+	reply, err := c.RunScript(context.Background(), take, []string{"stock"}, 2)
+	if err != nil {
+		log.Fatal(err) // fdengine.FateOf(err) reports whether the script may have run
+	}
+	fmt.Println(reply.Int64())
+}
+
+func ExampleNewReply() {
+	reply, err := redis.NewReply([]any{"a", "b"})
 	if err != nil {
 		log.Fatal(err)
 	}
-	for m := range sub.Channel() {
-		if m.Missed != nil {
-			fmt.Println("nothing heard from", m.Missed.From, "to", m.Missed.To)
-			continue
-		}
-		fmt.Printf("%s: %s\n", m.Channel, m.Payload)
-	}
-	fmt.Println(sub.Err())
+	fmt.Println(reply.Strings())
+	fmt.Println(redis.NewResult("", redis.Nil).Err())
+	// Output:
+	// [a b] <nil>
+	// redis: nil
 }

@@ -1,0 +1,189 @@
+package redis_test
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"log"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/redis"
+)
+
+func ExamplePipeline() {
+	p := c.Pipeline()
+	n := p.Incr("visits")
+	p.Expire("visits", time.Hour)
+	err := p.Exec(ctx)
+	fmt.Println(n.Val(), n.Err(), err)
+}
+
+func ExamplePipeline_many() {
+	p := c.Pipeline()
+	counts := make([]*redis.Result[int64], 1000)
+	for i := range counts {
+		counts[i] = p.Incr(fmt.Sprint("counter:", i))
+	}
+	if err := p.Exec(ctx); err != nil {
+		log.Println("first failure:", err)
+	}
+	fmt.Println(counts[999].Val(), counts[999].Err())
+}
+
+func ExamplePipeline_Start() {
+	ctx := context.Background()
+	c, err := redis.New(redis.Options{Addr: "127.0.0.1:6379"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+	report := func(err error) {
+		if err != nil {
+			log.Println("first failure of a pipeline:", err)
+		}
+	}
+
+	p := c.Pipeline()
+	var started []*redis.StartedPipeline
+	for i := range 100_000 {
+		if p.RPush("jobs", fmt.Sprint("job ", i)); p.Len() == 250 {
+			started = append(started, p.Start(ctx)) // p is empty again
+		}
+		if len(started) == 16 { // bounds the memory of the results
+			report(started[0].Wait())
+			started = started[1:]
+		}
+	}
+	for _, s := range append(started, p.Start(ctx)) {
+		report(s.Wait())
+	}
+}
+
+func ExamplePipeline_HGetAllStruct() {
+	c, err := redis.New(redis.Options{Addr: "localhost:6379"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+	ctx := context.Background()
+	var ann, bob user
+	p := c.Pipeline()
+	p.HSetStruct("user:1", user{Name: "Ann", Since: time.Now()})
+	p.HGetAllStruct("user:1", &ann)
+	found := p.HGetAllStruct("user:2", &bob)
+	fmt.Println(p.Exec(ctx), ann.Name, errors.Is(found.Err(), redis.Nil))
+}
+
+// Send several commands at once, either as an atomic transaction or as a batch of independent
+// commands.
+func ExampleClient_DoBatch() {
+	c, err := redis.New(redis.Options{Addr: "localhost:6379"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+	ctx := context.Background()
+	a, b := redis.Incr("a"), redis.Incr("b")
+	if err := c.Do(ctx, redis.NewTx(a, b)); err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println(a.Int64())
+	if err := c.DoBatch(ctx, []*redis.Cmd{a, b}, nil); err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println(b.Int64())
+}
+
+func ExampleClient_DoBatch_many() {
+	cmds := make([]*redis.Cmd, 1000)
+	for i := range cmds {
+		cmds[i] = redis.NewCmd("RPUSH", "numbers", i)
+	}
+	errs := make([]error, len(cmds)) // one for each command
+	if err := c.DoBatch(ctx, cmds, errs); err != nil {
+		log.Println("first failure:", err)
+	}
+	fmt.Println(cmds[999].Int64())
+}
+
+// pushes is a completion callback for many commands.
+type pushes struct{ sync.WaitGroup }
+
+func (p *pushes) Complete(cmd fdengine.Command, err error) {
+	if err != nil {
+		log.Println(cmd, fdengine.FateOf(err), err)
+	}
+	p.Done()
+}
+
+// Submit many commands asynchronously, then wait for all of them.
+func ExampleClient_Submit() {
+	c, err := redis.New(redis.Options{Addr: "localhost:6379"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+	all := new(pushes)
+	for i := range 1000 {
+		cmd := redis.RPush("jobs", i)
+		all.Add(1)
+		if err := c.Submit(context.Background(), cmd, all); err != nil {
+			all.Complete(cmd, err) // it was not queued
+		}
+	}
+	all.Wait()
+}
+
+// SubmitAll sends a sequence of commands of any length, here one for each line of standard input.
+func ExampleClient_submitAll() {
+	c, err := redis.New(redis.Options{Addr: "localhost:6379"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+	lines := func(yield func(*redis.Cmd) bool) {
+		for in := bufio.NewScanner(os.Stdin); in.Scan() && yield(redis.RPush("lines", in.Text())); {
+		}
+	}
+	for cmd, err := range fdengine.SubmitAll(context.Background(), c, lines) {
+		if err != nil {
+			log.Println(cmd, err)
+		}
+	}
+}
+
+func ExampleClient_Fire() {
+	c, err := redis.New(redis.Options{Addr: "127.0.0.1:6379"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	c.Fire(redis.Incr("page:views"))
+	if _, err := c.Shutdown(context.Background()); err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println("dropped:", c.Stats().Fire.Dropped)
+}
+
+// If the first command fails because its connection is lost while the second is still queued, the
+// second is not sent. Outside a Stream it would be sent on the next connection.
+func ExampleClient_Stream() {
+	c, err := redis.New(redis.Options{Addr: "localhost:6379"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+	s := c.Stream()
+	ctx, all := context.Background(), new(pushes)
+	for _, step := range []string{"opened", "closed"} {
+		cmd := redis.RPush("door", step)
+		all.Add(1)
+		if err := s.Submit(ctx, cmd, all); err != nil {
+			all.Complete(cmd, err) // fdengine.ErrStreamBroken, until s.Reset
+		}
+	}
+	all.Wait()
+}
