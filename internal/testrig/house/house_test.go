@@ -38,6 +38,7 @@ var mayImport = map[string][]string{
 	"fdengine":             {"carry", "pool", "panics", "internal/goroutine", "internal/silence", "internal/dialtrace", "internal/attempt", "internal/defaults"},
 	"fdengine/bindingtest": {"fdengine"},
 	"examples/":            {"cluster", "fdengine", "pool"},
+	"examples/submitter":   {"redis"},
 	"cluster/policy":       {},
 	"cluster":              {"cluster/policy", "fdengine", "pool", "carry", "panics", "internal/dialtrace"},
 	"redis/internal/":      {"cluster", "fdengine", "pool", "carry", "panics", "proto/", "internal/goroutine", "internal/silence", "internal/attempt", "internal/defaults"},
@@ -153,6 +154,18 @@ func TestPackagesImportOnlyWhatTheTableAllows(t *testing.T) {
 	require.False(t, allowed("internal/defaults", false, testOnly[0]))
 	require.False(t, allowed("internal/silence", false, ours+"fdengine"))
 	require.False(t, allowed("internal/version", false, ours+testrig+"memnet"))
+}
+
+// Users and other documents link to these paths.
+func TestCoreLayoutStays(t *testing.T) {
+	for _, name := range []string{"go.mod", "Makefile", "docs/ENGINE.md"} {
+		require.FileExists(t, filepath.Join(root, name))
+	}
+	sources := files(t, false)
+	for _, dir := range []string{"fdengine", "pool", "carry", "panics", "cluster", "bench"} {
+		inDir := func(name string) bool { return path.Dir(name) == dir }
+		require.True(t, slices.ContainsFunc(sources, inDir), "%s must be a package of the root module", dir)
+	}
 }
 
 // testPrograms are the packages outside the test rig that only test or measure the product.
