@@ -36,7 +36,7 @@ func TestClientsOfOtherLanguagesWorkUnchanged(t *testing.T) {
 				}
 				why = append(out, err.Error()...)
 			}
-			t.Skipf("the client library is not installed: %s", why)
+			t.Skipf("the Redis library for %s is not installed: %s", l.interpreters[0], why)
 		})
 	}
 }

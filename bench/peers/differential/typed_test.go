@@ -67,7 +67,7 @@ func currentServers(t *testing.T, f func(t *testing.T, s *testserver.Redis)) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			if _, err := os.Stat(binary); binary != "" && err != nil {
-				t.Skip("this server version is not installed")
+				t.Skipf("%s is not installed", name)
 			}
 			f(t, testserver.StartRedis(t, testserver.RedisOptions{Binary: binary, Args: []string{"--hz", "200"}}))
 		})
