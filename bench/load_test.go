@@ -24,6 +24,10 @@ type load struct {
 	rtt                  time.Duration
 }
 
+func (l load) String() string {
+	return fmt.Sprintf("callers=%d/depth=%d/size=%d/rtt=%dus", l.callers, l.depth, l.size, l.rtt.Microseconds())
+}
+
 // fixture holds the parameters of one benchmark, with the echo server and the engine that it runs
 // on.
 type fixture struct {
@@ -87,7 +91,7 @@ func (f *fixture) drive(tb testing.TB, send func(int) error, total int) fdengine
 // shared among goroutines.
 func run(b *testing.B, m method, loads []load) {
 	for _, l := range loads {
-		b.Run(fmt.Sprintf("callers=%d/depth=%d/size=%d/rtt=%dus", l.callers, l.depth, l.size, l.rtt.Microseconds()), func(b *testing.B) {
+		b.Run(l.String(), func(b *testing.B) {
 			f := newFixture(b, l)
 			send := m(b, f)
 			before := f.drive(b, send, 2*l.callers*l.depth) // warm-up: connects and fills the pools

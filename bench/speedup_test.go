@@ -1,0 +1,46 @@
+package bench
+
+import (
+	"math"
+	"testing"
+	"time"
+)
+
+// BenchmarkSpeedup reports the engine's throughput as a multiple of an unpipelined connection's. The
+// machine's speed drifts, so the two take turns: one operation is a slice of about 50 ms for each.
+func BenchmarkSpeedup(b *testing.B) {
+	for _, l := range []load{{1, 1, 64, 0}, {64, 1, 64, 0}, {64, 1, 64, far}, {1, 1000, 64, 0}, {1, 1000, 64, far}} {
+		b.Run(l.String(), func(b *testing.B) {
+			m := do
+			if l.depth > 1 {
+				m = submit
+			}
+			engine, plain := slicer(b, m, l), slicer(b, unpipelined, l)
+			var engineLogs, plainLogs float64
+			for b.Loop() {
+				engineLogs += math.Log(engine())
+				plainLogs += math.Log(plain())
+			}
+			b.ReportMetric(0, "ns/op")
+			b.ReportMetric(math.Exp(engineLogs/float64(b.N)), "commands/s")
+			b.ReportMetric(math.Exp((engineLogs-plainLogs)/float64(b.N)), "x-unpipelined")
+		})
+	}
+}
+
+// slicer returns a function that sends commands for one slice, and returns their rate per second.
+func slicer(b *testing.B, m method, l load) func() float64 {
+	f := newFixture(b, l)
+	send, n := m(b, f), 1
+	slice := func() float64 {
+		began := time.Now()
+		f.drive(b, send, n)
+		rate := float64(n) / time.Since(began).Seconds()
+		n = 1 + int(rate/20)
+		return rate
+	}
+	for range 5 { // connects, and finds how many commands fill a slice
+		slice()
+	}
+	return slice
+}
