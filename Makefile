@@ -20,8 +20,11 @@ RIG := ./internal/testrig
 ##@ Getting started
 .PHONY: demo help servers
 
+# The build needs no C compiler, and leaves out debug information to save time.
 demo: ## Submit 100,000 jobs while the connection is cut, and verify them
-	cd jobs && $(GO) build -o bin/jobsub ./cmd/jobsub && bin/jobsub demo --cuts 5
+	@echo "Building jobsub. The first time, downloading and compiling take one to three minutes."
+	cd jobs && CGO_ENABLED=0 GOGC=400 $(GO) build -gcflags=all=-dwarf=false -ldflags=-w -o bin/jobsub ./cmd/jobsub
+	jobs/bin/jobsub demo --cuts 5
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^##@ / {printf "%s%s\n", gap, substr($$0, 5); gap = "\n"} \
