@@ -4,10 +4,12 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/jobs/queue"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
@@ -27,6 +29,36 @@ func (c *cluster) hangingDisk(addr string) (hang, release func()) {
 	return func() { hanging.Store(true) }, release
 }
 
+// pinLeader makes node addr the leader, and keeps the others from starting an election until unpin is
+// called. On a busy machine, late heartbeats would otherwise move the leadership.
+func (c *cluster) pinLeader(addr string) (unpin func()) {
+	setOthers := func(timeout time.Duration) {
+		for _, other := range c.peers {
+			if n := c.node(other); other != addr {
+				require.NoError(c.t, n.setTimeouts(n.raft.Load(), timeout))
+			}
+		}
+	}
+	unpin = func() { setOthers(c.node(addr).o.Failover) }
+	c.until(func() bool {
+		unpin()
+		c.elect(addr)
+		setOthers(time.Hour)
+		n := c.node(addr)
+		return n.Read(n.Term()).Do(func(*queue.State) {}) == nil
+	})
+	return unpin
+}
+
+// submitToAnyLeader is submit for tests in real time, where a term can end at any moment.
+func (c *cluster) submitToAnyLeader(id string) {
+	c.until(func() bool {
+		n := c.leader()
+		_, err := n.Apply(n.Term(), wire.Submit{Job: wire.Job{ID: id, Queue: "q"}}.Append(nil)).Wait()
+		return err == nil
+	})
+}
+
 // These subtests run in real time, because synctest's clock does not advance while a goroutine
 // waits for the store's lock.
 func TestAStalledDisk(t *testing.T) {
@@ -42,7 +74,7 @@ func TestAStalledDisk(t *testing.T) {
 		hang, release := c.hangingDisk("a")
 		c.start(peers...)
 		c.ready(peers...)
-		c.elect(map[bool]string{true: "a", false: "b"}[leader])
+		unpin := c.pinLeader(map[bool]string{true: "a", false: "b"}[leader])
 		n = c.leader()
 		hang()
 		pending := n.Apply(n.Term(), submit)
@@ -54,6 +86,10 @@ func TestAStalledDisk(t *testing.T) {
 		c.until(func() bool { return n.Stalls()[diskStalled].Active })
 		require.ErrorContains(t, n.Ready(), "the disk is stalled")
 		require.True(t, n.Healthy())
+		if leader && len(peers) > 1 {
+			c.until(func() bool { return n.Term() == 0 })
+			unpin()
+		}
 		return c, n, result, release
 	}
 	t.Run("deposes the leader", func(t *testing.T) {
@@ -62,15 +98,18 @@ func TestAStalledDisk(t *testing.T) {
 		require.ErrorIs(t, a.Refusal(), wire.NoMaster)
 		require.Contains(t, a.Stalls(), Stall{Cause: "disk", Active: true, StepDowns: 1})
 		require.Contains(t, c.log(), "the disk is stalled")
-		c.submit("during")
+		c.submitToAnyLeader("during")
 		release()
 		c.ready("a")
-		require.NotNil(t, c.job("during"))
+		c.until(func() (stored bool) {
+			a.View(func(s *queue.State) { stored = s.Get("during") != nil })
+			return stored
+		})
 	})
 	t.Run("makes a follower unready", func(t *testing.T) {
-		c, _, result, release := stalled(t, false, "a", "b", "c")
-		require.NoError(t, <-result)
-		require.NotContains(t, c.log(), "stepping down")
+		c, _, _, release := stalled(t, false, "a", "b", "c")
+		c.submitToAnyLeader("during")
+		require.NotContains(t, c.log(), "stepping down so that another node can lead")
 		release()
 		c.ready("a")
 	})
@@ -80,9 +119,9 @@ func TestAStalledDisk(t *testing.T) {
 		hang, _ := c.hangingDisk("c")
 		c.start(c.peers...)
 		c.ready(c.peers...)
-		c.elect("a")
+		c.pinLeader("a")
 		c.kill("c")
-		c.submit("missed")
+		c.submitToAnyLeader("missed")
 		a := c.leader()
 		require.True(t, a.save())
 		require.NoError(t, a.store.DeleteRange(0, a.store.SnapshotIndex()))

@@ -42,7 +42,7 @@ func TestElectionSucceedsOnSlowDisks(t *testing.T) {
 				c.open(Options{Addr: addr, Peers: c.peers, Failover: failover})
 			}
 			c.ready(c.peers...)
-			c.submit("before")
+			c.submitToAnyLeader("before")
 			old := c.leader()
 			setSync(failover)
 			if voters == 2 {
@@ -50,11 +50,7 @@ func TestElectionSucceedsOnSlowDisks(t *testing.T) {
 			} else {
 				old.transport.Resign(old.Term(), 0)
 			}
-			c.until(func() bool {
-				n := c.leader()
-				_, err := n.Apply(n.Term(), submit).Wait()
-				return err == nil
-			})
+			c.submitToAnyLeader("after")
 			require.NotContains(t, c.log(), "jobd recover")
 			for _, addr := range c.peers {
 				if n := c.node(addr); n != nil { // the timeouts must return to their configured value
