@@ -2,6 +2,7 @@ package server
 
 import (
 	"crypto/tls"
+	"hash/crc32"
 	"io"
 	"log/slog"
 	"net"
@@ -85,6 +86,21 @@ func TestBackupRestoresAllJobsIntoNewCluster(t *testing.T) {
 	require.ErrorContains(t, err, "has jobs already")
 }
 
+// checksums returns a checksum of each file below dir, by path.
+func checksums(t *testing.T, dir string) map[string]uint32 {
+	sums := map[string]uint32{}
+	require.NoError(t, filepath.WalkDir(dir, func(path string, d os.DirEntry, err error) error {
+		if err != nil || d.IsDir() {
+			return err
+		}
+		content, err := os.ReadFile(path)
+		sums[path] = crc32.ChecksumIEEE(content)
+		return err
+	}))
+	require.NotEmpty(t, sums)
+	return sums
+}
+
 func TestDamagedDirectoryIsRejected(t *testing.T) {
 	t.Parallel()
 	for name, damage := range map[string]func(dir string) error{
@@ -107,9 +123,11 @@ func TestDamagedDirectoryIsRejected(t *testing.T) {
 		require.NoError(t, c.Close())
 		require.NoError(t, s.Close())
 		require.NoError(t, damage(s.o.Dir))
+		before := checksums(t, s.o.Dir)
 		_, err = Start(Options{Dir: s.o.Dir, Addr: "127.0.0.1:0", Log: slog.New(slog.DiscardHandler)})
 		require.ErrorContains(t, err, name)
 		require.ErrorContains(t, err, s.o.Dir)
+		require.Equal(t, before, checksums(t, s.o.Dir), "%s: the files must stay as they were", name)
 	}
 }
 

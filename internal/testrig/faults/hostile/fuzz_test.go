@@ -15,7 +15,8 @@ import (
 
 // FuzzStream answers four commands, or the handshake, with arbitrary bytes in chunks of any size.
 // The server then stays silent or closes the connection. Every command must complete once and in
-// time, no panic may be recovered, and a command reported as not sent must not have run.
+// time, no panic may be recovered, and a command reported as not sent must not have run. The next
+// connection must work.
 func FuzzStream(f *testing.F) {
 	for _, raw := range append([]string{
 		"$4\r\ngood\r\n$6\r\nvictim\r\n$6\r\nbehind\r\n$5\r\nagain\r\n", "$4\r\ngood\r\n-LOADING x\r\n-READONLY y\r\n-MOVED 1 a:1\r\n", ">2\r\n+a\r\n+b\r\n$4\r\ngo",
@@ -70,9 +71,15 @@ func stream(t *testing.T, k kit, raw []byte, piece int, early, closes bool) {
 	defer cancel()
 	// This call may fail: the fuzzed bytes can end in a partial reply that corrupts the next one.
 	_ = c.Do(ctx, k.call("late", false, 0).cmd)
+	time.Sleep(time.Second) // past any backoff
+	next := k.call("next", true, 0)
+	nextErr := c.Do(ctx, next.cmd)
 	_, _ = c.Shutdown(ctx)
 	<-c.Done()
 	p.wait(l)
+	require.NoError(t, nextErr)
+	require.NoError(t, next.own())
+	require.Equal(t, 1, p.times(next.tokens[0]))
 	for _, x := range calls {
 		require.Equal(t, 1, x.times, x.name)
 		require.LessOrEqual(t, x.took, time.Minute, x.name)
