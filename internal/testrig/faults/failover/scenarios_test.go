@@ -243,6 +243,11 @@ func (r *rig) orphaned() {
 		return last == before
 	}, 20*time.Second, 100*time.Millisecond)
 	close(r.load.stop)
+	// Commands for the other primaries still complete, and must not do so between the count and Shutdown.
+	require.Eventually(r, func() bool {
+		all := r.clients[0].Stats().Engine
+		return all.InFlightCommands == 0 && int64(all.QueueCommands) == r.pending()
+	}, 20*time.Second, 10*time.Millisecond)
 	owed := r.pending()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
