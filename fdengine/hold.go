@@ -3,11 +3,14 @@ package fdengine
 import "time"
 
 // A goroutine that submits without pause would get a write for every few commands. While replies are
-// outstanding the server has work, so the writer holds such a batch until they have arrived.
+// outstanding the server has work, so the writer holds such a batch until most have arrived.
 const (
 	holdFrom     = 128      // consecutive calls of Submit that make a busy submitter
 	maxHeldCalls = 1024     // a batch of this many commands is not held,
 	maxHeldBytes = 64 << 10 // nor is one of this size
+	// inFlightPerHeld is how many commands must be in flight for each held one. A submitter that limits
+	// its own outstanding commands would otherwise have most of them in the queue.
+	inFlightPerHeld = 4
 	// maxHoldTime counts from the previous write. In an idle process the timer may fire up to a
 	// millisecond late.
 	maxHoldTime = 500 * time.Microsecond
@@ -30,7 +33,7 @@ func (s *session) holdsLocked() bool {
 	e := s.e
 	h, n := &e.mu.hold, len(e.mu.queue)
 	switch {
-	case h.streak < max(holdFrom, n), !h.replied, s.inFlightLoad.calls == 0:
+	case h.streak < max(holdFrom, n), !h.replied, s.inFlightLoad.calls <= inFlightPerHeld*n:
 		return false
 	case n >= min(maxHeldCalls, e.opt.Window/4), s.queuedBytesLocked() >= min(maxHeldBytes, e.opt.WindowBytes/4):
 		return false

@@ -65,8 +65,8 @@ func TestBusySubmitterIsHeldUntil(t *testing.T) {
 				stream, ended := r.Stream(), make(chan error)
 				submitSingly(t, stream, 126)
 				require.Zero(t, r.Stats().QueueCommands, "a short burst")
-				submitSingly(t, stream, 72)
-				require.Equal(t, 72, r.Stats().QueueCommands)
+				submitSingly(t, stream, 30)
+				require.Equal(t, 30, r.Stats().QueueCommands)
 				go func() { ended <- end(r, stream) }()
 				require.Zero(t, r.Stats().QueueCommands)
 				r.server.FreezeReplies(false)
@@ -76,11 +76,24 @@ func TestBusySubmitterIsHeldUntil(t *testing.T) {
 	}
 }
 
+func TestFullBatchIsNotHeld(t *testing.T) {
+	bubble(t, slowFirst, func(t *testing.T, r *rig) {
+		beginBurst(t, r)
+		most := 0
+		for range 7000 {
+			submitSingly(t, r, 1)
+			most = max(most, r.Stats().QueueCommands)
+		}
+		require.Equal(t, 1023, most)
+		r.server.FreezeReplies(false)
+	})
+}
+
 func TestHoldIsBounded(t *testing.T) {
 	bubble(t, slowFirst, func(t *testing.T, r *rig) {
 		beginBurst(t, r)
-		submitSingly(t, r, 126+1024+3)
-		require.Equal(t, 3, r.Stats().QueueCommands, "a full batch is written")
+		submitSingly(t, r, 126+32+3)
+		require.Equal(t, 3, r.Stats().QueueCommands, "a batch is written at a quarter of the commands in flight")
 		pass(time.Millisecond)
 		require.Zero(t, r.Stats().QueueCommands)
 		submitSingly(t, r, 100)
