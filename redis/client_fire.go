@@ -58,7 +58,8 @@ func (f *firedCmd) load(cmd *Cmd) {
 	enc := append(f.cmd.args.Enc[:0], cmd.args.Enc...)
 	f.cmd.args, f.cmd.lookedUp = cmd.args, false
 	if f.cmd.args.Enc = enc; cmd.args.Extra != nil {
-		f.extra, f.cmd.args.Extra = *cmd.args.Extra, &f.extra
+		f.extra.Payloads = append(f.extra.Payloads[:0], cmd.args.Payloads()...)
+		f.extra.Invalid, f.cmd.args.Extra = cmd.args.Extra.Invalid, &f.extra
 	}
 	f.cmd.inheritSettings(cmd)
 }
@@ -96,8 +97,7 @@ func (f *firedCmd) Complete(_ fdengine.Command, err error) {
 	default:
 		f.counts.maybe.Add(1)
 	}
-	f.extra = command.Extra{} // its payloads belong to the caller's Cmd
-	f.cmd.Reset("")           // releases large buffers
+	f.cmd.Reset("") // releases large buffers
 	f.counts, f.waiting = nil, nil
 	firedCmds.Put(f)
 }
