@@ -131,20 +131,22 @@ func (c *Conn) exchange(r *dial.Request, hold time.Duration) (skip int, fate car
 		r.Encoded, r.PreambleLen = append([]byte(failure.AskingRequest), r.Encoded...), len(failure.AskingRequest)+r.PreambleLen
 		r.Settings.Frames, r.Settings.Skip = r.Settings.Frames+1, 1
 	}
-	i := -r.Settings.Skip
-	var last []byte
+	seen := struct { // one variable, because each that OnFrame changes is allocated
+		i    int
+		last []byte
+	}{i: -r.Settings.Skip}
 	fate, err = c.stream.RoundTrip(r, fdengine.ExchangeOptions{
 		ReadTimeout: timeout, WriteTimeout: c.node.options.writeTimeout(),
 		OnFrame: func(frame []byte) error {
-			last = frame
-			if i++; 0 < i && i <= skipped {
+			seen.last = frame
+			if seen.i++; 0 < seen.i && seen.i <= skipped {
 				skip += len(frame)
 			}
 			return nil
 		},
 	})
 	if err != nil {
-		err = c.stream.Explain(err, last)
+		err = c.stream.Explain(err, seen.last)
 	}
 	return skip, fate, err
 }
