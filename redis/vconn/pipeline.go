@@ -39,15 +39,20 @@ func (h *history) add(r *redis.Request) {
 }
 
 func (h *history) addRead(r *redis.Request) {
-	before := h.reads
+	keyless := true
 	for key := range r.Keys() {
+		keyless = false
+		hash := uint32(xxhash.Sum64(key))
+		if slices.Contains(h.keys[:h.reads], hash) {
+			continue
+		}
 		if h.readAny = h.reads == len(h.keys); h.readAny {
 			return
 		}
-		h.keys[h.reads] = uint32(xxhash.Sum64(key))
+		h.keys[h.reads] = hash
 		h.reads++
 	}
-	h.readAny = h.reads == before || r.Opaque || r.Name == "SORT_RO"
+	h.readAny = keyless || r.Opaque || r.Name == "SORT_RO"
 }
 
 func (h *history) addAll(data []byte) {
