@@ -233,3 +233,21 @@ func TestBlockingInboxWaitsForASlowReceiverDuringAChange(t *testing.T) {
 		}
 	})
 }
+
+func TestPingCostsAPausedReceiverNoMessage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, payload := newInbox(2, true), make([]byte, maxOverflow/8)
+		b.addPinging(1)
+		go func() {
+			for range 30 {
+				b.put(Message{Payload: payload})
+			}
+		}()
+		time.Sleep(3 * stuckAfter)
+		for range 30 {
+			m, err := b.receive(bg)
+			require.NoError(t, err)
+			require.Nil(t, m.Missed)
+		}
+	})
+}

@@ -22,8 +22,9 @@ type SubscribeOptions struct {
 	Buffer int
 	// Block stops reading from the server while the buffer is full. The server then buffers
 	// messages, and closes the connection at its own limit, which is reported as a Missed. While a
-	// change or Ping waits for its confirmation, the buffer takes up to 32 MiB more. Beyond that it
-	// drops messages, but only if the receiver has taken none for a second.
+	// change or Ping waits for its confirmation, the buffer takes up to 32 MiB more. Beyond that a
+	// Ping waits, and a change drops messages, but only
+	// if the receiver has taken none for a second.
 	//
 	// Without Block, a full buffer waits up to 100 ms for its receiver, and 250 ms for a whole burst.
 	// Then messages that do not fit are dropped without a wait, until the receiver has caught up. A
@@ -148,8 +149,12 @@ func (s *Subscription) run(held *lease.Pool) {
 // ask sends a subscribe, unsubscribe or ping request through the interceptors and waits for its
 // confirmation. form is the command prefix: "", "p" or "s".
 func (s *Subscription) ask(ctx context.Context, verb, form string, names []string) error {
-	s.box.addAsking(1)
-	defer s.box.addAsking(-1)
+	add := s.box.addAsking
+	if verb == "ping" {
+		add = s.box.addPinging
+	}
+	add(1)
+	defer add(-1)
 	if s.hooks == nil {
 		return s.topics.Ask(ctx, verb, form, names)
 	}
@@ -299,7 +304,8 @@ type inbox struct {
 		err    error     // why the inbox was closed; nil while it is open
 
 		patience pubsub.Patience // limits the waits without block
-		asking   int             // calls that wait for a confirmation from the server
+		asking   int             // changes that wait for a confirmation from the server
+		pinging  int             // pings that do so
 		overflow int             // bytes by which queue has grown since it reached the limit
 		stuck    bool            // the receiver has taken no message since a wait of stuckAfter
 		grown    bool            // the array of queue may be larger than the limit needs
@@ -348,6 +354,14 @@ func (b *inbox) put(m Message) {
 	b.changed.Broadcast()
 }
 
+// addPinging is addAsking for a Ping, which is not worth dropping a message for.
+func (b *inbox) addPinging(n int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.mu.pinging += n
+	b.changed.Broadcast()
+}
+
 // stuckAfter is how long a receiver may take no message before it is assumed to be the caller that
 // waits for a confirmation.
 const stuckAfter = time.Second
@@ -356,7 +370,7 @@ const stuckAfter = time.Second
 func (b *inbox) blockLocked() {
 	for b.fullLocked() {
 		switch held := b.mu.held; {
-		case b.mu.asking == 0:
+		case b.mu.asking == 0 && (b.mu.pinging == 0 || b.mu.overflow >= maxOverflow):
 			b.changed.Wait()
 		case b.mu.overflow < maxOverflow || b.mu.stuck:
 			return
