@@ -36,13 +36,14 @@ type source struct {
 	records records.Reader // reader for CSV, TSV and JSON; opened by the first call of next
 	n       int64          // number of the last record
 	sum     uint64         // checksum of the input through record n
+	noSum   bool           // sum is not needed
 	notices []string
 }
 
-// newSource returns a source without reading from in. For the line formats, a checksum is computed
-// only if checksum is true.
+// newSource returns a source without reading from in. Its checksum is valid only
+// if checksum is true.
 func newSource(in io.Reader, o Options, checksum bool) *source {
-	s := &source{o: o, in: in}
+	s := &source{o: o, in: in, noSum: !checksum}
 	if o.Format <= FormatAuto {
 		if !o.Input.KeepCR {
 			in = newCRLines(in, o.MaxLine)
@@ -96,7 +97,7 @@ func (s *source) open() (err error) {
 	s.records, err = records.NewTable(in, records.TableOptions{
 		Delimiter: t.Delimiter, PreferTab: s.o.Format == FormatTSV, HeaderLine: t.HeaderLine,
 		IDColumn: t.IDColumn, QueueColumn: t.QueueColumn, Windows1252: t.Windows1252,
-		Limit: s.o.MaxLine, Notice: s.notice,
+		NoSum: s.noSum, Limit: s.o.MaxLine, Notice: s.notice,
 	})
 	if err != nil && err != io.EOF {
 		return fmt.Errorf("%w: %w", ErrNoJobs, err)

@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"encoding/csv"
 	"encoding/json"
+	"fmt"
 	"io"
+	"math/rand/v2"
 	"runtime"
 	"strings"
 	"testing"
@@ -99,5 +101,27 @@ func TestStrayQuoteSpanningRowsCausesWarning(t *testing.T) {
 		}
 		require.Len(t, warnings, 1, c.text)
 		require.True(t, strings.HasPrefix(warnings[0], c.want), "%q: %s", c.text, warnings[0])
+	}
+}
+
+func TestTableReadsTheSameWithoutChecksum(t *testing.T) {
+	read := func(text string, noSum bool) (all []string) {
+		notice := func(s string) { all = append(all, s) }
+		r, err := NewTable(strings.NewReader(text), TableOptions{Delimiter: ',', HeaderLine: 1, Limit: 1000, NoSum: noSum, Notice: notice})
+		for err == nil {
+			var rec Record
+			rec, err = r.Next()
+			notice(fmt.Sprint(rec.Number, string(rec.Data), rec.Err, err))
+		}
+		return all
+	}
+	pieces := []string{`"`, `,"`, `",`, "\"\n", `""`, ",", "\n", "\r", "\r\n", " ", "é", strings.Repeat("x", 511)}
+	random := rand.New(rand.NewPCG(1, 1))
+	for range 3000 {
+		text := "a,b\n"
+		for range 20 {
+			text += pieces[random.IntN(len(pieces))]
+		}
+		require.Equal(t, read(text, false), read(text, true), "%q", text)
 	}
 }

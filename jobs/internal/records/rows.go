@@ -17,6 +17,7 @@ type rows struct {
 	scanner
 	delimiter byte
 	special   byteSet // the bytes that can change the state inside a field
+	noSum     bool    // the checksum is not needed
 	lines     int64   // number of line endings consumed
 	afterCR   bool
 
@@ -100,8 +101,14 @@ func (r *rows) scanField() (more bool, err error) {
 	var previous byte
 	for {
 		if state == plain || state == quoted {
-			block := r.block()
-			if n := r.hashUntil(block, &r.special); n > 0 {
+			block, n := r.block(), 0
+			if state == quoted && r.noSum {
+				n = quotedLen(block)
+				inside.delimiters += bytes.Count(block[:n], []byte{r.delimiter})
+			} else {
+				n = r.hashUntil(block, &r.special)
+			}
+			if n > 0 {
 				previous, r.afterCR = block[n-1], false
 				r.take(block[:n])
 			}
@@ -157,6 +164,18 @@ func (r *rows) scanField() (more bool, err error) {
 			state = plain
 		}
 	}
+}
+
+// quotedLen returns the length of a prefix of block that has no quote and no line end. It looks only
+// a little ahead, because a field of many lines is searched again after each of them.
+func quotedLen(block []byte) int {
+	block = block[:min(len(block), 512)]
+	for _, c := range [...]byte{'"', '\n', '\r'} {
+		if i := bytes.IndexByte(block, c); i >= 0 {
+			block = block[:i]
+		}
+	}
+	return len(block)
 }
 
 // unquote decodes a quoted field in place. field must include the opening quote but not the closing

@@ -27,6 +27,7 @@ type TableOptions struct {
 	IDColumn    string       // supplies Record.ID
 	QueueColumn string       // supplies Record.Queue
 	Windows1252 bool         // the text is Windows-1252 instead of UTF-8
+	NoSum       bool         // Record.Sum is not needed, and is undefined
 	Limit       int          // maximum size of a row in bytes
 	Notice      func(string) // receives warnings about skipped and doubtful rows
 }
@@ -56,6 +57,7 @@ func NewTable(in io.Reader, o TableOptions) (Reader, error) {
 		return nil, err
 	}
 	t := &table{rows: newRows(in, o.Delimiter, o.Limit), o: o}
+	t.noSum = o.NoSum
 	if err = t.skipTo(o.HeaderLine); err == nil {
 		err = t.readHeader()
 	}
