@@ -151,7 +151,7 @@ cluster: servers ## Run the Redis Cluster and Sentinel failover scenarios (SEED=
 	@$(GO) test -c -o bin/failover $(RIG)/faults/failover
 	@bin/failover -test.timeout 10m -faults.full
 
-# Enqueues over a million jobs under random faults, in about five minutes. SEED repeats the faults
+# Enqueues over a million jobs under random faults, in about four minutes. SEED repeats the faults
 # of an earlier run, and ARGS=-test.v prints them.
 producer: export FULLDUPLEX_REQUIRE_SERVERS := 1
 producer: servers ## Inject random faults under the Redis producers (SEED=, ARGS=)

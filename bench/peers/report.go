@@ -53,13 +53,14 @@ func (r *run) sections() (all []section) {
 }
 
 func (r *run) heading(command string) string {
-	return fmt.Sprintf("%s; %s; `%s`, %d rounds.\n%s.\nEach ratio is followed by its 95%% confidence interval.\n\n",
+	return fmt.Sprintf("%s; %s; `%s ROUNDS=%d`.\n%s.\nEach ratio is followed by its 95%% confidence interval.\n\n",
 		machine(), r.begun.Format(time.DateOnly), command, r.options.roundCount(), versions())
 }
 
 func (rs results) clientReport() string {
+	shown := slices.DeleteFunc(slices.Clone(targets), func(t target) bool { return t.id == producerTargets })
 	text := "![Ratio to the best peer in each load](images/peers.svg)\n\n" +
-		titled("Summary", rs.summary(func(t target) bool { return t.id != producerTargets }))
+		titled("Summary", rs.summary("ratio to the best peer, unless stated", shown))
 	for _, t := range clientTables {
 		text += titled(t.title, rs.byLoad(t.loads, t.by))
 	}
@@ -104,16 +105,16 @@ func (rs results) row(l load, names []string, by metric) []string {
 	return row
 }
 
-// summary formats a table with the measured value for each performance target that the include
-// function selects. It does not show the required values.
-func (rs results) summary(include func(target) bool) string {
+// summary formats a table with the measured value for each of the given performance targets. It does
+// not show the required values.
+func (rs results) summary(title string, of []target) string {
 	var rows [][]string
-	for _, t := range targets {
-		if e := t.evaluate(rs); include(t) && e.value > 0 {
+	for _, t := range of {
+		if e := t.evaluate(rs); e.value > 0 {
 			rows = append(rows, []string{t.title, e.String()})
 		}
 	}
-	return markdown([]string{"ratio to the best peer, unless stated", "result (95% interval)"}, rows)
+	return markdown([]string{title, "result (95% interval)"}, rows)
 }
 
 // diagnostics returns the part of the report that is printed but not written to the documents.

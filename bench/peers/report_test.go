@@ -54,8 +54,8 @@ func TestPublishReplacesMarkedText(t *testing.T) {
 
 	require.NoError(t, r.publish(r.sections()))
 	require.Contains(t, read(manual), "| 8 callers | 900 | 1000 | 1000 | 1000 | 1000 | 1000 | 1000 | 0.90 (0.88–0.92) |\n")
-	for _, name := range []string{manual, readme} {
-		require.Regexp(t, `(?s)^before\n.*ten loads \| 0.90 \(0.88–0.92\) \|\n.*after\n$`, read(name))
+	for name, row := range map[string]string{manual: "ten loads", readme: "64 callers: throughput[^|]*"} {
+		require.Regexp(t, `(?s)^before\n.*`+row+` \| 0.90 \(0.88–0.92\) \|\n.*after\n$`, read(name))
 		require.NotRegexp(t, "stale|missed|baseline", read(name))
 	}
 	require.NoError(t, xml.Unmarshal([]byte(read(chartFile)), new(struct{})))

@@ -11,7 +11,6 @@ type target struct {
 	against    []string // the limits apply to the ratio to the best of these clients; nil = absolute limits
 	must, goal float64  // required and desired limits; 0 means no limit
 	mean       bool     // judge the geometric mean over the workloads instead of the worst one
-	headline   bool     // shown in the README
 }
 
 // producerTargets is the id shared by the performance targets for the job producer, which have
@@ -19,20 +18,22 @@ type target struct {
 const producerTargets = "P"
 
 var targets = []target{
-	{id: "C", title: "CPU, geometric mean of ten loads", loads: tenLoads, by: cpu, against: peers, must: 0.85, goal: 0.70, mean: true, headline: true},
-	{id: "C", title: "CPU, worst of the ten apart from pipelines of 4 KiB", loads: tenLoads[:9], by: cpu, against: peers, must: 1, goal: 0.85, headline: true},
-	{id: "B", title: "CPU, 16 callers' pipelines of 100", loads: pipelined[:1], by: cpu, against: peers, must: 1, goal: 0.80, headline: true},
-	{id: "B", title: "CPU, pipelines of 4 KiB values", loads: pipelined[1:2], by: cpu, against: peers, must: 1.10, goal: 1, headline: true},
+	{id: "C", title: "CPU, geometric mean of ten loads", loads: tenLoads, by: cpu, against: peers, must: 0.85, goal: 0.70, mean: true},
+	{id: "C", title: "CPU, worst of the ten apart from pipelines of 4 KiB", loads: tenLoads[:9], by: cpu, against: peers, must: 1, goal: 0.85},
+	{id: "B", title: "CPU, 16 callers' pipelines of 100", loads: pipelined[:1], by: cpu, against: peers, must: 1, goal: 0.80},
+	{id: "B", title: "CPU, pipelines of 4 KiB values", loads: pipelined[1:2], by: cpu, against: peers, must: 1.10, goal: 1},
 	{id: "B", title: "CPU, one caller's pipelines of 100", loads: pipelined[2:3], by: cpu, against: peers, must: 1.10, goal: 0.90},
 	{id: "B", title: "CPU, 64 callers' pipelines of 3", loads: pipelined[3:4], by: cpu, against: peers, must: 0.85, goal: 0.65},
 	{id: "B", title: "CPU, pipelines of reads and writes", loads: pipelined[4:], by: cpu, against: peers},
 	{id: "B", title: "CPU, `Submit` from one goroutine", loads: submitting, by: cpu, against: peers},
+	{id: "B", title: "throughput, one goroutine streaming with `Submit`", loads: streaming[:1], by: rate, against: peers, must: 0.90},
+	{id: "B", title: "throughput, one goroutine streaming with `Pipeline.Start`", loads: streaming[6:7], by: rate, against: peers, must: 1.10, goal: 1.27},
 	{id: "L", title: "CPU, 1 MiB values", loads: large, by: cpu, against: peers, goal: 1},
-	{id: "R", title: "throughput, geometric mean of the ten loads", loads: tenLoads, by: rate, against: peers, goal: 1.1, mean: true, headline: true},
-	{id: "W", title: "throughput, callers that compute for 20 us, worst load", loads: computing, by: rate, against: peers, must: 1.15, goal: 1.50, headline: true},
+	{id: "R", title: "throughput, geometric mean of the ten loads", loads: tenLoads, by: rate, against: peers, goal: 1.1, mean: true},
+	{id: "W", title: "throughput, callers that compute for 20 us, worst load", loads: computing, by: rate, against: peers, must: 1.15, goal: 1.50},
 	{id: "S", title: "throughput, 24 callers that compute for 3 ms on a 40 ms link", loads: sweep[3:4], by: rate, against: peers, must: 0.95, goal: 1},
-	{id: "S", title: "throughput, callers that compute for 100 us to 10 ms, worst load", loads: sweep, by: rate, against: peers, goal: 1, headline: true},
-	{id: "1", title: "throughput, one caller on loopback", loads: alone[:1], by: rate, against: peers, must: 0.69, goal: 0.95, headline: true},
+	{id: "S", title: "throughput, callers that compute for 100 us to 10 ms, worst load", loads: sweep, by: rate, against: peers, goal: 1},
+	{id: "1", title: "throughput, one caller on loopback", loads: alone[:1], by: rate, against: peers, must: 0.69, goal: 0.95},
 	{id: "1", title: "throughput, one caller on a 0.5 ms link", loads: alone[1:], by: rate, against: peers, must: 0.56, goal: 0.95},
 	{id: "T", title: "p99 latency of 64 and 512 callers, against default settings", loads: calling[1:3], by: p99, against: defaults, goal: 0.7},
 	{id: "A", title: "allocations per command (count; the GET results are 0.5)", loads: calling[:3], by: allocs, must: 0.52},
@@ -50,6 +51,14 @@ var targets = []target{
 	{id: producerTargets, title: "producer's rate against plain commands, worst load", loads: slices.Concat(pushing, distant), by: rate, against: []string{plainPush}},
 	{id: producerTargets, title: "producer's rate with a replica, against go-redis", loads: confirmed[:1], by: rate, against: []string{goRedisWait}, must: 6, goal: 15},
 	{id: producerTargets, title: "the same, 200 queues with one caller each", loads: confirmed[1:], by: rate, against: []string{goRedisWait}},
+}
+
+// headlines are the figures in the README, for better and for worse.
+var headlines = []target{
+	{title: "64 callers: throughput (higher is better)", loads: calling[1:2], by: rate, against: peers},
+	{title: "one submitter with `Pipeline.Start`: throughput (higher is better)", loads: streaming[6:7], by: rate, against: peers},
+	{title: "one submitter with `Submit`, against their pipelines: CPU (lower is better)", loads: streaming[:1], by: cpu, against: peers},
+	{title: "one caller that waits for each reply: throughput (higher is better)", loads: alone[:1], by: rate, against: peers},
 }
 
 // evaluate returns the measured value to compare with the performance target's limits. It is zero
