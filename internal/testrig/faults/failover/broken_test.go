@@ -73,13 +73,14 @@ func TestABrokenClientFailsTheSameChecks(t *testing.T) {
 		c := r.cluster()
 		r.begin(single)
 		// A connection cut may miss the few commands that the broken client would resend, so keep
-		// cutting until one has run twice.
-		for round := 0; r.wrap != nil && round < 100 && !r.repeated(c.Master(0)); round++ {
+		// cutting until one has run twice. It may also hit only those, and leave no caller in doubt.
+		hit := func() bool { return r.maybe.Load() > 0 && (r.wrap == nil || r.repeated(c.Master(0))) }
+		for round := 0; round < 100 && !hit(); round++ {
 			reads.Store(0)
 			r.wrong(r.reached(1000))
 		}
 		r.end()
-		require.Positive(t, r.maybe.Load())
+		require.Positive(r, r.maybe.Load())
 	}
 	t.Run("not one that says maybe", func(t *testing.T) {
 		if !tally.Full() {
