@@ -3,7 +3,7 @@ package fdengine
 import "time"
 
 // A goroutine that submits without pause would get a write for every few commands. While replies are
-// outstanding the server has work, so the writer holds such a batch until most have arrived.
+// outstanding the server has work, so the writer holds such a batch, within these limits.
 const (
 	holdFrom     = 128      // consecutive calls of Submit that make a busy submitter
 	maxHeldCalls = 1024     // a batch of this many commands is not held,
