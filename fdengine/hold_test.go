@@ -1,6 +1,7 @@
 package fdengine_test
 
 import (
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -99,5 +100,22 @@ func TestHoldIsBounded(t *testing.T) {
 		submitSingly(t, r, 100)
 		require.Zero(t, r.Stats().QueueCommands, "a hold that gained little is not repeated at once")
 		r.server.FreezeReplies(false)
+	})
+}
+
+func TestLastBatchOfSubmitAllIsNotHeld(t *testing.T) {
+	bubble(t, slowFirst, func(t *testing.T, r *rig) {
+		beginBurst(t, r)
+		submitSingly(t, r, 130)
+		require.Equal(t, 4, r.Stats().QueueCommands)
+		ended := make(chan error, 1)
+		go func() {
+			for _, err := range fdengine.SubmitAll(bg, r, slices.Values([]*scripted.Cmd{scripted.Echo("last")})) {
+				ended <- err
+			}
+		}()
+		require.Zero(t, r.Stats().QueueCommands)
+		r.server.FreezeReplies(false)
+		require.NoError(t, <-ended)
 	})
 }

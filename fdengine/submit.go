@@ -209,6 +209,9 @@ func (e *Engine) submitFor(ctx context.Context, cmd Command, done Completion, s 
 // pass that to awaitRoom to wait for space in the queue.
 func (e *Engine) submit(c *call, wait bool) (w *waiter, err error) {
 	_, awaited := c.done.(attempt.Awaited)
+	if o, ok := c.done.(interface{ submittedTo(*Engine) }); ok {
+		o.submittedTo(e)
+	}
 	e.change(func() {
 		// Only Submit needs a waiter. Do waits for the call's outcome anyway.
 		if err = e.admitLocked(c, wait); err == nil && wait && c.done != nil && !c.counted {

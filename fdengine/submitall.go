@@ -3,6 +3,7 @@ package fdengine
 import (
 	"context"
 	"iter"
+	"slices"
 	"sync/atomic"
 )
 
@@ -35,6 +36,7 @@ func SubmitAll[C Command](ctx context.Context, s Submitter, in iter.Seq[C]) iter
 				}
 			}
 		}
+		pending.endHolds()
 		for pending.len > 0 && yield(pending.pop()) {
 		}
 	}
@@ -62,7 +64,11 @@ type outcome[C Command] struct {
 	met  atomic.Bool
 	wake chan struct{}
 	next *outcome[C]
+
+	engine atomic.Pointer[Engine] // nil if the Submitter has wrapped the Completion
 }
+
+func (o *outcome[C]) submittedTo(e *Engine) { o.engine.Store(e) }
 
 // Complete passes the command's result to the SubmitAll loop, which yields it. It never blocks.
 func (o *outcome[C]) Complete(_ Command, err error) {
@@ -95,6 +101,17 @@ func (q *outcomeQueue[C]) push(cmd C) *outcome[C] {
 	}
 	q.tail = o
 	return o
+}
+
+// endHolds lets the engines write the remaining commands at once, because no more will follow.
+func (q *outcomeQueue[C]) endHolds() {
+	ended := make([]*Engine, 0, 4)
+	for o := q.head; o != nil; o = o.next {
+		if e := o.engine.Load(); e != nil && !slices.Contains(ended, e) {
+			e.endHold()
+			ended = append(ended, e)
+		}
+	}
 }
 
 // pop waits for the result of the oldest command, and removes it.
