@@ -205,6 +205,7 @@ type queue struct {
 	wire.Queue   // here Waiting includes delayed jobs
 	ready        priorityQueue
 	readySince   timeSet // when each job in ready became ready
+	largest      int     // bounds the replySize of the jobs in ready
 	retrying     indexSet
 	failingSince timeSet // when each job in retrying began to fail
 	byState      stateIndex

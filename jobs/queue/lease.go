@@ -61,27 +61,12 @@ func (s *State) leasedSize(j *job) int {
 	if s.version < 5 {
 		return j.size(payload)
 	}
-	return j.recordSize() + j.size(payload) + j.size(output)
+	return j.replySize()
 }
 
 // recordSize bounds the bytes of a job in a reply, without its payload, output and errors.
 func (j *job) recordSize() int {
 	return recordOverhead + len(j.id) + len(j.queue.Name) + len(j.view().worker.String())
-}
-
-// LeaseSize estimates the size of the reply to q in bytes. It assumes that the next job is typical
-// of its queue.
-func (s *State) LeaseSize(q wire.LeaseNext) (size int) {
-	whole := func(j *job) int { return j.recordSize() + j.size(payload) + j.size(output) }
-	if earlier := s.grants[q.ID]; earlier != nil {
-		for _, j := range earlier.jobs {
-			size += whole(j)
-		}
-	} else if from := s.nextQueue(&q); from != nil {
-		next := whole(from.ready.first())
-		size = min(next*min(q.Count, from.ready.len()), maxLeased+next)
-	}
-	return size
 }
 
 // nextQueue returns the least recently served of the request's queues that have a job ready, or nil.

@@ -3,6 +3,7 @@ package queue
 import (
 	"container/heap"
 	"slices"
+	"sort"
 )
 
 // priorityQueue is a priority queue of jobs. Most jobs arrive in order and go into a sorted slice, where
@@ -39,6 +40,32 @@ func (l *priorityQueue) first() *job {
 		return l.heap.jobs[0]
 	}
 	return l.sorted[l.head]
+}
+
+// visitFirst calls visit for the first n jobs, in order. l must have that many.
+func (l *priorityQueue) visitFirst(n int, visit func(*job)) {
+	var frontier []*job // the heap's unvisited jobs that have no unvisited parent, in order
+	expose := func(place int) {
+		if place < l.heap.Len() {
+			j := l.heap.jobs[place]
+			frontier = slices.Insert(frontier, sort.Search(len(frontier), func(i int) bool { return l.heap.less(j, frontier[i]) }), j)
+		}
+	}
+	expose(0)
+	for sorted := l.sorted[l.head:]; n > 0; n-- {
+		for len(sorted) > 0 && sorted[0] == nil {
+			sorted = sorted[1:]
+		}
+		var j *job
+		if len(sorted) == 0 || len(frontier) > 0 && l.heap.less(frontier[0], sorted[0]) {
+			j, frontier = frontier[0], frontier[1:]
+			expose(2*int(j.place) + 1)
+			expose(2*int(j.place) + 2)
+		} else {
+			j, sorted = sorted[0], sorted[1:]
+		}
+		visit(j)
+	}
 }
 
 func (l *priorityQueue) add(j *job) {
@@ -146,5 +173,8 @@ func (s *State) move(j *job, to listKind, at int64) {
 	}
 	if to == readyList {
 		j.queue.readySince.add(at)
+		if size := j.replySize(); size > j.queue.largest || j.queue.ready.len() == 1 {
+			j.queue.largest = size
+		}
 	}
 }

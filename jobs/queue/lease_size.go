@@ -1,0 +1,68 @@
+package queue
+
+import "github.com/fdengine/fullduplex/jobs/wire"
+
+const (
+	maxInspected = 4096      // most jobs of one queue that LeaseBound visits
+	smallLease   = 128 << 10 // bytes up to which LeaseBound does not refine its result
+)
+
+// LeaseBound describes the largest reply that a LEASE can get from the jobs that are ready.
+type LeaseBound struct {
+	Jobs    int // 0 if the reply would be empty
+	Bytes   int
+	Largest int // bytes of one job
+}
+
+// LeaseSize estimates the size of the reply to q in bytes, or returns 0 if it would be empty.
+func (s *State) LeaseSize(q wire.LeaseNext) (size int) { return s.LeaseBound(q, 0).Bytes }
+
+// LeaseBound bounds the reply to q, provided that other requests lease at most ahead jobs of each
+// queue first, and that no further job becomes ready.
+func (s *State) LeaseBound(q wire.LeaseNext, ahead int) (b LeaseBound) {
+	add := func(jobs, size int) {
+		size += len(q.Worker)
+		b = LeaseBound{b.Jobs + jobs, b.Bytes + jobs*size, max(b.Largest, size)}
+	}
+	if earlier := s.grants[q.ID]; earlier != nil {
+		for _, j := range earlier.jobs {
+			add(1, j.replySize())
+		}
+		return b
+	}
+	for _, name := range append([]string{q.Queue}, q.Queues...) {
+		from := s.readyQueue(name)
+		if from == nil {
+			continue
+		}
+		reach := min(ahead+q.Count, from.ready.len())
+		small := min(q.Count, reach)*(from.largest+len(q.Worker)) <= smallLease/(1+len(q.Queues))
+		if small || reach > maxInspected {
+			add(reach, from.largest)
+			continue
+		}
+		from.ready.visitFirst(reach, func(j *job) { add(1, j.replySize()) })
+	}
+	b.Jobs = min(b.Jobs, q.Count)
+	b.Bytes = min(b.Bytes, b.Jobs*b.Largest, maxLeased+b.Largest)
+	return b
+}
+
+// replySize bounds the bytes of a job in the reply to a LEASE.
+func (j *job) replySize() int { return j.recordSize() + j.size(payload) + j.size(output) }
+
+// Leasable returns how many jobs of a queue could be leased now, within its limits.
+func (s *State) Leasable(name string) int {
+	q := s.readyQueue(name)
+	if q == nil {
+		return 0
+	}
+	n, l := q.ready.len(), s.limits[name]
+	if l != nil && l.Running > 0 {
+		n = min(n, l.Running-q.Running)
+	}
+	if l != nil && l.Rate > 0 {
+		n = min(n, 1+int(min(s.now-l.startsAt(), rateBurst)*nanosPerMilli/l.interval()))
+	}
+	return n
+}

@@ -1,0 +1,38 @@
+package queue
+
+import (
+	"math/rand/v2"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/jobs/wire"
+)
+
+// The bound holds whatever the earlier requests take. Without such requests, a large bound is close.
+func TestLeaseBoundOfMixedJobs(t *testing.T) {
+	for seed := range uint64(10) {
+		r, random := newRig(t), rand.New(rand.NewPCG(seed, 0))
+		for i := range 200 {
+			size := []int{1, 1, 1, 1, 3000, 150_000}[random.IntN(6)]
+			require.NoError(t, r.submit(wire.Job{ID: strconv.Itoa(i), Queue: "q", Priority: random.IntN(3), Payload: make([]byte, size)}))
+			if i%5 == 0 {
+				r.apply(wire.Cancel{ID: strconv.Itoa(random.IntN(i + 1))})
+			}
+		}
+		for r.Ready("q") {
+			q, ahead := wire.Lease{Queue: "q", Count: 1 + random.IntN(6), For: time.Hour}, random.IntN(2)*4
+			bound := r.LeaseBound(wire.LeaseNext{LeaseOnce: wire.LeaseOnce{Lease: q}}, ahead)
+			for range random.IntN(ahead + 1) {
+				r.lease("rival")
+			}
+			size := len(r.apply(q))
+			require.LessOrEqual(t, size, bound.Bytes, "seed %d", seed)
+			if ahead == 0 {
+				require.LessOrEqual(t, bound.Bytes, max(smallLease, size+q.Count*recordOverhead), "seed %d", seed)
+			}
+		}
+	}
+}
