@@ -11,6 +11,7 @@ import (
 
 	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/jobs/internal/room"
 	"github.com/fdengine/fullduplex/jobs/wire"
 	"github.com/fdengine/fullduplex/pool"
 )
@@ -74,7 +75,7 @@ func (c *Client) run() {
 // do sends one request and decodes its reply with read. If ctx is done first, it returns
 // immediately, and fdengine.FateOf(err) reports whether the request may have run.
 func do[T any](ctx context.Context, c *Client, q wire.Request, read func([]byte) (T, error)) (T, error) {
-	cmd := &command[T]{request: q, read: read, failFast: c.o.FailFast}
+	cmd := &command[T]{request: q, limit: room.Of(ctx), read: read, failFast: c.o.FailFast}
 	err := c.engine.Do(ctx, cmd)
 	return cmd.reply, err
 }

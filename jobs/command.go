@@ -1,16 +1,19 @@
 package jobs
 
 import (
+	"cmp"
 	"errors"
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/jobs/internal/room"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
 // command is the fdengine.Command for one request. It stores the decoded reply.
 type command[T any] struct {
 	request  wire.Request
+	limit    room.Limit
 	read     func(frame []byte) (T, error)
 	failFast bool
 	noRetry  bool // the request is not idempotent
@@ -29,12 +32,18 @@ func (c *command[T]) Spec() fdengine.Spec {
 }
 
 // AppendRequest implements fdengine.Command.
-func (c *command[T]) AppendRequest(dst []byte) ([]byte, error) { return c.request.Append(dst), nil }
+func (c *command[T]) AppendRequest(dst []byte) ([]byte, error) {
+	return c.limit.Append(dst, c.request), nil
+}
 
 // DecodeReply implements fdengine.Command.
 func (c *command[T]) DecodeReply(r fdengine.Reply) (err error) {
 	c.maybeRan = r.Maybe
 	c.reply, err = c.read(r.Frame)
+	if c.limit.IsSet() && errors.Is(err, wire.Invalid) {
+		_, invalid := wire.ReadRequest(c.request.Append(nil))
+		return cmp.Or(invalid, room.ErrUnknown)
+	}
 	return asUnsupported(c.request, err)
 }
 

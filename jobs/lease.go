@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/jobs/internal/room"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
@@ -55,7 +56,7 @@ func (c *Client) leaseOnce(ctx context.Context, q Lease, o LeaseOptions) ([]Reco
 	if len(o.Queues) > 0 || o.Timeout != 0 {
 		return do(ctx, c, wire.LeaseNext{LeaseOnce: once, Queues: o.Queues, Timeout: o.Timeout}, wire.ReadJobs)
 	}
-	first := &command[[]Record]{request: once, read: wire.ReadJobs, failFast: c.o.FailFast}
+	first := &command[[]Record]{request: once, limit: room.Of(ctx), read: wire.ReadJobs, failFast: c.o.FailFast}
 	if err := c.engine.Do(ctx, first); !errors.Is(err, ErrUnsupported) {
 		return first.reply, err
 	}

@@ -24,12 +24,13 @@ var description []byte
 type service struct {
 	*jobs.Client
 	memory  memory
+	conns   *connections
 	uploads func() (*jobs.Client, error) // returns the separate client for large submits; see uploadClient
 }
 
 // New returns the HTTP handler of the API and the web page. If c has Options.FailFast, requests
-// fail immediately while there is no leader. Lease requests and large submits use additional
-// connections, which close automatically once c is closed, if not earlier.
+// fail immediately while there is no leader. Lease requests, large submits and reads that wait for
+// memory use additional connections, which close automatically once c is closed, if not earlier.
 //
 // Request bodies and responses above 128 KiB wait for a share of fixed memory budgets, which
 // docs/JOBD-LIMITS.md lists. A body that arrives over HTTP/2 never waits, so the memory for bodies
@@ -49,7 +50,7 @@ func New(c *jobs.Client) http.Handler {
 
 // routes returns the routes that openapi.json describes, keyed by their http.ServeMux patterns.
 func routes(c *jobs.Client, m memory) map[string]route {
-	s, list := service{c, m, uploadClient(c)}, strings.Fields
+	s, list := service{c, m, newConnections(c), uploadClient(c)}, strings.Fields
 	bulk := func(change func(*jobs.Client, context.Context, jobs.Filter) (int, error)) route {
 		return route{
 			handler: s.inBulk(change), params: list("queue state all request_id"), bulk: true,
@@ -63,7 +64,7 @@ func routes(c *jobs.Client, m memory) map[string]route {
 		},
 		"GET /jobs":        {handler: s.list, params: list("queue state retrying order after count limit"), unsupported: list("id"), lenient: true},
 		"POST /jobs/batch": {handler: s.submitBatch, body: maxBatchBody},
-		"POST /leases":     {handler: newLeaser(c, m.leases).serve, body: maxBody},
+		"POST /leases":     {handler: newLeaser(s.conns, m.leases).serve, body: maxBody},
 
 		"POST /jobs/retry":  bulk((*jobs.Client).RetryAll),
 		"POST /jobs/cancel": bulk((*jobs.Client).CancelAll),

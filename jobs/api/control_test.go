@@ -63,7 +63,7 @@ func TestInvalidRequestsChangeNothing(t *testing.T) {
 
 func TestFullErrorReturns429WithRetryAfter(t *testing.T) {
 	w := httptest.NewRecorder()
-	respond(w, 0, nil, wire.Refuse(wire.Full, "the limit of 5 jobs is reached"))
+	respond(w, httptest.NewRequest("POST", "/jobs", nil), 0, nil, wire.Refuse(wire.Full, "the limit of 5 jobs is reached"))
 	require.Equal(t, http.StatusTooManyRequests, w.Code)
 	require.Equal(t, "5", w.Header().Get("Retry-After"))
 	require.Contains(t, w.Body.String(), "limit of 5 jobs")

@@ -2,12 +2,15 @@ package api
 
 import (
 	"context"
+	"errors"
 	"io"
+	"math"
 	"sync"
 	"time"
 
 	"github.com/fdengine/fullduplex/jobs"
 	"github.com/fdengine/fullduplex/jobs/internal/membudget"
+	"github.com/fdengine/fullduplex/jobs/internal/room"
 	"github.com/fdengine/fullduplex/jobs/internal/text"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
@@ -63,19 +66,41 @@ func encoded(share *membudget.Share, answer any) held {
 	return held{share, func(w io.Writer) error { return text.WriteJSON(w, answer) }}
 }
 
-// fetch calls read, which returns a result and its size, and reserves that size in pool. A small
-// result never waits. If a large one does not fit, fetch discards it, waits for room and calls read
-// again.
-func fetch[T any](ctx context.Context, pool *membudget.Pool, read func() (T, int, error)) (none T, _ *membudget.Share, _ error) {
-	share := pool.NewShare()
-	result, size, err := read()
-	if err != nil || share.TrySet(size) {
+// fetch calls read, which returns a result and its size, and reserves memory for the result. A small
+// result never waits. If a large one does not fit, here or at the leader, fetch waits for room and
+// calls read again. It never waits on the shared connection, which carries the small requests.
+func fetch[T any](ctx context.Context, s service, read func(context.Context, *jobs.Client) (T, int, error)) (none T, _ *membudget.Share, _ error) {
+	share, result, size := s.memory.replies.NewShare(), none, 0
+	attempt := func(c *jobs.Client, wait time.Duration) error {
+		send := func(ctx context.Context) (err error) {
+			result, size, err = read(ctx, c)
+			return err
+		}
+		if err := s.conns.limited(ctx, room.Limit{Bytes: math.MaxInt32, Wait: wait}, send); !errors.Is(err, room.ErrUnknown) {
+			return err
+		}
+		return send(ctx)
+	}
+	err := attempt(s.Client, 0)
+	if need := room.Needed(err); need > 0 {
+		size = need
+	} else if err != nil || share.TrySet(size) {
 		return result, share, err
 	}
+	result = none
 	if err := share.Grow(ctx, size, size); err != nil {
 		return none, share, err
 	}
-	if result, size, err = read(); err != nil {
+	if err = attempt(s.Client, 0); room.Needed(err) > 0 {
+		err = s.conns.dedicated(func(c *jobs.Client) error {
+			for {
+				if err := attempt(c, pollStep); room.Needed(err) == 0 {
+					return err
+				}
+			}
+		})
+	}
+	if err != nil {
 		share.Release()
 		return none, share, err
 	}

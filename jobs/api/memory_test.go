@@ -18,6 +18,7 @@ import (
 
 	"github.com/fdengine/fullduplex/jobs"
 	"github.com/fdengine/fullduplex/jobs/internal/membudget"
+	"github.com/fdengine/fullduplex/jobs/internal/membudget/pooltest"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
@@ -33,28 +34,10 @@ func newSmallFixture(t *testing.T, patience time.Duration) (fixture, memory) {
 	f.h = mux
 	t.Cleanup(func() {
 		for _, pool := range []*membudget.Pool{m.bodies, m.replies, m.leases} {
-			require.Eventually(t, func() bool { return hasRoom(pool, smallTotal) }, time.Minute, time.Millisecond, "a share has leaked")
+			pooltest.AwaitEmpty(t, pool)
 		}
 	})
 	return f, m
-}
-
-func hasRoom(pool *membudget.Pool, size int) bool {
-	share := pool.NewShare()
-	defer share.Release()
-	return share.TrySet(size)
-}
-
-// occupy reserves nearly all of pool, so that a large request must wait. Of the returned functions,
-// awaitWaiter blocks until a request is waiting, and release frees the memory.
-func occupy(t *testing.T, pool *membudget.Pool) (awaitWaiter, release func()) {
-	const probe = membudget.Small + 1
-	share := pool.NewShare()
-	share.Set(smallTotal - probe)
-	return func() {
-		t.Helper()
-		require.Eventually(t, func() bool { return !hasRoom(pool, probe) }, time.Minute, time.Millisecond)
-	}, share.Release
 }
 
 // begin serves a request in the background and returns a channel for the response. The request has
@@ -88,7 +71,7 @@ func TestLargeBodiesWaitForMemoryAndSmallOnesDoNot(t *testing.T) {
 		"c": {"/jobs/batch", strings.NewReader(`{"jobs":[` + largeJob("c") + `]}`)},
 		"d": {"/jobs/batch", chunked(`{"jobs":[` + largeJob("d") + `]}`)},
 	} {
-		awaitWaiter, release := occupy(t, m.bodies)
+		awaitWaiter, release := pooltest.Occupy(t, m.bodies)
 		done := f.begin(t.Context(), "POST", q.path, q.body)
 		awaitWaiter()
 		f.finish(204, j, "renew", `,"lease_ms":3600000`)
@@ -110,7 +93,7 @@ func TestStalledUploadIsAbortedOnlyWhenMemoryIsNeeded(t *testing.T) {
 		c, err := net.Dial("tcp", s.Listener.Addr().String())
 		require.NoError(t, err)
 		fmt.Fprintf(c, "POST /jobs/batch HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n\r\n%s", smallTotal, body[:sent])
-		require.Eventually(t, func() bool { return !hasRoom(m.bodies, smallTotal-sent) }, time.Minute, time.Millisecond)
+		require.Eventually(t, func() bool { return m.bodies.Held() > sent }, time.Minute, time.Millisecond)
 		return c
 	}
 	status := func(c net.Conn) int {
@@ -127,9 +110,11 @@ func TestStalledUploadIsAbortedOnlyWhenMemoryIsNeeded(t *testing.T) {
 	require.Equal(t, 200, status(slow))
 	f.await("slow", jobs.Waiting)
 
-	stalled := stall(smallTotal * 3 / 4)
+	stalled, rest := stall(smallTotal*3/4), m.bodies.NewShare()
+	rest.Set(smallTotal)
 	f.want(201, "POST", "/jobs", largeJob("instead"))
 	require.Equal(t, 408, status(stalled))
+	rest.Release()
 
 	require.NoError(t, stall(smallTotal*3/4).Close()) // the fixture's cleanup checks that this upload's memory is released
 }
@@ -147,7 +132,7 @@ func TestLargeRepliesWaitForMemoryAndSmallOnesDoNot(t *testing.T) {
 		{"GET", "/jobs/large", "", "xxx"}, {"GET", "/jobs/large/wait?wait_ms=0", "", "xxx"},
 		{"GET", "/jobs?count=1000", "", "q399"}, {"GET", "/stats", "", "q399"},
 	} {
-		awaitWaiter, release := occupy(t, m.replies)
+		awaitWaiter, release := pooltest.Occupy(t, m.replies)
 		done := f.begin(t.Context(), q[0], q[1], strings.NewReader(q[2]))
 		awaitWaiter()
 		f.want(200, "GET", "/jobs/small", "")
@@ -161,13 +146,8 @@ func TestLargeRepliesWaitForMemoryAndSmallOnesDoNot(t *testing.T) {
 
 func TestNothingIsLeasedWhileARequestWaitsForMemory(t *testing.T) {
 	f, m := newSmallFixture(t, time.Hour)
-	f.want(201, "POST", "/jobs", largeJob("earlier"))
-	require.Len(t, f.lease(`{"queue":"large","lease_ms":3600000}`), 1)
-	for range 40 { // empty leases must not lower the estimate of the queue's job size
-		require.Empty(t, f.lease(`{"queue":"large"}`))
-	}
 	f.want(201, "POST", "/jobs", largeJob("a"))
-	awaitWaiter, release := occupy(t, m.leases)
+	awaitWaiter, release := pooltest.Occupy(t, m.leases)
 	ctx, leave := context.WithCancel(t.Context())
 	done := f.begin(ctx, "POST", "/leases", strings.NewReader(`{"queue":"large"}`))
 	awaitWaiter()
@@ -180,7 +160,7 @@ func TestNothingIsLeasedWhileARequestWaitsForMemory(t *testing.T) {
 
 func TestLeasesOfSmallJobsDoNotWaitForMemory(t *testing.T) {
 	f, m := newSmallFixture(t, time.Hour)
-	_, release := occupy(t, m.leases)
+	_, release := pooltest.Occupy(t, m.leases)
 	defer release()
 	for range 3 {
 		require.Empty(t, f.lease(`{"queue":"q","count":1000}`))
@@ -189,40 +169,45 @@ func TestLeasesOfSmallJobsDoNotWaitForMemory(t *testing.T) {
 	}
 }
 
-func TestLeaseWaitsWhileMemoryPoolIsOverdrawn(t *testing.T) {
+func TestLongPollOfALargeJobDelaysOnlyItself(t *testing.T) {
 	f, m := newSmallFixture(t, time.Hour)
-	f.want(201, "POST", "/jobs", largeJob("a"))
-	_, release := occupy(t, m.leases)
-	overdraft := m.leases.NewShare()
-	overdraft.Set(smallTotal)
-	done := f.begin(t.Context(), "POST", "/leases", strings.NewReader(`{"queue":"large"}`))
-	require.Never(t, func() bool { return len(done) > 0 }, 100*time.Millisecond, 10*time.Millisecond)
-	require.Zero(t, f.await("a", jobs.Waiting).Runs)
-	overdraft.Release()
-	release()
-	require.Contains(t, (<-done).Body.String(), `"runs":1,`)
-}
-
-func TestLongPollResumesAfterMemoryOverdraft(t *testing.T) {
-	f, m := newSmallFixture(t, time.Hour)
+	awaitWaiter, release := pooltest.Occupy(t, m.leases)
 	bodies := make(chan string, 1)
-	f.poll(t.Context(), bodies, `"queue":"q"`)
-	require.Empty(t, f.lease(`{"queue":"other","wait_ms":50}`))
-	_, release := occupy(t, m.leases)
-	require.Eventually(t, func() bool {
-		overdraft := m.leases.NewShare()
-		overdraft.Set(smallTotal)
-		overdraft.Release()
-		return !hasRoom(m.leases, membudget.Small+1) // true once the long poll is waiting for memory
-	}, time.Minute, 10*time.Millisecond)
-	f.submit(jobs.Job{ID: "a", Queue: "q"})
+	f.poll(t.Context(), bodies, `"queue":"large"`)
+	f.want(201, "POST", "/jobs", largeJob("a"))
+	awaitWaiter()
+	f.submit(jobs.Job{Queue: "default"})
+	require.Len(t, f.lease(`{}`), 1)
+	require.Zero(t, f.await("a", jobs.Waiting).Runs)
 	release()
 	require.Contains(t, <-bodies, `"runs":1,`)
 }
 
+func TestLeaseStopsWaitingForMemoryThatItNoLongerNeeds(t *testing.T) {
+	f, m := newSmallFixture(t, time.Hour)
+	awaitWaiter, _ := pooltest.Occupy(t, m.leases)
+	f.want(201, "POST", "/jobs", largeJob("a"))
+	done := f.begin(t.Context(), "POST", "/leases", strings.NewReader(`{"queue":"large"}`))
+	awaitWaiter()
+	f.submit(jobs.Job{ID: "urgent", Queue: "large", Priority: 1})
+	require.Contains(t, (<-done).Body.String(), `"id":"urgent"`)
+}
+
+func TestSmallerUploadPassesLargeOnesThatWait(t *testing.T) {
+	f, m := newSmallFixture(t, time.Hour)
+	slow := m.bodies.NewShare()
+	slow.Set(smallTotal)
+	large := f.begin(t.Context(), "POST", "/jobs/batch", strings.NewReader(`{"jobs":[{}]}`+strings.Repeat(" ", smallTotal)))
+	require.Eventually(t, func() bool { return m.bodies.Waiting() == 1 }, time.Minute, time.Millisecond)
+	f.want(201, "POST", "/jobs", largeJob("smaller"))
+	require.Empty(t, large)
+	slow.Release()
+	require.Equal(t, 200, (<-large).Code)
+}
+
 func TestManyLongPollsOnOneQueueAllComplete(t *testing.T) {
 	f := newFixture(t)
-	const polls = 3 * pollsAtLeader
+	const polls = 12
 	bodies := make(chan string, polls)
 	for range polls {
 		f.poll(t.Context(), bodies, `"queue":"q"`)
@@ -289,7 +274,7 @@ func TestABodyOverHTTP2DoesNotBlockItsConnection(t *testing.T) {
 	s.EnableHTTP2 = true
 	s.StartTLS()
 	defer s.Close()
-	_, release := occupy(t, m.bodies)
+	_, release := pooltest.Occupy(t, m.bodies)
 	defer release()
 	s.Client().Timeout = time.Minute
 	response, err := s.Client().Post(s.URL+"/jobs", "application/json", strings.NewReader(largeJob("a")))

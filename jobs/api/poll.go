@@ -3,26 +3,22 @@ package api
 import (
 	"context"
 	"errors"
-	"fmt"
-	"hash/maphash"
 	"sync"
 	"time"
 
 	"github.com/fdengine/fullduplex/jobs"
 	"github.com/fdengine/fullduplex/jobs/internal/membudget"
+	"github.com/fdengine/fullduplex/jobs/internal/room"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
 const (
-	maxPolls    = 1000             // maximum concurrent lease requests
-	pollStep    = time.Second      // how long one LEASE waits for work; longer would delay failure detection
-	idleTimeout = 30 * time.Second // how long an unused lease connection stays open
+	maxPolls     = 1000                  // maximum concurrent lease requests
+	pollStep     = time.Second           // how long one attempt waits for work or memory; longer would delay failure detection
+	minPollPause = 20 * time.Millisecond // see pollPause
 )
 
-var (
-	errSuperseded = errors.New("superseded by a request with the same id")
-	errOverdrawn  = errors.New("leases have received more than there is memory for")
-)
+var errSuperseded = errors.New("superseded by a request with the same id")
 
 type drainKey struct{}
 
@@ -38,25 +34,19 @@ func draining(ctx context.Context) <-chan struct{} {
 	return drain
 }
 
-// leaser runs each lease request on a dedicated connection, because a waiting LEASE blocks its
-// connection and can be withdrawn only by closing it.
+// leaser serves the lease requests, each on a dedicated connection.
 type leaser struct {
-	shared *jobs.Client
+	conns  *connections
 	memory *membudget.Pool
-	idle   chan *jobs.Client // unbuffered; the park method offers unused clients here for reuse
-	gates  pollGates
-	sizes  leaseSizes
 	mu     struct {
 		sync.Mutex
 		polls map[string]*context.CancelCauseFunc // cancel functions of the active lease requests, by request id
 	}
 }
 
-func newLeaser(c *jobs.Client, memory *membudget.Pool) *leaser {
-	l := &leaser{shared: c, memory: memory, idle: make(chan *jobs.Client)}
+func newLeaser(conns *connections, memory *membudget.Pool) *leaser {
+	l := &leaser{conns: conns, memory: memory}
 	l.mu.polls = map[string]*context.CancelCauseFunc{}
-	l.sizes.seed = maphash.MakeSeed()
-	l.gates.mu.byQueues = map[string]*pollGate{}
 	return l
 }
 
@@ -82,9 +72,7 @@ func (l *leaser) begin(ctx context.Context, id string) (_ context.Context, end f
 	}, nil
 }
 
-// lease waits up to q.Wait for jobs. Before leasing, it grows share, the request's memory
-// reservation, to the expected size of the reply, so that no lease expires while its jobs wait for
-// memory. If recent replies were small, it does not wait for memory.
+// lease waits up to q.Wait for jobs, and reserves memory for them in share.
 func (l *leaser) lease(ctx context.Context, share *membudget.Share, q jobs.Lease, o jobs.LeaseOptions) (leased []jobs.Record, _ error) {
 	ctx, end, err := l.begin(ctx, o.RequestID)
 	if err != nil {
@@ -92,111 +80,72 @@ func (l *leaser) lease(ctx context.Context, share *membudget.Share, q jobs.Lease
 	}
 	defer end()
 	o.Confirm = true
-	queues, deadline := fmt.Sprintf("%q%q", q.Queue, o.Queues), time.Now().Add(q.Wait)
-	for size := l.sizes.of(queues).reservation(q.Count); ; size = largestLease(q.Count) {
-		share.Release() // requests that held a share while waiting for more could deadlock
-		if err = share.Grow(ctx, size, size); err == nil {
-			leased, err = l.attempt(ctx, share, queues, q, o, deadline)
+	err = l.conns.dedicated(func(c *jobs.Client) (err error) {
+		if leased, err = l.poll(ctx, c, share, q, o); err == nil {
+			leased, err = confirm(ctx, c, leased, q.For)
 		}
-		if !errors.Is(err, errOverdrawn) { // retry after errOverdrawn; the same request id recovers any jobs already leased
-			break
-		}
-	}
+		return err
+	})
 	if err != nil && errors.Is(context.Cause(ctx), errSuperseded) {
 		return nil, nil
 	}
 	return leased, err
 }
 
-// attempt leases the jobs that are ready. If there are none, it releases the memory reserved in
-// share and waits for jobs until the deadline. It fails with errOverdrawn if lease replies have far
-// exceeded the memory budget and this request's reservation may be too small for its reply.
-func (l *leaser) attempt(ctx context.Context, share *membudget.Share, queues string, q jobs.Lease, o jobs.LeaseOptions, deadline time.Time) ([]jobs.Record, error) {
-	overdrawn := l.memory.Overdrawn()
-	unreserved, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	defer context.AfterFunc(overdrawn, func() { cancel(errOverdrawn) })()
-	polling := unreserved
-	if share.Held() >= min(largestLease(q.Count), l.memory.Total()) {
-		polling = ctx
-	} else if overdrawn.Err() != nil {
-		return nil, errOverdrawn
+// poll waits for jobs with no memory reserved. If the reply would be large, the leader reports its
+// size instead of leasing. poll then waits for that much memory, even beyond q.Wait, and asks again.
+// It also asks after each pollStep without memory, because another worker may have taken those jobs.
+func (l *leaser) poll(ctx context.Context, c *jobs.Client, share *membudget.Share, q jobs.Lease, o jobs.LeaseOptions) (leased []jobs.Record, _ error) {
+	send := func(ctx context.Context) (err error) {
+		leased, err = c.LeaseWith(ctx, q, o)
+		return err
 	}
-	leased, err := l.onConnection(ctx, polling, share, q, o, time.Time{})
-	if err == nil && len(leased) == 0 && time.Now().Before(deadline) {
-		share.Release()
-		polling = unreserved
-		l.gates.pass(unreserved, queues, deadline, func() {
-			leased, err = l.onConnection(ctx, unreserved, share, q, o, deadline)
-		})
-	}
-	if len(leased) == 0 && polling.Err() != nil {
-		return nil, context.Cause(polling)
-	}
-	if len(leased) > 0 {
-		l.sizes.of(queues).record(sizeOf(leased...))
-	}
-	return leased, err
-}
-
-// onConnection polls for jobs on a dedicated connection until the deadline passes or the waiting
-// context is done. It then resizes the memory reservation share to fit the leased jobs, and calls
-// Client.Confirm for those on their last try.
-func (l *leaser) onConnection(ctx, waiting context.Context, share *membudget.Share, q jobs.Lease, o jobs.LeaseOptions, deadline time.Time) (leased []jobs.Record, err error) {
-	var c *jobs.Client
-	select {
-	case c = <-l.idle:
-	default:
-		if c, err = l.shared.Dedicated(); err != nil {
-			return nil, err
+	for deadline := time.Now().Add(q.Wait); ; {
+		left, limit := time.Until(deadline), room.Limit{Bytes: membudget.Small}
+		if q.Wait = max(0, min(left, pollStep)); share.Held() > 0 {
+			q.Wait, limit = 0, room.Limit{Bytes: share.Held(), Wait: pollStep}
 		}
-	}
-	leased, err = poll(waiting, c, q, o, deadline)
-	if share.Set(sizeOf(leased...)); err == nil {
-		leased, err = confirm(ctx, c, leased, q.For)
-	}
-	if err != nil {
-		_ = c.Close()
-		return nil, err
-	}
-	go l.park(c)
-	return leased, nil
-}
-
-// park offers c to the next lease request. It closes c if none takes it within idleTimeout, or if
-// the shared client closes.
-func (l *leaser) park(c *jobs.Client) {
-	select {
-	case l.idle <- c:
-		return
-	case <-time.After(idleTimeout):
-	case <-l.shared.Engine().Done():
-	}
-	_ = c.Close()
-}
-
-// poll waits for jobs until the deadline.
-func poll(ctx context.Context, c *jobs.Client, q jobs.Lease, o jobs.LeaseOptions, deadline time.Time) ([]jobs.Record, error) {
-	for {
-		q.Wait = max(0, min(time.Until(deadline), pollStep))
-		next := time.After(q.Wait) // avoids a busy loop if requests on two API servers supersede each other
-		leased, err := c.LeaseWith(ctx, q, o)
-		if err != nil {
-			return nil, err
+		next := time.Now().Add(q.Wait) // avoids a busy loop if requests on two API servers supersede each other
+		err := l.conns.limited(ctx, limit, send)
+		if errors.Is(err, room.ErrUnknown) { // assume the largest reply, and do not hold its memory while waiting for work
+			q.Wait, next = 0, time.Now().Add(min(left, l.pollPause()))
+			if err = room.Refuse(largestLease(q.Count)); share.TrySet(largestLease(q.Count)) {
+				err = send(ctx)
+			}
 		}
-		if len(leased) > 0 || q.Wait < pollStep {
-			return leased, nil
+		if need := room.Needed(err); need > 0 {
+			reserved := share.Held() >= need // it is the leader that lacks memory
+			if share.GrowWithin(ctx, pollStep, need) && !reserved {
+				continue
+			}
+		} else if share.Set(sizeOf(leased...)); err != nil || len(leased) > 0 || q.Wait >= left {
+			return leased, err
+		} else {
+			sleep(ctx, time.Until(next))
 		}
 		select {
-		case <-next:
 		case <-ctx.Done():
 			return nil, ctx.Err()
-		}
-		select {
 		case <-draining(ctx):
 			return nil, nil
 		default:
 		}
+	}
+}
+
+// pollPause is the time between the attempts of a request at a leader that predates ROOM. All
+// requests together make at most one attempt a millisecond.
+func (l *leaser) pollPause() time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return max(minPollPause, time.Duration(len(l.mu.polls))*time.Millisecond)
+}
+
+// sleep returns after d, or when ctx is done.
+func sleep(ctx context.Context, d time.Duration) {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
 	}
 }
 

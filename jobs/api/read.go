@@ -14,16 +14,18 @@ import (
 )
 
 func (s service) get(r *http.Request) (int, any, error) {
-	_, answer, err := s.jobAnswer(r.Context(), func() (*jobs.Record, error) { return s.Get(r.Context(), jobID(r)) })
+	_, answer, err := s.jobAnswer(r.Context(), func(ctx context.Context, c *jobs.Client) (*jobs.Record, error) {
+		return c.Get(ctx, jobID(r))
+	})
 	return http.StatusOK, answer, err
 }
 
 // jobAnswer calls read to get a job, and returns the job's state and a response body in the format
 // of [detail]. It calls read again if it had to wait for memory.
-func (s service) jobAnswer(ctx context.Context, read func() (*jobs.Record, error)) (jobs.State, any, error) {
-	j, share, err := fetch(ctx, s.memory.replies, func() (*jobs.Record, int, error) {
-		j, err := read()
-		if j == nil {
+func (s service) jobAnswer(ctx context.Context, read func(context.Context, *jobs.Client) (*jobs.Record, error)) (jobs.State, any, error) {
+	j, share, err := fetch(ctx, s, func(ctx context.Context, c *jobs.Client) (*jobs.Record, int, error) {
+		j, err := read(ctx, c)
+		if err != nil || j == nil {
 			return nil, 0, cmp.Or(err, error(wire.NoJob))
 		}
 		return j, sizeOf(*j), nil
@@ -50,8 +52,8 @@ func (s service) list(r *http.Request) (int, any, error) {
 		Queue: param(r, "queue"), State: wire.State(param(r, "state")), After: after, Count: int(count),
 		Newest: newest, Retrying: retrying,
 	}
-	p, share, err := fetch(r.Context(), s.memory.replies, func() (jobs.Page, int, error) {
-		p, err := s.List(r.Context(), q)
+	p, share, err := fetch(r.Context(), s, func(ctx context.Context, c *jobs.Client) (jobs.Page, int, error) {
+		p, err := c.List(ctx, q)
 		return p, sizeOf(p.Jobs...), err
 	})
 	if err != nil {
@@ -68,8 +70,8 @@ func (s service) list(r *http.Request) (int, any, error) {
 }
 
 func (s service) stats(r *http.Request) (int, any, error) {
-	answer, share, err := fetch(r.Context(), s.memory.replies, func() (stats, int, error) {
-		all, err := s.Stats(r.Context())
+	answer, share, err := fetch(r.Context(), s, func(ctx context.Context, c *jobs.Client) (stats, int, error) {
+		all, err := c.Stats(ctx)
 		return fromStats(&all), 2 * itemSize * (len(all.Queues) + len(all.Members)), err // doubled to include the JSON encoding
 	})
 	return http.StatusOK, encoded(share, answer), err
@@ -100,16 +102,18 @@ func (w *waiter) serve(r *http.Request) (int, any, error) {
 		return 0, nil, wire.Refuse(wire.Full, "this API server is at its limit of %d concurrent waits", maxWaits)
 	}
 	end := time.Now().Add(millis(ms).duration())
-	state, answer, err := w.jobAnswer(r.Context(), func() (*jobs.Record, error) { return w.wait(r.Context(), jobID(r), time.Until(end)) })
+	state, answer, err := w.jobAnswer(r.Context(), func(ctx context.Context, c *jobs.Client) (*jobs.Record, error) {
+		return awaitEnd(ctx, c, jobID(r), time.Until(end))
+	})
 	if state.HasEnded() {
 		return http.StatusOK, answer, err
 	}
 	return http.StatusAccepted, answer, err
 }
 
-// wait returns the job once it has ended, d has passed or the server is draining. It keeps waiting
+// awaitEnd returns the job once it has ended, d has passed or the server is draining. It keeps waiting
 // through outages, regardless of the client's MaxOutage and FailFast.
-func (w *waiter) wait(ctx context.Context, id string, d time.Duration) (*jobs.Record, error) {
+func awaitEnd(ctx context.Context, c *jobs.Client, id string, d time.Duration) (*jobs.Record, error) {
 	polling, cancel := context.WithTimeout(ctx, d)
 	defer cancel()
 	go func() {
@@ -120,14 +124,11 @@ func (w *waiter) wait(ctx context.Context, id string, d time.Duration) (*jobs.Re
 		}
 	}()
 	for polling.Err() == nil {
-		j, err := w.Wait(polling, id)
+		j, err := c.Wait(polling, id)
 		if err == nil || polling.Err() == nil && !errors.Is(err, fdengine.ErrUnavailable) && !errors.Is(err, context.DeadlineExceeded) {
 			return j, err
 		}
-		select {
-		case <-time.After(outagePause):
-		case <-polling.Done():
-		}
+		sleep(polling, outagePause)
 	}
-	return w.Get(ctx, id)
+	return c.Get(ctx, id)
 }

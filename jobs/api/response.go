@@ -16,7 +16,7 @@ import (
 // JSON, a [held] response, or nil for no body.
 type handler func(r *http.Request) (status int, answer any, err error)
 
-func respond(w http.ResponseWriter, status int, answer any, err error) {
+func respond(w http.ResponseWriter, r *http.Request, status int, answer any, err error) {
 	if large, ok := answer.(held); ok {
 		defer large.share.Release()
 	}
@@ -43,7 +43,8 @@ func respond(w http.ResponseWriter, status int, answer any, err error) {
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	w.WriteHeader(status)
 	if large, ok := answer.(held); ok {
-		_ = large.write(large.share.Writer(w, func() { _ = http.NewResponseController(w).SetWriteDeadline(time.Now()) }))
+		interrupt := func() { _ = http.NewResponseController(w).SetWriteDeadline(time.Now()) }
+		_ = large.write(large.share.Writer(w, membudget.ConnOf(r.Context()), interrupt))
 	} else {
 		_ = text.WriteJSON(w, answer)
 	}

@@ -69,14 +69,14 @@ func (rt route) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.Header().Add(warningHeader, warning)
 	}
 	if err != nil {
-		respond(w, 0, nil, bad(err))
+		respond(w, r, 0, nil, bad(err))
 		return
 	}
 	checked, address := *r, *r.URL
 	address.RawQuery = in.values.Encode()
 	checked.URL = &address
 	status, answer, err := rt.call(w, &checked)
-	respond(w, status, answer, err)
+	respond(w, r, status, answer, err)
 }
 
 // call reads the request body and runs the handler. It holds the body's share of the memory budget

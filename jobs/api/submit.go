@@ -116,7 +116,7 @@ func (b *batchResults) fail(i int, id string, err error) {
 // submitter returns the client that submits the jobs of r: the upload client if the body is large,
 // and otherwise the shared one.
 func (s service) submitter(r *http.Request) (*jobs.Client, error) {
-	if len(bodyOf(r)) > membudget.Small {
+	if len(bodyOf(r)) > membudget.Small-itemSize { // the request to the leader can be a little larger than the body
 		return s.uploads()
 	}
 	return s.Client, nil

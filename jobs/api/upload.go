@@ -34,10 +34,13 @@ func readBody(w http.ResponseWriter, r *http.Request, limit int64, share *membud
 		if size >= peak-1 {
 			size = peak
 		}
-		began := time.Now()
+		began, expected := time.Now(), peak
+		if r.ContentLength < 0 { // most such bodies are far below the limit
+			expected = min(peak, 8*size)
+		}
 		if r.ProtoMajor > 1 { // do not wait for memory: an unread body would block the other HTTP/2 streams
 			share.Set(size - 1)
-		} else if err := share.Grow(r.Context(), size-1, peak-1); err != nil {
+		} else if err := share.Grow(r.Context(), size-1, expected-1); err != nil {
 			return nil, err
 		}
 		if share.Held() > 0 {

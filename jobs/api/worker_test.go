@@ -263,7 +263,7 @@ func TestPythonExampleFallsBackAfter501(t *testing.T) {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		if r.Body = io.NopCloser(bytes.NewReader(body)); newer.MatchString(r.URL.Path + string(body)) {
-			respond(w, 0, nil, wire.Unsupported)
+			respond(w, r, 0, nil, wire.Unsupported)
 		} else {
 			f.h.ServeHTTP(w, r)
 		}

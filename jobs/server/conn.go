@@ -34,6 +34,7 @@ type conn struct {
 	watches watches
 
 	replyShare *membudget.Share // the writer's share of the memory budget for replies
+	offer      *time.Timer      // see lease.offer; owned by the writer
 
 	// The reader goroutine owns the following fields.
 	authenticated bool   // the client has authenticated, or no secret is required
@@ -153,7 +154,7 @@ func (c *conn) refuseIfRedirected(err error) {
 // write writes the replies in request order, and writes push messages between replies.
 func (c *conn) write() {
 	var out []byte
-	to := c.replyShare.Writer(c.Conn, c.interrupt)
+	to := c.replyShare.Writer(c.Conn, c.Conn, c.interrupt)
 	for {
 		out = out[:0]
 		select {
@@ -170,7 +171,7 @@ func (c *conn) write() {
 				out = wire.AppendEvent(out, &wire.Event{Kind: wire.Gap})
 			}
 		}
-		_ = c.SetWriteDeadline(time.Now().Add(wire.MaxWait))
+		_ = c.SetWriteDeadline(time.Now().Add(wire.MaxWait + time.Duration(len(out)/membudget.Block)*stallTimeout))
 		c.replyShare.Set(len(out))
 		_, err := to.Write(out)
 		if c.replyShare.Release(); err != nil {

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"github.com/fdengine/fullduplex/jobs/internal/room"
 	"github.com/fdengine/fullduplex/jobs/internal/textfile"
 	"github.com/fdengine/fullduplex/jobs/node"
 	"github.com/fdengine/fullduplex/jobs/queue"
@@ -10,7 +11,7 @@ import (
 // dispatch parses and handles one request. Write requests that arrive together are collected into
 // one log entry.
 func (c *conn) dispatch(frame []byte) {
-	q, err := wire.ReadRequest(frame)
+	q, limit, err := room.ReadRequest(frame)
 	hello, greets := q.(wire.Hello)
 	if greets && c.s.isSecret(hello.Secret) {
 		c.authenticated = true
@@ -20,7 +21,9 @@ func (c *conn) dispatch(frame []byte) {
 	if err == nil {
 		err = c.checkVersion(q)
 	}
-	if id, ok := writes(q); ok && err == nil {
+	if id, ok := writes(q); ok && err == nil && limit.IsSet() {
+		err = wire.Refuse(wire.Invalid, "ROOM needs a read, or a LEASE without a completion")
+	} else if ok && err == nil {
 		c.order.await(id)
 		if submit, ok := q.(wire.Submit); ok && !c.reserve(submit) {
 			return
@@ -37,7 +40,7 @@ func (c *conn) dispatch(frame []byte) {
 		c.replies <- readyReply(wire.AppendError(nil, err))
 		return
 	}
-	c.replies <- c.answer(q)
+	c.replies <- c.answer(q, limit)
 }
 
 // checkVersion refuses a request that needs a newer cluster version than the current one.
@@ -104,7 +107,7 @@ func (w writeReply) append(dst []byte) []byte {
 
 // answer returns the reply to a request that is not batched into the log. That includes LEASE,
 // which may wait for work before it writes its own entry.
-func (c *conn) answer(q wire.Request) reply {
+func (c *conn) answer(q wire.Request, limit room.Limit) reply {
 	if _, ok := q.(wire.Ping); ok {
 		return readyReply("+PONG\r\n")
 	}
@@ -128,15 +131,15 @@ func (c *conn) answer(q wire.Request) reply {
 	case wire.Unwatch:
 		return unwatch{c, q.IDs}
 	case wire.Lease:
-		return c.order.add(q, lease{c, term, wire.LeaseNext{LeaseOnce: wire.LeaseOnce{Lease: q}}})
+		return c.order.add(q, lease{c, term, wire.LeaseNext{LeaseOnce: wire.LeaseOnce{Lease: q}}, limit})
 	case wire.LeaseOnce:
-		return c.order.add(q, lease{c, term, wire.LeaseNext{LeaseOnce: q}})
+		return c.order.add(q, lease{c, term, wire.LeaseNext{LeaseOnce: q}, limit})
 	case wire.LeaseNext:
-		return c.order.add(q, lease{c, term, q})
+		return c.order.add(q, lease{c, term, q, limit})
 	}
 	reading := c.s.node.Read(term)
 	c.refuseIfRedirected(reading.Refused())
-	return c.order.add(q, read{c, reading, term, q})
+	return c.order.add(q, read{c, reading, term, q, limit})
 }
 
 // read is the reply to a read-only request. It is built from the state once the node has confirmed
@@ -144,8 +147,9 @@ func (c *conn) answer(q wire.Request) reply {
 type read struct {
 	c *conn
 	node.Reading
-	term uint64
-	q    wire.Request
+	term  uint64
+	q     wire.Request
+	limit room.Limit
 }
 
 // build appends the reply to dst. It holds the state's lock only to select records. It loads and
@@ -156,13 +160,13 @@ func (r read) build(dst []byte) []byte {
 		switch q := r.q.(type) {
 		case wire.Get:
 			job := s.BeginGet(q.ID)
-			return r.c.s.loading(func() { dst = wire.AppendJob(dst, job()) })
+			return r.loading(func() { dst = wire.AppendJob(dst, job()) })
 		case wire.Watch:
 			job, err := r.c.watch(s, q.ID)
 			if err != nil {
 				return func() { dst = wire.AppendError(dst, err) }
 			}
-			return r.c.s.loading(func() { dst = wire.AppendJob(dst, job()) })
+			return r.loading(func() { dst = wire.AppendJob(dst, job()) })
 		case wire.GetBrief:
 			job := s.GetBrief(q.ID)
 			return func() { dst = wire.AppendJob(dst, job) }
@@ -171,10 +175,10 @@ func (r read) build(dst []byte) []byte {
 			return func() { dst = wire.AppendLimits(dst, limits) }
 		case wire.ListNoOutput:
 			page := s.BeginListNoOutput(wire.List(q))
-			return r.c.s.loading(func() { dst = wire.AppendPage(dst, page()) })
+			return r.loading(func() { dst = wire.AppendPage(dst, page()) })
 		case wire.List:
 			page := s.BeginList(q)
-			return r.c.s.loading(func() { dst = wire.AppendPage(dst, page()) })
+			return r.loading(func() { dst = wire.AppendPage(dst, page()) })
 		}
 		stats := wire.Stats{Node: r.c.s.o.Addr, Term: r.term, Nodes: r.c.s.node.Nodes(), Last: s.Last(), Version: s.Version(), Retention: s.Retention()}
 		if r.q == (wire.GetStats{Brief: true}) {

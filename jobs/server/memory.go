@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/jobs/internal/membudget"
+	"github.com/fdengine/fullduplex/jobs/internal/room"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
@@ -16,10 +17,12 @@ const (
 	replyTotal   = 48 << 20
 	stallTimeout = 2 * time.Second // how long a client that holds budgeted memory may stall; below the clients' default read timeout
 
-	maxLoading = 8 // most replies loaded from disk at once; their memory is not yet charged to the budget
+	maxLoading     = 8 // most replies loaded from disk at once; their memory is not yet charged to the budget
+	maxLoadingFull = 2 // the same for pages with payloads, which take up to 10 MiB to build
+
+	recheckInterval = time.Second // how often a LEASE that waits for memory checks how much it still needs
 
 	frameSlack = 4 << 10 // bytes allowed for the fields around a payload
-	fullPage   = 5 << 20 // about the largest reply to a LIST
 )
 
 // inbox is the read buffer of a connection. A frame larger than maxEntry gets a buffer of its own,
@@ -33,11 +36,11 @@ type inbox struct {
 // fill reads more bytes into the buffer. With the regular buffer it reads once. With a large one it
 // reads toward a total of need bytes, and may disconnect a client that stalls.
 func (in *inbox) fill(c *conn, need int) (err error) {
-	n, room := 0, in.buf[len(in.buf):cap(in.buf)]
+	n, free := 0, in.buf[len(in.buf):cap(in.buf)]
 	if in.small == nil {
-		n, err = c.Read(room)
+		n, err = c.Read(free)
 	} else {
-		n, err = in.share.Read(c.Conn, room, min(max(need-len(in.buf), 1), len(room)), c.interrupt)
+		n, err = in.share.Read(c.Conn, free, min(max(need-len(in.buf), 1), len(free)), c.interrupt)
 	}
 	in.buf = in.buf[:len(in.buf)+n]
 	return err
@@ -63,7 +66,7 @@ func (in *inbox) advance(taken, need int) {
 		size = min(max(need, 2*size), maxEntry)
 	}
 	if size > cap(in.buf) {
-		_ = in.share.Grow(context.Background(), size, maxFrame+frameSlack)
+		_ = in.share.Grow(context.Background(), size, size)
 		in.buf = append(make([]byte, 0, size), in.buf...)
 	}
 }
@@ -74,31 +77,45 @@ func (c *conn) interrupt() {
 	_ = c.Close()
 }
 
-// awaitRoom blocks until size bytes of the reply budget are reserved for this connection. Only the
-// writer calls it.
-func (c *conn) awaitRoom(size int) { _ = c.replyShare.Grow(context.Background(), size, size) }
-
 // append builds the reply to a read request. If the reply does not fit the memory budget, append
 // discards it, waits for room and builds it again. Building first means that small replies never
 // wait.
 func (r read) append(dst []byte) []byte {
-	if isFullList(r.q) {
-		r.c.awaitRoom(2 * fullPage) // room for both the records and their encoding
+	for share := r.c.replyShare; ; {
+		reply := r.build(dst)
+		switch size := len(reply); {
+		case !r.limit.Allows(size) && reply[0] != '-':
+			return wire.AppendError(dst, room.Refuse(size))
+		case share.Held() > 0 || share.TrySet(size):
+			return reply
+		case !r.limit.IsSet():
+			_ = share.Grow(context.Background(), size, size)
+		case !share.GrowWithin(context.Background(), r.limit.Wait, size):
+			return wire.AppendError(dst, room.Refuse(size))
+		}
 	}
-	reply := r.build(dst)
-	if size := len(reply); !r.c.replyShare.TrySet(size) {
-		r.c.replyShare.Release()
-		r.c.awaitRoom(size)
-		return r.build(dst)
-	}
-	return reply
 }
 
-// loading wraps the load function so that at most maxLoading such calls run at once in the server.
-func (s *Server) loading(load func()) func() {
+// awaitRoom waits for size bytes of the reply budget. Without a limit it may return before it has
+// them, because another worker may have taken the large jobs.
+func (l lease) awaitRoom(size int) error {
+	if !l.limit.IsSet() {
+		l.c.replyShare.GrowWithin(context.Background(), recheckInterval, size)
+	} else if !l.c.replyShare.GrowWithin(context.Background(), l.limit.Wait, size) {
+		return room.Refuse(size)
+	}
+	return nil
+}
+
+// loading wraps the load function so that only a few such calls run at once in the server.
+func (r read) loading(load func()) func() {
+	slots := r.c.s.loads
+	if isFullList(r.q) {
+		slots = r.c.s.fullLoads
+	}
 	return func() {
-		s.loads <- struct{}{}
-		defer func() { <-s.loads }()
+		slots <- struct{}{}
+		defer func() { <-slots }()
 		load()
 	}
 }

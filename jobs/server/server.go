@@ -56,21 +56,23 @@ type Options struct {
 
 // Server is a running node with its clients.
 type Server struct {
-	o        Options
-	node     *node.Node
-	listener net.Listener
-	handler  http.Handler
-	frames   *membudget.Pool
-	replies  *membudget.Pool
-	loads    chan struct{} // semaphore that limits concurrent loads of replies from disk
-	wg       sync.WaitGroup
-	mu       struct {
+	o         Options
+	node      *node.Node
+	listener  net.Listener
+	handler   http.Handler
+	frames    *membudget.Pool
+	replies   *membudget.Pool
+	loads     chan struct{} // semaphore that limits concurrent loads of replies from disk
+	fullLoads chan struct{} // the same for pages with payloads
+	wg        sync.WaitGroup
+	mu        struct {
 		sync.Mutex
 		conns       map[net.Conn]*conn // all open connections; the value is nil unless the peer is known to be a client
 		members     map[*conn]struct{}
 		subscribers map[topic]map[*conn]struct{}
 		watchers    map[string]map[*conn]struct{} // connections that wait for a job to end, by job id
 		waiting     map[string]*list.List         // lists of *waiter by queue name, oldest first
+		demand      map[string]demand             // by queue name
 		leases      map[string]chan struct{}      // by request id; closed when a retry supersedes the waiting LEASE
 		changed     chan struct{}                 // closed and replaced when a leader term ends
 	}
@@ -109,7 +111,8 @@ func Start(o Options) (*Server, error) {
 		l = tls.NewListener(l, o.TLS)
 	}
 	s := &Server{o: o, listener: l, frames: membudget.New(frameTotal, stallTimeout), replies: membudget.New(replyTotal, stallTimeout)}
-	s.loads = make(chan struct{}, maxLoading)
+	s.loads, s.fullLoads = make(chan struct{}, maxLoading), make(chan struct{}, maxLoadingFull)
+	s.mu.demand = map[string]demand{}
 	s.mu.conns, s.mu.members = map[net.Conn]*conn{}, map[*conn]struct{}{}
 	s.mu.subscribers, s.mu.watchers = map[topic]map[*conn]struct{}{}, map[string]map[*conn]struct{}{}
 	s.mu.waiting, s.mu.changed = map[string]*list.List{}, make(chan struct{})

@@ -1,13 +1,14 @@
 package server
 
 import (
-	"bytes"
 	"container/list"
-	"time"
 
 	"github.com/fdengine/fullduplex/jobs/queue"
-	"github.com/fdengine/fullduplex/jobs/wire"
 )
+
+// spareLeases is how many more waiters are woken than a queue has jobs. They get the jobs that are
+// being committed meanwhile.
+const spareLeases = 3
 
 // waiter is a LEASE that waits for work in some queues.
 type waiter struct {
@@ -52,55 +53,6 @@ func (s *Server) leaveLocked(name string, w *waiter) {
 	}
 }
 
-// lease is the reply to a LEASE. It waits until there is work or the request's wait time has
-// passed.
-type lease struct {
-	c    *conn
-	term uint64
-	q    wire.LeaseNext
-}
-
-func (l lease) queues() []string { return append([]string{l.q.Queue}, l.q.Queues...) }
-
-func (l lease) append(dst []byte) []byte {
-	s := l.c.s
-	superseded, done := s.register(l.q.ID)
-	defer done()
-	timeout := time.NewTimer(l.q.Wait)
-	defer timeout.Stop()
-	for last := l.q.Wait == 0; ; {
-		s.mu.Lock()
-		changed, me := s.mu.changed, s.enterLocked(l.queues())
-		s.mu.Unlock()
-
-		got, err := l.try()
-		if none := err == nil && len(got) == 0; none && !last {
-			l.c.replyShare.Release()
-			select {
-			case <-me.woken:
-			case <-changed:
-			case <-timeout.C:
-				last = true
-			case <-superseded:
-			case <-l.c.gone:
-			}
-			if isClosed(superseded) || isClosed(l.c.gone) { // lease nothing, even if work arrived at the same moment
-				got = wire.AppendJobs(nil, nil)
-			}
-		} else if none {
-			got = wire.AppendJobs(nil, nil)
-		}
-		l.leave(me)
-		if err != nil {
-			l.c.refuseIfRedirected(err)
-			return wire.AppendError(dst, err)
-		}
-		if len(got) > 0 {
-			return append(dst, got...)
-		}
-	}
-}
-
 func isClosed(c <-chan struct{}) bool {
 	select {
 	case <-c:
@@ -133,43 +85,42 @@ func (s *Server) register(id string) (superseded chan struct{}, done func()) {
 	}
 }
 
-// try makes one attempt to lease jobs. It returns the encoded reply, or nil if no job is available.
-func (l lease) try() (got []byte, err error) {
-	n := l.c.s.node
-	if n.Term() != l.term {
-		return nil, n.Refusal()
-	}
-	size := 0
-	if n.View(func(s *queue.State) { size = s.LeaseSize(l.q) }); size == 0 {
-		return nil, nil
-	}
-	if !l.c.replyShare.TrySet(size) {
-		if l.c.awaitRoom(size); isClosed(l.c.gone) {
-			return nil, nil
+// demand counts the LEASE requests for a queue that are on their way through the log.
+type demand struct{ leases, jobs int }
+
+// addDemand changes the demand for the queues. It returns the most jobs that were already requested
+// from one of them.
+func (s *Server) addDemand(queues []string, change demand) (ahead int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, name := range queues {
+		d := s.mu.demand[name]
+		ahead = max(ahead, d.jobs)
+		if d = (demand{d.leases + change.leases, d.jobs + change.jobs}); d.leases == 0 {
+			delete(s.mu.demand, name)
+		} else {
+			s.mu.demand[name] = d
 		}
 	}
-	if n.Version() < 2 { // some node is too old to parse the version 2 options
-		l.q.LeaseOnce = wire.LeaseOnce{Lease: l.q.Lease}
-	}
-	got, err = n.Apply(l.term, l.q.Append(nil)).Wait()
-	if bytes.HasPrefix(got, []byte("*0\r\n")) {
-		return nil, nil
-	}
-	return got, err
+	return ahead
 }
 
-// leave removes the given waiter from its queues and wakes the next waiter of each queue that still
-// has work. It holds the state's lock meanwhile, so that no wakeup goes to the departing waiter.
-func (l lease) leave(me *waiter) {
-	s := l.c.s
+// leave removes the waiter from the queues, and wakes the next waiter of each queue that has more
+// work than demand. It holds the state's lock, so that no wakeup
+// goes to the departing waiter.
+func (s *Server) leave(me *waiter, queues []string) {
 	s.node.View(func(state *queue.State) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		for _, name := range l.queues() {
+		for _, name := range queues {
 			s.leaveLocked(name, me)
-			if state.Ready(name) {
+			if n := state.Leasable(name); n > 0 && s.mu.demand[name].leases < n+spareLeases {
 				s.wakeLocked(name)
 			}
 		}
 	})
 }
+
+// wakeNext makes up for the wakeups that demand has suppressed. It or leave must follow each fall in
+// demand.
+func (s *Server) wakeNext(queues []string) { s.leave(&waiter{}, queues) }

@@ -17,6 +17,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs"
 	"github.com/fdengine/fullduplex/jobs/api"
 	"github.com/fdengine/fullduplex/jobs/internal/hostguard"
+	"github.com/fdengine/fullduplex/jobs/internal/membudget"
 )
 
 // apiDrain is how long requests in progress may take after a signal.
@@ -154,7 +155,7 @@ func (f *apiFlags) server(h http.Handler) (*http.Server, error) {
 		return nil, err
 	}
 	return &http.Server{
-		Addr: addr.String(), Handler: h, TLSConfig: config,
+		Addr: addr.String(), Handler: h, TLSConfig: config, ConnContext: membudget.WithConn,
 		ReadHeaderTimeout: 10 * time.Second, ReadTimeout: 2 * time.Minute, WriteTimeout: 5 * time.Minute,
 	}, nil
 }

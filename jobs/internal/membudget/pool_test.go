@@ -27,7 +27,7 @@ func grow(ctx context.Context, s *Share, size int) <-chan error {
 	return result
 }
 
-func TestGrowingSharesStayWithinTheTotalAndAllFinish(t *testing.T) {
+func TestGrowingSharesStayWithinTheBoundAndAllFinish(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := New(10*mib, time.Second)
 		var used atomic.Int64
@@ -36,8 +36,8 @@ func TestGrowingSharesStayWithinTheTotalAndAllFinish(t *testing.T) {
 			wg.Go(func() {
 				s, peak := p.NewShare(), 1+i%8
 				for size := 1; size <= peak; size++ {
-					assert.NoError(t, s.Grow(t.Context(), size*mib, peak*mib))
-					assert.LessOrEqual(t, used.Add(1), int64(10))
+					assert.NoError(t, s.Grow(t.Context(), size*mib, i%2*peak*mib)) // half of them understate their peak
+					assert.LessOrEqual(t, used.Add(1), int64(10+8), "the total and the overflow slot")
 					time.Sleep(time.Duration(1+i%3) * time.Millisecond)
 				}
 				used.Add(int64(-peak))
@@ -45,35 +45,42 @@ func TestGrowingSharesStayWithinTheTotalAndAllFinish(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		require.True(t, p.NewShare().TrySet(10*mib))
+		require.Zero(t, p.Held())
 	})
 }
 
-func TestEmptySharesWaitInOrderUnlessTheyAreSmall(t *testing.T) {
+func TestSmallerSharesPassAndLargeOnesDoNotStarve(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := New(4*mib, time.Second)
-		p.NewShare().Set(2 * mib)
-		ctx, leave := context.WithCancel(t.Context())
-		first, second := grow(ctx, p.NewShare(), 3*mib), grow(t.Context(), p.NewShare(), mib)
-		require.Empty(t, second)
-		require.False(t, p.NewShare().TrySet(mib))
-		require.NoError(t, <-grow(t.Context(), p.NewShare(), Small))
-		leave()
-		require.ErrorIs(t, <-first, context.Canceled)
-		require.NoError(t, <-second)
+		p := New(16*mib, time.Second)
+		var shares []*Share
+		var results []<-chan error
+		for i := range 4 {
+			shares = append(shares, p.NewShare())
+			results = append(results, grow(t.Context(), shares[i], 8*mib))
+		}
+		require.Equal(t, 2, p.Waiting())
+		for range 7 { // these never finish
+			require.Len(t, grow(t.Context(), p.NewShare(), mib), 1)
+		}
+		for i := 2; i < 4; i++ {
+			require.Empty(t, results[i])
+			shares[i-1].Release()
+			require.NoError(t, <-results[i])
+		}
 	})
 }
 
-func TestOverdraftIsSignaledUntilMemoryIsReleased(t *testing.T) {
-	p := New(4*mib, time.Second)
-	a, b, before := p.NewShare(), p.NewShare(), p.Overdrawn()
-	a.Set(4 * mib)
-	b.Set(2 * mib)
-	require.NoError(t, before.Err())
-	b.Set(3 * mib)
-	require.Error(t, before.Err())
-	a.Release()
-	require.NoError(t, p.Overdrawn().Err())
+func TestRepeatedGrowKeepsItsPlace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := New(mib, time.Second)
+		holder, first := p.NewShare(), p.NewShare()
+		holder.Set(mib)
+		require.False(t, first.GrowWithin(t.Context(), time.Minute, mib))
+		second, again := grow(t.Context(), p.NewShare(), mib), grow(t.Context(), first, mib)
+		holder.Release()
+		require.NoError(t, <-again)
+		require.Empty(t, second)
+	})
 }
 
 func TestAStalledTransferIsInterruptedOnlyForAWaiter(t *testing.T) {
@@ -82,7 +89,7 @@ func TestAStalledTransferIsInterruptedOnlyForAWaiter(t *testing.T) {
 			return s.Read(r, make([]byte, mib), mib, func() { r.Close() })
 		},
 		"write": func(s *Share, r *io.PipeReader, w *io.PipeWriter) (int, error) {
-			return s.Writer(w, func() { r.Close() }).Write(make([]byte, mib))
+			return s.Writer(w, nil, func() { r.Close() }).Write(make([]byte, mib))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -1,14 +1,19 @@
 package membudget
 
 import (
+	"cmp"
 	"errors"
 	"io"
+	"net"
 	"sync"
 	"time"
 )
 
 // Block is the number of bytes that a transfer must move to count as making progress.
 const Block = 64 << 10
+
+// maxCredit is the most blocks by which a client that receives data can be ahead of the minimum speed.
+const maxCredit = 6
 
 // ErrStalled is the error of a transfer that was interrupted to free its share.
 var ErrStalled = errors.New("the transfer stalled while other requests waited for memory")
@@ -17,7 +22,7 @@ var ErrStalled = errors.New("the transfer stalled while other requests waited fo
 // between 1 and len(buf). If the transfer stalls, another goroutine calls interrupt, which must
 // unblock r.
 func (s *Share) Read(r io.Reader, buf []byte, want int, interrupt func()) (n int, err error) {
-	err = s.watch(interrupt, func() (err error) {
+	err = s.watch(func() bool { return true }, interrupt, func() (err error) {
 		for n < min(want, Block) && err == nil {
 			var more int
 			more, err = r.Read(buf[n:])
@@ -28,34 +33,63 @@ func (s *Share) Read(r io.Reader, buf []byte, want int, interrupt func()) (n int
 	return n, err
 }
 
-// Writer wraps w to detect stalls. If a write stalls, another goroutine calls interrupt, which must
-// unblock w.
-func (s *Share) Writer(w io.Writer, interrupt func()) io.Writer { return writer{s, w, interrupt} }
+// Writer wraps w to detect stalls. conn is the connection beneath w, or nil if that is unknown. If a
+// write stalls, another goroutine calls interrupt, which must unblock w.
+func (s *Share) Writer(w io.Writer, conn net.Conn, interrupt func()) io.Writer {
+	n := acknowledged(conn)
+	return &writer{share: s, to: w, conn: conn, interrupt: interrupt, written: n, credited: n, due: time.Now()}
+}
 
+// writer judges a client by the bytes that have reached it. A blocked write proves little: the
+// kernel can hold megabytes, and wakes the writer only when a third of them has left. The client's
+// kernel also takes data in bursts, so the client gets the time to read each at the minimum speed.
 type writer struct {
 	share     *Share
 	to        io.Writer
+	conn      net.Conn
 	interrupt func()
+
+	// While a write is blocked, these belong to the timer of watch.
+	written  int64     // stands in for the acknowledged bytes if the system does not report them
+	credited int64     // the bytes that due accounts for
+	due      time.Time // when a client at the minimum speed has read them
 }
 
 // Write implements io.Writer.
-func (w writer) Write(b []byte) (n int, err error) {
+func (w *writer) Write(b []byte) (n int, err error) {
 	if w.share.held == 0 {
 		return w.to.Write(b)
 	}
 	for n < len(b) && err == nil {
-		err = w.share.watch(w.interrupt, func() error {
-			more, err := w.to.Write(b[n:min(n+Block, len(b))])
-			n += more
+		if w.lag() > 0 { // the client was waiting for data
+			w.due = time.Now()
+		}
+		var more int
+		err = w.share.watch(w.isSlow, w.interrupt, func() (err error) {
+			more, err = w.to.Write(b[n:min(n+Block, len(b))])
 			return err
 		})
+		n, w.written = n+more, w.written+int64(more)
 	}
 	return n, err
 }
 
-// watch runs one step of a transfer, and calls interrupt if the step stalls while another share is
-// waiting. It never calls interrupt after it has returned.
-func (s *Share) watch(interrupt func(), step func() error) error {
+// isSlow allows some lag for round trips and retransmissions.
+func (w *writer) isSlow() bool { return w.lag() > w.share.pool.stallTimeout/4 }
+
+// lag credits the newly delivered bytes, and returns how far the client is behind the minimum speed.
+func (w *writer) lag() time.Duration {
+	patience, now := float64(w.share.pool.stallTimeout), time.Now()
+	delivered := cmp.Or(acknowledged(w.conn), w.written)
+	earned := patience * float64(delivered-w.credited) / Block
+	lead := time.Duration(min(float64(w.due.Sub(now))+earned, maxCredit*patience))
+	w.credited, w.due = delivered, now.Add(lead)
+	return -lead
+}
+
+// watch runs one step of a transfer. Once the step has outlasted the pool's patience, it calls
+// interrupt if isSlow is true and another share is waiting. It calls neither after it has returned.
+func (s *Share) watch(isSlow func() bool, interrupt func(), step func() error) error {
 	if s.held == 0 {
 		return step()
 	}
@@ -71,7 +105,7 @@ func (s *Share) watch(interrupt func(), step func() error) error {
 		if mu.done {
 			return
 		}
-		if mu.stalled = s.pool.hasWaiters(); mu.stalled {
+		if mu.stalled = isSlow() && s.pool.Waiting() > 0; mu.stalled {
 			interrupt()
 		} else {
 			mu.timer.Reset(s.pool.stallTimeout / 10)
