@@ -91,16 +91,25 @@ func (c *Consumer) release(ctx context.Context, entries []candidate) error {
 	if entries[0].Fields != nil {
 		claim.Deliveries = entries[0].count - 1 // undo the delivery that the prefetch counted
 	}
+	// A claim has one MinIdle, which must exclude an entry that a rival claims meanwhile. Entries that
+	// can expire before the deadline therefore do not share a claim with younger ones.
+	young, old := claim, claim
 	for _, p := range list {
 		if e := wanted[p.ID]; e != nil && e.count == p.Deliveries {
 			e.own.listed(c.member, c.observe(p, asked))
-			claim.IDs, claim.MinIdle = append(claim.IDs, p.ID), min(claim.MinIdle, p.Idle)
+			its := &young
+			if p.Idle >= c.ttr/2 {
+				its = &old
+			}
+			its.IDs, its.MinIdle = append(its.IDs, p.ID), min(its.MinIdle, p.Idle)
 		}
 	}
-	if len(claim.IDs) == 0 {
-		return err
+	for _, claim := range []Claim{young, old} {
+		if len(claim.IDs) > 0 && err == nil {
+			_, err = c.claimAll(ctx, asked.Add(c.ttr/2), claim, wanted)
+		}
 	}
-	if _, err = c.claimAll(ctx, asked.Add(c.ttr), claim, wanted); errors.Is(err, errWindow) {
+	if errors.Is(err, errWindow) {
 		return nil // too late to release the entries, but they expire on their own
 	}
 	return err

@@ -185,3 +185,20 @@ func TestRedeliveredEntryIsTouchedAfterATrim(t *testing.T) {
 		require.True(t, held)
 	})
 }
+
+// A recently renewed entry must not weaken the guard of an expired one in the same batch.
+func TestCloseSparesAnEntryThatARivalHasJustClaimed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := &model{length: 100}
+		w := m.join(t, "closing", 10)
+		for len(w.c.ahead) < 2 {
+			w.run(1, 0)
+		}
+		expired, young := m.pending[0], m.pending[1]
+		expired.since = time.Now().Add(-2 * ttr)
+		w.beforeClaim = func() { expired.Consumer, expired.since = "rival", time.Now() }
+		require.NoError(t, w.c.Close(t.Context()))
+		require.Equal(t, "rival", expired.Consumer)
+		require.Zero(t, young.Deliveries, "released")
+	})
+}
