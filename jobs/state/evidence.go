@@ -17,6 +17,7 @@ type Evidence struct {
 		sync.Mutex
 		counters []Counter // in the order of their first acknowledgment
 		receipts []receipt // not yet written
+		ahead    []Counter // see Ahead
 		open     map[string]*openReceipt
 	}
 }
@@ -48,6 +49,38 @@ func (e *Evidence) Add(c Counter, position, line int64) {
 	}
 	o.counter, o.next = c, position+1
 	o.lines.Add(line, line)
+}
+
+// AddAll records that all of lines are at risk if the key of c falls below c.Number, or vanishes.
+func (e *Evidence) AddAll(c Counter, lines Set) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.addAllLocked(c, lines)
+}
+
+func (e *Evidence) addAllLocked(c Counter, lines Set) {
+	if e.sealLocked(); lines.Count() > 0 {
+		e.mu.counters = setCounter(e.mu.counters, c)
+		e.mu.receipts = append(e.mu.receipts, receipt{c, c.Number, packLines(lines)})
+	}
+}
+
+// Ahead notes that the key of c was found at number, so it also counts jobs that are in doubt.
+func (e *Evidence) Ahead(c Counter, number int64) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	c.Number, c.Status = number, Checked
+	e.mu.ahead = append(e.mu.ahead, c)
+}
+
+// Landed records lines in doubt whose jobs were found in a target. Their positions are unknown, so
+// they depend on each counter that is [Evidence.Ahead]. Call it before Journal.Acked.
+func (e *Evidence) Landed(lines Set) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for _, c := range e.mu.ahead {
+		e.addAllLocked(c, lines)
+	}
 }
 
 // sealLocked queues the open receipts for writing, and brings the counters up to date.

@@ -76,6 +76,9 @@ func (s *spec) audit(ctx context.Context, o Options, warn func(Part)) (err error
 		if r.found {
 			found = append(found, r.Counter)
 		}
+		if r.found && r.number > r.Number && !r.Recreatable { // jobs with ids are resent, not looked up
+			t.evidence.Ahead(r.Counter, r.number)
+		}
 	}
 	return t.evidence.Mark(found, state.Checked)
 }

@@ -33,12 +33,13 @@ type ordered struct {
 	stream   *redis.StreamProducer // nil for a list
 	ids      *idSender
 
-	onLoss    func(*submit.LossError) // may be nil
-	reporting sync.Mutex              // makes a batch wait until the loss that it proves is journaled; taken before mu
-	settling  sync.WaitGroup          // counts mu.batches
-	keepKeys  atomic.Bool             // a later run needs the keys of the counters
-	watcher   sync.WaitGroup
-	stopWatch context.CancelFunc
+	onLoss       func(*submit.LossError) // may be nil
+	reporting    sync.Mutex              // makes a batch wait until the loss that it proves is journaled; taken before mu
+	noteVanished sync.Once
+	settling     sync.WaitGroup // counts mu.batches
+	keepKeys     atomic.Bool    // a later run needs the keys of the counters
+	watcher      sync.WaitGroup
+	stopWatch    context.CancelFunc
 
 	mu struct {
 		sync.Mutex

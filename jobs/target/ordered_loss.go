@@ -32,11 +32,23 @@ type ackedBatch struct {
 func (q *ordered) Acknowledged(b lanetrace.Batch) {
 	before := b.Number - int64(b.Jobs)
 	c := state.Counter{Target: q.t.name, Key: b.Key, Number: b.Number, Time: time.Now().Unix(), Recreatable: b.Key == q.ids.counter.key}
+	if c.Recreatable && q.t.evidence != nil && q.ids.counter.vanished.Load() {
+		q.noteVanished.Do(func() { q.recordVanished(c) })
+	}
 	q.settling.Add(1)
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.mu.batches = append(q.mu.batches, ackedBatch{c, before + 1, before + int64(b.Added)})
 	q.mu.latest[q.mu.withIDs] = c
+}
+
+// recordVanished files the lines that c has counted so far under a key that does not exist. The key
+// of c has vanished and was created again, so an audit would take it as proof that they are stored.
+func (q *ordered) recordVanished(c state.Counter) {
+	q.settling.Wait()
+	lines, _ := q.t.evidence.LinesAfter(c.Key, 0) // if the journal is unusable, the run still warns
+	c.Key += ":vanished"
+	q.t.evidence.AddAll(c, lines)
 }
 
 // record stores the acknowledgment of a job, so that a loss detected later can be mapped to input

@@ -203,7 +203,8 @@ func (w *work) printAdvice(e runResult, open bool) {
 	case w.resume == "" && (e.err != nil || open) && a.Open > 0:
 		w.say("the first unfinished line is %d; --from-line %d restarts there, but may duplicate jobs up to line %d (start runs with --resume STATEFILE to avoid this)", a.Open, a.Open, a.Lines)
 	case w.resume != "" && a.Maybe > 0 && !w.options.ResendMaybe:
-		w.say("maybe=%d: running the same command again skips these jobs; add --maybe resend to send them too, at the risk of duplicates", a.Maybe)
+		w.say("maybe=%d: running the same command again skips these jobs, unless the target deduplicates their ids; "+
+			"add --maybe resend to send them too, at the risk of duplicates", a.Maybe)
 	case w.resume != "" && (e.err != nil && e.began || open):
 		w.say("run the same command again to submit the remaining jobs")
 	}

@@ -105,6 +105,7 @@ func (w *work) begin(ctx context.Context, j *state.Journal, t target.Target, r *
 	}
 	landed := doubts.Landed()
 	w.say("%d jobs of earlier runs were in doubt: %d of them were found in the target", n, landed.Count())
+	j.Evidence().Landed(landed)
 	r.Landed(landed)
 	return nil
 }

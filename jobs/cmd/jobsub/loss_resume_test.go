@@ -1,6 +1,8 @@
 package main
 
 import (
+	"bytes"
+	"context"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -152,4 +154,59 @@ func TestLossIsJournaledBeforeReplicasConfirm(t *testing.T) {
 		require.Equal(t, exitFailed, s.Exit, errs)
 		require.Equal(t, 1, strings.Count(errs, "lines 5-8"), errs)
 	}
+}
+
+// A failover can lose the key that counts jobs with ids, which the next batch creates again.
+func TestLossIncludesTheJobsOfARecreatedCounter(t *testing.T) {
+	t.Parallel()
+	server := testserver.StartRedis(t, testserver.RedisOptions{})
+	args := []string{"--to", "redis://" + server.Addr(), "--resume", filepath.Join(t.TempDir(), "state"), file(t, script("nnn|nii|i"))}
+	var failover func()
+	s, errs := stepped(t, args,
+		func() { awaitJobs(t, 3, server); failover = snapshot(t, server) },
+		func() { awaitJobs(t, 6, server); failover() })
+	require.Contains(t, s.Error, "lines 5-7", errs)
+	s, errs = stepped(t, append(args, "--maybe", "resend"))
+	require.Zero(t, s.Exit, errs)
+	require.NotContains(t, errs, "--verify")
+	require.Equal(t, 7, jobCount(server))
+}
+
+// Jobs in doubt that a resumed run has found in the target can still be lost.
+func TestLossIncludesJobsThatWereLookedUp(t *testing.T) {
+	t.Parallel()
+	server := testserver.StartRedis(t, testserver.RedisOptions{})
+	link := relay.Start(t, server.Addr(), relay.Options{OnLink: func(l *relay.Link) {
+		l.SetFilter(relay.Requests, func(_ context.Context, data []byte) []byte {
+			if bytes.Contains(data, []byte("unanswered")) {
+				l.Freeze(relay.Replies)
+			}
+			return data
+		})
+	}})
+	input := file(t, script("nni|")+`{"payload":"unanswered"}`+"\n"+pause)
+	args := []string{"--to", "redis://" + link.Addr() + "?stream=jobs", "--resume", filepath.Join(t.TempDir(), "state"), input}
+	var failover func()
+	s, errs := stepped(t, append(args, "--max-outage", testserver.ShortTimeout.String()),
+		func() {
+			awaitJobs(t, 3, server)
+			failover = snapshot(t, server)
+		},
+		func() {
+			awaitJobs(t, 4, server)
+			link.Refuse()
+			link.Each((*relay.Link).Cut)
+		})
+	require.Equal(t, exitFailed, s.Exit, errs)
+	link.OnLink(nil)
+	require.NoError(t, link.Admit())
+	_, errs = stepped(t, args)
+	require.Contains(t, errs, "1 of them were found")
+	failover()
+
+	s, errs = stepped(t, args)
+	require.Contains(t, s.Error, "lines 5", errs)
+	s, errs = stepped(t, append(args, "--maybe", "resend"))
+	require.Zero(t, s.Exit, errs)
+	require.Equal(t, 4, jobCount(server))
 }
