@@ -40,8 +40,9 @@ type machine struct {
 	store  *store.Store
 	served *atomic.Uint64 // latest term in which this node served; only its entries need replies
 
-	events func([]wire.Event)
-	failed chan<- error
+	events     func([]wire.Event)
+	replyLimit func(id string) int
+	failed     chan<- error
 }
 
 // appendTerm appends the prefix of a log entry: the term in which the entry was proposed.
@@ -72,6 +73,7 @@ func (m *machine) Apply(l *raft.Log) any {
 		return &wire.Refusal{Word: wire.NotReady, Term: l.Term, Text: "another term has begun"}
 	}
 	quiet := m.served == nil || m.served.Load() != l.Term
+	m.state.LimitReplies(m.replyLimit) // a snapshot may have replaced the state
 	replies, err := m.state.ApplyStored(m.replies[:0], l.Data[8:], store.DataRef(l, 8), quiet)
 	if err != nil {
 		return m.failUnreadableLocked(l, err)

@@ -59,6 +59,8 @@ type Options struct {
 	FoundAfter time.Duration
 
 	Limits Limits // new jobs that would exceed these limits are refused
+	// ReplyLimit is optional; see [queue.State.LimitReplies]. It is called with the state locked.
+	ReplyLimit func(id string) int
 }
 
 func (o Options) withDefaults() Options {
@@ -141,7 +143,7 @@ func openOn(fs vfs.FS, o Options) (_ *Node, err error) {
 	n.waitReason.Store(new("starting"))
 	n.stalls.abandon.Store(new(make(chan struct{})))
 	broken := make(chan error, 1)
-	n.machine = &machine{state: queue.NewStored(n.store), store: n.store, served: &n.term, events: o.Events, failed: broken}
+	n.machine = &machine{state: queue.NewStored(n.store), store: n.store, served: &n.term, events: o.Events, replyLimit: o.ReplyLimit, failed: broken}
 	n.transport = transport.New(transport.Options{
 		Addr: o.Addr, Raft: n.raft.Load, Hangup: n.hangup, SnapshotIndex: n.store.SnapshotIndex, Fill: n.store.Fill, Logger: logger(o.Log),
 		Applied: n.machine.applied.Load, DiskWait: n.store.Stalled,

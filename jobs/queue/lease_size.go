@@ -1,6 +1,9 @@
 package queue
 
-import "github.com/fdengine/fullduplex/jobs/wire"
+import (
+	"github.com/fdengine/fullduplex/jobs/internal/room"
+	"github.com/fdengine/fullduplex/jobs/wire"
+)
 
 const (
 	maxInspected = 4096      // most jobs of one queue that LeaseBound visits
@@ -21,7 +24,6 @@ func (s *State) LeaseSize(q wire.LeaseNext) (size int) { return s.LeaseBound(q, 
 // queue first, and that no further job becomes ready.
 func (s *State) LeaseBound(q wire.LeaseNext, ahead int) (b LeaseBound) {
 	add := func(jobs, size int) {
-		size += len(q.Worker)
 		b = LeaseBound{b.Jobs + jobs, b.Bytes + jobs*size, max(b.Largest, size)}
 	}
 	if earlier := s.grants[q.ID]; earlier != nil {
@@ -38,14 +40,30 @@ func (s *State) LeaseBound(q wire.LeaseNext, ahead int) (b LeaseBound) {
 		reach := min(ahead+q.Count, from.ready.len())
 		small := min(q.Count, reach)*(from.largest+len(q.Worker)) <= smallLease/(1+len(q.Queues))
 		if small || reach > maxInspected {
-			add(reach, from.largest)
+			add(reach, from.largest+len(q.Worker))
 			continue
 		}
-		from.ready.visitFirst(reach, func(j *job) { add(1, j.replySize()) })
+		from.ready.visitFirst(reach, func(j *job) { add(1, j.replySize()+len(q.Worker)) })
 	}
 	b.Jobs = min(b.Jobs, q.Count)
 	b.Bytes = min(b.Bytes, b.Jobs*b.Largest, maxLeased+b.Largest)
 	return b
+}
+
+// LimitReplies sets a function that returns the largest reply that the LEASE with a request id
+// accepts, or 0 for any. In place of a larger reply the request gets the error LARGE, and a repeat
+// gets its jobs. The limit does not affect the replicated state.
+func (s *State) LimitReplies(limit func(id string) int) { s.replyLimit = limit }
+
+// answerLease applies q and appends its reply. It loads no payload for a reply above the limit.
+func (s *State) answerLease(dst []byte, q wire.LeaseNext) []byte {
+	leased := s.lease(q)
+	if s.replyLimit != nil && !s.entry.quiet && q.Finish == nil && s.Granted(q.ID) {
+		if limit := s.replyLimit(q.ID); limit > 0 && s.LeaseSize(q) > limit {
+			return wire.AppendError(dst, room.Refuse(s.LeaseSize(q)))
+		}
+	}
+	return s.appendLeased(dst, leased)
 }
 
 // replySize bounds the bytes of a job in the reply to a LEASE.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/jobs/internal/room"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
@@ -35,4 +36,17 @@ func TestLeaseBoundOfMixedJobs(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestReplyAboveItsLimitIsNotBuilt(t *testing.T) {
+	r, limit := newRig(t), 1000
+	r.LimitReplies(func(string) int { return limit })
+	require.NoError(t, r.submit(wire.Job{ID: "a", Queue: "q", Payload: make([]byte, 5000)}))
+	q := wire.LeaseOnce{Lease: wire.Lease{Queue: "q", Worker: "w", Count: 1, For: time.Hour}, ID: "request"}
+	limit = room.Needed(wire.ReadOK(r.apply(q)))
+	require.Greater(t, limit, 5000)
+	leased, err := wire.ReadJobs(r.apply(q))
+	require.NoError(t, err)
+	require.Len(t, leased, 1)
+	require.Equal(t, 1, leased[0].Runs)
 }

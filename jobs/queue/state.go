@@ -36,6 +36,7 @@ type State struct {
 	bytes   [2]int64 // total size of all payloads, and of all outputs
 
 	entry       currentEntry
+	replyLimit  func(id string) int // see LimitReplies
 	loaded      [fixedValues][]byte // reused buffers for loading a payload and an output into a reply
 	entryLeased int                 // total size in bytes of the jobs leased by the log entry being applied
 }
@@ -112,15 +113,15 @@ func (s *State) run(dst []byte, q wire.Request) ([]byte, error) {
 			return wire.AppendIndex(dst, index), nil
 		}
 	case wire.Lease:
-		return s.appendLeased(dst, s.lease(wire.LeaseNext{LeaseOnce: wire.LeaseOnce{Lease: q}})), nil
+		return s.answerLease(dst, wire.LeaseNext{LeaseOnce: wire.LeaseOnce{Lease: q}}), nil
 	case wire.LeaseOnce:
-		return s.appendLeased(dst, s.lease(wire.LeaseNext{LeaseOnce: q})), nil
+		return s.answerLease(dst, wire.LeaseNext{LeaseOnce: q}), nil
 	case wire.LeaseNext:
 		if q.Finish != nil && !s.Granted(q.ID) {
 			err = s.finish(*q.Finish, byBackoff, reason)
 		}
 		if err == nil {
-			return s.appendLeased(dst, s.lease(q)), nil
+			return s.answerLease(dst, q), nil
 		}
 	case wire.Renew:
 		err = s.renew(q)

@@ -28,7 +28,7 @@ func (l lease) append(dst []byte) []byte {
 	if offer := l.c.offer; offer != nil && offer.Stop() {
 		offer.Reset(0)
 	}
-	superseded, done := s.register(l.q.ID)
+	superseded, done := s.register(l.q.ID, l.limit.Bytes)
 	defer done()
 	timeout := time.NewTimer(l.q.Wait)
 	defer timeout.Stop()
@@ -94,12 +94,11 @@ func (l lease) try() (got []byte, need int, err error) {
 		l.q.LeaseOnce = wire.LeaseOnce{Lease: l.q.Lease}
 	}
 	got, err = n.Apply(l.term, l.q.Append(nil)).Wait()
-	switch {
-	case len(got) == 0 || bytes.HasPrefix(got, []byte("*0\r\n")):
+	if len(got) == 0 || bytes.HasPrefix(got, []byte("*0\r\n")) {
 		return nil, 0, err
-	case !l.limit.Allows(len(got)) && l.q.ID != "": // larger jobs became ready; a repeat of the request gets them
-		n.View(func(state *queue.State) { bound = state.LeaseBound(l.q, 0) })
-		return nil, 0, room.Refuse(max(len(got), bound.Bytes))
+	}
+	if got[0] == '-' && !l.limit.IsSet() && room.Needed(wire.ReadOK(got)) > 0 { // the limit of a request that has superseded this one
+		return nil, 0, nil
 	}
 	return got, 0, err
 }

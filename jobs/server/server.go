@@ -73,7 +73,7 @@ type Server struct {
 		watchers    map[string]map[*conn]struct{} // connections that wait for a job to end, by job id
 		waiting     map[string]*list.List         // lists of *waiter by queue name, oldest first
 		demand      map[string]demand             // by queue name
-		leases      map[string]chan struct{}      // by request id; closed when a retry supersedes the waiting LEASE
+		leases      map[string]activeLease        // by request id
 		changed     chan struct{}                 // closed and replaced when a leader term ends
 	}
 }
@@ -116,10 +116,11 @@ func Start(o Options) (*Server, error) {
 	s.mu.conns, s.mu.members = map[net.Conn]*conn{}, map[*conn]struct{}{}
 	s.mu.subscribers, s.mu.watchers = map[topic]map[*conn]struct{}{}, map[string]map[*conn]struct{}{}
 	s.mu.waiting, s.mu.changed = map[string]*list.List{}, make(chan struct{})
-	s.mu.leases, s.handler = map[string]chan struct{}{}, s.routes()
+	s.mu.leases, s.handler = map[string]activeLease{}, s.routes()
 	s.node, err = node.Open(node.Options{
 		Dir: o.Dir, Addr: o.Addr, Peers: o.Peers, Backup: o.Backup, Secret: o.Secret, Failover: o.Failover,
 		Dial: s.dial, Log: o.Log, Events: s.publish, Changed: s.changed, FoundAfter: foundAfter, Limits: o.Limits,
+		ReplyLimit: s.replyLimit,
 	})
 	if err != nil {
 		return nil, errors.Join(err, l.Close())

@@ -62,24 +62,37 @@ func isClosed(c <-chan struct{}) bool {
 	}
 }
 
+// activeLease is an unanswered LEASE that has a request id.
+type activeLease struct {
+	superseded chan struct{}
+	limit      int // largest reply that its client accepts; 0 = any
+}
+
+// replyLimit implements node.Options.ReplyLimit.
+func (s *Server) replyLimit(id string) int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.mu.leases[id].limit
+}
+
 // register records a LEASE under its request id. It wakes an earlier LEASE with the same id by
 // closing its superseded channel, since the client has abandoned that connection. done removes the
 // record.
-func (s *Server) register(id string) (superseded chan struct{}, done func()) {
+func (s *Server) register(id string, limit int) (superseded chan struct{}, done func()) {
 	if id == "" {
 		return nil, func() {}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if earlier := s.mu.leases[id]; earlier != nil {
+	if earlier := s.mu.leases[id].superseded; earlier != nil {
 		close(earlier)
 	}
 	superseded = make(chan struct{})
-	s.mu.leases[id] = superseded
+	s.mu.leases[id] = activeLease{superseded, limit}
 	return superseded, func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if s.mu.leases[id] == superseded {
+		if s.mu.leases[id].superseded == superseded {
 			delete(s.mu.leases, id)
 		}
 	}
