@@ -25,7 +25,7 @@ var targets = []target{
 	{id: "B", title: "CPU, one caller's pipelines of 100", loads: pipelined[2:3], by: cpu, against: peers, must: 1.10, goal: 0.90},
 	{id: "B", title: "CPU, 64 callers' pipelines of 3", loads: pipelined[3:4], by: cpu, against: peers, must: 0.85, goal: 0.65},
 	{id: "B", title: "CPU, pipelines of reads and writes", loads: pipelined[4:], by: cpu, against: peers},
-	{id: "B", title: "CPU, `Submit` from one goroutine", loads: submitting, by: cpu, against: peers},
+	{id: "B", title: "CPU, `Submit` from one goroutine, in bursts of 1,000", loads: submitting, by: cpu, against: peers},
 	{id: "B", title: "throughput, one goroutine streaming with `Submit`", loads: streaming[:1], by: rate, against: peers, must: 0.90},
 	{id: "B", title: "throughput, one goroutine streaming with `Pipeline.Start`", loads: streaming[6:7], by: rate, against: peers, must: 1.10, goal: 1.27},
 	{id: "L", title: "CPU, 1 MiB values", loads: large, by: cpu, against: peers, goal: 1},
@@ -57,7 +57,7 @@ var targets = []target{
 var headlines = []target{
 	{title: "64 callers: throughput (higher is better)", loads: calling[1:2], by: rate, against: peers},
 	{title: "one submitter with `Pipeline.Start`: throughput (higher is better)", loads: streaming[6:7], by: rate, against: peers},
-	{title: "one submitter with `Submit`, against their pipelines: CPU (lower is better)", loads: streaming[:1], by: cpu, against: peers},
+	{title: "one submitter that streams with `Submit`, against their pipelines: CPU (lower is better)", loads: streaming[:1], by: cpu, against: peers},
 	{title: "one caller that waits for each reply: throughput (higher is better)", loads: alone[:1], by: rate, against: peers},
 }
 

@@ -4,8 +4,8 @@
 //	seq 1000000 | go run ./examples/submitter redis://127.0.0.1:6379 jobs
 //
 // One goroutine streams the jobs in bounded memory, and a producer adds each at most once, however
-// often the connection is cut. Ctrl-C or a failed job stops the reading; the jobs under way are then
-// drained. The exit code is 0 only if all the input was added.
+// often the connection is cut. Ctrl-C stops the reading at once, and a failed job at the next line.
+// The jobs under way then get 10 s. The exit code is 0 only if all the input was added.
 //
 // Batches of jobs can overtake each other, unless you set Lanes to 1. Copy main.go and submit.go: the
 // test needs this repository's test servers.
