@@ -11,7 +11,9 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -281,4 +283,35 @@ func TestABodyOverHTTP2DoesNotBlockItsConnection(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, response.Body.Close())
 	require.Equal(t, [2]int{2, 201}, [2]int{response.ProtoMajor, response.StatusCode})
+}
+
+// Bodies of unknown length must not fill the pool so that none can finish.
+func TestChunkedUploadsFinishBesideASlowOne(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		pool := membudget.New(12<<20, time.Hour)
+		slow := pool.NewShare()
+		slow.Set(maxBatchBody)
+		defer slow.Release()
+		var finished atomic.Int64
+		for range 12 {
+			r, w := io.Pipe()
+			go func() {
+				defer w.Close()
+				for range 3 {
+					_, _ = w.Write(make([]byte, 900<<10))
+					time.Sleep(time.Second)
+				}
+			}()
+			go func() {
+				share := pool.NewShare()
+				defer share.Release()
+				if _, err := readBody(httptest.NewRecorder(), httptest.NewRequest("POST", "/", r), maxBatchBody, share); err == nil {
+					finished.Add(1)
+				}
+			}()
+		}
+		time.Sleep(time.Minute)
+		require.EqualValues(t, 12, finished.Load())
+	})
 }

@@ -8,6 +8,10 @@ import (
 	"github.com/fdengine/fullduplex/jobs/internal/membudget"
 )
 
+// assumedBody is the expected size of a body without a Content-Length, until it turns out larger.
+// Expecting the route's limit would make every such batch wait as if it were the largest.
+const assumedBody = 4 << 20
+
 // loadedBody replaces the body of a request once [readBody] has read it.
 type loadedBody struct {
 	io.ReadCloser
@@ -35,8 +39,8 @@ func readBody(w http.ResponseWriter, r *http.Request, limit int64, share *membud
 			size = peak
 		}
 		began, expected := time.Now(), peak
-		if r.ContentLength < 0 { // most such bodies are far below the limit
-			expected = min(peak, 8*size)
+		if r.ContentLength < 0 && size <= assumedBody {
+			expected = min(peak, assumedBody)
 		}
 		if r.ProtoMajor > 1 { // do not wait for memory: an unread body would block the other HTTP/2 streams
 			share.Set(size - 1)

@@ -15,7 +15,7 @@ import (
 const (
 	frameTotal   = 48 << 20
 	replyTotal   = 48 << 20
-	stallTimeout = 2 * time.Second // how long a client that holds budgeted memory may stall; below the clients' default read timeout
+	stallTimeout = 2 * time.Second // the time for each membudget.Block of a client that holds budgeted memory
 
 	maxLoading     = 8 // most replies loaded from disk at once; their memory is not yet charged to the budget
 	maxLoadingFull = 2 // the same for pages with payloads, which take up to 10 MiB to build
