@@ -25,7 +25,7 @@ func (s *Share) Read(r io.Reader, buf []byte, want int, interrupt func()) (n int
 	err = s.watch(func() bool { return true }, interrupt, func() (err error) {
 		for n < min(want, Block) && err == nil {
 			var more int
-			more, err = r.Read(buf[n:])
+			more, err = r.Read(buf[n:min(len(buf), Block)]) // the reader of an HTTP chunk blocks until it has filled its buffer
 			n += more
 		}
 		return err

@@ -72,3 +72,23 @@ func TestAcknowledgedCountsDeliveredBytes(t *testing.T) {
 	require.NoError(t, err)
 	require.Eventually(t, func() bool { return acknowledged(c) == before+1000 }, time.Minute, time.Millisecond)
 }
+
+// fillingReader returns only when the buffer is full, as the reader of one large HTTP chunk does.
+type fillingReader struct{ perBlock time.Duration }
+
+func (r fillingReader) Read(b []byte) (int, error) {
+	time.Sleep(r.perBlock * time.Duration(len(b)) / Block)
+	return len(b), nil
+}
+
+func TestSteadyUploadInOneChunkIsNotInterrupted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := New(mib, time.Second)
+		s := p.NewShare()
+		s.Set(mib)
+		defer s.Release()
+		grow(t.Context(), p.NewShare(), mib)
+		_, err := s.Read(fillingReader{time.Second / 2}, make([]byte, mib), mib, func() {})
+		require.NoError(t, err)
+	})
+}
