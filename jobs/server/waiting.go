@@ -119,8 +119,7 @@ func (s *Server) addDemand(queues []string, change demand) (ahead int) {
 }
 
 // leave removes the waiter from the queues, and wakes the next waiter of each queue that has more
-// work than demand. It holds the state's lock, so that no wakeup
-// goes to the departing waiter.
+// work than demand. It holds the state's lock, so that no wakeup goes to the departing waiter.
 func (s *Server) leave(me *waiter, queues []string) {
 	s.node.View(func(state *queue.State) {
 		s.mu.Lock()
