@@ -91,14 +91,15 @@ vuln: ## Look for known vulnerabilities (DB=)
 # make test runs the same tests with fewer seeds and less data, and the chaos run without -race.
 RACE_TEST = GORACE=atexit_sleep_ms=0 $(GO) test -race -count=1 -parallel 8 -timeout $(TIMEOUT)
 volume: export FULLDUPLEX_REQUIRE_SERVERS := 1
-volume: servers ## Run the seeded and volume tests at their full size
-	$(RACE_TEST) ./redis -redis.full
+volume: SEED ?= 1
+volume: servers ## Run the seeded and volume tests at their full size (SEED=)
+	$(RACE_TEST) ./redis -redis.full -consumer.seed=$(SEED) -pipeline.seed=$(SEED) -producer.seed=$(SEED)
 	$(GO) test -count=1 ./redis -run Alloc -redis.full
 	$(RACE_TEST) ./redis/vconn -run Random -differential.seeds=6
-	$(RACE_TEST) $(RIG)/faults/recovery ./jobs/target ./jobs/cmd/jobsub -args -faults.full
+	$(RACE_TEST) $(RIG)/faults/recovery ./jobs/target ./jobs/cmd/jobsub -args -faults.full -faults.seed=$(SEED)
 	$(RACE_TEST) ./jobs/internal/store -store.effort=2
 	$(RACE_TEST) ./jobs/node -node.seeds=4
-	$(RACE_TEST) ./jobs/internal/jobdtest -run Crash -crash.points=5
+	$(RACE_TEST) ./jobs/internal/jobdtest -run Crash -crash.points=5 -crash.seed=$(SEED)
 	$(RACE_TEST) ./jobs/internal/chaos -run ShortRun
 
 ##@ Long tests of the engine
