@@ -51,8 +51,8 @@ quick: ## Test the core and the clients without servers, in under a minute (ARGS
 test: servers tools/bin/gotestsum ## Run all tests against real servers, nearly all under the race detector
 	@GO=$(GO) .ci/test $(TIMEOUT)
 
-compat: servers tools/bin/apidiff ## Compare API, flags, routes and stored formats with every release
-	@.ci/compat check
+compat: servers tools/bin/apidiff ## Compare API, flags, routes and stored formats with every release (RELEASE=commit)
+	@.ci/compat check $(RELEASE)
 
 ##@ Static checks
 .PHONY: check format vet staticcheck house vuln
