@@ -95,8 +95,8 @@ volume: SEED ?= 1
 volume: servers ## Run the seeded and volume tests at their full size (SEED=)
 	$(RACE_TEST) ./redis -redis.full -consumer.seed=$(SEED) -pipeline.seed=$(SEED) -producer.seed=$(SEED)
 	$(GO) test -count=1 ./redis -run Alloc -redis.full
-	$(RACE_TEST) ./redis/vconn -run Random -differential.seeds=6
-	$(RACE_TEST) $(RIG)/faults/recovery ./jobs/target ./jobs/cmd/jobsub -args -faults.full -faults.seed=$(SEED)
+	$(RACE_TEST) ./redis/vconn -run Random -differential.seeds=6 -differential.first=$(SEED)
+	$(RACE_TEST) $(RIG)/faults/recovery ./jobs/target ./jobs/cmd/jobsub -args -faults.full
 	$(RACE_TEST) ./jobs/internal/store -store.effort=2
 	$(RACE_TEST) ./jobs/node -node.seeds=4
 	$(RACE_TEST) ./jobs/internal/jobdtest -run Crash -crash.points=5 -crash.seed=$(SEED)
