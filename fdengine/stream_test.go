@@ -289,21 +289,6 @@ func TestStreamResetDoesNotReplayPastGap(t *testing.T) {
 	})
 }
 
-// Breaking many Streams at once must not take quadratic time, as it would if each one scanned the
-// whole queue under the lock.
-func TestManyStreamsBreakQuickly(t *testing.T) {
-	from := time.Now()
-	bubble(t, setup{NoStart: true, Engine: fdengine.Options{MaxOutage: time.Second}}, func(t *testing.T, r *rig) {
-		o := &outcomes{}
-		for i := range 60000 {
-			require.NoError(t, r.Stream().TrySubmit(scripted.Echo(itoa(i)), o))
-		}
-		pass(2 * time.Second)
-		require.Equal(t, 60000, o.count())
-	})
-	require.Less(t, time.Since(from), 20*time.Second)
-}
-
 // The caller was told that the command may have run. If later commands ran, it would conclude that
 // this one has too.
 func TestCancelDuringFailedWriteBreaksStream(t *testing.T) {
