@@ -181,6 +181,7 @@ func TestClientFollowsSentinelFailover(t *testing.T) {
 			errs := stop()
 			t.Logf("after %v and %v: %v", took, time.Since(since), errs)
 			require.Less(t, time.Since(since), followLimit)
+			s.AwaitHealthy()
 			old.Restart()
 			s.AwaitHealthy()
 		})

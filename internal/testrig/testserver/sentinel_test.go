@@ -21,11 +21,13 @@ func TestSentinelsReplaceKilledPausedAndDemotedPrimaries(t *testing.T) {
 	t.Logf("killed: %v", took)
 	require.NotSame(t, first, second)
 	require.Equal(t, "v", second.Text("GET", "k"))
+	s.AwaitHealthy() // otherwise the empty node could become the primary again
 	first.Restart()
 	s.AwaitHealthy()
 	s.Sentinels[0].Restart()
 	s.AwaitHealthy()
 
+	second, _ = s.AwaitPrimary(nil) // a busy machine can cause further failovers
 	second.Stop()
 	third, took := s.AwaitPrimary(second)
 	t.Logf("halted: %v", took)
@@ -33,6 +35,7 @@ func TestSentinelsReplaceKilledPausedAndDemotedPrimaries(t *testing.T) {
 	second.Cont()
 	s.AwaitHealthy()
 
+	third, _ = s.AwaitPrimary(nil)
 	next, took := s.Failover()
 	t.Logf("planned: %v", took)
 	require.NotSame(t, third, next)
