@@ -1,6 +1,7 @@
 package jobdtest
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"os"
@@ -129,6 +130,10 @@ func TestSnapshotsTransferBetweenReleasesInBothDirections(t *testing.T) {
 	f.requireIntact()
 }
 
+// maxBacklog is how many jobs the input may be ahead of the worker. Without a limit, a slow machine
+// would have more to drain, and drain it more slowly.
+const maxBacklog = 100
+
 // releasedLoad is a jobsub and a worker of the previous release.
 type releasedLoad struct {
 	*fixture
@@ -152,6 +157,9 @@ func startReleasedLoad(f *fixture, jobd, jobsub string) *releasedLoad {
 		defer stdin.Close()
 		var ids []string
 		for Sleep(ctx, 20*time.Millisecond) {
+			if runs, _ := os.ReadFile(l.runs); len(ids)-bytes.Count(runs, []byte("\n")) >= maxBacklog {
+				continue
+			}
 			id := fmt.Sprint("load-", len(ids))
 			fmt.Fprintf(stdin, "{\"id\":%q,\"payload\":1}\n", id)
 			ids = append(ids, id)
