@@ -171,16 +171,22 @@ func TestSpaceIsReclaimedBetweenLiveJobs(t *testing.T) {
 	require.Less(t, r.Snapshot().Size, int64(size))
 	require.NoError(t, r.commit(command(r.index+1, cancels...)))
 	require.NoError(t, r.checkpoint())
-	require.Eventually(t, func() bool {
-		var used int64
+	diskUsage := func() (used int64) {
 		_ = filepath.Walk(r.o.Dir, func(name string, info fs.FileInfo, err error) error {
 			if err == nil && filepath.Ext(name) != ".log" { // skip write-ahead log files, which Pebble recycles
 				used += info.Size()
 			}
 			return nil
 		})
-		return used < jobs*size/10
-	}, time.Minute, 10*time.Millisecond)
+		return used
+	}
+	// Pebble rewrites one blob file at a time. The timeout applies to each step, so it catches only a standstill.
+	for least, progress := diskUsage(), time.Now(); least >= jobs*size/10; time.Sleep(10 * time.Millisecond) {
+		if used := diskUsage(); used < least {
+			least, progress = used, time.Now()
+		}
+		require.Less(t, time.Since(progress), time.Minute, "%d bytes remain", least)
+	}
 	require.NoError(t, r.Close())
 	r = replay(t, open(t, r.o.Dir))
 	for id := range uint64(jobs) {
