@@ -64,18 +64,22 @@ func TestProducerReportsUnconfirmedJobs(t *testing.T) {
 	replica.Stop()
 	defer replica.Cont()
 
-	r.sender.options.Timeout = 200 * time.Millisecond
 	var id string
 	var err error
-	// Retry, because on a slow machine the timeout can expire before the first reply.
-	pollUntil(t, func() bool {
-		id, err = r.push(bg, "b")
-		return fdengine.FateOf(err) == fdengine.Answered
+	answered := 0
+	// The timeout must outlast the replies to the job and to one WAIT.
+	testserver.Escalate(t, func(timeout time.Duration) bool {
+		r.awaitIdle()
+		r.sender.options.Timeout = 200*time.Millisecond + timeout
+		if id, err = r.push(bg, "b"); fdengine.FateOf(err) != fdengine.Answered {
+			return false
+		}
+		answered++
+		require.ErrorIs(t, err, ErrUnconfirmed)
+		return strings.Contains(err.Error(), "0 of 1 replicas")
 	})
-	require.ErrorIs(t, err, ErrUnconfirmed)
-	require.ErrorContains(t, err, "0 of 1 replicas")
 	require.Len(t, r.do("XRANGE", "jobs", id, id), 1)
-	require.EqualValues(t, 1, r.Stats().Unconfirmed)
+	require.EqualValues(t, answered, r.Stats().Unconfirmed)
 
 	// A batch that was answered but not confirmed has run. It must be resent with the same
 	// deduplication key, and its jobs are in doubt if that key is lost.
