@@ -147,7 +147,7 @@ func (r *reader) returnRefused(c *call, v *Verdict, reply Reply, sent carry.Sent
 			e.haltLocked(c.section)
 		}
 		if o := &e.mu.outage; v.Conn == Retire && r.goodReplies == 0 && o.continuesAt(e.now(), o.maxWait(e.opt.MaxOutage)) {
-			ret.Outage = e.base.Add(time.Duration(o.since))
+			ret.Outage = e.base.Add(time.Duration(o.since - 1)) // the engine's clock starts at 1
 		}
 		e.returnLocked(c, settled, ret)
 	})
