@@ -77,6 +77,7 @@ type Engine struct {
 		pending      load     // count and bytes of accepted calls: queued, in flight or to retry
 		resend       []*call  // calls to retry on the next connection
 		sess         *session // the current session; nil without a connection
+		dialingSince int64    // when the engine began to need a connection; 0 if it has one or is idle
 		outage       outage
 		lastFailure  connFailure // the latest lost connection or failed attempt
 		// out collects the results of finished calls until Stats and the callbacks use them.
@@ -220,7 +221,11 @@ func (e *Engine) awaitWork() bool {
 	defer e.mu.Unlock()
 	for !e.shouldExitLocked() && len(e.mu.queue) == 0 && !e.mu.outage.probe {
 		e.mu.outage.deadline = 0 // the next call gets a fresh connection attempt
+		e.mu.dialingSince = 0
 		e.park()
+	}
+	if e.mu.dialingSince == 0 {
+		e.mu.dialingSince = e.now()
 	}
 	e.mu.outage.probe = false
 	e.sweepByLocked(e.now() + int64(pruneEvery)) // callers may cancel during a slow lease

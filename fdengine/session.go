@@ -207,7 +207,7 @@ func (s *session) renewingLocked() bool {
 func (e *Engine) beginLocked(s *session) {
 	s.began = e.now()
 	s.repliedAt, s.usedAt, s.takenAt = s.began, s.began, s.began
-	e.mu.sess = s
+	e.mu.sess, e.mu.dialingSince = s, 0
 	e.mu.count.Sessions++
 	if e.mu.needsSlowStart {
 		s.slowStart = 1

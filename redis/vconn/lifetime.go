@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/fdengine/fullduplex/internal/blocked"
 	"github.com/fdengine/fullduplex/internal/defaults"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/redis"
@@ -164,8 +165,9 @@ func (c *Conn) inOutage() bool {
 		s := master.Engine().Stats()
 		failed := s.LastError != "" && s.LastErrorAge <= waited
 		recovered := s.State == running && s.SessionAge > left // the server was back before the client left
-		refused := s.QueueCommands > 0 && s.InFlightCommands == 0
-		return failed && !recovered || slow && (w.dialing || s.State != running || refused) || waited > defaults.MaxOutage
+		b := blocked.Of(master.Engine())
+		silent := w.dialing || b.Dialing > silentOutage || b.Refused || s.State == "closed"
+		return failed && !recovered || slow && silent || waited > defaults.MaxOutage
 	})
 }
 

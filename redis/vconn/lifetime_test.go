@@ -1,9 +1,11 @@
 package vconn
 
 import (
+	"context"
 	"io"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -11,6 +13,7 @@ import (
 
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
+	"github.com/fdengine/fullduplex/redis"
 )
 
 var departures = map[string]func(*Conn) error{"Close": (*Conn).Close, "CloseWrite": (*Conn).CloseWrite}
@@ -66,6 +69,65 @@ func TestAHealthyServerRunsEverythingWrittenBeforeClose(t *testing.T) {
 				require.NoError(t, leave(c.conn.(*Conn)))
 				time.Sleep(time.Minute)
 				require.Equal(t, 500, s.Executions("n"))
+			})
+		}
+	}
+}
+
+// A long wait for a slow server does not make the next planned reconnect an outage.
+func TestARenewalWithdrawsNothing(t *testing.T) {
+	for name, leave := range departures {
+		d := &Dialer{ErrorReplies: true}
+		d.Options.MaxAge = 2 * time.Second
+		slow := func(r scripted.Request) (now scripted.Action) {
+			if r.Token() == "slow" {
+				return scripted.Delay(time.Second)
+			}
+			return now
+		}
+		bubble(t, slow, d, func(t *testing.T, s *scripted.Server, c *client) {
+			c.do([]string{"INCR a"}, "$1 a")
+			busy := dial(t, d, "server")
+			busy.send(slices.Repeat([]string{"INCR slow"}, 10)...)
+			time.Sleep(3 * time.Second) // the connection has expired, and takes no more commands
+			c.send("INCR n")
+			require.NoError(t, leave(c.conn.(*Conn)))
+			time.Sleep(time.Minute)
+			require.Equal(t, 1, s.Executions("n"), name)
+		})
+	}
+}
+
+// Lasting refusals and a hanging dial are outages although no connection fails.
+func TestASilentOutageWithdrawsQueuedCommands(t *testing.T) {
+	for _, refusing := range []bool{false, true} {
+		for _, stay := range []time.Duration{0, silentOutage + 500*time.Millisecond} {
+			d := &Dialer{ErrorReplies: true}
+			if d.Options.DialTimeout = time.Minute; !refusing {
+				d.Options.MaxAge = time.Second
+			}
+			var hanging atomic.Bool
+			d.Options.OnConnect = func(context.Context, *redis.Conn) error {
+				for hanging.Load() {
+					time.Sleep(time.Millisecond)
+				}
+				return nil
+			}
+			bubble(t, first("", scripted.Action{}), d, func(t *testing.T, s *scripted.Server, c *client) {
+				c.do([]string{"INCR a"}, "$1 a")
+				if hanging.Store(!refusing); refusing {
+					s.RefuseAll("BUSY with a script")
+				} else {
+					time.Sleep(2 * time.Second) // the next command needs a new connection
+				}
+				c.send("LPOP q")
+				time.Sleep(stay)
+				require.NoError(t, c.conn.Close())
+				time.Sleep(silentOutage + 600*time.Millisecond - stay)
+				hanging.Store(false)
+				s.RefuseAll("")
+				time.Sleep(time.Minute)
+				require.Zero(t, s.Executions("q"), "refusing %v, after %v", refusing, stay)
 			})
 		}
 	}

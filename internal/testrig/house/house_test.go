@@ -35,7 +35,7 @@ var mayImport = map[string][]string{
 	"carry":                {},
 	"proto/":               {},
 	"pool":                 {"panics", "internal/dialtrace"},
-	"fdengine":             {"carry", "pool", "panics", "internal/goroutine", "internal/silence", "internal/dialtrace", "internal/attempt", "internal/defaults"},
+	"fdengine":             {"carry", "pool", "panics", "internal/goroutine", "internal/silence", "internal/dialtrace", "internal/attempt", "internal/blocked", "internal/defaults"},
 	"fdengine/bindingtest": {"fdengine"},
 	"examples/":            {"cluster", "fdengine", "pool"},
 	"examples/submitter":   {"redis"},
@@ -44,7 +44,7 @@ var mayImport = map[string][]string{
 	"redis/internal/":      {"cluster", "fdengine", "pool", "carry", "panics", "proto/", "internal/goroutine", "internal/silence", "internal/attempt", "internal/defaults"},
 	"redis":                {"redis/internal/", "cluster", "cluster/policy", "fdengine", "pool", "carry", "panics", "proto/", "internal/attempt", "internal/dialtrace", "internal/lanetrace", "internal/defaults"},
 	"beanstalkd":           {"cluster", "cluster/policy", "fdengine", "pool", "carry", "panics", "proto/", "internal/silence", "internal/defaults"},
-	"redis/vconn":          {"redis", "redis/internal/", "pool", "panics", "carry", "fdengine", "cluster", "proto/", "internal/defaults"},
+	"redis/vconn":          {"redis", "redis/internal/", "pool", "panics", "carry", "fdengine", "cluster", "proto/", "internal/blocked", "internal/defaults"},
 	"fdproxy":              {"redis", "redis/vconn", "pool", "statuspage", "internal/version"},
 	"statuspage":           {"fdengine", "redis"}, // only for its tests; the page itself depends only on metric names
 

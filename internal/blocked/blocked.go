@@ -1,0 +1,18 @@
+// Package blocked lets the module's clients ask an engine why it is not sending its commands.
+// fdengine.Stats cannot show that: a healthy engine also has moments with queued commands and none
+// in flight, or without a connection.
+package blocked
+
+import "time"
+
+// State describes what keeps an engine from sending. It is zero for an engine that is idle or sending.
+type State struct {
+	// Dialing is how long the engine has been trying to obtain a connection.
+	Dialing time.Duration
+	// Refused is set if nothing is in flight, and commands that the server refused wait for a retry.
+	Refused bool
+}
+
+// Of returns the present State of engine, which must be a *fdengine.Engine. Package fdengine sets it,
+// which keeps the query out of the exported API.
+var Of func(engine any) State
