@@ -78,6 +78,7 @@ type Engine struct {
 		resend       []*call  // calls to retry on the next connection
 		sess         *session // the current session; nil without a connection
 		dialingSince int64    // when the engine began to need a connection; 0 if it has one or is idle
+		lastRefusal  int64    // when a refused call was last delayed or returned; 0 if never
 		outage       outage
 		lastFailure  connFailure // the latest lost connection or failed attempt
 		// out collects the results of finished calls until Stats and the callbacks use them.
@@ -178,6 +179,9 @@ func (e *Engine) Ping(ctx context.Context) error {
 // now returns the time on the engine's clock: nanoseconds since New. It is never 0, so 0 can mean
 // "not set" in the int64 timestamps of this package.
 func (e *Engine) now() int64 { return int64(time.Since(e.base)) + 1 }
+
+// timeOf converts a result of now to a time.Time.
+func (e *Engine) timeOf(t int64) time.Time { return e.base.Add(time.Duration(t - 1)) }
 
 // start runs f on a goroutine that Done waits for. If f panics, the engine closes and all pending
 // calls fail with ErrBroken. Such a panic is a bug in the engine, because panics in user code are

@@ -3,7 +3,6 @@ package fdengine
 import (
 	"errors"
 	"slices"
-	"time"
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/internal/attempt"
@@ -143,11 +142,12 @@ func (r *reader) returnRefused(c *call, v *Verdict, reply Reply, sent carry.Sent
 	r.current = nil
 	c.sends.Add(1)
 	e.change(func() {
+		e.mu.lastRefusal = e.now()
 		if c.section.refused = true; !c.section.resent {
 			e.haltLocked(c.section)
 		}
 		if o := &e.mu.outage; v.Conn == Retire && r.goodReplies == 0 && o.continuesAt(e.now(), o.maxWait(e.opt.MaxOutage)) {
-			ret.Outage = e.base.Add(time.Duration(o.since - 1)) // the engine's clock starts at 1
+			ret.Outage = e.timeOf(o.since)
 		}
 		e.returnLocked(c, settled, ret)
 	})

@@ -145,6 +145,7 @@ func (r *reader) retry(c *call, v *Verdict, reply Reply) bool {
 // that are set aside share one timer, so if there are others already, pause is ignored and c is
 // queued when their pause ends.
 func (e *Engine) delayLocked(c *call, pause time.Duration) {
+	e.mu.lastRefusal = e.now()
 	if len(e.mu.delayed) == 0 { // the first delayed call sets the time for all
 		e.mu.delayedUntil = e.now() + int64(pause)
 		e.sweepByLocked(min(e.mu.delayedUntil, e.now()+int64(pruneEvery)))

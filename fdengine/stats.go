@@ -124,6 +124,9 @@ func (e *Engine) blockedState() (s blocked.State) {
 	} else if e.mu.dialingSince > 0 {
 		s.Dialing = time.Duration(e.now() - e.mu.dialingSince)
 	}
+	if e.mu.lastRefusal > 0 {
+		s.LastRefusal = e.timeOf(e.mu.lastRefusal)
+	}
 	return s
 }
 

@@ -5,12 +5,14 @@ package blocked
 
 import "time"
 
-// State describes what keeps an engine from sending. It is zero for an engine that is idle or sending.
+// State describes what keeps an engine from sending.
 type State struct {
 	// Dialing is how long the engine has been trying to obtain a connection.
 	Dialing time.Duration
 	// Refused is set if nothing is in flight, and commands that the server refused wait for a retry.
 	Refused bool
+	// LastRefusal is when the server last refused a command that could be retried; zero if never.
+	LastRefusal time.Time
 }
 
 // Of returns the present State of engine, which must be a *fdengine.Engine. Package fdengine sets it,

@@ -166,7 +166,8 @@ func (c *Conn) inOutage() bool {
 		failed := s.LastError != "" && s.LastErrorAge <= waited
 		recovered := s.State == running && s.SessionAge > left // the server was back before the client left
 		b := blocked.Of(master.Engine())
-		silent := w.dialing || b.Dialing > silentOutage || b.Refused || s.State == "closed"
+		refused := b.Refused || s.State != running && !b.LastRefusal.Before(w.since) // a renewal does not end refusals
+		silent := w.dialing || b.Dialing > silentOutage || refused || s.State == "closed"
 		return failed && !recovered || slow && silent || waited > defaults.MaxOutage
 	})
 }

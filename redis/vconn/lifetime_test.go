@@ -107,12 +107,7 @@ func TestASilentOutageWithdrawsQueuedCommands(t *testing.T) {
 				d.Options.MaxAge = time.Second
 			}
 			var hanging atomic.Bool
-			d.Options.OnConnect = func(context.Context, *redis.Conn) error {
-				for hanging.Load() {
-					time.Sleep(time.Millisecond)
-				}
-				return nil
-			}
+			d.Options.OnConnect = hangWhile(&hanging)
 			bubble(t, first("", scripted.Action{}), d, func(t *testing.T, s *scripted.Server, c *client) {
 				c.do([]string{"INCR a"}, "$1 a")
 				if hanging.Store(!refusing); refusing {
@@ -130,6 +125,39 @@ func TestASilentOutageWithdrawsQueuedCommands(t *testing.T) {
 				require.Zero(t, s.Executions("q"), "refusing %v, after %v", refusing, stay)
 			})
 		}
+	}
+}
+
+// A planned reconnect does not end an outage of refusals.
+func TestRefusalsCountAcrossARenewal(t *testing.T) {
+	d := &Dialer{ErrorReplies: true}
+	var hanging atomic.Bool
+	d.Options.MaxAge, d.Options.DialTimeout, d.Options.OnConnect = 3*time.Second, time.Minute, hangWhile(&hanging)
+	refuse := func(r scripted.Request) (now scripted.Action) {
+		if r.Token() == "q" && hanging.Load() {
+			return scripted.Refuse("NOREPLICAS too few")
+		}
+		return now
+	}
+	bubble(t, refuse, d, func(t *testing.T, s *scripted.Server, c *client) {
+		c.do([]string{"INCR a"}, "$1 a")
+		hanging.Store(true)
+		c.send("LPOP q")
+		require.NoError(t, c.conn.Close())
+		time.Sleep(silentOutage + time.Second)
+		hanging.Store(false)
+		time.Sleep(time.Minute)
+		require.Zero(t, s.Executions("q"))
+	})
+}
+
+// hangWhile returns an OnConnect hook that keeps dials from finishing while hanging is set.
+func hangWhile(hanging *atomic.Bool) func(context.Context, *redis.Conn) error {
+	return func(context.Context, *redis.Conn) error {
+		for hanging.Load() {
+			time.Sleep(time.Millisecond)
+		}
+		return nil
 	}
 }
 
