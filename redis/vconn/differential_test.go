@@ -114,6 +114,18 @@ func TestRandomStatefulCommandsAgreeWithADirectConnection(t *testing.T) {
 	}
 }
 
+// pinWritten keeps the shared connections that a later WAIT needs from being evicted. A program has
+// more than maxUnused sessions, and the WAIT would then fail, as docs/FDPROXY.md states.
+func pinWritten(d *Dialer) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, b := range d.mu.backends {
+		if b.writers > 0 {
+			b.refs++
+		}
+	}
+}
+
 func compareProgram(t *testing.T, servers [2]*testserver.Redis, seed int) {
 	random := rand.New(rand.NewPCG(uint64(seed), 0))
 	d := &Dialer{FindCluster: true, ErrorReplies: true}
@@ -138,6 +150,7 @@ func compareProgram(t *testing.T, servers [2]*testserver.Redis, seed int) {
 		for j, got := range virtual[i].run(commands) {
 			require.True(t, agree(want[j], got), "%s\ndirect:  %s\nvirtual: %s", commands[j], want[j], got)
 		}
+		pinWritten(d)
 	}
 	kinds := [][]string{dataCommands, dataCommands, dataCommands, txCommands, txCommands, sessionCommands, sessionCommands, pubsubCommands}
 	for range 200 {

@@ -2,6 +2,7 @@ package vconn
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"strings"
 	"sync/atomic"
@@ -286,4 +287,18 @@ func TestClusterWaitSkipsNoMasterBehindAGateway(t *testing.T) {
 	nodes.Replica(behind).Stop()
 	c.do([]string{"SET b 1", "SET a 1"}, "+OK", "+OK")
 	require.Regexp(t, "^(:0|-UNCERTAIN)", c.ask("WAIT 1 1000"))
+}
+
+// Writes can be confirmed after a change of database only while their shared connection stays open.
+func TestWaitFailsOnceTheWritesConnectionIsEvicted(t *testing.T) {
+	t.Parallel()
+	s, d := server(t, testserver.RedisOptions{})
+	d.ErrorReplies = true
+	c := dial(t, d, s.Addr())
+	c.do([]string{"INCR n"}, ":1")
+	for db := 1; db <= maxUnused; db++ {
+		c.do([]string{fmt.Sprint("SELECT ", db), "INCR n", "WAIT 0 0"}, "+OK", ":1", ":0")
+	}
+	c.do([]string{fmt.Sprint("SELECT ", maxUnused+1), "INCR n"}, "+OK", ":1")
+	require.Contains(t, c.ask("WAIT 0 0"), "-UNCERTAIN")
 }
