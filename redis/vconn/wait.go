@@ -70,6 +70,15 @@ func (log *writeLog) note(b *backend, master *redis.Client) {
 	})
 }
 
+// keepIfWritten keeps b, which is not the client's backend any more, from expiring if the next WAIT
+// must cover writes that were sent through it.
+func (w *worker) keepIfWritten(b *backend) {
+	if slices.ContainsFunc(w.writes, func(t writeTarget) bool { return t.backend == b }) && !slices.Contains(w.written, b) {
+		w.written = append(w.written, b)
+		b.addWriters(1)
+	}
+}
+
 // forgetWrites clears the list of servers that the next WAIT must cover, and lets the shared
 // clients that were kept open only for that WAIT expire.
 func (w *worker) forgetWrites() {
@@ -93,7 +102,10 @@ func (w *worker) noteWrite(key []byte) {
 	switch {
 	case w.held != nil && !w.cluster:
 		w.noteServer(w.held)
-		w.writes.note(w.backend, w.held.master)
+		// The client may have changed its session since it borrowed the connection.
+		if w.writes.note(w.held.backend, w.held.master); w.held.backend != w.backend {
+			w.keepIfWritten(w.held.backend)
+		}
 	case key != nil || !w.cluster:
 		w.writes.note(w.backend, w.masterOf(key))
 	default:

@@ -3,7 +3,9 @@ package vconn
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -301,4 +303,21 @@ func TestWaitFailsOnceTheWritesConnectionIsEvicted(t *testing.T) {
 	}
 	c.do([]string{fmt.Sprint("SELECT ", maxUnused+1), "INCR n"}, "+OK", ":1")
 	require.Contains(t, c.ask("WAIT 0 0"), "-UNCERTAIN")
+}
+
+// A dedicated connection belongs to the session in which it was borrowed, also after a SELECT.
+func TestWaitCoversWritesOnALinkThatChangedItsSession(t *testing.T) {
+	t.Parallel()
+	s, d := server(t, testserver.RedisOptions{})
+	d.ErrorReplies = true
+	c := dial(t, d, s.Addr())
+	c.do([]string{"WATCH k", "SELECT 1", "INCR n", "WAIT 0 0"}, "+OK", "+OK", ":1", ":0")
+	c.do([]string{"UNWATCH", "GET n"}, "+OK", "$1 1")
+	d.mu.Lock()
+	backends := slices.Collect(maps.Values(d.mu.backends))
+	d.mu.Unlock()
+	for _, b := range backends {
+		b.expire() // as after spareTime
+	}
+	c.do([]string{"WAIT 0 0"}, ":0")
 }

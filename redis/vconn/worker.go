@@ -5,7 +5,6 @@ import (
 	"errors"
 	"io"
 	"log/slog"
-	"slices"
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
@@ -299,10 +298,7 @@ func (w *worker) disconnect() {
 	if b == nil {
 		return
 	}
-	if slices.ContainsFunc(w.writes, func(t writeTarget) bool { return t.backend == b }) && !slices.Contains(w.written, b) {
-		w.written = append(w.written, b)
-		b.addWriters(1)
-	}
+	w.keepIfWritten(b)
 	b.release()
 	w.backend = nil
 }
