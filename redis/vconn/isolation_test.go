@@ -73,7 +73,7 @@ func TestAnOutputLimitThatAClientSetsAppliesAtOnce(t *testing.T) {
 	c := dial(t, d, s.Addr())
 	_, _ = io.WriteString(c.conn, "CONFIG SET client-output-buffer-limit 'normal 1mb 0 0'\r\n")
 	require.Equal(t, "+OK", c.reply())
-	c.send("GET big")
+	c.send("GETRANGE big 0 -1") // Valkey 9 sends a GET's value without a copy, and a fast reader then escapes the limit
 	c.requireClosed()
 	require.Contains(t, s.Text("CLIENT", "LIST"), "cmd=config", "the shared connection")
 }
