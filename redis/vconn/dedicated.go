@@ -37,7 +37,9 @@ func (w *worker) onLink(r *redis.Request) (err error) {
 		l = nil
 	}
 	w.expectConfirmations(r, x)
-	if r.Writes {
+	if r.Writes && l != nil {
+		w.noteWriteOn(l)
+	} else if r.Writes {
 		w.noteWrite(x.key)
 	}
 	if l != nil {

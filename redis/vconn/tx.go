@@ -51,7 +51,9 @@ func (w *worker) queue(data []byte) (n int, err error) {
 	for r := range requests(data[n:]) {
 		switch {
 		case r.Name == "EXEC" && !tx.aborted:
-			if n += len(r.Frame); tx.writes {
+			if n += len(r.Frame); tx.writes && w.watch != nil {
+				w.noteWriteOn(w.watch.link)
+			} else if tx.writes {
 				w.noteWrite(tx.key)
 			}
 			if err := w.exec(&r); err != nil {

@@ -56,6 +56,14 @@ func (log writeLog) has(master *redis.Client) bool {
 	return slices.ContainsFunc(log, func(t writeTarget) bool { return t.master == master })
 }
 
+// expectsDial reports whether the writes to master are recorded under a shared connection that has
+// not been opened yet.
+func (log writeLog) expectsDial(master *redis.Client) bool {
+	return slices.ContainsFunc(log, func(t writeTarget) bool {
+		return t.master == master && t.connection > master.Engine().Stats().Sessions
+	})
+}
+
 func (log *writeLog) note(b *backend, master *redis.Client) {
 	if len(*log) == maxWriteTargets || log.has(master) {
 		return
@@ -101,11 +109,7 @@ func (w *worker) noteServer(l *link) {
 func (w *worker) noteWrite(key []byte) {
 	switch {
 	case w.held != nil && !w.cluster:
-		w.noteServer(w.held)
-		// The client may have changed its session since it borrowed the connection.
-		if w.writes.note(w.held.backend, w.held.master); w.held.backend != w.backend {
-			w.keepIfWritten(w.held.backend)
-		}
+		w.noteWriteOn(w.held)
 	case key != nil || !w.cluster:
 		w.writes.note(w.backend, w.masterOf(key))
 	default:
@@ -113,6 +117,23 @@ func (w *worker) noteWrite(key []byte) {
 			w.writes.note(w.backend, master)
 		}
 	}
+}
+
+// noteWriteOn is noteWrite for a write on l, a dedicated connection that the client already holds.
+func (w *worker) noteWriteOn(l *link) {
+	// The client may have changed its session since it borrowed the connection.
+	if w.writes.note(l.backend, l.master); l.backend != w.backend {
+		w.keepIfWritten(l.backend)
+	}
+	// WAIT relies on the shared connection to show that the server has not restarted, so that
+	// connection must be older than the write. If one dial cannot open it, the write goes ahead and
+	// only the WAIT fails.
+	if !w.serverMismatch && w.writes.expectsDial(l.master) {
+		ping := single("PING")
+		ping.spec.FailFast = true
+		w.serverMismatch = l.master.Do(w.ctx, ping) != nil
+	}
+	w.noteServer(l)
 }
 
 var errUnconfirmable = &fdengine.CallError{

@@ -2,6 +2,7 @@ package vconn
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"net"
@@ -320,4 +321,92 @@ func TestWaitCoversWritesOnALinkThatChangedItsSession(t *testing.T) {
 		b.expire() // as after spareTime
 	}
 	c.do([]string{"WAIT 0 0"}, ":0")
+}
+
+// cutShared closes the shared connection to s, as the server's idle timeout would, and waits until d
+// has noticed. It spares the connection on which a client has just watched the key "a".
+func cutShared(t *testing.T, s *testserver.Redis, d *Dialer) {
+	t.Helper()
+	engine := d.backends()[0].client.MasterOf([]byte("a")).Engine()
+	sessions := engine.Stats().Sessions
+	for line := range strings.Lines(s.Text("CLIENT", "LIST", "TYPE", "normal")) {
+		if !strings.Contains(line, " cmd=watch ") && !strings.Contains(line, " cmd=client") {
+			s.Text("CLIENT", "KILL", "ID", strings.TrimPrefix(strings.Fields(line)[0], "id="))
+		}
+	}
+	eventually(t, "the shared connection is closed", func() bool {
+		stats := engine.Stats()
+		return stats.State != running || stats.Sessions != sessions
+	})
+}
+
+// A shared connection that is opened only after a write on a dedicated connection may reach a
+// server that has restarted in between.
+func TestWaitAfterALinkWroteWithoutASharedConnection(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"one server", "another database", "cluster"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			var s *testserver.Redis
+			if name == "cluster" {
+				s = testserver.StartCluster(t, "--cluster-node-timeout", "60000").Master(int(cluster.Slot([]byte("a"))))
+			} else {
+				s = testserver.StartRedis(t, testserver.RedisOptions{})
+			}
+			for _, restart := range []bool{false, true} {
+				d := &Dialer{FindCluster: name == "cluster", ErrorReplies: true}
+				defer d.Close()
+				c := dial(t, d, s.Addr())
+				c.do([]string{"WATCH a"}, "+OK")
+				if cutShared(t, s, d); name == "another database" {
+					c.do([]string{"SELECT 1"}, "+OK")
+				}
+				c.do([]string{"MULTI", "SET a 1", "EXEC"}, "+OK", "+QUEUED", "*1 +OK")
+				want := "^:[01]$"
+				if restart {
+					s.Kill9()
+					s.Restart()
+					want = "^-UNCERTAIN"
+				}
+				require.Regexp(t, want, c.ask("WAIT 0 0"))
+			}
+		})
+	}
+}
+
+// The server refuses new connections, as at maxclients. Only the WAIT depends on one.
+func TestALinkWritesWhenNoSharedConnectionCanBeOpened(t *testing.T) {
+	t.Parallel()
+	s, d := server(t, testserver.RedisOptions{})
+	d.ErrorReplies, d.Options.Engine.MaxOutage = true, time.Hour
+	var full atomic.Bool
+	d.Options.DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error) {
+		if full.Load() {
+			return nil, errors.New("connection refused")
+		}
+		return new(net.Dialer).DialContext(ctx, network, addr)
+	}
+	c := dial(t, d, s.Addr())
+	c.do([]string{"WATCH a"}, "+OK")
+	full.Store(true)
+	cutShared(t, s, d)
+	c.do([]string{"MULTI", "SET a 1", "EXEC"}, "+OK", "+QUEUED", "*1 +OK")
+	full.Store(false)
+	require.Contains(t, c.ask("WAIT 0 0"), "-UNCERTAIN")
+}
+
+// A transaction runs where its keys are watched, which need not be the owner of their slot.
+func TestClusterWaitCoversATransactionOnAnImportingMaster(t *testing.T) {
+	t.Parallel()
+	nodes := testserver.StartCluster(t, "--cluster-node-timeout", "60000")
+	d := &Dialer{FindCluster: true}
+	defer d.Close()
+	slot := int(cluster.Slot([]byte("a")))
+	from, to := nodes.Master(slot), nodes.Master(int(cluster.Slot([]byte("b"))))
+	to.Text("CLUSTER", "SETSLOT", fmt.Sprint(slot), "IMPORTING", from.Text("CLUSTER", "MYID"))
+	from.Text("CLUSTER", "SETSLOT", fmt.Sprint(slot), "MIGRATING", to.Text("CLUSTER", "MYID"))
+	c := dial(t, d, from.Addr())
+	c.do([]string{"WATCH a", "WAIT 1 0"}, "+OK", ":1")
+	nodes.Replica(to).Stop()
+	c.do([]string{"MULTI", "SET a 1", "EXEC", "WAIT 1 1000"}, "+OK", "+QUEUED", "*1 +OK", ":0")
 }

@@ -35,7 +35,7 @@ type worker struct {
 	scripts  usedScripts
 
 	writes         writeLog
-	serverMismatch bool       // a dedicated connection reached a different server than the shared one
+	serverMismatch bool       // a dedicated connection may have reached a different server than the shared one
 	written        []*backend // shared clients used earlier, kept open so that WAIT can confirm their writes
 	confirmed      string     // the acknowledgement counts that the last successful WAIT asked for
 
