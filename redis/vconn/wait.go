@@ -126,12 +126,12 @@ func (w *worker) noteWriteOn(l *link) {
 		w.keepIfWritten(l.backend)
 	}
 	// WAIT relies on the shared connection to show that the server has not restarted, so that
-	// connection must be older than the write. If one dial cannot open it, the write goes ahead and
-	// only the WAIT fails.
+	// connection must be older than the write. The client may never send WAIT, so the write goes
+	// ahead well within a library's usual timeout, and then only the WAIT fails.
 	if !w.serverMismatch && w.writes.expectsDial(l.master) {
-		ping := single("PING")
-		ping.spec.FailFast = true
-		w.serverMismatch = l.master.Do(w.ctx, ping) != nil
+		ctx, cancel := context.WithTimeout(w.ctx, max(time.Second, w.dialer.Options.DialTimeout/5))
+		defer cancel()
+		w.serverMismatch = l.master.Do(ctx, single("PING")) != nil
 	}
 	w.noteServer(l)
 }

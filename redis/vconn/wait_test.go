@@ -355,6 +355,7 @@ func TestWaitAfterALinkWroteWithoutASharedConnection(t *testing.T) {
 			}
 			for _, restart := range []bool{false, true} {
 				d := &Dialer{FindCluster: name == "cluster", ErrorReplies: true}
+				d.Options.DialTimeout = time.Minute
 				defer d.Close()
 				c := dial(t, d, s.Addr())
 				c.do([]string{"WATCH a"}, "+OK")
@@ -374,11 +375,8 @@ func TestWaitAfterALinkWroteWithoutASharedConnection(t *testing.T) {
 	}
 }
 
-// The server refuses new connections, as at maxclients. Only the WAIT depends on one.
-func TestALinkWritesWhenNoSharedConnectionCanBeOpened(t *testing.T) {
-	t.Parallel()
-	s, d := server(t, testserver.RedisOptions{})
-	d.ErrorReplies, d.Options.Engine.MaxOutage = true, time.Hour
+// refuseDials makes the dials of d fail while the result is true, as at the server's maxclients.
+func refuseDials(d *Dialer) *atomic.Bool {
 	var full atomic.Bool
 	d.Options.DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error) {
 		if full.Load() {
@@ -386,6 +384,14 @@ func TestALinkWritesWhenNoSharedConnectionCanBeOpened(t *testing.T) {
 		}
 		return new(net.Dialer).DialContext(ctx, network, addr)
 	}
+	return &full
+}
+
+func TestALinkWritesWhenNoSharedConnectionCanBeOpened(t *testing.T) {
+	t.Parallel()
+	s, d := server(t, testserver.RedisOptions{})
+	d.ErrorReplies, d.Options.Engine.MaxOutage = true, time.Hour
+	full := refuseDials(d)
 	c := dial(t, d, s.Addr())
 	c.do([]string{"WATCH a"}, "+OK")
 	full.Store(true)
@@ -393,6 +399,23 @@ func TestALinkWritesWhenNoSharedConnectionCanBeOpened(t *testing.T) {
 	c.do([]string{"MULTI", "SET a 1", "EXEC"}, "+OK", "+QUEUED", "*1 +OK")
 	full.Store(false)
 	require.Contains(t, c.ask("WAIT 0 0"), "-UNCERTAIN")
+}
+
+// An idle engine remembers its last failed dial, also when the server accepts connections again.
+func TestWaitCoversALinksWriteAfterAnOutageHasEnded(t *testing.T) {
+	t.Parallel()
+	s, d := server(t, testserver.RedisOptions{})
+	d.ErrorReplies, d.Options.DialTimeout = true, time.Minute
+	full := refuseDials(d)
+	c := dial(t, d, s.Addr())
+	c.do([]string{"WATCH a"}, "+OK")
+	full.Store(true)
+	cutShared(t, s, d)
+	ping := single("PING")
+	ping.spec.FailFast = true
+	require.ErrorIs(t, d.backends()[0].client.Do(t.Context(), ping), fdengine.ErrUnavailable)
+	full.Store(false)
+	c.do([]string{"MULTI", "SET a 1", "EXEC", "WAIT 0 0"}, "+OK", "+QUEUED", "*1 +OK", ":0")
 }
 
 // A transaction runs where its keys are watched, which need not be the owner of their slot.
