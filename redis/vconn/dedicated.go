@@ -67,7 +67,7 @@ func (w *worker) onLink(r *redis.Request) (err error) {
 // onHeld runs x on a dedicated connection that holds the client's server-side state, so x cannot
 // move to another server.
 func (w *worker) onHeld(l *link, x *exchange) error {
-	w.waitFor(false, l.master)
+	w.waitForHeld(l)
 	err := w.roundTrip(l, x)
 	if errors.Is(err, errLinkLost) {
 		return errReconnect

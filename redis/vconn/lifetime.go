@@ -32,6 +32,7 @@ type waiting struct {
 	opening *backend
 	masters []*redis.Client
 	dialing bool // the worker is waiting for a dedicated connection to be dialed
+	held    bool // the requests run on a connection that the client holds, and need no other
 }
 
 // waitFor records the masters on which the worker's current requests depend.
@@ -39,7 +40,15 @@ func (c *Conn) waitFor(dialing bool, masters ...*redis.Client) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	w := &c.mu.waiting
-	w.opening, w.dialing, w.masters = nil, dialing, append(w.masters[:0], masters...)
+	w.opening, w.dialing, w.held, w.masters = nil, dialing, false, append(w.masters[:0], masters...)
+}
+
+// waitForHeld records that the worker's current requests run on l, which the client holds.
+func (c *Conn) waitForHeld(l *link) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	w := &c.mu.waiting
+	w.opening, w.dialing, w.held, w.masters = nil, false, true, append(w.masters[:0], l.master)
 }
 
 // Drain closes the input on behalf of a client that is still connected. Read returns io.EOF after
@@ -124,7 +133,7 @@ func (c *Conn) watchForOutage() {
 		for _, master := range w.masters {
 			// An engine that is waiting to reconnect does not know whether the server is back, so
 			// probe with a dial.
-			if s := master.Engine().Stats(); !probed && s.Outage > 0 && s.State != running {
+			if s := master.Engine().Stats(); !probed && !w.held && s.Outage > 0 && s.State != running {
 				if probed = true; c.dialFails(master) {
 					return
 				}
@@ -159,6 +168,9 @@ func (c *Conn) inOutage() bool {
 	slow := time.Since(w.since) > silentOutage
 	if w.opening != nil {
 		return slow || w.opening.retrying()
+	}
+	if w.held && !slow {
+		return false // a server that refuses new connections may still serve this one
 	}
 	return slices.ContainsFunc(w.masters, func(master *redis.Client) bool {
 		waited, left := time.Since(w.since), time.Since(leftAt)

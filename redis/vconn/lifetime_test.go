@@ -74,6 +74,37 @@ func TestAHealthyServerRunsEverythingWrittenBeforeClose(t *testing.T) {
 	}
 }
 
+// The commands on a held connection do not need the shared one, which the server may refuse, as at
+// maxclients.
+func TestFailedDialsWithdrawNothingFromAHeldConnection(t *testing.T) {
+	script := func(r scripted.Request) scripted.Action {
+		switch r.Token() {
+		case "cut":
+			return scripted.DropAfter()
+		case "w":
+			return scripted.Reply("+OK\r\n")
+		}
+		return scripted.Delay(5 * time.Millisecond)
+	}
+	for name, leave := range departures {
+		for _, bystander := range []bool{false, true} {
+			d := &Dialer{ErrorReplies: true}
+			bubble(t, script, d, func(t *testing.T, s *scripted.Server, c *client) {
+				c.do([]string{"WATCH w"}, "+OK")
+				other := dial(t, d, "server")
+				s.RefuseConns(true)
+				if require.Contains(t, other.ask("INCR cut"), "-UNCERTAIN"); bystander {
+					other.send("INCR kept")
+				}
+				c.send(slices.Repeat([]string{"INCR n"}, 500)...)
+				require.NoError(t, leave(c.conn.(*Conn)))
+				time.Sleep(time.Minute)
+				require.Equal(t, 500, s.Executions("n"), "%s, bystander %v", name, bystander)
+			})
+		}
+	}
+}
+
 // A long wait for a slow server does not make the next planned reconnect an outage.
 func TestARenewalWithdrawsNothing(t *testing.T) {
 	for name, leave := range departures {
