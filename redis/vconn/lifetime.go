@@ -24,6 +24,9 @@ const (
 	// silentOutage is how long a dial may take, or the server may keep refusing commands, before
 	// that counts as an outage.
 	silentOutage = 5 * time.Second
+	// heldStall is how long a held connection may keep its client waiting before an outage of the
+	// shared connection applies to it too.
+	heldStall = time.Second
 )
 
 // waiting describes what a virtual connection's running requests are waiting for, and since when.
@@ -169,7 +172,7 @@ func (c *Conn) inOutage() bool {
 	if w.opening != nil {
 		return slow || w.opening.retrying()
 	}
-	if w.held && !slow {
+	if w.held && time.Since(w.since) <= heldStall {
 		return false // a server that refuses new connections may still serve this one
 	}
 	return slices.ContainsFunc(w.masters, func(master *redis.Client) bool {

@@ -75,31 +75,45 @@ func TestAHealthyServerRunsEverythingWrittenBeforeClose(t *testing.T) {
 }
 
 // The commands on a held connection do not need the shared one, which the server may refuse, as at
-// maxclients.
-func TestFailedDialsWithdrawNothingFromAHeldConnection(t *testing.T) {
+// maxclients. They are withdrawn only if the held connection stalls too.
+func TestFailedDialsWithdrawOnlyFromAHeldConnectionThatStalls(t *testing.T) {
 	script := func(r scripted.Request) scripted.Action {
 		switch r.Token() {
 		case "cut":
 			return scripted.DropAfter()
 		case "w":
 			return scripted.Reply("+OK\r\n")
+		case "stall":
+			return scripted.Delay(3 * time.Second)
 		}
-		return scripted.Delay(5 * time.Millisecond)
+		return scripted.Delay(time.Millisecond)
 	}
-	for name, leave := range departures {
-		for _, bystander := range []bool{false, true} {
+	writes := slices.Repeat([]string{"INCR n"}, 500)
+	for name, tc := range map[string]struct {
+		bystander   bool
+		dialTimeout time.Duration
+		commands    []string
+		want        int
+	}{
+		"alone":        {commands: writes, want: 500},
+		"bystander":    {bystander: true, commands: writes, want: 500},
+		"long timeout": {dialTimeout: time.Minute, commands: writes, want: 500},
+		"stall":        {bystander: true, commands: []string{"INCR stall", "BLPOP n 0"}},
+	} {
+		for how, leave := range departures {
 			d := &Dialer{ErrorReplies: true}
+			d.Options.DialTimeout = tc.dialTimeout
 			bubble(t, script, d, func(t *testing.T, s *scripted.Server, c *client) {
 				c.do([]string{"WATCH w"}, "+OK")
 				other := dial(t, d, "server")
 				s.RefuseConns(true)
-				if require.Contains(t, other.ask("INCR cut"), "-UNCERTAIN"); bystander {
+				if require.Contains(t, other.ask("INCR cut"), "-UNCERTAIN"); tc.bystander {
 					other.send("INCR kept")
 				}
-				c.send(slices.Repeat([]string{"INCR n"}, 500)...)
+				c.send(tc.commands...)
 				require.NoError(t, leave(c.conn.(*Conn)))
 				time.Sleep(time.Minute)
-				require.Equal(t, 500, s.Executions("n"), "%s, bystander %v", name, bystander)
+				require.Equal(t, tc.want, s.Executions("n"), "%s, %s", name, how)
 			})
 		}
 	}
