@@ -35,7 +35,8 @@ type waiting struct {
 	opening *backend
 	masters []*redis.Client
 	dialing bool // the worker is waiting for a dedicated connection to be dialed
-	held    bool // the requests run on a connection that the client holds, and need no other
+	// heldAt is when the requests were sent on a connection that the client holds; otherwise zero.
+	heldAt time.Time
 }
 
 // waitFor records the masters on which the worker's current requests depend.
@@ -43,7 +44,7 @@ func (c *Conn) waitFor(dialing bool, masters ...*redis.Client) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	w := &c.mu.waiting
-	w.opening, w.dialing, w.held, w.masters = nil, dialing, false, append(w.masters[:0], masters...)
+	w.opening, w.dialing, w.heldAt, w.masters = nil, dialing, time.Time{}, append(w.masters[:0], masters...)
 }
 
 // waitForHeld records that the worker's current requests run on l, which the client holds.
@@ -51,7 +52,7 @@ func (c *Conn) waitForHeld(l *link) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	w := &c.mu.waiting
-	w.opening, w.dialing, w.held, w.masters = nil, false, true, append(w.masters[:0], l.master)
+	w.opening, w.dialing, w.heldAt, w.masters = nil, false, time.Now(), append(w.masters[:0], l.master)
 }
 
 // Drain closes the input on behalf of a client that is still connected. Read returns io.EOF after
@@ -136,7 +137,7 @@ func (c *Conn) watchForOutage() {
 		for _, master := range w.masters {
 			// An engine that is waiting to reconnect does not know whether the server is back, so
 			// probe with a dial.
-			if s := master.Engine().Stats(); !probed && !w.held && s.Outage > 0 && s.State != running {
+			if s := master.Engine().Stats(); !probed && w.heldAt.IsZero() && s.Outage > 0 && s.State != running {
 				if probed = true; c.dialFails(master) {
 					return
 				}
@@ -172,7 +173,7 @@ func (c *Conn) inOutage() bool {
 	if w.opening != nil {
 		return slow || w.opening.retrying()
 	}
-	if w.held && time.Since(w.since) <= heldStall {
+	if time.Since(w.heldAt) <= heldStall {
 		return false // a server that refuses new connections may still serve this one
 	}
 	return slices.ContainsFunc(w.masters, func(master *redis.Client) bool {

@@ -99,6 +99,8 @@ func TestFailedDialsWithdrawOnlyFromAHeldConnectionThatStalls(t *testing.T) {
 		"bystander":    {bystander: true, commands: writes, want: 500},
 		"long timeout": {dialTimeout: time.Minute, commands: writes, want: 500},
 		"stall":        {bystander: true, commands: []string{"INCR stall", "BLPOP n 0"}},
+		"late pop":     {commands: []string{"BLPOP n 0"}, dialTimeout: 10 * time.Second},
+		"long stall":   {commands: []string{"INCR stall", "BLPOP n 0"}},
 	} {
 		for how, leave := range departures {
 			d := &Dialer{ErrorReplies: true}

@@ -132,9 +132,6 @@ func (w *worker) noteWriteOn(l *link) {
 		ctx, cancel := context.WithTimeout(w.ctx, max(time.Second, w.dialer.Options.DialTimeout/5))
 		defer cancel()
 		w.serverMismatch = l.master.Do(ctx, single("PING")) != nil
-		w.mu.Lock()
-		w.mu.waiting.since = time.Now() // l has kept nobody waiting
-		w.mu.Unlock()
 	}
 	w.noteServer(l)
 }

@@ -209,7 +209,7 @@ func (w *worker) commit(batchDone bool) (behind bool) {
 	w.deliverLocked(w.pushes)
 	w.reply, w.pushes, w.x = framing.Release(w.reply), nil, exchange{reply: framing.Release(w.x.reply)}
 	w.publishLocked()
-	w.mu.waiting.masters, w.mu.waiting.opening, w.mu.waiting.held = w.mu.waiting.masters[:0], nil, false
+	w.mu.waiting.masters, w.mu.waiting.opening, w.mu.waiting.heldAt = w.mu.waiting.masters[:0], nil, time.Time{}
 	if batchDone {
 		if !w.proxied {
 			w.mu.answered.addAll(w.mu.batch)
