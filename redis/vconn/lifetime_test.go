@@ -74,9 +74,9 @@ func TestAHealthyServerRunsEverythingWrittenBeforeClose(t *testing.T) {
 	}
 }
 
-// The commands on a held connection do not need the shared one, which the server may refuse, as at
-// maxclients. They are withdrawn only if the held connection stalls too.
-func TestFailedDialsWithdrawOnlyFromAHeldConnectionThatStalls(t *testing.T) {
+// withoutShared runs f with a client that holds a connection, while the shared connection is closed
+// and the server refuses new ones, as at maxclients.
+func withoutShared(t *testing.T, d *Dialer, f func(t *testing.T, s *scripted.Server, c *client)) {
 	script := func(r scripted.Request) scripted.Action {
 		switch r.Token() {
 		case "cut":
@@ -88,36 +88,60 @@ func TestFailedDialsWithdrawOnlyFromAHeldConnectionThatStalls(t *testing.T) {
 		}
 		return scripted.Delay(time.Millisecond)
 	}
+	d.ErrorReplies = true
+	bubble(t, script, d, func(t *testing.T, s *scripted.Server, c *client) {
+		c.do([]string{"WATCH w"}, "+OK")
+		s.RefuseConns(true)
+		require.Contains(t, dial(t, d, "server").ask("INCR cut"), "-UNCERTAIN")
+		f(t, s, c)
+	})
+}
+
+// The commands on a held connection do not need the shared one.
+func TestFailedDialsWithdrawOnlyFromAHeldConnectionThatStalls(t *testing.T) {
 	writes := slices.Repeat([]string{"INCR n"}, 500)
 	for name, tc := range map[string]struct {
-		bystander   bool
-		dialTimeout time.Duration
-		commands    []string
-		want        int
+		bystander         bool
+		dialTimeout, stay time.Duration
+		commands          []string
+		want              int
 	}{
-		"alone":        {commands: writes, want: 500},
-		"bystander":    {bystander: true, commands: writes, want: 500},
-		"long timeout": {dialTimeout: time.Minute, commands: writes, want: 500},
-		"stall":        {bystander: true, commands: []string{"INCR stall", "BLPOP n 0"}},
-		"late pop":     {commands: []string{"BLPOP n 0"}, dialTimeout: 10 * time.Second},
-		"long stall":   {commands: []string{"INCR stall", "BLPOP n 0"}},
+		"alone":            {commands: writes, stay: 500 * time.Millisecond, want: 500},
+		"bystander":        {bystander: true, commands: writes, want: 500},
+		"long timeout":     {dialTimeout: time.Minute, stay: 10 * time.Second, commands: writes, want: 500},
+		"stall":            {commands: []string{"INCR stall", "BLPOP n 0"}, stay: 500 * time.Millisecond},
+		"stall, bystander": {bystander: true, commands: []string{"INCR stall", "BLPOP n 0"}},
+		"late pop":         {dialTimeout: time.Minute, stay: 2 * time.Second, commands: []string{"BLPOP n 0"}},
 	} {
 		for how, leave := range departures {
-			d := &Dialer{ErrorReplies: true}
+			d := new(Dialer)
 			d.Options.DialTimeout = tc.dialTimeout
-			bubble(t, script, d, func(t *testing.T, s *scripted.Server, c *client) {
-				c.do([]string{"WATCH w"}, "+OK")
-				other := dial(t, d, "server")
-				s.RefuseConns(true)
-				if require.Contains(t, other.ask("INCR cut"), "-UNCERTAIN"); tc.bystander {
-					other.send("INCR kept")
+			withoutShared(t, d, func(t *testing.T, s *scripted.Server, c *client) {
+				if tc.bystander {
+					dial(t, d, "server").send("INCR kept")
 				}
 				c.send(tc.commands...)
+				time.Sleep(tc.stay)
 				require.NoError(t, leave(c.conn.(*Conn)))
 				time.Sleep(time.Minute)
 				require.Equal(t, tc.want, s.Executions("n"), "%s, %s", name, how)
 			})
 		}
+	}
+}
+
+// If the write waited longer, a pop behind it could take an element that was pushed after the client
+// had left.
+func TestAHeldWriteStopsWaitingWhenItsClientLeaves(t *testing.T) {
+	for how, leave := range departures {
+		withoutShared(t, new(Dialer), func(t *testing.T, s *scripted.Server, c *client) {
+			c.send("INCR n")
+			time.Sleep(100 * time.Millisecond)
+			require.Zero(t, s.Executions("n"), how)
+			require.NoError(t, leave(c.conn.(*Conn)))
+			time.Sleep(10 * time.Millisecond)
+			require.Equal(t, 1, s.Executions("n"), how)
+		})
 	}
 }
 

@@ -126,14 +126,26 @@ func (w *worker) noteWriteOn(l *link) {
 		w.keepIfWritten(l.backend)
 	}
 	// WAIT relies on the shared connection to show that the server has not restarted, so that
-	// connection must be older than the write. The client may never send WAIT, so the write goes
-	// ahead well within a library's usual timeout, and then only the WAIT fails.
+	// connection must be older than the write. Without one the write runs, and only the WAIT fails.
 	if !w.serverMismatch && w.writes.expectsDial(l.master) {
-		ctx, cancel := context.WithTimeout(w.ctx, max(time.Second, w.dialer.Options.DialTimeout/5))
-		defer cancel()
-		w.serverMismatch = l.master.Do(ctx, single("PING")) != nil
+		w.serverMismatch = !w.reopenShared(l.master)
 	}
 	w.noteServer(l)
+}
+
+// reopenShared waits for master's shared connection, and reports whether it is up. The client may
+// never send WAIT, so the wait ends well within a library's usual timeout, or with the client's input.
+func (w *worker) reopenShared(master *redis.Client) bool {
+	ctx, cancel := context.WithTimeout(w.ctx, max(time.Second, w.dialer.Options.DialTimeout/5))
+	defer cancel()
+	go func() {
+		select {
+		case <-w.inputEnd:
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
+	return master.Do(ctx, single("PING")) == nil
 }
 
 var errUnconfirmable = &fdengine.CallError{
