@@ -50,7 +50,7 @@ func Open(path string) (_ *Journal, err error) {
 	}
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, f.Close())
+			err = errors.Join(err, unlockAndClose(f))
 		}
 	}()
 	if err := lock(f); err != nil {
@@ -185,7 +185,7 @@ func (j *Journal) append(b []byte) error {
 }
 
 // Close flushes the journal, then closes and unlocks the file.
-func (j *Journal) Close() error { return errors.Join(j.Flush(), j.f.Close()) }
+func (j *Journal) Close() error { return errors.Join(j.Flush(), unlockAndClose(j.f)) }
 
 // syncDir syncs a directory, which makes the names of new files in it durable.
 func syncDir(dir string) error {
