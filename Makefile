@@ -144,13 +144,13 @@ mutants: tools/bin/gremlins ## Run mutation tests on the core (takes hours)
 matrix: tools/bin/gotestsum ## Test redis/... and fdproxy on four Redis and Valkey versions (ARGS=)
 	@.ci/matrix $(ARGS)
 
-# Prints one line for each failover, pause and resharding scenario, in about four minutes. It measures
+# Prints one line for each failover, pause and resharding scenario, in about six minutes. It measures
 # how long calls stall, so it runs without the race detector.
 cluster: export FULLDUPLEX_REQUIRE_SERVERS := 1
 cluster: servers ## Run the Redis Cluster and Sentinel failover scenarios (SEED=)
 	@$(GO) test -count=1 ./redis -run TestPipelinesDuringSlotMigration -pipeline.moves 40 -pipeline.seed $(or $(SEED),1)
 	@$(GO) test -c -o bin/failover $(RIG)/faults/failover
-	@bin/failover -test.timeout 10m -faults.full
+	@bin/failover -test.timeout 15m -faults.full
 
 # Enqueues over a million jobs under random faults, in about four minutes. SEED repeats the faults
 # of an earlier run, and ARGS=-test.v prints them.

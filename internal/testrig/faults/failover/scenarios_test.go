@@ -340,23 +340,33 @@ func (r *rig) observed() {
 	}
 }
 
+// electionRounds is how often the full run repeats each automatic failover. A caller's wait depends
+// on where the election falls in the client's random backoff of up to 500 ms, so the median of a
+// single round exceeds its limit by chance.
+const electionRounds = 5
+
 func TestScenarios(t *testing.T) {
-	var excess []time.Duration // per scenario, the longest wait of a caller minus the failover time
-	for i, s := range scenarios {
-		if (i < 1 || i > 3) && !tally.Full() {
-			continue // the short run covers only a killed, a paused and a demoted master
+	var excess []time.Duration // per election, the longest wait of a caller minus the failover time
+	for round := range tally.Count(1, electionRounds) {
+		for i, s := range scenarios {
+			if (i < 1 || i > 3) && !tally.Full() {
+				continue // the short run covers only a killed, a paused and a demoted master
+			}
+			if round > 0 && !s.elects {
+				continue
+			}
+			t.Run(s.name, func(t *testing.T) {
+				r := &rig{T: t}
+				defer func() { lines = append(lines, line{i + 1, s.name, r.line(), t.Failed()}) }()
+				s.run(r)
+				for _, err := range r.wrongs {
+					t.Error(err)
+				}
+				if s.elects {
+					excess = append(excess, max(r.gaps[0], r.gaps[1])-r.known)
+				}
+			})
 		}
-		t.Run(s.name, func(t *testing.T) {
-			r := &rig{T: t}
-			defer func() { lines = append(lines, line{i + 1, s.name, r.line(), t.Failed()}) }()
-			s.run(r)
-			for _, err := range r.wrongs {
-				t.Error(err)
-			}
-			if s.elects {
-				excess = append(excess, max(r.gaps[0], r.gaps[1])-r.known)
-			}
-		})
 	}
 	slices.Sort(excess)
 	if n := len(excess); tally.Full() && n > 0 && (excess[(n-1)/2]+excess[n/2])/2 > 250*time.Millisecond {
