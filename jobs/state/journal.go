@@ -184,7 +184,7 @@ func (j *Journal) append(b []byte) error {
 	return err
 }
 
-// Close flushes the journal, then closes and unlocks the file.
+// Close flushes the journal, then unlocks and closes the file.
 func (j *Journal) Close() error { return errors.Join(j.Flush(), unlockAndClose(j.f)) }
 
 // syncDir syncs a directory, which makes the names of new files in it durable.
