@@ -24,7 +24,7 @@ var targets = []target{
 	{id: "B", title: "CPU, pipelines of 4 KiB values", loads: pipelined[1:2], by: cpu, against: peers, must: 1.10, goal: 1},
 	{id: "B", title: "CPU, one caller's pipelines of 100", loads: pipelined[2:3], by: cpu, against: peers, must: 1.10, goal: 0.90},
 	{id: "B", title: "CPU, 64 callers' pipelines of 3", loads: pipelined[3:4], by: cpu, against: peers, must: 0.85, goal: 0.65},
-	{id: "B", title: "CPU, pipelines of reads and writes", loads: pipelined[4:], by: cpu, against: peers},
+	{id: "B", title: "CPU, mixed or traced pipelines, worst load", loads: pipelined[4:], by: cpu, against: peers},
 	{id: "B", title: "CPU, `Submit` from one goroutine, in bursts of 1,000", loads: submitting, by: cpu, against: peers},
 	{id: "B", title: "throughput, one goroutine streaming with `Submit`", loads: streaming[:1], by: rate, against: peers, must: 0.90},
 	{id: "B", title: "throughput, one goroutine streaming with `Pipeline.Start`", loads: streaming[6:7], by: rate, against: peers, must: 1.10, goal: 1.27},
