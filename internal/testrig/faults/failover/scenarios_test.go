@@ -342,7 +342,7 @@ func (r *rig) observed() {
 
 // electionRounds is how often the full run repeats each automatic failover. A caller's wait depends
 // on where the election falls in the client's random backoff of up to 500 ms, so the median of a
-// single round exceeds its limit by chance.
+// single round can exceed its limit by chance.
 const electionRounds = 5
 
 func TestScenarios(t *testing.T) {
