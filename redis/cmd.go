@@ -65,7 +65,7 @@ const maxKept = 64 << 10
 func NewCmd(args ...any) *Cmd {
 	var room argRoom
 	for _, arg := range args {
-		room.addArg(arg, false)
+		room.addArg(arg)
 	}
 	return room.allocate().Args(args...)
 }
@@ -83,7 +83,6 @@ func (c *Cmd) Reset(name string) *Cmd {
 	if c.clearReply(); cap(c.reply) > maxKept {
 		c.reply = nil
 	}
-	clear(c.args.Payloads()) // they may be in the allocation of c
 	*c = Cmd{args: command.Args{Enc: enc}, answer: c.answer}
 	return c.Arg(name)
 }
@@ -101,12 +100,13 @@ func (c *Cmd) arg(text bool) *command.Args {
 	return a
 }
 
-// Arg adds a string argument.
+// Arg adds a copy of a string argument.
 func (c *Cmd) Arg(s string) *Cmd {
 	if a := c.arg(true); len(s) < command.LargeFrom {
 		a.Enc = resp.AppendBulkString(a.Enc, s)
 	} else {
-		a.AddPayload(len(s), command.Payload{String: s})
+		// Even a string can change: zero-copy parsers return strings that alias a reused buffer.
+		a.AddPayload(len(s), command.Payload{String: strings.Clone(s)})
 	}
 	return c
 }
@@ -151,7 +151,7 @@ func (c *Cmd) Args(args ...any) *Cmd {
 func (c *Cmd) add(arg any) (err error) {
 	switch v := arg.(type) {
 	case string:
-		c.value(v)
+		c.Arg(v)
 	case []byte:
 		c.ArgBytes(v)
 	default:

@@ -7,8 +7,7 @@ import "github.com/fdengine/fullduplex/redis/internal/command"
 
 // argRoom is the memory that the arguments of a command need.
 type argRoom struct {
-	bytes      int  // of their encoding
-	references bool // one value is kept by reference
+	bytes int // of their encoding
 }
 
 // numberRoom is enough bytes for an encoded integer or option name.
@@ -26,15 +25,11 @@ func (r *argRoom) addText(length int) {
 	}
 }
 
-// addArg counts an argument of Cmd.Args. isValue means that it is not a key.
-func (r *argRoom) addArg(arg any, isValue bool) {
+// addArg counts an argument of Cmd.Args.
+func (r *argRoom) addArg(arg any) {
 	switch v := arg.(type) {
 	case string:
-		if isValue && !r.references && worthReferencing(v) {
-			r.references, r.bytes = true, r.bytes+len("$16383\r\n\r\n")
-		} else {
-			r.addText(len(v))
-		}
+		r.addText(len(v))
 	case []byte:
 		r.addText(len(v))
 	default:
@@ -44,7 +39,7 @@ func (r *argRoom) addArg(arg any, isValue bool) {
 
 func roomForValues[T any](values ...T) (r argRoom) {
 	for _, v := range values {
-		r.addArg(v, true)
+		r.addArg(v)
 	}
 	return r
 }
@@ -60,19 +55,6 @@ func roomForTexts(texts []string) (r argRoom) {
 func (r argRoom) plus(n int) argRoom {
 	r.bytes += n * numberRoom
 	return r
-}
-
-// worthReferencing reports whether a builder keeps s in the reference of the Cmd's own allocation.
-// Cmd.Arg references every longer string anyway.
-func worthReferencing(s string) bool { return len(s) >= referenceFrom && len(s) < command.LargeFrom }
-
-// value adds a string like Arg, but by reference if c has unused room for one.
-func (c *Cmd) value(s string) *Cmd {
-	if large := c.args.Payloads(); len(large) > 0 || cap(large) == 0 || !worthReferencing(s) {
-		return c.Arg(s)
-	}
-	c.arg(true).AddPayload(len(s), command.Payload{String: s})
-	return c
 }
 
 // cmdWith allocates an empty Cmd, its answer and a T at once.
@@ -94,22 +76,8 @@ func (c *cmdAndAnswer) init() *Cmd {
 	return &c.cmd
 }
 
-// reference is the memory for one argument that is kept by reference.
-type reference struct {
-	extra    command.Extra
-	payloads [1]command.Payload
-}
-
-func (r *reference) lendTo(c *Cmd) *Cmd {
-	r.extra.Payloads, c.args.Extra = r.payloads[:0], &r.extra
-	return c
-}
-
 // allocate returns an empty Cmd with room r. The array lengths fill size classes of the Go allocator.
 func (r argRoom) allocate() *Cmd {
-	if r.references {
-		return allocateReferencing(r.bytes)
-	}
 	switch {
 	case r.bytes <= len(Cmd{}.inline):
 		c := new(cmdAndAnswer).init()
@@ -134,22 +102,6 @@ func (r argRoom) allocate() *Cmd {
 		return c.encoded(buf[:0])
 	}
 	return new(cmdAndAnswer).init().encoded(make([]byte, 0, r.bytes))
-}
-
-func allocateReferencing(bytes int) *Cmd {
-	const medium = 168
-	if bytes > len(Cmd{}.inline) && bytes <= medium {
-		c, rest := cmdWith[struct {
-			reference
-			buf [medium]byte
-		}]()
-		return rest.lendTo(c).encoded(rest.buf[:0])
-	}
-	c, ref := cmdWith[reference]()
-	if bytes > medium {
-		return ref.lendTo(c).encoded(make([]byte, 0, bytes))
-	}
-	return ref.lendTo(c).encoded(c.inline[:0])
 }
 
 // build returns the command op with the given arguments, and with room for those that will follow.

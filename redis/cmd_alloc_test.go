@@ -4,13 +4,11 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 )
 
 // builders maps the words of a request to a function that builds it. K stands for k and V for v.
@@ -84,16 +82,4 @@ func TestSubmitAllAllocatesNothingPerCommand(t *testing.T) {
 		}
 	})
 	require.Less(t, allocs/float64(len(cmds)), 0.1)
-}
-
-func TestResetFreesAReferencedValueAndFireKeepsIt(t *testing.T) {
-	bubble(t, scripted.Options{}, Options{}, func(t *testing.T, r *rig) {
-		cmd := Set("k", strings.Repeat("v", 200))
-		request, references := cmd.appendTo(nil), cmd.args.Payloads()
-		require.NoError(t, r.Fire(cmd))
-		synctest.Wait()
-		require.Equal(t, request, cmd.appendTo(nil))
-		cmd.Reset("PING")
-		require.Zero(t, references[0])
-	})
 }

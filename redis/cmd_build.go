@@ -15,7 +15,7 @@ type Text interface {
 func put[T Text](c *Cmd, v T) *Cmd {
 	switch v := any(v).(type) {
 	case string:
-		return c.value(v)
+		return c.Arg(v)
 	case []byte:
 		return c.ArgBytes(v)
 	case int:

@@ -45,7 +45,6 @@ const maxPooledBatch = 1 << 16
 var pipelineBatches = sync.Pool{New: func() any {
 	b := &pipelineBatch{later: command.NewFootprints(false)}
 	b.scratch.init()
-	b.scratch.forPart = true
 	return b
 }}
 

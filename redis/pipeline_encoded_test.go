@@ -126,7 +126,7 @@ func TestCanceledEncodedPipelineKeepsItsRequests(t *testing.T) {
 		r.server.FreezeReplies(true)
 		var want []string
 		for round := range 3 {
-			p, key, value := r.Pipeline(), fmt.Sprint("k", round), strings.Repeat(fmt.Sprint(round), partReferenceFrom)
+			p, key, value := r.Pipeline(), fmt.Sprint("k", round), strings.Repeat(fmt.Sprint(round), 384)
 			result := p.Set(key, value)
 			want = append(want, string(scripted.AppendRequest(nil, "SET", key, value)))
 			ctx, cancel := context.WithTimeout(bg, time.Millisecond)

@@ -41,7 +41,6 @@ type typedCall struct {
 	direct   directForm
 	noop     bool  // an argument list is empty: send nothing and return the zero value
 	deferred bool  // the call is queued in a pipeline, so the caller's bytes must be copied
-	forPart  bool  // a pipeline builds each command in this call, then copies it out; never changes
 	spilled  bool  // the request or reply field holds a pooled buffer
 	decoded  bool  // decoder fields other than readyText are set, and must be cleared before reuse
 	invalid  error // the error for the first rejected argument
@@ -66,10 +65,7 @@ const (
 const (
 	spillFrom     = 2 << 10 // size in bytes from which a request or reply uses a pooled buffer
 	referenceFrom = 128     // size in bytes from which a value is referenced instead of copied
-	// partReferenceFrom is the size in bytes from which a pre-encoded pipeline references a value
-	// instead of copying it. It exceeds referenceFrom because a reference saves less there.
-	partReferenceFrom = 384
-	maxReferences     = 64 // most referenced values per call; further ones are copied
+	maxReferences = 64      // most referenced values per call; further ones are copied
 )
 
 var (

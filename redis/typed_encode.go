@@ -42,9 +42,9 @@ func (c *typedCall) strs(all []string) *typedCall {
 }
 
 // value appends a data argument, one that is not needed to route the command. A large one is
-// referenced instead of copied.
+// referenced instead of copied, unless the call outlives the method that builds it.
 func (c *typedCall) value(s string) *typedCall {
-	if len(s) < referenceFrom || c.forPart && len(s) < partReferenceFrom || len(c.more.Payloads) == maxReferences {
+	if len(s) < referenceFrom || len(c.more.Payloads) == maxReferences || c.deferred {
 		return c.str(s)
 	}
 	return c.reference(len(s), command.Payload{String: s})
