@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/fdengine"
@@ -20,7 +21,7 @@ import (
 var bg = context.Background()
 
 // consume makes a consumer of the stream "jobs".
-func consume(t *testing.T, c StreamClient, name string, change func(o *StreamOptions)) *StreamConsumer {
+func consume(t testing.TB, c StreamClient, name string, change func(o *StreamOptions)) *StreamConsumer {
 	o := StreamOptions{Stream: "jobs", Group: "workers", Name: name}
 	if change != nil {
 		change(&o)
@@ -32,7 +33,7 @@ func consume(t *testing.T, c StreamClient, name string, change func(o *StreamOpt
 }
 
 // addJobs adds n entries to the stream "jobs". Their field "n" counts up from first.
-func addJobs(t *testing.T, c *Client, first, n int) {
+func addJobs(t testing.TB, c *Client, first, n int) {
 	var cmds []*Cmd
 	for i := range n {
 		cmds = append(cmds, XAdd("jobs", "*", "n", strconv.Itoa(first+i)))
@@ -264,4 +265,51 @@ func TestAnEntryDeletedWhilePendingIsNotDelivered(t *testing.T) {
 	c := consume(t, client, "me", nil)
 	require.Equal(t, once(1, 2), work(t, c, 2))
 	require.Zero(t, pendingOf(t, client))
+}
+
+// BenchmarkIdleConsumers measures the server's CPU use while 200 consumers wait for a job and scan a
+// pending list in which nothing expires. An iteration is one second of waiting.
+func BenchmarkIdleConsumers(b *testing.B) {
+	const consumers, warmUp = 200, 10 * time.Second
+	for _, pending := range []int{10_000, 100_000} {
+		b.Run(fmt.Sprint("pending=", pending), func(b *testing.B) {
+			s := testserver.StartRedis(b, testserver.RedisOptions{})
+			admin := connect(b, Options{Addr: s.Addr()})
+			addJobs(b, admin, 0, pending)
+			require.NoError(b, admin.XGroupCreate(bg, "jobs", "workers", "0"))
+			held, err := admin.XReadGroup(bg, XReadGroupArgs{Group: "workers", Consumer: "holder", Streams: []string{"jobs", ">"}})
+			require.NoError(b, err)
+			require.Equal(b, pending, len(held[0].Messages))
+
+			var waiting sync.WaitGroup
+			defer waiting.Wait()
+			ctx, cancel := context.WithCancel(bg)
+			defer cancel()
+			for i := range consumers {
+				c := consume(b, connect(b, Options{Addr: s.Addr()}), strconv.Itoa(i), func(o *StreamOptions) { o.TTR = time.Hour })
+				waiting.Go(func() { assert.ErrorIs(b, second(c.Reserve(ctx)), context.Canceled) })
+				time.Sleep(time.Second / consumers) // spreads the scans over their period
+			}
+			time.Sleep(warmUp)
+
+			before := serverCPUSeconds(b, admin)
+			for b.Loop() {
+				time.Sleep(time.Second)
+			}
+			b.ReportMetric((serverCPUSeconds(b, admin)-before)/b.Elapsed().Seconds(), "server-cores")
+			b.ReportMetric(0, "ns/op")
+		})
+	}
+}
+
+// serverCPUSeconds returns the CPU time that the server has used since it started.
+func serverCPUSeconds(b *testing.B, c *Client) (total float64) {
+	info, err := c.InfoMap(bg, "cpu")
+	require.NoError(b, err)
+	for _, field := range []string{"used_cpu_user", "used_cpu_sys"} {
+		seconds, err := strconv.ParseFloat(info["CPU"][field], 64)
+		require.NoError(b, err)
+		total += seconds
+	}
+	return total
 }

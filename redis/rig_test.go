@@ -89,7 +89,7 @@ func (o *outcome) Complete(cmd fdengine.Command, err error) {
 }
 
 // submitAll submits commands in order and returns their outcomes when all have settled.
-func submitAll(t *testing.T, s fdengine.Submitter, cmds []*Cmd) []error {
+func submitAll(t testing.TB, s fdengine.Submitter, cmds []*Cmd) []error {
 	outs := make([]*outcome, len(cmds))
 	for i, c := range cmds {
 		outs[i] = newOutcome()

@@ -71,7 +71,7 @@ func start(t *testing.T, o testserver.RedisOptions) *testserver.Redis {
 }
 
 // connect returns a client that is closed when the test ends.
-func connect(t *testing.T, o Options) *Client {
+func connect(t testing.TB, o Options) *Client {
 	t.Helper()
 	newClient := New
 	if _, is := clusters.Load(o.Addr); is {
