@@ -71,7 +71,7 @@ func (s *sender) newBatchCmd(d *delivery, earlier int, now time.Time) *batchCmd 
 	size := len(d.content.Body)
 	cmd := &batchCmd{key: s.key, body: d.content.Body, sent: now, Request: lane.Request{
 		Key: s.options.Key, Verb: s.verb, Lane: d.lane.Name, Number: d.number, Jobs: d.content.Jobs, Words: d.content.Words,
-		Fast: earlier == 0 && s.useFast(size, now),
+		Fast: earlier == 0 && s.useFast(size, now), Script: s.script, Calls: d.calls,
 	}}
 	if cmd.refusals.sender = s; s.verb == lane.XAdd && d.batch != nil {
 		cmd.First, cmd.Layout = s.first, lane.Layout(d.batch.Widths())
@@ -116,7 +116,8 @@ func (s *sender) sendConfirmed(ctx context.Context, cmd *batchCmd, t *turn, dead
 // useFast reports whether the first attempt for a batch of size bytes should use the fast form,
 // which pushes the jobs in a transaction.
 func (s *sender) useFast(size int, now time.Time) bool {
-	if s.verb == lane.XAdd || s.options.ScriptOnly || size < fastFrom || size > lane.MaxBytes {
+	list := s.verb == lane.RPush || s.verb == lane.LPush
+	if !list || s.options.ScriptOnly || size < fastFrom || size > lane.MaxBytes {
 		return false
 	}
 	if at := s.fastRefused.Load(); at != nil && now.Sub(*at) < dial.RefusalsLast {

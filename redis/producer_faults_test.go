@@ -204,7 +204,10 @@ func TestProducerStopsAfterAProvenLoss(t *testing.T) {
 
 func TestProducerRefusalsNameTheirCause(t *testing.T) {
 	eachForm(t, func(t *testing.T, r *producerRig) {
-		verb := string(r.sender.verb)
+		verb, denied := string(r.sender.verb), "refused "+string(r.sender.verb)
+		if r.form.eval {
+			verb, denied = "RPUSH", "the script failed"
+		}
 		for _, c := range []struct {
 			fault string
 			open  bool // the producer has created its deduplication key before the fault
@@ -221,7 +224,7 @@ func TestProducerRefusalsNameTheirCause(t *testing.T) {
 			{"ACL SETUSER app -pexpire", false, fdengine.NotSent, "refused PEXPIRE"},
 			{"ACL SETUSER app -eval", false, fdengine.NotSent, "refused EVAL: redis: NOPERM"},
 			{"ACL SETUSER app -eval", true, fdengine.Answered, "refused EVAL: redis: NOPERM"},
-			{"ACL SETUSER app -" + verb, false, fdengine.Answered, "refused " + verb},
+			{"ACL SETUSER app -" + verb, false, fdengine.Answered, denied},
 			{"ACL SETUSER app resetkeys ~jobs", false, fdengine.NotSent, "refused SET: redis: NOPERM"},
 		} {
 			r.do("FLUSHALL")

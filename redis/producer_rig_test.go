@@ -19,11 +19,12 @@ import (
 )
 
 // producerForm describes a producer variant: a list that is pushed to in a transaction (the fast
-// form) or from a script, or a stream.
+// form) or from a script, a stream, or a list that a ScriptProducer pushes to.
 type producerForm struct {
 	name    string
 	stream  bool
 	fast    bool
+	eval    bool
 	options ProducerOptions
 }
 
@@ -31,8 +32,9 @@ var (
 	fastForm      = producerForm{name: "fast", fast: true}
 	scriptForm    = producerForm{name: "script", options: ProducerOptions{ScriptOnly: true}}
 	streamForm    = producerForm{name: "stream", stream: true}
+	evalForm      = producerForm{name: "eval", eval: true}
 	producerForms = []producerForm{
-		fastForm, {name: "fast left", fast: true, options: ProducerOptions{Left: true}}, scriptForm, streamForm,
+		fastForm, {name: "fast left", fast: true, options: ProducerOptions{Left: true}}, scriptForm, streamForm, evalForm,
 	}
 )
 
@@ -50,7 +52,7 @@ func eachForm(t *testing.T, test func(t *testing.T, r *producerRig)) {
 // jobPadding makes a single job large enough to be pushed in a transaction.
 var jobPadding = strings.Repeat(".", fastFrom)
 
-// testProducer wraps a list or stream producer. Its jobs are identified by name.
+// testProducer wraps a producer of any kind. Its jobs are identified by name.
 type testProducer struct {
 	producer
 	push  func(ctx context.Context, job string) (id string, err error)
@@ -68,6 +70,16 @@ func (f producerForm) open(t *testing.T, c *Client, o ProducerOptions) testProdu
 		p.push = func(ctx context.Context, job string) (string, error) { return s.Add(ctx, "job", job+jobPadding) }
 		p.async = func(job string, done func(error)) error {
 			return s.AddAsync(bg, func(_ string, err error) { done(err) }, "job", job+jobPadding)
+		}
+	} else if f.eval {
+		s, err := NewScriptProducer(c, NewScript("return redis.call('RPUSH', KEYS[1], ARGV[1])"), o)
+		require.NoError(t, err)
+		p.producer = s.producer
+		p.push = func(ctx context.Context, job string) (string, error) {
+			return "", second(s.Run(ctx, []string{o.Key}, job+jobPadding))
+		}
+		p.async = func(job string, done func(error)) error {
+			return s.RunAsync(bg, func(_ Reply, err error) { done(err) }, []string{o.Key}, job+jobPadding)
 		}
 	} else {
 		l, err := NewListProducer(c, o)

@@ -30,8 +30,9 @@ type sender struct {
 	options ProducerOptions // with the defaults filled in
 	verb    lane.Verb
 	key     []byte
-	first   string // for a stream: the XADD argument that follows the key
-	maxJob  int    // size limit of a job in bytes, as counted by batcher.Size
+	first   string      // for a stream: the XADD argument that follows the key
+	script  lane.Script // for a ScriptProducer: the user's script
+	maxJob  int         // size limit of a job in bytes, as counted by batcher.Size
 	queue   *batcher.Queue
 	trace   lanetrace.Tracer // set before the first job; usually nil
 	// lanes holds the deduplication state of each worker, which owns its element until the queue is
@@ -88,11 +89,16 @@ func (s *sender) Send(ctx context.Context, worker int, b *batcher.Batch) (r batc
 	if !ok {
 		return batcher.Result{Err: s.closedError()}
 	}
+	var calls lane.Calls
+	if s.verb == lane.Eval {
+		calls = lane.Arrange(content.Body, b.Widths())
+		content.Body = calls.Args
+	}
 	s.count(func(n *ProducerStats) { n.Batches++ })
 	ctx, end := s.span(ctx, "PRODUCER BATCH", content.Jobs)
 	defer func() { end(cmp.Or(r.Unconfirmed, r.Err)) }()
 	for call, moves := s.begin(), 0; ; moves++ {
-		d := delivery{lane: l, number: l.Next(content.Jobs), batch: b, content: content, call: call}
+		d := delivery{lane: l, number: l.Next(content.Jobs), batch: b, content: content, calls: calls, call: call}
 		if moves == 0 {
 			d.turn = &first
 		}
@@ -227,6 +233,7 @@ type delivery struct {
 	number  uint64
 	batch   *batcher.Batch
 	content batcher.Content
+	calls   lane.Calls // for a ScriptProducer: the jobs as EVAL takes them; content.Body is calls.Args
 	call    retry.Record
 	turn    *turn // permission to send before the next WAIT, if already obtained for the first attempt
 
@@ -354,7 +361,11 @@ func (s *sender) observe(ctx context.Context, d *delivery, began time.Time) {
 		}
 	}
 	if d.batch != nil && d.state.Unconfirmed {
-		d.batch.SetUnconfirmed(d.result.Added)
+		leading := d.result.Added
+		for failed := range d.result.Failed {
+			leading = min(leading, failed)
+		}
+		d.batch.SetUnconfirmed(leading)
 	} else if d.batch != nil {
 		d.batch.SetUnconfirmed(0)
 	}
@@ -382,7 +393,7 @@ func (s *sender) observeResult(ctx context.Context, d *delivery, began time.Time
 func (s *sender) result(next lane.Next, d *delivery) (r batcher.Result) {
 	fate, class, cause := fdengine.NotSent, d.last.class, d.last.cause
 	if next == lane.Settle || next == lane.SettleUnconfirmed {
-		r.Added, r.IDs = d.result.Added, d.result.IDs
+		r.Added, r.IDs, r.Failed = d.result.Added, d.result.IDs, d.scriptErrors()
 		if next == lane.SettleUnconfirmed {
 			r.Unconfirmed = jobError(fdengine.Answered, d.sends, ErrUnconfirmed, cause)
 		} else if r.Added > 0 {
@@ -410,6 +421,17 @@ func (s *sender) result(next lane.Next, d *delivery) (r batcher.Result) {
 	}
 	r.Err = jobError(fate, d.sends, class, cause)
 	return r
+}
+
+// scriptErrors returns the errors of the jobs whose script failed, or nil if there is none.
+func (d *delivery) scriptErrors() (errs map[int]error) {
+	for i, text := range d.result.Failed {
+		if errs == nil {
+			errs = map[int]error{}
+		}
+		errs[i] = jobError(fdengine.Answered, d.sends, nil, fmt.Errorf("the script failed: %w", newServerError(resp.Error(text))))
+	}
+	return errs
 }
 
 func jobError(fate fdengine.Fate, sends int, class, cause error) error {

@@ -21,7 +21,7 @@ type ProducerStats struct {
 
 	Added       uint64 // jobs appended, and confirmed if that was asked for
 	Unconfirmed uint64 // jobs appended, but not confirmed in time
-	Failed      uint64 // accepted jobs that were certainly not appended
+	Failed      uint64 // accepted jobs that were certainly not appended, or whose script failed
 	Maybe       uint64 // jobs that may have been appended
 
 	Batches      uint64 // batches sent, not counting resends
@@ -147,8 +147,11 @@ func (s *sender) stats() ProducerStats {
 
 // callName returns the name of a job's call for interceptors and tracers.
 func (s *sender) callName() string {
-	if s.verb == lane.XAdd {
+	switch s.verb {
+	case lane.XAdd:
 		return "PRODUCER ADD"
+	case lane.Eval:
+		return "PRODUCER RUN"
 	}
 	return "PRODUCER PUSH"
 }

@@ -61,7 +61,8 @@ func TestRedisChecksClusterModeOnlyInListedFunctions(t *testing.T) {
 	want := []string{
 		"client.go Engine", "client.go MasterAt", // their results depend on the mode by definition
 		"node_read.go forReplicas", "node_replicas.go connect", // cluster replicas have additional rules
-		"producer.go validateFor", // in a cluster, a producer's deduplication keys must be in the slot of its queue's key
+		"producer.go validateFor",       // in a cluster, a producer's deduplication keys must be in the slot of its queue's key
+		"producer_script.go checkSlots", // and so must the keys of its script
 	}
 	selects := func(e ast.Node, field string) bool {
 		s, ok := e.(*ast.SelectorExpr)

@@ -165,6 +165,9 @@ type Result struct {
 	Unconfirmed error    // why replicas or fsync did not confirm the appended jobs; nil on success
 	Err         error    // error of the jobs that were not appended
 
+	// Failed has the errors of single jobs that count in Added, by their position in the batch.
+	Failed map[int]error
+
 	RoundTrip time.Duration // duration of the send; 0 unless the first attempt succeeded
 }
 
@@ -173,6 +176,9 @@ func (b *Batch) outcome(i int) (id string, err error) {
 	r := &b.result
 	if i, _ = b.position(i); i >= r.Added {
 		return "", r.Err
+	}
+	if err := r.Failed[i]; err != nil {
+		return "", err
 	}
 	if r.IDs != nil {
 		id = r.IDs[i]

@@ -62,9 +62,9 @@ func (q *Queue) finish(worker int, b *Batch, r Result) *Batch {
 
 func tally(r Result, jobs int) (t Tally) {
 	if r.Unconfirmed != nil {
-		t.Unconfirmed = r.Added
+		t.Unconfirmed = r.Added - len(r.Failed)
 	} else {
-		t.Added = r.Added
+		t.Added = r.Added - len(r.Failed)
 	}
 	switch failed := jobs - r.Added; fdengine.FateOf(r.Err) {
 	case fdengine.Answered:
@@ -74,6 +74,7 @@ func tally(r Result, jobs int) (t Tally) {
 	default:
 		t.Maybe = failed
 	}
+	t.Refused += len(r.Failed)
 	return t
 }
 

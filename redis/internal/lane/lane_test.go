@@ -123,5 +123,9 @@ func TestOverheadBoundsEveryForm(t *testing.T) {
 			r.Key, r.Lane, r.Number, r.Jobs, r.Words = key, New(key, strings.Repeat("R", 64), time.Time{}).Name, 1<<63, MaxJobs, MaxBytes
 			require.LessOrEqual(t, len(r.AppendTail(r.AppendHead(nil)))+wait, Overhead(key))
 		}
+		for _, number := range []uint64{Probe, 1 << 63} {
+			r := Request{Verb: Eval, Key: key, Lane: New(key, strings.Repeat("R", 64), time.Time{}).Name, Number: number, Script: NewScript(key)}
+			require.LessOrEqual(t, len(r.AppendHead(nil))+wait, Overhead(key)+r.Script.Overhead())
+		}
 	}
 }

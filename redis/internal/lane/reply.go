@@ -10,8 +10,12 @@ type Result struct {
 	Repeat   bool     // an earlier send had run, and this is its stored result
 	Previous uint64   // the batch number that the deduplication key held before this batch
 	Added    int      // how many of the leading jobs were appended
-	IDs      []string // ids of the appended stream entries
+	IDs      []string // ids of the appended stream entries, or the replies of a user's script
 	Err      string   // the error reply that stopped the remaining jobs
+
+	// Failed has the errors of a user's script, by the index of the job. These jobs count in Added,
+	// because an error does not stop the batch.
+	Failed map[int]string
 }
 
 // Parse reads a script's reply to r. The outcome is Applied if there is a result.
@@ -32,6 +36,12 @@ func (r *Request) Parse(reply string) (Outcome, Result) {
 	var err error
 	if result.Previous, err = strconv.ParseUint(previous, 10, 64); err != nil {
 		return Unknown, Result{}
+	}
+	if r.Verb == Eval {
+		if !result.parseFrames(appended, r.Jobs) {
+			return Unknown, Result{}
+		}
+		return Applied, result
 	}
 	if text, failed := strings.CutPrefix(appended, "-"); failed {
 		appended, result.Err = "", cleanError(text)

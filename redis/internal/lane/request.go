@@ -3,6 +3,7 @@ package lane
 import (
 	"fmt"
 	"iter"
+	"strconv"
 
 	"github.com/fdengine/fullduplex/proto/resp"
 )
@@ -23,11 +24,12 @@ const (
 	RPush Verb = "RPUSH"
 	LPush Verb = "LPUSH"
 	XAdd  Verb = "XADD"
+	Eval  Verb = "EVAL" // a script of the user's
 )
 
 // Request is one attempt to send a batch. It does not hold the encoded jobs, which go between its
 // head and its tail. A list job is one bulk string. A stream job is the arguments of XADD after the
-// key and First.
+// key and First. The jobs of a user's script are Calls.Args.
 //
 // The script form is one EVAL. The fast form, for lists, keeps the jobs out of Lua:
 //
@@ -51,6 +53,10 @@ type Request struct {
 	// First and Layout apply only to streams.
 	First  string // the argument of XADD that follows the key
 	Layout string // how many arguments each job has, as encoded by the [Layout] function
+
+	// Script and Calls apply only to the verb Eval.
+	Script Script
+	Calls  Calls
 }
 
 // Layout run-length encodes the number of words in each stream job: "2x100 4x1" is 100 jobs of 2
@@ -78,7 +84,7 @@ const (
 )
 
 // Overhead returns an upper bound on the bytes of a request for key, excluding the jobs and the
-// [Layout] argument.
+// argument with their layout. The verb Eval needs [Script.Overhead] more.
 func Overhead(key string) int { return len(addScript) + 5*len(key) + 512 }
 
 // Frames returns the number of replies to r.
@@ -95,8 +101,14 @@ func (r *Request) AppendHead(dst []byte) []byte {
 		dst = appendCommand(appendCommand(dst, 0, "MULTI"), 0, "LTRIM", r.Key, "0", "-1")
 		return appendCommand(dst, r.Words, string(r.Verb), r.Key)
 	}
-	if r.Verb == XAdd {
+	switch r.Verb {
+	case XAdd:
 		return resp.AppendBulkString(resp.AppendBulkString(r.appendEval(dst, addScript, 2+r.Words), r.First), r.Layout)
+	case Eval:
+		if r.Number == Probe {
+			return resp.AppendBulkString(r.appendEval(dst, compileScript, 1), r.Script.Source)
+		}
+		return resp.AppendBulkString(r.appendEval(dst, r.Script.batch, 1+r.Calls.ArgCount), r.Calls.Layout)
 	}
 	return resp.AppendBulkString(r.appendEval(dst, pushScript, 1+r.Words), string(r.Verb))
 }
@@ -117,7 +129,8 @@ func (r *Request) AppendTail(dst []byte) []byte {
 // appendEval appends an EVAL with the arguments that all scripts take. more is the number of
 // arguments that the caller will append after them.
 func (r *Request) appendEval(dst []byte, script string, more int) []byte {
-	dst = appendCommand(dst, 2+more, "EVAL", script, "2", r.Key, r.Lane)
+	dst = appendCommand(dst, r.Calls.KeyCount+2+more, "EVAL", script, strconv.Itoa(2+r.Calls.KeyCount), r.Key, r.Lane)
+	dst = append(dst, r.Calls.Keys...)
 	return resp.AppendBulkInt(resp.AppendBulkUint(dst, r.Number), TTL.Milliseconds())
 }
 

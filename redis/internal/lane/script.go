@@ -5,8 +5,9 @@ package lane
 // routes by the first. ARGV starts with the batch's number and the lane's TTL in milliseconds.
 //
 // A lane holds "NUMBER PREVIOUS RESULT". PREVIOUS is the number that the lane held before the
-// batch. RESULT has a word for each append that succeeded, then "-" and the error if one failed. A
-// script replies "gone", "stale", "ran PREVIOUS RESULT" or "again PREVIOUS RESULT".
+// batch. RESULT has a word for each append that succeeded, then "-" and the error if one failed;
+// evalScript has its own form. A script replies "gone", "stale", "ran PREVIOUS RESULT" or "again
+// PREVIOUS RESULT".
 
 // refusalMark marks an error that a script got before it changed anything. It separates the error
 // text from the name of the refused command.

@@ -52,12 +52,12 @@ func (q *queue) key() string { return tag + q.name }
 func (q *queue) async() bool { return q.addAsync != nil }
 
 // newQueues returns the queues of the test load. Each way of pushing (to a list in a transaction,
-// to a list from a script, and to a stream) gets one queue with blocking calls and one with
-// asynchronous calls. They are followed by many low-traffic lists, and by a control queue that uses
-// plain RPUSH to show what the faults do without a producer.
+// to a list from a script, to a stream, and by a ScriptProducer) gets one queue with blocking calls
+// and one with asynchronous calls. They are followed by many low-traffic lists, and by a control
+// queue that uses plain RPUSH to show what the faults do without a producer.
 func newQueues(t *testing.T, c *redis.Client, replicas int) (queues []*queue) {
 	for _, async := range []bool{false, true} {
-		for _, form := range []string{"fast", "script", "stream"} {
+		for _, form := range []string{"fast", "script", "stream", "eval"} {
 			q := &queue{name: form, stream: form == "stream", callers: blockingCallers, pause: pause, deadlines: !async}
 			q.options = redis.ProducerOptions{Replicas: replicas, ScriptOnly: form == "script", Timeout: 2 * time.Minute}
 			if form == "fast" {
@@ -72,9 +72,12 @@ func newQueues(t *testing.T, c *redis.Client, replicas int) (queues []*queue) {
 				}
 			}
 			q.options.Key = q.key()
-			if q.stream {
+			switch form {
+			case "stream":
 				q.useStream(t, c)
-			} else {
+			case "eval":
+				q.useScript(t, c)
+			default:
 				q.useList(t, c)
 			}
 			if !async {
@@ -122,6 +125,28 @@ func (q *queue) useStream(t *testing.T, c *redis.Client) {
 	q.add = func(ctx context.Context, job string) (string, error) { return p.Add(ctx, "job", job) }
 	q.addAsync = func(job string, done func(string, error)) error {
 		return p.AddAsync(context.Background(), done, "job", job)
+	}
+}
+
+// useScript feeds a list through a script that returns its job, so that a call fails if it gets the
+// result of another.
+func (q *queue) useScript(t *testing.T, c *redis.Client) {
+	p, err := redis.NewScriptProducer(c, redis.NewScript("redis.call('RPUSH', KEYS[1], ARGV[1]) return ARGV[1]"), q.options)
+	require.NoError(t, err)
+	q.shutdown = p.Shutdown
+	keys := []string{q.key()}
+	check := func(job string, r redis.Reply, err error) (string, error) {
+		if got, _ := r.Text(); err == nil && got != job {
+			err = fmt.Errorf("job %s got the result %q", job, got)
+		}
+		return "", err
+	}
+	q.add = func(ctx context.Context, job string) (string, error) {
+		r, err := p.Run(ctx, keys, job)
+		return check(job, r, err)
+	}
+	q.addAsync = func(job string, done func(string, error)) error {
+		return p.RunAsync(context.Background(), func(r redis.Reply, err error) { done(check(job, r, err)) }, keys, job)
 	}
 }
 

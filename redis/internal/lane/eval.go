@@ -1,0 +1,212 @@
+package lane
+
+import (
+	"fmt"
+	"iter"
+	"strconv"
+	"strings"
+)
+
+// This file is the part of the protocol that runs a user's script for each job: the verb [Eval].
+
+const (
+	// MaxCalls is the most jobs in a batch of the verb Eval. The server does nothing else while it
+	// runs their scripts.
+	MaxCalls = 250
+	// MaxResult is the most bytes of a script's result or error that a lane stores. evalScript
+	// repeats the value.
+	MaxResult = 256
+)
+
+// jobHead and jobTail turn the user's source into a function. It sees no local of evalScript, and an
+// assignment to a standard global changes only a copy. jobHead has no line break, so errors have the
+// user's line numbers.
+const (
+	jobHead = `local job = (function() local error, pcall, rawget, setmetatable, string, table, type, unpack = ` +
+		`error, pcall, rawget, setmetatable, string, table, type, unpack return function(KEYS, ARGV, BATCH, redis, server) `
+	jobTail = "\nend end)()\n"
+)
+
+// compileScript is the [Probe] of the verb Eval. The rest of ARGV is the user's source. A lane gets
+// no job unless that source compiles by itself, so a stray "end" cannot escape from its function.
+const compileScript = `local _, invalid = loadstring(ARGV[3], '@user_script')
+if not invalid then _, invalid = loadstring([[` + jobHead + `]] .. ARGV[3] .. '\n' .. [[` + jobTail + `]], '@user_script') end
+if invalid then return {err = 'ERR ' .. invalid .. '` + refusalMark + `the script'} end
+` + begin
+
+// evalScript follows the user's function, and calls it once for each job. The rest of KEYS is
+// Calls.Keys. The rest of ARGV is Calls.Layout and Calls.Args.
+//
+// The function gets a substitute for the table "redis", which refuses SELECT and notes a change of
+// the protocol or the replication mode. Either would otherwise apply to the later jobs and to the
+// lane's record.
+//
+// The result has one RESP3 frame for each job. A blob error is a failure of the script. An empty
+// simple error stands for a result that the lane does not store.
+const evalScript = begin + `local keys, argv, pcall, type, unpack, allowed, changed = KEYS, ARGV, pcall, type, unpack, {}, false
+local function guarded(call)
+ return function(name, ...)
+  if not allowed[name] then
+   if string.upper(name) == 'SELECT' then error('ERR the script of a producer cannot use SELECT', 0) end
+   allowed[name] = true
+  end
+  return call(name, ...)
+ end
+end
+local function noted(set)
+ return function(mode) changed = true return set(mode) end
+end
+local api = setmetatable({call = guarded(redis.call), pcall = guarded(redis.pcall),
+ setresp = noted(redis.setresp), set_repl = noted(redis.set_repl)}, {__index = redis})
+local common = {[false] = '_\r\n', [true] = ':1\r\n', [0] = ':0\r\n', [1] = ':1\r\n'}
+local function frame(ok, r)
+ if type(r) == 'table' then
+  ok = ok and not rawget(r, 'err')
+  r = rawget(r, 'err') or rawget(r, 'ok')
+ end
+ if not ok then
+  r = type(r) == 'string' and string.sub(r, 1, 256) or 'ERR the script failed'
+  return '!' .. #r .. '\r\n' .. r .. '\r\n'
+ end
+ if type(r) == 'number' then return string.format(':%d\r\n', r) end
+ if type(r) == 'string' and #r <= 256 then return '$' .. #r .. '\r\n' .. r .. '\r\n' end
+ return '-\r\n'
+end
+local k, a, batch, frames, n, nextKey, nextArg = {}, {}, {}, {}, 0, 3, 4
+for count, nk, firstKey, na, firstArg in string.gmatch(argv[3], '(%d+)x(%d+),(%d+),(%d+),(%d+)') do
+ nk, firstKey, na, firstArg = nk + 0, firstKey + 1, na + 0, firstArg + 1
+ for _ = 1, count + 0 do
+  for i = firstKey, nk do k[i], nextKey = keys[nextKey], nextKey + 1 end
+  for i = firstArg, na do a[i], nextArg = argv[nextArg], nextArg + 1 end
+  local ok, r = pcall(job, {unpack(k, 1, nk)}, {unpack(a, 1, na)}, batch, api, api)
+  if changed then changed = false redis.setresp(2) redis.set_repl(redis.REPL_ALL) end
+  n = n + 1
+  frames[n] = ok and common[r or false] or frame(ok, r)
+ end
+end
+local result = table.concat(frames)
+` + finish
+
+// Script is a user's script for the verb Eval.
+type Script struct {
+	Source string
+	batch  string // the script that runs Source for each job of a batch
+}
+
+// NewScript returns the Script with the given source.
+func NewScript(source string) Script { return Script{source, jobHead + source + jobTail + evalScript} }
+
+// Overhead returns the bytes that s adds to the [Overhead] of a request.
+func (s Script) Overhead() int { return len(s.batch) - len(addScript) }
+
+// Calls is the jobs of a batch in the order that EVAL needs: all keys, and then all arguments. The
+// leading keys and arguments that a job shares with the job before it are left out, because the
+// server pays for each word.
+type Calls struct {
+	Keys, Args         string // RESP bulk strings
+	KeyCount, ArgCount int
+	// Layout run-length encodes the shapes of the jobs: "100x3,2,4,0" is 100 jobs of 3 keys, of
+	// which 2 are left out, and of 4 arguments, of which none is.
+	Layout string
+}
+
+// shape is the number of a job's keys and arguments, and of the leading ones that are left out.
+type shape struct{ keys, sharedKeys, args, sharedArgs int }
+
+// Arrange converts jobs to Calls. body holds the words of all jobs as RESP bulk strings, and widths
+// yields the number of words in each. A job is the number of its keys, the keys and the arguments.
+func Arrange(body string, widths iter.Seq[int]) Calls {
+	var (
+		keys, args section
+		layout     []byte
+		last       shape
+		count      int
+	)
+	args.out.Grow(len(body))
+	endRun := func() {
+		layout = fmt.Appendf(layout, "%dx%d,%d,%d,%d ", count, last.keys, last.sharedKeys, last.args, last.sharedArgs)
+	}
+	for width := range widths {
+		var s shape
+		text, size := blob(body)
+		s.keys, _ = strconv.Atoi(text)
+		s.args = width - 1 - s.keys
+		s.sharedKeys, body = keys.add(body[size:], s.keys)
+		s.sharedArgs, body = args.add(body, s.args)
+		if s != last && count > 0 {
+			endRun()
+			count = 0
+		}
+		last = s
+		count++
+	}
+	endRun()
+	return Calls{Keys: keys.out.String(), Args: args.out.String(), KeyCount: keys.words, ArgCount: args.words, Layout: string(layout)}
+}
+
+// section collects either the keys or the arguments of a batch.
+type section struct {
+	out      strings.Builder
+	words    int
+	previous string // the encoded words of the previous job
+}
+
+// add appends the first n words of body, except for the leading ones that the previous job shares.
+// It returns the number of those, and the rest of body.
+func (s *section) add(body string, n int) (shared int, rest string) {
+	end, from := 0, 0
+	for i := range n {
+		_, size := blob(body[end:])
+		if shared == i && strings.HasPrefix(s.previous[end:], body[end:end+size]) {
+			shared, from = i+1, end+size
+		}
+		end += size
+	}
+	s.out.WriteString(body[from:end])
+	s.words, s.previous = s.words+n-shared, body[:end]
+	return shared, body[end:]
+}
+
+// blob returns the text and the encoded size of the bulk string or blob error at the start of s.
+// The size is 0 if s is malformed.
+func blob(s string) (text string, size int) {
+	header, rest, _ := strings.Cut(s[1:], "\r\n")
+	n, err := strconv.Atoi(header)
+	if err != nil || n < 0 || n > len(rest)-2 {
+		return "", 0
+	}
+	return rest[:n], len(s) - len(rest) + n + 2
+}
+
+// droppedResult is the reply of a job whose result the lane does not store.
+var droppedResult = fmt.Sprintf("-ERR the script ran, but its result is not nil, an integer or a string of at most %d bytes\r\n", MaxResult)
+
+// parseFrames reads the result of evalScript into r, and reports whether it has one frame for each
+// job.
+func (r *Result) parseFrames(frames string, jobs int) bool {
+	r.Added, r.IDs = jobs, make([]string, 0, jobs)
+	for frames != "" {
+		size := strings.IndexByte(frames, '\n') + 1
+		switch frames[0] {
+		case '$':
+			_, size = blob(frames)
+			r.IDs = append(r.IDs, frames[:size])
+		case '!':
+			if r.Failed == nil {
+				r.Failed = map[int]string{}
+			}
+			var text string
+			text, size = blob(frames)
+			r.Failed[len(r.IDs)], r.IDs = cleanError(text), append(r.IDs, "")
+		case '-':
+			r.IDs = append(r.IDs, droppedResult)
+		default:
+			r.IDs = append(r.IDs, frames[:size])
+		}
+		if size == 0 {
+			return false
+		}
+		frames = frames[size:]
+	}
+	return len(r.IDs) == jobs
+}
