@@ -1,0 +1,106 @@
+package enqueue_test
+
+import (
+	"bytes"
+	"fmt"
+	"log/slog"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/enqueue"
+)
+
+// events returns the fields and values of each event.
+func (r *rig) events() (all []string) {
+	for _, e := range r.do("XRANGE", r.hashPrefix+"events", "-", "+").([]any) {
+		all = append(all, fmt.Sprint(e.([]any)[1]))
+	}
+	return all
+}
+
+func (r *rig) marker() []string {
+	return r.texts("ZRANGE", r.hashPrefix+"marker", "0", "-1", "WITHSCORES")
+}
+
+func TestBullMQStoresAHashAndEvents(t *testing.T) {
+	r := newRig(t, bullmq)
+	r.hashPrefix = "bull:mail:"
+	p := r.own(enqueue.NewBullMQ(r.client, enqueue.BullMQOptions{Queue: "mail", RemoveOnComplete: true}))
+	r.add(p, enqueue.Job{Task: "t", ID: "a", Payload: []byte(`[1, 2]`), Tries: 3})
+	job := r.hash("bull:mail:a")
+	require.Regexp(t, `^\d{13}$`, job["timestamp"])
+	delete(job, "timestamp")
+	require.Equal(t, map[string]string{
+		"name": "t", "data": "[1, 2]", "opts": `{"attempts":3,"removeOnComplete":true,"jobId":"a"}`, "delay": "0", "priority": "0",
+	}, job)
+	require.Equal(t, []string{"[event added jobId a name t]", "[event waiting jobId a]"}, r.events())
+	require.Equal(t, []string{"0", "0"}, r.marker())
+}
+
+func TestBullMQOrdersDelayedJobs(t *testing.T) {
+	r := newRig(t, bullmq)
+	p := r.producer()
+	r.add(p, enqueue.Job{Task: "t", ID: "z", Due: due})
+	r.add(p, enqueue.Job{Task: "t", ID: "y", Due: due})
+	r.do("DEL", r.hashPrefix+"marker") // as a worker does
+	r.add(p, enqueue.Job{Task: "t", ID: "x", Due: due.Add(time.Hour)})
+	require.Equal(t, []string{"z", "y", "x"}, r.ids())
+	const ms = 2051319845679
+	require.Equal(t, []string{"y"}, r.texts("ZRANGEBYSCORE", r.sorted, fmt.Sprint(ms<<12+1), fmt.Sprint(ms<<12+1)))
+	require.Equal(t, []string{"1", fmt.Sprint(ms)}, r.marker())
+	require.Contains(t, r.events(), fmt.Sprintf("[event delayed jobId z delay %d]", ms))
+
+	job := r.hash(r.hashPrefix + "z")
+	added, _ := strconv.Atoi(job["timestamp"])
+	require.Equal(t, fmt.Sprint(ms-added), job["delay"])
+	require.Equal(t, "{}", job["data"])
+}
+
+func TestBullMQHonoursTheQueuesSettings(t *testing.T) {
+	r := newRig(t, bullmq)
+	p := r.producer()
+	for _, c := range []struct {
+		meta, list string
+		wakes      bool
+	}{
+		{"paused 1", "paused", false},
+		{"paused 1 version bullmq:5.81.6", "paused", false},
+		{"paused 1 version bullmq:6.9.0", "wait", false},
+		{"concurrency 1", "wait", false},
+		{"concurrency 2", "wait", true},
+		{"version bullmq-other:1.0.0", "wait", true},
+	} {
+		r.do("FLUSHALL")
+		r.do("LPUSH", r.hashPrefix+"active", "running")
+		r.do(strings.Fields("HSET " + r.hashPrefix + "meta " + c.meta)...)
+		id := r.add(p, enqueue.Job{Task: "t"})
+		require.Equal(t, []string{id}, r.texts("LRANGE", r.hashPrefix+c.list, "0", "-1"), c.meta)
+		require.Equal(t, c.wakes, r.marker() != nil, c.meta)
+	}
+
+	r.do("HSET", r.hashPrefix+"meta", "opts.maxLenEvents", "10")
+	for range 300 {
+		r.add(p, enqueue.Job{Task: "t"})
+	}
+	require.Less(t, len(r.events()), 300)
+}
+
+func TestBullMQChecksTheRecordedVersion(t *testing.T) {
+	r := newRig(t, bullmq)
+	var log bytes.Buffer
+	p := r.own(enqueue.NewBullMQ(r.client, enqueue.BullMQOptions{Queue: "mail", Prefix: "{bull}", Logger: slog.New(slog.NewTextHandler(&log, nil))}))
+	r.do("HSET", r.hashPrefix+"meta", "version", "bullmq:4.18.0")
+	require.ErrorContains(t, second(p.Enqueue(bg, enqueue.Job{Task: "t"})), "bullmq:4.18.0")
+	require.Len(t, r.keys(), 1)
+
+	for _, version := range []string{"bullmq:6.99.0", "bullmq:10.0.0", "bullmq:10.0.0"} {
+		r.do("HSET", r.hashPrefix+"meta", "version", version)
+		r.add(p, enqueue.Job{Task: "t"})
+	}
+	require.Equal(t, 1, strings.Count(log.String(), "level=WARN"))
+	require.Contains(t, log.String(), "bullmq:10.0.0")
+}

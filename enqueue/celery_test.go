@@ -1,0 +1,31 @@
+package enqueue_test
+
+import (
+	"encoding/base64"
+	"regexp"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/enqueue"
+)
+
+var uuid = regexp.MustCompile(`[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f]{3}-[89ab][0-9a-f]{3}-[0-9a-f]{12}`)
+
+func TestCeleryStoresAMessage(t *testing.T) {
+	r := newRig(t, celery)
+	r.list = "app:celery"
+	p := r.own(enqueue.NewCelery(r.client, enqueue.CeleryOptions{KeyPrefix: "app:"}))
+	job := enqueue.Job{Task: "a.b", ID: `"`, Args: []any{1.0}, Kwargs: map[string]any{"k": nil}, Due: due, Timeout: 1500 * time.Millisecond}
+	r.add(p, job)
+	r.add(p, job)
+	stored := r.waiting()
+	require.JSONEq(t, `{"body": "`+base64.StdEncoding.EncodeToString([]byte(`[[1.0],{"k":null},{}]`))+`",
+		"content-encoding": "utf-8", "content-type": "application/json",
+		"headers": {"lang": "py", "task": "a.b", "id": "\"", "root_id": "\"", "eta": "2035-01-02T03:04:05.678902+00:00", "timelimit": [2, null]},
+		"properties": {"correlation_id": "\"", "delivery_mode": 2, "delivery_info": {"exchange": "", "routing_key": "celery"},
+			"priority": 0, "body_encoding": "base64", "delivery_tag": "UUID"}}`, uuid.ReplaceAllString(stored[0], "UUID"))
+	require.NotEqual(t, uuid.FindString(stored[0]), uuid.FindString(stored[1]), "the delivery tags of a repeated id")
+	require.Regexp(t, uuid, r.add(p, enqueue.Job{Task: "t"}))
+}

@@ -1,0 +1,26 @@
+// Package enqueue adds jobs to the Redis queues of Sidekiq, Celery, asynq, BullMQ and RQ, for the
+// workers of those frameworks to run. It batches concurrent calls, and stores each job at most once
+// however often a lost connection makes it resend.
+//
+// # Enqueuing
+//
+// Make one [Producer] for each queue, with [NewSidekiq], [NewCelery], [NewAsynq], [NewBullMQ] or
+// [NewRQ], and share it between goroutines:
+//
+//	p, err := enqueue.NewSidekiq(c, enqueue.SidekiqOptions{Queue: "mail"})
+//	id, err := p.Enqueue(ctx, enqueue.Job{Task: "Deliver", Args: []any{42, "welcome"}})
+//
+// To add many jobs from one goroutine, use [Producer.EnqueueAsync] and then [Producer.Shutdown].
+//
+// # Errors
+//
+// A [Job] that the framework cannot express fails unsent with a [*FieldError]. An id that the queue
+// already holds is [ErrExists]. All other errors, and the limits of the guarantee, are those of
+// [redis.ListProducer].
+//
+// # Limits
+//
+// A producer writes the framework's keys itself, so it does not see settings in the application's
+// code, such as routes, default options and client middleware. docs/FRAMEWORKS.md has the tested
+// versions and the ACL rights.
+package enqueue

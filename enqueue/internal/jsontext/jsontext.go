@@ -1,0 +1,158 @@
+// Package jsontext encodes the arguments of jobs as JSON. It differs from encoding/json where that
+// would change a value silently, and it avoids reflection for the common types.
+package jsontext
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strconv"
+	"unicode/utf8"
+)
+
+// MaxDepth is how deeply one argument may nest arrays and objects. Ruby's parser stops at 100 levels,
+// of which a job and its argument list take two.
+const MaxDepth = 98
+
+var (
+	errDepth = fmt.Errorf("a value is nested more than %d levels deep", MaxDepth)
+	errUTF8  = errors.New("a text is not valid UTF-8")
+	errBytes = errors.New("JSON has no bytes; pass a string, or a json.RawMessage for encoded JSON")
+)
+
+// AppendArray appends the arguments in values as an array.
+func AppendArray(dst []byte, values []any) ([]byte, error) { return appendArray(dst, values, MaxDepth) }
+
+// AppendObject appends the arguments in values as an object with sorted names.
+func AppendObject(dst []byte, values map[string]any) ([]byte, error) {
+	return appendObject(dst, values, MaxDepth)
+}
+
+// appendArray appends values, each of which may nest levels deep.
+func appendArray(dst []byte, values []any, levels int) (_ []byte, err error) {
+	if levels < 0 {
+		return dst, errDepth
+	}
+	dst = append(dst, '[')
+	for i := 0; i < len(values) && err == nil; i++ {
+		if i > 0 {
+			dst = append(dst, ',')
+		}
+		dst, err = appendValue(dst, values[i], levels)
+	}
+	return append(dst, ']'), err
+}
+
+func appendObject(dst []byte, values map[string]any, levels int) (_ []byte, err error) {
+	if levels < 0 {
+		return dst, errDepth
+	}
+	if len(values) == 0 {
+		return append(dst, "{}"...), nil
+	}
+	names := slices.AppendSeq(make([]string, 0, 16), maps.Keys(values))
+	slices.Sort(names)
+	separator := byte('{')
+	for _, name := range names {
+		if !utf8.ValidString(name) {
+			return dst, errUTF8
+		}
+		dst = append(AppendString(append(dst, separator), name), ':')
+		if dst, err = appendValue(dst, values[name], levels); err != nil {
+			return dst, err
+		}
+		separator = ','
+	}
+	return append(dst, '}'), nil
+}
+
+func appendValue(dst []byte, value any, levels int) ([]byte, error) {
+	switch v := value.(type) {
+	case string:
+		if !utf8.ValidString(v) {
+			return dst, errUTF8
+		}
+		return AppendString(dst, v), nil
+	case int:
+		return strconv.AppendInt(dst, int64(v), 10), nil
+	case int64:
+		return strconv.AppendInt(dst, v, 10), nil
+	case float64:
+		return appendFloat(dst, v, 64)
+	case float32:
+		return appendFloat(dst, float64(v), 32)
+	case []byte:
+		return dst, errBytes
+	case json.RawMessage:
+		if v != nil {
+			return append(dst, v...), check(v, levels)
+		}
+	case []any:
+		if v != nil {
+			return appendArray(dst, v, levels-1)
+		}
+	case map[string]any:
+		if v != nil {
+			return appendObject(dst, v, levels-1)
+		}
+	}
+	text, err := json.Marshal(value)
+	if err != nil {
+		return dst, err
+	}
+	// encoding/json writes this escape only in place of an invalid byte.
+	for r := range escapes(text) {
+		if r == utf8.RuneError {
+			return dst, errUTF8
+		}
+	}
+	return append(dst, text...), check(text, levels)
+}
+
+// appendFloat appends f with a decimal point or an exponent, so that Python and Ruby read a float.
+func appendFloat(dst []byte, f float64, bits int) ([]byte, error) {
+	if math.IsInf(f, 0) || math.IsNaN(f) {
+		return dst, fmt.Errorf("JSON has no number %v", f)
+	}
+	start := len(dst)
+	if dst = strconv.AppendFloat(dst, f, 'g', -1, bits); !bytes.ContainsAny(dst[start:], ".e") {
+		dst = append(dst, ".0"...)
+	}
+	return dst, nil
+}
+
+// AppendString appends s, which must be valid UTF-8, as a string.
+func AppendString(dst []byte, s string) []byte {
+	const hex = "0123456789abcdef"
+	dst = append(dst, '"')
+	start := 0
+	for i := range len(s) {
+		c := s[i]
+		if !special[c] {
+			continue
+		}
+		dst, start = append(dst, s[start:i]...), i+1
+		switch c {
+		case '"', '\\':
+			dst = append(dst, '\\', c)
+		case '\n':
+			dst = append(dst, '\\', 'n')
+		default:
+			dst = append(dst, '\\', 'u', '0', '0', hex[c>>4], hex[c&15])
+		}
+	}
+	return append(append(dst, s[start:]...), '"')
+}
+
+// special marks the bytes that a string cannot hold without an escape.
+var special = func() (table [256]bool) {
+	for c := range ' ' {
+		table[c] = true
+	}
+	table['"'], table['\\'] = true, true
+	return table
+}()

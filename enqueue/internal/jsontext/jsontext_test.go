@@ -1,0 +1,70 @@
+package jsontext
+
+import (
+	"encoding/json"
+	"math"
+	"strings"
+	"testing"
+	"unicode/utf8"
+
+	"github.com/stretchr/testify/require"
+	"go.uber.org/goleak"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+func nested(levels int) (v any) {
+	for range levels {
+		v = []any{v}
+	}
+	return v
+}
+
+func TestValuesKeepTheirType(t *testing.T) {
+	type point struct {
+		X int `json:"x"`
+	}
+	got, err := AppendArray(nil, []any{
+		nil, true, -1, uint64(1 << 63), 1.0, float32(0.1), 1e21, math.Copysign(0, -1), "é\x00\"\\\n\ufffd", []string{"\ufffd", `\ufffd`},
+		[]any(nil), []any{}, map[string]any{"b": 2.0, "a": map[string]any{}}, point{1}, json.RawMessage(" 1.50"), json.RawMessage(nil),
+	})
+	require.NoError(t, err)
+	require.Equal(t, `[null,true,-1,9223372036854775808,1.0,0.1,1e+21,-0.0,"é\u0000\"\\\n�",["�","\\ufffd"],`+
+		`null,[],{"a":{},"b":2.0},{"x":1}, 1.50,null]`, string(got))
+}
+
+func TestValuesThatWouldChangeAreRefused(t *testing.T) {
+	cycle := map[string]any{}
+	cycle["self"] = cycle
+	raw := func(levels int) json.RawMessage {
+		return json.RawMessage(strings.Repeat("[", levels) + `"[\"["` + strings.Repeat("]", levels))
+	}
+	for _, v := range []any{nested(MaxDepth), raw(MaxDepth), []any{raw(MaxDepth - 1)}} {
+		_, err := AppendArray(nil, []any{v})
+		require.NoError(t, err)
+	}
+	for i, v := range []any{
+		"\xff", []string{"\xff"}, map[string]any{"\xff": 1}, json.RawMessage("\"\xff\""), []byte("a"), math.Inf(1), make(chan int),
+		json.RawMessage(""), json.RawMessage("1,2"), nested(MaxDepth + 1), raw(MaxDepth + 1), []any{raw(MaxDepth)}, cycle,
+	} {
+		_, err := AppendArray(nil, []any{v})
+		require.Error(t, err, "value %d", i)
+	}
+}
+
+func TestHasLoneSurrogate(t *testing.T) {
+	for text, want := range map[string]bool{`"\ud83d\ude00"`: false, `"\\ud83d"`: false, `"\ud83d"`: true, `"\ude00\ud83d"`: true, `"\ud83d\n"`: true} {
+		require.Equal(t, want, HasLoneSurrogate([]byte(text)), text)
+	}
+}
+
+func FuzzAppendString(f *testing.F) {
+	f.Add("a\"\\\x00\n\x1f\x7f é 😀")
+	f.Fuzz(func(t *testing.T, s string) {
+		if utf8.ValidString(s) {
+			var got string
+			require.NoError(t, json.Unmarshal(AppendString(nil, s), &got))
+			require.Equal(t, s, got)
+		}
+	})
+}
