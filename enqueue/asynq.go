@@ -42,14 +42,17 @@ func NewAsynq(c *redis.Client, o AsynqOptions) (*Producer, error) {
 }
 
 // asynqScript takes the list or sorted set, and the task's hash. The rest of ARGV is the task's state,
-// its time, its id and its message. The time is the current one in nanoseconds for a pending task,
-// and the due time in seconds for a scheduled one.
+// its timeout, its time, its id and its message. The time is the current one in nanoseconds for a
+// pending task, and the due time in seconds for a scheduled one.
+//
+// The fields timeout and deadline repeat the message's. Without them, a worker of asynq 0.19 takes
+// the task from the queue and never runs it.
 var asynqScript = redis.NewScript(scriptHead + `if ARGV[2] == 'pending' then
- call('HSET', hash, 'msg', ARGV[5], 'state', 'pending', 'pending_since', ARGV[3])
- queued = try('LPUSH', KEYS[1], ARGV[4])
+ call('HSET', hash, 'msg', ARGV[6], 'state', 'pending', 'pending_since', ARGV[4], 'timeout', ARGV[3], 'deadline', '0')
+ queued = try('LPUSH', KEYS[1], ARGV[5])
 else
- call('HSET', hash, 'msg', ARGV[5], 'state', 'scheduled')
- queued = try('ZADD', KEYS[1], ARGV[3], ARGV[4])
+ call('HSET', hash, 'msg', ARGV[6], 'state', 'scheduled', 'timeout', ARGV[3], 'deadline', '0')
+ queued = try('ZADD', KEYS[1], ARGV[4], ARGV[5])
 end
 ` + undoUnlessQueued)
 
@@ -68,14 +71,15 @@ func (a *asynq) encode(m *message) error {
 	b := appendBytesField(appendBytesField(m.body, asynqType, m.Task), asynqPayload, m.Payload)
 	b = appendBytesField(appendBytesField(b, asynqID, m.id), asynqQueue, a.queue)
 	b = appendIntField(b, asynqRetry, int64(cmp.Or(m.Tries, asynqTries)-1))
-	m.body = appendIntField(b, asynqTimeout, m.timeoutSeconds(asynqTimeoutSeconds))
+	timeout := m.timeoutSeconds(asynqTimeoutSeconds)
+	m.body = appendIntField(b, asynqTimeout, timeout)
 	if m.delayed() {
 		m.scratch = strconv.AppendInt(m.scratch, m.dueBy(time.Second).Unix(), 10)
-		m.keys, m.args = append(m.keys, a.scheduled, hash), append(m.args, m.mayExist(), "scheduled", m.scratch, m.id, m.body)
+		m.keys, m.args = append(m.keys, a.scheduled, hash), append(m.args, m.mayExist(), "scheduled", timeout, m.scratch, m.id, m.body)
 		return nil
 	}
 	m.scratch = strconv.AppendInt(m.scratch, m.now.UnixMilli()*1e6, 10)
-	m.keys, m.args = append(m.keys, a.pending, hash), append(m.args, m.mayExist(), "pending", m.scratch, m.id, m.body)
+	m.keys, m.args = append(m.keys, a.pending, hash), append(m.args, m.mayExist(), "pending", timeout, m.scratch, m.id, m.body)
 	return nil
 }
 

@@ -16,9 +16,14 @@ func TestAsynqStoresAProtobufMessage(t *testing.T) {
 	task := r.hash(r.hashPrefix + "a")
 	require.Regexp(t, `^\d{19}$`, task["pending_since"])
 	delete(task, "pending_since")
-	require.Equal(t, map[string]string{"state": "pending", "msg": "\x0a\x01t\x12\x02\x00\xff\x1a\x01a\x22\x04mail\x28\x19\x40\x88\x0e"}, task)
+	require.Equal(t, map[string]string{
+		"state": "pending", "timeout": "1800", "deadline": "0",
+		"msg": "\x0a\x01t\x12\x02\x00\xff\x1a\x01a\x22\x04mail\x28\x19\x40\x88\x0e",
+	}, task)
 
 	r.add(p, enqueue.Job{Task: "t", ID: "b", Due: due, Tries: 1, Timeout: time.Millisecond})
-	require.Equal(t, map[string]string{"state": "scheduled", "msg": "\x0a\x01t\x1a\x01b\x22\x04mail\x40\x01"}, r.hash(r.hashPrefix+"b"))
+	require.Equal(t, map[string]string{
+		"state": "scheduled", "timeout": "1", "deadline": "0", "msg": "\x0a\x01t\x1a\x01b\x22\x04mail\x40\x01",
+	}, r.hash(r.hashPrefix+"b"))
 	require.Equal(t, []string{"b", "2051319846"}, r.texts("ZRANGE", r.sorted, "0", "-1", "WITHSCORES"))
 }
