@@ -7,7 +7,7 @@ MAKEFLAGS += --no-print-directory
 .DEFAULT_GOAL := check
 
 # The module in tools/ only pins tool versions; it has no package to check.
-MODULES := $(sort $(dir $(shell find . -name go.mod -not -path './.*/*' -not -path './tools/*')))
+MODULES := $(sort $(dir $(shell find . -name go.mod -not -path './.*/*' -not -path './tools/*' -not -path '*/testdata/*')))
 SYSTEMS ?= linux darwin windows
 FUZZTIME ?= 5s
 # The test timeout per package. It only catches hangs, so it leaves room for a busy machine.
@@ -169,7 +169,8 @@ dropin: servers ## Run the go-redis and redigo suites over virtual connections
 	@cd contrib/dropin && $(GO) test -count=1 -v -run IsKilled -bench CallersThatWork -benchtime 20x .
 	@.ci/dropin redigo go-redis
 
-frameworks: servers ## Run job frameworks under faults, direct and through fdproxy (ARGS=)
+# ARGS=workers or ARGS=fdproxy selects one suite, and may be followed by its flags.
+frameworks: servers ## Feed the workers of five job frameworks, and run them through fdproxy (ARGS=)
 	@.ci/frameworks $(ARGS)
 
 proxy-soak: servers ## Check that fdproxy returns memory and connections after bursts of 5,000 clients
@@ -209,7 +210,7 @@ resumerun: servers ## Interrupt, kill and resume jobsub
 	cd jobs && $(GO) test -v -timeout 20m -run InterruptedAndKilled ./cmd/jobsub -args -resume.jobs=100000 -resume.count=10 -resume.rate=20000
 
 ##@ Benchmarks
-.PHONY: bench bulk peers peers-cluster peers-jobs proxy
+.PHONY: bench bulk peers peers-cluster peers-frameworks peers-jobs proxy
 
 # Needs no server, and prints in benchstat's format. ARGS passes flags such as -count=10.
 bench: ## Benchmark the engine (ARGS=)
@@ -234,6 +235,10 @@ bulk: export FULLDUPLEX_REQUIRE_SERVERS := 1
 bulk: servers ## Benchmark jobsub against redis-cli --pipe (JOBS=, ROUNDS=, BASELINE=commit)
 	cd bench/peers && $(GO) test -timeout 60m -bench Bulk -benchtime 1x bulk_test.go stats.go -args \
 	  $(if $(JOBS),-bulk.jobs $(JOBS)) $(if $(ROUNDS),-bulk.rounds $(ROUNDS)) -bulk.baseline '$(BASELINE)'
+
+# Prints the rates, the outcome under five cuts and the peak memory, in about four minutes.
+peers-frameworks: servers ## Benchmark package enqueue against the frameworks' own clients (ARGS=)
+	@.ci/frameworks bench $(ARGS)
 
 peers-jobs: ## Benchmark jobd against NATS JetStream (ARGS=)
 	@bench/queues/run $(ARGS)

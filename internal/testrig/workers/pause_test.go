@@ -1,0 +1,92 @@
+package workers
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// fillPaused pauses the queue, and returns the ids of the jobs that both clients added before and after.
+func (r *rig) fillPaused() []string {
+	job := r.job("record", "1")
+	ids := []string{r.client().add(job), r.enqueue(job)}
+	r.client().do("pause")
+	return append(ids, r.enqueue(job), r.client().add(job), r.enqueue(job))
+}
+
+// resume checks that a new worker runs nothing until the queue is resumed, and returns the ids of
+// the first n jobs that it runs then.
+func (r *rig) resume(n int) []string {
+	r.startWorker()
+	r.awaitIdle()
+	require.Empty(r.tb, r.runs())
+	r.client().do("resume")
+	return idsOf(r.awaitRuns(n))
+}
+
+func TestPause(t *testing.T) {
+	each(t, []*framework{asynq, bullmq}, func(t *testing.T, r *rig) {
+		ids := r.fillPaused()
+		require.Equal(t, ids, r.resume(len(ids)))
+
+		r.client().do("pause")
+		r.awaitIdle()
+		immediate, due := r.job("record", "1"), r.job("record", "2")
+		due.Due = time.Now().Add(100 * time.Millisecond)
+		later := []string{r.enqueue(immediate), r.enqueue(due)}
+		r.await("the due time", func() bool { return time.Now().After(due.Due) })
+		r.awaitIdle()
+		require.Len(t, r.runs(), len(ids))
+		r.client().do("resume")
+		require.ElementsMatch(t, append(ids, later...), idsOf(r.awaitRuns(len(ids)+len(later))))
+	})
+}
+
+// If BullMQ 6 records no version, our jobs go to the list "paused" of version 5. It moves them back
+// when it resumes, ahead of its own.
+func TestPauseWithoutVersion(t *testing.T) {
+	each(t, []*framework{bullmq}, func(t *testing.T, r *rig) {
+		r.settings.Unversioned = true
+		ids := r.fillPaused()
+		require.Zero(t, r.server.Int("HEXISTS", r.hash+"meta", "version"))
+		require.ElementsMatch(t, ids, r.resume(len(ids)))
+	})
+}
+
+func TestPauseAcrossUpgrade(t *testing.T) {
+	each(t, []*framework{bullmq}, func(t *testing.T, r *rig) {
+		if r.atLeast("6") {
+			t.Skip("there is no later major version")
+		}
+		ids := r.fillPaused()
+		versions := versionsOf(bullmq)
+		r.installation, r.theirs = versions[len(versions)-1], nil
+		ids = append(ids, r.client().add(r.job("record", "1")), r.enqueue(r.job("record", "1")))
+		require.Equal(t, ids, r.resume(len(ids)))
+	})
+}
+
+func TestConcurrencyLimit(t *testing.T) {
+	each(t, []*framework{bullmq}, func(t *testing.T, r *rig) {
+		if !r.atLeast("5.9") {
+			t.Skip("this version has no limit for a queue")
+		}
+		r.settings.Concurrency = 4
+		ask[any](r.client(), request{Op: "limit", Limit: 2})
+		r.startWorker()
+		var ids []string
+		for range 2 {
+			r.awaitIdle()
+			ids = append(ids, r.enqueue(r.job("hold", "1")))
+			r.awaitRuns(len(ids))
+		}
+		r.awaitIdle()
+		markers := calls(r.server.Text("INFO", "commandstats"), "ZADD")
+		ids = append(ids, r.enqueue(r.job("record", "1")))
+		require.Equal(t, markers, calls(r.server.Text("INFO", "commandstats"), "ZADD"), "a job above the limit wakes no worker")
+		require.Equal(t, ids[2:], idsOf(r.client().list(waiting)))
+		r.release()
+		require.Equal(t, ids, idsOf(r.awaitRuns(len(ids))))
+	})
+}

@@ -1,0 +1,4 @@
+// .ci/frameworks builds a copy of this module with each version of asynq.
+module asynqapp
+
+go 1.26.0
