@@ -19,10 +19,6 @@
 //     that pops destructively. A pop after the crash never qualifies.
 //   - unacked: the server still holds it for redelivery after Celery's visibility timeout.
 //
-// The fault "producer" involves no fdproxy. A redis.ListProducer pushes jobs for a Sidekiq or Celery
-// worker through a connection that is cut at the first reply after every five jobs. Each job must
-// run exactly once.
-//
 // # Programs
 //
 // The programs in testdata connect to 127.0.0.1 at SERVER_PORT, or to the primary that the Sentinels

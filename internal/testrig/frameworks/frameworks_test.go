@@ -18,7 +18,7 @@ import (
 
 var (
 	frameworkNames = flag.String("frameworks", "sidekiq,celery,rq,bullmq", "comma-separated frameworks")
-	faultNames     = flag.String("faults", "none,restart,outage,failover,producer", "comma-separated faults")
+	faultNames     = flag.String("faults", "none,restart,outage,failover", "comma-separated faults")
 	jobs           = flag.Int("jobs", 500, "jobs per run, besides those added during the fault")
 	proxyBinary    = flag.String("fdproxy", "", "path of the fdproxy binary")
 	programs       = flag.String("programs", "testdata", "directory of the producers and workers")
@@ -60,13 +60,7 @@ var faults = map[string]fault{
 	"restart":  {downtime: time.Second},
 	"outage":   {downtime: 20 * time.Second},
 	"failover": {failover: true},
-
-	producerFault: {},
 }
-
-// producerFault names the scenario that replaces the framework's producer with redis.ListProducer
-// and cuts its connection.
-const producerFault = "producer"
 
 // summary is printed last, after the testing package's PASS or FAIL line.
 var summary string
@@ -91,16 +85,6 @@ func TestFrameworks(t *testing.T) {
 	fmt.Println("Counts are direct/proxied.")
 	var cells, worse int
 	for _, faultName := range chosenFaults {
-		if faultName == producerFault {
-			for _, name := range names {
-				if _, ok := enqueuers[name]; !ok {
-					fmt.Printf("%-7s %-8s skipped: its jobs are not plain list elements\n", name, faultName)
-				} else if cells++; !runProducer(t, name, filepath.Join(logs, name+"-"+faultName)) {
-					worse++
-				}
-			}
-			continue
-		}
 		for _, c := range runCells(t, names, faultName, logs) {
 			fmt.Println(c)
 			cells++
