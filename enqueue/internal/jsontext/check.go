@@ -4,87 +4,138 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
-	"iter"
-	"math"
-	"strconv"
-	"unicode/utf16"
+	"strings"
 	"unicode/utf8"
 )
 
-// Check returns an error unless text is one JSON value in UTF-8.
-func Check(text []byte) error { return check(text, math.MaxInt) }
+// maxPayloadDepth is the nesting at which encoding/json gives up too.
+const maxPayloadDepth = 10_000
 
-// check is like Check, and also limits the nesting to levels.
+// Check returns an error unless text is one JSON value in UTF-8.
+func Check(text []byte) error { return check(text, maxPayloadDepth) }
+
+// check is like Check, and limits the nesting to levels. It is about four times as fast as
+// json.Valid, which would be the largest cost of a job.
 func check(text []byte, levels int) error {
-	switch {
-	case !json.Valid(text):
-		return fmt.Errorf("not valid JSON: %w", json.Unmarshal(text, new(json.RawMessage)))
-	case !utf8.Valid(text):
-		return errUTF8
-	case len(text)/2 > levels && deeper(text, levels):
+	if rest, ok := skipValue(text, levels); !ok || len(rest) > 0 {
+		if err := json.Unmarshal(text, new(json.RawMessage)); err != nil {
+			return fmt.Errorf("not valid JSON: %w", err)
+		}
 		return errDepth
+	}
+	if !utf8.Valid(text) {
+		return errUTF8
 	}
 	return nil
 }
 
-// deeper reports whether valid JSON nests more than levels arrays and objects.
-func deeper(text []byte, levels int) bool {
-	if bytes.Count(text, []byte{'['})+bytes.Count(text, []byte{'{'}) <= levels {
-		return false
+// skipValue returns what follows the value at the start of text and the space around it. ok is false
+// if that value is malformed (RFC 8259), or nests more than levels deep.
+func skipValue(text []byte, levels int) (rest []byte, ok bool) {
+	if text = skipSpace(text); len(text) == 0 {
+		return nil, false
 	}
-	depth, quoted := 0, false
-	for i := 0; i < len(text) && depth <= levels; i++ {
-		switch c := text[i]; {
-		case c == '\\':
-			i++
-		case c == '"':
-			quoted = !quoted
-		case quoted:
-		case c == '[' || c == '{':
-			depth++
-		case c == ']' || c == '}':
-			depth--
-		}
+	switch text[0] {
+	case '"':
+		rest, ok = skipString(text[1:])
+	case '[':
+		rest, ok = skipMembers(text[1:], ']', levels-1)
+	case '{':
+		rest, ok = skipMembers(text[1:], '}', levels-1)
+	case 't':
+		rest, ok = bytes.CutPrefix(text, []byte("true"))
+	case 'f':
+		rest, ok = bytes.CutPrefix(text, []byte("false"))
+	case 'n':
+		rest, ok = bytes.CutPrefix(text, []byte("null"))
+	default:
+		rest, ok = skipNumber(text)
 	}
-	return depth > levels
+	return skipSpace(rest), ok
 }
 
-// HasLoneSurrogate reports whether valid JSON escapes half a UTF-16 surrogate pair.
-func HasLoneSurrogate(text []byte) bool {
-	for r := range escapes(text) {
-		if utf16.IsSurrogate(r) {
-			return true
-		}
+// skipMembers skips the rest of an array or object, up to and including its closing bracket.
+func skipMembers(text []byte, closing byte, levels int) (rest []byte, ok bool) {
+	if levels < 0 {
+		return nil, false
 	}
-	return false
-}
-
-// escapes yields the characters of the escapes in valid JSON, as [Unescape] returns them.
-func escapes(text []byte) iter.Seq[rune] {
-	return func(yield func(rune) bool) {
-		for at := bytes.IndexByte(text, '\\'); at >= 0; at = bytes.IndexByte(text, '\\') {
-			r, size := Unescape(text[at:])
-			if text = text[at+size:]; !yield(r) {
-				return
+	if text = skipSpace(text); starts(text, closing) {
+		return text[1:], true
+	}
+	for {
+		if closing == '}' {
+			if text = skipSpace(text); !starts(text, '"') {
+				return nil, false
 			}
+			if text, ok = skipValue(text, 0); !ok || !starts(text, ':') {
+				return nil, false
+			}
+			text = text[1:]
 		}
+		switch text, ok = skipValue(text, levels); {
+		case ok && starts(text, closing):
+			return text[1:], true
+		case !ok || !starts(text, ','):
+			return nil, false
+		}
+		text = text[1:]
 	}
 }
 
-// Unescape decodes the valid escape at the start of text, and returns its size. A surrogate pair is
-// one escape. Half a pair is returned as it is.
-func Unescape(text []byte) (r rune, size int) {
-	if text[1] != 'u' {
-		return rune("\"\\/\b\f\n\r\t"[bytes.IndexByte([]byte(`"\/bfnrt`), text[1])]), 2
-	}
-	unit := func(at int) rune {
-		n, _ := strconv.ParseUint(string(text[at+2:at+6]), 16, 16)
-		return rune(n)
-	}
-	if r = unit(0); utf16.IsSurrogate(r) && bytes.HasPrefix(text[6:], []byte(`\u`)) {
-		if pair := utf16.DecodeRune(r, unit(6)); pair != utf8.RuneError {
-			return pair, 12
+// skipString skips the rest of a string, after its opening quote.
+func skipString(text []byte) (rest []byte, ok bool) {
+	for i := 0; i < len(text); i++ {
+		switch c := text[i]; {
+		case !special[c]:
+		case c == '"':
+			return text[i+1:], true
+		case c != '\\' || i+1 == len(text):
+			return nil, false
+		case strings.IndexByte(shortEscapes, text[i+1]) >= 0:
+			i++
+		case text[i+1] != 'u' || i+6 > len(text) || len(bytes.TrimLeft(text[i+2:i+6], "0123456789abcdefABCDEF")) > 0:
+			return nil, false
 		}
 	}
-	return r, 6
+	return nil, false
 }
+
+func skipNumber(text []byte) (rest []byte, ok bool) {
+	if starts(text, '-') {
+		text = text[1:]
+	}
+	if ok = starts(text, '0'); ok {
+		text = text[1:]
+	} else {
+		text, ok = skipDigits(text)
+	}
+	if ok && starts(text, '.') {
+		text, ok = skipDigits(text[1:])
+	}
+	if hasExponent := starts(text, 'e') || starts(text, 'E'); ok && hasExponent {
+		if text = text[1:]; starts(text, '+') || starts(text, '-') {
+			text = text[1:]
+		}
+		text, ok = skipDigits(text)
+	}
+	return text, ok
+}
+
+// skipDigits skips one or more digits.
+func skipDigits(text []byte) (rest []byte, ok bool) {
+	for len(text) > 0 && '0' <= text[0] && text[0] <= '9' {
+		text, ok = text[1:], true
+	}
+	return text, ok
+}
+
+func skipSpace(text []byte) []byte {
+	for len(text) > 0 && isSpace(text[0]) {
+		text = text[1:]
+	}
+	return text
+}
+
+func isSpace(c byte) bool { return c == ' ' || c == '\n' || c == '\t' || c == '\r' }
+
+func starts(text []byte, c byte) bool { return len(text) > 0 && text[0] == c }

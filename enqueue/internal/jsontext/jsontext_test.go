@@ -68,3 +68,30 @@ func FuzzAppendString(f *testing.F) {
 		}
 	})
 }
+
+const sample = ` {"a" : [1, -0.5e+3, 0E1, 10, true, false, null, {}, [ ]], "\u00e9\n\"": "\\é"} `
+
+func requireCheckAgrees(t *testing.T, text []byte) {
+	if want := json.Valid(text) && utf8.Valid(text); want != (Check(text) == nil) {
+		t.Fatalf("%q: valid is %v, Check returned %v", text, want, Check(text))
+	}
+}
+
+func TestCheckAgreesWithEncodingJSON(t *testing.T) {
+	for at := range len(sample) {
+		requireCheckAgrees(t, []byte(sample[:at]))
+		requireCheckAgrees(t, []byte(sample[:at]+sample[at+1:]))
+		for c := range 256 {
+			requireCheckAgrees(t, append(append([]byte(sample[:at]), byte(c)), sample[at:]...))
+			requireCheckAgrees(t, append(append([]byte(sample[:at]), byte(c)), sample[at+1:]...))
+		}
+	}
+	for _, levels := range []int{maxPayloadDepth, maxPayloadDepth + 1} {
+		requireCheckAgrees(t, []byte(strings.Repeat("[", levels)+strings.Repeat("]", levels)))
+	}
+}
+
+func FuzzCheck(f *testing.F) {
+	f.Add([]byte(sample))
+	f.Fuzz(requireCheckAgrees)
+}
