@@ -9,6 +9,8 @@
 //
 //   - [github.com/fdengine/fullduplex/redis] is the client for Redis and Valkey, including Sentinel
 //     and Cluster. Start here.
+//   - [github.com/fdengine/fullduplex/enqueue] adds jobs to the queues of Sidekiq, Celery, asynq,
+//     BullMQ and RQ.
 //   - [github.com/fdengine/fullduplex/redis/vconn] lets another client library, such as go-redis,
 //     share one connection.
 //   - [github.com/fdengine/fullduplex/beanstalkd] is the beanstalkd producer and consumer.

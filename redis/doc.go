@@ -42,7 +42,8 @@
 // A [ListProducer] or [StreamProducer] appends jobs in a way that is safe to resend. It sends them
 // in numbered batches, which the server deduplicates, so a lost connection causes neither an error
 // nor a duplicate. With Replicas in [ProducerOptions], a call also waits until replicas hold its
-// job.
+// job. A [ScriptProducer] does the same with a script of yours, and package
+// [github.com/fdengine/fullduplex/enqueue] for Sidekiq, Celery, asynq, BullMQ and RQ.
 //
 //	p, err := redis.NewListProducer(c, redis.ProducerOptions{Key: "jobs"})
 //	if err != nil {
@@ -248,7 +249,7 @@
 //   - Watch, as a WATCH that ends after the callback, and each call in the callback;
 //   - each page of a scan iterator, and each command of a [StreamConsumer];
 //   - the first SUBSCRIBE of a subscription and each later change or Ping, but no messages;
-//   - each job of a producer, as the RPUSH, LPUSH or XADD that would append it alone.
+//   - each job of a producer, as the RPUSH, LPUSH, XADD or EVAL that would append it alone.
 //
 // A [Tracer] is always outermost. A typed call whose arguments are rejected reaches no interceptor.
 // Until the server has described a module's command, [Cmd.Keys] guesses that the first argument is

@@ -85,3 +85,30 @@ func ExampleStreamProducer() {
 	id, err := p.Add(ctx, "kind", "signup", "user", 17)
 	fmt.Println(id, err)
 }
+
+// This queue keeps each job's body in a hash, and its number in a sorted set by priority.
+func ExampleScriptProducer() {
+	ctx := context.Background()
+	c, err := redis.New(redis.Options{Addr: "127.0.0.1:6379"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+
+	add := redis.NewScript(`
+		local number = redis.call('INCR', KEYS[1])
+		redis.call('HSET', KEYS[2], number, ARGV[2])
+		redis.call('ZADD', KEYS[3], ARGV[1], number)
+		return number`)
+	p, err := redis.NewScriptProducer(c, add, redis.ProducerOptions{Key: "{render}:queue"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer p.Shutdown(ctx)
+
+	reply, err := p.Run(ctx, []string{"{render}:count", "{render}:jobs", "{render}:queue"}, 5, "cat.jpg")
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println(reply.Int64())
+}
