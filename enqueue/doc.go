@@ -8,6 +8,10 @@
 // [NewRQ], and share it between goroutines:
 //
 //	p, err := enqueue.NewSidekiq(c, enqueue.SidekiqOptions{Queue: "mail"})
+//	if err != nil {
+//		log.Fatal(err)
+//	}
+//	defer p.Shutdown(ctx)
 //	id, err := p.Enqueue(ctx, enqueue.Job{Task: "Deliver", Args: []any{42, "welcome"}})
 //
 // To add many jobs from one goroutine, use [Producer.EnqueueAsync] and then [Producer.Shutdown].
