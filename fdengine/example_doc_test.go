@@ -24,7 +24,7 @@ var _ = func(ctx context.Context, newProtocol func() fdengine.Protocol, p pool.L
 	for cmd, err := range fdengine.SubmitAll(ctx, e, all) { // any number, in bounded memory
 		fmt.Println(cmd, err)
 	}
-	s := e.Stream()                // ordered; stops at the first failure
+	s := e.Stream()                // ordered; stops at a gap
 	report, err := e.Shutdown(ctx) // drain, bounded by ctx
 	fmt.Println(s, report, err)
 }

@@ -68,11 +68,18 @@ func refusal(r *record) bool {
 	return r.verdictRetry || r.decodes > 0 && errors.As(r.err, &se) && scripted.Judge(se.Line).Then != fdengine.Deliver
 }
 
+// unknownOutcome reports whether the caller of r cannot know what became of it, although the
+// connection did not fail first.
+func unknownOutcome(r *record) bool {
+	inDoubt := fdengine.FateOf(r.err) == carry.MaybeExecuted && (r.decodes > 0 || withdrawn(r))
+	return inDoubt || errors.Is(r.err, fdengine.ErrTooLarge) && fdengine.FateOf(r.err) == carry.Answered
+}
+
 // brokeStream reports whether r definitely broke its Stream.
 func (v *evidence) brokeStream(r *record) bool {
 	o := &v.w.p.opt
 	switch {
-	case refusal(r):
+	case refusal(r), unknownOutcome(r):
 		return true
 	case fdengine.FateOf(r.err) == carry.Answered, r.decodes > 0, r.rejected, withdrawn(r),
 		errors.Is(r.err, fdengine.ErrClosed), errors.Is(r.err, fdengine.ErrStreamBroken):
@@ -91,7 +98,7 @@ func (v *evidence) waitExpired(r *record) bool {
 
 // mayBreak reports whether r may have broken its Stream.
 func (v *evidence) mayBreak(r *record) bool {
-	return v.requeued(r) || refusal(r) || r.err != nil && (!r.rejected || v.waitExpired(r)) && !errors.Is(r.err, fdengine.ErrStreamBroken) &&
+	return v.requeued(r) || refusal(r) || unknownOutcome(r) || r.err != nil && (!r.rejected || v.waitExpired(r)) && !errors.Is(r.err, fdengine.ErrStreamBroken) &&
 		fdengine.FateOf(r.err) != carry.Answered && !(withdrawn(r) && r.withdrawnOn == 0 && fdengine.FateOf(r.err) == carry.NotSent)
 }
 

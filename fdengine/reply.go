@@ -99,6 +99,9 @@ func (r *reader) decode(c *call, reply Reply, refused bool) (carry.Fate, error) 
 		fate = FateOf(err)
 	}
 	r.boundary = ""
+	if fate == carry.MaybeExecuted {
+		r.breakStream(c)
+	}
 	return fate, err
 }
 
@@ -175,6 +178,7 @@ func (r *reader) tooLarge(kind Kind, size int) error {
 		}
 		owned := c.state.CompareAndSwap(sent, deciding)
 		r.advance(c)
+		r.breakStream(c) // the reply may have been a refusal
 		if owned {
 			r.settle(c, carry.Answered, &CallError{Fate: carry.Answered, Sends: int(c.sends.Load()) + 1, Class: ErrTooLarge, Cause: err})
 		}

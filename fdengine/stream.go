@@ -9,11 +9,14 @@ import (
 	"github.com/fdengine/fullduplex/panics"
 )
 
-// Stream is an ordered sequence of commands that stops at its first failure. The stream breaks when
-// a command fails without a reply, or the server refuses it (see [Verdict]). Commands that are not
-// yet written, and new ones, then fail with [ErrStreamBroken] until [Stream.Reset] is called. A
-// command that is rejected at submission, or whose context is canceled before it is sent, does not
-// break the stream.
+// Stream is an ordered sequence of commands that stops at a gap. The stream breaks when a command
+// fails without a reply, when the server refuses it with a [Verdict] that asks for a retry, or when
+// its outcome is unknown: its fate is [MaybeExecuted], its reply is too large, or its decoder
+// panics. Commands that are not yet written, and new ones, then fail with [ErrStreamBroken] until
+// [Stream.Reset] is called.
+//
+// An ordinary error reply does not break the stream. Nor does a command that is rejected at
+// submission, or whose context is canceled before it is sent.
 //
 // A Stream uses one engine at a time. It is safe for concurrent use; commands are ordered as they
 // enter the queue.

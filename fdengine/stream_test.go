@@ -307,3 +307,53 @@ func TestCancelDuringFailedWriteBreaksStream(t *testing.T) {
 		require.Zero(t, r.server.Executions("gap")+r.server.Executions("after"))
 	})
 }
+
+// doubting is a command whose decoder reports that its outcome is unknown.
+type doubting struct{ *scripted.Cmd }
+
+func (doubting) DecodeReply(fdengine.Reply) error {
+	return &fdengine.CallError{Fate: carry.MaybeExecuted, Cause: errors.New("not my reply")}
+}
+
+// A Stream breaks after any outcome that its caller cannot know, and not after an ordinary error.
+func TestUnknownOutcomeBreaksStream(t *testing.T) {
+	s := script{
+		"large": always(scripted.Action{Delay: time.Millisecond, Reply: scripted.AppendBulk(nil, string(make([]byte, 5000)))}),
+		"slow":  always(scripted.Delay(time.Second)),
+		"doubt": always(scripted.Delay(time.Millisecond)),
+		"error": always(scripted.Action{Delay: time.Millisecond, Refuse: "ERR no"}),
+		"again": func(attempt int) scripted.Action {
+			return []scripted.Action{{Delay: time.Millisecond, DropAfter: true}, scripted.Refuse("ERR no")}[attempt-1]
+		},
+	}
+	for name, tc := range map[string]struct {
+		cmd    fdengine.Command
+		breaks bool
+	}{
+		"oversized reply":          {scripted.Echo("large"), true},
+		"decoder in doubt":         {doubting{scripted.Echo("doubt")}, true},
+		"canceled after the write": {scripted.Echo("slow"), true},
+		"error reply to a replay":  {scripted.ReplayEcho("again"), true},
+		"error reply":              {scripted.Echo("error"), false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, setup{Server: s.options(), Engine: fdengine.Options{Window: 1, MaxReply: 4096}}, func(t *testing.T, r *rig) {
+				st, o, next := r.Stream(), &outcomes{}, scripted.Echo("next")
+				ctx, cancel := context.WithTimeout(bg, 500*time.Millisecond)
+				defer cancel()
+				go func() { o.Complete(tc.cmd, st.Do(ctx, tc.cmd)) }()
+				synctest.Wait()
+				submitAll(t, st, o, next)
+				pass(2 * time.Second)
+				require.Error(t, settledOf(t, o, tc.cmd))
+				if !tc.breaks {
+					ok(t, o, next)
+					return
+				}
+				require.Zero(t, r.server.Executions("next"))
+				failed(t, o, next, carry.NotSent, fdengine.ErrStreamBroken)
+				require.ErrorIs(t, st.Flush(bg), fdengine.ErrStreamBroken)
+			})
+		})
+	}
+}

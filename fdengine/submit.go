@@ -136,9 +136,9 @@ func (e *Engine) abandon(c *call, err *CallError) {
 		if c.state.Load() == withdrawn {
 			// The call was waiting to be written. If an outage held it up, say so.
 			err.Cause = e.mu.outage.explain(err.Cause)
-			if c.maybe {
-				e.breakStreamLocked(c) // an earlier send may or may not have run
-			}
+		}
+		if err.Fate == MaybeExecuted {
+			e.breakStreamLocked(c)
 		}
 		if !c.counted { // canceled before it was accepted
 			e.countRejected(c)
