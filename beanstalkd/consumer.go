@@ -12,6 +12,7 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/defaults"
+	"github.com/fdengine/fullduplex/internal/dialwait"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/beanstalk"
 )
@@ -237,6 +238,7 @@ func (c *Consumer) settle(s *session, cmd *Cmd, r fdengine.Reply) error {
 		s.cut(err)
 	}
 	if err == nil && (cmd.name == "watch" || cmd.name == "ignore") {
+		c.pool.Expire(time.Now()) // a spare connection from a slow dial has the old watch list
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.mu.watched = slices.DeleteFunc(c.mu.watched, func(t string) bool { return t == cmd.tube })
@@ -262,30 +264,28 @@ const lateDial = time.Second
 // connect returns the current connection if it is alive, and otherwise dials a new one. The until
 // argument is the deadline for connecting, or zero for none. The first dial of a call may exceed it
 // and use the whole DialTimeout, so that short reserve timeouts work on a slow link. redial is true
-// if the call has already lost a connection.
+// if the call has already lost a connection. A dial that outlasts MaxOutage goes on, for later calls.
 func (c *Consumer) connect(ctx context.Context, until time.Time, redial bool) (*session, error) {
 	if c.session != nil && c.session.ctx.Err() == nil {
 		return c.session, nil
 	}
 	began, limited := time.Now(), ctx
 	if c.outage > 0 {
-		var cancel context.CancelFunc
-		limited, cancel = context.WithTimeout(ctx, c.outage)
-		defer cancel()
+		limited = dialwait.Until(ctx, began.Add(c.outage))
 	}
 	var last error // the latest dial error
 	for ; ; redial = true {
 		if c.failures > 0 {
 			pause := c.backoff.Pause(c.failures)
 			if c.outage > 0 { // shorten the pause, so that at least one dial fits within MaxOutage
-				pause = min(pause, c.outage/2)
+				pause = min(pause, c.outage/2, c.outage-time.Since(began))
 			}
 			if !until.IsZero() {
 				pause = min(pause, time.Until(until))
 			}
 			select {
 			case <-time.After(pause):
-			case <-limited.Done():
+			case <-ctx.Done():
 			case <-c.ctx.Done():
 			}
 		}
@@ -309,7 +309,7 @@ func (c *Consumer) connect(ctx context.Context, until time.Time, redial bool) (*
 		if err != context.DeadlineExceeded { // keep an earlier dial error, which says more than a timeout
 			last = err
 		}
-		if pool.IsPermanent(err) || limited.Err() != nil && ctx.Err() == nil {
+		if expired := c.outage > 0 && time.Since(began) >= c.outage; expired || pool.IsPermanent(err) {
 			return nil, cmp.Or(last, pool.ErrDialTimeout)
 		}
 		if !until.IsZero() && !time.Now().Before(until) {

@@ -224,7 +224,7 @@ func (e *Engine) awaitWork() bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for !e.shouldExitLocked() && len(e.mu.queue) == 0 && !e.mu.outage.probe {
-		e.mu.outage.deadline = 0 // the next call gets a fresh connection attempt
+		e.mu.outage.deadline, e.mu.outage.expired = 0, false // the next call gets a fresh attempt
 		e.mu.dialingSince = 0
 		e.park()
 	}
@@ -232,6 +232,7 @@ func (e *Engine) awaitWork() bool {
 		e.mu.dialingSince = e.now()
 	}
 	e.mu.outage.probe = false
+	e.boundWaitLocked()
 	e.sweepByLocked(e.now() + int64(pruneEvery)) // callers may cancel during a slow lease
 	return !e.shouldExitLocked()
 }

@@ -66,6 +66,9 @@ type Options struct {
 	// unreachable or unusable, such as one that keeps replying that it is still loading. The
 	// default is 30 s, but only 5 s if the engine has never reached a server. Negative means no
 	// limit.
+	//
+	// It does not limit a dial: a pool's dial runs on until its DialTimeout, for later commands. A
+	// Leaser that dials without a pool is given 30 s, or MaxOutage and a second if that is longer.
 	MaxOutage time.Duration
 	// MaxRequest is the maximum size of one encoded request in bytes. Default 512 MiB.
 	MaxRequest int

@@ -1,7 +1,9 @@
 package fdengine
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"slices"
 	"time"
@@ -11,9 +13,10 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// outage tracks a period in which the server is unusable. It begins when a dial fails, or when a
-// new connection fails before the server has served a command. It ends with the next reply that
-// does not call for a retry or redirect. The engine's lock guards all fields.
+// outage tracks a period in which the server is unusable. It begins when a dial fails or outlasts
+// Options.MaxOutage, or when a new connection fails before the server has served a command. It ends
+// with the next reply that does not call for a retry or redirect. The engine's lock guards all
+// fields.
 type outage struct {
 	since     int64 // when the outage began; 0 if there is no outage
 	last      int64 // time of the last failed attempt
@@ -78,16 +81,26 @@ func (o *outage) explain(cause error) error {
 	return &unavailableError{cause, o.err}
 }
 
-// leaseTimeout returns the time limit for the next attempt to get a connection, or 0 for none. It
-// is Options.MaxOutage, less the time that the server has already been unreachable.
-func (e *Engine) leaseTimeout() (timeout time.Duration) {
-	e.change(func() {
-		if timeout = e.opt.MaxOutage; e.mu.outage.since > 0 {
-			// Allow at least a quarter of MaxOutage, so that a late attempt can still succeed.
-			timeout = max(timeout-time.Duration(e.now()-e.mu.outage.since), timeout/4)
-		}
-	})
-	return timeout
+// silenceError describes a dial that has had no result for the time d.
+func silenceError(d time.Duration, cause error) error {
+	return fmt.Errorf("fdengine: nothing was heard from the server for %v: %w", d.Round(time.Millisecond), cause)
+}
+
+// boundWaitLocked makes the unsent calls fail after Options.MaxOutage, unless they already have
+// such a deadline. It does nothing while the main loop has a connection or does not need one.
+func (e *Engine) boundWaitLocked() {
+	if o := &e.mu.outage; e.mu.sess == nil && !e.mu.parked && o.deadline == 0 && e.opt.MaxOutage > 0 {
+		o.deadline = e.now() + int64(min(e.opt.MaxOutage, maxDuration))
+		e.sweepByLocked(o.deadline)
+	}
+}
+
+// connected records that a connection was obtained. If attempts have failed, the outage lasts until
+// a reply shows that the server works.
+func (o *outage) connected() {
+	if o.deadline, o.expired = 0, false; o.failures == 0 {
+		o.since, o.err = 0, nil
+	}
 }
 
 // attemptFailed records a failed attempt to reach a working server, and returns how long to pause
@@ -124,15 +137,18 @@ func (e *Engine) attemptFailed(err error, began int64, conn *pool.Conn) (pause t
 		all := o.permanent >= maxPermanentErrors || limit > 0 && elapsed >= limit && !o.expired
 		e.failUnsentLocked(ErrUnavailable, nil, func(c *call) bool { return all || c.spec.FailFast })
 		e.pruneLocked()
-		pause, o.deadline = e.backoff.Pause(o.failures), 0
+		if all {
+			o.deadline = 0
+		}
+		pause = e.backoff.Pause(o.failures)
 		// Shorten the backoff if needed, so that the next attempt starts within Options.MaxOutage.
 		if limit > elapsed {
 			pause = min(pause, time.Duration(limit-elapsed))
 			o.deadline = o.since + min(limit, int64(maxDuration)) + int64(tick)
 			e.sweepByLocked(o.deadline)
-		} else if o.expired {
+		} else if slow := limit > 0 && now-began >= int64(e.opt.MaxOutage); o.expired || slow {
 			pause = 0
-		} else if limit > 0 { // a new call waits for this pause plus one leaseTimeout
+		} else if limit > 0 { // leave a new call at least half of its wait for the dial
 			pause = min(pause, time.Duration(limit/2))
 		}
 		o.expired = false
@@ -141,14 +157,23 @@ func (e *Engine) attemptFailed(err error, began int64, conn *pool.Conn) (pause t
 }
 
 // expireOutageLocked fails the waiting calls if the engine has been trying to connect for longer
-// than Options.MaxOutage. due(t) reports whether the time t has come.
+// than Options.MaxOutage. The attempt itself goes on. due(t) reports whether the time t has come.
 func (e *Engine) expireOutageLocked(due func(int64) bool) {
-	if o := &e.mu.outage; o.deadline != 0 && due(o.deadline) {
-		if o.deadline = 0; e.mu.sess == nil {
-			o.expired = true
-			e.failUnsentLocked(ErrUnavailable, nil, func(*call) bool { return true })
-		}
+	o := &e.mu.outage
+	if o.deadline == 0 || !due(o.deadline) {
+		return
 	}
+	o.deadline, o.expired = 0, true
+	now := e.now()
+	if began := now - int64(e.opt.MaxOutage); o.last < began { // no attempt has failed during the wait
+		if !o.continuesAt(began, o.maxWait(e.opt.MaxOutage)) {
+			o.since, o.idle = began, false
+		}
+		o.err = silenceError(e.opt.MaxOutage, o.trace.Explain(context.DeadlineExceeded))
+		e.mu.lastFailure = connFailure{o.err, now}
+	}
+	e.failUnsentLocked(ErrUnavailable, nil, func(*call) bool { return true })
+	e.pruneLocked()
 }
 
 // classify inspects the error of a connection attempt:

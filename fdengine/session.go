@@ -3,11 +3,11 @@ package fdengine
 import (
 	"context"
 	"errors"
-	"fmt"
 	"sync/atomic"
 	"time"
 
 	"github.com/fdengine/fullduplex/internal/dialtrace"
+	"github.com/fdengine/fullduplex/internal/dialwait"
 	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/pool"
 )
@@ -115,18 +115,20 @@ var (
 // so a panic or Goexit in them is caught and returned as an error.
 func (e *Engine) lease() (conn *pool.Conn, proto Protocol, err error) {
 	ctx, cancel := e.stop, func() {}
-	limit := e.leaseTimeout()
+	began, limit := time.Now(), min(e.opt.MaxOutage, maxDuration)
 	if limit > 0 {
-		ctx, cancel = context.WithTimeout(e.stop, limit)
+		// A pool returns after MaxOutage and keeps its dial running. The timeout is for other
+		// Leasers, which may have none of their own.
+		ctx, cancel = context.WithTimeout(dialwait.Until(ctx, began.Add(limit)), max(limit+time.Second, dialwait.Fallback))
 	}
 	defer cancel()
 	ctx, trace := dialtrace.With(ctx)
 	e.change(func() { e.mu.outage.trace = trace })
 	err = panics.Isolate("Lease", func() (err error) { conn, err = e.opt.Leaser.Lease(ctx); return err })
-	if err != nil && ctx.Err() == context.DeadlineExceeded {
-		err = fmt.Errorf("fdengine: nothing was heard from the server for %v: %w", limit.Round(time.Millisecond), trace.Explain(err))
-	} else if err == context.DeadlineExceeded { // the pool may notice the deadline before ctx does
-		err = trace.Explain(err)
+	if timedOut := err == context.DeadlineExceeded || ctx.Err() == context.DeadlineExceeded; err != nil && timedOut {
+		if err = trace.Explain(err); limit > 0 && time.Since(began) >= limit {
+			err = silenceError(limit, err)
+		}
 	}
 	e.change(func() { e.mu.outage.trace = nil })
 	if err == nil && conn == nil {
@@ -208,6 +210,7 @@ func (e *Engine) beginLocked(s *session) {
 	s.began = e.now()
 	s.repliedAt, s.usedAt, s.takenAt = s.began, s.began, s.began
 	e.mu.sess, e.mu.dialingSince = s, 0
+	e.mu.outage.connected()
 	e.mu.count.Sessions++
 	if e.mu.needsSlowStart {
 		s.slowStart = 1

@@ -44,8 +44,11 @@ func (e *Engine) sweepByLocked(at int64) {
 }
 
 // watchDeadlineLocked arranges for c to fail with ErrTimeout if it has a deadline and is still
-// unfinished by then.
+// unfinished by then, and with ErrUnavailable if it waits too long for a connection.
 func (e *Engine) watchDeadlineLocked(c *call) {
+	if e.mu.sess == nil {
+		e.boundWaitLocked()
+	}
 	if c.deadline != 0 {
 		e.mu.hasDeadlines = true
 		e.sweepByLocked(c.deadline)

@@ -3,6 +3,8 @@ package pool
 import (
 	"context"
 	"time"
+
+	"github.com/fdengine/fullduplex/internal/dialwait"
 )
 
 // Lease implements [Leaser]. It returns the most recently used idle connection that is still
@@ -10,7 +12,16 @@ import (
 // order, unless Options.FailWhenFull is set. Lease returns ctx.Err() as soon as ctx is done, even
 // if a dial hook is still running.
 func (p *Pool) Lease(ctx context.Context) (*Conn, error) {
-	c, err := p.acquire(ctx)
+	for end := dialwait.End(ctx); ; {
+		if c, err := p.lease(ctx, end); err != errLateConnected {
+			return c, err
+		}
+	}
+}
+
+// lease is one round of Lease. It stops waiting at the time end, unless that is zero.
+func (p *Pool) lease(ctx context.Context, end time.Time) (*Conn, error) {
+	c, err := p.acquire(ctx, end)
 	if err != nil {
 		return nil, err
 	}
@@ -37,7 +48,10 @@ func (p *Pool) Lease(ctx context.Context) (*Conn, error) {
 		p.mu.Unlock()
 		c = p.replace(c, why)
 	}
-	return p.dial(ctx)
+	if end.IsZero() {
+		return p.dial(ctx)
+	}
+	return p.dialUntil(ctx, end)
 }
 
 // Expire prevents the reuse of connections created before t. Unlike [Pool.Evict], it does not ask
@@ -52,10 +66,13 @@ func (p *Pool) Expire(t time.Time) {
 
 // acquire waits until the pool has an idle connection, or room for a new one within Options.Size.
 // It returns the idle connection, which the caller must check before use. A nil connection with a
-// nil error means that room was reserved, and the caller must dial.
-func (p *Pool) acquire(ctx context.Context) (*Conn, error) {
+// nil error means that room was reserved, and the caller must dial. end is as for lease.
+func (p *Pool) acquire(ctx context.Context, end time.Time) (*Conn, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
+	}
+	if !end.IsZero() && time.Until(end) <= 0 {
+		return nil, context.DeadlineExceeded
 	}
 	served := make(chan *Conn, 1) // receives at most one value, so the send never blocks
 	p.mu.Lock()
@@ -68,10 +85,16 @@ func (p *Pool) acquire(ctx context.Context) (*Conn, error) {
 	}
 	p.mu.Unlock()
 
+	var over <-chan time.Time
+	if !end.IsZero() && len(served) == 0 {
+		over = time.After(time.Until(end))
+	}
 	var err error
 	select {
 	case c := <-served:
 		return c, nil
+	case <-over:
+		err = context.DeadlineExceeded
 	case <-ctx.Done():
 		err = ctx.Err()
 	case <-p.ctx.Done():

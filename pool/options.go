@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strconv"
 	"time"
+
+	"github.com/fdengine/fullduplex/internal/defaults"
 )
 
 // Options configures a [Pool]. Exactly one of Addr and Find is required. A zero field selects the
@@ -148,7 +150,7 @@ const forever = time.Duration(math.MaxInt64)
 func (o Options) withDefaults() Options {
 	o.Network = cmp.Or(o.Network, "tcp")
 	o.Size = cmp.Or(o.Size, 10)
-	o.DialTimeout = duration(o.DialTimeout, 5*time.Second, forever)
+	o.DialTimeout = duration(o.DialTimeout, defaults.DialTimeout, forever)
 	o.IdleTimeout = duration(o.IdleTimeout, 5*time.Minute, forever)
 	o.MaxAge = duration(o.MaxAge, forever, forever)
 	o.KeepAlive = duration(o.KeepAlive, 15*time.Second, 0)

@@ -61,6 +61,7 @@ type Pool struct {
 		idle    []*Conn   // idle connections, most recently used last
 		waiters list.List // one chan *Conn per waiting Lease call, oldest first
 		leased  map[*Conn]struct{}
+		late    []*detachedDial // running dials that no Lease waits for
 
 		// fences holds failed connections whose requests the server might still execute. The
 		// handshake of the next new connection must kill them on the server. Until then no idle
@@ -84,8 +85,8 @@ type Pool struct {
 		moveCtx    context.Context
 		signalMove context.CancelFunc // cancels moveCtx, to signal a change of address
 
-		// failed is true if a dial or a leased connection has failed since the last successful
-		// dial. It is passed to Options.Find.
+		// failed is true if a dial has failed or become late, or a leased connection has failed, since
+		// the last successful dial. It is passed to Options.Find.
 		failed bool
 		// lastAddr is the address of the last successful dial.
 		lastAddr string

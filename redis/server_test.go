@@ -254,7 +254,6 @@ func TestServerAtMaxClientsCountsAsAFailedDial(t *testing.T) {
 	require.Equal(t, carry.NotSent, fdengine.FateOf(err))
 	_, err = w.Do("CONFIG", "SET", "maxclients", "100")
 	require.NoError(t, err)
-	pollUntil(t, func() bool { return c.Ping(bg) == nil }) // once MaxOutage has passed, a dial gets little time
 	n, err := do(t, c, Incr("n")).Int64()
 	require.NoError(t, err)
 	require.EqualValues(t, 1, n)

@@ -12,3 +12,6 @@ const (
 	WriteTimeout = 5 * time.Second
 	PingEvery    = 30 * time.Second
 )
+
+// DialTimeout is the default for the field of pool.Options with that name.
+const DialTimeout = 5 * time.Second

@@ -105,8 +105,8 @@ func (d *Dialer) acquire(s session) *backend {
 	return b
 }
 
-// release drops a reference to b. After the last one, it closes b if it never connected, and closes
-// unused backends in excess of maxUnused.
+// release drops a reference to b. After the last one, it closes b if it never connected and awaits
+// no slow dial, and closes unused backends in excess of maxUnused.
 func (b *backend) release() {
 	d := b.dialer
 	d.mu.Lock()
@@ -114,12 +114,18 @@ func (b *backend) release() {
 	if b.refs--; b.refs > 0 {
 		return
 	}
-	if b.released = time.Now(); !b.connected.Load() {
+	keep := spareTime
+	if !b.connected.Load() {
+		if keep = 0; b.opened() != nil {
+			keep = b.slowDialTime()
+		}
+	}
+	if b.released = time.Now(); keep == 0 {
 		b.removeLocked()
 	} else if b.expiry == nil {
-		b.expiry = time.AfterFunc(spareTime, b.expire)
+		b.expiry = time.AfterFunc(keep, b.expire)
 	} else {
-		b.expiry.Reset(spareTime)
+		b.expiry.Reset(keep)
 	}
 	if len(d.mu.backends) <= maxUnused {
 		return
@@ -145,12 +151,16 @@ func (b *backend) addWriters(n int) {
 	}
 }
 
-// expire closes b if it is unused. The last backend of an address stays open, to preserve what is
-// known about the server there, such as its scripts.
+// expire closes b if it is unused. The last backend of an address stays open if it has connected, to
+// preserve what is known about the server there, such as its scripts.
 func (b *backend) expire() {
 	d := b.dialer
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if b.refs == 0 && !b.connected.Load() {
+		b.removeLocked()
+		return
+	}
 	for _, other := range d.mu.backends {
 		if b.refs+b.writers == 0 && other != b && other.upstream == b.upstream && other.connected.Load() {
 			b.removeLocked()
@@ -197,12 +207,19 @@ func (b *backend) open(ctx context.Context) (*redis.Client, error) {
 	if o.ReplicaReads {
 		return nil, errReplicaReads
 	}
+	if found, cluster := b.dialer.takeMode(b.session.addr); cluster {
+		return redis.NewCluster(o)
+	} else if found {
+		b.upstream.standalone.Store(true)
+	}
 	if !b.dialer.FindCluster || b.upstream.standalone.Load() {
 		return redis.New(o)
 	}
 	client, err := b.find(ctx, o)
 	if err == nil {
 		b.upstream.standalone.Store(client.Engine() != nil)
+	} else {
+		b.probeMode(o, err)
 	}
 	return client, err
 }

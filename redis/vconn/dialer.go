@@ -87,6 +87,7 @@ type Dialer struct {
 		running  map[*backend]struct{} // all shared Redis clients, including those that are closing
 		conns    map[int64]*Conn       // virtual connections by id, until their worker goroutines exit
 		departed map[int64]*Conn       // connections whose clients left with commands unanswered
+		probes   map[addr]*modeProbe
 		lastID   int64
 		closed   bool
 	}
@@ -237,8 +238,12 @@ func (d *Dialer) Close() error {
 		<-c.done
 	}
 	d.mu.Lock()
-	backends := slices.Collect(maps.Keys(d.mu.running))
+	backends, probes := slices.Collect(maps.Keys(d.mu.running)), maps.Clone(d.mu.probes)
 	d.mu.Unlock()
+	for _, p := range probes {
+		p.cancel()
+		<-p.done
+	}
 	for _, b := range backends {
 		b.close()
 		<-b.done

@@ -135,17 +135,6 @@ func (c *client) ask(words ...string) string {
 	return c.reply()
 }
 
-// askUntilSent is like ask, but repeats a command that was not sent. A short MaxOutage also limits
-// dials that should succeed.
-func (c *client) askUntilSent(words ...string) string {
-	c.t.Helper()
-	for end := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
-		if reply := c.ask(words...); !strings.HasPrefix(reply, "-UNAVAILABLE not sent") || time.Now().After(end) {
-			return reply
-		}
-	}
-}
-
 // requireClosed checks that the next read fails instead of returning a reply.
 func (c *client) requireClosed() {
 	c.t.Helper()

@@ -161,7 +161,7 @@ func TestUnpauseAndKillReachEveryMasterThatAnswers(t *testing.T) {
 		c := dial(t, d, masters[2].Addr())
 		require.NoError(t, c.conn.SetDeadline(time.Now().Add(time.Minute)))
 		for third := range 3 {
-			require.Equal(t, ":0", c.askUntilSent("EXISTS", keyOn(third)))
+			c.do([]string{"EXISTS " + keyOn(third)}, ":0")
 		}
 		return c
 	}
@@ -216,7 +216,7 @@ func TestUnpauseAndKillReachEveryMasterThatAnswers(t *testing.T) {
 
 	// If one master is down, the reply is an error, but the other masters still run the command.
 	hasty := &Dialer{FindCluster: true, ErrorReplies: true}
-	hasty.Options.Engine.MaxOutage = testserver.ShortTimeout
+	hasty.Options.Engine.MaxOutage = time.Second
 	t.Cleanup(func() { _ = hasty.Close() })
 	unpauser, killer, victim := join(hasty), join(hasty), join(hasty)
 	victim.do([]string{"AUTH ann pw"}, "+OK")

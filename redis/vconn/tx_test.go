@@ -29,7 +29,7 @@ func TestTransactionSentInPiecesIsAtomic(t *testing.T) {
 	s.Restart()
 	require.Equal(t, "", s.Text("GET", "x")+s.Text("GET", "y"))
 
-	require.Equal(t, "+PONG", c.askUntilSent("PING"))
+	c.do([]string{"PING"}, "+PONG")
 	// During an outage, queued commands are not checked with the server. The engine marks the
 	// outage as over only just after the first reply, so wait for that.
 	eventually(t, "the outage has ended", func() bool {

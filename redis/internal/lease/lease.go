@@ -14,6 +14,7 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/dialtrace"
+	"github.com/fdengine/fullduplex/internal/dialwait"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/redis/internal/discover"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
@@ -166,10 +167,10 @@ func (l *Pool) DialOnce(ctx context.Context) (*pool.Conn, error) {
 }
 
 // dial gets a connection that is monitored for a change of primary. It retries until the time end,
-// or makes a single attempt if once is set. The returned function stops the monitoring.
+// or makes a single attempt if once is set. The returned function stops the monitoring. A dial
+// that is still running at end goes on, for later calls.
 func (l *Pool) dial(ctx context.Context, end time.Time, once bool) (*pool.Conn, func(), error) {
-	limited, cancel := context.WithDeadline(ctx, end)
-	defer cancel()
+	limited := dialwait.Until(ctx, end)
 	var trace *dialtrace.Trace
 	if !l.reached.Load() { // trace dials to diagnose a TLS mismatch; one successful dial rules that out
 		limited, trace = dialtrace.With(limited)
@@ -203,7 +204,9 @@ func (l *Pool) dial(ctx context.Context, end time.Time, once bool) (*pool.Conn, 
 		if pool.IsPermanent(err) || once || !time.Now().Before(end) {
 			return nil, nil, failure.NotSent(fdengine.ErrUnavailable, cmp.Or(last, trace.Explain(err)))
 		}
-		l.Pause(limited, failures, moves)
+		pause, cancel := context.WithDeadline(ctx, end)
+		l.Pause(pause, failures, moves)
+		cancel()
 	}
 }
 

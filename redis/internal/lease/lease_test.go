@@ -242,3 +242,25 @@ func TestDrainCountsFromClusterShutdown(t *testing.T) {
 		require.Equal(t, fdengine.Report{Answered: 1}, report)
 	})
 }
+
+// A dial that outlasts MaxOutage serves the next call, which waits no longer than it must.
+func TestDialOutlastsMaxOutage(t *testing.T) {
+	withPool(t, func(t *testing.T, p *fixture) {
+		p.onConnect = func(ctx context.Context) {
+			select {
+			case <-time.After(maxOutage * 5 / 2):
+			case <-ctx.Done():
+			}
+		}
+		start := time.Now()
+		for range 2 {
+			ctx, cancel := context.WithCancel(t.Context())
+			_, err := p.Take(ctx, newCall(), Lent)
+			cancel()
+			requireNotSent(t, err, fdengine.ErrUnavailable)
+		}
+		require.Equal(t, 2*maxOutage, time.Since(start))
+		p.take(t, Lent)
+		require.InDelta(t, 2.5*maxOutage.Seconds(), time.Since(start).Seconds(), 0.01)
+	})
+}

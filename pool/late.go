@@ -1,0 +1,125 @@
+package pool
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/fdengine/fullduplex/internal/dialwait"
+)
+
+// A dial is late if its Lease has stopped waiting at the time set with dialwait.Until. It runs on
+// until DialTimeout, and its connection becomes idle.
+//
+// A late dial may be slow, or may never be answered although the server is back. So the next such
+// Lease claims it, dials as well, and takes whichever connects first. If neither does in time, only
+// the older one runs on. There are thus at most two dials for each concurrent caller.
+
+// errLateConnected tells Lease to look for an idle connection again.
+var errLateConnected = errors.New("a late dial has connected")
+
+// detachedDial is a dial that can outlive its Lease.
+type detachedDial struct {
+	cancel    context.CancelFunc
+	result    chan dialResult // unbuffered, so that a connection has exactly one owner
+	left      chan struct{}   // closed when the Lease no longer receives from result
+	connected chan struct{}   // closed when the dial has made its connection idle
+	ended     bool            // guarded by the pool's lock
+}
+
+type dialResult struct {
+	conn *Conn
+	err  error
+}
+
+// dialUntil is like dial, but waits only until the time end.
+func (p *Pool) dialUntil(ctx context.Context, end time.Time) (*Conn, error) {
+	own, older := p.startDetached(ctx)
+	if own == nil {
+		return nil, ErrClosed
+	}
+	defer close(own.left)
+	var olderConnected <-chan struct{}
+	if older != nil {
+		olderConnected = older.connected
+	}
+	select {
+	case r := <-own.result:
+		if r.err != nil {
+			p.keepLate(older)
+		} else if older != nil {
+			older.cancel()
+		}
+		return r.conn, r.err
+	case <-olderConnected:
+		own.cancel()
+		return nil, errLateConnected
+	case <-ctx.Done():
+		own.cancel()
+		p.keepLate(older)
+		return nil, ctx.Err()
+	case <-time.After(time.Until(end)):
+	}
+	if p.keepLate(older) {
+		own.cancel()
+	} else if p.keepLate(own) && p.opts.DialTimeout == forever {
+		time.AfterFunc(dialwait.Fallback, own.cancel) // or it could occupy its slot for good
+	}
+	return nil, context.DeadlineExceeded
+}
+
+// startDetached starts a dial in the slot that the caller has reserved, and claims the oldest late
+// dial if there is one. own is nil if the pool is closed.
+func (p *Pool) startDetached(ctx context.Context) (own, older *detachedDial) {
+	// The hooks get the values of ctx, except for the limit, which is not meant for their leases.
+	ctx = dialwait.Until(context.WithoutCancel(ctx), time.Time{})
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.closedLocked() {
+		p.releaseSlotLocked()
+		return nil, nil
+	}
+	if len(p.mu.late) > 0 {
+		older = p.mu.late[0]
+		p.mu.late = slices.Delete(p.mu.late, 0, 1)
+	}
+	own = &detachedDial{result: make(chan dialResult), left: make(chan struct{}), connected: make(chan struct{})}
+	ctx, own.cancel = context.WithCancel(ctx)
+	p.dials.Go(func() { p.runDetached(ctx, own) })
+	return own, older
+}
+
+// runDetached dials, and gives the connection to the Lease of d or else to the pool.
+func (p *Pool) runDetached(ctx context.Context, d *detachedDial) {
+	defer d.cancel()
+	c, err := p.dial(ctx)
+	select {
+	case d.result <- dialResult{c, err}:
+	case <-d.left:
+		if err == nil && ctx.Err() != nil {
+			p.Remove(c, nil)
+		} else if err == nil {
+			p.Put(c)
+			close(d.connected)
+		}
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	d.ended = true
+	p.mu.late = slices.DeleteFunc(p.mu.late, func(other *detachedDial) bool { return other == d })
+}
+
+// keepLate offers d to the next Lease. It returns false if d is nil or has ended.
+func (p *Pool) keepLate(d *detachedDial) bool {
+	if d == nil {
+		return false
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !d.ended {
+		p.mu.late = append(p.mu.late, d)
+		p.mu.failed = true // the next dial must not trust a cached address
+	}
+	return !d.ended
+}
