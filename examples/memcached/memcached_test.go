@@ -84,7 +84,8 @@ func TestGetAndSetConform(t *testing.T) {
 	valueOf := func(key string) string { return "EN\r\n" + key }
 	config := func(build func(key string) *command) bindingtest.Config[*client] {
 		return bindingtest.Config[*client]{
-			BadKeys: badKeys,
+			BadKeys:      badKeys,
+			StressRounds: 2,
 			Open: func(dial bindingtest.DialFunc) (*client, error) {
 				return newClient(pool.Options{Addr: s.Addr(), DialFunc: dial})
 			},

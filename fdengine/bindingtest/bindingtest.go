@@ -34,7 +34,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	mathrand "math/rand/v2"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -79,6 +81,11 @@ type Config[C io.Closer] struct {
 
 	// Timeout bounds each call of Do, and each wait for the server to close. The default is 30 s.
 	Timeout time.Duration
+
+	// StressRounds adds that many rounds of concurrent calls, during which connections are cut at
+	// random bytes and some contexts are canceled. A round has a new client and 256 calls. The
+	// default is none.
+	StressRounds int
 }
 
 // Run tests the command that c describes, and returns the first violation that it finds.
@@ -92,6 +99,8 @@ type Config[C io.Closer] struct {
 //   - no effect is present twice, which exposes a Replay command that is not idempotent;
 //   - a command reported as NotSent has had no effect;
 //   - the client's next command succeeds after a cut.
+//
+// Last come the [Config.StressRounds], with the same checks.
 func Run[C io.Closer](ctx context.Context, c Config[C]) error {
 	if c.Open == nil || c.Do == nil || c.Witness == nil {
 		return errors.New("bindingtest: Config.Open, Do and Witness are required")
@@ -125,6 +134,12 @@ func Run[C io.Closer](ctx context.Context, c Config[C]) error {
 			}
 		}
 	}
+	t.suspect = "Spec.Class, Preamble and the client's own retries"
+	for range c.StressRounds {
+		if err := t.stress(); err != nil {
+			return fmt.Errorf("bindingtest: with concurrent cuts and cancels: %w", err)
+		}
+	}
 	return nil
 }
 
@@ -146,10 +161,11 @@ func outcome(err error) string {
 
 // call is one execution of the command.
 type call struct {
-	key     string
-	mayFail bool
-	reply   string
-	err     error
+	key        string
+	mayFail    bool
+	canceledBy *network // if set, its next write cancels the call
+	reply      string
+	err        error
 }
 
 // trial runs f with a new client that has made one call already, and so has finished its handshake.
@@ -190,7 +206,10 @@ func (t *tester[C]) trial(n int, f func(C, *network, []call)) (*network, error) 
 func (t *tester[C]) do(client C, c *call) {
 	ctx, cancel := context.WithTimeout(t.ctx, t.Timeout)
 	defer cancel()
-	if c.reply, c.err = t.Do(ctx, client, c.key); c.err != nil && ctx.Err() != nil {
+	if c.canceledBy != nil {
+		c.canceledBy.beforeNextWrite(cancel)
+	}
+	if c.reply, c.err = t.Do(ctx, client, c.key); c.err != nil && ctx.Err() == context.DeadlineExceeded {
 		c.mayFail = false // a hang is no acceptable outcome
 	}
 }
@@ -208,7 +227,7 @@ func (t *tester[C]) check(c call) error {
 	case !t.ReadOnly && runs > 1:
 		return fmt.Errorf("the command for %s ran %d times (check %s) and %s", c.key, runs, t.suspect, outcome(c.err))
 	case !t.ReadOnly && runs > 0 && (fate == fdengine.NotSent || errors.Is(c.err, fdengine.ErrNotSent)):
-		return fmt.Errorf("the command for %s had an effect but is reported as NotSent (check Preamble): %w", c.key, c.err)
+		return fmt.Errorf("the command for %s had an effect but is reported as NotSent (check Preamble and the client's errors): %w", c.key, c.err)
 	case c.err != nil:
 		return nil
 	case !t.ReadOnly && runs < 1:
@@ -241,6 +260,35 @@ func (t *tester[C]) concurrent(drip bool, badKey *string) error {
 		}
 		wg.Wait()
 		t.do(client, &calls[len(calls)-1])
+	})
+	return err
+}
+
+// stress pipelines many calls, cancels a quarter of them, and cuts a connection now and then.
+func (t *tester[C]) stress() error {
+	const callers, each, cutEvery, maxOffset = 16, 16, 32, 256
+	_, err := t.trial(callers*each+2, func(client C, nw *network, calls []call) {
+		var wg sync.WaitGroup
+		var started atomic.Int64
+		for own := range slices.Chunk(calls[:callers*each], each) {
+			wg.Go(func() {
+				for i := range own {
+					if started.Add(1)%cutEvery == 1 {
+						nw.arm([]side{request, reply}[mathrand.IntN(2)], mathrand.IntN(maxOffset))
+					}
+					if own[i].mayFail = true; mathrand.IntN(4) == 0 {
+						own[i].canceledBy = nw
+					}
+					t.do(client, &own[i])
+				}
+			})
+		}
+		wg.Wait()
+		nw.arm("", 0)
+		last := calls[callers*each:]
+		last[0].mayFail = true // its connection may have been cut already
+		t.do(client, &last[0])
+		t.do(client, &last[1])
 	})
 	return err
 }

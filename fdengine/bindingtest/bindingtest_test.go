@@ -170,8 +170,28 @@ func TestCorrectBindingsPass(t *testing.T) {
 		"two requests": {command: incrEcho},
 		"preamble":     {wrap: func(c *command) fdengine.Command { return &incrIn{c, "t"} }},
 	} {
+		b.change = func(c *bindingtest.Config[client]) { c.StressRounds = 5 }
 		require.NoError(t, b.run(t), name)
 	}
+}
+
+// A client that reports every canceled call as NotSent passes all checks but the stress rounds.
+func TestStressFindsAFalseFateAfterCancel(t *testing.T) {
+	run := func(rounds int) error {
+		return binding{command: incr, change: func(c *bindingtest.Config[client]) {
+			do := c.Do
+			c.StressRounds = rounds
+			c.Do = func(ctx context.Context, client client, key string) (string, error) {
+				reply, err := do(ctx, client, key)
+				if errors.Is(err, context.Canceled) {
+					err = &fdengine.CallError{Fate: fdengine.NotSent, Cause: context.Canceled}
+				}
+				return reply, err
+			}
+		}}.run(t)
+	}
+	require.NoError(t, run(0))
+	require.Regexp(t, "cuts and cancels.*reported as NotSent", run(20))
 }
 
 func TestBrokenBindingsFail(t *testing.T) {

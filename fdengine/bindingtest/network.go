@@ -23,15 +23,16 @@ const (
 
 var errCut = errors.New("bindingtest: connection cut")
 
-// network makes the connections of one client, and cuts at most one of them.
+// network makes the connections of one client, and cuts at most one of them for each call of arm.
 type network struct {
 	timeout time.Duration // for the server to close after a half-close
 	drip    atomic.Bool   // replies arrive one byte per Read
 
 	mu struct {
 		sync.Mutex
-		conns  []*conn
-		closed bool
+		conns   []*conn
+		closed  bool
+		cancels []func() // for the next Write to call
 
 		side   side           // that is to be cut; empty: none
 		at     int            // bytes that each connection may carry in that direction
@@ -65,7 +66,22 @@ func (n *network) dial(ctx context.Context, kind, addr string) (net.Conn, error)
 func (n *network) arm(s side, at int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.mu.side, n.mu.at, n.mu.passed, n.mu.wrote = s, at, map[*conn]int{}, map[*conn]bool{}
+	n.mu.side, n.mu.at, n.mu.passed, n.mu.wrote, n.mu.victim = s, at, map[*conn]int{}, map[*conn]bool{}, nil
+}
+
+// beforeNextWrite has cancel called when the client next writes. Its call is then either part of
+// that write or still queued, whatever the speed of the server.
+func (n *network) beforeNextWrite(cancel func()) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.mu.cancels = append(n.mu.cancels, cancel)
+}
+
+func (n *network) takeCancels() (cancels []func()) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	cancels, n.mu.cancels = n.mu.cancels, nil
+	return cancels
 }
 
 // admit returns how many of size bytes c may carry in direction s. If that is less, c must be cut.
@@ -164,6 +180,9 @@ func (c *conn) endRequests() {
 
 // Write returns from a cut only after the server has dealt with the bytes before it.
 func (c *conn) Write(b []byte) (int, error) {
+	for _, cancel := range c.network.takeCancels() {
+		cancel()
+	}
 	allowed := c.network.admit(c, request, len(b))
 	n, err := c.socket.Write(b[:allowed])
 	if err != nil || allowed == len(b) {
