@@ -118,11 +118,14 @@ type Engine struct {
 		// calls each, before trying larger ones again. A larger batch was in flight when a
 		// connection failed, and may have been the cause.
 		safeBatchCalls int
-		stopping       bool  // Shutdown or Close was called: no new call is accepted
-		closed         bool  // set by Close or an internal fault; nothing more is sent
-		closedAt       int64 // when the engine was closed
-		broken         bool  // the engine was closed by an internal fault
-		exited         bool  // the main loop has exited and no call is pending
+		// closesAfter is how many replies the latest connection that ended with Verdict.Last gave, or
+		// 0 once another has given more; see session.windowLocked.
+		closesAfter int64
+		stopping    bool  // Shutdown or Close was called: no new call is accepted
+		closed      bool  // set by Close or an internal fault; nothing more is sent
+		closedAt    int64 // when the engine was closed
+		broken      bool  // the engine was closed by an internal fault
+		exited      bool  // the main loop has exited and no call is pending
 	}
 }
 

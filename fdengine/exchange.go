@@ -339,11 +339,11 @@ func (x *exchange) frame() ([]byte, Kind, error) {
 func (x *exchange) decode() error {
 	var end ConnEnd
 	if v, ok := x.cmd.(Verdicter); ok {
-		end = v.Verdict(x.reply, false).Conn
+		end = v.Verdict(x.reply, false).connEnd()
 	} else {
 		for _, frame := range x.refusals {
 			if v := x.Protocol.Verdict(frame, false); !x.spec.Opaque || v.Ran != RanNo {
-				end = max(end, v.Conn)
+				end = max(end, v.connEnd())
 			}
 		}
 	}

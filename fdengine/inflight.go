@@ -52,6 +52,7 @@ func (s *session) endDelivery(r *reader) {
 		s.countFlightLocked(now)
 		s.inFlightLoad.sub(r.answered)
 		e.mu.pending.sub(r.answered)
+		s.replies += int64(r.answered.calls)
 		e.mu.count.Reads++
 		e.mu.count.Replies += uint64(r.answered.calls)
 		if r.answered.calls > 0 {

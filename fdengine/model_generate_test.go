@@ -48,6 +48,9 @@ func generate(seed uint64) *program {
 	for range 1 + g.IntN(6) {
 		p.dials = append(p.dials, g.dial())
 	}
+	if g.IntN(8) == 0 {
+		p.dialTime = g.span(20*ms, 900*ms) // often more than MaxOutage
+	}
 	g.faults()
 	for range pick(g, 1, 1, 2, 4) {
 		if !p.heal {
@@ -229,6 +232,10 @@ func (g *generator) act() act {
 	if g.p.surplus {
 		all = append(all, named("surplus", scripted.Surplus("+extra\r\n")))
 	}
+	if !g.p.surplus {
+		last := act{Action: scripted.Action{Delay: pick(g, 0, late), Close: true}, name: "last reply", last: true}
+		all = append(all, last, last)
+	}
 	if g.refuse {
 		all = append(all, g.refusal(), g.refusal(), g.refusal(), g.refusal())
 	}
@@ -237,6 +244,9 @@ func (g *generator) act() act {
 
 func (g *generator) refusal() act {
 	line := pick(g, "LOADING soon", "TRYAGAIN retry=7", "BUSY", "READONLY no", "ERR no", "MOVED 1 there:1", "ASK 1 there:1")
+	if g.IntN(6) == 0 {
+		return act{Action: scripted.Action{Refuse: line, Close: true}, name: "last " + line, last: true}
+	}
 	if g.IntN(2) == 0 {
 		return act{Action: scripted.Refuse(line), name: line}
 	}

@@ -27,8 +27,9 @@ type recordingConn struct {
 	mu         sync.Mutex
 	at         time.Duration // when a byte was last written or read
 	out        []byte
-	in         int // bytes read
-	outAtReply int // len(out) at the first read after the handshake; 0 = no such read yet
+	in         int    // bytes read
+	replies    []byte // those bytes
+	outAtReply int    // len(out) at the first read after the handshake; 0 = no such read yet
 }
 
 const handshakeReply = len("+PONG\r\n")
@@ -50,7 +51,7 @@ func (c *recordingConn) Read(b []byte) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if n > 0 {
-		c.at = c.now()
+		c.at, c.replies = c.now(), append(c.replies, b[:n]...)
 	}
 	if c.in += n; n > 0 && c.in > handshakeReply && c.outAtReply == 0 {
 		c.outAtReply = len(c.out)
@@ -113,6 +114,9 @@ func (w *world) dial(ctx context.Context) (net.Conn, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
+	if w.p.dialTime > 0 && waitFor(ctx.Done(), w.p.dialTime) && ctx.Err() == context.DeadlineExceeded {
+		w.violation("P11: a dial of %v was cut short", w.p.dialTime)
+	}
 	nc, err := w.net.Dial(ctx, "mem", "server")
 	if err != nil {
 		return nil, err
@@ -135,12 +139,12 @@ var (
 func (w *world) Lease(ctx context.Context) (c *pool.Conn, err error) {
 	w.mu.Lock()
 	w.leases++
-	fault := w.p.leases[w.leases]
+	fault, began := w.p.leases[w.leases], w.now()
 	w.mu.Unlock()
 	defer func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		if c == nil {
+		if w.leasing = append(w.leasing, [2]time.Duration{began, w.now()}); c == nil {
 			w.failed = append(w.failed, w.now())
 		}
 	}()

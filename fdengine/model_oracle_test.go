@@ -25,6 +25,8 @@ type evidence struct {
 	logs       [][]sent          // the commands written to each connection that was leased
 	conns      []*recordingConn  // the connections that were leased, parallel to logs
 	written    map[string]int    // number of complete writes, by token
+	ignored    map[string]int    // how many of those were behind a last reply that the engine may believe
+	excused    map[string]int    // how many were behind one that it must believe
 	first      map[string][2]int // connection and position of the first complete write, by token
 	last       map[string][2]int // connection and position of the last complete write, by token
 	truncated  int               // number of connections whose last command was partly written
@@ -42,7 +44,7 @@ func (w *world) check() []string {
 	w.mu.Lock()
 	defer w.mu.Unlock() // the lock synchronizes with timer callbacks that ran late
 	v := &evidence{w: w, execs: w.server.AllExecutions(), order: map[string]int{}, written: map[string]int{},
-		first: map[string][2]int{}, last: map[string][2]int{}, exact: true, bad: w.bad}
+		first: map[string][2]int{}, last: map[string][2]int{}, ignored: map[string]int{}, excused: map[string]int{}, exact: true, bad: w.bad}
 	for i, token := range slices.Backward(w.server.Order()) {
 		v.order[token] = i
 	}
@@ -68,6 +70,7 @@ func (w *world) check() []string {
 				v.fail("P1: on wire %d %s is not behind the rest of its own request", place[0], s.token)
 			}
 		}
+		v.countIgnored(c, log)
 		v.logs, v.conns = append(v.logs, log), append(v.conns, c)
 	}
 	for _, r := range w.records {
@@ -88,6 +91,23 @@ func (w *world) check() []string {
 	}
 	v.checkCounters()
 	return v.bad
+}
+
+// countIgnored counts the commands that were written to c behind a last reply. log is its output.
+func (v *evidence) countIgnored(c *recordingConn, log []sent) {
+	token := v.w.lasts[string(lastMark.Find(c.replies))]
+	if token == "" {
+		return
+	}
+	// A retry on the same connection follows the reply to the attempt before it.
+	for _, s := range slices.Backward(log) {
+		if s.token == token {
+			return
+		}
+		if v.ignored[s.token]++; v.w.byToken[token].plan.judge == "" {
+			v.excused[s.token]++
+		}
+	}
 }
 
 // checkSettled checks that r completed once and left no trace if it was rejected (P1), that the
@@ -124,7 +144,7 @@ func (v *evidence) checkSettled(r *record) {
 // checkFate checks that a successful r received its reply (P2), and that the reported fate agrees
 // with the bytes written and the server's executions (P3).
 func (v *evidence) checkFate(r *record) {
-	tok, n, written, refused := r.plan.token, v.execs[r.plan.token], v.written[r.plan.token], v.w.refused[r.plan.token]
+	tok, n, written, refused := r.plan.token, v.execs[r.plan.token], v.written[r.plan.token], v.w.refused[r.plan.token]+v.ignored[r.plan.token]
 	if first := v.execs["p"+tok]; first > 0 && fdengine.FateOf(r.err) == carry.NotSent {
 		v.fail("P3: %s is not sent, but its first request was executed %d times: %v", tok, first, r.err)
 	} else if first > 1 && r.decodes > 0 && !r.maybe {
@@ -158,6 +178,10 @@ func (v *evidence) checkFate(r *record) {
 			v.fail("P3: %s is not sent, has left %d times, %d refused, executed %d: %v", tok, written, refused, n, r.err)
 		}
 	case carry.MaybeExecuted:
+		lostInFlight := called && (ce.Class == nil || errors.Is(ce, fdengine.ErrBudget)) && !withdrawn(r)
+		if lostInFlight && written > 0 && written == v.excused[tok] && v.exact && v.truncated == 0 {
+			v.fail("P3: %s was only ever written behind a last reply, and failed: %v", tok, r.err)
+		}
 		if called && ce.Sends == 0 || written+v.partial(r) == 0 && v.exact && (ce.Class == fdengine.ErrUnavailable || len(v.logs) == 0) {
 			v.fail("P3: %s never left, and is said to have: %v", tok, r.err)
 		}
@@ -177,7 +201,7 @@ func (v *evidence) checkFate(r *record) {
 // checkSends checks that r ran at most once if it is NoRetry (P4) and otherwise within its budget
 // (P5), and that its outcome reports the right number of sends.
 func (v *evidence) checkSends(r *record) {
-	tok, written, refused, o := r.plan.token, v.written[r.plan.token], v.w.refused[r.plan.token], v.w.p.opt
+	tok, written, refused, o := r.plan.token, v.written[r.plan.token], v.w.refused[r.plan.token]+v.ignored[r.plan.token], v.w.p.opt
 	budget, name := max(or(r.plan.budget, or(o.Budget, 3)), 0), "P5"
 	if r.plan.class == carry.NoRetry {
 		budget, name = 0, "P4"
@@ -225,7 +249,8 @@ func withdrawn(r *record) bool {
 }
 
 // checkTimes checks that r met its deadline, that it did not wait through a failed dial if it is
-// FailFast, and that it did not fail with ErrUnavailable before MaxOutage had passed.
+// FailFast, that it waited no longer than MaxOutage for a dial, and that it did not fail with
+// ErrUnavailable before MaxOutage had passed.
 func (v *evidence) checkTimes(r *record) {
 	p := v.w.p
 	if r.op == "DoBatch" || r.op != "Do" && p.slowCompletions {
@@ -240,6 +265,12 @@ func (v *evidence) checkTimes(r *record) {
 	}
 	if r.plan.failFast && v.written[r.plan.token] == 0 && v.w.second == nil && slices.ContainsFunc(v.w.failed, func(at time.Duration) bool { return r.submittedAt < at && at < r.settledAt }) {
 		v.fail("P9: %s fails fast and waited from %v to %v: %v", r.plan.token, r.submittedAt, r.settledAt, r.err)
+	}
+	for _, lease := range v.w.leasing {
+		waited := min(lease[1], r.settledAt) - max(lease[0], r.submittedAt)
+		if p.opt.MaxOutage > 0 && v.w.second == nil && waited > p.opt.MaxOutage+15*ms {
+			v.fail("P5: %s waited %v for one dial: %v", r.plan.token, waited, r.err)
+		}
 	}
 	var ce *fdengine.CallError
 	if !errors.As(r.err, &ce) || ce.Class != fdengine.ErrUnavailable || r.plan.failFast || len(p.leases) > 0 {

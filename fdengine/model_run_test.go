@@ -88,8 +88,15 @@ func (w *world) finish(callers <-chan struct{}) {
 			// nor one that it shares with a faulty command that was stuck or that a completion submits.
 			time.Sleep(3 * time.Second)
 		}
-		r := w.prepare(&plan{token: "health", class: carry.Replay, budget: 1000}, "Do", ctxPlan{how: "deadline", at: settleTimeout}, nil)
-		if err := w.do(r); err != nil {
+		health := func(token string) error {
+			return w.do(w.prepare(&plan{token: token, class: carry.Replay, budget: 1000}, "Do", ctxPlan{how: "deadline", at: settleTimeout}, nil))
+		}
+		// Calls may give up while one slow dial runs, but no longer.
+		err := health("health")
+		for end := w.now() + w.p.dialTime; errors.Is(err, fdengine.ErrUnavailable) && w.now() < end; {
+			err = health(fmt.Sprint("health", w.now()))
+		}
+		if err != nil {
 			w.violation("P11: a healthy command at the end: %v", err)
 		}
 		for _, e := range []*fdengine.Engine{w.Engine, w.second} {

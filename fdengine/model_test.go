@@ -148,7 +148,8 @@ type program struct {
 	observed        bool             // the engine has an Observer
 	engines         int              // redirects go to: 0 = no Rerouter, 1 = same engine, 2 = other
 	callers         [][]step
-	dials           []dialFault // faults by dial number; later dials have none
+	dials           []dialFault   // faults by dial number; later dials have none
+	dialTime        time.Duration // how long every dial takes, even after the faults are cleared
 	events          []event
 	leases          map[int]string // the fault of the n-th Lease
 	putFail         map[int]bool   // the n-th Put panics
@@ -203,7 +204,8 @@ type plan struct {
 type act struct {
 	scripted.Action
 	name string
-	big  int // if positive, the reply is padded by this many bytes
+	big  int  // if positive, the reply is padded by this many bytes
+	last bool // the reply says that it is the last one, and the server closes the connection
 }
 
 // dialFault is a fault injected into one dial: err fails the dial, and arm configures the new

@@ -6,6 +6,7 @@ import (
 	"io"
 	"log/slog"
 	"math/rand/v2"
+	"regexp"
 	"runtime"
 	"slices"
 	"strings"
@@ -44,9 +45,11 @@ type world struct {
 	leased    *recordingConn // the connection that the engine holds, or nil
 	puts      int
 	leases    int
-	failed    []time.Duration // when a Lease failed
-	refusing  string          // if not empty, the error with which the server refuses every command
-	refused   map[string]int  // number of refusals, by token
+	failed    []time.Duration    // when a Lease failed
+	refusing  string             // if not empty, the error with which the server refuses every command
+	refused   map[string]int     // number of refusals, by token
+	lasts     map[string]string  // the token of each last reply that the engine may believe, by lastMark
+	leasing   [][2]time.Duration // when each Lease began and ended
 	samples   int
 	rng       *rand.Rand
 	bad       []string // violations found during the run
@@ -55,7 +58,7 @@ type world struct {
 }
 
 func newWorld(p *program) *world {
-	w := &world{p: p, start: time.Now(), byToken: map[string]*record{}, refused: map[string]int{}}
+	w := &world{p: p, start: time.Now(), byToken: map[string]*record{}, refused: map[string]int{}, lasts: map[string]string{}}
 	w.rng = rand.New(rand.NewPCG(p.seed, 1))
 	w.server = scripted.New(scripted.Options{Script: w.script, OnHandshake: w.handshake})
 	w.net = &memnet.Network{OnDial: w.onDial}
@@ -163,6 +166,11 @@ func (w *world) script(_ *scripted.ServerConn, req scripted.Request) (a scripted
 		if act.big > 0 {
 			a.Reply = scripted.AppendBulk(nil, r.plan.token+":"+strings.Repeat("y", act.big))
 		}
+		if mark := fmt.Sprintf("%s:bye%d.", r.plan.token, req.Attempt); act.last && a.Refuse != "" {
+			a.Refuse += " for=" + mark
+		} else if act.last {
+			a.Reply = scripted.AppendBulk(nil, mark)
+		}
 	}
 	if r.ctx.how == "on arrival" && r.cancel != nil {
 		r.cancel()
@@ -209,15 +217,29 @@ func closesConn(line string, v fdengine.Verdict) bool {
 }
 
 // protocol returns the scripted Protocol, wrapped to record when a refusal closes the connection.
-func (w *world) protocol() fdengine.Protocol { return &watchingProtocol{new(scripted.Protocol), w} }
+func (w *world) protocol() fdengine.Protocol { return &watchingProtocol{new(closingProtocol), w} }
+
+// lastMark matches the text that identifies a last reply: the command's token and its attempt.
+var lastMark = regexp.MustCompile(`(c\d+):bye\d+\.`)
 
 type watchingProtocol struct {
-	*scripted.Protocol
+	*closingProtocol
 	w *world
 }
 
 func (s *watchingProtocol) Verdict(frame []byte, maybe bool) fdengine.Verdict {
-	v := s.Protocol.Verdict(frame, maybe)
+	v := s.closingProtocol.Verdict(frame, maybe)
+	if m := lastMark.FindStringSubmatch(string(frame)); m != nil {
+		s.w.mu.Lock()
+		pl := s.w.byToken[m[1]].plan
+		if !pl.opaque {
+			s.w.lasts[m[0]] = m[1]
+		}
+		s.w.mu.Unlock()
+		if !pl.opaque && pl.judge == "" {
+			s.w.poison()
+		}
+	}
 	if closesConn(strings.TrimSuffix(string(frame), "\r\n"), v) {
 		s.w.poison()
 	}

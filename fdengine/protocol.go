@@ -19,8 +19,10 @@ type Protocol interface {
 	// blamed for its size and its bytes do not extend Options.ReadTimeout.
 	//
 	// Some servers send a push between the elements of an unfinished reply. Next may then rearrange
-	// buf so that the push comes first, and return the push. An error from Next closes the
-	// connection.
+	// buf so that the push comes first, and return the push. That copies the reply so far, so if
+	// there can be many, leave them in the reply and handle them as Next passes over them.
+	//
+	// An error from Next closes the connection.
 	Next(buf []byte) (n, need int, kind Kind, err error)
 	// Verdict tells the engine how to handle an error reply, that is, a frame that Next reported as
 	// KindRefusal. It is called before the command's DecodeReply. maybe is true if the command was
@@ -84,6 +86,22 @@ type Verdict struct {
 	// Err is the server's error reply as a Go error. If the verdict closes the connection, Err is
 	// reported as the cause, including to other commands that fail as a result.
 	Err error
+	// Last asserts that the server runs no request behind this reply, as after HTTP's "Connection:
+	// close". The engine closes the connection, whatever Conn says, and resends those commands in
+	// order, even NoRetry ones, without using their budget. Then and Ran still apply to the command
+	// that was answered.
+	//
+	// Last is ignored on any but the final frame of a command, and on an error reply to a command
+	// that is [Spec.Opaque]. If another reply has arrived behind it, it counts as a Cut.
+	Last bool
+}
+
+// connEnd returns what v means for a connection that has no other request in flight.
+func (v Verdict) connEnd() ConnEnd {
+	if v.Last {
+		return max(v.Conn, Retire)
+	}
+	return v.Conn
 }
 
 // A Then value says what the engine does with a command once its reply has arrived: deliver the

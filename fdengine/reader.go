@@ -62,6 +62,9 @@ type reader struct {
 	// to reconnect. Later successes on this connection are then not taken as proof that the server
 	// is usable, so they do not end an outage.
 	refusedHere bool
+	// last is set after a reply with Verdict.Last: the calls still in flight have not run. It is
+	// cleared if the bytes behind that reply are anything but pushes.
+	last bool
 
 	// out holds the results of the calls finished since the last conn.Read, until endDelivery hands
 	// them to the engine for Stats and callbacks.
@@ -93,6 +96,7 @@ func (e *FramingError) Unwrap() error { return e.Err }
 var (
 	errSurplus    = &FramingError{errors.New("unsolicited reply from server")}
 	errFatalReply = errors.New("fdengine: connection closed after a fatal reply")
+	errLastReply  = errors.New("fdengine: reconnecting after the server's last reply")
 	errRefused    = errors.New("fdengine: reconnecting because the server refused a command")
 )
 
@@ -118,6 +122,9 @@ func (r *reader) read() error {
 			if err := r.answerAll(); err != nil {
 				return err
 			}
+		}
+		if r.last {
+			return errLastReply
 		}
 		if err != nil {
 			if isTimeout(err) && r.s.interrupted.Load() {
@@ -176,6 +183,10 @@ func (r *reader) answer() error {
 		n, need, kind, err := r.proto.Next(rest)
 		r.boundary = ""
 		limit := r.s.e.opt.MaxReply
+		if r.last && (kind != KindPush || err != nil) {
+			r.last = false
+			return errSurplus
+		}
 		switch {
 		case err != nil:
 			return &FramingError{err}

@@ -41,11 +41,14 @@ func (r *reader) judgeRefusals(c *call, frames []byte) (v Verdict, partly bool) 
 					v.Conn, v.Err = each.Conn, each.Err
 				}
 			}
+			v.Last = each.Last && f.index == int(c.spec.Frames)-1
 			if f.index >= from && each.Ran == RanNo {
 				notRun++
 			}
 		}
 		partly = from+notRun < int(c.spec.Frames)
+	} else if first.index < int(c.spec.Frames)-1 {
+		v.Last = false
 	}
 	r.boundary = ""
 	return v, partly

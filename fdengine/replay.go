@@ -44,6 +44,13 @@ func (e *Engine) recoverTail(s *session, w *writer, r *reader) (why reason, lost
 			if i == 0 && r.refusedPreamble(c) {
 				part = carry.Whole
 			}
+			resent := part != carry.None
+			if r.last { // the server has ignored these bytes
+				if part == carry.Whole {
+					c.sends.Add(1)
+				}
+				part = carry.None
+			}
 			// Work is undone if a call was at least partly sent and got no reply.
 			lost = lost || part != carry.None
 			if !e.carryLocked(c, part, now) {
@@ -52,13 +59,18 @@ func (e *Engine) recoverTail(s *session, w *writer, r *reader) (why reason, lost
 			}
 			// Retry in the original order, behind refused calls that await a new connection.
 			e.mu.resend = append(e.mu.resend, c)
-			if part != carry.None {
+			if resent {
 				repeated++
 			}
 		}
 		// The batch may have been too large as a whole; see growSlowStartLocked.
-		if s.slowStart > 0 && len(tail) > 1 {
+		if s.slowStart > 0 && len(tail) > 1 && !r.last {
 			e.mu.safeBatch, e.mu.safeBatchCalls = len(tail)/2, 32
+		}
+		if r.last {
+			e.mu.closesAfter = s.replies
+		} else if s.replies > e.mu.closesAfter {
+			e.mu.closesAfter = 0
 		}
 		if lost {
 			s.conn.MarkBroken()

@@ -66,6 +66,9 @@ func (r *reader) applyVerdict(c *call, v Verdict, partly bool) error {
 	if c.spec.Opaque && v.Ran == RanNo {
 		v.Conn = Keep
 	}
+	if v.Last = v.Last && !(c.spec.Opaque && refused); v.Last {
+		v.Conn, r.last = Retire, true
+	}
 	if partly {
 		v.Ran = RanMaybe
 	}
@@ -138,8 +141,12 @@ func (r *reader) applyConnVerdict(v Verdict, frames []byte) error {
 	if v.Conn == Cut {
 		return fmt.Errorf("%w: %w", errFatalReply, cause)
 	}
+	why := errRefused
+	if v.Last && v.Then == Deliver {
+		why = errLastReply
+	}
 	r.refusedHere = r.refusedHere || v.Then != Deliver
-	r.s.e.change(func() { r.s.retireLocked(reasonRetire, fmt.Errorf("%w: %w", errRefused, cause)) })
+	r.s.e.change(func() { r.s.retireLocked(reasonRetire, fmt.Errorf("%w: %w", why, cause)) })
 	return nil
 }
 

@@ -92,7 +92,7 @@ func (r *reader) replyInRun(u *run, frame []byte, refused bool) error {
 		r.boundary = "Verdict"
 		v := r.proto.Verdict(frame, false)
 		r.boundary = ""
-		if v.Then != Deliver || v.Conn != Keep {
+		if v.Then != Deliver || v.Conn != Keep || v.Last {
 			r.splitBatch()
 			r.frames, r.replyLen, r.refusals = 1, len(frame), append(r.refusals, refusedFrame{0, 0, len(frame)})
 			return r.applyVerdict(r.head(), v, false)

@@ -84,6 +84,7 @@ type session struct {
 	// goodReplies counts the replies that show a working server, which excludes errors that call
 	// for a retry or redirect.
 	goodReplies int
+	replies     int64       // counts all replies
 	interrupted atomic.Bool // the reader is being stopped so that the connection can be reused
 }
 
@@ -280,7 +281,22 @@ func (s *session) mayWriteLocked() bool {
 	}
 	next := e.mu.queue[0].load()
 	next.add(s.inFlightLoad)
-	return s.inFlightLoad.calls == 0 || next.calls <= e.opt.Window && next.bytes <= e.opt.WindowBytes
+	return s.inFlightLoad.calls == 0 || next.calls <= s.windowLocked() && next.bytes <= e.opt.WindowBytes
+}
+
+// windowLocked returns how many commands may be in flight. A server that closes after a number of
+// replies is sent no more than it answered last time, or each connection would resend a whole
+// window. Beyond that number, the window starts at 1 and doubles with each round trip.
+func (s *session) windowLocked() int {
+	window := int64(s.e.opt.Window)
+	switch expected := s.e.mu.closesAfter; {
+	case expected == 0:
+	case s.replies < expected:
+		window = min(window, expected-s.replies)
+	default:
+		window = min(window, s.replies-expected+1)
+	}
+	return int(window)
 }
 
 // retireLocked stops further writes on the connection. Outstanding replies are still read.

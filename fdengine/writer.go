@@ -49,8 +49,11 @@ func (w *writer) run() error {
 		}
 		w.write(calls)
 	}
-	if w.size > maxWrite && !isTimeout(w.err) {
-		w.s.catchUp() // the server may have rejected the request's size: let the reader find the reason
+	// The server may have said why it closed: in a last reply, or by rejecting a request's size. Let
+	// the reader find that, also on a connection whose socket cannot be inspected.
+	if !isTimeout(w.err) && !errors.Is(w.err, io.ErrShortWrite) {
+		w.s.catchUp()
+		w.s.sleep(tick)
 	}
 	return w.err
 }
@@ -104,7 +107,7 @@ func (s *session) retireIfDueLocked() {
 // Canceled calls are dropped, so the result may be empty.
 func (s *session) takeLocked() []*call {
 	e := s.e
-	limit := load{e.opt.Window - s.inFlightLoad.calls, min(maxWrite, e.opt.WindowBytes-s.inFlightLoad.bytes)}
+	limit := load{s.windowLocked() - s.inFlightLoad.calls, min(maxWrite, e.opt.WindowBytes-s.inFlightLoad.bytes)}
 	if s.slowStart > 0 {
 		limit.calls = min(limit.calls, s.slowStart)
 	}
