@@ -56,9 +56,11 @@ func (p *Pool) dialUntil(ctx context.Context, end time.Time) (*Conn, error) {
 		own.cancel()
 		return nil, errLateConnected
 	case <-ctx.Done():
-		own.cancel()
-		p.keepLate(older)
-		return nil, ctx.Err()
+		if time.Now().Before(end) { // a caller may cancel because its wait is over
+			own.cancel()
+			p.keepLate(older)
+			return nil, ctx.Err()
+		}
 	case <-time.After(time.Until(end)):
 	}
 	if p.keepLate(older) {

@@ -193,8 +193,8 @@ func (c *Client) doBatch(ctx context.Context, cmds []*Cmd, errs []error, accepte
 }
 
 // Stream returns an ordered sequence of commands that stops sending after one that may not have
-// run. Ordinary error replies do not break it. Those that mean the server is unavailable, such as
-// READONLY or CLUSTERDOWN, break it until [fdengine.Stream.Reset].
+// run, or whose outcome is unknown. Ordinary error replies do not break it. Those that mean the
+// server is unavailable, such as READONLY or CLUSTERDOWN, break it until [fdengine.Stream.Reset].
 func (c *Client) Stream() *fdengine.Stream {
 	if c.hooks != nil {
 		return c.hooks.stream()

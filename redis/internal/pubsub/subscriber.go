@@ -11,6 +11,7 @@ import (
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/dialtrace"
+	"github.com/fdengine/fullduplex/internal/dialwait"
 	"github.com/fdengine/fullduplex/internal/silence"
 	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/pool"
@@ -105,6 +106,18 @@ func (s *subscriber) master() *Host {
 	return s.host.Cluster.HostOf(nil)
 }
 
+// dial makes one attempt to get a connection. The first request fails after Host.MaxOutage, and its
+// caller then closes the subscription. A dial that is running by then goes on, for a later one.
+func (s *subscriber) dial(ctx context.Context, master *Host) (*pool.Conn, func(), error) {
+	if end := s.created.Add(s.host.MaxOutage); time.Now().Before(end) {
+		conn, unmonitor, err := master.Leases.Monitored(dialwait.Until(ctx, end))
+		if err != context.DeadlineExceeded {
+			return conn, unmonitor, err
+		}
+	}
+	return master.Leases.Monitored(ctx)
+}
+
 // listen dials one connection and serves it until it fails or is closed.
 func (s *subscriber) listen() (err error) {
 	master := s.master()
@@ -114,7 +127,7 @@ func (s *subscriber) listen() (err error) {
 	defer master.Leases.Release()
 	ctx, trace := dialtrace.With(s.ctx)
 	s.dialing.Store(trace)
-	conn, unmonitor, err := master.Leases.Monitored(ctx)
+	conn, unmonitor, err := s.dial(ctx, master)
 	if err != nil {
 		return err
 	}

@@ -62,13 +62,14 @@ type Sink interface {
 type Subscription struct {
 	dialing atomic.Pointer[dialtrace.Trace] // trace of the latest dial
 
-	host   *Host
-	sink   Sink
-	feeds  *keyspaceFeeds // the per-shard subscriptions to keyspace notifications; nil outside a cluster
-	ctx    context.Context
-	cancel context.CancelFunc
-	done   chan struct{} // closed when the subscription's goroutines have exited
-	mu     struct {
+	created time.Time
+	host    *Host
+	sink    Sink
+	feeds   *keyspaceFeeds // the per-shard subscriptions to keyspace notifications; nil outside a cluster
+	ctx     context.Context
+	cancel  context.CancelFunc
+	done    chan struct{} // closed when the subscription's goroutines have exited
+	mu      struct {
 		sync.Mutex
 		topics map[topic]*request // topics that are subscribed or have a subscribe pending
 		queue  []*request         // unanswered requests, in order
@@ -87,7 +88,7 @@ type topic struct {
 
 // New returns a subscription without topics. It stops when ctx is done or Run fails.
 func New(ctx context.Context, host *Host, sink Sink) *Subscription {
-	s := &Subscription{host: host, sink: sink, done: make(chan struct{})}
+	s := &Subscription{created: time.Now(), host: host, sink: sink, done: make(chan struct{})}
 	s.ctx, s.cancel = context.WithCancel(ctx)
 	s.mu.topics = map[topic]*request{}
 	if host.Cluster != nil {
