@@ -21,11 +21,10 @@ var errLateConnected = errors.New("a late dial has connected")
 
 // detachedDial is a dial that can outlive its Lease.
 type detachedDial struct {
-	cancel    context.CancelFunc
-	result    chan dialResult // unbuffered, so that a connection has exactly one owner
-	left      chan struct{}   // closed when the Lease no longer receives from result
-	connected chan struct{}   // closed when the dial has made its connection idle
-	ended     bool            // guarded by the pool's lock
+	cancel context.CancelFunc
+	result chan dialResult // unbuffered, so that a connection has exactly one owner
+	left   chan struct{}   // closed when the Lease no longer receives from result
+	ended  bool            // guarded by the pool's lock
 }
 
 type dialResult struct {
@@ -40,28 +39,32 @@ func (p *Pool) dialUntil(ctx context.Context, end time.Time) (*Conn, error) {
 		return nil, ErrClosed
 	}
 	defer close(own.left)
-	var olderConnected <-chan struct{}
-	if older != nil {
-		olderConnected = older.connected
-	}
-	select {
-	case r := <-own.result:
-		if r.err != nil {
-			p.keepLate(older)
-		} else if older != nil {
-			older.cancel()
+	over := time.After(time.Until(end))
+	for waiting := true; waiting; {
+		select {
+		case r := <-own.result:
+			if r.err != nil {
+				p.keepLate(older)
+			} else if older != nil {
+				older.cancel()
+			}
+			return r.conn, r.err
+		case <-p.lateConnected:
+			if p.hasIdle() {
+				own.cancel()
+				p.keepLate(older)
+				return nil, errLateConnected
+			}
+		case <-ctx.Done():
+			if time.Now().Before(end) {
+				own.cancel()
+				p.keepLate(older)
+				return nil, ctx.Err()
+			}
+			waiting = false // the caller has canceled because its wait is over
+		case <-over:
+			waiting = false
 		}
-		return r.conn, r.err
-	case <-olderConnected:
-		own.cancel()
-		return nil, errLateConnected
-	case <-ctx.Done():
-		if time.Now().Before(end) { // a caller may cancel because its wait is over
-			own.cancel()
-			p.keepLate(older)
-			return nil, ctx.Err()
-		}
-	case <-time.After(time.Until(end)):
 	}
 	if p.keepLate(older) {
 		own.cancel()
@@ -86,7 +89,7 @@ func (p *Pool) startDetached(ctx context.Context) (own, older *detachedDial) {
 		older = p.mu.late[0]
 		p.mu.late = slices.Delete(p.mu.late, 0, 1)
 	}
-	own = &detachedDial{result: make(chan dialResult), left: make(chan struct{}), connected: make(chan struct{})}
+	own = &detachedDial{result: make(chan dialResult), left: make(chan struct{})}
 	ctx, own.cancel = context.WithCancel(ctx)
 	p.dials.Go(func() { p.runDetached(ctx, own) })
 	return own, older
@@ -103,13 +106,22 @@ func (p *Pool) runDetached(ctx context.Context, d *detachedDial) {
 			p.Remove(c, nil)
 		} else if err == nil {
 			p.Put(c)
-			close(d.connected)
+			select {
+			case p.lateConnected <- struct{}{}:
+			default:
+			}
 		}
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	d.ended = true
 	p.mu.late = slices.DeleteFunc(p.mu.late, func(other *detachedDial) bool { return other == d })
+}
+
+func (p *Pool) hasIdle() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return len(p.mu.idle) > 0
 }
 
 // keepLate offers d to the next Lease. It returns false if d is nil or has ended.

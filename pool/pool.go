@@ -54,6 +54,9 @@ type Pool struct {
 	cancel context.CancelFunc
 	dials  sync.WaitGroup // counts the running dial goroutines
 	done   chan struct{}
+	// lateConnected wakes one dialing Lease when a late dial has made its connection idle. It has
+	// capacity 1, so a signal may be left over.
+	lateConnected chan struct{}
 
 	mu struct {
 		sync.Mutex
@@ -103,7 +106,7 @@ func New(o Options) (*Pool, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
-	p := &Pool{opts: o.withDefaults(), done: make(chan struct{})}
+	p := &Pool{opts: o.withDefaults(), done: make(chan struct{}), lateConnected: make(chan struct{}, 1)}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.mu.leased = map[*Conn]struct{}{}
 	p.mu.moveCtx, p.mu.signalMove = context.WithCancel(p.ctx)
