@@ -34,8 +34,8 @@ var mayImport = map[string][]string{
 	"panics":                  {},
 	"carry":                   {},
 	"proto/":                  {},
-	"pool":                    {"panics", "internal/dialtrace"},
-	"fdengine":                {"carry", "pool", "panics", "internal/goroutine", "internal/silence", "internal/dialtrace", "internal/attempt", "internal/blocked", "internal/defaults"},
+	"pool":                    {"panics", "internal/dialtrace", "internal/defaults", "internal/dialwait"},
+	"fdengine":                {"carry", "pool", "panics", "internal/goroutine", "internal/silence", "internal/dialtrace", "internal/attempt", "internal/blocked", "internal/defaults", "internal/dialwait"},
 	"fdengine/bindingtest":    {"fdengine"},
 	"examples/":               {"cluster", "fdengine", "pool"},
 	"examples/submitter":      {"redis"},
@@ -43,10 +43,10 @@ var mayImport = map[string][]string{
 	"cluster":                 {"cluster/policy", "fdengine", "pool", "carry", "panics", "internal/dialtrace"},
 	"redis/internal/":         {"cluster", "fdengine", "pool", "carry", "panics", "proto/", "internal/goroutine", "internal/silence", "internal/attempt", "internal/defaults"},
 	"redis":                   {"redis/internal/", "cluster", "cluster/policy", "fdengine", "pool", "carry", "panics", "proto/", "internal/attempt", "internal/dialtrace", "internal/lanetrace", "internal/defaults"},
-	"beanstalkd":              {"cluster", "cluster/policy", "fdengine", "pool", "carry", "panics", "proto/", "internal/silence", "internal/defaults"},
+	"beanstalkd":              {"cluster", "cluster/policy", "fdengine", "pool", "carry", "panics", "proto/", "internal/silence", "internal/defaults", "internal/dialwait"},
 	"enqueue":                 {"redis", "fdengine", "enqueue/internal/"},
 	"enqueue/internal/pickle": {"enqueue/internal/jsontext"},
-	"redis/vconn":             {"redis", "redis/internal/", "pool", "panics", "carry", "fdengine", "cluster", "proto/", "internal/blocked", "internal/defaults"},
+	"redis/vconn":             {"redis", "redis/internal/", "pool", "panics", "carry", "fdengine", "cluster", "proto/", "internal/blocked", "internal/defaults", "internal/dialwait"},
 	"fdproxy":                 {"redis", "redis/vconn", "pool", "statuspage", "internal/version"},
 	"statuspage":              {"fdengine", "redis"}, // only for its tests; the page itself depends only on metric names
 
@@ -63,9 +63,9 @@ var mayImport = map[string][]string{
 	"redis/internal/inorder":     {"redis/internal/command", "redis/internal/failure", "redis/internal/retry"},
 	"redis/internal/dial":        {"redis/internal/failure"},
 	"redis/internal/discover":    {"redis/internal/failure", "redis/internal/dial"},
-	"redis/internal/lease":       {"redis/internal/failure", "redis/internal/discover", "redis/internal/retry", "internal/dialtrace"},
+	"redis/internal/lease":       {"redis/internal/failure", "redis/internal/discover", "redis/internal/retry", "internal/dialtrace", "internal/dialwait"},
 	"redis/internal/stream":      {"redis/internal/failure"},
-	"redis/internal/pubsub":      {"redis/internal/failure", "redis/internal/dial", "redis/internal/lease", "redis/internal/keyspace", "internal/dialtrace"},
+	"redis/internal/pubsub":      {"redis/internal/failure", "redis/internal/dial", "redis/internal/lease", "redis/internal/keyspace", "internal/dialtrace", "internal/dialwait"},
 }
 
 // thirdParty lists the external modules that the root module may import. Tests may also import
