@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/internal/dialtrace"
+	"github.com/fdengine/fullduplex/internal/dialwait"
 	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/pool"
 )
@@ -89,7 +90,7 @@ func (r *poller[T]) wait(ctx context.Context, joinCurrent bool) (answer T, err e
 	// shortly before ctx expires. Otherwise a server that never replies could delay the new poll
 	// past the deadline, and the caller would see only a timeout.
 	var expiring <-chan time.Time
-	if deadline, ok := ctx.Deadline(); ok && refused != nil {
+	if deadline, ok := dialwait.Deadline(ctx); ok && refused != nil {
 		expiring = time.After(time.Until(deadline) * 9 / 10)
 	}
 	select {

@@ -165,7 +165,8 @@ func (e *Engine) expireOutageLocked(due func(int64) bool) {
 	}
 	o.deadline, o.expired = 0, true
 	now := e.now()
-	if began := now - int64(e.opt.MaxOutage); o.last < began { // no attempt has failed during the wait
+	// An error from just before the wait, with only a backoff since, says more than the silence.
+	if began := now - int64(e.opt.MaxOutage); o.err == nil || o.last < began-int64(e.opt.MaxOutage/2) {
 		if !o.continuesAt(began, o.maxWait(e.opt.MaxOutage)) {
 			o.since, o.idle = began, false
 		}

@@ -77,8 +77,6 @@ func (p *Pool) dialUntil(ctx context.Context, end time.Time) (*Conn, error) {
 // startDetached starts a dial in the slot that the caller has reserved, and claims the oldest late
 // dial if there is one. own is nil if the pool is closed.
 func (p *Pool) startDetached(ctx context.Context) (own, older *detachedDial) {
-	// The hooks get the values of ctx, except for the limit, which is not meant for their leases.
-	ctx = dialwait.Until(context.WithoutCancel(ctx), time.Time{})
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closedLocked() {
@@ -90,7 +88,7 @@ func (p *Pool) startDetached(ctx context.Context) (own, older *detachedDial) {
 		p.mu.late = slices.Delete(p.mu.late, 0, 1)
 	}
 	own = &detachedDial{result: make(chan dialResult), left: make(chan struct{})}
-	ctx, own.cancel = context.WithCancel(ctx)
+	ctx, own.cancel = context.WithCancel(dialwait.Detach(ctx))
 	p.dials.Go(func() { p.runDetached(ctx, own) })
 	return own, older
 }

@@ -13,14 +13,38 @@ const Fallback = 30 * time.Second
 
 type key struct{}
 
-// Until returns a context with which Lease returns context.DeadlineExceeded at the time end, and
-// keeps its dial running for a later Lease. The zero time means no limit.
-func Until(ctx context.Context, end time.Time) context.Context {
-	return context.WithValue(ctx, key{}, end)
+type limit struct {
+	end      time.Time
+	detached bool // the context belongs to the dial, and not to the Lease that waits for it
 }
 
-// End returns the time given to Until, or the zero time.
+// Until returns a context with which Lease returns context.DeadlineExceeded at the time end, and
+// keeps its dial running for a later Lease.
+func Until(ctx context.Context, end time.Time) context.Context {
+	return context.WithValue(ctx, key{}, limit{end: end})
+}
+
+// End returns the time at which a Lease with ctx stops waiting, or the zero time for none.
 func End(ctx context.Context) time.Time {
-	end, _ := ctx.Value(key{}).(time.Time)
-	return end
+	if l, _ := ctx.Value(key{}).(limit); !l.detached {
+		return l.end
+	}
+	return time.Time{}
+}
+
+// Detach returns the context for a dial that may outlive the Lease with ctx. It is never done, and
+// does not limit the leases that the dial's hooks make.
+func Detach(ctx context.Context) context.Context {
+	end, _ := Deadline(ctx)
+	return context.WithValue(context.WithoutCancel(ctx), key{}, limit{end, true})
+}
+
+// Deadline returns the time by which an error must be returned to reach the caller that waits: the
+// deadline of ctx, or the end of the wait if that is earlier.
+func Deadline(ctx context.Context) (end time.Time, ok bool) {
+	end, ok = ctx.Deadline()
+	if l, limited := ctx.Value(key{}).(limit); limited && (!ok || l.end.Before(end)) {
+		return l.end, true
+	}
+	return end, ok
 }

@@ -40,7 +40,7 @@ var mayImport = map[string][]string{
 	"examples/":               {"cluster", "fdengine", "pool"},
 	"examples/submitter":      {"redis"},
 	"cluster/policy":          {},
-	"cluster":                 {"cluster/policy", "fdengine", "pool", "carry", "panics", "internal/dialtrace"},
+	"cluster":                 {"cluster/policy", "fdengine", "pool", "carry", "panics", "internal/dialtrace", "internal/dialwait"},
 	"redis/internal/":         {"cluster", "fdengine", "pool", "carry", "panics", "proto/", "internal/goroutine", "internal/silence", "internal/attempt", "internal/defaults"},
 	"redis":                   {"redis/internal/", "cluster", "cluster/policy", "fdengine", "pool", "carry", "panics", "proto/", "internal/attempt", "internal/dialtrace", "internal/lanetrace", "internal/defaults"},
 	"beanstalkd":              {"cluster", "cluster/policy", "fdengine", "pool", "carry", "panics", "proto/", "internal/silence", "internal/defaults", "internal/dialwait"},
