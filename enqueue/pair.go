@@ -17,8 +17,7 @@ type senderPair struct {
 	first, second sender
 	stopped       atomic.Bool
 
-	callbacks    sync.Mutex  // held while a callback runs, so that those of the two do not overlap
-	secondHolder atomic.Bool // the latest callback to take that lock was one of second
+	callbacks serializer
 
 	watching sync.Once
 	done     chan struct{}
@@ -26,6 +25,7 @@ type senderPair struct {
 
 func newSenderPair(first, second sender, stopOnFailure bool) *senderPair {
 	p := &senderPair{first: first, second: second, done: make(chan struct{})}
+	p.callbacks.idle.L = &p.callbacks.mu
 	if stopOnFailure {
 		p.Done() // starts the goroutine that stops one when the other has stopped itself
 	}
@@ -34,14 +34,11 @@ func newSenderPair(first, second sender, stopOnFailure bool) *senderPair {
 
 // callback runs the callback of a job that went through from.
 func (p *senderPair) callback(from sender, done func(string, error), id string, err error) {
-	if p != nil {
-		p.callbacks.Lock()
-		defer p.callbacks.Unlock()
-		if second := from == p.second; second != p.secondHolder.Load() {
-			p.secondHolder.Store(second)
-		}
+	if p == nil {
+		done(id, err)
+	} else {
+		p.callbacks.run(from, callback{done, id, err})
 	}
-	done(id, err)
 }
 
 // accepting returns an error once Shutdown has begun, which stops the two one after the other.
@@ -63,7 +60,7 @@ func (p *senderPair) Shutdown(ctx context.Context) (fdengine.Report, error) {
 	p.stopped.Store(true)
 	// If a callback is the caller, only its own producer can detect that, so ask that one first.
 	a, b := p.first, p.second
-	if p.secondHolder.Load() {
+	if p.callbacks.runner() == b {
 		a, b = b, a
 	}
 	report, err := a.Shutdown(ctx)

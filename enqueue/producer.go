@@ -42,6 +42,9 @@ type sender interface {
 // Enqueue adds a job and waits for the result. ctx has the same effect as in
 // [redis.ListProducer.Push]. The job's id is also returned with any error that occurs after the job was
 // encoded, so that a job in doubt can be looked up.
+//
+// [redis.ErrUnconfirmed] means that a job with that id is stored. It also matches [ErrExists] if that
+// is an earlier job, unless ctx was done first.
 func (p *Producer) Enqueue(ctx context.Context, job Job) (id string, err error) {
 	m := messages.Get().(*message)
 	defer m.release()
@@ -61,9 +64,7 @@ func (p *Producer) Enqueue(ctx context.Context, job Job) (id string, err error) 
 // wait for room in the producer's memory. If and only if EnqueueAsync returns nil, done is called
 // exactly once with the result.
 //
-// Callbacks run one at a time, under the rules of [redis.ListProducer.PushAsync]. For Sidekiq, due
-// and immediate jobs wait for room separately, so a callback that enqueues a job of the other kind
-// must give its ctx a deadline.
+// Callbacks run one at a time, under the rules of [redis.ListProducer.PushAsync].
 func (p *Producer) EnqueueAsync(ctx context.Context, job Job, done func(id string, err error)) error {
 	if done == nil {
 		return &FieldError{"done", "the callback is nil"}

@@ -1,0 +1,78 @@
+package enqueue
+
+import "sync"
+
+// maxHandedOver is how many callbacks a serializer takes from one producer while the other runs them.
+// It exceeds the number of jobs that fit in the default QueueBytes.
+const maxHandedOver = 1 << 17
+
+// serializer runs the callbacks of two producers one at a time. A plain lock would deadlock if a
+// callback waited for the other producer, as it does in Client.Shutdown or for room in the queue.
+// So a producer that finds the other one running hands its callback over, and waits only at a limit.
+type serializer struct {
+	idle sync.Cond // on mu; signaled when running becomes nil
+	mu   struct {
+		sync.Mutex
+		running sender     // the producer whose goroutine runs callbacks, or nil
+		handed  []callback // the callbacks that were handed to it
+		next    int        // index of the first of those that has not run
+	}
+}
+
+type callback struct {
+	done func(id string, err error)
+	id   string
+	err  error
+}
+
+// run runs c, or hands it over. from is the producer whose goroutine calls.
+func (s *serializer) run(from sender, c callback) {
+	s.mu.Lock()
+	for len(s.mu.handed) == maxHandedOver {
+		s.idle.Wait()
+	}
+	if s.mu.running != nil {
+		s.mu.handed = append(s.mu.handed, c)
+		s.mu.Unlock()
+		return
+	}
+	s.mu.running = from
+	s.mu.Unlock()
+	s.runFrom(c)
+}
+
+// runFrom runs c and then the callbacks that were handed over, also after one of them has panicked.
+func (s *serializer) runFrom(c callback) {
+	more := true
+	defer func() {
+		if more {
+			if c, more = s.take(); more {
+				s.runFrom(c)
+			}
+		}
+	}()
+	for more {
+		c.done(c.id, c.err)
+		c, more = s.take()
+	}
+}
+
+// take returns the next callback that was handed over. If there is none, it makes s idle.
+func (s *serializer) take() (c callback, ok bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.mu.next == len(s.mu.handed) {
+		s.mu.running, s.mu.handed, s.mu.next = nil, nil, 0
+		s.idle.Signal()
+		return c, false
+	}
+	s.mu.next++
+	return s.mu.handed[s.mu.next-1], true
+}
+
+// runner returns the producer whose goroutine runs callbacks, or nil.
+func (s *serializer) runner() sender {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.mu.running
+}
