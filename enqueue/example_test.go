@@ -114,7 +114,7 @@ func ExampleProducer_EnqueueAsync() {
 		switch {
 		case err == nil:
 		case errors.Is(err, redis.ErrUnconfirmed):
-			log.Printf("job %s was added, but a failover may lose it: %v", id, err)
+			log.Printf("job %s is stored, but a failover may lose it: %v", id, err)
 		case errors.Is(err, enqueue.ErrExists):
 			log.Printf("job %s was there already", id)
 		case errors.Is(err, fdengine.ErrMaybeExecuted):

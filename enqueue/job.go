@@ -20,8 +20,8 @@ type Job struct {
 
 	// Args are the positional arguments, for Sidekiq, Celery and RQ. They are encoded as by
 	// encoding/json, and may be nested 98 levels deep. A json.RawMessage is checked, but not decoded.
-	// A whole float64 stays a float, except inside a struct or a typed slice or map. A []byte, and
-	// text that is not UTF-8, are refused.
+	// Text that is not UTF-8 is refused. So is a []byte, and a whole float64 stays a float, except
+	// inside a struct or a typed slice or map.
 	Args []any
 	// Kwargs are the named arguments, for Celery and RQ. They are encoded like Args.
 	Kwargs map[string]any

@@ -266,6 +266,25 @@ func TestAQueueIsRegisteredAgainButNotForEachJob(t *testing.T) {
 	})
 }
 
+// On a cluster the set of queues may be on another node, so its stall must not hold up each job.
+func TestAStalledRegistrationDelaysOnlyTheFirstJob(t *testing.T) {
+	r := newRig(t, asynq)
+	marked := context.WithValue(bg, t, "a call's own registration, not a renewal")
+	ctx, cancel := context.WithCancel(marked)
+	registrations := 0
+	c := r.client.WithInterceptors(redis.Interceptor{Before: func(ctx context.Context, call *redis.Call) (context.Context, error) {
+		if call.Name == "SADD" && ctx.Value(t) != nil {
+			registrations++
+			cancel() // as if the caller's deadline passed while it waited
+		}
+		return ctx, nil
+	}})
+	p := r.own(r.open(c, "mail", redis.ProducerOptions{}))
+	require.ErrorIs(t, second(p.Enqueue(ctx, enqueue.Job{Task: "t"})), fdengine.ErrNotSent)
+	require.NoError(t, second(p.Enqueue(marked, enqueue.Job{Task: "t"})))
+	require.Equal(t, 1, registrations)
+}
+
 func TestShutdownInACallbackDoesNotWait(t *testing.T) {
 	each(t, frameworks, func(t *testing.T, r *rig) {
 		for _, at := range []time.Time{{}, due} {

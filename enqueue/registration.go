@@ -23,7 +23,7 @@ type registration struct {
 	client    *redis.Client
 	set, name string
 
-	attempted atomic.Bool // the first registration has succeeded, or has failed to reach the server
+	attempted atomic.Bool // the first registration has ended, and the server did not refuse it
 	pending   atomic.Bool // the timer is running
 
 	mu struct {
@@ -55,9 +55,7 @@ func (r *registration) register(ctx context.Context) error {
 	if err != nil && fdengine.FateOf(err) == fdengine.Answered {
 		return &fdengine.CallError{Fate: fdengine.NotSent, Cause: fmt.Errorf("enqueue: cannot add the queue's name to the set %q: %w", r.set, err)}
 	}
-	if ctx.Err() == nil {
-		r.attempted.Store(true)
-	}
+	r.attempted.Store(true)
 	return nil
 }
 

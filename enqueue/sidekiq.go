@@ -48,7 +48,9 @@ func NewSidekiq(c *redis.Client, o SidekiqOptions) (*Producer, error) {
 }
 
 // sidekiqSchedule adds a due job to the sorted set from which a worker moves it to its queue.
-var sidekiqSchedule = redis.NewScript(`return redis.call('ZADD', KEYS[1], 'NX', ARGV[1], ARGV[2])`)
+// Trailing spaces tell apart two jobs that are equal down to their id and creation time.
+var sidekiqSchedule = redis.NewScript(`local job = ARGV[2]
+while redis.call('ZADD', KEYS[1], 'NX', ARGV[1], job) == 0 do job = job .. ' ' end`)
 
 // sidekiq encodes a job as one JSON object.
 type sidekiq struct {

@@ -4,8 +4,11 @@ import (
 	"encoding/json"
 	"regexp"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/enqueue"
@@ -45,4 +48,43 @@ func TestSidekiqStopsBothKindsOfJobsAfterALoss(t *testing.T) {
 	<-p.Done()
 	require.ErrorIs(t, second(p.Enqueue(bg, enqueue.Job{Task: "t", Due: due})), fdengine.ErrClosed)
 	require.ErrorAs(t, p.Check(bg), new(*redis.LossError))
+}
+
+func TestSidekiqSchedulesEqualJobsTwice(t *testing.T) {
+	r := newRig(t, sidekiq)
+	p := r.producer()
+	const callers, each = 4, 1000
+	var all sync.WaitGroup
+	for range callers {
+		all.Go(func() {
+			for range each {
+				assert.NoError(t, p.EnqueueAsync(bg, enqueue.Job{Task: "t", ID: "a", Due: due}, func(_ string, err error) { assert.NoError(t, err) }))
+			}
+		})
+	}
+	all.Wait()
+	require.NoError(t, second(p.Shutdown(bg)))
+	require.Len(t, r.ids(), callers*each)
+}
+
+// A callback may wait for jobs of the other kind, whose callbacks then run after it, even if one of
+// them panics.
+func TestSidekiqCallbackMayWaitForTheOtherKind(t *testing.T) {
+	r := newRig(t, sidekiq)
+	p := r.own(r.open(r.client, "mail", redis.ProducerOptions{QueueBytes: 1}))
+	var order []string
+	require.NoError(t, p.EnqueueAsync(bg, enqueue.Job{Task: "t"}, func(string, error) {
+		for _, id := range []string{"a", "b", "c"} {
+			assert.NoError(t, p.EnqueueAsync(bg, enqueue.Job{Task: "t", ID: id, Due: due}, func(id string, _ error) {
+				if order = append(order, id); id == "b" {
+					panic("in a callback")
+				}
+			}))
+		}
+		assert.ErrorIs(t, second(r.client.Shutdown(bg)), fdengine.ErrReentrant)
+		order = append(order, "first")
+	}))
+	require.Eventually(t, func() bool { return p.Stats().Panics == 1 }, time.Minute, time.Millisecond)
+	require.NoError(t, second(p.Shutdown(bg)))
+	require.Equal(t, []string{"first", "a", "b", "c"}, order)
 }

@@ -56,9 +56,9 @@ func NewScriptProducer(c *Client, script *Script, o ProducerOptions) (*ScriptPro
 // key. ctx has the same effect as in [ListProducer.Push].
 //
 // A nil error means that the script ran to its end, whatever it returned. The result may be nil, an
-// integer, or a string of at most 256 bytes. The methods of the Reply return [Nil] for nil, and an
-// error for any other result, which the lane does not store. The result is also returned with
-// [ErrUnconfirmed], unless ctx was done first.
+// integer, or a string of at most 256 bytes. Methods such as [Reply.Text] return [Nil] for nil.
+// The lane does not store any other result, so the Reply holds an error reply in its place. The
+// result is also returned with [ErrUnconfirmed], unless ctx was done first.
 func (p *ScriptProducer) Run(ctx context.Context, keys []string, args ...any) (Reply, error) {
 	frame, err := p.run(ctx, keys, args, nil)
 	return replyOf(frame), err
