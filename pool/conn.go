@@ -94,7 +94,7 @@ func NewConn(stream, raw net.Conn, created time.Time) *Conn {
 // leased again.
 func (c *Conn) newLease() *Conn {
 	return &Conn{
-		Conn: c.Conn, Session: c.Session, NotAtomic: c.NotAtomic,
+		Conn: c.Conn, Session: c.Session, NotAtomic: c.NotAtomic, Unread: c.Unread,
 		raw: c.raw, socket: c.socket, addr: c.addr, created: c.created, expires: c.expires, handoff: c.handoff, owner: c.owner,
 	}
 }

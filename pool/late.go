@@ -43,6 +43,7 @@ func (p *Pool) dialUntil(ctx context.Context, end time.Time) (*Conn, error) {
 	for waiting := true; waiting; {
 		select {
 		case r := <-own.result:
+			p.swapLateError(nil)
 			if r.err != nil {
 				p.keepLate(older)
 			} else if older != nil {
@@ -71,7 +72,19 @@ func (p *Pool) dialUntil(ctx context.Context, end time.Time) (*Conn, error) {
 	} else if p.keepLate(own) && p.opts.DialTimeout == forever {
 		time.AfterFunc(dialwait.Fallback, own.cancel) // or it could occupy its slot for good
 	}
+	if err := p.swapLateError(nil); err != nil && !errors.Is(err, context.DeadlineExceeded) {
+		return nil, err
+	}
 	return nil, context.DeadlineExceeded
+}
+
+// swapLateError stores the error of the latest late dial, and returns the one before. A Lease whose
+// own dial is late too reports it, since no dial would otherwise reveal a wrong password.
+func (p *Pool) swapLateError(err error) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	err, p.mu.lateErr = p.mu.lateErr, err
+	return err
 }
 
 // startDetached starts a dial in the slot that the caller has reserved, and claims the oldest late
@@ -100,10 +113,15 @@ func (p *Pool) runDetached(ctx context.Context, d *detachedDial) {
 	select {
 	case d.result <- dialResult{c, err}:
 	case <-d.left:
-		if err == nil && ctx.Err() != nil {
+		switch canceled := ctx.Err() != nil; {
+		case canceled && err == nil:
 			p.Remove(c, nil)
-		} else if err == nil {
-			p.Put(c)
+		case canceled:
+		case err != nil:
+			p.swapLateError(err)
+		case p.endLease(c):
+			p.swapLateError(nil)
+			p.addIdle(c) // unlike Put, this keeps the bytes that the handshake left in Unread
 			select {
 			case p.lateConnected <- struct{}{}:
 			default:

@@ -65,6 +65,7 @@ type Pool struct {
 		waiters list.List // one chan *Conn per waiting Lease call, oldest first
 		leased  map[*Conn]struct{}
 		late    []*detachedDial // running dials that no Lease waits for
+		lateErr error           // see swapLateError
 
 		// fences holds failed connections whose requests the server might still execute. The
 		// handshake of the next new connection must kill them on the server. Until then no idle
