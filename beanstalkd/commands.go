@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"strings"
 	"time"
 
 	"github.com/fdengine/fullduplex/carry"
@@ -63,7 +64,7 @@ func newCmd(name string, numbers ...uint64) *Cmd {
 // connection must select the tube with `use` first.
 func inTube(name, tube string, numbers ...uint64) *Cmd {
 	c := newCmd(name, numbers...)
-	c.tube = tube
+	c.tube = strings.Clone(tube) // the caller's string may alias a reused buffer
 	return c
 }
 

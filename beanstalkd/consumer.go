@@ -78,7 +78,10 @@ func NewConsumer(o Options, tubes ...string) (*Consumer, error) {
 		backoff:     pool.Backoff{Min: o.Engine.BackoffMin, Max: o.Engine.BackoffMax},
 		cmdLock:     make(chan struct{}, 1), done: make(chan struct{}),
 	}
-	if c.mu.watched = slices.Clone(tubes); len(tubes) == 0 {
+	for _, tube := range tubes {
+		c.mu.watched = append(c.mu.watched, strings.Clone(tube))
+	}
+	if len(tubes) == 0 {
 		c.mu.watched = []string{"default"}
 	}
 	var err error

@@ -2,6 +2,7 @@ package beanstalkd
 
 import (
 	"cmp"
+	"strings"
 	"time"
 
 	"github.com/fdengine/fullduplex/carry"
@@ -15,7 +16,7 @@ const DefaultTTR = time.Minute
 // Put holds one job to store, and the result. Set the fields from Body to Timeout and pass it to a
 // Client or Stream. Read ID, Buried, Sends and Maybe once the call has returned or the completion
 // runs; the Put may then be reused. The engine owns it from submission to completion. It must not
-// be copied. Body is copied on submission and is not read after that call.
+// be copied. Body and Tube are copied on submission and are not read after that call.
 type Put struct {
 	Body     []byte
 	Priority uint32        // smaller is more urgent; statistics count values below 1,024 as urgent
@@ -37,7 +38,8 @@ type Put struct {
 	Maybe  bool // an earlier send may also have stored the job
 
 	tubes   *tubes
-	encoded int // length of the last encoded request
+	encoded int    // length of the last encoded request
+	used    string // the tube that the last request selects with `use`, or ""
 }
 
 // Name returns "put", the command's name in the protocol and in metrics.
@@ -66,7 +68,10 @@ func (p *Put) AppendRequest(dst []byte) ([]byte, error) {
 	if err != nil {
 		return dst, err
 	}
-	out, err := appendUse(dst, p.tubes.use(p.Tube))
+	if tube := p.tubes.use(p.Tube); tube != p.used {
+		p.used = strings.Clone(tube) // the reply is compared with it, and Tube may alias a reused buffer
+	}
+	out, err := appendUse(dst, p.used)
 	if err != nil {
 		return dst, err
 	}
@@ -84,10 +89,18 @@ func (p *Put) Verdict(frames []byte, maybe bool) fdengine.Verdict {
 	return a.verdict()
 }
 
+// selected returns the tube that a `use` before the put selects, or "" if there is no `use`.
+func (p *Put) selected() string {
+	if p.encoded == 0 { // a type that embeds the Put has encoded the request
+		return p.tubes.use(p.Tube)
+	}
+	return p.used
+}
+
 // answer parses the replies to the put and to any `use` before it. It also treats BURIED without a
 // job id as invalid: that form answers release and bury, but never a put.
 func (p *Put) answer(frames []byte) answer {
-	a := parseAnswer(frames, p.tubes.use(p.Tube), inserted)
+	a := parseAnswer(frames, p.selected(), inserted)
 	if a.invalid == "" && a.Word == beanstalk.Buried && !a.HasNumber {
 		a.invalid = "BURIED without an id"
 	}
@@ -102,5 +115,5 @@ func (p *Put) DecodeReply(r fdengine.Reply) error {
 	if a.invalid == "" && !a.Word.Refusal() {
 		p.ID, p.Buried = a.Number, a.Word == beanstalk.Buried
 	}
-	return a.err("put", p.tubes.use(p.Tube), p.ID)
+	return a.err("put", p.selected(), p.ID)
 }

@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"iter"
+	"strings"
 	"sync"
 	"time"
 
@@ -109,10 +110,12 @@ func (c *Client) Replace(ctx context.Context, j Job) (*Submission, error) {
 }
 
 // SubmitAll submits jobs with up to 4,096 in flight, and yields each result in input order. The
-// deadline of ctx applies to every job; canceling ctx does not withdraw those in flight.
+// deadline of ctx applies to every job; canceling ctx does not withdraw those in flight. A job's
+// memory may be reused for the next one, but the Payload field of its result still refers to it.
 func (c *Client) SubmitAll(ctx context.Context, jobs iter.Seq[Job]) iter.Seq2[*Submission, error] {
 	return fdengine.SubmitAll(ctx, c.engine, func(yield func(*Submission) bool) {
 		for j := range jobs {
+			j.ID, j.Queue = strings.Clone(j.ID), strings.Clone(j.Queue) // the result names the job
 			if !yield(c.submission(j)) {
 				return
 			}
@@ -187,6 +190,7 @@ func fillPage(q Query, request func(Query) (Page, error)) (page Page, err error)
 
 // All yields all jobs that match q, fetching pages as needed. It stops after yielding an error.
 func (c *Client) All(ctx context.Context, q Query) iter.Seq2[Record, error] {
+	q.Queue, q.State = strings.Clone(q.Queue), State(strings.Clone(string(q.State)))
 	return func(yield func(Record, error) bool) {
 		for {
 			p, err := c.List(ctx, q)

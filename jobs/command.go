@@ -117,5 +117,8 @@ func (s *Submission) DecodeReply(r fdengine.Reply) (err error) {
 		s.Index, s.State, s.Known, s.Existed = refusal.Index, refusal.State, true, !r.Maybe && s.Replace == ""
 		return nil
 	}
-	return asUnsupported(s.request(), err)
+	// AppendRequest has validated these fields, whose memory the caller may have reused since.
+	q := s.request()
+	q.ID, q.Queue, q.Payload = "id", "queue", nil
+	return asUnsupported(q, err)
 }

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/fdengine/fullduplex/jobs/internal/requestid"
@@ -18,7 +19,7 @@ import (
 // connection; close only c.
 func (c *Client) WithRequestID(id string) *Client {
 	view := *c
-	view.requestID = id
+	view.requestID = strings.Clone(id)
 	return &view
 }
 

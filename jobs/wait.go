@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -17,6 +18,7 @@ import (
 // Errors: [ErrNotFound], also once the job's retention has passed; [ErrFull] if the Client already
 // waits for wire.MaxWatches other jobs; [ErrUnsupported]; ctx.Err(); and those of an outage.
 func (c *Client) Wait(ctx context.Context, id string) (*Record, error) {
+	id = strings.Clone(id) // the watch can outlive the call, and id may alias a reused buffer
 	waits, watched := c.o.waits, true
 	w, patient := waits.enter(id), c.withoutFailFast()
 	defer func() { waits.leave(id, w, watched) }()

@@ -23,7 +23,7 @@ type Script struct {
 // NewScript makes a Script of the class NoRetry, so that a call runs it at most once.
 func NewScript(source string) *Script {
 	sum := sha1.Sum([]byte(source))
-	return &Script{source: source, digest: hex.EncodeToString(sum[:])}
+	return &Script{source: strings.Clone(source), digest: hex.EncodeToString(sum[:])}
 }
 
 // AllowReplay returns a copy of s that is marked as safe to run twice.

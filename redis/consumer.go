@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -79,6 +80,7 @@ func NewStreamConsumer(client StreamClient, o StreamOptions) (*StreamConsumer, e
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
+	o.Stream, o.Group, o.Name = strings.Clone(o.Stream), strings.Clone(o.Group), strings.Clone(o.Name)
 	c := &StreamConsumer{group: streamGroup{client, o.Stream, o.Group, o.Name}, busy: make(chan struct{}, 1)}
 	c.state = stream.NewConsumer(&c.group, o.Name, cmp.Or(o.Batch, 10), cmp.Or(o.TTR, time.Minute))
 	c.ctx, c.close = context.WithCancel(context.Background())

@@ -52,6 +52,10 @@ type CallOptions struct {
 
 // Commands provides the typed methods, either for a [Client] or [Conn] with modified settings, or
 // for any [Doer]. It is immutable, and safe for concurrent use if its target is.
+//
+// A typed method reads no argument after it has returned, with one exception. If it returns without
+// its reply, as after a cancel or a timeout, a string value of 128 bytes or more may still be sent.
+// Clone a string that aliases a reused buffer, or use the method that takes a []byte.
 type Commands struct{ commands }
 
 // commands implements the typed methods. Exactly one of the shared and doer fields is set.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"iter"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
@@ -56,6 +57,11 @@ func scanTyped[T any](ctx context.Context, c *commands, a ScanArgs, items func(*
 	if c.shared != nil {
 		target = c.shared
 	}
+	// The iterator outlives the call, and a string may alias a reused buffer.
+	a.Match, a.Type = strings.Clone(a.Match), strings.Clone(a.Type)
+	for i, word := range head {
+		head[i] = strings.Clone(word)
+	}
 	build := func(cursor string) *Cmd {
 		cmd := putAll(new(Cmd), head).Arg(cursor).Arg("COUNT").ArgInt(cmp.Or(a.Count, 1000))
 		if a.Match != "" {
@@ -101,6 +107,7 @@ const maxScanRestarts = 3
 //
 // Deprecated: Use [Client.ScanIter], through [Typed] for another Doer.
 func Keys(ctx context.Context, d Doer, pattern string) iter.Seq2[string, error] {
+	pattern = strings.Clone(pattern)
 	return scanAll(ctx, d,
 		func(cursor string) *Cmd { return NewCmd("SCAN", cursor, "MATCH", pattern, "COUNT", 1000) },
 		func(r *resp.Reader) ([]string, error) { return sliceOf(r, (*resp.Reader).Array, (*resp.Reader).Text) })

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/fdengine/fullduplex/carry"
@@ -37,6 +38,10 @@ func (r *request) answer(err error) {
 // or "ping". form is "" for channels, "p" for patterns and "s" for sharded channels. A failed
 // subscribe adds none of the names.
 func (s *Subscription) Ask(ctx context.Context, verb, form string, names []string) error {
+	names = slices.Clone(names)
+	for i, name := range names {
+		names[i] = strings.Clone(name) // a name outlives the call, and may alias a reused buffer
+	}
 	if s.feeds != nil {
 		if local, broadcast := splitKeyspace(form, names); len(local) > 0 {
 			return s.feeds.ask(ctx, verb, form, local, broadcast)
