@@ -205,12 +205,9 @@ func (u *run) initCall(c *call, i int, live bool) {
 	all, at := u.requests, u.first+i
 	start, end := all.Start(at), all.Start(at+1)
 	c.request = slices.Clip(all.Bytes[start.Bytes:end.Bytes])
-	switch payloads := all.Payloads[start.Payloads:end.Payloads]; {
-	case len(payloads) == 0:
-	case len(payloads) == 1 && u.engine.opt.OnReply == nil:
-		c.payload, c.tail = payloads[0].Value, end.Bytes-int32(payloads[0].At)
-	default:
-		c.request = all.Append(make([]byte, 0, end.Wire-start.Wire), at, at+1)
+	if start.Payloads < end.Payloads {
+		p := all.Payloads[start.Payloads]
+		c.payload, c.tail = p.Value, end.Bytes-int32(p.At)
 	}
 	c.engine, c.spec = u.engine, u.spec
 	c.spec.Class, c.spec.Opaque, c.spec.Preamble = all.List[at].Class, all.List[at].Opaque, int32(c.size()-1)

@@ -29,7 +29,6 @@ type pipelineBatch struct {
 	building bool // a command is being built in the scratch field; stays set if its encoder panicked
 	scratch  typedCall
 	later    command.Footprints // scratch space for encodedPart.markExposed
-	extra    command.Extra      // scratch space for the arguments in encodedPart.markExposed
 
 	calls   callBlocks
 	cmds    []*Cmd // the Cmd of each queued typedCall
@@ -75,6 +74,7 @@ func (p *Pipeline) add(call *typedCall, result pendingResult) {
 		b.encode(call, result)
 		return
 	}
+	call.copyReferenced()
 	if b.encodes {
 		b.expandParts(o)
 	}
@@ -155,9 +155,8 @@ func (b *pipelineBatch) sendParts(ctx context.Context, target *commands, accepte
 	}
 	if b.exposes {
 		for _, part := range slices.Backward(b.parts) {
-			part.markExposed(&b.later, &b.extra)
+			part.markExposed(&b.later)
 		}
-		clear(b.extra.Payloads[:cap(b.extra.Payloads)])
 		b.names = b.later.Len()
 		b.later.Reset()
 	}

@@ -11,7 +11,6 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/internal/attempt"
-	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis/internal/command"
 	"github.com/fdengine/fullduplex/redis/internal/inorder"
 	"github.com/fdengine/fullduplex/redis/internal/retry"
@@ -71,7 +70,7 @@ var (
 func (p *encodedPart) nextPart() *encodedPart {
 	next := encodedParts.Get().(*encodedPart)
 	if p != nil {
-		next.Bytes, next.Payloads = slices.Grow(next.Bytes, len(p.Bytes)), slices.Grow(next.Payloads, len(p.Payloads))
+		next.Bytes = slices.Grow(next.Bytes, len(p.Bytes))
 		next.List, next.cmds = slices.Grow(next.List, len(p.List)), slices.Grow(next.cmds, len(p.cmds))
 	}
 	return next
@@ -88,22 +87,15 @@ func (c *typedCall) encodable() bool {
 	return !c.unsent() && (e.Plain || e.Known && e.Conflict == command.Shares && !expiresFields(e)) && c.cmd.args.Size() <= maxEncoded
 }
 
-// add appends the command in call, which must be encodable. Large arguments are stored by
-// reference. They are all strings, because a pipeline copies the caller's byte slices.
+// add appends a copy of the command in call, which must be encodable.
 func (p *encodedPart) add(call *typedCall, result pendingResult) {
 	cmd, from := &call.cmd, len(p.Bytes)
-	all := append(resp.AppendArrayHeader(p.Bytes, cmd.args.Count()), cmd.args.Enc...)
-	size, enc := len(all)-from, len(all)-len(cmd.args.Enc)
-	p.Bytes = all
-	for _, large := range cmd.args.Payloads() {
-		p.Payloads = append(p.Payloads, attempt.Payload{At: enc + large.At, Value: large.String})
-		size += len(large.String)
-	}
+	p.Bytes = cmd.appendTo(p.Bytes)
 	class := cmd.entry.Class
 	if cmd.classSet {
 		class = cmd.class
 	}
-	p.End(size, class, cmd.entry.Script)
+	p.End(len(p.Bytes)-from, class, cmd.entry.Script)
 	_, status := result.(*Status)
 	p.cmds = append(p.cmds, encodedCmd{})
 	last := &p.cmds[len(p.cmds)-1] // set the fields in place: copying a just-built struct stalls the CPU
@@ -111,31 +103,18 @@ func (p *encodedPart) add(call *typedCall, result pendingResult) {
 	p.decodes = p.decodes || !status
 }
 
-// encodedArgs returns the bytes of command i after its array header.
-func (p *encodedPart) encodedArgs(i int) []byte {
+// argsOf returns the arguments of command i. The result aliases p.
+func (p *encodedPart) argsOf(i int) command.Args {
 	request := p.Bytes[p.Start(i).Bytes:p.Start(i+1).Bytes]
-	return request[bytes.IndexByte(request, '\n')+1:]
-}
-
-// argsOf returns the arguments of command i. The result aliases p, and uses extra to store its
-// large arguments.
-func (p *encodedPart) argsOf(i int, extra *command.Extra) command.Args {
-	start, end := p.Start(i), p.Start(i+1)
-	a := command.Args{Enc: p.encodedArgs(i), N: p.cmds[i].words, Named: true}
-	from := int(end.Bytes) - len(a.Enc)
-	extra.Payloads = extra.Payloads[:0]
-	for _, large := range p.Payloads[start.Payloads:end.Payloads] {
-		a.Extra, extra.Payloads = extra, append(extra.Payloads, command.Payload{At: large.At - from, String: large.Value})
-	}
-	return a
+	return command.Args{Enc: request[bytes.IndexByte(request, '\n')+1:], N: p.cmds[i].words, Named: true}
 }
 
 // markExposed finds the reads in p whose result a later write may change, and sets their retry
 // class to NoRetry. The later argument holds the writes that follow p, and markExposed adds the
 // writes of p to it.
-func (p *encodedPart) markExposed(later *command.Footprints, extra *command.Extra) {
+func (p *encodedPart) markExposed(later *command.Footprints) {
 	for i := len(p.cmds) - 1; i >= 0; i-- {
-		cmd, args := &p.cmds[i], p.argsOf(i, extra)
+		cmd, args := &p.cmds[i], p.argsOf(i)
 		if later.Exposes(cmd.entry, &args) && p.List[i].Class == carry.Replay {
 			cmd.exposed, p.List[i].Class = true, carry.NoRetry
 		}
@@ -144,7 +123,7 @@ func (p *encodedPart) markExposed(later *command.Footprints, extra *command.Extr
 
 // Name implements attempt.Receiver.
 func (p *encodedPart) Name(i int) string {
-	cmd := Cmd{args: command.Args{Enc: p.encodedArgs(i), N: 1, Named: true}}
+	cmd := Cmd{args: p.argsOf(i)}
 	return cmd.SafeName()
 }
 
@@ -202,10 +181,10 @@ func (p *encodedPart) lendReply(i int, c *typedCall) {
 func (p *encodedPart) expand(b *pipelineBatch, o *CallOptions) {
 	for i := range p.cmds {
 		cmd, call := &p.cmds[i], b.calls.next()
-		args := p.argsOf(i, &call.more)
+		args := p.argsOf(i)
 		args.Enc = append(call.reserve(&call.request, &requestBuffers, call.cmd.args.Enc, len(args.Enc)), args.Enc...)
 		call.cmd.args, call.cmd.entry, call.cmd.lookedUp = args, cmd.entry, true
-		call.direct, call.noop, call.deferred, call.result = cmd.direct, false, true, cmd.result
+		call.direct, call.noop, call.result = cmd.direct, false, cmd.result
 		o.apply(&call.cmd)
 		if class := p.List[i].Class; cmd.exposed {
 			call.cmd.WithClass(carry.Replay)

@@ -38,14 +38,13 @@ type typedCall struct {
 	cmd    Cmd
 	answer answer
 
-	direct   directForm
-	noop     bool  // an argument list is empty: send nothing and return the zero value
-	deferred bool  // the call is queued in a pipeline, so the caller's bytes must be copied
-	spilled  bool  // the request or reply field holds a pooled buffer
-	decoded  bool  // decoder fields other than readyText are set, and must be cleared before reuse
-	invalid  error // the error for the first rejected argument
-	result   pendingResult
-	decoder  decoder
+	direct  directForm
+	noop    bool  // an argument list is empty: send nothing and return the zero value
+	spilled bool  // the request or reply field holds a pooled buffer
+	decoded bool  // decoder fields other than readyText are set, and must be cleared before reuse
+	invalid error // the error for the first rejected argument
+	result  pendingResult
+	decoder decoder
 
 	more           command.Extra
 	firstLarge     [1]command.Payload
@@ -134,15 +133,15 @@ func outsized(capacity, used, small int) bool {
 //
 //go:noinline
 func (op *opcode) begin(direct directForm) *typedCall {
-	return op.start(typedCalls.Get().(*typedCall), direct, false)
+	return op.start(typedCalls.Get().(*typedCall), direct)
 }
 
-func (op *opcode) start(c *typedCall, direct directForm, deferred bool) *typedCall {
+func (op *opcode) start(c *typedCall, direct directForm) *typedCall {
 	a := &c.cmd.args
 	a.Enc = append(a.Enc, op.head...)
 	a.N, a.Named = op.words, true
 	c.cmd.entry, c.cmd.lookedUp = op.entry, true
-	c.direct, c.noop, c.deferred = direct, false, deferred
+	c.direct, c.noop = direct, false
 	return c
 }
 
@@ -153,7 +152,7 @@ func (op *opcode) beginIn(p *Pipeline, direct directForm) *typedCall {
 	if p.batch == nil {
 		p.begin()
 	}
-	return op.start(p.batch.nextCall(), direct, true)
+	return op.start(p.batch.nextCall(), direct)
 }
 
 // callBlocks holds the calls of a pipeline side by side, so that each pass over them reads memory in

@@ -42,16 +42,16 @@ func (c *typedCall) strs(all []string) *typedCall {
 }
 
 // value appends a data argument, one that is not needed to route the command. A large one is
-// referenced instead of copied, unless the call outlives the method that builds it.
+// referenced instead of copied. A pipeline copies it in Pipeline.add, before its method returns.
 func (c *typedCall) value(s string) *typedCall {
-	if len(s) < referenceFrom || len(c.more.Payloads) == maxReferences || c.deferred {
+	if len(s) < referenceFrom || len(c.more.Payloads) == maxReferences {
 		return c.str(s)
 	}
 	return c.reference(len(s), command.Payload{String: s})
 }
 
 func (c *typedCall) valueBytes(b []byte) *typedCall {
-	if len(b) < referenceFrom || len(c.more.Payloads) == maxReferences || c.deferred {
+	if len(b) < referenceFrom || len(c.more.Payloads) == maxReferences {
 		c.cmd.args.Enc = resp.AppendBulk(c.next(len(b)), b)
 		return c
 	}
@@ -62,6 +62,14 @@ func (c *typedCall) reference(size int, payload command.Payload) *typedCall {
 	c.cmd.args.Enc, c.cmd.args.Extra = c.next(0), &c.more
 	c.cmd.args.AddPayload(size, payload)
 	return c
+}
+
+// copyReferenced replaces the references to the caller's values with copies.
+func (c *typedCall) copyReferenced() {
+	if a := &c.cmd.args; len(a.Payloads()) > 0 {
+		a.Enc = c.reserve(&c.request, &requestBuffers, a.Enc, a.Size()-len(a.Enc))
+		a.Inline()
+	}
 }
 
 // anySlots appends keys that may be in different cluster slots, and marks the command as one that

@@ -45,7 +45,7 @@ type Traits struct {
 // To add one, append to Bytes and Payloads, and call End.
 type Requests struct {
 	Bytes    []byte
-	Payloads []Payload // large values that are not copied into Bytes, in wire order
+	Payloads []Payload // large values that are not copied into Bytes, in wire order; at most one per command
 	List     []Request
 
 	oversized int // number of consecutive Reset calls that found Bytes using little of its capacity
@@ -118,7 +118,7 @@ func (r *Requests) Reset() {
 // Encoded holds a batch of a [Pipeline]'s commands that the client has already put in wire format.
 // It must not be submitted to an engine with an Options.Gate hook, because it has no Command values
 // to pass to that hook. The engine's writer copies each request as a whole, so requests should be
-// small.
+// small. They have no Payloads.
 type Encoded struct {
 	Requests
 	Budget   int // retry limit of each command, as in fdengine.Spec.Budget

@@ -81,6 +81,21 @@ func (a *Args) AddPayload(size int, l Payload) {
 	last.At, last.String, last.Bytes = len(a.Enc)-2, l.String, l.Bytes
 }
 
+// Inline copies the arguments that are kept by reference into a.Enc. There must be some.
+func (a *Args) Inline() {
+	unmoved, size := len(a.Enc), a.Size()
+	enc := slices.Grow(a.Enc, size-unmoved)[:size]
+	free := size // enc is filled from its end, so that each byte moves once
+	for _, p := range slices.Backward(a.Extra.Payloads) {
+		free -= copy(enc[free-(unmoved-p.At):], enc[p.At:unmoved])
+		free -= copy(enc[free-len(p.String):], p.String)
+		free -= copy(enc[free-len(p.Bytes):], p.Bytes)
+		unmoved = p.At
+	}
+	clear(a.Extra.Payloads)
+	a.Enc, a.Extra.Payloads = enc, a.Extra.Payloads[:0]
+}
+
 // AppendTo appends the encoded request to dst.
 func (a *Args) AppendTo(dst []byte) []byte { return a.AppendWith(dst, a.Payloads()) }
 
