@@ -286,7 +286,8 @@ func (c *Client) Stats() Stats {
 
 // Shutdown closes the subscriptions, rejects new commands and waits for the accepted ones, including
 // those that block on the server. If ctx is done first, it fails the rest. The report counts their
-// fates. Producers with unfinished jobs are shut down first. Shutdown may be called repeatedly and
+// fates. Producers with unfinished jobs are shut down first. It also waits for the interceptors and
+// tracer of started pipelines, unless one of them calls it. Shutdown may be called repeatedly and
 // concurrently.
 func (c *Client) Shutdown(ctx context.Context) (fdengine.Report, error) {
 	return c.shutdown(ctx)

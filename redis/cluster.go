@@ -268,6 +268,19 @@ func (r *router) drain(ctx context.Context) (report fdengine.Report, err error) 
 	return report, err
 }
 
+func (r *router) drainStarted(ctx context.Context) error {
+	var cut atomic.Bool
+	r.each(func(c *node) {
+		if c.drainStarted(ctx) != nil {
+			cut.Store(true)
+		}
+	})
+	if cut.Load() {
+		return ctx.Err()
+	}
+	return nil
+}
+
 // abort closes the refresher and the nodes without waiting.
 func (r *router) abort() error {
 	r.closing.Store(true)

@@ -19,6 +19,7 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/lease"
 	"github.com/fdengine/fullduplex/redis/internal/pubsub"
 	"github.com/fdengine/fullduplex/redis/internal/retry"
+	"github.com/fdengine/fullduplex/redis/internal/started"
 )
 
 // A call passes through three layers, along with its retry.Record. First, Client runs the
@@ -67,6 +68,8 @@ type backend interface {
 	// method fails those commands instead.
 	drain(ctx context.Context) (fdengine.Report, error)
 	abort() error
+	// drainStarted waits for the started pipelines, including their interceptors.
+	drainStarted(ctx context.Context) error
 }
 
 // init sets the fields that depend only on the options.
@@ -357,7 +360,11 @@ func (c *core) lend(ctx context.Context) (*Conn, error) {
 func (c *core) shutdown(ctx context.Context) (fdengine.Report, error) {
 	undrained := c.producers.shutdown(ctx)
 	r, err := c.backend.drain(ctx)
-	return r, errors.Join(cmp.Or(err, undrained), c.leases.Drain(ctx, &r))
+	err = errors.Join(cmp.Or(err, undrained), c.leases.Drain(ctx, &r))
+	if err == nil && !started.InPipeline() { // an interceptor would wait for itself
+		err = c.backend.drainStarted(ctx)
+	}
+	return r, err
 }
 
 func (c *core) close() error {

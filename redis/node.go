@@ -14,6 +14,7 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/dial"
 	"github.com/fdengine/fullduplex/redis/internal/discover"
 	"github.com/fdengine/fullduplex/redis/internal/lease"
+	"github.com/fdengine/fullduplex/redis/internal/started"
 )
 
 // node is the client of one primary: it holds the shared connection, dedicated connections, cache
@@ -26,6 +27,7 @@ type node struct {
 	cache    *cache.Cache // nil without Options.CacheBytes
 	replicas *replicaSet  // nil without Options.ReplicaReads
 	roles    *roleChecker
+	started  *started.Count         // the pipelines that Pipeline.Start has left running
 	finder   discover.Finder        // nil for a shard, and for a single Addr
 	primary  atomic.Pointer[string] // the primary's most recently discovered address
 }
@@ -40,7 +42,7 @@ type nodeSetup struct {
 
 // newNode starts a node without dialing.
 func newNode(o Options, setup nodeSetup) (*node, error) {
-	n := &node{owner: setup.owner, pool: &sharedPool{owner: setup.owner}}
+	n := &node{owner: setup.owner, pool: &sharedPool{owner: setup.owner}, started: started.NewCount(o.Engine)}
 	n.node, n.sharded = n, n.owner != nil
 	n.init(o, n)
 	n.pool.startMultiProbe = sync.OnceFunc(func() { n.leases.Go(n.probeMulti) })
@@ -112,6 +114,7 @@ func (n *node) reap() {
 	<-n.pool.Done()
 	<-n.leases.Conns.Done()
 	n.stopDiscovery()
+	_ = n.started.Drain(context.Background())
 	close(n.done)
 }
 
@@ -142,6 +145,8 @@ func (n *node) drain(ctx context.Context) (fdengine.Report, error) {
 	n.leases.Close()
 	return n.engine.Shutdown(ctx)
 }
+
+func (n *node) drainStarted(ctx context.Context) error { return n.started.Drain(ctx) }
 
 func (n *node) abort() error { return n.engine.Close() }
 

@@ -2,9 +2,11 @@ package redis
 
 import (
 	"context"
+	"slices"
 	"sync"
 
 	"github.com/fdengine/fullduplex/panics"
+	"github.com/fdengine/fullduplex/redis/internal/started"
 )
 
 // Start is like [Pipeline.Exec], but returns once the commands are queued, so that the caller can
@@ -14,7 +16,11 @@ import (
 //
 // Start blocks while the queue is full. Pipelines that one goroutine starts are first written to each
 // server in that order. They are retried independently: after a refusal, as in a failover, a later
-// pipeline can overtake all or part of an earlier one. [Client.Shutdown] drains started pipelines.
+// pipeline can overtake all or part of an earlier one. [Client.Shutdown] drains started pipelines,
+// and waits for their interceptors and tracer.
+//
+// Each running pipeline holds a goroutine and buffers, so their number is limited too: by default to
+// about 4,000 small ones for each primary. At that limit, Start returns once its pipeline has finished.
 //
 // To keep that order, Start also waits for all but the last step of a pipeline that needs several:
 // one of more than 8,192 commands or 8 MiB, or in a cluster one with a command for all shards or
@@ -31,15 +37,56 @@ func (p *Pipeline) Start(ctx context.Context) *StartedPipeline {
 		default:
 		}
 	}
-	s.sending.Go(func() {
-		defer notify()
-		s.err = panics.Guard("Pipeline.Start", func(exit *panics.Error) { s.err = exit }, func() error {
-			s.pipeline.batch.send(ctx, &s.pipeline.target, s.pipeline.atomic, notify)
-			return nil
-		})
-	})
+	mustWait := s.count()
+	s.sending.Go(func() { s.send(ctx, notify) })
+	if mustWait && !started.InPipeline() && !started.OnReader() {
+		s.sending.Wait()
+	}
 	<-queued
 	return s
+}
+
+// count adds the pipeline to the count of each primary that it is likely to use. It reports whether
+// Start must wait for the pipeline, because a primary is at its limit or has been shut down.
+func (s *StartedPipeline) count() (mustWait bool) {
+	c, b := s.pipeline.target.shared, s.pipeline.batch
+	if c == nil { // Start waits for all replies anyway
+		return false
+	}
+	s.size.Commands, s.counts = b.count, s.firstCount[:0]
+	for _, part := range b.parts {
+		s.size.Bytes += part.Size()
+	}
+	if b.encodes {
+		s.counts = append(s.counts, c.node.started)
+	}
+	for _, cmd := range b.cmds {
+		s.size.Bytes += cmd.args.Size()
+		if count := c.likelyNode(cmd).started; !slices.Contains(s.counts, count) {
+			s.counts = append(s.counts, count)
+		}
+	}
+	s.counts = slices.DeleteFunc(s.counts, func(count *started.Count) bool {
+		counted, full := count.Add(s.size)
+		mustWait = mustWait || full || !counted
+		return !counted
+	})
+	return mustWait
+}
+
+// send is the goroutine of the pipeline. It calls queued at least once. started.InPipeline
+// recognizes it by its name.
+func (s *StartedPipeline) send(ctx context.Context, queued func()) {
+	defer func() {
+		for _, count := range s.counts {
+			count.Remove(s.size)
+		}
+		queued()
+	}()
+	s.err = panics.Guard("Pipeline.Start", func(exit *panics.Error) { s.err = exit }, func() error {
+		s.pipeline.batch.send(ctx, &s.pipeline.target, s.pipeline.atomic, queued)
+		return nil
+	})
 }
 
 // StartedPipeline is a pipeline that [Pipeline.Start] has queued. It runs whether or not Wait is
@@ -47,6 +94,11 @@ func (p *Pipeline) Start(ctx context.Context) *StartedPipeline {
 type StartedPipeline struct {
 	sending sync.WaitGroup
 	settled sync.Once
+
+	// Start sets these fields.
+	size       started.Size
+	counts     []*started.Count // the counts that include the pipeline
+	firstCount [1]*started.Count
 
 	// The sending goroutine owns these fields, and then the first call of Wait.
 	pipeline Pipeline

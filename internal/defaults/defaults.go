@@ -15,3 +15,9 @@ const (
 
 // DialTimeout is the default for the field of pool.Options with that name.
 const DialTimeout = 5 * time.Second
+
+// The defaults for the limits in fdengine.Options.
+const (
+	Commands = 65536    // Window and Queue
+	Bytes    = 64 << 20 // WindowBytes and QueueBytes
+)

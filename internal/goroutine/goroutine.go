@@ -4,8 +4,10 @@ package goroutine
 
 import (
 	"bytes"
+	"path"
 	"runtime"
 	"strconv"
+	"strings"
 )
 
 // ID returns the id of the calling goroutine, parsed from the header of its stack trace,
@@ -16,4 +18,21 @@ func ID() uint64 {
 	number, _, _ := bytes.Cut(header, []byte(" "))
 	id, _ := strconv.ParseUint(string(number), 10, 64)
 	return id
+}
+
+// Within reports whether the calling goroutine is inside a function whose name, without the
+// directory of its package, begins with prefix. It takes microseconds, but unlike a comparison of
+// ids it costs the function nothing.
+func Within(prefix string) bool {
+	callers := make([]uintptr, 64)
+	n := runtime.Callers(2, callers)
+	for ; n == len(callers); n = runtime.Callers(2, callers) {
+		callers = make([]uintptr, 2*n)
+	}
+	for frames := runtime.CallersFrames(callers[:n]); ; {
+		frame, more := frames.Next()
+		if found := strings.HasPrefix(path.Base(frame.Function), prefix); found || !more {
+			return found
+		}
+	}
 }
