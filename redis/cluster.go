@@ -215,6 +215,18 @@ func (r *router) replaceShards(old, next cluster.Topology) (*shards, map[string]
 	return s, maps.Clone(r.targets.byAddr)
 }
 
+// nodeOf returns the node whose engine is e, or nil if that node has been closed.
+func (r *router) nodeOf(e *fdengine.Engine) *node {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for c := range r.mu.open {
+		if c.engine == e {
+			return c
+		}
+	}
+	return nil
+}
+
 // each calls f concurrently for every running node, and waits for the calls.
 func (r *router) each(f func(c *node)) {
 	r.mu.Lock()

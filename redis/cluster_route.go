@@ -12,6 +12,7 @@ import (
 	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/redis/internal/command"
+	"github.com/fdengine/fullduplex/redis/internal/destination"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
@@ -248,7 +249,14 @@ func (r *router) do(ctx context.Context, call *retry.Record, cmd fdengine.Comman
 			return err
 		}
 	}
-	send := func(master *node) error { return call.Do(ctx, master.engine, encoderOf(sent)) }
+	send := func(master *node) error {
+		k, hasKey := cmd.(keyed)
+		if observe := destination.ObserverOf(ctx); observe != nil && hasKey {
+			key, _ := k.Key()
+			observe(master.handle, key)
+		}
+		return call.Do(ctx, master.engine, encoderOf(sent))
+	}
 	err := r.on(ctx, call, cmd, send)
 	if err != nil && (errors.Is(err, errForAll) || errors.Is(err, errPerMaster)) && r.awaitTopology(ctx, call) == nil {
 		// Try again now that the slot map is loaded: if it has a single shard, one master can serve
@@ -319,22 +327,27 @@ func (r *router) pipeline(ctx context.Context, call *retry.Record, cmds []*Cmd, 
 			})
 		}
 	}
+	send := func(master *node, p *part) {
+		if p.call.Accepted != nil {
+			defer p.call.Accepted() // a part that has finished holds up nothing, even if it was rejected
+		}
+		outcomes := make([]error, len(p.cmds))
+		if replicas {
+			master.replicas.readBatch(ctx, &p.call, p.cmds, outcomes)
+		} else {
+			_ = master.sendBatch(ctx, &p.call, r, p.cmds, nil, outcomes)
+		}
+		for i, err := range outcomes {
+			errs[p.indexes[i]] = err
+		}
+	}
 	var all sync.WaitGroup
 	for master, p := range parts {
-		all.Go(func() {
-			if p.call.Accepted != nil {
-				defer p.call.Accepted() // a part that has finished holds up nothing, even if it was rejected
-			}
-			outcomes := make([]error, len(p.cmds))
-			if replicas {
-				master.replicas.readBatch(ctx, &p.call, p.cmds, outcomes)
-			} else {
-				_ = master.sendBatch(ctx, &p.call, r, p.cmds, nil, outcomes)
-			}
-			for i, err := range outcomes {
-				errs[p.indexes[i]] = err
-			}
-		})
+		if len(parts) == 1 {
+			send(master, p)
+		} else {
+			all.Go(func() { send(master, p) })
+		}
 	}
 	all.Wait()
 	for _, p := range parts {

@@ -8,6 +8,7 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/attempt"
 	"github.com/fdengine/fullduplex/redis/internal/command"
+	"github.com/fdengine/fullduplex/redis/internal/destination"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 	"github.com/fdengine/fullduplex/redis/internal/inorder"
 	"github.com/fdengine/fullduplex/redis/internal/retry"
@@ -66,9 +67,30 @@ func (n *node) sendBatch(ctx context.Context, call *retry.Record, r *router, cmd
 	for _, i := range exposedReads(cmds) {
 		b.NoReplay(i)
 	}
+	if r != nil {
+		b.reportWrites(destination.ObserverOf(ctx))
+	}
 	err := b.Do(ctx, call, errs)
 	b.release()
 	return err
+}
+
+// reportWrites passes the master of each write in b to observe, now and at each resend. observe may
+// be nil.
+func (b *nodeBatch) reportWrites(observe destination.Observer) {
+	if observe == nil {
+		return
+	}
+	report := func(i int, to *node) {
+		if cmd := b.cmds[i]; to != nil && cmd.mayWrite() {
+			key, _ := cmd.Key()
+			observe(to.handle, key)
+		}
+	}
+	for i := range b.cmds {
+		report(i, b.node)
+	}
+	b.OnResend = func(i int, e *fdengine.Engine) { report(i, b.routed.nodeOf(e)) }
 }
 
 // recoverPart retries or fails the unresolved commands of p, a part of a pipeline that was already

@@ -20,10 +20,11 @@ import (
 // which could overtake the first if that one is redirected.
 func (w *worker) scatter(data []byte) (n int, err error) {
 	var (
-		cmds    []*redis.Cmd
-		slots   []uint16
-		masters []*redis.Client
-		movable bool // there is a single command, and any master can run it
+		cmds      []*redis.Cmd
+		slots     []uint16
+		masters   []*redis.Client
+		movable   bool // there is a single command, and any master can run it
+		writesKey bool // a command writes a key
 	)
 	for r := range requests(data) {
 		if w.resolve(&r) != nil && n > 0 {
@@ -43,7 +44,8 @@ func (w *worker) scatter(data []byte) (n int, err error) {
 			return w.forward(&r, r.Frame)
 		}
 		if r.Writes {
-			w.noteWrite(key)
+			writesKey = writesKey || keyed
+			w.noteUnrouted(&r)
 		}
 		n, cmds, slots = n+len(r.Frame), append(cmds, r.Cmd()), append(slots, slot)
 		if master := w.masterOf(key); !slices.Contains(masters, master) {
@@ -60,6 +62,8 @@ func (w *worker) scatter(data []byte) (n int, err error) {
 	switch w.waitFor(false, masters...); {
 	case movable:
 		errs[0] = w.doAnywhere(cmds[0], masters[0])
+	case writesKey: // even a single one, because only a batch reports its redirects
+		_ = w.backend.client.DoBatch(w.observed(), cmds, errs)
 	case len(cmds) == 1:
 		errs[0] = w.backend.client.Do(w.ctx, cmds[0])
 	default:

@@ -31,9 +31,12 @@ type exchange struct {
 	spec      fdengine.Spec // spec.Atomic is set for a transaction, from MULTI to EXEC
 	key       []byte        // routing key on a cluster; nil: any master
 	exclusive bool          // must run on a dedicated connection
+	writes    bool          // a later WAIT must cover the server that gets it
 	blocks    bool
 	pubsub    bool // the replies are subscription confirmations, or one error
 	asking    bool // send ASKING first, to follow an ASK redirect on a dedicated connection
+	// redirected, if not nil, is called before the engine follows a redirect of a transaction.
+	redirected func(addr string, key []byte)
 
 	reply     []byte
 	got       int   // number of reply frames received so far
@@ -47,7 +50,7 @@ func single(words ...string) *exchange {
 
 // exchangeOf returns an exchange for a client's request.
 func exchangeOf(r *redis.Request) *exchange {
-	x := &exchange{request: r.Frame, spec: fdengine.Spec{Class: r.Class, Opaque: r.Opaque, Frames: 1}, blocks: r.Blocks}
+	x := &exchange{request: r.Frame, spec: fdengine.Spec{Class: r.Class, Opaque: r.Opaque, Frames: 1}, writes: r.Writes, blocks: r.Blocks}
 	x.key, _ = r.Key()
 	return x
 }
@@ -106,16 +109,30 @@ type group struct{ *exchange }
 
 // Verdict implements fdengine.Verdicter.
 func (g group) Verdict(replies []byte, _ bool) fdengine.Verdict {
-	return redis.JudgeAll(replies, g.spec.Frames, g.spec.Atomic)
+	v := redis.JudgeAll(replies, g.spec.Frames, g.spec.Atomic)
+	if v.Then == fdengine.Reroute && g.redirected != nil {
+		g.redirected(v.Hint.Addr, g.key)
+	}
+	return v
 }
 
 // share runs x on the shared connection of client.
 func (w *worker) share(client *redis.Client, x *exchange) error {
-	if x.key == nil && client.Engine() == nil {
-		return w.withoutKey(client, x.spec, func(ctx context.Context, master *redis.Client) error { return x.do(ctx, master) })
+	do := func(ctx context.Context, master *redis.Client) error {
+		if x.writes {
+			w.writes.note(w.backend, master, nil)
+		}
+		return x.do(ctx, master)
 	}
-	w.waitFor(false, client.MasterOf(x.key))
-	return x.do(w.ctx, client)
+	routed := client.Engine() == nil
+	if routed && x.key == nil {
+		return w.withoutKey(client, x.spec, do)
+	}
+	if w.waitFor(false, client.MasterOf(x.key)); routed && x.writes {
+		x.redirected = w.noteRedirect
+		return x.do(w.observed(), client)
+	}
+	return do(w.ctx, client)
 }
 
 func (x *exchange) do(ctx context.Context, client *redis.Client) error {
@@ -164,9 +181,7 @@ func (w *worker) forward(r *redis.Request, data []byte) (n int, err error) {
 		}
 		x.exclusive = x.exclusive || w.needsLink(&next)
 	}
-	if x.request = data[:n]; writes {
-		w.noteWrite(x.key)
-	}
+	x.request, x.writes = data[:n], writes
 	if changeAfterRead {
 		x.spec.Class = classOfGroup(x.spec, x.request)
 	}

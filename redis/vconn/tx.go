@@ -35,7 +35,6 @@ type transaction struct {
 	validated int
 	aborted   bool // a command was refused, so EXEC must run nothing
 	observed  bool // the result of some command may change the client's state
-	writes    bool
 	crossSlot bool
 }
 
@@ -51,11 +50,7 @@ func (w *worker) queue(data []byte) (n int, err error) {
 	for r := range requests(data[n:]) {
 		switch {
 		case r.Name == "EXEC" && !tx.aborted:
-			if n += len(r.Frame); tx.writes && w.watch != nil {
-				w.noteWriteOn(w.watch.link)
-			} else if tx.writes {
-				w.noteWrite(tx.key)
-			}
+			n += len(r.Frame)
 			if err := w.exec(&r); err != nil {
 				return n, err
 			}

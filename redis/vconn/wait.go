@@ -5,15 +5,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"math"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis"
+	"github.com/fdengine/fullduplex/redis/internal/destination"
 )
 
 // WAIT covers only the writes of its own connection, and must not block the shared connection. So
@@ -32,8 +35,8 @@ type writeLog []writeTarget
 type writeTarget struct {
 	backend    *backend // the shared Redis client through which the writes were sent
 	master     *redis.Client
+	slot       uint16 // of the client's first write, on a cluster
 	connection uint64 // the engine's count of connections (Stats.Sessions) at the client's first write
-	moved      uint64 // the engine's count of redirected commands at the client's first write
 	renewals   uint64 // the engine's count of planned reconnects at the client's first write
 	failures   uint64 // the engine's count of failures to get a connection at the client's first write
 	switches   uint64 // reconnects that had reached a different server, as of the client's first write
@@ -64,7 +67,7 @@ func (log writeLog) expectsDial(master *redis.Client) bool {
 	})
 }
 
-func (log *writeLog) note(b *backend, master *redis.Client) {
+func (log *writeLog) note(b *backend, master *redis.Client, key []byte) {
 	if len(*log) == maxWriteTargets || log.has(master) {
 		return
 	}
@@ -74,7 +77,7 @@ func (log *writeLog) note(b *backend, master *redis.Client) {
 	}
 	*log = append(*log, writeTarget{
 		backend: b, master: master, server: b.servers.ofShared(s.Addr), switches: switches,
-		connection: s.Sessions, moved: s.Moved, renewals: s.Renewals, failures: s.LeaseErrors,
+		connection: s.Sessions, slot: cluster.Slot(key), renewals: s.Renewals, failures: s.LeaseErrors,
 	})
 }
 
@@ -104,25 +107,49 @@ func (w *worker) noteServer(l *link) {
 	w.serverMismatch = w.serverMismatch || shared != serverID{} && !sameServer(shared, servers.ofLink(l.conn))
 }
 
-// noteWrite records which master receives a write, so that a later WAIT covers it. Call it before
-// the write is sent. A write without a key may reach any master.
-func (w *worker) noteWrite(key []byte) {
-	switch {
-	case w.held != nil && !w.cluster:
-		w.noteWriteOn(w.held)
-	case key != nil || !w.cluster:
-		w.writes.note(w.backend, w.masterOf(key))
-	default:
+// observed returns a context under which a cluster's client records each master that gets a write,
+// so that a later WAIT covers it. A master is recorded before the write is sent to it, so its count
+// of connections shows any later restart.
+func (w *worker) observed() context.Context {
+	if w.routing.ctx == nil {
+		w.routing.ctx = destination.Observe(w.ctx, func(master any, key []byte) {
+			w.routing.Lock()
+			defer w.routing.Unlock()
+			w.routing.master = master.(*redis.Client)
+			w.writes.note(w.backend, w.routing.master, key)
+		})
+	}
+	return w.routing.ctx
+}
+
+// noteUnrouted records the masters of a write on a cluster that the router may not report: it has no
+// key, or may be sent to all masters.
+func (w *worker) noteUnrouted(r *redis.Request) {
+	switch key, keyed := r.Key(); {
+	case !keyed:
 		for _, master := range w.backend.client.Masters() {
-			w.writes.note(w.backend, master)
+			w.writes.note(w.backend, master, nil)
 		}
+	case r.Spread:
+		w.writes.note(w.backend, w.masterOf(key), key)
 	}
 }
 
-// noteWriteOn is noteWrite for a write on l, a dedicated connection that the client already holds.
-func (w *worker) noteWriteOn(l *link) {
+// noteRedirect records the master to which the engine is about to redirect a transaction that writes
+// key. addr lacks the host if that is the host of the redirecting master.
+func (w *worker) noteRedirect(addr string, key []byte) {
+	from := w.backend.servers.ofShared(w.routing.master.Engine().Stats().Addr)
+	if target := w.redirectTarget(from.dialed, addr); target != nil {
+		w.writes.note(w.backend, target, key)
+	} else {
+		w.serverMismatch = true
+	}
+}
+
+// noteWriteOn records a write of key that is about to be sent on the dedicated connection l.
+func (w *worker) noteWriteOn(l *link, key []byte) {
 	// The client may have changed its session since it borrowed the connection.
-	if w.writes.note(l.backend, l.master); l.backend != w.backend {
+	if w.writes.note(l.backend, l.master, key); l.backend != w.backend {
 		w.keepIfWritten(l.backend)
 	}
 	// WAIT relies on the shared connection to show that the server has not restarted, so that
@@ -166,7 +193,6 @@ func (w *worker) waitTargets(everywhere bool) (targets writeLog, err error) {
 		if !t.unbroken(s) {
 			return nil, errUnconfirmable
 		}
-		everywhere = everywhere || s.Moved != t.moved // a write may have been redirected
 		t.server = cmp.Or(t.server, t.backend.servers.ofShared(s.Addr))
 	}
 	if !w.cluster {
@@ -176,7 +202,7 @@ func (w *worker) waitTargets(everywhere bool) (targets writeLog, err error) {
 	// identical until there is a dedicated connection to each.
 	if targets = slices.Clone(w.writes); everywhere {
 		for _, master := range w.backend.client.Masters() {
-			targets.note(w.backend, master)
+			targets.note(w.backend, master, nil)
 		}
 	}
 	return targets, nil
@@ -322,11 +348,11 @@ func (w *worker) waitOn(t writeTarget, command string, x *exchange) (reply []byt
 	if w.noteServer(l); w.serverMismatch || slices.ContainsFunc(w.writes, elsewhere) {
 		return nil, errUnconfirmable
 	}
-	for _, marker := range w.markers(t, command) {
+	for marker := range w.markers(t, command) {
 		if w.roundTrip(l, marker) != nil {
 			return nil, errReconnect
 		}
-		if reply = nextReply(&marker.reply); !isError(reply) {
+		if reply = nextReply(&marker.reply); !isError(reply) || w.cluster && !isRedirect(reply) {
 			break
 		}
 	}
@@ -343,24 +369,68 @@ func (w *worker) waitOn(t writeTarget, command string, x *exchange) (reply []byt
 	return append([]byte("-ERR "+command+" cannot cover writes on a shared connection: "), reply[1:]...), nil
 }
 
-// markers returns the dummy writes to try before a WAIT. Each is replicated but leaves no data.
+// maxMarkers is how many keys of a cluster's master are tried for the dummy write. A master refuses
+// a new key in a slot that is migrating.
+const maxMarkers = 64
+
+// markers yields the dummy writes to try before a WAIT. Each is replicated but leaves no data.
 // Those least visible to other clients come first.
-func (w *worker) markers(t writeTarget, command string) (markers []*exchange) {
-	name := fmt.Sprint("fullduplex:wait:", w.id)
-	// SPUBLISH works as the dummy write only for WAIT on a single server: it reaches neither the
-	// AOF nor a cluster's replication stream.
-	if !w.cluster && command == "WAIT" {
-		markers = append(markers, single("SPUBLISH", name, ""))
-	}
-	// Search for a key that this master owns. The bound is enough even if it has only one slot.
-	for i := range 1 << 17 {
-		if key := fmt.Sprint(name, ":", i); t.backend.client.MasterOf([]byte(key)) == t.master {
-			x := single("SET", key, "", "PX", "1000")
-			x.request, x.spec.Frames = appendRequest(x.request, "DEL", key), 2
-			return append(markers, x)
+func (w *worker) markers(t writeTarget, command string) iter.Seq[*exchange] {
+	return func(yield func(*exchange) bool) {
+		name, tries := fmt.Sprint("fullduplex:wait:", w.id), 1
+		// SPUBLISH works as the dummy write only for WAIT on a single server: it reaches neither the
+		// AOF nor a cluster's replication stream.
+		if !w.cluster && command == "WAIT" && !yield(single("SPUBLISH", name, "")) {
+			return
+		}
+		if client := t.backend.client; slices.Contains(client.Masters(), t.master) {
+			if w.cluster {
+				tries = maxMarkers
+			}
+			for key := range markerKeys(name) {
+				if client.MasterOf(key) != t.master {
+					continue
+				}
+				if !yield(keyMarker(string(key), false)) {
+					return
+				}
+				if tries--; tries == 0 {
+					break
+				}
+			}
+		}
+		if !w.cluster {
+			return
+		}
+		// A master that is importing its first slot accepts only keys of that slot.
+		for key := range markerKeys(name) {
+			if cluster.Slot(key) == t.slot {
+				yield(keyMarker(string(key), true))
+				return
+			}
 		}
 	}
-	return markers
+}
+
+// markerKeys yields enough keys with the given prefix to reach every slot. It reuses their memory.
+func markerKeys(prefix string) iter.Seq[[]byte] {
+	return func(yield func([]byte) bool) {
+		key := append(make([]byte, 0, 64), prefix+":"...)
+		for i := int64(0); i < 1<<19 && yield(strconv.AppendInt(key, i, 10)); i++ {
+		}
+	}
+}
+
+// keyMarker returns a dummy write that sets and deletes key. Its first reply is that of the SET.
+func keyMarker(key string, asking bool) *exchange {
+	x := single("SET", key, "", "PX", "1000")
+	if x.asking = asking; asking {
+		x.request = appendRequest(x.request, "ASKING")
+		x.spec.Frames++
+	}
+	x.request = appendRequest(x.request, "DEL", key)
+	x.spec.Frames++
+	return x
 }
 
 // unconfirmed returns zero acknowledgements in place of the result of a WAIT or WAITAOF that may

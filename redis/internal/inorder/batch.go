@@ -45,6 +45,8 @@ type Batch struct {
 	// Records holds each command's retry state if the commands have been sent before, and is
 	// otherwise nil.
 	Records []retry.Record
+	// OnResend, if not nil, is called before command i is resent to the engine e.
+	OnResend func(i int, e *fdengine.Engine)
 
 	cmds       []fdengine.Command
 	noReplay   []bool // per command, whether NoReplay was called; empty if it never was

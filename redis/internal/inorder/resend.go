@@ -176,6 +176,9 @@ func (r *recovery) send(members []*member) {
 	byEngine := map[*fdengine.Engine][]*member{}
 	for _, m := range members {
 		byEngine[m.engine] = append(byEngine[m.engine], m)
+		if r.OnResend != nil {
+			r.OnResend(m.index, m.engine)
+		}
 	}
 	var all sync.WaitGroup
 	for engine, members := range byEngine {
