@@ -29,6 +29,7 @@ func (r *router) stats() (sum Stats) {
 		sum.addCounters(c.stats())
 	}
 	sum.Producers = r.producers.stats()
+	sum.Consumers.Trimmed += r.trimmed.Load()
 	sum.Engine.State = cmp.Or(sum.Engine.State, "closed")
 	return sum
 }
@@ -97,6 +98,7 @@ type Stats struct {
 
 	Fire      FireStats
 	Producers ProducerStats // the sum over the client's producers
+	Consumers ConsumerStats // the sum over the stream consumers that use the client directly
 	Replicas  ReplicaStats
 	Handshake HandshakeStats // in a cluster, set for the whole client and zero for each of its Masters
 }
@@ -115,6 +117,7 @@ func (n *node) stats() Stats {
 	s := Stats{
 		Engine: n.engine.Stats(), Pool: n.pool.Stats(), Lent: n.leases.Conns.Stats(), Cache: CacheStats(n.cache.Stats()),
 		Fire: n.fires.stats(), Producers: n.producers.stats(), Replicas: n.replicas.stats(),
+		Consumers: ConsumerStats{Trimmed: n.trimmed.Load()},
 	}
 	if n.owner == nil {
 		s.Handshake = HandshakeStats(n.dial.Handshake.Peer.Stats())

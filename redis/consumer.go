@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -73,6 +74,47 @@ type StreamConsumer struct {
 	busy   chan struct{} // a lock that Reserve and Close hold; it guards the state field
 	state  *stream.Consumer
 	closed atomic.Bool // Close has finished, and the state field no longer changes
+
+	trimmed atomic.Uint64
+}
+
+// ConsumerStats counts the events of a [StreamConsumer], or of all those of a client.
+type ConsumerStats struct {
+	// Trimmed counts the prefetched entries that Reserve dropped because they were trimmed from the
+	// stream and had waited for longer than the TTR. Such a job is lost, unless another worker took
+	// it before the trim.
+	Trimmed uint64
+}
+
+// Stats returns the consumer's counters.
+func (c *StreamConsumer) Stats() ConsumerStats { return ConsumerStats{Trimmed: c.trimmed.Load()} }
+
+// dropped implements stream.Consumer.Dropped: it counts and logs the entry if that was trimmed.
+func (c *StreamConsumer) dropped(ctx context.Context, id string, afterClaim bool) error {
+	g := &c.group
+	if !afterClaim {
+		// If the ACL denies XINFO, a trim cannot be ruled out.
+		info, err := Typed(g.client).XInfoStream(ctx, g.key)
+		if fdengine.FateOf(err) != carry.Answered {
+			return err
+		}
+		if err == nil && !stream.Trimmed(id, info.FirstEntry.ID, info.MaxDeletedEntryID) {
+			return nil
+		}
+	}
+	c.trimmed.Add(1)
+	if client, ok := g.client.(interface{ noteTrimmed(*streamGroup, string) }); ok {
+		client.noteTrimmed(g, id)
+	}
+	return nil
+}
+
+// noteTrimmed counts and logs an entry that a consumer has dropped. It is promoted to the types that
+// embed a Client.
+func (c *core) noteTrimmed(g *streamGroup, id string) {
+	c.trimmed.Add(1)
+	c.options.Engine.Logger.Log(slog.LevelWarn, "dropped a prefetched entry that was trimmed from the stream",
+		"key", g.key, "group", g.group, "id", id)
 }
 
 // NewStreamConsumer returns a StreamConsumer. It sends nothing before the first Reserve.
@@ -83,6 +125,7 @@ func NewStreamConsumer(client StreamClient, o StreamOptions) (*StreamConsumer, e
 	o.Stream, o.Group, o.Name = strings.Clone(o.Stream), strings.Clone(o.Group), strings.Clone(o.Name)
 	c := &StreamConsumer{group: streamGroup{client, o.Stream, o.Group, o.Name}, busy: make(chan struct{}, 1)}
 	c.state = stream.NewConsumer(&c.group, o.Name, cmp.Or(o.Batch, 10), cmp.Or(o.TTR, time.Minute))
+	c.state.Dropped = c.dropped
 	c.ctx, c.close = context.WithCancel(context.Background())
 	return c, nil
 }

@@ -1,13 +1,17 @@
 package redis
 
 import (
+	"log/slog"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
+	"github.com/fdengine/fullduplex/pool"
 )
 
 func trimJobs(s *testserver.Redis) { s.Text("XTRIM", "jobs", "MAXLEN", "0") }
@@ -62,4 +66,48 @@ func TestConsumerCannotReleaseTrimmedEntries(t *testing.T) {
 	require.ErrorIs(t, job.Touch(bg), ErrReservationLost)
 	require.ErrorContains(t, c.Close(), "cannot release 2 of the prefetched entries")
 	require.Equal(t, "3", reserveJob(t, consume(t, client, "other", batchOf(10))).Fields["n"])
+}
+
+// An entry that waits for longer than its TTR is dropped once it is no longer pending. That counts
+// as a loss only if the entry was trimmed.
+func TestConsumerCountsAndLogsTrimmedEntriesThatItDrops(t *testing.T) {
+	t.Parallel()
+	const ttr = 500 * time.Millisecond
+	for name, test := range map[string]struct {
+		remove func(s *testserver.Redis, id string)
+		want   uint64
+	}{
+		"trimmed": {func(s *testserver.Redis, _ string) { trimJobs(s) }, 1},
+		"trimmed and scanned": {func(s *testserver.Redis, id string) {
+			trimJobs(s)
+			s.Text("XCLAIM", "jobs", "workers", "other", "0", id, "JUSTID")
+		}, 1},
+		"acknowledged": {func(s *testserver.Redis, id string) { s.Text("XACK", "jobs", "workers", id) }, 0},
+		"deleted": {func(s *testserver.Redis, id string) {
+			s.Text("XACK", "jobs", "workers", id)
+			s.Text("XDEL", "jobs", id)
+		}, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s, log := start(t, testserver.RedisOptions{}), new(lockedBuffer)
+			client := connect(t, Options{Addr: s.Addr(), Engine: fdengine.Options{Logger: pool.NewLogger(slog.New(slog.NewTextHandler(log, nil)))}})
+			addJobs(t, client, 0, 1)
+			id := s.Text("XADD", "jobs", "*", "n", "1")
+			if info, _ := client.XInfoStream(bg, "jobs"); info.MaxDeletedEntryID == "" {
+				t.Skip("this server keeps trimmed entries pending")
+			}
+			c := consume(t, client, "me", func(o *StreamOptions) { o.TTR = ttr })
+			require.NoError(t, reserveJob(t, c).Ack(bg))
+			awaitAge(t, client, id, 2*ttr)
+			test.remove(s, id)
+			addJobs(t, client, 2, 1)
+			require.Equal(t, "2", reserveJob(t, c).Fields["n"])
+			require.Equal(t, ConsumerStats{Trimmed: test.want}, c.Stats())
+			require.Equal(t, c.Stats(), client.Stats().Consumers)
+			if test.want > 0 {
+				pollUntil(t, func() bool { return strings.Contains(log.text(), "key=jobs group=workers id="+id) })
+			}
+		})
+	}
 }

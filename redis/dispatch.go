@@ -47,6 +47,7 @@ type core struct {
 	catalog   *command.Catalog // shared by all nodes of a cluster
 	cursors   cursorLog
 	fires     fireState
+	trimmed   atomic.Uint64 // for Stats.Consumers
 	producers *producerSet
 	policy    retry.Policy
 	done      chan struct{}

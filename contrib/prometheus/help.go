@@ -61,6 +61,9 @@ var helpTexts = map[string]map[string]string{
 		"Hits":   "Reads served by the client-side cache.",
 		"Misses": "Cached reads that went to the server.",
 	},
+	"redis.ConsumerStats": {
+		"Trimmed": "Prefetched stream entries that were dropped because they were trimmed and their TTR had passed.",
+	},
 	"redis.FireStats": {
 		"Calls":     "Fire-and-forget commands.",
 		"Succeeded": "Fire-and-forget commands that succeeded.",

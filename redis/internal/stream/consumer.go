@@ -16,6 +16,11 @@ import (
 type Consumer struct {
 	member
 	batch int
+	// Dropped, if not nil, is called for a prefetched entry that is no longer pending and is not
+	// delivered. Either it was trimmed, or another worker has completed it. afterClaim means that it
+	// vanished with a claim of this consumer, which points to a trim. After an error, the entry is
+	// tried again.
+	Dropped func(ctx context.Context, id string, afterClaim bool) error
 
 	current *candidate  // the entry being delivered; kept for the next try if delivery is interrupted
 	ahead   []candidate // entries that were prefetched or found pending for this consumer, in order of id
@@ -219,12 +224,13 @@ func (c *Consumer) deliver(ctx context.Context, e *candidate) (*Reservation, err
 // take claims the entry e for this consumer and reports whether it can be delivered.
 func (c *Consumer) take(ctx context.Context, e *candidate) (ok bool, err error) {
 	counted := e.Fields != nil // the prefetching read has already counted this delivery
+	declined := false
 	var seen *observation
 	if e.claiming == 0 {
 		seen = e.expired
 	}
 	claimed, _, err := c.swap(ctx, e.ID, &e.own, seen, func(p Pending) (Claim, bool) {
-		if !c.mayTake(e, p) {
+		if declined = !c.mayTake(e, p); declined {
 			return Claim{}, false
 		}
 		if p.Consumer == c.name && p.Deliveries == e.claiming {
@@ -241,7 +247,11 @@ func (c *Consumer) take(ctx context.Context, e *candidate) (ok bool, err error) 
 	case claimed == nil:
 		// No other consumer can get a trimmed entry, so deliver it if it was read. That excludes a
 		// redelivery, which its earlier holder can complete at any time.
-		return counted && e.own.trimmed && e.count == 1, err
+		ok = counted && e.own.trimmed && e.count == 1
+		if vanished := err == nil && !declined; vanished && counted && !ok && c.Dropped != nil {
+			err = c.Dropped(ctx, e.ID, e.own.missed)
+		}
+		return ok, err
 	case counted:
 	case claimed.Fields == nil: // Redis 6.2 keeps a deleted entry pending
 		return false, c.group.Ack(ctx, e.ID)

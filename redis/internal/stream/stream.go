@@ -66,6 +66,14 @@ type Group interface {
 // noID is a stream id lower than that of any entry.
 const noID = "0-0"
 
+// Trimmed reports whether a trim has removed an entry, given the first id of its stream, which is
+// empty if there is none, and the highest id that XDEL has removed. It reports false if XDEL may have
+// removed the entry, or if maxDeleted is empty, as before Redis 7.
+func Trimmed(id, first, maxDeleted string) bool {
+	gone := first == "" || above(first, id)
+	return gone && maxDeleted != "" && above(id, maxDeleted)
+}
+
 // above reports whether stream id a is higher than b. Each id is a pair of decimal numbers.
 func above(a, b string) bool {
 	am, as, _ := strings.Cut(a, "-")
