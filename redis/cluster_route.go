@@ -300,7 +300,13 @@ func (r *router) pipeline(ctx context.Context, call *retry.Record, cmds []*Cmd, 
 		indexes []int // position of each command in errs
 		call    retry.Record
 	}
-	call.Start()
+	if call.Start(); len(cmds) == 1 && !replicas { // there is nothing to group
+		master, err := r.nodeFor(cmds[0])
+		if errs[0] = err; err == nil {
+			_ = master.sendBatch(ctx, call, r, cmds, nil, errs[:1])
+		}
+		return
+	}
 	parts := map[*node]*part{}
 	shards := r.shards.Load() // one slot map for the whole batch, so that a key's commands stay together
 	for i, cmd := range cmds {
