@@ -182,7 +182,7 @@ func (p *encodedPart) expand(b *pipelineBatch, o *CallOptions) {
 	for i := range p.cmds {
 		cmd, call := &p.cmds[i], b.calls.next()
 		args := p.argsOf(i)
-		args.Enc = append(call.reserve(&call.request, &requestBuffers, call.cmd.args.Enc, len(args.Enc)), args.Enc...)
+		args.Enc = append(call.reserveRequest(len(args.Enc)), args.Enc...)
 		call.cmd.args, call.cmd.entry, call.cmd.lookedUp = args, cmd.entry, true
 		call.direct, call.noop, call.result = cmd.direct, false, cmd.result
 		o.apply(&call.cmd)

@@ -74,6 +74,8 @@ var (
 		return c
 	}}
 	requestBuffers, replyBuffers bytebufferpool.Pool
+	// largeRequestBuffers is separate, because a pool discards buffers above the size of most others.
+	largeRequestBuffers bytebufferpool.Pool
 )
 
 func (c *typedCall) init() {
@@ -84,6 +86,7 @@ func (c *typedCall) init() {
 // spill holds a pooled buffer that replaces a call's small buffer until the call is released.
 type spill struct {
 	shared *bytebufferpool.ByteBuffer
+	from   *bytebufferpool.Pool
 	small  []byte
 }
 
@@ -96,20 +99,36 @@ func (c *typedCall) reserve(s *spill, from *bytebufferpool.Pool, b []byte, n int
 	return c.borrow(s, from, b)
 }
 
+// reserveRequest is reserve for the encoded arguments.
+func (c *typedCall) reserveRequest(n int) []byte {
+	if len(c.cmd.args.Enc)+n < spillFrom {
+		return c.cmd.args.Enc
+	}
+	return c.borrowRequest(n)
+}
+
+func (c *typedCall) borrowRequest(n int) []byte {
+	from := &requestBuffers
+	if n > maxKept {
+		from = &largeRequestBuffers
+	}
+	return c.borrow(&c.request, from, c.cmd.args.Enc)
+}
+
 func (c *typedCall) borrow(s *spill, from *bytebufferpool.Pool, b []byte) []byte {
 	if s.shared != nil {
 		return b
 	}
-	c.spilled, s.shared, s.small = true, from.Get(), b
+	c.spilled, *s = true, spill{shared: from.Get(), from: from, small: b}
 	return append(s.shared.B, b...)
 }
 
 // restore gives b back to the pool if it is a pooled buffer, and returns the call's small buffer,
 // emptied.
-func (s *spill) restore(to *bytebufferpool.Pool, b []byte) []byte {
+func (s *spill) restore(b []byte) []byte {
 	if s.shared != nil {
 		s.shared.B, b = b, s.small
-		recycle(to, s.shared)
+		recycle(s.from, s.shared)
 		*s = spill{}
 	}
 	return b[:0]
@@ -273,7 +292,7 @@ func (c *typedCall) resetRequest() {
 		cmd.args.Extra = nil
 	}
 	if c.spilled {
-		cmd.args.Enc, c.answer.reply = c.request.restore(&requestBuffers, cmd.args.Enc), c.reply.restore(&replyBuffers, c.answer.reply)
+		cmd.args.Enc, c.answer.reply = c.request.restore(cmd.args.Enc), c.reply.restore(c.answer.reply)
 		c.spilled = false
 	}
 	if cmd.cached != nil || cmd.answer != &c.answer { // a custom Doer may have overwritten the command

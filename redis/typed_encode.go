@@ -25,7 +25,7 @@ func (c *typedCall) reject(reason string) *typedCall {
 // approximate length in bytes.
 func (c *typedCall) next(size int) []byte {
 	c.cmd.args.N++
-	return c.reserve(&c.request, &requestBuffers, c.cmd.args.Enc, size)
+	return c.reserveRequest(size)
 }
 
 // str appends a string argument. It copies s, which therefore does not escape to the heap.
@@ -67,7 +67,7 @@ func (c *typedCall) reference(size int, payload command.Payload) *typedCall {
 // copyReferenced replaces the references to the caller's values with copies.
 func (c *typedCall) copyReferenced() {
 	if a := &c.cmd.args; len(a.Payloads()) > 0 {
-		a.Enc = c.reserve(&c.request, &requestBuffers, a.Enc, a.Size()-len(a.Enc))
+		a.Enc = c.reserveRequest(a.Size() - len(a.Enc))
 		a.Inline()
 	}
 }
