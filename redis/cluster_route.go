@@ -253,7 +253,7 @@ func (r *router) do(ctx context.Context, call *retry.Record, cmd fdengine.Comman
 		k, hasKey := cmd.(keyed)
 		if observe := destination.ObserverOf(ctx); observe != nil && hasKey {
 			key, _ := k.Key()
-			observe(master.handle, key)
+			master.reportWrite(observe, key)
 		}
 		return call.Do(ctx, master.engine, encoderOf(sent))
 	}

@@ -84,7 +84,7 @@ func (b *nodeBatch) reportWrites(observe destination.Observer) {
 	report := func(i int, to *node) {
 		if cmd := b.cmds[i]; to != nil && cmd.mayWrite() {
 			key, _ := cmd.Key()
-			observe(to.handle, key)
+			to.reportWrite(observe, key)
 		}
 	}
 	for i := range b.cmds {
