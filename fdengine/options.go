@@ -120,10 +120,10 @@ func (o *Options) complete() error {
 		v              *int
 		def, low, high int
 	}{
-		{"Window", &o.Window, 65536, 1, maxCount},
-		{"WindowBytes", &o.WindowBytes, 64 << 20, 1, maxBytes},
-		{"Queue", &o.Queue, 65536, 1, maxCount},
-		{"QueueBytes", &o.QueueBytes, 64 << 20, 1, maxBytes},
+		{"Window", &o.Window, defaults.Commands, 1, maxCount},
+		{"WindowBytes", &o.WindowBytes, defaults.Bytes, 1, maxBytes},
+		{"Queue", &o.Queue, defaults.Commands, 1, maxCount},
+		{"QueueBytes", &o.QueueBytes, defaults.Bytes, 1, maxBytes},
 		{"MaxRequest", &o.MaxRequest, 512 << 20, 1, maxFrame},
 		{"MaxReply", &o.MaxReply, 512 << 20, 1, maxFrame},
 		{"Budget", &o.Budget, defaults.Budget, math.MinInt, maxCount},

@@ -39,7 +39,7 @@ type outage struct {
 	// outage without being queued, so otherwise they would never cause a reconnect.
 	probe    bool
 	loggedAt int64 // when the outage was last logged; 0 if never
-	// trace observes the connection attempt that is running, and is nil between attempts.
+	// trace observes the current connection attempt, until its result is recorded here.
 	trace *dialtrace.Trace
 }
 
@@ -98,7 +98,7 @@ func (e *Engine) boundWaitLocked() {
 // connected records that a connection was obtained. If attempts have failed, the outage lasts until
 // a reply shows that the server works.
 func (o *outage) connected() {
-	if o.deadline, o.expired = 0, false; o.failures == 0 {
+	if o.deadline, o.expired, o.trace = 0, false, nil; o.failures == 0 {
 		o.since, o.err = 0, nil
 	}
 }
@@ -122,7 +122,7 @@ func (e *Engine) attemptFailed(err error, began int64, conn *pool.Conn) (pause t
 			// been up.
 			o.since = began
 		}
-		o.last, o.err, o.idle = now, err, false
+		o.last, o.err, o.idle, o.trace = now, err, false, nil
 		e.mu.lastFailure = connFailure{err, now}
 		o.failures++
 		if o.permanent++; !permanent {

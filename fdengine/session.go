@@ -131,7 +131,6 @@ func (e *Engine) lease() (conn *pool.Conn, proto Protocol, err error) {
 			err = silenceError(limit, err)
 		}
 	}
-	e.change(func() { e.mu.outage.trace = nil })
 	if err == nil && conn == nil {
 		err = errNoConn
 	}
