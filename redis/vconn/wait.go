@@ -37,6 +37,7 @@ type writeTarget struct {
 	master     *redis.Client
 	slot       uint16 // of the client's first write, on a cluster
 	connection uint64 // the engine's count of connections (Stats.Sessions) at the client's first write
+	moved      uint64 // the engine's count of redirected commands at the client's first write
 	renewals   uint64 // the engine's count of planned reconnects at the client's first write
 	failures   uint64 // the engine's count of failures to get a connection at the client's first write
 	switches   uint64 // reconnects that had reached a different server, as of the client's first write
@@ -77,7 +78,7 @@ func (log *writeLog) note(b *backend, master *redis.Client, key []byte) {
 	}
 	*log = append(*log, writeTarget{
 		backend: b, master: master, server: b.servers.ofShared(s.Addr), switches: switches,
-		connection: s.Sessions, slot: cluster.Slot(key), renewals: s.Renewals, failures: s.LeaseErrors,
+		connection: s.Sessions, slot: cluster.Slot(key), moved: s.Moved, renewals: s.Renewals, failures: s.LeaseErrors,
 	})
 }
 
@@ -193,6 +194,7 @@ func (w *worker) waitTargets(everywhere bool) (targets writeLog, err error) {
 		if !t.unbroken(s) {
 			return nil, errUnconfirmable
 		}
+		everywhere = everywhere || s.Moved != t.moved // a written key may have moved to another master since
 		t.server = cmp.Or(t.server, t.backend.servers.ofShared(s.Addr))
 	}
 	if !w.cluster {

@@ -86,6 +86,20 @@ func TestWaitFailsAfterTheTargetOfARedirectRestarts(t *testing.T) {
 	}
 }
 
+func TestWaitCoversTheNewOwnerOfASlotAfterARedirect(t *testing.T) {
+	t.Parallel()
+	nodes := testserver.StartCluster(t, "--cluster-node-timeout", "60000")
+	d := &Dialer{FindCluster: true}
+	defer d.Close()
+	slot := int(cluster.Slot([]byte("a")))
+	from, to := nodes.Master(slot), nodes.Master(0)
+	c := dial(t, d, from.Addr())
+	c.do([]string{"SET a 1"}, "+OK")
+	nodes.MoveSlots(slot, slot, from, to)
+	nodes.Replica(to).Stop()
+	c.do([]string{"EXISTS a", "WAIT 1 50"}, ":1", ":0")
+}
+
 // The importing master has no slot yet, so the slot map lacks it.
 func TestWaitCoversAMasterThatImportsItsFirstSlot(t *testing.T) {
 	t.Parallel()
