@@ -76,6 +76,15 @@ type StreamConsumer struct {
 	closed atomic.Bool // Close has finished, and the state field no longer changes
 
 	trimmed atomic.Uint64
+	// bounds is what XINFO STREAM has returned in the current Reserve, or nil. Its reply holds two
+	// whole entries, so it is not repeated for each dropped one. The lock busy guards it.
+	bounds *streamBounds
+}
+
+// streamBounds has the arguments of stream.Trimmed.
+type streamBounds struct {
+	known             bool // false if the server refused XINFO, so a trim cannot be ruled out
+	first, maxDeleted string
 }
 
 // ConsumerStats counts the events of a [StreamConsumer], or of all those of a client.
@@ -93,12 +102,14 @@ func (c *StreamConsumer) Stats() ConsumerStats { return ConsumerStats{Trimmed: c
 func (c *StreamConsumer) dropped(ctx context.Context, id string, afterClaim bool) error {
 	g := &c.group
 	if !afterClaim {
-		// If the ACL denies XINFO, a trim cannot be ruled out.
-		info, err := Typed(g.client).XInfoStream(ctx, g.key)
-		if fdengine.FateOf(err) != carry.Answered {
-			return err
+		if c.bounds == nil {
+			info, err := Typed(g.client).XInfoStream(ctx, g.key)
+			if fdengine.FateOf(err) != carry.Answered {
+				return err
+			}
+			c.bounds = &streamBounds{err == nil, info.FirstEntry.ID, info.MaxDeletedEntryID}
 		}
-		if err == nil && !stream.Trimmed(id, info.FirstEntry.ID, info.MaxDeletedEntryID) {
+		if b := c.bounds; b.known && !stream.Trimmed(id, b.first, b.maxDeleted) {
 			return nil
 		}
 	}
@@ -143,6 +154,7 @@ func (c *StreamConsumer) Reserve(ctx context.Context) (*Job, error) {
 	select {
 	case c.busy <- struct{}{}:
 		defer func() { <-c.busy }()
+		c.bounds = nil
 	case <-ctx.Done():
 	}
 	var err error
