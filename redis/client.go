@@ -137,14 +137,17 @@ func (c *Client) Do(ctx context.Context, cmd fdengine.Command) error {
 	if c.hooks == nil {
 		return c.dispatch(ctx, cmd)
 	}
-	return c.doRecorded(ctx, cmd, nil)
+	return c.doRecorded(ctx, cmd, progress{})
 }
 
-// doRecorded is Do without the fast path. accepted is nil, or as in attempt.State.
-func (c *Client) doRecorded(ctx context.Context, cmd fdengine.Command, accepted func()) error {
+// doRecorded is Do without the fast path.
+func (c *Client) doRecorded(ctx context.Context, cmd fdengine.Command, on progress) error {
 	call := c.begin(cmd)
-	call.Accepted = accepted
-	return c.hooks.newCall(cmd).run(ctx, &call, func(ctx context.Context) error { return c.dispatchCall(ctx, &call, cmd) })
+	call.Accepted = on.accepted
+	return c.hooks.newCall(cmd).run(ctx, &call, func(ctx context.Context) error {
+		defer on.answer()
+		return c.dispatchCall(ctx, &call, cmd)
+	})
 }
 
 // Submit queues cmd and returns without waiting for the reply. If and only if it returns nil, done
@@ -180,14 +183,15 @@ func (c *Client) TrySubmit(cmd fdengine.Command, done fdengine.Completion) error
 // Use a [Tx] for a transaction, or [Client.Stream] to stop after a lost command. To pipeline
 // several transactions, use [fdengine.SubmitAll].
 func (c *Client) DoBatch(ctx context.Context, cmds []*Cmd, errs []error) error {
-	return c.doBatch(ctx, cmds, errs, nil)
+	return c.doBatch(ctx, cmds, errs, progress{})
 }
 
-// doBatch is DoBatch. accepted is nil, or as in attempt.State.
-func (c *Client) doBatch(ctx context.Context, cmds []*Cmd, errs []error, accepted func()) error {
+// doBatch is DoBatch, and reports its progress.
+func (c *Client) doBatch(ctx context.Context, cmds []*Cmd, errs []error, on progress) error {
 	call := c.begin(nil)
-	call.Accepted = accepted
+	call.Accepted = on.accepted
 	return c.hooks.newBatch("PIPELINE", cmds).runBatch(ctx, &call, errs, func(ctx context.Context) error {
+		defer on.answer()
 		return c.dispatchBatch(ctx, &call, cmds, errs)
 	})
 }

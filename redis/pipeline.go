@@ -86,7 +86,7 @@ func (p *Pipeline) Exec(ctx context.Context) (first error) {
 		return nil
 	}
 	p.batch = nil
-	b.send(ctx, &p.target, p.atomic, nil)
+	b.send(ctx, &p.target, p.atomic, progress{})
 	return b.settle(p.atomic)
 }
 

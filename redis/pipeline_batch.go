@@ -120,13 +120,13 @@ func (b *pipelineBatch) expandParts(o *CallOptions) {
 	b.encodes, b.parts = false, b.parts[:0]
 }
 
-// send sends the commands and waits for their outcomes. It touches no Result. Unless accepted is nil,
-// send may call it, also repeatedly, once engines have accepted all commands.
-func (b *pipelineBatch) send(ctx context.Context, target *commands, atomic bool, accepted func()) {
+// send sends the commands and waits for their outcomes. It touches no Result. It may call the functions
+// in on, also repeatedly.
+func (b *pipelineBatch) send(ctx context.Context, target *commands, atomic bool, on progress) {
 	if b.encodes {
-		b.sendParts(ctx, target, accepted)
+		b.sendParts(ctx, target, on.accepted)
 	} else {
-		b.sendCalls(ctx, target, atomic, accepted)
+		b.sendCalls(ctx, target, atomic, on)
 	}
 }
 
@@ -210,7 +210,7 @@ func (b *pipelineBatch) note(err error) {
 }
 
 // sendCalls sends a batch that is stored as typedCalls, and fills b.errs.
-func (b *pipelineBatch) sendCalls(ctx context.Context, target *commands, atomic bool, accepted func()) {
+func (b *pipelineBatch) sendCalls(ctx context.Context, target *commands, atomic bool, on progress) {
 	sent := b.cmds
 	if b.unsent > 0 {
 		sent = slices.DeleteFunc(slices.Clone(sent), func(cmd *Cmd) bool { return cmd.call.unsent() })
@@ -219,9 +219,9 @@ func (b *pipelineBatch) sendCalls(ctx context.Context, target *commands, atomic 
 	switch {
 	case len(sent) == 0:
 	case atomic:
-		b.first = b.transact(ctx, target, sent, accepted)
+		b.first = b.transact(ctx, target, sent, on)
 	case target.shared != nil:
-		_ = target.shared.doBatch(ctx, sent, b.errs, accepted)
+		_ = target.shared.doBatch(ctx, sent, b.errs, on)
 	default:
 		target.doEach(ctx, sent, b.errs)
 	}
@@ -243,12 +243,12 @@ func (b *pipelineBatch) settleCalls(errs []error) {
 }
 
 // transact runs cmds as one transaction and fills b.errs.
-func (b *pipelineBatch) transact(ctx context.Context, target *commands, cmds []*Cmd, accepted func()) error {
+func (b *pipelineBatch) transact(ctx context.Context, target *commands, cmds []*Cmd, on progress) error {
 	o := &target.settings
 	b.tx = Tx{cmds: cmds, allowReplay: o.Retry == RetryAlways, budget: o.Budget, timeout: cmds[0].timeout, fast: o.FailFast}
 	err := b.invalid
 	if err == nil && target.shared != nil {
-		err = target.shared.doRecorded(ctx, &b.tx, accepted)
+		err = target.shared.doRecorded(ctx, &b.tx, on)
 	} else if err == nil {
 		err = target.doer.Do(ctx, &b.tx)
 	}

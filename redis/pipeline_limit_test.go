@@ -48,11 +48,12 @@ func TestTinyStartedPipelinesAreLimited(t *testing.T) {
 	}
 }
 
-// A pipeline holds its memory until its hooks have returned, although the queue is empty by then.
+// A pipeline holds its memory until its hooks have returned, although the queue is empty by then. They
+// are waited for at twice the limit.
 func TestStartedPipelinesWithSlowHooksAreLimited(t *testing.T) {
 	o := roomFor8192
 	o.WindowBytes, o.QueueBytes = 4<<20, 4<<20
-	for size, want := range map[int]int32{1: 253, 1 << 20: 16} {
+	for size, want := range map[int]int32{1: 505, 1 << 20: 31} {
 		bubble(t, scripted.Options{}, Options{Engine: o}, func(t *testing.T, r *rig) {
 			release := make(chan struct{})
 			returned := startMany(afterEach(r.Client, func() { <-release }).Pipeline(), strings.Repeat("k", size), int(want)+5)
@@ -80,6 +81,57 @@ func TestStartAtTheLimitEndsWithItsContext(t *testing.T) {
 		require.ErrorIs(t, s.Wait(), context.DeadlineExceeded)
 	})
 }
+
+func TestStartAtTheLimitDoesNotWaitForItsHook(t *testing.T) {
+	bubble(t, scripted.Options{}, Options{Engine: roomFor8192}, func(t *testing.T, r *rig) {
+		r.server.FreezeReplies(true)
+		lock := make(chan struct{}, 1) // held during each Start, and needed by each hook
+		p := afterEach(r.Client, func() { lock <- struct{}{}; <-lock }).Pipeline()
+		time.AfterFunc(time.Second, func() { r.server.FreezeReplies(false) })
+		for range 1000 {
+			lock <- struct{}{}
+			p.Set("k", "v")
+			p.Start(bg)
+			<-lock
+		}
+		require.NoError(t, second(r.Shutdown(bg)))
+		require.Len(t, r.server.Order(), 1000)
+	})
+}
+
+// A connection's hooks hold up all commands, and a completion holds up the other completions.
+func TestConnectHooksAndCompletionsStartPipelinesBeyondTheLimit(t *testing.T) {
+	var inHook func()
+	o := Options{Engine: roomFor8192, OnConnect: func(context.Context, *Conn) error { inHook(); return nil }}
+	for _, from := range []string{"OnConnect", "completion"} {
+		bubble(t, scripted.Options{}, o, func(t *testing.T, r *rig) {
+			var returned atomic.Bool
+			callback := func() {
+				r.server.FreezeReplies(from == "completion")
+				for p, i := r.Pipeline(), 0; i < 600; i++ {
+					p.Set("k", "v")
+					p.Start(bg)
+				}
+				returned.Store(true)
+			}
+			if inHook = callback; from == "completion" {
+				inHook = func() {}
+			}
+			require.NoError(t, r.Submit(bg, Ping(), runOnCompletion(func() {
+				if from == "completion" {
+					callback()
+				}
+			})))
+			time.Sleep(time.Second)
+			require.True(t, returned.Load(), from)
+			r.server.FreezeReplies(false)
+		})
+	}
+}
+
+type runOnCompletion func()
+
+func (f runOnCompletion) Complete(fdengine.Command, error) { f() }
 
 // The running pipelines may be waiting for the callback, so the limit must not hold it up.
 func TestCallbacksStartPipelinesBeyondTheLimit(t *testing.T) {

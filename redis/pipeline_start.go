@@ -20,7 +20,8 @@ import (
 // and waits for their interceptors and tracer.
 //
 // Each running pipeline holds a goroutine and buffers, so their number is limited too: by default to
-// about 4,000 small ones for each primary. At that limit, Start returns once its pipeline has finished.
+// about 4,000 small ones for each primary. At that limit, Start waits for its pipeline's replies, and
+// at twice the limit for its interceptors too. It does neither in a callback of the client.
 //
 // To keep that order, Start also waits for all but the last step of a pipeline that needs several:
 // one of more than 8,192 commands or 8 MiB, or in a cluster one with a command for all shards or
@@ -37,21 +38,42 @@ func (p *Pipeline) Start(ctx context.Context) *StartedPipeline {
 		default:
 		}
 	}
-	mustWait := s.count()
-	s.sending.Go(func() { s.send(ctx, notify) })
-	if mustWait && !started.InPipeline() && !started.OnReader() {
-		s.sending.Wait()
+	wait := s.count()
+	if wait != started.UntilQueued && started.InCallback() {
+		wait = started.UntilQueued
 	}
+	var on progress
+	switch wait {
+	case started.UntilQueued:
+		on = progress{accepted: notify, answered: notify}
+	case started.UntilAnswered:
+		on.answered = notify
+	case started.UntilDone:
+		defer context.AfterFunc(ctx, notify)()
+	}
+	s.sending.Go(func() { s.send(ctx, on, notify) })
 	<-queued
 	return s
 }
 
-// count adds the pipeline to the count of each primary that it is likely to use. It reports whether
-// Start must wait for the pipeline, because a primary is at its limit or has been shut down.
-func (s *StartedPipeline) count() (mustWait bool) {
+// progress has the functions that report on a started pipeline. Either may be nil.
+type progress struct {
+	accepted func() // engines have accepted all commands; see attempt.State
+	answered func() // all commands have their outcomes, and the After hooks are about to run
+}
+
+func (p progress) answer() {
+	if p.answered != nil {
+		p.answered()
+	}
+}
+
+// count adds the pipeline to the count of each primary that it is likely to use, and returns the
+// longest wait that one of them asks for.
+func (s *StartedPipeline) count() (longest started.Wait) {
 	c, b := s.pipeline.target.shared, s.pipeline.batch
 	if c == nil { // Start waits for all replies anyway
-		return false
+		return started.UntilQueued
 	}
 	s.size.Commands, s.counts = b.count, s.firstCount[:0]
 	for _, part := range b.parts {
@@ -67,24 +89,24 @@ func (s *StartedPipeline) count() (mustWait bool) {
 		}
 	}
 	s.counts = slices.DeleteFunc(s.counts, func(count *started.Count) bool {
-		counted, full := count.Add(s.size)
-		mustWait = mustWait || full || !counted
+		counted, wait := count.Add(s.size)
+		longest = max(longest, wait)
 		return !counted
 	})
-	return mustWait
+	return longest
 }
 
-// send is the goroutine of the pipeline. It calls queued at least once. started.InPipeline
-// recognizes it by its name.
-func (s *StartedPipeline) send(ctx context.Context, queued func()) {
+// send is the goroutine of the pipeline. It calls done at its end. Package started recognizes it by
+// its name.
+func (s *StartedPipeline) send(ctx context.Context, on progress, done func()) {
 	defer func() {
 		for _, count := range s.counts {
 			count.Remove(s.size)
 		}
-		queued()
+		done()
 	}()
 	s.err = panics.Guard("Pipeline.Start", func(exit *panics.Error) { s.err = exit }, func() error {
-		s.pipeline.batch.send(ctx, &s.pipeline.target, s.pipeline.atomic, queued)
+		s.pipeline.batch.send(ctx, &s.pipeline.target, s.pipeline.atomic, on)
 		return nil
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"path"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -21,9 +22,9 @@ func ID() uint64 {
 }
 
 // Within reports whether the calling goroutine is inside a function whose name, without the
-// directory of its package, begins with prefix. It takes microseconds, but unlike a comparison of
-// ids it costs the function nothing.
-func Within(prefix string) bool {
+// directory of its package, begins with one of the prefixes. It takes microseconds, but unlike a
+// comparison of ids it costs the function nothing.
+func Within(prefixes ...string) bool {
 	callers := make([]uintptr, 64)
 	n := runtime.Callers(2, callers)
 	for ; n == len(callers); n = runtime.Callers(2, callers) {
@@ -31,7 +32,8 @@ func Within(prefix string) bool {
 	}
 	for frames := runtime.CallersFrames(callers[:n]); ; {
 		frame, more := frames.Next()
-		if found := strings.HasPrefix(path.Base(frame.Function), prefix); found || !more {
+		name := path.Base(frame.Function)
+		if found := slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(name, p) }); found || !more {
 			return found
 		}
 	}

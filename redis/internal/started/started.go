@@ -48,17 +48,27 @@ func (c *Count) weigh(s Size) int64 {
 	return overhead + max(int64(s.Commands), int64(s.Bytes)/c.bytesPerCommand)
 }
 
-// Add counts a pipeline, unless c is closed. If it does, the caller must call Remove. full reports
-// that the pipelines before it have reached the limit.
-func (c *Count) Add(s Size) (counted, full bool) {
+// Wait is how long Start waits for a pipeline.
+type Wait uint8
+
+const (
+	UntilQueued   Wait = iota // the pipelines before it are below the limit
+	UntilAnswered             // they have reached the limit
+	// UntilDone includes the pipeline's hooks. These may need a lock that the caller holds, so it
+	// applies only once slow hooks have let the pipelines reach twice the limit.
+	UntilDone
+)
+
+// Add counts a pipeline, unless c is closed. If it does, the caller must call Remove.
+func (c *Count) Add(s Size) (counted bool, wait Wait) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.mu.closed {
-		return false, false
+		return false, UntilDone
 	}
-	full = c.mu.weight >= c.limit
+	wait = Wait(min(c.mu.weight/c.limit, int64(UntilDone)))
 	c.mu.weight += c.weigh(s)
-	return true, full
+	return true, wait
 }
 
 // Remove undoes an Add.
@@ -90,8 +100,13 @@ func (c *Count) Drain(ctx context.Context) error {
 	}
 }
 
-// InPipeline reports whether the caller is an interceptor or tracer of a started pipeline.
-func InPipeline() bool { return goroutine.Within("redis.(*StartedPipeline).send") }
+const pipelineGoroutine = "redis.(*StartedPipeline).send"
 
-// OnReader reports whether the caller holds up the replies of an engine, as OnPush does.
-func OnReader() bool { return goroutine.Within("fdengine.(*reader).") }
+// InPipeline reports whether the caller is an interceptor or tracer of a started pipeline.
+func InPipeline() bool { return goroutine.Within(pipelineGoroutine) }
+
+// InCallback reports whether the caller is a callback that other calls wait for: a hook of a started
+// pipeline or of a dial, OnPush, a completion, or the callback of a producer.
+func InCallback() bool {
+	return goroutine.Within(pipelineGoroutine, "pool.(*Pool).", "fdengine.(*reader).", "fdengine.(*dispatcher).", "batcher.(*Queue).")
+}
