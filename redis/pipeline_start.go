@@ -48,8 +48,6 @@ func (p *Pipeline) Start(ctx context.Context) *StartedPipeline {
 		on = progress{accepted: notify, answered: notify}
 	case started.UntilAnswered:
 		on.answered = notify
-	case started.UntilDone:
-		defer context.AfterFunc(ctx, notify)()
 	}
 	s.sending.Go(func() { s.send(ctx, on, notify) })
 	<-queued
