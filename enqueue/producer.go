@@ -1,6 +1,7 @@
 package enqueue
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,7 +15,7 @@ import (
 
 // Producer adds jobs to one queue of one framework. It is safe for concurrent use, and has the
 // guarantee of [redis.ListProducer]: one call stores its job at most once. New jobs go behind those
-// that are already waiting.
+// that are already waiting. Its QueueBytes is 4 MiB by default.
 type Producer struct {
 	features features
 	encoder  encoder
@@ -179,9 +180,13 @@ func hasHashTag(prefix string) bool {
 	return strings.IndexByte(rest, '}') > 0
 }
 
+// queueBytes is the default of redis.ProducerOptions.QueueBytes here. It holds several batches, and a
+// longer queue would only take memory.
+const queueBytes = 4 << 20
+
 // useList makes p push jobs to the head of the list at key.
 func (p *Producer) useList(c *redis.Client, key string, o redis.ProducerOptions) (err error) {
-	o.Key, o.Left = key, true
+	o.Key, o.Left, o.QueueBytes = key, true, cmp.Or(o.QueueBytes, queueBytes)
 	p.list, err = redis.NewListProducer(c, o)
 	p.senders = p.list
 	return err
@@ -189,7 +194,7 @@ func (p *Producer) useList(c *redis.Client, key string, o redis.ProducerOptions)
 
 // useScript makes p store jobs with script. Its lanes are named after key.
 func (p *Producer) useScript(c *redis.Client, key string, script *redis.Script, o redis.ProducerOptions) (err error) {
-	o.Key = key
+	o.Key, o.QueueBytes = key, cmp.Or(o.QueueBytes, queueBytes)
 	p.script, err = redis.NewScriptProducer(c, script, o)
 	p.senders = p.script
 	return err

@@ -12,7 +12,7 @@ import (
 const (
 	// MaxCalls is the most jobs in a batch of the verb Eval. The server does nothing else while it
 	// runs their scripts.
-	MaxCalls = 250
+	MaxCalls = 100
 	// MaxResult is the most bytes of a script's result or error that a lane stores. evalScript
 	// repeats the value.
 	MaxResult = 256
