@@ -183,7 +183,7 @@ table.remove(KEYS, 1) table.insert(ARGV, 1, 'changed')`
 	for range 3 {
 		calls := make([]scriptCall, lane.MaxCalls)
 		for i := range calls {
-			keys, args := words("jobs"), words("")
+			keys, args := words("jobs{jobs}"), words("")
 			calls[i].keys = keys
 			for _, a := range args {
 				calls[i].args = append(calls[i].args, a)
@@ -230,7 +230,7 @@ func TestScriptProducerLimitsACall(t *testing.T) {
 // The keys are declared, so the server refuses the batch before the script can write to some.
 func TestScriptProducerDeclaresItsKeys(t *testing.T) {
 	r := newScriptRig(t)
-	err := second(r.scriptProducer("redis.call('RPUSH', KEYS[1], 'ran')").Run(bg, []string{"jobs", "denied"}))
+	err := second(r.scriptProducer("redis.call('RPUSH', KEYS[1], 'ran')").Run(bg, []string{"jobs", "denied{jobs}"}))
 	requireFate(t, fdengine.Answered, err)
 	require.Equal(t, "NOPERM", codeOf(err))
 	require.Empty(t, r.stored())
@@ -247,7 +247,7 @@ func TestScriptProducerShowsInterceptorsAnEval(t *testing.T) {
 			}
 			return ctx, nil
 		},
-		Key: func(_ context.Context, key string) string { return "jobs:" + key },
+		Key: func(_ context.Context, key string) string { return "jobs:{q}" + key },
 	})
 	const source = "return KEYS[1] .. ' ' .. KEYS[2] .. ' ' .. ARGV[1]"
 	p, err := NewScriptProducer(c, NewScript(source), ProducerOptions{Key: "q"})
@@ -257,7 +257,7 @@ func TestScriptProducerShowsInterceptorsAnEval(t *testing.T) {
 	require.NoError(t, err)
 	text, err := reply.Text()
 	require.NoError(t, err)
-	require.Equal(t, "jobs:a jobs:b c", text)
+	require.Equal(t, "jobs:{q}a jobs:{q}b c", text)
 	require.Equal(t, []string{"PRODUCER RUN", "EVAL", source, "2", "a", "b", "c"}, seen)
 	require.Equal(t, []string{"a", "b"}, keys)
 	require.NoError(t, second(p.Shutdown(bg)))
