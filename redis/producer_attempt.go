@@ -70,7 +70,8 @@ func (s *sender) attempt(ctx context.Context, d *delivery, earlier int, now time
 func (s *sender) newBatchCmd(d *delivery, earlier int, now time.Time) *batchCmd {
 	size := len(d.content.Body)
 	cmd := &batchCmd{key: s.key, body: d.content.Body, sent: now, Request: lane.Request{
-		Key: s.options.Key, Verb: s.verb, Lane: d.lane.Name, Number: d.number, Jobs: d.content.Jobs, Words: d.content.Words,
+		Key: s.options.Key, Verb: s.verb, Lane: d.lane.Name, TTL: d.lane.TTL, Number: d.number, Acked: d.lane.Acked(),
+		Jobs: d.content.Jobs, Words: d.content.Words,
 		Fast: earlier == 0 && s.useFast(size, now), Script: s.script, Calls: d.calls,
 	}}
 	if cmd.refusals.sender = s; s.verb == lane.XAdd && d.batch != nil {

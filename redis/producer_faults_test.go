@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -12,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/lanetrace"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/redis/internal/lane"
 )
@@ -449,4 +451,41 @@ func TestProducerBatchesEntriesOfAnyWidth(t *testing.T) {
 	release()
 	require.NoError(t, second(p.Shutdown(bg)))
 	require.Equal(t, want, r.do("XRANGE", "jobs", "-", "+"))
+}
+
+type laneTracer struct{ sending []lanetrace.Batch }
+
+func (l *laneTracer) Attached() time.Duration { return 100 * time.Hour }
+func (l *laneTracer) Sending(b lanetrace.Batch) error {
+	l.sending = append(l.sending, b)
+	return nil
+}
+func (*laneTracer) Acknowledged(lanetrace.Batch) {}
+func (*laneTracer) Lost(int)                     {}
+func (*laneTracer) KeepLane() bool               { return true }
+
+func TestLaneRecordsItsGapsAndCanBeClosed(t *testing.T) {
+	eachForm(t, func(t *testing.T, r *producerRig) {
+		var tracer laneTracer
+		wrapped, cancel := context.WithCancel(lanetrace.With(bg, &tracer))
+		defer cancel()
+		require.NoError(t, r.Check(wrapped))
+		require.NoError(t, r.add("kept"))
+		name := r.lanes()[0]
+		replicated := r.server.Text("GET", name)
+		require.NoError(t, r.add("lost"))
+		r.do("SET", name, replicated)
+		require.NoError(t, errors.Join(r.add("proof"), r.add("later")))
+		require.Greater(t, r.server.Int("TTL", name), 99*3600)
+		require.Equal(t, lanetrace.Batch{Key: name, Number: 4, Jobs: 1}, tracer.sending[3])
+
+		value := r.server.Text("GET", name)
+		record, err := lanetrace.Parse(value)
+		require.NoError(t, err)
+		require.Equal(t, lanetrace.Record{Number: 4, Previous: 3, Start: 3, Gaps: []lanetrace.Gap{{From: 1, To: 2}}, Result: record.Result}, record)
+
+		r.do("SET", name, lanetrace.Closed+value)
+		require.Error(t, r.add("late"))
+		require.NotContains(t, r.stored(), "late")
+	})
 }

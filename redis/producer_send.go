@@ -35,6 +35,7 @@ type sender struct {
 	maxJob  int         // size limit of a job in bytes, as counted by batcher.Size
 	queue   *batcher.Queue
 	trace   lanetrace.Tracer // set before the first job; usually nil
+	laneTTL time.Duration    // what trace asks for; 0 for the default
 	// lanes holds the deduplication state of each worker, which owns its element until the queue is
 	// done. An element is nil until its first use.
 	lanes []*lane.Lane
@@ -101,6 +102,11 @@ func (s *sender) Send(ctx context.Context, worker int, b *batcher.Batch) (r batc
 		d := delivery{lane: l, number: l.Next(content.Jobs), batch: b, content: content, calls: calls, call: call}
 		if moves == 0 {
 			d.turn = &first
+		}
+		if s.trace != nil {
+			if err := s.trace.Sending(lanetrace.Batch{Key: l.Name, Number: int64(d.number), Jobs: content.Jobs, Moved: moves > 0}); err != nil {
+				return batcher.Result{Err: failure.NotSent(nil, err)}
+			}
 		}
 		if next := s.deliver(ctx, &d); next != lane.Reopen {
 			return s.result(next, &d)
@@ -199,7 +205,8 @@ func openError(class, cause error) error {
 func (s *sender) create(ctx context.Context, call retry.Record, l *lane.Lane) (a laneOutcome) {
 	for failures := 0; ; failures++ {
 		fresh := lane.New(s.options.Key, rand.Text(), time.Now())
-		set := SetEX(fresh.Name, lane.Initial, lane.TTL).Arg("NX").WithClass(fdengine.NoRetry)
+		fresh.TTL = cmp.Or(s.laneTTL, lane.TTL)
+		set := SetEX(fresh.Name, lane.Initial, fresh.TTL).Arg("NX").WithClass(fdengine.NoRetry)
 		set.fast = s.options.FailFast
 		cmd := createCmd{set, &refusalLog{sender: s}}
 		err := call.DoAuxiliary(ctx, s.client.backend.primaryOf(s.key).engine, cmd)
@@ -464,15 +471,15 @@ func (s *sender) check(ctx context.Context) error {
 	if s.queue.Stopped() {
 		return s.closedError()
 	}
-	if traced, ok := ctx.(lanetrace.Context); ok {
-		s.trace = traced.Tracer
-	}
 	var l lane.Lane
 	err := s.open(ctx, s.begin(), &l)
 	if err != nil && ctx.Err() != nil {
 		return s.explain(fdengine.NotSent, nil, ctx.Err())
 	}
 	s.delete(ctx, &l)
+	if t := lanetrace.From(ctx); t != nil {
+		s.trace, s.laneTTL = t, t.Attached()
+	}
 	return err
 }
 

@@ -1,22 +1,31 @@
 // Package lanetrace lets jobsub follow the lane of a Redis producer, so that a later process can
-// check the acknowledged jobs against the server. It keeps lanes out of the exported API.
+// tell from the server which jobs were appended. It keeps lanes out of the exported API.
 //
-// A lane's key starts with "NUMBER PREVIOUS": the number of the last batch that ran, and the number
-// that it replaced. A batch's number is the count of the jobs sent up to and including it.
+// A job's position is its number among all jobs sent through its lane, from 1. A batch's number is
+// the position of its last job.
 package lanetrace
 
-import "context"
+import (
+	"context"
+	"time"
+)
 
-// Batch describes a batch whose leading jobs are acknowledged.
+// Batch describes a batch of jobs.
 type Batch struct {
 	Key    string // the lane's key
 	Number int64
 	Jobs   int
-	Added  int // number of acknowledged jobs; at least 1
+	Moved  bool // for Sending: these are the jobs of the batch before, whose lane was lost before it ran
+	Added  int  // for Acknowledged: how many leading jobs were appended; at least 1
 }
 
 // Tracer receives the events of a producer with one lane.
 type Tracer interface {
+	// Attached is called once the producer uses the Tracer. It returns how long the producer's lanes
+	// must outlast their last batch, or 0 for the default.
+	Attached() (ttl time.Duration)
+	// Sending is called before a batch is first sent. An error fails the batch unsent.
+	Sending(Batch) error
 	// Acknowledged is called before the callbacks of the batch's jobs.
 	Acknowledged(Batch)
 	// Lost reports that up to that many of the last acknowledged jobs are missing. The batch that
@@ -26,8 +35,14 @@ type Tracer interface {
 	KeepLane() bool
 }
 
-// Context attaches its Tracer to the producer whose Check receives it, before the first job.
-type Context struct {
-	context.Context
-	Tracer Tracer
+type key struct{}
+
+// With returns a context that attaches t to the producer whose Check receives it, or a context derived
+// from it. That must happen before the first job. If Check succeeds, it has called t.Attached.
+func With(ctx context.Context, t Tracer) context.Context { return context.WithValue(ctx, key{}, t) }
+
+// From returns the Tracer of ctx, or nil.
+func From(ctx context.Context) Tracer {
+	t, _ := ctx.Value(key{}).(Tracer)
+	return t
 }

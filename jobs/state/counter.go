@@ -20,6 +20,7 @@ type Counter struct {
 	Status Status
 
 	Recreatable bool // a batch that finds the key missing creates it again
+	Lasting     bool // the key lasts for weeks, so its absence counts as a loss
 }
 
 // Status is what happened to a Counter after its last acknowledged batch.
@@ -68,7 +69,11 @@ func (r *receipt) linesAfter(dst []Range, position int64) ([]Range, error) {
 const receiptNumbers = "%d:%d:%d:%t:%d"
 
 func (r *receipt) append(b []byte) []byte {
-	b = fmt.Appendf(b, "p=%s,%s,"+receiptNumbers+",", url.QueryEscape(r.Target), url.QueryEscape(r.Key), r.Number, r.Time, r.Status, r.Recreatable, r.first)
+	name := "p"
+	if r.Lasting {
+		name = "e"
+	}
+	b = fmt.Appendf(b, "%s=%s,%s,"+receiptNumbers+",", name, url.QueryEscape(r.Target), url.QueryEscape(r.Key), r.Number, r.Time, r.Status, r.Recreatable, r.first)
 	return base64.RawStdEncoding.AppendEncode(b, r.lines)
 }
 

@@ -1,21 +1,20 @@
 package state
 
 import (
-	"bufio"
-	"fmt"
-	"io"
-	"math"
 	"slices"
 	"sync"
+
+	"github.com/fdengine/fullduplex/jobs/internal/lanelog"
 )
 
 // Evidence is the part of a Journal that records counters and proven losses. Unlike the Journal it
 // is safe for concurrent use. Journal.Flush writes it too.
 type Evidence struct {
-	j  *Journal
-	mu struct { // taken after Journal.file
+	j     *Journal
+	lanes *lanelog.Log
+	mu    struct { // taken after Journal.file
 		sync.Mutex
-		counters []Counter // in the order of their first acknowledgment
+		counters []Counter // in the order of their first use
 		receipts []receipt // not yet written
 		ahead    []Counter // see Ahead
 		open     map[string]*openReceipt
@@ -140,20 +139,16 @@ func (e *Evidence) LinesAfter(key string, position int64) (lines Set, err error)
 	if err := e.j.write(record{}); err != nil {
 		return lines, err
 	}
-	e.j.file.Lock()
-	in := bufio.NewScanner(io.NewSectionReader(e.j.f, 0, e.j.file.size))
-	e.j.file.Unlock()
-	in.Buffer(nil, math.MaxInt)
-	for in.Scan(); in.Scan(); { // the first line is the header
-		r, err := decodeRecord(in.Text())
+	for r, err := range e.j.records() {
 		var found []Range
 		for _, x := range r.receipts {
 			if err == nil && x.Key == key {
 				found, err = x.linesAfter(found, position)
+				err = e.j.damaged(err)
 			}
 		}
 		if err != nil {
-			return Set{}, fmt.Errorf("%s is damaged: %w", e.j.path, err)
+			return Set{}, err
 		}
 		for _, x := range found {
 			lines.Add(x.First, x.Last)
@@ -162,5 +157,5 @@ func (e *Evidence) LinesAfter(key string, position int64) (lines Set, err error)
 			lines.RemoveRange(x.First, x.Last)
 		}
 	}
-	return lines, in.Err()
+	return lines, nil
 }

@@ -10,13 +10,19 @@
 package state
 
 import (
+	"bufio"
 	"errors"
 	"fmt"
+	"io"
+	"iter"
+	"math"
 	"os"
 	"path/filepath"
 	"runtime"
 	"slices"
 	"sync"
+
+	"github.com/fdengine/fullduplex/jobs/internal/lanelog"
 )
 
 // Journal is an open state file. It is not safe for concurrent use. Flush and Close block on the
@@ -63,6 +69,7 @@ func Open(path string) (_ *Journal, err error) {
 	j := &Journal{path: path, f: f, past: past, sent: past.Sent}
 	j.file.size, j.evidence.j = whole, j
 	j.evidence.mu.counters, j.evidence.mu.open = slices.Clone(past.counters), map[string]*openReceipt{}
+	j.evidence.lanes = lanelog.New(j.evidence.syncLane)
 	return j, nil
 }
 
@@ -141,6 +148,7 @@ func (j *Journal) Told(lines Set) {
 // not send the lines whose intent is unflushed. The records are kept, and the next Flush tries to
 // write them again. After a failed sync or truncation, every later write fails.
 func (j *Journal) Flush() error {
+	j.next.lanes = append(j.next.lanes, j.evidence.lanes.TakePlans()...)
 	if err := j.write(j.next); err != nil {
 		return err
 	}
@@ -182,6 +190,32 @@ func (j *Journal) append(b []byte) error {
 		j.file.broken = errors.Join(err, e)
 	}
 	return err
+}
+
+// records yields the records that the file holds, and stops at an error.
+func (j *Journal) records() iter.Seq2[record, error] {
+	return func(yield func(record, error) bool) {
+		j.file.Lock()
+		in := bufio.NewScanner(io.NewSectionReader(j.f, 0, j.file.size))
+		j.file.Unlock()
+		in.Buffer(nil, math.MaxInt)
+		for in.Scan(); in.Scan(); { // the first line is the header
+			r, err := decodeRecord(in.Text())
+			if !yield(r, j.damaged(err)) || err != nil {
+				return
+			}
+		}
+		if err := in.Err(); err != nil {
+			yield(record{}, err)
+		}
+	}
+}
+
+func (j *Journal) damaged(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%s is damaged: %w", j.path, err)
 }
 
 // Close flushes the journal, then unlocks and closes the file.

@@ -25,7 +25,7 @@ type Place struct {
 	Mark string `json:"mark,omitempty"` // the target's position when the first run began, in its own format
 }
 
-// Past is the state recorded by earlier runs. It does not change after it is loaded.
+// Past is the state recorded by earlier runs. After it is loaded, only [Evidence.Correct] changes it.
 type Past struct {
 	Origin Origin
 	Fresh  bool   // there was no earlier run

@@ -26,6 +26,8 @@ const magic = "jobsub-state 1 "
 //	c=12            corrupt lines that have been reported to the user
 //	r=5             this or an earlier run may resend a possibly accepted job up to 5 times
 //	p=...           a Counter, and the positions of acknowledged lines in it; may be repeated
+//	e=...           the same for a Counter that is Lasting
+//	n=...           the positions that lines take in a lane; see package lanelog; may be repeated
 //
 // A final record with no newline or a wrong checksum was torn by a crash, and is ignored. The sends
 // that it announced had not begun, and the lines that it acknowledged are in doubt.
@@ -86,10 +88,11 @@ type record struct {
 	lost          Set
 	maxResends    int64
 	receipts      []receipt
+	lanes         []string
 }
 
 func (r *record) empty() bool {
-	n := len(r.receipts)
+	n := len(r.receipts) + len(r.lanes)
 	for _, f := range r.sets() {
 		n += len(f.set.r)
 	}
@@ -97,7 +100,7 @@ func (r *record) empty() bool {
 }
 
 func (r *record) reset() {
-	r.sent, r.hash, r.maxResends = 0, 0, 0
+	r.sent, r.hash, r.maxResends, r.lanes = 0, 0, 0, nil
 	for _, f := range r.sets() {
 		f.set.clear()
 	}
@@ -149,6 +152,12 @@ func (r *record) encode() []byte {
 		}
 		b = x.append(b)
 	}
+	for _, field := range r.lanes {
+		if len(b) > 0 {
+			b = append(b, ' ')
+		}
+		b = append(append(b, "n="...), field...)
+	}
 	return seal(b)
 }
 
@@ -177,8 +186,12 @@ func (r *record) decodeField(word string) (err error) {
 	case "h=":
 		r.hash, err = strconv.ParseUint(value, 16, 64)
 		return err
-	case "p=":
+	case "n=":
+		r.lanes = append(r.lanes, value)
+		return nil
+	case "p=", "e=":
 		x, err := decodeReceipt(value)
+		x.Lasting = name == "e="
 		r.receipts = append(r.receipts, x)
 		return err
 	case "r=":

@@ -36,7 +36,7 @@ const (
 	free                // recorded in the journal, but certainly not stored by the target
 	inDoubt             // the target may have stored the job
 	acked               // the target acknowledged the job
-	landed              // the job was in doubt, but a read-back found it
+	landed              // the job was in doubt, but a read-back found it, or Options.SkipMaybe accepts it
 )
 
 // batch holds consecutive items and the buffer that their slices point into. upto is the last line

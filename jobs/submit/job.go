@@ -10,6 +10,7 @@ import (
 	"context"
 
 	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/jobs/internal/lanelog"
 )
 
 // Job is one unit of work as read from the input. The byte slices belong to the reader and are valid during
@@ -38,6 +39,7 @@ type Ticket struct {
 	Carrier any  // for the Target's use, such as an encoded command; preserved when the ticket is reused
 
 	key        uint64 // the job's key in the Ledger, if the run has one
+	size       int    // what the job counts against Options.windowBytes
 	doubt      bool   // an earlier run may have sent the job
 	priorSends int    // upper bound on how many times earlier runs sent the job
 	fate       carry.Fate
@@ -52,6 +54,8 @@ type Traits struct {
 
 	Resumable bool // the target generates the same id in a resumed run, so resending is safe; see Ticket.Resumed
 	Tracked   bool // the target keeps a record of the job after it has ended; see Ledger.FoundEnded
+
+	Series *lanelog.Series // records the job's position in a lane; nil if it gets none
 }
 
 // Target is the destination of a run's jobs, such as a Redis list or a jobd queue.

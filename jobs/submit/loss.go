@@ -15,6 +15,8 @@ type LossError struct {
 	Lines  state.Set // includes the lines of all lost jobs, and possibly others
 	// Earlier means that Lines also applies to the jobs of earlier runs, which are otherwise exempt.
 	Earlier bool
+	// Unproven means that the key which counted the jobs has vanished, so they may have survived.
+	Unproven bool
 }
 
 // maxShownRanges is the maximum number of line ranges that the message of a LossError lists.
@@ -33,13 +35,17 @@ func (e *LossError) Error() string {
 			shown = append(shown, fmt.Sprintf("%d-%d", r.First, r.Last))
 		}
 	}
+	if e.Unproven {
+		return fmt.Sprintf("%s: the server may have lost %d acknowledged jobs: the key that counted them has vanished, as in a flush or a restart "+
+			"from an older snapshot; they have survived if only that key was evicted: lines %s", e.Target, e.Lines.Count(), strings.Join(shown, ", "))
+	}
 	return fmt.Sprintf("%s: the server has lost up to %d acknowledged jobs, probably in a failover: lines %s",
 		e.Target, e.Lines.Count(), strings.Join(shown, ", "))
 }
 
 // errLostEarlier is the outcome of a job that is not resent because an earlier run recorded it as
 // possibly lost. It replaces errInDoubt for such a job.
-var errLostEarlier = errors.New("acknowledged in an earlier run, in which the server then lost jobs")
+var errLostEarlier = errors.New("acknowledged in an earlier run, in which the server then lost jobs or their count")
 
 // doubtOf returns the outcome of a line that is in doubt and is not sent again.
 func (r *Run) doubtOf(line int64) error {

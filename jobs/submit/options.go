@@ -17,7 +17,7 @@ type Options struct {
 	FromLine int64         // lines before this one are skipped; default 1
 	IDPrefix string        // a job without an id gets this prefix plus its line number
 	Queue    string        // queue for jobs that name none; default "default"
-	Window   int           // maximum jobs in flight; default 4,096
+	Window   int           // maximum jobs in flight; default 4,096. Their bytes are limited too, to 16 MiB or 4 KiB for each
 	Rate     float64       // maximum jobs per second; default unlimited
 	Drain    time.Duration // how long an interrupted run waits for replies; default 10 s, negative = no wait
 	Strict   bool          // stop the run at the first corrupt line
@@ -28,6 +28,7 @@ type Options struct {
 	Past        *state.Past    // progress of earlier runs on the same input; nil = none. See CheckInput
 	Journal     *state.Journal // records progress; nil = none. Past must come from this journal, and the input must be a file
 	ResendMaybe bool           // resend jobs that an earlier run may have sent, even at the risk of duplicates
+	SkipMaybe   bool           // accept such jobs as stored, even at the risk of a loss
 
 	Ledger *Ledger   // records every job for later verification; nil = none
 	Report io.Writer // receives one JSON line per corrupt line and per failed or lost job; nil = none
@@ -70,6 +71,9 @@ func (o Options) withDefaults() Options {
 	}
 	return o
 }
+
+// windowBytes limits the bytes of the jobs in flight. A larger job is sent alone.
+func (o Options) windowBytes() int64 { return max(16<<20, int64(o.Window)*(4<<10)) }
 
 // Validate checks the options and returns one error that lists every invalid field.
 func (o Options) Validate() error {

@@ -69,7 +69,7 @@ func SentJobs(in io.Reader, o Options) iter.Seq2[Job, error] {
 
 // announce records in the journal that the lines of b are about to be sent, and syncs the journal
 // to disk. Lines without an item, such as blank ones, are recorded as done.
-func (r *Run) announce(b *batch) error {
+func (r *Run) announce(b *batch, to Target) error {
 	if r.o.Journal == nil {
 		return nil
 	}
@@ -93,6 +93,7 @@ func (r *Run) announce(b *batch) error {
 			}
 		}
 	}
+	r.plan(b, to)
 	r.o.Journal.Acked(next, b.upto)
 	r.upto = max(r.upto, b.upto)
 	r.o.Journal.Sending(b.upto, b.hash)
@@ -101,6 +102,23 @@ func (r *Run) announce(b *batch) error {
 		return err
 	}
 	return nil
+}
+
+// plan announces the lines of b that will take a position in a lane.
+func (r *Run) plan(b *batch, to Target) {
+	if !r.o.Journal.Evidence().Lanes().InUse() {
+		return
+	}
+	for i := range b.items {
+		it := &b.items[i]
+		resent := it.prior == inDoubt && r.o.ResendMaybe
+		if sent := it.prior == unsent || it.prior == free || resent; it.last || it.err != nil || !sent {
+			continue
+		}
+		if series := to.Traits(it.job).Series; series != nil {
+			series.Plan(it.job.Line)
+		}
+	}
 }
 
 // markUnsent records in the journal that items were not sent, although the intent to send them is

@@ -37,6 +37,7 @@ type Run struct {
 	report   *reportWriter
 	free     []*Ticket // unused tickets; the goroutine of Run owns this field and those below
 	made     int
+	bytes    int64     // size of the jobs in flight
 	flusher  Flusher   // the target, if it can hold jobs
 	parts    []Account // one account per target, indexed by Traits.Part
 	failures reasons
@@ -125,7 +126,7 @@ func (r *Run) read(ctx context.Context, f *feed, to Target) error {
 			if b.formatErr != nil {
 				return b.formatErr
 			}
-			if err := r.announce(b); err != nil {
+			if err := r.announce(b, to); err != nil {
 				return err
 			}
 			for i := range b.items {
@@ -180,6 +181,10 @@ func (r *Run) processItem(ctx context.Context, it *item, to Target) error {
 		return err
 	}
 	traits := to.Traits(it.job)
+	resendable := traits.Once || traits.Resumable
+	if it.prior == inDoubt && r.o.SkipMaybe && !resendable {
+		it.prior = landed
+	}
 	if it.prior == acked || it.prior == landed {
 		r.skip(it, traits)
 		return nil
@@ -198,14 +203,16 @@ func (r *Run) processItem(ctx context.Context, it *item, to Target) error {
 		}
 	default:
 	}
-	t, err := r.ticket(ctx)
+	size := len(it.job.ID) + len(it.job.Queue) + len(it.job.Payload)
+	t, err := r.ticket(ctx, size)
 	if err != nil {
 		return err
 	}
+	t.size, r.bytes = size, r.bytes+int64(size)
 	r.fill(t, it, traits)
 	before := r.outcomes.line.Load()
 	r.outcomes.accept(it.job.Line)
-	if t.Resumed && !traits.Once && !traits.Resumable {
+	if t.Resumed && !resendable {
 		r.outcomes.Done(t, r.doubtOf(t.Line))
 		return nil
 	}
@@ -216,7 +223,7 @@ func (r *Run) processItem(ctx context.Context, it *item, to Target) error {
 		// Interrupted while the target was full. The job does not count as accepted, and a later
 		// run starts with it.
 		r.outcomes.withdraw(before)
-		r.free = append(r.free, t)
+		r.free, r.bytes = append(r.free, t), r.bytes-int64(size)
 		return ErrInterrupted
 	default:
 		r.outcomes.Done(t, err)

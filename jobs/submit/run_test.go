@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -293,3 +294,29 @@ func (taker) Submit(_ context.Context, _ submit.Job, t *submit.Ticket, d submit.
 	return nil
 }
 func (taker) Shutdown(context.Context) error { return nil }
+
+// The window holds 16 MiB while the target does not answer. A larger job passes alone.
+func TestWindowIsBoundedInBytes(t *testing.T) {
+	for size, want := range map[int]int{100_000: 167, 17 << 20: 1} {
+		synctest.Test(t, func(t *testing.T) {
+			var answering atomic.Bool
+			to := &fake{answer: func(call) error {
+				if answering.Load() {
+					return nil
+				}
+				return errOpen
+			}}
+			r, err := submit.New(submit.Options{MaxLine: size})
+			require.NoError(t, err)
+			go func() {
+				synctest.Wait()
+				answering.Store(true)
+				to.settle()
+			}()
+			a, err := r.Run(t.Context(), strings.NewReader(strings.Repeat(strings.Repeat("x", size)+"\n", want+2)), to)
+			require.NoError(t, err)
+			require.EqualValues(t, want+2, a.Answered)
+			require.Equal(t, want, to.mu.maxOpen)
+		})
+	}
+}

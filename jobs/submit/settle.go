@@ -9,23 +9,28 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// ticket returns a free ticket. It collects finished tickets before it allocates one, and allocates
-// at most Options.Window. If all are in flight, it waits until a quarter of them are free, so that
-// the next jobs are sent in a burst rather than one by one.
-func (r *Run) ticket(ctx context.Context) (*Ticket, error) {
+// maxCarried is the size in bytes of the largest job whose Ticket.Carrier is kept for reuse.
+const maxCarried = 16 << 10
+
+// ticket returns a free ticket for a job of the given size. It collects finished tickets before it
+// allocates one, and allocates at most Options.Window. If the window is full, of jobs or of bytes, it
+// waits until a quarter of its jobs have finished, so that the next ones are sent in a burst rather
+// than one by one.
+func (r *Run) ticket(ctx context.Context, size int) (t *Ticket, _ error) {
+	fits := func() bool { return r.bytes == 0 || r.bytes+int64(size) <= r.o.windowBytes() }
 	for {
-		if n := len(r.free); n > 0 {
-			t := r.free[n-1]
-			r.free = r.free[:n-1]
+		if n := len(r.free); n > 0 && fits() {
+			t, r.free = r.free[n-1], r.free[:n-1]
 			return t, nil
 		}
-		if err := r.collect(max(1, r.o.Window/4)); err != nil {
+		had := len(r.free)
+		if err := r.collect(max(1, (r.made-had)/4)); err != nil {
 			return nil, err
 		}
-		if len(r.free) > 0 {
+		if len(r.free) > had {
 			continue
 		}
-		if r.made < r.o.Window {
+		if r.made < r.o.Window && fits() {
 			r.made++
 			return &Ticket{MayHold: r.flusher != nil}, nil
 		}
@@ -51,6 +56,9 @@ func (r *Run) collect(need int) error {
 	var first error
 	for _, t := range r.free[from:] {
 		r.recordOutcome(t)
+		if r.bytes -= int64(t.size); t.size > maxCarried {
+			t.Carrier = nil
+		}
 		if t.err == nil {
 			continue
 		}

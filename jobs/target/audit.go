@@ -1,49 +1,51 @@
 package target
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"time"
 
+	"github.com/fdengine/fullduplex/internal/lanetrace"
+	"github.com/fdengine/fullduplex/jobs/internal/lanelog"
 	"github.com/fdengine/fullduplex/jobs/state"
 	"github.com/fdengine/fullduplex/jobs/submit"
 	"github.com/fdengine/fullduplex/redis"
 )
 
-const (
-	// A counter's TTL starts when its batch runs, which can be a batch's timeout before the
-	// acknowledgment. Unacknowledged batches renew it. These are the ages between which it expires.
-	counterMinAge = counterTTL - redis.MaxProducerTimeout
-	counterMaxAge = 2 * counterTTL
-
-	// probeTimeout limits reading a counter during a run or at its end.
-	probeTimeout = 2 * time.Second
-)
-
-const unprovenWarning = "a key that tracks acknowledged batches has vanished, or has expired after an outage, " +
+const unprovenWarning = "a key that tracks acknowledged batches has vanished, or has expired, " +
 	"so acknowledged jobs may be missing; --verify checks that"
 
-// Audit checks the jobs that earlier runs recorded in o.Evidence against their targets. It needs no
-// replica, so call it before Open. The error contains a *submit.LossError for each target that has
-// lost jobs, which are then revoked in the journal. warn is called for each target whose jobs are at
-// risk and cannot be checked.
+// Audit checks the jobs that earlier runs recorded in o.Evidence against their targets, and settles
+// those that were in flight in a lane. It needs no replica, so call it before Open, which has the
+// replicas confirm what Audit has found. The error contains a *submit.LossError for each target that
+// has lost jobs, which are then revoked in the journal. warn is called with each message for the user.
 func Audit(ctx context.Context, specs []string, o Options, warn func(Part)) error {
 	parsed, err := check(specs, o)
+	if err != nil || o.Evidence == nil {
+		return err
+	}
+	inFlight, err := o.Evidence.InFlight()
 	if err != nil {
 		return err
 	}
-	var errs []error
+	byTarget := map[string][]lanelog.Job{}
+	for _, j := range inFlight {
+		byTarget[j.Target] = append(byTarget[j.Target], j)
+	}
+	_, _, err = settleInFlight(o.Evidence, byTarget[""], nil) // these never reached a batch
+	errs := []error{err}
 	for _, s := range parsed {
 		if s.scheme == "redis" {
-			errs = append(errs, s.audit(ctx, o, warn))
+			errs = append(errs, s.audit(ctx, o, byTarget[s.name()], warn))
 		}
 	}
 	return errors.Join(errs...)
 }
 
-func (s *spec) audit(ctx context.Context, o Options, warn func(Part)) (err error) {
+func (s *spec) audit(ctx context.Context, o Options, inFlight []lanelog.Job, warn func(Part)) (err error) {
 	t, err := s.server(o)
 	if err != nil {
 		return err
@@ -52,10 +54,15 @@ func (s *spec) audit(ctx context.Context, o Options, warn func(Part)) (err error
 	if len(counters) == 0 {
 		return nil
 	}
+	mode := readMode{wait: true, closing: map[string]bool{}}
+	for _, j := range inFlight {
+		mode.closing[j.Key] = true
+	}
 	var readings []reading
+	var closed bool
 	client, err := redis.Open(ctx, t.options)
 	if err == nil {
-		readings, err = readCounters(ctx, client, counters, true)
+		readings, closed, err = t.readEvidence(ctx, client, counters, mode)
 		err = errors.Join(err, closeAndWait(client))
 	}
 	if err != nil && ctx.Err() != nil {
@@ -63,21 +70,100 @@ func (s *spec) audit(ctx context.Context, o Options, warn func(Part)) (err error
 	} else if err != nil {
 		return errors.Join(connectError(t.name, err), t.evidence.Mark(counters, state.Outage))
 	}
-	if err := t.revokeLost(readings); err != nil {
+	say := func(format string, args ...any) { warn(Part{Name: t.name, Warning: fmt.Sprintf(format, args...)}) }
+	if err := t.revokeSetBack(readings); err != nil {
+		return err
+	}
+	if resent, err := t.resendVanished(readings); err != nil {
+		return err
+	} else if resent > 0 {
+		say("the key that counted %d acknowledged jobs with ids has vanished, so they are sent again; the set of ids deduplicates them", resent)
+	}
+	if err := t.revokeVanished(readings); err != nil {
 		return err
 	}
 	if unproven, err := t.anyUnproven(readings); err != nil {
 		return err
 	} else if unproven {
-		warn(Part{Name: t.name, Warning: unprovenWarning})
+		say("%s", unprovenWarning)
 	}
-	var found []state.Counter // a missing key keeps its warning until a run ends normally
+	if closed {
+		stored, notStored, err := settleInFlight(t.evidence, inFlight, readings)
+		if err != nil {
+			return err
+		}
+		if stored+notStored > 0 {
+			say("%d jobs of earlier runs were in doubt: %d of them were found in the server's count, and %d were never added", len(inFlight), stored, notStored)
+		}
+	}
+	return t.markBrief(readings)
+}
+
+// readEvidence reads the keys of counters. Any server's answer can clear a counter, but only a
+// primary's can show a loss or close a lane. So it asks for that if necessary, and reports whether it
+// got it. A healthy run thus needs only the permission for GET.
+func (t *server) readEvidence(ctx context.Context, client *redis.Client, counters []state.Counter, mode readMode) (_ []reading, primary bool, _ error) {
+	readings, err := readCounters(ctx, client, counters, mode)
+	if err != nil {
+		return nil, false, err
+	}
+	var suspect bool
+	for i := 0; i < len(readings) && !suspect && err == nil; i++ {
+		if r := readings[i]; r.setBack() || r.fails() {
+			var lines state.Set
+			lines, err = t.missing(r)
+			suspect = lines.Count() > 0
+		}
+	}
+	if needed := suspect || len(mode.closing) > 0; err != nil || !needed {
+		return readings, false, err
+	}
+	mode.primary = true
+	confirmed, err := readCounters(ctx, client, counters, mode)
+	switch refused := slices.ContainsFunc(confirmed, func(r reading) bool { return r.denied }); {
+	case err != nil || !refused:
+		return confirmed, true, err
+	case suspect:
+		return nil, false, fmt.Errorf("acknowledged jobs seem to be missing; to check that on the primary, user %s needs permission to "+
+			"EVAL, GET, SET and PEXPIRE with the keys %s:producer:*", cmp.Or(t.options.Username, "default"), t.key)
+	}
+	return readings, false, nil
+}
+
+// settleInFlight records which of jobs were appended and which were not, and returns their numbers.
+// The lanes in readings must be closed.
+func settleInFlight(evidence *state.Evidence, jobs []lanelog.Job, readings []reading) (nStored, nNotStored int64, _ error) {
+	lanes, counters := map[string]lanetrace.Record{}, map[string]state.Counter{}
 	for _, r := range readings {
 		if r.found {
-			found = append(found, r.Counter)
+			r.Number, r.Time = r.record.Number, time.Now().Unix()
+			lanes[r.Key], counters[r.Key] = r.record, r.Counter
 		}
-		if r.found && r.number > r.Number && !r.Recreatable { // jobs with ids are resent, not looked up
-			t.evidence.Ahead(r.Counter, r.number)
+	}
+	var stored, notStored state.Set
+	for i, verdict := range lanelog.Decide(jobs, lanes) {
+		switch j := jobs[i]; verdict {
+		case lanelog.Appended:
+			evidence.Add(counters[j.Key], j.Position, j.Line) // a later failover can still lose it
+			stored.Add(j.Line, j.Line)
+		case lanelog.NotAppended:
+			notStored.Add(j.Line, j.Line)
+		}
+	}
+	return stored.Count(), notStored.Count(), evidence.Correct(stored, notStored, state.Set{})
+}
+
+// markBrief marks the counters of earlier releases as checked, because their keys may expire at any
+// time. A missing key keeps its warning until a run ends normally.
+func (t *server) markBrief(readings []reading) error {
+	var found []state.Counter
+	for _, r := range readings {
+		if !r.found || r.Lasting {
+			continue
+		}
+		found = append(found, r.Counter)
+		if r.record.Number > r.Number && !r.Recreatable { // jobs with ids are resent, not looked up
+			t.evidence.Ahead(r.Counter, r.record.Number)
 		}
 	}
 	return t.evidence.Mark(found, state.Checked)
@@ -91,14 +177,21 @@ func (t *server) auditAtEnd(ctx context.Context) (keep bool, err error) {
 	if len(counters) == 0 {
 		return false, nil
 	}
-	readings, err := readCounters(ctx, t.client, counters, false)
+	readings, _, err := t.readEvidence(ctx, t.client, counters, readMode{})
 	halted := t.ordered != nil && t.ordered.isHalted()
 	if errors.Is(err, context.Canceled) && !halted { // an interruption is no evidence about the server
 		return true, nil
 	} else if err != nil {
-		return true, t.evidence.Mark(counters, state.Outage)
+		marked := t.evidence.Mark(counters, state.Outage)
+		if t.ordered != nil && t.ordered.warning() != "" {
+			return true, errors.Join(fmt.Errorf("%s: a key that counted acknowledged jobs has vanished, and the others cannot be read: %w", t.name, err), marked)
+		}
+		return true, marked
 	}
-	if err := t.revokeLost(readings); err != nil {
+	if err := t.revokeSetBack(readings); err != nil {
+		return true, err
+	}
+	if err := t.revokeVanished(readings); err != nil {
 		return true, err
 	}
 	unproven, err := t.anyUnproven(readings)
@@ -113,98 +206,62 @@ func (t *server) auditAtEnd(ctx context.Context) (keep bool, err error) {
 	return err != nil, err
 }
 
-// counters returns the journal's counters for t whose keys may exist or deserve a warning.
-func (t *server) counters() []state.Counter {
-	if t.evidence == nil {
-		return nil
+// missing returns the acknowledged lines that r does not count, and whose loss is not yet recorded.
+func (t *server) missing(r reading) (state.Set, error) {
+	if !r.found {
+		return t.evidence.LinesAfter(r.Key, 0)
 	}
-	return slices.DeleteFunc(t.evidence.Counters(t.name), func(c state.Counter) bool {
-		return c.Status != state.Outage && age(c) > counterMaxAge
-	})
+	return t.evidence.LinesAfter(r.Key, r.kept())
 }
 
-func age(c state.Counter) time.Duration { return time.Since(time.Unix(c.Time, 0)) }
-
-// revokeLost records the losses that readings prove, and returns them as a *submit.LossError.
-func (t *server) revokeLost(readings []reading) error {
-	var lost state.Set
+// missingIf returns the missing lines of the readings that match. It passes those found so far.
+func (t *server) missingIf(readings []reading, match func(r reading, found state.Set) bool) (found state.Set, _ error) {
 	for _, r := range readings {
-		// A failover that has set an older counter back has also lost the keys created after that.
-		if r.kept() >= r.Number || !r.found && (lost.Count() == 0 || !r.vanished()) {
-			continue
+		if match(r, found) {
+			lines, err := t.missing(r)
+			if err != nil {
+				return state.Set{}, err
+			}
+			found = found.Union(lines)
 		}
-		lines, err := t.evidence.LinesAfter(r.Key, r.kept())
-		if err != nil {
-			return err
-		}
-		lost = lost.Union(lines)
 	}
-	if lost.Count() == 0 {
+	return found, nil
+}
+
+// revokeSetBack records the losses that readings prove, and returns them as a *submit.LossError.
+func (t *server) revokeSetBack(readings []reading) error {
+	lines, err := t.missingIf(readings, func(r reading, lost state.Set) bool {
+		// A failover that has set an older counter back has also lost the keys created after that.
+		createdLater := lost.Count() > 0 && r.vanished()
+		return r.setBack() || createdLater
+	})
+	return cmp.Or(err, t.revoke(&submit.LossError{Lines: lines}))
+}
+
+// revokeVanished is like revokeSetBack for the jobs whose keys have vanished.
+func (t *server) revokeVanished(readings []reading) error {
+	lines, err := t.missingIf(readings, func(r reading, _ state.Set) bool { return r.fails() })
+	return cmp.Or(err, t.revoke(&submit.LossError{Lines: lines, Unproven: true}))
+}
+
+func (t *server) revoke(loss *submit.LossError) error {
+	if loss.Lines.Count() == 0 {
 		return nil
 	}
-	return errors.Join(&submit.LossError{Target: t.name, Lines: lost, Earlier: true}, t.evidence.Revoke(lost))
+	loss.Target, loss.Earlier = t.name, true
+	return errors.Join(loss, t.evidence.Revoke(loss.Lines))
+}
+
+// resendVanished makes this run resend the jobs with ids whose key has vanished, and returns their
+// number.
+func (t *server) resendVanished(readings []reading) (int64, error) {
+	lines, err := t.missingIf(readings, func(r reading, _ state.Set) bool { return r.Recreatable && r.fails() })
+	return lines.Count(), cmp.Or(err, t.evidence.Correct(state.Set{}, state.Set{}, lines))
 }
 
 // anyUnproven reports whether readings leave an acknowledged job at risk. A counter whose jobs were
 // all revoked has none.
 func (t *server) anyUnproven(readings []reading) (bool, error) {
-	for _, r := range readings {
-		if !r.unproven() {
-			continue
-		}
-		if lines, err := t.evidence.LinesAfter(r.Key, 0); err != nil || lines.Count() > 0 {
-			return true, err
-		}
-	}
-	return false, nil
-}
-
-// reading is a counter together with the value of its key, which is a producer's lane or that of an
-// idCounter.
-type reading struct {
-	state.Counter
-	found, denied    bool
-	number, previous int64
-}
-
-// kept returns the position up to which the server has the counter's acknowledged jobs.
-func (r reading) kept() int64 {
-	if r.number > r.Number { // an unacknowledged batch has run, perhaps after a failover
-		return r.previous
-	}
-	return r.number
-}
-
-// vanished reports whether the key is missing although it cannot have expired.
-func (r reading) vanished() bool { return !r.found && !r.denied && age(r.Counter) < counterMinAge }
-
-// unproven reports whether there is reason to suspect a loss that the key can no longer prove.
-func (r reading) unproven() bool {
-	return r.Status == state.Outage && !r.found || r.Status == state.Unchecked && r.vanished()
-}
-
-// readCounters reads the keys of counters. It waits through an outage only if wait is set.
-func readCounters(ctx context.Context, client *redis.Client, counters []state.Counter, wait bool) ([]reading, error) {
-	readings := make([]reading, len(counters))
-	return readings, inParallel(len(counters), func(i int) error {
-		r, get := &readings[i], new(retryingCmd)
-		r.Counter = counters[i]
-		if get.Reset("GET").Arg(r.Key); !wait {
-			get.FailFast().WithTimeout(probeTimeout)
-		}
-		err := client.Do(ctx, get)
-		if r.denied = denied(err); r.denied { // a run without --idempotent need not have that permission
-			return nil
-		} else if err != nil {
-			return err
-		}
-		value, err := get.Text()
-		if err == nil {
-			_, err = fmt.Sscanf(value, "%d %d", &r.number, &r.previous)
-		}
-		// The script for jobs with ids recreates a missing key, which proves as little as its absence.
-		recreated := r.Recreatable && r.number > r.Number && r.previous == 0
-		r.found = err == nil && !recreated
-		return nil
-	})
+	lines, err := t.missingIf(readings, func(r reading, found state.Set) bool { return found.Count() == 0 && r.unproven() })
+	return lines.Count() > 0, err
 }

@@ -74,7 +74,7 @@ func (b *idBatch) build(jobs []*orderedJob) {
 	}
 	head := []string{
 		"EVAL", batchScript, "3", t.key, t.idsKey, b.counter.key, t.verb(),
-		strconv.Itoa(width), fmt.Sprint(b.counter.next(len(jobs))), fmt.Sprint(counterTTL.Milliseconds()),
+		strconv.Itoa(width), fmt.Sprint(b.counter.next(len(jobs))), fmt.Sprint(b.counter.ttl.Milliseconds()),
 	}
 	if cap(b.eval) > 2*batchBytes {
 		b.eval = nil

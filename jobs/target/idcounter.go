@@ -9,11 +9,6 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-const (
-	counterTTL           = 10 * time.Minute // the counter's key expires this long after the last batch
-	counterDeleteTimeout = time.Second
-)
-
 // idCounter detects that the server has lost acknowledged jobs with ids. (For jobs without ids, the
 // Redis producer detects that with a key of its own.) A batch's number is the total of jobs sent up
 // to and including that batch. The counter's key holds "NUMBER PREVIOUS": the highest batch number
@@ -23,6 +18,7 @@ const (
 // Only the batch in flight may access the fields, except for the atomic vanished field.
 type idCounter struct {
 	key      string
+	ttl      time.Duration
 	last     int64     // number of the current batch
 	first    int64     // number of the batch before it
 	acked    int64     // position of the last acknowledged job among all jobs sent, from 1
@@ -34,12 +30,12 @@ type idCounter struct {
 
 // newIDCounter returns a counter for the stream or list named queue. Its key is named like a
 // producer's lane key, so that it has the same cluster slot and matches the same ACL pattern.
-func newIDCounter(queue string) *idCounter {
+func newIDCounter(queue string, ttl time.Duration) *idCounter {
 	tag := "{" + queue + "}:"
 	if hasHashTag(queue) {
 		tag = ""
 	}
-	return &idCounter{key: queue + ":producer:" + tag + rand.Text()}
+	return &idCounter{key: queue + ":producer:" + tag + rand.Text(), ttl: ttl}
 }
 
 // next starts a batch of the given number of jobs and returns its batch number.
@@ -54,7 +50,7 @@ func (c *idCounter) next(jobs int) int64 {
 func (c *idCounter) observe(previous int64) {
 	if previous > 0 {
 		c.lost = max(c.lost, c.acked-previous)
-	} else if c.acked > 0 && time.Since(c.renewed) < counterTTL {
+	} else if c.acked > 0 && time.Since(c.renewed) < c.ttl {
 		c.vanished.Store(true)
 	}
 }

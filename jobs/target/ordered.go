@@ -12,6 +12,7 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/defaults"
 	"github.com/fdengine/fullduplex/internal/lanetrace"
+	"github.com/fdengine/fullduplex/jobs/internal/lanelog"
 	"github.com/fdengine/fullduplex/jobs/state"
 	"github.com/fdengine/fullduplex/jobs/submit"
 	"github.com/fdengine/fullduplex/redis"
@@ -32,6 +33,8 @@ type ordered struct {
 	list     *redis.ListProducer   // nil for a stream
 	stream   *redis.StreamProducer // nil for a list
 	ids      *idSender
+	series   *lanelog.Series // nil without a journal
+	attached bool            // the producer reports to this ordered
 
 	onLoss       func(*submit.LossError) // may be nil
 	reporting    sync.Mutex              // makes a batch wait until the loss that it proves is journaled; taken before mu
@@ -48,6 +51,7 @@ type ordered struct {
 		idle    chan struct{} // closed when pending falls to 0; nil if no job waits for that
 		halted  bool          // a job could not be delivered, so no later one is sent
 
+		unsent  []int64 // with a series: the lines that the producer has accepted, and not yet put into a batch
 		acked   ackLog
 		batches []ackedBatch           // oldest first
 		latest  map[bool]state.Counter // for jobs with and without ids, as of the last acknowledged batch
@@ -74,6 +78,9 @@ func openOrdered(ctx context.Context, t *server, o Options) (q *ordered, err err
 	po := redis.ProducerOptions{Key: t.key, Replicas: o.Replicas, Timeout: timeout, StopOnFailure: true}
 	q = &ordered{t: t, onLoss: o.OnLoss}
 	q.mu.latest = map[bool]state.Counter{}
+	if o.Evidence != nil {
+		q.series = o.Evidence.Lanes().NewSeries(t.name)
+	}
 	if t.list {
 		q.list, err = redis.NewListProducer(t.client, po)
 		q.producer = q.list
@@ -84,7 +91,10 @@ func openOrdered(ctx context.Context, t *server, o Options) (q *ordered, err err
 	if err != nil {
 		return nil, err
 	}
-	if err := q.producer.Check(lanetrace.Context{Context: ctx, Tracer: q}); err != nil {
+	if err = q.producer.Check(lanetrace.With(ctx, q)); err == nil && !q.attached {
+		err = errors.New("the producer does not report its batches")
+	}
+	if err != nil {
 		return nil, errors.Join(t.explainProduceDenial(err, o.Replicas), closeAndWait(q.producer))
 	}
 	q.ids = startIDSender(q, o.Replicas, timeout)
@@ -109,7 +119,7 @@ func (q *ordered) submit(ctx context.Context, job submit.Job, ticket *submit.Tic
 			return err
 		}
 	}
-	if err := q.enter(ctx, ticket.Traits.Once); err != nil {
+	if err := q.enter(ctx, ticket); err != nil {
 		return err
 	}
 	switch {
@@ -124,7 +134,7 @@ func (q *ordered) submit(ctx context.Context, job submit.Job, ticket *submit.Tic
 	if err == nil {
 		return nil
 	}
-	q.leave()
+	q.withdraw(ticket)
 	if errors.Is(err, fdengine.ErrClosed) {
 		select {
 		case <-q.producer.Done(): // wait until the failure that closed the producer is reported
@@ -137,7 +147,8 @@ func (q *ordered) submit(ctx context.Context, job submit.Job, ticket *submit.Tic
 
 // enter waits until no job of the other kind (with or without an id) is pending, then counts one
 // job as pending. It fails if ctx is done or sending has stopped.
-func (q *ordered) enter(ctx context.Context, withID bool) error {
+func (q *ordered) enter(ctx context.Context, ticket *submit.Ticket) error {
+	withID := ticket.Traits.Once
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for q.mu.pending > 0 && q.mu.withIDs != withID && ctx.Err() == nil {
@@ -162,7 +173,20 @@ func (q *ordered) enter(ctx context.Context, withID bool) error {
 	}
 	q.mu.pending++
 	q.mu.withIDs = withID
+	if q.series != nil && !withID {
+		q.mu.unsent = append(q.mu.unsent, ticket.Line)
+	}
 	return nil
+}
+
+// withdraw undoes enter for a job that its sender has not accepted.
+func (q *ordered) withdraw(ticket *submit.Ticket) {
+	if q.series != nil && !ticket.Traits.Once {
+		q.mu.Lock()
+		q.mu.unsent = q.mu.unsent[:len(q.mu.unsent)-1]
+		q.mu.Unlock()
+	}
+	q.leave()
 }
 
 func (q *ordered) leave() {

@@ -28,10 +28,41 @@ type ackedBatch struct {
 	next, last int64 // positions of the jobs that are not yet settled
 }
 
+// keyTTL returns how long the keys of the counters outlast their last batch.
+func (q *ordered) keyTTL() time.Duration { return ttlOf(state.Counter{Lasting: q.series != nil}) }
+
+// Attached implements lanetrace.Tracer.
+func (q *ordered) Attached() time.Duration {
+	q.attached = true
+	return q.keyTTL()
+}
+
+// Sending implements lanetrace.Tracer.
+func (q *ordered) Sending(b lanetrace.Batch) error {
+	if q.series == nil {
+		return nil
+	}
+	if !b.Moved {
+		q.mu.Lock()
+		lines := q.mu.unsent[:b.Jobs]
+		q.mu.unsent = q.mu.unsent[b.Jobs:]
+		q.mu.Unlock()
+		q.series.Seal(lines)
+	}
+	return q.series.Sending(b.Key, b.Number-int64(b.Jobs))
+}
+
 // Acknowledged implements lanetrace.Tracer. The idSender calls it too.
 func (q *ordered) Acknowledged(b lanetrace.Batch) {
 	before := b.Number - int64(b.Jobs)
-	c := state.Counter{Target: q.t.name, Key: b.Key, Number: b.Number, Time: time.Now().Unix(), Recreatable: b.Key == q.ids.counter.key}
+	c := state.Counter{
+		Target: q.t.name, Key: b.Key, Number: b.Number, Time: time.Now().Unix(), Recreatable: b.Key == q.ids.counter.key, Lasting: q.series != nil,
+	}
+	if q.series != nil && !c.Recreatable {
+		for i := range b.Added {
+			q.series.Appended(i)
+		}
+	}
 	if c.Recreatable && q.t.evidence != nil && q.ids.counter.vanished.Load() {
 		q.noteVanished.Do(func() { q.recordVanished(c) })
 	}
@@ -49,6 +80,7 @@ func (q *ordered) recordVanished(c state.Counter) {
 	lines, _ := q.t.evidence.LinesAfter(c.Key, 0) // if the journal is unusable, the run still warns
 	c.Key += ":vanished"
 	q.t.evidence.AddAll(c, lines)
+	_ = q.t.evidence.Mark(nil, state.Unchecked) // syncs, before the next batch hides that the key is new
 }
 
 // record stores the acknowledgment of a job, so that a loss detected later can be mapped to input
@@ -134,14 +166,14 @@ func (q *ordered) probe(ctx context.Context, at progress) {
 	if at.counter.Key != "" {
 		asked = []state.Counter{at.counter}
 	}
-	switch readings, err := readCounters(ctx, q.t.reader, asked, false); {
+	switch readings, err := readCounters(ctx, q.t.reader, asked, readMode{}); {
 	case ctx.Err() != nil:
 	case err != nil && len(all) > 0:
 		_ = q.t.evidence.Mark(all, state.Outage) // the journal's next flush retries the write, or fails the run
 	case err == nil && at.counter.Key != "":
 		// A lower number alone proves nothing here, since this connection may lead to an old primary.
-		if r := readings[0]; r.found && r.number > r.Number && r.previous < r.Number {
-			q.lose(at, r.Number-r.previous)
+		if r := readings[0]; r.record.Number > r.Number && r.setBack() {
+			q.lose(at, r.Number-r.kept())
 		}
 	}
 }

@@ -134,7 +134,11 @@ func (t *server) verb() string {
 
 // Traits implements submit.Target.
 func (t *server) Traits(job submit.Job) submit.Traits {
-	return submit.Traits{Once: t.ids.deduplicates(job), Bare: t.list && t.body == bodyPayload}
+	traits := submit.Traits{Once: t.ids.deduplicates(job), Bare: t.list && t.body == bodyPayload}
+	if t.ordered != nil && !traits.Once {
+		traits.Series = t.ordered.series
+	}
+	return traits
 }
 
 // Submit implements submit.Target.
@@ -164,6 +168,9 @@ func (t *server) Shutdown(ctx context.Context) error {
 	var drained error
 	if t.ordered != nil {
 		drained = t.ordered.shutdown(ctx, keep)
+	}
+	if !keep {
+		t.deleteCounters(ctx)
 	}
 	_, err := t.client.Shutdown(ctx)
 	t.resender.wait()

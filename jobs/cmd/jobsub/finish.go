@@ -195,7 +195,8 @@ func (w *work) printAdvice(e runResult, open bool) {
 	case errors.Is(e.err, submit.ErrNoJobs):
 	case w.resume != "" && e.provedLoss():
 		w.say("run the same command again: it resends the lost jobs that have ids, and reports the others as maybe unless it finds them; " +
-			"add --maybe resend to send those too, at the risk of duplicates: they may have survived, or have run before the loss")
+			"add --maybe resend to send those too, at the risk of duplicates: they may have survived, or have run before the loss; " +
+			"--maybe skip accepts them as stored")
 	case w.resume != "" && errors.Is(e.err, submit.ErrCorrupt):
 		w.say("run the same command without --strict to skip that line and continue")
 	case w.resume == "" && e.err != nil && a.Lines > 0 && a.Open == 0:
@@ -204,7 +205,7 @@ func (w *work) printAdvice(e runResult, open bool) {
 		w.say("the first unfinished line is %d; --from-line %d restarts there, but may duplicate jobs up to line %d (start runs with --resume STATEFILE to avoid this)", a.Open, a.Open, a.Lines)
 	case w.resume != "" && a.Maybe > 0 && !w.options.ResendMaybe:
 		w.say("maybe=%d: running the same command again skips these jobs, unless the target deduplicates their ids; "+
-			"add --maybe resend to send them too, at the risk of duplicates", a.Maybe)
+			"add --maybe resend to send them too, at the risk of duplicates, or --maybe skip to accept them as stored", a.Maybe)
 	case w.resume != "" && (e.err != nil && e.began || open):
 		w.say("run the same command again to submit the remaining jobs")
 	}

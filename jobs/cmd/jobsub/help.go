@@ -53,8 +53,9 @@ ONCE OR TWICE
 RESUME
   --resume STATEFILE keeps a synced journal. After an interruption, a crash or a refusal (such as jobd's FULL), run the
   same command again. Acknowledged jobs are skipped. Jobs with an unknown outcome are resent if the target deduplicates
-  them; otherwise they are looked up (streams, body=job) or reported as maybe. The input may grow at its end, but the
-  part already read, the targets and the input options must stay the same.
+  them; otherwise they are looked up (streams, body=job) or reported as maybe. With --idempotent, the server's count
+  shows which jobs in flight were added, so even kill -9 leaves no maybe. The input may grow at its end, but the part
+  already read, the targets and the input options must stay the same.
 
 ACCOUNT
   account: accepted=N answered=N not_sent=N maybe=N lost=N duplicated=N rate=N/s [once=N known=N] [earlier=N]

@@ -58,9 +58,14 @@ func (w *work) origin(parts []target.Part) state.Origin {
 	return o
 }
 
-// audit checks that the targets still have the jobs that earlier runs acknowledged.
+// audit checks that the targets still have the jobs that earlier runs acknowledged, and settles those
+// that were in flight in a lane.
 func (w *work) audit(ctx context.Context, j *state.Journal) ([]target.Part, error) {
-	if j == nil || !slices.ContainsFunc(j.Past().Origin.Targets, func(p state.Place) bool { return len(j.Evidence().Counters(p.Name)) > 0 }) {
+	if j == nil {
+		return nil, nil
+	}
+	counted := slices.ContainsFunc(j.Past().Origin.Targets, func(p state.Place) bool { return len(j.Evidence().Counters(p.Name)) > 0 })
+	if !counted && j.Past().Doubts() == 0 {
 		return nil, nil
 	}
 	_, parts, _, err := target.Plan(w.to, w.target)

@@ -115,12 +115,12 @@ func TestResumeDoesNotWarnOfARepairedLoss(t *testing.T) {
 	}
 }
 
-// backdate makes the counters in a state file a day old.
+// backdate makes the counters in a state file older than the TTL of their keys.
 func backdate(t *testing.T, path, target string) {
 	j, err := state.Open(path)
 	require.NoError(t, err)
 	for _, c := range j.Evidence().Counters(target) {
-		c.Time = time.Now().Add(-24 * time.Hour).Unix()
+		c.Time = time.Now().Add(-31 * 24 * time.Hour).Unix()
 		j.Evidence().Add(c, 1, 1)
 	}
 	require.NoError(t, j.Close())

@@ -57,7 +57,7 @@ func submitCommand(s std, code *int) *cobra.Command {
 	fs.BoolVar(&w.verify, "verify", false, "read the jobs back and compare (about 40 bytes of memory per job, 80 for jobd)")
 	fs.BoolVar(&w.wait, "wait", false, "wait until the jobs have finished, and exit with 1 if any failed or was canceled; needs one jobd:// target")
 	fs.StringVar(&w.resume, "resume", "", "record progress in `STATEFILE`, and continue from it if it exists")
-	fs.StringVar(&f.maybe, "maybe", "list", "with --resume, what to do with jobs whose outcome stays unknown: list, or resend (may duplicate)")
+	fs.StringVar(&f.maybe, "maybe", "list", "with --resume, what to do with jobs whose outcome stays unknown: list, resend (may duplicate) or skip (may lose)")
 	fs.BoolVar(&w.failover, "failover", false, "use beanstalkd targets in order, moving on when one is draining, out of memory or down for --max-outage")
 	fs.BoolVar(&w.idempotent, "idempotent", false, "resend Redis jobs after a lost reply without duplicates, also those without an id, and keep their order")
 	fs.IntVar(&w.replicas, "replicas", 0, "acknowledge a Redis job only when `N` replicas hold it; implies --idempotent")
@@ -90,8 +90,8 @@ func (w *work) prepare(c *cobra.Command, f *submitFlags, args []string) (err err
 	if o.Format == submit.FormatLines && target.NeedJSON(w.to) {
 		bad("--format is lines: want ndjson, for a target with body=job")
 	}
-	if o.ResendMaybe = f.maybe == "resend"; !o.ResendMaybe && f.maybe != "list" {
-		bad("--maybe is %q: want list or resend", f.maybe)
+	if o.ResendMaybe, o.SkipMaybe = f.maybe == "resend", f.maybe == "skip"; !o.ResendMaybe && !o.SkipMaybe && f.maybe != "list" {
+		bad("--maybe is %q: want list or resend, or skip", f.maybe)
 	}
 	if w.target.Wait = w.wait; w.wait && !target.CanWait(w.to) {
 		bad("--wait is for one --to jobd://...: other targets do not know when a job has ended")

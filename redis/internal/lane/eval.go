@@ -29,8 +29,8 @@ const (
 
 // compileScript is the [Probe] of the verb Eval. The rest of ARGV is the user's source. A lane gets
 // no job unless that source compiles by itself, so a stray "end" cannot escape from its function.
-const compileScript = `local _, invalid = loadstring(ARGV[3], '@user_script')
-if not invalid then _, invalid = loadstring([[` + jobHead + `]] .. ARGV[3] .. '\n' .. [[` + jobTail + `]], '@user_script') end
+const compileScript = `local _, invalid = loadstring(ARGV[4], '@user_script')
+if not invalid then _, invalid = loadstring([[` + jobHead + `]] .. ARGV[4] .. '\n' .. [[` + jobTail + `]], '@user_script') end
 if invalid then return {err = 'ERR ' .. invalid .. '` + refusalMark + `the script'} end
 ` + begin
 
@@ -72,8 +72,8 @@ local function frame(ok, r)
  if type(r) == 'string' and #r <= 256 then return '$' .. #r .. '\r\n' .. r .. '\r\n' end
  return '-\r\n'
 end
-local k, a, batch, frames, n, nextKey, nextArg = {}, {}, {}, {}, 0, 3, 4
-for count, nk, firstKey, na, firstArg in string.gmatch(argv[3], '(%d+)x(%d+),(%d+),(%d+),(%d+)') do
+local k, a, batch, frames, n, nextKey, nextArg = {}, {}, {}, {}, 0, 3, 5
+for count, nk, firstKey, na, firstArg in string.gmatch(argv[4], '(%d+)x(%d+),(%d+),(%d+),(%d+)') do
  nk, firstKey, na, firstArg = nk + 0, firstKey + 1, na + 0, firstArg + 1
  for _ = 1, count + 0 do
   for i = firstKey, nk do k[i], nextKey = keys[nextKey], nextKey + 1 end

@@ -14,6 +14,7 @@
 package lane
 
 import (
+	"cmp"
 	"strings"
 	"time"
 )
@@ -37,8 +38,9 @@ const (
 // number. The zero value is a lane that does not exist yet.
 type Lane struct {
 	Name    string
-	Probed  bool // an empty test batch succeeded, so jobs may be sent
-	InDoubt bool // it is unknown whether the last batch was appended
+	TTL     time.Duration // how long the key outlasts its last batch; default [TTL]
+	Probed  bool          // an empty test batch succeeded, so jobs may be sent
+	InDoubt bool          // it is unknown whether the last batch was appended
 
 	renewed time.Time // the key's TTL began no earlier than this
 	last    uint64    // the highest batch number assigned so far
@@ -67,7 +69,9 @@ func hasTag(key string) bool {
 
 // Usable reports whether the lane's key was created on the server and has at least half of its TTL
 // left.
-func (l *Lane) Usable(now time.Time) bool { return l.Name != "" && now.Sub(l.renewed) < TTL/2 }
+func (l *Lane) Usable(now time.Time) bool {
+	return l.Name != "" && now.Sub(l.renewed) < cmp.Or(l.TTL, TTL)/2
+}
 
 // Next returns the number for a new batch with the given job count. Numbers advance by that count,
 // so the difference between two numbers is the number of jobs sent between them.
@@ -86,6 +90,10 @@ func (l *Lane) Applied(r Result, sent time.Time) (lost int) {
 	}
 	return lost
 }
+
+// Acked returns the number of the last batch with a job that was reported as added, or 0 if there is
+// none or it is known to be lost.
+func (l *Lane) Acked() uint64 { return l.acked }
 
 // Acknowledge records that jobs of the current batch are reported as added.
 func (l *Lane) Acknowledge() { l.acked = l.last }

@@ -32,6 +32,7 @@ func (r *Request) Parse(reply string) (Outcome, Result) {
 		return Unknown, Result{}
 	}
 	previous, appended, _ := strings.Cut(rest, " ")
+	previous, _, _ = strings.Cut(previous, ":")
 	result := Result{Repeat: status == "again"}
 	var err error
 	if result.Previous, err = strconv.ParseUint(previous, 10, 64); err != nil {

@@ -1,9 +1,11 @@
 package lane
 
 import (
+	"cmp"
 	"fmt"
 	"iter"
 	"strconv"
+	"time"
 
 	"github.com/fdengine/fullduplex/proto/resp"
 )
@@ -46,6 +48,8 @@ type Request struct {
 	Verb   Verb
 	Lane   string
 	Number uint64
+	Acked  uint64        // see Lane.Acked
+	TTL    time.Duration // of the lane; default [TTL]
 	Jobs   int
 	Words  int // total number of bulk strings in all jobs
 	Fast   bool
@@ -85,7 +89,7 @@ const (
 
 // Overhead returns an upper bound on the bytes of a request for key, excluding the jobs and the
 // argument with their layout. The verb Eval needs [Script.Overhead] more.
-func Overhead(key string) int { return len(addScript) + 5*len(key) + 512 }
+func Overhead(key string) int { return len(addScript) + 5*len(key) + 600 }
 
 // Frames returns the number of replies to r.
 func (r *Request) Frames() int {
@@ -129,9 +133,12 @@ func (r *Request) AppendTail(dst []byte) []byte {
 // appendEval appends an EVAL with the arguments that all scripts take. more is the number of
 // arguments that the caller will append after them.
 func (r *Request) appendEval(dst []byte, script string, more int) []byte {
-	dst = appendCommand(dst, r.Calls.KeyCount+2+more, "EVAL", script, strconv.Itoa(2+r.Calls.KeyCount), r.Key, r.Lane)
+	dst = appendCommand(dst, r.Calls.KeyCount+3+more, "EVAL", script, strconv.Itoa(2+r.Calls.KeyCount), r.Key, r.Lane)
 	dst = append(dst, r.Calls.Keys...)
-	return resp.AppendBulkInt(resp.AppendBulkUint(dst, r.Number), TTL.Milliseconds())
+	dst = resp.AppendBulkInt(resp.AppendBulkUint(dst, r.Number), cmp.Or(r.TTL, TTL).Milliseconds())
+	var positions [48]byte
+	acked := append(strconv.AppendUint(positions[:0], r.Acked, 10), ' ')
+	return resp.AppendBulk(dst, strconv.AppendUint(acked, r.Number-uint64(r.Jobs), 10))
 }
 
 // appendCommand appends a command that starts with words. more is the number of arguments that the

@@ -2,16 +2,25 @@ package lane
 
 // The scripts have no shebang: Redis 6.2 rejects it, and with one, later servers would refuse even
 // a repeat at maxmemory. KEYS are the queue and the lane, in that order because a sharding proxy
-// routes by the first. ARGV starts with the batch's number and the lane's TTL in milliseconds.
+// routes by the first. ARGV starts with the batch's number, the lane's TTL in milliseconds, and
+// Request.Acked and the position before the batch's first job, separated by a space.
 //
-// A lane holds "NUMBER PREVIOUS RESULT". PREVIOUS is the number that the lane held before the
-// batch. RESULT has a word for each append that succeeded, then "-" and the error if one failed;
+// A lane holds "NUMBER PREVIOUS RESULT". PREVIOUS starts with the number that the lane held before
+// the batch; lanetrace.Record describes the rest of it.
+// RESULT has a word for each append that succeeded, then "-" and the error if one failed;
 // evalScript has its own form. A script replies "gone", "stale", "ran PREVIOUS RESULT" or "again
 // PREVIOUS RESULT".
 
 // refusalMark marks an error that a script got before it changed anything. It separates the error
 // text from the name of the refused command.
 const refusalMark = " -- producer: "
+
+// describePrevious sets the variable previous for a new batch. It keeps the lane's gaps, and adds one
+// if the lane lacks acknowledged jobs.
+const describePrevious = `local acked, start = string.match(ARGV[3], '(%d+) (%d+)')
+local previous = last .. ':' .. start .. string.match(held, '^%d+ [%d:]*(%S*)')
+if last - acked < 0 then previous = previous .. '!' .. last .. '-' .. acked end
+`
 
 // begin is the common start of the append scripts. It returns early unless the batch is new, and
 // otherwise records the batch's number. That is the script's first write, so a server that refuses
@@ -30,25 +39,25 @@ if number - last < 0 then return 'stale' end
 if number == last then
  return refusal('PEXPIRE', redis.pcall('PEXPIRE', lane, ttl)) or 'again' .. string.sub(held, #last + 1)
 end
-local refused = refusal('SET', redis.pcall('SET', lane, number .. ' ' .. last .. ' ?', 'PX', ttl))
+` + describePrevious + `local refused = refusal('SET', redis.pcall('SET', lane, number .. ' ' .. previous .. ' ?', 'PX', ttl))
 if refused then return refused end
 `
 
 // finish is the common end of the append scripts. It stores the result in the deduplication key and
 // returns it.
-const finish = `redis.pcall('SET', lane, number .. ' ' .. last .. ' ' .. result, 'PX', ttl)
+const finish = `redis.pcall('SET', lane, number .. ' ' .. previous .. ' ' .. result, 'PX', ttl)
 return 'ran ' .. last .. ' ' .. result`
 
 // pushScript appends to a list. The rest of ARGV is the verb and the jobs.
-const pushScript = begin + `local r = redis.pcall(ARGV[3], key, unpack(ARGV, 4))
+const pushScript = begin + `local r = redis.pcall(ARGV[4], key, unpack(ARGV, 5))
 local result = type(r) == 'table' and '-' .. r.err or 'ok'
 ` + finish
 
 // addScript appends to a stream. The rest of ARGV is the argument of XADD that follows the key, the
 // [Layout], and the further arguments of each job.
-const addScript = begin + `local argv, call, unpack, first, ids, n, at = ARGV, redis.pcall, unpack, ARGV[3], {}, 0, 5
+const addScript = begin + `local argv, call, unpack, first, ids, n, at = ARGV, redis.pcall, unpack, ARGV[4], {}, 0, 6
 local function add()
- for width, count in string.gmatch(argv[4], '(%d+)x(%d+)') do
+ for width, count in string.gmatch(argv[5], '(%d+)x(%d+)') do
   width = width + 0
   for _ = 1, count + 0 do
    local r = call('XADD', key, first, unpack(argv, at, at + width - 1))
@@ -76,9 +85,9 @@ local ok, reply = pcall(function()
  if not held then return 'gone' end
  local last = string.match(held, '^%d+')
  if number - last <= 0 then return 'stale' end
- redis.call('SET', lane, number .. ' ' .. last .. ' ok', 'PX', ARGV[2])
+` + describePrevious + ` redis.call('SET', lane, number .. ' ' .. previous .. ' ok', 'PX', ARGV[2])
  result = 'ran ' .. last .. ' ok'
 end)
 if result then return result end
-redis.call('LTRIM', key, ARGV[3], ARGV[4])
+redis.call('LTRIM', key, ARGV[4], ARGV[5])
 return ok and reply or 'undone'`

@@ -1,0 +1,67 @@
+package lanetrace
+
+import (
+	"fmt"
+	"strings"
+)
+
+// Closed is the prefix that closes a lane. The producer's scripts read it as a batch number that is
+// higher than any other, and so refuse every batch.
+const Closed = "1000000000000000000 0 "
+
+// Record is the value of a lane's key: "NUMBER PREVIOUS:START!FROM-TO RESULT", with any number of gaps
+// "!FROM-TO". A new lane, and one of an earlier release, has neither START nor gaps.
+type Record struct {
+	Number   int64 // of the last batch that ran
+	Previous int64 // of the batch that ran before it
+	Start    int64 // the position before the first job of the last batch
+	Gaps     []Gap
+	// Result has "ok" for the jobs of a list, or an id for each job of a stream, and then "-" and the
+	// error if the server refused the rest. It is "?" if the script stopped halfway.
+	Result string
+}
+
+// Gap is the positions after From up to To. The producer had acknowledged jobs up to To when a batch
+// found the lane at From, so the server has lost them.
+type Gap struct{ From, To int64 }
+
+// Parse reads the value of a lane's key, which may be closed.
+func Parse(value string) (r Record, err error) {
+	number, rest, _ := strings.Cut(strings.TrimPrefix(value, Closed), " ")
+	previous, result, _ := strings.Cut(rest, " ")
+	parts := strings.Split(previous, "!")
+	if !strings.Contains(parts[0], ":") {
+		parts[0] += ":" + number
+	}
+	if _, err := fmt.Sscanf(number+" "+parts[0], "%d %d:%d", &r.Number, &r.Previous, &r.Start); err != nil {
+		return Record{}, err
+	}
+	for _, text := range parts[1:] {
+		var g Gap
+		if _, err := fmt.Sscanf(text, "%d-%d", &g.From, &g.To); err != nil {
+			return Record{}, err
+		}
+		r.Gaps = append(r.Gaps, g)
+	}
+	r.Result = result
+	return r, nil
+}
+
+// Appended returns, for each job of the last batch, whether it was appended. It returns nil if the
+// result does not show that.
+func (r Record) Appended() []bool {
+	jobs := int(r.Number - r.Start)
+	ids, _, refused := strings.Cut(" "+r.Result, " -")
+	added := len(strings.Fields(ids))
+	if r.Result == "ok" {
+		added = jobs
+	}
+	if r.Result == "?" || added > jobs || refused != (added < jobs) {
+		return nil
+	}
+	appended := make([]bool, jobs)
+	for i := range added {
+		appended[i] = true
+	}
+	return appended
+}

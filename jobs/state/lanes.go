@@ -1,0 +1,59 @@
+package state
+
+import (
+	"slices"
+	"time"
+
+	"github.com/fdengine/fullduplex/jobs/internal/lanelog"
+)
+
+// Lanes returns the record of the positions that this run's lines take in the lanes of producers.
+func (e *Evidence) Lanes() *lanelog.Log { return e.lanes }
+
+// syncLane writes fields of that record, and makes the lane at key a counter if it is none yet.
+func (e *Evidence) syncLane(target, key string, fields []string) error {
+	e.mu.Lock()
+	if e.sealLocked(); !slices.ContainsFunc(e.mu.counters, func(c Counter) bool { return c.Key == key }) {
+		c := Counter{Target: target, Key: key, Time: time.Now().Unix(), Lasting: true}
+		e.mu.counters, e.mu.receipts = append(e.mu.counters, c), append(e.mu.receipts, receipt{Counter: c})
+	}
+	e.mu.Unlock()
+	return e.j.write(record{lanes: fields})
+}
+
+// InFlight returns the lines in doubt that earlier runs last planned for a lane. It reads the whole
+// file if there is a line in doubt.
+func (e *Evidence) InFlight() ([]lanelog.Job, error) {
+	if e.j.past.Doubts() == 0 {
+		return nil, nil
+	}
+	has := func(s Set) func(int64) bool {
+		if len(s.r) == 0 {
+			return nil
+		}
+		return s.Has
+	}
+	return lanelog.Replay(func(yield func(lanelog.Entry, error) bool) {
+		for r, err := range e.j.records() {
+			if !yield(lanelog.Entry{Fields: r.lanes, Resent: has(r.resent.Union(r.resentInDoubt)), Lost: has(r.lost)}, err) {
+				return
+			}
+		}
+	}, e.j.past.Doubt)
+}
+
+// Correct durably records what a target has shown about lines of earlier runs, and applies it to
+// [Journal.Past]. Call it before the run reads that. The lines in doubt are either stored or not
+// stored; the latter has no effect on a line that an earlier send may have stored. The lines in
+// unproven were acknowledged, and are in doubt again until this or a later run sends them.
+func (e *Evidence) Correct(stored, notStored, unproven Set) error {
+	r := record{acked: stored, notAccepted: notStored.Clone(), lost: unproven}
+	for _, x := range e.j.past.Twice.r {
+		r.notAccepted.RemoveRange(x.First, x.Last)
+	}
+	if err := e.j.write(r); err != nil {
+		return err
+	}
+	e.j.past.apply(&r)
+	return nil
+}

@@ -1,0 +1,149 @@
+package target
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/fdengine/fullduplex/internal/lanetrace"
+	"github.com/fdengine/fullduplex/jobs/state"
+	"github.com/fdengine/fullduplex/redis"
+)
+
+const (
+	// The key of a counter expires this long after its last batch: without a journal or in that of an
+	// earlier release, and if it is state.Counter.Lasting.
+	counterTTL = 10 * time.Minute
+	lastingTTL = 30 * 24 * time.Hour
+
+	// probeTimeout limits reading a counter during a run or at its end.
+	probeTimeout         = 2 * time.Second
+	counterDeleteTimeout = time.Second
+)
+
+func ttlOf(c state.Counter) time.Duration {
+	if c.Lasting {
+		return lastingTTL
+	}
+	return counterTTL
+}
+
+func age(c state.Counter) time.Duration { return time.Since(time.Unix(c.Time, 0)) }
+
+// counters returns the journal's counters for t whose keys may exist or deserve a warning.
+// Unacknowledged batches renew a key, so it can outlive its TTL.
+func (t *server) counters() []state.Counter {
+	if t.evidence == nil {
+		return nil
+	}
+	return slices.DeleteFunc(t.evidence.Counters(t.name), func(c state.Counter) bool {
+		return !warnsWhenExpired(c) && age(c) > 2*ttlOf(c)
+	})
+}
+
+// warnsWhenExpired reports whether the jobs of c are at risk if its key can no longer be read.
+func warnsWhenExpired(c state.Counter) bool {
+	if c.Lasting {
+		return c.Status != state.Checked
+	}
+	return c.Status == state.Outage
+}
+
+// reading is a counter together with the value of its key, which is a producer's lane or that of an
+// idCounter.
+type reading struct {
+	state.Counter
+	found, denied bool
+	record        lanetrace.Record
+}
+
+// kept returns the position up to which the server has the counter's acknowledged jobs.
+func (r reading) kept() int64 {
+	if r.record.Number > r.Number { // an unacknowledged batch has run, perhaps after a failover
+		return r.record.Previous
+	}
+	return r.record.Number
+}
+
+// setBack reports whether the key lacks acknowledged jobs.
+func (r reading) setBack() bool { return r.found && r.kept() < r.Number }
+
+// vanished reports whether the key is missing although it cannot have expired. Its TTL starts when
+// its batch runs, which can be a batch's timeout before the acknowledgment.
+func (r reading) vanished() bool {
+	return !r.found && !r.denied && age(r.Counter) < ttlOf(r.Counter)-redis.MaxProducerTimeout
+}
+
+// fails reports whether the key has vanished, and that fails the run. A run that ends intact marks
+// its counters as checked before it deletes their keys.
+func (r reading) fails() bool { return r.Lasting && r.Status != state.Checked && r.vanished() }
+
+// unproven reports whether there is reason to suspect a loss that the key can no longer prove.
+func (r reading) unproven() bool {
+	if r.found {
+		return false
+	}
+	vanishedUnchecked := r.Status == state.Unchecked && r.vanished()
+	return warnsWhenExpired(r.Counter) || vanishedUnchecked
+}
+
+// readScript returns the value of a counter's key. It writes first, so a replica refuses it, but a
+// server at maxmemory does not. ARGV is the key's TTL in milliseconds, and the prefix that closes a
+// lane, or nothing. A second run returns the same record.
+const readScript = `redis.call('PEXPIRE', KEYS[1], ARGV[1])
+local held, closed = redis.call('GET', KEYS[1]), ARGV[2]
+if held and string.sub(held, 1, #closed) ~= closed then redis.call('SET', KEYS[1], closed .. held, 'PX', ARGV[1]) end
+return held`
+
+// readMode selects how readCounters reads.
+type readMode struct {
+	wait    bool            // wait through an outage
+	primary bool            // accept only the answer of a primary, which needs EVAL and PEXPIRE
+	closing map[string]bool // with primary: the keys of the lanes to close, which needs SET
+}
+
+// readCounters reads the keys of counters.
+func readCounters(ctx context.Context, client *redis.Client, counters []state.Counter, mode readMode) ([]reading, error) {
+	readings := make([]reading, len(counters))
+	return readings, inParallel(len(counters), func(i int) error {
+		r, get := &readings[i], new(retryingCmd)
+		r.Counter = counters[i]
+		if get.Reset("GET").Arg(r.Key); mode.primary {
+			prefix := ""
+			if mode.closing[r.Key] {
+				prefix = lanetrace.Closed
+			}
+			get.Reset("EVAL").Arg(readScript).Arg("1").Arg(r.Key).ArgInt(ttlOf(r.Counter).Milliseconds()).Arg(prefix).AllowReplay()
+		}
+		if !mode.wait {
+			get.FailFast().WithTimeout(probeTimeout)
+		}
+		err := client.Do(ctx, get)
+		if r.denied = denied(err); r.denied { // a run without --idempotent need not have that permission
+			return nil
+		} else if err != nil {
+			return err
+		}
+		value, err := get.Text()
+		if err == nil {
+			r.record, err = lanetrace.Parse(value)
+		}
+		// The script for jobs with ids recreates a missing key, which proves as little as its absence.
+		recreated := r.Recreatable && r.record.Number > r.Number && r.record.Previous == 0
+		r.found = err == nil && !recreated
+		return nil
+	})
+}
+
+// deleteCounters tries to delete the lasting keys of all runs. Those that remain expire.
+func (t *server) deleteCounters(ctx context.Context) {
+	var keys []string
+	for _, c := range t.counters() {
+		if c.Lasting {
+			keys = append(keys, c.Key)
+		}
+	}
+	if keys != nil {
+		_ = t.client.Do(ctx, redis.Del(keys...).FailFast().WithTimeout(counterDeleteTimeout))
+	}
+}
