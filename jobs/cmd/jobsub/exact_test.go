@@ -265,3 +265,42 @@ func reportedLines(t *testing.T, report string) map[int]bool {
 	}
 	return lines
 }
+
+// The batch of a killed run arrives after the resumed run has decided to send its jobs again.
+func TestALateBatchFindsItsLaneClosed(t *testing.T) {
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	b := &saboteur{t: t, server: s}
+	batches := 0
+	link := relay.Start(t, s.Addr(), relay.Options{OnLink: func(l *relay.Link) {
+		l.SetFilter(relay.Requests, func(_ context.Context, data []byte) []byte {
+			b.Lock()
+			defer b.Unlock()
+			switch {
+			case !bytes.Contains(data, []byte("\r\npayload\r\n")):
+			case b.victim == nil:
+				b.deliverLate()
+			case batches < 2:
+				batches++
+			default:
+				_ = b.victim.Kill()
+				b.victim, b.late = nil, [][]byte{bytes.Clone(data)}
+				return nil
+			}
+			return data
+		})
+	}})
+	args := []string{"submit", "--to", "redis://" + link.Addr() + "?stream=a", "--idempotent", "--quiet", "--window", "5",
+		"--resume", filepath.Join(t.TempDir(), "state"), file(t, script(strings.Repeat("n", 50)))}
+	b.Lock()
+	p := start(t, args...)
+	b.victim = p.Process
+	b.Unlock()
+	p.end(t)
+	b.Lock()
+	require.Len(t, b.late, 1)
+	b.Unlock()
+
+	code, _, errs := jobsub("", args...)
+	require.Zero(t, code, errs)
+	require.EqualValues(t, 50, s.Int("XLEN", "a"))
+}
