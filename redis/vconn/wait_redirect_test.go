@@ -69,11 +69,13 @@ func TestWaitFailsAfterTheTargetOfARedirectRestarts(t *testing.T) {
 			bystander.do([]string{"SET foo 1"}, "+OK")
 			require.Same(t, from, nodes.Master(int(cluster.Slot([]byte("foo")))))
 			require.Equal(t, len(clients), to.Int("DBSIZE"))
-			to.Kill9()
-			to.Restart()
+			// End the migration first: Valkey's replicas copy it, and one that is cut off keeps it.
 			for _, n := range []*testserver.Redis{from, to} {
 				n.Text("CLUSTER", "SETSLOT", fmt.Sprint(slot), "STABLE")
+				n.Text("CLUSTER", "SAVECONFIG")
 			}
+			to.Kill9()
+			to.Restart()
 			nodes.AwaitHealthy()
 			require.Zero(t, to.Int("DBSIZE"))
 			for path, c := range clients {
