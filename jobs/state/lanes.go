@@ -21,25 +21,47 @@ func (e *Evidence) syncLane(target, key string, fields []string) error {
 	return e.j.write(record{lanes: fields})
 }
 
-// InFlight returns the lines in doubt that earlier runs last planned for a lane. It reads the whole
-// file if there is a line in doubt.
+// InFlight returns the lines in doubt that earlier runs last planned for a lane. It omits those that
+// were recorded as lost after their last send, since no lane can clear them. It reads the whole file
+// if there is a line in doubt.
 func (e *Evidence) InFlight() ([]lanelog.Job, error) {
 	if e.j.past.Doubts() == 0 {
 		return nil, nil
 	}
-	has := func(s Set) func(int64) bool {
-		if len(s.r) == 0 {
-			return nil
-		}
-		return s.Has
+	lost, err := e.lostSinceSent()
+	if err != nil {
+		return nil, err
 	}
 	return lanelog.Replay(func(yield func(lanelog.Entry, error) bool) {
 		for r, err := range e.j.records() {
-			if !yield(lanelog.Entry{Fields: r.lanes, Resent: has(r.resent.Union(r.resentInDoubt)), Lost: has(r.lost)}, err) {
+			entry := lanelog.Entry{Fields: r.lanes}
+			if resent := r.resent.Union(r.resentInDoubt); len(resent.r) > 0 {
+				entry.Resent = resent.Has
+			}
+			if !yield(entry, err) {
 				return
 			}
 		}
-	}, e.j.past.Doubt)
+	}, func(line int64) bool { return e.j.past.Doubt(line) && !lost.Has(line) })
+}
+
+// lostSinceSent returns the lines that were recorded as lost, and not sent again after that.
+func (e *Evidence) lostSinceSent() (lost Set, _ error) {
+	if len(e.j.past.Lost.r) == 0 {
+		return lost, nil
+	}
+	for r, err := range e.j.records() {
+		if err != nil {
+			return lost, err
+		}
+		for _, x := range slices.Concat(r.resent.r, r.resentInDoubt.r) {
+			lost.RemoveRange(x.First, x.Last)
+		}
+		for _, x := range r.lost.r {
+			lost.Add(x.First, x.Last)
+		}
+	}
+	return lost, nil
 }
 
 // Correct durably records what a target has shown about lines of earlier runs, and applies it to

@@ -28,8 +28,6 @@ func Decide(jobs []Job, lanes map[string]lanetrace.Record) []Verdict {
 		lastBatch := lastBatches[j.Key]
 		inGap := slices.ContainsFunc(lane.Gaps, func(g lanetrace.Gap) bool { return g.From < j.Position && j.Position <= g.To })
 		switch {
-		case j.Lost:
-			verdicts[i] = Unknown
 		case j.Key == "" || j.Excluded:
 			verdicts[i] = NotAppended
 		case !found || inGap:

@@ -42,8 +42,8 @@ func TestDecide(t *testing.T) {
 			require.Equal(t, want, string(got), value)
 		}
 	}
-	jobs := []Job{{Key: "gone", Position: 1}, {Key: "k", Position: 1, Lost: true}, {Key: "k", Position: 1, Excluded: true}, {}}
-	require.Equal(t, []Verdict{Unknown, Unknown, NotAppended, NotAppended},
+	jobs := []Job{{Key: "gone", Position: 1}, {Key: "k", Position: 1, Excluded: true}, {}}
+	require.Equal(t, []Verdict{Unknown, NotAppended, NotAppended},
 		Decide(jobs, map[string]lanetrace.Record{"k": {Number: 2, Previous: 1, Start: 1, Result: "ok"}}))
 }
 
@@ -63,9 +63,8 @@ func TestLaterRecordsOverrideAPlan(t *testing.T) {
 	is := func(lines ...int64) func(int64) bool {
 		return func(line int64) bool { return slices.Contains(lines, line) }
 	}
-	require.Equal(t, []Job{{2, "t", "l", 1, false, false}, {3, "t", "k", 3, false, true}}, replay(t, []Entry{
+	require.Equal(t, []Job{{2, "t", "l", 1, false}, {3, "t", "k", 3, false}}, replay(t, []Entry{
 		{Fields: []string{"A,p,1-3", "A,a,t,k,0,1"}},
-		{Lost: is(2, 3)},
 		{Resent: is(1, 2), Fields: []string{"B,p,2"}},
 		{Fields: []string{"B,a,t,l,0,2"}},
 	}))

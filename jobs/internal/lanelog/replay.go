@@ -17,13 +17,12 @@ type Job struct {
 	Target, Key string // empty if no batch with the line was about to be sent
 	Position    int64
 	Excluded    bool // the job was refused, or failed without a position
-	Lost        bool // a loss was recorded for the line after it was planned
 }
 
 // Entry is one record of the journal.
 type Entry struct {
-	Fields       []string
-	Resent, Lost func(line int64) bool // nil if the record has no such line
+	Fields []string
+	Resent func(line int64) bool // nil if the record has no such line
 }
 
 type anchor struct {
@@ -71,11 +70,6 @@ func Replay(journal iter.Seq2[Entry, error], inDoubt func(line int64) bool) ([]J
 		}
 		if err != nil {
 			return nil, err
-		}
-		if entry.Lost != nil {
-			for line, j := range jobs {
-				j.Lost = j.Lost || entry.Lost(line)
-			}
 		}
 	}
 	sorted := make([]Job, 0, len(jobs))
