@@ -19,12 +19,13 @@ type LossError struct {
 	Unproven bool
 }
 
-// maxShownRanges is the maximum number of line ranges that the message of a LossError lists.
+// maxShownRanges is the maximum number of line ranges that a message lists.
 const maxShownRanges = 8
 
-func (e *LossError) Error() string {
+// listLines formats lines for a message.
+func listLines(lines state.Set) string {
 	var shown []string
-	for i, r := range e.Lines.Ranges() {
+	for i, r := range lines.Ranges() {
 		if i == maxShownRanges {
 			shown = append(shown, "...")
 			break
@@ -35,12 +36,16 @@ func (e *LossError) Error() string {
 			shown = append(shown, fmt.Sprintf("%d-%d", r.First, r.Last))
 		}
 	}
+	return strings.Join(shown, ", ")
+}
+
+func (e *LossError) Error() string {
 	if e.Unproven {
 		return fmt.Sprintf("%s: the server may have lost %d acknowledged jobs: the key that counted them has vanished, as in a flush or a restart "+
-			"from an older snapshot; they have survived if only that key was evicted: lines %s", e.Target, e.Lines.Count(), strings.Join(shown, ", "))
+			"from an older snapshot; they have survived if only that key was evicted: lines %s", e.Target, e.Lines.Count(), listLines(e.Lines))
 	}
 	return fmt.Sprintf("%s: the server has lost up to %d acknowledged jobs, probably in a failover: lines %s",
-		e.Target, e.Lines.Count(), strings.Join(shown, ", "))
+		e.Target, e.Lines.Count(), listLines(e.Lines))
 }
 
 // errLostEarlier is the outcome of a job that is not resent because an earlier run recorded it as
@@ -93,8 +98,42 @@ func (r *Run) JournalLoss(loss *LossError) error {
 // Abort takes the place of Run if losses are found before it. It accounts for and reports each
 // [*LossError] in cause, and returns cause joined with its own errors.
 func (r *Run) Abort(cause error) (Account, error) {
+	if lines := r.unacknowledged(); lines.Count() > 0 {
+		r.o.Notice(fmt.Sprintf("%d further lines were in flight when an earlier run stopped, and may never have been sent; "+
+			"--maybe skip would give up those that stay in doubt: lines %s", lines.Count(), listLines(lines)))
+	}
 	err := errors.Join(cause, r.revoke(lossesIn(cause)), r.report.flush())
 	return r.Account(), err
+}
+
+// unacknowledged returns the lines that earlier runs left in doubt without an acknowledgment.
+func (r *Run) unacknowledged() (lines state.Set) {
+	past := r.o.Past
+	lines.Add(1, past.Sent)
+	for _, x := range slices.Concat(past.Acked.Ranges(), past.Free.Ranges(), past.Lost.Ranges()) {
+		lines.RemoveRange(x.First, x.Last)
+	}
+	return lines
+}
+
+// skipped holds the lines that Options.SkipMaybe has accepted as stored.
+type skipped struct{ acknowledged, unacknowledged state.Set }
+
+func (s *skipped) add(line int64, past *state.Past) {
+	if past.Lost.Has(line) {
+		s.acknowledged.Add(line, line)
+	} else {
+		s.unacknowledged.Add(line, line)
+	}
+}
+
+func (s *skipped) report(notice func(string)) {
+	if n := s.acknowledged.Count(); n > 0 {
+		notice(fmt.Sprintf("--maybe skip accepted %d jobs as stored that the server had acknowledged and may have lost: lines %s", n, listLines(s.acknowledged)))
+	}
+	if n := s.unacknowledged.Count(); n > 0 {
+		notice(fmt.Sprintf("--maybe skip accepted %d jobs as stored that were never acknowledged, and may never have been sent: lines %s", n, listLines(s.unacknowledged)))
+	}
 }
 
 // revoke marks the input lines that the given errors name as lost, in the run's Account, the

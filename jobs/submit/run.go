@@ -41,6 +41,7 @@ type Run struct {
 	flusher  Flusher   // the target, if it can hold jobs
 	parts    []Account // one account per target, indexed by Traits.Part
 	failures reasons
+	skipped  skipped
 	corrupt  state.Set        // corrupt lines that no earlier run has reported
 	upto     int64            // last line recorded in the journal as about to be sent
 	tick     <-chan time.Time // fires when the journal is due for a flush; nil without a journal
@@ -90,6 +91,7 @@ func (r *Run) Run(ctx context.Context, in io.Reader, to Target) (Account, error)
 	err := r.read(ctx, f, to)
 	r.sendHeld(ctx)
 	f.end(in)
+	r.skipped.report(r.o.Notice)
 	// Keep only the first error from submitting and waiting, since it explains the most. Errors
 	// from the shutdown are joined to it.
 	if e := r.settleAll(ctx); err == nil {
@@ -184,6 +186,7 @@ func (r *Run) processItem(ctx context.Context, it *item, to Target) error {
 	resendable := traits.Once || traits.Resumable
 	if it.prior == inDoubt && r.o.SkipMaybe && !resendable {
 		it.prior = landed
+		r.skipped.add(it.job.Line, r.o.Past)
 	}
 	if it.prior == acked || it.prior == landed {
 		r.skip(it, traits)

@@ -266,11 +266,10 @@ func reportedLines(t *testing.T, report string) map[int]bool {
 	return lines
 }
 
-// The batch of a killed run arrives after the resumed run has decided to send its jobs again.
-func TestALateBatchFindsItsLaneClosed(t *testing.T) {
-	s := testserver.StartRedis(t, testserver.RedisOptions{})
+// killInFlight kills a run of 1,100 jobs as it sends line 1,050, and returns its arguments. That
+// batch reaches s just before the first one of the next run.
+func killInFlight(t *testing.T, s *testserver.Redis) []string {
 	b := &saboteur{t: t, server: s}
-	batches := 0
 	link := relay.Start(t, s.Addr(), relay.Options{OnLink: func(l *relay.Link) {
 		l.SetFilter(relay.Requests, func(_ context.Context, data []byte) []byte {
 			b.Lock()
@@ -279,9 +278,7 @@ func TestALateBatchFindsItsLaneClosed(t *testing.T) {
 			case !bytes.Contains(data, []byte("\r\npayload\r\n")):
 			case b.victim == nil:
 				b.deliverLate()
-			case batches < 2:
-				batches++
-			default:
+			case bytes.Contains(data, []byte("\r\npayload\r\n$4\r\n1050\r\n")):
 				_ = b.victim.Kill()
 				b.victim, b.late = nil, [][]byte{bytes.Clone(data)}
 				return nil
@@ -290,17 +287,35 @@ func TestALateBatchFindsItsLaneClosed(t *testing.T) {
 		})
 	}})
 	args := []string{"submit", "--to", "redis://" + link.Addr() + "?stream=a", "--idempotent", "--quiet", "--window", "5",
-		"--resume", filepath.Join(t.TempDir(), "state"), file(t, script(strings.Repeat("n", 50)))}
+		"--resume", filepath.Join(t.TempDir(), "state"), file(t, script(strings.Repeat("n", 1100)))}
 	b.Lock()
 	p := start(t, args...)
 	b.victim = p.Process
 	b.Unlock()
 	p.end(t)
 	b.Lock()
+	defer b.Unlock()
 	require.Len(t, b.late, 1)
-	b.Unlock()
+	return args
+}
 
-	code, _, errs := jobsub("", args...)
+func TestALateBatchFindsItsLaneClosed(t *testing.T) {
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	code, _, errs := jobsub("", killInFlight(t, s)...)
 	require.Zero(t, code, errs)
-	require.EqualValues(t, 50, s.Int("XLEN", "a"))
+	require.EqualValues(t, 1100, s.Int("XLEN", "a"))
+}
+
+func TestSkippingNamesTheJobsThatWereNeverAcknowledged(t *testing.T) {
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	args := killInFlight(t, s)
+	s.Text("FLUSHALL")
+	code, _, errs := jobsub("", args...)
+	require.Equal(t, exitFailed, code)
+	require.Regexp(t, `further lines were in flight .* may never have been sent.*: lines \d+-1100\n`, errs)
+
+	code, _, errs = jobsub("", append(args, "--maybe", "skip")...)
+	require.Zero(t, code, errs)
+	require.Regexp(t, `that the server had acknowledged and may have lost: lines 1`, errs)
+	require.Regexp(t, `that were never acknowledged, .*: lines \d+-1100\n`, errs)
 }
