@@ -38,7 +38,7 @@ func (p *Pipeline) Start(ctx context.Context) *StartedPipeline {
 		default:
 		}
 	}
-	wait := s.count()
+	counts, wait := s.count()
 	if wait != started.UntilQueued && started.InCallback() {
 		wait = started.UntilQueued
 	}
@@ -49,7 +49,7 @@ func (p *Pipeline) Start(ctx context.Context) *StartedPipeline {
 	case started.UntilAnswered:
 		on.answered = notify
 	}
-	s.sending.Go(func() { s.send(ctx, on, notify) })
+	s.sending.Go(func() { s.send(ctx, counts, on, notify) })
 	<-queued
 	return s
 }
@@ -66,39 +66,39 @@ func (p progress) answer() {
 	}
 }
 
-// count adds the pipeline to the count of each primary that it is likely to use, and returns the
-// longest wait that one of them asks for.
-func (s *StartedPipeline) count() (longest started.Wait) {
+// count adds the pipeline to the count of each primary that it is likely to use, and returns those
+// counts and the longest wait that one of them asks for.
+func (s *StartedPipeline) count() (counts []*started.Count, longest started.Wait) {
 	c, b := s.pipeline.target.shared, s.pipeline.batch
 	if c == nil { // Start waits for all replies anyway
-		return started.UntilQueued
+		return nil, started.UntilQueued
 	}
-	s.size.Commands, s.counts = b.count, s.firstCount[:0]
+	s.size.Commands, counts = b.count, s.firstCount[:0]
 	for _, part := range b.parts {
 		s.size.Bytes += part.Size()
 	}
 	if b.encodes {
-		s.counts = append(s.counts, c.node.started)
+		counts = append(counts, c.node.started)
 	}
 	for _, cmd := range b.cmds {
 		s.size.Bytes += cmd.args.Size()
-		if count := c.likelyNode(cmd).started; !slices.Contains(s.counts, count) {
-			s.counts = append(s.counts, count)
+		if count := c.likelyNode(cmd).started; !slices.Contains(counts, count) {
+			counts = append(counts, count)
 		}
 	}
-	s.counts = slices.DeleteFunc(s.counts, func(count *started.Count) bool {
+	counts = slices.DeleteFunc(counts, func(count *started.Count) bool {
 		counted, wait := count.Add(s.size)
 		longest = max(longest, wait)
 		return !counted
 	})
-	return longest
+	return counts, longest
 }
 
 // send is the goroutine of the pipeline. It calls done at its end. Package started recognizes it by
 // its name.
-func (s *StartedPipeline) send(ctx context.Context, on progress, done func()) {
+func (s *StartedPipeline) send(ctx context.Context, counts []*started.Count, on progress, done func()) {
 	defer func() {
-		for _, count := range s.counts {
+		for _, count := range counts {
 			count.Remove(s.size)
 		}
 		done()
@@ -117,8 +117,7 @@ type StartedPipeline struct {
 
 	// Start sets these fields.
 	size       started.Size
-	counts     []*started.Count // the counts that include the pipeline
-	firstCount [1]*started.Count
+	firstCount [1]*started.Count // backs the result of count; a slice would make the type incomparable
 
 	// The sending goroutine owns these fields, and then the first call of Wait.
 	pipeline Pipeline
