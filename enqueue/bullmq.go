@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/fdengine/fullduplex/enqueue/internal/jsontext"
+	"github.com/fdengine/fullduplex/internal/jsontext"
 	"github.com/fdengine/fullduplex/redis"
 )
 

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/fdengine/fullduplex/enqueue/internal/jsontext"
+	"github.com/fdengine/fullduplex/internal/jsontext"
 )
 
 // encoder converts jobs to the format of one framework's queue. It does no I/O.

@@ -10,6 +10,7 @@ import (
 	"unicode"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/lanetrace"
 	"github.com/fdengine/fullduplex/redis"
 )
 
@@ -125,6 +126,9 @@ var errExists error = &fdengine.CallError{Fate: fdengine.Answered, Cause: ErrExi
 // Check tests the producer's setup, as [redis.ListProducer.Check] does. For Sidekiq and asynq it also
 // registers the queue's name. It does not test the commands that store a job. Calling it is optional.
 func (p *Producer) Check(ctx context.Context) error {
+	if s, ok := p.encoder.(*sidekiq); ok && lanetrace.From(ctx) != nil {
+		s.traced = true
+	}
 	if err := p.senders.Check(ctx); err != nil {
 		return err
 	}

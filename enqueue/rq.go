@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/fdengine/fullduplex/enqueue/internal/jsontext"
-	"github.com/fdengine/fullduplex/enqueue/internal/pickle"
+	"github.com/fdengine/fullduplex/internal/jsontext"
+	"github.com/fdengine/fullduplex/internal/pickle"
 	"github.com/fdengine/fullduplex/redis"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/fdengine/fullduplex/enqueue/internal/jsontext"
+	"github.com/fdengine/fullduplex/internal/jsontext"
 	"github.com/fdengine/fullduplex/redis"
 )
 
@@ -56,6 +56,7 @@ while redis.call('ZADD', KEYS[1], 'NX', ARGV[1], job) == 0 do job = job .. ' ' e
 type sidekiq struct {
 	queue      string // as JSON
 	classRetry bool
+	traced     bool // a lanetrace.Tracer must know each job's lane, so the clock may not decide it
 }
 
 func (s *sidekiq) encode(m *message) (err error) {
@@ -82,7 +83,7 @@ func (s *sidekiq) encode(m *message) (err error) {
 	b = append(jsontext.AppendString(append(b, `,"jid":`...), m.id), `,"created_at":`...)
 	now := len(b)
 	b = appendSeconds(b, m.now)
-	if m.delayed() {
+	if routedByDue := s.traced && !m.Due.IsZero(); routedByDue || m.delayed() {
 		m.body, m.scratch = append(b, '}'), appendSeconds(m.scratch, m.dueBy(time.Microsecond))
 		m.keys, m.args = append(m.keys, "schedule"), append(m.args, m.scratch, m.body)
 		return nil

@@ -406,7 +406,7 @@ func (s *sender) result(next lane.Next, d *delivery) (r batcher.Result) {
 		} else if r.Added > 0 {
 			d.lane.Acknowledge()
 			if s.trace != nil {
-				s.trace.Acknowledged(lanetrace.Batch{Key: d.lane.Name, Number: int64(d.number), Jobs: d.content.Jobs, Added: r.Added})
+				s.trace.Acknowledged(lanetrace.Batch{Key: d.lane.Name, Number: int64(d.number), Jobs: d.content.Jobs, Added: r.Added, Failed: d.result.Failed})
 			}
 			s.succeeded.Store(new(time.Now()))
 			if d.sends == 1 {

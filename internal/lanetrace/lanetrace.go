@@ -16,10 +16,13 @@ type Batch struct {
 	Number int64
 	Jobs   int
 	Moved  bool // for Sending: these are the jobs of the batch before, whose lane was lost before it ran
-	Added  int  // for Acknowledged: how many leading jobs were appended; at least 1
+	Added  int  // for Acknowledged: how many leading jobs were appended, or had their script run; at least 1
+
+	Failed map[int]string // for Acknowledged: the errors of those among them whose script failed, by index
 }
 
-// Tracer receives the events of a producer with one lane.
+// Tracer receives the events of a producer with one lane. A producer for Sidekiq has a second lane,
+// for all jobs whose Due is not zero; the Tracer's owner must not use both at the same time.
 type Tracer interface {
 	// Attached is called once the producer uses the Tracer. It returns how long the producer's lanes
 	// must outlast their last batch, or 0 for the default.

@@ -2,6 +2,7 @@ package lanetrace
 
 import (
 	"fmt"
+	"strconv"
 	"strings"
 )
 
@@ -17,7 +18,8 @@ type Record struct {
 	Start    int64 // the position before the first job of the last batch
 	Gaps     []Gap
 	// Result has "ok" for the jobs of a list, or an id for each job of a stream, and then "-" and the
-	// error if the server refused the rest. It is "?" if the script stopped halfway.
+	// error if the server refused the rest. It is "?" if the script stopped halfway. For the jobs of
+	// a script producer it has one RESP frame each, which is a blob error if the job failed.
 	Result string
 }
 
@@ -51,6 +53,9 @@ func Parse(value string) (r Record, err error) {
 // result does not show that.
 func (r Record) Appended() []bool {
 	jobs := int(r.Number - r.Start)
+	if strings.HasSuffix(r.Result, "\r\n") {
+		return succeeded(r.Result, jobs)
+	}
 	ids, _, refused := strings.Cut(" "+r.Result, " -")
 	added := len(strings.Fields(ids))
 	if r.Result == "ok" {
@@ -64,4 +69,26 @@ func (r Record) Appended() []bool {
 		appended[i] = true
 	}
 	return appended
+}
+
+// succeeded is Appended for the frames of a script producer.
+func succeeded(frames string, jobs int) (ok []bool) {
+	for frames != "" {
+		kind := frames[0]
+		header, rest, whole := strings.Cut(frames[1:], "\r\n")
+		if kind == '$' || kind == '!' {
+			size, err := strconv.Atoi(header)
+			if whole = err == nil && size >= 0 && size+2 <= len(rest); whole {
+				rest = rest[size+2:]
+			}
+		}
+		if !whole {
+			return nil
+		}
+		ok, frames = append(ok, kind != '!'), rest
+	}
+	if len(ok) != jobs {
+		return nil
+	}
+	return ok
 }

@@ -25,8 +25,10 @@ func TestDecide(t *testing.T) {
 		"7 6:6!2-4 ok":            "aa??aaa",
 		"6 2:2 -OOM no":           "aannnnn",
 		"6 2:2 1-0 1-1 -ERR a -b": "aaaannn",
-		"6 2:2 ?":                 "aa????n",
-		"6 2:2 1-0":               "aa????n",
+		"6 2:2 _\r\n!4\r\n:\r\n \r\n$1\r\n!\r\n:0\r\n": "aaanaan",
+		"6 2:2 _\r\n!9\r\n_\r\n":                       "aa????n",
+		"6 2:2 ?":                                      "aa????n",
+		"6 2:2 1-0":                                    "aa????n",
 	} {
 		for _, prefix := range []string{"", lanetrace.Closed} {
 			record, err := lanetrace.Parse(prefix + value)

@@ -12,7 +12,7 @@ import (
 	"unicode/utf16"
 	"unicode/utf8"
 
-	"github.com/fdengine/fullduplex/enqueue/internal/jsontext"
+	"github.com/fdengine/fullduplex/internal/jsontext"
 )
 
 // The opcodes, under their names in Python's pickletools.
