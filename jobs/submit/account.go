@@ -19,7 +19,7 @@ type Account struct {
 	Told     int64 `json:"corrupt_told"` // Corrupt lines that an earlier, uninterrupted run already reported
 	Earlier  int64 `json:"earlier"`      // jobs skipped because an earlier run delivered them; not counted in Accepted
 	Once     int64 `json:"once"`         // Answered jobs stored exactly once, because the target deduplicates by id
-	Known    int64 `json:"known"`        // Once jobs whose id the target already had, so it added nothing
+	Known    int64 `json:"known"`        // Answered jobs whose id the target already had, so it added nothing
 	Lines    int64 `json:"lines"`        // number of the last line processed
 	// Open is the first line whose job failed or was lost, or the corrupt line that stopped the
 	// run. It is 0 if there is none.
@@ -46,11 +46,11 @@ func (a Account) Rate() float64 {
 
 // String returns the summary line that is printed at the end of every run. Counts that were not
 // verified are shown as "?". The counts "once", "earlier" and "corrupt" appear only if they are
-// nonzero, and "known" appears together with "once".
+// nonzero, except that "once" and "known" appear together.
 func (a Account) String() string {
 	s := fmt.Sprintf("account: accepted=%d answered=%d not_sent=%d maybe=%d lost=%s duplicated=%s rate=%.0f/s",
 		a.Accepted, a.Answered, a.NotSent, a.Maybe, known(a.Lost), known(a.Duplicated), a.Rate())
-	if a.Once > 0 {
+	if a.Once+a.Known > 0 {
 		s += fmt.Sprintf(" once=%d known=%d", a.Once, a.Known)
 	}
 	if a.Earlier > 0 {
@@ -88,5 +88,7 @@ func (a *Account) settle(t *Ticket) {
 		if t.Known {
 			a.Known++
 		}
+	case t.Traits.Recognizes && t.Known:
+		a.Known++
 	}
 }

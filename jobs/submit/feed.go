@@ -77,6 +77,9 @@ func startFeed(in io.Reader, o Options, landed *state.Set) *feed {
 			f.items = max(1, min(f.items, int(o.Rate/10)))
 		}
 	}
+	if o.MaxBacklog != nil { // the backlog is checked between batches
+		f.items = min(f.items, o.Window)
+	}
 	go f.run(l, newParser(o), o.FromLine)
 	return f
 }

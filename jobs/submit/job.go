@@ -23,6 +23,9 @@ type Job struct {
 	Own     bool   // ID came from the input and was not generated
 	JSON    bool   // Payload is JSON text
 
+	OwnQueue bool // Queue came from the input
+	Row      bool // Payload is the object that stands for a table row
+
 	Schedule *Schedule // nil if the job has none; see Input.Scheduling
 }
 
@@ -55,7 +58,17 @@ type Traits struct {
 	Resumable bool // the target generates the same id in a resumed run, so resending is safe; see Ticket.Resumed
 	Tracked   bool // the target keeps a record of the job after it has ended; see Ledger.FoundEnded
 
+	Recognizes bool // the target reports an id that it holds as Ticket.Known, but may forget it, so Once is false
+
 	Series *lanelog.Series // records the job's position in a lane; nil if it gets none
+
+	Fingerprinter Fingerprinter // set with Bare if a read-back returns fingerprints instead of payloads
+}
+
+// Fingerprinter belongs to a Target that stores jobs in a form from which the payload cannot be recovered.
+type Fingerprinter interface {
+	// Fingerprint returns what a read-back of job yields as its payload.
+	Fingerprint(job Job) []byte
 }
 
 // Target is the destination of a run's jobs, such as a Redis list or a jobd queue.

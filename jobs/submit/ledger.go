@@ -48,6 +48,9 @@ func NewLedger() *Ledger {
 
 // keyOf returns the hash of those fields of a job that a read-back of its target returns.
 func keyOf(job Job, t Traits) uint64 {
+	if t.Fingerprinter != nil {
+		job.Payload = t.Fingerprinter.Fingerprint(job)
+	}
 	if t.Bare {
 		return key(nil, nil, job.Payload)
 	}

@@ -21,7 +21,7 @@ var (
 	errIncomplete   = errors.New("the JSON object is not complete: want one object per line")
 	errMore         = errors.New("want nothing after the object")
 	errNoPayload    = errors.New(`no field "payload" (--raw submits whole JSON values, --format lines any lines)`)
-	errUnknownField = errors.New("unknown field, want id, queue and payload, or for jobd also priority, due, tries, backoff_ms and timeout_ms (--raw submits the whole object as the payload)")
+	errUnknownField = errors.New("unknown field, want id, queue and payload, or for jobd and frameworks also priority, due, tries, backoff_ms and timeout_ms (--raw submits the whole object as the payload)")
 	errTwice        = errors.New("appears twice")
 	errID           = errors.New("want a string or a whole number, without fraction or exponent")
 	errQueue        = errors.New("want a string")
@@ -57,7 +57,7 @@ func (p *objectParser) parse(text []byte, job *Job) error {
 	}
 	job.ID, job.Payload = id, o.payload
 	if len(queue) > 0 {
-		job.Queue = queue
+		job.Queue, job.OwnQueue = queue, true
 	}
 	job.Schedule, err = p.schedule(&o)
 	return err

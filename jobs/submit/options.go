@@ -22,7 +22,11 @@ type Options struct {
 	Drain    time.Duration // how long an interrupted run waits for replies; default 10 s, negative = no wait
 	Strict   bool          // stop the run at the first corrupt line
 
-	Input  Input             // format-specific parsing options, such as the CSV delimiter
+	Input Input // format-specific parsing options, such as the CSV delimiter
+	// MaxBacklog pauses the run while more jobs than that wait in the target, which must be Backlogged.
+	// The run itself exceeds it by at most Window. nil means no limit.
+	MaxBacklog *int64
+
 	Notice func(text string) // receives warnings about the input, on the goroutine of Run
 
 	Past        *state.Past    // progress of earlier runs on the same input; nil = none. See CheckInput

@@ -73,7 +73,7 @@ func (p *parser) record(r records.Record) (job Job, ok bool, err error) {
 		job.ID, job.Own = r.ID, true
 	}
 	if len(r.Queue) > 0 {
-		job.Queue = r.Queue
+		job.Queue, job.OwnQueue = r.Queue, true
 	}
 	return job, ok, err
 }
@@ -104,6 +104,7 @@ func (p *parser) parse(line []byte, number int64) (job Job, ok bool, err error) 
 		return Job{}, true, err
 	}
 	job.Own, job.JSON = len(job.ID) > 0, p.format != FormatLines
+	job.Row = p.format == FormatCSV || p.format == FormatTSV
 	if !job.Own {
 		p.id = append(p.id[:0], p.prefix...)
 		p.id = strconv.AppendInt(p.id, number, 10)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync/atomic"
 	"time"
 
 	"github.com/fdengine/fullduplex/carry"
@@ -33,6 +34,7 @@ type Run struct {
 	o        Options
 	outcomes *outcomeQueue
 	pace     *pacer
+	paused   atomic.Int64 // see Paused
 	landed   state.Set
 	report   *reportWriter
 	free     []*Ticket // unused tickets; the goroutine of Run owns this field and those below
@@ -42,6 +44,7 @@ type Run struct {
 	parts    []Account // one account per target, indexed by Traits.Part
 	failures reasons
 	skipped  skipped
+	room     room
 	corrupt  state.Set        // corrupt lines that no earlier run has reported
 	upto     int64            // last line recorded in the journal as about to be sent
 	tick     <-chan time.Time // fires when the journal is due for a flush; nil without a journal
@@ -127,6 +130,9 @@ func (r *Run) read(ctx context.Context, f *feed, to Target) error {
 			}
 			if b.formatErr != nil {
 				return b.formatErr
+			}
+			if err := r.awaitRoom(ctx, b, to); err != nil {
+				return err
 			}
 			if err := r.announce(b, to); err != nil {
 				return err

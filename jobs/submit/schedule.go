@@ -14,7 +14,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// Schedule holds the optional fields of a job that only jobd supports. They mean the same as in
+// Schedule holds the optional fields of a job that only jobd and frameworks support. They mean the same as in
 // [wire.Job], and have the names of jobd's HTTP API in the input.
 type Schedule struct {
 	Priority int
@@ -25,7 +25,7 @@ type Schedule struct {
 }
 
 var (
-	errNeedsJobd = errors.New("only jobd targets support priority, due, tries, backoff_ms and timeout_ms")
+	errNeedsJobd = errors.New("only jobd targets support priority, due, tries, backoff_ms and timeout_ms; the queues of frameworks support some of them")
 	errNumber    = errors.New("want a whole number")
 	errDue       = errors.New(`want an RFC 3339 time with a zone, from 1970 on, such as "2030-01-31T09:00:00Z"`)
 )

@@ -18,15 +18,15 @@ type ackLog struct {
 	dropped state.Range // covers all ranges dropped because the log was full; zero if none
 }
 
-// ackRange is a run of consecutive lines whose jobs either all have an id or all have none.
+// ackRange is a run of consecutive lines whose jobs had the same sender; see ordered.
 type ackRange struct {
 	state.Range
-	withID bool
+	second bool
 }
 
-func (l *ackLog) add(line int64, withID bool) {
+func (l *ackLog) add(line int64, second bool) {
 	n := len(l.ranges)
-	if n > 0 && l.ranges[n-1].Last == line-1 && l.ranges[n-1].withID == withID {
+	if n > 0 && l.ranges[n-1].Last == line-1 && l.ranges[n-1].second == second {
 		l.ranges[n-1].Last = line
 		return
 	}
@@ -37,20 +37,20 @@ func (l *ackLog) add(line int64, withID bool) {
 		l.dropped.Last = l.ranges[n/2-1].Last
 		l.ranges = slices.Delete(l.ranges, 0, n/2)
 	}
-	l.ranges = append(l.ranges, ackRange{state.Range{First: line, Last: line}, withID})
+	l.ranges = append(l.ranges, ackRange{state.Range{First: line, Last: line}, second})
 }
 
-// doubtful returns the lines whose jobs may be missing after the server lost data. withID selects
-// the kind of job for which the loss was detected: those with ids or those without. The lost argument
+// doubtful returns the lines whose jobs may be missing after the server lost data. second selects
+// the kind of job for which the loss was detected: those of the second sender or the first. The lost argument
 // counts the missing jobs, which are the newest of that kind.
 //
 // A failover loses a suffix of all writes, so jobs of the other kind are in doubt back to the last
 // surviving job of the selected kind.
-func (l *ackLog) doubtful(withID bool, lost int64) (lines state.Set) {
+func (l *ackLog) doubtful(second bool, lost int64) (lines state.Set) {
 	var found []state.Range // newest first
 	reached := false        // the scan has reached the last surviving job
 	for _, r := range slices.Backward(l.ranges) {
-		if r.withID == withID {
+		if r.second == second {
 			n := r.Last - r.First + 1
 			if reached = n > lost; reached {
 				r.First = r.Last - lost + 1

@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync/atomic"
 
+	"github.com/fdengine/fullduplex/jobs/internal/framework"
 	"github.com/fdengine/fullduplex/jobs/submit"
 )
 
@@ -13,6 +14,9 @@ type dry struct {
 	Target // not connected; used only for Traits and Parts
 	body   body
 	bytes  *atomic.Int64
+
+	checker *framework.Checker        // nil unless the target is the queue of a framework
+	preview func(target, call string) // nil after the first job
 }
 
 // Plan returns a dry-run version of the target that specs describe. It connects to nothing, accepts
@@ -25,7 +29,12 @@ func Plan(specs []string, o Options) (t submit.Target, parts []Part, payload *at
 	payload = new(atomic.Int64)
 	var ts []Target
 	for _, s := range parsed {
-		d := dry{bytes: payload, body: s.body}
+		d := &dry{bytes: payload, body: s.body, preview: o.Preview}
+		if s.queue != nil {
+			if d.checker, err = s.queue.NewChecker(); err != nil {
+				return nil, nil, nil, err
+			}
+		}
 		switch s.scheme {
 		case "embedded", "jobd":
 			d.Target = s.controller(o)
@@ -49,9 +58,14 @@ func Plan(specs []string, o Options) (t submit.Target, parts []Part, payload *at
 }
 
 // Submit implements submit.Target.
-func (d dry) Submit(_ context.Context, job submit.Job, t *submit.Ticket, done submit.Done) error {
+func (d *dry) Submit(_ context.Context, job submit.Job, t *submit.Ticket, done submit.Done) error {
 	if d.body == bodyJob && !job.JSON {
 		return ErrBody
+	}
+	if d.checker != nil {
+		if err := d.checkDry(job); err != nil {
+			return err
+		}
 	}
 	d.bytes.Add(int64(len(job.Payload)))
 	done.Done(t, nil)
@@ -59,7 +73,7 @@ func (d dry) Submit(_ context.Context, job submit.Job, t *submit.Ticket, done su
 }
 
 // Shutdown implements submit.Target.
-func (d dry) Shutdown(context.Context) error { return nil }
+func (d *dry) Shutdown(context.Context) error { return nil }
 
 // Close implements Target.
-func (d dry) Close() error { return nil }
+func (d *dry) Close() error { return nil }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/enqueue"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/defaults"
 	"github.com/fdengine/fullduplex/internal/lanetrace"
@@ -20,21 +21,23 @@ import (
 
 var errHalted = errors.New("an earlier job could not be delivered")
 
-// ordered implements Options.Idempotent for one stream or list. Jobs without an id are sent by a
-// single-lane Redis producer, and jobs with an id by an idSender. To preserve the order of
-// submission, a job waits until the other sender has no pending jobs.
+// ordered implements Options.Idempotent for one stream, list or queue of a framework. Jobs are sent by
+// a single-lane producer, or by a second sender: an idSender for the jobs with an id of a stream or
+// list, and another lane for the due jobs of Sidekiq. To preserve the order of submission, a job waits
+// until the other sender has no pending jobs.
 //
 // A failed batch stops its sender before the next batch can be sent: the producer closes itself,
 // and the idSender reports outcomes on its sending goroutine. A batch that reveals the loss of
 // earlier jobs succeeds, but stops both senders.
 type ordered struct {
-	t        *server
-	producer producer
-	list     *redis.ListProducer   // nil for a stream
-	stream   *redis.StreamProducer // nil for a list
-	ids      *idSender
-	series   *lanelog.Series // nil without a journal
-	attached bool            // the producer reports to this ordered
+	t         *server
+	producer  producer
+	list      *redis.ListProducer // producer is one of these three
+	stream    *redis.StreamProducer
+	framework *enqueue.Producer
+	ids       *idSender
+	series    *lanelog.Series // nil without a journal
+	attached  bool            // the producer reports to this ordered
 
 	onLoss       func(*submit.LossError) // may be nil
 	reporting    sync.Mutex              // makes a batch wait until the loss that it proves is journaled; taken before mu
@@ -47,19 +50,19 @@ type ordered struct {
 	mu struct {
 		sync.Mutex
 		pending int           // jobs submitted and not settled
-		withIDs bool          // whether the pending jobs have ids
+		second  bool          // whether the pending jobs belong to the second sender
 		idle    chan struct{} // closed when pending falls to 0; nil if no job waits for that
 		halted  bool          // a job could not be delivered, so no later one is sent
 
 		unsent  []int64 // with a series: the lines that the producer has accepted, and not yet put into a batch
 		acked   ackLog
 		batches []ackedBatch           // oldest first
-		latest  map[bool]state.Counter // for jobs with and without ids, as of the last acknowledged batch
+		latest  map[bool]state.Counter // for the second sender and the first, as of the last acknowledged batch
 		loss    error                  // the first *submit.LossError, or nil
 	}
 }
 
-// producer is the set of methods common to redis.ListProducer and redis.StreamProducer.
+// producer is the set of methods common to the producers.
 type producer interface {
 	Check(context.Context) error
 	Shutdown(context.Context) (fdengine.Report, error)
@@ -81,10 +84,15 @@ func openOrdered(ctx context.Context, t *server, o Options) (q *ordered, err err
 	if o.Evidence != nil {
 		q.series = o.Evidence.Lanes().NewSeries(t.name)
 	}
-	if t.list {
+	switch {
+	case t.queue != nil:
+		po.Key = ""
+		q.framework, err = t.queue.NewProducer(t.client, po)
+		q.producer = q.framework
+	case t.list:
 		q.list, err = redis.NewListProducer(t.client, po)
 		q.producer = q.list
-	} else {
+	default:
 		q.stream, err = redis.NewStreamProducer(t.client, po)
 		q.producer = q.stream
 	}
@@ -113,13 +121,16 @@ func (q *ordered) submit(ctx context.Context, job submit.Job, ticket *submit.Tic
 		j.pushed, j.added = j.settle, func(_ string, err error) { j.settle(err) }
 		ticket.Carrier = j
 	}
-	j.q, j.ticket, j.done = q, ticket, done
+	j.q, j.ticket, j.done, j.second = q, ticket, done, ticket.Traits.Once
+	if q.framework != nil {
+		return q.enqueue(ctx, job, j)
+	}
 	if q.t.list {
 		if j.body, err = q.t.body.append(j.body[:0], job); err != nil {
 			return err
 		}
 	}
-	if err := q.enter(ctx, ticket); err != nil {
+	if err := q.enter(ctx, j); err != nil {
 		return err
 	}
 	switch {
@@ -134,7 +145,18 @@ func (q *ordered) submit(ctx context.Context, job submit.Job, ticket *submit.Tic
 	if err == nil {
 		return nil
 	}
-	q.withdraw(ticket)
+	return q.rejected(ctx, j, err)
+}
+
+// rejected undoes enter for a job that its sender has refused with err, and returns the job's error.
+func (q *ordered) rejected(ctx context.Context, j *orderedJob, err error) error {
+	ticket := j.ticket
+	if q.series != nil && !ticket.Traits.Once {
+		q.mu.Lock()
+		q.mu.unsent = q.mu.unsent[:len(q.mu.unsent)-1]
+		q.mu.Unlock()
+	}
+	q.leave()
 	if errors.Is(err, fdengine.ErrClosed) {
 		select {
 		case <-q.producer.Done(): // wait until the failure that closed the producer is reported
@@ -145,13 +167,12 @@ func (q *ordered) submit(ctx context.Context, job submit.Job, ticket *submit.Tic
 	return err
 }
 
-// enter waits until no job of the other kind (with or without an id) is pending, then counts one
+// enter waits until no job of the other sender is pending, then counts one
 // job as pending. It fails if ctx is done or sending has stopped.
-func (q *ordered) enter(ctx context.Context, ticket *submit.Ticket) error {
-	withID := ticket.Traits.Once
+func (q *ordered) enter(ctx context.Context, j *orderedJob) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	for q.mu.pending > 0 && q.mu.withIDs != withID && ctx.Err() == nil {
+	for q.mu.pending > 0 && q.mu.second != j.second && ctx.Err() == nil {
 		if q.mu.idle == nil {
 			q.mu.idle = make(chan struct{})
 		}
@@ -172,21 +193,11 @@ func (q *ordered) enter(ctx context.Context, ticket *submit.Ticket) error {
 		return &fdengine.CallError{Fate: carry.NotSent, Cause: errHalted}
 	}
 	q.mu.pending++
-	q.mu.withIDs = withID
-	if q.series != nil && !withID {
-		q.mu.unsent = append(q.mu.unsent, ticket.Line)
+	q.mu.second = j.second
+	if q.series != nil && !j.ticket.Traits.Once {
+		q.mu.unsent = append(q.mu.unsent, j.ticket.Line)
 	}
 	return nil
-}
-
-// withdraw undoes enter for a job that its sender has not accepted.
-func (q *ordered) withdraw(ticket *submit.Ticket) {
-	if q.series != nil && !ticket.Traits.Once {
-		q.mu.Lock()
-		q.mu.unsent = q.mu.unsent[:len(q.mu.unsent)-1]
-		q.mu.Unlock()
-	}
-	q.leave()
 }
 
 func (q *ordered) leave() {
@@ -285,8 +296,9 @@ type orderedJob struct {
 	q      *ordered
 	ticket *submit.Ticket
 	done   submit.Done
+	second bool                // the job belongs to the second sender
 	pushed func(error)         // list producer's callback; calls settle
-	added  func(string, error) // stream producer's callback; calls settle
+	added  func(string, error) // the other producers' callback; calls settle
 
 	body []byte     // encoded element, if the target is a list
 	job  submit.Job // copy of the job; set only if it has an id
@@ -295,8 +307,11 @@ type orderedJob struct {
 
 func (j *orderedJob) settle(err error) {
 	q, ticket, done := j.q, j.ticket, j.done
+	if err != nil && existed(err) {
+		ticket.Known, err = true, nil
+	}
 	if err == nil {
-		q.record(ticket)
+		q.record(ticket.Line, j.second)
 	} else {
 		err = q.failed(err, ticket.Traits.Once)
 	}

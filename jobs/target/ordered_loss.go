@@ -26,6 +26,19 @@ const stallInterval = 200 * time.Millisecond
 type ackedBatch struct {
 	counter    state.Counter
 	next, last int64 // positions of the jobs that are not yet settled
+
+	first  int64          // position of the batch's first job
+	failed map[int]string // see lanetrace.Batch
+}
+
+// skipFailed advances b past the jobs whose script has failed, and reports whether any job is left.
+func (b *ackedBatch) skipFailed() bool {
+	for ; b.next <= b.last; b.next++ {
+		if _, failed := b.failed[int(b.next-b.first)]; !failed {
+			return true
+		}
+	}
+	return false
 }
 
 // keyTTL returns how long the keys of the counters outlast their last batch.
@@ -60,17 +73,22 @@ func (q *ordered) Acknowledged(b lanetrace.Batch) {
 	}
 	if q.series != nil && !c.Recreatable {
 		for i := range b.Added {
-			q.series.Appended(i)
+			if _, failed := b.Failed[i]; !failed {
+				q.series.Appended(i)
+			}
 		}
 	}
 	if c.Recreatable && q.t.evidence != nil && q.ids.counter.vanished.Load() {
 		q.noteVanished.Do(func() { q.recordVanished(c) })
 	}
-	q.settling.Add(1)
+	acked := ackedBatch{counter: c, next: before + 1, last: before + int64(b.Added), first: before + 1, failed: b.Failed}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.mu.batches = append(q.mu.batches, ackedBatch{c, before + 1, before + int64(b.Added)})
-	q.mu.latest[q.mu.withIDs] = c
+	if acked.skipFailed() {
+		q.settling.Add(1)
+		q.mu.batches = append(q.mu.batches, acked)
+	}
+	q.mu.latest[q.mu.second] = c
 }
 
 // recordVanished files the lines that c has counted so far under a key that does not exist. The key
@@ -85,15 +103,15 @@ func (q *ordered) recordVanished(c state.Counter) {
 
 // record stores the acknowledgment of a job, so that a loss detected later can be mapped to input
 // lines.
-func (q *ordered) record(t *submit.Ticket) {
+func (q *ordered) record(line int64, second bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.mu.acked.add(t.Line, t.Traits.Once)
+	q.mu.acked.add(line, second)
 	b := &q.mu.batches[0]
 	if q.t.evidence != nil {
-		q.t.evidence.Add(b.counter, b.next, t.Line)
+		q.t.evidence.Add(b.counter, b.next, line)
 	}
-	if b.next++; b.next > b.last {
+	if b.next++; !b.skipFailed() {
 		q.mu.batches = q.mu.batches[1:]
 		q.settling.Done()
 	}
@@ -111,7 +129,7 @@ func (q *ordered) KeepLane() bool { return q.keepKeys.Load() }
 // progress is the state of the sender that has the pending jobs.
 type progress struct {
 	waiting bool // jobs are pending, and all acknowledged ones are settled
-	withIDs bool
+	second  bool
 	counter state.Counter // zero before the first acknowledgment
 }
 
@@ -122,7 +140,7 @@ func (q *ordered) progress() progress {
 }
 
 func (q *ordered) progressLocked() progress {
-	return progress{q.mu.pending > 0 && len(q.mu.batches) == 0, q.mu.withIDs, q.mu.latest[q.mu.withIDs]}
+	return progress{q.mu.pending > 0 && len(q.mu.batches) == 0, q.mu.second, q.mu.latest[q.mu.second]}
 }
 
 // lose records and reports the loss of that many of a sender's last acknowledged jobs. It does
@@ -133,7 +151,7 @@ func (q *ordered) lose(at progress, jobs int64) {
 	var loss *submit.LossError
 	q.mu.Lock()
 	if q.mu.loss == nil && q.progressLocked() == at {
-		loss = &submit.LossError{Target: q.t.name, Lines: q.mu.acked.doubtful(at.withIDs, jobs)}
+		loss = &submit.LossError{Target: q.t.name, Lines: q.mu.acked.doubtful(at.second, jobs)}
 		q.mu.loss = loss
 	}
 	q.mu.Unlock()

@@ -53,10 +53,16 @@ func (s *spec) unknown(own string, known ...string) (faults []error) {
 }
 
 func (s *spec) parseRedis() error {
+	if kinds := s.frameworkKinds(); kinds != nil {
+		return s.parseFramework(kinds)
+	}
 	stream, isStream, err1 := s.take("stream")
 	list, isList, err2 := s.take("list")
 	faults := []error{err1, err2, s.parseBody()}
-	faults = append(faults, s.unknown("stream, list, body", redisParams[:]...)...)
+	if unknown := s.unknown("stream, list, body", redisParams[:]...); unknown != nil {
+		unknown[len(unknown)-1] = fmt.Errorf("%w; for the queue of a framework, sidekiq, celery, asynq, bullmq or rq, with task", unknown[len(unknown)-1])
+		faults = append(faults, unknown...)
+	}
 	if isStream && isList {
 		faults = append(faults, errors.New("stream and list are both given"))
 	}

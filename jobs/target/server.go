@@ -5,17 +5,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
 	"strings"
 	"sync/atomic"
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/jobs/internal/framework"
 	"github.com/fdengine/fullduplex/jobs/state"
 	"github.com/fdengine/fullduplex/jobs/submit"
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// server is the target for a Redis stream or list. The key may be on a single server, on a primary
+// server is the target for a Redis stream or list, or the queue of a framework. The key may be on a single server, on a primary
 // found through Sentinel, or on one master of a cluster. Submit is safe for concurrent use.
 type server struct {
 	name    string
@@ -26,7 +28,8 @@ type server struct {
 	slotKey []byte // the key of the stream or list as bytes, for cluster routing
 	idsKey  string // key of the set of ids
 	list    bool
-	body    body // how a job is encoded as a list element
+	queue   *framework.Queue // nil unless the target is the queue of a framework; key is then its list
+	body    body             // how a job is encoded as a list element
 	ids     IDs
 	retries retries
 	mark    string      // the stream's last entry id, or the list's length, when the first run began
@@ -102,19 +105,19 @@ func hasHashTag(key string) bool {
 // is set, it also checks that the list can be read, because permission for LLEN does not imply
 // permission for LRANGE.
 func (t *server) endPosition(ctx context.Context, verify bool) (mark string, err error) {
-	if t.list {
-		n := new(retryingCmd)
+	if t.list || t.queue != nil {
 		if verify {
-			n.Reset("LRANGE").Arg(t.key).ArgInt(0).ArgInt(0)
-			if err := t.reader.Do(ctx, n); err != nil {
+			first := new(retryingCmd)
+			first.Reset("LRANGE").Arg(t.key).ArgInt(0).ArgInt(0)
+			if err := t.reader.Do(ctx, first); err != nil {
 				return "", err
 			}
 		}
-		n.Reset("LLEN").Arg(t.key)
-		if err := t.reader.Do(ctx, n); err != nil {
+		n, err := t.length(ctx)
+		if err != nil {
 			return "", err
 		}
-		return n.Text()
+		return strconv.FormatInt(n, 10), nil
 	}
 	p := page{last: "0-0"}
 	p.newest(t.key)
@@ -135,6 +138,9 @@ func (t *server) verb() string {
 // Traits implements submit.Target.
 func (t *server) Traits(job submit.Job) submit.Traits {
 	traits := submit.Traits{Once: t.ids.deduplicates(job), Bare: t.list && t.body == bodyPayload}
+	if t.queue != nil {
+		traits = submit.Traits{Bare: true, Recognizes: true, Fingerprinter: t.queue}
+	}
 	if t.ordered != nil && !traits.Once {
 		traits.Series = t.ordered.series
 	}
@@ -182,9 +188,12 @@ func (t *server) ReadBack(ctx context.Context, found func(id, queue, payload []b
 	if t.mark == "" {
 		return fmt.Errorf("%s: %w", t.name, ErrNoMark)
 	}
-	if t.list {
+	switch {
+	case t.queue != nil:
+		err = t.readFramework(ctx, found)
+	case t.list:
 		err = t.readList(ctx, found)
-	} else {
+	default:
 		err = t.readStream(ctx, found)
 	}
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/fdengine/fullduplex/beanstalkd"
 	"github.com/fdengine/fullduplex/jobs"
+	"github.com/fdengine/fullduplex/jobs/internal/framework"
 	"github.com/fdengine/fullduplex/redis"
 )
 
@@ -24,6 +25,7 @@ type spec struct {
 	key    string     // name of the stream, list or tube
 	list   bool
 	body   body
+	queue  *framework.Queue // nil unless the target is the queue of a framework; key is then its list
 
 	priority   uint32
 	delay, ttr time.Duration
@@ -110,7 +112,11 @@ func (s *spec) name() string {
 	if db == "" {
 		db = "0"
 	}
-	return s.url.Scheme + "://" + s.addr(port) + "/" + db + "?" + watched + kind + "=" + url.QueryEscape(s.key) + as
+	place := kind + "=" + url.QueryEscape(s.key) + as
+	if s.queue != nil {
+		place = s.queue.Query()
+	}
+	return s.url.Scheme + "://" + s.addr(port) + "/" + db + "?" + watched + place
 }
 
 // connectError prefixes err with the name of its target, or with only the scheme if err already has
@@ -138,6 +144,9 @@ func (s *spec) check(o Options) error {
 	switch s.scheme {
 	case "redis":
 		_, err := s.server(o)
+		if s.queue != nil {
+			err = errors.Join(err, s.checkFramework(o))
+		}
 		return err
 	case "jobd":
 		return nil // jobs.ParseURL has already validated the options
@@ -154,7 +163,7 @@ func (s *spec) server(o Options) (*server, error) {
 	ro.Engine.MaxOutage = o.MaxOutage
 	return &server{
 		name: s.name(), options: ro, key: s.key, slotKey: []byte(s.key), idsKey: s.key + ":ids", list: s.list, body: s.body,
-		ids: o.IDs, retries: retries(o.Retries),
+		queue: s.queue, ids: o.IDs, retries: retries(o.Retries),
 		mark: o.markOf(s.name()), evidence: o.Evidence,
 	}, nil
 }

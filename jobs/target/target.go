@@ -1,5 +1,5 @@
 // Package target implements jobsub's destinations: a jobd cluster, an embedded jobd, a Redis stream
-// or list, a beanstalkd tube, or several of these. It encodes jobs, interprets replies and reads
+// or list, the queue of a framework, a beanstalkd tube, or several of these. It encodes jobs, interprets replies and reads
 // jobs back for verification. It marks which commands are idempotent and leaves retries to the
 // engine.
 //
@@ -81,6 +81,13 @@ type Options struct {
 	// Replace makes a job with an id replace an ended jobd job with that id. Other targets ignore it.
 	Replace bool
 
+	// Queue is the queue that the user has chosen for the jobs that name none, if any. The queue of a
+	// framework refuses another name.
+	Queue string
+	// Preview, if set, receives the first job that Plan would give to each queue of a framework, in
+	// the form in which a worker would be called.
+	Preview func(target, call string)
+
 	// WrapListener, if set, wraps the listener of an embedded server. Other targets ignore it.
 	WrapListener func(net.Listener) net.Listener
 }
@@ -120,6 +127,7 @@ func (o Options) markOf(name string) string {
 //
 //	embedded:                                  a jobd node in this process; its jobs are temporary
 //	redis://[user:password@]host:port[/db][?stream=NAME | list=NAME]   (default: stream "jobs")
+//	redis://...?sidekiq=QUEUE&task=NAME        or celery, asynq, bullmq or rq; implies Options.Idempotent
 //	beanstalk://host:port/TUBE
 //	jobd://host:port,host:port,host:port       all nodes of a jobd cluster, see jobs.ParseURL
 //
@@ -127,6 +135,7 @@ func (o Options) markOf(name string) string {
 // Open returns once each target has replied, at the first error, or when ctx is done. It waits up
 // to Options.MaxOutage for each target.
 func Open(ctx context.Context, specs []string, o Options) (Target, error) {
+	o.Idempotent = o.Idempotent || HasFramework(specs)
 	parsed, err := check(specs, o)
 	if err != nil {
 		return nil, err
@@ -162,7 +171,12 @@ func Check(specs []string, o Options) error {
 }
 
 func check(specs []string, o Options) ([]spec, error) {
+	implied := !o.idempotent() && HasFramework(specs)
+	o.Idempotent = o.Idempotent || implied
 	errs := []error{o.validate()}
+	if implied && errs[0] != nil {
+		errs = append(errs, errors.New("the queue of a framework implies --idempotent"))
+	}
 	if len(specs) == 0 {
 		errs = append(errs, errors.New("no target"))
 	}

@@ -135,40 +135,43 @@ func (l *load) verify(start time.Time) {
 		l.tb.Name(), len(l.ids), len(stored), l.cutter.cuts(), stats.Deduplicated, len(l.runs()), took.Round(time.Second/10))
 }
 
-// stored returns how often each job was pushed to the queue. A push does not count if an LTRIM in
-// the same transaction took it back, which no worker can observe.
-func (l *load) stored() map[string]int {
-	files, err := filepath.Glob(filepath.Join(l.server.Dir(), "appendonlydir", "*.aof"))
-	require.NoError(l.tb, err)
+// pushed returns the elements that were pushed to the queue, and passes each command to see. A push
+// does not count if an LTRIM in the same transaction took it back, which no worker can observe.
+func (r *rig) pushed(see func(cmd []string)) (pushed []string) {
+	files, err := filepath.Glob(filepath.Join(r.server.Dir(), "appendonlydir", "*.aof"))
+	require.NoError(r.tb, err)
 	if len(files) == 0 { // Redis before 7.0 writes a single file.
-		files = []string{filepath.Join(l.server.Dir(), "appendonly.aof")}
+		files = []string{filepath.Join(r.server.Dir(), "appendonly.aof")}
 	}
-	var pushed []string
 	for _, name := range files {
 		file, err := os.Open(name)
-		require.NoError(l.tb, err)
+		require.NoError(r.tb, err)
 		defer file.Close()
 		committed := len(pushed)
 		for cmd := range testserver.Commands(file) {
+			see(cmd)
 			switch name := strings.ToUpper(cmd[0]); {
 			case name == "MULTI" || name == "EXEC":
 				committed = len(pushed)
-			case name == l.push && cmd[1] == l.list:
-				for _, element := range cmd[2:] {
-					pushed = append(pushed, l.idOf(element))
-				}
-			case name == "LTRIM" && cmd[1] == l.list:
+			case name == r.push && cmd[1] == r.list:
+				pushed = append(pushed, cmd[2:]...)
+			case name == "LTRIM" && cmd[1] == r.list:
 				n, err := strconv.Atoi(cmd[2])
-				require.NoError(l.tb, err)
-				require.Equal(l.tb, "-1", cmd[3])
-				require.LessOrEqual(l.tb, n, len(pushed)-committed, "LTRIM removed earlier jobs")
+				require.NoError(r.tb, err)
+				require.Equal(r.tb, "-1", cmd[3])
+				require.LessOrEqual(r.tb, n, len(pushed)-committed, "LTRIM removed earlier jobs")
 				pushed = pushed[:len(pushed)-n]
 			}
 		}
 	}
+	return pushed
+}
+
+// stored returns how often each job was pushed to the queue.
+func (l *load) stored() map[string]int {
 	counts := map[string]int{}
-	for _, id := range pushed {
-		counts[id]++
+	for _, element := range l.pushed(func([]string) {}) {
+		counts[l.idOf(element)]++
 	}
 	return counts
 }

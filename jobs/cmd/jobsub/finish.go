@@ -166,7 +166,7 @@ func (w *work) printMessages(e runResult) {
 		w.say("--report FILE lists the jobs that were not acknowledged, and the corrupt records")
 	}
 	w.printAdvice(e, open > 0)
-	if !w.idempotent && w.replicas == 0 && slices.ContainsFunc(e.perTarget(), part.inDoubtOnRedis) {
+	if !w.idempotent && w.replicas == 0 && slices.ContainsFunc(e.perTarget(), part.inDoubtOnRedis) && !target.HasFramework(w.to) {
 		w.say("start runs with --idempotent, so that a cut connection to Redis leaves no job as maybe")
 	}
 	if e.verifyErr != nil {
@@ -194,9 +194,12 @@ func (w *work) printAdvice(e runResult, open bool) {
 	switch {
 	case errors.Is(e.err, submit.ErrNoJobs):
 	case w.resume != "" && e.provedLoss():
-		w.say("run the same command again: it resends the lost jobs that have ids, and reports the others as maybe unless it finds them; " +
-			"add --maybe resend to send those too, at the risk of duplicates: they may have survived, or have run before the loss; " +
-			"--maybe skip accepts them as stored")
+		next := "it resends the lost jobs that have ids, and reports the others as maybe unless it finds them"
+		if target.HasFramework(w.to) {
+			next = "it sends the remaining jobs, and reports the lost ones as maybe"
+		}
+		w.say("run the same command again: %s; add --maybe resend to send those too, at the risk of duplicates: "+
+			"they may have survived, or have run before the loss; --maybe skip accepts them as stored", next)
 	case w.resume != "" && errors.Is(e.err, submit.ErrCorrupt):
 		w.say("run the same command without --strict to skip that line and continue")
 	case w.resume == "" && e.err != nil && a.Lines > 0 && a.Open == 0:
@@ -212,7 +215,9 @@ func (w *work) printAdvice(e runResult, open bool) {
 }
 
 func (w *work) printVerdict(v *submit.Verdict) {
-	if v.Lost > 0 {
+	if v.Lost > 0 && target.HasFramework(w.to) {
+		w.say("%d acknowledged jobs are missing: workers took them, or the server lost them in a crash or a failover", v.Lost)
+	} else if v.Lost > 0 {
 		w.say("%d acknowledged jobs are missing: workers consumed them, or the server lost them in a crash or a failover; "+
 			"if all jobs have ids, the same command without --resume resubmits only the lost ones", v.Lost)
 	}

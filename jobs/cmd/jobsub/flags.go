@@ -28,8 +28,9 @@ type flags struct {
 	quiet    bool
 	bad      []error // errors for flag values that could not be parsed
 
-	idempotent bool
-	replicas   int
+	idempotent  bool
+	replicas    int
+	chosenQueue string // --queue, if it is on the command line
 }
 
 // add defines the shared flags on c. The bench command takes its targets as arguments, and has no
@@ -104,7 +105,7 @@ func (f *flags) validate(c *cobra.Command) (o target.Options, faults []error) {
 	if f.drain < 0 {
 		bad("--drain is %v: want at least 0s", f.drain)
 	}
-	o = target.Options{Retries: f.retries, MaxOutage: f.outage, Failover: f.failover, Idempotent: f.idempotent, Replicas: f.replicas}
+	o = target.Options{Retries: f.retries, MaxOutage: f.outage, Failover: f.failover, Idempotent: f.idempotent, Replicas: f.replicas, Queue: f.chosenQueue}
 	if f.replicas < 0 || f.replicas > 1000 {
 		bad("--replicas is %d: want 0 to 1000", f.replicas)
 		o.Replicas = 0

@@ -9,6 +9,8 @@ TARGETS
   redis://[user:password@]host:port/db?stream=NAME   a Redis or Valkey stream; one entry per job, with the
                                                      fields id, queue and payload (default: stream=jobs)
   redis://[user:password@]host:port/db?list=NAME     a list; one element per job, appended with RPUSH
+  redis://host:port/db?sidekiq=QUEUE&task=NAME       the queue of a job framework; also celery=, asynq=,
+                                                     bullmq= and rq= (see jobsub help submit)
   beanstalk://host:port/TUBE                         a beanstalkd tube
   embedded:                                          a temporary in-process jobd, discarded on exit
 
@@ -36,6 +38,15 @@ INPUT
   Without --format, the extension .json, .csv or .tsv selects the format; anything else is ndjson. Any input may be
   gzip-compressed, have a byte order mark (UTF-8 or UTF-16) and use LF, CRLF or CR line ends. A corrupt record is
   reported and skipped, and makes the exit code 1 unless --skip-corrupt is given. Check a file with --dry-run.
+
+FRAMEWORKS
+  The targets sidekiq=, celery=, asynq=, bullmq= and rq= name a queue, need task=, and imply --idempotent. The payload is
+  the task's one argument. With args=list, an array or a row's values become positional arguments; with args=named, an
+  object or a row becomes keyword arguments (Celery, RQ). asynq and BullMQ take the payload whole. The fields id, due,
+  tries and timeout_ms become the framework's own; a job fails if the framework lacks one that it has.
+
+  Further parameters: class_retry=true (Sidekiq), key_prefix=TEXT (Celery), prefix=TEXT and remove_on_complete=true
+  (BullMQ), json=true (RQ). --dry-run prints the first call, and --max-backlog N keeps a backfill from filling Redis.
 
 ONCE OR TWICE
   jobd deduplicates by id, so every job is retried safely, also across a failover. A job without an id gets a random
@@ -70,6 +81,7 @@ ACCOUNT
 
 const submitExample = `  jobsub submit --to jobd://127.0.0.1:9991,127.0.0.1:9992,127.0.0.1:9993 --wait jobs.ndjson
   jobsub submit --to jobd://127.0.0.1:9991 --queue mail --resume mail.state customers.csv.gz
+  jobsub submit --to 'redis://127.0.0.1:6379/0?sidekiq=mail&task=Deliver' --resume mail.state customers.csv
   jobsub submit --to 'redis://127.0.0.1:6379/0?stream=jobs' jobs.ndjson
   jobsub submit --to 'redis://127.0.0.1:6379/0?list=jobs' --resume jobs.state --report jobs.open jobs.ndjson
   jobsub submit --to 'redis://127.0.0.1:6379/0?list=jobs' --idempotent --format lines jobs.txt

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
+	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/jobs/internal/text"
 	"github.com/fdengine/fullduplex/jobs/state"
 	"github.com/fdengine/fullduplex/jobs/submit"
@@ -13,24 +15,27 @@ import (
 
 // planned is what a dry run prints with --json.
 type planned struct {
-	DryRun  bool          `json:"dry_run"`
-	Jobs    int64         `json:"jobs"`     // jobs that would be sent
-	Once    int64         `json:"once"`     // those of Jobs that the target would deduplicate by id
-	InDoubt int64         `json:"in_doubt"` // jobs that would be reported as maybe submitted
-	Earlier int64         `json:"earlier"`
-	Corrupt int64         `json:"corrupt"`
-	Told    int64         `json:"corrupt_told"` // Corrupt lines that earlier runs already reported
-	Lines   int64         `json:"lines"`
-	Payload int64         `json:"payload_bytes"` // total payload size of Jobs
-	Targets []plannedPart `json:"targets"`
-	Error   string        `json:"error,omitempty"`
-	Exit    int           `json:"exit"`
+	DryRun  bool            `json:"dry_run"`
+	Jobs    int64           `json:"jobs"`     // jobs that would be sent
+	Once    int64           `json:"once"`     // those of Jobs that the target would deduplicate by id
+	InDoubt int64           `json:"in_doubt"` // jobs that would be reported as maybe submitted
+	Earlier int64           `json:"earlier"`
+	Corrupt int64           `json:"corrupt"`
+	Told    int64           `json:"corrupt_told"` // Corrupt lines that earlier runs already reported
+	Lines   int64           `json:"lines"`
+	Payload int64           `json:"payload_bytes"` // total payload size of Jobs
+	Targets []plannedPart   `json:"targets"`
+	Reasons []submit.Reason `json:"reasons,omitempty"` // why jobs would fail unsent
+	Error   string          `json:"error,omitempty"`
+	Exit    int             `json:"exit"`
 }
 
 type plannedPart struct {
 	Name string `json:"name"`
 	Jobs int64  `json:"jobs"`
 	Once int64  `json:"once"`
+
+	First string `json:"first_job,omitempty"` // for a framework: how its worker would be called
 }
 
 // plan performs a dry run: it validates the input, prints what would be sent, and returns the exit
@@ -43,12 +48,18 @@ func (w *work) plan(ctx context.Context, wrong error) (code int) {
 		p.Error, p.Exit = err.Error(), exitFailed
 		w.say("%v", err)
 	}
+	for _, r := range p.Reasons {
+		w.say("%d would fail: %s", r.Jobs, r.Text)
+	}
 	if w.json {
 		_ = text.WriteJSON(w.out, p) // w.out records a write error, and run reports it
 		return p.Exit
 	}
 	for _, t := range p.Targets {
 		fmt.Fprintf(w.out, "%s: jobs=%d once=%d\n", t.Name, t.Jobs, t.Once)
+		if t.First != "" {
+			fmt.Fprintf(w.out, "  first job: %s\n", text.Terminal(t.First))
+		}
 	}
 	fmt.Fprintf(w.out, "dry run, nothing was sent: jobs=%d once=%d in_doubt=%d earlier=%d corrupt=%d lines=%d payload_bytes=%d\n",
 		p.Jobs, p.Once, p.InDoubt, p.Earlier, p.Corrupt, p.Lines, p.Payload)
@@ -71,6 +82,8 @@ func (w *work) planOf(ctx context.Context, wrong error) (p planned, err error) {
 			return p, err
 		}
 	}
+	first := map[string]string{}
+	w.target.Preview = func(name, call string) { first[name] = call }
 	t, parts, payload, err := target.Plan(w.to, w.target)
 	if err != nil {
 		return p, err
@@ -81,7 +94,7 @@ func (w *work) planOf(ctx context.Context, wrong error) (p planned, err error) {
 		}
 		w.options.Past = past
 	}
-	w.options.Corrupt, w.options.Rate = w.corrupt, 0
+	w.options.Corrupt, w.options.Rate, w.options.MaxBacklog = w.corrupt, 0, nil
 	r, err := submit.New(w.options)
 	if err != nil {
 		return p, err
@@ -92,13 +105,16 @@ func (w *work) planOf(ctx context.Context, wrong error) (p planned, err error) {
 		Payload: payload.Load(), Exit: exitDone,
 	}
 	for i, part := range parts {
-		pp := plannedPart{Name: part.Name}
+		pp := plannedPart{Name: part.Name, First: first[part.Name]}
 		if i < len(r.Parts()) {
 			pp.Jobs, pp.Once = r.Parts()[i].Answered, r.Parts()[i].Once
 		}
 		p.Targets = append(p.Targets, pp)
 	}
-	if w.newCorrupt(a) > 0 {
+	if err == nil {
+		p.Reasons = slices.DeleteFunc(r.Reasons(), func(r submit.Reason) bool { return r.Fate != carry.NotSent.String() })
+	}
+	if w.newCorrupt(a) > 0 || len(p.Reasons) > 0 {
 		p.Exit = exitFailed
 	}
 	return p, err

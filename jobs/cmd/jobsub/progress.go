@@ -87,7 +87,15 @@ func (v view) line() string {
 		left := time.Duration(float64(a.Elapsed) * float64(of-n) / float64(n))
 		s += fmt.Sprintf(" %d%% eta=%s", 100*n/of, left.Round(time.Second))
 	}
-	return s
+	return s + v.pause()
+}
+
+// pause returns the reason why the run is pausing, or "".
+func (v view) pause() string {
+	if waiting := v.r.Paused(); waiting > 0 {
+		return fmt.Sprintf(" paused: %d jobs wait in the queue, more than --max-backlog", waiting)
+	}
+	return ""
 }
 
 func (v view) newBar(f *os.File) *progressbar.ProgressBar {
@@ -110,7 +118,7 @@ func (v view) draw(b *progressbar.ProgressBar) {
 	if bad := a.Failed + a.NotSent + a.Maybe + a.Corrupt; bad > 0 {
 		text += fmt.Sprintf(" %d unacknowledged", bad)
 	}
-	b.Describe(text)
+	b.Describe(text + v.pause())
 	n, _ := v.done(a)
 	_ = b.Set64(n) // a drawing error must not stop the run
 }

@@ -20,6 +20,7 @@ type submitFlags struct {
 	maybe    string
 	maxLine  int
 	fromLine int64
+	backlog  int64
 	queue    string
 	strict   bool
 	dryRun   bool
@@ -61,15 +62,19 @@ func submitCommand(s std, code *int) *cobra.Command {
 	fs.BoolVar(&w.failover, "failover", false, "use beanstalkd targets in order, moving on when one is draining, out of memory or down for --max-outage")
 	fs.BoolVar(&w.idempotent, "idempotent", false, "resend Redis jobs after a lost reply without duplicates, also those without an id, and keep their order")
 	fs.IntVar(&w.replicas, "replicas", 0, "acknowledge a Redis job only when `N` replicas hold it; implies --idempotent")
+	fs.Int64Var(&f.backlog, "max-backlog", 0, "pause while more than `N` jobs wait in the list or the framework's queue; no limit by default")
 	fs.BoolVar(&f.replace, "replace", false, "replace jobd jobs that have the same id and are done, failed or canceled, so that they run again")
 	fs.BoolVar(&f.dryRun, "dry-run", false, "validate the input and count the jobs without connecting")
 	f.input.add(c)
-	w.collectParseErrors(c, "max-line", "from-line", "header-line", "replicas")
+	w.collectParseErrors(c, "max-line", "from-line", "header-line", "replicas", "max-backlog")
 	return c
 }
 
 // prepare configures w from the command line and opens the input. It returns all errors joined.
 func (w *work) prepare(c *cobra.Command, f *submitFlags, args []string) (err error) {
+	if c.Flags().Changed("queue") {
+		w.chosenQueue = f.queue
+	}
 	to, faults := w.validate(c)
 	bad := func(format string, args ...any) { faults = append(faults, fmt.Errorf(format, args...)) }
 	w.target, w.options = to, w.submitOptions()
@@ -77,7 +82,7 @@ func (w *work) prepare(c *cobra.Command, f *submitFlags, args []string) (err err
 	if len(args) > 0 && args[0] != "-" {
 		w.input = args[0]
 	}
-	o.Input.Scheduling, o.Notice = target.CanSchedule(w.to), func(text string) { w.say("%s", text) }
+	o.Input.Scheduling, o.Notice = target.TakesSchedule(w.to), func(text string) { w.say("%s", text) }
 	w.formatGiven = c.Flags().Changed("format")
 	if named := w.formatByName(); !w.formatGiven {
 		f.format = named
@@ -96,8 +101,19 @@ func (w *work) prepare(c *cobra.Command, f *submitFlags, args []string) (err err
 	if w.target.Wait = w.wait; w.wait && !target.CanWait(w.to) {
 		bad("--wait is for one --to jobd://...: other targets do not know when a job has ended")
 	}
-	if w.target.Replace = f.replace; f.replace && (!o.Input.Scheduling || w.ids == "never") {
+	if w.target.Replace = f.replace; f.replace && (!target.CanSchedule(w.to) || w.ids == "never") {
 		bad("--replace needs jobd targets and ids: want only --to jobd://..., and no --ids never")
+	}
+	if c.Flags().Changed("max-backlog") {
+		if o.MaxBacklog = &f.backlog; f.backlog < 0 {
+			bad("--max-backlog is %d: want at least 0", f.backlog)
+		}
+		if !target.HasBacklog(w.to) {
+			bad("--max-backlog is for Redis lists and the queues of frameworks: want only such targets")
+		}
+	}
+	for _, warning := range target.Warnings(w.to) {
+		w.say("%s", warning)
 	}
 	if f.maxLine < 1 || f.maxLine > 256<<20 {
 		bad("--max-line is %d: want 1 to %d", f.maxLine, 256<<20)

@@ -1,0 +1,166 @@
+package workers
+
+import (
+	"encoding/base64"
+	"flag"
+	"fmt"
+	"math"
+	"os/exec"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
+)
+
+var (
+	jobsubPath = flag.String("jobsub", "", "the built jobsub")
+	jobsubRows = flag.Int("rows", 50_000, "rows in each run of TestJobsubKills")
+)
+
+// jobsub prepares a run that feeds the task "record". params follow those of the target.
+func (r *rig) jobsub(addr, params string, args ...string) *exec.Cmd {
+	to := fmt.Sprintf("redis://%s?%s=%s&task=%s%s", addr, r.name, queue, r.task("record"), params)
+	cmd := exec.Command(*jobsubPath, append([]string{"submit", "--quiet", "--to", to}, args...)...)
+	cmd.Dir = r.dir
+	return cmd
+}
+
+func (r *rig) succeed(cmd *exec.Cmd) {
+	r.tb.Helper()
+	output, err := cmd.CombinedOutput()
+	require.NoError(r.tb, err, "%s", output)
+}
+
+func TestJobsubArguments(t *testing.T) {
+	each(t, all, func(t *testing.T, r *rig) {
+		r.write("rows.csv", []byte("user,note\n007,\"café, \"\"x\"\"\"\n"))
+		const row = `{"user":"007","note":"café, \"x\""}`
+		want := [][3]string{{"", "[" + row + "]", "{}"}, {"&args=list", `["007","café, \"x\""]`, "{}"}, {"&args=named", "[]", row}}
+		if r.hasPayload() {
+			want = want[:1]
+		} else if r.framework == sidekiq {
+			want = want[:2]
+		}
+		for _, w := range want {
+			r.succeed(r.jobsub(r.server.Addr(), w[0], "--verify", "rows.csv"))
+		}
+		r.startWorker()
+		for i, run := range r.awaitRuns(len(want)) {
+			if r.hasPayload() {
+				require.JSONEq(t, row, string(run.Payload))
+				continue
+			}
+			require.JSONEq(t, want[i][1], string(run.Args))
+			if r.framework != sidekiq {
+				require.JSONEq(t, want[i][2], string(run.Kwargs))
+			}
+		}
+	})
+}
+
+var rowMark = regexp.MustCompile(`<\d+>`)
+
+// storedRows returns how often a job was queued for each row, according to the append-only file.
+func (r *rig) storedRows() map[string]int {
+	marks := map[string]string{} // by the key of a job's hash
+	counts := map[string]int{}
+	for _, element := range r.pushed(func(cmd []string) {
+		if strings.EqualFold(cmd[0], "HSET") && marks[cmd[1]] == "" {
+			marks[cmd[1]] = rowMark.FindString(strings.Join(cmd[2:], " "))
+		}
+	}) {
+		switch {
+		case r.hash != "":
+			element = marks[r.hash+element]
+		case r.framework == celery:
+			body, err := base64.StdEncoding.DecodeString(strings.Split(element, `"`)[3])
+			require.NoError(r.tb, err)
+			element = string(body)
+		}
+		counts[rowMark.FindString(element)]++
+	}
+	return counts
+}
+
+// Each run loses the reply to one batch in a cut, and is killed before it gets that to a later one.
+func TestJobsubKills(t *testing.T) {
+	const kills = 5
+	skipIfNone(t, newest())
+	for _, in := range newest() {
+		for name, flags := range map[string][]string{"plain": nil, "ids": {"--id-column", "id"}} {
+			t.Run(in.String()+"/"+name, func(t *testing.T) {
+				r := newRig(t, in, testserver.StartRedis(t, testserver.RedisOptions{Args: logEverything}))
+				r.settings.Volume, r.settings.RemoveOnComplete, r.settings.Concurrency = true, true, 2
+				rows := []byte("id,mark\n")
+				for row := range *jobsubRows {
+					rows = fmt.Appendf(rows, "j%d,<%[1]d>\n", row)
+				}
+				r.write("rows.csv", rows)
+				var c cutter
+				addr, params := c.relayTo(t, r.server.Addr()).Addr(), ""
+				if r.framework == bullmq {
+					params = "&remove_on_complete=true"
+				}
+				args := append(flags, "--window", "500", "--resume", "state", "rows.csv")
+				r.startWorker()
+				for kill := range kills {
+					cmd := r.jobsub(addr, params, args...)
+					c.cutWhen(func() func() bool {
+						require.NoError(t, cmd.Start())
+						replies := 0
+						return func() bool {
+							if replies++; replies == 30+kill {
+								_ = cmd.Process.Kill() // the wait status shows whether that worked
+							}
+							return replies == 20 || replies == 30+kill
+						}
+					})
+					require.Error(t, cmd.Wait())
+					require.Equal(t, syscall.SIGKILL, cmd.ProcessState.Sys().(syscall.WaitStatus).Signal())
+					r.awaitRuns(kill + 1)
+				}
+				c.cutWhen(func() func() bool { return nil })
+				r.succeed(r.jobsub(addr, params, args...))
+				stored := r.storedRows()
+				for row := range *jobsubRows {
+					require.Equal(t, 1, stored[fmt.Sprintf("<%d>", row)], "times that row %d was stored", row)
+				}
+				require.Len(t, stored, *jobsubRows)
+				fmt.Printf("%-40s rows=%d stored-once=%d kills=%d cuts=%d ran=%d\n", t.Name(), *jobsubRows, len(stored), kills, c.cuts(), len(r.runs()))
+			})
+		}
+	}
+}
+
+// BenchmarkJobsub is BenchmarkSpeed for jobsub, whose time includes its start and reading the file.
+func BenchmarkJobsub(b *testing.B) {
+	benchmarkEach(b, func(r *rig) string {
+		passes, native := *benchJobs/fileJobs, natives[r.framework]
+		r.write("many", slices.Repeat(jobFile(), passes))
+		r.fill(r.client(), fileJobs)
+		var ours, theirs, ratios []float64
+		runs := []func(){
+			func() {
+				r.server.Text("FLUSHALL")
+				start := time.Now()
+				r.succeed(r.jobsub(r.server.Addr(), "", "--raw", "many"))
+				ours = append(ours, float64(passes*fileJobs)/time.Since(start).Seconds())
+				require.Equal(r.tb, passes*fileJobs, r.server.Int("LLEN", r.list))
+			},
+			func() { theirs = append(theirs, r.fill(r.client(), int(native.share*float64(*benchJobs)))) },
+		}
+		for pair := range *benchPairs {
+			runs[pair%2]()
+			runs[1-pair%2]()
+			ratios = append(ratios, ours[pair]/theirs[pair])
+		}
+		return fmt.Sprintf("jobsub %.0fk jobs/s, %s %.1fk; ratio %.1f (%.0f%% interval %.1f to %.1f)", median(ours)/1000, native.way,
+			median(theirs)/1000, median(ratios), 100*(1-math.Pow(2, float64(1-len(ratios)))), slices.Min(ratios), slices.Max(ratios))
+	})
+}

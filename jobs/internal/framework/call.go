@@ -1,0 +1,188 @@
+package framework
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+	"unicode/utf8"
+
+	tokens "github.com/go-json-experiment/json/jsontext"
+
+	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/enqueue"
+	"github.com/fdengine/fullduplex/internal/jsontext"
+	"github.com/fdengine/fullduplex/jobs/submit"
+)
+
+// FieldError reports a field of an input job, or a parameter of the target, that the framework cannot
+// honour. Nothing was sent.
+type FieldError struct{ Field, Reason string }
+
+func (e *FieldError) Error() string { return e.Field + ": " + e.Reason }
+
+// Fate returns carry.NotSent.
+func (e *FieldError) Fate() carry.Fate { return carry.NotSent }
+
+// inputNames maps the fields of package enqueue to their names in jobsub. It is read-only.
+var inputNames = map[string]string{
+	"Task": "task", "Args": "payload", "Kwargs": "payload", "Payload": "payload", "ID": "id", "Due": "due", "Tries": "tries",
+	"Timeout": "timeout_ms", "Prefix": "prefix",
+}
+
+// Explain converts an *enqueue.FieldError to a *FieldError. It returns other errors unchanged.
+func (q *Queue) Explain(err error) error {
+	if e, ok := errors.AsType[*enqueue.FieldError](err); ok {
+		return &FieldError{cmp.Or(inputNames[e.Field], string(q.Kind)), e.Reason}
+	}
+	return err
+}
+
+// Call is an input job in the form that package enqueue takes. It refers to the job's payload, and to
+// buffers that Release passes on to a later Call.
+type Call struct {
+	enqueue.Job
+
+	args    []any
+	kwargs  map[string]any
+	text    []byte
+	source  bytes.Buffer
+	decoder tokens.Decoder
+}
+
+var calls = sync.Pool{New: func() any { return &Call{kwargs: map[string]any{}} }}
+
+// maxKept is the size in bytes of the largest buffer that a released Call keeps.
+const maxKept = 64 << 10
+
+// Release ends the use of c.
+func (c *Call) Release() {
+	if cap(c.text) <= maxKept {
+		clear(c.args)
+		clear(c.kwargs)
+		c.Job, c.args, c.source = enqueue.Job{}, c.args[:0], bytes.Buffer{}
+		calls.Put(c)
+	}
+}
+
+// Convert returns the call for job, with the job's id if withID is set. A due time that has passed
+// becomes zero. The error is a *FieldError; the producer checks further fields.
+func (q *Queue) Convert(job submit.Job, withID bool) (*Call, error) {
+	c := calls.Get().(*Call)
+	if c.Task = q.Task; withID {
+		c.ID = string(job.ID)
+	}
+	if err := cmp.Or(q.setOptions(c, job), q.setArguments(c, job)); err != nil {
+		c.Release()
+		return nil, err
+	}
+	return c, nil
+}
+
+func (q *Queue) setOptions(c *Call, job submit.Job) error {
+	switch s := job.Schedule; {
+	case job.OwnQueue && string(job.Queue) != q.Name:
+		return &FieldError{"queue", fmt.Sprintf("the job is for %.60q, but the target is the queue %q", job.Queue, q.Name)}
+	case s == nil:
+	case s.Priority != 0:
+		return &FieldError{"priority", "jobsub cannot set it for " + q.Kind.Title()}
+	case s.Backoff != 0:
+		return &FieldError{"backoff_ms", "jobsub cannot set it for " + q.Kind.Title()}
+	default:
+		if c.Tries, c.Timeout = s.Tries, s.Timeout; s.Due.After(time.Now()) {
+			c.Due = s.Due
+		}
+	}
+	return nil
+}
+
+func (q *Queue) setArguments(c *Call, job submit.Job) error {
+	value := job.Payload
+	if !job.JSON && q.Kind != Asynq {
+		if !utf8.Valid(value) {
+			return &FieldError{"payload", "the line is not UTF-8"}
+		}
+		c.text = jsontext.AppendString(c.text[:0], string(value))
+		value = c.text
+	}
+	isObject, isArray := bytes.HasPrefix(value, []byte("{")), bytes.HasPrefix(value, []byte("["))
+	switch {
+	case q.Kind == Asynq || q.Kind == BullMQ:
+		c.Payload = value
+	case q.args == argsOne:
+		c.args = append(c.args, json.RawMessage(value))
+		c.Args = c.args
+	case q.args == argsList && !isArray && !job.Row:
+		return &FieldError{"payload", "args=list needs a JSON array or a table row"}
+	case q.args == argsNamed && !isObject:
+		return &FieldError{"payload", "args=named needs a JSON object or a table row"}
+	default:
+		if err := c.split(value, q.args == argsNamed); err != nil {
+			return &FieldError{"payload", err.Error()}
+		}
+	}
+	return nil
+}
+
+// split makes the members of a JSON array or object the arguments of c, without decoding them.
+func (c *Call) split(value []byte, named bool) error {
+	c.source = *bytes.NewBuffer(value)
+	d := &c.decoder
+	d.Reset(&c.source, tokens.AllowDuplicateNames(true), tokens.AllowInvalidUTF8(true)) // the producer checks the values
+	next := func() ([]byte, error) {
+		member, err := d.ReadValue()
+		end := int(d.InputOffset())
+		return value[end-len(member) : end], err
+	}
+	if _, err := d.ReadToken(); err != nil {
+		return err
+	}
+	for kind := d.PeekKind(); kind != ']' && kind != '}'; kind = d.PeekKind() {
+		if value[0] == '{' {
+			name, err := next()
+			if err == nil && named {
+				c.text, err = tokens.AppendUnquote(c.text[:0], name)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		member, err := next()
+		if err != nil {
+			return err
+		}
+		if named {
+			c.kwargs[string(c.text)] = json.RawMessage(member)
+		} else {
+			c.args = append(c.args, json.RawMessage(member))
+		}
+	}
+	c.Args, c.Kwargs = c.args, c.kwargs
+	return nil
+}
+
+// Describe returns c as the worker would be called, with the arguments in JSON.
+func (q *Queue) Describe(c *Call) string {
+	var args []string
+	for _, value := range c.Args {
+		args = append(args, fmt.Sprintf("%s", value))
+	}
+	for _, name := range slices.Sorted(maps.Keys(c.Kwargs)) {
+		args = append(args, fmt.Sprintf("%s=%s", name, c.Kwargs[name]))
+	}
+	switch q.Kind {
+	case Sidekiq:
+		return fmt.Sprintf("%s.new.perform(%s)", c.Task, strings.Join(args, ", "))
+	case Asynq:
+		return fmt.Sprintf("task.Type() = %q, task.Payload() = %s", c.Task, c.Payload)
+	case BullMQ:
+		return fmt.Sprintf("job.name = %q, job.data = %s", c.Task, c.Payload)
+	}
+	return fmt.Sprintf("%s(%s)", c.Task, strings.Join(args, ", "))
+}

@@ -1,0 +1,118 @@
+package framework
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/fdengine/fullduplex/redis"
+)
+
+// layout is where a framework keeps the jobs of a queue.
+type layout struct {
+	lists     []string // the waiting jobs are in one of these; the lanes are named after the first
+	oldestAt0 bool     // new jobs go to the tail of the list, and not to its head
+	due       string   // the sorted set of the jobs that wait for their due time, if there is one
+
+	// If hash is set, the elements are ids, and hash followed by an id is the key of a job with fields.
+	hash   string
+	fields []string
+}
+
+func (q *Queue) layout() layout {
+	switch q.Kind {
+	case Sidekiq:
+		return layout{lists: []string{"queue:" + q.Name}, due: "schedule"}
+	case Celery:
+		return layout{lists: []string{q.options["key_prefix"] + q.Name}}
+	case Asynq:
+		p := "asynq:{" + q.Name + "}:"
+		return layout{lists: []string{p + "pending"}, due: p + "scheduled", hash: p + "t:", fields: []string{"msg"}}
+	case BullMQ:
+		p := cmp.Or(q.options["prefix"], "bull") + ":" + q.Name + ":"
+		return layout{lists: []string{p + "wait", p + "paused"}, due: p + "delayed", hash: p, fields: []string{"data", "name"}}
+	}
+	return layout{lists: []string{"rq:queue:" + q.Name}, oldestAt0: true, due: "rq:scheduled:" + q.Name, hash: "rq:job:", fields: []string{"data"}}
+}
+
+// Lists returns the keys of the lists in which the jobs of q wait for a worker. The producer's lanes
+// are named after the first.
+func (q *Queue) Lists() []string { return q.layout().lists }
+
+// A page of a read-back has up to maxPage jobs, and about pageBytes once their size is known.
+const (
+	firstPage = 16
+	maxPage   = 4096
+	pageBytes = 8 << 20
+)
+
+// ReadBack calls found with the fingerprint of each job of q that waits for a worker, except for the
+// given number of oldest ones, and of each job that waits for its due time.
+func (q *Queue) ReadBack(ctx context.Context, c *redis.Client, oldest int64, found func(fingerprint []byte)) error {
+	l := q.layout()
+	for _, key := range l.lists {
+		err := q.readPages(ctx, c, oldest, found, func(first, last int64) ([]string, error) {
+			if l.oldestAt0 {
+				return c.LRange(ctx, key, first, last)
+			}
+			page, err := c.LRange(ctx, key, -last-1, -first-1)
+			slices.Reverse(page)
+			return page, err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	if l.due == "" {
+		return nil
+	}
+	return q.readPages(ctx, c, 0, found, func(first, last int64) ([]string, error) { return c.ZRange(ctx, l.due, first, last) })
+}
+
+// readPages reads the jobs from the position at on. read returns the elements at a range of positions.
+func (q *Queue) readPages(ctx context.Context, c *redis.Client, at int64, found func([]byte), read func(first, last int64) ([]string, error)) error {
+	var d decoder
+	for count := firstPage; ; {
+		elements, err := read(at, at+int64(count)-1)
+		if err != nil {
+			return err
+		}
+		jobs, err := q.fetch(ctx, c, elements)
+		if err != nil {
+			return err
+		}
+		size := 1
+		for _, j := range jobs {
+			if fingerprint, ok := d.fingerprint(q, j); ok {
+				found(fingerprint)
+			}
+			size += len(j.body)
+		}
+		if len(elements) < count {
+			return nil
+		}
+		at += int64(count)
+		count = min(max(1, pageBytes/(size/count+1)), 4*count, maxPage)
+	}
+}
+
+// fetch returns the jobs that the elements of a list or sorted set stand for.
+func (q *Queue) fetch(ctx context.Context, c *redis.Client, elements []string) (jobs []stored, _ error) {
+	l, p := q.layout(), c.Pipeline()
+	var hashes []*redis.Result[[]redis.Optional[string]]
+	for _, element := range elements {
+		if l.hash == "" {
+			jobs = append(jobs, stored{body: element})
+		} else {
+			hashes = append(hashes, p.HMGet(l.hash+element, l.fields...))
+		}
+	}
+	if err := p.Exec(ctx); err != nil {
+		return nil, err
+	}
+	for _, hash := range hashes {
+		values := append(hash.Val(), redis.Optional[string]{})
+		jobs = append(jobs, stored{body: values[0].Value, name: values[1].Value})
+	}
+	return jobs, nil
+}
