@@ -156,7 +156,7 @@ type section struct {
 func (s *section) add(body string, n int) (shared int, rest string) {
 	end, from := 0, 0
 	for i := range n {
-		_, size := blob(body[end:])
+		size := wordSize(body[end:])
 		if shared == i && strings.HasPrefix(s.previous[end:], body[end:end+size]) {
 			shared, from = i+1, end+size
 		}
@@ -165,6 +165,16 @@ func (s *section) add(body string, n int) (shared int, rest string) {
 	s.out.WriteString(body[from:end])
 	s.words, s.previous = s.words+n-shared, body[:end]
 	return shared, body[end:]
+}
+
+// wordSize returns the encoded size of the bulk string at the start of s, which must be well formed.
+// It is faster than blob, which matters because the server is idle while a batch is arranged.
+func wordSize(s string) int {
+	n, i := 0, 1
+	for ; s[i] != '\r'; i++ {
+		n = 10*n + int(s[i]-'0')
+	}
+	return i + 2 + n + 2
 }
 
 // blob returns the text and the encoded size of the bulk string or blob error at the start of s.
