@@ -240,7 +240,7 @@ bulk: servers ## Benchmark jobsub against redis-cli --pipe (JOBS=, ROUNDS=, BASE
 	  $(if $(JOBS),-bulk.jobs $(JOBS)) $(if $(ROUNDS),-bulk.rounds $(ROUNDS)) -bulk.baseline '$(BASELINE)'
 
 # Prints the rates, the outcome under five cuts and the peak memory, in about four minutes.
-peers-frameworks: servers ## Benchmark package enqueue against the frameworks' own clients (ARGS=)
+peers-frameworks: servers ## Benchmark package enqueue and jobsub against the frameworks' own clients (ARGS=)
 	@.ci/frameworks bench $(ARGS)
 
 peers-jobs: ## Benchmark jobd against NATS JetStream (ARGS=)
