@@ -83,6 +83,7 @@ func openOrdered(ctx context.Context, t *server, o Options) (q *ordered, err err
 	q.mu.latest = map[bool]state.Counter{}
 	if o.Evidence != nil {
 		q.series = o.Evidence.Lanes().NewSeries(t.name)
+		q.keepKeys.Store(true) // until the audit, since one lane of Sidekiq shuts the other down when it fails
 	}
 	switch {
 	case t.queue != nil:
