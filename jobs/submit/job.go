@@ -25,6 +25,7 @@ type Job struct {
 
 	OwnQueue bool // Queue came from the input
 	Row      bool // Payload is the object that stands for a table row
+	Unnamed  bool // that row has a value in a column without a name, which other rows may omit
 
 	Schedule *Schedule // nil if the job has none; see Input.Scheduling
 }

@@ -69,6 +69,7 @@ func (p *parser) record(r records.Record) (job Job, ok bool, err error) {
 		return Job{}, true, r.Err
 	}
 	job, ok, err = p.parse(r.Data, r.Number)
+	job.Unnamed = r.Unnamed
 	if len(r.ID) > 0 {
 		job.ID, job.Own = r.ID, true
 	}

@@ -71,6 +71,9 @@ func (b *benchWork) do(c *cobra.Command) (code int, err error) {
 	if b.own {
 		so.Format = submit.FormatNDJSON
 	}
+	if b.own && target.HasFramework(b.to) {
+		errs = append(errs, errors.New("--with-ids is not for the queue of a framework"))
+	}
 	so.MaxLine = b.size + 1<<10
 	if b.jobs < 1 {
 		errs = append(errs, fmt.Errorf("--jobs is %d: want at least 1", b.jobs))

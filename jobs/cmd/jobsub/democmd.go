@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/fdengine/fullduplex/jobs/submit"
+	"github.com/fdengine/fullduplex/jobs/target"
 )
 
 func demoCommand(s std, code *int) *cobra.Command {
@@ -42,6 +43,9 @@ acknowledged them. The engine replays those commands. The demo fails if it repla
 			to, faults := w.validate(c)
 			if jobs < 1 {
 				faults = append(faults, fmt.Errorf("--jobs is %d: want at least 1", jobs))
+			}
+			if target.HasFramework(f.to) {
+				faults = append(faults, errors.New("the demo is not for the queue of a framework: its workers could not run these jobs"))
 			}
 			files, source, err := demoFiles(c.Context(), root)
 			w.exact = len(f.to) == 1 && f.to[0] == "embedded:"

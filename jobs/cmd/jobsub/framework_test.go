@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -246,12 +247,39 @@ func TestFrameworkJobsWithIDsStayInDoubtAfterALoss(t *testing.T) {
 	})
 }
 
+// The lane that finds the loss stops Sidekiq's other lane too, whose key must stay for the audit.
+func TestALossInOneLaneOfSidekiqSparesTheOther(t *testing.T) {
+	t.Parallel()
+	r := newFrameworkRig(t, "sidekiq")
+	const now, due = `{"payload":1}` + "\n", `{"payload":1` + dueLater + "}\n"
+	await := func(done func() bool) { require.Eventually(t, done, time.Minute, time.Millisecond) }
+	awaitJobs := func(n int) { await(func() bool { return r.server.Int("LLEN", r.list) == n }) }
+	var restore func()
+	s, errs := stepped(t, []string{"--to", r.to, "--resume", filepath.Join(t.TempDir(), "state"), file(t, due+now+pause+now+pause+now+pause+now)},
+		func() { awaitJobs(1); restore = snapshot(t, r.server) },
+		func() { awaitJobs(2); restore() },
+		func() { awaitJobs(2); time.Sleep(200 * time.Millisecond) }) // time for the other lane to stop; the test passes without it
+	require.Contains(t, s.Error, "probably in a failover: lines 4", errs)
+	require.NotContains(t, errs, "vanished")
+	require.EqualValues(t, 1, *s.Lost)
+}
+
+func TestAValueInAnUnnamedColumnCannotShiftArguments(t *testing.T) {
+	t.Parallel()
+	r := newFrameworkRig(t, "celery")
+	r.to += "&args=list"
+	s, errs := r.submit("name,,mail,\nann,x,a@b,\nbob,,b@b,\n", "--format", "csv")
+	require.Equal(t, exitFailed, s.Exit)
+	require.Contains(t, errs, "1 not sent: payload: the row has a value in a column without a name")
+	require.Equal(t, []string{`[["bob","b@b"],{},{}]`}, r.jobs())
+}
+
 // awaitPause reads the progress lines of p until one reports a pause for that many waiting jobs.
 func awaitPause(t *testing.T, p *jobsubProcess, waiting int) {
 	for range 20 {
 		line, err := p.errs.ReadString('\n')
 		require.NoError(t, err)
-		if strings.Contains(line, fmt.Sprintf("paused: %d jobs wait in the queue, more than --max-backlog", waiting)) {
+		if strings.Contains(line, fmt.Sprintf("paused: %d waiting, over --max-backlog", waiting)) {
 			return
 		}
 	}
@@ -301,6 +329,12 @@ func TestMistakesInFrameworkTargetsShowEarly(t *testing.T) {
 		code, _, errs := jobsub(`{"payload":1}`, append([]string{"submit", "--to"}, strings.Fields("redis://"+s.Addr()+"?"+query)...)...)
 		require.Equal(t, exitFailed, code, query)
 		require.Contains(t, errs, want)
+	}
+	to := "redis://" + s.Addr() + "?rq=a&task=t"
+	for _, args := range [][]string{{"bench", "--with-ids", to}, {"demo", "--to", to}} {
+		code, _, errs := jobsub("", args...)
+		require.Equal(t, exitFailed, code)
+		require.Contains(t, errs, "not for the queue of a framework")
 	}
 	require.Zero(t, s.Int("DBSIZE"))
 }

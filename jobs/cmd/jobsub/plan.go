@@ -58,7 +58,11 @@ func (w *work) plan(ctx context.Context, wrong error) (code int) {
 	for _, t := range p.Targets {
 		fmt.Fprintf(w.out, "%s: jobs=%d once=%d\n", t.Name, t.Jobs, t.Once)
 		if t.First != "" {
-			fmt.Fprintf(w.out, "  first job: %s\n", text.Terminal(t.First))
+			call := fmt.Sprintf("%.4000s", t.First)
+			if call != t.First {
+				call += "..."
+			}
+			fmt.Fprintf(w.out, "  first job: %s\n", text.Terminal(call))
 		}
 	}
 	fmt.Fprintf(w.out, "dry run, nothing was sent: jobs=%d once=%d in_doubt=%d earlier=%d corrupt=%d lines=%d payload_bytes=%d\n",

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"os"
@@ -82,18 +83,21 @@ func (v view) line() string {
 	a := v.r.Account()
 	s := fmt.Sprintf("progress: answered=%d in_flight=%d failed=%d not_sent=%d maybe=%d corrupt=%d rate=%.0f/s",
 		a.Answered, a.Unsettled(), a.Failed, a.NotSent, a.Maybe, a.Corrupt, a.Rate())
+	if pause := v.pause(); pause != "" { // the input has been read ahead, so it does not show the progress
+		return s + " " + pause
+	}
 	n, of := v.done(a)
 	if n > 0 && of > 0 {
 		left := time.Duration(float64(a.Elapsed) * float64(of-n) / float64(n))
 		s += fmt.Sprintf(" %d%% eta=%s", 100*n/of, left.Round(time.Second))
 	}
-	return s + v.pause()
+	return s
 }
 
 // pause returns the reason why the run is pausing, or "".
 func (v view) pause() string {
 	if waiting := v.r.Paused(); waiting > 0 {
-		return fmt.Sprintf(" paused: %d jobs wait in the queue, more than --max-backlog", waiting)
+		return fmt.Sprintf("paused: %d waiting, over --max-backlog", waiting)
 	}
 	return ""
 }
@@ -118,7 +122,7 @@ func (v view) draw(b *progressbar.ProgressBar) {
 	if bad := a.Failed + a.NotSent + a.Maybe + a.Corrupt; bad > 0 {
 		text += fmt.Sprintf(" %d unacknowledged", bad)
 	}
-	b.Describe(text + v.pause())
+	b.Describe(cmp.Or(v.pause(), text))
 	n, _ := v.done(a)
 	_ = b.Set64(n) // a drawing error must not stop the run
 }

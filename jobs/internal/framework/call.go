@@ -120,6 +120,8 @@ func (q *Queue) setArguments(c *Call, job submit.Job) error {
 		c.Args = c.args
 	case q.args == argsList && !isArray && !job.Row:
 		return &FieldError{"payload", "args=list needs a JSON array or a table row"}
+	case q.args == argsList && job.Unnamed:
+		return &FieldError{"payload", "the row has a value in a column without a name, which has no position in args=list; name that column in the header"}
 	case q.args == argsNamed && !isObject:
 		return &FieldError{"payload", "args=named needs a JSON object or a table row"}
 	default:

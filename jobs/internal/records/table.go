@@ -221,8 +221,11 @@ func (t *table) convert(r *Record) error {
 		if i == t.queue {
 			r.Queue = bytes.TrimSpace(value)
 		}
-		if len(value) == 0 && len(t.header[i]) == 0 {
-			continue
+		if len(t.header[i]) == 0 {
+			if len(value) == 0 {
+				continue
+			}
+			r.Unnamed = true
 		}
 		if len(t.out) > 1 {
 			t.out = append(t.out, ',')
