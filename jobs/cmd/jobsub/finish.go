@@ -202,6 +202,8 @@ func (w *work) printAdvice(e runResult, open bool) {
 			"they may have survived, or have run before the loss; --maybe skip accepts them as stored", next)
 	case w.resume != "" && errors.Is(e.err, submit.ErrCorrupt):
 		w.say("run the same command without --strict to skip that line and continue")
+	case e.err == nil && a.NotSent > 0 && a.Failed+a.Maybe == 0 && target.HasFramework(w.to): // an outage would have stopped the run
+		w.say("the jobs that were not sent would fail again: submit corrected ones from a separate file")
 	case w.resume == "" && e.err != nil && a.Lines > 0 && a.Open == 0:
 		w.say("every job up to line %d was acknowledged; continue with --from-line %d", a.Lines, a.Lines+1)
 	case w.resume == "" && (e.err != nil || open) && a.Open > 0:

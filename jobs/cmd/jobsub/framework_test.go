@@ -175,6 +175,7 @@ func TestAFieldThatAFrameworkLacksFailsItsJob(t *testing.T) {
 			s, errs := r.submit(input)
 			require.Equal(t, exitFailed, s.Exit)
 			require.Contains(t, errs, "1 not sent: "+field+": ")
+			require.Contains(t, errs, "would fail again")
 			require.Equal(t, []string{"<1>", "<3>"}, r.marks())
 			code, _, errs := jobsub(input, "submit", "--dry-run", "--to", r.to)
 			require.Equal(t, exitFailed, code)
