@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"time"
 
 	"github.com/fdengine/fullduplex/jobs/state"
@@ -94,6 +95,9 @@ func (o Options) Validate() error {
 	bound("FromLine", o.FromLine, 1, 1<<62)
 	bound("Input.Table.HeaderLine", o.Input.Table.HeaderLine, 1, 1<<62)
 	bound("Window", int64(o.Window), 1, 1<<20)
+	if o.MaxBacklog != nil {
+		bound("MaxBacklog", *o.MaxBacklog, 0, math.MaxInt64)
+	}
 	if o.FromLine > 1 && (o.Past != nil || o.Journal != nil) {
 		errs = append(errs, fmt.Errorf("FromLine is %d: want none together with Past or Journal", o.FromLine))
 	}
