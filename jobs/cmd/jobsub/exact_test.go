@@ -319,3 +319,23 @@ func TestSkippingNamesTheJobsThatWereNeverAcknowledged(t *testing.T) {
 	require.Regexp(t, `that the server had acknowledged and may have lost: lines 1`, errs)
 	require.Regexp(t, `that were never acknowledged, .*: lines \d+-1100\n`, errs)
 }
+
+// The lane is set back while the stream keeps its jobs, so a resend shows as a duplicate. Only the lines
+// whose acknowledgment was journaled are recorded as lost; those up to 1,000 certainly are.
+func TestALaneNeverClearsALineThatWasRecordedAsLost(t *testing.T) {
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	args := killInFlight(t, s)
+	require.Equal(t, 1, s.Int("EVAL", `local keys = redis.call('KEYS', 'a:producer:*')
+redis.call('SET', keys[1], '500 499:499 1-0', 'KEEPTTL')
+return #keys`, "0"))
+	code, _, errs := jobsub("", args...)
+	require.Equal(t, exitFailed, code)
+	require.Contains(t, errs, "probably in a failover: lines 501-")
+
+	code, _, errs = jobsub("", args...)
+	require.Zero(t, code, errs)
+	seen := drained(t, s)
+	for line := 1; line <= 1000; line++ {
+		require.Equal(t, 1, seen[line], "times that line %d is stored", line)
+	}
+}
