@@ -29,7 +29,7 @@ const submitHelp = `Submit jobs from a file or standard input.
 
 INPUT
   ndjson    One job per line: {"id":"a","queue":"mail","payload":ANY JSON}. Only payload is required. Jobs for jobd
-            may also have priority, due (RFC 3339), tries, backoff_ms and timeout_ms.
+            may also have priority, due (RFC 3339), tries, backoff_ms and timeout_ms; see FRAMEWORKS for those queues.
   json      An array of such objects, in any layout. With --raw, each JSON value is a payload instead.
   csv, tsv  A table with a header. Each row becomes a JSON object of strings. The delimiter and title rows are detected.
   lines     Each non-blank line is a payload.
