@@ -97,3 +97,16 @@ func TestRenewalWaitsForSlowCommand(t *testing.T) {
 		})
 	}
 }
+
+func TestPoolRenewalReplacesAnIdleConnection(t *testing.T) {
+	pooled(t, setup{}, 0, func(t *testing.T, r *rig, p *pool.Pool, logins *atomic.Int32) {
+		require.NoError(t, r.Do(bg, echoes("a", 1, carry.NoRetry)[0]))
+		time.Sleep(time.Second)
+		p.Renew(time.Second)
+		time.Sleep(2 * time.Second)
+		s := r.Stats()
+		require.EqualValues(t, []uint64{2, 1, 0}, []uint64{s.Sessions, s.Renewals, s.Cuts})
+		require.EqualValues(t, 2, logins.Load())
+		require.Equal(t, map[pool.Reason]uint64{pool.ReasonAge: 1}, p.Stats().Removed)
+	})
+}

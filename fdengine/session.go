@@ -75,6 +75,9 @@ type session struct {
 	takenAt int64
 	began   int64 // when the session started
 	maxHold int64 // how long after began the connection is renewed; 0 = never
+	// expired is set once the pool has asked for the renewal. The connection is then renewed at
+	// maxHold even if it is idle, because the server may close it soon after.
+	expired bool
 	// usedAt is when a command other than an idle ping was last written. Before the first one, it
 	// is the time at which the session began.
 	usedAt int64
@@ -161,6 +164,7 @@ func (e *Engine) serve(conn *pool.Conn, proto Protocol) error {
 	w, r := newWriter(s), newReader(s, proto)
 	s.reader = r
 	e.change(func() { e.beginLocked(s) })
+	defer conn.AfterRenew(func() { e.change(s.expireLocked) })()
 	e.start(r.run)
 	// Isolate runs the writer on its own goroutine, because conn's methods may call Goexit.
 	if err := panics.Isolate("writer", w.run); err != nil {
@@ -197,6 +201,14 @@ func (e *Engine) holdLimit(conn *pool.Conn) time.Duration {
 		return e.opt.MaxHold
 	default:
 		return max(left, minHold)
+	}
+}
+
+// expireLocked schedules the renewal of the connection for now, or for the end of minHold.
+func (s *session) expireLocked() {
+	if s.e.mu.sess == s {
+		s.expired, s.maxHold = true, max(s.e.now()-s.began, int64(minHold))
+		s.e.sweepByLocked(s.began + s.maxHold)
 	}
 }
 

@@ -132,6 +132,10 @@ func (e *Engine) sweepLocked() (late error, ping bool) {
 // has passed. For a future deadline, due also sets the timer so that this check runs again.
 func (s *session) checkTimeoutsLocked(due func(int64) bool) (late error, ping bool) {
 	o := &s.e.opt
+	if s.expired && s.ending == reasonNone && due(s.began+s.maxHold) {
+		s.retireLocked(reasonRecycle, nil)
+		s.e.mu.outage.probe = true // connect again, even if no command is waiting
+	}
 	limit := int64(o.ReadTimeout)
 	if limit == 0 && s.renewingLocked() {
 		// A renewal must not fail a slow command. Check again, in case the pool reclaims the connection.

@@ -64,6 +64,7 @@ type Conn struct {
 	// handoff is set by MarkHandoff, when the pool wants the connection back, as after a failover.
 	// It is a pointer because all leases of one connection share it.
 	handoff *atomic.Bool
+	renewal *renewal
 	owner   *Pool // the Pool that leased the connection, or nil
 
 	broken bool // MarkBroken was called
@@ -81,7 +82,7 @@ type Conn struct {
 // connection below TLS, or stream itself if there is no TLS. NewConn is for tests and for
 // implementations of [Leaser] other than [Pool].
 func NewConn(stream, raw net.Conn, created time.Time) *Conn {
-	c := &Conn{Conn: stream, raw: raw, created: created, handoff: new(atomic.Bool)}
+	c := &Conn{Conn: stream, raw: raw, created: created, handoff: new(atomic.Bool), renewal: newRenewal()}
 	switch raw.(type) {
 	case *net.TCPConn, *net.UnixConn:
 		c.socket, _ = raw.(syscall.Conn).SyscallConn()
@@ -95,7 +96,8 @@ func NewConn(stream, raw net.Conn, created time.Time) *Conn {
 func (c *Conn) newLease() *Conn {
 	return &Conn{
 		Conn: c.Conn, Session: c.Session, NotAtomic: c.NotAtomic, Unread: c.Unread,
-		raw: c.raw, socket: c.socket, addr: c.addr, created: c.created, expires: c.expires, handoff: c.handoff, owner: c.owner,
+		raw: c.raw, socket: c.socket, addr: c.addr, created: c.created, expires: c.expires,
+		handoff: c.handoff, renewal: c.renewal, owner: c.owner,
 	}
 }
 
@@ -115,9 +117,21 @@ func (c *Conn) Addr() string { return c.addr }
 func (c *Conn) Created() time.Time { return c.created }
 
 // Expires returns the time from which the connection must not be leased again, or the zero time if
-// there is none. It is set by Options.MaxAge and [Conn.ExpireBy]. A long-term holder should return
-// the connection then.
-func (c *Conn) Expires() time.Time { return c.expires }
+// there is none. It is set by Options.MaxAge, [Conn.ExpireBy] and [Pool.Renew]. A long-term holder
+// should return the connection then.
+func (c *Conn) Expires() time.Time {
+	if c.renewal == nil {
+		return c.expires
+	}
+	at := c.renewal.at.Load()
+	if at == nil {
+		return c.expires
+	}
+	if c.expires.IsZero() || at.Before(c.expires) {
+		return *at
+	}
+	return c.expires
+}
 
 // ExpireBy makes the connection expire at t, unless it expires earlier already. That also applies to
 // later leases. Only the holder of the lease may call it.

@@ -28,6 +28,7 @@ func (p *Pool) lease(ctx context.Context, end time.Time) (*Conn, error) {
 	for c != nil {
 		why := checkIdle(c)
 		p.mu.Lock()
+		p.scheduleRenewalLocked(c)
 		switch {
 		case p.closedLocked():
 			why = ReasonClosed
@@ -35,7 +36,7 @@ func (p *Pool) lease(ctx context.Context, end time.Time) (*Conn, error) {
 			why = ReasonFence // fencing needs the handshake of a new connection
 		case p.staleAddrLocked(c):
 			why = ReasonMoved
-		case c.created.Before(p.mu.expireBefore):
+		case c.created.Before(p.mu.expireBefore), c.renewal.due.Err() != nil:
 			why = ReasonAge
 		}
 		if why == "" {

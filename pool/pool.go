@@ -78,6 +78,9 @@ type Pool struct {
 
 		expireBefore time.Time // connections created before this time are not reused
 
+		renewedAt   time.Time     // when Renew was last called; zero if never
+		renewWithin time.Duration // the argument of that call
+
 		// roleAddr is the address of the server that now holds the role, such as primary, that the
 		// pool connects to. Options.Find or Pool.Moved changes it after a failover.
 		roleAddr string

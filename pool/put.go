@@ -132,11 +132,12 @@ const surplusIdle = 500 * time.Millisecond
 // addIdle adds c to the idle list, with a timer that closes it at IdleTimeout or MaxAge. It closes
 // c immediately if c is too old, a failover made its address stale, or the pool is closed.
 func (p *Pool) addIdle(c *Conn) {
-	wait, why := p.opts.IdleTimeout, ReasonIdle
-	if left := time.Until(c.expires); !c.expires.IsZero() && left < wait {
-		wait, why = left, ReasonAge
-	}
 	p.mu.Lock()
+	p.scheduleRenewalLocked(c)
+	wait, why := p.opts.IdleTimeout, ReasonIdle
+	if expires := c.Expires(); !expires.IsZero() && time.Until(expires) < wait {
+		wait, why = time.Until(expires), ReasonAge
+	}
 	if closed, moved := p.closedLocked(), p.staleAddrLocked(c); closed || moved || wait <= 0 {
 		p.mu.Unlock()
 		if moved {

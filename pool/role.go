@@ -148,6 +148,7 @@ func (p *Pool) registerLease(c *Conn) error {
 	}
 	c.owner = p
 	p.mu.leased[c] = struct{}{}
+	p.scheduleRenewalLocked(c)
 	p.mu.failed = false
 	return nil
 }
