@@ -89,6 +89,7 @@ func Open(ctx context.Context, o Options) (*Client, error) {
 	if err := o.Validate(); err != nil || o.MasterName != "" {
 		return New(o)
 	}
+	o = o.withLogins() // the client keeps the login that the detection fetches
 	addrs := []string{o.Addr}
 	if o.Addr == "" {
 		addrs = o.seeds()

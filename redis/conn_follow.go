@@ -16,7 +16,8 @@ import (
 // firstCommand is the command that selects the master of a dedicated connection.
 type firstCommand struct {
 	cmd   fdengine.Command
-	watch bool // cmd is the WATCH of Client.Watch
+	watch bool          // cmd is the WATCH of Client.Watch
+	part  *blockingPart // sends cmd in parts; nil without Options.Login
 
 	target    *node // the node named by the last redirect
 	migrating bool  // the last reply to a WATCH was ASK or TRYAGAIN
@@ -108,6 +109,7 @@ func (f *firstCommand) run(ctx context.Context, call *retry.Record, conn *Conn) 
 			conn.Close()
 		}
 	}()
+	conn.part = f.part
 	err = conn.do(ctx, call, cmd)
 	if m, ok := cmd.(*wrappedScript); ok && m.oomAborted {
 		var again bool

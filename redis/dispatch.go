@@ -76,8 +76,9 @@ type backend interface {
 
 // init sets the fields that depend only on the options.
 func (c *core) init(o Options, b backend) {
+	o = o.withLogins()
 	c.backend, c.options, c.dial, c.handle = b, o.sealed(), o.dialConfig(), c.view(nil)
-	c.dial.Handshake.Peer = dial.NewPeer(o.Credentials != nil, o.Engine.Logger)
+	c.dial.Handshake.Peer = dial.NewPeer(o.Credentials != nil || o.Login != nil, o.Engine.Logger)
 	c.catalog, c.producers, c.done = new(command.Catalog), new(producerSet), make(chan struct{})
 	c.host = pubsub.Host{Dial: &c.dial, Pushed: c.pushed, PingEvery: cmp.Or(o.Engine.PingEvery, defaults.PingEvery), MaxOutage: o.Engine.MaxOutage}
 }
@@ -269,6 +270,9 @@ func (c *core) dispatchBlocking(ctx context.Context, call *retry.Record, cmd *Cm
 	}
 	if err := cmd.checkDedicated(false); err != nil {
 		return failure.NotSent(nil, err)
+	}
+	if c.dial.Login != nil {
+		return c.blockInParts(ctx, call, cmd)
 	}
 	conn, err := c.follow(ctx, call, firstCommand{cmd: cmd})
 	if err == nil {

@@ -45,6 +45,7 @@ func newNode(o Options, setup nodeSetup) (*node, error) {
 	n := &node{owner: setup.owner, pool: &sharedPool{owner: setup.owner}, started: started.NewCount(o.Engine)}
 	n.node, n.sharded = n, n.owner != nil
 	n.init(o, n)
+	n.initLogin()
 	n.pool.startMultiProbe = sync.OnceFunc(func() { n.leases.Go(n.probeMulti) })
 	n.dial.Handshake.Steps = setup.checks
 	leases := lease.Options{Dialed: n.pool.note}

@@ -66,13 +66,17 @@ func (n *node) newProbe() *discover.Probe {
 	return p
 }
 
-// startDiscovery starts the background role checks. newNode calls it once n is fully initialized.
+// startDiscovery starts the background role checks, and the renewal of the login. newNode calls it
+// once n is fully initialized.
 func (n *node) startDiscovery() {
 	r := n.roles
 	ctx, cancel := context.WithCancel(context.Background())
 	r.cancel = cancel
 	if s := n.replicas; s != nil {
 		r.running.Go(s.run)
+	}
+	if k := n.dial.Login; k != nil {
+		r.running.Go(func() { k.Run(ctx) })
 	}
 	if n.owner != nil {
 		return

@@ -19,6 +19,7 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis/internal/dial"
 	"github.com/fdengine/fullduplex/redis/internal/discover"
+	"github.com/fdengine/fullduplex/redis/internal/login"
 	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
@@ -41,6 +42,14 @@ type Options struct {
 	// Credentials replaces Username and Password. It is called for each dial, within DialTimeout.
 	// To allow for credential rotation, a refused login is retried like an outage for two seconds.
 	Credentials func(ctx context.Context) (username, password string, err error) `json:"-"`
+	// Login replaces the three fields above, for tokens that expire. The client calls it in the
+	// background, within DialTimeout: when it is created, at each Login.RenewAt, and after a server
+	// has refused the login. All connections of the client share the result.
+	//
+	// If the result has changed and the server accepts it, the connections are renewed, which fails
+	// no command and loses no message. Until then they are kept, and Login is retried with a backoff.
+	// A Conn keeps its login until it is closed.
+	Login func(ctx context.Context) (Login, error) `json:"-"`
 
 	SentinelUsername string      // Sentinels have their own users and passwords
 	SentinelPassword string      `json:"-"`
@@ -106,7 +115,8 @@ type Options struct {
 
 	tlsName string // TLS server name from a URL with several servers; see dial.Config.TLSFor
 
-	group *discover.Group // Sentinel discovery shared with other clients, or nil
+	group  *discover.Group // Sentinel discovery shared with other clients, or nil
+	logins *login.Source   // caches the results of Login for one client; set by withLogins
 }
 
 // Validate returns an error that lists every invalid option, including those of Engine, with its value
@@ -123,8 +133,12 @@ func (o Options) Validate() error {
 	if i := strings.IndexFunc(o.ClientName, func(c rune) bool { return c < '!' || c > '~' }); i >= 0 {
 		fault("ClientName has %q at byte %d, only printable ASCII without spaces is allowed", o.ClientName[i], i)
 	}
-	if o.Credentials != nil && (o.Username != "" || o.Password != "") {
+	static := o.Username != "" || o.Password != ""
+	if o.Credentials != nil && static {
 		fault("Credentials and Username or Password are both set, only one of them can be used")
+	}
+	if other := static || o.Credentials != nil; o.Login != nil && other {
+		fault("Login and Credentials, Username or Password are both set, only one of them can be used")
 	}
 	if o.Blocking < 0 || o.Lent < 0 {
 		fault("Blocking is %d and Lent %d, they must be at least 0", o.Blocking, o.Lent)
@@ -166,7 +180,7 @@ func (o Options) Validate() error {
 
 // dialConfig returns the configuration of connections to Addr.
 func (o Options) dialConfig() dial.Config {
-	return dial.Config{
+	c := dial.Config{
 		Pool: pool.Options{
 			Network: o.Network, Addr: o.Addr, DialFunc: o.DialFunc, TLS: o.TLS, DialTimeout: o.DialTimeout,
 			KeepAlive: o.KeepAlive, UserTimeout: o.UserTimeout, MaxAge: o.maxAge(),
@@ -177,11 +191,16 @@ func (o Options) dialConfig() dial.Config {
 		ReadTimeout: o.readTimeout(), WriteTimeout: o.writeTimeout(), MaxOutage: o.outage(),
 		Backoff: pool.Backoff{Min: o.Engine.BackoffMin, Max: o.Engine.BackoffMax},
 	}
+	if o.logins != nil {
+		c.UseLogin(login.NewKeeper(o.logins, nil))
+	}
+	return c
 }
 
 // sentinels returns the settings for asking the Sentinels.
 func (o Options) sentinels() discover.Sentinels {
 	o.Username, o.Password, o.Credentials = o.SentinelUsername, o.SentinelPassword, nil
+	o.Login, o.logins = nil, nil
 	o.TLS, o.DB, o.Protocol = o.SentinelTLS, 0, 2
 	return discover.Sentinels{Dial: o.dialConfig(), MasterName: o.MasterName}
 }

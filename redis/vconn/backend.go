@@ -231,9 +231,9 @@ func (b *backend) options() redis.Options {
 		o.Addr = s.addr.text
 	}
 	if !s.inherited {
-		o.Username, o.Password, o.Credentials = s.username, s.password, nil
-	} else if o.Credentials != nil {
-		o.Username = "" // the Credentials function supplies the username; the session's is only a label
+		o.Username, o.Password, o.Credentials, o.Login = s.username, s.password, nil, nil
+	} else if o.Credentials != nil || o.Login != nil {
+		o.Username = "" // the function supplies the username; the session's is only a label
 	}
 	o.Lent = cmp.Or(o.Lent, math.MaxInt32)
 	o.MaxIdle, o.IdleTimeout = cmp.Or(o.MaxIdle, maxSpare), cmp.Or(o.IdleTimeout, spareTime)

@@ -170,7 +170,8 @@ func (d *Dialer) dial(network, address string, peer Peer, proxied bool) *Conn {
 }
 
 func (d *Dialer) hasCredentials() bool {
-	return d.Options.Username != "" || d.Options.Password != "" || d.Options.Credentials != nil
+	o := &d.Options
+	return o.Username != "" || o.Password != "" || o.Credentials != nil || o.Login != nil
 }
 
 func (d *Dialer) maxRequest() int {

@@ -41,6 +41,8 @@ type exchange struct {
 	reply     []byte
 	got       int   // number of reply frames received so far
 	unwritten error // error of the last write to a dedicated connection, if that write sent no bytes
+
+	resumable
 }
 
 // single returns an exchange for one idempotent command.

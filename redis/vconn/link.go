@@ -35,6 +35,7 @@ type link struct {
 	monitoring    bool
 	redirect      int64 // the virtual connection id given to CLIENT TRACKING REDIRECT
 	subscriptions [subscriptionKinds]int
+	login         loginWatch
 }
 
 // forLink is the context key that marks a dial as being for a dedicated connection.
@@ -83,6 +84,7 @@ func (w *worker) borrowFrom(ctx context.Context, b *backend, master *redis.Clien
 		backend: w.dialer.acquire(b.session), master: master, lent: lent, conn: conn, server: serverSession(conn),
 		frames: make(chan []byte, 8), stop: context.AfterFunc(ctx, func() { _ = conn.Close() }),
 	}
+	l.login = newLoginWatch(l)
 	_ = conn.SetDeadline(time.Time{})
 	go l.read(received)
 	return l, nil
@@ -157,6 +159,7 @@ func (w *worker) release(l *link) {
 	if w.watch != nil && w.watch.link == l {
 		w.watch = nil
 	}
+	l.login.close()
 	w.mu.Lock()
 	w.publishLocked() // from now on, other clients cannot find l
 	w.mu.Unlock()
@@ -188,6 +191,14 @@ func (l *link) restoreName() bool {
 	case <-time.After(100 * time.Millisecond):
 		return false
 	}
+}
+
+// watchLink returns the separate connection for WATCH, or nil.
+func (w *worker) watchLink() *link {
+	if w.watch == nil {
+		return nil
+	}
+	return w.watch.link
 }
 
 func (w *worker) dropLinks() {

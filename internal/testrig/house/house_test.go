@@ -61,11 +61,12 @@ var mayImport = map[string][]string{
 	"redis/internal/cache":       {"redis/internal/command", "redis/internal/failure"},
 	"redis/internal/retry":       {"redis/internal/failure"},
 	"redis/internal/inorder":     {"redis/internal/command", "redis/internal/failure", "redis/internal/retry"},
-	"redis/internal/dial":        {"redis/internal/failure"},
+	"redis/internal/login":       {"redis/internal/failure"},
+	"redis/internal/dial":        {"redis/internal/failure", "redis/internal/login"},
 	"redis/internal/discover":    {"redis/internal/failure", "redis/internal/dial"},
 	"redis/internal/lease":       {"redis/internal/failure", "redis/internal/discover", "redis/internal/retry", "internal/dialtrace", "internal/dialwait"},
 	"redis/internal/stream":      {"redis/internal/failure"},
-	"redis/internal/pubsub":      {"redis/internal/failure", "redis/internal/dial", "redis/internal/lease", "redis/internal/keyspace", "internal/dialtrace", "internal/dialwait"},
+	"redis/internal/pubsub":      {"redis/internal/failure", "redis/internal/dial", "redis/internal/lease", "redis/internal/login", "redis/internal/keyspace", "internal/dialtrace", "internal/dialwait"},
 }
 
 // thirdParty lists the external modules that the root module may import. Tests may also import

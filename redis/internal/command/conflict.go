@@ -50,20 +50,10 @@ const (
 // HoldTime returns how long the server may delay its reply, or -1 for no limit. It returns 0 for a
 // malformed timeout, which the server rejects at once.
 func (e *Entry) HoldTime(a *Args) time.Duration {
-	at, unit := a.Count()-1, time.Second
-	switch e.Hold {
-	case holdLast:
-	case holdFirst:
-		at = 1
-	case HoldLastMillis:
-		unit = time.Millisecond
-	case holdOption:
-		at, unit = afterOption(a, 1, "BLOCK"), time.Millisecond
-	case holdUnknown:
+	if e.Hold == holdUnknown {
 		return -1
-	default:
-		return 0
 	}
+	at, unit := e.timeoutArg(a)
 	if at < 1 || at >= a.Count() {
 		return 0
 	}
@@ -75,6 +65,22 @@ func (e *Entry) HoldTime(a *Args) time.Duration {
 		return -1
 	}
 	return time.Duration(math.Ceil(n * float64(unit)))
+}
+
+// timeoutArg returns the index and the unit of a blocking command's timeout. The index is 0 if
+// there is none.
+func (e *Entry) timeoutArg(a *Args) (at int, unit time.Duration) {
+	switch e.Hold {
+	case holdLast:
+		return a.Count() - 1, time.Second
+	case holdFirst:
+		return 1, time.Second
+	case HoldLastMillis:
+		return a.Count() - 1, time.Millisecond
+	case holdOption:
+		return afterOption(a, 1, "BLOCK"), time.Millisecond
+	}
+	return 0, 0
 }
 
 // stateful lists the commands that depend on or change the state of their connection, which COMMAND

@@ -11,6 +11,7 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
+	"github.com/fdengine/fullduplex/redis/internal/login"
 )
 
 // Config describes the connections to one server. It is copied freely; the copies share Peer.
@@ -20,6 +21,7 @@ type Config struct {
 	TLSName   string                   // the URL's host, which certificates may name if the URL has several servers; see TLSFor
 	Map       func(addr string) string // translates the addresses that servers announce; may be nil
 	Handshake Handshake
+	Login     *login.Keeper // supplies Pool.Credentials if the login expires, and is otherwise nil; see UseLogin
 
 	// Verify holds extra handshake steps that check the server chosen by Pool.Find, such as its
 	// role. Dials to a fixed address skip them; see Config.At.
@@ -55,11 +57,17 @@ func (c Config) At(addr string) Config {
 	return c
 }
 
+// UseLogin makes connections log in with the tokens of k.
+func (c *Config) UseLogin(k *login.Keeper) { c.Login, c.Pool.Credentials = k, k.Credentials }
+
 // PoolOptions returns the options of a pool for one connection and its replacement. The steps in
 // questions are added to each handshake.
 func (c Config) PoolOptions(questions ...Step) pool.Options {
 	h, o := c.Handshake, c.Pool
 	h.Peer, h.Steps = cmp.Or(h.Peer, new(Peer)), slices.Concat(questions, h.Steps, c.Verify)
+	if c.Login != nil {
+		h.refused = c.Login.Refused
+	}
 	o.Handshake, o.TLSFor, o.Size = h.Run, c.TLSFor, 2
 	return o
 }

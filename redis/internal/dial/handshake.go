@@ -45,6 +45,8 @@ type Handshake struct {
 	CheckMember func(w *Conn, id string) error
 
 	Steps []Step // extra commands, sent after the standard handshake
+
+	refused func(username, password string) // if not nil, receives a login that the server refused
 }
 
 // Step is one command of a handshake.
@@ -104,6 +106,9 @@ func (h Handshake) Run(ctx context.Context, d *pool.Dial) error {
 	default:
 		known = h.Peer.afterBreak(known, served)
 	}
+	if h.refused != nil && pool.IsPermanent(err) {
+		h.refused(d.Username, d.Password)
+	}
 	err = h.Peer.applyRotationGrace(err, &known)
 	h.Peer.known.Store(&known)
 	return err
@@ -115,7 +120,7 @@ func (h Handshake) Run(ctx context.Context, d *pool.Dial) error {
 // answered.
 func (h Handshake) runSteps(w *Conn, d *pool.Dial, known *traits) (served bool, err error) {
 	if known.unanswered || known.bare {
-		for _, s := range append(append(login(d), h.database()...), ping()) {
+		for _, s := range append(append(auth(d), h.database()...), ping()) {
 			if err := w.Exchange([]Step{s}); err != nil { // sent one by one, so that an error names the step that failed
 				return false, err
 			}
@@ -161,14 +166,14 @@ func (h Handshake) runFull(w *Conn, d *pool.Dial, known *traits) error {
 		if err = greet(h.hello(d)); errors.Is(err, errAuthFirst) {
 			hello := h.hello(new(pool.Dial))
 			hello.authed = true
-			err = greet(append(login(d), hello)...)
+			err = greet(append(auth(d), hello)...)
 		}
 	}
 	if errors.Is(err, ErrNoHello) && h.Tracking {
 		return errNoTracking
 	}
 	if errors.Is(err, ErrNoHello) {
-		steps := login(d)
+		steps := auth(d)
 		if h.Name != "" {
 			steps = append(steps, Step{Name: "CLIENT SETNAME", Args: []any{h.Name}, Optional: true})
 		}
@@ -186,11 +191,11 @@ func (h Handshake) hello(d *pool.Dial) Step {
 	if h.Name != "" {
 		args = append(args, "SETNAME", h.Name)
 	}
-	return Step{Name: "HELLO", Args: args, login: login(d) != nil}
+	return Step{Name: "HELLO", Args: args, login: auth(d) != nil}
 }
 
-// login returns the AUTH step, if there are credentials.
-func login(d *pool.Dial) []Step {
+// auth returns the AUTH step, if there are credentials.
+func auth(d *pool.Dial) []Step {
 	switch {
 	case d.Username != "":
 		return []Step{{Name: "AUTH", Args: []any{d.Username, d.Password}}}

@@ -23,14 +23,31 @@ type Probe struct {
 	addr  string
 	pool  *pool.Pool // connects to addr; nil before the first check
 	epoch string     // the cluster's epoch at the last check
+
+	unwatch func() bool // stops waiting for a change of the login; may be nil
 }
 
 // Close closes the connection. A later Check opens a new one.
 func (p *Probe) Close() {
+	p.stopWatching()
 	if p.pool != nil {
 		_ = p.pool.Close()
 		<-p.pool.Done()
 		p.addr, p.pool = "", nil
+	}
+}
+
+// closeWithLogin closes conn when its login is replaced.
+func (p *Probe) closeWithLogin(conn *pool.Conn) {
+	p.stopWatching()
+	if keeper, conns := p.Dial.Login, p.pool; keeper != nil {
+		p.unwatch = keeper.AfterChange(conn.Created(), func() { conns.Renew(0) })
+	}
+}
+
+func (p *Probe) stopWatching() {
+	if p.unwatch != nil {
+		p.unwatch()
 	}
 }
 
@@ -51,6 +68,7 @@ func (p *Probe) Check(ctx context.Context, addr string) bool {
 	if err != nil {
 		return false
 	}
+	p.closeWithLogin(conn)
 	master, agrees := false, p.Shards == nil
 	// Unlike ROLE, HELLO needs no ACL permission.
 	steps := []dial.Step{{Name: "HELLO", Optional: true, Read: func(reply []byte) error {

@@ -43,7 +43,7 @@ type subscriber struct {
 	unconfirmed int       // restored subscriptions that the server has not yet confirmed
 	early       []Message // messages held back until all subscriptions are restored
 	resp3       bool      // the server has sent a push frame, so it speaks RESP3
-	loginDue    time.Time // when the credentials are renewed; zero: never
+	login       loginState
 }
 
 // reconnect serves one connection after another. It returns nil when ctx is done, or the permanent
@@ -151,8 +151,13 @@ func (s *subscriber) listen() (err error) {
 			// The shard has no slots, so this connection leads to another shard's master.
 			return errShardLeft
 		}
-		s.resp3, s.loginDue = false, conn.Expires()
-		s.begin(s.host.Dial.Wrap(conn))
+		stream := s.host.Dial.Wrap(conn)
+		if err := s.watchLogin(master, conn, stream); err != nil {
+			return err
+		}
+		defer s.login.close()
+		s.resp3 = false
+		s.begin(stream)
 		err := s.write()
 		for err == nil {
 			var frame []byte
@@ -228,6 +233,9 @@ func (s *subscriber) write() error {
 	// with which a later caller interrupts Read.
 	if err := s.stream.Net.SetReadDeadline(wake); err != nil {
 		return err
+	}
+	if s.login.takeChange() {
+		return s.write()
 	}
 	var req []byte
 	s.mu.Lock()

@@ -1,0 +1,181 @@
+package login
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"go.uber.org/goleak"
+
+	"github.com/fdengine/fullduplex/pool"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+var errDown = errors.New("down")
+
+// rig is a source and the servers that use it. Its times count from the start of the test.
+type rig struct {
+	start   time.Time
+	keepers []*Keeper
+	accepts func(password string) bool
+
+	sync.Mutex
+	fetches, checks int
+	renewals        []time.Duration
+}
+
+func (r *rig) now() time.Duration { return time.Since(r.start) }
+
+func (r *rig) Check(_ context.Context, t *Token) error {
+	r.Lock()
+	defer r.Unlock()
+	r.checks++
+	if _, password := t.Reveal(); r.accepts != nil && !r.accepts(password) {
+		return pool.Permanent(errors.New("WRONGPASS"))
+	}
+	return nil
+}
+
+func (r *rig) Renew(time.Duration) {
+	r.Lock()
+	defer r.Unlock()
+	r.renewals = append(r.renewals, r.now())
+}
+
+// run starts Keepers that share one source. fetch gets the number of the call, from 1, and returns
+// the password and when to renew it.
+func (r *rig) run(t *testing.T, keepers int, fetch func(call int) (string, time.Time, error)) {
+	r.start = time.Now()
+	source := NewSource(func(context.Context) (string, string, time.Time, error) {
+		r.Lock()
+		r.fetches++
+		call := r.fetches
+		r.Unlock()
+		password, renewAt, err := fetch(call)
+		return "user", password, renewAt, err
+	}, 5*time.Second, nil)
+	for range keepers {
+		k := NewKeeper(source, r)
+		r.keepers = append(r.keepers, k)
+		go k.Run(t.Context())
+	}
+}
+
+// at waits until the given time, and returns the password of a new connection.
+func (r *rig) at(t *testing.T, d time.Duration) string {
+	time.Sleep(d - r.now())
+	synctest.Wait()
+	_, password, err := r.keepers[0].Credentials(t.Context())
+	require.NoError(t, err)
+	return password
+}
+
+func bubble(t *testing.T, f func(*testing.T, *rig)) {
+	synctest.Test(t, func(t *testing.T) { f(t, new(rig)) })
+}
+
+func TestServersShareOneFetch(t *testing.T) {
+	bubble(t, func(t *testing.T, r *rig) {
+		r.run(t, 10, func(call int) (string, time.Time, error) { return fmt.Sprint(call), time.Now().Add(time.Hour), nil })
+		require.Equal(t, "1", r.at(t, time.Hour-1))
+		require.Equal(t, "2", r.at(t, time.Hour+maxSpread))
+		require.Equal(t, 2, r.fetches)
+		require.Len(t, r.renewals, 10)
+	})
+}
+
+func TestClientsWithOneTokenRenewAtDifferentTimes(t *testing.T) {
+	bubble(t, func(t *testing.T, r *rig) {
+		for range 20 {
+			r.run(t, 1, func(int) (string, time.Time, error) {
+				return fmt.Sprint(r.now() >= time.Hour), time.Now().Add(time.Hour), nil
+			})
+		}
+		r.at(t, time.Hour+maxSpread)
+		require.Len(t, r.renewals, 20)
+		require.Greater(t, r.renewals[19]-r.renewals[0], maxSpread/4)
+	})
+}
+
+// Until the source has a new token, there is no dial, and the calls of the source slow down.
+func TestUnhelpfulSourceIsRetriedWithBackoff(t *testing.T) {
+	for name, unhelpful := range map[string]func() (string, time.Time, error){
+		"caches": func() (string, time.Time, error) { return "old", time.Now().Add(-time.Minute), nil },
+		"fails":  func() (string, time.Time, error) { return "", time.Time{}, errDown },
+		"panics": func() (string, time.Time, error) { panic("boom") },
+		"hangs":  func() (string, time.Time, error) { time.Sleep(time.Hour); return "late", time.Time{}, nil },
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T, r *rig) {
+				r.run(t, 3, func(call int) (string, time.Time, error) {
+					switch {
+					case call == 1:
+						return "old", time.Now().Add(time.Second), nil
+					case r.now() < time.Minute:
+						return unhelpful()
+					}
+					return "new", time.Time{}, nil
+				})
+				require.Equal(t, "old", r.at(t, time.Minute-1))
+				require.Zero(t, r.checks)
+				require.Less(t, r.fetches, 35)
+				require.Equal(t, "new", r.at(t, time.Minute+3*maxPause))
+				require.Equal(t, "new", r.at(t, 2*time.Hour))
+				require.Len(t, r.renewals, 3)
+			})
+		})
+	}
+}
+
+func TestOverdueNewTokensCauseNoLoopOfDials(t *testing.T) {
+	bubble(t, func(t *testing.T, r *rig) {
+		r.run(t, 1, func(call int) (string, time.Time, error) { return fmt.Sprint(call), time.Unix(1, 0), nil })
+		r.at(t, 10*minLife)
+		require.Len(t, r.renewals, 10)
+	})
+}
+
+func TestConnectionsAreKeptUntilTheServerAcceptsTheToken(t *testing.T) {
+	bubble(t, func(t *testing.T, r *rig) {
+		r.accepts = func(string) bool { return r.now() > time.Minute }
+		r.run(t, 1, func(call int) (string, time.Time, error) {
+			if call == 1 {
+				return "old", time.Now().Add(time.Second), nil
+			}
+			return "new", time.Time{}, nil
+		})
+		require.Equal(t, "old", r.at(t, time.Minute))
+		require.Empty(t, r.renewals)
+		require.Less(t, r.checks, 35)
+		require.Equal(t, "new", r.at(t, time.Minute+maxPause))
+		require.Len(t, r.renewals, 1)
+	})
+}
+
+func TestRefusedTokenIsFetchedAgain(t *testing.T) {
+	bubble(t, func(t *testing.T, r *rig) {
+		r.run(t, 1, func(call int) (string, time.Time, error) { return fmt.Sprint(call), time.Time{}, nil })
+		require.Equal(t, "1", r.at(t, time.Hour))
+		r.keepers[0].Refused("user", "1")
+		require.Equal(t, "2", r.at(t, time.Hour))
+		require.Equal(t, "2", r.at(t, 2*time.Hour))
+		require.Len(t, r.renewals, 1)
+	})
+}
+
+func TestErrorOfTheSourceHidesThePassword(t *testing.T) {
+	bubble(t, func(t *testing.T, r *rig) {
+		r.run(t, 1, func(int) (string, time.Time, error) {
+			return "hunter2hunter2", time.Time{}, fmt.Errorf("cannot store hunter2hunter2: %w", errDown)
+		})
+		_, _, err := r.keepers[0].Credentials(t.Context())
+		require.ErrorIs(t, err, errDown)
+		require.EqualError(t, err, "cannot store ***: down")
+	})
+}

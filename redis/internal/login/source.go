@@ -1,0 +1,221 @@
+// Package login keeps a login that expires up to date. A [Source] calls the application's function
+// for a whole client. A [Keeper] decides when the connections to one server change to the new
+// login. The package sends no commands.
+package login
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"sync/atomic"
+	"time"
+
+	"github.com/fdengine/fullduplex/panics"
+	"github.com/fdengine/fullduplex/pool"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
+)
+
+const (
+	minPause = 100 * time.Millisecond // minimum time between two fetches
+	maxPause = 5 * time.Second
+	// minLife is how long a new login is used if it arrives with a renewal time in the past.
+	minLife = time.Second
+	// maxSpread limits each of the two random delays of a renewal: that of the fetch, which
+	// separates the processes that share a token, and that of each connection.
+	maxSpread = 2 * time.Second
+)
+
+// pause returns the backoff for a renewal that has been overdue since the given time.
+func pause(overdueSince time.Time) time.Duration {
+	return min(max(time.Since(overdueSince)/4, minPause), maxPause)
+}
+
+// spread returns the range of a random delay, for a login with the given lifetime.
+func spread(life time.Duration) time.Duration { return min(max(life/20, 1), maxSpread) }
+
+// Token is one username and password. A Source returns the same *Token for as long as both stay
+// the same.
+type Token struct {
+	// Reveal returns the username and password. It is a function so that no fmt verb prints them.
+	Reveal  func() (username, password string)
+	fetched time.Time
+}
+
+func (t *Token) is(username, password string) bool {
+	if t == nil {
+		return false
+	}
+	u, p := t.Reveal()
+	return u == username && p == password
+}
+
+// Fetch is the application's function. A zero renewAt means that the login does not expire.
+type Fetch func(ctx context.Context) (username, password string, renewAt time.Time, err error)
+
+// Source caches the result of a Fetch. It has no goroutine: a caller that finds a fetch due makes
+// it, and the others wait. It is safe for concurrent use.
+type Source struct {
+	fetch   Fetch
+	timeout time.Duration // limits each fetch
+	logger  *pool.Logger
+
+	fetching chan struct{} // a lock, held during a fetch; a channel, so that waiting can be canceled
+	last     atomic.Pointer[result]
+	refused  atomic.Pointer[Token] // a server has refused this token since the last fetch
+}
+
+// result is the state of a Source after a fetch. It is immutable.
+type result struct {
+	token      *Token // the newest token; nil if no fetch has succeeded
+	err        error  // the error of this fetch
+	ended      time.Time
+	next       time.Time     // when to fetch again; zero means never
+	overdue    time.Time     // since when fetches have brought no login that is in date; zero if this one did
+	superseded chan struct{} // closed after the next fetch
+}
+
+// NewSource returns a Source that has not fetched yet.
+func NewSource(fetch Fetch, timeout time.Duration, logger *pool.Logger) *Source {
+	s := &Source{fetch: fetch, timeout: timeout, logger: logger, fetching: make(chan struct{}, 1)}
+	s.last.Store(&result{next: time.Now(), superseded: make(chan struct{})})
+	return s
+}
+
+// usable reports whether a dial can use the token of r.
+func (s *Source) usable(r *result) bool { return r.token != nil && s.refused.Load() != r.token }
+
+// token returns the newest token for a dial. It fetches only if there is no usable one.
+func (s *Source) token(ctx context.Context) (*Token, error) {
+	r, err := s.fetchIf(ctx, s.lacksToken)
+	if err != nil {
+		return nil, err
+	}
+	if !s.usable(r) && r.err != nil {
+		return nil, r.err
+	}
+	return r.token, nil
+}
+
+func (s *Source) lacksToken(r *result) bool { return !s.usable(r) && time.Since(r.ended) >= minPause }
+
+// refresh fetches if that is due, and returns the latest result.
+func (s *Source) refresh(ctx context.Context) (*result, error) {
+	return s.fetchIf(ctx, func(r *result) bool {
+		due := !r.next.IsZero() && !time.Now().Before(r.next)
+		refused := r.err == nil && s.lacksToken(r) // after an error, the backoff applies
+		return due || refused
+	})
+}
+
+// fetchIf returns the latest result, after a fetch if that is needed. Its only error is that of ctx.
+func (s *Source) fetchIf(ctx context.Context, needed func(*result) bool) (*result, error) {
+	last := s.last.Load()
+	if !needed(last) {
+		return last, nil
+	}
+	select {
+	case s.fetching <- struct{}{}:
+		defer func() { <-s.fetching }()
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	if r := s.last.Load(); r != last {
+		return r, nil
+	}
+	a := s.call(ctx, last.token)
+	if a.err != nil && ctx.Err() != nil {
+		return nil, ctx.Err() // this caller gave up, which is no failure of the source
+	}
+	r := last.after(a)
+	switch {
+	case r.err == nil:
+		s.refused.Store(nil)
+		if last.err != nil {
+			s.logger.Log(slog.LevelInfo, "Options.Login works again")
+		}
+	case last.err == nil:
+		s.logger.Log(slog.LevelWarn, "Options.Login failed and is retried; connections keep their login", "error", r.err)
+	}
+	s.last.Store(r)
+	close(last.superseded)
+	return r, nil
+}
+
+// answer holds the results of one call of a Fetch.
+type answer struct {
+	username, password string
+	renewAt            time.Time
+	err                error
+}
+
+// call runs the Fetch. It does not wait beyond the timeout, so that one hung call cannot stop all
+// later renewals. An error shows neither the new password nor that of previous, which may be nil.
+func (s *Source) call(ctx context.Context, previous *Token) answer {
+	ctx, cancel := context.WithTimeout(ctx, s.timeout)
+	defer cancel()
+	answers := make(chan answer, 1)
+	go func() {
+		var a answer
+		a.err = panics.Isolate("Login", func() (err error) {
+			if a.username, a.password, a.renewAt, err = s.fetch(ctx); err == nil {
+				return nil
+			}
+			if previous != nil {
+				_, password := previous.Reveal()
+				err = redact(err, password)
+			}
+			return redact(err, a.password)
+		})
+		answers <- a
+	}()
+	select {
+	case a := <-answers:
+		return a
+	case <-ctx.Done():
+		return answer{err: fmt.Errorf("Options.Login did not return within %v: %w", s.timeout, pool.ErrDialTimeout)}
+	}
+}
+
+var errEmpty = errors.New("Options.Login returned neither a username nor a password")
+
+// after returns the result that follows last if the fetch answers a.
+func (last *result) after(a answer) *result {
+	now := time.Now()
+	r := &result{token: last.token, ended: now, superseded: make(chan struct{})}
+	isNew := !last.token.is(a.username, a.password)
+	switch {
+	case a.err != nil:
+		r.err = a.err
+	case a.username == "" && a.password == "":
+		r.err = errEmpty
+	case isNew:
+		r.token = &Token{Reveal: func() (string, string) { return a.username, a.password }, fetched: now}
+	}
+	switch life := a.renewAt.Sub(now); {
+	case r.err == nil && a.renewAt.IsZero():
+	case r.err == nil && life > 0:
+		r.next = now.Add(max(life, minPause)).Add(rand.N(spread(life)))
+	case r.err == nil && isNew:
+		r.overdue, r.next = now, now.Add(minLife)
+	default:
+		if r.overdue = last.overdue; r.overdue.IsZero() {
+			r.overdue = now
+		}
+		wait := pause(r.overdue)
+		r.next = now.Add(wait + rand.N(wait/4))
+	}
+	return r
+}
+
+// redact masks password in the text of err.
+func redact(err error, password string) error {
+	if password == "" {
+		return err
+	}
+	if text := failure.Redact(err.Error(), password); text != err.Error() {
+		return failure.Reword(err, text)
+	}
+	return err
+}

@@ -1,0 +1,160 @@
+package vconn
+
+import (
+	"cmp"
+	"strconv"
+	"time"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/pool"
+	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/command"
+	"github.com/fdengine/fullduplex/redis/internal/login"
+)
+
+// With Options.Login, the Redis client renews the shared and the idle connections. This file
+// renews the borrowed ones. One that holds a client's state logs in again. A blocking command is
+// ended with CLIENT UNBLOCK and sent again. Its timeout is not shortened instead, because a proxy
+// does not know when its password will change.
+
+// loginWatch reports that the login of a dedicated connection is out of date.
+type loginWatch struct {
+	keeper   *login.Keeper // nil without Options.Login
+	loggedIn time.Time
+	outdated chan struct{} // closed once the login has changed; nil until it is first needed
+	stop     func() bool
+}
+
+func newLoginWatch(l *link) loginWatch {
+	return loginWatch{keeper: login.Of(l.master), loggedIn: l.conn.(*pool.Conn).Created()}
+}
+
+// changed returns a channel that is closed when the connection needs the new login.
+func (lw *loginWatch) changed() <-chan struct{} {
+	if lw.keeper != nil && lw.outdated == nil {
+		outdated := make(chan struct{})
+		lw.outdated, lw.stop = outdated, lw.keeper.AfterChange(lw.loggedIn, func() { close(outdated) })
+	}
+	return lw.outdated
+}
+
+func (lw *loginWatch) close() {
+	if lw.outdated != nil {
+		lw.stop()
+		lw.outdated = nil
+	}
+}
+
+// authDue returns a channel that is closed when l should send AUTH. It returns nil if l is nil or
+// cannot send it now: RESP2 forbids AUTH while subscribed, and CLIENT CACHING would apply to the
+// AUTH instead of the client's next command.
+func (w *worker) authDue(l *link) <-chan struct{} {
+	if l == nil || w.command == "CLIENT|CACHING" {
+		return nil
+	}
+	if l.subscribed() && l.backend.session.protocol == 2 {
+		return nil
+	}
+	return l.login.changed()
+}
+
+// renewHeld renews the logins of the connections that hold the client's state, if that is due.
+func (w *worker) renewHeld() error {
+	for _, l := range [...]*link{w.held, w.watchLink()} {
+		select {
+		case <-w.authDue(l):
+			if w.authenticate(l) != nil {
+				return errReconnect
+			}
+		default:
+		}
+	}
+	return nil
+}
+
+// authenticate sends AUTH with the current login. After a refusal the old login stays in effect.
+// An error means that l is lost.
+func (w *worker) authenticate(l *link) error {
+	l.login.close()
+	l.login.loggedIn = time.Now()
+	username, password, err := l.login.keeper.Credentials(w.ctx)
+	if err != nil {
+		return nil // the server has refused the login, and the source has no other
+	}
+	// Redis 8 may drop the reply to a failed AUTH.
+	timeout := time.AfterFunc(defaultReadTimeout, func() { _ = l.conn.Close() })
+	defer timeout.Stop()
+	return w.roundTrip(l, single("AUTH", cmp.Or(username, "default"), password))
+}
+
+// resumable is a blocking command that can be interrupted for a renewal.
+type resumable struct {
+	wait      *command.Wait
+	unblocked bool // CLIENT UNBLOCK may have ended the last send
+}
+
+// watchRenewal returns a channel that is closed when x, which is about to be sent on l, should be
+// interrupted for a renewal. It returns nil if that is never the case.
+func (x *exchange) watchRenewal(l *link) <-chan struct{} {
+	if !x.blocks || l.login.keeper == nil || l.server.ID == 0 {
+		return nil
+	}
+	if x.unblocked = false; x.wait == nil {
+		args, _, _ := command.Split(x.request)
+		entry, _ := command.Lookup(&args)
+		if x.wait = entry.NewWait(&args); x.wait == nil {
+			return nil
+		}
+	}
+	return l.login.changed()
+}
+
+// unblockForRenewal ends the blocking command x on l. If the server did not have x blocked, x may
+// not have arrived yet, and the result is a channel that is closed when it is time to try again.
+func (w *worker) unblockForRenewal(l *link, x *exchange) (again <-chan struct{}) {
+	ask := func(words ...string) []byte {
+		q := single(words...)
+		q.spec = fdengine.Spec{Frames: 1, Timeout: time.Second}
+		if l.master.Do(w.ctx, q) != nil {
+			return nil
+		}
+		return q.reply
+	}
+	// Anchor first: if x is still blocked afterwards, no entry was added before those IDs were read.
+	if !x.wait.Anchor(ask) {
+		return nil
+	}
+	// An id is valid only on the server that issued it.
+	servers := &l.backend.servers
+	if ask("PING") == nil || !sameServer(servers.ofShared(l.master.Engine().Stats().Addr), servers.ofLink(l.conn)) {
+		return retrySoon()
+	}
+	reply := ask("CLIENT", "UNBLOCK", strconv.FormatInt(l.server.ID, 10))
+	switch {
+	case isError(reply): // the command is denied, so x keeps its connection
+		return nil
+	case string(reply) == ":1\r\n":
+		x.unblocked = true
+		return nil
+	case reply == nil:
+		x.unblocked = true // the command may have run
+	}
+	return retrySoon()
+}
+
+func retrySoon() <-chan struct{} {
+	due := make(chan struct{})
+	time.AfterFunc(50*time.Millisecond, func() { close(due) })
+	return due
+}
+
+// resume reports whether x was interrupted for a renewal. If so, it prepares x to be sent again
+// with the rest of its timeout.
+func (x *exchange) resume() bool {
+	if r := resp.NewReader(x.reply); !x.unblocked || !r.Null() {
+		return false
+	}
+	rest, _ := x.wait.Part(time.Time{})
+	x.request, x.reply, x.got, x.unblocked = rest.AppendTo(nil), x.reply[:0], 0, false
+	return true
+}
