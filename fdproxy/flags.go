@@ -33,7 +33,8 @@ Examples:
 With --on-failure=close an outage looks like a lost connection, from which frameworks recover.
 The default, reply, suits programs that handle the errors UNCERTAIN and UNAVAILABLE themselves.
 
-SIGHUP reloads the certificate and the password file. SIGTERM drains the clients and exits.
+The certificate, its key and the password file are reloaded when they change, and at SIGHUP.
+SIGTERM drains the clients and exits.
 
 Usage: fdproxy [flags]
 `

@@ -57,6 +57,10 @@ func run(ctx context.Context, args []string, stderr io.Writer) error {
 		return err
 	}
 	defer files.reloadOnHangup(log)()
+	// Follow the files during the drain too, which may have to dial the server.
+	following, stopFollowing := context.WithCancel(context.WithoutCancel(ctx))
+	defer stopFollowing()
+	files.follow(following, log)
 	options := c.server
 	options.Engine.Logger = pool.NewLogger(log)
 	if c.passwordFile != "" {

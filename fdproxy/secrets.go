@@ -11,65 +11,97 @@ import (
 	"os"
 	"os/signal"
 	"regexp"
+	"slices"
+	"strings"
 	"sync/atomic"
 	"syscall"
 )
 
 const maxSecretFile = 1 << 20 // bytes
 
-// secrets holds the contents of the files that SIGHUP reloads.
+const reloadFailed = "reload failed; keeping the previous value"
+
+// secrets holds the current contents of the certificate and password files.
 type secrets struct {
 	*config
-	pair     atomic.Pointer[tls.Certificate]
+	pair     atomic.Pointer[keyPair]
 	password atomic.Pointer[string]
+}
+
+// keyPair is a certificate with the contents of the two files that it was parsed from.
+type keyPair struct {
+	parsed tls.Certificate
+	texts  [][]byte
+}
+
+// source is a group of files that are valid only together.
+type source struct {
+	flags string // the flags that name the files, for errors and logs
+	paths []string
+	// use validates the contents of the files and puts them into effect. It reports whether they
+	// differ from those in use. It is safe for concurrent use.
+	use func(texts [][]byte) (changed bool, err error)
+}
+
+func (s *secrets) sources() (all []source) {
+	if s.cert != "" {
+		all = append(all, source{"--tls-cert and --tls-key", []string{s.cert, s.key}, s.useCertificate})
+	}
+	if s.passwordFile != "" {
+		all = append(all, source{"--password-file", []string{s.passwordFile}, s.usePassword})
+	}
+	return all
+}
+
+// read returns the contents of the files, in the order of paths.
+func (s source) read(readFile func(path string) ([]byte, error)) (texts [][]byte, err error) {
+	for _, path := range s.paths {
+		text, err := readFile(path)
+		if err != nil {
+			return nil, err
+		}
+		texts = append(texts, text)
+	}
+	return texts, nil
 }
 
 // load reads the certificate and password files. If a file is invalid, its previous value stays in
 // use.
 func (s *secrets) load() (failed error) {
-	if err := s.loadCertificate(); err != nil {
-		failed = fmt.Errorf("--tls-cert and --tls-key: %w", err)
-	}
-	if err := s.loadPassword(); err != nil {
-		failed = errors.Join(failed, fmt.Errorf("--password-file: %w", err))
+	for _, from := range s.sources() {
+		texts, err := from.read(readText)
+		if err == nil {
+			_, err = from.use(texts)
+		}
+		if err != nil {
+			failed = errors.Join(failed, fmt.Errorf("%s: %w", from.flags, err))
+		}
 	}
 	return failed
 }
 
-func (s *secrets) loadCertificate() error {
-	if s.cert == "" {
-		return nil
+func (s *secrets) useCertificate(texts [][]byte) (changed bool, err error) {
+	if old := s.pair.Load(); old != nil && slices.EqualFunc(old.texts, texts, bytes.Equal) {
+		return false, nil
 	}
-	cert, err := readText(s.cert)
+	parsed, err := tls.X509KeyPair(texts[0], texts[1])
 	if err != nil {
-		return err
+		return false, err
 	}
-	key, err := readText(s.key)
-	if err != nil {
-		return err
-	}
-	pair, err := tls.X509KeyPair(cert, key)
-	if err == nil {
-		s.pair.Store(&pair)
-	}
-	return err
+	s.pair.Store(&keyPair{parsed, texts})
+	return true, nil
 }
 
-func (s *secrets) loadPassword() error {
-	if s.passwordFile == "" {
-		return nil
+func (s *secrets) usePassword(texts [][]byte) (changed bool, err error) {
+	password := string(bytes.TrimSpace(texts[0]))
+	switch {
+	case password == "":
+		return false, fmt.Errorf("%s is empty", s.passwordFile)
+	case strings.ContainsAny(password, "\r\n"):
+		return false, fmt.Errorf("%s has several lines; it must hold only the password", s.passwordFile)
 	}
-	text, err := readText(s.passwordFile)
-	switch text = bytes.TrimSpace(text); {
-	case err != nil:
-		return err
-	case len(text) == 0:
-		return fmt.Errorf("%s is empty", s.passwordFile)
-	case bytes.ContainsAny(text, "\r\n"):
-		return fmt.Errorf("%s has several lines; it must hold only the password", s.passwordFile)
-	}
-	s.password.Store(new(string(text)))
-	return nil
+	old := s.password.Swap(&password)
+	return old == nil || *old != password, nil
 }
 
 // readText reads a small file without its byte order mark.
@@ -79,7 +111,12 @@ func readText(path string) ([]byte, error) {
 		return nil, err
 	}
 	defer f.Close()
-	text, err := io.ReadAll(io.LimitReader(f, maxSecretFile+1))
+	return decodeText(path, f)
+}
+
+// decodeText reads the contents of the file at path from r, and checks that they are a small text.
+func decodeText(path string, r io.Reader) ([]byte, error) {
+	text, err := io.ReadAll(io.LimitReader(r, maxSecretFile+1))
 	switch {
 	case err != nil:
 		return nil, err
@@ -92,11 +129,14 @@ func readText(path string) ([]byte, error) {
 }
 
 func (s *secrets) certificate(*tls.ClientHelloInfo) (*tls.Certificate, error) {
-	return s.pair.Load(), nil
+	return &s.pair.Load().parsed, nil
 }
 
+// currentPassword returns the latest valid contents of --password-file, which must be set.
+func (s *secrets) currentPassword() string { return *s.password.Load() }
+
 func (s *secrets) credentials(context.Context) (username, password string, err error) {
-	return s.server.Username, *s.password.Load(), nil
+	return s.server.Username, s.currentPassword(), nil
 }
 
 // reloadOnHangup reloads the certificate and password files on each SIGHUP, until the returned
@@ -108,7 +148,7 @@ func (s *secrets) reloadOnHangup(log *slog.Logger) (stop func()) {
 		defer close(done)
 		for range hangups {
 			if err := s.load(); err != nil {
-				log.Error("reload failed; keeping the previous value", "error", err)
+				log.Error(reloadFailed, "error", err)
 			} else {
 				log.Info("reloaded")
 			}

@@ -1,0 +1,100 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"slices"
+	"syscall"
+	"time"
+)
+
+// pollInterval is the time between two reads of a followed file. A change takes up to two intervals
+// to apply.
+const pollInterval = 250 * time.Millisecond
+
+// follow reloads the certificate and password files when they change, until ctx is done. It leaves
+// out pipes and devices, because reading them may block or consume their contents. Nothing waits
+// for its goroutines, so a file system that hangs cannot delay the exit.
+func (s *secrets) follow(ctx context.Context, log *slog.Logger) {
+	for _, from := range s.sources() {
+		if !slices.ContainsFunc(from.paths, isIrregular) {
+			go (&follower{source: from, log: log}).run(ctx)
+		}
+	}
+}
+
+// isIrregular reports whether path exists and is not a regular file or a link to one.
+func isIrregular(path string) bool {
+	file, err := os.Stat(path)
+	return err == nil && !file.Mode().IsRegular()
+}
+
+// follower polls the files of one source. It compares their contents, because a rewrite can keep a
+// file's size and modification time. Its fields are owned by the goroutine that calls poll.
+type follower struct {
+	source
+	log *slog.Logger
+
+	texts    [][]byte // the contents at the previous poll
+	failure  string   // the text of the read error at the previous poll, if any
+	rejected bool     // that result is invalid, and has been logged
+}
+
+func (f *follower) run(ctx context.Context) {
+	ticks := time.NewTicker(pollInterval)
+	defer ticks.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticks.C:
+			f.poll()
+		}
+	}
+}
+
+// poll reads the files, and acts only if the previous poll had the same result. Otherwise a file
+// may be half written, and the first half of a password looks valid.
+func (f *follower) poll() {
+	texts, err := f.read(readRegular)
+	failure := ""
+	if err != nil {
+		failure = err.Error()
+	}
+	if failure != f.failure || !slices.EqualFunc(texts, f.texts, bytes.Equal) {
+		f.texts, f.failure, f.rejected = texts, failure, false
+		return
+	}
+	if f.rejected {
+		return
+	}
+	changed := false
+	if err == nil {
+		changed, err = f.use(texts)
+	}
+	switch {
+	case err != nil:
+		f.rejected = true
+		f.log.Error(reloadFailed, "error", fmt.Errorf("%s: %w", f.flags, err))
+	case changed:
+		f.log.Info("reloaded", "files", f.flags)
+	}
+}
+
+// readRegular is like readText, but fails instead of blocking if the file has become a pipe.
+func readRegular(path string) ([]byte, error) {
+	if isIrregular(path) {
+		return nil, fmt.Errorf("%s is not a regular file", path)
+	}
+	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	// Read from the start: on macOS, all descriptors opened from /dev/stdin share one offset.
+	return decodeText(path, io.NewSectionReader(f, 0, maxSecretFile+1))
+}
