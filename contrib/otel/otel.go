@@ -1,9 +1,14 @@
-// Package fdotel records an OpenTelemetry span for each call of a Redis client, following the
-// semantic conventions for databases. Applications call [Trace], which is built on
-// [redis.Client.WithTracer].
+// Package fdotel reports on clients to OpenTelemetry, following the semantic conventions for
+// databases.
+//
+//   - [Trace] records a span for each call of a Redis client. It is built on
+//     [redis.Client.WithTracer].
+//   - [RegisterStats] exports the statistics of any client as metrics, at no cost per command.
+//   - [Measure] records a histogram of the durations of calls, and optionally their spans.
 package fdotel
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
@@ -19,18 +24,25 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// Client is a redis.Client that records a span for each call, as a child of the span in ctx. The
-// embedded client is traced too: pass it to code that takes a *redis.Client.
+// scope is the name of the instrumentation scope.
+const scope = "github.com/fdengine/fullduplex/contrib/otel"
+
+// Client is a redis.Client that records each call; see [Trace] and [Measure]. A span is a child of
+// the span in ctx. The embedded client records too: pass it to code that takes a *redis.Client.
 type Client struct{ *redis.Client }
 
 // Trace returns a traced view of c; calls on c itself stay untraced. o must be the options that c
 // was created with; they supply the address and database number. Spans never contain command
 // arguments.
 func Trace(c *redis.Client, o redis.Options, from trace.TracerProvider) *Client {
-	return &Client{c.WithTracer(&tracer{
-		Tracer: from.Tracer("github.com/fdengine/fullduplex/contrib/otel"),
+	return &Client{c.WithTracer(newTracer(o, from))}
+}
+
+func newTracer(o redis.Options, from trace.TracerProvider) *tracer {
+	return &tracer{
+		Tracer: from.Tracer(scope),
 		always: trace.WithAttributes(append(server(o.Addr), semconv.DBSystemNameRedis, semconv.DBNamespace(strconv.Itoa(o.DB)))...),
-	})}
+	}
 }
 
 type tracer struct {
@@ -71,21 +83,28 @@ var classes = []error{
 	redis.ErrLaneLost,
 }
 
-// end records a call's result and ends its span. A null reply is not an error. The attribute
-// error.type is the code of the server's error reply, or else the result of fdengine.FateOf, which
-// shows whether the command may have run.
+// errorType returns the attribute error.type, or "" for a success or a null reply. It is the code of
+// the server's error reply, or else the result of fdengine.FateOf, which shows whether the command
+// may have run.
+func errorType(r redis.CallResult) string {
+	if r.Err == nil || errors.Is(r.Err, redis.Nil) {
+		return ""
+	}
+	return cmp.Or(r.Code, fdengine.FateOf(r.Err).String())
+}
+
+// end records a call's result and ends its span.
 func end(span trace.Span, r redis.CallResult) {
 	defer span.End()
 	if !span.IsRecording() {
 		return
 	}
 	span.SetAttributes(server(r.Addr)...)
-	if r.Err == nil || errors.Is(r.Err, redis.Nil) {
+	status := errorType(r)
+	if status == "" {
 		return
 	}
-	status := fdengine.FateOf(r.Err).String()
 	if r.Code != "" {
-		status = r.Code
 		span.SetAttributes(semconv.DBResponseStatusCode(r.Code))
 	}
 	span.SetAttributes(semconv.ErrorTypeKey.String(status))
