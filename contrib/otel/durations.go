@@ -31,7 +31,7 @@ type MeasureOptions struct {
 	Name string
 	// MeterProvider receives the histogram. The default is the global provider.
 	MeterProvider metric.MeterProvider
-	// TracerProvider, if set, receives the spans that [Trace] would record. By default there are none.
+	// TracerProvider, if set, receives the spans that [Trace] would record.
 	TracerProvider trace.TracerProvider
 }
 
