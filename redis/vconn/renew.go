@@ -45,17 +45,24 @@ func (lw *loginWatch) close() {
 	}
 }
 
-// authDue returns a channel that is closed when l should send AUTH. It returns nil if l is nil or
-// cannot send it now: RESP2 forbids AUTH while subscribed, and CLIENT CACHING would apply to the
-// AUTH instead of the client's next command.
-func (w *worker) authDue(l *link) <-chan struct{} {
-	if l == nil || w.command == "CLIENT|CACHING" {
-		return nil
-	}
-	if l.subscribed() && l.backend.session.protocol == 2 {
+// loginChanged returns a channel that is closed when l needs the dialer's new login. It returns nil
+// if l is nil, or if the client has its own login: that may have been sent on l, and the dialer's
+// must not replace it.
+func (w *worker) loginChanged(l *link) <-chan struct{} {
+	if l == nil || !w.session.inherited {
 		return nil
 	}
 	return l.login.changed()
+}
+
+// authDue is like loginChanged, but also returns nil if l cannot send AUTH now. RESP2 forbids it
+// while subscribed, and CLIENT CACHING would apply to it instead of the client's next command.
+func (w *worker) authDue(l *link) <-chan struct{} {
+	forbidden := l != nil && l.subscribed() && w.session.protocol == 2
+	if forbidden || w.command == "CLIENT|CACHING" {
+		return nil
+	}
+	return w.loginChanged(l)
 }
 
 // renewHeld renews the logins of the connections that hold the client's state, if that is due.
@@ -95,7 +102,7 @@ type resumable struct {
 
 // watchRenewal returns a channel that is closed when x, which is about to be sent on l, should be
 // interrupted for a renewal. It returns nil if that is never the case.
-func (x *exchange) watchRenewal(l *link) <-chan struct{} {
+func (w *worker) watchRenewal(l *link, x *exchange) <-chan struct{} {
 	if !x.blocks || l.login.keeper == nil || l.server.ID == 0 {
 		return nil
 	}
@@ -106,7 +113,7 @@ func (x *exchange) watchRenewal(l *link) <-chan struct{} {
 			return nil
 		}
 	}
-	return l.login.changed()
+	return w.loginChanged(l)
 }
 
 // unblockForRenewal ends the blocking command x on l. If the server did not have x blocked, x may

@@ -83,6 +83,28 @@ func TestBlockedClientIsLeftAloneIfUnblockIsDenied(t *testing.T) {
 	require.Contains(t, c.reply(), "job")
 }
 
+func TestRenewalKeepsAClientsOwnLogin(t *testing.T) {
+	t.Parallel()
+	testserver.NeedVersion(t, 7, 0)
+	for name, commands := range map[string][]string{"AUTH": {"AUTH own pw"}, "AUTH in MULTI": {"MULTI", "AUTH own pw", "EXEC"}} {
+		t.Run(name, func(t *testing.T) {
+			s, d, change := withLogin(t)
+			s.Text("ACL", "SETUSER", "own", "on", ">pw", "~*", "+@all")
+			c, other := dial(t, d, s.Addr()), dial(t, d, s.Addr())
+			for _, held := range []*client{c, other} {
+				require.Equal(t, "+OK", held.ask("CLIENT", "NO-EVICT", "on"))
+			}
+			for _, command := range commands {
+				c.ask(strings.Fields(command)...)
+			}
+			change(0)
+			time.Sleep(100 * time.Millisecond) // longer than the spread of the renewal
+			require.Equal(t, bulk("own"), c.ask("ACL", "WHOAMI"))
+			require.Equal(t, bulk("new"), other.ask("ACL", "WHOAMI"))
+		})
+	}
+}
+
 func TestUntrustedClientDoesNotGetTheLogin(t *testing.T) {
 	t.Parallel()
 	s, d, _ := withLogin(t)
