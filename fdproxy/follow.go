@@ -14,7 +14,7 @@ import (
 
 // pollInterval is the time between two reads of a followed file. A change takes up to two intervals
 // to apply.
-const pollInterval = 250 * time.Millisecond
+const pollInterval = 100 * time.Millisecond
 
 // follow reloads the certificate and password files when they change, until ctx is done. It leaves
 // out pipes and devices, because reading them may block or consume their contents. Nothing waits

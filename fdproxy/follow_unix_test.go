@@ -162,13 +162,13 @@ func TestInvalidFileKeepsPasswordAndIsLoggedOnce(t *testing.T) {
 			require.NoError(t, os.Remove(s.passwordFile))
 			require.NoError(t, create(s.passwordFile))
 			poll(10)
-			require.Equal(t, password, s.currentPassword(), fault)
+			require.Equal(t, password, *s.password.Load(), fault)
 			require.Equal(t, i+1, log.count(fault), fault)
 
 			require.NoError(t, os.RemoveAll(s.passwordFile))
 			writeFile(t, s.passwordFile, "hunter2")
 			poll(10)
-			require.Equal(t, "hunter2", s.currentPassword(), fault)
+			require.Equal(t, "hunter2", *s.password.Load(), fault)
 		}
 		require.Equal(t, 1, log.count("msg=reloaded"), fault)
 		require.Zero(t, log.count("hunter"), fault)
@@ -180,10 +180,10 @@ func TestHalfWrittenPasswordIsIgnored(t *testing.T) {
 	for _, text := range []string{"", "hun", "hunter2"} {
 		writeFile(t, s.passwordFile, text)
 		poll(1)
-		require.Equal(t, "hunter1", s.currentPassword())
+		require.Equal(t, "hunter1", *s.password.Load())
 	}
 	poll(1)
-	require.Equal(t, "hunter2", s.currentPassword())
+	require.Equal(t, "hunter2", *s.password.Load())
 	require.Zero(t, log.count("ERROR"))
 }
 
@@ -195,7 +195,7 @@ func TestPollUndoesShortLivedReload(t *testing.T) {
 	require.NoError(t, s.load())
 	writeFile(t, s.passwordFile, "hunter1")
 	poll(2)
-	require.Equal(t, "hunter1", s.currentPassword())
+	require.Equal(t, "hunter1", *s.password.Load())
 }
 
 func TestPasswordFromPipeIsReadOnce(t *testing.T) {

@@ -64,7 +64,7 @@ func run(ctx context.Context, args []string, stderr io.Writer) error {
 	options := c.server
 	options.Engine.Logger = pool.NewLogger(log)
 	if c.passwordFile != "" {
-		options.Credentials = files.credentials
+		options.Login = files.login
 	}
 	l, err := listenOn(c.listen)
 	if err != nil {

@@ -15,6 +15,9 @@ import (
 	"strings"
 	"sync/atomic"
 	"syscall"
+	"time"
+
+	"github.com/fdengine/fullduplex/redis"
 )
 
 const maxSecretFile = 1 << 20 // bytes
@@ -132,11 +135,10 @@ func (s *secrets) certificate(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 	return &s.pair.Load().parsed, nil
 }
 
-// currentPassword returns the latest valid contents of --password-file, which must be set.
-func (s *secrets) currentPassword() string { return *s.password.Load() }
-
-func (s *secrets) credentials(context.Context) (username, password string, err error) {
-	return s.server.Username, s.currentPassword(), nil
+// login implements redis.Options.Login. The password may change at any time, so the client has to
+// keep asking. It renews its connections only after a change.
+func (s *secrets) login(context.Context) (redis.Login, error) {
+	return redis.Login{Username: s.server.Username, Password: *s.password.Load(), RenewAt: time.Now().Add(pollInterval)}, nil
 }
 
 // reloadOnHangup reloads the certificate and password files on each SIGHUP, until the returned
