@@ -62,6 +62,8 @@ func (n *node) unblock(conn *pool.Conn, answered <-chan struct{}) bool {
 // Answered. That takes two more round trips, and at most Options.CancelWait. If CLIENT UNBLOCK is
 // denied or unanswered, or the server has changed, the connection is cut and the fate is
 // MaybeExecuted.
+//
+// With Options.Login, a pop or read times out on the server before each renewal, and is sent again.
 func (c *Client) Blocking(ctx context.Context, cmd *Cmd) error {
 	call := c.begin(cmd)
 	return c.hooks.newCall(cmd).run(ctx, &call, func(ctx context.Context) error { return c.dispatchBlocking(ctx, &call, cmd) })

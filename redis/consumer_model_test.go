@@ -34,7 +34,7 @@ const (
 )
 
 // With slow jobs, trims, and late or lost replies, a completed job is not delivered or touched
-// again, and a job that was read runs. The exceptions are those of docs/QUEUE.md.
+// again, and a job that was read runs. The exceptions are those of docs/LIMITS.md.
 //
 // The consumers run on a fake clock, which stands still while the real server runs a command.
 // Their own jitter is not seeded, so a failure prints the history of its job.

@@ -143,7 +143,8 @@
 // At Options.MaxAge, the shared connection is replaced before the next command, once its replies
 // have arrived; it is used for at least 100 ms. A dedicated connection is closed when it is idle or
 // returned. A subscription sends AUTH with new credentials instead. RESP2 forbids that, so there
-// the subscription reconnects when the server closes it, and reports the gap.
+// the subscription reconnects when the server closes it, and reports the gap. For tokens that expire,
+// use Options.Login instead of MaxAge.
 //
 // Before a write that comes 10 ms or more after the last one (250 ms while replies are
 // outstanding), the client checks whether the server has closed the socket. A failed write over TLS

@@ -173,3 +173,23 @@ func ExampleClient_WithInterceptors_keyPrefix() {
 	shop := c.WithInterceptors(keyPrefix("shop:"))
 	fmt.Println(shop.Incr(context.Background(), "visits")) // INCR shop:visits
 }
+
+// A token that expires, as managed services issue it.
+func ExampleLogin() {
+	c, err := redis.New(redis.Options{
+		Addr: "redis.example:6380",
+		TLS:  &tls.Config{},
+		Login: func(ctx context.Context) (redis.Login, error) {
+			token, expiry, err := fetchToken(ctx) // from your provider's SDK
+			return redis.Login{Username: "app", Password: token, RenewAt: expiry.Add(-3 * time.Minute)}, err
+		},
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+}
+
+func fetchToken(context.Context) (token string, expiry time.Time, err error) {
+	return os.Getenv("REDIS_TOKEN"), time.Now().Add(15 * time.Minute), nil
+}

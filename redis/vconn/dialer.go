@@ -11,7 +11,7 @@
 //
 // A virtual connection behaves like a connection to the server, or it closes. It keeps its client's
 // login, database, name and transaction, and borrows a dedicated connection for subscriptions,
-// blocking commands, WATCH and other state that only the server can keep. docs/FDPROXY.md lists the
+// blocking commands, WATCH and other state that only the server can keep. docs/LIMITS.md lists the
 // remaining differences.
 //
 // Idempotent commands are retried after a reconnect. Any other command that may have run ends the
