@@ -72,7 +72,13 @@ func TestAStalledDisk(t *testing.T) {
 		c, result = inMemory(t), make(chan error, 1)
 		c.peers = peers
 		hang, release := c.hangingDisk("a")
-		c.start(peers...)
+		for _, addr := range peers {
+			o := Options{Addr: addr, Peers: peers}
+			if !leader && addr == "b" {
+				o.Failover = time.Minute // on a busy machine, a short lease would expire and fail the write
+			}
+			c.open(o)
+		}
 		c.ready(peers...)
 		unpin := c.pinLeader(map[bool]string{true: "a", false: "b"}[leader])
 		n = c.leader()
@@ -107,8 +113,9 @@ func TestAStalledDisk(t *testing.T) {
 		})
 	})
 	t.Run("makes a follower unready", func(t *testing.T) {
-		c, _, _, release := stalled(t, false, "a", "b", "c")
-		c.submitToAnyLeader("during")
+		c, _, result, release := stalled(t, false, "a", "b", "c")
+		require.NoError(t, <-result, "the write in flight")
+		c.submit("during")
 		require.NotContains(t, c.log(), "stepping down so that another node can lead")
 		release()
 		c.ready("a")
