@@ -82,8 +82,7 @@ func TestASlowReadDelaysNoSubmit(t *testing.T) {
 	}))
 }
 
-// The space of canceled jobs is reclaimed even if live jobs are scattered among them. A node needs
-// at most twice the size of its live payloads, plus 4 MiB of log.
+// The space of canceled jobs is reclaimed even if live jobs are scattered among them.
 func TestSparseLiveJobsStayWithinDiskBound(t *testing.T) {
 	if testing.Short() {
 		t.Skip("writes 40 MB")
@@ -105,6 +104,13 @@ func TestSparseLiveJobsStayWithinDiskBound(t *testing.T) {
 			c.next()
 		}
 	}
+	// What remains depends on when the snapshots were taken. At most it is the live jobs with their
+	// headers, the trailing log, waste that is too little for a repack or a snapshot, and the
+	// quarter of garbage that Pebble tolerates in blob files.
+	const (
+		live  = count / 10 * (size + 100)
+		bound = (live + 4<<20 + live/8 + 2<<20 + 256<<10) * 4 / 3
+	)
 	require.Eventually(t, func() bool {
 		var used int64
 		_ = filepath.Walk(dir, func(name string, info fs.FileInfo, err error) error {
@@ -113,7 +119,7 @@ func TestSparseLiveJobsStayWithinDiskBound(t *testing.T) {
 			}
 			return nil
 		})
-		return used < 2*count/10*size+6<<20
+		return used < bound
 	}, time.Minute, 50*time.Millisecond)
 	for id := 0; id < count; id += 10 * 37 {
 		j, err := wire.ReadJob(c.do(wire.Get{ID: fmt.Sprint(id)}))
