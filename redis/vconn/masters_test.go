@@ -216,7 +216,7 @@ func TestUnpauseAndKillReachEveryMasterThatAnswers(t *testing.T) {
 
 	// If one master is down, the reply is an error, but the other masters still run the command.
 	hasty := &Dialer{FindCluster: true, ErrorReplies: true}
-	hasty.Options.Engine.MaxOutage = time.Second
+	hasty.Options.Engine.MaxOutage = testserver.ShortTimeout
 	t.Cleanup(func() { _ = hasty.Close() })
 	unpauser, killer, victim := join(hasty), join(hasty), join(hasty)
 	victim.do([]string{"AUTH ann pw"}, "+OK")
