@@ -51,7 +51,7 @@ type Conn struct {
 	wrote   bool  // a write was sent through this Conn, so WAIT has something to confirm
 	closed  bool
 
-	part *blockingPart // if not nil, the next command is sent through it
+	parted *partedCmd // if not nil, the next command is sent through it
 
 	asking  bool             // the next command follows an ASK redirect
 	refusal fdengine.Verdict // how to retry the last command if its reply allows that; otherwise zero
@@ -120,8 +120,8 @@ func (c *Conn) send(ctx context.Context, call *retry.Record, cmd fdengine.Comman
 		case command.SetsUp, command.ChangesState:
 			c.dirty = true
 		}
-		if c.part != nil && v.entry.Conflict == command.Blocks {
-			return c.completed(v, c.run(ctx, c.part, c.part.next(ctx, c)))
+		if c.parted != nil {
+			return c.completed(v, c.run(ctx, c.parted, 0))
 		}
 		return c.completed(v, c.run(ctx, dedicatedCmd{v}, v.entry.HoldTime(&v.args)))
 	case *Tx:

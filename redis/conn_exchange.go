@@ -33,6 +33,14 @@ func (c *Conn) run(ctx context.Context, cmd fdengine.Command, hold time.Duration
 	if c.lent() {
 		defer func() { l.Finish(err) }()
 	}
+	if parted, ok := cmd.(*partedCmd); ok {
+		return parted.runOn(ctx, c)
+	}
+	return c.roundTrip(ctx, cmd, hold)
+}
+
+// roundTrip is run for a command that is already counted as running.
+func (c *Conn) roundTrip(ctx context.Context, cmd fdengine.Command, hold time.Duration) error {
 	var raw dial.Request
 	if err := panics.Catch("AppendRequest", func() error { return encodeRequest(&raw, cmd) }); err != nil {
 		return failure.NotSent(nil, err)

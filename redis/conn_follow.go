@@ -15,9 +15,9 @@ import (
 
 // firstCommand is the command that selects the master of a dedicated connection.
 type firstCommand struct {
-	cmd   fdengine.Command
-	watch bool          // cmd is the WATCH of Client.Watch
-	part  *blockingPart // sends cmd in parts; nil without Options.Login
+	cmd    fdengine.Command
+	watch  bool       // cmd is the WATCH of Client.Watch
+	parted *partedCmd // sends a blocking cmd in parts; nil without Options.Login
 
 	target    *node // the node named by the last redirect
 	migrating bool  // the last reply to a WATCH was ASK or TRYAGAIN
@@ -109,7 +109,7 @@ func (f *firstCommand) run(ctx context.Context, call *retry.Record, conn *Conn) 
 			conn.Close()
 		}
 	}()
-	conn.part = f.part
+	conn.parted = f.parted
 	err = conn.do(ctx, call, cmd)
 	if m, ok := cmd.(*wrappedScript); ok && m.oomAborted {
 		var again bool

@@ -2,35 +2,25 @@ package redis
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis/internal/command"
-	"github.com/fdengine/fullduplex/redis/internal/retry"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
 // A connection cannot be closed while a pop is outstanding, because the element could be lost. With
-// Options.Login, a blocking command therefore gets a timeout that ends when its connection is due
-// for renewal, and is then sent again.
+// Options.Login, a blocking command is therefore sent in parts. Each has a timeout that ends when
+// its connection is due for renewal. The parts count as one running command and one loan, so that
+// Shutdown waits for them and no other caller takes their place.
 
-// blockInParts runs a blocking command for a client with Options.Login.
-func (c *core) blockInParts(ctx context.Context, call *retry.Record, cmd *Cmd) error {
-	call.Start()
-	fresh := *call
-	for part := (&blockingPart{dedicatedCmd: dedicatedCmd{cmd}, client: c}); ; *call = fresh { // a served part ends any outage
-		conn, err := c.follow(ctx, call, firstCommand{cmd: cmd, part: part})
-		if err != nil {
-			return err
-		}
-		if conn.Close(); !part.unfinished {
-			return nil
-		}
-	}
-}
+// redialPause is how long a blocking command stays on an expired connection if it cannot get another.
+const redialPause = time.Second
 
-// blockingPart sends the parts of one blocking command. Only the last reply reaches the Cmd.
-type blockingPart struct {
+// partedCmd sends the parts of one blocking command. Only the last reply reaches the Cmd.
+type partedCmd struct {
 	dedicatedCmd
 	client *core
 	wait   *command.Wait // nil before the first part, and if the command must be sent whole
@@ -43,14 +33,48 @@ type blockingPart struct {
 	unfinished bool // the shortened timeout has ended, so another part must follow
 }
 
-// next prepares the part to send on conn, and returns how long it may block.
-func (p *blockingPart) next(ctx context.Context, conn *Conn) (hold time.Duration) {
+// runOn sends the remaining parts, on c and on the connections that replace it.
+func (p *partedCmd) runOn(ctx context.Context, c *Conn) error {
+	until := c.node.dial.Login.BlockUntil(c.conn)
+	for {
+		if err := c.roundTrip(ctx, p, p.prepare(ctx, until)); err != nil || !p.unfinished {
+			return err
+		}
+		if c.stale() {
+			c.dirty = true
+			return failure.NotSent(nil, fmt.Errorf("%w: %w", ErrSessionLost, ErrMasterChanged))
+		}
+		if p.renew(ctx, c) {
+			until = c.node.dial.Login.BlockUntil(c.conn)
+		} else {
+			until = time.Now().Add(redialPause)
+		}
+	}
+}
+
+// renew replaces the connection of c if it has expired. It reports false if that fails.
+func (p *partedCmd) renew(ctx context.Context, c *Conn) bool {
+	if expires := c.conn.Expires(); expires.IsZero() || time.Now().Before(expires) {
+		return true
+	}
+	ctx, cancel := failure.Until(ctx, p.wait.End())
+	defer cancel()
+	if !c.loan.Renew(ctx) {
+		return false
+	}
+	c.conn, c.stream = c.loan.Conn, c.node.dial.Wrap(c.loan.Conn)
+	c.stream.Pushed = c.node.host.Pushed
+	return true
+}
+
+// prepare builds the next part, which ends by the time until unless that is zero. It returns how
+// long the part may block.
+func (p *partedCmd) prepare(ctx context.Context, until time.Time) (hold time.Duration) {
 	first := p.wait == nil
 	if first {
 		p.wait = p.entry.NewWait(&p.args)
 	}
 	p.request, p.earliest, p.unfinished = p.args, time.Time{}, false
-	until := conn.node.dial.Login.BlockUntil(conn.conn)
 	shorten := p.wait != nil && !until.IsZero() && p.wait.Outlasts(until)
 	switch {
 	case first && !(shorten && p.anchor(ctx)):
@@ -65,7 +89,7 @@ func (p *blockingPart) next(ctx context.Context, conn *Conn) (hold time.Duration
 	return hold
 }
 
-func (p *blockingPart) anchor(ctx context.Context) bool {
+func (p *partedCmd) anchor(ctx context.Context) bool {
 	return p.wait.Anchor(func(words ...string) []byte {
 		cmd := putAll(Build(words[0]), words[1:])
 		if p.client.dispatch(p.client.onPrimary(ctx), cmd) != nil {
@@ -76,13 +100,13 @@ func (p *blockingPart) anchor(ctx context.Context) bool {
 }
 
 // AppendRequest implements fdengine.Command.
-func (p *blockingPart) AppendRequest(dst []byte) ([]byte, error) {
+func (p *partedCmd) AppendRequest(dst []byte) ([]byte, error) {
 	p.clearReply()
 	return p.request.AppendTo(dst), nil
 }
 
 // DecodeReply implements fdengine.Command.
-func (p *blockingPart) DecodeReply(reply fdengine.Reply) error {
+func (p *partedCmd) DecodeReply(reply fdengine.Reply) error {
 	r := resp.NewReader(reply.Frame)
 	if p.unfinished = r.Null() && !p.earliest.IsZero() && time.Now().After(p.earliest); p.unfinished {
 		return nil

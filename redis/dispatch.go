@@ -271,10 +271,11 @@ func (c *core) dispatchBlocking(ctx context.Context, call *retry.Record, cmd *Cm
 	if err := cmd.checkDedicated(false); err != nil {
 		return failure.NotSent(nil, err)
 	}
-	if c.dial.Login != nil {
-		return c.blockInParts(ctx, call, cmd)
+	first := firstCommand{cmd: cmd}
+	if c.dial.Login != nil && cmd.entry.Conflict == command.Blocks {
+		first.parted = &partedCmd{dedicatedCmd: dedicatedCmd{cmd}, client: c}
 	}
-	conn, err := c.follow(ctx, call, firstCommand{cmd: cmd})
+	conn, err := c.follow(ctx, call, first)
 	if err == nil {
 		conn.Close()
 	}

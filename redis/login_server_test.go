@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
@@ -86,7 +87,7 @@ func TestXReadFromTheEndGetsAnEntryAddedDuringARenewal(t *testing.T) {
 	s.Text("XADD", "k", "1-1", "f", "before")
 	o, user := switchable(s)
 	o.OnConnect = func(ctx context.Context, c *Conn) error {
-		if list := s.Text("CLIENT", "LIST"); user.Load() == "new" && !strings.Contains(list, "cmd=xread") {
+		if list := s.Text("CLIENT", "LIST"); user.Load() == "new" && !strings.Contains(list, "flags=b") {
 			_, _ = s.Do("XADD", "k", "2-1", "f", "during") // a second XADD is refused
 		}
 		return nil
@@ -181,4 +182,32 @@ func TestLoginNeverShowsItsPassword(t *testing.T) {
 	}
 	assert.NotContains(t, shown, "secret")
 	assert.Contains(t, shown, "user old")
+}
+
+// Between two parts, a blocked call keeps its place in Options.Blocking and still delays Shutdown.
+func TestBlockedCallStaysRunningAcrossRenewals(t *testing.T) {
+	t.Parallel()
+	s := start(t, testserver.RedisOptions{})
+	o, user := switchable(s)
+	o.Blocking = 1
+	c, results := connect(t, o), make(chan error, 3)
+	pop := func(key string) { _, err := c.BLPop(t.Context(), Forever, key); results <- err }
+	go pop("first")
+	awaitClient(t, s, "flags=b", "user=old")
+	go pop("second")
+	user.Store("new")
+	awaitClient(t, s, "flags=b", "user=new")
+	go func() { _, err := c.Shutdown(t.Context()); results <- err }()
+	require.ErrorIs(t, <-results, fdengine.ErrClosed, "the call that waits for a place")
+	pops := func() string {
+		_, calls, _ := strings.Cut(s.Text("INFO", "commandstats"), "cmdstat_blpop:")
+		return strings.Split(calls, ",")[0]
+	}
+	for range 2 {
+		before := pops()
+		require.Eventually(t, func() bool { return pops() != before }, time.Minute, 5*time.Millisecond, "another part")
+	}
+	s.Int("RPUSH", "first", "job")
+	require.NoError(t, <-results)
+	require.NoError(t, <-results)
 }

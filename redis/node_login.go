@@ -2,6 +2,7 @@ package redis
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/fdengine/fullduplex/redis/internal/dial"
@@ -18,11 +19,13 @@ func (n *node) initLogin() {
 	}
 }
 
-// Check logs in with t on a temporary connection.
+func (s loginServer) Connected() bool { return s.pool.Stats().Open+s.leases.Conns.Stats().Open > 0 }
+
+// Check logs in with t on a temporary connection, and selects the database.
 func (s loginServer) Check(ctx context.Context, t *login.Token) error {
 	addr := s.primary.Load()
-	if addr == nil || s.pool.Stats().Open+s.leases.Conns.Stats().Open == 0 {
-		return nil
+	if addr == nil {
+		return errors.New("redis: the primary is not known yet")
 	}
 	c := s.dial
 	c.Login, c.Inspector, c.Pool.Logger = nil, nil, nil
@@ -34,7 +37,7 @@ func (s loginServer) Check(ctx context.Context, t *login.Token) error {
 	if s.dial.Handshake.Peer.Bare() {
 		c.Handshake.Protocol = 2 // the server would disconnect on HELLO
 	}
-	_, err := dial.Ask(ctx, c, *addr, func(*struct{}) []dial.Step { return nil })
+	_, err := dial.Ask(ctx, c, *addr, func(*struct{}) []dial.Step { return s.dial.Handshake.Database() })
 	return err
 }
 

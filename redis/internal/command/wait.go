@@ -34,6 +34,9 @@ func (e *Entry) NewWait(a *Args) *Wait {
 	return w
 }
 
+// End returns when the command's timeout ends, or the zero time if it has none.
+func (w *Wait) End() time.Time { return w.end }
+
 // Outlasts reports whether the command would still block at time t.
 func (w *Wait) Outlasts(t time.Time) bool { return w.end.IsZero() || w.end.After(t.Add(minPart)) }
 
@@ -52,9 +55,10 @@ func (w *Wait) Part(until time.Time) (a Args, hold time.Duration) {
 	return w.args.Replace(map[int]string{at: timeout}), hold
 }
 
-// Anchor replaces each ID "$" of an XREAD with the ID of the stream's last entry. Otherwise an
-// entry that is added between two parts would be skipped. ask sends a command and returns its
-// reply. Anchor reports false if an ID is unknown; the command must then be sent whole.
+// Anchor replaces each ID "$" of an XREAD with the ID of the stream's last entry, and "+" with 0-0
+// if the stream is empty. Otherwise an entry that is added between two parts could be skipped. ask
+// sends a command and returns its reply. Anchor reports false if an ID is unknown; the command must
+// then be sent whole.
 func (w *Wait) Anchor(ask func(words ...string) (reply []byte)) bool {
 	if w.entry.Word != "XREAD" {
 		return true
@@ -64,14 +68,17 @@ func (w *Wait) Anchor(ask func(words ...string) (reply []byte)) bool {
 	var keys, ids argCursor
 	known := map[int]string{}
 	for i := first; first > 0 && i < first+streams; i++ {
-		if string(ids.seek(&w.args, i+streams)) != "$" {
+		relative := string(ids.seek(&w.args, i+streams))
+		if relative != "$" && relative != "+" {
 			continue
 		}
 		id, ok := lastID(ask("XREVRANGE", string(keys.seek(&w.args, i)), "+", "-", "COUNT", "1"))
 		if !ok {
 			return false
 		}
-		known[i+streams] = id
+		if relative == "$" || id == "0-0" {
+			known[i+streams] = id
+		}
 	}
 	w.args = w.args.Replace(known)
 	return true

@@ -65,9 +65,7 @@ func (c *Config) UseLogin(k *login.Keeper) { c.Login, c.Pool.Credentials = k, k.
 func (c Config) PoolOptions(questions ...Step) pool.Options {
 	h, o := c.Handshake, c.Pool
 	h.Peer, h.Steps = cmp.Or(h.Peer, new(Peer)), slices.Concat(questions, h.Steps, c.Verify)
-	if c.Login != nil {
-		h.refused = c.Login.Refused
-	}
+	h.keeper = c.Login
 	o.Handshake, o.TLSFor, o.Size = h.Run, c.TLSFor, 2
 	return o
 }

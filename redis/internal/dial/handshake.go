@@ -15,6 +15,7 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
+	"github.com/fdengine/fullduplex/redis/internal/login"
 )
 
 // Session identifies a connection on the server. It has the same fields as redis.Session, so
@@ -46,7 +47,7 @@ type Handshake struct {
 
 	Steps []Step // extra commands, sent after the standard handshake
 
-	refused func(username, password string) // if not nil, receives a login that the server refused
+	keeper *login.Keeper // if not nil, receives the result
 }
 
 // Step is one command of a handshake.
@@ -106,8 +107,8 @@ func (h Handshake) Run(ctx context.Context, d *pool.Dial) error {
 	default:
 		known = h.Peer.afterBreak(known, served)
 	}
-	if h.refused != nil && pool.IsPermanent(err) {
-		h.refused(d.Username, d.Password)
+	if h.keeper != nil {
+		h.keeper.Dialed(d, err)
 	}
 	err = h.Peer.applyRotationGrace(err, &known)
 	h.Peer.known.Store(&known)
@@ -120,7 +121,7 @@ func (h Handshake) Run(ctx context.Context, d *pool.Dial) error {
 // answered.
 func (h Handshake) runSteps(w *Conn, d *pool.Dial, known *traits) (served bool, err error) {
 	if known.unanswered || known.bare {
-		for _, s := range append(append(auth(d), h.database()...), ping()) {
+		for _, s := range append(append(auth(d), h.Database()...), ping()) {
 			if err := w.Exchange([]Step{s}); err != nil { // sent one by one, so that an error names the step that failed
 				return false, err
 			}
@@ -205,8 +206,8 @@ func auth(d *pool.Dial) []Step {
 	return nil
 }
 
-// database returns the SELECT step, unless the database is 0.
-func (h Handshake) database() []Step {
+// Database returns the SELECT step, unless the database is 0.
+func (h Handshake) Database() []Step {
 	if h.DB == 0 {
 		return nil
 	}
@@ -218,7 +219,7 @@ func (h Handshake) session(d *pool.Dial, known *traits) []Step {
 	if h.LoginOnly {
 		return h.Steps
 	}
-	steps := h.database()
+	steps := h.Database()
 	s := &Session{Server: fmt.Sprint(d.Conn.RemoteAddr())}
 	steps = append(steps, Step{Name: "CLIENT ID", Optional: true, Read: func(reply []byte) (err error) {
 		r := resp.NewReader(reply)

@@ -162,7 +162,7 @@ func UnknownCommand(message string) bool {
 // Advice maps the codes of authentication errors to hints for the user.
 var Advice = map[string]string{
 	"NOAUTH":    "the server wants a password, set Password in Options or in the URL",
-	"WRONGPASS": "the server refuses the Username and Password of Options, the URL or Credentials",
+	"WRONGPASS": "the server refuses the Username and Password of Options, the URL, Credentials or Login",
 }
 
 // ProtectedMode reports whether e is the reply with which a server in protected mode rejects a

@@ -124,6 +124,28 @@ func (loan *Loan) IsLent() bool { return loan.from != nil && loan.semaphore == l
 // Return ends the loan. A reusable connection goes back to the pool. Any other is closed, with why
 // as the reason.
 func (loan *Loan) Return(reusable bool, why error) {
+	loan.giveBack(reusable, why)
+	<-loan.semaphore
+}
+
+// Renew makes one attempt to replace the loan's connection, which must have expired and have no
+// reply outstanding. It reports whether it did; otherwise the loan is unchanged.
+func (loan *Loan) Renew(ctx context.Context) bool {
+	l := loan.from
+	if !l.Hold() {
+		return false
+	}
+	conn, unmonitor, err := l.monitor.lease(ctx)
+	if err != nil {
+		l.Release()
+		return false
+	}
+	loan.giveBack(true, nil)
+	*loan = l.lend(conn, unmonitor, loan.semaphore)
+	return true
+}
+
+func (loan *Loan) giveBack(reusable bool, why error) {
 	loan.unmonitor()
 	if l := loan.from; loan.release() {
 		if reusable {
@@ -133,7 +155,6 @@ func (loan *Loan) Return(reusable bool, why error) {
 		}
 		l.users.Done()
 	}
-	<-loan.semaphore
 }
 
 // dialOutage is a series of failed dials.
@@ -318,9 +339,14 @@ func (l *Pool) Take(ctx context.Context, call *retry.Record, kind Kind) (_ Loan,
 		<-places
 		return Loan{}, err
 	}
+	return l.lend(conn, unmonitor, places), nil
+}
+
+// lend returns the loan of a monitored connection. It takes over the caller's Hold.
+func (l *Pool) lend(conn *pool.Conn, unmonitor func(), semaphore chan struct{}) Loan {
 	release := context.AfterFunc(l.Alive, func() {
 		l.Conns.Remove(conn, fdengine.ErrClosed)
 		l.users.Done()
 	})
-	return Loan{Conn: conn, from: l, semaphore: places, unmonitor: unmonitor, release: release}, nil
+	return Loan{Conn: conn, from: l, semaphore: semaphore, unmonitor: unmonitor, release: release}
 }

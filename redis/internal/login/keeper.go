@@ -5,8 +5,8 @@ import (
 	"context"
 	"log/slog"
 	"math/rand/v2"
+	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/fdengine/fullduplex/pool"
@@ -18,7 +18,9 @@ var Of func(client any) *Keeper
 
 // Server is the connections to one server.
 type Server interface {
-	// Check returns an error if there are connections to lose, and the server does not accept t.
+	// Connected reports whether a connection is open or being dialed. It must not block.
+	Connected() bool
+	// Check returns an error unless the server accepts t.
 	Check(ctx context.Context, t *Token) error
 	// Renew replaces the connections, each at a random time within the given duration.
 	Renew(within time.Duration)
@@ -30,70 +32,93 @@ type Server interface {
 type Keeper struct {
 	source *Source
 	server Server
+	wake   chan struct{} // capacity 1; signals to Run that a dial has set the token of the term
 
-	refused atomic.Pointer[Token] // the token that the server refused last
-	// The lock orders each dial and the start of a term, so that a connection with an old token is
-	// always older than term.began.
+	// The lock orders each dial and the start of a term, so that a connection with an earlier token
+	// is always older than term.began.
 	mu struct {
 		sync.Mutex
-		current *term // nil before the first token
+		term    term
+		refused []*Token // the last few tokens that the server has refused
 	}
 }
 
-// term is the period in which a Keeper uses one token. It is immutable.
+// term is the period in which a Keeper uses one token.
 type term struct {
-	token  *Token
-	began  time.Time     // older connections have another login; zero for the first term
-	spread time.Duration // the time over which they are renewed
+	token  *Token        // the oldest token of the term's connections; nil until there is one
+	began  time.Time     // older connections have an earlier token
+	spread time.Duration // the time over which those are renewed
 	ended  context.Context
 	end    context.CancelFunc
 }
 
-func newTerm(t *Token, began time.Time, spread time.Duration) *term {
-	ended, end := context.WithCancel(context.Background())
-	return &term{token: t, began: began, spread: spread, ended: ended, end: end}
+// NewKeeper returns a Keeper for server, whose owner must call Run. If server is nil, the Keeper
+// is for temporary connections: it prefers the newest token, and needs no Run.
+func NewKeeper(source *Source, server Server) *Keeper {
+	k := &Keeper{source: source, server: server, wake: make(chan struct{}, 1)}
+	k.mu.term.ended, k.mu.term.end = context.WithCancel(context.Background())
+	return k
 }
 
-// NewKeeper returns a Keeper for server, whose owner must call Run. If server is nil, the Keeper
-// is for temporary connections: it always supplies the newest token, and needs no Run.
-func NewKeeper(source *Source, server Server) *Keeper { return &Keeper{source: source, server: server} }
+func (k *Keeper) current() term {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.mu.term
+}
 
-// Credentials implements pool.Options.Credentials. It waits for the source only if there is no
-// token yet, or if the server has refused it.
+// Credentials implements pool.Options.Credentials. It supplies the first token that the server has
+// not refused: that of the other connections, the newest one, or the source's fallback. It waits
+// for the source only if there is no token yet, or after a refusal.
 func (k *Keeper) Credentials(ctx context.Context) (username, password string, err error) {
-	var t *Token
-	if current := k.current(); current != nil && current.token != k.refused.Load() {
-		t = current.token
-	} else if t, err = k.source.token(ctx); err != nil {
+	t := k.current().token
+	if !k.worthTrying(t) {
+		t, err = k.source.token(ctx)
+	}
+	switch fallback := k.source.fallback(); {
+	case k.worthTrying(t):
+	case k.worthTrying(fallback) && ctx.Err() == nil:
+		t = fallback
+	default: // all were refused, so start over
+		k.mu.Lock()
+		k.mu.refused = nil
+		k.mu.Unlock()
+	}
+	if t == nil {
 		return "", "", err
 	}
-	k.begin(t)
 	username, password = t.Reveal()
 	return username, password, nil
 }
 
-func (k *Keeper) current() *term {
+func (k *Keeper) worthTrying(t *Token) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return k.mu.current
+	return t != nil && !slices.ContainsFunc(k.mu.refused, t.equal)
 }
 
-// begin starts the first term, unless there is one.
-func (k *Keeper) begin(t *Token) {
+// Dialed records the result of the handshake of d.
+func (k *Keeper) Dialed(d *pool.Dial, err error) {
+	t := k.source.lookUp(d.Username, d.Password, k.current().token)
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.server != nil && k.mu.current == nil {
-		k.mu.current = newTerm(t, time.Time{}, 0)
+	if pool.IsPermanent(err) {
+		const kept = 3 // as many as Credentials chooses from
+		k.source.refuse(t)
+		k.mu.refused = append(slices.DeleteFunc(k.mu.refused, t.equal), t)
+		k.mu.refused = k.mu.refused[max(len(k.mu.refused)-kept, 0):]
 	}
-}
-
-// Refused records that the server has refused a login, so that the next dial tries another.
-func (k *Keeper) Refused(username, password string) {
-	if newest := k.source.last.Load().token; newest.is(username, password) {
-		k.source.refused.Store(newest)
-		k.refused.Store(newest)
-	} else if current := k.current(); current != nil && current.token.is(username, password) {
-		k.refused.Store(current.token)
+	if err != nil {
+		return
+	}
+	k.source.accept(t)
+	current := &k.mu.term
+	isOldest := current.token == nil || t.fetched.Before(current.token.fetched)
+	if k.server != nil && isOldest && !d.Conn.Created().Before(current.began) {
+		current.token = t
+		select {
+		case k.wake <- struct{}{}:
+		default:
+		}
 	}
 }
 
@@ -105,16 +130,17 @@ func (k *Keeper) Run(ctx context.Context) {
 		if err != nil {
 			return
 		}
-		wake := r.next
+		next := r.next
 		if r.token != nil && !k.adopt(ctx, r.token, &failed) {
-			wake = earlier(wake, failed.retryAt)
+			next = earlier(next, failed.retryAt)
 		}
 		var due <-chan time.Time
-		if !wake.IsZero() {
-			due = time.After(time.Until(wake))
+		if !next.IsZero() {
+			due = time.After(time.Until(next))
 		}
 		select {
 		case <-due:
+		case <-k.wake:
 		case <-r.superseded:
 		case <-ctx.Done():
 			return
@@ -128,11 +154,11 @@ type failedCheck struct {
 	retryAt time.Time
 }
 
-// adopt makes t the server's login if the server accepts it, and reports whether it is the login.
+// adopt changes the server's connections to t. It reports false if that has to be retried.
 func (k *Keeper) adopt(ctx context.Context, t *Token, failed *failedCheck) bool {
-	k.begin(t)
-	old := k.current()
-	if old.token == t {
+	old := k.current().token
+	if old == nil || old.equal(t) || k.forgetIfUnconnected() {
+		*failed = failedCheck{}
 		return true
 	}
 	if failed.token == t && time.Now().Before(failed.retryAt) {
@@ -143,19 +169,37 @@ func (k *Keeper) adopt(ctx context.Context, t *Token, failed *failedCheck) bool 
 			k.source.logger.Log(slog.LevelWarn, "a new login was not accepted and is retried; connections keep the old one", "error", err)
 		}
 		if pool.IsPermanent(err) {
-			k.source.refused.Store(t)
+			k.source.refuse(t)
 		}
 		*failed = failedCheck{t, time.Now().Add(pause(t.fetched))}
 		return false
 	}
 	*failed = failedCheck{}
-	within := spread(time.Since(old.token.fetched))
+	k.source.accept(t)
+	within := spread(time.Since(old.fetched))
 	k.mu.Lock()
-	k.mu.current = newTerm(t, time.Now(), within)
+	k.beginTermLocked(t, within)
 	k.mu.Unlock()
 	k.server.Renew(within)
-	old.end()
 	return true
+}
+
+// forgetIfUnconnected leaves the choice of a token to the next dial if the server has no
+// connection, and reports whether it did.
+func (k *Keeper) forgetIfUnconnected() bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	unconnected := !k.server.Connected()
+	if unconnected {
+		k.beginTermLocked(nil, spread(0))
+	}
+	return unconnected
+}
+
+func (k *Keeper) beginTermLocked(t *Token, within time.Duration) {
+	k.mu.term.end()
+	ended, end := context.WithCancel(context.Background())
+	k.mu.term, k.mu.refused = term{token: t, began: time.Now(), spread: within, ended: ended, end: end}, nil
 }
 
 // earlier returns the earlier of two times, of which the zero time means never.
@@ -188,7 +232,7 @@ func (k *Keeper) BlockUntil(conn *pool.Conn) time.Time {
 	switch {
 	case !conn.Created().After(current.began):
 		return earlier(conn.Expires(), current.began.Add(current.spread))
-	case r.token != current.token: // the server has not accepted the new token yet
+	case !r.token.equal(current.token): // the server has not accepted the new token yet
 		return now.Add(pause(r.token.fetched))
 	case !r.next.IsZero() && !r.next.After(now): // a fetch is running
 		return now.Add(pause(r.next))

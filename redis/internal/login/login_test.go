@@ -24,6 +24,8 @@ type rig struct {
 	start   time.Time
 	keepers []*Keeper
 	accepts func(password string) bool
+	// unconnected servers are dialed only by the method at.
+	unconnected bool
 
 	sync.Mutex
 	fetches, checks int
@@ -31,6 +33,8 @@ type rig struct {
 }
 
 func (r *rig) now() time.Duration { return time.Since(r.start) }
+
+func (r *rig) Connected() bool { return !r.unconnected }
 
 func (r *rig) Check(_ context.Context, t *Token) error {
 	r.Lock()
@@ -64,16 +68,32 @@ func (r *rig) run(t *testing.T, keepers int, fetch func(call int) (string, time.
 		k := NewKeeper(source, r)
 		r.keepers = append(r.keepers, k)
 		go k.Run(t.Context())
+		if !r.unconnected {
+			r.dial(t, k)
+		}
 	}
+}
+
+// dial logs in as a connection would, and returns the password, or "" if it fails.
+func (r *rig) dial(t *testing.T, k *Keeper) string {
+	d := &pool.Dial{Conn: pool.NewConn(nil, nil, time.Now())}
+	var err error
+	if d.Username, d.Password, err = k.Credentials(t.Context()); err != nil {
+		return ""
+	}
+	if r.accepts != nil && !r.accepts(d.Password) {
+		k.Dialed(d, pool.Permanent(errors.New("WRONGPASS")))
+		return ""
+	}
+	k.Dialed(d, nil)
+	return d.Password
 }
 
 // at waits until the given time, and returns the password of a new connection.
 func (r *rig) at(t *testing.T, d time.Duration) string {
 	time.Sleep(d - r.now())
 	synctest.Wait()
-	_, password, err := r.keepers[0].Credentials(t.Context())
-	require.NoError(t, err)
-	return password
+	return r.dial(t, r.keepers[0])
 }
 
 func bubble(t *testing.T, f func(*testing.T, *rig)) {
@@ -143,7 +163,7 @@ func TestOverdueNewTokensCauseNoLoopOfDials(t *testing.T) {
 
 func TestConnectionsAreKeptUntilTheServerAcceptsTheToken(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
-		r.accepts = func(string) bool { return r.now() > time.Minute }
+		r.accepts = func(password string) bool { return password == "old" || r.now() > time.Minute }
 		r.run(t, 1, func(call int) (string, time.Time, error) {
 			if call == 1 {
 				return "old", time.Now().Add(time.Second), nil
@@ -158,11 +178,31 @@ func TestConnectionsAreKeptUntilTheServerAcceptsTheToken(t *testing.T) {
 	})
 }
 
+func TestFirstDialFallsBackToTheOldToken(t *testing.T) {
+	bubble(t, func(t *testing.T, r *rig) {
+		r.unconnected = true
+		r.accepts = func(password string) bool { return password == "old" || r.now() > 2*time.Minute }
+		r.run(t, 1, func(call int) (string, time.Time, error) {
+			if call == 1 {
+				return "old", time.Now().Add(time.Second), nil
+			}
+			return "new", time.Time{}, nil
+		})
+		require.Empty(t, r.at(t, time.Minute))
+		r.unconnected = false
+		require.Equal(t, "old", r.at(t, time.Minute))
+		require.Equal(t, "old", r.at(t, 2*time.Minute))
+		require.Equal(t, "new", r.at(t, 2*time.Minute+maxPause))
+		require.Len(t, r.renewals, 1)
+	})
+}
+
 func TestRefusedTokenIsFetchedAgain(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		r.run(t, 1, func(call int) (string, time.Time, error) { return fmt.Sprint(call), time.Time{}, nil })
 		require.Equal(t, "1", r.at(t, time.Hour))
-		r.keepers[0].Refused("user", "1")
+		r.accepts = func(password string) bool { return password != "1" }
+		require.Empty(t, r.at(t, time.Hour))
 		require.Equal(t, "2", r.at(t, time.Hour))
 		require.Equal(t, "2", r.at(t, 2*time.Hour))
 		require.Len(t, r.renewals, 1)

@@ -4,6 +4,7 @@
 package login
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,6 +23,7 @@ const (
 	maxPause = 5 * time.Second
 	// minLife is how long a new login is used if it arrives with a renewal time in the past.
 	minLife = time.Second
+	maxLife = 365 * 24 * time.Hour // keeps sums of times from overflowing
 	// maxSpread limits each of the two random delays of a renewal: that of the fetch, which
 	// separates the processes that share a token, and that of each connection.
 	maxSpread = 2 * time.Second
@@ -43,6 +45,13 @@ type Token struct {
 	fetched time.Time
 }
 
+func newToken(username, password string, fetched time.Time) *Token {
+	return &Token{Reveal: func() (string, string) { return username, password }, fetched: fetched}
+}
+
+func (t *Token) equal(other *Token) bool { return other.is(t.Reveal()) }
+
+// is reports whether t is not nil and has this username and password.
 func (t *Token) is(username, password string) bool {
 	if t == nil {
 		return false
@@ -64,11 +73,13 @@ type Source struct {
 	fetching chan struct{} // a lock, held during a fetch; a channel, so that waiting can be canceled
 	last     atomic.Pointer[result]
 	refused  atomic.Pointer[Token] // a server has refused this token since the last fetch
+	accepted atomic.Pointer[Token] // the token that a server accepted last
 }
 
 // result is the state of a Source after a fetch. It is immutable.
 type result struct {
 	token      *Token // the newest token; nil if no fetch has succeeded
+	previous   *Token // the one before it
 	err        error  // the error of this fetch
 	ended      time.Time
 	next       time.Time     // when to fetch again; zero means never
@@ -81,6 +92,29 @@ func NewSource(fetch Fetch, timeout time.Duration, logger *pool.Logger) *Source 
 	s := &Source{fetch: fetch, timeout: timeout, logger: logger, fetching: make(chan struct{}, 1)}
 	s.last.Store(&result{next: time.Now(), superseded: make(chan struct{})})
 	return s
+}
+
+// fallback returns the token to try if the newest one is refused, or nil.
+func (s *Source) fallback() *Token { return cmp.Or(s.accepted.Load(), s.last.Load().previous) }
+
+func (s *Source) accept(t *Token) { s.accepted.Store(t) }
+
+// refuse records that a server has refused t. If t is the newest token, that makes a fetch due.
+func (s *Source) refuse(t *Token) {
+	if t == s.last.Load().token {
+		s.refused.Store(t)
+	}
+}
+
+// lookUp returns the token with this username and password: one of the source, or also, which may
+// be nil. A token that is no longer known counts as older than all others.
+func (s *Source) lookUp(username, password string, also *Token) *Token {
+	for _, t := range []*Token{s.last.Load().token, also, s.fallback()} {
+		if t.is(username, password) {
+			return t
+		}
+	}
+	return newToken(username, password, time.Time{})
 }
 
 // usable reports whether a dial can use the token of r.
@@ -158,16 +192,19 @@ func (s *Source) call(ctx context.Context, previous *Token) answer {
 	answers := make(chan answer, 1)
 	go func() {
 		var a answer
-		a.err = panics.Isolate("Login", func() (err error) {
-			if a.username, a.password, a.renewAt, err = s.fetch(ctx); err == nil {
-				return nil
-			}
-			if previous != nil {
-				_, password := previous.Reveal()
-				err = redact(err, password)
-			}
-			return redact(err, a.password)
+		failed := panics.Isolate("Login", func() (err error) {
+			a.username, a.password, a.renewAt, err = s.fetch(ctx)
+			return err
 		})
+		if failed != nil {
+			a.err = panics.Isolate("Error", func() error { // the error's text comes from user code too
+				if previous != nil {
+					_, password := previous.Reveal()
+					failed = redact(failed, password)
+				}
+				return redact(failed, a.password)
+			})
+		}
 		answers <- a
 	}()
 	select {
@@ -183,7 +220,7 @@ var errEmpty = errors.New("Options.Login returned neither a username nor a passw
 // after returns the result that follows last if the fetch answers a.
 func (last *result) after(a answer) *result {
 	now := time.Now()
-	r := &result{token: last.token, ended: now, superseded: make(chan struct{})}
+	r := &result{token: last.token, previous: last.previous, ended: now, superseded: make(chan struct{})}
 	isNew := !last.token.is(a.username, a.password)
 	switch {
 	case a.err != nil:
@@ -191,9 +228,9 @@ func (last *result) after(a answer) *result {
 	case a.username == "" && a.password == "":
 		r.err = errEmpty
 	case isNew:
-		r.token = &Token{Reveal: func() (string, string) { return a.username, a.password }, fetched: now}
+		r.token, r.previous = newToken(a.username, a.password, now), last.token
 	}
-	switch life := a.renewAt.Sub(now); {
+	switch life := min(a.renewAt.Sub(now), maxLife); {
 	case r.err == nil && a.renewAt.IsZero():
 	case r.err == nil && life > 0:
 		r.next = now.Add(max(life, minPause)).Add(rand.N(spread(life)))
