@@ -12,9 +12,17 @@ import (
 	"time"
 )
 
-// pollInterval is the time between two reads of a followed file. A change takes up to two intervals
-// to apply.
-const pollInterval = 100 * time.Millisecond
+// A change applies once two polls, minPoll apart, have seen it.
+const (
+	minPoll = 100 * time.Millisecond
+	maxPoll = 500 * time.Millisecond
+)
+
+// pollInterval returns the time between two polls of something that last changed at the given time.
+// A token that rotates quickly is noticed quickly, and a file that never changes costs little.
+func pollInterval(changed time.Time) time.Duration {
+	return min(max(time.Since(changed)/20, minPoll), maxPoll)
+}
 
 // follow reloads the certificate and password files when they change, until ctx is done. It leaves
 // out pipes and devices, because reading them may block or consume their contents. Nothing waits
@@ -22,7 +30,7 @@ const pollInterval = 100 * time.Millisecond
 func (s *secrets) follow(ctx context.Context, log *slog.Logger) {
 	for _, from := range s.sources() {
 		if !slices.ContainsFunc(from.paths, isIrregular) {
-			go (&follower{source: from, log: log}).run(ctx)
+			go (&follower{source: from, log: log, changed: time.Now()}).run(ctx)
 		}
 	}
 }
@@ -39,19 +47,18 @@ type follower struct {
 	source
 	log *slog.Logger
 
-	texts    [][]byte // the contents at the previous poll
-	failure  string   // the text of the read error at the previous poll, if any
-	rejected bool     // that result is invalid, and has been logged
+	texts    [][]byte  // the contents at the previous poll
+	failure  string    // the text of the read error at the previous poll, if any
+	changed  time.Time // when that result first appeared
+	rejected bool      // that result is invalid, and has been logged
 }
 
 func (f *follower) run(ctx context.Context) {
-	ticks := time.NewTicker(pollInterval)
-	defer ticks.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-ticks.C:
+		case <-time.After(pollInterval(f.changed)):
 			f.poll()
 		}
 	}
@@ -66,7 +73,7 @@ func (f *follower) poll() {
 		failure = err.Error()
 	}
 	if failure != f.failure || !slices.EqualFunc(texts, f.texts, bytes.Equal) {
-		f.texts, f.failure, f.rejected = texts, failure, false
+		f.texts, f.failure, f.changed, f.rejected = texts, failure, time.Now(), false
 		return
 	}
 	if f.rejected {

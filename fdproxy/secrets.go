@@ -27,8 +27,9 @@ const reloadFailed = "reload failed; keeping the previous value"
 // secrets holds the current contents of the certificate and password files.
 type secrets struct {
 	*config
-	pair     atomic.Pointer[keyPair]
-	password atomic.Pointer[string]
+	pair          atomic.Pointer[keyPair]
+	password      atomic.Pointer[string]
+	passwordSince atomic.Pointer[time.Time] // when the password last changed
 }
 
 // keyPair is a certificate with the contents of the two files that it was parsed from.
@@ -104,7 +105,10 @@ func (s *secrets) usePassword(texts [][]byte) (changed bool, err error) {
 		return false, fmt.Errorf("%s has several lines; it must hold only the password", s.passwordFile)
 	}
 	old := s.password.Swap(&password)
-	return old == nil || *old != password, nil
+	if changed = old == nil || *old != password; changed {
+		s.passwordSince.Store(new(time.Now()))
+	}
+	return changed, nil
 }
 
 // readText reads a small file without its byte order mark.
@@ -138,7 +142,8 @@ func (s *secrets) certificate(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 // login implements redis.Options.Login. The password may change at any time, so the client has to
 // keep asking. It renews its connections only after a change.
 func (s *secrets) login(context.Context) (redis.Login, error) {
-	return redis.Login{Username: s.server.Username, Password: *s.password.Load(), RenewAt: time.Now().Add(pollInterval)}, nil
+	again := time.Now().Add(pollInterval(*s.passwordSince.Load()))
+	return redis.Login{Username: s.server.Username, Password: *s.password.Load(), RenewAt: again}, nil
 }
 
 // reloadOnHangup reloads the certificate and password files on each SIGHUP, until the returned
