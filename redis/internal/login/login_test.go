@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -25,16 +26,26 @@ type rig struct {
 	keepers []*Keeper
 	accepts func(password string) bool
 	// unconnected servers are dialed only by the method at.
-	unconnected bool
+	unconnected atomic.Bool
 
 	sync.Mutex
+	counts
+}
+
+type counts struct {
 	fetches, checks int
 	renewals        []time.Duration
 }
 
+func (r *rig) seen() counts {
+	r.Lock()
+	defer r.Unlock()
+	return r.counts
+}
+
 func (r *rig) now() time.Duration { return time.Since(r.start) }
 
-func (r *rig) Connected() bool { return !r.unconnected }
+func (r *rig) Connected() bool { return !r.unconnected.Load() }
 
 func (r *rig) Check(_ context.Context, t *Token) error {
 	r.Lock()
@@ -55,7 +66,6 @@ func (r *rig) Renew(time.Duration) {
 // run starts Keepers that share one source. fetch gets the number of the call, from 1, and returns
 // the password and when to renew it.
 func (r *rig) run(t *testing.T, keepers int, fetch func(call int) (string, time.Time, error)) {
-	r.start = time.Now()
 	source := NewSource(func(context.Context) (string, string, time.Time, error) {
 		r.Lock()
 		r.fetches++
@@ -68,7 +78,7 @@ func (r *rig) run(t *testing.T, keepers int, fetch func(call int) (string, time.
 		k := NewKeeper(source, r)
 		r.keepers = append(r.keepers, k)
 		go k.Run(t.Context())
-		if !r.unconnected {
+		if !r.unconnected.Load() {
 			r.dial(t, k)
 		}
 	}
@@ -97,7 +107,7 @@ func (r *rig) at(t *testing.T, d time.Duration) string {
 }
 
 func bubble(t *testing.T, f func(*testing.T, *rig)) {
-	synctest.Test(t, func(t *testing.T) { f(t, new(rig)) })
+	synctest.Test(t, func(t *testing.T) { f(t, &rig{start: time.Now()}) })
 }
 
 func TestServersShareOneFetch(t *testing.T) {
@@ -105,8 +115,8 @@ func TestServersShareOneFetch(t *testing.T) {
 		r.run(t, 10, func(call int) (string, time.Time, error) { return fmt.Sprint(call), time.Now().Add(time.Hour), nil })
 		require.Equal(t, "1", r.at(t, time.Hour-1))
 		require.Equal(t, "2", r.at(t, time.Hour+maxSpread))
-		require.Equal(t, 2, r.fetches)
-		require.Len(t, r.renewals, 10)
+		require.Equal(t, 2, r.seen().fetches)
+		require.Len(t, r.seen().renewals, 10)
 	})
 }
 
@@ -118,8 +128,8 @@ func TestClientsWithOneTokenRenewAtDifferentTimes(t *testing.T) {
 			})
 		}
 		r.at(t, time.Hour+maxSpread)
-		require.Len(t, r.renewals, 20)
-		require.Greater(t, r.renewals[19]-r.renewals[0], maxSpread/4)
+		require.Len(t, r.seen().renewals, 20)
+		require.Greater(t, r.seen().renewals[19]-r.seen().renewals[0], maxSpread/4)
 	})
 }
 
@@ -143,11 +153,11 @@ func TestUnhelpfulSourceIsRetriedWithBackoff(t *testing.T) {
 					return "new", time.Time{}, nil
 				})
 				require.Equal(t, "old", r.at(t, time.Minute-1))
-				require.Zero(t, r.checks)
-				require.Less(t, r.fetches, 35)
+				require.Zero(t, r.seen().checks)
+				require.Less(t, r.seen().fetches, 35)
 				require.Equal(t, "new", r.at(t, time.Minute+3*maxPause))
 				require.Equal(t, "new", r.at(t, 2*time.Hour))
-				require.Len(t, r.renewals, 3)
+				require.Len(t, r.seen().renewals, 3)
 			})
 		})
 	}
@@ -157,7 +167,7 @@ func TestOverdueNewTokensCauseNoLoopOfDials(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		r.run(t, 1, func(call int) (string, time.Time, error) { return fmt.Sprint(call), time.Unix(1, 0), nil })
 		r.at(t, 10*minLife)
-		require.Len(t, r.renewals, 10)
+		require.Len(t, r.seen().renewals, 10)
 	})
 }
 
@@ -171,16 +181,16 @@ func TestConnectionsAreKeptUntilTheServerAcceptsTheToken(t *testing.T) {
 			return "new", time.Time{}, nil
 		})
 		require.Equal(t, "old", r.at(t, time.Minute))
-		require.Empty(t, r.renewals)
-		require.Less(t, r.checks, 35)
+		require.Empty(t, r.seen().renewals)
+		require.Less(t, r.seen().checks, 35)
 		require.Equal(t, "new", r.at(t, time.Minute+maxPause))
-		require.Len(t, r.renewals, 1)
+		require.Len(t, r.seen().renewals, 1)
 	})
 }
 
 func TestFirstDialFallsBackToTheOldToken(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
-		r.unconnected = true
+		r.unconnected.Store(true)
 		r.accepts = func(password string) bool { return password == "old" || r.now() > 2*time.Minute }
 		r.run(t, 1, func(call int) (string, time.Time, error) {
 			if call == 1 {
@@ -189,23 +199,23 @@ func TestFirstDialFallsBackToTheOldToken(t *testing.T) {
 			return "new", time.Time{}, nil
 		})
 		require.Empty(t, r.at(t, time.Minute))
-		r.unconnected = false
+		r.unconnected.Store(false)
 		require.Equal(t, "old", r.at(t, time.Minute))
 		require.Equal(t, "old", r.at(t, 2*time.Minute))
 		require.Equal(t, "new", r.at(t, 2*time.Minute+maxPause))
-		require.Len(t, r.renewals, 1)
+		require.Len(t, r.seen().renewals, 1)
 	})
 }
 
 func TestRefusedTokenIsFetchedAgain(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
+		r.accepts = func(password string) bool { return password != "1" || r.now() < time.Hour }
 		r.run(t, 1, func(call int) (string, time.Time, error) { return fmt.Sprint(call), time.Time{}, nil })
-		require.Equal(t, "1", r.at(t, time.Hour))
-		r.accepts = func(password string) bool { return password != "1" }
+		require.Equal(t, "1", r.at(t, time.Hour-1))
 		require.Empty(t, r.at(t, time.Hour))
 		require.Equal(t, "2", r.at(t, time.Hour))
 		require.Equal(t, "2", r.at(t, 2*time.Hour))
-		require.Len(t, r.renewals, 1)
+		require.Len(t, r.seen().renewals, 1)
 	})
 }
 
