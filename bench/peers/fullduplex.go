@@ -38,9 +38,9 @@ func fullduplexStore(c *redis.Client) store {
 			_, err := c.Incr(ctx, key)
 			return err
 		},
-		pipeline: func(ctx context.Context, key, value string, n int) error {
+		pipeline: func(ctx context.Context, keys []string, value string) error {
 			p := c.Pipeline()
-			for range n {
+			for _, key := range keys {
 				p.Set(key, value)
 			}
 			return p.Exec(ctx)

@@ -59,9 +59,9 @@ func goRedisStore(r redis.Cmdable, stop func() error) store {
 		set:  func(ctx context.Context, key, value string) error { return r.Set(ctx, key, value, 0).Err() },
 		get:  func(ctx context.Context, key string) (string, error) { return r.Get(ctx, key).Result() },
 		incr: func(ctx context.Context, key string) error { return r.Incr(ctx, key).Err() },
-		pipeline: func(ctx context.Context, key, value string, n int) error {
+		pipeline: func(ctx context.Context, keys []string, value string) error {
 			p := r.Pipeline()
-			for range n {
+			for _, key := range keys {
 				p.Set(ctx, key, value, 0)
 			}
 			_, err := p.Exec(ctx)

@@ -2,6 +2,7 @@ package main
 
 import (
 	"crypto/tls"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -19,6 +20,7 @@ type load struct {
 	call       call // what each call sends; by default a single command
 	batch      int  // commands per call, if more than one
 	spinsEach  int  // busy-loop iterations that produce one command of asyncSets
+	spread     bool // each SET of a pipeline has its own key, so a cluster's nodes share them
 	traced     bool // Fullduplex has a tracer; the peers have none
 	deadline   bool // each call has a context with a timeout
 	stream     bool // jobs go to a stream instead of a list
@@ -138,6 +140,7 @@ var (
 		load{name: "cluster, 256 computing callers", server: "cluster", callers: 256, work: 20, size: 64},
 	), group(clusterContenders()[:4], standard, // autopipelining does not apply
 		load{name: "cluster, 16 pipelines of 100", server: "cluster", callers: 16, call: setPipeline, batch: 100},
+		load{name: "cluster, 16 pipelines of 100 keys", server: "cluster", callers: 16, call: setPipeline, batch: 100, spread: true},
 	))
 )
 
@@ -169,6 +172,17 @@ func (l load) subject() string { return l.contenders[0].name }
 
 // value is what a SET stores and a GET expects.
 func (l load) value() string { return strings.Repeat("v", l.size) }
+
+// pipelineKeys returns the keys of one pipeline of the caller that owns key.
+func (l load) pipelineKeys(key string) []string {
+	keys := slices.Repeat([]string{key}, l.batch)
+	if l.spread {
+		for i := range keys {
+			keys[i] = fmt.Sprint(key, ":", i)
+		}
+	}
+	return keys
+}
 
 // tls returns the client's TLS configuration, or nil if the load does not use TLS. It skips
 // verification because the benchmark starts the server itself, on loopback.

@@ -31,9 +31,9 @@ func rueidisStore(r rueidis.Client) store {
 			return r.Do(ctx, r.B().Get().Key(key).Build()).ToString()
 		},
 		incr: func(ctx context.Context, key string) error { return r.Do(ctx, r.B().Incr().Key(key).Build()).Error() },
-		pipeline: func(ctx context.Context, key, value string, n int) error {
-			cmds := make([]rueidis.Completed, n)
-			for i := range cmds {
+		pipeline: func(ctx context.Context, keys []string, value string) error {
+			cmds := make([]rueidis.Completed, len(keys))
+			for i, key := range keys {
 				cmds[i] = r.B().Set().Key(key).Value(value).Build()
 			}
 			for _, reply := range r.DoMulti(ctx, cmds...) {

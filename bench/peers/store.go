@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -12,8 +13,8 @@ type store struct {
 	set  func(ctx context.Context, key, value string) error
 	get  func(ctx context.Context, key string) (string, error)
 	incr func(ctx context.Context, key string) error
-	// pipeline sends n SETs together.
-	pipeline func(ctx context.Context, key, value string, n int) error
+	// pipeline sends a SET for each of keys, all together.
+	pipeline func(ctx context.Context, keys []string, value string) error
 	// mixed sends one pipeline with n repetitions of SET key, GET key and INCR counter.
 	mixed func(ctx context.Context, key, value, counter string, n int) error
 	// submit sends n SETs without waiting, and then waits for all. A client without an asynchronous
@@ -23,7 +24,7 @@ type store struct {
 }
 
 // storeClient turns a function that connects a Redis client into a benchmark client. Each of its
-// goroutines repeats the workload's commands on a key of its own.
+// goroutines repeats the workload's commands on keys of its own.
 func storeClient(open func(addr string, l load) (store, error)) func(string, load) (client, error) {
 	return func(addr string, l load) (client, error) {
 		s, err := open(addr, l)
@@ -48,15 +49,17 @@ func (s store) call(l load, key, value string) func(context.Context) error {
 	case l.call == asyncSets && s.submit != nil:
 		return func(ctx context.Context) error { return s.submit(ctx, key, value, n, l.spinsEach) }
 	case l.call == asyncSets:
+		keys := slices.Repeat([]string{key}, peerPipeline)
 		return func(ctx context.Context) (err error) {
 			for left := n; left > 0 && err == nil; left -= peerPipeline {
 				spin(min(left, peerPipeline) * l.spinsEach)
-				err = s.pipeline(ctx, key, value, min(left, peerPipeline))
+				err = s.pipeline(ctx, keys[:min(left, peerPipeline)], value)
 			}
 			return err
 		}
 	case l.call == setPipeline:
-		return func(ctx context.Context) error { return s.pipeline(ctx, key, value, n) }
+		keys := l.pipelineKeys(key)
+		return func(ctx context.Context) error { return s.pipeline(ctx, keys, value) }
 	case l.call == mixedPipeline:
 		counter := key + ":visits"
 		return func(ctx context.Context) error { return s.mixed(ctx, key, value, counter, n/3) }

@@ -30,9 +30,9 @@ func valkeyStore(r valkey.Client) store {
 		get: func(ctx context.Context, key string) (string, error) {
 			return r.Do(ctx, r.B().Get().Key(key).Build()).ToString()
 		},
-		pipeline: func(ctx context.Context, key, value string, n int) error {
-			cmds := make([]valkey.Completed, n)
-			for i := range cmds {
+		pipeline: func(ctx context.Context, keys []string, value string) error {
+			cmds := make([]valkey.Completed, len(keys))
+			for i, key := range keys {
 				cmds[i] = r.B().Set().Key(key).Value(value).Build()
 			}
 			for _, reply := range r.DoMulti(ctx, cmds...) {
