@@ -197,17 +197,25 @@ func (h *hooks) newBatch(kind string, cmds []*Cmd) *Call {
 	}
 	call := &Call{Name: kind, Cmds: withoutNil(cmds), hooks: h}
 	call.key, _ = (&Tx{cmds: call.Cmds}).Key()
-	switch cmds = call.Cmds; len(cmds) {
-	case 0:
-	case 1:
-		call.Name = cmds[0].SafeName()
-	default:
-		call.size = len(cmds)
-		if first := cmds[0].SafeName(); !slices.ContainsFunc(cmds, func(c *Cmd) bool { return c.SafeName() != first }) {
-			call.Name += " " + first
-		}
+	if cmds = call.Cmds; len(cmds) > 0 {
+		first := cmds[0].SafeName()
+		same := !slices.ContainsFunc(cmds, func(c *Cmd) bool { return c.SafeName() != first })
+		call.nameBatch(kind, len(cmds), first, same)
 	}
 	return call
+}
+
+// nameBatch sets the name and size of a call of one or more commands. first is the name of the
+// first command, and same is true if all have that name.
+func (call *Call) nameBatch(kind string, commands int, first string, same bool) {
+	switch {
+	case commands == 1:
+		call.Name = first
+	case same:
+		call.Name, call.size = kind+" "+first, commands
+	default:
+		call.Name, call.size = kind, commands
+	}
 }
 
 func withoutNil(cmds []*Cmd) []*Cmd {

@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -52,7 +53,7 @@ var pipelineBatches = sync.Pool{New: func() any {
 func (p *Pipeline) begin() {
 	p.batch = pipelineBatches.Get().(*pipelineBatch)
 	c := p.target.shared
-	p.batch.encodes = !p.atomic && c != nil && c.hooks == nil && c.takesEncoded()
+	p.batch.encodes = !p.atomic && c != nil && len(c.hooks.interceptors()) == 0 && c.takesEncoded()
 }
 
 // nextCall returns an unused call, in which the next command is built.
@@ -123,11 +124,41 @@ func (b *pipelineBatch) expandParts(o *CallOptions) {
 // send sends the commands and waits for their outcomes. It touches no Result. It may call the functions
 // in on, also repeatedly.
 func (b *pipelineBatch) send(ctx context.Context, target *commands, atomic bool, on progress) {
-	if b.encodes {
-		b.sendParts(ctx, target, on.accepted)
-	} else {
+	switch {
+	case !b.encodes:
 		b.sendCalls(ctx, target, atomic, on)
+	case b.count == 0: // the encoder of the only command panicked
+	case target.shared.hooks == nil:
+		b.sendParts(ctx, target, on.accepted)
+	default:
+		_ = b.describe(target.shared.hooks).run(ctx, nil, func(ctx context.Context) error {
+			defer on.answer()
+			b.sendParts(ctx, target, on.accepted)
+			return b.partsError()
+		})
 	}
+}
+
+// describe returns the Call for the tracer of h. It equals the result of hooks.newBatch, except that
+// it has no Cmds, which only interceptors read.
+func (b *pipelineBatch) describe(h *hooks) *Call {
+	name := b.parts[0].Name(0)
+	same := !slices.ContainsFunc(b.parts, func(p *encodedPart) bool { return !p.allNamed(name) })
+	call := &Call{hooks: h}
+	call.nameBatch("PIPELINE", b.count, name, same)
+	return call
+}
+
+// partsError returns the error that DoBatch would return for the sent parts.
+func (b *pipelineBatch) partsError() error {
+	if !slices.ContainsFunc(b.parts, func(p *encodedPart) bool { return cmp.Or(p.errs...) != nil }) {
+		return nil
+	}
+	errs := make([]error, 0, b.count)
+	for _, part := range b.parts {
+		errs = append(errs, part.errs...)
+	}
+	return fdengine.BatchError(errs...)
 }
 
 // settle fills in the Results, releases b and returns the error of the pipeline. It is separate from

@@ -11,6 +11,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/internal/attempt"
+	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis/internal/command"
 	"github.com/fdengine/fullduplex/redis/internal/inorder"
 	"github.com/fdengine/fullduplex/redis/internal/retry"
@@ -125,6 +126,19 @@ func (p *encodedPart) markExposed(later *command.Footprints) {
 func (p *encodedPart) Name(i int) string {
 	cmd := Cmd{args: p.argsOf(i)}
 	return cmd.SafeName()
+}
+
+// allNamed reports whether Name returns name for each command of p.
+func (p *encodedPart) allNamed(name string) bool {
+	var room [32]byte
+	encoded := resp.AppendBulkString(room[:0], name)
+	for i := range p.cmds {
+		// Comparing the encoded name usually saves the lookup that Name does.
+		if !bytes.HasPrefix(p.argsOf(i).Enc, encoded) && p.Name(i) != name {
+			return false
+		}
+	}
+	return true
 }
 
 // Receive implements attempt.Receiver. It stores the reply to command i, as typedCall.keep does for

@@ -190,10 +190,13 @@ func TestQueuedCommandsTakeLittleMemory(t *testing.T) {
 		return int(m.HeapAlloc)
 	}
 	const commands = 200_000
-	p, value, before := c.Pipeline(), strings.Repeat("v", 512), heap()
-	for range commands {
-		p.Set("key", value)
+	for name, view := range map[string]*Client{"plain": c, "traced": c.WithTracer(idleTracer)} {
+		heap() // a second collection empties the pools
+		p, value, before := view.Pipeline(), strings.Repeat("v", 512), heap()
+		for range commands {
+			p.Set("key", value)
+		}
+		require.Less(t, (heap()-before)/commands, len(value)+256, name)
+		p.Discard()
 	}
-	require.Less(t, (heap()-before)/commands, len(value)+256)
-	p.Discard()
 }
