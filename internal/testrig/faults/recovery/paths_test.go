@@ -50,6 +50,7 @@ const (
 	fateOnly            // sent with Fire, so the caller learns only the command's fate and not its reply
 	virtual             // sent through vconn, without call options, context or interceptors
 	pipelined           // follows a command on another key in a pipeline
+	encoded             // a pipeline, which can keep its commands in the encoded form
 	noCallOptions       // no Timeout or FailFast
 )
 
@@ -89,27 +90,27 @@ var paths = []path{
 	}},
 	{"Stream write", byKey("INCR"), ordered, func(x *caller) error { return x.do(x.client.Stream().Do, redis.Incr(key)) }},
 	{"Stream read", byKey("GET"), ordered | idempotent, func(x *caller) error { return x.do(x.client.Stream().Do, redis.Get(key)) }},
-	{"pipelined write", byKey("INCR"), pipelined, func(x *caller) error {
+	{"pipelined write", byKey("INCR"), encoded | pipelined, func(x *caller) error {
 		return x.pipelined(func(p *redis.Pipeline) func() error { return p.Incr(key).Err })
 	}},
-	{"pipelined read", byKey("GET"), pipelined | idempotent, func(x *caller) error {
+	{"pipelined read", byKey("GET"), encoded | pipelined | idempotent, func(x *caller) error {
 		return x.pipelined(func(p *redis.Pipeline) func() error { return p.Get(key).Err })
 	}},
-	{"pipelined script", eval, pipelined | script, func(x *caller) error {
+	{"pipelined script", eval, encoded | pipelined | script, func(x *caller) error {
 		return x.pipelined(func(p *redis.Pipeline) func() error { return p.RunScript(lua, []string{key}, value).Err })
 	}},
-	{"pipelined idempotent script", eval, pipelined | script | idempotent, func(x *caller) error {
+	{"pipelined idempotent script", eval, encoded | pipelined | script | idempotent, func(x *caller) error {
 		return x.pipelined(func(p *redis.Pipeline) func() error { return p.RunScript(lua.AllowReplay(), []string{key}, value).Err })
 	}},
-	{"pipeline of one write", byKey("INCR"), 0, func(x *caller) error {
+	{"pipeline of one write", byKey("INCR"), encoded, func(x *caller) error {
 		return x.typed().Pipelined(x.ctx, func(p *redis.Pipeline) error { p.Incr(key); return nil })
 	}},
-	{"started write", byKey("INCR"), 0, func(x *caller) error {
+	{"started write", byKey("INCR"), encoded, func(x *caller) error {
 		p := x.typed().Pipeline()
 		p.Incr(key)
 		return p.Start(x.ctx).Wait()
 	}},
-	{"started read", byKey("GET"), pipelined | idempotent, func(x *caller) error {
+	{"started read", byKey("GET"), encoded | pipelined | idempotent, func(x *caller) error {
 		p := x.typed().Pipeline()
 		p.Exists(otherKey)
 		result := p.Get(key)

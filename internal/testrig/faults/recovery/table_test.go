@@ -22,9 +22,45 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// TestRecoveryTable runs every call path against every column of faults. Each cell runs without
-// interceptors, which is the fast path. Every fourth, chosen by the seed, also runs with them; with
-// -faults.full all do.
+// hook is the user code that observes the call of a cell.
+type hook string
+
+const (
+	noHook      hook = "no hook"
+	interceptor hook = "interceptor"
+	tracer      hook = "tracer"
+)
+
+// hooksFor returns the hooks with which a cell of p runs. Each cell runs without one, which is the
+// fast path. Every fourth, chosen by the seed, also runs with an interceptor. A tracer differs from
+// an interceptor only for a pipeline, which stays encoded, so it gets all cells of pipelines and
+// every sixteenth of the others. With -faults.full each cell runs with each hook.
+func hooksFor(p *path, cell int) []hook {
+	hooks, n := []hook{noHook}, uint64(cell)+tally.Seed()
+	if tally.Full() || n%4 == 0 {
+		hooks = append(hooks, interceptor)
+	}
+	if tally.Full() || p.is(encoded) || n%16 == 1 {
+		hooks = append(hooks, tracer)
+	}
+	return hooks
+}
+
+// spanCounter is a Tracer that counts spans and keeps the error of the last one.
+type spanCounter struct {
+	started, ended *atomic.Int32
+	last           atomic.Pointer[redis.CallResult]
+}
+
+func (s *spanCounter) StartCall(ctx context.Context, _ redis.CallInfo) (context.Context, func(redis.CallResult)) {
+	s.started.Add(1)
+	return ctx, func(r redis.CallResult) {
+		s.last.Store(&r)
+		s.ended.Add(1)
+	}
+}
+
+// TestRecoveryTable runs every call path against every column of faults.
 func TestRecoveryTable(t *testing.T) {
 	for i, p := range paths {
 		for j, topology := range []string{"one server", "cluster"} {
@@ -36,14 +72,11 @@ func TestRecoveryTable(t *testing.T) {
 						continue
 					}
 					// Cells are not subtests, which would add thousands of lines to a verbose run.
-					for _, intercepted := range []bool{false, true} {
-						if !tally.Full() && intercepted && (uint64(i+j+k)+tally.Seed())%4 != 0 {
-							continue
-						}
+					for _, h := range hooksFor(&p, i+j+k) {
 						var err error
-						synctest.Test(t, func(t *testing.T) { err = runCell(t, &p, &c, cluster, intercepted) })
+						synctest.Test(t, func(t *testing.T) { err = runCell(t, &p, &c, cluster, h) })
 						if err != nil {
-							t.Errorf("%s (intercepted: %v): %v", c.name, intercepted, err)
+							t.Errorf("%s (%s): %v", c.name, h, err)
 							break
 						}
 					}
@@ -88,13 +121,17 @@ func (p *path) isSubject(words []string) bool {
 }
 
 // runCell makes one call on a connected client, and returns how it differs from the model.
-func runCell(t *testing.T, p *path, c *column, cluster, intercepted bool) error {
+func runCell(t *testing.T, p *path, c *column, cluster bool, h hook) error {
 	d := deploy(cluster)
 	defer d.close()
 	x, stop := connect(t, d, p)
 	defer stop()
 	var before, after atomic.Int32
-	if intercepted {
+	spans := spanCounter{started: &before, ended: &after}
+	switch h {
+	case tracer:
+		x.client = x.client.WithTracer(&spans)
+	case interceptor:
 		x.client = x.client.WithInterceptors(redis.Interceptor{
 			Before: func(ctx context.Context, _ *redis.Call) (context.Context, error) { before.Add(1); return ctx, nil },
 			After:  func(context.Context, *redis.Call, error) { after.Add(1) },
@@ -162,8 +199,16 @@ func runCell(t *testing.T, p *path, c *column, cluster, intercepted bool) error 
 	rejected := x.client.Stats().Engine.Rejected
 	check(rejected == 0 || !c.endsAtDeadline(), "%d commands were submitted after the deadline", rejected)
 	check(want.atLeast <= took && took <= want.atMost, "it took %v, want %v to %v", took, want.atLeast, want.atMost)
-	if intercepted && !p.is(virtual) && !(p.is(lent) && c.outage && !cluster) { // Lend does not run interceptors
-		check(before.Load() == 1 && after.Load() == 1, "Before ran %d times and After %d", before.Load(), after.Load())
+	lendFailed := p.is(lent) && c.outage && !cluster // Lend does not run hooks
+	switch {
+	case h == noHook, p.is(virtual), lendFailed:
+	case h == tracer && p.is(deduplicated): // a producer also reports its batches to the tracer
+		check(before.Load() > 0 && after.Load() == before.Load(), "%d spans began and %d ended", before.Load(), after.Load())
+	default:
+		check(before.Load() == 1 && after.Load() == 1, "the hook began %d times and ended %d", before.Load(), after.Load())
+	}
+	if span := spans.last.Load(); span != nil && p.is(encoded) {
+		check((span.Err != nil) == want.failed, "the span ended with %v", span.Err)
 	}
 	if len(wrong) > 0 {
 		return fmt.Errorf("%s; the call returned: %.200v", strings.Join(wrong, "; "), err)
