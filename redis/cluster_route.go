@@ -296,9 +296,9 @@ func (r *router) doBatch(ctx context.Context, call *retry.Record, cmds []*Cmd, e
 // is set, the groups go to the shards' replicas instead of their masters.
 func (r *router) pipeline(ctx context.Context, call *retry.Record, cmds []*Cmd, errs []error, replicas bool) {
 	type part struct {
+		master  *node
 		cmds    []*Cmd
 		indexes []int // position of each command in errs
-		call    retry.Record
 	}
 	if call.Start(); len(cmds) == 1 && !replicas { // there is nothing to group
 		master, err := r.nodeFor(cmds[0])
@@ -307,56 +307,69 @@ func (r *router) pipeline(ctx context.Context, call *retry.Record, cmds []*Cmd, 
 		}
 		return
 	}
-	parts := map[*node]*part{}
 	shards := r.shards.Load() // one slot map for the whole batch, so that a key's commands stay together
+	parts := make([]part, 0, min(len(cmds), len(shards.nodes)))
 	for i, cmd := range cmds {
 		master, err := r.nodeIn(shards, cmd)
 		if errs[i] = err; err != nil {
 			continue
 		}
-		p := parts[master]
-		if p == nil {
+		at := slices.IndexFunc(parts, func(p part) bool { return p.master == master })
+		if at < 0 {
 			share := min(len(cmds)/len(shards.nodes)+4, len(cmds)-i)
-			p = &part{call: *call, cmds: make([]*Cmd, 0, share), indexes: make([]int, 0, share)}
-			parts[master] = p
+			at, parts = len(parts), append(parts, part{master, make([]*Cmd, 0, share), make([]int, 0, share)})
 		}
+		p := &parts[at]
 		p.cmds, p.indexes = append(p.cmds, cmd), append(p.indexes, i)
+	}
+	inParallel(call, len(parts), func(at int, call *retry.Record) {
+		p := &parts[at]
+		outcomes := make([]error, len(p.cmds))
+		if replicas {
+			p.master.replicas.readBatch(ctx, call, p.cmds, outcomes)
+		} else {
+			_ = p.master.sendBatch(ctx, call, r, p.cmds, nil, outcomes)
+		}
+		for i, err := range outcomes {
+			errs[p.indexes[i]] = err
+		}
+	})
+}
+
+// inParallel calls send concurrently for each of the n shares of a pipeline, one for each shard,
+// and waits for all. Each gets its own copy of call. call.Accepted runs once all are accepted.
+func inParallel(call *retry.Record, n int, send func(share int, call *retry.Record)) {
+	calls := make([]retry.Record, n)
+	for i := range calls {
+		calls[i] = *call
 	}
 	if accepted := call.Accepted; accepted != nil {
 		var left atomic.Int32
-		left.Store(int32(len(parts)))
-		for _, p := range parts {
-			p.call.Accepted = sync.OnceFunc(func() {
+		left.Store(int32(n))
+		for i := range calls {
+			calls[i].Accepted = sync.OnceFunc(func() {
 				if left.Add(-1) == 0 {
 					accepted()
 				}
 			})
 		}
 	}
-	send := func(master *node, p *part) {
-		if p.call.Accepted != nil {
-			defer p.call.Accepted() // a part that has finished holds up nothing, even if it was rejected
+	run := func(i int) {
+		if accepted := calls[i].Accepted; accepted != nil {
+			defer accepted() // a share that has finished holds up nothing, even if it was rejected
 		}
-		outcomes := make([]error, len(p.cmds))
-		if replicas {
-			master.replicas.readBatch(ctx, &p.call, p.cmds, outcomes)
-		} else {
-			_ = master.sendBatch(ctx, &p.call, r, p.cmds, nil, outcomes)
-		}
-		for i, err := range outcomes {
-			errs[p.indexes[i]] = err
-		}
+		send(i, &calls[i])
 	}
-	var all sync.WaitGroup
-	for master, p := range parts {
-		if len(parts) == 1 {
-			send(master, p)
-		} else {
-			all.Go(func() { send(master, p) })
+	if n == 1 {
+		run(0)
+	} else {
+		var all sync.WaitGroup
+		for i := range n {
+			all.Go(func() { run(i) })
 		}
+		all.Wait()
 	}
-	all.Wait()
-	for _, p := range parts {
-		call.GaveUp = call.GaveUp || p.call.GaveUp
+	for i := range calls {
+		call.GaveUp = call.GaveUp || calls[i].GaveUp
 	}
 }
