@@ -123,10 +123,16 @@ func (c *core) plainEngine(cmd *Cmd) (*fdengine.Engine, *router) {
 	return c.router.plainEngine(cmd), c.router
 }
 
-// takesEncoded reports whether a pipeline can be sent pre-encoded: it goes to a single engine, and
-// neither the Gate callback nor routing needs to inspect its commands.
-func (c *core) takesEncoded() bool {
-	return c.router == nil && !c.options.ReplicaReads && c.options.Engine.Gate == nil
+// encodedRoute returns the route for a pipeline that is sent pre-encoded. ok is false if the Gate
+// callback or the choice of a replica needs to inspect its commands.
+func (c *core) encodedRoute() (route encodedRoute, ok bool) {
+	if c.options.ReplicaReads || c.options.Engine.Gate != nil {
+		return encodedRoute{}, false
+	}
+	if c.router == nil {
+		return encodedRoute{only: c.node}, true
+	}
+	return c.router.routeBySlot()
 }
 
 // dispatchRecorded creates a retry.Record and dispatches cmd with it. It is a separate function to

@@ -52,8 +52,11 @@ var pipelineBatches = sync.Pool{New: func() any {
 // stored pre-encoded.
 func (p *Pipeline) begin() {
 	p.batch = pipelineBatches.Get().(*pipelineBatch)
-	c := p.target.shared
-	p.batch.encodes = !p.atomic && c != nil && len(c.hooks.interceptors()) == 0 && c.takesEncoded()
+	p.batch.encodes = false
+	if c := p.target.shared; !p.atomic && c != nil && len(c.hooks.interceptors()) == 0 {
+		route, ok := c.encodedRoute()
+		p.batch.encodes = ok && route.only != nil
+	}
 }
 
 // nextCall returns an unused call, in which the next command is built.
