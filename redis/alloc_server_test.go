@@ -43,7 +43,7 @@ func TestAllocationsOfEachPath(t *testing.T) {
 			{"Fire", [2]float64{0, 0}, func() error { _ = c.Fire(set); return c.Do(bg, set) }},
 			{"Stream", [2]float64{0, 0}, func() error { return stream.Do(bg, set) }},
 			{"DoBatch", [2]float64{0, 8}, func() error { return c.DoBatch(bg, batch, errs) }},
-			{"pipeline", [2]float64{0, 8}, func() error { p.Set("k", "v"); p.Set("k", "w"); return p.Exec(bg) }},
+			{"pipeline", [2]float64{0, 0}, func() error { p.Set("k", "v"); p.Set("k", "w"); return p.Exec(bg) }},
 			{"Tx", [2]float64{5, 5}, func() error { return c.Do(bg, tx) }},
 			{"RunScript", [2]float64{15, 15}, func() error { return second(c.RunScript(bg, script, keys)) }},
 			{"Blocking", [2]float64{45, 45}, func() error { return c.Blocking(bg, set) }},

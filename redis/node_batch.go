@@ -94,9 +94,10 @@ func (b *nodeBatch) reportWrites(observe destination.Observer) {
 }
 
 // recoverPart retries or fails the unresolved commands of p, a part of a pipeline that was already
-// sent to n, so that all outcomes are final. cmds holds the same commands as Cmd values.
-func (n *node) recoverPart(ctx context.Context, call *retry.Record, p *encodedPart, cmds []*Cmd) {
-	b := n.newBatch(nil, cmds)
+// sent to n, so that all outcomes are final. cmds holds the same commands as Cmd values. r is the
+// router that selected n, or nil.
+func (n *node) recoverPart(ctx context.Context, call *retry.Record, r *router, p *encodedPart, cmds []*Cmd) {
+	b := n.newBatch(r, cmds)
 	for i := range p.cmds {
 		if p.cmds[i].exposed {
 			b.NoReplay(i)

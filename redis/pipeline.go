@@ -66,9 +66,7 @@ func (p *Pipeline) Len() int {
 func (p *Pipeline) Discard() {
 	if b := p.batch; b != nil {
 		p.batch = nil
-		for _, part := range b.parts {
-			part.release()
-		}
+		b.drainParts(func(partRange) {})
 		for _, cmd := range b.cmds {
 			cmd.call.reset()
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/attempt"
 	"github.com/fdengine/fullduplex/redis/internal/command"
+	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
 // pipelineBatch is the pooled state of a pipeline between its first command and Exec. The commands
@@ -24,10 +25,13 @@ type pipelineBatch struct {
 	anySent bool  // at least one finished command may have been sent
 
 	encodes  bool // the commands are stored as bytes in the parts field, not as typedCalls
-	parts    []*encodedPart
-	hasRead  bool // the parts field holds a read command
-	exposes  bool // the parts field holds a write command that follows a read
-	building bool // a command is being built in the scratch field; stays set if its encoder panicked
+	route    encodedRoute
+	parts    []*encodedPart // those of one primary are in the order of their commands
+	tails    []*encodedPart // the last part of each primary
+	order    []partRange    // all commands of the parts, in the order in which they were queued
+	hasRead  bool           // the parts field holds a read command
+	exposes  bool           // the parts field holds a write command that follows a read
+	building bool           // a command is being built in the scratch field; stays set if its encoder panicked
 	scratch  typedCall
 	later    command.Footprints // scratch space for encodedPart.markExposed
 
@@ -37,6 +41,12 @@ type pipelineBatch struct {
 	invalid error // error of the first command with a rejected argument
 	unsent  int   // number of commands that are not sent: invalid ones and no-ops
 	tx      Tx
+}
+
+// partRange is the commands part.cmds[from:to], which were queued one after the other.
+type partRange struct {
+	part     *encodedPart
+	from, to int
 }
 
 // maxPooledBatch is the largest batch whose slices and tables are recycled, in commands or keys.
@@ -51,11 +61,10 @@ var pipelineBatches = sync.Pool{New: func() any {
 // begin takes a batch from the pool for an empty pipeline, and decides whether its commands can be
 // stored pre-encoded.
 func (p *Pipeline) begin() {
-	p.batch = pipelineBatches.Get().(*pipelineBatch)
-	p.batch.encodes = false
+	b := pipelineBatches.Get().(*pipelineBatch)
+	p.batch, b.encodes = b, false
 	if c := p.target.shared; !p.atomic && c != nil && len(c.hooks.interceptors()) == 0 {
-		route, ok := c.encodedRoute()
-		p.batch.encodes = ok && route.only != nil
+		b.route, b.encodes = c.encodedRoute()
 	}
 }
 
@@ -75,8 +84,10 @@ func (p *Pipeline) add(call *typedCall, result pendingResult) {
 	b.count++
 	err := call.seal(o)
 	if b.encodes && call == &b.scratch && call.encodable() {
-		b.encode(call, result)
-		return
+		if n := b.route.nodeFor(&call.cmd); n != nil {
+			b.encode(n, call, result)
+			return
+		}
 	}
 	call.copyReferenced()
 	if b.encodes {
@@ -92,18 +103,15 @@ func (p *Pipeline) add(call *typedCall, result pendingResult) {
 
 func (c *typedCall) unsent() bool { return c.noop || c.invalid != nil }
 
-// encode appends the command that was built in b.scratch to the last encoded part, or to a new part
-// if that one is full.
-func (b *pipelineBatch) encode(call *typedCall, result pendingResult) {
-	var last *encodedPart
-	if n := len(b.parts); n > 0 {
-		last = b.parts[n-1]
+// encode appends the command that was built in b.scratch to the commands for n.
+func (b *pipelineBatch) encode(n *node, call *typedCall, result pendingResult) {
+	part := b.openPart(n)
+	if last := len(b.order) - 1; last >= 0 && b.order[last].part == part {
+		b.order[last].to++
+	} else {
+		b.order = append(b.order, partRange{part, len(part.cmds), len(part.cmds) + 1})
 	}
-	if last == nil || last.full() {
-		last = last.nextPart()
-		b.parts = append(b.parts, last)
-	}
-	last.add(call, result)
+	part.add(call, result)
 	if call.cmd.entry.IsRead() {
 		b.hasRead = true
 	} else {
@@ -113,20 +121,47 @@ func (b *pipelineBatch) encode(call *typedCall, result pendingResult) {
 	b.building = false
 }
 
+// openPart returns the last part for n. It adds one if there is none, or if that part is full.
+func (b *pipelineBatch) openPart(n *node) *encodedPart {
+	i := slices.IndexFunc(b.tails, func(p *encodedPart) bool { return p.node == n })
+	if i < 0 {
+		i, b.tails = len(b.tails), append(b.tails, nil)
+	}
+	if last := b.tails[i]; last == nil || last.full() {
+		b.tails[i] = last.nextPart(n)
+		b.parts = append(b.parts, b.tails[i])
+	}
+	return b.tails[i]
+}
+
 // expandParts converts the pre-encoded commands into one typedCall each, and turns pre-encoding off
 // for the batch.
 func (b *pipelineBatch) expandParts(o *CallOptions) {
-	for i, part := range b.parts {
-		part.expand(b, o)
-		part.release()
-		b.parts[i] = nil
+	b.drainParts(func(r partRange) { r.expand(b, o) })
+	b.encodes = false
+}
+
+// drainParts passes the pre-encoded commands to visit in the order in which they were queued, and
+// removes them from b. It releases each part after its last command, so that a large pipeline does
+// not hold its commands in two forms at once.
+func (b *pipelineBatch) drainParts(visit func(partRange)) {
+	clear(b.parts)
+	clear(b.tails)
+	for i, r := range b.order {
+		b.order[i] = partRange{}
+		if visit(r); r.to == len(r.part.cmds) {
+			r.part.release()
+		}
 	}
-	b.encodes, b.parts = false, b.parts[:0]
+	b.parts, b.tails, b.order = b.parts[:0], b.tails[:0], b.order[:0]
 }
 
 // send sends the commands and waits for their outcomes. It touches no Result. It may call the functions
 // in on, also repeatedly.
 func (b *pipelineBatch) send(ctx context.Context, target *commands, atomic bool, on progress) {
+	if b.encodes && b.route.stale() {
+		b.expandParts(&target.settings)
+	}
 	switch {
 	case !b.encodes:
 		b.sendCalls(ctx, target, atomic, on)
@@ -145,9 +180,12 @@ func (b *pipelineBatch) send(ctx context.Context, target *commands, atomic bool,
 // describe returns the Call for the tracer of h. It equals the result of hooks.newBatch, except that
 // it has no Cmds, which only interceptors read.
 func (b *pipelineBatch) describe(h *hooks) *Call {
-	name := b.parts[0].Name(0)
+	first := b.parts[0]
+	name, args := first.Name(0), first.argsOf(0)
 	same := !slices.ContainsFunc(b.parts, func(p *encodedPart) bool { return !p.allNamed(name) })
 	call := &Call{hooks: h}
+	// The key matters only in a cluster, where each encoded command has one.
+	call.key, _ = first.cmds[0].entry.FirstKey(&args)
 	call.nameBatch("PIPELINE", b.count, name, same)
 	return call
 }
@@ -158,8 +196,8 @@ func (b *pipelineBatch) partsError() error {
 		return nil
 	}
 	errs := make([]error, 0, b.count)
-	for _, part := range b.parts {
-		errs = append(errs, part.errs...)
+	for _, r := range b.order {
+		errs = append(errs, r.part.errs[r.from:r.to]...)
 	}
 	return fdengine.BatchError(errs...)
 }
@@ -167,11 +205,7 @@ func (b *pipelineBatch) partsError() error {
 // settle fills in the Results, releases b and returns the error of the pipeline. It is separate from
 // send, so that slow decoders do not use up the timeout while commands are still unsent.
 func (b *pipelineBatch) settle(atomic bool) (first error) {
-	for i, part := range b.parts {
-		b.settlePart(part)
-		part.release()
-		b.parts[i] = nil
-	}
+	b.settleParts()
 	b.settleCalls(b.errs)
 	if first = b.first; first != nil && b.anySent && !atomic {
 		first = fdengine.BatchError(first, nil)
@@ -180,54 +214,77 @@ func (b *pipelineBatch) settle(atomic bool) (first error) {
 	return first
 }
 
-// sendParts sends the pre-encoded commands, one encodedPart at a time.
+// sendParts sends the pre-encoded commands, to all their primaries at once.
 func (b *pipelineBatch) sendParts(ctx context.Context, target *commands, accepted func()) {
-	n, o := target.shared.node, &target.settings
-	call := n.begin(nil)
-	if o.Timeout > 0 {
+	o, call := &target.settings, target.shared.begin(nil)
+	if call.Accepted = accepted; o.Timeout > 0 {
 		call.Start()
 	}
 	if b.exposes {
+		b.markExposed()
+	}
+	if len(b.tails) == 1 {
+		b.sendTo(ctx, b.tails[0].node, &call, o)
+		return
+	}
+	settings := *o // a copy, so that the Pipeline does not escape to the heap
+	inParallel(&call, len(b.tails), func(i int, call *retry.Record) { b.sendTo(ctx, b.tails[i].node, call, &settings) })
+}
+
+// markExposed keeps each read from being replayed if a later write to its primary may change its
+// result.
+func (b *pipelineBatch) markExposed() {
+	for _, tail := range b.tails {
 		for _, part := range slices.Backward(b.parts) {
-			part.markExposed(&b.later)
+			if part.node == tail.node {
+				part.markExposed(&b.later)
+			}
 		}
-		b.names = b.later.Len()
+		b.names = max(b.names, b.later.Len())
 		b.later.Reset()
 	}
-	for i, part := range b.parts {
-		if i == len(b.parts)-1 {
+}
+
+// sendTo sends the parts for n, one at a time. It changes nothing else in b, so calls for different
+// primaries may be concurrent.
+func (b *pipelineBatch) sendTo(ctx context.Context, n *node, call *retry.Record, o *CallOptions) {
+	accepted := call.TakeAccepted()
+	for _, part := range b.parts {
+		if part.node != n {
+			continue
+		}
+		if slices.Contains(b.tails, part) {
 			call.Accepted = accepted
 		}
-		if !part.send(ctx, n, &call, o) {
-			part.expand(b, o)
-			n.recoverPart(ctx, &call, part, b.cmds)
-			part.collapse(b.cmds)
-			b.releaseCalls()
+		if !part.send(ctx, call, o) {
+			part.retry(ctx, call, b.route.router, o)
 		}
 	}
 }
 
-// settlePart fills in the Results of the commands in part, which must need no more retries.
-func (b *pipelineBatch) settlePart(part *encodedPart) {
+// settleParts fills in the Results of the pre-encoded commands, which must need no more retries.
+func (b *pipelineBatch) settleParts() {
 	var call *typedCall // reused to decode each reply
-	for i, err := range part.errs {
-		result := part.cmds[i].result
-		b.anySent = b.anySent || fdengine.FateOf(err) != fdengine.NotSent
-		if status, ok := result.(*Status); ok {
-			status.finish(err)
-		} else {
-			if call == nil {
-				call = replyCalls.Get().(*typedCall)
+	b.drainParts(func(r partRange) {
+		for i := r.from; i < r.to; i++ {
+			result, err := r.part.cmds[i].result, r.part.errs[i]
+			b.anySent = b.anySent || fdengine.FateOf(err) != fdengine.NotSent
+			if status, ok := result.(*Status); ok {
+				status.finish(err)
+			} else {
+				if call == nil {
+					call = replyCalls.Get().(*typedCall)
+				}
+				r.part.lendReply(i, call)
+				err = result.settle(call, err)
+				b.results.bytes += call.replySize()
+				call.answer.reply, call.decoder = nil, decoder{}
 			}
-			part.lendReply(i, call)
-			err = result.settle(call, err)
-			b.results.bytes += call.replySize()
-			call.answer.reply, call.decoder = nil, decoder{}
+			if err != nil {
+				b.note(err)
+			}
 		}
-		if err != nil {
-			b.note(err)
-		}
-	}
+	})
 	if call != nil {
 		replyCalls.Put(call)
 	}
@@ -326,8 +383,7 @@ func (b *pipelineBatch) release() {
 	}
 	b.releaseCalls()
 	b.results.trim()
-	clear(b.parts)
 	b.count, b.names, b.first, b.anySent = 0, 0, nil, false
-	b.parts, b.hasRead, b.exposes, b.building = b.parts[:0], false, false, false
+	b.route, b.hasRead, b.exposes, b.building = encodedRoute{}, false, false, false
 	pipelineBatches.Put(b)
 }

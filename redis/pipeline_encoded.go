@@ -17,11 +17,12 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
-// encodedPart holds consecutive commands of a typed pipeline in the form that the engine sends: one
-// request buffer, and a small record for each command. A Cmd is rebuilt from the bytes only if
-// other code needs to inspect it. It implements attempt.Receiver.
+// encodedPart holds commands of a typed pipeline for one primary, in the form that the engine
+// sends: one request buffer, and a small record for each command. A Cmd is rebuilt from the bytes
+// only if other code needs to inspect it. It implements attempt.Receiver.
 type encodedPart struct {
 	attempt.Encoded
+	node       *node
 	cmds       []encodedCmd
 	decodes    bool           // at least one command needs its reply kept for decoding
 	replies    []encodedReply // one entry per sent command; empty if the decodes field is false
@@ -67,9 +68,10 @@ var (
 	replyBlocks = sync.Pool{New: func() any { return new(replyBlock) }}
 )
 
-// nextPart returns an empty part with as much capacity as p has used. p may be nil.
-func (p *encodedPart) nextPart() *encodedPart {
+// nextPart returns an empty part for n with as much capacity as p has used. p may be nil.
+func (p *encodedPart) nextPart(n *node) *encodedPart {
 	next := encodedParts.Get().(*encodedPart)
+	next.node = n
 	if p != nil {
 		next.Bytes = slices.Grow(next.Bytes, len(p.Bytes))
 		next.List, next.cmds = slices.Grow(next.List, len(p.List)), slices.Grow(next.cmds, len(p.cmds))
@@ -190,10 +192,11 @@ func (p *encodedPart) lendReply(i int, c *typedCall) {
 	}
 }
 
-// expand converts each command of p into its own typedCall, including any reply that it already
+// expand converts each command of r into its own typedCall, including any reply that it already
 // has, and appends it to b.cmds.
-func (p *encodedPart) expand(b *pipelineBatch, o *CallOptions) {
-	for i := range p.cmds {
+func (r partRange) expand(b *pipelineBatch, o *CallOptions) {
+	p := r.part
+	for i := r.from; i < r.to; i++ {
 		cmd, call := &p.cmds[i], b.calls.next()
 		args := p.argsOf(i)
 		args.Enc = append(call.reserveRequest(len(args.Enc)), args.Enc...)
@@ -233,9 +236,9 @@ func (p *encodedPart) collapse(cmds []*Cmd) {
 	}
 }
 
-// send sends the commands of p to n and fills p.errs. It returns false if some of the failed
-// commands may still need a retry.
-func (p *encodedPart) send(ctx context.Context, n *node, call *retry.Record, o *CallOptions) (final bool) {
+// send sends the commands of p and fills p.errs. It returns false if some of the failed commands
+// may still need a retry.
+func (p *encodedPart) send(ctx context.Context, call *retry.Record, o *CallOptions) (final bool) {
 	p.errs, p.Budget = slices.Grow(p.errs, len(p.cmds))[:len(p.cmds)], min(o.Budget, math.MaxInt16)
 	if p.decodes {
 		p.replies = slices.Grow(p.replies, len(p.cmds))[:len(p.cmds)]
@@ -243,7 +246,20 @@ func (p *encodedPart) send(ctx context.Context, n *node, call *retry.Record, o *
 	s := &p.submission
 	s.Context, s.Encoded, s.State = ctx, &p.Encoded, call.Submission()
 	s.Timeout, s.FailFast = max(o.Timeout, 0), s.FailFast || o.FailFast
-	return n.engine.DoBatch(s, nil, p.errs) == nil || inorder.Final(s, p.errs)
+	return p.node.engine.DoBatch(s, nil, p.errs) == nil || inorder.Final(s, p.errs)
+}
+
+// retry makes all outcomes of p final, after send has returned false. r is the router that selected
+// p.node, or nil.
+func (p *encodedPart) retry(ctx context.Context, call *retry.Record, r *router, o *CallOptions) {
+	// The calls come from a batch of their own, because the parts for several primaries can be
+	// retried at once.
+	b := pipelineBatches.Get().(*pipelineBatch)
+	b.count = len(p.cmds)
+	partRange{p, 0, b.count}.expand(b, o)
+	p.node.recoverPart(ctx, call, r, p, b.cmds)
+	p.collapse(b.cmds)
+	b.release()
 }
 
 // release recycles p, unless the engine still refers to it.
@@ -264,7 +280,7 @@ func (p *encodedPart) release() {
 		p.replies, p.decodes = p.replies[:0], false
 	}
 	retained := p.submission.Retained
-	p.cmds, p.errs, p.submission = p.cmds[:0], p.errs[:0], attempt.Pipeline{}
+	p.node, p.cmds, p.errs, p.submission = nil, p.cmds[:0], p.errs[:0], attempt.Pipeline{}
 	if !retained {
 		p.Reset()
 		encodedParts.Put(p)

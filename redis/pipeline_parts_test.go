@@ -49,7 +49,7 @@ func TestPartAllocatesNoReplyBufferAfterManyPipelines(t *testing.T) {
 	}
 	frame := []byte(":1\r\n")
 	pipeline := func() {
-		part := (*encodedPart)(nil).nextPart()
+		part := (*encodedPart)(nil).nextPart(nil)
 		part.keep(frame)
 		part.release()
 	}

@@ -77,8 +77,8 @@ func (s *StartedPipeline) count() (counts []*started.Count, longest started.Wait
 	for _, part := range b.parts {
 		s.size.Bytes += part.Size()
 	}
-	if b.encodes {
-		counts = append(counts, c.node.started)
+	for _, tail := range b.tails {
+		counts = append(counts, tail.node.started)
 	}
 	for _, cmd := range b.cmds {
 		s.size.Bytes += cmd.args.Size()
