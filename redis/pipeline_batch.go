@@ -177,8 +177,8 @@ func (b *pipelineBatch) send(ctx context.Context, target *commands, atomic bool,
 	}
 }
 
-// describe returns the Call for the tracer of h. It equals the result of hooks.newBatch, except that
-// it has no Cmds, which only interceptors read.
+// describe returns the Call for the tracer of h. It equals the result of hooks.newBatch, except
+// that it has no Cmds, which only interceptors read.
 func (b *pipelineBatch) describe(h *hooks) *Call {
 	first := b.parts[0]
 	name, args := first.Name(0), first.argsOf(0)
