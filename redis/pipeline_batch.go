@@ -105,13 +105,13 @@ func (c *typedCall) unsent() bool { return c.noop || c.invalid != nil }
 
 // encode appends the command that was built in b.scratch to the commands for n.
 func (b *pipelineBatch) encode(n *node, call *typedCall, result pendingResult) {
-	part := b.openPart(n)
-	if last := len(b.order) - 1; last >= 0 && b.order[last].part == part {
-		b.order[last].to++
-	} else {
-		b.order = append(b.order, partRange{part, len(part.cmds), len(part.cmds) + 1})
+	last := len(b.order) - 1
+	if last < 0 || b.order[last].part.node != n || b.order[last].part.full() {
+		part := b.openPart(n)
+		last, b.order = last+1, append(b.order, partRange{part, len(part.cmds), len(part.cmds)})
 	}
-	part.add(call, result)
+	b.order[last].to++
+	b.order[last].part.add(call, result)
 	if call.cmd.entry.IsRead() {
 		b.hasRead = true
 	} else {

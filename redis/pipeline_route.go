@@ -16,18 +16,24 @@ func (r *router) routeBySlot() (route encodedRoute, ok bool) {
 	return encodedRoute{router: r, shards: s}, s.Covered() > 0
 }
 
-// nodeFor returns the primary for cmd, a known command. It returns nil if cmd needs the router: to
-// be wrapped, split or sent to several masters, or because it has no key and must go to a master
-// that is connected when the pipeline is sent.
+// nodeFor returns the primary for cmd, a known command, or nil if cmd needs the router.
 func (e *encodedRoute) nodeFor(cmd *Cmd) *node {
 	if e.only != nil {
 		return e.only
 	}
-	key, ok := cmd.entry.FirstKey(&cmd.args)
-	if !ok || cmd.entry.Scope != command.OneMaster || cmd.entry.Script || cmd.entry.Unchecked || cmd.needsSplit() {
+	return e.shards.plainOwner(cmd)
+}
+
+// plainOwner returns the master that owns the key of cmd. It returns nil if the router must wrap
+// cmd, split it or send it to several masters. It also does if cmd has no key, because the router
+// then picks a master that is connected when the pipeline is sent.
+func (s *shards) plainOwner(cmd *Cmd) *node {
+	e := cmd.entry
+	key, ok := e.FirstKey(&cmd.args)
+	if !ok || e.Scope != command.OneMaster || e.Script || e.Unchecked || cmd.needsSplit() {
 		return nil
 	}
-	return e.shards.at(key)
+	return s.at(key)
 }
 
 // stale reports whether the router would no longer send the commands where nodeFor did.
