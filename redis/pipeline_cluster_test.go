@@ -110,6 +110,28 @@ func TestEncodedPipelinesOnACluster(t *testing.T) {
 		require.NotContains(t, strings.ToLower(from.Text("INFO", "commandstats")), "cmdstat_incr")
 	})
 
+	t.Run("commands for a shard that has left go to the new owner", func(t *testing.T) {
+		const key = "leaves"
+		slot, added := slotOfKey(key), nodes.Add(nil)
+		heir := nodes.Master(slot)
+		nodes.MoveSlots(slot, slot, heir, added)
+		awaitMasters := func(n int) {
+			pollUntil(t, func() bool { c.RefreshTopology(); return len(c.Masters()) == n })
+		}
+		awaitMasters(4)
+		leaving := c.MasterOf([]byte(key))
+		// The tracer runs after the commands have been routed, and before they are sent.
+		p := c.WithTracer(tracerFunc(func(ctx context.Context, info CallInfo) (context.Context, func(CallResult)) {
+			nodes.Remove(added, heir)
+			awaitMasters(3)
+			<-leaving.Done()
+			return idleTracer(ctx, info)
+		})).Pipeline()
+		first, second := p.Incr(key), p.Incr(key)
+		require.NoError(t, p.Exec(bg))
+		require.Equal(t, []int64{1, 2}, []int64{first.Val(), second.Val()})
+	})
+
 	// This test comes last, because it leaves the slots migrating.
 	t.Run("several masters redirect at once", func(t *testing.T) {
 		require.NoError(t, c.FlushDB(bg))
