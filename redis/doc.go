@@ -109,7 +109,7 @@
 //     that result would be wrong, as for LPush, the error is [ErrInvalidArgument].
 //   - A plain call on the shared connection allocates only its result. Interceptors, tracing,
 //     scans, RunScript, transactions and dedicated connections allocate more, and so do scripts,
-//     pipelines and cross-slot calls on a cluster.
+//     cross-slot calls and pipelines for several masters on a cluster.
 //   - If the server lacks HPEXPIRE, PEXPIRE, their AT and TIME forms, or GEORADIUS_RO, as miniredis
 //     does, a method sends the older command, with times rounded up to a second. A pipeline does so
 //     only for hash fields on a downgraded connection. If the server lacks WITHHASH, GeoRadius
