@@ -26,10 +26,16 @@ func machine() string {
 func versions() string {
 	binary := cmp.Or(os.Getenv("FULLDUPLEX_REDIS_SERVER"), "redis-server")
 	banner, _ := exec.Command(binary, "--version").Output()
-	all := []string{filepath.Base(binary) + " " + regexp.MustCompile(`\d+\.\d+\.\d+`).FindString(string(banner))}
+	server := filepath.Base(binary) + " " + regexp.MustCompile(`\d+\.\d+\.\d+`).FindString(string(banner))
+	return server + ", " + libraries("rueidis|valkey-go|go-redis|go-beanstalk")
+}
+
+// libraries lists the versions of the modules whose names match pattern.
+func libraries(pattern string) string {
+	var all []string
 	info, _ := debug.ReadBuildInfo()
 	for _, m := range info.Deps {
-		if name := regexp.MustCompile("rueidis|valkey-go|go-redis|go-beanstalk").FindString(m.Path); name != "" {
+		if name := regexp.MustCompile(pattern).FindString(m.Path); name != "" {
 			all = append(all, name+" "+m.Version)
 		}
 	}

@@ -32,7 +32,7 @@ func (r *run) publish(sections []section) error {
 		if err := os.WriteFile(path(chartFile), []byte(r.results.chart()), 0o644); err != nil {
 			return err
 		}
-		figures := section{clientCommand, r.results.summary("Redis client on loopback, as a ratio to the best of rueidis, valkey-go and go-redis", headlines)}
+		figures := section{clientCommand, r.results.summary("ratio on loopback to "+libraries("rueidis|valkey-go|go-redis"), headlines)}
 		if err := fill(path(readme), figures); errors.Is(err, errNoMarkers) {
 			fmt.Printf("\n%v. Its headline figures are:\n\n%s", err, figures.text)
 		} else if err != nil {

@@ -58,7 +58,7 @@ func (r *run) heading(command string) string {
 }
 
 func (rs results) clientReport() string {
-	shown := slices.DeleteFunc(slices.Clone(targets), func(t target) bool { return t.id == producerTargets })
+	shown := slices.DeleteFunc(slices.Clone(targets), func(t target) bool { return t.id == producerTargets || t.covered })
 	text := "![Ratio to the best peer in each load](images/peers.svg)\n\n" +
 		titled("Summary", rs.summary("ratio to the best peer, unless stated", shown))
 	for _, t := range clientTables {

@@ -11,6 +11,7 @@ type target struct {
 	against    []string // the limits apply to the ratio to the best of these clients; nil = absolute limits
 	must, goal float64  // required and desired limits; 0 means no limit
 	mean       bool     // judge the geometric mean over the workloads instead of the worst one
+	covered    bool     // the summary leaves it out, because another target reports the worst of several loads, including this one
 }
 
 // producerTargets is the id shared by the performance targets for the job producer, which have
@@ -20,18 +21,19 @@ const producerTargets = "P"
 var targets = []target{
 	{id: "C", title: "CPU, geometric mean of ten loads", loads: tenLoads, by: cpu, against: peers, must: 0.85, goal: 0.70, mean: true},
 	{id: "C", title: "CPU, worst of the ten apart from pipelines of 4 KiB", loads: tenLoads[:9], by: cpu, against: peers, must: 1, goal: 0.85},
-	{id: "B", title: "CPU, 16 callers' pipelines of 100", loads: pipelined[:1], by: cpu, against: peers, must: 1, goal: 0.80},
+	{id: "B", title: "CPU, 16 callers' pipelines of 100", loads: pipelined[:1], by: cpu, against: peers, must: 1, goal: 0.80, covered: true},
 	{id: "B", title: "CPU, pipelines of 4 KiB values", loads: pipelined[1:2], by: cpu, against: peers, must: 1.10, goal: 1},
 	{id: "B", title: "CPU, one caller's pipelines of 100", loads: pipelined[2:3], by: cpu, against: peers, must: 1.10, goal: 0.90},
 	{id: "B", title: "CPU, 64 callers' pipelines of 3", loads: pipelined[3:4], by: cpu, against: peers, must: 0.85, goal: 0.65},
-	{id: "B", title: "CPU, mixed or traced pipelines, worst load", loads: pipelined[4:], by: cpu, against: peers},
+	{id: "B", title: "CPU, pipelines that mix reads and writes", loads: pipelined[4:5], by: cpu, against: peers},
+	{id: "B", title: "CPU, pipelines with a tracer", loads: pipelined[5:], by: cpu, against: peers, must: 1.05, goal: 0.80},
 	{id: "B", title: "CPU, `Submit` from one goroutine, in bursts of 1,000", loads: submitting, by: cpu, against: peers},
 	{id: "B", title: "throughput, one goroutine streaming with `Submit`", loads: streaming[:1], by: rate, against: peers, must: 0.90},
 	{id: "B", title: "throughput, one goroutine streaming with `Pipeline.Start`", loads: streaming[6:7], by: rate, against: peers, must: 1.10, goal: 1.27},
 	{id: "L", title: "CPU, 1 MiB values", loads: large, by: cpu, against: peers, goal: 1},
 	{id: "R", title: "throughput, geometric mean of the ten loads", loads: tenLoads, by: rate, against: peers, goal: 1.1, mean: true},
 	{id: "W", title: "throughput, callers that compute for 20 us, worst load", loads: computing, by: rate, against: peers, must: 1.15, goal: 1.50},
-	{id: "S", title: "throughput, 24 callers that compute for 3 ms on a 40 ms link", loads: sweep[3:4], by: rate, against: peers, must: 0.95, goal: 1},
+	{id: "S", title: "throughput, 24 callers that compute for 3 ms on a 40 ms link", loads: sweep[3:4], by: rate, against: peers, must: 0.95, goal: 1, covered: true},
 	{id: "S", title: "throughput, callers that compute for 100 us to 10 ms, worst load", loads: sweep, by: rate, against: peers, goal: 1},
 	{id: "1", title: "throughput, one caller on loopback", loads: alone[:1], by: rate, against: peers, must: 0.69, goal: 0.95},
 	{id: "1", title: "throughput, one caller on a 0.5 ms link", loads: alone[1:], by: rate, against: peers, must: 0.56, goal: 0.95},
@@ -55,10 +57,10 @@ var targets = []target{
 
 // headlines are the figures in the README, for better and for worse.
 var headlines = []target{
-	{title: "64 callers: throughput (higher is better)", loads: calling[1:2], by: rate, against: peers},
-	{title: "one submitter with `Pipeline.Start`: throughput (higher is better)", loads: streaming[6:7], by: rate, against: peers},
-	{title: "one submitter that streams with `Submit`, against their pipelines: CPU (lower is better)", loads: streaming[:1], by: cpu, against: peers},
-	{title: "one caller that waits for each reply: throughput (higher is better)", loads: alone[:1], by: rate, against: peers},
+	{title: "64 callers' throughput, to go-redis's default pool", loads: calling[1:2], by: rate, against: []string{"go-redis pool"}},
+	{title: "the same, to the best tuned peer", loads: calling[1:2], by: rate, against: peers},
+	{title: "one waiting caller's throughput, to the best", loads: alone[:1], by: rate, against: peers},
+	{title: "CPU of `Submit` in bursts, to the best pipeline (lower is better)", loads: submitting, by: cpu, against: peers},
 }
 
 // evaluate returns the measured value to compare with the performance target's limits. It is zero
