@@ -16,7 +16,16 @@ const awaitTimeout = 30 * time.Second
 // await calls ask every 10 ms until it returns nil, and fails the test after awaitTimeout.
 func await(tb testing.TB, ask func() error) {
 	tb.Helper()
-	tick := time.NewTicker(10 * time.Millisecond)
+	awaitEvery(tb, 10*time.Millisecond, ask)
+}
+
+// settlePoll is the interval for waits that take seconds and are not timed. Each poll dials every
+// node, which at 10 ms would be most of the CPU time of a test with a cluster.
+const settlePoll = 100 * time.Millisecond
+
+func awaitEvery(tb testing.TB, interval time.Duration, ask func() error) {
+	tb.Helper()
+	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	err := errors.New("not asked")
 	for end := time.Now().Add(awaitTimeout); time.Now().Before(end); <-tick.C {

@@ -80,7 +80,7 @@ func (c *Cluster) meet(n, other *Redis) {
 func (c *Cluster) replicate(n, master *Redis) {
 	c.tb.Helper()
 	id := master.Text("CLUSTER", "MYID")
-	await(c.tb, func() error {
+	awaitEvery(c.tb, settlePoll, func() error {
 		for _, other := range running(c.Nodes) {
 			if nodes := view(other); len(nodes) < len(c.Nodes) {
 				return fmt.Errorf("%s has not met all nodes: %q", other.Addr(), nodes)
@@ -164,7 +164,7 @@ func (c *Cluster) Failover(slot int) (*Redis, time.Duration) {
 // members, roles and slots.
 func (c *Cluster) AwaitHealthy() {
 	c.tb.Helper()
-	await(c.tb, func() error {
+	awaitEvery(c.tb, settlePoll, func() error {
 		var agreed []string
 		for _, n := range running(c.Nodes) {
 			if err := errors.Join(serves(n), inSync(n)); err != nil {

@@ -119,7 +119,7 @@ func (s *Sentinel) Failover() (*Redis, time.Duration) {
 // it. Each running Sentinel must also report that primary and know all nodes and Sentinels.
 func (s *Sentinel) AwaitHealthy() {
 	s.tb.Helper()
-	await(s.tb, func() error {
+	awaitEvery(s.tb, settlePoll, func() error {
 		primary, err := s.primary(nil)
 		if err != nil {
 			return err
