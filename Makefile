@@ -40,7 +40,7 @@ servers: ## Install the servers that the tests start
 	else echo "tests that need a server are skipped; the Debian packages are: $${missing[*]}" >&2; fi
 
 ##@ Tests for every change
-.PHONY: quick test compat
+.PHONY: quick test test-long compat
 
 # -short skips the slow tests and those that need a server.
 QUICK_PACKAGES := carry panics pool fdengine/... cluster/... proto/... redis/... enqueue/... beanstalkd internal/testrig/faults/recovery
@@ -48,8 +48,11 @@ quick: ## Test the core and the clients without servers, in under a minute (ARGS
 	$(GO) test -short -timeout $(TIMEOUT) $(QUICK_PACKAGES:%=./%) $(ARGS)
 
 # Tests whose server is missing are skipped and counted; FULLDUPLEX_REQUIRE_SERVERS=1 makes them fail.
-test: servers tools/bin/gotestsum ## Run all tests against real servers, nearly all under the race detector
-	@GO=$(GO) .ci/test $(TIMEOUT)
+test: servers tools/bin/gotestsum ## Test every package against real servers, under the race detector
+	@GO=$(GO) .ci/test short $(TIMEOUT)
+
+test-long: servers tools/bin/gotestsum ## Run the slow scenarios that test leaves out, listed in .ci/long-tests
+	@GO=$(GO) .ci/test long $(TIMEOUT)
 
 compat: servers tools/bin/apidiff ## Compare API, flags, routes and stored formats with every release (RELEASE=commit)
 	@.ci/compat check $(RELEASE)
@@ -88,7 +91,7 @@ vuln: ## Look for known vulnerabilities (DB=)
 ##@ Long tests of all modules
 .PHONY: volume
 
-# make test runs the same tests with fewer seeds and less data, and the chaos run without -race.
+# make test and test-long run the same tests with fewer seeds and less data, and the chaos run without -race.
 RACE_TEST = GORACE=atexit_sleep_ms=0 $(GO) test -race -count=1 -parallel 8 -timeout $(TIMEOUT)
 volume: export FULLDUPLEX_REQUIRE_SERVERS := 1
 volume: SEED ?= 1

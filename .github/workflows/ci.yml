@@ -32,7 +32,7 @@ jobs:
           cache-dependency-path: "**/go.sum"
       - run: ${{ matrix.command }}
 
-  # The repetitions and full sizes that make test leaves out.
+  # The repetitions and full sizes that .ci/run leaves out.
   long:
     strategy:
       fail-fast: false

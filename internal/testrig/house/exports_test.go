@@ -23,13 +23,13 @@ const frozenMark = "exported only for compatibility"
 // only the names in exports_released.txt, which never grows, and those in exports_added.txt.
 func TestCompatibilityPackagesGainNoExports(t *testing.T) {
 	allowed, frozen := map[string]bool{}, map[string]bool{}
-	released := listIn(t, "exports_released.txt")
+	released := linesOf(t, "testdata/exports_released.txt")
 	require.Equal(t, 472, len(released), "add new names to exports_added.txt instead")
 	for _, name := range released {
 		pkg, _, _ := strings.Cut(name, ".")
 		allowed[name], frozen[pkg] = true, true
 	}
-	for _, line := range listIn(t, "exports_added.txt") {
+	for _, line := range linesOf(t, "testdata/exports_added.txt") {
 		names, reason, _ := strings.Cut(line, ":")
 		assert.NotEmpty(t, strings.TrimSpace(reason), "%s needs a reason, after a colon", names)
 		for name := range strings.FieldsSeq(names) {
@@ -74,9 +74,9 @@ func (n) P() {}`, 0)
 	require.Equal(t, strings.Fields("A C D E E.F E.H E.Nested E.I E.J K K.L"), exportsOf(f))
 }
 
-// listIn returns the lines of a file in testdata, without comments and empty lines.
-func listIn(t *testing.T, name string) (lines []string) {
-	text, err := os.ReadFile(filepath.Join("testdata", name))
+// linesOf returns the lines of a file, without comments and empty lines.
+func linesOf(t *testing.T, name string) (lines []string) {
+	text, err := os.ReadFile(name)
 	require.NoError(t, err)
 	for line := range strings.Lines(string(text)) {
 		if line = strings.TrimSpace(line); line != "" && line[0] != '#' {
