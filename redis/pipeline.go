@@ -96,6 +96,7 @@ var opAny = &opcode{entry: &command.Entry{Word: "Pipeline.Do"}}
 func (p *Pipeline) Do(name string, args ...any) *Result[Reply] {
 	call := opAny.beginIn(p, keepFrame).str(name).scalars(args)
 	call.cmd.entry, _ = command.Lookup(&call.cmd.args)
+	p.batch.ownNames = true
 	return enqueue(p, call, (*decoder).reply)
 }
 

@@ -23,6 +23,8 @@ type pipelineBatch struct {
 	results resultSlabs
 	first   error // the first error that a command's Result received, other than Nil
 	anySent bool  // at least one finished command may have been sent
+	// ownNames is set if the caller has named a command, so that its entry does not show the spelling.
+	ownNames bool
 
 	encodes  bool // the commands are stored as bytes in the parts field, not as typedCalls
 	route    encodedRoute
@@ -182,7 +184,11 @@ func (b *pipelineBatch) send(ctx context.Context, target *commands, atomic bool,
 func (b *pipelineBatch) describe(h *hooks) *Call {
 	first := b.parts[0]
 	name, args := first.Name(0), first.argsOf(0)
-	same := !slices.ContainsFunc(b.parts, func(p *encodedPart) bool { return !p.allNamed(name) })
+	named := first.cmds[0].entry
+	if b.ownNames {
+		named = nil
+	}
+	same := !slices.ContainsFunc(b.parts, func(p *encodedPart) bool { return !p.allNamed(name, named) })
 	call := &Call{hooks: h}
 	// The key matters only in a cluster, where each encoded command has one.
 	call.key, _ = first.cmds[0].entry.FirstKey(&args)
@@ -383,7 +389,7 @@ func (b *pipelineBatch) release() {
 	}
 	b.releaseCalls()
 	b.results.trim()
-	b.count, b.names, b.first, b.anySent = 0, 0, nil, false
+	b.count, b.names, b.first, b.anySent, b.ownNames = 0, 0, nil, false, false
 	b.route, b.hasRead, b.exposes, b.building = encodedRoute{}, false, false, false
 	pipelineBatches.Put(b)
 }

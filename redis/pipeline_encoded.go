@@ -11,7 +11,6 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/internal/attempt"
-	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis/internal/command"
 	"github.com/fdengine/fullduplex/redis/internal/inorder"
 	"github.com/fdengine/fullduplex/redis/internal/retry"
@@ -130,13 +129,12 @@ func (p *encodedPart) Name(i int) string {
 	return cmd.SafeName()
 }
 
-// allNamed reports whether Name returns name for each command of p.
-func (p *encodedPart) allNamed(name string) bool {
-	var room [32]byte
-	encoded := resp.AppendBulkString(room[:0], name)
+// allNamed reports whether Name returns name for each command of p. A command with the table entry
+// named, which may be nil, is known to have that name.
+func (p *encodedPart) allNamed(name string, named *command.Entry) bool {
 	for i := range p.cmds {
-		// Comparing the encoded name usually saves the lookup that Name does.
-		if !bytes.HasPrefix(p.argsOf(i).Enc, encoded) && p.Name(i) != name {
+		// Comparing the entries usually saves reading the request, which is no longer in the CPU's cache.
+		if p.cmds[i].entry != named && p.Name(i) != name {
 			return false
 		}
 	}
