@@ -18,6 +18,9 @@ type target struct {
 // their own section in docs/PERFORMANCE.md.
 const producerTargets = "P"
 
+// defaultPool is the client that most programs deploy.
+var defaultPool = []string{"go-redis pool"}
+
 var targets = []target{
 	{id: "C", title: "CPU, geometric mean of ten loads", loads: tenLoads, by: cpu, against: peers, must: 0.85, goal: 0.70, mean: true},
 	{id: "C", title: "CPU, worst of the ten apart from pipelines of 4 KiB", loads: tenLoads[:9], by: cpu, against: peers, must: 1, goal: 0.85},
@@ -32,6 +35,7 @@ var targets = []target{
 	{id: "B", title: "throughput, one goroutine streaming with `Pipeline.Start`", loads: streaming[6:7], by: rate, against: peers, must: 1.10, goal: 1.27},
 	{id: "L", title: "CPU, 1 MiB values", loads: large, by: cpu, against: peers, goal: 1},
 	{id: "R", title: "throughput, geometric mean of the ten loads", loads: tenLoads, by: rate, against: peers, goal: 1.1, mean: true},
+	{id: "R", title: "throughput of 64 callers, against go-redis's default pool", loads: calling[1:2], by: rate, against: defaultPool},
 	{id: "W", title: "throughput, callers that compute for 20 us, worst load", loads: computing, by: rate, against: peers, must: 1.15, goal: 1.50},
 	{id: "S", title: "throughput, 24 callers that compute for 3 ms on a 40 ms link", loads: sweep[3:4], by: rate, against: peers, must: 0.95, goal: 1, covered: true},
 	{id: "S", title: "throughput, callers that compute for 100 us to 10 ms, worst load", loads: sweep, by: rate, against: peers, goal: 1},
@@ -57,7 +61,7 @@ var targets = []target{
 
 // headlines are the figures in the README, for better and for worse.
 var headlines = []target{
-	{title: "64 callers' throughput, to go-redis's default pool", loads: calling[1:2], by: rate, against: []string{"go-redis pool"}},
+	{title: "64 callers' throughput, to go-redis's default pool", loads: calling[1:2], by: rate, against: defaultPool},
 	{title: "the same, to the best tuned peer", loads: calling[1:2], by: rate, against: peers},
 	{title: "one waiting caller's throughput, to the best", loads: alone[:1], by: rate, against: peers},
 	{title: "CPU of `Submit` in bursts, to the best pipeline (lower is better)", loads: submitting, by: cpu, against: peers},
