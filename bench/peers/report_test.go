@@ -54,7 +54,7 @@ func TestPublishReplacesMarkedText(t *testing.T) {
 
 	require.NoError(t, r.publish(r.sections()))
 	require.Contains(t, read(manual), "| 8 callers | 900 | 1000 | 1000 | 1000 | 1000 | 1000 | 1000 | 0.90 (0.88–0.92) |\n")
-	for name, row := range map[string]string{manual: "ten loads", readme: "64 callers: throughput[^|]*"} {
+	for name, row := range map[string]string{manual: "ten loads", readme: "64 callers' throughput[^|]*"} {
 		require.Regexp(t, `(?s)^before\n.*`+row+` \| 0.90 \(0.88–0.92\) \|\n.*after\n$`, read(name))
 		require.NotRegexp(t, "stale|missed|baseline", read(name))
 	}
