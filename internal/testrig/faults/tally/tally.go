@@ -1,6 +1,6 @@
 // Package tally defines the two flags that the fault tests share: the size of the run and the
 // random seed. With -faults.full, which `make faults` sets, the tests use their full iteration
-// counts. Without it they use the short counts of `make test`. It is for tests only.
+// counts. Without it they use the short counts of `make test-long`. It is for tests only.
 package tally
 
 import (
