@@ -83,6 +83,7 @@ func TestJobsWithIDsAreResentAfterTheirKeyHasVanished(t *testing.T) {
 	s, errs := stepped(t, args)
 	require.Zero(t, s.Exit, errs)
 	require.Contains(t, errs, "2 acknowledged jobs with ids has vanished")
+	require.Contains(t, errs, "can run twice")
 	require.EqualValues(t, 1, s.Known)
 	require.Equal(t, 5, jobCount(server))
 }
