@@ -102,6 +102,16 @@ func TestXReadFromTheEndGetsAnEntryAddedDuringARenewal(t *testing.T) {
 	require.NotContains(t, fmt.Sprint(got), "before")
 }
 
+// Without the ID of the last entry, an XREAD in parts could skip one, so it outlasts the renewals.
+func TestXReadWithoutXRevRangeIsSentWhole(t *testing.T) {
+	t.Parallel()
+	s := start(t, testserver.RedisOptions{})
+	o, _ := switchable(s)
+	s.Text("ACL", "SETUSER", "old", "-xrevrange")
+	require.NoError(t, connect(t, o).Blocking(bg, NewCmd("XREAD", "BLOCK", 600, "STREAMS", "k", "$")))
+	require.Contains(t, s.Text("INFO", "commandstats"), "cmdstat_xread:calls=1,")
+}
+
 func TestBlockingWithALoginEndsAsUsual(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})

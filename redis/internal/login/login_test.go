@@ -72,7 +72,7 @@ func (r *rig) run(t *testing.T, keepers int, fetch func(call int) (string, time.
 		call := r.fetches
 		r.Unlock()
 		password, renewAt, err := fetch(call)
-		return "user", password, renewAt, err
+		return "", password, renewAt, err
 	}, 5*time.Second, nil)
 	for range keepers {
 		k := NewKeeper(source, r)
@@ -104,6 +104,14 @@ func (r *rig) at(t *testing.T, d time.Duration) string {
 	time.Sleep(d - r.now())
 	synctest.Wait()
 	return r.dial(t, r.keepers[0])
+}
+
+// oldThenNew is a fetch whose first password is due after a second, and whose second never is.
+func oldThenNew(call int) (string, time.Time, error) {
+	if call == 1 {
+		return "old", time.Now().Add(time.Second), nil
+	}
+	return "new", time.Time{}, nil
 }
 
 func bubble(t *testing.T, f func(*testing.T, *rig)) {
@@ -138,6 +146,7 @@ func TestUnhelpfulSourceIsRetriedWithBackoff(t *testing.T) {
 	for name, unhelpful := range map[string]func() (string, time.Time, error){
 		"caches": func() (string, time.Time, error) { return "old", time.Now().Add(-time.Minute), nil },
 		"fails":  func() (string, time.Time, error) { return "", time.Time{}, errDown },
+		"empty":  func() (string, time.Time, error) { return "", time.Time{}, nil },
 		"panics": func() (string, time.Time, error) { panic("boom") },
 		"hangs":  func() (string, time.Time, error) { time.Sleep(time.Hour); return "late", time.Time{}, nil },
 	} {
@@ -174,12 +183,7 @@ func TestOverdueNewTokensCauseNoLoopOfDials(t *testing.T) {
 func TestConnectionsAreKeptUntilTheServerAcceptsTheToken(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		r.accepts = func(password string) bool { return password == "old" || r.now() > time.Minute }
-		r.run(t, 1, func(call int) (string, time.Time, error) {
-			if call == 1 {
-				return "old", time.Now().Add(time.Second), nil
-			}
-			return "new", time.Time{}, nil
-		})
+		r.run(t, 1, oldThenNew)
 		require.Equal(t, "old", r.at(t, time.Minute))
 		require.Empty(t, r.seen().renewals)
 		require.Less(t, r.seen().checks, 35)
@@ -192,12 +196,7 @@ func TestFirstDialFallsBackToTheOldToken(t *testing.T) {
 	bubble(t, func(t *testing.T, r *rig) {
 		r.unconnected.Store(true)
 		r.accepts = func(password string) bool { return password == "old" || r.now() > 2*time.Minute }
-		r.run(t, 1, func(call int) (string, time.Time, error) {
-			if call == 1 {
-				return "old", time.Now().Add(time.Second), nil
-			}
-			return "new", time.Time{}, nil
-		})
+		r.run(t, 1, oldThenNew)
 		require.Empty(t, r.at(t, time.Minute))
 		r.unconnected.Store(false)
 		require.Equal(t, "old", r.at(t, time.Minute))
@@ -227,5 +226,100 @@ func TestErrorOfTheSourceHidesThePassword(t *testing.T) {
 		_, _, err := r.keepers[0].Credentials(t.Context())
 		require.ErrorIs(t, err, errDown)
 		require.EqualError(t, err, "cannot store ***: down")
+	})
+}
+
+func TestErrorOfTheSourceHidesThePreviousPassword(t *testing.T) {
+	bubble(t, func(t *testing.T, r *rig) {
+		r.run(t, 1, func(call int) (string, time.Time, error) {
+			if call == 1 {
+				return "hunter2hunter2", time.Now().Add(time.Second), nil
+			}
+			return "", time.Time{}, errors.New("cannot refresh hunter2hunter2")
+		})
+		r.at(t, time.Minute)
+		require.EqualError(t, r.keepers[0].source.last.Load().err, "cannot refresh ***")
+	})
+}
+
+// A dial that gives up during a fetch must not leave an error for the next dial.
+func TestCanceledFetchIsNoFailureOfTheSource(t *testing.T) {
+	bubble(t, func(t *testing.T, r *rig) {
+		k := NewKeeper(NewSource(func(context.Context) (string, string, time.Time, error) {
+			time.Sleep(time.Second)
+			return "", "slow", time.Time{}, nil
+		}, 5*time.Second, nil), nil)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second/2)
+		defer cancel()
+		_, _, err := k.Credentials(ctx)
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		require.Equal(t, "slow", r.dial(t, k))
+	})
+}
+
+// After the server has refused both tokens, the dials still try each of them.
+func TestDialsStartOverAfterAllTokensWereRefused(t *testing.T) {
+	bubble(t, func(t *testing.T, r *rig) {
+		r.unconnected.Store(true)
+		r.accepts = func(password string) bool { return password == "old" && r.now() > 2*time.Minute }
+		r.run(t, 1, oldThenNew)
+		for range 4 {
+			require.Empty(t, r.at(t, time.Minute))
+		}
+		require.Contains(t, []string{r.at(t, 3*time.Minute), r.at(t, 3*time.Minute), r.at(t, 3*time.Minute)}, "old")
+	})
+}
+
+func TestFrequentFetchesDoNotSpeedUpChecks(t *testing.T) {
+	bubble(t, func(t *testing.T, r *rig) {
+		r.accepts = func(password string) bool { return password == "old" }
+		r.run(t, 1, func(call int) (string, time.Time, error) {
+			password, _, _ := oldThenNew(call)
+			return password, time.Now().Add(minPause), nil
+		})
+		require.Equal(t, "old", r.at(t, time.Minute))
+		require.Greater(t, r.seen().fetches, 500)
+		require.Less(t, r.seen().checks, 35)
+	})
+}
+
+func TestUnconnectedServerIsNotDialedForACheck(t *testing.T) {
+	bubble(t, func(t *testing.T, r *rig) {
+		r.run(t, 1, oldThenNew)
+		r.unconnected.Store(true)
+		require.Equal(t, "new", r.at(t, time.Minute))
+		require.Zero(t, r.seen().checks)
+	})
+}
+
+// Of two concurrent dials, the one with the older token ends last. Its connection must be renewed.
+func TestLateDialWithTheOldTokenIsRenewed(t *testing.T) {
+	bubble(t, func(t *testing.T, r *rig) {
+		r.unconnected.Store(true)
+		r.run(t, 1, oldThenNew)
+		k, late := r.keepers[0], &pool.Dial{Conn: pool.NewConn(nil, nil, time.Now())}
+		var err error
+		late.Username, late.Password, err = k.Credentials(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, "new", r.at(t, time.Minute))
+		r.unconnected.Store(false)
+		k.Dialed(late, nil)
+		synctest.Wait()
+		require.Len(t, r.seen().renewals, 1)
+	})
+}
+
+func TestAfterChangeReportsEarlierAndLaterChanges(t *testing.T) {
+	bubble(t, func(t *testing.T, r *rig) {
+		r.run(t, 1, oldThenNew)
+		var before, missed, current atomic.Int32
+		k := r.keepers[0]
+		k.AfterChange(r.start, func() { before.Add(1) })
+		r.at(t, time.Minute)
+		k.AfterChange(r.start, func() { missed.Add(1) })
+		stop := k.AfterChange(time.Now(), func() { current.Add(1) })
+		defer stop()
+		r.at(t, 2*time.Minute)
+		require.Equal(t, []int32{1, 1, 0}, []int32{before.Load(), missed.Load(), current.Load()})
 	})
 }
