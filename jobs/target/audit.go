@@ -77,7 +77,7 @@ func (s *spec) audit(ctx context.Context, o Options, inFlight []lanelog.Job, war
 	if resent, err := t.resendVanished(readings); err != nil {
 		return err
 	} else if resent > 0 {
-		say("the key that counted %d acknowledged jobs with ids has vanished, so they are sent again; the set of ids deduplicates them, "+
+		say("the key that counted %d acknowledged jobs with ids has vanished, so they will be sent again; the set of ids deduplicates them, "+
 			"but if it was lost too, those that workers have taken can run twice", resent)
 	}
 	if err := t.revokeVanished(readings); err != nil {
