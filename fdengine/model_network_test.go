@@ -1,6 +1,7 @@
 package fdengine_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -27,6 +28,7 @@ type recordingConn struct {
 	mu         sync.Mutex
 	at         time.Duration // when a byte was last written or read
 	out        []byte
+	inDoubt    []byte // the whole argument of a failed Write, unless exact is set
 	in         int    // bytes read
 	replies    []byte // those bytes
 	outAtReply int    // len(out) at the first read after the handshake; 0 = no such read yet
@@ -41,6 +43,7 @@ func (c *recordingConn) Write(b []byte) (int, error) {
 	c.out = append(c.out, b[:n]...)
 	c.at = c.now()
 	if err != nil && !c.exact {
+		c.inDoubt = bytes.Clone(b)
 		n = 0 // simulate a connection that cannot report partial writes
 	}
 	return n, err
@@ -78,9 +81,22 @@ type sent struct {
 func (c *recordingConn) log() (log []sent, truncated bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	return parseSent(c.out)
+}
+
+// failedAlone reports whether a Write of only this command failed on c, without a count of the bytes
+// that it accepted. The engine must then assume that the command was sent.
+func (c *recordingConn) failedAlone(token string) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	log, truncated, _ := parseSent(c.inDoubt)
+	return len(log) == 1 && log[0].token == token && !truncated
+}
+
+func parseSent(out []byte) (log []sent, truncated bool, err error) {
 	at, leading := 0, ""
-	for at < len(c.out) {
-		args, n, err := scripted.ParseRequest(c.out[at:])
+	for at < len(out) {
+		args, n, err := scripted.ParseRequest(out[at:])
 		if n == 0 {
 			return log, true, err
 		}

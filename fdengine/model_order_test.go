@@ -140,7 +140,8 @@ func (v *evidence) checkReplayOrder() {
 
 // checkIsolation checks that after a connection fails with commands in flight and no reply, the
 // next connection sends only one command until that command is answered. It also checks that a
-// command that failed with ErrPoisoned was the last one written to its connection.
+// command that failed with ErrPoisoned was the last one written to its connection, or alone in a
+// later write that failed.
 func (v *evidence) checkIsolation() {
 	for n := 0; n+1 < len(v.logs); n++ {
 		c, next := v.conns[n], v.conns[n+1]
@@ -153,8 +154,12 @@ func (v *evidence) checkIsolation() {
 		}
 	}
 	for _, r := range v.w.records {
+		if !errors.Is(r.err, fdengine.ErrPoisoned) || v.truncated > 0 {
+			continue
+		}
 		at := v.last[r.plan.token]
-		if errors.Is(r.err, fdengine.ErrPoisoned) && v.truncated == 0 && at[1] != len(v.logs[at[0]])-1 {
+		triedLater := slices.ContainsFunc(v.conns[at[0]:], func(c *recordingConn) bool { return c.failedAlone(r.plan.token) })
+		if !triedLater && at[1] != len(v.logs[at[0]])-1 {
 			v.fail("P5: %s was not alone on wire %d: %v", r.plan.token, at[0], r.err)
 		}
 	}

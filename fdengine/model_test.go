@@ -91,6 +91,22 @@ func TestModelCutsARunAtEveryByte(t *testing.T) {
 	}
 }
 
+// The last attempt of c1 is a write that fails before its first byte, on a connection that cannot
+// report that. The attempt counts, although it leaves no trace on the wire.
+func TestModelLastAttemptFailsInAnInexactWrite(t *testing.T) {
+	p := &program{heal: true, fenced: true, callers: [][]step{{{op: "DoBatch", stream: -1, cmds: []*plan{
+		{token: "c1", class: carry.Replay, budget: 1, acts: []act{{Action: scripted.DropAfter()}}},
+		{token: "c2", class: carry.Replay, budget: 1},
+	}}}}}
+	p.dials = []dialFault{{}, {name: "inexact and cut after the handshake", arm: func(c, _ *memnet.Conn) {
+		c.SetExactWrite(false)
+		c.In().CutAt(int64(handshakeReply), memnet.Cut{Reset: true})
+	}}}
+	if bad, details := execute(t, p); len(bad) > 0 {
+		t.Fatalf("%s\n%s", strings.Join(bad, "\n"), details)
+	}
+}
+
 // execute runs p in a synctest bubble. It returns the violated guarantees and details for
 // debugging.
 func execute(t *testing.T, p *program) (bad []string, details string) {
