@@ -84,6 +84,7 @@ func TestRefusedPutKeepsConnectionAndRetriesOnlyOutOfMemory(t *testing.T) {
 		delete(tries, "never")
 		require.Equal(t, map[string]int{"": 2, "a": 1, "drain": 1, "b": 1, "big": 1, "c": 1, "twice": 3, "d": 1, "e": 1}, tries)
 		require.Equal(t, 1, s.Conns())
+		synctest.Wait() // replies are counted shortly after they are delivered
 		requireBalanced(t, c.Usage())
 	})
 }
