@@ -19,8 +19,14 @@ const (
 	// A batch may block the server for maxBlock, and for at most linkFactor round trips of the link.
 	maxBlock   = 10 * time.Millisecond
 	linkFactor = 2
-	// margin is the share of that time at which sizes aim, since the server's speed varies.
-	margin = 0.9
+	// batchSamples is how many batches are remembered. A server's speed varies from one batch to the
+	// next, so the size must suit the slow ones among them.
+	batchSamples = 16
+	// steps is the number of steps in the usual size. Sizes are multiples of a step.
+	steps = 10
+	// probeGain limits empty requests: one costs a round trip, so it must promise a batch that is
+	// larger by one part in this many.
+	probeGain = 8
 	// minLink is the shortest round trip that counts as a slow link.
 	minLink = time.Millisecond
 	// maxJobs keeps the jobs of a list within what Lua's unpack takes.
@@ -32,8 +38,7 @@ const (
 	recheckEvery = 2 * time.Second
 )
 
-// Limit is the size of a sender's batches, in multiples of their usual size. It is safe for concurrent
-// use.
+// Limit is the size of a sender's batches. It is safe for concurrent use.
 type Limit struct {
 	unit int
 
@@ -41,6 +46,8 @@ type Limit struct {
 		sync.Mutex
 		jobs    int // the present limit
 		ceiling int // how far it may rise without a fresh measurement of the link
+
+		fitting []int // for each recent batch, how many of its jobs would take the allowed time; oldest first
 
 		links    []time.Duration // oldest first
 		measured time.Time       // when the last empty request ended
@@ -78,17 +85,15 @@ func (l *Limit) NeedsLink(now time.Time) bool {
 func (l *Limit) Link(roundTrip time.Duration, now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.mu.links) == linkSamples {
-		l.mu.links = slices.Delete(l.mu.links, 0, 1)
-	}
-	l.mu.links, l.mu.measured, l.mu.fresh = append(l.mu.links, roundTrip), now, true
+	l.mu.links, l.mu.measured, l.mu.fresh = keepLast(linkSamples, l.mu.links, roundTrip), now, true
 }
 
 // Batch records the round trip of a batch of that many jobs, which was sent once.
 func (l *Limit) Batch(jobs int, roundTrip time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	fresh, full := l.mu.fresh, jobs >= l.mu.jobs
+	// A sender may have queued its jobs in groups of the usual size, which it cannot split.
+	fresh, full := l.mu.fresh, jobs >= l.unit && jobs+l.unit > l.mu.jobs
 	l.mu.fresh = false
 	if len(l.mu.links) == 0 {
 		l.mu.wanted = full
@@ -103,12 +108,14 @@ func (l *Limit) Batch(jobs int, roundTrip time.Duration) {
 		l.mu.wanted = full
 		return
 	}
-	allowed := margin * float64(min(maxBlock, linkFactor*link))
-	share := float64(roundTrip-link) / allowed
+	share := float64(roundTrip-link) / float64(min(maxBlock, linkFactor*link))
 	if jobs < l.unit && share < 1 { // the fixed cost of a small batch would distort the estimate
 		return
 	}
-	fits := l.inUnits(min(float64(jobs)/share, maxJobs))
+	latest := l.inSteps(min(float64(jobs)/share, maxJobs))
+	l.mu.fitting = keepLast(batchSamples, l.mu.fitting, latest)
+	steady := secondLowest(l.mu.fitting) // a single slow batch may be a delay on the link
+	fits := min(latest, steady)
 	if !full {
 		l.mu.jobs = min(l.mu.jobs, fits)
 		return
@@ -118,9 +125,27 @@ func (l *Limit) Batch(jobs int, roundTrip time.Duration) {
 		l.mu.ceiling = max(l.mu.ceiling, next)
 	}
 	l.mu.jobs = min(next, l.mu.ceiling)
-	l.mu.wanted, l.mu.stuck = next > l.mu.ceiling, fits == l.unit
-	l.mu.ceiling = min(l.mu.ceiling, 2*fits) // jobs that have become slower must earn their size again
+	l.mu.wanted, l.mu.stuck = next > l.mu.ceiling+l.mu.ceiling/probeGain, fits == l.unit
+	l.mu.ceiling = min(l.mu.ceiling, 2*steady) // jobs that have become slower must earn their size again
 }
 
-// inUnits rounds jobs down to a multiple of the unit, but to at least one.
-func (l *Limit) inUnits(jobs float64) int { return max(1, int(jobs)/l.unit) * l.unit }
+// inSteps rounds jobs down to a multiple of a step, but to at least the usual size.
+func (l *Limit) inSteps(jobs float64) int {
+	step := max(1, l.unit/steps)
+	return max(l.unit, int(jobs)/step*step)
+}
+
+// keepLast appends sample to samples, and drops the oldest beyond n.
+func keepLast[T int | time.Duration](n int, samples []T, sample T) []T {
+	if len(samples) == n {
+		samples = slices.Delete(samples, 0, 1)
+	}
+	return append(samples, sample)
+}
+
+// secondLowest returns the second lowest of samples, or the only one.
+func secondLowest(samples []int) int {
+	sorted := slices.Clone(samples)
+	slices.Sort(sorted)
+	return sorted[min(1, len(sorted)-1)]
+}

@@ -59,9 +59,9 @@ func TestBatchesGrowInStepsToTheirLimit(t *testing.T) {
 		link, perJob time.Duration
 		want         int
 	}{
-		{20 * ms, 17 * time.Microsecond, 500},
-		{2 * ms, 17 * time.Microsecond, 200},
-		{20 * ms, time.Nanosecond, maxJobs},
+		{20 * ms, 17 * time.Microsecond, 580},
+		{2 * ms, 17 * time.Microsecond, 230},
+		{20 * ms, time.Nanosecond, 6400}, // the rest, up to maxJobs, is not worth an empty request
 		{20 * ms, ms, 100},
 		{ms / 5, time.Nanosecond, 100},
 	} {
@@ -84,9 +84,37 @@ func TestASlowerScriptShrinksTheNextBatch(t *testing.T) {
 	s := newSender(20*ms, 5*time.Microsecond)
 	s.send(20)
 	s.perJob *= 10
-	require.Equal(t, []int{1800, 100, 100}, s.send(3))
+	require.Equal(t, []int{2000, 200, 200}, s.send(3))
 	s.perJob /= 10
-	require.Equal(t, 1800, s.send(20)[19])
+	require.InDelta(t, 2000, s.send(30)[29], 2000/probeGain)
+}
+
+// A shared server is often twice as slow as in its best moments. Sizes must allow for that.
+func TestBatchesAreSizedForTheSlowMomentsOfAServer(t *testing.T) {
+	s := newSender(20*ms, 0)
+	var jobs, long int
+	const batches = 5000
+	for range batches {
+		s.perJob = 16 * time.Microsecond
+		if s.random.IntN(3) == 0 {
+			s.perJob *= 2
+		}
+		size := s.send(1)[0]
+		jobs += size
+		if time.Duration(size)*s.perJob > 12*ms {
+			long++
+		}
+	}
+	require.Less(t, long, batches/100)
+	require.Greater(t, jobs/batches, 280)
+	require.Less(t, s.empties, batches/100)
+}
+
+func TestOneDelayedReplyShrinksOneBatch(t *testing.T) {
+	s := newSender(20*ms, 20*time.Microsecond)
+	usual := s.send(30)[29]
+	s.Batch(usual, 200*ms)
+	require.Equal(t, []int{100, 200, 400, usual}, s.send(4))
 }
 
 func TestAChangeOfTheLinkIsNoChangeOfTheServer(t *testing.T) {
@@ -94,9 +122,9 @@ func TestAChangeOfTheLinkIsNoChangeOfTheServer(t *testing.T) {
 	s.send(20)
 	for _, link := range []time.Duration{35 * ms, 20 * ms, 60 * ms} {
 		s.link = link
-		sizes := s.send(300)
-		require.Equal(t, 500, slices.Max(sizes), link)
-		require.Equal(t, 500, sizes[len(sizes)-1], link)
+		sizes := s.send(400)
+		require.Equal(t, 580, slices.Max(sizes), link)
+		require.Equal(t, 580, sizes[len(sizes)-1], link)
 	}
 }
 

@@ -17,6 +17,8 @@ import (
 type Batch struct {
 	Created time.Time
 
+	maxJobs, maxBytes int // the limits for adding jobs
+
 	queue *Queue
 	done  chan struct{} // closed when result is set
 	// Number of leading jobs that the server has appended, but replicas or fsync have not yet
@@ -103,8 +105,8 @@ type Content struct {
 // Seal closes the batch to changes; from now on its jobs may be executed. It reports false if there
 // is nothing to send, because all jobs were withdrawn or the queue was closed.
 //
-// If maxJobs is above Limits.BatchJobs, waiting batches join b up to that many jobs and Limits.BatchBytes.
-// The methods of b and its result then cover them too.
+// Waiting batches join b up to maxJobs jobs and Limits.BatchBytes. The methods of b and its result then
+// cover them too. maxJobs is always 0, which joins none, or always at least Limits.BatchJobs.
 func (b *Batch) Seal(maxJobs int) (Content, bool) {
 	switch {
 	case !b.queue.seal(b, maxJobs):

@@ -110,3 +110,40 @@ func TestJoinedBatchesActLikeOne(t *testing.T) {
 	}
 	require.Greater(t, joined, 500)
 }
+
+// sizer is a Sender that seals each batch with the next limit from a channel, and reports its size.
+type sizer struct {
+	rig
+	limit, sent chan int
+}
+
+func (s *sizer) Send(_ context.Context, _ int, b *Batch) Result {
+	content, _ := b.Seal(<-s.limit)
+	s.sent <- content.Jobs
+	return Result{Added: content.Jobs}
+}
+
+// Once batches have grown they follow the limit in small steps, and still reach the usual size.
+func TestJoinedBatchesComeCloseToTheirLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &sizer{rig: rig{t: t}, limit: make(chan int), sent: make(chan int)}
+		s.Queue = New(Limits{Workers: 1, BatchJobs: 100, BatchBytes: 1 << 20, Bytes: 1 << 20}, s)
+		add := func(jobs int) {
+			for range jobs {
+				_, err := s.Add(t.Context(), []string{"job"}, unit, idCallback(func(string, error) {}))
+				require.NoError(t, err)
+			}
+		}
+		add(100)
+		s.limit <- 200
+		synctest.Wait()
+		add(230 + 100 + 150)
+		require.Equal(t, 100, <-s.sent)
+		for _, limit := range []int{230, 100, 150} {
+			s.limit <- limit
+			require.Equal(t, limit, <-s.sent)
+		}
+		_, err := s.Drain(t.Context())
+		require.NoError(t, err)
+	})
+}

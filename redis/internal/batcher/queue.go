@@ -79,6 +79,7 @@ type Queue struct {
 		free    []int    // indexes of idle workers; the last one gets the next batch
 		due     []*Batch // finished batches with callbacks left to run
 		scale   scale
+		grown   bool // the last batch was sealed with a limit above Limits.BatchJobs
 
 		gathering *Batch        // the batch that is waiting in Batch.Gather for more jobs, or nil
 		gathered  chan struct{} // closed to wake the batch in Gather
@@ -125,7 +126,7 @@ func (q *Queue) Add(ctx context.Context, words []string, size int, done Callback
 		return Ticket{}, fdengine.ErrClosed
 	}
 	b := q.mu.open
-	if b == nil || len(b.jobs) == q.limits.BatchJobs || b.size+size > q.limits.BatchBytes {
+	if b == nil || len(b.jobs) == b.maxJobs || b.size+size > b.maxBytes {
 		b = q.openLocked()
 	}
 	q.mu.jobs[filling]++
@@ -177,15 +178,19 @@ func (q *Queue) awaitRoomLocked(ctx context.Context, size int) (err error) {
 // openLocked starts a new batch, and a worker for it if one is free.
 func (q *Queue) openLocked() *Batch {
 	b := &Batch{Created: time.Now(), queue: q, done: make(chan struct{}), buffer: buffers.Get().(*buffer)}
+	b.maxJobs, b.maxBytes = q.limits.BatchJobs, q.limits.BatchBytes
 	q.mu.open = b
 	if last := len(q.mu.free) - 1; last >= 0 {
 		worker := q.mu.free[last]
 		q.mu.free = q.mu.free[:last]
 		q.mu.goroutines++
 		go q.work(worker, b)
-	} else {
-		q.mu.waiting = append(q.mu.waiting, b)
+		return b
 	}
+	if q.mu.grown {
+		b.maxJobs, b.maxBytes = max(1, b.maxJobs/partsPerBatch), b.maxBytes/partsPerBatch
+	}
+	q.mu.waiting = append(q.mu.waiting, b)
 	return b
 }
 
@@ -200,9 +205,8 @@ func (q *Queue) seal(b *Batch, maxJobs int) bool {
 		return false
 	}
 	q.advanceLocked(b, sealed)
-	if maxJobs > q.limits.BatchJobs {
-		q.joinLocked(b, maxJobs)
-	}
+	q.mu.grown = maxJobs > q.limits.BatchJobs
+	q.joinLocked(b, maxJobs)
 	return true
 }
 
