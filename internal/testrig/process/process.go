@@ -107,13 +107,18 @@ func (p *Process) Pause() error {
 		return err
 	}
 	for end := time.Now().Add(Timeout); time.Now().Before(end); time.Sleep(time.Millisecond) {
-		// The format is "pid (name) state ...", and the name may contain parentheses.
-		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.Pid()))
-		if err != nil || bytes.HasPrefix(stat[bytes.LastIndexByte(stat, ')')+1:], []byte(" T")) {
+		if !p.Unpaused() {
 			return nil
 		}
 	}
 	return fmt.Errorf("%s: not stopped within %v", p.log, Timeout)
+}
+
+// Unpaused reports whether /proc shows that the process exists and is not stopped.
+func (p *Process) Unpaused() bool {
+	// The format is "pid (name) state ...", and the name may contain parentheses.
+	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", p.Pid()))
+	return err == nil && !bytes.HasPrefix(stat[bytes.LastIndexByte(stat, ')')+1:], []byte(" T"))
 }
 
 // Resume sends SIGCONT to a paused process.

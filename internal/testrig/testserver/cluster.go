@@ -117,10 +117,13 @@ func (c *Cluster) AwaitMaster(slot int, old *Redis) (master *Redis, took time.Du
 				master, newest = n, s.epoch
 			}
 		}
-		if master == nil {
-			return fmt.Errorf("no other node serves slot %d", slot)
+		if master != nil {
+			return nil
 		}
-		return nil
+		if old != nil && old.paused && old.cmd.Unpaused() {
+			c.tb.Fatalf("%s was paused, but something outside the test has resumed it", old.Addr())
+		}
+		return fmt.Errorf("no other node serves slot %d", slot)
 	})
 	return master, time.Since(start)
 }
