@@ -178,3 +178,29 @@ func TestOnlyAPlainObjectGetsIndifferentAccess(t *testing.T) {
 	_, err := framework.AppendMarked(nil, []byte(`{"a":"1","_aj_globalid":"g"}`), true)
 	require.ErrorContains(t, err, `"_aj_globalid"`)
 }
+
+// The calls of a marked script share the tables KEYS and ARGV, so a shorter call would see the end of
+// the one before it.
+func TestCallsOfAMarkedScriptHaveOneShape(t *testing.T) {
+	for _, f := range []*framework.Framework{framework.Asynq, framework.BullMQ, framework.RQ} {
+		for _, query := range append(variants[f], "") {
+			q, _, err := parse(t, f, query)
+			require.NoError(t, err)
+			shapes := map[[2]int]bool{}
+			for _, change := range []func(*framework.Job){
+				func(*framework.Job) {},
+				func(j *framework.Job) { j.ID = "given" },
+				func(j *framework.Job) { j.Tries = 3 },
+				func(j *framework.Job) { j.Due = time.Now().Add(time.Hour) },
+			} {
+				job := jobFor(q, 1)
+				change(&job)
+				m, err := q.Encode(&job)
+				require.NoError(t, err)
+				shapes[[2]int{len(m.Keys), len(m.Words)}] = true
+				m.Release()
+			}
+			require.Len(t, shapes, 1, "%s?%s", f.Key, query)
+		}
+	}
+}

@@ -5,6 +5,8 @@ import (
 	"iter"
 	"strconv"
 	"strings"
+
+	"github.com/fdengine/fullduplex/internal/ownscript"
 )
 
 // This file is the part of the protocol that runs a user's script for each job: the verb [Eval].
@@ -13,12 +15,12 @@ const (
 	// MaxCalls is the usual limit of jobs for the verb Eval. The server does nothing else while it
 	// runs their scripts.
 	MaxCalls = 100
-	// MaxResult is the most bytes of a script's result or error that a lane stores. evalScript
+	// MaxResult is the most bytes of a script's result or error that a lane stores. eachJob
 	// repeats the value.
 	MaxResult = 256
 )
 
-// jobHead and jobTail turn the user's source into a function. It sees no local of evalScript, and an
+// jobHead and jobTail turn the user's source into a function. It sees no local of what follows, and an
 // assignment to a standard global changes only a copy. jobHead has no line break, so errors have the
 // user's line numbers.
 const (
@@ -34,16 +36,21 @@ if not invalid then _, invalid = loadstring([[` + jobHead + `]] .. ARGV[4] .. '\
 if invalid then return {err = 'ERR ' .. invalid .. '` + refusalMark + `the script'} end
 ` + begin
 
-// evalScript follows the user's function, and calls it once for each job. The rest of KEYS is
+// isolatingScript follows the user's function, and calls it once for each job. The rest of KEYS is
 // Calls.Keys. The rest of ARGV is Calls.Layout and Calls.Args.
 //
-// The function gets a substitute for the table "redis", which refuses SELECT and notes a change of
-// the protocol or the replication mode. Either would otherwise apply to the later jobs and to the
-// lane's record.
-//
-// The result has one RESP3 frame for each job. A blob error is a failure of the script. An empty
-// simple error stands for a result that the lane does not store.
-const evalScript = begin + `local keys, argv, pcall, type, unpack, allowed, changed = KEYS, ARGV, pcall, type, unpack, {}, false
+// The function gets new tables KEYS and ARGV for each job, and a substitute for the table "redis", which
+// refuses SELECT and notes a change of the protocol or the replication mode. Either would otherwise apply
+// to the later jobs and to the lane's record.
+const isolatingScript = begin + substitute + eachJob +
+	`  local ok, r = pcall(job, {unpack(k, 1, nk)}, {unpack(a, 1, na)}, batch, api, api)
+  if changed then changed = false redis.setresp(2) redis.set_repl(redis.REPL_ALL) end
+` + endOfJobs
+
+// directScript takes the place of isolatingScript for a source that starts with [ownscript.Mark].
+const directScript = begin + "local api = redis\n" + eachJob + "  local ok, r = pcall(job, k, a, batch, api, api)\n" + endOfJobs
+
+const substitute = `local unpack, allowed, changed = unpack, {}, false
 local function guarded(call)
  return function(name, ...)
   if not allowed[name] then
@@ -58,6 +65,13 @@ local function noted(set)
 end
 local api = setmetatable({call = guarded(redis.call), pcall = guarded(redis.pcall),
  setresp = noted(redis.setresp), set_repl = noted(redis.set_repl)}, {__index = redis})
+`
+
+// eachJob and endOfJobs surround the call of a job, whose keys and arguments are in k and a.
+//
+// The result has one RESP3 frame for each job. A blob error is a failure of the script. An empty
+// simple error stands for a result that the lane does not store.
+const eachJob = `local keys, argv, pcall, type = KEYS, ARGV, pcall, type
 local common = {[false] = '_\r\n', [true] = ':1\r\n', [0] = ':0\r\n', [1] = ':1\r\n'}
 local function frame(ok, r)
  if type(r) == 'table' then
@@ -78,9 +92,9 @@ for count, nk, firstKey, na, firstArg in string.gmatch(argv[4], '(%d+)x(%d+),(%d
  for _ = 1, count + 0 do
   for i = firstKey, nk do k[i], nextKey = keys[nextKey], nextKey + 1 end
   for i = firstArg, na do a[i], nextArg = argv[nextArg], nextArg + 1 end
-  local ok, r = pcall(job, {unpack(k, 1, nk)}, {unpack(a, 1, na)}, batch, api, api)
-  if changed then changed = false redis.setresp(2) redis.set_repl(redis.REPL_ALL) end
-  n = n + 1
+`
+
+const endOfJobs = `  n = n + 1
   frames[n] = ok and common[r or false] or frame(ok, r)
  end
 end
@@ -94,7 +108,13 @@ type Script struct {
 }
 
 // NewScript returns the Script with the given source.
-func NewScript(source string) Script { return Script{source, jobHead + source + jobTail + evalScript} }
+func NewScript(source string) Script {
+	run := isolatingScript
+	if strings.HasPrefix(source, ownscript.Mark) {
+		run = directScript
+	}
+	return Script{source, jobHead + source + jobTail + run}
+}
 
 // Overhead returns the bytes that s adds to the [Overhead] of a request.
 func (s Script) Overhead() int { return len(s.batch) - len(addScript) }
@@ -191,7 +211,7 @@ func blob(s string) (text string, size int) {
 // droppedResult is the reply of a job whose result the lane does not store.
 var droppedResult = fmt.Sprintf("-ERR the script ran, but its result is not nil, an integer or a string of at most %d bytes\r\n", MaxResult)
 
-// parseFrames reads the result of evalScript into r, and reports whether it has one frame for each
+// parseFrames reads the result of a batch into r, and reports whether it has one frame for each
 // job.
 func (r *Result) parseFrames(frames string, jobs int) bool {
 	r.Added, r.IDs = jobs, make([]string, 0, jobs)

@@ -8,7 +8,7 @@ package lane
 // A lane holds "NUMBER PREVIOUS RESULT". PREVIOUS starts with the number that the lane held before
 // the batch; lanetrace.Record describes the rest of it.
 // RESULT has a word for each append that succeeded, then "-" and the error if one failed;
-// evalScript has its own form. A script replies "gone", "stale", "ran PREVIOUS RESULT" or "again
+// the verb Eval has its own form. A script replies "gone", "stale", "ran PREVIOUS RESULT" or "again
 // PREVIOUS RESULT".
 
 // refusalMark marks an error that a script got before it changed anything. It separates the error
