@@ -146,11 +146,13 @@ func TestWorkerRestartsLoseNoJobs(t *testing.T) {
 		var held []*Job
 		for range 15 {
 			j, err := worker.ReserveWithTimeout(bg, wait)
-			if wait = 0; errors.Is(err, ErrTimedOut) {
+			wait = 0
+			if errors.Is(err, ErrTimedOut) {
 				break
 			}
 			require.NoError(t, err)
-			if held = append(held, j); len(held)%2 == 1 {
+			held = append(held, j)
+			if len(held)%2 == 1 {
 				require.NoError(t, j.Delete(bg))
 				done[string(j.Body)]++
 			}

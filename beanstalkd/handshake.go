@@ -98,7 +98,8 @@ func receive(r io.Reader, scan *beanstalk.Scanner, buf []byte) (all []byte, n in
 		}
 		buf = slices.Grow(buf, 4096)
 		m, err := r.Read(buf[len(buf):cap(buf)])
-		if buf = buf[:len(buf)+m]; m == 0 && err != nil {
+		buf = buf[:len(buf)+m]
+		if m == 0 && err != nil {
 			return buf, 0, err
 		}
 	}

@@ -87,13 +87,15 @@ func parseAnswer(frames []byte, tube string, can words) (a answer) {
 		if r.Word == beanstalk.Using && string(r.Name) != tube {
 			odd = "USING of another tube"
 		}
-		if a.use, frames = r.Word, rest; odd != "" {
+		a.use, frames = r.Word, rest
+		if odd != "" {
 			a.invalid = odd
 			return a
 		}
 	}
 	var rest []byte
-	if a.Reply, rest, a.invalid = parseFirst(frames, can); a.invalid == "" && len(rest) > 0 {
+	a.Reply, rest, a.invalid = parseFirst(frames, can)
+	if a.invalid == "" && len(rest) > 0 {
 		a.invalid = "more than one reply"
 	}
 	return a

@@ -33,7 +33,8 @@ func (c *Consumer) ReserveWithTimeout(ctx context.Context, d time.Duration) (*Jo
 	n = min(n, math.MaxInt32) // the largest timeout that the server can parse
 	k := call{takes: time.Duration(n) * time.Second}
 	if n > 0 {
-		if k.until = time.Now().Add(k.takes); c.ping > 0 {
+		k.until = time.Now().Add(k.takes)
+		if c.ping > 0 {
 			return c.reserveInSteps(ctx, k.until)
 		}
 	}

@@ -94,7 +94,8 @@ func (s *session) read() error {
 		s.begun = false
 		s.asked.Store(false)
 		s.replies <- buf[:n:n]
-		if buf = buf[n:]; len(buf) > 0 {
+		buf = buf[n:]
+		if len(buf) > 0 {
 			return errUnsolicited
 		}
 	}

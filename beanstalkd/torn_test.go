@@ -91,7 +91,8 @@ func TestReserveSurvivesFewTornJobsAndDroppedConnections(t *testing.T) {
 		if !strings.HasPrefix(r.Line, "reserve") {
 			return normal
 		}
-		switch n++; {
+		n++
+		switch {
 		case n < maxTorn:
 			return "RESERVED 7 3\r\nabc\x00\x00"
 		case n < 4*maxTorn:

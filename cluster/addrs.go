@@ -23,7 +23,8 @@ func ParseAddrs(list []string, port uint16) (addrs []string, dropped []error) {
 	seen := map[string]bool{}
 	for _, element := range list {
 		for written := range strings.SplitSeq(element, ",") {
-			if written = strings.TrimSpace(written); written == "" {
+			written = strings.TrimSpace(written)
+			if written == "" {
 				continue
 			}
 			addr, err := parseAddr(written, port)
@@ -98,8 +99,11 @@ func parseAddr(s string, port uint16) (string, error) {
 		host = ip.String()
 	} else if brackets {
 		return "", fmt.Errorf("%q is not an IPv6 address", host)
-	} else if host = strings.ToLower(host); !isName(host) {
-		return "", fmt.Errorf("%q is not a host", host)
+	} else {
+		host = strings.ToLower(host)
+		if !isName(host) {
+			return "", fmt.Errorf("%q is not a host", host)
+		}
 	}
 	return net.JoinHostPort(host, strconv.Itoa(int(port))), nil
 }

@@ -81,7 +81,8 @@ func (s *Sentinel) rejectForeign(addrs []string, all []result[Master]) {
 	if len(masters) == 0 { // no master is known yet, so trust the one that most of the answers name
 		votes := map[string]int{}
 		for _, m := range found {
-			if votes[m.Addr]++; 2*votes[m.Addr] > len(found) {
+			votes[m.Addr]++
+			if 2*votes[m.Addr] > len(found) {
 				masters, group = []string{m.Addr}, m.Sentinels
 			}
 		}

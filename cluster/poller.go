@@ -252,7 +252,8 @@ func splitResults[T any](all []result[T]) (good []T, cause error) {
 	}
 	// Not every server failed permanently, so the returned error must not be marked permanent: that
 	// would stop the callers from retrying.
-	if permanent = slices.DeleteFunc(permanent, func(err error) bool { return !refusedDial(err) }); len(good) > 0 || len(permanent) == 0 {
+	permanent = slices.DeleteFunc(permanent, func(err error) bool { return !refusedDial(err) })
+	if len(good) > 0 || len(permanent) == 0 {
 		return good, errors.Join(transient...)
 	}
 	for i, err := range transient {

@@ -213,7 +213,8 @@ func (r *Refresher) askAll(ctx context.Context, old Topology, addrs []string, li
 				rows[i].Nodes[j].Addr = Announced(n.Addr, addr, r.o.Map)
 			}
 		}
-		if t = NewTopology(rows); !old.related(t) {
+		t = NewTopology(rows)
+		if !old.related(t) {
 			return t, errForeign // t is still adopted if the known cluster proves to have been replaced
 		}
 		return t, nil

@@ -58,7 +58,8 @@ func rejectOutvoted(seeds []string, all []result[Topology]) {
 				// Count the nodes that are at configured addresses. Include nodes without an
 				// address: a cluster forgets a node's address when a node of another cluster
 				// answers there, so it may have been a configured one.
-				if size++; n.Addr == "" || slices.Contains(seeds, n.Addr) {
+				size++
+				if n.Addr == "" || slices.Contains(seeds, n.Addr) {
 					listed++
 				}
 			}

@@ -287,12 +287,14 @@ func (s *Sentinel) askOne(ctx context.Context, addr string) (Master, error) {
 		return m, err
 	}
 	announced := m.Addr
-	if m.Addr = Announced(announced, addr, s.o.Map); m.Addr == "" {
+	m.Addr = Announced(announced, addr, s.o.Map)
+	if m.Addr == "" {
 		return m, fmt.Errorf("%w: the master's address is %q", ErrClusterNotReady, announced)
 	}
 	var others []string
 	for _, other := range m.Sentinels {
-		if other = Announced(other, addr, s.o.Map); other != "" {
+		other = Announced(other, addr, s.o.Map)
+		if other != "" {
 			others = append(others, other)
 		}
 	}

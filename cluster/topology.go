@@ -163,7 +163,8 @@ func Continue(old, next Topology) (from, gone []int) {
 		for _, r := range s.Slots {
 			for slot := int(r.First); slot <= int(r.Last); slot++ {
 				if was := old.Shard(uint16(slot)) + 1; was > 0 && !taken[was-1] {
-					if had[was]++; had[was] > had[most] {
+					had[was]++
+					if had[was] > had[most] {
 						most = was
 					}
 				}

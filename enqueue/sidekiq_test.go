@@ -118,7 +118,8 @@ func TestSidekiqCallbackMayWaitForTheOtherKind(t *testing.T) {
 	require.NoError(t, p.EnqueueAsync(bg, enqueue.Job{Task: "t"}, func(string, error) {
 		for _, id := range []string{"a", "b", "c"} {
 			assert.NoError(t, p.EnqueueAsync(bg, enqueue.Job{Task: "t", ID: id, Due: due}, func(id string, _ error) {
-				if order = append(order, id); id == "b" {
+				order = append(order, id)
+				if id == "b" {
 					panic("in a callback")
 				}
 			}))

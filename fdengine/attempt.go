@@ -25,7 +25,8 @@ func (e *Engine) encodeOwn(c *call, own attempt.Encoder[Command]) bool {
 		return false
 	}
 	e.hint.record(len(request))
-	if c.request = request; payload != "" {
+	c.request = request
+	if payload != "" {
 		c.payload, c.tail = payload, int32(tail)
 	}
 	return true
@@ -63,7 +64,8 @@ func (e *Engine) resume(c *call, timeout time.Duration, a *attempt.State) error 
 		}
 		c.tightenDeadline(began + min(timeout, maxDuration))
 	}
-	if c.spec.FailFast = c.spec.FailFast || a.FailFast; a.NoReplay {
+	c.spec.FailFast = c.spec.FailFast || a.FailFast
+	if a.NoReplay {
 		c.spec.Class = carry.NoRetry
 	}
 	if a.History != (attempt.History{}) {

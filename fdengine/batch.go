@@ -51,7 +51,8 @@ func (e *Engine) DoBatch(ctx context.Context, cmds []Command, errs []error) erro
 			}
 			anySent = anySent || FateOf(err) != NotSent
 		}
-		if cmds = cmds[len(results):]; errs != nil {
+		cmds = cmds[len(results):]
+		if errs != nil {
 			errs = errs[len(results):]
 		} else if first != nil {
 			clear(results)

@@ -132,7 +132,8 @@ func TestBatchCanceledMidway(t *testing.T) {
 		cs := echoes("c", 30, carry.NoRetry)
 		for _, c := range cs {
 			c.OnDecode = func(fdengine.Reply) {
-				if n++; n == 5 {
+				n++
+				if n == 5 {
 					r.server.FreezeExec(true)
 				}
 			}
@@ -266,7 +267,8 @@ func TestSubmitAllBreakLetsCommandsFinish(t *testing.T) {
 		n := 0
 		for _, err := range fdengine.SubmitAll(bg, r, slices.Values(echoes("c", 500, carry.NoRetry))) {
 			require.NoError(t, err)
-			if n++; n == 10 {
+			n++
+			if n == 10 {
 				break
 			}
 		}
@@ -294,7 +296,8 @@ func TestSubmitAllBreakStopsInput(t *testing.T) {
 		asked = 0
 		got := 0
 		for range fdengine.SubmitAll(bg, syncSubmitter{}, in) {
-			if got++; got == n {
+			got++
+			if got == n {
 				break
 			}
 		}

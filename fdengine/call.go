@@ -193,7 +193,8 @@ func (e *Engine) prepare(ctx context.Context, c *call, cmd Command, a *attempt.S
 	if own, ok := cmd.(attempt.Encoder[Command]); ok {
 		described, traits := own.Describe()
 		if e.opt.Gate == nil && e.opt.Observer == nil && e.encodeOwn(c, own) {
-			if c.cmd = described; traits.Receives {
+			c.cmd = described
+			if traits.Receives {
 				c.cmd = cmd
 			}
 			return e.configureOwn(c, traits, a)

@@ -135,7 +135,8 @@ func (e *Engine) failAllLocked() {
 // failUnsentLocked fails each call that is waiting to be sent and for which match returns true.
 // class and cause become the fields of its CallError.
 func (e *Engine) failUnsentLocked(class, cause error, match func(*call) bool) {
-	if cause = e.mu.outage.explain(cause); class == ErrUnavailable {
+	cause = e.mu.outage.explain(cause)
+	if class == ErrUnavailable {
 		cause = e.mu.outage.err
 	}
 	// The failed calls stay in these lists until they are dequeued or pruned.

@@ -109,7 +109,8 @@ func TestCapacityIsFreedBeforeCompletion(t *testing.T) {
 		oc := &outcomes{}
 		left := 20
 		oc.then = func(fdengine.Command, error) {
-			if left--; left > 0 {
+			left--
+			if left > 0 {
 				require.NoError(t, r.TrySubmit(scripted.Echo(fmt.Sprint("n", left)), oc), "its own room is free")
 			}
 		}

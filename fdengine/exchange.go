@@ -266,7 +266,8 @@ func (x *exchange) extendRead(err error) bool {
 		return false
 	}
 	late := time.Since(x.deadline)
-	if x.deadline = (time.Time{}); late < 0 { // the timeout is not ours
+	x.deadline = time.Time{}
+	if late < 0 { // the timeout is not ours
 		return false
 	}
 	grace := silence.Grace(x.conn, late)

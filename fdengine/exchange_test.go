@@ -29,7 +29,8 @@ func (lineFrames) Next(buf []byte) (n, need int, kind fdengine.Kind, err error) 
 	case '?':
 		return 0, 0, kind, io.ErrUnexpectedEOF
 	}
-	if n = bytes.IndexByte(buf, '\n') + 1; n == 0 {
+	n = bytes.IndexByte(buf, '\n') + 1
+	if n == 0 {
 		need = len(buf) + 1
 	}
 	return n, need, kind, nil
@@ -46,7 +47,8 @@ type lineCmd struct {
 func (c *lineCmd) Spec() fdengine.Spec                      { return c.spec }
 func (c *lineCmd) AppendRequest(dst []byte) ([]byte, error) { return append(dst, c.request...), nil }
 func (c *lineCmd) DecodeReply(r fdengine.Reply) error {
-	if c.reply = string(r.Frame); c.reply == "panic\n" {
+	c.reply = string(r.Frame)
+	if c.reply == "panic\n" {
 		panic("decoder")
 	}
 	return nil

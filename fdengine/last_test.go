@@ -23,7 +23,8 @@ type closingProtocol struct{ scripted.Protocol }
 func newClosingProtocol() fdengine.Protocol { return new(closingProtocol) }
 
 func (p *closingProtocol) Next(buf []byte) (n, need int, kind fdengine.Kind, err error) {
-	if n, need, kind, err = p.Protocol.Next(buf); kind == fdengine.KindReply && bytes.Contains(buf[:n], []byte("bye")) {
+	n, need, kind, err = p.Protocol.Next(buf)
+	if kind == fdengine.KindReply && bytes.Contains(buf[:n], []byte("bye")) {
 		kind = fdengine.KindRefusal
 	}
 	return n, need, kind, err
@@ -45,7 +46,8 @@ func closesAfter(n func(conn int) int) scripted.Options {
 		if _, known := left[c]; !known {
 			left[c] = n(len(left))
 		}
-		if left[c]--; left[c] > 0 {
+		left[c]--
+		if left[c] > 0 {
 			return scripted.Action{}
 		}
 		return scripted.Action{Reply: []byte("+bye\r\n"), Close: true}

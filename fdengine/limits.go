@@ -72,10 +72,12 @@ func (e *Engine) acceptWaitingLocked() {
 // Submit, waiting for room for c, it is woken.
 func (e *Engine) acceptLocked(c *call) {
 	more := c.load()
-	if c.counted = !c.isPing(); c.counted {
+	c.counted = !c.isPing()
+	if c.counted {
 		e.mu.count.Accepted += uint64(more.calls)
 	}
-	if e.mu.hold.streak++; c.done == nil || e.mu.pending.calls == 0 {
+	e.mu.hold.streak++
+	if c.done == nil || e.mu.pending.calls == 0 {
 		e.mu.hold.streak = 0
 	}
 	e.mu.pending.add(more)
@@ -120,7 +122,8 @@ func (e *Engine) awaitRoom(ctx context.Context, c *call, w *waiter) error {
 		case <-ctx.Done():
 			failure = notSent(nil, ctx.Err())
 		case <-w.alert:
-			if self = currentDispatcher(); e.blocksReader() || self != nil && e.backlogged() && !self.waitFor(e.dispatcher) {
+			self = currentDispatcher()
+			if e.blocksReader() || self != nil && e.backlogged() && !self.waitFor(e.dispatcher) {
 				failure = notSent(ErrQueueFull, ErrReentrant)
 			}
 		}

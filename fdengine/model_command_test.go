@@ -265,7 +265,8 @@ func (w *world) Complete(cmd fdengine.Command, err error) {
 func (w *world) recordOutcome(r *record, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if r.completions++; r.completions == 1 {
+	r.completions++
+	if r.completions == 1 {
 		r.err, r.settledAt = err, w.now()
 	}
 }

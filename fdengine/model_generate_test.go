@@ -147,7 +147,8 @@ func (g *generator) batch() (cmds []*plan, uniform bool) {
 		if i == 0 && uniform && g.hit(g.server) { // so that runs are split before their deadline
 			pl.timeout = g.span(10*ms, 60*ms)
 		}
-		if cmds = append(cmds, pl); uniform {
+		cmds = append(cmds, pl)
+		if uniform {
 			pl.budget, pl.failFast, pl.timeout = cmds[0].budget, cmds[0].failFast, cmds[0].timeout
 		}
 		if uniform && g.IntN(8) > 0 {

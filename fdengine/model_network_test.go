@@ -56,7 +56,8 @@ func (c *recordingConn) Read(b []byte) (int, error) {
 	if n > 0 {
 		c.at, c.replies = c.now(), append(c.replies, b[:n]...)
 	}
-	if c.in += n; n > 0 && c.in > handshakeReply && c.outAtReply == 0 {
+	c.in += n
+	if n > 0 && c.in > handshakeReply && c.outAtReply == 0 {
 		c.outAtReply = len(c.out)
 	}
 	return n, err
@@ -100,7 +101,8 @@ func parseSent(out []byte) (log []sent, truncated bool, err error) {
 		if n == 0 {
 			return log, true, err
 		}
-		switch at += n; {
+		at += n
+		switch {
 		case args[0] == "ASKING":
 			leading = "ASKING"
 		case len(args) > 1 && args[1][0] == 'p':
@@ -160,7 +162,8 @@ func (w *world) Lease(ctx context.Context) (c *pool.Conn, err error) {
 	defer func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		if w.leasing = append(w.leasing, [2]time.Duration{began, w.now()}); c == nil {
+		w.leasing = append(w.leasing, [2]time.Duration{began, w.now()})
+		if c == nil {
 			w.failed = append(w.failed, w.now())
 		}
 	}()

@@ -62,7 +62,8 @@ func (w *world) check() []string {
 		}
 		for at, s := range log {
 			place := [2]int{len(v.logs), at}
-			if v.written[s.token]++; v.written[s.token] == 1 {
+			v.written[s.token]++
+			if v.written[s.token] == 1 {
 				v.first[s.token] = place
 			}
 			v.last[s.token] = place
@@ -104,7 +105,8 @@ func (v *evidence) countIgnored(c *recordingConn, log []sent) {
 		if s.token == token {
 			return
 		}
-		if v.ignored[s.token]++; v.w.byToken[token].plan.judge == "" {
+		v.ignored[s.token]++
+		if v.w.byToken[token].plan.judge == "" {
 			v.excused[s.token]++
 		}
 	}

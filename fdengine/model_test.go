@@ -118,7 +118,8 @@ func execute(t *testing.T, p *program) (bad []string, details string) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(p)
 		w.run()
-		if bad = w.check(); len(bad) > 0 {
+		bad = w.check()
+		if len(bad) > 0 {
 			details = w.explain(bad)
 		}
 		if w.hung { // blocked callers would keep the bubble from exiting
@@ -143,7 +144,8 @@ func shrink(t *testing.T, p *program, bad []string, details string) (*program, [
 				q := generate(p.seed)
 				q.without(off)
 				b, d := execute(t, q)
-				if still = slices.ContainsFunc(b, func(s string) bool { return strings.HasPrefix(s, kind+":") }); still {
+				still = slices.ContainsFunc(b, func(s string) bool { return strings.HasPrefix(s, kind+":") })
+				if still {
 					p, bad, details, changed = q, b, d, true
 				}
 			}

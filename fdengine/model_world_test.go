@@ -201,7 +201,8 @@ func (w *world) handshake(_ *scripted.ServerConn, req scripted.Request) (a scrip
 func (w *world) refuseAll(line string, on bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.refusing = ""; on {
+	w.refusing = ""
+	if on {
 		w.refusing = line
 	}
 }

@@ -98,7 +98,8 @@ func (e *Engine) boundWaitLocked() {
 // connected records that a connection was obtained. If attempts have failed, the outage lasts until
 // a reply shows that the server works.
 func (o *outage) connected() {
-	if o.deadline, o.expired, o.trace = 0, false, nil; o.failures == 0 {
+	o.deadline, o.expired, o.trace = 0, false, nil
+	if o.failures == 0 {
 		o.since, o.err = 0, nil
 	}
 }
@@ -125,7 +126,8 @@ func (e *Engine) attemptFailed(err error, began int64, conn *pool.Conn) (pause t
 		o.last, o.err, o.idle, o.trace = now, err, false, nil
 		e.mu.lastFailure = connFailure{err, now}
 		o.failures++
-		if o.permanent++; !permanent {
+		o.permanent++
+		if !permanent {
 			o.permanent = 0
 		}
 		elapsed := now - o.since

@@ -192,7 +192,8 @@ func TestFailFastDuringAndAfterOutage(t *testing.T) {
 		r.listen()
 		found := false
 		for range 20 {
-			if found = r.Do(bg, fast("b")) == nil; found {
+			found = r.Do(bg, fast("b")) == nil
+			if found {
 				break
 			}
 			pass(100 * time.Millisecond)

@@ -58,7 +58,8 @@ func TestCrashedCommandIsNotCalledAgain(t *testing.T) {
 			bubble(t, setup{Server: s.options()}, func(t *testing.T, r *rig) {
 				asked := 0
 				bad := &scripted.JudgingCmd{Cmd: *scripted.ReplayEcho("bad"), Judge: func([]byte, bool) fdengine.Verdict {
-					if asked++; where == "Verdict of the command" {
+					asked++
+					if where == "Verdict of the command" {
 						crash()
 					}
 					return fdengine.Verdict{}

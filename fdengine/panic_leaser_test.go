@@ -141,7 +141,8 @@ func TestProtocolFactoryCrashIsLeaseError(t *testing.T) {
 	forEachCrash(t, func(t *testing.T, crash func()) {
 		made := 0
 		o := fdengine.Options{Protocol: func() fdengine.Protocol {
-			switch made++; made {
+			made++
+			switch made {
 			case 1:
 				crash()
 			case 2:

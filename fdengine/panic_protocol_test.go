@@ -41,7 +41,8 @@ func TestProtocolCrashCutsAndReplays(t *testing.T) {
 		for _, where := range []string{"next", "verdict"} {
 			calls := 0
 			once := func() {
-				if calls++; calls == 3 || where != "next" && calls == 1 {
+				calls++
+				if calls == 3 || where != "next" && calls == 1 {
 					crash()
 				}
 			}
@@ -223,7 +224,8 @@ func TestBadFrameLengthIsFramingError(t *testing.T) {
 	for _, more := range []int{1, -1} {
 		sessions := 0
 		o := fdengine.Options{Protocol: func() fdengine.Protocol {
-			if sessions++; sessions == 1 {
+			sessions++
+			if sessions == 1 {
 				return &badLengthProtocol{more: more}
 			}
 			return scripted.NewProtocol()
@@ -254,7 +256,8 @@ func TestTypedNilFramingErrorCuts(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			sessions := 0
 			o := fdengine.Options{Protocol: func() fdengine.Protocol {
-				if sessions++; sessions == 1 {
+				sessions++
+				if sessions == 1 {
 					return &failingProtocol{err: typedNil}
 				}
 				return scripted.NewProtocol()

@@ -122,7 +122,8 @@ func (p *part) encode(ctx context.Context, e *Engine, cmds []Command, errs []err
 
 func (p *part) copyRequest(c *call) {
 	all := p.requests
-	if all.Bytes = append(all.Bytes, c.request...); c.payload != "" {
+	all.Bytes = append(all.Bytes, c.request...)
+	if c.payload != "" {
 		all.Payloads = append(all.Payloads, attempt.Payload{At: len(all.Bytes) - int(c.tail), Value: c.payload})
 	}
 	all.End(c.size(), c.spec.Class, c.spec.Opaque)

@@ -31,7 +31,8 @@ func (e *Engine) doPipeline(a *attempt.Pipeline, cmds []Command, errs []error) {
 		p.onAccepted(a.Accepted)
 	}
 	e.admitPipeline(a, p)
-	if a.Retained = !p.await(a.Context, e); p.section.broken && !a.Resend {
+	a.Retained = !p.await(a.Context, e)
+	if p.section.broken && !a.Resend {
 		a.Release = e.releaseHalted
 	}
 	e.parts.Put(p)
@@ -55,7 +56,8 @@ func (e *Engine) admitPipeline(a *attempt.Pipeline, p *part) {
 		p.section = section{calls: p.entries, resent: a.Resend, started: a.Accepted != nil}
 		var blocked []*call
 		for i, c := range p.entries {
-			if c.section = &p.section; !a.Resend {
+			c.section = &p.section
+			if !a.Resend {
 				e.admitEntryLocked(c)
 				continue
 			}
@@ -143,7 +145,8 @@ func (r *reader) returnRefused(c *call, v *Verdict, reply Reply, sent carry.Sent
 	c.sends.Add(1)
 	e.change(func() {
 		e.mu.lastRefusal = e.now()
-		if c.section.refused = true; !c.section.resent {
+		c.section.refused = true
+		if !c.section.resent {
 			e.haltLocked(c.section)
 		}
 		if o := &e.mu.outage; v.Conn == Retire && r.goodReplies == 0 && o.continuesAt(e.now(), o.maxWait(e.opt.MaxOutage)) {
@@ -171,7 +174,8 @@ func (e *Engine) haltLocked(s *section) {
 	if s.broken {
 		return
 	}
-	if s.broken = true; !s.resent {
+	s.broken = true
+	if !s.resent {
 		e.mu.halted++
 	}
 	held := len(e.mu.held)
@@ -262,7 +266,8 @@ func (h *heldCall) resumeLocked(c *call) {
 	if !h.leaveLocked() {
 		return
 	}
-	if h.engine.mu.count.Accepted--; h.retries != nil {
+	h.engine.mu.count.Accepted--
+	if h.retries != nil {
 		*h.retries++
 	}
 	if h.engine.opt.Observer != nil {

@@ -234,7 +234,8 @@ func (r *reader) answer() error {
 		r.frames++
 		r.replyLen += n
 		if r.frames <= int(c.spec.Skip) {
-			if r.skip = r.replyLen; r.frames == c.prefixFrames() {
+			r.skip = r.replyLen
+			if r.frames == c.prefixFrames() {
 				r.prefixLen = r.replyLen
 			}
 		}

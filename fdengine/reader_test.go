@@ -36,7 +36,8 @@ func sizedFrame(kind fdengine.Kind, body []byte) []byte {
 }
 
 func (p *sizedFrames) Next(buf []byte) (n, need int, kind fdengine.Kind, err error) {
-	if p.calls++; p.start != &buf[0] {
+	p.calls++
+	if p.start != &buf[0] {
 		p.moved += p.arrived
 	}
 	p.start, p.arrived = &buf[0], len(buf)

@@ -15,7 +15,8 @@ import (
 // dials again.
 func (e *Engine) recoverTail(s *session, w *writer, r *reader) (why reason, lost bool) {
 	e.change(func() {
-		switch why = s.ending; {
+		why = s.ending
+		switch {
 		case why == reasonRetire || s.cause == errNoInterrupt:
 			why = reasonRetire
 			e.mu.count.Retired++

@@ -53,7 +53,8 @@ func (r *reader) applyVerdict(c *call, v Verdict, partly bool) error {
 		if c.hasVerdicter {
 			r.boundary = "Verdict of the command"
 			byProtocol := v
-			if v = c.cmd.(Verdicter).Verdict(frames[r.prefixLen:], c.maybe); v.Then == Reroute && byProtocol.Then == Reroute {
+			v = c.cmd.(Verdicter).Verdict(frames[r.prefixLen:], c.maybe)
+			if v.Then == Reroute && byProtocol.Then == Reroute {
 				v.Hint = byProtocol.Hint
 			}
 			r.boundary = ""
@@ -66,7 +67,8 @@ func (r *reader) applyVerdict(c *call, v Verdict, partly bool) error {
 	if c.spec.Opaque && v.Ran == RanNo {
 		v.Conn = Keep
 	}
-	if v.Last = v.Last && !(c.spec.Opaque && refused); v.Last {
+	v.Last = v.Last && !(c.spec.Opaque && refused)
+	if v.Last {
 		v.Conn, r.last = Retire, true
 	}
 	if partly {

@@ -109,7 +109,8 @@ func TestLargeRequestsAreReplayedIntact(t *testing.T) {
 		if err != nil || req.Args[2] != load(req.Token(), size) {
 			wrong++
 		}
-		if seen++; seen%7 == 0 {
+		seen++
+		if seen%7 == 0 {
 			return scripted.DropAfter()
 		}
 		return scripted.Action{}

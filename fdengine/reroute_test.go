@@ -188,7 +188,8 @@ func TestRedirectLoopBacksOffAndSucceeds(t *testing.T) {
 	twoEngines(t, o, o, func(t *testing.T, p *pair) {
 		hops := 0
 		p.set(func(fdengine.Hint) *fdengine.Engine {
-			if hops++; hops%2 == 1 {
+			hops++
+			if hops%2 == 1 {
 				return p.b.Engine
 			}
 			return p.a.Engine
@@ -206,7 +207,8 @@ func TestRedirectsBoundedByTimeNotBudget(t *testing.T) {
 	twoEngines(t, o, o, func(t *testing.T, p *pair) {
 		hops := 0
 		p.set(func(fdengine.Hint) *fdengine.Engine {
-			if hops++; hops%2 == 1 {
+			hops++
+			if hops%2 == 1 {
 				return p.b.Engine
 			}
 			return p.a.Engine
@@ -268,7 +270,8 @@ func TestRedirectWithoutTargetIsRetried(t *testing.T) {
 	twoEngines(t, setup{Server: s.options()}, setup{}, func(t *testing.T, p *pair) {
 		asked := 0
 		p.set(func(fdengine.Hint) *fdengine.Engine {
-			if asked++; asked < 4 {
+			asked++
+			if asked < 4 {
 				return nil
 			}
 			return p.b.Engine

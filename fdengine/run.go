@@ -105,7 +105,8 @@ func (r *reader) replyInRun(u *run, frame []byte, refused bool) error {
 	// As in advance, move on before the decoder can panic.
 	r.r += len(frame)
 	r.answered.add(load{1, u.sizeOf(i)})
-	if u.read++; u.read == int(u.commands) {
+	u.read++
+	if u.read == int(u.commands) {
 		r.next++
 	}
 	if !r.refusedHere {

@@ -114,7 +114,8 @@ func (s runScenario) play(t *testing.T, batch bool) (seen []string) {
 		cmds, errs := make([]fdengine.Command, len(s.cmds)), make([]error, len(s.cmds))
 		var callers sync.WaitGroup
 		for i, cmd := range s.cmds {
-			if cmds[i] = &cmd; !batch {
+			cmds[i] = &cmd
+			if !batch {
 				callers.Go(func() { errs[i] = r.Do(ctx, cmds[i]) })
 				synctest.Wait()
 			}

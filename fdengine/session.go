@@ -130,7 +130,8 @@ func (e *Engine) lease() (conn *pool.Conn, proto Protocol, err error) {
 	e.change(func() { e.mu.outage.trace = trace })
 	err = panics.Isolate("Lease", func() (err error) { conn, err = e.opt.Leaser.Lease(ctx); return err })
 	if timedOut := err == context.DeadlineExceeded || ctx.Err() == context.DeadlineExceeded; err != nil && timedOut {
-		if err = trace.Explain(err); limit > 0 && time.Since(began) >= limit {
+		err = trace.Explain(err)
+		if limit > 0 && time.Since(began) >= limit {
 			err = silenceError(limit, err)
 		}
 	}

@@ -51,7 +51,8 @@ func overLink(t *testing.T, po *pool.Options, maxOutage time.Duration, f func(*t
 		o := fdengine.Options{MaxOutage: maxOutage}
 		if po != nil {
 			own := *po
-			if own.DialFunc = dial; own.Find == nil {
+			own.DialFunc = dial
+			if own.Find == nil {
 				own.Addr = "server:1"
 			}
 			p, err := pool.New(own)

@@ -94,7 +94,8 @@ func (e *Engine) stats() (s Stats, conn *pool.Conn, last error) {
 	if since := e.mu.outage.since; since > 0 {
 		s.Outage = time.Duration(e.now() - since)
 	}
-	if last = e.mu.lastFailure.err; last != nil {
+	last = e.mu.lastFailure.err
+	if last != nil {
 		s.LastErrorAge = time.Duration(e.now() - e.mu.lastFailure.at)
 	}
 	f := &e.mu.out.fates

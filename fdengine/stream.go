@@ -262,7 +262,8 @@ func (s *Stream) enter(ctx context.Context, cmd Command) (e *Engine, err error) 
 func (s *Stream) leave() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.mu.pending--; s.mu.pending == 0 && s.mu.empty != nil {
+	s.mu.pending--
+	if s.mu.pending == 0 && s.mu.empty != nil {
 		close(s.mu.empty)
 		s.mu.empty = nil
 	}

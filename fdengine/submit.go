@@ -33,7 +33,8 @@ func (e *Engine) do(ctx context.Context, cmd Command, s *Stream, a *attempt.Stat
 		}
 		c.parked.Store(true)
 		var wake bool
-		if wake, err = e.admit(c); wake {
+		wake, err = e.admit(c)
+		if wake {
 			signal(e.wake)
 		}
 		if err != nil {

@@ -72,7 +72,8 @@ func (o *outcome[C]) submittedTo(e *Engine) { o.engine.Store(e) }
 
 // Complete passes the command's result to the SubmitAll loop, which yields it. It never blocks.
 func (o *outcome[C]) Complete(_ Command, err error) {
-	if o.err = err; o.met.Swap(true) {
+	o.err = err
+	if o.met.Swap(true) {
 		o.wake <- struct{}{}
 	}
 }
@@ -94,7 +95,8 @@ func (q *outcomeQueue[C]) push(cmd C) *outcome[C] {
 	}
 	o := q.free
 	q.free, o.next, o.cmd, o.wake = o.next, nil, cmd, q.wake
-	if q.len++; q.len == 1 {
+	q.len++
+	if q.len == 1 {
 		q.head = o
 	} else {
 		q.tail.next = o

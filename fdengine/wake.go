@@ -96,7 +96,8 @@ func (e *Engine) batchFullLocked() bool {
 // getting their replies, and are likely to submit again. If so, it sets a timer, so that the delay
 // ends even if no command is submitted.
 func (s *session) gatheringLocked() bool {
-	if s.gathering = false; !s.expectsCallsLocked() {
+	s.gathering = false
+	if !s.expectsCallsLocked() {
 		return false
 	}
 	now := s.e.now()

@@ -46,7 +46,8 @@ func (c *slowLink) Write(b []byte) (n int, err error) {
 			return n, os.ErrDeadlineExceeded
 		}
 		m, err := c.Conn.Write(some)
-		if n += m; err != nil {
+		n += m
+		if err != nil {
 			return n, err
 		}
 	}

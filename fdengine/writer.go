@@ -123,7 +123,8 @@ func (s *session) takeLocked() []*call {
 		if n > 0 && (taken.calls > limit.calls || taken.bytes > limit.bytes || c.onLastSend()) {
 			break
 		}
-		if n++; c.onLastSend() {
+		n++
+		if c.onLastSend() {
 			s.slowStart = 1 // a call on its last attempt is sent alone
 			break
 		}
@@ -315,7 +316,8 @@ func (s *session) markInFlight(calls []*call, batch load) {
 	e := s.e
 	e.change(func() {
 		// Copying a small batch takes next to no time, so the clock need not be read again.
-		if s.writeBegan = max(s.takenAt, s.flightCountedAt); batch.bytes > maxWrite {
+		s.writeBegan = max(s.takenAt, s.flightCountedAt)
+		if batch.bytes > maxWrite {
 			s.writeBegan = e.now()
 		}
 		if !calls[0].isPing() {

@@ -64,7 +64,8 @@ func runClient(t *testing.T, args ...string) {
 	require.NoError(t, cmd.Start())
 	last := ""
 	for lines := bufio.NewScanner(out); lines.Scan(); {
-		if last = lines.Text(); last == "kill" {
+		last = lines.Text()
+		if last == "kill" {
 			s.Kill9()
 			s.Restart()
 			_, err = io.WriteString(in, "\n")

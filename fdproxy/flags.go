@@ -112,7 +112,8 @@ func splitWords(text string) (words []string) {
 	for i := 0; i < len(text); i++ {
 		switch c := text[i]; {
 		case c == '\\':
-			if i++; i < len(text) {
+			i++
+			if i < len(text) {
 				word = append(word, text[i])
 			}
 		case quote != 0 && c == quote:

@@ -28,7 +28,8 @@ func releaseMemory(ctx context.Context) {
 		}
 		before, now := memoryUse()
 		// Skip the forced garbage collection if several ran during the wait: the proxy is busy.
-		if wait = releaseEvery; now > cycles+1 {
+		wait = releaseEvery
+		if now > cycles+1 {
 			continue
 		}
 		debug.FreeOSMemory()

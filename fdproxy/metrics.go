@@ -30,7 +30,8 @@ var labelEscapes = strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`)
 // otherwise a gauge.
 func (e *exposition) add(name, label, help string, samples ...sample) {
 	kind := "gauge"
-	if name = "fdproxy_" + name; strings.HasSuffix(name, "_total") {
+	name = "fdproxy_" + name
+	if strings.HasSuffix(name, "_total") {
 		kind = "counter"
 	}
 	fmt.Fprintf(e, "# HELP %s %s\n# TYPE %[1]s %[3]s\n", name, help, kind)

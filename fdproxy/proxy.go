@@ -82,7 +82,8 @@ func (p *proxy) admit(client net.Conn) {
 	p.mu.accepted++
 	drop := func() { cut(client) }
 	peer := vconn.Peer{Trusted: p.trusts(client.RemoteAddr()), OnUnread: drop, OnIdle: drop, OnErrorReply: p.hint}
-	if peer.LocalAddr = client.LocalAddr().String(); client.LocalAddr().Network() == "unix" {
+	peer.LocalAddr = client.LocalAddr().String()
+	if client.LocalAddr().Network() == "unix" {
 		peer.LocalAddr += ":0" // Redis shows the address of a Unix socket as path:0
 		peer.Addr = peer.LocalAddr
 	} else {

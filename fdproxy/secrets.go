@@ -105,7 +105,8 @@ func (s *secrets) usePassword(texts [][]byte) (changed bool, err error) {
 		return false, fmt.Errorf("%s has several lines; it must hold only the password", s.passwordFile)
 	}
 	old := s.password.Swap(&password)
-	if changed = old == nil || *old != password; changed {
+	changed = old == nil || *old != password
+	if changed {
 		s.passwordSince.Store(new(time.Now()))
 	}
 	return changed, nil

@@ -155,7 +155,8 @@ var stopMessages = map[policy.End]string{
 
 // try runs the tool of the given pool member once, and classifies the result.
 func (b *balancer) try(member int) (policy.Result, policy.Reason, error) {
-	if b.tries++; b.tries > 1 {
+	b.tries++
+	if b.tries > 1 {
 		b.logf("trying next model...")
 	}
 	m := b.models[member]

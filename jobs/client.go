@@ -140,7 +140,8 @@ func (c *Client) Get(ctx context.Context, id string) (*Record, error) {
 func (c *Client) BriefGet(ctx context.Context, id string) (*Record, error) {
 	j, err := do(ctx, c, wire.GetBrief{ID: id}, wire.ReadJob)
 	if errors.Is(err, ErrInvalid) { // an older server lacks the brief request
-		if j, err = c.Get(ctx, id); j != nil {
+		j, err = c.Get(ctx, id)
+		if j != nil {
 			j.Payload, j.Output = nil, nil
 		}
 	}
@@ -203,7 +204,8 @@ func (c *Client) All(ctx context.Context, q Query) iter.Seq2[Record, error] {
 					return
 				}
 			}
-			if q.After = p.Next; p.Next == 0 {
+			q.After = p.Next
+			if p.Next == 0 {
 				return
 			}
 		}

@@ -92,7 +92,8 @@ func (c *Client) bulk(ctx context.Context, q wire.Bulk) (changed int, err error)
 	for {
 		q.RequestID = c.idFor("bulk", q.Queue, string(q.State), fmt.Sprint(q.Cancel, q.After))
 		p, err := do(ctx, c, q, wire.ReadProgress)
-		if changed += p.Changed; err != nil || p.Next == 0 {
+		changed += p.Changed
+		if err != nil || p.Next == 0 {
 			return changed, err
 		}
 		q.After, q.Last = p.Next, p.Last

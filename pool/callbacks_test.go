@@ -136,7 +136,8 @@ func TestHooksMayCallTheirOwnPool(t *testing.T) {
 		DialFunc: s.dial, Size: 2,
 		OnConnect: func(ctx context.Context, c *pool.Conn) error {
 			p.Put(c) // ignored, because c is not leased yet
-			if nested++; nested > 1 {
+			nested++
+			if nested > 1 {
 				return nil
 			}
 			other, err := p.Lease(ctx)

@@ -57,7 +57,8 @@ var firedCmds = sync.Pool{New: func() any { return new(firedCmd) }}
 func (f *firedCmd) load(cmd *Cmd) {
 	enc := append(f.cmd.args.Enc[:0], cmd.args.Enc...)
 	f.cmd.args, f.cmd.lookedUp = cmd.args, false
-	if f.cmd.args.Enc = enc; cmd.args.Extra != nil {
+	f.cmd.args.Enc = enc
+	if cmd.args.Extra != nil {
 		f.extra.Payloads = append(f.extra.Payloads[:0], cmd.args.Payloads()...)
 		f.extra.Invalid, f.cmd.args.Extra = cmd.args.Extra.Invalid, &f.extra
 	}

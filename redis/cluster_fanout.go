@@ -280,7 +280,8 @@ func (b *broadcast) outcome(ctx context.Context, targets []*member) ([]byte, err
 	var failed *member // the node whose error is the most informative
 	fates := map[carry.Fate]int{}
 	for _, m := range targets {
-		if fates[fdengine.FateOf(m.err)]++; m.err == nil {
+		fates[fdengine.FateOf(m.err)]++
+		if m.err == nil {
 			replies = append(replies, m.reply)
 		} else if failed == nil || codeOf(failed.err) == "NOTBUSY" || fdengine.FateOf(m.err) != carry.Answered {
 			failed = m
@@ -400,7 +401,8 @@ func (m *member) askView(ctx context.Context, b *broadcast) (v fanout.View, err 
 		for _, r := range shard.Slots {
 			n.Slots = append(n.Slots, [2]int{int(r.First), int(r.Last)})
 		}
-		if v.Nodes = append(v.Nodes, n); n.ID == m.id {
+		v.Nodes = append(v.Nodes, n)
+		if n.ID == m.id {
 			v.Self = n
 		}
 	}

@@ -52,7 +52,8 @@ func (r *router) target(announced string) (_ *node, exists bool) {
 	}
 	r.targets.Lock()
 	defer r.targets.Unlock()
-	if c = r.shards.Load().byAddr[addr]; c != nil { // a new slot map may have added addr by now
+	c = r.shards.Load().byAddr[addr]
+	if c != nil { // a new slot map may have added addr by now
 		return c, true
 	}
 	t := r.targets.byAddr[addr]

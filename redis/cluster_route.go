@@ -302,7 +302,8 @@ func (r *router) pipeline(ctx context.Context, call *retry.Record, cmds []*Cmd, 
 	}
 	if call.Start(); len(cmds) == 1 && !replicas { // there is nothing to group
 		master, err := r.nodeFor(cmds[0])
-		if errs[0] = err; err == nil {
+		errs[0] = err
+		if err == nil {
 			_ = master.sendBatch(ctx, call, r, cmds, nil, errs[:1])
 		}
 		return
@@ -311,7 +312,8 @@ func (r *router) pipeline(ctx context.Context, call *retry.Record, cmds []*Cmd, 
 	parts := make([]part, 0, min(len(cmds), len(shards.nodes)))
 	for i, cmd := range cmds {
 		master, err := r.nodeIn(shards, cmd)
-		if errs[i] = err; err != nil {
+		errs[i] = err
+		if err != nil {
 			continue
 		}
 		at := slices.IndexFunc(parts, func(p part) bool { return p.master == master })

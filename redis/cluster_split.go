@@ -164,7 +164,8 @@ func (s *splitCmd) merge() ([]byte, error) {
 		r := resp.NewReader(p.cmd.reply)
 		if frames == nil {
 			n, err := r.Int()
-			if sum += n; err != nil {
+			sum += n
+			if err != nil {
 				return nil, err
 			}
 			continue

@@ -139,7 +139,8 @@ func (m *wrappedScript) Verdict(frames []byte, maybe bool) fdengine.Verdict {
 		v := verdictOf(errorOf(x.queued[0]), "")
 		return fdengine.Verdict{Then: v.Then, Hint: v.Hint}
 	}
-	if m.oomAborted = x.cause != nil && x.cause.Code == "OOM" && !x.ran && !x.open; m.oomAborted {
+	m.oomAborted = x.cause != nil && x.cause.Code == "OOM" && !x.ran && !x.open
+	if m.oomAborted {
 		return failure.Later
 	}
 	return m.tx.Verdict(frames, maybe)

@@ -147,7 +147,8 @@ func (r RefusedWhole) Spec() fdengine.Spec {
 // did not run.
 func (r RefusedWhole) Verdict(frames []byte, _ bool) (v fdengine.Verdict) {
 	if e := errorOf(frames); e != nil {
-		if v = verdictOf(e, ""); v.Then == fdengine.Deliver {
+		v = verdictOf(e, "")
+		if v.Then == fdengine.Deliver {
 			return fdengine.Verdict{} // the error is not transient, so deliver it as the script's result
 		}
 		v.Ran = fdengine.RanNo

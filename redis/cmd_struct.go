@@ -35,7 +35,8 @@ func (c *Cmd) Fields(fieldsAndValues ...any) *Cmd {
 
 // fieldPairs returns the arguments of Cmd.Fields as alternating fields and values.
 func fieldPairs(fieldsAndValues []any) (pairs []any, err error) {
-	if pairs = fieldsAndValues; len(pairs) == 1 {
+	pairs = fieldsAndValues
+	if len(pairs) == 1 {
 		pairs, err = pairsOf(pairs[0])
 	}
 	switch {

@@ -116,7 +116,8 @@ func (t *Tx) AppendRequest(dst []byte) ([]byte, error) {
 
 // Preamble implements fdengine.Preambler: the server discards a transaction that lacks its EXEC.
 func (t *Tx) Preamble(request []byte) int {
-	if t.extended = len(request) != t.encoded; t.extended {
+	t.extended = len(request) != t.encoded
+	if t.extended {
 		return 0
 	}
 	return len(request) - 1

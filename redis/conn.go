@@ -319,7 +319,8 @@ func (c *core) watch(ctx context.Context, fn func(tx *Conn) error, keys []string
 	tx.single = true
 	err = fn(tx)
 	call := c.begin(nil)
-	if tx.txSent = false; tx.watches && tx.do(ctx, &call, Build("UNWATCH")) == nil {
+	tx.txSent = false
+	if tx.watches && tx.do(ctx, &call, Build("UNWATCH")) == nil {
 		tx.watches = false
 	}
 	return err

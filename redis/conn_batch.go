@@ -45,7 +45,8 @@ func (c *Conn) runBatch(ctx context.Context, cmds []*Cmd, errs []error) {
 	b := &connBatch{cmds: cmds}
 	err := c.run(ctx, b, 0)
 	for i, cmd := range cmds {
-		if errs[i] = err; err == nil {
+		errs[i] = err
+		if err == nil {
 			errs[i] = c.completed(cmd, c.decode(dedicatedCmd{cmd}, b.replies[i], 0))
 		}
 	}

@@ -19,7 +19,8 @@ import (
 // run sends cmd and decodes its reply. hold is how long the server may block before it replies; a
 // negative value means no limit.
 func (c *Conn) run(ctx context.Context, cmd fdengine.Command, hold time.Duration) (err error) {
-	if c.refusal = (fdengine.Verdict{}); c.closed {
+	c.refusal = fdengine.Verdict{}
+	if c.closed {
 		return failure.NotSent(fdengine.ErrClosed, nil)
 	}
 	l := c.node.leases
@@ -83,7 +84,8 @@ func (c *Conn) roundTrip(ctx context.Context, cmd fdengine.Command, hold time.Du
 		return c.failed(ctx, fate, err, cut)
 	}
 	err = c.decode(cmd, raw.Reply, skip)
-	if c.lost = cut; errors.As(err, new(*panics.Error)) {
+	c.lost = cut
+	if errors.As(err, new(*panics.Error)) {
 		c.lost = err
 	}
 	if r := resp.NewReader(raw.Reply); hold != 0 && ctx.Err() != nil && r.Null() {
@@ -120,7 +122,8 @@ func (c *Conn) drainPushes() error {
 // replyTimeout returns ReadTimeout plus hold, or a negative value for no limit.
 func (c *Conn) replyTimeout(hold time.Duration) time.Duration {
 	timeout := c.node.options.readTimeout()
-	if timeout += hold; hold < 0 || timeout < hold {
+	timeout += hold
+	if hold < 0 || timeout < hold {
 		return -1
 	}
 	return timeout
@@ -147,7 +150,8 @@ func (c *Conn) exchange(r *dial.Request, hold time.Duration) (skip int, fate car
 		ReadTimeout: timeout, WriteTimeout: c.node.options.writeTimeout(),
 		OnFrame: func(frame []byte) error {
 			seen.last = frame
-			if seen.i++; 0 < seen.i && seen.i <= skipped {
+			seen.i++
+			if 0 < seen.i && seen.i <= skipped {
 				skip += len(frame)
 			}
 			return nil

@@ -41,7 +41,8 @@ func TestOversizedValueReportsTheServersReason(t *testing.T) {
 
 func TestOwnTimeoutOutlastsReadTimeoutOnlyWhenLent(t *testing.T) {
 	so := scripted.Options{Script: func(_ *scripted.ServerConn, req scripted.Request) (a scripted.Action) {
-		switch a.Reply = []byte("+OK\r\n"); req.Verb() {
+		a.Reply = []byte("+OK\r\n")
+		switch req.Verb() {
 		case "SET":
 			a.Delay = 10 * time.Second
 		case "EXEC":

@@ -34,7 +34,8 @@ func (c *core) follow(ctx context.Context, call *retry.Record, f firstCommand) (
 		o := retry.Final(err)
 		if err == nil {
 			conn.lender = c.router
-			if o = f.attempt(ctx, call, conn); o.Err == nil {
+			o = f.attempt(ctx, call, conn)
+			if o.Err == nil {
 				return conn, nil
 			}
 		}
@@ -105,7 +106,8 @@ func (f *firstCommand) run(ctx context.Context, call *retry.Record, conn *Conn) 
 	// This error is overwritten below, unless a callback calls runtime.Goexit.
 	err = errNoReturn
 	defer func() {
-		if conn.asking = false; err != nil {
+		conn.asking = false
+		if err != nil {
 			conn.Close()
 		}
 	}()
@@ -113,7 +115,8 @@ func (f *firstCommand) run(ctx context.Context, call *retry.Record, conn *Conn) 
 	err = conn.do(ctx, call, cmd)
 	if m, ok := cmd.(*wrappedScript); ok && m.oomAborted {
 		var again bool
-		if again, err = call.Next(ctx, retry.NotRun(err, retry.Again)); again {
+		again, err = call.Next(ctx, retry.NotRun(err, retry.Again))
+		if again {
 			return conn.do(ctx, call, m.Cmd)
 		}
 	}

@@ -108,7 +108,8 @@ func (p *partedCmd) AppendRequest(dst []byte) ([]byte, error) {
 // DecodeReply implements fdengine.Command.
 func (p *partedCmd) DecodeReply(reply fdengine.Reply) error {
 	r := resp.NewReader(reply.Frame)
-	if p.unfinished = r.Null() && !p.earliest.IsZero() && time.Now().After(p.earliest); p.unfinished {
+	p.unfinished = r.Null() && !p.earliest.IsZero() && time.Now().After(p.earliest)
+	if p.unfinished {
 		return nil
 	}
 	return p.Cmd.DecodeReply(reply)

@@ -160,7 +160,8 @@ func (c *StreamConsumer) Reserve(ctx context.Context) (*Job, error) {
 	var err error
 	for failures := 0; c.ctx.Err() == nil && ctx.Err() == nil; failures++ {
 		var r *stream.Reservation
-		if r, err = c.state.Next(ctx); r != nil {
+		r, err = c.state.Next(ctx)
+		if r != nil {
 			return &Job{StreamEntry: StreamEntry(r.Entry), Deliveries: r.Deliveries, c: c, reservation: r}, nil
 		}
 		if codeOf(err) == "NOGROUP" {

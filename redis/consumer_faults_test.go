@@ -244,7 +244,8 @@ type lateRead struct {
 }
 
 func (l *lateRead) Blocking(ctx context.Context, cmd *Cmd) error {
-	switch l.reads++; l.reads {
+	l.reads++
+	switch l.reads {
 	case 1:
 		return &fdengine.CallError{Fate: carry.MaybeExecuted, Cause: io.EOF}
 	case 2:

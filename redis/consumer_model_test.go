@@ -303,7 +303,8 @@ func (w *modelWorker) Read(ctx context.Context, count int, block time.Duration) 
 	}); err != nil {
 		return nil, err
 	}
-	if w.prefetched = nil; len(entries) == 0 {
+	w.prefetched = nil
+	if len(entries) == 0 {
 		w.sleep(block)
 	}
 	for _, e := range entries {
@@ -320,7 +321,8 @@ func (w *modelWorker) Pending(ctx context.Context, r stream.Range) ([]stream.Pen
 		all, err := w.streamGroup.Pending(bg, stream.Range{From: r.From, To: r.To, Count: r.Count, Consumer: r.Consumer})
 		assert.NoError(w.t, err)
 		for _, p := range all {
-			if p.Idle = time.Since(w.jobs[p.ID].idleSince).Truncate(time.Millisecond); p.Idle >= r.MinIdle {
+			p.Idle = time.Since(w.jobs[p.ID].idleSince).Truncate(time.Millisecond)
+			if p.Idle >= r.MinIdle {
 				list = append(list, p)
 			}
 		}

@@ -64,7 +64,8 @@ func TestEveryClientNamesTheCauseOfAFailedDial(t *testing.T) {
 				t.Run(name+"/"+cause+"/"+limitName, func(t *testing.T) {
 					synctest.Test(t, func(t *testing.T) {
 						o := client.options
-						if o.TLS, o.Engine.MaxOutage = server.tls, limit.outage; o.MasterName != "" {
+						o.TLS, o.Engine.MaxOutage = server.tls, limit.outage
+						if o.MasterName != "" {
 							o.SentinelTLS = server.tls
 						}
 						o.DialFunc = func(context.Context, string, string) (net.Conn, error) {

@@ -314,8 +314,11 @@ func (c *core) dispatchScript(ctx context.Context, call *retry.Record, s *Script
 		var err error
 		if s.whole || cmd.class == carry.Replay {
 			err = c.dispatchCall(ctx, call, s.wrapIfRefusedWhole(cmd))
-		} else if err = c.dispatchCall(ctx, call, &Tx{cmds: []*Cmd{known, cmd}, timeout: cmd.timeout, fast: cmd.fast}); cmd.replied() {
-			err = cmd.err
+		} else {
+			err = c.dispatchCall(ctx, call, &Tx{cmds: []*Cmd{known, cmd}, timeout: cmd.timeout, fast: cmd.fast})
+			if cmd.replied() {
+				err = cmd.err
+			}
 		}
 		if !needsSource(err, known) {
 			return err

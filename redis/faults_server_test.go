@@ -78,7 +78,8 @@ func TestScanSurvivesReorderingOfMasters(t *testing.T) {
 	for key, err := range Keys(bg, c, "*") {
 		require.NoError(t, err)
 		delete(missing, key)
-		if seen++; seen == 1 {
+		seen++
+		if seen == 1 {
 			first := c.Masters()[0]
 			nodes.MoveSlots(0, 0, nodes.Master(0), nodes.Master(cluster.Slots-1))
 			c.router.refresher.Refresh("")

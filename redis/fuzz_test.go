@@ -79,7 +79,8 @@ func FuzzReply(f *testing.F) {
 			frame := rest[:n:n]
 			rest = rest[n:]
 			checkReply(t, p, frame, kind)
-			if frames = append(frames, frame); len(frames) >= 4 {
+			frames = append(frames, frame)
+			if len(frames) >= 4 {
 				checkTx(t, frames[len(frames)-4:])
 			}
 		}

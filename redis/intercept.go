@@ -197,7 +197,8 @@ func (h *hooks) newBatch(kind string, cmds []*Cmd) *Call {
 	}
 	call := &Call{Name: kind, Cmds: withoutNil(cmds), hooks: h}
 	call.key, _ = (&Tx{cmds: call.Cmds}).Key()
-	if cmds = call.Cmds; len(cmds) > 0 {
+	cmds = call.Cmds
+	if len(cmds) > 0 {
 		first := cmds[0].SafeName()
 		same := !slices.ContainsFunc(cmds, func(c *Cmd) bool { return c.SafeName() != first })
 		call.nameBatch(kind, len(cmds), first, same)

@@ -30,7 +30,8 @@ func (c *latePushes) Read(p []byte) (int, error) {
 		case err != nil:
 			return 0, err
 		case n > 0:
-			if c.scanned += n; kind != resp.Push {
+			c.scanned += n
+			if kind != resp.Push {
 				c.ready = c.scanned
 			}
 		case c.ready > 0:

@@ -46,7 +46,8 @@ func OverwritesRead(requests []byte) bool {
 		if err != nil || r.entry == nil {
 			return true
 		}
-		if requests = requests[n:]; len(all) > 0 || r.entry.IsRead() {
+		requests = requests[n:]
+		if len(all) > 0 || r.entry.IsRead() {
 			all = append(all, r)
 		}
 	}
@@ -124,7 +125,8 @@ func (n *node) newBatch(r *router, cmds []*Cmd) *nodeBatch {
 func (b *nodeBatch) release() {
 	b.peak = max(b.peak, len(b.cmds))
 	large := len(b.cmds) > maxPooledBatch || outsized(b.peak, len(b.cmds), attempt.PartCommands)
-	if b.node, b.routed, b.cmds = nil, nil, nil; !large {
+	b.node, b.routed, b.cmds = nil, nil, nil
+	if !large {
 		nodeBatches.Put(b)
 	}
 }

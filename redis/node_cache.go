@@ -59,7 +59,8 @@ func (t *trackedRead) Preamble(request []byte) int { return len(request) - 1 }
 // Verdict implements fdengine.Verdicter.
 func (t *trackedRead) Verdict(frames []byte, maybe bool) fdengine.Verdict {
 	v := t.tx.Verdict(frames, maybe)
-	if t.waited = v.Then == fdengine.RetryHere; v.Then == fdengine.Reroute {
+	t.waited = v.Then == fdengine.RetryHere
+	if v.Then == fdengine.Reroute {
 		// Do not let the engine follow the redirect: key tracking for this cache works only on this
 		// connection.
 		return fdengine.Verdict{}
@@ -72,7 +73,8 @@ func (t *trackedRead) DecodeReply(r fdengine.Reply) error {
 	t.cache.MarkSynced(t.version.Opaque)
 	if err := t.tx.DecodeReply(r); err != nil {
 		failed, ok := errors.AsType[*TxError](err)
-		if t.again = !ok || failed.Aborted && !t.waited; ok && failed.Aborted {
+		t.again = !ok || failed.Aborted && !t.waited
+		if ok && failed.Aborted {
 			t.fail(failed.Err)
 		}
 		return errorInside(r, t.err)

@@ -136,7 +136,8 @@ func (n *node) doIdentified(ctx context.Context, call *retry.Record, cmd *Cmd, n
 			return server, nil
 		}
 		o := retry.Final(err)
-		if call.Discarded = true; err == nil {
+		call.Discarded = true
+		if err == nil {
 			o = retry.Outcome{Err: scanInterrupted("the connection was lost before its server was identified"), Remedy: retry.Again}
 		}
 		if again, err := call.Next(ctx, o); !again {
@@ -181,7 +182,8 @@ type locatedCmd struct {
 // Verdict implements fdengine.Verdicter. It runs on the reader of each connection that replies.
 func (l *locatedCmd) Verdict(frames []byte, _ bool) fdengine.Verdict {
 	host := ""
-	if l.conn = l.master.pool.conn.Load(); l.conn != nil {
+	l.conn = l.master.pool.conn.Load()
+	if l.conn != nil {
 		host, _, _ = net.SplitHostPort(l.conn.Addr())
 	}
 	v := verdictOf(errorOf(frames), host)

@@ -136,7 +136,8 @@ func (p *trackingProtocol) Next(buf []byte) (n, need int, kind fdengine.Kind, er
 		return n, need, kind, err
 	}
 	at, scan := nested.Offset, resp.NewScanner(p.limits)
-	if n, need, _, err = scan.Next(buf[at:]); n == 0 { // the push is incomplete; the next call finds it at the same offset
+	n, need, _, err = scan.Next(buf[at:])
+	if n == 0 { // the push is incomplete; the next call finds it at the same offset
 		return 0, at + need, fdengine.KindReply, err
 	}
 	push := bytes.Clone(buf[at : at+n])

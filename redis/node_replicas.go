@@ -148,7 +148,8 @@ func (s *replicaSet) acquire(n int) (picked *replica) {
 	usable := 0
 	for _, r := range *s.members.Load() {
 		if r.serves() {
-			if usable++; rand.IntN(usable) == 0 {
+			usable++
+			if rand.IntN(usable) == 0 {
 				picked = r
 			}
 		}
@@ -211,7 +212,8 @@ func (s *replicaSet) check(ctx context.Context) {
 		// Require replicas to have reached the primary's replication offset of the previous check.
 		// Under steady writes, no replica would have reached the current offset.
 		now := replicationPointOf(info)
-		if now.at = asked; now.id != s.last.id {
+		now.at = asked
+		if now.id != s.last.id {
 			s.last = now
 		}
 		s.required.Store(new(s.last))
@@ -238,7 +240,8 @@ func (s *replicaSet) check(ctx context.Context) {
 	all.Wait()
 	// If some replicas that the primary reports as online are not usable, the slot map may not list
 	// them yet. Reload the map when that has happened 1, 2, 4, ... times in a row.
-	if s.missingChecks++; len(online) <= s.stats().Usable {
+	s.missingChecks++
+	if len(online) <= s.stats().Usable {
 		s.missingChecks = 0
 	} else if s.primary.owner != nil && s.missingChecks&(s.missingChecks-1) == 0 {
 		s.primary.backend.refresh()
@@ -280,7 +283,8 @@ func (s *replicaSet) currentAt(known time.Time, info []byte, asked time.Time) ti
 	// replica notices a stalled primary only after repl-timeout, and may still be catching up.
 	field := "master_last_io_seconds_ago"
 	if discover.InfoValue(info, "master_link_status") != "up" {
-		if field = "master_link_down_since_seconds"; s.last.id != "" {
+		field = "master_link_down_since_seconds"
+		if s.last.id != "" {
 			return known
 		}
 	}

@@ -122,7 +122,8 @@ func (q *infoQuery) start() {
 		return
 	}
 	if q.old == nil {
-		if q.old = new(command.Description); !q.node.catalog.Put(q.name, nil, q.old) {
+		q.old = new(command.Description)
+		if !q.node.catalog.Put(q.name, nil, q.old) {
 			return
 		}
 	}

@@ -17,7 +17,8 @@ import (
 func TestReplayWaitsUntilOnConnectSucceeds(t *testing.T) {
 	calls := 0
 	o := Options{OnConnect: func(ctx context.Context, c *Conn) error {
-		if calls++; calls == 2 || calls == 3 {
+		calls++
+		if calls == 2 || calls == 3 {
 			return errors.New("not yet")
 		}
 		return c.Do(ctx, NewCmd("SET", "ready", calls))

@@ -56,7 +56,8 @@ func TestOpenWaitsForAStartingServer(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	dials := 0
 	o.DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error) {
-		if dials++; dials == 2 {
+		dials++
+		if dials == 2 {
 			cancel()
 		}
 		return new(net.Dialer).DialContext(ctx, network, addr)

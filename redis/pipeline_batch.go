@@ -96,7 +96,8 @@ func (p *Pipeline) add(call *typedCall, result pendingResult) {
 		b.expandParts(o)
 	}
 	if err != nil || call.noop {
-		if b.unsent++; b.invalid == nil {
+		b.unsent++
+		if b.invalid == nil {
 			b.invalid = err
 		}
 	}
@@ -213,7 +214,8 @@ func (b *pipelineBatch) partsError() error {
 func (b *pipelineBatch) settle(atomic bool) (first error) {
 	b.settleParts()
 	b.settleCalls(b.errs)
-	if first = b.first; first != nil && b.anySent && !atomic {
+	first = b.first
+	if first != nil && b.anySent && !atomic {
 		first = fdengine.BatchError(first, nil)
 	}
 	b.release()
@@ -223,7 +225,8 @@ func (b *pipelineBatch) settle(atomic bool) (first error) {
 // sendParts sends the pre-encoded commands, to all their primaries at once.
 func (b *pipelineBatch) sendParts(ctx context.Context, target *commands, accepted func()) {
 	o, call := &target.settings, target.shared.begin(nil)
-	if call.Accepted = accepted; o.Timeout > 0 {
+	call.Accepted = accepted
+	if o.Timeout > 0 {
 		call.Start()
 	}
 	if b.exposes {
@@ -351,7 +354,8 @@ func (b *pipelineBatch) transact(ctx context.Context, target *commands, cmds []*
 	}
 	failed, _ := errors.AsType[*TxError](err)
 	for i, cmd := range cmds {
-		if b.errs[i] = err; failed != nil && !failed.Aborted && cmd.replied() {
+		b.errs[i] = err
+		if failed != nil && !failed.Aborted && cmd.replied() {
 			b.errs[i] = cmd.err
 		}
 	}
@@ -378,7 +382,8 @@ func (b *pipelineBatch) releaseCalls() {
 // release returns b to the pool. Its parts must have been released and its calls reset.
 func (b *pipelineBatch) release() {
 	size := max(b.count, b.names)
-	if b.peak = max(b.peak, size); size > maxPooledBatch || outsized(b.peak, size, attempt.PartCommands) {
+	b.peak = max(b.peak, size)
+	if size > maxPooledBatch || outsized(b.peak, size, attempt.PartCommands) {
 		return
 	}
 	// The reusable call b.scratch still holds a command: either the command could not be copied

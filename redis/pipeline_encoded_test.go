@@ -32,7 +32,8 @@ func playPipeline(t *testing.T, seed uint64, gated bool) (seen []string) {
 	var received []string
 	server := scripted.Options{Script: func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
 		received = append(received, fmt.Sprintf("%.20q %d", req.Args, len(strings.Join(req.Args, ""))))
-		if arrivals++; arrivals == victim+1 {
+		arrivals++
+		if arrivals == victim+1 {
 			return fault
 		}
 		return scripted.Action{}

@@ -161,7 +161,8 @@ func TestConnectHooksAndCompletionsStartPipelinesBeyondTheLimit(t *testing.T) {
 				}
 				returned.Store(true)
 			}
-			if inHook = callback; from == "completion" {
+			inHook = callback
+			if from == "completion" {
 				inHook = func() {}
 			}
 			require.NoError(t, r.Submit(bg, Ping(), runOnCompletion(func() {
@@ -201,7 +202,8 @@ func TestCallbacksStartPipelinesBeyondTheLimit(t *testing.T) {
 				returned.Store(true)
 			}
 			p := afterEach(r.Client, callback).Pipeline()
-			if onReply = func() {}; from == "reader" {
+			onReply = func() {}
+			if from == "reader" {
 				p, onReply = r.Pipeline(), callback
 			}
 			startMany(p, "k", 1)

@@ -28,7 +28,8 @@ import (
 // for keys of several slots. On a Conn, a Stream, a custom Doer or a replica it waits for all replies.
 func (p *Pipeline) Start(ctx context.Context) *StartedPipeline {
 	s := &StartedPipeline{pipeline: *p}
-	if p.batch = nil; s.pipeline.batch == nil {
+	p.batch = nil
+	if s.pipeline.batch == nil {
 		return s
 	}
 	queued := make(chan struct{}, 1)
@@ -131,7 +132,8 @@ func (s *StartedPipeline) Wait() error {
 	s.sending.Wait()
 	s.settled.Do(func() {
 		p := s.pipeline
-		if s.pipeline = (Pipeline{}); p.batch != nil && s.err == nil {
+		s.pipeline = Pipeline{}
+		if p.batch != nil && s.err == nil {
 			s.err = errPanicked // remains if a decoder panics
 			s.err = p.batch.settle(p.atomic)
 		}

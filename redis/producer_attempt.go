@@ -44,7 +44,8 @@ const (
 // attempt makes one attempt to send d. earlier is the number of previous attempts.
 func (s *sender) attempt(ctx context.Context, d *delivery, earlier int, now time.Time) laneOutcome {
 	deadline, t := d.call.Deadline(), d.turn
-	if d.turn = nil; !now.Before(deadline) {
+	d.turn = nil
+	if !now.Before(deadline) {
 		return failedAttempt(failure.NotSent(fdengine.ErrTimeout, context.DeadlineExceeded))
 	}
 	cmd := s.newBatchCmd(d, earlier, now)
@@ -77,7 +78,8 @@ func (s *sender) newBatchCmd(d *delivery, earlier int, now time.Time) *batchCmd 
 		Jobs: d.content.Jobs, Words: d.content.Words,
 		Fast: earlier == 0 && s.useFast(size, now), Script: s.script, Calls: d.calls,
 	}}
-	if cmd.refusals.sender = s; s.verb == lane.XAdd && d.batch != nil {
+	cmd.refusals.sender = s
+	if s.verb == lane.XAdd && d.batch != nil {
 		cmd.First, cmd.Layout = s.first, lane.Layout(d.batch.Widths())
 	}
 	cmd.spec = fdengine.Spec{
@@ -303,13 +305,15 @@ func (c *batchCmd) readScript(frame []byte) fdengine.Verdict {
 			command, inner = "EVAL", string(reply)
 		}
 		e := newServerError(resp.Error(inner))
-		if c.outcome = refusedAttempt(command, e); ours && c.outcome.Outcome != lane.Unavailable {
+		c.outcome = refusedAttempt(command, e)
+		if ours && c.outcome.Outcome != lane.Unavailable {
 			c.outcome.Outcome = lane.Refused
 		}
 		return verdictOf(e, "")
 	}
 	c.outcome = laneOutcome{}
-	switch c.outcome.Outcome, c.outcome.result = c.Parse(text); c.outcome.Outcome {
+	c.outcome.Outcome, c.outcome.result = c.Parse(text)
+	switch c.outcome.Outcome {
 	case lane.Applied:
 	case lane.Gone:
 		c.outcome.class = ErrLaneLost

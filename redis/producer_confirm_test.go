@@ -90,7 +90,8 @@ func TestProducerReportsUnconfirmedJobs(t *testing.T) {
 	canceled, sends := make(chan struct{}), 0
 	r.intercept(func(w producerRequest) bool {
 		if w.hasJobs() && strings.Contains(string(w.raw), "\nc.") {
-			if sends++; sends == 2 {
+			sends++
+			if sends == 2 {
 				cancel()
 				<-canceled
 				r.evict()

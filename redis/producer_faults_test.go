@@ -368,7 +368,8 @@ func TestProducerSurvivesCutsUnderLoad(t *testing.T) {
 		p := r.form.open(t, r.client, ProducerOptions{})
 		writes := 0
 		r.intercept(func(w producerRequest) bool {
-			if writes++; writes%8 != 0 {
+			writes++
+			if writes%8 != 0 {
 				return false
 			}
 			r.deliver(w)
@@ -409,7 +410,8 @@ func TestProducerWaitsOutADemotion(t *testing.T) {
 		r.do("REPLICAOF", host, port)
 		sends := 0
 		r.intercept(func(producerRequest) bool {
-			if sends++; sends == 3 {
+			sends++
+			if sends == 3 {
 				r.do("REPLICAOF", "NO", "ONE")
 				r.evict() // READONLY proves that the job was not added, so it may use a new deduplication key
 			}

@@ -88,7 +88,8 @@ func (m *producerModel) round() {
 	outcomes := make([]error, n)
 	for i := range n {
 		job := fmt.Sprintf("job%04d", first+i)
-		if m.jobs = append(m.jobs, job); i == n-1 {
+		m.jobs = append(m.jobs, job)
+		if i == n-1 {
 			_, outcomes[i] = m.push(ctx, job)
 		} else {
 			require.NoError(m.t, m.async(job, func(err error) { outcomes[i] = err }))

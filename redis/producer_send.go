@@ -279,7 +279,8 @@ func (s *sender) deliver(ctx context.Context, d *delivery) (next lane.Next) {
 		a := s.attempt(ctx, d, attempts, began)
 		// Limit the attempts of an empty test batch, since a proxy may disconnect at every WAIT.
 		if d.batch == nil && a.cause == groupwait.ErrDisconnected {
-			if cuts++; cuts > smallBudget {
+			cuts++
+			if cuts > smallBudget {
 				a.Last, a.class = true, fdengine.ErrBudget
 			}
 		}
@@ -308,7 +309,8 @@ func (s *sender) conclude(ctx context.Context, call *retry.Record, a *laneOutcom
 		return
 	}
 	waiting := a.Outcome != lane.Refused && a.Outcome != lane.Gone && a.Outcome != lane.Unknown
-	if a.Wait = s.keepsWaiting(call, a); a.Wait && !errors.Is(a.cause, fdengine.ErrUnavailable) {
+	a.Wait = s.keepsWaiting(call, a)
+	if a.Wait && !errors.Is(a.cause, fdengine.ErrUnavailable) {
 		// Keep ErrUnavailable in the cause, since ErrTimeout may later replace it as the error's
 		// class.
 		a.cause = fmt.Errorf("%w: %w", fdengine.ErrUnavailable, a.cause)
@@ -319,7 +321,8 @@ func (s *sender) conclude(ctx context.Context, call *retry.Record, a *laneOutcom
 	case closed:
 		a.Last = true
 	case call.Expired(time.Now()):
-		if a.Last = true; waiting {
+		a.Last = true
+		if waiting {
 			a.class = fdengine.ErrTimeout
 		}
 		if a.cause == context.DeadlineExceeded && before != nil {

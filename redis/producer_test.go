@@ -24,7 +24,8 @@ func TestProducerWritesWhatThePlainCommandsWould(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	for _, o := range []Options{{}, {Protocol: 2, DB: 3}} {
-		if o.Addr = s.Addr(); onCluster(t) {
+		o.Addr = s.Addr()
+		if onCluster(t) {
 			o.DB = 0
 		}
 		s.Text("FLUSHALL")

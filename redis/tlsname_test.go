@@ -35,7 +35,8 @@ func TestNodeCertificateMayNameTheNodeOrURLHost(t *testing.T) {
 	} {
 		o, err := ParseURL(tc.url)
 		require.NoError(t, err)
-		if o.TLS.RootCAs = x509.NewCertPool(); tc.trusted {
+		o.TLS.RootCAs = x509.NewCertPool()
+		if tc.trusted {
 			o.TLS.RootCAs = cert.Client.RootCAs
 		}
 		o.Addr, o.Addrs, o.MasterName = o.Addrs[1], nil, ""

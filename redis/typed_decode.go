@@ -164,7 +164,8 @@ func (d *decoder) textOrEmpty() string {
 // tuple reads the header of an array of at least n elements, and returns how many elements it has
 // beyond n.
 func (d *decoder) tuple(n int) (extra int) {
-	if extra = d.array() - n; extra < 0 {
+	extra = d.array() - n
+	if extra < 0 {
 		d.fail(&resp.TypeMismatch{Got: resp.TypeArray, Want: "a longer array"})
 	}
 	return extra

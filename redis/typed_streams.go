@@ -234,7 +234,8 @@ type XClaimed struct {
 
 func (d *decoder) xClaimed() (v XClaimed) {
 	extra := d.tuple(2)
-	if v.Next, v.Messages = d.text(), d.entries(); extra > 0 {
+	v.Next, v.Messages = d.text(), d.entries()
+	if extra > 0 {
 		v.Deleted = d.texts()
 	}
 	return v

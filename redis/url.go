@@ -72,7 +72,8 @@ func ParseURL(s string) (Options, error) {
 			}
 			o.Addrs, o.Addr = slices.Concat([]string{host}, more, q["addr"]), ""
 			if o.TLS != nil {
-				if o.tlsName = o.TLS.ServerName; q.Has("master_name") {
+				o.tlsName = o.TLS.ServerName
+				if q.Has("master_name") {
 					o.TLS.ServerName = "" // the host is a Sentinel, not the server
 				}
 			}

@@ -110,7 +110,8 @@ func enqueueDuring(tb testing.TB, who string, to destination, fault func() *test
 	}
 	for _, jobs := range acked {
 		for _, job := range jobs {
-			if h.Acked++; !present[job] {
+			h.Acked++
+			if !present[job] {
 				h.Lost++
 			}
 		}

@@ -66,7 +66,8 @@ func (s store) call(l load, key, value string) func(context.Context) error {
 	}
 	stored := false
 	return func(ctx context.Context) error {
-		if stored = !stored; stored {
+		stored = !stored
+		if stored {
 			return s.set(ctx, key, value)
 		}
 		got, err := s.get(ctx, key)

@@ -71,7 +71,8 @@ func startPipelines(ctx context.Context, c *redis.Client, key, value string, n, 
 			spin(spins)
 			p.Set(key, value)
 		}
-		if waits = append(waits, startOrExec(ctx, p)); len(waits) == maxStarted {
+		waits = append(waits, startOrExec(ctx, p))
+		if len(waits) == maxStarted {
 			first, waits = cmp.Or(first, waits[0]()), waits[1:]
 		}
 	}

@@ -124,7 +124,8 @@ func (s *jetStream) readRest(ctx context.Context, l *ledger) (err error) {
 			return err // may be nil; missing jobs are reported later, when l is checked
 		}
 		before := l.missing()
-		if err = s.fetch(ctx, l); l.missing() < before {
+		err = s.fetch(ctx, l)
+		if l.missing() < before {
 			progress = time.Now()
 		} else {
 			// No progress; JetStream may be electing a leader for the consumer.

@@ -115,7 +115,8 @@ func plan() (systems []string, backlogs []int, err error) {
 	if flag.NArg() > 0 || *rounds < 0 || *sample < 1 {
 		return nil, nil, errors.New("want only flags, and a positive -rounds and -sample")
 	}
-	if systems = []string{jobdName, jetStreamName}; *baseline != "" {
+	systems = []string{jobdName, jetStreamName}
+	if *baseline != "" {
 		systems = slices.Insert(systems, 1, baselineName)
 	}
 	if *only != "" {

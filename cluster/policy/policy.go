@@ -171,7 +171,8 @@ type Pool struct {
 // piece of work. ok is false if none is left.
 func PickNext(p Pool, attempted []int) (member int, ok bool) {
 	for i := range p.Size {
-		if member = (p.First + i) % p.Size; !slices.Contains(attempted, member) {
+		member = (p.First + i) % p.Size
+		if !slices.Contains(attempted, member) {
 			return member, true
 		}
 	}

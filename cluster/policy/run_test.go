@@ -58,7 +58,8 @@ func TestRunFailsOverAccordingToMode(t *testing.T) {
 func TestRunStopsOnSetupError(t *testing.T) {
 	tries := 0
 	o, err := policy.Run(t.Context(), policy.Pool{Size: 3}, policy.Always, func(int) (policy.Result, policy.Reason, error) {
-		if tries++; tries == 2 {
+		tries++
+		if tries == 2 {
 			return policy.Result{}, 0, errFailed
 		}
 		return policy.Result{Err: errFailed}, 0, nil

@@ -88,7 +88,8 @@ func TestTransactionsAndSubscriptionsOfGoRedisWork(t *testing.T) {
 					_, err = tx.TxPipelined(ctx, func(p goredis.Pipeliner) error { return p.Set(ctx, "n", n+1, 0).Err() })
 					return err
 				}, "n")
-				if done = err == nil; !done {
+				done = err == nil
+				if !done {
 					require.ErrorIs(t, err, goredis.TxFailedErr)
 				}
 			}

@@ -72,7 +72,8 @@ func addPoints[N int64 | float64](to map[string]float64, of metricdata.Metrics) 
 	case metricdata.Gauge[N]:
 		points = data.DataPoints
 	case metricdata.Sum[N]:
-		if kind, points = "updown", data.DataPoints; data.IsMonotonic {
+		kind, points = "updown", data.DataPoints
+		if data.IsMonotonic {
 			kind = "counter"
 		}
 	}

@@ -86,7 +86,8 @@ func eachLine(in io.Reader, f func(number int, line []byte) error) error {
 		case number == 1:
 			line = bytes.TrimPrefix(line, []byte("\ufeff")) // a byte order mark
 		}
-		if line = bytes.TrimRight(line, "\r\n"); len(line) > 0 {
+		line = bytes.TrimRight(line, "\r\n")
+		if len(line) > 0 {
 			if err := f(number, line); err != nil {
 				return fmt.Errorf("line %d: %w", number, err)
 			}

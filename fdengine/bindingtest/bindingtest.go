@@ -121,7 +121,8 @@ func Run[C io.Closer](ctx context.Context, c Config[C]) error {
 		}
 	}
 	for _, side := range []side{request, reply} {
-		if t.suspect = "Spec.Frames and Preamble"; side == reply {
+		t.suspect = "Spec.Frames and Preamble"
+		if side == reply {
 			t.suspect = "Spec.Class"
 		}
 		for at, reached := 0, true; reached; at++ {
@@ -276,7 +277,8 @@ func (t *tester[C]) stress() error {
 					if started.Add(1)%cutEvery == 1 {
 						nw.arm([]side{request, reply}[mathrand.IntN(2)], mathrand.IntN(maxOffset))
 					}
-					if own[i].mayFail = true; mathrand.IntN(4) == 0 {
+					own[i].mayFail = true
+					if mathrand.IntN(4) == 0 {
 						own[i].canceledBy = nw
 					}
 					t.do(client, &own[i])
@@ -302,7 +304,8 @@ func (t *tester[C]) cut(s side, at int) (reached bool, err error) {
 		t.do(client, &calls[0])
 		succeeded = calls[0].err == nil
 		var cut bool
-		if cut, retried = nw.state(); cut {
+		cut, retried = nw.state()
+		if cut {
 			t.do(client, &calls[1])
 		} else { // stay armed, to notice the rest of a reply that the client did not wait for
 			calls[0].mayFail, calls[1].key = false, ""
@@ -311,7 +314,8 @@ func (t *tester[C]) cut(s side, at int) (reached bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	if reached, _ = nw.state(); reached && s == reply && succeeded && !retried {
+	reached, _ = nw.state()
+	if reached && s == reply && succeeded && !retried {
 		return true, errors.New("the command succeeded without the rest of its reply (check Protocol.Next and Spec.Frames)")
 	}
 	return reached, nil

@@ -68,7 +68,8 @@ type lines struct{ eager bool }
 func (lines) Verdict([]byte, bool) fdengine.Verdict { return fdengine.Verdict{} }
 
 func (p lines) Next(buf []byte) (n, need int, kind fdengine.Kind, err error) {
-	if n = bytes.IndexByte(buf, '\n') + 1; n == 0 && p.eager {
+	n = bytes.IndexByte(buf, '\n') + 1
+	if n == 0 && p.eager {
 		n = len(buf)
 	}
 	return n, max(n, len(buf)+1), fdengine.KindReply, nil

@@ -152,7 +152,8 @@ func (c *conn) relayReplies() {
 	buf := make([]byte, 16<<10)
 	for c.readErr == nil {
 		var n int
-		if n, c.readErr = c.socket.Read(buf); n == 0 {
+		n, c.readErr = c.socket.Read(buf)
+		if n == 0 {
 			continue
 		}
 		allowed, size := c.network.admit(c, reply, n), len(buf)

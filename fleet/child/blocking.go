@@ -26,7 +26,8 @@ func (b blocking) Read(p []byte) (int, error) {
 func (b blocking) Write(p []byte) (written int, err error) {
 	for {
 		n, err := b.f.Write(p[written:])
-		if written += n; !b.retry(err, unix.POLLOUT) {
+		written += n
+		if !b.retry(err, unix.POLLOUT) {
 			return written, err
 		}
 	}

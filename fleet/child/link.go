@@ -203,7 +203,8 @@ type tail []byte
 
 func (t *tail) add(b []byte) {
 	const most = 4096
-	if *t = append(*t, b[max(0, len(b)-most):]...); len(*t) > most {
+	*t = append(*t, b[max(0, len(b)-most):]...)
+	if len(*t) > most {
 		*t = append((*t)[:0], (*t)[len(*t)-most:]...)
 	}
 }

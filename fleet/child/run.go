@@ -121,7 +121,8 @@ func (p *program) wait(exited <-chan struct{}, startup time.Duration, signals <-
 			}
 			return timedOut
 		case <-late:
-			if timedOut = p.outputState.CompareAndSwap(noOutput, startupExpired); timedOut {
+			timedOut = p.outputState.CompareAndSwap(noOutput, startupExpired)
+			if timedOut {
 				p.signal(syscall.SIGTERM)
 				kill = time.After(killAfter)
 			}

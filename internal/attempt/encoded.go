@@ -112,7 +112,8 @@ func (r *Requests) Contiguous(i int) (request []byte, ok bool) {
 // far larger than their content.
 func (r *Requests) Reset() {
 	const small, patience = 64 << 10, 64
-	if r.oversized++; cap(r.Bytes) <= max(small, 8*len(r.Bytes)) {
+	r.oversized++
+	if cap(r.Bytes) <= max(small, 8*len(r.Bytes)) {
 		r.oversized = 0
 	} else if r.oversized == patience {
 		*r = Requests{}

@@ -32,7 +32,8 @@ func check(text []byte, levels int) error {
 // skipValue returns what follows the value at the start of text and the space around it. ok is false
 // if that value is malformed (RFC 8259), or nests more than levels deep.
 func skipValue(text []byte, levels int) (rest []byte, ok bool) {
-	if text = skipSpace(text); len(text) == 0 {
+	text = skipSpace(text)
+	if len(text) == 0 {
 		return nil, false
 	}
 	switch text[0] {
@@ -59,12 +60,14 @@ func skipMembers(text []byte, closing byte, levels int) (rest []byte, ok bool) {
 	if levels < 0 {
 		return nil, false
 	}
-	if text = skipSpace(text); starts(text, closing) {
+	text = skipSpace(text)
+	if starts(text, closing) {
 		return text[1:], true
 	}
 	for {
 		if closing == '}' {
-			if text = skipSpace(text); !starts(text, '"') {
+			text = skipSpace(text)
+			if !starts(text, '"') {
 				return nil, false
 			}
 			if text, ok = skipValue(text, 0); !ok || !starts(text, ':') {
@@ -113,7 +116,8 @@ func skipNumber(text []byte) (rest []byte, ok bool) {
 		text, ok = skipDigits(text[1:])
 	}
 	if hasExponent := starts(text, 'e') || starts(text, 'E'); ok && hasExponent {
-		if text = text[1:]; starts(text, '+') || starts(text, '-') {
+		text = text[1:]
+		if starts(text, '+') || starts(text, '-') {
 			text = text[1:]
 		}
 		text, ok = skipDigits(text)

@@ -33,7 +33,8 @@ func Unescape(text []byte) (r rune, size int) {
 		n, _ := strconv.ParseUint(string(text[at+2:at+6]), 16, 16)
 		return rune(n)
 	}
-	if r = unit(0); utf16.IsSurrogate(r) && bytes.HasPrefix(text[6:], []byte(`\u`)) {
+	r = unit(0)
+	if utf16.IsSurrogate(r) && bytes.HasPrefix(text[6:], []byte(`\u`)) {
 		if pair := utf16.DecodeRune(r, unit(6)); pair != utf8.RuneError {
 			return pair, 12
 		}

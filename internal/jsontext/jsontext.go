@@ -128,7 +128,8 @@ func appendFloat(dst []byte, f float64, bits int) ([]byte, error) {
 		return dst, fmt.Errorf("JSON has no number %v", f)
 	}
 	start := len(dst)
-	if dst = strconv.AppendFloat(dst, f, 'g', -1, bits); !bytes.ContainsAny(dst[start:], ".e") {
+	dst = strconv.AppendFloat(dst, f, 'g', -1, bits)
+	if !bytes.ContainsAny(dst[start:], ".e") {
 		dst = append(dst, ".0"...)
 	}
 	return dst, nil

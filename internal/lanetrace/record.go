@@ -88,7 +88,8 @@ func succeeded(frames string, jobs int) (ok []bool) {
 		header, rest, whole := strings.Cut(frames[1:], "\r\n")
 		if kind == '$' || kind == '!' {
 			size, err := strconv.Atoi(header)
-			if whole = err == nil && size >= 0 && size+2 <= len(rest); whole {
+			whole = err == nil && size >= 0 && size+2 <= len(rest)
+			if whole {
 				rest = rest[size+2:]
 			}
 		}

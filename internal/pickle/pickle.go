@@ -82,7 +82,8 @@ func appendString(dst, text []byte) (_ []byte, size int) {
 		}
 		dst = append(dst, text[size:size+plain]...)
 		r, n := jsontext.Unescape(text[size+plain:])
-		if size += plain + n; utf16.IsSurrogate(r) { // pickle encodes half a pair as if it were a character
+		size += plain + n
+		if utf16.IsSurrogate(r) { // pickle encodes half a pair as if it were a character
 			dst = append(dst, 0xe0|byte(r>>12), 0x80|byte(r>>6)&0x3f, 0x80|byte(r)&0x3f)
 		} else {
 			dst = utf8.AppendRune(dst, r)

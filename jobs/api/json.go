@@ -14,7 +14,8 @@ func members(object []byte) iter.Seq2[string, []byte] {
 	return func(yield func(string, []byte) bool) {
 		for key, rest := nextValue(object[1:]); len(key) > 0; key, rest = nextValue(rest) {
 			var value []byte
-			if value, rest = nextValue(rest); !yield(unquote(key), value) {
+			value, rest = nextValue(rest)
+			if !yield(unquote(key), value) {
 				return
 			}
 		}

@@ -102,14 +102,16 @@ func (l *leaser) poll(ctx context.Context, c *jobs.Client, share *membudget.Shar
 	}
 	for deadline := time.Now().Add(q.Wait); ; {
 		left, limit := time.Until(deadline), room.Limit{Bytes: membudget.Small}
-		if q.Wait = max(0, min(left, pollStep)); share.Held() > 0 {
+		q.Wait = max(0, min(left, pollStep))
+		if share.Held() > 0 {
 			q.Wait, limit = 0, room.Limit{Bytes: share.Held(), Wait: pollStep}
 		}
 		next := time.Now().Add(q.Wait) // avoids a busy loop if requests on two API servers supersede each other
 		err := l.conns.limited(ctx, limit, send)
 		if errors.Is(err, room.ErrUnknown) { // assume the largest reply, and do not hold its memory while waiting for work
 			q.Wait, next = 0, time.Now().Add(min(left, l.pollPause()))
-			if err = room.Refuse(largestLease(q.Count)); share.TrySet(largestLease(q.Count)) {
+			err = room.Refuse(largestLease(q.Count))
+			if share.TrySet(largestLease(q.Count)) {
 				err = send(ctx)
 			}
 		}

@@ -150,7 +150,8 @@ func (in *input) readPairs(kind, encoded string) error {
 // object or a form.
 func (in *input) readStrayBody() error {
 	body, err := io.ReadAll(io.LimitReader(in.request.Body, maxStrayBody))
-	switch body = trimJSON(body); {
+	body = trimJSON(body)
+	switch {
 	case err != nil || isEmptyBody(body):
 		return err
 	case !in.tolerates(bodyField):

@@ -146,7 +146,8 @@ func FuzzSplittingAgreesWithPackageJSON(f *testing.F) {
 		f.Add([]byte(seed))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if b = trimJSON(b); !json.Valid(b) || !isUnicode(b) {
+		b = trimJSON(b)
+		if !json.Valid(b) || !isUnicode(b) {
 			return
 		}
 		switch b[0] {

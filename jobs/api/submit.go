@@ -132,7 +132,8 @@ func readBatch(r *http.Request) (array []byte, count int, _ error) {
 		return nil, 0, bad(errors.New("jobs: want an array of jobs"))
 	}
 	for range elements(q.Jobs) {
-		if count++; count > maxBatch {
+		count++
+		if count > maxBatch {
 			return nil, 0, errBatchTooLong
 		}
 	}
@@ -179,7 +180,8 @@ func (s service) submitBatch(r *http.Request) (int, any, error) {
 			if q.Replace {
 				next.Replace = requestid.Derive(q.RequestID, "replace") // as in Client.Replace
 			}
-			if positions = append(positions, i); !yield(next) {
+			positions = append(positions, i)
+			if !yield(next) {
 				return
 			}
 		}

@@ -56,7 +56,8 @@ func readBody(w http.ResponseWriter, r *http.Request, limit int64, share *membud
 		}
 		for body = append(make([]byte, 0, size), body...); len(body) < size; {
 			n, err := share.Read(from, body[len(body):size], size-len(body), deadlines.interruptRead)
-			if body = body[:len(body)+n]; err == io.EOF {
+			body = body[:len(body)+n]
+			if err == io.EOF {
 				return body, nil
 			} else if err != nil {
 				return nil, err
@@ -80,7 +81,8 @@ func newDeadlines(w http.ResponseWriter, r *http.Request) *deadlines {
 // extend moves the connection's read and write deadlines later by waited, so that time spent
 // waiting for memory does not count against the server's timeouts.
 func (d *deadlines) extend(waited time.Duration) {
-	if d.start = d.start.Add(waited); d.server == nil {
+	d.start = d.start.Add(waited)
+	if d.server == nil {
 		return
 	}
 	if timeout := d.server.ReadTimeout; timeout > 0 {

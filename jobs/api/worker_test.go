@@ -262,7 +262,8 @@ func TestPythonExampleFallsBackAfter501(t *testing.T) {
 	newer := regexp.MustCompile(`/snooze|/release|"retry_after_ms"|"retry": false|"p", "q"`)
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
-		if r.Body = io.NopCloser(bytes.NewReader(body)); newer.MatchString(r.URL.Path + string(body)) {
+		r.Body = io.NopCloser(bytes.NewReader(body))
+		if newer.MatchString(r.URL.Path + string(body)) {
 			respond(w, r, 0, nil, wire.Unsupported)
 		} else {
 			f.h.ServeHTTP(w, r)

@@ -99,7 +99,8 @@ func (b *Batch) Admit(term uint64, q wire.Submit) (err error) {
 			a.term, a.surveyed = term, a.applied
 		}
 		b.refreshLocked()
-		if over = b.reserveLocked(q); over == nil {
+		over = b.reserveLocked(q)
+		if over == nil {
 			return nil
 		}
 	}
@@ -107,7 +108,8 @@ func (b *Batch) Admit(term uint64, q wire.Submit) (err error) {
 		return err
 	}
 	n.admission.refused[over.limit].Add(1)
-	if a.refusedAt = time.Now(); time.Since(a.warned) > refusalInterval {
+	a.refusedAt = time.Now()
+	if time.Since(a.warned) > refusalInterval {
 		a.warned = a.refusedAt
 		n.o.Log.Warn("refusing new jobs", "reason", over.String())
 	}

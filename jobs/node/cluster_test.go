@@ -166,7 +166,8 @@ func (c *cluster) leader() (n *Node) {
 	c.t.Helper()
 	c.until(func() bool {
 		for addr := range c.dirs {
-			if n = c.node(addr); n != nil && n.Term() != 0 {
+			n = c.node(addr)
+			if n != nil && n.Term() != 0 {
 				return true
 			}
 		}

@@ -101,7 +101,8 @@ func (m *machine) relocate(moves *store.Moves, after uint64) (next uint64, more 
 	if m.lineage != moves.From {
 		return 0, false
 	}
-	if next = m.state.Relocate(after, moves.Apply); next == 0 {
+	next = m.state.Relocate(after, moves.Apply)
+	if next == 0 {
 		m.lineage = moves.To
 	}
 	return next, next != 0

@@ -148,7 +148,8 @@ func (n *Node) goneForQuorum(ctx context.Context, leader string) bool {
 	votes := 0
 	for range voters {
 		if err := <-answers; err == nil || errors.Is(err, wire.NoMaster) { // version 1 nodes refuse GONE with NoMaster, which counts as agreement
-			if votes++; votes > len(voters)/2 {
+			votes++
+			if votes > len(voters)/2 {
 				return true
 			}
 		}

@@ -148,7 +148,8 @@ func (n *Node) reportFollowers(ctx context.Context) {
 		for _, f := range n.Followers() {
 			state := states[f.Addr]
 			changed := state.report(string(f.state()), 500*time.Millisecond)
-			if states[f.Addr] = state; !changed {
+			states[f.Addr] = state
+			if !changed {
 				continue
 			}
 			if f.state() != peer.OK {

@@ -44,12 +44,14 @@ func (n *Node) countVoters(answers map[string]peer.Info) (c voterCount) {
 		if s.ID == n.id() {
 			a, answered = n.info(), true
 		}
-		switch c.all++; {
+		c.all++
+		switch {
 		case !answered:
 		case a.Node != string(s.ID):
 			c.replaced = append(c.replaced, addr)
 		default:
-			if c.up++; a.Stalled {
+			c.up++
+			if a.Stalled {
 				c.stalled = append(c.stalled, addr)
 			}
 		}

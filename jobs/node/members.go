@@ -170,7 +170,8 @@ func (n *Node) remove(ctx context.Context, id raft.ServerID) error {
 			if s.ID == id {
 				continue
 			}
-			if voters++; answers[s.ID].Node != "" && !answers[s.ID].Stalled && !n.followerStalled(s.ID, n.leading.Load()) {
+			voters++
+			if answers[s.ID].Node != "" && !answers[s.ID].Stalled && !n.followerStalled(s.ID, n.leading.Load()) {
 				reachable++
 			}
 		}

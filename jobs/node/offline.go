@@ -78,7 +78,8 @@ func replay(s *store.Store) (_ *queue.State, sum Summary, err error) {
 		} else if err != nil {
 			return nil, sum, err
 		}
-		switch sum.Term, sum.Index = l.Term, l.Index; l.Type {
+		sum.Term, sum.Index = l.Term, l.Index
+		switch l.Type {
 		case raft.LogCommand:
 			m.Apply(&l)
 		case raft.LogConfiguration:

@@ -110,7 +110,8 @@ func (n *Node) info() peer.Info {
 		Version: rules.Newest, Origin: id.Origin, Founders: id.Founders, Unfit: n.full.Load() || n.closing.Load(),
 		Capacity: new(n.capacity()),
 	}}
-	if i.Stalled = n.diskStall() != nil; i.Stalled {
+	i.Stalled = n.diskStall() != nil
+	if i.Stalled {
 		i.Unfit = true
 	}
 	if id.Cluster == "" {

@@ -21,7 +21,8 @@ func (n *Node) adaptTimeouts() {
 	term, timeout := r.CurrentTerm(), n.o.Failover
 	for pause(n.ctx, tickInterval) {
 		previous, next := term, timeout
-		if term = r.CurrentTerm(); n.leader() != "" {
+		term = r.CurrentTerm()
+		if n.leader() != "" {
 			next = n.o.Failover
 		} else if term != previous {
 			next = min(2*timeout, maxElectionSteps*n.stallLimit())

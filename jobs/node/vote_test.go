@@ -74,7 +74,8 @@ func (f *powerCutter) inject(op errorfs.Op) error {
 	if op.Kind.ReadOrWrite() != errorfs.OpIsWrite {
 		return nil
 	}
-	if f.left--; f.left == 0 {
+	f.left--
+	if f.left == 0 {
 		f.after = f.disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 50 * f.rnd.IntN(3), RNG: f.rnd})
 	}
 	if f.after != nil {
@@ -112,7 +113,8 @@ func TestAnElectionSurvivesACrashAtEveryWrite(t *testing.T) {
 						c.node(candidate).transport.Campaign()
 						time.Sleep(4 * tickInterval)
 					})
-					if crashed = after != nil; !crashed {
+					crashed = after != nil
+					if !crashed {
 						require.NotZero(t, c.node(candidate).Term())
 						require.Greater(t, write, 6, "a term, a vote and an entry are written and synced")
 						return

@@ -25,13 +25,16 @@ func (s *State) bulk(q wire.Bulk) wire.Progress {
 	p, all := wire.Progress{Last: cmp.Or(q.Last, s.last)}, &s.byState[anyState]
 	stop := cmp.Or(all.skip(q.After, bulkVisits), none) // the first job of the next step
 	for at, rest := q.After, s.jobs; ; {
-		if at = min(cmp.Or(first.next(at), none), cmp.Or(second.next(at), none)); at >= stop || at > p.Last {
+		at = min(cmp.Or(first.next(at), none), cmp.Or(second.next(at), none))
+		if at >= stop || at > p.Last {
 			break
 		}
-		if rest = seek(rest, at); change(rest[0].id) != nil {
+		rest = seek(rest, at)
+		if change(rest[0].id) != nil {
 			continue
 		}
-		if p.Changed++; p.Changed == bulkChanges {
+		p.Changed++
+		if p.Changed == bulkChanges {
 			stop = cmp.Or(all.next(at), none)
 		}
 	}

@@ -66,7 +66,8 @@ func (s *State) advance(c *capture) {
 		} else {
 			c.add(rest[0])
 		}
-		if c.done = at; len(rest) > 0 && rest[0].index == at {
+		c.done = at
+		if len(rest) > 0 && rest[0].index == at {
 			rest = rest[1:]
 		}
 	}

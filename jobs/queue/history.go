@@ -28,7 +28,8 @@ func (s *State) stamp() int64 {
 
 // countFailure records that the job's latest run has failed. A stored output stays on disk.
 func (s *State) countFailure(j *job, output []byte, reason string) {
-	if j.queue.Failures++; s.version < 4 {
+	j.queue.Failures++
+	if s.version < 4 {
 		return
 	}
 	x := j.editExtras()
@@ -79,7 +80,8 @@ func (s *State) setRetrying(j *job, is bool) {
 		return
 	}
 	q, since := j.queue, j.viewExtras().failingSince
-	if j.edit().retrying = is; is {
+	j.edit().retrying = is
+	if is {
 		q.Retrying++
 		s.retrying.add(j.index)
 		q.retrying.add(j.index)

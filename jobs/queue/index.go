@@ -44,7 +44,8 @@ func (s *indexSet) search(n uint64) (run, at int) {
 	if first := s.runs[0]; len(first) > 0 && first[0].base >= n { // fast path: jobs are mostly removed at the front
 		return 0, 0
 	}
-	if run = len(s.runs) - 1; run > 0 && s.runs[run][0].base > n {
+	run = len(s.runs) - 1
+	if run > 0 && s.runs[run][0].base > n {
 		run = sort.Search(run, func(i int) bool { return s.runs[i+1][0].base > n })
 	}
 	words := s.runs[run]
@@ -82,10 +83,12 @@ func (s *indexSet) remove(n uint64) {
 	if at == len(words) || words[at].base != n&^63 {
 		return
 	}
-	if words[at].bits &^= 1 << (n & 63); words[at].bits != 0 {
+	words[at].bits &^= 1 << (n & 63)
+	if words[at].bits != 0 {
 		return
 	}
-	switch words = slices.Delete(words, at, at+1); {
+	words = slices.Delete(words, at, at+1)
+	switch {
 	case len(words) == 0 && len(s.runs) > 1:
 		s.runs = slices.Delete(s.runs, run, run+1)
 	case len(words) < cap(words)/8:
@@ -138,7 +141,8 @@ func (s *indexSet) previous(before uint64) uint64 {
 				return w.base + uint64(bits.Len64(w.bits)) - 1
 			}
 		}
-		if run--; run < 0 {
+		run--
+		if run < 0 {
 			return 0
 		}
 	}

@@ -88,7 +88,8 @@ func TestListVisitsOnlyItsMatches(t *testing.T) {
 // scanStep computes the expected result of a bulk step by scanning all jobs. This is the version 3
 // rule, which every replica must follow.
 func scanStep(s *State, q wire.Bulk) (p wire.Progress) {
-	if p.Last = cmp.Or(q.Last, s.last); !q.Cancel {
+	p.Last = cmp.Or(q.Last, s.last)
+	if !q.Cancel {
 		q.State = wire.Failed
 	}
 	visited := 0

@@ -98,7 +98,8 @@ func (j *job) edit() *details {
 
 // setDetails replaces the details with a copy of d.
 func (j *job) setDetails(d details) {
-	if j.details = nil; d != (details{}) {
+	j.details = nil
+	if d != (details{}) {
 		*j.edit() = d
 	}
 }
@@ -192,7 +193,8 @@ func (s *State) setState(j *job, to state) {
 	s.unfinished += q.Waiting + q.Running
 	s.byState.change(j.index, j.state, to)
 	q.byState.change(j.index, j.state, to)
-	if j.state = to; !j.hasEnded() {
+	j.state = to
+	if !j.hasEnded() {
 		j.ended = 0
 	}
 	if from == running {

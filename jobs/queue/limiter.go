@@ -51,7 +51,8 @@ func (s *State) setLimits(q wire.Limit) error {
 		s.limits[q.Queue] = &limit{QueueLimits: q.QueueLimits}
 	default:
 		last := l.next - l.interval() // the new interval is measured from the latest start
-		if l.QueueLimits = q.QueueLimits; l.Rate == 0 || last <= 0 {
+		l.QueueLimits = q.QueueLimits
+		if l.Rate == 0 || last <= 0 {
 			l.next = 0
 		} else {
 			l.next = last + l.interval()
@@ -131,7 +132,8 @@ func (s *State) setTime(now int64) {
 			l.next = max(0, l.next+gap*nanosPerMilli)
 		}
 	}
-	if s.now = now; !s.refillDue(now) {
+	s.now = now
+	if !s.refillDue(now) {
 		return
 	}
 	s.refillAt = math.MaxInt64

@@ -57,7 +57,8 @@ func TestARateIsReachedAndNotExceeded(t *testing.T) {
 				r.restart()
 				r.pass(-time.Hour)
 			}
-			if r.at = r.at.Add(50 * time.Millisecond); r.Overdue(r.at) {
+			r.at = r.at.Add(50 * time.Millisecond)
+			if r.Overdue(r.at) {
 				r.apply()
 			}
 		}

@@ -49,7 +49,8 @@ func ParseLocal(b []byte, storage Storage) (*Snapshot, error) {
 		return nil, errors.New("checksum mismatch")
 	}
 	d, c := decoder{data: b[:end]}, &Snapshot{storage: storage}
-	if c.version = int(d.int()); c.version > rules.Newest {
+	c.version = int(d.int())
+	if c.version > rules.Newest {
 		return nil, newer(int64(c.version), rules.Newest)
 	}
 	c.now, c.last, c.horizon, c.rewound, c.jobs = d.int(), uint64(d.int()), d.int(), d.int(), int(d.int())

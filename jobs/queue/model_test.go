@@ -56,7 +56,8 @@ func (m *model) end(j *modelJob, state wire.State) {
 }
 
 func (m *model) wait(j *modelJob, until time.Time) {
-	if j.State, j.readyAt, j.ready, j.Ended = wire.Waiting, until, (time.Time{}), (time.Time{}); !until.After(m.now) {
+	j.State, j.readyAt, j.ready, j.Ended = wire.Waiting, until, (time.Time{}), (time.Time{})
+	if !until.After(m.now) {
 		j.ready = m.now
 	}
 	if j.snoozed && !j.ready.IsZero() {
@@ -68,7 +69,8 @@ func (m *model) wait(j *modelJob, until time.Time) {
 // fail records a failed run, and reports whether the job has tries left.
 func (m *model) fail(j *modelJob, output string) bool {
 	j.Errors = append(j.Errors, wire.RunError{Run: j.Runs, At: m.now, Output: []byte(output)})
-	if j.Errors = j.Errors[max(0, len(j.Errors)-wire.MaxErrors):]; j.FailingSince.IsZero() {
+	j.Errors = j.Errors[max(0, len(j.Errors)-wire.MaxErrors):]
+	if j.FailingSince.IsZero() {
 		j.FailingSince = m.now
 	}
 	if j.Runs >= j.Tries {
@@ -133,7 +135,8 @@ func (m *model) requireSame(t *testing.T, s *State, at string) {
 				want = append(want, h)
 			}
 		}
-		if q.Count = 3; q.Newest {
+		q.Count = 3
+		if q.Newest {
 			slices.Reverse(want)
 		}
 		for more := true; more; more = q.After != 0 {
@@ -185,7 +188,8 @@ func (m *model) run(q wire.Request) string {
 		if m.limits.Rate != 0 && !m.next.IsZero() {
 			m.next = m.next.Add(-m.interval())
 		}
-		if m.limits = q.QueueLimits; q.Rate == 0 || m.next.IsZero() {
+		m.limits = q.QueueLimits
+		if q.Rate == 0 || m.next.IsZero() {
 			m.next = time.Time{}
 		} else {
 			m.next = m.next.Add(m.interval())
@@ -199,7 +203,8 @@ func (m *model) run(q wire.Request) string {
 		case j == nil || q.Token == 0 || j.Token != q.Token:
 			return string(wire.Stale)
 		}
-		if j.reportedToken, j.Token, j.Runs = q.Token, 0, j.Runs-1; j.Runs == 0 {
+		j.reportedToken, j.Token, j.Runs = q.Token, 0, j.Runs-1
+		if j.Runs == 0 {
 			j.FailingSince = time.Time{}
 		}
 		j.snoozed = q.Delay > 0

@@ -82,7 +82,8 @@ func (l *priorityQueue) remove(j *job) {
 		return
 	}
 	l.sorted[^j.place] = nil
-	if l.holes++; l.holes > len(l.sorted)*3/4 {
+	l.holes++
+	if l.holes > len(l.sorted)*3/4 {
 		l.compact()
 		return
 	}
@@ -168,7 +169,8 @@ func (s *State) move(j *job, to listKind, at int64) {
 	if j.in == readyList {
 		j.queue.readySince.remove(j.at)
 	}
-	if j.in, j.at = to, at; to != noList {
+	j.in, j.at = to, at
+	if to != noList {
 		s.listOf(j).add(j)
 	}
 	if to == readyList {

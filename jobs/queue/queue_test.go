@@ -119,7 +119,8 @@ func TestAListIsReadInPagesWithoutPayloads(t *testing.T) {
 			require.Empty(t, j.Payload)
 			got += j.ID
 		}
-		if q.After = p.Next; p.Next == 0 {
+		q.After = p.Next
+		if p.Next == 0 {
 			require.Equal(t, 3, pages)
 			break
 		}

@@ -64,7 +64,8 @@ func (r *recordLoader) add(j *job, full bool) {
 // record, omitting the first skip bytes. A value that is in storage is only scheduled for loading.
 func (r *recordLoader) addValue(j *job, which, field, skip int) {
 	ref, to := j.ref(which), target{len(r.records) - 1, field}
-	switch r.size += int(ref.Size) - skip; {
+	r.size += int(ref.Size) - skip
+	switch {
 	case ref.Size == 0:
 	case ref.Segment == 0:
 		r.set(to, j.inMemory(which)[skip:])

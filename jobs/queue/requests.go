@@ -131,7 +131,8 @@ func (s *State) releaseLease(j *job, due int64) {
 	s.detach(j)
 	d := j.edit()
 	d.token, d.unconfirmed, d.due = 0, false, due
-	if j.runs--; j.runs == 0 { // no counted run is left, so clear any failure that this lease's expiry recorded
+	j.runs--
+	if j.runs == 0 { // no counted run is left, so clear any failure that this lease's expiry recorded
 		s.setFailingSince(j, 0)
 	}
 	s.readyAt(j, due)

@@ -97,7 +97,8 @@ func (s *State) readJob(r *records, format int64, put func([]byte) (Ref, error))
 	}
 	ready := r.int() == 1
 	if format != 1 {
-		if j.seen = r.int(); r.int() == 1 {
+		j.seen = r.int()
+		if r.int() == 1 {
 			j.edit().unconfirmed = true
 		}
 		s.attach(j, r.text())

@@ -46,7 +46,8 @@ func (c *Snapshot) appendRow(b []byte, j *job) []byte {
 	}
 	for which := range j.values() {
 		ref := j.ref(which)
-		if b = appendVarints(b, int64(ref.Size)); ref.Size == 0 {
+		b = appendVarints(b, int64(ref.Size))
+		if ref.Size == 0 {
 			continue
 		}
 		if ref.Segment == 0 {
@@ -71,7 +72,8 @@ func (c *Snapshot) readRow(d *decoder, r *row) {
 	}
 	if c.version >= 5 {
 		n := d.int()
-		if r.decoded.snoozed = n&1 != 0; n>>1 != 0 {
+		r.decoded.snoozed = n&1 != 0
+		if n>>1 != 0 {
 			r.editExtras().rank = uint64(n >> 1)
 		}
 	}
@@ -110,7 +112,8 @@ func (c *Snapshot) readHistory(d *decoder, r *row) {
 		r.editExtras().request = request
 	}
 	flags := d.int()
-	if r.decoded.rescheduled = flags&1 != 0; flags>>1 == 0 {
+	r.decoded.rescheduled = flags&1 != 0
+	if flags>>1 == 0 {
 		return
 	}
 	x := r.editExtras()

@@ -248,7 +248,8 @@ func (s *State) remove(j *job) {
 	}
 	s.setState(j, forgotten)
 	s.move(j, noList, 0)
-	if j.queue.jobs--; j.queue.jobs == 0 {
+	j.queue.jobs--
+	if j.queue.jobs == 0 {
 		delete(s.queues, j.queue.Name)
 	}
 	s.table.forget(j)

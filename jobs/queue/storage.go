@@ -77,7 +77,8 @@ func (j *job) set(which int, b []byte, at Ref) {
 	j.setRef(which, at)
 	if which >= fixedValues {
 		e := &j.editExtras().errors[which-fixedValues]
-		if e.memory = nil; len(b) > 0 {
+		e.memory = nil
+		if len(b) > 0 {
 			e.memory = new(b)
 		}
 	} else if len(b) > 0 || j.inMemory(which) != nil {

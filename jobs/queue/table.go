@@ -55,7 +55,8 @@ func (t *table) find(id string) *job {
 
 // add inserts j. Its id must be new, and its index must be higher than all others.
 func (t *table) add(j *job) {
-	if t.jobs = append(t.jobs, j); len(t.jobs) > len(t.slots)/4*3 {
+	t.jobs = append(t.jobs, j)
+	if len(t.jobs) > len(t.slots)/4*3 {
 		t.rehash(func(position uint32) uint32 { return position })
 	}
 	t.insert(slot{hashID(j.id), uint32(len(t.jobs))})
@@ -71,7 +72,8 @@ func (t *table) rehash(moved func(position uint32) uint32) {
 	old := t.slots
 	t.slots = newSlots(len(t.jobs))
 	for _, s := range old {
-		if s.position = moved(s.position); s.position != 0 {
+		s.position = moved(s.position)
+		if s.position != 0 {
 			t.insert(s)
 		}
 	}
@@ -81,7 +83,8 @@ func (t *table) rehash(moved func(position uint32) uint32) {
 // index.
 func (t *table) forget(j *job) {
 	*j = job{index: j.index}
-	if t.gone++; t.gone >= 64 && t.gone >= len(t.jobs)/2 {
+	t.gone++
+	if t.gone >= 64 && t.gone >= len(t.jobs)/2 {
 		t.compact()
 	}
 }

@@ -13,7 +13,8 @@ type deadline struct{ timeout, grace, at int64 }
 // plus the grace period that the worker needs to stop the run.
 func (s *State) startRun(j *job, timeout, grace int64) {
 	own := int64(j.view().timeout)
-	if timeout = min(cmp.Or(timeout, own), cmp.Or(own, timeout)); timeout > 0 {
+	timeout = min(cmp.Or(timeout, own), cmp.Or(own, timeout))
+	if timeout > 0 {
 		s.deadlines[j.id] = deadline{timeout, grace, s.now + timeout + grace + timeoutGrace}
 	}
 }

@@ -83,7 +83,8 @@ func (c *conn) read(first byte) {
 		for start < len(in.buf) {
 			var size int
 			var bad error
-			if size, need, _, bad = scanner.Next(in.buf[start:]); need > maxFrame+frameSlack {
+			size, need, _, bad = scanner.Next(in.buf[start:])
+			if need > maxFrame+frameSlack {
 				bad = wire.Refuse(wire.Invalid, "the request has more than %d bytes", maxFrame)
 			}
 			if bad != nil {

@@ -95,7 +95,8 @@ func TestSparseLiveJobsStayWithinDiskBound(t *testing.T) {
 	for first := 0; first < count; first += 100 {
 		var requests []wire.Request
 		for id := first; id < first+100; id++ {
-			if requests = append(requests, wire.Submit{Job: wire.Job{ID: fmt.Sprint(id), Queue: "q", Payload: payload(id)}}); id%10 != 0 {
+			requests = append(requests, wire.Submit{Job: wire.Job{ID: fmt.Sprint(id), Queue: "q", Payload: payload(id)}})
+			if id%10 != 0 {
 				requests = append(requests, wire.Cancel{ID: fmt.Sprint(id)})
 			}
 		}

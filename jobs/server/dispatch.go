@@ -82,7 +82,8 @@ func (c *conn) flush() {
 		pending := c.batch.Apply(c.boundTerm(false), c.run)
 		c.refuseIfRedirected(pending.Refused())
 		c.replies <- writeReply{pending, c.count}
-		if c.run, c.count = c.run[:0], 0; cap(c.run) > 4*maxEntry {
+		c.run, c.count = c.run[:0], 0
+		if cap(c.run) > 4*maxEntry {
 			c.run = nil
 		}
 	}

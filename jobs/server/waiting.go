@@ -109,7 +109,8 @@ func (s *Server) addDemand(queues []string, change demand) (ahead int) {
 	for _, name := range queues {
 		d := s.mu.demand[name]
 		ahead = max(ahead, d.jobs)
-		if d = (demand{d.leases + change.leases, d.jobs + change.jobs}); d.leases == 0 {
+		d = demand{d.leases + change.leases, d.jobs + change.jobs}
+		if d.leases == 0 {
 			delete(s.mu.demand, name)
 		} else {
 			s.mu.demand[name] = d

@@ -67,7 +67,8 @@ func (r *receipt) linesAfter(dst []Range, position int64) ([]Range, error) {
 			return nil, errors.New("no range of lines")
 		}
 		first := last + int64(gap)
-		if last = first + int64(length) - 1; skip < int64(length) {
+		last = first + int64(length) - 1
+		if skip < int64(length) {
 			dst = append(dst, Range{first + max(skip, 0), last})
 		}
 		b, skip = b[n+m:], skip-int64(length)

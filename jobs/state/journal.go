@@ -161,7 +161,8 @@ func (j *Journal) write(r record) error {
 	j.file.Lock()
 	defer j.file.Unlock()
 	j.file.receipts = append(j.file.receipts, j.evidence.take()...)
-	if r.receipts = j.file.receipts; r.empty() {
+	r.receipts = j.file.receipts
+	if r.empty() {
 		return nil
 	}
 	r.lost = r.lost.Union(j.file.revoked)

@@ -59,7 +59,8 @@ func (r *Run) awaitRoom(ctx context.Context, b *batch, to Target) error {
 			return fmt.Errorf("measuring the backlog: %w", err)
 		}
 		spare := *r.o.MaxBacklog - waiting
-		if r.room = (room{window + min(0, spare-inFlight), time.Now().Add(backlogEvery)}); spare < 0 {
+		r.room = room{window + min(0, spare-inFlight), time.Now().Add(backlogEvery)}
+		if spare < 0 {
 			r.room.jobs = 0
 			r.paused.Store(waiting)
 		}

@@ -34,7 +34,8 @@ func (g *gunzip) Read(p []byte) (n int, err error) {
 	if g.out == nil {
 		g.out = g.in
 		head, err := g.in.Peek(2)
-		if g.packed = string(head) == "\x1f\x8b"; g.packed {
+		g.packed = string(head) == "\x1f\x8b"
+		if g.packed {
 			g.out, g.err = gzip.NewReader(g.in)
 		} else if err != io.EOF || len(head) == 0 {
 			g.err = err
@@ -72,7 +73,8 @@ func (c *crLines) detect(scratch []byte) {
 	for c.err == nil && len(c.head) < c.limit {
 		var n int
 		n, c.err = c.in.Read(scratch[:min(len(scratch), c.limit-len(c.head))])
-		if c.head = append(c.head, scratch[:n]...); bytes.IndexByte(scratch[:n], '\n') >= 0 {
+		c.head = append(c.head, scratch[:n]...)
+		if bytes.IndexByte(scratch[:n], '\n') >= 0 {
 			return
 		}
 	}

@@ -88,7 +88,8 @@ func (l *Ledger) settled(t *Ticket) {
 
 // sent records that one job of the group was sent n times.
 func (e *entry) sent(traits Traits, n int) {
-	if e.once = e.once || traits.Once; traits.Once {
+	e.once = e.once || traits.Once
+	if traits.Once {
 		n = min(n, 1) // deduplication allows one copy, however often the job was sent
 	}
 	e.sends += int32(n)

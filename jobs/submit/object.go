@@ -106,7 +106,8 @@ func unexpected(rest []byte, place string) error {
 
 // cutMark skips white space, and then mark if that follows.
 func cutMark(text []byte, mark byte) (rest []byte, found bool) {
-	if text = records.SkipSpace(text); len(text) > 0 && text[0] == mark {
+	text = records.SkipSpace(text)
+	if len(text) > 0 && text[0] == mark {
 		return text[1:], true
 	}
 	return text, false
@@ -130,7 +131,8 @@ func (p *objectParser) split(text []byte, o *object) (err error) {
 		if rest, ok = cutMark(rest, ','); ok {
 			continue
 		}
-		if rest, closed = cutMark(rest, '}'); !closed {
+		rest, closed = cutMark(rest, '}')
+		if !closed {
 			return unexpected(rest, "after a field")
 		}
 	}

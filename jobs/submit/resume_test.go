@@ -108,7 +108,8 @@ func TestStateFileNeverMarksASentLineUnsent(t *testing.T) {
 		}
 		// During Submit, the state file is exactly what a kill -9 at that moment would leave.
 		f.refuse = func(c call) error {
-			if checks++; checks%25 == 0 {
+			checks++
+			if checks%25 == 0 {
 				p := d.past()
 				require.True(t, p.Doubt(c.line), "line %d is on its way", c.line)
 			}

@@ -51,7 +51,8 @@ func (p *objectParser) schedule(o *object) (_ *Schedule, err error) {
 	}
 	if o.due != nil {
 		var invalid error
-		if s.Due, invalid = p.parseDue(o.due); invalid != nil {
+		s.Due, invalid = p.parseDue(o.due)
+		if invalid != nil {
 			return nil, fmt.Errorf("due %.40s: %w", o.due, invalid)
 		}
 	}

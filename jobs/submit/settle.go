@@ -56,7 +56,8 @@ func (r *Run) collect(need int) error {
 	var first error
 	for _, t := range r.free[from:] {
 		r.recordOutcome(t)
-		if r.bytes -= int64(t.size); t.size > maxCarried {
+		r.bytes -= int64(t.size)
+		if t.size > maxCarried {
 			t.Carrier = nil
 		}
 		if t.err == nil {
@@ -149,7 +150,8 @@ func (r *Run) shutdown(to Target) error {
 	err = errors.Join(err, r.settleAll(wait))
 	err = errors.Join(err, r.revoke(losses)) // do this last, or a late acknowledgment could overwrite a recorded loss
 	r.outcomes.stop()
-	if open = r.made - len(r.free); open > 0 {
+	open = r.made - len(r.free)
+	if open > 0 {
 		err = errors.Join(err, fmt.Errorf("the target reported no outcome for %d jobs", open))
 	}
 	return err

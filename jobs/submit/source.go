@@ -51,7 +51,8 @@ func newSource(in io.Reader, o Options, checksum bool) *source {
 		if !o.Input.KeepCR {
 			in = newCRLines(in, o.MaxLine)
 		}
-		if s.lines = newLines(in, o.MaxLine); checksum {
+		s.lines = newLines(in, o.MaxLine)
+		if checksum {
 			s.lines.sum = xxhash.New()
 		}
 	}

@@ -137,7 +137,8 @@ func readCounters(ctx context.Context, client *redis.Client, counters []state.Co
 			get.FailFast().WithTimeout(probeTimeout)
 		}
 		err := client.Do(ctx, get)
-		if r.denied = denied(err); r.denied { // a run without --idempotent need not have that permission
+		r.denied = denied(err)
+		if r.denied { // a run without --idempotent need not have that permission
 			return nil
 		} else if err != nil {
 			return err

@@ -86,7 +86,8 @@ func (b *idBatch) build(jobs []*orderedJob) {
 		e = resp.AppendBulkString(e, word)
 	}
 	for _, j := range jobs {
-		if e = resp.AppendBulk(e, j.job.ID); t.list {
+		e = resp.AppendBulk(e, j.job.ID)
+		if t.list {
 			e = resp.AppendBulk(e, j.body)
 			continue
 		}
@@ -114,7 +115,8 @@ func (b *idBatch) Spec() fdengine.Spec {
 
 // AppendRequest implements fdengine.Command.
 func (b *idBatch) AppendRequest(dst []byte) ([]byte, error) {
-	if dst = append(dst, b.eval...); b.replicas == 0 {
+	dst = append(dst, b.eval...)
+	if b.replicas == 0 {
 		return dst, nil
 	}
 	readTimeout := cmp.Or(max(b.t.options.Engine.ReadTimeout, 0), defaults.ReadTimeout)
@@ -168,7 +170,8 @@ func (b *idBatch) DecodeReply(r fdengine.Reply) error {
 	for i, flag := range flags {
 		b.added[i] = b.added[i] || flag == '1'
 	}
-	if b.flags, b.refusal = flags, nil; refused {
+	b.flags, b.refusal = flags, nil
+	if refused {
 		_, b.refusal = replyText(fmt.Appendf(nil, "!%d\r\n%s\r\n", len(refusal), refusal))
 	}
 	if b.replicas == 0 || flags == "" {

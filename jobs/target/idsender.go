@@ -88,7 +88,8 @@ func (s *idSender) take() (jobs []*orderedJob, draining bool) {
 	defer s.mu.Unlock()
 	n, size, maxJobs := 0, 0, s.growth.Jobs()
 	for ; n < min(len(s.mu.queue), maxJobs); n++ {
-		if size += len(s.mu.queue[n].kept); n > 0 && size > batchBytes {
+		size += len(s.mu.queue[n].kept)
+		if n > 0 && size > batchBytes {
 			break
 		}
 	}

@@ -57,7 +57,8 @@ func (p *paced) Read(b []byte) (int, error) {
 	at := p.in.Size() - int64(p.in.Len())
 	room := p.every - at%p.every
 	if p.left == 0 && p.asked {
-		if room = int64(p.in.Len()) - p.every/2; room <= 0 {
+		room = int64(p.in.Len()) - p.every/2
+		if room <= 0 {
 			<-p.done
 			p.asked = false
 			room = int64(p.in.Len())

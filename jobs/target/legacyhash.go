@@ -41,7 +41,8 @@ func DetectHash(ctx context.Context, t Target, sent iter.Seq2[submit.Job, error]
 			return err
 		}
 		legacy = legacy || found
-		if probes++; probes == maxProbes {
+		probes++
+		if probes == maxProbes {
 			break
 		}
 	}

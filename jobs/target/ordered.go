@@ -109,7 +109,8 @@ func openOrdered(ctx context.Context, t *server, o Options) (q *ordered, err err
 	}
 	q.ids = startIDSender(q, o.Replicas, timeout)
 	watching, stop := context.WithCancel(context.Background())
-	if q.stopWatch = stop; o.Replicas > 0 || o.Evidence != nil {
+	q.stopWatch = stop
+	if o.Replicas > 0 || o.Evidence != nil {
 		q.watcher.Go(func() { q.watch(watching) })
 	}
 	return q, nil
@@ -205,7 +206,8 @@ func (q *ordered) enter(ctx context.Context, j *orderedJob) error {
 func (q *ordered) leave() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.mu.pending--; q.mu.pending == 0 && q.mu.idle != nil {
+	q.mu.pending--
+	if q.mu.pending == 0 && q.mu.idle != nil {
 		close(q.mu.idle)
 		q.mu.idle = nil
 	}

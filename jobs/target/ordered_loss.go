@@ -116,7 +116,8 @@ func (q *ordered) record(line int64, second bool) {
 	if q.t.evidence != nil {
 		q.t.evidence.Add(b.counter, b.next, line)
 	}
-	if b.next++; !b.skipFailed() {
+	b.next++
+	if !b.skipFailed() {
 		q.mu.batches = q.mu.batches[1:]
 		q.settling.Done()
 	}

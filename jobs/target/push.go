@@ -94,12 +94,14 @@ func (p *push) encode(whole bool) {
 	t := p.t
 	verb := t.verb()
 	if p.once {
-		if p.fullScript = whole; whole {
+		p.fullScript = whole
+		if whole {
 			p.Reset("EVAL").Arg(script)
 		} else {
 			p.Reset("EVALSHA").Arg(scriptDigest)
 		}
-		if p.keys = !t.writeOnly.Load(); p.keys {
+		p.keys = !t.writeOnly.Load()
+		if p.keys {
 			p.Arg("2").Arg(t.key).Arg(t.idsKey)
 		} else {
 			p.Arg("0")
@@ -162,8 +164,10 @@ func (p *push) decodeResults(frame []byte) error {
 			return err
 		}
 		j := &p.jobs[i]
-		if j.ticket.Known = string(result) == known; result[0] != ':' {
-			if _, j.refusal = replyText(result); j.refusal == nil {
+		j.ticket.Known = string(result) == known
+		if result[0] != ':' {
+			_, j.refusal = replyText(result)
+			if j.refusal == nil {
 				return fmt.Errorf("unexpected result %.40q", result)
 			}
 		}

@@ -37,7 +37,8 @@ func TestBatchesKeepOrderWithFewCommands(t *testing.T) {
 		if i%300 == 7 {
 			payload += strings.Repeat("0", 40<<10)
 		}
-		if want = append(want, payload); i/250 == 1 {
+		want = append(want, payload)
+		if i/250 == 1 {
 			fmt.Fprintf(&in, "{\"payload\":%s}\n", payload)
 		} else {
 			fmt.Fprintf(&in, "{\"id\":%d,\"payload\":%s}\n{\"id\":%[1]d,\"payload\":-1}\n", i, payload)
@@ -84,7 +85,8 @@ func TestBatchHasAnOutcomePerJob(t *testing.T) {
 func withholdResults(l *relay.Link) {
 	stopped := false
 	l.SetFilter(relay.Replies, func(_ context.Context, data []byte) []byte {
-		if stopped = stopped || strings.Contains(string(data), ":1\r\n:1\r\n"); stopped {
+		stopped = stopped || strings.Contains(string(data), ":1\r\n:1\r\n")
+		if stopped {
 			return nil
 		}
 		return data

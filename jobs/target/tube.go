@@ -32,7 +32,8 @@ func openTube(ctx context.Context, s spec, o Options) (_ *tube, err error) {
 		name: s.name(), spec: s, options: s.tubeOptions(o), retries: retries(o.Retries).of(false), mark: o.markOf(s.name()),
 	}
 	if err := t.probe(ctx, o.ReadBack && t.mark == ""); err != nil {
-		if err = connectError(t.name, err); !o.Failover || ctx.Err() != nil {
+		err = connectError(t.name, err)
+		if !o.Failover || ctx.Err() != nil {
 			return nil, err
 		}
 		t.openErr = err

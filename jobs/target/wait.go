@@ -156,7 +156,8 @@ func (t *controller) Wait(ctx context.Context) (_ Ends, err error) {
 	}
 	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastPassTimeout)
 	defer cancel()
-	if _ = w.pass(last, true); len(w.open) == 0 {
+	_ = w.pass(last, true)
+	if len(w.open) == 0 {
 		return w.ends, nil
 	}
 	return w.ends, fmt.Errorf("%d jobs have not ended: %w", len(w.open), ctx.Err())

@@ -118,18 +118,21 @@ func AppendRecord(dst []byte, j *Record) []byte {
 	if n == 14 {
 		return dst
 	}
-	if dst = appendInt(dst, nonzeroMillis(j.Timeout)); n == 15 {
+	dst = appendInt(dst, nonzeroMillis(j.Timeout))
+	if n == 15 {
 		return dst
 	}
 	dst = appendInt(appendInt(dst, Millis(j.Submitted)), Millis(j.Started))
 	dst = appendInt(appendInt(dst, Millis(j.Ended)), Millis(j.FailingSince))
 	dst = resp.AppendArrayHeader(dst, len(j.Errors))
 	for _, e := range j.Errors {
-		if n = 4; e.Reason != "" {
+		n = 4
+		if e.Reason != "" {
 			n = 5
 		}
 		dst = appendInt(appendInt(resp.AppendArrayHeader(dst, n), int64(e.Run)), Millis(e.At))
-		if dst = resp.AppendBulk(resp.AppendBulkString(dst, e.Worker), e.Output); n == 5 {
+		dst = resp.AppendBulk(resp.AppendBulkString(dst, e.Worker), e.Output)
+		if n == 5 {
 			dst = resp.AppendBulkString(dst, e.Reason)
 		}
 	}

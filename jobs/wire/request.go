@@ -260,7 +260,8 @@ func read(word string, f *fields) (q Request, known bool) {
 				{"SINCE", func() { j.Since = f.time() }},
 				{"TIMEOUT", func() { j.Timeout = f.duration() }},
 				{"REPLACE", func() {
-					if j.Replace = f.text(); j.Replace == "" && f.err == nil {
+					j.Replace = f.text()
+					if j.Replace == "" && f.err == nil {
 						f.err = Refuse(Invalid, "REPLACE needs a request id")
 					}
 				}},

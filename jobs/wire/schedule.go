@@ -76,7 +76,8 @@ func (l QueueLimits) append(dst []byte) []byte {
 }
 
 func (f *fields) queueLimits() (l QueueLimits) {
-	if l.Running = int(f.int()); f.more() {
+	l.Running = int(f.int())
+	if f.more() {
 		l.Rate = f.rate()
 	}
 	return l

@@ -76,7 +76,8 @@ func unquote(s string) (string, bool) {
 		case '"':
 			return b.String(), i == len(s)-1
 		case '\\':
-			if i++; i == len(s) {
+			i++
+			if i == len(s) {
 				return "", false
 			}
 			if s[i] != '"' && s[i] != '\\' {

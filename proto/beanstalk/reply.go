@@ -26,7 +26,8 @@ func Parse(buf []byte) (r Reply, n int, err error) {
 	if reason != "" {
 		return Reply{}, 0, fault(buf[:end+1], reason)
 	}
-	if n = end + 1; bodySize < 0 {
+	n = end + 1
+	if bodySize < 0 {
 		return r, n, nil
 	}
 	if len(buf)-n-2 < bodySize {

@@ -39,7 +39,8 @@ func (r *Reader) at() (value, error) {
 	case aggregate:
 		v.n, reason = parseLength(v.t, v.text, math.MaxInt/16)
 	case bulk:
-		if v.n, reason = parseLength(v.t, v.text, math.MaxInt/16); reason != "" || v.n < 0 {
+		v.n, reason = parseLength(v.t, v.text, math.MaxInt/16)
+		if reason != "" || v.n < 0 {
 			break
 		}
 		if len(b)-(i+1) < v.n+2 {

@@ -30,7 +30,8 @@ func parseLength(t Type, b []byte, limit int) (n int, reason string) {
 		if n > limit/10 {
 			return 0, "length over the limit of " + itoa(limit)
 		}
-		if n = n*10 + int(c-'0'); n > limit {
+		n = n*10 + int(c-'0')
+		if n > limit {
 			return 0, "length over the limit of " + itoa(limit)
 		}
 	}

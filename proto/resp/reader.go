@@ -224,7 +224,8 @@ func (r *Reader) unpair(n int) bool {
 			if open {
 				copy(r.buf[v.end-len("*2\r\n"):], "|0")
 			}
-			if at.pos = v.end; at.skip(2) != nil {
+			at.pos = v.end
+			if at.skip(2) != nil {
 				return false
 			}
 		}

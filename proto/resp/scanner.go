@@ -51,7 +51,8 @@ func (s *Scanner) Next(buf []byte) (n, need int, kind Kind, err error) {
 	}
 	for {
 		if s.pending > 0 {
-			if need = s.pos + s.pending + minValue*(s.remaining-1); len(buf) < s.pos+s.pending {
+			need = s.pos + s.pending + minValue*(s.remaining-1)
+			if len(buf) < s.pos+s.pending {
 				return 0, max(need, len(buf)+1), s.kindSoFar(), nil
 			}
 			if err = s.payload(buf[s.pos : s.pos+s.pending]); err != nil {
@@ -187,7 +188,8 @@ func (s *Scanner) header(buf []byte) (bool, error) {
 		if reason != "" {
 			return false, s.fault(t, reason)
 		}
-		if reason = s.open(t, n); reason != "" {
+		reason = s.open(t, n)
+		if reason != "" {
 			return false, s.fault(t, reason)
 		}
 		s.pos, s.seen = next, next

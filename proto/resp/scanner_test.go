@@ -233,7 +233,8 @@ func BenchmarkNext(b *testing.B) {
 			off := 0
 			for b.Loop() {
 				n, _, _, _ := s.Next(buf[off:])
-				if off += n; off == len(buf) {
+				off += n
+				if off == len(buf) {
 					off = 0
 				}
 			}

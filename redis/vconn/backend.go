@@ -113,16 +113,19 @@ func (b *backend) release() {
 	d := b.dialer
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if b.refs--; b.refs > 0 {
+	b.refs--
+	if b.refs > 0 {
 		return
 	}
 	keep := spareTime
 	if !b.connected.Load() {
-		if keep = 0; b.opened() != nil {
+		keep = 0
+		if b.opened() != nil {
 			keep = b.slowDialTime()
 		}
 	}
-	if b.released = time.Now(); keep == 0 {
+	b.released = time.Now()
+	if keep == 0 {
 		b.removeLocked()
 	} else if b.expiry == nil {
 		b.expiry = time.AfterFunc(keep, b.expire)
@@ -148,7 +151,8 @@ func (b *backend) release() {
 func (b *backend) addWriters(n int) {
 	b.dialer.mu.Lock()
 	defer b.dialer.mu.Unlock()
-	if b.writers += n; b.writers == 0 && b.expiry != nil {
+	b.writers += n
+	if b.writers == 0 && b.expiry != nil {
 		b.expiry.Reset(spareTime)
 	}
 }

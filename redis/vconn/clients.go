@@ -55,7 +55,8 @@ func (d description) matches(filters []string, self *Conn, skipSelf bool) bool {
 		default:
 			return false
 		}
-		if filters = filters[n:]; match == negated {
+		filters = filters[n:]
+		if match == negated {
 			return false
 		}
 	}
@@ -157,7 +158,8 @@ func (w *worker) killClients(r *redis.Request) error {
 	for _, reply := range o.replies {
 		reader := resp.NewReader(reply)
 		n, _ := reader.Int()
-		if killed += n; string(reply) == replyOK {
+		killed += n
+		if string(reply) == replyOK {
 			killed++
 		}
 	}

@@ -54,7 +54,8 @@ func (w *worker) scatter(data []byte) (n int, err error) {
 		if r.Spread && !keyed {
 			masters = w.backend.client.Masters()
 		}
-		if movable = anywhere; alone {
+		movable = anywhere
+		if alone {
 			break
 		}
 	}

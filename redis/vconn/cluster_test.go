@@ -35,7 +35,8 @@ func TestAClusterLooksLikeOneServer(t *testing.T) {
 		a.send("SCAN " + cursor)
 		page := strings.Fields(a.reply())
 		keys += (len(page) - 4) / 2 // skips two array headers, the cursor's length and the cursor
-		if cursor = page[2]; cursor == "0" {
+		cursor = page[2]
+		if cursor == "0" {
 			break
 		}
 	}

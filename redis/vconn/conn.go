@@ -90,7 +90,8 @@ func newConn(d *Dialer, s session, peer Peer) *Conn {
 		dialer: d, addr: s.addr, peer: peer, created: time.Now(), inputEnd: make(chan struct{}), done: make(chan struct{}),
 		readable: make(chan struct{}, 1), writable: make(chan struct{}, 1), work: make(chan struct{}, 1),
 	}
-	if c.express.conn, c.counters = c, &d.counters; peer.Probe {
+	c.express.conn, c.counters = c, &d.counters
+	if peer.Probe {
 		c.counters = new(counters)
 	}
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
@@ -244,7 +245,8 @@ func (c *Conn) WriteTo(w io.Writer) (total int64, err error) {
 		var next []byte
 		c.mu.Lock()
 		if c.consumeLocked(n); err == nil {
-			if next = c.peekLocked(); next == nil {
+			next = c.peekLocked()
+			if next == nil {
 				if err = c.nothingToReadLocked(); err == io.EOF {
 					c.mu.Unlock()
 					return total, nil
@@ -252,7 +254,8 @@ func (c *Conn) WriteTo(w io.Writer) (total int64, err error) {
 			}
 		}
 		c.mu.Unlock()
-		switch n = 0; {
+		n = 0
+		switch {
 		case err != nil:
 			return total, err
 		case next == nil:
@@ -278,7 +281,8 @@ func (c *Conn) consumeLocked(n int) {
 		return
 	}
 	behind := c.behindLocked()
-	if c.mu.read, c.mu.taken = c.mu.read+n, c.mu.taken+n; c.mu.taken == len(c.mu.head) {
+	c.mu.read, c.mu.taken = c.mu.read+n, c.mu.taken+n
+	if c.mu.taken == len(c.mu.head) {
 		c.mu.out.Recycle(c.mu.head)
 		c.mu.head, c.mu.taken = nil, 0
 	}

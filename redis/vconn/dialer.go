@@ -263,7 +263,8 @@ func (d *Dialer) Stats() map[string]redis.Stats {
 	for _, b := range d.backends() {
 		if client := b.opened(); client != nil {
 			name := b.session.String()
-			if seen[name]++; seen[name] > 1 { // names are equal if only the passwords differ
+			seen[name]++
+			if seen[name] > 1 { // names are equal if only the passwords differ
 				name += fmt.Sprint(" #", seen[name])
 			}
 			all[name] = client.Stats()

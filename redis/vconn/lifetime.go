@@ -138,7 +138,8 @@ func (c *Conn) watchForOutage() {
 			// An engine that is waiting to reconnect does not know whether the server is back, so
 			// probe with a dial.
 			if s := master.Engine().Stats(); !probed && w.heldAt.IsZero() && s.Outage > 0 && s.State != running {
-				if probed = true; c.dialFails(master) {
+				probed = true
+				if c.dialFails(master) {
 					return
 				}
 			}

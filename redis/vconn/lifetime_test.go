@@ -174,7 +174,8 @@ func TestASilentOutageWithdrawsQueuedCommands(t *testing.T) {
 	for _, refusing := range []bool{false, true} {
 		for _, stay := range []time.Duration{0, silentOutage + 500*time.Millisecond} {
 			d := &Dialer{ErrorReplies: true}
-			if d.Options.DialTimeout = time.Minute; !refusing {
+			d.Options.DialTimeout = time.Minute
+			if !refusing {
 				d.Options.MaxAge = time.Second
 			}
 			var hanging atomic.Bool

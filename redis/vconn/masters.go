@@ -33,7 +33,8 @@ func candidates(client, preferred *redis.Client) []*redis.Client {
 	all := client.Masters()
 	i := max(slices.Index(all, preferred), 0)
 	all = slices.Concat(all[i:], all[:i])
-	if i = slices.IndexFunc(all, responsive); i > 0 {
+	i = slices.IndexFunc(all, responsive)
+	if i > 0 {
 		all = slices.Concat(all[i:], all[:i])
 	}
 	return all
@@ -73,7 +74,8 @@ func firstToAnswer(ctx context.Context, masters []*redis.Client) (*redis.Client,
 			if p.err == nil {
 				return p.master, nil
 			}
-			if failed++; failed == len(masters) {
+			failed++
+			if failed == len(masters) {
 				return nil, notSent(p.err)
 			}
 		case <-time.After(slowMasterDelay):

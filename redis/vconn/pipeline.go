@@ -46,7 +46,8 @@ func (h *history) addRead(r *redis.Request) {
 		if slices.Contains(h.keys[:h.reads], hash) {
 			continue
 		}
-		if h.readAny = h.reads == len(h.keys); h.readAny {
+		h.readAny = h.reads == len(h.keys)
+		if h.readAny {
 			return
 		}
 		h.keys[h.reads] = hash

@@ -41,7 +41,8 @@ func (w *worker) expectConfirmations(r *redis.Request, x *exchange) {
 	if n == 0 && w.held != nil {
 		n = w.held.subscriptions[kind]
 	}
-	if x.pubsub, x.spec.Frames, x.key = true, max(n, 1), nil; kind == shardChannels {
+	x.pubsub, x.spec.Frames, x.key = true, max(n, 1), nil
+	if kind == shardChannels {
 		x.key = argument(r, 1)
 	}
 }
@@ -77,7 +78,8 @@ func (l *link) classify(frame []byte, subscribing bool, protocol int) frameKind 
 		_ = r.Skip()
 		total, _ := r.Int()
 		// The server reports one total for channels and patterns, so subtract the other kind.
-		if l.subscriptions[kind] = 0; kind != shardChannels {
+		l.subscriptions[kind] = 0
+		if kind != shardChannels {
 			total -= int64(l.subscriptions[channels] + l.subscriptions[patterns])
 		}
 		l.subscriptions[kind] = int(total)

@@ -121,10 +121,12 @@ func (w *worker) watchRenewal(l *link, x *exchange) <-chan struct{} {
 	if !x.blocks || l.login.keeper == nil || l.server.ID == 0 {
 		return nil
 	}
-	if x.unblocked = false; x.wait == nil {
+	x.unblocked = false
+	if x.wait == nil {
 		args, _, _ := command.Split(x.request)
 		entry, _ := command.Lookup(&args)
-		if x.wait = entry.NewWait(&args); x.wait == nil {
+		x.wait = entry.NewWait(&args)
+		if x.wait == nil {
 			return nil
 		}
 	}

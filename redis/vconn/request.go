@@ -32,7 +32,8 @@ func requests(data []byte) iter.Seq[redis.Request] {
 	return func(yield func(redis.Request) bool) {
 		for len(data) > 0 {
 			r := parse(data)
-			if data = data[len(r.Frame):]; !yield(r) {
+			data = data[len(r.Frame):]
+			if !yield(r) {
 				return
 			}
 		}

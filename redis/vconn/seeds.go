@@ -87,7 +87,8 @@ func (b *backend) answeringAddrs(ctx context.Context) (addrs []string) {
 	}
 	for range masters {
 		if p := <-results; p.err == nil && other.addrOf(p.master) != "" {
-			if addrs = append(addrs, other.addrOf(p.master)); len(addrs) == want {
+			addrs = append(addrs, other.addrOf(p.master))
+			if len(addrs) == want {
 				break
 			}
 			defer time.AfterFunc(slowMasterDelay, cancel).Stop()

@@ -60,7 +60,8 @@ func (w *worker) sessionChange(r *redis.Request) (c sessionChange, ok bool) {
 		return c, false
 	}
 	args := words(r)
-	switch c.words = args; {
+	c.words = args
+	switch {
 	case r.Name == "HELLO":
 		ok = c.parseHello(args)
 		return c, ok
@@ -157,7 +158,8 @@ func (w *worker) enter(r *redis.Request, change sessionChange) error {
 	refusal, refused := errors.AsType[*redis.ServerError](err)
 	switch {
 	case err == nil:
-		if w.reply = append(w.reply, w.observe(r, x.reply, nil)...); !isError(x.reply) {
+		w.reply = append(w.reply, w.observe(r, x.reply, nil)...)
+		if !isError(x.reply) {
 			return w.connect()
 		}
 	case loginRefused(err) && w.loggedIn && !change.login:

@@ -51,7 +51,8 @@ func (w *worker) step(data []byte) (n int, err error) {
 	}
 	r := parse(data)
 	n, w.command = len(r.Frame), r.Name
-	if w.muted = w.replies != repliesOn; w.replies == repliesSkip {
+	w.muted = w.replies != repliesOn
+	if w.replies == repliesSkip {
 		w.replies, data = repliesOn, r.Frame
 	}
 	switch {

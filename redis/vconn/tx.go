@@ -57,7 +57,8 @@ func (w *worker) queue(data []byte) (n int, err error) {
 			return w.checkScripts(n, tx.spec.Frames-2)
 		case r.Name == "EXEC", is(&r, "DISCARD"):
 			w.acknowledge(data[from:n])
-			if w.tx = nil; r.Name == "EXEC" {
+			w.tx = nil
+			if r.Name == "EXEC" {
 				w.answer(replyAborted)
 			} else {
 				w.answer(replyOK)
@@ -207,7 +208,8 @@ func (w *worker) exec(exec *redis.Request) (err error) {
 		w.answer(pending + replyCrossSlot)
 		return w.unwatch()
 	case w.watch != nil:
-		if l = w.watch.link; !w.watch.lost {
+		l = w.watch.link
+		if !w.watch.lost {
 			err = w.onHeld(l, &tx.exchange)
 		}
 		if err == nil && (w.watch.lost || tx.verdict().Then != fdengine.Deliver) {
@@ -264,7 +266,8 @@ func (w *worker) relayTx(tx *transaction, l *link) (result []byte, clean bool) {
 			unreported = reply
 		}
 	}
-	switch result = replies; {
+	result = replies
+	switch {
 	case isError(multi) && (accepted || tx.observed):
 		return nil, false
 	case isError(multi):
@@ -304,7 +307,8 @@ func (w *worker) unwatch() error {
 	}
 	x := single("UNWATCH")
 	err := w.roundTrip(l, x)
-	if l.watching = false; err != nil || isError(x.reply) {
+	l.watching = false
+	if err != nil || isError(x.reply) {
 		if l.dirty.Store(true); l.hasState() {
 			return errReconnect
 		}

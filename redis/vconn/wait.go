@@ -192,7 +192,8 @@ func (w *worker) waitTargets(everywhere bool) (targets writeLog, err error) {
 	}
 	// Keep one entry per master even if their serverIDs are equal: masters behind one gateway look
 	// identical until there is a dedicated connection to each.
-	if targets = slices.Clone(w.writes); everywhere {
+	targets = slices.Clone(w.writes)
+	if everywhere {
 		for _, master := range w.backend.client.Masters() {
 			targets.note(w.backend, master, nil)
 		}
@@ -347,13 +348,15 @@ func (w *worker) waitOn(t writeTarget, command string, x *exchange) (reply []byt
 		if w.roundTrip(l, marker) != nil {
 			return nil, errReconnect
 		}
-		if reply = nextReply(&marker.reply); !isError(reply) || w.cluster && !isRedirect(reply) {
+		reply = nextReply(&marker.reply)
+		if !isError(reply) || w.cluster && !isRedirect(reply) {
 			break
 		}
 	}
 	readOnly := hasCode(reply, "NOPERM") && len(w.writes) == 0 && w.confirmed == "" // a read-only user has no writes to confirm
 	if reply != nil && !isError(reply) || readOnly {
-		if x.blocks = true; w.roundTrip(l, x) != nil {
+		x.blocks = true
+		if w.roundTrip(l, x) != nil {
 			return nil, errReconnect
 		}
 		return x.reply, nil
@@ -389,7 +392,8 @@ func (w *worker) markers(t writeTarget, command string) iter.Seq[*exchange] {
 				if !yield(keyMarker(string(key), false)) {
 					return
 				}
-				if tries--; tries == 0 {
+				tries--
+				if tries == 0 {
 					break
 				}
 			}
@@ -419,7 +423,8 @@ func markerKeys(prefix string) iter.Seq[[]byte] {
 // keyMarker returns a dummy write that sets and deletes key. Its first reply is that of the SET.
 func keyMarker(key string, asking bool) *exchange {
 	x := single("SET", key, "", "PX", "1000")
-	if x.asking = asking; asking {
+	x.asking = asking
+	if asking {
 		x.request = appendRequest(x.request, "ASKING")
 		x.spec.Frames++
 	}

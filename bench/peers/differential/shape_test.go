@@ -108,7 +108,8 @@ func withoutIdle(v any) any {
 		}
 		out := make([]any, len(v))
 		for i := range v {
-			if out[i] = withoutIdle(v[i]); i > 0 && v[i-1] == "idle" {
+			out[i] = withoutIdle(v[i])
+			if i > 0 && v[i-1] == "idle" {
 				out[i] = "some time"
 			}
 		}
@@ -116,7 +117,8 @@ func withoutIdle(v any) any {
 	case dict:
 		out := make(dict, len(v))
 		for i, e := range v {
-			if out[i] = [2]any{e[0], withoutIdle(e[1])}; e[0] == "idle" {
+			out[i] = [2]any{e[0], withoutIdle(e[1])}
+			if e[0] == "idle" {
 				out[i][1] = "some time"
 			}
 		}

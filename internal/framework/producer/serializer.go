@@ -46,7 +46,8 @@ func (s *serializer) runFrom(c callback) {
 	more := true
 	defer func() {
 		if more {
-			if c, more = s.take(); more {
+			c, more = s.take()
+			if more {
 				s.runFrom(c)
 			}
 		}

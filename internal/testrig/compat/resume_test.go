@@ -70,7 +70,8 @@ func (c resumeCase) record(t *testing.T, conn *testserver.Witness, name string) 
 	// last acknowledgements were recorded.
 	var fixture resumeFixture
 	for line := range strings.Lines(read(t, dir, "state")) {
-		if fixture.State += line; strings.HasPrefix(line, "s=16 ") {
+		fixture.State += line
+		if strings.HasPrefix(line, "s=16 ") {
 			break
 		}
 	}

@@ -43,7 +43,8 @@ type protocol struct{}
 func NewProtocol() fdengine.Protocol { return protocol{} }
 
 func (protocol) Next(buf []byte) (n, need int, kind fdengine.Kind, err error) {
-	if n = frameSize(buf); n > len(buf) {
+	n = frameSize(buf)
+	if n > len(buf) {
 		return 0, n, fdengine.KindReply, nil
 	}
 	return n, 0, fdengine.KindReply, nil

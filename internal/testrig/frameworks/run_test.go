@@ -101,7 +101,8 @@ func (r *run) injectFault() history {
 func (r *run) awaitProducer() {
 	streak := 0
 	poll(func() bool {
-		if streak++; !r.producer.add(busyQueue) {
+		streak++
+		if !r.producer.add(busyQueue) {
 			streak = 0
 		}
 		return streak == 10

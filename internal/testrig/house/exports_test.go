@@ -79,7 +79,8 @@ func linesOf(t *testing.T, name string) (lines []string) {
 	text, err := os.ReadFile(name)
 	require.NoError(t, err)
 	for line := range strings.Lines(string(text)) {
-		if line = strings.TrimSpace(line); line != "" && line[0] != '#' {
+		line = strings.TrimSpace(line)
+		if line != "" && line[0] != '#' {
 			lines = append(lines, line)
 		}
 	}

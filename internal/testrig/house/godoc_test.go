@@ -83,7 +83,8 @@ func findsSnippets(t *testing.T) func(snippet string) bool {
 		// longest line.
 		var longest string
 		for line := range strings.SplitSeq(snippet, "\n") {
-			if line = strings.TrimPrefix(line, "func ("); len(line) > len(longest) {
+			line = strings.TrimPrefix(line, "func (")
+			if len(line) > len(longest) {
 				longest = line
 			}
 		}
@@ -157,7 +158,8 @@ func TestAliasesDoNotHideDocumentation(t *testing.T) {
 			spec := typ.Decl.Specs[0].(*ast.TypeSpec)
 			if target, ok := spec.Type.(*ast.SelectorExpr); ok && spec.Assign.IsValid() {
 				link := "[" + target.X.(*ast.Ident).Name + "." + target.Sel.Name + "]"
-				if private[typ.Name] = !token.IsExported(typ.Name); !private[typ.Name] && !strings.Contains(typ.Doc, link) {
+				private[typ.Name] = !token.IsExported(typ.Name)
+				if !private[typ.Name] && !strings.Contains(typ.Doc, link) {
 					t.Errorf("%s: the comment of the alias %s must link to %s", dir, typ.Name, link)
 				}
 			}

@@ -105,7 +105,8 @@ func (c *Conn) write(b []byte) (n int, err error) {
 			want = want[:min(len(want), s.n-n)]
 		}
 		m := l.acceptLocked(want)
-		if n += m; m == 0 {
+		n += m
+		if m == 0 {
 			l.writeable.Wait()
 		}
 	}

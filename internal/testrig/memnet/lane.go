@@ -82,7 +82,8 @@ func (l *lane) acceptLocked(p []byte) int {
 		if f.swallowAt >= 0 {
 			n = min(n, int(f.swallowAt-l.accepted))
 		}
-		if n = min(n, l.roomLocked()); n <= 0 {
+		n = min(n, l.roomLocked())
+		if n <= 0 {
 			return 0
 		}
 		if l.head > 0 && len(l.buf)+n > cap(l.buf) {

@@ -38,7 +38,8 @@ func (c *Pausable) Read(b []byte) (int, error) {
 	var err error
 	if len(c.mu.data) == 0 && c.mu.err == nil {
 		unlocked(func() { n, err = c.Conn.Read(b) })
-		if c.mu.data = append(c.mu.data, b[:n]...); !os.IsTimeout(err) {
+		c.mu.data = append(c.mu.data, b[:n]...)
+		if !os.IsTimeout(err) {
 			c.mu.err = err
 		}
 	}

@@ -68,7 +68,8 @@ func (d *delayLine) WriteTo(w io.Writer) (total int64, err error) {
 			d.timer.sleep(left)
 		}
 		n, err := w.Write(c.data)
-		if total += int64(n); err != nil {
+		total += int64(n)
+		if err != nil {
 			return total, err
 		}
 		d.free <- c.data[:0]

@@ -46,7 +46,8 @@ func ParseRequest(buf []byte) (words []string, n int, err error) {
 		if err != nil || at == 0 || len(buf) < at+size+2 {
 			return nil, 0, err
 		}
-		if n = at + size + 2; string(buf[at+size:n]) != "\r\n" {
+		n = at + size + 2
+		if string(buf[at+size:n]) != "\r\n" {
 			return nil, 0, fmt.Errorf("%w: word not ended by CRLF", errProtocol)
 		}
 		words = append(words, string(buf[at:at+size]))

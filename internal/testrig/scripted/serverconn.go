@@ -264,7 +264,8 @@ func (c *ServerConn) flush() {
 			c.muted = true
 		}
 	}
-	if c.out = c.out[:0]; cap(c.out) > 1<<20 {
+	c.out = c.out[:0]
+	if cap(c.out) > 1<<20 {
 		c.out = nil // keep a large buffer out of tests' heap measurements
 	}
 }

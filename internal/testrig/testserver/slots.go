@@ -25,7 +25,8 @@ func (c *Cluster) MoveSlots(first, last int, from, to *Redis) {
 			for _, key := range keys {
 				migrate = append(migrate, key.(string))
 			}
-			if more = len(keys) > 0; more {
+			more = len(keys) > 0
+			if more {
 				from.Text(migrate...)
 			}
 		}

@@ -134,7 +134,8 @@ func TestJobsubKills(t *testing.T) {
 						require.NoError(t, cmd.Start())
 						replies := 0
 						return func() bool {
-							if replies++; replies == 30+kill {
+							replies++
+							if replies == 30+kill {
 								_ = cmd.Process.Kill() // the wait status shows whether that worked
 							}
 							return replies == 20 || replies == 30+kill

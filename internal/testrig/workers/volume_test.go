@@ -62,7 +62,8 @@ func (l *load) sendUpTo(total int) {
 
 func (l *load) done(id string, err error) {
 	defer l.pending.Done()
-	if l.ids = append(l.ids, id); err != nil {
+	l.ids = append(l.ids, id)
+	if err != nil {
 		l.errs = append(l.errs, err)
 	}
 }

@@ -50,7 +50,8 @@ func untilLeader(ctx context.Context, wait time.Duration, step func() error) err
 // survey queries all known nodes. It returns their answers by address, and the leader's address, or
 // "" if no leader answered.
 func (a *admin) survey(ctx context.Context) (answers map[string]peer.Info, leader string, err error) {
-	if answers, err = a.client.Survey(ctx, a.addrs, 2*time.Second); len(answers) == 0 {
+	answers, err = a.client.Survey(ctx, a.addrs, 2*time.Second)
+	if len(answers) == 0 {
 		if errors.Is(err, io.EOF) {
 			err = fmt.Errorf("%w\nIf the nodes use TLS, write jobds://", err)
 		}

@@ -98,7 +98,8 @@ func (s *submitter) run() error {
 		if err != nil {
 			return err
 		}
-		if open = left; len(left) > 0 {
+		open = left
+		if len(left) > 0 {
 			_ = conn.Close()
 			conn = nil
 		}

@@ -76,7 +76,8 @@ func (f *flags) options(s std) (o server.Options, done func(), err error) {
 	case len(f.peers) > 0 && (f.id < 1 || f.id > len(o.Peers)):
 		bad("--id is %d: want 1 to %d, the position of this node in --peers", f.id, len(o.Peers))
 	case len(f.peers) > 0:
-		if o.Addr = o.Peers[f.id-1]; f.addr != o.Addr && f.addr != defaultAddr {
+		o.Addr = o.Peers[f.id-1]
+		if f.addr != o.Addr && f.addr != defaultAddr {
 			o.Log.Warn("--addr is ignored, because --peers has this node's address; --listen sets another one to bind", "addr", o.Addr)
 		}
 	}

@@ -148,7 +148,8 @@ func perform(t *testing.T, c *jobs.Client, q request) (a answer, err error) {
 		return a, err
 	}
 	s, err := c.Submit(t.Context(), wire.Job{ID: q.id, Queue: "q", Payload: []byte(q.payload)})
-	if a.sends = s.Sends; errors.Is(err, wire.Conflict) {
+	a.sends = s.Sends
+	if errors.Is(err, wire.Conflict) {
 		a.conflict = true
 		return a, nil
 	}

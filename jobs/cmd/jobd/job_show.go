@@ -111,7 +111,8 @@ func jobListCommand(s std) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if n++; q.Full {
+			n++
+			if q.Full {
 				err = api.WriteJob(s.out, &j)
 			} else {
 				printJobRow(table, &j, *times)

@@ -140,7 +140,8 @@ func (c *nodes) list() (jobs []wire.Record) {
 			p, err := wire.ReadPage(frame)
 			require.NoError(c.t, err)
 			jobs = append(jobs, p.Jobs...)
-			if q.After = p.Next; p.Next == 0 {
+			q.After = p.Next
+			if p.Next == 0 {
 				_ = conn.Close()
 				return jobs
 			}

@@ -183,7 +183,8 @@ func (s *scheduler) submitBatch(ctx context.Context, runs []cronRun, now time.Ti
 		}
 	}
 	for j, err := range fdengine.SubmitAll(ctx, s.client.Engine(), slices.Values(claimed)) {
-		if errs[index[j]] = err; err == nil && !j.Known {
+		errs[index[j]] = err
+		if err == nil && !j.Known {
 			fmt.Fprintf(s.out, "%s is due at %v in %s\n", j.ID, j.Due.Format(time.TimeOnly), text.Terminal(j.Queue))
 		}
 	}

@@ -97,7 +97,8 @@ func runLocalCluster(ctx context.Context, f *flags, s std) error {
 	if wg.Wait(); ctx.Err() != nil {
 		return nil
 	}
-	if err = errors.New("no node is left"); notStarted.Load() {
+	err = errors.New("no node is left")
+	if notStarted.Load() {
 		return err
 	}
 	return incurable.Mark(err)

@@ -123,11 +123,13 @@ func (b *saboteur) filter(requests bool) relay.Filter {
 		if batch {
 			b.injectFault()
 		}
-		if b.left--; b.left > 0 {
+		b.left--
+		if b.left > 0 {
 			return data
 		}
 		_ = b.victim.Kill() // fails only if the process has already exited
-		if b.victim = nil; batch && b.rnd.IntN(2) == 0 {
+		b.victim = nil
+		if batch && b.rnd.IntN(2) == 0 {
 			b.late = append(b.late, bytes.Clone(data))
 		}
 		return nil

@@ -62,7 +62,8 @@ func awaitLength(t *testing.T, s *testserver.Redis, stream string, n int) {
 func inShard(shard int) (stream string, slot int) {
 	for i := 0; ; i++ {
 		stream = fmt.Sprint("jobs", i)
-		if slot = int(cluster.Slot([]byte(stream))); slot*3/cluster.Slots == shard {
+		slot = int(cluster.Slot([]byte(stream)))
+		if slot*3/cluster.Slots == shard {
 			return stream, slot
 		}
 	}

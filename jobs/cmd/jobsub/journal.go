@@ -49,7 +49,8 @@ func (w *work) checkInput(past *state.Past) error {
 	err = w.options.CheckInput(f, past)
 	if errors.Is(err, submit.ErrOtherInput) && !w.options.Input.KeepCR {
 		// The state may come from a version that never split lines at CR.
-		if w.options.Input.KeepCR = true; w.checkInput(past) == nil {
+		w.options.Input.KeepCR = true
+		if w.checkInput(past) == nil {
 			err = nil
 		}
 	}

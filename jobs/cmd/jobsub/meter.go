@@ -89,7 +89,8 @@ func (h *histogram) quantile(q float64) time.Duration {
 	}
 	want := max(1, int64(q*float64(all)+0.999999))
 	for i := range h.n {
-		if want -= h.n[i].Load(); want <= 0 {
+		want -= h.n[i].Load()
+		if want <= 0 {
 			return top(i)
 		}
 	}

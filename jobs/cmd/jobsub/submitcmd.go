@@ -98,17 +98,21 @@ func (w *work) prepare(c *cobra.Command, f *submitFlags, args []string) (err err
 	if o.Format == submit.FormatLines && target.NeedJSON(w.to) {
 		bad("--format is lines: want ndjson, for a target with body=job")
 	}
-	if o.ResendMaybe, o.SkipMaybe = f.maybe == "resend", f.maybe == "skip"; !o.ResendMaybe && !o.SkipMaybe && f.maybe != "list" {
+	o.ResendMaybe, o.SkipMaybe = f.maybe == "resend", f.maybe == "skip"
+	if !o.ResendMaybe && !o.SkipMaybe && f.maybe != "list" {
 		bad("--maybe is %q: want list or resend, or skip", f.maybe)
 	}
-	if w.target.Wait = w.wait; w.wait && !target.CanWait(w.to) {
+	w.target.Wait = w.wait
+	if w.wait && !target.CanWait(w.to) {
 		bad("--wait is for one --to jobd://...: other targets do not know when a job has ended")
 	}
-	if w.target.Replace = f.replace; f.replace && (!target.CanSchedule(w.to) || w.ids == "never") {
+	w.target.Replace = f.replace
+	if f.replace && (!target.CanSchedule(w.to) || w.ids == "never") {
 		bad("--replace needs jobd targets and ids: want only --to jobd://..., and no --ids never")
 	}
 	if c.Flags().Changed("max-backlog") {
-		if o.MaxBacklog = &f.backlog; f.backlog < 0 {
+		o.MaxBacklog = &f.backlog
+		if f.backlog < 0 {
 			bad("--max-backlog is %d: want at least 0", f.backlog)
 		}
 		if !target.HasBacklog(w.to) {

@@ -121,7 +121,8 @@ func (f *Files[T]) Current(log Log) *T {
 	defer f.mu.Unlock()
 	switch changed, err := f.reloadLocked(); {
 	case err == nil:
-		if f.mu.failure = ""; changed {
+		f.mu.failure = ""
+		if changed {
 			log(slog.LevelInfo, "reloaded TLS files", "files", f.names)
 		}
 	case err.Error() != f.mu.failure:
@@ -153,7 +154,8 @@ func (f *Files[T]) reloadLocked() (changed bool, err error) {
 func isTruncated(rest []byte) bool {
 	for {
 		var block *pem.Block
-		if block, rest = pem.Decode(rest); block == nil {
+		block, rest = pem.Decode(rest)
+		if block == nil {
 			return bytes.Contains(rest, []byte("-----BEGIN")) || bytes.HasPrefix(bytes.TrimSpace(rest), []byte("-"))
 		}
 	}

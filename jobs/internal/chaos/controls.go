@@ -151,8 +151,11 @@ func (c *controls) poll(ctx, stopping context.Context) error {
 		}
 		if fair := c.ledger.ranPolling(j, child); child == "" {
 			left, err = left-1, client.Done(ctx, j, nil)
-		} else if err = client.Snooze(ctx, j, time.Millisecond); !fair {
-			child = "" // lets the queue drain
+		} else {
+			err = client.Snooze(ctx, j, time.Millisecond)
+			if !fair {
+				child = "" // lets the queue drain
+			}
 		}
 		if err != nil {
 			return fmt.Errorf("ending a run of %s: %w", j.ID, err)

@@ -82,7 +82,8 @@ func (r *run) withNode(ctx context.Context, f fault, filter func(*jobdtest.Node)
 	candidates := r.targets(ctx, f)
 	var n *jobdtest.Node
 	if err := jobdtest.Await(ctx, "a target", func() error {
-		if n = r.roster.claim(candidates, filter); n == nil {
+		n = r.roster.claim(candidates, filter)
+		if n == nil {
 			return errors.New("other faults hold every candidate")
 		}
 		return nil

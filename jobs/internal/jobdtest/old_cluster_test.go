@@ -57,7 +57,8 @@ func useOldCluster(t *testing.T, f *fixture) {
 	order := ""
 	w := jobs.Worker{Options: f.Options(), Queues: []string{"a", "b"}, Timeout: time.Minute}
 	w.Handle = func(_ context.Context, j *jobs.Record) ([]byte, error) {
-		if order += j.Queue; len(order) == 4 {
+		order += j.Queue
+		if len(order) == 4 {
 			stop()
 		}
 		return nil, jobs.ErrDoNotRetry

@@ -48,7 +48,8 @@ func (l lines) String() string {
 		if i > 0 {
 			b = append(b, ';')
 		}
-		if b = strconv.AppendInt(b, r.first, 10); r.last > r.first {
+		b = strconv.AppendInt(b, r.first, 10)
+		if r.last > r.first {
 			b = strconv.AppendInt(append(b, '-'), r.last, 10)
 		}
 	}

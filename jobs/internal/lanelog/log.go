@@ -108,7 +108,8 @@ func (s *Series) Seal(batch []int64) {
 			s.adrift = true
 		}
 		s.batch = append(s.batch, job{line: line, anchored: s.adrift})
-		if s.adrift = len(s.mu.planned) == 0 || s.mu.planned.first() != line; !s.adrift {
+		s.adrift = len(s.mu.planned) == 0 || s.mu.planned.first() != line
+		if !s.adrift {
 			s.mu.planned.dropFirst()
 		}
 	}
@@ -126,7 +127,8 @@ func (s *Series) Sending(key string, before int64) error {
 			fields = append(fields, fmt.Sprintf("%s,a,%s,%s,%d,%d", s.id, url.QueryEscape(s.target), url.QueryEscape(key), before+int64(i), j.line))
 		}
 	}
-	if s.key, s.next, s.excluded = key, before+int64(len(s.batch))+1, nil; fields == nil {
+	s.key, s.next, s.excluded = key, before+int64(len(s.batch))+1, nil
+	if fields == nil {
 		return nil
 	}
 	return s.log.sync(s.target, key, fields)

@@ -105,7 +105,8 @@ func (s *Share) watch(isSlow func() bool, interrupt func(), step func() error) e
 		if mu.done {
 			return
 		}
-		if mu.stalled = isSlow() && s.pool.Waiting() > 0; mu.stalled {
+		mu.stalled = isSlow() && s.pool.Waiting() > 0
+		if mu.stalled {
 			interrupt()
 		} else {
 			mu.timer.Reset(s.pool.stallTimeout / 10)
@@ -116,7 +117,8 @@ func (s *Share) watch(isSlow func() bool, interrupt func(), step func() error) e
 	mu.Lock()
 	defer mu.Unlock()
 	mu.timer.Stop()
-	if mu.done = true; mu.stalled {
+	mu.done = true
+	if mu.stalled {
 		return ErrStalled
 	}
 	return err

@@ -161,7 +161,8 @@ func (v View) Advice() string {
 		if m.Role == NonVoter {
 			continue
 		}
-		if voters++; m.State != Unreachable {
+		voters++
+		if m.State != Unreachable {
 			up++
 		}
 	}

@@ -99,7 +99,8 @@ func (o *TableOptions) detectLayout(in io.Reader) (io.Reader, []sampleRow, error
 			return nil, nil, fmt.Errorf("cannot tell whether line %d (%.60q) is the header: %s; give the line of the column names with --header-line",
 				header.line, strings.Join(header.values, string(o.Delimiter)), doubt)
 		}
-		if first = header.line; first > best[0].line {
+		first = header.line
+		if first > best[0].line {
 			o.Notice(fmt.Sprintf("taking line %d as the header and skipping the lines above it; --header-line overrides this", first))
 		} else if top == 0 && (header.isComment() || header.isFence()) {
 			o.Notice(fmt.Sprintf("taking line %d as the header, although it looks like a comment; --header-line overrides this", first))

@@ -13,7 +13,8 @@ func appendString(dst, s []byte) []byte { return append(AppendEscaped(append(dst
 func AppendEscaped(dst, s []byte) []byte {
 	for {
 		n := verbatimLen(s)
-		if dst = append(dst, s[:n]...); n == len(s) {
+		dst = append(dst, s[:n]...)
+		if n == len(s) {
 			return dst
 		}
 		switch c := s[n]; c {

@@ -54,7 +54,8 @@ func (s *scanner) mix(v uint64) { s.sum = fnv(s.sum, v) }
 func (s *scanner) reset() { s.buf, s.size = s.buf[:0], 0 }
 
 func (s *scanner) add(c byte) {
-	if s.size++; s.size <= s.max {
+	s.size++
+	if s.size <= s.max {
 		s.buf = append(s.buf, c)
 	}
 }

@@ -47,7 +47,8 @@ func (r *rows) readByte() (byte, error) {
 	if r.afterCR && c == '\n' {
 		c, err = r.in.ReadByte()
 	}
-	if r.afterCR = c == '\r'; r.afterCR || c == '\n' {
+	r.afterCR = c == '\r'
+	if r.afterCR || c == '\n' {
 		r.lines++
 		return '\n', nil
 	}
@@ -128,7 +129,8 @@ func (r *rows) scanField() (more bool, err error) {
 				}
 				r.fields = append(r.fields, field)
 			}
-			if more = err == nil && c == r.delimiter; more {
+			more = err == nil && c == r.delimiter
+			if more {
 				r.size++
 			}
 			r.mix(256)

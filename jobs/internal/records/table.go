@@ -102,7 +102,8 @@ func (t *table) readHeader() error {
 	for i, field := range t.fields {
 		t.padded = t.padded && (i == 0 || i >= t.named || bytes.HasPrefix(field, []byte(" ")))
 		name := bytes.Clone(columnName(field))
-		if t.header = append(t.header, name); len(name) == 0 {
+		t.header = append(t.header, name)
+		if len(name) == 0 {
 			name = fmt.Appendf(nil, "column_%d", i+1)
 		}
 		if _, twice := columns[string(name)]; twice {
@@ -215,7 +216,8 @@ func (t *table) warnIfStrayQuote() {
 		if !rowsFit && !hasTab && t.err == nil && !t.ragged() {
 			continue
 		}
-		switch t.strays++; {
+		t.strays++
+		switch {
 		case t.strays <= maxStrays:
 			t.o.Notice(fmt.Sprintf("line %d: a quote opens a field that ends in line %d, so these lines count as one row; "+
 				`if they are separate rows, enclose the value in quotes and write its own quote as ""`, s.first, s.last))

@@ -35,7 +35,8 @@ func (t *Tokenizer) Cut(text []byte) (value, rest []byte, err error) {
 // Validate returns an error unless text is exactly one JSON value.
 func (t *Tokenizer) Validate(text []byte) error {
 	_, rest, err := t.Cut(text)
-	if rest = SkipSpace(rest); len(rest) > 0 {
+	rest = SkipSpace(rest)
+	if len(rest) > 0 {
 		return fmt.Errorf("invalid character %q after top-level value", rest[0])
 	}
 	return err

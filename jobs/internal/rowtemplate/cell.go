@@ -28,7 +28,8 @@ func (s *slot) append(dst, cell []byte) ([]byte, error) {
 	if s.convert == nil {
 		return records.AppendEscaped(dst, cell), nil
 	}
-	switch cell = bytes.TrimSpace(cell); {
+	cell = bytes.TrimSpace(cell)
+	switch {
 	case len(cell) > 0:
 		return s.convert(dst, cell)
 	case s.optional:

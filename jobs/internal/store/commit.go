@@ -45,7 +45,8 @@ func (s *Store) commitLocked(h head, o *pebble.WriteOptions, size int, fill func
 		value, _ := binary.Append(nil, binary.BigEndian, h) // it has a fixed size
 		_ = b.Set(headKey, value, nil)
 	})
-	if s.writer.head = h; err != nil || !o.Sync || s.writer.mark == nil {
+	s.writer.head = h
+	if err != nil || !o.Sync || s.writer.mark == nil {
 		return err
 	}
 	return s.advanceMarkLocked()
@@ -124,7 +125,8 @@ func (s *Store) advanceMarkLocked() error {
 	if err == nil {
 		_, err = s.writer.mark.WriteAt(appendSum(encodeUint(s.writer.head.Commit)), 0)
 	}
-	if s.writer.markDirty = true; err != nil {
+	s.writer.markDirty = true
+	if err != nil {
 		return s.failWrite(err)
 	}
 	return nil

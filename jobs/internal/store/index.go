@@ -91,7 +91,8 @@ const EntryOverhead = 512
 func (s *Store) TrailingFrom(bytes int64) uint64 {
 	for index := s.SnapshotIndex(); ; index-- {
 		e, ok := s.log.get(index)
-		if bytes -= int64(e.size) + EntryOverhead; !ok || bytes < 0 {
+		bytes -= int64(e.size) + EntryOverhead
+		if !ok || bytes < 0 {
 			return index + 1
 		}
 	}

@@ -80,7 +80,8 @@ func (d *legacy) countEntries() int {
 
 // describe loads the manifest and the snapshot's metadata.
 func (d *legacy) describe(l label) (err error) {
-	switch d.summed = l.Format == 2; {
+	d.summed = l.Format == 2
+	switch {
 	case d.entries == nil || d.values == nil:
 		err = errors.New("a bucket is missing")
 	case !d.summed:
@@ -169,7 +170,8 @@ func (d *legacy) eachEntry(f func(*raft.Log) error) error {
 		if d.summed && !summed || decoder.Decode(l) != nil || l.Index != index || !summed && decoder.NumBytesRead() != len(value) {
 			return fmt.Errorf("entry %d fails its checksum", index)
 		}
-		if count++; index < next {
+		count++
+		if index < next {
 			return nil
 		}
 		next, l.Data = next+1, bytes.Clone(l.Data) // the data may point into the memory-mapped file

@@ -38,7 +38,8 @@ func verifyPages(name string, pageSize int) error {
 			return err
 		}
 		// A meta record lies within one sector, so a power cut does not tear it.
-		if _, _ = sum.Write(meta[:56]); sum.Sum64() != native.Uint64(meta[56:]) {
+		_, _ = sum.Write(meta[:56])
+		if sum.Sum64() != native.Uint64(meta[56:]) {
 			return fmt.Errorf("meta page %d fails its checksum", id)
 		}
 		if tx := native.Uint64(meta[48:]); tx >= newest {

@@ -69,7 +69,8 @@ func (s *Store) Describe(index uint64, l *raft.Log) error {
 	if !ok {
 		return raft.ErrLogNotFound
 	}
-	if *l = (raft.Log{Index: index, Term: e.term, Type: e.kind}); e.kind == raft.LogCommand {
+	*l = raft.Log{Index: index, Term: e.term, Type: e.kind}
+	if e.kind == raft.LogCommand {
 		return s.Err()
 	}
 	return s.Fill(l)
@@ -140,7 +141,8 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 		if err != nil {
 			return err
 		}
-		if rest = rest[n:]; len(rest) > 0 {
+		rest = rest[n:]
+		if len(rest) > 0 {
 			done()
 			done = s.pending.begin() // restart the stall timer after each batch
 		}

@@ -59,7 +59,8 @@ func (s *Store) copyLegacy(old *legacy) error {
 	var batch []*raft.Log
 	size := 0
 	err = old.eachEntry(func(l *raft.Log) (err error) {
-		if batch, size = append(batch, l), size+len(l.Data); size >= memTableSize {
+		batch, size = append(batch, l), size+len(l.Data)
+		if size >= memTableSize {
 			err, batch, size = s.StoreLogs(batch), nil, 0
 		}
 		return err

@@ -183,7 +183,8 @@ func (s *Store) TrailingWasteFrom(bytes int64) uint64 {
 		for ; len(live) > 0 && live[len(live)-1].segment >= entryBase+index; live = live[:len(live)-1] {
 			waste -= live[len(live)-1].allowance()
 		}
-		if bytes -= max(waste, 0); !ok || bytes < 0 {
+		bytes -= max(waste, 0)
+		if !ok || bytes < 0 {
 			return index + 1
 		}
 	}

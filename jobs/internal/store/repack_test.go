@@ -27,7 +27,8 @@ func sparse(t *testing.T, disk vfs.FS) *replica {
 	for first := uint64(0); first < 1500; first += 500 {
 		var requests []wire.Request
 		for id := first; id < first+500; id++ {
-			if requests = append(requests, submit(id, 1000)); id%10 != 0 {
+			requests = append(requests, submit(id, 1000))
+			if id%10 != 0 {
 				requests = append(requests, wire.Cancel{ID: fmt.Sprint(id)})
 			}
 		}

@@ -77,7 +77,8 @@ func visit(it *pebble.Iterator, p span, f func(chunk)) (complete bool, err error
 			return false, err
 		}
 		f(chunk{at, data})
-		if at = at.next(); at == p.to() {
+		at = at.next()
+		if at == p.to() {
 			return true, nil
 		}
 	}
@@ -123,7 +124,8 @@ func (s *Store) Load(dst []byte, r queue.Ref) ([]byte, error) {
 	last := &s.lastRead
 	last.Lock()
 	if c := &last.chunk; c.data != nil && c.compare(p.from()) <= 0 && p.from().compare(c.end()) <= 0 {
-		if dst = append(dst, c.part(r)...); len(dst) == want {
+		dst = append(dst, c.part(r)...)
+		if len(dst) == want {
 			last.Unlock()
 			return dst, nil
 		}
@@ -135,7 +137,8 @@ func (s *Store) Load(dst []byte, r queue.Ref) ([]byte, error) {
 	tail.data = slices.Grow(tail.data, int(p.end-tail.chunk)*chunkSize)
 	err := s.scan(p.from().key(), p.to().key(), func(it *pebble.Iterator) error {
 		_, err := visit(it, p, func(c chunk) {
-			if dst = append(dst, c.part(r)...); c.chunk >= tail.chunk {
+			dst = append(dst, c.part(r)...)
+			if c.chunk >= tail.chunk {
 				tail.data = append(tail.data, c.data...)
 			}
 		})

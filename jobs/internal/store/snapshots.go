@@ -123,7 +123,8 @@ func (s *Store) saveLocked(meta raft.SnapshotMeta, c *queue.Snapshot, also func(
 	if err != nil {
 		return err
 	}
-	if s.snapshot.live = liveSpans(c); old.ID != "" {
+	s.snapshot.live = liveSpans(c)
+	if old.ID != "" {
 		_ = s.o.FS.Remove(s.path(snapshotDir, old.ID)) // if this fails, the next Open removes it
 	}
 	return nil

@@ -65,7 +65,8 @@ func (w *stepWriter) Write(b []byte) (written int, err error) {
 	for written < len(b) && err == nil {
 		var n int
 		n, err = w.file.Write(b[written:min(len(b), written+syncInterval)])
-		if written, w.unsynced = written+n, w.unsynced+n; err == nil && w.unsynced >= syncInterval {
+		written, w.unsynced = written+n, w.unsynced+n
+		if err == nil && w.unsynced >= syncInterval {
 			w.unsynced, err = 0, w.file.SyncData()
 		}
 		w.done()

@@ -115,7 +115,8 @@ func (k *sink) finish(err error) error {
 	if k.closed {
 		return nil
 	}
-	if k.closed = true; k.pipe == nil {
+	k.closed = true
+	if k.pipe == nil {
 		return io.ErrUnexpectedEOF
 	}
 	defer k.s.imports.Unlock()

@@ -78,7 +78,8 @@ func (c *Call) Release() {
 // becomes zero. The error is a *FieldError; the producer checks further fields.
 func (t *Task) Convert(job submit.Job, withID bool) (*Call, error) {
 	c := calls.Get().(*Call)
-	if c.Task = t.Name; withID {
+	c.Task = t.Name
+	if withID {
 		c.ID = string(job.ID)
 	}
 	if err := cmp.Or(t.setOptions(c, job), t.setArguments(c, job)); err != nil {
@@ -98,7 +99,8 @@ func (t *Task) setOptions(c *Call, job submit.Job) error {
 	case s.Backoff != 0:
 		return t.notForOneJob("backoff_ms", "job_options")
 	default:
-		if c.Tries, c.Timeout = s.Tries, s.Timeout; s.Due.After(time.Now()) {
+		c.Tries, c.Timeout = s.Tries, s.Timeout
+		if s.Due.After(time.Now()) {
 			c.Due = s.Due
 		}
 	}

@@ -75,7 +75,8 @@ func AppendSafeJSON(dst, encoded []byte) []byte {
 		}
 		if n == 0 {
 			var r rune
-			if r, n = utf8.DecodeRune(encoded); !isSafe(r, n) {
+			r, n = utf8.DecodeRune(encoded)
+			if !isSafe(r, n) {
 				dst, encoded = fmt.Appendf(dst, `\u%04x`, r), encoded[n:]
 				continue
 			}

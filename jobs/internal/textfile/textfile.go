@@ -116,7 +116,8 @@ func (r *reader) char() (rune, error) {
 	if err != nil && err != io.EOF {
 		return 0, err
 	}
-	if c = utf16.DecodeRune(c, low); c == utf8.RuneError {
+	c = utf16.DecodeRune(c, low)
+	if c == utf8.RuneError {
 		return 0, errUTF16
 	}
 	return c, nil

@@ -49,7 +49,8 @@ func (t *Transport) noteCommit(q *raft.AppendEntriesRequest) {
 	c.Lock()
 	defer c.Unlock()
 	sent, now := c.arrived, time.Now()
-	if c.arrived = now; sent.IsZero() {
+	c.arrived = now
+	if sent.IsZero() {
 		return
 	}
 	if now.Sub(sent) > appendGap {

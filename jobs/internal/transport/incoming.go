@@ -19,7 +19,8 @@ type incoming struct {
 
 func (c *incoming) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
-	if c.size += n; c.size > smallRequest {
+	c.size += n
+	if c.size > smallRequest {
 		c.received.Add(uint64(n))
 	}
 	return n, err

@@ -41,7 +41,8 @@ func (p Progress) Stalled(limit time.Duration) bool {
 }
 
 func (p *Progress) begin() {
-	if p.inFlight = true; p.waiting.IsZero() {
+	p.inFlight = true
+	if p.waiting.IsZero() {
 		p.waiting = time.Now()
 	}
 }
@@ -49,7 +50,8 @@ func (p *Progress) begin() {
 // end records that the request in flight has finished. Progress reported during a failed request no
 // longer counts.
 func (p *Progress) end(succeeded bool) {
-	if p.inFlight, p.worked = false, (time.Time{}); succeeded {
+	p.inFlight, p.worked = false, (time.Time{})
+	if succeeded {
 		p.waiting = time.Time{}
 	}
 }
@@ -65,10 +67,12 @@ func (p *Progress) report(a *raft.AppendEntriesResponse) {
 // answered records the follower's reply to a request sent at the given time. The match argument is
 // the index that the reply acknowledges, and the last argument is the leader's last index.
 func (p *Progress) answered(sent time.Time, match, last uint64) {
-	if p.Err = nil; sent.After(p.Contact) {
+	p.Err = nil
+	if sent.After(p.Contact) {
 		p.Contact = sent
 	}
-	if p.Match = max(p.Match, match); p.Match >= p.goal {
+	p.Match = max(p.Match, match)
+	if p.Match >= p.goal {
 		p.Current, p.goal, p.goalTime = p.goalTime, last, time.Now()
 	}
 }
@@ -145,7 +149,8 @@ func (t *Transport) AwaitQuorum(self raft.ServerID, term uint64, since time.Time
 			if s.Suffrage != raft.Voter {
 				continue
 			}
-			if voters++; s.ID == self || t.Progress(s.ID, term).Contact.After(since) {
+			voters++
+			if s.ID == self || t.Progress(s.ID, term).Contact.After(since) {
 				votes++
 			}
 		}

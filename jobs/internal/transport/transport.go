@@ -133,7 +133,8 @@ func (t *Transport) fill(q *raft.AppendEntriesRequest) error {
 		if err := t.o.Fill(l); err != nil {
 			return err
 		}
-		if size += len(l.Data); size >= maxBatch {
+		size += len(l.Data)
+		if size >= maxBatch {
 			q.Entries = q.Entries[:i+1]
 			break
 		}

@@ -122,7 +122,8 @@ func (b *Batch) content() Content {
 	c, body, start := Content{Jobs: b.live}, b.body[:0], 0
 	for i, j := range b.jobs {
 		if _, gone := b.position(i); !gone {
-			if c.Words += j.words; len(body) == start {
+			c.Words += j.words
+			if len(body) == start {
 				body = b.body[:j.end]
 			} else {
 				body = append(body, b.body[start:j.end]...)
@@ -199,7 +200,8 @@ type Result struct {
 // outcome returns the id and the error of job i of a finished batch.
 func (b *Batch) outcome(i int) (id string, err error) {
 	r := &b.result
-	if i, _ = b.position(i); i >= r.Added {
+	i, _ = b.position(i)
+	if i >= r.Added {
 		return "", r.Err
 	}
 	if err := r.Failed[i]; err != nil {

@@ -85,7 +85,8 @@ func (q *Queue) prepare(worker int) {
 	var first *Batch
 	q.mu.Lock()
 	s := &q.mu.scale
-	if s.preparing--; ready {
+	s.preparing--
+	if ready {
 		s.ready++
 		first = q.nextLocked(worker)
 	} else {

@@ -137,7 +137,8 @@ func (q *Queue) dispatched(b *Batch) (next *Batch) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.releaseLocked(b)
-	if next = shift(&q.mu.due); next == nil {
+	next = shift(&q.mu.due)
+	if next == nil {
 		q.mu.dispatch = false
 		q.dispatcher.Store(0)
 		q.exitLocked()
@@ -153,7 +154,8 @@ func (q *Queue) inCallback() bool {
 
 // exitLocked records that one of the queue's goroutines is exiting.
 func (q *Queue) exitLocked() {
-	if q.mu.goroutines--; q.mu.goroutines == 0 {
+	q.mu.goroutines--
+	if q.mu.goroutines == 0 {
 		q.sender.Rest()
 	}
 	q.endIfDrainedLocked()

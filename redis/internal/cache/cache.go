@@ -89,7 +89,8 @@ type Fetch struct {
 func (s *Cache) Join(a *command.Args, failFast bool) (f *Fetch, leader bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if f = s.mu.fetches[string(a.Enc)]; f != nil {
+	f = s.mu.fetches[string(a.Enc)]
+	if f != nil {
 		return f, false
 	}
 	f = &Fetch{request: string(a.Enc), failFast: failFast, done: make(chan struct{})}
@@ -155,7 +156,8 @@ func (s *Cache) makeRoomLocked() {
 				continue
 			}
 			s.dropLocked(key)
-			if passed = 0; s.mu.bytes <= s.limit {
+			passed = 0
+			if s.mu.bytes <= s.limit {
 				break
 			}
 		}

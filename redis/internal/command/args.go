@@ -189,7 +189,8 @@ func (a *Args) Replace(values map[int]string) Args {
 		default:
 			out.Enc = append(out.Enc, a.Enc[pos:end]...)
 		}
-		if pos = end; byReference {
+		pos = end
+		if byReference {
 			payloads, pos = payloads[1:], from+2
 		}
 	}

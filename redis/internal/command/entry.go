@@ -107,7 +107,8 @@ func buildTable() map[string]*Entry {
 			e.Script, e.Writes = true, e.Class != carry.Replay
 		}
 		if parent, sub, ok := strings.Cut(name, "|"); ok {
-			if t[parent].Container = true; sub == "HELP" {
+			t[parent].Container = true
+			if sub == "HELP" {
 				e.Class = carry.Replay
 			}
 		}

@@ -62,7 +62,8 @@ func (e *Entry) eachKey(a *Args, notKeys bool, yield func(int, []byte) bool) {
 	case "XREAD", "XREADGROUP":
 		specs = []KeySpec{{Index: afterOption(a, 1, "STREAMS"), Last: -1, Limit: 2, Step: 1}}
 	case "MIGRATE":
-		if specs = specs[:1]; a.Count() > 3 && len(a.At(3)) == 0 {
+		specs = specs[:1]
+		if a.Count() > 3 && len(a.At(3)) == 0 {
 			specs = []KeySpec{{Index: afterOption(a, 6, "KEYS"), Last: -1, Step: 1}}
 		}
 	}

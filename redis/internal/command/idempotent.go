@@ -58,9 +58,12 @@ func (e *Entry) classifyModuleRead() {
 	name, _, _ := strings.Cut(strings.TrimPrefix(e.Word, "_"), "|") // _FT.* is the single-shard form of FT.*
 	if strings.Contains(e.Word, "CURSOR") || slices.Contains(statefulReads, name) {
 		e.Class = carry.NoRetry
-	} else if e.option = statefulOptions[name]; e.option != "" {
-		e.variant = new(*e)
-		e.variant.Class = carry.NoRetry
+	} else {
+		e.option = statefulOptions[name]
+		if e.option != "" {
+			e.variant = new(*e)
+			e.variant.Class = carry.NoRetry
+		}
 	}
 }
 

@@ -29,7 +29,8 @@ type KeySpec struct {
 // Range returns the positions of the first and last key among argc arguments; last < first if there
 // is none. Positions stay within the arguments, also for a malformed command.
 func (s *KeySpec) Range(argc int, arg func(int) []byte) (first, last int) {
-	if first = s.start(argc, arg); first < 1 || first >= argc {
+	first = s.start(argc, arg)
+	if first < 1 || first >= argc {
 		return 0, -1
 	}
 	switch {
@@ -59,7 +60,8 @@ func (s *KeySpec) start(argc int, arg func(int) []byte) (at int) {
 	}
 	for i := max(s.Index, 1); i < argc && i <= argc+s.Index; i++ {
 		if word := arg(i); len(word) == len(s.Keyword) && strings.EqualFold(string(word), s.Keyword) {
-			if at = i + 1; s.Index >= 0 {
+			at = i + 1
+			if s.Index >= 0 {
 				break
 			}
 		}

@@ -56,7 +56,8 @@ func Split(buf []byte) (_ Args, need int, err error) {
 		if size > LargestBulk {
 			return Args{}, 0, fmt.Errorf("an argument of %d bytes, the limit is %d", size, LargestBulk)
 		}
-		if at = from + size + 2; at > len(buf) {
+		at = from + size + 2
+		if at > len(buf) {
 			return Args{}, at + left, nil
 		}
 	}

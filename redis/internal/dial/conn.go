@@ -120,7 +120,8 @@ func (w *Conn) Exchange(steps []Step) error {
 		answered++
 		w.refusal = failure.ParseRedacted(frame, w.secret)
 		if fallback == nil {
-			if failed = s.check(w.types, frame, w.refusal); failed == ErrNoHello || failed == errAuthFirst {
+			failed = s.check(w.types, frame, w.refusal)
+			if failed == ErrNoHello || failed == errAuthFirst {
 				fallback, failed = failed, nil
 			}
 		}

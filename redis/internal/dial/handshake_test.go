@@ -260,7 +260,8 @@ func TestNoAuthInReplyToHelloFallsBackToAuthFirst(t *testing.T) {
 	for _, afterAuth := range []string{hello3, "-ERR unknown command 'HELLO'\r\n", noAuth} {
 		authed := false
 		_, log, err := runHandshake(t, Handshake{DB: 2, Tracking: afterAuth == hello3}, pool.Dial{Username: "u", Password: "p"}, func(cmd string) string {
-			switch authed = authed || cmd == "AUTH u p"; {
+			authed = authed || cmd == "AUTH u p"
+			switch {
 			case !authed:
 				return noAuth
 			case strings.HasPrefix(cmd, "HELLO"):

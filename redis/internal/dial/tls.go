@@ -16,7 +16,8 @@ func (c Config) TLSFor(addr string) *tls.Config {
 		return base
 	}
 	config := base.Clone()
-	if config.ServerName = host; net.ParseIP(host) != nil { // SNI cannot carry an IP address
+	config.ServerName = host
+	if net.ParseIP(host) != nil { // SNI cannot carry an IP address
 		config.ServerName = c.TLSName
 	}
 	if !base.InsecureSkipVerify {

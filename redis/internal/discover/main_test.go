@@ -79,7 +79,8 @@ func (s *servers) dials() int {
 func (s *servers) dial(_ context.Context, _, addr string) (net.Conn, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.mu.dials++; s.mu.replies[addr] == nil {
+	s.mu.dials++
+	if s.mu.replies[addr] == nil {
 		return nil, errors.New("refused")
 	}
 	client, server := memnet.Pipe(memnet.Options{})

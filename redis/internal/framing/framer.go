@@ -72,7 +72,8 @@ func (f *Framer) Feed(b []byte, out *Queue) (err error) {
 			continue
 		}
 		var empty bool
-		if n, empty, err = f.array(data[at:]); empty {
+		n, empty, err = f.array(data[at:])
+		if empty {
 			flush()
 			from += n
 		} else if n > 0 {
@@ -185,7 +186,8 @@ func CheckLoginLimits(request []byte) error {
 		if size > maxLoginBulk {
 			return errLoginBulk
 		}
-		if at = start + size + 2; start == 0 {
+		at = start + size + 2
+		if start == 0 {
 			break
 		}
 	}

@@ -25,12 +25,14 @@ var (
 func (f *Framer) inline(data []byte, out *Queue) (n int, err error) {
 	end := bytes.IndexByte(data[f.pos:], '\n')
 	if end < 0 {
-		if f.pos = len(data); f.pos > min(maxInline, f.Limit) {
+		f.pos = len(data)
+		if f.pos > min(maxInline, f.Limit) {
 			err = errInlineSize
 		}
 		return 0, err
 	}
-	if end, f.pos = f.pos+end, 0; end > min(maxInline, f.Limit) {
+	end, f.pos = f.pos+end, 0
+	if end > min(maxInline, f.Limit) {
 		return 0, errInlineSize
 	}
 	words, err := split(data[:end])

@@ -43,7 +43,8 @@ func (q *Queue) Pop() []byte {
 	}
 	b := q.chunks[0]
 	q.size -= len(b)
-	switch q.chunks[0] = nil; {
+	q.chunks[0] = nil
+	switch {
 	case len(q.chunks) > 1:
 		q.chunks, q.grown = q.chunks[1:], true
 	case q.grown:
@@ -56,7 +57,8 @@ func (q *Queue) Pop() []byte {
 
 // Recycle takes back a popped chunk for reuse. No reference to it may remain.
 func (q *Queue) Recycle(b []byte) {
-	if b = Release(b); cap(b) > cap(q.spare) {
+	b = Release(b)
+	if cap(b) > cap(q.spare) {
 		q.spare = b
 	}
 }

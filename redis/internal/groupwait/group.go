@@ -89,7 +89,8 @@ func (g *Group) Join(ctx context.Context, deadline time.Time) (Turn, error) {
 // holdLocked waits until the caller may join the next group of writes that share a WAIT. It
 // releases the lock while it waits.
 func (g *Group) holdLocked(ctx context.Context, deadline time.Time) error {
-	if g.mu.held++; g.mu.opened == nil {
+	g.mu.held++
+	if g.mu.opened == nil {
 		g.mu.opened = make(chan struct{})
 	}
 	opened, expiry := g.mu.opened, time.NewTimer(time.Until(deadline))
@@ -199,7 +200,8 @@ func (w *Write) Await(ctx context.Context, deadline time.Time) error {
 func (g *Group) Answered(shortfall error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	switch g.mu.shortfall = shortfall; {
+	g.mu.shortfall = shortfall
+	switch {
 	case shortfall != nil, g.mu.link == 0:
 		g.mu.depth = 1
 	// Recompute how many WAITs may overlap, unless another WAIT with a long timeout is outstanding.
@@ -226,7 +228,8 @@ func depthFor(link, blocked time.Duration) int {
 // first.
 func (g *Group) Ended(answered bool) {
 	g.advance(func() {
-		if g.mu.waits--; !answered {
+		g.mu.waits--
+		if !answered {
 			g.settleLocked(ErrDisconnected)
 		}
 	})

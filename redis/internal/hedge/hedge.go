@@ -41,7 +41,8 @@ type Timer struct {
 func (t *Timer) Watch(c *Call, due time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if c.due, c.next = due, t.mu.head; c.next != nil {
+	c.due, c.next = due, t.mu.head
+	if c.next != nil {
 		c.next.prev = c
 	}
 	t.mu.head = c
@@ -54,7 +55,8 @@ func (t *Timer) Stop(c *Call) *Attempt {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	a := c.attempt
-	if c.attempt = nil; a == nil {
+	c.attempt = nil
+	if a == nil {
 		t.unlinkLocked(c)
 	} else {
 		close(a.Returned)
@@ -94,7 +96,8 @@ func (t *Timer) fire() {
 	t.mu.at = time.Time{}
 	for next := t.mu.head; next != nil; {
 		c := next
-		if next = c.next; c.due.After(now) {
+		next = c.next
+		if c.due.After(now) {
 			t.fireByLocked(now.Add(max(c.due.Sub(now), tick)))
 			continue
 		}

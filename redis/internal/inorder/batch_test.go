@@ -116,7 +116,8 @@ func (s *shards) Describe(i int) (*command.Entry, *command.Args) {
 }
 
 func (s *shards) Home(int) *fdengine.Engine {
-	if s.routed++; s.engines[0].Stats().State == "closed" {
+	s.routed++
+	if s.engines[0].Stats().State == "closed" {
 		return s.engines[1]
 	}
 	return s.engines[0]
@@ -225,7 +226,8 @@ func TestLongPipelineKeepsItsOrder(t *testing.T) {
 	} {
 		arrivals := 0
 		fault := func(c *scripted.ServerConn) (a scripted.Action) {
-			if arrivals++; refused(arrivals, c) {
+			arrivals++
+			if refused(arrivals, c) {
 				a.Refuse = refusal
 			}
 			return a

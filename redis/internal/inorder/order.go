@@ -83,7 +83,8 @@ func (r *recovery) review() {
 	for i := range r.members {
 		m := &r.members[i]
 		if !m.pending && ahead != nil && fdengine.FateOf(m.err) == fdengine.Answered && r.repeatable(m) && ahead.conflicts(m) {
-			if m.record.Discarded = true; tooLate[m] {
+			m.record.Discarded = true
+			if tooLate[m] {
 				r.overtaken(m, nil)
 			} else {
 				m.refused = false

@@ -65,7 +65,8 @@ func (b *Batch) settle(ctx context.Context, call *retry.Record, p *attempt.Pipel
 			r.decide(m, r.outcomeOf(m))
 		}
 		r.review()
-		if sent = r.plan(); len(sent) == 0 && slices.ContainsFunc(r.members, func(m member) bool { return m.pending }) {
+		sent = r.plan()
+		if len(sent) == 0 && slices.ContainsFunc(r.members, func(m member) bool { return m.pending }) {
 			r.call.Sleep(ctx, r.due)
 			r.due = time.Now() // end the backoff even if a cancel or Close interrupted it; the resend then fails
 			sent = r.plan()
@@ -121,7 +122,8 @@ func (r *recovery) outcomeOf(m *member) retry.Outcome {
 		if since := &m.record.Since; !ret.Outage.IsZero() && (since.IsZero() || ret.Outage.Before(*since)) {
 			*since = ret.Outage
 		}
-		if o.Remedy, m.to = retry.Later, ret.To; ret.To != nil {
+		o.Remedy, m.to = retry.Later, ret.To
+		if ret.To != nil {
 			o.Remedy, o.Prefix = retry.Elsewhere, ret.Prefix
 		}
 	}
@@ -134,7 +136,8 @@ func (r *recovery) decide(m *member, o retry.Outcome) {
 	m.record.GaveUp = r.call.GaveUp
 	m.decision = m.record.Apply(r.ctx, o)
 	r.call.GaveUp = m.record.GaveUp
-	if m.pending = m.decision.Action.Again(); !m.pending {
+	m.pending = m.decision.Action.Again()
+	if !m.pending {
 		r.finish(m, r.explain(m, m.decision.Err))
 	} else if end := m.decision.Until; m.decision.Action == retry.Wait {
 		if r.due.IsZero() {

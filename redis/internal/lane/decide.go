@@ -82,11 +82,13 @@ func Decide(s State, a Attempt) (Next, State) {
 		}
 	case Refused:
 		// If a transaction was refused, retry as one EVAL, which needs fewer ACL permissions.
-		if s.Unconfirmed = false; a.Fast {
+		s.Unconfirmed = false
+		if a.Fast {
 			next = Resend
 		}
 	case Gone:
-		if s.Unconfirmed = false; !s.Maybe {
+		s.Unconfirmed = false
+		if !s.Maybe {
 			next = Reopen
 		}
 	default:

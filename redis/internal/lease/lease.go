@@ -267,7 +267,8 @@ func (l *Pool) Finish(err error) {
 // was open.
 func (l *Pool) Close() (first bool) {
 	l.mu.Lock()
-	if first = l.Open.Err() == nil; first && l.mu.running == 0 {
+	first = l.Open.Err() == nil
+	if first && l.mu.running == 0 {
 		close(l.idle)
 	}
 	l.shut()

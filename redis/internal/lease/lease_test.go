@@ -67,7 +67,8 @@ func TestTakeGivesUpInAnOutage(t *testing.T) {
 			withPool(t, func(t *testing.T, p *fixture) {
 				p.failDials(tc.fault)
 				start, call := time.Now(), newCall()
-				if call.FailFast = tc.failFast; tc.spent > 0 {
+				call.FailFast = tc.failFast
+				if tc.spent > 0 {
 					call.Since = start.Add(-tc.spent)
 				}
 				_, err := p.Take(timeout(t, tc.ctx), call, Lent)

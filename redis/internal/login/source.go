@@ -279,7 +279,8 @@ func (last *result) after(a answer) *result {
 	case r.err == nil && isNew:
 		r.overdue, r.next = now, now.Add(minLife)
 	default:
-		if r.overdue = last.overdue; r.overdue.IsZero() {
+		r.overdue = last.overdue
+		if r.overdue.IsZero() {
 			r.overdue = now
 		}
 		wait := pause(r.overdue)

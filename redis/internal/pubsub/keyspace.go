@@ -88,7 +88,8 @@ func (k *keyspaceFeeds) ask(ctx context.Context, verb, form string, local, broad
 	err := s.await(ctx, own)
 	for feed, requests := range pending {
 		if err == nil {
-			if err = feed.await(ctx, requests); feed.ctx.Err() != nil {
+			err = feed.await(ctx, requests)
+			if feed.ctx.Err() != nil {
 				err = s.closed() // it is no error if only this shard's subscription was closed
 			}
 		}
@@ -102,7 +103,8 @@ func (k *keyspaceFeeds) ask(ctx context.Context, verb, form string, local, broad
 	s.withdraw(own)
 	for i, count := range counts {
 		if t := (topic{form, local[i]}); count != nil && k.mu.topics[t] == count {
-			if *count--; *count == 0 {
+			*count--
+			if *count == 0 {
 				delete(k.mu.topics, t)
 				for _, feed := range k.mu.feeds {
 					feed.enqueue("unsubscribe", form, local[i:i+1])

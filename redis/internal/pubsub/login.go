@@ -37,7 +37,8 @@ type loginState struct {
 
 // watchLogin prepares the renewals of a new connection to master, which is not subscribed yet.
 func (s *subscriber) watchLogin(master *Host, conn *pool.Conn, stream *dial.Conn) error {
-	if s.login = (loginState{keeper: master.Dial.Login, conn: conn}); s.login.keeper == nil {
+	s.login = loginState{keeper: master.Dial.Login, conn: conn}
+	if s.login.keeper == nil {
 		s.login.due = conn.Expires()
 		return nil
 	}

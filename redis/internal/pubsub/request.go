@@ -107,7 +107,8 @@ func (s *Subscription) withdraw(rs []*request) {
 	s.mu.Lock()
 	defer s.unlock()
 	for _, r := range rs {
-		if r.callers--; r.callers == 0 && s.mu.topics[r.topic] == r {
+		r.callers--
+		if r.callers == 0 && s.mu.topics[r.topic] == r {
 			s.requestLocked("unsubscribe", r.topic)
 		}
 	}

@@ -309,7 +309,8 @@ func (s *subscriber) handleFrame(frame []byte, kind resp.Kind) error {
 		if err := s.answer(frame, p); err != nil {
 			return err
 		}
-		if s.unconfirmed--; s.unconfirmed == 0 {
+		s.unconfirmed--
+		if s.unconfirmed == 0 {
 			s.complete()
 		}
 		return s.write()

@@ -80,7 +80,8 @@ func (p *Policy) Begin(s fdengine.Spec) Record {
 
 // Start starts the timeouts of the call, unless they are running.
 func (r *Record) Start() {
-	if r.continued = true; r.Began.IsZero() {
+	r.continued = true
+	if r.Began.IsZero() {
 		r.Began = time.Now()
 	}
 }
@@ -88,7 +89,8 @@ func (r *Record) Start() {
 // step records that the call is about to send or wait. It starts the clock only if the call has a
 // timeout.
 func (r *Record) step() {
-	if r.continued = true; r.Timeout > 0 {
+	r.continued = true
+	if r.Timeout > 0 {
 		r.Start()
 	}
 }

@@ -75,7 +75,8 @@ func (c *Count) Add(s Size) (counted bool, wait Wait) {
 func (c *Count) Remove(s Size) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.mu.weight -= c.weigh(s); c.mu.closed && c.mu.weight == 0 {
+	c.mu.weight -= c.weigh(s)
+	if c.mu.closed && c.mu.weight == 0 {
 		close(c.idle)
 	}
 }

@@ -16,13 +16,15 @@ func (r Range) Bounds() (from, to string) {
 	}
 	from, to = r.From, r.To
 	if exclusive(from) && ms&seq != math.MaxUint64 {
-		if seq++; seq == 0 {
+		seq++
+		if seq == 0 {
 			ms++
 		}
 		from = fmt.Sprintf("%d-%d", ms, seq)
 	}
 	if exclusive(to) && ms|seq != 0 {
-		if seq--; seq == math.MaxUint64 {
+		seq--
+		if seq == math.MaxUint64 {
 			ms--
 		}
 		to = fmt.Sprintf("%d-%d", ms, seq)

@@ -230,7 +230,8 @@ func (c *Consumer) take(ctx context.Context, e *candidate) (ok bool, err error) 
 		seen = e.expired
 	}
 	claimed, _, err := c.swap(ctx, e.ID, &e.own, seen, func(p Pending) (Claim, bool) {
-		if declined = !c.mayTake(e, p); declined {
+		declined = !c.mayTake(e, p)
+		if declined {
 			return Claim{}, false
 		}
 		if p.Consumer == c.name && p.Deliveries == e.claiming {
@@ -238,7 +239,8 @@ func (c *Consumer) take(ctx context.Context, e *candidate) (ok bool, err error) 
 			// run.
 			e.count = e.claiming
 		}
-		if e.claiming = p.Deliveries; !counted {
+		e.claiming = p.Deliveries
+		if !counted {
 			e.claiming++
 		}
 		return Claim{Deliveries: e.claiming, Fetch: !counted}, true

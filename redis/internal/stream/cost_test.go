@@ -133,7 +133,8 @@ func TestCommandCountOfTakeover(t *testing.T) {
 								time.Sleep(work)
 								_ = c.group.Ack(ctx, r.ID)
 								cost.Lock()
-								if done = append(done, r.ID); len(m.pending) == 0 {
+								done = append(done, r.ID)
+								if len(m.pending) == 0 {
 									finish()
 								}
 								cost.Unlock()

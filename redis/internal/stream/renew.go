@@ -38,7 +38,8 @@ func (p *pace) count() { p.streak, p.delivered = p.streak+1, time.Now() }
 // if e still needs a claim of its own.
 func (c *Consumer) renew(ctx context.Context, e *candidate) (bool, error) {
 	next := c.ahead[:min(2*c.pace.streak, len(c.ahead))]
-	if c.pace.streak = 0; len(next) == 0 || e.own.missed {
+	c.pace.streak = 0
+	if len(next) == 0 || e.own.missed {
 		return false, nil
 	}
 	asked := time.Now()

@@ -109,7 +109,8 @@ func (c *Consumer) findExpired(ctx context.Context) error {
 		// An entry that expired while it waited in c.ahead was never delivered. Skip it, so that it
 		// keeps its delivery count.
 		waiting := func(e candidate) bool { return e.ID == seen.ID && e.count == seen.Deliveries }
-		if s.expired = s.expired[1:]; seen.Consumer != c.name || !slices.ContainsFunc(c.ahead, waiting) {
+		s.expired = s.expired[1:]
+		if seen.Consumer != c.name || !slices.ContainsFunc(c.ahead, waiting) {
 			c.current = &candidate{Entry: Entry{ID: seen.ID}, expired: seen, count: -1}
 			c.took(seen.ID)
 			s.yield, s.misses = true, s.misses+1
@@ -129,7 +130,8 @@ func (c *Consumer) nextPage(ctx context.Context) error {
 			return err
 		}
 		// Fix the end of the range, or new jobs that keep failing could prolong the pass forever.
-		if r = (Range{From: all.First, To: all.Last, Count: pageSize}); all.Count <= shortList {
+		r = Range{From: all.First, To: all.Last, Count: pageSize}
+		if all.Count <= shortList {
 			r.MinIdle = c.expiry()
 		}
 	}

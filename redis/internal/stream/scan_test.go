@@ -71,7 +71,8 @@ func (v *view) Pending(_ context.Context, r Range) (list []Pending, _ error) {
 			continue // not counted as visited, since a real server keeps a list per consumer
 		}
 		v.visited++
-		if s.Idle = time.Since(s.since); s.Idle >= r.MinIdle {
+		s.Idle = time.Since(s.since)
+		if s.Idle >= r.MinIdle {
 			list = append(list, s.Pending)
 		}
 	}
@@ -102,7 +103,8 @@ func (v *view) Claim(ctx context.Context, c Claim) (entries []Entry, _ error) {
 	})
 	for _, s := range v.pending {
 		if slices.Contains(c.IDs, s.ID) && time.Since(s.since) >= c.MinIdle {
-			if s.Consumer, s.since = v.name, time.Now().Add(-c.Idle); c.Deliveries >= 0 {
+			s.Consumer, s.since = v.name, time.Now().Add(-c.Idle)
+			if c.Deliveries >= 0 {
 				s.Deliveries = c.Deliveries
 			}
 			entries = append(entries, Entry{s.ID, fields})

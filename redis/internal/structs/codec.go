@@ -74,7 +74,8 @@ func newCodec(t reflect.Type) *codec {
 	scalar := zero.CanInt() || zero.CanUint() || zero.CanFloat() || c.t.Kind() == reflect.String
 	wasPlain := scalar && !forms[0].byValue
 
-	if c.oneWay = text.byValue && text.marshal != nil && text.unmarshal == nil; c.oneWay && (zero.CanInt() || zero.CanUint()) {
+	c.oneWay = text.byValue && text.marshal != nil && text.unmarshal == nil
+	if c.oneWay && (zero.CanInt() || zero.CanUint()) {
 		c.names = enumNames(c.t, text, 256)
 	}
 	// Prefer a form that can be read back.

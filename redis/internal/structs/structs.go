@@ -76,7 +76,8 @@ func appendFields(fields []field, path []reflect.Type, index []int, prefix strin
 		inline, omitEmpty := slices.Contains(options, "inline"), slices.Contains(options, "omitempty")
 		// A value without fields to inline is stored whole.
 		unnamed := inline && name == "" && !hasTags(inner)
-		if inline = inline && hasTags(inner); unnamed {
+		inline = inline && hasTags(inner)
+		if unnamed {
 			name = f.Name
 		}
 		switch {

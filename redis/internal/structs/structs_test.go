@@ -57,7 +57,8 @@ var colorNames = []string{"red", "green", "blue"}
 
 func (v *ptrColor) MarshalText() ([]byte, error) { return []byte(colorNames[*v]), nil }
 func (v *ptrColor) UnmarshalText(b []byte) error {
-	if *v = ptrColor(slices.Index(colorNames, string(b))); *v < 0 {
+	*v = ptrColor(slices.Index(colorNames, string(b)))
+	if *v < 0 {
 		return errors.New("no such color")
 	}
 	return nil
@@ -101,7 +102,8 @@ func (v *ptrSalted) MarshalText() ([]byte, error) {
 }
 func (v *ptrSalted) UnmarshalText(b []byte) error {
 	_, text, ok := strings.Cut(string(b), "$")
-	if *v = ptrSalted(text); !ok {
+	*v = ptrSalted(text)
+	if !ok {
 		return errors.New("no salt")
 	}
 	return nil

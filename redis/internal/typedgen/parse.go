@@ -34,7 +34,8 @@ var (
 // parse reads the rows of one command group. The header of commands.txt describes their syntax.
 func parse(rows string, resultTypes map[string]string) (methods []method, err error) {
 	for line := range strings.Lines(strings.ReplaceAll(rows, "\n\t", "\t")) {
-		if line = strings.TrimSpace(line); line == "" {
+		line = strings.TrimSpace(line)
+		if line == "" {
 			continue
 		}
 		f := row.FindStringSubmatch(line)

@@ -76,7 +76,8 @@ func (w *write) Complete(_ fdengine.Command, err error) {
 	c.mu.Lock()
 	o := &c.mu.outcomes[w.n]
 	*o = outcome{settled: o.settled + 1, epoch: o.epoch, sends: w.sends, id: id, fate: fate}
-	if c.mu.broken = c.mu.broken || err != nil; err == nil {
+	c.mu.broken = c.mu.broken || err != nil
+	if err == nil {
 		c.mu.gap = max(c.mu.gap, now.Sub(c.mu.last))
 		c.mu.last = now
 	}
@@ -165,7 +166,8 @@ func (c *caller) judge(ran map[entry]bool, has []entry, safe time.Time) (lost in
 		case o.id == "" && o.fate != carry.MaybeExecuted && runs[n] > 0, runs[n] > most:
 			wrong(n, "ran %d times", runs[n])
 		case o.id != "" && !kept[answer]:
-			if lost++; timeOf(o.id).After(safe) {
+			lost++
+			if timeOf(o.id).After(safe) {
 				wrong(n, "was given to a server that was not the primary any more")
 			}
 		}

@@ -108,7 +108,8 @@ func (o *operations) startSubscriptions() (failed error) {
 	defer cancel()
 	start := func(name string, to redis.SubscribeOptions, send func(n int64) *redis.Cmd) {
 		sub, err := o.receiver.SubscribeTo(ctx, to)
-		if failed = errors.Join(failed, err); err != nil {
+		failed = errors.Join(failed, err)
+		if err != nil {
 			return
 		}
 		o.flows = append(o.flows, o.flow(name, send, func() (string, error) {

@@ -320,7 +320,8 @@ func (r *rig) observed() {
 	r.options.Engine.Gate = func(_ context.Context, cmd fdengine.Command) error {
 		if w, ok := cmd.(*write); ok {
 			gated.Add(1)
-			if w.gated++; w.gated > 1 {
+			w.gated++
+			if w.gated > 1 {
 				twice.Add(1)
 			}
 		}

@@ -80,7 +80,8 @@ func (s *cutResult) completeRequests(t *testing.T, c *conn) (names []string) {
 		}
 		require.GreaterOrEqual(t, i, 0, "%v: connection %d received %q, which is no record that may come here", s.plan, c.index, rest)
 		r := left[i]
-		if left = left[i+1:]; len(rest) < len(r.enc) {
+		left = left[i+1:]
+		if len(rest) < len(r.enc) {
 			break
 		}
 		rest = rest[len(r.enc):]

@@ -72,7 +72,8 @@ func newCall(name string, replay bool, cmd, like fdengine.Command, own func() er
 
 // Complete implements fdengine.Completion.
 func (c *call) Complete(_ fdengine.Command, err error) {
-	if c.times++; c.times == 1 {
+	c.times++
+	if c.times == 1 {
 		c.err, c.took = err, time.Since(c.since)
 		close(c.done)
 	}

@@ -109,13 +109,15 @@ func (c *conn) talk() {
 			case greeted && c.hello >= 0 && c.index > 0: // after a failed attempt the handshake has two steps; record the end of the last
 				c.hello = at
 			case c.hello >= 0:
-				if turn++; c.index == 0 && turn == c.turn {
+				turn++
+				if c.index == 0 && turn == c.turn {
 					c.evil(c, reply)
 					c.drain()
 					return
 				}
 			case greeted:
-				if c.hello = at; c.greeted != nil {
+				c.hello = at
+				if c.greeted != nil {
 					hold = c.greeted(c)
 				}
 			}

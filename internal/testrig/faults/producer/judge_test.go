@@ -77,7 +77,8 @@ func (q *queue) judge(stored []entry) (n counts, first error) {
 			continue
 		}
 		c := q.calls[caller][index]
-		switch copies[c]++; {
+		copies[c]++
+		switch {
 		case copies[c] > 1:
 			n.duplicated++
 		case c.err != nil:
@@ -96,7 +97,8 @@ func (q *queue) judge(stored []entry) (n counts, first error) {
 		for _, c := range calls {
 			switch fate := fdengine.FateOf(c.err); {
 			case c.err == nil:
-				if n.acked++; copies[c] == 0 {
+				n.acked++
+				if copies[c] == 0 {
 					n.lost++
 				}
 				continue
@@ -108,7 +110,8 @@ func (q *queue) judge(stored []entry) (n counts, first error) {
 				n.maybe++
 			}
 			if !q.impatient(caller) {
-				if n.failed++; first == nil {
+				n.failed++
+				if first == nil {
 					first = c.err
 				}
 			}

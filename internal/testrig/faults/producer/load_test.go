@@ -212,7 +212,8 @@ func (q *queue) begin(caller int) (job string, done func(id string, err error)) 
 		if c.err != errNoResult {
 			panic("two results for job " + job)
 		}
-		if c.id, c.err = id, err; err == nil {
+		c.id, c.err = id, err
+		if err == nil {
 			q.acked.Add(1)
 		}
 	}

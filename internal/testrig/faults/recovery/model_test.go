@@ -52,7 +52,8 @@ func expect(p *path, c *column, cluster bool) outcome {
 	for faults := c.faults; ; {
 		var f fault
 		if len(faults) > 0 {
-			if f = faults[0]; !f.forever {
+			f = faults[0]
+			if !f.forever {
 				faults = faults[1:]
 			}
 		}
@@ -112,10 +113,12 @@ func (m *model) send(f fault) bool {
 		}
 		return true
 	}
-	if m.sends = append(m.sends, m.request); f.code != "" {
+	m.sends = append(m.sends, m.request)
+	if f.code != "" {
 		return m.refused(f)
 	}
-	if m.runs++; m.is(deduplicated) {
+	m.runs++
+	if m.is(deduplicated) {
 		m.runs = 1
 	}
 	switch {
@@ -142,7 +145,8 @@ func (m *model) send(f fault) bool {
 // replay reports whether a command that may have run is resent, and records the failure if not.
 // spent is the error for an exhausted retry budget.
 func (m *model) replay(fate fdengine.Fate, spent error) bool {
-	switch m.charged++; {
+	m.charged++
+	switch {
 	case !m.is(idempotent) || m.is(dedicated):
 		return m.fail(fate, nil, "")
 	case m.charged > budget && !m.is(deduplicated):
@@ -184,7 +188,8 @@ func (m *model) refused(f fault) bool {
 		m.wrapped = m.wrapped && !(redirect && m.is(cached)) // after a redirect, a cached read is resent without key tracking
 		return true
 	}
-	if m.more = true; m.column.timeout || m.column.cancel {
+	m.more = true
+	if m.column.timeout || m.column.cancel {
 		m.maybe = m.maybe || m.is(deduplicated) && m.column.cancel // PRODUCER.md: canceling the call does not stop its batch
 		if m.interrupted(fdengine.NotSent); retires {
 			m.outage, m.code = true, f.code

@@ -107,7 +107,8 @@ const maxSends = 2000
 // unless it is permanent.
 func (d *deployment) nextFaultLocked() (f fault) {
 	if len(d.faults) > 0 && len(d.sends) < maxSends {
-		if f = d.faults[0]; !f.forever {
+		f = d.faults[0]
+		if !f.forever {
 			d.faults = d.faults[1:]
 		}
 	}
@@ -138,7 +139,8 @@ func (c clientConn) cuts(requests []byte) bool {
 		if n == 0 {
 			break
 		}
-		if requests = requests[n:]; d.isSubject(words) {
+		requests = requests[n:]
+		if d.isSubject(words) {
 			d.nextFaultLocked()
 			return true
 		}
@@ -166,7 +168,8 @@ func (s *session) serve() {
 		words, n, _ := scripted.ParseRequest(buf)
 		if n == 0 {
 			got, err := s.conn.Read(chunk)
-			if buf = append(buf, chunk[:got]...); err != nil {
+			buf = append(buf, chunk[:got]...)
+			if err != nil {
 				return
 			}
 			continue
@@ -200,7 +203,8 @@ func (s *session) handle(words []string) (reply string, f fault) {
 		s.detours++
 	default:
 		s.sends, f = append(s.sends, words), s.nextFaultLocked()
-		if refusal = s.refusalLocked(f); f.code == "NOSCRIPT" { // a server reports NOSCRIPT on execution, not when it queues the command
+		refusal = s.refusalLocked(f)
+		if f.code == "NOSCRIPT" { // a server reports NOSCRIPT on execution, not when it queues the command
 			refusal, execute = "", func() string { return "-NOSCRIPT No matching script\r\n" }
 		} else if f.code == "" {
 			s.pending, f, execute = f, fault{}, func() string { return s.runSubjectLocked(words) }
@@ -264,7 +268,8 @@ func (s *session) refusalLocked(f fault) string {
 }
 
 func (s *session) runSubjectLocked(words []string) string {
-	if s.ran = true; s.pending.kind == reshard {
+	s.ran = true
+	if s.pending.kind == reshard {
 		s.epoch++
 	}
 	reply := s.executeLocked(words)
@@ -286,7 +291,8 @@ func (s *session) executeLocked(words []string) string {
 		s.queued = []func() string{}
 	case "EXEC":
 		queued, aborted := s.queued, s.aborted
-		if s.queued, s.aborted = nil, false; aborted {
+		s.queued, s.aborted = nil, false
+		if aborted {
 			return "-EXECABORT Transaction discarded because of previous errors.\r\n"
 		}
 		reply := fmt.Sprintf("*%d\r\n", len(queued))
@@ -330,7 +336,8 @@ func (s *session) appendBatchLocked(words []string) string {
 	if !slices.Contains(words, job) {
 		result = ""
 	}
-	if s.lanes[lane] = number; !known {
+	s.lanes[lane] = number
+	if !known {
 		last = "0"
 	} else if last == number {
 		return bulk("again " + last + " " + result)

@@ -137,7 +137,8 @@ func runCell(t *testing.T, p *path, c *column, cluster bool, h hook) error {
 			After:  func(context.Context, *redis.Call, error) { after.Add(1) },
 		})
 	}
-	if x.options.FailFast = c.failFast; c.timeout {
+	x.options.FailFast = c.failFast
+	if c.timeout {
 		x.options.Timeout = limit
 	}
 	var cancel context.CancelFunc

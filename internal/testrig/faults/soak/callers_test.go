@@ -112,7 +112,8 @@ func (l *load) set(c *cell, rng *rand.Rand) {
 		err := l.redis.Do(ctx, redis.Set(c.key, strconv.Itoa(len(c.outcomes))))
 		cancel()
 		w, wrong := classify(err)
-		if c.outcomes = append(c.outcomes, w); w == answered {
+		c.outcomes = append(c.outcomes, w)
+		if w == answered {
 			l.done[redisSite].Add(1)
 		}
 		get := redis.Get(c.key)

@@ -116,7 +116,8 @@ func (r *rig) judgeJobs() (wrongs []error) {
 	for _, s := range r.jobs {
 		has := by[s.name]
 		for _, f := range s.missing(has) {
-			if lost++; lost <= kills*testserver.LostPerKill {
+			lost++
+			if lost <= kills*testserver.LostPerKill {
 				has = append(has, f)
 			}
 		}

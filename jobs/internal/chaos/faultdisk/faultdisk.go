@@ -137,7 +137,8 @@ func (f *file) Close() error {
 
 // forgetLocked makes the oldest n unsynced writes durable.
 func (f *file) forgetLocked(n int) {
-	if f.undo = slices.Delete(f.undo, 0, n); len(f.undo) > 0 {
+	f.undo = slices.Delete(f.undo, 0, n)
+	if len(f.undo) > 0 {
 		return
 	}
 	if delete(f.d.mu.dirty, f); f.closed {
