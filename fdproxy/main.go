@@ -3,7 +3,7 @@
 //
 //	fdproxy --to redis://127.0.0.1:6379 --on-failure=close
 //
-// The protocol is handled by package vconn. docs/FDPROXY.md is the manual.
+// The protocol is handled by package vconn. docs/redis/FDPROXY.md is the manual.
 package main
 
 import (

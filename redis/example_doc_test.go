@@ -57,7 +57,7 @@ var _ = func(ctx context.Context, c *redis.Client) {
 
 var atomically = redis.NewScript(`return redis.call("INCRBY", KEYS[1], ARGV[1])`)
 
-// This test runs the calls that docs/MIGRATING.md recommends against a real server.
+// This test runs the calls that docs/redis/MIGRATING.md recommends against a real server.
 func TestMigrationGuideCallsWork(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})

@@ -101,7 +101,7 @@ type Options struct {
 
 	// ReplicaReads lets replicas serve read-only commands, with fallback to the primary. Such a
 	// read may miss the writes of the last few seconds, including this client's own: see
-	// [WithPrimary]. The ACL user needs permission for INFO. docs/FAILOVER.md lists the reads that
+	// [WithPrimary]. The ACL user needs permission for INFO. docs/redis/FAILOVER.md lists the reads that
 	// stay on the primary.
 	ReplicaReads bool
 	// ReplicaMaxStale lets replicas keep serving reads while their primary does not answer, until

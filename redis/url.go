@@ -24,7 +24,7 @@ import (
 // Several hosts become Addrs, as with the parameter addr. A missing host is localhost, a missing
 // port 6379, or 26379 for a Sentinel. One word before the @, without a colon, is a password, as
 // redis-cli reads it. The query takes go-redis's parameters where they apply, such as db,
-// read_timeout, and master_name for Sentinel. docs/OPTIONS.md lists them all.
+// read_timeout, and master_name for Sentinel. docs/redis/OPTIONS.md lists them all.
 // Two that differ from go-redis:
 //
 //   - A timeout of 0 selects the default. Use -1 for none.

@@ -33,7 +33,7 @@ type service struct {
 // memory use additional connections, which close automatically once c is closed, if not earlier.
 //
 // Request bodies and responses above 128 KiB wait for a share of fixed memory budgets, which
-// docs/JOBD-LIMITS.md lists. A body that arrives over HTTP/2 never waits, so the memory for bodies
+// docs/jobd/LIMITS.md lists. A body that arrives over HTTP/2 never waits, so the memory for bodies
 // is bounded only with HTTP/1.
 func New(c *jobs.Client) http.Handler {
 	mux := http.NewServeMux()

@@ -63,7 +63,7 @@ func (t *server) explainProduceDenial(err error, replicas int) error {
 	}
 	needs := fmt.Sprintf("EVAL, GET, SET, PEXPIRE and %s with the keys %s and %[2]s:producer:*", t.verb(), t.key)
 	if t.task != nil {
-		needs = fmt.Sprintf("EVAL, GET, SET and PEXPIRE with the keys %s:producer:*, and to the commands and keys that FRAMEWORKS.md lists for %s",
+		needs = fmt.Sprintf("EVAL, GET, SET and PEXPIRE with the keys %s:producer:*, and to the commands and keys that docs/queues/FRAMEWORKS.md lists for %s",
 			t.key, t.task.Framework.Title)
 	}
 	if replicas > 0 {

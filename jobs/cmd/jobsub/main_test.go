@@ -310,7 +310,7 @@ func TestHelpCoversTheMainTopics(t *testing.T) {
 }
 
 func TestTheManualNamesEveryOptionAndNoOther(t *testing.T) {
-	manual, err := os.ReadFile("../../../docs/JOBSUB.md")
+	manual, err := os.ReadFile("../../../docs/queues/JOBSUB.md")
 	require.NoError(t, err)
 	flag := regexp.MustCompile(`--[a-z][a-z-]+`)
 	known := map[string]bool{"--appendonly": true, "--appendfsync": true} // redis-server flags that the manual mentions

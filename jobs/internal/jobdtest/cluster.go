@@ -2,7 +2,7 @@
 // need Linux. It uses only the interfaces that an operator has: the command line, signals, HTTP and
 // the client. The exception is [Node.Campaign], which uses the peer protocol.
 //
-// Its tests execute the procedures of docs/JOBD-OPERATIONS.md. The chaos command and the tests of
+// Its tests execute the procedures of docs/jobd/OPERATIONS.md. The chaos command and the tests of
 // cmd/jobd also use this package.
 package jobdtest
 

@@ -1,5 +1,5 @@
 // Package room implements the ROOM prefix of the jobd protocol, with which the API server learns the
-// size of a large reply before it receives it. docs/JOBD-PROTOCOL.md describes it. The prefix never
+// size of a large reply before it receives it. docs/jobd/PROTOCOL.md describes it. The prefix never
 // enters the Raft log, so it needs no cluster version.
 package room
 

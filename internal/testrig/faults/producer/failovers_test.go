@@ -101,7 +101,7 @@ func coordinated(t *testing.T, nodes []*testserver.Redis) (o redis.Options, repl
 }
 
 // No failover duplicates a job or causes a wrong fate to be reported. No acknowledged job is lost
-// if all replicas confirmed it, or if the failover is coordinated. docs/PRODUCER.md summarizes the
+// if all replicas confirmed it, or if the failover is coordinated. docs/queues/PRODUCER.md summarizes the
 // printed table.
 func TestFailovers(t *testing.T) {
 	if !tally.Full() {

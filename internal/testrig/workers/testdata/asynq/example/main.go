@@ -1,4 +1,4 @@
-// Example is the asynq worker of docs/FRAMEWORKS.md.
+// Example is the asynq worker of docs/queues/FRAMEWORKS.md.
 package main
 
 import (
