@@ -1,6 +1,6 @@
 // Peers benchmarks this library against other clients. A load is a pattern of calls, a contender is
 // a client in one setting, and a target is a limit on a result. Run it with make peers;
-// docs/PERFORMANCE.md describes the method.
+// docs/contributing/BENCHMARKS.md describes the method.
 //
 // The program has three roles. The driver schedules the measurements and reports them. It starts
 // itself again as a server (server.go) and as a worker for each contender (worker.go).
@@ -65,7 +65,7 @@ func runDriver(o options) error {
 	r.measureLoads()
 	sections := r.sections()
 	for _, s := range sections {
-		fmt.Print("\n", s.text)
+		fmt.Print("\n", s.heading, s.summary, s.tables)
 	}
 	fmt.Print("\n", r.diagnostics())
 	if len(r.failures) > 0 || !o.writes() {

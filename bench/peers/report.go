@@ -7,16 +7,21 @@ import (
 	"time"
 )
 
-// The make commands that produce each generated section of docs/PERFORMANCE.md. A section's begin
-// and end markers contain its command.
+// The make commands that produce each generated section of the documents. A section's begin and
+// end markers contain its command.
 const (
 	clientCommand   = "make peers"
 	producerCommand = "make peers BARS=" + producerTargets
 	clusterCommand  = "make peers-cluster"
 )
 
-// section is a generated part of docs/PERFORMANCE.md.
-type section struct{ command, text string }
+// section is the result of one make command.
+type section struct {
+	command string
+	heading string // the machine, the date and the versions
+	summary string // for docs/PERFORMANCE.md
+	tables  string // for docs/contributing/BENCHMARKS.md
+}
 
 // table shows one metric, with a row per workload and a column per client.
 type table struct {
@@ -27,7 +32,7 @@ type table struct {
 
 var units = map[metric]string{rate: "thousand commands/s", cpu: "ns of CPU"}
 
-// clientTables are shown in docs/PERFORMANCE.md and in the chart.
+// clientTables are shown in docs/contributing/BENCHMARKS.md and in the chart.
 var clientTables = []table{
 	{"Client CPU per command", slices.Concat(calling, pipelined, submitting, streaming, large, largePipelined), cpu},
 	{"Throughput", slices.Concat(computing, sweep, alone, calling[1:3], pipelined, submitting, streaming), rate},
@@ -36,31 +41,34 @@ var clientTables = []table{
 // sections formats the results of the selected workloads for the report. It also runs the
 // fault-injection scenarios that are reported with them.
 func (r *run) sections() (all []section) {
-	add := func(command string, loads []load, tables func() string, faults func() string) {
-		if !slices.ContainsFunc(r.loads, func(l load) bool { return slices.Contains(loadNames(loads), l.name) }) {
-			return
+	add := func(command string, loads []load, tables, summary func() string) {
+		if slices.ContainsFunc(r.loads, func(l load) bool { return slices.Contains(loadNames(loads), l.name) }) {
+			all = append(all, section{command: command, heading: r.heading(command), tables: tables(), summary: summary()})
 		}
-		text := r.heading(command) + tables()
-		if faults != nil && !r.options.filtered() {
-			text += faults()
-		}
-		all = append(all, section{command, text})
 	}
-	add(clientCommand, clientLoads, r.results.clientReport, nil)
-	add(producerCommand, producerLoads, r.results.producerReport, r.faultTable)
-	add(clusterCommand, clusterLoads, r.results.clusterReport, r.failoverTable)
+	unlessFiltered := func(faults func() string) func() string {
+		if r.options.filtered() {
+			return func() string { return "" }
+		}
+		return faults
+	}
+	add(clientCommand, clientLoads, r.results.clientReport, r.results.clientSummary)
+	add(producerCommand, producerLoads, r.results.producerReport, unlessFiltered(r.faultTable))
+	add(clusterCommand, clusterLoads, r.results.clusterReport, unlessFiltered(r.failoverTable))
 	return all
 }
 
 func (r *run) heading(command string) string {
-	return fmt.Sprintf("%s; %s; `%s ROUNDS=%d`.\n%s.\nEach ratio is followed by its 95%% confidence interval.\n\n",
+	return fmt.Sprintf("%s; %s; `%s ROUNDS=%d`.\n%s.\n\n",
 		machine(), r.begun.Format(time.DateOnly), command, r.options.roundCount(), versions())
 }
 
-func (rs results) clientReport() string {
+func (rs results) clientSummary() string {
 	shown := slices.DeleteFunc(slices.Clone(targets), func(t target) bool { return t.id == producerTargets || t.covered })
-	text := "![Ratio to the best peer in each load](images/peers.svg)\n\n" +
-		titled("Summary", rs.summary("ratio to the best peer, unless stated", shown))
+	return "![Ratio to the best peer in each load](images/peers.svg)\n\n" + rs.summary("ratio to the best peer, unless stated", shown)
+}
+
+func (rs results) clientReport() (text string) {
 	for _, t := range clientTables {
 		text += titled(t.title, rs.byLoad(t.loads, t.by))
 	}

@@ -4,6 +4,7 @@ import (
 	"encoding/xml"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -48,21 +49,22 @@ func TestPublishReplacesMarkedText(t *testing.T) {
 		return string(text)
 	}
 	const page = "before\n<!-- make peers: begin -->\nstale\n<!-- make peers: end -->\nafter\n"
-	require.NoError(t, os.MkdirAll(filepath.Dir(path(chartFile)), 0o755))
+	for _, name := range []string{chartFile, rawTables} {
+		require.NoError(t, os.MkdirAll(filepath.Dir(path(name)), 0o755))
+	}
 	write(manual, page)
-	write(readme, page)
+	write(rawTables, page)
 
 	require.NoError(t, r.publish(r.sections()))
-	require.Contains(t, read(manual), "| 8 callers | 900 | 1000 | 1000 | 1000 | 1000 | 1000 | 1000 | 0.90 (0.88–0.92) |\n")
-	for name, row := range map[string]string{manual: "ten loads", readme: "64 callers' throughput[^|]*"} {
-		require.Regexp(t, `(?s)^before\n.*`+row+` \| 0.90 \(0.88–0.92\) \|\n.*after\n$`, read(name))
+	rows := map[string]string{manual: "mean of ten loads | 0.90 (0.88–0.92) |\n", rawTables: "| 8 callers | 900 | 1000 | 1000 | 1000 | 1000 | 1000 | 1000 | 0.90 (0.88–0.92) |\n"}
+	for name, row := range rows {
+		require.Contains(t, read(name), row)
+		require.Equal(t, 1, strings.Count(read(manual)+read(rawTables), row))
+		require.Regexp(t, `(?s)^before\n.*after\n$`, read(name))
 		require.NotRegexp(t, "stale|missed|baseline", read(name))
 	}
 	require.NoError(t, xml.Unmarshal([]byte(read(chartFile)), new(struct{})))
 
-	write(readme, "plain\n")
-	require.NoError(t, r.publish(r.sections()))
-	require.Equal(t, "plain\n", read(readme))
 	write(manual, "plain\n")
 	require.ErrorIs(t, r.publish(r.sections()), errNoMarkers)
 }

@@ -60,14 +60,6 @@ var targets = []target{
 	{id: producerTargets, title: "the same, 200 queues with one caller each", loads: confirmed[1:], by: rate, against: []string{goRedisWait}},
 }
 
-// headlines are the figures in the README, for better and for worse.
-var headlines = []target{
-	{title: "64 callers' throughput, to go-redis's default pool", loads: calling[1:2], by: rate, against: defaultPool},
-	{title: "the same, to the best tuned peer", loads: calling[1:2], by: rate, against: peers},
-	{title: "one waiting caller's throughput, to the best", loads: alone[:1], by: rate, against: peers},
-	{title: "CPU of `Submit` in bursts, to the best pipeline (lower is better)", loads: submitting, by: cpu, against: peers},
-}
-
 // evaluate returns the measured value to compare with the performance target's limits. It is zero
 // unless all the target's workloads were measured.
 func (t target) evaluate(rs results) estimate {
