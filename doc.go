@@ -24,15 +24,20 @@
 // These are separate modules, so their dependencies are optional:
 //
 //   - [github.com/fdengine/fullduplex/jobs] is the client and worker library of jobd, a job queue
-//     replicated with Raft.
-//   - [github.com/fdengine/fullduplex/contrib/prometheus] exports metrics.
-//   - [github.com/fdengine/fullduplex/contrib/otel] records OpenTelemetry traces.
+//     replicated with Raft. Its module also has the commands jobd and jobsub, which submits jobs
+//     from a file.
+//   - [github.com/fdengine/fullduplex/contrib/prometheus] exports Prometheus metrics.
+//   - [github.com/fdengine/fullduplex/contrib/otel] records OpenTelemetry traces and metrics.
+//   - [github.com/fdengine/fullduplex/fleet] is a command that runs a command-line tool against a
+//     pool of servers, accounts or API keys, with failover.
 //
 // # Packages for protocol authors
 //
 //   - [github.com/fdengine/fullduplex/fdengine] is the engine: pipelining, retries, timeouts and
 //     backpressure.
 //   - [github.com/fdengine/fullduplex/pool] dials connections and runs TLS and protocol handshakes.
+//   - [github.com/fdengine/fullduplex/fdengine/bindingtest] checks that a client built on the
+//     engine keeps its guarantees when connections fail.
 //   - [github.com/fdengine/fullduplex/cluster] discovers primaries and tracks cluster topology.
 //   - [github.com/fdengine/fullduplex/proto/resp] and
 //     [github.com/fdengine/fullduplex/proto/beanstalk] are codecs without I/O.

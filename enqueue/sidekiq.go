@@ -21,8 +21,9 @@ type SidekiqOptions struct {
 	Producer redis.ProducerOptions
 }
 
-// NewSidekiq returns a producer for a Sidekiq queue. Its jobs may have Args, ID, Due and Tries. It
-// does no I/O; an error means that o is not valid, or that c is a cluster.
+// NewSidekiq returns a producer for a Sidekiq queue. Its jobs may have Args, ID, Due and Tries, and
+// with o.ActiveJob also Kwargs. It does no I/O; an error means that o is not valid, or that c is a
+// cluster.
 func NewSidekiq(c *redis.Client, o SidekiqOptions) (*Producer, error) {
 	q, err := framework.NewSidekiq(framework.SidekiqOptions{Queue: o.Queue, ActiveJob: o.ActiveJob, ClassRetry: o.ClassRetry})
 	return newProducer(c, q, err, o.Producer, nil)

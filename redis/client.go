@@ -18,6 +18,12 @@ import (
 // Client is a client of one server, of the primary among several, or of a cluster (see
 // [NewCluster]). It is safe for concurrent use, and all callers share one connection per primary.
 // It dials on first use and reconnects automatically.
+//
+// Before a write that comes 10 ms or more after the last one (250 ms while replies are
+// outstanding), the client checks whether the server has closed the socket. A failed write over TLS
+// or on Windows is MaybeExecuted, because the number of bytes sent is unknown.
+//
+// [Commands] has the rules that all typed methods share.
 type Client struct {
 	commands
 	*core
@@ -58,6 +64,20 @@ func New(o Options) (*Client, error) {
 // CLUSTER SLOTS. It also needs MULTI and EXEC for scripts to follow a slot that has moved;
 // otherwise they return the redirect as an error. A DB other than 0 needs Valkey 9 with
 // cluster-databases; on other servers commands fail at once.
+//
+// MGet, Del, Unlink and Exists give the same result across slots as on one server, also for
+// duplicate keys and in a pipeline. If the server replies TRYAGAIN, they send the keys of the
+// migrating slot one by one. A call whose keys all share a slot stays one atomic command, and waits
+// until they are on one node. Commands sent with Do are never split.
+//
+// A cluster-wide command returns the server's error if every node replies with one, and
+// [fdengine.ErrUnavailable] if a shard stays without a master. It opens a temporary connection to
+// each replica that it needs. The count of SLOWLOG GET applies to each node, and PUBSUB NUMPAT
+// counts a pattern once for each node.
+//
+// To reload the slot map, the client asks the node that a redirect named, or three at random, and
+// takes the most complete answer. At most 256 nodes that own no slot yet are in use as redirect
+// targets; further redirects wait until the slot map has their node.
 func NewCluster(o Options) (*Client, error) {
 	if o.Addr != "" && len(o.Addrs) == 0 {
 		o.Addrs, o.Addr = []string{o.Addr}, ""
@@ -134,6 +154,11 @@ func (c *core) view(h *hooks) *Client {
 // Do sends cmd, usually a [*Cmd] or [*Tx], and waits for its reply. An error reply is a
 // [*ServerError] and a delivery failure is a [*fdengine.CallError]; [fdengine.FateOf] reports
 // whether the command may have run. If ctx is done first, Do returns at once and cmd can be reused.
+//
+// The client asks the server to describe a command that it does not know, such as that of a module.
+// It caches up to 1,024 descriptions, and refreshes each after a minute. These calls do not wait
+// for a description: TrySubmit, Fire, Submit outside a cluster, and batches and transactions with a
+// timeout or FailFast. A Stream outside a cluster and [Client.Engine] do not look commands up.
 func (c *Client) Do(ctx context.Context, cmd fdengine.Command) error {
 	if c.hooks == nil {
 		return c.dispatch(ctx, cmd)
@@ -321,6 +346,10 @@ func (c *Client) Done() <-chan struct{} { return c.done }
 //
 // Other commands, and all if Options.CacheBytes is 0, go to the server as with Do. Concurrent misses
 // of the same read share one request.
+//
+// A script or module command may write keys that it does not name, so the next cache hit after one
+// first waits for a PING. Mark scripts ReadOnly where you can, and run frequent ones that touch no
+// cached keys on a second client. A cached read can miss what was written to [Conn.NetConn].
 func (c *Client) Cached(ttl time.Duration) Doer { return cached{c, ttl} }
 
 type cached struct {

@@ -293,6 +293,9 @@ func (c *Client) CheckTx(ctx context.Context, cmds ...*Cmd) error {
 // If the connection is lost, nothing is sent on another one. tx.Do then fails with ErrSessionLost. For
 // the Tx the error also matches ErrTxAborted, unless EXEC was already written (MaybeExecuted). tx must
 // not be used after fn has returned.
+//
+// Watch does not follow ASK, whereas a [Tx] or script does. After a failover that Valkey reports
+// with REDIRECT, Watch aborts once.
 func (c *Client) Watch(ctx context.Context, fn func(tx *Conn) error, keys ...string) error {
 	if c.hooks == nil {
 		return c.watch(ctx, fn, keys)

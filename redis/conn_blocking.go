@@ -88,6 +88,10 @@ func (n *node) unblock(conn *pool.Conn, answered <-chan struct{}) bool {
 // MaybeExecuted.
 //
 // With Options.Login, a pop or read times out on the server before each renewal, and is sent again.
+//
+// CLIENT UNBLOCK takes only an id. If a server vanishes without closing the connection and another
+// takes over its addresses, canceling a blocking command can end the wait of the client that has
+// this id on the new server.
 func (c *Client) Blocking(ctx context.Context, cmd *Cmd) error {
 	call := c.begin(cmd)
 	return c.hooks.newCall(cmd).run(ctx, &call, func(ctx context.Context) error { return c.dispatchBlocking(ctx, &call, cmd) })

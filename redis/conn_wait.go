@@ -21,7 +21,7 @@ var (
 	// fate is Answered, or MaybeExecuted if a producer's caller gave up first.
 	ErrUnconfirmed = errors.New("redis: the write ran but is not confirmed")
 	// ErrWaitWithoutWrite is returned for a WAIT or WAITAOF on a Conn whose borrower has not sent a
-	// write on it.
+	// write on it. One that requests nothing, such as WAIT 0, is allowed.
 	ErrWaitWithoutWrite = errors.New("redis: WAIT and WAITAOF cover only the writes of their own connection; " +
 		"use Client.DoAndWait, or send the write first on the same connection from Client.Lend")
 

@@ -66,6 +66,16 @@ type StreamClient interface {
 //
 // An expired or released job is redelivered in about a second while the group has at most 10,000
 // pending entries. Beyond that it takes up to a second for every 1,000.
+//
+// A consumer takes expired jobs oldest first, one at a time. After each, new jobs go first for as
+// long as that job took, up to a second. If another consumer is faster or an entry was trimmed, it
+// continues from a random job among up to 1,000, so that consumers do not compete for one entry.
+//
+// Redis cannot claim an entry only for its owner, so the consumer checks the owner first, and makes
+// the claim depend on the entry's idle time. A claim that the network delays for longer than the
+// TTR can still take a job from another worker. If another worker completes an expired job during
+// such a claim, the consumer mistakes the job for a trimmed one: it may run twice, and Touch
+// succeeds.
 type StreamConsumer struct {
 	group streamGroup
 	ctx   context.Context // done once Close is called
@@ -147,6 +157,11 @@ func NewStreamConsumer(client StreamClient, o StreamOptions) (*StreamConsumer, e
 //
 // Other errors are fdengine.ErrUnavailable after an outage of MaxOutage, fdengine.ErrClosed, and
 // permanent refusals by the server. The consumer remains usable after all but ErrClosed.
+//
+// A job has its whole TTR, however long it was prefetched. If its entry arrived more than 100 ms
+// ago, or a twentieth of the TTR if that is less, Reserve spends two round trips to restart the
+// TTR. A job that a read has just returned needs none, so its time on the network counts toward the
+// TTR.
 func (c *StreamConsumer) Reserve(ctx context.Context) (*Job, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -214,7 +229,8 @@ const closeWait = 5 * time.Second
 //
 // The consumer is removed from the group once nothing is pending for it, which a script checks
 // atomically. It stays if the outcome of one of its commands is unknown, or if the ACL denies EVAL
-// or XGROUP DELCONSUMER. That is not an error.
+// or XGROUP DELCONSUMER. That is not an error. It also stays if its last pending job is one that a
+// worker released or abandoned.
 func (c *StreamConsumer) Close() error {
 	c.close()
 	c.busy <- struct{}{}

@@ -17,6 +17,16 @@ import (
 //
 // If one of the functions panics, the commands are restored and the After of each earlier
 // interceptor runs before the panic propagates to that function's caller.
+//
+// An interceptor sees these as one call each:
+//
+//   - RunScript, as EVALSHA, including the fallback to the source;
+//   - Watch, as a WATCH that ends after the callback, and each call in the callback;
+//   - each page of a scan iterator, and each command of a [StreamConsumer];
+//   - the first SUBSCRIBE of a subscription and each later change or Ping, but no messages;
+//   - each job of a producer, as the RPUSH, LPUSH, XADD or EVAL that would append it alone.
+//
+// A typed call whose arguments are rejected reaches no interceptor. A [Tracer] is always outermost.
 type Interceptor struct {
 	// Before runs on the caller's goroutine and returns the context for the rest of the call. An error
 	// refuses the whole call: nothing is sent, and the caller gets that error with the fate NotSent.
@@ -26,7 +36,11 @@ type Interceptor struct {
 	// the cache use the result. Patterns, channels, keys inside a script and keys in replies are left
 	// as they are. A call whose keys are unknown is refused with [ErrUnknownKeys].
 	//
-	// A producer's key is rewritten once, by its constructor, with a background context.
+	// Key does not get arguments that the server does not declare as keys, as in CLUSTER KEYSLOT.
+	//
+	// A producer's key is rewritten once, by its constructor. Key gets a background context from
+	// that constructor, MasterOf, Fire, TrySubmit and StreamConsumer.Close, so take a tenant's
+	// prefix from the view rather than from the context.
 	Key func(ctx context.Context, key string) string
 
 	// After runs once with the result, unless this interceptor's Before refused the call or was
@@ -39,6 +53,11 @@ type Interceptor struct {
 // ErrUnknownKeys means that an [Interceptor] rewrites keys, but the client cannot locate the keys
 // of a command. Either the command has a custom type, or the server has not described it. Nothing
 // was sent.
+//
+// Until the server has described a module's command, [Cmd.Keys] guesses that the first argument is
+// the key. TrySubmit, Fire and a Stream that is given context.Background() do not wait for that
+// description, so with Interceptor.Key they fail with ErrUnknownKeys; send such a command with Do
+// first.
 var ErrUnknownKeys = errors.New("redis: cannot rewrite the keys of an unknown command")
 
 var errPanicked = errors.New("redis: the call panicked")

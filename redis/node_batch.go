@@ -18,6 +18,21 @@ import (
 // The server refused it, as with TRYAGAIN while a slot migrates, and then ran a later command on
 // the same key. Its fate is NotSent, unless an earlier attempt may have run. A read whose reply was
 // discarded for the same reason has the fate MaybeExecuted.
+//
+// When the server refuses or redirects a command, the outcome depends on the later commands on the
+// same key or channel:
+//
+//   - If they were refused too, or not sent yet, all are sent again in order.
+//   - A read that ran is repeated after the refused write. If a still later write has changed its
+//     key, the read fails with ErrOvertaken instead. A repeated read counts twice in the engine's
+//     Observer and statistics.
+//   - If a write ran or may have run, the refused command fails with ErrOvertaken. The exception is
+//     a pair of idempotent writes, of which the first was refused with READONLY or LOADING and the
+//     second lost its connection: both are sent again.
+//
+// In a cluster a script touches the keys that it declares; on other servers it counts as touching
+// all keys. At maxmemory, a script in a cluster's pipeline fails with ErrOvertaken if it would have
+// to be repeated after a later write to its keys.
 var ErrOvertaken = inorder.ErrOvertaken
 
 // exposedReads returns the indexes of the reads whose result a later command of cmds may change.

@@ -31,7 +31,14 @@ type Options struct {
 	Addr    string // host:port, or the path of a socket
 	// Addrs replaces Addr with several host:port addresses: Sentinels if MasterName is set, seed
 	// nodes for NewCluster, and otherwise servers among which each dial finds the primary.
-	Addrs      []string
+	Addrs []string
+	// MasterName is the name under which the Sentinels in Addrs know the primary.
+	//
+	// Among Sentinels, the highest configuration epoch wins. A lower one, as from rebuilt
+	// Sentinels, is accepted once a majority has reported it for 2 s while the known primary is
+	// unreachable or demoted, and otherwise after a minute. Without SENTINEL MASTER there are no
+	// epochs, and the majority decides. The subscription to Sentinel's events is replaced after 3 s
+	// of silence.
 	MasterName string
 	// Map translates the addresses that servers and Sentinels announce into ones that this process can
 	// dial, as behind NAT or outside a container.
@@ -63,8 +70,15 @@ type Options struct {
 	DialTimeout time.Duration
 	KeepAlive   time.Duration // TCP keepalive; default 15 s, negative = off
 	UserTimeout time.Duration // TCP_USER_TIMEOUT (linux only); default 30 s, negative = none
-	MaxAge      time.Duration // connections this old are replaced without failing a command; default none
-	DialFunc    func(ctx context.Context, network, addr string) (net.Conn, error)
+	// MaxAge is the age at which connections are replaced, without failing a command; default none.
+	// For tokens that expire, use Login instead.
+	//
+	// The shared connection is replaced before the next command, once its replies have arrived; it
+	// is used for at least 100 ms. A dedicated connection is closed when it is idle or returned. A
+	// subscription sends AUTH with new credentials instead. RESP2 forbids that, so there the
+	// subscription reconnects when the server closes it, and reports the gap.
+	MaxAge   time.Duration
+	DialFunc func(ctx context.Context, network, addr string) (net.Conn, error)
 
 	// OnConnect runs on each new connection, also after a failover, between the handshake and the
 	// first command. Use it to set up the server (FUNCTION LOAD) or the connection (CLIENT
@@ -84,6 +98,10 @@ type Options struct {
 	// Blocking limits the concurrent calls of Client.Blocking, each of which has its own connection;
 	// default 1,000. Lent limits the connections of Lend and Watch; default 16. At either limit,
 	// callers wait in FIFO order.
+	//
+	// With Addrs, Sentinels or a cluster, the client checks a master's role every second while a
+	// dedicated connection to it is in use. That takes one more connection, HELLO, and on a cluster
+	// CLUSTER INFO; if these fail, the client reloads the topology instead.
 	Blocking, Lent int
 	// IdleTimeout is how long an idle dedicated connection is kept for reuse; default 5 min,
 	// negative = no limit. MaxIdle is how many idle connections per master are kept that long;
@@ -103,14 +121,28 @@ type Options struct {
 	// read may miss the writes of the last few seconds, including this client's own: see
 	// [WithPrimary]. The ACL user needs permission for INFO. docs/redis/FAILOVER.md lists the reads that
 	// stay on the primary.
+	//
+	// The client finds replicas in a cluster's slot map, in Addrs, or with Sentinel or a single
+	// Addr in the primary's INFO, through Map. It verifies each new connection, but notices only at
+	// the next check that a connected replica was pointed at another primary.
+	//
+	// A replica whose oldest reply is about 1 s overdue is skipped until it passes a check. A
+	// caller's deadline never counts against a replica. Shutdown waits for reads on replicas, but
+	// they can no longer fall back to the primary.
 	ReplicaReads bool
 	// ReplicaMaxStale lets replicas keep serving reads while their primary does not answer, until
 	// their data may be this old. With the default of 0, reads wait for a primary instead.
+	//
+	// If it is set, a replica that has not been linked to a primary since it started is never used.
+	// A client that starts while the primary is dead cannot check the replicas' replication ID, and
+	// takes their age from master_link_down_since_seconds.
 	ReplicaMaxStale time.Duration
 
 	// Engine tunes the shared connection. Its Protocol, Leaser, Ping and OnPush are set by New and
 	// must be left empty. Its timeouts, MaxReply, MaxOutage, backoff and Logger also apply to all
 	// other connections, and PingEvery to subscriptions.
+	//
+	// Push messages do not count as progress for ReadTimeout, except on a subscription.
 	Engine fdengine.Options
 
 	tlsName string // TLS server name from a URL with several servers; see dial.Config.TLSFor

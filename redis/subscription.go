@@ -46,7 +46,17 @@ func (o SubscribeOptions) command() string {
 // reconnects, restores all subscriptions, and reports the gap in a Message with Missed. It is safe
 // for concurrent use.
 //
-// On a cluster, keyspace notifications come from all masters, over one more connection to each.
+// On a cluster, keyspace notifications come from all masters, over one more connection to each. Set
+// notify-keyspace-events on every node, replicas included. A notification channel, or a pattern
+// that can match one, such as "*", is subscribed on every master. Ordinary messages still arrive
+// once. For notifications:
+//
+//   - Subscribing fails unless every master confirms. Events are ordered within a shard only.
+//   - A failover and a shard that joins or leaves each produce a [Missed]. So does a shard that
+//     stays down, every Engine.MaxOutage.
+//   - A new shard is subscribed once it owns a slot. Events can repeat while a node changes its
+//     role.
+//   - A PUBLISH to a notification channel arrives once for each master.
 type Subscription struct {
 	topics *pubsub.Subscription
 	box    *inbox

@@ -56,6 +56,19 @@ type CallOptions struct {
 // A typed method reads no argument after it has returned, with one exception. If it returns without
 // its reply, as after a cancel or a timeout, a string value of 128 bytes or more may still be sent.
 // Clone a string that aliases a reused buffer, or use the method that takes a []byte.
+//
+// These rules apply to all typed methods, including those of a Client:
+//
+//   - Durations are rounded up to a millisecond, so Expire sends PEXPIRE. In an option struct, a
+//     zero duration means unset.
+//   - Given an empty list, Del, MGet, SAdd and the like return zero without a round trip. Where
+//     that result would be wrong, as for LPush, the error is [ErrInvalidArgument].
+//   - A plain call on the shared connection allocates only its result. Interceptors, tracing,
+//     scans, RunScript, transactions and dedicated connections allocate more, and so do scripts,
+//     cross-slot calls and pipelines for several masters on a cluster.
+//   - If the server lacks HPEXPIRE, PEXPIRE, their AT and TIME forms, or GEORADIUS_RO, as miniredis
+//     does, a method sends the older command, with times rounded up to a second. A pipeline does so
+//     only for hash fields on a downgraded connection (see [HandshakeStats]).
 type Commands struct{ commands }
 
 // commands implements the typed methods. Exactly one of the shared and doer fields is set.

@@ -118,6 +118,8 @@ func (c *typedCall) geoCenter(q GeoSearchQuery) *typedCall {
 }
 
 // GeoRadiusQuery describes the circle that GeoRadius searches.
+//
+// If the server lacks WITHHASH, GeoRadius outside a pipeline leaves GeoHash zero.
 type GeoRadiusQuery struct {
 	Radius float64
 	Unit   GeoUnit

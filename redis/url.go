@@ -32,6 +32,9 @@ import (
 //     username or password. Then those are the master's, and the others are the Sentinels'.
 //
 // What is not understood is an error. Errors never quote the URL, which may hold a password.
+//
+// A URL with several hosts has the credentials once. ParseURL refuses repeated credentials, but
+// different ones before each host can pass for one password that contains an @.
 func ParseURL(s string) (Options, error) {
 	s, userinfo, more := cutHosts(s)
 	u, err := url.Parse(s)
