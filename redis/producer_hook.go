@@ -8,6 +8,10 @@ import (
 
 func init() {
 	batchhook.Set = func(p any, stored func()) { p.(interface{ setStored(func()) }).setStored(stored) }
+	batchhook.SkipIsolation = func(p any) {
+		s := p.(*ScriptProducer).sender
+		s.script = s.script.Direct()
+	}
 }
 
 func (p producer) setStored(stored func()) { p.sender.stored = stored }

@@ -48,7 +48,7 @@ func NewAsynq(queue string) (*Queue, error) {
 //
 // The fields timeout and deadline repeat the message's. Without them, a worker of asynq 0.19 takes
 // the task from the queue and never runs it.
-var asynqScript = newScript(scriptHead + `if ARGV[2] == 'pending' then
+var asynqScript = redis.NewScript(scriptHead + `if ARGV[2] == 'pending' then
  call('HSET', hash, 'msg', ARGV[6], 'state', 'pending', 'pending_since', ARGV[4], 'timeout', ARGV[3], 'deadline', '0')
  queued = try('LPUSH', KEYS[1], ARGV[5])
 else

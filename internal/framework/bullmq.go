@@ -84,7 +84,7 @@ func NewBullMQ(o BullMQOptions) (*Queue, error) {
 	lists := []string{prefix + "paused", prefix + "wait"}
 	q := &Queue{
 		Name: o.Queue, Features: bullmqFeatures, Key: prefix + "wait", Notice: o.notice, tries: o.Attempts,
-		Script: newScript(fmt.Sprintf("local stated, priority, priorityText = %d, %d, '%[2]d'\n", o.Version, o.Priority) + bullmqScript),
+		Script: redis.NewScript(fmt.Sprintf("local stated, priority, priorityText = %d, %d, '%[2]d'\n", o.Version, o.Priority) + bullmqScript),
 		layout: layout{lists: lists, due: prefix + "delayed", hash: prefix, fields: []string{"data", "name"}},
 		format: b,
 	}

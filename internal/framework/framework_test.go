@@ -179,13 +179,16 @@ func TestOnlyAPlainObjectGetsIndifferentAccess(t *testing.T) {
 	require.ErrorContains(t, err, `"_aj_globalid"`)
 }
 
-// The calls of a marked script share the tables KEYS and ARGV, so a shorter call would see the end of
+// The calls of a framework's script share the tables KEYS and ARGV, so a shorter call would see the end of
 // the one before it.
-func TestCallsOfAMarkedScriptHaveOneShape(t *testing.T) {
-	for _, f := range []*framework.Framework{framework.Asynq, framework.BullMQ, framework.RQ} {
+func TestCallsOfAScriptHaveOneShape(t *testing.T) {
+	for _, f := range framework.All {
 		for _, query := range append(variants[f], "") {
 			q, _, err := parse(t, f, query)
 			require.NoError(t, err)
+			if q.Script == nil {
+				continue
+			}
 			shapes := map[[2]int]bool{}
 			for _, change := range []func(*framework.Job){
 				func(*framework.Job) {},
@@ -194,6 +197,9 @@ func TestCallsOfAMarkedScriptHaveOneShape(t *testing.T) {
 				func(j *framework.Job) { j.Due = time.Now().Add(time.Hour) },
 			} {
 				job := jobFor(q, 1)
+				if q.Pushes { // only due jobs run the script
+					job.Due = time.Now().Add(time.Hour)
+				}
 				change(&job)
 				m, err := q.Encode(&job)
 				require.NoError(t, err)

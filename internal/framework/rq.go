@@ -56,7 +56,7 @@ func NewRQ(o RQOptions) (*Queue, error) {
 // rqScript takes the set of queues, the list or sorted set, and the job's hash. The rest of ARGV is
 // the queue's name, the task, the timeout, the number of retries, the time, the due time or 0, the id
 // and the data.
-var rqScript = newScript(scriptHead + `if not BATCH.registered then
+var rqScript = redis.NewScript(scriptHead + `if not BATCH.registered then
  call('SADD', KEYS[1], 'rq:queue:' .. ARGV[2])
  BATCH.registered = true
 end

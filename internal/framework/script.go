@@ -1,10 +1,5 @@
 package framework
 
-import (
-	"github.com/fdengine/fullduplex/internal/ownscript"
-	"github.com/fdengine/fullduplex/redis"
-)
-
 // asynq, BullMQ and RQ keep each job in a hash, and its id in a list or sorted set. Their scripts
 // share these parts. The last of KEYS is the hash, and ARGV[1] is from Message.mayExist. A script
 // returns 0 if the id exists.
@@ -12,9 +7,6 @@ import (
 // A script stores a job whole or not at all, because a hash that was never queued would later count
 // as an existing job. So it runs everything else that can fail before it writes the hash, and
 // deletes the hash if it cannot queue the id.
-
-// newScript returns the script of such a queue. source must keep the rules of [ownscript.Mark].
-func newScript(source string) *redis.Script { return redis.NewScript(ownscript.Mark + source) }
 
 // scriptHead returns if the job exists. HLEN also fails on a key that is not a hash. The DEL removes
 // nothing: it proves the right to undo a write.

@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/batchhook"
 	"github.com/fdengine/fullduplex/internal/framework"
 	"github.com/fdengine/fullduplex/redis"
 )
@@ -81,6 +82,7 @@ func New(c *redis.Client, q *framework.Queue, o redis.ProducerOptions, onNotice 
 		if p.script, err = redis.NewScriptProducer(c, q.Script, o); err != nil {
 			return nil, err
 		}
+		batchhook.SkipIsolation(p.script)
 		p.senders = p.script
 		p.registration.follow(p.script)
 	}

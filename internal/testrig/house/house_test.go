@@ -41,7 +41,7 @@ var mayImport = map[string][]string{
 	"examples/submitter":   {"redis"},
 	"cluster/policy":       {},
 	"cluster":              {"cluster/policy", "fdengine", "pool", "carry", "panics", "internal/dialtrace", "internal/dialwait"},
-	"redis/internal/":      {"cluster", "fdengine", "pool", "carry", "panics", "proto/", "internal/goroutine", "internal/silence", "internal/attempt", "internal/defaults", "internal/ownscript"},
+	"redis/internal/":      {"cluster", "fdengine", "pool", "carry", "panics", "proto/", "internal/goroutine", "internal/silence", "internal/attempt", "internal/defaults"},
 	"redis":                {"redis/internal/", "cluster", "cluster/policy", "fdengine", "pool", "carry", "panics", "proto/", "internal/attempt", "internal/dialtrace", "internal/lanetrace", "internal/batchhook", "internal/growth", "internal/defaults"},
 	"beanstalkd":           {"cluster", "cluster/policy", "fdengine", "pool", "carry", "panics", "proto/", "internal/silence", "internal/defaults", "internal/dialwait"},
 	"enqueue":              {"redis", "fdengine", "internal/framework", "internal/framework/producer"},
@@ -54,7 +54,7 @@ var mayImport = map[string][]string{
 	"internal/silence": {"panics"},
 	testrig:            {""}, // may import any package
 
-	"internal/framework":          {"redis", "internal/jsontext", "internal/pickle", "internal/ownscript"},
+	"internal/framework":          {"redis", "internal/jsontext", "internal/pickle"},
 	"internal/framework/producer": {"redis", "fdengine", "internal/framework", "internal/batchhook"},
 
 	// The layers inside package redis, lowest first.

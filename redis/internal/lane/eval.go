@@ -5,8 +5,6 @@ import (
 	"iter"
 	"strconv"
 	"strings"
-
-	"github.com/fdengine/fullduplex/internal/ownscript"
 )
 
 // This file is the part of the protocol that runs a user's script for each job: the verb [Eval].
@@ -47,7 +45,7 @@ const isolatingScript = begin + substitute + eachJob +
   if changed then changed = false redis.setresp(2) redis.set_repl(redis.REPL_ALL) end
 ` + endOfJobs
 
-// directScript takes the place of isolatingScript for a source that starts with [ownscript.Mark].
+// directScript takes the place of isolatingScript for a source that needs none of that.
 const directScript = begin + "local api = redis\n" + eachJob + "  local ok, r = pcall(job, k, a, batch, api, api)\n" + endOfJobs
 
 const substitute = `local unpack, allowed, changed = unpack, {}, false
@@ -109,12 +107,11 @@ type Script struct {
 
 // NewScript returns the Script with the given source.
 func NewScript(source string) Script {
-	run := isolatingScript
-	if strings.HasPrefix(source, ownscript.Mark) {
-		run = directScript
-	}
-	return Script{source, jobHead + source + jobTail + run}
+	return Script{source, jobHead + source + jobTail + isolatingScript}
 }
+
+// Direct returns s without the isolation of its calls from each other. Its overhead is smaller.
+func (s Script) Direct() Script { return Script{s.Source, jobHead + s.Source + jobTail + directScript} }
 
 // Overhead returns the bytes that s adds to the [Overhead] of a request.
 func (s Script) Overhead() int { return len(s.batch) - len(addScript) }
