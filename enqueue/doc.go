@@ -27,5 +27,5 @@
 // A producer writes the framework's keys itself, so it does not see settings in the application's
 // code, such as routes, default options and client middleware. State those that matter in the
 // producer's options: [SidekiqOptions.ActiveJob], key prefixes, priorities and BullMQ's job options.
-// docs/queues/FRAMEWORKS.md lists what to look up, the tested versions and the ACL rights.
+// docs/queues/FRAMEWORKS.md lists what to look up, the tested versions and the ACL permissions.
 package enqueue
