@@ -14,10 +14,11 @@ import (
 
 // The shortest program that adds a job. Enqueue returns once the server has stored it.
 func Example() {
-	c, _ := redis.New(redis.Options{Addr: "127.0.0.1:6379"}) // both fail only for invalid options
-	p, _ := enqueue.NewSidekiq(c, enqueue.SidekiqOptions{Queue: "mail"})
-	id, err := p.Enqueue(context.Background(), enqueue.Job{Task: "Deliver", Args: []any{42, "welcome"}})
-	fmt.Println(id, err)
+	ctx := context.Background()
+	c, _ := redis.New(redis.Options{Addr: "127.0.0.1:6379"})             // fails only for invalid options
+	p, _ := enqueue.NewSidekiq(c, enqueue.SidekiqOptions{Queue: "mail"}) // fails only for invalid options
+	id, err := p.Enqueue(ctx, enqueue.Job{Task: "Deliver", Args: []any{42, "welcome"}})
+	log.Println(id, err)
 }
 
 func ExampleNewSidekiq() {

@@ -53,6 +53,23 @@ func Example_quickStart() {
 	log.Println("visit", n)
 }
 
+func ExampleOpen_counter() {
+	ctx := context.Background()
+	c, err := redis.Open(ctx, redis.Options{Addr: "127.0.0.1:6379"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+	if _, err := c.Incr(ctx, "visits"); err != nil {
+		log.Fatalln("fate:", fdengine.FateOf(err), "error:", err) // "not sent" is safe to repeat, "maybe executed" is not
+	}
+	visits, err := c.Get(ctx, "visits")
+	if err != nil {
+		log.Fatal(err)
+	}
+	log.Println("visits:", visits)
+}
+
 func ExampleAsk() {
 	c, err := redis.New(redis.Options{Addr: "localhost:6379"})
 	if err != nil {

@@ -47,15 +47,14 @@ func TestRelativeLinksResolve(t *testing.T) {
 	}
 }
 
-// README.md lists the pages for users, and CONTRIBUTING.md those for contributors.
+// docs/README.md lists every page of the manual.
 func TestEveryPageIsListed(t *testing.T) {
 	texts := documents(t)
-	for dir, index := range map[string]string{"docs": "README.md", "docs/contributing": "CONTRIBUTING.md"} {
-		for name := range texts {
-			listed := strings.Contains(texts[filepath.Join(root, index)], "("+dir+"/"+filepath.Base(name))
-			if filepath.Dir(name) == filepath.Join(root, dir) && !listed {
-				t.Errorf("%s does not link to %s", index, name)
-			}
+	docs := filepath.Join(root, "docs") + string(filepath.Separator)
+	for name := range texts {
+		page, inManual := strings.CutPrefix(name, docs)
+		if inManual && page != "README.md" && !strings.Contains(texts[docs+"README.md"], "("+filepath.ToSlash(page)) {
+			t.Errorf("docs/README.md does not link to %s", page)
 		}
 	}
 }
