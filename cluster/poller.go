@@ -250,9 +250,9 @@ func splitResults[T any](all []result[T]) (good []T, cause error) {
 	if len(transient)+len(good) == 0 {
 		return nil, errors.Join(permanent...)
 	}
+	permanent = slices.DeleteFunc(permanent, func(err error) bool { return !refusedDial(err) })
 	// Not every server failed permanently, so the returned error must not be marked permanent: that
 	// would stop the callers from retrying.
-	permanent = slices.DeleteFunc(permanent, func(err error) bool { return !refusedDial(err) })
 	if len(good) > 0 || len(permanent) == 0 {
 		return good, errors.Join(transient...)
 	}

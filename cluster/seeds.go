@@ -55,10 +55,10 @@ func rejectOutvoted(seeds []string, all []result[Topology]) {
 		listed, size := 0, 0
 		for _, shard := range s.answer.shards {
 			for _, n := range shard.Nodes {
+				size++
 				// Count the nodes that are at configured addresses. Include nodes without an
 				// address: a cluster forgets a node's address when a node of another cluster
 				// answers there, so it may have been a configured one.
-				size++
 				if n.Addr == "" || slices.Contains(seeds, n.Addr) {
 					listed++
 				}

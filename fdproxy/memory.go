@@ -27,8 +27,8 @@ func releaseMemory(ctx context.Context) {
 		case <-time.After(wait):
 		}
 		before, now := memoryUse()
-		// Skip the forced garbage collection if several ran during the wait: the proxy is busy.
 		wait = releaseEvery
+		// Skip the forced garbage collection if several ran during the wait: the proxy is busy.
 		if now > cycles+1 {
 			continue
 		}

@@ -81,8 +81,8 @@ func Decide(s State, a Attempt) (Next, State) {
 			next = Resend
 		}
 	case Refused:
-		// If a transaction was refused, retry as one EVAL, which needs fewer ACL permissions.
 		s.Unconfirmed = false
+		// If a transaction was refused, retry as one EVAL, which needs fewer ACL permissions.
 		if a.Fast {
 			next = Resend
 		}
