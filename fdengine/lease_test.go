@@ -2,6 +2,7 @@ package fdengine_test
 
 import (
 	"context"
+	"io"
 	"net"
 	"sync/atomic"
 	"testing"
@@ -149,6 +150,30 @@ func TestImmediateHandoffBacksOff(t *testing.T) {
 		pass(3 * time.Second)
 		ok(t, o, a)
 		require.Equal(t, 1, a.Sends)
+	})
+}
+
+// A refusal does not end an outage. But after a long time without commands that outage says nothing about
+// the server, so the next command gets a dial even if the pool reclaims the connection just then.
+func TestOutageStartsAgainAfterAnIdleConnection(t *testing.T) {
+	m := &handoffLeaser{}
+	s := script{"refused": always(scripted.Refuse("LOADING retry=500"))}
+	bubble(t, setup{Server: s.options(), Engine: fdengine.Options{Leaser: m, MaxOutage: time.Second}}, func(t *testing.T, r *rig) {
+		m.Leaser = r.leaser
+		r.leaser.OnLease = func(n int) error {
+			if n == 1 {
+				return io.ErrUnexpectedEOF
+			}
+			return nil
+		}
+		ctx, cancel := context.WithTimeout(bg, 400*time.Millisecond)
+		defer cancel()
+		require.Error(t, r.Do(ctx, scripted.Echo("refused")))
+		require.EqualValues(t, 1, r.Stats().Refusals)
+		pass(5 * time.Second)
+		m.lent[0].MarkHandoff()
+		require.NoError(t, r.Do(bg, scripted.Echo("b")))
+		require.Equal(t, 1, m.handed)
 	})
 }
 

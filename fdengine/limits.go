@@ -80,6 +80,7 @@ func (e *Engine) acceptLocked(c *call) {
 	if c.done == nil || e.mu.pending.calls == 0 {
 		e.mu.hold.streak = 0
 	}
+	e.noteIdleLocked()
 	e.mu.pending.add(more)
 	e.mu.queue = append(e.mu.queue, c)
 	c.notifyWaiterLocked(nil)

@@ -72,6 +72,14 @@ func (o *outage) continuesAt(at, limit int64) bool {
 	return o.since != 0 && !(o.idle && limit > 0 && at-o.last > limit)
 }
 
+// noteIdleLocked records that the engine has a connection but has run out of commands. Call it before
+// adding one. park misses that state if the last call left while the writer was already asleep.
+func (e *Engine) noteIdleLocked() {
+	if e.mu.pending.calls == 0 && e.mu.sess != nil {
+		e.mu.outage.idle = true
+	}
+}
+
 // explain adds the error of the last connection attempt to cause, the reason why a call failed.
 // Before the first failure it adds at most that the attempt is stuck in a TLS handshake.
 func (o *outage) explain(cause error) error {

@@ -208,6 +208,7 @@ func (e *Engine) adopt(c *call, pause time.Duration) (ok bool) {
 		}
 		c.engine = e
 		e.mu.count.Accepted++
+		e.noteIdleLocked()
 		e.mu.pending.add(c.load())
 		if pause > 0 {
 			e.delayLocked(c, pause)
