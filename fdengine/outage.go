@@ -72,11 +72,12 @@ func (o *outage) continuesAt(at, limit int64) bool {
 	return o.since != 0 && !(o.idle && limit > 0 && at-o.last > limit)
 }
 
-// noteIdleLocked records that the engine has a connection but has run out of commands. Call it before
-// adding one. park misses that state if the last call left while the writer was already asleep.
+// noteIdleLocked records that the connection has had nothing to do for longer than Options.MaxOutage.
+// Call it before adding a call. park misses that if the last call left while the writer was asleep.
 func (e *Engine) noteIdleLocked() {
-	if e.mu.pending.calls == 0 && e.mu.sess != nil {
-		e.mu.outage.idle = true
+	o, s := &e.mu.outage, e.mu.sess
+	if o.since != 0 && s != nil && e.mu.pending.calls == 0 && e.now()-s.repliedAt > o.maxWait(e.opt.MaxOutage) {
+		o.idle = true
 	}
 }
 
