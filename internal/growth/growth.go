@@ -22,6 +22,9 @@ const (
 	// batchSamples is how many batches are remembered. A server's speed varies from one batch to the
 	// next, so the size must suit the slow ones among them.
 	batchSamples = 16
+	// restartShare is how many times the allowed time a batch must take for growth to start again. Such
+	// a batch may hold only the first few of many slower jobs, so it cannot tell the right size.
+	restartShare = 2
 	// steps is the number of steps in the usual size. Sizes are multiples of a step.
 	steps = 10
 	// probeGain limits empty requests: one costs a round trip, so it must promise a batch that is
@@ -113,6 +116,9 @@ func (l *Limit) Batch(jobs int, roundTrip time.Duration) {
 		return
 	}
 	latest := l.inSteps(min(float64(jobs)/share, maxJobs))
+	if share > restartShare {
+		latest = l.unit
+	}
 	l.mu.fitting = keepLast(batchSamples, l.mu.fitting, latest)
 	steady := secondLowest(l.mu.fitting) // a single slow batch may be a delay on the link
 	fits := min(latest, steady)

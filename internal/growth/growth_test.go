@@ -84,9 +84,16 @@ func TestASlowerScriptShrinksTheNextBatch(t *testing.T) {
 	s := newSender(20*ms, 5*time.Microsecond)
 	s.send(20)
 	s.perJob *= 10
-	require.Equal(t, []int{2000, 200, 200}, s.send(3))
+	require.Equal(t, []int{2000, 100, 200}, s.send(3))
 	s.perJob /= 10
 	require.InDelta(t, 2000, s.send(30)[29], 2000/probeGain)
+}
+
+// The batch that finds a slowdown may hold only a few of the slow jobs, so it understates their cost.
+func TestAFarTooLongBatchRestartsGrowth(t *testing.T) {
+	s := newSender(20*ms, 5*time.Microsecond)
+	s.Batch(s.send(20)[19], 20*ms+40*ms)
+	require.Equal(t, 100, s.Jobs())
 }
 
 // A shared server is often twice as slow as in its best moments. Sizes must allow for that.
