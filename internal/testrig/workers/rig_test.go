@@ -47,8 +47,11 @@ func newRig(tb testing.TB, in installation, server *testserver.Redis) *rig {
 	return r
 }
 
+// write replaces the file in one step, because a program that has just started may be reading it.
 func (r *rig) write(name string, data []byte) {
-	require.NoError(r.tb, os.WriteFile(filepath.Join(r.dir, name), data, 0o600))
+	path := filepath.Join(r.dir, name)
+	require.NoError(r.tb, os.WriteFile(path+".new", data, 0o600))
+	require.NoError(r.tb, os.Rename(path+".new", path))
 }
 
 // release lets the jobs of the task "hold" finish.
