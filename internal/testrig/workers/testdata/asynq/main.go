@@ -42,7 +42,7 @@ type view struct {
 
 func main() {
 	check(json.Unmarshal([]byte(os.Getenv("SETTINGS")), &settings))
-	var server asynq.RedisConnOpt = asynq.RedisClientOpt{Addr: settings.Addr}
+	var server asynq.RedisConnOpt = asynq.RedisClientOpt{Addr: settings.Addr, PoolSize: bulkCallers}
 	if settings.Cluster {
 		server = asynq.RedisClusterClientOpt{Addrs: []string{settings.Addr}}
 	}
