@@ -19,9 +19,10 @@ import (
 // [NewCluster]). It is safe for concurrent use, and all callers share one connection per primary.
 // It dials on first use and reconnects automatically.
 //
-// Before a write that comes 10 ms or more after the last one (250 ms while replies are
-// outstanding), the client checks whether the server has closed the socket. A failed write over TLS
-// or on Windows is MaybeExecuted, because the number of bytes sent is unknown.
+// On Linux, macOS and the BSDs, the client checks whether the server has closed the socket before a
+// write that comes 10 ms or more after the last one (250 ms while replies are outstanding). A
+// failed write over TLS or on Windows is MaybeExecuted, because the number of bytes sent is
+// unknown.
 //
 // [Commands] has the rules that all typed methods share.
 type Client struct {
@@ -158,7 +159,9 @@ func (c *core) view(h *hooks) *Client {
 // The client asks the server to describe a command that it does not know, such as that of a module.
 // It caches up to 1,024 descriptions, and refreshes each after a minute. These calls do not wait
 // for a description: TrySubmit, Fire, Submit outside a cluster, and batches and transactions with a
-// timeout or FailFast. A Stream outside a cluster and [Client.Engine] do not look commands up.
+// timeout or FailFast. A Stream outside a cluster and [Client.Engine] do not look commands up. With
+// interceptors, a Stream does. With Interceptor.Key, only the calls that [ErrUnknownKeys] names do
+// not wait.
 func (c *Client) Do(ctx context.Context, cmd fdengine.Command) error {
 	if c.hooks == nil {
 		return c.dispatch(ctx, cmd)

@@ -109,9 +109,10 @@ type Stats struct {
 // connection has no address of its own, as on a Unix socket. Options.Engine.Logger reports which
 // commands are missing.
 //
-// If a server has answered CLIENT ID before, the client falls back to the minimal handshake only
-// after the full one has kept breaking for 3 s. Once the full handshake works again, the client
-// replaces the shared connection and stops reusing the dedicated ones.
+// With a single Addr, a server that disconnects at HELLO or CLIENT gets a minimal handshake, which
+// has only the required commands. If it has answered CLIENT ID before, that takes four such
+// disconnects in a row over at least 3 s. Once the full handshake works again, the client replaces
+// the shared connection and stops reusing the dedicated ones.
 type HandshakeStats struct {
 	Downgraded int    // 1 if the last handshake lacked RESP3, a client name or fencing, else 0
 	Downgrades uint64 // total number of such handshakes

@@ -24,12 +24,15 @@ import (
 // failover, restart or slot migration. A cursor is valid only on the server process that issued it.
 // Start again from cursor 0.
 //
-// A cluster-wide scan fails if a slot migration is open at its start or end. Its cursor works with
-// any client of this package. The cursor holds a 16-bit hash of the cluster's state, so one change
-// in 65,536 goes unnoticed. For other cursors sent with Do, the client remembers the server of at
-// least the last 4,096. It misses a change of server if the new one has issued the same cursor to
-// another scan. Iterators such as [Client.ScanIter] have neither limit, but on a Stream or an
-// engine they need INFO to detect a change of server.
+// A cluster-wide scan, also that of [Client.ScanIter], fails if a slot migration is open at its
+// start or end. Detecting that needs permission for CLUSTER NODES. The scan's cursor works with any
+// client of this package. The cursor holds a 16-bit hash of the cluster's state, so one change in
+// 65,536 goes unnoticed.
+//
+// For other cursors sent with Do, the client remembers the server of at least the last 4,096. It
+// misses a change of server if the new one has issued the same cursor to another scan. Iterators
+// have neither of these two limits, but on a Stream or an engine they need INFO to detect a change
+// of server.
 var ErrScanInterrupted = errors.New("redis: scan interrupted")
 
 func scanInterrupted(why string) error {

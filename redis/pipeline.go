@@ -15,11 +15,12 @@ import (
 //
 // Blocking commands have no method here, because they would stall the shared connection.
 //
-// A read is not retried if a later command of its pipeline may change its result. For a read of
-// keys, that is a write to one of them, or a write whose keys are unknown. For a read without a
-// list of keys, such as DBSIZE, INFO, SORT_RO or EVAL_RO, it is any write. For a read of server
-// state, such as SLOWLOG GET, it is a change through the same command. [ErrOvertaken] describes
-// what happens when the server refuses or redirects a command.
+// After a lost connection, a read is not retried if a later command of its pipeline may change its
+// result. For a read of keys, that is a write to one of them, a script that may write, or a write
+// whose keys are unknown. For a read without a list of keys, such as DBSIZE, INFO, SORT_RO or
+// EVAL_RO, it is any write. For a read of server state, such as SLOWLOG GET, it is a change through
+// the same command. [ErrOvertaken] describes what happens when the server refuses or redirects a
+// command.
 //
 // Through a Stream or a custom [Doer], a plain pipeline takes one round trip for each command.
 type Pipeline struct {
@@ -100,7 +101,9 @@ func (p *Pipeline) Exec(ctx context.Context) (first error) {
 var opAny = &opcode{entry: &command.Entry{Word: "Pipeline.Do"}}
 
 // Do queues a command that has no typed method, such as that of a module. Its arguments and result
-// are like those of [Client.Eval]. It rejects commands that block or change the connection's state.
+// are like those of [Client.Eval]. On the shared connection, a command that blocks or changes the
+// connection's state fails with [ErrNotShared]. A pipeline of a [Conn] accepts the commands that
+// [Conn.Do] accepts.
 func (p *Pipeline) Do(name string, args ...any) *Result[Reply] {
 	call := opAny.beginIn(p, keepFrame).str(name).scalars(args)
 	call.cmd.entry, _ = command.Lookup(&call.cmd.args)

@@ -67,8 +67,9 @@ type CallOptions struct {
 //     scans, RunScript, transactions and dedicated connections allocate more, and so do scripts,
 //     cross-slot calls and pipelines for several masters on a cluster.
 //   - If the server lacks HPEXPIRE, PEXPIRE, their AT and TIME forms, or GEORADIUS_RO, as miniredis
-//     does, a method sends the older command, with times rounded up to a second. A pipeline does so
-//     only for hash fields on a downgraded connection (see [HandshakeStats]).
+//     does, a method sends the older command, with times rounded up to a second. A pipeline that
+//     sends its commands together does so only for hash fields on a downgraded connection (see
+//     [HandshakeStats]).
 type Commands struct{ commands }
 
 // commands implements the typed methods. Exactly one of the shared and doer fields is set.
