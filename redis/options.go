@@ -38,8 +38,8 @@ type Options struct {
 	// Sentinels, is accepted once a majority has reported it for 2 s while the known primary is
 	// unreachable or demoted, and otherwise after a minute. Without SENTINEL MASTER there are no
 	// epochs. If the Sentinels then disagree, the client takes the server with the most votes among
-	// those that report being a primary. The subscription to Sentinel's events is replaced after 3
-	// s of silence.
+	// those that report being a primary. The subscription to Sentinel's events is replaced after
+	// 3 s of silence.
 	MasterName string
 	// Map translates the addresses that servers and Sentinels announce into ones that this process can
 	// dial, as behind NAT or outside a container.
