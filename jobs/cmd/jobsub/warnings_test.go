@@ -83,6 +83,7 @@ func TestAServerThatCanEvictTheQueueGetsWarnings(t *testing.T) {
 
 	server.Text("FLUSHALL")
 	server.Text("CONFIG", "SET", "maxmemory-policy", "allkeys-random")
+	server.Text("CONFIG", "SET", "maxmemory", "1gb") // the loop may have ended without a limit
 	s, errs := stepped(t, append(args, file(t, script("n|"))), func() {
 		awaitJobs(t, 1, server)
 		server.Text("CONFIG", "SET", "maxmemory", "1")
