@@ -21,12 +21,15 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
+// noFault names the scenario that shows how long callers wait under the load alone. It must run first.
+const noFault = "nothing happens"
+
 var scenarios = []struct {
 	name   string
 	elects bool // the scenario causes an automatic failover
 	run    func(r *rig)
 }{
-	{"nothing happens", false, func(r *rig) {
+	{noFault, false, func(r *rig) {
 		r.cluster()
 		r.begin(streams)
 		r.end()
@@ -347,7 +350,8 @@ func (r *rig) observed() {
 const electionRounds = 5
 
 func TestScenarios(t *testing.T) {
-	var excess []time.Duration // per election, the longest wait of a caller minus the failover time
+	var usual time.Duration    // the longest wait of a caller without a fault, which depends on the machine
+	var excess []time.Duration // per election, the longest wait of a caller beyond that and the failover time
 	for round := range tally.Count(1, electionRounds) {
 		for i, s := range scenarios {
 			if (i < 1 || i > 3) && !tally.Full() {
@@ -363,14 +367,17 @@ func TestScenarios(t *testing.T) {
 				for _, err := range r.wrongs {
 					t.Error(err)
 				}
-				if s.elects {
-					excess = append(excess, max(r.gaps[0], r.gaps[1])-r.known)
+				switch gap := max(r.gaps[0], r.gaps[1]); {
+				case s.name == noFault:
+					usual = gap
+				case s.elects:
+					excess = append(excess, gap-usual-r.known)
 				}
 			})
 		}
 	}
 	slices.Sort(excess)
 	if n := len(excess); tally.Full() && n > 0 && (excess[(n-1)/2]+excess[n/2])/2 > 250*time.Millisecond {
-		t.Errorf("callers waited longer than elections took, by %v: the median must be at most 250 ms", excess)
+		t.Errorf("beyond their usual %v, callers waited longer than elections took, by %v: the median must be at most 250 ms", usual, excess)
 	}
 }
