@@ -70,6 +70,8 @@ func checkIn(ctx context.Context, dir string, count int) error {
 			_ = os.RemoveAll(n.Dir)
 		}
 	}()
+	// Canceling ctx does not withdraw the jobs in flight, so an interrupt also closes the client.
+	defer context.AfterFunc(ctx, func() { _ = cluster.Client.Close() })()
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Minute+time.Duration(count)*100*time.Millisecond)
 	defer cancel()
 	r := &run{Cluster: cluster, members: cluster.Nodes[:3], count: count}
