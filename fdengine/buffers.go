@@ -1,50 +1,19 @@
 package fdengine
 
 import (
-	"math/bits"
 	"sync/atomic"
 
-	"github.com/valyala/bytebufferpool"
+	"github.com/fdengine/fullduplex/internal/sizedpool"
 )
 
 const (
 	smallRequest = 16 << 10 // a request up to this size is stored in the call's own buffer
-	maxPooledLog = 26
-	maxPooled    = 1 << maxPooledLog // larger buffers are left to the garbage collector
 	// maxRefillLog limits the buffers that are allocated in advance, on a guess of the next
 	// request's size, to 1<<maxRefillLog bytes.
 	maxRefillLog = 20
 	// hintLifetime is the number of consecutive smaller requests after which a sizeHint expires.
 	hintLifetime = 1024
 )
-
-// buffers holds the byte buffers that all engines share, in one pool per power-of-two size. With a
-// single pool, a small request could get a large buffer, and the engine's byte limits would no
-// longer bound its memory use.
-var buffers [maxPooledLog + 1]bytebufferpool.Pool
-
-func sizeClass(size int) int { return bits.Len(uint(size - 1)) }
-
-// borrow returns an empty buffer with a capacity of at least size, and less than twice that.
-func borrow(size int) *bytebufferpool.ByteBuffer {
-	if size > maxPooled {
-		return &bytebufferpool.ByteBuffer{B: make([]byte, 0, size)}
-	}
-	class := sizeClass(size)
-	b := buffers[class].Get()
-	if cap(b.B) != 1<<class {
-		b.B = make([]byte, 0, 1<<class)
-	}
-	return b
-}
-
-// recycle returns a borrowed buffer to its pool. No references to it may remain. b may be nil.
-func recycle(b *bytebufferpool.ByteBuffer) {
-	if b != nil && cap(b.B) <= maxPooled {
-		b.B = b.B[:cap(b.B)] // bytebufferpool tracks buffer sizes by length, not capacity
-		buffers[sizeClass(len(b.B))].Put(b)
-	}
-}
 
 // sizeHint predicts how large a buffer the next request needs, by remembering the largest recent
 // request. class is log2 of that buffer size, or 0 if recent requests were small. lifetime counts
@@ -54,26 +23,24 @@ type sizeHint struct{ class, lifetime atomic.Int32 }
 
 // borrow returns a pooled buffer of the hinted size for encoding a request. It returns nil if
 // recent requests were small, or if a very large buffer is needed and none is free.
-func (h *sizeHint) borrow() *bytebufferpool.ByteBuffer {
+func (h *sizeHint) borrow() *sizedpool.Buffer {
 	// class is log2 of the buffer size to use, or 0 if all recent requests were small.
 	if class := h.class.Load(); class > 0 {
 		// Allocate if the pool is empty. Otherwise the encoder would allocate, for every request
 		// until the hint expires.
 		if class <= maxRefillLog {
-			return borrow(1 << class)
+			return sizedpool.Get(1 << class)
 		}
-		if b := buffers[class].Get(); cap(b.B) == 1<<class {
-			return b
-		}
+		return sizedpool.Spare(int(class))
 	}
 	return nil
 }
 
 func (h *sizeHint) record(size int) {
 	switch class := int(h.class.Load()); {
-	case size > smallRequest && size <= maxPooled && sizeClass(size) >= class:
+	case size > smallRequest && size <= sizedpool.MaxSize && sizedpool.Class(size) >= class:
 		h.lifetime.Store(hintLifetime)
-		h.class.Store(int32(sizeClass(size)))
+		h.class.Store(int32(sizedpool.Class(size)))
 	case class > 0 && h.lifetime.Add(-1) <= 0:
 		h.class.Store(0)
 	}
@@ -99,16 +66,16 @@ func (c *call) appendRequest() error {
 		c.useBuffer(scratch, size)
 		scratch = nil
 	default:
-		c.useBuffer(borrow(size), size)
+		c.useBuffer(sizedpool.Get(size), size)
 		copy(c.request, request)
 	}
-	recycle(scratch)
+	sizedpool.Put(scratch)
 	c.engine.hint.record(size)
 	return err
 }
 
 // useBuffer makes the call store its request, which is size bytes long, in the pooled buffer b.
-func (c *call) useBuffer(b *bytebufferpool.ByteBuffer, size int) {
+func (c *call) useBuffer(b *sizedpool.Buffer, size int) {
 	// Keep the call's own buffer in b.B until returnBuffer swaps the two back.
 	c.borrowed, c.request, b.B = b, b.B[:size], c.request
 }
@@ -119,16 +86,16 @@ func (c *call) useBuffer(b *bytebufferpool.ByteBuffer, size int) {
 func (c *call) returnBuffer() {
 	if b := c.borrowed; b != nil {
 		c.borrowed, c.request, b.B = nil, b.B, c.request
-		recycle(b)
+		sizedpool.Put(b)
 	}
 	c.request = c.request[:0]
 }
 
 // resize moves the unread bytes to a buffer of at least size bytes.
 func (r *reader) resize(size int) {
-	b := borrow(size)
+	b := sizedpool.Get(size)
 	buf := b.B[:cap(b.B)]
 	r.r, r.w = 0, copy(buf, r.buf[r.r:r.w])
-	recycle(r.borrowed)
+	sizedpool.Put(r.borrowed)
 	r.borrowed, r.buf = b, buf
 }

@@ -7,10 +7,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/valyala/bytebufferpool"
-
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/internal/attempt"
+	"github.com/fdengine/fullduplex/internal/sizedpool"
 	"github.com/fdengine/fullduplex/panics"
 )
 
@@ -82,7 +81,7 @@ type call struct {
 
 	engine   *Engine // the engine that is responsible for the call; a redirect changes it
 	err      error
-	borrowed *bytebufferpool.ByteBuffer
+	borrowed *sizedpool.Buffer
 	stream   *Stream
 	// section points to the flag that is set when a command of this call's Stream fails, or one of
 	// its pipeline is refused, so that the later ones are not sent.

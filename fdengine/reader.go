@@ -5,9 +5,8 @@ import (
 	"fmt"
 	"sync/atomic"
 
-	"github.com/valyala/bytebufferpool"
-
 	"github.com/fdengine/fullduplex/internal/goroutine"
+	"github.com/fdengine/fullduplex/internal/sizedpool"
 	"github.com/fdengine/fullduplex/panics"
 )
 
@@ -28,7 +27,7 @@ type reader struct {
 	// it to detect that the reader is stuck.
 	progress atomic.Uint64
 
-	borrowed *bytebufferpool.ByteBuffer // the pooled buffer that backs buf
+	borrowed *sizedpool.Buffer // the pooled buffer that backs buf
 
 	buf  []byte
 	r, w int // buf[r:w] holds the bytes not yet consumed
@@ -114,7 +113,7 @@ func (r *reader) run() {
 		}
 	}()
 	err = panics.Catch("conn.Read", r.read)
-	recycle(r.borrowed)
+	sizedpool.Put(r.borrowed)
 	r.borrowed, r.buf = nil, nil
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/internal/silence"
+	"github.com/fdengine/fullduplex/internal/sizedpool"
 )
 
 const (
@@ -203,11 +204,11 @@ func (w *writer) write(calls []*call) {
 	batch := loadOf(calls)
 	w.buf, w.size, w.accepted = w.buf[:0], batch.bytes, 0
 	if w.size > maxWrite && calls[0].spec.Frames > 1 { // buffered in full; see add
-		own, large := w.buf, borrow(w.size)
+		own, large := w.buf, sizedpool.Get(w.size)
 		w.buf = large.B
 		defer func() {
 			w.buf = own
-			recycle(large)
+			sizedpool.Put(large)
 		}()
 	}
 	for _, c := range calls {
