@@ -118,10 +118,16 @@ type exchange struct {
 	// further, the command is reported as not sent.
 	preamble int
 
-	reply    []byte   // the reply frames received so far
+	// reply holds the reply frames received so far. It lacks those of Spec.Skip unless the command is
+	// a Verdicter, which needs them.
+	reply    []byte
 	skip     int      // how many leading bytes of reply to withhold from DecodeReply (Spec.Skip)
 	refusals [][]byte // the error messages among the frames received so far
 
+	readSize int  // how much room to make when conn.Unread is full; 0 means minReadSize
+	grown    bool // conn.Unread may lie in a buffer that is too large for an idle connection
+
+	armed bool // ReadTimeout has started for the awaited frame
 	// deadline is when ReadTimeout expires. It is zero without one, and during the extension that
 	// silence.Grace allows.
 	deadline time.Time
@@ -175,14 +181,17 @@ func (x *exchange) roundTrip() error {
 			return err
 		}
 	}
+	_, judgesAll := x.cmd.(Verdicter)
 	for i := 1; i <= x.spec.Frames; i++ {
 		frame, err := x.replyFrame()
 		if err != nil {
 			return err
 		}
-		if i == 1 {
+		switch {
+		case i <= x.spec.Skip && !judgesAll:
+		case x.reply == nil:
 			x.reply = frame
-		} else {
+		default:
 			x.reply = append(x.reply, frame...)
 		}
 		if i == x.spec.Skip {
@@ -204,9 +213,7 @@ func (x *exchange) roundTrip() error {
 // taken for its reply. It fails unless they are all out-of-band frames (pushes).
 func (x *exchange) drainUnread() error {
 	for len(x.conn.Unread) > 0 {
-		if err := x.armRead(); err != nil {
-			return err
-		}
+		x.armed = false
 		switch _, kind, err := x.frame(); {
 		case err != nil:
 			return err
@@ -251,11 +258,12 @@ func (x *exchange) accepted(n int) {
 	}
 }
 
+// armRead starts ReadTimeout, unless it is running. A frame that has already arrived needs none.
 func (x *exchange) armRead() error {
-	if x.ReadTimeout <= 0 {
+	if x.ReadTimeout <= 0 || x.armed {
 		return nil
 	}
-	x.deadline = time.Now().Add(x.ReadTimeout)
+	x.armed, x.deadline = true, time.Now().Add(x.ReadTimeout)
 	return x.conn.SetReadDeadline(x.deadline)
 }
 
@@ -276,10 +284,7 @@ func (x *exchange) extendRead(err error) bool {
 
 // replyFrame returns the next frame of the reply, skipping out-of-band frames (pushes).
 func (x *exchange) replyFrame() ([]byte, error) {
-	x.mark = 0
-	if err := x.armRead(); err != nil {
-		return nil, err
-	}
+	x.mark, x.armed = 0, false
 	for {
 		frame, kind, err := x.frame()
 		if kind == KindRefusal && err == nil {
@@ -299,7 +304,7 @@ func (x *exchange) frame() ([]byte, Kind, error) {
 		limit = 512 << 20
 	}
 	for {
-		buf := x.conn.Unread
+		buf, missing := x.conn.Unread, 0
 		if len(buf) > 0 {
 			n, need, kind, err := x.Protocol.Next(buf)
 			switch size := max(n, need); {
@@ -319,19 +324,50 @@ func (x *exchange) frame() ([]byte, Kind, error) {
 				}
 				return buf[:n:n], kind, nil
 			case kind != KindPush && len(buf)-x.mark >= silence.Progress:
-				x.mark = len(buf)
-				if err := x.armRead(); err != nil {
-					return nil, 0, err
-				}
+				x.mark, x.armed = len(buf), false
 			}
+			missing = need - len(buf)
 		}
-		buf = slices.Grow(buf, 4096)
-		n, err := x.conn.Read(buf[len(buf):cap(buf)])
-		x.conn.Unread = buf[:len(buf)+n]
-		if n == 0 && err != nil && !x.extendRead(err) {
+		if err := x.read(missing); err != nil {
 			return nil, 0, err
 		}
 	}
+}
+
+// Frames are never overwritten, so a read continues behind the last one, and a full buffer is
+// replaced. These are the sizes for that, in bytes.
+const (
+	minReadRoom = 512      // a buffer with less room counts as full
+	minReadSize = 4 << 10  // the room in a new buffer
+	maxReadSize = 64 << 10 // the same, once several reads of one exchange have filled their buffers
+	maxIdleRead = 8 << 10  // the largest buffer that a connection keeps after an exchange
+)
+
+// read appends more bytes from the connection to conn.Unread. The awaited frame lacks at least
+// missing bytes.
+func (x *exchange) read(missing int) error {
+	if err := x.armRead(); err != nil {
+		return err
+	}
+	buf := x.conn.Unread
+	room := cap(buf) - len(buf)
+	endMayFit := 0 < missing && missing <= room
+	if room < minReadRoom && !endMayFit {
+		// Trust an announced length only as far as the bytes that have arrived make it plausible.
+		announced := min(missing, max(16*len(buf), maxReadSize))
+		room = max(minReadSize, x.readSize, announced, len(buf)/2)
+		buf = append(make([]byte, 0, len(buf)+room), buf...)
+		x.grown = x.grown || cap(buf) > maxIdleRead
+	}
+	n, err := x.conn.Read(buf[len(buf):cap(buf)])
+	x.conn.Unread = buf[:len(buf)+n]
+	if len(buf)+n == cap(buf) && n >= minReadSize {
+		x.readSize = min(2*n, maxReadSize)
+	}
+	if n == 0 && err != nil && !x.extendRead(err) {
+		return err
+	}
+	return nil
 }
 
 // decode passes the reply to DecodeReply. It also decides whether the connection can carry another
@@ -356,12 +392,23 @@ func (x *exchange) decode() error {
 	return err
 }
 
-// finish marks the connection as broken, unless it is reusable. In that case it clears the
-// deadlines that the exchange has set.
+// finish drops a large read buffer. It marks the connection as broken, unless it is reusable. In that
+// case it clears the deadlines that the exchange has set.
 func (x *exchange) finish() {
-	if x.reusable && (x.ReadTimeout <= 0 || x.conn.SetReadDeadline(time.Time{}) == nil) &&
-		(x.WriteTimeout <= 0 || x.conn.SetWriteDeadline(time.Time{}) == nil) {
-		return
+	if x.grown {
+		x.conn.Unread = append([]byte(nil), x.conn.Unread...)
 	}
-	x.conn.MarkBroken()
+	if !x.reusable || x.clearDeadlines() != nil {
+		x.conn.MarkBroken()
+	}
+}
+
+func (x *exchange) clearDeadlines() (err error) {
+	if x.ReadTimeout > 0 {
+		err = x.conn.SetReadDeadline(time.Time{})
+	}
+	if err == nil && x.WriteTimeout > 0 {
+		err = x.conn.SetWriteDeadline(time.Time{})
+	}
+	return err
 }
