@@ -12,6 +12,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/socket"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/redis/internal/command"
 	"github.com/fdengine/fullduplex/redis/internal/dial"
@@ -51,6 +52,9 @@ type Conn struct {
 	wrote   bool  // a write was sent through this Conn, so WAIT has something to confirm
 	closed  bool
 
+	short        bool   // plain commands may take the path of conn_short.go
+	shortRequest []byte // the reused buffer of that path
+
 	parted *partedCmd // if not nil, the next command is sent through it
 
 	asking  bool             // the next command follows an ASK redirect
@@ -65,6 +69,9 @@ type Conn struct {
 //
 // If cmd has a Timeout above Engine.ReadTimeout, it may wait that long for its reply.
 func (c *Conn) Do(ctx context.Context, cmd fdengine.Command) error {
+	if v, _ := cmd.(*Cmd); v != nil && c.beginShort(ctx, v) {
+		return c.doShort(ctx, v)
+	}
 	call := c.client().begin(cmd)
 	return c.hooks.newCall(cmd).on(c).run(ctx, &call, func(ctx context.Context) error { return c.do(ctx, &call, cmd) })
 }
@@ -218,14 +225,18 @@ func (c *Conn) Close() {
 		return
 	}
 	c.closed = true
-	c.loan.Return(c.lost == nil && !c.dirty && !c.watches && len(c.stream.Unread) == 0, cmp.Or(c.lost, c.refused))
+	unchanged := c.lost == nil && !c.dirty && !c.watches && len(c.stream.Unread) == 0
+	c.loan.Return(unchanged && c.stream.ClearDeadlines() == nil, cmp.Or(c.lost, c.refused))
 }
 
 // NetConn returns the network connection and the bytes received but not yet read, for callers that
 // speak the protocol themselves. Close then closes it, unless Reuse was called. The client closes
 // it when its server stops being the master, so that Read and Write fail.
 func (c *Conn) NetConn() (conn net.Conn, received []byte) {
-	received, c.stream.Unread, c.dirty = c.stream.Unread, nil, true
+	c.short = false               // the short path would leave its deadlines on the connection
+	_ = c.stream.ClearDeadlines() // fails only on a closed connection, which Read and Write report too
+	received, c.stream.Unread = c.stream.Unread, nil
+	c.dirty = true
 	return c.conn, received
 }
 
@@ -265,6 +276,7 @@ func (n *node) take(ctx context.Context, call *retry.Record, kind lease.Kind) (*
 	}
 	c := &Conn{node: n, conn: loan.Conn, loan: loan, stream: n.dial.Wrap(loan.Conn)}
 	c.doer, c.stream.Pushed = c, n.host.Pushed
+	c.short = kind == lease.Lent && socket.Standard(loan.Conn.Conn)
 	return c, nil
 }
 

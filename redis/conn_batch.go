@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis/internal/retry"
 )
 
@@ -38,11 +37,14 @@ func (c *Conn) sendBatch(ctx context.Context, call *retry.Record, cmds []*Cmd, e
 }
 
 func (c *Conn) batchable(ctx context.Context, call *retry.Record, cmd *Cmd) bool {
-	return c.unbound == nil && !c.txSent && cmd.check() == nil && cmd.entry.Known && !cmd.entry.Unchecked && c.admit(ctx, call, cmd) == nil
+	if c.unbound != nil || c.txSent || cmd.check() != nil || !cmd.entry.Known || cmd.entry.Unchecked {
+		return false
+	}
+	return c.lender == nil || c.admit(ctx, call, cmd) == nil // outside a cluster, every known command is admitted
 }
 
 func (c *Conn) runBatch(ctx context.Context, cmds []*Cmd, errs []error) {
-	b := &connBatch{cmds: cmds}
+	b := &connBatch{cmds: cmds, replies: make([][]byte, 0, len(cmds))}
 	err := c.run(ctx, b, 0)
 	for i, cmd := range cmds {
 		errs[i] = err
@@ -55,7 +57,7 @@ func (c *Conn) runBatch(ctx context.Context, cmds []*Cmd, errs []error) {
 // connBatch combines several commands into one request on a Conn. They all have the same timeout.
 type connBatch struct {
 	cmds    []*Cmd
-	replies [][]byte
+	replies [][]byte // the connRequest appends each reply as it arrives
 }
 
 // Spec implements fdengine.Speccer.
@@ -75,8 +77,5 @@ func (b *connBatch) AppendRequest(dst []byte) ([]byte, error) {
 // reply later.
 func (*connBatch) Verdict([]byte, bool) fdengine.Verdict { return fdengine.Verdict{} }
 
-// DecodeReply implements fdengine.Command.
-func (b *connBatch) DecodeReply(r fdengine.Reply) (err error) {
-	b.replies, err = remainingValues(resp.NewReader(r.Frame))
-	return err
-}
+// DecodeReply implements fdengine.Command. The replies are already in b.replies.
+func (*connBatch) DecodeReply(fdengine.Reply) error { return nil }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"sync"
 	"time"
 
 	"github.com/fdengine/fullduplex/carry"
@@ -42,16 +43,19 @@ func (c *Conn) run(ctx context.Context, cmd fdengine.Command, hold time.Duration
 
 // roundTrip is run for a command that is already counted as running.
 func (c *Conn) roundTrip(ctx context.Context, cmd fdengine.Command, hold time.Duration) error {
-	var raw dial.Request
-	if err := panics.Catch("AppendRequest", func() error { return encodeRequest(&raw, cmd) }); err != nil {
+	r := newConnRequest()
+	defer r.release()
+	if err := panics.Catch("AppendRequest", func() error { return r.encode(cmd) }); err != nil {
 		return failure.NotSent(nil, err)
 	}
-	spec, req := raw.Settings, raw.Encoded
+	spec, req := r.Settings, r.Encoded
 	// Apply the command's own timeout here. The caller has not applied it if the command's type is
 	// defined outside this package.
-	own := c.node.policy.Begin(spec)
-	ctx, cancel := own.Bound(ctx)
-	defer cancel()
+	if spec.Timeout > 0 {
+		bounded, cancel := failure.Until(ctx, time.Now().Add(spec.Timeout))
+		defer cancel()
+		ctx = bounded
+	}
 	if ctx.Err() != nil {
 		return failure.Canceled(ctx, carry.NotSent)
 	}
@@ -67,31 +71,30 @@ func (c *Conn) roundTrip(ctx context.Context, cmd fdengine.Command, hold time.Du
 
 	// This error is overwritten below, unless a decoder calls runtime.Goexit.
 	c.lost = errNoReturn
-	answered := c.interrupt(ctx, hold)
-	skip, fate, err := c.exchange(&raw, hold)
-	cut := answered()
+	interrupt := c.interruptOn(ctx, hold)
+	fate, err := c.exchange(r, hold)
+	cut := interrupt.disarm()
 	c.node.cache.Written(req)
 	if err != nil {
-		c.lost = cmp.Or(cut, err)
-		_ = c.conn.Abort() // the server must not continue the command
 		// A batch that was sent is MaybeExecuted even if its reply arrived but was too large to
 		// read: that reply does not show which commands ran.
-		if _, ok := cmd.(*connBatch); ok && fate != carry.NotSent {
-			e := c.failed(ctx, carry.MaybeExecuted, err, cut)
+		if r.batch != nil && fate != carry.NotSent {
+			e := c.abort(ctx, carry.MaybeExecuted, err, cut)
 			e.Fate = carry.MaybeExecuted
 			return e
 		}
-		return c.failed(ctx, fate, err, cut)
+		return c.abort(ctx, fate, err, cut)
 	}
-	err = c.decode(cmd, raw.Reply, skip)
-	c.lost = cut
-	if errors.As(err, new(*panics.Error)) {
-		c.lost = err
-	}
-	if r := resp.NewReader(raw.Reply); hold != 0 && ctx.Err() != nil && r.Null() {
+	err = c.deliver(cmd, r.Reply, r.skippedBytes, cut)
+	if hold != 0 && ctx.Err() != nil && isNull(r.Reply) {
 		return failure.Canceled(ctx, carry.Answered) // the command was unblocked and got no element
 	}
 	return err
+}
+
+func isNull(frame []byte) bool {
+	r := resp.NewReader(frame)
+	return r.Null()
 }
 
 // stale reports whether the connection leads to a former master.
@@ -101,6 +104,9 @@ func (c *Conn) stale() bool { return c.lent() && c.node.leases.Stale(c.conn) }
 // push messages.
 func (c *Conn) drainPushes() error {
 	for len(c.stream.Unread) > 0 || !c.conn.Quiet() {
+		if err := c.stream.ClearDeadlines(); err != nil {
+			return err
+		}
 		if err := c.conn.SetReadDeadline(dial.Deadline(time.Now(), c.replyTimeout(0))); err != nil {
 			return err
 		}
@@ -111,6 +117,9 @@ func (c *Conn) drainPushes() error {
 			return dial.ErrSurplus
 		default:
 			c.node.pushed(frame)
+		}
+		if len(c.stream.Unread) == 0 {
+			c.stream.Unread = nil // the buffer may be large
 		}
 		if err := c.conn.SetReadDeadline(time.Time{}); err != nil {
 			return err
@@ -129,81 +138,68 @@ func (c *Conn) replyTimeout(hold time.Duration) time.Duration {
 	return timeout
 }
 
-// exchange writes r and reads its reply; on error, fate is the request's fate. The first
-// r.Settings.Skip frames of the reply are not meant for the command's decoder, and skip is their
-// length in bytes. They are left in the reply, because the verdict needs them.
-func (c *Conn) exchange(r *dial.Request, hold time.Duration) (skip int, fate carry.Fate, err error) {
-	skipped, timeout := r.Settings.Skip, c.replyTimeout(hold)
+// exchange writes r and reads its reply; on error, fate is the request's fate.
+func (c *Conn) exchange(r *connRequest, hold time.Duration) (fate carry.Fate, err error) {
+	timeout := c.replyTimeout(hold)
 	if r.Settings.Timeout > timeout && c.loan.IsLent() {
 		timeout = -1 // the context carries the command's timeout
 	}
-	r.Settings = fdengine.Spec{Frames: max(r.Settings.Frames, 1)}
-	if c.asking {
-		r.Encoded, r.PreambleLen = append([]byte(failure.AskingRequest), r.Encoded...), len(failure.AskingRequest)+r.PreambleLen
-		r.Settings.Frames, r.Settings.Skip = r.Settings.Frames+1, 1
-	}
-	seen := struct { // one variable, because each that OnFrame changes is allocated
-		i    int
-		last []byte
-	}{i: -r.Settings.Skip}
-	fate, err = c.stream.RoundTrip(r, fdengine.ExchangeOptions{
-		ReadTimeout: timeout, WriteTimeout: c.node.options.writeTimeout(),
-		OnFrame: func(frame []byte) error {
-			seen.last = frame
-			seen.i++
-			if 0 < seen.i && seen.i <= skipped {
-				skip += len(frame)
-			}
-			return nil
-		},
-	})
+	r.prepare(c.asking)
+	o := fdengine.ExchangeOptions{ReadTimeout: timeout, WriteTimeout: c.node.options.writeTimeout(), OnFrame: r.onFrame}
+	fate, err = c.stream.RoundTrip(&r.Request, o)
 	if err != nil {
-		err = c.stream.Explain(err, seen.last)
+		err = c.stream.Explain(err, r.lastFrame)
 	}
-	return skip, fate, err
+	return fate, err
 }
 
-// encodeRequest fills r with the settings, encoding and preamble length of cmd.
-func encodeRequest(r *dial.Request, cmd fdengine.Command) (err error) {
-	if s, ok := cmd.(fdengine.Speccer); ok {
-		r.Settings = s.Spec()
-	}
-	if r.Encoded, err = cmd.AppendRequest(nil); err != nil {
-		return err
-	}
-	if p, ok := cmd.(fdengine.Preambler); ok {
-		r.PreambleLen = max(p.Preamble(r.Encoded), 0)
-	} else if r.Settings.Frames <= 1 {
-		r.PreambleLen = len(r.Encoded)
-	}
-	return nil
+// interruption ends a command on a dedicated connection when its context is done.
+type interruption struct {
+	stop    func() bool
+	replied chan struct{} // closed after the exchange; nil if the command cannot be unblocked
+	running sync.WaitGroup
+	cut     error // the context's error, if the connection was closed
 }
 
-// interrupt arranges for the next command to be interrupted when ctx is done, by unblocking it if
-// possible, or else by closing the connection. Call the returned function after the exchange. It
-// cancels the arrangement, and returns ctx's error if the connection was closed.
-func (c *Conn) interrupt(ctx context.Context, hold time.Duration) (answered func() error) {
-	var cut error
-	reply, gone := make(chan struct{}), make(chan struct{})
-	stop := context.AfterFunc(ctx, func() {
-		defer close(gone)
-		if hold == 0 || !c.lent() || !c.node.unblock(c.conn, reply) {
-			cut = ctx.Err()
+// interruptOn arranges for the next command to be interrupted when ctx is done, by unblocking it if
+// possible, or else by closing the connection. It returns nil if ctx cannot be done. Call disarm
+// after the exchange.
+func (c *Conn) interruptOn(ctx context.Context, hold time.Duration) *interruption {
+	if ctx.Done() == nil {
+		return nil
+	}
+	in := new(interruption)
+	if hold != 0 && c.lent() {
+		in.replied = make(chan struct{})
+	}
+	in.running.Add(1)
+	in.stop = context.AfterFunc(ctx, func() {
+		defer in.running.Done()
+		if in.replied == nil || !c.node.unblock(c.conn, in.replied) {
+			in.cut = ctx.Err()
 			_ = c.conn.Abort()
 		}
 	})
-	return func() error {
-		close(reply)
-		if !stop() {
-			<-gone // a pending CLIENT UNBLOCK must not hit the next command
-		}
-		return cut
-	}
+	return in
 }
 
-// failed returns the error for a command that got no complete reply. cut is ctx's error if a
-// cancellation closed the connection.
-func (c *Conn) failed(ctx context.Context, fate carry.Fate, err, cut error) *fdengine.CallError {
+// disarm cancels the interruption, and returns the context's error if it has closed the connection.
+func (in *interruption) disarm() error {
+	if in == nil || in.stop() {
+		return nil
+	}
+	if in.replied != nil {
+		close(in.replied)
+	}
+	in.running.Wait() // a pending CLIENT UNBLOCK must not hit the next command
+	return in.cut
+}
+
+// abort closes the connection of a command that got no complete reply, and returns the command's
+// error. cut is ctx's error if a cancellation has already closed the connection.
+func (c *Conn) abort(ctx context.Context, fate carry.Fate, err, cut error) *fdengine.CallError {
+	c.lost = cmp.Or(cut, err)
+	_ = c.conn.Abort() // the server must not continue the command
 	e := &fdengine.CallError{Fate: fate, Cause: err}
 	switch {
 	case cut != nil:
@@ -223,12 +219,28 @@ func (c *Conn) failed(ctx context.Context, fate carry.Fate, err, cut error) *fde
 	return e
 }
 
+// deliver decodes the reply of a round trip, and records whether the connection is still usable. cut is
+// as for abort.
+func (c *Conn) deliver(cmd fdengine.Command, reply []byte, skip int, cut error) error {
+	err := c.decode(cmd, reply, skip)
+	c.lost = cut
+	if _, ok := errors.AsType[*panics.Error](err); ok {
+		c.lost = err
+	}
+	return err
+}
+
 // decode passes reply, without its first skip bytes, to cmd. It also records the reply's verdict in
 // c.
 func (c *Conn) decode(cmd fdengine.Command, reply []byte, skip int) error {
+	refusal := errorOf(reply)
+	if own, ok := cmd.(dedicatedCmd); ok && refusal == nil { // no verdict, and no user code
+		c.target = nil
+		return own.DecodeReply(fdengine.Reply{Frame: reply, Sends: 1})
+	}
 	err := panics.Catch("DecodeReply", func() error {
 		host, _, _ := net.SplitHostPort(c.conn.Addr())
-		v := verdictOf(errorOf(reply), host)
+		v := verdictOf(refusal, host)
 		if j, ok := cmd.(fdengine.Verdicter); ok {
 			v = j.Verdict(reply, false)
 		}

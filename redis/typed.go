@@ -63,8 +63,8 @@ type CallOptions struct {
 //     zero duration means unset.
 //   - Given an empty list, Del, MGet, SAdd and the like return zero without a round trip. Where
 //     that result would be wrong, as for LPush, the error is [ErrInvalidArgument].
-//   - A plain call on the shared connection allocates only its result. Interceptors, tracing,
-//     scans, RunScript, transactions and dedicated connections allocate more, and so do scripts,
+//   - A plain call allocates only its result. Interceptors, tracing, a Conn with a context,
+//     scans, RunScript, transactions and blocking calls allocate more, and so do scripts,
 //     cross-slot calls and pipelines for several masters on a cluster.
 //   - If the server lacks HPEXPIRE, PEXPIRE, their AT and TIME forms, or GEORADIUS_RO, as miniredis
 //     does, a method sends the older command, with times rounded up to a second. A pipeline that
@@ -145,6 +145,9 @@ func (c *commands) route(ctx context.Context, call *typedCall) error {
 	cmd := &call.cmd
 	switch {
 	case c.shared == nil:
+		if conn, ok := c.doer.(*Conn); ok {
+			return conn.Do(ctx, cmd)
+		}
 		call.direct = keepFrame // keep the raw reply, because a custom Doer may read it
 		return c.viaDoer(ctx, cmd)
 	case cmd.entry.Conflict == command.Blocks:

@@ -65,9 +65,9 @@ func lacksCommand(err error) bool {
 // deadline can be passed to such a Doer only in the context.
 var doerPolicy = retry.NewPolicy(fdengine.Options{})
 
-// viaDoer sends a typed command through a Doer that is not a Client.
+// viaDoer sends a typed command through a Doer that is neither a Client nor a Conn.
 func (c *commands) viaDoer(ctx context.Context, cmd *Cmd) error {
-	if _, ok := c.doer.(*Conn); ok || !cmd.hasOlder() {
+	if !cmd.hasOlder() {
 		return c.doer.Do(ctx, cmd)
 	}
 	call, first := doerPolicy.Begin(limitsOf(cmd)), true

@@ -12,6 +12,7 @@ import (
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/silence"
+	"github.com/fdengine/fullduplex/internal/socket"
 	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/resp"
@@ -31,6 +32,8 @@ type Conn struct {
 	watcher Watcher
 	types   Types
 	refusal *failure.Reply // the last reply in Exchange if it was an error, with secret redacted
+
+	readDeadline, writeDeadline socket.Deadline // those that Send and Receive leave on the connection
 }
 
 // NewConn returns a Conn for a handshake. Its errors never quote secret.
@@ -86,6 +89,10 @@ func (r *Request) DecodeReply(reply fdengine.Reply) error {
 // RoundTrip runs fdengine.Exchange on this connection. To interrupt it, close the connection.
 func (w *Conn) RoundTrip(r *Request, o fdengine.ExchangeOptions) (fdengine.Fate, error) {
 	o.Protocol, o.OnPush, o.MaxFrame = w, w.Pushed, w.Limit
+	if err := w.ClearDeadlines(); err != nil {
+		w.lease.MarkBroken()
+		return fdengine.NotSent, err
+	}
 	w.lease.Unread = w.Unread
 	defer func() { w.Unread, w.lease.Unread = w.lease.Unread, nil }()
 	fate, err := fdengine.Exchange(context.Background(), w.lease, r, o)

@@ -1,0 +1,21 @@
+// Package socket holds the savings that are safe only on the standard library's connections, whose
+// behavior is known. A user's wrapper might keep or change the bytes that it is given to write, or
+// close itself when a deadline passes.
+package socket
+
+import (
+	"crypto/tls"
+	"net"
+)
+
+// Standard reports whether c is a TCP or Unix connection of package net, with or without the TLS of
+// package crypto/tls.
+func Standard(c net.Conn) bool {
+	switch v := c.(type) {
+	case *net.TCPConn, *net.UnixConn:
+		return true
+	case *tls.Conn:
+		return Standard(v.NetConn())
+	}
+	return false
+}
