@@ -59,6 +59,15 @@ func (o *Options) maxRun() load {
 
 func (c *call) isRun() bool { return c.commands > 0 }
 
+// isBulk reports whether c is a run that has payloads, and that is copied to the write buffer in full.
+func (c *call) isBulk() bool {
+	if !c.isRun() || c.run.wire > maxWrite {
+		return false
+	}
+	u := c.run
+	return u.requests.Start(u.first).Payloads < u.requests.Start(u.first+int(u.commands)).Payloads
+}
+
 // sizeOf returns the length of the request of command i on the wire.
 func (u *run) sizeOf(i int) int {
 	return u.requests.Start(u.first+i+1).Wire - u.requests.Start(u.first+i).Wire
@@ -75,7 +84,7 @@ func (u *run) stop() int { return int(u.cursor.Or(stopped) / oneClaim) }
 
 // requestOf returns the request of command i in one piece, for Options.OnReply.
 func (r *reader) requestOf(u *run, i int) []byte {
-	if request, ok := u.requests.Contiguous(u.first + i); ok {
+	if request, _, payload := u.requests.Split(u.first + i); payload == "" {
 		return request // it may be large, and r.request lasts as long as the connection
 	}
 	r.request = u.requests.Append(r.request[:0], u.first+i, u.first+i+1)
@@ -207,12 +216,9 @@ func (e *Engine) splitLocked(u *run, final uint32) []*call {
 // initCall makes c the ordinary call for command i. Unless the run is live, c only holds its place.
 func (u *run) initCall(c *call, i int, live bool) {
 	all, at := u.requests, u.first+i
-	start, end := all.Start(at), all.Start(at+1)
-	c.request = slices.Clip(all.Bytes[start.Bytes:end.Bytes])
-	if start.Payloads < end.Payloads {
-		p := all.Payloads[start.Payloads]
-		c.payload, c.tail = p.Value, end.Bytes-int32(p.At)
-	}
+	request, tail, payload := all.Split(at)
+	c.request = request
+	c.payload, c.tail = payload, int32(tail)
 	c.engine, c.spec = u.engine, u.spec
 	c.spec.Class, c.spec.Opaque, c.spec.Preamble = all.List[at].Class, all.List[at].Opaque, int32(c.size()-1)
 	if !live {

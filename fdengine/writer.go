@@ -8,14 +8,19 @@ import (
 	"os"
 	"slices"
 	"time"
+	"unsafe"
 
 	"github.com/fdengine/fullduplex/internal/silence"
 	"github.com/fdengine/fullduplex/internal/sizedpool"
+	"github.com/fdengine/fullduplex/internal/socket"
 )
 
 const (
-	// maxWrite limits the bytes of one write, and of one batch unless a single request is larger.
+	// maxWrite limits the bytes of one batch, unless a single request is larger.
 	maxWrite = 256 << 10
+	// maxBulkWrite replaces maxWrite for a batch of runs with payloads. The kernel's work on them is
+	// most of their cost, and larger writes reduce it.
+	maxBulkWrite = 4 * maxWrite
 	// smallPiece is the write size for a connection that cannot resume a timed-out write, such as
 	// TLS, or has no deadlines. Small writes let WriteTimeout detect progress.
 	smallPiece = 16 << 10
@@ -34,12 +39,15 @@ type writer struct {
 	// which is not so with TLS. The count shows which commands were certainly not sent, and where
 	// to resume a write that timed out.
 	exactWrite  bool
+	standard    bool  // the connection is known to neither change nor keep the bytes of a Write
 	noDeadlines bool  // the connection does not support write deadlines
 	inWrite     bool  // conn.Write is running; a panic now is the connection's fault
 	err         error // the error that stopped the writer
 }
 
-func newWriter(s *session) *writer { return &writer{s: s, exactWrite: s.conn.ExactWrite()} }
+func newWriter(s *session) *writer {
+	return &writer{s: s, exactWrite: s.conn.ExactWrite(), standard: socket.Standard(s.conn.Conn)}
+}
 
 // run writes batches until the session stops or a write fails, and returns the write error.
 func (w *writer) run() error {
@@ -108,7 +116,7 @@ func (s *session) retireIfDueLocked() {
 // Canceled calls are dropped, so the result may be empty.
 func (s *session) takeLocked() []*call {
 	e := s.e
-	limit := load{s.windowLocked() - s.inFlightLoad.calls, min(maxWrite, e.opt.WindowBytes-s.inFlightLoad.bytes)}
+	limit := load{s.windowLocked() - s.inFlightLoad.calls, min(maxBulkWrite, e.opt.WindowBytes-s.inFlightLoad.bytes)}
 	if s.slowStart > 0 {
 		limit.calls = min(limit.calls, s.slowStart)
 	}
@@ -119,6 +127,9 @@ func (s *session) takeLocked() []*call {
 		if s.slowStart > 0 && taken.calls+int(c.commands) > limit.calls {
 			e.mu.queue = slices.Replace(e.mu.queue, n, n+1, e.splitLocked(c.run, settled)...)
 			continue
+		}
+		if !c.isBulk() {
+			limit.bytes = min(limit.bytes, maxWrite)
 		}
 		taken.add(c.load())
 		if n > 0 && (taken.calls > limit.calls || taken.bytes > limit.bytes || c.onLastSend()) {
@@ -203,7 +214,8 @@ func (e *Engine) filterLiveLocked(calls []*call, to uint32) []*call {
 func (w *writer) write(calls []*call) {
 	batch := loadOf(calls)
 	w.buf, w.size, w.accepted = w.buf[:0], batch.bytes, 0
-	if w.size > maxWrite && calls[0].spec.Frames > 1 { // buffered in full; see add
+	bufferedInFull := calls[0].spec.Frames > 1 || len(calls) > 1 // see add
+	if w.size > maxWrite && bufferedInFull {
 		own, large := w.buf, sizedpool.Get(w.size)
 		w.buf = large.B
 		defer func() {
@@ -225,21 +237,25 @@ func (w *writer) write(calls []*call) {
 // about c before its reply can arrive.
 func (w *writer) add(c *call) {
 	request, early := c.request, c.spec.Frames == 1
+	payload, tail := c.payload, int(c.tail)
 	if c.isRun() {
 		u := c.run
 		if u.wire <= maxWrite {
 			w.buf = u.requests.Append(w.buf, u.first, u.first+int(u.commands))
 			return
 		}
-		// So large a run is one command of an attempt.Encoded, which has no payloads.
-		request, _ = u.requests.Contiguous(u.first)
+		// So large a run is one command of an attempt.Encoded.
+		request, tail, payload = u.requests.Split(u.first)
 	}
 	// A request over maxWrite is alone in its batch, so it can be sent early. One with several
 	// reply frames is buffered in full, because its first reply may arrive long before the last
 	// piece is written.
-	if payload := c.payload; payload != "" {
-		at := len(request) - int(c.tail)
+	if payload != "" {
+		at := len(request) - tail
 		addPart(w, request[:at], early)
+		if early && w.standard && len(payload) > maxWrite {
+			payload = w.sendInPlace(payload)
+		}
 		addPart(w, payload, early)
 		addPart(w, request[at:], early)
 		return
@@ -249,6 +265,16 @@ func (w *writer) add(c *call) {
 		request = request[maxWrite:]
 	}
 	w.buf = append(w.buf, request...)
+}
+
+// sendInPlace sends the write buffer, and then most of a large payload from its own memory. It returns
+// the last byte, which must be copied: the payload's owner may change it once the reply has arrived.
+func (w *writer) sendInPlace(payload string) (rest string) {
+	w.send(w.buf)
+	w.buf = w.buf[:0]
+	most := len(payload) - 1
+	w.send(unsafe.Slice(unsafe.StringData(payload), most))
+	return payload[most:]
 }
 
 // addPart appends part of a request to the write buffer. With early set, the buffer is sent and

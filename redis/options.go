@@ -284,6 +284,9 @@ func (o *Options) seeds() []string {
 	return addrs
 }
 
+// showsRequests reports whether the engines have an OnReply hook, which needs each request in one piece.
+func (o *Options) showsRequests() bool { return o.CacheBytes > 0 || o.Engine.OnReply != nil }
+
 func (o Options) readTimeout() time.Duration {
 	return cmp.Or(o.Engine.ReadTimeout, defaults.ReadTimeout)
 }

@@ -9,9 +9,9 @@ import (
 )
 
 // Pipeline queues typed commands and sends them together. Each method returns a [Result] that Exec
-// fills in. Arguments may be reused as soon as the method returns. After Exec, Start or Discard the
-// pipeline is empty and can be used again; earlier results stay valid. It is not safe for
-// concurrent use.
+// fills in. Arguments may be reused as soon as the method returns, unless [Pipeline.Borrow] was
+// called. After Exec, Start or Discard the pipeline is empty and can be used again; earlier results
+// stay valid. It is not safe for concurrent use.
 //
 // Blocking commands have no method here, because they would stall the shared connection.
 //
@@ -26,6 +26,7 @@ import (
 type Pipeline struct {
 	target commands
 	atomic bool
+	borrow bool
 	batch  *pipelineBatch // nil while the pipeline is empty
 }
 
@@ -38,6 +39,24 @@ func (c *commands) Pipeline() *Pipeline { return &Pipeline{target: *c} }
 // TxPipeline returns an empty pipeline that runs between MULTI and EXEC, with the guarantees and
 // errors of a [Tx]. If an argument is rejected, no command is sent.
 func (c *commands) TxPipeline() *Pipeline { return &Pipeline{target: *c, atomic: true} }
+
+// Borrow makes p keep large values by reference: do not change such a value until its command has a
+// reply. If Exec or Wait returns without that reply, as after a cancel, the value may still be sent,
+// so never reuse that buffer. Ordinary strings are always safe. A command has its reply if Exec or
+// Wait returned nil, or if the error of its Result has the fate [fdengine.Answered]. Discard frees
+// the values of the commands that it drops.
+//
+// Borrow returns p, and applies to all commands that are queued afterwards, also after an Exec. A value
+// is large from 16 KiB. Keys and smaller values are copied as usual.
+//
+// Borrow saves a copy of the last large value of each write. It gains nothing for reads, scripts and
+// [Pipeline.Do], through a Stream or a custom Doer, or on a client with a cache or Engine.OnReply.
+func (p *Pipeline) Borrow() *Pipeline {
+	_, dedicated := p.target.doer.(*Conn)
+	// A custom Doer might pass the command on to code that reads it after the reply.
+	p.borrow = dedicated || p.target.shared != nil && !p.target.shared.options.showsRequests()
+	return p
+}
 
 // Pipelined queues commands with fn and runs them as a Pipeline, unless fn fails.
 func (c *commands) Pipelined(ctx context.Context, fn func(*Pipeline) error) error {

@@ -85,13 +85,16 @@ func (p *Pipeline) add(call *typedCall, result pendingResult) {
 	b, o := p.batch, &p.target.settings
 	b.count++
 	err := call.seal(o)
+	call.borrows = call.borrows && call.keepReferenced()
 	if size := call.cmd.args.Size(); b.encodes && call == &b.scratch && call.encodable(size) {
 		if n := b.route.nodeFor(&call.cmd); n != nil {
 			b.encode(n, call, size, result)
 			return
 		}
 	}
-	call.copyReferenced()
+	if !call.borrows {
+		call.copyReferenced()
+	}
 	if b.encodes {
 		b.expandParts(o)
 	}

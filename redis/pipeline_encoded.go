@@ -113,18 +113,29 @@ func (c *typedCall) encodable(size int) bool {
 	return !c.unsent() && (e.Plain || e.Known && e.Conflict == command.Shares && !expiresFields(e)) && size <= maxEncoded
 }
 
-// add appends a copy of the command in call, which must be encodable with that size.
+// add appends a copy of the command in call, which must be encodable with that size. The last value
+// that the call has borrowed stays a reference.
 func (p *encodedPart) add(call *typedCall, size int, result pendingResult) {
 	cmd, from := &call.cmd, len(p.Bytes)
+	copied := cmd.args.Payloads()
+	var borrowed command.Payload
+	if call.borrows {
+		borrowed, copied = copied[len(copied)-1], copied[:len(copied)-1]
+		size -= len(borrowed.String)
+	}
 	if size > largeEncoded {
 		p.reserveLarge(numberRoom + size) // the request starts with the number of arguments
 	}
-	p.Bytes = cmd.appendTo(p.Bytes)
+	p.Bytes = cmd.args.AppendWith(p.Bytes, copied)
+	if call.borrows {
+		tail := len(cmd.args.Enc) - borrowed.At
+		p.Payloads = append(p.Payloads, attempt.Payload{At: len(p.Bytes) - tail, Value: borrowed.String})
+	}
 	class := cmd.entry.Class
 	if cmd.classSet {
 		class = cmd.class
 	}
-	p.End(len(p.Bytes)-from, class, cmd.entry.Script)
+	p.End(len(p.Bytes)-from+len(borrowed.String), class, cmd.entry.Script)
 	_, status := result.(*Status)
 	p.cmds = append(p.cmds, encodedCmd{})
 	last := &p.cmds[len(p.cmds)-1] // set the fields in place: copying a just-built struct stalls the CPU
@@ -134,8 +145,12 @@ func (p *encodedPart) add(call *typedCall, size int, result pendingResult) {
 
 // argsOf returns the arguments of command i. The result aliases p.
 func (p *encodedPart) argsOf(i int) command.Args {
-	request := p.Bytes[p.Start(i).Bytes:p.Start(i+1).Bytes]
-	return command.Args{Enc: request[bytes.IndexByte(request, '\n')+1:], N: p.cmds[i].words, Named: true}
+	request, tail, borrowed := p.Split(i)
+	args := command.Args{Enc: request[bytes.IndexByte(request, '\n')+1:], N: p.cmds[i].words, Named: true}
+	if borrowed != "" {
+		args.Extra = &command.Extra{Payloads: []command.Payload{{At: len(args.Enc) - tail, String: borrowed}}}
+	}
+	return args
 }
 
 // markExposed finds the reads in p whose result a later write may change, and sets their retry

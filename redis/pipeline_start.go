@@ -106,6 +106,9 @@ func (s *StartedPipeline) send(ctx context.Context, counts []*started.Count, on 
 	}()
 	s.err = panics.Guard("Pipeline.Start", func(exit *panics.Error) { s.err = exit }, func() error {
 		s.pipeline.batch.send(ctx, &s.pipeline.target, s.pipeline.atomic, on)
+		if s.pipeline.borrow { // Wait may be called much later
+			s.pipeline.batch.dropBorrowed()
+		}
 		return nil
 	})
 }

@@ -42,6 +42,7 @@ type typedCall struct {
 	noop    bool  // an argument list is empty: send nothing and return the zero value
 	spilled bool  // the request or reply field holds a pooled buffer
 	decoded bool  // decoder fields other than readyText are set, and must be cleared before reuse
+	borrows bool  // large values stay referenced until the reply; see Pipeline.Borrow
 	invalid error // the error for the first rejected argument
 	result  pendingResult
 	decoder decoder
@@ -177,7 +178,9 @@ func (op *opcode) beginIn(p *Pipeline, direct directForm) *typedCall {
 	if p.batch == nil {
 		p.begin()
 	}
-	return op.start(p.batch.nextCall(), direct)
+	c := p.batch.nextCall()
+	c.borrows = p.borrow
+	return op.start(c, direct)
 }
 
 // callBlocks holds the calls of a pipeline side by side, so that each pass over them reads memory in

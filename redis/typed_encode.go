@@ -42,20 +42,30 @@ func (c *typedCall) strs(all []string) *typedCall {
 }
 
 // value appends a data argument, one that is not needed to route the command. A large one is
-// referenced instead of copied. A pipeline copies it in Pipeline.add, before its method returns.
+// referenced instead of copied. Unless it borrows it, a pipeline copies it in Pipeline.add, before
+// its method returns.
 func (c *typedCall) value(s string) *typedCall {
-	if len(s) < referenceFrom || len(c.more.Payloads) == maxReferences {
+	if !c.references(len(s)) {
 		return c.str(s)
 	}
 	return c.reference(len(s), command.Payload{String: s})
 }
 
 func (c *typedCall) valueBytes(b []byte) *typedCall {
-	if len(b) < referenceFrom || len(c.more.Payloads) == maxReferences {
+	if !c.references(len(b)) {
 		c.cmd.args.Enc = resp.AppendBulk(c.next(len(b)), b)
 		return c
 	}
 	return c.reference(len(b), command.Payload{Bytes: b})
+}
+
+// references reports whether a value of that size is kept by reference.
+func (c *typedCall) references(size int) bool {
+	from := referenceFrom
+	if c.borrows {
+		from = command.LargeFrom
+	}
+	return size >= from && len(c.more.Payloads) < maxReferences
 }
 
 func (c *typedCall) reference(size int, payload command.Payload) *typedCall {

@@ -102,10 +102,16 @@ func (r *Requests) Append(dst []byte, from, to int) []byte {
 	return append(dst, r.Bytes[at:end.Bytes]...)
 }
 
-// Contiguous returns command i in wire format, as a slice of r.Bytes. ok is false if it has a payload.
-func (r *Requests) Contiguous(i int) (request []byte, ok bool) {
+// Split returns command i as a slice of r.Bytes. If it has a payload, that belongs before the last
+// tail bytes of request.
+func (r *Requests) Split(i int) (request []byte, tail int, payload string) {
 	start, end := r.Start(i), r.Start(i+1)
-	return r.Bytes[start.Bytes:end.Bytes:end.Bytes], start.Payloads == end.Payloads
+	request = r.Bytes[start.Bytes:end.Bytes:end.Bytes]
+	if start.Payloads == end.Payloads {
+		return request, 0, ""
+	}
+	p := r.Payloads[start.Payloads]
+	return request, int(end.Bytes) - p.At, p.Value
 }
 
 // Reset empties r. It keeps r's buffers for reuse, unless many consecutive calls have found them
@@ -124,7 +130,7 @@ func (r *Requests) Reset() {
 
 // Encoded holds a batch of a [Pipeline]'s commands that the client has already put in wire format.
 // It must not be submitted to an engine with an Options.Gate hook, because it has no Command values
-// to pass to that hook. The requests have no Payloads.
+// to pass to that hook. Its requests may have Payloads only if the engine has no Options.OnReply.
 type Encoded struct {
 	Requests
 	Budget   int // retry limit of each command, as in fdengine.Spec.Budget
