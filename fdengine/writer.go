@@ -39,10 +39,11 @@ type writer struct {
 	// which is not so with TLS. The count shows which commands were certainly not sent, and where
 	// to resume a write that timed out.
 	exactWrite  bool
-	standard    bool  // the connection is known to neither change nor keep the bytes of a Write
-	noDeadlines bool  // the connection does not support write deadlines
-	inWrite     bool  // conn.Write is running; a panic now is the connection's fault
-	err         error // the error that stopped the writer
+	standard    bool            // socket.Standard is true for the connection
+	deadline    socket.Deadline // the write deadline of a standard connection
+	noDeadlines bool            // the connection does not support write deadlines
+	inWrite     bool            // conn.Write is running; a panic now is the connection's fault
+	err         error           // the error that stopped the writer
 }
 
 func newWriter(s *session) *writer {
@@ -325,11 +326,19 @@ func (w *writer) setDeadline() {
 	e, limit := w.s.e, w.s.e.opt.WriteTimeout
 	switch {
 	case limit == 0:
-	case !w.noDeadlines && w.s.conn.SetWriteDeadline(time.Now().Add(limit)) == nil:
+	case !w.noDeadlines && w.extendDeadline(limit) == nil:
 	default:
 		w.noDeadlines = true
 		e.change(func() { w.s.writeBy = e.now() + int64(limit); e.sweepByLocked(w.s.writeBy) })
 	}
+}
+
+// extendDeadline gives the next write at least the time limit.
+func (w *writer) extendDeadline(limit time.Duration) error {
+	if w.standard {
+		return w.deadline.Ensure(w.s.conn.SetWriteDeadline, limit)
+	}
+	return w.s.conn.SetWriteDeadline(time.Now().Add(limit))
 }
 
 func isTimeout(err error) bool {
