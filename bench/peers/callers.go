@@ -29,8 +29,9 @@ const sampleEvery = 17
 // their stacks.
 type callerGroup struct {
 	client   client
-	commands int // commands per call
-	work     int // busy-loop iterations after each call, to simulate application work
+	commands int  // commands per call
+	work     int  // busy-loop iterations after each call, to simulate application work
+	busy     bool // other goroutines compute on all threads during a timed interval
 
 	wake           []chan struct{}
 	active, alive  sync.WaitGroup
@@ -44,7 +45,7 @@ type callerGroup struct {
 // spins is the number of busy-loop iterations that take one microsecond.
 func startCallers(c client, l load, spins float64) *callerGroup {
 	g := &callerGroup{
-		client: c, commands: max(l.batch, 1), work: int(float64(l.work) * spins),
+		client: c, commands: max(l.batch, 1), work: int(float64(l.work) * spins), busy: l.busy,
 		latencies: make([]time.Duration, 1<<13), errs: make([]error, l.callers),
 	}
 	for i := range l.callers {
@@ -88,6 +89,9 @@ func (g *callerGroup) measure(length time.Duration) (r result, err error) {
 	g.active.Add(len(g.wake))
 	runtime.ReadMemStats(&before)
 	begun, used := time.Now(), processCPU()
+	if g.busy {
+		g.occupyThreads()
+	}
 	for _, wake := range g.wake {
 		wake <- struct{}{}
 	}
@@ -110,6 +114,17 @@ func (g *callerGroup) measure(length time.Duration) (r result, err error) {
 		err = g.client.verify(calls)
 	}
 	return r, err
+}
+
+// occupyThreads computes on every thread until the timed interval is over.
+func (g *callerGroup) occupyThreads() {
+	for range runtime.GOMAXPROCS(0) {
+		g.active.Go(func() {
+			for !g.stop.Load() {
+				spin(1000)
+			}
+		})
+	}
 }
 
 // close stops the goroutines and closes the client.

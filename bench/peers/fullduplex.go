@@ -23,14 +23,77 @@ func (idleTracer) StartCall(ctx context.Context, _ redis.CallInfo) (context.Cont
 func openFullduplex(o fdengine.Observer) func(string, load) (store, error) {
 	return func(addr string, l load) (store, error) {
 		r, err := redis.New(redis.Options{Addr: addr, TLS: l.tls(), Engine: fdengine.Options{Observer: o}})
-		if err == nil && l.traced {
+		if err != nil {
+			return store{}, err
+		}
+		if l.traced {
 			r = r.WithTracer(idleTracer{})
 		}
-		return fullduplexStore(r), err
+		s := fullduplexStore(r)
+		switch {
+		case l.lent:
+			conn, err := r.Lend(context.Background())
+			if err != nil {
+				return s, err
+			}
+			lent := typedStore(redis.Typed(conn))
+			lent.close = s.close // also closes the lent connection
+			return lent, nil
+		case l.borrowed:
+			s.pipeline = func(ctx context.Context, keys []string, value string) error {
+				return execSets(ctx, borrowIfSupported(r.Pipeline()), keys, value)
+			}
+		case l.reused:
+			s.submit = reusingSubmit(r, l.batch)
+		}
+		return s, nil
 	}
 }
 
+// borrowIfSupported lets the benchmark compile against a baseline that lacks Pipeline.Borrow.
+func borrowIfSupported(p *redis.Pipeline) *redis.Pipeline {
+	if b, ok := any(p).(interface{ Borrow() *redis.Pipeline }); ok {
+		return b.Borrow()
+	}
+	return p
+}
+
+// reusingSubmit returns a store.submit for one caller, which rebuilds the same n commands in each call.
+func reusingSubmit(c *redis.Client, n int) func(ctx context.Context, key, value string, n, spins int) error {
+	cmds := make([]redis.Cmd, n)
+	return func(ctx context.Context, key, value string, _, _ int) error {
+		all := newCountdown(len(cmds))
+		for i := range cmds {
+			if err := c.Submit(ctx, cmds[i].Reset("SET").Arg(key).Arg(value), all); err != nil {
+				return err
+			}
+		}
+		return all.wait()
+	}
+}
+
+func execSets(ctx context.Context, p *redis.Pipeline, keys []string, value string) error {
+	for _, key := range keys {
+		p.Set(key, value)
+	}
+	return p.Exec(ctx)
+}
+
 func fullduplexStore(c *redis.Client) store {
+	s := typedStore(redis.Typed(c))
+	s.submit = func(ctx context.Context, key, value string, n, spins int) error {
+		return submitEach(ctx, c, key, value, n, spins)
+	}
+	s.close = func() error {
+		err := c.Close()
+		<-c.Done()
+		return err
+	}
+	return s
+}
+
+// typedStore returns the part of a store that needs only the typed methods.
+func typedStore(c *redis.Commands) store {
 	return store{
 		set: func(ctx context.Context, key, value string) error { return c.Set(ctx, key, value) },
 		get: func(ctx context.Context, key string) (string, error) { return c.Get(ctx, key) },
@@ -39,11 +102,7 @@ func fullduplexStore(c *redis.Client) store {
 			return err
 		},
 		pipeline: func(ctx context.Context, keys []string, value string) error {
-			p := c.Pipeline()
-			for _, key := range keys {
-				p.Set(key, value)
-			}
-			return p.Exec(ctx)
+			return execSets(ctx, c.Pipeline(), keys, value)
 		},
 		mixed: func(ctx context.Context, key, value, counter string, n int) error {
 			p, gets, counts := c.Pipeline(), make([]*redis.Result[string], n), make([]*redis.Result[int64], n)
@@ -55,14 +114,6 @@ func fullduplexStore(c *redis.Client) store {
 				return err
 			}
 			return checkMixed(value, n, func(i int) (string, int64, error) { return gets[i].Val(), counts[i].Val(), nil })
-		},
-		submit: func(ctx context.Context, key, value string, n, spins int) error {
-			return submitEach(ctx, c, key, value, n, spins)
-		},
-		close: func() error {
-			err := c.Close()
-			<-c.Done()
-			return err
 		},
 	}
 }
