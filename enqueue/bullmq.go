@@ -32,7 +32,8 @@ type BullMQOptions struct {
 
 	// Version is the workers' major version, 5 or 6. It matters only while the queue is paused and
 	// empty, since the ports of BullMQ to other languages do not record that version. A wrong 6 can
-	// lose the jobs of such a pause.
+	// lose the jobs of such a pause. State 5 if the workers use it and another process, such as a
+	// dashboard, uses 6.
 	Version int
 	// Logger gets one warning if the queue records a newer major version of BullMQ than the tested
 	// ones, and one if it needs Version. The default is slog.Default.

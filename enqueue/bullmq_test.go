@@ -144,6 +144,38 @@ func TestBullMQJoinsTheJobsOfAPausedQueue(t *testing.T) {
 	require.Len(t, r.texts("LRANGE", r.hashPrefix+"paused", "0", "-1"), 3, "a pause needs no further right")
 }
 
+// Any process of version 6 that opens a queue records its version, whatever the workers use.
+func TestBullMQPausedJobsOverruleARecordedSix(t *testing.T) {
+	r := newRig(t, bullmq)
+	for _, c := range []struct{ holds, oldest, options, want string }{
+		{"paused", "1", `{}`, "paused"},
+		{"paused", "own", `{"jobId":"own"}`, "paused"},
+		{"paused", "random", `{}`, "wait"}, // a producer may have guessed
+		{"paused wait", "1", `{}`, "wait"},
+		{"", "1", `{}`, "wait"},
+	} {
+		for _, version := range []string{"bullmq:6.9.0", "bullmq:1.1.0"} {
+			r.do("FLUSHALL")
+			r.do("HSET", r.hashPrefix+"meta", "paused", "1", "version", version)
+			r.do("HSET", r.hashPrefix+c.oldest, "opts", c.options)
+			for list := range strings.FieldsSeq(c.holds) {
+				r.do("LPUSH", r.hashPrefix+list, c.oldest)
+			}
+			var log bytes.Buffer
+			p := r.own(enqueue.NewBullMQ(r.client, enqueue.BullMQOptions{Queue: "mail", Prefix: "{bull}", Logger: slog.New(slog.NewTextHandler(&log, nil))}))
+			ids := []string{r.add(p, enqueue.Job{Task: "t"}), r.add(p, enqueue.Job{Task: "t"})}
+			require.Subset(t, r.texts("LRANGE", r.hashPrefix+c.want, "0", "-1"), ids, "%v, %s", c, version)
+			if c.want == "wait" {
+				require.Empty(t, log.String())
+				continue
+			}
+			require.Equal(t, 1, strings.Count(log.String(), "has recorded"), log.String())
+			require.Contains(t, log.String(), "Version = 5")
+			require.NotContains(t, log.String(), "Version = 6", "the user stated no version")
+		}
+	}
+}
+
 func TestBullMQChecksTheRecordedVersion(t *testing.T) {
 	r := newRig(t, bullmq)
 	var log bytes.Buffer

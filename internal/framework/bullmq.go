@@ -110,6 +110,11 @@ func (o BullMQOptions) notice(result string) Notice {
 			"the ports of BullMQ 6 take only 7,000 of those at each resume. State the workers' version with %s6 or %[1]s5. "+
 			"With such a port, also repeat the queue's resume until that list is empty", o.VersionOption)}
 	case "contradicted":
+		if o.Version == 0 {
+			return Notice{Text: fmt.Sprintf(`the queue holds its jobs in the list "paused", as BullMQ 5 does, so the new ones go there although `+
+				"a process with a newer BullMQ, such as a dashboard, has recorded its version. If the workers use BullMQ 5, state %s5; "+
+				"if they use a port of BullMQ 6, repeat the queue's resume until that list is empty", o.VersionOption)}
+		}
 		return Notice{Text: fmt.Sprintf(`the queue holds its jobs in the list "paused", as BullMQ 5 does, so the new ones go there despite %s6; `+
 			"if the workers do use a port of BullMQ 6, repeat the queue's resume until that list is empty", o.VersionOption)}
 	}
@@ -126,9 +131,9 @@ func (o BullMQOptions) notice(result string) Notice {
 // A paused queue of version 5 keeps its jobs in the list "paused", and renames that over "wait" when it
 // resumes. Version 6 leaves them in "wait". Its ports record no version, a 5, or their own number below
 // 3, so jobs that have stayed in "wait" count for more than the record. Jobs in "paused" show version 5, and
-// count for more than a stated 6, since the rename would destroy the jobs in "wait". But they show nothing if
-// the oldest has one of our random ids, which are neither integers nor among a job's options: we may have
-// put it there by a guess.
+// count for more than a stated or recorded 6, since the rename would destroy the jobs in "wait". Any process
+// that opens the queue records its own version. But those jobs show nothing if the oldest has one of our
+// random ids, which are neither integers nor among a job's options: we may have put it there by a guess.
 //
 // A worker waits for the sorted set "marker". Member 0 means that a job is waiting, and the score of
 // member 1 is the earliest due time. A delayed job's score is its due time in milliseconds, followed
@@ -143,8 +148,7 @@ if not q then
  local limit = tonumber(meta[3])
  q = {list = KEYS[1], paused = meta[2], asleep = not meta[2], untested = major > 6 and string.sub(meta[1], 1, 64)}
  if stated > 0 then major = stated end
- local unproven = major < 6 or stated > 0
- if q.paused and priority == 0 and unproven then
+ if q.paused and priority == 0 then
   local waiting, held = try('LLEN', KEYS[1]), try('LLEN', KEYS[2])
   local six = held == 0 and type(waiting) == 'number' and waiting > 0
   local oldest = waiting == 0 and try('LINDEX', KEYS[2], -1)

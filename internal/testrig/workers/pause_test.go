@@ -1,6 +1,7 @@
 package workers
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -59,6 +60,23 @@ func TestPauseOfEmptyQueueWithStatedVersion(t *testing.T) {
 		r.client().do("pause")
 		job := r.job("record", "1")
 		ids := []string{r.enqueue(job), r.client().add(job), r.enqueue(job)}
+		require.Equal(t, ids, r.resume(len(ids)))
+	})
+}
+
+// A dashboard on version 6 records that version in a queue whose application uses version 5.
+func TestPauseWithNewerDashboard(t *testing.T) {
+	each(t, []*framework{bullmq}, func(t *testing.T, r *rig) {
+		if r.atLeast("6") {
+			t.Skip("there is no later major version")
+		}
+		job := r.job("record", "1")
+		r.client().do("pause")
+		ids := []string{r.client().add(job)}
+		versions := versionsOf(bullmq)
+		r.start(versions[len(versions)-1].command(t, "client"), true).count(waiting)
+		r.await("the dashboard's version", func() bool { return strings.HasPrefix(r.texts("HMGET", r.hash+"meta", "version")[0], "bullmq:6") })
+		ids = append(ids, r.enqueue(job), r.enqueue(job))
 		require.Equal(t, ids, r.resume(len(ids)))
 	})
 }
