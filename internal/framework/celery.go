@@ -28,7 +28,7 @@ var Celery = &Framework{
 	},
 }
 
-var celeryFeatures = Features{Title: "Celery", Args: true, Kwargs: true, Timeout: true}
+var celeryFeatures = Features{Title: "Celery", Args: true, Kwargs: true, Timeout: true, PastDue: true}
 
 // CeleryOptions are those of package enqueue.
 type CeleryOptions struct {
@@ -115,6 +115,10 @@ type celery struct {
 	routing string // the properties that all messages share, as JSON members
 }
 
+// firstETA is early enough for any real due time. A worker discards a job whose eta, in its own time
+// zone, is before the year 1.
+var firstETA = time.Date(2, 1, 1, 0, 0, 0, 0, time.UTC)
+
 func (c *celery) encode(m *Message) (err error) {
 	if m.scratch, err = c.appendArguments(m.scratch, &m.Job); err != nil {
 		return err
@@ -127,8 +131,12 @@ func (c *celery) encode(m *Message) (err error) {
 	b = jsontext.AppendString(b, m.JobID)
 	id := b[start:]
 	b = append(append(b, `,"root_id":`...), id...)
-	if m.delayed() {
-		b = m.dueBy(time.Microsecond).UTC().AppendFormat(append(b, `,"eta":`...), `"2006-01-02T15:04:05.000000-07:00"`)
+	if !m.Due.IsZero() {
+		eta := m.dueBy(time.Microsecond)
+		if eta.Before(firstETA) {
+			eta = firstETA
+		}
+		b = eta.UTC().AppendFormat(append(b, `,"eta":`...), `"2006-01-02T15:04:05.000000-07:00"`)
 	}
 	if m.Timeout > 0 {
 		b = append(strconv.AppendInt(append(b, `,"timelimit":[`...), m.timeoutSeconds(0), 10), ",null]"...)

@@ -35,6 +35,7 @@ type Features struct {
 	Title                                 string // the framework's name, as its makers write it
 	Args, Kwargs, Payload, Tries, Timeout bool
 	Binary                                bool // Payload may be any bytes, and not only JSON
+	PastDue                               bool // the task can read Due, so it matters even if it has passed
 }
 
 const maxTimeout = math.MaxInt32 * time.Second

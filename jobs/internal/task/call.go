@@ -75,7 +75,7 @@ func (c *Call) Release() {
 }
 
 // Convert returns the call for job, with the job's id if withID is set. A due time that has passed
-// becomes zero. The error is a *FieldError; the producer checks further fields.
+// becomes zero, unless the task can read it. The error is a *FieldError; the producer checks further fields.
 func (t *Task) Convert(job submit.Job, withID bool) (*Call, error) {
 	c := calls.Get().(*Call)
 	c.Task = t.Name
@@ -100,7 +100,7 @@ func (t *Task) setOptions(c *Call, job submit.Job) error {
 		return t.notForOneJob("backoff_ms", "job_options")
 	default:
 		c.Tries, c.Timeout = s.Tries, s.Timeout
-		if s.Due.After(time.Now()) {
+		if t.Framework.PastDue || s.Due.After(time.Now()) {
 			c.Due = s.Due
 		}
 	}
