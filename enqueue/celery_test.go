@@ -2,6 +2,7 @@ package enqueue_test
 
 import (
 	"encoding/base64"
+	"encoding/json"
 	"fmt"
 	"regexp"
 	"testing"
@@ -24,11 +25,34 @@ func TestCeleryStoresAMessage(t *testing.T) {
 	stored := r.waiting()
 	require.JSONEq(t, `{"body": "`+base64.StdEncoding.EncodeToString([]byte(`[[1.0],{"k":null},{}]`))+`",
 		"content-encoding": "utf-8", "content-type": "application/json",
-		"headers": {"lang": "py", "task": "a.b", "id": "\"", "root_id": "\"", "eta": "2035-01-02T03:04:05.678902+00:00", "timelimit": [2, null]},
+		"headers": {"lang": "py", "task": "a.b", "id": "\"", "root_id": "\"", "eta": "2035-01-02T03:04:05.678902+00:00", "timelimit": [2, null],
+			"argsrepr": "[1.0]", "kwargsrepr": "{\"k\":null}"},
 		"properties": {"correlation_id": "\"", "delivery_mode": 2, "delivery_info": {"exchange": "", "routing_key": "celery"},
 			"priority": 0, "body_encoding": "base64", "delivery_tag": "UUID"}}`, uuid.ReplaceAllString(stored[0], "UUID"))
 	require.NotEqual(t, uuid.FindString(stored[0]), uuid.FindString(stored[1]), "the delivery tags of a repeated id")
 	require.Regexp(t, uuid, r.add(p, enqueue.Job{Task: "t"}))
+}
+
+func TestCeleryKeepsAPastDueTime(t *testing.T) {
+	r := newRig(t, celery)
+	p := r.producer()
+	for eta, at := range map[string]time.Time{
+		"":                                 {},
+		"2020-01-02T08:00:00.000000+00:00": time.Date(2020, 1, 2, 9, 0, 0, 0, time.FixedZone("", 3600)),
+		"1970-01-01T00:00:00.000000+00:00": time.Unix(0, 0),
+		"0002-01-01T00:00:00.000000+00:00": time.Date(-5, 1, 1, 0, 0, 0, 0, time.UTC),
+	} {
+		r.add(p, enqueue.Job{Task: "t", Due: at})
+		require.Equal(t, eta, r.popCeleryHeaders().ETA)
+	}
+}
+
+type celeryHeaders struct{ ETA, ArgsRepr, KwargsRepr string }
+
+func (r *rig) popCeleryHeaders() celeryHeaders {
+	var message struct{ Headers celeryHeaders }
+	require.NoError(r.t, json.Unmarshal([]byte(r.do("RPOP", r.list).(string)), &message))
+	return message.Headers
 }
 
 func TestCeleryPriorityChoosesTheList(t *testing.T) {

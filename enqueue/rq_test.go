@@ -33,7 +33,7 @@ func TestRQStoresAHash(t *testing.T) {
 	r := newRig(t, rq)
 	r.add(r.producer(), enqueue.Job{Task: "a.b", ID: "a", Args: []any{true}})
 	require.Equal(t, map[string]string{
-		"data": "\x80\x02(X\x03\x00\x00\x00a.bN(\x88t(dt.", "status": "queued", "origin": "mail", "description": "a.b", "timeout": "180",
+		"data": "\x80\x02(X\x03\x00\x00\x00a.bN(\x88t(dt.", "status": "queued", "origin": "mail", "description": "a.b(true)", "timeout": "180",
 		"created_at": "NOW", "enqueued_at": "NOW",
 	}, r.rqJob("a"))
 	require.Equal(t, []string{"rq:queue:mail"}, r.texts("SMEMBERS", "rq:queues"))
@@ -42,8 +42,8 @@ func TestRQStoresAHash(t *testing.T) {
 	p := r.own(enqueue.NewRQ(r.client, enqueue.RQOptions{Queue: "mail", JSON: true}))
 	r.add(p, enqueue.Job{Task: "f", ID: "b", Kwargs: map[string]any{"k": long}, Due: due, Tries: 3, Timeout: time.Minute})
 	require.Equal(t, map[string]string{
-		"data": `["f",null,[],{"k":"` + long + `"}]`, "status": "scheduled", "origin": "mail", "description": "f", "timeout": "60",
-		"created_at": "NOW", "retries_left": "2",
+		"data": `["f",null,[],{"k":"` + long + `"}]`, "status": "scheduled", "origin": "mail", "timeout": "60",
+		"description": `f(k="` + long[:74] + "...)", "created_at": "NOW", "retries_left": "2",
 	}, r.rqJob("b"))
 	require.Equal(t, []string{"b", "2051319846"}, r.texts("ZRANGE", r.sorted, "0", "-1", "WITHSCORES"))
 }

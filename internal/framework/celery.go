@@ -87,7 +87,7 @@ func NewCelery(o CeleryOptions) (*Queue, error) {
 	list := o.list(name, o.Priority)
 	routing := jsontext.AppendString([]byte(`,"delivery_mode":2,"delivery_info":{"exchange":"","routing_key":`), name)
 	q := &Queue{
-		Name: name, Features: celeryFeatures, Key: list, Pushes: true,
+		Name: name, Features: celeryFeatures, Key: list, Pushes: true, HasExcerpts: true,
 		layout: layout{lists: []string{list}, others: lengthsOf(o.otherLists(name))},
 		format: &celery{CeleryOptions: o, name: name, routing: fmt.Sprintf(`%s},"priority":%d,"body_encoding":"base64"`, routing, o.Priority)},
 	}
@@ -119,10 +119,15 @@ type celery struct {
 // zone, is before the year 1.
 var firstETA = time.Date(2, 1, 1, 0, 0, 0, 0, time.UTC)
 
-func (c *celery) encode(m *Message) (err error) {
-	if m.scratch, err = c.appendArguments(m.scratch, &m.Job); err != nil {
+// celeryExcerpt is Celery's argsrepr_maxsize and kwargsrepr_maxsize, in characters.
+const celeryExcerpt = 1024
+
+func (c *celery) encode(m *Message) error {
+	body, comma, err := appendCeleryBody(m.scratch, &m.Job)
+	if err != nil {
 		return err
 	}
+	m.scratch = body
 	m.identify("")
 	b := base64.StdEncoding.AppendEncode(append(m.Body, `{"body":"`...), m.scratch)
 	b = append(b, `","content-encoding":"utf-8","content-type":"application/json","headers":{"lang":"py","task":`...)
@@ -141,6 +146,12 @@ func (c *celery) encode(m *Message) (err error) {
 	if m.Timeout > 0 {
 		b = append(strconv.AppendInt(append(b, `,"timelimit":[`...), m.timeoutSeconds(0), 10), ",null]"...)
 	}
+	if m.form == Full {
+		m.excerpt = jsontext.AppendExcerpt(m.excerpt, body[len("["):comma], celeryExcerpt)
+		b = jsontext.AppendString(append(b, `,"argsrepr":`...), m.excerpt)
+		m.excerpt = jsontext.AppendExcerpt(m.excerpt[:0], body[comma+1:len(body)-len(celeryBodyEnd)], celeryExcerpt)
+		b = jsontext.AppendString(append(b, `,"kwargsrepr":`...), m.excerpt)
+	}
 	b = append(append(append(b, `},"properties":{"correlation_id":`...), id...), c.routing...)
 	// The tag is the key of an unacknowledged message, so it must differ even if the id repeats.
 	m.Body = append(appendUUID(append(b, `,"delivery_tag":"`...)), `"}}`...)
@@ -148,8 +159,22 @@ func (c *celery) encode(m *Message) (err error) {
 }
 
 func (c *celery) appendArguments(dst []byte, j *Job) ([]byte, error) {
-	dst, err := j.appendArgsAndKwargs(append(dst, '['))
-	return append(dst, ",{}]"...), err
+	dst, _, err := appendCeleryBody(dst, j)
+	return dst, err
+}
+
+// celeryBodyEnd follows the named arguments. Its object is for callbacks, of which our jobs have none.
+const celeryBodyEnd = ",{}]"
+
+// appendCeleryBody appends the body of a message, and returns the index of the comma between its
+// positional and its named arguments.
+func appendCeleryBody(dst []byte, j *Job) (_ []byte, comma int, err error) {
+	if dst, err = j.appendArgs(append(dst, '['), nil); err != nil {
+		return dst, 0, err
+	}
+	comma = len(dst)
+	dst, err = j.appendKwargs(append(dst, ','), nil)
+	return append(dst, celeryBodyEnd...), comma, err
 }
 
 func (c *celery) decode(_ *decoder, j stored) (task string, arguments []byte, ok bool) {

@@ -67,6 +67,8 @@ type Queue struct {
 
 	// MarksObjects means that an object from a file needs AppendMarked to arrive as users expect.
 	MarksObjects bool
+	// HasExcerpts means that a Bare message is smaller than a Full one.
+	HasExcerpts bool
 	// Warning is about options that are valid, but easily wrong. It is usually empty.
 	Warning string
 

@@ -89,21 +89,19 @@ func (j *Job) timeoutSeconds(byDefault int64) int64 {
 // job early.
 func (j *Job) dueBy(unit time.Duration) time.Time { return j.Due.Add(unit - 1).Truncate(unit) }
 
-// appendArgs appends the positional arguments as a JSON array.
-func (j *Job) appendArgs(dst []byte) ([]byte, error) {
-	dst, err := jsontext.AppendArray(dst, j.Args, jsontext.MaxDepth)
+// appendArgs appends the positional arguments as a JSON array. each may be nil, and gets the text of each.
+func (j *Job) appendArgs(dst []byte, each func(value []byte)) ([]byte, error) {
+	dst, err := jsontext.AppendArrayFunc(dst, j.Args, jsontext.MaxDepth, each)
 	if err != nil {
 		return dst, &FieldError{"Args", err.Error()}
 	}
 	return dst, nil
 }
 
-// appendArgsAndKwargs appends the positional arguments, a comma, and the named ones as a JSON object.
-func (j *Job) appendArgsAndKwargs(dst []byte) (_ []byte, err error) {
-	if dst, err = j.appendArgs(dst); err != nil {
-		return dst, err
-	}
-	if dst, err = jsontext.AppendObject(append(dst, ','), j.Kwargs, jsontext.MaxDepth); err != nil {
+// appendKwargs is like appendArgs, for the named arguments as a JSON object.
+func (j *Job) appendKwargs(dst []byte, each func(name string, value []byte)) ([]byte, error) {
+	dst, err := jsontext.AppendObjectFunc(dst, j.Kwargs, jsontext.MaxDepth, each)
+	if err != nil {
 		return dst, &FieldError{"Kwargs", err.Error()}
 	}
 	return dst, nil

@@ -12,7 +12,8 @@ import (
 // Message is an encoded job. Later jobs reuse it through a pool.
 type Message struct {
 	Job
-	now time.Time
+	now  time.Time
+	form Form
 
 	JobID string // the given id, or a new one
 	// If Keys is empty, Body is pushed to the queue's list. Otherwise its script runs with Keys and
@@ -23,18 +24,33 @@ type Message struct {
 	Words []any
 
 	scratch []byte // for a part of the body that is encoded twice
+	excerpt []byte // for the text that shows the arguments in logs and dashboards
 }
+
+// Form selects whether a message has the excerpt of its arguments that Celery and RQ show in logs and
+// dashboards.
+type Form int
+
+// Bare leaves the excerpt out, for a job that would otherwise be too large.
+const (
+	Full Form = iota
+	Bare
+)
 
 var messages = sync.Pool{New: func() any { return new(Message) }}
 
 // Encode returns the message for job, or a *FieldError. The message refers to job's strings and payload
 // until it is released.
-func (q *Queue) Encode(job *Job) (*Message, error) {
+func (q *Queue) Encode(job *Job) (*Message, error) { return q.EncodeAs(job, Full) }
+
+// EncodeAs is like Encode, for a message of the given form.
+func (q *Queue) EncodeAs(job *Job, form Form) (*Message, error) {
 	if err := q.Features.check(job); err != nil {
 		return nil, err
 	}
 	m := messages.Get().(*Message)
 	m.Job, m.now = *job, time.Now()
+	m.form = form
 	m.Tries, m.Timeout = cmp.Or(m.Tries, q.tries), cmp.Or(m.Timeout, q.timeout)
 	if err := q.format.encode(m); err != nil {
 		m.Release()
@@ -48,10 +64,10 @@ const maxKept = 1 << 20
 
 // Release ends the use of m.
 func (m *Message) Release() {
-	if cap(m.Body) <= maxKept && cap(m.scratch) <= maxKept {
+	if max(cap(m.Body), cap(m.scratch), cap(m.excerpt)) <= maxKept {
 		clear(m.Keys)
 		clear(m.Words)
-		*m = Message{Body: m.Body[:0], Keys: m.Keys[:0], Words: m.Words[:0], scratch: m.scratch[:0]}
+		*m = Message{Body: m.Body[:0], Keys: m.Keys[:0], Words: m.Words[:0], scratch: m.scratch[:0], excerpt: m.excerpt[:0]}
 		messages.Put(m)
 	}
 }

@@ -46,7 +46,7 @@ func NewRQ(o RQOptions) (*Queue, error) {
 	}
 	r := &rq{name: name, list: "rq:queue:" + name, scheduled: "rq:scheduled:" + name, json: o.JSON}
 	return &Queue{
-		Name: name, Features: rqFeatures, Key: r.list, Script: rqScript,
+		Name: name, Features: rqFeatures, Key: r.list, Script: rqScript, HasExcerpts: true,
 		ClusterErr: errors.New("enqueue: RQ does not work on Redis Cluster"),
 		layout:     layout{lists: []string{r.list}, oldestAt0: true, due: r.scheduled, hash: rqHashPrefix, fields: []string{"data"}, taskInArguments: true},
 		format:     r,
@@ -54,20 +54,20 @@ func NewRQ(o RQOptions) (*Queue, error) {
 }
 
 // rqScript takes the set of queues, the list or sorted set, and the job's hash. The rest of ARGV is
-// the queue's name, the task, the timeout, the number of retries, the time, the due time or 0, the id
-// and the data.
+// the queue's name, the timeout, the number of retries, the time, the due time or 0, the id, the data
+// and the description.
 var rqScript = redis.NewScript(scriptHead + `if not BATCH.registered then
  call('SADD', KEYS[1], 'rq:queue:' .. ARGV[2])
  BATCH.registered = true
 end
-local now, immediate = ARGV[6], ARGV[7] == '0'
+local now, immediate = ARGV[5], ARGV[6] == '0'
 if immediate then
- call('HSET', hash, 'data', ARGV[9], 'status', 'queued', 'origin', ARGV[2], 'description', ARGV[3], 'timeout', ARGV[4], 'created_at', now, 'enqueued_at', now)
+ call('HSET', hash, 'data', ARGV[8], 'status', 'queued', 'origin', ARGV[2], 'description', ARGV[9], 'timeout', ARGV[3], 'created_at', now, 'enqueued_at', now)
 else
- call('HSET', hash, 'data', ARGV[9], 'status', 'scheduled', 'origin', ARGV[2], 'description', ARGV[3], 'timeout', ARGV[4], 'created_at', now)
+ call('HSET', hash, 'data', ARGV[8], 'status', 'scheduled', 'origin', ARGV[2], 'description', ARGV[9], 'timeout', ARGV[3], 'created_at', now)
 end
-if ARGV[5] ~= '0' then call('HSET', hash, 'retries_left', ARGV[5]) end
-if immediate then queued = try('RPUSH', KEYS[2], ARGV[8]) else queued = try('ZADD', KEYS[2], ARGV[7], ARGV[8]) end
+if ARGV[4] ~= '0' then call('HSET', hash, 'retries_left', ARGV[4]) end
+if immediate then queued = try('RPUSH', KEYS[2], ARGV[7]) else queued = try('ZADD', KEYS[2], ARGV[6], ARGV[7]) end
 ` + undoUnlessQueued)
 
 // rq encodes a job as the fields of a hash. Its data is the function, no instance, the positional
@@ -80,15 +80,27 @@ type rq struct {
 const (
 	rqHashPrefix     = "rq:job:"
 	rqTimeoutSeconds = 180
+	rqExcerpt        = 75 // the characters of each argument that RQ puts in a description
 )
 
 func (r *rq) encode(m *Message) error {
 	if strings.TrimLeft(m.ID, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789_-") != "" {
 		return &FieldError{"ID", "RQ allows only ASCII letters, digits, _ and -"}
 	}
-	data, err := r.appendArguments(m.scratch, &m.Job)
+	description := append(append(m.excerpt, m.Task...), '(')
+	separator := ""
+	show := func(name, assign string, value []byte) {
+		description = append(append(append(description, separator...), name...), assign...)
+		description, separator = jsontext.AppendExcerpt(description, value, rqExcerpt), ", "
+	}
+	data, err := r.appendData(m.scratch, &m.Job,
+		func(value []byte) { show("", "", value) }, func(name string, value []byte) { show(name, "=", value) })
 	if err != nil {
 		return err
+	}
+	m.excerpt = append(description, ')')
+	if m.form == Bare {
+		m.excerpt = m.excerpt[:len(m.Task)]
 	}
 	m.Body = appendZlib(m.Body, data)
 	m.scratch = m.now.UTC().AppendFormat(data[:0], "2006-01-02T15:04:05.000")
@@ -100,14 +112,23 @@ func (r *rq) encode(m *Message) error {
 	}
 	timeout, retries := strconv.FormatInt(m.timeoutSeconds(rqTimeoutSeconds), 10), strconv.Itoa(max(m.Tries-1, 0))
 	m.Keys = append(m.Keys, "rq:queues", target, hash)
-	m.Words = append(m.Words, m.mayExist(), r.name, m.Task, timeout, retries, m.scratch, due, m.JobID, m.Body)
+	m.Words = append(m.Words, m.mayExist(), r.name, timeout, retries, m.scratch, due, m.JobID, m.Body, m.excerpt)
 	return nil
 }
 
-// appendArguments appends the job's data before compression, which includes the task.
 func (r *rq) appendArguments(dst []byte, j *Job) ([]byte, error) {
+	return r.appendData(dst, j, nil, nil)
+}
+
+// appendData appends the job's data before compression, which includes the task. eachArg and eachKwarg
+// may be nil, and get the arguments as JSON.
+func (r *rq) appendData(dst []byte, j *Job, eachArg func([]byte), eachKwarg func(string, []byte)) ([]byte, error) {
 	start := len(dst)
-	dst, err := j.appendArgsAndKwargs(append(jsontext.AppendString(append(dst, '['), j.Task), ",null,"...))
+	dst, err := j.appendArgs(append(jsontext.AppendString(append(dst, '['), j.Task), ",null,"...), eachArg)
+	if err != nil {
+		return dst, err
+	}
+	dst, err = j.appendKwargs(append(dst, ','), eachKwarg)
 	dst = append(dst, ']')
 	if err != nil || r.json {
 		return dst, err

@@ -114,7 +114,7 @@ func (s *sidekiq) appendArguments(dst []byte, j *Job) ([]byte, error) {
 	if s.ActiveJob {
 		return appendActiveJobArguments(dst, j)
 	}
-	return j.appendArgs(dst)
+	return j.appendArgs(dst, nil)
 }
 
 // appendCheckedArguments is like appendArguments, and refuses what Ruby cannot handle. rewritten means

@@ -87,9 +87,8 @@ func skipMembers(text []byte, closing byte, levels int) (rest []byte, ok bool) {
 
 // skipString skips the rest of a string, after its opening quote.
 func skipString(text []byte) (rest []byte, ok bool) {
-	for i := 0; i < len(text); i++ {
+	for i := nextSpecial(text, 0); i < len(text); i = nextSpecial(text, i+1) {
 		switch c := text[i]; {
-		case !special[c]:
 		case c == '"':
 			return text[i+1:], true
 		case c != '\\' || i+1 == len(text):

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"math/bits"
 	"slices"
 	"strconv"
 	"unicode/utf8"
@@ -26,13 +27,23 @@ var (
 
 // AppendArray appends the arguments in values as an array. Each may nest depth levels deep.
 func AppendArray(dst []byte, values []any, depth int) ([]byte, error) {
-	dst, err := appendArray(dst, values, depth)
+	return AppendArrayFunc(dst, values, depth, nil)
+}
+
+// AppendArrayFunc is like AppendArray, and calls each, if it is not nil, with the valid text of each value.
+func AppendArrayFunc(dst []byte, values []any, depth int, each func(value []byte)) ([]byte, error) {
+	dst, err := appendArray(dst, values, depth, each)
 	return dst, withDepth(err, depth)
 }
 
 // AppendObject is like AppendArray, for an object with sorted names.
 func AppendObject(dst []byte, values map[string]any, depth int) ([]byte, error) {
-	dst, err := appendObject(dst, values, depth)
+	return AppendObjectFunc(dst, values, depth, nil)
+}
+
+// AppendObjectFunc is like AppendArrayFunc, for an object with sorted names.
+func AppendObjectFunc(dst []byte, values map[string]any, depth int, each func(name string, value []byte)) ([]byte, error) {
+	dst, err := appendObject(dst, values, depth, each)
 	return dst, withDepth(err, depth)
 }
 
@@ -45,7 +56,7 @@ func withDepth(err error, depth int) error {
 }
 
 // appendArray appends values, each of which may nest levels deep.
-func appendArray(dst []byte, values []any, levels int) (_ []byte, err error) {
+func appendArray(dst []byte, values []any, levels int, each func([]byte)) (_ []byte, err error) {
 	if levels < 0 {
 		return dst, errDepth
 	}
@@ -54,12 +65,16 @@ func appendArray(dst []byte, values []any, levels int) (_ []byte, err error) {
 		if i > 0 {
 			dst = append(dst, ',')
 		}
+		start := len(dst)
 		dst, err = appendValue(dst, values[i], levels)
+		if each != nil && err == nil {
+			each(dst[start:])
+		}
 	}
 	return append(dst, ']'), err
 }
 
-func appendObject(dst []byte, values map[string]any, levels int) (_ []byte, err error) {
+func appendObject(dst []byte, values map[string]any, levels int, each func(string, []byte)) (_ []byte, err error) {
 	if levels < 0 {
 		return dst, errDepth
 	}
@@ -74,8 +89,12 @@ func appendObject(dst []byte, values map[string]any, levels int) (_ []byte, err 
 			return dst, errUTF8
 		}
 		dst = append(AppendString(append(dst, separator), name), ':')
+		start := len(dst)
 		if dst, err = appendValue(dst, values[name], levels); err != nil {
 			return dst, err
+		}
+		if each != nil {
+			each(name, dst[start:])
 		}
 		separator = ','
 	}
@@ -105,11 +124,11 @@ func appendValue(dst []byte, value any, levels int) ([]byte, error) {
 		}
 	case []any:
 		if v != nil {
-			return appendArray(dst, v, levels-1)
+			return appendArray(dst, v, levels-1, nil)
 		}
 	case map[string]any:
 		if v != nil {
-			return appendObject(dst, v, levels-1)
+			return appendObject(dst, v, levels-1, nil)
 		}
 	}
 	text, err := json.Marshal(value)
@@ -136,17 +155,13 @@ func appendFloat(dst []byte, f float64, bits int) ([]byte, error) {
 }
 
 // AppendString appends s, which must be valid UTF-8, as a string.
-func AppendString(dst []byte, s string) []byte {
+func AppendString[T string | []byte](dst []byte, s T) []byte {
 	const hex = "0123456789abcdef"
 	dst = append(dst, '"')
 	start := 0
-	for i := range len(s) {
-		c := s[i]
-		if !special[c] {
-			continue
-		}
+	for i := nextSpecial(s, 0); i < len(s); i = nextSpecial(s, start) {
 		dst, start = append(dst, s[start:i]...), i+1
-		switch c {
+		switch c := s[i]; c {
 		case '"', '\\':
 			dst = append(dst, '\\', c)
 		case '\n':
@@ -156,6 +171,28 @@ func AppendString(dst []byte, s string) []byte {
 		}
 	}
 	return append(append(dst, s[start:]...), '"')
+}
+
+// A word is eight bytes of a text. These have the lowest and the highest bit of each byte set.
+const lowBits, highBits = 0x0101010101010101, 0x8080808080808080
+
+// nextSpecial returns the index of the first special byte of s from i on, or len(s).
+func nextSpecial[T string | []byte](s T, i int) int {
+	for ; i+8 <= len(s); i += 8 {
+		b := s[i : i+8]
+		word := uint64(b[0]) | uint64(b[1])<<8 | uint64(b[2])<<16 | uint64(b[3])<<24 |
+			uint64(b[4])<<32 | uint64(b[5])<<40 | uint64(b[6])<<48 | uint64(b[7])<<56
+		// A subtraction sets the high bit of an ASCII byte that is too small. Its borrow affects only later bytes.
+		control, quote := word-lowBits*' ', (word^lowBits*'"')-lowBits
+		backslash := (word ^ lowBits*'\\') - lowBits
+		if found := (control | quote | backslash) &^ word & highBits; found != 0 {
+			return i + bits.TrailingZeros64(found)/8
+		}
+	}
+	for i < len(s) && !special[s[i]] {
+		i++
+	}
+	return i
 }
 
 // special marks the bytes that a string cannot hold without an escape.

@@ -97,7 +97,20 @@ func isCluster(c *redis.Client) bool { return c.Engine() == nil }
 
 // Enqueue adds a job and waits for the result.
 func (p *Producer) Enqueue(ctx context.Context, job *framework.Job) (id string, err error) {
-	m, err := p.queue.Encode(job)
+	id, err = p.enqueue(ctx, job, framework.Full)
+	if p.mayFitBare(err) {
+		return p.enqueue(ctx, job, framework.Bare)
+	}
+	return id, err
+}
+
+// mayFitBare reports whether a job was refused unsent for its size, which its excerpt has added to.
+func (p *Producer) mayFitBare(err error) bool {
+	return p.queue.HasExcerpts && errors.Is(err, fdengine.ErrTooLarge) && errors.Is(err, fdengine.ErrNotSent)
+}
+
+func (p *Producer) enqueue(ctx context.Context, job *framework.Job, form framework.Form) (id string, err error) {
+	m, err := p.queue.EncodeAs(job, form)
 	if err != nil {
 		return "", err
 	}
@@ -116,7 +129,15 @@ func (p *Producer) Enqueue(ctx context.Context, job *framework.Job) (id string, 
 
 // EnqueueAsync is like Enqueue, but passes the result to done.
 func (p *Producer) EnqueueAsync(ctx context.Context, job *framework.Job, done func(id string, err error)) error {
-	m, err := p.queue.Encode(job)
+	err := p.enqueueAsync(ctx, job, framework.Full, done)
+	if p.mayFitBare(err) {
+		return p.enqueueAsync(ctx, job, framework.Bare, done)
+	}
+	return err
+}
+
+func (p *Producer) enqueueAsync(ctx context.Context, job *framework.Job, form framework.Form, done func(id string, err error)) error {
+	m, err := p.queue.EncodeAs(job, form)
 	if err != nil {
 		return err
 	}

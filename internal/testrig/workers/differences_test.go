@@ -48,8 +48,10 @@ var differences = map[*framework][]difference{
 		{`/body/2`, absent, `\{\}`},
 		{`/headers/(eta|expires|group|group_index|parent_id|shadow|stamped_headers|timelimit/[01])`, `null`, absent},
 		{`/headers/(ignore_result|replaced_task_nesting|retries|stamps)`, `false|0|\{\}`, absent},
-		// Text for logs and monitors: the arguments in Python's notation, and the sender's host.
-		{`/headers/(argsrepr|kwargsrepr|origin)`, anything, absent},
+		// Text for logs and monitors: the arguments in Python's notation or as JSON, and the sender's host.
+		{`/headers/argsrepr`, `"[(\[].*"`, `"\[.*"`},
+		{`/headers/kwargsrepr`, `"\{.*"`, `"\{.*"`},
+		{`/headers/origin`, anything, absent},
 		// The queue on which a caller waits for a result of the rpc:// backend. We wait for none.
 		{`/reply_to`, uuid, absent},
 	},
@@ -84,8 +86,8 @@ var differences = map[*framework][]difference{
 		{`/(created|enqueued)_at`, utcTime, utcTime},
 		// We neither compress the pickle nor memoize in it. TestArguments checks what it decodes to.
 		{`/data`, anything, anything},
-		// Text for logs and dashboards, to which RQ adds the arguments in Python's notation.
-		{`/description`, `rq_tasks\.record\(.*\)`, `rq_tasks\.record`},
+		// Text for logs and dashboards, with the arguments in Python's notation or as JSON.
+		{`/description`, `rq_tasks\.record\(.*\)`, `rq_tasks\.record\(.*\)`},
 		// RQ reads a missing field like an empty one, and no intervals as retries without a pause.
 		{`/(started_at|ended_at|last_heartbeat|worker_name|group_id|\w+_callback_name)`, ``, absent},
 		{`/retry_intervals/0`, `0`, absent},

@@ -82,6 +82,27 @@ func TestDueJob(t *testing.T) {
 	})
 }
 
+func TestPastDueTimeReachesTheTask(t *testing.T) {
+	each(t, []*framework{celery}, func(t *testing.T, r *rig) {
+		for _, year := range []int{2020, 1970, -5} {
+			job := r.job("record", "1")
+			job.Due = time.Date(year, 1, 1, 0, 0, 0, 0, time.UTC)
+			r.enqueue(job)
+		}
+		r.write("job", []byte(`{"payload":1,"due":"2021-01-01T01:00:00+01:00"}`))
+		r.succeed(r.jobsub(r.server.Addr(), "", "--verify", "job"))
+		r.startWorker()
+		var years []int
+		for _, run := range r.awaitRuns(4) {
+			eta, err := time.Parse(time.RFC3339, run.ETA)
+			require.NoError(t, err)
+			require.True(t, eta.Equal(time.Date(eta.Year(), 1, 1, 0, 0, 0, 0, time.UTC)), run.ETA)
+			years = append(years, eta.Year())
+		}
+		require.ElementsMatch(t, []int{2020, 1970, 2, 2021}, years)
+	})
+}
+
 // awaitFailure waits until a job has failed for good. It skips the pauses between its tries.
 func (r *rig) awaitFailure(id string) {
 	r.await("the last try", func() bool {

@@ -49,7 +49,9 @@ type view struct {
 	ID, Task, Error string
 	Args, Kwargs    json.RawMessage
 	Payload         []byte
-	At              int64 // when the worker started it, in Unix milliseconds
+	ETA             string   // Celery: the task's request.eta
+	Shown           []string // RQ: the description; Celery: argsrepr and kwargsrepr
+	At              int64    // when the worker started it, in Unix milliseconds
 }
 
 // program is a running worker or client. It is stopped when the test ends.

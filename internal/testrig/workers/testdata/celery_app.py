@@ -18,7 +18,8 @@ if SETTINGS["prioritySep"]:
 
 @app.task(name="record", bind=True)
 def record(task: Task, /, *args: Any, **kwargs: Any) -> None:
-    common.record(task.request.id, args, kwargs)
+    request = task.request
+    common.record(request.id, args, kwargs, [request.get("argsrepr"), request.get("kwargsrepr")], request.eta)
 
 
 @app.task(name="fail", bind=True, max_retries=2)

@@ -6,7 +6,7 @@ import sys
 import threading
 import time
 from datetime import datetime, timezone
-from typing import Any, Callable, Dict, List, Sequence
+from typing import Any, Callable, Dict, List, Optional, Sequence
 
 Request = Dict[str, Any]
 
@@ -15,8 +15,8 @@ QUEUE: str = SETTINGS["queue"]
 URL: str = f"redis://{SETTINGS['addr']}/0"
 
 
-def record(job_id: str, args: Sequence[Any], kwargs: Dict[str, Any]) -> None:
-    line = json.dumps({"id": job_id, "args": args, "kwargs": kwargs, "at": time.time_ns() // 1_000_000})
+def record(job_id: str, args: Sequence[Any], kwargs: Dict[str, Any], shown: Sequence[str] = (), eta: Optional[str] = None) -> None:
+    line = json.dumps({"id": job_id, "args": args, "kwargs": kwargs, "at": time.time_ns() // 1_000_000, "shown": shown, "eta": eta})
     with open("ran", "ab", buffering=0) as file:
         file.write(line.encode() + b"\n")
 

@@ -7,7 +7,8 @@ import common
 
 
 def record(*args: Any, **kwargs: Any) -> None:
-    common.record(get_current_job().id, args, kwargs)
+    job = get_current_job()
+    common.record(job.id, args, kwargs, [job.description])
 
 
 def fail(*args: Any) -> None:
