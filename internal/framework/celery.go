@@ -3,7 +3,6 @@ package framework
 import (
 	"cmp"
 	"context"
-	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -129,7 +128,7 @@ func (c *celery) encode(m *Message) error {
 	}
 	m.scratch = body
 	m.identify("")
-	b := base64.StdEncoding.AppendEncode(append(m.Body, `{"body":"`...), m.scratch)
+	b := appendBase64(append(m.Body, `{"body":"`...), m.scratch)
 	b = append(b, `","content-encoding":"utf-8","content-type":"application/json","headers":{"lang":"py","task":`...)
 	b = append(jsontext.AppendString(b, m.Task), `,"id":`...)
 	start := len(b)

@@ -3,7 +3,6 @@ package framework
 import (
 	"cmp"
 	"encoding/binary"
-	"encoding/hex"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -95,15 +94,17 @@ func random() (b [16]byte) {
 	return b
 }
 
+// uuidPositions are those of a UUID's bytes in its text. It is read-only.
+var uuidPositions = [16]uint8{0, 2, 4, 6, 9, 11, 14, 16, 19, 21, 24, 26, 28, 30, 32, 34}
+
 // appendUUID appends a random UUID (RFC 9562, version 4).
 func appendUUID(dst []byte) []byte {
 	b := random()
 	b[6], b[8] = b[6]&0x0f|0x40, b[8]&0x3f|0x80
-	for i := 0; i < len(b); i += 2 {
-		if i >= 4 && i <= 10 {
-			dst = append(dst, '-')
-		}
-		dst = hex.AppendEncode(dst, b[i:i+2])
+	text := [36]byte{8: '-', 13: '-', 18: '-', 23: '-'}
+	const digits = "0123456789abcdef"
+	for i, at := range &uuidPositions {
+		text[at], text[at+1] = digits[b[i]>>4], digits[b[i]&15]
 	}
-	return dst
+	return append(dst, text[:]...)
 }

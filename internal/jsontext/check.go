@@ -2,8 +2,10 @@ package jsontext
 
 import (
 	"bytes"
+	"encoding/binary"
 	"encoding/json"
 	"fmt"
+	"math/bits"
 	"strings"
 	"unicode/utf8"
 )
@@ -87,10 +89,17 @@ func skipMembers(text []byte, closing byte, levels int) (rest []byte, ok bool) {
 
 // skipString skips the rest of a string, after its opening quote.
 func skipString(text []byte) (rest []byte, ok bool) {
-	for i := nextSpecial(text, 0); i < len(text); i = nextSpecial(text, i+1) {
+	for i := 0; i < len(text); i++ {
+		for ; i+8 < len(text); i += 8 {
+			if found := findSpecial(binary.LittleEndian.Uint64(text[i:])); found != 0 {
+				i += bits.TrailingZeros64(found) / 8
+				break
+			}
+		}
 		switch c := text[i]; {
 		case c == '"':
 			return text[i+1:], true
+		case c >= ' ' && c != '\\':
 		case c != '\\' || i+1 == len(text):
 			return nil, false
 		case strings.IndexByte(shortEscapes, text[i+1]) >= 0:

@@ -34,11 +34,12 @@ func AppendExcerpt(dst, text []byte, limit int) []byte {
 // prefix returns the size in bytes of the first limit characters of text, and their number, which is
 // lower if text has fewer.
 func prefix(text []byte, limit int) (size, count int) {
-	for ; size+8 <= len(text) && count+8 <= limit; size += 8 {
-		word := binary.LittleEndian.Uint64(text[size:])
-		count += 8
-		if word&highBits != 0 {
-			count -= bits.OnesCount64(word &^ (word << 1) & highBits) // the bytes 10xxxxxx continue a character
+	for ; size+16 <= len(text) && count+16 <= limit; size += 16 {
+		b := text[size : size+16]
+		first, second := binary.LittleEndian.Uint64(b), binary.LittleEndian.Uint64(b[8:])
+		count += 16
+		if (first|second)&highBits != 0 {
+			count -= continuations(first) + continuations(second)
 		}
 	}
 	for ; size < len(text); size++ {
@@ -51,6 +52,9 @@ func prefix(text []byte, limit int) (size, count int) {
 	}
 	return size, count
 }
+
+// continuations counts the bytes of the form 10xxxxxx in word, which start no character.
+func continuations(word uint64) int { return bits.OnesCount64(word &^ (word << 1) & highBits) }
 
 // beforeEscape returns cut, or the start of the escape that it would split. text starts outside a string.
 func beforeEscape(text []byte, cut int) int {

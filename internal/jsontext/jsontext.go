@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"maps"
 	"math"
-	"math/bits"
 	"slices"
 	"strconv"
 	"unicode/utf8"
@@ -153,53 +152,3 @@ func appendFloat(dst []byte, f float64, bits int) ([]byte, error) {
 	}
 	return dst, nil
 }
-
-// AppendString appends s, which must be valid UTF-8, as a string.
-func AppendString[T string | []byte](dst []byte, s T) []byte {
-	const hex = "0123456789abcdef"
-	dst = append(dst, '"')
-	start := 0
-	for i := nextSpecial(s, 0); i < len(s); i = nextSpecial(s, start) {
-		dst, start = append(dst, s[start:i]...), i+1
-		switch c := s[i]; c {
-		case '"', '\\':
-			dst = append(dst, '\\', c)
-		case '\n':
-			dst = append(dst, '\\', 'n')
-		default:
-			dst = append(dst, '\\', 'u', '0', '0', hex[c>>4], hex[c&15])
-		}
-	}
-	return append(append(dst, s[start:]...), '"')
-}
-
-// A word is eight bytes of a text. These have the lowest and the highest bit of each byte set.
-const lowBits, highBits = 0x0101010101010101, 0x8080808080808080
-
-// nextSpecial returns the index of the first special byte of s from i on, or len(s).
-func nextSpecial[T string | []byte](s T, i int) int {
-	for ; i+8 <= len(s); i += 8 {
-		b := s[i : i+8]
-		word := uint64(b[0]) | uint64(b[1])<<8 | uint64(b[2])<<16 | uint64(b[3])<<24 |
-			uint64(b[4])<<32 | uint64(b[5])<<40 | uint64(b[6])<<48 | uint64(b[7])<<56
-		// A subtraction sets the high bit of an ASCII byte that is too small. Its borrow affects only later bytes.
-		control, quote := word-lowBits*' ', (word^lowBits*'"')-lowBits
-		backslash := (word ^ lowBits*'\\') - lowBits
-		if found := (control | quote | backslash) &^ word & highBits; found != 0 {
-			return i + bits.TrailingZeros64(found)/8
-		}
-	}
-	for i < len(s) && !special[s[i]] {
-		i++
-	}
-	return i
-}
-
-// special marks the bytes that a string cannot hold without an escape.
-var special = func() (table [256]bool) {
-	for c := range ' ' {
-		table[c] = true
-	}
-	table['"'], table['\\'] = true, true
-	return table
-}()
