@@ -39,7 +39,7 @@ func (r *Run) awaitRoom(ctx context.Context, b *batch, to Target) error {
 	}
 	var jobs int64
 	for i := range b.items {
-		if it := &b.items[i]; !it.last && it.err == nil && it.prior != acked && it.prior != landed {
+		if b.items[i].isPending() {
 			jobs++
 		}
 	}

@@ -30,6 +30,17 @@ type item struct {
 	sum   uint64 // for a job: the checksum of the input through its line
 }
 
+func (it *item) isJob() bool { return !it.last && it.err == nil }
+
+// isPending reports whether it is a job that no earlier run has delivered.
+func (it *item) isPending() bool { return it.isJob() && it.prior != acked && it.prior != landed }
+
+// isUnsent reports whether it is a job that the target certainly does not have.
+func (it *item) isUnsent() bool {
+	notStored := it.prior == unsent || it.prior == free
+	return it.isJob() && notStored
+}
+
 // priorStatus is the status in which earlier runs left a line.
 type priorStatus uint8
 
@@ -73,7 +84,7 @@ func startFeed(in io.Reader, o Options, landed *state.Set, parsed *atomic.Int64)
 	f := &feed{past: o.Past, landed: landed, parsed: parsed, items: batchItems, bytes: batchBytes, out: make(chan *batch), free: make(chan *batch, 2), stop: make(chan struct{})}
 	f.free <- new(batch)
 	f.free <- new(batch)
-	l := newSource(in, o, o.Journal != nil)
+	l := newReader(in, o, o.Journal != nil)
 	if o.Journal != nil {
 		f.items, f.bytes, f.fullBatches = syncedItems, syncedBytes, true
 		if o.Rate > 0 { // limit a batch to a tenth of a second's worth of jobs
@@ -83,11 +94,11 @@ func startFeed(in io.Reader, o Options, landed *state.Set, parsed *atomic.Int64)
 	if o.MaxBacklog != nil { // the backlog is checked between batches
 		f.items = min(f.items, o.Window)
 	}
-	go f.run(l, newParser(o), o.FromLine)
+	go f.run(l)
 	return f
 }
 
-func (f *feed) run(l *source, p *parser, from int64) {
+func (f *feed) run(l reader) {
 	defer close(f.out)
 	for {
 		var b *batch
@@ -99,7 +110,7 @@ func (f *feed) run(l *source, p *parser, from int64) {
 		b.items, b.buf = b.items[:0], b.buf[:0]
 		more := true
 		for more && len(b.items) < f.items && len(b.buf) < f.bytes {
-			more = f.read(b, l, p, from)
+			more = f.read(b, l)
 			if !f.fullBatches && len(b.items) > 0 && !l.buffered() {
 				break
 			}
@@ -120,9 +131,10 @@ func (f *feed) run(l *source, p *parser, from int64) {
 
 // read reads the next line and adds it to b if it is a job or is corrupt. It returns false at the
 // end of the input or on an error that stops reading.
-func (f *feed) read(b *batch, l *source, p *parser, from int64) bool {
-	r, err := l.next()
-	number := r.Number
+func (f *feed) read(b *batch, l reader) bool {
+	var e inputLine
+	err := l.read(&e)
+	number, job := e.record.Number, &e.job
 	switch {
 	case errors.Is(err, io.EOF):
 		b.items = append(b.items, item{job: Job{Line: l.n}, last: true})
@@ -133,22 +145,18 @@ func (f *feed) read(b *batch, l *source, p *parser, from int64) bool {
 	case err != nil:
 		b.items = append(b.items, item{job: Job{Line: number}, err: err, last: true})
 		return false
-	case number < from && p.format != FormatAuto: // with FormatAuto, a skipped line is parsed to detect the format
-		return true
-	}
-	job, ok, err := p.record(r)
-	if !ok || number < from {
+	case e.kind == ignoredLine:
 		return true
 	}
 	f.begun = f.begun || number <= f.past.Sent // skip the format check if an earlier run passed it
 	if !f.begun {
 		f.begun = true
-		if b.formatErr = p.checkFirst(r); b.formatErr != nil {
+		if b.formatErr = l.parser.checkFirst(e.record); b.formatErr != nil {
 			return false
 		}
 	}
-	if err != nil {
-		b.items = append(b.items, item{job: Job{Line: number}, err: err})
+	if e.kind == corruptLine {
+		b.items = append(b.items, item{job: Job{Line: number}, err: e.err})
 		return true
 	}
 	if !job.JSON && !f.warnedCR && bytes.IndexByte(job.Payload, '\r') >= 0 {
@@ -156,7 +164,7 @@ func (f *feed) read(b *batch, l *source, p *parser, from int64) bool {
 		l.notice(fmt.Sprintf("line %d contains a carriage return (CR), which stays in the payload; if it should end a line, convert the file to LF", number))
 	}
 	job.ID, job.Queue, job.Payload = b.keep(job.ID), b.keep(job.Queue), b.keep(job.Payload)
-	b.items = append(b.items, item{job: job, prior: f.priorStatus(number), sum: l.sum})
+	b.items = append(b.items, item{job: *job, prior: f.priorStatus(number), sum: l.sum})
 	return true
 }
 

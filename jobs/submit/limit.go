@@ -30,7 +30,7 @@ func (r *Run) isOpen(it item) bool {
 	case it.err != nil:
 		return !r.o.Past.Told.Has(it.job.Line)
 	}
-	return it.prior != acked && it.prior != landed
+	return it.isPending()
 }
 
 // splitAtLimit splits b after the job that would reach Options.Limit, so that the journal need not cover

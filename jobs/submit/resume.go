@@ -50,9 +50,10 @@ func (o Options) CheckInput(in io.Reader, past *state.Past) error {
 func SentJobs(in io.Reader, o Options) iter.Seq2[Job, error] {
 	o = o.withDefaults()
 	return func(yield func(Job, error) bool) {
-		l, p := newSource(in, o, false), newParser(o)
+		l := newReader(in, o, false)
+		var e inputLine
 		for l.n < o.Past.Sent {
-			r, err := l.next()
+			err := l.read(&e)
 			switch {
 			case errors.Is(err, io.EOF):
 				return // CheckInput reports an input that is too short
@@ -60,8 +61,7 @@ func SentJobs(in io.Reader, o Options) iter.Seq2[Job, error] {
 				yield(Job{}, err)
 				return
 			}
-			job, ok, err := p.record(r) // a skipped line may decide the format
-			if isJob := ok && err == nil && r.Number >= o.FromLine; isJob && !yield(job, nil) {
+			if e.kind == jobLine && !yield(e.job, nil) {
 				return
 			}
 		}
@@ -113,7 +113,7 @@ func (r *Run) plan(b *batch, to Target) {
 	for i := range b.items {
 		it := &b.items[i]
 		resent := it.prior == inDoubt && r.o.ResendMaybe
-		if sent := it.prior == unsent || it.prior == free || resent; it.last || it.err != nil || !sent {
+		if !it.isUnsent() && !resent {
 			continue
 		}
 		if series := to.Traits(it.job).Series; series != nil {
@@ -129,8 +129,8 @@ func (r *Run) markUnsent(items []item) {
 		return
 	}
 	for i := range items {
-		if it := &items[i]; !it.last && it.err == nil && (it.prior == unsent || it.prior == free) {
-			r.o.Journal.Free(it.job.Line)
+		if items[i].isUnsent() {
+			r.o.Journal.Free(items[i].job.Line)
 		}
 	}
 }

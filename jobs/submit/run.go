@@ -229,7 +229,7 @@ func (r *Run) processItem(ctx context.Context, it *item, to Target) error {
 		r.skipped.add(it.job.Line, r.o.Past)
 		it.prior = landed
 	}
-	if it.prior == acked || it.prior == landed {
+	if !it.isPending() {
 		r.skip(it, traits)
 		return nil
 	}

@@ -12,7 +12,7 @@ import (
 // were assigned to targets by that version's hash function.
 func (w *work) resolveFormat(past *state.Past) error {
 	if past.Origin.Settings["format"] == "ndjson" && !w.formatGiven { // the state file overrides the input's extension
-		w.options.Format, w.settings["format"] = submit.FormatNDJSON, "ndjson"
+		w.options.Format, w.formatName = submit.FormatNDJSON, "ndjson"
 	}
 	legacy := past.Origin.Settings["format"] == "auto"
 	auto := w.options.Format == submit.FormatAuto
@@ -34,11 +34,11 @@ func (w *work) resolveFormat(past *state.Past) error {
 	w.options.Format = detected
 	switch {
 	case legacy:
-		w.settings["format"], w.target.LegacyHash = "auto", true
+		w.formatName, w.target.LegacyHash = "auto", true
 	case detected == submit.FormatLines:
-		w.settings["format"] = "lines"
+		w.formatName = "lines"
 	default:
-		w.settings["format"] = "ndjson"
+		w.formatName = "ndjson"
 	}
 	return nil
 }

@@ -69,16 +69,6 @@ func (f *inputFlags) apply(w *work) (faults []error) {
 	if f.payload != nil {
 		faults = append(faults, w.usePayload(*f.payload))
 	}
-	// The delimiter and the header line need not be stored in the state file's settings, because
-	// its checksum of the input covers them.
-	if f.raw {
-		w.settings["raw"] = "true"
-	}
-	for name, column := range map[string]string{"id-column": f.table.IDColumn, "queue-column": f.table.QueueColumn} {
-		if column != "" {
-			w.settings[name] = column
-		}
-	}
 	return faults
 }
 
@@ -94,7 +84,7 @@ func (w *work) usePayload(text string) error {
 	if !template.UsesColumns() {
 		w.say("warning: --payload has no ${column}, so all jobs get the same payload; in a shell, put the template in single quotes")
 	}
-	w.options.Input.Table.Payload, w.settings["payload"] = template, template.String()
+	w.options.Input.Table.Payload = template
 	return nil
 }
 

@@ -35,9 +35,7 @@ func (w *work) openState() (*state.Journal, error) {
 // that a framework refuses. The lanes decide what such a run sends again, and the ids play no part in that.
 func (w *work) allowRandomIDs(past *state.Past) {
 	onlyFrameworks := !slices.ContainsFunc(w.to, func(spec string) bool { return !target.HasFramework([]string{spec}) })
-	if onlyFrameworks && w.ids == "never" && past.Origin.Settings["ids"] == "auto" {
-		w.settings["ids"] = "auto"
-	}
+	w.droppedIDs = onlyFrameworks && w.ids == "never" && past.Origin.Settings["ids"] == "auto"
 }
 
 // checkInput verifies that the input begins with the lines that earlier runs processed.
@@ -62,7 +60,7 @@ func (w *work) checkInput(past *state.Past) error {
 }
 
 func (w *work) origin(parts []target.Part) state.Origin {
-	o := state.Origin{Settings: w.settings}
+	o := state.Origin{Settings: w.settings()}
 	for _, p := range parts {
 		o.Targets = append(o.Targets, state.Place{Name: p.Name, Mark: p.Mark})
 	}

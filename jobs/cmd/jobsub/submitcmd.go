@@ -6,7 +6,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -148,16 +147,7 @@ func (w *work) prepare(c *cobra.Command, f *submitFlags, args []string) (err err
 	}
 	faults = append(faults, w.checkReportPath())
 	o.IDPrefix = name + ":"
-	w.settings = map[string]string{"format": f.format, "queue": f.queue, "ids": w.ids}
-	if f.replace {
-		w.settings["replace"] = "true"
-	}
-	if f.fromLine > 1 {
-		w.settings["from-line"] = strconv.FormatInt(f.fromLine, 10)
-	}
-	if w.ids == "always" {
-		w.settings["name"] = name // generated ids contain the file's name
-	}
+	w.formatName = f.format
 	err = errors.Join(append(faults, f.input.apply(w)...)...)
 	if err == nil && len(args) == 0 && isDevice(w.in) {
 		w.say("reading jobs from standard input")

@@ -25,18 +25,19 @@ const readBackTimeout = 10 * time.Minute
 type work struct {
 	std
 	flags
-	target   target.Options
-	options  submit.Options
-	in       io.Reader
-	bytes    int64 // size of the input; 0 = unknown
-	jobs     int64 // number of jobs in the input; 0 = unknown
-	verify   bool
-	wait     bool
-	exact    bool              // verification fails if the target also holds jobs from other sources
-	resume   string            // path of the state file; empty = none
-	input    string            // path of the input file; empty for standard input
-	settings map[string]string // options that must match those recorded in the state file
+	target  target.Options
+	options submit.Options
+	in      io.Reader
+	bytes   int64 // size of the input; 0 = unknown
+	jobs    int64 // number of jobs in the input; 0 = unknown
+	verify  bool
+	wait    bool
+	exact   bool   // verification fails if the target also holds jobs from other sources
+	resume  string // path of the state file; empty = none
+	input   string // path of the input file; empty for standard input
 
+	formatName  string        // the format as the state file stores it
+	droppedIDs  bool          // --ids never continues a state that has --ids auto
 	formatGiven bool          // --format is on the command line
 	skipCorrupt bool          // corrupt lines do not affect the exit code
 	corrupted   map[error]int // number of corrupt lines, by innermost error

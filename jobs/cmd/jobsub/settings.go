@@ -1,0 +1,91 @@
+package main
+
+import (
+	"strconv"
+	"strings"
+)
+
+// resumeRule says whether an option may differ between the runs of one state file.
+type resumeRule struct {
+	mustMatch bool
+	// setting returns the value that the state stores under the option's name, or "" to store nothing.
+	// It is nil if the option is free, or if another part of the state covers it.
+	setting func(*work) string
+}
+
+var (
+	free       = resumeRule{}
+	inTargets  = resumeRule{mustMatch: true} // the state lists the targets
+	inChecksum = resumeRule{mustMatch: true} // another value changes the state's checksum of the input
+)
+
+func inSettings(setting func(*work) string) resumeRule {
+	return resumeRule{mustMatch: true, setting: setting}
+}
+
+// fileName is the key of resumeRules for the argument FILE.
+const fileName = "name"
+
+// resumeRules has every flag of submit. A flag must match if it changes which lines are jobs, or what job
+// a line becomes. A new one must store nothing by default, or released states would no longer match. The
+// table is read-only.
+var resumeRules = map[string]resumeRule{
+	"to":          inTargets,
+	"delimiter":   inChecksum,
+	"header-line": inChecksum,
+
+	"format":       inSettings(func(w *work) string { return w.formatName }),
+	"queue":        inSettings(func(w *work) string { return w.options.Queue }),
+	"id-column":    inSettings(func(w *work) string { return w.options.Input.Table.IDColumn }),
+	"queue-column": inSettings(func(w *work) string { return w.options.Input.Table.QueueColumn }),
+	"raw":          inSettings(func(w *work) string { return onlyIf(w.options.Input.Raw, "true") }),
+	"replace":      inSettings(func(w *work) string { return onlyIf(w.target.Replace, "true") }),
+	"from-line": inSettings(func(w *work) string {
+		return onlyIf(w.options.FromLine > 1, strconv.FormatInt(w.options.FromLine, 10))
+	}),
+	"payload": inSettings(func(w *work) string {
+		if w.options.Input.Table.Payload == nil {
+			return ""
+		}
+		return w.options.Input.Table.Payload.String()
+	}),
+	"ids": inSettings(func(w *work) string {
+		if w.droppedIDs {
+			return "auto"
+		}
+		return w.ids
+	}),
+	fileName: inSettings(func(w *work) string { // generated ids contain it
+		return onlyIf(w.ids == "always", strings.TrimSuffix(w.options.IDPrefix, ":"))
+	}),
+
+	// These can make a corrupt record valid, which a later run then sends.
+	"encoding": free, "max-line": free,
+
+	"drain": free, "dry-run": free, "failover": free, "idempotent": free, "json": free, "limit": free,
+	"max-backlog": free, "max-outage": free, "maybe": free, "no-retry": free, "quiet": free, "rate": free,
+	"replicas": free, "report": free, "resume": free, "retries": free, "skip-corrupt": free, "strict": free,
+	"verify": free, "wait": free, "window": free,
+}
+
+func onlyIf(condition bool, value string) string {
+	if condition {
+		return value
+	}
+	return ""
+}
+
+// settings returns the options of this run as a state file stores them.
+func (w *work) settings() map[string]string {
+	settings := map[string]string{}
+	for name, rule := range resumeRules {
+		if rule.setting == nil {
+			continue
+		}
+		value := rule.setting(w)
+		if value != "" {
+			settings[name] = value
+		}
+	}
+	return settings
+}

@@ -1,0 +1,59 @@
+package main
+
+import (
+	"maps"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
+	"github.com/fdengine/fullduplex/jobs/state"
+)
+
+// flagNames is generic, so that the module need not import the package of cobra's flags.
+func flagNames[Flag any](visitAll func(func(*Flag))) (names []string) {
+	visitAll(func(f *Flag) { names = append(names, reflect.ValueOf(f).Elem().FieldByName("Name").String()) })
+	return names
+}
+
+func TestEveryFlagOfSubmitHasAResumeRule(t *testing.T) {
+	names := append(flagNames(submitCommand(std{}, new(int)).Flags().VisitAll), fileName)
+	require.ElementsMatch(t, names, slices.Collect(maps.Keys(resumeRules)), "mark each flag in resumeRules as must-match or free")
+}
+
+func TestResumeRefusesAChangeOfEachMustMatchFlag(t *testing.T) {
+	t.Parallel()
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	to := "redis://" + s.Addr() + "?sidekiq=default&task=T"
+	in, path := namedFile(t, "in.csv", "a,b\nc,d\ne,f\ng,h\n"), filepath.Join(t.TempDir(), "state")
+	args := []string{"submit", "--to", to, "--resume", path, in}
+	code, _, errs := jobsub("", append(args, "--limit", "1")...)
+	require.Zero(t, code, errs)
+	past, err := state.Load(path)
+	require.NoError(t, err)
+	require.Equal(t, map[string]string{"format": "csv", "queue": "default", "ids": "auto"}, past.Origin.Settings, "as released")
+
+	changes := map[string]string{
+		"to": "--to " + to + "2", "delimiter": "--delimiter ;", "header-line": "--header-line 2", "format": "--format tsv",
+		"queue": "--queue q", "id-column": "--id-column a", "queue-column": "--queue-column a", "raw": "--raw", "replace": "--replace",
+		"from-line": "--from-line 2", "payload": `--payload "${a}"`, "ids": "--ids always", fileName: "--ids always",
+	}
+	for name, rule := range resumeRules {
+		if !rule.mustMatch {
+			continue
+		}
+		require.Contains(t, changes, name)
+		for _, mode := range []string{"--quiet", "--dry-run"} {
+			code, _, errs := jobsub("", slices.Concat(args, strings.Fields(changes[name]), []string{mode})...)
+			require.Equal(t, exitFailed, code, name)
+			if rule.setting != nil {
+				require.Regexp(t, "was begun with "+name+" |--"+name+" ", errs)
+			}
+		}
+	}
+	require.Equal(t, 1, s.Int("LLEN", "queue:default"))
+}
