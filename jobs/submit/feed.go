@@ -87,9 +87,10 @@ func startFeed(in io.Reader, o Options, landed *state.Set, parsed *atomic.Int64)
 	l := newReader(in, o, o.Journal != nil)
 	if o.Journal != nil {
 		f.items, f.bytes, f.fullBatches = syncedItems, syncedBytes, true
-		if o.Rate > 0 { // limit a batch to a tenth of a second's worth of jobs
-			f.items = max(1, min(f.items, int(o.Rate/10)))
-		}
+	}
+	checksBatches := o.Journal != nil || o.MaxBacklog != nil
+	if checksBatches && o.Rate > 0 { // limit a batch to a tenth of a second's worth of jobs
+		f.items = max(1, min(f.items, int(o.Rate/10)))
 	}
 	if o.MaxBacklog != nil { // the backlog is checked between batches
 		f.items = min(f.items, o.Window)
