@@ -14,29 +14,16 @@ import (
 // ErrNoJobs means that the input is not in the expected format. None of it was submitted.
 var ErrNoJobs = errors.New("the input cannot be read as jobs")
 
-// archiveMagic lists the magic numbers of compressed files and archives. It is read-only.
-var archiveMagic = []struct{ head, is string }{
-	{"\x1f\x8b", "gzip data"},
-	{"\x28\xb5\x2f\xfd", "zstd data"},
-	{"\xfd7zXZ\x00", "xz data"},
-	{"PK\x03\x04", "a zip archive, or a spreadsheet workbook"},
-}
-
 // arrayStart matches the start of a JSON array of objects. A leading [ is not enough, because log
 // lines may start with one too.
 var arrayStart = regexp.MustCompile(`^\[\s*(\{|$)`) // read-only
 
 // checkFormat returns an ErrNoJobs that names the actual format if the input is clearly not in format
 // f. Splitting such an input into lines would submit fragments of jobs. line is the first non-blank
-// line, or only its beginning if whole is false.
-func checkFormat(line []byte, whole bool, f Format) error {
-	for _, p := range archiveMagic {
-		if bytes.HasPrefix(line, []byte(p.head)) {
-			return fmt.Errorf("%w: it is %s; unpack or export it to a text file first", ErrNoJobs, p.is)
-		}
-	}
-	if utf16(line) {
-		return fmt.Errorf("%w: it is UTF-16, as some Windows programs save text; want UTF-8 (convert with iconv -f UTF-16 -t UTF-8)", ErrNoJobs)
+// line, or only its beginning if whole is false. head is the start of the input.
+func checkFormat(head, line []byte, whole bool, f Format) error {
+	if err := checkEncoding(line, 0); err != nil {
+		return err
 	}
 	text := trim(line)
 	switch {
@@ -44,6 +31,8 @@ func checkFormat(line []byte, whole bool, f Format) error {
 		return nil
 	case arrayStart.Match(text):
 		return fmt.Errorf("%w: it is a JSON array; want one object per line (convert with jq -c '.[]'), or --format json", ErrNoJobs)
+	case !bytes.HasPrefix(text, []byte("{")) && countControls(head, 0)+countControls(line, 0) > 0:
+		return errBinary
 	case !bytes.HasPrefix(text, []byte("{")):
 		return fmt.Errorf("%w: its first line is not a JSON object: %.40q; want NDJSON, or --format lines, which makes "+
 			"each line the payload of a job, or --format csv for a table", ErrNoJobs, text)
@@ -63,6 +52,18 @@ func checkFormat(line []byte, whole bool, f Format) error {
 		}
 	}
 	return nil
+}
+
+// checkEncoding returns an ErrNoJobs if text is the start of a known binary format, or of UTF-16.
+// delimiter is that of a table, or 0.
+func checkEncoding(text []byte, delimiter byte) error {
+	if err := checkSignature(text, delimiter); err != nil || !utf16(text) {
+		return err
+	}
+	if bytes.HasPrefix(text[2:], []byte{0, 0}) { // a small 32-bit number, such as a length
+		return errBinary
+	}
+	return fmt.Errorf("%w: it is UTF-16, as some Windows programs save text; want UTF-8 (convert with iconv -f UTF-16 -t UTF-8)", ErrNoJobs)
 }
 
 // utf16 reports whether text looks like UTF-16: it starts with a UTF-16 byte order mark, or exactly

@@ -117,15 +117,16 @@ func (p *parser) parse(line []byte, number int64) (job Job, ok bool, err error) 
 	return job, true, nil
 }
 
-// checkFirst refuses an input whose first record shows that it has another format.
-func (p *parser) checkFirst(r records.Record) error {
+// checkFirst refuses an input whose first record shows that it has another format. head is the
+// start of the input.
+func (p *parser) checkFirst(head []byte, r records.Record) error {
 	switch {
 	case p.raw && p.json.Validate(r.Data) == nil:
 		return nil
 	case p.format == FormatJSON && bytes.HasPrefix(r.Data, []byte("{")):
-		return checkFormat(r.Data, true, FormatNDJSON)
+		return checkFormat(head, r.Data, true, FormatNDJSON)
 	}
-	return checkFormat(r.Data, r.Err == nil, p.format)
+	return checkFormat(head, r.Data, r.Err == nil, p.format)
 }
 
 // utf8BOM is the UTF-8 byte order mark. Concatenated files can have one at the start of any line.

@@ -28,6 +28,7 @@ func CheckInput(in io.Reader, past *state.Past) error { return Options{}.CheckIn
 
 // CheckInput is like the function [CheckInput] for an input that is read with these options.
 func (o Options) CheckInput(in io.Reader, past *state.Past) error {
+	o.Past = past
 	l := newSource(in, o.withDefaults(), true)
 	for l.n < past.Sent {
 		switch _, err := l.next(); {

@@ -2,6 +2,7 @@ package submit
 
 import (
 	"bufio"
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -35,8 +36,9 @@ type Table struct {
 type source struct {
 	o       Options
 	in      io.Reader
+	head    []byte         // the start of the input; the first call of next sets it and one of the readers
 	lines   *lines         // reader for the line formats
-	records records.Reader // reader for CSV, TSV and JSON; opened by the first call of next
+	records records.Reader // reader for CSV, TSV and JSON
 	n       int64          // number of the last record
 	sum     uint64         // checksum of the input through record n
 	noSum   bool           // sum is not needed
@@ -46,22 +48,17 @@ type source struct {
 // newSource returns a source without reading from in. Its checksum is valid only
 // if checksum is true.
 func newSource(in io.Reader, o Options, checksum bool) *source {
-	s := &source{o: o, in: in, noSum: !checksum}
-	if o.Format <= FormatAuto {
-		if !o.Input.KeepCR {
-			in = newCRLines(in, o.MaxLine)
-		}
-		s.lines = newLines(in, o.MaxLine)
-		if checksum {
-			s.lines.sum = xxhash.New()
-		}
-	}
-	return s
+	return &source{o: o, in: in, noSum: !checksum}
 }
 
 // next returns a record, or the error that ends the input. An error leaves the record count and the
 // checksum unchanged, so a run on a truncated file can be resumed with a complete copy.
 func (s *source) next() (r records.Record, err error) {
+	if s.lines == nil && s.records == nil {
+		if err := s.open(); err != nil {
+			return r, err
+		}
+	}
 	if s.lines != nil {
 		if r.Data, r.Number, err = s.lines.next(); errors.Is(err, ErrLineTooLong) {
 			r.Err, err = err, nil
@@ -69,7 +66,7 @@ func (s *source) next() (r records.Record, err error) {
 		if s.lines.sum != nil {
 			r.Sum = s.lines.sum.Sum64()
 		}
-	} else if err = s.open(); err == nil {
+	} else {
 		r, err = s.records.Next()
 	}
 	if err == nil {
@@ -78,18 +75,41 @@ func (s *source) next() (r records.Record, err error) {
 	return r, err
 }
 
-func (s *source) open() (err error) {
-	if s.records != nil {
-		return nil
+// resumed reports whether an earlier run has read the start of the input.
+func (s *source) resumed() bool { return s.o.Past != nil && s.o.Past.Sent > 0 }
+
+// minHead is the number of bytes that a table or a JSON input must yield before a read error, for that
+// error to have a line.
+const minHead = 6
+
+// hasEnough reports whether the first record may be complete in head.
+func (s *source) hasEnough(head []byte) bool {
+	if s.o.Format == FormatJSON {
+		return len(head) >= minHead
 	}
-	in := bufio.NewReader(s.in)
-	head, err := in.Peek(6)
-	if err != nil && err != io.EOF {
+	return bytes.ContainsAny(head, "\r\n")
+}
+
+// open checks that the input is text, and creates the reader for its format.
+func (s *source) open() (err error) {
+	s.head, s.in, err = readHead(s.in, s.hasEnough)
+	unreadable := err != nil && err != io.EOF && len(s.head) < minHead
+	switch {
+	case s.o.Format <= FormatAuto:
+		return s.openLines()
+	case unreadable:
 		return fmt.Errorf("%w: %w", ErrNoJobs, err)
 	}
-	if err := checkFormat(head, false, FormatLines); err != nil {
-		return err
+	delimiter := s.o.Input.Table.Delimiter
+	if !s.resumed() {
+		if err := checkEncoding(s.head, delimiter); err != nil {
+			return err
+		}
+		if isBinary(s.head, delimiter) {
+			return errBinary
+		}
 	}
+	in := bufio.NewReader(s.in)
 	for range 2 { // some tools add a BOM to a file that has one
 		(&lines{r: in}).dropBOM()
 	}
@@ -97,6 +117,28 @@ func (s *source) open() (err error) {
 		s.records = records.NewJSON(in, s.o.MaxLine)
 		return nil
 	}
+	return s.openTable(in)
+}
+
+// openLines refuses only known formats, since a line may be a binary payload.
+func (s *source) openLines() error {
+	if !s.resumed() {
+		if err := checkSignature(s.head, 0); err != nil {
+			return err
+		}
+	}
+	in := s.in
+	if !s.o.Input.KeepCR {
+		in = newCRLines(in, s.o.MaxLine)
+	}
+	s.lines = newLines(in, s.o.MaxLine)
+	if !s.noSum {
+		s.lines.sum = xxhash.New()
+	}
+	return nil
+}
+
+func (s *source) openTable(in io.Reader) (err error) {
 	t, resumed := s.o.Input.Table, s.o.Past != nil && !s.o.Past.Fresh
 	var payload records.Binder
 	if t.Payload != nil {
@@ -108,10 +150,15 @@ func (s *source) open() (err error) {
 		FromLine: s.o.FromLine, Resumable: s.o.Journal != nil || resumed,
 		NoSum: s.noSum, Limit: s.o.MaxLine, Notice: s.notice,
 	})
-	if err != nil && err != io.EOF {
-		return fmt.Errorf("%w: %w", ErrNoJobs, err)
+	if err == nil || err == io.EOF {
+		return err
 	}
-	return err
+	// The advice in err would make jobs of binary data.
+	notText := errors.Is(err, records.ErrEncoding) && countControls(s.head, t.Delimiter) > 0
+	if notText || bytes.Count(s.head, []byte{0}) > len(s.head)/32 {
+		return errBinary
+	}
+	return fmt.Errorf("%w: %w", ErrNoJobs, err)
 }
 
 func (s *source) notice(text string) { s.notices = append(s.notices, text) }

@@ -13,10 +13,12 @@ import (
 	"unicode/utf8"
 )
 
+// ErrEncoding matches the error for a row or a header that is not UTF-8.
+var ErrEncoding = errors.New("not valid UTF-8: save the file as UTF-8, or use --encoding windows-1252")
+
 var (
-	errRagged   = errors.New("wrong number of fields")
-	errEncoding = errors.New("not valid UTF-8: save the file as UTF-8, or use --encoding windows-1252")
-	errNoID     = errors.New("the id is empty")
+	errRagged = errors.New("wrong number of fields")
+	errNoID   = errors.New("the id is empty")
 )
 
 // Encoder appends the JSON for a row whose cells are valid UTF-8. An error makes the row corrupt.
@@ -287,7 +289,7 @@ func (t *table) decode() error {
 	case t.err != nil || !t.o.Windows1252 && !slices.ContainsFunc(t.fields, func(f []byte) bool { return !utf8.Valid(f) }):
 		return t.err
 	case !t.o.Windows1252:
-		return errEncoding
+		return ErrEncoding
 	}
 	out := t.decoded[:0]
 	for i, field := range t.fields {
