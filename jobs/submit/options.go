@@ -95,6 +95,9 @@ func (o Options) Validate() error {
 	bound("MaxLine", int64(o.MaxLine), 1, 256<<20)
 	bound("FromLine", o.FromLine, 1, 1<<62)
 	bound("Input.Table.HeaderLine", o.Input.Table.HeaderLine, 1, 1<<62)
+	if _, err := o.Input.Table.columns(); err != nil {
+		errs = append(errs, fmt.Errorf("Input.Table.Columns is %q: %w", o.Input.Table.Columns, err))
+	}
 	bound("Limit", o.Limit, 1, math.MaxInt64)
 	bound("Window", int64(o.Window), 1, 1<<20)
 	if o.MaxBacklog != nil {

@@ -19,17 +19,32 @@ type Input struct {
 	Raw        bool  // each JSON value is a payload instead of a job object
 	Scheduling bool  // the target supports Job.Schedule; otherwise a job that has one is corrupt
 	KeepCR     bool  // a lone CR never ends a line, even in an input without LF
+	// Redetect finds the header of a resumed table as a first run does. By default ids count as column
+	// names there, as they did in earlier versions. Set it if Options.CheckInput fails without it.
+	Redetect bool
 }
 
 // Table configures FormatCSV and FormatTSV.
 type Table struct {
 	Delimiter   byte   // default: detected among comma, semicolon, tab and |
 	HeaderLine  int64  // line of the column names, from 1; default: detected
+	Columns     string // comma-separated names for a table without a header; excludes HeaderLine
 	IDColumn    string // column that supplies the id of each job; default none
 	QueueColumn string // column that supplies the queue of each job; default none
 	Windows1252 bool   // the text is Windows-1252 instead of UTF-8
 
 	Payload *rowtemplate.Template // builds each payload; default: an object of the row's strings
+}
+
+// columns returns the names in t.Columns, or nil if there are none.
+func (t Table) columns() ([]string, error) {
+	switch {
+	case t.Columns == "":
+		return nil, nil
+	case t.HeaderLine != 0:
+		return nil, errors.New("want no HeaderLine with Columns")
+	}
+	return records.SplitColumns(t.Columns)
 }
 
 // source splits an input of any format into numbered records: lines, rows or array elements.
@@ -138,16 +153,21 @@ func (s *source) openLines() error {
 	return nil
 }
 
-func (s *source) openTable(in io.Reader) (err error) {
+func (s *source) openTable(in io.Reader) error {
 	t, resumed := s.o.Input.Table, s.o.Past != nil && !s.o.Past.Fresh
 	var payload records.Binder
 	if t.Payload != nil {
 		payload = t.Payload.Bind
 	}
+	columns, err := t.columns()
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrNoJobs, err)
+	}
 	s.records, err = records.NewTable(in, records.TableOptions{
-		Delimiter: t.Delimiter, PreferTab: s.o.Format == FormatTSV, HeaderLine: t.HeaderLine,
+		Delimiter: t.Delimiter, PreferTab: s.o.Format == FormatTSV, HeaderLine: t.HeaderLine, Columns: columns,
 		IDColumn: t.IDColumn, QueueColumn: t.QueueColumn, Windows1252: t.Windows1252, Payload: payload,
 		FromLine: s.o.FromLine, Resumable: s.o.Journal != nil || resumed,
+		Resumed: s.resumed(), KeepDetection: s.resumed() && !s.o.Input.Redetect,
 		NoSum: s.noSum, Limit: s.o.MaxLine, Notice: s.notice,
 	})
 	if err == nil || err == io.EOF {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/fdengine/fullduplex/jobs/internal/records"
 	"github.com/fdengine/fullduplex/jobs/internal/rowtemplate"
 	"github.com/fdengine/fullduplex/jobs/submit"
 )
@@ -30,6 +31,7 @@ func (f *inputFlags) add(c *cobra.Command) {
 	fs := c.Flags()
 	fs.StringVar(&f.delimiter, "delimiter", "", "field separator of a table: one ASCII `CHARACTER`, or tab; detected by default")
 	fs.Int64Var(&f.table.HeaderLine, "header-line", 0, "line `N` of a table has the column names; detected by default")
+	fs.StringVar(&f.table.Columns, "columns", "", "comma-separated `NAMES` of the columns of a table that has no header")
 	fs.StringVar(&f.table.IDColumn, "id-column", "", "take job ids from the table column `NAME`")
 	fs.StringVar(&f.table.QueueColumn, "queue-column", "", "take queue names from the table column `NAME`")
 	fs.StringVar(&f.encoding, "encoding", "utf-8", "encoding of a table without a byte order mark: utf-8 or windows-1252")
@@ -41,7 +43,7 @@ func (f *inputFlags) add(c *cobra.Command) {
 }
 
 // apply validates the flags and copies them to w, whose format is already chosen.
-func (f *inputFlags) apply(w *work) (faults []error) {
+func (f *inputFlags) apply(c *cobra.Command, w *work) (faults []error) {
 	bad := func(format string, args ...any) { faults = append(faults, fmt.Errorf(format, args...)) }
 	switch d := f.delimiter; {
 	case d == "tab" || d == `\t`:
@@ -61,9 +63,19 @@ func (f *inputFlags) apply(w *work) (faults []error) {
 	if f.table.HeaderLine < 0 {
 		bad("--header-line is %d: want at least 1", f.table.HeaderLine)
 	}
+	if c.Flags().Changed("columns") {
+		names, err := records.SplitColumns(f.table.Columns)
+		if err != nil {
+			bad("--columns is %q: %w", f.table.Columns, err)
+		}
+		if c.Flags().Changed("header-line") {
+			bad("--columns and --header-line are both given: want --columns only for a table without a header")
+		}
+		f.table.Columns = strings.Join(names, ",")
+	}
 	o := &w.options
 	if f.table != (submit.Table{}) && o.Format != submit.FormatCSV && o.Format != submit.FormatTSV {
-		bad("--delimiter, --header-line, --id-column, --queue-column and --encoding need --format csv or tsv")
+		bad("--delimiter, --header-line, --columns, --id-column, --queue-column and --encoding need --format csv or tsv")
 	}
 	o.Input.Table, o.Input.Raw = f.table, f.raw
 	if f.payload != nil {
@@ -98,11 +110,15 @@ func (w *work) reopen() (io.ReadCloser, error) {
 }
 
 // formatByName returns the format to use without --format, based on the file's extension. A file
-// that starts like NDJSON is NDJSON whatever its extension.
-func (w *work) formatByName() string {
+// that starts like NDJSON is NDJSON whatever its extension, unless it is headerless: that is a table, whose
+// first cell may be JSON.
+func (w *work) formatByName(headerless bool) string {
 	ext := filepath.Ext(strings.TrimSuffix(strings.ToLower(w.input), ".gz"))
 	if ext != ".csv" && ext != ".tsv" && ext != ".json" || !isFile(w.input) {
 		return "ndjson"
+	}
+	if headerless {
+		return ext[1:]
 	}
 	in, err := w.reopen()
 	if err != nil {

@@ -26,7 +26,8 @@ func (w *work) openState() (*state.Journal, error) {
 	w.target.Mark, w.target.Evidence = j.Past().Mark, j.Evidence()
 	w.target.ReadBack = true // a later run may want to verify, or to look for jobs in doubt
 	if err := errors.Join(w.resolveFormat(j.Past()), w.checkInput(j.Past())); err != nil {
-		return nil, errors.Join(err, j.Close())
+		otherOptions := j.Past().Matches(w.resume, state.Origin{Settings: w.settings(), Targets: j.Past().Origin.Targets})
+		return nil, errors.Join(otherOptions, err, j.Close())
 	}
 	return j, nil
 }
@@ -38,25 +39,32 @@ func (w *work) allowRandomIDs(past *state.Past) {
 	w.droppedIDs = onlyFrameworks && w.ids == "never" && past.Origin.Settings["ids"] == "auto"
 }
 
-// checkInput verifies that the input begins with the lines that earlier runs processed.
+// checkInput verifies that the input begins with the lines that earlier runs processed. A state does not
+// record how its version split lines or found the header, so its checksum decides between the ways.
 func (w *work) checkInput(past *state.Past) error {
+	err := w.checkInputAs(w.options, past)
+	if err == nil {
+		return nil
+	}
+	other := w.options
+	other.Input.KeepCR, other.Input.Redetect = true, true // each format has only one of these choices
+	if w.checkInputAs(other, past) == nil {
+		w.options = other
+		return nil
+	}
+	if errors.Is(err, submit.ErrOtherInput) {
+		return fmt.Errorf("%s belongs to another input than %s, or lines that were already read have changed "+
+			"(restore them, and submit corrections from a separate file): %w", w.resume, w.input, err)
+	}
+	return err
+}
+
+func (w *work) checkInputAs(o submit.Options, past *state.Past) error {
 	f, err := w.reopen()
 	if err != nil {
 		return err
 	}
-	err = w.options.CheckInput(f, past)
-	if errors.Is(err, submit.ErrOtherInput) && !w.options.Input.KeepCR {
-		// The state may come from a version that never split lines at CR.
-		w.options.Input.KeepCR = true
-		if w.checkInput(past) == nil {
-			err = nil
-		}
-	}
-	if errors.Is(err, submit.ErrOtherInput) {
-		err = fmt.Errorf("%s belongs to another input than %s, or lines that were already read have changed "+
-			"(restore them, and submit corrections from a separate file): %w", w.resume, w.input, err)
-	}
-	return errors.Join(err, f.Close())
+	return errors.Join(o.CheckInput(f, past), f.Close())
 }
 
 func (w *work) origin(parts []target.Part) state.Origin {

@@ -86,7 +86,8 @@ func (w *work) prepare(c *cobra.Command, f *submitFlags, args []string) (err err
 	}
 	o.Input.Scheduling, o.Notice = target.TakesSchedule(w.to), func(text string) { w.say("%s", text) }
 	w.formatGiven = c.Flags().Changed("format")
-	if named := w.formatByName(); !w.formatGiven {
+	named := w.formatByName(f.input.table.Columns != "")
+	if !w.formatGiven {
 		f.format = named
 	} else if f.format == "auto" && named != "ndjson" {
 		w.say("--format auto reads this file line by line; omit the option to read it as %s", named)
@@ -148,7 +149,7 @@ func (w *work) prepare(c *cobra.Command, f *submitFlags, args []string) (err err
 	faults = append(faults, w.checkReportPath())
 	o.IDPrefix = name + ":"
 	w.formatName = f.format
-	err = errors.Join(append(faults, f.input.apply(w)...)...)
+	err = errors.Join(append(faults, f.input.apply(c, w)...)...)
 	if err == nil && len(args) == 0 && isDevice(w.in) {
 		w.say("reading jobs from standard input")
 	}

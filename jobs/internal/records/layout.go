@@ -17,16 +17,50 @@ const (
 	sampleBytes = 1 << 20
 )
 
-// These read-only patterns match a "sep=" line, which declares the delimiter, and a numeric value.
-var (
-	sepLine = regexp.MustCompile(`^"?(?i:sep)=([\t[:punct:]])["\t,;\r\n]`)
-	numeric = regexp.MustCompile(`^[-+]?[0-9][-0-9.,:/ ]*$`) // a number, date or time
-)
+// sepLine matches a "sep=" line, which declares the delimiter. It is read-only.
+var sepLine = regexp.MustCompile(`^"?(?i:sep)=([\t[:punct:]])["\t,;\r\n]`)
+
+// sampler lets the start of an input be read several times.
+type sampler struct {
+	in, rest io.Reader
+	head     bytes.Buffer
+}
+
+func newSampler(in io.Reader) *sampler {
+	s := &sampler{in: in}
+	s.rest = io.TeeReader(io.LimitReader(in, sampleBytes), &s.head)
+	return s
+}
+
+// rewind returns a reader of the first sampleBytes.
+func (s *sampler) rewind() io.Reader { return io.MultiReader(bytes.NewReader(s.head.Bytes()), s.rest) }
+
+// all ends the sampling, and returns a reader of the whole input.
+func (s *sampler) all() io.Reader { return io.MultiReader(&s.head, s.in) }
+
+// candidates returns the first line after any "sep=" line, and the possible delimiters. given is the
+// user's choice, or 0.
+func (s *sampler) candidates(given byte) (first int64, delimiters []byte) {
+	first, delimiters = 1, []byte(",;\t|")
+	start, _ := bufio.NewReader(s.rewind()).Peek(7) // a read error recurs when the rows are read
+	if m := sepLine.FindSubmatch(start); m != nil {
+		first, delimiters = 2, m[1]
+	}
+	if given != 0 {
+		delimiters = []byte{given}
+	}
+	return first, delimiters
+}
+
+func ambiguousDelimiter(a, b byte) error {
+	return fmt.Errorf("the delimiter may be %q or %q: choose one with --delimiter", a, b)
+}
 
 // sampleRow is a non-empty row in the sample used for layout detection.
 type sampleRow struct {
 	line     int64
 	values   []string // trimmed, without the blank ones at the end
+	fields   int      // including those blank ones
 	split    bool     // the row is well-formed and has at least one delimiter
 	afterGap bool     // an empty row precedes it
 }
@@ -53,23 +87,14 @@ func (o *TableOptions) detectLayout(in io.Reader) (io.Reader, []sampleRow, error
 	if o.Delimiter != 0 && o.HeaderLine != 0 {
 		return in, nil, nil
 	}
-	var head bytes.Buffer
-	rest := io.TeeReader(io.LimitReader(in, sampleBytes), &head)
-	rewind := func() io.Reader { return io.MultiReader(bytes.NewReader(head.Bytes()), rest) }
-
-	first, candidates := max(o.HeaderLine, 1), []byte(",;\t|")
-	start, _ := bufio.NewReader(rewind()).Peek(7) // a read error recurs when the rows are read
-	if m := sepLine.FindSubmatch(start); m != nil {
-		first, candidates = max(first, 2), m[1]
-	}
-	if o.Delimiter != 0 {
-		candidates = []byte{o.Delimiter}
-	}
+	s := newSampler(in)
+	first, candidates := s.candidates(o.Delimiter)
+	first = max(first, o.HeaderLine)
 	var best []sampleRow
 	var rival byte
 	top, anySplit := -1, false
 	for _, d := range candidates {
-		sample := readSample(rewind(), d, first)
+		sample := readSample(s.rewind(), d, first)
 		n := score(sample)
 		if o.HeaderLine != 0 && n > 0 && !sample[0].split {
 			n = 0
@@ -83,11 +108,16 @@ func (o *TableOptions) detectLayout(in io.Reader) (io.Reader, []sampleRow, error
 		}
 	}
 	if rival != 0 {
-		return nil, nil, fmt.Errorf("the delimiter may be %q or %q: choose one with --delimiter", o.Delimiter, rival)
+		return nil, nil, ambiguousDelimiter(o.Delimiter, rival)
 	}
 	if o.HeaderLine == 0 && len(best) > 0 {
 		column := cmp.Or(o.IDColumn, o.QueueColumn)
-		header, doubt := findHeader(best, column)
+		header, doubt := withIDs.findHeader(best, column)
+		if o.KeepDetection {
+			if kept, keptDoubt := withoutIDs.findHeader(best, column); keptDoubt == "" {
+				header, doubt = kept, ""
+			}
+		}
 		i := slices.IndexFunc(best, func(r sampleRow) bool { return r.has(column) })
 		if i >= 0 && doubt == "" && !header.has(column) && !isGenerated(column) {
 			doubt = fmt.Sprintf("line %d has no column %q, but line %d has", header.line, column, best[i].line)
@@ -96,7 +126,8 @@ func (o *TableOptions) detectLayout(in io.Reader) (io.Reader, []sampleRow, error
 			doubt = "it has one field, and some rows have several"
 		}
 		if doubt != "" {
-			return nil, nil, fmt.Errorf("cannot tell whether line %d (%.60q) is the header: %s; give the line of the column names with --header-line",
+			return nil, nil, fmt.Errorf("cannot tell whether line %d (%.60q) is the header: %s; "+
+				"if the table has no header, name its columns with --columns, such as --columns id,email; otherwise give the line of the column names with --header-line",
 				header.line, strings.Join(header.values, string(o.Delimiter)), doubt)
 		}
 		first = header.line
@@ -107,7 +138,7 @@ func (o *TableOptions) detectLayout(in io.Reader) (io.Reader, []sampleRow, error
 		}
 	}
 	o.HeaderLine = first
-	return io.MultiReader(&head, in), best, nil
+	return s.all(), best, nil
 }
 
 func readSample(in io.Reader, delimiter byte, first int64) (sample []sampleRow) {
@@ -116,7 +147,7 @@ func readSample(in io.Reader, delimiter byte, first int64) (sample []sampleRow) 
 		return nil
 	}
 	for previous := r.lines; len(sample) < sampleRows && r.next() == nil; previous = r.lines {
-		sample = append(sample, sampleRow{line: r.line, values: trimmed(r.fields), split: len(r.fields) > 1 && r.err == nil, afterGap: r.line > previous+1})
+		sample = append(sample, sampleRow{line: r.line, values: trimmed(r.fields), fields: len(r.fields), split: len(r.fields) > 1 && r.err == nil, afterGap: r.line > previous+1})
 	}
 	return sample
 }
@@ -153,11 +184,11 @@ func score(sample []sampleRow) int {
 // findHeader returns the header row, skipping any title rows. If that row could also be a title or
 // data, the doubt result explains why. The column argument is a name that the header must contain,
 // or empty.
-func findHeader(sample []sampleRow, column string) (header sampleRow, doubt string) {
+func (d detection) findHeader(sample []sampleRow, column string) (header sampleRow, doubt string) {
 	if score(sample) == 0 {
-		return findSingleHeader(sample, column)
+		return d.findSingleHeader(sample, column)
 	}
-	for len(sample) > 1 && isTitle(sample[0], sample[1:]) {
+	for len(sample) > 1 && d.isTitle(sample[0], sample[1:]) {
 		sample = sample[1:]
 	}
 	header, below := sample[0], sample[1:]
@@ -172,17 +203,17 @@ func findHeader(sample []sampleRow, column string) (header sampleRow, doubt stri
 		header, below = below[i], below[i+1:]
 	}
 	for i := range min(len(below), 3) {
-		if below[i].afterGap && namesData(below[i], below[i+1:]) && !slices.Equal(below[i].values, header.values) {
+		if below[i].afterGap && d.namesData(below[i], below[i+1:]) && !slices.Equal(below[i].values, header.values) {
 			return header, doubtOfGap(below[i])
 		}
 	}
-	return header, doubtOfValues(header)
+	return header, d.doubtOfValues(header, below)
 }
 
 // findSingleHeader is findHeader for a one-column table, where a title looks like any other row. An
 // empty row near the top may separate a title from the header, unless the column's name or values
 // show otherwise.
-func findSingleHeader(sample []sampleRow, column string) (header sampleRow, doubt string) {
+func (d detection) findSingleHeader(sample []sampleRow, column string) (header sampleRow, doubt string) {
 	isNamed := func(r sampleRow) bool { return r.has(column) }
 	if i := slices.IndexFunc(sample, isNamed); i > 0 && count(sample[:i], sampleRow.isComment) == i {
 		return sample[i], ""
@@ -190,16 +221,16 @@ func findSingleHeader(sample []sampleRow, column string) (header sampleRow, doub
 	header, top := sample[0], sample[1:min(len(sample), 3)]
 	gap := slices.IndexFunc(top, func(r sampleRow) bool { return r.afterGap })
 	if gap < 0 {
-		return header, doubtOfValues(header)
+		return header, d.doubtOfValues(header, sample[1:])
 	}
-	hasData := func(r sampleRow) bool { return slices.ContainsFunc(r.values, isData) }
+	hasData := func(r sampleRow) bool { return slices.ContainsFunc(r.values, d.isData) }
 	switch named := slices.IndexFunc(top, isNamed); {
 	case named < 0 && isNamed(header):
 		return header, ""
 	case named >= 0 && !isNamed(header):
 		return top[named], ""
 	case count(top, hasData) == len(top):
-		return header, doubtOfValues(header)
+		return header, d.doubtOfValues(header, sample[1:])
 	}
 	return header, doubtOfGap(top[gap])
 }
@@ -208,18 +239,18 @@ func doubtOfGap(next sampleRow) string {
 	return fmt.Sprintf("line %d is blank, so the lines above that may be a title and line %d the header", next.line-1, next.line)
 }
 
-func doubtOfValues(header sampleRow) string {
-	if i := slices.IndexFunc(header.values, isData); i >= 0 {
-		return fmt.Sprintf("%.40q looks like data, and a table needs a row of column names", header.values[i])
+func (d detection) doubtOfValues(header sampleRow, below []sampleRow) string {
+	if cells := d.dataCells(header.values, below); len(cells) > 0 {
+		return fmt.Sprintf("%.40q looks like data", cells[0])
 	}
 	return ""
 }
 
 // isTitle reports whether row is a comment, or a single value above a wider table.
-func isTitle(row sampleRow, below []sampleRow) bool {
+func (d detection) isTitle(row sampleRow, below []sampleRow) bool {
 	if len(row.values) > 0 && strings.HasPrefix(row.values[0], "# ") {
 		// "# id,name" and "# of items,price" are headers if data follows them.
-		if len(row.values) != len(below[0].values) || namesData(below[0], below[1:]) {
+		if len(row.values) != len(below[0].values) || d.namesData(below[0], below[1:]) {
 			return true
 		}
 	}
@@ -229,20 +260,14 @@ func isTitle(row sampleRow, below []sampleRow) bool {
 
 // namesData reports whether row looks like a header: it contains no data values, and at least one
 // of its columns has only data values in the rows below.
-func namesData(row sampleRow, below []sampleRow) bool {
-	if len(below) == 0 || slices.ContainsFunc(row.values, isData) {
+func (d detection) namesData(row sampleRow, below []sampleRow) bool {
+	if len(below) == 0 || slices.ContainsFunc(row.values, d.isData) {
 		return false
 	}
 	for i, name := range row.values {
-		if name != "" && count(below, func(r sampleRow) bool { return i < len(r.values) && isData(r.values[i]) }) == len(below) {
+		if name != "" && count(below, func(r sampleRow) bool { return i < len(r.values) && d.isData(r.values[i]) }) == len(below) {
 			return true
 		}
 	}
 	return false
-}
-
-// isData reports whether v is unlikely to be a column name: a number, date, URL or email address.
-func isData(v string) bool {
-	at := strings.IndexByte(v, '@')
-	return numeric.MatchString(v) || strings.Contains(v, "://") || at > 0 && strings.Contains(v[at:], ".")
 }

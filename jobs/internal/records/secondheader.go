@@ -164,6 +164,7 @@ type headerCheck struct {
 	given  bool // the user has chosen the header's line
 	done   bool
 	warned bool
+	isData bool // the header was reported as data
 }
 
 // watchHeader collects the current row for a table that was not sampled, so that a slow pipe is not
@@ -186,6 +187,7 @@ func (t *table) warnIfSecondHeader() {
 	}
 	below := slices.DeleteFunc(top.below, func(r sampleRow) bool { return r.line <= top.line || slices.Equal(r.values, top.names[:t.named]) })
 	top.done, top.below = true, nil
+	t.warnIfHeaderIsData(below)
 	n := extraHeaderRows(top.names, below)
 	if n == 0 || below[n-1].line < t.o.FromLine {
 		return

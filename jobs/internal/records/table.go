@@ -17,8 +17,9 @@ import (
 var ErrEncoding = errors.New("not valid UTF-8: save the file as UTF-8, or use --encoding windows-1252")
 
 var (
-	errRagged = errors.New("wrong number of fields")
-	errNoID   = errors.New("the id is empty")
+	errRagged   = errors.New("wrong number of fields")
+	errNoColumn = errors.New("no column")
+	errNoID     = errors.New("the id is empty")
 )
 
 // Encoder appends the JSON for a row whose cells are valid UTF-8. An error makes the row corrupt.
@@ -29,18 +30,22 @@ type Binder func(find func(name string) (int, error), delimiter byte) (Encoder, 
 
 // TableOptions describe a table.
 type TableOptions struct {
-	Delimiter   byte         // 0 means detect it
-	PreferTab   bool         // choose tab if no delimiter is detected, so one column is not split at commas
-	HeaderLine  int64        // 1-based line of the header; 0 means detect it
-	IDColumn    string       // supplies Record.ID
-	QueueColumn string       // supplies Record.Queue
-	Payload     Binder       // supplies Record.Data; nil means an object of strings
-	Windows1252 bool         // the text is Windows-1252 instead of UTF-8
-	NoSum       bool         // Record.Sum is not needed, and is undefined
-	Limit       int          // maximum size of a row in bytes
-	FromLine    int64        // the caller skips earlier rows, so they get no warning that they are not data
-	Resumable   bool         // the run has a state file, which advice to change the layout must mention
-	Notice      func(string) // receives warnings about skipped and doubtful rows
+	Delimiter   byte     // 0 means detect it
+	PreferTab   bool     // choose tab if no delimiter is detected, so one column is not split at commas
+	HeaderLine  int64    // 1-based line of the header; 0 means detect it
+	Columns     []string // names the columns of a table without a header; excludes HeaderLine
+	IDColumn    string   // supplies Record.ID
+	QueueColumn string   // supplies Record.Queue
+	Payload     Binder   // supplies Record.Data; nil means an object of strings
+	Windows1252 bool     // the text is Windows-1252 instead of UTF-8
+	NoSum       bool     // Record.Sum is not needed, and is undefined
+	Limit       int      // maximum size of a row in bytes
+	FromLine    int64    // the caller skips earlier rows, so they get no warning that they are not data
+	Resumable   bool     // the run has a state file, which advice to change the layout must mention
+	Resumed     bool     // an earlier run has read the table, so its layout can no longer change
+	// KeepDetection prefers the header that is found if ids do not count as data.
+	KeepDetection bool
+	Notice        func(string) // receives warnings about skipped and doubtful rows
 }
 
 type table struct {
@@ -51,7 +56,7 @@ type table struct {
 	named     int      // number of columns up to the last named one
 	id, queue int      // indexes of the id and queue columns, or -1
 	padded    bool     // the header has a space after each delimiter
-	repeated  bool     // a repeated header was reported
+	repeated  bool     // a repeated header, or a row that equals TableOptions.Columns, was reported
 	begun     bool     // a row was returned
 	totaled   bool     // a row of totals was reported
 	strays    int      // number of suspicious quoted fields seen
@@ -64,6 +69,9 @@ type table struct {
 // NewTable returns a Reader that converts each row to JSON, by default an object of strings keyed by
 // column name. It reads the header immediately, and returns io.EOF for an empty input.
 func NewTable(in io.Reader, o TableOptions) (Reader, error) {
+	if o.Columns != nil {
+		return newHeaderless(in, o)
+	}
 	given := o.HeaderLine != 0
 	in, sample, err := o.detectLayout(in)
 	if err != nil {
@@ -80,9 +88,17 @@ func NewTable(in io.Reader, o TableOptions) (Reader, error) {
 	case err == io.EOF:
 		return nil, err
 	case err != nil:
-		return nil, fmt.Errorf("header in line %d: %w", o.HeaderLine, err)
+		return nil, fmt.Errorf("header in line %d: %w%s", o.HeaderLine, err, t.adviseColumns(err))
 	}
 	return t, nil
+}
+
+// adviseColumns returns the advice for an error in the header that a first row of data would explain.
+func (t *table) adviseColumns(err error) string {
+	if t.o.Resumed || !errors.Is(err, errNoColumn) {
+		return ""
+	}
+	return "; if the table has no header, name its columns with --columns"
 }
 
 func (t *table) readHeader() error {
@@ -98,11 +114,22 @@ func (t *table) readHeader() error {
 	if t.top.below != nil {
 		t.warnIfSecondHeader() // before any error about the names, which it may explain
 	}
+	t.warnIfHeaderIsData(nil)
 	t.warnIfStrayQuote()
-	t.padded = t.named > 1
+	t.padded = isPadded(t.fields, t.named)
+	return t.useNames(t.fields)
+}
+
+// isPadded reports whether a row has a space after each delimiter between its first n fields.
+func isPadded(fields [][]byte, n int) bool {
+	lacksSpace := func(field []byte) bool { return !bytes.HasPrefix(field, []byte(" ")) }
+	return n > 1 && len(fields) >= n && !slices.ContainsFunc(fields[1:n], lacksSpace)
+}
+
+// useNames sets the names of the columns, and finds those that the options refer to.
+func (t *table) useNames(names [][]byte) error {
 	columns := map[string]int{"": -1}
-	for i, field := range t.fields {
-		t.padded = t.padded && (i == 0 || i >= t.named || bytes.HasPrefix(field, []byte(" ")))
+	for i, field := range names {
 		name := bytes.Clone(columnName(field))
 		t.header = append(t.header, name)
 		if len(name) == 0 {
@@ -140,7 +167,7 @@ func (t *table) findColumn(columns map[string]int, name string) (int, error) {
 		found = i
 	}
 	if found < 0 {
-		return 0, fmt.Errorf("no column %q among %.200q", name, bytes.Join(t.header, []byte(", ")))
+		return 0, fmt.Errorf("%w %q among %.200q", errNoColumn, name, bytes.Join(t.header, []byte(", ")))
 	}
 	return found, nil
 }
@@ -172,7 +199,10 @@ func (t *table) Next() (Record, error) {
 		if r.Err != nil {
 			return r, nil
 		}
-		if t.named < 2 || !slices.EqualFunc(t.fields, t.header, func(f, name []byte) bool { return bytes.Equal(columnName(f), name) }) {
+		if t.o.Columns != nil {
+			t.checkHeaderless()
+		}
+		if !t.repeatsHeader() {
 			if r.Err = t.convert(&r); r.Err == nil {
 				t.warnIfNotData()
 			}
@@ -183,6 +213,11 @@ func (t *table) Next() (Record, error) {
 			t.o.Notice(fmt.Sprintf("line %d repeats the header: such rows are skipped", t.line))
 		}
 	}
+}
+
+func (t *table) repeatsHeader() bool {
+	isName := func(field, name []byte) bool { return bytes.Equal(columnName(field), name) }
+	return t.o.Columns == nil && t.named > 1 && slices.EqualFunc(t.fields, t.header, isName)
 }
 
 var totalLabel = regexp.MustCompile(`^(?i:(grand |sub)?totals?|sum):?$`) // read-only
@@ -235,7 +270,11 @@ func (t *table) ragged() bool {
 
 func (t *table) convert(r *Record) (err error) {
 	if t.ragged() {
-		return fmt.Errorf("%w: %d, but the header has %d", errRagged, len(t.fields), len(t.keys))
+		names := "the header"
+		if t.o.Columns != nil {
+			names = "--columns"
+		}
+		return fmt.Errorf("%w: %d, but %s has %d", errRagged, len(t.fields), names, len(t.keys))
 	}
 	cells := t.fields[:min(len(t.fields), len(t.keys))]
 	for i := 1; t.padded && i < len(cells); i++ {
