@@ -30,6 +30,9 @@ type Options struct {
 	MaxBacklog *int64
 
 	Notice func(text string) // receives warnings about the input, on the goroutine of Run
+	// Submitted is called on the goroutine of Run for each job that the target has taken. The job is valid
+	// only during the call.
+	Submitted func(job Job, traits Traits)
 
 	Past        *state.Past    // progress of earlier runs on the same input; nil = none. See CheckInput
 	Journal     *state.Journal // records progress; nil = none. Past must come from this journal, and the input must be a file
@@ -71,6 +74,9 @@ func (o Options) withDefaults() Options {
 	}
 	if o.Notice == nil {
 		o.Notice = func(string) {}
+	}
+	if o.Submitted == nil {
+		o.Submitted = func(Job, Traits) {}
 	}
 	if o.Hopeless == nil {
 		o.Hopeless = func(error) bool { return false }

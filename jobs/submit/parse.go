@@ -57,12 +57,13 @@ type parser struct {
 	json   objectParser
 
 	raw, scheduling bool
+	dueColumn       string
 	templated       bool // the payload of a table's job is not its row
 }
 
 func newParser(o Options) *parser {
 	return &parser{format: o.Format, prefix: o.IDPrefix, queue: []byte(o.Queue), raw: o.Input.Raw, scheduling: o.Input.Scheduling,
-		templated: o.Input.Table.Payload != nil}
+		dueColumn: o.Input.Table.DueColumn, templated: o.Input.Table.Payload != nil}
 }
 
 // record converts a record of any format to a job. ok is false for a blank record.
@@ -77,6 +78,9 @@ func (p *parser) record(r records.Record) (job Job, ok bool, err error) {
 	}
 	if len(r.Queue) > 0 {
 		job.Queue, job.OwnQueue = r.Queue, true
+	}
+	if err == nil && len(r.Due) > 0 {
+		job.Schedule, err = p.scheduleOfRow(r.Due)
 	}
 	return job, ok, err
 }

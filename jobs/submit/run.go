@@ -264,6 +264,7 @@ func (r *Run) processItem(ctx context.Context, it *item, to Target) error {
 	switch {
 	case err == nil:
 		r.sent++
+		r.o.Submitted(it.job, traits)
 	case ctx.Err() != nil && fdengine.FateOf(err) == carry.NotSent:
 		// Interrupted while the target was full. The job does not count as accepted, and a later
 		// run starts with it.

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/fdengine/fullduplex/jobs/internal/records"
 	"github.com/fdengine/fullduplex/jobs/internal/timestamp"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
@@ -76,16 +77,32 @@ func parseInteger(raw []byte) (n int64, ok bool) {
 }
 
 // parseDue parses the JSON value of the field "due". It returns the zero time for null.
-func (p *objectParser) parseDue(raw json.RawMessage) (due time.Time, err error) {
+func (p *objectParser) parseDue(raw json.RawMessage) (time.Time, error) {
 	switch raw[0] {
 	case 'n':
+		return time.Time{}, nil
 	case '"':
-		due, err = timestamp.Parse(string(p.unquote(raw)))
-	default:
-		return due, errDue
+		return parseDueText(p.unquote(raw))
 	}
+	return time.Time{}, errDue
+}
+
+func parseDueText(text []byte) (time.Time, error) {
+	due, err := timestamp.Parse(string(text))
 	if wire.Millis(due) < 0 {
 		return due, errDue
 	}
 	return due, err
+}
+
+// scheduleOfRow returns the schedule of a row with that cell in Table.DueColumn.
+func (p *parser) scheduleOfRow(cell []byte) (*Schedule, error) {
+	if !p.scheduling {
+		return nil, errNeedsJobd
+	}
+	due, err := parseDueText(cell)
+	if err != nil {
+		return nil, records.CellError(p.dueColumn, cell, err)
+	}
+	return &Schedule{Due: due}, nil
 }

@@ -31,6 +31,7 @@ type Table struct {
 	Columns     string // comma-separated names for a table without a header; excludes HeaderLine
 	IDColumn    string // column that supplies the id of each job; default none
 	QueueColumn string // column that supplies the queue of each job; default none
+	DueColumn   string // column that supplies Schedule.Due, unless its cell is empty; default none
 	Windows1252 bool   // the text is Windows-1252 instead of UTF-8
 
 	Payload *rowtemplate.Template // builds each payload; default: an object of the row's strings
@@ -165,7 +166,7 @@ func (s *source) openTable(in io.Reader) error {
 	}
 	s.records, err = records.NewTable(in, records.TableOptions{
 		Delimiter: t.Delimiter, PreferTab: s.o.Format == FormatTSV, HeaderLine: t.HeaderLine, Columns: columns,
-		IDColumn: t.IDColumn, QueueColumn: t.QueueColumn, Windows1252: t.Windows1252, Payload: payload,
+		IDColumn: t.IDColumn, QueueColumn: t.QueueColumn, DueColumn: t.DueColumn, Windows1252: t.Windows1252, Payload: payload,
 		FromLine: s.o.FromLine, Resumable: s.o.Journal != nil || resumed,
 		Resumed: s.resumed(), KeepDetection: s.resumed() && !s.o.Input.Redetect,
 		NoSum: s.noSum, Limit: s.o.MaxLine, Notice: s.notice,

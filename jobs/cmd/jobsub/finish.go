@@ -27,6 +27,7 @@ type runResult struct {
 	left        submit.Remainder
 	ends        target.Ends    // final states of the jobs; set only with --wait
 	engine      fdengine.Stats // the counters of the target's connections after the last job
+	seen        *watcher       // nil if the run failed before it connected
 	notes       []string       // further lines to print before the final "account:" line
 }
 

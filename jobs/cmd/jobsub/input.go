@@ -34,6 +34,7 @@ func (f *inputFlags) add(c *cobra.Command) {
 	fs.StringVar(&f.table.Columns, "columns", "", "comma-separated `NAMES` of the columns of a table that has no header")
 	fs.StringVar(&f.table.IDColumn, "id-column", "", "take job ids from the table column `NAME`")
 	fs.StringVar(&f.table.QueueColumn, "queue-column", "", "take queue names from the table column `NAME`")
+	fs.StringVar(&f.table.DueColumn, "due-column", "", "take due times (RFC 3339) from the table column `NAME`; an empty cell means none")
 	fs.StringVar(&f.encoding, "encoding", "utf-8", "encoding of a table without a byte order mark: utf-8 or windows-1252")
 	fs.Func("payload", "build each payload of a table from the JSON `TEMPLATE`, such as '{\"id\":\"${id:int}\"}'", func(text string) error {
 		f.payload = &text
@@ -74,8 +75,15 @@ func (f *inputFlags) apply(c *cobra.Command, w *work) (faults []error) {
 		f.table.Columns = strings.Join(names, ",")
 	}
 	o := &w.options
+	switch {
+	case !c.Flags().Changed("due-column"):
+	case f.table.DueColumn == "":
+		bad("--due-column is empty: want the name of a column")
+	case !o.Input.Scheduling:
+		bad("--due-column is for jobd and the queues of frameworks: want only targets of one of these kinds")
+	}
 	if f.table != (submit.Table{}) && o.Format != submit.FormatCSV && o.Format != submit.FormatTSV {
-		bad("--delimiter, --header-line, --columns, --id-column, --queue-column and --encoding need --format csv or tsv")
+		bad("--delimiter, --header-line, --columns, --id-column, --queue-column, --due-column and --encoding need --format csv or tsv")
 	}
 	o.Input.Table, o.Input.Raw = f.table, f.raw
 	if f.payload != nil {

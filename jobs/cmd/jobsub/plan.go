@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -67,11 +66,7 @@ func (w *work) plan(ctx context.Context, wrong error) (code int) {
 	for _, t := range p.Targets {
 		fmt.Fprintf(w.out, "%s: jobs=%d once=%d\n", t.Name, t.Jobs, t.Once)
 		if t.First != "" {
-			call := fmt.Sprintf("%.4000s", t.First)
-			if call != t.First {
-				call += "..."
-			}
-			fmt.Fprintf(w.out, "  first job: %s\n", text.Terminal(call))
+			fmt.Fprintf(w.out, "  %s\n", firstJob(t.First))
 		}
 	}
 	fmt.Fprintf(w.out, "dry run, nothing was sent: jobs=%d once=%d in_doubt=%d earlier=%d corrupt=%d lines=%d payload_bytes=%d\n",
@@ -97,8 +92,6 @@ func (w *work) planOf(ctx context.Context, wrong error) (p planned, err error) {
 			return p, err
 		}
 	}
-	first := map[string]string{}
-	w.target.Preview = func(name, call string) { first[name] = call }
 	t, parts, payload, err := target.Plan(w.to, w.target)
 	if err != nil {
 		return p, err
@@ -113,13 +106,10 @@ func (w *work) planOf(ctx context.Context, wrong error) (p planned, err error) {
 		}
 	}
 	w.options.Corrupt, w.options.Rate, w.options.MaxBacklog = w.corrupt, 0, nil
+	seen := w.watch()
 	r, err := submit.New(w.options)
 	if err != nil {
 		return p, err
-	}
-	payloads := make([]string, len(parts))
-	if w.options.Input.Table.Payload != nil {
-		t = &previewer{t, payloads}
 	}
 	a, err := r.Run(ctx, submit.Decode(in), t)
 	p = planned{
@@ -127,7 +117,7 @@ func (w *work) planOf(ctx context.Context, wrong error) (p planned, err error) {
 		Payload: payload.Load(), InFlight: min(inFlight, a.Answered), MoreInput: r.Remainder().Limit, Exit: exitDone,
 	}
 	for i, part := range parts {
-		pp := plannedPart{Name: part.Name, First: cmp.Or(first[part.Name], payloads[i])}
+		pp := plannedPart{Name: part.Name, First: seen.parts[i].first}
 		if i < len(r.Parts()) {
 			pp.Jobs, pp.Once = r.Parts()[i].Answered, r.Parts()[i].Once
 		}

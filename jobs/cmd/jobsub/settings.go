@@ -37,6 +37,7 @@ var resumeRules = map[string]resumeRule{
 	"format":       inSettings(func(w *work) string { return w.formatName }),
 	"queue":        inSettings(func(w *work) string { return w.options.Queue }),
 	"columns":      inSettings(func(w *work) string { return w.options.Input.Table.Columns }),
+	"due-column":   inSettings(func(w *work) string { return w.options.Input.Table.DueColumn }),
 	"id-column":    inSettings(func(w *work) string { return w.options.Input.Table.IDColumn }),
 	"queue-column": inSettings(func(w *work) string { return w.options.Input.Table.QueueColumn }),
 	"raw":          inSettings(func(w *work) string { return onlyIf(w.options.Input.Raw, "true") }),

@@ -40,7 +40,7 @@ func TestResumeRefusesAChangeOfEachMustMatchFlag(t *testing.T) {
 	changes := map[string]string{
 		"to": "--to " + to + "2", "delimiter": "--delimiter ;", "header-line": "--header-line 2", "format": "--format tsv",
 		"queue": "--queue q", "id-column": "--id-column a", "queue-column": "--queue-column a", "raw": "--raw", "replace": "--replace",
-		"columns": "--columns a,b", "from-line": "--from-line 2", "payload": `--payload "${a}"`, "ids": "--ids always", fileName: "--ids always",
+		"columns": "--columns a,b", "due-column": "--due-column a", "from-line": "--from-line 2", "payload": `--payload "${a}"`, "ids": "--ids always", fileName: "--ids always",
 	}
 	for name, rule := range resumeRules {
 		if !rule.mustMatch {

@@ -122,6 +122,7 @@ func (w *work) attempt(parent context.Context, wrong error) (end runResult) {
 		w.options.Ledger = submit.NewLedger()
 		w.target.ReadBack, w.target.Verify = true, true
 	}
+	end.seen = w.watch()
 	r, err := submit.New(w.options)
 	if err != nil {
 		end.err = err

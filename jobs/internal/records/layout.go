@@ -111,7 +111,7 @@ func (o *TableOptions) detectLayout(in io.Reader) (io.Reader, []sampleRow, error
 		return nil, nil, ambiguousDelimiter(o.Delimiter, rival)
 	}
 	if o.HeaderLine == 0 && len(best) > 0 {
-		column := cmp.Or(o.IDColumn, o.QueueColumn)
+		column := cmp.Or(o.IDColumn, o.QueueColumn, o.DueColumn)
 		header, doubt := withIDs.findHeader(best, column)
 		if o.KeepDetection {
 			if kept, keptDoubt := withoutIDs.findHeader(best, column); keptDoubt == "" {

@@ -19,6 +19,7 @@ type Record struct {
 	Sum       uint64 // checksum of the input up to and including this record
 	Data      []byte
 	ID, Queue []byte // values of TableOptions.IDColumn and QueueColumn
+	Due       []byte // value of TableOptions.DueColumn
 	Unnamed   bool   // the row has a value in a column without a name
 	Err       error  // the record is unusable, but the next one can be read
 }

@@ -36,6 +36,7 @@ type TableOptions struct {
 	Columns     []string // names the columns of a table without a header; excludes HeaderLine
 	IDColumn    string   // supplies Record.ID
 	QueueColumn string   // supplies Record.Queue
+	DueColumn   string   // supplies Record.Due
 	Payload     Binder   // supplies Record.Data; nil means an object of strings
 	Windows1252 bool     // the text is Windows-1252 instead of UTF-8
 	NoSum       bool     // Record.Sum is not needed, and is undefined
@@ -55,6 +56,8 @@ type table struct {
 	keys      [][]byte // JSON prefix of each column, such as "name":
 	named     int      // number of columns up to the last named one
 	id, queue int      // indexes of the id and queue columns, or -1
+	due       int      // likewise
+	sawNull   bool     // a \N was reported
 	padded    bool     // the header has a space after each delimiter
 	repeated  bool     // a repeated header, or a row that equals TableOptions.Columns, was reported
 	begun     bool     // a row was returned
@@ -141,14 +144,15 @@ func (t *table) useNames(names [][]byte) error {
 		columns[string(name)] = i
 		t.keys = append(t.keys, append(appendString(nil, name), ':'))
 	}
-	var noID, noQueue error
+	var noID, noQueue, noDue error
 	t.id, noID = t.findColumn(columns, t.o.IDColumn)
 	t.queue, noQueue = t.findColumn(columns, t.o.QueueColumn)
+	t.due, noDue = t.findColumn(columns, t.o.DueColumn)
 	var unbound error
 	if t.o.Payload != nil {
 		t.encode, unbound = t.o.Payload(func(name string) (int, error) { return t.findColumn(columns, name) }, t.delimiter)
 	}
-	return cmp.Or(noID, noQueue, unbound)
+	return cmp.Or(noID, noQueue, noDue, unbound)
 }
 
 // findColumn returns the column with exactly that name, or else the only one with a similar name.
@@ -203,7 +207,9 @@ func (t *table) Next() (Record, error) {
 			t.checkHeaderless()
 		}
 		if !t.repeatsHeader() {
-			if r.Err = t.convert(&r); r.Err == nil {
+			r.Err = t.convert(&r)
+			t.warnIfNull()
+			if r.Err == nil {
 				t.warnIfNotData()
 			}
 			return r, nil
@@ -285,6 +291,9 @@ func (t *table) convert(r *Record) (err error) {
 	}
 	if t.queue >= 0 && t.queue < len(cells) {
 		r.Queue = bytes.TrimSpace(cells[t.queue])
+	}
+	if t.due >= 0 && t.due < len(cells) {
+		r.Due = bytes.TrimSpace(cells[t.due])
 	}
 	if t.id >= 0 && len(r.ID) == 0 {
 		return fmt.Errorf("column %q: %w", t.o.IDColumn, errNoID)

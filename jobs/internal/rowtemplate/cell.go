@@ -26,7 +26,7 @@ var converters = map[string]converter{"int": appendInt, "number": appendNumber, 
 
 func (s *slot) append(dst, cell []byte) ([]byte, error) {
 	if s.convert == nil {
-		return records.AppendEscaped(dst, cell), nil
+		return s.appendText(dst, cell), nil
 	}
 	cell = bytes.TrimSpace(cell)
 	switch {
@@ -36,6 +36,16 @@ func (s *slot) append(dst, cell []byte) ([]byte, error) {
 		return append(dst, "null"...), nil
 	}
 	return dst, errEmpty
+}
+
+func (s *slot) appendText(dst, cell []byte) []byte {
+	switch {
+	case !s.optional:
+		return records.AppendEscaped(dst, cell)
+	case len(cell) == 0:
+		return append(dst, "null"...)
+	}
+	return append(records.AppendEscaped(append(dst, '"'), cell), '"')
 }
 
 // decimal is a number as it is written. It is never converted, so it keeps all its digits.

@@ -26,10 +26,12 @@ type Template struct {
 type slot struct {
 	before   []byte // the JSON since the previous slot
 	column   string
-	kind     string    // the name of the type; empty for text
-	index    int       // of the column; set by Bind in its own copy
-	convert  converter // nil for text, which is inserted between the quotes of a string
-	optional bool      // an empty cell is null
+	kind     string         // the name of the type; empty for text
+	index    int            // of the column; set by Bind in its own copy
+	convert  converter      // nil for text, which is inserted between the quotes of a string
+	optional bool           // an empty cell is null
+	whole    bool           // the reference is all of its string
+	place    tokens.Pointer // of that string in the template
 }
 
 // Parse parses a template. [Template.Bind] checks its columns.
@@ -60,15 +62,16 @@ func Parse(text string) (*Template, error) {
 			t.tail = append(t.tail, raw...)
 		default:
 			t.tail = append(t.tail, raw[:strings.IndexByte(raw, '"')]...)
-			if err := t.addString(token.String()); err != nil {
-				return nil, fmt.Errorf("in %q: %w", token.String(), err)
+			value := token.String()
+			if err := t.addString(value, d.StackPointer()); err != nil {
+				return nil, fmt.Errorf("in %q: %w", value, err)
 			}
 		}
 	}
 }
 
 // addString adds a string value, without its quotes and escapes.
-func (t *Template) addString(value string) error {
+func (t *Template) addString(value string, place tokens.Pointer) error {
 	t.tail = append(t.tail, '"')
 	for rest := value; ; {
 		literal, after, found := strings.Cut(rest, "$")
@@ -86,14 +89,15 @@ func (t *Template) addString(value string) error {
 			return errors.New("${ is not closed; write $$ for a dollar sign")
 		}
 		s := parseReference(reference)
+		s.whole, s.place = value == "${"+reference+"}", place
 		switch {
 		case strings.TrimSpace(s.column) == "":
 			return errors.New("the name of the column is missing")
 		case s.convert == nil:
 			s.before, t.tail, rest = t.tail, nil, after
 			t.slots = append(t.slots, s)
-		case value != "${"+reference+"}":
-			return fmt.Errorf("a column with a type must be the whole string; ${%s} inserts it as text", s.column)
+		case !s.whole:
+			return notWhole(s.column)
 		default:
 			s.before, t.tail = t.tail[:len(t.tail)-1], nil // without the opening quote
 			t.slots = append(t.slots, s)
@@ -102,8 +106,12 @@ func (t *Template) addString(value string) error {
 	}
 }
 
+func notWhole(column string) error {
+	return fmt.Errorf("a column with a type must be the whole string; ${%s} inserts it as text", column)
+}
+
 // parseReference parses the text between ${ and }. A suffix that is no type stays part of the name,
-// since a column may be called dc:title.
+// since a column may be called dc:title. So does the type text, until the columns are known.
 func parseReference(text string) slot {
 	column, kind := cutType(text)
 	kind, optional := strings.CutSuffix(kind, "?")
@@ -137,20 +145,44 @@ func (t *Template) Bind(find func(name string) (int, error), delimiter byte) (re
 		if s.kind == "number" && delimiter == ';' {
 			s.convert = appendUngroupedNumber
 		}
-		index, err := find(s.column)
-		if err == nil {
-			s.index = index
-			continue
+		if err := s.bind(find); err != nil {
+			faults = append(faults, fmt.Errorf("--payload: %w", err))
+		} else if s.convert == nil && s.optional {
+			bound.dropQuotes(i)
 		}
-		if column, kind := cutType(s.column); s.convert == nil && column != s.column {
-			err = fmt.Errorf("unknown type %q in ${%s}: want int, number, bool or json, or no type for text; there is also %w", kind, s.column, err)
-		}
-		faults = append(faults, fmt.Errorf("--payload: %w", err))
 	}
 	if faults != nil {
 		return nil, errors.Join(faults...)
 	}
 	return bound.append, nil
+}
+
+// bind finds the column of s. A column with the whole name of a reference takes precedence over the type text.
+func (s *slot) bind(find func(name string) (int, error)) (err error) {
+	s.index, err = find(s.column)
+	column, kind := cutType(s.column)
+	if err == nil || s.convert != nil || column == s.column || column == "" {
+		return err
+	}
+	name, optional := strings.CutSuffix(kind, "?")
+	switch {
+	case name != "text":
+		return fmt.Errorf("unknown type %q in ${%s}: want int, number, bool, json or text; there is also %w", kind, s.column, err)
+	case optional && !s.whole:
+		return notWhole(column)
+	}
+	s.column, s.optional = column, optional
+	s.index, err = find(column)
+	return err
+}
+
+// dropQuotes removes the quotes around slot i, which then writes its own.
+func (t *Template) dropQuotes(i int) {
+	before, after := &t.slots[i].before, &t.tail
+	if i+1 < len(t.slots) {
+		after = &t.slots[i+1].before
+	}
+	*before, *after = (*before)[:len(*before)-1], (*after)[1:]
 }
 
 // append appends the payload of a row. t must be bound.
@@ -162,7 +194,7 @@ func (t *Template) append(dst []byte, cells [][]byte) (_ []byte, err error) {
 			cell = cells[s.index]
 		}
 		if dst, err = s.append(append(dst, s.before...), cell); err != nil {
-			return dst, fmt.Errorf("column %q has %.40q: %w", s.column, cell, err)
+			return dst, records.CellError(s.column, cell, err)
 		}
 	}
 	return append(dst, t.tail...), nil

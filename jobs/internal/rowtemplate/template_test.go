@@ -144,3 +144,22 @@ func TestEncodingARowDoesNotAllocate(t *testing.T) {
 	require.Zero(t, testing.AllocsPerRun(10, func() { _, err = encode(dst, cells) }))
 	require.NoError(t, err)
 }
+
+func TestTextType(t *testing.T) {
+	names, cells := []string{"a", "none", "space", "dc", "dc:text", "b:text?"}, []string{` "7" `, "", " ", "short", "whole", ""}
+	for template, want := range map[string]string{
+		`["${a:text?}","${none:text?}","${space:text?}","${a:text?}"]`:  `[" \"7\" ",null," "," \"7\" "]`,
+		`["${none:text?}","${none:int?}","${none:text}","<${a:text}>"]`: `[null,null,"","< \"7\" >"]`,
+		`["${dc:text}","${dc:text?}","${dc:text:text?}"]`:               `["whole","short","whole"]`,
+		`["${b:text?}","<${b:text?}>"]`:                                 `["","<>"]`,
+		`"${none:text?}"`:                                               `null`,
+	} {
+		got, err := render(t, template, names, cells)
+		require.NoError(t, err, template)
+		require.Equal(t, want, got)
+	}
+	for template, want := range map[string]string{`"<${a:text?}>"`: "whole string", `"${c:text}"`: `no column "c"`, `"${:text}"`: "no column"} {
+		_, err := render(t, template, names, cells)
+		require.ErrorContains(t, err, want, template)
+	}
+}

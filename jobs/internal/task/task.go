@@ -102,3 +102,13 @@ func (t *Task) Fingerprint(job submit.Job) []byte {
 	defer c.Release()
 	return t.Queue.Fingerprint(&c.Job)
 }
+
+// Describe returns job as a worker would be called, or "" if it cannot be converted.
+func (t *Task) Describe(job submit.Job) string {
+	c, err := t.Convert(job, false)
+	if err != nil {
+		return ""
+	}
+	defer c.Release()
+	return t.Queue.Describe(&c.Job)
+}

@@ -1,0 +1,105 @@
+package main
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestDueColumnSchedulesRows(t *testing.T) {
+	eachFramework(t, func(t *testing.T, r *frameworkRig) {
+		const table = "<1>,2999-01-01 09:00:00+01\n<2>, \n<3>,2999-01-01 09:00\n<4>,1969-01-01T00:00:00Z\n"
+		s, errs := r.submit(table, "--format", "csv", "--columns", "mark,Run At", "--due-column", "run_at", "--verify")
+		require.EqualValues(t, 2, s.Answered, errs)
+		require.Contains(t, errs, `line 3: column "run_at" has "2999-01-01 09:00": the time zone is missing`)
+		require.Contains(t, errs, `line 4: column "run_at" has`)
+		if r.name == "celery" {
+			require.Contains(t, r.server.Text("LINDEX", r.list, "-1"), `"eta":"2999-01-01T08:00:00`)
+			require.NotContains(t, r.server.Text("LINDEX", r.list, "0"), `"eta":"`)
+			return
+		}
+		require.Equal(t, []string{"<2>", "<1>"}, r.marks())
+		require.Equal(t, 1, r.server.Int("ZCARD", r.due))
+	})
+}
+
+func TestDueColumnIsRefusedWhereItCannotWork(t *testing.T) {
+	t.Parallel()
+	for flags, want := range map[string]string{
+		"--to redis://127.0.0.1:1?list=l --format csv --due-column at": "--due-column is for jobd and the queues of frameworks",
+		"--to embedded: --format csv --due-column when":                `no column "when"`,
+		"--to embedded: --format csv --due-column=":                    "--due-column is empty",
+		"--to embedded: --format lines --due-column at":                "need --format csv or tsv",
+	} {
+		code, _, errs := jobsub("id,at\n1,\n", strings.Fields("submit --dry-run "+flags)...)
+		require.Equal(t, exitFailed, code)
+		require.Contains(t, errs, want)
+	}
+}
+
+// inEachMode submits a table to r as a dry run and for real, and passes the messages to check.
+func (r *frameworkRig) inEachMode(table string, flags []string, check func(errs string)) {
+	for _, mode := range []string{"--dry-run", "--json"} {
+		code, _, errs := jobsub(table, append([]string{"submit", "--quiet", "--format", "csv", "--to", r.to, mode}, flags...)...)
+		require.Zero(r.t, code, errs)
+		check(errs)
+	}
+}
+
+func TestCeleryWarnsOnceAtADistantDueTime(t *testing.T) {
+	eachFramework(t, func(t *testing.T, r *frameworkRig) {
+		for ahead, distant := range map[time.Duration]bool{-2 * time.Hour: false, 59 * time.Minute: false, 2 * time.Hour: true} {
+			table := fmt.Sprintf("id,at\n1,\n2,%s\n3,%[1]s\n", time.Now().Add(ahead).Format(time.RFC3339))
+			r.inEachMode(table, []string{"--due-column", "at"}, func(errs string) {
+				if distant && r.name == "celery" {
+					require.Equal(t, 1, strings.Count(errs, "after each visibility timeout"), errs)
+					require.Contains(t, errs, "line 3 ")
+				} else {
+					require.NotContains(t, errs, "visibility")
+				}
+			})
+		}
+	})
+}
+
+func TestBullMQWarnsOnceAtAnIntegerThatADoubleRounds(t *testing.T) {
+	t.Parallel()
+	const table = "id\n9007199254740992\n1000000000000000000\n-9007199254740993\n123456789012345678901234567890\n"
+	r := newFrameworkRig(t, "bullmq")
+	for template, want := range map[string]string{
+		`{"a":"${id}","b":["${id:int}"]}`:    `line 4: .*-9007199254740993.* \$\{id\}`,
+		`["${id:number}"]`:                   `line 4: .* \$\{id\}`,
+		`{"a/b":"${id:json}"}`:               `line 4: .* \$\{id\}`,
+		`["${id}",12345678901234567891]`:     `line 2: .*12345678901234567891.* quotes`,
+		`["\"${id}",0.12345678901234567891]`: "",
+	} {
+		r.inEachMode(table, []string{"--payload", template}, func(errs string) {
+			require.Equal(t, min(1, len(want)), strings.Count(errs, "rounds"), errs)
+			require.Regexp(t, want, errs)
+		})
+	}
+	newFrameworkRig(t, "rq").inEachMode(table, []string{"--payload", `"${id:int}"`}, func(errs string) { require.NotContains(t, errs, "rounds") })
+}
+
+func TestNullMarkersNameAnExportThatWorks(t *testing.T) {
+	t.Parallel()
+	dryRun := func(table string, flags ...string) (int, string, string) {
+		return jobsub(table, append([]string{"submit", "--dry-run", "--to", "embedded:", "--format", "tsv"}, flags...)...)
+	}
+	code, out, errs := dryRun("a\tb\n1\tC:\\New\n2\t\\N\n3\t\\N\n")
+	require.Zero(t, code)
+	require.Contains(t, out, " jobs=3 ")
+	require.Regexp(t, `^jobsub: line 3 has \\N, which probably means NULL.*csv header.*\n$`, errs)
+	_, _, errs = dryRun("a\tb\n1\t\\\\N\n2\tNULL\n")
+	require.Empty(t, errs)
+	for _, marker := range []string{`\N`, "NULL"} {
+		for _, flag := range []string{`--payload="${b:int?}"`, `--payload="${b:json}"`, `--payload="${b:bool}"`, "--due-column=b"} {
+			code, _, errs = dryRun("1\t"+marker+"\n", "--columns", "a,b", flag)
+			require.Equal(t, exitFailed, code)
+			require.Regexp(t, `line 1: column "b" has .*probably means NULL.*csv header`, errs)
+		}
+	}
+}

@@ -1,0 +1,112 @@
+package main
+
+import (
+	"bytes"
+	"fmt"
+	"time"
+
+	"github.com/fdengine/fullduplex/internal/framework"
+	"github.com/fdengine/fullduplex/jobs/internal/rowtemplate"
+	"github.com/fdengine/fullduplex/jobs/internal/task"
+	"github.com/fdengine/fullduplex/jobs/internal/text"
+	"github.com/fdengine/fullduplex/jobs/submit"
+	"github.com/fdengine/fullduplex/jobs/target"
+)
+
+// visibilityTimeout is Celery's default for Redis.
+const visibilityTimeout = time.Hour
+
+// watcher looks at each job that a run or a dry run gives to its target. It warns of jobs that a worker
+// would mishandle, and keeps what the summary shows. It belongs to the goroutine of the run.
+type watcher struct {
+	say      func(format string, args ...any)
+	template *rowtemplate.Template // nil without --payload
+	parts    []watchedPart         // indexed by submit.Traits.Part
+
+	begun         bool
+	firstPart     int    // the part that got the first job
+	queue         []byte // of the first job
+	severalQueues bool
+
+	warnedOfDue, warnedOfInteger bool
+}
+
+type watchedPart struct {
+	task  *task.Task // nil unless the target is the queue of a framework
+	begun bool
+	first string // its first job: how a worker would be called, or else the result of --payload, or ""
+}
+
+// watch returns the watcher of the run that is then created with w.options.
+func (w *work) watch() *watcher {
+	v := &watcher{say: w.say, template: w.options.Input.Table.Payload}
+	for _, spec := range w.to {
+		v.parts = append(v.parts, watchedPart{task: target.TaskOf(spec)})
+	}
+	w.options.Submitted = v.see
+	return v
+}
+
+func (v *watcher) see(job submit.Job, traits submit.Traits) {
+	if !v.begun {
+		v.begun = true
+		v.firstPart, v.queue = traits.Part, bytes.Clone(job.Queue)
+	}
+	v.severalQueues = v.severalQueues || !bytes.Equal(job.Queue, v.queue)
+	p := &v.parts[traits.Part]
+	if !p.begun {
+		p.begun, p.first = true, v.describe(p.task, job)
+	}
+	switch {
+	case p.task == nil:
+	case p.task.Framework == framework.Celery:
+		v.checkDue(job)
+	case p.task.Framework == framework.BullMQ:
+		v.checkIntegers(job)
+	}
+}
+
+func (v *watcher) describe(t *task.Task, job submit.Job) string {
+	switch {
+	case t != nil:
+		return t.Describe(job)
+	case v.template != nil:
+		return string(job.Payload)
+	}
+	return ""
+}
+
+// firstJob returns the line that shows a call or a payload.
+func firstJob(call string) string {
+	shown := fmt.Sprintf("%.4000s", call)
+	if shown != call {
+		shown += "..."
+	}
+	return "first job: " + text.Terminal(shown)
+}
+
+func (v *watcher) checkDue(job submit.Job) {
+	if v.warnedOfDue || job.Schedule == nil || time.Until(job.Schedule.Due) <= visibilityTimeout {
+		return
+	}
+	v.warnedOfDue = true
+	v.say("warning: the job in line %d is due more than an hour ahead, and Celery delivers a scheduled job again after each visibility timeout, "+
+		"by default an hour, so it can run several times; pace the load with --rate instead, or raise the workers' visibility_timeout", job.Line)
+}
+
+func (v *watcher) checkIntegers(job submit.Job) {
+	if v.warnedOfInteger || v.template == nil {
+		return
+	}
+	integer, column := v.template.InexactInteger(job.Payload)
+	if integer == "" {
+		return
+	}
+	v.warnedOfInteger = true
+	advice := "put it in quotes, or use a column as text, as in ${id}"
+	if column != "" {
+		advice = fmt.Sprintf("write ${%s} to send the cell as text, or in a cell with JSON, export such integers as strings", column)
+	}
+	v.say("warning: line %d: a BullMQ worker in JavaScript rounds the integer %.40s, which a double cannot hold, and may act on another record; %s",
+		job.Line, integer, advice)
+}

@@ -1,0 +1,38 @@
+package records
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"slices"
+)
+
+// The text formats of PostgreSQL and MySQL write NULL as \N or NULL, and escape with backslashes. They look
+// like TSV, and are not decoded: only their NULL gives them away.
+
+const workingExports = `export from PostgreSQL with \copy (QUERY) to FILE csv header, ` +
+	`or from MySQL with mysql -N --raw -e 'select json_object(...) from ...' for jobsub --raw`
+
+var errNull = errors.New(`\N or NULL probably means NULL, as in a database's text format; ` + workingExports)
+
+// CellError returns the error for a cell that cannot be converted. It replaces cause if the cell seems to
+// be the NULL of a database.
+func CellError(column string, cell []byte, cause error) error {
+	value := bytes.TrimSpace(cell)
+	if isEscapedNull(value) || bytes.EqualFold(value, []byte("NULL")) {
+		cause = errNull
+	}
+	return fmt.Errorf("column %q has %.40q: %w", column, cell, cause)
+}
+
+func isEscapedNull(cell []byte) bool { return string(cell) == `\N` }
+
+// warnIfNull reports the first row with a cell that is \N.
+func (t *table) warnIfNull() {
+	if t.sawNull || t.line < t.o.FromLine || !slices.ContainsFunc(t.fields, isEscapedNull) {
+		return
+	}
+	t.sawNull = true
+	t.o.Notice(fmt.Sprintf(`line %d has \N, which probably means NULL, as in a database's text format; `+
+		"it is read as text, and that format's backslash escapes are not decoded; %s", t.line, workingExports))
+}
