@@ -125,12 +125,24 @@ func (w *work) exitCode(e runResult) int {
 }
 
 // newCorrupt returns the number of corrupt lines that count as a failure: those that no earlier run has
-// reported, or none with --skip-corrupt.
+// reported, all if the input has no valid job, or none with --skip-corrupt.
 func (w *work) newCorrupt(a submit.Account) int64 {
-	if w.skipCorrupt {
+	switch {
+	case w.skipCorrupt:
 		return 0
+	case a.Accepted+a.Earlier == 0:
+		return a.Corrupt
 	}
 	return a.Corrupt - a.Told
+}
+
+// failsAgain reports whether corrupt lines count as a failure although an earlier run has reported them.
+func (w *work) failsAgain(a submit.Account) bool { return w.newCorrupt(a) > a.Corrupt-a.Told }
+
+// sayNoValidJob explains a run that failsAgain.
+func (w *work) sayNoValidJob() {
+	w.say("the input has corrupt records and no valid job; --dry-run without --resume shows the reasons; "+
+		"to correct the input or the template, delete %s, which is safe if no run has queued a job", w.resume)
 }
 
 // printMessages prints the errors, warnings and advice that precede the final "account:" line.
@@ -151,7 +163,10 @@ func (w *work) printMessages(e runResult) {
 	if a.Corrupt > 0 {
 		w.say("corrupt=%d: these records are not valid jobs and were skipped", a.Corrupt)
 	}
-	if a.Told > 0 {
+	switch {
+	case w.failsAgain(a) && e.err == nil:
+		w.sayNoValidJob()
+	case !w.failsAgain(a) && a.Told > 0:
 		w.say("%d of them were reported by earlier runs and do not affect the exit code", a.Told)
 	}
 	if a.Failed > 0 {

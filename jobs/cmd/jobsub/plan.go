@@ -129,6 +129,9 @@ func (w *work) planOf(ctx context.Context, wrong error) (p planned, err error) {
 	if a.Maybe > 0 && err == nil {
 		err = w.mentionLookup(t)
 	}
+	if w.failsAgain(a) && err == nil {
+		w.sayNoValidJob()
+	}
 	if w.newCorrupt(a) > 0 || len(p.Reasons) > 0 {
 		p.Exit = exitFailed
 	}
