@@ -45,8 +45,8 @@ func (a Account) Rate() float64 {
 }
 
 // String returns the summary line that is printed at the end of every run. Counts that were not
-// verified are shown as "?". The counts "once", "earlier" and "corrupt" appear only if they are
-// nonzero, except that "once" and "known" appear together.
+// verified are shown as "?". The counts "once", "earlier", "corrupt" and "failed" appear only if
+// they are nonzero, except that "once" and "known" appear together.
 func (a Account) String() string {
 	s := fmt.Sprintf("account: accepted=%d answered=%d not_sent=%d maybe=%d lost=%s duplicated=%s rate=%.0f/s",
 		a.Accepted, a.Answered, a.NotSent, a.Maybe, known(a.Lost), known(a.Duplicated), a.Rate())
@@ -58,6 +58,9 @@ func (a Account) String() string {
 	}
 	if a.Corrupt > 0 {
 		s += fmt.Sprintf(" corrupt=%d", a.Corrupt)
+	}
+	if a.Failed > 0 {
+		s += fmt.Sprintf(" failed=%d", a.Failed)
 	}
 	return s
 }

@@ -44,6 +44,7 @@ func TestReleasedSubmitFlagValuesAreAccepted(t *testing.T) {
 	write(t, dir, "table", "id\tpayload\na\tb\n")
 	f.addAccepted(t, dir, "jobsub submit --dry-run --to embedded: table %s", "jobsub submit",
 		"--format tsv", "--format csv", "--format csv --delimiter tab --header-line 1",
+		`--format tsv --columns a,b --payload ["${a:text}","${b:text?}"]`, "--format tsv --due-column payload --skip-corrupt",
 		`--format tsv --payload ["${id}$$","${id:json?}","${id:int?}","${id:number?}","${id:bool?}"] --skip-corrupt`)
 	f.addAccepted(t, dir, "jobsub submit --dry-run --to redis://127.0.0.1:1 in %s", "jobsub submit",
 		"--idempotent --max-outage 2m", "--replicas 0", "--replicas 1000", "--from-line 2 --resume state")

@@ -92,6 +92,7 @@ func (w *work) finish(e runResult) int {
 	}
 	code := w.exitCode(e)
 	w.printMessages(e)
+	w.sayResult(e, code)
 	if !w.json {
 		fmt.Fprintln(w.out, e.account)
 		return code

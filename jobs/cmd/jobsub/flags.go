@@ -49,7 +49,7 @@ func (f *flags) add(c *cobra.Command, bench bool) {
 	fs.DurationVar(&f.outage, "max-outage", 30*time.Second, "how long to wait for an unavailable server before giving up")
 	fs.DurationVar(&f.drain, "drain", 10*time.Second, "how long an interrupted run waits for replies; 0s = do not wait")
 	fs.BoolVar(&f.json, "json", false, "write the final summary to standard output as JSON")
-	fs.BoolVar(&f.quiet, "quiet", false, "show no progress")
+	fs.BoolVar(&f.quiet, "quiet", false, "show no progress and no closing sentence; warnings and the account remain")
 	f.collectParseErrors(c, "rate", "window", "retries", "max-outage", "drain")
 }
 

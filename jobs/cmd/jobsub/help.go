@@ -35,6 +35,7 @@ INPUT
             may also have priority, due (RFC 3339), tries, backoff_ms and timeout_ms; see FRAMEWORKS for those queues.
   json      An array of such objects, in any layout. With --raw, each JSON value is a payload instead.
   csv, tsv  A table with a header. Each row becomes a JSON object of strings. The delimiter and title rows are detected.
+            For a table without a header, as PostgreSQL exports it by default, name the columns with --columns id,email.
   lines     Each non-blank line is a payload.
   auto      ndjson if the first non-blank line starts with {, otherwise lines.
 
@@ -46,7 +47,7 @@ TYPED ROWS
   --payload '{"ids":["${id:int}"],"notify":"${notify:bool}","user":"User/${user}"}' replaces a table's row with that JSON.
   In a string, ${column} inserts the cell as text, and $$ a dollar sign. A string that is only ${column:TYPE} becomes an
   int, number, bool or json value; with TYPE?, an empty cell is null. A row with a cell that does not fit is corrupt.
-  --dry-run prints the first result.
+  ${column:text?} is the cell as it is, or null if it is empty. --dry-run prints the first result.
 
 FRAMEWORKS
   The targets sidekiq=, celery=, asynq=, bullmq= and rq= name a queue, need task=, and imply --idempotent. The payload is
@@ -89,11 +90,12 @@ RESUME
 
 ACCOUNT
   account: accepted=N answered=N not_sent=N maybe=N lost=N duplicated=N rate=N/s [once=N known=N] [earlier=N]
-           [corrupt=N]
+           [corrupt=N] [failed=N]
 
   accepted = answered + not_sent + maybe. once counts jobs deduplicated by id, known those whose id already existed,
-  and earlier those submitted by previous runs. lost and duplicated need --verify. Jobs finished in jobd are not lost;
-  jobs that workers removed from Redis or beanstalkd cannot be distinguished from lost ones.
+  earlier those submitted by previous runs, and failed the answered jobs that the server refused. lost and duplicated need
+  --verify. Jobs finished in jobd are not lost; jobs that workers removed from Redis or beanstalkd cannot be distinguished
+  from lost ones.
 
   Exit codes: 0 every job was acknowledged, no record was corrupt, and --verify and --wait found no problem;
   130 interrupted; 1 anything else.`

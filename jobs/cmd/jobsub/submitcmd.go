@@ -53,7 +53,7 @@ func submitCommand(s std, code *int) *cobra.Command {
 	fs.StringVar(&f.format, "format", "ndjson", "ndjson, json, csv, tsv, lines, or auto (ndjson or lines); the extensions .json, .csv and .tsv select their format")
 	fs.IntVar(&f.maxLine, "max-line", 1<<20, "limit of a line, row or array element in `BYTES`; a longer one is corrupt")
 	fs.Int64Var(&f.fromLine, "from-line", 1, "start at line or array element `N`; every run of one --resume needs the same N")
-	fs.Int64Var(&f.limit, "limit", 0, "send only the next `N` jobs, as for a trial; no limit by default")
+	fs.Int64Var(&f.limit, "limit", 0, "send only the next `N` jobs, as for a trial, and show the first call; no limit by default")
 	fs.StringVar(&f.queue, "queue", "default", "queue for jobs that do not specify one")
 	fs.BoolVar(&f.strict, "strict", false, "stop at the first corrupt record")
 	fs.BoolVar(&w.skipCorrupt, "skip-corrupt", false, "do not exit with 1 because of corrupt records")

@@ -100,6 +100,7 @@ func (w *work) attempt(parent context.Context, wrong error) (end runResult) {
 			if r := running.Load(); r != nil {
 				a = r.Account()
 			}
+			w.sayResult(runResult{account: a}, exitInterrupted)
 			fmt.Fprintln(w.err, a)
 		})
 	defer calm()

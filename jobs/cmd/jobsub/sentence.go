@@ -1,0 +1,142 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/fdengine/fullduplex/jobs/target"
+)
+
+// This file words the result of a run for a person. Scripts read the account or --json instead.
+
+// sayResult prints the first job of a trial, and the sentence that ends a run with that exit code.
+func (w *work) sayResult(e runResult, code int) {
+	if w.quiet || w.json {
+		return
+	}
+	sent := e.account.Answered+e.account.Maybe > e.left.Lost+e.left.Unanswered
+	if w.options.Limit > 0 && sent && e.seen != nil {
+		call := e.seen.parts[e.seen.firstPart].first
+		if call != "" {
+			w.say("%s", firstJob(call))
+		}
+	}
+	w.say("%s", w.sentence(e, code))
+}
+
+func (w *work) sentence(e runResult, code int) string {
+	a := e.account
+	queued := a.Answered - a.Failed - a.Known
+	s := "queued " + grouped(queued) + " jobs"
+	if queued == 1 {
+		s = "queued 1 job"
+	}
+	place := w.place(e.seen)
+	if place != "" {
+		s += " in " + place
+	}
+	s += " in " + spoken(a.Elapsed)
+	if a.Earlier > 0 {
+		s += ", and " + grouped(a.Earlier) + " in earlier runs"
+	}
+	var others []string
+	name := func(n int64, what string) {
+		if n > 0 {
+			others = append(others, grouped(n)+" "+what)
+		}
+	}
+	name(a.Known, "known")
+	name(a.Failed, "refused")
+	name(a.NotSent, "not sent")
+	name(a.Maybe+a.Unsettled(), "in doubt")
+	name(orZero(a.Lost), "lost")
+	name(a.Corrupt, "corrupt")
+	name(orZero(a.Duplicated), "duplicated")
+	name(int64(e.ends.Failed+e.ends.Canceled), "failed or canceled")
+	if others != nil {
+		s += "; " + strings.Join(others, ", ")
+	}
+	return s + "; " + e.ending(code)
+}
+
+// ending calls the input complete only after a success.
+func (e *runResult) ending(code int) string {
+	a := e.account
+	switch {
+	case code == exitDone && e.left.Limit:
+		return "more input remains"
+	case code == exitDone && a.Corrupt > 0:
+		return "the input is complete, apart from its corrupt records"
+	case code == exitDone:
+		return "the input is complete"
+	}
+	ending := "the run failed"
+	if code == exitInterrupted {
+		ending = "the run was interrupted"
+	}
+	missing := a.Failed + a.NotSent + a.Maybe + a.Unsettled() + a.Corrupt + orZero(a.Lost)
+	if !e.began || e.left.Input || missing > 0 {
+		ending += ", and the input is not complete"
+	}
+	return ending
+}
+
+// place names the targets, or returns "" if one is invalid. seen may be nil.
+func (w *work) place(seen *watcher) string {
+	var titles []string
+	for _, spec := range w.to {
+		title := target.Title(spec)
+		if title == "" {
+			return ""
+		}
+		if target.CanSchedule([]string{spec}) { // jobd, where each job names its queue
+			title = seen.withQueue(title)
+		}
+		if !slices.Contains(titles, title) {
+			titles = append(titles, title)
+		}
+	}
+	if len(w.to) > 1 {
+		return fmt.Sprintf("%d targets (%s)", len(w.to), strings.Join(titles, ", "))
+	}
+	return strings.Join(titles, "")
+}
+
+// withQueue adds the queue of the jobs to the title of a jobd target. v may be nil.
+func (v *watcher) withQueue(title string) string {
+	switch {
+	case v == nil || !v.begun:
+		return title
+	case v.severalQueues:
+		return "several queues of " + title
+	}
+	return fmt.Sprintf("%s queue %q", title, v.queue)
+}
+
+func orZero(n *int64) int64 {
+	if n == nil {
+		return 0
+	}
+	return *n
+}
+
+// grouped formats a count with commas between the thousands.
+func grouped(n int64) string {
+	if n < 1000 {
+		return strconv.FormatInt(n, 10)
+	}
+	return fmt.Sprintf("%s,%03d", grouped(n/1000), n%1000)
+}
+
+func spoken(d time.Duration) string {
+	switch {
+	case d < time.Minute:
+		return fmt.Sprintf("%.1f s", d.Seconds())
+	case d < time.Hour:
+		return fmt.Sprintf("%d min %d s", d/time.Minute, d%time.Minute/time.Second)
+	}
+	return fmt.Sprintf("%d h %d min", d/time.Hour, d%time.Hour/time.Minute)
+}
