@@ -35,6 +35,7 @@ func TestColumnsNameATableWithoutAHeader(t *testing.T) {
 		{"f.csv --columns a", "1\na\n", `{"a":"1"}{"a":"a"}`, "line 2 equals the names of --columns", 0},
 		{"f.csv --columns a,b --from-line 2", "a,b\n1,x\n", x, "", 0},
 		{"f.csv --columns a", "1;x\n2;y\n", `{"a":"1;x"}{"a":"2;y"}`, "--delimiter", 0},
+		{"f.csv --columns a,b", "All users,\n1,x\n", `{"a":"All users","b":""}` + x, "line 1 has only one value and may be a title", 0},
 		{"f.csv --columns a,b", "1, x\n", `{"a":"1","b":" x"}`, "a space after each delimiter", 0},
 		{"f.csv --columns a,b", "Title\n1,x\n", x, "line 1: wrong number of fields: 1, but --columns has 2", 1},
 		{"f.csv --columns a,b", "1,x,p\n2,y,p;q\n", "", "3, but --columns has 2", 1},

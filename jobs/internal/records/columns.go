@@ -119,5 +119,15 @@ func (t *table) checkHeaderless() {
 	if !t.begun && isPadded(t.fields, t.named) {
 		t.o.Notice(fmt.Sprintf("line %d has a space after each delimiter; such spaces stay in the values of a table without a header", t.line))
 	}
+	if !t.begun && t.mayBeTitle() {
+		t.o.Notice(fmt.Sprintf("line %d has only one value and may be a title; it counts as a job, unless --from-line skips it", t.line))
+	}
 	t.begun = true
+}
+
+// mayBeTitle reports whether the current row has a phrase in its first cell, and nothing in the others.
+func (t *table) mayBeTitle() bool {
+	first := string(bytes.TrimSpace(t.fields[0]))
+	alone := t.named > 1 && !t.ragged() && width(t.fields) == 1
+	return alone && strings.Contains(first, " ") && !withIDs.isData(first)
 }

@@ -11,7 +11,7 @@ import (
 // like TSV, and are not decoded: only their NULL gives them away.
 
 const workingExports = `export from PostgreSQL with \copy (QUERY) to FILE csv header, ` +
-	`or from MySQL with mysql -N --raw -e 'select json_object(...) from ...' for jobsub --raw`
+	`or from MySQL with mysql -N --raw --default-character-set=utf8mb4 -e 'select json_object(...) from ...' for jobsub --format json --raw`
 
 var errNull = errors.New(`\N or NULL probably means NULL, as in a database's text format; ` + workingExports)
 
