@@ -67,7 +67,7 @@ func TestInvalidFlagsAreReportedTogetherByFlagName(t *testing.T) {
 		require.Contains(t, errs, "--"+name+" is empty: want")
 	}
 	// Control characters in a tube name must not break the message's line or reach the terminal.
-	code, _, errs = jobsub("x\n", "submit", "--to", "beanstalk://127.0.0.1/a%0D%0A%1Bb")
+	code, _, errs = jobsub("x\n", "submit", "--to", "beanstalk://127.0.0.1/a%0D%0A%1Bb", "--quiet")
 	require.Equal(t, exitFailed, code)
 	require.Contains(t, errs, "target 1 (beanstalk://127.0.0.1/a%0D%0A%1Bb): ")
 	require.Equal(t, 1, strings.Count(errs, "\n"))

@@ -33,7 +33,7 @@ func TestSecondHeaderAdviceLeadsToTheRightJobs(t *testing.T) {
 			if advice[3] != "" {
 				require.NoError(t, os.Remove(state))
 			}
-			code, _, errs = jobsub("", append(args, advice[1], advice[2])...)
+			code, _, errs = jobsub("", append(args, advice[1], advice[2], "--quiet")...)
 			require.Zero(t, code, errs)
 			require.Empty(t, errs)
 			require.Equal(t, []string{`{"nr":"1","age":"31"}`, `{"nr":"2","age":"32"}`}, stored(t, s, "l"))
