@@ -41,7 +41,8 @@ func (n *Node) usable(free int64) int64 { return max(0, free+n.store.Reserved()-
 
 // reserveSpace reserves the disk space needed to run the remaining jobs once the disk is full. That
 // covers a new snapshot, which is written beside the previous one, and the growth of job records as
-// jobs run.
+// jobs run. The first part is 1.5 times the current snapshot. The second grows with the backlog, up
+// to store.WorkingSpace or half of MinFree, whichever is less.
 func (n *Node) reserveSpace() {
 	g, snapshot := n.machine.growth(), n.store.Snapshot().Size*3/2
 	n.nextSnapshot.Store(max(snapshot, g.cost))
