@@ -39,6 +39,27 @@ func ExampleClient_Blocking_move() {
 	log.Println(err)
 }
 
+func ExampleClient_Lend_sequential() {
+	ctx := context.Background()
+	c, invalid := redis.New(redis.Options{Addr: "127.0.0.1:6379"})
+	if invalid != nil {
+		log.Fatal(invalid)
+	}
+	defer c.Close()
+
+	conn, err := c.Lend(ctx)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer conn.Close()
+	for i := range 1000 {
+		if err := conn.Set(ctx, fmt.Sprint("row:", i), "done"); err != nil {
+			log.Println("stopped at row", i, err)
+			return
+		}
+	}
+}
+
 func ExampleClient_Watch() {
 	c, err := redis.New(redis.Options{Addr: "localhost:6379"})
 	if err != nil {

@@ -63,6 +63,24 @@ func ExamplePipeline_Start() {
 	}
 }
 
+func ExamplePipeline_Borrow() {
+	ctx := context.Background()
+	c, invalid := redis.New(redis.Options{Addr: "127.0.0.1:6379"})
+	if invalid != nil {
+		log.Fatal(invalid)
+	}
+	defer c.Close()
+	images := map[string][]byte{"front": make([]byte, 1<<20), "back": make([]byte, 1<<20)}
+
+	p := c.Pipeline().Borrow()
+	for name, image := range images {
+		p.SetBytes(name, image)
+	}
+	if err := p.Exec(ctx); err != nil {
+		log.Println("do not reuse these buffers:", err)
+	}
+}
+
 func ExamplePipeline_HGetAllStruct() {
 	c, err := redis.New(redis.Options{Addr: "localhost:6379"})
 	if err != nil {
