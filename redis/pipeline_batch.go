@@ -92,7 +92,9 @@ func (p *Pipeline) add(call *typedCall, result pendingResult) {
 			return
 		}
 	}
-	if !call.borrows {
+	if call.borrows {
+		call.copyAllButLast()
+	} else {
 		call.copyReferenced()
 	}
 	if b.encodes {

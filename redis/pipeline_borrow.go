@@ -1,6 +1,10 @@
 package redis
 
-import "unsafe"
+import (
+	"unsafe"
+
+	"github.com/fdengine/fullduplex/redis/internal/command"
+)
 
 // A borrowed value travels as a string that aliases the caller's memory, because the engine keeps a
 // string by reference (see fdengine.Splitter). It reads the string only before the command's reply.
@@ -34,4 +38,19 @@ func (b *pipelineBatch) dropBorrowed() {
 			values[i].String = ""
 		}
 	}
+}
+
+// copyAllButLast copies the borrowed values of c except the last, which is the only one that the engine
+// keeps by reference. It would copy the others into a buffer that grows with each of them.
+func (c *typedCall) copyAllButLast() {
+	values := c.more.Payloads
+	others := len(values) - 1
+	if others == 0 {
+		return
+	}
+	last, before := values[others], len(c.cmd.args.Enc)
+	values[others], c.more.Payloads = command.Payload{}, values[:others]
+	c.copyReferenced()
+	last.At += len(c.cmd.args.Enc) - before
+	c.more.Payloads = append(c.more.Payloads, last)
 }

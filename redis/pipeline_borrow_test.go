@@ -219,3 +219,17 @@ func TestBorrowedValuesAreCountedAndLetGo(t *testing.T) {
 		})
 	}
 }
+
+// A command that keeps its Cmd must reach the engine with one reference, so that it is encoded in one step.
+func TestBorrowCopiesAllButTheLastValue(t *testing.T) {
+	bubble(t, scripted.Options{}, Options{}, func(t *testing.T, r *rig) {
+		first, last := bytes.Repeat([]byte("a"), 20<<10), bytes.Repeat([]byte("b"), 20<<10)
+		p := r.WithInterceptors(passThrough).Pipeline().Borrow()
+		defer p.Discard()
+		p.RPushBytes("k", first, []byte("between"), first, last, []byte("behind"))
+		cmd := p.batch.cmds[0]
+		require.Len(t, cmd.args.Payloads(), 1)
+		want := scripted.AppendRequest(nil, "RPUSH", "k", string(first), "between", string(first), string(last), "behind")
+		require.True(t, bytes.Equal(want, cmd.appendTo(nil)))
+	})
+}
