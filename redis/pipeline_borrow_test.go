@@ -70,7 +70,8 @@ func TestBorrowedValuesSurviveFaults(t *testing.T) {
 				client := []*Client{c, c, c.WithInterceptors(passThrough)}[random.IntN(3)].With(CallOptions{Retry: RetryAlways})
 				p, tags := client.Pipeline(), []string{"asked", "moved", "plain"}
 				if random.IntN(4) == 0 {
-					p, tags = client.TxPipeline(), tags[random.IntN(3):][:1]
+					// Several keys of a migrating slot would wait for the end of the migration.
+					p, tags = client.TxPipeline(), tags[1+random.IntN(2):][:1]
 				}
 				p.Borrow()
 				queued := make([]borrowedWrite, 1+random.IntN(5))
