@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"slices"
 	"strings"
@@ -154,9 +155,17 @@ func (w *Conn) Exchange(steps []Step) error {
 		// mean that this client is rejected. And since the server has replied, err is not a TLS
 		// mismatch.
 		return fmt.Errorf("%s was not answered (%v) after the error reply: %v", steps[answered].Name, err, w.types.ServerError(w.refusal))
+	case hungUp(err) && slices.ContainsFunc(steps[answered:], Step.unknownToProxies):
+		return fmt.Errorf("%s was not answered: %w, perhaps because a proxy such as twemproxy disconnects at commands that it lacks", steps[answered].Name, err)
 	}
 	return fmt.Errorf("%s was not answered: %w", steps[answered].Name, err)
 }
+
+func hungUp(err error) bool {
+	return errors.Is(err, io.EOF) || errors.Is(err, syscall.EPIPE) || errors.Is(err, syscall.ECONNRESET)
+}
+
+func (s Step) unknownToProxies() bool { return s.Name != "PING" && s.Name != "AUTH" }
 
 // Explain adds the server's reason to the error of a RoundTrip, if the server closed the connection
 // after a fatal error reply, as it does for an oversized request. last is the last frame received,

@@ -64,6 +64,7 @@ type Step struct {
 	Denied  func(*failure.Reply)
 	login   bool // the step is a HELLO with credentials
 	authed  bool // the step is a HELLO after a successful AUTH
+	lenient bool // no error reply to the step fails the handshake
 	refused bool // set if the server refused it
 }
 
@@ -156,7 +157,7 @@ func (h Handshake) runSteps(w *Conn, d *pool.Dial, known *traits) (served bool, 
 	}
 	var identify []Step
 	if known.unanswered && h.Identify != nil && !h.LoginOnly {
-		identify, h.Identify = []Step{h.Identify(d.Conn)}, nil
+		identify, h.Identify = []Step{h.identify(d)}, nil
 	}
 	if !known.bare || len(h.Steps) > 0 {
 		if err = h.runFull(w, d, known); err == nil && h.CheckMember != nil {
@@ -261,7 +262,7 @@ func (h Handshake) session(d *pool.Dial, known *traits) []Step {
 		return nil
 	}})
 	if h.Identify != nil {
-		steps = append(steps, h.Identify(d.Conn))
+		steps = append(steps, h.identify(d))
 	}
 	for i, f := range d.Fence {
 		switch old := h.Types.SessionOf(f); {
@@ -276,6 +277,14 @@ func (h Handshake) session(d *pool.Dial, known *traits) []Step {
 		}
 	}
 	return append(append(steps, h.multi(d), Step{Name: "EXEC", Optional: true, Denied: func(*failure.Reply) {}}, ping()), h.Steps...)
+}
+
+// identify returns the Identify step. Servers and proxies deny it with all kinds of errors, even NOAUTH,
+// so only the other steps decide whether the login was accepted and the server is serving.
+func (h Handshake) identify(d *pool.Dial) Step {
+	s := h.Identify(d.Conn)
+	s.lenient = true
+	return s
 }
 
 // multi returns a step that checks MULTI by starting an empty transaction; EXEC must follow. A
@@ -332,6 +341,9 @@ func (s *Step) check(types Types, frame []byte, refused *failure.Reply) error {
 	loginFailed := failure.LoginCode(refused) == "WRONGPASS" || failure.LoginUnchecked(refused)
 	state := v.Then != fdengine.Deliver || v.Conn != fdengine.Keep || loginFailed || failure.ProtectedMode(refused)
 	switch {
+	case s.lenient:
+		s.refused = true
+		return nil
 	case s.login && refused.Code == "NOAUTH":
 		return errAuthFirst
 	case s.authed && refused.Code == "NOAUTH" && !failure.HasPrefixFold(refused.Message, "HELLO must be called"):
