@@ -170,6 +170,9 @@ func (b *pipelineBatch) send(ctx context.Context, target *commands, atomic bool,
 	if b.encodes && b.route.stale() {
 		b.expandParts(&target.settings)
 	}
+	for _, part := range b.parts {
+		part.trim()
+	}
 	switch {
 	case !b.encodes:
 		b.sendCalls(ctx, target, atomic, on)

@@ -7,10 +7,9 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/valyala/bytebufferpool"
-
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/internal/attempt"
+	"github.com/fdengine/fullduplex/internal/sizedpool"
 	"github.com/fdengine/fullduplex/redis/internal/command"
 	"github.com/fdengine/fullduplex/redis/internal/inorder"
 	"github.com/fdengine/fullduplex/redis/internal/retry"
@@ -27,13 +26,13 @@ type encodedPart struct {
 	replies    []encodedReply // one entry per sent command; empty if the decodes field is false
 	errs       []error
 	submission attempt.Pipeline
-	spill      spill // the pooled buffer that replaces Bytes for large commands
+	own        *[]byte // holds the part's own buffer while Bytes is one of largePartBuffers; otherwise nil
 
 	// The blocks and large fields hold the memory of the reply frames. The engine's reader owns
 	// both while the part is submitted.
 	blocks []*replyBlock
-	free   []byte                       // the unused space at the end of the last replyBlock
-	large  []*bytebufferpool.ByteBuffer // one buffer for each reply of at least spillFrom bytes
+	free   []byte              // the unused space at the end of the last replyBlock
+	large  []*sizedpool.Buffer // one buffer for each reply of at least spillFrom bytes
 }
 
 type replyBlock [4 * spillFrom]byte
@@ -69,8 +68,9 @@ var (
 	}}
 	replyBlocks = sync.Pool{New: func() any { return new(replyBlock) }}
 	// largePartBuffers is separate from encodedParts. Otherwise an occasional large value would in
-	// time leave a large buffer in every part, including those that small pipelines use.
-	largePartBuffers bytebufferpool.Pool
+	// time leave a large buffer in every part, including those that small pipelines use. It is not
+	// pooled by size, because a part's size is known only after its last command; see encodedPart.trim.
+	largePartBuffers = sync.Pool{New: func() any { return new([]byte) }}
 )
 
 // nextPart returns an empty part for n with as much capacity as p has used. p may be nil.
@@ -78,7 +78,7 @@ func (p *encodedPart) nextPart(n *node) *encodedPart {
 	next := encodedParts.Get().(*encodedPart)
 	next.node = n
 	if p != nil {
-		if p.spill.shared != nil {
+		if p.own != nil {
 			next.reserveLarge(numberRoom + len(p.Bytes)) // add reserves that much beyond a request
 		}
 		next.Bytes = slices.Grow(next.Bytes, len(p.Bytes))
@@ -92,13 +92,31 @@ func (p *encodedPart) reserveLarge(n int) {
 	if n <= cap(p.Bytes)-len(p.Bytes) {
 		return
 	}
-	if p.spill.shared == nil {
-		p.Bytes = p.spill.borrow(&largePartBuffers, p.Bytes)
+	if p.own == nil {
+		p.own = largePartBuffers.Get().(*[]byte)
+		p.Bytes, *p.own = append((*p.own)[:0], p.Bytes...), p.Bytes
 	}
 	if used := len(p.Bytes); n > cap(p.Bytes)-used {
 		// Double the buffer, up to a full part. The small steps of append would copy each value often.
 		spare := min(used, attempt.PartBytes-used)
 		p.Bytes = append(make([]byte, 0, used+n+spare), p.Bytes...)
+	}
+}
+
+// trim moves the commands out of a borrowed buffer that is more than twice their size. The engine's limits
+// count only the commands, so they would not bound the memory of waiting parts.
+func (p *encodedPart) trim() {
+	if p.own != nil && cap(p.Bytes)/2 > len(p.Bytes) {
+		large := p.Bytes
+		p.Bytes = slices.Clone(large)
+		recycleLargePart(&large)
+	}
+}
+
+// recycleLargePart returns a buffer to largePartBuffers, unless it is outsized.
+func recycleLargePart(b *[]byte) {
+	if !outsized(cap(*b), len(*b), maxKept) {
+		largePartBuffers.Put(b)
 	}
 }
 
@@ -208,7 +226,7 @@ func (p *encodedPart) Receive(i int, frame []byte) error {
 // frames, because that would delay the connection's reader.
 func (p *encodedPart) keep(frame []byte) []byte {
 	if len(frame) >= spillFrom {
-		b := replyBuffers.Get()
+		b := sizedpool.Tight(len(frame))
 		b.B, p.large = append(b.B, frame...), append(p.large, b)
 		return b.B
 	}
@@ -308,7 +326,7 @@ func (p *encodedPart) release() {
 		replyBlocks.Put(b)
 	}
 	for _, b := range p.large {
-		recycle(&replyBuffers, b)
+		sizedpool.Put(b)
 	}
 	if len(p.blocks)+len(p.large) > 0 {
 		p.blocks, p.free, p.large = slices.Delete(p.blocks, 0, len(p.blocks)), nil, slices.Delete(p.large, 0, len(p.large))
@@ -322,8 +340,10 @@ func (p *encodedPart) release() {
 	retained := p.submission.Retained
 	p.node, p.cmds, p.errs, p.submission = nil, p.cmds[:0], p.errs[:0], attempt.Pipeline{}
 	if !retained {
-		if p.spill.shared != nil {
-			p.Bytes = p.spill.restore(p.Bytes)
+		if holder := p.own; holder != nil {
+			p.Bytes, *holder = (*holder)[:0], p.Bytes
+			p.own = nil
+			recycleLargePart(holder)
 		}
 		p.Reset()
 		encodedParts.Put(p)

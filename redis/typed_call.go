@@ -6,8 +6,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/valyala/bytebufferpool"
-
+	"github.com/fdengine/fullduplex/internal/sizedpool"
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis/internal/command"
 )
@@ -68,84 +67,59 @@ const (
 	maxReferences = 64      // most referenced values per call; further ones are copied
 )
 
-var (
-	typedCalls = sync.Pool{New: func() any {
-		c := new(typedCall)
-		c.init()
-		return c
-	}}
-	requestBuffers, replyBuffers bytebufferpool.Pool
-	// largeRequestBuffers is separate, because a pool discards buffers above the size of most others.
-	largeRequestBuffers bytebufferpool.Pool
-)
+var typedCalls = sync.Pool{New: func() any {
+	c := new(typedCall)
+	c.init()
+	return c
+}}
 
 func (c *typedCall) init() {
 	c.cmd.answer, c.answer.call, c.cmd.args.Enc = &c.answer, c, c.cmd.inline[:0]
 	c.more.Payloads = c.firstLarge[:0]
 }
 
-// spill holds a pooled buffer that replaces the own buffer of a call or part until that is released.
+// spill holds a pooled buffer that replaces the own buffer of a call until that is released.
 type spill struct {
-	shared *bytebufferpool.ByteBuffer
-	from   *bytebufferpool.Pool
+	shared *sizedpool.Buffer
 	small  []byte
 }
 
 // reserve prepares b for n more bytes. It returns b itself, or a copy in a pooled buffer if the
-// total reaches spillFrom bytes.
-func (c *typedCall) reserve(s *spill, from *bytebufferpool.Pool, b []byte, n int) []byte {
+// total reaches spillFrom bytes and b lacks the room.
+func (c *typedCall) reserve(s *spill, b []byte, n int) []byte {
 	if len(b)+n < spillFrom {
 		return b
 	}
-	return c.borrow(s, from, b)
+	return c.grow(s, b, n)
 }
 
 // reserveRequest is reserve for the encoded arguments.
-func (c *typedCall) reserveRequest(n int) []byte {
-	if len(c.cmd.args.Enc)+n < spillFrom {
-		return c.cmd.args.Enc
-	}
-	return c.borrowRequest(n)
-}
+func (c *typedCall) reserveRequest(n int) []byte { return c.reserve(&c.request, c.cmd.args.Enc, n) }
 
-func (c *typedCall) borrowRequest(n int) []byte {
-	from := &requestBuffers
-	if n > maxKept {
-		from = &largeRequestBuffers
-	}
-	return c.borrow(&c.request, from, c.cmd.args.Enc)
-}
-
-func (c *typedCall) borrow(s *spill, from *bytebufferpool.Pool, b []byte) []byte {
-	if s.shared != nil {
+func (c *typedCall) grow(s *spill, b []byte, n int) []byte {
+	need := len(b) + n + numberRoom // an argument has a header, and a number reserves no room
+	if s.shared != nil && need <= cap(b) {
 		return b
 	}
-	c.spilled = true
-	return s.borrow(from, b)
+	outgrown := s.shared
+	if outgrown == nil {
+		c.spilled, s.small = true, b
+	}
+	// Leave room for options behind a large value. Double the buffer of many small ones.
+	s.shared = sizedpool.Tight(max(need+4*numberRoom, 2*len(b)))
+	b = append(s.shared.B, b...)
+	sizedpool.Put(outgrown)
+	return b
 }
 
-// borrow returns a copy of b in a buffer from the pool. s must be empty.
-func (s *spill) borrow(from *bytebufferpool.Pool, b []byte) []byte {
-	*s = spill{shared: from.Get(), from: from, small: b}
-	return append(s.shared.B, b...)
-}
-
-// restore gives b back to the pool if it is a pooled buffer, and returns the owner's small buffer,
-// emptied.
+// restore recycles the pooled buffer, if b is one, and returns the call's own buffer, emptied.
 func (s *spill) restore(b []byte) []byte {
 	if s.shared != nil {
-		s.shared.B, b = b, s.small
-		recycle(s.from, s.shared)
+		sizedpool.Put(s.shared)
+		b = s.small
 		*s = spill{}
 	}
 	return b[:0]
-}
-
-// recycle returns b to its pool, unless it is outsized.
-func recycle(to *bytebufferpool.Pool, b *bytebufferpool.ByteBuffer) {
-	if !outsized(cap(b.B), len(b.B), maxKept) {
-		to.Put(b)
-	}
 }
 
 // outsized reports whether to drop pooled memory because its capacity is above small and far above
@@ -247,7 +221,7 @@ func (c *typedCall) keepAs(form directForm, frame []byte) error {
 		return nil
 	}
 	a.copied = false
-	a.reply = append(c.reserve(&c.reply, &replyBuffers, a.replyBuffer(), len(frame)), frame...)
+	a.reply = append(c.reserve(&c.reply, a.replyBuffer(), len(frame)), frame...)
 	if e := errorOf(frame); e != nil {
 		a.err = e
 	}

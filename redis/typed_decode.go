@@ -29,7 +29,7 @@ func decodeCall[T any](c *typedCall, decode func(*decoder) T) (zero T, err error
 	case hit != nil && hit.Text != "" && c.direct == directText:
 		d.ready, d.readyText = true, hit.Text
 	case hit != nil:
-		c.answer.reply = append(c.reserve(&c.reply, &replyBuffers, c.answer.replyBuffer(), len(hit.Frame)), hit.Frame...)
+		c.answer.reply = append(c.reserve(&c.reply, c.answer.replyBuffer(), len(hit.Frame)), hit.Frame...)
 		d.r = resp.NewReader(c.answer.reply)
 	case !c.answer.answered:
 		return zero, ErrNoReply
