@@ -12,8 +12,8 @@ import (
 	"github.com/fdengine/fullduplex/redis/vconn"
 )
 
-// A go-redis program needs two changes: it sets the dialer, and passes its TLS settings to that
-// dialer.
+// A go-redis program sets the dialer, passes its TLS settings to that dialer, and lets contexts limit
+// its calls.
 func Example() {
 	opts, err := redis.ParseURL(os.Getenv("REDIS_URL"))
 	if err != nil {
@@ -22,6 +22,7 @@ func Example() {
 
 	var shared vconn.Dialer
 	shared.Options.TLS = opts.TLSConfig // go-redis ignores TLSConfig if Dialer is set
+	opts.ContextTimeoutEnabled = true   // otherwise a call waits for a dead server beyond its context
 	opts.Dialer = shared.DialContext
 	rdb := redis.NewClient(opts)
 

@@ -4,6 +4,7 @@
 //
 //	var shared vconn.Dialer
 //	shared.Options.TLS = opts.TLSConfig // go-redis ignores TLSConfig if Dialer is set
+//	opts.ContextTimeoutEnabled = true   // otherwise a call waits for a dead server beyond its context
 //	opts.Dialer = shared.DialContext
 //	rdb := redis.NewClient(opts)
 //
