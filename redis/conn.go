@@ -120,7 +120,7 @@ func (c *Conn) send(ctx context.Context, call *retry.Record, cmd fdengine.Comman
 		if !c.wrote && v.isWait() {
 			return c.waitWithoutWrite(ctx, v)
 		}
-		switch v.entry.Conflict {
+		switch v.conflict() {
 		case command.Watches:
 			c.probeMulti(ctx)
 			c.watches = true
@@ -134,6 +134,7 @@ func (c *Conn) send(ctx context.Context, call *retry.Record, cmd fdengine.Comman
 	case *Tx:
 		c.probeMulti(ctx)
 		c.txSent = c.single
+		c.dirty = c.dirty || slices.ContainsFunc(v.cmds, (*Cmd).leavesUnreportedState)
 		err := c.run(ctx, v, 0)
 		var t *TxError
 		if err == nil || errors.As(err, &t) && !t.Aborted {

@@ -92,7 +92,7 @@ func (f *firstCommand) attempt(ctx context.Context, call *retry.Record, conn *Co
 		return retry.Final(err)
 	}
 	cmd, _ := f.cmd.(*Cmd)
-	o.Served = cmd != nil && cmd.entry.Conflict == command.Blocks && call.Served(sent)
+	o.Served = cmd != nil && cmd.conflict() == command.Blocks && call.Served(sent)
 	return o
 }
 

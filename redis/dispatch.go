@@ -149,6 +149,7 @@ func (c *core) dispatchCall(ctx context.Context, call *retry.Record, cmd fdengin
 	if err := c.resolve(ctx, call, cmd, true); err != nil {
 		return err
 	}
+	c.warnOfConflict(cmd)
 	if tx, ok := cmd.(*Tx); ok {
 		if err := c.adapt(ctx, call, tx.cmds, false); err != nil {
 			return err
@@ -186,6 +187,9 @@ func (c *core) dispatchBatch(ctx context.Context, call *retry.Record, cmds []*Cm
 	}
 	call.Start()
 	err := c.resolveAll(ctx, call, cmds, true)
+	for _, cmd := range cmds {
+		c.warnOfConflict(cmd)
+	}
 	// In a cluster, continue even if the lookup of unknown commands failed: other shards may be
 	// available.
 	if err == nil || c.router != nil {
@@ -213,6 +217,7 @@ func failAll(errs []error, err error) error {
 // dispatchSubmit queues a command, and waits while the queue is full. call is the retry state that
 // the interceptors created, or nil if there is none yet.
 func (c *core) dispatchSubmit(ctx context.Context, call *retry.Record, cmd fdengine.Command, done fdengine.Completion) error {
+	c.warnOfConflict(cmd)
 	if c.router == nil {
 		_ = c.resolve(ctx, nil, cmd, false) // do not wait for the server to describe an unknown command: only a cluster needs that, for routing
 		if call == nil {
@@ -234,6 +239,7 @@ func (c *core) dispatchSubmit(ctx context.Context, call *retry.Record, cmd fdeng
 func (c *core) dispatchTrySubmit(cmd fdengine.Command, done fdengine.Completion) error {
 	ctx := context.Background()
 	_ = c.resolve(ctx, nil, cmd, false)
+	c.warnOfConflict(cmd)
 	if c.router == nil {
 		return c.node.engine.TrySubmit(encoderOf(cmd), done)
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 
 	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
@@ -136,8 +135,8 @@ func (w *worker) statefulOnCluster(r *redis.Request) error {
 	case is(r, "READONLY"), is(r, "READWRITE"), is(r, "ASKING"):
 		// These are no-ops here, because the dialer routes every command to a master itself.
 		w.answer(replyOK)
-	case (r.Name == "CLIENT|TRACKING" || r.Name == "CLIENT|NO-TOUCH") && bytes.EqualFold(argument(r, 2), []byte("ON")):
-		w.answer(errorReply("ERR " + strings.ReplaceAll(r.Name, "|", " ") + " is not supported in front of a cluster"))
+	case usesFieldsets(r), (r.Name == "CLIENT|TRACKING" || r.Name == "CLIENT|NO-TOUCH") && bytes.EqualFold(argument(r, 2), []byte("ON")):
+		w.answer(errorReply("ERR " + displayName(r) + " is not supported in front of a cluster"))
 	case r.Name == "CLIENT|UNPAUSE":
 		return w.unpause(r)
 	case r.Name == "EXEC": // EXEC with arguments: the server refuses it and cancels any WATCH

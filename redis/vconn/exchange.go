@@ -181,7 +181,7 @@ func (w *worker) forward(r *redis.Request, data []byte) (n int, err error) {
 			break
 		}
 		next = parse(data[n:])
-		if w.resolve(&next) != nil || !stateless(&next) || next.Opaque != r.Opaque || n+len(next.Frame) > maxShared {
+		if w.resolve(&next) != nil || !w.forwardable(&next) || next.Opaque != r.Opaque || n+len(next.Frame) > maxShared {
 			break
 		}
 		x.exclusive = x.exclusive || w.needsLink(&next)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"iter"
+	"strings"
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/proto/resp"
@@ -58,6 +59,28 @@ func stateless(r *redis.Request) bool {
 	return r.Shares && !ambiguous(r)
 }
 
+// usesFieldsets reports whether r is a HIMPORT, whose fieldsets belong to the connection.
+func usesFieldsets(r *redis.Request) bool {
+	return r.Name == "" && !r.Shares && bytes.EqualFold(argument(r, 0), []byte("HIMPORT"))
+}
+
+// displayName returns the name of a stateful request for an error reply.
+func displayName(r *redis.Request) string {
+	if usesFieldsets(r) {
+		return "HIMPORT"
+	}
+	return strings.ReplaceAll(r.Name, "|", " ")
+}
+
+// forwardable reports whether r can be sent in one pipeline with its neighbors. A HIMPORT can once the
+// client keeps its dedicated connection anyway.
+func (w *worker) forwardable(r *redis.Request) bool {
+	if stateless(r) {
+		return true
+	}
+	return !w.cluster && w.held != nil && w.held.pinned.Load() && usesFieldsets(r)
+}
+
 // hasSideEffect reports whether r affects the scripts or server settings that this package tracks,
 // so that its reply must be inspected.
 func hasSideEffect(r *redis.Request) bool { return usesScript(r) || r.Name == "CONFIG|SET" }
@@ -78,7 +101,9 @@ func ambiguous(r *redis.Request) bool {
 
 // runsOnce reports whether r must not run twice.
 func runsOnce(r *redis.Request) bool {
-	return (r.Shares || r.Blocks) && r.Class == fdengine.NoRetry || r.Name == "EXEC"
+	touchesData := r.Shares || r.Blocks || usesFieldsets(r)
+	changesData := touchesData && r.Class == fdengine.NoRetry
+	return changesData || r.Name == "EXEC"
 }
 
 // unsafeToRetry reports whether a second run of the requests could change data or replies.

@@ -14,7 +14,7 @@ import (
 // changes the state only through the server's reply to it: see observe.
 //
 //	loggedOut --AUTH, or the server needs none--> sharing
-//	sharing   --WATCH, CLIENT TRACKING, MONITOR, SUBSCRIBE in RESP3--> holding
+//	sharing   --WATCH, CLIENT TRACKING, HIMPORT, MONITOR, SUBSCRIBE in RESP3--> holding
 //	sharing, holding --SUBSCRIBE in RESP2--> subscribed
 //	sharing, holding --MULTI--> queuing --EXEC, DISCARD--> sharing, holding
 //	holding, subscribed --the server keeps no more state--> sharing
@@ -86,7 +86,7 @@ func (w *worker) step(data []byte) (n int, err error) {
 		return n, w.onLink(&r)
 	case s == queuing, is(&r, "MULTI"):
 		return w.queue(data)
-	case !stateless(&r):
+	case !w.forwardable(&r):
 		return n, w.stateful(&r)
 	case w.cluster:
 		return w.scatter(data)

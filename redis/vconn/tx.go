@@ -85,7 +85,7 @@ func (w *worker) add(r *redis.Request) (refusal string) {
 	tx := w.tx
 	switch limit := w.dialer.maxRequest(); {
 	case !w.allowedInTx(r):
-		return "ERR " + strings.ReplaceAll(r.Name, "|", " ") + " cannot be in a transaction on a shared connection"
+		return "ERR " + displayName(r) + " cannot be in a transaction on a shared connection"
 	case tx.aborted:
 		return ""
 	case len(tx.request)+len(r.Frame) > limit:

@@ -23,6 +23,17 @@ const (
 type Catalog struct {
 	mu     sync.Mutex // serializes writers
 	byName atomic.Pointer[map[string]*Description]
+	warned [len(unreported)]atomic.Bool
+}
+
+// FirstWarning reports true once for each u, so that a client warns only once about a command.
+func (c *Catalog) FirstWarning(u *Unreported) bool {
+	for i := range unreported {
+		if u == &unreported[i] {
+			return !c.warned[i].Load() && !c.warned[i].Swap(true)
+		}
+	}
+	return false
 }
 
 // Description is the cached result of looking up one command with COMMAND INFO.

@@ -50,7 +50,9 @@ const (
 // HoldTime returns how long the server may delay its reply, or -1 for no limit. It returns 0 for a
 // malformed timeout, which the server rejects at once.
 func (e *Entry) HoldTime(a *Args) time.Duration {
-	if e.Hold == holdUnknown {
+	u := e.Unreported(a)
+	blocksUnreported := u != nil && u.Conflict == Blocks
+	if e.Hold == holdUnknown || blocksUnreported {
 		return -1
 	}
 	at, unit := e.timeoutArg(a)

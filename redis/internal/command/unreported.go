@@ -1,0 +1,62 @@
+package command
+
+import "strings"
+
+// Unreported is a command outside the built-in table that should not share a connection, although the
+// server's description may not show that, or may be missing.
+type Unreported struct {
+	Name     string
+	Conflict Conflict
+
+	option string // if set, the conflict arises only with this option
+	from   int    // index of the first argument that may be the option
+}
+
+var unreported = [...]Unreported{
+	{Name: "HIMPORT", Conflict: ChangesState}, // a fieldset belongs to its connection
+	{Name: "TS.READ", Conflict: Blocks, option: "BLOCK", from: 3},
+	{Name: "BLMOVEM", Conflict: Blocks},
+	{Name: "BZMOVE", Conflict: Blocks},
+}
+
+// Unreported returns the conflict that the command has although e.Conflict is Shares, or nil. The
+// client runs such a command on its shared connection, where a program that is its only user may
+// rely on it.
+func (e *Entry) Unreported(a *Args) *Unreported {
+	if e.Known {
+		return nil
+	}
+	return e.findUnreported(a)
+}
+
+func (e *Entry) findUnreported(a *Args) *Unreported {
+	if e.Conflict != Shares || a.Count() == 0 {
+		return nil
+	}
+	given := a.At(0)
+	described, _, _ := strings.Cut(e.Word, "|") // the original name of a renamed command
+	for i := range unreported {
+		u := &unreported[i]
+		if u.Name != described && !IsWord(given, u.Name) {
+			continue
+		}
+		if u.option == "" || afterOption(a, u.from, u.option) > 0 {
+			return u
+		}
+	}
+	return nil
+}
+
+// ConflictOf returns e.Conflict, or the conflict that Unreported finds.
+func (e *Entry) ConflictOf(a *Args) Conflict {
+	if u := e.Unreported(a); u != nil {
+		return u.Conflict
+	}
+	return e.Conflict
+}
+
+// Explain is like Entry.Explain.
+func (u *Unreported) Explain() (why, instead string) {
+	c := conflicts[u.Conflict]
+	return c.why, c.instead
+}
