@@ -63,26 +63,39 @@ var signatures = []struct {
 	{5, "_id\x00", "BSON, as mongodump writes it", export},
 }
 
-// sqlDump matches the banners of pg_dump, pg_dumpall, mysqldump and mariadb-dump. It is read-only.
-var sqlDump = regexp.MustCompile(`^(--\r?\n-- PostgreSQL database (cluster )?dump\r?\n|-- (MySQL|MariaDB) dump \d+\.\d+|/\*M?!999999\\- )`)
+// sqlDump matches the banners of pg_dump, pg_dumpall, mysqldump and mariadb-dump, and the start of
+// sqlite3's .dump. It is read-only.
+var sqlDump = regexp.MustCompile(`^(--\r?\n-- PostgreSQL database (cluster )?dump\r?\n|-- (MySQL|MariaDB) dump \d+\.\d+|/\*M?!999999\\- |` +
+	`PRAGMA foreign_keys=OFF;\r?\nBEGIN TRANSACTION;)`)
+
+// wordLike matches a magic number that could begin a text, even one with ^A between its fields. It is read-only.
+var wordLike = regexp.MustCompile(`^\w+\x01?$`)
 
 // checkSignature returns an ErrNoJobs that names the format of an input that begins with head, if that
 // is one of the known formats without jobs. delimiter is that of a table, or 0.
 func checkSignature(head []byte, delimiter byte) error {
 	if sqlDump.Match(head) {
-		return fmt.Errorf("%w: it is an SQL dump of PostgreSQL, MySQL or MariaDB; %s", ErrNoJobs, export)
+		return fmt.Errorf("%w: it is an SQL dump of PostgreSQL, MySQL, MariaDB or SQLite; %s", ErrNoJobs, export)
 	}
 	for _, s := range signatures {
 		if len(head) < s.at || !bytes.HasPrefix(head[s.at:], []byte(s.magic)) {
 			continue
 		}
-		// Text may begin with the letters of a magic number, but no control character follows them.
+		if wordLike.MatchString(s.magic) && isText(head) {
+			continue
+		}
+		// Text in another encoding may also begin like a magic number, but control characters seldom follow.
 		distinct := len(s.magic) >= 4 && !utf8.ValidString(s.magic)
 		if distinct || countControls(head[s.at:min(len(head), s.at+64)], delimiter) > 0 {
 			return fmt.Errorf("%w: it is %s; %s", ErrNoJobs, s.is, s.advice)
 		}
 	}
 	return nil
+}
+
+// isText reports whether head is UTF-8 without a NUL.
+func isText(head []byte) bool {
+	return bytes.IndexByte(head, 0) < 0 && utf8.Valid(withoutLastRune(head))
 }
 
 // countControls counts the control characters other than white space, the ESC of colored logs and a

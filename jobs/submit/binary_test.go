@@ -13,8 +13,10 @@ import (
 func TestBinaryFormatsAreRefusedByName(t *testing.T) {
 	for head, name := range map[string]string{
 		"BZh91AY&SY\xc1\xc0\x80\xe2\x00\x00": "bzip2", "\x04\x22\x4d\x18d@": "lz4", "7z\xbc\xaf\x27\x1c": "7z", "\x28\xb5\x2f\xfd": "zstd",
-		"PAR1\x15\x04": "Parquet", "ORC\n\x0b\n\x03\x00": "ORC", "Obj\x01\x04": "Avro", "ARROW1\x00\x00": "Arrow",
-		"PGDMP\x01\x0e": "pg_dump", "PGCOPY\n\xff\r\n\x00": "binary COPY", "SQLite format 3\x00": "SQLite", "REDIS0010\xfa\x09redis-ver\x06": "RDB",
+		"PAR1\x15\x04\x15\x10\x15\x14L\x15\x02\x15\x00": "Parquet", "ORC\n\x0b\n\x03\x00": "ORC", "ARROW1\x00\x00": "Arrow",
+		"Obj\x01\x02\x16avro.schema\x7e" + strings.Repeat(" ", 57) + "\"long\"\x00": "Avro",
+		"PRAGMA foreign_keys=OFF;\nBEGIN TRANSACTION;":                              "SQL dump", "PRAGMA foreign_keys=OFF;\r\nBEGIN TRANSACTION;": "SQL dump",
+		"PGDMP\x01\x0e\x00": "pg_dump", "PGCOPY\n\xff\r\n\x00": "binary COPY", "SQLite format 3\x00": "SQLite", "REDIS0010\xfa\x09redis-ver\x06": "RDB",
 		"\x16\x00\x00\x00\x07_id\x00": "BSON", "a.csv" + strings.Repeat("\x00", 252) + "ustar\x00": "tar",
 		"--\n-- PostgreSQL database dump\n--\n": "SQL dump", "-- MySQL dump 10.13  Distrib 8.0\n": "SQL dump",
 	} {
@@ -37,6 +39,16 @@ func TestTextThatBeginsLikeABinaryFormatIsRead(t *testing.T) {
 			a, err := run(t, word+"\r\né\t\n", &fake{}, submit.Options{Format: format})
 			require.NoError(t, err, word)
 			require.Equal(t, jobs, a.Answered, word)
+		}
+	}
+}
+
+func TestTextWithAControlCharacterIsNoBinaryFormat(t *testing.T) {
+	for _, text := range []string{"PARENT\x01CHILD\né\n", "ORCID,n\na\x01b,1\n", "Obj\x01Name\nb\n"} {
+		for format, jobs := range map[submit.Format]int64{submit.FormatLines: 2, submit.FormatCSV: 1} {
+			a, err := run(t, text, &fake{}, submit.Options{Format: format})
+			require.NoError(t, err, text)
+			require.Equal(t, jobs, a.Answered, text)
 		}
 	}
 }
