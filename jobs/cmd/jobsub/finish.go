@@ -94,7 +94,10 @@ func (w *work) finish(e runResult) int {
 	w.printMessages(e)
 	w.sayResult(e, code)
 	if !w.json {
-		fmt.Fprintln(w.out, e.account)
+		_, err := fmt.Fprintln(w.out, e.account)
+		if err != nil && code == exitDone && !w.quiet { // the sentence precedes the account, so it needs a correction
+			w.say("correction: %s", w.sentence(e, exitFailed))
+		}
 		return code
 	}
 	s := summary{Account: e.account, Seconds: e.account.Elapsed.Seconds(), Rate: e.account.Rate(),

@@ -70,3 +70,11 @@ func TestSentenceOfEachEnding(t *testing.T) {
 		require.True(t, strings.HasSuffix(got, want), got)
 	}
 }
+
+func TestLastSentenceIsAFailureIfTheAccountCannotBeWritten(t *testing.T) {
+	t.Parallel()
+	var errs strings.Builder
+	code := run([]string{"submit", "--to", "embedded:", "--format", "lines"}, std{strings.NewReader("a\n"), fullWriter{}, &errs})
+	require.Equal(t, exitFailed, code)
+	require.Regexp(t, "queued 1 job .*; the run failed\njobsub: standard output: .*\n$", errs.String())
+}
