@@ -85,6 +85,10 @@ func TestFirstRowOfIDsIsNotTakenForAHeader(t *testing.T) {
 		"cus_NffrFeUfNV2Hib cus_Qx81kLmPzA0wYt", "cjld2cjxh0000qzrmn831i7rn cjld2cyuq0000t3rmniod1foy", "VxStGXRa_ZqjdHiwB-myT 4f90d13a42_IRFa-VaY2b",
 		"0ujtsYcgvSTl8PAuAdqWYSMnLOv 0ujsswThIGTUYm2K8FjOOfXtY1K", "a1b2c3d 9fe01bc", "ORD-999 ORD-1000 ORD-1001", "user_1 user_2",
 		"2030-01-31T09:00:00+00 2030-01-31T10:00:00+00",
+		"ObjectId(507f1f77bcf86cd799439011)", "user:" + uuidA, uuidA + ".jpg", "sha256:d41d8cd98f00b204e9800998ecf8427e",
+		`"auth0|507f1f77bcf86cd799439011"`, "arn:aws:s3:::bucket/key", "a4:5e:60:c1:0b:ff", "A4-5E-60-C1-0B-FF",
+		"2001:db8::ff", "fe80::/10", "AB1234 XY9876", "FY2024 FY2025", "U0ABEKOLIMA U04F7G2H9JK",
+		"cus_NffrFeUfNV2Hib cus_Qx81kLmPzA0wYt7hB2", "cus_NffrFeUfNV2Hib pi_3MtwBwLkdIwHu7ix28a3tqPa", "cus_nafrofeufnavib cus_Qx81kLmPzA0wYt7hB2",
 	} {
 		table := strings.ReplaceAll(rows, " ", "\n")
 		code, _, errs := dryRun(table)
@@ -107,6 +111,32 @@ func TestFirstRowOfIDsIsNotTakenForAHeader(t *testing.T) {
 	}
 }
 
+func TestNameAboveIDsOfItsLengthIsAHeader(t *testing.T) {
+	t.Parallel()
+	for name, id := range map[string]string{
+		"CustomerUUID": "aZ3kQ9xLmP2w", "FirebaseUID": "dQw4w9WgXcQ", "md5checksum": "9fe01bc77aa", "sha256digest": "9fe01bc77aa4",
+		"SHA256DIGEST": "9FE01BC77AA4", "AWSAccountID": "aZ3kQ9xLmP2w", "FY2024": "AB1234", "Feed::Face": "x",
+		"stripe_CustomerIdentifier": "cus_NffrFeUfNV2Hib", "cus_id": "cus_NffrFeUfNV2Hib",
+	} {
+		code, out, errs := jobsub(name+"\n"+id+"\n", "submit", "--dry-run", "--to", "embedded:", "--format", "csv")
+		require.Zero(t, code, errs)
+		require.Empty(t, errs)
+		require.Contains(t, out, " jobs=1 ")
+	}
+}
+
+func TestOnlyLineThatCouldBeAnIDIsReported(t *testing.T) {
+	t.Parallel()
+	for table, warnings := range map[string]int{
+		"cus_NffrFeUfNV2Hib": 1, "cus_NffrFeUfNV2Hib,ann\n\n": 1, "customfield_10010\nx\n": 0,
+		"id,email,address_1\n": 0, "customer_identifier\n": 0, "Address line number 2\n": 0,
+	} {
+		code, _, errs := jobsub(table, "submit", "--quiet", "--to", "embedded:", "--format", "csv")
+		require.Zero(t, code, errs)
+		require.Equal(t, warnings, strings.Count(errs, "--columns"), "%s: %s", table, errs)
+	}
+}
+
 // A state does not store the header's line, so --header-line makes the state that a release made without it.
 func TestExistingStateKeepsItsHeader(t *testing.T) {
 	t.Parallel()
@@ -117,6 +147,7 @@ func TestExistingStateKeepsItsHeader(t *testing.T) {
 		jobs                        int
 	}{
 		{uuidA + "\n" + uuidB + "\n" + uuidC + "\n", "--header-line=1", `{"` + uuidA + `":"` + uuidC + `"}`, "never sent.* file of its own.* repeat every job", 2},
+		{"user:" + uuidA + "\nb\nc\n", "--header-line=1", `{"user:` + uuidA + `":"c"}`, "never sent", 2},
 		{titled, "--header-line=1", `{"# export":"` + uuidB + `","today":"b"}`, "", 3},
 		{titled, "--quiet", `{"id":"` + uuidB + `","name":"b"}`, "taking line 2", 2},
 		{"id\n\n" + uuidA + "\n" + uuidB + "\n", "--quiet", `{"id":"` + uuidB + `"}`, "", 2},

@@ -2,7 +2,9 @@ package records
 
 import (
 	"fmt"
+	"net/netip"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -17,12 +19,19 @@ const (
 	withoutIDs           // only numbers, dates, URLs and email addresses are data
 )
 
-// These read-only patterns match a whole cell, except for digitRun and digitThenLetter.
+// These read-only patterns match a whole cell, except for embeddedID, digitRun, digitThenLetter, word
+// and consonants.
 var (
 	numeric = regexp.MustCompile(`^[-+]?[0-9][-0-9.,:/ ]*$`) // a number, date or time
-	// exported matches a UUID, a hash or ObjectId, a ULID, a timestamp, and the NULL of a database.
-	exported = regexp.MustCompile(`^(?i:(urn:uuid:|\{)?[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}\}?|(0x|\\x)?[0-9a-f]{16,}|` +
+	// exported matches a hash, a ULID, a MAC address, an ARN, a timestamp, and the NULL of a database.
+	exported = regexp.MustCompile(`^(?i:(0x|\\x)?[0-9a-f]{16,}|([0-9a-f]{2}[-:]){5,7}[0-9a-f]{2}|([0-9a-f]{4}\.){2}[0-9a-f]{4}|arn(:[^:]*){4}:.+|` +
 		`0[0-9a-hjkmnp-tv-z]{25}|\d{4}-\d\d-\d\d[T ]\d\d:\d\d[-+:.,0-9 ]*(Z|UTC)?)$|^\\N$`)
+	// embeddedID finds a UUID, an ObjectId or a long hash.
+	embeddedID      = regexp.MustCompile(`(?i)[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|[0-9a-f]{24}`)
+	prefixedID      = regexp.MustCompile(`^([a-z]+_(?:test_|live_)?)([0-9A-Za-z]{14,})$`) // as Stripe's
+	withYear        = regexp.MustCompile(`^\D+(19|20)\d\d\D*$`)
+	word            = regexp.MustCompile(`[A-Z]?[a-z]+|[A-Z]+`)
+	consonants      = regexp.MustCompile(`(?i)[^aeiouy]{4}`)
 	shortHex        = regexp.MustCompile(`^[0-9a-fA-F]{7,}$`)
 	token           = regexp.MustCompile(`^[-\w+/=]{10,}$`)
 	digitRun        = regexp.MustCompile(`\d+`)
@@ -37,8 +46,18 @@ func isData(v string) bool {
 }
 
 func (d detection) isData(v string) bool {
-	isID := d == withIDs && exported.MatchString(v)
-	return isID || isData(v)
+	if isData(v) {
+		return true
+	}
+	return d == withIDs && isID(v)
+}
+
+// isID reports whether v is an id, or another value of an export, whatever stands below it.
+func isID(v string) bool {
+	address, _, _ := strings.Cut(v, "/")
+	_, err := netip.ParseAddr(address)
+	isIP := err == nil && digitRun.MatchString(address)
+	return isIP || exported.MatchString(v) || embeddedID.MatchString(v)
 }
 
 // dataCells returns the cells of a header that look like data, by themselves or because they resemble
@@ -54,8 +73,8 @@ func (d detection) dataCells(header []string, below []sampleRow) (cells []string
 	return cells
 }
 
-// areSimilarIDs reports whether a and b seem to be different ids of one kind. Such an id alone cannot be
-// told from a name like sha256 or col_1.
+// areSimilarIDs reports whether a header's cell a and a value b below it seem to be different ids of one
+// kind. Such an id alone cannot be told from a name like sha256 or col_1.
 func areSimilarIDs(a, b string) bool {
 	switch {
 	case a == b:
@@ -63,9 +82,39 @@ func areSimilarIDs(a, b string) bool {
 	case digitRun.ReplaceAllString(a, "0") == digitRun.ReplaceAllString(b, "0"): // ORD-999 and ORD-1000
 		return true
 	case shapeOf(a) == shapeOf(b) && strings.Contains(shapeOf(a), "0000"): // AB-1234 and XY-9876
+		return !withYear.MatchString(a)
+	case arePrefixedIDs(a, b):
 		return true
+	case len(a) != len(b) || !looksRandom(a) || !looksRandom(b):
+		return false
 	}
-	return len(a) == len(b) && looksRandom(a) && looksRandom(b)
+	sharesPrefix := a[:2] == b[:2]
+	return sharesPrefix || shortHex.MatchString(a) || !isWords(a)
+}
+
+// arePrefixedIDs reports whether a and b are ids such as cus_NffrFeUfNV2Hib, whose lengths vary.
+func arePrefixedIDs(a, b string) bool {
+	x, y := prefixedID.FindStringSubmatch(a), prefixedID.FindStringSubmatch(b)
+	if x == nil || y == nil || !looksRandom(y[2]) {
+		return false
+	}
+	isRandom := looksRandom(x[2]) && !isWords(x[2])
+	return x[1] == y[1] || isRandom
+}
+
+// isWords reports whether v reads like CustomerUUID or md5checksum: words that can be pronounced, of
+// three letters or more on average, with at most one number.
+func isWords(v string) bool {
+	words := word.FindAllString(v, -1)
+	letters, longest := 0, 0
+	for _, w := range words {
+		if len(w) > 4 && consonants.MatchString(w) { // a shorter one may be an acronym
+			return false
+		}
+		letters += len(w)
+		longest = max(longest, len(w))
+	}
+	return longest > 4 && letters >= 3*len(words) && len(digitRun.FindAllString(v, 2)) < 2
 }
 
 // shapeOf replaces each ASCII digit, capital and small letter with the first of its class.
@@ -90,6 +139,18 @@ func looksRandom(v string) bool {
 	mixed := mixedCase || digitThenLetter.MatchString(v)
 	isHash, isToken := shortHex.MatchString(v) && strings.Contains(shape, "0"), token.MatchString(v) && mixed
 	return isHash || isToken
+}
+
+// warnIfOnlyLineIsID reports a detected header that could be an id, and has no row to compare it with.
+func (t *table) warnIfOnlyLineIsID() {
+	top := &t.top
+	couldBeID := func(v string) bool { return len(v) >= 16 && digitRun.MatchString(v) && !strings.Contains(v, " ") }
+	if top.hasRows || top.given || top.isData || t.o.Resumed || !slices.ContainsFunc(top.names, couldBeID) {
+		return
+	}
+	top.isData = true
+	t.o.Notice(fmt.Sprintf("the table's only line (%.60q) was taken for the header, so it is not sent; "+
+		"if the table has no header, name its columns with --columns", strings.Join(top.names, string(t.delimiter))))
 }
 
 // warnIfHeaderIsData reports a header that seems to be a row, and is used because the user or a state

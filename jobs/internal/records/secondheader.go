@@ -158,13 +158,14 @@ func hasBetterNames(names []string, row sampleRow) bool {
 
 // headerCheck holds the top of a table until it has been checked for further header rows.
 type headerCheck struct {
-	line   int64 // of the header
-	names  []string
-	below  []sampleRow
-	given  bool // the user has chosen the header's line
-	done   bool
-	warned bool
-	isData bool // the header was reported as data
+	line    int64 // of the header
+	names   []string
+	below   []sampleRow
+	given   bool // the user has chosen the header's line
+	done    bool
+	warned  bool
+	isData  bool // the header was reported as data
+	hasRows bool // a row was read below the header
 }
 
 // watchHeader collects the current row for a table that was not sampled, so that a slow pipe is not

@@ -195,8 +195,12 @@ func (t *table) Next() (Record, error) {
 	for {
 		if err := t.next(); err != nil {
 			t.warnIfSecondHeader()
+			if err == io.EOF {
+				t.warnIfOnlyLineIsID()
+			}
 			return Record{Number: t.line}, err
 		}
+		t.top.hasRows = true
 		t.watchHeader()
 		t.warnIfStrayQuote()
 		r := Record{Number: t.line, Sum: t.sum, Err: t.decode()}
