@@ -87,7 +87,7 @@ func TestFirstRowOfIDsIsNotTakenForAHeader(t *testing.T) {
 		"2030-01-31T09:00:00+00 2030-01-31T10:00:00+00",
 		"ObjectId(507f1f77bcf86cd799439011)", "user:" + uuidA, uuidA + ".jpg", "sha256:d41d8cd98f00b204e9800998ecf8427e",
 		`"auth0|507f1f77bcf86cd799439011"`, "arn:aws:s3:::bucket/key", "a4:5e:60:c1:0b:ff", "A4-5E-60-C1-0B-FF",
-		"2001:db8::ff", "fe80::/10", "AB1234 XY9876", "FY2024 FY2025", "U0ABEKOLIMA U04F7G2H9JK",
+		"2001:db8::ff", "fe80::/10", "AB1234 XY9876", "FY2024 FY2025", "U0ABEKOLIMA U04F7G2H9JK", "wuyAfpuvy8M dQw4w9WgXcQ",
 		"cus_NffrFeUfNV2Hib cus_Qx81kLmPzA0wYt7hB2", "cus_NffrFeUfNV2Hib pi_3MtwBwLkdIwHu7ix28a3tqPa", "cus_nafrofeufnavib cus_Qx81kLmPzA0wYt7hB2",
 	} {
 		table := strings.ReplaceAll(rows, " ", "\n")
@@ -115,7 +115,7 @@ func TestNameAboveIDsOfItsLengthIsAHeader(t *testing.T) {
 	t.Parallel()
 	for name, id := range map[string]string{
 		"CustomerUUID": "aZ3kQ9xLmP2w", "FirebaseUID": "dQw4w9WgXcQ", "md5checksum": "9fe01bc77aa", "sha256digest": "9fe01bc77aa4",
-		"SHA256DIGEST": "9FE01BC77AA4", "AWSAccountID": "aZ3kQ9xLmP2w", "FY2024": "AB1234", "Feed::Face": "x",
+		"SHA256DIGEST": "9FE01BC77AA4", "AWSAccountID": "aZ3kQ9xLmP2w", "FY2024": "AB1234", "Feed::Face": "x", "auth0UserId": "dQw4w9WgXcQ",
 		"stripe_CustomerIdentifier": "cus_NffrFeUfNV2Hib", "cus_id": "cus_NffrFeUfNV2Hib",
 	} {
 		code, out, errs := jobsub(name+"\n"+id+"\n", "submit", "--dry-run", "--to", "embedded:", "--format", "csv")

@@ -19,19 +19,19 @@ const (
 	withoutIDs           // only numbers, dates, URLs and email addresses are data
 )
 
-// These read-only patterns match a whole cell, except for embeddedID, digitRun, digitThenLetter, word
-// and consonants.
+// These read-only patterns match a whole cell, except for embeddedID, digitRun, digitThenLetter
+// and nameWord.
 var (
 	numeric = regexp.MustCompile(`^[-+]?[0-9][-0-9.,:/ ]*$`) // a number, date or time
 	// exported matches a hash, a ULID, a MAC address, an ARN, a timestamp, and the NULL of a database.
 	exported = regexp.MustCompile(`^(?i:(0x|\\x)?[0-9a-f]{16,}|([0-9a-f]{2}[-:]){5,7}[0-9a-f]{2}|([0-9a-f]{4}\.){2}[0-9a-f]{4}|arn(:[^:]*){4}:.+|` +
 		`0[0-9a-hjkmnp-tv-z]{25}|\d{4}-\d\d-\d\d[T ]\d\d:\d\d[-+:.,0-9 ]*(Z|UTC)?)$|^\\N$`)
 	// embeddedID finds a UUID, an ObjectId or a long hash.
-	embeddedID      = regexp.MustCompile(`(?i)[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|[0-9a-f]{24}`)
-	prefixedID      = regexp.MustCompile(`^([a-z]+_(?:test_|live_)?)([0-9A-Za-z]{14,})$`) // as Stripe's
-	withYear        = regexp.MustCompile(`^\D+(19|20)\d\d\D*$`)
-	word            = regexp.MustCompile(`[A-Z]?[a-z]+|[A-Z]+`)
-	consonants      = regexp.MustCompile(`(?i)[^aeiouy]{4}`)
+	embeddedID = regexp.MustCompile(`(?i)[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|[0-9a-f]{24}`)
+	prefixedID = regexp.MustCompile(`^([a-z]+_(?:test_|live_)?)([0-9A-Za-z]{14,})$`) // as Stripe's
+	withYear   = regexp.MustCompile(`^\D+(19|20)\d\d\D*$`)
+	nameWord   = regexp.MustCompile(`(ID|Id|[-_]id)s?$|(?i:(uid|key|sum|ref|sku|url)s?$|` +
+		`uuid|guid|hash|digest|token|code|name|number|value|user|account|customer|order)`)
 	shortHex        = regexp.MustCompile(`^[0-9a-fA-F]{7,}$`)
 	token           = regexp.MustCompile(`^[-\w+/=]{10,}$`)
 	digitRun        = regexp.MustCompile(`\d+`)
@@ -89,7 +89,7 @@ func areSimilarIDs(a, b string) bool {
 		return false
 	}
 	sharesPrefix := a[:2] == b[:2]
-	return sharesPrefix || shortHex.MatchString(a) || !isWords(a)
+	return sharesPrefix || shortHex.MatchString(a) || !isName(a)
 }
 
 // arePrefixedIDs reports whether a and b are ids such as cus_NffrFeUfNV2Hib, whose lengths vary.
@@ -98,23 +98,14 @@ func arePrefixedIDs(a, b string) bool {
 	if x == nil || y == nil || !looksRandom(y[2]) {
 		return false
 	}
-	isRandom := looksRandom(x[2]) && !isWords(x[2])
+	isRandom := looksRandom(x[2]) && !isName(x[2])
 	return x[1] == y[1] || isRandom
 }
 
-// isWords reports whether v reads like CustomerUUID or md5checksum: words that can be pronounced, of
-// three letters or more on average, with at most one number.
-func isWords(v string) bool {
-	words := word.FindAllString(v, -1)
-	letters, longest := 0, 0
-	for _, w := range words {
-		if len(w) > 4 && consonants.MatchString(w) { // a shorter one may be an acronym
-			return false
-		}
-		letters += len(w)
-		longest = max(longest, len(w))
-	}
-	return longest > 4 && letters >= 3*len(words) && len(digitRun.FindAllString(v, 2)) < 2
+// isName reports whether v reads like CustomerUUID or md5checksum. It looks for known words, because
+// many random ids can be split into something like words, and a wrong guess loses a row.
+func isName(v string) bool {
+	return nameWord.MatchString(v) && len(digitRun.FindAllString(v, 2)) < 2
 }
 
 // shapeOf replaces each ASCII digit, capital and small letter with the first of its class.
