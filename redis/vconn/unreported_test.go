@@ -97,8 +97,9 @@ func TestImportCountsAsAWriteForWait(t *testing.T) {
 	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})
 	c := dial(t, d, playNewerServer(t, s).addr)
-	c.do([]string{"HIMPORT PREPARE users name", "WAIT 0 0", "HIMPORT SET k users v"}, "+PONG", ":0", ":1")
-	cutShared(t, s, d)
+	c.do([]string{"HIMPORT PREPARE users name", "HIMPORT SET k users v", "WATCH a"}, "+PONG", ":1", "+OK")
+	cutShared(t, s, d) // spares the client's connection, because of its WATCH
+	c.do([]string{"HIMPORT SET k users v"}, ":0")
 	c.send("WAIT 0 0")
 	reply, err := c.read()
 	require.True(t, err != nil || strings.HasPrefix(reply, "-"), "WAIT returned %q", reply)
