@@ -28,6 +28,9 @@ type encodedPart struct {
 	submission attempt.Pipeline
 	own        *[]byte // holds the part's own buffer while Bytes is one of largePartBuffers; otherwise nil
 
+	trimmed *sizedpool.Buffer // backs Bytes after trim has moved the commands; otherwise nil
+	small   []byte            // the part's own buffer while trimmed is set
+
 	// The blocks and large fields hold the memory of the reply frames. The engine's reader owns
 	// both while the part is submitted.
 	blocks []*replyBlock
@@ -107,16 +110,20 @@ func (p *encodedPart) reserveLarge(n int) {
 // count only the commands, so they would not bound the memory of waiting parts.
 func (p *encodedPart) trim() {
 	if p.own != nil && cap(p.Bytes)/2 > len(p.Bytes) {
-		large := p.Bytes
-		p.Bytes = slices.Clone(large)
-		recycleLargePart(&large)
+		p.trimmed = sizedpool.Tight(len(p.Bytes))
+		fitting := append(p.trimmed.B, p.Bytes...)
+		p.returnLarge()
+		p.Bytes, p.small = fitting, p.Bytes
 	}
 }
 
-// recycleLargePart returns a buffer to largePartBuffers, unless it is outsized.
-func recycleLargePart(b *[]byte) {
-	if !outsized(cap(*b), len(*b), maxKept) {
-		largePartBuffers.Put(b)
+// returnLarge makes Bytes the part's own buffer again, and recycles the borrowed one unless it is outsized.
+func (p *encodedPart) returnLarge() {
+	holder, large := p.own, p.Bytes
+	p.Bytes, p.own = (*holder)[:0], nil
+	if !outsized(cap(large), len(large), maxKept) {
+		*holder = large
+		largePartBuffers.Put(holder)
 	}
 }
 
@@ -340,10 +347,12 @@ func (p *encodedPart) release() {
 	retained := p.submission.Retained
 	p.node, p.cmds, p.errs, p.submission = nil, p.cmds[:0], p.errs[:0], attempt.Pipeline{}
 	if !retained {
-		if holder := p.own; holder != nil {
-			p.Bytes, *holder = (*holder)[:0], p.Bytes
-			p.own = nil
-			recycleLargePart(holder)
+		if p.own != nil {
+			p.returnLarge()
+		} else if p.trimmed != nil {
+			sizedpool.Put(p.trimmed)
+			p.Bytes = p.small
+			p.trimmed, p.small = nil, nil
 		}
 		p.Reset()
 		encodedParts.Put(p)

@@ -88,3 +88,18 @@ func dialNever(ctx context.Context, _, _ string) (net.Conn, error) {
 	<-ctx.Done()
 	return nil, ctx.Err()
 }
+
+func TestPartsOfMixedSizesReuseTheirBuffers(t *testing.T) {
+	if raceEnabled() {
+		t.Skip("the race detector makes sync.Pool drop items")
+	}
+	require.Zero(t, testing.AllocsPerRun(100, func() {
+		for _, size := range []int{400 << 10, 100 << 10} {
+			part := (*encodedPart)(nil).nextPart(nil)
+			part.reserveLarge(size)
+			part.Bytes = part.Bytes[:size]
+			part.trim()
+			part.release()
+		}
+	}))
+}
