@@ -34,6 +34,6 @@ func (c *core) warnOfConflict(cmd fdengine.Command) {
 func (c *core) warnOnce(cmd *Cmd) {
 	if u := cmd.entry.Unreported(&cmd.args); u != nil && c.catalog.FirstWarning(u) {
 		why, instead := u.Explain()
-		c.options.Engine.Logger.Log(slog.LevelWarn, "a command on the shared connection "+why+"; "+instead, "command", u.Name)
+		c.options.Engine.Logger.Log(slog.LevelWarn, "a command needs a connection of its own, since it "+why+"; "+instead, "command", u.Name)
 	}
 }

@@ -283,6 +283,9 @@ func (c *core) dispatchBlocking(ctx context.Context, call *retry.Record, cmd *Cm
 	if err := cmd.checkDedicated(false); err != nil {
 		return failure.NotSent(nil, err)
 	}
+	if cmd.leavesUnreportedState() { // the connection is closed after the command
+		c.warnOnce(cmd)
+	}
 	first := firstCommand{cmd: cmd}
 	if c.dial.Login != nil && cmd.entry.Conflict == command.Blocks {
 		first.parted = &partedCmd{dedicatedCmd: dedicatedCmd{cmd}, client: c}

@@ -65,7 +65,8 @@ func TestBlockingTimeSeriesReadOutlastsReadTimeout(t *testing.T) {
 		conn, err := r.Lend(bg)
 		require.NoError(t, err)
 		defer conn.Close()
-		require.NoError(t, conn.Do(bg, split("TS.READ k $ BLOCK 0 1")))
+		require.NoError(t, conn.Do(bg, split("TS.READ k $ BLOCK 9000 1")))
+		requireMaybe(t, conn.Do(bg, split("TS.READ k $ BLOCK 50 1"))) // the server is overdue
 		synctest.Wait()
 		require.NotContains(t, log.String(), "TS.READ")
 	})

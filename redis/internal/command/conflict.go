@@ -50,12 +50,13 @@ const (
 // HoldTime returns how long the server may delay its reply, or -1 for no limit. It returns 0 for a
 // malformed timeout, which the server rejects at once.
 func (e *Entry) HoldTime(a *Args) time.Duration {
-	u := e.Unreported(a)
-	blocksUnreported := u != nil && u.Conflict == Blocks
-	if e.Hold == holdUnknown || blocksUnreported {
+	if e.Hold == holdUnknown {
 		return -1
 	}
 	at, unit := e.timeoutArg(a)
+	if u := e.Unreported(a); u != nil {
+		at, unit = u.timeoutArg(a)
+	}
 	if at < 1 || at >= a.Count() {
 		return 0
 	}

@@ -1,6 +1,9 @@
 package command
 
-import "strings"
+import (
+	"strings"
+	"time"
+)
 
 // Unreported is a command outside the built-in table that should not share a connection, although the
 // server's description may not show that, or may be missing.
@@ -8,15 +11,16 @@ type Unreported struct {
 	Name     string
 	Conflict Conflict
 
-	option string // if set, the conflict arises only with this option
-	from   int    // index of the first argument that may be the option
+	option    string // if set, the conflict arises only with this option, whose value is a timeout in milliseconds
+	from      int    // index of the first argument that may be the option
+	timeoutAt int    // without an option, the index of the timeout in seconds; 0 if there is none
 }
 
 var unreported = [...]Unreported{
 	{Name: "HIMPORT", Conflict: ChangesState}, // a fieldset belongs to its connection
 	{Name: "TS.READ", Conflict: Blocks, option: "BLOCK", from: 3},
-	{Name: "BLMOVEM", Conflict: Blocks},
-	{Name: "BZMOVE", Conflict: Blocks},
+	{Name: "BLMOVEM", Conflict: Blocks, timeoutAt: 5},
+	{Name: "BZMOVE", Conflict: Blocks, timeoutAt: 4},
 }
 
 // Unreported returns the conflict that the command has although e.Conflict is Shares, or nil. The
@@ -45,6 +49,14 @@ func (e *Entry) findUnreported(a *Args) *Unreported {
 		}
 	}
 	return nil
+}
+
+// timeoutArg is like Entry.timeoutArg.
+func (u *Unreported) timeoutArg(a *Args) (at int, unit time.Duration) {
+	if u.option != "" {
+		return afterOption(a, u.from, u.option), time.Millisecond
+	}
+	return u.timeoutAt, time.Second
 }
 
 // ConflictOf returns e.Conflict, or the conflict that Unreported finds.
