@@ -9,7 +9,7 @@ import (
 func TestSelectLoads(t *testing.T) {
 	loads, err := options{targets: "W,1", loads: "0.5 ms$", peers: "^rueidis"}.selectLoads()
 	require.NoError(t, err)
-	require.Equal(t, []string{"64 computing callers, 0.5 ms", "1 caller, 0.5 ms"}, loadNames(loads))
+	require.Equal(t, []string{"64 computing callers, 0.5 ms", "1 caller, 0.5 ms", "1 caller, busy process, 0.5 ms"}, loadNames(loads))
 	require.Equal(t, []string{ours, "rueidis", "rueidis 20us"}, contenderNames(loads[0].contenders))
 
 	for want, o := range map[string]options{
