@@ -44,7 +44,7 @@ func openFullduplex(o fdengine.Observer) func(string, load) (store, error) {
 				return execSets(ctx, borrowIfSupported(r.Pipeline()), keys, value)
 			}
 		case l.reused:
-			s.submit = reusingSubmit(r, l.batch)
+			s.newSubmit = func() submitFunc { return reusingSubmit(r, l.batch) }
 		}
 		return s, nil
 	}
@@ -59,7 +59,7 @@ func borrowIfSupported(p *redis.Pipeline) *redis.Pipeline {
 }
 
 // reusingSubmit returns a store.submit for one caller, which rebuilds the same n commands in each call.
-func reusingSubmit(c *redis.Client, n int) func(ctx context.Context, key, value string, n, spins int) error {
+func reusingSubmit(c *redis.Client, n int) submitFunc {
 	cmds := make([]redis.Cmd, n)
 	return func(ctx context.Context, key, value string, _, _ int) error {
 		all := newCountdown(len(cmds))

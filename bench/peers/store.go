@@ -19,9 +19,13 @@ type store struct {
 	mixed func(ctx context.Context, key, value, counter string, n int) error
 	// submit sends n SETs without waiting, and then waits for all. A client without an asynchronous
 	// API leaves it nil, and uses pipelines. spins is as load.spinsEach.
-	submit func(ctx context.Context, key, value string, n, spins int) error
-	close  func() error
+	submit submitFunc
+	// newSubmit, if set, gives each caller a submit of its own.
+	newSubmit func() submitFunc
+	close     func() error
 }
+
+type submitFunc func(ctx context.Context, key, value string, n, spins int) error
 
 // storeClient turns a function that connects a Redis client into a benchmark client. Each of its
 // goroutines repeats the workload's commands on keys of its own.
@@ -45,6 +49,9 @@ func storeClient(open func(addr string, l load) (store, error)) func(string, loa
 
 // call returns the function that one goroutine calls repeatedly under load l.
 func (s store) call(l load, key, value string) func(context.Context) error {
+	if s.newSubmit != nil {
+		s.submit = s.newSubmit()
+	}
 	switch n := l.batch; {
 	case l.call == asyncSets && s.submit != nil:
 		return func(ctx context.Context) error { return s.submit(ctx, key, value, n, l.spinsEach) }
