@@ -61,7 +61,11 @@ var errNoVerb = errors.New("beanstalkd: cannot send a zero Cmd")
 
 // AppendRequest implements fdengine.Command. It clears the previous reply.
 func (c *Cmd) AppendRequest(dst []byte) ([]byte, error) {
-	c.answered, c.err, c.number, c.text, c.replayed = false, nil, 0, c.text[:0], false
+	c.answered = false
+	c.err = nil
+	c.number = 0
+	c.text = c.text[:0]
+	c.replayed = false
 	switch {
 	case c.name == "":
 		return dst, errNoVerb

@@ -117,7 +117,9 @@ func (o Options) tubes() *tubes {
 // engine returns the options for an engine that leases its connections from l.
 func (o Options) engine(l pool.Leaser) fdengine.Options {
 	eo := o.Engine
-	eo.Gate, eo.Protocol, eo.Leaser = o.tubes().gate, newProtocol, l
+	eo.Gate = o.tubes().gate
+	eo.Protocol = newProtocol
+	eo.Leaser = l
 	eo.Ping = func() fdengine.Command { return ListTubeUsed() }
 	return eo
 }

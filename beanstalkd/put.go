@@ -59,7 +59,10 @@ func (p *Put) Spec() fdengine.Spec {
 
 // AppendRequest implements fdengine.Command. It clears the previous result.
 func (p *Put) AppendRequest(dst []byte) ([]byte, error) {
-	p.ID, p.Buried, p.Sends, p.Maybe = 0, false, 0, false
+	p.ID = 0
+	p.Buried = false
+	p.Sends = 0
+	p.Maybe = false
 	run, err := seconds("Put.TTR", cmp.Or(p.TTR, DefaultTTR))
 	if err != nil {
 		return dst, err

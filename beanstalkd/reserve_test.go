@@ -210,7 +210,9 @@ func TestLateDeleteRemovesAnUnreservedJob(t *testing.T) {
 	t.Parallel()
 	srv := testserver.StartBeanstalkd(t)
 	witness := testserver.AskTubes(t, srv.Addr())
-	client, c, other := realClient(t, srv.Addr(), nil), realConsumer(t, srv.Addr(), nil), realConsumer(t, srv.Addr(), nil)
+	client := realClient(t, srv.Addr(), nil)
+	c := realConsumer(t, srv.Addr(), nil)
+	other := realConsumer(t, srv.Addr(), nil)
 	reserve := func(ttr time.Duration) *Job {
 		id, err := client.Put(bg, &Put{TTR: ttr})
 		require.NoError(t, err)
@@ -218,7 +220,9 @@ func TestLateDeleteRemovesAnUnreservedJob(t *testing.T) {
 		require.NoError(t, err)
 		return job
 	}
-	released, buried, overrun := reserve(time.Hour), reserve(time.Hour), reserve(time.Second)
+	released := reserve(time.Hour)
+	buried := reserve(time.Hour)
+	overrun := reserve(time.Second)
 	require.NoError(t, released.Release(bg, 0, time.Hour))
 	require.NoError(t, buried.Bury(bg, 0))
 	require.Eventually(t, func() bool {
@@ -242,7 +246,8 @@ func TestSessionDoesNotRetainDiscardedJobs(t *testing.T) {
 	s, cmd := new(session), newCmd("reserve")
 	kept := s.track(cmd, nil, nil)
 	for cmd.number = 1; cmd.number < 10_000; cmd.number++ {
-		if s.track(cmd, nil, nil); cmd.number%1000 == 0 {
+		s.track(cmd, nil, nil)
+		if cmd.number%1000 == 0 {
 			runtime.GC()
 		}
 	}

@@ -161,7 +161,9 @@ func TestJobsAreStoredOnceAndInOrderDespiteLostReplies(t *testing.T) {
 
 func TestAJobMayBeOverwrittenAfterTheCall(t *testing.T) {
 	each(t, frameworks, func(t *testing.T, r *rig) {
-		p, buffer, got := r.producer(), []byte("first"), make(chan string, 1)
+		p := r.producer()
+		buffer := []byte("first")
+		got := make(chan string, 1)
 		text := unsafe.String(&buffer[0], len(buffer))
 		require.NoError(t, p.EnqueueAsync(bg, enqueue.Job{Task: text, ID: text}, func(id string, _ error) { got <- id }))
 		copy(buffer, "other")
@@ -318,7 +320,9 @@ func TestAStalledRegistrationDelaysOnlyTheFirstJob(t *testing.T) {
 func TestShutdownInACallbackDoesNotWait(t *testing.T) {
 	each(t, frameworks, func(t *testing.T, r *rig) {
 		for _, at := range []time.Time{{}, due} {
-			p, queued, result := r.producer(), make(chan struct{}), make(chan error, 1)
+			p := r.producer()
+			queued := make(chan struct{})
+			result := make(chan error, 1)
 			require.NoError(t, p.EnqueueAsync(bg, enqueue.Job{Task: "t", Due: at}, func(string, error) {
 				<-queued
 				result <- second(p.Shutdown(bg))

@@ -39,8 +39,15 @@ func (e *Engine) configureOwn(c *call, t attempt.Traits, a *attempt.State) error
 		return e.requestTooLarge(size)
 	}
 	s := &c.spec
-	s.Class, s.Opaque, s.Atomic, s.FailFast, c.hasVerdicter = t.Class, t.Opaque, false, t.FailFast, false
-	s.Budget, s.Frames, s.Skip, s.Preamble = max(cmp.Or(t.Budget, int32(e.opt.Budget)), 0), 1, 0, int32(size-1)
+	s.Class = t.Class
+	s.Opaque = t.Opaque
+	s.Atomic = false
+	s.FailFast = t.FailFast
+	c.hasVerdicter = false
+	s.Budget = max(cmp.Or(t.Budget, int32(e.opt.Budget)), 0)
+	s.Frames = 1
+	s.Skip = 0
+	s.Preamble = int32(size - 1)
 	if t.Class > carry.Replay {
 		return e.configure(c, Spec{Class: t.Class}, a) // reports it
 	}

@@ -105,7 +105,9 @@ func TestBatchCommandsFailIndependently(t *testing.T) {
 	bubble(t, setup{Server: s.options()}, func(t *testing.T, r *rig) {
 		bad := &scripted.Cmd{Token: "bad", EncodeErr: errors.New("cannot")}
 		boom := &scripted.Cmd{Token: "boom", EncodePanic: "boom"}
-		e, d, p := scripted.Echo("e"), scripted.Echo("d"), scripted.ReplayEcho("p")
+		e := scripted.Echo("e")
+		d := scripted.Echo("d")
+		p := scripted.ReplayEcho("p")
 		own := scripted.Echo("own")
 		own.DecodeErr = errors.New("not what I want")
 		cs := []fdengine.Command{scripted.Echo("a"), bad, e, boom, own, nil, d, p}
@@ -204,7 +206,9 @@ func TestSubmitAllKeepsOrderAndBoundsMemory(t *testing.T) {
 	s := script{"c7": always(scripted.Refuse("ERR no"))}
 	bubble(t, setup{Server: s.options()}, func(t *testing.T, r *rig) {
 		const n = 5000
-		made, seen, most := 0, 0, 0
+		made := 0
+		seen := 0
+		most := 0
 		in := func(yield func(*scripted.Cmd) bool) {
 			for i := range n {
 				made++

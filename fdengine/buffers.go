@@ -77,7 +77,8 @@ func (c *call) appendRequest() error {
 // useBuffer makes the call store its request, which is size bytes long, in the pooled buffer b.
 func (c *call) useBuffer(b *sizedpool.Buffer, size int) {
 	// Keep the call's own buffer in b.B until returnBuffer swaps the two back.
-	c.borrowed, c.request, b.B = b, b.B[:size], c.request
+	c.borrowed = b
+	c.request, b.B = b.B[:size], c.request
 }
 
 // returnBuffer empties c.request. If a large request took its memory from the shared buffer pools,
@@ -85,7 +86,8 @@ func (c *call) useBuffer(b *sizedpool.Buffer, size int) {
 // not ensure that: the writer may still be reading the request.
 func (c *call) returnBuffer() {
 	if b := c.borrowed; b != nil {
-		c.borrowed, c.request, b.B = nil, b.B, c.request
+		c.borrowed = nil
+		c.request, b.B = b.B, c.request
 		sizedpool.Put(b)
 	}
 	c.request = c.request[:0]

@@ -23,7 +23,10 @@ import (
 func echoEngine(t *testing.T, s *echo.Server, o fdengine.Options) *fdengine.Engine {
 	p, err := pool.New(pool.Options{Addr: s.Addr()})
 	require.NoError(t, err)
-	o.Protocol, o.Leaser, o.ReadTimeout, o.WriteTimeout = echo.NewProtocol, p, time.Minute, time.Minute
+	o.Protocol = echo.NewProtocol
+	o.Leaser = p
+	o.ReadTimeout = time.Minute
+	o.WriteTimeout = time.Minute
 	e, err := fdengine.New(o)
 	require.NoError(t, err)
 	t.Cleanup(func() {

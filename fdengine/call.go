@@ -156,9 +156,14 @@ func (c *call) reset() {
 	if c.payload != "" {
 		c.payload, c.tail = "", 0
 	}
-	c.charged, c.counted, c.maybe = 0, false, false
+	c.charged = 0
+	c.counted = false
+	c.maybe = false
 	if c.err != nil || c.stream != nil || c.section != nil || c.deadline != 0 {
-		c.err, c.stream, c.section, c.deadline = nil, nil, nil, 0
+		c.err = nil
+		c.stream = nil
+		c.section = nil
+		c.deadline = 0
 	}
 	if c.details != nil {
 		*c.details = details{}
@@ -245,8 +250,13 @@ func (e *Engine) configure(c *call, spec Spec, a *attempt.State) error {
 		return notSent(nil, err)
 	}
 	t := &c.spec
-	t.Class, t.Opaque, t.Atomic, t.FailFast = spec.Class, spec.Opaque, spec.Atomic, spec.FailFast
-	t.Budget, t.Frames, t.Skip = int32(spec.Budget), int32(spec.Frames), int32(spec.Skip)
+	t.Class = spec.Class
+	t.Opaque = spec.Opaque
+	t.Atomic = spec.Atomic
+	t.FailFast = spec.FailFast
+	t.Budget = int32(spec.Budget)
+	t.Frames = int32(spec.Frames)
+	t.Skip = int32(spec.Skip)
 	if e.opt.Observer != nil {
 		c.needDetails()
 		c.start = e.now()

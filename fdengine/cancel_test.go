@@ -104,7 +104,9 @@ func TestReplyToCanceledCallIsDiscarded(t *testing.T) {
 	bubble(t, setup{Server: s}, func(t *testing.T, r *rig) {
 		ctx, cancel := context.WithTimeout(bg, 10*time.Millisecond)
 		defer cancel()
-		t1, t2, t3 := scripted.Echo("t1"), scripted.Echo("t2"), scripted.Echo("t3")
+		t1 := scripted.Echo("t1")
+		t2 := scripted.Echo("t2")
+		t3 := scripted.Echo("t3")
 		failsAs(t, r.Do(ctx, t1), carry.MaybeExecuted, context.DeadlineExceeded, fdengine.ErrMaybeExecuted)
 		require.NoError(t, r.Do(bg, t2))
 		require.NoError(t, r.Do(bg, t3))
@@ -140,7 +142,9 @@ func TestCancelRacingDecodeReleasesCommand(t *testing.T) {
 				err := e.Do(ctx, c)
 				cancel()
 				// This write is a data race if the engine still uses c.
-				c.Decodes, c.Reply, c.Raw = c.Decodes+1, "mine", "mine"
+				c.Decodes = c.Decodes + 1
+				c.Reply = "mine"
+				c.Raw = "mine"
 				if err == nil {
 					answered.Store(c, true)
 				} else {

@@ -314,7 +314,10 @@ func TestShutdownSkipsUnneededDial(t *testing.T) {
 func TestCloseIsBoundedWithBlockedDecoder(t *testing.T) {
 	bubble(t, setup{}, func(t *testing.T, r *rig) {
 		free := make(chan struct{})
-		o, a, b, c := &outcomes{}, scripted.Echo("a"), scripted.Echo("b"), scripted.Echo("c")
+		o := &outcomes{}
+		a := scripted.Echo("a")
+		b := scripted.Echo("b")
+		c := scripted.Echo("c")
 		a.OnDecode = func(fdengine.Reply) { <-free }
 		r.together(func() { submitAll(t, r, o, a, b) })
 		synctest.Wait() // the reader is in the decoder of a

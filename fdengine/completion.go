@@ -36,7 +36,9 @@ type notice struct {
 // if its reply is still expected.
 func (o *outcomes) settle(c *call, final uint32, fate carry.Fate, err error) {
 	o.count(c, fate, err)
-	ready, done, moved := c.ready, c.done, c.hasMoved()
+	ready := c.ready
+	done := c.done
+	moved := c.hasMoved()
 	if err != nil {
 		c.err = err
 	}
@@ -90,7 +92,9 @@ func (o *outcomes) merge(other *outcomes) {
 	o.samples = append(o.samples, other.samples...)
 	clear(other.notices)
 	clear(other.samples)
-	other.fates, other.notices, other.samples = [3]uint64{}, other.notices[:0], other.samples[:0]
+	other.fates = [3]uint64{}
+	other.notices = other.notices[:0]
+	other.samples = other.samples[:0]
 }
 
 // dispatcher runs an engine's completions and Observer calls, in order, on one goroutine. If a
@@ -146,7 +150,10 @@ func (t *dispatcher) work() error {
 
 // complete runs the call's completion callback.
 func (t *dispatcher) complete(c *call) {
-	cmd, done, err, stream := c.cmd, c.done, c.err, c.stream
+	cmd := c.cmd
+	done := c.done
+	err := c.err
+	stream := c.stream
 	// Recycle c first, so that a panic in the callback cannot make it run twice.
 	if c.state.Load() == settled {
 		t.e.release(c)
@@ -172,7 +179,8 @@ func (t *dispatcher) fetch() bool {
 			}})
 		}
 		if len(o.notices) > 0 {
-			t.list, o.notices, t.next = o.notices, t.list[:0], 0
+			t.list, o.notices = o.notices, t.list[:0]
+			t.next = 0
 			e.acceptWaitingLocked()
 			if e.unparkLocked() {
 				signal(e.wake)

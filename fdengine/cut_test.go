@@ -43,7 +43,10 @@ func TestReplaySkipsNoRetryAndSpentBudget(t *testing.T) {
 	bubble(t, setup{Server: s.options()}, func(t *testing.T, r *rig) {
 		o := &outcomes{}
 		head := scripted.ReplayEcho("head")
-		a, b, c, d := scripted.Echo("a"), scripted.ReplayEcho("b"), scripted.ReplayEcho("c"), scripted.Echo("d")
+		a := scripted.Echo("a")
+		b := scripted.ReplayEcho("b")
+		c := scripted.ReplayEcho("c")
+		d := scripted.Echo("d")
 		b.Traits.Budget = -1
 		r.together(func() { submitAll(t, r, o, head, a, b, c, d) })
 		pass(2 * time.Second)
@@ -156,7 +159,10 @@ func TestEngineSurvivesTransportError(t *testing.T) {
 func TestCutWaitsForBlockedReader(t *testing.T) {
 	bubble(t, setup{}, func(t *testing.T, r *rig) {
 		in, free := make(chan struct{}), make(chan struct{})
-		o, a, b, c := &outcomes{}, scripted.Echo("a"), scripted.ReplayEcho("b"), scripted.ReplayEcho("c")
+		o := &outcomes{}
+		a := scripted.Echo("a")
+		b := scripted.ReplayEcho("b")
+		c := scripted.ReplayEcho("c")
 		a.OnDecode = func(fdengine.Reply) { close(in); <-free }
 		r.together(func() { submitAll(t, r, o, a, b) })
 		<-in

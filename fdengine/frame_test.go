@@ -186,7 +186,9 @@ func TestOversizedReplyFailsCommandAndCuts(t *testing.T) {
 	s := script{"big": always(scripted.Reply("$2000000\r\n" + strings.Repeat("x", 2000000) + "\r\n"))}
 	bubble(t, setup{Server: s.options(), Engine: fdengine.Options{MaxReply: 1 << 20}}, func(t *testing.T, r *rig) {
 		oc := &outcomes{}
-		big, p, n := scripted.ReplayEcho("big"), scripted.ReplayEcho("p"), scripted.Echo("n")
+		big := scripted.ReplayEcho("big")
+		p := scripted.ReplayEcho("p")
+		n := scripted.Echo("n")
 		r.together(func() { submitAll(t, r, oc, big, p, n) })
 		pass(3 * time.Second)
 		failed(t, oc, big, carry.Answered, fdengine.ErrTooLarge)

@@ -59,7 +59,9 @@ func (s *session) endDelivery(r *reader) {
 			s.repliedAt, e.mu.hold.replied = now, e.mu.pending.calls > 0
 		}
 		if arrived := r.replyLen + r.partial; r.answered.calls > 0 || arrived-s.replyMark >= silence.Progress {
-			s.replyDueSince, s.replyMark, s.overdue = 0, arrived, notOverdue
+			s.replyDueSince = 0
+			s.replyMark = arrived
+			s.overdue = notOverdue
 			if s.inFlightLoad.calls > 0 && s.writeBegan == 0 {
 				s.replyDueSince = now
 			}

@@ -150,7 +150,9 @@ func TestLastReplyIsCheckedAgainstWhatFollows(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := script{"a": always(tc.action)}
 			bubble(t, setup{Server: s.options(), Engine: fdengine.Options{Protocol: newClosingProtocol}}, func(t *testing.T, r *rig) {
-				o, a, b := &outcomes{}, scripted.Echo("a"), scripted.Echo("b")
+				o := &outcomes{}
+				a := scripted.Echo("a")
+				b := scripted.Echo("b")
 				a.Traits.Opaque = tc.opaque
 				r.together(func() { submitAll(t, r, o, a, b) })
 				ctx, cancel := context.WithTimeout(bg, time.Second)
@@ -158,7 +160,8 @@ func TestLastReplyIsCheckedAgainstWhatFollows(t *testing.T) {
 				require.NoError(t, r.Flush(ctx))
 				pass(time.Millisecond)
 				require.NoError(t, settledOf(t, o, a))
-				if require.LessOrEqual(t, r.server.Executions("b"), 1); tc.trusted {
+				require.LessOrEqual(t, r.server.Executions("b"), 1)
+				if tc.trusted {
 					ok(t, o, b)
 				} else {
 					failed(t, o, b, carry.MaybeExecuted)

@@ -149,7 +149,10 @@ func (c *command) DecodeReply(reply fdengine.Reply) error {
 	w, frame := r.w, string(reply.Frame)
 	w.mu.Lock()
 	r.decodes++
-	r.sends, r.maybe, r.answer, r.decodedAt = reply.Sends, reply.Maybe, frame[:min(len(frame), 60)], w.now()
+	r.sends = reply.Sends
+	r.maybe = reply.Maybe
+	r.answer = frame[:min(len(frame), 60)]
+	r.decodedAt = w.now()
 	w.mu.Unlock()
 	if r.ctx.how == "in its decoder" && r.cancel != nil {
 		r.cancel()
@@ -232,7 +235,10 @@ func (j judging) Verdict(frames []byte, maybe bool) fdengine.Verdict {
 // later use by the engine.
 func (c *command) release() {
 	c.r.released.Store(true)
-	c.token, c.pad, c.judged, c.panicked = "scribbled", "", -1, true
+	c.token = "scribbled"
+	c.pad = ""
+	c.judged = -1
+	c.panicked = true
 	c.spec = fdengine.Spec{Frames: -100, Budget: -100}
 }
 

@@ -31,10 +31,17 @@ type generator struct {
 func generate(seed uint64) *program {
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, 0x5eed)), p: &program{seed: seed}}
 	chance := func() float64 { return pick(g, 0, 0, 0.05, 0.2, 0.5) }
-	g.server, g.net, g.cancel = chance(), chance(), chance()
-	g.decode, g.encode, g.judge, g.done = chance()/4, chance()/4, chance()/2, chance()/2
+	g.server = chance()
+	g.net = chance()
+	g.cancel = chance()
+	g.decode = chance() / 4
+	g.encode = chance() / 4
+	g.judge = chance() / 2
+	g.done = chance() / 2
 	p := g.p
-	p.surplus, p.heal, p.observed = g.IntN(16) == 0, g.IntN(2) == 0, g.IntN(2) == 0
+	p.surplus = g.IntN(16) == 0
+	p.heal = g.IntN(2) == 0
+	p.observed = g.IntN(2) == 0
 	g.refuse, g.prefix = !p.surplus && g.IntN(3) > 0, g.IntN(3) == 0
 	if g.refuse {
 		p.engines = pick(g, 0, 0, 0, 1, 2)
@@ -149,13 +156,21 @@ func (g *generator) batch() (cmds []*plan, uniform bool) {
 		}
 		cmds = append(cmds, pl)
 		if uniform {
-			pl.budget, pl.failFast, pl.timeout = cmds[0].budget, cmds[0].failFast, cmds[0].timeout
+			pl.budget = cmds[0].budget
+			pl.failFast = cmds[0].failFast
+			pl.timeout = cmds[0].timeout
 		}
 		if uniform && g.IntN(8) > 0 {
-			pl.leading, pl.declares, pl.judge, pl.size = "", false, "", pl.size%2000
+			pl.leading = ""
+			pl.declares = false
+			pl.judge = ""
+			pl.size = pl.size % 2000
 		}
 		if i >= 12 && g.IntN(30) > 0 { // so that a long batch ends in time
-			pl.acts, pl.decode, pl.judge, pl.size = nil, "", "", pl.size%20
+			pl.acts = nil
+			pl.decode = ""
+			pl.judge = ""
+			pl.size = pl.size % 20
 		}
 	}
 	return cmds, uniform
@@ -215,7 +230,9 @@ func (g *generator) plan(parent bool) *plan {
 // act returns a random server action for one attempt of a command.
 func (g *generator) act() act {
 	named := func(name string, a scripted.Action) act { return act{Action: a, name: name} }
-	reset, late, news := g.IntN(2) == 0, g.span(ms, 40*ms), scripted.PushFrame("news", "of", "old")
+	reset := g.IntN(2) == 0
+	late := g.span(ms, 40*ms)
+	news := scripted.PushFrame("news", "of", "old")
 	all := []act{
 		named("drop before", scripted.Action{DropBefore: true, Reset: reset}),
 		named("drop after", scripted.Action{DropAfter: true, Reset: reset}),

@@ -146,7 +146,10 @@ func (v *evidence) checkSettled(r *record) {
 // checkFate checks that a successful r received its reply (P2), and that the reported fate agrees
 // with the bytes written and the server's executions (P3).
 func (v *evidence) checkFate(r *record) {
-	tok, n, written, refused := r.plan.token, v.execs[r.plan.token], v.written[r.plan.token], v.w.refused[r.plan.token]+v.ignored[r.plan.token]
+	tok := r.plan.token
+	n := v.execs[r.plan.token]
+	written := v.written[r.plan.token]
+	refused := v.w.refused[r.plan.token] + v.ignored[r.plan.token]
 	if first := v.execs["p"+tok]; first > 0 && fdengine.FateOf(r.err) == carry.NotSent {
 		v.fail("P3: %s is not sent, but its first request was executed %d times: %v", tok, first, r.err)
 	} else if first > 1 && r.decodes > 0 && !r.maybe {
@@ -203,7 +206,10 @@ func (v *evidence) checkFate(r *record) {
 // checkSends checks that r ran at most once if it is NoRetry (P4) and otherwise within its budget
 // (P5), and that its outcome reports the right number of sends.
 func (v *evidence) checkSends(r *record) {
-	tok, written, refused, o := r.plan.token, v.written[r.plan.token], v.w.refused[r.plan.token]+v.ignored[r.plan.token], v.w.p.opt
+	tok := r.plan.token
+	written := v.written[r.plan.token]
+	refused := v.w.refused[r.plan.token] + v.ignored[r.plan.token]
+	o := v.w.p.opt
 	budget, name := max(or(r.plan.budget, or(o.Budget, 3)), 0), "P5"
 	if r.plan.class == carry.NoRetry {
 		budget, name = 0, "P4"
@@ -293,7 +299,10 @@ func (v *evidence) checkCounters() {
 		o := w.second.Stats()
 		s.Accepted += o.Accepted - s.Moved - o.Moved // a moved command is accepted by both engines
 		s.Moved = 0
-		s.Settled, s.Answered, s.NotSent, s.Maybe = s.Settled+o.Settled, s.Answered+o.Answered, s.NotSent+o.NotSent, s.Maybe+o.Maybe
+		s.Settled = s.Settled + o.Settled
+		s.Answered = s.Answered + o.Answered
+		s.NotSent = s.NotSent + o.NotSent
+		s.Maybe = s.Maybe + o.Maybe
 		s.Rejected += o.Rejected
 		s.QueueCommands, s.QueueBytes = s.QueueCommands+o.QueueCommands, s.QueueBytes+o.QueueBytes
 	} else {

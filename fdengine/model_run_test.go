@@ -19,7 +19,9 @@ const (
 // run executes the program: it starts the callers and timed events, waits for the callers and
 // closes everything.
 func (w *world) run() {
-	callers, stop, sampled := make(chan struct{}), make(chan struct{}), make(chan struct{})
+	callers := make(chan struct{})
+	stop := make(chan struct{})
+	sampled := make(chan struct{})
 	for i := range w.p.callers {
 		w.wg.Go(func() { w.runCaller(i) })
 	}
@@ -172,7 +174,9 @@ func (w *world) sample(callers, stop <-chan struct{}) {
 	window, windowBytes := or(o.Window, 65536), or(o.WindowBytes, 64<<20)
 	most, mostBytes := window+or(o.Queue, 65536), windowBytes+or(o.QueueBytes, 64<<20)
 	silence := max(or(o.ReadTimeout, 5*time.Second), 3*or(o.WriteTimeout, 5*time.Second)) + 200*ms
-	bad, idle, hasChildren := false, false, false
+	bad := false
+	idle := false
+	hasChildren := false
 	w.p.each(func(pl *plan) { hasChildren = hasChildren || pl.child != nil })
 	for n := 0; ; n++ {
 		every := 500 * time.Microsecond
@@ -372,7 +376,9 @@ func (w *world) withdraw() {
 }
 
 func (w *world) batch(s step, l *sequence) {
-	rs, cmds, errs := make([]*record, len(s.cmds)), make([]fdengine.Command, len(s.cmds)), make([]error, len(s.cmds))
+	rs := make([]*record, len(s.cmds))
+	cmds := make([]fdengine.Command, len(s.cmds))
+	errs := make([]error, len(s.cmds))
 	for i, pl := range s.cmds {
 		rs[i] = w.prepare(pl, "DoBatch", s.ctx, l)
 		cmds[i] = newCommand(rs[i])

@@ -146,7 +146,10 @@ func shrink(t *testing.T, p *program, bad []string, details string) (*program, [
 				b, d := execute(t, q)
 				still = slices.ContainsFunc(b, func(s string) bool { return strings.HasPrefix(s, kind+":") })
 				if still {
-					p, bad, details, changed = q, b, d, true
+					p = q
+					bad = b
+					details = d
+					changed = true
 				}
 			}
 			if !still {

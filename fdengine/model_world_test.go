@@ -69,7 +69,9 @@ func newWorld(p *program) *world {
 	w.server.Serve(l)
 	w.leaser = scripted.NewLeaser(w.dial)
 	o := p.opt
-	o.Protocol, o.Leaser, o.Ping = w.protocol, w, scripted.Ping
+	o.Protocol = w.protocol
+	o.Leaser = w
+	o.Ping = scripted.Ping
 	o.OnPush = func([]byte) { w.maybeCrash(3, "push") }
 	o.Logger = pool.NewLogger(slog.New(slog.NewTextHandler(io.Discard, &slog.HandlerOptions{ReplaceAttr: w.checkLog})))
 	if p.observed {

@@ -52,8 +52,13 @@ func TestValidateReportsAllInvalidOptions(t *testing.T) {
 	crossed.BackoffMin, crossed.BackoffMax = time.Second, time.Millisecond
 	require.ErrorContains(t, crossed.Validate(), "BackoffMax is 1ms, must be at least BackoffMin, 1s")
 	none := validOptions()
-	none.Budget, none.MaxOutage, none.ReadTimeout, none.WriteTimeout = -1, -1, -1, -1
-	none.PingEvery, none.IdleRelease, none.MaxHold = -1, -1, -1
+	none.Budget = -1
+	none.MaxOutage = -1
+	none.ReadTimeout = -1
+	none.WriteTimeout = -1
+	none.PingEvery = -1
+	none.IdleRelease = -1
+	none.MaxHold = -1
 	require.NoError(t, none.Validate(), "negative means none")
 }
 

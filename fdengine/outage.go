@@ -107,7 +107,9 @@ func (e *Engine) boundWaitLocked() {
 // connected records that a connection was obtained. If attempts have failed, the outage lasts until
 // a reply shows that the server works.
 func (o *outage) connected() {
-	o.deadline, o.expired, o.trace = 0, false, nil
+	o.deadline = 0
+	o.expired = false
+	o.trace = nil
 	if o.failures == 0 {
 		o.since, o.err = 0, nil
 	}
@@ -132,7 +134,10 @@ func (e *Engine) attemptFailed(err error, began int64, conn *pool.Conn) (pause t
 			// been up.
 			o.since = began
 		}
-		o.last, o.err, o.idle, o.trace = now, err, false, nil
+		o.last = now
+		o.err = err
+		o.idle = false
+		o.trace = nil
 		e.mu.lastFailure = connFailure{err, now}
 		o.failures++
 		o.permanent++

@@ -65,7 +65,9 @@ func TestCrashedCommandIsNotCalledAgain(t *testing.T) {
 					return fdengine.Verdict{}
 				}}
 				bad.OnDecode = func(fdengine.Reply) { crash() }
-				o, before, behind := &outcomes{}, scripted.ReplayEcho("before"), scripted.ReplayEcho("behind")
+				o := &outcomes{}
+				before := scripted.ReplayEcho("before")
+				behind := scripted.ReplayEcho("behind")
 				r.together(func() {
 					submitAll(t, r, o, before)
 					require.NoError(t, r.Submit(bg, bad, o))

@@ -24,7 +24,9 @@ func TestConnPanicInCloseOrSetDeadline(t *testing.T) {
 		s := script{"d": first(1, scripted.DropAfter())}
 		wrap := func(c net.Conn) net.Conn { return &hookConn{Conn: c, closing: crash} }
 		bubble(t, setup{Server: s.options(), Wrap: wrap}, func(t *testing.T, r *rig) {
-			o, n, p := &outcomes{}, scripted.Echo("n"), scripted.ReplayEcho("p")
+			o := &outcomes{}
+			n := scripted.Echo("n")
+			p := scripted.ReplayEcho("p")
 			require.NoError(t, r.Do(bg, scripted.ReplayEcho("d")))
 			r.together(func() { submitAll(t, r, o, n, p) })
 			pass(time.Second)
@@ -144,7 +146,9 @@ func TestReadPanicCutsConnection(t *testing.T) {
 		c := &hookConn{afterRead: crash}
 		bubble(t, setup{Wrap: firstOnly(c)}, func(t *testing.T, r *rig) {
 			require.NoError(t, r.Ping(bg))
-			o, n, p := &outcomes{}, scripted.Echo("n"), scripted.ReplayEcho("p")
+			o := &outcomes{}
+			n := scripted.Echo("n")
+			p := scripted.ReplayEcho("p")
 			r.together(func() {
 				submitAll(t, r, o, n, p)
 				c.armed.Store(true)
@@ -212,7 +216,9 @@ func TestWrongByteCountCutsConnection(t *testing.T) {
 		bubble(t, setup{Wrap: wrap, Server: s.options()}, func(t *testing.T, r *rig) {
 			require.NoError(t, r.Ping(bg))
 			synctest.Wait()
-			o, n, p := &outcomes{}, scripted.Echo("n"), scripted.ReplayEcho("p")
+			o := &outcomes{}
+			n := scripted.Echo("n")
+			p := scripted.ReplayEcho("p")
 			l.armed.Store(true)
 			submitAll(t, r, o, n, p)
 			pass(time.Second)
@@ -229,7 +235,10 @@ func TestBlockedConnCloseDoesNotStallEngine(t *testing.T) {
 	s := script{"slow": always(scripted.Stall())}
 	bubble(t, setup{Server: s.options(), Wrap: wrap, Engine: fdengine.Options{ReadTimeout: time.Second}}, func(t *testing.T, r *rig) {
 		free = make(chan struct{})
-		o, slow, q, p := &outcomes{}, scripted.Echo("slow"), scripted.Echo("q"), scripted.Echo("p")
+		o := &outcomes{}
+		slow := scripted.Echo("slow")
+		q := scripted.Echo("q")
+		p := scripted.Echo("p")
 		submitAll(t, r, o, slow)
 		pass(2 * time.Second) // ReadTimeout expires, and the connection's Close blocks
 		q.Traits.Timeout = time.Second

@@ -175,7 +175,9 @@ func TestLoggerCrashIsContained(t *testing.T) {
 					panic("boom")
 				}
 			}}
-			d, c, p := scripted.ReplayEcho("d"), scripted.Echo("c"), scripted.Echo("p")
+			d := scripted.ReplayEcho("d")
+			c := scripted.Echo("c")
+			p := scripted.Echo("p")
 			p.DecodePanic = "boom"
 			submitAll(t, r, o, d)
 			pass(4 * time.Second)

@@ -150,7 +150,9 @@ func TestProtocolCrashAtAnyPointCuts(t *testing.T) {
 			arm, next := once(crash)
 			s := script{"n": always(scripted.HalfReply())}
 			bubble(t, setup{Server: s.options(), Engine: fdengine.Options{Protocol: hookedProtocol(next, nil)}}, func(t *testing.T, r *rig) {
-				o, n, p := &outcomes{}, scripted.Echo("n"), scripted.ReplayEcho("p")
+				o := &outcomes{}
+				n := scripted.Echo("n")
+				p := scripted.ReplayEcho("p")
 				r.together(func() { submitAll(t, r, o, n, p); synctest.Wait(); arm() })
 				pass(2 * time.Second)
 				failed(t, o, n, carry.MaybeExecuted)
@@ -174,7 +176,9 @@ func TestProtocolCrashAtAnyPointCuts(t *testing.T) {
 			arm, verdict := once(crash)
 			s := script{"g": always(scripted.Action{Delay: time.Second, Refuse: "ERR no"})}
 			bubble(t, setup{Server: s.options(), Engine: fdengine.Options{Protocol: hookedProtocol(nil, verdict)}}, func(t *testing.T, r *rig) {
-				o, n, p := &outcomes{}, scripted.Echo("n"), scripted.ReplayEcho("p")
+				o := &outcomes{}
+				n := scripted.Echo("n")
+				p := scripted.ReplayEcho("p")
 				ctx, cancel := context.WithCancel(bg)
 				canceled := r.later(ctx, scripted.ReplayEcho("g"))
 				synctest.Wait()
@@ -195,7 +199,9 @@ func TestProtocolCrashAtAnyPointCuts(t *testing.T) {
 			s := script{"a": always(scripted.Refuse("ERR no"))}
 			bubble(t, setup{Server: s.options(), Engine: fdengine.Options{Protocol: hookedProtocol(nil, verdict)}}, func(t *testing.T, rr *rig) {
 				r = rr
-				o, a, b := &outcomes{}, scripted.ReplayEcho("a"), scripted.ReplayEcho("b")
+				o := &outcomes{}
+				a := scripted.ReplayEcho("a")
+				b := scripted.ReplayEcho("b")
 				arm()
 				r.together(func() { submitAll(t, r, o, a, b) })
 				<-r.Done()
@@ -263,7 +269,9 @@ func TestTypedNilFramingErrorCuts(t *testing.T) {
 				return scripted.NewProtocol()
 			}}
 			bubble(t, setup{Engine: o}, func(t *testing.T, r *rig) {
-				oc, n, p := &outcomes{}, scripted.Echo("n"), scripted.ReplayEcho("p")
+				oc := &outcomes{}
+				n := scripted.Echo("n")
+				p := scripted.ReplayEcho("p")
 				submitAll(t, r, oc, n, p)
 				pass(3 * time.Second)
 				failed(t, oc, n, carry.MaybeExecuted)

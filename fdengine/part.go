@@ -44,8 +44,13 @@ func (p *part) startRun(c *call, requests *attempt.Requests, first int) *run {
 		p.runs = append(p.runs, u)
 	}
 	u := p.runs[p.runsUsed]
-	u.run, u.engine, u.spec, u.deadline = u, c.engine, c.spec, c.deadline
-	u.requests, u.first, u.wire = requests, first, 0
+	u.run = u
+	u.engine = c.engine
+	u.spec = c.spec
+	u.deadline = c.deadline
+	u.requests = requests
+	u.first = first
+	u.wire = 0
 	if c.details != nil {
 		u.start = c.start
 	}
@@ -153,7 +158,10 @@ func (p *part) adopt(e *Engine, a *attempt.Pipeline, errs []error) {
 				j++
 			}
 		}
-		u.receiver, u.commands, u.wire, u.errs = from.Receiver, int32(j-i), size(i, j), errs[i:j]
+		u.receiver = from.Receiver
+		u.commands = int32(j - i)
+		u.wire = size(i, j)
+		u.errs = errs[i:j]
 		for k := i; e.opt.Observer != nil && k < j; k++ {
 			u.names = append(u.names, from.Receiver.Name(k))
 		}
@@ -194,7 +202,10 @@ func (p *part) await(ctx context.Context, e *Engine) (released bool) {
 	}
 	p.trim(e)
 	clear(p.entries)
-	p.entries, p.errs, p.callsUsed, p.runsUsed = p.entries[:0], nil, 0, 0
+	p.entries = p.entries[:0]
+	p.errs = nil
+	p.callsUsed = 0
+	p.runsUsed = 0
 	return released
 }
 

@@ -21,7 +21,9 @@ const (
 // catchUp waits until the reader has taken all data from the socket, or has exited because the
 // server closed the connection. It returns at once if the socket cannot be inspected.
 func (s *session) catchUp() {
-	pause, waited, busy := 50*time.Microsecond, time.Duration(0), 0
+	pause := 50 * time.Microsecond
+	waited := time.Duration(0)
+	busy := 0
 	for waited < maxCatchUp && busy < maxBusyChecks && silence.Readable(s.conn) {
 		before := s.reader.progress.Load()
 		if !s.sleep(pause) {

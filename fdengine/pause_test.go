@@ -28,7 +28,8 @@ type watchedConn struct {
 }
 
 func (c *watchedConn) SyscallConn() (syscall.RawConn, error) {
-	if c.looks.Add(1); c.onLook != nil {
+	c.looks.Add(1)
+	if c.onLook != nil {
 		c.onLook()
 	}
 	return c.Pausable.SyscallConn()

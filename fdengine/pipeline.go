@@ -26,7 +26,9 @@ func (e *Engine) doPipeline(a *attempt.Pipeline, cmds []Command, errs []error) {
 	} else {
 		p.encode(a.Context, e, cmds, errs, &a.State, a)
 	}
-	a.Submitted, a.Room, a.Release = len(p.errs), e.opt.Window+e.opt.Queue, nil
+	a.Submitted = len(p.errs)
+	a.Room = e.opt.Window + e.opt.Queue
+	a.Release = nil
 	if a.Accepted != nil && a.Submitted >= len(cmds) {
 		p.onAccepted(a.Accepted)
 	}
@@ -73,7 +75,8 @@ func (e *Engine) admitPipeline(a *attempt.Pipeline, p *part) {
 			}
 			switch {
 			case err != nil:
-				if c.rejected(err); held == nil {
+				c.rejected(err)
+				if held == nil {
 					e.rejected.Add(1)
 				}
 			case held == nil:
@@ -179,7 +182,8 @@ func (e *Engine) haltLocked(s *section) {
 		e.mu.halted++
 	}
 	held := len(e.mu.held)
-	if e.returnUnsentLocked(s.calls); len(e.mu.held) > held {
+	e.returnUnsentLocked(s.calls)
+	if len(e.mu.held) > held {
 		e.pruneLocked() // or the returned calls would count twice
 	}
 	e.acceptWaitingLocked()
@@ -235,7 +239,9 @@ func (e *Engine) returnLocked(c *call, final uint32, ret *returned) {
 		if e.mu.held == nil {
 			e.mu.held = map[*heldCall]struct{}{}
 		}
-		e.mu.held[held], ret.Held, c.counted = struct{}{}, held, false
+		e.mu.held[held] = struct{}{}
+		ret.Held = held
+		c.counted = false
 	}
 	e.mu.out.settle(c, final, c.fate(), ret)
 }
@@ -255,7 +261,8 @@ func (h *heldCall) leaveLocked() bool {
 		return false
 	}
 	e.mu.heldLoad.sub(h.room)
-	if delete(e.mu.held, h); len(e.mu.held) == 0 {
+	delete(e.mu.held, h)
+	if len(e.mu.held) == 0 {
 		e.mu.held = nil // a map never shrinks
 	}
 	return true

@@ -81,7 +81,9 @@ func TestOtherRepliesDoNotRefillBudget(t *testing.T) {
 	s := script{"a": always(scripted.Action{}), "b": first(1, scripted.DropAfter()), "c": always(scripted.DropAfter())}
 	bubble(t, setup{Server: s.options(), Engine: fdengine.Options{Budget: 1}}, func(t *testing.T, r *rig) {
 		o := &outcomes{}
-		a, b, c := scripted.ReplayEcho("a"), scripted.ReplayEcho("b"), scripted.ReplayEcho("c")
+		a := scripted.ReplayEcho("a")
+		b := scripted.ReplayEcho("b")
+		c := scripted.ReplayEcho("c")
 		r.together(func() { submitAll(t, r, o, a, b, c) })
 		pass(3 * time.Second)
 		ok(t, o, a, b)

@@ -53,7 +53,9 @@ func TestPushWithoutHandlerIsDropped(t *testing.T) {
 	push := scripted.PushFrame("message", "ch", "hello")
 	s := script{"a": always(scripted.Action{PushBefore: push, PushAfter: push})}
 	bubble(t, setup{Server: s.options()}, func(t *testing.T, r *rig) {
-		o, a, b := &outcomes{}, scripted.Echo("a"), scripted.Echo("b")
+		o := &outcomes{}
+		a := scripted.Echo("a")
+		b := scripted.Echo("b")
 		r.together(func() { submitAll(t, r, o, a, b) })
 		pass(time.Second)
 		r.server.Conn(0).Push(push)
@@ -74,7 +76,9 @@ func TestOversizedPushCutsConnection(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := script{"a": first(1, scripted.Action{PushBefore: []byte(push), NoReply: true})}
 			bubble(t, setup{Server: s.options(), Engine: fdengine.Options{MaxReply: 4096}}, func(t *testing.T, r *rig) {
-				o, a, b := &outcomes{}, scripted.Echo("a"), scripted.Echo("b")
+				o := &outcomes{}
+				a := scripted.Echo("a")
+				b := scripted.Echo("b")
 				a.Traits.Class = carry.Replay
 				r.together(func() { submitAll(t, r, o, a, b) })
 				pass(time.Second)

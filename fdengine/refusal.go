@@ -80,7 +80,8 @@ func (r *reader) retry(c *call, v *Verdict, reply Reply) bool {
 	}
 	d := carry.Decide(carry.Call{Class: c.spec.Class, Budget: int(c.spec.Budget), Charged: int(c.charged), Maybe: c.maybe, Sent: sent})
 	now := e.now()
-	if c.needDetails(); c.refusedAt == 0 {
+	c.needDetails()
+	if c.refusedAt == 0 {
 		c.refusedAt = now
 	}
 	late := e.opt.MaxOutage > 0 && now-c.refusedAt >= int64(e.opt.MaxOutage)

@@ -49,7 +49,9 @@ func TestExpiredConnIsRenewedUnderLoad(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			o := setup{Server: slow, Engine: fdengine.Options{MaxHold: c.hold, Window: 4}}
 			pooled(t, o, c.age, func(t *testing.T, r *rig, p *pool.Pool, logins *atomic.Int32) {
-				st, o, cs := r.Stream(), &outcomes{}, echoes("s", 1500, carry.NoRetry)
+				st := r.Stream()
+				o := &outcomes{}
+				cs := echoes("s", 1500, carry.NoRetry)
 				submitAll(t, st, o, cs...)
 				require.NoError(t, st.Flush(bg))
 				ok(t, o, cs...)
@@ -81,11 +83,14 @@ func TestRenewalWaitsForSlowCommand(t *testing.T) {
 		s := script{"slow": always(scripted.Delay(time.Minute))}
 		o := setup{Server: s.options(), Engine: fdengine.Options{MaxHold: time.Second, ReadTimeout: -1}}
 		pooled(t, o, 0, func(t *testing.T, r *rig, p *pool.Pool, logins *atomic.Int32) {
-			o, slow, next := &outcomes{}, scripted.Echo("slow"), scripted.Echo("next")
+			o := &outcomes{}
+			slow := scripted.Echo("slow")
+			next := scripted.Echo("next")
 			submitAll(t, r, o, slow)
 			pass(2 * time.Second)
 			submitAll(t, r, o, next)
-			if pass(10 * time.Second); evict {
+			pass(10 * time.Second)
+			if evict {
 				p.Evict(time.Now())
 			}
 			pass(time.Minute)

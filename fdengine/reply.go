@@ -124,7 +124,11 @@ func (r *reader) breakStream(c *call) {
 func (r *reader) advance(c *call) {
 	r.next++
 	r.r += r.replyLen
-	r.frames, r.replyLen, r.skip, r.prefixLen, r.refusals = 0, 0, 0, 0, r.refusals[:0]
+	r.frames = 0
+	r.replyLen = 0
+	r.skip = 0
+	r.prefixLen = 0
+	r.refusals = r.refusals[:0]
 	r.answered.add(c.load())
 }
 

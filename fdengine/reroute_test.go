@@ -289,7 +289,9 @@ func TestRerouterCrashFailsOneCommand(t *testing.T) {
 		twoEngines(t, setup{Server: s.options()}, setup{}, func(t *testing.T, p *pair) {
 			p.set(func(fdengine.Hint) *fdengine.Engine { crash(); return nil })
 			o := &outcomes{}
-			a, m, x := scripted.Echo("a"), scripted.Echo("m"), scripted.ReplayEcho("x")
+			a := scripted.Echo("a")
+			m := scripted.Echo("m")
+			x := scripted.ReplayEcho("x")
 			p.a.together(func() { submitAll(t, p.a, o, a, m, x) })
 			pass(3 * time.Second)
 			ok(t, o, a, x)

@@ -106,7 +106,9 @@ func (r *reader) replyInRun(u *run, frame []byte, refused bool) error {
 		r.boundary = ""
 		if v.Then != Deliver || v.Conn != Keep || v.Last {
 			r.splitBatch()
-			r.frames, r.replyLen, r.refusals = 1, len(frame), append(r.refusals, refusedFrame{0, 0, len(frame)})
+			r.frames = 1
+			r.replyLen = len(frame)
+			r.refusals = append(r.refusals, refusedFrame{0, 0, len(frame)})
 			return r.applyVerdict(r.head(), v, false)
 		}
 	}
@@ -220,12 +222,17 @@ func (u *run) initCall(c *call, i int, live bool) {
 	c.request = request
 	c.payload, c.tail = payload, int32(tail)
 	c.engine, c.spec = u.engine, u.spec
-	c.spec.Class, c.spec.Opaque, c.spec.Preamble = all.List[at].Class, all.List[at].Opaque, int32(c.size()-1)
+	c.spec.Class = all.List[at].Class
+	c.spec.Opaque = all.List[at].Opaque
+	c.spec.Preamble = int32(c.size() - 1)
 	if !live {
 		return
 	}
 	// The caller waits for one call at a time, so they can share a channel.
-	c.ready, c.section, c.deadline, c.counted = u.ready, u.section, u.deadline, u.counted
+	c.ready = u.ready
+	c.section = u.section
+	c.deadline = u.deadline
+	c.counted = u.counted
 	if u.receiver != nil {
 		c.cmd = &encodedCommand{u.receiver, at}
 	} else {
@@ -272,6 +279,11 @@ func (u *run) reset() {
 	u.call.reset()
 	u.commands, u.read = 0, 0
 	clear(u.cmds)
-	u.requests, u.receiver, u.errs, u.rest, u.cmds, u.names = nil, nil, nil, nil, u.cmds[:0], u.names[:0]
+	u.requests = nil
+	u.receiver = nil
+	u.errs = nil
+	u.rest = nil
+	u.cmds = u.cmds[:0]
+	u.names = u.names[:0]
 	u.cursor.Store(0)
 }

@@ -120,7 +120,8 @@ func (s runScenario) play(t *testing.T, batch bool) (seen []string) {
 				synctest.Wait()
 			}
 		}
-		if callers.Wait(); batch {
+		callers.Wait()
+		if batch {
 			_ = r.DoBatch(ctx, cmds, errs)
 		}
 		time.Sleep(time.Second)
@@ -169,7 +170,10 @@ func TestRunCountsAsItsCommandsInTheLimits(t *testing.T) {
 func TestCanceledRunWaitsOnlyForTheCommandBeingDecoded(t *testing.T) {
 	bubble(t, setup{}, func(t *testing.T, r *rig) {
 		ctx, cancel := context.WithCancel(context.Background())
-		cmds, errs, resume, done := replayBatch(4), make([]error, 4), make(chan struct{}), make(chan error, 1)
+		cmds := replayBatch(4)
+		errs := make([]error, 4)
+		resume := make(chan struct{})
+		done := make(chan error, 1)
 		cmds[1].(*scripted.Cmd).OnDecode = func(fdengine.Reply) { <-resume }
 		go func() { done <- r.DoBatch(ctx, cmds, errs) }()
 		synctest.Wait()

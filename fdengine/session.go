@@ -221,7 +221,9 @@ func (s *session) renewingLocked() bool {
 // beginLocked makes s the engine's current session and schedules its idle checks.
 func (e *Engine) beginLocked(s *session) {
 	s.began = e.now()
-	s.repliedAt, s.usedAt, s.takenAt = s.began, s.began, s.began
+	s.repliedAt = s.began
+	s.usedAt = s.began
+	s.takenAt = s.began
 	e.mu.sess, e.mu.dialingSince = s, 0
 	e.mu.outage.connected()
 	e.mu.count.Sessions++

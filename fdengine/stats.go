@@ -99,7 +99,9 @@ func (e *Engine) stats() (s Stats, conn *pool.Conn, last error) {
 		s.LastErrorAge = time.Duration(e.now() - e.mu.lastFailure.at)
 	}
 	f := &e.mu.out.fates
-	s.Answered, s.NotSent, s.Maybe = f[carry.Answered], f[carry.NotSent], f[carry.MaybeExecuted]
+	s.Answered = f[carry.Answered]
+	s.NotSent = f[carry.NotSent]
+	s.Maybe = f[carry.MaybeExecuted]
 	s.Settled = s.Answered + s.NotSent + s.Maybe
 	s.Rejected, s.Panics = e.rejected.Load(), e.panicked.Load()
 	switch {

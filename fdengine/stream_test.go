@@ -71,7 +71,9 @@ func numbers(tokens []string, prefix string) (out []int) {
 
 func TestFailureBreaksOnlyItsStream(t *testing.T) {
 	bubble(t, setup{Server: script{"b": always(scripted.DropAfter())}.options()}, func(t *testing.T, r *rig) {
-		st, other, o := r.Stream(), r.Stream(), &outcomes{}
+		st := r.Stream()
+		other := r.Stream()
+		o := &outcomes{}
 		a, b := scripted.ReplayEcho("a"), scripted.Echo("b")
 		c, d := scripted.ReplayEcho("c"), scripted.Echo("d")
 		x, y := scripted.ReplayEcho("x"), scripted.ReplayEcho("y")
@@ -155,7 +157,9 @@ func TestTimeoutAndOutageBreakStream(t *testing.T) {
 	t.Run("expiry", func(t *testing.T) {
 		bubble(t, setup{NoStart: true}, func(t *testing.T, r *rig) {
 			st, o := r.Stream(), &outcomes{}
-			a, b, c := scripted.Echo("a"), scripted.Echo("b"), scripted.Echo("c")
+			a := scripted.Echo("a")
+			b := scripted.Echo("b")
+			c := scripted.Echo("c")
 			b.Traits.Timeout = 100 * time.Millisecond
 			submitAll(t, st, o, a, b, c)
 			pass(115 * time.Millisecond)
@@ -215,7 +219,9 @@ func TestRefusalIsDeliveredAndBreaksStream(t *testing.T) {
 		s := script{"a": always(scripted.Refuse(line))}
 		twoEngines(t, setup{Server: s.options()}, setup{}, func(t *testing.T, p *pair) {
 			st, o := p.a.Stream(), &outcomes{}
-			a, b, c := scripted.ReplayEcho("a"), scripted.ReplayEcho("b"), scripted.ReplayEcho("c")
+			a := scripted.ReplayEcho("a")
+			b := scripted.ReplayEcho("b")
+			c := scripted.ReplayEcho("c")
 			p.a.together(func() { submitAll(t, st, o, a, b) })
 			synctest.Wait()
 			failed(t, o, a, carry.Answered)
@@ -233,7 +239,9 @@ func TestRefusalIsDeliveredAndBreaksStream(t *testing.T) {
 func TestStreamSkipsOutOfOrderReplay(t *testing.T) {
 	bubble(t, setup{Server: script{"a": first(1, scripted.DropBefore())}.options()}, func(t *testing.T, r *rig) {
 		st, o := r.Stream(), &outcomes{}
-		a, b, other := scripted.ReplayEcho("a"), scripted.Echo("b"), scripted.ReplayEcho("other")
+		a := scripted.ReplayEcho("a")
+		b := scripted.Echo("b")
+		other := scripted.ReplayEcho("other")
 		r.together(func() { submitAll(t, st, o, a, b); submitAll(t, r, o, other) })
 		pass(time.Second)
 		failed(t, o, a, carry.MaybeExecuted, fdengine.ErrStreamBroken)
@@ -253,7 +261,9 @@ func TestInFlightTimeoutOrCancelBreaksStream(t *testing.T) {
 			st, o := r.Stream(), &outcomes{}
 			ctx, cancel := context.WithTimeout(bg, 100*time.Millisecond)
 			defer cancel()
-			a, queued, waiting := scripted.Echo("a"), scripted.Echo("queued"), scripted.Echo("waiting")
+			a := scripted.Echo("a")
+			queued := scripted.Echo("queued")
+			waiting := scripted.Echo("waiting")
 			if how == "timeout" {
 				ctx, a.Traits.Timeout = bg, 100*time.Millisecond
 			}
@@ -277,7 +287,9 @@ func TestStreamResetDoesNotReplayPastGap(t *testing.T) {
 	s := script{"a": always(scripted.Refuse("READONLY")), "b": first(1, scripted.Action{Delay: 10 * time.Millisecond, DropBefore: true})}
 	bubble(t, setup{Server: s.options()}, func(t *testing.T, r *rig) {
 		st, o := r.Stream(), &outcomes{}
-		a, b, c := scripted.ReplayEcho("a"), scripted.ReplayEcho("b"), scripted.ReplayEcho("c")
+		a := scripted.ReplayEcho("a")
+		b := scripted.ReplayEcho("b")
+		c := scripted.ReplayEcho("c")
 		r.together(func() { submitAll(t, st, o, a, b) })
 		pass(time.Millisecond)
 		require.NoError(t, st.Reset())
@@ -338,7 +350,9 @@ func TestUnknownOutcomeBreaksStream(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, setup{Server: s.options(), Engine: fdengine.Options{Window: 1, MaxReply: 4096}}, func(t *testing.T, r *rig) {
-				st, o, next := r.Stream(), &outcomes{}, scripted.Echo("next")
+				st := r.Stream()
+				o := &outcomes{}
+				next := scripted.Echo("next")
 				ctx, cancel := context.WithTimeout(bg, 500*time.Millisecond)
 				defer cancel()
 				go func() { o.Complete(tc.cmd, st.Do(ctx, tc.cmd)) }()

@@ -94,7 +94,10 @@ func (q *outcomeQueue[C]) push(cmd C) *outcome[C] {
 		}
 	}
 	o := q.free
-	q.free, o.next, o.cmd, o.wake = o.next, nil, cmd, q.wake
+	q.free = o.next
+	o.next = nil
+	o.cmd = cmd
+	o.wake = q.wake
 	q.len++
 	if q.len == 1 {
 		q.head = o

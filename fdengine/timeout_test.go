@@ -294,7 +294,9 @@ func TestCommandTimeoutsFireOnTime(t *testing.T) {
 // although the sweeper skips the batch that the reader is processing.
 func TestReplaySkipsExpiredCommand(t *testing.T) {
 	bubble(t, setup{Server: script{"a": always(scripted.Action{Close: true})}.options()}, func(t *testing.T, r *rig) {
-		o, a, b := &outcomes{}, scripted.Echo("a"), scripted.ReplayEcho("b")
+		o := &outcomes{}
+		a := scripted.Echo("a")
+		b := scripted.ReplayEcho("b")
 		a.OnDecode = func(fdengine.Reply) { time.Sleep(time.Second) }
 		b.Traits.Timeout = 100 * time.Millisecond
 		r.together(func() { submitAll(t, r, o, a, b) })

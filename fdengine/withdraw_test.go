@@ -51,7 +51,9 @@ func TestWithdrawDuringDelivery(t *testing.T) {
 				s.Server = script{"a": always(scripted.Action{NoReply: true}), "b": first(1, scripted.Reply("$1\r\na\r\n-"+tc.action.Refuse+"\r\n"))}.options()
 			}
 			twoEngines(t, s, setup{}, func(t *testing.T, p *pair) {
-				o, a, b := &outcomes{}, scripted.ReplayEcho("a"), scripted.ReplayEcho("b")
+				o := &outcomes{}
+				a := scripted.ReplayEcho("a")
+				b := scripted.ReplayEcho("b")
 				a.OnDecode = func(fdengine.Reply) { p.a.Withdraw(b) }
 				submitAll(t, p.a, o, a, b)
 				synctest.Wait() // the first dial fails, so both commands go in one batch

@@ -95,7 +95,9 @@ func (s *session) next() []*call {
 				s.checkSocketLocked()
 				checkedUntil = e.now() + int64(silence.BusyGap)
 			} else if calls := s.takeLocked(); len(calls) > 0 {
-				s.inFlight, s.copying, s.takenAt = append(s.inFlight, calls), true, now
+				s.inFlight = append(s.inFlight, calls)
+				s.copying = true
+				s.takenAt = now
 				return calls
 			}
 		}
@@ -214,7 +216,9 @@ func (e *Engine) filterLiveLocked(calls []*call, to uint32) []*call {
 // write copies the requests of one batch into the write buffer and sends them.
 func (w *writer) write(calls []*call) {
 	batch := loadOf(calls)
-	w.buf, w.size, w.accepted = w.buf[:0], batch.bytes, 0
+	w.buf = w.buf[:0]
+	w.size = batch.bytes
+	w.accepted = 0
 	bufferedInFull := calls[0].spec.Frames > 1 || len(calls) > 1 // see add
 	if w.size > maxWrite && bufferedInFull {
 		own, large := w.buf, sizedpool.Get(w.size)

@@ -73,7 +73,10 @@ func (f *follower) poll() {
 		failure = err.Error()
 	}
 	if failure != f.failure || !slices.EqualFunc(texts, f.texts, bytes.Equal) {
-		f.texts, f.failure, f.changed, f.rejected = texts, failure, time.Now(), false
+		f.texts = texts
+		f.failure = failure
+		f.changed = time.Now()
+		f.rejected = false
 		return
 	}
 	if f.rejected {

@@ -87,7 +87,9 @@ func TestReplacedPasswordIsUsedWithoutSIGHUP(t *testing.T) {
 	for how, replace := range replacements {
 		t.Run(how, func(t *testing.T) {
 			t.Parallel()
-			s, dir, log := testserver.StartRedis(t, testserver.RedisOptions{}), t.TempDir(), new(recordedLog)
+			s := testserver.StartRedis(t, testserver.RedisOptions{})
+			dir := t.TempDir()
+			log := new(recordedLog)
 			s.Text("ACL", "SETUSER", "app", "on", ">hunter1", ">hunter2", "+@all", "~*")
 			replace(t, dir, "password", "hunter1\n")
 			socket, _ := startLogging(t, log, "app:@"+s.Addr(), "--password-file", filepath.Join(dir, "password"))
@@ -110,7 +112,9 @@ func TestCertificateAndKeyMayBeReplacedInTurn(t *testing.T) {
 	for how, replace := range replacements {
 		t.Run(how, func(t *testing.T) {
 			t.Parallel()
-			s, dir, log := testserver.StartRedis(t, testserver.RedisOptions{}), t.TempDir(), new(recordedLog)
+			s := testserver.StartRedis(t, testserver.RedisOptions{})
+			dir := t.TempDir()
+			log := new(recordedLog)
 			old, renewed := testserver.NewCertificate(t), testserver.NewCertificate(t)
 			replace(t, dir, "cert", contentsOf(t, old.CertFile))
 			replace(t, dir, "key", contentsOf(t, old.KeyFile))

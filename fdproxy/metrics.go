@@ -36,7 +36,8 @@ func (e *exposition) add(name, label, help string, samples ...sample) {
 	}
 	fmt.Fprintf(e, "# HELP %s %s\n# TYPE %[1]s %[3]s\n", name, help, kind)
 	for _, s := range samples {
-		if e.WriteString(name); label != "" {
+		e.WriteString(name)
+		if label != "" {
 			fmt.Fprintf(e, `{%s="%s"}`, label, labelEscapes.Replace(s.label))
 		}
 		fmt.Fprintln(e, "", strconv.FormatFloat(s.value, 'f', -1, 64))
@@ -50,7 +51,9 @@ func (p *proxy) serveMetrics(w http.ResponseWriter, _ *http.Request) {
 		up = 0
 	}
 	p.mu.Lock()
-	clients, accepted, refused := p.mu.connected, p.mu.accepted, p.mu.refused
+	clients := p.mu.connected
+	accepted := p.mu.accepted
+	refused := p.mu.refused
 	p.mu.Unlock()
 	u := p.dialer.Usage()
 	memory, _ := memoryUse()

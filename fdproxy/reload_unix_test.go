@@ -20,7 +20,9 @@ import (
 func TestSIGHUPReloadsTheCertificateAndThePassword(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	s.Text("ACL", "SETUSER", "app", "on", ">old", "+@all", "~*")
-	old, renewed, password := testserver.NewCertificate(t), testserver.NewCertificate(t), filepath.Join(t.TempDir(), "password")
+	old := testserver.NewCertificate(t)
+	renewed := testserver.NewCertificate(t)
+	password := filepath.Join(t.TempDir(), "password")
 	require.NoError(t, os.WriteFile(password, []byte("old\n"), 0o600))
 	socket, _ := start(t, "app:@"+s.Addr(), "--password-file", password, "--tls-cert", old.CertFile, "--tls-key", old.KeyFile)
 	old.Client.ServerName, renewed.Client.ServerName = "localhost", "localhost"

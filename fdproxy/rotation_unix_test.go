@@ -50,7 +50,9 @@ func (all *logins) with(token string) (links []*relay.Link) {
 // every two seconds for a minute. A short run waits for the proxy instead.
 func TestClientsDoNotNoticeARotatingPassword(t *testing.T) {
 	t.Parallel()
-	s, dir, seen := testserver.StartRedis(t, testserver.RedisOptions{}), t.TempDir(), new(logins)
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	dir := t.TempDir()
+	seen := new(logins)
 	issue := func(n int) {
 		s.Text("ACL", "SETUSER", "app", "on", fmt.Sprint(">token-", n), "+@all", "~*", "&*")
 		replacements["swap of a link"](t, dir, "password", fmt.Sprint("token-", n))
@@ -93,7 +95,8 @@ func TestClientsDoNotNoticeARotatingPassword(t *testing.T) {
 	for n := range tally.Count(3, 30) {
 		old := fmt.Sprint("token-", n)
 		require.NotEmpty(t, seen.with(old))
-		if issue(n + 1); tally.Full() {
+		issue(n + 1)
+		if tally.Full() {
 			time.Sleep(time.Second)
 		} else {
 			require.Eventually(t, func() bool { return len(seen.with(old)) == 0 }, time.Minute, 10*time.Millisecond)

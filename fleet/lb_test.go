@@ -56,7 +56,9 @@ func fleet(t *testing.T, conf string, args ...string) (code int, out, errs strin
 		t.Cleanup(func() { _ = f.Close() })
 		return f
 	}
-	in, o, e := file("in", "what came in\n"), file("out", ""), file("err", "")
+	in := file("in", "what came in\n")
+	o := file("out", "")
+	e := file("err", "")
 	code = run(append([]string{"--config", file("fleet.toml", models+conf).Name()}, args...), in, o, e)
 	read := func(f *os.File) string {
 		b, err := os.ReadFile(f.Name())

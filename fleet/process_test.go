@@ -109,7 +109,10 @@ func TestNonBlockingPipesLoseNothing(t *testing.T) {
 		return f
 	}
 	c := process(t, "", "echo; exec cat")
-	stdin, input, output, stdout := file(in[0]), file(in[1]), file(out[0]), file(out[1])
+	stdin := file(in[0])
+	input := file(in[1])
+	output := file(out[0])
+	stdout := file(out[1])
 	c.Stdin, c.Stdout = stdin, stdout
 	require.NoError(t, c.Start())
 	_, err := output.Read(make([]byte, 1))

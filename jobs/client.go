@@ -222,7 +222,9 @@ func (c *Client) BriefStats(ctx context.Context) (Stats, error) {
 	s, err := do(ctx, c, wire.GetStats{Brief: true}, wire.ReadStats)
 	if errors.Is(err, ErrInvalid) { // an older server lacks the brief request
 		s, err = c.Stats(ctx)
-		s.Queues, s.Members, s.Paused = nil, nil, nil
+		s.Queues = nil
+		s.Members = nil
+		s.Paused = nil
 	}
 	return s, err
 }

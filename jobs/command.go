@@ -108,17 +108,25 @@ func (s *Submission) request() wire.Submit {
 
 // DecodeReply implements fdengine.Command.
 func (s *Submission) DecodeReply(r fdengine.Reply) (err error) {
-	s.Sends, s.Known, s.Existed, s.State = r.Sends, false, false, ""
+	s.Sends = r.Sends
+	s.Known = false
+	s.Existed = false
+	s.State = ""
 	if s.Index, err = wire.ReadIndex(r.Frame); err == nil {
 		s.State = Waiting
 		return nil
 	}
 	if refusal, ok := err.(*wire.Refusal); ok && refusal.Word == wire.Exists {
-		s.Index, s.State, s.Known, s.Existed = refusal.Index, refusal.State, true, !r.Maybe && s.Replace == ""
+		s.Index = refusal.Index
+		s.State = refusal.State
+		s.Known = true
+		s.Existed = !r.Maybe && s.Replace == ""
 		return nil
 	}
 	// AppendRequest has validated these fields, whose memory the caller may have reused since.
 	q := s.request()
-	q.ID, q.Queue, q.Payload = "id", "queue", nil
+	q.ID = "id"
+	q.Queue = "queue"
+	q.Payload = nil
 	return asUnsupported(q, err)
 }

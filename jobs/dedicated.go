@@ -5,6 +5,8 @@ package jobs
 // other request of c. Closing the new Client withdraws that request. The caller must close it.
 func (c *Client) Dedicated() (*Client, error) {
 	o := c.o
-	o.Member, o.OnEvent, o.wait = nil, nil, leaseWait
+	o.Member = nil
+	o.OnEvent = nil
+	o.wait = leaseWait
 	return New(o)
 }

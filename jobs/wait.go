@@ -99,7 +99,8 @@ func (ws *waits) leave(id string, w *waiter, watched bool) {
 	if watched {
 		ws.mu.abandoned[id] = struct{}{}
 	}
-	if delete(ws.mu.byID[id], w); len(ws.mu.byID[id]) == 0 {
+	delete(ws.mu.byID[id], w)
+	if len(ws.mu.byID[id]) == 0 {
 		delete(ws.mu.byID, id)
 	}
 }

@@ -74,7 +74,10 @@ func (w Worker) withDefaults() Worker {
 	w.Grace = cmp.Or(w.Grace, defaultGrace)
 	w.Parallel = cmp.Or(w.Parallel, 1)
 	w.Lease = cmp.Or(w.Lease, 30*time.Second)
-	w.Options.Member, w.Options.MaxOutage, w.Options.FailFast, w.Options.Budget = nil, -1, false, 0
+	w.Options.Member = nil
+	w.Options.MaxOutage = -1
+	w.Options.FailFast = false
+	w.Options.Budget = 0
 	return w
 }
 

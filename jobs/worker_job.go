@@ -139,7 +139,8 @@ func (r *runner) run(j *Record) outcome {
 		cancel(r.renew(ctx, j))
 	})
 	defer func() {
-		if cancel(nil); !renewal.Stop() {
+		cancel(nil)
+		if !renewal.Stop() {
 			<-stopped
 		}
 	}()

@@ -63,7 +63,9 @@ func TestFencePendingUntilHandshakeSucceeds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, n := &peer{}, &fakeHandshake{}
 		p := newPool(t, pool.Options{DialFunc: s.dial, Handshake: n.handshake})
-		a, b, idle := lease(t, p), lease(t, p), lease(t, p)
+		a := lease(t, p)
+		b := lease(t, p)
+		idle := lease(t, p)
 		p.Put(idle)
 		p.Remove(a, errBoom)
 		n.failWith(errBoom)
@@ -134,7 +136,10 @@ func TestFullPoolClosesIdleConnToFence(t *testing.T) {
 					return n.handshake(ctx, d)
 				},
 			})
-			a, b, c, d := lease(t, p), lease(t, p), lease(t, p), lease(t, p)
+			a := lease(t, p)
+			b := lease(t, p)
+			c := lease(t, p)
+			d := lease(t, p)
 			p.Remove(a, errBoom)
 			// This dial occupies the slot that Remove freed.
 			slow := leaseAsync(context.WithValue(context.Background(), gateKey{}, 1), p)

@@ -14,7 +14,9 @@ func TestIdleTimeoutClosesIdleConns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &peer{}
 		p := newPool(t, pool.Options{DialFunc: s.dial, IdleTimeout: 10 * time.Second})
-		a, b, c := lease(t, p), lease(t, p), lease(t, p)
+		a := lease(t, p)
+		b := lease(t, p)
+		c := lease(t, p)
 		time.Sleep(time.Minute)
 		require.Equal(t, 3, s.open(), "a leased connection is not idle")
 		p.Put(a)

@@ -104,7 +104,9 @@ func TestMovedCancelsDialToOldAddress(t *testing.T) {
 }
 
 func TestFenceAppliesOnlyToItsAddress(t *testing.T) {
-	s, r, n := &peer{}, newFakeRole("a.test:1"), &fakeHandshake{}
+	s := &peer{}
+	r := newFakeRole("a.test:1")
+	n := &fakeHandshake{}
 	p := newPool(t, pool.Options{Find: r.find, DialFunc: s.dial, Handshake: n.handshake})
 	p.Remove(lease(t, p), errBoom)
 	r.addr.Store("b.test:1")

@@ -59,7 +59,9 @@ func (p *Pool) Stats() Stats {
 	defer p.mu.Unlock()
 	s := p.mu.counts
 	s.DialFailures, s.Removed = maps.Clone(s.DialFailures), maps.Clone(s.Removed)
-	s.Open, s.Idle, s.Leased = p.mu.open, len(p.mu.idle), p.mu.open-len(p.mu.idle)
+	s.Open = p.mu.open
+	s.Idle = len(p.mu.idle)
+	s.Leased = p.mu.open - len(p.mu.idle)
 	s.Waiting, s.Fences = p.mu.waiters.Len(), len(p.mu.fences)
 	return s
 }

@@ -72,7 +72,9 @@ func TestCloseFailsWaitersAndSparesLeases(t *testing.T) {
 		p := newPool(t, pool.Options{
 			DialFunc: s.dial, Size: 3, OnPut: func(*pool.Conn) error { hooks++; return nil },
 		})
-		a, b, idle := lease(t, p), lease(t, p), lease(t, p)
+		a := lease(t, p)
+		b := lease(t, p)
+		idle := lease(t, p)
 		p.Put(idle)
 		c := lease(t, p)
 		waiting := leaseAsync(context.Background(), p)

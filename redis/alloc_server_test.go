@@ -24,8 +24,14 @@ func TestAllocationsOfEachPath(t *testing.T) {
 		require.NoError(t, err)
 		t.Cleanup(func() { _ = c.Close(); <-c.Done() })
 		require.NoError(t, c.Set(bg, "hot", "value"))
-		set, done, hot, p := Set("k", "v"), &countdown{t: t}, c.WithCache(time.Hour), c.Pipeline()
-		batch, errs, tx, script := []*Cmd{Set("k", 1), Set("k", 2)}, make([]error, 2), NewTx(Set("k", 1)), NewScript("return 1")
+		set := Set("k", "v")
+		done := &countdown{t: t}
+		hot := c.WithCache(time.Hour)
+		p := c.Pipeline()
+		batch := []*Cmd{Set("k", 1), Set("k", 2)}
+		errs := make([]error, 2)
+		tx := NewTx(Set("k", 1))
+		script := NewScript("return 1")
 		stream, keys := c.Stream(), []string{"k"}
 		submit := func(accept func() error) func() error {
 			return func() error { done.Add(1); defer done.Wait(); return accept() }

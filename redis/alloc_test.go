@@ -59,7 +59,9 @@ func TestNoAllocationPerCommandOnAnySendPath(t *testing.T) {
 	defer cancel()
 	const n = 1000
 	small, large := Set("key", make([]byte, 64)), Set("key", make([]byte, 64<<10))
-	cmds, errs, done := make([]*Cmd, n), make([]error, n), &countdown{t: t}
+	cmds := make([]*Cmd, n)
+	errs := make([]error, n)
+	done := &countdown{t: t}
 	for i := range cmds {
 		cmds[i] = Set("key", make([]byte, 64))
 	}

@@ -58,7 +58,9 @@ func (r *router) fanOut(ctx context.Context, call *retry.Record, cmd *Cmd) error
 	// outage for the rest of a pipeline. Each attempt is costly because it queries every node, so
 	// let the backoff grow to its maximum.
 	settling := *call
-	settling.Class, settling.MaxOutage, settling.Doublings = cmd.Class(), min(settleWait, call.MaxOutage), retry.FullBackoff
+	settling.Class = cmd.Class()
+	settling.MaxOutage = min(settleWait, call.MaxOutage)
+	settling.Doublings = retry.FullBackoff
 	for {
 		frame, err := (&broadcast{router: r, cmd: cmd, call: &settling}).run(ctx)
 		if err == nil {

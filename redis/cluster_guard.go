@@ -55,7 +55,9 @@ func newGuardedCmd(cmd fdengine.Command, guard *Cmd) *guardedCmd {
 	case *Tx:
 		g.cmds, g.spec = append(slices.Clip(v.cmds), guard), v.Spec()
 	}
-	g.spec.Frames, g.spec.Atomic, g.spec.Opaque = len(g.cmds)+2, true, false
+	g.spec.Frames = len(g.cmds) + 2
+	g.spec.Atomic = true
+	g.spec.Opaque = false
 	return g
 }
 

@@ -278,7 +278,9 @@ func (r *router) doBatch(ctx context.Context, call *retry.Record, cmds []*Cmd, e
 			return failAll(errs, err)
 		}
 	}
-	from, replicas, accepted := 0, r.forReplicas(ctx, cmds...), call.TakeAccepted()
+	from := 0
+	replicas := r.forReplicas(ctx, cmds...)
+	accepted := call.TakeAccepted()
 	for i, cmd := range cmds {
 		if cmd.tableEntry().Scope >= command.AllShards {
 			r.splitPipeline(ctx, call, cmds[from:i], errs[from:i], replicas)
@@ -300,7 +302,8 @@ func (r *router) pipeline(ctx context.Context, call *retry.Record, cmds []*Cmd, 
 		cmds    []*Cmd
 		indexes []int // position of each command in errs
 	}
-	if call.Start(); len(cmds) == 1 && !replicas { // there is nothing to group
+	call.Start()
+	if len(cmds) == 1 && !replicas { // there is nothing to group
 		master, err := r.nodeFor(cmds[0])
 		errs[0] = err
 		if err == nil {

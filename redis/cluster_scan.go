@@ -147,10 +147,15 @@ func (r *router) scanCheck(ctx context.Context, call *retry.Record) (uint64, err
 		if err := cmp.Or(errs...); err != nil {
 			return 0, err
 		}
-		hash, owned, assigned, current := xxhash.New(), 0, 0, true
+		hash := xxhash.New()
+		owned := 0
+		assigned := 0
+		current := true
 		for _, state := range states {
 			_, _ = hash.WriteString(state.identity)
-			owned, assigned, current = owned+state.owned, max(assigned, state.assigned), current && state.owned > 0
+			owned = owned + state.owned
+			assigned = max(assigned, state.assigned)
+			current = current && state.owned > 0
 		}
 		if current && owned == assigned {
 			return layout<<stateBits | hash.Sum64()%(1<<stateBits), nil

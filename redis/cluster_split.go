@@ -206,7 +206,8 @@ func (r *router) splitPipeline(ctx context.Context, call *retry.Record, cmds []*
 		s := splitBySlot(cmd)
 		b.splits, b.results = append(b.splits, s), append(b.results, &errs[i])
 		for _, p := range s.parts {
-			if b.add(&p.cmd, &p.err); p.cmd.part {
+			b.add(&p.cmd, &p.err)
+			if p.cmd.part {
 				b.divisible[cluster.Slot(s.keys[p.positions[0]])] = cmd.entry.Writes
 			}
 		}

@@ -80,7 +80,8 @@ func (c *Cmd) Reset(name string) *Cmd {
 	if cap(enc) > maxKept {
 		enc = nil
 	}
-	if c.clearReply(); cap(c.reply) > maxKept {
+	c.clearReply()
+	if cap(c.reply) > maxKept {
 		c.reply = nil
 	}
 	*c = Cmd{args: command.Args{Enc: enc}, answer: c.answer}
@@ -352,7 +353,8 @@ func (c *Cmd) replied() bool { return c.answer != nil && c.answered }
 // DecodeReply implements fdengine.Command. It keeps a copy of the frame. It returns the
 // *ServerError of an error reply, and Nil if a conditional write wrote nothing.
 func (c *Cmd) DecodeReply(r fdengine.Reply) error {
-	if c.clearReply(); c.call != nil {
+	c.clearReply()
+	if c.call != nil {
 		return c.call.keep(r.Frame)
 	}
 	c.answered, c.reply = true, append(c.replyBuffer(), r.Frame...)
@@ -451,5 +453,9 @@ func (o dedicatedCmd) AppendRequest(dst []byte) ([]byte, error) {
 
 // inheritSettings gives c the retry class, budget, timeout and FailFast of another command.
 func (c *Cmd) inheritSettings(from *Cmd) {
-	c.class, c.classSet, c.budget, c.timeout, c.fast = from.class, from.classSet, from.budget, from.timeout, from.fast
+	c.class = from.class
+	c.classSet = from.classSet
+	c.budget = from.budget
+	c.timeout = from.timeout
+	c.fast = from.fast
 }

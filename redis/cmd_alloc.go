@@ -108,7 +108,9 @@ func (r argRoom) allocate() *Cmd {
 func (op *opcode) build(following argRoom, texts ...string) *Cmd {
 	following.bytes += len(op.head) + roomForTexts(texts).bytes
 	c := following.allocate()
-	c.args.Enc, c.args.N, c.args.Named = append(c.args.Enc, op.head...), op.words, true
+	c.args.Enc = append(c.args.Enc, op.head...)
+	c.args.N = op.words
+	c.args.Named = true
 	c.entry = op.entry
 	return c.texts(texts)
 }

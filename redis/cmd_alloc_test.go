@@ -13,7 +13,9 @@ import (
 
 // builders maps the words of a request to a function that builds it. K stands for k and V for v.
 func builders(k, v string) map[string]func() *Cmd {
-	b, script, keys := []byte(v), NewScript("s"), []string{k}
+	b := []byte(v)
+	script := NewScript("s")
+	keys := []string{k}
 	pair, all := []any{"f", v}, []any{"APPEND", k, v}
 	return map[string]func() *Cmd{
 		"PING":                      Ping,

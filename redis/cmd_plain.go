@@ -44,7 +44,9 @@ func (d *cmdEncoder) Encode(dst []byte, limit int, split bool) (request []byte, 
 	a := &c.args
 	size, large := len(a.Enc), a.Payloads()
 	if last := len(large) - 1; split && last >= 0 && large[last].String != "" {
-		large, tail, payload = large[:last], size-large[last].At, large[last].String
+		tail = size - large[last].At
+		payload = large[last].String
+		large = large[:last]
 	}
 	for i := range large {
 		size += len(large[i].String) + len(large[i].Bytes)

@@ -78,7 +78,10 @@ func ParseRequest(buf []byte) (r Request, need int, err error) {
 }
 
 func (r *Request) setEntry(e *command.Entry) {
-	r.entry, r.Class, r.Opaque, r.Writes = e, e.Class, e.Script || !e.Known, e.Writes
+	r.entry = e
+	r.Class = e.Class
+	r.Opaque = e.Script || !e.Known
+	r.Writes = e.Writes
 	conflict := e.ConflictOf(&r.args)
 	r.Shares, r.Blocks = conflict == command.Shares, conflict == command.Blocks
 	r.Spread = e.Scope != command.OneMaster || e.Unchecked || !e.Known

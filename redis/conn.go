@@ -194,7 +194,9 @@ func (c *Conn) bind(ctx context.Context, call *retry.Record, cmd fdengine.Comman
 	return c.unbound.on(ctx, call, cmd, func(master *node) error {
 		lent, err := master.take(ctx, call, lease.Lent)
 		if err == nil {
-			lent.hooks, lent.single, lent.lender = c.hooks, c.single, c.unbound
+			lent.hooks = c.hooks
+			lent.single = c.single
+			lent.lender = c.unbound
 			*c = *lent
 			c.doer = c
 		}

@@ -74,7 +74,9 @@ func (p *partedCmd) prepare(ctx context.Context, until time.Time) (hold time.Dur
 	if first {
 		p.wait = p.entry.NewWait(&p.args)
 	}
-	p.request, p.earliest, p.unfinished = p.args, time.Time{}, false
+	p.request = p.args
+	p.earliest = time.Time{}
+	p.unfinished = false
 	shorten := p.wait != nil && !until.IsZero() && p.wait.Outlasts(until)
 	switch {
 	case first && !(shorten && p.anchor(ctx)):

@@ -143,7 +143,9 @@ func NewStreamConsumer(client StreamClient, o StreamOptions) (*StreamConsumer, e
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
-	o.Stream, o.Group, o.Name = strings.Clone(o.Stream), strings.Clone(o.Group), strings.Clone(o.Name)
+	o.Stream = strings.Clone(o.Stream)
+	o.Group = strings.Clone(o.Group)
+	o.Name = strings.Clone(o.Name)
 	c := &StreamConsumer{group: streamGroup{client, o.Stream, o.Group, o.Name}, busy: make(chan struct{}, 1)}
 	c.state = stream.NewConsumer(&c.group, o.Name, cmp.Or(o.Batch, 10), cmp.Or(o.TTR, time.Minute))
 	c.state.Dropped = c.dropped
@@ -348,7 +350,8 @@ func (g *streamGroup) Pending(ctx context.Context, r stream.Range) ([]stream.Pen
 		cmd.Arg("IDLE").ArgInt(r.MinIdle.Milliseconds())
 	}
 	from, to := r.Bounds()
-	if cmd.Arg(from).Arg(to).ArgInt(int64(r.Count)); r.Consumer != "" {
+	cmd.Arg(from).Arg(to).ArgInt(int64(r.Count))
+	if r.Consumer != "" {
 		cmd.Arg(r.Consumer)
 	}
 	return Ask(ctx, g.client, cmd, func(c *Cmd) ([]stream.Pending, error) { return SliceOf(c, readPending) })
@@ -382,7 +385,8 @@ func readSummary(r *resp.Reader) (stream.Summary, error) {
 
 func (g *streamGroup) Claim(ctx context.Context, c stream.Claim) ([]stream.Entry, error) {
 	cmd := XClaim(g.key, g.group, g.consumer, c.MinIdle, c.IDs...).WithBudget(-1)
-	if cmd.Arg("IDLE").ArgInt(c.Idle.Milliseconds()); c.Deliveries >= 0 {
+	cmd.Arg("IDLE").ArgInt(c.Idle.Milliseconds())
+	if c.Deliveries >= 0 {
 		cmd.Arg("RETRYCOUNT").ArgInt(int64(c.Deliveries))
 	}
 	if !c.Fetch {

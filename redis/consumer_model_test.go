@@ -158,7 +158,8 @@ func (m *consumerModel) produce() {
 			m.jobs[id] = new(modelJob)
 			assert.NoError(m.t, m.client.Do(bg, XAdd("jobs", id, "n", "1")))
 		}
-		if m.sleep(m.upTo(modelTTR / 2)); m.oneIn(4) {
+		m.sleep(m.upTo(modelTTR / 2))
+		if m.oneIn(4) {
 			assert.NoError(m.t, m.client.Do(bg, NewCmd("XTRIM", "jobs", "MAXLEN", "0")))
 			for _, j := range m.jobs {
 				j.trimmed = true
@@ -204,9 +205,11 @@ func (w *modelWorker) handle(job *Job) {
 	if i := slices.Index(w.prefetched, job.ID); i >= 0 && job.Deliveries == 1 {
 		w.checkRan(w.prefetched[:i])
 	}
-	if w.sleep(w.upTo(modelTTR / 30)); w.oneIn(8) {
+	w.sleep(w.upTo(modelTTR / 30))
+	if w.oneIn(8) {
 		for range 1 + w.rng.IntN(4) {
-			if w.sleep(w.upTo(modelTTR / 2)); w.oneIn(4) {
+			w.sleep(w.upTo(modelTTR / 2))
+			if w.oneIn(4) {
 				w.sleep(2 * modelTTR)
 			}
 			w.touch(job)
@@ -223,7 +226,8 @@ func (w *modelWorker) handle(job *Job) {
 		complete = job.Delete
 	}
 	assert.NoError(w.t, complete(bg))
-	if j.logf("%s completes", w.consumer); j.completed.IsZero() {
+	j.logf("%s completes", w.consumer)
+	if j.completed.IsZero() {
 		j.completed, j.completer = time.Now(), job.Deliveries
 	}
 }
@@ -267,7 +271,8 @@ func (w *modelWorker) latency() time.Duration {
 // roundTrip runs a command over a faulty link. If the command fails, it has run, runs late, or never
 // runs. The caller holds the lock.
 func (w *modelWorker) roundTrip(ctx context.Context, command func()) error {
-	if w.sleep(w.latency()); ctx.Err() != nil {
+	w.sleep(w.latency())
+	if ctx.Err() != nil {
 		return failure.Canceled(ctx, carry.NotSent)
 	}
 	if w.oneIn(20) {
@@ -278,7 +283,8 @@ func (w *modelWorker) roundTrip(ctx context.Context, command func()) error {
 	}
 	command()
 	w.lastCommand = time.Now()
-	if w.sleep(w.latency()); ctx.Err() != nil {
+	w.sleep(w.latency())
+	if ctx.Err() != nil {
 		return failure.Canceled(ctx, carry.MaybeExecuted)
 	} else if w.oneIn(15) {
 		return errReplyLost
@@ -344,7 +350,8 @@ func (w *modelWorker) Claim(ctx context.Context, c stream.Claim) ([]stream.Entry
 			}
 			claimed, err := w.streamGroup.Claim(bg, one)
 			assert.NoError(w.t, err)
-			if j.logf("%s claims %+v: %v", w.consumer, c, claimed); len(claimed) > 0 {
+			j.logf("%s claims %+v: %v", w.consumer, c, claimed)
+			if len(claimed) > 0 {
 				j.idleSince, entries = time.Now().Add(-c.Idle), append(entries, claimed...)
 			}
 		}

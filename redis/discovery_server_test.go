@@ -41,7 +41,9 @@ func TestAnotherClusterAtADeadMastersAddressGetsNoWrites(t *testing.T) {
 
 func TestAnUnrelatedServerAtThePrimarysAddressGetsNoWrites(t *testing.T) {
 	t.Parallel()
-	a, b, other := standaloneServer(t), standaloneServer(t), standaloneServer(t)
+	a := standaloneServer(t)
+	b := standaloneServer(t)
+	other := standaloneServer(t)
 	assignRoles(t, a, b)
 	reused := &addrAlias{from: a.Addr()}
 	c := connect(t, Options{Addrs: []string{a.Addr(), b.Addr()}, DialFunc: reused.dial})

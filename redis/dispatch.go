@@ -77,9 +77,14 @@ type backend interface {
 // init sets the fields that depend only on the options.
 func (c *core) init(o Options, b backend) {
 	o = o.withLogins()
-	c.backend, c.options, c.dial, c.handle = b, o.sealed(), o.dialConfig(), c.view(nil)
+	c.backend = b
+	c.options = o.sealed()
+	c.dial = o.dialConfig()
+	c.handle = c.view(nil)
 	c.dial.Handshake.Peer = dial.NewPeer(o.Credentials != nil || o.Login != nil, o.Engine.Logger)
-	c.catalog, c.producers, c.done = new(command.Catalog), new(producerSet), make(chan struct{})
+	c.catalog = new(command.Catalog)
+	c.producers = new(producerSet)
+	c.done = make(chan struct{})
 	c.host = pubsub.Host{Dial: &c.dial, Pushed: c.pushed, PingEvery: cmp.Or(o.Engine.PingEvery, defaults.PingEvery), MaxOutage: o.Engine.MaxOutage}
 }
 

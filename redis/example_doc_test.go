@@ -64,7 +64,10 @@ func TestMigrationGuideCallsWork(t *testing.T) {
 	c, err := redis.New(redis.Options{Addr: s.Addr(), CacheBytes: 1 << 20})
 	require.NoError(t, err)
 	defer func() { _ = c.Close(); <-c.Done() }()
-	ctx, v, id, ttl := t.Context(), "v", "me", time.Minute
+	ctx := t.Context()
+	v := "v"
+	id := "me"
+	ttl := time.Minute
 	m, ann := map[string]any{"did": "log in"}, user{Name: "Ann"}
 	is := func(want any) func(got any, err error) {
 		return func(got any, err error) {
@@ -144,7 +147,10 @@ func TestTheTypedExamplesAndMigrationTablesWork(t *testing.T) {
 	require.Equal(t, []string{"1", "1000", "1", "25"},
 		[]string{s.Text("GET", "counter:999"), s.Text("LLEN", "numbers"), s.Text("GET", "orders"), s.Text("GET", "{ann}:balance")})
 
-	v, id, ttl, m := "v", "me", time.Minute, map[string]string{"f": "v"}
+	v := "v"
+	id := "me"
+	ttl := time.Minute
+	m := map[string]string{"f": "v"}
 	works := func(got any, err error) {
 		t.Helper()
 		require.NoError(t, err)

@@ -50,7 +50,8 @@ func ExamplePipeline_Start() {
 	p := c.Pipeline()
 	var started []*redis.StartedPipeline
 	for i := range 100_000 {
-		if p.RPush("jobs", fmt.Sprint("job ", i)); p.Len() == 250 {
+		p.RPush("jobs", fmt.Sprint("job ", i))
+		if p.Len() == 250 {
 			started = append(started, p.Start(ctx)) // p is empty again
 		}
 		if len(started) == 16 { // bounds the memory of the results

@@ -210,7 +210,9 @@ func TestPlannedFailoverIsFollowedOnceSentinelsAnnounceIt(t *testing.T) {
 	stop := useAll(t, c, "load")
 	primary, _ := s.Failover()
 	answer := "[" + strings.Replace(primary.Addr(), ":", " ", 1) + "]"
-	promoted, named, lost := time.Now(), time.Time{}, 0
+	promoted := time.Now()
+	named := time.Time{}
+	lost := 0
 	lostBeforeNamed := 0
 	for ; ; lost++ {
 		require.NoError(t, c.Do(bg, Set("k", "v")))

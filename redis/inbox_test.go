@@ -165,7 +165,8 @@ func TestFullInboxWaitsOnlyBriefly(t *testing.T) {
 				for got+dropped < burst {
 					m, err := b.receive(bg)
 					require.NoError(t, err)
-					if time.Sleep(tt.perMessage); m.Missed != nil {
+					time.Sleep(tt.perMessage)
+					if m.Missed != nil {
 						dropped += m.Missed.Dropped
 					} else {
 						got++

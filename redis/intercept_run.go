@@ -228,7 +228,9 @@ func (call *Call) end(err error) {
 	defer call.end(err)
 	for i, was := range l.saved {
 		cmd := call.Cmds[i]
-		cmd.args, cmd.entry, cmd.lookedUp = was.args, was.entry, true
+		cmd.args = was.args
+		cmd.entry = was.entry
+		cmd.lookedUp = true
 	}
 	if l.after != nil {
 		l.after(l.ctx, call, err)

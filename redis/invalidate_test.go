@@ -36,7 +36,9 @@ func (c *latePushes) Read(p []byte) (int, error) {
 			}
 		case c.ready > 0:
 			n = copy(p, c.buf[:c.ready])
-			c.buf, c.ready, c.scanned = c.buf[n:], c.ready-n, c.scanned-n
+			c.buf = c.buf[n:]
+			c.ready = c.ready - n
+			c.scanned = c.scanned - n
 			return n, nil
 		default:
 			if n, err = c.Conn.Read(p); err != nil {

@@ -357,7 +357,9 @@ func TestDedicatedConnectionsUseClientOptions(t *testing.T) {
 		"TLS":  {Addr: s.TLSAddr(), TLS: s.TLSConfig()},
 		"unix": {Network: "unix", Addr: s.UnixSocket()},
 	} {
-		o.Password, o.DB, o.ClientName = "secret", 3, "fd-"+name
+		o.Password = "secret"
+		o.DB = 3
+		o.ClientName = "fd-" + name
 		c := connect(t, o)
 		do(t, c, RPush("l", name))
 		pop := split("BLPOP l 1")

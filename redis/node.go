@@ -53,9 +53,12 @@ func newNode(o Options, setup nodeSetup) (*node, error) {
 	}
 	leases := lease.Options{Dialed: n.pool.note}
 	if r := n.owner; r != nil {
-		n.dial.Handshake.Peer, n.catalog, leases.Shard = r.dial.Handshake.Peer, r.catalog, n
+		n.dial.Handshake.Peer = r.dial.Handshake.Peer
+		n.catalog = r.catalog
+		leases.Shard = n
 	}
-	if n.initDiscovery(setup); n.discovers() {
+	n.initDiscovery(setup)
+	if n.discovers() {
 		leases.NewProbe = n.newProbe
 	}
 	if o.CacheBytes > 0 {
@@ -93,7 +96,9 @@ func (n *node) engineOptions() fdengine.Options {
 	o := n.options.engine(n.pool)
 	o.Protocol = func() fdengine.Protocol { return n.newProtocol(n.pool.addr, nil) }
 	if n.cache != nil {
-		o.Protocol, o.OnPush, o.OnReply = n.options.tracking(o.Protocol), n.invalidated, n.answered
+		o.Protocol = n.options.tracking(o.Protocol)
+		o.OnPush = n.invalidated
+		o.OnReply = n.answered
 	}
 	return o
 }
@@ -225,7 +230,8 @@ func (p *sharedPool) Lease(ctx context.Context) (*pool.Conn, error) {
 	p.conn.Store(c)
 	p.addr = c.Addr()
 	p.cache.Track(c)
-	if p.lacksMulti.Store(nil); c.NotAtomic != nil {
+	p.lacksMulti.Store(nil)
+	if c.NotAtomic != nil {
 		p.lacksMulti.Store(c)
 		p.startMultiProbe()
 	}

@@ -125,8 +125,12 @@ func (n *node) recoverPart(ctx context.Context, call *retry.Record, r *router, p
 
 func (n *node) newBatch(r *router, cmds []*Cmd) *nodeBatch {
 	b := nodeBatches.Get().(*nodeBatch)
-	b.node, b.routed, b.cmds = n, r, cmds
-	b.Source, b.Engine, b.Sharded = b, n.engine, n.owner != nil
+	b.node = n
+	b.routed = r
+	b.cmds = cmds
+	b.Source = b
+	b.Engine = n.engine
+	b.Sharded = n.owner != nil
 	for _, cmd := range cmds {
 		if r != nil {
 			b.Add(encoderOf(wrapForCluster(cmd)))
@@ -140,7 +144,9 @@ func (n *node) newBatch(r *router, cmds []*Cmd) *nodeBatch {
 func (b *nodeBatch) release() {
 	b.peak = max(b.peak, len(b.cmds))
 	large := len(b.cmds) > maxPooledBatch || outsized(b.peak, len(b.cmds), attempt.PartCommands)
-	b.node, b.routed, b.cmds = nil, nil, nil
+	b.node = nil
+	b.routed = nil
+	b.cmds = nil
 	if !large {
 		nodeBatches.Put(b)
 	}

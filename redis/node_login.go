@@ -28,7 +28,9 @@ func (s loginServer) Check(ctx context.Context, t *login.Token) error {
 		return errors.New("redis: the primary is not known yet")
 	}
 	c := s.dial
-	c.Login, c.Inspector, c.Pool.Logger = nil, nil, nil
+	c.Login = nil
+	c.Inspector = nil
+	c.Pool.Logger = nil
 	c.Pool.Credentials = func(context.Context) (username, password string, _ error) {
 		username, password = t.Reveal()
 		return username, password, nil

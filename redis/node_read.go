@@ -130,7 +130,10 @@ var replicaCalls = sync.Pool{New: func() any {
 
 func newReplicaCall(ctx context.Context, call *retry.Record, s *replicaSet, r *replica) *replicaCall {
 	c := replicaCalls.Get().(*replicaCall)
-	c.ctx, c.set, c.replica, c.call = ctx, s, r, *call
+	c.ctx = ctx
+	c.set = s
+	c.replica = r
+	c.call = *call
 	return c
 }
 

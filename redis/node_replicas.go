@@ -409,7 +409,11 @@ func (s *replicaSet) connect(addr string) (*node, error) {
 	if s.primary.sharded {
 		checks = append(checks, dial.Step{Name: "READONLY"})
 	}
-	o.Addr, o.Addrs, o.MasterName, o.ReplicaReads, o.CacheBytes = addr, nil, "", false, 0
+	o.Addr = addr
+	o.Addrs = nil
+	o.MasterName = ""
+	o.ReplicaReads = false
+	o.CacheBytes = 0
 	o.Engine.Rerouter, o.ReplicaMaxStale = nil, 0
 	if err := o.Validate(); err != nil {
 		return nil, err

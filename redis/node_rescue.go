@@ -106,7 +106,9 @@ func (n *node) sendDirect(ctx context.Context, addrs []string, cmd *Cmd) (answer
 	for _, addr := range addrs {
 		m := &member{addr: addr, dial: n.dial}
 		h := &m.dial.Handshake
-		h.LoginOnly, h.Name, h.Steps = true, "", nil
+		h.LoginOnly = true
+		h.Name = ""
+		h.Steps = nil
 		if m.connect(ctx) != nil {
 			continue
 		}

@@ -32,7 +32,9 @@ func (n *node) initDiscovery(setup nodeSetup) {
 	case len(o.Addrs) > 0:
 		n.finder = discover.NewPrimaries(n.dial, o.Addrs, moved)
 	}
-	n.dial.Inspector, n.dial.Pool.Addr, n.dial.Pool.Find = n.roles, "", n.roles.resolve
+	n.dial.Inspector = n.roles
+	n.dial.Pool.Addr = ""
+	n.dial.Pool.Find = n.roles.resolve
 	if !n.discovers() {
 		return
 	}

@@ -233,9 +233,13 @@ func (o Options) dialConfig() dial.Config {
 
 // sentinels returns the settings for asking the Sentinels.
 func (o Options) sentinels() discover.Sentinels {
-	o.Username, o.Password, o.Credentials = o.SentinelUsername, o.SentinelPassword, nil
+	o.Username = o.SentinelUsername
+	o.Password = o.SentinelPassword
+	o.Credentials = nil
 	o.Login, o.logins = nil, nil
-	o.TLS, o.DB, o.Protocol = o.SentinelTLS, 0, 2
+	o.TLS = o.SentinelTLS
+	o.DB = 0
+	o.Protocol = 2
 	return discover.Sentinels{Dial: o.dialConfig(), MasterName: o.MasterName}
 }
 
@@ -252,9 +256,13 @@ func (o Options) sealed() Options {
 // engine returns the options for an engine that leases its connections from l. The method
 // node.engineOptions later replaces the Protocol field of the result.
 func (o Options) engine(l pool.Leaser) fdengine.Options {
-	eo, addr, limits := o.Engine, o.Addr, o.limits()
+	eo := o.Engine
+	addr := o.Addr
+	limits := o.limits()
 	eo.Protocol = func() fdengine.Protocol { return newProtocol(addr, limits) }
-	eo.Leaser, eo.Gate, eo.OnPush = l, unwrapping(eo.Gate), o.OnPush
+	eo.Leaser = l
+	eo.Gate = unwrapping(eo.Gate)
+	eo.OnPush = o.OnPush
 	eo.Ping = func() fdengine.Command { return Ping() }
 	return eo
 }
@@ -263,7 +271,9 @@ func (o Options) engine(l pool.Leaser) fdengine.Options {
 // because lease.Pool enforces Options.Blocking and Options.Lent.
 func (o Options) dedicatedPool(c dial.Config) pool.Options {
 	po := c.PoolOptions()
-	po.Size, po.IdleTimeout, po.MaxIdle = math.MaxInt32, o.IdleTimeout, o.MaxIdle
+	po.Size = math.MaxInt32
+	po.IdleTimeout = o.IdleTimeout
+	po.MaxIdle = o.MaxIdle
 	return po
 }
 

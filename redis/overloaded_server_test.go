@@ -165,7 +165,9 @@ func TestKillReachesABusyServer(t *testing.T) {
 	killers["RESP2"] = connect(t, o)
 	if !onCluster(t) {
 		o = base
-		o.Addr, o.Addrs, o.DB = "", []string{testserver.FreeAddr(t), s.Addr()}, 3
+		o.Addr = ""
+		o.Addrs = []string{testserver.FreeAddr(t), s.Addr()}
+		o.DB = 3
 		killers["Addrs"] = connect(t, o)
 	}
 	for name, c := range killers {

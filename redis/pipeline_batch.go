@@ -157,11 +157,14 @@ func (b *pipelineBatch) drainParts(visit func(partRange)) {
 	clear(b.tails)
 	for i, r := range b.order {
 		b.order[i] = partRange{}
-		if visit(r); r.to == len(r.part.cmds) {
+		visit(r)
+		if r.to == len(r.part.cmds) {
 			r.part.release()
 		}
 	}
-	b.parts, b.tails, b.order = b.parts[:0], b.tails[:0], b.order[:0]
+	b.parts = b.parts[:0]
+	b.tails = b.tails[:0]
+	b.order = b.order[:0]
 }
 
 // send sends the commands and waits for their outcomes. It touches no Result. It may call the functions
@@ -380,10 +383,15 @@ func (b *pipelineBatch) releaseCalls() {
 	if len(b.cmds) < b.calls.used { // an encoder panicked, so one call was never queued or reset
 		b.calls = callBlocks{}
 	}
-	if b.calls.rewind(); !b.encodes || len(b.cmds) > 0 {
+	b.calls.rewind()
+	if !b.encodes || len(b.cmds) > 0 {
 		clear(b.cmds)
 		clear(b.errs)
-		b.cmds, b.errs, b.invalid, b.unsent, b.tx = b.cmds[:0], b.errs[:0], nil, 0, Tx{}
+		b.cmds = b.cmds[:0]
+		b.errs = b.errs[:0]
+		b.invalid = nil
+		b.unsent = 0
+		b.tx = Tx{}
 	}
 }
 
@@ -402,7 +410,14 @@ func (b *pipelineBatch) release() {
 	}
 	b.releaseCalls()
 	b.results.trim()
-	b.count, b.names, b.first, b.anySent, b.ownNames = 0, 0, nil, false, false
-	b.route, b.hasRead, b.exposes, b.building = encodedRoute{}, false, false, false
+	b.count = 0
+	b.names = 0
+	b.first = nil
+	b.anySent = false
+	b.ownNames = false
+	b.route = encodedRoute{}
+	b.hasRead = false
+	b.exposes = false
+	b.building = false
 	pipelineBatches.Put(b)
 }

@@ -164,7 +164,11 @@ func (p *encodedPart) add(call *typedCall, size int, result pendingResult) {
 	_, status := result.(*Status)
 	p.cmds = append(p.cmds, encodedCmd{})
 	last := &p.cmds[len(p.cmds)-1] // set the fields in place: copying a just-built struct stalls the CPU
-	last.result, last.entry, last.words, last.direct, last.status = result, cmd.entry, cmd.args.N, call.direct, status
+	last.result = result
+	last.entry = cmd.entry
+	last.words = cmd.args.N
+	last.direct = call.direct
+	last.status = status
 	p.decodes = p.decodes || !status
 }
 
@@ -249,9 +253,13 @@ func (p *encodedPart) keep(frame []byte) []byte {
 // lendReply sets up c to decode the reply to command i. c then aliases the memory of p.
 func (p *encodedPart) lendReply(i int, c *typedCall) {
 	reply := &p.replies[i]
-	c.direct, c.answer.answered, c.answer.copied = p.cmds[i].direct, true, reply.copied
+	c.direct = p.cmds[i].direct
+	c.answer.answered = true
+	c.answer.copied = reply.copied
 	if reply.copied {
-		c.decoder.readyText, c.decoder.readyBytes, c.decoded = reply.text, reply.bytes, true
+		c.decoder.readyText = reply.text
+		c.decoder.readyBytes = reply.bytes
+		c.decoded = true
 	} else {
 		c.answer.reply = reply.bytes
 	}
@@ -265,8 +273,12 @@ func (r partRange) expand(b *pipelineBatch, o *CallOptions) {
 		cmd, call := &p.cmds[i], b.calls.next()
 		args := p.argsOf(i)
 		args.Enc = append(call.reserveRequest(len(args.Enc)), args.Enc...)
-		call.cmd.args, call.cmd.entry, call.cmd.lookedUp = args, cmd.entry, true
-		call.direct, call.noop, call.result = cmd.direct, false, cmd.result
+		call.cmd.args = args
+		call.cmd.entry = cmd.entry
+		call.cmd.lookedUp = true
+		call.direct = cmd.direct
+		call.noop = false
+		call.result = cmd.result
 		o.apply(&call.cmd)
 		if class := p.List[i].Class; cmd.exposed {
 			call.cmd.WithClass(carry.Replay)
@@ -309,7 +321,9 @@ func (p *encodedPart) send(ctx context.Context, call *retry.Record, o *CallOptio
 		p.replies = slices.Grow(p.replies, len(p.cmds))[:len(p.cmds)]
 	}
 	s := &p.submission
-	s.Context, s.Encoded, s.State = ctx, &p.Encoded, call.Submission()
+	s.Context = ctx
+	s.Encoded = &p.Encoded
+	s.State = call.Submission()
 	s.Timeout, s.FailFast = max(o.Timeout, 0), s.FailFast || o.FailFast
 	return p.node.engine.DoBatch(s, nil, p.errs) == nil || inorder.Final(s, p.errs)
 }
@@ -336,7 +350,9 @@ func (p *encodedPart) release() {
 		sizedpool.Put(b)
 	}
 	if len(p.blocks)+len(p.large) > 0 {
-		p.blocks, p.free, p.large = slices.Delete(p.blocks, 0, len(p.blocks)), nil, slices.Delete(p.large, 0, len(p.large))
+		p.blocks = slices.Delete(p.blocks, 0, len(p.blocks))
+		p.free = nil
+		p.large = slices.Delete(p.large, 0, len(p.large))
 	}
 	clear(p.cmds)
 	clear(p.errs)
@@ -345,7 +361,10 @@ func (p *encodedPart) release() {
 		p.replies, p.decodes = p.replies[:0], false
 	}
 	retained := p.submission.Retained
-	p.node, p.cmds, p.errs, p.submission = nil, p.cmds[:0], p.errs[:0], attempt.Pipeline{}
+	p.node = nil
+	p.cmds = p.cmds[:0]
+	p.errs = p.errs[:0]
+	p.submission = attempt.Pipeline{}
 	if !retained {
 		if p.own != nil {
 			p.returnLarge()

@@ -110,7 +110,9 @@ func TestEncodedReadIsNotReplayedAfterWriteInLaterPart(t *testing.T) {
 func TestEncodedPipelineRejectsOnlyTheOversizedCommand(t *testing.T) {
 	bubble(t, scripted.Options{}, Options{Engine: fdengine.Options{MaxRequest: 1000}}, func(t *testing.T, r *rig) {
 		p := r.Pipeline()
-		before, large, after := p.Get("a"), p.Set("b", strings.Repeat("v", 1000)), p.Get("c")
+		before := p.Get("a")
+		large := p.Set("b", strings.Repeat("v", 1000))
+		after := p.Get("c")
 		require.ErrorIs(t, p.Exec(bg), fdengine.ErrMaybeExecuted)
 		require.ErrorIs(t, large.Err(), fdengine.ErrTooLarge)
 		require.ErrorIs(t, large.Err(), fdengine.ErrNotSent)
@@ -127,7 +129,9 @@ func TestCanceledEncodedPipelineKeepsItsRequests(t *testing.T) {
 		r.server.FreezeReplies(true)
 		var want []string
 		for round := range 3 {
-			p, key, value := r.Pipeline(), fmt.Sprint("k", round), strings.Repeat(fmt.Sprint(round), 384)
+			p := r.Pipeline()
+			key := fmt.Sprint("k", round)
+			value := strings.Repeat(fmt.Sprint(round), 384)
 			result := p.Set(key, value)
 			want = append(want, string(scripted.AppendRequest(nil, "SET", key, value)))
 			ctx, cancel := context.WithTimeout(bg, time.Millisecond)
@@ -193,7 +197,9 @@ func TestQueuedCommandsTakeLittleMemory(t *testing.T) {
 	const commands = 200_000
 	for name, view := range map[string]*Client{"plain": c, "traced": c.WithTracer(idleTracer)} {
 		heap() // a second collection empties the pools
-		p, value, before := view.Pipeline(), strings.Repeat("v", 512), heap()
+		p := view.Pipeline()
+		value := strings.Repeat("v", 512)
+		before := heap()
 		for range commands {
 			p.Set("key", value)
 		}

@@ -94,7 +94,10 @@ func TestReadIsNotReplayedAfterLaterWrite(t *testing.T) {
 
 	armed.Store(true)
 	p := c.Pipeline()
-	before, other, set, after := p.Get("{k}lost"), p.Get("{k}other"), p.Set("{k}lost", "0"), p.Get("{k}lost")
+	before := p.Get("{k}lost")
+	other := p.Get("{k}other")
+	set := p.Set("{k}lost", "0")
+	after := p.Get("{k}lost")
 	require.ErrorIs(t, p.Exec(ctx), fdengine.ErrMaybeExecuted)
 	require.ErrorIs(t, before.Err(), fdengine.ErrMaybeExecuted)
 	require.NoError(t, set.Err())
@@ -136,7 +139,9 @@ func TestShutdownDrainsARefusedPipeline(t *testing.T) {
 	for name, after := range map[string]time.Duration{"before the refusal": 5 * time.Millisecond, "during the resend": 35 * time.Millisecond} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, busyFor(5), Options{}, func(t *testing.T, r *rig) {
-				stream, piped, shut := r.Stream(), make(chan error, 1), make(chan error, 1)
+				stream := r.Stream()
+				piped := make(chan error, 1)
+				shut := make(chan error, 1)
 				var report fdengine.Report
 				go func() { piped <- r.DoBatch(bg, parseCmds("DEL 1 k; DEL 2 k; DEL 3 k"), nil) }()
 				time.Sleep(after)

@@ -176,7 +176,8 @@ func TestPoolsKeepNoOutsizedAllocation(t *testing.T) {
 		}
 		heapAfterSmall := func() int64 {
 			for i := range 600 {
-				if exec(0, 4<<10); i%200 == 199 {
+				exec(0, 4<<10)
+				if i%200 == 199 {
 					runtime.GC()
 				}
 			}

@@ -52,7 +52,8 @@ type incrWrites struct {
 
 func (w incrWrites) Write(b []byte) (int, error) {
 	if strings.Contains(string(b), "INCR") {
-		if w.count.Add(1); w.cut.Load() {
+		w.count.Add(1)
+		if w.cut.Load() {
 			n, _ := w.Conn.Write(b[:len(b)-1])
 			return n, net.ErrClosed
 		}
@@ -72,7 +73,11 @@ func TestAPipelineOnAConnIsOneWrite(t *testing.T) {
 	}})
 	require.NoError(t, c.WithTracer(&names).Watch(ctx, func(tx *Conn) error {
 		p := tx.Pipeline()
-		missing, one, wrong, two, text := p.Get("n"), p.Incr("n"), p.LLen("n"), p.Incr("n"), p.Get("n")
+		missing := p.Get("n")
+		one := p.Incr("n")
+		wrong := p.LLen("n")
+		two := p.Incr("n")
+		text := p.Get("n")
 		blocked := p.XRead(XReadArgs{Streams: []string{"{n}x", "$"}, Block: time.Millisecond})
 		require.Equal(t, "WRONGTYPE", codeOf(p.Exec(ctx)))
 		require.Equal(t, []any{Nil, int64(1), "WRONGTYPE", int64(2), "2", Nil},
@@ -177,7 +182,10 @@ func TestPipelineDoQueuesAnyCommand(t *testing.T) {
 	defer conn.Close()
 	for _, p := range []*Pipeline{c.Pipeline(), c.TxPipeline(), conn.Pipeline()} {
 		s.Text("DEL", "n")
-		missing, _, n, encoding := p.Do("get", "n"), p.Do("incrby", "n", 2), p.Incr("n"), p.Do("OBJECT", "ENCODING", "n")
+		missing := p.Do("get", "n")
+		p.Do("incrby", "n", 2)
+		n := p.Incr("n")
+		encoding := p.Do("OBJECT", "ENCODING", "n")
 		require.NoError(t, p.Exec(ctx))
 		text, err := encoding.Val().Text()
 		require.Equal(t, []any{Nil, int64(3), "int", nil}, []any{missing.Err(), n.Val(), text, err})

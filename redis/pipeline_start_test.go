@@ -98,7 +98,8 @@ func TestStartBlocksAtAFullQueueAndShutdownDrains(t *testing.T) {
 			go func() {
 				p := r.Pipeline()
 				for i := range 25 {
-					if p.Set(strconv.Itoa(i), "v"); p.Len() == 5 {
+					p.Set(strconv.Itoa(i), "v")
+					if p.Len() == 5 {
 						started <- p.Start(bg)
 					}
 				}

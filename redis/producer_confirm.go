@@ -76,8 +76,14 @@ func (n *node) confirmers() []*confirmer {
 func (c *confirmer) engineOptions() fdengine.Options {
 	n := c.node
 	o := n.options.engine(c)
-	o.Protocol, o.OnPush, o.IdleRelease = c.protocol, n.pushed, 30*time.Second
-	o.Gate, o.Observer, o.OnReply, o.Rerouter = nil, nil, nil, nil // the user's hooks apply only to the shared connection
+	o.Protocol = c.protocol
+	o.OnPush = n.pushed
+	o.IdleRelease = 30 * time.Second
+	// The user's hooks apply only to the shared connection.
+	o.Gate = nil
+	o.Observer = nil
+	o.OnReply = nil
+	o.Rerouter = nil
 	if n.cache != nil {
 		o.OnReply = n.cache.Written
 	}

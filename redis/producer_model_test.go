@@ -78,7 +78,9 @@ func (m *producerModel) round() {
 	defer cancel()
 	m.lock.Lock()
 	first, n := len(m.jobs), 1+m.rng.IntN(3)
-	m.faults, m.cancel, m.disturbed = m.rng.IntN(5), cancel, false
+	m.faults = m.rng.IntN(5)
+	m.cancel = cancel
+	m.disturbed = false
 	calm := m.faults == 0
 	if !calm && m.rng.IntN(2) == 0 {
 		m.injectFault(nil)

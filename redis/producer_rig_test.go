@@ -61,7 +61,9 @@ type testProducer struct {
 
 func (f producerForm) open(t *testing.T, c *Client, o ProducerOptions) testProducer {
 	t.Helper()
-	o.Key, o.Left, o.ScriptOnly = "jobs", f.options.Left, f.options.ScriptOnly
+	o.Key = "jobs"
+	o.Left = f.options.Left
+	o.ScriptOnly = f.options.ScriptOnly
 	var p testProducer
 	if f.stream {
 		s, err := NewStreamProducer(c, o)
@@ -152,7 +154,10 @@ func newProducerRig(t *testing.T, s *testserver.Redis, form producerForm, o Opti
 	r := &producerRig{t: t, form: form, server: s}
 	r.witness.Witness = s.Witness()
 	r.do("ACL", "SETUSER", "app", "on", ">secret", "~jobs*", "+@all")
-	o.Addr, o.Username, o.Password, o.DialFunc = s.Addr(), "app", "secret", r.dial
+	o.Addr = s.Addr()
+	o.Username = "app"
+	o.Password = "secret"
+	o.DialFunc = r.dial
 	o.Engine.BackoffMin, o.Engine.BackoffMax = time.Millisecond, 4*time.Millisecond
 	r.client = connect(t, o)
 	r.reopen(ProducerOptions{})

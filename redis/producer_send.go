@@ -290,7 +290,8 @@ func (s *sender) deliver(ctx context.Context, d *delivery) (next lane.Next) {
 			d.state, a.Maybe = lane.State{}, false
 		}
 		next, d.state = lane.Decide(d.state, a.Attempt)
-		if s.observe(ctx, d, began); next != lane.Resend {
+		s.observe(ctx, d, began)
+		if next != lane.Resend {
 			d.lane.InDoubt = next != lane.Settle && d.state.Maybe && d.batch != nil
 			return next
 		}
@@ -317,7 +318,9 @@ func (s *sender) conclude(ctx context.Context, call *retry.Record, a *laneOutcom
 	}
 	switch closed := s.closed(ctx); {
 	case closed && waiting:
-		a.Last, a.class, a.cause = true, fdengine.ErrClosed, before
+		a.Last = true
+		a.class = fdengine.ErrClosed
+		a.cause = before
 	case closed:
 		a.Last = true
 	case call.Expired(time.Now()):
@@ -421,10 +424,14 @@ func (s *sender) observeResult(ctx context.Context, d *delivery, began time.Time
 
 // result converts the final decision on a delivery into the outcome of its jobs.
 func (s *sender) result(next lane.Next, d *delivery) (r batcher.Result) {
-	fate, class, cause := fdengine.NotSent, d.last.class, d.last.cause
+	fate := fdengine.NotSent
+	class := d.last.class
+	cause := d.last.cause
 	if next == lane.Settle || next == lane.SettleUnconfirmed {
 		s.measuredBatch(d)
-		r.Added, r.IDs, r.Failed = d.result.Added, d.result.IDs, d.scriptErrors()
+		r.Added = d.result.Added
+		r.IDs = d.result.IDs
+		r.Failed = d.scriptErrors()
 		if next == lane.SettleUnconfirmed {
 			r.Unconfirmed = jobError(fdengine.Answered, d.sends, ErrUnconfirmed, cause)
 		} else if r.Added > 0 {
@@ -440,7 +447,9 @@ func (s *sender) result(next lane.Next, d *delivery) (r batcher.Result) {
 		if r.Added == d.content.Jobs {
 			return r
 		}
-		fate, class, cause = fdengine.Answered, nil, refusedBy(string(s.verb), newServerError(resp.Error(d.result.Err)))
+		fate = fdengine.Answered
+		class = nil
+		cause = refusedBy(string(s.verb), newServerError(resp.Error(d.result.Err)))
 	} else if d.last.Outcome == lane.Refused {
 		fate = fdengine.Answered
 	}

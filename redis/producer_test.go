@@ -150,7 +150,9 @@ func TestProducerReportsCorrectFateOnCancel(t *testing.T) {
 			ctx, cancel := context.WithCancel(bg)
 			defer cancel()
 			result, id := make(chan error, 1), new(string)
-			results[job], cancels[job], ids[job] = result, cancel, id
+			results[job] = result
+			cancels[job] = cancel
+			ids[job] = id
 			go func() {
 				var err error
 				*id, err = r.push(ctx, job)

@@ -53,7 +53,9 @@ func withScriptedPair(t *testing.T, o Options, f func(t *testing.T, p *scriptedP
 			return s
 		}
 		p.primary, p.replica = serve("primary", &p.primaryDelay), serve("replica", &p.replicaDelay)
-		o.Addr, o.ReplicaReads, o.DialFunc = "primary:1", true, network.Dial
+		o.Addr = "primary:1"
+		o.ReplicaReads = true
+		o.DialFunc = network.Dial
 		var err error
 		p.Client, err = New(o)
 		require.NoError(t, err)
@@ -115,7 +117,8 @@ func TestSlowReplicaRacesThePrimary(t *testing.T) {
 				withScriptedPair(t, Options{}, func(t *testing.T, p *scriptedPair) {
 					commands := map[bool]int64{false: 1, true: 2}[name == "pipeline"]
 					p.replicaDelay.Store(int64(tc.replica) / commands)
-					if p.primaryDelay.Store(int64(tc.primary) / commands); tc.primary < 0 {
+					p.primaryDelay.Store(int64(tc.primary) / commands)
+					if tc.primary < 0 {
 						require.NoError(t, p.primary.Close())
 					} else if tc.primary == tc.replica {
 						p.primaryDelay.Store(int64(tc.primary))

@@ -118,7 +118,9 @@ func TestDoAndWaitReportsFsyncs(t *testing.T) {
 func TestDoAndWaitFollowsRedirects(t *testing.T) {
 	topologyTest(t)
 	nodes, client := stableCluster(t)
-	c, from, to := client(), nodes.Nodes[0], nodes.Nodes[1]
+	c := client()
+	from := nodes.Nodes[0]
+	to := nodes.Nodes[1]
 	replica := nodes.Nodes[4]
 	writes := 0
 	write := func(prefix string) {

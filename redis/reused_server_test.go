@@ -16,7 +16,9 @@ import (
 func TestANewClientUsesTheHealthyShards(t *testing.T) {
 	t.Parallel()
 	nodes, _ := startCluster(t, "--cluster-node-timeout", "600000")
-	dead, second, third := nodes.Master(0), nodes.Master(int(cluster.Slot([]byte("c")))), nodes.Master(cluster.Slots-1)
+	dead := nodes.Master(0)
+	second := nodes.Master(int(cluster.Slot([]byte("c"))))
+	third := nodes.Master(cluster.Slots - 1)
 	foreign := func(o testserver.RedisOptions) Options {
 		reused := &addrAlias{from: dead.Addr()}
 		reused.to.Store(testserver.StartRedis(t, o))
@@ -54,7 +56,9 @@ func TestANewClientUsesTheHealthyShards(t *testing.T) {
 // a new server at that address as the primary.
 func TestUnrelatedServerAtOldPrimaryAddressGetsNoWrites(t *testing.T) {
 	t.Parallel()
-	a, b, other := standaloneServer(t), standaloneServer(t), standaloneServer(t)
+	a := standaloneServer(t)
+	b := standaloneServer(t)
+	other := standaloneServer(t)
 	assignRoles(t, a, b)
 	reused := &addrAlias{from: a.Addr()}
 	c := connect(t, Options{Addrs: []string{a.Addr(), b.Addr()}, DialFunc: reused.dial})

@@ -48,7 +48,10 @@ func TestMultiKeyCallsAcrossSlots(t *testing.T) {
 	use := func(c *Client) []string {
 		out := []string{fmt.Sprint(c.MGet(ctx, keys...)), fmt.Sprint(c.Exists(ctx, keys...))}
 		p := c.Pipeline()
-		before, deleted, _, after := p.MGet(keys...), p.Del(keys...), p.Set("{a}1", "new"), p.MGet(keys...)
+		before := p.MGet(keys...)
+		deleted := p.Del(keys...)
+		p.Set("{a}1", "new")
+		after := p.MGet(keys...)
 		require.NoError(t, p.Exec(ctx))
 		return append(out, fmt.Sprint(before.Val(), deleted.Val(), after.Val()), fmt.Sprint(c.Unlink(ctx, keys...)))
 	}

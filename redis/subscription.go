@@ -448,7 +448,8 @@ func (b *inbox) receive(ctx context.Context) (m Message, err error) {
 	}
 	for {
 		if len(b.mu.queue) == 0 {
-			if b.mu.patience.CaughtUp(); b.mu.grown {
+			b.mu.patience.CaughtUp()
+			if b.mu.grown {
 				b.mu.queue, b.mu.grown = nil, false
 			}
 			b.flushLocked()

@@ -27,7 +27,9 @@ func eachSubscription(t *testing.T, f func(t *testing.T, s *testserver.Redis, su
 			t.Run(fmt.Sprint(name, "/cluster=", cluster), func(t *testing.T) {
 				o, verb := SubscribeOptions{Channels: []string{name}, Buffer: 2, Block: true}, "PUBLISH"
 				if name == "sharded" {
-					o.Channels, o.ShardChannels, verb = nil, o.Channels, "SPUBLISH"
+					o.ShardChannels = o.Channels
+					o.Channels = nil
+					verb = "SPUBLISH"
 				}
 				sub, err := c.SubscribeTo(bg, o)
 				require.NoError(t, err)

@@ -39,7 +39,9 @@ func TestNodeCertificateMayNameTheNodeOrURLHost(t *testing.T) {
 		if tc.trusted {
 			o.TLS.RootCAs = cert.Client.RootCAs
 		}
-		o.Addr, o.Addrs, o.MasterName = o.Addrs[1], nil, ""
+		o.Addr = o.Addrs[1]
+		o.Addrs = nil
+		o.MasterName = ""
 		o.DialFunc = func(ctx context.Context, network, _ string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, network, l.Addr().String())
 		}

@@ -35,7 +35,9 @@ func TestATransactionThatCannotBeSentWritesNothing(t *testing.T) {
 }
 
 func TestEachCommandOfATransactionGetsItsReply(t *testing.T) {
-	a, b, c := Set("k", "v"), Incr("n"), HGetAll("h")
+	a := Set("k", "v")
+	b := Incr("n")
+	c := HGetAll("h")
 	tx := NewTx(a, b, c)
 	_, err := tx.AppendRequest(nil)
 	require.NoError(t, err)

@@ -74,7 +74,9 @@ var typedCalls = sync.Pool{New: func() any {
 }}
 
 func (c *typedCall) init() {
-	c.cmd.answer, c.answer.call, c.cmd.args.Enc = &c.answer, c, c.cmd.inline[:0]
+	c.cmd.answer = &c.answer
+	c.answer.call = c
+	c.cmd.args.Enc = c.cmd.inline[:0]
 	c.more.Payloads = c.firstLarge[:0]
 }
 
@@ -258,9 +260,13 @@ func (c *typedCall) reset() {
 		c.decoder = decoder{}
 	}
 	a.reply = a.reply[:0]
-	a.answered, a.copied, a.err = false, false, nil
+	a.answered = false
+	a.copied = false
+	a.err = nil
 	c.decoder.ready, c.decoder.readyText = false, ""
-	c.decoded, c.invalid, c.result = false, nil, nil
+	c.decoded = false
+	c.invalid = nil
+	c.result = nil
 }
 
 // resetRequest clears the request and its settings. That is a full reset for a valid call that has
@@ -283,7 +289,13 @@ func (c *typedCall) resetRequest() {
 	}
 	// Fields that are not reset here are overwritten by opcode.start when the call is reused.
 	cmd.args.Enc = cmd.args.Enc[:0]
-	cmd.class, cmd.classSet, cmd.fast, cmd.split, cmd.part, cmd.budget, cmd.timeout = 0, false, false, false, false, 0, 0
+	cmd.class = 0
+	cmd.classSet = false
+	cmd.fast = false
+	cmd.split = false
+	cmd.part = false
+	cmd.budget = 0
+	cmd.timeout = 0
 }
 
 // typed reports whether a typed method or pipeline made the command.

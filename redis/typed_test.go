@@ -77,7 +77,10 @@ func TestPipelineResultsAreIndependentAndSurviveReuse(t *testing.T) {
 	c, s, ctx := typedClient(t)
 	for _, p := range []*Pipeline{c.Pipeline(), c.TxPipeline()} {
 		s.Text("DEL", "k")
-		missing, n, none, taken := p.Get("k"), p.Incr("k"), p.Del(), p.SetNX("k", "v", Forever)
+		missing := p.Get("k")
+		n := p.Incr("k")
+		none := p.Del()
+		taken := p.SetNX("k", "v", Forever)
 		require.Equal(t, ErrNoReply, n.Err())
 		require.NoError(t, p.Exec(ctx))
 		wrong, second := p.LLen("k"), p.Incr("k")
@@ -154,7 +157,9 @@ func TestTheRetryClassFollowsArgumentsAndCallOptions(t *testing.T) {
 
 func TestFailFastCoversEveryKindOfTypedCall(t *testing.T) {
 	bubble(t, scripted.Options{}, Options{DialFunc: new(memnet.Network).Dial}, func(t *testing.T, r *rig) {
-		c, ctx, began := r.With(CallOptions{FailFast: true}), t.Context(), time.Now()
+		c := r.With(CallOptions{FailFast: true})
+		ctx := t.Context()
+		began := time.Now()
 		for _, err := range []error{
 			c.Set(ctx, "k", "v"), errOnly(c.BLPop(ctx, Forever, "l")), errOnly(c.RunScript(ctx, NewScript("return 1"), nil)),
 			c.TxPipelined(ctx, func(p *Pipeline) error { p.Incr("k"); return nil }),
@@ -213,7 +218,9 @@ func TestTypedCallsAllocateOnlyTheirResult(t *testing.T) {
 		t.Skip("the race detector makes sync.Pool drop items")
 	}
 	c, ctx := connect(t, Options{Addr: start(t, testserver.RedisOptions{}).Addr()}), t.Context()
-	large, id, p := make([]byte, 100<<10), strings.Repeat("7", 3), c.Pipeline()
+	large := make([]byte, 100<<10)
+	id := strings.Repeat("7", 3)
+	p := c.Pipeline()
 	check := func(name string, most float64, call func() error) {
 		require.NoError(t, call(), name)
 		assert.LessOrEqual(t, testing.AllocsPerRun(200, func() { _ = call() }), most, name)

@@ -272,7 +272,9 @@ func (o *Options) sentinelUser(user *url.Userinfo, q url.Values) error {
 	case user != nil && (q.Has("sentinel_username") || q.Has("sentinel_password")):
 		return errors.New("redis: URL: the Sentinels' credentials are given twice, before the @ and in the query")
 	}
-	o.Username, o.Password, o.SentinelUsername = "", "", user.Username()
+	o.Username = ""
+	o.Password = ""
+	o.SentinelUsername = user.Username()
 	o.SentinelPassword, _ = user.Password()
 	return nil
 }

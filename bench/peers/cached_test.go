@@ -78,7 +78,9 @@ func BenchmarkCachedHit(b *testing.B) {
 				misses := own.Stats().Cache.Misses
 				metrics := map[string][]float64{}
 				for b.Loop() {
-					a, c, again := turn(ours), turn(theirs), turn(reset)
+					a := turn(ours)
+					c := turn(theirs)
+					again := turn(reset)
 					for name, v := range map[string]float64{
 						"ours-ns": a, "rueidis-ns": c, "ratio": c / a, "reset-ns": again, "reset-ratio": c / again,
 					} {

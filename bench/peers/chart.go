@@ -37,7 +37,9 @@ func (rs results) chart() string {
 			if ratio.value == 0 {
 				continue
 			}
-			end, low, high := position(ratio.value, t.by), position(ratio.low, t.by), position(ratio.high, t.by)
+			end := position(ratio.value, t.by)
+			low := position(ratio.low, t.by)
+			high := position(ratio.high, t.by)
 			label, colour := max(low, high)+6, "#2b7bba"
 			if end < parity {
 				label, colour = min(low, high)-32, "#d9631e"

@@ -80,7 +80,9 @@ func (o *outage) kill(s store, addrs []string, work int) error {
 		err = errors.Join(err, wrong)
 		ran, _ := strconv.Atoi(fmt.Sprint(count))
 		o.Duplicates += max(ran-me.answered-me.Doubt, 0)
-		o.NotRun, o.Doubt, o.Gap = o.NotRun+me.NotRun, o.Doubt+me.Doubt, max(o.Gap, me.Gap)
+		o.NotRun = o.NotRun + me.NotRun
+		o.Doubt = o.Doubt + me.Doubt
+		o.Gap = max(o.Gap, me.Gap)
 	}
 	return err
 }
@@ -159,7 +161,9 @@ func outageTable(outages map[string][]outage) string {
 		var sum outage
 		var gaps, elections []float64
 		for _, o := range outages[c.name] {
-			sum.NotRun, sum.Doubt, sum.Duplicates = sum.NotRun+o.NotRun, sum.Doubt+o.Doubt, sum.Duplicates+o.Duplicates
+			sum.NotRun = sum.NotRun + o.NotRun
+			sum.Doubt = sum.Doubt + o.Doubt
+			sum.Duplicates = sum.Duplicates + o.Duplicates
 			gaps, elections = append(gaps, o.Gap), append(elections, o.Election)
 		}
 		rows = append(rows, []string{

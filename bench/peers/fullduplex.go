@@ -105,7 +105,9 @@ func typedStore(c *redis.Commands) store {
 			return execSets(ctx, c.Pipeline(), keys, value)
 		},
 		mixed: func(ctx context.Context, key, value, counter string, n int) error {
-			p, gets, counts := c.Pipeline(), make([]*redis.Result[string], n), make([]*redis.Result[int64], n)
+			p := c.Pipeline()
+			gets := make([]*redis.Result[string], n)
+			counts := make([]*redis.Result[int64], n)
 			for i := range n {
 				p.Set(key, value)
 				gets[i], counts[i] = p.Get(key), p.Incr(counter)

@@ -68,7 +68,9 @@ func goRedisStore(r redis.Cmdable, stop func() error) store {
 			return err
 		},
 		mixed: func(ctx context.Context, key, value, counter string, n int) error {
-			p, gets, counts := r.Pipeline(), make([]*redis.StringCmd, n), make([]*redis.IntCmd, n)
+			p := r.Pipeline()
+			gets := make([]*redis.StringCmd, n)
+			counts := make([]*redis.IntCmd, n)
 			for i := range n {
 				p.Set(ctx, key, value, 0)
 				gets[i], counts[i] = p.Get(ctx, key), p.Incr(ctx, counter)

@@ -53,7 +53,8 @@ func submitEach(ctx context.Context, c *redis.Client, key, value string, n, spin
 func submitAll(ctx context.Context, c *redis.Client, key, value string, n, spins int) (first error) {
 	sets := func(yield func(*redis.Cmd) bool) {
 		for range n {
-			if spin(spins); !yield(redis.Set(key, value)) {
+			spin(spins)
+			if !yield(redis.Set(key, value)) {
 				return
 			}
 		}

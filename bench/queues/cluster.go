@@ -40,7 +40,8 @@ func (c *cluster) start(ctx context.Context, probe int) (err error) {
 		if err = c.connect(attempt); err == nil {
 			err = c.submit(attempt, probe)
 		}
-		if cancel(); err == nil || ctx.Err() != nil {
+		cancel()
+		if err == nil || ctx.Err() != nil {
 			return err
 		}
 		c.close()
@@ -68,7 +69,9 @@ func (c *cluster) usage() (peak, written float64, err error) {
 	for _, node := range c.nodes {
 		rss, rssErr := node.PeakRSS()
 		size, sizeErr := node.Written()
-		peak, written, err = max(peak, float64(rss)), max(written, float64(size)), errors.Join(err, rssErr, sizeErr)
+		peak = max(peak, float64(rss))
+		written = max(written, float64(size))
+		err = errors.Join(err, rssErr, sizeErr)
 	}
 	if err == nil && written == 0 {
 		err = errors.New("nothing was written to storage: set TMPDIR to a directory on a disk")

@@ -65,7 +65,8 @@ func (s *jobd) work(ctx context.Context, count int, l *ledger) error {
 	defer stop()
 	w := jobs.Worker{Options: jobs.Options{Addrs: s.addrs}, Queue: queueName, Parallel: parallel}
 	w.Handle = func(_ context.Context, j *jobs.Record) ([]byte, error) {
-		if l.record(j.ID, j.Payload); l.verified.Load() >= int64(count) {
+		l.record(j.ID, j.Payload)
+		if l.verified.Load() >= int64(count) {
 			stop()
 		}
 		return nil, nil

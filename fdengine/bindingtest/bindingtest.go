@@ -191,7 +191,8 @@ func (t *tester[C]) trial(n int, f func(C, *network, []call)) (*network, error) 
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("Config.Open: %w", err), nw.close())
 	}
-	if t.do(client, &calls[0]); calls[0].err == nil {
+	t.do(client, &calls[0])
+	if calls[0].err == nil {
 		f(client, nw, calls[1:])
 	}
 	err = nw.close()

@@ -135,7 +135,9 @@ func (b binding) run(t *testing.T) error {
 			conns, err := pool.New(pool.Options{Addr: s.addr, DialFunc: dial})
 			require.NoError(t, err)
 			o := b.options
-			o.Leaser, o.Protocol, o.BackoffMin = conns, func() fdengine.Protocol { return b.framing }, time.Millisecond
+			o.Leaser = conns
+			o.Protocol = func() fdengine.Protocol { return b.framing }
+			o.BackoffMin = time.Millisecond
 			e, err := fdengine.New(o)
 			return client{e, conns}, err
 		},

@@ -66,7 +66,11 @@ func (n *network) dial(ctx context.Context, kind, addr string) (net.Conn, error)
 func (n *network) arm(s side, at int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.mu.side, n.mu.at, n.mu.passed, n.mu.wrote, n.mu.victim = s, at, map[*conn]int{}, map[*conn]bool{}, nil
+	n.mu.side = s
+	n.mu.at = at
+	n.mu.passed = map[*conn]int{}
+	n.mu.wrote = map[*conn]bool{}
+	n.mu.victim = nil
 }
 
 // beforeNextWrite has cancel called when the client next writes. Its call is then either part of
@@ -119,7 +123,8 @@ func (n *network) close() (err error) {
 		_ = c.Close()
 	}
 	for _, c := range conns {
-		if <-c.drained; errors.Is(c.readErr, os.ErrDeadlineExceeded) {
+		<-c.drained
+		if errors.Is(c.readErr, os.ErrDeadlineExceeded) {
 			err = fmt.Errorf("the server kept a half-closed connection open for %v", n.timeout)
 		}
 	}

@@ -27,7 +27,9 @@ const guardScript = `read group && [ "$group" ] && ! read released && kill -s KI
 // returns nil if the shell cannot be started.
 func startGuard() *guard {
 	shell := exec.Command("/bin/sh", "-c", guardScript, "fleet-guard")
-	shell.Dir, shell.Env, shell.SysProcAttr = "/", []string{}, &syscall.SysProcAttr{Setsid: true}
+	shell.Dir = "/"
+	shell.Env = []string{}
+	shell.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	pipe, err := shell.StdinPipe()
 	if err != nil || shell.Start() != nil {
 		return nil

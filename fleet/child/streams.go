@@ -140,7 +140,9 @@ func (s *Streams) connect(p *program) (l *link, err error) {
 	if l.stderr, err = s.output(s.err); err != nil {
 		return l, err
 	}
-	p.cmd.Stdin, p.cmd.Stdout, p.cmd.Stderr = s.in, l.stdout.theirs, l.stderr.theirs
+	p.cmd.Stdin = s.in
+	p.cmd.Stdout = l.stdout.theirs
+	p.cmd.Stderr = l.stderr.theirs
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: s.interactive}
 	dieWithParent(p.cmd.SysProcAttr)
 	switch {

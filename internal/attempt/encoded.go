@@ -77,7 +77,11 @@ func (r *Requests) End(size int, class carry.Class, opaque bool) {
 	size += r.Size()
 	r.List = append(r.List, Request{})
 	last := &r.List[len(r.List)-1] // set the fields in place: copying a just-built struct stalls the CPU
-	last.end.Bytes, last.end.Payloads, last.end.Wire, last.Class, last.Opaque = int32(len(r.Bytes)), int32(len(r.Payloads)), size, class, opaque
+	last.end.Bytes = int32(len(r.Bytes))
+	last.end.Payloads = int32(len(r.Payloads))
+	last.end.Wire = size
+	last.Class = class
+	last.Opaque = opaque
 }
 
 // Start returns where command i begins. i may be the number of commands.
@@ -125,7 +129,9 @@ func (r *Requests) Reset() {
 		*r = Requests{}
 	}
 	clear(r.Payloads)
-	r.Bytes, r.Payloads, r.List = r.Bytes[:0], r.Payloads[:0], r.List[:0]
+	r.Bytes = r.Bytes[:0]
+	r.Payloads = r.Payloads[:0]
+	r.List = r.List[:0]
 }
 
 // Encoded holds a batch of a [Pipeline]'s commands that the client has already put in wire format.

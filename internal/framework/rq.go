@@ -106,7 +106,9 @@ func (r *rq) encode(m *Message) error {
 	m.scratch = m.now.UTC().AppendFormat(data[:0], "2006-01-02T15:04:05.000")
 	m.scratch = append(m.scratch, "000Z"...) // whole milliseconds, so that many jobs share the word
 
-	hash, target, due := m.identify(rqHashPrefix), r.list, "0"
+	hash := m.identify(rqHashPrefix)
+	target := r.list
+	due := "0"
 	if m.delayed() {
 		target, due = r.scheduled, strconv.FormatInt(m.dueBy(time.Second).Unix(), 10)
 	}

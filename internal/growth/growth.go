@@ -88,7 +88,9 @@ func (l *Limit) NeedsLink(now time.Time) bool {
 func (l *Limit) Link(roundTrip time.Duration, now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.mu.links, l.mu.measured, l.mu.fresh = keepLast(linkSamples, l.mu.links, roundTrip), now, true
+	l.mu.links = keepLast(linkSamples, l.mu.links, roundTrip)
+	l.mu.measured = now
+	l.mu.fresh = true
 }
 
 // Batch records the round trip of a batch of that many jobs, which was sent once.

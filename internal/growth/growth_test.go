@@ -139,7 +139,9 @@ func TestJitterRarelyMakesABatchBlockForLong(t *testing.T) {
 	var grown, long int
 	for seed := range uint64(200) {
 		s := newSender(20*ms, time.Duration(5+seed%30)*time.Microsecond)
-		s.Limit, s.jitter, s.random = New(100), time.Duration(seed%8)*ms, rand.New(rand.NewPCG(seed, 2))
+		s.Limit = New(100)
+		s.jitter = time.Duration(seed%8) * ms
+		s.random = rand.New(rand.NewPCG(seed, 2))
 		s.empty()
 		s.empty()
 		for _, jobs := range s.send(300) {

@@ -85,7 +85,9 @@ func routes(c *jobs.Client, m memory) map[string]route {
 			all[method+" /"+noun+"s/{"+name+"}"+suffix], all[method+" /"+noun+suffix] = rt, rt
 		}
 	}
-	ofJob, ofQueue, once := twice("job", "id"), twice("queue", "queue"), list("request_id")
+	ofJob := twice("job", "id")
+	ofQueue := twice("queue", "queue")
+	once := list("request_id")
 
 	ofJob("GET", "", route{handler: s.get, unsupported: list("wait_ms"), lenient: true})
 	ofJob("GET", "/wait", route{handler: (&waiter{service: s}).serve, params: list("wait_ms")})

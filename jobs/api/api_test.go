@@ -170,8 +170,16 @@ func TestOpenAPIMatchesRoutesAndSchemas(t *testing.T) {
 	require.ElementsMatch(t, served, described)
 
 	full := wire.Record{Job: wire.Job{ID: "a", Queue: "q", Payload: []byte("text"), Priority: 1, Due: moment, Tries: 1, Backoff: 1e9}}
-	full.State, full.Index, full.Runs, full.Worker, full.Output = wire.Failed, 1, 1, "w", []byte("o")
-	full.Submitted, full.Started, full.Ended, full.FailingSince, full.Errors = moment, moment, moment, moment, make([]wire.RunError, 1)
+	full.State = wire.Failed
+	full.Index = 1
+	full.Runs = 1
+	full.Worker = "w"
+	full.Output = []byte("o")
+	full.Submitted = moment
+	full.Started = moment
+	full.Ended = moment
+	full.FailingSince = moment
+	full.Errors = make([]wire.RunError, 1)
 	for name, value := range map[string]any{
 		"Record": fromRecord(&full), "Made": submitResponse{State: wire.Done}, "Page": jobPage{}, "Stats": stats{}, "Queue": queue{Oldest: moment, FailingSince: moment},
 		"Worker": worker{}, "RunError": runError{Reason: "r"}, "Limits": limits{}, "Snooze": snooze{}, "Release": holder{}, "Schedule": schedule{},

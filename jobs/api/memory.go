@@ -70,7 +70,9 @@ func encoded(share *membudget.Share, answer any) held {
 // result never waits. If a large one does not fit, here or at the leader, fetch waits for room and
 // calls read again. It never waits on the shared connection, which carries the small requests.
 func fetch[T any](ctx context.Context, s service, read func(context.Context, *jobs.Client) (T, int, error)) (none T, _ *membudget.Share, _ error) {
-	share, result, size := s.memory.replies.NewShare(), none, 0
+	share := s.memory.replies.NewShare()
+	result := none
+	size := 0
 	attempt := func(c *jobs.Client, wait time.Duration) error {
 		send := func(ctx context.Context) (err error) {
 			result, size, err = read(ctx, c)

@@ -120,9 +120,11 @@ func (l *leaser) poll(ctx context.Context, c *jobs.Client, share *membudget.Shar
 			if share.GrowWithin(ctx, pollStep, need) && !reserved {
 				continue
 			}
-		} else if share.Set(sizeOf(leased...)); err != nil || len(leased) > 0 || q.Wait >= left {
-			return leased, err
 		} else {
+			share.Set(sizeOf(leased...))
+			if err != nil || len(leased) > 0 || q.Wait >= left {
+				return leased, err
+			}
 			sleep(ctx, time.Until(next))
 		}
 		select {

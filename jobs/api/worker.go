@@ -61,7 +61,8 @@ func (l *leaser) serve(r *http.Request) (int, any, error) {
 		Queue: queues[0], Worker: cmp.Or(q.Worker, "http"), Count: cmp.Or(q.Count, 1),
 		For: cmp.Or(q.Lease, defaultLease).duration(), Wait: q.Wait.duration(),
 	}, jobs.LeaseOptions{Queues: queues[1:], Timeout: q.Timeout.duration(), RequestID: fmt.Sprintf("%x", id[:16])})
-	if share.Set(sizeOf(leased...)); share.Held() > 0 {
+	share.Set(sizeOf(leased...))
+	if share.Held() > 0 {
 		return http.StatusOK, streamed(share, func(w *jobWriter) { w.leases(leased) }), err
 	}
 	answer := leasedJobs{make([]leasedJob, len(leased))}

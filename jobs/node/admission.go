@@ -104,7 +104,8 @@ func (b *Batch) Admit(term uint64, q wire.Submit) (err error) {
 			return nil
 		}
 	}
-	if n.View(func(s *queue.State) { err = s.CheckSubmit(q) }); err != nil {
+	n.View(func(s *queue.State) { err = s.CheckSubmit(q) })
+	if err != nil {
 		return err
 	}
 	n.admission.refused[over.limit].Add(1)
@@ -121,7 +122,9 @@ func (b *Batch) Apply(term uint64, requests []byte) Pending {
 	p := &b.n.admission.proposed
 	p.Lock()
 	defer p.Unlock()
-	p.volume, b.admitted, b.inFlight = p.plus(b.admitted), volume{}, true
+	p.volume = p.plus(b.admitted)
+	b.admitted = volume{}
+	b.inFlight = true
 	return b.n.propose(term, requests)
 }
 

@@ -39,7 +39,9 @@ func (p *proposer) observeLocked() time.Time {
 func (p *proposer) headerLocked(version int, applied int64) queue.Header {
 	now := p.observeLocked()
 	if stalled := applied == p.applied && time.Since(p.since) > maxStall; stalled || applied != p.applied {
-		p.resume, p.applied, p.since = p.resume || stalled, applied, time.Now()
+		p.resume = p.resume || stalled
+		p.applied = applied
+		p.since = time.Now()
 	}
 	return queue.Header{Now: now, Version: version, Resume: p.resume}
 }

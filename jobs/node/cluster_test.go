@@ -41,7 +41,9 @@ type link struct{ from, to string }
 
 func newCluster(t *testing.T, peers ...string) *cluster {
 	c := &cluster{t: t, peers: peers, dirs: map[string]string{}}
-	c.mu.nodes, c.mu.links, c.mu.cut = map[string]*Node{}, map[link][]net.Conn{}, map[link]bool{}
+	c.mu.nodes = map[string]*Node{}
+	c.mu.links = map[link][]net.Conn{}
+	c.mu.cut = map[link]bool{}
 	for _, addr := range []string{"a", "b", "c", "d"} {
 		c.dirs[addr] = t.TempDir()
 	}

@@ -102,7 +102,9 @@ func (n *Node) occupancy() occupancy {
 	o := occupancy{members: n.memberCapacities()}
 	n.View(func(s *queue.State) {
 		u := s.Usage()
-		o.jobs, o.bytes, o.records = int64(u.Unfinished), u.PayloadBytes, int64(s.Len())
+		o.jobs = int64(u.Unfinished)
+		o.bytes = u.PayloadBytes
+		o.records = int64(s.Len())
 	})
 	return o
 }

@@ -137,7 +137,10 @@ func (m *machine) load() bool {
 	if state == nil {
 		return false
 	}
-	m.state, m.lineage, m.saved, m.savedFootprint = state, lineage, m.logged, footprint(state)
+	m.state = state
+	m.lineage = lineage
+	m.saved = m.logged
+	m.savedFootprint = footprint(state)
 	m.applied.Store(int64(m.store.SnapshotIndex()))
 	return true
 }

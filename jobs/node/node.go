@@ -181,12 +181,18 @@ func (n *Node) start() error {
 	c := raft.DefaultConfig()
 	c.LocalID = n.id()
 	c.Logger = logger(n.o.Log)
-	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = n.o.Failover, n.o.Failover, n.o.Failover
+	c.HeartbeatTimeout = n.o.Failover
+	c.ElectionTimeout = n.o.Failover
+	c.LeaderLeaseTimeout = n.o.Failover
 	c.CommitTimeout = 5 * time.Millisecond
 	c.MaxAppendEntries, c.BatchApplyCh = 512, true
 	// Disable Raft's own snapshots and log truncation. Node.compact does that work instead.
-	c.SnapshotInterval, c.SnapshotThreshold, c.TrailingLogs = 24*time.Hour, math.MaxUint64, math.MaxUint64
-	c.NoLegacyTelemetry, c.NoSnapshotRestoreOnStart, c.ShutdownOnRemove = true, true, false
+	c.SnapshotInterval = 24 * time.Hour
+	c.SnapshotThreshold = math.MaxUint64
+	c.TrailingLogs = math.MaxUint64
+	c.NoLegacyTelemetry = true
+	c.NoSnapshotRestoreOnStart = true
+	c.ShutdownOnRemove = false
 	err := panics.Isolate("raft", func() error {
 		logs := haltingStore{n.store}
 		r, err := raft.NewRaft(c, n.machine, logs, &voteStore{StableStore: logs}, n.store.Snapshots(), n.transport)

@@ -91,6 +91,8 @@ func replay(s *store.Store) (_ *queue.State, sum Summary, err error) {
 			sum.Addr = string(member.Address)
 		}
 	}
-	sum.Members, sum.Time, sum.Jobs = addresses(members.Servers), m.state.Time(), m.state.Len()
+	sum.Members = addresses(members.Servers)
+	sum.Time = m.state.Time()
+	sum.Jobs = m.state.Len()
 	return m.state, sum, m.broken
 }

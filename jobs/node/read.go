@@ -66,7 +66,8 @@ func (r Reading) DoThen(f func(*queue.State) (then func())) error {
 	defer r.n.store.Hold()()
 	var then func()
 	r.n.View(func(s *queue.State) { then = f(s) })
-	if then(); r.n.store.Err() != nil {
+	then()
+	if r.n.store.Err() != nil {
 		return r.n.Refusal()
 	}
 	return nil

@@ -116,7 +116,8 @@ func (t *timeSet) remove(at int64) {
 	switch n := t.repeats[at]; {
 	case at <= 0:
 	case n == 0:
-		if t.distinct.remove(uint64(at)); t.earliest() == 0 {
+		t.distinct.remove(uint64(at))
+		if t.earliest() == 0 {
 			t.repeats = nil // free the memory, since a map never shrinks
 		}
 	case n == 1:

@@ -28,7 +28,9 @@ func TestIndexSetMatchesASortedSlice(t *testing.T) {
 				set.add(n)
 				model = slices.Insert(model, i, n)
 			}
-			after, count, want := rnd.Uint64N(most), rnd.IntN(2)*rnd.IntN(300), uint64(0)
+			after := rnd.Uint64N(most)
+			count := rnd.IntN(2) * rnd.IntN(300)
+			want := uint64(0)
 			if i, _ := slices.BinarySearch(model, after+1); i+count < len(model) {
 				want = model[i+count]
 			}
@@ -127,7 +129,9 @@ func TestBulkStepsMatchFullScan(t *testing.T) {
 			got, err := wire.ReadProgress(r.apply(q))
 			require.NoError(t, err)
 			require.Equal(t, want, got, "%+v", q)
-			q.After, q.Last, more = got.Next, got.Last, got.Next != 0
+			q.After = got.Next
+			q.Last = got.Last
+			more = got.Next != 0
 		}
 		unfinished := 0
 		for _, q := range r.Queues() {

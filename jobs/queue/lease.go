@@ -38,7 +38,10 @@ func (s *State) lease(q wire.LeaseNext) (leased []*job) {
 			from.served = s.last
 		}
 		d := j.edit()
-		d.token, d.worker, d.started, d.rescheduled = s.last, intern(q.Worker), s.stamp(), false
+		d.token = s.last
+		d.worker = intern(q.Worker)
+		d.started = s.stamp()
+		d.rescheduled = false
 		s.countStart(from)
 		if !d.unconfirmed {
 			j.runs++
@@ -98,7 +101,8 @@ func (s *State) replay(g *grant, d time.Duration) (leased []*job) {
 		return 1
 	})
 	for _, j := range slices.Clone(g.jobs) {
-		if s.willChange(j); s.lostSlot(j) {
+		s.willChange(j)
+		if s.lostSlot(j) {
 			s.releaseLease(j, s.now)
 			continue
 		}

@@ -138,7 +138,8 @@ func (s *State) setTime(now int64) {
 	}
 	s.refillAt = math.MaxInt64
 	for name := range s.throttled {
-		if s.noteThrottled(name); !s.throttled[name] {
+		s.noteThrottled(name)
+		if !s.throttled[name] {
 			s.wakeWorkers(name)
 		}
 	}

@@ -53,7 +53,11 @@ func ParseLocal(b []byte, storage Storage) (*Snapshot, error) {
 	if c.version > rules.Newest {
 		return nil, newer(int64(c.version), rules.Newest)
 	}
-	c.now, c.last, c.horizon, c.rewound, c.jobs = d.int(), uint64(d.int()), d.int(), d.int(), int(d.int())
+	c.now = d.int()
+	c.last = uint64(d.int())
+	c.horizon = d.int()
+	c.rewound = d.int()
+	c.jobs = int(d.int())
 	for n := d.int(); n > 0 && d.err == nil; n-- {
 		c.queues = append(c.queues, wire.Queue{
 			Name: string(d.bytes()), Submitted: uint64(d.int()), Done: uint64(d.int()), Failures: uint64(d.int()),
@@ -83,7 +87,9 @@ func (c *Snapshot) State() (*State, error) {
 			worker = intern(string(r.worker))
 		}
 		j := r.job
-		j.id, j.state, r.decoded.worker = string(r.id), forgotten, worker
+		j.id = string(r.id)
+		j.state = forgotten
+		r.decoded.worker = worker
 		j.setDetails(r.decoded)
 		s.restore(&j, queue, r.state, r.ready)
 		s.attach(&j, string(r.grant))

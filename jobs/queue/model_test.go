@@ -46,7 +46,11 @@ func (m *model) find(id string) *modelJob {
 }
 
 func (m *model) end(j *modelJob, state wire.State) {
-	j.State, j.Token, j.Ended, j.ready, j.forget = state, 0, m.now, time.Time{}, m.now.Add(wire.Keep)
+	j.State = state
+	j.Token = 0
+	j.Ended = m.now
+	j.ready = time.Time{}
+	j.forget = m.now.Add(wire.Keep)
 	if state == wire.Done {
 		j.FailingSince = time.Time{}
 	}
@@ -56,7 +60,10 @@ func (m *model) end(j *modelJob, state wire.State) {
 }
 
 func (m *model) wait(j *modelJob, until time.Time) {
-	j.State, j.readyAt, j.ready, j.Ended = wire.Waiting, until, (time.Time{}), (time.Time{})
+	j.State = wire.Waiting
+	j.readyAt = until
+	j.ready = (time.Time{})
+	j.Ended = (time.Time{})
 	if !until.After(m.now) {
 		j.ready = m.now
 	}
@@ -117,7 +124,9 @@ func (m *model) queue() wire.Queue {
 // it lists in small pages.
 func (m *model) requireSame(t *testing.T, s *State, at string) {
 	got := append(s.Queues(), wire.Queue{Name: "q"})[0]
-	got.Submitted, got.Done, got.Failures = 0, 0, 0
+	got.Submitted = 0
+	got.Done = 0
+	got.Failures = 0
 	require.Equal(t, m.queue(), got, at)
 	history := func(j wire.Record) wire.Record {
 		return wire.Record{
@@ -203,7 +212,9 @@ func (m *model) run(q wire.Request) string {
 		case j == nil || q.Token == 0 || j.Token != q.Token:
 			return string(wire.Stale)
 		}
-		j.reportedToken, j.Token, j.Runs = q.Token, 0, j.Runs-1
+		j.reportedToken = q.Token
+		j.Token = 0
+		j.Runs = j.Runs - 1
 		if j.Runs == 0 {
 			j.FailingSince = time.Time{}
 		}
@@ -243,8 +254,12 @@ func (m *model) run(q wire.Request) string {
 				break
 			}
 			m.last++
-			best.State, best.Token, best.Until = wire.Running, m.last, m.now.Add(q.For)
-			best.Runs, best.Started, best.ready = best.Runs+1, m.now, time.Time{}
+			best.State = wire.Running
+			best.Token = m.last
+			best.Until = m.now.Add(q.For)
+			best.Runs = best.Runs + 1
+			best.Started = m.now
+			best.ready = time.Time{}
 			if m.limits.Rate != 0 {
 				m.next = slices.MaxFunc([]time.Time{m.next, m.now}, time.Time.Compare).Add(m.interval())
 			}
@@ -253,7 +268,9 @@ func (m *model) run(q wire.Request) string {
 		return got
 	case wire.Renew:
 		if j := m.find(q.ID); j != nil && q.Token != 0 && j.Token == q.Token && (j.State == wire.Running || m.hasSlot()) {
-			j.State, j.Until, j.ready = wire.Running, m.now.Add(q.For), time.Time{}
+			j.State = wire.Running
+			j.Until = m.now.Add(q.For)
+			j.ready = time.Time{}
 			return "OK"
 		}
 		return string(wire.Stale)

@@ -102,7 +102,9 @@ func (l *priorityQueue) compact() {
 			j.place, kept = ^int32(len(kept)), append(kept, j)
 		}
 	}
-	l.sorted, l.head, l.holes = kept, 0, 0
+	l.sorted = kept
+	l.head = 0
+	l.holes = 0
 }
 
 // update calls change for each job, in any order, and sorts them again.

@@ -55,7 +55,9 @@ func (s *State) BeginList(q wire.List) (finish func() wire.Page) { return s.begi
 func (s *State) BeginListNoOutput(q wire.List) (finish func() wire.Page) { return s.beginList(q, true) }
 
 func (s *State) beginList(q wire.List, noOutput bool) (finish func() wire.Page) {
-	r, matches, count := &recordLoader{storage: s.storage, noOutput: noOutput}, s.listed(q), cmp.Or(q.Count, 100)
+	r := &recordLoader{storage: s.storage, noOutput: noOutput}
+	matches := s.listed(q)
+	count := cmp.Or(q.Count, 100)
 	step := matches.next
 	if q.Newest {
 		step = matches.previous

@@ -18,11 +18,15 @@ import (
 func TestRepeatedRequestsRespectLimitsAndReplicasAgree(t *testing.T) {
 	queues := []string{"q", "r"}
 	for seed := range uint64(5) {
-		rnd, r, replica := rand.New(rand.NewPCG(seed, 1)), newRig(t), New()
+		rnd := rand.New(rand.NewPCG(seed, 1))
+		r := newRig(t)
+		replica := New()
 		pick := func(all ...time.Duration) time.Duration { return all[rnd.IntN(len(all))] }
 		var sent []wire.Request
 		for step := range 400 {
-			at, id, name := fmt.Sprintf("seed %d, step %d", seed, step), fmt.Sprint(rnd.IntN(5)), queues[rnd.IntN(2)]
+			at := fmt.Sprintf("seed %d, step %d", seed, step)
+			id := fmt.Sprint(rnd.IntN(5))
+			name := queues[rnd.IntN(2)]
 			finish, request := wire.Finish{ID: id, Failed: rnd.IntN(4) > 0, Output: []byte(at)}, fmt.Sprint(step)
 			if j := r.GetBrief(id); j != nil {
 				finish.Token = j.Token

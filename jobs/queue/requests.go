@@ -130,7 +130,9 @@ func (s *State) snooze(q wire.Snooze) error {
 func (s *State) releaseLease(j *job, due int64) {
 	s.detach(j)
 	d := j.edit()
-	d.token, d.unconfirmed, d.due = 0, false, due
+	d.token = 0
+	d.unconfirmed = false
+	d.due = due
 	j.runs--
 	if j.runs == 0 { // no counted run is left, so clear any failure that this lease's expiry recorded
 		s.setFailingSince(j, 0)
@@ -150,7 +152,9 @@ func (s *State) reschedule(q wire.Reschedule) error {
 	}
 	s.detach(j) // an expired lease must not resume before the new time
 	d := j.edit()
-	d.token, d.due, d.rescheduled = 0, due, true
+	d.token = 0
+	d.due = due
+	d.rescheduled = true
 	s.readyAt(j, due)
 	return nil
 }

@@ -35,13 +35,17 @@ func ReadStored(from io.Reader, storage Storage, put func([]byte) (Ref, error)) 
 	s.now, s.last = r.int(), uint64(r.int())
 	queues, jobs := r.int(), r.int()
 	if format != 1 {
-		s.version, s.horizon, s.rewound = int(r.int()), r.int(), r.int()
+		s.version = int(r.int())
+		s.horizon = r.int()
+		s.rewound = r.int()
 	}
 	var totals []wire.Queue
 	for ; queues > 0 && r.err == nil; queues-- {
 		r.next()
 		q := wire.Queue{Name: r.text()}
-		q.Submitted, q.Done, q.Failures = uint64(r.int()), uint64(r.int()), uint64(r.int())
+		q.Submitted = uint64(r.int())
+		q.Done = uint64(r.int())
+		q.Failures = uint64(r.int())
 		totals = append(totals, q)
 	}
 	for ; jobs > 0 && r.err == nil; jobs-- {
@@ -66,7 +70,8 @@ func newer(got, most int64) error {
 }
 
 func (s *State) readJob(r *records, format int64, put func([]byte) (Ref, error)) error {
-	if r.next(); r.err != nil {
+	r.next()
+	if r.err != nil {
 		return r.err
 	}
 	record, err := wire.ReadRecord(&r.fields)
@@ -75,7 +80,9 @@ func (s *State) readJob(r *records, format int64, put func([]byte) (Ref, error))
 	}
 	j := newJob(&record)
 	d := j.view()
-	j.hash, d.reportedToken, j.at = uint64(r.int()), uint64(r.int()), r.int()
+	j.hash = uint64(r.int())
+	d.reportedToken = uint64(r.int())
+	j.at = r.int()
 	j.setDetails(d)
 	is := slices.Index(names[:], record.State)
 	if is < 1 {
@@ -143,7 +150,9 @@ func (s *State) restore(j *job, queue string, is state, ready bool) {
 func (s *State) restoreTotals(totals []wire.Queue) {
 	for _, t := range totals {
 		if q := s.queues[t.Name]; q != nil {
-			q.Submitted, q.Done, q.Failures = t.Submitted, t.Done, t.Failures
+			q.Submitted = t.Submitted
+			q.Done = t.Done
+			q.Failures = t.Failures
 		}
 	}
 }
@@ -190,7 +199,8 @@ func (r *records) next() {
 func (r *records) finish(format int64, version int) error {
 	if format != 1 {
 		want := trailer(r.sum.Sum64(), version)
-		if r.next(); r.err == nil && !bytes.Equal(r.frames.Bytes(), want) {
+		r.next()
+		if r.err == nil && !bytes.Equal(r.frames.Bytes(), want) {
 			return errors.New("checksum mismatch")
 		}
 	}

@@ -61,12 +61,21 @@ func (c *Snapshot) appendRow(b []byte, j *job) []byte {
 func (c *Snapshot) readRow(d *decoder, r *row) {
 	*r = row{id: d.bytes(), queue: d.bytes(), worker: d.bytes(), grant: d.bytes()}
 	r.details = &r.decoded
-	r.index, r.decoded.token, r.decoded.reportedToken, r.hash = c.last-uint64(d.int()), uint64(d.int()), uint64(d.int()), uint64(d.int())
-	r.decoded.due, r.at, r.seen = d.int(), c.now+d.int(), c.now+d.int()
+	r.index = c.last - uint64(d.int())
+	r.decoded.token = uint64(d.int())
+	r.decoded.reportedToken = uint64(d.int())
+	r.hash = uint64(d.int())
+	r.decoded.due = d.int()
+	r.at = c.now + d.int()
+	r.seen = c.now + d.int()
 	r.backoff, r.decoded.timeout = int32(d.int()), uint32(d.int())
-	r.priority, r.runs, r.tries = int16(d.int()), int16(d.int()), int16(d.int())
+	r.priority = int16(d.int())
+	r.runs = int16(d.int())
+	r.tries = int16(d.int())
 	flags := d.int()
-	r.state, r.decoded.unconfirmed, r.ready = state(flags>>2), flags&2 != 0, flags&1 != 0
+	r.state = state(flags >> 2)
+	r.decoded.unconfirmed = flags&2 != 0
+	r.ready = flags&1 != 0
 	if c.version >= 4 {
 		c.readHistory(d, r)
 	}
@@ -107,7 +116,9 @@ func (c *Snapshot) appendHistory(b []byte, j *job) []byte {
 }
 
 func (c *Snapshot) readHistory(d *decoder, r *row) {
-	r.submitted, r.decoded.started, r.ended = d.int(), d.int(), d.int()
+	r.submitted = d.int()
+	r.decoded.started = d.int()
+	r.ended = d.int()
 	if request := uint64(d.int()); request != 0 {
 		r.editExtras().request = request
 	}
@@ -133,7 +144,8 @@ func (c *Snapshot) rows() iter.Seq[*row] {
 		var r row
 		for _, block := range c.blocks {
 			for d := (decoder{data: block}); d.at < len(d.data); {
-				if c.readRow(&d, &r); !yield(&r) {
+				c.readRow(&d, &r)
+				if !yield(&r) {
 					return
 				}
 			}

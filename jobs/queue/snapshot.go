@@ -148,7 +148,9 @@ func (c *Snapshot) writeRecords(w io.Writer, format int, from Storage) error {
 	var buffers [fixedValues + maxErrors][]byte
 	for j := range c.rows() {
 		r := j.record(string(j.queue))
-		r.ID, r.Worker, r.Errors = string(j.id), string(j.worker), j.errors(0)
+		r.ID = string(j.id)
+		r.Worker = string(j.worker)
+		r.Errors = j.errors(0)
 		for which := range j.values() {
 			buffers[which] = slices.Grow(buffers[which], j.size(which))
 			value, err := j.load(from, buffers[which], which, 0)

@@ -62,7 +62,9 @@ func TestOrderAfterSnooze(t *testing.T) {
 // leaseOrder runs script, reopening the State after each step. It then leases all ready jobs and
 // returns their ids in order.
 func leaseOrder(t *testing.T, script string, reopen func(*testing.T, *State) *State) (order string) {
-	s, h, tokens := New(), Header{Now: time.UnixMilli(1_700_000_000_000), Version: 5}, map[string]uint64{}
+	s := New()
+	h := Header{Now: time.UnixMilli(1_700_000_000_000), Version: 5}
+	tokens := map[string]uint64{}
 	apply := func(q wire.Request) []byte {
 		reply, err := s.Apply(nil, q.Append(h.Append(nil)))
 		require.NoError(t, err)

@@ -34,7 +34,9 @@ func (s *segments) Pin() func() {
 }
 
 func TestAStoredStateBehavesLikeOneInMemory(t *testing.T) {
-	r, storage, rnd := newRig(t), &segments{}, rand.New(rand.NewPCG(1, 1))
+	r := newRig(t)
+	storage := &segments{}
+	rnd := rand.New(rand.NewPCG(1, 1))
 	stored := NewStored(storage)
 	for step := range 1000 {
 		id, value := fmt.Sprint(rnd.IntN(10)), bytes.Repeat(fmt.Append(nil, step), rnd.IntN(3)*wire.ListOutput/4)

@@ -175,7 +175,8 @@ func (c *conn) write() {
 		_ = c.SetWriteDeadline(time.Now().Add(wire.MaxWait + time.Duration(len(out)/membudget.Block)*stallTimeout))
 		c.replyShare.Set(len(out))
 		_, err := to.Write(out)
-		if c.replyShare.Release(); err != nil {
+		c.replyShare.Release()
+		if err != nil {
 			_ = c.Close() // makes the reader exit too
 			c.refuse()
 			for r := range c.replies {

@@ -62,7 +62,9 @@ func TestBriefStatsOmitQueuesAndMembers(t *testing.T) {
 	}
 	want, err := wire.ReadStats(c.do(wire.GetStats{}))
 	require.NoError(t, err)
-	want.Queues, want.Members, want.Paused = nil, nil, nil
+	want.Queues = nil
+	want.Members = nil
+	want.Paused = nil
 	require.Equal(t, string(wire.AppendStats(nil, &want)), string(c.do(wire.GetStats{Brief: true})))
 }
 

@@ -191,7 +191,9 @@ func (r read) build(dst []byte) []byte {
 		queues := s.BeginQueues()
 		stats.Paused = s.Paused()
 		return func() {
-			stats.Queues, stats.Members, stats.Unreachable = queues(), r.c.s.members(), r.c.s.unreachable()
+			stats.Queues = queues()
+			stats.Members = r.c.s.members()
+			stats.Unreachable = r.c.s.unreachable()
 			dst = wire.AppendStats(dst, &stats)
 		}
 	})

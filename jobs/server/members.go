@@ -55,7 +55,8 @@ func (c *conn) unjoinLocked() {
 		return
 	}
 	for _, t := range topicsOf(&c.mu.member.Member) {
-		if delete(s.mu.subscribers[t], c); len(s.mu.subscribers[t]) == 0 {
+		delete(s.mu.subscribers[t], c)
+		if len(s.mu.subscribers[t]) == 0 {
 			delete(s.mu.subscribers, t)
 		}
 	}

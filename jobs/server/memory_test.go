@@ -106,7 +106,9 @@ func TestRoomHoldsWhileLargeJobsArrive(t *testing.T) {
 func TestLeaseThatWaitsForMemoryTakesNoWakeup(t *testing.T) {
 	t.Parallel()
 	s := start(t, Options{})
-	c, both, small := dialLeader(t, s), dial(t, s), dial(t, s)
+	c := dialLeader(t, s)
+	both := dial(t, s)
+	small := dial(t, s)
 	c.do(wire.Submit{Job: wire.Job{ID: "large", Queue: "large", Payload: make([]byte, 200_000)}})
 	awaitWaiter, _ := pooltest.Occupy(t, s.replies)
 	q := wire.Lease{Queue: "q", Count: 2, For: time.Hour, Wait: wire.MaxWait}

@@ -48,7 +48,8 @@ func (s *Server) leaveLocked(name string, w *waiter) {
 		return
 	}
 	delete(w.places, name)
-	if all.Remove(place); all.Len() == 0 {
+	all.Remove(place)
+	if all.Len() == 0 {
 		delete(s.mu.waiting, name)
 	}
 }

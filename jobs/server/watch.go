@@ -54,7 +54,8 @@ func (u unwatch) append(dst []byte) []byte {
 func (c *conn) unwatchLocked(id string) {
 	watchers := c.s.mu.watchers
 	delete(c.watches.ids, id)
-	if delete(watchers[id], c); len(watchers[id]) == 0 {
+	delete(watchers[id], c)
+	if len(watchers[id]) == 0 {
 		delete(watchers, id)
 	}
 }

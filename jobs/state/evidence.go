@@ -62,7 +62,8 @@ func (e *Evidence) AddAll(c Counter, lines Set) {
 }
 
 func (e *Evidence) addAllLocked(c Counter, lines Set) {
-	if e.sealLocked(); lines.Count() > 0 {
+	e.sealLocked()
+	if lines.Count() > 0 {
 		e.mu.counters = setCounter(e.mu.counters, c)
 		e.mu.receipts = append(e.mu.receipts, receipt{c, c.Number, packLines(lines)})
 	}

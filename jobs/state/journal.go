@@ -200,7 +200,8 @@ func (j *Journal) records() iter.Seq2[record, error] {
 		in := bufio.NewScanner(io.NewSectionReader(j.f, 0, j.file.size))
 		j.file.Unlock()
 		in.Buffer(nil, math.MaxInt)
-		for in.Scan(); in.Scan(); { // the first line is the header
+		in.Scan() // the first line is the header
+		for in.Scan() {
 			r, err := decodeRecord(in.Text())
 			if !yield(r, j.damaged(err)) || err != nil {
 				return

@@ -14,7 +14,8 @@ func (e *Evidence) Lanes() *lanelog.Log { return e.lanes }
 // syncLane writes fields of that record, and makes the lane at key a counter if it is none yet.
 func (e *Evidence) syncLane(target, key string, fields []string) error {
 	e.mu.Lock()
-	if e.sealLocked(); !slices.ContainsFunc(e.mu.counters, func(c Counter) bool { return c.Key == key }) {
+	e.sealLocked()
+	if !slices.ContainsFunc(e.mu.counters, func(c Counter) bool { return c.Key == key }) {
 		c := Counter{Target: target, Key: key, Time: time.Now().Unix(), Lasting: true}
 		e.mu.counters, e.mu.receipts = append(e.mu.counters, c), append(e.mu.receipts, receipt{Counter: c})
 	}

@@ -102,7 +102,10 @@ func (r *record) empty() bool {
 }
 
 func (r *record) reset() {
-	r.sent, r.hash, r.maxResends, r.lanes = 0, 0, 0, nil
+	r.sent = 0
+	r.hash = 0
+	r.maxResends = 0
+	r.lanes = nil
 	for _, f := range r.sets() {
 		f.set.clear()
 	}

@@ -86,7 +86,9 @@ func startFeed(in io.Reader, o Options, landed *state.Set, parsed *atomic.Int64)
 	f.free <- new(batch)
 	l := newReader(in, o, o.Journal != nil)
 	if o.Journal != nil {
-		f.items, f.bytes, f.fullBatches = syncedItems, syncedBytes, true
+		f.items = syncedItems
+		f.bytes = syncedBytes
+		f.fullBatches = true
 	}
 	checksBatches := o.Journal != nil || o.MaxBacklog != nil
 	if checksBatches && o.Rate > 0 { // limit a batch to a tenth of a second's worth of jobs
@@ -164,7 +166,9 @@ func (f *feed) read(b *batch, l reader) bool {
 		f.warnedCR = true
 		l.notice(fmt.Sprintf("line %d contains a carriage return (CR), which stays in the payload; if it should end a line, convert the file to LF", number))
 	}
-	job.ID, job.Queue, job.Payload = b.keep(job.ID), b.keep(job.Queue), b.keep(job.Payload)
+	job.ID = b.keep(job.ID)
+	job.Queue = b.keep(job.Queue)
+	job.Payload = b.keep(job.Payload)
 	b.items = append(b.items, item{job: *job, prior: f.priorStatus(number), sum: l.sum})
 	return true
 }

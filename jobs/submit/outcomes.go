@@ -130,11 +130,15 @@ func (d *outcomeQueue) stop() {
 
 func (d *outcomeQueue) snapshot() Account {
 	d.mu.Lock()
-	a, start, end := d.mu.counts, d.mu.start, d.mu.end
+	a := d.mu.counts
+	start := d.mu.start
+	end := d.mu.end
 	d.mu.Unlock()
 	// Read these counters after the outcomes, so that a snapshot never shows more settled jobs than
 	// accepted ones.
-	a.Accepted, a.Corrupt, a.Lines = d.accepted.Load(), d.corrupt.Load(), d.line.Load()
+	a.Accepted = d.accepted.Load()
+	a.Corrupt = d.corrupt.Load()
+	a.Lines = d.line.Load()
 	a.Earlier, a.Told = d.earlier.Load(), d.reported.Load()
 	switch {
 	case start.IsZero():

@@ -281,8 +281,13 @@ func (r *Run) processItem(ctx context.Context, it *item, to Target) error {
 // fill initializes ticket t for the job of an input item.
 func (r *Run) fill(t *Ticket, it *item, traits Traits) {
 	t.Line, t.ID = it.job.Line, append(t.ID[:0], it.job.ID...)
-	t.Traits, t.Sends, t.Known, t.doubt = traits, 0, false, it.prior == inDoubt
-	t.invalid, t.priorSends, t.Resumed = false, 0, t.doubt && !r.o.ResendMaybe
+	t.Traits = traits
+	t.Sends = 0
+	t.Known = false
+	t.doubt = it.prior == inDoubt
+	t.invalid = false
+	t.priorSends = 0
+	t.Resumed = t.doubt && !r.o.ResendMaybe
 	if t.doubt {
 		t.priorSends = r.priorSends(it)
 	}

@@ -60,7 +60,9 @@ func (b body) decode(data []byte, found func(id, queue, payload []byte)) {
 	}
 	id, queue, payload, err := decodeJob(data)
 	if err != nil {
-		id, queue, payload = nil, nil, nil
+		id = nil
+		queue = nil
+		payload = nil
 	}
 	found(id, queue, payload)
 }

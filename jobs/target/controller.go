@@ -41,7 +41,9 @@ func (s *spec) controller(o Options) *controller {
 	t.replace = o.Replace
 	if fields := strings.Fields(t.mark); len(fields) == 3 {
 		if began, err := time.Parse(time.RFC3339Nano, fields[2]); err == nil {
-			t.run, t.began, t.resumed = fields[1], began, true
+			t.run = fields[1]
+			t.began = began
+			t.resumed = true
 		}
 	}
 	if o.Wait {
@@ -99,7 +101,11 @@ func (t *controller) Submit(ctx context.Context, job submit.Job, ticket *submit.
 	s.ticket, s.done = ticket, done
 	s.Submission = jobs.Submission{Job: wire.Job{ID: string(job.ID), Queue: string(job.Queue), Payload: job.Payload}}
 	if o := job.Schedule; o != nil {
-		s.Priority, s.Due, s.Tries, s.Backoff, s.Timeout = o.Priority, o.Due, o.Tries, o.Backoff, o.Timeout
+		s.Priority = o.Priority
+		s.Due = o.Due
+		s.Tries = o.Tries
+		s.Backoff = o.Backoff
+		s.Timeout = o.Timeout
 	}
 	if !ticket.Traits.Once {
 		s.ID = t.run + strconv.FormatInt(job.Line, 10)
@@ -120,7 +126,9 @@ func (s *submission) Complete(_ fdengine.Command, err error) {
 		s.t.dead.add(&s.Submission)
 	}
 	t.Sends, t.Known = max(s.Sends, sends(err)), s.Known
-	s.ticket, s.done, s.Payload = nil, nil, nil
+	s.ticket = nil
+	s.done = nil
+	s.Payload = nil
 	done.Done(t, err)
 }
 

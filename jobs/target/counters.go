@@ -126,7 +126,8 @@ func readCounters(ctx context.Context, client *redis.Client, counters []state.Co
 	err := inParallel(len(counters), func(i int) error {
 		r, get := &readings[i], new(retryingCmd)
 		r.Counter = counters[i]
-		if get.Reset("GET").Arg(r.Key); mode.primary {
+		get.Reset("GET").Arg(r.Key)
+		if mode.primary {
 			prefix := ""
 			if mode.closing[r.Key] {
 				prefix = lanetrace.Closed

@@ -75,7 +75,9 @@ func (f *failover) Submit(ctx context.Context, job submit.Job, t *submit.Ticket,
 	if r == nil {
 		r = &relay{f: f, of: make([]any, len(f.ts))}
 	}
-	r.at, r.attempted, r.done = int(f.serving.Load()), r.attempted[:0], done
+	r.at = int(f.serving.Load())
+	r.attempted = r.attempted[:0]
+	r.done = done
 	r.kept, r.job = copyJob(r.kept, job)
 	return r.send(ctx, t)
 }
@@ -152,6 +154,8 @@ func (f *failover) Shutdown(ctx context.Context) error {
 func copyJob(b []byte, job submit.Job) ([]byte, submit.Job) {
 	b = append(append(append(b[:0], job.ID...), job.Queue...), job.Payload...)
 	id, queue := len(job.ID), len(job.ID)+len(job.Queue)
-	job.ID, job.Queue, job.Payload = b[:id:id], b[id:queue:queue], b[queue:]
+	job.ID = b[:id:id]
+	job.Queue = b[id:queue:queue]
+	job.Payload = b[queue:]
 	return b, job
 }

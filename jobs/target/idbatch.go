@@ -69,7 +69,10 @@ type idBatch struct {
 
 func (b *idBatch) build(jobs []*orderedJob) {
 	t := b.t
-	b.flags, b.refusal, b.maybe, b.added = "", nil, false, make([]bool, len(jobs))
+	b.flags = ""
+	b.refusal = nil
+	b.maybe = false
+	b.added = make([]bool, len(jobs))
 	width := 7
 	if t.list {
 		width = 1

@@ -86,7 +86,9 @@ func (s *idSender) signal() {
 func (s *idSender) take() (jobs []*orderedJob, draining bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	n, size, maxJobs := 0, 0, s.growth.Jobs()
+	n := 0
+	size := 0
+	maxJobs := s.growth.Jobs()
 	for ; n < min(len(s.mu.queue), maxJobs); n++ {
 		size += len(s.mu.queue[n].kept)
 		if n > 0 && size > batchBytes {

@@ -124,7 +124,10 @@ func (q *ordered) submit(ctx context.Context, job submit.Job, ticket *submit.Tic
 		j.pushed, j.added = j.settle, func(_ string, err error) { j.settle(err) }
 		ticket.Carrier = j
 	}
-	j.q, j.ticket, j.done, j.second = q, ticket, done, ticket.Traits.Once
+	j.q = q
+	j.ticket = ticket
+	j.done = done
+	j.second = ticket.Traits.Once
 	if q.framework != nil {
 		return q.enqueue(ctx, job, j)
 	}
@@ -310,7 +313,9 @@ type orderedJob struct {
 }
 
 func (j *orderedJob) settle(err error) {
-	q, ticket, done := j.q, j.ticket, j.done
+	q := j.q
+	ticket := j.ticket
+	done := j.done
 	if err != nil && existed(err) {
 		ticket.Known, err = true, nil
 	}
@@ -322,7 +327,9 @@ func (j *orderedJob) settle(err error) {
 	if fdengine.FateOf(err) != carry.NotSent {
 		ticket.Sends = 1 // count one send, since resends are deduplicated
 	}
-	j.ticket, j.done, j.job = nil, nil, submit.Job{}
+	j.ticket = nil
+	j.done = nil
+	j.job = submit.Job{}
 	if cap(j.kept)+cap(j.body) > maxKept {
 		j.kept, j.body = nil, nil
 	}

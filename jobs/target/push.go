@@ -55,8 +55,14 @@ func (p *push) build(t *server, job submit.Job, ticket *submit.Ticket, done subm
 
 // begin empties p for new jobs.
 func (p *push) begin(t *server, once bool) {
-	p.t, p.jobs, p.kept = t, p.jobs[:0], p.kept[:0]
-	p.once, p.maybe, p.refused, p.earlier, p.sends = once, false, false, 0, 0
+	p.t = t
+	p.jobs = p.jobs[:0]
+	p.kept = p.kept[:0]
+	p.once = once
+	p.maybe = false
+	p.refused = false
+	p.earlier = 0
+	p.sends = 0
 }
 
 // add appends a job to p.
@@ -196,7 +202,9 @@ func (p *push) complete(err error) {
 	}
 	pooled, jobs := p.pooled, p.jobs // the last Done hands an unpooled p back with its ticket
 	for i := range jobs {
-		ticket, done, outcome := jobs[i].ticket, jobs[i].done, err
+		ticket := jobs[i].ticket
+		done := jobs[i].done
+		outcome := err
 		if err == nil && jobs[i].refusal != nil {
 			outcome = p.explain(jobs[i].refusal)
 		}
@@ -256,7 +264,8 @@ func (p *push) resendSingly(err error) bool {
 	if len(p.jobs) == 1 || !errors.Is(err, fdengine.ErrBudget) && !errors.Is(err, fdengine.ErrPoisoned) {
 		return false
 	}
-	if p.t.unbatched.Store(true); p.t.retries != 0 {
+	p.t.unbatched.Store(true)
+	if p.t.retries != 0 {
 		return false
 	}
 	for i := range p.jobs {

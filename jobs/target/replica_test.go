@@ -95,7 +95,9 @@ func TestJobsAreHeldWhileServerRefusesWrites(t *testing.T) {
 			r := &refuser{line: line}
 			jobs, twice := numbered(200), uint64(2*200) // refusals if each command gets two
 			if ids {
-				r.line, jobs, twice = line+inScript, idJobs(200), 2*2
+				r.line = line + inScript
+				jobs = idJobs(200)
+				twice = 2 * 2
 			}
 			t.Run(r.line, func(t *testing.T) {
 				t.Parallel()

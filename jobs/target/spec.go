@@ -110,7 +110,10 @@ func (s *spec) name() string {
 	case s.scheme == "beanstalk":
 		return "beanstalk://" + s.addr("11300") + "/" + s.key
 	}
-	kind, as, port, watched := "stream", "", "6379", ""
+	kind := "stream"
+	as := ""
+	port := "6379"
+	watched := ""
 	if s.query.Has("master_name") {
 		port, watched = "26379", "master_name="+url.QueryEscape(s.query.Get("master_name"))+"&"
 	}

@@ -118,7 +118,9 @@ func planned(t *testing.T, n int, specs ...string) (per map[string]int64, of map
 
 func TestJobsSpreadEvenlyWithMinimalReassignment(t *testing.T) {
 	const n = 30_000
-	a, b, c := "beanstalk://h:1/t", "redis://h:2?list=l", "redis://h:3"
+	a := "beanstalk://h:1/t"
+	b := "redis://h:2?list=l"
+	c := "redis://h:3"
 	per, three := planned(t, n, a, b, c)
 	require.Len(t, per, 3)
 	for name, got := range per {

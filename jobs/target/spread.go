@@ -93,7 +93,9 @@ func (c *carriers) Done(t *submit.Ticket, err error) {
 }
 
 func (c *carriers) back(t *submit.Ticket) {
-	c.of[c.part], t.Carrier, c.done = t.Carrier, c, nil
+	c.of[c.part] = t.Carrier
+	t.Carrier = c
+	c.done = nil
 }
 
 // Shutdown implements submit.Target.

@@ -85,7 +85,9 @@ func (t *tube) Submit(ctx context.Context, job submit.Job, ticket *submit.Ticket
 	p, _ := ticket.Carrier.(*put)
 	if p == nil {
 		p = &put{t: t}
-		p.Priority, p.Delay, p.TTR = t.spec.priority, t.spec.delay, t.spec.ttr
+		p.Priority = t.spec.priority
+		p.Delay = t.spec.delay
+		p.TTR = t.spec.ttr
 		p.Replay, p.Budget = t.retries > 0, t.retries
 		ticket.Carrier = p
 	}
@@ -109,7 +111,9 @@ func (p *put) Complete(_ fdengine.Command, err error) {
 			p.t.buried.Add(1)
 		}
 	}
-	p.ticket, p.done, p.Body = nil, nil, nil
+	p.ticket = nil
+	p.done = nil
+	p.Body = nil
 	if cap(p.body) > maxKept {
 		p.body = nil
 	}

@@ -44,7 +44,8 @@ func TestWaitReadsFewJobsOfOthers(t *testing.T) {
 		for i := 0; i < own*others && yield(jobs.Job{ID: fmt.Sprint(i), Queue: fmt.Sprint(i%others == 0 || i < 30)}); i++ {
 		}
 	}) {
-		if require.NoError(t, err); job.Queue == "true" {
+		require.NoError(t, err)
+		if job.Queue == "true" {
 			w.open = append(w.open, job.Index)
 		}
 	}

@@ -41,7 +41,10 @@ func AppendEvent(dst []byte, e *Event) []byte {
 func ReadEvent(frame []byte) (e Event, err error) {
 	r := resp.NewReader(frame)
 	f := open(&r)
-	e.Kind, e.Queue, e.ID, e.State = EventKind(f.text()), f.text(), f.text(), State(f.text())
+	e.Kind = EventKind(f.text())
+	e.Queue = f.text()
+	e.ID = f.text()
+	e.State = State(f.text())
 	e.Output = append(e.Output, f.bytes()...)
 	return e, f.close()
 }

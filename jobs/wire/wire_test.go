@@ -31,7 +31,10 @@ func TestRequestsAndRepliesRoundTrip(t *testing.T) {
 	}
 
 	record := Record{Job: job, State: Running, Index: 7, Token: 9, Until: moment, Runs: 2, Worker: "w1", Output: []byte("no")}
-	record.Submitted, record.Started, record.Ended, record.FailingSince = moment, moment.Add(time.Second), moment.Add(time.Minute), moment.Add(time.Hour)
+	record.Submitted = moment
+	record.Started = moment.Add(time.Second)
+	record.Ended = moment.Add(time.Minute)
+	record.FailingSince = moment.Add(time.Hour)
 	record.Errors = []RunError{{1, moment, "w0", []byte("no"), "signal: killed"}, {Run: 2}}
 	got, err := ReadJob(AppendJob(nil, &record))
 	require.NoError(t, err)

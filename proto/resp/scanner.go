@@ -99,7 +99,10 @@ func (s *Scanner) finish() (n, need int, kind Kind, err error) {
 	if s.root == TypeError || s.root == TypeBulkError {
 		kind = Refusal
 	}
-	s.pos, s.seen, s.remaining, s.root = 0, 0, 1, 0
+	s.pos = 0
+	s.seen = 0
+	s.remaining = 1
+	s.root = 0
 	return n, 0, kind, nil
 }
 

@@ -176,7 +176,8 @@ func (b *backend) expire() {
 }
 
 func (b *backend) removeLocked() {
-	if b.close(); b.dialer.mu.backends[b.session] == b {
+	b.close()
+	if b.dialer.mu.backends[b.session] == b {
 		delete(b.dialer.mu.backends, b.session)
 	}
 }
@@ -232,12 +233,17 @@ func (b *backend) open(ctx context.Context) (*redis.Client, error) {
 
 func (b *backend) options() redis.Options {
 	o, s := b.dialer.Options, b.session
-	o.Network, o.Protocol, o.DB = s.addr.network, s.protocol, s.db
+	o.Network = s.addr.network
+	o.Protocol = s.protocol
+	o.DB = s.db
 	if len(o.Addrs) == 0 {
 		o.Addr = s.addr.text
 	}
 	if !s.inherited {
-		o.Username, o.Password, o.Credentials, o.Login = s.username, s.password, nil, nil
+		o.Username = s.username
+		o.Password = s.password
+		o.Credentials = nil
+		o.Login = nil
 	} else if o.Credentials != nil || o.Login != nil {
 		o.Username = "" // the function supplies the username; the session's is only a label
 	}
@@ -317,7 +323,8 @@ func (b *backend) onConnect(ctx context.Context, c *redis.Conn) error {
 	if server.ID != 0 {
 		b.upstream.restoreScripts(ctx, c)
 	}
-	if b.identified.Store(server.Addr != ""); b.identified.Load() {
+	b.identified.Store(server.Addr != "")
+	if b.identified.Load() {
 		b.readOutputLimit(ctx, c)
 	}
 	b.accepted.Store(true)

@@ -35,7 +35,9 @@ func (w *worker) neighbours() (all []description) {
 func (d description) matches(filters []string, self *Conn, skipSelf bool) bool {
 	for len(filters) > 1 {
 		name, negated := strings.CutPrefix(strings.ToLower(filters[0]), "not-")
-		value, n, match := filters[1], 2, true
+		value := filters[1]
+		n := 2
+		match := true
 		switch name {
 		case "id":
 			for n < len(filters) && strings.Trim(filters[n], "0123456789") == "" {

@@ -12,7 +12,9 @@ import (
 func TestClientCommandsApplyToOneVirtualConnection(t *testing.T) {
 	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})
-	worker, idle, admin := dial(t, d, s.Addr()), dial(t, d, s.Addr()), dial(t, d, s.Addr())
+	worker := dial(t, d, s.Addr())
+	idle := dial(t, d, s.Addr())
+	admin := dial(t, d, s.Addr())
 	worker.do([]string{"CLIENT SETNAME worker", "SELECT 2"}, "+OK", "+OK")
 	id, idleID := worker.ask("CLIENT ID")[1:], idle.ask("CLIENT ID")[1:]
 	require.NotEqual(t, id, idleID)
@@ -47,7 +49,9 @@ func TestClientCommandsApplyToOneVirtualConnection(t *testing.T) {
 func TestInvalidationsAndMonitorOutputReachTheirClient(t *testing.T) {
 	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})
-	listener, reader, monitor := dial(t, d, s.Addr()), dial(t, d, s.Addr()), dial(t, d, s.Addr())
+	listener := dial(t, d, s.Addr())
+	reader := dial(t, d, s.Addr())
+	monitor := dial(t, d, s.Addr())
 	id := listener.ask("CLIENT ID")
 	listener.ask("SUBSCRIBE __redis__:invalidate")
 	reader.do([]string{"CLIENT TRACKING on REDIRECT " + id[1:], "CLIENT GETREDIR", "GET k"}, "+OK", id, "$-1")

@@ -39,14 +39,17 @@ func (w *worker) scatter(data []byte) (n int, err error) {
 		if n > 0 && (alone || !stateless(&r) || len(cmds) >= max(w.groupSize, 1) || slices.Contains(slots, slot)) {
 			break
 		}
-		if w.broadcastScript(&r); exclusive {
+		w.broadcastScript(&r)
+		if exclusive {
 			return w.forward(&r, r.Frame)
 		}
 		if r.Writes {
 			writesKey = writesKey || keyed
 			w.noteUnrouted(&r)
 		}
-		n, cmds, slots = n+len(r.Frame), append(cmds, r.Cmd()), append(slots, slot)
+		n = n + len(r.Frame)
+		cmds = append(cmds, r.Cmd())
+		slots = append(slots, slot)
 		if master := w.masterOf(key); !slices.Contains(masters, master) {
 			masters = append(masters, master)
 		}
@@ -59,7 +62,8 @@ func (w *worker) scatter(data []byte) (n int, err error) {
 		}
 	}
 	errs := make([]error, len(cmds))
-	switch w.waitFor(false, masters...); {
+	w.waitFor(false, masters...)
+	switch {
 	case movable:
 		errs[0] = w.doAnywhere(cmds[0], masters[0])
 	case writesKey: // even a single one, because only a batch reports its redirects
@@ -176,7 +180,8 @@ func (w *worker) watchSlot(r *redis.Request) error {
 		} else if err != nil {
 			return err
 		}
-		if l.observe(r, x.reply); l.watching {
+		l.observe(r, x.reply)
+		if l.watching {
 			w.watch = &watch{link: l, key: bytes.Clone(x.key), importing: x.asking}
 		} else {
 			w.release(l)

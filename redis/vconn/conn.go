@@ -140,7 +140,8 @@ func (c *Conn) accept(b []byte) (express bool, err error) {
 	}
 	before := c.mu.framer.Requests
 	err = c.mu.framer.Feed(b, &c.mu.in)
-	if c.counters.commands.Add(c.mu.framer.Requests - before); err != nil {
+	c.counters.commands.Add(c.mu.framer.Requests - before)
+	if err != nil {
 		c.mu.invalid = err
 		c.endInputLocked(err)
 		return false, err
@@ -244,7 +245,8 @@ func (c *Conn) WriteTo(w io.Writer) (total int64, err error) {
 	for n := 0; ; total += int64(n) {
 		var next []byte
 		c.mu.Lock()
-		if c.consumeLocked(n); err == nil {
+		c.consumeLocked(n)
+		if err == nil {
 			next = c.peekLocked()
 			if next == nil {
 				if err = c.nothingToReadLocked(); err == io.EOF {
@@ -286,7 +288,8 @@ func (c *Conn) consumeLocked(n int) {
 		c.mu.out.Recycle(c.mu.head)
 		c.mu.head, c.mu.taken = nil, 0
 	}
-	if c.touchLocked(); behind && !c.behindLocked() {
+	c.touchLocked()
+	if behind && !c.behindLocked() {
 		signal(c.work)
 	}
 }
@@ -336,7 +339,11 @@ func (c *Conn) deliverLocked(replies []byte) {
 // discardOutputLocked drops the unread replies and makes Read and Write fail with err at once.
 func (c *Conn) discardOutputLocked(err error) {
 	c.endInputLocked(err)
-	c.mu.out, c.mu.head, c.mu.taken, c.mu.inErr, c.mu.outErr = framing.Queue{}, nil, 0, err, err
+	c.mu.out = framing.Queue{}
+	c.mu.head = nil
+	c.mu.taken = 0
+	c.mu.inErr = err
+	c.mu.outErr = err
 	signal(c.readable)
 }
 
@@ -346,7 +353,9 @@ func (c *Conn) finish(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.endInputLocked(err)
-	c.mu.in, c.mu.batch, c.mu.framer = framing.Queue{}, nil, framing.Framer{}
+	c.mu.in = framing.Queue{}
+	c.mu.batch = nil
+	c.mu.framer = framing.Framer{}
 	if c.mu.outErr == nil {
 		c.mu.outErr = err
 	}

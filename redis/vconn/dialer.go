@@ -160,7 +160,9 @@ func (d *Dialer) dial(network, address string, peer Peer, proxied bool) *Conn {
 		return c
 	}
 	if d.mu.conns == nil {
-		d.mu.conns, d.mu.departed, d.mu.backends = map[int64]*Conn{}, map[int64]*Conn{}, map[session]*backend{}
+		d.mu.conns = map[int64]*Conn{}
+		d.mu.departed = map[int64]*Conn{}
+		d.mu.backends = map[session]*backend{}
 		d.mu.running, d.sentinels.DialFunc = map[*backend]struct{}{}, d.dialSentinel
 		// Start at a random id far from those of the server and of other proxies, but small enough
 		// to be exact as a float64.

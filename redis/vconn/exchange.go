@@ -133,7 +133,8 @@ func (w *worker) share(client *redis.Client, x *exchange) error {
 	if routed && x.key == nil {
 		return w.withoutKey(client, x.spec, do)
 	}
-	if w.waitFor(false, client.MasterOf(x.key)); routed && x.writes {
+	w.waitFor(false, client.MasterOf(x.key))
+	if routed && x.writes {
 		x.redirected = w.noteRedirect
 		return x.do(w.observed(), client)
 	}

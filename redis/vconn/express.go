@@ -65,7 +65,9 @@ func (e *express) claimLocked() bool {
 	if writeAfterRead {
 		spec.Class = classOfGroup(spec, c.mu.batch)
 	}
-	e.running, e.request, e.spec = true, c.mu.batch, spec
+	e.running = true
+	e.request = c.mu.batch
+	e.spec = spec
 	c.mu.waiting.masters = append(c.mu.waiting.masters[:0], e.backend.client)
 	return true
 }
@@ -83,7 +85,9 @@ func (e *express) submit() {
 func (e *express) handBack(err error) {
 	e.conn.mu.Lock()
 	defer e.conn.mu.Unlock()
-	e.running, e.request, e.err = false, nil, err
+	e.running = false
+	e.request = nil
+	e.err = err
 	signal(e.conn.work)
 }
 
@@ -117,12 +121,15 @@ func (e *express) DecodeReply(r fdengine.Reply) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.touchLocked()
-	if c.partlyRan.Store(true); !c.proxied {
+	c.partlyRan.Store(true)
+	if !c.proxied {
 		c.mu.answered = e.history
 	}
 	c.deliverLocked(replies)
 	c.mu.in.Recycle(c.mu.batch)
-	c.mu.batch, e.running, e.request = nil, false, nil
+	c.mu.batch = nil
+	e.running = false
+	e.request = nil
 	if !e.open || c.mu.in.Len() > 0 {
 		signal(c.work)
 	}
@@ -144,7 +151,9 @@ func (e *express) Complete(_ fdengine.Command, err error) {
 func (w *worker) awaitExpress() error {
 	for e := &w.express; ; {
 		w.mu.Lock()
-		running, frames, err := e.running, e.spec.Frames, e.err
+		running := e.running
+		frames := e.spec.Frames
+		err := e.err
 		e.open, e.err = false, nil
 		w.mu.Unlock()
 		switch {

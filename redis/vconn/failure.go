@@ -97,7 +97,8 @@ func (w *worker) answerFailure(err error, n int) {
 		why := strings.Replace(err.Error(), " (not sent)", "", 1) // the prefix below already says "not sent"
 		text = "UNAVAILABLE not sent: " + strings.TrimPrefix(why, "not sent: ")
 	}
-	if w.counters.countFailed(fate, n); w.dialer.ErrorReplies {
+	w.counters.countFailed(fate, n)
+	if w.dialer.ErrorReplies {
 		notify(w.peer.OnErrorReply)
 	}
 	w.answer(strings.Repeat(errorReply(text), n))
@@ -171,7 +172,8 @@ func (w *worker) refuse(r *redis.Request, data []byte, err error) (int, error) {
 
 // protocolError answers an invalid request and returns the error that closes the connection.
 func (w *worker) protocolError(err error) error {
-	if w.counters.invalid.Add(1); err != framing.ErrHTTP {
+	w.counters.invalid.Add(1)
+	if err != framing.ErrHTTP {
 		w.answer(errorReply("ERR Protocol error: " + err.Error()))
 	}
 	return err

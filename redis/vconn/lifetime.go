@@ -44,7 +44,10 @@ func (c *Conn) waitFor(dialing bool, masters ...*redis.Client) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	w := &c.mu.waiting
-	w.opening, w.dialing, w.heldAt, w.masters = nil, dialing, time.Time{}, append(w.masters[:0], masters...)
+	w.opening = nil
+	w.dialing = dialing
+	w.heldAt = time.Time{}
+	w.masters = append(w.masters[:0], masters...)
 }
 
 // waitForHeld records that the worker's current requests run on l, which the client holds.
@@ -52,7 +55,10 @@ func (c *Conn) waitForHeld(l *link) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	w := &c.mu.waiting
-	w.opening, w.dialing, w.heldAt, w.masters = nil, false, time.Now(), append(w.masters[:0], l.master)
+	w.opening = nil
+	w.dialing = false
+	w.heldAt = time.Now()
+	w.masters = append(w.masters[:0], l.master)
 }
 
 // Drain closes the input on behalf of a client that is still connected. Read returns io.EOF after

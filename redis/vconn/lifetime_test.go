@@ -33,7 +33,8 @@ func TestDisconnectDuringOutageWithdrawsQueuedCommands(t *testing.T) {
 						if warm {
 							c.do([]string{"INCR a"}, "$1 a")
 						}
-						if s.RefuseConns(true); warm {
+						s.RefuseConns(true)
+						if warm {
 							require.Contains(t, c.ask("INCR cut"), "-UNCERTAIN")
 						}
 						waiting := dial(t, d, "server")
@@ -182,7 +183,8 @@ func TestASilentOutageWithdrawsQueuedCommands(t *testing.T) {
 			d.Options.OnConnect = hangWhile(&hanging)
 			bubble(t, first("", scripted.Action{}), d, func(t *testing.T, s *scripted.Server, c *client) {
 				c.do([]string{"INCR a"}, "$1 a")
-				if hanging.Store(!refusing); refusing {
+				hanging.Store(!refusing)
+				if refusing {
 					s.RefuseAll("BUSY with a script")
 				} else {
 					time.Sleep(2 * time.Second) // the next command needs a new connection
@@ -204,7 +206,9 @@ func TestASilentOutageWithdrawsQueuedCommands(t *testing.T) {
 func TestRefusalsCountAcrossARenewal(t *testing.T) {
 	d := &Dialer{ErrorReplies: true}
 	var hanging atomic.Bool
-	d.Options.MaxAge, d.Options.DialTimeout, d.Options.OnConnect = 3*time.Second, time.Minute, hangWhile(&hanging)
+	d.Options.MaxAge = 3 * time.Second
+	d.Options.DialTimeout = time.Minute
+	d.Options.OnConnect = hangWhile(&hanging)
 	refuse := func(r scripted.Request) (now scripted.Action) {
 		if r.Token() == "q" && hanging.Load() {
 			return scripted.Refuse("NOREPLICAS too few")
@@ -266,7 +270,8 @@ func TestLosingADedicatedConnectionClosesTheClient(t *testing.T) {
 	var all []*client
 	for _, command := range []string{"WATCH k", "SUBSCRIBE c", "CLIENT TRACKING on", "BRPOP q 0", "XREAD BLOCK 0 STREAMS s $"} {
 		c := dial(t, d, s.Addr())
-		if c.send(command); len(all) < 3 {
+		c.send(command)
+		if len(all) < 3 {
 			c.reply()
 		}
 		all = append(all, c)

@@ -78,7 +78,8 @@ func (w *worker) borrowFrom(ctx context.Context, b *backend, master *redis.Clien
 	}
 	w.waitFor(true, master)
 	lent, err := master.Lend(context.WithValue(ctx, forLink{}, true))
-	if w.waitFor(false, master); err != nil {
+	w.waitFor(false, master)
+	if err != nil {
 		return nil, err
 	}
 	conn, received := lent.NetConn()

@@ -37,7 +37,8 @@ func (w *worker) logIn(r *redis.Request) (done bool, err error) {
 
 // admit logs the client in without AUTH if the server would allow that.
 func (w *worker) admit() (err error) {
-	if w.disconnect(); w.mustLogIn(w.session) {
+	w.disconnect()
+	if w.mustLogIn(w.session) {
 		return errNoAuth
 	}
 	if err = w.connect(); err != nil {
@@ -90,7 +91,8 @@ func (w *worker) checkAnonymous(b *backend) error {
 			b.accepted.Store(true)
 			return nil
 		}
-		if b.noACL.Store(isError(x.reply)); !isError(x.reply) {
+		b.noACL.Store(isError(x.reply))
+		if !isError(x.reply) {
 			maxAge = 0
 		}
 	}

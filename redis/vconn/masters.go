@@ -107,7 +107,8 @@ func (w *worker) onAnswering(client, preferred *redis.Client, step masterStep) e
 // answering returns a master of a cluster that has just answered.
 func (w *worker) answering(client, preferred *redis.Client) (*redis.Client, error) {
 	masters := candidates(client, preferred)
-	if w.waitFor(false, masters[0]); w.dialer.answered.has(masters[0]) {
+	w.waitFor(false, masters[0])
+	if w.dialer.answered.has(masters[0]) {
 		return masters[0], nil
 	}
 	master, err := firstToAnswer(w.ctx, masters)

@@ -82,7 +82,9 @@ func TestFrozenMasterBlocksOnlyItsOwnKeys(t *testing.T) {
 	clients := make([]*client, len(cases))
 	for i, c := range cases {
 		d := &Dialer{FindCluster: true}
-		d.Options.DialTimeout, d.Options.Engine.ReadTimeout, d.Options.Engine.MaxOutage = time.Hour, time.Hour, time.Hour
+		d.Options.DialTimeout = time.Hour
+		d.Options.Engine.ReadTimeout = time.Hour
+		d.Options.Engine.MaxOutage = time.Hour
 		t.Cleanup(func() { _ = d.Close() })
 		dial(t, d, frozen.Addr()).do([]string{"GET " + keyOn(0)}, "$-1")
 		clients[i] = dial(t, d, frozen.Addr())
@@ -185,10 +187,15 @@ func TestUnpauseAndKillReachEveryMasterThatAnswers(t *testing.T) {
 	// With timeouts effectively disabled, the commands must reach the other masters whichever
 	// master is frozen.
 	patient := &Dialer{FindCluster: true}
-	patient.Options.DialTimeout, patient.Options.Engine.ReadTimeout, patient.Options.Engine.MaxOutage = time.Hour, time.Hour, time.Hour
+	patient.Options.DialTimeout = time.Hour
+	patient.Options.Engine.ReadTimeout = time.Hour
+	patient.Options.Engine.MaxOutage = time.Hour
 	t.Cleanup(func() { _ = patient.Close() })
 	for i, frozen := range masters {
-		unpauser, killer, admin, victim := join(patient), join(patient), join(patient), join(patient)
+		unpauser := join(patient)
+		killer := join(patient)
+		admin := join(patient)
+		victim := join(patient)
 		id := victim.ask("CLIENT", "ID")[1:]
 		writer1, ann1 := strand((i + 1) % 3)
 		writer2, ann2 := strand((i + 2) % 3)
@@ -218,7 +225,9 @@ func TestUnpauseAndKillReachEveryMasterThatAnswers(t *testing.T) {
 	hasty := &Dialer{FindCluster: true, ErrorReplies: true}
 	hasty.Options.Engine.MaxOutage = testserver.ShortTimeout
 	t.Cleanup(func() { _ = hasty.Close() })
-	unpauser, killer, victim := join(hasty), join(hasty), join(hasty)
+	unpauser := join(hasty)
+	killer := join(hasty)
+	victim := join(hasty)
 	victim.do([]string{"AUTH ann pw"}, "+OK")
 	writer, ann := strand(1)
 	masters[0].Kill9()

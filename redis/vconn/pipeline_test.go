@@ -59,7 +59,8 @@ func TestResentPipelineRunsAPushOnce(t *testing.T) {
 			c.ask("SET earlier v")
 			for range 4 {
 				err := c.pipelined(commands, func() int { return 1 + rng.IntN(150) })
-				if require.NoError(t, c.conn.Close()); !libraryWouldResend(err) {
+				require.NoError(t, c.conn.Close())
+				if !libraryWouldResend(err) {
 					break
 				}
 				c = dial(t, d, "server")

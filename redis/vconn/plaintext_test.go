@@ -168,7 +168,9 @@ func TestDiscoveredAddressesAreProbedToo(t *testing.T) {
 	node := testserver.StartRedis(t, testserver.RedisOptions{Cluster: true, Args: []string{"--cluster-announce-ip", "127.0.0.1"}})
 	node.Text("ACL", "SETUSER", "ann", "on", ">secret", "+@all", "~*")
 	for _, o := range []redis.Options{{Addrs: sentinels.Addrs()[:1], MasterName: testserver.PrimaryName}, {Addr: node.Addr()}} {
-		o.Username, o.Password, o.Engine.MaxOutage = "ann", "secret", time.Second
+		o.Username = "ann"
+		o.Password = "secret"
+		o.Engine.MaxOutage = time.Second
 		o.Map = func(string) string { return secure.TLSAddr() }
 		d := &Dialer{Options: o, FindCluster: true}
 		defer d.Close()

@@ -41,7 +41,9 @@ func (w *worker) expectConfirmations(r *redis.Request, x *exchange) {
 	if n == 0 && w.held != nil {
 		n = w.held.subscriptions[kind]
 	}
-	x.pubsub, x.spec.Frames, x.key = true, max(n, 1), nil
+	x.pubsub = true
+	x.spec.Frames = max(n, 1)
+	x.key = nil
 	if kind == shardChannels {
 		x.key = argument(r, 1)
 	}

@@ -179,6 +179,9 @@ func (x *exchange) resume() bool {
 		return false
 	}
 	rest, _ := x.wait.Part(time.Time{})
-	x.request, x.reply, x.got, x.unblocked = rest.AppendTo(nil), x.reply[:0], 0, false
+	x.request = rest.AppendTo(nil)
+	x.reply = x.reply[:0]
+	x.got = 0
+	x.unblocked = false
 	return true
 }

@@ -50,7 +50,10 @@ func (c *sessionChange) logIn(username, password string) {
 	if username == "" && password == "" {
 		username = "default" // without a username, this login would look like no login at all
 	}
-	c.login, c.session.inherited, c.session.username, c.session.password = true, false, username, password
+	c.login = true
+	c.session.inherited = false
+	c.session.username = username
+	c.session.password = password
 }
 
 // sessionChange parses AUTH, HELLO or SELECT. ok is false if the request is malformed.

@@ -156,7 +156,9 @@ func (w *worker) observe(r *redis.Request, reply []byte, l *link) []byte {
 			l.pinned.Store(true)
 			return reply
 		}
-		w.session, w.labels.name, w.loggedIn = change.session, change.name, true
+		w.session = change.session
+		w.labels.name = change.name
+		w.loggedIn = true
 		if r.Name == "HELLO" {
 			return w.rewriteHello(reply)
 		}
@@ -207,7 +209,9 @@ func (w *worker) reset() error {
 		w.session.username, w.session.password = "", ""
 	}
 	w.session.protocol, w.session.db = 2, w.dialer.Options.DB
-	w.loggedIn, w.tx, w.labels.name = false, nil, ""
+	w.loggedIn = false
+	w.tx = nil
+	w.labels.name = ""
 	w.muted = w.muted && w.replies == repliesOn // CLIENT REPLY SKIP suppresses the reply to RESET; OFF does not
 	w.replies = repliesOn
 	w.answer("+RESET\r\n")

@@ -178,7 +178,9 @@ func (w *worker) validate(r *redis.Request) string {
 	if w.roundTrip(l, x) != nil {
 		return replyQueued
 	}
-	multi, reply, discard := nextReply(&x.reply), nextReply(&x.reply), nextReply(&x.reply)
+	multi := nextReply(&x.reply)
+	reply := nextReply(&x.reply)
+	discard := nextReply(&x.reply)
 	if isError(multi) || isError(discard) {
 		l.dirty.Store(true)
 	}
@@ -233,7 +235,8 @@ func (w *worker) exec(exec *redis.Request) (err error) {
 	}
 	result, clean := w.relayTx(tx, l)
 	if l != nil {
-		if l.observe(exec, result); !clean {
+		l.observe(exec, result)
+		if !clean {
 			l.dirty.Store(true)
 		}
 		if l.watching || !clean && l == w.held {
@@ -309,7 +312,8 @@ func (w *worker) unwatch() error {
 	err := w.roundTrip(l, x)
 	l.watching = false
 	if err != nil || isError(x.reply) {
-		if l.dirty.Store(true); l.hasState() {
+		l.dirty.Store(true)
+		if l.hasState() {
 			return errReconnect
 		}
 	}

@@ -68,9 +68,14 @@ func (d *Dialer) Usage() Usage {
 	conns, backends := slices.Collect(maps.Values(d.mu.conns)), slices.Collect(maps.Keys(d.mu.running))
 	d.mu.Unlock()
 	u, c := d.retiring.counted, &d.counters
-	u.Commands, u.ErrorReplies, u.DialFailures = c.commands.Load(), c.errorReplies.Load(), c.dialFailures.Load()
+	u.Commands = c.commands.Load()
+	u.ErrorReplies = c.errorReplies.Load()
+	u.DialFailures = c.dialFailures.Load()
 	u.Unavailable, u.Uncertain = c.unavailable.Load(), c.uncertain.Load()
-	u.ClosedIdle, u.ClosedUnread, u.ClosedInvalid, u.ClosedOutage = c.idle.Load(), c.unread.Load(), c.invalid.Load(), c.outage.Load()
+	u.ClosedIdle = c.idle.Load()
+	u.ClosedUnread = c.unread.Load()
+	u.ClosedInvalid = c.invalid.Load()
+	u.ClosedOutage = c.outage.Load()
 	for _, conn := range conns {
 		conn.mu.Lock()
 		if conn.mu.identity.blocked {

@@ -89,7 +89,9 @@ func (w *worker) forgetWrites() {
 	for _, b := range w.written {
 		b.addWriters(-1)
 	}
-	w.writes, w.written, w.serverMismatch = nil, nil, false
+	w.writes = nil
+	w.written = nil
+	w.serverMismatch = false
 }
 
 // noteServer records whether the dedicated connection l reaches a different server than the shared
@@ -142,7 +144,8 @@ func (w *worker) noteRedirect(addr string, key []byte) {
 // noteWriteOn records a write of key that is about to be sent on the dedicated connection l.
 func (w *worker) noteWriteOn(l *link, key []byte) {
 	// The client may have changed its session since it borrowed the connection.
-	if w.writes.note(l.backend, l.master, key); l.backend != w.backend {
+	w.writes.note(l.backend, l.master, key)
+	if l.backend != w.backend {
 		w.keepIfWritten(l.backend)
 	}
 	// WAIT relies on the shared connection to show that the server has not restarted, so that

@@ -254,7 +254,8 @@ func TestWaitDistinguishesServersWithEqualLocalAddresses(t *testing.T) {
 				c := dial(t, d, "balancer:6379")
 				// After a planned reconnect, the round robin sends WAIT to the server of the first
 				// write.
-				if c.do([]string{"SET k 1"}, "$1 k"); renew {
+				c.do([]string{"SET k 1"}, "$1 k")
+				if renew {
 					time.Sleep(90 * time.Second)
 					c.do([]string{"SET k 2"}, "$1 k")
 				}
@@ -359,7 +360,8 @@ func TestWaitAfterALinkWroteWithoutASharedConnection(t *testing.T) {
 				defer d.Close()
 				c := dial(t, d, s.Addr())
 				c.do([]string{"WATCH a"}, "+OK")
-				if cutShared(t, s, d); name == "another database" {
+				cutShared(t, s, d)
+				if name == "another database" {
 					c.do([]string{"SELECT 1"}, "+OK")
 				}
 				c.do([]string{"MULTI", "SET a 1", "EXEC"}, "+OK", "+QUEUED", "*1 +OK")

@@ -160,7 +160,8 @@ func TestMaxOutageDoesNotReportPartlyRunPipelineAsNotSent(t *testing.T) {
 				bubble(t, first("", scripted.Action{}), d, func(t *testing.T, s *scripted.Server, c *client) {
 					c.ask(before)
 					synctest.Wait()
-					if c.send("INCR a"); read { // once this reply is read, the later commands count as a new pipeline
+					c.send("INCR a")
+					if read { // once this reply is read, the later commands count as a new pipeline
 						c.reply()
 					}
 					synctest.Wait()

@@ -92,7 +92,9 @@ var modes = map[string]func(redis.Options) (*redis.Client, error){
 // must still identify that command.
 func TestTxErrorIdentifiesUnknownCommand(t *testing.T) {
 	p := connect(t, redis.Options{Addr: miniredis.RunT(t).Addr()}).TxPipeline()
-	before, missing, after := p.Incr("n"), p.Do("LCS", "a", "b"), p.Incr("n")
+	before := p.Incr("n")
+	missing := p.Do("LCS", "a", "b")
+	after := p.Incr("n")
 	var failed *redis.TxError
 	require.ErrorAs(t, p.Exec(bg), &failed)
 	require.Equal(t, 1, failed.Index)
@@ -209,7 +211,9 @@ func TestLostCursorReadIsNotReplayed(t *testing.T) {
 				}
 				return true
 			})
-			o, d, cmd := redis.Options{Addr: m.Addr()}, new(vconn.Dialer), redis.NewCmd(name, "READ", "index", 1)
+			o := redis.Options{Addr: m.Addr()}
+			d := new(vconn.Dialer)
+			cmd := redis.NewCmd(name, "READ", "index", 1)
 			if virtual {
 				o.DialFunc = d.DialContext
 				// Disable the client's retries, so that only vconn.Dialer can resend.

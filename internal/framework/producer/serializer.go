@@ -63,7 +63,9 @@ func (s *serializer) take() (c callback, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.mu.next == len(s.mu.handed) {
-		s.mu.running, s.mu.handed, s.mu.next = nil, nil, 0
+		s.mu.running = nil
+		s.mu.handed = nil
+		s.mu.next = 0
 		s.idle.Signal()
 		return c, false
 	}

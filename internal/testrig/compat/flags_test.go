@@ -23,7 +23,10 @@ func (f *facts) addFlags(t *testing.T, command string) {
 	require.True(t, found, help)
 	// Package flag prints each description on a line of its own.
 	for _, m := range flagLine.FindAllStringSubmatch(strings.ReplaceAll(usage, "\n    \t", "  "), -1) {
-		short, name, value, preset := m[1], m[2], m[3], m[4]
+		short := m[1]
+		name := m[2]
+		value := m[3]
+		preset := m[4]
 		if value != "" {
 			value = " VALUE"
 		}

@@ -22,7 +22,9 @@ func (r *run) command(logName string, args ...string) *exec.Cmd {
 	require.NoError(r.t, err)
 	r.t.Cleanup(func() { _ = log.Close() })
 	cmd := exec.CommandContext(r.t.Context(), r.framework.interpreter, append([]string{program}, args...)...)
-	cmd.Dir, cmd.Stdout, cmd.Stderr = r.dir, log, log
+	cmd.Dir = r.dir
+	cmd.Stdout = log
+	cmd.Stderr = log
 	cmd.Env = append(r.servers.env(), "PYTHONDONTWRITEBYTECODE=1", "LANG=C.UTF-8")
 	for _, name := range []string{"PATH", "HOME", "NODE_PATH"} {
 		cmd.Env = append(cmd.Env, name+"="+os.Getenv(name))

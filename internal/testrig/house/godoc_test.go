@@ -49,7 +49,9 @@ func publicPackages(t *testing.T) map[string]*doc.Package {
 
 // comments returns the comments of a package and of its exported declarations.
 func comments(p *doc.Package) []string {
-	texts, funcs, values := []string{p.Doc}, p.Funcs, slices.Concat(p.Consts, p.Vars)
+	texts := []string{p.Doc}
+	funcs := p.Funcs
+	values := slices.Concat(p.Consts, p.Vars)
 	for _, typ := range p.Types {
 		funcs, values = slices.Concat(funcs, typ.Funcs), slices.Concat(values, typ.Consts, typ.Vars)
 		if token.IsExported(typ.Name) {

@@ -124,7 +124,9 @@ func (c *Conn) writeErrLocked() error {
 
 // refusedLocked returns the error that permanently prevents writes on this end, or nil.
 func (c *Conn) refusedLocked() error {
-	e, l, back := &c.p.mu.ends[c.side], &c.p.mu.lanes[c.side], &c.p.mu.lanes[1-c.side]
+	e := &c.p.mu.ends[c.side]
+	l := &c.p.mu.lanes[c.side]
+	back := &c.p.mu.lanes[1-c.side]
 	switch {
 	case e.closed:
 		return net.ErrClosed

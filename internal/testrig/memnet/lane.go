@@ -45,7 +45,9 @@ type chunk struct {
 }
 
 func (l *lane) init(p *pair, size int) {
-	l.p, l.size, l.faults = p, size, noFaults
+	l.p = p
+	l.size = size
+	l.faults = noFaults
 	l.readable = sync.NewCond(&p.mu.Mutex)
 	l.writeable = sync.NewCond(&p.mu.Mutex)
 }

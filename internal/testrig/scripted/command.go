@@ -81,7 +81,9 @@ func (c *Cmd) DecodeReply(r fdengine.Reply) error {
 	if c.DecodePanic != nil {
 		panic(c.DecodePanic)
 	}
-	c.Sends, c.Maybe, c.Raw = r.Sends, r.Maybe, string(r.Frame)
+	c.Sends = r.Sends
+	c.Maybe = r.Maybe
+	c.Raw = string(r.Frame)
 	var err error
 	c.Reply, c.Nil, err = decode(r.Frame)
 	if c.DecodeErr != nil {

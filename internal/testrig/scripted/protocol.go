@@ -53,7 +53,9 @@ func Judge(line string) (v fdengine.Verdict) {
 	case "LOADING", "TRYAGAIN", "BUSY", "CLUSTERDOWN", "MASTERDOWN", "NOREPLICAS":
 		v.Then, v.Ran = fdengine.RetryHere, fdengine.RanNo
 	case "READONLY":
-		v.Then, v.Ran, v.Conn = fdengine.RetryHere, fdengine.RanNo, fdengine.Retire
+		v.Then = fdengine.RetryHere
+		v.Ran = fdengine.RanNo
+		v.Conn = fdengine.Retire
 	case "MOVED", "ASK", "REDIRECT":
 		v.Then, v.Ran = fdengine.Reroute, fdengine.RanNo
 		if fields[0] == "ASK" {

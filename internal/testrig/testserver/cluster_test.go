@@ -15,7 +15,9 @@ func TestClusterReplacesKilledPausedAndDemotedMasters(t *testing.T) {
 	t.Parallel() // the test spends most of its time waiting
 	c := testserver.StartCluster(t)
 	require.Len(t, c.Addrs(), 6)
-	first, second, third := c.Master(0), c.Master(8000), c.Master(16383)
+	first := c.Master(0)
+	second := c.Master(8000)
+	third := c.Master(16383)
 	require.Equal(t, c.Nodes[:3], []*testserver.Redis{first, second, third})
 	key := keyIn(t, c, 0, 5460)
 	require.Equal(t, "OK", first.Text("SET", key, "v"))

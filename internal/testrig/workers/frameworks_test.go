@@ -62,7 +62,11 @@ var (
 		name: "bullmq", program: "bullmq_app.js", list: "bull:" + queue + ":wait", push: "LPUSH", hash: "bull:" + queue + ":",
 		newProducer: func(c *redis.Client, s settings) (*enqueue.Producer, error) {
 			o := s.bullmq
-			o.Queue, o.Prefix, o.RemoveOnComplete, o.Priority, o.Producer = s.Queue, s.Prefix, s.RemoveOnComplete, s.Priority, s.producer
+			o.Queue = s.Queue
+			o.Prefix = s.Prefix
+			o.RemoveOnComplete = s.RemoveOnComplete
+			o.Priority = s.Priority
+			o.Producer = s.producer
 			return enqueue.NewBullMQ(c, o)
 		},
 	}

@@ -115,7 +115,9 @@ func TestJobsubKills(t *testing.T) {
 		for name, flags := range map[string][]string{"plain": nil, "ids": {"--id-column", "id"}} {
 			t.Run(in.String()+"/"+name, func(t *testing.T) {
 				r := newRig(t, in, testserver.StartRedis(t, testserver.RedisOptions{Args: logEverything}))
-				r.settings.Volume, r.settings.RemoveOnComplete, r.settings.Concurrency = true, true, 2
+				r.settings.Volume = true
+				r.settings.RemoveOnComplete = true
+				r.settings.Concurrency = 2
 				rows := []byte("id,mark\n")
 				for row := range *jobsubRows {
 					rows = fmt.Appendf(rows, "j%d,<%[1]d>\n", row)

@@ -84,9 +84,14 @@ func (s snapshot) put(path, value string) {
 func (f *framework) variants() map[string]enqueue.Job {
 	plain := f.job("record", `{"to":"é","n":[1,2.5]}`)
 	plain.ID = customID
-	due, tries, timeout, named := plain, plain, plain, plain
+	due := plain
+	tries := plain
+	timeout := plain
+	named := plain
 	due.Due = time.Now().Add(time.Hour).Truncate(time.Second)
-	tries.Tries, timeout.Timeout, named.Kwargs = 4, time.Minute, map[string]any{"urgent": true}
+	tries.Tries = 4
+	timeout.Timeout = time.Minute
+	named.Kwargs = map[string]any{"urgent": true}
 	jobs := map[string]enqueue.Job{"plain": plain, "due": due}
 	if f != celery {
 		jobs["tries"] = tries

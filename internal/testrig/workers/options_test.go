@@ -66,7 +66,9 @@ func TestDueJob(t *testing.T) {
 		r.startWorker()
 		r.awaitIdle()
 		now := time.Now().In(time.FixedZone("", -7*3600))
-		distant, soon, past := r.job("record", "1"), r.job("record", "2"), r.job("record", "3")
+		distant := r.job("record", "1")
+		soon := r.job("record", "2")
+		past := r.job("record", "3")
 		distant.Due, past.Due = now.Add(time.Hour), now.Add(-time.Hour)
 		// Late in a second, so that a time that is rounded down makes the job run early.
 		soon.Due = now.Truncate(time.Second).Add(2950 * time.Millisecond)

@@ -8,7 +8,11 @@ import (
 )
 
 // usePriority makes the later jobs of both clients have that priority.
-func (r *rig) usePriority(priority int) { r.settings.Priority, r.ours, r.theirs = priority, nil, nil }
+func (r *rig) usePriority(priority int) {
+	r.settings.Priority = priority
+	r.ours = nil
+	r.theirs = nil
+}
 
 func TestPriority(t *testing.T) {
 	each(t, []*framework{celery, bullmq}, func(t *testing.T, r *rig) { r.checkPriorities(3, 9) })

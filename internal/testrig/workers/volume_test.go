@@ -48,7 +48,9 @@ func newLoad(t *testing.T, in installation, server *testserver.Redis) *load {
 	require.GreaterOrEqual(t, *volumeCuts, 2, "-cuts")
 	require.Greater(t, *volumeJobs, 10**volumeCuts, "-jobs")
 	l := &load{rig: newRig(t, in, server)}
-	l.settings.Volume, l.settings.RemoveOnComplete, l.settings.Concurrency = true, true, 2
+	l.settings.Volume = true
+	l.settings.RemoveOnComplete = true
+	l.settings.Concurrency = 2
 	return l
 }
 

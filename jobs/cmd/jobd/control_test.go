@@ -88,7 +88,9 @@ func TestSecretsAndCertificatesMayHaveAByteOrderMark(t *testing.T) {
 			require.NoError(t, err)
 			return apiTokenFile(t, encode(string(b)))
 		}
-		secret, crt, key := apiTokenFile(t, encode(apiToken+"\r\n")), marked(cert.CertFile), marked(cert.KeyFile)
+		secret := apiTokenFile(t, encode(apiToken+"\r\n"))
+		crt := marked(cert.CertFile)
+		key := marked(cert.KeyFile)
 		node, _, err := (&flags{failover: time.Second, secret: secret, cert: crt, key: key, ca: crt}).options(std{})
 		require.NoError(t, err)
 		require.Equal(t, apiToken, textfile.Secret(node.Secret))

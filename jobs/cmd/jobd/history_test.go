@@ -52,7 +52,9 @@ var jobModel = porcupine.Model{
 	},
 	Init: func() any { return "" },
 	Step: func(state, input, output any) (bool, any) {
-		payload, q, a := state.(string), input.(request), output.(answer)
+		payload := state.(string)
+		q := input.(request)
+		a := output.(answer)
 		switch {
 		case q.payload == "":
 			return a.payload == payload, payload

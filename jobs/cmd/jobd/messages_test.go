@@ -12,7 +12,9 @@ import (
 )
 
 func TestCommonMistakesAreExplainedOnce(t *testing.T) {
-	dir, cert, addr := t.TempDir(), testserver.NewCertificate(t), testserver.FreeAddr(t)
+	dir := t.TempDir()
+	cert := testserver.NewCertificate(t)
+	addr := testserver.FreeAddr(t)
 	missing := filepath.Join(dir, "missing")
 	backup := filepath.Join(missing, "jobs.backup")
 	for want, args := range map[string][]string{

@@ -45,7 +45,9 @@ func TestRenewedCertificateAndCA(t *testing.T) {
 	t.Parallel()
 	old, renewed := testserver.NewCertificate(t), testserver.NewCertificate(t)
 	addrs := testserver.FreeAddrs(t, 4)
-	peers, api, files := addrs[:3], addrs[3], []string{"--tls-cert", old.CertFile, "--tls-key", old.KeyFile}
+	peers := addrs[:3]
+	api := addrs[3]
+	files := []string{"--tls-cert", old.CertFile, "--tls-key", old.KeyFile}
 	url := "jobds://" + strings.Join(peers, ",") + "?tls-ca=" + old.CertFile
 	nodes := map[string]daemon{}
 	for i, addr := range peers {

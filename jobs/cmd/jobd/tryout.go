@@ -94,7 +94,8 @@ func runLocalCluster(ctx context.Context, f *flags, s std) error {
 			}
 		})
 	}
-	if wg.Wait(); ctx.Err() != nil {
+	wg.Wait()
+	if ctx.Err() != nil {
 		return nil
 	}
 	err = errors.New("no node is left")

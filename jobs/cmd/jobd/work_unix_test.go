@@ -138,7 +138,9 @@ func TestWorkerQueuesExitCodesAndHiddenArguments(t *testing.T) {
 	j := runToEnd(t, c, job)
 	require.Equal(t, wire.Failed, j.State)
 	require.Equal(t, 1, j.Runs)
-	job.ID, job.Queue, job.Payload = "retried", "q,r", []byte("1")
+	job.ID = "retried"
+	job.Queue = "q,r"
+	job.Payload = []byte("1")
 	require.Equal(t, 2, runToEnd(t, c, job).Runs)
 }
 

@@ -19,7 +19,9 @@ func TestBenchMeasuresEveryKindOfTarget(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	b := testserver.StartBeanstalkd(t)
-	stream, list, tube := "redis://"+s.Addr()+"?stream=s", "redis://"+s.Addr()+"?list=l", "beanstalk://"+b.Addr()+"/t"
+	stream := "redis://" + s.Addr() + "?stream=s"
+	list := "redis://" + s.Addr() + "?list=l"
+	tube := "beanstalk://" + b.Addr() + "/t"
 	for name, args := range map[string][]string{
 		"stream":          {stream},
 		"stream with ids": {stream, "--with-ids"},

@@ -63,7 +63,9 @@ acknowledged them. The engine replays those commands. The demo fails if it repla
 			w.options.Format = submit.FormatNDJSON
 			in, out := io.Pipe()
 			go func() { _ = out.CloseWithError(writeJobs(out, files, jobs)) }() // writeJobs also returns if the run closes the pipe's read end
-			w.in, w.jobs, w.verify = in, int64(jobs), true
+			w.in = in
+			w.jobs = int64(jobs)
+			w.verify = true
 			if cuts > 0 {
 				w.target.WrapListener = spreadCuts(cuts, jobs, files)
 			}

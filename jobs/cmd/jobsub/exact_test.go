@@ -197,7 +197,8 @@ func (b *saboteur) run(link *relay.Relay, args []string) {
 	b.Lock()
 	defer b.Unlock()
 	b.victim = nil
-	if b.setFull(false); b.rnd.IntN(3) == 0 {
+	b.setFull(false)
+	if b.rnd.IntN(3) == 0 {
 		b.failOver()
 	}
 	b.server.Int("EVAL", drainScript, "0")
@@ -217,7 +218,8 @@ func TestKilledRunsResumeExactlyAmongFaults(t *testing.T) {
 				l.SetFilter(relay.Replies, b.filter(false))
 			}})
 			var letters strings.Builder
-			for letters.WriteByte('n'); letters.Len() < 2500; {
+			letters.WriteByte('n')
+			for letters.Len() < 2500 {
 				letters.WriteString(strings.Repeat(string("nnnnnni|"[b.rnd.IntN(8)]), 1+b.rnd.IntN(60)))
 			}
 			dir, kind := t.TempDir(), []string{"list", "stream"}[seed/2%2]

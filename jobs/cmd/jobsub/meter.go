@@ -52,7 +52,9 @@ func (m *meter) Flush(ctx context.Context) {
 func (s *stamp) Done(t *submit.Ticket, err error) {
 	s.m.latency.add(time.Since(s.at))
 	done := s.done
-	s.own, t.Carrier, s.done = t.Carrier, s, nil
+	s.own = t.Carrier
+	t.Carrier = s
+	s.done = nil
 	done.Done(t, err)
 }
 

@@ -105,7 +105,9 @@ func (w *work) planOf(ctx context.Context, wrong error) (p planned, err error) {
 			return p, err
 		}
 	}
-	w.options.Corrupt, w.options.Rate, w.options.MaxBacklog = w.corrupt, 0, nil
+	w.options.Corrupt = w.corrupt
+	w.options.Rate = 0
+	w.options.MaxBacklog = nil
 	seen := w.watch()
 	r, err := submit.New(w.options)
 	if err != nil {

@@ -33,10 +33,14 @@ func newProgress(w *work, r *submit.Run, in *counted) *progress {
 		return p
 	}
 	v := view{r: r, gauge: newGauge(w, r, in)}
-	every, show, end := lineEvery, func() { fmt.Fprintln(w.err, v.line()) }, func() {}
+	every := lineEvery
+	show := func() { fmt.Fprintln(w.err, v.line()) }
+	end := func() {}
 	if f, ok := w.err.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
 		b := v.newBar(f)
-		every, show, end = barEvery, func() { v.draw(b) }, func() { v.draw(b); fmt.Fprintln(f) }
+		every = barEvery
+		show = func() { v.draw(b) }
+		end = func() { v.draw(b); fmt.Fprintln(f) }
 	}
 	p.wg.Go(func() {
 		tick := time.NewTicker(every)

@@ -11,7 +11,9 @@ import (
 // Regression test: --report truncated its file at startup, even if that file was the input.
 func TestReportDoesNotOverwriteInputOrStateFile(t *testing.T) {
 	dir := t.TempDir()
-	input, state, link := filepath.Join(dir, "in"), filepath.Join(dir, "state"), filepath.Join(dir, "link")
+	input := filepath.Join(dir, "in")
+	state := filepath.Join(dir, "state")
+	link := filepath.Join(dir, "link")
 	for _, name := range []string{input, state} {
 		require.NoError(t, os.WriteFile(name, []byte("keep\n"), 0o600))
 	}
@@ -31,7 +33,9 @@ func TestReportDoesNotOverwriteInputOrStateFile(t *testing.T) {
 // too.
 func TestReportDoesNotOverwriteNewStateFile(t *testing.T) {
 	dir := t.TempDir()
-	input, state, link := filepath.Join(dir, "in"), filepath.Join(dir, "state"), filepath.Join(dir, "link")
+	input := filepath.Join(dir, "in")
+	state := filepath.Join(dir, "state")
+	link := filepath.Join(dir, "link")
 	require.NoError(t, os.WriteFile(input, []byte("a\n"), 0o600))
 	require.NoError(t, os.Symlink(state, link))
 	submit := []string{"submit", "--quiet", "--to", "beanstalk://127.0.0.1:1/t", "--max-outage", "1ms", "--resume", state}

@@ -138,7 +138,10 @@ func (w *work) prepare(c *cobra.Command, f *submitFlags, args []string) (err err
 	if w.resume == "" && c.Flags().Changed("resume") {
 		bad("--resume is empty: want the name of a file")
 	}
-	o.MaxLine, o.FromLine, o.Queue, o.Strict = f.maxLine, f.fromLine, f.queue, f.strict
+	o.MaxLine = f.maxLine
+	o.FromLine = f.fromLine
+	o.Queue = f.queue
+	o.Strict = f.strict
 	var name string
 	if w.in, name, w.bytes, err = open(w.std.in, args); err != nil {
 		faults = append(faults, err)

@@ -164,7 +164,9 @@ func (w *work) attempt(parent context.Context, wrong error) (end runResult) {
 	end.account, end.err = r.Run(ctx, submit.Decode(in), t)
 	bar.stop()
 	end.interrupted = errors.Is(end.err, submit.ErrInterrupted)
-	end.parts, end.accounts, end.reasons = t.Parts(), r.Parts(), r.Reasons()
+	end.parts = t.Parts()
+	end.accounts = r.Parts()
+	end.reasons = r.Reasons()
 	end.engine, end.left = t.Engine(), r.Remainder()
 	if w.verify && ctx.Err() == nil {
 		end.verdict, end.verifyErr = verify(ctx, t, w.options.Ledger)
@@ -172,7 +174,9 @@ func (w *work) attempt(parent context.Context, wrong error) (end runResult) {
 	if waiter, ok := t.(target.Waiter); ok && w.wait && ctx.Err() == nil {
 		end.err = errors.Join(end.err, w.includeEarlier(ctx, t))
 		ends, err := waiter.Wait(ctx)
-		end.ends, end.err, end.interrupted = ends, errors.Join(end.err, err), ctx.Err() != nil
+		end.ends = ends
+		end.err = errors.Join(end.err, err)
+		end.interrupted = ctx.Err() != nil
 	}
 	return end
 }

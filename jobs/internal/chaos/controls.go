@@ -87,7 +87,8 @@ func (c *controls) work(_, stopping context.Context) error {
 				return nil, jobs.Snooze(200 * time.Millisecond)
 			case handedBack:
 				stop()
-				if <-ctx.Done(); !errors.Is(context.Cause(ctx), jobs.ErrStopped) { // the lease was lost first
+				<-ctx.Done()
+				if !errors.Is(context.Cause(ctx), jobs.ErrStopped) { // the lease was lost first
 					return nil, jobs.Snooze(0)
 				}
 				return nil, ctx.Err()
@@ -129,7 +130,9 @@ func (c *controls) poll(ctx, stopping context.Context) error {
 	if !jobdtest.Sleep(stopping, 500*time.Millisecond) || !c.oneTry.Load() { // wait for the upgrade, since earlier versions starve the child job
 		return nil
 	}
-	client, left, child := c.cluster.Client, 0, ""
+	client := c.cluster.Client
+	left := 0
+	child := ""
 	for range 3 {
 		q := c.newRequest(pollingQueue, smallPayload)
 		if err := c.submit(ctx, client, q); err == nil {
@@ -203,7 +206,8 @@ func (c *controls) endReplacement(ctx context.Context, id string, generation int
 	go func() {
 		j, err := client.Wait(ctx, id)
 		if err == nil {
-			if c.ledger.sawGeneration(id, generation, j.Index); j.State != want {
+			c.ledger.sawGeneration(id, generation, j.Index)
+			if j.State != want {
 				err = fmt.Errorf("it is %s, want %s", j.State, want)
 			}
 		}

@@ -98,7 +98,9 @@ func (r *run) staleMajority(ctx context.Context, f fault) error {
 	// supersedes the leader's log.
 	nodes := append(jobdtest.Without(r.targets(ctx, f), leader), leader)
 	minority := (len(nodes) - 1) / 2
-	stale, wiped, intact := nodes[:minority], nodes[minority], nodes[minority+1:]
+	stale := nodes[:minority]
+	wiped := nodes[minority]
+	intact := nodes[minority+1:]
 	r.log.Printf("%s: stale=%v wiped=%s intact=%v", f.name, stale, wiped, intact)
 	kill(stale)
 	if err := r.load.submitBatch(ctx, backlogQueue, 20, smallPayload); err != nil {

@@ -20,7 +20,9 @@ func (r *run) partition(ctx context.Context, f fault) error {
 // partitionOneWay stalls one direction of the traffic between a node and its peers. At random,
 // direction refers either to the data flow or to the side that dialed the connection.
 func (r *run) partitionOneWay(ctx context.Context, f fault) error {
-	n, inbound, bytes := r.targets(ctx, f)[0], f.either(), f.either()
+	n := r.targets(ctx, f)[0]
+	inbound := f.either()
+	bytes := f.either()
 	r.log.Printf("%s: %s inbound=%t bytes=%t", f.name, n, inbound, bytes)
 	return r.hold(ctx, f, f.either(), func(flow jobdtest.Flow) bool {
 		if !flow.Peer {

@@ -62,7 +62,9 @@ type ledger struct {
 
 func newLedger() *ledger {
 	l := &ledger{}
-	l.mu.jobs, l.mu.tokens, l.mu.lastToken = map[string]*entry{}, map[uint64]string{}, map[string]uint64{}
+	l.mu.jobs = map[string]*entry{}
+	l.mu.tokens = map[uint64]string{}
+	l.mu.lastToken = map[string]uint64{}
 	l.mu.violations = map[violation]map[string]string{}
 	l.mu.uses, l.mu.starts = map[use]int{}, map[uint64]time.Time{}
 	return l

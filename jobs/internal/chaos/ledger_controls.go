@@ -36,7 +36,8 @@ func (l *ledger) ranLimited(j *wire.Record) (end use) {
 	case len(e.runs) == 1 && (digit == '1' || digit == '6'):
 		end = handedBack
 	}
-	if l.ranLocked(j, end != completed); !j.Started.IsZero() { // Started is set only once the cluster is upgraded
+	l.ranLocked(j, end != completed)
+	if !j.Started.IsZero() { // Started is set only once the cluster is upgraded
 		l.mu.uses[end]++
 		l.mu.starts[j.Token] = j.Started
 	}

@@ -43,7 +43,9 @@ func (a *Authority) Renew() error {
 	if err != nil {
 		return err
 	}
-	a.mu.previous, a.mu.current, a.mu.next = a.mu.current, a.mu.next, next
+	a.mu.previous = a.mu.current
+	a.mu.current = a.mu.next
+	a.mu.next = next
 	trusted := slices.Concat(a.mu.previous.CertPEM, a.mu.current.CertPEM, a.mu.next.CertPEM)
 	// The certificate and key share a file, because a node that started with a mismatched pair
 	// would exit.

@@ -36,7 +36,9 @@ func upgradeFrom(t *testing.T, commit string, before func(*fixture)) *fixture {
 	build := func(command string) string {
 		return built(t, func() (string, error) { return BuildRelease(binaryDir, commit, command) })
 	}
-	release, jobsub, f := build("jobd"), build("jobsub"), newFixture(t, 3)
+	release := build("jobd")
+	jobsub := build("jobsub")
+	f := newFixture(t, 3)
 	for _, n := range f.Nodes {
 		n.Binary = release
 	}

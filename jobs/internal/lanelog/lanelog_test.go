@@ -82,7 +82,9 @@ func TestVerdictsAreExactAtEveryPoint(t *testing.T) {
 			journal = append(journal, Entry{Fields: fields})
 			return nil
 		})
-		series, lanes, appended := log.NewSeries("a, b"), map[string]lanetrace.Record{}, map[int64]bool{}
+		series := log.NewSeries("a, b")
+		lanes := map[string]lanetrace.Record{}
+		appended := map[int64]bool{}
 		kill := func() {
 			jobs := replay(t, journal)
 			for i, v := range Decide(jobs, lanes) {
@@ -98,7 +100,8 @@ func TestVerdictsAreExactAtEveryPoint(t *testing.T) {
 			for len(queue) < 6 {
 				for range 8 {
 					line += 1 + int64(rnd.IntN(3)/2)
-					if series.Plan(line); rnd.IntN(8) > 0 {
+					series.Plan(line)
+					if rnd.IntN(8) > 0 {
 						queue = append(queue, line)
 					}
 				}
@@ -113,7 +116,8 @@ func TestVerdictsAreExactAtEveryPoint(t *testing.T) {
 					lanes[key] = lanetrace.Record{}
 				}
 				require.NoError(t, series.Sending(key, number))
-				if kill(); rnd.IntN(8) > 0 { // otherwise the batch moves to a new lane
+				kill()
+				if rnd.IntN(8) > 0 { // otherwise the batch moves to a new lane
 					break
 				}
 			}

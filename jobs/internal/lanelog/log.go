@@ -127,7 +127,9 @@ func (s *Series) Sending(key string, before int64) error {
 			fields = append(fields, fmt.Sprintf("%s,a,%s,%s,%d,%d", s.id, url.QueryEscape(s.target), url.QueryEscape(key), before+int64(i), j.line))
 		}
 	}
-	s.key, s.next, s.excluded = key, before+int64(len(s.batch))+1, nil
+	s.key = key
+	s.next = before + int64(len(s.batch)) + 1
+	s.excluded = nil
 	if fields == nil {
 		return nil
 	}

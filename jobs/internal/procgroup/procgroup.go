@@ -37,7 +37,10 @@ func (c Command) Run(ctx context.Context) ([]byte, error) {
 		return nil, err
 	}
 	cmd := exec.Command(c.Args[0], c.Args[1:]...)
-	cmd.Env, cmd.Stdin, cmd.Stdout, cmd.Stderr = c.Env, p.childIn, p.childOut, p.childOut
+	cmd.Env = c.Env
+	cmd.Stdin = p.childIn
+	cmd.Stdout = p.childOut
+	cmd.Stderr = p.childOut
 	err = c.supervise(ctx, cmd, p)
 	return p.finish(), err
 }

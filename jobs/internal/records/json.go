@@ -96,7 +96,8 @@ func (a *array) scanValue() error {
 		}
 		block := a.block()
 		n, done := a.scanBlock(block, &at)
-		if a.take(block[:n]); done {
+		a.take(block[:n])
+		if done {
 			return nil
 		}
 		if a.size > a.max {

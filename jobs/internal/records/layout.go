@@ -102,7 +102,10 @@ func (o *TableOptions) detectLayout(in io.Reader) (io.Reader, []sampleRow, error
 		anySplit = anySplit || count(sample, isSplit) > 1
 		switch {
 		case n > top, n == top && d == '\t' && (n > 0 || o.PreferTab):
-			top, best, o.Delimiter, rival = n, sample, d, 0
+			top = n
+			best = sample
+			o.Delimiter = d
+			rival = 0
 		case n == top && n > 0 && o.Delimiter != '\t':
 			rival = d
 		}

@@ -67,7 +67,10 @@ func (r *rows) skipTo(line int64) (err error) {
 func (r *rows) next() error {
 	for {
 		r.reset()
-		r.line, r.fields, r.err, r.spans = r.lines+1, r.fields[:0], nil, r.spans[:0]
+		r.line = r.lines + 1
+		r.fields = r.fields[:0]
+		r.err = nil
+		r.spans = r.spans[:0]
 		r.mix(uint64(r.line))
 		var err error
 		for more := true; more; {
@@ -97,7 +100,10 @@ func (r *rows) scanField() (more bool, err error) {
 		quote  // just after a quote in a quoted field
 		closed // in spaces after the closing quote
 	)
-	start, firstLine, state, end := len(r.buf), r.lines, leading, 0
+	start := len(r.buf)
+	firstLine := r.lines
+	state := leading
+	end := 0
 	var inside span
 	var previous byte
 	for {

@@ -94,7 +94,9 @@ func (t *Template) addString(value string, place tokens.Pointer) error {
 		case strings.TrimSpace(s.column) == "":
 			return errors.New("the name of the column is missing")
 		case s.convert == nil:
-			s.before, t.tail, rest = t.tail, nil, after
+			s.before = t.tail
+			t.tail = nil
+			rest = after
 			t.slots = append(t.slots, s)
 		case !s.whole:
 			return notWhole(s.column)

@@ -155,6 +155,8 @@ func (s *Store) Reset(cluster string, seed Seed) error {
 func (s *Store) writeSeed(id Identity, seed Seed) error {
 	alone := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(id.Node), Address: raft.ServerAddress(seed.Addr)}}}
 	return s.install(newMeta(seed.Index, seed.Term, alone, seed.Index), seed.State, func(m *manifest, log *bounds) {
-		m.Identity, m.Values[termKey], *log = id, encodeUint(seed.Term), bounds{}
+		m.Identity = id
+		m.Values[termKey] = encodeUint(seed.Term)
+		*log = bounds{}
 	})
 }

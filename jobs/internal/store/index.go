@@ -75,7 +75,10 @@ func (x *entryIndex) narrow(to bounds) {
 	x.Lock()
 	defer x.Unlock()
 	if kept := x.withinLocked(to); len(kept) < len(x.entries) {
-		x.first, x.entries, x.evicted, x.cached = to.First, slices.Clone(kept), 0, 0
+		x.first = to.First
+		x.entries = slices.Clone(kept)
+		x.evicted = 0
+		x.cached = 0
 		for _, e := range kept {
 			x.cached += len(e.data)
 		}

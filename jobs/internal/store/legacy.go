@@ -118,7 +118,9 @@ func (d *legacy) describeFormat1(l label) error {
 	}
 	m := &d.manifest
 	m.Identity = Identity{Cluster: l.Cluster, Node: l.Node, Admitted: newest.ID != ""} // only members are sent a snapshot
-	m.Entries, m.Snapshot, m.Values = d.countEntries(), newest.ID, map[string][]byte{}
+	m.Entries = d.countEntries()
+	m.Snapshot = newest.ID
+	m.Values = map[string][]byte{}
 	return d.values.ForEach(func(k, v []byte) error {
 		if !bytes.Equal(k, manifestKey) {
 			m.Values[string(k)] = bytes.Clone(v)
@@ -162,7 +164,9 @@ func (d *legacy) eachEntry(f func(*raft.Log) error) error {
 	msgpack.TimeNotBuiltin = true
 	next, count := d.meta.Index+1, 0
 	err := d.entries.ForEach(func(key, value []byte) error {
-		index, l, summed := decodeUint(key), new(raft.Log), hasSum(value)
+		index := decodeUint(key)
+		l := new(raft.Log)
+		summed := hasSum(value)
 		if index > next {
 			return fmt.Errorf("entries %d to %d are in neither the log nor a snapshot", next, index-1)
 		}

@@ -43,7 +43,9 @@ func verifyPages(name string, pageSize int) error {
 			return fmt.Errorf("meta page %d fails its checksum", id)
 		}
 		if tx := native.Uint64(meta[48:]); tx >= newest {
-			root, pages, newest = native.Uint64(meta[16:]), native.Uint64(meta[40:]), tx
+			root = native.Uint64(meta[16:])
+			pages = native.Uint64(meta[40:])
+			newest = tx
 		}
 	}
 	file, err := f.Stat()
@@ -95,9 +97,13 @@ func (w pageWalk) elements(id uint64, page, low, high []byte) error {
 	for i := count - 1; i >= 0; i-- { // go backward, so that each key is the upper bound for the previous one
 		e := page[headerSize+i*elementSize:]
 		field := func(n int) uint64 { return uint64(native.Uint32(e[4*n:])) }
-		offset, keySize, valueSize := field(0), field(1), uint64(0)
+		offset := field(0)
+		keySize := field(1)
+		valueSize := uint64(0)
 		if kind == leafPage {
-			offset, keySize, valueSize = field(1), field(2), field(3)
+			offset = field(1)
+			keySize = field(2)
+			valueSize = field(3)
 		}
 		if keySize == 0 || offset+keySize+valueSize > uint64(len(e)) {
 			return malformed(id)

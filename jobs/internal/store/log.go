@@ -124,7 +124,9 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 		}
 	}
 	for rest := logs; len(rest) > 0; {
-		h, n, size := s.writer.head, 0, 0
+		h := s.writer.head
+		n := 0
+		size := 0
 		if h.Log.First == 0 {
 			h.Log.First = next
 		}

@@ -124,7 +124,8 @@ func (r *replica) sink(index, term uint64) raft.SnapshotSink {
 func (r *replica) checkpoint() error {
 	c := r.state.Snapshot()
 	err := r.Save(r.sink(r.index, 2), c, r.lineage)
-	if c.Release(); err != nil {
+	c.Release()
+	if err != nil {
 		return err
 	}
 	if err := r.DeleteRange(0, r.index); err != nil {

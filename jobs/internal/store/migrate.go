@@ -61,7 +61,9 @@ func (s *Store) copyLegacy(old *legacy) error {
 	err = old.eachEntry(func(l *raft.Log) (err error) {
 		batch, size = append(batch, l), size+len(l.Data)
 		if size >= memTableSize {
-			err, batch, size = s.StoreLogs(batch), nil, 0
+			err = s.StoreLogs(batch)
+			batch = nil
+			size = 0
 		}
 		return err
 	})

@@ -41,7 +41,8 @@ func legacyDir(t *testing.T, format int) string {
 		msgpack.TimeNotBuiltin = true
 		for index := uint64(4); index <= 13; index++ {
 			var value []byte
-			if codec.NewEncoderBytes(&value, msgpack).MustEncode(entryAt(index)); format == 2 {
+			codec.NewEncoderBytes(&value, msgpack).MustEncode(entryAt(index))
+			if format == 2 {
 				value = appendSum(value)
 			}
 			require.NoError(t, entries.Put(encodeUint(index), value))

@@ -42,7 +42,8 @@ func powerCuts(disk *vfs.MemFS, seed, n int, acked *atomic.Uint64, to *[]outage)
 // error. It stores the last acknowledged index in acked.
 func (r *replica) work(acked *atomic.Uint64) (err error) {
 	for step := 0; step < 12 && err == nil; step++ {
-		switch acked.Store(r.index); step {
+		acked.Store(r.index)
+		switch step {
 		case 3, 9:
 			err = r.checkpoint()
 		case 6:

@@ -37,7 +37,9 @@ func liveSpans(c *queue.Snapshot) []liveSpan {
 
 func appendSpan(all []liveSpan, p liveSpan) []liveSpan {
 	if n := len(all) - 1; n >= 0 && all[n].segment == p.segment && all[n].first <= p.first && p.first <= all[n].end {
-		all[n].end, all[n].values, all[n].bytes = max(all[n].end, p.end), all[n].values+p.values, all[n].bytes+p.bytes
+		all[n].end = max(all[n].end, p.end)
+		all[n].values = all[n].values + p.values
+		all[n].bytes = all[n].bytes + p.bytes
 		return all
 	}
 	return append(all, p)
@@ -117,7 +119,9 @@ type horizon struct {
 // everything that a pin covers, and does nothing if nothing has changed since the last call.
 func (s *Store) Reclaim() error {
 	s.snapshot.Lock()
-	m, live, previous := s.manifest.Load(), s.snapshot.live, s.snapshot.reclaimed
+	m := s.manifest.Load()
+	live := s.snapshot.live
+	previous := s.snapshot.reclaimed
 	h := horizon{m.Snapshot.ID, m.Snapshot.Index + 1, s.pins.end()}
 	if first := s.log.bounds().First; first != 0 {
 		h.index = min(h.index, first)

@@ -80,7 +80,10 @@ func (s *Store) Repack(ctx context.Context, limit int64) (*Moves, error) {
 	}
 	defer s.imports.Unlock()
 	s.snapshot.Lock()
-	m, live, h, taken := s.manifest.Load(), s.snapshot.live, s.snapshot.reclaimed, s.snapshot.state == nil
+	m := s.manifest.Load()
+	live := s.snapshot.live
+	h := s.snapshot.reclaimed
+	taken := s.snapshot.state == nil
 	s.snapshot.Unlock()
 	if !taken || h == s.imports.checked || h.snapshot != m.Snapshot.ID || h.pinned != 0 || s.imports.end(m) <= uint64(m.Imported) {
 		return nil, nil

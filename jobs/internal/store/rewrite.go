@@ -38,7 +38,8 @@ func (s *Store) beginRewrite(i pebble.BlobFileRewriteInfo) {
 // endRewrite is called when a blob file rewrite finishes. It handles the rewrite's error, which
 // Pebble does not report as a background error.
 func (s *Store) endRewrite(i pebble.BlobFileRewriteInfo) {
-	if s.rewrite.Store(nil); i.Err != nil {
+	s.rewrite.Store(nil)
+	if i.Err != nil {
 		s.backgroundError(i.Err)
 	}
 }

@@ -95,7 +95,9 @@ func (s *Store) install(meta raft.SnapshotMeta, state *queue.State, also func(*m
 // saveLocked writes a snapshot file and records it in the manifest. The callback argument can add
 // further changes to the same commit. That commit syncs the imported payloads too.
 func (s *Store) saveLocked(meta raft.SnapshotMeta, c *queue.Snapshot, also func(*manifest, *bounds)) error {
-	old, name, sum := s.Snapshot(), filepath.Join(snapshotDir, meta.ID), xxhash.New()
+	old := s.Snapshot()
+	name := filepath.Join(snapshotDir, meta.ID)
+	sum := xxhash.New()
 	if err := s.Err(); err != nil || compareMeta(meta, old) < 0 {
 		return cmp.Or(err, errSuperseded)
 	}

@@ -51,7 +51,8 @@ func damageEachFile(t *testing.T, dir string) {
 			default: // flip a bit near the start of a page, in bbolt's header or element table
 				b[at/4096*4096+at%4096%96] ^= 1 << rnd.IntN(8)
 			}
-			if require.NoError(t, os.RemoveAll(name)); round > 0 {
+			require.NoError(t, os.RemoveAll(name))
+			if round > 0 {
 				require.NoError(t, os.WriteFile(name, b, 0o600))
 			}
 			before := files(t, dir)

@@ -69,7 +69,9 @@ func (c *Call) Release() {
 	if cap(c.text) <= maxKept {
 		clear(c.args)
 		clear(c.kwargs)
-		c.Job, c.args, c.source = framework.Job{}, c.args[:0], bytes.Buffer{}
+		c.Job = framework.Job{}
+		c.args = c.args[:0]
+		c.source = bytes.Buffer{}
 		calls.Put(c)
 	}
 }

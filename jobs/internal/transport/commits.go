@@ -71,7 +71,8 @@ func (t *Transport) RecentCommit() uint64 {
 	c := &t.commits
 	c.Lock()
 	defer c.Unlock()
-	if c.expireLocked(); len(c.samples) == 0 {
+	c.expireLocked()
+	if len(c.samples) == 0 {
 		return 0
 	}
 	return c.samples[0].index

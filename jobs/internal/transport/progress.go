@@ -73,7 +73,9 @@ func (p *Progress) answered(sent time.Time, match, last uint64) {
 	}
 	p.Match = max(p.Match, match)
 	if p.Match >= p.goal {
-		p.Current, p.goal, p.goalTime = p.goalTime, last, time.Now()
+		p.Current = p.goalTime
+		p.goal = last
+		p.goalTime = time.Now()
 	}
 }
 

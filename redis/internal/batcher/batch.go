@@ -119,7 +119,9 @@ func (b *Batch) Seal(maxJobs int) (Content, bool) {
 
 // content moves the jobs that were not withdrawn together, and returns them. Call it once.
 func (b *Batch) content() Content {
-	c, body, start := Content{Jobs: b.live}, b.body[:0], 0
+	c := Content{Jobs: b.live}
+	body := b.body[:0]
+	start := 0
 	for i, j := range b.jobs {
 		if _, gone := b.position(i); !gone {
 			c.Words += j.words

@@ -24,7 +24,8 @@ func (q *Queue) Drain(ctx context.Context) (r fdengine.Report, err error) {
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.cancel(); q.jobsLocked() > 0 {
+	q.cancel()
+	if q.jobsLocked() > 0 {
 		err = ctx.Err()
 	}
 	return fdengine.Report{

@@ -51,7 +51,9 @@ func (b *Batch) joinedContent() (all Content) {
 	body := (*b.joinedBody)[:0]
 	for part := range b.parts() {
 		c := part.content()
-		body, all.Jobs, all.Words = append(body, c.Body...), all.Jobs+c.Jobs, all.Words+c.Words
+		body = append(body, c.Body...)
+		all.Jobs = all.Jobs + c.Jobs
+		all.Words = all.Words + c.Words
 	}
 	*b.joinedBody, all.Body = body, unsafe.String(unsafe.SliceData(body), len(body))
 	return all

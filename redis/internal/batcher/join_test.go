@@ -45,7 +45,9 @@ func (j *joiner) Send(_ context.Context, _ int, b *Batch) Result {
 		for range width {
 			job, _ = words.Text()
 		}
-		total, j.order, j.want[job] = total+width, append(j.order, job), fmt.Sprint("", errRefused)
+		total = total + width
+		j.order = append(j.order, job)
+		j.want[job] = fmt.Sprint("", errRefused)
 		if i >= r.Added {
 			continue
 		}

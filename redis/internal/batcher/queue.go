@@ -157,7 +157,8 @@ func (q *Queue) awaitRoomLocked(ctx context.Context, size int) (err error) {
 			err = ctx.Err()
 		}
 	}
-	for q.mu.Lock(); err == nil && !q.fitsLocked(size); q.mu.Lock() {
+	q.mu.Lock()
+	for err == nil && !q.fitsLocked(size) {
 		q.mu.Unlock()
 		select {
 		case <-q.room:
@@ -166,6 +167,7 @@ func (q *Queue) awaitRoomLocked(ctx context.Context, size int) (err error) {
 		case <-ctx.Done():
 			err = ctx.Err()
 		}
+		q.mu.Lock()
 	}
 	q.mu.blocked--
 	// A callback cannot wait, so it goes ahead of blocked callers if its job fits.

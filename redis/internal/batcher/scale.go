@@ -38,7 +38,10 @@ type scale struct {
 // exceeds it.
 func (s *scale) measure(roundTrip time.Duration, now time.Time, fewest int) (excess, shortest time.Duration) {
 	if now.Sub(s.began) > scaleWindow {
-		s.began, s.before, s.shortest, s.wanted = now, s.shortest, roundTrip, fewest
+		s.began = now
+		s.before = s.shortest
+		s.shortest = roundTrip
+		s.wanted = fewest
 	}
 	s.shortest = min(s.shortest, roundTrip)
 	shortest = min(s.shortest, cmp.Or(s.before, s.shortest))

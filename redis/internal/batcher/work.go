@@ -98,9 +98,13 @@ func shift(list *[]*Batch) (first *Batch) {
 	switch all := *list; len(all) {
 	case 0:
 	case 1: // the last element: truncate the list, so that its array is reused
-		first, all[0], *list = all[0], nil, all[:0]
+		first = all[0]
+		all[0] = nil
+		*list = all[:0]
 	default:
-		first, all[0], *list = all[0], nil, all[1:]
+		first = all[0]
+		all[0] = nil
+		*list = all[1:]
 	}
 	return first
 }

@@ -192,7 +192,9 @@ func (s *Cache) Invalidate(r resp.Reader) {
 }
 
 func (s *Cache) clearLocked() {
-	s.mu.replies, s.mu.keys, s.mu.bytes = map[string]*Reply{}, map[string]*cachedKey{}, 0
+	s.mu.replies = map[string]*Reply{}
+	s.mu.keys = map[string]*cachedKey{}
+	s.mu.bytes = 0
 }
 
 // Track empties the cache and makes conn, which may be nil, the tracking connection.

@@ -8,7 +8,9 @@ import (
 )
 
 func TestWrittenInvalidatesAffectedReplies(t *testing.T) {
-	a, b, both := []string{"GET a"}, []string{"GET b"}, []string{"GET a", "GET b"}
+	a := []string{"GET a"}
+	b := []string{"GET b"}
+	both := []string{"GET a", "GET b"}
 	for requests, want := range map[string]struct {
 		left   []string
 		opaque bool

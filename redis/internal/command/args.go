@@ -78,7 +78,9 @@ func (a *Args) AddPayload(size int, l Payload) {
 	// Assign the fields one by one: copying the whole struct l just after it was written stalls the
 	// CPU.
 	last := &more.Payloads[len(more.Payloads)-1]
-	last.At, last.String, last.Bytes = len(a.Enc)-2, l.String, l.Bytes
+	last.At = len(a.Enc) - 2
+	last.String = l.String
+	last.Bytes = l.Bytes
 }
 
 // Inline copies the arguments that are kept by reference into a.Enc. There must be some.

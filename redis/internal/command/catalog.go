@@ -65,7 +65,8 @@ func (c *Catalog) Put(name string, old, d *Description) bool {
 	if next[name] != nil && next[name] != old {
 		return false
 	}
-	if delete(next, name); len(next) >= maxCatalog {
+	delete(next, name)
+	if len(next) >= maxCatalog {
 		maps.DeleteFunc(next, func(_ string, d *Description) bool { return d.Entry == nil })
 		maps.DeleteFunc(next, func(string, *Description) bool { return len(next) >= maxCatalog })
 	}
@@ -99,7 +100,9 @@ func learnedEntry(info *Info) *Entry {
 		return e
 	}
 	e := *builtin
-	e.Known, e.Plain, e.Cacheable = false, false, false
+	e.Known = false
+	e.Plain = false
+	e.Cacheable = false
 	if e.variant != nil {
 		e.variant = new(*e.variant)
 		e.variant.Known, e.variant.Plain = false, false

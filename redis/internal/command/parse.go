@@ -95,7 +95,9 @@ func (p *parser) keySpec(raw []byte) (s KeySpec, ok bool) {
 	case "range":
 		s.Last, s.Limit = p.number(f["lastkey"]), p.number(f["limit"])
 	case "keynum":
-		s.Counted, s.Count, s.First = true, p.number(f["keynumidx"]), p.number(f["firstkey"])
+		s.Counted = true
+		s.Count = p.number(f["keynumidx"])
+		s.First = p.number(f["firstkey"])
 	default:
 		return s, false
 	}
@@ -141,7 +143,8 @@ func (p *parser) text(raw []byte) string {
 func (p *parser) number(raw []byte) int {
 	r := resp.NewReader(raw)
 	n, err := r.Int()
-	if p.fail(err); n < math.MinInt16 || n > math.MaxInt16 {
+	p.fail(err)
+	if n < math.MinInt16 || n > math.MaxInt16 {
 		p.fail(errMalformed)
 	}
 	return int(n)

@@ -53,7 +53,10 @@ type Types interface {
 
 // At returns the configuration for a fixed address, whatever the role of its server.
 func (c Config) At(addr string) Config {
-	c.Pool.Addr, c.Pool.Find, c.Verify, c.Handshake.CheckMember = addr, nil, nil, nil
+	c.Pool.Addr = addr
+	c.Pool.Find = nil
+	c.Verify = nil
+	c.Handshake.CheckMember = nil
 	return c
 }
 
@@ -66,7 +69,9 @@ func (c Config) PoolOptions(questions ...Step) pool.Options {
 	h, o := c.Handshake, c.Pool
 	h.Peer, h.Steps = cmp.Or(h.Peer, new(Peer)), slices.Concat(questions, h.Steps, c.Verify)
 	h.keeper = c.Login
-	o.Handshake, o.TLSFor, o.Size = h.Run, c.TLSFor, 2
+	o.Handshake = h.Run
+	o.TLSFor = c.TLSFor
+	o.Size = 2
 	return o
 }
 

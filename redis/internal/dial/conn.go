@@ -89,7 +89,9 @@ func (r *Request) DecodeReply(reply fdengine.Reply) error {
 
 // RoundTrip runs fdengine.Exchange on this connection. To interrupt it, close the connection.
 func (w *Conn) RoundTrip(r *Request, o fdengine.ExchangeOptions) (fdengine.Fate, error) {
-	o.Protocol, o.OnPush, o.MaxFrame = w, w.Pushed, w.Limit
+	o.Protocol = w
+	o.OnPush = w.Pushed
+	o.MaxFrame = w.Limit
 	if err := w.ClearDeadlines(); err != nil {
 		w.lease.MarkBroken()
 		return fdengine.NotSent, err

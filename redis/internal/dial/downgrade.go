@@ -77,7 +77,8 @@ func (p *Peer) report(addr string, known *traits) {
 	if missing != "" || known.unfenced {
 		p.downgrades.Add(1)
 	}
-	if p.unfenced.Store(known.unfenced); known.unfenced && missing == "" {
+	p.unfenced.Store(known.unfenced)
+	if known.unfenced && missing == "" {
 		p.logUnfenced(addr)
 	}
 	if known.bare {

@@ -166,7 +166,9 @@ func (h Handshake) runSteps(w *Conn, d *pool.Dial, known *traits) (served bool, 
 		if err != nil {
 			return served, err
 		}
-		known.unanswered, known.bare, known.hangUps = false, false, 0
+		known.unanswered = false
+		known.bare = false
+		known.hangUps = 0
 		if err := known.exchange(w, identify); err != nil {
 			return false, identifyError{err, identify[0].Name}
 		}

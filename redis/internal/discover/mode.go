@@ -78,7 +78,9 @@ func askMode(ctx context.Context, c dial.Config, addr string) (a Mode) {
 		if refusal := c.Handshake.Types.ReplyOf(err); refusal != nil && refusal.Code == "BUSY" {
 			// A script is blocking the server. Retry with a handshake that only logs in, so that
 			// the user can still connect and send SCRIPT KILL.
-			c.Handshake.LoginOnly, c.Handshake.Name, c.Handshake.Peer = true, "", new(dial.Peer)
+			c.Handshake.LoginOnly = true
+			c.Handshake.Name = ""
+			c.Handshake.Peer = new(dial.Peer)
 		}
 		pause = c.Backoff.Pause(failures)
 	}

@@ -10,7 +10,9 @@ import (
 
 func TestModesReturnsMostFrequentAnswer(t *testing.T) {
 	const grace, limit = time.Second, time.Minute
-	node, single, halted := hello("mode", "cluster"), hello("mode", "standalone"), replies{"*": ""}
+	node := hello("mode", "cluster")
+	single := hello("mode", "standalone")
+	halted := replies{"*": ""}
 	busy := replies{"HELLO 3": "+OK\r\n", "HELLO": single["HELLO"], "*": "-BUSY script\r\n"}
 	for name, tc := range map[string]struct {
 		servers   []replies

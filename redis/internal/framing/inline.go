@@ -60,7 +60,9 @@ func split(line []byte) (words [][]byte, err error) {
 		if len(line) == 0 {
 			return words, nil
 		}
-		word, quote, i := []byte{}, byte(0), 0
+		word := []byte{}
+		quote := byte(0)
+		i := 0
 		for ; i < len(line) && (quote != 0 || strings.IndexByte(spaces, line[i]) < 0); i++ {
 			switch b := line[i]; {
 			case quote == 0 && (b == '"' || b == '\''):

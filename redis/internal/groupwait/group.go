@@ -101,7 +101,8 @@ func (g *Group) holdLocked(ctx context.Context, deadline time.Time) error {
 	case <-expiry.C:
 	case <-ctx.Done():
 	}
-	if g.mu.Lock(); g.mu.opened != opened {
+	g.mu.Lock()
+	if g.mu.opened != opened {
 		return nil
 	}
 	g.mu.held--
@@ -121,13 +122,18 @@ func (t *Turn) End(wait time.Duration) {
 // Join or sends a WAIT, if either is due.
 func (g *Group) advance(change func()) {
 	g.mu.Lock()
-	if change(); g.mu.waits < g.mu.depth && g.mu.held > 0 {
+	change()
+	if g.mu.waits < g.mu.depth && g.mu.held > 0 {
 		close(g.mu.opened)
-		g.mu.members, g.mu.held, g.mu.opened = g.mu.members+g.mu.held, 0, nil
+		g.mu.members = g.mu.members + g.mu.held
+		g.mu.held = 0
+		g.mu.opened = nil
 	}
 	timeout := g.dueLocked()
 	if timeout > 0 {
-		g.mu.waits, g.mu.wanted, g.mu.timeout = g.mu.waits+1, 0, timeout
+		g.mu.waits = g.mu.waits + 1
+		g.mu.wanted = 0
+		g.mu.timeout = timeout
 	}
 	g.mu.Unlock()
 	if timeout > 0 {
@@ -240,7 +246,10 @@ func (g *Group) Ended(answered bool) {
 func (g *Group) Reset() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.mu.depth, g.mu.link, g.mu.changedAt, g.mu.shortfall = 1, 0, time.Now(), nil
+	g.mu.depth = 1
+	g.mu.link = 0
+	g.mu.changedAt = time.Now()
+	g.mu.shortfall = nil
 	g.settleLocked(ErrDisconnected)
 }
 

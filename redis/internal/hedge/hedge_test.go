@@ -32,7 +32,9 @@ func TestCallsStartWhenDueUnlessStopped(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var timer Timer
-				start, calls, got := time.Now(), make([]Call, len(tc.due)), make(times, len(tc.due))
+				start := time.Now()
+				calls := make([]Call, len(tc.due))
+				got := make(times, len(tc.due))
 				for i, due := range tc.due {
 					calls[i].Start = func(*Attempt) { got[i] += time.Since(start) }
 					timer.Watch(&calls[i], start.Add(due))

@@ -63,7 +63,9 @@ func withShards(t *testing.T, o fdengine.Options, fault func(*scripted.ServerCon
 			server.Serve(l)
 			leaser := scripted.NewLeaser(func(ctx context.Context) (net.Conn, error) { return network.Dial(ctx, "", "server") })
 			defer leaser.Close()
-			o.Protocol, o.Leaser, o.Rerouter = scripted.NewProtocol, leaser, redirectTo{s, 1 - i}
+			o.Protocol = scripted.NewProtocol
+			o.Leaser = leaser
+			o.Rerouter = redirectTo{s, 1 - i}
 			s.engines[i], err = fdengine.New(o)
 			require.NoError(t, err)
 			defer func() { _ = s.engines[i].Close(); <-s.engines[i].Done() }()

@@ -71,7 +71,8 @@ func (r *recovery) review() {
 			}
 		case !r.mayHaveRun(m):
 		case !r.repeatable(m):
-			if ran.add(m); !m.pending {
+			ran.add(m)
+			if !m.pending {
 				finished.add(m)
 			}
 		case ran.conflicts(m):
@@ -149,7 +150,8 @@ func (r *recovery) plan() (members []*member) {
 		if planned[engine] == nil {
 			planned[engine] = r.footprints()
 		}
-		if planned[engine].add(m); m.record.NeedsRoom {
+		planned[engine].add(m)
+		if m.record.NeedsRoom {
 			room--
 		}
 		m.engine, members = engine, append(members, m)

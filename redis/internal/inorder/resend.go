@@ -99,7 +99,9 @@ func (r *recovery) outcomeOf(m *member) retry.Outcome {
 	if !ok && m.refused && fdengine.FateOf(m.err) == fdengine.Answered {
 		r.outage = nil
 	}
-	m.refused, m.lost, m.record.Gated = ok && ret.Refused, ok && !ret.Refused && ret.Sent == carry.Whole, true
+	m.refused = ok && ret.Refused
+	m.lost = ok && !ret.Refused && ret.Sent == carry.Whole
+	m.record.Gated = true
 	m.record.NeedsRoom = ok && ret.Held == nil
 	if !ok {
 		if m.err != nil && r.Source.Left(m.engine, m.err) {
@@ -113,7 +115,9 @@ func (r *recovery) outcomeOf(m *member) retry.Outcome {
 		}
 		return retry.Final(m.err)
 	}
-	m.err, m.record.History, m.record.Held = ret.Err, ret.History, ret.Held
+	m.err = ret.Err
+	m.record.History = ret.History
+	m.record.Held = ret.Held
 	o := retry.Outcome{Err: ret.Err, Remedy: retry.Again, Sent: ret.Sent}
 	if ret.Refused {
 		if errors.Is(ret.Err, fdengine.ErrUnavailable) {

@@ -50,11 +50,17 @@ func admits(pattern, prefix string) bool {
 func inClass(p string, c byte) (matches bool, rest string) {
 	p, negated := strings.CutPrefix(p, "^")
 	for p != "" && p[0] != ']' {
-		low, high, n := p[0], p[0], 1
+		low := p[0]
+		high := p[0]
+		n := 1
 		if p[0] == '\\' && len(p) > 1 {
-			low, high, n = p[1], p[1], 2
+			low = p[1]
+			high = p[1]
+			n = 2
 		} else if len(p) > 2 && p[1] == '-' {
-			low, high, n = min(p[0], p[2]), max(p[0], p[2]), 3
+			low = min(p[0], p[2])
+			high = max(p[0], p[2])
+			n = 3
 		}
 		matches, p = matches || low <= c && c <= high, p[n:]
 	}

@@ -143,7 +143,11 @@ func TestOverheadBoundsEveryForm(t *testing.T) {
 	const wait = len("*4\r\n$7\r\nWAITAOF\r\n$1\r\n1\r\n$19\r\n9223372036854775807\r\n$6\r\n120000\r\n")
 	for _, key := range []string{"k", strings.Repeat("k", 10000)} {
 		for _, r := range []Request{{Verb: XAdd, First: "MAXLEN"}, {Verb: RPush}, {Verb: RPush, Fast: true}} {
-			r.Key, r.Lane, r.Number, r.Jobs, r.Words = key, New(key, strings.Repeat("R", 64), time.Time{}).Name, 1<<63, MaxJobs, MaxBytes
+			r.Key = key
+			r.Lane = New(key, strings.Repeat("R", 64), time.Time{}).Name
+			r.Number = 1 << 63
+			r.Jobs = MaxJobs
+			r.Words = MaxBytes
 			require.LessOrEqual(t, len(r.AppendTail(r.AppendHead(nil)))+wait, Overhead(key))
 		}
 		for _, number := range []uint64{Probe, 1 << 63} {

@@ -211,7 +211,9 @@ func (k *Keeper) Run(ctx context.Context) {
 // adopt changes the server's connections to the token of r. If it does not do so yet, it returns when
 // to call it again, and otherwise the zero time.
 func (k *Keeper) adopt(ctx context.Context, r *result) (again time.Time) {
-	old, t, failed := k.current().token, r.token, k.failedChecks()
+	old := k.current().token
+	t := r.token
+	failed := k.failedChecks()
 	if old == nil || old.equal(t) || k.forgetIfUnconnected() {
 		k.setFailedChecks(failedChecks{})
 		return time.Time{}
@@ -288,7 +290,9 @@ func (k *Keeper) AfterChange(loggedIn time.Time, f func()) (stop func() bool) {
 // BlockUntil returns the time by which a blocking command on conn should end, so that conn can be
 // renewed. It returns the zero time if no renewal is expected.
 func (k *Keeper) BlockUntil(conn *pool.Conn) time.Time {
-	current, r, now := k.current(), k.source.last.Load(), time.Now()
+	current := k.current()
+	r := k.source.last.Load()
+	now := time.Now()
 	until, spared := r.spares(current.token)
 	switch failedSince := k.failedChecks().since; {
 	case !conn.Created().After(current.began):

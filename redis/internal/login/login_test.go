@@ -417,7 +417,8 @@ func TestDialFetchesATokenThatExpiredUnattended(t *testing.T) {
 			ctx, stop := context.WithCancel(t.Context())
 			defer stop()
 			go NewKeeper(source, r).Run(ctx)
-			if synctest.Wait(); !attended {
+			synctest.Wait()
+			if !attended {
 				stop()
 			}
 			time.Sleep(2 * time.Second)

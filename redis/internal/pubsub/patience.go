@@ -24,7 +24,8 @@ func (p *Patience) Begin() time.Duration {
 	if p.lagging {
 		return 0
 	}
-	if p.update(); p.debt >= maxDebt {
+	p.update()
+	if p.debt >= maxDebt {
 		return 0
 	}
 	p.waiters++

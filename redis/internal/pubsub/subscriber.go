@@ -179,7 +179,10 @@ func (s *subscriber) listen() (err error) {
 // begin queues a resubscribe for each confirmed topic on a new connection, ahead of the waiting
 // requests.
 func (s *subscriber) begin(stream *dial.Conn) {
-	s.stream, s.lastFrame, s.early, s.established = stream, time.Now(), nil, true
+	s.stream = stream
+	s.lastFrame = time.Now()
+	s.early = nil
+	s.established = true
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var again []*request
@@ -212,7 +215,9 @@ func (s *subscriber) complete() {
 func (s *subscriber) end(why error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.mu.conn, s.mu.sent, s.mu.lost = nil, 0, time.Now()
+	s.mu.conn = nil
+	s.mu.sent = 0
+	s.mu.lost = time.Now()
 	s.pruneLocked()
 	if s.gap.From.IsZero() {
 		s.gap = Missed{From: s.lastFrame, Cause: why}
@@ -278,7 +283,9 @@ func (s *subscriber) write() error {
 
 // restartTimeout makes ReadTimeout count from now.
 func (s *subscriber) restartTimeout(now time.Time) {
-	s.since, s.arrived, s.extended = now, len(s.stream.Unread), false
+	s.since = now
+	s.arrived = len(s.stream.Unread)
+	s.extended = false
 }
 
 // extendTimeout reports whether to keep waiting although ReadTimeout, which is limit, has expired.

@@ -112,7 +112,9 @@ func Decide(r Record, o Outcome, now time.Time) (Record, Decision) {
 		return r, r.end(o)
 	}
 	next := r
-	next.Charged, next.Maybe, next.Discarded = replay.Charged, replay.Maybe, r.Discarded || o.Discarded
+	next.Charged = replay.Charged
+	next.Maybe = replay.Maybe
+	next.Discarded = r.Discarded || o.Discarded
 	switch {
 	case r.Expired(now):
 		return next, next.interrupt(o.Err, fdengine.ErrTimeout, context.DeadlineExceeded)
@@ -125,7 +127,9 @@ func Decide(r Record, o Outcome, now time.Time) (Record, Decision) {
 		return next, Decision{Action: Resend}
 	}
 	if o.Served {
-		next.Since, next.pauses, next.redirects = now, 0, 0
+		next.Since = now
+		next.pauses = 0
+		next.redirects = 0
 	} else if next.Since.IsZero() {
 		next.Since = now
 	}

@@ -100,7 +100,10 @@ func (r *Record) step() {
 func (r *Record) For(s fdengine.Spec) Record {
 	r.Start()
 	one := r.policy.Begin(s)
-	one.Began, one.GaveUp, one.Gated, one.continued = r.Began, r.GaveUp, r.Gated, true
+	one.Began = r.Began
+	one.GaveUp = r.GaveUp
+	one.Gated = r.Gated
+	one.continued = true
 	return one
 }
 
@@ -151,7 +154,8 @@ func (r *Record) Submission() attempt.State {
 // started yet, ctx usually stays unchanged, because the engine reads the same limits from the command.
 func (r *Record) attach(ctx context.Context) context.Context {
 	first := !r.continued
-	if r.step(); !first || r.Accepted != nil {
+	r.step()
+	if !first || r.Accepted != nil {
 		ctx = &attempt.Context{Context: ctx, State: r.Submission()}
 	}
 	r.Gated = true
@@ -167,7 +171,9 @@ func (r *Record) Do(ctx context.Context, e *fdengine.Engine, cmd fdengine.Comman
 // is the start of that send, if the call has a timeout. It returns the same error as [Record.Do]
 // would have.
 func (r *Record) Adopt(began time.Time, err error) error {
-	r.Began, r.Gated, r.continued = began, true, true
+	r.Began = began
+	r.Gated = true
+	r.continued = true
 	return r.count(err)
 }
 
@@ -196,7 +202,8 @@ func (r *Record) Submit(ctx context.Context, e *fdengine.Engine, cmd fdengine.Co
 
 // DoAuxiliary sends an auxiliary command, such as PING, within the limits of the call.
 func (r *Record) DoAuxiliary(ctx context.Context, e *fdengine.Engine, cmd fdengine.Command) error {
-	if r.step(); r.Timeout > 0 || r.FailsFast() {
+	r.step()
+	if r.Timeout > 0 || r.FailsFast() {
 		ctx = &attempt.Context{Context: ctx, State: attempt.State{Began: r.Began, Timeout: r.Timeout, FailFast: r.FailsFast()}}
 	}
 	return e.Do(ctx, cmd)

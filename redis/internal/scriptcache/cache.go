@@ -87,7 +87,9 @@ func (c *Cache) All() (all []*Script) {
 func (c *Cache) Clear() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.mu.byDigest, c.mu.bySource, c.mu.bytes = nil, nil, 0
+	c.mu.byDigest = nil
+	c.mu.bySource = nil
+	c.mu.bytes = 0
 	c.mu.order.Init()
 }
 

@@ -64,7 +64,11 @@ func NewConsumer(group Group, name string, batch int, ttr time.Duration) *Consum
 
 // Reset forgets the entries of a group that no longer exists.
 func (c *Consumer) Reset() {
-	c.current, c.ahead, c.last, c.gap.before, c.scan.pass = nil, nil, noID, "", pass{}
+	c.current = nil
+	c.ahead = nil
+	c.last = noID
+	c.gap.before = ""
+	c.scan.pass = pass{}
 }
 
 // Next does one unit of work toward a delivery, such as a read or a claim. It returns nil if it
@@ -103,7 +107,9 @@ func (c *Consumer) choose(ctx context.Context) error {
 	case len(c.ahead) == 0:
 		return c.prefetch(ctx)
 	}
-	c.current, c.ahead, c.scan.yield = &c.ahead[0], c.ahead[1:], false
+	c.current = &c.ahead[0]
+	c.ahead = c.ahead[1:]
+	c.scan.yield = false
 	return nil
 }
 
@@ -157,7 +163,9 @@ func (c *Consumer) prefetch(ctx context.Context) error {
 	if len(entries) > 0 && !above(entries[0].ID, c.highest) {
 		next := &epoch{from: entries[0].ID}
 		c.epoch.next.Store(next)
-		c.epoch, c.last, c.highest = next, noID, noID
+		c.epoch = next
+		c.last = noID
+		c.highest = noID
 	} else if len(entries) > 0 && c.inDoubt {
 		c.gap.after, c.gap.before = c.last, entries[0].ID
 	}

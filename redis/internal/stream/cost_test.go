@@ -45,7 +45,8 @@ func (m metered) begin(name string) func() {
 func (m metered) Read(ctx context.Context, count int, block time.Duration) ([]Entry, error) {
 	end := m.begin("XREADGROUP")
 	entries, err := m.view.Read(ctx, count, 0)
-	if end(); entries == nil {
+	end()
+	if entries == nil {
 		time.Sleep(block)
 	}
 	return entries, err

@@ -94,7 +94,8 @@ func callOnce(hook *func()) {
 }
 
 func (v *view) Claim(ctx context.Context, c Claim) (entries []Entry, _ error) {
-	if callOnce(&v.beforeClaim); ctx.Err() != nil {
+	callOnce(&v.beforeClaim)
+	if ctx.Err() != nil {
 		return nil, failure.Canceled(ctx, carry.NotSent)
 	}
 	defer callOnce(&v.afterClaim)
@@ -140,7 +141,8 @@ func (m *model) join(t *testing.T, name string, batch int) worker {
 func (w worker) reserve() *Reservation {
 	for range 1000 {
 		r, err := w.c.Next(w.t.Context())
-		if require.NoError(w.t, err); r != nil {
+		require.NoError(w.t, err)
+		if r != nil {
 			return r
 		}
 	}

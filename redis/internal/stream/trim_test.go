@@ -36,7 +36,9 @@ func TestTrimIsRememberedAfterACanceledTouch(t *testing.T) {
 		w := (&model{length: 1}).join(t, "a", 1)
 		r := w.reserve()
 		ctx, cancel := context.WithCancel(t.Context())
-		w.trimmed, w.loseClaim, w.afterClaim = 1, true, cancel
+		w.trimmed = 1
+		w.loseClaim = true
+		w.afterClaim = cancel
 		_, err := r.Touch(ctx)
 		require.Error(t, err)
 		held, err := r.Touch(t.Context())

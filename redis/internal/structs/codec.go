@@ -121,7 +121,8 @@ func enumNames(t reflect.Type, f *form, last int) map[string]reflect.Value {
 			break
 		}
 		name, ok := f.try(p)
-		if delete(names, name); ok && !seen[name] && n < 256 {
+		delete(names, name)
+		if ok && !seen[name] && n < 256 {
 			names[name] = p.Elem()
 		}
 		seen[name] = true
@@ -237,7 +238,9 @@ func (c *codec) decodeForms(v reflect.Value, text string) error {
 	if len(c.read) > 1 && !exact && (err != nil || !printable(text) || c.wasPlain && isText || c.write != nil && !c.writesText(p)) {
 		other, otherExact, otherErr := c.read[1].guess(c.t, text)
 		if otherExact || err != nil && otherErr == nil && (c.read[1].marshal == nil || c.added != nil) {
-			p, exact, err = other, otherExact, nil
+			p = other
+			exact = otherExact
+			err = nil
 		}
 	}
 	if c.wasPlain && isText && !exact && (err != nil || !c.varies(p)) {

@@ -69,7 +69,9 @@ func appendFields(fields []field, path []reflect.Type, index []int, prefix strin
 	for i := 0; i < t.NumField() && err == nil; i++ {
 		f, at := t.Field(i), append(slices.Clip(index), i)
 		tag := strings.Split(f.Tag.Get("redis"), ",")
-		name, options, inner := tag[0], tag[1:], f.Type
+		name := tag[0]
+		options := tag[1:]
+		inner := f.Type
 		if inner.Kind() == reflect.Pointer {
 			inner = inner.Elem()
 		}

@@ -197,7 +197,9 @@ func randomStruct(r *rand.Rand, prefix string, old map[string]string) (v reflect
 		if len(prefix) < 4 && r.IntN(6) == 0 {
 			var innerOld bool
 			value, innerOld = randomStruct(r, prefix+name, old)
-			tag, pointers, allOld = name+",inline", min(pointers, 1), allOld && innerOld
+			tag = name + ",inline"
+			pointers = min(pointers, 1)
+			allOld = allOld && innerOld
 		} else {
 			generated, stored := fieldValues[r.IntN(len(fieldValues))](r)
 			old[prefix+name] = textOf(stored)
@@ -269,7 +271,8 @@ func TestStoredFormsOfFields(t *testing.T) {
 	} {
 		typ := reflect.StructOf([]reflect.StructField{{Name: "F", Type: reflect.TypeOf(c.value), Tag: `redis:"f"`}})
 		v := reflect.New(typ).Elem()
-		if v.Field(0).Set(reflect.ValueOf(c.value)); c.value == any(at) {
+		v.Field(0).Set(reflect.ValueOf(c.value))
+		if c.value == any(at) {
 			v.Field(0).Set(reflect.ValueOf(at.In(time.FixedZone("LMT", 3208)))) // RFC 3339 cannot express this offset
 		}
 		hash, err := storedHash(v.Interface())

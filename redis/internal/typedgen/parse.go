@@ -42,7 +42,11 @@ func parse(rows string, resultTypes map[string]string) (methods []method, err er
 		if f == nil || command.Table[f[5]] == nil || resultTypes[f[3]] == "" {
 			return nil, fmt.Errorf("bad syntax, unknown command or unknown decoder: %s", line)
 		}
-		name, params, decoder, flags, arguments := f[1], f[2], f[3], f[4], f[6]
+		name := f[1]
+		params := f[2]
+		decoder := f[3]
+		flags := f[4]
+		arguments := f[6]
 		add := func(suffix, value, doc string) {
 			m := method{name: name + suffix, params: valueType.ReplaceAllString(params, value), doc: doc, command: f[5], decoder: decoder}
 			if resultTypes[decoder+suffix] != "" {
@@ -81,7 +85,9 @@ func encode(arg string, types map[string]string, suffix string) (calls string) {
 	if f == nil {
 		return fmt.Sprintf(".str(%q)", arg)
 	}
-	counted, name, ifEmpty := f[1] != "", f[3], f[4]
+	counted := f[1] != ""
+	name := f[3]
+	ifEmpty := f[4]
 	typ := types[name]
 	if ifEmpty == "?" {
 		calls = ".skipEmpty(len(" + name + "))"

@@ -157,7 +157,8 @@ func (r *run) consumer(ctx context.Context, number int) {
 		}
 		workers.Wait()
 		r.witness.end(func(h *hold) bool { return h.consumer == name })
-		if stop(rng.IntN(2) == 0); rng.IntN(2) == 0 {
+		stop(rng.IntN(2) == 0)
+		if rng.IntN(2) == 0 {
 			name = fmt.Sprint("c", number, "-", life)
 		}
 	}

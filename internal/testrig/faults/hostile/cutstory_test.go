@@ -81,7 +81,9 @@ func runPlan(t *testing.T, k kit, p plan) (s *cutResult) {
 	synctest.Test(t, func(t *testing.T) {
 		s = &cutResult{plan: p}
 		w := &server{dialect: k.dialect, read: p.read}
-		frozen, submitted, thaw := make(chan *conn, 1), make(chan struct{}), make(chan struct{})
+		frozen := make(chan *conn, 1)
+		submitted := make(chan struct{})
+		thaw := make(chan struct{})
 		thawed := sync.OnceFunc(func() { close(thaw) })
 		var first atomic.Bool
 		w.greeted = func(c *conn) <-chan struct{} {

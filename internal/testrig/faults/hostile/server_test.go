@@ -86,7 +86,9 @@ func (s *server) serve(l net.Listener) {
 func (c *conn) talk() {
 	defer c.raw.Close()
 	chunk := make([]byte, cmp.Or(c.read, 64<<10))
-	mute, back, turn := false, 0, 0
+	mute := false
+	back := 0
+	turn := 0
 	for at := 0; ; {
 		n, err := c.Read(chunk)
 		c.got = append(c.got, chunk[:n]...)

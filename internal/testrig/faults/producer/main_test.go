@@ -63,7 +63,9 @@ func (d *deployment) schedule() (faults []fault) {
 }
 
 func (d *deployment) run(name string) {
-	t, begun, faults := d.t, time.Now(), d.schedule()
+	t := d.t
+	begun := time.Now()
+	faults := d.schedule()
 	c, err := redis.Open(t.Context(), d.options)
 	require.NoError(t, err)
 	queues := newQueues(t, c, d.replicas, d.roundTrip > 0)

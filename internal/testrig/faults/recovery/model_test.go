@@ -76,7 +76,10 @@ func (m *model) fail(fate fdengine.Fate, class error, code string) bool {
 	if m.maybe && !(m.is(virtual) && !m.cluster && fate == fdengine.Answered) {
 		fate = fdengine.MaybeExecuted
 	}
-	m.failed, m.fate, m.class, m.code = true, fate, class, code
+	m.failed = true
+	m.fate = fate
+	m.class = class
+	m.code = code
 	return false
 }
 
@@ -86,7 +89,8 @@ func (m *model) lasts(d, late time.Duration) { m.atLeast, m.atMost = d, d+late }
 
 // interrupted records that the call fails because of its timeout or cancellation.
 func (m *model) interrupted(fate fdengine.Fate) bool {
-	if m.lasts(limit, 10*time.Millisecond); m.column.cancel {
+	m.lasts(limit, 10*time.Millisecond)
+	if m.column.cancel {
 		return m.fail(fate, context.Canceled, "")
 	}
 	return m.fail(fate, fdengine.ErrTimeout, "")
@@ -191,12 +195,14 @@ func (m *model) refused(f fault) bool {
 	m.more = true
 	if m.column.timeout || m.column.cancel {
 		m.maybe = m.maybe || m.is(deduplicated) && m.column.cancel // PRODUCER.md: canceling the call does not stop its batch
-		if m.interrupted(fdengine.NotSent); retires {
+		m.interrupted(fdengine.NotSent)
+		if retires {
 			m.outage, m.code = true, f.code
 		}
 		return false
 	}
-	if m.lasts(maxOutage, prompt); m.column.second { // one more attempt, after the engine's backoff
+	m.lasts(maxOutage, prompt)
+	if m.column.second { // one more attempt, after the engine's backoff
 		m.more = false
 		m.lasts(0, maxOutage/2)
 	}

@@ -207,7 +207,9 @@ func (s *session) handle(words []string) (reply string, f fault) {
 		if f.code == "NOSCRIPT" { // a server reports NOSCRIPT on execution, not when it queues the command
 			refusal, execute = "", func() string { return "-NOSCRIPT No matching script\r\n" }
 		} else if f.code == "" {
-			s.pending, f, execute = f, fault{}, func() string { return s.runSubjectLocked(words) }
+			s.pending = f
+			f = fault{}
+			execute = func() string { return s.runSubjectLocked(words) }
 		}
 	}
 	switch {
@@ -331,7 +333,9 @@ func (s *session) executeLocked(words []string) string {
 
 // appendBatchLocked simulates the producer's script, which detects a resent batch by its number.
 func (s *session) appendBatchLocked(words []string) string {
-	lane, number, result := words[4], words[5], "ok"
+	lane := words[4]
+	number := words[5]
+	result := "ok"
 	last, known := s.lanes[lane]
 	if !slices.Contains(words, job) {
 		result = ""

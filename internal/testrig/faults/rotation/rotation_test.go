@@ -54,7 +54,9 @@ func run(t *testing.T, tokens *issuer, o redis.Options) {
 	log := new(lockedBuffer)
 	o.Engine.Logger = pool.NewLogger(slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelDebug})))
 	withReplicas, resp2 := o, o
-	withReplicas.ReplicaReads, withReplicas.CacheBytes, resp2.Protocol = true, 1<<20, 2
+	withReplicas.ReplicaReads = true
+	withReplicas.CacheBytes = 1 << 20
+	resp2.Protocol = 2
 	dialer := &vconn.Dialer{Options: o, FindCluster: true}
 	t.Cleanup(func() { _ = dialer.Close() })
 	virtual := redis.Options{Addr: "virtual:6379", DialFunc: dialer.DialContext}

@@ -105,7 +105,11 @@ func (r *rig) stopLoad() {
 
 // forget drops the recorded outcomes, so that the heap check does not count them as client memory.
 func (r *rig) forget() {
-	r.counters, r.cells, r.entries, r.lists, r.jobs = nil, nil, nil, nil, nil
+	r.counters = nil
+	r.cells = nil
+	r.entries = nil
+	r.lists = nil
+	r.jobs = nil
 }
 
 // heapInUse returns the size of the live heap in bytes.

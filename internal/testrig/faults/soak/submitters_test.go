@@ -108,7 +108,8 @@ func (l *load) chain(s *series) {
 		i, token := s.take()
 		cmd := redis.XAdd(s.name, "*", "t", token)
 		err := l.redis.TrySubmit(cmd, outcome(func(err error) {
-			if l.added(s, i, cmd, err); err != nil || !l.running() {
+			l.added(s, i, cmd, err)
+			if err != nil || !l.running() {
 				tell <- err
 				return
 			}

@@ -98,7 +98,9 @@ func (r *rig) judge() (wrongs []error) {
 // Losses within that limit are not violations.
 func (r *rig) judgeJobs() (wrongs []error) {
 	r.t.Helper()
-	by, torn, lost := map[string][]found{}, 0, 0
+	by := map[string][]found{}
+	torn := 0
+	lost := 0
 	for body, ids := range testserver.AskTubes(r.t, r.tubes.Addr()).Jobs("default") {
 		if strings.Trim(body, "\x00") == "" {
 			torn += len(ids)

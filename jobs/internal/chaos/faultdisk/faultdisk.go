@@ -141,7 +141,8 @@ func (f *file) forgetLocked(n int) {
 	if len(f.undo) > 0 {
 		return
 	}
-	if delete(f.d.mu.dirty, f); f.closed {
+	delete(f.d.mu.dirty, f)
+	if f.closed {
 		_ = f.raw.Close()
 	}
 }

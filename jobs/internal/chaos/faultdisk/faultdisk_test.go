@@ -17,7 +17,9 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 func TestOnlySyncedWritesSurvive(t *testing.T) {
 	for _, effect := range []Effect{Fail, PowerCut} {
 		dir := filepath.Join(t.TempDir(), "node")
-		d, name, exited := New(dir).(*disk), dir+".data", false
+		d := New(dir).(*disk)
+		name := dir + ".data"
+		exited := false
 		d.exit = func() { exited = true }
 		order, err := json.Marshal(Order{Effect: effect, Skip: 1})
 		require.NoError(t, err)

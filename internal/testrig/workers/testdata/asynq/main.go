@@ -86,7 +86,9 @@ func startWorker(server asynq.RedisConnOpt) {
 
 // answer uses a new client for each request, because a client registers its queue only once.
 func answer(server asynq.RedisConnOpt, r request) any {
-	client, inspector, queue := asynq.NewClient(server), asynq.NewInspector(server), settings.Queue
+	client := asynq.NewClient(server)
+	inspector := asynq.NewInspector(server)
+	queue := settings.Queue
 	defer client.Close()
 	defer inspector.Close()
 	switch r.Op {
