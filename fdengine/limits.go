@@ -21,7 +21,8 @@ func (l *load) sub(other load) {
 func (e *Engine) fitsLocked(c *call) bool {
 	pending, more := e.mu.pending, c.load()
 	// Returned commands hold up no other caller, except one that would otherwise start pipeline after
-	// pipeline while the server refuses them.
+	// pipeline while the server refuses them: each halt empties the queue, so the queue alone would
+	// never block it.
 	if e.mu.heldLoad.calls > 0 && c.section != nil && c.section.started {
 		pending.add(e.mu.heldLoad)
 	}

@@ -97,7 +97,8 @@ func (f *powerCutter) cutDuring(writes int, do func()) *vfs.MemFS {
 	return f.after
 }
 
-// A node may crash between any two writes of an election, as the candidate or as a voter.
+// A node may crash between any two writes of an election, as the candidate or as a voter. A node that
+// lacks an acknowledged job then stands for election, and must lose.
 func TestAnElectionSurvivesACrashAtEveryWrite(t *testing.T) {
 	for _, candidate := range []string{"b", "c"} {
 		for write, crashed := 1, true; crashed; write++ {

@@ -101,8 +101,7 @@ func coordinated(t *testing.T, nodes []*testserver.Redis) (o redis.Options, repl
 }
 
 // No failover duplicates a job or causes a wrong fate to be reported. No acknowledged job is lost
-// if all replicas confirmed it, or if the failover is coordinated. docs/queues/PRODUCER.md summarizes the
-// printed table.
+// if all replicas confirmed it, or if the failover is coordinated.
 func TestFailovers(t *testing.T) {
 	if !tally.Full() {
 		t.Skip("needs -faults.full")
