@@ -33,7 +33,9 @@ func dialFlaky(context.Context, string, string) (net.Conn, error) { // the serve
 	return client, nil
 }
 
-func main() {
+// Three commands share a write, and the connection drops after the first reply. The engine replays
+// the GET, but not the INCR, which may have run.
+func Example() {
 	conns, _ := pool.New(pool.Options{Addr: "flaky:1", DialFunc: dialFlaky}) // New fails only for invalid options
 	defer conns.Close()
 	e, _ := fdengine.New(fdengine.Options{Leaser: conns, Protocol: func() fdengine.Protocol { return lines{} }})
@@ -42,12 +44,6 @@ func main() {
 	errs := make([]error, len(cmds))
 	e.DoBatch(context.Background(), cmds, errs)
 	fmt.Println("INCR n:", fdengine.FateOf(errs[1]))
-}
-
-// Three commands share a write, and the connection drops after the first reply. The engine replays
-// the GET, but not the INCR, which may have run.
-func Example() {
-	main()
 	// Output:
 	// GET a
 	// GET b

@@ -31,11 +31,12 @@ func documents(t *testing.T) map[string]string {
 	return texts
 }
 
-// bare normalizes code so that a snippet can be compared with its source. It removes indentation
-// and the name of a main or example function.
+// bare normalizes code so that a snippet can be compared with its source. It removes indentation,
+// the name and comment of a main or example function, and the expected output of an example.
 func bare(code string) string {
 	code = regexp.MustCompile(`(?m)^[ \t]+|[ \t]+$`).ReplaceAllString(code, "")
-	return regexp.MustCompile(`(?m)^func (main|Example\w*)\(`).ReplaceAllString(code, "func (")
+	code = regexp.MustCompile(`(?m)^// Output( on an empty server)?:.*\n(//.*\n)*`).ReplaceAllString(code, "")
+	return regexp.MustCompile(`(?m)^(//.*\n)*func (main|Example\w*)\(`).ReplaceAllString(code, "func (")
 }
 
 // Every Go snippet in the documents must occur in an example or test, so that it compiles. So must
