@@ -19,6 +19,8 @@ func Example() {
 	p, _ := enqueue.NewSidekiq(c, enqueue.SidekiqOptions{Queue: "mail"}) // fails only for invalid options
 	id, err := p.Enqueue(ctx, enqueue.Job{Task: "Deliver", Args: []any{42, "welcome"}})
 	log.Println(id, err)
+	// Output on an empty server:
+	// {id} <nil>
 }
 
 func ExampleNewSidekiq() {
@@ -36,6 +38,10 @@ func ExampleNewSidekiq() {
 	defer p.Shutdown(ctx)
 	id, err := p.Enqueue(ctx, enqueue.Job{Task: "Deliver", Args: []any{42, "welcome"}})
 	fmt.Println(id, err)
+	fmt.Println(c.LLen(ctx, "queue:mail")) // the list that Sidekiq reads
+	// Output on an empty server:
+	// {id} <nil>
+	// 1 <nil>
 }
 
 func ExampleNewSidekiq_activeJob() {
@@ -71,6 +77,10 @@ func ExampleNewCelery() {
 	defer p.Shutdown(ctx)
 	id, err := p.Enqueue(ctx, enqueue.Job{Task: "tasks.deliver", Args: []any{42}, Kwargs: map[string]any{"template": "welcome"}})
 	fmt.Println(id, err)
+	fmt.Println(c.LLen(ctx, "mail")) // the list that Celery reads
+	// Output on an empty server:
+	// {id} <nil>
+	// 1 <nil>
 }
 
 func ExampleNewAsynq() {

@@ -11,6 +11,13 @@ import (
 )
 
 func Example_cache() {
+	ctx := context.Background()
+	c, err := redis.New(redis.Options{Addr: "127.0.0.1:6379"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+
 	name, err := c.Get(ctx, "name:1")
 	if errors.Is(err, redis.Nil) {
 		if name, err = fromDatabase(ctx, "1"); err == nil {
@@ -18,6 +25,10 @@ func Example_cache() {
 		}
 	}
 	fmt.Println(name, err)
+	fmt.Println(c.Get(ctx, "name:1")) // now it is cached
+	// Output on an empty server:
+	// Ann <nil>
+	// Ann <nil>
 }
 
 func fromDatabase(context.Context, string) (string, error) { return "Ann", nil }

@@ -38,6 +38,7 @@ func ExampleNew_failover() {
 
 // Sentinels have their own TLS settings and credentials.
 func ExampleNew_sentinelTLS() {
+	ctx := context.Background()
 	pem, err := os.ReadFile("ca.pem")
 	if err != nil {
 		log.Fatal(err)
@@ -63,6 +64,7 @@ func ExampleNew_sentinelTLS() {
 
 // Client-side sharding over independent servers.
 func Example_sharding() {
+	ctx := context.Background()
 	clients := map[string]*redis.Client{}
 	for name, addr := range map[string]string{"a": "redis-a:6379", "b": "redis-b:6379"} {
 		c, err := redis.New(redis.Options{Addr: addr})

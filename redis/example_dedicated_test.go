@@ -99,6 +99,16 @@ func ExampleClient_Watch_double() {
 }
 
 func ExamplePipeline_watch() {
+	ctx := context.Background()
+	c, invalid := redis.New(redis.Options{Addr: "127.0.0.1:6379"})
+	if invalid != nil {
+		log.Fatal(invalid)
+	}
+	defer c.Close()
+	if err := c.Set(ctx, "name:1", "Ann"); err != nil {
+		log.Fatal(err)
+	}
+
 	err := c.Watch(ctx, func(tx *redis.Conn) error {
 		name, err := tx.Get(ctx, "name:1")
 		if err != nil {
@@ -109,6 +119,10 @@ func ExamplePipeline_watch() {
 		return p.Exec(ctx)
 	}, "name:1")
 	fmt.Println(err)
+	fmt.Println(c.Get(ctx, "name:1"))
+	// Output on an empty server:
+	// <nil>
+	// Dr. Ann <nil>
 }
 
 func ExampleClient_Subscribe() {

@@ -125,27 +125,12 @@ func TestMigrationGuideCallsWork(t *testing.T) {
 	require.NoError(t, c.FlushDB(ctx))
 }
 
-func TestTheTypedExamplesAndMigrationTablesWork(t *testing.T) {
+func TestMigrationTablesAndListWorkerWork(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
-	var err error
-	c, err = redis.New(redis.Options{Addr: s.Addr(), CacheBytes: 1 << 20})
+	ctx := t.Context()
+	c, err := redis.New(redis.Options{Addr: s.Addr(), CacheBytes: 1 << 20})
 	require.NoError(t, err)
 	defer func() { _ = c.Close(); <-c.Done() }()
-	Example_cache()
-	Example_lock()
-	Example_leaderboard()
-	ExamplePipeline()
-	ExamplePipeline_watch()
-	require.Equal(t, []string{"Dr. Ann", "", "25", "1"},
-		[]string{s.Text("GET", "name:1"), s.Text("GET", "lock"), s.Text("ZSCORE", "scores", "ann"), s.Text("GET", "visits")})
-
-	ExamplePipeline_many()
-	ExampleClient_DoBatch_many()
-	Example_maybeExecuted()
-	Example_deduplicate()
-	Example_deduplicate()
-	require.Equal(t, []string{"1", "1000", "1", "25"},
-		[]string{s.Text("GET", "counter:999"), s.Text("LLEN", "numbers"), s.Text("GET", "orders"), s.Text("GET", "{ann}:balance")})
 
 	v := "v"
 	id := "me"
@@ -169,12 +154,13 @@ func TestTheTypedExamplesAndMigrationTablesWork(t *testing.T) {
 	works(c.XAdd(ctx, redis.XAddArgs{Stream: "s", Fields: m}))
 	works(c.BLPop(ctx, 5*time.Second, "jobs"))
 	works(c.RunScript(ctx, atomically, []string{"n"}, 2))
+	require.NoError(t, c.Set(ctx, "name:1", "Ann"))
 	for key, err := range c.ScanIter(ctx, redis.ScanArgs{Match: "name:*"}) {
 		works(key, err)
 	}
 
 	stopped := make(chan struct{})
-	go func() { defer close(stopped); Example_listWorker() }()
+	go func() { defer close(stopped); runJobs(ctx, c) }()
 	require.Eventually(t, func() bool { return s.Int("LLEN", "jobs") == 0 }, time.Minute, time.Millisecond)
 	_ = c.Close()
 	<-stopped

@@ -32,6 +32,10 @@ func Example_enqueue() {
 		log.Fatalf("%v (fate: %v)", err, fdengine.FateOf(err)) // NotSent, MaybeExecuted or Answered
 	}
 	log.Println("enqueued once")
+	fmt.Println(c.LRange(context.Background(), "jobs", 0, -1))
+	// Output on an empty server:
+	// enqueued once
+	// [resize cat.jpg] <nil>
 }
 
 // A producer distinguishes a job that was not added from one whose reply was lost.
@@ -55,6 +59,16 @@ func Example_streamProducer() {
 }
 
 func Example_listWorker() {
+	ctx := context.Background()
+	c, err := redis.New(redis.Options{Addr: "127.0.0.1:6379"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+	runJobs(ctx, c)
+}
+
+func runJobs(ctx context.Context, c *redis.Client) {
 	for {
 		job, err := c.BLPop(ctx, redis.Forever, "jobs")
 		if err != nil {

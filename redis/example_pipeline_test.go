@@ -3,7 +3,6 @@ package redis_test
 import (
 	"bufio"
 	"context"
-	"errors"
 	"fmt"
 	"log"
 	"os"
@@ -15,14 +14,30 @@ import (
 )
 
 func ExamplePipeline() {
+	ctx := context.Background()
+	c, err := redis.New(redis.Options{Addr: "127.0.0.1:6379"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+
 	p := c.Pipeline()
 	n := p.Incr("visits")
 	p.Expire("visits", time.Hour)
-	err := p.Exec(ctx)
+	err = p.Exec(ctx)
 	fmt.Println(n.Val(), n.Err(), err)
+	// Output on an empty server:
+	// 1 <nil> <nil>
 }
 
 func ExamplePipeline_many() {
+	ctx := context.Background()
+	c, err := redis.New(redis.Options{Addr: "127.0.0.1:6379"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+
 	p := c.Pipeline()
 	counts := make([]*redis.Result[int64], 1000)
 	for i := range counts {
@@ -32,6 +47,8 @@ func ExamplePipeline_many() {
 		log.Println("first failure:", err)
 	}
 	fmt.Println(counts[999].Val(), counts[999].Err())
+	// Output on an empty server:
+	// 1 <nil>
 }
 
 func ExamplePipeline_Start() {
@@ -82,21 +99,6 @@ func ExamplePipeline_Borrow() {
 	}
 }
 
-func ExamplePipeline_HGetAllStruct() {
-	c, err := redis.New(redis.Options{Addr: "localhost:6379"})
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer c.Close()
-	ctx := context.Background()
-	var ann, bob user
-	p := c.Pipeline()
-	p.HSetStruct("user:1", user{Name: "Ann", Since: time.Now()})
-	p.HGetAllStruct("user:1", &ann)
-	found := p.HGetAllStruct("user:2", &bob)
-	fmt.Println(p.Exec(ctx), ann.Name, errors.Is(found.Err(), redis.Nil))
-}
-
 // Send several commands at once, either as an atomic transaction or as a batch of independent
 // commands.
 func ExampleClient_DoBatch() {
@@ -118,6 +120,13 @@ func ExampleClient_DoBatch() {
 }
 
 func ExampleClient_DoBatch_many() {
+	ctx := context.Background()
+	c, err := redis.New(redis.Options{Addr: "127.0.0.1:6379"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+
 	cmds := make([]*redis.Cmd, 1000)
 	for i := range cmds {
 		cmds[i] = redis.NewCmd("RPUSH", "numbers", i)
@@ -127,6 +136,8 @@ func ExampleClient_DoBatch_many() {
 		log.Println("first failure:", err)
 	}
 	fmt.Println(cmds[999].Int64())
+	// Output on an empty server:
+	// 1000 <nil>
 }
 
 // pushes is a completion callback for many commands.

@@ -12,31 +12,41 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// Several examples share a client and a context.
-var (
-	c   *redis.Client
-	ctx = context.Background()
-)
-
 func Example() {
-	o, err := redis.ParseURL("redis://localhost:6379/0?client_name=jobs")
+	ctx := context.Background()
+	o, err := redis.ParseURL("redis://localhost:6379/0?client_name=shop")
 	if err != nil {
 		log.Fatal(err)
 	}
-	c, err := redis.New(o)
+	c, err := redis.New(o) // share one client among all goroutines
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer c.Close()
-	ctx := context.Background()
-	if err := c.Do(ctx, redis.RPush("jobs", "resize a.jpg")); err != nil {
-		log.Fatal(err) // fdengine.FateOf(err) reports whether the job may have been pushed
+
+	if err := c.SetEx(ctx, "greeting", "hello", time.Minute); err != nil {
+		log.Fatal(err)
 	}
-	text, err := redis.Ask(ctx, c, redis.Get("greeting"), (*redis.Cmd).Text)
-	if errors.Is(err, redis.Nil) {
-		text, err = "there is no greeting", nil
+	greeting, err := c.Get(ctx, "greeting")
+	if err != nil {
+		log.Fatal(err)
 	}
-	fmt.Println(text, err)
+	name, err := c.Get(ctx, "name:1")
+	if errors.Is(err, redis.Nil) { // the key does not exist
+		name = "stranger"
+	} else if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println(greeting, name)
+
+	visits, err := c.Incr(ctx, "visits")
+	if err != nil {
+		log.Fatal(err) // fdengine.FateOf(err) reports whether the visit may have been counted
+	}
+	fmt.Println("visits:", visits)
+	// Output on an empty server:
+	// hello stranger
+	// visits: 1
 }
 
 func Example_quickStart() {
@@ -68,6 +78,8 @@ func ExampleOpen_counter() {
 		log.Fatal(err)
 	}
 	log.Println("visits:", visits)
+	// Output on an empty server:
+	// visits: 1
 }
 
 func ExampleAsk() {
@@ -95,6 +107,21 @@ type user struct {
 	Since time.Time `redis:"since"`
 }
 
+func ExamplePipeline_HGetAllStruct() {
+	c, err := redis.New(redis.Options{Addr: "localhost:6379"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+	ctx := context.Background()
+	var ann, bob user
+	p := c.Pipeline()
+	p.HSetStruct("user:1", user{Name: "Ann", Since: time.Now()})
+	p.HGetAllStruct("user:1", &ann)
+	found := p.HGetAllStruct("user:2", &bob)
+	fmt.Println(p.Exec(ctx), ann.Name, errors.Is(found.Err(), redis.Nil))
+}
+
 // The three ways in which a command that must not run twice can fail.
 func ExampleIncr() {
 	c, err := redis.New(redis.Options{Addr: "127.0.0.1:6379"})
@@ -118,6 +145,13 @@ func ExampleIncr() {
 
 // The fate of an error reports whether the command may have run.
 func Example_maybeExecuted() {
+	ctx := context.Background()
+	c, err := redis.New(redis.Options{Addr: "127.0.0.1:6379"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+
 	n, err := c.Incr(ctx, "orders")
 	switch fate := fdengine.FateOf(err); {
 	case err == nil:
@@ -129,10 +163,19 @@ func Example_maybeExecuted() {
 	default:
 		fmt.Println("error reply:", err)
 	}
+	// Output on an empty server:
+	// order 1
 }
 
 // An idempotency key makes an increment safe to retry for a day.
 func Example_deduplicate() {
+	ctx := context.Background()
+	c, invalid := redis.New(redis.Options{Addr: "127.0.0.1:6379"})
+	if invalid != nil {
+		log.Fatal(invalid)
+	}
+	defer c.Close()
+
 	credit := redis.NewScript(`
 		if redis.call("EXISTS", KEYS[2]) == 0 then
 			redis.call("INCRBY", KEYS[1], ARGV[1])
@@ -141,16 +184,40 @@ func Example_deduplicate() {
 		return 1`).AllowReplay()
 	_, err := c.RunScript(ctx, credit, []string{"{ann}:balance", "{ann}:payment:17"}, 25)
 	fmt.Println(err)
+
+	_, err = c.RunScript(ctx, credit, []string{"{ann}:balance", "{ann}:payment:17"}, 25) // changes nothing
+	fmt.Println(err)
+	fmt.Println(c.Get(ctx, "{ann}:balance"))
+	// Output on an empty server:
+	// <nil>
+	// <nil>
+	// 25 <nil>
 }
 
 func Example_leaderboard() {
+	ctx := context.Background()
+	c, err := redis.New(redis.Options{Addr: "127.0.0.1:6379"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+
 	if _, err := c.ZIncrBy(ctx, "scores", 25, "ann"); err != nil {
 		log.Fatal(err)
 	}
 	fmt.Println(c.ZRevRangeWithScores(ctx, "scores", 0, 9))
+	// Output on an empty server:
+	// [{25 ann}] <nil>
 }
 
 func Example_lock() {
+	ctx := context.Background()
+	c, err := redis.New(redis.Options{Addr: "127.0.0.1:6379"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+
 	unlock := redis.NewScript(`return redis.call("GET", KEYS[1]) == ARGV[1] and redis.call("DEL", KEYS[1])`)
 	token := rand.Text()
 	if ok, err := c.SetNX(ctx, "lock", token, 30*time.Second); !ok {
@@ -159,6 +226,8 @@ func Example_lock() {
 	}
 	defer c.RunScript(ctx, unlock, []string{"lock"}, token)
 	fmt.Println("working")
+	// Output on an empty server:
+	// working
 }
 
 var errBusy = errors.New("another one has the lock")

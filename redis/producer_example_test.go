@@ -10,6 +10,7 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
+// This example needs a server with a replica. Without one, Push waits for ProducerOptions.Timeout.
 func ExampleListProducer() {
 	ctx := context.Background()
 	c, err := redis.New(redis.Options{Addr: "127.0.0.1:6379"})
