@@ -70,12 +70,9 @@ func ExampleOpen_counter() {
 		log.Fatal(err)
 	}
 	defer c.Close()
-	if _, err := c.Incr(ctx, "visits"); err != nil {
-		log.Fatalln("fate:", fdengine.FateOf(err), "error:", err) // "not sent" is safe to repeat, "maybe executed" is not
-	}
-	visits, err := c.Get(ctx, "visits")
+	visits, err := c.Incr(ctx, "visits")
 	if err != nil {
-		log.Fatal(err)
+		log.Fatalln("fate:", fdengine.FateOf(err), "error:", err) // "not sent" is safe to repeat, "maybe executed" is not
 	}
 	log.Println("visits:", visits)
 	// Output on an empty server:
