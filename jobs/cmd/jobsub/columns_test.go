@@ -88,7 +88,7 @@ func TestFirstRowOfIDsIsNotTakenForAHeader(t *testing.T) {
 		"ObjectId(507f1f77bcf86cd799439011)", "user:" + uuidA, uuidA + ".jpg", "sha256:d41d8cd98f00b204e9800998ecf8427e",
 		`"auth0|507f1f77bcf86cd799439011"`, "arn:aws:s3:::bucket/key", "a4:5e:60:c1:0b:ff", "A4-5E-60-C1-0B-FF",
 		"2001:db8::ff", "fe80::/10", "AB1234 XY9876", "FY2024 FY2025", "U0ABEKOLIMA U04F7G2H9JK", "wuyAfpuvy8M dQw4w9WgXcQ",
-		"cus_NffrFeUfNV2Hib cus_Qx81kLmPzA0wYt7hB2", "cus_NffrFeUfNV2Hib pi_3MtwBwLkdIwHu7ix28a3tqPa", "cus_nafrofeufnavib cus_Qx81kLmPzA0wYt7hB2",
+		"cus_NffrFeUfNV2Hib cus_Qx81kLmPzA0wYt7hB2", "cus_NffrFeUfNV2Hib pi_3MtwBwLkdIwHu7ix28a3tqPa", "cus_nafrofeUfnavib cus_Qx81kLmPzA0wYt7hB2",
 	} {
 		table := strings.ReplaceAll(rows, " ", "\n")
 		code, _, errs := dryRun(table)
@@ -128,7 +128,7 @@ func TestNameAboveIDsOfItsLengthIsAHeader(t *testing.T) {
 func TestOnlyLineThatCouldBeAnIDIsReported(t *testing.T) {
 	t.Parallel()
 	for table, warnings := range map[string]int{
-		"cus_NffrFeUfNV2Hib": 1, "cus_NffrFeUfNV2Hib,ann\n\n": 1, "customfield_10010\nx\n": 0,
+		"cus_nafrofeUfnav1b": 1, "name,field_" + uuidA + "\n\n": 1, "customfield_10010\nx\n": 0,
 		"id,email,address_1\n": 0, "customer_identifier\n": 0, "Address line number 2\n": 0,
 	} {
 		code, _, errs := jobsub(table, "submit", "--quiet", "--to", "embedded:", "--format", "csv")
@@ -147,7 +147,7 @@ func TestExistingStateKeepsItsHeader(t *testing.T) {
 		jobs                        int
 	}{
 		{uuidA + "\n" + uuidB + "\n" + uuidC + "\n", "--header-line=1", `{"` + uuidA + `":"` + uuidC + `"}`, "never sent.* file of its own.* repeat every job", 2},
-		{"user:" + uuidA + "\nb\nc\n", "--header-line=1", `{"user:` + uuidA + `":"c"}`, "never sent", 2},
+		{"user:" + uuidA + "\nuser:" + uuidB + "\nuser:" + uuidC + "\n", "--header-line=1", `{"user:` + uuidA + `":"user:` + uuidC + `"}`, "never sent", 2},
 		{titled, "--header-line=1", `{"# export":"` + uuidB + `","today":"b"}`, "", 3},
 		{titled, "--quiet", `{"id":"` + uuidB + `","name":"b"}`, "taking line 2", 2},
 		{"id\n\n" + uuidA + "\n" + uuidB + "\n", "--quiet", `{"id":"` + uuidB + `"}`, "", 2},

@@ -19,23 +19,30 @@ const (
 	withoutIDs           // only numbers, dates, URLs and email addresses are data
 )
 
-// These read-only patterns match a whole cell, except for embeddedID, digitRun, digitThenLetter
-// and nameWord.
+const uuid = `[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}`
+
+// These read-only patterns match a whole cell.
 var (
 	numeric = regexp.MustCompile(`^[-+]?[0-9][-0-9.,:/ ]*$`) // a number, date or time
-	// exported matches a hash, a ULID, a MAC address, an ARN, a timestamp, and the NULL of a database.
-	exported = regexp.MustCompile(`^(?i:(0x|\\x)?[0-9a-f]{16,}|([0-9a-f]{2}[-:]){5,7}[0-9a-f]{2}|([0-9a-f]{4}\.){2}[0-9a-f]{4}|arn(:[^:]*){4}:.+|` +
-		`0[0-9a-hjkmnp-tv-z]{25}|\d{4}-\d\d-\d\d[T ]\d\d:\d\d[-+:.,0-9 ]*(Z|UTC)?)$|^\\N$`)
-	// embeddedID finds a UUID, an ObjectId or a long hash.
-	embeddedID = regexp.MustCompile(`(?i)[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}|[0-9a-f]{24}`)
+	// wholeID matches a UUID, a hash, a ULID, a MAC address and an ARN.
+	wholeID = regexp.MustCompile(`^(?i:\{?` + uuid + `\}?|(0x|\\x)?[0-9a-f]{16,}|0[0-9a-hjkmnp-tv-z]{25}|` +
+		`([0-9a-f]{2}[-:]){5,7}[0-9a-f]{2}|([0-9a-f]{4}\.){2}[0-9a-f]{4}|arn(:[^:]*){4}:.+)$`)
+	timestamp  = regexp.MustCompile(`^(?i:\d{4}-\d\d-\d\d([T ]\d\d:\d\d[-+:.,0-9 ]*(Z|UTC)?)?)$`)
 	prefixedID = regexp.MustCompile(`^([a-z]+_(?:test_|live_)?)([0-9A-Za-z]{14,})$`) // as Stripe's
 	withYear   = regexp.MustCompile(`^\D+(19|20)\d\d\D*$`)
+	shortHex   = regexp.MustCompile(`^[0-9a-fA-F]{7,}$`)
+	token      = regexp.MustCompile(`^[-\w+/=]{10,}$`)
+	lowerWords = regexp.MustCompile(`^[a-z]{3,}(\d{1,3}[a-z]{3,})?$`) // as utf8content
+)
+
+// These read-only patterns match a part of a cell.
+var (
+	embeddedID = regexp.MustCompile(`(?i)` + uuid + `|[0-9a-f]{24}`) // a UUID, an ObjectId or a long hash
 	nameWord   = regexp.MustCompile(`(ID|Id|[-_]id)s?$|(?i:(uid|key|sum|ref|sku|url)s?$|` +
-		`uuid|guid|hash|digest|token|code|name|number|value|user|account|customer|order)`)
-	shortHex        = regexp.MustCompile(`^[0-9a-fA-F]{7,}$`)
-	token           = regexp.MustCompile(`^[-\w+/=]{10,}$`)
+		`uuid|guid|hash|digest|token|code|name|number|value|user|account|customer|order|ident|state)`)
 	digitRun        = regexp.MustCompile(`\d+`)
 	digitThenLetter = regexp.MustCompile(`\d[A-Za-z]`)
+	wordOrNumber    = regexp.MustCompile(`[A-Z]+[a-z]*|[a-z]+|\d+`)
 )
 
 // isData reports whether v is unlikely to be a column name: a number, date, URL or email address.
@@ -45,33 +52,124 @@ func isData(v string) bool {
 	return numeric.MatchString(v) || strings.Contains(v, "://") || isEmail
 }
 
+// isData reports whether v, in a row below the header, is a value of a kind that is seldom a name.
 func (d detection) isData(v string) bool {
 	if isData(v) {
 		return true
 	}
-	return d == withIDs && isID(v)
+	return d == withIDs && holdsID(v)
 }
 
-// isID reports whether v is an id, or another value of an export, whatever stands below it.
-func isID(v string) bool {
+// idForm is the form in which a cell holds an id.
+type idForm uint8
+
+const (
+	noID      idForm = iota
+	bareID           // the cell is an id or an address
+	wrappedID        // the cell has other text too, as in user:UUID or field_UUID
+	timeID           // the cell is a timestamp
+)
+
+func formOf(v string) idForm {
 	address, _, _ := strings.Cut(v, "/")
 	_, err := netip.ParseAddr(address)
 	isIP := err == nil && digitRun.MatchString(address)
-	return isIP || exported.MatchString(v) || embeddedID.MatchString(v)
+	switch {
+	case isIP || wholeID.MatchString(v):
+		return bareID
+	case timestamp.MatchString(v):
+		return timeID
+	case embeddedID.MatchString(v):
+		return wrappedID
+	}
+	return noID
 }
 
-// dataCells returns the cells of a header that look like data, by themselves or because they resemble
-// most values below them.
+func holdsID(v string) bool { return formOf(v) != noID }
+
+// evidence is the strength of the signs that a row is data, or that it is a header.
+type evidence uint8
+
+const (
+	none evidence = iota
+	weak
+	fair
+	strong
+)
+
+// dataCells returns the cells of a header that look like data. Names can hold ids too, as in pivot tables
+// and custom fields, so an id counts only if the evidence for it exceeds that for a header.
 func (d detection) dataCells(header []string, below []sampleRow) (cells []string) {
+	if d == withoutIDs {
+		return slices.DeleteFunc(slices.Clone(header), func(v string) bool { return !isData(v) })
+	}
+	below = slices.DeleteFunc(slices.Clone(below), func(r sampleRow) bool { return slices.Equal(r.values, header) })
+	forHeader := none
 	for i, cell := range header {
-		column := columnOf(below, i)
-		fitsColumn := d == withIDs && 2*count(column, func(v string) bool { return areSimilarIDs(cell, v) }) > len(column)
-		if fitsColumn || d.isData(cell) {
+		forHeader = max(forHeader, evidenceOfName(cell, i, columnOf(below, i)))
+	}
+	for i, cell := range header {
+		if isData(cell) || cell == `\N` || evidenceOfID(cell, i, columnOf(below, i)) > forHeader {
 			cells = append(cells, cell)
 		}
 	}
 	return cells
 }
+
+// evidenceOfID rates the signs that cell is a value of column i, whose other values are in column.
+func evidenceOfID(cell string, i int, column []string) evidence {
+	form := formOf(cell)
+	isAlike := func(v string) bool {
+		sameForm := form != noID && formOf(v) == form
+		return sameForm || areSimilarIDs(cell, v)
+	}
+	isOtherID := func(v string) bool {
+		if form == wrappedID {
+			return formOf(v) == bareID || formOf(v) == wrappedID
+		}
+		return holdsID(v) || looksRandom(v)
+	}
+	abovePlainValues := len(column) > 0 && !slices.ContainsFunc(column, isOtherID)
+	switch {
+	case 2*count(column, isAlike) > len(column):
+		return strong
+	case isRowKey(cell, i):
+		return fair
+	case abovePlainValues:
+		return none
+	// From here on, the column is empty or has other ids, and so decides nothing.
+	case form == bareID, form == timeID:
+		return fair
+	case form == wrappedID, len(column) == 0 && isGeneratedID(cell):
+		return weak
+	}
+	return none
+}
+
+// evidenceOfName rates the signs that cell is the name of column i, whose values are in column.
+func evidenceOfName(cell string, i int, column []string) evidence {
+	if isData(cell) || noValue.MatchString(cell) || isRowKey(cell, i) {
+		return none
+	}
+	readsAsLabel := func(v string) bool { return !isValue(v) && isLabel(v, "") }
+	labeled := readsAsLabel(cell) && !slices.ContainsFunc(column, readsAsLabel)
+	aboveData := len(column) > 0 && count(column, isData) == len(column) && !timestamp.MatchString(column[0])
+	if !isValue(cell) { // a word also stands out from dates and ids
+		aboveData = len(column) > 0 && count(column, withIDs.isData) == len(column)
+	}
+	switch {
+	case labeled && aboveData:
+		return strong
+	case aboveData:
+		return fair
+	case labeled:
+		return weak
+	}
+	return none
+}
+
+// isRowKey reports whether cell is an id in the first column, where even a pivot table has a name.
+func isRowKey(cell string, i int) bool { return i == 0 && formOf(cell) == bareID }
 
 // areSimilarIDs reports whether a header's cell a and a value b below it seem to be different ids of one
 // kind. Such an id alone cannot be told from a name like sha256 or col_1.
@@ -89,7 +187,7 @@ func areSimilarIDs(a, b string) bool {
 		return false
 	}
 	sharesPrefix := a[:2] == b[:2]
-	return sharesPrefix || shortHex.MatchString(a) || !isName(a)
+	return sharesPrefix || shortHex.MatchString(a) || !isNameAbove(a, b)
 }
 
 // arePrefixedIDs reports whether a and b are ids such as cus_NffrFeUfNV2Hib, whose lengths vary.
@@ -98,14 +196,33 @@ func arePrefixedIDs(a, b string) bool {
 	if x == nil || y == nil || !looksRandom(y[2]) {
 		return false
 	}
-	isRandom := looksRandom(x[2]) && !isName(x[2])
-	return x[1] == y[1] || isRandom
+	samePrefix, isRandom := x[1] == y[1], looksRandom(x[2])
+	if isNameAbove(x[2], y[2]) {
+		return samePrefix && isRandom
+	}
+	return samePrefix || isRandom
+}
+
+// isNameAbove reports whether v is a name, although it resembles the random id below it. Plain words
+// count only if the id has another alphabet, in which they would hardly occur by chance.
+func isNameAbove(v, id string) bool {
+	otherAlphabet := id != strings.ToLower(id) || shortHex.MatchString(id) != shortHex.MatchString(v)
+	isWords := otherAlphabet && lowerWords.MatchString(v)
+	return isWords || isName(v)
 }
 
 // isName reports whether v reads like CustomerUUID or md5checksum. It looks for known words, because
 // many random ids can be split into something like words, and a wrong guess loses a row.
 func isName(v string) bool {
 	return nameWord.MatchString(v) && len(digitRun.FindAllString(v, 2)) < 2
+}
+
+// isGeneratedID reports whether v is long, and changes between digits and letters or between cases more
+// often than words do. It is for a cell that has no value to be compared with.
+func isGeneratedID(v string) bool {
+	parts := len(wordOrNumber.FindAllString(v, -1))
+	isOneWord := prefixedID.MatchString(v) || !strings.ContainsAny(v, "_-")
+	return len(v) >= 16 && isOneWord && looksRandom(v) && !isName(v) && 3*parts >= len(v)
 }
 
 // shapeOf replaces each ASCII digit, capital and small letter with the first of its class.

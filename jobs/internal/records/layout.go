@@ -264,7 +264,7 @@ func (d detection) isTitle(row sampleRow, below []sampleRow) bool {
 // namesData reports whether row looks like a header: it contains no data values, and at least one
 // of its columns has only data values in the rows below.
 func (d detection) namesData(row sampleRow, below []sampleRow) bool {
-	if len(below) == 0 || slices.ContainsFunc(row.values, d.isData) {
+	if len(below) == 0 || len(d.dataCells(row.values, below)) > 0 {
 		return false
 	}
 	for i, name := range row.values {

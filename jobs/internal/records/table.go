@@ -116,8 +116,9 @@ func (t *table) readHeader() error {
 	copy(t.top.names, trimmed(t.fields))
 	if t.top.below != nil {
 		t.warnIfSecondHeader() // before any error about the names, which it may explain
+	} else {
+		t.warnIfHeaderIsData(nil)
 	}
-	t.warnIfHeaderIsData(nil)
 	t.warnIfStrayQuote()
 	t.padded = isPadded(t.fields, t.named)
 	return t.useNames(t.fields)
