@@ -17,6 +17,7 @@ import (
 // Asynq is the task queue for Go.
 var Asynq = &Framework{
 	Key: "asynq", TaskNoun: "the task's type", Features: asynqFeatures,
+	Usage:     "tries=N, job_timeout=15m",
 	parse:     func(queue string, _ *Params) (*Queue, error) { return NewAsynq(queue) },
 	lookalike: regexp.MustCompile(`^asynq:\{(.+)\}:pending$`),
 }

@@ -18,6 +18,7 @@ import (
 // BullMQ is the job queue for Node.js, which also has ports to other languages.
 var BullMQ = &Framework{
 	Key: "bullmq", TaskNoun: "the job's name", Features: bullmqFeatures, NoColonInID: true,
+	Usage:      `prefix=TEXT, job_options={"attempts":3,...}, tries=N, remove_on_complete=true, priority=N, bullmq_version=6`,
 	parameters: []string{"prefix", "priority", "job_options", "remove_on_complete", "bullmq_version"},
 	parse:      parseBullMQ,
 	lookalike:  regexp.MustCompile(`^(?:bull|\{bull\}):([^:]+)(?::wait|:paused)?$`),

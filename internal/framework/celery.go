@@ -19,6 +19,7 @@ import (
 // Celery is the task queue for Python, with Redis as its broker.
 var Celery = &Framework{
 	Key: "celery", TaskNoun: "the task's name", Features: celeryFeatures,
+	Usage:      "key_prefix=TEXT, job_timeout=15m, priority=N, priority_sep=TEXT",
 	parameters: []string{"key_prefix", "priority", "priority_sep"},
 	parse: func(queue string, p *Params) (*Queue, error) {
 		return NewCelery(CeleryOptions{

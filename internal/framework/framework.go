@@ -17,7 +17,11 @@ import (
 type Framework struct {
 	Key      string // the URL parameter that names one of its queues
 	TaskNoun string // what it takes as a Job's Task
+	Usage    string // its URL parameters with sample values, as one line of help
 	Features
+
+	// KwargsWith names the layer that gives it named arguments, if it has none itself.
+	KwargsWith string
 
 	// NoColonInID means that the framework refuses an id with a colon.
 	NoColonInID bool
@@ -33,6 +37,14 @@ type Framework struct {
 
 // All lists the frameworks. It is read-only.
 var All = []*Framework{Sidekiq, Celery, Asynq, BullMQ, RQ}
+
+// Keys returns the Key of each framework.
+func Keys() (keys []string) {
+	for _, f := range All {
+		keys = append(keys, f.Key)
+	}
+	return keys
+}
 
 // Lookalike returns the framework and the queue whose list is named like key, if there is one.
 func Lookalike(key string) (f *Framework, queue string, ok bool) {

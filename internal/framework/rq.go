@@ -20,6 +20,7 @@ import (
 // RQ is the job queue for Python.
 var RQ = &Framework{
 	Key: "rq", TaskNoun: "the dotted path of a function", Features: rqFeatures, NoColonInID: true,
+	Usage:      "tries=N, job_timeout=15m, json=true",
 	parameters: []string{"json"},
 	parse: func(queue string, p *Params) (*Queue, error) {
 		return NewRQ(RQOptions{Queue: queue, JSON: p.flag("json")})

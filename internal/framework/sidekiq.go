@@ -20,6 +20,8 @@ import (
 // Sidekiq is the job framework for Ruby.
 var Sidekiq = &Framework{
 	Key: "sidekiq", TaskNoun: "the job's class", Features: sidekiqFeatures,
+	Usage:      "activejob=true for a class of Rails's ActiveJob; tries=N, or class_retry=true",
+	KwargsWith: "ActiveJob",
 	parameters: []string{"activejob", "class_retry"},
 	parse: func(queue string, p *Params) (*Queue, error) {
 		return NewSidekiq(SidekiqOptions{Queue: queue, ActiveJob: p.flag("activejob"), ClassRetry: p.flag("class_retry"), RouteByDue: true})

@@ -9,6 +9,9 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/fdengine/fullduplex/internal/framework"
+	"github.com/fdengine/fullduplex/jobs/internal/text"
 )
 
 // redisParams lists the URL parameters that are passed on to redis.ParseURL. Parameters that would
@@ -68,7 +71,7 @@ func (s *spec) parseRedis() error {
 	list, isList, err2 := s.take("list")
 	faults := []error{err1, err2, s.parseBody()}
 	if unknown := s.unknown("stream, list, body", redisParams[:]...); unknown != nil {
-		unknown[len(unknown)-1] = fmt.Errorf("%w; for the queue of a framework, sidekiq, celery, asynq, bullmq or rq, with task", unknown[len(unknown)-1])
+		unknown[len(unknown)-1] = fmt.Errorf("%w; for the queue of a framework, %s, with task", unknown[len(unknown)-1], text.List(framework.Keys(), "or"))
 		faults = append(faults, unknown...)
 	}
 	if isStream && isList {

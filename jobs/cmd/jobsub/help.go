@@ -1,6 +1,10 @@
 package main
 
-const rootHelp = `jobsub submits jobs in bulk from a file or standard input, and reports how many were acknowledged, refused,
+import "github.com/fdengine/fullduplex/jobs/internal/text"
+
+// The variables in this file are read-only.
+
+var rootHelp = `jobsub submits jobs in bulk from a file or standard input, and reports how many were acknowledged, refused,
 not sent, or maybe submitted (the reply was lost).
 
 TARGETS
@@ -9,8 +13,7 @@ TARGETS
   redis://[user:password@]host:port/db?stream=NAME   a Redis or Valkey stream; one entry per job, with the
                                                      fields id, queue and payload (default: stream=jobs)
   redis://[user:password@]host:port/db?list=NAME     a list; one element per job, appended with RPUSH
-  redis://host:port/db?sidekiq=QUEUE&task=NAME       the queue of a job framework; also celery=, asynq=,
-                                                     bullmq= and rq= (see jobsub help submit)
+  redis://host:port/db?sidekiq=QUEUE&task=NAME       the queue of a job framework; also ` + otherFrameworkTargets() + ` (see jobsub help submit)
   beanstalk://host:port/TUBE                         a beanstalkd tube
   embedded:                                          a temporary in-process jobd, discarded on exit
 
@@ -28,7 +31,7 @@ EXIT CODES
   1    any failure
   130  interrupted by SIGINT or SIGTERM`
 
-const submitHelp = `Submit jobs from a file or standard input.
+var submitHelp = `Submit jobs from a file or standard input.
 
 INPUT
   ndjson    One job per line: {"id":"a","queue":"mail","payload":ANY JSON}. Only payload is required. Jobs for jobd
@@ -50,17 +53,13 @@ TYPED ROWS
   ${column:text?} is the cell as it is, or null if it is empty. --dry-run prints the first result.
 
 FRAMEWORKS
-  The targets sidekiq=, celery=, asynq=, bullmq= and rq= name a queue, need task=, and imply --idempotent. The payload is
+  The targets ` + text.List(frameworkTargets(), "and") + ` name a queue, need task=, and imply --idempotent. The payload is
   the task's one argument. With args=list, an array or a row's values become positional arguments; with args=named, an
-  object or a row becomes keyword arguments (ActiveJob, Celery, RQ). asynq and BullMQ take the payload whole. The
+  object or a row becomes keyword arguments (` + frameworksWithKwargs() + `). ` + frameworksWithPayload() + ` take the payload whole. The
   fields id, due, tries and timeout_ms become the framework's own; a job fails if the framework lacks one that it has.
 
   jobsub does not see the application's settings, so repeat them as parameters:
-    Sidekiq  activejob=true for a class of Rails's ActiveJob; tries=N, or class_retry=true
-    Celery   key_prefix=TEXT, job_timeout=15m, priority=N, priority_sep=TEXT
-    asynq    tries=N, job_timeout=15m
-    BullMQ   prefix=TEXT, job_options={"attempts":3,...}, tries=N, remove_on_complete=true, priority=N, bullmq_version=6
-    RQ       tries=N, job_timeout=15m, json=true
+` + frameworkUsages() + `
   A higher priority runs later. --dry-run prints the first call, and --max-backlog N keeps a backfill from filling Redis;
   the queue can exceed N by up to one --window.
 
