@@ -92,13 +92,8 @@ func (w *work) finish(e runResult) int {
 	}
 	code := w.exitCode(e)
 	w.printMessages(e)
-	w.sayResult(e, code)
 	if !w.json {
-		_, err := fmt.Fprintln(w.out, e.account)
-		if err != nil && code == exitDone && !w.quiet { // the sentence precedes the account, so it needs a correction
-			w.say("correction: %s", w.sentence(e, exitFailed))
-		}
-		return code
+		return w.printResult(e, code)
 	}
 	s := summary{Account: e.account, Seconds: e.account.Elapsed.Seconds(), Rate: e.account.Rate(),
 		Targets: e.perTarget(), Interrupted: e.interrupted, MoreInput: e.left.Limit, Reasons: e.reasons, Verify: e.verdict, Exit: code}
@@ -107,6 +102,22 @@ func (w *work) finish(e runResult) int {
 	}
 	_ = text.WriteJSON(w.out, s) // w.out records a write error, and run reports it
 	fmt.Fprintln(w.err, e.account)
+	return code
+}
+
+// printResult prints the sentence and the account, and returns the final exit code. Where both go to one
+// place, the account is the last line. Otherwise it is written first, since that can still fail the run.
+func (w *work) printResult(e runResult, code int) int {
+	if sameOutput(w.out, w.err) {
+		w.sayResult(e, code)
+		fmt.Fprintln(w.out, e.account)
+		return code
+	}
+	_, err := fmt.Fprintln(w.out, e.account)
+	if err != nil {
+		code = max(code, exitFailed)
+	}
+	w.sayResult(e, code)
 	return code
 }
 

@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -71,10 +72,26 @@ func TestSentenceOfEachEnding(t *testing.T) {
 	}
 }
 
-func TestLastSentenceIsAFailureIfTheAccountCannotBeWritten(t *testing.T) {
+func TestSentenceIsAFailureIfTheAccountCannotBeWritten(t *testing.T) {
 	t.Parallel()
 	var errs strings.Builder
 	code := run([]string{"submit", "--to", "embedded:", "--format", "lines"}, std{strings.NewReader("a\n"), fullWriter{}, &errs})
 	require.Equal(t, exitFailed, code)
 	require.Regexp(t, "queued 1 job .*; the run failed\njobsub: standard output: .*\n$", errs.String())
+	require.NotContains(t, errs.String(), "is complete")
+}
+
+func TestAccountFollowsTheSentenceInOneFile(t *testing.T) {
+	t.Parallel()
+	path := namedFile(t, "log", "")
+	open := func() *os.File {
+		f, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND, 0)
+		require.NoError(t, err)
+		t.Cleanup(func() { _ = f.Close() })
+		return f
+	}
+	require.Zero(t, run([]string{"submit", "--to", "embedded:", "--format", "lines"}, std{strings.NewReader("a\n"), open(), open()}))
+	log, err := os.ReadFile(path)
+	require.NoError(t, err)
+	require.Regexp(t, "the input is complete\naccount: .*\n$", string(log))
 }
