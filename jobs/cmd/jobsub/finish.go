@@ -105,10 +105,11 @@ func (w *work) finish(e runResult) int {
 	return code
 }
 
-// printResult prints the sentence and the account, and returns the final exit code. Where both go to one
-// place, the account is the last line. Otherwise it is written first, since that can still fail the run.
+// printResult prints the sentence and the account, and returns the final exit code. Where both may end
+// in one place, the account is the last line. Otherwise it is written first, since a full disk can still
+// fail the run.
 func (w *work) printResult(e runResult, code int) int {
-	if sameOutput(w.out, w.err) {
+	if mayInterleave(w.out, w.err) {
 		w.sayResult(e, code)
 		fmt.Fprintln(w.out, e.account)
 		return code

@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"io"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -92,6 +93,21 @@ func TestAccountFollowsTheSentenceInOneFile(t *testing.T) {
 	}
 	require.Zero(t, run([]string{"submit", "--to", "embedded:", "--format", "lines"}, std{strings.NewReader("a\n"), open(), open()}))
 	log, err := os.ReadFile(path)
+	require.NoError(t, err)
+	require.Regexp(t, "the input is complete\naccount: .*\n$", string(log))
+}
+
+// The reader of a pipe, such as tee, may copy the account to where the sentence goes.
+func TestAccountFollowsTheSentenceInAPipe(t *testing.T) {
+	t.Parallel()
+	r, w, err := os.Pipe()
+	require.NoError(t, err)
+	defer r.Close()
+	errs := struct{ io.Writer }{w} // hides that it is the same file
+	code := run([]string{"submit", "--to", "embedded:", "--format", "lines"}, std{strings.NewReader("a\n"), w, errs})
+	require.NoError(t, w.Close())
+	require.Zero(t, code)
+	log, err := io.ReadAll(r)
 	require.NoError(t, err)
 	require.Regexp(t, "the input is complete\naccount: .*\n$", string(log))
 }

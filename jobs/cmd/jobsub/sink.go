@@ -20,13 +20,15 @@ func (s *sink) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// sameOutput reports whether out and errs write to the same terminal, pipe or file.
-func sameOutput(out, errs io.Writer) bool {
-	s, ok := out.(*sink)
-	if ok {
+// mayInterleave reports whether out and errs can end in one place: they are the same terminal or file, or
+// out is a pipe, whose reader may copy it there as tee does.
+func mayInterleave(out, errs io.Writer) bool {
+	if s, ok := out.(*sink); ok {
 		out = s.w
 	}
-	return out == errs || os.SameFile(statOf(out), statOf(errs))
+	info := statOf(out)
+	isPipe := info != nil && info.Mode()&(os.ModeNamedPipe|os.ModeSocket) != 0
+	return isPipe || out == errs || os.SameFile(info, statOf(errs))
 }
 
 // statOf returns nil unless w is an open file.
