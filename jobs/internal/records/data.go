@@ -40,6 +40,7 @@ var (
 	embeddedID = regexp.MustCompile(`(?i)` + uuid + `|[0-9a-f]{24}`) // a UUID, an ObjectId or a long hash
 	nameWord   = regexp.MustCompile(`(ID|Id|[-_]id)s?$|(?i:(uid|key|sum|ref|sku|url)s?$|` +
 		`uuid|guid|hash|digest|token|code|name|number|value|user|account|customer|order|ident|state)`)
+	customField     = regexp.MustCompile(`^(?i:cf|(custom|field|attr|attribute|prop|property)s?|custom_?field)[-_. (]`)
 	digitRun        = regexp.MustCompile(`\d+`)
 	digitThenLetter = regexp.MustCompile(`\d[A-Za-z]`)
 	wordOrNumber    = regexp.MustCompile(`[A-Z]+[a-z]*|[a-z]+|\d+`)
@@ -95,6 +96,7 @@ const (
 	weak
 	fair
 	strong
+	decisive // only for data: a lost row is worse than a refused header
 )
 
 // dataCells returns the cells of a header that look like data. Names can hold ids too, as in pivot tables
@@ -106,15 +108,21 @@ func (d detection) dataCells(header []string, below []sampleRow) (cells []string
 	below = slices.DeleteFunc(slices.Clone(below), func(r sampleRow) bool { return slices.Equal(r.values, header) })
 	forHeader := none
 	for i, cell := range header {
-		forHeader = max(forHeader, evidenceOfName(cell, i, columnOf(below, i)))
+		forHeader = max(forHeader, evidenceOfName(cell, i, valuesOf(below, i)))
 	}
 	for i, cell := range header {
-		if isData(cell) || cell == `\N` || evidenceOfID(cell, i, columnOf(below, i)) > forHeader {
+		if isData(cell) || cell == `\N` || evidenceOfID(cell, i, valuesOf(below, i)) > forHeader {
 			cells = append(cells, cell)
 		}
 	}
 	return cells
 }
+
+// isNull reports whether v stands for a missing value, also as database clients and pandas print one.
+func isNull(v string) bool { return v == "NaT" || noValue.MatchString(strings.Trim(v, "()[]<>")) }
+
+// valuesOf returns the cells of column i that have a value.
+func valuesOf(rows []sampleRow, i int) []string { return slices.DeleteFunc(columnOf(rows, i), isNull) }
 
 // evidenceOfID rates the signs that cell is a value of column i, whose other values are in column.
 func evidenceOfID(cell string, i int, column []string) evidence {
@@ -130,12 +138,16 @@ func evidenceOfID(cell string, i int, column []string) evidence {
 		return holdsID(v) || looksRandom(v)
 	}
 	abovePlainValues := len(column) > 0 && !slices.ContainsFunc(column, isOtherID)
+	fitsColumn := 2*count(column, isAlike) > len(column)
+	isID := form != noID || isGeneratedID(cell)
 	switch {
-	case 2*count(column, isAlike) > len(column):
+	case fitsColumn && isID:
+		return decisive
+	case fitsColumn:
 		return strong
 	case isRowKey(cell, i):
 		return fair
-	case abovePlainValues:
+	case abovePlainValues, customField.MatchString(cell):
 		return none
 	// From here on, the column is empty or has other ids, and so decides nothing.
 	case form == bareID, form == timeID:
@@ -148,7 +160,7 @@ func evidenceOfID(cell string, i int, column []string) evidence {
 
 // evidenceOfName rates the signs that cell is the name of column i, whose values are in column.
 func evidenceOfName(cell string, i int, column []string) evidence {
-	if isData(cell) || noValue.MatchString(cell) || isRowKey(cell, i) {
+	if isData(cell) || isNull(cell) || isRowKey(cell, i) {
 		return none
 	}
 	readsAsLabel := func(v string) bool { return !isValue(v) && isLabel(v, "") }
@@ -218,7 +230,7 @@ func isName(v string) bool {
 }
 
 // isGeneratedID reports whether v is long, and changes between digits and letters or between cases more
-// often than words do. It is for a cell that has no value to be compared with.
+// often than words do.
 func isGeneratedID(v string) bool {
 	parts := len(wordOrNumber.FindAllString(v, -1))
 	isOneWord := prefixedID.MatchString(v) || !strings.ContainsAny(v, "_-")
@@ -286,6 +298,6 @@ func (t *table) warnIfHeaderIsData(below []sampleRow) {
 	if top.line > 1 {
 		above = ", like any row above it"
 	}
-	t.o.Notice(row + ", but the state was begun with it as the header, so this first row was never sent and needs a file of its own, " +
-		"with --columns" + above + "; keep the state, since deleting it would repeat every job")
+	t.o.Notice(row + ", but the state was begun with it as the header, so this first row was never sent; if it is data, it needs a file " +
+		"of its own, with --columns" + above + "; keep the state, since deleting it would repeat every job")
 }
