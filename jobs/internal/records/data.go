@@ -88,6 +88,9 @@ func formOf(v string) idForm {
 
 func holdsID(v string) bool { return formOf(v) != noID }
 
+// aroundID returns the text around the ids in v.
+func aroundID(v string) string { return embeddedID.ReplaceAllString(v, "") }
+
 // evidence is the strength of the signs that a row is data, or that it is a header.
 type evidence uint8
 
@@ -140,6 +143,9 @@ func evidenceOfID(cell string, i int, column []string) evidence {
 	abovePlainValues := len(column) > 0 && !slices.ContainsFunc(column, isOtherID)
 	fitsColumn := 2*count(column, isAlike) > len(column)
 	isID := form != noID || isGeneratedID(cell)
+	if form == wrappedID { // field_UUID can name a column of uploads/UUID.jpg
+		isID = slices.ContainsFunc(column, func(v string) bool { return aroundID(v) == aroundID(cell) })
+	}
 	switch {
 	case fitsColumn && isID:
 		return decisive

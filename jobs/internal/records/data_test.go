@@ -24,6 +24,7 @@ func TestHeaderThatResemblesIDsIsRead(t *testing.T) {
 		"oauth2state dQw4w9WgXcQ", "oauth2state k3j9x0q2m1z", "utf8content dQw4w9WgXcQ", "utf8content 9fe01bc77aa",
 		"cus_identification cus_NffrFeUfNV2Hib", "cus_classification cus_NffrFeUfNV2Hib", "cus_CustomerReference cus_NffrFeUfNV2Hib",
 		"Summary,field_UUID1 ann,", "Kunde,cf_UUID1 ann,UUID2", "task,Custom~field~(UUID1) ann,",
+		"id,email,question_UUID1 1,a@example.com,https://example.com/UUID2/cv.pdf", "id,email,cf_UUID1 1,a@example.com,uploads/UUID2.jpg",
 		"id,sha256 1,sha512", "id,utf8content 1,k3j9x0q2m1z",
 	} {
 		for _, resumed := range []bool{false, true} {
@@ -63,7 +64,7 @@ func TestFirstRowWithAnIDIsRefused(t *testing.T) {
 		"ann,TIME1 bob,TIME2", "ann,TIME1 bob,2030-02-01", `ann,\N bob,red`, "ann,2001:db8::ff bob,10.0.0.1",
 		"ann,UUID1,red bob,,7 cy,,blue", "admin,cus_NffrFeUfNV2Hib bob@example.com,cus_Qx81kLmPzA0wYt", "kqjz7xwpmfb a8c3k2m9x0q",
 		"UUID1,(null) UUID2,a@example.com", "UUID1,invalid~email UUID2,a@example.com", "[deleted],HEX1 7,HEX2", "TIME1,api_key TIME2,UUID1",
-		"ann,UUID1 bob,(null)", "ann,TIME1 bob,NaT", "[NULL],UUID1 7,", "ann,field_UUID1 bob,field_UUID2", "ann,customer_UUID1 bob,",
+		"user:UUID1,invalid~email user:UUID2,a@example.com", "ann,UUID1 bob,(null)", "ann,TIME1 bob,NaT", "[NULL],UUID1 7,", "ann,field_UUID1 bob,field_UUID2", "ann,customer_UUID1 bob,",
 	} {
 		_, err := NewTable(strings.NewReader(withValues(table)), TableOptions{Limit: 1000, Notice: func(string) {}})
 		require.ErrorContains(t, err, "looks like data", table)
