@@ -88,6 +88,22 @@ func formOf(v string) idForm {
 
 func holdsID(v string) bool { return formOf(v) != noID }
 
+// sameForm reports whether a and b hold ids in one form. Within other text, the character before the id
+// must match too, because field_UUID can name a column of uploads/UUID.jpg.
+func sameForm(a, b string) bool {
+	form := formOf(a)
+	if form == noID || form != formOf(b) {
+		return false
+	}
+	return form != wrappedID || beforeID(a) == beforeID(b)
+}
+
+// beforeID returns the byte before the first id in v, or "" if v begins with that id.
+func beforeID(v string) string {
+	start := embeddedID.FindStringIndex(v)[0]
+	return v[max(start-1, 0):start]
+}
+
 // aroundID returns the text around the ids in v.
 func aroundID(v string) string { return embeddedID.ReplaceAllString(v, "") }
 
@@ -130,20 +146,17 @@ func valuesOf(rows []sampleRow, i int) []string { return slices.DeleteFunc(colum
 // evidenceOfID rates the signs that cell is a value of column i, whose other values are in column.
 func evidenceOfID(cell string, i int, column []string) evidence {
 	form := formOf(cell)
-	isAlike := func(v string) bool {
-		sameForm := form != noID && formOf(v) == form
-		return sameForm || areSimilarIDs(cell, v)
-	}
+	isAlike := func(v string) bool { return sameForm(cell, v) || areSimilarIDs(cell, v) }
 	isOtherID := func(v string) bool {
 		if form == wrappedID {
-			return formOf(v) == bareID || formOf(v) == wrappedID
+			return formOf(v) == bareID || sameForm(cell, v)
 		}
 		return holdsID(v) || looksRandom(v)
 	}
 	abovePlainValues := len(column) > 0 && !slices.ContainsFunc(column, isOtherID)
 	fitsColumn := 2*count(column, isAlike) > len(column)
 	isID := form != noID || isGeneratedID(cell)
-	if form == wrappedID { // field_UUID can name a column of uploads/UUID.jpg
+	if form == wrappedID { // field_UUID can name a column of option_UUID
 		isID = slices.ContainsFunc(column, func(v string) bool { return aroundID(v) == aroundID(cell) })
 	}
 	switch {

@@ -25,6 +25,8 @@ func TestHeaderThatResemblesIDsIsRead(t *testing.T) {
 		"cus_identification cus_NffrFeUfNV2Hib", "cus_classification cus_NffrFeUfNV2Hib", "cus_CustomerReference cus_NffrFeUfNV2Hib",
 		"Summary,field_UUID1 ann,", "Kunde,cf_UUID1 ann,UUID2", "task,Custom~field~(UUID1) ann,",
 		"id,email,question_UUID1 1,a@example.com,https://example.com/UUID2/cv.pdf", "id,email,cf_UUID1 1,a@example.com,uploads/UUID2.jpg",
+		"name,field_UUID1 ann,uploads/UUID2.jpg", "Kunde,Feld_UUID1 ann,uploads/UUID2.jpg", "name,Upload~(UUID1) ann,UUID2.jpg",
+		"id,field_UUID1 1,option_UUID2", "email,UUID1_file a@example.com,UUID2.pdf",
 		"id,sha256 1,sha512", "id,utf8content 1,k3j9x0q2m1z",
 	} {
 		for _, resumed := range []bool{false, true} {
