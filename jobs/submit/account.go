@@ -83,15 +83,14 @@ func (a *Account) settle(t *Ticket) {
 		return
 	}
 	a.Answered++
-	switch {
-	case t.err != nil:
+	if t.err != nil {
 		a.Failed++
-	case t.Traits.Once:
+		return
+	}
+	if t.Traits.Once {
 		a.Once++
-		if t.Known {
-			a.Known++
-		}
-	case t.Traits.Recognizes && t.Known:
+	}
+	if t.countsAsKnown() {
 		a.Known++
 	}
 }

@@ -8,6 +8,7 @@ package submit
 
 import (
 	"context"
+	"time"
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/jobs/internal/lanelog"
@@ -30,6 +31,14 @@ type Job struct {
 	Schedule *Schedule // nil if the job has none; see Input.Scheduling
 }
 
+// Due returns the job's due time, or the zero time if it has none.
+func (j *Job) Due() time.Time {
+	if j.Schedule == nil {
+		return time.Time{}
+	}
+	return j.Schedule.Due
+}
+
 // Ticket tracks one accepted job until it has an outcome. Tickets are reused, so a Target must not
 // touch one after passing it to Done.
 type Ticket struct {
@@ -38,17 +47,26 @@ type Ticket struct {
 	Traits  Traits
 	Sends   int  // set by the Target before Done: how many times it sent the job, as far as it knows
 	Known   bool // set by the Target before Done: the id already existed, so the job was not added
+	Resent  bool // set by the Target with Known: an earlier send of this run got no reply, and may have added the job
 	Resumed bool // an earlier run may have sent the job, and Options.ResendMaybe is off, so it must not be duplicated
 	MayHold bool // the Target may delay the job until the next Flush; see Flusher
 	Carrier any  // for the Target's use, such as an encoded command; preserved when the ticket is reused
 
-	key        uint64 // the job's key in the Ledger, if the run has one
-	size       int    // what the job counts against Options.windowBytes
-	doubt      bool   // an earlier run may have sent the job
-	invalid    bool   // Target.Submit has refused the job for what it is
-	priorSends int    // upper bound on how many times earlier runs sent the job
+	key        uint64    // the job's key in the Ledger, if the run has one
+	size       int       // what the job counts against Options.windowBytes
+	doubt      bool      // an earlier run may have sent the job
+	invalid    bool      // Target.Submit has refused the job for what it is
+	priorSends int       // upper bound on how many times earlier runs sent the job
+	due        time.Time // zero if the job has no due time
+	overdue    bool      // due had passed when the job was accepted
 	fate       carry.Fate
 	err        error
+}
+
+// countsAsKnown reports whether Account.Known counts the job, once it is acknowledged.
+func (t *Ticket) countsAsKnown() bool {
+	recognized := t.Traits.Once || t.Traits.Recognizes
+	return recognized && t.Known
 }
 
 // Traits describes how a Target handles a job.

@@ -152,6 +152,7 @@ func (r *Run) beginSkipping() {
 
 // endSkipping records and reports what Options.SkipMaybe has accepted.
 func (r *Run) endSkipping() {
+	r.left.Skipped = r.skipped.acknowledged.Count() + r.skipped.unacknowledged.Count()
 	if r.skipped.deferred && r.left.Input {
 		r.left.Skipping = true
 		return

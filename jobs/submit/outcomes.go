@@ -29,6 +29,8 @@ type outcomeQueue struct {
 		wakeAt  int // number of settled tickets at which to signal the wake channel; 0 = Run is not waiting
 		start   time.Time
 		end     time.Time // when the run finished; zero until then
+
+		queued, queuedOrResent Queued // without and with the resent jobs that were known
 	}
 }
 
@@ -52,6 +54,8 @@ func (d *outcomeQueue) Done(t *Ticket, err error) {
 	d.mu.counts.settle(t)
 	if left {
 		d.markUnfinishedLocked(t.Line)
+	} else {
+		d.countQueuedLocked(t)
 	}
 	d.mu.settled = append(d.mu.settled, t)
 	call := d.mu.wakeAt > 0 && len(d.mu.settled) >= d.mu.wakeAt

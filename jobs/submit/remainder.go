@@ -14,6 +14,9 @@ type Remainder struct {
 	Damaged bool // the reason was an error in reading it
 	// Skipping means that Options.SkipMaybe has not taken effect yet, because the run stopped early.
 	Skipping bool
+	// Skipped counts the jobs in doubt that Options.SkipMaybe has accepted as stored. Account.Earlier
+	// includes them.
+	Skipped int64
 
 	Retriable int64 // jobs that failed or are in doubt, apart from those that can never be sent
 	// Those of them that earlier runs left in doubt, and this run did not send: jobs that were

@@ -284,6 +284,9 @@ func (r *Run) fill(t *Ticket, it *item, traits Traits) {
 	t.Traits = traits
 	t.Sends = 0
 	t.Known = false
+	t.Resent = false
+	t.due = it.job.Due()
+	t.overdue = !t.due.IsZero() && time.Until(t.due) <= 0
 	t.doubt = it.prior == inDoubt
 	t.invalid = false
 	t.priorSends = 0

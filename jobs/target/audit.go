@@ -90,6 +90,9 @@ func (s *spec) audit(ctx context.Context, o Options, inFlight []lanelog.Job, war
 		return err
 	} else if unproven {
 		say("%s", unprovenWarning)
+		if o.OnDoubt != nil {
+			o.OnDoubt(KeyVanished)
+		}
 	}
 	if closed {
 		stored, notStored, err := settleInFlight(t.evidence, inFlight, readings)

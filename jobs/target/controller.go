@@ -118,6 +118,13 @@ func (t *controller) Submit(ctx context.Context, job submit.Job, ticket *submit.
 	return t.client.Engine().Submit(ctx, s, s)
 }
 
+// DecodeReply implements fdengine.Command. Submission.Existed cannot tell a resend, since it is never set
+// with Replace.
+func (s *submission) DecodeReply(r fdengine.Reply) error {
+	s.ticket.Resent = r.Maybe
+	return s.Submission.DecodeReply(r)
+}
+
 // Complete implements fdengine.Completion.
 func (s *submission) Complete(_ fdengine.Command, err error) {
 	t, done := s.ticket, s.done
@@ -191,7 +198,11 @@ func (t *controller) list(ctx context.Context, visit func(*wire.Record)) (expire
 
 // Parts implements Target.
 func (t *controller) Parts() []Part {
-	return []Part{{Name: t.name, Mark: t.mark, Warning: t.dead.warning()}}
+	p := Part{Name: t.name, Mark: t.mark, Warning: t.dead.warning()}
+	if p.Warning != "" {
+		p.Doubt = JobsEnded
+	}
+	return []Part{p}
 }
 
 // Engine implements Target.

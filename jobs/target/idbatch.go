@@ -64,6 +64,7 @@ type idBatch struct {
 	flags   string // from the reply of batchScript, one per processed job: 1 if added, 0 if its id was known
 	refusal error  // error for the remaining jobs, which the script did not process
 	maybe   bool   // an earlier attempt may have run
+	resent  bool   // an attempt before the first reply may have run
 	added   []bool // per job: whether the reply to any attempt reported the job as added
 }
 
@@ -72,6 +73,7 @@ func (b *idBatch) build(jobs []*orderedJob) {
 	b.flags = ""
 	b.refusal = nil
 	b.maybe = false
+	b.resent = false
 	b.added = make([]bool, len(jobs))
 	width := 7
 	if t.list {
@@ -152,6 +154,9 @@ func (b *idBatch) DecodeReply(r fdengine.Reply) error {
 	if err != nil {
 		return err
 	}
+	if b.flags == "" && r.Maybe {
+		b.resent = true
+	}
 	b.maybe = b.maybe || b.flags != "" || r.Maybe
 	text, err := replyText(eval)
 	if err != nil {
@@ -206,6 +211,7 @@ func (b *idBatch) settle(jobs []*orderedJob, err error) {
 		b.counter.acknowledge(len(b.flags))
 		for i, j := range jobs[:len(b.flags)] {
 			j.ticket.Known = !b.added[i]
+			j.ticket.Resent = b.resent
 			j.settle(nil)
 		}
 		jobs, err = jobs[len(b.flags):], b.refusal

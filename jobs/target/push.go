@@ -208,6 +208,7 @@ func (p *push) complete(err error) {
 		if err == nil && jobs[i].refusal != nil {
 			outcome = p.explain(jobs[i].refusal)
 		}
+		ticket.Resent = p.maybe
 		ticket.Sends, jobs[i] = p.sends, pushedJob{}
 		done.Done(ticket, outcome)
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -221,8 +220,17 @@ func (t *server) ReadBack(ctx context.Context, found func(id, queue, payload []b
 
 // Parts implements Target.
 func (t *server) Parts() []Part {
-	warnings := slices.DeleteFunc([]string{t.keyWarning(), t.evictions}, func(text string) bool { return text == "" })
-	return []Part{{Name: t.name, Mark: t.mark, Warning: strings.Join(warnings, "; ")}}
+	var warnings []string
+	var doubt Doubt
+	if text := t.keyWarning(); text != "" {
+		warnings = append(warnings, text)
+		doubt |= KeyVanished
+	}
+	if t.evictions != "" {
+		warnings = append(warnings, t.evictions)
+		doubt |= KeysEvicted
+	}
+	return []Part{{Name: t.name, Mark: t.mark, Warning: strings.Join(warnings, "; "), Doubt: doubt}}
 }
 
 // keyWarning returns the warning about a key that has vanished, or "". A proven loss replaces it.

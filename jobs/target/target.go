@@ -44,6 +44,7 @@ type Part struct {
 	Name    string // canonical URL without credentials; determines which jobs the target gets
 	Mark    string // the target's end position when the first run began; empty if unknown
 	Warning string // message to show the user after the run; usually empty
+	Doubt   Doubt  // what Warning says about acknowledged jobs that may never run
 }
 
 // Options configure Open.
@@ -89,6 +90,8 @@ type Options struct {
 	Preview func(target, call string)
 	// Warn, if set, receives a warning as soon as a target has one. It may be called on any goroutine.
 	Warn func(text string)
+	// OnDoubt, if set, receives what Audit warns of about the jobs of earlier runs.
+	OnDoubt func(Doubt)
 
 	// WrapListener, if set, wraps the listener of an embedded server. Other targets ignore it.
 	WrapListener func(net.Listener) net.Listener

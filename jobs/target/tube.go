@@ -134,6 +134,7 @@ func (t *tube) Parts() []Part {
 	}
 	if n := t.buried.Load(); n > 0 {
 		p.Warning = fmt.Sprintf("%d jobs were stored but buried because beanstalkd ran out of memory: kick them", n)
+		p.Doubt = JobsBuried
 	}
 	return []Part{p}
 }
