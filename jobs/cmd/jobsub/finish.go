@@ -16,12 +16,14 @@ import (
 // runResult is the result of a run, from which the summary and the exit code are derived.
 type runResult struct {
 	account     submit.Account
+	queued      submit.Queued
 	err         error // error that stopped the run, or nil
 	began       bool  // setup succeeded and the run started to read jobs
 	interrupted bool
 	verdict     *submit.Verdict // nil: not verified
 	verifyErr   error
 	parts       []target.Part
+	audited     target.Doubt     // doubts about the jobs of earlier runs, found before this one began
 	accounts    []submit.Account // job counts per target, indexed like parts; trailing targets without jobs may be missing
 	reasons     []submit.Reason
 	left        submit.Remainder
@@ -36,6 +38,9 @@ func (e *runResult) provedLoss() bool {
 	_, ok := errors.AsType[*submit.LossError](e.err)
 	return ok
 }
+
+// alreadySubmitted returns the number of known jobs that do not count as queued by this run.
+func (e *runResult) alreadySubmitted() int64 { return e.account.Known - e.queued.Resent }
 
 // summary is what --json prints.
 type summary struct {
@@ -198,10 +203,13 @@ func (w *work) printMessages(e runResult) {
 	default:
 		w.say("once=%d: the server deduplicates these jobs by id, so each was added exactly once", a.Once)
 	}
-	if a.Known > 0 {
+	switch {
+	case e.queued.Resent > 0:
+		w.say("known=%d: these jobs were resent after a lost reply, and the server already had them; they count as queued", a.Known)
+	case a.Known > 0:
 		w.say("known=%d: these ids already existed, from an earlier run, line or retry; nothing was added", a.Known)
 	}
-	if a.Known > 0 && e.left.Limit {
+	if e.alreadySubmitted() > 0 && e.left.Limit {
 		w.say("if such an id is that of a failed trial, remove that job and its id from the server, and start the trial over")
 	}
 	open := a.Failed + a.NotSent + a.Maybe

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/jobs/internal/text"
@@ -30,6 +31,13 @@ type planned struct {
 	MoreInput bool            `json:"more_input,omitempty"` // the run would stop at --limit
 	Error     string          `json:"error,omitempty"`
 	Exit      int             `json:"exit"`
+
+	Scheduled int64     `json:"scheduled,omitempty"` // those of Jobs whose due time lies ahead
+	FirstDue  time.Time `json:"first_due,omitzero"`  // the earliest of those times
+	LastDue   time.Time `json:"last_due,omitzero"`
+	Overdue   int64     `json:"overdue,omitempty"` // those of Jobs whose due time has passed
+
+	dueTimes string // those four fields in words
 }
 
 type plannedPart struct {
@@ -37,7 +45,8 @@ type plannedPart struct {
 	Jobs int64  `json:"jobs"`
 	Once int64  `json:"once"`
 
-	First string `json:"first_job,omitempty"` // for a framework: how its worker would be called; otherwise the result of --payload
+	First    string    `json:"first_job,omitempty"` // for a framework: how its worker would be called; otherwise its payload
+	FirstDue time.Time `json:"first_job_due,omitzero"`
 }
 
 // plan performs a dry run: it validates the input, prints what would be sent, and returns the exit
@@ -66,8 +75,11 @@ func (w *work) plan(ctx context.Context, wrong error) (code int) {
 	for _, t := range p.Targets {
 		fmt.Fprintf(w.out, "%s: jobs=%d once=%d\n", t.Name, t.Jobs, t.Once)
 		if t.First != "" {
-			fmt.Fprintf(w.out, "  %s\n", firstJob(t.First))
+			fmt.Fprintf(w.out, "  %s\n", firstJob(t.First, t.FirstDue))
 		}
+	}
+	if p.dueTimes != "" {
+		fmt.Fprintf(w.out, "due times: %s\n", p.dueTimes)
 	}
 	fmt.Fprintf(w.out, "dry run, nothing was sent: jobs=%d once=%d in_doubt=%d earlier=%d corrupt=%d lines=%d payload_bytes=%d\n",
 		p.Jobs, p.Once, p.InDoubt, p.Earlier, p.Corrupt, p.Lines, p.Payload)
@@ -107,19 +119,21 @@ func (w *work) planOf(ctx context.Context, wrong error) (p planned, err error) {
 	}
 	w.options.Corrupt = w.corrupt
 	w.options.Rate = 0
+	seen := w.watch() // while MaxBacklog is still set, so that it warns as in a run
 	w.options.MaxBacklog = nil
-	seen := w.watch()
 	r, err := submit.New(w.options)
 	if err != nil {
 		return p, err
 	}
 	a, err := r.Run(ctx, submit.Decode(in), t)
+	q := r.Queued()
 	p = planned{
 		Jobs: a.Answered, Once: a.Once, InDoubt: a.Maybe, Earlier: a.Earlier, Corrupt: a.Corrupt, Told: a.Told, Lines: a.Lines,
 		Payload: payload.Load(), InFlight: min(inFlight, a.Answered), MoreInput: r.Remainder().Limit, Exit: exitDone,
+		Scheduled: q.Scheduled, FirstDue: q.FirstDue.UTC(), LastDue: q.LastDue.UTC(), Overdue: q.Overdue, dueTimes: dueTimes(q),
 	}
 	for i, part := range parts {
-		pp := plannedPart{Name: part.Name, First: seen.parts[i].first}
+		pp := plannedPart{Name: part.Name, First: seen.parts[i].first, FirstDue: seen.parts[i].firstDue.UTC()}
 		if i < len(r.Parts()) {
 			pp.Jobs, pp.Once = r.Parts()[i].Answered, r.Parts()[i].Once
 		}

@@ -19,9 +19,9 @@ func (w *work) sayResult(e runResult, code int) {
 	}
 	sent := e.account.Answered+e.account.Maybe > e.left.Lost+e.left.Unanswered
 	if w.options.Limit > 0 && sent && e.seen != nil {
-		call := e.seen.parts[e.seen.firstPart].first
-		if call != "" {
-			w.say("%s", firstJob(call))
+		p := e.seen.parts[e.seen.firstPart]
+		if p.first != "" {
+			w.say("%s", firstJob(p.first, p.firstDue))
 		}
 	}
 	w.say("%s", w.sentence(e, code))
@@ -29,7 +29,7 @@ func (w *work) sayResult(e runResult, code int) {
 
 func (w *work) sentence(e runResult, code int) string {
 	a := e.account
-	queued := a.Answered - a.Failed - a.Known
+	queued := a.Answered - a.Failed - e.alreadySubmitted()
 	s := "queued " + grouped(queued) + " jobs"
 	if queued == 1 {
 		s = "queued 1 job"
@@ -39,8 +39,11 @@ func (w *work) sentence(e runResult, code int) string {
 		s += " in " + place
 	}
 	s += " in " + spoken(a.Elapsed)
-	if a.Earlier > 0 {
-		s += ", and " + grouped(a.Earlier) + " in earlier runs"
+	if due := dueTimes(e.queued); due != "" {
+		s += " (" + due + ")"
+	}
+	if earlier := a.Earlier - e.left.Skipped; earlier > 0 {
+		s += ", and " + grouped(earlier) + " in earlier runs"
 	}
 	var others []string
 	name := func(n int64, what string) {
@@ -48,7 +51,7 @@ func (w *work) sentence(e runResult, code int) string {
 			others = append(others, grouped(n)+" "+what)
 		}
 	}
-	name(a.Known, "known")
+	name(e.alreadySubmitted(), "already submitted")
 	name(a.Failed, "refused")
 	name(a.NotSent, "not sent")
 	name(a.Maybe+a.Unsettled(), "in doubt")
@@ -62,8 +65,47 @@ func (w *work) sentence(e runResult, code int) string {
 	return s + "; " + e.ending(code)
 }
 
-// ending calls the input complete only after a success.
+// ending calls the input complete only after a success that leaves no doubt.
 func (e *runResult) ending(code int) string {
+	doubts := strings.Join(e.doubts(), ", and ")
+	switch {
+	case doubts == "":
+		return e.outcome(code)
+	case code == exitDone && !e.left.Limit:
+		return "all input was read, but " + doubts
+	}
+	return doubts + "; " + e.outcome(code)
+}
+
+// doubts returns a clause for each reason why jobs that count as stored may never run.
+func (e *runResult) doubts() (clauses []string) {
+	all := e.audited
+	for _, p := range e.parts {
+		all |= p.Doubt
+	}
+	name := func(applies bool, clause string) {
+		if applies {
+			clauses = append(clauses, clause)
+		}
+	}
+	if !e.foundAll() {
+		name(e.left.Skipped > 0, grouped(e.left.Skipped)+" given up by --maybe skip may be missing")
+		name(all&target.KeyVanished != 0, "jobs may be missing because a key that tracked them vanished")
+		name(all&target.KeysEvicted != 0, "jobs may be missing because the server evicted keys")
+	}
+	name(all&target.JobsBuried != 0, "some jobs are buried until you kick them")
+	name(all&target.JobsEnded != 0, "some ids belong to failed or canceled jobs that will not run")
+	return clauses
+}
+
+// foundAll reports whether --verify has found every job on the server.
+func (e *runResult) foundAll() bool {
+	v := e.verdict
+	return v != nil && v.Lost+v.Before+v.Expired == 0
+}
+
+// outcome says how the run ended.
+func (e *runResult) outcome(code int) string {
 	a := e.account
 	switch {
 	case code == exitDone && e.left.Limit:

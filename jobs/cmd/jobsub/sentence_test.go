@@ -44,7 +44,7 @@ func TestRunEndsWithASentence(t *testing.T) {
 		require.NotRegexp(t, "queued|first job", errs)
 	}
 	_, _, errs = jobsub(`{"id":1,"payload":1}`+"\n"+`{"id":1,"payload":1}`, "submit", "--to", "embedded:", "--queue", "q")
-	require.Equal(t, `jobsub: queued 1 job in embedded jobd queue "q" in T; 1 known; the input is complete`, sentenceOf(errs))
+	require.Equal(t, `jobsub: queued 1 job in embedded jobd queue "q" in T; 1 already submitted; the input is complete`, sentenceOf(errs))
 }
 
 func TestRefusedJobsAreInTheSentenceAndTheAccount(t *testing.T) {

@@ -19,27 +19,29 @@ const visibilityTimeout = time.Hour
 // watcher looks at each job that a run or a dry run gives to its target. It warns of jobs that a worker
 // would mishandle, and keeps what the summary shows. It belongs to the goroutine of the run.
 type watcher struct {
-	say      func(format string, args ...any)
-	template *rowtemplate.Template // nil without --payload
-	parts    []watchedPart         // indexed by submit.Traits.Part
+	say           func(format string, args ...any)
+	template      *rowtemplate.Template // nil without --payload
+	limitsBacklog bool                  // --max-backlog is given
+	parts         []watchedPart         // indexed by submit.Traits.Part
 
 	begun         bool
 	firstPart     int    // the part that got the first job
 	queue         []byte // of the first job
 	severalQueues bool
 
-	warnedOfDue, warnedOfInteger bool
+	warnedOfDue, warnedOfBacklog, warnedOfInteger bool
 }
 
 type watchedPart struct {
-	task  *task.Task // nil unless the target is the queue of a framework
-	begun bool
-	first string // its first job: how a worker would be called, or else the result of --payload, or ""
+	task     *task.Task // nil unless the target is the queue of a framework
+	begun    bool
+	first    string    // its first job: how a worker would be called, or else its payload if it has a template or a due time, or ""
+	firstDue time.Time // of that job; zero if it has none
 }
 
 // watch returns the watcher of the run that is then created with w.options.
 func (w *work) watch() *watcher {
-	v := &watcher{say: w.say, template: w.options.Input.Table.Payload}
+	v := &watcher{say: w.say, template: w.options.Input.Table.Payload, limitsBacklog: w.options.MaxBacklog != nil}
 	for _, spec := range w.to {
 		v.parts = append(v.parts, watchedPart{task: target.TaskOf(spec)})
 	}
@@ -56,6 +58,10 @@ func (v *watcher) see(job submit.Job, traits submit.Traits) {
 	p := &v.parts[traits.Part]
 	if !p.begun {
 		p.begun, p.first = true, v.describe(p.task, job)
+		p.firstDue = job.Due()
+	}
+	if v.limitsBacklog {
+		v.checkBacklog(p.task, job)
 	}
 	switch {
 	case p.task == nil:
@@ -70,19 +76,34 @@ func (v *watcher) describe(t *task.Task, job submit.Job) string {
 	switch {
 	case t != nil:
 		return t.Describe(job)
-	case v.template != nil:
+	case v.template != nil, !job.Due().IsZero():
 		return string(job.Payload)
 	}
 	return ""
 }
 
-// firstJob returns the line that shows a call or a payload.
-func firstJob(call string) string {
+// firstJob returns the line that shows a call or a payload, and its due time unless that is zero.
+func firstJob(call string, due time.Time) string {
 	shown := fmt.Sprintf("%.4000s", call)
 	if shown != call {
 		shown += "..."
 	}
+	if !due.IsZero() {
+		shown += ", due " + formatDue(due)
+	}
 	return "first job: " + text.Terminal(shown)
+}
+
+func (v *watcher) checkBacklog(t *task.Task, job submit.Job) {
+	if v.warnedOfBacklog || job.Schedule == nil || time.Until(job.Schedule.Due) <= 0 {
+		return
+	}
+	v.warnedOfBacklog = true
+	advice := "check that the server has enough memory for all of them"
+	if t != nil && t.Framework == framework.Celery {
+		advice = "Celery's workers take them at once, so check that the workers and the server have enough memory for all of them"
+	}
+	v.say("warning: the job in line %d is scheduled, and --max-backlog does not limit scheduled jobs; %s", job.Line, advice)
 }
 
 func (v *watcher) checkDue(job submit.Job) {

@@ -96,12 +96,13 @@ func (w *work) attempt(parent context.Context, wrong error) (end runResult) {
 			fmt.Fprintf(w.err, "interrupted: waiting up to %v for jobs in flight; interrupt again to stop now\n", w.drain)
 		},
 		func() {
-			var a submit.Account
+			var now runResult
 			if r := running.Load(); r != nil {
-				a = r.Account()
+				now.queued = r.Queued()
+				now.account = r.Account()
 			}
-			w.sayResult(runResult{account: a}, exitInterrupted)
-			fmt.Fprintln(w.err, a)
+			w.sayResult(now, exitInterrupted)
+			fmt.Fprintln(w.err, now.account)
 		})
 	defer calm()
 	journal, err := w.openState()
@@ -131,6 +132,7 @@ func (w *work) attempt(parent context.Context, wrong error) (end runResult) {
 	}
 	running.Store(r)
 	w.target.Warn = w.sayEarly
+	w.target.OnDoubt = func(d target.Doubt) { end.audited |= d }
 	w.target.OnLoss = func(loss *submit.LossError) {
 		_ = r.JournalLoss(loss) // the run records the loss again at its end, and reports a failure then
 		w.sayEarly(loss.Error())
@@ -166,6 +168,7 @@ func (w *work) attempt(parent context.Context, wrong error) (end runResult) {
 	end.interrupted = errors.Is(end.err, submit.ErrInterrupted)
 	end.parts = t.Parts()
 	end.accounts = r.Parts()
+	end.queued = r.Queued()
 	end.reasons = r.Reasons()
 	end.engine, end.left = t.Engine(), r.Remainder()
 	if w.verify && ctx.Err() == nil {

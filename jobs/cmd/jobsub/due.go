@@ -1,0 +1,29 @@
+package main
+
+import (
+	"strings"
+	"time"
+
+	"github.com/fdengine/fullduplex/jobs/submit"
+)
+
+// This file words due times for the dry run, the trial and the sentence.
+
+// dueTimes counts the jobs of q that have a due time. It returns "" if there are none.
+func dueTimes(q submit.Queued) string {
+	var counts []string
+	first, last := formatDue(q.FirstDue), formatDue(q.LastDue)
+	switch {
+	case q.Scheduled == 0:
+	case first == last:
+		counts = append(counts, grouped(q.Scheduled)+" scheduled for "+first)
+	default:
+		counts = append(counts, grouped(q.Scheduled)+" scheduled from "+first+" to "+last)
+	}
+	if q.Overdue > 0 {
+		counts = append(counts, grouped(q.Overdue)+" with a due time in the past")
+	}
+	return strings.Join(counts, ", ")
+}
+
+func formatDue(due time.Time) string { return due.UTC().Format(time.RFC3339) }

@@ -1,0 +1,115 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"io"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/internal/testrig/relay"
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
+	"github.com/fdengine/fullduplex/jobs/server"
+)
+
+// losingOneReply returns the address of a relay that cuts the connection in place of the reply to the first
+// request with "<cut>".
+func losingOneReply(t *testing.T, addr string) string {
+	var sent, cut atomic.Bool
+	return relay.Start(t, addr, relay.Options{OnLink: func(l *relay.Link) {
+		var carried atomic.Bool
+		l.SetFilter(relay.Requests, func(_ context.Context, data []byte) []byte {
+			if bytes.Contains(data, []byte("<cut>")) && !sent.Swap(true) {
+				carried.Store(true)
+			}
+			return data
+		})
+		l.SetFilter(relay.Replies, func(_ context.Context, data []byte) []byte {
+			if !carried.Load() {
+				return data
+			}
+			if !cut.Swap(true) {
+				l.Cut()
+			}
+			return nil
+		})
+	}}).Addr()
+}
+
+func TestResentJobsCountAsQueuedUnlessOneWasKnownAtOnce(t *testing.T) {
+	t.Parallel()
+	const first, resent = `{"id":"a","payload":1}` + "\n", `{"id":"b","payload":"<cut>"}` + "\n"
+	for _, kind := range []string{"redis", "redis --idempotent", "jobd", "jobd --replace"} {
+		for input, want := range map[string]string{
+			first + resent:         `queued 2 jobs .* in T; the input is complete$`,
+			first + first + resent: `queued 1 job .* in T; 2 already submitted; the input is complete$`,
+		} {
+			words := strings.Fields(kind)
+			var addr string
+			if words[0] == "redis" {
+				addr = testserver.StartRedis(t, testserver.RedisOptions{}).Addr()
+			} else {
+				url, _ := startJobdNode(t, server.Options{})
+				addr = strings.TrimPrefix(url, "jobd://")
+			}
+			args := []string{"submit", "--window", "1", "--verify", "--to", words[0] + "://" + losingOneReply(t, addr)}
+			code, out, errs := jobsub(input, append(args, words[1:]...)...)
+			require.Zero(t, code, errs)
+			require.Regexp(t, `lost=0 duplicated=0 .* known=[12]\n`, out, kind)
+			require.Regexp(t, want, sentenceOf(errs), kind)
+		}
+	}
+}
+
+func TestSentenceNamesJobsThatWereGivenUp(t *testing.T) {
+	t.Parallel()
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	for flag, want := range map[string]string{
+		"--strict": ", and 6 in earlier runs; all input was read, but 4 given up by --maybe skip may be missing",
+		"--verify": "; the input is complete",
+	} {
+		path := namedFile(t, "state", "")
+		args := []string{"submit", "--to", "redis://" + s.Addr() + "?list=l", "--resume", path, tenLines(t)}
+		code, _, errs := jobsub("", args...)
+		require.Zero(t, code, errs)
+		simulateKillAfter(t, path, 6)
+		code, _, errs = jobsub("", append(args, "--maybe", "skip", flag)...)
+		require.Zero(t, code, errs)
+		require.True(t, strings.HasSuffix(sentenceOf(errs), want), errs)
+	}
+}
+
+func TestSentenceNamesSignsOfMissingJobs(t *testing.T) {
+	t.Parallel()
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	sentenceAfter := func(fault func()) string {
+		s.Text("FLUSHALL")
+		w := &stepWriter{steps: []func(){func() { awaitJobs(t, 1, s); fault() }}}
+		args := []string{"submit", "--idempotent", "--skip-corrupt", "--to", "redis://" + s.Addr(), file(t, script("i|i"))}
+		require.Zero(t, run(args, std{strings.NewReader(""), io.Discard, w}), w.text.String())
+		return sentenceOf(w.text.String())
+	}
+	const vanished = "; all input was read, but jobs may be missing because a key that tracked them vanished"
+	require.Regexp(t, vanished+"$", sentenceAfter(func() { s.Text("FLUSHALL") }))
+
+	s.Text("CONFIG", "SET", "maxmemory-policy", "allkeys-random")
+	s.Text("CONFIG", "SET", "maxmemory", "1gb")
+	require.Regexp(t, vanished+", and jobs may be missing because the server evicted keys$", sentenceAfter(func() {
+		s.Text("CONFIG", "SET", "maxmemory", "1")
+		s.Text("CONFIG", "SET", "maxmemory", "1gb")
+	}))
+}
+
+func TestSentenceNamesJobsThatWillNotRun(t *testing.T) {
+	t.Parallel()
+	to, c := startJobdNode(t, server.Options{})
+	const job = `{"id":"a","payload":1}`
+	jobsub(job, "submit", "--to", to)
+	require.NoError(t, c.Cancel(t.Context(), "a"))
+	code, _, errs := jobsub(job, "submit", "--to", to)
+	require.Zero(t, code)
+	require.Regexp(t, "; 1 already submitted; all input was read, but some ids belong to failed or canceled jobs that will not run$", sentenceOf(errs))
+}
