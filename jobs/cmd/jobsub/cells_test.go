@@ -87,13 +87,13 @@ func TestBullMQWarnsOnceAtAnIntegerThatADoubleRounds(t *testing.T) {
 func TestNullMarkersNameAnExportThatWorks(t *testing.T) {
 	t.Parallel()
 	dryRun := func(table string, flags ...string) (int, string, string) {
-		return jobsub(table, append([]string{"submit", "--dry-run", "--to", "embedded:", "--format", "tsv"}, flags...)...)
+		return jobsub(table, append([]string{"submit", "--dry-run", "--to", "embedded:", "--format", "tsv", "--quiet"}, flags...)...)
 	}
 	code, out, errs := dryRun("a\tb\n1\tC:\\New\n2\t\\N\n3\t\\N\n")
 	require.Zero(t, code)
 	require.Contains(t, out, " jobs=3 ")
 	require.Regexp(t, `^jobsub: line 3 has \\N, which probably means NULL.*csv header.*\n$`, errs)
-	_, _, errs = dryRun("a\tb\n1\t\\\\N\n2\tNULL\n")
+	_, _, errs = dryRun("a\tb\n1\t\\Name\n2\tNULL\n")
 	require.Empty(t, errs)
 	for _, marker := range []string{`\N`, "NULL"} {
 		for _, flag := range []string{`--payload="${b:int?}"`, `--payload="${b:json}"`, `--payload="${b:bool}"`, "--due-column=b"} {

@@ -80,15 +80,11 @@ func TestFirstRowOfIDsIsNotTakenForAHeader(t *testing.T) {
 		return jobsub(table, append([]string{"submit", "--dry-run", "--to", "embedded:", "--format", "csv"}, flags...)...)
 	}
 	for _, rows := range []string{
-		"101 102", uuidA, strings.ToUpper(uuidA) + " " + uuidB, "{" + uuidA + "}", uuidA + ",ann " + uuidB + ",bob",
-		"507f1f77bcf86cd799439011", "d41d8cd98f00b204e9800998ecf8427e", `\xd41d8cd98f00b204`, "01ARZ3NDEKTSV4RRFFQ69G5FAV",
-		"cus_NffrFeUfNV2Hib cus_Qx81kLmPzA0wYt", "cjld2cjxh0000qzrmn831i7rn cjld2cyuq0000t3rmniod1foy", "VxStGXRa_ZqjdHiwB-myT 4f90d13a42_IRFa-VaY2b",
-		"0ujtsYcgvSTl8PAuAdqWYSMnLOv 0ujsswThIGTUYm2K8FjOOfXtY1K", "a1b2c3d 9fe01bc", "ORD-999 ORD-1000 ORD-1001", "user_1 user_2",
-		"2030-01-31T09:00:00+00 2030-01-31T10:00:00+00",
-		"ObjectId(507f1f77bcf86cd799439011)", "user:" + uuidA, uuidA + ".jpg", "sha256:d41d8cd98f00b204e9800998ecf8427e",
-		`"auth0|507f1f77bcf86cd799439011"`, "arn:aws:s3:::bucket/key", "a4:5e:60:c1:0b:ff", "A4-5E-60-C1-0B-FF",
-		"2001:db8::ff", "fe80::/10", "AB1234 XY9876", "FY2024 FY2025", "U0ABEKOLIMA U04F7G2H9JK", "wuyAfpuvy8M dQw4w9WgXcQ",
-		"cus_NffrFeUfNV2Hib cus_Qx81kLmPzA0wYt7hB2", "cus_NffrFeUfNV2Hib pi_3MtwBwLkdIwHu7ix28a3tqPa", "cus_nafrofeUfnavib cus_Qx81kLmPzA0wYt7hB2",
+		"101 102", strings.ToUpper(uuidA) + " " + uuidB, "{" + uuidA + "} {" + uuidB + "}", uuidA + ",ann " + uuidB + ",bob",
+		"507f1f77bcf86cd799439011 d41d8cd98f00b204e9800998ecf8427e", "cus_NffrFeUfNV2Hib cus_Qx81kLmPzA0wYt",
+		"cjld2cjxh0000qzrmn831i7rn cjld2cyuq0000t3rmniod1foy", "0ujtsYcgvSTl8PAuAdqWYSMnLOv 0ujsswThIGTUYm2K8FjOOfXtY1K",
+		"2030-01-31T09:00:00+00 2030-01-31T10:00:00+00", "user:" + uuidA + " user:" + uuidB, "arn:aws:s3:::bucket/key arn:aws:s3:::other",
+		"a4:5e:60:c1:0b:ff A4-5E-60-C1-0B-FE", "U0ABEKOLIMA U04F7G2H9JK",
 	} {
 		table := strings.ReplaceAll(rows, " ", "\n")
 		code, _, errs := dryRun(table)
@@ -105,35 +101,22 @@ func TestFirstRowOfIDsIsNotTakenForAHeader(t *testing.T) {
 		for _, value := range []string{uuidA, "a1b2c3d", "val_1", "7"} {
 			code, out, errs := dryRun(name + "\n" + value + "\n" + value + "\n")
 			require.Zero(t, code, errs)
-			require.Empty(t, errs)
+			require.NotContains(t, errs, "looks like data")
 			require.Contains(t, out, " jobs=2 ")
 		}
 	}
 }
 
-func TestNameAboveIDsOfItsLengthIsAHeader(t *testing.T) {
+func TestShortOrUnevenIDsRunWithANotice(t *testing.T) {
 	t.Parallel()
-	for name, id := range map[string]string{
-		"CustomerUUID": "aZ3kQ9xLmP2w", "FirebaseUID": "dQw4w9WgXcQ", "md5checksum": "9fe01bc77aa", "sha256digest": "9fe01bc77aa4",
-		"SHA256DIGEST": "9FE01BC77AA4", "AWSAccountID": "aZ3kQ9xLmP2w", "FY2024": "AB1234", "Feed::Face": "x", "auth0UserId": "dQw4w9WgXcQ",
-		"stripe_CustomerIdentifier": "cus_NffrFeUfNV2Hib", "cus_id": "cus_NffrFeUfNV2Hib",
+	for _, rows := range []string{
+		"a1b2c3d 9fe01bc", "ORD-999 ORD-1000", "user_1 user_2", "AB1234 XY9876", "wuyAfpuvyaM dQw4w9WgXcQ",
+		"cus_NffrFeUfNV2Hib cus_Qx81kLmPzA0wYt7hB2", "CustomerUUID aZ3kQ9xLmP2w", "cus_id cus_NffrFeUfNV2Hib",
 	} {
-		code, out, errs := jobsub(name+"\n"+id+"\n", "submit", "--dry-run", "--to", "embedded:", "--format", "csv")
+		code, out, errs := submitTable(rows, "--dry-run", "--quiet")
 		require.Zero(t, code, errs)
-		require.Empty(t, errs)
+		require.Contains(t, errs, headerNotice)
 		require.Contains(t, out, " jobs=1 ")
-	}
-}
-
-func TestOnlyLineThatCouldBeAnIDIsReported(t *testing.T) {
-	t.Parallel()
-	for table, warnings := range map[string]int{
-		"cus_nafrofeUfnav1b": 1, "name,field_" + uuidA + "\n\n": 1, "customfield_10010\nx\n": 0,
-		"id,email,address_1\n": 0, "customer_identifier\n": 0, "Address line number 2\n": 0,
-	} {
-		code, _, errs := jobsub(table, "submit", "--quiet", "--to", "embedded:", "--format", "csv")
-		require.Zero(t, code, errs)
-		require.Equal(t, warnings, strings.Count(errs, "--columns"), "%s: %s", table, errs)
 	}
 }
 

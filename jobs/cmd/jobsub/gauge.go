@@ -92,7 +92,7 @@ func (g *gauge) readSample() (s sample) {
 	}
 	defer f.Close()
 	in, o := &counted{r: f}, g.options
-	o.Input.Redetect = o.Input.Redetect || o.Past == nil || o.Past.Fresh // find the header that the run has found
+	o.Input.Redetect = true // find the header that the run has found
 	o.Past = &state.Past{Sent: math.MaxInt64}
 	for job, err := range submit.SentJobs(submit.Decode(in), o) {
 		if err != nil {

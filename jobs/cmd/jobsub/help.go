@@ -39,6 +39,7 @@ INPUT
   json      An array of such objects, in any layout. With --raw, each JSON value is a payload instead.
   csv, tsv  A table with a header. Each row becomes a JSON object of strings. The delimiter and title rows are detected.
             For a table without a header, as PostgreSQL exports it by default, name the columns with --columns id,email.
+            A run shows the header, unless --header-line, --payload or a -column option confirms it.
   lines     Each non-blank line is a payload.
   auto      ndjson if the first non-blank line starts with {, otherwise lines.
 

@@ -155,5 +155,5 @@ func TestSuspiciousCSVRowsAreReported(t *testing.T) {
 	code, out, errs := jobsub("Sales\nitem,price\n,EUR\ntea,2\nTotal,2\n", "submit", "--dry-run", "--to", "embedded:", "--format", "csv")
 	require.Zero(t, code, errs)
 	require.Contains(t, out, "jobs=3 ")
-	require.Regexp(t, `line 2 as the header.*\n.*line 3 .*units.*\n.*line 5 .*totals`, errs)
+	require.Regexp(t, `line 2 as the header.*\n.*header is line 2.*\n.*line 3 .*units.*\n.*line 5 .*totals`, errs)
 }

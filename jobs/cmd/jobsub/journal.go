@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/fdengine/fullduplex/jobs/internal/records"
 	"github.com/fdengine/fullduplex/jobs/state"
 	"github.com/fdengine/fullduplex/jobs/submit"
 	"github.com/fdengine/fullduplex/jobs/target"
@@ -42,14 +43,9 @@ func (w *work) allowRandomIDs(past *state.Past) {
 // checkInput verifies that the input begins with the lines that earlier runs processed. A state does not
 // record how its version split lines or found the header, so its checksum decides between the ways.
 func (w *work) checkInput(past *state.Past) error {
+	w.options.Input.Redetect = true // most states have the header that a first run finds
 	err := w.checkInputAs(w.options, past)
-	if err == nil {
-		return nil
-	}
-	other := w.options
-	other.Input.KeepCR, other.Input.Redetect = true, true // each format has only one of these choices
-	if w.checkInputAs(other, past) == nil {
-		w.options = other
+	if err == nil || w.findOtherReading(past) {
 		return nil
 	}
 	if errors.Is(err, submit.ErrOtherInput) {
@@ -57,6 +53,25 @@ func (w *work) checkInput(past *state.Past) error {
 			"(restore them, and submit corrections from a separate file): %w", w.resume, w.input, err)
 	}
 	return err
+}
+
+// findOtherReading looks for a way to read the input that gives the state's checksum, and keeps it in w.options.
+func (w *work) findOtherReading(past *state.Past) bool {
+	o := w.options
+	isTable := o.Format == submit.FormatCSV || o.Format == submit.FormatTSV
+	detectsHeader := isTable && o.Input.Table.HeaderLine == 0 && o.Input.Table.Columns == ""
+	o.Input.KeepCR = true // only the line formats have this choice
+	for o.Input.HeaderChoice = 1; o.Input.HeaderChoice <= records.MaxHeaderChoice; o.Input.HeaderChoice++ {
+		err := w.checkInputAs(o, past)
+		if err == nil {
+			w.options = o
+			return true
+		}
+		if !detectsHeader || errors.Is(err, records.ErrNoChoice) {
+			break
+		}
+	}
+	return false
 }
 
 func (w *work) checkInputAs(o submit.Options, past *state.Past) error {

@@ -69,6 +69,9 @@ func (r sampleRow) has(column string) bool {
 	return slices.ContainsFunc(r.values, func(v string) bool { return similarName(string(columnName([]byte(v))), column) })
 }
 
+// filled returns the number of cells that are not blank.
+func (r sampleRow) filled() int { return count(r.values, func(v string) bool { return v != "" }) }
+
 func (r sampleRow) isComment() bool {
 	return len(r.values) > 0 && strings.HasPrefix(r.values[0], "# ")
 }
@@ -114,24 +117,9 @@ func (o *TableOptions) detectLayout(in io.Reader) (io.Reader, []sampleRow, error
 		return nil, nil, ambiguousDelimiter(o.Delimiter, rival)
 	}
 	if o.HeaderLine == 0 && len(best) > 0 {
-		column := cmp.Or(o.IDColumn, o.QueueColumn, o.DueColumn)
-		header, doubt := withIDs.findHeader(best, column)
-		if o.KeepDetection {
-			if kept, keptDoubt := withoutIDs.findHeader(best, column); keptDoubt == "" {
-				header, doubt = kept, ""
-			}
-		}
-		i := slices.IndexFunc(best, func(r sampleRow) bool { return r.has(column) })
-		if i >= 0 && doubt == "" && !header.has(column) && !isGenerated(column) {
-			doubt = fmt.Sprintf("line %d has no column %q, but line %d has", header.line, column, best[i].line)
-		}
-		if doubt == "" && top == 0 && anySplit {
-			doubt = "it has one field, and some rows have several"
-		}
-		if doubt != "" {
-			return nil, nil, fmt.Errorf("cannot tell whether line %d (%.60q) is the header: %s; "+
-				"if the table has no header, name its columns with --columns, such as --columns id,email; otherwise give the line of the column names with --header-line",
-				header.line, strings.Join(header.values, string(o.Delimiter)), doubt)
+		header, err := o.chooseHeader(best, top == 0 && anySplit)
+		if err != nil {
+			return nil, nil, err
 		}
 		first = header.line
 		if first > best[0].line {
@@ -142,6 +130,39 @@ func (o *TableOptions) detectLayout(in io.Reader) (io.Reader, []sampleRow, error
 	}
 	o.HeaderLine = first
 	return s.all(), best, nil
+}
+
+// chooseHeader returns the header in a sample, or an error if it is in doubt. partlySplit means that no
+// delimiter was detected, although one splits several rows.
+func (o *TableOptions) chooseHeader(sample []sampleRow, partlySplit bool) (header sampleRow, _ error) {
+	if o.HeaderChoice > 0 {
+		rows := possibleHeaders(sample)
+		if o.HeaderChoice > len(rows) {
+			return header, ErrNoChoice
+		}
+		return rows[o.HeaderChoice-1], nil
+	}
+	header, doubt := withIDs.findHeader(sample, o.confirms)
+	if o.KeepDetection {
+		kept, keptDoubt := withoutIDs.findHeader(sample, o.confirms)
+		if keptDoubt == "" {
+			header, doubt = kept, ""
+		}
+	}
+	column := cmp.Or(o.IDColumn, o.QueueColumn, o.DueColumn)
+	i := slices.IndexFunc(sample, func(r sampleRow) bool { return r.has(column) })
+	if i >= 0 && doubt == "" && !header.has(column) && !isGenerated(column) {
+		doubt = fmt.Sprintf("line %d has no column %q, but line %d has", header.line, column, sample[i].line)
+	}
+	if doubt == "" && partlySplit {
+		doubt = "it has one field, and some rows have several"
+	}
+	if doubt == "" {
+		return header, nil
+	}
+	return header, fmt.Errorf("cannot tell whether line %d (%.60q) is the header: %s; "+
+		"if the table has no header, name its columns with --columns, such as --columns id,email; otherwise give the line of the column names with --header-line",
+		header.line, strings.Join(header.values, string(o.Delimiter)), doubt)
 }
 
 func readSample(in io.Reader, delimiter byte, first int64) (sample []sampleRow) {
@@ -185,11 +206,10 @@ func score(sample []sampleRow) int {
 }
 
 // findHeader returns the header row, skipping any title rows. If that row could also be a title or
-// data, the doubt result explains why. The column argument is a name that the header must contain,
-// or empty.
-func (d detection) findHeader(sample []sampleRow, column string) (header sampleRow, doubt string) {
+// data, the doubt result explains why. isNamed reports whether the options name a cell of a row.
+func (d detection) findHeader(sample []sampleRow, isNamed func(sampleRow) bool) (header sampleRow, doubt string) {
 	if score(sample) == 0 {
-		return d.findSingleHeader(sample, column)
+		return d.findSingleHeader(sample, isNamed)
 	}
 	for len(sample) > 1 && d.isTitle(sample[0], sample[1:]) {
 		sample = sample[1:]
@@ -205,10 +225,15 @@ func (d detection) findHeader(sample []sampleRow, column string) (header sampleR
 		}
 		header, below = below[i], below[i+1:]
 	}
-	for i := range min(len(below), 3) {
-		if below[i].afterGap && d.namesData(below[i], below[i+1:]) && !slices.Equal(below[i].values, header.values) {
-			return header, doubtOfGap(below[i])
+	confirmed := isNamed(header)
+	for i, row := range below[:min(len(below), 3)] {
+		isRival := !slices.Equal(row.values, header.values) && (!confirmed || isNamed(row))
+		if row.afterGap && isRival && d.namesData(row, below[i+1:]) {
+			return header, doubtOfGap(row)
 		}
+	}
+	if confirmed {
+		return header, ""
 	}
 	return header, d.doubtOfValues(header, below)
 }
@@ -216,21 +241,21 @@ func (d detection) findHeader(sample []sampleRow, column string) (header sampleR
 // findSingleHeader is findHeader for a one-column table, where a title looks like any other row. An
 // empty row near the top may separate a title from the header, unless the column's name or values
 // show otherwise.
-func (d detection) findSingleHeader(sample []sampleRow, column string) (header sampleRow, doubt string) {
-	isNamed := func(r sampleRow) bool { return r.has(column) }
+func (d detection) findSingleHeader(sample []sampleRow, isNamed func(sampleRow) bool) (header sampleRow, doubt string) {
 	if i := slices.IndexFunc(sample, isNamed); i > 0 && count(sample[:i], sampleRow.isComment) == i {
 		return sample[i], ""
 	}
 	header, top := sample[0], sample[1:min(len(sample), 3)]
 	gap := slices.IndexFunc(top, func(r sampleRow) bool { return r.afterGap })
-	if gap < 0 {
-		return header, d.doubtOfValues(header, sample[1:])
-	}
+	named := slices.IndexFunc(top, func(r sampleRow) bool { return isNamed(r) && !slices.Equal(r.values, header.values) })
+	hasRival := gap >= 0 && named >= 0
 	hasData := func(r sampleRow) bool { return slices.ContainsFunc(r.values, d.isData) }
-	switch named := slices.IndexFunc(top, isNamed); {
-	case named < 0 && isNamed(header):
+	switch {
+	case isNamed(header) && !hasRival:
 		return header, ""
-	case named >= 0 && !isNamed(header):
+	case gap < 0:
+		return header, d.doubtOfValues(header, sample[1:])
+	case hasRival && !isNamed(header):
 		return top[named], ""
 	case count(top, hasData) == len(top):
 		return header, d.doubtOfValues(header, sample[1:])
@@ -257,8 +282,7 @@ func (d detection) isTitle(row sampleRow, below []sampleRow) bool {
 			return true
 		}
 	}
-	filled := func(r sampleRow) int { return count(r.values, func(v string) bool { return v != "" }) }
-	return filled(row) <= 1 && slices.ContainsFunc(below, func(r sampleRow) bool { return filled(r) > min(len(row.values), 2) })
+	return row.filled() <= 1 && slices.ContainsFunc(below, func(r sampleRow) bool { return r.filled() > min(len(row.values), 2) })
 }
 
 // namesData reports whether row looks like a header: it contains no data values, and at least one
@@ -268,7 +292,11 @@ func (d detection) namesData(row sampleRow, below []sampleRow) bool {
 		return false
 	}
 	for i, name := range row.values {
-		if name != "" && count(below, func(r sampleRow) bool { return i < len(r.values) && d.isData(r.values[i]) }) == len(below) {
+		standsOut := d.isData
+		if d.isData(name) { // an id stands out only from plain data
+			standsOut = isData
+		}
+		if name != "" && count(below, func(r sampleRow) bool { return i < len(r.values) && standsOut(r.values[i]) }) == len(below) {
 			return true
 		}
 	}

@@ -18,21 +18,24 @@ var errNull = errors.New(`\N or NULL probably means NULL, as in a database's tex
 // CellError returns the error for a cell that cannot be converted. It replaces cause if the cell seems to
 // be the NULL of a database.
 func CellError(column string, cell []byte, cause error) error {
-	value := bytes.TrimSpace(cell)
-	if isEscapedNull(value) || bytes.EqualFold(value, []byte("NULL")) {
+	if isNull(bytes.TrimSpace(cell)) {
 		cause = errNull
 	}
 	return fmt.Errorf("column %q has %.40q: %w", column, cell, cause)
 }
 
-func isEscapedNull(cell []byte) bool { return string(cell) == `\N` }
+func isNull(cell []byte) bool { return isEscapedNull(cell) || bytes.EqualFold(cell, []byte("NULL")) }
 
-// warnIfNull reports the first row with a cell that is \N.
+// isEscapedNull also accepts the marker after a second tool has escaped its backslash.
+func isEscapedNull(cell []byte) bool { return string(cell) == `\N` || string(cell) == `\\N` }
+
+// warnIfNull reports the first row with a cell that is \N or \\N.
 func (t *table) warnIfNull() {
 	if t.sawNull || t.line < t.o.FromLine || !slices.ContainsFunc(t.fields, isEscapedNull) {
 		return
 	}
 	t.sawNull = true
-	t.o.Notice(fmt.Sprintf(`line %d has \N, which probably means NULL, as in a database's text format; `+
-		"it is read as text, and that format's backslash escapes are not decoded; %s", t.line, workingExports))
+	marker := t.fields[slices.IndexFunc(t.fields, isEscapedNull)]
+	t.o.Notice(fmt.Sprintf(`line %d has %s, which probably means NULL, as in a database's text format; `+
+		"it is read as text, and that format's backslash escapes are not decoded; %s", t.line, marker, workingExports))
 }

@@ -19,7 +19,7 @@ var (
 	rulePattern = regexp.MustCompile(`^[-=:+ ]*[-=]{2}[-=:+ ]*$|^[-=]?$`)
 	boolPattern = regexp.MustCompile(`^(?i:true|false|yes|no)$`)
 	unitPattern = regexp.MustCompile(`^(\(\D+\)|\[\D+\]|%|[$€£]|°[CF]|kg|[ckm]m|ms|(?i:y{4}-mm-dd)|.+ .+\?|\{"ImportId".*)$`)
-	noValue     = regexp.MustCompile(`^(?i:[-–—?.*x]*|#?n[/.]?[ad]\.?|nan|nil|null|\\N|none|unknown|undefined|missing|empty|tb[acd]|pending|never|` +
+	noValue     = regexp.MustCompile(`^(?i:[-–—?.*x]*|#?n[/.]?[ad]\.?|nan|nil|null|\\{1,2}N|none|unknown|undefined|missing|empty|tb[acd]|pending|never|` +
 		`(.+ )?(not?|on|to be) \pL+|.+ (unknown|missing)|#[A-Z/0]+[!?])$`)
 	labelWord = regexp.MustCompile(`^(id|identifier|uuid|key|code|sku|number|nr|name|e?mail|address|phone|url|age|year|date|time|timestamp|` +
 		`created|updated|amount|price|cost|count|quantity|qty|score|weight|status|type|title|description|city|country|zip|` +
@@ -158,14 +158,15 @@ func hasBetterNames(names []string, row sampleRow) bool {
 
 // headerCheck holds the top of a table until it has been checked for further header rows.
 type headerCheck struct {
-	line    int64 // of the header
-	names   []string
-	below   []sampleRow
-	given   bool // the user has chosen the header's line
-	done    bool
-	warned  bool
-	isData  bool // the header was reported as data
-	hasRows bool // a row was read below the header
+	line      int64 // of the header
+	names     []string
+	below     []sampleRow
+	given     bool // the user has chosen the header's line
+	done      bool
+	warned    bool
+	isData    bool // the header was reported as data
+	confirmed bool // an option names a cell of the header
+	evident   bool // a name stands above a column of numbers, dates or ids
 }
 
 // watchHeader collects the current row for a table that was not sampled, so that a slow pipe is not
@@ -191,6 +192,7 @@ func (t *table) warnIfSecondHeader() {
 	t.warnIfHeaderIsData(below)
 	n := extraHeaderRows(top.names, below)
 	if n == 0 || below[n-1].line < t.o.FromLine {
+		top.evident = hasNameAboveValues(top.names, below[n:])
 		return
 	}
 	row, data := below[0], below[n-1].line+1

@@ -46,7 +46,12 @@ type TableOptions struct {
 	Resumed     bool     // an earlier run has read the table, so its layout can no longer change
 	// KeepDetection prefers the header that is found if ids do not count as data.
 	KeepDetection bool
-	Notice        func(string) // receives warnings about skipped and doubtful rows
+	// HeaderChoice, if positive, replaces the detection: the header is that one of the rows that can be a
+	// header, counted from 1. A resume tries each until the checksum matches, or it gets ErrNoChoice.
+	HeaderChoice int
+	ShowHeader   bool         // report an unconfirmed header even if it is evident from the values below it
+	DryRun       bool         // no job is sent, so advice may change the layout
+	Notice       func(string) // receives warnings about skipped and doubtful rows
 }
 
 type table struct {
@@ -62,6 +67,7 @@ type table struct {
 	repeated  bool     // a repeated header, or a row that equals TableOptions.Columns, was reported
 	begun     bool     // a row was returned
 	totaled   bool     // a row of totals was reported
+	sawExtra  bool     // a header or a row count in a table of one column was reported
 	strays    int      // number of suspicious quoted fields seen
 	decoded   []byte   // the fields that were converted from Windows-1252
 	encode    Encoder  // nil without TableOptions.Payload
@@ -93,6 +99,7 @@ func NewTable(in io.Reader, o TableOptions) (Reader, error) {
 	case err != nil:
 		return nil, fmt.Errorf("header in line %d: %w%s", o.HeaderLine, err, t.adviseColumns(err))
 	}
+	t.showHeader()
 	return t, nil
 }
 
@@ -108,6 +115,7 @@ func (t *table) readHeader() error {
 	if err := t.next(); err != nil {
 		return err
 	}
+	t.top.confirmed = t.o.confirms(sampleRow{values: trimmed(t.fields)})
 	if err := t.decode(); err != nil {
 		return err
 	}
@@ -196,12 +204,8 @@ func (t *table) Next() (Record, error) {
 	for {
 		if err := t.next(); err != nil {
 			t.warnIfSecondHeader()
-			if err == io.EOF {
-				t.warnIfOnlyLineIsID()
-			}
 			return Record{Number: t.line}, err
 		}
-		t.top.hasRows = true
 		t.watchHeader()
 		t.warnIfStrayQuote()
 		r := Record{Number: t.line, Sum: t.sum, Err: t.decode()}
@@ -248,6 +252,8 @@ func (t *table) warnIfNotData() {
 	case !t.totaled && isTotalLabel(first):
 		t.totaled = true
 		t.o.Notice(fmt.Sprintf("line %d looks like a row of totals; it counts as a job", t.line))
+	case t.named == 1 && !t.sawExtra:
+		t.warnIfExtraLine(first)
 	}
 	t.begun = true
 }
@@ -336,6 +342,18 @@ func (t *table) encodeObject(cells [][]byte) (unnamed bool) {
 // windows1252 holds the characters 0x80 to 0x9f. The others equal their code points.
 var windows1252 = []rune("€\u0081‚ƒ„…†‡ˆ‰Š‹Œ\u008dŽ\u008f\u0090‘’“”•–—˜™š›œ\u009džŸ") // read-only
 
+// appendWindows1252 appends Windows-1252 text as UTF-8.
+func appendWindows1252(dst, text []byte) []byte {
+	for _, b := range text {
+		c := rune(b)
+		if b >= 0x80 && b < 0xa0 {
+			c = windows1252[b-0x80]
+		}
+		dst = utf8.AppendRune(dst, c)
+	}
+	return dst
+}
+
 // decode converts the current row to UTF-8, or returns why it is unusable.
 func (t *table) decode() error {
 	switch {
@@ -347,13 +365,7 @@ func (t *table) decode() error {
 	out := t.decoded[:0]
 	for i, field := range t.fields {
 		start := len(out)
-		for _, b := range field {
-			c := rune(b)
-			if b >= 0x80 && b < 0xa0 {
-				c = windows1252[b-0x80]
-			}
-			out = utf8.AppendRune(out, c)
-		}
+		out = appendWindows1252(out, field)
 		t.fields[i] = out[start:]
 	}
 	t.decoded = out

@@ -1,0 +1,103 @@
+package records
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// This file decides whether the options confirm a header, and shows the user a header that they do not.
+
+// ErrNoChoice means that a table has fewer possible headers than TableOptions.HeaderChoice.
+var ErrNoChoice = errors.New("no further line can be the header")
+
+// MaxHeaderChoice is the largest TableOptions.HeaderChoice that any table has.
+const MaxHeaderChoice = sampleRows
+
+// namedColumns returns the names by which the options may refer to columns.
+func (o *TableOptions) namedColumns() []string {
+	names := []string{o.IDColumn, o.QueueColumn, o.DueColumn}
+	if o.Payload != nil {
+		_, _ = o.Payload(func(name string) (int, error) { // failing makes the template try each reading of a name
+			names = append(names, name)
+			return 0, errNoColumn
+		}, o.Delimiter)
+	}
+	return names
+}
+
+// confirms reports whether an option names a cell of row. A cell that is data confirms nothing: with
+// --id-column 1, the user may mean a position.
+func (o *TableOptions) confirms(row sampleRow) bool {
+	names := o.namedColumns()
+	return slices.ContainsFunc(row.values, func(cell string) bool {
+		if o.Windows1252 {
+			cell = string(appendWindows1252(nil, []byte(cell)))
+		}
+		return !isData(cell) && !isNumberOrDate(cell) && slices.ContainsFunc(names, sampleRow{values: []string{cell}}.has)
+	})
+}
+
+// possibleHeaders returns every row that any version may have detected as the header. It looks only at the
+// shape of the rows above, and must never return fewer rows, since state files depend on it. Each costs a
+// resume one pass over an input that does not match, so ordinary rows of data are left out.
+func possibleHeaders(sample []sampleRow) (rows []sampleRow) {
+	oneColumn := score(sample) == 0
+	mayBeTitle := func(r sampleRow) bool {
+		sparse := !oneColumn && r.filled() <= 1
+		return sparse || r.isComment()
+	}
+	for i, row := range sample {
+		belowTitles := count(sample[:i], mayBeTitle) == i
+		beginsWiderTable := i > 0 && row.afterGap && len(row.values) > len(sample[i-1].values)
+		nearTop := oneColumn && i < 3
+		if belowTitles || beginsWiderTable || nearTop {
+			rows = append(rows, row)
+		}
+	}
+	return rows
+}
+
+// showHeader reports a header that was only detected, so that no row is dropped in silence.
+func (t *table) showHeader() {
+	top := &t.top
+	needless := top.evident && !t.o.ShowHeader
+	if top.given || top.confirmed || top.isData || needless {
+		return
+	}
+	advice := "submit it from a file of its own, below a header" // --columns would repeat the other jobs
+	if t.o.DryRun && !t.o.Resumed {
+		advice = "name the columns with --columns"
+	}
+	t.o.Notice(fmt.Sprintf("the header is line %d: %.200q (if that is data, %s)", top.line, strings.Join(top.names, string(t.delimiter)), advice))
+}
+
+// warnIfHeaderIsData reports a header that seems to be a row, and is used because the user or a state
+// file has chosen it.
+func (t *table) warnIfHeaderIsData(below []sampleRow) {
+	top := &t.top
+	chosen := top.given || t.o.Resumed
+	if !chosen || top.confirmed || top.isData {
+		return
+	}
+	data := len(withIDs.dataCells(top.names, below))
+	partly := data < count(top.names, func(name string) bool { return name != "" })
+	trusted := top.given && partly
+	if data == 0 || trusted {
+		return
+	}
+	top.isData = true
+	row := fmt.Sprintf("line %d (%.60q) looks like data", top.line, strings.Join(top.names, string(t.delimiter)))
+	if !t.o.Resumed {
+		t.o.Notice(row + ", but --header-line makes it the header, so it is not sent; if the table has no header, use --columns instead, " +
+			"or if other rows were already sent, submit only that row from a file of its own")
+		return
+	}
+	var above string
+	if top.line > 1 {
+		above = ", like any row above it"
+	}
+	t.o.Notice(row + ", but the state was begun with it as the header, so this first row was never sent; if it is data, it needs a file " +
+		"of its own, with --columns" + above + "; keep the state, since deleting it would repeat every job")
+}
