@@ -195,8 +195,7 @@ func (p *Past) Matches(path string, o Origin) error {
 		}
 	}
 	if len(errs) > 0 {
-		errs = append(errs, fmt.Errorf("to continue, use the original options; to start over, delete %s "+
-			"(safe if no job was submitted; otherwise jobs may be duplicated)", path))
+		errs = append(errs, errors.New("to continue, use the original options; a run with a new state file would repeat any jobs that were sent"))
 	}
 	return errors.Join(errs...)
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/jobs/internal/records"
 	"github.com/fdengine/fullduplex/jobs/state"
 )
 
@@ -28,11 +29,34 @@ func CheckInput(in io.Reader, past *state.Past) error { return Options{}.CheckIn
 
 // CheckInput is like the function [CheckInput] for an input that is read with these options.
 func (o Options) CheckInput(in io.Reader, past *state.Past) error {
+	return o.checkInput(in, past, func(records.Record) {})
+}
+
+// CountEarlier is CheckInput, and also counts the jobs that earlier runs got acknowledged or left in doubt.
+// It needs only the options that split the input into records, and FromLine.
+func (o Options) CountEarlier(in io.Reader, past *state.Past) (acked, inDoubt int64, err error) {
+	err = o.checkInput(in, past, func(r records.Record) {
+		blank := r.Err == nil && len(trim(r.Data)) == 0
+		switch { // a record that was corrupt is neither acknowledged nor in doubt
+		case blank || r.Number < o.FromLine:
+		case past.Acked.Has(r.Number):
+			acked++
+		case past.Doubt(r.Number):
+			inDoubt++
+		}
+	})
+	return acked, inDoubt, err
+}
+
+// checkInput is CheckInput, and passes each record that it reads to visit.
+func (o Options) checkInput(in io.Reader, past *state.Past, visit func(records.Record)) error {
 	o.Past = past
 	l := newSource(in, o.withDefaults(), true)
 	for l.n < past.Sent {
-		switch _, err := l.next(); {
+		r, err := l.next()
+		switch {
 		case err == nil:
+			visit(r)
 		case errors.Is(err, io.EOF):
 			return fmt.Errorf("%w: it has %d lines, but %d were already processed", ErrOtherInput, l.n, past.Sent)
 		default:

@@ -17,8 +17,9 @@ import (
 type runResult struct {
 	account     submit.Account
 	queued      submit.Queued
-	err         error // error that stopped the run, or nil
-	began       bool  // setup succeeded and the run started to read jobs
+	err         error       // error that stopped the run, or nil
+	began       bool        // setup succeeded and the run started to read jobs
+	earlier     earlierRuns // set only if the run has not begun
 	interrupted bool
 	verdict     *submit.Verdict // nil: not verified
 	verifyErr   error
@@ -162,8 +163,11 @@ func (w *work) failsAgain(a submit.Account) bool { return w.newCorrupt(a) > a.Co
 
 // sayNoValidJob explains a run that failsAgain.
 func (w *work) sayNoValidJob() {
-	w.say("the input has corrupt records and no valid job; --dry-run without --resume shows the reasons; "+
-		"to correct the input or the template, delete %s, which is safe if no run has queued a job", w.resume)
+	advice := fmt.Sprintf("keep %s, since earlier runs have sent jobs, and give their --encoding and --max-line", w.resume)
+	if w.readEarlierRuns().sentNothing() {
+		advice = fmt.Sprintf("to correct the input or the template, delete %s, since no run has sent a job", w.resume)
+	}
+	w.say("the input has corrupt records and no valid job; --dry-run without --resume shows the reasons; %s", advice)
 }
 
 // printMessages prints the errors, warnings and advice that precede the final "account:" line.

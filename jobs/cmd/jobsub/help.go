@@ -65,7 +65,7 @@ FRAMEWORKS
   the queue can exceed N by up to one --window.
 
   For a backfill, use one --resume STATEFILE throughout: run with --dry-run, then with --limit 1 and look at the worker, then
-  run the rest. After a failed trial, delete the state file before you change the target or the template, and
+  run the rest. After a failed trial, name a new state file when you change the target or the template, and
   remove the trial job if it has an id, or its row will count as known.
 
 ONCE OR TWICE

@@ -43,11 +43,8 @@ func (w *work) allowRandomIDs(past *state.Past) {
 // checkInput verifies that the input begins with the lines that earlier runs processed. A state does not
 // record how its version split lines or found the header, so its checksum decides between the ways.
 func (w *work) checkInput(past *state.Past) error {
-	w.options.Input.Redetect = true // most states have the header that a first run finds
-	err := w.checkInputAs(w.options, past)
-	if err == nil || w.findOtherReading(past) {
-		return nil
-	}
+	o, err := findReading(w.options, func(o submit.Options) error { return w.checkInputAs(o, past) })
+	w.options = o
 	if errors.Is(err, submit.ErrOtherInput) {
 		return fmt.Errorf("%s belongs to another input than %s, or lines that were already read have changed "+
 			"(restore them, and submit corrections from a separate file): %w", w.resume, w.input, err)
@@ -55,23 +52,29 @@ func (w *work) checkInput(past *state.Past) error {
 	return err
 }
 
-// findOtherReading looks for a way to read the input that gives the state's checksum, and keeps it in w.options.
-func (w *work) findOtherReading(past *state.Past) bool {
-	o := w.options
+// findReading returns o with the first way to split the input that passes check. If none does, it returns
+// the error for the way of a first run.
+func findReading(o submit.Options, check func(submit.Options) error) (submit.Options, error) {
+	o.Input.Redetect = true // most states have the header that a first run finds
+	firstErr := check(o)
+	if firstErr == nil {
+		return o, nil
+	}
 	isTable := o.Format == submit.FormatCSV || o.Format == submit.FormatTSV
 	detectsHeader := isTable && o.Input.Table.HeaderLine == 0 && o.Input.Table.Columns == ""
-	o.Input.KeepCR = true // only the line formats have this choice
-	for o.Input.HeaderChoice = 1; o.Input.HeaderChoice <= records.MaxHeaderChoice; o.Input.HeaderChoice++ {
-		err := w.checkInputAs(o, past)
+	other := o
+	other.Input.KeepCR = true // only the line formats have this choice
+	for choice := range records.MaxHeaderChoice {
+		other.Input.HeaderChoice = choice + 1
+		err := check(other)
 		if err == nil {
-			w.options = o
-			return true
+			return other, nil
 		}
 		if !detectsHeader || errors.Is(err, records.ErrNoChoice) {
 			break
 		}
 	}
-	return false
+	return o, firstErr
 }
 
 func (w *work) checkInputAs(o submit.Options, past *state.Past) error {

@@ -29,11 +29,10 @@ func (w *work) sayResult(e runResult, code int) {
 
 func (w *work) sentence(e runResult, code int) string {
 	a := e.account
-	queued := a.Answered - a.Failed - e.alreadySubmitted()
-	s := "queued " + grouped(queued) + " jobs"
-	if queued == 1 {
-		s = "queued 1 job"
+	if !e.began && a.Accepted+a.Earlier == 0 { // a second interrupt knows only the account
+		return e.sentenceBeforeStart(code)
 	}
+	s := "queued " + spokenJobs(a.Answered-a.Failed-e.alreadySubmitted())
 	place := w.place(e.seen)
 	if place != "" {
 		s += " in " + place
@@ -63,6 +62,19 @@ func (w *work) sentence(e runResult, code int) string {
 		s += "; " + strings.Join(others, ", ")
 	}
 	return s + "; " + e.ending(code)
+}
+
+// sentenceBeforeStart claims no count for a run that has not read its input, which may well be complete.
+func (e *runResult) sentenceBeforeStart(code int) string {
+	clauses := []string{failure(code) + " before it began", e.earlier.clause(), strings.Join(e.doubts(), ", and ")}
+	return strings.Join(slices.DeleteFunc(clauses, func(c string) bool { return c == "" }), "; ")
+}
+
+func failure(code int) string {
+	if code == exitInterrupted {
+		return "the run was interrupted"
+	}
+	return "the run failed"
 }
 
 // ending calls the input complete only after a success that leaves no doubt.
@@ -115,10 +127,7 @@ func (e *runResult) outcome(code int) string {
 	case code == exitDone:
 		return "the input is complete"
 	}
-	ending := "the run failed"
-	if code == exitInterrupted {
-		ending = "the run was interrupted"
-	}
+	ending := failure(code)
 	missing := a.Failed + a.NotSent + a.Maybe + a.Unsettled() + a.Corrupt + orZero(a.Lost)
 	if !e.began || e.left.Input || missing > 0 {
 		ending += ", and the input is not complete"
@@ -163,6 +172,13 @@ func orZero(n *int64) int64 {
 		return 0
 	}
 	return *n
+}
+
+func spokenJobs(n int64) string {
+	if n == 1 {
+		return "1 job"
+	}
+	return grouped(n) + " jobs"
 }
 
 // grouped formats a count with commas between the thousands.

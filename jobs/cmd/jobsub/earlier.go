@@ -1,0 +1,71 @@
+package main
+
+import (
+	"cmp"
+	"strconv"
+
+	"github.com/fdengine/fullduplex/jobs/state"
+	"github.com/fdengine/fullduplex/jobs/submit"
+)
+
+// earlierRuns is what a state file tells a run that cannot rely on its own account.
+type earlierRuns struct {
+	last    int64 // the last record that they may have sent; 0 if there is none, or no readable state
+	format  submit.Format
+	counted bool // the input matches the state, so the counts are valid
+	queued  int64
+	inDoubt int64
+}
+
+func (e earlierRuns) sentNothing() bool { return e.counted && e.queued+e.inDoubt == 0 }
+
+// readEarlierRuns counts the jobs of earlier runs. The state has only line numbers, so that takes the input
+// too. It is split as the state says, since this run's options may be the reason for its failure.
+func (w *work) readEarlierRuns() (e earlierRuns) {
+	if w.resume == "" || !isFile(w.resume) {
+		return e
+	}
+	past, err := state.Load(w.resume)
+	if err != nil || past.Fresh {
+		return e
+	}
+	settings, table := past.Origin.Settings, w.options.Input.Table
+	e.last = past.Sent
+	e.format, err = submit.ParseFormat(settings["format"])
+	if err != nil || !isFile(w.input) {
+		return e
+	}
+	o := submit.Options{Format: e.format}
+	o.FromLine, err = strconv.ParseInt(cmp.Or(settings["from-line"], "1"), 10, 64)
+	if err != nil {
+		return e
+	}
+	o.Input.Table = submit.Table{Delimiter: table.Delimiter, Windows1252: table.Windows1252, Columns: settings["columns"]}
+	if settings["columns"] == "" {
+		o.Input.Table.HeaderLine = table.HeaderLine
+	}
+	_, err = findReading(o, func(o submit.Options) error {
+		f, err := w.reopen()
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+		e.queued, e.inDoubt, err = o.CountEarlier(f, past)
+		return err
+	})
+	e.counted = err == nil
+	return e
+}
+
+// clause returns the part of the closing sentence about the earlier runs, or "" if there were none.
+func (e earlierRuns) clause() string {
+	switch {
+	case e.last == 0:
+		return ""
+	case !e.counted:
+		return "earlier runs got as far as " + e.format.Unit() + " " + strconv.FormatInt(e.last, 10)
+	case e.inDoubt > 0:
+		return "earlier runs queued " + spokenJobs(e.queued) + ", and left " + grouped(e.inDoubt) + " in doubt"
+	}
+	return "earlier runs queued " + spokenJobs(e.queued)
+}
