@@ -13,7 +13,10 @@ var rowCount = regexp.MustCompile(`^(\(\d+ row(s|\(s\))?( affected)?\)|\d+ (rows
 
 // isRowCount runs for every row, so it rules out most values without the pattern.
 func isRowCount(v []byte) bool {
-	return len(v) <= 64 && bytes.Contains(v, []byte(" r")) && rowCount.Match(v)
+	if len(v) < len("(1 row)") || len(v) > 64 || v[0] > '9' {
+		return false
+	}
+	return bytes.IndexByte(v, ' ') > 0 && rowCount.Match(v)
 }
 
 // warnIfExtraLine reports the only cell of a row if it is the header again, or a row count. It may be a real
