@@ -64,6 +64,8 @@ func (e earlierRuns) clause() string {
 		return ""
 	case !e.counted:
 		return "earlier runs got as far as " + e.format.Unit() + " " + strconv.FormatInt(e.last, 10)
+	case e.inDoubt > 0 && e.queued == 0:
+		return "earlier runs left " + spokenJobs(e.inDoubt) + " in doubt"
 	case e.inDoubt > 0:
 		return "earlier runs queued " + spokenJobs(e.queued) + ", and left " + grouped(e.inDoubt) + " in doubt"
 	}

@@ -76,3 +76,14 @@ func TestNoValidJobKeepsAStateThatHasSentOne(t *testing.T) {
 		}
 	}
 }
+
+func TestResumeThatProvesALossCountsTheJobsInDoubt(t *testing.T) {
+	t.Parallel()
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	args := []string{"submit", "--to", "redis://" + s.Addr() + "?list=l", "--idempotent", "--resume", filepath.Join(t.TempDir(), "state"), file(t, jsonLines(5))}
+	code, _, errs := jobsub("", append(args, "--limit=3")...)
+	require.Zero(t, code, errs)
+	s.Text("FLUSHALL")
+	_, _, errs = jobsub("", args...)
+	require.Equal(t, "jobsub: the run failed before it began; earlier runs left 3 jobs in doubt", lastLine(errs))
+}
