@@ -135,10 +135,11 @@ func skipNumber(text []byte) (rest []byte, ok bool) {
 
 // skipDigits skips one or more digits.
 func skipDigits(text []byte) (rest []byte, ok bool) {
-	for len(text) > 0 && '0' <= text[0] && text[0] <= '9' {
-		text, ok = text[1:], true
+	n := 0
+	for n < len(text) && isDigit(text[n]) {
+		n++
 	}
-	return text, ok
+	return text[n:], n > 0
 }
 
 func skipSpace(text []byte) []byte {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/internal/framework"
+	"github.com/fdengine/fullduplex/internal/jsontext"
 	"github.com/fdengine/fullduplex/jobs/internal/rowtemplate"
 	"github.com/fdengine/fullduplex/jobs/internal/task"
 	"github.com/fdengine/fullduplex/jobs/internal/text"
@@ -21,6 +22,7 @@ const visibilityTimeout = time.Hour
 type watcher struct {
 	say           func(format string, args ...any)
 	template      *rowtemplate.Template // nil without --payload
+	unit          string                // what Job.Line counts
 	limitsBacklog bool                  // --max-backlog is given
 	parts         []watchedPart         // indexed by submit.Traits.Part
 
@@ -41,7 +43,7 @@ type watchedPart struct {
 
 // watch returns the watcher of the run that is then created with w.options.
 func (w *work) watch() *watcher {
-	v := &watcher{say: w.say, template: w.options.Input.Table.Payload, limitsBacklog: w.options.MaxBacklog != nil}
+	v := &watcher{say: w.say, unit: w.options.Format.Unit(), template: w.options.Input.Table.Payload, limitsBacklog: w.options.MaxBacklog != nil}
 	for _, spec := range w.to {
 		v.parts = append(v.parts, watchedPart{task: target.TaskOf(spec)})
 	}
@@ -103,7 +105,7 @@ func (v *watcher) checkBacklog(t *task.Task, job submit.Job) {
 	if t != nil && t.Framework == framework.Celery {
 		advice = "Celery's workers take them at once, so check that the workers and the server have enough memory for all of them"
 	}
-	v.say("warning: the job in line %d is scheduled, and --max-backlog does not limit scheduled jobs; %s", job.Line, advice)
+	v.say("warning: the job in %s %d is scheduled, and --max-backlog does not limit scheduled jobs; %s", v.unit, job.Line, advice)
 }
 
 func (v *watcher) checkDue(job submit.Job) {
@@ -116,18 +118,26 @@ func (v *watcher) checkDue(job submit.Job) {
 }
 
 func (v *watcher) checkIntegers(job submit.Job) {
-	if v.warnedOfInteger || v.template == nil {
+	mayHaveNumbers := job.JSON && !job.Row
+	if v.warnedOfInteger || !mayHaveNumbers {
 		return
 	}
-	integer, column := v.template.InexactInteger(job.Payload)
-	if integer == "" {
+	integer, offset := jsontext.InexactInteger(job.Payload)
+	if integer == nil {
 		return
 	}
 	v.warnedOfInteger = true
-	advice := "put it in quotes, or use a column as text, as in ${id}"
-	if column != "" {
-		advice = fmt.Sprintf("write ${%s} to send the cell as text, or in a cell with JSON, export such integers as strings", column)
+	v.say("warning: %s %d: a BullMQ worker in JavaScript rounds the integer %.40s, which a double cannot hold, and may act on another record; %s",
+		v.unit, job.Line, integer, v.integerAdvice(job.Payload, offset))
+}
+
+// integerAdvice says how to send the integer at that offset of payload as a string.
+func (v *watcher) integerAdvice(payload []byte, offset int) string {
+	if v.template == nil {
+		return "export such integers as strings, in MySQL with concat(id)"
 	}
-	v.say("warning: line %d: a BullMQ worker in JavaScript rounds the integer %.40s, which a double cannot hold, and may act on another record; %s",
-		job.Line, integer, advice)
+	if column := v.template.ColumnAt(payload, offset); column != "" {
+		return fmt.Sprintf("write ${%s} to send the cell as text, or in a cell with JSON, export such integers as strings", column)
+	}
+	return "put it in quotes, or use a column as text, as in ${id}"
 }

@@ -1,0 +1,120 @@
+package jsontext
+
+import (
+	"bytes"
+	"encoding/binary"
+	"math/big"
+	"math/bits"
+	"strconv"
+)
+
+// maxExact is 2^53. A float64 holds every integer up to it, and so every integer with fewer digits.
+const maxExact = "9007199254740992"
+
+// probeStride is the least number of digits of an inexact integer, so one of them is at every such step.
+const probeStride = uint(len(maxExact))
+
+// InexactInteger returns the first integer in valid JSON that a float64 cannot hold, and its offset. It
+// returns nil if there is none.
+func InexactInteger(text []byte) (integer []byte, offset int) {
+	var quotes quoteCounter
+	for start := findLongNumber(text, 0); start >= 0; start = findLongNumber(text, start+1) {
+		rest, _ := skipDigits(text[start:])
+		end := len(text) - len(rest)
+		digits := text[start:end]
+		offset = start
+		if start > 0 && text[start-1] == '-' {
+			offset--
+		}
+		inExponent := offset > 0 && isInNumber(text[offset-1])
+		hasFraction := len(rest) > 0 && isInNumber(rest[0])
+		if len(digits) < len(maxExact) || inExponent || hasFraction || fitsDouble(digits) {
+			continue
+		}
+		if !quotes.inString(text, start) {
+			return text[offset:end], offset
+		}
+	}
+	return nil, 0
+}
+
+// findLongNumber returns the offset of the next run of digits that may be an inexact integer, or -1. It
+// rejects the common runs at little cost: short ones, fractions, ids in quotes, and times in microseconds.
+func findLongNumber(text []byte, from int) int {
+	size := uint(len(text)) // unsigned offsets need fewer bounds checks
+	for probe := uint(from) + probeStride - 1; ; probe += probeStride {
+		for probe < size && !isDigit(text[probe]) {
+			probe += probeStride
+		}
+		if probe >= size {
+			return -1
+		}
+		// A run that began before the window is rejected below, since a digit precedes start.
+		start := probe + 1 - probeStride
+		window := (*[probeStride]byte)(text[start : probe+1])
+		others := nonDigits(binary.LittleEndian.Uint64(window[8:]))
+		if others != 0 {
+			start += 8
+		} else {
+			others = nonDigits(binary.LittleEndian.Uint64(window[:8]))
+		}
+		start += uint(bits.Len64(others)) / 8
+		sixteenth := start + probeStride - 1
+		if sixteenth >= size || !isDigit(text[sixteenth]) {
+			continue
+		}
+		if start > 0 && !precedesNumber[text[start-1]] {
+			continue
+		}
+		longer := sixteenth+1 < size && isDigit(text[sixteenth+1])
+		if longer || text[start] == maxExact[0] {
+			return int(start)
+		}
+	}
+}
+
+// precedesNumber has the bytes that can stand before the digits of an integer. It is read-only.
+var precedesNumber = [256]bool{' ': true, '\t': true, '\r': true, '\n': true, '[': true, ',': true, ':': true, '-': true}
+
+// nonDigits returns the highest bit of each byte of word that is no digit.
+func nonDigits(word uint64) uint64 {
+	values := word ^ lowBits*'0'
+	return (values | (values&^highBits + lowBits*(0x80-10))) & highBits
+}
+
+func isInNumber(c byte) bool { return isDigit(c) || c == '-' || c == '+' || c == '.' || c|0x20 == 'e' }
+
+// fitsDouble reports whether a float64 holds the integer with these 16 or more digits.
+func fitsDouble(digits []byte) bool {
+	if len(digits) == len(maxExact) && string(digits) <= maxExact {
+		return true
+	}
+	if n, err := strconv.ParseUint(string(digits), 10, 64); err == nil {
+		return bits.Len64(n)-bits.TrailingZeros64(n) <= 53
+	}
+	const maxDigits = 309 // of a finite float64
+	if len(digits) > maxDigits {
+		return false
+	}
+	n, _ := new(big.Int).SetString(string(digits), 10)
+	_, accuracy := n.Float64()
+	return accuracy == big.Exact
+}
+
+// quoteCounter counts the quotes that open or close a string, up to ascending offsets of one JSON text.
+type quoteCounter struct{ read, quotes int }
+
+// inString reports whether the byte at that offset lies in a string.
+func (q *quoteCounter) inString(text []byte, offset int) bool {
+	for q.read < offset {
+		plain, _, escaped := bytes.Cut(text[q.read:offset], []byte(`\`))
+		q.quotes += bytes.Count(plain, []byte(`"`))
+		q.read += len(plain)
+		if escaped {
+			q.read += 2
+		}
+	}
+	return q.quotes%2 == 1
+}
+
+func isDigit(c byte) bool { return c-'0' <= 9 }

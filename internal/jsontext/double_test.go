@@ -1,0 +1,30 @@
+package jsontext
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestInexactIntegerAtEachOffset(t *testing.T) {
+	const odd = "9007199254740993"
+	huge := strings.Repeat("9", 400)
+	for text, want := range map[string]string{
+		odd: odd, "-" + odd: "-" + odd, huge: huge,
+		`[9007199254740992,12345678,` + odd + `,-` + odd + `]`: odd,
+		`{"a\\":"\" ` + odd + ` ","b\\": ` + odd + `1}`:        odd + "1",
+		`[18446744073709551616,18446744073709551617]`:          "18446744073709551617",
+
+		`[9007199254740994,1000000000000000000,999999999999999]`:     "",
+		`{"` + odd + `":"[\"x\",-` + odd + `]"}`:                     "",
+		`[0.` + odd + `,` + odd + `.5,` + odd + `e0,1e-` + odd + `]`: "",
+	} {
+		for indent := range 33 {
+			padded := strings.Repeat(" ", indent) + text
+			integer, offset := InexactInteger([]byte(padded))
+			require.Equal(t, want, string(integer), padded)
+			require.True(t, strings.HasPrefix(padded[offset:], want))
+		}
+	}
+}
