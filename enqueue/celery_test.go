@@ -26,7 +26,7 @@ func TestCeleryStoresAMessage(t *testing.T) {
 	require.JSONEq(t, `{"body": "`+base64.StdEncoding.EncodeToString([]byte(`[[1.0],{"k":null},{}]`))+`",
 		"content-encoding": "utf-8", "content-type": "application/json",
 		"headers": {"lang": "py", "task": "a.b", "id": "\"", "root_id": "\"", "eta": "2035-01-02T03:04:05.678902+00:00", "timelimit": [2, null],
-			"argsrepr": "[1.0]", "kwargsrepr": "{\"k\":null}"},
+			"argsrepr": "[1.0]", "kwargsrepr": "{'k': None}"},
 		"properties": {"correlation_id": "\"", "delivery_mode": 2, "delivery_info": {"exchange": "", "routing_key": "celery"},
 			"priority": 0, "body_encoding": "base64", "delivery_tag": "UUID"}}`, uuid.ReplaceAllString(stored[0], "UUID"))
 	require.NotEqual(t, uuid.FindString(stored[0]), uuid.FindString(stored[1]), "the delivery tags of a repeated id")

@@ -39,7 +39,7 @@ func TestCeleryShowsTheArguments(t *testing.T) {
 
 	long := strings.Repeat("😀", 2000)
 	r.add(p, enqueue.Job{Task: "t", Args: []any{long}, Kwargs: map[string]any{`"`: long}})
-	require.Equal(t, celeryHeaders{ArgsRepr: `["` + long[:4*1022] + "...", KwargsRepr: `{"\"":"` + long[:4*1017] + "..."}, r.popCeleryHeaders())
+	require.Equal(t, celeryHeaders{ArgsRepr: `['` + long[:4*1017] + "...']", KwargsRepr: `{'"': '` + long[:4*1012] + "...'}"}, r.popCeleryHeaders())
 }
 
 // The text for logs never makes a job too large: the largest job that fits has none.

@@ -146,10 +146,10 @@ func (c *celery) encode(m *Message) error {
 	if m.Timeout > 0 {
 		b = append(strconv.AppendInt(append(b, `,"timelimit":[`...), m.timeoutSeconds(0), 10), ",null]"...)
 	}
-	if m.form == Full {
-		m.excerpt = jsontext.AppendExcerpt(m.excerpt, body[len("["):comma], celeryExcerpt)
+	if m.form == Full { // Flower's search reads these two as Python
+		m.excerpt = jsontext.AppendPython(m.excerpt, body[len("["):comma], celeryExcerpt)
 		b = jsontext.AppendString(append(b, `,"argsrepr":`...), m.excerpt)
-		m.excerpt = jsontext.AppendExcerpt(m.excerpt[:0], body[comma+1:len(body)-len(celeryBodyEnd)], celeryExcerpt)
+		m.excerpt = jsontext.AppendPython(m.excerpt[:0], body[comma+1:len(body)-len(celeryBodyEnd)], celeryExcerpt)
 		b = jsontext.AppendString(append(b, `,"kwargsrepr":`...), m.excerpt)
 	}
 	b = append(append(append(b, `},"properties":{"correlation_id":`...), id...), c.routing...)

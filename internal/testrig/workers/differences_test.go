@@ -48,7 +48,7 @@ var differences = map[*framework][]difference{
 		{`/body/2`, absent, `\{\}`},
 		{`/headers/(eta|expires|group|group_index|parent_id|shadow|stamped_headers|timelimit/[01])`, `null`, absent},
 		{`/headers/(ignore_result|replaced_task_nesting|retries|stamps)`, `false|0|\{\}`, absent},
-		// Text for logs and monitors: the arguments in Python's notation or as JSON, and the sender's host.
+		// Text for logs and monitors: the arguments, which we always show as a list, and the sender's host.
 		{`/headers/argsrepr`, `"[(\[].*"`, `"\[.*"`},
 		{`/headers/kwargsrepr`, `"\{.*"`, `"\{.*"`},
 		{`/headers/origin`, anything, absent},

@@ -28,8 +28,8 @@ func TestDescriptionIsCutLikeRQs(t *testing.T) {
 }
 
 func TestEmojiAtTheCut(t *testing.T) {
-	each(t, []*framework{celery, rq}, func(t *testing.T, r *rig) {
-		room := map[*framework]int{celery: 1024 - len(`["`), rq: 75 - len(`"`)}[r.framework]
+	each(t, []*framework{rq}, func(t *testing.T, r *rig) {
+		room := 75 - len(`"`)
 		jobs, ends := map[string]enqueue.Job{}, map[string]string{}
 		for _, c := range []struct {
 			left       int // characters before the cut

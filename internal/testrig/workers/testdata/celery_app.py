@@ -1,4 +1,5 @@
 """Celery's prefork worker and client."""
+import ast
 import json
 from typing import Any, Dict, List
 
@@ -20,6 +21,13 @@ if SETTINGS["prioritySep"]:
 def record(task: Task, /, *args: Any, **kwargs: Any) -> None:
     request = task.request
     common.record(request.id, args, kwargs, [request.get("argsrepr"), request.get("kwargsrepr")], request.eta)
+
+
+@app.task(name="literals", bind=True)
+def literals(task: Task, /, *args: Any, **kwargs: Any) -> None:
+    """Records what Python reads from the texts for monitors, in place of the arguments."""
+    shown = [task.request.get("argsrepr"), task.request.get("kwargsrepr")]
+    common.record(task.request.id, ast.literal_eval(shown[0]), ast.literal_eval(shown[1]), shown)
 
 
 @app.task(name="fail", bind=True, max_retries=2)
