@@ -123,7 +123,36 @@ func queuePauseCommand(s std) *cobra.Command {
 A pause survives restarts and failovers. The queue need not exist yet.`,
 		Example: "  jobd queue pause mail",
 		Args:    cobra.MinimumNArgs(1),
-	}, forEachArg(s, "paused", (*jobs.Client).Pause))
+	}, func(ctx context.Context, client *jobs.Client, queues []string) error {
+		var paused []string
+		err := forEachArg(s, "paused", func(client *jobs.Client, ctx context.Context, queue string) error {
+			err := client.Pause(ctx, queue)
+			if err == nil {
+				paused = append(paused, queue)
+			}
+			return err
+		})(ctx, client, queues)
+		noteEmptyQueues(ctx, s, client, paused)
+		return err
+	})
+}
+
+// noteEmptyQueues names those of the paused queues that neither hold a job nor have counted one, since their
+// names may be mistyped. It is silent if the counts cannot be read, because the pauses stand.
+func noteEmptyQueues(ctx context.Context, s std, client *jobs.Client, paused []string) {
+	if len(paused) == 0 {
+		return
+	}
+	stats, err := client.Stats(ctx)
+	if err != nil {
+		return
+	}
+	for _, q := range stats.Queues {
+		unused := q.Waiting+q.Delayed+q.Running+q.Failed == 0 && q.Submitted+q.Done == 0
+		if unused && slices.Contains(paused, q.Name) {
+			fmt.Fprintf(s.err, "jobd: note: the queue %q has no jobs; if its name is mistyped, jobd queue resume undoes the pause\n", q.Name)
+		}
+	}
 }
 
 func queueResumeCommand(s std) *cobra.Command {
