@@ -102,7 +102,29 @@ func (p *parser) scheduleOfRow(cell []byte) (*Schedule, error) {
 	}
 	due, err := parseDueText(cell)
 	if err != nil {
-		return nil, records.CellError(p.dueColumn, cell, err)
+		return nil, p.dueCellError(cell, err)
 	}
 	return &Schedule{Due: due}, nil
+}
+
+// dueFromMySQL gives a DATETIME its zone, and turns NULL into an empty cell.
+const dueFromMySQL = "in MySQL, select coalesce(concat(COLUMN, 'Z'), '') for times in UTC, or their offset in place of Z"
+
+var (
+	errDueNoZone = fmt.Errorf("%w; %s", timestamp.ErrNoZone, dueFromMySQL)
+	errDueNull   = errors.New(`\N or NULL probably means NULL, but a row without a due time needs an empty cell; ` +
+		`export from PostgreSQL with \copy (QUERY) to FILE csv header, or ` + dueFromMySQL)
+)
+
+// dueCellError explains a cell that is no due time. Its advice keeps the input a table, since no other
+// format has a due column.
+func (p *parser) dueCellError(cell []byte, cause error) error {
+	isNull := !errors.Is(records.CellError(p.dueColumn, cell, cause), cause)
+	switch {
+	case isNull:
+		cause = errDueNull
+	case errors.Is(cause, timestamp.ErrNoZone):
+		cause = errDueNoZone
+	}
+	return fmt.Errorf("column %q has %.40q: %w", p.dueColumn, cell, cause)
 }

@@ -50,3 +50,14 @@ func TestMaxBacklogWarnsOnceOfScheduledJobs(t *testing.T) {
 		}
 	})
 }
+
+// The advice must suit --due-column, which refuses --format json and --raw.
+func TestDueCellsFromMySQLGetAdviceForATable(t *testing.T) {
+	t.Parallel()
+	for _, cell := range []string{"NULL", "2999-01-01 09:00:00"} {
+		code, _, errs := jobsub("id\tat\n1\t"+cell+"\n", "submit", "--dry-run", "--to", "embedded:", "--format", "tsv", "--due-column", "at")
+		require.Equal(t, exitFailed, code)
+		require.Contains(t, errs, "coalesce(concat(COLUMN, 'Z'), '')")
+		require.NotContains(t, errs, "--raw")
+	}
+}

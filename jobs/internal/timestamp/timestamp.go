@@ -9,10 +9,12 @@ import (
 	"time"
 )
 
+// ErrNoZone is the error of a time without a zone.
+var ErrNoZone = errors.New("the time zone is missing: want RFC 3339 with Z or an offset, such as 2030-01-31T08:00:00+01:00")
+
 var (
-	errForm   = errors.New("want RFC 3339, such as 2030-01-31T08:00:00Z")
-	errNoZone = errors.New("the time zone is missing: want RFC 3339 with Z or an offset, such as 2030-01-31T08:00:00+01:00")
-	errRange  = errors.New("no such date, time or offset: want RFC 3339, such as 2030-01-31T08:00:00Z")
+	errForm  = errors.New("want RFC 3339, such as 2030-01-31T08:00:00Z")
+	errRange = errors.New("no such date, time or offset: want RFC 3339, such as 2030-01-31T08:00:00Z")
 )
 
 // timePattern matches the accepted time formats. Its groups are: date, hour and minute, seconds, zone,
@@ -30,7 +32,7 @@ func Parse(s string) (time.Time, error) {
 	case m == nil:
 		return time.Time{}, errForm
 	case m[4] == "":
-		return time.Time{}, errNoZone
+		return time.Time{}, ErrNoZone
 	}
 	zone := "Z"
 	if m[5] != "" {

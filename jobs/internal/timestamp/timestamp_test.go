@@ -23,7 +23,7 @@ func TestParseAcceptsEquivalentFormats(t *testing.T) {
 
 func TestParseErrorIdentifiesCause(t *testing.T) {
 	for s, want := range map[string]error{
-		"2030-01-31 08:00:00": errNoZone, "2030-01-31": errNoZone, "2030-02-30 08:00Z": errRange,
+		"2030-01-31 08:00:00": ErrNoZone, "2030-01-31": ErrNoZone, "2030-02-30 08:00Z": errRange,
 		"01/02/2030 08:00Z": errForm, "2030-01-31 08:00 CST": errForm, "2030-01-31 08:00 GMT+1": errForm, "": errForm,
 	} {
 		_, err := Parse(s)
