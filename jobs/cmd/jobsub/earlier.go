@@ -19,6 +19,12 @@ type earlierRuns struct {
 
 func (e earlierRuns) sentNothing() bool { return e.counted && e.queued+e.inDoubt == 0 }
 
+// stoppedRereading reports whether an error or an interrupt ended a run before the last line of earlier runs.
+func (w *work) stoppedRereading(e runResult) bool {
+	past := w.options.Past
+	return e.began && e.err != nil && past != nil && e.account.Lines < past.Sent
+}
+
 // readEarlierRuns counts the jobs of earlier runs. The state has only line numbers, so that takes the input
 // too. It is split as the state says, since this run's options may be the reason for its failure.
 func (w *work) readEarlierRuns() (e earlierRuns) {

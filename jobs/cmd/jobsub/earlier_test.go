@@ -1,12 +1,17 @@
 package main
 
 import (
+	"bytes"
+	"compress/gzip"
+	"errors"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
@@ -86,4 +91,34 @@ func TestResumeThatProvesALossCountsTheJobsInDoubt(t *testing.T) {
 	s.Text("FLUSHALL")
 	_, _, errs = jobsub("", args...)
 	require.Equal(t, "jobsub: the run failed before it began; earlier runs left 3 jobs in doubt", lastLine(errs))
+}
+
+// cuttingWriter stands in for standard error, and shortens the input as soon as the run shows its header.
+type cuttingWriter struct {
+	strings.Builder
+	cut func()
+}
+
+func (w *cuttingWriter) Write(p []byte) (int, error) {
+	if bytes.Contains(p, []byte(headerNotice)) {
+		w.cut()
+	}
+	return w.Builder.Write(p)
+}
+
+func TestResumeThatStopsAmongEarlierLinesClaimsNoPartialCount(t *testing.T) {
+	t.Parallel()
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	var packed bytes.Buffer
+	zip, err := gzip.NewWriterLevel(&packed, gzip.NoCompression)
+	require.NoError(t, err)
+	_, err = io.WriteString(zip, "name\n"+strings.Repeat(strings.Repeat("x", 999)+"\n", 5000))
+	require.NoError(t, errors.Join(err, zip.Close()))
+	in := namedFile(t, "in.csv.gz", packed.String())
+	args := []string{"submit", "--to", "redis://" + s.Addr() + "?list=l", "--resume", filepath.Join(t.TempDir(), "state"), in}
+	code, _, errs := jobsub("", args...)
+	require.Zero(t, code, errs)
+	w := &cuttingWriter{cut: func() { assert.NoError(t, os.Truncate(in, 4<<20)) }}
+	require.Equal(t, exitFailed, run(args, std{strings.NewReader(""), io.Discard, w}), w.String())
+	require.Equal(t, "jobsub: the run failed before it began; earlier runs got as far as line 5001", lastLine(w.String()))
 }

@@ -19,7 +19,8 @@ type runResult struct {
 	queued      submit.Queued
 	err         error       // error that stopped the run, or nil
 	began       bool        // setup succeeded and the run started to read jobs
-	earlier     earlierRuns // set only if the run has not begun
+	rereading   bool        // it stopped among the lines of earlier runs, so the account has only some of their jobs
+	earlier     earlierRuns // set only if beforeStart
 	interrupted bool
 	verdict     *submit.Verdict // nil: not verified
 	verifyErr   error
@@ -38,6 +39,15 @@ type runResult struct {
 func (e *runResult) provedLoss() bool {
 	_, ok := errors.AsType[*submit.LossError](e.err)
 	return ok
+}
+
+// beforeStart reports whether the run ended before it knew how much of the input is left.
+func (e *runResult) beforeStart() bool {
+	a := e.account
+	if e.rereading {
+		return a.Accepted+a.Maybe+a.Unsettled()+orZero(a.Lost) == 0
+	}
+	return !e.began && a.Accepted+a.Earlier == 0 // a second interrupt knows only the account
 }
 
 // alreadySubmitted returns the number of known jobs that do not count as queued by this run.

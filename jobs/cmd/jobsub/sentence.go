@@ -29,7 +29,7 @@ func (w *work) sayResult(e runResult, code int) {
 
 func (w *work) sentence(e runResult, code int) string {
 	a := e.account
-	if !e.began && a.Accepted+a.Earlier == 0 { // a second interrupt knows only the account
+	if e.beforeStart() {
 		return e.sentenceBeforeStart(code)
 	}
 	s := "queued " + spokenJobs(a.Answered-a.Failed-e.alreadySubmitted())
@@ -42,7 +42,11 @@ func (w *work) sentence(e runResult, code int) string {
 		s += " (" + due + ")"
 	}
 	if earlier := a.Earlier - e.left.Skipped; earlier > 0 {
-		s += ", and " + grouped(earlier) + " in earlier runs"
+		s += ", and "
+		if e.rereading {
+			s += "at least "
+		}
+		s += grouped(earlier) + " in earlier runs"
 	}
 	var others []string
 	name := func(n int64, what string) {

@@ -77,7 +77,8 @@ func hopeless(err error) bool {
 // from parsing the command line; if it is not nil, do only reports it.
 func (w *work) do(parent context.Context, wrong error) int {
 	end := w.attempt(parent, wrong)
-	if !end.began && !w.quiet && !w.json { // only the sentence needs it
+	end.rereading = w.stoppedRereading(end)
+	if end.beforeStart() && !w.quiet && !w.json { // only the sentence needs it
 		end.earlier = w.readEarlierRuns()
 	}
 	return w.finish(end)
