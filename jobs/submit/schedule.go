@@ -119,9 +119,8 @@ var (
 // dueCellError explains a cell that is no due time. Its advice keeps the input a table, since no other
 // format has a due column.
 func (p *parser) dueCellError(cell []byte, cause error) error {
-	isNull := !errors.Is(records.CellError(p.dueColumn, cell, cause), cause)
 	switch {
-	case isNull:
+	case records.IsNull(cell):
 		cause = errDueNull
 	case errors.Is(cause, timestamp.ErrNoZone):
 		cause = errDueNoZone

@@ -103,3 +103,17 @@ func TestNullMarkersNameAnExportThatWorks(t *testing.T) {
 		}
 	}
 }
+
+func TestAdvisedExportSuitsTheColumnOptions(t *testing.T) {
+	t.Parallel()
+	for flag, field := range map[string]string{"--due-column": "due", "--id-column": "id", "--queue-column": "queue"} {
+		for _, rows := range []string{`at,n 2031-01-01T00:00Z,\N`, "at at"} {
+			_, _, errs := submitTable(rows, "--dry-run", flag, "at")
+			_, _, typed := submitTable(rows, "--dry-run", flag, "at", `--payload="${n:int}"`)
+			require.NotContains(t, errs+typed, "json --raw")
+			if field != "due" || rows != "at at" { // that row is corrupt
+				require.Contains(t, errs, "json_object('payload', json_object(...), '"+field+"', ")
+			}
+		}
+	}
+}

@@ -102,7 +102,7 @@ func hasNameAboveValues(header []string, below []sampleRow) bool {
 	isTyped := func(v string) bool { return isNumberOrDate(v) || isID(v) }
 	for i, cell := range header {
 		column := columnOf(below, i)
-		isName := cell != "" && !withIDs.isData(cell) && !isNull([]byte(strings.Trim(cell, "()[]<>")))
+		isName := cell != "" && !withIDs.isData(cell) && !IsNull([]byte(strings.Trim(cell, "()[]<>")))
 		if isName && len(column) > 0 && count(column, isTyped) == len(column) {
 			return true
 		}

@@ -10,21 +10,40 @@ import (
 // The text formats of PostgreSQL and MySQL write NULL as \N or NULL, and escape with backslashes. They look
 // like TSV, and are not decoded: only their NULL gives them away.
 
-const workingExports = `export from PostgreSQL with \copy (QUERY) to FILE csv header, ` +
-	`or from MySQL with mysql -N --raw --default-character-set=utf8mb4 -e 'select json_object(...) from ...' for jobsub --format json --raw`
+var errNull = errors.New(`\N or NULL probably means NULL, as in a database's text format`)
 
-var errNull = errors.New(`\N or NULL probably means NULL, as in a database's text format; ` + workingExports)
+// workingExports advises exports that arrive unchanged. JSON has no columns, so fields of job objects
+// replace the options that name one.
+func (o *TableOptions) workingExports() string {
+	const advice = `export from PostgreSQL with \copy (QUERY) to FILE csv header, ` +
+		`or from MySQL with mysql -N --raw --default-character-set=utf8mb4 -e `
+	var fields string
+	if o.IDColumn != "" {
+		fields += ", 'id', ..."
+	}
+	if o.QueueColumn != "" {
+		fields += ", 'queue', ..."
+	}
+	if o.DueColumn != "" {
+		fields += ", 'due', concat(..., 'Z')"
+	}
+	if fields == "" {
+		return advice + `"select json_object(...) from ..." for jobsub --format json --raw, without the options for tables`
+	}
+	return advice + `"select json_object('payload', json_object(...)` + fields + `) from ..." for jobsub --format json, without the options for tables`
+}
 
 // CellError returns the error for a cell that cannot be converted. It replaces cause if the cell seems to
 // be the NULL of a database.
 func CellError(column string, cell []byte, cause error) error {
-	if isNull(bytes.TrimSpace(cell)) {
+	if IsNull(bytes.TrimSpace(cell)) {
 		cause = errNull
 	}
 	return fmt.Errorf("column %q has %.40q: %w", column, cell, cause)
 }
 
-func isNull(cell []byte) bool { return isEscapedNull(cell) || bytes.EqualFold(cell, []byte("NULL")) }
+// IsNull reports whether cell is how a database's text format writes NULL.
+func IsNull(cell []byte) bool { return isEscapedNull(cell) || bytes.EqualFold(cell, []byte("NULL")) }
 
 // isEscapedNull also accepts the marker after a second tool has escaped its backslash.
 func isEscapedNull(cell []byte) bool { return string(cell) == `\N` || string(cell) == `\\N` }
@@ -37,5 +56,5 @@ func (t *table) warnIfNull() {
 	t.sawNull = true
 	marker := t.fields[slices.IndexFunc(t.fields, isEscapedNull)]
 	t.o.Notice(fmt.Sprintf(`line %d has %s, which probably means NULL, as in a database's text format; `+
-		"it is read as text, and that format's backslash escapes are not decoded; %s", t.line, marker, workingExports))
+		"it is read as text, and that format's backslash escapes are not decoded; %s", t.line, marker, t.o.workingExports()))
 }

@@ -32,7 +32,7 @@ func (t *table) warnIfExtraLine(cell []byte) {
 		return
 	}
 	t.sawExtra = true
-	t.o.Notice(fmt.Sprintf("line %d %s, but counts as a job, as do further such lines; to avoid them, %s%s", t.line, what, remedy, workingExports))
+	t.o.Notice(fmt.Sprintf("line %d %s, but counts as a job, as do further such lines; to avoid them, %s%s", t.line, what, remedy, t.o.workingExports()))
 }
 
 // isSameName reports whether cell is name. After the BOM of a concatenated file, a cell keeps its quotes.

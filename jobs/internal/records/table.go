@@ -314,8 +314,11 @@ func (t *table) convert(r *Record) (err error) {
 	} else {
 		t.out, err = t.encode(t.out[:0], cells)
 	}
-	if err == nil {
+	switch {
+	case err == nil:
 		r.Data = t.out
+	case errors.Is(err, errNull):
+		err = fmt.Errorf("%w; %s", err, t.o.workingExports())
 	}
 	return err
 }
