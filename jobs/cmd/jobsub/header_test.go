@@ -153,3 +153,9 @@ func TestNullWithADoubledBackslashIsReported(t *testing.T) {
 	_, _, errs = submitTable(`id,n 1,\\N`, "--dry-run", `--payload="${n:int}"`)
 	require.Contains(t, errs, `\N or NULL probably means NULL`)
 }
+
+func TestLongHeaderIsShownAsCut(t *testing.T) {
+	t.Parallel()
+	_, _, errs := submitTable(strings.Repeat("é", 200)+",last a,b", "--dry-run")
+	require.Contains(t, errs, `é"... (if that is data`)
+}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"unicode/utf8"
 )
 
 // This file decides whether the options confirm a header, and shows the user a header that they do not.
@@ -70,7 +71,13 @@ func (t *table) showHeader() {
 	if t.o.DryRun && !t.o.Resumed {
 		advice = "name the columns with --columns"
 	}
-	t.o.Notice(fmt.Sprintf("the header is line %d: %.200q (if that is data, %s)", top.line, strings.Join(top.names, string(t.delimiter)), advice))
+	const maxShown = 200
+	names := strings.Join(top.names, string(t.delimiter))
+	shown := fmt.Sprintf("%.*q", maxShown, names)
+	if utf8.RuneCountInString(names) > maxShown {
+		shown += "..."
+	}
+	t.o.Notice(fmt.Sprintf("the header is line %d: %s (if that is data, %s)", top.line, shown, advice))
 }
 
 // warnIfHeaderIsData reports a header that seems to be a row, and is used because the user or a state
