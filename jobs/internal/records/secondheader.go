@@ -204,16 +204,17 @@ func (t *table) warnIfSecondHeader() {
 	if n > 1 {
 		rename += " " + skip
 	}
-	var state string
-	if t.o.Resumable {
-		state = " and a new state file"
-	}
 	var ids string
 	if t.o.IDColumn != "" {
 		ids = " and their ids"
 	}
-	skipAdvice := fmt.Sprintf("start over with %s%s, or if later rows were already sent, only discard the jobs above line %d", skip, state, data)
-	renameAdvice := fmt.Sprintf("all jobs get the wrong keys: discard any that were sent%s, and start over with %s%s", ids, rename, state)
+	skipAdvice := fmt.Sprintf("start over with %s, or if later rows were already sent, only discard the jobs above line %d", skip, data)
+	renameAdvice := fmt.Sprintf("all jobs get the wrong keys: discard any that were sent%s, and start over with %s", ids, rename)
+	if t.o.Resumable {
+		skipAdvice = fmt.Sprintf("keep the state, and discard only the jobs above line %d; another load can avoid them with %s", data, skip)
+		renameAdvice = fmt.Sprintf("all jobs get the wrong keys: discard any that were sent%s, and only then submit the table with %s "+
+			"and another state file, which sends every row again", ids, rename)
+	}
 	text := fmt.Sprintf("line %d (%.60q) looks like a second header row, but is read as data; ", row.line, strings.Join(row.values, string(t.delimiter)))
 	switch {
 	case top.given || !couldBeNames(row, t.named):
