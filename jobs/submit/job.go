@@ -31,14 +31,6 @@ type Job struct {
 	Schedule *Schedule // nil if the job has none; see Input.Scheduling
 }
 
-// Due returns the job's due time, or the zero time if it has none.
-func (j *Job) Due() time.Time {
-	if j.Schedule == nil {
-		return time.Time{}
-	}
-	return j.Schedule.Due
-}
-
 // Ticket tracks one accepted job until it has an outcome. Tickets are reused, so a Target must not
 // touch one after passing it to Done.
 type Ticket struct {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/jobs/internal/tally"
 	"github.com/fdengine/fullduplex/jobs/state"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
@@ -30,7 +31,7 @@ type outcomeQueue struct {
 		start   time.Time
 		end     time.Time // when the run finished; zero until then
 
-		queued, queuedOrResent Queued // without and with the resent jobs that were known
+		queued, queuedOrResent tally.Queued // without and with the resent jobs that were known
 	}
 }
 

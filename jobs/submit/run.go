@@ -285,7 +285,10 @@ func (r *Run) fill(t *Ticket, it *item, traits Traits) {
 	t.Sends = 0
 	t.Known = false
 	t.Resent = false
-	t.due = it.job.Due()
+	t.due = time.Time{}
+	if it.job.Schedule != nil {
+		t.due = it.job.Schedule.Due
+	}
 	t.overdue = !t.due.IsZero() && time.Until(t.due) <= 0
 	t.doubt = it.prior == inDoubt
 	t.invalid = false

@@ -22,13 +22,7 @@ type Input struct {
 	// Redetect finds the header of a resumed table as a first run does. By default ids count as column
 	// names there, as they did in earlier versions. Set it if Options.CheckInput fails without it.
 	Redetect bool
-	// HeaderChoice, if positive, replaces the detection of a resumed table's header: it is that one of the
-	// few lines that can be a header, counted from 1. Try each in turn if Options.CheckInput still fails.
-	HeaderChoice int
-	// ShowHeader sends every header that no option confirms to Options.Notice. By default it is omitted if a
-	// name stands above a column of numbers, dates or ids.
-	ShowHeader bool
-	DryRun     bool // the target stores nothing, so a notice may advise reading the table in another way
+	Header   records.HeaderOptions // how a table's header is chosen and shown; for cmd/jobsub
 }
 
 // Table configures FormatCSV and FormatTSV.
@@ -175,8 +169,7 @@ func (s *source) openTable(in io.Reader) error {
 		Delimiter: t.Delimiter, PreferTab: s.o.Format == FormatTSV, HeaderLine: t.HeaderLine, Columns: columns,
 		IDColumn: t.IDColumn, QueueColumn: t.QueueColumn, DueColumn: t.DueColumn, Windows1252: t.Windows1252, Payload: payload,
 		FromLine: s.o.FromLine, Resumable: s.o.Journal != nil || resumed,
-		Resumed: s.resumed(), KeepDetection: s.resumed() && !s.o.Input.Redetect, HeaderChoice: s.o.Input.HeaderChoice,
-		ShowHeader: s.o.Input.ShowHeader, DryRun: s.o.Input.DryRun,
+		Resumed: s.resumed(), KeepDetection: s.resumed() && !s.o.Input.Redetect, Header: s.o.Input.Header,
 		NoSum: s.noSum, Limit: s.o.MaxLine, Notice: s.notice,
 	})
 	if err == nil || err == io.EOF {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/fdengine/fullduplex/internal/lanetrace"
 	"github.com/fdengine/fullduplex/jobs/internal/lanelog"
+	"github.com/fdengine/fullduplex/jobs/internal/tally"
 	"github.com/fdengine/fullduplex/jobs/state"
 	"github.com/fdengine/fullduplex/jobs/submit"
 	"github.com/fdengine/fullduplex/redis"
@@ -89,10 +90,7 @@ func (s *spec) audit(ctx context.Context, o Options, inFlight []lanelog.Job, war
 	if unproven, err := t.anyUnproven(readings); err != nil {
 		return err
 	} else if unproven {
-		say("%s", unprovenWarning)
-		if o.OnDoubt != nil {
-			o.OnDoubt(KeyVanished)
-		}
+		warn(Part{Name: t.name, Warning: unprovenWarning, Doubt: tally.KeyVanished})
 	}
 	if closed {
 		stored, notStored, err := settleInFlight(t.evidence, inFlight, readings)

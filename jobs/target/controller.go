@@ -11,6 +11,7 @@ import (
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/jobs"
+	"github.com/fdengine/fullduplex/jobs/internal/tally"
 	"github.com/fdengine/fullduplex/jobs/submit"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
@@ -200,7 +201,7 @@ func (t *controller) list(ctx context.Context, visit func(*wire.Record)) (expire
 func (t *controller) Parts() []Part {
 	p := Part{Name: t.name, Mark: t.mark, Warning: t.dead.warning()}
 	if p.Warning != "" {
-		p.Doubt = JobsEnded
+		p.Doubt = tally.JobsEnded
 	}
 	return []Part{p}
 }

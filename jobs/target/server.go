@@ -12,6 +12,7 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/framework"
+	"github.com/fdengine/fullduplex/jobs/internal/tally"
 	"github.com/fdengine/fullduplex/jobs/internal/task"
 	"github.com/fdengine/fullduplex/jobs/state"
 	"github.com/fdengine/fullduplex/jobs/submit"
@@ -221,14 +222,14 @@ func (t *server) ReadBack(ctx context.Context, found func(id, queue, payload []b
 // Parts implements Target.
 func (t *server) Parts() []Part {
 	var warnings []string
-	var doubt Doubt
+	var doubt tally.Doubt
 	if text := t.keyWarning(); text != "" {
 		warnings = append(warnings, text)
-		doubt |= KeyVanished
+		doubt |= tally.KeyVanished
 	}
 	if t.evictions != "" {
 		warnings = append(warnings, t.evictions)
-		doubt |= KeysEvicted
+		doubt |= tally.KeysEvicted
 	}
 	return []Part{{Name: t.name, Mark: t.mark, Warning: strings.Join(warnings, "; "), Doubt: doubt}}
 }

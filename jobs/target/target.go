@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/jobs/internal/tally"
 	"github.com/fdengine/fullduplex/jobs/state"
 	"github.com/fdengine/fullduplex/jobs/submit"
 	"github.com/fdengine/fullduplex/redis"
@@ -41,10 +42,10 @@ type Target interface {
 
 // Part describes one of the individual targets of a run.
 type Part struct {
-	Name    string // canonical URL without credentials; determines which jobs the target gets
-	Mark    string // the target's end position when the first run began; empty if unknown
-	Warning string // message to show the user after the run; usually empty
-	Doubt   Doubt  // what Warning says about acknowledged jobs that may never run
+	Name    string      // canonical URL without credentials; determines which jobs the target gets
+	Mark    string      // the target's end position when the first run began; empty if unknown
+	Warning string      // message to show the user after the run; usually empty
+	Doubt   tally.Doubt // what Warning says about acknowledged jobs that may never run
 }
 
 // Options configure Open.
@@ -90,8 +91,6 @@ type Options struct {
 	Preview func(target, call string)
 	// Warn, if set, receives a warning as soon as a target has one. It may be called on any goroutine.
 	Warn func(text string)
-	// OnDoubt, if set, receives what Audit warns of about the jobs of earlier runs.
-	OnDoubt func(Doubt)
 
 	// WrapListener, if set, wraps the listener of an embedded server. Other targets ignore it.
 	WrapListener func(net.Listener) net.Listener

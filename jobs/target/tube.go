@@ -10,6 +10,7 @@ import (
 
 	"github.com/fdengine/fullduplex/beanstalkd"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/jobs/internal/tally"
 	"github.com/fdengine/fullduplex/jobs/submit"
 )
 
@@ -134,7 +135,7 @@ func (t *tube) Parts() []Part {
 	}
 	if n := t.buried.Load(); n > 0 {
 		p.Warning = fmt.Sprintf("%d jobs were stored but buried because beanstalkd ran out of memory: kick them", n)
-		p.Doubt = JobsBuried
+		p.Doubt = tally.JobsBuried
 	}
 	return []Part{p}
 }

@@ -4,13 +4,14 @@ import (
 	"strings"
 	"time"
 
+	"github.com/fdengine/fullduplex/jobs/internal/tally"
 	"github.com/fdengine/fullduplex/jobs/submit"
 )
 
 // This file words due times for the dry run, the trial and the sentence.
 
 // dueTimes counts the jobs of q that have a due time. It returns "" if there are none.
-func dueTimes(q submit.Queued) string {
+func dueTimes(q tally.Queued) string {
 	var counts []string
 	first, last := formatDue(q.FirstDue), formatDue(q.LastDue)
 	switch {
@@ -27,3 +28,11 @@ func dueTimes(q submit.Queued) string {
 }
 
 func formatDue(due time.Time) string { return due.UTC().Format(time.RFC3339) }
+
+// dueOf returns the due time of job, or the zero time if it has none.
+func dueOf(job submit.Job) time.Time {
+	if job.Schedule == nil {
+		return time.Time{}
+	}
+	return job.Schedule.Due
+}

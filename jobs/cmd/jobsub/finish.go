@@ -8,6 +8,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/jobs/internal/tally"
 	"github.com/fdengine/fullduplex/jobs/internal/text"
 	"github.com/fdengine/fullduplex/jobs/submit"
 	"github.com/fdengine/fullduplex/jobs/target"
@@ -16,7 +17,7 @@ import (
 // runResult is the result of a run, from which the summary and the exit code are derived.
 type runResult struct {
 	account     submit.Account
-	queued      submit.Queued
+	queued      tally.Queued
 	err         error       // error that stopped the run, or nil
 	began       bool        // setup succeeded and the run started to read jobs
 	rereading   bool        // it stopped among the lines of earlier runs, so the account has only some of their jobs
@@ -25,7 +26,7 @@ type runResult struct {
 	verdict     *submit.Verdict // nil: not verified
 	verifyErr   error
 	parts       []target.Part
-	audited     target.Doubt     // doubts about the jobs of earlier runs, found before this one began
+	audited     tally.Doubt      // doubts about the jobs of earlier runs, found before this one began
 	accounts    []submit.Account // job counts per target, indexed like parts; trailing targets without jobs may be missing
 	reasons     []submit.Reason
 	left        submit.Remainder

@@ -65,7 +65,7 @@ func findReading(o submit.Options, check func(submit.Options) error) (submit.Opt
 	other := o
 	other.Input.KeepCR = true // only the line formats have this choice
 	for choice := range records.MaxHeaderChoice {
-		other.Input.HeaderChoice = choice + 1
+		other.Input.Header.Choice = choice + 1
 		err := check(other)
 		if err == nil {
 			return other, nil
@@ -95,7 +95,7 @@ func (w *work) origin(parts []target.Part) state.Origin {
 
 // audit checks that the targets still have the jobs that earlier runs acknowledged, and settles those
 // that were in flight in a lane.
-func (w *work) audit(ctx context.Context, j *state.Journal) ([]target.Part, error) {
+func (w *work) audit(ctx context.Context, j *state.Journal, warn func(target.Part)) ([]target.Part, error) {
 	if j == nil {
 		return nil, nil
 	}
@@ -110,7 +110,7 @@ func (w *work) audit(ctx context.Context, j *state.Journal) ([]target.Part, erro
 	if err := j.Start(w.origin(parts)); err != nil {
 		return nil, err
 	}
-	return parts, target.Audit(ctx, w.to, w.target, func(p target.Part) { w.sayEarly(p.Name + ": " + p.Warning) })
+	return parts, target.Audit(ctx, w.to, w.target, warn)
 }
 
 // begin starts the journal, if there is one. It then looks in the target for jobs that earlier runs

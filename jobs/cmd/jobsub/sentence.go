@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/fdengine/fullduplex/jobs/internal/tally"
 	"github.com/fdengine/fullduplex/jobs/target"
 )
 
@@ -106,11 +107,11 @@ func (e *runResult) doubts() (clauses []string) {
 	}
 	if !e.foundAll() {
 		name(e.left.Skipped > 0, grouped(e.left.Skipped)+" given up by --maybe skip may be missing")
-		name(all&target.KeyVanished != 0, "jobs may be missing because a key that tracked them vanished")
-		name(all&target.KeysEvicted != 0, "jobs may be missing because the server evicted keys")
+		name(all&tally.KeyVanished != 0, "jobs may be missing because a key that tracked them vanished")
+		name(all&tally.KeysEvicted != 0, "jobs may be missing because the server evicted keys")
 	}
-	name(all&target.JobsBuried != 0, "some jobs are buried until you kick them")
-	name(all&target.JobsEnded != 0, "some ids belong to failed or canceled jobs that will not run")
+	name(all&tally.JobsBuried != 0, "some jobs are buried until you kick them")
+	name(all&tally.JobsEnded != 0, "some ids belong to failed or canceled jobs that will not run")
 	return clauses
 }
 

@@ -85,7 +85,7 @@ func (w *work) prepare(c *cobra.Command, f *submitFlags, args []string) (err err
 		w.input = args[0]
 	}
 	o.Input.Scheduling, o.Notice = target.TakesSchedule(w.to), func(text string) { w.say("%s", text) }
-	o.Input.ShowHeader, o.Input.DryRun = !w.quiet && !w.json, f.dryRun
+	o.Input.Header.Show, o.Input.Header.DryRun = !w.quiet && !w.json, f.dryRun
 	w.formatGiven = c.Flags().Changed("format")
 	named := w.formatByName(f.input.table.Columns != "")
 	if !w.formatGiven {

@@ -60,7 +60,7 @@ func (v *watcher) see(job submit.Job, traits submit.Traits) {
 	p := &v.parts[traits.Part]
 	if !p.begun {
 		p.begun, p.first = true, v.describe(p.task, job)
-		p.firstDue = job.Due()
+		p.firstDue = dueOf(job)
 	}
 	if v.limitsBacklog {
 		v.checkBacklog(p.task, job)
@@ -78,7 +78,7 @@ func (v *watcher) describe(t *task.Task, job submit.Job) string {
 	switch {
 	case t != nil:
 		return t.Describe(job)
-	case v.template != nil, !job.Due().IsZero():
+	case v.template != nil, !dueOf(job).IsZero():
 		return string(job.Payload)
 	}
 	return ""

@@ -136,12 +136,14 @@ func (w *work) attempt(parent context.Context, wrong error) (end runResult) {
 	}
 	running.Store(r)
 	w.target.Warn = w.sayEarly
-	w.target.OnDoubt = func(d target.Doubt) { end.audited |= d }
 	w.target.OnLoss = func(loss *submit.LossError) {
 		_ = r.JournalLoss(loss) // the run records the loss again at its end, and reports a failure then
 		w.sayEarly(loss.Error())
 	}
-	parts, err := w.audit(ctx, journal)
+	parts, err := w.audit(ctx, journal, func(p target.Part) {
+		end.audited |= p.Doubt
+		w.sayEarly(p.Name + ": " + p.Warning)
+	})
 	if lost := (runResult{err: err, parts: parts}); lost.provedLoss() {
 		lost.account, lost.err = r.Abort(errors.Join(err, report.create()))
 		return lost

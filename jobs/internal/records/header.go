@@ -10,10 +10,19 @@ import (
 
 // This file decides whether the options confirm a header, and shows the user a header that they do not.
 
-// ErrNoChoice means that a table has fewer possible headers than TableOptions.HeaderChoice.
+// HeaderOptions say how a header is chosen and shown.
+type HeaderOptions struct {
+	// Choice, if positive, replaces the detection: the header is that one of the rows that can be a
+	// header, counted from 1. A resume tries each until the checksum matches, or it gets ErrNoChoice.
+	Choice int
+	Show   bool // report an unconfirmed header even if it is evident from the values below it
+	DryRun bool // no job is sent, so advice may change the layout
+}
+
+// ErrNoChoice means that a table has fewer possible headers than HeaderOptions.Choice.
 var ErrNoChoice = errors.New("no further line can be the header")
 
-// MaxHeaderChoice is the largest TableOptions.HeaderChoice that any table has.
+// MaxHeaderChoice is the largest HeaderOptions.Choice that any table has.
 const MaxHeaderChoice = sampleRows
 
 // namedColumns returns the names by which the options may refer to columns.
@@ -63,12 +72,12 @@ func possibleHeaders(sample []sampleRow) (rows []sampleRow) {
 // showHeader reports a header that was only detected, so that no row is dropped in silence.
 func (t *table) showHeader() {
 	top := &t.top
-	needless := top.evident && !t.o.ShowHeader
+	needless := top.evident && !t.o.Header.Show
 	if top.given || top.confirmed || top.isData || needless {
 		return
 	}
 	advice := "submit it from a file of its own, below a header" // --columns would repeat the other jobs
-	if t.o.DryRun && !t.o.Resumed {
+	if t.o.Header.DryRun && !t.o.Resumed {
 		advice = "name the columns with --columns"
 	}
 	const maxShown = 200

@@ -135,12 +135,12 @@ func (o *TableOptions) detectLayout(in io.Reader) (io.Reader, []sampleRow, error
 // chooseHeader returns the header in a sample, or an error if it is in doubt. partlySplit means that no
 // delimiter was detected, although one splits several rows.
 func (o *TableOptions) chooseHeader(sample []sampleRow, partlySplit bool) (header sampleRow, _ error) {
-	if o.HeaderChoice > 0 {
+	if o.Header.Choice > 0 {
 		rows := possibleHeaders(sample)
-		if o.HeaderChoice > len(rows) {
+		if o.Header.Choice > len(rows) {
 			return header, ErrNoChoice
 		}
-		return rows[o.HeaderChoice-1], nil
+		return rows[o.Header.Choice-1], nil
 	}
 	header, doubt := withIDs.findHeader(sample, o.confirms)
 	if o.KeepDetection {

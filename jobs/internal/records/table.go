@@ -46,12 +46,8 @@ type TableOptions struct {
 	Resumed     bool     // an earlier run has read the table, so its layout can no longer change
 	// KeepDetection prefers the header that is found if ids do not count as data.
 	KeepDetection bool
-	// HeaderChoice, if positive, replaces the detection: the header is that one of the rows that can be a
-	// header, counted from 1. A resume tries each until the checksum matches, or it gets ErrNoChoice.
-	HeaderChoice int
-	ShowHeader   bool         // report an unconfirmed header even if it is evident from the values below it
-	DryRun       bool         // no job is sent, so advice may change the layout
-	Notice       func(string) // receives warnings about skipped and doubtful rows
+	Header        HeaderOptions
+	Notice        func(string) // receives warnings about skipped and doubtful rows
 }
 
 type table struct {

@@ -1,4 +1,4 @@
-package target
+package tally
 
 // Doubt is a set of reasons why jobs that a target has acknowledged may never run.
 type Doubt uint8
