@@ -42,6 +42,7 @@ func InexactInteger(text []byte) (integer []byte, offset int) {
 // rejects the common runs at little cost: short ones, fractions, ids in quotes, and times in microseconds.
 func findLongNumber(text []byte, from int) int {
 	size := uint(len(text)) // unsigned offsets need fewer bounds checks
+	var previous uint       // start of the last run in quotes
 	for probe := uint(from) + probeStride - 1; ; probe += probeStride {
 		for probe < size && !isDigit(text[probe]) {
 			probe += probeStride
@@ -63,6 +64,11 @@ func findLongNumber(text []byte, from int) int {
 		if sixteenth >= size || !isDigit(text[sixteenth]) {
 			continue
 		}
+		if start > 0 && text[start-1] == '"' {
+			previous = lastQuotedID(text, start, start-previous)
+			probe = max(probe, previous)
+			continue
+		}
 		if start > 0 && !precedesNumber[text[start-1]] {
 			continue
 		}
@@ -71,6 +77,23 @@ func findLongNumber(text []byte, from int) int {
 			return int(start)
 		}
 	}
+}
+
+// lastQuotedID follows a list of strings of digits, which begin step bytes apart, and returns the start of the
+// last one. Such a list would otherwise stop every probe.
+func lastQuotedID(text []byte, start, step uint) uint {
+	const maxStep = uint(len(`12345678",` + maxExact + `,`)) // too short for an inexact integer between two strings
+	if step == 0 || step > maxStep {
+		return start
+	}
+	for next := start; next+8 <= uint(len(text)); next += step {
+		id := (*[9]byte)(text[next-1 : next+8])
+		if id[0] != '"' || nonDigits(binary.LittleEndian.Uint64(id[1:])) != 0 {
+			break
+		}
+		start = next
+	}
+	return start
 }
 
 // precedesNumber has the bytes that can stand before the digits of an integer. It is read-only.

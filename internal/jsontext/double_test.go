@@ -28,3 +28,17 @@ func TestInexactIntegerAtEachOffset(t *testing.T) {
 		}
 	}
 }
+
+func TestInexactIntegerAmongQuotedIDs(t *testing.T) {
+	const odd = "9007199254740993"
+	for length := 1; length < 30; length++ {
+		ids := strings.Repeat(`"`+strings.Repeat("7", length)+`",`, 4)
+		for short := range 12 {
+			text := "[" + ids + `"` + strings.Repeat("7", short) + `",` + odd + "," + ids + "0]"
+			integer, _ := InexactInteger([]byte(text))
+			require.Equal(t, odd, string(integer), text)
+		}
+		integer, _ := InexactInteger([]byte("[" + ids + "0]"))
+		require.Nil(t, integer)
+	}
+}
