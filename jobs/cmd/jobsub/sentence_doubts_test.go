@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"io"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -13,6 +14,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/relay"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/jobs/server"
+	"github.com/fdengine/fullduplex/jobs/state"
 )
 
 // losingOneReply returns the address of a relay that cuts the connection in place of the reply to the first
@@ -112,4 +114,40 @@ func TestSentenceNamesJobsThatWillNotRun(t *testing.T) {
 	code, _, errs := jobsub(job, "submit", "--to", to)
 	require.Zero(t, code)
 	require.Regexp(t, "; 1 already submitted; all input was read, but some ids belong to failed or canceled jobs that will not run$", sentenceOf(errs))
+}
+
+// beanstalkd buries a job only if it cannot grow a heap, so a relay rewrites its reply.
+func TestSentenceNamesBuriedJobs(t *testing.T) {
+	t.Parallel()
+	link := relay.Start(t, testserver.StartBeanstalkd(t).Addr(), relay.Options{OnLink: func(l *relay.Link) {
+		l.SetFilter(relay.Replies, func(_ context.Context, data []byte) []byte {
+			return bytes.ReplaceAll(data, []byte("INSERTED"), []byte("BURIED"))
+		})
+	}})
+	code, _, errs := jobsub(jsonLines(1), "submit", "--to", "beanstalk://"+link.Addr()+"/t")
+	require.Zero(t, code, errs)
+	require.Regexp(t, "; all input was read, but some jobs are buried until you kick them$", sentenceOf(errs))
+}
+
+func TestSentenceNamesAKeyThatVanishedBeforeTheRun(t *testing.T) {
+	t.Parallel()
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	args, _ := stopInOutage(t, s, "", "ini|i")
+	path := args[slices.Index(args, "--resume")+1]
+	past, err := state.Load(path)
+	require.NoError(t, err)
+	s.Text("EVAL", "return redis.call('DEL', unpack(redis.call('KEYS', 'jobs:producer:*')))", "0")
+	backdate(t, path, past.Origin.Targets[0].Name)
+	args = append(args, "--idempotent", "--skip-corrupt")
+
+	const doubt = "jobs may be missing because a key that tracked them vanished$"
+	s.Text("RENAME", "jobs", "aside")
+	s.Text("SET", "jobs", "of another type")
+	code, _, errs := jobsub("", append([]string{"submit"}, args...)...)
+	require.Equal(t, exitFailed, code, errs)
+	require.Regexp(t, "before it began; .*"+doubt, lastLine(errs))
+	s.Text("RENAME", "aside", "jobs")
+	code, _, errs = jobsub("", append([]string{"submit"}, args...)...)
+	require.Zero(t, code, errs)
+	require.Regexp(t, "all input was read, but "+doubt, sentenceOf(errs))
 }
