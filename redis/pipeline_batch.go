@@ -113,20 +113,26 @@ func (c *typedCall) unsent() bool { return c.noop || c.invalid != nil }
 
 // encode appends the command that was built in b.scratch to the commands for n.
 func (b *pipelineBatch) encode(n *node, call *typedCall, size int, result pendingResult) {
+	b.extend(n, call.cmd.entry.IsRead()).add(call, size, result)
+	call.resetRequest()
+	b.building = false
+}
+
+// extend notes the position of one more command for n, and returns the part to which the caller must
+// append it. read says whether the command is a read.
+func (b *pipelineBatch) extend(n *node, read bool) *encodedPart {
 	last := len(b.order) - 1
 	if last < 0 || b.order[last].part.node != n || b.order[last].part.full() {
 		part := b.openPart(n)
 		last, b.order = last+1, append(b.order, partRange{part, len(part.cmds), len(part.cmds)})
 	}
 	b.order[last].to++
-	b.order[last].part.add(call, size, result)
-	if call.cmd.entry.IsRead() {
+	if read {
 		b.hasRead = true
 	} else {
 		b.exposes = b.hasRead
 	}
-	call.resetRequest()
-	b.building = false
+	return b.order[last].part
 }
 
 // openPart returns the last part for n. It adds one if there is none, or if that part is full.

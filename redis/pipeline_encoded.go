@@ -161,13 +161,18 @@ func (p *encodedPart) add(call *typedCall, size int, result pendingResult) {
 		class = cmd.class
 	}
 	p.End(len(p.Bytes)-from+len(borrowed.String), class, cmd.entry.Script)
+	p.record(cmd.entry, cmd.args.N, call.direct, result)
+}
+
+// record appends the encodedCmd for the request that was just added.
+func (p *encodedPart) record(entry *command.Entry, words int32, direct directForm, result pendingResult) {
 	_, status := result.(*Status)
 	p.cmds = append(p.cmds, encodedCmd{})
 	last := &p.cmds[len(p.cmds)-1] // set the fields in place: copying a just-built struct stalls the CPU
 	last.result = result
-	last.entry = cmd.entry
-	last.words = cmd.args.N
-	last.direct = call.direct
+	last.entry = entry
+	last.words = words
+	last.direct = direct
 	last.status = status
 	p.decodes = p.decodes || !status
 }

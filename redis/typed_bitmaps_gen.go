@@ -41,6 +41,9 @@ func (c *commands) BitCount(ctx context.Context, key string) (int64, error) {
 
 // BitCount queues [Client.BitCount].
 func (p *Pipeline) BitCount(key string) *Result[int64] {
+	if r := enqueueStrings(p, opBITCOUNT, keepFrame, (*decoder).int, key); r != nil {
+		return r
+	}
 	return enqueue(p, opBITCOUNT.beginIn(p, keepFrame).str(key), (*decoder).int)
 }
 
@@ -112,6 +115,9 @@ func (c *commands) BitOpNot(ctx context.Context, dest, key string) (int64, error
 
 // BitOpNot queues [Client.BitOpNot].
 func (p *Pipeline) BitOpNot(dest, key string) *Result[int64] {
+	if r := enqueueStrings(p, opBITOP, keepFrame, (*decoder).int, "NOT", dest, key); r != nil {
+		return r
+	}
 	return enqueue(p, opBITOP.beginIn(p, keepFrame).str("NOT").str(dest).str(key), (*decoder).int)
 }
 

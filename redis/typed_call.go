@@ -17,10 +17,12 @@ type opcode struct {
 	entry *command.Entry
 	head  []byte // the encoded name and subcommand
 	words int32
+	read  bool // the result of entry.IsRead
 }
 
 func newOpcode(name string) *opcode {
 	op := &opcode{entry: command.Entries[name]}
+	op.read = op.entry.IsRead()
 	for word := range strings.SplitSeq(name, "|") {
 		op.head = resp.AppendBulkString(op.head, word)
 		op.words++

@@ -42,6 +42,9 @@ func (c *commands) HGet(ctx context.Context, key, field string) (string, error) 
 
 // HGet queues [Client.HGet].
 func (p *Pipeline) HGet(key, field string) *Result[string] {
+	if r := enqueueStrings(p, opHGET, directText, (*decoder).text, key, field); r != nil {
+		return r
+	}
 	return enqueue(p, opHGET.beginIn(p, directText).str(key).str(field), (*decoder).text)
 }
 
@@ -52,6 +55,9 @@ func (c *commands) HGetBytes(ctx context.Context, key, field string) ([]byte, er
 
 // HGetBytes queues [Client.HGetBytes].
 func (p *Pipeline) HGetBytes(key, field string) *Result[[]byte] {
+	if r := enqueueStrings(p, opHGET, directBytes, (*decoder).textBytes, key, field); r != nil {
+		return r
+	}
 	return enqueue(p, opHGET.beginIn(p, directBytes).str(key).str(field), (*decoder).textBytes)
 }
 
@@ -82,6 +88,9 @@ func (c *commands) HGetAll(ctx context.Context, key string) (map[string]string, 
 
 // HGetAll queues [Client.HGetAll].
 func (p *Pipeline) HGetAll(key string) *Result[map[string]string] {
+	if r := enqueueStrings(p, opHGETALL, keepFrame, (*decoder).textMap, key); r != nil {
+		return r
+	}
 	return enqueue(p, opHGETALL.beginIn(p, keepFrame).str(key), (*decoder).textMap)
 }
 
@@ -92,6 +101,9 @@ func (c *commands) HGetAllBytes(ctx context.Context, key string) (map[string][]b
 
 // HGetAllBytes queues [Client.HGetAllBytes].
 func (p *Pipeline) HGetAllBytes(key string) *Result[map[string][]byte] {
+	if r := enqueueStrings(p, opHGETALL, keepFrame, (*decoder).textMapBytes, key); r != nil {
+		return r
+	}
 	return enqueue(p, opHGETALL.beginIn(p, keepFrame).str(key), (*decoder).textMapBytes)
 }
 
@@ -152,6 +164,9 @@ func (c *commands) HSetNX(ctx context.Context, key, field string, value string) 
 
 // HSetNX queues [Client.HSetNX].
 func (p *Pipeline) HSetNX(key, field string, value string) *Result[bool] {
+	if r := enqueueStrings(p, opHSETNX, keepFrame, (*decoder).bool, key, field, value); r != nil {
+		return r
+	}
 	return enqueue(p, opHSETNX.beginIn(p, keepFrame).str(key).str(field).value(value), (*decoder).bool)
 }
 
@@ -182,6 +197,9 @@ func (c *commands) HExists(ctx context.Context, key, field string) (bool, error)
 
 // HExists queues [Client.HExists].
 func (p *Pipeline) HExists(key, field string) *Result[bool] {
+	if r := enqueueStrings(p, opHEXISTS, keepFrame, (*decoder).bool, key, field); r != nil {
+		return r
+	}
 	return enqueue(p, opHEXISTS.beginIn(p, keepFrame).str(key).str(field), (*decoder).bool)
 }
 
@@ -212,6 +230,9 @@ func (c *commands) HKeys(ctx context.Context, key string) ([]string, error) {
 
 // HKeys queues [Client.HKeys].
 func (p *Pipeline) HKeys(key string) *Result[[]string] {
+	if r := enqueueStrings(p, opHKEYS, keepFrame, (*decoder).texts, key); r != nil {
+		return r
+	}
 	return enqueue(p, opHKEYS.beginIn(p, keepFrame).str(key), (*decoder).texts)
 }
 
@@ -222,6 +243,9 @@ func (c *commands) HVals(ctx context.Context, key string) ([]string, error) {
 
 // HVals queues [Client.HVals].
 func (p *Pipeline) HVals(key string) *Result[[]string] {
+	if r := enqueueStrings(p, opHVALS, keepFrame, (*decoder).texts, key); r != nil {
+		return r
+	}
 	return enqueue(p, opHVALS.beginIn(p, keepFrame).str(key), (*decoder).texts)
 }
 
@@ -232,6 +256,9 @@ func (c *commands) HLen(ctx context.Context, key string) (int64, error) {
 
 // HLen queues [Client.HLen].
 func (p *Pipeline) HLen(key string) *Result[int64] {
+	if r := enqueueStrings(p, opHLEN, keepFrame, (*decoder).int, key); r != nil {
+		return r
+	}
 	return enqueue(p, opHLEN.beginIn(p, keepFrame).str(key), (*decoder).int)
 }
 
@@ -242,6 +269,9 @@ func (c *commands) HStrLen(ctx context.Context, key, field string) (int64, error
 
 // HStrLen queues [Client.HStrLen].
 func (p *Pipeline) HStrLen(key, field string) *Result[int64] {
+	if r := enqueueStrings(p, opHSTRLEN, keepFrame, (*decoder).int, key, field); r != nil {
+		return r
+	}
 	return enqueue(p, opHSTRLEN.beginIn(p, keepFrame).str(key).str(field), (*decoder).int)
 }
 

@@ -86,6 +86,9 @@ func (c *commands) Type(ctx context.Context, key string) (string, error) {
 
 // Type queues [Client.Type].
 func (p *Pipeline) Type(key string) *Result[string] {
+	if r := enqueueStrings(p, opTYPE, directText, (*decoder).text, key); r != nil {
+		return r
+	}
 	return enqueue(p, opTYPE.beginIn(p, directText).str(key), (*decoder).text)
 }
 
@@ -96,6 +99,9 @@ func (c *commands) Keys(ctx context.Context, pattern string) ([]string, error) {
 
 // Keys queues [Client.Keys].
 func (p *Pipeline) Keys(pattern string) *Result[[]string] {
+	if r := enqueueStrings(p, opKEYS, keepFrame, (*decoder).texts, pattern); r != nil {
+		return r
+	}
 	return enqueue(p, opKEYS.beginIn(p, keepFrame).str(pattern), (*decoder).texts)
 }
 
@@ -132,6 +138,9 @@ func (c *commands) Rename(ctx context.Context, key, newKey string) error {
 
 // Rename queues [Client.Rename].
 func (p *Pipeline) Rename(key, newKey string) *Status {
+	if r := enqueueStrings(p, opRENAME, keepFrame, (*decoder).status, key, newKey); r != nil {
+		return r
+	}
 	return enqueue(p, opRENAME.beginIn(p, keepFrame).str(key).str(newKey), (*decoder).status)
 }
 
@@ -142,6 +151,9 @@ func (c *commands) RenameNX(ctx context.Context, key, newKey string) (bool, erro
 
 // RenameNX queues [Client.RenameNX].
 func (p *Pipeline) RenameNX(key, newKey string) *Result[bool] {
+	if r := enqueueStrings(p, opRENAMENX, keepFrame, (*decoder).bool, key, newKey); r != nil {
+		return r
+	}
 	return enqueue(p, opRENAMENX.beginIn(p, keepFrame).str(key).str(newKey), (*decoder).bool)
 }
 
@@ -183,6 +195,9 @@ func (c *commands) Dump(ctx context.Context, key string) (string, error) {
 
 // Dump queues [Client.Dump].
 func (p *Pipeline) Dump(key string) *Result[string] {
+	if r := enqueueStrings(p, opDUMP, directText, (*decoder).text, key); r != nil {
+		return r
+	}
 	return enqueue(p, opDUMP.beginIn(p, directText).str(key), (*decoder).text)
 }
 
@@ -193,6 +208,9 @@ func (c *commands) DumpBytes(ctx context.Context, key string) ([]byte, error) {
 
 // DumpBytes queues [Client.DumpBytes].
 func (p *Pipeline) DumpBytes(key string) *Result[[]byte] {
+	if r := enqueueStrings(p, opDUMP, directBytes, (*decoder).textBytes, key); r != nil {
+		return r
+	}
 	return enqueue(p, opDUMP.beginIn(p, directBytes).str(key), (*decoder).textBytes)
 }
 
@@ -318,6 +336,9 @@ func (c *commands) Persist(ctx context.Context, key string) (bool, error) {
 
 // Persist queues [Client.Persist].
 func (p *Pipeline) Persist(key string) *Result[bool] {
+	if r := enqueueStrings(p, opPERSIST, keepFrame, (*decoder).bool, key); r != nil {
+		return r
+	}
 	return enqueue(p, opPERSIST.beginIn(p, keepFrame).str(key), (*decoder).bool)
 }
 
@@ -329,6 +350,9 @@ func (c *commands) TTL(ctx context.Context, key string) (time.Duration, error) {
 
 // TTL queues [Client.TTL].
 func (p *Pipeline) TTL(key string) *Result[time.Duration] {
+	if r := enqueueStrings(p, opTTL, keepFrame, (*decoder).seconds, key); r != nil {
+		return r
+	}
 	return enqueue(p, opTTL.beginIn(p, keepFrame).str(key), (*decoder).seconds)
 }
 
@@ -339,6 +363,9 @@ func (c *commands) PTTL(ctx context.Context, key string) (time.Duration, error) 
 
 // PTTL queues [Client.PTTL].
 func (p *Pipeline) PTTL(key string) *Result[time.Duration] {
+	if r := enqueueStrings(p, opPTTL, keepFrame, (*decoder).millis, key); r != nil {
+		return r
+	}
 	return enqueue(p, opPTTL.beginIn(p, keepFrame).str(key), (*decoder).millis)
 }
 
@@ -371,6 +398,9 @@ func (c *commands) ObjectEncoding(ctx context.Context, key string) (string, erro
 
 // ObjectEncoding queues [Client.ObjectEncoding].
 func (p *Pipeline) ObjectEncoding(key string) *Result[string] {
+	if r := enqueueStrings(p, opOBJECTENCODING, directText, (*decoder).text, key); r != nil {
+		return r
+	}
 	return enqueue(p, opOBJECTENCODING.beginIn(p, directText).str(key), (*decoder).text)
 }
 
@@ -381,6 +411,9 @@ func (c *commands) ObjectFreq(ctx context.Context, key string) (int64, error) {
 
 // ObjectFreq queues [Client.ObjectFreq].
 func (p *Pipeline) ObjectFreq(key string) *Result[int64] {
+	if r := enqueueStrings(p, opOBJECTFREQ, keepFrame, (*decoder).int, key); r != nil {
+		return r
+	}
 	return enqueue(p, opOBJECTFREQ.beginIn(p, keepFrame).str(key), (*decoder).int)
 }
 
@@ -391,6 +424,9 @@ func (c *commands) ObjectIdleTime(ctx context.Context, key string) (time.Duratio
 
 // ObjectIdleTime queues [Client.ObjectIdleTime].
 func (p *Pipeline) ObjectIdleTime(key string) *Result[time.Duration] {
+	if r := enqueueStrings(p, opOBJECTIDLETIME, keepFrame, (*decoder).seconds, key); r != nil {
+		return r
+	}
 	return enqueue(p, opOBJECTIDLETIME.beginIn(p, keepFrame).str(key), (*decoder).seconds)
 }
 
@@ -401,6 +437,9 @@ func (c *commands) ObjectRefCount(ctx context.Context, key string) (int64, error
 
 // ObjectRefCount queues [Client.ObjectRefCount].
 func (p *Pipeline) ObjectRefCount(key string) *Result[int64] {
+	if r := enqueueStrings(p, opOBJECTREFCOUNT, keepFrame, (*decoder).int, key); r != nil {
+		return r
+	}
 	return enqueue(p, opOBJECTREFCOUNT.beginIn(p, keepFrame).str(key), (*decoder).int)
 }
 

@@ -99,6 +99,9 @@ func (c *commands) LPop(ctx context.Context, key string) (string, error) {
 
 // LPop queues [Client.LPop].
 func (p *Pipeline) LPop(key string) *Result[string] {
+	if r := enqueueStrings(p, opLPOP, directText, (*decoder).text, key); r != nil {
+		return r
+	}
 	return enqueue(p, opLPOP.beginIn(p, directText).str(key), (*decoder).text)
 }
 
@@ -109,6 +112,9 @@ func (c *commands) LPopBytes(ctx context.Context, key string) ([]byte, error) {
 
 // LPopBytes queues [Client.LPopBytes].
 func (p *Pipeline) LPopBytes(key string) *Result[[]byte] {
+	if r := enqueueStrings(p, opLPOP, directBytes, (*decoder).textBytes, key); r != nil {
+		return r
+	}
 	return enqueue(p, opLPOP.beginIn(p, directBytes).str(key), (*decoder).textBytes)
 }
 
@@ -119,6 +125,9 @@ func (c *commands) RPop(ctx context.Context, key string) (string, error) {
 
 // RPop queues [Client.RPop].
 func (p *Pipeline) RPop(key string) *Result[string] {
+	if r := enqueueStrings(p, opRPOP, directText, (*decoder).text, key); r != nil {
+		return r
+	}
 	return enqueue(p, opRPOP.beginIn(p, directText).str(key), (*decoder).text)
 }
 
@@ -129,6 +138,9 @@ func (c *commands) RPopBytes(ctx context.Context, key string) ([]byte, error) {
 
 // RPopBytes queues [Client.RPopBytes].
 func (p *Pipeline) RPopBytes(key string) *Result[[]byte] {
+	if r := enqueueStrings(p, opRPOP, directBytes, (*decoder).textBytes, key); r != nil {
+		return r
+	}
 	return enqueue(p, opRPOP.beginIn(p, directBytes).str(key), (*decoder).textBytes)
 }
 
@@ -190,6 +202,9 @@ func (c *commands) RPopLPush(ctx context.Context, source, dest string) (string, 
 
 // RPopLPush queues [Client.RPopLPush].
 func (p *Pipeline) RPopLPush(source, dest string) *Result[string] {
+	if r := enqueueStrings(p, opRPOPLPUSH, directText, (*decoder).text, source, dest); r != nil {
+		return r
+	}
 	return enqueue(p, opRPOPLPUSH.beginIn(p, directText).str(source).str(dest), (*decoder).text)
 }
 
@@ -240,6 +255,9 @@ func (c *commands) LLen(ctx context.Context, key string) (int64, error) {
 
 // LLen queues [Client.LLen].
 func (p *Pipeline) LLen(key string) *Result[int64] {
+	if r := enqueueStrings(p, opLLEN, keepFrame, (*decoder).int, key); r != nil {
+		return r
+	}
 	return enqueue(p, opLLEN.beginIn(p, keepFrame).str(key), (*decoder).int)
 }
 
@@ -271,6 +289,9 @@ func (c *commands) LInsertBefore(ctx context.Context, key, pivot string, value s
 
 // LInsertBefore queues [Client.LInsertBefore].
 func (p *Pipeline) LInsertBefore(key, pivot string, value string) *Result[int64] {
+	if r := enqueueStrings(p, opLINSERT, keepFrame, (*decoder).int, key, "BEFORE", pivot, value); r != nil {
+		return r
+	}
 	return enqueue(p, opLINSERT.beginIn(p, keepFrame).str(key).str("BEFORE").str(pivot).value(value), (*decoder).int)
 }
 
@@ -281,6 +302,9 @@ func (c *commands) LInsertAfter(ctx context.Context, key, pivot string, value st
 
 // LInsertAfter queues [Client.LInsertAfter].
 func (p *Pipeline) LInsertAfter(key, pivot string, value string) *Result[int64] {
+	if r := enqueueStrings(p, opLINSERT, keepFrame, (*decoder).int, key, "AFTER", pivot, value); r != nil {
+		return r
+	}
 	return enqueue(p, opLINSERT.beginIn(p, keepFrame).str(key).str("AFTER").str(pivot).value(value), (*decoder).int)
 }
 

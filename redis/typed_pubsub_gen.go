@@ -19,6 +19,9 @@ func (c *commands) Publish(ctx context.Context, channel string, message string) 
 
 // Publish queues [Client.Publish].
 func (p *Pipeline) Publish(channel string, message string) *Result[int64] {
+	if r := enqueueStrings(p, opPUBLISH, keepFrame, (*decoder).int, channel, message); r != nil {
+		return r
+	}
 	return enqueue(p, opPUBLISH.beginIn(p, keepFrame).str(channel).value(message), (*decoder).int)
 }
 
@@ -39,6 +42,9 @@ func (c *commands) SPublish(ctx context.Context, channel string, message string)
 
 // SPublish queues [Client.SPublish].
 func (p *Pipeline) SPublish(channel string, message string) *Result[int64] {
+	if r := enqueueStrings(p, opSPUBLISH, keepFrame, (*decoder).int, channel, message); r != nil {
+		return r
+	}
 	return enqueue(p, opSPUBLISH.beginIn(p, keepFrame).str(channel).value(message), (*decoder).int)
 }
 
@@ -60,6 +66,9 @@ func (c *commands) PubSubChannels(ctx context.Context, pattern string) ([]string
 
 // PubSubChannels queues [Client.PubSubChannels].
 func (p *Pipeline) PubSubChannels(pattern string) *Result[[]string] {
+	if r := enqueueStrings(p, opPUBSUBCHANNELS, keepFrame, (*decoder).texts, pattern); r != nil {
+		return r
+	}
 	return enqueue(p, opPUBSUBCHANNELS.beginIn(p, keepFrame).str(pattern), (*decoder).texts)
 }
 

@@ -75,6 +75,9 @@ func (c *commands) ScriptLoad(ctx context.Context, script string) (string, error
 
 // ScriptLoad queues [Client.ScriptLoad].
 func (p *Pipeline) ScriptLoad(script string) *Result[string] {
+	if r := enqueueStrings(p, opSCRIPTLOAD, directText, (*decoder).text, script); r != nil {
+		return r
+	}
 	return enqueue(p, opSCRIPTLOAD.beginIn(p, directText).str(script), (*decoder).text)
 }
 
@@ -95,6 +98,9 @@ func (c *commands) ScriptShow(ctx context.Context, digest string) (string, error
 
 // ScriptShow queues [Client.ScriptShow].
 func (p *Pipeline) ScriptShow(digest string) *Result[string] {
+	if r := enqueueStrings(p, opSCRIPTSHOW, directText, (*decoder).text, digest); r != nil {
+		return r
+	}
 	return enqueue(p, opSCRIPTSHOW.beginIn(p, directText).str(digest), (*decoder).text)
 }
 
@@ -147,6 +153,9 @@ func (c *commands) FunctionLoad(ctx context.Context, code string) (string, error
 
 // FunctionLoad queues [Client.FunctionLoad].
 func (p *Pipeline) FunctionLoad(code string) *Result[string] {
+	if r := enqueueStrings(p, opFUNCTIONLOAD, directText, (*decoder).text, code); r != nil {
+		return r
+	}
 	return enqueue(p, opFUNCTIONLOAD.beginIn(p, directText).str(code), (*decoder).text)
 }
 
@@ -157,6 +166,9 @@ func (c *commands) FunctionLoadReplace(ctx context.Context, code string) (string
 
 // FunctionLoadReplace queues [Client.FunctionLoadReplace].
 func (p *Pipeline) FunctionLoadReplace(code string) *Result[string] {
+	if r := enqueueStrings(p, opFUNCTIONLOAD, directText, (*decoder).text, "REPLACE", code); r != nil {
+		return r
+	}
 	return enqueue(p, opFUNCTIONLOAD.beginIn(p, directText).str("REPLACE").str(code), (*decoder).text)
 }
 
@@ -167,6 +179,9 @@ func (c *commands) FunctionDelete(ctx context.Context, library string) error {
 
 // FunctionDelete queues [Client.FunctionDelete].
 func (p *Pipeline) FunctionDelete(library string) *Status {
+	if r := enqueueStrings(p, opFUNCTIONDELETE, keepFrame, (*decoder).status, library); r != nil {
+		return r
+	}
 	return enqueue(p, opFUNCTIONDELETE.beginIn(p, keepFrame).str(library), (*decoder).status)
 }
 
@@ -217,6 +232,9 @@ func (c *commands) FunctionRestore(ctx context.Context, dump string) error {
 
 // FunctionRestore queues [Client.FunctionRestore].
 func (p *Pipeline) FunctionRestore(dump string) *Status {
+	if r := enqueueStrings(p, opFUNCTIONRESTORE, keepFrame, (*decoder).status, dump); r != nil {
+		return r
+	}
 	return enqueue(p, opFUNCTIONRESTORE.beginIn(p, keepFrame).str(dump), (*decoder).status)
 }
 
@@ -227,6 +245,9 @@ func (c *commands) FunctionRestoreReplace(ctx context.Context, dump string) erro
 
 // FunctionRestoreReplace queues [Client.FunctionRestoreReplace].
 func (p *Pipeline) FunctionRestoreReplace(dump string) *Status {
+	if r := enqueueStrings(p, opFUNCTIONRESTORE, keepFrame, (*decoder).status, dump, "REPLACE"); r != nil {
+		return r
+	}
 	return enqueue(p, opFUNCTIONRESTORE.beginIn(p, keepFrame).str(dump).str("REPLACE"), (*decoder).status)
 }
 

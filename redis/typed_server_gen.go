@@ -60,6 +60,9 @@ func (c *commands) Echo(ctx context.Context, message string) (string, error) {
 
 // Echo queues [Client.Echo].
 func (p *Pipeline) Echo(message string) *Result[string] {
+	if r := enqueueStrings(p, opECHO, directText, (*decoder).text, message); r != nil {
+		return r
+	}
 	return enqueue(p, opECHO.beginIn(p, directText).str(message), (*decoder).text)
 }
 
@@ -123,6 +126,9 @@ func (c *commands) FlushDBAsync(ctx context.Context) error {
 
 // FlushDBAsync queues [Client.FlushDBAsync].
 func (p *Pipeline) FlushDBAsync() *Status {
+	if r := enqueueStrings(p, opFLUSHDB, keepFrame, (*decoder).status, "ASYNC"); r != nil {
+		return r
+	}
 	return enqueue(p, opFLUSHDB.beginIn(p, keepFrame).str("ASYNC"), (*decoder).status)
 }
 
@@ -143,6 +149,9 @@ func (c *commands) FlushAllAsync(ctx context.Context) error {
 
 // FlushAllAsync queues [Client.FlushAllAsync].
 func (p *Pipeline) FlushAllAsync() *Status {
+	if r := enqueueStrings(p, opFLUSHALL, keepFrame, (*decoder).status, "ASYNC"); r != nil {
+		return r
+	}
 	return enqueue(p, opFLUSHALL.beginIn(p, keepFrame).str("ASYNC"), (*decoder).status)
 }
 
@@ -154,6 +163,9 @@ func (c *commands) MemoryUsage(ctx context.Context, key string) (int64, error) {
 
 // MemoryUsage queues [Client.MemoryUsage].
 func (p *Pipeline) MemoryUsage(key string) *Result[int64] {
+	if r := enqueueStrings(p, opMEMORYUSAGE, keepFrame, (*decoder).int, key); r != nil {
+		return r
+	}
 	return enqueue(p, opMEMORYUSAGE.beginIn(p, keepFrame).str(key), (*decoder).int)
 }
 

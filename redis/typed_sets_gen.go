@@ -71,6 +71,9 @@ func (c *commands) SCard(ctx context.Context, key string) (int64, error) {
 
 // SCard queues [Client.SCard].
 func (p *Pipeline) SCard(key string) *Result[int64] {
+	if r := enqueueStrings(p, opSCARD, keepFrame, (*decoder).int, key); r != nil {
+		return r
+	}
 	return enqueue(p, opSCARD.beginIn(p, keepFrame).str(key), (*decoder).int)
 }
 
@@ -81,6 +84,9 @@ func (c *commands) SMembers(ctx context.Context, key string) ([]string, error) {
 
 // SMembers queues [Client.SMembers].
 func (p *Pipeline) SMembers(key string) *Result[[]string] {
+	if r := enqueueStrings(p, opSMEMBERS, keepFrame, (*decoder).texts, key); r != nil {
+		return r
+	}
 	return enqueue(p, opSMEMBERS.beginIn(p, keepFrame).str(key), (*decoder).texts)
 }
 
@@ -91,6 +97,9 @@ func (c *commands) SMembersBytes(ctx context.Context, key string) ([][]byte, err
 
 // SMembersBytes queues [Client.SMembersBytes].
 func (p *Pipeline) SMembersBytes(key string) *Result[[][]byte] {
+	if r := enqueueStrings(p, opSMEMBERS, keepFrame, (*decoder).textsBytes, key); r != nil {
+		return r
+	}
 	return enqueue(p, opSMEMBERS.beginIn(p, keepFrame).str(key), (*decoder).textsBytes)
 }
 
@@ -101,6 +110,9 @@ func (c *commands) SIsMember(ctx context.Context, key, member string) (bool, err
 
 // SIsMember queues [Client.SIsMember].
 func (p *Pipeline) SIsMember(key, member string) *Result[bool] {
+	if r := enqueueStrings(p, opSISMEMBER, keepFrame, (*decoder).bool, key, member); r != nil {
+		return r
+	}
 	return enqueue(p, opSISMEMBER.beginIn(p, keepFrame).str(key).str(member), (*decoder).bool)
 }
 
@@ -121,6 +133,9 @@ func (c *commands) SMove(ctx context.Context, source, dest, member string) (bool
 
 // SMove queues [Client.SMove].
 func (p *Pipeline) SMove(source, dest, member string) *Result[bool] {
+	if r := enqueueStrings(p, opSMOVE, keepFrame, (*decoder).bool, source, dest, member); r != nil {
+		return r
+	}
 	return enqueue(p, opSMOVE.beginIn(p, keepFrame).str(source).str(dest).str(member), (*decoder).bool)
 }
 
@@ -131,6 +146,9 @@ func (c *commands) SPop(ctx context.Context, key string) (string, error) {
 
 // SPop queues [Client.SPop].
 func (p *Pipeline) SPop(key string) *Result[string] {
+	if r := enqueueStrings(p, opSPOP, directText, (*decoder).text, key); r != nil {
+		return r
+	}
 	return enqueue(p, opSPOP.beginIn(p, directText).str(key), (*decoder).text)
 }
 
@@ -151,6 +169,9 @@ func (c *commands) SRandMember(ctx context.Context, key string) (string, error) 
 
 // SRandMember queues [Client.SRandMember].
 func (p *Pipeline) SRandMember(key string) *Result[string] {
+	if r := enqueueStrings(p, opSRANDMEMBER, directText, (*decoder).text, key); r != nil {
+		return r
+	}
 	return enqueue(p, opSRANDMEMBER.beginIn(p, directText).str(key), (*decoder).text)
 }
 

@@ -174,6 +174,9 @@ func (c *commands) ZCard(ctx context.Context, key string) (int64, error) {
 
 // ZCard queues [Client.ZCard].
 func (p *Pipeline) ZCard(key string) *Result[int64] {
+	if r := enqueueStrings(p, opZCARD, keepFrame, (*decoder).int, key); r != nil {
+		return r
+	}
 	return enqueue(p, opZCARD.beginIn(p, keepFrame).str(key), (*decoder).int)
 }
 
@@ -204,6 +207,9 @@ func (c *commands) ZScore(ctx context.Context, key, member string) (float64, err
 
 // ZScore queues [Client.ZScore].
 func (p *Pipeline) ZScore(key, member string) *Result[float64] {
+	if r := enqueueStrings(p, opZSCORE, keepFrame, (*decoder).float, key, member); r != nil {
+		return r
+	}
 	return enqueue(p, opZSCORE.beginIn(p, keepFrame).str(key).str(member), (*decoder).float)
 }
 
@@ -224,6 +230,9 @@ func (c *commands) ZRank(ctx context.Context, key, member string) (int64, error)
 
 // ZRank queues [Client.ZRank].
 func (p *Pipeline) ZRank(key, member string) *Result[int64] {
+	if r := enqueueStrings(p, opZRANK, keepFrame, (*decoder).int, key, member); r != nil {
+		return r
+	}
 	return enqueue(p, opZRANK.beginIn(p, keepFrame).str(key).str(member), (*decoder).int)
 }
 
@@ -234,6 +243,9 @@ func (c *commands) ZRevRank(ctx context.Context, key, member string) (int64, err
 
 // ZRevRank queues [Client.ZRevRank].
 func (p *Pipeline) ZRevRank(key, member string) *Result[int64] {
+	if r := enqueueStrings(p, opZREVRANK, keepFrame, (*decoder).int, key, member); r != nil {
+		return r
+	}
 	return enqueue(p, opZREVRANK.beginIn(p, keepFrame).str(key).str(member), (*decoder).int)
 }
 
@@ -244,6 +256,9 @@ func (c *commands) ZRankWithScore(ctx context.Context, key, member string) (Rank
 
 // ZRankWithScore queues [Client.ZRankWithScore].
 func (p *Pipeline) ZRankWithScore(key, member string) *Result[RankScore] {
+	if r := enqueueStrings(p, opZRANK, keepFrame, (*decoder).rankScore, key, member, "WITHSCORE"); r != nil {
+		return r
+	}
 	return enqueue(p, opZRANK.beginIn(p, keepFrame).str(key).str(member).str("WITHSCORE"), (*decoder).rankScore)
 }
 
@@ -254,6 +269,9 @@ func (c *commands) ZRevRankWithScore(ctx context.Context, key, member string) (R
 
 // ZRevRankWithScore queues [Client.ZRevRankWithScore].
 func (p *Pipeline) ZRevRankWithScore(key, member string) *Result[RankScore] {
+	if r := enqueueStrings(p, opZREVRANK, keepFrame, (*decoder).rankScore, key, member, "WITHSCORE"); r != nil {
+		return r
+	}
 	return enqueue(p, opZREVRANK.beginIn(p, keepFrame).str(key).str(member).str("WITHSCORE"), (*decoder).rankScore)
 }
 

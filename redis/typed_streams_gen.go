@@ -60,6 +60,9 @@ func (c *commands) XLen(ctx context.Context, stream string) (int64, error) {
 
 // XLen queues [Client.XLen].
 func (p *Pipeline) XLen(stream string) *Result[int64] {
+	if r := enqueueStrings(p, opXLEN, keepFrame, (*decoder).int, stream); r != nil {
+		return r
+	}
 	return enqueue(p, opXLEN.beginIn(p, keepFrame).str(stream), (*decoder).int)
 }
 
@@ -71,6 +74,9 @@ func (c *commands) XRange(ctx context.Context, stream, start, stop string) ([]St
 
 // XRange queues [Client.XRange].
 func (p *Pipeline) XRange(stream, start, stop string) *Result[[]StreamEntry] {
+	if r := enqueueStrings(p, opXRANGE, keepFrame, (*decoder).entries, stream, start, stop); r != nil {
+		return r
+	}
 	return enqueue(p, opXRANGE.beginIn(p, keepFrame).str(stream).str(start).str(stop), (*decoder).entries)
 }
 
@@ -91,6 +97,9 @@ func (c *commands) XRevRange(ctx context.Context, stream, start, stop string) ([
 
 // XRevRange queues [Client.XRevRange].
 func (p *Pipeline) XRevRange(stream, start, stop string) *Result[[]StreamEntry] {
+	if r := enqueueStrings(p, opXREVRANGE, keepFrame, (*decoder).entries, stream, start, stop); r != nil {
+		return r
+	}
 	return enqueue(p, opXREVRANGE.beginIn(p, keepFrame).str(stream).str(start).str(stop), (*decoder).entries)
 }
 
@@ -203,6 +212,9 @@ func (c *commands) XTrimMinID(ctx context.Context, stream, minID string) (int64,
 
 // XTrimMinID queues [Client.XTrimMinID].
 func (p *Pipeline) XTrimMinID(stream, minID string) *Result[int64] {
+	if r := enqueueStrings(p, opXTRIM, keepFrame, (*decoder).int, stream, "MINID", minID); r != nil {
+		return r
+	}
 	return enqueue(p, opXTRIM.beginIn(p, keepFrame).str(stream).str("MINID").str(minID), (*decoder).int)
 }
 
@@ -213,6 +225,9 @@ func (c *commands) XPending(ctx context.Context, stream, group string) (XPending
 
 // XPending queues [Client.XPending].
 func (p *Pipeline) XPending(stream, group string) *Result[XPending] {
+	if r := enqueueStrings(p, opXPENDING, keepFrame, (*decoder).xPending, stream, group); r != nil {
+		return r
+	}
 	return enqueue(p, opXPENDING.beginIn(p, keepFrame).str(stream).str(group), (*decoder).xPending)
 }
 
@@ -273,6 +288,9 @@ func (c *commands) XGroupCreate(ctx context.Context, stream, group, start string
 
 // XGroupCreate queues [Client.XGroupCreate].
 func (p *Pipeline) XGroupCreate(stream, group, start string) *Status {
+	if r := enqueueStrings(p, opXGROUPCREATE, keepFrame, (*decoder).status, stream, group, start); r != nil {
+		return r
+	}
 	return enqueue(p, opXGROUPCREATE.beginIn(p, keepFrame).str(stream).str(group).str(start), (*decoder).status)
 }
 
@@ -283,6 +301,9 @@ func (c *commands) XGroupCreateMkStream(ctx context.Context, stream, group, star
 
 // XGroupCreateMkStream queues [Client.XGroupCreateMkStream].
 func (p *Pipeline) XGroupCreateMkStream(stream, group, start string) *Status {
+	if r := enqueueStrings(p, opXGROUPCREATE, keepFrame, (*decoder).status, stream, group, start, "MKSTREAM"); r != nil {
+		return r
+	}
 	return enqueue(p, opXGROUPCREATE.beginIn(p, keepFrame).str(stream).str(group).str(start).str("MKSTREAM"), (*decoder).status)
 }
 
@@ -293,6 +314,9 @@ func (c *commands) XGroupSetID(ctx context.Context, stream, group, start string)
 
 // XGroupSetID queues [Client.XGroupSetID].
 func (p *Pipeline) XGroupSetID(stream, group, start string) *Status {
+	if r := enqueueStrings(p, opXGROUPSETID, keepFrame, (*decoder).status, stream, group, start); r != nil {
+		return r
+	}
 	return enqueue(p, opXGROUPSETID.beginIn(p, keepFrame).str(stream).str(group).str(start), (*decoder).status)
 }
 
@@ -303,6 +327,9 @@ func (c *commands) XGroupDestroy(ctx context.Context, stream, group string) (boo
 
 // XGroupDestroy queues [Client.XGroupDestroy].
 func (p *Pipeline) XGroupDestroy(stream, group string) *Result[bool] {
+	if r := enqueueStrings(p, opXGROUPDESTROY, keepFrame, (*decoder).bool, stream, group); r != nil {
+		return r
+	}
 	return enqueue(p, opXGROUPDESTROY.beginIn(p, keepFrame).str(stream).str(group), (*decoder).bool)
 }
 
@@ -313,6 +340,9 @@ func (c *commands) XGroupCreateConsumer(ctx context.Context, stream, group, cons
 
 // XGroupCreateConsumer queues [Client.XGroupCreateConsumer].
 func (p *Pipeline) XGroupCreateConsumer(stream, group, consumer string) *Result[bool] {
+	if r := enqueueStrings(p, opXGROUPCREATECONSUMER, keepFrame, (*decoder).bool, stream, group, consumer); r != nil {
+		return r
+	}
 	return enqueue(p, opXGROUPCREATECONSUMER.beginIn(p, keepFrame).str(stream).str(group).str(consumer), (*decoder).bool)
 }
 
@@ -323,6 +353,9 @@ func (c *commands) XGroupDelConsumer(ctx context.Context, stream, group, consume
 
 // XGroupDelConsumer queues [Client.XGroupDelConsumer].
 func (p *Pipeline) XGroupDelConsumer(stream, group, consumer string) *Result[int64] {
+	if r := enqueueStrings(p, opXGROUPDELCONSUMER, keepFrame, (*decoder).int, stream, group, consumer); r != nil {
+		return r
+	}
 	return enqueue(p, opXGROUPDELCONSUMER.beginIn(p, keepFrame).str(stream).str(group).str(consumer), (*decoder).int)
 }
 
@@ -333,6 +366,9 @@ func (c *commands) XInfoStream(ctx context.Context, stream string) (XInfoStream,
 
 // XInfoStream queues [Client.XInfoStream].
 func (p *Pipeline) XInfoStream(stream string) *Result[XInfoStream] {
+	if r := enqueueStrings(p, opXINFOSTREAM, keepFrame, (*decoder).xInfoStream, stream); r != nil {
+		return r
+	}
 	return enqueue(p, opXINFOSTREAM.beginIn(p, keepFrame).str(stream), (*decoder).xInfoStream)
 }
 
@@ -343,6 +379,9 @@ func (c *commands) XInfoGroups(ctx context.Context, stream string) ([]XInfoGroup
 
 // XInfoGroups queues [Client.XInfoGroups].
 func (p *Pipeline) XInfoGroups(stream string) *Result[[]XInfoGroup] {
+	if r := enqueueStrings(p, opXINFOGROUPS, keepFrame, (*decoder).xInfoGroups, stream); r != nil {
+		return r
+	}
 	return enqueue(p, opXINFOGROUPS.beginIn(p, keepFrame).str(stream), (*decoder).xInfoGroups)
 }
 
@@ -353,6 +392,9 @@ func (c *commands) XInfoConsumers(ctx context.Context, stream, group string) ([]
 
 // XInfoConsumers queues [Client.XInfoConsumers].
 func (p *Pipeline) XInfoConsumers(stream, group string) *Result[[]XInfoConsumer] {
+	if r := enqueueStrings(p, opXINFOCONSUMERS, keepFrame, (*decoder).xInfoConsumers, stream, group); r != nil {
+		return r
+	}
 	return enqueue(p, opXINFOCONSUMERS.beginIn(p, keepFrame).str(stream).str(group), (*decoder).xInfoConsumers)
 }
 
@@ -363,6 +405,9 @@ func (c *commands) XSetID(ctx context.Context, stream, lastID string) error {
 
 // XSetID queues [Client.XSetID].
 func (p *Pipeline) XSetID(stream, lastID string) *Status {
+	if r := enqueueStrings(p, opXSETID, keepFrame, (*decoder).status, stream, lastID); r != nil {
+		return r
+	}
 	return enqueue(p, opXSETID.beginIn(p, keepFrame).str(stream).str(lastID), (*decoder).status)
 }
 
@@ -383,5 +428,8 @@ func (c *commands) XIdmpRecord(ctx context.Context, stream, producerID, idempote
 
 // XIdmpRecord queues [Client.XIdmpRecord].
 func (p *Pipeline) XIdmpRecord(stream, producerID, idempotentID, id string) *Status {
+	if r := enqueueStrings(p, opXIDMPRECORD, keepFrame, (*decoder).status, stream, producerID, idempotentID, id); r != nil {
+		return r
+	}
 	return enqueue(p, opXIDMPRECORD.beginIn(p, keepFrame).str(stream).str(producerID).str(idempotentID).str(id), (*decoder).status)
 }

@@ -41,6 +41,9 @@ func (c *commands) Get(ctx context.Context, key string) (string, error) {
 
 // Get queues [Client.Get].
 func (p *Pipeline) Get(key string) *Result[string] {
+	if r := enqueueStrings(p, opGET, directText, (*decoder).text, key); r != nil {
+		return r
+	}
 	return enqueue(p, opGET.beginIn(p, directText).str(key), (*decoder).text)
 }
 
@@ -51,6 +54,9 @@ func (c *commands) GetBytes(ctx context.Context, key string) ([]byte, error) {
 
 // GetBytes queues [Client.GetBytes].
 func (p *Pipeline) GetBytes(key string) *Result[[]byte] {
+	if r := enqueueStrings(p, opGET, directBytes, (*decoder).textBytes, key); r != nil {
+		return r
+	}
 	return enqueue(p, opGET.beginIn(p, directBytes).str(key), (*decoder).textBytes)
 }
 
@@ -61,6 +67,9 @@ func (c *commands) GetDel(ctx context.Context, key string) (string, error) {
 
 // GetDel queues [Client.GetDel].
 func (p *Pipeline) GetDel(key string) *Result[string] {
+	if r := enqueueStrings(p, opGETDEL, directText, (*decoder).text, key); r != nil {
+		return r
+	}
 	return enqueue(p, opGETDEL.beginIn(p, directText).str(key), (*decoder).text)
 }
 
@@ -71,6 +80,9 @@ func (c *commands) GetDelBytes(ctx context.Context, key string) ([]byte, error) 
 
 // GetDelBytes queues [Client.GetDelBytes].
 func (p *Pipeline) GetDelBytes(key string) *Result[[]byte] {
+	if r := enqueueStrings(p, opGETDEL, directBytes, (*decoder).textBytes, key); r != nil {
+		return r
+	}
 	return enqueue(p, opGETDEL.beginIn(p, directBytes).str(key), (*decoder).textBytes)
 }
 
@@ -101,6 +113,9 @@ func (c *commands) GetSet(ctx context.Context, key string, value string) (string
 
 // GetSet queues [Client.GetSet].
 func (p *Pipeline) GetSet(key string, value string) *Result[string] {
+	if r := enqueueStrings(p, opGETSET, directText, (*decoder).text, key, value); r != nil {
+		return r
+	}
 	return enqueue(p, opGETSET.beginIn(p, directText).str(key).value(value), (*decoder).text)
 }
 
@@ -141,6 +156,9 @@ func (c *commands) Set(ctx context.Context, key string, value string) error {
 
 // Set queues [Client.Set].
 func (p *Pipeline) Set(key string, value string) *Status {
+	if r := enqueueStrings(p, opSET, keepFrame, (*decoder).status, key, value); r != nil {
+		return r
+	}
 	return enqueue(p, opSET.beginIn(p, keepFrame).str(key).value(value), (*decoder).status)
 }
 
@@ -281,6 +299,9 @@ func (c *commands) Append(ctx context.Context, key string, value string) (int64,
 
 // Append queues [Client.Append].
 func (p *Pipeline) Append(key string, value string) *Result[int64] {
+	if r := enqueueStrings(p, opAPPEND, keepFrame, (*decoder).int, key, value); r != nil {
+		return r
+	}
 	return enqueue(p, opAPPEND.beginIn(p, keepFrame).str(key).value(value), (*decoder).int)
 }
 
@@ -301,6 +322,9 @@ func (c *commands) StrLen(ctx context.Context, key string) (int64, error) {
 
 // StrLen queues [Client.StrLen].
 func (p *Pipeline) StrLen(key string) *Result[int64] {
+	if r := enqueueStrings(p, opSTRLEN, keepFrame, (*decoder).int, key); r != nil {
+		return r
+	}
 	return enqueue(p, opSTRLEN.beginIn(p, keepFrame).str(key), (*decoder).int)
 }
 
@@ -383,6 +407,9 @@ func (c *commands) Incr(ctx context.Context, key string) (int64, error) {
 
 // Incr queues [Client.Incr].
 func (p *Pipeline) Incr(key string) *Result[int64] {
+	if r := enqueueStrings(p, opINCR, keepFrame, (*decoder).int, key); r != nil {
+		return r
+	}
 	return enqueue(p, opINCR.beginIn(p, keepFrame).str(key), (*decoder).int)
 }
 
@@ -413,6 +440,9 @@ func (c *commands) Decr(ctx context.Context, key string) (int64, error) {
 
 // Decr queues [Client.Decr].
 func (p *Pipeline) Decr(key string) *Result[int64] {
+	if r := enqueueStrings(p, opDECR, keepFrame, (*decoder).int, key); r != nil {
+		return r
+	}
 	return enqueue(p, opDECR.beginIn(p, keepFrame).str(key), (*decoder).int)
 }
 
@@ -464,6 +494,9 @@ func (c *commands) DelIfEq(ctx context.Context, key, value string) (bool, error)
 
 // DelIfEq queues [Client.DelIfEq].
 func (p *Pipeline) DelIfEq(key, value string) *Result[bool] {
+	if r := enqueueStrings(p, opDELIFEQ, keepFrame, (*decoder).bool, key, value); r != nil {
+		return r
+	}
 	return enqueue(p, opDELIFEQ.beginIn(p, keepFrame).str(key).str(value), (*decoder).bool)
 }
 
@@ -474,6 +507,9 @@ func (c *commands) Digest(ctx context.Context, key string) (string, error) {
 
 // Digest queues [Client.Digest].
 func (p *Pipeline) Digest(key string) *Result[string] {
+	if r := enqueueStrings(p, opDIGEST, directText, (*decoder).text, key); r != nil {
+		return r
+	}
 	return enqueue(p, opDIGEST.beginIn(p, directText).str(key), (*decoder).text)
 }
 
@@ -484,6 +520,9 @@ func (c *commands) LCS(ctx context.Context, key1, key2 string) (string, error) {
 
 // LCS queues [Client.LCS].
 func (p *Pipeline) LCS(key1, key2 string) *Result[string] {
+	if r := enqueueStrings(p, opLCS, directText, (*decoder).text, key1, key2); r != nil {
+		return r
+	}
 	return enqueue(p, opLCS.beginIn(p, directText).str(key1).str(key2), (*decoder).text)
 }
 
@@ -494,6 +533,9 @@ func (c *commands) LCSLen(ctx context.Context, key1, key2 string) (int64, error)
 
 // LCSLen queues [Client.LCSLen].
 func (p *Pipeline) LCSLen(key1, key2 string) *Result[int64] {
+	if r := enqueueStrings(p, opLCS, keepFrame, (*decoder).int, key1, key2, "LEN"); r != nil {
+		return r
+	}
 	return enqueue(p, opLCS.beginIn(p, keepFrame).str(key1).str(key2).str("LEN"), (*decoder).int)
 }
 

@@ -147,6 +147,13 @@ func (e *Entry) With(a *Args) *Entry {
 	return e.choose(a)
 }
 
+// PlainWith reports whether every call of the command with this number of words is Plain, is no script,
+// and has e as its entry.
+func (e *Entry) PlainWith(words int32) bool {
+	fixed := e.variant == nil || words == e.usual
+	return fixed && e.Plain && !e.Script
+}
+
 func (e *Entry) choose(a *Args) *Entry {
 	var varies bool
 	switch e.Word {

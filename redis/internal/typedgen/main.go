@@ -86,6 +86,9 @@ func render(methods []method) []byte {
 		}
 		if m.pipelined {
 			fmt.Fprintf(&body, "\n// %[1]s queues [Client.%[1]s].\nfunc (p *Pipeline) %[1]s(%s) *%s {\n", m.name, m.params, result)
+			if m.stringArgs != "" {
+				fmt.Fprintf(&body, "if r := enqueueStrings(p, %s, %s, (*decoder).%s, %s); r != nil {\nreturn r\n}\n", op, m.direct, m.decoder, m.stringArgs)
+			}
 			fmt.Fprintf(&body, "return enqueue(p, %s.beginIn(p, %s, (*decoder).%s)\n}\n", op, strings.TrimPrefix(m.encode, "("), m.decoder)
 		}
 	}

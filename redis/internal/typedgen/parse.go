@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/fdengine/fullduplex/redis/internal/command"
@@ -15,6 +16,8 @@ type method struct {
 	name, params, doc string
 	command, encode   string
 	decoder, result   string
+	direct            string // the directForm of the reply
+	stringArgs        string // the arguments for enqueueStrings; empty if the method cannot use it
 	pipelined         bool
 }
 
@@ -53,7 +56,9 @@ func parse(rows string, resultTypes map[string]string) (methods []method, err er
 				m.decoder += suffix
 			}
 			m.result, m.pipelined = resultTypes[m.decoder], !strings.Contains(flags, "+alone")
-			m.encode = "(" + cmp.Or(directForms[m.decoder], "keepFrame") + ")"
+			m.direct = cmp.Or(directForms[m.decoder], "keepFrame")
+			m.stringArgs = stringArgs(m.command, arguments, paramTypes(m.params))
+			m.encode = "(" + m.direct + ")"
 			for arg := range strings.FieldsSeq(arguments) {
 				m.encode += encode(arg, paramTypes(params), suffix)
 			}
@@ -105,4 +110,25 @@ func encode(arg string, types map[string]string, suffix string) (calls string) {
 		encoder += suffix
 	}
 	return calls + "." + encoder + "(" + name + ")"
+}
+
+// stringArgs returns the arguments of a commands.txt row as a Go argument list, if the command is plain
+// and each argument is a literal or a string that is sent as it is. Otherwise it returns "".
+func stringArgs(name, arguments string, types map[string]string) string {
+	var list []string
+	for arg := range strings.FieldsSeq(arguments) {
+		switch {
+		case !argument.MatchString(arg):
+			list = append(list, strconv.Quote(arg))
+		case types[arg] == "string":
+			list = append(list, arg)
+		default:
+			return ""
+		}
+	}
+	words := 1 + strings.Count(name, "|") + len(list)
+	if !command.Entries[name].PlainWith(int32(words)) {
+		return ""
+	}
+	return strings.Join(list, ", ")
 }
