@@ -222,8 +222,13 @@ func (r *reader) answer() error {
 			return errSurplus
 		}
 		if c.isRun() {
-			if err := r.replyInRun(c.run, rest[:n], kind == KindRefusal); err != nil {
+			u := c.run
+			more := kind == KindReply && u.read+2 < int(u.commands) // read now: a finished run may be reused
+			if err := r.replyInRun(u, rest[:n], kind == KindRefusal); err != nil {
 				return err
+			}
+			if more {
+				r.plainReplies(u)
 			}
 			continue
 		}

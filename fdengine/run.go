@@ -142,6 +142,34 @@ func (r *reader) replyInRun(u *run, frame []byte, refused bool) error {
 	return nil
 }
 
+// plainReplies lets the receiver of u take the plain replies at the head of the buffer in one step. It
+// leaves the last command to replyInRun, which finishes the run.
+//
+// The commands are claimed only afterwards, because their number is unknown until then. If the run
+// fails meanwhile they fail with it, and the flag decoding keeps its caller waiting.
+func (r *reader) plainReplies(u *run) {
+	o, unclaimed := &r.s.e.opt, uint32(u.read)*oneClaim
+	if u.receiver == nil || o.OnReply != nil || !u.cursor.CompareAndSwap(unclaimed, unclaimed+decoding) {
+		return
+	}
+	from, n, size := u.first+u.read, 0, 0
+	defer func() { // also runs after a panic, so that the caller does not wait for ever
+		if u.cursor.CompareAndSwap(unclaimed+decoding, unclaimed+uint32(n)*oneClaim) {
+			r.out.countRun(u, u.read-n, u.read, carry.Answered, nil, 0)
+			return
+		}
+		u.cursor.And(^decoding)
+		signal(u.ready)
+	}()
+	n, size = u.receiver.ReceivePlain(from, u.first+int(u.commands)-1, r.buf[r.r:r.r+min(r.w-r.r, o.MaxReply)])
+	r.r += size
+	u.read += n
+	r.answered.add(load{n, u.requests.Start(from+n).Wire - u.requests.Start(from).Wire})
+	if !r.refusedHere {
+		r.goodReplies += n
+	}
+}
+
 // settleInRun gives the claimed command its outcome, and finishes the run after its last one.
 func (r *reader) settleInRun(u *run, fate carry.Fate, err error) {
 	i := u.read - 1

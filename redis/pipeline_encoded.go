@@ -223,19 +223,42 @@ func (p *encodedPart) Receive(i int, frame []byte) error {
 	if e := errorOf(frame); e != nil {
 		return e
 	}
-	if !p.decodes || p.cmds[i].status {
-		return nil
+	if p.needsReply(i) {
+		value, _ := bulkValue(frame)
+		p.store(i, frame, value)
 	}
+	return nil
+}
+
+// ReceivePlain implements attempt.Receiver.
+func (p *encodedPart) ReceivePlain(from, to int, buf []byte) (n, size int) {
+	for ; from+n < to; n++ {
+		frame, value := plainFrame(buf[size:])
+		if frame == nil {
+			break
+		}
+		if p.needsReply(from + n) {
+			p.store(from+n, frame, value)
+		}
+		size += len(frame)
+	}
+	return n, size
+}
+
+func (p *encodedPart) needsReply(i int) bool { return p.decodes && !p.cmds[i].status }
+
+// store keeps frame, which is no error, as the reply to command i. value is nil unless frame is a bulk
+// string.
+func (p *encodedPart) store(i int, frame, value []byte) {
 	reply, form := &p.replies[i], p.cmds[i].direct
-	switch value, bulk := bulkValue(frame); {
-	case bulk && form == directText:
+	switch {
+	case value != nil && form == directText:
 		reply.text, reply.copied = string(value), true
-	case bulk && form == directBytes:
+	case value != nil && form == directBytes:
 		reply.bytes, reply.copied = bytes.Clone(value), true
 	default:
 		reply.bytes = p.keep(frame)
 	}
-	return nil
 }
 
 // keep returns a copy of frame that is valid until p is released. It never reallocates earlier

@@ -143,11 +143,15 @@ type Encoded struct {
 	Receiver Receiver
 }
 
-// Receiver decodes the replies to the commands in an [Encoded], and provides their names. In both
-// methods, i is the command's index.
+// Receiver decodes the replies to the commands in an [Encoded], and provides their names. The
+// argument i is the command's index.
 type Receiver interface {
 	// Receive decodes the reply to command i, like fdengine.Command.DecodeReply.
 	Receive(i int, frame []byte) error
+	// ReceivePlain decodes the replies at the start of buf for the commands from index from up to index
+	// to. It stops at the first frame that is incomplete or that the engine's Protocol must see, such as
+	// an error or a push. It returns the number of replies that it has taken, and their size in bytes.
+	ReceivePlain(from, to int, buf []byte) (n, size int)
 	// Name returns the name of command i, for the events sent to the fdengine.Observer.
 	Name(i int) string
 }
