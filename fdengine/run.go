@@ -38,6 +38,9 @@ type run struct {
 	// cursor counts the commands that the reader has claimed for delivery, in units of oneClaim, and
 	// holds the flags below. It lets another goroutine fail the rest without waiting for the reader.
 	cursor atomic.Uint32
+	// writing is set while the writer sends the requests from their own memory. Surplus replies could
+	// finish the run meanwhile, and that memory must then not be reused.
+	writing atomic.Bool
 	// rest replaces the unanswered commands after a split. It is set under the engine's lock, before
 	// the run is finished.
 	rest []*call
@@ -299,7 +302,7 @@ func (e *Engine) awaitRun(ctx context.Context, u *run) (reusable bool) {
 		free, err := e.await(ctx, c)
 		reusable, unanswered[i] = reusable && free, err
 	}
-	return reusable
+	return reusable && !u.writing.Load()
 }
 
 // reset clears u for another batch. The engine must hold no reference to it any more.

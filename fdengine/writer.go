@@ -24,6 +24,8 @@ const (
 	// smallPiece is the write size for a connection that cannot resume a timed-out write, such as
 	// TLS, or has no deadlines. Small writes let WriteTimeout detect progress.
 	smallPiece = 16 << 10
+	// minInPlace is how many bytes a run must save from being copied, to pay for a second write.
+	minInPlace = 64 << 10
 )
 
 // writer writes the batches of one session, and is the only user of the connection's Write. It runs
@@ -215,10 +217,11 @@ func (e *Engine) filterLiveLocked(calls []*call, to uint32) []*call {
 
 // write copies the requests of one batch into the write buffer and sends them.
 func (w *writer) write(calls []*call) {
-	batch := loadOf(calls)
-	w.buf = w.buf[:0]
-	w.size = batch.bytes
-	w.accepted = 0
+	batch := w.begin(calls)
+	if leading := w.leadingBytes(calls); len(leading) >= minInPlace {
+		w.writeRunInPlace(calls, batch, leading)
+		return
+	}
 	bufferedInFull := calls[0].spec.Frames > 1 || len(calls) > 1 // see add
 	if w.size > maxWrite && bufferedInFull {
 		own, large := w.buf, sizedpool.Get(w.size)
@@ -234,6 +237,42 @@ func (w *writer) write(calls []*call) {
 	// Hand the batch to the reader after copying, because an answered call may be reused at once.
 	// Do so before the final write, so that the reader finds the call for every reply.
 	w.s.markInFlight(calls, batch)
+	w.send(w.buf)
+}
+
+// begin resets the writer for a new batch, and returns the load of its calls.
+func (w *writer) begin(calls []*call) load {
+	batch := loadOf(calls)
+	w.buf = w.buf[:0]
+	w.size = batch.bytes
+	w.accepted = 0
+	return batch
+}
+
+// leadingBytes returns all requests but the last, if the batch is a single run that can be written from
+// its own memory. Otherwise it returns nil.
+func (w *writer) leadingBytes(calls []*call) []byte {
+	if len(calls) > 1 || !calls[0].isRun() || !w.standard {
+		return nil
+	}
+	u := calls[0].run
+	from, to := u.requests.Start(u.first), u.requests.Start(u.first+int(u.commands)-1)
+	if from.Payloads < to.Payloads {
+		return nil
+	}
+	return u.requests.Bytes[from.Bytes:to.Bytes]
+}
+
+// writeRunInPlace writes a batch of one run, and copies only the last command. The run's memory may be
+// reused once that command has its reply, and a server can reject a request after its first bytes.
+func (w *writer) writeRunInPlace(calls []*call, batch load, leading []byte) {
+	u := calls[0].run
+	end := u.first + int(u.commands)
+	w.buf = u.requests.Append(w.buf, end-1, end)
+	u.writing.Store(true)
+	w.s.markInFlight(calls, batch)
+	w.send(leading)
+	u.writing.Store(false)
 	w.send(w.buf)
 }
 
@@ -264,6 +303,11 @@ func (w *writer) add(c *call) {
 		addPart(w, payload, early)
 		addPart(w, request[at:], early)
 		return
+	}
+	if early && w.standard && len(request) > maxWrite {
+		last := len(request) - 1 // copied, as in sendInPlace
+		w.send(request[:last])
+		request = request[last:]
 	}
 	for early && len(request) > maxWrite {
 		w.send(request[:maxWrite])

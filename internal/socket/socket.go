@@ -8,11 +8,17 @@ import (
 	"net"
 )
 
+// Simulated makes Standard accept a connection type that embeds it. It lets the module's tests reach
+// these savings on an in-memory network.
+type Simulated struct{}
+
+func (Simulated) simulated() {}
+
 // Standard reports whether c is a TCP or Unix connection of package net, with or without the TLS of
 // package crypto/tls.
 func Standard(c net.Conn) bool {
 	switch v := c.(type) {
-	case *net.TCPConn, *net.UnixConn:
+	case *net.TCPConn, *net.UnixConn, interface{ simulated() }:
 		return true
 	case *tls.Conn:
 		return Standard(v.NetConn())
