@@ -78,6 +78,7 @@ func (s *session) endDelivery(r *reader) {
 		s.finishWithdrawalsLocked(r.calls[r.next:])
 		r.answered, r.goodReplies = load{}, 0
 		e.acceptWaitingLocked()
+		r.mayRest = s.mayRestLocked()
 	})
 }
 

@@ -23,6 +23,9 @@ type record struct {
 	ctx      ctxPlan
 	cancel   func() // cancels the context, if ctx.how is "on arrival" or "in its decoder"
 
+	callerID uint64 // the goroutine of the caller, in a program with a lone one
+	encoded  bool   // the reply came through an attempt.Receiver, which is not told of earlier sends
+
 	released atomic.Bool // the command has its outcome, so the engine must not use it again
 
 	// Guarded by world.mu until the run is over.
@@ -94,6 +97,8 @@ func newCommand(r *record) fdengine.Command {
 		c.spec.Frames = 2
 	}
 	switch {
+	case p.own:
+		return owned{c}
 	case p.judge != "" && p.declares:
 		return judgingDeclaring{judging{c}}
 	case p.judge != "":
@@ -147,6 +152,7 @@ func (c *command) DecodeReply(reply fdengine.Reply) error {
 		return nil
 	}
 	w, frame := r.w, string(reply.Frame)
+	w.checkGoroutine("the decoder of "+c.token, r)
 	w.mu.Lock()
 	r.decodes++
 	r.sends = reply.Sends

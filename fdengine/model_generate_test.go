@@ -68,6 +68,9 @@ func generate(seed uint64) *program {
 			})
 		}
 	}
+	if seed%3 == 0 {
+		g.addLoneCaller()
+	}
 	return p
 }
 

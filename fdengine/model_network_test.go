@@ -140,10 +140,16 @@ func (w *world) dial(ctx context.Context) (net.Conn, error) {
 		return nil, err
 	}
 	c := &recordingConn{Conn: nc.(*memnet.Conn), now: w.now, at: w.now()}
+	if w.p.inexact {
+		c.SetExactWrite(false)
+	}
 	c.exact = c.ExactWrite()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.conns = append(w.conns, c)
+	if w.p.hasSockets() {
+		return recordingSocket{recordingConn: c}, nil
+	}
 	return c, nil
 }
 
@@ -187,7 +193,7 @@ func (w *world) Lease(ctx context.Context) (c *pool.Conn, err error) {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.leased = c.Conn.(*recordingConn)
+	w.leased = c.Conn.(recorded).recording()
 	w.leased.leaseCount++
 	w.leased.conn = c
 	if w.p.opt.MaxHold > 0 && w.leases%2 == 0 { // as a pool with MaxAge does; it strikes while calls are in flight
@@ -200,7 +206,7 @@ func (w *world) Put(c *pool.Conn) {
 	w.mu.Lock()
 	w.puts++
 	fail := w.p.putFail[w.puts] && !w.faultsOff.Load()
-	nc := c.Conn.(*recordingConn)
+	nc := c.Conn.(recorded).recording()
 	if nc.poisoned {
 		w.bad = append(w.bad, "P7: a poisoned connection was Put")
 	}

@@ -138,7 +138,11 @@ func (v *evidence) checkSettled(r *record) {
 			}
 		}
 	}
-	if r.canceledAt > 0 && r.settledAt > max(r.canceledAt, r.submittedAt) {
+	due := max(r.canceledAt, r.submittedAt)
+	if r.plan.own && r.ctx.how != "gone before" {
+		due = max(due, r.submittedAt+maxLoan)
+	}
+	if r.canceledAt > 0 && r.settledAt > due {
 		v.fail("P9: %s returned at %v, its context had ended at %v", tok, r.settledAt, r.canceledAt)
 	}
 }
@@ -163,7 +167,7 @@ func (v *evidence) checkFate(r *record) {
 			v.fail("P2: %s succeeded without its reply", tok)
 		case r.plan.decode != "":
 			v.fail("P1: %s succeeded although its decoder failed", tok)
-		case !r.maybe && n != 1:
+		case !r.maybe && !r.encoded && n != 1:
 			v.fail("P3: %s was executed %d times, its reply says that no earlier send may have run", tok, n)
 		}
 		return
@@ -222,6 +226,9 @@ func (v *evidence) checkSends(r *record) {
 	}
 	var ce *fdengine.CallError
 	sends, final := r.sends, true // final: sends must be exact, not only an upper bound
+	if r.encoded && !errors.As(r.err, &ce) {
+		return
+	}
 	if r.err != nil {
 		if !errors.As(r.err, &ce) {
 			return

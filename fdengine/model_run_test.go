@@ -9,6 +9,7 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/attempt"
+	"github.com/fdengine/fullduplex/internal/goroutine"
 )
 
 const (
@@ -218,6 +219,9 @@ func (w *world) sample(callers, stop <-chan struct{}) {
 // runCaller performs the steps of the program's i-th caller.
 func (w *world) runCaller(i int) {
 	sequences := map[int]*sequence{}
+	w.mu.Lock()
+	w.callerIDs = append(w.callerIDs, goroutine.ID())
+	w.mu.Unlock()
 	for _, s := range w.p.callers[i] {
 		if s.wait > 0 {
 			time.Sleep(s.wait)
@@ -232,6 +236,9 @@ func (w *world) runCaller(i int) {
 			w.mu.Lock()
 			w.sequences = append(w.sequences, l)
 			w.mu.Unlock()
+		}
+		if w.p.lone {
+			w.PretendLoneStreak()
 		}
 		w.step(s, l)
 	}
@@ -275,6 +282,9 @@ func (w *world) step(s step, l *sequence) {
 // owns l appends to it.
 func (w *world) prepare(pl *plan, op string, ctx ctxPlan, l *sequence) *record {
 	r := &record{w: w, plan: pl, op: op, ctx: ctx, submittedAt: w.now()}
+	if pl.own {
+		r.callerID = goroutine.ID()
+	}
 	if l != nil {
 		r.sequence, r.epoch = l, l.epoch
 		l.all = append(l.all, r)
@@ -385,11 +395,16 @@ func (w *world) batch(s step, l *sequence) {
 	}
 	ctx, cancel := w.context(s.ctx, rs...)
 	defer cancel()
-	if s.uniform {
-		ctx = &attempt.Context{Context: ctx, State: attempt.State{Began: time.Now()}}
-	}
 	began := w.now()
-	first := w.DoBatch(ctx, cmds, errs)
+	var first error
+	switch {
+	case s.pipeline:
+		first = w.doPipeline(ctx, s, cmds, errs)
+	case s.uniform:
+		first = w.DoBatch(&attempt.Context{Context: ctx, State: attempt.State{Began: time.Now()}}, cmds, errs)
+	default:
+		first = w.DoBatch(ctx, cmds, errs)
+	}
 	if s.uniform && len(rs) > 0 && rs[0].plan.timeout > 0 && w.now()-began > rs[0].plan.timeout+15*ms {
 		w.violation("P9: the batch of %s was to settle within %v, took %v", rs[0].plan.token, rs[0].plan.timeout, w.now()-began)
 	}

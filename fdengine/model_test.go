@@ -4,6 +4,7 @@ import (
 	"flag"
 	"fmt"
 	"regexp"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/lonecalls"
 	"github.com/fdengine/fullduplex/internal/testrig/memnet"
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 )
@@ -34,7 +36,7 @@ func TestModel(t *testing.T) {
 	if *modelSeed != 0 {
 		first, last = *modelSeed, *modelSeed+1
 	}
-	failed := 0
+	failed, loneBefore := 0, modelLoneCalls
 	for seed := first; seed < last && failed < *modelFailures; seed++ {
 		for range *modelRepeat {
 			p := generate(seed)
@@ -50,7 +52,16 @@ func TestModel(t *testing.T) {
 			break
 		}
 	}
+	// The usual count is about four times this minimum. Windows cannot inspect a socket.
+	lone := modelLoneCalls - loneBefore
+	t.Logf("%d commands were sent by lone callers", lone)
+	if last-first >= 100 && runtime.GOOS != "windows" && lone < last-first {
+		t.Errorf("only %d commands of %d programs were sent by lone callers", lone, last-first)
+	}
 }
+
+// modelLoneCalls counts the commands that lone callers have written themselves, over all programs.
+var modelLoneCalls uint64
 
 // TestModelCutsAtEveryByte checks the engine's guarantees for a pipeline of commands with two
 // requests each, cutting the connection at every byte offset.
@@ -118,6 +129,7 @@ func execute(t *testing.T, p *program) (bad []string, details string) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(p)
 		w.run()
+		modelLoneCalls += lonecalls.Of(w.Engine)
 		bad = w.check()
 		if len(bad) > 0 {
 			details = w.explain(bad)
@@ -178,6 +190,8 @@ type program struct {
 	fenced          bool // each dial closes the server's older connections
 	surplus         bool // the server sends extra replies, so replies may be mismatched
 	slowCompletions bool // some completions block, which delays other completions
+	lone            bool // the last caller is often alone; see generator.addLoneCaller
+	inexact         bool // no connection can resume a write, as with TLS
 	heal            bool // finish by clearing all faults, running one command and calling Shutdown
 }
 
@@ -192,6 +206,8 @@ type step struct {
 	withdraw bool
 	// uniform gives the commands of a DoBatch one start time, as a client's pipeline does.
 	uniform bool
+	// pipeline sends a DoBatch as a client's pipeline, and encoded does so in the encoded form.
+	pipeline, encoded bool
 }
 
 // ctxPlan specifies how and when the context of a call is canceled. The zero value means never.
@@ -204,6 +220,7 @@ type ctxPlan struct {
 // behavior.
 type plan struct {
 	token    string
+	own      bool // the command passes for one of the module's own
 	declares bool // the command implements Preambler
 	class    carry.Class
 	budget   int // Spec.Budget

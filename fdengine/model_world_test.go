@@ -51,6 +51,7 @@ type world struct {
 	lasts     map[string]string  // the token of each last reply that the engine may believe, by lastMark
 	leasing   [][2]time.Duration // when each Lease began and ended
 	samples   int
+	callerIDs []uint64 // the goroutines of the callers
 	rng       *rand.Rand
 	bad       []string // violations found during the run
 
@@ -72,7 +73,9 @@ func newWorld(p *program) *world {
 	o.Protocol = w.protocol
 	o.Leaser = w
 	o.Ping = scripted.Ping
-	o.OnPush = func([]byte) { w.maybeCrash(3, "push") }
+	if !p.lone {
+		o.OnPush = func([]byte) { w.maybeCrash(3, "push") }
+	}
 	o.Logger = pool.NewLogger(slog.New(slog.NewTextHandler(io.Discard, &slog.HandlerOptions{ReplaceAttr: w.checkLog})))
 	if p.observed {
 		o.Observer = w
@@ -129,6 +132,7 @@ type rerouter struct {
 }
 
 func (r rerouter) Reroute(fdengine.Hint) *fdengine.Engine {
+	r.w.checkGoroutine("Reroute", nil)
 	if r.w.maybeCrash(3, "reroute") {
 		return nil
 	}

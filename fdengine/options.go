@@ -75,6 +75,12 @@ type Options struct {
 	// MaxReply is the maximum size of one reply in bytes. Default 512 MiB.
 	MaxReply int
 
+	// NoCallerIO leaves all reads and writes to the engine's goroutines. By default, a caller of the
+	// Redis client that has the engine to itself uses the connection directly, for up to 2 ms a call.
+	// That is faster, but it may notice a cancel 2 ms late, and the engine may notice the close of an
+	// idle connection 100 ms late.
+	NoCallerIO bool
+
 	// Gate, if set, can veto a command, as a circuit breaker does. It runs on the caller's
 	// goroutine before the command is queued. If it returns an error, the command fails unsent.
 	Gate func(ctx context.Context, cmd Command) error

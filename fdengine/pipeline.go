@@ -32,7 +32,9 @@ func (e *Engine) doPipeline(a *attempt.Pipeline, cmds []Command, errs []error) {
 	if a.Accepted != nil && a.Submitted >= len(cmds) {
 		p.onAccepted(a.Accepted)
 	}
-	e.admitPipeline(a, p)
+	if lent := e.admitPipeline(a, p, mayPipelineAlone(a, cmds)); lent != nil {
+		lent.serveAlone(p.entries[0], a.Submitted)
+	}
 	a.Retained = !p.await(a.Context, e)
 	if p.section.broken && !a.Resend {
 		a.Release = e.releaseHalted
@@ -51,10 +53,11 @@ func (p *part) onAccepted(f func()) {
 	}
 }
 
-// admitPipeline offers the entries of p to the engine.
-func (e *Engine) admitPipeline(a *attempt.Pipeline, p *part) {
+// admitPipeline offers the entries of p to the engine. mayLend and lent are as for admit.
+func (e *Engine) admitPipeline(a *attempt.Pipeline, p *part, mayLend bool) (lent *session) {
 	var moved []*heldCall
 	e.change(func() {
+		wasIdle := e.mu.pending.calls == 0
 		p.section = section{calls: p.entries, resent: a.Resend, started: a.Accepted != nil}
 		var blocked []*call
 		for i, c := range p.entries {
@@ -89,10 +92,12 @@ func (e *Engine) admitPipeline(a *attempt.Pipeline, p *part) {
 		if len(blocked) > 0 {
 			e.waitAheadLocked(blocked)
 		}
+		lent = e.lendLocked(mayLend && wasIdle && e.mu.pending.calls == a.Submitted && a.Submitted > 0)
 	})
 	for _, held := range moved {
 		held.moved()
 	}
+	return lent
 }
 
 // readmitLocked checks a command that was returned to its pipeline, which the caller must then

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"sync/atomic"
+	"time"
 
 	"github.com/fdengine/fullduplex/internal/goroutine"
 	"github.com/fdengine/fullduplex/internal/sizedpool"
@@ -17,7 +18,8 @@ const (
 )
 
 // reader reads the replies on one connection and delivers them to the calls in flight, oldest
-// first. It runs on its own goroutine, which owns all non-atomic fields until done is closed.
+// first. It runs on its own goroutine, which owns all non-atomic fields until done is closed. While that
+// goroutine rests, a lone caller may own them instead; see loanState.
 type reader struct {
 	s     *session
 	proto Protocol
@@ -30,7 +32,8 @@ type reader struct {
 	borrowed *sizedpool.Buffer // the pooled buffer that backs buf
 
 	buf  []byte
-	r, w int // buf[r:w] holds the bytes not yet consumed
+	r, w int   // buf[r:w] holds the bytes not yet consumed
+	err  error // ends the reading, once the complete replies in buf are delivered
 	// unsolicited is how many of the unconsumed bytes arrived while no call was waiting for a
 	// reply. If a reply starts in those bytes, it is a protocol error.
 	unsolicited int
@@ -75,6 +78,13 @@ type reader struct {
 	// goodReplies counts the replies in the latest conn.Read, except for errors that call for a
 	// retry or redirect. A counted reply shows that the server works, and so ends an outage.
 	goodReplies int
+
+	// These fields serve lone callers.
+	mayRest    bool  // session.mayRestLocked was true after the latest delivery
+	quota      int64 // the value of session.replies at which a lone caller stops; 0 without such a caller
+	errorFrame int   // the size of an error reply at buf[r] that a lone caller has parsed and left, or 0
+	loanEnds   int64 // the deadline that lone callers have set on the connection, or 0
+	restTimer  *time.Timer
 }
 
 func newReader(s *session, proto Protocol) *reader {
@@ -118,31 +128,45 @@ func (r *reader) run() {
 }
 
 func (r *reader) read() error {
-	var err error
-	for n := r.w; ; r.w += n {
-		if n > 0 {
+	for unparsed := r.w > 0; ; {
+		if unparsed {
 			if err := r.answerAll(); err != nil {
 				return err
 			}
 		}
-		if r.last {
+		switch {
+		case r.last:
 			return errLastReply
-		}
-		if err != nil {
-			if isTimeout(err) && r.s.interrupted.Load() {
-				return nil
-			}
-			if last := len(r.refusals) - 1; last >= 0 {
-				return r.explain(err, r.buf[r.r:][r.refusals[last].from:r.refusals[last].to])
-			}
-			return err
-		}
-		room := r.makeRoom()
-		n, err = r.s.conn.Read(room)
-		if n < 0 || n > len(room) {
-			return fmt.Errorf("fdengine: Read returned %d bytes for a buffer of %d", n, len(room))
+		case r.err != nil:
+			return r.failure()
+		case r.mayRest && r.rest():
+			unparsed, r.mayRest = r.r < r.w, false
+		default:
+			unparsed = r.fill()
 		}
 	}
+}
+
+// fill reads once from the connection, and reports whether any bytes arrived. It stores an error in r.err.
+func (r *reader) fill() bool {
+	room := r.makeRoom()
+	n, err := r.s.conn.Read(room)
+	if n < 0 || n > len(room) {
+		n, err = 0, fmt.Errorf("fdengine: Read returned %d bytes for a buffer of %d", n, len(room))
+	}
+	r.w, r.err = r.w+n, err
+	return n > 0
+}
+
+// failure returns the error with which to close the connection after r.err, or nil if stopReader caused it.
+func (r *reader) failure() error {
+	if isTimeout(r.err) && r.s.interrupted.Load() {
+		return nil
+	}
+	if last := len(r.refusals) - 1; last >= 0 {
+		return r.explain(r.err, r.buf[r.r:][r.refusals[last].from:r.refusals[last].to])
+	}
+	return r.err
 }
 
 // makeRoom returns the free space for the next read. The buffer grows with the bytes received,
@@ -185,11 +209,12 @@ func (r *reader) answerAll() error {
 func (r *reader) answer() error {
 	r.partial, r.missing = 0, 0
 	for r.r+r.replyLen < r.w {
+		if r.quota > 0 && r.pastQuota() {
+			return nil
+		}
 		r.progress.Add(1)
 		rest := r.buf[r.r+r.replyLen : r.w]
-		r.boundary = "Next"
-		n, need, kind, err := r.proto.Next(rest)
-		r.boundary = ""
+		n, need, kind, err := r.nextFrame(rest)
 		limit := r.s.e.opt.MaxReply
 		if r.last && (kind != KindPush || err != nil) {
 			r.last = false
@@ -221,6 +246,10 @@ func (r *reader) answer() error {
 			}
 			return errSurplus
 		}
+		if kind == KindRefusal && r.quota > 0 { // it may call for user code, such as a redirect's hook
+			r.errorFrame = n
+			return nil
+		}
 		if c.isRun() {
 			u := c.run
 			more := kind == KindReply && u.read+2 < int(u.commands) // read now: a finished run may be reused
@@ -250,6 +279,18 @@ func (r *reader) answer() error {
 		}
 	}
 	return nil
+}
+
+// nextFrame is Protocol.Next, which must see each frame only once.
+func (r *reader) nextFrame(buf []byte) (n, need int, kind Kind, err error) {
+	if r.errorFrame > 0 {
+		n, r.errorFrame = r.errorFrame, 0
+		return n, 0, KindRefusal, nil
+	}
+	r.boundary = "Next"
+	n, need, kind, err = r.proto.Next(buf)
+	r.boundary = ""
+	return n, need, kind, err
 }
 
 // head returns the oldest call in flight, or nil if there is none.

@@ -20,6 +20,7 @@ type session struct {
 	conn   *pool.Conn
 	reader *reader
 	stall  stall
+	loan   loan
 
 	dead  bool  // the connection is closed or being closed
 	cause error // the first error that stopped the session
@@ -163,7 +164,7 @@ func (e *Engine) lease() (conn *pool.Conn, proto Protocol, err error) {
 func (e *Engine) serve(conn *pool.Conn, proto Protocol) error {
 	s := &session{e: e, conn: conn, maxHold: int64(e.holdLimit(conn))}
 	w, r := newWriter(s), newReader(s, proto)
-	s.reader = r
+	s.reader, s.loan = r, newLoan(w)
 	e.change(func() { e.beginLocked(s) })
 	defer conn.AfterRenew(func() { e.change(s.expireLocked) })()
 	e.start(r.run)
@@ -273,7 +274,9 @@ func (s *session) observeLocked(ev Event) {
 // dueLocked reports whether the writer has something to do: write a batch, or exit.
 func (s *session) dueLocked() bool {
 	switch e := s.e; {
-	case s.dead || e.mu.closed:
+	case s.loan.state == callerWrites:
+		return false
+	case s.dead || e.mu.closed || s.loan.state == writerTakes:
 		return true
 	case s.ending != reasonNone || e.shouldExitLocked():
 		return s.inFlightLoad.calls == 0
@@ -350,7 +353,10 @@ func (s *session) markDeadLocked(cause error) bool {
 // stopReader makes the reader exit; the writer must have exited already. If the connection is
 // reusable, it interrupts the read with an expired deadline. Otherwise it closes the connection.
 func (s *session) stopReader() {
-	s.e.change(func() { s.interrupted.Store(!s.dead && s.ending != reasonRetire) })
+	s.e.change(func() {
+		s.interrupted.Store(!s.dead && s.ending != reasonRetire)
+		s.loan.endRestLocked()
+	})
 	if !s.interrupted.Load() {
 		s.kill(errRetired)
 	} else if panics.Isolate("SetReadDeadline", func() error { return s.conn.SetReadDeadline(time.Unix(1, 0)) }) != nil {

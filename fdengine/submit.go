@@ -26,6 +26,7 @@ func (e *Engine) do(ctx context.Context, cmd Command, s *Stream, a *attempt.Stat
 		c.stream = s
 	}
 	err := e.prepare(ctx, c, cmd, a)
+	var lent *session
 	if err == nil {
 		if a != nil && a.Accepted != nil {
 			c.needDetails()
@@ -33,7 +34,7 @@ func (e *Engine) do(ctx context.Context, cmd Command, s *Stream, a *attempt.Stat
 		}
 		c.parked.Store(true)
 		var wake bool
-		wake, err = e.admit(c)
+		wake, lent, err = e.admit(c, mayCallAlone(ctx, c, cmd, a))
 		if wake {
 			signal(e.wake)
 		}
@@ -46,7 +47,7 @@ func (e *Engine) do(ctx context.Context, cmd Command, s *Stream, a *attempt.Stat
 		return e.reject(err)
 	}
 	switch canceled := ctx.Done(); {
-	case c.noSession || e.checkReentry.Load(): // await checks for a deadlock first
+	case lent != nil, c.noSession || e.checkReentry.Load(): // await checks for a deadlock first
 	case canceled == nil:
 		<-c.ready
 	default:
@@ -56,6 +57,9 @@ func (e *Engine) do(ctx context.Context, cmd Command, s *Stream, a *attempt.Stat
 		}
 	}
 	e.resumed(c)
+	if lent != nil {
+		lent.serveAlone(c, 1)
+	}
 	reusable, err := c.state.Load() == settled && !c.hasMoved(), error(nil)
 	if reusable {
 		err = c.err
@@ -69,11 +73,13 @@ func (e *Engine) do(ctx context.Context, cmd Command, s *Stream, a *attempt.Stat
 }
 
 // admit queues the call of Do, or puts it on the waiting list. It reports whether to wake the writer.
-func (e *Engine) admit(c *call) (wake bool, err error) {
+// mayLend is the result of mayCallAlone, and lent is that of lendLocked.
+func (e *Engine) admit(c *call, mayLend bool) (wake bool, lent *session, err error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	err = e.admitLocked(c, true)
-	return !e.keepsGatheringLocked() && e.unparkLocked(), err
+	lent = e.lendLocked(mayLend && c.counted && e.mu.pending.calls == 1)
+	return !e.keepsGatheringLocked() && e.unparkLocked(), lent, err
 }
 
 // isDialContext reports whether ctx belongs to a dial or handshake that this engine's connection

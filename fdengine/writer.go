@@ -29,7 +29,7 @@ const (
 )
 
 // writer writes the batches of one session, and is the only user of the connection's Write. It runs
-// on its own goroutine, which the main loop waits for.
+// on its own goroutine, which the main loop waits for, except while a lone caller runs it; see loanState.
 type writer struct {
 	s    *session
 	buf  []byte // the part of the current batch that is copied but not yet written
@@ -46,6 +46,8 @@ type writer struct {
 	noDeadlines bool            // the connection does not support write deadlines
 	inWrite     bool            // conn.Write is running; a panic now is the connection's fault
 	err         error           // the error that stopped the writer
+	// shortDeadline is set while the connection has the write deadline of a lone caller.
+	shortDeadline bool
 }
 
 func newWriter(s *session) *writer {
@@ -55,11 +57,16 @@ func newWriter(s *session) *writer {
 // run writes batches until the session stops or a write fails, and returns the write error.
 func (w *writer) run() error {
 	for w.err == nil {
-		calls := w.s.next()
-		if calls == nil {
+		calls, ok := w.s.next()
+		if !ok {
 			return nil
 		}
-		w.write(calls)
+		w.dropShortDeadline()
+		if calls == nil {
+			w.send(w.buf[w.accepted:])
+		} else {
+			w.write(calls)
+		}
 	}
 	// The server may have said why it closed: in a last reply, or by rejecting a request's size. Let
 	// the reader find that, also on a connection whose socket cannot be inspected.
@@ -70,9 +77,9 @@ func (w *writer) run() error {
 	return w.err
 }
 
-// next blocks until a batch should be written, and takes it from the queue. It returns nil if the
-// writer should exit.
-func (s *session) next() []*call {
+// next blocks until a batch should be written, and takes it from the queue. calls is nil if the
+// writer should finish the write of a lone caller instead, and ok is false if it should exit.
+func (s *session) next() (calls []*call, ok bool) {
 	e := s.e
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -89,21 +96,40 @@ func (s *session) next() []*call {
 				checkedUntil = 0
 			}
 			e.park()
+		case s.loan.state == writerTakes:
+			s.loan.moveLocked(readerReads)
+			return nil, true
 		case s.dead || s.ending != reasonNone || e.shouldExitLocked():
-			return nil
+			return nil, false
+		case s.loan.state == readerRests:
+			e.endStreakLocked()
+			s.loan.endRestLocked()
 		default:
 			now := e.now()
-			if now >= checkedUntil && s.wasQuietLocked(now) {
+			unwatched, quiet := s.loan.state == writerChecks, now >= checkedUntil && s.wasQuietLocked(now)
+			if unwatched {
+				s.loan.moveLocked(readerReads)
+			}
+			if unwatched || quiet {
 				s.checkSocketLocked()
 				checkedUntil = e.now() + int64(silence.BusyGap)
-			} else if calls := s.takeLocked(); len(calls) > 0 {
-				s.inFlight = append(s.inFlight, calls)
-				s.copying = true
-				s.takenAt = now
-				return calls
+			} else if calls := s.startBatchLocked(now); len(calls) > 0 {
+				return calls, true
 			}
 		}
 	}
+}
+
+// startBatchLocked takes the next batch from the queue, which the caller must then copy and write. The
+// batch may be empty.
+func (s *session) startBatchLocked(now int64) []*call {
+	calls := s.takeLocked()
+	if len(calls) > 0 {
+		s.inFlight = append(s.inFlight, calls)
+		s.copying = true
+		s.takenAt = now
+	}
+	return calls
 }
 
 // retireIfDueLocked stops further writes if the connection has expired or the pool

@@ -35,7 +35,7 @@ var mayImport = map[string][]string{
 	"carry":                {},
 	"proto/":               {},
 	"pool":                 {"panics", "internal/dialtrace", "internal/defaults", "internal/dialwait"},
-	"fdengine":             {"carry", "pool", "panics", "internal/goroutine", "internal/silence", "internal/dialtrace", "internal/attempt", "internal/blocked", "internal/defaults", "internal/dialwait", "internal/sizedpool", "internal/socket"},
+	"fdengine":             {"carry", "pool", "panics", "internal/goroutine", "internal/silence", "internal/dialtrace", "internal/attempt", "internal/blocked", "internal/lonecalls", "internal/defaults", "internal/dialwait", "internal/sizedpool", "internal/socket"},
 	"fdengine/bindingtest": {"fdengine"},
 	"examples/":            {"cluster", "fdengine", "pool"},
 	"examples/submitter":   {"redis"},

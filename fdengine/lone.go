@@ -1,0 +1,378 @@
+package fdengine
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/fdengine/fullduplex/internal/attempt"
+	"github.com/fdengine/fullduplex/internal/lonecalls"
+	"github.com/fdengine/fullduplex/internal/silence"
+	"github.com/fdengine/fullduplex/internal/socket"
+	"github.com/fdengine/fullduplex/panics"
+)
+
+// A caller that has the engine to itself would spend a third of its time in two hand-offs: to the
+// writer, and back from the reader. So the engine lends it the connection, and it runs the writer's and
+// the reader's code for its own call. The call is queued, counted, timed out and recovered like any other.
+//
+// No user code moves to the caller's goroutine. The command, its protocol and the connection belong to
+// this module or to the standard library, and the caller leaves error replies and the replies of other
+// callers to the reader.
+
+const (
+	loneStreak = 8 // consecutive lone calls after which the reader rests
+	// slowPenalty is subtracted from the streak for each timeout, which allocates an error. The streak
+	// grows up to maxStreak, so that a few timeouts among many fast calls change nothing.
+	slowPenalty = 128
+	maxStreak   = loneStreak + 4*slowPenalty
+
+	// maxLoan is the longest that a caller uses the connection, and so does not watch its context. It
+	// includes lateRead, the time for one more read if the deadline has passed although data is waiting.
+	maxLoan  = int64(2 * time.Millisecond)
+	lateRead = int64(100 * time.Microsecond)
+	// maxUnchecked is how long after the previous write a caller may write without inspecting the
+	// socket. The reply to that write proves that the server had not closed the connection before it.
+	maxUnchecked = int64(100 * time.Microsecond)
+	// maxRest is how long nobody may read an idle connection.
+	maxRest = 100 * time.Millisecond
+	// maxLoneTLS limits a caller's write if a timeout would break the connection, as with TLS. Such a
+	// write gets no short deadline, so it must be small enough for an empty socket to take it at once.
+	maxLoneTLS = 4 << 10
+)
+
+// loanState says who uses the connection. The writer's goroutine may write in every state but
+// callerWrites.
+type loanState uint8
+
+const (
+	readerReads  loanState = iota // the usual state
+	readerRests                   // nothing is pending, and nobody reads
+	callerWrites                  // a lone caller owns the fields of the writer and of the reader
+	callerReads                   // that caller owns the fields of the reader
+	writerChecks                  // the reader reads again, and the writer must inspect the socket first
+	writerTakes                   // the reader reads again, and the writer must finish the caller's write
+)
+
+func (s loanState) String() string {
+	return [...]string{"readerReads", "readerRests", "callerWrites", "callerReads", "writerChecks", "writerTakes"}[s]
+}
+
+// loanMoves lists the states that may follow each state.
+var loanMoves = [...][]loanState{
+	readerReads:  {readerRests},
+	readerRests:  {callerWrites, writerChecks},
+	callerWrites: {callerReads, writerChecks, writerTakes},
+	callerReads:  {readerRests, readerReads},
+	writerChecks: {readerReads},
+	writerTakes:  {readerReads},
+}
+
+// readerSleeps reports whether the reader's goroutine waits in reader.rest in this state.
+func (s loanState) readerSleeps() bool {
+	return s == readerRests || s == callerWrites || s == callerReads
+}
+
+// loan is the state of a session's lending. The engine's lock guards state, and the other fields never
+// change.
+type loan struct {
+	state  loanState
+	writer *writer       // nil if the connection is never lent
+	resume chan struct{} // ends the reader's rest; capacity 1
+}
+
+// newLoan returns the loan for the session of w. The connection is lent only if that runs no user code,
+// and if a caller can find out whether the server closed it while nobody was reading.
+func newLoan(w *writer) loan {
+	o := &w.s.e.opt
+	if o.NoCallerIO || o.OnPush != nil || o.OnReply != nil || !w.standard || !w.s.conn.Inspectable() {
+		return loan{}
+	}
+	return loan{writer: w, resume: make(chan struct{}, 1)}
+}
+
+// moveLocked changes the state, and wakes the reader if the new state needs it.
+func (l *loan) moveLocked(to loanState) {
+	if !slices.Contains(loanMoves[l.state], to) {
+		panic(fmt.Sprintf("fdengine: illegal move from %v to %v", l.state, to))
+	}
+	if l.state.readerSleeps() && !to.readerSleeps() {
+		signal(l.resume)
+	}
+	l.state = to
+}
+
+// endRestLocked wakes the reader if it rests. A caller that has the connection does that itself when it
+// finds other work pending, or the session ending.
+func (l *loan) endRestLocked() {
+	if l.state == readerRests {
+		l.moveLocked(writerChecks)
+	}
+}
+
+// endStreakLocked notes a call that was not alone, or that the caller could not send itself.
+func (e *Engine) endStreakLocked() {
+	if e.mu.streak > 0 {
+		e.mu.streak = 0
+	}
+}
+
+// runningLocked reports whether the session will write further commands.
+func (s *session) runningLocked() bool {
+	return !s.dead && s.ending == reasonNone && !s.e.mu.stopping
+}
+
+// mayRestLocked reports whether the next call is likely to be a lone one, and no reply is expected.
+func (s *session) mayRestLocked() bool {
+	return s.e.mu.streak >= loneStreak && s.e.mu.pending.calls == 0 && s.loan.writer != nil && s.runningLocked()
+}
+
+// isOwn reports whether cmd belongs to one of the module's clients, so that its decoder is no user code.
+func isOwn(cmd Command) bool {
+	_, own := cmd.(attempt.Encoder[Command])
+	return own
+}
+
+// mayCallAlone reports whether the caller of Do may send the prepared call c itself, should it be alone.
+// a is as for prepare. ctx is checked again, because a Gate may have taken long.
+func mayCallAlone(ctx context.Context, c *call, cmd Command, a *attempt.State) bool {
+	started := a != nil && a.Accepted != nil
+	return isOwn(cmd) && c.spec.Frames == 1 && c.stream == nil && !started && ctx.Err() == nil
+}
+
+// mayPipelineAlone is mayCallAlone for a part of a pipeline, which consists of cmds unless it is encoded.
+func mayPipelineAlone(a *attempt.Pipeline, cmds []Command) bool {
+	foreign := a.Encoded == nil && slices.ContainsFunc(cmds[:a.Submitted], func(cmd Command) bool { return !isOwn(cmd) })
+	return !foreign && a.Accepted == nil && a.Each == nil && len(a.Prefix.Requests) == 0 && a.Err() == nil
+}
+
+// lendLocked follows each submission of a waiting caller. alone says that the caller may send its
+// commands itself, and that they are all that is pending. If lendLocked returns a session, the caller
+// must call its method serveAlone.
+func (e *Engine) lendLocked(alone bool) *session {
+	s, size := e.mu.sess, e.mu.pending.bytes
+	if !alone || s == nil || s.loan.writer == nil {
+		e.endStreakLocked()
+		return nil
+	}
+	// Below minInPlace a batch is copied whole, so the writer can finish a write that the caller began.
+	tooLargeForTLS := size > maxLoneTLS && !s.loan.writer.exactWrite
+	if size >= minInPlace || tooLargeForTLS {
+		e.endStreakLocked()
+		return nil
+	}
+	e.mu.streak = min(e.mu.streak+1, maxStreak)
+	writerIdle := s.writeBegan == 0 // a reply can arrive before the writer's Write returns
+	if s.loan.state != readerRests || !writerIdle || !s.runningLocked() {
+		return nil
+	}
+	s.loan.moveLocked(callerWrites)
+	return s
+}
+
+// serveAlone writes the caller's n commands, which begin with first, and reads their replies, as far as
+// that is quick and nothing unusual happens. The caller then waits for their outcomes as usual.
+func (s *session) serveAlone(first *call, n int) {
+	slow := false
+	defer s.e.change(func() { s.endLoanLocked(slow) })
+	err := panics.Catch("engine", func() error {
+		now := s.e.now()
+		if calls := s.takeAlone(first, n, now); len(calls) > 0 {
+			s.limitLoan(now)
+			sent := s.loan.writer.writeAlone(calls)
+			slow = sent == 0 || !s.reader.readAlone(sent)
+		}
+		return nil
+	})
+	if err != nil {
+		s.e.fault(err)
+	}
+}
+
+// takeAlone takes the caller's calls from the queue. It returns none if the writer must send them.
+func (s *session) takeAlone(first *call, n int, now int64) (calls []*call) {
+	if now-s.takenAt > maxUnchecked && silence.Readable(s.conn) {
+		return nil
+	}
+	e := s.e
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	s.retireIfDueLocked()
+	stillAlone := e.mu.pending.calls == n && len(e.mu.queue) > 0 && e.mu.queue[0] == first
+	if !stillAlone || !s.runningLocked() {
+		return nil
+	}
+	calls = s.startBatchLocked(now)
+	e.mu.loneCalls += uint64(loadOf(calls).calls)
+	return calls
+}
+
+// limitLoan makes the caller's I/O time out within maxLoan, but not before about half of that. Calls in
+// quick succession share a deadline, because moving one may wake another thread.
+func (s *session) limitLoan(now int64) {
+	w, r := s.loan.writer, s.reader
+	if r.loanEnds-now >= maxLoan/2 {
+		return
+	}
+	// These calls fail only on a closed connection, and then the write fails too.
+	r.loanEnds = now + maxLoan - lateRead
+	if w.exactWrite {
+		w.shortDeadline = true
+		_ = s.conn.SetDeadline(s.e.timeOf(r.loanEnds))
+	} else {
+		_ = s.conn.SetReadDeadline(s.e.timeOf(r.loanEnds))
+	}
+}
+
+// writeAlone is write for a lone caller, and returns the number of commands. It returns 0 if the write
+// has timed out or failed, which it leaves to the writer.
+func (w *writer) writeAlone(calls []*call) (sent int) {
+	s, batch := w.s, w.begin(calls)
+	for _, c := range calls {
+		w.add(c)
+	}
+	s.markInFlight(calls, batch)
+	if w.exactWrite {
+		w.accepted, w.err = s.conn.Write(w.buf)
+		if isTimeout(w.err) {
+			w.err = nil
+		}
+	} else {
+		w.send(w.buf)
+	}
+	if w.err != nil || w.accepted < w.size {
+		return 0
+	}
+	s.e.change(func() {
+		s.wroteLocked()
+		s.loan.moveLocked(callerReads)
+	})
+	return batch.calls
+}
+
+// dropShortDeadline removes the write deadline of a lone caller, before the writer writes again.
+func (w *writer) dropShortDeadline() {
+	if w.shortDeadline {
+		w.shortDeadline, w.deadline = false, socket.Deadline{}
+		_ = w.s.conn.SetWriteDeadline(time.Time{})
+	}
+}
+
+// readAlone delivers the next n replies, and reports false if they take too long. It also stops at an
+// error reply and at a failure, which it leaves to the reader's goroutine.
+func (r *reader) readAlone(n int) (inTime bool) {
+	s := r.s
+	r.quota = s.replies + int64(n)
+	defer func() { r.quota = 0 }()
+	for extended := false; s.replies < r.quota && r.errorFrame == 0 && r.err == nil; {
+		if r.fill() {
+			if err := r.answerAll(); err != nil {
+				r.w, r.err = r.r, err // the remaining bytes must not be parsed again
+				break
+			}
+		}
+		if !isTimeout(r.err) {
+			continue
+		}
+		r.err = nil
+		if extended || !silence.Readable(s.conn) {
+			return false
+		}
+		// This goroutine was late, rather than the server. The hand-offs would only add to that wait.
+		extended, r.loanEnds = true, 0
+		_ = s.conn.SetReadDeadline(s.e.timeOf(s.e.now() + lateRead))
+	}
+	return true
+}
+
+// pastQuota reports whether the next frame may be the reply to another caller's command. If no command
+// is in flight, the remaining bytes are unsolicited, and the lone caller goes on to judge them.
+func (r *reader) pastQuota() bool {
+	if r.s.replies+int64(r.answered.calls) < r.quota {
+		return false
+	}
+	if r.head() != nil {
+		return true
+	}
+	r.unsolicited = r.w - r.r
+	return false
+}
+
+// endLoanLocked takes the connection back from a lone caller. slow says that its write or read did not
+// finish.
+func (s *session) endLoanLocked(slow bool) {
+	l, r := &s.loan, s.reader
+	if slow {
+		s.e.mu.streak = max(s.e.mu.streak-slowPenalty, -slowPenalty)
+	}
+	if r.err != nil {
+		s.markDeadLocked(r.err) // at once, so that nothing more is written; the reader closes the connection
+	}
+	switch {
+	case l.state == callerWrites && s.writeBegan > 0:
+		l.moveLocked(writerTakes)
+	case l.state == callerWrites:
+		l.moveLocked(writerChecks)
+	case r.r == r.w && s.mayRestLocked():
+		l.moveLocked(readerRests)
+	default:
+		l.moveLocked(readerReads)
+	}
+}
+
+// rest blocks the reader's goroutine while lone callers read for themselves. It returns false at once if
+// the reader is needed. After a rest the buffer may hold replies, and r.err may be set.
+func (r *reader) rest() (rested bool) {
+	s := r.s
+	s.e.change(func() {
+		rested = s.loan.state == readerReads && r.r == r.w && s.mayRestLocked()
+		if rested {
+			s.loan.moveLocked(readerRests)
+		}
+	})
+	if !rested {
+		return false
+	}
+	r.awaitResume()
+	r.loanEnds = 0
+	_ = s.conn.SetReadDeadline(time.Time{})
+	if s.interrupted.Load() { // restore the deadline that stopReader may have set already
+		_ = s.conn.SetReadDeadline(time.Unix(1, 0))
+	}
+	return true
+}
+
+// awaitResume waits for the end of the rest, and ends it once the connection has been idle for maxRest.
+// It uses only r.s and r.restTimer, because a caller may own the reader's other fields.
+func (r *reader) awaitResume() {
+	s := r.s
+	if r.restTimer == nil {
+		r.restTimer = time.NewTimer(maxRest)
+	}
+	defer r.restTimer.Stop()
+	for wait := maxRest; ; {
+		r.restTimer.Reset(wait)
+		select {
+		case <-s.loan.resume:
+			return
+		case <-r.restTimer.C:
+		}
+		s.e.change(func() {
+			wait = maxRest - time.Duration(s.e.now()-s.repliedAt)
+			if wait <= 0 {
+				wait = maxRest
+				s.loan.endRestLocked()
+			}
+		})
+	}
+}
+
+func init() {
+	lonecalls.Of = func(engine any) uint64 {
+		e := engine.(*Engine)
+		e.mu.Lock()
+		defer e.mu.Unlock()
+		return e.mu.loneCalls
+	}
+}

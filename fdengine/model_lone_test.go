@@ -1,0 +1,182 @@
+package fdengine_test
+
+import (
+	"bytes"
+	"context"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/attempt"
+	"github.com/fdengine/fullduplex/internal/goroutine"
+	"github.com/fdengine/fullduplex/internal/socket"
+	"github.com/fdengine/fullduplex/internal/testrig/memnet"
+	"github.com/fdengine/fullduplex/internal/testrig/scripted"
+)
+
+// This file extends the model to lone callers. In a third of the programs the connections pass for
+// sockets, and one caller mostly sends commands that pass for the module's own.
+
+// maxLoan is how late a lone caller may notice that its context is done.
+const maxLoan = 2 * ms
+
+// addLoneCaller makes the program one of those. The other callers pause more, so that the new one is
+// alone at times.
+func (g *generator) addLoneCaller() {
+	p := g.p
+	p.lone, p.inexact = true, g.IntN(3) == 0
+	p.callers = p.callers[:min(len(p.callers), g.IntN(3))]
+	for _, steps := range p.callers {
+		for i := range steps {
+			steps[i].wait += pick(g, 0, g.span(0, ms), g.span(0, 20*ms))
+			if steps[i].op == "Do" && g.IntN(2) == 0 {
+				g.makeOwn(steps[i].cmds[0])
+			}
+		}
+	}
+	var steps []step
+	for range 10 + g.IntN(30) {
+		steps = append(steps, g.loneStep())
+	}
+	p.callers = append(p.callers, steps)
+}
+
+func (g *generator) loneStep() step {
+	s := step{op: "Do", stream: -1, wait: pick(g, 0, 0, 0, g.span(0, 200*time.Microsecond), g.span(0, 3*ms), g.span(0, 3*ms))}
+	if g.IntN(30) == 0 {
+		s.wait = g.span(90*ms, 110*ms) // about as long as the reader rests
+	}
+	if g.hit(g.cancel) {
+		s.ctx = ctxPlan{pick(g, "gone before", "after", "deadline", "on arrival", "in its decoder"), pick(g, 0, g.span(0, 3*ms))}
+	}
+	s.cmds = []*plan{g.plan(false)}
+	if g.IntN(10) == 0 { // a user's command
+		return s
+	}
+	// The model has no client to resend the commands of a halted pipeline, so those need a server that
+	// never refuses.
+	if !g.refuse && g.IntN(2) == 0 {
+		s.op, s.pipeline = "DoBatch", true
+		s.cmds, s.uniform = g.batch()
+		s.encoded = s.uniform && g.IntN(3) > 0
+	}
+	for _, pl := range s.cmds {
+		g.makeOwn(pl)
+	}
+	return s
+}
+
+// makeOwn removes from pl what the module's own commands cannot do. Some replies come to take about as
+// long as a lone caller waits.
+func (g *generator) makeOwn(pl *plan) {
+	pl.own = true
+	pl.leading, pl.declares = "", false
+	pl.judge, pl.encode = "", ""
+	if pl.decode == "exits" {
+		pl.decode = "panics"
+	}
+	if len(pl.acts) == 0 && g.IntN(5) == 0 {
+		pl.acts = []act{{Action: scripted.Delay(g.span(0, 3*ms)), name: "short delay"}}
+	}
+}
+
+// owned is a command that passes for one of the module's own.
+type owned struct{ *command }
+
+func (o owned) Describe() (fdengine.Command, attempt.Traits) {
+	s := o.spec
+	return o.command, attempt.Traits{Class: s.Class, Opaque: s.Opaque, FailFast: s.FailFast, Budget: int32(s.Budget), Timeout: s.Timeout}
+}
+
+func (o owned) Encode(dst []byte, _ int, _ bool) (request []byte, tail int, payload string) {
+	request, _ = o.AppendRequest(dst)
+	return request, 0, ""
+}
+
+// doPipeline sends the commands of s as a client sends a pipeline.
+func (w *world) doPipeline(ctx context.Context, s step, cmds []fdengine.Command, errs []error) error {
+	a := &attempt.Pipeline{Context: ctx}
+	if s.uniform {
+		a.Began = time.Now()
+	}
+	if s.encoded && len(cmds) > 0 {
+		a.Timeout, a.FailFast = s.cmds[0].timeout, s.cmds[0].failFast
+		a.Encoded = &attempt.Encoded{Budget: s.cmds[0].budget, Receiver: receiver(cmds)}
+		for i, cmd := range cmds {
+			before := len(a.Encoded.Bytes)
+			a.Encoded.Bytes, _ = cmd.AppendRequest(a.Encoded.Bytes)
+			a.Encoded.End(len(a.Encoded.Bytes)-before, s.cmds[i].class, s.cmds[i].opaque)
+		}
+	}
+	_ = w.DoBatch(a, cmds, errs)
+	if a.Encoded != nil && !a.Retained { // so that the race detector sees a late read
+		copy(a.Encoded.Bytes, bytes.Repeat([]byte("?"), len(a.Encoded.Bytes)))
+	}
+	return fdengine.BatchError(errs...)
+}
+
+// receiver passes the replies to an encoded pipeline on to its commands.
+type receiver []fdengine.Command
+
+func (receiver) Name(int) string { return "ECHO" }
+
+func (r receiver) Receive(i int, frame []byte) error {
+	c := commandOf(r[i])
+	c.r.encoded = true
+	return c.DecodeReply(fdengine.Reply{Frame: frame})
+}
+
+func (r receiver) ReceivePlain(from, to int, buf []byte) (n, size int) {
+	for ; from+n < to; n++ {
+		pl := commandOf(r[from+n]).r.plan
+		frame := scripted.AppendBulk(nil, pl.token)
+		if pl.decode != "" || !bytes.HasPrefix(buf[size:], frame) {
+			break
+		}
+		_ = r.Receive(from+n, frame)
+		size += len(frame)
+	}
+	return n, size
+}
+
+// recordingSocket is a recordingConn that passes for a socket of package net.
+type recordingSocket struct {
+	*recordingConn
+	socket.Simulated
+}
+
+func (s recordingSocket) SyscallConn() (syscall.RawConn, error) {
+	return memnet.Socket{Conn: s.Conn}.SyscallConn()
+}
+
+func (c *recordingConn) recording() *recordingConn { return c }
+
+type recorded interface{ recording() *recordingConn }
+
+// hasSockets reports whether the program's connections pass for sockets. Like the kernel, they must then
+// take a few KiB at once if they cannot resume a write.
+func (p *program) hasSockets() bool {
+	mentions := func(word string) bool {
+		return slices.ContainsFunc(p.dials, func(d dialFault) bool { return strings.Contains(d.name, word) })
+	}
+	inexact := p.inexact || mentions("inexact")
+	return p.lone && !(inexact && mentions("buffer"))
+}
+
+// checkGoroutine reports a violation if the engine runs user code on a caller's goroutine. r is the
+// command whose decoder is running, or nil; its own caller may run that, unless it is user code.
+func (w *world) checkGoroutine(what string, r *record) {
+	if !w.p.lone {
+		return
+	}
+	id := goroutine.ID()
+	w.mu.Lock()
+	onCaller := slices.Contains(w.callerIDs, id)
+	w.mu.Unlock()
+	allowed := r != nil && r.plan.own && r.callerID == id
+	if onCaller && !allowed {
+		w.violation("P11: a caller ran %s", what)
+	}
+}
