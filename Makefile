@@ -117,7 +117,7 @@ model: ## Check 100,000 random programs against the engine's model (FIRST=)
 faults: export FULLDUPLEX_REQUIRE_SERVERS := 1
 faults: servers ## Run the full fault injection and soak tests (SEED=)
 	@seed=$(or $(SEED),$$RANDOM); echo "seed $$seed"; bad=; \
-	$(GO) test -race -count=1 -p 1 -timeout 30m $(RIG)/faults/{consumers,hostile,rotation,soak} -args -faults.full -faults.seed=$$seed || bad=1; \
+	$(GO) test -race -count=1 -p 1 -timeout 30m $(RIG)/faults/{consumers,hostile,lone,rotation,soak} -args -faults.full -faults.seed=$$seed || bad=1; \
 	$(GO) test -race -count=1 ./fdproxy -run RotatingPassword -faults.full || bad=1; \
 	$(GO) test -race -count=1 $(RIG)/relay || bad=1; \
 	if [ -n "$$bad" ]; then echo "failed with seed $$seed"; exit 1; fi

@@ -51,6 +51,7 @@ const (
 	virtual             // sent through vconn, without call options, context or interceptors
 	pipelined           // follows a command on another key in a pipeline
 	encoded             // a pipeline, which can keep its commands in the encoded form
+	sentAlone           // a lone caller can write it itself
 	noCallOptions       // no Timeout or FailFast
 )
 
@@ -69,12 +70,12 @@ var (
 )
 
 var paths = []path{
-	{"typed write", byKey("INCR"), 0, func(x *caller) error { return errOf(x.typed().Incr(x.ctx, key)) }},
-	{"typed read", byKey("GET"), idempotent, func(x *caller) error { return errOf(x.typed().Get(x.ctx, key)) }},
+	{"typed write", byKey("INCR"), sentAlone, func(x *caller) error { return errOf(x.typed().Incr(x.ctx, key)) }},
+	{"typed read", byKey("GET"), idempotent | sentAlone, func(x *caller) error { return errOf(x.typed().Get(x.ctx, key)) }},
 	{"typed call with an older form", byKey("PEXPIRE") + "|1000", hasOlder, func(x *caller) error {
 		return errOf(x.typed().PExpire(x.ctx, key, time.Second))
 	}},
-	{"Do", byKey("INCR"), 0, func(x *caller) error { return x.do(x.client.Do, redis.Incr(key)) }},
+	{"Do", byKey("INCR"), sentAlone, func(x *caller) error { return x.do(x.client.Do, redis.Incr(key)) }},
 	{"Do of a script", eval, script, func(x *caller) error { return x.do(x.client.Do, lua.Eval([]string{key}, value)) }},
 	{"Submit", byKey("SET") + "|" + value, idempotent | async, func(x *caller) error {
 		return x.submit(func(v []byte) *redis.Cmd { return redis.Set(key, v) })
@@ -90,10 +91,10 @@ var paths = []path{
 	}},
 	{"Stream write", byKey("INCR"), ordered, func(x *caller) error { return x.do(x.client.Stream().Do, redis.Incr(key)) }},
 	{"Stream read", byKey("GET"), ordered | idempotent, func(x *caller) error { return x.do(x.client.Stream().Do, redis.Get(key)) }},
-	{"pipelined write", byKey("INCR"), encoded | pipelined, func(x *caller) error {
+	{"pipelined write", byKey("INCR"), encoded | pipelined | sentAlone, func(x *caller) error {
 		return x.pipelined(func(p *redis.Pipeline) func() error { return p.Incr(key).Err })
 	}},
-	{"pipelined read", byKey("GET"), encoded | pipelined | idempotent, func(x *caller) error {
+	{"pipelined read", byKey("GET"), encoded | pipelined | idempotent | sentAlone, func(x *caller) error {
 		return x.pipelined(func(p *redis.Pipeline) func() error { return p.Get(key).Err })
 	}},
 	{"pipelined script", eval, encoded | pipelined | script, func(x *caller) error {
@@ -102,7 +103,7 @@ var paths = []path{
 	{"pipelined idempotent script", eval, encoded | pipelined | script | idempotent, func(x *caller) error {
 		return x.pipelined(func(p *redis.Pipeline) func() error { return p.RunScript(lua.AllowReplay(), []string{key}, value).Err })
 	}},
-	{"pipeline of one write", byKey("INCR"), encoded, func(x *caller) error {
+	{"pipeline of one write", byKey("INCR"), encoded | sentAlone, func(x *caller) error {
 		return x.typed().Pipelined(x.ctx, func(p *redis.Pipeline) error { p.Incr(key); return nil })
 	}},
 	{"started write", byKey("INCR"), encoded, func(x *caller) error {

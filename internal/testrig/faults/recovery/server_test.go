@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/fdengine/fullduplex/internal/socket"
 	"github.com/fdengine/fullduplex/internal/testrig/memnet"
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 )
@@ -25,6 +26,7 @@ const (
 // deployment is one server or a cluster of two masters, and a replica of the first. It applies a
 // list of faults to the sends of one command, the subject, and serves all other commands.
 type deployment struct {
+	sockets bool // the client's connections pass for sockets; set before the first dial
 	cluster bool
 	network memnet.Network
 	running sync.WaitGroup
@@ -96,7 +98,11 @@ func (d *deployment) dial(ctx context.Context, network, addr string) (net.Conn, 
 	if err != nil {
 		return nil, err
 	}
-	return clientConn{conn.(*memnet.Conn), d, addr}, nil
+	c := clientConn{conn.(*memnet.Conn), d, addr}
+	if d.sockets {
+		return clientSocket{clientConn: c}, nil
+	}
+	return c, nil
 }
 
 // maxSends is the number of sends after which faults stop, so that a call that retries forever
@@ -120,6 +126,16 @@ type clientConn struct {
 	*memnet.Conn
 	d    *deployment
 	node string
+}
+
+// clientSocket is a clientConn that passes for a socket of package net.
+type clientSocket struct {
+	clientConn
+	socket.Simulated
+}
+
+func (s clientSocket) SyscallConn() (syscall.RawConn, error) {
+	return memnet.Socket{Conn: s.Conn}.SyscallConn()
 }
 
 func (c clientConn) Write(b []byte) (int, error) {

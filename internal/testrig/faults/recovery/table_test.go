@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -15,6 +16,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/lonecalls"
 	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/redis"
 	"github.com/fdengine/fullduplex/redis/vconn"
@@ -29,12 +31,14 @@ const (
 	noHook      hook = "no hook"
 	interceptor hook = "interceptor"
 	tracer      hook = "tracer"
+	loneCaller  hook = "lone caller" // no hook either, but the caller may use the connection itself
 )
 
 // hooksFor returns the hooks with which a cell of p runs. Each cell runs without one, which is the
 // fast path. Every fourth, chosen by the seed, also runs with an interceptor. A tracer differs from
 // an interceptor only for a pipeline, which stays encoded, so it gets all cells of pipelines and
-// every sixteenth of the others. With -faults.full each cell runs with each hook.
+// every sixteenth of the others. With -faults.full each cell runs with each hook. If a lone
+// caller can send the call itself, the cell also runs that way.
 func hooksFor(p *path, cell int) []hook {
 	hooks, n := []hook{noHook}, uint64(cell)+tally.Seed()
 	if tally.Full() || n%4 == 0 {
@@ -42,6 +46,9 @@ func hooksFor(p *path, cell int) []hook {
 	}
 	if tally.Full() || p.is(encoded) || n%16 == 1 {
 		hooks = append(hooks, tracer)
+	}
+	if p.is(sentAlone) {
+		hooks = append(hooks, loneCaller)
 	}
 	return hooks
 }
@@ -124,11 +131,18 @@ func (p *path) isSubject(words []string) bool {
 func runCell(t *testing.T, p *path, c *column, cluster bool, h hook) error {
 	d := deploy(cluster)
 	defer d.close()
+	d.sockets = h == loneCaller
 	x, stop := connect(t, d, p)
 	defer stop()
 	var before, after atomic.Int32
 	spans := spanCounter{started: &before, ended: &after}
 	switch h {
+	case loneCaller:
+		for range 10 {
+			require.NoError(t, errOf(x.client.Exists(x.ctx, key)))
+			synctest.Wait()
+		}
+		time.Sleep(time.Millisecond) // so that the next call inspects the socket
 	case tracer:
 		x.client = x.client.WithTracer(&spans)
 	case interceptor:
@@ -164,7 +178,7 @@ func runCell(t *testing.T, p *path, c *column, cluster bool, h hook) error {
 		d.sends = nil
 		d.mu.Unlock()
 	}
-	began := time.Now()
+	began, aloneBefore := time.Now(), loneCalls(x.client)
 	err := p.call(x)
 	took := time.Since(began)
 	synctest.Wait()
@@ -178,6 +192,7 @@ func runCell(t *testing.T, p *path, c *column, cluster bool, h hook) error {
 			wrong = append(wrong, fmt.Sprintf(format, args...))
 		}
 	}
+	check(h != loneCaller || c.outage || c.second || runtime.GOOS == "windows" || loneCalls(x.client) > aloneBefore, "the caller did not send the call itself")
 	check((err != nil) == want.failed, "want failure: %v", want.failed)
 	if err != nil && want.failed {
 		check(fdengine.FateOf(err) == want.fate, "want the fate %q", want.fate)
@@ -202,7 +217,7 @@ func runCell(t *testing.T, p *path, c *column, cluster bool, h hook) error {
 	check(want.atLeast <= took && took <= want.atMost, "it took %v, want %v to %v", took, want.atLeast, want.atMost)
 	lendFailed := p.is(lent) && c.outage && !cluster // Lend does not run hooks
 	switch {
-	case h == noHook, p.is(virtual), lendFailed:
+	case h == noHook, h == loneCaller, p.is(virtual), lendFailed:
 	case h == tracer && p.is(deduplicated): // a producer also reports its batches to the tracer
 		check(before.Load() > 0 && after.Load() == before.Load(), "%d spans began and %d ended", before.Load(), after.Load())
 	default:
@@ -217,11 +232,22 @@ func runCell(t *testing.T, p *path, c *column, cluster bool, h hook) error {
 	return nil
 }
 
+// loneCalls returns how many commands the callers of client have written themselves.
+func loneCalls(client *redis.Client) (n uint64) {
+	for _, master := range client.Masters() {
+		n += lonecalls.Of(master.Engine())
+	}
+	return n
+}
+
 // connect returns a caller whose client has reached the deployment. stop closes it, and checks that
 // each accepted command was counted once.
 func connect(t *testing.T, d *deployment, p *path) (x *caller, stop func()) {
 	o := redis.Options{Addr: first, DialFunc: d.dial, CacheBytes: 1 << 20, CancelWait: -1, ReplicaReads: p.is(fromReplica)}
 	o.Engine.MaxOutage = maxOutage
+	if d.sockets {
+		o.CacheBytes = 0
+	}
 	open := redis.New
 	if d.cluster {
 		open = redis.NewCluster
