@@ -52,7 +52,7 @@ func (o *ownCmd) Encode(dst []byte, _ int, _ bool) (request []byte, tail int, pa
 	return request, 0, ""
 }
 
-// hookedSocket runs a function once before the next Read, or before the next inspection.
+// hookedSocket runs a function once at the next Read, Write or inspection, or when the reader resumes.
 type hookedSocket struct {
 	memnet.Socket
 	r *loneRig
@@ -69,6 +69,18 @@ func (s hookedSocket) Read(b []byte) (int, error) {
 	return s.Socket.Read(b)
 }
 
+func (s hookedSocket) Write(b []byte) (int, error) {
+	defer runOnce(&s.r.afterWrite)
+	return s.Socket.Write(b)
+}
+
+func (s hookedSocket) SetReadDeadline(t time.Time) error {
+	if t.IsZero() {
+		runOnce(&s.r.afterRest)
+	}
+	return s.Socket.SetReadDeadline(t)
+}
+
 func (s hookedSocket) SyscallConn() (syscall.RawConn, error) {
 	runOnce(&s.r.beforePeek)
 	return s.Socket.SyscallConn()
@@ -77,8 +89,8 @@ func (s hookedSocket) SyscallConn() (syscall.RawConn, error) {
 // loneRig is a rig whose connections pass for sockets.
 type loneRig struct {
 	*rig
-	beforeRead, beforePeek atomic.Pointer[func()]
-	leased                 atomic.Pointer[pool.Conn]
+	beforeRead, afterWrite, beforePeek, afterRest atomic.Pointer[func()]
+	leased                                        atomic.Pointer[pool.Conn]
 }
 
 // Lease, Put and Remove implement pool.Leaser.
@@ -421,6 +433,34 @@ func TestCallerThatIsNoLongerAloneLeavesTheWrite(t *testing.T) {
 	})
 }
 
+// While a caller writes, neither a new command nor the end of the session may start the writer.
+func TestWriterWaitsForALoneWrite(t *testing.T) {
+	loneBubble(t, setup{}, true, func(t *testing.T, r *loneRig) {
+		r.conn(0).Out().SetBuffer(100)
+		r.conn(0).Out().Freeze()
+		other, o := ownOfSize("other", 500).Cmd, &outcomes{}
+		time.AfterFunc(100*time.Microsecond, func() { _ = r.Submit(bg, other, o) })
+		time.AfterFunc(5*ms, r.conn(0).Out().Thaw)
+		require.NoError(t, r.doAlone(bg, ownOfSize("c", 1000)))
+		synctest.Wait()
+		ok(t, o, other)
+		require.Equal(t, []string{"c", "other"}, r.server.Order()[12:])
+	})
+}
+
+// A reply can arrive before the writer's Write has returned. The writer then still owns its fields.
+func TestCallerWaitsForTheWritersWrite(t *testing.T) {
+	forEachSocket(t, setup{}, func(t *testing.T, r *loneRig) {
+		r.afterWrite.Store(new(func() { time.Sleep(ms) }))
+		require.NoError(t, r.Do(bg, scripted.Echo("user's")))
+		synctest.Wait()
+		r.PretendLoneStreak()
+		r.server.Conn(0).Push(scripted.PushFrame("a", "b")) // after this delivery the reader rests
+		synctest.Wait()
+		require.Zero(t, r.sendAlone(1))
+	})
+}
+
 func TestBytesBehindALoneReplyAreJudged(t *testing.T) {
 	push := scripted.PushFrame("a", "b")
 	for name, c := range map[string]struct {
@@ -436,10 +476,11 @@ func TestBytesBehindALoneReplyAreJudged(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			o := setup{Server: script{"c": always(scripted.Reply("$1\r\nc\r\n" + c.behind))}.options()}
 			loneBubble(t, o, true, func(t *testing.T, r *loneRig) {
+				r.afterRest.Store(new(func() { time.Sleep(ms) })) // the next command is faster than the reader
 				require.NoError(t, r.doAlone(bg, own(scripted.Echo("c"))))
 				if c.later != "" {
 					r.server.Conn(0).Push([]byte(c.later))
-					synctest.Wait()
+					pass(2 * ms)
 					require.Equal(t, c.cuts, r.Stats().Cuts)
 				}
 				next := own(scripted.Echo("next"))
@@ -455,6 +496,14 @@ func TestNothingWaitsForTheRest(t *testing.T) {
 	t.Run("Close", func(t *testing.T) {
 		forEachSocket(t, setup{}, func(t *testing.T, r *loneRig) {
 			within(t, time.Microsecond, func() { _ = r.Close(); <-r.Done() })
+		})
+	})
+	t.Run("Close during a delivery", func(t *testing.T) {
+		forEachSocket(t, setup{}, func(t *testing.T, r *loneRig) {
+			c := own(scripted.Echo("c"))
+			c.OnDecode = func(fdengine.Reply) { _ = r.Close(); synctest.Wait() }
+			require.NoError(t, r.doAlone(bg, c))
+			within(t, time.Microsecond, func() { <-r.Done() })
 		})
 	})
 	t.Run("Shutdown", func(t *testing.T) {
@@ -482,6 +531,8 @@ func TestNothingWaitsForTheRest(t *testing.T) {
 	})
 	t.Run("a failover", func(t *testing.T) {
 		forEachSocket(t, setup{}, func(t *testing.T, r *loneRig) {
+			pass(ms) // the engine backs off if the connection had no write after its first instant
+			r.sendAlone(1)
 			r.leased.Load().MarkHandoff()
 			within(t, time.Microsecond, func() { require.NoError(t, r.Do(bg, own(scripted.Echo("c")))) })
 			require.NotContains(t, r.server.ConnTokens(0), "c")
