@@ -444,7 +444,9 @@ func TestWriterWaitsForALoneWrite(t *testing.T) {
 		require.NoError(t, r.doAlone(bg, ownOfSize("c", 1000)))
 		synctest.Wait()
 		ok(t, o, other)
-		require.Equal(t, []string{"c", "other"}, r.server.Order()[12:])
+		want := [][]string{{"ECHO", "c", strings.Repeat("x", 1000)}, {"ECHO", "other", other.Args[0]}}
+		log := r.server.ConnLog(0)
+		require.Equal(t, want, log[len(log)-2:])
 	})
 }
 
