@@ -235,7 +235,7 @@ func (w *writer) writeAlone(calls []*call) (sent int) {
 	s.markInFlight(calls, batch)
 	if w.exactWrite {
 		w.accepted, w.err = s.conn.Write(w.buf)
-		if isTimeout(w.err) {
+		if w.err != nil && isTimeout(w.err) {
 			w.err = nil
 		}
 	} else {
@@ -272,7 +272,7 @@ func (r *reader) readAlone(n int) (inTime bool) {
 				break
 			}
 		}
-		if !isTimeout(r.err) {
+		if r.err == nil || !isTimeout(r.err) {
 			continue
 		}
 		r.err = nil
