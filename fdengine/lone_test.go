@@ -22,6 +22,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/goroutine"
 	"github.com/fdengine/fullduplex/internal/lonecalls"
 	"github.com/fdengine/fullduplex/internal/testrig/memnet"
+	"github.com/fdengine/fullduplex/internal/testrig/memsocket"
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/pool"
@@ -54,7 +55,7 @@ func (o *ownCmd) Encode(dst []byte, _ int, _ bool) (request []byte, tail int, pa
 
 // hookedSocket runs a function once at the next Read, Write or inspection, or when the reader resumes.
 type hookedSocket struct {
-	memnet.Socket
+	memsocket.Socket
 	r *loneRig
 }
 
@@ -120,7 +121,7 @@ func loneBubble(t *testing.T, o setup, exact bool, f func(t *testing.T, r *loneR
 	o.Engine.Leaser = r
 	o.Wrap = func(c net.Conn) net.Conn {
 		c.(*memnet.Conn).SetExactWrite(exact)
-		return hookedSocket{memnet.Socket{Conn: c.(*memnet.Conn)}, r}
+		return hookedSocket{memsocket.Socket{Conn: c.(*memnet.Conn)}, r}
 	}
 	bubble(t, o, func(t *testing.T, started *rig) {
 		r.rig = started
@@ -174,13 +175,13 @@ func TestLoneCallerWritesAndReadsAfterAStreak(t *testing.T) {
 }
 
 func TestLonePathIsOffIfInDoubt(t *testing.T) {
-	asSocket := func(c net.Conn) net.Conn { return memnet.Socket{Conn: c.(*memnet.Conn)} }
+	asSocket := func(c net.Conn) net.Conn { return memsocket.Socket{Conn: c.(*memnet.Conn)} }
 	for name, o := range map[string]setup{
 		"NoCallerIO": {Wrap: asSocket, Engine: fdengine.Options{NoCallerIO: true}},
 		"OnPush":     {Wrap: asSocket, Engine: fdengine.Options{OnPush: func([]byte) {}}},
 		"OnReply":    {Wrap: asSocket, Engine: fdengine.Options{OnReply: func([]byte) {}}},
 		"a wrapper":  {Wrap: func(c net.Conn) net.Conn { return &memnet.Pausable{Conn: c.(*memnet.Conn)} }},
-		"no socket":  {Wrap: func(c net.Conn) net.Conn { return blindSocket{asSocket(c).(memnet.Socket)} }},
+		"no socket":  {Wrap: func(c net.Conn) net.Conn { return blindSocket{asSocket(c).(memsocket.Socket)} }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, o, func(t *testing.T, r *rig) { require.Zero(t, r.sendAlone(30)) })
@@ -189,7 +190,7 @@ func TestLonePathIsOffIfInDoubt(t *testing.T) {
 }
 
 // blindSocket cannot be inspected.
-type blindSocket struct{ memnet.Socket }
+type blindSocket struct{ memsocket.Socket }
 
 func (blindSocket) SyscallConn() (syscall.RawConn, error) { return nil, syscall.EINVAL }
 

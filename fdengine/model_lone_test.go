@@ -12,7 +12,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/attempt"
 	"github.com/fdengine/fullduplex/internal/goroutine"
 	"github.com/fdengine/fullduplex/internal/socket"
-	"github.com/fdengine/fullduplex/internal/testrig/memnet"
+	"github.com/fdengine/fullduplex/internal/testrig/memsocket"
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 )
 
@@ -148,7 +148,7 @@ type recordingSocket struct {
 }
 
 func (s recordingSocket) SyscallConn() (syscall.RawConn, error) {
-	return memnet.Socket{Conn: s.Conn}.SyscallConn()
+	return memsocket.Socket{Conn: s.Conn}.SyscallConn()
 }
 
 func (c *recordingConn) recording() *recordingConn { return c }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/testrig/memnet"
+	"github.com/fdengine/fullduplex/internal/testrig/memsocket"
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 )
 
@@ -24,13 +25,13 @@ func TestEarlyRepliesDoNotFreeRequestsThatAreBeingWritten(t *testing.T) {
 	for name, arrived := range map[string]int{"in the first command": 100, "in the last command": (commands-1)*size + 2000} {
 		t.Run(name, func(t *testing.T) {
 			var r *rig
-			var socket memnet.Socket
+			var socket memsocket.Socket
 			o := Options{DialFunc: func(ctx context.Context, network, addr string) (net.Conn, error) {
 				c, err := r.net.Dial(ctx, network, addr)
 				if err != nil {
 					return nil, err
 				}
-				socket = memnet.Socket{Conn: c.(*memnet.Conn)}
+				socket = memsocket.Socket{Conn: c.(*memnet.Conn)}
 				return socket, nil
 			}}
 			silent := scripted.Options{Script: func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
@@ -89,7 +90,7 @@ func TestCutInAWriteInPlaceGivesExactFates(t *testing.T) {
 				if first == nil {
 					first = c.(*memnet.Conn)
 				}
-				return memnet.Socket{Conn: c.(*memnet.Conn)}, nil
+				return memsocket.Socket{Conn: c.(*memnet.Conn)}, nil
 			}}
 			server := scripted.Options{Script: func(c *scripted.ServerConn, req scripted.Request) scripted.Action {
 				return scripted.Action{NoReply: c.Index() == 0 && req.Verb() == "APPEND", Reply: []byte(":1\r\n")}

@@ -63,6 +63,14 @@ func (c *Conn) read(b []byte) (int, error) {
 	}
 }
 
+// Readable reports whether a Read would return at once, with data or with the end of the connection.
+func (c *Conn) Readable() bool {
+	c.p.mu.Lock()
+	defer c.p.mu.Unlock()
+	l := &c.p.mu.lanes[1-c.side]
+	return c.p.mu.ends[c.side].closed || l.readyLocked() > 0 || l.atEndLocked() != nil
+}
+
 // Write blocks until the buffer has accepted all of b. On failure it returns the exact number of
 // bytes accepted. The peer's Close is noticed only when its EOF arrives, so during a delay or stall
 // Write accepts bytes that will never be read, as on a socket.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/fdengine/fullduplex/internal/socket"
 	"github.com/fdengine/fullduplex/internal/testrig/memnet"
+	"github.com/fdengine/fullduplex/internal/testrig/memsocket"
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 )
 
@@ -135,7 +136,7 @@ type clientSocket struct {
 }
 
 func (s clientSocket) SyscallConn() (syscall.RawConn, error) {
-	return memnet.Socket{Conn: s.Conn}.SyscallConn()
+	return memsocket.Socket{Conn: s.Conn}.SyscallConn()
 }
 
 func (c clientConn) Write(b []byte) (int, error) {
