@@ -155,8 +155,9 @@ func (r *reader) plainReplies(u *run) {
 	if u.receiver == nil || o.OnReply != nil || !u.cursor.CompareAndSwap(unclaimed, unclaimed+decoding) {
 		return
 	}
-	from, n, size := u.first+u.read, 0, 0
-	defer func() { // also runs after a panic, so that the caller does not wait for ever
+	from := u.first + u.read
+	var n, size int
+	defer func() { // also runs after a panic, so that the caller does not wait forever
 		if u.cursor.CompareAndSwap(unclaimed+decoding, unclaimed+uint32(n)*oneClaim) {
 			r.out.countRun(u, u.read-n, u.read, carry.Answered, nil, 0)
 			return
