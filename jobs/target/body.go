@@ -38,6 +38,16 @@ func (b body) append(dst []byte, job submit.Job) ([]byte, error) {
 	return append(dst, '}'), nil
 }
 
+// size returns the length of the encoded job.
+func (b body) size(job *submit.Job) int {
+	if b == bodyPayload {
+		return len(job.Payload)
+	}
+	var scratch [256]byte
+	names := appendText(appendText(scratch[:0], job.ID), job.Queue)
+	return len(`{"id":,"queue":,"payload":}`) + len(names) + len(job.Payload)
+}
+
 // appendText appends s as a JSON string.
 func appendText(dst, s []byte) []byte {
 	for _, c := range s {

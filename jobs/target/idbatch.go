@@ -25,6 +25,9 @@ import (
 // its gaps and a space. One flag per job follows: 1 if it was added, 0 if its id was known. If a job
 // is refused, the script stops and appends "-" and the server's error.
 //
+// The new jobs of a list share one RPUSH; package growth keeps their number within what Lua can unpack.
+// If that push is refused, their ids are removed again, and the flags end before the first of them.
+//
 // WAIT covers only the writes of its own connection, so even a repeated batch writes to the
 // counter.
 const batchScript = `local width, number, flags = tonumber(ARGV[2]), ARGV[3], {}
@@ -36,16 +39,30 @@ if number - last > 0 then
 else
   redis.call('PEXPIRE', KEYS[3], ARGV[4])
 end
-for at = 6, #ARGV, width + 1 do
-  local new = redis.call('SADD', KEYS[2], ARGV[at])
-  if new == 1 then
-    local put = redis.pcall(ARGV[1], KEYS[1], unpack(ARGV, at + 1, at + width))
-    if type(put) == 'table' and put.err then
-      redis.call('SREM', KEYS[2], ARGV[at])
-      return previous .. ' ' .. table.concat(flags) .. '-' .. put.err
-    end
+local argv, call, ids, step = ARGV, redis.call, KEYS[2], width + 1
+local i, elements, n, first = 0, {}, 0, nil
+local function refuse(put)
+  for job = first, i do
+    if flags[job] == '1' then call('SREM', ids, argv[6 + (job - 1) * step]) end
   end
-  flags[#flags + 1] = new
+  return previous .. ' ' .. table.concat(flags, '', 1, first - 1) .. '-' .. put.err
+end
+for at = 6, #argv, step do
+  i = i + 1
+  if call('SADD', ids, argv[at]) == 0 then
+    flags[i] = '0'
+  elseif width == 1 then
+    n = n + 1
+    flags[i], elements[n], first = '1', argv[at + 1], first or i
+  else
+    flags[i], first = '1', i
+    local put = redis.pcall(argv[1], KEYS[1], unpack(argv, at + 1, at + width))
+    if type(put) == 'table' and put.err then return refuse(put) end
+  end
+end
+if n > 0 then
+  local put = redis.pcall(argv[1], KEYS[1], unpack(elements))
+  if type(put) == 'table' and put.err then return refuse(put) end
 end
 return previous .. ' ' .. table.concat(flags)`
 

@@ -18,13 +18,15 @@ import (
 // job.
 const maxKept = 16 << 10
 
-// push is the command that adds one job, or a batch of jobs with ids, to a stream or a list. It is
-// reused through its job's ticket or batchPool, so that a job costs no allocation.
+// push is the command that adds one job or a batch to a stream or a list. The jobs of a batch either
+// all have ids, or share a plain RPUSH and its fate. A push is reused through its job's ticket or
+// batchPool, so that a job costs no allocation.
 type push struct {
 	retryingCmd
 	t    *server
 	jobs []pushedJob
 	kept []byte // backs the byte slices of the jobs
+	size int    // of the jobs that hold has added, as it counts them
 
 	pooled     bool // the push belongs to batchPool
 	once       bool // the jobs are added by the deduplicating script
@@ -39,14 +41,14 @@ type push struct {
 type pushedJob struct {
 	ticket             *submit.Ticket
 	done               submit.Done
-	id, queue, payload []byte // for a list, payload is the encoded element
+	id, queue, payload []byte // set for the script only; for a list, payload is the encoded element
 	refusal            error  // the script's error for this job alone
 }
 
 // build prepares p to add one job. The job's bytes must stay valid until p has been submitted.
 func (p *push) build(t *server, job submit.Job, ticket *submit.Ticket, done submit.Done) error {
 	p.begin(t, ticket.Traits.Once)
-	if err := p.add(job, ticket, done); err != nil {
+	if err := p.add(&job, ticket, done); err != nil {
 		return err
 	}
 	p.encode(!t.loaded.Load())
@@ -63,75 +65,80 @@ func (p *push) begin(t *server, once bool) {
 	p.refused = false
 	p.earlier = 0
 	p.sends = 0
+	p.size = 0
+	if !once {
+		p.Reset(t.verb()).Arg(t.key)
+	}
 }
 
-// add appends a job to p.
-func (p *push) add(job submit.Job, ticket *submit.Ticket, done submit.Done) (err error) {
-	j := pushedJob{ticket: ticket, done: done}
+// add appends a job to p. A plain command is never encoded again, so it takes the job as arguments at once.
+// ArgBytes copies every element that is small enough to share a push.
+func (p *push) add(job *submit.Job, ticket *submit.Ticket, done submit.Done) (err error) {
+	payload := job.Payload
 	if at := len(p.kept); p.t.body == bodyJob {
-		if p.kept, err = bodyJob.append(p.kept, job); err != nil {
+		if p.kept, err = bodyJob.append(p.kept, *job); err != nil {
 			return err
 		}
-		j.payload = p.kept[at:]
-	} else {
-		j.payload = p.keep(job.Payload)
+		payload = p.kept[at:]
+	} else if p.once {
+		payload = p.keep(payload)
 	}
-	if p.once || !p.t.list {
-		j.id, j.queue = p.keep(job.ID), p.keep(job.Queue)
+	p.jobs = append(p.jobs, pushedJob{})
+	j := &p.jobs[len(p.jobs)-1]
+	j.ticket, j.done = ticket, done
+	switch {
+	case p.once:
+		j.id, j.queue, j.payload = p.keep(job.ID), p.keep(job.Queue), payload
+	case p.t.list:
+		p.ArgBytes(payload)
+	default:
+		p.Arg("*").Arg("id").ArgBytes(job.ID).Arg("queue").ArgBytes(job.Queue).Arg("payload").ArgBytes(payload)
 	}
-	p.jobs = append(p.jobs, j)
 	return nil
 }
 
-// keep returns b, or a copy if p may be encoded after Target.Submit has returned.
+// keep returns a copy of b, since the script's call may be encoded after Target.Submit has returned.
 func (p *push) keep(b []byte) []byte {
-	if !p.once {
-		return b
-	}
 	p.kept = append(p.kept, b...)
 	return p.kept[len(p.kept)-len(b):]
 }
 
-// encode builds the Redis command. Jobs that are deduplicated by id use the script, with EVAL if
+// encode completes the Redis command. Jobs that are deduplicated by id use the script, with EVAL if
 // whole is set and EVALSHA otherwise. The script is idempotent, so it is retried by default. A
 // plain XADD or RPUSH is not, so it is retried only if the user asked for retries and thereby
 // accepted duplicates.
 func (p *push) encode(whole bool) {
-	t := p.t
-	verb := t.verb()
 	if p.once {
-		p.fullScript = whole
-		if whole {
-			p.Reset("EVAL").Arg(script)
-		} else {
-			p.Reset("EVALSHA").Arg(scriptDigest)
-		}
-		p.keys = !t.writeOnly.Load()
-		if p.keys {
-			p.Arg("2").Arg(t.key).Arg(t.idsKey)
-		} else {
-			p.Arg("0")
-		}
-		p.Arg(t.key).Arg(t.idsKey).Arg(verb)
-	} else {
-		p.Reset(verb).Arg(t.key)
+		p.encodeScript(whole)
 	}
-	for i := range p.jobs {
-		switch j := &p.jobs[i]; {
-		case !p.once && t.list:
-			p.ArgBytes(j.payload)
-		case !p.once:
-			p.Arg("*").Arg("id").ArgBytes(j.id).Arg("queue").ArgBytes(j.queue).Arg("payload").ArgBytes(j.payload)
-		case t.list:
-			p.ArgBytes(j.id).ArgBytes(j.payload)
-		default:
-			p.ArgBytes(j.id).ArgBytes(j.queue).ArgBytes(j.payload)
-		}
-	}
-	retries := t.retries.of(p.once)
+	retries := p.t.retries.of(p.once)
 	p.WithClass(carry.NoRetry)
 	if retries > 0 {
 		p.WithClass(carry.Replay).WithBudget(retries)
+	}
+}
+
+func (p *push) encodeScript(whole bool) {
+	t := p.t
+	p.fullScript = whole
+	if whole {
+		p.Reset("EVAL").Arg(script)
+	} else {
+		p.Reset("EVALSHA").Arg(scriptDigest)
+	}
+	p.keys = !t.writeOnly.Load()
+	if p.keys {
+		p.Arg("2").Arg(t.key).Arg(t.idsKey)
+	} else {
+		p.Arg("0")
+	}
+	p.Arg(t.key).Arg(t.idsKey).Arg(t.verb())
+	for i := range p.jobs {
+		if j := &p.jobs[i]; t.list {
+			p.ArgBytes(j.id).ArgBytes(j.payload)
+		} else {
+			p.ArgBytes(j.id).ArgBytes(j.queue).ArgBytes(j.payload)
+		}
 	}
 }
 
@@ -190,7 +197,8 @@ func (completions) Complete(cmd fdengine.Command, err error) { cmd.(*push).compl
 func (p *push) complete(err error) {
 	if err != nil {
 		p.sends = max(p.sends, p.earlier+sends(err))
-		if p.once && p.resendWithEval(err) || p.resendSingly(err) {
+		resent := p.once && (p.resendWithEval(err) || p.resendSingly(err))
+		if resent {
 			return
 		}
 		err = p.explain(err)
@@ -258,7 +266,7 @@ func (p *push) resendWithEval(err error) bool {
 	return true
 }
 
-// resendSingly handles a batch that lost its connection at every send, which suggests that the link
+// resendSingly handles a batch with ids that lost its connection at every send, which suggests that the link
 // does not carry a request of that size. Later jobs are sent one by one. So are those of the batch,
 // if the user has set no limit on resends; it then returns true.
 func (p *push) resendSingly(err error) bool {

@@ -11,23 +11,33 @@ import (
 
 // Limits of one push of several jobs. They are small, so that many pushes are in flight at once,
 // other clients of the server are not delayed, and the server exceeds maxmemory by little. A slow
-// link must also carry a whole push within ReadTimeout.
+// link must also carry a whole push within ReadTimeout. A job above half of the byte limit goes alone.
 const (
-	pushJobs  = 128
-	pushBytes = 4 << 10
+	pushJobs        = 128
+	scriptPushBytes = 4 << 10  // for jobs with ids
+	plainPushBytes  = 16 << 10 // for the elements of a plain RPUSH
 )
 
 // batchPool holds the pushes that collect several jobs. Their buffers are too large to keep one in
 // every ticket.
 var batchPool = sync.Pool{New: func() any { return &push{pooled: true} }}
 
-// hold adds a job with an id to the open batch, and reports whether it did. It first sends that batch
-// if the job cannot join it, which keeps the order of the jobs.
-func (t *server) hold(ctx context.Context, job submit.Job, ticket *submit.Ticket, done submit.Done) (held bool, err error) {
-	size := len(job.ID) + len(job.Queue) + len(job.Payload)
-	batchable := ticket.Traits.Once && size <= pushBytes/2 && !t.unbatched.Load()
-	if p := t.open; p != nil && (!batchable || len(p.jobs) == pushJobs || len(p.kept)+size > pushBytes) {
-		t.Flush(ctx)
+// hold adds a job to the open batch, and reports whether it did. It first sends that batch if the job
+// cannot join it, which keeps the order of the jobs. An XADD takes one job, so a stream batches only
+// jobs with ids.
+func (t *server) hold(ctx context.Context, job *submit.Job, ticket *submit.Ticket, done submit.Done) (held bool, err error) {
+	once := ticket.Traits.Once
+	size, limit := len(job.ID)+len(job.Queue)+len(job.Payload), scriptPushBytes
+	if !once {
+		size, limit = t.body.size(job), plainPushBytes
+	}
+	shares := once || t.list
+	batchable := shares && size <= limit/2 && !t.unbatched.Load()
+	if p := t.open; p != nil {
+		joins := batchable && p.once == once && len(p.jobs) < pushJobs && p.size+size <= limit
+		if !joins {
+			t.Flush(ctx)
+		}
 	}
 	if !batchable {
 		return false, nil
@@ -38,11 +48,12 @@ func (t *server) hold(ctx context.Context, job submit.Job, ticket *submit.Ticket
 	p := t.open
 	if p == nil {
 		p = batchPool.Get().(*push)
-		p.begin(t, true)
+		p.begin(t, once)
 	}
 	if err := p.add(job, ticket, done); err != nil {
 		return false, err
 	}
+	p.size += size
 	t.open = p
 	return true, nil
 }

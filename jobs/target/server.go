@@ -169,7 +169,7 @@ func (t *server) Submit(ctx context.Context, job submit.Job, ticket *submit.Tick
 		return t.ordered.submit(ctx, job, ticket, done)
 	}
 	if ticket.MayHold {
-		if held, err := t.hold(ctx, job, ticket, done); held || err != nil {
+		if held, err := t.hold(ctx, &job, ticket, done); held || err != nil {
 			return err
 		}
 	}

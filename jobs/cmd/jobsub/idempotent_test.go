@@ -127,8 +127,8 @@ func TestIdempotentLeavesNoMaybeAndStoresTheSameData(t *testing.T) {
 
 func TestInDoubtMessageSuggestsIdempotent(t *testing.T) {
 	t.Parallel()
-	addr, _ := cuttingProxy(t, testserver.StartRedis(t, testserver.RedisOptions{}).Addr(), 1500)
-	code, _, errs := jobsub(jsonLines(1000), "submit", "--to", "redis://"+addr+"?list=l")
+	addr := losingOneReply(t, testserver.StartRedis(t, testserver.RedisOptions{}).Addr())
+	code, _, errs := jobsub(jsonLines(1000)+`{"payload":"<cut>"}`, "submit", "--to", "redis://"+addr+"?list=l")
 	require.Equal(t, exitFailed, code)
 	require.Contains(t, errs, "start runs with --idempotent")
 }
