@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
@@ -45,6 +47,8 @@ type server struct {
 	resender  resender
 	ordered   *ordered // nil without Options.Idempotent
 
+	alternation alternation // used with ordered
+
 	evidence *state.Evidence // nil without a journal
 	unproven atomic.Bool     // the last audit missed the key of a counter
 
@@ -65,6 +69,7 @@ func openServer(ctx context.Context, s spec, o Options) (*server, error) {
 	err = t.markStart(ctx, o)
 	close(routed)
 	if err == nil && o.idempotent() {
+		t.alternation.name, t.alternation.warn = t.name, o.Warn
 		t.ordered, err = openOrdered(ctx, t, o)
 	}
 	waitForChecks()
@@ -89,13 +94,20 @@ func (t *server) markStart(ctx context.Context, o Options) error {
 	return nil
 }
 
-// connect opens both clients, for a single server, Sentinel or a cluster.
+// connect opens both clients at the same time, for a single server, Sentinel or a cluster.
 func (t *server) connect(ctx context.Context) (err error) {
-	if t.reader, err = redis.Open(ctx, t.options); err != nil {
+	var clientErr error
+	var opening sync.WaitGroup
+	opening.Go(func() { t.client, clientErr = redis.Open(ctx, t.options) })
+	t.reader, err = redis.Open(ctx, t.options)
+	opening.Wait()
+	switch {
+	case err != nil && clientErr != nil:
 		return err
-	}
-	if t.client, err = redis.Open(ctx, t.options); err != nil {
-		return errors.Join(err, closeAndWait(t.reader))
+	case err != nil:
+		return errors.Join(err, closeAndWait(t.client))
+	case clientErr != nil:
+		return errors.Join(clientErr, closeAndWait(t.reader))
 	}
 	if t.client.Engine() == nil {
 		t.idsKey = idsInSlot(t.key)
@@ -166,6 +178,9 @@ func (t *server) Traits(job submit.Job) submit.Traits {
 // Submit implements submit.Target.
 func (t *server) Submit(ctx context.Context, job submit.Job, ticket *submit.Ticket, done submit.Done) error {
 	if t.ordered != nil {
+		if t.alternation.endsShortSeries(ticket.Traits.Once) {
+			defer t.alternation.waitedSince(time.Now())
+		}
 		return t.ordered.submit(ctx, job, ticket, done)
 	}
 	if ticket.MayHold {

@@ -1,0 +1,75 @@
+package target
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// An idempotent run sends jobs with ids and jobs without through two senders. It keeps their order by
+// waiting at each change until the other sender is idle, which takes at least a round trip.
+const (
+	// shortSeries is the number of jobs of one kind from which the wait after them counts as sending them.
+	shortSeries = 1000
+	// maxChangeWait is the most that one wait counts, so that an outage does not cause the warning.
+	maxChangeWait = 100 * time.Millisecond
+	// The waits are worth a warning once they add up to noticeableWait, and to a quarter of the time
+	// since the first of them.
+	noticeableWait = time.Second
+)
+
+const alternationWarning = "jobs with and without an id alternate, and each change waits for the server, which slows this run; " +
+	"for a new load, group the input by kind, or use --ids always, which gives the other jobs the id FILE:LINE, " +
+	"so that a later file with the same name would have them skipped"
+
+// alternation warns once if the changes between jobs with and without ids cost time. It is safe for
+// concurrent use.
+type alternation struct {
+	name   string            // of the target
+	warn   func(text string) // may be nil
+	withID atomic.Bool       // the kind of the latest job
+	series atomic.Int64      // jobs of that kind in a row, up to shortSeries
+
+	mu struct {
+		sync.Mutex
+		first  time.Time // when the first wait began
+		waited time.Duration
+		warned bool
+	}
+}
+
+// endsShortSeries counts a job, and reports whether it follows a short series of the other kind.
+func (a *alternation) endsShortSeries(withID bool) bool {
+	series := a.series.Load()
+	if a.withID.Load() == withID {
+		if series < shortSeries {
+			a.series.Add(1)
+		}
+		return false
+	}
+	a.withID.Store(withID)
+	a.series.Store(1)
+	return series > 0 && series < shortSeries
+}
+
+// waitedSince counts the wait of a job for which endsShortSeries returned true.
+func (a *alternation) waitedSince(began time.Time) {
+	if a.becomesCostly(began, time.Now()) && a.warn != nil {
+		a.warn(a.name + ": warning: " + alternationWarning)
+	}
+}
+
+// becomesCostly adds a wait, and returns true the first time that the waits are worth a warning.
+func (a *alternation) becomesCostly(began, now time.Time) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.mu.first.IsZero() {
+		a.mu.first = began
+	}
+	a.mu.waited += min(now.Sub(began), maxChangeWait)
+	if a.mu.warned || a.mu.waited < max(noticeableWait, now.Sub(a.mu.first)/4) {
+		return false
+	}
+	a.mu.warned = true
+	return true
+}
