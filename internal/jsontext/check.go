@@ -31,10 +31,25 @@ func check(text []byte, levels int) error {
 	return nil
 }
 
+// ValueLen returns the length of the JSON value that starts at the first byte of text. It returns 0 if
+// that value is malformed, or nests more than levels deep. Strings need not be valid UTF-8.
+func ValueLen(text []byte, levels int) int {
+	rest, ok := skipBareValue(text, levels)
+	if !ok {
+		return 0
+	}
+	return len(text) - len(rest)
+}
+
 // skipValue returns what follows the value at the start of text and the space around it. ok is false
 // if that value is malformed (RFC 8259), or nests more than levels deep.
 func skipValue(text []byte, levels int) (rest []byte, ok bool) {
-	text = skipSpace(text)
+	rest, ok = skipBareValue(skipSpace(text), levels)
+	return skipSpace(rest), ok
+}
+
+// skipBareValue is like skipValue, but skips no space before or after the value.
+func skipBareValue(text []byte, levels int) (rest []byte, ok bool) {
 	if len(text) == 0 {
 		return nil, false
 	}
@@ -54,7 +69,7 @@ func skipValue(text []byte, levels int) (rest []byte, ok bool) {
 	default:
 		rest, ok = skipNumber(text)
 	}
-	return skipSpace(rest), ok
+	return rest, ok
 }
 
 // skipMembers skips the rest of an array or object, up to and including its closing bracket.
@@ -72,12 +87,21 @@ func skipMembers(text []byte, closing byte, levels int) (rest []byte, ok bool) {
 			if !starts(text, '"') {
 				return nil, false
 			}
-			if text, ok = skipValue(text, 0); !ok || !starts(text, ':') {
+			text, ok = skipString(text[1:])
+			text = skipSpace(text)
+			if !ok || !starts(text, ':') {
 				return nil, false
 			}
 			text = text[1:]
 		}
-		switch text, ok = skipValue(text, levels); {
+		text = skipSpace(text)
+		if starts(text, '"') { // the usual member, which saves a call
+			text, ok = skipString(text[1:])
+		} else {
+			text, ok = skipBareValue(text, levels)
+		}
+		text = skipSpace(text)
+		switch {
 		case ok && starts(text, closing):
 			return text[1:], true
 		case !ok || !starts(text, ','):

@@ -6,6 +6,8 @@ import (
 	"fmt"
 
 	"github.com/go-json-experiment/json/jsontext"
+
+	quick "github.com/fdengine/fullduplex/internal/jsontext"
 )
 
 // lenient accepts what encoding/json accepts: payloads are passed on, not interpreted.
@@ -20,6 +22,18 @@ type Tokenizer struct {
 // Cut splits text into its first JSON value, without leading space, and the rest. If text ends too
 // early, the error matches io.EOF or io.ErrUnexpectedEOF.
 func (t *Tokenizer) Cut(text []byte) (value, rest []byte, err error) {
+	bare := SkipSpace(text)
+	if n := quick.ValueLen(bare, quickDepth); n > 0 {
+		return bare[:n], bare[n:], nil
+	}
+	return t.decode(text)
+}
+
+// quickDepth is the nesting up to which Cut needs no decoder.
+const quickDepth = 100
+
+// decode is a slower Cut, which explains errors and follows deeper nesting.
+func (t *Tokenizer) decode(text []byte) (value, rest []byte, err error) {
 	t.in = *bytes.NewBuffer(text)
 	t.decoder.Reset(&t.in, lenient...)
 	if value, err = t.decoder.ReadValue(); err != nil {
