@@ -74,7 +74,10 @@ func (r *rows) next() error {
 		r.mix(uint64(r.line))
 		var err error
 		for more := true; more; {
-			more, err = r.scanField()
+			more = r.takePlainFields()
+			if more {
+				more, err = r.scanField()
+			}
 		}
 		if err != nil && err != io.EOF {
 			return err
@@ -89,6 +92,39 @@ func (r *rows) next() error {
 			return err
 		}
 	}
+}
+
+// takePlainFields is a shortcut for scanField. It appends the next fields of the row for as long as they
+// are buffered whole, have no quote and fit the size limit, and reports whether another field follows.
+func (r *rows) takePlainFields() (more bool) {
+	block := r.block()
+	at := 0
+	if r.afterCR && len(block) > 0 && block[0] == '\n' {
+		at, r.afterCR = 1, false
+	}
+	for more = true; more; {
+		rest, sum := block[at:], r.sum
+		n := r.hashUntil(rest, &r.special)
+		if n == len(rest) || rest[n] == '"' || r.size+n > r.max {
+			r.sum = sum
+			break
+		}
+		start := len(r.buf)
+		r.buf = append(r.buf, rest[:n]...)
+		r.fields = append(r.fields, r.buf[start:])
+		r.size += n
+		r.mix(256)
+		r.afterCR = rest[n] == '\r'
+		more = rest[n] == r.delimiter
+		if more {
+			r.size++
+		} else {
+			r.lines++
+		}
+		at += n + 1
+	}
+	_, _ = r.in.Discard(at) // cannot fail for buffered bytes
+	return more
 }
 
 // scanField appends one field to the row and reports whether another follows.

@@ -226,6 +226,19 @@ func (t *table) Next() (Record, error) {
 	}
 }
 
+// Buffered implements Reader. Near the end of the buffer it looks for a whole row that Next will not skip,
+// so that the last rows are not passed on one by one.
+func (t *table) Buffered() bool {
+	if t.scanner.Buffered() {
+		return true
+	}
+	line, _, whole := bytes.Cut(bytes.TrimLeft(t.block(), "\r\n"), []byte("\n"))
+	closed := whole && bytes.Count(line, []byte(`"`))%2 == 0
+	isFilling := func(c rune) bool { return c != rune(t.delimiter) && c != '"' && c > ' ' && c < utf8.RuneSelf }
+	mayBeHeader := t.named > 1 && bytes.Contains(line, t.header[t.named-1])
+	return closed && bytes.ContainsFunc(line, isFilling) && !mayBeHeader
+}
+
 func (t *table) repeatsHeader() bool {
 	isName := func(field, name []byte) bool { return bytes.Equal(columnName(field), name) }
 	return t.o.Columns == nil && t.named > 1 && slices.EqualFunc(t.fields, t.header, isName)
