@@ -28,9 +28,11 @@ const (
 	slowPenalty = 128
 	maxStreak   = loneStreak + 4*slowPenalty
 
-	// maxLoan is the longest that a caller uses the connection, and so does not watch its context. It
-	// includes lateRead, the time for one more read if the deadline has passed although data is waiting.
-	maxLoan  = int64(2 * time.Millisecond)
+	// A caller does not watch its context while it uses the connection, so its I/O times out after
+	// minLoan to maxLoan. The timers of an idle process fire up to a millisecond late, which makes 2 ms.
+	minLoan = int64(650 * time.Microsecond)
+	maxLoan = int64(900 * time.Microsecond)
+	// lateRead is the time for one more read, if the deadline has passed although data is waiting.
 	lateRead = int64(100 * time.Microsecond)
 	// maxUnchecked is how long after the previous write a caller may write without inspecting the
 	// socket. The reply to that write proves that the server had not closed the connection before it.
@@ -79,6 +81,7 @@ func (s loanState) readerSleeps() bool {
 type loan struct {
 	state  loanState
 	writer *writer       // nil if the connection is never lent
+	input  socket.Input  // may be used only by the owner of the reader's fields
 	resume chan struct{} // ends the reader's rest; capacity 1
 }
 
@@ -86,10 +89,11 @@ type loan struct {
 // and if a caller can find out whether the server closed it while nobody was reading.
 func newLoan(w *writer) loan {
 	o := &w.s.e.opt
-	if o.NoCallerIO || o.OnPush != nil || o.OnReply != nil || !w.standard || !w.s.conn.Inspectable() {
+	input, ok := socket.InputOf(w.s.conn.Conn)
+	if !ok || o.NoCallerIO || o.OnPush != nil || o.OnReply != nil {
 		return loan{}
 	}
-	return loan{writer: w, resume: make(chan struct{}, 1)}
+	return loan{writer: w, input: input, resume: make(chan struct{}, 1)}
 }
 
 // moveLocked changes the state, and wakes the reader if the new state needs it.
@@ -208,15 +212,15 @@ func (s *session) takeAlone(first *call, n int, now int64) (calls []*call) {
 	return calls
 }
 
-// limitLoan makes the caller's I/O time out within maxLoan, but not before about half of that. Calls in
-// quick succession share a deadline, because moving one may wake another thread.
+// limitLoan sets the deadline of the caller's I/O. Calls in quick succession share a deadline, because
+// moving one may wake another thread.
 func (s *session) limitLoan(now int64) {
 	w, r := s.loan.writer, s.reader
-	if r.loanEnds-now >= maxLoan/2 {
+	if r.loanEnds-now >= minLoan {
 		return
 	}
 	// These calls fail only on a closed connection, and then the write fails too.
-	r.loanEnds = now + maxLoan - lateRead
+	r.loanEnds = now + maxLoan
 	if w.exactWrite {
 		w.shortDeadline = true
 		_ = s.conn.SetDeadline(s.e.timeOf(r.loanEnds))
@@ -265,7 +269,7 @@ func (r *reader) readAlone(n int) (inTime bool) {
 	s := r.s
 	r.quota = s.replies + int64(n)
 	defer func() { r.quota = 0 }()
-	for extended := false; s.replies < r.quota && r.errorFrame == 0 && r.err == nil; {
+	for extended := false; r.readsOnAlone(); {
 		if r.fill() {
 			if err := r.answerAll(); err != nil {
 				r.w, r.err = r.r, err // the remaining bytes must not be parsed again
@@ -285,6 +289,17 @@ func (r *reader) readAlone(n int) (inTime bool) {
 	}
 	return true
 }
+
+// readsOnAlone reports whether a lone caller must read again. After its replies, it still takes the
+// records that TLS holds back, because they may end the connection.
+func (r *reader) readsOnAlone() bool {
+	heldBack := r.r == r.w && !r.s.loan.input.Empty()
+	wanted := r.s.replies < r.quota || heldBack
+	return wanted && r.errorFrame == 0 && r.err == nil
+}
+
+// drained reports whether all bytes that were taken from the socket have been handled.
+func (r *reader) drained() bool { return r.r == r.w && r.s.loan.input.Empty() }
 
 // pastQuota reports whether the next frame may be the reply to another caller's command. If no command
 // is in flight, the remaining bytes are unsolicited, and the lone caller goes on to judge them.
@@ -314,7 +329,7 @@ func (s *session) endLoanLocked(slow bool) {
 		l.moveLocked(writerTakes)
 	case l.state == callerWrites:
 		l.moveLocked(writerChecks)
-	case r.r == r.w && s.mayRestLocked():
+	case r.drained() && s.mayRestLocked():
 		l.moveLocked(readerRests)
 	default:
 		l.moveLocked(readerReads)
@@ -326,7 +341,7 @@ func (s *session) endLoanLocked(slow bool) {
 func (r *reader) rest() (rested bool) {
 	s := r.s
 	s.e.change(func() {
-		rested = s.loan.state == readerReads && r.r == r.w && s.mayRestLocked()
+		rested = s.loan.state == readerReads && r.drained() && s.mayRestLocked()
 		if rested {
 			s.loan.moveLocked(readerRests)
 		}

@@ -181,18 +181,12 @@ func TestLonePathIsOffIfInDoubt(t *testing.T) {
 		"OnPush":     {Wrap: asSocket, Engine: fdengine.Options{OnPush: func([]byte) {}}},
 		"OnReply":    {Wrap: asSocket, Engine: fdengine.Options{OnReply: func([]byte) {}}},
 		"a wrapper":  {Wrap: func(c net.Conn) net.Conn { return &memnet.Pausable{Conn: c.(*memnet.Conn)} }},
-		"no socket":  {Wrap: func(c net.Conn) net.Conn { return blindSocket{asSocket(c).(memsocket.Socket)} }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, o, func(t *testing.T, r *rig) { require.Zero(t, r.sendAlone(30)) })
 		})
 	}
 }
-
-// blindSocket cannot be inspected.
-type blindSocket struct{ memsocket.Socket }
-
-func (blindSocket) SyscallConn() (syscall.RawConn, error) { return nil, syscall.EINVAL }
 
 func TestLargeWriteIsLeftToTheWriter(t *testing.T) {
 	for exact, limit := range map[bool]int{true: 64 << 10, false: 4 << 10} {

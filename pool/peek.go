@@ -33,13 +33,6 @@ func (c *Conn) Quiet() bool {
 	return !ok || err != nil && wouldBlock(err)
 }
 
-// Inspectable reports whether [Conn.Quiet] can inspect the underlying socket. It cannot on Windows, or if
-// a DialFunc has hidden the socket in a wrapper or in TLS of its own.
-func (c *Conn) Inspectable() bool {
-	_, ok, _ := c.peekSocket()
-	return ok
-}
-
 // wouldBlock reports whether a read error only means that no data has arrived yet.
 func wouldBlock(err error) bool {
 	return err == syscall.EAGAIN || safeCheck(func() bool {
