@@ -12,6 +12,7 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/batcher"
 	"github.com/fdengine/fullduplex/redis/internal/dial"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 	"github.com/fdengine/fullduplex/redis/internal/groupwait"
@@ -26,6 +27,9 @@ type laneOutcome struct {
 	class, cause error // Class and Cause of the fdengine.CallError to report if the batch fails
 	fastFailed   bool  // pushing jobs in a transaction failed, so use the script for a while
 	busy         bool  // the server refused the command temporarily, and the engine did not retry it
+
+	// stop is the outcome of the part that has ended its batch early, if the parts before it have a result.
+	stop *laneOutcome
 
 	roundTrip  time.Duration // time from submission to outcome
 	untilReply time.Duration // the same without the wait for a confirmation
@@ -48,7 +52,14 @@ func (s *sender) attempt(ctx context.Context, d *delivery, earlier int, now time
 	if !now.Before(deadline) {
 		return failedAttempt(failure.NotSent(fdengine.ErrTimeout, context.DeadlineExceeded))
 	}
-	cmd := s.newBatchCmd(d, earlier, now)
+	if d.parts != nil {
+		return s.attemptParts(ctx, d, t, earlier)
+	}
+	whole := part{batcher.Part{Content: d.content}, d.calls}
+	if s.verb == lane.XAdd && d.batch != nil {
+		whole.Widths = d.batch.Widths()
+	}
+	cmd := s.newBatchCmd(d, &whole, d.number, earlier == 0, now)
 	var err error
 	if s.options.confirmation() == (WaitOptions{}) {
 		err = s.client.backend.primaryOf(s.key).engine.Do(ctx, cmd)
@@ -56,31 +67,37 @@ func (s *sender) attempt(ctx context.Context, d *delivery, earlier int, now time
 		cmd.wait = min(s.waitTime(earlier), deadline.Sub(now))
 		err = s.sendConfirmed(ctx, cmd, t, deadline)
 	}
+	return cmd.conclude(d, err)
+}
+
+// conclude returns the outcome of a command of d, which has ended with err.
+func (c *batchCmd) conclude(d *delivery, err error) laneOutcome {
 	if err != nil {
 		if d.batch != nil {
 			d.batch.Pin() // the engine's writer may still be copying the batch's buffer
 		}
-		cmd.outcome = cmd.refusals.failed(err)
-		if _, ok := errors.AsType[*TxError](err); ok && cmd.Fast && cmd.outcome.Outcome == lane.Unavailable {
+		c.outcome = c.refusals.failed(err)
+		if _, ok := errors.AsType[*TxError](err); ok && c.Fast && c.outcome.Outcome == lane.Unavailable {
 			// The transaction failed unsent because the ACL denies MULTI.
-			cmd.outcome.Outcome, cmd.outcome.fastFailed = lane.Refused, true
+			c.outcome.Outcome, c.outcome.fastFailed = lane.Refused, true
 		}
 	}
-	cmd.outcome.Fast, cmd.outcome.roundTrip = cmd.Fast, time.Since(cmd.sent)
-	cmd.outcome.untilReply = cmp.Or(cmd.untilReply, cmd.outcome.roundTrip)
-	return cmd.outcome
+	c.outcome.Fast, c.outcome.roundTrip = c.Fast, time.Since(c.sent)
+	c.outcome.untilReply = cmp.Or(c.untilReply, c.outcome.roundTrip)
+	return c.outcome
 }
 
-func (s *sender) newBatchCmd(d *delivery, earlier int, now time.Time) *batchCmd {
-	size := len(d.content.Body)
-	cmd := &batchCmd{key: s.key, body: d.content.Body, sent: now, Request: lane.Request{
-		Key: s.options.Key, Verb: s.verb, Lane: d.lane.Name, TTL: d.lane.TTL, Number: d.number, Acked: d.lane.Acked(),
-		Jobs: d.content.Jobs, Words: d.content.Words,
-		Fast: earlier == 0 && s.useFast(size, now), Script: s.script, Calls: d.calls,
+// newBatchCmd returns the command for p, which is all of d or one of its parts.
+func (s *sender) newBatchCmd(d *delivery, p *part, number uint64, mayBeFast bool, now time.Time) *batchCmd {
+	size := len(p.Body)
+	cmd := &batchCmd{key: s.key, body: p.Body, sent: now, Request: lane.Request{
+		Key: s.options.Key, Verb: s.verb, Lane: d.lane.Name, TTL: d.lane.TTL, Number: number, Acked: d.lane.Acked(),
+		Jobs: p.Jobs, Words: p.Words, BatchStart: d.number - uint64(d.content.Jobs),
+		Fast: mayBeFast && s.useFast(size, now), Script: s.script, Calls: p.calls,
 	}}
 	cmd.refusals.sender = s
 	if s.verb == lane.XAdd && d.batch != nil {
-		cmd.First, cmd.Layout = s.first, lane.Layout(d.batch.Widths())
+		cmd.First, cmd.Layout = s.first, lane.Layout(p.Widths)
 	}
 	cmd.spec = fdengine.Spec{
 		Class: fdengine.Replay, Budget: batchBudget, Frames: cmd.Frames(), Timeout: d.call.Deadline().Sub(now),
@@ -99,16 +116,14 @@ func (s *sender) newBatchCmd(d *delivery, earlier int, now time.Time) *batchCmd 
 // before the connection's next WAIT; if t is nil, sendConfirmed first waits for that permission. An
 // error means that the batch itself got no reply.
 func (s *sender) sendConfirmed(ctx context.Context, cmd *batchCmd, t *turn, deadline time.Time) error {
-	if t == nil {
-		next, err := s.takeTurn(ctx, deadline)
-		if err != nil {
-			return failure.NotSent(fdengine.ErrTimeout, err)
-		}
-		t, cmd.sent = &next, time.Now()
-		cmd.spec.Timeout = max(deadline.Sub(cmd.sent), 0)
+	waits := t == nil
+	t, err := s.ensureTurn(ctx, t, deadline)
+	if err != nil {
+		return err
 	}
-	if t.confirmer == nil {
-		return failure.NotSent(fdengine.ErrClosed, nil)
+	if waits {
+		cmd.sent = time.Now()
+		cmd.spec.Timeout = max(deadline.Sub(cmd.sent), 0)
 	}
 	if err := t.confirmer.do(ctx, cmd, &t.Turn); err != nil || cmd.write == nil {
 		return err
@@ -118,6 +133,21 @@ func (s *sender) sendConfirmed(ctx context.Context, cmd *batchCmd, t *turn, dead
 		cmd.outcome.unconfirmed(err)
 	}
 	return nil
+}
+
+// ensureTurn returns t, or waits for a turn if t is nil. Any error has the fate NotSent.
+func (s *sender) ensureTurn(ctx context.Context, t *turn, deadline time.Time) (*turn, error) {
+	if t == nil {
+		next, err := s.takeTurn(ctx, deadline)
+		if err != nil {
+			return nil, failure.NotSent(fdengine.ErrTimeout, err)
+		}
+		t = &next
+	}
+	if t.confirmer == nil {
+		return nil, failure.NotSent(fdengine.ErrClosed, nil)
+	}
+	return t, nil
 }
 
 // useFast reports whether the first attempt for a batch of size bytes should use the fast form,
@@ -227,7 +257,7 @@ func (c createCmd) Verdict(frame []byte, _ bool) (v fdengine.Verdict) {
 	return v
 }
 
-// batchCmd is one attempt to send a batch.
+// batchCmd is one attempt to send a batch, or one of its parts.
 type batchCmd struct {
 	lane.Request
 	key      []byte
@@ -289,7 +319,9 @@ func (c *batchCmd) Verdict(frames []byte, _ bool) (v fdengine.Verdict) {
 func (c *batchCmd) DecodeReply(r fdengine.Reply) error {
 	a := &c.outcome
 	a.sends, a.Maybe = r.Sends, r.Maybe
-	if via := c.confirmer.Load(); via != nil && a.Outcome == lane.Applied && (a.result.Added > 0 || c.Jobs == 0) {
+	// The result of a follower also stands for the parts before it, even if it has added no job itself.
+	needsConfirmation := a.result.Added > 0 || c.Jobs == 0 || c.Role == lane.Follower
+	if via := c.confirmer.Load(); via != nil && a.Outcome == lane.Applied && needsConfirmation {
 		c.write = via.group.Written(c.sent, c.wait)
 	}
 	return nil
@@ -315,6 +347,8 @@ func (c *batchCmd) readScript(frame []byte) fdengine.Verdict {
 	c.outcome.Outcome, c.outcome.result = c.Parse(text)
 	switch c.outcome.Outcome {
 	case lane.Applied:
+	case lane.Early:
+		c.outcome.cause = errEarly
 	case lane.Gone:
 		c.outcome.class = ErrLaneLost
 	default:

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/lanetrace"
 )
 
 var (
@@ -26,13 +27,21 @@ var (
 // Under any faults, no job is duplicated, and no job that was reported as not added exists. A job
 // that was reported as added is missing only after the server's data was rolled back. Lost replies
 // and delayed copies of requests alone cause no error.
-func TestProducerModel(t *testing.T) {
+func TestProducerModel(t *testing.T) { runProducerModel(t, false) }
+
+func TestProducerModelInParts(t *testing.T) { runProducerModel(t, true) }
+
+func runProducerModel(t *testing.T, inParts bool) {
 	eachForm(t, func(t *testing.T, r *producerRig) {
 		for seed := *producerSeed; seed < *producerSeed+uint64(cmp.Or(*producerSeeds, sized(1, 3))); seed++ {
 			r.do("FLUSHALL")
 			r.reopen(ProducerOptions{})
 			m := &producerModel{producerRig: r, rng: rand.New(rand.NewPCG(seed, 0)), rolledBack: map[string]bool{}}
 			m.logf("seed %d", seed)
+			if inParts {
+				m.tracer = &partsTracer{partJobs: 1}
+				require.NoError(t, r.Check(lanetrace.With(bg, m.tracer)))
+			}
 			r.intercept(m.interceptRequest)
 			for range *producerRounds {
 				m.round()
@@ -41,6 +50,11 @@ func TestProducerModel(t *testing.T) {
 				m.deliverLate()
 			}
 			m.verify()
+			if inParts {
+				require.Greater(t, m.followers, *producerRounds/2, "too few batches had several parts")
+			} else {
+				require.Zero(t, m.followers, "only jobsub uses parts")
+			}
 		}
 	})
 }
@@ -53,6 +67,9 @@ type producerModel struct {
 	lock sync.Mutex // guards the fields below while jobs are in flight
 	rng  *rand.Rand
 	log  []string
+
+	tracer    *partsTracer // nil unless each job is a part
+	followers int          // writes with a part that follows another
 
 	jobs       []string
 	outcomes   []error
@@ -87,6 +104,9 @@ func (m *producerModel) round() {
 	}
 	m.lock.Unlock()
 
+	if m.tracer != nil {
+		n += 3
+	}
 	outcomes := make([]error, n)
 	for i := range n {
 		job := fmt.Sprintf("job%04d", first+i)
@@ -123,6 +143,9 @@ func (m *producerModel) round() {
 func (m *producerModel) interceptRequest(w producerRequest) (cut bool) {
 	m.lock.Lock()
 	defer m.lock.Unlock()
+	if bytes.Contains(w.raw, []byte("'early'")) {
+		m.followers++
+	}
 	if m.faults == 0 {
 		return false
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/growth"
 	"github.com/fdengine/fullduplex/internal/lanetrace"
+	"github.com/fdengine/fullduplex/internal/parts"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis/internal/batcher"
@@ -38,6 +39,7 @@ type sender struct {
 	trace   lanetrace.Tracer // set before the first job; usually nil
 	laneTTL time.Duration    // what trace asks for; 0 for the default
 	growth  *growth.Limit    // nil without ProducerOptions.GrowBatches
+	limit   *parts.Limit     // nil unless trace asks for batches in parts
 	stored  func()           // see batchhook.Set; usually nil
 	// lanes holds the deduplication state of each worker, which owns its element until the queue is
 	// done. An element is nil until its first use.
@@ -90,12 +92,12 @@ func (s *sender) Send(ctx context.Context, worker int, b *batcher.Batch) (r batc
 	}
 	defer first.End(0)
 	b.Gather()
-	content, ok := b.Seal(maxJobs)
+	content, several, ok := s.seal(b, maxJobs)
 	if !ok {
 		return batcher.Result{Err: s.closedError()}
 	}
 	var calls lane.Calls
-	if s.verb == lane.Eval {
+	if s.verb == lane.Eval && several == nil {
 		calls = lane.Arrange(content.Body, b.Widths())
 		content.Body = calls.Args
 	}
@@ -106,7 +108,7 @@ func (s *sender) Send(ctx context.Context, worker int, b *batcher.Batch) (r batc
 		end(cmp.Or(r.Unconfirmed, r.Err))
 	}()
 	for call, moves := s.begin(), 0; ; moves++ {
-		d := delivery{lane: l, number: l.Next(content.Jobs), batch: b, content: content, calls: calls, call: call, last: afterLosing(moves)}
+		d := delivery{lane: l, number: l.Next(content.Jobs), batch: b, content: content, parts: several, calls: calls, call: call, last: afterLosing(moves)}
 		if moves == 0 {
 			d.turn = &first
 		}
@@ -116,7 +118,9 @@ func (s *sender) Send(ctx context.Context, worker int, b *batcher.Batch) (r batc
 			}
 		}
 		if next := s.deliver(ctx, &d); next != lane.Reopen {
-			return s.result(next, &d)
+			r = s.result(ctx, next, &d)
+			s.resize(&d, r)
+			return r
 		}
 		call.Backoff(ctx, moves)
 		if err := s.open(ctx, call, l, moves+1); err != nil {
@@ -193,6 +197,9 @@ func (s *sender) open(ctx context.Context, call retry.Record, l *lane.Lane, lost
 			l.Probed = true
 			s.queue.Measure(d.last.roundTrip)
 			s.measuredLink(d.last.untilReply)
+			if s.limit != nil {
+				s.limit.RoundTrip(d.last.roundTrip)
+			}
 			return nil
 		case next != lane.Reopen:
 			return openError(d.last.class, d.last.cause)
@@ -260,6 +267,7 @@ type delivery struct {
 	number  uint64
 	batch   *batcher.Batch
 	content batcher.Content
+	parts   []part     // nil unless the batch has several parts; content then has only the number of jobs
 	calls   lane.Calls // for a ScriptProducer: the jobs as EVAL takes them; content.Body is calls.Args
 	call    retry.Record
 	turn    *turn // permission to send before the next WAIT, if already obtained for the first attempt
@@ -267,7 +275,8 @@ type delivery struct {
 	state  lane.State
 	sends  int
 	last   laneOutcome
-	result lane.Result // the latest result that an attempt returned
+	result lane.Result  // the latest result that an attempt returned
+	stop   *laneOutcome // laneOutcome.stop of that attempt
 }
 
 // deliver sends d repeatedly until lane.Decide returns something other than Resend, and returns
@@ -370,7 +379,7 @@ func (s *sender) observe(ctx context.Context, d *delivery, began time.Time) {
 		s.fastRefused.Store(new(began))
 	}
 	if a.Outcome.HasResult() {
-		d.result = a.result
+		d.result, d.stop = a.result, a.stop
 		// Skip a transaction whose push failed, because its script did not update the deduplication
 		// key.
 		if !a.Fast || a.result.Err == "" {
@@ -379,8 +388,7 @@ func (s *sender) observe(ctx context.Context, d *delivery, began time.Time) {
 	}
 	switch a.Outcome {
 	case lane.Gone:
-		s.event(ctx, "PRODUCER LANE LOST", ErrLaneLost, func(n *ProducerStats) { n.LanesLost++ })
-		*d.lane = lane.Lane{}
+		s.dropLostLane(ctx, d.lane)
 	case lane.Unknown, lane.Unconfirmable:
 		// Abandon the deduplication key. The next one is tested with an empty batch, which finds
 		// the fault before more jobs are sent.
@@ -404,6 +412,11 @@ func (s *sender) observe(ctx context.Context, d *delivery, began time.Time) {
 	}
 }
 
+func (s *sender) dropLostLane(ctx context.Context, l *lane.Lane) {
+	s.event(ctx, "PRODUCER LANE LOST", ErrLaneLost, func(n *ProducerStats) { n.LanesLost++ })
+	*l = lane.Lane{}
+}
+
 func (s *sender) observeResult(ctx context.Context, d *delivery, began time.Time) {
 	if lost := d.lane.Applied(d.result, began); lost.Gaps != nil {
 		loss := &LossError{Jobs: lost.Jobs, Since: lost.Since + d.result.Added}
@@ -423,7 +436,7 @@ func (s *sender) observeResult(ctx context.Context, d *delivery, began time.Time
 }
 
 // result converts the final decision on a delivery into the outcome of its jobs.
-func (s *sender) result(next lane.Next, d *delivery) (r batcher.Result) {
+func (s *sender) result(ctx context.Context, next lane.Next, d *delivery) (r batcher.Result) {
 	fate := fdengine.NotSent
 	class := d.last.class
 	cause := d.last.cause
@@ -435,9 +448,12 @@ func (s *sender) result(next lane.Next, d *delivery) (r batcher.Result) {
 		if next == lane.SettleUnconfirmed {
 			r.Unconfirmed = jobError(fdengine.Answered, d.sends, ErrUnconfirmed, cause)
 		} else if r.Added > 0 {
-			d.lane.Acknowledge(d.content.Jobs, r.Added)
+			unrun := d.result.Unrun
+			d.lane.AcknowledgeParts(d.content.Jobs, unrun, r.Added)
 			if s.trace != nil {
-				s.trace.Acknowledged(lanetrace.Batch{Key: d.lane.Name, Number: int64(d.number), Jobs: d.content.Jobs, Added: r.Added, Failed: d.result.Failed})
+				s.trace.Acknowledged(lanetrace.Batch{
+					Key: d.lane.Name, Number: int64(d.number) - int64(unrun), Jobs: d.content.Jobs - unrun, Added: r.Added, Failed: d.result.Failed,
+				})
 			}
 			s.succeeded.Store(new(time.Now()))
 			if d.sends == 1 {
@@ -448,8 +464,15 @@ func (s *sender) result(next lane.Next, d *delivery) (r batcher.Result) {
 			return r
 		}
 		fate = fdengine.Answered
-		class = nil
-		cause = refusedBy(string(s.verb), newServerError(resp.Error(d.result.Err)))
+		switch {
+		case d.stop == nil:
+			class, cause = nil, refusedBy(string(s.verb), newServerError(resp.Error(d.result.Err)))
+		case d.stop.Outcome == lane.Gone: // a batch of which a part has run never moves to a new lane
+			fate, class, cause = fdengine.NotSent, ErrLaneLost, nil
+			s.dropLostLane(ctx, d.lane)
+		default:
+			class, cause = nil, d.stop.cause
+		}
 	} else if d.last.Outcome == lane.Refused {
 		fate = fdengine.Answered
 	}
@@ -504,13 +527,17 @@ func (s *sender) check(ctx context.Context) error {
 	if s.queue.Stopped() {
 		return s.closedError()
 	}
+	t := lanetrace.From(ctx)
+	if t != nil {
+		s.useParts(t)
+	}
 	var l lane.Lane
 	err := s.open(ctx, s.begin(), &l, 0)
 	if err != nil && ctx.Err() != nil {
 		return s.explain(fdengine.NotSent, nil, ctx.Err())
 	}
 	s.delete(ctx, &l)
-	if t := lanetrace.From(ctx); t != nil {
+	if t != nil {
 		s.trace, s.laneTTL = t, t.Attached()
 	}
 	return err

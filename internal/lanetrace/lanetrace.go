@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// Batch describes a batch of jobs.
+// Batch describes a batch of jobs. For Acknowledged, it lacks any last parts that did not run.
 type Batch struct {
 	Key    string // the lane's key
 	Number int64
@@ -22,7 +22,8 @@ type Batch struct {
 }
 
 // Tracer receives the events of a producer with one lane. A producer for Sidekiq has a second lane,
-// for all jobs whose Due is not zero; the Tracer's owner must not use both at the same time.
+// for the jobs that go through its script; the Tracer's owner must not use both at the same time.
+// A Tracer that is also a parts.Owner makes the producer send its batches in parts.
 type Tracer interface {
 	// Attached is called once the producer uses the Tracer. It returns how long the producer's lanes
 	// must outlast their last batch, or 0 for the default.

@@ -12,6 +12,7 @@ const Closed = "1000000000000000000 0 "
 
 // Record is the value of a lane's key: "NUMBER PREVIOUS:START!FROM-TO RESULT", with any number of gaps
 // "!FROM-TO". A new lane, and one of an earlier release, has neither START nor gaps.
+// Each part of a batch counts as a batch here, except that the parts of a script can share a record.
 type Record struct {
 	Number   int64 // of the last batch that ran
 	Previous int64 // of the batch that ran before it

@@ -3,6 +3,7 @@ package batcher
 import (
 	"context"
 	"iter"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -108,8 +109,13 @@ type Content struct {
 // Waiting batches join b up to maxJobs jobs and Limits.BatchBytes. The methods of b and its result then
 // cover them too. maxJobs is always 0, which joins none, or always at least Limits.BatchJobs.
 func (b *Batch) Seal(maxJobs int) (Content, bool) {
+	q := b.queue
+	join := func() {
+		q.mu.grown = maxJobs > q.limits.BatchJobs
+		q.joinLocked(b, math.MaxInt, maxJobs, q.limits.BatchBytes)
+	}
 	switch {
-	case !b.queue.seal(b, maxJobs):
+	case !q.seal(b, join):
 		return Content{}, false
 	case b.joined != nil:
 		return b.joinedContent(), true
@@ -141,13 +147,21 @@ func (b *Batch) content() Content {
 func (b *Batch) Widths() iter.Seq[int] {
 	return func(yield func(int) bool) {
 		for part := range b.parts() {
-			for i, j := range part.jobs {
-				if _, gone := part.position(i); !gone && !yield(j.words) {
-					return
-				}
+			if !part.yieldWidths(yield) {
+				return
 			}
 		}
 	}
+}
+
+// yieldWidths is Widths without the joined batches. It reports whether yield has taken all.
+func (b *Batch) yieldWidths(yield func(int) bool) bool {
+	for i, j := range b.jobs {
+		if _, gone := b.position(i); !gone && !yield(j.words) {
+			return false
+		}
+	}
+	return true
 }
 
 // position returns the index of job i among the jobs that were not withdrawn.
@@ -161,7 +175,11 @@ func (b *Batch) position(i int) (at int, withdrawn bool) {
 
 // Pin prevents reuse of the memory of the batch's Content, for when it may still be read after Send
 // returns.
-func (b *Batch) Pin() { b.pinned = true }
+func (b *Batch) Pin() {
+	for part := range b.parts() {
+		part.pinned = true
+	}
+}
 
 // SetUnconfirmed records how many leading jobs the server has appended, while their confirmation by
 // replicas or fsync is still pending.

@@ -17,13 +17,14 @@ const partsPerBatch = 10
 // joinedBodies holds the buffers for the jobs of several batches. They are larger than those of batches.
 var joinedBodies = sync.Pool{New: func() any { return new([]byte) }}
 
-// joinLocked seals waiting batches together with b, up to that many jobs in all.
-func (q *Queue) joinLocked(b *Batch, maxJobs int) {
+// joinLocked seals waiting batches together with b, up to that many batches, jobs and bytes in all.
+func (q *Queue) joinLocked(b *Batch, maxBatches, maxJobs, maxBytes int) {
 	jobs, size := b.live, b.size
-	for len(q.mu.waiting) > 0 {
+	for len(q.mu.waiting) > 0 && 1+len(b.joined) < maxBatches {
 		next := q.mu.waiting[0]
 		jobs, size = jobs+next.live, size+next.size
-		if jobs > maxJobs || size > q.limits.BatchBytes {
+		oversized := max(b.size, next.size) > q.limits.BatchBytes
+		if jobs > maxJobs || size > maxBytes || oversized {
 			return
 		}
 		q.advanceLocked(shift(&q.mu.waiting), sealed)

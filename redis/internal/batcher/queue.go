@@ -196,8 +196,9 @@ func (q *Queue) openLocked() *Batch {
 	return b
 }
 
-// seal is the part of Batch.Seal that runs under the queue's lock.
-func (q *Queue) seal(b *Batch, maxJobs int) bool {
+// seal is the part of Batch.Seal that runs under the queue's lock. If it seals b, it calls join under
+// that lock.
+func (q *Queue) seal(b *Batch, join func()) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.mu.open == b {
@@ -207,8 +208,7 @@ func (q *Queue) seal(b *Batch, maxJobs int) bool {
 		return false
 	}
 	q.advanceLocked(b, sealed)
-	q.mu.grown = maxJobs > q.limits.BatchJobs
-	q.joinLocked(b, maxJobs)
+	join()
 	return true
 }
 

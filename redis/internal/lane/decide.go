@@ -19,6 +19,12 @@ const (
 	// Gone means that the attempt had no effect, because the lane's deduplication key is missing on
 	// the server.
 	Gone
+	// Early means that a part had no effect, because the part before it was not the last to run, or
+	// has failed.
+	Early
+	// Stale means that a part had no effect, because a later part or batch has run. [ReadParts] never
+	// passes it on.
+	Stale
 	// Applied means that the reply holds the batch's [Result], and needs no further confirmation.
 	Applied
 	// Short means that the reply holds the batch's Result, but WAIT reported too few
@@ -57,7 +63,7 @@ const (
 	Fail              Next = iota // fail all jobs
 	Settle                        // report the Result
 	SettleUnconfirmed             // report the last Result, but mark its jobs as not confirmed by WAIT
-	Resend                        // send the batch again as one EVAL, with the same batch number
+	Resend                        // send the batch again without a transaction, with the same number and parts
 	Reopen                        // send the jobs again under a new deduplication key
 )
 
@@ -76,6 +82,8 @@ func Decide(s State, a Attempt) (Next, State) {
 		next, s.Maybe = Resend, true
 	case Misrouted:
 		next = Resend
+	case Early: // a failover may have undone the earlier parts
+		next, s.Unconfirmed = Resend, false
 	case Unavailable:
 		if s.Maybe || a.Wait { // if the batch may have run, only a resend can show whether it did
 			next = Resend

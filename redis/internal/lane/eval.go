@@ -34,19 +34,19 @@ if not invalid then _, invalid = loadstring([[` + jobHead + `]] .. ARGV[4] .. '\
 if invalid then return {err = 'ERR ' .. invalid .. '` + refusalMark + `the script'} end
 ` + begin
 
-// isolatingScript follows the user's function, and calls it once for each job. The rest of KEYS is
+// isolatingLoop follows the user's function and begin, and calls the function once for each job. The rest of KEYS is
 // Calls.Keys. The rest of ARGV is Calls.Layout and Calls.Args.
 //
 // The function gets new tables KEYS and ARGV for each job, and a substitute for the table "redis", which
 // refuses SELECT and notes a change of the protocol or the replication mode. Either would otherwise apply
 // to the later jobs and to the lane's record.
-const isolatingScript = begin + substitute + eachJob +
+const isolatingLoop = substitute + eachJob +
 	`  local ok, r = pcall(job, {unpack(k, 1, nk)}, {unpack(a, 1, na)}, batch, api, api)
   if changed then changed = false redis.setresp(2) redis.set_repl(redis.REPL_ALL) end
 ` + endOfJobs
 
-// directScript takes the place of isolatingScript for a source that needs none of that.
-const directScript = begin + "local api = redis\n" + eachJob + "  local ok, r = pcall(job, k, a, batch, api, api)\n" + endOfJobs
+// directLoop takes the place of isolatingLoop for a source that needs none of that.
+const directLoop = "local api = redis\n" + eachJob + "  local ok, r = pcall(job, k, a, batch, api, api)\n" + endOfJobs
 
 const substitute = `local unpack, allowed, changed = unpack, {}, false
 local function guarded(call)
@@ -97,21 +97,28 @@ const endOfJobs = `  n = n + 1
  end
 end
 local result = table.concat(frames)
-` + finish
+`
+
+// prependKept follows endOfJobs in a follower; see afterScript.
+const prependKept = "result = kept .. result\n"
 
 // Script is a user's script for the verb Eval.
 type Script struct {
 	Source string
-	batch  string // the script that runs Source for each job of a batch
+	// The scripts that run Source for each job: of a whole batch or its first part, and of a follower.
+	batch, follower string
 }
 
 // NewScript returns the Script with the given source.
-func NewScript(source string) Script {
-	return Script{source, jobHead + source + jobTail + isolatingScript}
+func NewScript(source string) Script { return newScript(source, isolatingLoop) }
+
+func newScript(source, loop string) Script {
+	job := jobHead + source + jobTail
+	return Script{source, job + begin + loop + finish, job + beginScriptFollower + loop + prependKept + finish}
 }
 
 // Direct returns s without the isolation of its calls from each other. Its overhead is smaller.
-func (s Script) Direct() Script { return Script{s.Source, jobHead + s.Source + jobTail + directScript} }
+func (s Script) Direct() Script { return newScript(s.Source, directLoop) }
 
 // Overhead returns the bytes that s adds to the [Overhead] of a request.
 func (s Script) Overhead() int { return len(s.batch) - len(addScript) }

@@ -93,4 +93,10 @@ func (l *Lane) Applied(r Result, sent time.Time) Loss {
 func (l *Lane) Acked() uint64 { return l.history.acked }
 
 // Acknowledge records that the leading jobs of the current batch are reported as added.
-func (l *Lane) Acknowledge(jobs, added int) { l.history.acknowledge(l.last, jobs, added) }
+func (l *Lane) Acknowledge(jobs, added int) { l.AcknowledgeParts(jobs, 0, added) }
+
+// AcknowledgeParts is like Acknowledge for a batch whose last parts, with unrun jobs, did not run. The
+// lane on the server holds the number of the last part that did, so a higher one would show as a loss.
+func (l *Lane) AcknowledgeParts(jobs, unrun, added int) {
+	l.history.acknowledge(l.last-uint64(unrun), jobs-unrun, added)
+}

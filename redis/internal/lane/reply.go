@@ -15,6 +15,11 @@ type Result struct {
 	IDs      []string // ids of the appended stream entries, or the replies of a user's script
 	Err      string   // the error reply that stopped the remaining jobs
 
+	// Earlier is how many jobs of the parts before it the result of a script's follower starts with.
+	// They count in Added.
+	Earlier int
+	Unrun   int // for a batch of several parts: the jobs of the last ones, which did not run
+
 	Gaps []lanetrace.Gap // all that the lane has recorded, ascending
 
 	// Failed has the errors of a user's script, by the index of the job. These jobs count in Added,
@@ -32,6 +37,10 @@ func (r *Request) Parse(reply string) (Outcome, Result) {
 		return Refused, Result{}
 	case r.Fast && status == "stale": // the batch number was already used: a proxy sent it twice
 		return NoReply, Result{}
+	case r.Role != Whole && status == "stale":
+		return Stale, Result{}
+	case r.Role == Follower && status == "early":
+		return Early, Result{}
 	case status != "ran" && status != "again":
 		return Unknown, Result{}
 	}
@@ -40,13 +49,21 @@ func (r *Request) Parse(reply string) (Outcome, Result) {
 	if err != nil {
 		return Unknown, Result{}
 	}
-	previous, _, _ = strings.Cut(previous, ":")
+	previous, start, _ := strings.Cut(previous, ":")
 	result := Result{Repeat: status == "again", Gaps: gaps}
 	if result.Previous, err = strconv.ParseUint(previous, 10, 64); err != nil {
 		return Unknown, Result{}
 	}
+	if r.Verb == Eval && r.Role == Follower {
+		from, err := strconv.ParseUint(start, 10, 64)
+		own := r.Number - uint64(r.Jobs)
+		if err != nil || from > own || from < r.BatchStart {
+			return Unknown, Result{}
+		}
+		result.Earlier = int(own - from)
+	}
 	if r.Verb == Eval {
-		if !result.parseFrames(appended, r.Jobs) {
+		if !result.parseFrames(appended, result.Earlier+r.Jobs) {
 			return Unknown, Result{}
 		}
 		return Applied, result

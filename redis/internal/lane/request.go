@@ -54,6 +54,10 @@ type Request struct {
 	Words  int // total number of bulk strings in all jobs
 	Fast   bool
 
+	// For a part of a batch, Number, Jobs and Words are those of the part.
+	Role       Role
+	BatchStart uint64 // the position before the batch's first job
+
 	// First and Layout apply only to streams.
 	First  string // the argument of XADD that follows the key
 	Layout string // how many arguments each job has, as encoded by the [Layout] function
@@ -91,6 +95,9 @@ const (
 // argument with their layout. The verb Eval needs [Script.Overhead] more.
 func Overhead(key string) int { return len(addScript) + 5*len(key) + 600 }
 
+// FollowerOverhead is the most bytes by which the request of a [Follower] exceeds its [Overhead].
+const FollowerOverhead = len(afterPredecessor + afterAppend + afterScript + prependKept)
+
 // Frames returns the number of replies to r.
 func (r *Request) Frames() int {
 	if r.Fast {
@@ -107,14 +114,14 @@ func (r *Request) AppendHead(dst []byte) []byte {
 	}
 	switch r.Verb {
 	case XAdd:
-		return resp.AppendBulkString(resp.AppendBulkString(r.appendEval(dst, addScript, 2+r.Words), r.First), r.Layout)
+		return resp.AppendBulkString(resp.AppendBulkString(r.appendEval(dst, r.choose(addScript, addFollower), 2+r.Words), r.First), r.Layout)
 	case Eval:
 		if r.Number == Probe {
 			return resp.AppendBulkString(r.appendEval(dst, compileScript, 1), r.Script.Source)
 		}
-		return resp.AppendBulkString(r.appendEval(dst, r.Script.batch, 1+r.Calls.ArgCount), r.Calls.Layout)
+		return resp.AppendBulkString(r.appendEval(dst, r.choose(r.Script.batch, r.Script.follower), 1+r.Calls.ArgCount), r.Calls.Layout)
 	}
-	return resp.AppendBulkString(r.appendEval(dst, pushScript, 1+r.Words), string(r.Verb))
+	return resp.AppendBulkString(r.appendEval(dst, r.choose(pushScript, pushFollower), 1+r.Words), string(r.Verb))
 }
 
 // AppendTail appends the part of the request that follows the jobs.
@@ -126,8 +133,16 @@ func (r *Request) AppendTail(dst []byte) []byte {
 	if r.Verb == LPush {
 		first, last = r.Jobs, -1
 	}
-	dst = resp.AppendBulkInt(resp.AppendBulkInt(r.appendEval(dst, checkScript, 2), int64(first)), int64(last))
+	dst = resp.AppendBulkInt(resp.AppendBulkInt(r.appendEval(dst, r.choose(checkScript, checkFollower), 2), int64(first)), int64(last))
 	return appendCommand(dst, 0, "EXEC")
+}
+
+// choose returns the form of a script that suits the role of r.
+func (r *Request) choose(usual, follower string) string {
+	if r.Role == Follower {
+		return follower
+	}
+	return usual
 }
 
 // appendEval appends an EVAL with the arguments that all scripts take. more is the number of

@@ -9,7 +9,7 @@ package lane
 // the batch; lanetrace.Record describes the rest of it.
 // RESULT has a word for each append that succeeded, then "-" and the error if one failed;
 // the verb Eval has its own form. A script replies "gone", "stale", "ran PREVIOUS RESULT" or "again
-// PREVIOUS RESULT".
+// PREVIOUS RESULT". That of a follower can also reply "early".
 
 // refusalMark marks an error that a script got before it changed anything. It separates the error
 // text from the name of the refused command.
@@ -22,11 +22,36 @@ local previous = last .. ':' .. start .. string.match(held, '^%d+ [%d:]*(%S*)')
 if last - acked < 0 then previous = previous .. '!' .. last .. '-' .. acked end
 `
 
+// afterPredecessor follows describePrevious in a follower. It returns unless the part before it was the
+// last to run, and has stored its result.
+const afterPredecessor = `local before, stored = string.match(held, '^%d+ (%S+) (.*)')
+if last ~= start or stored == '?' then return 'early' end
+`
+
+// afterAppend follows afterPredecessor for a list or stream, whose batch ends at its first error.
+const afterAppend = `if string.find(' ' .. stored, ' -', 1, true) then return 'early' end
+`
+
+// afterScript follows afterPredecessor for the verb Eval, whose batch continues after an error. If a
+// stored frame is not nil, the follower extends the stored record, since a lost reply would otherwise
+// lose that frame. So the batch's jobs up to the record's START have all returned nil.
+const afterScript = `local kept = ''
+if string.find(stored, '[^_\r\n]') then previous, kept = before, stored end
+`
+
 // begin is the common start of the append scripts. It returns early unless the batch is new, and
 // otherwise records the batch's number. That is the script's first write, so a server that refuses
 // writes fails here, and no job is appended without its number. A repeat renews the lane's TTL,
 // because WAIT on a new connection would succeed at once if the script wrote nothing.
-const begin = `redis.replicate_commands()
+const begin = beginReading + describePrevious + recordNumber
+
+// The forms of begin for a follower.
+const (
+	beginAppendFollower = beginReading + describePrevious + afterPredecessor + afterAppend + recordNumber
+	beginScriptFollower = beginReading + describePrevious + afterPredecessor + afterScript + recordNumber
+)
+
+const beginReading = `redis.replicate_commands()
 local key, lane, number, ttl = KEYS[1], KEYS[2], ARGV[1], ARGV[2]
 local function refusal(name, r)
  return type(r) == 'table' and r.err and {err = r.err .. '` + refusalMark + `' .. name}
@@ -39,7 +64,9 @@ if number - last < 0 then return 'stale' end
 if number == last then
  return refusal('PEXPIRE', redis.pcall('PEXPIRE', lane, ttl)) or 'again' .. string.sub(held, #last + 1)
 end
-` + describePrevious + `local refused = refusal('SET', redis.pcall('SET', lane, number .. ' ' .. previous .. ' ?', 'PX', ttl))
+`
+
+const recordNumber = `local refused = refusal('SET', redis.pcall('SET', lane, number .. ' ' .. previous .. ' ?', 'PX', ttl))
 if refused then return refused end
 `
 
@@ -48,14 +75,23 @@ if refused then return refused end
 const finish = `redis.pcall('SET', lane, number .. ' ' .. previous .. ' ' .. result, 'PX', ttl)
 return 'ran ' .. previous .. ' ' .. result`
 
-// pushScript appends to a list. The rest of ARGV is the verb and the jobs.
-const pushScript = begin + `local r = redis.pcall(ARGV[4], key, unpack(ARGV, 5))
+// The scripts for a whole batch or its first part, and for a follower.
+const (
+	pushScript, pushFollower = begin + push, beginAppendFollower + push
+	addScript, addFollower   = begin + add, beginAppendFollower + add
+
+	checkScript   = checkReading + describePrevious + checkRecording
+	checkFollower = checkReading + describePrevious + afterPredecessor + afterAppend + checkRecording
+)
+
+// push appends to a list. The rest of ARGV is the verb and the jobs.
+const push = `local r = redis.pcall(ARGV[4], key, unpack(ARGV, 5))
 local result = type(r) == 'table' and '-' .. r.err or 'ok'
 ` + finish
 
-// addScript appends to a stream. The rest of ARGV is the argument of XADD that follows the key, the
+// add appends to a stream. The rest of ARGV is the argument of XADD that follows the key, the
 // [Layout], and the further arguments of each job.
-const addScript = begin + `local argv, call, unpack, first, ids, n, at = ARGV, redis.pcall, unpack, ARGV[4], {}, 0, 6
+const add = `local argv, call, unpack, first, ids, n, at = ARGV, redis.pcall, unpack, ARGV[4], {}, 0, 6
 local function add()
  for width, count in string.gmatch(argv[5], '(%d+)x(%d+)') do
   width = width + 0
@@ -71,12 +107,12 @@ add()
 local result = table.concat(ids, ' ')
 ` + finish
 
-// checkScript follows a plain push in a transaction, as its last command. If the batch is new, it
+// checkReading starts checkScript, the last command of a transaction with a plain push. If the batch is new, it
 // records the batch's number in the deduplication key. Otherwise, or if one of its commands fails,
 // it undoes the push with LTRIM; after a failure it replies "undone". Its LLEN detects a push that
 // failed because the key is not a list. The rest of ARGV is the range that LTRIM keeps: the list
 // without the pushed jobs.
-const checkScript = `redis.replicate_commands()
+const checkReading = `redis.replicate_commands()
 local key, lane, number = KEYS[1], KEYS[2], ARGV[1]
 local result
 local ok, reply = pcall(function()
@@ -85,7 +121,9 @@ local ok, reply = pcall(function()
  if not held then return 'gone' end
  local last = string.match(held, '^%d+')
  if number - last <= 0 then return 'stale' end
-` + describePrevious + ` redis.call('SET', lane, number .. ' ' .. previous .. ' ok', 'PX', ARGV[2])
+`
+
+const checkRecording = ` redis.call('SET', lane, number .. ' ' .. previous .. ' ok', 'PX', ARGV[2])
  result = 'ran ' .. previous .. ' ok'
 end)
 if result then return result end

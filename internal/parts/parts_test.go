@@ -1,0 +1,59 @@
+package parts
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+const ms = time.Millisecond
+
+func TestBatchesGrowToTheirAllowedTime(t *testing.T) {
+	t.Setenv(TestVariable, "")
+	for name, c := range map[string]struct {
+		window                 Window
+		link, perPart, timeout time.Duration
+		want                   []int
+	}{
+		"eight round trips": {Window{Grows: true}, 20 * ms, 4 * ms, time.Minute, []int{1, 6, 21, 32, 34, 34}},
+		"at least 10 ms":    {Window{Grows: true}, ms / 10, 2 * ms, time.Minute, []int{1, 4, 4}},
+		"at most a second":  {Window{Grows: true}, 400 * ms, 100 * ms, time.Minute, []int{1, 2, 3, 4, 5, 5}},
+		"short timeout":     {Window{Grows: true}, 20 * ms, 10 * ms, 240 * ms, []int{1, 2, 3, 3}},
+		"at most 128":       {Window{Grows: true}, 100 * ms, 0, time.Minute, []int{1, 8, 64, 128, 128}},
+		"half the window":   {Window{Jobs: 1000}, 100 * ms, 0, time.Minute, []int{1, 5, 5}},
+		"a window of one":   {Window{Jobs: 1}, 100 * ms, 0, time.Minute, []int{1, 1}},
+	} {
+		l := NewBudget(c.window).NewLimit(100, c.timeout)
+		l.RoundTrip(c.link)
+		var got []int
+		for range c.want {
+			got = append(got, l.Parts())
+			l.Succeeded(l.Parts(), c.link+time.Duration(l.Parts())*c.perPart)
+		}
+		require.Equal(t, c.want, got, name)
+		require.Equal(t, c.window.Grows, l.WantedWindow() > 0, name)
+	}
+}
+
+func TestBatchesShrinkOnlyIfSlowOrFailed(t *testing.T) {
+	t.Setenv(TestVariable, "")
+	l := NewBudget(Window{Grows: true}).NewLimit(1000, time.Minute)
+	for range 3 {
+		l.Succeeded(l.Parts(), 20*ms)
+	}
+	require.InDelta(t, MaxWindow, l.WantedWindow(), 100)
+	l.Succeeded(1, 20*ms)
+	require.Equal(t, 33, l.Parts(), "a batch that lacked jobs")
+	l.Failed(33)
+	require.Equal(t, 16, l.Parts())
+	l.Succeeded(16, 640*ms)
+	require.Equal(t, 4, l.Parts())
+	require.Equal(t, 8*l.PartJobs, l.WantedWindow())
+}
+
+func TestTargetsShareTheBytes(t *testing.T) {
+	for targets, want := range map[int]int{0: 8 << 20, 2: 4 << 20, 100: 2 << 20} {
+		require.Equal(t, want, NewBudget(Window{Targets: targets}).Bytes)
+	}
+}

@@ -1,0 +1,204 @@
+package redis
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/lanetrace"
+	"github.com/fdengine/fullduplex/internal/parts"
+	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/batcher"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
+	"github.com/fdengine/fullduplex/redis/internal/lane"
+)
+
+// This file sends a batch as several pipelined parts. Only jobsub does that, because a lost reply loses
+// the ids of a part's stream entries.
+
+var errEarly = errors.New("redis: a part of a batch reached the server without the part before it")
+
+// withdrawFor is how long a closed producer tries to withdraw its parts. It cannot find one that a
+// redirect has moved to the shared connection of another node.
+const withdrawFor = 200 * time.Millisecond
+
+// part is the jobs of one request.
+type part struct {
+	batcher.Part
+	calls lane.Calls // for a ScriptProducer, from the first send on; Body is then calls.Args
+}
+
+// useParts makes s send its batches in parts if t asks for that.
+func (s *sender) useParts(t lanetrace.Tracer) {
+	owner, ok := t.(parts.Owner)
+	if !ok {
+		return
+	}
+	usualJobs := lane.MaxJobs
+	if s.verb == lane.Eval {
+		usualJobs = lane.MaxCalls
+	}
+	s.limit = owner.Budget().NewLimit(usualJobs, s.options.Timeout)
+	s.queue.Shrink(s.limit.PartJobs, lane.FollowerOverhead)
+}
+
+// seal fixes the jobs of b. If they are in several parts, it returns those, and only the number of jobs
+// in the content.
+func (s *sender) seal(b *batcher.Batch, maxJobs int) (all batcher.Content, several []part, ok bool) {
+	if s.limit == nil {
+		all, ok = b.Seal(maxJobs)
+		return all, nil, ok
+	}
+	sealed := b.SealParts(s.limit.Parts(), s.limit.Jobs, s.limit.Bytes)
+	if len(sealed) == 1 {
+		return sealed[0].Content, nil, true
+	}
+	for _, p := range sealed {
+		several = append(several, part{Part: p})
+		all.Jobs += p.Jobs
+	}
+	return all, several, sealed != nil
+}
+
+// resize sets the size of the next batch from the result of d.
+func (s *sender) resize(d *delivery, r batcher.Result) {
+	switch n := max(len(d.parts), 1); {
+	case s.limit == nil:
+	case r.RoundTrip > 0 && r.Err == nil && r.Failed == nil:
+		s.limit.Succeeded(n, r.RoundTrip)
+	default:
+		s.limit.Failed(n)
+	}
+}
+
+// flight is a part that was given to an engine.
+type flight struct {
+	cmd  *batchCmd
+	done resultChannel
+}
+
+// attemptParts is sender.attempt for a batch of several parts. t is as for sender.sendConfirmed.
+func (s *sender) attemptParts(ctx context.Context, d *delivery, t *turn, earlier int) laneOutcome {
+	deadline, engine := d.call.Deadline(), s.client.backend.primaryOf(s.key).engine
+	if s.options.confirmation() != (WaitOptions{}) {
+		var err error
+		if t, err = s.ensureTurn(ctx, t, deadline); err != nil {
+			return failedAttempt(err)
+		}
+		engine = t.confirmer.engine
+	} else {
+		t = nil
+	}
+	began := time.Now()
+	flights := s.submitParts(ctx, d, engine, t, earlier)
+	outcomes := s.awaitParts(ctx, d, engine, flights)
+	a, ran := s.readParts(d, outcomes)
+	if ran >= 0 && flights[ran].cmd.write != nil {
+		if err := flights[ran].cmd.write.Await(ctx, deadline); err != nil {
+			a.unconfirmed(err)
+		}
+	}
+	a.roundTrip = time.Since(began)
+	return a
+}
+
+// submitParts gives all parts of d to engine, and ends t, which is nil if they need no confirmation.
+func (s *sender) submitParts(ctx context.Context, d *delivery, engine *fdengine.Engine, t *turn, earlier int) []flight {
+	flights := make([]flight, len(d.parts))
+	number, mayBeFast := d.number-uint64(d.content.Jobs), earlier == 0
+	wait := max(min(s.waitTime(earlier), time.Until(d.call.Deadline())), time.Millisecond)
+	for i := range d.parts {
+		p := &d.parts[i]
+		if s.verb == lane.Eval && p.calls.Layout == "" {
+			p.calls = lane.Arrange(p.Body, p.Widths)
+			p.Body = p.calls.Args
+		}
+		number += uint64(p.Jobs)
+		cmd := s.newBatchCmd(d, p, number, mayBeFast, time.Now())
+		cmd.Role = lane.Follower
+		if i == 0 {
+			// Only the first part can find out that transactions are denied, and fall back to the script.
+			cmd.Role, mayBeFast = lane.First, cmd.Fast
+		}
+		expired := cmd.spec.Timeout <= 0
+		if t != nil {
+			cmd.wait = wait
+			cmd.spec.Timeout += t.Delay // see confirmer.do
+			cmd.confirmer.Store(t.confirmer)
+		}
+		f := flight{cmd, make(resultChannel, 1)}
+		if expired {
+			f.done <- failure.NotSent(fdengine.ErrTimeout, context.DeadlineExceeded)
+		} else if err := engine.Submit(ctx, cmd, f.done); err != nil {
+			f.done <- err
+		}
+		flights[i] = f
+	}
+	if t != nil {
+		t.End(wait)
+	}
+	return flights
+}
+
+// awaitParts returns the outcome of each part. Once ctx is done, it withdraws those that have none.
+func (s *sender) awaitParts(ctx context.Context, d *delivery, engine *fdengine.Engine, flights []flight) []laneOutcome {
+	outcomes := make([]laneOutcome, len(flights))
+	var giveUp time.Time
+	for i, f := range flights {
+		select {
+		case err := <-f.done:
+			outcomes[i] = f.cmd.conclude(d, err)
+			continue
+		case <-ctx.Done():
+		}
+		if giveUp.IsZero() {
+			giveUp = time.Now().Add(withdrawFor)
+		}
+		for len(f.done) == 0 && time.Now().Before(giveUp) {
+			withdraw(engine, flights[i:])
+			time.Sleep(time.Millisecond)
+		}
+		if len(f.done) > 0 {
+			outcomes[i] = f.cmd.conclude(d, <-f.done)
+		} else { // an engine still owns the command
+			d.batch.Pin()
+			outcomes[i] = failedAttempt(failure.Canceled(ctx, fdengine.MaybeExecuted))
+		}
+	}
+	return outcomes
+}
+
+func withdraw(engine *fdengine.Engine, flights []flight) {
+	for _, f := range flights {
+		if via := f.cmd.confirmer.Load(); via != nil {
+			engine = via.engine
+		}
+		engine.Withdraw(f.cmd)
+	}
+}
+
+// readParts returns the outcome of d's attempt from those of its parts, and lane.Reading.Ran.
+func (s *sender) readParts(d *delivery, outcomes []laneOutcome) (a laneOutcome, ran int) {
+	all := make([]lane.Part, len(outcomes))
+	for i, o := range outcomes {
+		all[i] = lane.Part{Attempt: o.Attempt, Jobs: d.parts[i].Jobs, Result: o.result}
+		a.sends = max(a.sends, o.sends)
+		a.fastFailed = a.fastFailed || o.fastFailed
+	}
+	r := lane.ReadParts(d.state, s.verb, all)
+	a.Attempt, a.result = r.Attempt, r.Result
+	if r.Stop < 0 {
+		return a, r.Ran
+	}
+	stop := outcomes[r.Stop]
+	if stop.Outcome == lane.Applied { // the push of a transaction has failed
+		stop.cause = refusedBy(string(s.verb), newServerError(resp.Error(stop.result.Err)))
+	}
+	if r.Ran >= 0 {
+		a.stop = &stop
+	} else {
+		a.class, a.cause, a.busy = stop.class, stop.cause, stop.busy
+	}
+	return a, r.Ran
+}
