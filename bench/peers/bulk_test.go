@@ -33,6 +33,8 @@ var distantLoads = []bulkLoad{
 	{"NDJSON, `--idempotent`", "list", "--idempotent jobs.ndjson"},
 	{"NDJSON with ids, `--idempotent`", "list", "--idempotent ids.ndjson"},
 	{"NDJSON into a stream, `--idempotent`", "stream", "--idempotent jobs.ndjson"},
+	{"NDJSON, `--idempotent --resume`", "list", "--idempotent --resume state/run jobs.ndjson"},
+	{"NDJSON into a stream, `--idempotent --resume`", "stream", "--idempotent --resume state/run jobs.ndjson"},
 }
 
 var bulkLinks = []time.Duration{2 * time.Millisecond, 20 * time.Millisecond}

@@ -141,9 +141,9 @@ func (q *Queue) Check(job *Job) error {
 	return err
 }
 
-// InSecondLane reports whether job goes through the script although q pushes other jobs. That is
-// certain only with SidekiqOptions.RouteByDue.
-func (q *Queue) InSecondLane(job *Job) bool { return q.Pushes && q.Script != nil && !job.Due.IsZero() }
+// HasTwoLanes reports whether q pushes some jobs, and gives others to its script. With
+// SidekiqOptions.RouteByDue, those are the jobs with a due time and the [Scripted] ones.
+func (q *Queue) HasTwoLanes() bool { return q.Pushes && q.Script != nil }
 
 // Describe returns job as the worker would be called. Its arguments must be of the type json.RawMessage.
 func (q *Queue) Describe(job *Job) string { return q.format.describe(job) }

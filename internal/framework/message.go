@@ -26,14 +26,17 @@ type Message struct {
 	excerpt []byte // for the text that shows the arguments in logs and dashboards
 }
 
-// Form selects whether a message has the excerpt of its arguments that Celery and RQ show in logs and
-// dashboards.
+// Form selects a variant of a message.
 type Form int
 
-// Bare leaves the excerpt out, for a job that would otherwise be too large.
 const (
+	// Full is the usual form.
 	Full Form = iota
+	// Bare leaves out the excerpt of the arguments that Celery and RQ show in logs and dashboards, for a
+	// job that would otherwise be too large.
 	Bare
+	// Scripted goes through the script even if the job could be pushed. It needs SidekiqOptions.RouteByDue.
+	Scripted
 )
 
 var messages = sync.Pool{New: func() any { return new(Message) }}

@@ -36,7 +36,7 @@ type SidekiqOptions struct {
 	Queue                 string
 	ActiveJob, ClassRetry bool
 	// RouteByDue gives each job with a due time to the script, even if that time has passed. jobsub's
-	// journal must know each job's lane, so the clock may not decide it.
+	// journal must know each job's lane, so the clock may not decide it. It also allows the form Scripted.
 	RouteByDue bool
 }
 
@@ -51,11 +51,15 @@ func NewSidekiq(o SidekiqOptions) (*Queue, error) {
 	}
 	list, features := "queue:"+name, sidekiqFeatures
 	features.Kwargs = o.ActiveJob
+	script := sidekiqSchedule
+	if o.RouteByDue {
+		script = sidekiqPushOrSchedule
+	}
 	return &Queue{
-		Name: name, Features: features, Key: list, Pushes: true, Script: sidekiqSchedule, Registry: "queues", MarksObjects: o.ActiveJob,
+		Name: name, Features: features, Key: list, Pushes: true, Script: script, Registry: "queues", MarksObjects: o.ActiveJob,
 		ClusterErr: errors.New("enqueue: Sidekiq does not work on Redis Cluster"),
 		layout:     layout{lists: []string{list}, due: sidekiqDue},
-		format:     &sidekiq{SidekiqOptions: o, name: name, queue: string(jsontext.AppendString(nil, name))},
+		format:     &sidekiq{SidekiqOptions: o, list: list, name: name, queue: string(jsontext.AppendString(nil, name))},
 	}, nil
 }
 
@@ -64,12 +68,19 @@ const sidekiqDue = "schedule"
 
 // sidekiqSchedule adds a due job to the sorted set from which a worker moves it to its queue.
 // Trailing spaces tell apart two jobs that are equal down to their id and creation time.
-var sidekiqSchedule = redis.NewScript(`local job = ARGV[2]
-while redis.call('ZADD', KEYS[1], 'NX', ARGV[1], job) == 0 do job = job .. ' ' end`)
+var sidekiqSchedule = redis.NewScript(sidekiqScheduleSource)
+
+const sidekiqScheduleSource = `local job = ARGV[2]
+while redis.call('ZADD', KEYS[1], 'NX', ARGV[1], job) == 0 do job = job .. ' ' end`
+
+// sidekiqPushOrSchedule also takes jobs with an empty due time, and pushes them.
+var sidekiqPushOrSchedule = redis.NewScript(`if ARGV[1] == '' then redis.call('LPUSH', KEYS[1], ARGV[2]) return end
+` + sidekiqScheduleSource)
 
 // sidekiq encodes a job as one JSON object.
 type sidekiq struct {
 	SidekiqOptions
+	list        string // the key of the queue
 	name, queue string // the queue's name, plain and as JSON
 }
 
@@ -109,6 +120,9 @@ func (s *sidekiq) encode(m *Message) (err error) {
 		return nil
 	}
 	m.Body = append(append(append(b, `,"enqueued_at":`...), b[now:]...), '}')
+	if m.form == Scripted {
+		m.Keys, m.Words = append(m.Keys, s.list), append(m.Words, "", m.Body)
+	}
 	return nil
 }
 

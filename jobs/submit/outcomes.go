@@ -14,7 +14,7 @@ import (
 )
 
 // outcomeQueue passes outcomes from the target's goroutines to Run, which takes them in batches. It never
-// holds more than Options.Window tickets, because Run allocates no more than that.
+// holds more tickets than the largest window of the run, because Run allocates no more than that.
 type outcomeQueue struct {
 	wake     chan struct{} // capacity 1; signals that Run has outcomes to collect
 	accepted atomic.Int64  // only Run writes this counter and the four below

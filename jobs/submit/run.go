@@ -11,6 +11,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/parts"
 	"github.com/fdengine/fullduplex/jobs/state"
 )
 
@@ -41,9 +42,10 @@ type Run struct {
 	report   *reportWriter
 	free     []*Ticket // unused tickets; the goroutine of Run owns this field and those below
 	made     int
-	bytes    int64     // size of the jobs in flight
-	flusher  Flusher   // the target, if it can hold jobs
-	parts    []Account // one account per target, indexed by Traits.Part
+	bytes    int64         // size of the jobs in flight
+	flusher  Flusher       // the target, if it can hold jobs
+	widener  parts.Widener // the target, if it can ask for a larger window
+	parts    []Account     // one account per target, indexed by Traits.Part
 	failures reasons
 	skipped  skipped
 	room     room
@@ -98,6 +100,7 @@ func (r *Run) Run(ctx context.Context, in io.Reader, to Target) (Account, error)
 		r.tick = t.C
 	}
 	r.flusher, _ = to.(Flusher)
+	r.widener, _ = to.(parts.Widener)
 	r.beginSkipping()
 	f := startFeed(in, r.o, &r.landed, &r.parsed)
 	err := r.read(ctx, f, to)

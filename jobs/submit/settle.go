@@ -13,11 +13,14 @@ import (
 const maxCarried = 16 << 10
 
 // ticket returns a free ticket for a job of the given size. It collects finished tickets before it
-// allocates one, and allocates at most Options.Window. If the window is full, of jobs or of bytes, it
+// allocates one, and allocates no more than the window holds. If the window is full, of jobs or of bytes, it
 // waits until a quarter of its jobs have finished, so that the next ones are sent in a burst rather
 // than one by one.
 func (r *Run) ticket(ctx context.Context, size int) (t *Ticket, _ error) {
-	fits := func() bool { return r.bytes == 0 || r.bytes+int64(size) <= r.o.windowBytes() }
+	fits := func() bool {
+		bytesFit := r.bytes == 0 || r.bytes+int64(size) <= r.o.windowBytes()
+		return bytesFit && r.windowHolds(r.made-len(r.free)+1)
+	}
 	for {
 		if n := len(r.free); n > 0 && fits() {
 			t, r.free = r.free[n-1], r.free[:n-1]
@@ -30,7 +33,7 @@ func (r *Run) ticket(ctx context.Context, size int) (t *Ticket, _ error) {
 		if len(r.free) > had {
 			continue
 		}
-		if r.made < r.o.Window && fits() {
+		if fits() {
 			r.made++
 			return &Ticket{MayHold: r.flusher != nil}, nil
 		}
@@ -45,6 +48,14 @@ func (r *Run) ticket(ctx context.Context, size int) (t *Ticket, _ error) {
 			return nil, ErrInterrupted
 		}
 	}
+}
+
+// windowHolds reports whether that many jobs may be in flight.
+func (r *Run) windowHolds(jobs int) bool {
+	if jobs <= r.o.Window {
+		return true
+	}
+	return r.widener != nil && jobs <= r.widener.WantedWindow()
 }
 
 // collect records the outcomes received so far and frees their tickets. If there are none, it asks

@@ -101,14 +101,25 @@ func (q *ordered) enqueue(ctx context.Context, job submit.Job, j *orderedJob) er
 		return err
 	}
 	defer call.Release()
-	j.second = q.t.task.Queue.InSecondLane(&call.Job)
+	enqueue := q.framework.EnqueueAsync
+	j.second = q.t.task.Queue.HasTwoLanes() && q.takesScript(!call.Job.Due.IsZero())
+	if j.second {
+		enqueue = q.framework.EnqueueScripted
+	}
 	if err := q.enter(ctx, j); err != nil {
 		return err
 	}
-	if err := q.framework.EnqueueAsync(ctx, &call.Job, j.added); err != nil {
+	if err := enqueue(ctx, &call.Job, j.added); err != nil {
 		return q.rejected(ctx, j, q.t.task.Explain(err))
 	}
 	return nil
+}
+
+// takesScript reports whether the next job of Sidekiq takes the script's lane.
+func (q *ordered) takesScript(due bool) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.mu.router.byScript(due, q.budget.Link())
 }
 
 // warnOf returns the function that passes the notices of a framework's producer to warn, which may be nil.

@@ -13,6 +13,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/defaults"
 	jobproducer "github.com/fdengine/fullduplex/internal/framework/producer"
 	"github.com/fdengine/fullduplex/internal/lanetrace"
+	"github.com/fdengine/fullduplex/internal/parts"
 	"github.com/fdengine/fullduplex/jobs/internal/lanelog"
 	"github.com/fdengine/fullduplex/jobs/state"
 	"github.com/fdengine/fullduplex/jobs/submit"
@@ -23,7 +24,7 @@ var errHalted = errors.New("an earlier job could not be delivered")
 
 // ordered implements Options.Idempotent for one stream, list or queue of a framework. Jobs are sent by
 // a single-lane producer, or by a second sender: an idSender for the jobs with an id of a stream or
-// list, and another lane for the due jobs of Sidekiq. To preserve the order of submission, a job waits
+// list, and the script's lane of Sidekiq; see dueRouter. To preserve the order of submission, a job waits
 // until the other sender has no pending jobs.
 //
 // A failed batch stops its sender before the next batch can be sent: the producer closes itself,
@@ -37,6 +38,7 @@ type ordered struct {
 	framework *jobproducer.Producer
 	ids       *idSender
 	series    *lanelog.Series // nil without a journal
+	budget    *parts.Budget   // the size of the producer's batches
 	attached  bool            // the producer reports to this ordered
 
 	onLoss       func(*submit.LossError) // may be nil
@@ -53,6 +55,7 @@ type ordered struct {
 		second  bool          // whether the pending jobs belong to the second sender
 		idle    chan struct{} // closed when pending falls to 0; nil if no job waits for that
 		halted  bool          // a job could not be delivered, so no later one is sent
+		router  dueRouter
 
 		unsent  []int64 // with a series: the lines that the producer has accepted, and not yet put into a batch
 		acked   ackLog
@@ -79,8 +82,8 @@ func openOrdered(ctx context.Context, t *server, o Options) (q *ordered, err err
 	// Time out slightly later than the engine, so that the engine's error, which names the cause,
 	// comes first.
 	timeout := min(cmp.Or(o.MaxOutage, defaults.MaxOutage)+time.Second, redis.MaxProducerTimeout)
-	po := redis.ProducerOptions{Key: t.key, Replicas: o.Replicas, Timeout: timeout, StopOnFailure: true, GrowBatches: true}
-	q = &ordered{t: t, onLoss: o.OnLoss}
+	po := redis.ProducerOptions{Key: t.key, Replicas: o.Replicas, Timeout: timeout, StopOnFailure: true}
+	q = &ordered{t: t, onLoss: o.OnLoss, budget: parts.NewBudget(o.Window)}
 	q.mu.latest, q.mu.rekeyed = map[bool]state.Counter{}, map[bool]int32{}
 	if o.Evidence != nil {
 		q.series = o.Evidence.Lanes().NewSeries(t.name)
@@ -88,7 +91,7 @@ func openOrdered(ctx context.Context, t *server, o Options) (q *ordered, err err
 	}
 	switch {
 	case t.task != nil:
-		po.Key = ""
+		po.Key, po.QueueBytes = "", 2*q.budget.Bytes
 		q.framework, err = t.task.NewProducer(t.client, po, t.warnOf(o.Warn))
 		q.producer = q.framework
 	case t.list:
@@ -131,10 +134,13 @@ func (q *ordered) submit(ctx context.Context, job submit.Job, ticket *submit.Tic
 	if q.framework != nil {
 		return q.enqueue(ctx, job, j)
 	}
-	if q.t.list {
+	element := job.Payload // the producer copies it, but the idSender does not
+	encodes := q.t.body != bodyPayload || ticket.Traits.Once
+	if q.t.list && encodes {
 		if j.body, err = q.t.body.append(j.body[:0], job); err != nil {
 			return err
 		}
+		element = j.body
 	}
 	if err := q.enter(ctx, j); err != nil {
 		return err
@@ -144,7 +150,7 @@ func (q *ordered) submit(ctx context.Context, job submit.Job, ticket *submit.Tic
 		j.kept, j.job = copyJob(j.kept, job)
 		err = q.ids.add(j)
 	case q.t.list:
-		err = q.list.PushAsync(ctx, j.body, j.pushed)
+		err = q.list.PushAsync(ctx, element, j.pushed)
 	default:
 		err = q.stream.AddAsync(ctx, j.added, "id", job.ID, "queue", job.Queue, "payload", job.Payload)
 	}

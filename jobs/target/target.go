@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/parts"
 	"github.com/fdengine/fullduplex/jobs/internal/tally"
 	"github.com/fdengine/fullduplex/jobs/state"
 	"github.com/fdengine/fullduplex/jobs/submit"
@@ -79,6 +80,9 @@ type Options struct {
 	// OnLoss, if set, is called on a target's goroutine as soon as a batch proves a loss. Shutdown
 	// returns that loss too.
 	OnLoss func(*submit.LossError)
+
+	// Window describes the window of the run, to which an idempotent target fits its batches.
+	Window parts.Window
 
 	// Replace makes a job with an id replace an ended jobd job with that id. Other targets ignore it.
 	Replace bool
@@ -144,6 +148,7 @@ func Open(ctx context.Context, specs []string, o Options) (Target, error) {
 	if err != nil {
 		return nil, err
 	}
+	o.Window.Targets = len(parsed)
 	var ts []Target
 	for _, s := range parsed {
 		t, err := s.open(ctx, o)

@@ -136,6 +136,11 @@ func (p *Producer) EnqueueAsync(ctx context.Context, job *framework.Job, done fu
 	return err
 }
 
+// EnqueueScripted is like EnqueueAsync, for the form framework.Scripted.
+func (p *Producer) EnqueueScripted(ctx context.Context, job *framework.Job, done func(id string, err error)) error {
+	return p.enqueueAsync(ctx, job, framework.Scripted, done)
+}
+
 func (p *Producer) enqueueAsync(ctx context.Context, job *framework.Job, form framework.Form, done func(id string, err error)) error {
 	m, err := p.queue.EncodeAs(job, form)
 	if err != nil {

@@ -43,7 +43,7 @@ func (f *flags) add(c *cobra.Command, bench bool) {
 		fs.StringVar(&f.ids, "ids", f.ids, "which ids Redis and jobd deduplicate by: auto (explicit ids), always (also FILE:LINE for other jobs) or never")
 	}
 	fs.Float64Var(&f.rate, "rate", 0, "jobs per second; 0 = as fast as the server answers")
-	fs.IntVar(&f.window, "window", 4096, "maximum number of jobs in flight")
+	fs.IntVar(&f.window, "window", 4096, "maximum number of jobs in flight; a larger one speeds up a distant server")
 	fs.IntVar(&f.retries, "retries", 0, "resend a job whose reply was lost up to `N` times (default 16 where the target deduplicates it, otherwise 0)")
 	fs.BoolVar(&f.noRetry, "no-retry", false, "never resend a job whose reply was lost")
 	fs.DurationVar(&f.outage, "max-outage", 30*time.Second, "how long to wait for an unavailable server before giving up")
@@ -106,6 +106,7 @@ func (f *flags) validate(c *cobra.Command) (o target.Options, faults []error) {
 		bad("--drain is %v: want at least 0s", f.drain)
 	}
 	o = target.Options{Retries: f.retries, MaxOutage: f.outage, Failover: f.failover, Idempotent: f.idempotent, Replicas: f.replicas, Queue: f.chosenQueue}
+	o.Window.Jobs = f.window
 	if f.replicas < 0 || f.replicas > 1000 {
 		bad("--replicas is %d: want 0 to 1000", f.replicas)
 		o.Replicas = 0

@@ -81,6 +81,10 @@ ONCE OR TWICE
   With --idempotent, Redis jobs go in numbered batches that the server appends at most once, in the order of the input,
   so a cut connection leaves no maybe. --replicas N also waits until N replicas hold each job. Both need more ACL rights.
 
+  A larger --window speeds up a distant server, but an outage can leave more jobs as maybe. With --resume, the window
+  grows by itself for frameworks, and for jobs without ids under --idempotent or --replicas, unless you pass --window,
+  --max-backlog or --rate.
+
 RESUME
   --resume STATEFILE keeps a synced journal. After an interruption, a crash or a refusal (such as jobd's FULL), run the
   same command again. Acknowledged jobs are skipped. Jobs with an unknown outcome are resent if the target deduplicates

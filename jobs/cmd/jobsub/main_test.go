@@ -13,11 +13,16 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"github.com/fdengine/fullduplex/internal/parts"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/jobs/submit"
 )
 
 func TestMain(m *testing.M) {
+	// Most inputs here would fit into one part. Child processes inherit the setting.
+	if _, set := os.LookupEnv(parts.TestVariable); !set {
+		_ = os.Setenv(parts.TestVariable, "8")
+	}
 	goleak.VerifyTestMain(m, goleak.Cleanup(func(code int) {
 		_ = os.RemoveAll(binaryDir) // a no-op if no test built the binary
 		os.Exit(code)

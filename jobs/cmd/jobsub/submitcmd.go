@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -103,6 +104,8 @@ func (w *work) prepare(c *cobra.Command, f *submitFlags, args []string) (err err
 	if !o.ResendMaybe && !o.SkipMaybe && f.maybe != "list" {
 		bad("--maybe is %q: want list or resend, or skip", f.maybe)
 	}
+	// Only a resume can settle a large window after an outage. With --rate, a stall would end in a flood.
+	w.target.Window.Grows = w.resume != "" && !slices.ContainsFunc([]string{"window", "max-backlog", "rate"}, c.Flags().Changed)
 	w.target.Wait = w.wait
 	if w.wait && !target.CanWait(w.to) {
 		bad("--wait is for one --to jobd://...: other targets do not know when a job has ended")

@@ -1,0 +1,24 @@
+package target
+
+import "github.com/fdengine/fullduplex/internal/parts"
+
+// Budget implements parts.Owner.
+func (q *ordered) Budget() *parts.Budget { return q.budget }
+
+// WantedWindow implements parts.Widener.
+func (t *server) WantedWindow() int {
+	if t.ordered == nil {
+		return 0
+	}
+	return t.ordered.budget.WantedWindow()
+}
+
+// WantedWindow implements parts.Widener.
+func (s *spread) WantedWindow() (jobs int) {
+	for _, t := range s.ts {
+		if w, ok := t.(parts.Widener); ok {
+			jobs += w.WantedWindow()
+		}
+	}
+	return min(jobs, parts.MaxWindow)
+}
