@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -133,11 +134,14 @@ func (r *rig) compareSpeed(theirJobs int) string {
 	feeder := r.startFeeder()
 	r.fill(feeder, fileJobs)
 	r.fill(r.client(), min(theirJobs, fileJobs))
-	var ours, jobsub, theirs []float64
+	var ours, jobsub, resumable, theirs []float64
 	var slow []time.Duration
 	runs := []func(){
 		func() { ours, slow = append(ours, r.fill(feeder, *benchJobs)), append(slow, r.slowCommands()...) },
 		func() { jobsub = append(jobsub, r.submitMany(passes*fileJobs)) },
+		func() {
+			resumable = append(resumable, r.submitMany(passes*fileJobs, "--resume", filepath.Join(r.tb.TempDir(), "state")))
+		},
 		func() { theirs = append(theirs, r.fill(r.client(), theirJobs)) },
 	}
 	for round := range *benchPairs {
@@ -150,8 +154,9 @@ func (r *rig) compareSpeed(theirJobs int) string {
 		longest = slices.Max(slow).Round(100 * time.Microsecond).String()
 	}
 	long := slices.DeleteFunc(slow, func(d time.Duration) bool { return d <= longBatch })
-	return fmt.Sprintf("%s %.2fk jobs/s; enqueue %s, longest batch %s, %d above %s; jobsub %s",
-		natives[r.framework].way, median(theirs)/1000, describeRatio(ours, theirs), longest, len(long), longBatch, describeRatio(jobsub, theirs))
+	return fmt.Sprintf("%s %.2fk jobs/s; enqueue %s, longest batch %s, %d above %s; jobsub %s, with --resume %s",
+		natives[r.framework].way, median(theirs)/1000, describeRatio(ours, theirs), longest, len(long), longBatch,
+		describeRatio(jobsub, theirs), describeRatio(resumable, theirs))
 }
 
 // describeRatio returns the median of the rates in ours, and of their ratios to theirs. The range of n

@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/parts"
 	"github.com/fdengine/fullduplex/internal/testrig/relay"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
@@ -132,6 +133,7 @@ func TestJobsubKills(t *testing.T) {
 				r.startWorker()
 				for kill := range kills {
 					cmd := r.jobsub(addr, params, args...)
+					cmd.Env = append(cmd.Environ(), parts.TestVariable+"=8")
 					c.cutWhen(func() func() bool {
 						require.NoError(t, cmd.Start())
 						replies := 0
@@ -162,10 +164,10 @@ func TestJobsubKills(t *testing.T) {
 
 // submitMany runs jobsub for the file "many" on the emptied server, and returns its jobs per second. Its
 // time includes its start and reading the file.
-func (r *rig) submitMany(jobs int) float64 {
+func (r *rig) submitMany(jobs int, flags ...string) float64 {
 	r.server.Text("FLUSHALL")
 	start := time.Now()
-	r.succeed(r.jobsub(r.settings.Addr, "", "--raw", "many"))
+	r.succeed(r.jobsub(r.settings.Addr, "", append(flags, "--raw", "many")...))
 	rate := float64(jobs) / time.Since(start).Seconds()
 	require.Equal(r.tb, jobs, r.server.Int("LLEN", r.list))
 	return rate
