@@ -198,7 +198,8 @@ func (s *sender) readParts(d *delivery, outcomes []laneOutcome) (a laneOutcome, 
 	if r.Ran >= 0 {
 		a.stop = &stop
 	} else {
-		a.class, a.cause, a.busy = stop.class, stop.cause, stop.busy
+		a.class, a.cause = stop.class, stop.cause
+		a.busy = stop.busy
 	}
 	return a, r.Ran
 }

@@ -468,7 +468,8 @@ func (s *sender) result(ctx context.Context, next lane.Next, d *delivery) (r bat
 		case d.stop == nil:
 			class, cause = nil, refusedBy(string(s.verb), newServerError(resp.Error(d.result.Err)))
 		case d.stop.Outcome == lane.Gone: // a batch of which a part has run never moves to a new lane
-			fate, class, cause = fdengine.NotSent, ErrLaneLost, nil
+			fate = fdengine.NotSent
+			class, cause = ErrLaneLost, nil
 			s.dropLostLane(ctx, d.lane)
 		default:
 			class, cause = nil, d.stop.cause
