@@ -321,8 +321,9 @@ func (s *session) endLoanLocked(slow bool) {
 	if slow {
 		s.e.mu.streak = max(s.e.mu.streak-slowPenalty, -slowPenalty)
 	}
-	if r.err != nil {
-		s.markDeadLocked(r.err) // at once, so that nothing more is written; the reader closes the connection
+	// Stop further writes at once, unless an error reply may give the reader a better cause.
+	if r.err != nil && r.errorFrame == 0 {
+		s.markDeadLocked(r.err)
 	}
 	switch {
 	case l.state == callerWrites && s.writeBegan > 0:

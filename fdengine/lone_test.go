@@ -3,6 +3,7 @@ package fdengine_test
 import (
 	"context"
 	"fmt"
+	"io"
 	"net"
 	"os"
 	"regexp"
@@ -67,7 +68,11 @@ func runOnce(hook *atomic.Pointer[func()]) {
 
 func (s hookedSocket) Read(b []byte) (int, error) {
 	runOnce(&s.r.beforeRead)
-	return s.Socket.Read(b)
+	n, err := s.Socket.Read(b)
+	if err == nil && s.r.eofWithData.Swap(false) {
+		err = io.EOF
+	}
+	return n, err
 }
 
 func (s hookedSocket) Write(b []byte) (int, error) {
@@ -91,6 +96,7 @@ func (s hookedSocket) SyscallConn() (syscall.RawConn, error) {
 type loneRig struct {
 	*rig
 	beforeRead, afterWrite, beforePeek, afterRest atomic.Pointer[func()]
+	eofWithData                                   atomic.Bool // the next Read returns io.EOF with its bytes, as TLS 1.2 can
 	leased                                        atomic.Pointer[pool.Conn]
 }
 
@@ -397,6 +403,15 @@ func TestErrorReplyGoesToTheReader(t *testing.T) {
 		require.NoError(t, r.doAlone(bg, own(scripted.Echo("busy"))))
 		r.sendAlone(10)
 		require.ErrorIs(t, r.doAlone(bg, own(scripted.Echo("moved"))), panics.ErrGoexit)
+	})
+}
+
+// An error reply says more about the end of a connection than the EOF behind it.
+func TestErrorReplyBeforeEOFIsTheCause(t *testing.T) {
+	forEachSocket(t, setup{Server: script{"c": first(1, scripted.Refuse("READONLY no"))}.options()}, func(t *testing.T, r *loneRig) {
+		r.eofWithData.Store(true)
+		require.NoError(t, r.doAlone(bg, own(scripted.Echo("c"))))
+		require.Contains(t, r.Stats().LastError, "READONLY")
 	})
 }
 
