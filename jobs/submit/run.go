@@ -155,9 +155,9 @@ func (r *Run) read(ctx context.Context, f *feed, to Target) error {
 				if err := r.submitBatch(ctx, &part, to); err != nil {
 					return err
 				}
+				r.sendHeld(ctx) // the next part may wait for these jobs
 			}
 			f.recycle(b)
-			r.sendHeld(ctx)
 		case <-r.tick:
 			if err := r.checkpoint(); err != nil {
 				return err

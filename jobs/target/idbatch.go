@@ -109,14 +109,17 @@ func (b *idBatch) build(jobs []*orderedJob) {
 	}
 	for _, j := range jobs {
 		e = resp.AppendBulk(e, j.job.ID)
-		if t.list {
+		switch {
+		case t.list && t.body == bodyPayload:
+			e = resp.AppendBulk(e, j.job.Payload)
+		case t.list:
 			e = resp.AppendBulk(e, j.body)
-			continue
+		default:
+			e = resp.AppendBulkString(e, "*")
+			e = resp.AppendBulk(resp.AppendBulkString(e, "id"), j.job.ID)
+			e = resp.AppendBulk(resp.AppendBulkString(e, "queue"), j.job.Queue)
+			e = resp.AppendBulk(resp.AppendBulkString(e, "payload"), j.job.Payload)
 		}
-		e = resp.AppendBulkString(e, "*")
-		e = resp.AppendBulk(resp.AppendBulkString(e, "id"), j.job.ID)
-		e = resp.AppendBulk(resp.AppendBulkString(e, "queue"), j.job.Queue)
-		e = resp.AppendBulk(resp.AppendBulkString(e, "payload"), j.job.Payload)
 	}
 	b.eval = e
 }

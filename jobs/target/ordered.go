@@ -134,9 +134,8 @@ func (q *ordered) submit(ctx context.Context, job submit.Job, ticket *submit.Tic
 	if q.framework != nil {
 		return q.enqueue(ctx, job, j)
 	}
-	element := job.Payload // the producer copies it, but the idSender does not
-	encodes := q.t.body != bodyPayload || ticket.Traits.Once
-	if q.t.list && encodes {
+	element := job.Payload // the producer copies it, and the idSender gets a copy of the job
+	if q.t.list && q.t.body != bodyPayload {
 		if j.body, err = q.t.body.append(j.body[:0], job); err != nil {
 			return err
 		}
@@ -313,7 +312,7 @@ type orderedJob struct {
 	pushed func(error)         // list producer's callback; calls settle
 	added  func(string, error) // the other producers' callback; calls settle
 
-	body []byte     // encoded element, if the target is a list
+	body []byte     // encoded element, if the target is a list with body=job
 	job  submit.Job // copy of the job; set only if it has an id
 	kept []byte     // backs the byte slices of the job field
 }
