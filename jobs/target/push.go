@@ -88,7 +88,8 @@ func (p *push) add(job *submit.Job, ticket *submit.Ticket, done submit.Done) (er
 	j.ticket, j.done = ticket, done
 	switch {
 	case p.once:
-		j.id, j.queue, j.payload = p.keep(job.ID), p.keep(job.Queue), payload
+		j.id, j.queue = p.keep(job.ID), p.keep(job.Queue)
+		j.payload = payload
 	case p.t.list:
 		p.ArgBytes(payload)
 	default:
