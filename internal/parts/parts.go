@@ -14,7 +14,7 @@ import (
 const (
 	// MaxWindow is the most jobs to which the window of a run may grow. Each takes about 500 bytes of
 	// bookkeeping, however small it is.
-	MaxWindow = 1 << 16
+	MaxWindow = 50_000
 
 	defaultWindow = 4096
 	maxParts      = 128

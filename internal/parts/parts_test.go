@@ -47,10 +47,10 @@ func TestBatchesShrinkOnlyIfSlowOrFailed(t *testing.T) {
 	}
 	require.InDelta(t, MaxWindow, l.WantedWindow(), 100)
 	l.Succeeded(1, 20*ms)
-	require.Equal(t, 33, l.Parts(), "a batch that lacked jobs")
-	l.Failed(33)
-	require.Equal(t, 16, l.Parts())
-	l.Succeeded(16, 640*ms)
+	require.Equal(t, 25, l.Parts(), "a batch that lacked jobs")
+	l.Failed(25)
+	require.Equal(t, 12, l.Parts())
+	l.Succeeded(12, 480*ms)
 	require.Equal(t, 4, l.Parts())
 	require.Equal(t, 8*l.PartJobs, l.WantedWindow())
 }

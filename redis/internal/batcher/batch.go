@@ -79,7 +79,7 @@ func Size(words []string) int {
 func (b *Batch) add(words []string, size int, done Callback) int {
 	body := b.body
 	if cap(body)-len(body) < size {
-		body = slices.Grow(body, max(size, len(body)))
+		body = append(make([]byte, 0, b.nextCapacity(size)), body...)
 	}
 	for _, w := range words {
 		body = resp.AppendBulkString(body, w)
@@ -93,6 +93,14 @@ func (b *Batch) add(words []string, size int, done Callback) int {
 		b.waiters++
 	}
 	return len(b.jobs) - 1
+}
+
+// nextCapacity returns the capacity for a body that lacks room for a job of the given size. It doubles,
+// but not far beyond what the full batch will need, because a queue can hold many full batches.
+func (b *Batch) nextCapacity(size int) int {
+	needed := len(b.body) + size
+	full := min(int64(needed)*int64(b.maxJobs)/int64(len(b.jobs)+1), int64(b.maxBytes))
+	return max(needed+len(b.body)/8, min(2*needed, int(full+full/16), b.maxBytes))
 }
 
 // Content is the jobs of a sealed batch.
