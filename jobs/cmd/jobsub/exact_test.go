@@ -72,7 +72,7 @@ func killRunsOver(t *testing.T, link time.Duration) {
 		require.NoError(t, err)
 		return int(done.(int64))
 	}
-	args := []string{"submit", "--to", "redis://" + relay.WithLatency(t, s.Addr(), link) + "?list=a", "--idempotent", "--quiet",
+	args := []string{"submit", "--to", "redis://" + expectParts(t, relay.WithLatency(t, s.Addr(), link), 1) + "?list=a", "--idempotent", "--quiet",
 		"--resume", filepath.Join(t.TempDir(), "state"), file(t, script(strings.Repeat("n", n)))}
 	for kill := range *exactKills {
 		signalAndWait(t, start(t, args...), syscall.SIGKILL, func() int {
@@ -95,6 +95,7 @@ type saboteur struct {
 	t      *testing.T
 	server *testserver.Redis
 	lossy  bool // failovers and evictions may destroy evidence
+	parts  partsCounter
 
 	sync.Mutex
 	rnd      *rand.Rand
@@ -107,7 +108,8 @@ type saboteur struct {
 }
 
 func (b *saboteur) filter(requests bool) relay.Filter {
-	return func(_ context.Context, data []byte) []byte {
+	return func(ctx context.Context, data []byte) []byte {
+		b.parts.filter(ctx, data)
 		b.Lock()
 		defer b.Unlock()
 		batch := requests && bytes.Contains(data, []byte("replicate_commands"))
@@ -129,6 +131,9 @@ func (b *saboteur) filter(requests bool) relay.Filter {
 		}
 		_ = b.victim.Kill() // fails only if the process has already exited
 		b.victim = nil
+		if batch && b.rnd.IntN(2) == 0 { // only the first parts arrive
+			b.deliver(data[:b.rnd.IntN(len(data))])
+		}
 		if batch && b.rnd.IntN(2) == 0 {
 			b.late = append(b.late, bytes.Clone(data))
 		}
@@ -136,21 +141,26 @@ func (b *saboteur) filter(requests bool) relay.Filter {
 	}
 }
 
-// deliverLate sends the batches of killed runs, and waits until the server has read them.
+// deliverLate sends the batches of killed runs.
 func (b *saboteur) deliverLate() {
 	for _, request := range b.late {
 		b.t.Log("a late batch arrives")
-		conn, err := net.Dial("tcp", b.server.Addr())
-		if err != nil {
-			b.t.Error(err)
-			return
-		}
-		_, _ = conn.Write(request)
-		_ = conn.(*net.TCPConn).CloseWrite()
-		_, _ = new(bytes.Buffer).ReadFrom(conn)
-		_ = conn.Close()
+		b.deliver(request)
 	}
 	b.late = nil
+}
+
+// deliver sends requests, and waits until the server has read them.
+func (b *saboteur) deliver(requests []byte) {
+	conn, err := net.Dial("tcp", b.server.Addr())
+	if err != nil {
+		b.t.Error(err)
+		return
+	}
+	_, _ = conn.Write(requests)
+	_ = conn.(*net.TCPConn).CloseWrite()
+	_, _ = new(bytes.Buffer).ReadFrom(conn)
+	_ = conn.Close()
 }
 
 func (b *saboteur) setFull(full bool) {
@@ -255,6 +265,7 @@ func TestKilledRunsResumeExactlyAmongFaults(t *testing.T) {
 				}
 			}
 			require.True(t, code == 0 || b.lossy, errs)
+			b.parts.requireBatches(t, 10)
 		})
 	}
 }

@@ -206,7 +206,7 @@ func TestKilledRunsFeedAFrameworkExactlyOnce(t *testing.T) {
 				return `,"priority":1`
 			case line%700 == 0:
 				return `,"id":"occupied"`
-			case line%400 > 350:
+			case line%400 > 350, line/1000 == 2 && line%2 == 0:
 				return dueLater
 			}
 			return fmt.Sprintf(`,"id":"j%d"`, line)
@@ -218,7 +218,7 @@ func TestKilledRunsFeedAFrameworkExactlyOnce(t *testing.T) {
 			refused := line%700 == 0 && r.hash != ""
 			return line%500 == 0 || refused
 		})
-		r.to = strings.Replace(r.to, r.server.Addr(), relay.WithLatency(t, r.server.Addr(), 6*time.Millisecond), 1) // so that batches grow
+		r.to = strings.Replace(r.to, r.server.Addr(), expectParts(t, relay.WithLatency(t, r.server.Addr(), 6*time.Millisecond), 5), 1)
 		flags := []string{"--window", "400", "--resume", filepath.Join(t.TempDir(), "state"), file(t, input)}
 		for kill := range 4 {
 			// The backlog keeps the run from ending before the kill.

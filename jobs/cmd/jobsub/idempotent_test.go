@@ -113,7 +113,7 @@ func TestIdempotentLeavesNoMaybeAndStoresTheSameData(t *testing.T) {
 		require.Zero(t, code, errs)
 		want := stored(t, primary, "plain")
 		for key, witness := range map[string]*testserver.Redis{"--idempotent": primary, "--replicas=1": replica} {
-			addr, links := cuttingProxy(t, primary.Addr(), cutAfter)
+			addr, links := cuttingProxy(t, expectParts(t, primary.Addr(), 10), cutAfter)
 			name := strings.Trim(key, "-=1")
 			code, out, errs := jobsub("", "submit", "--window", "25", "--to", "redis://"+addr+kind+name, key, in)
 			require.Zero(t, code, errs)

@@ -1,0 +1,165 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/internal/testrig/relay"
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
+)
+
+// partsCounter watches requests for batches of several parts.
+type partsCounter struct {
+	sync.Mutex
+	marks []byte // R for each script of a producer, and then F if that is a follower's
+}
+
+var scriptMarks = regexp.MustCompile(`replicate_commands\(\)\nlocal key, lane|last ~= start`)
+
+func (c *partsCounter) filter(_ context.Context, data []byte) []byte {
+	c.Lock()
+	defer c.Unlock()
+	for _, mark := range scriptMarks.FindAll(data, -1) {
+		c.marks = append(c.marks, map[byte]byte{'r': 'R', 'l': 'F'}[mark[0]])
+	}
+	return data
+}
+
+// requireBatches fails unless at least that many batches had several parts.
+func (c *partsCounter) requireBatches(t *testing.T, least int) {
+	c.Lock()
+	defer c.Unlock()
+	n := bytes.Count(c.marks, []byte("RRF"))
+	t.Log(n, "batches had several parts")
+	require.GreaterOrEqual(t, n, least, "too few batches had several parts")
+}
+
+// expectParts returns a relay to addr. The test fails unless that many batches of several parts pass it.
+func expectParts(t *testing.T, addr string, least int) string {
+	var c partsCounter
+	t.Cleanup(func() { c.requireBatches(t, least) })
+	return relay.Start(t, addr, relay.Options{OnLink: func(l *relay.Link) { l.SetFilter(relay.Requests, c.filter) }}).Addr()
+}
+
+func submitForSummary(t *testing.T, args ...string) (s summary, errs string) {
+	_, out, errs := jobsub("", append([]string{"submit", "--json", "--quiet"}, args...)...)
+	require.NoError(t, json.Unmarshal([]byte(out), &s), errs)
+	return s, errs
+}
+
+// The replies stop after 20,000 jobs, so the unanswered jobs of the run are a full window.
+func TestTheWindowGrowsOnlyForAResumableLoad(t *testing.T) {
+	t.Parallel()
+	plain, withIDs := file(t, script(strings.Repeat("n", 150_000))), file(t, script(strings.Repeat("i", 50_000)))
+	for flags, grows := range map[string]bool{
+		"--idempotent --resume STATE PLAIN":                       true,
+		"--idempotent --resume STATE --to SECOND PLAIN":           true,
+		"--idempotent PLAIN":                                      false,
+		"--idempotent --resume STATE --window 4096 PLAIN":         false,
+		"--idempotent --resume STATE --max-backlog 1000000 PLAIN": false,
+		"--idempotent --resume STATE --rate 1e9 PLAIN":            false,
+		"--idempotent --resume STATE IDS":                         false,
+	} {
+		t.Run(flags, func(t *testing.T) {
+			t.Parallel()
+			s := testserver.StartRedis(t, testserver.RedisOptions{})
+			var sent atomic.Int64
+			link := relay.Start(t, relay.WithLatency(t, s.Addr(), 80*time.Millisecond), relay.Options{OnLink: func(l *relay.Link) {
+				l.SetFilter(relay.Requests, func(_ context.Context, data []byte) []byte {
+					sent.Add(int64(bytes.Count(data, []byte("\r\n$5\r\n")))) // payloads from 10,000 on
+					if sent.Load() > 10_000 && bytes.Contains(data, []byte("EVAL")) {
+						return nil
+					}
+					return data
+				})
+			}})
+			to := "redis://" + link.Addr() + "?list="
+			words := strings.NewReplacer("STATE", filepath.Join(t.TempDir(), "state"), "PLAIN", plain, "IDS", withIDs, "SECOND", to+"b")
+			args := []string{"--to", to + "a", "--max-outage", "3s"}
+			for _, flag := range strings.Fields(flags) {
+				args = append(args, words.Replace(flag))
+			}
+			end, errs := submitForSummary(t, args...)
+			require.Positive(t, end.Maybe, errs)
+			require.Equal(t, grows, end.Accepted-end.Answered > 4096, "%d jobs were in flight", end.Accepted-end.Answered)
+		})
+	}
+}
+
+func TestAServerThatFillsUpWithinABatchLosesNoJob(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []string{"list", "stream"} {
+		const n = 30_000
+		s := testserver.StartRedis(t, testserver.RedisOptions{})
+		var input strings.Builder
+		for line := range n {
+			fmt.Fprintf(&input, "%0100d\n", line)
+		}
+		args := []string{"--to", "redis://" + expectParts(t, s.Addr(), 5) + "?" + kind + "=jobs", "--idempotent", "--format", "lines",
+			"--window", "2000", "--verify", "--resume", filepath.Join(t.TempDir(), "state"), file(t, input.String())}
+		for range 3 {
+			used, err := strconv.Atoi(regexp.MustCompile(`used_memory:(\d+)`).FindStringSubmatch(s.Text("INFO", "memory"))[1])
+			require.NoError(t, err)
+			s.Text("CONFIG", "SET", "maxmemory", fmt.Sprint(used+700_000))
+			end, errs := submitForSummary(t, args...)
+			require.Positive(t, end.Failed, errs)
+			require.Empty(t, end.Error)
+			require.Zero(t, *end.Verify)
+			require.EqualValues(t, end.Earlier+end.Answered-end.Failed, jobCount(s), errs)
+		}
+		s.Text("CONFIG", "SET", "maxmemory", "0")
+		end, errs := submitForSummary(t, args...)
+		require.Zero(t, end.Exit, errs)
+		require.Equal(t, n, jobCount(s))
+	}
+}
+
+func TestAlternatingDueTimesKeepSidekiqInOneLane(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		due              func(line int) bool
+		changes, scripts int // the most changes of lanes, and the most jobs that a script pushes
+	}{
+		"every other row": {func(line int) bool { return line%2 == 0 }, 4, 3000},
+		"the first row":   {func(line int) bool { return line == 1 }, 2, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newFrameworkRig(t, "sidekiq")
+			var waiting, due []string
+			input, _ := markedJobs(6000, func(line int) string {
+				if c.due(line) {
+					due = append(due, fmt.Sprintf("<%d>", line))
+					return dueLater
+				}
+				waiting = append(waiting, fmt.Sprintf("<%d>", line))
+				return ""
+			})
+			state := filepath.Join(t.TempDir(), "state")
+			s, errs := r.submit("", "--verify", "--resume", state, file(t, input))
+			require.Zero(t, s.Exit, errs)
+			stored := r.marks()
+			require.Equal(t, waiting, stored[:len(waiting)])
+			require.Equal(t, slices.Sorted(slices.Values(due)), slices.Sorted(slices.Values(stored[len(waiting):])))
+			journal, err := os.ReadFile(state)
+			require.NoError(t, err)
+			require.LessOrEqual(t, bytes.Count(journal, []byte(",a,")), c.changes, "the journal has an anchor for each change")
+			pushes, err := strconv.Atoi(regexp.MustCompile(`cmdstat_lpush:calls=(\d+)`).FindStringSubmatch(r.server.Text("INFO", "commandstats"))[1])
+			require.NoError(t, err)
+			require.LessOrEqual(t, pushes, c.scripts+1000, "a push of the list's lane has many jobs")
+		})
+	}
+}
