@@ -12,6 +12,15 @@ import (
 // maxCarried is the size in bytes of the largest job whose Ticket.Carrier is kept for reuse.
 const maxCarried = 16 << 10
 
+// carriedLimit returns maxCarried, or less once the window has grown, so that its additional tickets do
+// not raise the memory that all tickets can keep.
+func (r *Run) carriedLimit() int {
+	if r.made <= r.o.Window {
+		return maxCarried
+	}
+	return maxCarried * r.o.Window / r.made
+}
+
 // ticket returns a free ticket for a job of the given size. It collects finished tickets before it
 // allocates one, and allocates no more than the window holds. If the window is full, of jobs or of bytes, it
 // waits until a quarter of its jobs have finished, so that the next ones are sent in a burst rather
@@ -65,10 +74,11 @@ func (r *Run) collect(need int) error {
 	from := len(r.free)
 	r.free = r.outcomes.collect(r.free, need)
 	var first error
+	limit := r.carriedLimit()
 	for _, t := range r.free[from:] {
 		r.recordOutcome(t)
 		r.bytes -= int64(t.size)
-		if t.size > maxCarried {
+		if t.size > limit {
 			t.Carrier = nil
 		}
 		if t.err == nil {
