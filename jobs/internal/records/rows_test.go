@@ -45,6 +45,7 @@ func TestTableIsBufferedOnlyWithAWholeRow(t *testing.T) {
 	for rest, want := range map[string]bool{
 		"2,b\n": true, "\r\n2,\"b,\"\r\n": true,
 		"": false, "2,b": false, "2,\"b\n": false, "\n\n": false, " ,\"\"\n": false, "\u00a0,\n": false, "id,name\n": false,
+		"2\",\"b\n": false, "\"2\",\"b\"\"c\"\n": true,
 	} {
 		table, err := NewTable(strings.NewReader("id,name\n1,a\n"+rest), TableOptions{Delimiter: ',', HeaderLine: 1, Limit: 100, Notice: func(string) {}})
 		require.NoError(t, err)

@@ -233,10 +233,27 @@ func (t *table) Buffered() bool {
 		return true
 	}
 	line, _, whole := bytes.Cut(bytes.TrimLeft(t.block(), "\r\n"), []byte("\n"))
-	closed := whole && bytes.Count(line, []byte(`"`))%2 == 0
+	closed := whole && closesQuotes(line, t.delimiter)
 	isFilling := func(c rune) bool { return c != rune(t.delimiter) && c != '"' && c > ' ' && c < utf8.RuneSelf }
 	mayBeHeader := t.named > 1 && bytes.Contains(line, t.header[t.named-1])
 	return closed && bytes.ContainsFunc(line, isFilling) && !mayBeHeader
+}
+
+// closesQuotes reports whether line certainly ends outside a quoted field. A quote within a plain field
+// opens nothing, so it is not enough to count them.
+func closesQuotes(line []byte, delimiter byte) bool {
+	inside := false
+	for i, c := range line {
+		if c != '"' {
+			continue
+		}
+		mayOpen := i == 0 || line[i-1] == delimiter || line[i-1] == '"'
+		if !inside && !mayOpen {
+			return false
+		}
+		inside = !inside
+	}
+	return !inside
 }
 
 func (t *table) repeatsHeader() bool {
