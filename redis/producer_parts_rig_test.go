@@ -117,10 +117,10 @@ func (r *partsRig) setFull(full bool) {
 // setWrongType replaces the queue by a string, or puts it back.
 func (r *partsRig) setWrongType(wrong bool) {
 	if wrong {
-		r.do("RENAME", "jobs", "aside")
+		r.do("RENAME", "jobs", "{jobs}aside")
 		r.do("SET", "jobs", "a string")
 	} else {
-		r.do("RENAME", "aside", "jobs")
+		r.do("RENAME", "{jobs}aside", "jobs")
 	}
 }
 
