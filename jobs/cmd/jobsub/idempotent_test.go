@@ -36,19 +36,26 @@ func mixedJobs(from, to int) string {
 // stored returns the elements of a list, or the fields and values of each entry of a stream.
 func stored(t *testing.T, s *testserver.Redis, key string) (all []string) {
 	t.Helper()
-	read := []string{"LRANGE", key, "0", "-1"}
-	if s.Text("TYPE", key) == "stream" {
-		read = []string{"XRANGE", key, "-", "+"}
-	}
-	v, err := s.Do(read...)
-	require.NoError(t, err)
-	for _, element := range v.([]any) {
-		if entry, ok := element.([]any); ok {
-			element = entry[1]
+	const page = 5000 // so that each reply arrives within the witness's timeout
+	isStream := s.Text("TYPE", key) == "stream"
+	for from := "-"; ; {
+		read := []string{"LRANGE", key, strconv.Itoa(len(all)), strconv.Itoa(len(all) + page - 1)}
+		if isStream {
+			read = []string{"XRANGE", key, from, "+", "COUNT", strconv.Itoa(page)}
 		}
-		all = append(all, fmt.Sprint(element))
+		v, err := s.Do(read...)
+		require.NoError(t, err)
+		elements := v.([]any)
+		for _, element := range elements {
+			if entry, ok := element.([]any); ok {
+				from, element = fmt.Sprint("(", entry[0]), entry[1]
+			}
+			all = append(all, fmt.Sprint(element))
+		}
+		if len(elements) < page {
+			return all
+		}
 	}
-	return all
 }
 
 // requireInOrder checks that key holds the payloads 0 to n-1, each once and in order.

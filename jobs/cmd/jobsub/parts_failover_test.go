@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/internal/parts"
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
@@ -27,7 +28,13 @@ func onSentinel(t *testing.T) replicatedQueue {
 	nodes := testserver.StartSentinel(t)
 	return replicatedQueue{
 		to: "redis://" + nodes.Addrs()[0] + "?master_name=" + testserver.PrimaryName + "&", key: "jobs", primary: nodes.Nodes[0], replicas: nodes.Nodes[1:],
-		promoted: func() *testserver.Redis { primary, _ := nodes.AwaitPrimary(nodes.Nodes[0]); return primary },
+		promoted: func() *testserver.Redis {
+			primary, _ := nodes.AwaitPrimary(nodes.Nodes[0])
+			for _, s := range nodes.Sentinels { // a busy machine must not cause a second failover
+				s.Text("SENTINEL", "SET", testserver.PrimaryName, "down-after-milliseconds", "120000")
+			}
+			return primary
+		},
 	}
 }
 
@@ -91,7 +98,7 @@ func pauseWithinABatch(t *testing.T, s *testserver.Redis, jobs int) (position in
 }
 
 // The primary dies among the first parts of a batch of about 200. Without a loss, each job is stored once
-// and in order. If the replicas lag, the run reports the jobs that they lack.
+// and in order. If the replicas lag, the run reports the jobs that they lack. Half of the cases need -faults.full.
 func TestAFailoverWithinABatch(t *testing.T) {
 	t.Setenv(parts.TestVariable, "200")
 	for name, setUp := range map[string]func(*testing.T) replicatedQueue{"sentinel": onSentinel, "cluster": onCluster} {
@@ -99,6 +106,9 @@ func TestAFailoverWithinABatch(t *testing.T) {
 			for kind, killed := range map[string]bool{"list": false, "stream": true} {
 				if mode == "--replicas=1" != (name == "cluster") { // both kinds get both fates
 					killed = !killed
+				}
+				if !tally.Full() && killed != (name == "sentinel") {
+					continue
 				}
 				t.Run(fmt.Sprintf("%s %s %s killed=%t", name, mode, kind, killed), func(t *testing.T) {
 					failOverWithinABatch(t, setUp(t), kind, mode, killed)

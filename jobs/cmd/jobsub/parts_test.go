@@ -79,9 +79,12 @@ func TestTheWindowGrowsOnlyForAResumableLoad(t *testing.T) {
 			s := testserver.StartRedis(t, testserver.RedisOptions{})
 			var sent atomic.Int64
 			link := relay.Start(t, relay.WithLatency(t, s.Addr(), 80*time.Millisecond), relay.Options{OnLink: func(l *relay.Link) {
+				dropping := false // once set it stays, or the server would read the rest of a request as commands
 				l.SetFilter(relay.Requests, func(_ context.Context, data []byte) []byte {
 					sent.Add(int64(bytes.Count(data, []byte("\r\n$5\r\n")))) // payloads from 10,000 on
-					if sent.Load() > 10_000 && bytes.Contains(data, []byte("EVAL")) {
+					late := sent.Load() > 10_000 && bytes.Contains(data, []byte("EVAL"))
+					dropping = dropping || late
+					if dropping {
 						return nil
 					}
 					return data
