@@ -1,6 +1,8 @@
 package batcher
 
 import (
+	"runtime"
+
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/goroutine"
 	"github.com/fdengine/fullduplex/panics"
@@ -10,6 +12,7 @@ import (
 // does nothing if b is nil.
 func (q *Queue) work(worker int, b *Batch) {
 	exited := func(p *panics.Error) { go q.work(worker, q.abort(worker, b, p)) }
+	growStack()
 	for b != nil {
 		var r Result
 		err := panics.Guard("producer", exited, func() error { r = q.sender.Send(q.ctx, worker, b); return nil })
@@ -19,6 +22,15 @@ func (q *Queue) work(worker int, b *Batch) {
 			b = q.finish(worker, b, r)
 		}
 	}
+}
+
+// growStack gives a new worker the 16 KiB of stack that a send needs. Growing it deep inside the send
+// would adjust every frame, which costs a third of the CPU if each batch has one job.
+//
+//go:noinline
+func growStack() {
+	var room [8 << 10]byte
+	runtime.KeepAlive(&room)
 }
 
 // abort fails a batch whose Send panicked or called Goexit, and returns the worker's next batch.
