@@ -90,11 +90,6 @@ type Engine struct {
 		sweepAt     int64     // when the timer for timeouts next fires; 0 if it is not set
 		spare       [][]*call // empty slices left over from old batches, to reuse for queue
 
-		// streak counts the consecutive calls that were alone, less a penalty for the slow ones, and
-		// loneCalls the commands that their callers wrote themselves; see lone.go.
-		streak    int
-		loneCalls uint64
-
 		// halted counts the pipelines whose client may still resend commands, and held has those
 		// commands. heldLoad is their sum; see fitsLocked.
 		halted   int
@@ -131,6 +126,11 @@ type Engine struct {
 		closedAt    int64 // when the engine was closed
 		broken      bool  // the engine was closed by an internal fault
 		exited      bool  // the main loop has exited and no call is pending
+
+		// streak counts the consecutive calls that were alone, less a penalty for the slow ones, and
+		// loneCalls the commands that their callers wrote themselves; see lone.go.
+		streak    int
+		loneCalls uint64
 	}
 }
 

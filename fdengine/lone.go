@@ -39,6 +39,8 @@ const (
 	maxUnchecked = int64(100 * time.Microsecond)
 	// maxRest is how long nobody may read an idle connection.
 	maxRest = 100 * time.Millisecond
+	// A caller writes less than maxLoneWrite. It copies that whole, so the writer can finish the write.
+	maxLoneWrite = 64 << 10
 	// maxLoneTLS limits a caller's write if a timeout would break the connection, as with TLS. Such a
 	// write gets no short deadline, so it must be small enough for an empty socket to take it at once.
 	maxLoneTLS = 4 << 10
@@ -160,9 +162,8 @@ func (e *Engine) lendLocked(alone bool) *session {
 		e.endStreakLocked()
 		return nil
 	}
-	// Below minInPlace a batch is copied whole, so the writer can finish a write that the caller began.
 	tooLargeForTLS := size > maxLoneTLS && !s.loan.writer.exactWrite
-	if size >= minInPlace || tooLargeForTLS {
+	if size >= maxLoneWrite || tooLargeForTLS {
 		e.endStreakLocked()
 		return nil
 	}

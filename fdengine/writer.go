@@ -25,7 +25,7 @@ const (
 	// TLS, or has no deadlines. Small writes let WriteTimeout detect progress.
 	smallPiece = 16 << 10
 	// minInPlace is how many bytes a run must save from being copied, to pay for a second write.
-	minInPlace = 64 << 10
+	minInPlace = 96 << 10
 )
 
 // writer writes the batches of one session, and is the only user of the connection's Write. It runs
