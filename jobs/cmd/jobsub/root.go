@@ -13,7 +13,7 @@ import (
 func run(args []string, s std) int {
 	code := exitDone
 	out := &sink{w: s.out}
-	s.out = out
+	s.out, s.err = out, serialized(s.err)
 	root := &cobra.Command{
 		Use:           "jobsub",
 		Short:         "Submit jobs in bulk to jobd, Redis or beanstalkd",
