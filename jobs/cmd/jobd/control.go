@@ -137,8 +137,9 @@ A pause survives restarts and failovers. The queue need not exist yet.`,
 	})
 }
 
-// noteEmptyQueues names those of the paused queues that neither hold a job nor have counted one, since their
-// names may be mistyped. It is silent if the counts cannot be read, because the pauses stand.
+// noteEmptyQueues prints a note for each paused queue that holds no job and has never counted one,
+// since its name may be mistyped. A failure to read the counts is ignored, because the pauses have
+// already taken effect.
 func noteEmptyQueues(ctx context.Context, s std, client *jobs.Client, paused []string) {
 	if len(paused) == 0 {
 		return

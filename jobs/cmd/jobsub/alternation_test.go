@@ -13,7 +13,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// The warning comes once, and each of its remedies stores all jobs without it.
+// The warning is printed once. Each remedy that it suggests stores all jobs without a warning.
 func TestAlternatingIDsWarnWithARemedy(t *testing.T) {
 	t.Parallel()
 	const jobs, warning = 80, "jobs with and without an id alternate"

@@ -111,7 +111,7 @@ func TestAdvisedExportSuitsTheColumnOptions(t *testing.T) {
 			_, _, errs := submitTable(rows, "--dry-run", flag, "at")
 			_, _, typed := submitTable(rows, "--dry-run", flag, "at", `--payload="${n:int}"`)
 			require.NotContains(t, errs+typed, "json --raw")
-			if field != "due" || rows != "at at" { // that row is corrupt
+			if field != "due" || rows != "at at" { // "at" is not a due time, so that row is corrupt
 				require.Contains(t, errs, "json_object('payload', json_object(...), '"+field+"', ")
 			}
 		}

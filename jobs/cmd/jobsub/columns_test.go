@@ -120,7 +120,8 @@ func TestShortOrUnevenIDsRunWithANotice(t *testing.T) {
 	}
 }
 
-// A state does not store the header's line, so --header-line makes the state that a release made without it.
+// A state file does not store the header's line number, so the test uses --header-line to create the
+// state file that an earlier release wrote without that flag.
 func TestExistingStateKeepsItsHeader(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})

@@ -8,9 +8,9 @@ import (
 	"github.com/fdengine/fullduplex/jobs/submit"
 )
 
-// This file words due times for the dry run, the trial and the sentence.
+// This file formats due times for a dry run, a trial run with --limit, and the closing sentence.
 
-// dueTimes counts the jobs of q that have a due time. It returns "" if there are none.
+// dueTimes describes how many jobs of q are scheduled or overdue. It returns "" if there are none.
 func dueTimes(q tally.Queued) string {
 	var counts []string
 	first, last := formatDue(q.FirstDue), formatDue(q.LastDue)

@@ -8,9 +8,10 @@ import (
 	"github.com/fdengine/fullduplex/jobs/submit"
 )
 
-// earlierRuns is what a state file tells a run that cannot rely on its own account.
+// earlierRuns summarizes the earlier runs recorded in a state file. The closing messages use it when
+// the current run's account does not cover those runs.
 type earlierRuns struct {
-	last    int64 // the last record that they may have sent; 0 if there is none, or no readable state
+	last    int64 // last record that may have been sent; 0 if none, or if the state is unreadable
 	format  submit.Format
 	counted bool // the input matches the state, so the counts are valid
 	queued  int64
@@ -19,14 +20,16 @@ type earlierRuns struct {
 
 func (e earlierRuns) sentNothing() bool { return e.counted && e.queued+e.inDoubt == 0 }
 
-// stoppedRereading reports whether an error or an interrupt ended a run before the last line of earlier runs.
+// stoppedRereading reports whether an error or an interrupt stopped the run while it was still
+// rereading the lines that earlier runs had processed.
 func (w *work) stoppedRereading(e runResult) bool {
 	past := w.options.Past
 	return e.began && e.err != nil && past != nil && e.account.Lines < past.Sent
 }
 
-// readEarlierRuns counts the jobs of earlier runs. The state has only line numbers, so that takes the input
-// too. It is split as the state says, since this run's options may be the reason for its failure.
+// readEarlierRuns counts the jobs of earlier runs. The state file stores only line numbers, so
+// counting requires reading the input. The input is split into records with the settings from the
+// state file, since this run's options may be the reason that the run failed.
 func (w *work) readEarlierRuns() (e earlierRuns) {
 	if w.resume == "" || !isFile(w.resume) {
 		return e

@@ -65,7 +65,7 @@ func TestResumeWithAnotherInputGivesOnlyALine(t *testing.T) {
 	require.Equal(t, want, lastLine(errs))
 }
 
-// Without its --encoding, every row is corrupt, also the one that was sent.
+// When a resumed run omits --encoding, every row is corrupt, including the row already sent.
 func TestNoValidJobKeepsAStateThatHasSentOne(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})

@@ -20,13 +20,13 @@ type runResult struct {
 	queued      tally.Queued
 	err         error       // error that stopped the run, or nil
 	began       bool        // setup succeeded and the run started to read jobs
-	rereading   bool        // it stopped among the lines of earlier runs, so the account has only some of their jobs
+	rereading   bool        // the run stopped while rereading, so account.Earlier is incomplete
 	earlier     earlierRuns // set only if beforeStart
 	interrupted bool
 	verdict     *submit.Verdict // nil: not verified
 	verifyErr   error
 	parts       []target.Part
-	audited     tally.Doubt      // doubts about the jobs of earlier runs, found before this one began
+	audited     tally.Doubt      // doubts about the jobs of earlier runs, found by the initial audit
 	accounts    []submit.Account // job counts per target, indexed like parts; trailing targets without jobs may be missing
 	reasons     []submit.Reason
 	left        submit.Remainder
@@ -48,10 +48,11 @@ func (e *runResult) beforeStart() bool {
 	if e.rereading {
 		return a.Accepted+a.Maybe+a.Unsettled()+orZero(a.Lost) == 0
 	}
-	return !e.began && a.Accepted+a.Earlier == 0 // a second interrupt knows only the account
+	return !e.began && a.Accepted+a.Earlier == 0 // a second interrupt sets account but not began
 }
 
-// alreadySubmitted returns the number of known jobs that do not count as queued by this run.
+// alreadySubmitted returns the number of jobs whose id the target already had, excluding the resent
+// jobs that count as queued by this run.
 func (e *runResult) alreadySubmitted() int64 { return e.account.Known - e.queued.Resent }
 
 // summary is what --json prints.
@@ -122,9 +123,10 @@ func (w *work) finish(e runResult) int {
 	return code
 }
 
-// printResult prints the sentence and the account, and returns the final exit code. Where both may end
-// in one place, the account is the last line. Otherwise it is written first, since a full disk can still
-// fail the run.
+// printResult prints the closing sentence and the account line, and returns the final exit code. If
+// stdout and stderr may reach the same destination, the account is printed last. Otherwise the
+// account is printed first, so that the sentence can report a run that fails on that write, as it
+// does on a full disk.
 func (w *work) printResult(e runResult, code int) int {
 	if mayInterleave(w.out, w.err) {
 		w.sayResult(e, code)
@@ -172,7 +174,7 @@ func (w *work) newCorrupt(a submit.Account) int64 {
 // failsAgain reports whether corrupt lines count as a failure although an earlier run has reported them.
 func (w *work) failsAgain(a submit.Account) bool { return w.newCorrupt(a) > a.Corrupt-a.Told }
 
-// sayNoValidJob explains a run that failsAgain.
+// sayNoValidJob explains the failure of a run for which failsAgain is true.
 func (w *work) sayNoValidJob() {
 	advice := fmt.Sprintf("keep %s, since earlier runs have sent jobs, and give their --encoding and --max-line", w.resume)
 	if w.readEarlierRuns().sentNothing() {

@@ -12,7 +12,7 @@ import (
 
 const headerNotice = "the header is line "
 
-// submitTable runs a table whose rows are separated by spaces, and in which ~ is a space.
+// submitTable submits a CSV table. In rows, a space separates rows and ~ stands for a space.
 func submitTable(rows string, flags ...string) (code int, out, errs string) {
 	table := strings.NewReplacer(" ", "\n", "~", " ").Replace(rows) + "\n"
 	return jobsub(table, append([]string{"submit", "--to", "embedded:", "--format", "csv"}, flags...)...)
@@ -100,7 +100,8 @@ func TestHeaderAsLongAsTheCodesBelowItIsRefused(t *testing.T) {
 	}
 }
 
-// --header-line makes the state of a release whose rules chose that line.
+// The test uses --header-line to create the state file of a release that detected the header on that
+// line.
 func TestStateFindsItsHeaderWhateverTheRules(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})

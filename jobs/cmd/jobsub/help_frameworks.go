@@ -19,7 +19,8 @@ func frameworkTargets() (targets []string) {
 	return targets
 }
 
-// otherFrameworkTargets lists all but the example of rootHelp, in two lines of its right column.
+// otherFrameworkTargets lists the framework targets other than Sidekiq, which rootHelp uses as its
+// example. The list is formatted as two lines of rootHelp's right column.
 func otherFrameworkTargets() string {
 	const onFirstLine, indent = 2, 53
 	others := slices.DeleteFunc(frameworkTargets(), func(target string) bool { return target == framework.Sidekiq.Key+"=" })

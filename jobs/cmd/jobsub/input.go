@@ -118,8 +118,8 @@ func (w *work) reopen() (io.ReadCloser, error) {
 }
 
 // formatByName returns the format to use without --format, based on the file's extension. A file
-// that starts like NDJSON is NDJSON whatever its extension, unless it is headerless: that is a table, whose
-// first cell may be JSON.
+// that starts like NDJSON is NDJSON whatever its extension, unless headerless is set: the first cell
+// of a table without a header may itself be JSON.
 func (w *work) formatByName(headerless bool) string {
 	ext := filepath.Ext(strings.TrimSuffix(strings.ToLower(w.input), ".gz"))
 	if ext != ".csv" && ext != ".tsv" && ext != ".json" || !isFile(w.input) {

@@ -40,8 +40,9 @@ func (w *work) allowRandomIDs(past *state.Past) {
 	w.droppedIDs = onlyFrameworks && w.ids == "never" && past.Origin.Settings["ids"] == "auto"
 }
 
-// checkInput verifies that the input begins with the lines that earlier runs processed. A state does not
-// record how its version split lines or found the header, so its checksum decides between the ways.
+// checkInput verifies that the input begins with the lines that earlier runs processed. A state file
+// does not record how the release that wrote it split lines or detected the header, so checkInput
+// tries each possibility and keeps the options that match the stored checksum.
 func (w *work) checkInput(past *state.Past) error {
 	o, err := findReading(w.options, func(o submit.Options) error { return w.checkInputAs(o, past) })
 	w.options = o
@@ -52,10 +53,10 @@ func (w *work) checkInput(past *state.Past) error {
 	return err
 }
 
-// findReading returns o with the first way to split the input that passes check. If none does, it returns
-// the error for the way of a first run.
+// findReading tries each way to split lines and choose the header, and returns the first variant of
+// o that passes check. If none passes, it returns the error for the options that a new run uses.
 func findReading(o submit.Options, check func(submit.Options) error) (submit.Options, error) {
-	o.Input.Redetect = true // most states have the header that a first run finds
+	o.Input.Redetect = true // most state files match the current header detection
 	firstErr := check(o)
 	if firstErr == nil {
 		return o, nil

@@ -19,7 +19,8 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	// Most inputs here would fit into one part. Child processes inherit the setting.
+	// Force batches of several parts, since most test inputs would fit into one. Child processes
+	// inherit the setting.
 	if _, set := os.LookupEnv(parts.TestVariable); !set {
 		_ = os.Setenv(parts.TestVariable, "8")
 	}

@@ -49,15 +49,16 @@ func onCluster(t *testing.T) replicatedQueue {
 	}
 }
 
-// lastPart matches a producer's script in the slow log, and captures the acknowledged position and that
-// before the script's jobs.
+// lastPart matches a producer's script in the slow log. It captures the last acknowledged position
+// and the position just before the script's jobs.
 var lastPart = regexp.MustCompile(`:producer:\S+ \d+ \d+ (\d+) (\d+) `)
 
 // pausedClient matches a blocked connection of a producer in CLIENT LIST, and captures its id.
 var pausedClient = regexp.MustCompile(`(?m)^id=(\d+) .* flags=\w*b.* cmd=(?:eval|exec|multi|ltrim|rpush) `)
 
-// pauseWithinABatch pauses the writes of s once it has that many jobs, at a point where between 1 and 700
-// jobs of a batch have run, and a further request waits. It returns the position of the last job.
+// pauseWithinABatch pauses writes on s once s has stored at least the given number of jobs. It picks
+// a moment when between 1 and 700 jobs of a batch have been stored and another request is blocked.
+// It returns the position just before the jobs of the latest script in the slow log.
 func pauseWithinABatch(t *testing.T, s *testserver.Redis, jobs int) (position int) {
 	w := s.Witness()
 	ask := func(args ...string) string {
@@ -74,8 +75,8 @@ func pauseWithinABatch(t *testing.T, s *testserver.Redis, jobs int) (position in
 		position, _ = strconv.Atoi(m[2])
 		return position >= jobs && position > acked && position-acked < most
 	}
-	// A paused server reads the whole batch. From then on that connection has a large buffer, whose
-	// requests all run in one go, so it must be replaced.
+	// A paused server reads the whole batch, which enlarges the connection's input buffer for good.
+	// The server runs all buffered requests without a break, so proceed kills that connection.
 	proceed := func() {
 		for _, m := range pausedClient.FindAllStringSubmatch(ask("CLIENT", "LIST"), -1) {
 			ask("CLIENT", "KILL", "ID", m[1])
@@ -97,14 +98,15 @@ func pauseWithinABatch(t *testing.T, s *testserver.Redis, jobs int) (position in
 	return 0
 }
 
-// The primary dies among the first parts of a batch of about 200. Without a loss, each job is stored once
-// and in order. If the replicas lag, the run reports the jobs that they lack. Half of the cases need -faults.full.
+// The primary is killed early in a batch of about 200 parts. If the failover loses no data, each job
+// is stored once and in order. If the replicas lag, the run reports the jobs that the replicas lack.
+// Half of the cases run only with -faults.full.
 func TestAFailoverWithinABatch(t *testing.T) {
 	t.Setenv(parts.TestVariable, "200")
 	for name, setUp := range map[string]func(*testing.T) replicatedQueue{"sentinel": onSentinel, "cluster": onCluster} {
 		for _, mode := range []string{"--idempotent", "--replicas=1", "lagging"} {
 			for kind, killed := range map[string]bool{"list": false, "stream": true} {
-				if mode == "--replicas=1" != (name == "cluster") { // both kinds get both fates
+				if mode == "--replicas=1" != (name == "cluster") { // test each kind with and without a kill
 					killed = !killed
 				}
 				if !tally.Full() && killed != (name == "sentinel") {
@@ -126,7 +128,7 @@ func failOverWithinABatch(t *testing.T, q replicatedQueue, kind, mode string, ki
 	}
 	var input strings.Builder
 	for line := range n {
-		fmt.Fprintf(&input, "%0250d\n", line) // five of them make a transaction
+		fmt.Fprintf(&input, "%0250d\n", line) // five such jobs are large enough for a transaction
 	}
 	dir := t.TempDir()
 	report := filepath.Join(dir, "report")
@@ -142,7 +144,7 @@ func failOverWithinABatch(t *testing.T, q replicatedQueue, kind, mode string, ki
 	}
 	if lagging {
 		for _, replica := range q.replicas {
-			replica.Text("CONFIG", "SET", "masterauth", "wrong") // keeps it from reconnecting
+			replica.Text("CONFIG", "SET", "masterauth", "wrong") // keeps the replica from reconnecting
 		}
 		q.primary.Text("CLIENT", "KILL", "TYPE", "replica")
 		pauseWithinABatch(t, q.primary, at+2000)
@@ -153,7 +155,7 @@ func failOverWithinABatch(t *testing.T, q replicatedQueue, kind, mode string, ki
 	q.primary.Kill9()
 	primary := q.promoted()
 	if mode == "--replicas=1" && len(q.replicas) == 1 {
-		q.primary.Restart() // as the new replica
+		q.primary.Restart() // the old primary rejoins as the replica
 	}
 	code, errs := p.end(t)
 	if killed {

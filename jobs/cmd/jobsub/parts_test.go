@@ -25,7 +25,7 @@ import (
 // partsCounter watches requests for batches of several parts.
 type partsCounter struct {
 	sync.Mutex
-	marks []byte // R for each script of a producer, and then F if that is a follower's
+	marks []byte // R for each producer script, followed by F unless it is its batch's first part
 }
 
 var scriptMarks = regexp.MustCompile(`replicate_commands\(\)\nlocal key, lane|last ~= start`)
@@ -39,7 +39,7 @@ func (c *partsCounter) filter(_ context.Context, data []byte) []byte {
 	return data
 }
 
-// requireBatches fails unless at least that many batches had several parts.
+// requireBatches fails the test if fewer than least batches had several parts.
 func (c *partsCounter) requireBatches(t *testing.T, least int) {
 	c.Lock()
 	defer c.Unlock()
@@ -48,7 +48,8 @@ func (c *partsCounter) requireBatches(t *testing.T, least int) {
 	require.GreaterOrEqual(t, n, least, "too few batches had several parts")
 }
 
-// expectParts returns a relay to addr. The test fails unless that many batches of several parts pass it.
+// expectParts returns the address of a relay to addr. The test fails at cleanup if fewer than least
+// batches of several parts have passed through the relay.
 func expectParts(t *testing.T, addr string, least int) string {
 	var c partsCounter
 	t.Cleanup(func() { c.requireBatches(t, least) })
@@ -61,7 +62,7 @@ func submitForSummary(t *testing.T, args ...string) (s summary, errs string) {
 	return s, errs
 }
 
-// The replies stop after 20,000 jobs, so the unanswered jobs of the run are a full window.
+// The relay drops requests after 20,000 jobs, so the number of unanswered jobs is the window size.
 func TestTheWindowGrowsOnlyForAResumableLoad(t *testing.T) {
 	t.Parallel()
 	plain, withIDs := file(t, script(strings.Repeat("n", 150_000))), file(t, script(strings.Repeat("i", 50_000)))
@@ -79,9 +80,9 @@ func TestTheWindowGrowsOnlyForAResumableLoad(t *testing.T) {
 			s := testserver.StartRedis(t, testserver.RedisOptions{})
 			var sent atomic.Int64
 			link := relay.Start(t, relay.WithLatency(t, s.Addr(), 80*time.Millisecond), relay.Options{OnLink: func(l *relay.Link) {
-				dropping := false // once set it stays, or the server would read the rest of a request as commands
+				dropping := false // never reset, or the server would parse a request's tail as commands
 				l.SetFilter(relay.Requests, func(_ context.Context, data []byte) []byte {
-					sent.Add(int64(bytes.Count(data, []byte("\r\n$5\r\n")))) // payloads from 10,000 on
+					sent.Add(int64(bytes.Count(data, []byte("\r\n$5\r\n")))) // counts the five-digit payloads
 					late := sent.Load() > 10_000 && bytes.Contains(data, []byte("EVAL"))
 					dropping = dropping || late
 					if dropping {
@@ -135,7 +136,7 @@ func TestAlternatingDueTimesKeepSidekiqInOneLane(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		due              func(line int) bool
-		changes, scripts int // the most changes of lanes, and the most jobs that a script pushes
+		changes, scripts int // upper bounds on lane changes and on jobs pushed by scripts
 	}{
 		"every other row": {func(line int) bool { return line%2 == 0 }, 4, 3000},
 		"the first row":   {func(line int) bool { return line == 1 }, 2, 0},

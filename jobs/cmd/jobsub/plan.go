@@ -32,12 +32,12 @@ type planned struct {
 	Error     string          `json:"error,omitempty"`
 	Exit      int             `json:"exit"`
 
-	Scheduled int64     `json:"scheduled,omitempty"` // those of Jobs whose due time lies ahead
-	FirstDue  time.Time `json:"first_due,omitzero"`  // the earliest of those times
+	Scheduled int64     `json:"scheduled,omitempty"` // how many of Jobs are due in the future
+	FirstDue  time.Time `json:"first_due,omitzero"`  // earliest due time of the scheduled jobs
 	LastDue   time.Time `json:"last_due,omitzero"`
-	Overdue   int64     `json:"overdue,omitempty"` // those of Jobs whose due time has passed
+	Overdue   int64     `json:"overdue,omitempty"` // how many of Jobs are past their due time
 
-	dueTimes string // those four fields in words
+	dueTimes string // the four fields above, formatted for display
 }
 
 type plannedPart struct {
@@ -45,7 +45,7 @@ type plannedPart struct {
 	Jobs int64  `json:"jobs"`
 	Once int64  `json:"once"`
 
-	First    string    `json:"first_job,omitempty"` // for a framework: how its worker would be called; otherwise its payload
+	First    string    `json:"first_job,omitempty"` // the worker's call for a framework, else the payload
 	FirstDue time.Time `json:"first_job_due,omitzero"`
 }
 
@@ -119,7 +119,7 @@ func (w *work) planOf(ctx context.Context, wrong error) (p planned, err error) {
 	}
 	w.options.Corrupt = w.corrupt
 	w.options.Rate = 0
-	seen := w.watch() // while MaxBacklog is still set, so that it warns as in a run
+	seen := w.watch() // must run before MaxBacklog is cleared, to warn as a real run does
 	w.options.MaxBacklog = nil
 	r, err := submit.New(w.options)
 	if err != nil {

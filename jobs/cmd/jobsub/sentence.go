@@ -11,9 +11,11 @@ import (
 	"github.com/fdengine/fullduplex/jobs/target"
 )
 
-// This file words the result of a run for a person. Scripts read the account or --json instead.
+// This file builds the closing sentence, the human-readable result of a run. Scripts read the
+// account line or --json instead.
 
-// sayResult prints the first job of a trial, and the sentence that ends a run with that exit code.
+// sayResult prints the closing sentence for a run with the given exit code. For a trial run with
+// --limit, it first shows the first job.
 func (w *work) sayResult(e runResult, code int) {
 	if w.quiet || w.json {
 		return
@@ -69,7 +71,8 @@ func (w *work) sentence(e runResult, code int) string {
 	return s + "; " + e.ending(code)
 }
 
-// sentenceBeforeStart claims no count for a run that has not read its input, which may well be complete.
+// sentenceBeforeStart returns the closing sentence of a run that has not read its input. It gives no
+// job count for this run, since earlier runs may already have submitted the whole input.
 func (e *runResult) sentenceBeforeStart(code int) string {
 	clauses := []string{failure(code) + " before it began", e.earlier.clause(), strings.Join(e.doubts(), ", and ")}
 	return strings.Join(slices.DeleteFunc(clauses, func(c string) bool { return c == "" }), "; ")
@@ -82,7 +85,8 @@ func failure(code int) string {
 	return "the run failed"
 }
 
-// ending calls the input complete only after a success that leaves no doubt.
+// ending returns the last part of the closing sentence. It calls the input complete only if the run
+// succeeded and doubts returns nothing.
 func (e *runResult) ending(code int) string {
 	doubts := strings.Join(e.doubts(), ", and ")
 	switch {
@@ -140,7 +144,8 @@ func (e *runResult) outcome(code int) string {
 	return ending
 }
 
-// place names the targets, or returns "" if one is invalid. seen may be nil.
+// place describes the targets for the closing sentence, or returns "" if any target is invalid. seen
+// may be nil.
 func (w *work) place(seen *watcher) string {
 	var titles []string
 	for _, spec := range w.to {

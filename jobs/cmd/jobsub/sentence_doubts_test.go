@@ -17,8 +17,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/state"
 )
 
-// losingOneReply returns the address of a relay that cuts the connection in place of the reply to the first
-// request with "<cut>".
+// losingOneReply returns the address of a relay to addr. The relay forwards the first request that
+// contains "<cut>", and then cuts the connection instead of delivering the reply.
 func losingOneReply(t *testing.T, addr string) string {
 	var sent, cut atomic.Bool
 	return relay.Start(t, addr, relay.Options{OnLink: func(l *relay.Link) {

@@ -97,13 +97,13 @@ func TestAccountFollowsTheSentenceInOneFile(t *testing.T) {
 	require.Regexp(t, "the input is complete\naccount: .*\n$", string(log))
 }
 
-// The reader of a pipe, such as tee, may copy the account to where the sentence goes.
+// The reader of a stdout pipe, such as tee, may copy the account to the same destination as stderr.
 func TestAccountFollowsTheSentenceInAPipe(t *testing.T) {
 	t.Parallel()
 	r, w, err := os.Pipe()
 	require.NoError(t, err)
 	defer r.Close()
-	errs := struct{ io.Writer }{w} // hides that it is the same file
+	errs := struct{ io.Writer }{w} // hides that stderr is the same file as stdout
 	code := run([]string{"submit", "--to", "embedded:", "--format", "lines"}, std{strings.NewReader("a\n"), w, errs})
 	require.NoError(t, w.Close())
 	require.Zero(t, code)

@@ -6,8 +6,8 @@ import (
 	"sync"
 )
 
-// serialized returns w in a form that the progress display and the warnings can write to concurrently.
-// A file already allows that, and must stay one so that a terminal is recognized.
+// serialized makes w safe for concurrent writes by the progress display and the warnings. An
+// *os.File is already safe, and is returned unwrapped so that terminal detection still works.
 func serialized(w io.Writer) io.Writer {
 	if _, isFile := w.(*os.File); isFile {
 		return w

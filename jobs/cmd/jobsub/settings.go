@@ -8,8 +8,9 @@ import (
 // resumeRule says whether an option may differ between the runs of one state file.
 type resumeRule struct {
 	mustMatch bool
-	// setting returns the value that the state stores under the option's name, or "" to store nothing.
-	// It is nil if the option is free, or if another part of the state covers it.
+	// setting returns the value that the state file stores under the option's name, or "" to store
+	// nothing. It is nil if the option may differ between runs, or if the state's target list or
+	// checksum covers the option.
 	setting func(*work) string
 }
 
@@ -26,9 +27,9 @@ func inSettings(setting func(*work) string) resumeRule {
 // fileName is the key of resumeRules for the argument FILE.
 const fileName = "name"
 
-// resumeRules has every flag of submit. A flag must match if it changes which lines are jobs, or what job
-// a line becomes. A new one must store nothing by default, or released states would no longer match. The
-// table is read-only.
+// resumeRules has a rule for every flag of submit. A flag must match between runs if it changes
+// which lines are jobs, or what job a line becomes. A new flag must store nothing at its default
+// value, or state files from earlier releases would no longer match. The table is read-only.
 var resumeRules = map[string]resumeRule{
 	"to":          inTargets,
 	"delimiter":   inChecksum,
@@ -57,7 +58,7 @@ var resumeRules = map[string]resumeRule{
 		}
 		return w.ids
 	}),
-	fileName: inSettings(func(w *work) string { // generated ids contain it
+	fileName: inSettings(func(w *work) string { // generated ids contain the file name
 		return onlyIf(w.ids == "always", strings.TrimSuffix(w.options.IDPrefix, ":"))
 	}),
 

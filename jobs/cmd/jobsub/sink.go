@@ -20,8 +20,8 @@ func (s *sink) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// mayInterleave reports whether out and errs can end in one place: they are the same terminal or file, or
-// out is a pipe, whose reader may copy it there as tee does.
+// mayInterleave reports whether out and errs may reach the same destination: they are the same
+// terminal or file, or out is a pipe whose reader, such as tee, may copy the output to errs.
 func mayInterleave(out, errs io.Writer) bool {
 	if s, ok := out.(*sink); ok {
 		out = s.w

@@ -104,7 +104,8 @@ func (w *work) prepare(c *cobra.Command, f *submitFlags, args []string) (err err
 	if !o.ResendMaybe && !o.SkipMaybe && f.maybe != "list" {
 		bad("--maybe is %q: want list or resend, or skip", f.maybe)
 	}
-	// Only a resume can settle a large window after an outage. With --rate, a stall would end in a flood.
+	// The window grows only with --resume, since only a resumed run can resolve the many jobs that
+	// an outage leaves in doubt. With --rate, a large window would cause a burst after a stall.
 	w.target.Window.Grows = w.resume != "" && !slices.ContainsFunc([]string{"window", "max-backlog", "rate"}, c.Flags().Changed)
 	w.target.Wait = w.wait
 	if w.wait && !target.CanWait(w.to) {

@@ -14,21 +14,21 @@ import (
 	"github.com/fdengine/fullduplex/jobs/target"
 )
 
-// visibilityTimeout is Celery's default for Redis.
+// visibilityTimeout is Celery's default visibility timeout with a Redis broker.
 const visibilityTimeout = time.Hour
 
-// watcher looks at each job that a run or a dry run gives to its target. It warns of jobs that a worker
-// would mishandle, and keeps what the summary shows. It belongs to the goroutine of the run.
+// watcher inspects each job that a run or a dry run submits to its target. It warns about jobs that
+// a worker would mishandle, and records details for the summary. Only the run's goroutine uses it.
 type watcher struct {
 	say           func(format string, args ...any)
 	template      *rowtemplate.Template // nil without --payload
-	unit          string                // what Job.Line counts
+	unit          string                // name of the unit of Job.Line, such as "line"
 	limitsBacklog bool                  // --max-backlog is given
 	parts         []watchedPart         // indexed by submit.Traits.Part
 
 	begun         bool
-	firstPart     int    // the part that got the first job
-	queue         []byte // of the first job
+	firstPart     int    // index of the target that got the first job
+	queue         []byte // queue of the first job
 	severalQueues bool
 
 	warnedOfDue, warnedOfBacklog, warnedOfInteger bool
@@ -37,11 +37,11 @@ type watcher struct {
 type watchedPart struct {
 	task     *task.Task // nil unless the target is the queue of a framework
 	begun    bool
-	first    string    // its first job: how a worker would be called, or else its payload if it has a template or a due time, or ""
-	firstDue time.Time // of that job; zero if it has none
+	first    string    // the target's first job, as watcher.describe formats it; may be empty
+	firstDue time.Time // due time of the first job; zero if it has none
 }
 
-// watch returns the watcher of the run that is then created with w.options.
+// watch creates a watcher and installs it in w.options. Call it before creating the run.
 func (w *work) watch() *watcher {
 	v := &watcher{say: w.say, unit: w.options.Format.Unit(), template: w.options.Input.Table.Payload, limitsBacklog: w.options.MaxBacklog != nil}
 	for _, spec := range w.to {
@@ -74,6 +74,8 @@ func (v *watcher) see(job submit.Job, traits submit.Traits) {
 	}
 }
 
+// describe formats job as the worker's call if t is not nil. Otherwise it returns the payload if
+// the run has a template or the job has a due time, and "" if neither applies.
 func (v *watcher) describe(t *task.Task, job submit.Job) string {
 	switch {
 	case t != nil:
@@ -84,7 +86,7 @@ func (v *watcher) describe(t *task.Task, job submit.Job) string {
 	return ""
 }
 
-// firstJob returns the line that shows a call or a payload, and its due time unless that is zero.
+// firstJob formats the "first job:" line for a call or a payload. It omits a zero due time.
 func firstJob(call string, due time.Time) string {
 	shown := fmt.Sprintf("%.4000s", call)
 	if shown != call {

@@ -78,7 +78,7 @@ func hopeless(err error) bool {
 func (w *work) do(parent context.Context, wrong error) int {
 	end := w.attempt(parent, wrong)
 	end.rereading = w.stoppedRereading(end)
-	if end.beforeStart() && !w.quiet && !w.json { // only the sentence needs it
+	if end.beforeStart() && !w.quiet && !w.json { // only the closing sentence uses end.earlier
 		end.earlier = w.readEarlierRuns()
 	}
 	return w.finish(end)
