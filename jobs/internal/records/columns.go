@@ -10,7 +10,7 @@ import (
 	"unicode/utf8"
 )
 
-// This file reads a table without a header, whose names are in TableOptions.Columns.
+// This file reads a table without a header. TableOptions.Columns supplies the column names.
 
 // SplitColumns returns the names in a comma-separated list, without the spaces around them.
 func SplitColumns(list string) ([]string, error) {
@@ -57,8 +57,9 @@ func newHeaderless(in io.Reader, o TableOptions) (Reader, error) {
 	return t, nil
 }
 
-// fitDelimiter returns the candidate that splits the most rows. Only among equals does the number of
-// fields count, or too few names would select a character that is part of a value.
+// fitDelimiter returns the candidate that splits the most rows. Whether the number of fields matches
+// Columns only breaks ties. Otherwise a list with too few names would select a character that is
+// part of a value.
 func (o *TableOptions) fitDelimiter(s *sampler, candidates []byte) (best byte, _ error) {
 	var top []int
 	var rival byte
@@ -100,9 +101,10 @@ func (o *TableOptions) loneDelimiter(s *sampler, candidates []byte) byte {
 	return ','
 }
 
-// checkHeaderless prepares the current row of a table without a header, and warns if it is doubtful.
+// checkHeaderless strips a BOM from the current row of a table without a header. It warns if the row
+// looks like a header or a title, or has a space after each delimiter.
 func (t *table) checkHeaderless() {
-	t.fields[0] = bytes.TrimPrefix(t.fields[0], []byte("\ufeff")) // as in concatenated files
+	t.fields[0] = bytes.TrimPrefix(t.fields[0], []byte("\ufeff")) // concatenated files may each have a BOM
 	if t.line < t.o.FromLine {
 		return
 	}

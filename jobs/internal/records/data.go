@@ -9,10 +9,11 @@ import (
 	"unicode/utf8"
 )
 
-// No rule can tell every value from a column name. So this file recognizes only the plain cases, and
-// header.go shows every header that the options do not confirm. Never add a pattern for a missed id.
+// No rule can tell every value from a column name, so this file recognizes only the obvious cases,
+// and header.go shows the user a header that the options do not confirm. Do not add a pattern for
+// each id format that goes unrecognized.
 
-// detection selects what counts as data when a header is looked for.
+// detection selects which values count as data during header detection.
 type detection uint8
 
 const (
@@ -48,7 +49,7 @@ func isID(v string) bool {
 	return err == nil || longID.MatchString(v)
 }
 
-// isData reports whether v, in a row below the header, is a value of a kind that is seldom a name.
+// isData reports whether v, a cell below the header, looks like data rather than a column name.
 func (d detection) isData(v string) bool {
 	if isData(v) {
 		return true
@@ -58,7 +59,7 @@ func (d detection) isData(v string) bool {
 
 // dataCells returns the cells of a header that look like data.
 func (d detection) dataCells(header []string, below []sampleRow) (cells []string) {
-	if len(header) > 1 { // such a table skips its repeated headers
+	if len(header) > 1 { // a table with several columns skips repeated header rows
 		below = slices.DeleteFunc(slices.Clone(below), func(r sampleRow) bool { return slices.Equal(r.values, header) })
 	}
 	for i, cell := range header {
@@ -76,8 +77,9 @@ func differsOnlyInID(cell string, column []string) bool {
 	return len(column) > 0 && cell != column[0] && shape(cell) == shape(column[0])
 }
 
-// isCodeAmongCodes reports whether cell is long and has a digit, and the first values of column i are codes
-// of exactly its length. Numbers are no codes, so telephone1 can name a column of phone numbers.
+// isCodeAmongCodes reports whether cell is long and has a digit, and the first values of column i
+// are codes of the same length. A code has a digit but is not a number or date, so "telephone1" can
+// still name a column of ten-digit phone numbers.
 func isCodeAmongCodes(cell string, i int, below []sampleRow) (found bool) {
 	const minLength, rows = 10, 10
 	length := utf8.RuneCountInString(cell)

@@ -8,28 +8,29 @@ import (
 	"unicode/utf8"
 )
 
-// This file decides whether the options confirm a header, and shows the user a header that they do not.
+// This file decides whether the options confirm a header, and shows the user an unconfirmed header.
 
 // HeaderOptions say how a header is chosen and shown.
 type HeaderOptions struct {
-	// Choice, if positive, replaces the detection: the header is that one of the rows that can be a
-	// header, counted from 1. A resume tries each until the checksum matches, or it gets ErrNoChoice.
+	// Choice, if positive, overrides header detection. It is a 1-based index into the rows that
+	// could be the header. A resumed run tries each value until the checksum matches or ErrNoChoice
+	// is returned.
 	Choice int
 	Show   bool // report an unconfirmed header even if it is evident from the values below it
-	DryRun bool // no job is sent, so advice may change the layout
+	DryRun bool // no job is sent, so a notice may suggest changing the layout
 }
 
 // ErrNoChoice means that a table has fewer possible headers than HeaderOptions.Choice.
 var ErrNoChoice = errors.New("no further line can be the header")
 
-// MaxHeaderChoice is the largest HeaderOptions.Choice that any table has.
+// MaxHeaderChoice is the upper bound on HeaderOptions.Choice for any table.
 const MaxHeaderChoice = sampleRows
 
 // namedColumns returns the names by which the options may refer to columns.
 func (o *TableOptions) namedColumns() []string {
 	names := []string{o.IDColumn, o.QueueColumn, o.DueColumn}
 	if o.Payload != nil {
-		_, _ = o.Payload(func(name string) (int, error) { // failing makes the template try each reading of a name
+		_, _ = o.Payload(func(name string) (int, error) { // fail, to get names with and without :text
 			names = append(names, name)
 			return 0, errNoColumn
 		}, o.Delimiter)
@@ -37,8 +38,8 @@ func (o *TableOptions) namedColumns() []string {
 	return names
 }
 
-// confirms reports whether an option names a cell of row. A cell that is data confirms nothing: with
-// --id-column 1, the user may mean a position.
+// confirms reports whether an option refers to a cell of row as a column name. Cells that look like
+// data are ignored: with --id-column 1, the user may mean the first column.
 func (o *TableOptions) confirms(row sampleRow) bool {
 	names := o.namedColumns()
 	return slices.ContainsFunc(row.values, func(cell string) bool {
@@ -49,9 +50,10 @@ func (o *TableOptions) confirms(row sampleRow) bool {
 	})
 }
 
-// possibleHeaders returns every row that any version may have detected as the header. It looks only at the
-// shape of the rows above, and must never return fewer rows, since state files depend on it. Each costs a
-// resume one pass over an input that does not match, so ordinary rows of data are left out.
+// possibleHeaders returns every row that any release may have detected as the header, judging each
+// row only by the shape of the rows above it. A change must never remove a candidate, since existing
+// state files depend on them. Each candidate costs a resumed run one pass over an input that does
+// not match its state, so ordinary data rows are left out.
 func possibleHeaders(sample []sampleRow) (rows []sampleRow) {
 	oneColumn := score(sample) == 0
 	mayBeTitle := func(r sampleRow) bool {
@@ -69,7 +71,8 @@ func possibleHeaders(sample []sampleRow) (rows []sampleRow) {
 	return rows
 }
 
-// showHeader reports a header that was only detected, so that no row is dropped in silence.
+// showHeader tells the user about a header that was detected but not confirmed, so that a data row
+// mistaken for the header is not dropped silently.
 func (t *table) showHeader() {
 	top := &t.top
 	needless := top.evident && !t.o.Header.Show
@@ -89,8 +92,8 @@ func (t *table) showHeader() {
 	t.o.Notice(fmt.Sprintf("the header is line %d: %s (if that is data, %s)", top.line, shown, advice))
 }
 
-// warnIfHeaderIsData reports a header that seems to be a row, and is used because the user or a state
-// file has chosen it.
+// warnIfHeaderIsData warns if the header looks like a data row but is used anyway, because the user
+// or a state file has chosen it.
 func (t *table) warnIfHeaderIsData(below []sampleRow) {
 	top := &t.top
 	chosen := top.given || t.o.Resumed

@@ -38,8 +38,8 @@ func (s *sampler) rewind() io.Reader { return io.MultiReader(bytes.NewReader(s.h
 // all ends the sampling, and returns a reader of the whole input.
 func (s *sampler) all() io.Reader { return io.MultiReader(&s.head, s.in) }
 
-// candidates returns the first line after any "sep=" line, and the possible delimiters. given is the
-// user's choice, or 0.
+// candidates returns the number of the first line after any "sep=" line, and the possible
+// delimiters. given is the delimiter that the user chose, or 0.
 func (s *sampler) candidates(given byte) (first int64, delimiters []byte) {
 	first, delimiters = 1, []byte(",;\t|")
 	start, _ := bufio.NewReader(s.rewind()).Peek(7) // a read error recurs when the rows are read
@@ -60,7 +60,7 @@ func ambiguousDelimiter(a, b byte) error {
 type sampleRow struct {
 	line     int64
 	values   []string // trimmed, without the blank ones at the end
-	fields   int      // including those blank ones
+	fields   int      // number of fields, including trailing blank ones
 	split    bool     // the row is well-formed and has at least one delimiter
 	afterGap bool     // an empty row precedes it
 }
@@ -293,7 +293,7 @@ func (d detection) namesData(row sampleRow, below []sampleRow) bool {
 	}
 	for i, name := range row.values {
 		standsOut := d.isData
-		if d.isData(name) { // an id stands out only from plain data
+		if d.isData(name) { // if the name looks like an id, ids below it are no evidence
 			standsOut = isData
 		}
 		if name != "" && count(below, func(r sampleRow) bool { return i < len(r.values) && standsOut(r.values[i]) }) == len(below) {

@@ -7,13 +7,13 @@ import (
 	"slices"
 )
 
-// The text formats of PostgreSQL and MySQL write NULL as \N or NULL, and escape with backslashes. They look
-// like TSV, and are not decoded: only their NULL gives them away.
+// The text formats of PostgreSQL and MySQL write NULL as \N or NULL, and escape with backslashes.
+// This package does not decode those formats. Only the NULL marker distinguishes them from TSV.
 
 var errNull = errors.New(`\N or NULL probably means NULL, as in a database's text format`)
 
-// workingExports advises exports that arrive unchanged. JSON has no columns, so fields of job objects
-// replace the options that name one.
+// workingExports returns advice on database exports whose values jobsub reads unchanged. JSON has no
+// columns, so the advice replaces each column option with the matching field of a job object.
 func (o *TableOptions) workingExports() string {
 	const advice = `export from PostgreSQL with \copy (QUERY) to FILE csv header, ` +
 		`or from MySQL with mysql -N --raw --default-character-set=utf8mb4 -e `
@@ -33,8 +33,8 @@ func (o *TableOptions) workingExports() string {
 	return advice + `"select json_object('payload', json_object(...)` + fields + `) from ..." for jobsub --format json, without the options for tables`
 }
 
-// CellError returns the error for a cell that cannot be converted. It replaces cause if the cell seems to
-// be the NULL of a database.
+// CellError returns the error for a cell that cannot be converted. If the cell looks like a
+// database's NULL marker, the error says so instead of wrapping cause.
 func CellError(column string, cell []byte, cause error) error {
 	if IsNull(bytes.TrimSpace(cell)) {
 		cause = errNull
@@ -45,7 +45,7 @@ func CellError(column string, cell []byte, cause error) error {
 // IsNull reports whether cell is how a database's text format writes NULL.
 func IsNull(cell []byte) bool { return isEscapedNull(cell) || bytes.EqualFold(cell, []byte("NULL")) }
 
-// isEscapedNull also accepts the marker after a second tool has escaped its backslash.
+// isEscapedNull reports whether cell is \N, or \\N after another tool has escaped the backslash.
 func isEscapedNull(cell []byte) bool { return string(cell) == `\N` || string(cell) == `\\N` }
 
 // warnIfNull reports the first row with a cell that is \N or \\N.

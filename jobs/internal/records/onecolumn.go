@@ -6,12 +6,13 @@ import (
 	"regexp"
 )
 
-// In a table of one column every line fits the header, so a line that is no data becomes a job.
+// In a table of one column every line has the right number of fields, so even a repeated header or a
+// footer becomes a job. This file warns about such lines.
 
 // rowCount matches the footers of psql, sqlcmd, mysql, SQL*Plus and db2. It is read-only.
 var rowCount = regexp.MustCompile(`^(\(\d+ row(s|\(s\))?( affected)?\)|\d+ (rows?|record\(s\)) (in set|selected)\.?( \(.*\))?)$`)
 
-// isRowCount runs for every row, so it rules out most values without the pattern.
+// isRowCount reports whether v matches rowCount. It runs for every row, so cheap checks come first.
 func isRowCount(v []byte) bool {
 	if len(v) < len("(1 row)") || len(v) > 64 || v[0] > '9' {
 		return false
@@ -19,8 +20,8 @@ func isRowCount(v []byte) bool {
 	return bytes.IndexByte(v, ' ') > 0 && rowCount.Match(v)
 }
 
-// warnIfExtraLine reports the only cell of a row if it is the header again, or a row count. It may be a real
-// value, so it is not skipped.
+// warnIfExtraLine warns if cell, the only cell of its row, repeats the header or looks like a row
+// count. The row is not skipped, since the cell may be a real value.
 func (t *table) warnIfExtraLine(cell []byte) {
 	var what, remedy string
 	switch {
@@ -35,7 +36,8 @@ func (t *table) warnIfExtraLine(cell []byte) {
 	t.o.Notice(fmt.Sprintf("line %d %s, but counts as a job, as do further such lines; to avoid them, %s%s", t.line, what, remedy, t.o.workingExports()))
 }
 
-// isSameName reports whether cell is name. After the BOM of a concatenated file, a cell keeps its quotes.
+// isSameName reports whether cell equals name, ignoring the BOM of a concatenated file. Quotes that
+// follow a BOM are still part of the cell, so they are trimmed here.
 func isSameName(cell, name []byte) bool {
 	rest, hasBOM := bytes.CutPrefix(cell, []byte("\ufeff"))
 	if hasBOM {

@@ -94,8 +94,9 @@ func (r *rows) next() error {
 	}
 }
 
-// takePlainFields is a shortcut for scanField. It appends the next fields of the row for as long as they
-// are buffered whole, have no quote and fit the size limit, and reports whether another field follows.
+// takePlainFields is the fast path of scanField. It appends the next fields of the row as long as
+// they are fully buffered, contain no quote and fit the size limit. It reports whether another field
+// follows.
 func (r *rows) takePlainFields() (more bool) {
 	block := r.block()
 	at := 0

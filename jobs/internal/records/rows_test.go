@@ -22,8 +22,8 @@ func splitRows(in io.Reader, limit int) (all []string) {
 	}
 }
 
-// Fields, errors and checksums do not depend on how much is buffered. A reader of single bytes leaves
-// every field to scanField.
+// Fields, errors and checksums do not depend on how much is buffered. The one-byte reader is the
+// reference, since it bypasses the fast path and makes scanField parse every field.
 func TestRowsDoNotDependOnBuffering(t *testing.T) {
 	pieces := []string{",", ",", ",", "\n", "\n", "\r\n", "\r", `"`, `"q,"`, " ", "a", "word", "é", "\x00"}
 	r := rand.New(rand.NewPCG(3, 4))

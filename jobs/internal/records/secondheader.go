@@ -158,7 +158,7 @@ func hasBetterNames(names []string, row sampleRow) bool {
 
 // headerCheck holds the top of a table until it has been checked for further header rows.
 type headerCheck struct {
-	line      int64 // of the header
+	line      int64 // line number of the header
 	names     []string
 	below     []sampleRow
 	given     bool // the user has chosen the header's line

@@ -41,10 +41,11 @@ type TableOptions struct {
 	Windows1252 bool     // the text is Windows-1252 instead of UTF-8
 	NoSum       bool     // Record.Sum is not needed, and is undefined
 	Limit       int      // maximum size of a row in bytes
-	FromLine    int64    // the caller skips earlier rows, so they get no warning that they are not data
-	Resumable   bool     // the run has a state file, which advice to change the layout must mention
+	FromLine    int64    // the caller skips rows before this line, so they are not reported as suspect
+	Resumable   bool     // the run has a state file; advice to change the layout must mention that file
 	Resumed     bool     // an earlier run has read the table, so its layout can no longer change
-	// KeepDetection prefers the header that is found if ids do not count as data.
+	// KeepDetection prefers the header that earlier releases detected, in which ids did not count as
+	// data.
 	KeepDetection bool
 	Header        HeaderOptions
 	Notice        func(string) // receives warnings about skipped and doubtful rows
@@ -57,7 +58,7 @@ type table struct {
 	keys      [][]byte // JSON prefix of each column, such as "name":
 	named     int      // number of columns up to the last named one
 	id, queue int      // indexes of the id and queue columns, or -1
-	due       int      // likewise
+	due       int      // index of the due column, or -1
 	sawNull   bool     // a \N was reported
 	padded    bool     // the header has a space after each delimiter
 	repeated  bool     // a repeated header, or a row that equals TableOptions.Columns, was reported
@@ -99,7 +100,8 @@ func NewTable(in io.Reader, o TableOptions) (Reader, error) {
 	return t, nil
 }
 
-// adviseColumns returns the advice for an error in the header that a first row of data would explain.
+// adviseColumns returns a suggestion to use --columns if err could mean that the table has no
+// header. Otherwise, or if the run is resumed, it returns "".
 func (t *table) adviseColumns(err error) string {
 	if t.o.Resumed || !errors.Is(err, errNoColumn) {
 		return ""
@@ -226,8 +228,8 @@ func (t *table) Next() (Record, error) {
 	}
 }
 
-// Buffered implements Reader. Near the end of the buffer it looks for a whole row that Next will not skip,
-// so that the last rows are not passed on one by one.
+// Buffered implements Reader. Near the end of the buffer it checks for a complete row that Next will
+// not skip, so that the caller can still batch the last rows.
 func (t *table) Buffered() bool {
 	if t.scanner.Buffered() {
 		return true
@@ -239,8 +241,8 @@ func (t *table) Buffered() bool {
 	return closed && bytes.ContainsFunc(line, isFilling) && !mayBeHeader
 }
 
-// closesQuotes reports whether line certainly ends outside a quoted field. A quote within a plain field
-// opens nothing, so it is not enough to count them.
+// closesQuotes reports whether line certainly ends outside a quoted field. Counting quotes is not
+// enough, since a quote within an unquoted field is an ordinary character.
 func closesQuotes(line []byte, delimiter byte) bool {
 	inside := false
 	for i, c := range line {

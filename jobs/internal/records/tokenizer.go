@@ -29,10 +29,10 @@ func (t *Tokenizer) Cut(text []byte) (value, rest []byte, err error) {
 	return t.decode(text)
 }
 
-// quickDepth is the nesting up to which Cut needs no decoder.
+// quickDepth is the maximum nesting depth that the fast path of Cut handles.
 const quickDepth = 100
 
-// decode is a slower Cut, which explains errors and follows deeper nesting.
+// decode is the slow path of Cut. It produces the error messages and handles deeper nesting.
 func (t *Tokenizer) decode(text []byte) (value, rest []byte, err error) {
 	t.in = *bytes.NewBuffer(text)
 	t.decoder.Reset(&t.in, lenient...)

@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// requireCutLikeDecoder fails unless Cut has the result and the message of the decoder alone. It
-// reports whether text starts with a value.
+// requireCutLikeDecoder fails unless Cut and its slow path, decode, return the same result and error
+// message. It reports whether text starts with a JSON value.
 func requireCutLikeDecoder(t *testing.T, text []byte) bool {
 	var tokenizer Tokenizer
 	wantValue, wantRest, wantErr := tokenizer.decode(text)

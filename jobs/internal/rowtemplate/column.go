@@ -6,7 +6,8 @@ import (
 	tokens "github.com/go-json-experiment/json/jsontext"
 )
 
-// ColumnAt returns the typed column whose value includes the token at that offset of payload, or "".
+// ColumnAt returns the name of the typed column that produced the JSON token at offset in payload,
+// or "" if there is none.
 func (t *Template) ColumnAt(payload []byte, offset int) string {
 	d := tokens.NewDecoder(bytes.NewReader(payload), tokens.AllowDuplicateNames(true), tokens.AllowInvalidUTF8(true))
 	for d.InputOffset() <= int64(offset) {

@@ -27,11 +27,11 @@ type slot struct {
 	before   []byte // the JSON since the previous slot
 	column   string
 	kind     string         // the name of the type; empty for text
-	index    int            // of the column; set by Bind in its own copy
+	index    int            // column index; set by Bind in its copy of the slot
 	convert  converter      // nil for text, which is inserted between the quotes of a string
 	optional bool           // an empty cell is null
-	whole    bool           // the reference is all of its string
-	place    tokens.Pointer // of that string in the template
+	whole    bool           // the reference fills its entire JSON string
+	place    tokens.Pointer // location of that JSON string in the template
 }
 
 // Parse parses a template. [Template.Bind] checks its columns.
@@ -112,8 +112,9 @@ func notWhole(column string) error {
 	return fmt.Errorf("a column with a type must be the whole string; ${%s} inserts it as text", column)
 }
 
-// parseReference parses the text between ${ and }. A suffix that is no type stays part of the name,
-// since a column may be called dc:title. So does the type text, until the columns are known.
+// parseReference parses the text between ${ and }. A suffix that is not a type stays part of the
+// name, since a column may be called dc:title. The suffix :text also stays, until bind can check it
+// against the column names.
 func parseReference(text string) slot {
 	column, kind := cutType(text)
 	kind, optional := strings.CutSuffix(kind, "?")
@@ -159,7 +160,8 @@ func (t *Template) Bind(find func(name string) (int, error), delimiter byte) (re
 	return bound.append, nil
 }
 
-// bind finds the column of s. A column with the whole name of a reference takes precedence over the type text.
+// bind finds the column of s. For ${x:text}, a column named "x:text" takes precedence over the
+// column "x" with the type text.
 func (s *slot) bind(find func(name string) (int, error)) (err error) {
 	s.index, err = find(s.column)
 	column, kind := cutType(s.column)
@@ -178,7 +180,7 @@ func (s *slot) bind(find func(name string) (int, error)) (err error) {
 	return err
 }
 
-// dropQuotes removes the quotes around slot i, which then writes its own.
+// dropQuotes removes the template's quotes around slot i, for a slot that writes its own quotes.
 func (t *Template) dropQuotes(i int) {
 	before, after := &t.slots[i].before, &t.tail
 	if i+1 < len(t.slots) {

@@ -5,10 +5,11 @@ import "time"
 
 // Queued describes the jobs that a run has added to its target.
 //
-// A job that is known when it is resent after a lost reply was either added by its first send, or existed
-// before. Such jobs count as added only if no job of the run was known at its first send.
+// If a job is resent after a lost reply and the target already has its id, then either the first
+// send added the job or the job existed before the run. Such jobs count as added only if no job of
+// the run was found to be a duplicate on its first send.
 type Queued struct {
-	Resent int64 // jobs that Account.Known counts too
+	Resent int64 // resent jobs that count as added, although Account.Known includes them
 
 	Scheduled         int64     // jobs whose due time lay ahead when they were sent
 	FirstDue, LastDue time.Time // the earliest and the latest of those times

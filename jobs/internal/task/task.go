@@ -103,7 +103,7 @@ func (t *Task) Fingerprint(job submit.Job) []byte {
 	return t.Queue.Fingerprint(&c.Job)
 }
 
-// Describe returns job as a worker would be called, or "" if it cannot be converted.
+// Describe formats job as the call that a worker would run, or returns "" if Convert fails.
 func (t *Task) Describe(job submit.Job) string {
 	c, err := t.Convert(job, false)
 	if err != nil {
