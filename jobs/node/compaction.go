@@ -42,9 +42,9 @@ func (m *machine) growth() growth {
 	return growth{logged, logged + m.savedFootprint - footprint(m.state), int64(m.state.Size()), footprint(m.state)}
 }
 
-// due reports whether it is time for a snapshot even under load. That is so once the log to replay
-// is twice the size of a new snapshot, or the garbage exceeds both a new snapshot and a quarter of
-// the live data. Either must also exceed snapshotBytes.
+// due reports whether it is time for a snapshot even under load. A snapshot is due once the log to
+// replay is twice the size of a new snapshot, or the garbage exceeds both a new snapshot and a
+// quarter of the live data. The log or the garbage, respectively, must also exceed snapshotBytes.
 func (m *machine) due() bool {
 	g := m.growth()
 	return g.logged > max(snapshotBytes, 2*g.cost) || g.garbage > max(snapshotBytes, g.cost, g.live/4)

@@ -9,7 +9,7 @@ import (
 	"unicode/utf8"
 )
 
-// This file recognizes input that is not text, whose lines would be fragments.
+// This file detects binary input, which would yield meaningless fragments if split into lines.
 
 const (
 	unpack = "unpack or export it to a text file first"
@@ -68,11 +68,12 @@ var signatures = []struct {
 var sqlDump = regexp.MustCompile(`^(--\r?\n-- PostgreSQL database (cluster )?dump\r?\n|-- (MySQL|MariaDB) dump \d+\.\d+|/\*M?!999999\\- |` +
 	`PRAGMA foreign_keys=OFF;\r?\nBEGIN TRANSACTION;)`)
 
-// wordLike matches a magic number that could begin a text, even one with ^A between its fields. It is read-only.
+// wordLike matches a magic number that could also begin a text file, including a file with ^A as its
+// field delimiter. It is read-only.
 var wordLike = regexp.MustCompile(`^\w+\x01?$`)
 
-// checkSignature returns an ErrNoJobs that names the format of an input that begins with head, if that
-// is one of the known formats without jobs. delimiter is that of a table, or 0.
+// checkSignature returns an ErrNoJobs that names the format if head, the start of the input, has the
+// signature of a known binary format or SQL dump. delimiter is the table's delimiter, or 0.
 func checkSignature(head []byte, delimiter byte) error {
 	if sqlDump.Match(head) {
 		return fmt.Errorf("%w: it is an SQL dump of PostgreSQL, MySQL, MariaDB or SQLite; %s", ErrNoJobs, export)
@@ -110,8 +111,8 @@ func countControls(text []byte, delimiter byte) (n int) {
 	return n
 }
 
-// isBinary reports whether head is text in no encoding of a table. A tenth of random bytes are control
-// characters.
+// isBinary reports whether head looks like binary data: it is invalid UTF-8, and over 1/32 of its
+// bytes are control characters. In random data, about a tenth of the bytes are.
 func isBinary(head []byte, delimiter byte) bool {
 	return countControls(head, delimiter) > len(head)/32 && !utf8.Valid(withoutLastRune(head))
 }
@@ -129,8 +130,9 @@ func withoutLastRune(text []byte) []byte {
 // maxHead is how many bytes at the start of an input are examined.
 const maxHead = 4096
 
-// readHead returns the start of in, and a reader of all of in that also repeats err. It stops reading as
-// soon as enough returns true, so that it does not delay a slow pipe.
+// readHead returns the start of in, and a reader that yields the whole input from its beginning,
+// including any read error err. It stops reading as soon as enough returns true, so that it does not
+// delay a slow pipe.
 func readHead(in io.Reader, enough func(head []byte) bool) (head []byte, all io.Reader, err error) {
 	buf, filled := make([]byte, 64<<10), 0
 	for err == nil && filled < maxHead && !enough(buf[:filled]) {

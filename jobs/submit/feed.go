@@ -32,10 +32,10 @@ type item struct {
 
 func (it *item) isJob() bool { return !it.last && it.err == nil }
 
-// isPending reports whether it is a job that no earlier run has delivered.
+// isPending reports whether the item is a job that no earlier run has delivered.
 func (it *item) isPending() bool { return it.isJob() && it.prior != acked && it.prior != landed }
 
-// isUnsent reports whether it is a job that the target certainly does not have.
+// isUnsent reports whether the item is a job that the target certainly does not have.
 func (it *item) isUnsent() bool {
 	notStored := it.prior == unsent || it.prior == free
 	return it.isJob() && notStored

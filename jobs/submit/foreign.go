@@ -55,7 +55,7 @@ func checkFormat(head, line []byte, whole bool, f Format) error {
 }
 
 // checkEncoding returns an ErrNoJobs if text is the start of a known binary format, or of UTF-16.
-// delimiter is that of a table, or 0.
+// delimiter is the table's delimiter, or 0.
 func checkEncoding(text []byte, delimiter byte) error {
 	if err := checkSignature(text, delimiter); err != nil || !utf16(text) {
 		return err

@@ -45,9 +45,9 @@ type Ticket struct {
 	Carrier any  // for the Target's use, such as an encoded command; preserved when the ticket is reused
 
 	key        uint64    // the job's key in the Ledger, if the run has one
-	size       int       // what the job counts against Options.windowBytes
+	size       int       // bytes that the job counts against Options.windowBytes
 	doubt      bool      // an earlier run may have sent the job
-	invalid    bool      // Target.Submit has refused the job for what it is
+	invalid    bool      // Target.Submit rejected the job itself as invalid, without sending it
 	priorSends int       // upper bound on how many times earlier runs sent the job
 	due        time.Time // zero if the job has no due time
 	overdue    bool      // due had passed when the job was accepted

@@ -31,7 +31,7 @@ type outcomeQueue struct {
 		start   time.Time
 		end     time.Time // when the run finished; zero until then
 
-		queued, queuedOrResent tally.Queued // without and with the resent jobs that were known
+		queued, queuedOrResent tally.Queued // only the latter includes resent jobs whose id existed
 	}
 }
 

@@ -6,7 +6,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/internal/records"
 )
 
-// lineKind is what a record of the input is to a run.
+// lineKind classifies a record of the input.
 type lineKind uint8
 
 const (
@@ -15,16 +15,16 @@ const (
 	jobLine
 )
 
-// inputLine is a record and its meaning. Its slices are valid until the next one is read.
+// inputLine is a parsed and classified record. Its slices are valid until the next record is read.
 type inputLine struct {
 	kind   lineKind
 	record records.Record
-	job    Job   // of a jobLine
-	err    error // of a corruptLine
+	job    Job   // valid if kind is jobLine
+	err    error // valid if kind is corruptLine
 }
 
-// reader decides which records are jobs. A run and every later pass over its input read through it, so
-// that they agree on each line.
+// reader decides which records are jobs. A run and every later pass over the same input use this
+// type, so that they classify each line the same way.
 type reader struct {
 	*source
 	parser *parser
@@ -39,7 +39,7 @@ func (r reader) read(e *inputLine) (err error) {
 	e.kind = ignoredLine
 	e.record, err = r.next()
 	skipped := e.record.Number < r.o.FromLine
-	needless := skipped && r.parser.format != FormatAuto // otherwise a skipped line may decide the format
+	needless := skipped && r.parser.format != FormatAuto // FormatAuto also examines skipped lines
 	if err != nil || needless {
 		return err
 	}

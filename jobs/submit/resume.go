@@ -32,8 +32,9 @@ func (o Options) CheckInput(in io.Reader, past *state.Past) error {
 	return o.checkInput(in, past, func(records.Record) {})
 }
 
-// CountEarlier is CheckInput, and also counts the jobs that earlier runs got acknowledged or left in doubt.
-// It needs only the options that split the input into records, and FromLine.
+// CountEarlier checks the input as CheckInput does, and counts the jobs of earlier runs that were
+// acknowledged or left in doubt. It needs only FromLine and the options that split the input into
+// records.
 func (o Options) CountEarlier(in io.Reader, past *state.Past) (acked, inDoubt int64, err error) {
 	err = o.checkInput(in, past, func(r records.Record) {
 		blank := r.Err == nil && len(trim(r.Data)) == 0
@@ -48,7 +49,7 @@ func (o Options) CountEarlier(in io.Reader, past *state.Past) (acked, inDoubt in
 	return acked, inDoubt, err
 }
 
-// checkInput is CheckInput, and passes each record that it reads to visit.
+// checkInput implements CheckInput, and calls visit for each record that it reads.
 func (o Options) checkInput(in io.Reader, past *state.Past, visit func(records.Record)) error {
 	o.Past = past
 	l := newSource(in, o.withDefaults(), true)

@@ -95,7 +95,7 @@ func parseDueText(text []byte) (time.Time, error) {
 	return due, err
 }
 
-// scheduleOfRow returns the schedule of a row with that cell in Table.DueColumn.
+// scheduleOfRow parses cell, a row's value in Table.DueColumn, into a schedule.
 func (p *parser) scheduleOfRow(cell []byte) (*Schedule, error) {
 	if !p.scheduling {
 		return nil, errNeedsJobd
@@ -107,7 +107,7 @@ func (p *parser) scheduleOfRow(cell []byte) (*Schedule, error) {
 	return &Schedule{Due: due}, nil
 }
 
-// dueFromMySQL gives a DATETIME its zone, and turns NULL into an empty cell.
+// dueFromMySQL suggests a query that adds a zone to a DATETIME and turns NULL into an empty cell.
 const dueFromMySQL = "in MySQL, select coalesce(concat(COLUMN, 'Z'), '') for times in UTC, or their offset in place of Z"
 
 var (
@@ -116,8 +116,8 @@ var (
 		`export from PostgreSQL with \copy (QUERY) to FILE csv header, or ` + dueFromMySQL)
 )
 
-// dueCellError explains a cell that is no due time. Its advice keeps the input a table, since no other
-// format has a due column.
+// dueCellError returns the error for a cell that is not a valid due time. The error suggests only
+// exports as a table, since no other format has a due column.
 func (p *parser) dueCellError(cell []byte, cause error) error {
 	switch {
 	case records.IsNull(cell):

@@ -12,8 +12,8 @@ import (
 // maxCarried is the size in bytes of the largest job whose Ticket.Carrier is kept for reuse.
 const maxCarried = 16 << 10
 
-// carriedLimit returns maxCarried, or less once the window has grown, so that its additional tickets do
-// not raise the memory that all tickets can keep.
+// carriedLimit returns maxCarried, scaled down once the window has grown, so that the additional
+// tickets do not increase the total memory that tickets can retain.
 func (r *Run) carriedLimit() int {
 	if r.made <= r.o.Window {
 		return maxCarried

@@ -19,8 +19,9 @@ type Input struct {
 	Raw        bool  // each JSON value is a payload instead of a job object
 	Scheduling bool  // the target supports Job.Schedule; otherwise a job that has one is corrupt
 	KeepCR     bool  // a lone CR never ends a line, even in an input without LF
-	// Redetect finds the header of a resumed table as a first run does. By default ids count as column
-	// names there, as they did in earlier versions. Set it if Options.CheckInput fails without it.
+	// Redetect makes a resumed run detect a table's header as a new run does. By default a resumed
+	// run accepts ids as column names, as earlier releases did. Set Redetect if Options.CheckInput
+	// fails without it.
 	Redetect bool
 	Header   records.HeaderOptions // how a table's header is chosen and shown; for cmd/jobsub
 }
@@ -53,7 +54,7 @@ func (t Table) columns() ([]string, error) {
 type source struct {
 	o       Options
 	in      io.Reader
-	head    []byte         // the start of the input; the first call of next sets it and one of the readers
+	head    []byte         // start of the input; the first call of next sets head and one reader below
 	lines   *lines         // reader for the line formats
 	records records.Reader // reader for CSV, TSV and JSON
 	n       int64          // number of the last record
@@ -95,8 +96,8 @@ func (s *source) next() (r records.Record, err error) {
 // resumed reports whether an earlier run has read the start of the input.
 func (s *source) resumed() bool { return s.o.Past != nil && s.o.Past.Sent > 0 }
 
-// minHead is the number of bytes that a table or a JSON input must yield before a read error, for that
-// error to have a line.
+// minHead is the number of bytes of a table or JSON input after which a read error is reported with
+// a line number. An earlier read error is reported as ErrNoJobs.
 const minHead = 6
 
 // hasEnough reports whether the first record may be complete in head.
@@ -137,7 +138,8 @@ func (s *source) open() (err error) {
 	return s.openTable(in)
 }
 
-// openLines refuses only known formats, since a line may be a binary payload.
+// openLines creates the reader for the line formats. It rejects binary input only if it has a known
+// signature, since a line may be a binary payload.
 func (s *source) openLines() error {
 	if !s.resumed() {
 		if err := checkSignature(s.head, 0); err != nil {
@@ -175,7 +177,7 @@ func (s *source) openTable(in io.Reader) error {
 	if err == nil || err == io.EOF {
 		return err
 	}
-	// The advice in err would make jobs of binary data.
+	// Do not return err for binary input: following its advice would submit the data as jobs.
 	notText := errors.Is(err, records.ErrEncoding) && countControls(s.head, t.Delimiter) > 0
 	if notText || bytes.Count(s.head, []byte{0}) > len(s.head)/32 {
 		return errBinary

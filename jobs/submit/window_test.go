@@ -16,7 +16,7 @@ type buffering struct {
 	fake
 	window    int
 	open      []*submit.Ticket
-	allocated int // buffers
+	allocated int // number of buffers allocated
 }
 
 func (b *buffering) WantedWindow() int { return b.window }

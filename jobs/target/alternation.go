@@ -6,15 +6,17 @@ import (
 	"time"
 )
 
-// An idempotent run sends jobs with ids and jobs without through two senders. It keeps their order by
-// waiting at each change until the other sender is idle, which takes at least a round trip.
+// An idempotent run uses one sender for jobs with ids and another for jobs without. To preserve
+// order, each switch between the senders waits until the previous sender is idle, which takes at
+// least a round trip.
 const (
-	// shortSeries is the number of jobs of one kind from which the wait after them counts as sending them.
+	// A series of shortSeries or more jobs of one kind is long enough that the wait after it counts
+	// as normal sending time, not as a cost of switching.
 	shortSeries = 1000
-	// maxChangeWait is the most that one wait counts, so that an outage does not cause the warning.
+	// maxChangeWait caps each counted wait, so that an outage does not trigger the warning.
 	maxChangeWait = 100 * time.Millisecond
-	// The waits are worth a warning once they add up to noticeableWait, and to a quarter of the time
-	// since the first of them.
+	// The warning is printed once the total wait reaches both noticeableWait and a quarter of the
+	// time since the first wait began.
 	noticeableWait = time.Second
 )
 
@@ -22,13 +24,13 @@ const alternationWarning = "jobs with and without an id alternate, and each chan
 	"for a new load, group the input by kind, or use --ids always, which gives the other jobs the id FILE:LINE, " +
 	"so that a later file with the same name would have them skipped"
 
-// alternation warns once if the changes between jobs with and without ids cost time. It is safe for
-// concurrent use.
+// alternation warns once if switching between jobs with and without ids slows the run. It is safe
+// for concurrent use.
 type alternation struct {
-	name   string            // of the target
+	name   string            // the target's name
 	warn   func(text string) // may be nil
-	withID atomic.Bool       // the kind of the latest job
-	series atomic.Int64      // jobs of that kind in a row, up to shortSeries
+	withID atomic.Bool       // whether the latest job had an id
+	series atomic.Int64      // consecutive jobs of the latest kind, capped at shortSeries
 
 	mu struct {
 		sync.Mutex

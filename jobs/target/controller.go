@@ -119,8 +119,8 @@ func (t *controller) Submit(ctx context.Context, job submit.Job, ticket *submit.
 	return t.client.Engine().Submit(ctx, s, s)
 }
 
-// DecodeReply implements fdengine.Command. Submission.Existed cannot tell a resend, since it is never set
-// with Replace.
+// DecodeReply implements fdengine.Command. It records whether an earlier attempt may have run. That
+// cannot be derived from Submission.Existed, which is never set with Replace.
 func (s *submission) DecodeReply(r fdengine.Reply) error {
 	s.ticket.Resent = r.Maybe
 	return s.Submission.DecodeReply(r)

@@ -6,8 +6,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/internal/task"
 )
 
-// Title names a target for a person, as in `Celery queue "mail"`, without its address. It returns "" for
-// an invalid spec.
+// Title returns a human-readable name for a target, such as `Celery queue "mail"`, without the
+// address. It returns "" for an invalid spec.
 func Title(spec string) string {
 	s, _, err := parseSpec(spec)
 	switch {
@@ -27,7 +27,8 @@ func Title(spec string) string {
 	return fmt.Sprintf("Redis stream %q", s.key)
 }
 
-// TaskOf returns the task that a target's jobs call, or nil unless spec is the valid queue of a framework.
+// TaskOf returns the task that a target's jobs call. It returns nil if spec is invalid or does not
+// name a framework's queue.
 func TaskOf(spec string) *task.Task {
 	s, _, err := parseSpec(spec)
 	if err != nil {

@@ -115,7 +115,7 @@ func (q *ordered) enqueue(ctx context.Context, job submit.Job, j *orderedJob) er
 	return nil
 }
 
-// takesScript reports whether the next job of Sidekiq takes the script's lane.
+// takesScript reports whether the next Sidekiq job uses the script lane; see dueRouter.
 func (q *ordered) takesScript(due bool) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()

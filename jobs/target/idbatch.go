@@ -25,8 +25,9 @@ import (
 // its gaps and a space. One flag per job follows: 1 if it was added, 0 if its id was known. If a job
 // is refused, the script stops and appends "-" and the server's error.
 //
-// The new jobs of a list share one RPUSH; package growth keeps their number within what Lua can unpack.
-// If that push is refused, their ids are removed again, and the flags end before the first of them.
+// For a list, one RPUSH adds all new jobs; package growth keeps the batch within the limit of Lua's
+// unpack. If the RPUSH is refused, the script removes the new ids from the set, and the flags end
+// before the first new job.
 //
 // WAIT covers only the writes of its own connection, so even a repeated batch writes to the
 // counter.

@@ -22,10 +22,10 @@ import (
 
 var errHalted = errors.New("an earlier job could not be delivered")
 
-// ordered implements Options.Idempotent for one stream, list or queue of a framework. Jobs are sent by
-// a single-lane producer, or by a second sender: an idSender for the jobs with an id of a stream or
-// list, and the script's lane of Sidekiq; see dueRouter. To preserve the order of submission, a job waits
-// until the other sender has no pending jobs.
+// ordered implements Options.Idempotent for one stream, list or queue of a framework. Jobs are sent
+// by a single-lane producer, or by a second sender. For a stream or list, the second sender is an
+// idSender, which takes the jobs with an id. For Sidekiq it is the script lane; see dueRouter. To
+// preserve the order of submission, a job waits until the other sender has no pending jobs.
 //
 // A failed batch stops its sender before the next batch can be sent: the producer closes itself,
 // and the idSender reports outcomes on its sending goroutine. A batch that reveals the loss of

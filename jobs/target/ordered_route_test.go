@@ -10,8 +10,8 @@ import (
 func TestJobsStayInTheScriptsLaneWhileDueJobsRecur(t *testing.T) {
 	for name, c := range map[string]struct {
 		link  time.Duration
-		plain []int // the numbers of jobs without a due time; one due job follows each but the last
-		want  []int // how many of each take the script's lane
+		plain []int // lengths of the series without a due time, separated by one job that has one
+		want  []int // how many jobs of each series use the script lane
 	}{
 		"no due job":    {time.Second, []int{50_000}, []int{0}},
 		"first row due": {time.Second, []int{0, 50_000}, []int{0, 0}},

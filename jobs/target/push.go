@@ -19,14 +19,14 @@ import (
 const maxKept = 16 << 10
 
 // push is the command that adds one job or a batch to a stream or a list. The jobs of a batch either
-// all have ids, or share a plain RPUSH and its fate. A push is reused through its job's ticket or
-// batchPool, so that a job costs no allocation.
+// all have ids, or are sent in one plain RPUSH and so have the same outcome. A push is reused
+// through its job's ticket or batchPool, so that a job costs no allocation.
 type push struct {
 	retryingCmd
 	t    *server
 	jobs []pushedJob
 	kept []byte // backs the byte slices of the jobs
-	size int    // of the jobs that hold has added, as it counts them
+	size int    // bytes that hold has counted toward the batch's limit
 
 	pooled     bool // the push belongs to batchPool
 	once       bool // the jobs are added by the deduplicating script
@@ -71,8 +71,9 @@ func (p *push) begin(t *server, once bool) {
 	}
 }
 
-// add appends a job to p. A plain command is never encoded again, so it takes the job as arguments at once.
-// ArgBytes copies every element that is small enough to share a push.
+// add appends a job to p. A plain XADD or RPUSH is never re-encoded, so the job goes directly into
+// the command's arguments. A batched element needs no other copy, since it is small enough that
+// ArgBytes copies it.
 func (p *push) add(job *submit.Job, ticket *submit.Ticket, done submit.Done) (err error) {
 	payload := job.Payload
 	if at := len(p.kept); p.t.body == bodyJob {
@@ -267,9 +268,9 @@ func (p *push) resendWithEval(err error) bool {
 	return true
 }
 
-// resendSingly handles a batch with ids that lost its connection at every send, which suggests that the link
-// does not carry a request of that size. Later jobs are sent one by one. So are those of the batch,
-// if the user has set no limit on resends; it then returns true.
+// resendSingly handles a batch with ids that lost its connection at every send, which suggests that
+// the link does not carry a request of that size. Later jobs are sent one by one. If the user has
+// set no limit on resends, resendSingly also resends the batch's jobs one by one and returns true.
 func (p *push) resendSingly(err error) bool {
 	if len(p.jobs) == 1 || !errors.Is(err, fdengine.ErrBudget) && !errors.Is(err, fdengine.ErrPoisoned) {
 		return false

@@ -11,7 +11,8 @@ import (
 
 // Limits of one push of several jobs. They are small, so that many pushes are in flight at once,
 // other clients of the server are not delayed, and the server exceeds maxmemory by little. A slow
-// link must also carry a whole push within ReadTimeout. A job above half of the byte limit goes alone.
+// link must also carry a whole push within ReadTimeout. A job larger than half of the byte limit is
+// sent in its own push.
 const (
 	pushJobs        = 128
 	scriptPushBytes = 4 << 10  // for jobs with ids

@@ -23,7 +23,8 @@ type outcomeOf chan error
 
 func (o outcomeOf) Done(_ *submit.Ticket, err error) { o <- err }
 
-// pushWaiting submits the payloads as jobs that are all waiting, and returns their tickets and outcomes.
+// pushWaiting submits the payloads with MayHold set, so that the target can batch them, and then
+// flushes. It returns the jobs' tickets and outcomes.
 func pushWaiting(t *testing.T, to target.Target, payloads []string) (tickets []*submit.Ticket, outcomes []error) {
 	var waits []outcomeOf
 	for i, payload := range payloads {

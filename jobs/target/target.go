@@ -46,7 +46,7 @@ type Part struct {
 	Name    string      // canonical URL without credentials; determines which jobs the target gets
 	Mark    string      // the target's end position when the first run began; empty if unknown
 	Warning string      // message to show the user after the run; usually empty
-	Doubt   tally.Doubt // what Warning says about acknowledged jobs that may never run
+	Doubt   tally.Doubt // reasons given in Warning why acknowledged jobs may never run
 }
 
 // Options configure Open.
@@ -81,7 +81,7 @@ type Options struct {
 	// returns that loss too.
 	OnLoss func(*submit.LossError)
 
-	// Window describes the window of the run, to which an idempotent target fits its batches.
+	// Window is the run's limit on jobs in flight. An idempotent target sizes its batches to fit.
 	Window parts.Window
 
 	// Replace makes a job with an id replace an ended jobd job with that id. Other targets ignore it.

@@ -20,7 +20,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	_ = os.Setenv(parts.TestVariable, "64") // most inputs here would fit into one part
+	_ = os.Setenv(parts.TestVariable, "64") // force batches of several parts on small inputs
 	goleak.VerifyTestMain(m)
 }
 
