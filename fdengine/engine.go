@@ -127,8 +127,8 @@ type Engine struct {
 		broken      bool  // the engine was closed by an internal fault
 		exited      bool  // the main loop has exited and no call is pending
 
-		// streak counts the consecutive calls that were alone, less a penalty for the slow ones, and
-		// loneCalls the commands that their callers wrote themselves; see lone.go.
+		// streak counts consecutive lone calls, minus a penalty for each slow one. loneCalls counts the
+		// commands that callers have written to the connection themselves. See lone.go.
 		streak    int
 		loneCalls uint64
 	}

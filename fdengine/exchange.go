@@ -118,8 +118,8 @@ type exchange struct {
 	// further, the command is reported as not sent.
 	preamble int
 
-	// reply holds the reply frames received so far. It lacks those of Spec.Skip unless the command is
-	// a Verdicter, which needs them.
+	// reply holds the reply frames received so far. The first Spec.Skip frames are omitted unless the
+	// command is a Verdicter, which needs them.
 	reply    []byte
 	skip     int      // how many leading bytes of reply to withhold from DecodeReply (Spec.Skip)
 	refusals [][]byte // the error messages among the frames received so far
@@ -258,7 +258,8 @@ func (x *exchange) accepted(n int) {
 	}
 }
 
-// armRead starts ReadTimeout, unless it is running. A frame that has already arrived needs none.
+// armRead starts ReadTimeout, unless it is already running. It is called only before a read,
+// because a frame that is already buffered needs no timeout.
 func (x *exchange) armRead() error {
 	if x.ReadTimeout <= 0 || x.armed {
 		return nil
@@ -334,12 +335,12 @@ func (x *exchange) frame() ([]byte, Kind, error) {
 	}
 }
 
-// Frames are never overwritten, so a read continues behind the last one, and a full buffer is
-// replaced. These are the sizes for that, in bytes.
+// These are the read buffer's sizes, in bytes. Frames are never overwritten, so each read appends
+// to the buffer, and a full buffer is replaced by a new one.
 const (
 	minReadRoom = 512      // a buffer with less room counts as full
 	minReadSize = 4 << 10  // the room in a new buffer
-	maxReadSize = 64 << 10 // the same, once several reads of one exchange have filled their buffers
+	maxReadSize = 64 << 10 // that room grows to this size while an exchange's reads keep filling it
 	maxIdleRead = 8 << 10  // the largest buffer that a connection keeps after an exchange
 )
 
@@ -353,7 +354,7 @@ func (x *exchange) read(missing int) error {
 	room := cap(buf) - len(buf)
 	endMayFit := 0 < missing && missing <= room
 	if room < minReadRoom && !endMayFit {
-		// Trust an announced length only as far as the bytes that have arrived make it plausible.
+		// The announced length may be false, so bound the allocation by the bytes received so far.
 		announced := min(missing, max(16*len(buf), maxReadSize))
 		room = max(minReadSize, x.readSize, announced, len(buf)/2)
 		buf = append(make([]byte, 0, len(buf)+room), buf...)
@@ -392,8 +393,8 @@ func (x *exchange) decode() error {
 	return err
 }
 
-// finish drops a large read buffer. It marks the connection as broken, unless it is reusable. In that
-// case it clears the deadlines that the exchange has set.
+// finish drops a large read buffer. If the connection is reusable, finish clears the deadlines that
+// the exchange has set. Otherwise it marks the connection as broken.
 func (x *exchange) finish() {
 	if x.grown {
 		x.conn.Unread = append([]byte(nil), x.conn.Unread...)

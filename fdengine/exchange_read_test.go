@@ -49,7 +49,8 @@ func TestExchangeSetsNoDeadlineForArrivedFrames(t *testing.T) {
 	require.Equal(t, 1, raw.deadlines)
 }
 
-// The time that OnFrame takes does not count against the next frame, but pushes do.
+// Time spent in OnFrame does not count against the next frame's ReadTimeout, but time spent waiting
+// for pushes does.
 func TestExchangeGivesEachFrameItsWholeTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		client, server := memnet.Pipe(memnet.Options{})

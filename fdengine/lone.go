@@ -13,9 +13,10 @@ import (
 	"github.com/fdengine/fullduplex/panics"
 )
 
-// A caller that has the engine to itself would spend a third of its time in two hand-offs: to the
-// writer, and back from the reader. So the engine lends it the connection, and it runs the writer's and
-// the reader's code for its own call. The call is queued, counted, timed out and recovered like any other.
+// A lone caller is one whose commands are the only ones pending. It would spend a third of its time
+// in two goroutine hand-offs: to the writer, and back from the reader. So the engine lends it the
+// connection: the reader's goroutine rests (stops reading), and the caller runs the writer's and
+// the reader's code itself. The call is queued, counted, timed out and recovered like any other.
 //
 // No user code moves to the caller's goroutine. The command, its protocol and the connection belong to
 // this module or to the standard library, and the caller leaves error replies and the replies of other
@@ -28,26 +29,28 @@ const (
 	slowPenalty = 128
 	maxStreak   = loneStreak + 4*slowPenalty
 
-	// A caller does not watch its context while it uses the connection, so its I/O times out after
-	// minLoan to maxLoan. The timers of an idle process fire up to a millisecond late, which makes 2 ms.
+	// A caller does not watch its context while it uses the connection, so its I/O has a timeout
+	// between minLoan and maxLoan. Timers in an idle process fire up to a millisecond late, so the
+	// caller notices a cancellation within 2 ms.
 	minLoan = int64(650 * time.Microsecond)
 	maxLoan = int64(900 * time.Microsecond)
-	// lateRead is the time for one more read, if the deadline has passed although data is waiting.
+	// lateRead is the timeout of one extra read, made if the deadline passed with data waiting.
 	lateRead = int64(100 * time.Microsecond)
 	// maxUnchecked is how long after the previous write a caller may write without inspecting the
-	// socket. The reply to that write proves that the server had not closed the connection before it.
+	// socket. The reply to the previous write proves that the connection was open at that write.
 	maxUnchecked = int64(100 * time.Microsecond)
-	// maxRest is how long nobody may read an idle connection.
+	// maxRest is the longest time that an idle connection may go unread.
 	maxRest = 100 * time.Millisecond
-	// A caller writes less than maxLoneWrite. It copies that whole, so the writer can finish the write.
+	// A lone caller writes fewer than maxLoneWrite bytes. It copies all of them to the write buffer,
+	// so that the writer can finish a partial write.
 	maxLoneWrite = 64 << 10
 	// maxLoneTLS limits a caller's write if a timeout would break the connection, as with TLS. Such a
 	// write gets no short deadline, so it must be small enough for an empty socket to take it at once.
 	maxLoneTLS = 4 << 10
 )
 
-// loanState says who uses the connection. The writer's goroutine may write in every state but
-// callerWrites.
+// loanState says which goroutine uses the connection. The writer's goroutine may write in every
+// state except callerWrites.
 type loanState uint8
 
 const (
@@ -78,8 +81,8 @@ func (s loanState) readerSleeps() bool {
 	return s == readerRests || s == callerWrites || s == callerReads
 }
 
-// loan is the state of a session's lending. The engine's lock guards state, and the other fields never
-// change.
+// loan tracks the lending of a session's connection to lone callers. The engine's lock guards
+// state, and the other fields never change.
 type loan struct {
 	state  loanState
 	writer *writer       // nil if the connection is never lent
@@ -109,15 +112,16 @@ func (l *loan) moveLocked(to loanState) {
 	l.state = to
 }
 
-// endRestLocked wakes the reader if it rests. A caller that has the connection does that itself when it
-// finds other work pending, or the session ending.
+// endRestLocked wakes the reader if the state is readerRests. While the connection is lent, the lone
+// caller wakes the reader instead, once it finds that other work is pending or the session is ending.
 func (l *loan) endRestLocked() {
 	if l.state == readerRests {
 		l.moveLocked(writerChecks)
 	}
 }
 
-// endStreakLocked notes a call that was not alone, or that the caller could not send itself.
+// endStreakLocked resets a positive streak after a call that was not alone, or that its caller
+// could not send itself. A negative streak is a penalty, and is kept.
 func (e *Engine) endStreakLocked() {
 	if e.mu.streak > 0 {
 		e.mu.streak = 0
@@ -134,28 +138,30 @@ func (s *session) mayRestLocked() bool {
 	return s.e.mu.streak >= loneStreak && s.e.mu.pending.calls == 0 && s.loan.writer != nil && s.runningLocked()
 }
 
-// isOwn reports whether cmd belongs to one of the module's clients, so that its decoder is no user code.
+// isOwn reports whether cmd comes from one of this module's clients, in which case its decoder is
+// not user code.
 func isOwn(cmd Command) bool {
 	_, own := cmd.(attempt.Encoder[Command])
 	return own
 }
 
-// mayCallAlone reports whether the caller of Do may send the prepared call c itself, should it be alone.
-// a is as for prepare. ctx is checked again, because a Gate may have taken long.
+// mayCallAlone reports whether the caller of Do may send the prepared call c itself, provided that
+// nothing else is pending. See prepare for a. ctx is checked again, because a Gate may have been slow.
 func mayCallAlone(ctx context.Context, c *call, cmd Command, a *attempt.State) bool {
 	started := a != nil && a.Accepted != nil
 	return isOwn(cmd) && c.spec.Frames == 1 && c.stream == nil && !started && ctx.Err() == nil
 }
 
-// mayPipelineAlone is mayCallAlone for a part of a pipeline, which consists of cmds unless it is encoded.
+// mayPipelineAlone is like mayCallAlone, for one part of a pipeline. cmds holds the part's
+// commands, unless a.Encoded is set.
 func mayPipelineAlone(a *attempt.Pipeline, cmds []Command) bool {
 	foreign := a.Encoded == nil && slices.ContainsFunc(cmds[:a.Submitted], func(cmd Command) bool { return !isOwn(cmd) })
 	return !foreign && a.Accepted == nil && a.Each == nil && len(a.Prefix.Requests) == 0 && a.Err() == nil
 }
 
-// lendLocked follows each submission of a waiting caller. alone says that the caller may send its
-// commands itself, and that they are all that is pending. If lendLocked returns a session, the caller
-// must call its method serveAlone.
+// lendLocked updates the streak, and lends the connection if possible. Call it after each submission
+// by a caller that waits for the outcome. alone means that the caller may send its commands itself,
+// and that no others are pending. If the result is not nil, the caller must call serveAlone on it.
 func (e *Engine) lendLocked(alone bool) *session {
 	s, size := e.mu.sess, e.mu.pending.bytes
 	if !alone || s == nil || s.loan.writer == nil {
@@ -176,8 +182,9 @@ func (e *Engine) lendLocked(alone bool) *session {
 	return s
 }
 
-// serveAlone writes the caller's n commands, which begin with first, and reads their replies, as far as
-// that is quick and nothing unusual happens. The caller then waits for their outcomes as usual.
+// serveAlone writes the caller's n commands, starting with first, and reads their replies. If the
+// I/O is slow or anything unusual happens, it leaves the remaining work to the engine's goroutines.
+// Either way, the caller then waits for the outcomes as usual.
 func (s *session) serveAlone(first *call, n int) {
 	slow := false
 	defer s.e.change(func() { s.endLoanLocked(slow) })
@@ -230,8 +237,8 @@ func (s *session) limitLoan(now int64) {
 	}
 }
 
-// writeAlone is write for a lone caller, and returns the number of commands. It returns 0 if the write
-// has timed out or failed, which it leaves to the writer.
+// writeAlone is like write, for a lone caller. It returns the number of commands sent, or 0 if the
+// write timed out or failed. The writer's goroutine then finishes the write or handles the error.
 func (w *writer) writeAlone(calls []*call) (sent int) {
 	s, batch := w.s, w.begin(calls)
 	for _, c := range calls {
@@ -284,15 +291,16 @@ func (r *reader) readAlone(n int) (inTime bool) {
 		if extended || !silence.Readable(s.conn) {
 			return false
 		}
-		// This goroutine was late, rather than the server. The hand-offs would only add to that wait.
+		// Data is waiting, so this goroutine was late and the server was not. Read once more, because a
+		// hand-off to the reader would only add to the delay.
 		extended, r.loanEnds = true, 0
 		_ = s.conn.SetReadDeadline(s.e.timeOf(s.e.now() + lateRead))
 	}
 	return true
 }
 
-// readsOnAlone reports whether a lone caller must read again. After its replies, it still takes the
-// records that TLS holds back, because they may end the connection.
+// readsOnAlone reports whether a lone caller must read again. After its last reply, the caller also
+// reads any records that crypto/tls has buffered, because one of them may close the connection.
 func (r *reader) readsOnAlone() bool {
 	heldBack := r.r == r.w && !r.s.loan.input.Empty()
 	wanted := r.s.replies < r.quota || heldBack
@@ -302,8 +310,9 @@ func (r *reader) readsOnAlone() bool {
 // drained reports whether all bytes that were taken from the socket have been handled.
 func (r *reader) drained() bool { return r.r == r.w && r.s.loan.input.Empty() }
 
-// pastQuota reports whether the next frame may be the reply to another caller's command. If no command
-// is in flight, the remaining bytes are unsolicited, and the lone caller goes on to judge them.
+// pastQuota reports whether the next frame may be the reply to another caller's command. If no
+// command is in flight, pastQuota marks the remaining bytes as unsolicited and returns false, so
+// that the lone caller parses them.
 func (r *reader) pastQuota() bool {
 	if r.s.replies+int64(r.answered.calls) < r.quota {
 		return false
@@ -360,8 +369,8 @@ func (r *reader) rest() (rested bool) {
 	return true
 }
 
-// awaitResume waits for the end of the rest, and ends it once the connection has been idle for maxRest.
-// It uses only r.s and r.restTimer, because a caller may own the reader's other fields.
+// awaitResume blocks until the reader is woken, or until the connection has been idle for maxRest.
+// It uses only r.s and r.restTimer, because a lone caller may own the reader's other fields.
 func (r *reader) awaitResume() {
 	s := r.s
 	if r.restTimer == nil {

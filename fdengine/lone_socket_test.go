@@ -18,7 +18,7 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// corked is a server's socket that holds its writes while on is set.
+// corked is a server-side connection that buffers its writes while the field on is true.
 type corked struct {
 	net.Conn
 	held []byte
@@ -33,8 +33,8 @@ func (c *corked) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// serveTLS echoes tokens over TLS. Behind the reply to "last" it calls behind, and sends the records of
-// both in one segment. It then only reads.
+// serveTLS echoes tokens over TLS. After the reply to "last" it calls behind, and sends that reply
+// and the output of behind in one TCP segment. From then on it only reads.
 func serveTLS(raw net.Conn, config *tls.Config, behind func(*tls.Conn)) {
 	defer raw.Close()
 	socket := &corked{Conn: raw}
@@ -73,7 +73,7 @@ func engineOver(t *testing.T, o pool.Options) *fdengine.Engine {
 	return e
 }
 
-// sendUntilAlone sends commands until the caller has written one itself, but at most n.
+// sendUntilAlone sends up to n commands, and stops once the caller has written one itself.
 func sendUntilAlone(t *testing.T, e *fdengine.Engine, n int) (reached bool) {
 	for before := lonecalls.Of(e); n > 0 && !reached; n-- {
 		require.NoError(t, e.Do(bg, own(scripted.Echo("warm"))))
@@ -82,8 +82,8 @@ func sendUntilAlone(t *testing.T, e *fdengine.Engine, n int) (reached bool) {
 	return reached
 }
 
-// crypto/tls returns one record for each Read, and keeps the following ones where an inspection of the
-// socket cannot see them. Nobody may rest while it does.
+// crypto/tls returns one record for each Read, and buffers later records where an inspection of the
+// socket cannot see them. The connection must not be left unread while any are buffered.
 func TestRecordsBehindALoneReplyAreRead(t *testing.T) {
 	if runtime.GOOS == "windows" {
 		t.Skip("sockets cannot be inspected")
@@ -141,6 +141,6 @@ func TestBlockingSocketIsNotLent(t *testing.T) {
 		f.Fd() // selects blocking mode, for c too
 		return c, f.Close()
 	}})
-	defer s.Close() // first, because only that ends the reader's blocking read
+	defer s.Close() // runs before the cleanup, because nothing else interrupts the blocking read
 	require.False(t, sendUntilAlone(t, e, 300))
 }

@@ -29,7 +29,7 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// ownCmd is a command that passes for one of the module's own.
+// ownCmd is a command that the engine treats as one of this module's own; see isOwn.
 type ownCmd struct {
 	*scripted.Cmd
 	decodedOn uint64 // the goroutine that ran DecodeReply
@@ -92,7 +92,7 @@ func (s hookedSocket) SyscallConn() (syscall.RawConn, error) {
 	return s.Socket.SyscallConn()
 }
 
-// loneRig is a rig whose connections pass for sockets.
+// loneRig is a rig whose connections simulate sockets.
 type loneRig struct {
 	*rig
 	beforeRead, afterWrite, beforePeek, afterRest atomic.Pointer[func()]
@@ -117,7 +117,8 @@ func (r *loneRig) Put(c *pool.Conn) {
 
 func (r *loneRig) Remove(c *pool.Conn, why error) { r.leaser.Remove(c, why) }
 
-// loneBubble runs f once the reader rests. Without exact, a write cannot be resumed, as with TLS.
+// loneBubble runs f once the reader is resting. If exact is false, a timed-out write cannot be
+// resumed, as with TLS.
 func loneBubble(t *testing.T, o setup, exact bool, f func(t *testing.T, r *loneRig)) {
 	t.Helper()
 	if runtime.GOOS == "windows" {
@@ -142,7 +143,7 @@ func forEachSocket(t *testing.T, o setup, f func(t *testing.T, r *loneRig)) {
 	t.Run("TLS", func(t *testing.T) { loneBubble(t, o, false, f) })
 }
 
-// sendAlone sends n commands one after the other, and returns how many of them took the path.
+// sendAlone sends n commands in sequence, and returns how many the caller wrote itself.
 func (r *rig) sendAlone(n int) int {
 	before := lonecalls.Of(r.Engine)
 	for i := range n {
@@ -218,14 +219,15 @@ func TestLoneCallerDoesNotSendAfterACancel(t *testing.T) {
 		done, stop := context.WithCancel(bg)
 		stop()
 		failsAs(t, r.Do(done, own(scripted.Echo("done"))), carry.NotSent, context.Canceled)
-		r.beforePeek.Store(new(func() { time.Sleep(ms) })) // holds up the writer until the caller has left
+		r.beforePeek.Store(new(func() { time.Sleep(ms) })) // delays the writer until Do has returned
 		failsAs(t, r.Do(ctx, own(scripted.Echo("gated"))), carry.NotSent, context.Canceled)
 		pass(time.Second)
 		require.Zero(t, r.server.Executions("done")+r.server.Executions("gated"))
 	})
 }
 
-// Nobody reads a resting connection, so whoever writes next must first find out whether it is closed.
+// The connection is not read while the reader rests, so the next goroutine to write must first
+// check whether the server has closed it.
 func TestCloseDuringTheRestFailsNoCommand(t *testing.T) {
 	for _, pause := range []time.Duration{101 * time.Microsecond, 5 * ms} {
 		for name, cmd := range map[string]func() fdengine.Command{
@@ -406,7 +408,7 @@ func TestErrorReplyGoesToTheReader(t *testing.T) {
 	})
 }
 
-// An error reply says more about the end of a connection than the EOF behind it.
+// An error reply explains a closed connection better than the EOF that follows the reply.
 func TestErrorReplyBeforeEOFIsTheCause(t *testing.T) {
 	forEachSocket(t, setup{Server: script{"c": first(1, scripted.Refuse("READONLY no"))}.options()}, func(t *testing.T, r *loneRig) {
 		r.eofWithData.Store(true)

@@ -23,7 +23,7 @@ type record struct {
 	ctx      ctxPlan
 	cancel   func() // cancels the context, if ctx.how is "on arrival" or "in its decoder"
 
-	callerID uint64 // the goroutine of the caller, in a program with a lone one
+	callerID uint64 // the caller's goroutine, if the program has a lone caller
 	encoded  bool   // the reply came through an attempt.Receiver, which is not told of earlier sends
 
 	released atomic.Bool // the command has its outcome, so the engine must not use it again

@@ -16,14 +16,14 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 )
 
-// This file extends the model to lone callers. In a third of the programs the connections pass for
-// sockets, and one caller mostly sends commands that pass for the module's own.
+// This file extends the model to lone callers. In a third of the programs the connections simulate
+// sockets, and one caller mostly sends commands that the engine treats as this module's own.
 
 // maxLoan is how late a lone caller may notice that its context is done.
 const maxLoan = 2 * ms
 
-// addLoneCaller makes the program one of those. The other callers pause more, so that the new one is
-// alone at times.
+// addLoneCaller adds a lone caller to the program. It lengthens the pauses of the other callers, so
+// that the new caller is sometimes alone.
 func (g *generator) addLoneCaller() {
 	p := g.p
 	p.lone, p.inexact = true, g.IntN(3) == 0
@@ -55,8 +55,8 @@ func (g *generator) loneStep() step {
 	if g.IntN(10) == 0 { // a user's command
 		return s
 	}
-	// The model has no client to resend the commands of a halted pipeline, so those need a server that
-	// never refuses.
+	// The model has no client to resend the commands of a halted pipeline, so it generates pipelines
+	// only if the server never refuses a command.
 	if !g.refuse && g.IntN(2) == 0 {
 		s.op, s.pipeline = "DoBatch", true
 		s.cmds, s.uniform = g.batch()
@@ -68,8 +68,8 @@ func (g *generator) loneStep() step {
 	return s
 }
 
-// makeOwn removes from pl what the module's own commands cannot do. Some replies come to take about as
-// long as a lone caller waits.
+// makeOwn marks pl as one of this module's own commands, and removes the behaviors that such
+// commands lack. It also delays some replies by about a lone caller's timeout.
 func (g *generator) makeOwn(pl *plan) {
 	pl.own = true
 	pl.leading, pl.declares = "", false
@@ -82,7 +82,7 @@ func (g *generator) makeOwn(pl *plan) {
 	}
 }
 
-// owned is a command that passes for one of the module's own.
+// owned is a command that the engine treats as one of this module's own.
 type owned struct{ *command }
 
 func (o owned) Describe() (fdengine.Command, attempt.Traits) {
@@ -117,7 +117,7 @@ func (w *world) doPipeline(ctx context.Context, s step, cmds []fdengine.Command,
 	return fdengine.BatchError(errs...)
 }
 
-// receiver passes the replies to an encoded pipeline on to its commands.
+// receiver delivers each reply of an encoded pipeline to its command.
 type receiver []fdengine.Command
 
 func (receiver) Name(int) string { return "ECHO" }
@@ -141,7 +141,7 @@ func (r receiver) ReceivePlain(from, to int, buf []byte) (n, size int) {
 	return n, size
 }
 
-// recordingSocket is a recordingConn that passes for a socket of package net.
+// recordingSocket is a recordingConn that simulates a socket of package net.
 type recordingSocket struct {
 	*recordingConn
 	socket.Simulated
@@ -155,8 +155,8 @@ func (c *recordingConn) recording() *recordingConn { return c }
 
 type recorded interface{ recording() *recordingConn }
 
-// hasSockets reports whether the program's connections pass for sockets. Like the kernel, they must then
-// take a few KiB at once if they cannot resume a write.
+// hasSockets reports whether the program's connections simulate sockets. A simulated socket that
+// cannot resume a write must accept a few KiB without blocking, as the kernel does.
 func (p *program) hasSockets() bool {
 	mentions := func(word string) bool {
 		return slices.ContainsFunc(p.dials, func(d dialFault) bool { return strings.Contains(d.name, word) })
@@ -166,7 +166,8 @@ func (p *program) hasSockets() bool {
 }
 
 // checkGoroutine reports a violation if the engine runs user code on a caller's goroutine. r is the
-// command whose decoder is running, or nil; its own caller may run that, unless it is user code.
+// command whose decoder is running, or nil. A decoder that is not user code may run on the
+// goroutine of the command's own caller.
 func (w *world) checkGoroutine(what string, r *record) {
 	if !w.p.lone {
 		return

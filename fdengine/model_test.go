@@ -206,7 +206,7 @@ type step struct {
 	withdraw bool
 	// uniform gives the commands of a DoBatch one start time, as a client's pipeline does.
 	uniform bool
-	// pipeline sends a DoBatch as a client's pipeline, and encoded does so in the encoded form.
+	// pipeline sends a DoBatch as a client's pipeline. encoded makes it use attempt.Encoded.
 	pipeline, encoded bool
 }
 
@@ -220,7 +220,7 @@ type ctxPlan struct {
 // behavior.
 type plan struct {
 	token    string
-	own      bool // the command passes for one of the module's own
+	own      bool // the engine treats the command as one of this module's own
 	declares bool // the command implements Preambler
 	class    carry.Class
 	budget   int // Spec.Budget

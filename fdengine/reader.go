@@ -33,7 +33,7 @@ type reader struct {
 
 	buf  []byte
 	r, w int   // buf[r:w] holds the bytes not yet consumed
-	err  error // ends the reading, once the complete replies in buf are delivered
+	err  error // stops the reader once the complete replies in buf are delivered
 	// unsolicited is how many of the unconsumed bytes arrived while no call was waiting for a
 	// reply. If a reply starts in those bytes, it is a protocol error.
 	unsolicited int
@@ -82,7 +82,7 @@ type reader struct {
 	// These fields serve lone callers.
 	mayRest    bool  // session.mayRestLocked was true after the latest delivery
 	quota      int64 // the value of session.replies at which a lone caller stops; 0 without such a caller
-	errorFrame int   // the size of an error reply at buf[r] that a lone caller has parsed and left, or 0
+	errorFrame int   // size of the error reply at buf[r] that a lone caller parsed but did not handle, or 0
 	loanEnds   int64 // the deadline that lone callers have set on the connection, or 0
 	restTimer  *time.Timer
 }
@@ -158,7 +158,8 @@ func (r *reader) fill() bool {
 	return n > 0
 }
 
-// failure returns the error with which to close the connection after r.err, or nil if stopReader caused it.
+// failure turns r.err into the error with which to close the connection. It returns nil if
+// stopReader caused r.err.
 func (r *reader) failure() error {
 	if isTimeout(r.err) && r.s.interrupted.Load() {
 		return nil
@@ -246,7 +247,7 @@ func (r *reader) answer() error {
 			}
 			return errSurplus
 		}
-		if kind == KindRefusal && r.quota > 0 { // it may call for user code, such as a redirect's hook
+		if kind == KindRefusal && r.quota > 0 { // an error reply may trigger user code, such as a redirect hook
 			r.errorFrame = n
 			return nil
 		}
@@ -281,7 +282,8 @@ func (r *reader) answer() error {
 	return nil
 }
 
-// nextFrame is Protocol.Next, which must see each frame only once.
+// nextFrame calls Protocol.Next, unless a lone caller has already parsed the frame. Next must see
+// each frame only once.
 func (r *reader) nextFrame(buf []byte) (n, need int, kind Kind, err error) {
 	if r.errorFrame > 0 {
 		n, r.errorFrame = r.errorFrame, 0

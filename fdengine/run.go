@@ -38,8 +38,8 @@ type run struct {
 	// cursor counts the commands that the reader has claimed for delivery, in units of oneClaim, and
 	// holds the flags below. It lets another goroutine fail the rest without waiting for the reader.
 	cursor atomic.Uint32
-	// writing is set while the writer sends the requests from their own memory. Surplus replies could
-	// finish the run meanwhile, and that memory must then not be reused.
+	// writing is set while the writer sends directly from the run's request buffer. If surplus
+	// replies finish the run during that write, the buffer must not be reused.
 	writing atomic.Bool
 	// rest replaces the unanswered commands after a split. It is set under the engine's lock, before
 	// the run is finished.
@@ -148,8 +148,9 @@ func (r *reader) replyInRun(u *run, frame []byte, refused bool) error {
 // plainReplies lets the receiver of u take the plain replies at the head of the buffer in one step. It
 // leaves the last command to replyInRun, which finishes the run.
 //
-// The commands are claimed only afterwards, because their number is unknown until then. If the run
-// fails meanwhile they fail with it, and the flag decoding keeps its caller waiting.
+// The commands are claimed after decoding, because their number is unknown until then. If the run
+// fails in the meantime, these commands fail too, and the decoding flag keeps the run's caller
+// waiting until the receiver has returned.
 func (r *reader) plainReplies(u *run) {
 	o, unclaimed := &r.s.e.opt, uint32(u.read)*oneClaim
 	if u.receiver == nil || o.OnReply != nil || !u.cursor.CompareAndSwap(unclaimed, unclaimed+decoding) {

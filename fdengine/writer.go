@@ -18,13 +18,14 @@ import (
 const (
 	// maxWrite limits the bytes of one batch, unless a single request is larger.
 	maxWrite = 256 << 10
-	// maxBulkWrite replaces maxWrite for a batch of runs with payloads. The kernel's work on them is
-	// most of their cost, and larger writes reduce it.
+	// maxBulkWrite replaces maxWrite for a batch of runs with payloads. Most of the cost of such a
+	// batch is kernel time, which larger writes reduce.
 	maxBulkWrite = 4 * maxWrite
 	// smallPiece is the write size for a connection that cannot resume a timed-out write, such as
 	// TLS, or has no deadlines. Small writes let WriteTimeout detect progress.
 	smallPiece = 16 << 10
-	// minInPlace is how many bytes a run must save from being copied, to pay for a second write.
+	// minInPlace is the fewest bytes of a run that are written without copying. Below that, the
+	// second write costs more than the copy.
 	minInPlace = 96 << 10
 )
 
@@ -275,8 +276,8 @@ func (w *writer) begin(calls []*call) load {
 	return batch
 }
 
-// leadingBytes returns all requests but the last, if the batch is a single run that can be written from
-// its own memory. Otherwise it returns nil.
+// leadingBytes returns all requests except the last, if the batch is a single run that can be
+// written directly from its request buffer. Otherwise it returns nil.
 func (w *writer) leadingBytes(calls []*call) []byte {
 	if len(calls) > 1 || !calls[0].isRun() || !w.standard {
 		return nil
@@ -289,8 +290,9 @@ func (w *writer) leadingBytes(calls []*call) []byte {
 	return u.requests.Bytes[from.Bytes:to.Bytes]
 }
 
-// writeRunInPlace writes a batch of one run, and copies only the last command. The run's memory may be
-// reused once that command has its reply, and a server can reject a request after its first bytes.
+// writeRunInPlace writes a batch of one run directly from the run's buffer. Only the last command
+// is copied: the buffer may be reused once that command has its reply, and a server can reject a
+// request before the write has finished.
 func (w *writer) writeRunInPlace(calls []*call, batch load, leading []byte) {
 	u := calls[0].run
 	end := u.first + int(u.commands)
@@ -314,7 +316,7 @@ func (w *writer) add(c *call) {
 			w.buf = u.requests.Append(w.buf, u.first, u.first+int(u.commands))
 			return
 		}
-		// So large a run is one command of an attempt.Encoded.
+		// A run larger than maxWrite holds exactly one command, so write it as a single request.
 		request, tail, payload = u.requests.Split(u.first)
 	}
 	// A request over maxWrite is alone in its batch, so it can be sent early. One with several
@@ -342,8 +344,9 @@ func (w *writer) add(c *call) {
 	w.buf = append(w.buf, request...)
 }
 
-// sendInPlace sends the write buffer, and then most of a large payload from its own memory. It returns
-// the last byte, which must be copied: the payload's owner may change it once the reply has arrived.
+// sendInPlace sends the write buffer, and then all but the last byte of payload without copying. It
+// returns the last byte, which the caller must copy, because the payload's owner may change the
+// payload once the reply has arrived.
 func (w *writer) sendInPlace(payload string) (rest string) {
 	w.send(w.buf)
 	w.buf = w.buf[:0]
@@ -407,7 +410,7 @@ func (w *writer) setDeadline() {
 	}
 }
 
-// extendDeadline gives the next write at least the time limit.
+// extendDeadline ensures that the write deadline is at least limit from now.
 func (w *writer) extendDeadline(limit time.Duration) error {
 	if w.standard {
 		return w.deadline.Ensure(w.s.conn.SetWriteDeadline, limit)
