@@ -15,7 +15,8 @@ func (c *Cmd) leavesUnreportedState() bool {
 	return unknown(c) && c.conflict() == command.ChangesState
 }
 
-// warnOfConflict logs a warning if cmd, which is about to use the shared connection, should not.
+// warnOfConflict logs a warning if cmd needs a dedicated connection. Call it before sending cmd on
+// the shared connection.
 func (c *core) warnOfConflict(cmd fdengine.Command) {
 	switch v := cmd.(type) {
 	case *Cmd:

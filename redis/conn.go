@@ -52,8 +52,8 @@ type Conn struct {
 	wrote   bool  // a write was sent through this Conn, so WAIT has something to confirm
 	closed  bool
 
-	short        bool   // plain commands may take the path of conn_short.go
-	shortRequest []byte // the reused buffer of that path
+	short        bool   // plain commands may take the short path; see conn_short.go
+	shortRequest []byte // the short path's reusable request buffer
 
 	parted *partedCmd // if not nil, the next command is sent through it
 

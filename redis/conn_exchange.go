@@ -153,7 +153,7 @@ func (c *Conn) exchange(r *connRequest, hold time.Duration) (fate carry.Fate, er
 	return fate, err
 }
 
-// interruption ends a command on a dedicated connection when its context is done.
+// interruption interrupts a command on a dedicated connection when the command's context is done.
 type interruption struct {
 	stop    func() bool
 	replied chan struct{} // closed after the exchange; nil if the command cannot be unblocked
@@ -183,7 +183,8 @@ func (c *Conn) interruptOn(ctx context.Context, hold time.Duration) *interruptio
 	return in
 }
 
-// disarm cancels the interruption, and returns the context's error if it has closed the connection.
+// disarm cancels the interruption. If the interruption has already closed the connection, disarm
+// returns the context's error.
 func (in *interruption) disarm() error {
 	if in == nil || in.stop() {
 		return nil
@@ -234,7 +235,7 @@ func (c *Conn) deliver(cmd fdengine.Command, reply []byte, skip int, cut error) 
 // c.
 func (c *Conn) decode(cmd fdengine.Command, reply []byte, skip int) error {
 	refusal := errorOf(reply)
-	if own, ok := cmd.(dedicatedCmd); ok && refusal == nil { // no verdict, and no user code
+	if own, ok := cmd.(dedicatedCmd); ok && refusal == nil { // needs no verdict and runs no user code
 		c.target = nil
 		return own.DecodeReply(fdengine.Reply{Frame: reply, Sends: 1})
 	}

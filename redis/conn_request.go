@@ -13,7 +13,7 @@ import (
 // Conn, so that an idle connection holds no buffer.
 type connRequest struct {
 	dial.Request
-	buffer *sizedpool.Buffer // backs Encoded, unless the command chose the memory
+	buffer *sizedpool.Buffer // backs Encoded, unless the command supplied its own buffer
 	batch  *connBatch        // the command, if it is a batch
 
 	// The leading frames of Spec.Skip are not meant for the command's decoder. They are left in the
@@ -22,7 +22,7 @@ type connRequest struct {
 
 	received  int // reply frames so far; starts at -1 if the first one answers ASKING
 	lastFrame []byte
-	onFrame   func([]byte) error // r.receive, bound once because that allocates
+	onFrame   func([]byte) error // r.receive, cached because a method value allocates
 }
 
 var connRequests = sync.Pool{New: func() any {
@@ -61,7 +61,7 @@ func (r *connRequest) encode(cmd fdengine.Command) (err error) {
 	return nil
 }
 
-// requestRoom returns enough bytes for the request of cmd, or 0 if its size is unknown.
+// requestRoom returns an upper bound on the size of cmd's request, or 0 if the size is unknown.
 func requestRoom(cmd fdengine.Command) int {
 	switch v := cmd.(type) {
 	case dedicatedCmd:
@@ -93,7 +93,7 @@ func (r *connRequest) prepare(asking bool) {
 		r.Settings.Frames++
 		r.Settings.Skip, r.received = 1, -1
 	}
-	if r.batch != nil { // it takes its frames one by one, so they need not be joined
+	if r.batch != nil { // receive collects a batch's frames, so Exchange need not concatenate them
 		r.Settings.Skip = r.Settings.Frames - 1
 	}
 }

@@ -8,13 +8,13 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
-// This file is the short path of a lent connection. A sequential caller's thread sleeps in each round
-// trip and wakes with cold caches, so every function between a reply and the next request costs
-// several times what a benchmark without a server shows. The short path takes only small commands
-// for which all the steps before Conn.run would do nothing.
+// This file implements the short path, a fast path for lent connections. A sequential caller's
+// thread sleeps in each round trip and wakes with cold CPU caches, so the code between a reply and
+// the next request costs several times more than in a benchmark without a server. The short path
+// handles only small commands for which all the steps before Conn.run would do nothing.
 
 // beginShort reports whether cmd can take the short path. If so, it has counted cmd as running, and
-// the caller must call doShort. Whatever fails before the write is left to the general path.
+// the caller must call doShort. A command that would fail before the write takes the general path.
 func (c *Conn) beginShort(ctx context.Context, cmd *Cmd) bool {
 	direct := c.short && c.hooks == nil && c.lender == nil
 	usable := !c.closed && !c.txSent && c.lost == nil
@@ -28,7 +28,7 @@ func (c *Conn) beginShort(ctx context.Context, cmd *Cmd) bool {
 	return len(c.stream.Unread) == 0 && c.conn.Quiet() && c.node.leases.Begin(1)
 }
 
-// doShort does for a plain command what Conn.do does.
+// doShort is the short path's equivalent of Conn.do.
 func (c *Conn) doShort(ctx context.Context, cmd *Cmd) (err error) {
 	defer func() { c.node.leases.Finish(err) }()
 	cmd.clearReply()
@@ -39,7 +39,7 @@ func (c *Conn) doShort(ctx context.Context, cmd *Cmd) (err error) {
 	var reply []byte
 	var cut error
 	if err == nil {
-		interrupt := c.interruptOn(ctx, 0) // after the write, so that the server works meanwhile
+		interrupt := c.interruptOn(ctx, 0) // set up after the write, to overlap with the server's work
 		reply, err = c.stream.Receive(c.replyTimeout(0))
 		cut = interrupt.disarm()
 	}

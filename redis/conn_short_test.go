@@ -28,8 +28,8 @@ func dialWrapped(ctx context.Context, network, addr string) (net.Conn, error) {
 	return wrappedConn{conn.(*net.TCPConn)}, nil
 }
 
-// Whatever the server does with a command, the caller must not be able to tell the short path from
-// the general one: neither by that command nor by the next.
+// However the server responds to a command, the short path and the general path must give the same
+// results, both for that command and for the next one.
 func TestShortPathBehavesLikeTheGeneralOne(t *testing.T) {
 	t.Parallel()
 	value, push := []byte("$1\r\nv\r\n"), scripted.PushFrame("news")

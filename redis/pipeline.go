@@ -49,9 +49,9 @@ func (c *commands) TxPipeline() *Pipeline { return &Pipeline{target: *c, atomic:
 // Borrow returns p, and applies to all commands that are queued afterwards, also after an Exec. A value
 // is large from 16 KiB. Keys and smaller values are copied as usual.
 //
-// Borrow avoids copying the last large value of each write. A transaction and a Conn still copy it
-// once, in place of twice. Borrow gains nothing for reads, scripts and [Pipeline.Do], through a Stream
-// or a custom Doer, or on a client with a cache or Engine.OnReply.
+// Borrow avoids copying the last large value of each write command. A transaction or a Conn still
+// copies that value, but once instead of twice. Borrow gains nothing for reads, scripts and
+// [Pipeline.Do], through a Stream or a custom Doer, or on a client with a cache or Engine.OnReply.
 func (p *Pipeline) Borrow() *Pipeline {
 	_, dedicated := p.target.doer.(*Conn)
 	// A custom Doer might pass the command on to code that reads it after the reply.

@@ -118,8 +118,8 @@ func (b *pipelineBatch) encode(n *node, call *typedCall, size int, result pendin
 	b.building = false
 }
 
-// extend notes the position of one more command for n, and returns the part to which the caller must
-// append it. read says whether the command is a read.
+// extend records the position of a new command for node n, and returns the part to which the caller
+// must append the command. read says whether the command is a read.
 func (b *pipelineBatch) extend(n *node, read bool) *encodedPart {
 	last := len(b.order) - 1
 	if last < 0 || b.order[last].part.node != n || b.order[last].part.full() {

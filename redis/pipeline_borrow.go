@@ -6,11 +6,13 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/command"
 )
 
-// A borrowed value travels as a string that aliases the caller's memory, because the engine keeps a
-// string by reference (see fdengine.Splitter). It reads the string only before the command's reply.
+// A borrowed value is passed as a string that aliases the caller's memory, because the engine keeps
+// strings by reference (see fdengine.Splitter). The engine does not read the string after the
+// command's reply has arrived.
 
 // keepReferenced turns the referenced values of c into strings, and reports whether c has borrowed
-// any. A read borrows none: it can go to two servers, one of which may get it after the other's reply.
+// any. A read command never borrows: it can be sent to two servers, and one write may still be
+// pending when the other server replies.
 func (c *typedCall) keepReferenced() bool {
 	values := c.cmd.args.Payloads()
 	if len(values) == 0 || c.cmd.entry.IsRead() {
@@ -24,8 +26,8 @@ func (c *typedCall) keepReferenced() bool {
 	return true
 }
 
-// dropBorrowed lets go of the borrowed values of a batch whose commands all have their outcomes.
-// Decoding their replies needs none.
+// dropBorrowed clears the references to borrowed values, which are not needed to decode the
+// replies. All commands of b must already have their outcomes.
 func (b *pipelineBatch) dropBorrowed() {
 	for _, part := range b.parts {
 		if !part.submission.Retained { // otherwise the engine may still read them
@@ -40,8 +42,8 @@ func (b *pipelineBatch) dropBorrowed() {
 	}
 }
 
-// copyAllButLast copies the borrowed values of c except the last, which is the only one that the engine
-// keeps by reference. It would copy the others into a buffer that grows with each of them.
+// copyAllButLast copies all borrowed values of c except the last. The engine keeps only the last
+// value by reference, and would otherwise copy the rest itself, growing its buffer for each value.
 func (c *typedCall) copyAllButLast() {
 	values := c.more.Payloads
 	others := len(values) - 1

@@ -23,7 +23,7 @@ import (
 
 var passThrough = Interceptor{Key: func(_ context.Context, key string) string { return key }}
 
-// borrowedWrite is one command of a borrowing pipeline. It stores two values of the byte fill.
+// borrowedWrite is one command of a borrowing pipeline. Its two values repeat the byte in fill.
 type borrowedWrite struct {
 	key    string
 	fill   byte
@@ -70,7 +70,7 @@ func TestBorrowedValuesSurviveFaults(t *testing.T) {
 				client := []*Client{c, c, c.WithInterceptors(passThrough)}[random.IntN(3)].With(CallOptions{Retry: RetryAlways})
 				p, tags := client.Pipeline(), []string{"asked", "moved", "plain"}
 				if random.IntN(4) == 0 {
-					// Several keys of a migrating slot would wait for the end of the migration.
+					// A transaction on several keys of a migrating slot would wait out the migration.
 					p, tags = client.TxPipeline(), tags[1+random.IntN(2):][:1]
 				}
 				p.Borrow()

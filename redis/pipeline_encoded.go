@@ -106,8 +106,9 @@ func (p *encodedPart) reserveLarge(n int) {
 	}
 }
 
-// trim moves the commands out of a borrowed buffer that is more than twice their size. The engine's limits
-// count only the commands, so they would not bound the memory of waiting parts.
+// trim moves the commands out of a borrowed buffer that is more than twice their size. The engine's
+// limits count request bytes and not buffer capacity, so without trim the limits would not bound
+// the memory of queued parts.
 func (p *encodedPart) trim() {
 	if p.own != nil && cap(p.Bytes)/2 > len(p.Bytes) {
 		p.trimmed = sizedpool.Tight(len(p.Bytes))
@@ -247,8 +248,8 @@ func (p *encodedPart) ReceivePlain(from, to int, buf []byte) (n, size int) {
 
 func (p *encodedPart) needsReply(i int) bool { return p.decodes && !p.cmds[i].status }
 
-// store keeps frame, which is no error, as the reply to command i. value is nil unless frame is a bulk
-// string.
+// store saves frame, which must not be an error, as the reply to command i. value is nil unless
+// frame is a bulk string.
 func (p *encodedPart) store(i int, frame, value []byte) {
 	reply, form := &p.replies[i], p.cmds[i].direct
 	switch {

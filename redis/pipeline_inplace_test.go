@@ -72,8 +72,8 @@ func TestEarlyRepliesDoNotFreeRequestsThatAreBeingWritten(t *testing.T) {
 	}
 }
 
-// The fates after a cut must be exact in both writes of a run that is sent from its own memory, and in a
-// single large request.
+// Fates must be exact when the connection is cut during a zero-copy write: in either of a run's two
+// writes, or in a single large request.
 func TestCutInAWriteInPlaceGivesExactFates(t *testing.T) {
 	for _, shape := range []struct{ commands, size int }{{12, 10 << 10}, {1, 300 << 10}} {
 		value := strings.Repeat("v", shape.size)

@@ -1,7 +1,7 @@
 package redis
 
-// The most digits that plainFrame reads, for an integer and for the length of a bulk string. Both are
-// far below the limits of resp.Scanner, which judges any longer number.
+// These constants limit the digits that plainFrame reads in an integer and in the length of a bulk
+// string. Both are far below the limits of resp.Scanner, which validates longer numbers.
 const (
 	maxPlainInteger = 15
 	maxPlainLength  = 6
@@ -32,8 +32,9 @@ func plainFrame(buf []byte) (frame, value []byte) {
 	return nil, nil
 }
 
-// plainNumber parses the digits that follow the type byte at the start of buf, and returns the offset
-// behind their CRLF. That offset is 0 unless the line is complete, and has 1 to most digits.
+// plainNumber parses the digits that follow the type byte at the start of buf. end is the offset
+// after their CRLF. It is 0 if the line is incomplete or malformed, or if the digit count is
+// outside the range [1, most].
 func plainNumber(buf []byte, most int) (n int64, end int) {
 	i := 1
 	for ; i < len(buf) && i <= most && buf[i]-'0' <= 9; i++ {

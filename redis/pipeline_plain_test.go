@@ -36,8 +36,8 @@ func FuzzPlainFrameAgreesWithTheScanner(f *testing.F) {
 	})
 }
 
-// OnReply makes the engine deliver each reply singly. Results, counters and samples must not depend on
-// that, whatever stands between the plain replies.
+// OnReply makes the engine deliver replies one at a time. Results, counters and samples must be the
+// same with and without OnReply, whichever frames come between the plain replies.
 func TestPlainRepliesMatchSingleDelivery(t *testing.T) {
 	others := []string{"-ERR no\r\n", ":-1\r\n", "+PONG\r\n", ">2\r\n+a\r\n+b\r\n+OK\r\n", "|1\r\n+a\r\n+b\r\n:1\r\n", "*1\r\n:1\r\n"}
 	play := func(seed uint64, onReply func([]byte)) (seen []string) {
@@ -49,7 +49,7 @@ func TestPlainRepliesMatchSingleDelivery(t *testing.T) {
 				replies[i] = others[random.IntN(len(others))]
 			}
 		}
-		if seed%4 == 0 { // it exceeds MaxReply, and is the last reply that the connection delivers
+		if seed%4 == 0 { // add a reply over MaxReply, after which the connection delivers no more
 			replies[len(replies)-2] = string(scripted.AppendBulk(nil, strings.Repeat("x", 2000)))
 		}
 		// The server sends all replies in one piece, once it has the last request.

@@ -12,8 +12,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 )
 
-// A Gate forces the general path, so each method that takes only strings is compared with it. The
-// connection drops after the first send, which shows the command's retry class too.
+// Each method that takes only strings must behave as it does on the general path, which a Gate
+// forces. The connection drops after the first send, so the test compares the retry classes too.
 func TestStringMethodsMatchTheGeneralPath(t *testing.T) {
 	gate := func(context.Context, fdengine.Command) error { return nil }
 	compared := 0

@@ -28,7 +28,8 @@ type laneOutcome struct {
 	fastFailed   bool  // pushing jobs in a transaction failed, so use the script for a while
 	busy         bool  // the server refused the command temporarily, and the engine did not retry it
 
-	// stop is the outcome of the part that has ended its batch early, if the parts before it have a result.
+	// stop is the outcome of the part at which the batch stopped early. It is nil unless the earlier
+	// parts have a result.
 	stop *laneOutcome
 
 	roundTrip  time.Duration // time from submission to outcome
@@ -70,7 +71,7 @@ func (s *sender) attempt(ctx context.Context, d *delivery, earlier int, now time
 	return cmd.conclude(d, err)
 }
 
-// conclude returns the outcome of a command of d, which has ended with err.
+// conclude returns the outcome of c, a command of the delivery d. err is the error from sending c.
 func (c *batchCmd) conclude(d *delivery, err error) laneOutcome {
 	if err != nil {
 		if d.batch != nil {
@@ -319,7 +320,8 @@ func (c *batchCmd) Verdict(frames []byte, _ bool) (v fdengine.Verdict) {
 func (c *batchCmd) DecodeReply(r fdengine.Reply) error {
 	a := &c.outcome
 	a.sends, a.Maybe = r.Sends, r.Maybe
-	// The result of a follower also stands for the parts before it, even if it has added no job itself.
+	// A follower's result also covers the earlier parts, so it needs confirmation even if the
+	// follower added no job.
 	needsConfirmation := a.result.Added > 0 || c.Jobs == 0 || c.Role == lane.Follower
 	if via := c.confirmer.Load(); via != nil && a.Outcome == lane.Applied && needsConfirmation {
 		c.write = via.group.Written(c.sent, c.wait)

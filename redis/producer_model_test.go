@@ -69,7 +69,7 @@ type producerModel struct {
 	log  []string
 
 	tracer    *partsTracer // nil unless each job is a part
-	followers int          // writes with a part that follows another
+	followers int          // number of writes that contained a lane.Follower
 
 	jobs       []string
 	outcomes   []error

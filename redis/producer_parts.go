@@ -19,11 +19,11 @@ import (
 
 var errEarly = errors.New("redis: a part of a batch reached the server without the part before it")
 
-// withdrawFor is how long a closed producer tries to withdraw its parts. It cannot find one that a
-// redirect has moved to the shared connection of another node.
+// withdrawFor limits how long a closed producer tries to withdraw its parts. A limit is needed
+// because the producer cannot find a part that was redirected to another node's shared connection.
 const withdrawFor = 200 * time.Millisecond
 
-// part is the jobs of one request.
+// part holds the jobs that are sent in one request.
 type part struct {
 	batcher.Part
 	calls lane.Calls // for a ScriptProducer, from the first send on; Body is then calls.Args
@@ -43,8 +43,8 @@ func (s *sender) useParts(t lanetrace.Tracer) {
 	s.queue.Shrink(s.limit.PartJobs, lane.FollowerOverhead)
 }
 
-// seal fixes the jobs of b. If they are in several parts, it returns those, and only the number of jobs
-// in the content.
+// seal closes b to further changes and returns its content. If the batch has more than one part,
+// the parts are returned in several, and only the Jobs field of all is set.
 func (s *sender) seal(b *batcher.Batch, maxJobs int) (all batcher.Content, several []part, ok bool) {
 	if s.limit == nil {
 		all, ok = b.Seal(maxJobs)
@@ -103,7 +103,8 @@ func (s *sender) attemptParts(ctx context.Context, d *delivery, t *turn, earlier
 	return a
 }
 
-// submitParts gives all parts of d to engine, and ends t, which is nil if they need no confirmation.
+// submitParts submits all parts of d to engine, and then ends the turn t. t is nil if the parts
+// need no confirmation.
 func (s *sender) submitParts(ctx context.Context, d *delivery, engine *fdengine.Engine, t *turn, earlier int) []flight {
 	flights := make([]flight, len(d.parts))
 	number, mayBeFast := d.number-uint64(d.content.Jobs), earlier == 0
@@ -141,7 +142,7 @@ func (s *sender) submitParts(ctx context.Context, d *delivery, engine *fdengine.
 	return flights
 }
 
-// awaitParts returns the outcome of each part. Once ctx is done, it withdraws those that have none.
+// awaitParts waits for the outcome of each part. Once ctx is done, it withdraws the pending parts.
 func (s *sender) awaitParts(ctx context.Context, d *delivery, engine *fdengine.Engine, flights []flight) []laneOutcome {
 	outcomes := make([]laneOutcome, len(flights))
 	var giveUp time.Time
@@ -178,7 +179,8 @@ func withdraw(engine *fdengine.Engine, flights []flight) {
 	}
 }
 
-// readParts returns the outcome of d's attempt from those of its parts, and lane.Reading.Ran.
+// readParts combines the outcomes of d's parts into the outcome of the attempt. ran is the index of
+// the last part that the result covers, or -1; see lane.Reading.
 func (s *sender) readParts(d *delivery, outcomes []laneOutcome) (a laneOutcome, ran int) {
 	all := make([]lane.Part, len(outcomes))
 	for i, o := range outcomes {

@@ -87,7 +87,8 @@ func newPartsRig(t *testing.T, base *producerRig, o ProducerOptions) *partsRig {
 	return r
 }
 
-// send adds partsJobs with async, the first one in a batch of its own, and returns the errors of the others.
+// send adds partsJobs through r.async. The first job is sent in a batch of its own, and send
+// returns the errors of the remaining jobs.
 func (r *partsRig) send(before func(part, sends int) partFault) []error {
 	r.lock.Lock()
 	r.before = before
@@ -181,7 +182,7 @@ func (r *partsRig) run(raw []byte, commands [][]string, server net.Conn, replies
 	return reply, fault
 }
 
-// partIndex returns which part of partsJobs the commands are, or -1.
+// partIndex returns the index of the part of partsJobs that the commands carry, or -1.
 func partIndex(commands [][]string) int {
 	for _, words := range commands {
 		if words[0] == "EVAL" {

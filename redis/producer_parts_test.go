@@ -13,7 +13,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// requireLeading checks that the first jobs of the batch have succeeded, and that the others have the fate.
+// requireLeading checks that the jobs of errs[:added] succeeded, and that the remaining jobs failed
+// with the given fate.
 func (r *partsRig) requireLeading(errs []error, added int, fate fdengine.Fate) {
 	r.t.Helper()
 	require.NoError(r.t, errors.Join(errs[:added]...))
@@ -80,7 +81,7 @@ func TestAFailedAppendEndsItsBatch(t *testing.T) {
 			return passPart
 		})
 		require.ErrorContains(t, errs[2], "WRONGTYPE")
-		if r.form.eval { // a failed script stops nothing
+		if r.form.eval { // a failed script does not stop the batch
 			require.NoError(t, errors.Join(errs[4:]...))
 			require.Equal(t, slices.Concat(partsJobs[:3], partsJobs[5:]), r.stored())
 		} else {
@@ -90,7 +91,7 @@ func TestAFailedAppendEndsItsBatch(t *testing.T) {
 	})
 }
 
-// A transaction whose push has failed leaves the lane at the part before it.
+// If the push in a part's transaction fails, the lane keeps the number of the preceding part.
 func TestAFailedPushInTheLastPartIsNoLoss(t *testing.T) {
 	eachFormInParts(t, ProducerOptions{}, func(t *testing.T, r *partsRig) {
 		errs := r.send(func(part, _ int) partFault {

@@ -467,7 +467,7 @@ func (s *sender) result(ctx context.Context, next lane.Next, d *delivery) (r bat
 		switch {
 		case d.stop == nil:
 			class, cause = nil, refusedBy(string(s.verb), newServerError(resp.Error(d.result.Err)))
-		case d.stop.Outcome == lane.Gone: // a batch of which a part has run never moves to a new lane
+		case d.stop.Outcome == lane.Gone: // a batch never moves to a new lane once a part has run
 			fate = fdengine.NotSent
 			class, cause = ErrLaneLost, nil
 			s.dropLostLane(ctx, d.lane)

@@ -82,7 +82,7 @@ func (c *typedCall) init() {
 	c.more.Payloads = c.firstLarge[:0]
 }
 
-// spill holds a pooled buffer that replaces the own buffer of a call until that is released.
+// spill holds a pooled buffer that replaces a call's own buffer until the call is released.
 type spill struct {
 	shared *sizedpool.Buffer
 	small  []byte
@@ -101,7 +101,7 @@ func (c *typedCall) reserve(s *spill, b []byte, n int) []byte {
 func (c *typedCall) reserveRequest(n int) []byte { return c.reserve(&c.request, c.cmd.args.Enc, n) }
 
 func (c *typedCall) grow(s *spill, b []byte, n int) []byte {
-	need := len(b) + n + numberRoom // an argument has a header, and a number reserves no room
+	need := len(b) + n + numberRoom // n excludes the argument's header, and is 0 for a number
 	if s.shared != nil && need <= cap(b) {
 		return b
 	}
@@ -109,14 +109,14 @@ func (c *typedCall) grow(s *spill, b []byte, n int) []byte {
 	if outgrown == nil {
 		c.spilled, s.small = true, b
 	}
-	// Leave room for options behind a large value. Double the buffer of many small ones.
+	// Leave room for options after a large value. For many small values, double the buffer.
 	s.shared = sizedpool.Tight(max(need+4*numberRoom, 2*len(b)))
 	b = append(s.shared.B, b...)
 	sizedpool.Put(outgrown)
 	return b
 }
 
-// restore recycles the pooled buffer, if b is one, and returns the call's own buffer, emptied.
+// restore recycles the pooled buffer, if there is one, and returns the call's own buffer, emptied.
 func (s *spill) restore(b []byte) []byte {
 	if s.shared != nil {
 		sizedpool.Put(s.shared)

@@ -42,8 +42,8 @@ func (c *typedCall) strs(all []string) *typedCall {
 }
 
 // value appends a data argument, one that is not needed to route the command. A large one is
-// referenced instead of copied. Unless it borrows it, a pipeline copies it in Pipeline.add, before
-// its method returns.
+// referenced instead of copied. A pipeline that does not borrow the value copies it in
+// Pipeline.add, before the typed method returns.
 func (c *typedCall) value(s string) *typedCall {
 	if !c.references(len(s)) {
 		return c.str(s)

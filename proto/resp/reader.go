@@ -59,7 +59,7 @@ func (r *Reader) Null() bool {
 
 // Int reads an integer, or a string that holds one.
 func (r *Reader) Int() (int64, error) {
-	// The usual reply is an unsigned integer, which short limits to 16 digits.
+	// Fast path for an unsigned integer. It cannot overflow, because short accepts at most 16 digits.
 	if b := r.buf[r.pos:]; len(b) > 0 && Type(b[0]) == TypeInt {
 		if size := short(b); size > 0 {
 			r.pos += size

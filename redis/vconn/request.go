@@ -72,8 +72,8 @@ func displayName(r *redis.Request) string {
 	return strings.ReplaceAll(r.Name, "|", " ")
 }
 
-// forwardable reports whether r can be sent in one pipeline with its neighbors. A HIMPORT can once the
-// client keeps its dedicated connection anyway.
+// forwardable reports whether r can be sent in one pipeline with its neighbors. A HIMPORT qualifies
+// only outside a cluster, once the client is pinned to its dedicated connection.
 func (w *worker) forwardable(r *redis.Request) bool {
 	if stateless(r) {
 		return true

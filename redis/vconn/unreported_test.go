@@ -15,8 +15,9 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// newerServer is a relay that plays commands of Redis 8.10 with older ones, and describes none of them.
-// A fieldset of its HIMPORT has one field. imports counts the writes that carried a HIMPORT SET.
+// newerServer is a relay that emulates commands of Redis 8.10 with older commands, and gives no
+// description of them. Its HIMPORT supports one field per fieldset. imports counts the writes that
+// carried a HIMPORT SET.
 type newerServer struct {
 	addr    string
 	imports atomic.Int64
@@ -92,7 +93,8 @@ func TestImportsStayPipelined(t *testing.T) {
 	require.Less(t, newer.imports.Load(), int64(100))
 }
 
-// A WAIT cannot confirm a write from before a reconnect, so it fails only if it knows of the write.
+// WAIT cannot confirm a write from before a reconnect, so its failure here proves that HIMPORT was
+// counted as a write.
 func TestImportCountsAsAWriteForWait(t *testing.T) {
 	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})

@@ -95,8 +95,9 @@ func (b *Batch) add(words []string, size int, done Callback) int {
 	return len(b.jobs) - 1
 }
 
-// nextCapacity returns the capacity for a body that lacks room for a job of the given size. It doubles,
-// but not far beyond what the full batch will need, because a queue can hold many full batches.
+// nextCapacity returns the new capacity of b.body when a job of the given size does not fit. The
+// capacity doubles, but is capped near the estimated size of the full batch, because a queue can
+// hold many full batches.
 func (b *Batch) nextCapacity(size int) int {
 	needed := len(b.body) + size
 	full := min(int64(needed)*int64(b.maxJobs)/int64(len(b.jobs)+1), int64(b.maxBytes))
@@ -162,7 +163,8 @@ func (b *Batch) Widths() iter.Seq[int] {
 	}
 }
 
-// yieldWidths is Widths without the joined batches. It reports whether yield has taken all.
+// yieldWidths is like Widths, but excludes the joined batches. It returns false if yield stopped
+// the iteration.
 func (b *Batch) yieldWidths(yield func(int) bool) bool {
 	for i, j := range b.jobs {
 		if _, gone := b.position(i); !gone && !yield(j.words) {

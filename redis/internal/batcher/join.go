@@ -17,7 +17,7 @@ const partsPerBatch = 10
 // joinedBodies holds the buffers for the jobs of several batches. They are larger than those of batches.
 var joinedBodies = sync.Pool{New: func() any { return new([]byte) }}
 
-// joinLocked seals waiting batches together with b, up to that many batches, jobs and bytes in all.
+// joinLocked seals waiting batches and joins them to b. The limits apply to the total, including b.
 func (q *Queue) joinLocked(b *Batch, maxBatches, maxJobs, maxBytes int) {
 	jobs, size := b.live, b.size
 	for len(q.mu.waiting) > 0 && 1+len(b.joined) < maxBatches {

@@ -8,8 +8,8 @@ type Part struct {
 	Widths iter.Seq[int] // see Batch.Widths
 }
 
-// Shrink replaces Limits.BatchJobs, and takes that many bytes off Limits.BatchBytes. Call it before the
-// first job.
+// Shrink sets Limits.BatchJobs to jobs, and subtracts bytes from Limits.BatchBytes. Call it before
+// adding the first job.
 func (q *Queue) Shrink(jobs, bytes int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -17,9 +17,9 @@ func (q *Queue) Shrink(jobs, bytes int) {
 	q.limits.BatchBytes -= bytes
 }
 
-// SealParts is like [Batch.Seal], but leaves the jobs of the joined batches where they are, and returns
-// each batch as a part. A job above Limits.BatchBytes stays alone. The result is nil if there is nothing
-// to send.
+// SealParts is like [Batch.Seal], but returns each joined batch as a separate part instead of
+// copying the jobs into one body. A job larger than Limits.BatchBytes is never joined with others.
+// The result is nil if there is nothing to send.
 func (b *Batch) SealParts(maxParts, maxJobs, maxBytes int) (parts []Part) {
 	q := b.queue
 	if !q.seal(b, func() { q.joinLocked(b, maxParts, maxJobs, maxBytes) }) {

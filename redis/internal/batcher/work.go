@@ -24,8 +24,9 @@ func (q *Queue) work(worker int, b *Batch) {
 	}
 }
 
-// growStack gives a new worker the 16 KiB of stack that a send needs. Growing it deep inside the send
-// would adjust every frame, which costs a third of the CPU if each batch has one job.
+// growStack grows a new worker's stack to the 16 KiB that a send needs. If the stack grew deep
+// inside the send, the runtime would have to adjust every frame, which takes a third of the CPU
+// time when each batch has one job.
 //
 //go:noinline
 func growStack() {

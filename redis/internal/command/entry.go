@@ -147,8 +147,8 @@ func (e *Entry) With(a *Args) *Entry {
 	return e.choose(a)
 }
 
-// PlainWith reports whether every call of the command with this number of words is Plain, is no script,
-// and has e as its entry.
+// PlainWith reports whether every call of the command with this number of words resolves to the
+// entry e, is Plain, and is not a script.
 func (e *Entry) PlainWith(words int32) bool {
 	fixed := e.variant == nil || words == e.usual
 	return fixed && e.Plain && !e.Script

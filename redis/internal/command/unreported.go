@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// Unreported is a command outside the built-in table that should not share a connection, although the
-// server's description may not show that, or may be missing.
+// Unreported describes a command that is not in the built-in table and should not share a
+// connection. The server's COMMAND INFO may omit the conflict, or the whole command.
 type Unreported struct {
 	Name     string
 	Conflict Conflict
@@ -23,9 +23,9 @@ var unreported = [...]Unreported{
 	{Name: "BZMOVE", Conflict: Blocks, timeoutAt: 4},
 }
 
-// Unreported returns the conflict that the command has although e.Conflict is Shares, or nil. The
-// client runs such a command on its shared connection, where a program that is its only user may
-// rely on it.
+// Unreported returns the command's conflict if it has one even though e.Conflict is Shares, and nil
+// otherwise. The client still runs such a command on the shared connection, because a program that
+// is the connection's only user may rely on that behavior.
 func (e *Entry) Unreported(a *Args) *Unreported {
 	if e.Known {
 		return nil

@@ -34,7 +34,7 @@ type Conn struct {
 	types   Types
 	refusal *failure.Reply // the last reply in Exchange if it was an error, with secret redacted
 
-	readDeadline, writeDeadline socket.Deadline // those that Send and Receive leave on the connection
+	readDeadline, writeDeadline socket.Deadline // left on the connection by Send and Receive
 }
 
 // NewConn returns a Conn for a handshake. Its errors never quote secret.

@@ -64,7 +64,7 @@ type Step struct {
 	Denied  func(*failure.Reply)
 	login   bool // the step is a HELLO with credentials
 	authed  bool // the step is a HELLO after a successful AUTH
-	lenient bool // no error reply to the step fails the handshake
+	lenient bool // the handshake tolerates any error reply to the step
 	refused bool // set if the server refused it
 }
 

@@ -9,7 +9,8 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// No error reply to the Identify step fails a dial, but the other steps notice a server that is not serving.
+// A dial tolerates any error reply to the Identify step. The other steps still detect a server that
+// is not serving.
 func TestAnyRefusalOfIdentifyIsTolerated(t *testing.T) {
 	for _, refusal := range []string{"NOAUTH Authentication required.", "WRONGPASS no", "LOADING soon", "BUSY script", "READONLY no", "MOVED 1 a:1"} {
 		for _, serving := range []bool{true, false} {

@@ -20,8 +20,9 @@ const (
 	// between requests and takes that much at once, so the write need not be interruptible.
 	MaxShort = 4 << 10
 
-	// Receive waits about firstWait for the whole reply, or a sixteenth of its timeout if that is
-	// less, before it leaves the rest to RoundTrip. The timeout can fire that much late.
+	// firstWait is about how long Receive waits for a complete reply before it falls back to
+	// RoundTrip. The wait is capped at 1/16 of the timeout, and the timeout can fire late by the
+	// length of the wait.
 	firstWait = 50 * time.Millisecond
 
 	minReadRoom, readSize = 512, 4 << 10 // in bytes
@@ -47,8 +48,8 @@ func (w *Conn) Send(request []byte, timeout time.Duration) (fate fdengine.Fate, 
 	return fdengine.MaybeExecuted, err
 }
 
-// Receive returns the reply to the request of Send. The result is never overwritten. timeout is as
-// fdengine.ExchangeOptions.ReadTimeout, and must be the same in each call.
+// Receive returns the reply to the request that Send wrote. The result is never overwritten.
+// timeout works like fdengine.ExchangeOptions.ReadTimeout, and must be the same in each call.
 func (w *Conn) Receive(timeout time.Duration) ([]byte, error) {
 	if err := w.readOnce(timeout); err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
 		w.lease.MarkBroken()

@@ -23,7 +23,7 @@ const (
 	// has failed.
 	Early
 	// Stale means that a part had no effect, because a later part or batch has run. [ReadParts] never
-	// passes it on.
+	// returns Stale as the outcome of a batch.
 	Stale
 	// Applied means that the reply holds the batch's [Result], and needs no further confirmation.
 	Applied

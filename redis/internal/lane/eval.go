@@ -45,7 +45,7 @@ const isolatingLoop = substitute + eachJob +
   if changed then changed = false redis.setresp(2) redis.set_repl(redis.REPL_ALL) end
 ` + endOfJobs
 
-// directLoop takes the place of isolatingLoop for a source that needs none of that.
+// directLoop replaces isolatingLoop for a script whose calls need no isolation from each other.
 const directLoop = "local api = redis\n" + eachJob + "  local ok, r = pcall(job, k, a, batch, api, api)\n" + endOfJobs
 
 const substitute = `local unpack, allowed, changed = unpack, {}, false
@@ -105,7 +105,8 @@ const prependKept = "result = kept .. result\n"
 // Script is a user's script for the verb Eval.
 type Script struct {
 	Source string
-	// The scripts that run Source for each job: of a whole batch or its first part, and of a follower.
+	// Both scripts run Source once for each job. batch is used for a whole batch or its first part,
+	// and follower is used for the later parts.
 	batch, follower string
 }
 

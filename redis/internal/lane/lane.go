@@ -95,8 +95,9 @@ func (l *Lane) Acked() uint64 { return l.history.acked }
 // Acknowledge records that the leading jobs of the current batch are reported as added.
 func (l *Lane) Acknowledge(jobs, added int) { l.AcknowledgeParts(jobs, 0, added) }
 
-// AcknowledgeParts is like Acknowledge for a batch whose last parts, with unrun jobs, did not run. The
-// lane on the server holds the number of the last part that did, so a higher one would show as a loss.
+// AcknowledgeParts is like Acknowledge, for a batch whose trailing parts did not run. unrun is the
+// number of jobs in those parts. The server holds the number of the last part that ran, so
+// acknowledging a higher number would later be reported as a loss.
 func (l *Lane) AcknowledgeParts(jobs, unrun, added int) {
 	l.history.acknowledge(l.last-uint64(unrun), jobs-unrun, added)
 }

@@ -2,10 +2,10 @@ package lane
 
 import "slices"
 
-// A batch can travel as several pipelined requests, its parts. A part's number is the position of its
-// last job. The server runs a follower only directly after the part before it, and only if that part
-// has not stopped at an error; see afterPredecessor. So a part that has run proves that all parts before
-// it have.
+// A batch can be sent as several pipelined requests, called parts. A part's number is the position
+// of its last job. Each part after the first is a follower. The server runs a follower only
+// directly after its predecessor, and only if the predecessor did not stop at an error; see
+// afterPredecessor. So if a part has run, all earlier parts have run too.
 
 // Role is the place of a request in its batch.
 type Role uint8
@@ -19,15 +19,15 @@ const (
 // plainResult is the frame of a script that returned nothing.
 const plainResult = "_\r\n"
 
-// Part is what one attempt has learned about a part of its batch.
+// Part is the outcome of one part of a batch in one attempt.
 type Part struct {
 	Attempt
 	Jobs   int
 	Result Result // valid if the outcome is Applied
 }
 
-// pushFailed reports whether p is a transaction whose push failed. That looks like a result, but has not
-// advanced the lane.
+// pushFailed reports whether p is a transaction whose push failed. Such a part has the outcome
+// Applied, but has not advanced the lane.
 func (p Part) pushFailed() bool { return p.Outcome == Applied && p.Fast && p.Result.Err != "" }
 
 func (p Part) hasResult() bool { return p.Outcome == Applied && !p.pushFailed() }
@@ -41,14 +41,14 @@ func (p Part) mayHaveRun() bool {
 type Reading struct {
 	Attempt        // the input of Decide
 	Result  Result // valid if the outcome is Applied; it has no ids of stream entries
-	// Ran is the index of the last part that Result covers, whose confirmation covers all of them. Stop is
-	// the index of the part whose outcome is that of the batch, or of the jobs after part Ran. Each is -1
-	// if there is no such part.
+	// Ran is the index of the last part that Result covers. Confirming that part also confirms the
+	// earlier parts. Stop is the index of the part that determines the outcome of the jobs after part
+	// Ran, or of the whole batch if Ran is -1. Each index is -1 if there is no such part.
 	Ran, Stop int
 }
 
-// ReadParts returns the outcome of an attempt from those of its parts. s is the batch's state before
-// that attempt.
+// ReadParts combines the outcomes of an attempt's parts into the outcome of the batch. s is the
+// batch's state before that attempt.
 func ReadParts(s State, verb Verb, parts []Part) Reading {
 	ran, stop := scan(parts)
 	maybe := slices.ContainsFunc(parts, Part.mayHaveRun)
@@ -72,8 +72,10 @@ func ReadParts(s State, verb Verb, parts []Part) Reading {
 	return Reading{Attempt: a, Ran: -1, Stop: stop}
 }
 
-// scan reads past each result, and past each part that a later one has overwritten. It ends after a
-// result with an error. It returns the index of the last result, and of the part that it could not pass.
+// scan walks the parts in order. ran is the index of the last result that it reaches, and stop is
+// the index of the first part without a result. Each is -1 if there is none. scan skips a Stale
+// part other than the last, because a later part has overwritten its record. A result with an error
+// ends the walk, with stop set to -1.
 func scan(parts []Part) (ran, stop int) {
 	ran = -1
 	for i, p := range parts {
@@ -90,8 +92,9 @@ func scan(parts []Part) (ran, stop int) {
 	return ran, -1
 }
 
-// combine returns the result of the parts up to the index last, which has one. A job that no result covers
-// has succeeded plainly, or the lane would have kept its result.
+// combine merges the results of parts[:last+1]. parts[last] must have a result. A job that no
+// result covers has succeeded, with a nil reply if it is a script call; otherwise the lane would
+// have kept its result.
 func combine(verb Verb, parts []Part, last int) Result {
 	end, all := 0, 0
 	for i, p := range parts {

@@ -15,10 +15,10 @@ type Result struct {
 	IDs      []string // ids of the appended stream entries, or the replies of a user's script
 	Err      string   // the error reply that stopped the remaining jobs
 
-	// Earlier is how many jobs of the parts before it the result of a script's follower starts with.
-	// They count in Added.
+	// Earlier is the number of jobs from earlier parts whose replies lead this result. It applies
+	// only to a follower with the verb Eval. Added includes these jobs.
 	Earlier int
-	Unrun   int // for a batch of several parts: the jobs of the last ones, which did not run
+	Unrun   int // number of jobs in the batch's trailing parts that did not run
 
 	Gaps []lanetrace.Gap // all that the lane has recorded, ascending
 

@@ -9,7 +9,7 @@ package lane
 // the batch; lanetrace.Record describes the rest of it.
 // RESULT has a word for each append that succeeded, then "-" and the error if one failed;
 // the verb Eval has its own form. A script replies "gone", "stale", "ran PREVIOUS RESULT" or "again
-// PREVIOUS RESULT". That of a follower can also reply "early".
+// PREVIOUS RESULT". A follower's script can also reply "early".
 
 // refusalMark marks an error that a script got before it changed anything. It separates the error
 // text from the name of the refused command.
@@ -22,8 +22,8 @@ local previous = last .. ':' .. start .. string.match(held, '^%d+ [%d:]*(%S*)')
 if last - acked < 0 then previous = previous .. '!' .. last .. '-' .. acked end
 `
 
-// afterPredecessor follows describePrevious in a follower. It returns unless the part before it was the
-// last to run, and has stored its result.
+// afterPredecessor comes after describePrevious in a follower's script. It replies "early" unless
+// the preceding part was the last to run and has stored its result.
 const afterPredecessor = `local before, stored = string.match(held, '^%d+ (%S+) (.*)')
 if last ~= start or stored == '?' then return 'early' end
 `
@@ -32,9 +32,10 @@ if last ~= start or stored == '?' then return 'early' end
 const afterAppend = `if string.find(' ' .. stored, ' -', 1, true) then return 'early' end
 `
 
-// afterScript follows afterPredecessor for the verb Eval, whose batch continues after an error. If a
-// stored frame is not nil, the follower extends the stored record, since a lost reply would otherwise
-// lose that frame. So the batch's jobs up to the record's START have all returned nil.
+// afterScript follows afterPredecessor for the verb Eval, whose batch continues after an error. If
+// any stored frame is not nil, the follower appends to the stored record instead of replacing it,
+// so that the frame survives a lost reply. Hence all of the batch's jobs up to the record's START
+// have returned nil.
 const afterScript = `local kept = ''
 if string.find(stored, '[^_\r\n]') then previous, kept = before, stored end
 `
