@@ -150,7 +150,7 @@ func TestBullMQPausedJobsOverruleARecordedSix(t *testing.T) {
 	for _, c := range []struct{ holds, oldest, options, want string }{
 		{"paused", "1", `{}`, "paused"},
 		{"paused", "own", `{"jobId":"own"}`, "paused"},
-		{"paused", "random", `{}`, "wait"}, // a producer may have guessed
+		{"paused", "random", `{}`, "wait"}, // a producer may have guessed the list
 		{"paused wait", "1", `{}`, "wait"},
 		{"", "1", `{}`, "wait"},
 	} {

@@ -42,7 +42,7 @@ func TestCeleryShowsTheArguments(t *testing.T) {
 	require.Equal(t, celeryHeaders{ArgsRepr: `['` + long[:4*1017] + "...']", KwargsRepr: `{'"': '` + long[:4*1012] + "...'}"}, r.popCeleryHeaders())
 }
 
-// The text for logs never makes a job too large: the largest job that fits has none.
+// The argument excerpt never makes a job too large: the largest job that fits is sent without it.
 func TestExcerptsYieldToMaxRequest(t *testing.T) {
 	for name, add := range map[string]func(*enqueue.Producer, enqueue.Job) error{
 		"Enqueue": func(p *enqueue.Producer, job enqueue.Job) error { return second(p.Enqueue(bg, job)) },

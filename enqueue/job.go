@@ -30,7 +30,7 @@ type Job struct {
 	// already hold, but forget it once they remove the job. Sidekiq and Celery do not compare ids.
 	ID string
 	// Due is the earliest time to run the job. If it is zero or has passed, the job is queued at once.
-	// A Celery task gets it as request.eta, even if it has passed.
+	// A Celery task receives Due as request.eta, even if that time has passed.
 	Due time.Time
 	// Tries is the most times that the job runs if it keeps failing; zero means the framework's
 	// default. Celery has no such setting for a job.

@@ -58,7 +58,7 @@ func borrowIfSupported(p *redis.Pipeline) *redis.Pipeline {
 	return p
 }
 
-// reusingSubmit returns a store.submit for one caller, which rebuilds the same n commands in each call.
+// reusingSubmit returns a submitFunc for one caller. Each call resets and reuses the same n Cmds.
 func reusingSubmit(c *redis.Client, n int) submitFunc {
 	cmds := make([]redis.Cmd, n)
 	return func(ctx context.Context, key, value string, _, _ int) error {

@@ -20,7 +20,7 @@ type store struct {
 	// submit sends n SETs without waiting, and then waits for all. A client without an asynchronous
 	// API leaves it nil, and uses pipelines. spins is as load.spinsEach.
 	submit submitFunc
-	// newSubmit, if set, gives each caller a submit of its own.
+	// newSubmit, if set, creates a separate submit function for each caller.
 	newSubmit func() submitFunc
 	close     func() error
 }

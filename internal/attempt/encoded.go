@@ -106,8 +106,8 @@ func (r *Requests) Append(dst []byte, from, to int) []byte {
 	return append(dst, r.Bytes[at:end.Bytes]...)
 }
 
-// Split returns command i as a slice of r.Bytes. If it has a payload, that belongs before the last
-// tail bytes of request.
+// Split returns command i as a slice of r.Bytes. If the command has a payload, the payload goes on
+// the wire before the last tail bytes of request.
 func (r *Requests) Split(i int) (request []byte, tail int, payload string) {
 	start, end := r.Start(i), r.Start(i+1)
 	request = r.Bytes[start.Bytes:end.Bytes:end.Bytes]
@@ -148,9 +148,9 @@ type Encoded struct {
 type Receiver interface {
 	// Receive decodes the reply to command i, like fdengine.Command.DecodeReply.
 	Receive(i int, frame []byte) error
-	// ReceivePlain decodes the replies at the start of buf for the commands from index from up to index
-	// to. It stops at the first frame that is incomplete or that the engine's Protocol must see, such as
-	// an error or a push. It returns the number of replies that it has taken, and their size in bytes.
+	// ReceivePlain decodes the replies at the start of buf for the commands in the range [from, to).
+	// It stops at the first frame that is incomplete or that the engine's Protocol must see, such as
+	// an error or a push. It returns the number of replies consumed, and their size in bytes.
 	ReceivePlain(from, to int, buf []byte) (n, size int)
 	// Name returns the name of command i, for the events sent to the fdengine.Observer.
 	Name(i int) string

@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// base64Pairs has the two digits for each value of 12 bits, in little-endian order. It is read-only.
+// base64Pairs maps 12 bits to their two base64 digits, in little-endian order. It is read-only.
 var base64Pairs = func() (pairs [1 << 12]uint16) {
 	const digits = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/"
 	for i := range pairs {
@@ -15,7 +15,8 @@ var base64Pairs = func() (pairs [1 << 12]uint16) {
 	return pairs
 }()
 
-// appendBase64 is a faster base64.StdEncoding.AppendEncode, which would be the largest cost of a Celery job.
+// appendBase64 is a faster base64.StdEncoding.AppendEncode. The standard function would be the
+// largest cost of encoding a Celery job.
 func appendBase64(dst, src []byte) []byte {
 	dst = slices.Grow(dst, base64.StdEncoding.EncodedLen(len(src)))
 	for pairs := &base64Pairs; len(src) >= 8; src = src[6:] {

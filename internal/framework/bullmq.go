@@ -131,10 +131,11 @@ func (o BullMQOptions) notice(result string) Notice {
 //
 // A paused queue of version 5 keeps its jobs in the list "paused", and renames that over "wait" when it
 // resumes. Version 6 leaves them in "wait". Its ports record no version, a 5, or their own number below
-// 3, so jobs that have stayed in "wait" count for more than the record. Jobs in "paused" show version 5, and
-// count for more than a stated or recorded 6, since the rename would destroy the jobs in "wait". Any process
-// that opens the queue records its own version. But those jobs show nothing if the oldest has one of our
-// random ids, which are neither integers nor among a job's options: we may have put it there by a guess.
+// 3, so jobs that have stayed in "wait" override the recorded version. Jobs in "paused" indicate
+// version 5 and override a stated or recorded 6, because the rename would destroy the jobs in
+// "wait", and any process that opens the queue records its own version. The exception is when the
+// oldest job in "paused" has one of our random ids (an id that is neither an integer nor in the
+// job's options): we may have guessed the list for that job, so it proves nothing.
 //
 // A worker waits for the sorted set "marker". Member 0 means that a job is waiting, and the score of
 // member 1 is the earliest due time. A delayed job's score is its due time in milliseconds, followed

@@ -115,8 +115,8 @@ type celery struct {
 	routing string // the properties that all messages share, as JSON members
 }
 
-// firstETA is early enough for any real due time. A worker discards a job whose eta, in its own time
-// zone, is before the year 1.
+// firstETA is the earliest eta that we send, and precedes any real due time. A worker discards a
+// job whose eta is before the year 1 in the worker's time zone.
 var firstETA = time.Date(2, 1, 1, 0, 0, 0, 0, time.UTC)
 
 // celeryExcerpt is Celery's argsrepr_maxsize and kwargsrepr_maxsize, in characters.
@@ -146,7 +146,7 @@ func (c *celery) encode(m *Message) error {
 	if m.Timeout > 0 {
 		b = append(strconv.AppendInt(append(b, `,"timelimit":[`...), m.timeoutSeconds(0), 10), ",null]"...)
 	}
-	if m.form == Full { // Flower's search reads these two as Python
+	if m.form == Full { // Flower's search parses these two headers as Python literals
 		m.excerpt = jsontext.AppendPython(m.excerpt, body[len("["):comma], celeryExcerpt)
 		b = jsontext.AppendString(append(b, `,"argsrepr":`...), m.excerpt)
 		m.excerpt = jsontext.AppendPython(m.excerpt[:0], body[comma+1:len(body)-len(celeryBodyEnd)], celeryExcerpt)
@@ -163,7 +163,7 @@ func (c *celery) appendArguments(dst []byte, j *Job) ([]byte, error) {
 	return dst, err
 }
 
-// celeryBodyEnd follows the named arguments. Its object is for callbacks, of which our jobs have none.
+// celeryBodyEnd follows the named arguments. The empty object means that the job has no callbacks.
 const celeryBodyEnd = ",{}]"
 
 // appendCeleryBody appends the body of a message, and returns the index of the comma between its

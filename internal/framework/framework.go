@@ -20,7 +20,8 @@ type Framework struct {
 	Usage    string // its URL parameters with sample values, as one line of help
 	Features
 
-	// KwargsWith names the layer that gives it named arguments, if it has none itself.
+	// KwargsWith names a layer, such as ActiveJob, that adds named arguments if the framework itself
+	// has none.
 	KwargsWith string
 
 	// NoColonInID means that the framework refuses an id with a colon.
@@ -141,8 +142,8 @@ func (q *Queue) Check(job *Job) error {
 	return err
 }
 
-// HasTwoLanes reports whether q pushes some jobs, and gives others to its script. With
-// SidekiqOptions.RouteByDue, those are the jobs with a due time and the [Scripted] ones.
+// HasTwoLanes reports whether q pushes some jobs directly and adds others through its script. With
+// SidekiqOptions.RouteByDue, the script adds the jobs that have a due time or are [Scripted].
 func (q *Queue) HasTwoLanes() bool { return q.Pushes && q.Script != nil }
 
 // Describe returns job as the worker would be called. Its arguments must be of the type json.RawMessage.

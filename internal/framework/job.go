@@ -35,7 +35,7 @@ type Features struct {
 	Title                                 string // the framework's name, as its makers write it
 	Args, Kwargs, Payload, Tries, Timeout bool
 	Binary                                bool // Payload may be any bytes, and not only JSON
-	PastDue                               bool // the task can read Due, so it matters even if it has passed
+	PastDue                               bool // the task can read Due, so even a past time matters
 }
 
 const maxTimeout = math.MaxInt32 * time.Second
@@ -89,7 +89,8 @@ func (j *Job) timeoutSeconds(byDefault int64) int64 {
 // job early.
 func (j *Job) dueBy(unit time.Duration) time.Time { return j.Due.Add(unit - 1).Truncate(unit) }
 
-// appendArgs appends the positional arguments as a JSON array. each may be nil, and gets the text of each.
+// appendArgs appends the positional arguments as a JSON array. If the callback each is not nil, it
+// is called with the JSON text of every argument.
 func (j *Job) appendArgs(dst []byte, each func(value []byte)) ([]byte, error) {
 	dst, err := jsontext.AppendArrayFunc(dst, j.Args, jsontext.MaxDepth, each)
 	if err != nil {

@@ -97,7 +97,7 @@ func random() (b [16]byte) {
 	return b
 }
 
-// uuidPositions are those of a UUID's bytes in its text. It is read-only.
+// uuidPositions maps each byte of a UUID to its offset in the text form. It is read-only.
 var uuidPositions = [16]uint8{0, 2, 4, 6, 9, 11, 14, 16, 19, 21, 24, 26, 28, 30, 32, 34}
 
 // appendUUID appends a random UUID (RFC 9562, version 4).

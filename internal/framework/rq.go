@@ -123,8 +123,8 @@ func (r *rq) appendArguments(dst []byte, j *Job) ([]byte, error) {
 	return r.appendData(dst, j, nil, nil)
 }
 
-// appendData appends the job's data before compression, which includes the task. eachArg and eachKwarg
-// may be nil, and get the arguments as JSON.
+// appendData appends the job's uncompressed data, which includes the task. eachArg and eachKwarg,
+// if not nil, are called with the JSON text of each positional and named argument.
 func (r *rq) appendData(dst []byte, j *Job, eachArg func([]byte), eachKwarg func(string, []byte)) ([]byte, error) {
 	start := len(dst)
 	dst, err := j.appendArgs(append(jsontext.AppendString(append(dst, '['), j.Task), ",null,"...), eachArg)

@@ -36,7 +36,8 @@ type SidekiqOptions struct {
 	Queue                 string
 	ActiveJob, ClassRetry bool
 	// RouteByDue gives each job with a due time to the script, even if that time has passed. jobsub's
-	// journal must know each job's lane, so the clock may not decide it. It also allows the form Scripted.
+	// journal must know each job's lane, so the lane must not depend on the clock. RouteByDue also
+	// enables the form Scripted.
 	RouteByDue bool
 }
 
@@ -73,7 +74,8 @@ var sidekiqSchedule = redis.NewScript(sidekiqScheduleSource)
 const sidekiqScheduleSource = `local job = ARGV[2]
 while redis.call('ZADD', KEYS[1], 'NX', ARGV[1], job) == 0 do job = job .. ' ' end`
 
-// sidekiqPushOrSchedule also takes jobs with an empty due time, and pushes them.
+// sidekiqPushOrSchedule is like sidekiqSchedule, but pushes a job with an empty due time directly
+// onto its queue.
 var sidekiqPushOrSchedule = redis.NewScript(`if ARGV[1] == '' then redis.call('LPUSH', KEYS[1], ARGV[2]) return end
 ` + sidekiqScheduleSource)
 

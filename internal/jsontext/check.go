@@ -95,7 +95,7 @@ func skipMembers(text []byte, closing byte, levels int) (rest []byte, ok bool) {
 			text = text[1:]
 		}
 		text = skipSpace(text)
-		if starts(text, '"') { // the usual member, which saves a call
+		if starts(text, '"') { // fast path: most members are strings
 			text, ok = skipString(text[1:])
 		} else {
 			text, ok = skipBareValue(text, levels)

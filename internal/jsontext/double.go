@@ -11,7 +11,8 @@ import (
 // maxExact is 2^53. A float64 holds every integer up to it, and so every integer with fewer digits.
 const maxExact = "9007199254740992"
 
-// probeStride is the least number of digits of an inexact integer, so one of them is at every such step.
+// probeStride is the fewest digits that an inexact integer can have. A scan that probes one byte in
+// every probeStride therefore hits each such integer.
 const probeStride = uint(len(maxExact))
 
 // InexactInteger returns the first integer in valid JSON that a float64 cannot hold, and its offset. It
@@ -79,8 +80,8 @@ func findLongNumber(text []byte, from int) int {
 	}
 }
 
-// lastQuotedID follows a list of strings of digits, which begin step bytes apart, and returns the start of the
-// last one. Such a list would otherwise stop every probe.
+// lastQuotedID skips along a list of quoted numeric ids that begin step bytes apart, and returns the
+// start of the last id. Otherwise findLongNumber would have to examine every probe in such a list.
 func lastQuotedID(text []byte, start, step uint) uint {
 	const maxStep = uint(len(`12345678",` + maxExact + `,`)) // too short for an inexact integer between two strings
 	if step == 0 || step > maxStep {
@@ -96,10 +97,10 @@ func lastQuotedID(text []byte, start, step uint) uint {
 	return start
 }
 
-// precedesNumber has the bytes that can stand before the digits of an integer. It is read-only.
+// precedesNumber is the set of bytes that can precede the digits of an integer. It is read-only.
 var precedesNumber = [256]bool{' ': true, '\t': true, '\r': true, '\n': true, '[': true, ',': true, ':': true, '-': true}
 
-// nonDigits returns the highest bit of each byte of word that is no digit.
+// nonDigits returns a mask with the high bit set for each byte of word that is not a digit.
 func nonDigits(word uint64) uint64 {
 	values := word ^ lowBits*'0'
 	return (values | (values&^highBits + lowBits*(0x80-10))) & highBits
@@ -107,7 +108,7 @@ func nonDigits(word uint64) uint64 {
 
 func isInNumber(c byte) bool { return isDigit(c) || c == '-' || c == '+' || c == '.' || c|0x20 == 'e' }
 
-// fitsDouble reports whether a float64 holds the integer with these 16 or more digits.
+// fitsDouble reports whether a float64 holds the integer exactly. There must be at least 16 digits.
 func fitsDouble(digits []byte) bool {
 	if len(digits) == len(maxExact) && string(digits) <= maxExact {
 		return true
@@ -124,7 +125,8 @@ func fitsDouble(digits []byte) bool {
 	return accuracy == big.Exact
 }
 
-// quoteCounter counts the quotes that open or close a string, up to ascending offsets of one JSON text.
+// quoteCounter incrementally counts the quotes that open or close a string. All calls of inString
+// must pass the same JSON text, with ascending offsets.
 type quoteCounter struct{ read, quotes int }
 
 // inString reports whether the byte at that offset lies in a string.

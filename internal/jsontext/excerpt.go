@@ -7,8 +7,9 @@ import (
 	"unicode/utf8"
 )
 
-// AppendExcerpt appends valid JSON for a person to read: on one line, and cut to limit characters
-// followed by "..." if it is longer. The cut splits neither a character nor an escape.
+// AppendExcerpt appends a one-line preview of text, which must be valid JSON. A text of more than
+// limit characters is truncated and followed by "...". The cut never splits a character or an
+// escape sequence.
 func AppendExcerpt(dst, text []byte, limit int) []byte {
 	for len(text) > 0 {
 		line := text[:min(len(text), utf8.UTFMax*limit+1)] // enough to exceed the limit
@@ -31,8 +32,8 @@ func AppendExcerpt(dst, text []byte, limit int) []byte {
 	return dst
 }
 
-// prefix returns the size in bytes of the first limit characters of text, and their number, which is
-// lower if text has fewer.
+// prefix returns the size in bytes of the first limit characters of text. count is the number of
+// those characters, which is less than limit if text is shorter.
 func prefix(text []byte, limit int) (size, count int) {
 	for ; size+16 <= len(text) && count+16 <= limit; size += 16 {
 		b := text[size : size+16]
@@ -53,10 +54,11 @@ func prefix(text []byte, limit int) (size, count int) {
 	return size, count
 }
 
-// continuations counts the bytes of the form 10xxxxxx in word, which start no character.
+// continuations counts the UTF-8 continuation bytes (10xxxxxx) in word.
 func continuations(word uint64) int { return bits.OnesCount64(word &^ (word << 1) & highBits) }
 
-// beforeEscape returns cut, or the start of the escape that it would split. text starts outside a string.
+// beforeEscape returns the start of the escape sequence that the offset cut would split, or cut if
+// there is none. text must start outside a string.
 func beforeEscape(text []byte, cut int) int {
 	const longest = len(`\ud83d\ude00`)
 	for at := max(0, cut-longest+1); at < cut; at++ {

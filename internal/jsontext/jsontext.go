@@ -29,7 +29,8 @@ func AppendArray(dst []byte, values []any, depth int) ([]byte, error) {
 	return AppendArrayFunc(dst, values, depth, nil)
 }
 
-// AppendArrayFunc is like AppendArray, and calls each, if it is not nil, with the valid text of each value.
+// AppendArrayFunc is like AppendArray. If the callback each is not nil, it is called with the JSON
+// text of every value that was encoded successfully.
 func AppendArrayFunc(dst []byte, values []any, depth int, each func(value []byte)) ([]byte, error) {
 	dst, err := appendArray(dst, values, depth, each)
 	return dst, withDepth(err, depth)

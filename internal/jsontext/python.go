@@ -13,7 +13,7 @@ import (
 // maxPythonDepth is the deepest nesting that AppendPython shows. Python 3.8 cannot parse 100 levels.
 const maxPythonDepth = 64
 
-// What AppendPython puts in place of the remaining values, or of the remaining members of an object.
+// When AppendPython truncates, these placeholders replace the remaining values or object members.
 const omittedValue, omittedMember = `'...'`, `'...': '...'`
 
 // AppendPython appends a valid JSON array or object as a Python literal of at most limit characters, with a
@@ -22,7 +22,7 @@ const omittedValue, omittedMember = `'...'`, `'...': '...'`
 // spare capacity of dst.
 func AppendPython(dst, text []byte, limit int) []byte {
 	p := pythonPosition{room: limit}
-	var cut pythonPosition // the last token that can be replaced by the end of a cut text
+	var cut pythonPosition // the last position with room for a placeholder and the closing brackets
 	for p.read < len(text) {
 		start := len(dst)
 		switch c := text[p.read]; c {
@@ -63,7 +63,7 @@ type pythonPosition struct {
 	read, written int    // offsets in the JSON text and in the output
 	room          int    // characters left
 	depth         int    // open arrays and objects
-	objects       uint64 // a bit for each of those that is an object; the lowest is the innermost
+	objects       uint64 // one bit per open level, set for an object; the lowest is the innermost
 	atKey         bool
 }
 
@@ -113,7 +113,8 @@ func (p *pythonPosition) appendToken(dst, text []byte) (_ []byte, fits bool) {
 	return dst, p.room >= 0
 }
 
-// appendEnd ends a cut text at p. It keeps as much of a string value as fits.
+// appendEnd truncates the output at p, and appends a placeholder and the closing brackets. If p is
+// at a string value, it keeps as much of the string as fits.
 func (p *pythonPosition) appendEnd(dst, text []byte) []byte {
 	dst = dst[:p.written]
 	if text[p.read] == '"' && !p.atKey {
@@ -129,8 +130,9 @@ func (p *pythonPosition) appendEnd(dst, text []byte) []byte {
 	return dst
 }
 
-// appendPythonChars converts the contents of a JSON string for single quotes, until the closing quote or
-// until room characters are written. It returns the bytes that it has read, and the room that is left.
+// appendPythonChars converts the contents of a JSON string to those of a single-quoted Python
+// string. It stops at the closing quote, or after writing at most room characters. It returns the
+// number of bytes read and the room that is left.
 func appendPythonChars(dst, text []byte, room int) (_ []byte, read, left int) {
 	for room > 0 {
 		plain := text[read:min(len(text), read+utf8.UTFMax*room)]

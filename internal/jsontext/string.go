@@ -38,11 +38,12 @@ func AppendString[T string | []byte](dst []byte, s T) []byte {
 	return append(dst, '"')
 }
 
-// A word is eight bytes of a text, in little-endian order. These are the lowest and the highest bit of each.
+// A word is eight bytes of text in little-endian order. These masks select the lowest and the
+// highest bit of each byte.
 const lowBits, highBits = 0x0101010101010101, 0x8080808080808080
 
-// findSpecial returns 0 if a string can hold all bytes of word without an escape. Otherwise the lowest
-// bit of the result is in the first byte that needs one.
+// findSpecial returns 0 if no byte of word needs escaping in a JSON string. Otherwise the lowest
+// set bit of the result is in the first byte that needs escaping.
 func findSpecial(word uint64) uint64 {
 	// A subtraction sets the high bit of an ASCII byte that is too small. Its borrow affects only later bytes.
 	control := word - lowBits*' '

@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// Batch describes a batch of jobs. For Acknowledged, it lacks any last parts that did not run.
+// Batch describes a batch of jobs. For Acknowledged, it excludes trailing parts that did not run.
 type Batch struct {
 	Key    string // the lane's key
 	Number int64

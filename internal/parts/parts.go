@@ -1,6 +1,6 @@
-// Package parts sizes the batches of jobsub's producers. Such a batch travels as several pipelined
-// requests, its parts, each at most as large as the batch of any other producer. The package does no
-// I/O and reads no clock. Package lane has the protocol.
+// Package parts sizes the batches of jobsub's producers. Such a batch is sent as several pipelined
+// requests, called parts. Each part is at most as large as an ordinary producer's batch. The
+// package does no I/O and reads no clock. Package lane implements the protocol.
 package parts
 
 import (
@@ -12,23 +12,24 @@ import (
 )
 
 const (
-	// MaxWindow is the most jobs to which the window of a run may grow. Each takes about 500 bytes of
-	// bookkeeping, however small it is.
+	// MaxWindow is the largest size, in jobs, to which a run's window may grow. Each job needs about
+	// 500 bytes of bookkeeping, regardless of its size.
 	MaxWindow = 50_000
 
 	defaultWindow = 4096
 	maxParts      = 128
-	// maxBytes is half of what a run may have in flight. Several targets share it, but each gets minBytes.
+	// maxBytes limits a batch to half of the bytes that a run may have in flight. The limit is
+	// divided among the targets, but each target gets at least minBytes.
 	maxBytes, minBytes = 8 << 20, 2 << 20
 
-	// A batch may take roundTrips times the shortest round trip, so the link is idle for a small share of
-	// the time. It has at most maxGrowth times the parts of the batch before it.
+	// A batch may take roundTrips times the shortest round-trip time, so that the link is seldom
+	// idle. A batch has at most maxGrowth times as many parts as the previous batch.
 	roundTrips, maxGrowth = 8, 8
 	minTime, maxTime      = 10 * time.Millisecond, time.Second
 )
 
-// TestVariable names an environment variable for fault tests, whose inputs would fit into one part. Its
-// value is a number of parts. A full batch then has at least that many, even after a fault.
+// TestVariable names an environment variable that sets the minimum number of parts in a full batch,
+// even after a fault. Fault tests set it because their inputs would otherwise fit into one part.
 const TestVariable = "FULLDUPLEX_TEST_PARTS"
 
 // Window describes the limit on a run's jobs in flight. The zero value is jobsub's default.
@@ -51,7 +52,7 @@ type Owner interface{ Budget() *Budget }
 // Budget holds the bounds on the batches of one target, and what its producers have measured. It is safe
 // for concurrent use, provided that only one of those producers sends at a time.
 type Budget struct {
-	Jobs, Bytes int // the most in one batch
+	Jobs, Bytes int // upper limits for one batch
 	MinParts    int // 1, except in tests; see TestVariable
 
 	grows  bool
@@ -72,10 +73,10 @@ func NewBudget(w Window) *Budget {
 // WantedWindow implements [Widener]. It asks for two batches: one in flight, and the next.
 func (b *Budget) WantedWindow() int { return int(b.window.Load()) }
 
-// Link returns the shortest round trip so far, or 0 if there was none.
+// Link returns the shortest round-trip time so far, or 0 if none has been measured.
 func (b *Budget) Link() time.Duration { return time.Duration(b.link.Load()) }
 
-// Limit is the size of one producer's batches. It belongs to the goroutine that sends them.
+// Limit adapts the size of one producer's batches. It is owned by the goroutine that sends them.
 type Limit struct {
 	*Budget
 	PartJobs int // the most jobs in one part
@@ -84,7 +85,8 @@ type Limit struct {
 	longest time.Duration
 }
 
-// NewLimit returns the Limit of a producer whose usual batch has that many jobs and that timeout.
+// NewLimit returns the Limit for a producer. usualJobs is the size of the producer's batches
+// without parts, and timeout is the time limit of a batch.
 func (b *Budget) NewLimit(usualJobs int, timeout time.Duration) *Limit {
 	full := max(divideUp(b.Jobs, usualJobs), b.MinParts) // equal parts leave little of the window unused
 	return &Limit{Budget: b, PartJobs: max(b.Jobs/full, 1), parts: 1, longest: min(maxTime, timeout/4)}
@@ -102,18 +104,19 @@ func (l *Limit) RoundTrip(took time.Duration) {
 	}
 }
 
-// Succeeded records a batch of that many parts, whose jobs were all added at the first attempt.
+// Succeeded adjusts the limit after a batch whose jobs were all added at the first attempt. parts
+// is the number of parts in that batch.
 func (l *Limit) Succeeded(parts int, took time.Duration) {
 	l.RoundTrip(took)
 	allowed := min(max(roundTrips*l.Link(), minTime), l.longest)
 	fit := int(min(time.Duration(parts)*allowed/max(took, 1), time.Duration(maxGrowth*parts)))
-	if took <= allowed { // a batch that lacked jobs says nothing against the limit
+	if took <= allowed { // a fast batch must not lower the limit just because it was not full
 		fit = max(fit, l.parts)
 	}
 	l.set(fit)
 }
 
-// Failed records a batch of that many parts that was resent, or had a job that failed.
+// Failed sets the limit to half the parts of a batch that was resent or had a failed job.
 func (l *Limit) Failed(parts int) { l.set(parts / 2) }
 
 func (l *Limit) set(parts int) {

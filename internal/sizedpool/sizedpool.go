@@ -48,8 +48,8 @@ func Get(size int) *Buffer {
 	return Tight(size)
 }
 
-// Tight is like Get, but rounds up by at most a quarter. Requests of varying size then reuse fewer
-// buffers.
+// Tight is like Get, but rounds the capacity up by at most a quarter. The cost is that buffers are
+// reused less often when sizes vary.
 func Tight(size int) *Buffer {
 	if size > MaxSize {
 		return &Buffer{B: make([]byte, 0, size)}

@@ -2,17 +2,17 @@ package socket
 
 import "time"
 
-// maxSlack is the most that a timeout can fire late. A short timeout gets a sixteenth of its length.
+// maxSlack caps how late a timeout may fire. Below the cap, the slack is 1/16 of the timeout.
 const maxSlack = 10 * time.Millisecond
 
 // Deadline remembers the read or write deadline of a connection, so that calls in quick succession
 // need not move it. Moving a deadline changes a timer of the runtime, which may wake another thread.
 //
-// The zero value stands for a connection without a deadline. The argument set of the methods is the
-// connection's SetReadDeadline or SetWriteDeadline. After an error from it, close the connection.
+// The zero value represents a connection without a deadline. Each method takes the connection's
+// SetReadDeadline or SetWriteDeadline as its parameter set. If set fails, close the connection.
 type Deadline struct{ at time.Time }
 
-// Ensure makes the deadline lie timeout from now, or slightly later. All calls must pass the same
+// Ensure keeps the deadline at timeout from now, or slightly later. All calls must pass the same
 // timeout, which must be positive.
 func (d *Deadline) Ensure(set func(time.Time) error, timeout time.Duration) error {
 	if time.Until(d.at) >= timeout {

@@ -7,8 +7,9 @@ import (
 	"reflect"
 )
 
-// Input shows the bytes that a connection has taken from its socket and not yet returned from Read. Only
-// TLS has any: it returns one record at a time. The zero value is always empty.
+// Input is a view of the bytes that a connection has read from its socket but not yet returned from
+// Read. Only a TLS connection buffers such bytes, because its Read returns one record at a time.
+// The zero value is always empty.
 type Input struct {
 	records   *bytes.Buffer
 	decrypted *bytes.Reader

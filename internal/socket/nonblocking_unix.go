@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// nonblocking reports whether c is a socket whose reads a deadline can interrupt. A DialFunc that calls
-// Fd on the result of the method File puts the socket in blocking mode.
+// nonblocking reports whether c is a socket in non-blocking mode, so that a deadline can interrupt
+// its reads. A DialFunc that calls File and then Fd puts the socket in blocking mode.
 func nonblocking(c net.Conn) (yes bool) {
 	if _, ok := c.(interface{ simulated() }); ok {
 		return true

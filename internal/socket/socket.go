@@ -1,5 +1,5 @@
-// Package socket holds the savings that are safe only on the standard library's connections, whose
-// behavior is known. A user's wrapper might keep or change the bytes that it is given to write, or
+// Package socket supports optimizations that are safe only on the standard library's connections,
+// whose behavior is known. A user's wrapper might retain or modify the bytes passed to Write, or
 // close itself when a deadline passes.
 package socket
 
@@ -8,8 +8,8 @@ import (
 	"net"
 )
 
-// Simulated makes Standard accept a connection type that embeds it. It lets the module's tests reach
-// these savings on an in-memory network.
+// Simulated can be embedded in a connection type to make Standard accept that type. It lets the
+// module's tests exercise these optimizations on an in-memory network.
 type Simulated struct{}
 
 func (Simulated) simulated() {}

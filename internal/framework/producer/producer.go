@@ -104,7 +104,8 @@ func (p *Producer) Enqueue(ctx context.Context, job *framework.Job) (id string, 
 	return id, err
 }
 
-// mayFitBare reports whether a job was refused unsent for its size, which its excerpt has added to.
+// mayFitBare reports whether the job was rejected as too large before sending, and may fit without
+// the excerpt of its arguments.
 func (p *Producer) mayFitBare(err error) bool {
 	return p.queue.HasExcerpts && errors.Is(err, fdengine.ErrTooLarge) && errors.Is(err, fdengine.ErrNotSent)
 }

@@ -170,9 +170,9 @@ func TestFaultyProgramsAreRecognized(t *testing.T) {
 	}
 }
 
-// An example names the address of the user's own server, which tests must not touch. So go test must
-// not run it, neither for an output comment nor through a call. The tests of package playable run such
-// examples with another address.
+// Examples use default addresses, where a developer's own server may be listening. So go test must
+// not run such an example, whether through an output comment or a direct call. The tests of package
+// playable run these examples with another address.
 func TestExamplesDoNotRunOnDefaultPorts(t *testing.T) {
 	defaultPort := regexp.MustCompile(`:(6379|26379|11300|11211|9991)\b`)
 	for name, e := range examples(t) {

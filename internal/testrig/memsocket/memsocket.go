@@ -1,5 +1,5 @@
-// Package memsocket makes an in-memory connection pass for a socket of package net. The engine may then
-// write requests from their own memory, and lend the connection to a lone caller.
+// Package memsocket makes an in-memory connection simulate a socket of package net. The engine may
+// then write requests without copying them, and lend the connection to a lone caller.
 //
 // It is separate from memnet, which the benchmarks also compile against older releases.
 package memsocket
@@ -13,7 +13,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/memnet"
 )
 
-// Socket is such a connection. pool.Conn.Quiet can inspect it, on systems where Quiet inspects sockets.
+// Socket is an in-memory connection that simulates a socket. pool.Conn.Quiet can inspect it on the
+// systems where Quiet inspects real sockets.
 type Socket struct {
 	*memnet.Conn
 	socket.Simulated

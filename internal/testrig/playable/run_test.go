@@ -22,7 +22,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/process"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 
-	// The examples use these packages. Importing them makes a change invalidate a cached test result.
+	// The examples use these packages. Import them so that changes to them invalidate the test cache.
 	_ "github.com/fdengine/fullduplex/enqueue"
 	_ "github.com/fdengine/fullduplex/redis"
 	_ "github.com/fdengine/fullduplex/redis/vconn"
@@ -106,8 +106,8 @@ func redirect(program, addr string) (string, error) {
 	return defaultAddr.ReplaceAllLiteralString(program, addr), nil
 }
 
-// dispatcher is the source of a command that runs the example named by its argument. Its verb takes the
-// entries of the map.
+// dispatcher is the source of a program that runs the example named by its argument. The %s is
+// replaced by the map's entries.
 const dispatcher = `package main
 import ("log"; "os")
 func main() {
@@ -115,9 +115,9 @@ func main() {
 	map[string]func(){%s}[os.Args[1]]()
 }`
 
-// build makes one command of all programs, and returns its path. They become files of one package,
-// because each package that imports redis takes most of a second to compile. So two of them cannot use
-// the same package-level helper.
+// build compiles all programs into one binary, and returns its path. The programs become files of
+// one package, because each package that imports redis takes most of a second to compile. As a
+// result, two examples cannot use the same package-level helper.
 func build(t *testing.T, programs map[string]string) string {
 	dir := t.TempDir()
 	var files []string

@@ -10,7 +10,8 @@ import (
 	"github.com/fdengine/fullduplex/enqueue"
 )
 
-// RQ's own client is the witness for the cut. Python quotes these strings like JSON, but with '.
+// The description must be truncated where RQ's own client truncates it. Python formats these
+// strings as JSON does, but with single quotes.
 func TestDescriptionIsCutLikeRQs(t *testing.T) {
 	each(t, []*framework{rq}, func(t *testing.T, r *rig) {
 		job := enqueue.Job{Task: r.task("record"), Kwargs: map[string]any{"b": strings.Repeat("😀", 99), "a": 1}}

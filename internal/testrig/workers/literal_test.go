@@ -11,7 +11,7 @@ import (
 	"github.com/fdengine/fullduplex/enqueue"
 )
 
-// Flower's search reads argsrepr and kwargsrepr with ast.literal_eval, which is the witness here.
+// Flower's search parses argsrepr and kwargsrepr with ast.literal_eval, so this test does too.
 func TestCeleryShowsPythonLiterals(t *testing.T) {
 	each(t, []*framework{celery}, func(t *testing.T, r *rig) {
 		value := json.RawMessage(`{"a":[true,false,null,-1.5,{}],"it's":"\"\\\/\b\u0000\u00e9\ud83d\ude00\u2028 true"}`)

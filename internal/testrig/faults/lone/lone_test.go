@@ -48,7 +48,7 @@ func (l *load) checkEcho(want, got string, err error) {
 	}
 }
 
-// call makes one random call. Its size lies on either side of the limits of a lone caller.
+// call makes one random call, which may be below or above the size limits for a lone caller.
 func (l *load) call(rng *rand.Rand) {
 	ctx, cancel := context.Background(), func() {}
 	if rng.IntN(40) == 0 {
@@ -132,7 +132,8 @@ func (l *load) disturb(rng *rand.Rand, server *testserver.Redis, link *relay.Rel
 	}
 }
 
-// judge compares the fates with the server's keys, and returns how many are in doubt.
+// judge checks each recorded fate against the server's keys, and returns the number of commands
+// that are in doubt.
 func (l *load) judge(server *testserver.Redis) (inDoubt int) {
 	witness := server.Witness()
 	defer witness.Close()
@@ -169,8 +170,8 @@ func TestLoneCallerHasTrueFatesUnderFaults(t *testing.T) {
 			require.NoError(t, err)
 			defer func() { _ = client.Close(); <-client.Done() }()
 
-			// A round lasts until the caller has used the connection itself, which takes more calls on
-			// a slow machine. The disturbance then meets its next calls.
+			// Each round first makes calls until the caller uses the connection itself, which takes more
+			// calls on a slow machine. The disturbance then runs concurrently with the next calls.
 			l, rng := &load{t: t, client: client}, tally.Rand(uint64(i))
 			alone := func() uint64 { return lonecalls.Of(client.Engine()) }
 			for round := range tally.Count(60, 2000) {

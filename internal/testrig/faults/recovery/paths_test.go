@@ -51,7 +51,7 @@ const (
 	virtual             // sent through vconn, without call options, context or interceptors
 	pipelined           // follows a command on another key in a pipeline
 	encoded             // a pipeline, which can keep its commands in the encoded form
-	sentAlone           // a lone caller can write it itself
+	sentAlone           // a lone caller can write the command itself
 	noCallOptions       // no Timeout or FailFast
 )
 

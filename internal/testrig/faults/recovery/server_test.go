@@ -27,7 +27,7 @@ const (
 // deployment is one server or a cluster of two masters, and a replica of the first. It applies a
 // list of faults to the sends of one command, the subject, and serves all other commands.
 type deployment struct {
-	sockets bool // the client's connections pass for sockets; set before the first dial
+	sockets bool // the client's connections simulate sockets; set before the first dial
 	cluster bool
 	network memnet.Network
 	running sync.WaitGroup
@@ -129,7 +129,7 @@ type clientConn struct {
 	node string
 }
 
-// clientSocket is a clientConn that passes for a socket of package net.
+// clientSocket is a clientConn that simulates a socket of package net.
 type clientSocket struct {
 	clientConn
 	socket.Simulated
