@@ -144,7 +144,7 @@ func (o BullMQOptions) notice(result string) Notice {
 const bullmqScript = scriptHead + `local q, events, name, id = BATCH.queue, KEYS[7], ARGV[2], ARGV[6]
 if not q then
  local meta = call('HMGET', KEYS[5], 'version', 'paused', 'concurrency', 'opts.maxLenEvents')
- local major = tonumber(string.match(meta[1] or '', '^bullmq:(%d+)')) or 5
+ local major = tonumber(string.match(meta[1] or '', '^bullmq:(%d+)') or 5)
  if major < 3 then major = 6 end
  if major < 5 then return redis.error_reply('ERR the queue belongs to ' .. meta[1] .. ', but version 5 or later is needed') end
  local limit = tonumber(meta[3])
