@@ -14,6 +14,7 @@ import (
 // that no counter decreases.
 func (r *router) stats() (sum Stats) {
 	sum.Fire, sum.Handshake = r.fires.stats(), HandshakeStats(r.dial.Handshake.Peer.Stats())
+	sum.Consumers = r.consumers.stats()
 	r.mu.Lock()
 	sum.addCounters(r.mu.retired)
 	open := maps.Clone(r.mu.open)
@@ -29,7 +30,6 @@ func (r *router) stats() (sum Stats) {
 		sum.addCounters(c.stats())
 	}
 	sum.Producers = r.producers.stats()
-	sum.Consumers.Trimmed += r.trimmed.Load()
 	sum.Engine.State = cmp.Or(sum.Engine.State, "closed")
 	return sum
 }
@@ -122,7 +122,7 @@ func (n *node) stats() Stats {
 	s := Stats{
 		Engine: n.engine.Stats(), Pool: n.pool.Stats(), Lent: n.leases.Stats(), Cache: CacheStats(n.cache.Stats()),
 		Fire: n.fires.stats(), Producers: n.producers.stats(), Replicas: n.replicas.stats(),
-		Consumers: ConsumerStats{Trimmed: n.trimmed.Load()},
+		Consumers: n.consumers.stats(),
 	}
 	if n.owner == nil {
 		s.Handshake = HandshakeStats(n.dial.Handshake.Peer.Stats())

@@ -85,7 +85,7 @@ type StreamConsumer struct {
 	state  *stream.Consumer
 	closed atomic.Bool // Close has finished, and the state field no longer changes
 
-	trimmed atomic.Uint64
+	counters consumerCounters
 	// bounds is what XINFO STREAM has returned in the current Reserve, or nil. Its reply holds two
 	// whole entries, so it is not repeated for each dropped one. The lock busy guards it.
 	bounds *streamBounds
@@ -96,17 +96,6 @@ type streamBounds struct {
 	known             bool // false if the server refused XINFO, so a trim cannot be ruled out
 	first, maxDeleted string
 }
-
-// ConsumerStats counts the events of a [StreamConsumer], or of all those of a client.
-type ConsumerStats struct {
-	// Trimmed counts the prefetched entries that Reserve dropped because they were trimmed from the
-	// stream and had waited for longer than the TTR. Such a job is lost, unless another worker took
-	// it before the trim.
-	Trimmed uint64
-}
-
-// Stats returns the consumer's counters.
-func (c *StreamConsumer) Stats() ConsumerStats { return ConsumerStats{Trimmed: c.trimmed.Load()} }
 
 // dropped implements stream.Consumer.Dropped: it counts and logs the entry if that was trimmed.
 func (c *StreamConsumer) dropped(ctx context.Context, id string, afterClaim bool) error {
@@ -123,19 +112,12 @@ func (c *StreamConsumer) dropped(ctx context.Context, id string, afterClaim bool
 			return nil
 		}
 	}
-	c.trimmed.Add(1)
-	if client, ok := g.client.(interface{ noteTrimmed(*streamGroup, string) }); ok {
-		client.noteTrimmed(g, id)
+	c.count(entryTrimmed)
+	if client := c.clientCore(); client != nil {
+		client.options.Engine.Logger.Log(slog.LevelWarn, "dropped a prefetched entry that was trimmed from the stream",
+			"key", g.key, "group", g.group, "id", id)
 	}
 	return nil
-}
-
-// noteTrimmed counts and logs an entry that a consumer has dropped. It is promoted to the types that
-// embed a Client.
-func (c *core) noteTrimmed(g *streamGroup, id string) {
-	c.trimmed.Add(1)
-	c.options.Engine.Logger.Log(slog.LevelWarn, "dropped a prefetched entry that was trimmed from the stream",
-		"key", g.key, "group", g.group, "id", id)
 }
 
 // NewStreamConsumer returns a StreamConsumer. It sends nothing before the first Reserve.
@@ -179,7 +161,7 @@ func (c *StreamConsumer) Reserve(ctx context.Context) (*Job, error) {
 		var r *stream.Reservation
 		r, err = c.state.Next(ctx)
 		if r != nil {
-			return &Job{StreamEntry: StreamEntry(r.Entry), Deliveries: r.Deliveries, c: c, reservation: r}, nil
+			return c.deliver(r), nil
 		}
 		if codeOf(err) == "NOGROUP" {
 			c.state.Reset()
@@ -206,6 +188,15 @@ func (c *StreamConsumer) Reserve(ctx context.Context) (*Job, error) {
 		err = e
 	}
 	return nil, err
+}
+
+// deliver counts a reservation, and returns its Job.
+func (c *StreamConsumer) deliver(r *stream.Reservation) *Job {
+	c.count(jobDelivered)
+	if r.Deliveries > 1 {
+		c.count(jobRedelivered)
+	}
+	return &Job{StreamEntry: StreamEntry(r.Entry), Deliveries: r.Deliveries, c: c, reservation: r, events: new(jobEvents)}
 }
 
 // transient reports whether Reserve should retry after err: a connection was lost, or the server is
@@ -263,14 +254,19 @@ type Job struct {
 
 	c           *StreamConsumer
 	reservation *stream.Reservation
+	events      *jobEvents // a pointer, because callers may copy a Job
 }
 
 // Ack completes the job and leaves the entry in the stream, for other groups. It succeeds even if
 // the reservation was lost, because the work is done.
-func (j *Job) Ack(ctx context.Context) error { return j.completed(ctx, j.c.group.Ack(ctx, j.ID)) }
+func (j *Job) Ack(ctx context.Context) error {
+	return j.end(jobAcked, func() error { return j.completed(ctx, j.c.group.Ack(ctx, j.ID)) })
+}
 
 // Delete is like Ack, but also removes the entry from the stream, for all groups.
-func (j *Job) Delete(ctx context.Context) error { return j.completed(ctx, j.c.group.delete(ctx, j.ID)) }
+func (j *Job) Delete(ctx context.Context) error {
+	return j.end(jobDeleted, func() error { return j.completed(ctx, j.c.group.delete(ctx, j.ID)) })
+}
 
 // completed records the outcome of Ack or Delete. If the consumer was closed with jobs outstanding,
 // it leaves the group once the last of them is completed.
@@ -287,12 +283,20 @@ func (j *Job) completed(ctx context.Context, err error) error {
 // Touch restarts the TTR, or returns [ErrReservationLost]. It still succeeds after the TTR if the
 // job has not been redelivered yet. Within the TTR, it also succeeds if the entry was trimmed from
 // the stream.
-func (j *Job) Touch(ctx context.Context) error { return lostUnless(j.reservation.Touch(ctx)) }
+func (j *Job) Touch(ctx context.Context) error {
+	err := lostUnless(j.reservation.Touch(ctx))
+	j.countIfLost(err)
+	return err
+}
 
 // Release returns the job for redelivery in about a second, or returns [ErrReservationLost].
 // A job whose entry was trimmed from the stream cannot be redelivered. Since Redis 7, Release then
 // returns ErrReservationLost too, with a cause that names the trim if the TTR has not passed.
-func (j *Job) Release(ctx context.Context) error { return lostUnless(j.reservation.Release(ctx)) }
+func (j *Job) Release(ctx context.Context) error {
+	err := j.end(jobReleased, func() error { return lostUnless(j.reservation.Release(ctx)) })
+	j.countIfLost(err)
+	return err
+}
 
 func lostUnless(held bool, err error) error {
 	switch {

@@ -103,7 +103,7 @@ func TestConsumerCountsAndLogsTrimmedEntriesThatItDrops(t *testing.T) {
 			test.remove(s, id)
 			addJobs(t, client, 2, 1)
 			require.Equal(t, "2", reserveJob(t, c).Fields["n"])
-			require.Equal(t, ConsumerStats{Trimmed: test.want}, c.Stats())
+			require.Equal(t, ConsumerStats{Trimmed: test.want, Delivered: 2, Acked: 1}, c.Stats())
 			require.Equal(t, c.Stats(), client.Stats().Consumers)
 			if test.want > 0 {
 				pollUntil(t, func() bool { return strings.Contains(log.text(), "key=jobs group=workers id="+id) })

@@ -48,10 +48,10 @@ type core struct {
 	catalog   *command.Catalog // shared by all nodes of a cluster
 	cursors   cursorLog
 	fires     fireState
-	trimmed   atomic.Uint64 // for Stats.Consumers
 	producers *producerSet
 	policy    retry.Policy
 	done      chan struct{}
+	consumers consumerCounters
 }
 
 // backend holds the operations that a client of one server (node) and a client of a cluster

@@ -101,6 +101,8 @@ func TestStatsHaveNamesKindsAndUnits(t *testing.T) {
 			},
 			Pool: pool.Stats{Open: 1, Leased: 1, Removed: map[pool.Reason]uint64{pool.ReasonIdle: 2}},
 			Lent: pool.Stats{Idle: 4, Leased: 5, Waiting: 6, DialFailures: map[pool.Phase]uint64{pool.PhaseTLS: 8}},
+
+			Consumers: redis.ConsumerStats{Delivered: 21, Redelivered: 6, Acked: 5, Deleted: 4, Released: 3, ReservationsLost: 2},
 		}
 	})
 	register(m, "b", func() beanstalkd.Usage {
@@ -123,6 +125,12 @@ func TestStatsHaveNamesKindsAndUnits(t *testing.T) {
 		"updown db.client.connection.count[{connection}] a/lent idle redis a":    4,
 		"updown db.client.connection.count[{connection}] a/lent used redis a":    5,
 		"updown db.client.connection.pending_requests[{request}] a/lent redis a": 6,
+		"counter fullduplex.consumers.delivered[] a":                             21,
+		"counter fullduplex.consumers.redelivered[] a":                           6,
+		"counter fullduplex.consumers.acked[] a":                                 5,
+		"counter fullduplex.consumers.deleted[] a":                               4,
+		"counter fullduplex.consumers.released[] a":                              3,
+		"counter fullduplex.consumers.reservations_lost[] a":                     2,
 		"counter fullduplex.engine.answered[] b":                                 9,
 		"updown db.client.connection.count[{connection}] b/pool idle b":          1,
 		"gauge fullduplex[] c ready":                                             4,
@@ -187,9 +195,10 @@ func TestEveryFieldOfStatsIsExported(t *testing.T) {
 }
 
 func TestUnregisterRemovesOnlyItsClient(t *testing.T) {
+	type stats struct{ Trimmed uint64 }
 	m := newMeters(t)
-	a := register(m, "a", func() redis.ConsumerStats { return redis.ConsumerStats{Trimmed: 1} })
-	register(m, "b", func() redis.ConsumerStats { return redis.ConsumerStats{Trimmed: 2} })
+	a := register(m, "a", func() stats { return stats{Trimmed: 1} })
+	register(m, "b", func() stats { return stats{Trimmed: 2} })
 	require.Len(t, m.values(), 2)
 	require.NoError(t, a.Unregister())
 	require.Equal(t, map[string]float64{"counter fullduplex.trimmed[] b": 2}, m.values())

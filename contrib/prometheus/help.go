@@ -62,7 +62,13 @@ var helpTexts = map[string]map[string]string{
 		"Misses": "Cached reads that went to the server.",
 	},
 	"redis.ConsumerStats": {
-		"Trimmed": "Prefetched stream entries that were dropped because they were trimmed and their TTR had passed.",
+		"Trimmed":          "Prefetched stream entries that were dropped because they were trimmed and their TTR had passed.",
+		"Delivered":        "Stream jobs given to a worker, including redelivered ones.",
+		"Redelivered":      "Stream jobs given to a worker after an earlier delivery.",
+		"Acked":            "Stream jobs completed with Ack.",
+		"Deleted":          "Stream jobs completed with Delete.",
+		"Released":         "Stream jobs that a worker released for redelivery.",
+		"ReservationsLost": "Stream jobs whose Touch or Release found that the worker had lost them.",
 	},
 	"redis.FireStats": {
 		"Calls":     "Fire-and-forget commands.",
