@@ -1,0 +1,189 @@
+// Service is a small, complete job service to copy. POST /jobs adds the request's body to a Redis
+// stream, workers run the jobs, GET /metrics serves Prometheus, and SIGTERM drains it.
+//
+//	go run ./examples/service -redis redis://127.0.0.1:6379
+//	curl -d cat.jpg http://127.0.0.1:8080/jobs
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"log"
+	"log/slog"
+	"net"
+	"net/http"
+	"os"
+	"os/signal"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	fdprometheus "github.com/fdengine/fullduplex/contrib/prometheus"
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/pool"
+	"github.com/fdengine/fullduplex/redis"
+)
+
+const (
+	stream, deadStream = "jobs", "jobs:dead"
+
+	workers       = 8
+	maxPayload    = 1 << 20
+	maxDeliveries = 5
+	ioTimeout     = 5 * time.Second
+	jobTimeout    = 15 * time.Second // below the consumer's TTR of a minute, so jobs need no Touch
+	drainTimeout  = 25 * time.Second
+)
+
+// workFunc runs a job, and returns once ctx is done. It must be idempotent: a job can be redelivered.
+type workFunc func(ctx context.Context, payload string) error
+
+func main() {
+	host, _ := os.Hostname() // an empty name is refused by NewStreamConsumer
+	name := flag.String("name", host, "consumer name, unique among the running instances")
+	addr := flag.String("listen", "127.0.0.1:8080", "HTTP address")
+	url := flag.String("redis", "redis://127.0.0.1:6379", "Redis URL")
+	flag.Parse()
+	listener, err := net.Listen("tcp", *addr)
+	if err != nil {
+		log.Fatal(err)
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, os.Interrupt)
+	context.AfterFunc(ctx, stop) // a second signal kills the process
+	err = run(ctx, listener, *url, *name, func(_ context.Context, payload string) error {
+		slog.Info("job done", "bytes", len(payload))
+		return nil
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+
+// run serves until ctx is done, and then finishes the requests and jobs that have begun.
+func run(ctx context.Context, listener net.Listener, url, name string, work workFunc) error {
+	defer listener.Close()
+	options, err := redis.ParseURL(url)
+	if err != nil {
+		return err
+	}
+	options.Engine.Logger = pool.NewLogger(slog.Default())
+	client, err := redis.Open(ctx, options)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	producer, err := redis.NewStreamProducer(client, redis.ProducerOptions{Key: stream})
+	if err != nil {
+		return err
+	}
+	consumer, err := redis.NewStreamConsumer(client, redis.StreamOptions{Stream: stream, Group: "workers", Name: name})
+	if err != nil {
+		return err
+	}
+
+	metrics := prometheus.NewRegistry()
+	metrics.MustRegister(fdprometheus.NewCollector(func() map[string]any { return map[string]any{"jobs": client.Stats()} }))
+	routes := http.NewServeMux()
+	routes.Handle("GET /metrics", promhttp.HandlerFor(metrics, promhttp.HandlerOpts{}))
+	routes.Handle("POST /jobs", submit(func(ctx context.Context, payload []byte) (string, error) {
+		return producer.Add(ctx, "payload", payload)
+	}))
+	server := &http.Server{Handler: routes, ReadTimeout: ioTimeout, IdleTimeout: time.Minute}
+
+	ctx, stopReserving := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	for range workers {
+		running.Go(func() { consume(ctx, client, consumer, work) })
+	}
+	failed := make(chan error, 1)
+	go func() { failed <- server.Serve(listener) }()
+	select {
+	case <-ctx.Done():
+	case err = <-failed:
+	}
+
+	// Stop each part before the parts that it uses: handlers need the producer, and all need the client.
+	drain, cancel := context.WithTimeout(context.Background(), drainTimeout)
+	defer cancel()
+	stopReserving()
+	serverErr := server.Shutdown(drain)
+	consumerErr := consumer.Close() // releases prefetched jobs; running ones can still be completed
+	running.Wait()
+	_, producerErr := producer.Shutdown(drain)
+	_, clientErr := client.Shutdown(drain)
+	return errors.Join(err, serverErr, consumerErr, producerErr, clientErr)
+}
+
+// submit returns a handler that enqueues with add, and tells its caller whether a retry is safe.
+func submit(add func(ctx context.Context, payload []byte) (id string, err error)) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		payload, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxPayload))
+		if _, tooLarge := errors.AsType[*http.MaxBytesError](err); tooLarge {
+			http.Error(w, fmt.Sprintf("not queued: the limit is %d bytes", maxPayload), http.StatusRequestEntityTooLarge)
+			return
+		} else if err != nil {
+			http.Error(w, "not queued: the body is incomplete", http.StatusBadRequest)
+			return
+		}
+		ctx, cancel := context.WithTimeout(r.Context(), ioTimeout)
+		defer cancel()
+		id, err := add(ctx, payload)
+		if err != nil {
+			slog.Warn("enqueue failed", "error", err)
+		}
+		switch fate := fdengine.FateOf(err); {
+		case err == nil, errors.Is(err, redis.ErrUnconfirmed): // with Replicas: stored, but not yet replicated
+			w.WriteHeader(http.StatusAccepted)
+			fmt.Fprintln(w, id)
+		case fate == fdengine.NotSent:
+			w.Header().Set("Retry-After", "1")
+			http.Error(w, "not queued: it is safe to retry", http.StatusServiceUnavailable)
+		case fate == fdengine.MaybeExecuted:
+			http.Error(w, "maybe queued: a retry can duplicate the job", http.StatusGatewayTimeout)
+		default:
+			http.Error(w, "not queued: Redis refused the job", http.StatusInternalServerError)
+		}
+	}
+}
+
+// consume runs jobs until ctx is done. The consumer remains usable after an outage.
+func consume(ctx context.Context, client *redis.Client, consumer *redis.StreamConsumer, work workFunc) {
+	for ctx.Err() == nil {
+		job, err := consumer.Reserve(ctx)
+		if err == nil {
+			if err := process(client, job, work); err != nil {
+				slog.Warn("the job may run again", "id", job.ID, "error", err)
+			}
+			continue
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(time.Second):
+			slog.Warn("cannot reserve a job", "error", err)
+		}
+	}
+}
+
+// process runs one job, or moves it to deadStream if it keeps failing. A shutdown does not cancel it.
+func process(client *redis.Client, job *redis.Job, work workFunc) (err error) {
+	ctx, cancel := context.WithTimeout(context.Background(), jobTimeout)
+	defer cancel()
+	if job.Deliveries > maxDeliveries {
+		slog.Error("giving up on a job", "id", job.ID, "stream", deadStream)
+		err = client.Do(ctx, redis.XAdd(deadStream, "*", "id", job.ID, "payload", job.Fields["payload"]))
+	} else {
+		err = work(ctx, job.Fields["payload"])
+	}
+	ctx, cancel = context.WithTimeout(context.Background(), ioTimeout) // the job may have used up its time
+	defer cancel()
+	if err != nil {
+		return errors.Join(err, job.Release(ctx))
+	}
+	return job.Delete(ctx)
+}

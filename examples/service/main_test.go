@@ -1,0 +1,164 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/alicebob/miniredis/v2"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"go.uber.org/goleak"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/redis"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// instance is a running service.
+type instance struct {
+	t      *testing.T
+	addr   string
+	signal func()       // has the effect of SIGTERM
+	wait   func() error // returns the result of run
+}
+
+func start(t *testing.T, redisAddr string, work workFunc) instance {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	ctx, cancel := context.WithCancel(t.Context())
+	result := make(chan error, 1)
+	go func() { result <- run(ctx, listener, "redis://"+redisAddr, "test", work) }()
+	s := instance{t, listener.Addr().String(), cancel, sync.OnceValue(func() error { return <-result })}
+	t.Cleanup(func() { require.NoError(t, s.wait()) })
+	return s
+}
+
+// request may be called from any goroutine. The status is 0 if the request failed.
+func (s instance) request(method, path, body string) (status int, text string) {
+	request, _ := http.NewRequest(method, "http://"+s.addr+path, strings.NewReader(body))
+	request.Close = true
+	response, err := http.DefaultClient.Do(request)
+	if !assert.NoError(s.t, err) {
+		return 0, ""
+	}
+	defer response.Body.Close()
+	all, err := io.ReadAll(response.Body)
+	assert.NoError(s.t, err)
+	return response.StatusCode, string(all)
+}
+
+func (s instance) post(payload string) {
+	status, text := s.request("POST", "/jobs", payload)
+	assert.Equal(s.t, http.StatusAccepted, status, text)
+}
+
+func (s instance) awaitMetric(name string, want int) {
+	require.EventuallyWithT(s.t, func(t *assert.CollectT) {
+		_, text := s.request("GET", "/metrics", "")
+		assert.Contains(t, text, fmt.Sprintf("fullduplex_%s{client=\"jobs\"} %d\n", name, want))
+	}, time.Minute, 50*time.Millisecond)
+}
+
+// payloads returns the payloads that a stream holds.
+func payloads(t *testing.T, m *miniredis.Miniredis, key string) (all []string) {
+	entries, err := m.Stream(key)
+	require.NoError(t, err)
+	for _, entry := range entries {
+		all = append(all, entry.Values[len(entry.Values)-1])
+	}
+	return all
+}
+
+func TestJobRunsAndIsCounted(t *testing.T) {
+	m, ran := miniredis.RunT(t), make(chan string, 1)
+	s := start(t, m.Addr(), func(_ context.Context, payload string) error {
+		ran <- payload
+		return nil
+	})
+	status, _ := s.request("POST", "/jobs", strings.Repeat("x", maxPayload+1))
+	require.Equal(t, http.StatusRequestEntityTooLarge, status)
+	s.post("cat.jpg")
+	s.awaitMetric("consumers_deleted_total", 1)
+	s.awaitMetric("producers_added_total", 1)
+	require.Equal(t, "cat.jpg", <-ran)
+	require.Empty(t, payloads(t, m, stream))
+}
+
+func TestFailingJobIsRetriedAndThenSetAside(t *testing.T) {
+	t.Parallel()
+	m := miniredis.RunT(t)
+	var runs atomic.Int32
+	s := start(t, m.Addr(), func(context.Context, string) error {
+		runs.Add(1)
+		return errors.New("not an image")
+	})
+	s.post("notes.txt")
+	s.awaitMetric("consumers_deleted_total", 1)
+	s.awaitMetric("consumers_released_total", maxDeliveries)
+	require.EqualValues(t, maxDeliveries, runs.Load())
+	require.Equal(t, []string{"notes.txt"}, payloads(t, m, deadStream))
+}
+
+func TestStatusFollowsTheFate(t *testing.T) {
+	notSent := &fdengine.CallError{Fate: fdengine.NotSent, Class: fdengine.ErrUnavailable}
+	inDoubt := &fdengine.CallError{Fate: fdengine.MaybeExecuted, Cause: io.EOF}
+	refused := &fdengine.CallError{Fate: fdengine.Answered, Cause: &redis.ServerError{Code: "OOM"}}
+	unconfirmed := &fdengine.CallError{Fate: fdengine.Answered, Cause: redis.ErrUnconfirmed}
+	for err, want := range map[error]int{nil: 202, unconfirmed: 202, notSent: 503, inDoubt: 504, refused: 500} {
+		handler := submit(func(context.Context, []byte) (string, error) { return "1-0", err })
+		response := httptest.NewRecorder()
+		handler(response, httptest.NewRequest("POST", "/jobs", strings.NewReader("cat.jpg")))
+		require.Equal(t, want, response.Code, "%v", err)
+	}
+}
+
+func TestDrainFinishesRequestsAndJobs(t *testing.T) {
+	m := miniredis.RunT(t)
+	began, finish := make(chan struct{}), make(chan struct{})
+	s := start(t, m.Addr(), func(ctx context.Context, _ string) error {
+		close(began)
+		select {
+		case <-finish:
+		case <-ctx.Done():
+		}
+		return ctx.Err()
+	})
+	s.post("running")
+	<-began
+
+	// "100 Continue" shows that the handler has begun, and is waiting for the body.
+	conn, err := net.Dial("tcp", s.addr)
+	require.NoError(t, err)
+	defer conn.Close()
+	responses := bufio.NewReader(conn)
+	send := func(text string) (status int) {
+		fmt.Fprint(conn, text)
+		response, err := http.ReadResponse(responses, nil)
+		require.NoError(t, err)
+		defer response.Body.Close()
+		return response.StatusCode
+	}
+	require.Equal(t, 100, send("POST /jobs HTTP/1.1\r\nHost: test\r\nExpect: 100-continue\r\nContent-Length: 4\r\n\r\n"))
+
+	s.signal()
+	require.Eventually(t, func() bool {
+		other, err := net.Dial("tcp", s.addr)
+		return err != nil || other.Close() != nil
+	}, time.Minute, time.Millisecond, "new connections must be refused")
+	require.Equal(t, 202, send("late"))
+	close(finish)
+	require.NoError(t, s.wait())
+	require.Equal(t, []string{"late"}, payloads(t, m, stream), "the running job is done, and the late one waits")
+}
