@@ -8,16 +8,18 @@ import (
 )
 
 // Categories of errors, for errors.Is. To learn whether a failed command may have run on the
-// server, use FateOf.
+// server, use FateOf. These values carry no fate themselves, so FateOf returns MaybeExecuted for
+// each of them, even for ErrNotSent. A test double must return a [*CallError] instead.
 var (
 	// ErrClosed means that the engine or stream is closed or shutting down.
 	ErrClosed = errors.New("engine closed")
 	// ErrQueueFull is returned by TrySubmit when the queue is full. The command was not sent.
 	ErrQueueFull = errors.New("queue full")
 	// ErrNotSent matches every CallError of a command that did not run. Retrying is safe.
+	// To fake such a failure, return &CallError{Fate: NotSent}, not this value.
 	ErrNotSent = errors.New("not sent: the server cannot have run it")
 	// ErrMaybeExecuted matches every CallError of a command that may have run. A retry may execute
-	// the command twice.
+	// the command twice. To fake such a failure, return &CallError{Fate: MaybeExecuted}.
 	ErrMaybeExecuted = errors.New("maybe executed: the server may have run it")
 	// ErrBudget means that a command has used all its retries; see Options.Budget.
 	ErrBudget = errors.New("retry budget spent")
@@ -67,6 +69,12 @@ const (
 
 // CallError describes a failed command. [errors.Is] matches it against the errors in its Class and
 // Cause fields, and against [ErrNotSent] or [ErrMaybeExecuted] if it has that Fate.
+//
+// A test double can fake each fate with a CallError:
+//
+//	notSent := &fdengine.CallError{Fate: fdengine.NotSent, Class: fdengine.ErrUnavailable}
+//	inDoubt := &fdengine.CallError{Fate: fdengine.MaybeExecuted, Cause: io.EOF}
+//	refused := &fdengine.CallError{Fate: fdengine.Answered, Cause: &redis.ServerError{Code: "OOM"}}
 type CallError struct {
 	Fate  Fate
 	Sends int   // how many times the command was sent, even if the server refused it
@@ -117,7 +125,7 @@ type fated interface{ Fate() carry.Fate }
 
 // FateOf reports whether the command that returned err may have been executed. A nil error gives
 // [Answered]. A [*CallError], or any error with a Fate method, gives the fate that it carries. Any
-// other error gives [MaybeExecuted].
+// other error gives [MaybeExecuted], and so does the bare value [ErrNotSent].
 func FateOf(err error) Fate {
 	if err == nil {
 		return carry.Answered
