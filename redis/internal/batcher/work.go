@@ -12,7 +12,7 @@ import (
 // does nothing if b is nil.
 func (q *Queue) work(worker int, b *Batch) {
 	exited := func(p *panics.Error) { go q.work(worker, q.abort(worker, b, p)) }
-	growStack()
+	growStack(false)
 	for b != nil {
 		var r Result
 		err := panics.Guard("producer", exited, func() error { r = q.sender.Send(q.ctx, worker, b); return nil })
@@ -24,14 +24,17 @@ func (q *Queue) work(worker int, b *Batch) {
 	}
 }
 
-// growStack grows a new worker's stack to the 16 KiB that a send needs. If the stack grew deep
-// inside the send, the runtime would have to adjust every frame, which takes a third of the CPU
-// time when each batch has one job.
+// growStack gives a new worker the 8 KiB of stack that a send needs. Growing the stack deep inside the
+// send would adjust every frame, which costs a third of the CPU if each batch has one job.
+//
+// Pass false: the array then still enlarges the frame, but no time is spent on zeroing it.
 //
 //go:noinline
-func growStack() {
-	var room [8 << 10]byte
-	runtime.KeepAlive(&room)
+func growStack(use bool) {
+	if use {
+		var room [4 << 10]byte
+		runtime.KeepAlive(&room)
+	}
 }
 
 // abort fails a batch whose Send panicked or called Goexit, and returns the worker's next batch.
