@@ -22,11 +22,14 @@ make_workdir() {
 }
 
 # use_local_origin makes the go command fetch this project's modules from a bare clone in $work
-# that has no tags and whose main branch is HEAD. They go into a temporary module cache. Other
-# modules come from the user's module cache, then from the configured proxy.
+# whose main branch is HEAD. They go into a temporary module cache. Other modules come from the
+# user's module cache, then from the configured proxy.
+#
+# The clone has the root module's tags of earlier commits, so that a new pin sorts above them.
 use_local_origin() {
   git init -q --bare -b main "$work/origin.git"
-  git -C "$work/origin.git" fetch -q --no-tags "$PWD" HEAD:refs/heads/main
+  git -C "$work/origin.git" fetch -q --no-tags "$PWD" HEAD:refs/heads/main \
+    $(git tag --list 'v[0-9]*' --merged HEAD --no-contains HEAD --format='%(refname):%(refname)')
   GOPROXY=file://$(go env GOMODCACHE)/cache/download,$(go env GOPROXY)
   export GOPROXY GOMODCACHE=$work/modcache GOWORK=off
   export GOPRIVATE=${module%/*} GONOPROXY=${module%/*} GONOSUMDB=${module%/*}
