@@ -1,8 +1,5 @@
 // Service is a small, complete job service to copy. POST /jobs adds the request's body to a Redis
 // stream, workers run the jobs, GET /metrics serves Prometheus, and SIGTERM drains it.
-//
-//	go run ./examples/service -redis redis://127.0.0.1:6379
-//	curl -d cat.jpg http://127.0.0.1:8080/jobs
 package main
 
 import (
@@ -78,7 +75,8 @@ func run(ctx context.Context, listener net.Listener, url, name string, work work
 		return err
 	}
 	defer client.Close()
-	producer, err := redis.NewStreamProducer(client, redis.ProducerOptions{Key: stream})
+	// With the default Timeout of a minute, a batch that is stuck in an outage would outlast the drain.
+	producer, err := redis.NewStreamProducer(client, redis.ProducerOptions{Key: stream, Timeout: ioTimeout})
 	if err != nil {
 		return err
 	}
