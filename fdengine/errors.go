@@ -125,7 +125,8 @@ type fated interface{ Fate() carry.Fate }
 
 // FateOf reports whether the command that returned err may have been executed. A nil error gives
 // [Answered]. A [*CallError], or any error with a Fate method, gives the fate that it carries. Any
-// other error gives [MaybeExecuted], and so does the bare value [ErrNotSent].
+// other error gives [MaybeExecuted], and so does the bare value [ErrNotSent]. Of several joined
+// errors only one decides the result, so check each error before joining them.
 func FateOf(err error) Fate {
 	if err == nil {
 		return carry.Answered
