@@ -15,6 +15,7 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/testrig/memnet"
+	"github.com/fdengine/fullduplex/internal/testrig/reuse"
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 )
 
@@ -60,7 +61,7 @@ func TestBufferReuseAfterCancelIsSafe(t *testing.T) {
 		ctx, cancel := context.WithTimeout(bg, time.Second)
 		defer cancel()
 		failsAs(t, r.Do(ctx, own), carry.MaybeExecuted, context.DeadlineExceeded)
-		clear(own.req)
+		reuse.Overwrite(own.req)
 		r.server.FreezeReads(false)
 		require.NoError(t, r.Do(bg, scripted.Echo("after")))
 		require.Equal(t, 1, r.server.Executions("own"))

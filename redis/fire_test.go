@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testrig/reuse"
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/redis/internal/command"
@@ -32,7 +33,7 @@ func TestFireCopiesItsCommandAndCountsEachOutcome(t *testing.T) {
 	all.Wait()
 	large := bytes.Repeat([]byte("x"), 2*command.LargeFrom)
 	require.NoError(t, c.Fire(shared.Reset("SET").Arg("large").ArgBytes(large)))
-	clear(large)
+	reuse.Overwrite(large)
 	require.NoError(t, c.Fire(shared.Reset("INCR").Arg("large")))
 	require.NoError(t, c.Fire(NewCmd("SET", "n", 0, "NX")))
 	require.ErrorIs(t, c.Fire(NewCmd("BLPOP", "l", 0)), ErrNotShared)

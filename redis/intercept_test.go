@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testrig/reuse"
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/redis/internal/command"
@@ -143,7 +144,7 @@ func TestAfterReadsRepliesAndSubmittedArguments(t *testing.T) {
 	want := string(value)
 	s.Stop()
 	require.NoError(t, c.Submit(bg, Set("k", value), done))
-	clear(value) // the caller may reuse value once Submit has returned
+	reuse.Overwrite(value) // the caller may reuse value once Submit has returned
 	s.Cont()
 	require.Equal(t, "SET k "+want+" = OK", <-seen)
 	<-done.done

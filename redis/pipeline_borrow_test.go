@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testrig/reuse"
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
@@ -86,7 +87,7 @@ func TestBorrowedValuesSurviveFaults(t *testing.T) {
 					w.result = p.HSetMapBytes(w.key, w.values)
 					for _, value := range w.values {
 						if len(value) < 16<<10 {
-							clear(value)
+							reuse.Overwrite(value)
 						}
 					}
 				}
@@ -100,7 +101,7 @@ func TestBorrowedValuesSurviveFaults(t *testing.T) {
 				for _, w := range queued {
 					for _, value := range w.values {
 						if fdengine.FateOf(w.result.Err()) == fdengine.Answered {
-							clear(value)
+							reuse.Overwrite(value)
 						}
 					}
 				}
@@ -134,7 +135,7 @@ type scribblingConn struct{ net.Conn }
 
 func (c scribblingConn) Write(b []byte) (int, error) {
 	n, err := c.Conn.Write(b)
-	clear(b[:n])
+	reuse.Overwrite(b[:n])
 	return n, err
 }
 

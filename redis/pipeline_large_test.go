@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testrig/reuse"
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
@@ -39,7 +40,7 @@ func TestLargeArgumentsMayBeOverwrittenBeforeExec(t *testing.T) {
 				p.RPushBytes(key, buffer[:size])
 			}
 		}
-		clear(buffer)
+		reuse.Overwrite(buffer)
 		require.NoError(t, p.Exec(bg))
 		require.Equal(t, len(sizes), s.Int("LLEN", key))
 		for i, size := range sizes {

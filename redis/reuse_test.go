@@ -16,6 +16,7 @@ import (
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/attempt"
+	"github.com/fdengine/fullduplex/internal/testrig/reuse"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/redis/internal/command"
 )
@@ -64,7 +65,7 @@ func TestStringsMayBeOverwrittenAfterTheCall(t *testing.T) {
 					copy(buffer, bytes.Repeat([]byte{'a' + byte(i)}, size))
 					waits = append(waits, send(t, t.Name(), unsafe.String(&buffer[0], size)))
 				}
-				clear(buffer)
+				reuse.Overwrite(buffer)
 				for _, wait := range waits {
 					require.NoError(t, wait())
 				}
@@ -82,7 +83,7 @@ func TestStringsMayBeOverwrittenAfterTheCall(t *testing.T) {
 // reusable returns a string that aliases a buffer, and a function that overwrites that buffer.
 func reusable(s string) (alias string, overwrite func()) {
 	buffer := []byte(s)
-	return unsafe.String(&buffer[0], len(buffer)), func() { clear(buffer) }
+	return unsafe.String(&buffer[0], len(buffer)), func() { reuse.Overwrite(buffer) }
 }
 
 // The first dial is held up until the arguments are overwritten, so no command is written earlier.
@@ -140,7 +141,7 @@ func TestArgumentsMayBeOverwrittenBeforeTheWrite(t *testing.T) {
 				require.NoError(t, send(c, key, v, b))
 				overwriteKey()
 				overwriteValue()
-				clear(b)
+				reuse.Overwrite(b)
 				close(overwritten)
 				report, err := c.Shutdown(bg)
 				require.NoError(t, err)

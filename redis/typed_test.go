@@ -14,6 +14,7 @@ import (
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/testrig/memnet"
+	"github.com/fdengine/fullduplex/internal/testrig/reuse"
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/redis/internal/command"
@@ -32,7 +33,7 @@ func TestTypedValuesOfEverySizeRoundTrip(t *testing.T) {
 
 		buffer := []byte(want)
 		p.SetBytes("{k}2", buffer)
-		clear(buffer)
+		reuse.Overwrite(buffer)
 		all := p.MGet("k", "{k}missing", "{k}2")
 		require.NoError(t, p.Exec(ctx))
 		require.Equal(t, []Optional[string]{{want, true}, {}, {want, true}}, all.Val())
@@ -118,7 +119,7 @@ func TestTypedMethodsUseTheCacheWatchAndTracer(t *testing.T) {
 			b, err := c.WithCache(time.Hour).GetBytes(ctx, "k")
 			require.NoError(t, err)
 			require.Equal(t, want, string(b))
-			clear(b)
+			reuse.Overwrite(b)
 		}
 	}
 	require.Positive(t, c.Stats().Cache.Hits)
@@ -193,7 +194,7 @@ func TestACancelStormNeverMixesPooledCalls(t *testing.T) {
 					err = c.SetBytes(short, key, buffer)
 				}
 				p.SetBytes(key, buffer)
-				clear(buffer)
+				reuse.Overwrite(buffer)
 				one, all := p.Get(key), p.MGetBytes(key)
 				if err = errors.Join(err, p.Exec(short)); err != nil {
 					assert.NotEqual(t, fdengine.Answered, fdengine.FateOf(err))

@@ -13,6 +13,7 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/testrig/relay"
+	"github.com/fdengine/fullduplex/internal/testrig/reuse"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/jobs/submit"
 	"github.com/fdengine/fullduplex/jobs/target"
@@ -31,7 +32,7 @@ func pushWaiting(t *testing.T, to target.Target, payloads []string) (tickets []*
 		job := submit.Job{Line: int64(i + 1), ID: []byte("i"), Queue: []byte("q"), Payload: []byte(payload), JSON: true}
 		ticket, done := &submit.Ticket{Line: job.Line, Traits: to.Traits(job), MayHold: true}, make(outcomeOf, 1)
 		require.NoError(t, to.Submit(t.Context(), job, ticket, done))
-		clear(job.Payload) // the reader reuses its buffer
+		reuse.Overwrite(job.Payload) // the reader reuses its buffer
 		tickets, waits = append(tickets, ticket), append(waits, done)
 	}
 	to.(submit.Flusher).Flush(t.Context())
