@@ -99,7 +99,7 @@ func TestNoOtherPackageCallsRecover(t *testing.T) {
 		}
 		for i, line := range strings.Split(string(src), "\n") {
 			code, _, _ := strings.Cut(line, "//")
-			if !call.MatchString(code) {
+			if !strings.Contains(code, "recover") || !call.MatchString(code) { // the regexp alone is slow
 				continue
 			}
 			seen++

@@ -18,6 +18,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/internal/testrig/relay"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
@@ -28,13 +29,17 @@ type partsCounter struct {
 	marks []byte // R for each producer script, followed by F unless it is its batch's first part
 }
 
-var scriptMarks = regexp.MustCompile(`replicate_commands\(\)\nlocal key, lane|last ~= start`)
-
+// filter avoids package regexp, which is very slow under the race detector.
 func (c *partsCounter) filter(_ context.Context, data []byte) []byte {
 	c.Lock()
 	defer c.Unlock()
-	for _, mark := range scriptMarks.FindAll(data, -1) {
-		c.marks = append(c.marks, map[byte]byte{'r': 'R', 'l': 'F'}[mark[0]])
+	for i, piece := range bytes.Split(data, []byte("replicate_commands()\nlocal key, lane")) {
+		if i > 0 {
+			c.marks = append(c.marks, 'R')
+		}
+		for range bytes.Count(piece, []byte("last ~= start")) {
+			c.marks = append(c.marks, 'F')
+		}
 	}
 	return data
 }
@@ -107,7 +112,7 @@ func TestTheWindowGrowsOnlyForAResumableLoad(t *testing.T) {
 func TestAServerThatFillsUpWithinABatchLosesNoJob(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{"list", "stream"} {
-		const n = 30_000
+		n := tally.Count(10_000, 30_000)
 		s := testserver.StartRedis(t, testserver.RedisOptions{})
 		var input strings.Builder
 		for line := range n {
@@ -115,7 +120,7 @@ func TestAServerThatFillsUpWithinABatchLosesNoJob(t *testing.T) {
 		}
 		args := []string{"--to", "redis://" + expectParts(t, s.Addr(), 5) + "?" + kind + "=jobs", "--idempotent", "--format", "lines",
 			"--window", "2000", "--verify", "--resume", filepath.Join(t.TempDir(), "state"), file(t, input.String())}
-		for range 3 {
+		for range tally.Count(1, 3) {
 			used, err := strconv.Atoi(regexp.MustCompile(`used_memory:(\d+)`).FindStringSubmatch(s.Text("INFO", "memory"))[1])
 			require.NoError(t, err)
 			s.Text("CONFIG", "SET", "maxmemory", fmt.Sprint(used+700_000))
