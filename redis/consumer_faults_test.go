@@ -122,7 +122,7 @@ func TestACancelledReserveLosesNothing(t *testing.T) {
 func TestJobsAreDeliveredOnceDespiteConnectionLoss(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
-	jobs := sized(900, 3000)
+	jobs := sized(300, 3000)
 	done := make(chan string, 2*jobs)
 	ctx, cancel := context.WithCancel(bg)
 	var wg sync.WaitGroup

@@ -25,7 +25,7 @@ import (
 
 var (
 	consumerSeed  = flag.Uint64("consumer.seed", 1, "the first seed of the consumer's model test")
-	consumerSeeds = flag.Int("consumer.seeds", 0, "how many seeds to run (default 6, or 100 with -redis.full)")
+	consumerSeeds = flag.Int("consumer.seeds", 0, "how many seeds to run (default 3, or 100 with -redis.full)")
 )
 
 const (
@@ -47,7 +47,7 @@ func TestConsumerModel(t *testing.T) {
 			outside.errs <- client.Do(bg, cmd)
 		}
 	}()
-	for i := range uint64(cmp.Or(*consumerSeeds, sized(6, 100))) {
+	for i := range uint64(cmp.Or(*consumerSeeds, sized(3, 100))) {
 		seed := *consumerSeed + i
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			s.Text("FLUSHALL")

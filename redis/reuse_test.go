@@ -61,7 +61,7 @@ func TestStringsMayBeOverwrittenAfterTheCall(t *testing.T) {
 			t.Run(fmt.Sprint(name, "/", size), func(t *testing.T) {
 				var waits []func() error
 				buffer := make([]byte, size)
-				for i := range 20 {
+				for i := range sized(5, 20) {
 					copy(buffer, bytes.Repeat([]byte{'a' + byte(i)}, size))
 					waits = append(waits, send(t, t.Name(), unsafe.String(&buffer[0], size)))
 				}

@@ -33,7 +33,7 @@ redis.register_function{function_name='say', callback=function(_, a) return redi
 			words = append(words, row.Code+" "+row.Text+" mine")
 		}
 	}
-	behind := sized(20, 100)
+	behind := sized(5, 100)
 	for _, protocol := range []int{2, 3} {
 		for _, speaker := range []func(string) *Cmd{
 			func(w string) *Cmd { return NewScript(say).Eval(nil, w) },
