@@ -19,6 +19,7 @@ import (
 
 	"github.com/fdengine/fullduplex/enqueue"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/redis"
 )
@@ -132,7 +133,7 @@ func TestJobsAreStoredOnceAndInOrderDespiteLostReplies(t *testing.T) {
 			return replyLoser{conn, &reads}, err
 		}})
 		p := r.own(r.open(c, "mail", redis.ProducerOptions{Lanes: 1}))
-		const jobs = 6000
+		jobs := tally.Count(2000, 6000)
 		var immediate, later []string // callbacks do not overlap, so they need no lock
 		calls := 0
 		for i := range jobs {

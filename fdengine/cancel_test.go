@@ -14,6 +14,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/internal/testrig/memnet"
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 )
@@ -131,9 +132,10 @@ func TestCancelRacingDecodeReleasesCommand(t *testing.T) {
 	require.NoError(t, err)
 	var wg sync.WaitGroup
 	var canceled, answered sync.Map
+	calls := tally.Count(300, 1250)
 	for g := range 8 {
 		wg.Go(func() {
-			for i := range 1250 {
+			for i := range calls {
 				c := scripted.Echo(fmt.Sprintf("t%d-%d", g, i))
 				ctx, cancel := context.WithCancel(bg)
 				if i%4 > 0 {
@@ -160,7 +162,7 @@ func TestCancelRacingDecodeReleasesCommand(t *testing.T) {
 	for _, m := range []*sync.Map{&canceled, &answered} {
 		m.Range(func(k, _ any) bool { n++; require.Equal(t, "mine", k.(*scripted.Cmd).Reply); return true })
 	}
-	require.Equal(t, 10_000, n)
+	require.Equal(t, 8*calls, n)
 	s := e.Stats()
 	require.Equal(t, s.Accepted, s.Settled)
 }

@@ -21,7 +21,7 @@ import (
 var (
 	modelSeed     = flag.Uint64("model.seed", 0, "run only the program with this seed; 0 = many")
 	modelFirst    = flag.Uint64("model.first", 1, "the first seed of many")
-	modelPrograms = flag.Int("model.programs", 300, "how many programs to run")
+	modelPrograms = flag.Int("model.programs", 100, "how many programs to run")
 	modelRepeat   = flag.Int("model.repeat", 1, "how often to run each program")
 	modelPatience = flag.Duration("model.patience", 2*time.Minute, "real-time limit for one program")
 	modelFailures = flag.Int("model.failures", 3, "stop after this many failing programs")

@@ -8,13 +8,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/jobs/internal/room"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
 // The bound holds whatever the earlier requests take. Without such requests, a large bound is close.
 func TestLeaseBoundOfMixedJobs(t *testing.T) {
-	for seed := range uint64(10) {
+	for seed := range uint64(tally.Count(3, 10)) {
 		r, random := newRig(t), rand.New(rand.NewPCG(seed, 0))
 		for i := range 200 {
 			size := []int{1, 1, 1, 1, 3000, 150_000}[random.IntN(6)]

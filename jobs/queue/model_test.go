@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
@@ -316,7 +317,7 @@ func (m *model) run(q wire.Request) string {
 }
 
 func TestRandomRequestsMatchModelOnEveryReplica(t *testing.T) {
-	for seed := range uint64(40) {
+	for seed := range uint64(tally.Count(14, 40)) {
 		rnd := rand.New(rand.NewPCG(seed, 0))
 		r, m := newRig(t), &model{replaced: map[string]bool{}}
 		replica := New()

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/jobs/internal/rules"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
@@ -17,7 +18,7 @@ import (
 // leases, timeouts and clock jumps.
 func TestRepeatedRequestsRespectLimitsAndReplicasAgree(t *testing.T) {
 	queues := []string{"q", "r"}
-	for seed := range uint64(5) {
+	for seed := range uint64(tally.Count(2, 5)) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
 		r := newRig(t)
 		replica := New()

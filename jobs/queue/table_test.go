@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 )
 
 // collidingIDs returns two ids with the same hash. The search takes about 80,000 attempts.
@@ -23,7 +25,7 @@ func collidingIDs() []string {
 func TestATableBehavesLikeAMapAndShrinks(t *testing.T) {
 	rnd, special := rand.New(rand.NewPCG(1, 3)), append(collidingIDs(), "")
 	jobs, model := newTable(0), map[string]*job{}
-	for step := range 50_000 {
+	for step := range tally.Count(15_000, 50_000) {
 		id := strconv.Itoa(rnd.IntN(3000))
 		if step%4 == 0 {
 			id = special[rnd.IntN(len(special))]

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/jobs/submit"
 	"github.com/fdengine/fullduplex/jobs/target"
 )
@@ -117,14 +118,14 @@ func planned(t *testing.T, n int, specs ...string) (per map[string]int64, of map
 }
 
 func TestJobsSpreadEvenlyWithMinimalReassignment(t *testing.T) {
-	const n = 30_000
+	n := tally.Count(6000, 30_000)
 	a := "beanstalk://h:1/t"
 	b := "redis://h:2?list=l"
 	c := "redis://h:3"
 	per, three := planned(t, n, a, b, c)
 	require.Len(t, per, 3)
 	for name, got := range per {
-		require.InDelta(t, n/3, got, n/30, name)
+		require.InDelta(t, n/3, got, float64(n/30), name)
 	}
 	_, turned := planned(t, n, c, a, b)
 	require.Equal(t, three, turned, "the order does not matter")

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
@@ -47,9 +48,10 @@ func TestLargeValueInSmallWritesIsBufferedInLinearTime(t *testing.T) {
 
 func TestFewLargeRepliesAreBufferedForASlowReader(t *testing.T) {
 	value := strings.Repeat("x", 100<<10)
+	requests := tally.Count(100, 200)
 	bubble(t, first("", scripted.Action{}), &Dialer{MaxUnread: 1 << 20}, func(t *testing.T, s *scripted.Server, c *client) {
-		go func() { _, _ = c.conn.Write([]byte(strings.Repeat(string(request("GET "+value)), 200))) }()
-		for i := range 200 {
+		go func() { _, _ = c.conn.Write([]byte(strings.Repeat(string(request("GET "+value)), requests))) }()
+		for i := range requests {
 			time.Sleep(100 * time.Millisecond)
 			require.Equal(t, bulk(value), c.reply())
 			synctest.Wait()

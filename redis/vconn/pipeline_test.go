@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 )
 
@@ -42,7 +43,7 @@ func (c *client) pipelined(commands []string, pieceSize func() int) error {
 // A library that resends its pipeline after each retryable error never runs a push twice.
 func TestResentPipelineRunsAPushOnce(t *testing.T) {
 	faults := []scripted.Action{scripted.Delay(7 * time.Second), scripted.Stall(), scripted.DropBefore(), scripted.DropAfter(), scripted.HalfReply()}
-	for seed := range uint64(200) {
+	for seed := range uint64(tally.Count(60, 200)) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		commands := make([]string, 2+rng.IntN(20))
 		for i := range commands {

@@ -11,6 +11,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/fdengine/fullduplex/internal/lanetrace"
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -75,7 +76,7 @@ func TestLaterRecordsOverrideAPlan(t *testing.T) {
 // A run with refusals, local failures and replaced lanes is examined after every step, as if it had
 // been killed there. The simulated server is the witness.
 func TestVerdictsAreExactAtEveryPoint(t *testing.T) {
-	for seed := range uint64(200) {
+	for seed := range uint64(tally.Count(50, 200)) {
 		rnd := rand.New(rand.NewPCG(seed, 0))
 		var journal []Entry
 		log := New(func(_, _ string, fields []string) error {

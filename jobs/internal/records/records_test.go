@@ -15,6 +15,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
+
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -117,7 +119,7 @@ func TestTableReadsTheSameWithoutChecksum(t *testing.T) {
 	}
 	pieces := []string{`"`, `,"`, `",`, "\"\n", `""`, ",", "\n", "\r", "\r\n", " ", "é", strings.Repeat("x", 511)}
 	random := rand.New(rand.NewPCG(1, 1))
-	for range 3000 {
+	for range tally.Count(150, 3000) {
 		text := "a,b\n"
 		for range 20 {
 			text += pieces[random.IntN(len(pieces))]

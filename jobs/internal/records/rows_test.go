@@ -9,6 +9,8 @@ import (
 	"testing/iotest"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 )
 
 // splitRows describes each row of in, and the error that ends it.
@@ -27,7 +29,7 @@ func splitRows(in io.Reader, limit int) (all []string) {
 func TestRowsDoNotDependOnBuffering(t *testing.T) {
 	pieces := []string{",", ",", ",", "\n", "\n", "\r\n", "\r", `"`, `"q,"`, " ", "a", "word", "é", "\x00"}
 	r := rand.New(rand.NewPCG(3, 4))
-	for range 5000 {
+	for range tally.Count(500, 5000) {
 		var text strings.Builder
 		for range r.IntN(40) {
 			text.WriteString(pieces[r.IntN(len(pieces))])

@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 )
 
 // requireCutLikeDecoder fails unless Cut and its slow path, decode, return the same result and error
@@ -43,7 +45,8 @@ func randomValue(r *rand.Rand, depth int) string {
 }
 
 func TestCutAgreesWithTheDecoder(t *testing.T) {
-	const rounds, marks = 200_000, "\"\\{}[],:.-+eEu019aftn \t\n\f\x00\x1f\x80\xff"
+	rounds := tally.Count(20_000, 200_000)
+	const marks = "\"\\{}[],:.-+eEu019aftn \t\n\f\x00\x1f\x80\xff"
 	r, accepted := rand.New(rand.NewPCG(1, 2)), 0
 	for range rounds {
 		text := []byte(randomValue(r, 3))
@@ -64,7 +67,7 @@ func TestCutAgreesWithTheDecoder(t *testing.T) {
 			accepted++
 		}
 	}
-	require.InDelta(t, rounds/2, accepted, rounds/4, "both outcomes must be common")
+	require.InDelta(t, rounds/2, accepted, float64(rounds/4), "both outcomes must be common")
 }
 
 func TestCutAgreesOnEveryByteOfAString(t *testing.T) {

@@ -328,7 +328,7 @@ func TestPipelineIsReroutedAfterShardRemoval(t *testing.T) {
 
 var (
 	firstSeed = flag.Uint64("order.seed", 1, "the first seed of the random pipelines")
-	seeds     = flag.Uint64("order.pipelines", 500, "how many there are")
+	seeds     = flag.Uint64("order.pipelines", 150, "how many there are")
 )
 
 // Under random refusals, redirects and lost connections, the successful commands take effect in

@@ -1,6 +1,7 @@
-// Package tally defines the two flags that the fault tests share: the size of the run and the
-// random seed. With -faults.full, which `make faults` sets, the tests use their full iteration
-// counts. Without it they use the short counts of `make test-long`. It is for tests only.
+// Package tally defines the two flags that fault and volume tests share: the size of the run and
+// the random seed. With -faults.full, which `make faults` and `make volume` set, the tests use
+// their full iteration counts. Without it they use the short counts of `make test` and
+// `make test-long`. It is for tests only.
 package tally
 
 import (
@@ -9,7 +10,7 @@ import (
 )
 
 var (
-	full = flag.Bool("faults.full", false, "run the full counts, those of make faults")
+	full = flag.Bool("faults.full", false, "run the full counts, those of make faults and make volume")
 	seed = flag.Uint64("faults.seed", 1, "seed of everything that is random in the fault tests")
 )
 
