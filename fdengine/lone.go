@@ -1,7 +1,6 @@
 package fdengine
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"time"
@@ -145,11 +144,9 @@ func isOwn(cmd Command) bool {
 	return own
 }
 
-// mayCallAlone reports whether the caller of Do may send the prepared call c itself, provided that
-// nothing else is pending. See prepare for a. ctx is checked again, because a Gate may have been slow.
-func mayCallAlone(ctx context.Context, c *call, cmd Command, a *attempt.State) bool {
-	started := a != nil && a.Accepted != nil
-	return isOwn(cmd) && c.spec.Frames == 1 && c.stream == nil && !started && ctx.Err() == nil
+// mayCallAlone reports whether a lone caller of Do may send the prepared call c of cmd itself.
+func mayCallAlone(c *call, cmd Command) bool {
+	return isOwn(cmd) && c.spec.Frames == 1 && c.stream == nil
 }
 
 // mayPipelineAlone is like mayCallAlone, for one part of a pipeline. cmds holds the part's
@@ -159,9 +156,9 @@ func mayPipelineAlone(a *attempt.Pipeline, cmds []Command) bool {
 	return !foreign && a.Accepted == nil && a.Each == nil && len(a.Prefix.Requests) == 0 && a.Err() == nil
 }
 
-// lendLocked updates the streak, and lends the connection if possible. Call it after each submission
-// by a caller that waits for the outcome. alone means that the caller may send its commands itself,
-// and that no others are pending. If the result is not nil, the caller must call serveAlone on it.
+// lendLocked updates the streak after a submission by a caller that waits for the outcome, and lends
+// the connection if possible. alone means that the caller may send its commands itself, and that no
+// others are pending. If the result is not nil, the caller must call serveAlone on it.
 func (e *Engine) lendLocked(alone bool) *session {
 	s, size := e.mu.sess, e.mu.pending.bytes
 	if !alone || s == nil || s.loan.writer == nil {

@@ -29,13 +29,15 @@ func (e *Engine) do(ctx context.Context, cmd Command, s *Stream, a *attempt.Stat
 	err := e.prepare(ctx, c, cmd, a)
 	var lent *session
 	if err == nil {
-		if a != nil && a.Accepted != nil {
+		started := a != nil && a.Accepted != nil
+		if started {
 			c.needDetails()
 			c.accepted = a.Accepted
 		}
 		c.parked.Store(true)
+		canceledInGate := e.opt.Gate != nil && ctx.Err() != nil
 		var wake bool
-		wake, lent, err = e.admit(c, mayCallAlone(ctx, c, cmd, a))
+		wake, lent, err = e.admit(c, cmd, !started && !canceledInGate)
 		if wake {
 			signal(e.wake)
 		}
@@ -74,12 +76,16 @@ func (e *Engine) do(ctx context.Context, cmd Command, s *Stream, a *attempt.Stat
 }
 
 // admit queues the call of Do, or puts it on the waiting list. It reports whether to wake the writer.
-// mayLend is the result of mayCallAlone, and lent is that of lendLocked.
-func (e *Engine) admit(c *call, mayLend bool) (wake bool, lent *session, err error) {
+// mayLend is false if the caller must not use the connection itself. lent is the result of lendLocked.
+func (e *Engine) admit(c *call, cmd Command, mayLend bool) (wake bool, lent *session, err error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	err = e.admitLocked(c, true)
-	lent = e.lendLocked(mayLend && c.counted && e.mu.pending.calls == 1)
+	if e.mu.pending.calls == 1 { // tested first, so that concurrent callers pay for no other check
+		lent = e.lendLocked(mayLend && c.counted && mayCallAlone(c, cmd))
+	} else {
+		e.endStreakLocked()
+	}
 	return !e.keepsGatheringLocked() && e.unparkLocked(), lent, err
 }
 
