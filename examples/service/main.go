@@ -75,8 +75,11 @@ func run(ctx context.Context, listener net.Listener, url, name string, work work
 		return err
 	}
 	defer client.Close()
-	// With the default Timeout of a minute, a batch that is stuck in an outage would outlast the drain.
-	producer, err := redis.NewStreamProducer(client, redis.ProducerOptions{Key: stream, Timeout: ioTimeout})
+	producer, err := redis.NewStreamProducer(client, redis.ProducerOptions{
+		Key:      stream,
+		FailFast: true,      // in an outage, fail new jobs as not sent instead of letting them time out in doubt
+		Timeout:  ioTimeout, // the default of a minute would outlast the drain
+	})
 	if err != nil {
 		return err
 	}

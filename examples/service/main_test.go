@@ -124,6 +124,20 @@ func TestStatusFollowsTheFate(t *testing.T) {
 	}
 }
 
+func TestJobIsSafeToRetryInAnOutage(t *testing.T) {
+	m := miniredis.RunT(t)
+	s := start(t, m.Addr(), func(context.Context, string) error { return nil })
+	s.post("before")
+	s.awaitMetric("consumers_deleted_total", 1)
+	m.Close()
+	require.Eventually(t, func() bool {
+		_, text := s.request("GET", "/metrics", "")
+		return !strings.Contains(text, "fullduplex_engine_lease_errors_total{client=\"jobs\"} 0\n")
+	}, time.Minute, 50*time.Millisecond, "a dial must fail")
+	status, text := s.request("POST", "/jobs", "during")
+	require.Equal(t, http.StatusServiceUnavailable, status, text)
+}
+
 func TestDrainFinishesRequestsAndJobs(t *testing.T) {
 	m := miniredis.RunT(t)
 	began, finish := make(chan struct{}), make(chan struct{})
