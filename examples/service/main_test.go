@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"regexp"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -132,7 +133,7 @@ func TestJobIsSafeToRetryInAnOutage(t *testing.T) {
 	m.Close()
 	require.Eventually(t, func() bool {
 		_, text := s.request("GET", "/metrics", "")
-		return !strings.Contains(text, "fullduplex_engine_lease_errors_total{client=\"jobs\"} 0\n")
+		return regexp.MustCompile(`engine_lease_errors_total\S+ [1-9]`).MatchString(text)
 	}, time.Minute, 50*time.Millisecond, "a dial must fail")
 	status, text := s.request("POST", "/jobs", "during")
 	require.Equal(t, http.StatusServiceUnavailable, status, text)
@@ -140,9 +141,8 @@ func TestJobIsSafeToRetryInAnOutage(t *testing.T) {
 
 func TestDrainFinishesRequestsAndJobs(t *testing.T) {
 	m := miniredis.RunT(t)
-	began, finish := make(chan struct{}), make(chan struct{})
+	finish := make(chan struct{})
 	s := start(t, m.Addr(), func(ctx context.Context, _ string) error {
-		close(began)
 		select {
 		case <-finish:
 		case <-ctx.Done():
@@ -150,7 +150,7 @@ func TestDrainFinishesRequestsAndJobs(t *testing.T) {
 		return ctx.Err()
 	})
 	s.post("running")
-	<-began
+	s.awaitMetric("consumers_delivered_total", 1)
 
 	// "100 Continue" shows that the handler has begun, and is waiting for the body.
 	conn, err := net.Dial("tcp", s.addr)
