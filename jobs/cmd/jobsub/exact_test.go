@@ -236,7 +236,7 @@ func TestKilledRunsResumeExactlyAmongFaults(t *testing.T) {
 			state, report := filepath.Join(dir, "state"), filepath.Join(dir, "report")
 			args := []string{"submit", "--to", "redis://" + link.Addr() + "?" + kind + "=a", "--idempotent", "--quiet", "--skip-corrupt",
 				"--window", "40", "--resume", state, "--report", report, file(t, script(letters.String()))}
-			if !b.lossy { // a snapshot is not atomic, so it needs a run with one batch in flight
+			if !b.lossy { // failovers are simulated only for a run with one batch in flight
 				args = append(args, "--to", "redis://"+link.Addr()+"?"+kind+"=b")
 			}
 			for range 8 {

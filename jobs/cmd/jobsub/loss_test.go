@@ -47,19 +47,20 @@ func stepped(t *testing.T, args []string, steps ...func()) (s summary, errs stri
 }
 
 // snapshot returns a function that resets s to its present data, like a failover to a stale replica.
+// Both steps are scripts, because a part of a batch may still be on its way. If it ran between two
+// keys, the lane would count jobs that the queue lacks, which cannot happen on a replica.
 func snapshot(t *testing.T, s *testserver.Redis) (restore func()) {
-	keys, err := s.Do("KEYS", "*")
+	dumps, err := s.Do("EVAL", `local all = {}
+for i, key in ipairs(redis.call('KEYS', '*')) do all[2*i - 1], all[2*i] = key, redis.call('DUMP', key) end
+return all`, "0")
 	require.NoError(t, err)
-	dumps := map[string]string{}
-	for _, key := range keys.([]any) {
-		dumps[key.(string)] = s.Text("DUMP", key.(string))
+	command := []string{"EVAL", `redis.call('FLUSHALL')
+for i = 1, #ARGV, 2 do redis.call('RESTORE', ARGV[i], 0, ARGV[i + 1]) end
+return 0`, "0"}
+	for _, word := range dumps.([]any) {
+		command = append(command, word.(string))
 	}
-	return func() {
-		s.Text("FLUSHALL")
-		for key, dump := range dumps {
-			s.Text("RESTORE", key, "0", dump, "REPLACE") // a producer may register its queue meanwhile
-		}
-	}
+	return func() { s.Int(command...) }
 }
 
 // jobCount returns the total length of the list or stream "jobs" on the servers.
