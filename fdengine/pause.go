@@ -80,10 +80,12 @@ const (
 func (s *session) confirmOverdueLocked(deadline int64) bool {
 	if e := s.e; s.overdue == notOverdue {
 		s.overdue = checkingOverdue
+		s.overdueChecks++
+		check := s.overdueChecks
 		late := time.Duration(e.now() - deadline)
 		e.start(func() {
 			defer e.change(func() { // also runs if the connection calls Goexit
-				if s.overdue == checkingOverdue {
+				if s.overdue == checkingOverdue && s.overdueChecks == check {
 					s.overdue = confirmedOverdue
 				}
 				e.sweepByLocked(e.now())

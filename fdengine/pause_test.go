@@ -109,6 +109,24 @@ func TestReplyThatArrivedInPauseIsDelivered(t *testing.T) {
 	})
 }
 
+// The check of one timeout may outlast its reply, and must then not confirm the next timeout.
+func TestCheckConfirmsOnlyItsOwnTimeout(t *testing.T) {
+	pausable(t, nil, func(t *testing.T, r *rig, c *watchedConn) {
+		c.onLook = func() {
+			if c.looks.Load() == 1 {
+				time.Sleep(1400 * ms)
+				runtime.Goexit() // ends the first check while the second is running
+			}
+		}
+		for range 2 {
+			c.Pause(1300 * ms)
+			require.NoError(t, r.Do(bg, scripted.Echo("n")))
+			synctest.Wait()
+		}
+		require.Zero(t, r.Stats().Cuts)
+	})
+}
+
 // Data in the socket delays a timeout only for a while, even if it is never read.
 func TestCatchUpIsBounded(t *testing.T) {
 	pausable(t, nil, func(t *testing.T, r *rig, c *watchedConn) {

@@ -72,6 +72,8 @@ type session struct {
 	// restarts ReadTimeout.
 	replyMark int
 	overdue   overdue // how far the check of an expired ReadTimeout has got
+	// overdueChecks numbers those checks. One can outlast its reply, and must not confirm a later timeout.
+	overdueChecks int
 	// takenAt is when the writer last took a batch from the queue, or else when the session began.
 	takenAt int64
 	began   int64 // when the session started
