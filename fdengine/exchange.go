@@ -308,7 +308,7 @@ func (x *exchange) frame() ([]byte, Kind, error) {
 		buf, missing := x.conn.Unread, 0
 		if len(buf) > 0 {
 			n, need, kind, err := x.Protocol.Next(buf)
-			switch size := max(n, need); {
+			switch size := leastSize(buf, n, need); {
 			case err != nil:
 				return nil, 0, &FramingError{err}
 			case n < 0 || n > len(buf):
@@ -327,7 +327,7 @@ func (x *exchange) frame() ([]byte, Kind, error) {
 			case kind != KindPush && len(buf)-x.mark >= silence.Progress:
 				x.mark, x.armed = len(buf), false
 			}
-			missing = need - len(buf)
+			missing = max(need, len(buf)) - len(buf)
 		}
 		if err := x.read(missing); err != nil {
 			return nil, 0, err

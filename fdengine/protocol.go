@@ -13,8 +13,8 @@ type Protocol interface {
 	// If the frame is incomplete, Next returns n = 0, and is called again when more bytes have
 	// arrived. The earlier bytes are then still in buf, but may have moved in memory.
 	//
-	// For an incomplete frame, also set need to the least length that it can have, which is more
-	// than len(buf). That lets the engine reject a frame over Options.MaxReply early. Set kind to
+	// For an incomplete frame, set need to the least length that it can have, or to 0 if that is
+	// unknown. That lets the engine reject a frame over Options.MaxReply before it arrives. Set kind to
 	// KindPush if the frame is a push, a message that answers no command, so that no command is
 	// blamed for its size and its bytes do not extend Options.ReadTimeout.
 	//

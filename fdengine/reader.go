@@ -216,7 +216,7 @@ func (r *reader) answer() error {
 		r.progress.Add(1)
 		rest := r.buf[r.r+r.replyLen : r.w]
 		n, need, kind, err := r.nextFrame(rest)
-		limit := r.s.e.opt.MaxReply
+		size, limit := leastSize(rest, n, need), r.s.e.opt.MaxReply
 		if r.last && (kind != KindPush || err != nil) {
 			r.last = false
 			return errSurplus
@@ -226,10 +226,10 @@ func (r *reader) answer() error {
 			return &FramingError{err}
 		case n < 0 || n > len(rest):
 			return &FramingError{fmt.Errorf("Protocol.Next returned a frame of %d bytes from a buffer of %d", n, len(rest))}
-		case r.replyLen+max(n, need) > limit:
-			return r.tooLarge(kind, r.replyLen+max(n, need))
+		case size > limit-r.replyLen:
+			return r.tooLarge(kind, uint64(r.replyLen)+uint64(size))
 		case n == 0:
-			r.missing = max(need, len(rest)) - len(rest)
+			r.missing = size - len(rest)
 			if r.replyLen == 0 && r.head() == nil {
 				r.unsolicited = r.w - r.r
 			} else if kind != KindPush && r.unsolicited == 0 {
@@ -280,6 +280,15 @@ func (r *reader) answer() error {
 		}
 	}
 	return nil
+}
+
+// leastSize returns the least size of the frame at the start of buf, given the results of Protocol.Next.
+// An incomplete frame is longer than buf, whatever need says.
+func leastSize(buf []byte, n, need int) int {
+	if n > 0 {
+		return n
+	}
+	return max(need, len(buf)+1)
 }
 
 // nextFrame calls Protocol.Next, unless a lone caller has already parsed the frame. Next must see

@@ -182,7 +182,7 @@ func (r *reader) explain(err error, refusal []byte) error {
 // tooLarge handles a frame that exceeds Options.MaxReply, and returns the error with which to close
 // the connection. If the frame is the reply to a call, that call fails with ErrTooLarge. It is not
 // retried, since the server did answer it.
-func (r *reader) tooLarge(kind Kind, size int) error {
+func (r *reader) tooLarge(kind Kind, size uint64) error {
 	err := fmt.Errorf("frame of at least %d bytes, limit %d", size, r.s.e.opt.MaxReply)
 	if c := r.head(); c != nil && r.unsolicited == 0 && kind != KindPush {
 		if c.isRun() {
