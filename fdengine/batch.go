@@ -3,7 +3,6 @@ package fdengine
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -101,17 +100,5 @@ func asPartlySent(err error) error {
 	if one, ok := err.(*CallError); ok {
 		whole.Class, whole.Cause = one.Class, one.Cause
 	}
-	if errors.Is(whole.Cause, ErrNotSent) {
-		whole.Cause = withoutNotSent{whole.Cause}
-	}
 	return whole
 }
-
-// withoutNotSent hides ErrNotSent from errors.Is, and leaves all other matches intact. The error of
-// a partly sent batch needs that, or the caller would think it safe to resend the whole batch.
-type withoutNotSent struct{ error }
-
-func (e withoutNotSent) Is(target error) bool {
-	return target != ErrNotSent && errors.Is(e.error, target)
-}
-func (e withoutNotSent) As(target any) bool { return errors.As(e.error, target) }

@@ -68,7 +68,7 @@ const (
 )
 
 // CallError describes a failed command. [errors.Is] matches it against the errors in its Class and
-// Cause fields, and against [ErrNotSent] or [ErrMaybeExecuted] if it has that Fate.
+// Cause fields, and against [ErrNotSent] or [ErrMaybeExecuted] only if it has that Fate.
 //
 // A test double can fake each fate with a CallError:
 //
@@ -116,30 +116,13 @@ func (e *CallError) Is(target error) bool {
 	return e.Class != nil && e.Class == target
 }
 
-func (e *CallError) Unwrap() error { return e.Cause }
-
-// fated is an error that knows whether its command was executed, such as a server's error reply in
-// a protocol client. CallError has a Fate field instead of this method, so code must check for both
-// types.
-type fated interface{ Fate() carry.Fate }
-
-// FateOf reports whether the command that returned err may have been executed. A nil error gives
-// [Answered]. A [*CallError], or any error with a Fate method, gives the fate that it carries. Any
-// other error gives [MaybeExecuted], and so does the bare value [ErrNotSent]. Of several joined
-// errors only one decides the result, so check each error before joining them.
-func FateOf(err error) Fate {
-	if err == nil {
-		return carry.Answered
+// Unwrap returns e.Cause. The cause may be the error of another command, as when a hook fails in a
+// call of its own. If that has another fate, it is wrapped so that errors.Is does not match that fate.
+func (e *CallError) Unwrap() error {
+	if claimsOtherFate(e.Cause, e.Fate) {
+		return withoutFate{e.Cause}
 	}
-	var ce *CallError
-	if errors.As(err, &ce) {
-		return ce.Fate
-	}
-	var f fated
-	if errors.As(err, &f) {
-		return f.Fate()
-	}
-	return carry.MaybeExecuted
+	return e.Cause
 }
 
 // unavailableError explains why a call failed while the server was unreachable. It combines the
@@ -165,21 +148,4 @@ func (e *unavailableError) Unwrap() []error {
 
 func notSent(class, cause error) error {
 	return &CallError{Fate: carry.NotSent, Class: class, Cause: cause}
-}
-
-// answerError wraps an error from DecodeReply so that FateOf can tell whether the command ran. The
-// fate is MaybeExecuted if the server refused this attempt (refused) but may have run an earlier
-// one (maybe). Otherwise it is the fate that err already carries, or else Answered. sends only
-// fills in CallError.Sends. The methods of err are user code, so answerError may panic.
-func answerError(err error, refused, maybe bool, sends int) error {
-	// The server refused this send, but may have executed an earlier one.
-	if refused && maybe {
-		return &CallError{Fate: carry.MaybeExecuted, Sends: sends, Cause: err}
-	}
-	var f fated
-	var ce *CallError
-	if errors.As(err, &ce) || errors.As(err, &f) {
-		return err // it has a fate of its own
-	}
-	return &CallError{Fate: carry.Answered, Sends: sends, Cause: err}
 }

@@ -387,7 +387,7 @@ func (x *exchange) decode() error {
 	}
 	err := x.cmd.DecodeReply(Reply{Frame: x.reply[x.skip:], Sends: 1})
 	if err != nil {
-		x.fate = FateOf(answerError(err, false, false, 1))
+		x.fate = FateOf(answerError(err, len(x.refusals) > 0, false, 1))
 	}
 	x.reusable = end == Keep
 	return err

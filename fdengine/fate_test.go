@@ -1,0 +1,100 @@
+package fdengine_test
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testrig/memnet"
+	"github.com/fdengine/fullduplex/internal/testrig/scripted"
+)
+
+var (
+	errUnsent  error = &fdengine.CallError{Fate: carry.NotSent, Class: fdengine.ErrClosed}
+	errInDoubt error = &fdengine.CallError{Fate: carry.MaybeExecuted, Cause: io.EOF}
+)
+
+// answeredWrapper has a Fate method, and wraps another error.
+type answeredWrapper struct{ error }
+
+func (answeredWrapper) Fate() carry.Fate { return carry.Answered }
+func (w answeredWrapper) Unwrap() error  { return w.error }
+
+// onlyAs exposes another error through an As method.
+type onlyAs struct{ error }
+
+func (w onlyAs) As(target any) bool { return errors.As(w.error, target) }
+
+func TestFateOfChainsAndJoins(t *testing.T) {
+	answered := &scripted.ServerError{Line: "ERR"}
+	for want, errs := range map[carry.Fate][]error{
+		carry.NotSent: {
+			errors.Join(errUnsent, errUnsent),
+			fmt.Errorf("%w: %w", io.EOF, errUnsent),
+			errors.Join(errors.Join(io.EOF, io.EOF), errUnsent),
+			&fdengine.CallError{Fate: carry.NotSent, Cause: errors.Join(answered, errInDoubt)},
+			answeredWrapper{errUnsent},
+			onlyAs{errUnsent},
+		},
+		carry.Answered: {
+			errors.Join(answered, io.EOF, &fdengine.CallError{Fate: carry.Answered}),
+			answeredWrapper{errors.Join(io.EOF, io.EOF)},
+			onlyAs{answered},
+		},
+		carry.MaybeExecuted: {
+			errors.Join(errUnsent, errInDoubt),
+			errors.Join(errInDoubt, errUnsent),
+			errors.Join(errUnsent, answered),
+			errors.Join(io.EOF, fdengine.ErrNotSent),
+			fmt.Errorf("while: %w", errors.Join(errUnsent, errors.Join(errUnsent, answered))),
+		},
+	} {
+		for _, err := range errs {
+			require.Equal(t, want, fdengine.FateOf(err), "%v", err)
+		}
+	}
+	require.ErrorIs(t, errors.Join(errUnsent, errInDoubt), fdengine.ErrNotSent)
+}
+
+// hasOnlyFate requires that FateOf and errors.Is agree on the fate of err.
+func hasOnlyFate(t *testing.T, err error, fate carry.Fate) {
+	t.Helper()
+	failsAs(t, err, fate)
+	require.Equal(t, fate == carry.NotSent, errors.Is(err, fdengine.ErrNotSent), "%v", err)
+	require.Equal(t, fate == carry.MaybeExecuted, errors.Is(err, fdengine.ErrMaybeExecuted), "%v", err)
+}
+
+func TestCauseLendsNoFate(t *testing.T) {
+	for _, cause := range []error{errUnsent, errInDoubt, fdengine.ErrNotSent, errors.Join(errUnsent, errInDoubt)} {
+		err := cause
+		for i := range 60 { // matching must not take exponential time
+			fate := carry.Fate((i + 1) / 2 % 3)
+			err = &fdengine.CallError{Fate: fate, Cause: fmt.Errorf("hook: %w", err)}
+			hasOnlyFate(t, err, fate)
+			require.Equal(t, errors.Is(cause, io.EOF), errors.Is(err, io.EOF))
+		}
+	}
+}
+
+func TestUserCodeLendsNoFate(t *testing.T) {
+	o := setup{Server: script{"ran": first(1, scripted.DropAfter())}.options(), Engine: fdengine.Options{MaxOutage: time.Second}}
+	o.OnDial = func(n int, _, _ *memnet.Conn) error {
+		if n > 2 {
+			return errors.Join(errUnsent, errInDoubt)
+		}
+		return nil
+	}
+	bubble(t, o, func(t *testing.T, r *rig) {
+		hasOnlyFate(t, r.Do(bg, &scripted.Cmd{Token: "returns", DecodeErr: errUnsent}), carry.Answered)
+		hasOnlyFate(t, r.Do(bg, &scripted.Cmd{Token: "panics", OnDecode: func(fdengine.Reply) { panic(errUnsent) }}), carry.Answered)
+		pass(ms)
+		hasOnlyFate(t, r.Do(bg, scripted.ReplayEcho("ran")), carry.MaybeExecuted)
+		hasOnlyFate(t, r.Do(bg, scripted.Echo("waits")), carry.NotSent)
+	})
+}
