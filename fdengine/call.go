@@ -10,7 +10,6 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/internal/attempt"
 	"github.com/fdengine/fullduplex/internal/sizedpool"
-	"github.com/fdengine/fullduplex/panics"
 )
 
 // The states of a call. Ownership is taken by compare-and-swap, so a call has one owner at a time
@@ -211,13 +210,13 @@ func (e *Engine) prepare(ctx context.Context, c *call, cmd Command, a *attempt.S
 // prepareAny is the rest of prepare for a command that may be user code.
 func (e *Engine) prepareAny(ctx context.Context, c *call, cmd Command, a *attempt.State) error {
 	if e.opt.Gate != nil && !c.isPing() && (a == nil || !a.Gated) {
-		if err := panics.Catch("Gate", func() error { return e.opt.Gate(ctx, cmd) }); err != nil {
+		if err := e.catch("Gate", func() error { return e.opt.Gate(ctx, cmd) }); err != nil {
 			return notSent(nil, err)
 		}
 	}
 	c.cmd = cmd
 	var spec Spec
-	err := panics.Catch("AppendRequest", func() error { return c.encode(&spec) })
+	err := e.catch("AppendRequest", func() error { return c.encode(&spec) })
 	switch {
 	case err != nil:
 		return notSent(nil, err)

@@ -93,7 +93,7 @@ func (e *Engine) close(broken bool) {
 		e.stopAcceptingLocked()
 		e.sweepByLocked(e.mu.closedAt + int64(closeGrace))
 		if s := e.mu.sess; s != nil && s.markDeadLocked(e.closedClassLocked()) {
-			e.start(func() { _ = s.conn.Abort() })
+			e.start(func() { _ = e.connError(s.conn.Abort()) })
 		}
 	})
 	e.stopNow()

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/internal/dialtrace"
-	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/pool"
 )
 
@@ -123,7 +122,7 @@ func (o *outage) connected() {
 // of a connection that answered nothing. In the second case conn supplies the address for the log;
 // otherwise it is nil.
 func (e *Engine) attemptFailed(err error, began int64, conn *pool.Conn) (pause time.Duration) {
-	permanent, reached, dial := classify(err)
+	permanent, reached, dial := e.classify(err)
 	e.change(func() {
 		o, now := &e.mu.outage, e.now()
 		o.trusted = o.trusted || reached
@@ -198,9 +197,9 @@ func (e *Engine) expireOutageLocked(due func(int64) bool) {
 //   - reached: a server accepted the connection and did not turn out to speak another protocol. The
 //     address is probably right, so commands may wait longer for it.
 //   - dial: err is a pool.DialError. The pool logs those, so the engine need not.
-func classify(err error) (permanent, reached, dial bool) {
+func (e *Engine) classify(err error) (permanent, reached, dial bool) {
 	// The methods of err are user code, and may panic or call Goexit.
-	_ = panics.Isolate("error", func() error {
+	_ = e.isolate("error", func() error {
 		permanent = pool.IsPermanent(err)
 		var d *pool.DialError
 		dial = errors.As(err, &d)
@@ -247,7 +246,7 @@ func (e *Engine) endOutageLocked(now int64) {
 // report such switches.
 func (e *Engine) moves() (moved <-chan struct{}) {
 	if l, ok := e.opt.Leaser.(interface{ Moves() <-chan struct{} }); ok {
-		_ = panics.Isolate("Moves", func() error { moved = l.Moves(); return nil })
+		_ = e.isolate("Moves", func() error { moved = l.Moves(); return nil })
 	}
 	return moved
 }

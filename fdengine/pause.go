@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/internal/silence"
+	"github.com/fdengine/fullduplex/panics"
 )
 
 // The process may be paused, as a serverless function is between calls. When it resumes, its
@@ -24,7 +25,7 @@ func (s *session) catchUp() {
 	pause := 50 * time.Microsecond
 	waited := time.Duration(0)
 	busy := 0
-	for waited < maxCatchUp && busy < maxBusyChecks && silence.Readable(s.conn) {
+	for waited < maxCatchUp && busy < maxBusyChecks && s.readable() {
 		before := s.reader.progress.Load()
 		if !s.sleep(pause) {
 			return
@@ -35,6 +36,13 @@ func (s *session) catchUp() {
 		waited += pause
 		pause = min(2*pause, tick)
 	}
+}
+
+// readable reports whether the socket has data or was closed by the server. It returns false if the
+// socket cannot be inspected.
+func (s *session) readable() (yes bool) {
+	_ = s.e.connError(panics.Catch("conn.SyscallConn", func() error { yes = !s.conn.Quiet(); return nil }))
+	return yes
 }
 
 // sleep waits for d. It returns false early if the reader has exited or the engine has stopped.

@@ -122,7 +122,10 @@ func (r *reader) run() {
 			r.s.kill(err)
 		}
 	}()
-	err = panics.Catch("conn.Read", r.read)
+	if p := panics.Catch("error", func() error { err = r.read(); return nil }); p != nil { // in a method of r.err
+		r.s.e.recordPanic(p)
+		err = p
+	}
 	sizedpool.Put(r.borrowed)
 	r.borrowed, r.buf = nil, nil
 }
@@ -150,7 +153,8 @@ func (r *reader) read() error {
 // fill reads once from the connection, and reports whether any bytes arrived. It stores an error in r.err.
 func (r *reader) fill() bool {
 	room := r.makeRoom()
-	n, err := r.s.conn.Read(room)
+	n := 0
+	err := r.s.e.catch("conn.Read", func() (err error) { n, err = r.s.conn.Read(room); return err })
 	if n < 0 || n > len(room) {
 		n, err = 0, fmt.Errorf("fdengine: Read returned %d bytes for a buffer of %d", n, len(room))
 	}

@@ -169,7 +169,7 @@ func (v *Verdict) cause(frames []byte) error {
 // while the request is still being written.
 func (r *reader) explain(err error, refusal []byte) error {
 	var v Verdict
-	if panics.Catch("Verdict", func() error { v = r.proto.Verdict(refusal, false); return nil }) != nil || v.Conn != Cut {
+	if r.s.e.catch("Verdict", func() error { v = r.proto.Verdict(refusal, false); return nil }) != nil || v.Conn != Cut {
 		return err
 	}
 	// The reply is not wrapped, because other commands fail with this error too.

@@ -118,6 +118,9 @@ var (
 	errNoInterrupt = errors.New("fdengine: the reader could not be stopped without closing the connection")
 )
 
+// longAgo is a deadline that interrupts I/O at once.
+var longAgo = time.Unix(1, 0)
+
 // lease obtains a connection from the Leaser and creates its Protocol. Both steps call user code,
 // so a panic or Goexit in them is caught and returned as an error.
 func (e *Engine) lease() (conn *pool.Conn, proto Protocol, err error) {
@@ -131,7 +134,7 @@ func (e *Engine) lease() (conn *pool.Conn, proto Protocol, err error) {
 	defer cancel()
 	ctx, trace := dialtrace.With(ctx)
 	e.change(func() { e.mu.outage.trace = trace })
-	err = panics.Isolate("Lease", func() (err error) { conn, err = e.opt.Leaser.Lease(ctx); return err })
+	err = e.isolate("Lease", func() (err error) { conn, err = e.opt.Leaser.Lease(ctx); return err })
 	if timedOut := err == context.DeadlineExceeded || ctx.Err() == context.DeadlineExceeded; err != nil && timedOut {
 		err = trace.Explain(err)
 		if limit > 0 && time.Since(began) >= limit {
@@ -142,7 +145,7 @@ func (e *Engine) lease() (conn *pool.Conn, proto Protocol, err error) {
 		err = errNoConn
 	}
 	if err == nil {
-		err = panics.Isolate("Protocol", func() error { proto = e.opt.Protocol(); return nil })
+		err = e.isolate("Protocol", func() error { proto = e.opt.Protocol(); return nil })
 		if err == nil && proto == nil {
 			err = errNoProtocol
 		}
@@ -170,13 +173,7 @@ func (e *Engine) serve(conn *pool.Conn, proto Protocol) error {
 	e.change(func() { e.beginLocked(s) })
 	defer conn.AfterRenew(func() { e.change(s.expireLocked) })()
 	e.start(r.run)
-	// Isolate runs the writer on its own goroutine, because conn's methods may call Goexit.
-	if err := panics.Isolate("writer", w.run); err != nil {
-		s.kill(err)
-		if p, ok := err.(*panics.Error); ok && !w.inWrite && p.Value != panics.ErrGoexit {
-			e.fault(p)
-		}
-	}
+	s.runWriter(w)
 	s.stopReader()
 	<-r.done
 	why, lost := e.recoverTail(s, w, r)
@@ -187,6 +184,24 @@ func (e *Engine) serve(conn *pool.Conn, proto Protocol) error {
 		return s.cause
 	}
 	return nil
+}
+
+// runWriter runs w until it exits, and closes the connection if it failed. The writer gets its own
+// goroutine, because the connection's methods may call Goexit.
+func (s *session) runWriter(w *writer) {
+	var err error
+	p, panicked := panics.Isolate("writer", func() error { err = w.run(); return nil }).(*panics.Error)
+	switch {
+	case !panicked && err == nil:
+	case !panicked:
+		s.kill(err)
+	case w.inWrite || p.Value == panics.ErrGoexit:
+		s.e.recordPanic(p)
+		s.kill(p)
+	default:
+		s.kill(p)
+		s.e.fault(p)
+	}
 }
 
 // minHold keeps a connection that is about to expire long enough to be of use.
@@ -334,8 +349,8 @@ func (s *session) retireLocked(why reason, cause error) {
 func (s *session) kill(cause error) {
 	close := false
 	s.e.change(func() { close = s.markDeadLocked(cause) })
-	if close && s.conn.Abort() != nil { // Abort failed, so the reader may still be blocked
-		_ = s.conn.SetDeadline(time.Unix(1, 0))
+	if close && s.e.connError(s.conn.Abort()) != nil { // Abort failed, so the reader may still be blocked
+		_ = s.e.connError(s.conn.SetDeadline(longAgo))
 	}
 }
 
@@ -361,7 +376,7 @@ func (s *session) stopReader() {
 	})
 	if !s.interrupted.Load() {
 		s.kill(errRetired)
-	} else if panics.Isolate("SetReadDeadline", func() error { return s.conn.SetReadDeadline(time.Unix(1, 0)) }) != nil {
+	} else if s.e.isolate("SetReadDeadline", func() error { return s.e.connError(s.conn.SetReadDeadline(longAgo)) }) != nil {
 		s.kill(errNoInterrupt)
 	}
 }
@@ -371,8 +386,8 @@ func (s *session) stopReader() {
 // such as an idle one, goes to Leaser.Put for reuse.
 func (e *Engine) releaseConn(s *session, why reason) {
 	if why != reasonRetire && why != reasonCut {
-		err := panics.Isolate("Put", func() error {
-			if err := s.conn.SetDeadline(time.Time{}); err != nil {
+		err := e.isolate("Put", func() error {
+			if err := e.connError(s.conn.SetDeadline(time.Time{})); err != nil {
 				return err
 			}
 			e.opt.Leaser.Put(s.conn)
@@ -381,14 +396,11 @@ func (e *Engine) releaseConn(s *session, why reason) {
 		if err == nil {
 			return
 		}
-		e.recordPanic(err)
 	}
-	_ = s.conn.Abort()
+	_ = e.connError(s.conn.Abort())
 	e.remove(s.conn, s.cause)
 }
 
 func (e *Engine) remove(c *pool.Conn, why error) {
-	if err := panics.Isolate("Remove", func() error { e.opt.Leaser.Remove(c, why); return nil }); err != nil {
-		e.recordPanic(err)
-	}
+	_ = e.isolate("Remove", func() error { e.opt.Leaser.Remove(c, why); return nil })
 }

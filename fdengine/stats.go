@@ -1,12 +1,10 @@
 package fdengine
 
 import (
-	"log/slog"
 	"time"
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/internal/blocked"
-	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/pool"
 )
 
@@ -69,10 +67,10 @@ type Stats struct {
 func (e *Engine) Stats() Stats {
 	s, conn, last := e.stats()
 	if conn != nil { // the methods of connections and errors are user code
-		_ = panics.Catch("RemoteAddr", func() error { s.Addr = conn.RemoteAddr().String(); return nil })
+		_ = e.catch("RemoteAddr", func() error { s.Addr = conn.RemoteAddr().String(); return nil })
 	}
 	if last != nil {
-		_ = panics.Catch("Error", func() error { s.LastError = last.Error(); return nil })
+		_ = e.catch("Error", func() error { s.LastError = last.Error(); return nil })
 	}
 	return s
 }
@@ -137,12 +135,6 @@ func (e *Engine) blockedState() (s blocked.State) {
 type connFailure struct {
 	err error
 	at  int64
-}
-
-// recordPanic counts err in Stats.Panics and logs it. err is normally a recovered panic.
-func (e *Engine) recordPanic(err error) {
-	e.panicked.Add(1)
-	e.opt.Logger.Log(slog.LevelWarn, "user code failed", "error", err)
 }
 
 // maxObserverBacklog limits how many events, and how many per-command Samples, are queued for an

@@ -5,7 +5,6 @@ import (
 	"errors"
 
 	"github.com/fdengine/fullduplex/internal/attempt"
-	"github.com/fdengine/fullduplex/panics"
 )
 
 // Do sends cmd and waits for its result. While the queue is full, callers block in FIFO order.
@@ -93,7 +92,7 @@ func (e *Engine) admit(c *call, cmd Command, mayLend bool) (wake bool, lent *ses
 // pool (Options.Leaser) is running.
 func (e *Engine) isDialContext(ctx context.Context) (yes bool) {
 	if l, ok := e.opt.Leaser.(interface{ Dialing(context.Context) bool }); ok {
-		_ = panics.Isolate("Dialing", func() error { yes = l.Dialing(ctx); return nil })
+		_ = e.isolate("Dialing", func() error { yes = l.Dialing(ctx); return nil })
 	}
 	return yes
 }

@@ -191,10 +191,10 @@ func (e *Engine) idlePing() {
 	if err == nil {
 		err = panics.Isolate("Ping", func() error { return e.prepare(context.Background(), c, idlePing{ping}, nil) })
 	}
-	if err != nil {
-		e.recordPanic(err)
-	} else {
+	if err == nil {
 		_, err = e.submit(c, false) // fails only if the engine is busy or stopping
+	} else if !e.isPanic(err) { // a panic is logged already
+		e.logFailure(err)
 	}
 	if err != nil {
 		e.release(c)
@@ -222,6 +222,6 @@ func (e *Engine) newPing() (ping Command, err error) {
 	if e.opt.Ping == nil {
 		return nil, errNoPing
 	}
-	err = panics.Isolate("Ping", func() error { ping = e.opt.Ping(); return nil })
+	err = e.isolate("Ping", func() error { ping = e.opt.Ping(); return nil })
 	return ping, err
 }

@@ -403,7 +403,7 @@ func (w *writer) setDeadline() {
 	e, limit := w.s.e, w.s.e.opt.WriteTimeout
 	switch {
 	case limit == 0:
-	case !w.noDeadlines && w.extendDeadline(limit) == nil:
+	case !w.noDeadlines && e.connError(w.extendDeadline(limit)) == nil:
 	default:
 		w.noDeadlines = true
 		e.change(func() { w.s.writeBy = e.now() + int64(limit); e.sweepByLocked(w.s.writeBy) })
