@@ -1,5 +1,7 @@
 package fdengine
 
+import "time"
+
 // Fault makes a goroutine of the engine panic while it holds the engine's lock.
 func (e *Engine) Fault() { e.start(func() { e.change(func() { panic("a fault of our own") }) }) }
 
@@ -8,6 +10,9 @@ func (e *Engine) AddWoken(n int64) { e.woken.Add(n) }
 
 // PretendLoneStreak makes the engine behave as after a long streak of fast lone calls.
 func (e *Engine) PretendLoneStreak() { e.change(func() { e.mu.streak = maxStreak }) }
+
+// ShiftClock adds d to the engine's clock.
+func (e *Engine) ShiftClock(d time.Duration) { e.change(func() { e.base = e.base.Add(-d) }) }
 
 // LoanMoves returns the legal moves between the states of a loan, by name.
 func LoanMoves() map[string][]string {

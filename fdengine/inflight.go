@@ -62,7 +62,7 @@ func (s *session) endDelivery(r *reader) {
 			s.replyDueSince = 0
 			s.replyMark = arrived
 			s.overdue = notOverdue
-			if s.inFlightLoad.calls > 0 && s.writeBegan == 0 {
+			if s.inFlightLoad.calls > 0 && !s.writing {
 				s.replyDueSince = now
 			}
 		} else if s.replyDueSince > 0 {

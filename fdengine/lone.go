@@ -7,7 +7,6 @@ import (
 
 	"github.com/fdengine/fullduplex/internal/attempt"
 	"github.com/fdengine/fullduplex/internal/lonecalls"
-	"github.com/fdengine/fullduplex/internal/silence"
 	"github.com/fdengine/fullduplex/internal/socket"
 	"github.com/fdengine/fullduplex/panics"
 )
@@ -40,6 +39,10 @@ const (
 	maxUnchecked = int64(100 * time.Microsecond)
 	// maxRest is the longest time that an idle connection may go unread.
 	maxRest = 100 * time.Millisecond
+	// checkRead is the timeout of a read after a rest, which may find only part of a TLS record.
+	checkRead = time.Millisecond
+	// maxCheckReads limits those reads, so that a flood of pushes cannot block the writer.
+	maxCheckReads = 1024
 	// A lone caller writes fewer than maxLoneWrite bytes. It copies all of them to the write buffer,
 	// so that the writer can finish a partial write.
 	maxLoneWrite = 64 << 10
@@ -49,7 +52,7 @@ const (
 )
 
 // loanState says which goroutine uses the connection. The writer's goroutine may write in every
-// state except callerWrites.
+// state except callerWrites and readerChecks.
 type loanState uint8
 
 const (
@@ -57,21 +60,21 @@ const (
 	readerRests                   // nothing is pending, and nobody reads
 	callerWrites                  // a lone caller owns the fields of the writer and of the reader
 	callerReads                   // that caller owns the fields of the reader
-	writerChecks                  // the reader reads again, and the writer must inspect the socket first
+	readerChecks                  // the reader handles the input that arrived during its rest
 	writerTakes                   // the reader reads again, and the writer must finish the caller's write
 )
 
 func (s loanState) String() string {
-	return [...]string{"readerReads", "readerRests", "callerWrites", "callerReads", "writerChecks", "writerTakes"}[s]
+	return [...]string{"readerReads", "readerRests", "callerWrites", "callerReads", "readerChecks", "writerTakes"}[s]
 }
 
 // loanMoves lists the states that may follow each state.
 var loanMoves = [...][]loanState{
 	readerReads:  {readerRests},
-	readerRests:  {callerWrites, writerChecks},
-	callerWrites: {callerReads, writerChecks, writerTakes},
+	readerRests:  {callerWrites, readerChecks},
+	callerWrites: {callerReads, readerChecks, writerTakes},
 	callerReads:  {readerRests, readerReads},
-	writerChecks: {readerReads},
+	readerChecks: {readerReads},
 	writerTakes:  {readerReads},
 }
 
@@ -115,7 +118,7 @@ func (l *loan) moveLocked(to loanState) {
 // caller wakes the reader instead, once it finds that other work is pending or the session is ending.
 func (l *loan) endRestLocked() {
 	if l.state == readerRests {
-		l.moveLocked(writerChecks)
+		l.moveLocked(readerChecks)
 	}
 }
 
@@ -171,7 +174,7 @@ func (e *Engine) lendLocked(alone bool) *session {
 		return nil
 	}
 	e.mu.streak = min(e.mu.streak+1, maxStreak)
-	writerIdle := s.writeBegan == 0 // a reply can arrive before the writer's Write returns
+	writerIdle := !s.writing // a reply can arrive before the writer's Write returns
 	if s.loan.state != readerRests || !writerIdle || !s.runningLocked() {
 		return nil
 	}
@@ -201,7 +204,11 @@ func (s *session) serveAlone(first *call, n int) {
 
 // takeAlone takes the caller's calls from the queue. It returns none if the writer must send them.
 func (s *session) takeAlone(first *call, n int, now int64) (calls []*call) {
-	if now-s.takenAt > maxUnchecked && silence.Readable(s.conn) {
+	// A time outside the rest comes from another clock, such as that of a synctest bubble.
+	if now < s.repliedAt || now-s.repliedAt > int64(maxRest) {
+		return nil
+	}
+	if now-s.takenAt > maxUnchecked && s.readable() {
 		return nil
 	}
 	e := s.e
@@ -285,7 +292,7 @@ func (r *reader) readAlone(n int) (inTime bool) {
 			continue
 		}
 		r.err = nil
-		if extended || !silence.Readable(s.conn) {
+		if extended || !s.readable() {
 			return false
 		}
 		// Data is waiting, so this goroutine was late and the server was not. Read once more, because a
@@ -333,10 +340,10 @@ func (s *session) endLoanLocked(slow bool) {
 		s.markDeadLocked(r.err)
 	}
 	switch {
-	case l.state == callerWrites && s.writeBegan > 0:
+	case l.state == callerWrites && s.writing:
 		l.moveLocked(writerTakes)
 	case l.state == callerWrites:
-		l.moveLocked(writerChecks)
+		l.moveLocked(readerChecks)
 	case r.drained() && s.mayRestLocked():
 		l.moveLocked(readerRests)
 	default:
@@ -358,12 +365,52 @@ func (r *reader) rest() (rested bool) {
 		return false
 	}
 	r.awaitResume()
+	r.checkInput()
 	r.loanEnds = 0
 	_ = s.conn.SetReadDeadline(time.Time{})
 	if s.interrupted.Load() { // restore the deadline that stopReader may have set already
 		_ = s.conn.SetReadDeadline(time.Unix(1, 0))
 	}
 	return true
+}
+
+// checkInput handles the input that arrived during the rest, and only then lets the writer go on. That
+// input may close the connection, or be a surplus reply that the next command would take for its own.
+func (r *reader) checkInput() {
+	s, due := r.s, false
+	s.e.change(func() { due = s.loan.state == readerChecks })
+	if !due {
+		return
+	}
+	for i := 0; i < maxCheckReads && r.err == nil; i++ {
+		if s.loan.input.Empty() && !s.readable() {
+			break
+		}
+		_ = s.conn.SetReadDeadline(time.Now().Add(checkRead))
+		r.readOnce()
+	}
+	s.e.change(func() {
+		if r.err != nil {
+			s.markDeadLocked(r.err)
+		}
+		s.loan.moveLocked(readerReads)
+	})
+}
+
+// readOnce reads under the current deadline, and handles the bytes. It leaves any failure but that of
+// the deadline in r.err.
+func (r *reader) readOnce() (timedOut bool) {
+	arrived := r.fill()
+	timedOut = r.err != nil && isTimeout(r.err)
+	if timedOut {
+		r.err = nil
+	}
+	if arrived {
+		if err := r.answerAll(); err != nil {
+			r.w, r.err = r.r, err // the remaining bytes must not be parsed again
+		}
+	}
+	return timedOut
 }
 
 // awaitResume blocks until the reader is woken, or until the connection has been idle for maxRest.

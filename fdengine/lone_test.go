@@ -69,6 +69,9 @@ func runOnce(hook *atomic.Pointer[func()]) {
 func (s hookedSocket) Read(b []byte) (int, error) {
 	runOnce(&s.r.beforeRead)
 	n, err := s.Socket.Read(b)
+	if n > 0 {
+		runOnce(&s.r.afterRead)
+	}
 	if err == nil && s.r.eofWithData.Swap(false) {
 		err = io.EOF
 	}
@@ -95,9 +98,9 @@ func (s hookedSocket) SyscallConn() (syscall.RawConn, error) {
 // loneRig is a rig whose connections simulate sockets.
 type loneRig struct {
 	*rig
-	beforeRead, afterWrite, beforePeek, afterRest atomic.Pointer[func()]
-	eofWithData                                   atomic.Bool // the next Read returns io.EOF with its bytes, as TLS 1.2 can
-	leased                                        atomic.Pointer[pool.Conn]
+	beforeRead, afterRead, afterWrite, beforePeek, afterRest atomic.Pointer[func()]
+	eofWithData                                              atomic.Bool // the next Read returns io.EOF with its bytes, as TLS 1.2 can
+	leased                                                   atomic.Pointer[pool.Conn]
 }
 
 // Lease, Put and Remove implement pool.Leaser.
@@ -246,6 +249,32 @@ func TestCloseDuringTheRestFailsNoCommand(t *testing.T) {
 				})
 			})
 		}
+	}
+}
+
+// An empty socket does not show that the reader has handled what it took from there.
+func TestInputDuringTheRestIsHandledBeforeAWrite(t *testing.T) {
+	for _, input := range []string{"+extra\r\n", strings.Repeat(string(scripted.PushFrame("a")), 1000) + "+extra\r\n"} {
+		forEachSocket(t, setup{}, func(t *testing.T, r *loneRig) {
+			r.server.Conn(0).Push([]byte(input))
+			pass(20 * ms)
+			r.afterRead.Store(new(func() { time.Sleep(50 * ms) }))
+			c := own(scripted.Echo("c"))
+			require.NoError(t, r.Do(bg, c))
+			require.Equal(t, "c", c.Reply)
+			require.NotContains(t, r.server.ConnTokens(0), "c")
+		})
+	}
+}
+
+// A caller in a synctest bubble reads another clock than the goroutines of an engine from outside.
+func TestCallerWithAnotherClockIsNotLent(t *testing.T) {
+	for _, shift := range []time.Duration{-time.Hour, time.Hour} {
+		forEachSocket(t, setup{}, func(t *testing.T, r *loneRig) {
+			r.ShiftClock(shift)
+			r.afterRest.Store(new(func() { r.ShiftClock(-shift) }))
+			require.Zero(t, r.sendAlone(1))
+		})
 	}
 }
 

@@ -58,8 +58,7 @@ type session struct {
 	// operation. One of the retried commands may be what broke the connection. Small batches, sent
 	// one at a time, isolate it so that the others can succeed.
 	slowStart int
-	// writeBegan is when the current write began, or 0 if the writer is not writing.
-	writeBegan int64
+	writing   bool // a batch is in flight whose write has not returned
 	// writeBy is the deadline that the engine's own timer enforces for the current write. It is
 	// used only if the connection does not support write deadlines, and is 0 otherwise.
 	writeBy int64
@@ -295,6 +294,8 @@ func (s *session) dueLocked() bool {
 		return false
 	case s.dead || e.mu.closed || s.loan.state == writerTakes:
 		return true
+	case s.loan.state == readerChecks:
+		return false
 	case s.ending != reasonNone || e.shouldExitLocked():
 		return s.inFlightLoad.calls == 0
 	default:

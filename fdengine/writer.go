@@ -107,11 +107,7 @@ func (s *session) next() (calls []*call, ok bool) {
 			s.loan.endRestLocked()
 		default:
 			now := e.now()
-			unwatched, quiet := s.loan.state == writerChecks, now >= checkedUntil && s.wasQuietLocked(now)
-			if unwatched {
-				s.loan.moveLocked(readerReads)
-			}
-			if unwatched || quiet {
+			if now >= checkedUntil && s.wasQuietLocked(now) {
 				s.checkSocketLocked()
 				checkedUntil = e.now() + int64(silence.BusyGap)
 			} else if calls := s.startBatchLocked(now); len(calls) > 0 {
@@ -429,16 +425,16 @@ func (s *session) markInFlight(calls []*call, batch load) {
 	e := s.e
 	e.change(func() {
 		// Copying a small batch takes next to no time, so the clock need not be read again.
-		s.writeBegan = max(s.takenAt, s.flightCountedAt)
+		began := max(s.takenAt, s.flightCountedAt)
 		if batch.bytes > maxWrite {
-			s.writeBegan = e.now()
+			began = e.now()
 		}
 		if !calls[0].isPing() {
-			s.usedAt = s.writeBegan
+			s.usedAt = began
 		}
-		s.copying = false
-		s.chargeGatherLocked(s.writeBegan, batch.calls)
-		s.countFlightLocked(s.writeBegan)
+		s.copying, s.writing = false, true
+		s.chargeGatherLocked(began, batch.calls)
+		s.countFlightLocked(began)
 		s.inFlightLoad.add(batch)
 		e.mu.count.Writes++
 		e.mu.count.Sent += uint64(batch.calls)
@@ -448,10 +444,10 @@ func (s *session) markInFlight(calls []*call, batch load) {
 
 // wroteLocked records that the current write, if any, has returned, and starts the read timeout.
 func (s *session) wroteLocked() {
-	if s.writeBegan == 0 {
+	if !s.writing {
 		return
 	}
-	s.writeBegan, s.writeBy = 0, 0
+	s.writing, s.writeBy = false, 0
 	now := s.e.now()
 	if s.replyDueSince == 0 && s.inFlightLoad.calls > 0 {
 		s.replyDueSince = now
