@@ -37,12 +37,6 @@ const (
 	// maxUnchecked is how long after the previous write a caller may write without inspecting the
 	// socket. The reply to the previous write proves that the connection was open at that write.
 	maxUnchecked = int64(100 * time.Microsecond)
-	// maxRest is the longest time that an idle connection may go unread.
-	maxRest = 100 * time.Millisecond
-	// checkRead is the timeout of a read after a rest, which may find only part of a TLS record.
-	checkRead = time.Millisecond
-	// maxCheckReads limits those reads, so that a flood of pushes cannot block the writer.
-	maxCheckReads = 1024
 	// A lone caller writes fewer than maxLoneWrite bytes. It copies all of them to the write buffer,
 	// so that the writer can finish a partial write.
 	maxLoneWrite = 64 << 10
@@ -88,7 +82,6 @@ func (s loanState) readerSleeps() bool {
 type loan struct {
 	state  loanState
 	writer *writer       // nil if the connection is never lent
-	input  socket.Input  // may be used only by the owner of the reader's fields
 	resume chan struct{} // ends the reader's rest; capacity 1
 }
 
@@ -96,12 +89,14 @@ type loan struct {
 // and if a caller can find out whether the server closed it while nobody was reading.
 func newLoan(w *writer) loan {
 	o := &w.s.e.opt
-	input, ok := socket.InputOf(w.s.conn.Conn)
-	if !ok || o.NoCallerIO || o.OnPush != nil || o.OnReply != nil {
+	if !socket.Interruptible(w.s.conn.Conn) || o.NoCallerIO || o.OnPush != nil || o.OnReply != nil {
 		return loan{}
 	}
-	return loan{writer: w, input: input, resume: make(chan struct{}, 1)}
+	return loan{writer: w, resume: make(chan struct{}, 1)}
 }
+
+// encrypted reports whether the connection uses TLS. Of those that are lent, no other lacks exact writes.
+func (l *loan) encrypted() bool { return !l.writer.exactWrite }
 
 // moveLocked changes the state, and wakes the reader if the new state needs it.
 func (l *loan) moveLocked(to loanState) {
@@ -168,7 +163,7 @@ func (e *Engine) lendLocked(alone bool) *session {
 		e.endStreakLocked()
 		return nil
 	}
-	tooLargeForTLS := size > maxLoneTLS && !s.loan.writer.exactWrite
+	tooLargeForTLS := size > maxLoneTLS && s.loan.encrypted()
 	if size >= maxLoneWrite || tooLargeForTLS {
 		e.endStreakLocked()
 		return nil
@@ -281,17 +276,11 @@ func (r *reader) readAlone(n int) (inTime bool) {
 	s := r.s
 	r.quota = s.replies + int64(n)
 	defer func() { r.quota = 0 }()
-	for extended := false; r.readsOnAlone(); {
-		if r.fill() {
-			if err := r.answerAll(); err != nil {
-				r.w, r.err = r.r, err // the remaining bytes must not be parsed again
-				break
-			}
-		}
-		if r.err == nil || !isTimeout(r.err) {
+	defer r.drainTLS()
+	for extended := false; s.replies < r.quota && r.mayReadOn(); {
+		if timedOut := r.readOnce(); !timedOut {
 			continue
 		}
-		r.err = nil
 		if extended || !s.readable() {
 			return false
 		}
@@ -302,17 +291,6 @@ func (r *reader) readAlone(n int) (inTime bool) {
 	}
 	return true
 }
-
-// readsOnAlone reports whether a lone caller must read again. After its last reply, the caller also
-// reads any records that crypto/tls has buffered, because one of them may close the connection.
-func (r *reader) readsOnAlone() bool {
-	heldBack := r.r == r.w && !r.s.loan.input.Empty()
-	wanted := r.s.replies < r.quota || heldBack
-	return wanted && r.errorFrame == 0 && r.err == nil
-}
-
-// drained reports whether all bytes that were taken from the socket have been handled.
-func (r *reader) drained() bool { return r.r == r.w && r.s.loan.input.Empty() }
 
 // pastQuota reports whether the next frame may be the reply to another caller's command. If no
 // command is in flight, pastQuota marks the remaining bytes as unsolicited and returns false, so
@@ -344,97 +322,10 @@ func (s *session) endLoanLocked(slow bool) {
 		l.moveLocked(writerTakes)
 	case l.state == callerWrites:
 		l.moveLocked(readerChecks)
-	case r.drained() && s.mayRestLocked():
+	case r.r == r.w && s.mayRestLocked():
 		l.moveLocked(readerRests)
 	default:
 		l.moveLocked(readerReads)
-	}
-}
-
-// rest blocks the reader's goroutine while lone callers read for themselves. It returns false at once if
-// the reader is needed. After a rest the buffer may hold replies, and r.err may be set.
-func (r *reader) rest() (rested bool) {
-	s := r.s
-	s.e.change(func() {
-		rested = s.loan.state == readerReads && r.drained() && s.mayRestLocked()
-		if rested {
-			s.loan.moveLocked(readerRests)
-		}
-	})
-	if !rested {
-		return false
-	}
-	r.awaitResume()
-	r.checkInput()
-	r.loanEnds = 0
-	_ = s.conn.SetReadDeadline(time.Time{})
-	if s.interrupted.Load() { // restore the deadline that stopReader may have set already
-		_ = s.conn.SetReadDeadline(time.Unix(1, 0))
-	}
-	return true
-}
-
-// checkInput handles the input that arrived during the rest, and only then lets the writer go on. That
-// input may close the connection, or be a surplus reply that the next command would take for its own.
-func (r *reader) checkInput() {
-	s, due := r.s, false
-	s.e.change(func() { due = s.loan.state == readerChecks })
-	if !due {
-		return
-	}
-	for i := 0; i < maxCheckReads && r.err == nil; i++ {
-		if s.loan.input.Empty() && !s.readable() {
-			break
-		}
-		_ = s.conn.SetReadDeadline(time.Now().Add(checkRead))
-		r.readOnce()
-	}
-	s.e.change(func() {
-		if r.err != nil {
-			s.markDeadLocked(r.err)
-		}
-		s.loan.moveLocked(readerReads)
-	})
-}
-
-// readOnce reads under the current deadline, and handles the bytes. It leaves any failure but that of
-// the deadline in r.err.
-func (r *reader) readOnce() (timedOut bool) {
-	arrived := r.fill()
-	timedOut = r.err != nil && isTimeout(r.err)
-	if timedOut {
-		r.err = nil
-	}
-	if arrived {
-		if err := r.answerAll(); err != nil {
-			r.w, r.err = r.r, err // the remaining bytes must not be parsed again
-		}
-	}
-	return timedOut
-}
-
-// awaitResume blocks until the reader is woken, or until the connection has been idle for maxRest.
-// It uses only r.s and r.restTimer, because a lone caller may own the reader's other fields.
-func (r *reader) awaitResume() {
-	s := r.s
-	if r.restTimer == nil {
-		r.restTimer = time.NewTimer(maxRest)
-	}
-	defer r.restTimer.Stop()
-	for wait := maxRest; ; {
-		r.restTimer.Reset(wait)
-		select {
-		case <-s.loan.resume:
-			return
-		case <-r.restTimer.C:
-		}
-		s.e.change(func() {
-			wait = maxRest - time.Duration(s.e.now()-s.repliedAt)
-			if wait <= 0 {
-				wait = maxRest
-				s.loan.endRestLocked()
-			}
-		})
 	}
 }
 

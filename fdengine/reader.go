@@ -142,8 +142,8 @@ func (r *reader) read() error {
 			return errLastReply
 		case r.err != nil:
 			return r.failure()
-		case r.mayRest && r.rest():
-			unparsed, r.mayRest = r.r < r.w, false
+		case r.mayRest:
+			unparsed = r.rest()
 		default:
 			unparsed = r.fill()
 		}

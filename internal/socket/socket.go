@@ -25,3 +25,12 @@ func Standard(c net.Conn) bool {
 	}
 	return false
 }
+
+// Interruptible reports whether c is safe to leave unread and to read with a short deadline: it is
+// Standard, and its socket can be inspected and is not in blocking mode.
+func Interruptible(c net.Conn) bool {
+	if t, ok := c.(*tls.Conn); ok {
+		c = t.NetConn()
+	}
+	return Standard(c) && nonblocking(c)
+}
