@@ -93,7 +93,13 @@ func (e *Engine) close(broken bool) {
 		e.stopAcceptingLocked()
 		e.sweepByLocked(e.mu.closedAt + int64(closeGrace))
 		if s := e.mu.sess; s != nil && s.markDeadLocked(e.closedClassLocked()) {
-			e.start(func() { _ = e.connError(s.conn.Abort()) })
+			lent := s.loan.state.readerSleeps()
+			e.start(func() {
+				if lent { // Abort may block, and a lone caller must not wait for it
+					s.loan.interrupter.interrupt()
+				}
+				_ = e.connError(s.conn.Abort())
+			})
 		}
 	})
 	e.stopNow()

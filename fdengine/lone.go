@@ -1,6 +1,7 @@
 package fdengine
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"time"
@@ -27,13 +28,9 @@ const (
 	slowPenalty = 128
 	maxStreak   = loneStreak + 4*slowPenalty
 
-	// A caller does not watch its context while it uses the connection, so its I/O has a timeout
-	// between minLoan and maxLoan. Timers in an idle process fire up to a millisecond late, so the
-	// caller notices a cancellation within 2 ms.
-	minLoan = int64(650 * time.Microsecond)
-	maxLoan = int64(900 * time.Microsecond)
-	// lateRead is the timeout of one extra read, made if the deadline passed with data waiting.
-	lateRead = int64(100 * time.Microsecond)
+	// maxLoan is the longest that a caller uses the connection. Its I/O times out after at least half
+	// of that. A timer that is due sooner is costly, most of all in a virtual machine.
+	maxLoan = int64(20 * time.Millisecond)
 	// maxUnchecked is how long after the previous write a caller may write without inspecting the
 	// socket. The reply to the previous write proves that the connection was open at that write.
 	maxUnchecked = int64(100 * time.Microsecond)
@@ -80,9 +77,10 @@ func (s loanState) readerSleeps() bool {
 // loan tracks the lending of a session's connection to lone callers. The engine's lock guards
 // state, and the other fields never change.
 type loan struct {
-	state  loanState
-	writer *writer       // nil if the connection is never lent
-	resume chan struct{} // ends the reader's rest; capacity 1
+	state       loanState
+	writer      *writer       // nil if the connection is never lent
+	resume      chan struct{} // ends the reader's rest; capacity 1
+	interrupter *interrupter
 }
 
 // newLoan returns the loan for the session of w. The connection is lent only if that runs no user code,
@@ -92,7 +90,7 @@ func newLoan(w *writer) loan {
 	if !socket.Interruptible(w.s.conn.Conn) || o.NoCallerIO || o.OnPush != nil || o.OnReply != nil {
 		return loan{}
 	}
-	return loan{writer: w, resume: make(chan struct{}, 1)}
+	return loan{writer: w, resume: make(chan struct{}, 1), interrupter: newInterrupter(w.s.conn)}
 }
 
 // encrypted reports whether the connection uses TLS. Of those that are lent, no other lacks exact writes.
@@ -177,63 +175,85 @@ func (e *Engine) lendLocked(alone bool) *session {
 	return s
 }
 
-// serveAlone writes the caller's n commands, starting with first, and reads their replies. If the
-// I/O is slow or anything unusual happens, it leaves the remaining work to the engine's goroutines.
-// Either way, the caller then waits for the outcomes as usual.
-func (s *session) serveAlone(first *call, n int) {
+// serveAlone writes the caller's calls and reads their replies. If the I/O is slow, ctx is done or
+// anything unusual happens, it leaves the remaining work to the engine's goroutines. Either way, the
+// caller then waits for the outcomes as usual.
+func (s *session) serveAlone(ctx context.Context, own []*call) {
 	slow := false
 	defer s.e.change(func() { s.endLoanLocked(slow) })
+	now := s.e.now()
+	if !s.mayWriteAlone(now) {
+		return
+	}
+	shortened := s.limitLoan(now, own)
+	defer s.stopInterrupts()
+	s.loan.interrupter.watch(ctx, !s.loan.encrypted()) // outside the boundary, because ctx is user code
 	err := panics.Catch("engine", func() error {
-		now := s.e.now()
-		if calls := s.takeAlone(first, n, now); len(calls) > 0 {
-			s.limitLoan(now)
-			sent := s.loan.writer.writeAlone(calls)
-			slow = sent == 0 || !s.reader.readAlone(sent)
+		calls := s.takeAlone(own, now)
+		if len(calls) == 0 {
+			return nil
 		}
+		sent := s.loan.writer.writeAlone(calls)
+		slow = sent == 0 || !s.reader.readAlone(sent)
 		return nil
 	})
 	if err != nil {
 		s.e.fault(err)
 	}
+	slow = slow && !shortened && ctx.Err() == nil // the caller's own limits say nothing about the server
+}
+
+// mayWriteAlone reports whether a caller that has read the time now may write without the reader's check.
+func (s *session) mayWriteAlone(now int64) bool {
+	// A time outside the rest comes from another clock, such as that of a synctest bubble.
+	if now < s.repliedAt || now-s.repliedAt > int64(maxRest) {
+		return false
+	}
+	return now-s.takenAt <= maxUnchecked || !s.readable()
+}
+
+// limitLoan sets the deadline of the caller's I/O, and reports whether the timeout of one of its calls
+// has shortened that. Calls in quick succession share a deadline, because moving one may wake another
+// thread.
+func (s *session) limitLoan(now int64, own []*call) (shortened bool) {
+	r, limit := s.reader, maxLoan
+	for _, c := range own {
+		if c.deadline != 0 {
+			limit = min(limit, c.deadline-now)
+		}
+	}
+	if left := r.loanEnds - now; left <= limit/2 || left > limit {
+		// These calls fail only on a closed connection, and then the write fails too.
+		r.loanEnds = now + limit
+		if s.loan.encrypted() {
+			_ = s.conn.SetReadDeadline(s.e.timeOf(r.loanEnds))
+		} else {
+			s.loan.writer.shortDeadline = true
+			_ = s.conn.SetDeadline(s.e.timeOf(r.loanEnds))
+		}
+	}
+	return limit < maxLoan
+}
+
+// stopInterrupts ends the watch of the caller's context, and forgets a deadline that an interrupt has moved.
+func (s *session) stopInterrupts() {
+	if interrupted := s.loan.interrupter.stop(); interrupted {
+		s.reader.loanEnds = 0
+	}
 }
 
 // takeAlone takes the caller's calls from the queue. It returns none if the writer must send them.
-func (s *session) takeAlone(first *call, n int, now int64) (calls []*call) {
-	// A time outside the rest comes from another clock, such as that of a synctest bubble.
-	if now < s.repliedAt || now-s.repliedAt > int64(maxRest) {
-		return nil
-	}
-	if now-s.takenAt > maxUnchecked && s.readable() {
-		return nil
-	}
+func (s *session) takeAlone(own []*call, now int64) (calls []*call) {
 	e := s.e
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	s.retireIfDueLocked()
-	stillAlone := e.mu.pending.calls == n && len(e.mu.queue) > 0 && e.mu.queue[0] == first
-	if !stillAlone || !s.runningLocked() {
+	if !slices.Equal(e.mu.queue, own) || !s.runningLocked() {
 		return nil
 	}
 	calls = s.startBatchLocked(now)
 	e.mu.loneCalls += uint64(loadOf(calls).calls)
 	return calls
-}
-
-// limitLoan sets the deadline of the caller's I/O. Calls in quick succession share a deadline, because
-// moving one may wake another thread.
-func (s *session) limitLoan(now int64) {
-	w, r := s.loan.writer, s.reader
-	if r.loanEnds-now >= minLoan {
-		return
-	}
-	// These calls fail only on a closed connection, and then the write fails too.
-	r.loanEnds = now + maxLoan
-	if w.exactWrite {
-		w.shortDeadline = true
-		_ = s.conn.SetDeadline(s.e.timeOf(r.loanEnds))
-	} else {
-		_ = s.conn.SetReadDeadline(s.e.timeOf(r.loanEnds))
-	}
 }
 
 // writeAlone is like write, for a lone caller. It returns the number of commands sent, or 0 if the
@@ -246,6 +266,7 @@ func (w *writer) writeAlone(calls []*call) (sent int) {
 	s.markInFlight(calls, batch)
 	if w.exactWrite {
 		w.accepted, w.err = s.conn.Write(w.buf)
+		s.loan.interrupter.spareWrites()
 		if w.err != nil && isTimeout(w.err) {
 			w.err = nil
 		}
@@ -276,20 +297,13 @@ func (r *reader) readAlone(n int) (inTime bool) {
 	s := r.s
 	r.quota = s.replies + int64(n)
 	defer func() { r.quota = 0 }()
-	defer r.drainTLS()
-	for extended := false; s.replies < r.quota && r.mayReadOn(); {
-		if timedOut := r.readOnce(); !timedOut {
-			continue
-		}
-		if extended || !s.readable() {
-			return false
-		}
-		// Data is waiting, so this goroutine was late and the server was not. Read once more, because a
-		// hand-off to the reader would only add to the delay.
-		extended, r.loanEnds = true, 0
-		_ = s.conn.SetReadDeadline(s.e.timeOf(s.e.now() + lateRead))
+	timedOut := false
+	for !timedOut && s.replies < r.quota && r.mayReadOn() {
+		timedOut = r.readOnce()
 	}
-	return true
+	s.stopInterrupts()
+	r.drainTLS()
+	return !timedOut || s.readable() // if data is waiting, this goroutine was late and the server was not
 }
 
 // pastQuota reports whether the next frame may be the reply to another caller's command. If no

@@ -46,7 +46,7 @@ func ownOfSize(token string, size int) *ownCmd {
 }
 
 func (o *ownCmd) Describe() (fdengine.Command, attempt.Traits) {
-	return o.Cmd, attempt.Traits{Class: o.Traits.Class}
+	return o.Cmd, attempt.Traits{Class: o.Traits.Class, Timeout: o.Traits.Timeout}
 }
 
 func (o *ownCmd) Encode(dst []byte, _ int, _ bool) (request []byte, tail int, payload string) {
@@ -86,8 +86,15 @@ func (s hookedSocket) Write(b []byte) (int, error) {
 func (s hookedSocket) SetReadDeadline(t time.Time) error {
 	if t.IsZero() {
 		runOnce(&s.r.afterRest)
+	} else if t.Before(time.Now()) {
+		runOnce(&s.r.beforeInterrupt)
 	}
 	return s.Socket.SetReadDeadline(t)
+}
+
+func (s hookedSocket) Close() error {
+	runOnce(&s.r.beforeClose)
+	return s.Socket.Close()
 }
 
 func (s hookedSocket) SyscallConn() (syscall.RawConn, error) {
@@ -98,9 +105,9 @@ func (s hookedSocket) SyscallConn() (syscall.RawConn, error) {
 // loneRig is a rig whose connections simulate sockets.
 type loneRig struct {
 	*rig
-	beforeRead, afterRead, afterWrite, beforePeek, afterRest atomic.Pointer[func()]
-	eofWithData                                              atomic.Bool // the next Read returns io.EOF with its bytes, as TLS 1.2 can
-	leased                                                   atomic.Pointer[pool.Conn]
+	beforeRead, afterRead, afterWrite, beforePeek, afterRest, beforeInterrupt, beforeClose atomic.Pointer[func()]
+	eofWithData                                                                            atomic.Bool // the next Read returns io.EOF with its bytes, as TLS 1.2 can
+	leased                                                                                 atomic.Pointer[pool.Conn]
 }
 
 // Lease, Put and Remove implement pool.Leaser.
@@ -315,7 +322,7 @@ func TestSlowReplyGoesToTheReader(t *testing.T) {
 
 		ctx, cancel := context.WithTimeout(bg, time.Microsecond)
 		defer cancel()
-		within(t, 2*ms, func() {
+		within(t, 2*time.Microsecond, func() {
 			failsAs(t, r.doAlone(ctx, own(scripted.Echo("canceled"))), carry.MaybeExecuted, context.DeadlineExceeded)
 		})
 		r.sendAlone(1)
@@ -325,7 +332,7 @@ func TestSlowReplyGoesToTheReader(t *testing.T) {
 
 func TestSlowRepliesTurnThePathOff(t *testing.T) {
 	loneBubble(t, setup{}, true, func(t *testing.T, r *loneRig) {
-		r.conn(0).In().Delay(3 * ms)
+		r.conn(0).In().Delay(30 * ms)
 		require.Less(t, r.sendAlone(1000), 10)
 		r.conn(0).In().Delay(0)
 		require.Greater(t, r.sendAlone(1000), 850)
@@ -333,13 +340,12 @@ func TestSlowRepliesTurnThePathOff(t *testing.T) {
 }
 
 // In a busy process the deadline passes although the reply has arrived. That must not end the streak.
-func TestLateCallerStillReadsItsReply(t *testing.T) {
+func TestLateCallerKeepsItsStreak(t *testing.T) {
 	forEachSocket(t, setup{}, func(t *testing.T, r *loneRig) {
 		for range 20 {
-			r.beforeRead.Store(new(func() { time.Sleep(10 * ms) }))
-			c := own(scripted.Echo("c"))
-			require.NoError(t, r.doAlone(bg, c))
-			require.Equal(t, goroutine.ID(), c.decodedOn)
+			r.beforeRead.Store(new(func() { time.Sleep(30 * ms) }))
+			require.NoError(t, r.doAlone(bg, own(scripted.Echo("c"))))
+			synctest.Wait()
 		}
 	})
 }
@@ -360,7 +366,7 @@ func TestWriterFinishesAStuckWrite(t *testing.T) {
 			r.conn(0).Out().Freeze()
 			ctx, cancel := context.WithTimeout(bg, time.Microsecond)
 			defer cancel()
-			within(t, 2*ms, func() { failsAs(t, r.doAlone(ctx, ownOfSize("stuck", 1000)), carry.MaybeExecuted) })
+			within(t, 2*time.Microsecond, func() { failsAs(t, r.doAlone(ctx, ownOfSize("stuck", 1000)), carry.MaybeExecuted) })
 			pass(time.Second)
 			r.conn(0).Out().Thaw()
 			synctest.Wait()
@@ -481,7 +487,7 @@ func TestWriterWaitsForALoneWrite(t *testing.T) {
 		r.conn(0).Out().Freeze()
 		other, o := ownOfSize("other", 500).Cmd, &outcomes{}
 		time.AfterFunc(100*time.Microsecond, func() { _ = r.Submit(bg, other, o) })
-		time.AfterFunc(5*ms, r.conn(0).Out().Thaw)
+		time.AfterFunc(50*ms, r.conn(0).Out().Thaw)
 		require.NoError(t, r.doAlone(bg, ownOfSize("c", 1000)))
 		synctest.Wait()
 		ok(t, o, other)

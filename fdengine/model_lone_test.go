@@ -19,9 +19,6 @@ import (
 // This file extends the model to lone callers. In a third of the programs the connections simulate
 // sockets, and one caller mostly sends commands that the engine treats as this module's own.
 
-// maxLoan is how late a lone caller may notice that its context is done.
-const maxLoan = 2 * ms
-
 // addLoneCaller adds a lone caller to the program. It lengthens the pauses of the other callers, so
 // that the new caller is sometimes alone.
 func (g *generator) addLoneCaller() {
@@ -78,7 +75,7 @@ func (g *generator) makeOwn(pl *plan) {
 		pl.decode = "panics"
 	}
 	if len(pl.acts) == 0 && g.IntN(5) == 0 {
-		pl.acts = []act{{Action: scripted.Delay(g.span(0, 3*ms)), name: "short delay"}}
+		pl.acts = []act{{Action: scripted.Delay(g.span(0, pick(g, 3*ms, 25*ms))), name: "short delay"}}
 	}
 }
 

@@ -139,9 +139,6 @@ func (v *evidence) checkSettled(r *record) {
 		}
 	}
 	due := max(r.canceledAt, r.submittedAt)
-	if r.plan.own && r.ctx.how != "gone before" {
-		due = max(due, r.submittedAt+maxLoan)
-	}
 	if r.canceledAt > 0 && r.settledAt > due {
 		v.fail("P9: %s returned at %v, its context had ended at %v", tok, r.settledAt, r.canceledAt)
 	}

@@ -76,9 +76,8 @@ type Options struct {
 	MaxReply int
 
 	// NoCallerIO leaves all reads and writes to the engine's goroutines. By default, a caller of the
-	// Redis client uses the connection directly if no other call is pending, for up to 2 ms per call.
-	// The default is usually faster, but the caller may notice a cancellation 2 ms late, and the engine
-	// may take 100 ms to notice that an idle connection was closed.
+	// Redis client uses the connection directly if no other call is pending, for up to 20 ms per call.
+	// The default is faster, but the engine may take 100 ms to notice that an idle connection was closed.
 	NoCallerIO bool
 
 	// Gate, if set, can veto a command, as a circuit breaker does. It runs on the caller's

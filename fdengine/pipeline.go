@@ -33,7 +33,7 @@ func (e *Engine) doPipeline(a *attempt.Pipeline, cmds []Command, errs []error) {
 		p.onAccepted(a.Accepted)
 	}
 	if lent := e.admitPipeline(a, p, mayPipelineAlone(a, cmds)); lent != nil {
-		lent.serveAlone(p.entries[0], a.Submitted)
+		lent.serveAlone(a.Context, p.entries)
 	}
 	a.Retained = !p.await(a.Context, e)
 	if p.section.broken && !a.Resend {

@@ -11,8 +11,7 @@ import (
 //
 // ctx bounds the whole call. If it is canceled before the write, the command is never sent
 // ([NotSent]). After the write, Do returns at once with [MaybeExecuted] and the reply is discarded.
-// In both cases the error matches ctx.Err() under [errors.Is], and cmd can be reused. A caller of the
-// Redis client may notice the cancel up to 2 ms late; see [Options.NoCallerIO].
+// In both cases the error matches ctx.Err() under [errors.Is], and cmd can be reused.
 func (e *Engine) Do(ctx context.Context, cmd Command) error { return e.do(ctx, cmd, nil, nil) }
 
 // do is Do for a command of the stream s, with the state a. Both may be nil. It sleeps in its own
@@ -60,7 +59,7 @@ func (e *Engine) do(ctx context.Context, cmd Command, s *Stream, a *attempt.Stat
 	}
 	e.resumed(c)
 	if lent != nil {
-		lent.serveAlone(c, 1)
+		lent.serveAlone(ctx, []*call{c})
 	}
 	reusable, err := c.state.Load() == settled && !c.hasMoved(), error(nil)
 	if reusable {

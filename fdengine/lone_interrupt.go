@@ -1,0 +1,73 @@
+package fdengine
+
+import (
+	"context"
+	"sync"
+
+	"github.com/fdengine/fullduplex/pool"
+)
+
+// interrupter ends the I/O of a lone caller by expiring its deadlines, which keeps the connection. It
+// never hits another user of that connection. Its methods belong to the lone caller, except that
+// any goroutine may call interrupt once the session is dead.
+type interrupter struct {
+	conn     *pool.Conn
+	onDone   func()        // runs when the watched context is done; made once, to save an allocation
+	finished chan struct{} // signaled at the end of onDone; capacity 1
+	unwatch  func() bool   // nil if no context is watched
+
+	// mu is held while a deadline is set, which does not block on a connection that is lent.
+	mu struct {
+		sync.Mutex
+		writes bool // the write deadline is the caller's, and may expire
+	}
+}
+
+func newInterrupter(conn *pool.Conn) *interrupter {
+	i := &interrupter{conn: conn, finished: make(chan struct{}, 1)}
+	i.onDone = func() {
+		i.interrupt()
+		signal(i.finished)
+	}
+	return i
+}
+
+// watch interrupts the caller when ctx is done. writes is false if a timeout in a write would break the
+// connection. The caller must have set its deadlines, and must call stop.
+func (i *interrupter) watch(ctx context.Context, writes bool) {
+	i.setWrites(writes)
+	if ctx.Done() != nil {
+		i.unwatch = context.AfterFunc(ctx, i.onDone)
+	}
+}
+
+// spareWrites must be called after the caller's write, because the writer may then send other calls.
+func (i *interrupter) spareWrites() { i.setWrites(false) }
+
+func (i *interrupter) setWrites(yes bool) {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	i.mu.writes = yes
+}
+
+func (i *interrupter) interrupt() {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	if i.mu.writes {
+		_ = i.conn.SetWriteDeadline(longAgo)
+	}
+	_ = i.conn.SetReadDeadline(longAgo)
+}
+
+// stop ends the watch, if there is one. If an interrupt has begun, stop waits for it and returns true.
+func (i *interrupter) stop() (interrupted bool) {
+	if i.unwatch == nil {
+		return false
+	}
+	interrupted = !i.unwatch()
+	i.unwatch = nil
+	if interrupted {
+		<-i.finished
+	}
+	return interrupted
+}

@@ -1,0 +1,96 @@
+package fdengine_test
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testrig/scripted"
+)
+
+func slowEcho() setup {
+	return setup{Server: script{"slow": always(scripted.Delay(50 * ms))}.options()}
+}
+
+func contextFor(t *testing.T, d time.Duration) context.Context {
+	ctx, cancel := context.WithTimeout(bg, d)
+	t.Cleanup(cancel)
+	return ctx
+}
+
+func TestLoneWaitEndsOnTime(t *testing.T) {
+	for _, how := range []string{"Timeout", "Close", "Shutdown"} {
+		t.Run(how, func(t *testing.T) {
+			forEachSocket(t, slowEcho(), func(t *testing.T, r *loneRig) {
+				c, want := own(scripted.Echo("slow")), fdengine.ErrClosed
+				switch how {
+				case "Timeout":
+					c.Traits.Timeout, want = ms, fdengine.ErrTimeout
+				case "Close":
+					time.AfterFunc(ms, func() { _ = r.Close() })
+				case "Shutdown":
+					r.beforeClose.Store(new(func() { time.Sleep(time.Second) }))
+					r.afterWrite.Store(new(func() { go r.Shutdown(contextFor(t, ms)) }))
+				}
+				within(t, ms+time.Microsecond, func() { failsAs(t, r.doAlone(bg, c), carry.MaybeExecuted, want) })
+			})
+		})
+	}
+}
+
+func TestCancelKeepsTheStreak(t *testing.T) {
+	forEachSocket(t, slowEcho(), func(t *testing.T, r *loneRig) {
+		for range 10 {
+			failsAs(t, r.doAlone(contextFor(t, ms), own(scripted.Echo("slow"))), carry.MaybeExecuted)
+			pass(60 * ms)
+		}
+	})
+}
+
+func TestInterruptSparesTheWritersWrite(t *testing.T) {
+	forEachSocket(t, slowEcho(), func(t *testing.T, r *loneRig) {
+		other, o := ownOfSize("other", 1000).Cmd, &outcomes{}
+		r.beforeRead.Store(new(func() {
+			synctest.Wait()
+			r.conn(0).Out().SetBuffer(100)
+			r.conn(0).Out().Freeze()
+			require.NoError(t, r.Submit(bg, other, o))
+		}))
+		failsAs(t, r.doAlone(contextFor(t, ms), own(scripted.Echo("slow"))), carry.MaybeExecuted)
+		pass(100 * ms)
+		r.conn(0).Out().Thaw()
+		synctest.Wait()
+		ok(t, o, other)
+		require.Equal(t, 1, r.server.Conns())
+	})
+}
+
+func TestInterruptSparesATLSWrite(t *testing.T) {
+	loneBubble(t, setup{}, false, func(t *testing.T, r *loneRig) {
+		r.conn(0).Out().SetBuffer(100)
+		r.conn(0).Out().Freeze()
+		time.AfterFunc(50*ms, r.conn(0).Out().Thaw)
+		_ = r.doAlone(contextFor(t, ms), ownOfSize("c", 1000))
+		r.sendAlone(1)
+		require.Equal(t, 1, r.server.Executions("c"))
+		require.Equal(t, 1, r.server.Conns())
+	})
+}
+
+func TestLateInterruptSparesTheNextReader(t *testing.T) {
+	forEachSocket(t, slowEcho(), func(t *testing.T, r *loneRig) {
+		ctx, cancel := context.WithCancel(bg)
+		defer cancel()
+		c := own(scripted.Echo("c"))
+		c.OnDecode = func(fdengine.Reply) { cancel(); synctest.Wait() }
+		r.beforeInterrupt.Store(new(func() { time.Sleep(5 * ms) }))
+		require.NoError(t, r.doAlone(ctx, c))
+		require.NoError(t, r.Do(bg, scripted.Echo("slow")))
+		require.Equal(t, 1, r.server.Conns())
+	})
+}
