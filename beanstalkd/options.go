@@ -120,6 +120,7 @@ func (o Options) engine(l pool.Leaser) fdengine.Options {
 	eo.Gate = o.tubes().gate
 	eo.Protocol = newProtocol
 	eo.Leaser = l
+	eo.AllowCallerIO = false // the client cannot promise that for its users' commands
 	eo.Ping = func() fdengine.Command { return ListTubeUsed() }
 	return eo
 }

@@ -77,6 +77,12 @@ func do(_ testing.TB, f *fixture) func(int) error {
 	return oneByOne(func() error { return f.engine.Do(context.Background(), f.cmd) })
 }
 
+// doAlone is do for a binding that lets a lone caller use the connection.
+func doAlone(tb testing.TB, f *fixture) func(int) error {
+	f.engine = newEngine(tb, f.addr, fdengine.Options{AllowCallerIO: true})
+	return do(tb, f)
+}
+
 func doBatch(_ testing.TB, f *fixture) func(int) error {
 	cmds := slices.Repeat([]fdengine.Command{f.cmd}, f.depth)
 	return func(n int) error { return f.engine.DoBatch(context.Background(), cmds[:n], nil) }
@@ -110,7 +116,7 @@ func submit(tb testing.TB, f *fixture) func(int) error {
 // its in-flight limit. The limit here is only as large as one batch, so this slow start finishes
 // before the next connection is dropped.
 func replay(tb testing.TB, f *fixture) func(int) error {
-	f.engine = newEngine(tb, f.addr, f.depth)
+	f.engine = newEngine(tb, f.addr, fdengine.Options{Window: f.depth})
 	send := doBatch(tb, f)
 	return func(n int) error {
 		f.server.Drop(n)

@@ -45,14 +45,16 @@ type method func(testing.TB, *fixture) (send func(n int) error)
 func newFixture(tb testing.TB, l load) *fixture {
 	f := &fixture{load: l, server: echo.Start(tb), cmd: &echo.Cmd{Value: bytes.Repeat([]byte("v"), l.size)}}
 	f.addr = relay.WithLatency(tb, f.server.Addr(), l.rtt)
-	f.engine = newEngine(tb, f.addr, 0)
+	f.engine = newEngine(tb, f.addr, fdengine.Options{})
 	return f
 }
 
-func newEngine(tb testing.TB, addr string, window int) *fdengine.Engine {
+func newEngine(tb testing.TB, addr string, o fdengine.Options) *fdengine.Engine {
 	p, err := pool.New(pool.Options{Addr: addr})
 	require.NoError(tb, err)
-	e, err := fdengine.New(fdengine.Options{Protocol: echo.NewProtocol, Leaser: p, Window: window, ReadTimeout: time.Minute})
+	o.Protocol, o.Leaser = echo.NewProtocol, p
+	o.ReadTimeout = time.Minute
+	e, err := fdengine.New(o)
 	require.NoError(tb, err)
 	tb.Cleanup(func() {
 		_ = e.Close()
@@ -115,11 +117,12 @@ func TestBenchmarksSendExpectedCommandCount(t *testing.T) {
 		method            method
 		answered, replays uint64
 	}{
-		"Unpipelined": {unpipelined, 0, 0},
-		"Do":          {do, 50, 0},
-		"DoBatch":     {doBatch, 50, 0},
-		"Submit":      {submit, 50, 0},
-		"Replay":      {replay, 50, 50},
+		"Unpipelined":   {unpipelined, 0, 0},
+		"Do":            {do, 50, 0},
+		"AllowCallerIO": {doAlone, 50, 0},
+		"DoBatch":       {doBatch, 50, 0},
+		"Submit":        {submit, 50, 0},
+		"Replay":        {replay, 50, 50},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f, begun := newFixture(t, load{1, 16, 64, far}), time.Now()

@@ -9,23 +9,26 @@ import (
 // BenchmarkSpeedup reports the engine's throughput as a multiple of an unpipelined connection's. The
 // machine's speed drifts, so the two take turns: one operation is a slice of about 50 ms for each.
 func BenchmarkSpeedup(b *testing.B) {
-	for _, l := range []load{{1, 1, 64, 0}, {64, 1, 64, 0}, {64, 1, 64, far}, {1, 1000, 64, 0}, {1, 1000, 64, far}} {
-		b.Run(l.String(), func(b *testing.B) {
-			m := do
-			if l.depth > 1 {
-				m = submit
-			}
-			engine, plain := slicer(b, m, l), slicer(b, unpipelined, l)
-			var engineLogs, plainLogs float64
-			for b.Loop() {
-				engineLogs += math.Log(engine())
-				plainLogs += math.Log(plain())
-			}
-			b.ReportMetric(0, "ns/op")
-			b.ReportMetric(math.Exp(engineLogs/float64(b.N)), "commands/s")
-			b.ReportMetric(math.Exp((engineLogs-plainLogs)/float64(b.N)), "x-unpipelined")
-		})
+	one := load{1, 1, 64, 0}
+	b.Run(one.String()+"/AllowCallerIO", func(b *testing.B) { compare(b, doAlone, one) })
+	for _, l := range []load{one, {64, 1, 64, 0}, {64, 1, 64, far}} {
+		b.Run(l.String(), func(b *testing.B) { compare(b, do, l) })
 	}
+	for _, l := range []load{{1, 1000, 64, 0}, {1, 1000, 64, far}} {
+		b.Run(l.String(), func(b *testing.B) { compare(b, submit, l) })
+	}
+}
+
+func compare(b *testing.B, m method, l load) {
+	engine, plain := slicer(b, m, l), slicer(b, unpipelined, l)
+	var engineLogs, plainLogs float64
+	for b.Loop() {
+		engineLogs += math.Log(engine())
+		plainLogs += math.Log(plain())
+	}
+	b.ReportMetric(0, "ns/op")
+	b.ReportMetric(math.Exp(engineLogs/float64(b.N)), "commands/s")
+	b.ReportMetric(math.Exp((engineLogs-plainLogs)/float64(b.N)), "x-unpipelined")
 }
 
 // slicer returns a function that sends commands for one slice, and returns their rate per second.

@@ -37,11 +37,9 @@ func (e *Engine) DoBatch(ctx context.Context, cmds []Command, errs []error) erro
 	anySent := false
 	for len(cmds) > 0 {
 		p.encode(ctx, e, cmds, errs, a, nil)
-		e.change(func() {
-			for _, c := range p.entries {
-				e.admitEntryLocked(c)
-			}
-		})
+		if lent := e.admitBatch(p, e.opt.AllowCallerIO && ctx.Err() == nil); lent != nil {
+			lent.serveAlone(ctx, p.entries)
+		}
 		results := p.errs
 		p.await(ctx, e)
 		for _, err := range results {
@@ -62,6 +60,18 @@ func (e *Engine) DoBatch(ctx context.Context, cmds []Command, errs []error) erro
 		return asPartlySent(first)
 	}
 	return first
+}
+
+// admitBatch offers the entries of p to the engine. mayLend and lent are as for admit.
+func (e *Engine) admitBatch(p *part, mayLend bool) (lent *session) {
+	e.change(func() {
+		wasIdle := e.mu.pending.calls == 0
+		for _, c := range p.entries {
+			e.admitEntryLocked(c)
+		}
+		lent = e.lendLocked(mayLend && wasIdle && e.mu.pending.calls == len(p.errs))
+	})
+	return lent
 }
 
 // admitEntryLocked offers a call or run of a batch to the engine, or counts it as rejected.

@@ -14,7 +14,8 @@ type Command interface {
 	AppendRequest(dst []byte) ([]byte, error)
 	// DecodeReply receives the reply on the reader's goroutine, never after Do has returned or the
 	// callback given to Submit has run. It must not block, because all later replies on the
-	// connection wait for it. Its error becomes the call's error.
+	// connection wait for it. Its error becomes the call's error. With [Options.AllowCallerIO] it may
+	// run on the caller's goroutine instead.
 	DecodeReply(r Reply) error
 }
 

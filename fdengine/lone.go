@@ -17,9 +17,9 @@ import (
 // connection: the reader's goroutine rests (stops reading), and the caller runs the writer's and
 // the reader's code itself. The call is queued, counted, timed out and recovered like any other.
 //
-// No user code moves to the caller's goroutine. The command, its protocol and the connection belong to
-// this module or to the standard library, and the caller leaves error replies and the replies of other
-// callers to the reader.
+// Only code that never blocks or exits moves to the caller's goroutine. The connection belongs to the
+// standard library, and the command and its protocol to this module or to a binding that has set
+// Options.AllowCallerIO. The caller leaves error replies and the replies of other callers to the reader.
 
 const (
 	loneStreak = 8 // consecutive lone calls after which the reader rests
@@ -141,8 +141,10 @@ func isOwn(cmd Command) bool {
 }
 
 // mayCallAlone reports whether a lone caller of Do may send the prepared call c of cmd itself.
-func mayCallAlone(c *call, cmd Command) bool {
-	return isOwn(cmd) && c.spec.Frames == 1 && c.stream == nil
+func (e *Engine) mayCallAlone(c *call, cmd Command) bool {
+	ownRequest := isOwn(cmd) && c.spec.Frames == 1
+	trusted := ownRequest || e.opt.AllowCallerIO
+	return trusted && c.stream == nil
 }
 
 // mayPipelineAlone is like mayCallAlone, for one part of a pipeline. cmds holds the part's

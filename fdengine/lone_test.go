@@ -191,10 +191,29 @@ func TestLoneCallerWritesAndReadsAfterAStreak(t *testing.T) {
 	})
 }
 
+func TestAllowCallerIOOpensThePathToAnyCommand(t *testing.T) {
+	forEachSocket(t, setup{Engine: fdengine.Options{AllowCallerIO: true}}, func(t *testing.T, r *loneRig) {
+		all := []*ownCmd{own(scripted.Echo("a")), own(scripted.Echo("b")), own(scripted.Echo("c"))}
+		require.NoError(t, r.Do(bg, all[0].Cmd))
+		require.NoError(t, r.DoBatch(bg, []fdengine.Command{all[1].Cmd, all[2].Cmd}, nil))
+		for _, c := range all {
+			require.Equal(t, c.Token, c.Reply)
+			require.Equal(t, goroutine.ID(), c.decodedOn)
+		}
+
+		before := lonecalls.Of(r.Engine)
+		failsAs(t, r.Do(bg, &scripted.Cmd{Token: "d", OnDecode: func(fdengine.Reply) { panic(io.EOF) }}), carry.Answered, io.EOF)
+		require.Equal(t, before+1, lonecalls.Of(r.Engine))
+		r.sendAlone(1)
+		require.EqualValues(t, 1, r.Stats().Panics)
+		require.EqualValues(t, 1, r.Stats().Retired)
+	})
+}
+
 func TestLonePathIsOffIfInDoubt(t *testing.T) {
 	asSocket := func(c net.Conn) net.Conn { return memsocket.Socket{Conn: c.(*memnet.Conn)} }
 	for name, o := range map[string]setup{
-		"NoCallerIO": {Wrap: asSocket, Engine: fdengine.Options{NoCallerIO: true}},
+		"NoCallerIO": {Wrap: asSocket, Engine: fdengine.Options{NoCallerIO: true, AllowCallerIO: true}},
 		"OnPush":     {Wrap: asSocket, Engine: fdengine.Options{OnPush: func([]byte) {}}},
 		"OnReply":    {Wrap: asSocket, Engine: fdengine.Options{OnReply: func([]byte) {}}},
 		"a wrapper":  {Wrap: func(c net.Conn) net.Conn { return &memnet.Pausable{Conn: c.(*memnet.Conn)} }},
@@ -599,7 +618,7 @@ func TestNothingWaitsForTheRest(t *testing.T) {
 }
 
 func TestManualShowsTheMovesOfALoan(t *testing.T) {
-	page, err := os.ReadFile("../docs/ENGINE.md")
+	page, err := os.ReadFile("../docs/contributing/INTERNALS.md")
 	require.NoError(t, err)
 	shown := map[string][]string{}
 	for _, m := range regexp.MustCompile(`(?m)^((?:reader|caller|writer)[A-Z]\w+) +-> (\w+(?:, \w+)*)`).FindAllStringSubmatch(string(page), -1) {

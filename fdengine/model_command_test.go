@@ -172,7 +172,7 @@ func (c *command) DecodeReply(reply fdengine.Reply) error {
 		panic("decoder")
 	case "exits":
 		w.poison()
-		runtime.Goexit()
+		w.exit()
 	}
 	if r.plan.leading == "ECHO" {
 		rest, ok := strings.CutPrefix(frame, string(scripted.AppendBulk(nil, "p"+c.token)))
@@ -197,6 +197,7 @@ func (j judging) Verdict(frames []byte, maybe bool) fdengine.Verdict {
 		r.misused("judged after it was released")
 		return fdengine.Verdict{}
 	}
+	r.w.checkGoroutine("the verdict of "+c.token, r)
 	if i := bytes.LastIndexByte(frames[:len(frames)-2], '\n'); frames[i+1] == '-' {
 		line := string(frames[i+2 : len(frames)-2])
 		v := scripted.Judge(line)
@@ -223,7 +224,7 @@ func (j judging) Verdict(frames []byte, maybe bool) fdengine.Verdict {
 			c.panicked = true
 			r.w.poison()
 			if r.plan.judge == "exits" {
-				runtime.Goexit()
+				r.w.exit()
 			}
 			panic("judge")
 		}

@@ -3,6 +3,7 @@ package fdengine_test
 import (
 	"bytes"
 	"context"
+	"runtime"
 	"slices"
 	"strings"
 	"syscall"
@@ -17,13 +18,15 @@ import (
 )
 
 // This file extends the model to lone callers. In a third of the programs the connections simulate
-// sockets, and one caller mostly sends commands that the engine treats as this module's own.
+// sockets, and one caller mostly sends commands that the engine treats as this module's own. In a third
+// of those, the binding sets AllowCallerIO instead.
 
 // addLoneCaller adds a lone caller to the program. It lengthens the pauses of the other callers, so
 // that the new caller is sometimes alone.
 func (g *generator) addLoneCaller() {
 	p := g.p
 	p.lone, p.inexact = true, g.IntN(3) == 0
+	p.opt.AllowCallerIO = g.IntN(3) == 0
 	p.callers = p.callers[:min(len(p.callers), g.IntN(3))]
 	for _, steps := range p.callers {
 		for i := range steps {
@@ -49,6 +52,13 @@ func (g *generator) loneStep() step {
 		s.ctx = ctxPlan{pick(g, "gone before", "after", "deadline", "on arrival", "in its decoder"), pick(g, 0, g.span(0, 3*ms))}
 	}
 	s.cmds = []*plan{g.plan(false)}
+	if g.p.opt.AllowCallerIO {
+		if g.IntN(3) == 0 {
+			s.op = "DoBatch"
+			s.cmds, s.uniform = g.batch()
+		}
+		return s
+	}
 	if g.IntN(10) == 0 { // a user's command
 		return s
 	}
@@ -163,8 +173,8 @@ func (p *program) hasSockets() bool {
 }
 
 // checkGoroutine reports a violation if the engine runs user code on a caller's goroutine. r is the
-// command whose decoder is running, or nil. A decoder that is not user code may run on the
-// goroutine of the command's own caller.
+// command whose decoder is running, or nil. A decoder that is not user code, or any with
+// AllowCallerIO, may run on the goroutine of the command's own caller.
 func (w *world) checkGoroutine(what string, r *record) {
 	if !w.p.lone {
 		return
@@ -173,8 +183,20 @@ func (w *world) checkGoroutine(what string, r *record) {
 	w.mu.Lock()
 	onCaller := slices.Contains(w.callerIDs, id)
 	w.mu.Unlock()
-	allowed := r != nil && r.plan.own && r.callerID == id
+	allowed := w.p.opt.AllowCallerIO
+	if r != nil {
+		trusted := allowed || r.plan.own
+		allowed = trusted && r.callerID == id
+	}
 	if onCaller && !allowed {
 		w.violation("P11: a caller ran %s", what)
 	}
+}
+
+// exit calls Goexit, or panics if the binding has promised not to call that.
+func (w *world) exit() {
+	if w.p.opt.AllowCallerIO {
+		panic("instead of Goexit")
+	}
+	runtime.Goexit()
 }

@@ -282,7 +282,7 @@ func (w *world) step(s step, l *sequence) {
 // owns l appends to it.
 func (w *world) prepare(pl *plan, op string, ctx ctxPlan, l *sequence) *record {
 	r := &record{w: w, plan: pl, op: op, ctx: ctx, submittedAt: w.now()}
-	if pl.own {
+	if w.p.lone {
 		r.callerID = goroutine.ID()
 	}
 	if l != nil {

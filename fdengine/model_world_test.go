@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"regexp"
-	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -120,7 +119,7 @@ func (w *world) maybeCrash(percent int, site string) (mildFault bool) {
 	case n >= percent:
 		return n < 5*percent
 	case exit:
-		runtime.Goexit()
+		w.exit()
 	}
 	panic(site)
 }

@@ -79,6 +79,14 @@ type Options struct {
 	// Redis client uses the connection directly if no other call is pending, for up to 20 ms per call.
 	// The default is faster, but the engine may take 100 ms to notice that an idle connection was closed.
 	NoCallerIO bool
+	// AllowCallerIO gives the callers of Do and DoBatch that faster path with any protocol. By setting it,
+	// a binding promises that none of its code that a reply can run blocks, calls runtime.Goexit or
+	// calls the engine: the Protocol, the commands' DecodeReply and Verdict, the methods of their errors,
+	// and the Rerouter. That code may then run on the caller's goroutine, but never concurrently for one
+	// connection. A panic stays contained, and a caller never runs another caller's decoder.
+	//
+	// It has no effect with NoCallerIO, OnPush or OnReply. This module's own clients ignore it.
+	AllowCallerIO bool
 
 	// Gate, if set, can veto a command, as a circuit breaker does. It runs on the caller's
 	// goroutine before the command is queued. If it returns an error, the command fails unsent.

@@ -33,9 +33,10 @@ func (e *Engine) do(ctx context.Context, cmd Command, s *Stream, a *attempt.Stat
 			c.accepted = a.Accepted
 		}
 		c.parked.Store(true)
-		canceledInGate := e.opt.Gate != nil && ctx.Err() != nil
+		ranUserCode := e.opt.Gate != nil || e.opt.AllowCallerIO
+		canceledMeanwhile := ranUserCode && ctx.Err() != nil
 		var wake bool
-		wake, lent, err = e.admit(c, cmd, !started && !canceledInGate)
+		wake, lent, err = e.admit(c, cmd, !started && !canceledMeanwhile)
 		if wake {
 			signal(e.wake)
 		}
@@ -80,7 +81,7 @@ func (e *Engine) admit(c *call, cmd Command, mayLend bool) (wake bool, lent *ses
 	defer e.mu.Unlock()
 	err = e.admitLocked(c, true)
 	if e.mu.pending.calls == 1 { // tested first, so that concurrent callers pay for no other check
-		lent = e.lendLocked(mayLend && c.counted && mayCallAlone(c, cmd))
+		lent = e.lendLocked(mayLend && c.counted && e.mayCallAlone(c, cmd))
 	} else {
 		e.endStreakLocked()
 	}

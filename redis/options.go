@@ -261,6 +261,7 @@ func (o Options) engine(l pool.Leaser) fdengine.Options {
 	limits := o.limits()
 	eo.Protocol = func() fdengine.Protocol { return newProtocol(addr, limits) }
 	eo.Leaser = l
+	eo.AllowCallerIO = false // the client cannot promise that for its users' commands
 	eo.Gate = unwrapping(eo.Gate)
 	eo.OnPush = o.OnPush
 	eo.Ping = func() fdengine.Command { return Ping() }

@@ -43,6 +43,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/goroutine"
 )
 
 // DialFunc has the type of pool.Options.DialFunc.
@@ -100,7 +101,8 @@ type Config[C io.Closer] struct {
 //   - a command reported as NotSent has had no effect;
 //   - the client's next command succeeds after a cut.
 //
-// Last come the [Config.StressRounds], with the same checks.
+// If the client sets [fdengine.Options.AllowCallerIO], Run repeats the cuts while the caller uses the
+// connection itself. Last come the [Config.StressRounds], with the same checks.
 func Run[C io.Closer](ctx context.Context, c Config[C]) error {
 	if c.Open == nil || c.Do == nil || c.Witness == nil {
 		return errors.New("bindingtest: Config.Open, Do and Witness are required")
@@ -120,20 +122,11 @@ func Run[C io.Closer](ctx context.Context, c Config[C]) error {
 			return fmt.Errorf("bindingtest: after the bad key %.40q: %w", key, err)
 		}
 	}
-	for _, side := range []side{request, reply} {
-		t.suspect = "Spec.Frames and Preamble"
-		if side == reply {
-			t.suspect = "Spec.Class"
-		}
-		for at, reached := 0, true; reached; at++ {
-			var err error
-			if reached, err = t.cut(side, at); err != nil {
-				return fmt.Errorf("bindingtest: with the %s cut after %d bytes: %w", side, at, err)
-			}
-			if at == 0 && !reached {
-				return fmt.Errorf("bindingtest: no %s passed through the dial function given to Config.Open", side)
-			}
-		}
+	if err := t.cutEverywhere(); err != nil {
+		return fmt.Errorf("bindingtest: %w", err)
+	}
+	if err := t.cutLoneCalls(); err != nil {
+		return fmt.Errorf("bindingtest: for a lone caller: %w", err)
 	}
 	t.suspect = "Spec.Class, Preamble and the client's own retries"
 	for range c.StressRounds {
@@ -151,6 +144,7 @@ type tester[C io.Closer] struct {
 	keys   int    // handed out so far
 
 	suspect string // the likely cause of a duplicate in the current phase
+	lone    bool   // the trials prepare the path of a lone caller
 }
 
 func outcome(err error) string {
@@ -169,14 +163,18 @@ type call struct {
 	err        error
 }
 
-// trial runs f with a new client that has made one call already, and so has finished its handshake.
+// trial runs f with a new client that has made a call already, and so has finished its handshake.
 // Then it waits until the server has seen all that was sent, and checks the n calls given to f.
 // Those that f does not need must get an empty key.
 func (t *tester[C]) trial(n int, f func(C, *network, []call)) (*network, error) {
 	if err := t.ctx.Err(); err != nil {
 		return nil, err
 	}
-	calls := make([]call, 1+n)
+	nw, warmUp := &network{timeout: t.Timeout}, 1
+	if t.lone {
+		nw.loneCaller, warmUp = goroutine.ID(), loneWarmUp
+	}
+	calls := make([]call, warmUp+n)
 	for i := range calls {
 		t.keys++
 		calls[i].key = fmt.Sprintf("%s%07d", t.prefix, t.keys)
@@ -186,14 +184,16 @@ func (t *tester[C]) trial(n int, f func(C, *network, []call)) (*network, error) 
 			}
 		}
 	}
-	nw := &network{timeout: t.Timeout}
 	client, err := t.Open(nw.dial)
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("Config.Open: %w", err), nw.close())
 	}
-	t.do(client, &calls[0])
-	if calls[0].err == nil {
-		f(client, nw, calls[1:])
+	for i := 0; i < warmUp && err == nil; i++ {
+		t.do(client, &calls[i])
+		err = calls[i].err
+	}
+	if err == nil {
+		f(client, nw, calls[warmUp:])
 	}
 	err = nw.close()
 	_ = client.Close() // may well complain about its connections
@@ -294,6 +294,44 @@ func (t *tester[C]) stress() error {
 		t.do(client, &last[1])
 	})
 	return err
+}
+
+// cutEverywhere cuts a call at each byte of its request, and of its reply.
+func (t *tester[C]) cutEverywhere() error {
+	for _, side := range []side{request, reply} {
+		t.suspect = "Spec.Frames and Preamble"
+		if side == reply {
+			t.suspect = "Spec.Class"
+		}
+		for at, reached := 0, true; reached; at++ {
+			var err error
+			if reached, err = t.cut(side, at); err != nil {
+				return fmt.Errorf("with the %s cut after %d bytes: %w", side, at, err)
+			}
+			if at == 0 && !reached {
+				return fmt.Errorf("no %s passed through the dial function given to Config.Open", side)
+			}
+		}
+	}
+	return nil
+}
+
+// loneWarmUp is more calls in sequence than the engine needs before it lends its connection.
+const loneWarmUp = 16
+
+// cutLoneCalls repeats the cuts on the engine's path for a lone caller, if the client takes that path.
+func (t *tester[C]) cutLoneCalls() error {
+	t.lone = true
+	defer func() { t.lone = false }()
+	nw, err := t.trial(4*loneWarmUp, func(client C, _ *network, calls []call) {
+		for i := range calls {
+			t.do(client, &calls[i])
+		}
+	})
+	if err != nil || !nw.callerWrote.Load() {
+		return err
+	}
+	return t.cutEverywhere()
 }
 
 // cut makes one call whose request or reply is cut after at bytes, and reports whether it had more.

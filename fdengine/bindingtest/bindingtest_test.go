@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"runtime"
 	"strings"
 	"sync"
 	"testing"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/fdengine/bindingtest"
+	"github.com/fdengine/fullduplex/internal/goroutine"
 	"github.com/fdengine/fullduplex/pool"
 )
 
@@ -228,4 +230,29 @@ func TestBrokenBindingsFail(t *testing.T) {
 			require.Regexp(t, tc.want, err.Error())
 		})
 	}
+}
+
+// wrongOnCaller is a command that loses its reply if it is decoded on the goroutine caller.
+type wrongOnCaller struct {
+	*command
+	caller uint64
+}
+
+func (c wrongOnCaller) DecodeReply(r fdengine.Reply) error {
+	if goroutine.ID() == c.caller {
+		return nil
+	}
+	return c.command.DecodeReply(r)
+}
+
+func TestRunReachesTheLoneCaller(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("connections are not lent")
+	}
+	b := binding{command: command{format: "incr KEY\n"}, options: fdengine.Options{AllowCallerIO: true}}
+	require.NoError(t, b.run(t))
+	b.wrap = func(c *command) fdengine.Command { return wrongOnCaller{c, goroutine.ID()} }
+	require.ErrorContains(t, b.run(t), "for a lone caller")
+	b.options.AllowCallerIO = false
+	require.NoError(t, b.run(t))
 }

@@ -11,6 +11,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/fdengine/fullduplex/internal/goroutine"
+	"github.com/fdengine/fullduplex/internal/socket"
 )
 
 // side is a direction of a connection.
@@ -27,6 +30,10 @@ var errCut = errors.New("bindingtest: connection cut")
 type network struct {
 	timeout time.Duration // for the server to close after a half-close
 	drip    atomic.Bool   // replies arrive one byte per Read
+
+	// loneCaller is the id of a goroutine to which the engine may lend the connections, or 0.
+	loneCaller  uint64
+	callerWrote atomic.Bool // that goroutine has written
 
 	mu struct {
 		sync.Mutex
@@ -59,6 +66,9 @@ func (n *network) dial(ctx context.Context, kind, addr string) (net.Conn, error)
 	c.Conn, c.feed = net.Pipe()
 	n.mu.conns = append(n.mu.conns, c)
 	go c.relayReplies()
+	if n.loneCaller != 0 {
+		return lendable{conn: c}, nil
+	}
 	return c, nil
 }
 
@@ -214,4 +224,17 @@ func (c *conn) SetWriteDeadline(t time.Time) error { return c.socket.SetWriteDea
 
 func (c *conn) SetDeadline(t time.Time) error {
 	return errors.Join(c.SetReadDeadline(t), c.SetWriteDeadline(t))
+}
+
+// lendable is a conn that the engine treats as a socket of package net.
+type lendable struct {
+	*conn
+	socket.Simulated
+}
+
+func (c lendable) Write(b []byte) (int, error) {
+	if goroutine.ID() == c.network.loneCaller {
+		c.network.callerWrote.Store(true)
+	}
+	return c.conn.Write(b)
 }
