@@ -75,7 +75,7 @@ func TestNoAllocationPerCommandOnAnySendPath(t *testing.T) {
 		}
 	}
 	for name, send := range map[string]func(){
-		"Do": one(ctx, small), "Do, a large one": one(ctx, large), "Do, with a context that may end": one(cancellable, small),
+		"Do": one(ctx, small), "Do, a large one": one(ctx, large), "Do, a large one with a context that may end": one(cancellable, large),
 		"DoBatch": func() { require.NoError(t, c.DoBatch(ctx, cmds, errs)) },
 		"Submit": func() {
 			done.Add(n)
@@ -90,6 +90,7 @@ func TestNoAllocationPerCommandOnAnySendPath(t *testing.T) {
 		// The limit is above zero because a garbage collection may empty a sync.Pool.
 		require.Less(t, testing.AllocsPerRun(sized(4, 20), send)/n, 0.02, name)
 	}
+	require.Less(t, testing.AllocsPerRun(sized(4, 20), one(cancellable, small))/n, 3.02, "a lone caller watches its context")
 }
 
 func TestConcurrentCallersShareWrites(t *testing.T) {

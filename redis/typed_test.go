@@ -218,7 +218,7 @@ func TestTypedCallsAllocateOnlyTheirResult(t *testing.T) {
 	if raceEnabled() {
 		t.Skip("the race detector makes sync.Pool drop items")
 	}
-	c, ctx := connect(t, Options{Addr: start(t, testserver.RedisOptions{}).Addr()}), t.Context()
+	c, ctx := connect(t, Options{Addr: start(t, testserver.RedisOptions{}).Addr()}), bg
 	large := make([]byte, 100<<10)
 	id := strings.Repeat("7", 3)
 	p := c.Pipeline()
