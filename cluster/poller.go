@@ -91,7 +91,7 @@ func (r *poller[T]) wait(ctx context.Context, joinCurrent bool) (answer T, err e
 	// past the deadline, and the caller would see only a timeout.
 	var expiring <-chan time.Time
 	if deadline, ok := dialwait.Deadline(ctx); ok && refused != nil {
-		expiring = time.After(time.Until(deadline) * 9 / 10)
+		expiring = time.After(time.Until(deadline) / 10 * 9)
 	}
 	select {
 	case <-expiring:

@@ -109,8 +109,11 @@ type Options struct {
 
 const (
 	maxFrame = 2<<30 - 1
-	maxBytes = 1 << 40
+	maxBytes = min(1<<40, math.MaxInt)
 	maxCount = 1 << 30 // upper limit for options that count commands or sends
+	// maxSummand caps each limit, so that a sum of three fits an int. Only with 32 bits is it below
+	// the others, at 512 MiB.
+	maxSummand = math.MaxInt/4 + 1
 )
 
 // Validate returns an error that lists every invalid option with its value and the allowed bound,
@@ -118,7 +121,7 @@ const (
 func (o Options) Validate() error { return o.complete() }
 
 // complete validates o and fills in the defaults. A setting that the user turned off with a
-// negative value is stored as 0.
+// negative value is stored as 0. A value that could overflow in a sum is capped.
 func (o *Options) complete() error {
 	var faults []error
 	fault := func(bad bool, format string, args ...any) {
@@ -143,7 +146,7 @@ func (o *Options) complete() error {
 	} {
 		fault(*f.v != 0 && *f.v < f.low, "%s is %d, must be at least %d", f.name, *f.v, f.low)
 		fault(*f.v > f.high, "%s is %d, must be at most %d", f.name, *f.v, f.high)
-		*f.v = max(cmp.Or(*f.v, f.def), 0)
+		*f.v = min(max(cmp.Or(*f.v, f.def), 0), maxSummand)
 	}
 	fault(o.BackoffMin < 0, "BackoffMin is %v, must not be negative", o.BackoffMin)
 	fault(o.BackoffMax < 0, "BackoffMax is %v, must not be negative", o.BackoffMax)
@@ -162,7 +165,7 @@ func (o *Options) complete() error {
 		{"BackoffMax", &o.BackoffMax, 500 * time.Millisecond, 0},
 	} {
 		fault(*f.v > 0 && *f.v < f.low, "%s is %v, must be at least %v (or negative for none)", f.name, *f.v, f.low)
-		*f.v = max(cmp.Or(*f.v, f.def), 0)
+		*f.v = min(max(cmp.Or(*f.v, f.def), 0), maxDuration)
 	}
 	fault(o.BackoffMax < o.BackoffMin, "BackoffMax is %v, must be at least BackoffMin, %v", o.BackoffMax, o.BackoffMin)
 	return errors.Join(faults...)

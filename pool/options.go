@@ -87,11 +87,11 @@ type Options struct {
 	// the one that it holds. The default is no limit.
 	MaxAge time.Duration
 	// KeepAlive is the idle time before the first TCP keepalive probe. The default is 15 s;
-	// negative disables keepalive.
+	// negative disables keepalive. It is capped at about 9 hours on Linux, and 25 days elsewhere.
 	KeepAlive time.Duration
 	// UserTimeout is how long sent data may stay unacknowledged before the kernel closes the
 	// connection (TCP_USER_TIMEOUT, Linux only). The default is 30 s; negative leaves the socket
-	// option unchanged.
+	// option unchanged. It is capped at the kernel's limit of about 25 days.
 	UserTimeout time.Duration
 }
 
@@ -145,6 +145,9 @@ func (o Options) Validate() error {
 // forever is the duration that represents a disabled limit.
 const forever = time.Duration(math.MaxInt64)
 
+// maxSocketTime is the longest time that fits a socket option in milliseconds, almost 25 days.
+const maxSocketTime = math.MaxInt32 * time.Millisecond
+
 // withDefaults returns o with defaults in its zero fields, and with each negative duration replaced
 // by the value that disables the feature.
 func (o Options) withDefaults() Options {
@@ -153,8 +156,8 @@ func (o Options) withDefaults() Options {
 	o.DialTimeout = duration(o.DialTimeout, defaults.DialTimeout, forever)
 	o.IdleTimeout = duration(o.IdleTimeout, 5*time.Minute, forever)
 	o.MaxAge = duration(o.MaxAge, forever, forever)
-	o.KeepAlive = duration(o.KeepAlive, 15*time.Second, 0)
-	o.UserTimeout = duration(o.UserTimeout, 30*time.Second, 0)
+	o.KeepAlive = min(duration(o.KeepAlive, 15*time.Second, 0), maxKeepAlive)
+	o.UserTimeout = min(duration(o.UserTimeout, 30*time.Second, 0), maxSocketTime)
 	if o.DialFunc == nil {
 		o.DialFunc = (&net.Dialer{KeepAlive: -1}).DialContext // setSocketOptions sets keepalive
 	}

@@ -3,6 +3,7 @@ package pool
 import (
 	"errors"
 	"net"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -12,6 +13,8 @@ const (
 	tcpUserTimeout = unix.TCP_USER_TIMEOUT
 	// tcpNotSentLowat limits how many unsent bytes the kernel buffers before a write blocks.
 	tcpNotSentLowat = unix.TCP_NOTSENT_LOWAT
+	// maxKeepAlive is the largest TCP_KEEPIDLE that the kernel accepts.
+	maxKeepAlive = 32767 * time.Second
 )
 
 // setTCP sets a TCP-level socket option on c. It ignores an option that the kernel does not

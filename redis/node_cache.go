@@ -80,7 +80,7 @@ func (t *trackedRead) DecodeReply(r fdengine.Reply) error {
 		return errorInside(r, t.err)
 	}
 	if ms, err := t.expiry.Int64(); err == nil && bytes.HasPrefix(r.Frame, []byte("+OK\r\n")) {
-		left := time.Duration(ms) * time.Millisecond
+		left := fromMillis(ms)
 		if ms < 0 || left > t.ttl {
 			left = t.ttl
 		}

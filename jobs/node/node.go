@@ -63,10 +63,11 @@ type Options struct {
 	ReplyLimit func(id string) int
 }
 
+// maxFailover caps Options.Failover, so that the multiples that we and Raft compute do not overflow.
+const maxFailover = 10 * 365 * 24 * time.Hour
+
 func (o Options) withDefaults() Options {
-	if o.Failover == 0 {
-		o.Failover = time.Second
-	}
+	o.Failover = min(cmp.Or(o.Failover, time.Second), maxFailover)
 	o.Limits.MinFree = cmp.Or(o.Limits.MinFree, o.MinFree)
 	if o.Log == nil {
 		o.Log = slog.Default()

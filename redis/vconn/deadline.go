@@ -31,7 +31,7 @@ func nanos(t time.Time) int64 {
 	if t.IsZero() {
 		return 0
 	}
-	return max(t.UnixNano(), 1)
+	return max(int64(t.Sub(time.Unix(0, 0))), 1) // Sub saturates where UnixNano overflows
 }
 
 // timeFromNanos converts Unix nanoseconds to a time. 0 becomes the zero time.

@@ -81,7 +81,7 @@ func (p *plaintextAddrs) dial(ctx context.Context, dial dialFunc, network, addr 
 func probe(ctx context.Context, conn net.Conn, words ...string) (reply []byte, err error) {
 	if end, ok := ctx.Deadline(); ok {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, time.Until(end)*9/10)
+		ctx, cancel = context.WithTimeout(ctx, time.Until(end)/10*9)
 		defer cancel()
 	}
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })

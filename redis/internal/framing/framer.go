@@ -49,7 +49,7 @@ func (f *Framer) Feed(b []byte, out *Queue) (err error) {
 	if buffered {
 		if need := len(f.pending) + len(b); need > max(cap(f.pending), ChunkSize) {
 			outgrown := f.pending
-			f.pending = append(make([]byte, 0, max(need, min(2*need, f.Limit+ChunkSize))), outgrown...)
+			f.pending = append(make([]byte, 0, max(need, min(2*need-ChunkSize, f.Limit)+ChunkSize)), outgrown...)
 			Release(outgrown)
 		}
 		f.pending = extend(f.pending, b)

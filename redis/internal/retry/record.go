@@ -242,7 +242,7 @@ func (r *Record) Conclude(err error) error { return r.Apply(context.Background()
 // PauseEnd returns the time at which the backoff for the Wait decision d ends. It includes jitter.
 func (r *Record) PauseEnd(d Decision) time.Time {
 	b := r.policy.Backoff
-	end := time.Now().Add(b.Pause(0)/2 + b.Pause(d.Doublings))
+	end := time.Now().Add(b.Pause(0) / 2).Add(b.Pause(d.Doublings)) // their sum can overflow
 	if !d.Until.IsZero() && d.Until.Before(end) {
 		return d.Until
 	}
