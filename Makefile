@@ -28,7 +28,7 @@ demo: ## Submit 100,000 jobs while the connection is cut, and verify them
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^##@ / {printf "%s%s\n", gap, substr($$0, 5); gap = "\n"} \
-	  /^[a-z-]+:.*## / {printf "  %-14s %s\n", $$1, $$2}' Makefile
+	  /^[a-z0-9-]+:.*## / {printf "  %-14s %s\n", $$1, $$2}' Makefile
 
 # Installs with apt-get when run as root. Otherwise it prints the names of the missing packages.
 servers: ## Install the servers that the tests start
@@ -260,7 +260,7 @@ proxy: servers ## Benchmark fdproxy (BASELINE=commit)
 	.ci/proxy
 
 ##@ Modules and releases
-.PHONY: pin tidy dist installcheck portability fixtures FORCE
+.PHONY: pin tidy dist installcheck 32-bit portability fixtures FORCE
 
 pin: ## Update the root module's version in the nested modules, offline
 	@.ci/pin update $(COMMIT)
@@ -274,7 +274,14 @@ dist: tools/bin/nfpm ## Build archives, .deb packages and checksums in dist/ (VE
 installcheck: tools/bin/nfpm ## Install from git, the archive and the .deb, and run the result
 	@.ci/installcheck
 
-portability: vet installcheck ## Run vet for all systems, and installcheck
+# The tests are skipped if this machine cannot run a program for 386.
+32-bit: ## Build the root module for 386 and arm, and run the core's short tests for 386
+	for a in 386 arm; do GOOS=linux GOARCH=$$a $(GO) build ./...; done
+	@export GOOS=linux GOARCH=386; \
+	if $(GO) run ./fdproxy --version >/dev/null 2>&1; then $(GO) test -short -timeout $(TIMEOUT) ./proto/... ./fdengine/...; \
+	else echo "this machine cannot run programs for 386: their tests are skipped"; fi
+
+portability: vet 32-bit installcheck ## Run vet for all systems, 32-bit and installcheck
 
 fixtures: servers ## Record the fixtures of a new release (RELEASE=commit)
 	@.ci/compat record $(RELEASE)

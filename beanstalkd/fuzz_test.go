@@ -120,7 +120,7 @@ func FuzzRequest(f *testing.F) {
 // Validate accepts. NewConsumer also requires a valid tube name.
 func FuzzOptions(f *testing.F) {
 	f.Add("localhost:11300", "tcp", "default", "a", 0, int64(0))
-	f.Add("", "udp", "-x", "a b", 1<<40, int64(-1))
+	f.Add("", "udp", "-x", "a b", 1<<30+1, int64(-1))
 	f.Fuzz(func(t *testing.T, addr, network, tube, watched string, size int, d int64) {
 		o := Options{Addr: addr, Network: network, Tube: tube, MaxJobSize: size, KeepAlive: time.Duration(d), UserTimeout: time.Duration(d)}
 		valid := o.Validate() == nil

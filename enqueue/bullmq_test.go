@@ -84,13 +84,13 @@ func TestBullMQOrdersDelayedJobs(t *testing.T) {
 	r.do("DEL", r.hashPrefix+"marker") // as a worker does
 	r.add(p, enqueue.Job{Task: "t", ID: "x", Due: due.Add(time.Hour)})
 	require.Equal(t, []string{"z", "y", "x"}, r.ids())
-	const ms = 2051319845679
+	const ms int64 = 2051319845679
 	require.Equal(t, []string{"y"}, r.texts("ZRANGEBYSCORE", r.sorted, fmt.Sprint(ms<<12+1), fmt.Sprint(ms<<12+1)))
 	require.Equal(t, []string{"1", fmt.Sprint(ms)}, r.marker())
 	require.Contains(t, r.events(), fmt.Sprintf("[event delayed jobId z delay %d]", ms))
 
 	job := r.hash(r.hashPrefix + "z")
-	added, _ := strconv.Atoi(job["timestamp"])
+	added, _ := strconv.ParseInt(job["timestamp"], 10, 64)
 	require.Equal(t, fmt.Sprint(ms-added), job["delay"])
 	require.Equal(t, "{}", job["data"])
 }

@@ -27,8 +27,8 @@ func validOptions() fdengine.Options {
 func TestValidateReportsAllInvalidOptions(t *testing.T) {
 	require.NoError(t, validOptions().Validate())
 	bad := fdengine.Options{
-		Window: -1, WindowBytes: -2, Queue: -3, QueueBytes: -4, MaxRequest: -5, MaxReply: 3 << 30,
-		Budget:      3<<30 + 1,
+		Window: -1, WindowBytes: -2, Queue: -3, QueueBytes: -4, MaxRequest: -5, MaxReply: -8,
+		Budget:      1<<30 + 1,
 		ReadTimeout: time.Microsecond, WriteTimeout: 2 * time.Microsecond, PingEvery: time.Millisecond,
 		IdleRelease: time.Second, MaxHold: time.Millisecond, BackoffMin: -6, BackoffMax: -7,
 	}
@@ -36,7 +36,7 @@ func TestValidateReportsAllInvalidOptions(t *testing.T) {
 	require.Error(t, err)
 	for field, value := range map[string]string{
 		"Protocol": "required", "Leaser": "required", "Window": "-1", "WindowBytes": "-2", "Queue": "-3", "QueueBytes": "-4",
-		"MaxRequest": "-5", "MaxReply": "3221225472", "Budget": "3221225473",
+		"MaxRequest": "-5", "MaxReply": "-8", "Budget": "1073741825",
 		"ReadTimeout": "1µs", "WriteTimeout": "2µs", "PingEvery": "1ms", "IdleRelease": "1s", "MaxHold": "1ms",
 		"BackoffMin": "-6ns", "BackoffMax": "-7ns",
 	} {
@@ -155,13 +155,13 @@ func (emptyCmd) DecodeReply(fdengine.Reply) error { return nil }
 func TestIntOptionsHaveUpperBounds(t *testing.T) {
 	fields := reflect.TypeFor[fdengine.Options]()
 	for i := range fields.NumField() {
-		if f := fields.Field(i); f.Type.Kind() == reflect.Int {
+		if f := fields.Field(i); f.Type.Kind() == reflect.Int && math.MaxInt > math.MaxInt32 {
 			o := validOptions()
 			reflect.ValueOf(&o).Elem().Field(i).SetInt(math.MaxInt)
 			require.ErrorContains(t, o.Validate(), f.Name+" is 9223372036854775807, must be at most")
 		}
 	}
-	o := fdengine.Options{Window: 1 << 30, Queue: 1 << 30, WindowBytes: 1 << 40, QueueBytes: 1 << 40}
+	o := fdengine.Options{Window: 1 << 30, Queue: 1 << 30, WindowBytes: min(1<<40, math.MaxInt), QueueBytes: min(1<<40, math.MaxInt)}
 	bubble(t, setup{Engine: o}, func(t *testing.T, r *rig) {
 		require.NoError(t, r.TrySubmit(scripted.Echo("a"), &outcomes{}), "there is room at the bound")
 	})

@@ -2,6 +2,7 @@ package fdengine_test
 
 import (
 	"fmt"
+	"math"
 	"os"
 	"testing"
 
@@ -53,7 +54,7 @@ func TestPartialWriteOfSeveralFramesMayHaveRun(t *testing.T) {
 
 func TestPartialWriteWithinPreambleIsRetried(t *testing.T) {
 	size := encodedLen(*twoRequests(fdengine.Spec{}))
-	for _, preamble := range []int{-1, 0, 10, size - 1, size, 1 << 40} {
+	for _, preamble := range []int{-1, 0, 10, size - 1, size, math.MaxInt} {
 		for n := 1; n <= size; n++ {
 			bubble(t, setup{}, func(t *testing.T, r *rig) {
 				c := twoRequests(fdengine.Spec{Skip: 1})

@@ -19,6 +19,8 @@ const (
 	DefaultBody = 1 << 30
 	defaultLine = 1 << 10
 	minLine     = len("OK 0\r\n")
+	// maxBody leaves room in an int for a line. Even with 32 bits, it exceeds DefaultBody.
+	maxBody = max(math.MaxInt/4, DefaultBody*5/4)
 )
 
 // Validate returns an error if the limits would reject a valid reply line.
@@ -35,16 +37,15 @@ const longestLine = len("USING ") + MaxName + 2
 // withDefaults replaces zero fields with their defaults. It replaces negative fields, which mean no
 // limit, with a large value that still cannot overflow an int when lengths are added.
 func (l Limits) withDefaults() Limits {
-	const none = math.MaxInt / 4
 	for _, f := range []struct {
-		field *int
-		def   int
-	}{{&l.Line, defaultLine}, {&l.Body, DefaultBody}} {
+		field     *int
+		def, none int
+	}{{&l.Line, defaultLine, math.MaxInt / 4}, {&l.Body, DefaultBody, maxBody}} {
 		switch {
 		case *f.field == 0:
 			*f.field = f.def
-		case *f.field < 0 || *f.field > none:
-			*f.field = none
+		case *f.field < 0 || *f.field > f.none:
+			*f.field = f.none
 		}
 	}
 	return l

@@ -113,7 +113,7 @@ func parseNumber(b []byte) (n uint64, ok bool) {
 // an int.
 func parseSize(b []byte) (int, bool) {
 	n, ok := parseNumber(b)
-	if !ok || n > math.MaxInt/2 {
+	if !ok || n > max(math.MaxInt/2, maxBody) {
 		return 0, false
 	}
 	return int(n), true

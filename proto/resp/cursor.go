@@ -39,7 +39,7 @@ func (r *Reader) at() (value, error) {
 	case aggregate:
 		v.n, reason = parseLength(v.t, v.text, math.MaxInt/16)
 	case bulk:
-		v.n, reason = parseLength(v.t, v.text, math.MaxInt/16)
+		v.n, reason = parseLength(v.t, v.text, max(math.MaxInt/16, DefaultBulk))
 		if reason != "" || v.n < 0 {
 			break
 		}

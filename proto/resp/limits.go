@@ -51,8 +51,8 @@ func (l Limits) withDefaults() Limits {
 		switch {
 		case *f.field == 0:
 			*f.field = f.def
-		case *f.field < 0 || *f.field > none:
-			*f.field = none
+		case *f.field < 0 || *f.field > max(none, f.def):
+			*f.field = max(none, f.def) // with 32 bits, a default can be the larger
 		}
 	}
 	return l

@@ -98,7 +98,7 @@ func AppendBulk(dst []byte, text string) []byte {
 
 // millis parses a number of milliseconds. It returns 0 if text is invalid or negative.
 func millis(text string) time.Duration {
-	n, err := strconv.Atoi(text)
+	n, err := strconv.ParseInt(text, 10, 64)
 	if err != nil || n < 0 {
 		return 0
 	}
