@@ -194,6 +194,32 @@ func TestEveryFieldOfStatsIsExported(t *testing.T) {
 	requireEveryField[pool.Stats](t)
 }
 
+func registerNumbered[S any](m meters, want *[]float64) {
+	var stats S
+	number(reflect.ValueOf(&stats).Elem(), "", want)
+	register(m, reflect.TypeFor[S]().String(), func() S { return stats })
+}
+
+// Instruments that share a name must agree in kind, unit and description, or the SDK exports both.
+func TestAllStatsShareOneProvider(t *testing.T) {
+	m := newMeters(t)
+	var want []float64
+	for _, add := range []func(meters, *[]float64){
+		registerNumbered[redis.Stats], registerNumbered[redis.ProducerStats], registerNumbered[redis.ConsumerStats],
+		registerNumbered[redis.FireStats], registerNumbered[redis.CacheStats], registerNumbered[redis.ReplicaStats],
+		registerNumbered[redis.HandshakeStats], registerNumbered[beanstalkd.Usage], registerNumbered[vconn.Usage],
+		registerNumbered[map[string]redis.Stats], registerNumbered[fdengine.Stats], registerNumbered[pool.Stats],
+	} {
+		add(m, &want)
+	}
+	require.Len(t, m.values(), len(want))
+	seen := map[string]bool{}
+	for _, exported := range m.collect() {
+		require.False(t, seen[exported.Name], "%s has conflicting instruments", exported.Name)
+		seen[exported.Name] = true
+	}
+}
+
 func TestUnregisterRemovesOnlyItsClient(t *testing.T) {
 	type stats struct{ Trimmed uint64 }
 	m := newMeters(t)

@@ -11,6 +11,20 @@ func fieldHelp(t reflect.Type, field string) string {
 	return field + " of " + t.String()
 }
 
+// sharedHelp has the texts of the metrics that several of our types export. A registry fails the
+// whole scrape if one name has two texts.
+var sharedHelp = map[string]string{
+	"fullduplex_dial_failures_total": "Failed connection attempts; for a pool, by phase.",
+	"fullduplex_failed_total":        "Accepted jobs that were not appended, or fire-and-forget commands that got an error reply.",
+	"fullduplex_maybe_total":         "Commands or jobs that failed and may have been executed.",
+	"fullduplex_oldest_age_seconds":  "Time spent waiting for the next reply; 0 if none is due.",
+	"fullduplex_outage_seconds":      "Duration of the current outage; 0 if there is none.",
+	"fullduplex_panics_total":        "Panics recovered in callbacks.",
+	"fullduplex_queue_bytes":         "Size of the queued commands, or of a producer's unfinished jobs.",
+	"fullduplex_reads_total":         "Reads from an engine's connection, or reads served by a replica.",
+	"fullduplex_waiting":             "Callers waiting for a free connection, or jobs waiting in a jobd queue.",
+}
+
 var helpTexts = map[string]map[string]string{
 	"fdengine.Stats": {
 		"QueueCommands":    "Commands waiting to be written, including retries.",

@@ -5,6 +5,7 @@ package fdprometheus
 
 import (
 	"reflect"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -28,6 +29,9 @@ import (
 //   - The map Pool.Removed is fullduplex_pool_removed_total, with its keys in the label "key".
 //   - Engine.State is fullduplex_engine_state, with the value 1 and the current state in the label
 //     "key".
+//   - A dialer's Stats is a map of clients' Stats, so its keys are in the label "key" too. They
+//     precede a state or the key of an inner map, as in "cache:6379 RESP3/running". Other nested
+//     maps get such paths only if their innermost keys would be ambiguous.
 type Collector struct{ stats func() map[string]any }
 
 // NewCollector returns a Collector for the values that the stats function returns. That function
@@ -41,33 +45,37 @@ func (c *Collector) Describe(chan<- *prometheus.Desc) {}
 // Collect implements prometheus.Collector.
 func (c *Collector) Collect(to chan<- prometheus.Metric) {
 	for client, stats := range c.stats() {
-		collect(to, "fullduplex", "Application-defined statistics.", reflect.ValueOf(stats), client)
+		var all samples
+		all.collect("fullduplex", "Application-defined statistics.", reflect.ValueOf(stats), nil)
+		paths := all.needPaths()
+		for _, s := range all {
+			to <- s.metric(client, paths)
+		}
 	}
 }
 
-// collect sends a metric for each integer in v, recursing into structs and maps. A uint64 is a
-// counter; an int or int64 is a gauge. labels holds the client's name and, inside a map, the map
-// key.
-func collect(to chan<- prometheus.Metric, name, help string, v reflect.Value, labels ...string) {
+// collect adds a sample for each integer in v, recursing into structs and maps. A uint64 is a
+// counter; an int or int64 is a gauge. keys holds the keys of the maps that contain v.
+func (all *samples) collect(name, help string, v reflect.Value, keys []string) {
 	kind, n := prometheus.GaugeValue, 0.0
 	switch v.Kind() {
 	case reflect.Struct:
 		for i := range v.NumField() {
 			if f := v.Type().Field(i); f.IsExported() {
-				collect(to, name+"_"+snake(f.Name), fieldHelp(v.Type(), f.Name), v.Field(i), labels...)
+				all.collect(name+"_"+snake(f.Name), fieldHelp(v.Type(), f.Name), v.Field(i), keys)
 			}
 		}
 		return
 	case reflect.Map:
 		for k, element := range v.Seq2() {
-			collect(to, name, help, element, labels[0], k.String())
+			all.collect(name, help, element, append(slices.Clip(keys), k.String()))
 		}
 		return
 	case reflect.String:
 		if !strings.HasSuffix(name, "_state") {
 			return // skip other strings, such as addresses and error texts
 		}
-		labels, n = append(labels, v.String()), 1
+		keys, n = append(slices.Clip(keys), v.String()), 1
 	case reflect.Int64:
 		n = float64(v.Int())
 		if v.Type() == reflect.TypeFor[time.Duration]() {
@@ -84,8 +92,7 @@ func collect(to chan<- prometheus.Metric, name, help string, v reflect.Value, la
 	default:
 		return
 	}
-	names := []string{"client", "key"}[:len(labels)]
-	to <- prometheus.MustNewConstMetric(prometheus.NewDesc(name, help, names, nil), kind, n, labels...)
+	*all = append(*all, sample{name: name, help: help, kind: kind, value: n, keys: keys, isState: v.Kind() == reflect.String})
 }
 
 // snake converts a name to snake case: QueueCommands becomes queue_commands.
