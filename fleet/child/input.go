@@ -43,13 +43,28 @@ func newInput(from io.Reader, keep int) *input {
 // replay.
 const readAhead = 64 << 10
 
+// maxGrown is the size up to which the buffer grows step by step. Each step leaves a copy as garbage,
+// so a longer input gets the whole replay buffer at once. Its unused pages take no memory.
+const maxGrown = 1 << 20
+
+// keepLocked returns the number of bytes to retain, which is 0 once replay has become impossible.
+func (in *input) keepLocked() int {
+	if in.dropped > 0 {
+		return 0
+	}
+	return in.keep
+}
+
 func (in *input) read() {
 	chunk := make([]byte, 32<<10)
 	for {
 		n, err := in.from.Read(chunk)
 		in.mu.Lock()
-		for len(in.buf) > in.keep+readAhead {
+		for len(in.buf) > in.keepLocked()+readAhead {
 			in.changed.Wait()
+		}
+		if need := len(in.buf) + n; need > max(cap(in.buf), maxGrown) {
+			in.buf = append(make([]byte, 0, in.keep+readAhead+len(chunk)), in.buf...)
 		}
 		in.buf = append(in.buf, chunk[:n]...)
 		in.err = err
@@ -102,7 +117,7 @@ func (f *inputCursor) next() []byte {
 		f.err = in.err
 	}
 	f.at += int64(len(chunk))
-	if drop := min(int(f.at-in.dropped), len(in.buf)-in.keep); drop > 0 {
+	if drop := int(f.at - in.dropped); len(in.buf) > in.keepLocked() {
 		in.buf = in.buf[drop:] // the dropped bytes are never overwritten, so chunk stays valid
 		in.dropped += int64(drop)
 		in.changed.Broadcast()

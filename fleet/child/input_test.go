@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"io"
 	"os"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -44,6 +45,45 @@ func TestOversizedInputIsNotReplayed(t *testing.T) {
 	require.Equal(t, text, got)
 	_, err = in.feed()
 	require.ErrorIs(t, err, ErrInputGone)
+}
+
+func TestLongInputAllocatesReplayBufferOnce(t *testing.T) {
+	const keep = 16 << 20
+	in := newInput(bytes.NewReader(make([]byte, 2*keep)), keep)
+	var before, full runtime.MemStats
+	runtime.ReadMemStats(&before)
+	f, err := in.feed()
+	require.NoError(t, err)
+	got := 0
+	for got < keep {
+		got += len(f.next())
+	}
+	runtime.ReadMemStats(&full)
+	for b := f.next(); len(b) > 0; b = f.next() {
+		got += len(b)
+	}
+	require.Equal(t, 2*keep, got)
+	require.Less(t, full.TotalAlloc-before.TotalAlloc, uint64(2*keep), "bytes allocated to fill the buffer")
+	require.Zero(t, len(in.buf), "bytes kept although no replay is possible")
+}
+
+// The program has read everything at the moment when the input outgrows the replay buffer.
+func TestSlowInputContinuesBeyondReplayLimit(t *testing.T) {
+	const keep, size = 4 * readAhead, 1 << 10
+	r, w := io.Pipe()
+	in := newInput(r, keep)
+	f, err := in.feed()
+	require.NoError(t, err)
+	for sent := size; sent <= 2*keep; sent += size {
+		chunk := bytes.Repeat([]byte{byte(sent / size)}, size)
+		_, err = w.Write(chunk)
+		require.NoError(t, err)
+		require.Equal(t, chunk, f.next())
+		_, err = in.feed()
+		require.Equal(t, sent <= keep, err == nil, "replay after %d bytes", sent)
+	}
+	require.NoError(t, w.Close())
+	require.Empty(t, f.next())
 }
 
 func TestKeyboardInputIsNotReplayed(t *testing.T) {
