@@ -5,9 +5,11 @@ import (
 	"crypto/tls"
 	"errors"
 	"io"
+	"log/slog"
 	"net"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/fdengine/fullduplex/redis/vconn"
@@ -52,6 +54,7 @@ const (
 // closed before that.
 func (p *proxy) serve(ctx context.Context, l net.Listener) error {
 	defer context.AfterFunc(ctx, func() { _ = l.Close() })()
+	var logged time.Time
 	for {
 		client, err := l.Accept()
 		switch {
@@ -63,11 +66,23 @@ func (p *proxy) serve(ctx context.Context, l net.Listener) error {
 		case errors.Is(err, net.ErrClosed):
 			return err
 		case err != nil: // a temporary error, such as too many open files: retry shortly
+			if time.Since(logged) >= time.Minute {
+				logged = time.Now()
+				p.logAcceptError(err)
+			}
 			time.Sleep(10 * time.Millisecond)
 		default:
 			p.admit(client)
 		}
 	}
+}
+
+func (p *proxy) logAcceptError(err error) {
+	msg := "cannot accept clients"
+	if errors.Is(err, syscall.EMFILE) {
+		msg += ": no file descriptors are left; raise the limit (ulimit -n, or LimitNOFILE), or lower --max-clients"
+	}
+	p.dialer.Options.Engine.Logger.Log(slog.LevelWarn, msg, "error", err)
 }
 
 // admit starts serving a newly accepted client, or refuses it if --max-clients is reached.
