@@ -227,6 +227,36 @@ func TestThePythonExampleWorks(t *testing.T) {
 	require.Equal(t, 1, f.await("binary", jobs.Failed).Runs)
 }
 
+func TestPythonExampleRunsJobOnceWhateverHandlerReturns(t *testing.T) {
+	python, err := exec.LookPath("python3")
+	if err != nil {
+		t.Skip("python3 is not installed")
+	}
+	f := newFixture(t)
+	s := httptest.NewServer(f.h)
+	defer s.Close()
+	outputs := map[string]string{"None": "", "'sent'": "sent", "bytearray(b'x')": "x"}
+	for result := range outputs {
+		f.submit(jobs.Job{ID: result, Queue: "q", Tries: 1, Payload: []byte(result)})
+	}
+	f.submit(jobs.Job{ID: "number", Queue: "q", Payload: []byte("7")})
+	const program = `import sys, worker
+worker.handle = lambda payload, lost: eval(payload)
+while leased := worker.lease(sys.argv[1], ["q"], 0):
+    worker.run(sys.argv[1], leased[0])`
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	output, err := procgroup.Command{
+		Args: []string{python, "-B", "-c", program, s.URL}, MaxOutput: 4096,
+		Env: append(os.Environ(), "no_proxy=*", "PYTHONPATH=example"),
+	}.Run(ctx)
+	require.NoError(t, err, "%s", output)
+	require.Equal(t, 1, f.await("number", jobs.Failed).Runs)
+	for result, want := range outputs {
+		require.Equal(t, want, string(f.await(result, jobs.Done).Output))
+	}
+}
+
 func TestPythonExampleReleasesJobWhenStopped(t *testing.T) {
 	python, err := exec.LookPath("python3")
 	if err != nil || runtime.GOOS == "windows" {

@@ -21,6 +21,7 @@ import urllib.error
 import urllib.request
 import uuid
 from collections.abc import Iterator
+from typing import Union
 
 LEASE_MS = 30_000
 WAIT_MS = 2_000  # a stopping worker finishes this request, so that no job is leased to it unseen
@@ -51,8 +52,8 @@ class Unsupported(Exception):
     """The request needs every node to be upgraded."""
 
 
-def handle(payload: bytes, lost: threading.Event) -> bytes:
-    """Runs at least once per job. Long work should stop when lost is set."""
+def handle(payload: bytes, lost: threading.Event) -> Union[bytes, str, None]:
+    """Runs at least once per job, and returns its output, if any. Long work should stop when lost is set."""
     try:
         return payload.decode().upper().encode()
     except UnicodeDecodeError as error:
@@ -94,10 +95,21 @@ def post(url: str, body: dict) -> dict:
         time.sleep(1)
 
 
+def as_bytes(output: object) -> bytes:
+    if output is None:
+        return b""
+    if isinstance(output, str):
+        return output.encode(errors="replace")
+    if isinstance(output, (bytes, bytearray, memoryview)):
+        return bytes(output)
+    # A retry would repeat the work. But the job may not be done either: a coroutine has not run.
+    raise DoNotRetry(f"handle returned {type(output).__name__}: want bytes, str or None")
+
+
 def attempt(job: dict, lost: threading.Event) -> tuple[str, dict]:
     """Calls the handler and returns the request that reports its outcome."""
     try:
-        output = handle(base64.b64decode(job["payload_base64"]), lost)
+        output = as_bytes(handle(base64.b64decode(job["payload_base64"]), lost))
         return "done", {"output_base64": base64.b64encode(output[-MAX_OUTPUT:]).decode()}
     except Snooze as snooze:
         return "snooze", {"delay_ms": round(snooze.args[0] * 1000)}
