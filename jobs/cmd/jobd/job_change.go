@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 
 	"github.com/spf13/cobra"
 
@@ -34,6 +35,8 @@ func jobSubmitCommand(s std) *cobra.Command {
 	return withClient(s, c, func(ctx context.Context, client *jobs.Client, args []string) error {
 		if len(args) > 0 {
 			j.Payload = []byte(args[0])
+		} else if isPipeOrFile(os.Stdin) {
+			fmt.Fprintln(s.err, ignoredInputWarning)
 		}
 		send := client.Submit
 		switch {
@@ -55,6 +58,18 @@ func jobSubmitCommand(s std) *cobra.Command {
 		_, err = fmt.Fprintln(s.out, text.Terminal(submitted.ID))
 		return err
 	})
+}
+
+// Standard input stays unread, because it may belong to a shell loop around the command.
+const ignoredInputWarning = `jobd: warning: the payload is empty, because standard input is not read. ` +
+	`To send it, end the command with -- "$(cat)"; for an empty payload, end it with ''`
+
+func isPipeOrFile(f *os.File) bool {
+	info, err := f.Stat()
+	if err != nil {
+		return false
+	}
+	return info.Mode().IsRegular() || info.Mode()&os.ModeNamedPipe != 0
 }
 
 // describeExisting returns the end of the message about a duplicate submit, which gives the
