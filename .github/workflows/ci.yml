@@ -51,7 +51,7 @@ jobs:
         with:
           go-version-file: go.work
           cache-dependency-path: "**/go.sum"
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
       - run: sudo make servers
       - run: make ${{ matrix.target }}
         shell: bash -el {0} # the login shell has micromamba in its PATH

@@ -28,7 +28,7 @@ jobs:
       - run: ${{ matrix.command }}
       - name: Keep the input that failed
         if: failure() && contains(matrix.command, 'fuzz')
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: fuzz-inputs
           path: "**/testdata/fuzz"
