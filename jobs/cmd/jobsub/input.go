@@ -114,7 +114,7 @@ func (w *work) reopen() (io.ReadCloser, error) {
 	if err != nil {
 		return nil, err
 	}
-	return submit.Decode(f), nil
+	return submit.Decode(&wholeFile{file: f, size: w.bytes}), nil
 }
 
 // formatByName returns the format to use without --format, based on the file's extension. A file

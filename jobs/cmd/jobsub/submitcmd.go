@@ -51,6 +51,7 @@ func submitCommand(s std, code *int) *cobra.Command {
 	}
 	w.add(c, false)
 	fs := c.Flags()
+	fs.Lookup("window").Usage += "; with --resume, and --idempotent, --replicas or a framework, the default grows up to 50000 unless --rate or --max-backlog is given"
 	fs.StringVar(&f.format, "format", "ndjson", "ndjson, json, csv, tsv, lines, or auto (ndjson or lines); the extensions .json, .csv and .tsv select their format")
 	fs.IntVar(&f.maxLine, "max-line", 1<<20, "limit of a line, row or array element in `BYTES`; a longer one is corrupt")
 	fs.Int64Var(&f.fromLine, "from-line", 1, "start at line or array element `N`; every run of one --resume needs the same N")
@@ -194,7 +195,7 @@ func (w *work) checkResume() (faults []error) {
 // unknown. On error, in is an empty reader.
 func open(stdin io.Reader, args []string) (in io.Reader, name string, size int64, err error) {
 	if len(args) == 0 || args[0] == "-" {
-		return stdin, "stdin", 0, nil
+		return requireWhole(stdin), "stdin", 0, nil
 	}
 	none := strings.NewReader("")
 	file, err := os.Open(args[0])
@@ -208,10 +209,11 @@ func open(stdin io.Reader, args []string) (in io.Reader, name string, size int64
 	if err != nil {
 		return none, "", 0, errors.Join(err, file.Close())
 	}
-	if info.Mode().IsRegular() {
-		size = info.Size()
+	name = filepath.Base(args[0])
+	if !info.Mode().IsRegular() {
+		return file, name, 0, nil
 	}
-	return file, filepath.Base(args[0]), size, nil
+	return &wholeFile{file: file, size: info.Size()}, name, info.Size(), nil
 }
 
 // isFile reports whether name can be reread, unlike a pipe or device. It also returns true for a
