@@ -59,8 +59,7 @@ func TestQuietRunShowsOnlyADoubtfulHeader(t *testing.T) {
 func TestConfirmedHeaderIsReadInSilence(t *testing.T) {
 	t.Parallel()
 	for name, rows := range map[string]string{
-		"slug": "slug ann  bob", "SKU": "sku  ab cd", "order_id": "Order~ID,n a,1 b,2", "region": "region,2029,2030 north,1,2 south,3,4",
-		"name":       "name,field_" + uuidA + " ann,field_" + uuidB + " name,field_" + uuidB,
+		"slug": "slug ann  bob", "SKU": "sku  ab cd", "order_id": "Order~ID,n a,1 b,2",
 		"address_10": "address_10 warehouse1 warehouse2",
 	} {
 		for _, flag := range []string{"--id-column=" + name, "--queue-column=" + name, `--payload="${` + name + `}"`, `--payload="${` + name + `:text}"`, "--header-line=1"} {
@@ -75,6 +74,24 @@ func TestConfirmedHeaderIsReadInSilence(t *testing.T) {
 	code, _, errs := submitTable("Stra\xdfe ann  bob", "--dry-run", "--encoding=windows-1252", "--id-column=Straße")
 	require.Zero(t, code, errs)
 	require.Empty(t, errs)
+}
+
+func TestAHeaderConfirmedByNameIsShownIfItHasData(t *testing.T) {
+	t.Parallel()
+	for _, rows := range []string{
+		"41,email 42,sms 43,fax", "email,a@example.com sms,b@example.com fax,", "email,2029,total a,1,2 b,3,4", "email,10.0.0.1 sms,::1 fax,",
+		"email," + uuidA + " sms, fax,", "email,2030-01-31T09:00:00Z sms, fax,", "email,warehouse1 sms,warehouse2 fax,warehouse3",
+		"email,field_" + uuidA + " ann,field_" + uuidB + " email,field_" + uuidB,
+	} {
+		for _, flag := range []string{"--id-column=email", `--payload="${email}"`} {
+			code, out, errs := submitTable(rows, "--dry-run", "--quiet", flag)
+			require.Zero(t, code, "%s: %s", rows, errs)
+			require.Contains(t, out, " jobs=2 ")
+			require.Contains(t, errs, headerNotice, rows)
+			_, _, errs = submitTable(rows, "--dry-run", "--header-line=1", flag)
+			require.Empty(t, errs, rows)
+		}
+	}
 }
 
 func TestDataConfirmsNoHeader(t *testing.T) {

@@ -46,8 +46,12 @@ func (o *TableOptions) confirms(row sampleRow) bool {
 		if o.Windows1252 {
 			cell = string(appendWindows1252(nil, []byte(cell)))
 		}
-		return !isData(cell) && !isNumberOrDate(cell) && slices.ContainsFunc(names, sampleRow{values: []string{cell}}.has)
+		return confirmedBy(names, cell)
 	})
+}
+
+func confirmedBy(names []string, cell string) bool {
+	return !isData(cell) && !isNumberOrDate(cell) && slices.ContainsFunc(names, sampleRow{values: []string{cell}}.has)
 }
 
 // possibleHeaders returns every row that any release may have detected as the header, judging each
@@ -71,12 +75,24 @@ func possibleHeaders(sample []sampleRow) (rows []sampleRow) {
 	return rows
 }
 
-// showHeader tells the user about a header that was detected but not confirmed, so that a data row
-// mistaken for the header is not dropped silently.
+// headerHasData reports whether a cell of the header looks like data, other than one that confirms it.
+func (t *table) headerHasData(below []sampleRow) bool {
+	likeColumn := withIDs.dataCells(t.top.names, below)
+	return slices.ContainsFunc(t.top.names, func(cell string) bool {
+		data := withIDs.isData(cell) || slices.Contains(likeColumn, cell)
+		return data && !confirmedBy(t.o.namedColumns(), cell)
+	})
+}
+
+// showHeader tells the user about a detected header, so that a data row mistaken for it is not
+// dropped silently. A confirming name is not enough beside data, since a value may equal a name.
 func (t *table) showHeader() {
 	top := &t.top
 	needless := top.evident && !t.o.Header.Show
-	if top.given || top.confirmed || top.isData || needless {
+	if top.confirmed {
+		needless = !top.hasData
+	}
+	if top.given || top.isData || needless {
 		return
 	}
 	advice := "submit it from a file of its own, below a header" // --columns would repeat the other jobs

@@ -166,6 +166,7 @@ type headerCheck struct {
 	warned    bool
 	isData    bool // the header was reported as data
 	confirmed bool // an option names a cell of the header
+	hasData   bool // a cell that does not confirm the header looks like data
 	evident   bool // a name stands above a column of numbers, dates or ids
 }
 
@@ -190,6 +191,7 @@ func (t *table) warnIfSecondHeader() {
 	below := slices.DeleteFunc(top.below, func(r sampleRow) bool { return r.line <= top.line || slices.Equal(r.values, top.names[:t.named]) })
 	top.done, top.below = true, nil
 	t.warnIfHeaderIsData(below)
+	top.hasData = t.headerHasData(below)
 	n := extraHeaderRows(top.names, below)
 	if n == 0 || below[n-1].line < t.o.FromLine {
 		top.evident = hasNameAboveValues(top.names, below[n:])
