@@ -61,3 +61,9 @@ func TestDueCellsFromMySQLGetAdviceForATable(t *testing.T) {
 		require.NotContains(t, errs, "--raw")
 	}
 }
+
+func TestCeleryWarningNamesAnElementOfAnArray(t *testing.T) {
+	t.Parallel()
+	_, _, errs := jobsub(`[{"payload":[1]`+dueLater+`}]`, "submit", "--dry-run", "--to", newFrameworkRig(t, "celery").to, "--format", "json")
+	require.Contains(t, errs, "the job in element 1 is due")
+}

@@ -115,8 +115,8 @@ func (v *watcher) checkDue(job submit.Job) {
 		return
 	}
 	v.warnedOfDue = true
-	v.say("warning: the job in line %d is due more than an hour ahead, and Celery delivers a scheduled job again after each visibility timeout, "+
-		"by default an hour, so it can run several times; pace the load with --rate instead, or raise the workers' visibility_timeout", job.Line)
+	v.say("warning: the job in %s %d is due more than an hour ahead, and Celery delivers a scheduled job again after each visibility timeout, "+
+		"by default an hour, so it can run several times; pace the load with --rate instead, or raise the workers' visibility_timeout", v.unit, job.Line)
 }
 
 func (v *watcher) checkIntegers(job submit.Job) {
