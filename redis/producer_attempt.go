@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/lanetrace"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis/internal/batcher"
@@ -31,6 +32,8 @@ type laneOutcome struct {
 	// stop is the outcome of the part at which the batch stopped early. It is nil unless the earlier
 	// parts have a result.
 	stop *laneOutcome
+	// denied is set if the script of a transaction did not notice that its push had failed.
+	denied *lanetrace.DeniedPush
 
 	roundTrip  time.Duration // time from submission to outcome
 	untilReply time.Duration // the same without the wait for a confirmation
@@ -56,7 +59,7 @@ func (s *sender) attempt(ctx context.Context, d *delivery, earlier int, now time
 	if d.parts != nil {
 		return s.attemptParts(ctx, d, t, earlier)
 	}
-	whole := part{batcher.Part{Content: d.content}, d.calls}
+	whole := part{Part: batcher.Part{Content: d.content}, calls: d.calls}
 	if s.verb == lane.XAdd && d.batch != nil {
 		whole.Widths = d.batch.Widths()
 	}
@@ -383,8 +386,7 @@ func (c *batchCmd) readTx(frames []byte) (v fdengine.Verdict) {
 			c.outcome.Outcome = lane.NoReply
 		}
 	case errorOf(results[lane.FastPush]) != nil:
-		e := errorOf(results[lane.FastPush])
-		c.outcome = laneOutcome{Attempt: lane.Attempt{Outcome: lane.Applied}, result: lane.Result{Err: e.Code + " " + e.Message}}
+		c.readFailedPush(errorOf(results[lane.FastPush]), results[lane.FastCheck])
 	// The script that records the batch for deduplication failed, so its jobs may be in the list
 	// unrecorded. Never resend them.
 	case errorOf(results[lane.FastCheck]) != nil:
@@ -394,4 +396,25 @@ func (c *batchCmd) readTx(frames []byte) (v fdengine.Verdict) {
 	}
 	c.outcome.fastFailed = x.ran || c.outcome.Outcome == lane.Refused || c.outcome.Outcome == lane.Unknown
 	return v
+}
+
+// readFailedPush sets the outcome of a transaction whose push failed with e. check is the reply of
+// its script.
+func (c *batchCmd) readFailedPush(e *ServerError, check []byte) {
+	refused := laneOutcome{Attempt: lane.Attempt{Outcome: lane.Applied}, result: lane.Result{Err: e.Code + " " + e.Message}}
+	r := resp.NewReader(check)
+	if text, err := r.Text(); err != nil || text == lane.Denied { // the script has changed nothing
+		c.outcome = refused
+		return
+	}
+	// The later parts depend on what the script did, so a part keeps the script's outcome.
+	c.readScript(check)
+	denied := &lanetrace.DeniedPush{Cause: refusedBy(string(c.Verb), e)}
+	if c.outcome.Outcome != lane.Applied {
+		denied.Trimmed = c.Jobs
+	}
+	if c.Role == lane.Whole {
+		c.outcome = refused
+	}
+	c.outcome.denied = denied
 }

@@ -3,6 +3,8 @@ package redis
 import (
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
@@ -19,14 +21,15 @@ import (
 
 var errEarly = errors.New("redis: a part of a batch reached the server without the part before it")
 
-// withdrawFor limits how long a closed producer tries to withdraw its parts. A limit is needed
-// because the producer cannot find a part that was redirected to another node's shared connection.
+// withdrawFor limits how long a producer tries to withdraw its parts. A limit is needed because it
+// cannot find a part that was redirected to a node that owns no slot yet.
 const withdrawFor = 200 * time.Millisecond
 
 // part holds the jobs that are sent in one request.
 type part struct {
 	batcher.Part
-	calls lane.Calls // for a ScriptProducer, from the first send on; Body is then calls.Args
+	calls  lane.Calls            // for a ScriptProducer, from the first send on; Body is then calls.Args
+	denied *lanetrace.DeniedPush // see laneOutcome.denied
 }
 
 // useParts makes s send its batches in parts if t asks for that.
@@ -65,17 +68,40 @@ func (s *sender) seal(b *batcher.Batch, maxJobs int) (all batcher.Content, sever
 func (s *sender) resize(d *delivery, r batcher.Result) {
 	switch n := max(len(d.parts), 1); {
 	case s.limit == nil:
+		return
 	case r.RoundTrip > 0 && r.Err == nil && r.Failed == nil:
 		s.limit.Succeeded(n, r.RoundTrip)
 	default:
 		s.limit.Failed(n)
 	}
+	if s.verb == lane.Eval {
+		s.limit.Returned(d.result.Replies(), d.content.Jobs)
+	}
 }
 
 // flight is a part that was given to an engine.
 type flight struct {
-	cmd  *batchCmd
-	done resultChannel
+	cmd      *batchCmd
+	done     resultChannel
+	deadline *parts.Deadline
+}
+
+// Complete implements fdengine.Completion. It notes progress here, because the sender may still be
+// waiting to submit a later part.
+func (f *flight) Complete(_ fdengine.Command, err error) {
+	if err == nil && f.cmd.outcome.showsPosition() {
+		f.deadline.Reached(f.cmd.Number)
+	}
+	f.done <- err
+}
+
+// CallerAwaits implements attempt.Awaited.
+func (*flight) CallerAwaits() {}
+
+// showsPosition reports whether a, the outcome of a part, proves that the lane has reached its number.
+func (a *laneOutcome) showsPosition() bool {
+	added := a.Outcome == lane.Applied && a.result.Added > 0
+	return added || a.Outcome == lane.Stale
 }
 
 // attemptParts is sender.attempt for a batch of several parts. t is as for sender.sendConfirmed.
@@ -91,11 +117,10 @@ func (s *sender) attemptParts(ctx context.Context, d *delivery, t *turn, earlier
 		t = nil
 	}
 	began := time.Now()
-	flights := s.submitParts(ctx, d, engine, t, earlier)
-	outcomes := s.awaitParts(ctx, d, engine, flights)
+	flights, outcomes := s.sendParts(ctx, d, engine, t, earlier)
 	a, ran := s.readParts(d, outcomes)
 	if ran >= 0 && flights[ran].cmd.write != nil {
-		if err := flights[ran].cmd.write.Await(ctx, deadline); err != nil {
+		if err := flights[ran].cmd.write.Await(ctx, d.call.Deadline()); err != nil {
 			a.unconfirmed(err)
 		}
 	}
@@ -103,12 +128,34 @@ func (s *sender) attemptParts(ctx context.Context, d *delivery, t *turn, earlier
 	return a
 }
 
+// sendParts submits the parts of d and waits for their outcomes, until the deadline of d. Progress
+// moves that deadline.
+func (s *sender) sendParts(ctx context.Context, d *delivery, engine *fdengine.Engine, t *turn, earlier int) ([]flight, []laneOutcome) {
+	var delay time.Duration
+	if t != nil {
+		delay = t.Delay // see confirmer.do
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	deadline := parts.StartDeadline(d.reached, time.Until(d.call.Deadline())+delay, s.options.Timeout+delay, func() { cancel(fdengine.ErrTimeout) })
+	flights := s.submitParts(ctx, d, engine, t, earlier, deadline)
+	outcomes := s.awaitParts(ctx, d, engine, flights)
+	reached, renewed := deadline.Stop()
+	if !renewed.IsZero() {
+		d.reached = reached
+		d.call.Began = renewed
+		d.call.Since = time.Time{}
+	}
+	return flights, outcomes
+}
+
 // submitParts submits all parts of d to engine, and then ends the turn t. t is nil if the parts
 // need no confirmation.
-func (s *sender) submitParts(ctx context.Context, d *delivery, engine *fdengine.Engine, t *turn, earlier int) []flight {
+func (s *sender) submitParts(ctx context.Context, d *delivery, engine *fdengine.Engine, t *turn, earlier int, deadline *parts.Deadline) []flight {
 	flights := make([]flight, len(d.parts))
 	number, mayBeFast := d.number-uint64(d.content.Jobs), earlier == 0
 	wait := max(min(s.waitTime(earlier), time.Until(d.call.Deadline())), time.Millisecond)
+	expired := d.call.Expired(time.Now())
 	for i := range d.parts {
 		p := &d.parts[i]
 		if s.verb == lane.Eval && p.calls.Layout == "" {
@@ -122,19 +169,18 @@ func (s *sender) submitParts(ctx context.Context, d *delivery, engine *fdengine.
 			// Only the first part can find out that transactions are denied, and fall back to the script.
 			cmd.Role, mayBeFast = lane.First, cmd.Fast
 		}
-		expired := cmd.spec.Timeout <= 0
+		cmd.spec.Timeout = 0 // the engine could not renew it
 		if t != nil {
 			cmd.wait = wait
-			cmd.spec.Timeout += t.Delay // see confirmer.do
 			cmd.confirmer.Store(t.confirmer)
 		}
-		f := flight{cmd, make(resultChannel, 1)}
+		flights[i] = flight{cmd, make(resultChannel, 1), deadline}
+		f := &flights[i]
 		if expired {
 			f.done <- failure.NotSent(fdengine.ErrTimeout, context.DeadlineExceeded)
-		} else if err := engine.Submit(ctx, cmd, f.done); err != nil {
+		} else if err := engine.Submit(ctx, cmd, f); err != nil {
 			f.done <- err
 		}
-		flights[i] = f
 	}
 	if t != nil {
 		t.End(wait)
@@ -149,7 +195,11 @@ func (s *sender) awaitParts(ctx context.Context, d *delivery, engine *fdengine.E
 	for i, f := range flights {
 		select {
 		case err := <-f.done:
-			outcomes[i] = f.cmd.conclude(d, err)
+			outcomes[i] = f.cmd.conclude(d, asTimeout(ctx, engine, err))
+			f.cmd.outcome.result = lane.Result{}
+			if outcomes[i].result.Earlier > 0 { // it repeats these replies, and keeping all copies is quadratic
+				outcomes[i-1].result.IDs, outcomes[i-1].result.Failed = nil, nil
+			}
 			continue
 		case <-ctx.Done():
 		}
@@ -157,26 +207,48 @@ func (s *sender) awaitParts(ctx context.Context, d *delivery, engine *fdengine.E
 			giveUp = time.Now().Add(withdrawFor)
 		}
 		for len(f.done) == 0 && time.Now().Before(giveUp) {
-			withdraw(engine, flights[i:])
+			s.withdraw(engine, flights[i:])
 			time.Sleep(time.Millisecond)
 		}
 		if len(f.done) > 0 {
-			outcomes[i] = f.cmd.conclude(d, <-f.done)
+			outcomes[i] = f.cmd.conclude(d, asTimeout(ctx, engine, <-f.done))
 		} else { // an engine still owns the command
 			d.batch.Pin()
-			outcomes[i] = failedAttempt(failure.Canceled(ctx, fdengine.MaybeExecuted))
+			outcomes[i] = failedAttempt(asTimeout(ctx, engine, failure.Canceled(ctx, fdengine.MaybeExecuted)))
 		}
 	}
 	return outcomes
 }
 
-func withdraw(engine *fdengine.Engine, flights []flight) {
-	for _, f := range flights {
+// withdraw cancels the flights that were submitted to engine. It starts with the last, so that none is
+// written without its predecessor.
+func (s *sender) withdraw(engine *fdengine.Engine, flights []flight) {
+	for _, f := range slices.Backward(flights) {
 		if via := f.cmd.confirmer.Load(); via != nil {
-			engine = via.engine
+			via.engine.Withdraw(f.cmd)
+			continue
 		}
 		engine.Withdraw(f.cmd)
+		for _, n := range s.client.backend.primaries() { // a redirect may have moved it
+			if n.engine != engine {
+				n.engine.Withdraw(f.cmd)
+			}
+		}
 	}
+}
+
+// asTimeout turns the error of a part that was withdrawn at its batch's deadline into a timeout with
+// the same fate. It returns other errors unchanged.
+func asTimeout(ctx context.Context, engine *fdengine.Engine, err error) error {
+	e, ok := errors.AsType[*fdengine.CallError](err)
+	if !ok || !errors.Is(err, context.Canceled) || context.Cause(ctx) != fdengine.ErrTimeout {
+		return err
+	}
+	cause := context.DeadlineExceeded
+	if stats := engine.Stats(); stats.Outage > 0 && e.Cause != context.Canceled {
+		cause = fmt.Errorf("%w: %w: %s", cause, fdengine.ErrUnavailable, stats.LastError)
+	}
+	return jobError(e.Fate, e.Sends, fdengine.ErrTimeout, cause)
 }
 
 // readParts combines the outcomes of d's parts into the outcome of the attempt. ran is the index of
@@ -185,11 +257,13 @@ func (s *sender) readParts(d *delivery, outcomes []laneOutcome) (a laneOutcome, 
 	all := make([]lane.Part, len(outcomes))
 	for i, o := range outcomes {
 		all[i] = lane.Part{Attempt: o.Attempt, Jobs: d.parts[i].Jobs, Result: o.result}
+		d.parts[i].denied = o.denied
 		a.sends = max(a.sends, o.sends)
 		a.fastFailed = a.fastFailed || o.fastFailed
 	}
 	r := lane.ReadParts(d.state, s.verb, all)
 	a.Attempt, a.result = r.Attempt, r.Result
+	d.excludeDenied(&a)
 	if r.Stop < 0 {
 		return a, r.Ran
 	}

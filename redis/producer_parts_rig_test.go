@@ -2,6 +2,7 @@ package redis
 
 import (
 	"bufio"
+	"bytes"
 	"fmt"
 	"net"
 	"strconv"
@@ -46,6 +47,8 @@ type partsRig struct {
 	sends  [4]int
 	acks   func() int // answers WAIT in place of the server
 	late   []producerRequest
+	// unchecked hides redis.acl_check_cmd from the scripts, as on Redis 6.2.
+	unchecked bool
 }
 
 type partFault int
@@ -56,6 +59,7 @@ const (
 	runAndCut             // the part runs, and the connection ends without its reply
 	delayPart             // the connection ends, and the part is kept in partsRig.late
 	answerEarly           // the part does not run, as if it had overtaken the one before it
+	denyPush              // the user lacks the push while the EXEC of the part runs
 )
 
 var partsJobs = []string{"gate", "0a", "0b", "1a", "1b", "2a", "2b", "3a", "3b"}
@@ -172,8 +176,20 @@ func (r *partsRig) run(raw []byte, commands [][]string, server net.Conn, replies
 		r.late = append(r.late, producerRequest{raw: raw})
 		return nil, fault
 	}
+	if r.unchecked {
+		raw = bytes.ReplaceAll(raw, []byte("acl_check_cmd"), []byte("no_such_check"))
+	}
+	const exec = "*1\r\n$4\r\nEXEC\r\n"
+	if fault == denyPush {
+		raw = bytes.TrimSuffix(raw, []byte(exec))
+		defer r.do("ACL", "SETUSER", "app", "+"+commands[2][0])
+	}
 	_, _ = server.Write(raw)
-	for range commands {
+	for _, words := range commands {
+		if fault == denyPush && words[0] == "EXEC" {
+			r.do("ACL", "SETUSER", "app", "-"+commands[2][0])
+			_, _ = server.Write([]byte(exec))
+		}
 		if !replies.Scan() {
 			return nil, runAndCut
 		}

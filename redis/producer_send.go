@@ -126,6 +126,7 @@ func (s *sender) Send(ctx context.Context, worker int, b *batcher.Batch) (r batc
 		}
 		if next := s.deliver(ctx, &d); next != lane.Reopen {
 			r = s.result(ctx, next, &d)
+			d.failDenied(&r)
 			s.resize(&d, r)
 			return r
 		}
@@ -279,11 +280,12 @@ type delivery struct {
 	call    retry.Record
 	turn    *turn // permission to send before the next WAIT, if already obtained for the first attempt
 
-	state  lane.State
-	sends  int
-	last   laneOutcome
-	result lane.Result  // the latest result that an attempt returned
-	stop   *laneOutcome // laneOutcome.stop of that attempt
+	state   lane.State
+	sends   int
+	reached uint64 // the highest lane position that a part has seen
+	last    laneOutcome
+	result  lane.Result  // the latest result that an attempt returned
+	stop    *laneOutcome // laneOutcome.stop of that attempt
 }
 
 // deliver sends d repeatedly until lane.Decide returns something other than Resend, and returns
@@ -472,6 +474,8 @@ func (s *sender) result(ctx context.Context, next lane.Next, d *delivery) (r bat
 		}
 		fate = fdengine.Answered
 		switch {
+		case d.last.denied != nil:
+			class, cause = nil, d.last.denied
 		case d.stop == nil:
 			class, cause = nil, refusedBy(string(s.verb), newServerError(resp.Error(d.result.Err)))
 		case d.stop.Outcome == lane.Gone: // a batch never moves to a new lane once a part has run

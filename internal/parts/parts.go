@@ -1,6 +1,6 @@
-// Package parts sizes the batches of jobsub's producers. Such a batch is sent as several pipelined
-// requests, called parts. Each part is at most as large as an ordinary producer's batch. The
-// package does no I/O and reads no clock. Package lane implements the protocol.
+// Package parts sizes and times the batches of jobsub's producers. Such a batch is sent as several
+// pipelined requests, called parts. Each part is at most as large as an ordinary producer's batch.
+// The package does no I/O. Package lane implements the protocol.
 package parts
 
 import (
@@ -18,6 +18,8 @@ const (
 
 	defaultWindow = 4096
 	maxParts      = 128
+	// fewParts replaces maxParts while every job has a result.
+	fewParts = 8
 	// maxBytes limits a batch to half of the bytes that a run may have in flight. The limit is
 	// divided among the targets, but each target gets at least minBytes.
 	maxBytes, minBytes = 8 << 20, 2 << 20
@@ -118,6 +120,15 @@ func (l *Limit) Succeeded(parts int, took time.Duration) {
 
 // Failed sets the limit to half the parts of a batch that was resent or had a failed job.
 func (l *Limit) Failed(parts int) { l.set(parts / 2) }
+
+// Returned lowers the limit after a batch in which that many of the jobs had a result. Each part
+// stores and returns the results of all parts before it, so their cost is quadratic in the parts.
+// Call it after Succeeded or Failed.
+func (l *Limit) Returned(results, jobs int) {
+	if results > 0 {
+		l.set(min(l.parts, fewParts*jobs/results))
+	}
+}
 
 func (l *Limit) set(parts int) {
 	l.parts = max(min(parts, maxParts, l.Jobs/l.PartJobs), 1)

@@ -42,7 +42,9 @@ type ordered struct {
 	attached  bool            // the producer reports to this ordered
 
 	onLoss       func(*submit.LossError) // may be nil
-	reporting    sync.Mutex              // makes a batch wait until the loss that it proves is journaled; taken before mu
+	warn         func(text string)       // may be nil
+	denied       deniedPushes
+	reporting    sync.Mutex // makes a batch wait until the loss that it proves is journaled; taken before mu
 	noteVanished sync.Once
 	settling     sync.WaitGroup // counts mu.batches
 	keepKeys     atomic.Bool    // a later run needs the keys of the counters
@@ -83,7 +85,7 @@ func openOrdered(ctx context.Context, t *server, o Options) (q *ordered, err err
 	// comes first.
 	timeout := min(cmp.Or(o.MaxOutage, defaults.MaxOutage)+time.Second, redis.MaxProducerTimeout)
 	po := redis.ProducerOptions{Key: t.key, Replicas: o.Replicas, Timeout: timeout, StopOnFailure: true}
-	q = &ordered{t: t, onLoss: o.OnLoss, budget: parts.NewBudget(o.Window)}
+	q = &ordered{t: t, onLoss: o.OnLoss, warn: o.Warn, budget: parts.NewBudget(o.Window)}
 	q.mu.latest, q.mu.rekeyed = map[bool]state.Counter{}, map[bool]int32{}
 	if o.Evidence != nil {
 		q.series = o.Evidence.Lanes().NewSeries(t.name)
@@ -241,6 +243,8 @@ func (q *ordered) failed(err error, withID bool) error {
 		return err
 	case fate == carry.Answered, withID && errors.Is(err, fdengine.ErrTooLarge):
 		return q.withRights(err, withID)
+	case errors.Is(err, redis.ErrLaneLost):
+		err = stopError{err}
 	default:
 		err = &fdengine.CallError{Fate: fate, Class: fdengine.ErrUnavailable, Cause: q.withRights(err, withID)}
 	}
@@ -250,6 +254,11 @@ func (q *ordered) failed(err error, withID bool) error {
 	q.close()
 	return err
 }
+
+// stopError matches fdengine.ErrUnavailable, which stops a run, but lacks its text about connections.
+type stopError struct{ error }
+
+func (e stopError) Unwrap() []error { return []error{e.error, fdengine.ErrUnavailable} }
 
 // withRights adds the required permissions to err if it is an ACL denial.
 func (q *ordered) withRights(err error, withID bool) error {
@@ -282,6 +291,9 @@ func (q *ordered) shutdown(ctx context.Context, keep bool) error {
 	q.ids.drain()
 	_, err := q.producer.Shutdown(ctx)
 	q.wait()
+	if text := q.denied.warning(); text != "" && q.warn != nil {
+		q.warn(q.t.name + ": " + text)
+	}
 	if !keep {
 		q.ids.counter.delete(ctx, q.t.client)
 	}
@@ -327,6 +339,7 @@ func (j *orderedJob) settle(err error) {
 	if err == nil {
 		q.record(ticket.Line, j.second)
 	} else {
+		q.denied.note(ticket.Line, err)
 		err = q.failed(err, ticket.Traits.Once)
 	}
 	if fdengine.FateOf(err) != carry.NotSent {

@@ -221,7 +221,8 @@ type Result struct {
 	Unconfirmed error    // why replicas or fsync did not confirm the appended jobs; nil on success
 	Err         error    // error of the jobs that were not appended
 
-	// Failed has the errors of single jobs that count in Added, by their position in the batch.
+	// Failed has the errors of single jobs that the server refused, by their position in the batch.
+	// They override the outcome that Added and Err give those jobs.
 	Failed map[int]error
 
 	RoundTrip time.Duration // duration of the send; 0 unless the first attempt succeeded
@@ -231,11 +232,11 @@ type Result struct {
 func (b *Batch) outcome(i int) (id string, err error) {
 	r := &b.result
 	i, _ = b.position(i)
-	if i >= r.Added {
-		return "", r.Err
-	}
 	if err := r.Failed[i]; err != nil {
 		return "", err
+	}
+	if i >= r.Added {
+		return "", r.Err
 	}
 	if r.IDs != nil {
 		id = r.IDs[i]

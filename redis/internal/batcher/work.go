@@ -92,12 +92,18 @@ func (q *Queue) settleLocked(b *Batch) {
 }
 
 func tally(r Result, jobs int) (t Tally) {
-	if r.Unconfirmed != nil {
-		t.Unconfirmed = r.Added - len(r.Failed)
-	} else {
-		t.Added = r.Added - len(r.Failed)
+	added := r.Added
+	for i := range r.Failed {
+		if i < r.Added {
+			added--
+		}
 	}
-	switch failed := jobs - r.Added; fdengine.FateOf(r.Err) {
+	if r.Unconfirmed != nil {
+		t.Unconfirmed = added
+	} else {
+		t.Added = added
+	}
+	switch failed := jobs - added - len(r.Failed); fdengine.FateOf(r.Err) {
 	case fdengine.Answered:
 		t.Refused = failed
 	case fdengine.NotSent:

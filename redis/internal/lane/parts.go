@@ -19,6 +19,16 @@ const (
 // plainResult is the frame of a script that returned nothing.
 const plainResult = "_\r\n"
 
+// Replies returns how many jobs of r, a result of the verb Eval, have failed or returned a value.
+func (r *Result) Replies() (n int) {
+	for _, frame := range r.IDs {
+		if frame != plainResult {
+			n++
+		}
+	}
+	return n
+}
+
 // Part is the outcome of one part of a batch in one attempt.
 type Part struct {
 	Attempt

@@ -108,13 +108,21 @@ add()
 local result = table.concat(ids, ' ')
 ` + finish
 
+// Denied is the reply of a transaction's script whose user may not push.
+const Denied = "denied"
+
 // checkReading starts checkScript, the last command of a transaction with a plain push. If the batch is new, it
 // records the batch's number in the deduplication key. Otherwise, or if one of its commands fails,
 // it undoes the push with LTRIM; after a failure it replies "undone". Its LLEN detects a push that
 // failed because the key is not a list. The rest of ARGV is the range that LTRIM keeps: the list
-// without the pushed jobs.
+// without the pushed jobs. Only after RPUSH does that range start at 0.
+//
+// The server checks the ACL again at EXEC. If that has denied the push, the script changes nothing
+// and replies [Denied]. Redis 6.2 lacks the function to ask; see lanetrace.DeniedPush.
 const checkReading = `redis.replicate_commands()
 local key, lane, number = KEYS[1], KEYS[2], ARGV[1]
+local asked, allowed = pcall(redis.acl_check_cmd, ARGV[4] == '0' and 'RPUSH' or 'LPUSH', key, '')
+if asked and not allowed then return '` + Denied + `' end
 local result
 local ok, reply = pcall(function()
  redis.call('LLEN', key)

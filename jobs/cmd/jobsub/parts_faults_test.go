@@ -1,0 +1,82 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/internal/testrig/relay"
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
+)
+
+// editingRelay returns the address of a relay to s that passes each read of requests through edit.
+func editingRelay(t *testing.T, s *testserver.Redis, edit func(requests string) string) string {
+	return relay.Start(t, s.Addr(), relay.Options{OnLink: func(l *relay.Link) {
+		l.SetFilter(relay.Requests, func(_ context.Context, data []byte) []byte { return []byte(edit(string(data))) })
+	}}).Addr()
+}
+
+// The relay makes a transaction revoke its own push, in place of its first command.
+func TestAResumeSendsTheJobsOfADeniedPush(t *testing.T) {
+	t.Parallel()
+	const (
+		trim   = "*4\r\n$5\r\nLTRIM\r\n$4\r\njobs\r\n$1\r\n0\r\n$2\r\n-1\r\n"
+		revoke = "*4\r\n$3\r\nACL\r\n$7\r\nSETUSER\r\n$7\r\ndefault\r\n$6\r\n-rpush\r\n"
+	)
+	for _, check := range []string{"acl_check_cmd", "no_such_check"} {
+		s := testserver.StartRedis(t, testserver.RedisOptions{})
+		var seen atomic.Int64
+		addr := editingRelay(t, s, func(requests string) string {
+			whole := strings.Contains(requests, trim) && strings.Contains(requests[strings.Index(requests, trim):], "EXEC")
+			if whole && seen.Add(1) == 3 {
+				requests = strings.Replace(requests, trim, revoke, 1)
+			}
+			return strings.ReplaceAll(requests, "acl_check_cmd", check)
+		})
+		args := []string{"--to", "redis://" + addr + "?list=jobs", "--idempotent", "--format", "lines", "--verify", "--window", "2000",
+			"--resume", filepath.Join(t.TempDir(), "state"), file(t, numberedRows(10_000))}
+		end, errs := submitForSummary(t, args...)
+		require.Equal(t, exitFailed, end.Exit, errs)
+		require.Zero(t, end.Maybe, errs)
+		require.EqualValues(t, 10_000-end.Failed, jobCount(s), errs)
+		if check == "no_such_check" {
+			require.Regexp(t, `denied the push of .*\d+-\d+`, errs)
+		}
+		s.Text("ACL", "SETUSER", "default", "+rpush")
+		end, errs = submitForSummary(t, args...)
+		require.Zero(t, end.Exit, errs)
+		require.Equal(t, 10_000, jobCount(s))
+	}
+}
+
+// The relay makes the script of each follower find no lane.
+func TestAVanishedLaneIsNotCalledAnOutage(t *testing.T) {
+	t.Parallel()
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	addr := editingRelay(t, s, strings.NewReplacer("last ~= start or stored == '?' then return 'early'", "true or start or stored == '?' then return 'gone' ").Replace)
+	code, _, errs := jobsub("", "submit", "--to", "redis://"+addr+"?stream=jobs", "--idempotent", "--format", "lines", file(t, numberedRows(20_000)))
+	require.Equal(t, exitFailed, code, errs)
+	require.Contains(t, errs, "gave up: redis: the producer's lane was lost")
+	require.NotContains(t, errs, "no usable connection")
+}
+
+// Each job for a paused, empty queue of BullMQ returns a notice.
+func TestJobsWithResultsGoInFewParts(t *testing.T) {
+	t.Parallel()
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	s.Int("HSET", "bull:q:meta", "paused", "1", "version", "bullmq:5.40.0")
+	var c partsCounter
+	link := relay.Start(t, relay.WithLatency(t, s.Addr(), 50*time.Millisecond), relay.Options{OnLink: func(l *relay.Link) { l.SetFilter(relay.Requests, c.filter) }})
+	end, errs := submitForSummary(t, "--to", "redis://"+link.Addr()+"?bullmq=q&task=t", "--window", "50000", file(t, jsonLines(6000)))
+	require.Zero(t, end.Exit, errs)
+	c.Lock()
+	defer c.Unlock()
+	require.Contains(t, string(c.marks), "RF")
+	require.False(t, bytes.Contains(c.marks, bytes.Repeat([]byte("RF"), 16)), "%s", c.marks)
+}
