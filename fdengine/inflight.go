@@ -74,6 +74,9 @@ func (s *session) endDelivery(r *reader) {
 				e.endOutageLocked(s.repliedAt)
 			}
 		}
+		if s.wakeUps.call != nil {
+			s.armWakeUpLocked(r, now)
+		}
 		e.mu.out.merge(&r.out)
 		s.finishWithdrawalsLocked(r.calls[r.next:])
 		r.answered, r.goodReplies = load{}, 0

@@ -130,7 +130,8 @@ func (s *session) runningLocked() bool {
 
 // mayRestLocked reports whether the next call is likely to be a lone one, and no reply is expected.
 func (s *session) mayRestLocked() bool {
-	return s.e.mu.streak >= loneStreak && s.e.mu.pending.calls == 0 && s.loan.writer != nil && s.runningLocked()
+	idle := s.e.mu.pending.calls == 0 && s.wakeUps.inFlight == 0
+	return s.e.mu.streak >= loneStreak && idle && s.loan.writer != nil && s.runningLocked()
 }
 
 // isOwn reports whether cmd comes from one of this module's clients, in which case its decoder is
@@ -169,7 +170,7 @@ func (e *Engine) lendLocked(alone bool) *session {
 		return nil
 	}
 	e.mu.streak = min(e.mu.streak+1, maxStreak)
-	writerIdle := !s.writing // a reply can arrive before the writer's Write returns
+	writerIdle := !s.writing && !s.wakeUps.writing // a reply can arrive before the writer's Write returns
 	if s.loan.state != readerRests || !writerIdle || !s.runningLocked() {
 		return nil
 	}

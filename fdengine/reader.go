@@ -21,9 +21,10 @@ const (
 // first. It runs on its own goroutine, which owns all non-atomic fields until done is closed. While that
 // goroutine rests, a lone caller may own them instead; see loanState.
 type reader struct {
-	s     *session
-	proto Protocol
-	done  chan struct{} // closed when the reader's goroutine exits
+	s      *session
+	proto  Protocol
+	wakeUp *call         // a copy of s.wakeUps.call, whose cache line other goroutines write
+	done   chan struct{} // closed when the reader's goroutine exits
 
 	// progress is incremented each time the reader tries to parse a frame. Other goroutines watch
 	// it to detect that the reader is stuck.
@@ -77,7 +78,8 @@ type reader struct {
 	answered load // number and request bytes of the calls answered since the last Read
 	// goodReplies counts the replies in the latest conn.Read, except for errors that call for a
 	// retry or redirect. A counted reply shows that the server works, and so ends an outage.
-	goodReplies int
+	goodReplies   int
+	wakeUpReplies int // replies to wake-ups since the last Read
 
 	// These fields serve lone callers.
 	mayRest    bool  // session.mayRestLocked was true after the latest delivery
@@ -88,7 +90,7 @@ type reader struct {
 }
 
 func newReader(s *session, proto Protocol) *reader {
-	r := &reader{s: s, proto: proto, done: make(chan struct{}), out: outcomes{e: s.e}}
+	r := &reader{s: s, proto: proto, wakeUp: s.wakeUps.call, done: make(chan struct{}), out: outcomes{e: s.e}}
 	r.resize(max(readBuffer, 2*len(s.conn.Unread)))
 	r.w = copy(r.buf, s.conn.Unread) // bytes that the handshake read ahead
 	s.conn.Unread = nil
@@ -250,6 +252,10 @@ func (r *reader) answer() error {
 				return r.explain(errSurplus, rest[:n])
 			}
 			return errSurplus
+		}
+		if c == r.wakeUp {
+			r.dropWakeUpReply(n)
+			continue
 		}
 		if kind == KindRefusal && r.quota > 0 { // an error reply may trigger user code, such as a redirect hook
 			r.errorFrame = n

@@ -16,11 +16,12 @@ import (
 // fields are guarded by the engine's lock, except for the atomic one and for e, conn and reader,
 // which never change.
 type session struct {
-	e      *Engine
-	conn   *pool.Conn
-	reader *reader
-	stall  stall
-	loan   loan
+	e       *Engine
+	conn    *pool.Conn
+	reader  *reader
+	stall   stall
+	loan    loan
+	wakeUps wakeUps
 
 	dead  bool  // the connection is closed or being closed
 	cause error // the first error that stopped the session
@@ -166,7 +167,7 @@ func (e *Engine) lease() (conn *pool.Conn, proto Protocol, err error) {
 // waiting but the connection ended before it answered any, so that the engine backs off as after a
 // failed dial.
 func (e *Engine) serve(conn *pool.Conn, proto Protocol) error {
-	s := &session{e: e, conn: conn, maxHold: int64(e.holdLimit(conn))}
+	s := &session{e: e, conn: conn, maxHold: int64(e.holdLimit(conn)), wakeUps: newWakeUps(proto)}
 	w, r := newWriter(s), newReader(s, proto)
 	s.reader, s.loan = r, newLoan(w)
 	e.change(func() { e.beginLocked(s) })
@@ -296,6 +297,8 @@ func (s *session) dueLocked() bool {
 		return true
 	case s.loan.state == readerChecks:
 		return false
+	case s.wakeUps.due:
+		return true
 	case s.ending != reasonNone || e.shouldExitLocked():
 		return s.inFlightLoad.calls == 0
 	default:
@@ -387,6 +390,9 @@ func (s *session) stopReader() {
 // such as an idle one, goes to Leaser.Put for reuse.
 func (e *Engine) releaseConn(s *session, why reason) {
 	if why != reasonRetire && why != reasonCut {
+		if s.wakeUps.inFlight > 0 { // the pool must close the connection, or its next holder would get that reply
+			s.conn.ExpireBy(time.Now())
+		}
 		err := e.isolate("Put", func() error {
 			if err := e.connError(s.conn.SetDeadline(time.Time{})); err != nil {
 				return err

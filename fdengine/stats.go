@@ -122,6 +122,9 @@ func (e *Engine) blockedState() (s blocked.State) {
 	defer e.mu.Unlock()
 	if sess := e.mu.sess; sess != nil {
 		s.Refused = sess.inFlightLoad.calls == 0 && len(e.mu.delayed)+len(e.mu.held) > 0
+		if sess.ending == reasonRetire {
+			s.Retiring = sess.cause
+		}
 	} else if e.mu.dialingSince > 0 {
 		s.Dialing = time.Duration(e.now() - e.mu.dialingSince)
 	}

@@ -113,6 +113,7 @@ func (e *Engine) sweepLocked() (late error, ping bool) {
 			e.failAllLocked()
 		}
 	case s != nil && !s.dead:
+		s.checkWakeUpLocked(due)
 		late, ping = s.checkTimeoutsLocked(due)
 	}
 	if len(e.mu.delayed)+len(e.mu.bypassed)+len(e.mu.waiting) > 0 || e.mu.sess == nil && len(e.mu.queue) > 0 {

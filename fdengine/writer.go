@@ -63,9 +63,12 @@ func (w *writer) run() error {
 			return nil
 		}
 		w.dropShortDeadline()
-		if calls == nil {
+		switch {
+		case calls == nil:
 			w.send(w.buf[w.accepted:])
-		} else {
+		case calls[0] == w.s.wakeUps.call:
+			w.writeWakeUp(calls)
+		default:
 			w.write(calls)
 		}
 	}
@@ -100,6 +103,8 @@ func (s *session) next() (calls []*call, ok bool) {
 		case s.loan.state == writerTakes:
 			s.loan.moveLocked(readerReads)
 			return nil, true
+		case s.wakeUps.due && !s.dead:
+			return s.startWakeUpLocked(), true
 		case s.dead || s.ending != reasonNone || e.shouldExitLocked():
 			return nil, false
 		case s.loan.state == readerRests:
@@ -452,6 +457,7 @@ func (s *session) wroteLocked() {
 	if s.replyDueSince == 0 && s.inFlightLoad.calls > 0 {
 		s.replyDueSince = now
 	}
+	s.scheduleWakeUpLocked(now)
 	if s.e.opt.ReadTimeout > 0 {
 		s.e.sweepByLocked(now + int64(s.e.opt.ReadTimeout))
 	}

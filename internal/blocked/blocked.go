@@ -11,6 +11,8 @@ type State struct {
 	Dialing time.Duration
 	// Refused is set if nothing is in flight, and commands that the server refused wait for a retry.
 	Refused bool
+	// Retiring is why the engine only reads the last replies of its connection, such as a refusal, or nil.
+	Retiring error
 	// LastRefusal is when the server last refused a command that could be retried; zero if never.
 	LastRefusal time.Time
 }
