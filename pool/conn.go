@@ -49,6 +49,9 @@ type Conn struct {
 	// ServerID identifies the server process, for example by its Redis run_id, or is empty if that
 	// is unknown. The handshake may set it, and it is kept across leases.
 	ServerID string
+	// ServerVersion names the server's product and version, or is empty if they are unknown. The
+	// handshake may set it, and it is kept across leases.
+	ServerVersion string
 	// Unread holds bytes that were read from the connection but not yet parsed, such as an
 	// unsolicited message that followed the last handshake reply. The holder of the lease must
 	// consume them before it reads from the connection, and then set Unread to nil. Put closes a
@@ -98,7 +101,8 @@ func NewConn(stream, raw net.Conn, created time.Time) *Conn {
 // leased again.
 func (c *Conn) newLease() *Conn {
 	return &Conn{
-		Conn: c.Conn, Session: c.Session, ServerID: c.ServerID, NotAtomic: c.NotAtomic, Unread: c.Unread,
+		Conn: c.Conn, Session: c.Session, ServerID: c.ServerID, ServerVersion: c.ServerVersion,
+		NotAtomic: c.NotAtomic, Unread: c.Unread,
 		raw: c.raw, socket: c.socket, addr: c.addr, created: c.created, expires: c.expires,
 		handoff: c.handoff, renewal: c.renewal, owner: c.owner,
 	}

@@ -57,6 +57,7 @@ func (c Config) At(addr string) Config {
 	c.Pool.Find = nil
 	c.Verify = nil
 	c.Handshake.CheckMember = nil
+	c.Handshake.NeedsVersion = false
 	return c
 }
 

@@ -125,6 +125,11 @@ func (w *Conn) Exchange(steps []Step) error {
 	}
 	answered := 0
 	var fallback, failed error
+	awaitNext := func() {
+		if answered < len(steps) && steps[answered].awaited != nil {
+			steps[answered].awaited()
+		}
+	}
 	onFrame := func(frame []byte) error {
 		s := &steps[answered]
 		answered++
@@ -135,8 +140,12 @@ func (w *Conn) Exchange(steps []Step) error {
 				fallback, failed = failed, nil
 			}
 		}
+		if failed == nil {
+			awaitNext()
+		}
 		return failed
 	}
+	awaitNext()
 	_, err := w.RoundTrip(&r, fdengine.ExchangeOptions{OnFrame: onFrame})
 	if answered == 0 && (errors.Is(err, syscall.EPIPE) || errors.Is(err, syscall.ECONNRESET)) {
 		// The server may have sent an error reply and closed the connection before the write.

@@ -41,6 +41,9 @@ type Handshake struct {
 	// loading refuses them.
 	LoginOnly bool
 
+	// NeedsVersion makes a RESP2 handshake ask for pool.Conn.ServerVersion, which RESP3 learns anyway.
+	NeedsVersion bool
+
 	// CheckMember, if not nil, rejects a server outside the cluster. id is the server's reply to
 	// CLUSTER MYID, or "".
 	CheckMember func(w *Conn, id string) error
@@ -62,10 +65,11 @@ type Step struct {
 	// Receives the error reply to an optional step; if nil, later handshakes omit a refused
 	// optional step.
 	Denied  func(*failure.Reply)
-	login   bool // the step is a HELLO with credentials
-	authed  bool // the step is a HELLO after a successful AUTH
-	lenient bool // the handshake tolerates any error reply to the step
-	refused bool // set if the server refused it
+	awaited func() // if not nil, is called once all earlier steps have passed
+	login   bool   // the step is a HELLO with credentials
+	authed  bool   // the step is a HELLO after a successful AUTH
+	lenient bool   // the handshake tolerates any error reply to the step
+	refused bool   // set if the server refused it
 }
 
 // ErrNoHello means that the server lacks HELLO or the requested protocol version.
@@ -116,6 +120,8 @@ func (h Handshake) Run(ctx context.Context, d *pool.Dial) error {
 	case h.Types.ReplyOf(err) != nil, errors.Is(err, cluster.ErrClusterNotReady):
 		// Forget the commands refused in this handshake: a failing server may refuse anything.
 		known.refused = refused
+	case errors.As(err, new(versionError)):
+		h.Peer.versionBrokeAt.Store(new(time.Now()))
 	case onlyIdentify:
 		known.refuse(identify.step)
 	default:
@@ -131,8 +137,8 @@ func (h Handshake) Run(ctx context.Context, d *pool.Dial) error {
 
 // runSteps runs the handshake. If the last handshake got no answer, it first sends the required
 // commands (AUTH, SELECT, PING) one by one. A server that disconnects on optional commands gets
-// only those. The Identify step then comes last and alone, so that a disconnect at it costs no
-// other step. After a failure, the served result reports whether the required commands were answered.
+// only those. Identify and the versionQuery then come last and alone, so that a disconnect at one costs
+// no other step. After a failure, the served result reports whether the required commands were answered.
 func (h Handshake) runSteps(w *Conn, d *pool.Dial, known *traits) (served bool, err error) {
 	if known.unanswered || known.bare {
 		for _, s := range append(append(auth(d), h.Database()...), ping()) {
@@ -159,8 +165,13 @@ func (h Handshake) runSteps(w *Conn, d *pool.Dial, known *traits) (served bool, 
 	if known.unanswered && h.Identify != nil && !h.LoginOnly {
 		identify, h.Identify = []Step{h.identify(d)}, nil
 	}
+	query := versionQuery{conn: d.Conn, peer: h.Peer}
+	version := query.steps(h)
+	if !known.unanswered && !known.bare {
+		h.Steps, version = append(slices.Clip(h.Steps), version...), nil
+	}
 	if !known.bare || len(h.Steps) > 0 {
-		if err = h.runFull(w, d, known); err == nil && h.CheckMember != nil {
+		if err = query.finish(w, h.runFull(w, d, known)); err == nil && h.CheckMember != nil {
 			err = h.CheckMember(w, node)
 		}
 		if err != nil {
@@ -171,6 +182,9 @@ func (h Handshake) runSteps(w *Conn, d *pool.Dial, known *traits) (served bool, 
 		known.hangUps = 0
 		if err := known.exchange(w, identify); err != nil {
 			return false, identifyError{err, identify[0].Name}
+		}
+		if err := query.finish(w, known.exchange(w, version)); err != nil {
+			return false, err
 		}
 	}
 	d.Conn.Unread, err = w.Pushes()
@@ -188,7 +202,7 @@ func (h Handshake) runFull(w *Conn, d *pool.Dial, known *traits) error {
 			return known.exchange(w, append(steps, h.session(d, known)...))
 		}
 		if err = greet(h.hello(d)); errors.Is(err, errAuthFirst) {
-			hello := h.hello(new(pool.Dial))
+			hello := h.hello(&pool.Dial{Conn: d.Conn})
 			hello.authed = true
 			err = greet(append(auth(d), hello)...)
 		}
@@ -215,7 +229,10 @@ func (h Handshake) hello(d *pool.Dial) Step {
 	if h.Name != "" {
 		args = append(args, "SETNAME", h.Name)
 	}
-	return Step{Name: "HELLO", Args: args, login: auth(d) != nil}
+	return Step{Name: "HELLO", Args: args, login: auth(d) != nil, Read: func(reply []byte) error {
+		storeVersion(d.Conn, reply)
+		return nil
+	}}
 }
 
 // auth returns the AUTH step, if there are credentials.

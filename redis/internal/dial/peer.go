@@ -21,6 +21,9 @@ type Peer struct {
 	missing    atomic.Pointer[string] // the commands that the last successful handshake lacked
 	proven     atomic.Bool            // the server has answered CLIENT ID, so it is unlikely to be a proxy
 
+	toldVersion    atomic.Bool               // the server has answered a versionQuery
+	versionBrokeAt atomic.Pointer[time.Time] // when one last failed a handshake, or nil
+
 	unfenced       atomic.Bool // the last successful handshake could not kill an earlier connection
 	unfencedLogged atomic.Pointer[time.Time]
 

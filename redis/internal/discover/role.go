@@ -105,18 +105,7 @@ func PrimaryOnly() dial.Step {
 }
 
 // HelloRole returns the role in a reply to HELLO, or "".
-func HelloRole(reply []byte) string {
-	r := resp.NewReader(reply)
-	n, err := r.Map()
-	for ; n > 0 && err == nil; n-- {
-		if name, _ := r.Text(); name == "role" {
-			role, _ := r.Text()
-			return role
-		}
-		err = r.Skip()
-	}
-	return ""
-}
+func HelloRole(reply []byte) string { return dial.HelloField(reply, "role") }
 
 // OnlineReplicas reads up to limit replicas from a primary's INFO reply, and returns the addresses
 // of those that are online. These are the announced addresses, which Sentinels use too.

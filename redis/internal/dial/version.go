@@ -1,0 +1,97 @@
+package dial
+
+import (
+	"strings"
+	"time"
+
+	"github.com/fdengine/fullduplex/pool"
+	"github.com/fdengine/fullduplex/proto/resp"
+)
+
+// StallsAfterBlocking reports whether the server of conn, which may be nil, has this bug: if a command
+// blocks, as in WAIT or a write pause, and a partly read command lies behind it, the server ignores the
+// rest of its input until more bytes arrive. See https://github.com/valkey-io/valkey/pull/4531.
+func StallsAfterBlocking(conn *pool.Conn) bool {
+	if conn == nil {
+		return false
+	}
+	return strings.HasPrefix(conn.ServerVersion, "valkey 9.0.") || strings.HasPrefix(conn.ServerVersion, "valkey 9.1.")
+}
+
+// HelloField returns a text field of a reply to HELLO, or "".
+func HelloField(reply []byte, field string) string {
+	r := resp.NewReader(reply)
+	n, err := r.Map()
+	for ; n > 0 && err == nil; n-- {
+		if name, _ := r.Text(); name == field {
+			value, _ := r.Text()
+			return value
+		}
+		err = r.Skip()
+	}
+	return ""
+}
+
+func storeVersion(conn *pool.Conn, hello []byte) {
+	conn.ServerVersion = strings.TrimSpace(HelloField(hello, "server") + " " + HelloField(hello, "version"))
+}
+
+// Users choose RESP2 for proxies that lack HELLO, and such a proxy may disconnect at it or never answer.
+// That costs a dial, and the peer is then not asked again for a long time.
+const (
+	versionTimeout    = time.Second
+	versionBreakLasts = time.Hour
+)
+
+// versionQuery is the HELLO by which one RESP2 handshake learns the server's version. It must be the
+// last step of its exchange, so that a failure at it is known to be its own.
+type versionQuery struct {
+	conn              *pool.Conn
+	peer              *Peer
+	awaited, answered bool
+}
+
+// versionError is the failure of a handshake whose other steps have succeeded.
+type versionError struct{ error }
+
+func (e versionError) Unwrap() error { return e.error }
+
+// steps returns the HELLO, unless h does not need it or it has broken an earlier handshake.
+func (q *versionQuery) steps(h Handshake) []Step {
+	brokeAt := q.peer.versionBrokeAt.Load()
+	breaks := brokeAt != nil && time.Since(*brokeAt) < versionBreakLasts
+	if !h.NeedsVersion || h.Protocol != 2 || breaks {
+		return nil
+	}
+	return []Step{{Name: "HELLO 2", Optional: true, lenient: true, awaited: q.await, Read: q.read}}
+}
+
+func (q *versionQuery) await() {
+	if !q.peer.toldVersion.Load() {
+		q.awaited = true
+		_ = q.conn.SetReadDeadline(time.Now().Add(versionTimeout)) // without deadlines, DialTimeout applies
+	}
+}
+
+func (q *versionQuery) read(reply []byte) error {
+	q.answered = true
+	q.peer.toldVersion.Store(true)
+	storeVersion(q.conn, reply)
+	return nil
+}
+
+// finish returns the result of an exchange that may have ended with the query, given its error.
+func (q *versionQuery) finish(w *Conn, err error) error {
+	if !q.awaited {
+		return err
+	}
+	q.awaited = false
+	_ = q.conn.SetReadDeadline(time.Time{})
+	if err == nil && !q.answered { // a proxy may disconnect after its refusal
+		err = w.Exchange([]Step{ping()})
+	}
+	if err != nil {
+		return versionError{err}
+	}
+	return nil
+}
