@@ -11,8 +11,10 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/wakeup"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/dial"
 	"github.com/fdengine/fullduplex/redis/internal/groupwait"
 	"github.com/fdengine/fullduplex/redis/internal/lane"
 )
@@ -127,6 +129,9 @@ func (c *confirmer) Remove(conn *pool.Conn, why error) {
 // that await a WAIT, because a WAIT cannot confirm batches that were sent on another connection.
 func (c *confirmer) use(conn *pool.Conn) {
 	c.group.Reset()
+	if dial.StallsAfterBlocking(conn) {
+		c.group.Serialize()
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.mu.conn = conn
@@ -210,7 +215,7 @@ func (resultChannel) CallerAwaits() {}
 // sendWait queues a WAIT without blocking. If the queue is full, a goroutine submits the WAIT
 // later, and it still covers the earlier batches.
 func (c *confirmer) sendWait(timeout time.Duration) {
-	w := &waitCmd{c, c.options.command(max(timeout.Milliseconds(), 1))}
+	w := &waitCmd{confirmer: c, request: c.options.command(max(timeout.Milliseconds(), 1))}
 	awaitRoom := func() {
 		if c.engine.Submit(context.Background(), w, w) != nil {
 			c.group.Ended(false)
@@ -223,6 +228,7 @@ func (c *confirmer) sendWait(timeout time.Duration) {
 
 // waitCmd is the WAIT or WAITAOF that confirms the batches sent before it on its connection.
 type waitCmd struct {
+	wakeup.Exempt
 	confirmer *confirmer
 	request   *Cmd
 }

@@ -51,6 +51,7 @@ type Group struct {
 		written []*Write      // writes answered on this connection since the last WAIT's reply
 
 		depth     int           // how many WAITs may be outstanding
+		serial    bool          // depth stays 1 on this connection
 		link      time.Duration // the shortest round trip of a write on this connection; 0: unknown
 		changedAt time.Time     // when the connection last closed or opened
 		repliedAt time.Time     // when the last write was answered
@@ -208,7 +209,7 @@ func (g *Group) Answered(shortfall error) {
 	defer g.mu.Unlock()
 	g.mu.shortfall = shortfall
 	switch {
-	case shortfall != nil, g.mu.link == 0:
+	case shortfall != nil, g.mu.link == 0, g.mu.serial:
 		g.mu.depth = 1
 	// Recompute how many WAITs may overlap, unless another WAIT with a long timeout is outstanding.
 	case len(g.mu.written) > 0 && (g.mu.depth > 1 || g.mu.waits == 1):
@@ -247,10 +248,18 @@ func (g *Group) Reset() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.mu.depth = 1
+	g.mu.serial = false
 	g.mu.link = 0
 	g.mu.changedAt = time.Now()
 	g.mu.shortfall = nil
 	g.settleLocked(ErrDisconnected)
+}
+
+// Serialize holds back all writes while a WAIT is outstanding. Call it after Reset; it lasts until the next.
+func (g *Group) Serialize() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.mu.serial = true
 }
 
 func (g *Group) settleLocked(result error) {

@@ -149,3 +149,22 @@ func TestRoundsOverlapOnlyWhileWaitsAreQuick(t *testing.T) {
 		})
 	}
 }
+
+func TestSerializedConnectionGetsNoWriteBehindAWait(t *testing.T) {
+	for serial, want := range map[bool]int{true: 1, false: maxDepth} {
+		withRig(t, func(t *testing.T, r *rig) {
+			r.Serialize()
+			if !serial {
+				r.Reset()
+			}
+			r.queue(1)
+			<-r.waits
+			sent := time.Now()
+			time.Sleep(20 * time.Millisecond)
+			r.written(sent)
+			r.answer(nil)
+			r.queue(100)
+			require.Len(t, r.waits, want)
+		})
+	}
+}
