@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -48,6 +49,7 @@ func newNode(o Options, setup nodeSetup) (*node, error) {
 	n.initLogin()
 	n.pool.startMultiProbe = sync.OnceFunc(func() { n.leases.Go(n.probeMulti) })
 	n.dial.Handshake.Steps = setup.checks
+	n.dial.Handshake.NeedsVersion = true
 	if o.runIDs {
 		n.dial.Handshake.Identify = discover.RunIDQuery
 	}
@@ -108,6 +110,7 @@ func (n *node) engineOptions() fdengine.Options {
 func (n *node) newProtocol(addr string, conn *pool.Conn) *protocol {
 	p := newProtocol(addr, n.dial.Limits)
 	p.answered, p.follows = true, n.options.Engine.Rerouter == nil
+	p.stalls = dial.StallsAfterBlocking(cmp.Or(conn, n.pool.conn.Load()))
 	p.watcher = dial.Watcher{Inspector: n.roles, Conn: conn}
 	return p
 }
@@ -128,10 +131,16 @@ func (n *node) reap() {
 }
 
 // moved records that the primary is now at addr. If abort is set, the connections to the old
-// primary are closed at once.
+// primary are closed at once. The exception is the shared connection to a server that has stepped down,
+// whose outstanding refusals will prove that their commands did not run.
 func (n *node) moved(addr string, abort bool) {
 	n.primary.Store(&addr)
-	n.pool.Moved(addr, abort)
+	old := n.pool.conn.Load()
+	drains := abort && old != nil && old.Addr() != addr && n.steppedDown(old.Addr())
+	n.pool.Moved(addr, abort && !drains)
+	if drains && old.ShouldHandoff() { // such a connection is never leased again
+		time.AfterFunc(maxRefusing, func() { _ = old.Abort() })
+	}
 	n.leases.Conns.Moved(addr, abort)
 	for _, c := range n.confirmers() {
 		c.leaveFormerPrimary(addr)

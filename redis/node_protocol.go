@@ -6,6 +6,7 @@ import (
 	"net"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/wakeup"
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis/internal/dial"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
@@ -18,6 +19,7 @@ type protocol struct {
 	host     string // the server's host, for redirects that name only a port
 	answered bool   // a reply has arrived on this connection
 	follows  bool   // the client handles REDIRECT by reconnecting, without a Rerouter
+	stalls   bool   // see dial.StallsAfterBlocking
 	watcher  dial.Watcher
 }
 
@@ -64,6 +66,14 @@ func (p *protocol) Verdict(frame []byte, maybe bool) fdengine.Verdict {
 		return fdengine.Verdict{Then: fdengine.Reroute, Ran: fdengine.RanNo, Hint: fdengine.Hint{Addr: failure.RedirectAddr(e.Message, p.host)}}
 	}
 	return verdictOf(e, p.host)
+}
+
+// WakeUp implements wakeup.Protocol. A PING that the ACL denies wakes the server too.
+func (p *protocol) WakeUp() wakeup.Request {
+	if p.stalls {
+		return "*1\r\n$4\r\nPING\r\n"
+	}
+	return ""
 }
 
 // errorOf parses a complete frame as an error reply, skipping any attributes. It returns nil for

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/cluster"
+	"github.com/fdengine/fullduplex/internal/blocked"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/redis/internal/dial"
 	"github.com/fdengine/fullduplex/redis/internal/discover"
@@ -55,6 +57,23 @@ func (n *node) initDiscovery(setup nodeSetup) {
 		}
 		return addr, err
 	}
+}
+
+// maxRefusing is how long a demoted primary may take to refuse its outstanding commands.
+const maxRefusing = 500 * time.Millisecond
+
+// steppedDown reports whether the server of the shared connection, at addr, is already known to be a
+// replica: it has told discovery so, or has refused a command for that reason. A script's error does not
+// count, because it retires no connection. steppedDown does no I/O, and is false in a cluster.
+func (n *node) steppedDown(addr string) bool {
+	if n.finder == nil {
+		return false
+	}
+	if listed, ok := n.finder.(*discover.Primaries); ok && listed.IsReplica(addr) {
+		return true
+	}
+	refusal, refused := errors.AsType[*ServerError](blocked.Of(n.engine).Retiring)
+	return refused && slices.Contains([]string{"READONLY", "REDIRECT", "MASTERDOWN", "UNBLOCKED"}, refusal.Code) && !n.silent()
 }
 
 // discovers reports whether n looks for its primary among several servers.

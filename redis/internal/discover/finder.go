@@ -4,6 +4,7 @@ package discover
 
 import (
 	"context"
+	"sync/atomic"
 
 	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/redis/internal/dial"
@@ -19,9 +20,34 @@ type Finder interface {
 
 // NewPrimaries returns a Finder that asks each of addrs for its role. It calls the moved function
 // with the address of a new primary that it finds outside a dial.
-func NewPrimaries(c dial.Config, addrs []string, moved func(addr string)) Finder {
+func NewPrimaries(c dial.Config, addrs []string, moved func(addr string)) *Primaries {
 	addrs, _ = cluster.ParseAddrs(addrs, 6379)
-	return cluster.NewMasters(cluster.MastersOptions{Addrs: addrs, Map: c.Map, Ask: roleAsker(c), Moved: moved})
+	p := &Primaries{replica: map[string]*atomic.Bool{}}
+	for _, addr := range addrs {
+		p.replica[addr] = new(atomic.Bool)
+	}
+	ask := func(ctx context.Context, addr string) (cluster.Role, error) {
+		p.replica[addr].Store(false)
+		role, err := Role(ctx, c, addr)
+		if err == nil {
+			p.replica[addr].Store(!role.Primary)
+		}
+		return role, err
+	}
+	p.Finder = cluster.NewMasters(cluster.MastersOptions{Addrs: addrs, Map: c.Map, Ask: ask, Moved: moved})
+	return p
+}
+
+// Primaries is the Finder for a list of servers.
+type Primaries struct {
+	Finder
+	replica map[string]*atomic.Bool // for each listed address; the map itself never changes
+}
+
+// IsReplica reports whether the server at addr has answered the latest query, and is no primary.
+func (p *Primaries) IsReplica(addr string) bool {
+	answer := p.replica[addr]
+	return answer != nil && answer.Load()
 }
 
 // NewSentinels returns a Finder that asks the Sentinels at addrs. c configures connections to the

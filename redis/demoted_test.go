@@ -1,0 +1,68 @@
+package redis
+
+import (
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/internal/testrig/memnet"
+	"github.com/fdengine/fullduplex/internal/testrig/scripted"
+)
+
+func TestDemotedPrimaryFinishesRefusing(t *testing.T) {
+	const ms = time.Millisecond
+	master := scripted.Reply("*1\r\n$6\r\nmaster\r\n")
+	replica := scripted.Reply("*3\r\n$5\r\nslave\r\n$3\r\nnew\r\n:1\r\n")
+	refusesLate := scripted.Action{Delay: 400 * ms, Refuse: "READONLY replica"}
+	for name, test := range map[string]struct {
+		role, first, second scripted.Action // of the old primary, after the failover
+		inDoubtAfter        time.Duration   // 0 if the second command must succeed
+	}{
+		"it reports the role replica": {replica, scripted.Action{}, refusesLate, 0},
+		"it has begun to refuse":      {scripted.Stall(), scripted.Refuse("READONLY replica"), refusesLate, 0},
+		"it stops refusing":           {replica, scripted.Action{}, scripted.Stall(), 500 * ms},
+		"it is silent":                {scripted.Stall(), scripted.Action{}, refusesLate, 100 * ms},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var network memnet.Network
+				var failedOver atomic.Bool
+				serve := func(addr string, roleBefore scripted.Action, after map[string]scripted.Action) *scripted.Server {
+					s := scripted.New(scripted.Options{Transactions: true, Script: func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
+						if failedOver.Load() {
+							return after[req.Verb()]
+						}
+						return map[string]scripted.Action{"ROLE": roleBefore}[req.Verb()]
+					}})
+					l, err := network.Listen(addr)
+					require.NoError(t, err)
+					s.Serve(l)
+					t.Cleanup(func() { _ = s.Close() })
+					return s
+				}
+				serve("old:1", master, map[string]scripted.Action{"ROLE": test.role, "DECR": test.first, "INCR": test.second})
+				promoted := serve("new:1", replica, map[string]scripted.Action{"ROLE": master})
+				c, err := New(Options{Addrs: []string{"old:1", "new:1"}, DialFunc: network.Dial})
+				require.NoError(t, err)
+				defer func() { _ = c.Close(); <-c.Done(); time.Sleep(time.Minute) }()
+				require.NoError(t, c.Ping(bg))
+				time.Sleep(time.Second)
+
+				failedOver.Store(true)
+				time.AfterFunc(ms, c.core.node.finder.Refresh)
+				began, errs := time.Now(), make([]error, 2)
+				_ = c.DoBatch(bg, []*Cmd{NewCmd("DECR", "first"), Incr("second")}, errs)
+				if test.inDoubtAfter == 0 {
+					require.NoError(t, errs[1])
+					require.Equal(t, 1, promoted.Executions("second"))
+					return
+				}
+				requireMaybe(t, errs[1])
+				require.InDelta(t, test.inDoubtAfter, time.Since(began), float64(10*ms))
+			})
+		})
+	}
+}
