@@ -147,10 +147,14 @@ mutants: tools/bin/gremlins ## Run mutation tests on the core (takes hours)
 	done
 
 ##@ Long tests of the Redis client and fdproxy
-.PHONY: matrix cluster producer differential dropin frameworks proxy-soak
+.PHONY: matrix fault-matrix cluster producer differential dropin frameworks proxy-soak
 
 matrix: tools/bin/gotestsum ## Test redis/... and fdproxy on four Redis and Valkey versions (ARGS=)
 	@.ci/matrix $(ARGS)
+
+# Takes over an hour. ARGS selects servers, as in ARGS=valkey-9.1+threads.
+fault-matrix: ## Run cluster, producer, faults and resumerun on Redis 8.8 and Valkey 9.1 (SEED=, ARGS=, SUITES=)
+	@.ci/fault-matrix $(ARGS)
 
 # Prints one line for each failover, pause and resharding scenario, in about six minutes. It measures
 # how long calls stall, so it runs without the race detector.

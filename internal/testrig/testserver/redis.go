@@ -44,6 +44,9 @@ func StartRedis(tb testing.TB, o RedisOptions) *Redis {
 	o.Binary = cmp.Or(o.Binary, redisBinary())
 	r := &Redis{password: o.Password, first: o.First}
 	extra := o.Args
+	if !slices.Contains(o.Args, "--sentinel") {
+		extra = append(strings.Fields(os.Getenv("FULLDUPLEX_REDIS_FLAGS")), extra...)
+	}
 	if versionOf(o.Binary).AtLeast(7, 0) { // older servers always allow DEBUG
 		extra = append([]string{"--enable-debug-command", "local"}, extra...)
 	}

@@ -116,7 +116,7 @@ func (w *witness) read() {
 	w.ran = map[string]map[entry]bool{}
 	for _, f := range w.files {
 		for cmd := range testserver.Commands(f) {
-			if len(cmd) == 5 && strings.EqualFold(cmd[0], "XADD") {
+			if len(cmd) >= 5 && strings.EqualFold(cmd[0], "XADD") {
 				w.add(cmd[1], cmd[2], cmd[4])
 			}
 		}

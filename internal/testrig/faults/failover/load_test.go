@@ -3,6 +3,7 @@ package failover
 import (
 	"context"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -39,11 +40,18 @@ type load struct {
 	all     sync.WaitGroup
 	stop    chan struct{}
 
+	// bulky is how many more commands of the synchronous callers in the disrupted slots get the padding.
+	bulky atomic.Int64
+
 	begun, answered, refused, maybe atomic.Int64
 	refusal                         atomic.Pointer[error] // first error that any command returned
 }
 
 const waiting, submitting, each = 64, 16, 256
+
+// padding makes those callers keep 128 KiB in flight, so that a server that blocks has read only part
+// of a command.
+var padding = strings.Repeat("x", 4<<10)
 
 func (l *load) start(stream func() *fdengine.Stream) {
 	l.stop = make(chan struct{})
@@ -55,7 +63,7 @@ func (l *load) start(stream func() *fdengine.Stream) {
 		c.mu.last = time.Now()
 		l.callers = append(l.callers, c)
 		if i < waiting {
-			l.all.Go(func() { l.wait(c) })
+			l.all.Go(func() { l.wait(c, i%2 == 0) })
 			continue
 		}
 		if l.kind == streams && i/4%2 == 0 {
@@ -77,12 +85,15 @@ func keyIn(i int, low bool) string {
 }
 
 // next creates the next command of c and reserves a place for its outcome.
-func (l *load) next(c *caller, done func()) (*write, fdengine.Command) {
+func (l *load) next(c *caller, padded bool, done func()) (*write, fdengine.Command) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	w := &write{load: l, by: c, n: len(c.mu.outcomes), done: done}
 	c.mu.outcomes = append(c.mu.outcomes, outcome{epoch: c.mu.epoch})
 	w.Cmd = redis.XAdd(c.key, "*", "n", w.n).WithClass(c.class)
+	if padded {
+		w.Cmd = redis.XAdd(c.key, "*", "n", w.n, "padding", padding).WithClass(c.class)
+	}
 	l.begun.Add(1)
 	if l.kind == transactions {
 		return w, redis.NewTx(w.Cmd, redis.Incr("{"+c.key+"}n"))
@@ -106,9 +117,9 @@ func (l *load) rest(d time.Duration) {
 	}
 }
 
-func (l *load) wait(c *caller) {
+func (l *load) wait(c *caller, disrupted bool) {
 	for l.running() {
-		w, cmd := l.next(c, func() {})
+		w, cmd := l.next(c, disrupted && l.bulky.Add(-1) >= 0, func() {})
 		w.Complete(cmd, l.client.Do(context.Background(), cmd))
 		if w.n > tally.Count(50, 1000) { // throttle, so that a long scenario does not fill the disk
 			l.rest(time.Duration(tally.Count(50, 5)) * time.Millisecond)
@@ -127,7 +138,7 @@ func (l *load) submit(c *caller) {
 		if c.stream != nil {
 			l.renew(c)
 		}
-		w, cmd := l.next(c, func() { <-room })
+		w, cmd := l.next(c, false, func() { <-room })
 		n := w.n
 		if err := to.Submit(context.Background(), cmd, w); err != nil {
 			w.Complete(cmd, err)

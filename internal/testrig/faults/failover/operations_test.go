@@ -99,7 +99,7 @@ func (o *operations) startWrites() {
 		by := &caller{key: keyIn(1000+len(o.writes.callers), true), class: carry.NoRetry}
 		o.writes.callers = append(o.writes.callers, by)
 		o.repeat(name, func(*operation, int64) error {
-			w, _ := o.writes.next(by, func() {})
+			w, _ := o.writes.next(by, false, func() {})
 			err := send(w)
 			if errors.Is(err, redis.ErrUnconfirmed) { // the promoted replica has no replica to confirm the write
 				err = nil

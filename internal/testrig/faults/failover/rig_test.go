@@ -114,6 +114,7 @@ func (r *rig) reached(n int) error { return errors.Join(r.load.reached(n), r.ope
 
 // fault calls do, which injects a fault and waits for the recovery, and records how long that took.
 func (r *rig) fault(do func()) {
+	r.bulky.Store(2000)
 	r.inFlight = r.pending()
 	r.at = time.Now()
 	do()

@@ -139,6 +139,9 @@ func (f failover) measure(t *testing.T, replicas int) (rows string) {
 		require.NoError(t, err)
 		options := redis.ProducerOptions{Replicas: confirming, Timeout: failoverTimeout}
 		q := newBlockingList(t, c, fmt.Sprint("replicas-", confirming), options, failoverCallers, failoverPause)
+		if f.lossless { // it pauses writes, and is over before large jobs fill the memory
+			q.padding = bulkyPadding
+		}
 		clients, queues = append(clients, c), append(queues, q)
 		q.feed(feeding, &callers, nil)
 	}

@@ -55,8 +55,8 @@ func (q *queue) async() bool { return q.addAsync != nil }
 
 // newQueues returns the queues of the test load. Each way of pushing (to a list in a transaction,
 // to a list from a script, to a stream, and by a ScriptProducer) gets one queue with blocking calls
-// and one with asynchronous calls. They are followed by many low-traffic lists, and by a control
-// queue that uses plain RPUSH to show what the faults do without a producer.
+// and one with asynchronous calls. They are followed by a list of large jobs, many low-traffic lists,
+// and a control queue that uses plain RPUSH to show what the faults do without a producer.
 func newQueues(t *testing.T, c *redis.Client, replicas int, grow bool) (queues []*queue) {
 	for _, async := range []bool{false, true} {
 		for _, form := range []string{"fast", "script", "stream", "eval"} {
@@ -88,6 +88,10 @@ func newQueues(t *testing.T, c *redis.Client, replicas int, grow bool) (queues [
 			queues = append(queues, q)
 		}
 	}
+	bulky := &queue{name: "bulky", padding: bulkyPadding, callers: 1, pause: bulkyPause}
+	bulky.options = redis.ProducerOptions{Key: bulky.key(), Replicas: replicas, Timeout: 2 * time.Minute}
+	bulky.useList(t, c)
+	queues = append(queues, bulky)
 	for i := range quietQueues {
 		o := redis.ProducerOptions{Replicas: replicas, Timeout: 2 * time.Minute}
 		o.LocalFsync = replicas == 0 && testserver.RedisVersion().AtLeast(7, 2)
@@ -167,7 +171,12 @@ const (
 
 	quietQueues = 40 // low-traffic queues with one caller each; their confirmations share a connection
 	quietPause  = 50 * time.Millisecond
+
+	bulkyPause = 200 * time.Millisecond
 )
+
+// bulkyPadding makes 16 jobs exceed 64 KiB, so that a server that blocks has read only part of a command.
+var bulkyPadding = strings.Repeat(" ", 4500)
 
 // feed starts the callers, which run until stop is canceled.
 func (q *queue) feed(stop context.Context, callers *sync.WaitGroup, rnd *rand.Rand) {

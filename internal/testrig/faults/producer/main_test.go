@@ -126,7 +126,10 @@ func awaitProgress(t *testing.T, queues []*queue, jobs int) {
 	want, each := acked()+int64(jobs), make([]int64, len(queues))
 	for i, q := range queues {
 		more := int64(100)
-		if q.pause == quietPause {
+		switch q.pause {
+		case bulkyPause:
+			more = 2 * asyncBurst
+		case quietPause:
 			more = 2 // two jobs, because the first may have been in flight during the fault
 		}
 		each[i] = q.acked.Load() + more
