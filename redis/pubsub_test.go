@@ -73,7 +73,7 @@ func TestMessagesInterleavedWithConfirmationsAreDelivered(t *testing.T) {
 
 func setUpVerbs(version int) string {
 	if version == 2 {
-		return "CLIENT CLIENT MULTI EXEC PING"
+		return "CLIENT CLIENT MULTI EXEC PING HELLO"
 	}
 	return "HELLO CLIENT CLIENT MULTI EXEC PING"
 }
