@@ -242,6 +242,7 @@ func (c *Conn) decode(cmd fdengine.Command, reply []byte, skip int) error {
 	err := panics.Catch("DecodeReply", func() error {
 		host, _, _ := net.SplitHostPort(c.conn.Addr())
 		v := verdictOf(refusal, host)
+		c.node.lastRefusal.note(refusal, v)
 		if j, ok := cmd.(fdengine.Verdicter); ok {
 			v = j.Verdict(reply, false)
 		}

@@ -6,13 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 	"github.com/fdengine/fullduplex/redis/internal/stream"
@@ -30,6 +30,7 @@ type StreamOptions struct {
 	Batch int
 	// TTR is the time to run, counted from Reserve or the last Touch. A job that is not completed by
 	// then is redelivered to any consumer of the group. Default 1 minute; use one value per group.
+	// A TTR above 50 years counts as 50 years.
 	TTR time.Duration
 }
 
@@ -71,6 +72,10 @@ type StreamClient interface {
 // long as that job took, up to a second. If another consumer is faster or an entry was trimmed, it
 // continues from a random job among up to 1,000, so that consumers do not compete for one entry.
 //
+// An entry that breaks the connection whenever it is fetched, as one above the server's output limit
+// does, stays pending while other jobs go on. The consumer logs its id, and retries it after pauses
+// that grow from a second to five minutes.
+//
 // Redis cannot claim an entry only for its owner, so the consumer checks the owner first, and makes
 // the claim depend on the entry's idle time. A claim that the network delays for longer than the
 // TTR can still take a job from another worker. If another worker completes an expired job during
@@ -85,6 +90,7 @@ type StreamConsumer struct {
 	state  *stream.Consumer
 	closed atomic.Bool // Close has finished, and the state field no longer changes
 
+	outage   consumerOutage
 	counters consumerCounters
 	// bounds is what XINFO STREAM has returned in the current Reserve, or nil. Its reply holds two
 	// whole entries, so it is not repeated for each dropped one. The lock busy guards it.
@@ -93,7 +99,7 @@ type StreamConsumer struct {
 
 // streamBounds has the arguments of stream.Trimmed.
 type streamBounds struct {
-	known             bool // false if the server refused XINFO, so a trim cannot be ruled out
+	known             bool // false if XINFO failed, so a trim cannot be ruled out
 	first, maxDeleted string
 }
 
@@ -103,7 +109,8 @@ func (c *StreamConsumer) dropped(ctx context.Context, id string, afterClaim bool
 	if !afterClaim {
 		if c.bounds == nil {
 			info, err := Typed(g.client).XInfoStream(ctx, g.key)
-			if fdengine.FateOf(err) != carry.Answered {
+			// The entries in the reply may break the connection on every try.
+			if fdengine.FateOf(err) != carry.Answered && !errors.Is(err, fdengine.ErrBudget) {
 				return err
 			}
 			c.bounds = &streamBounds{err == nil, info.FirstEntry.ID, info.MaxDeletedEntryID}
@@ -113,11 +120,20 @@ func (c *StreamConsumer) dropped(ctx context.Context, id string, afterClaim bool
 		}
 	}
 	c.count(entryTrimmed)
-	if client := c.clientCore(); client != nil {
-		client.options.Engine.Logger.Log(slog.LevelWarn, "dropped a prefetched entry that was trimmed from the stream",
-			"key", g.key, "group", g.group, "id", id)
-	}
+	c.log(slog.LevelWarn, "dropped a prefetched entry that was trimmed from the stream", "id", id)
 	return nil
+}
+
+// poisoned implements stream.Consumer.Poisoned.
+func (c *StreamConsumer) poisoned(id string, cause error) {
+	c.log(slog.LevelWarn, "fetching an entry keeps breaking the connection; it stays pending and will be retried", "id", id, "reason", cause)
+}
+
+// log logs a line with the stream and the group, if the client has a Logger.
+func (c *StreamConsumer) log(level slog.Level, msg string, args ...any) {
+	if client := c.clientCore(); client != nil {
+		client.options.Engine.Logger.Log(level, msg, append([]any{"key", c.group.key, "group", c.group.group}, args...)...)
+	}
 }
 
 // NewStreamConsumer returns a StreamConsumer. It sends nothing before the first Reserve.
@@ -131,6 +147,9 @@ func NewStreamConsumer(client StreamClient, o StreamOptions) (*StreamConsumer, e
 	c := &StreamConsumer{group: streamGroup{client, o.Stream, o.Group, o.Name}, busy: make(chan struct{}, 1)}
 	c.state = stream.NewConsumer(&c.group, o.Name, cmp.Or(o.Batch, 10), cmp.Or(o.TTR, time.Minute))
 	c.state.Dropped = c.dropped
+	c.state.Poisoned = c.poisoned
+	c.state.Served = c.endOutage
+	c.state.Transient = transient
 	c.ctx, c.close = context.WithCancel(context.Background())
 	return c, nil
 }
@@ -142,6 +161,10 @@ func NewStreamConsumer(client StreamClient, o StreamOptions) (*StreamConsumer, e
 // Other errors are fdengine.ErrUnavailable after an outage of MaxOutage, fdengine.ErrClosed, and
 // permanent refusals by the server. The consumer remains usable after all but ErrClosed.
 //
+// Temporary refusals, such as READONLY from a replica, are an outage too. Reserve backs off, logs the
+// cause once, and includes it in ErrUnavailable. Only a job or a successful read ends the outage. A
+// StreamClient that neither is nor embeds a [Client] gets the default MaxOutage, and no log.
+//
 // A job has its whole TTR, however long it was prefetched. If its entry arrived more than 100 ms
 // ago, or a twentieth of the TTR if that is less, Reserve spends two round trips to restart the
 // TTR. A job that a read has just returned needs none, so its time on the network counts toward the
@@ -150,44 +173,65 @@ func (c *StreamConsumer) Reserve(ctx context.Context) (*Job, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(c.ctx, cancel)()
+	earlier := c.outage.expired.Load()
 	select {
 	case c.busy <- struct{}{}:
 		defer func() { <-c.busy }()
-		c.bounds = nil
 	case <-ctx.Done():
+		return nil, c.interrupted(ctx, nil, nil)
 	}
+	if e := c.outage.expired.Load(); e != nil && e != earlier && c.ctx.Err() == nil {
+		return nil, failure.NotSent(e.Class, e.Cause)
+	}
+	c.bounds = nil
+	c.outage.Resume(c.maxOutage())
 	var err error
-	for failures := 0; c.ctx.Err() == nil && ctx.Err() == nil; failures++ {
+	for c.ctx.Err() == nil && c.outage.Wait(ctx) {
+		began := time.Now()
 		var r *stream.Reservation
-		r, err = c.state.Next(ctx)
+		r, err = c.step(ctx)
 		if r != nil {
 			return c.deliver(r), nil
 		}
-		if codeOf(err) == "NOGROUP" {
-			c.state.Reset()
-			err = c.group.create(ctx)
-		}
 		if err == nil {
-			failures = -1
 			continue
 		}
-		if ctx.Err() == nil && !transient(err) {
-			return nil, err
-		}
-		select {
-		case <-time.After(pool.Backoff{}.Pause(failures)):
-		case <-ctx.Done():
+		if final := c.stepFailed(ctx, err, began); final != nil {
+			return nil, final
 		}
 	}
+	return nil, c.interrupted(ctx, err, c.outage.Cause)
+}
+
+// step does one unit of work toward a delivery, and creates the group if that is missing.
+func (c *StreamConsumer) step(ctx context.Context) (*stream.Reservation, error) {
+	defer c.watchStep().Stop()
+	r, err := c.state.Next(ctx)
+	if codeOf(err) == "NOGROUP" {
+		c.state.Reset()
+		err = c.group.create(ctx)
+	}
+	return r, err
+}
+
+// interrupted returns the error of a Reserve that Close or ctx has ended. last is the error of its
+// last step, and outage is the cause of the current outage. Both may be nil.
+func (c *StreamConsumer) interrupted(ctx context.Context, last, outage error) error {
 	if c.ctx.Err() != nil {
-		return nil, failure.NotSent(fdengine.ErrClosed, nil)
+		return failure.NotSent(fdengine.ErrClosed, nil)
 	}
-	if !errors.Is(err, ctx.Err()) {
+	err := last
+	if !errors.Is(last, ctx.Err()) {
 		e := failure.Canceled(ctx, carry.NotSent)
-		e.Cause = errors.Join(e.Cause, err)
+		e.Cause = errors.Join(e.Cause, last)
 		err = e
 	}
-	return nil, err
+	if e, ok := err.(*fdengine.CallError); ok && outage != nil && !errors.Is(err, outage) {
+		explained := *e
+		explained.Cause = errors.Join(e.Cause, outage)
+		return &explained
+	}
+	return err
 }
 
 // deliver counts a reservation, and returns its Job.
@@ -197,16 +241,6 @@ func (c *StreamConsumer) deliver(r *stream.Reservation) *Job {
 		c.count(jobRedelivered)
 	}
 	return &Job{StreamEntry: StreamEntry(r.Entry), Deliveries: r.Deliveries, c: c, reservation: r, events: new(jobEvents)}
-}
-
-// transient reports whether Reserve should retry after err: a connection was lost, or the server is
-// temporarily unable to serve.
-func transient(err error) bool {
-	if e, ok := errors.AsType[*ServerError](err); ok {
-		return verdictOf(e, "").Then == fdengine.RetryHere
-	}
-	final := errors.Is(err, fdengine.ErrUnavailable) || errors.Is(err, fdengine.ErrClosed)
-	return !final && (errors.Is(err, fdengine.ErrMaybeExecuted) || errors.Is(err, ErrSessionLost))
 }
 
 const closeWait = 5 * time.Second
@@ -249,7 +283,8 @@ var ErrReservationLost = errors.New("redis: reservation lost")
 type Job struct {
 	StreamEntry
 	// Deliveries counts the deliveries of the entry, including this one. Use it to detect a job that
-	// keeps failing or crashes its workers.
+	// keeps failing or crashes its workers. It also counts prefetches that expired and replies that were
+	// lost, so it can exceed the number of runs. It stops at math.MaxInt, which XNACK FATAL sets.
 	Deliveries int
 
 	c           *StreamConsumer
@@ -293,7 +328,21 @@ func (j *Job) Touch(ctx context.Context) error {
 // A job whose entry was trimmed from the stream cannot be redelivered. Since Redis 7, Release then
 // returns ErrReservationLost too, with a cause that names the trim if the TTR has not passed.
 func (j *Job) Release(ctx context.Context) error {
-	err := j.end(jobReleased, func() error { return lostUnless(j.reservation.Release(ctx)) })
+	return j.release(func() error { return lostUnless(j.reservation.Release(ctx)) })
+}
+
+// ReleaseAfter is like [Job.Release], but the job first waits for delay, if that is positive. It waits
+// as a pending entry of this consumer, which has three limits:
+//
+//   - StreamOptions.TTR caps the delay.
+//   - A consumer that restarts under the same name gets the job at once.
+//   - The job is lost if its entry is trimmed from the stream meanwhile.
+func (j *Job) ReleaseAfter(ctx context.Context, delay time.Duration) error {
+	return j.release(func() error { return lostUnless(j.reservation.ReleaseAfter(ctx, delay)) })
+}
+
+func (j *Job) release(call func() error) error {
+	err := j.end(jobReleased, call)
 	j.countIfLost(err)
 	return err
 }
@@ -370,6 +419,9 @@ func readPending(r *resp.Reader) (stream.Pending, error) {
 	err := errors.Join(noArray, noID, noConsumer, noIdle, noCount)
 	for ; fields > 4 && err == nil; fields-- { // skip fields that a newer server may add
 		err = r.Skip()
+	}
+	if deliveries < 0 || deliveries > math.MaxInt { // the server's count wraps if another client claims the entry after XNACK FATAL
+		deliveries = math.MaxInt
 	}
 	return stream.Pending{ID: id, Consumer: consumer, Idle: time.Duration(idle) * time.Millisecond, Deliveries: int(deliveries)}, err
 }

@@ -34,7 +34,8 @@ const (
 )
 
 // With slow jobs, trims, and late or lost replies, a completed job is not delivered or touched
-// again, and a job that was read runs. The exceptions are those of docs/LIMITS.md.
+// again, a job that was read runs, and a released one waits for its delay. The exceptions are those
+// of docs/LIMITS.md.
 //
 // The consumers run on a fake clock, which stands still while the real server runs a command.
 // Their own jitter is not seeded, so a failure prints the history of its job.
@@ -90,7 +91,9 @@ type modelJob struct {
 	read      time.Time // when XREADGROUP returned it
 	idleSince time.Time // replaces the server's idle time
 	completed time.Time
-	completer int // Deliveries of the job that completed it
+	completer int       // Deliveries of the job that completed it
+	delayed   int       // Deliveries of the job that was last released with a delay
+	notBefore time.Time // when that delay ends
 	runs      int
 	trimmed   bool
 	log       []string
@@ -183,6 +186,7 @@ func (w *modelWorker) work(ctx context.Context) {
 	c, err := NewStreamConsumer(w.streamGroup.client, StreamOptions{Stream: w.key, Group: w.group, Name: w.consumer})
 	require.NoError(w.t, err)
 	c.state = stream.NewConsumer(w, w.consumer, 1+w.rng.IntN(20), modelTTR)
+	c.state.Served = c.endOutage
 	for ctx.Err() == nil {
 		w.lock.Unlock() // Reserve sleeps between retries
 		job, err := c.Reserve(ctx)
@@ -202,6 +206,7 @@ func (w *modelWorker) handle(job *Job) {
 	// An earlier holder can complete the job while the reply to a claim is in transit.
 	inTransit := job.Deliveries > 1 && j.completer <= job.Deliveries && j.completed.After(w.lastCommand)
 	w.check(j.completed.IsZero() || inTransit, job.ID, "was delivered after its completion")
+	w.check(job.Deliveries <= j.delayed || !time.Now().Before(j.notBefore), job.ID, "was delivered during its delay")
 	if i := slices.Index(w.prefetched, job.ID); i >= 0 && job.Deliveries == 1 {
 		w.checkRan(w.prefetched[:i])
 	}
@@ -215,10 +220,8 @@ func (w *modelWorker) handle(job *Job) {
 			w.touch(job)
 		}
 	}
-	if w.oneIn(15) {
-		err := w.call(job.Release)
-		j.logf("%s releases: %v", w.consumer, err)
-		w.check(j.trimmed || !errors.Is(err, stream.ErrTrimmed) || j.completedByEarlierHolder(job), job.ID, "was reported as trimmed")
+	if w.oneIn(8) {
+		w.release(job)
 		return
 	}
 	complete := job.Ack
@@ -229,6 +232,22 @@ func (w *modelWorker) handle(job *Job) {
 	j.logf("%s completes", w.consumer)
 	if j.completed.IsZero() {
 		j.completed, j.completer = time.Now(), job.Deliveries
+	}
+}
+
+func (w *modelWorker) release(job *Job) {
+	j := w.jobs[job.ID]
+	release, delay := job.Release, time.Duration(0)
+	if w.oneIn(2) {
+		delay = w.upTo(2 * modelTTR)
+		release = func(ctx context.Context) error { return job.ReleaseAfter(ctx, delay) }
+	}
+	began, expires := time.Now(), j.idleSince.Add(modelTTR)
+	err := w.call(release)
+	j.logf("%s releases after %v: %v", w.consumer, delay, err)
+	w.check(j.trimmed || !errors.Is(err, stream.ErrTrimmed) || j.completedByEarlierHolder(job), job.ID, "was reported as trimmed")
+	if err == nil && time.Now().Before(expires) { // later, a release in doubt may have lost to the expiry
+		j.delayed, j.notBefore = job.Deliveries, began.Add(min(delay, modelTTR))
 	}
 }
 

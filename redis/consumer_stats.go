@@ -16,10 +16,10 @@ type ConsumerStats struct {
 	Trimmed uint64
 
 	Delivered   uint64 // jobs that Reserve returned, including redelivered ones
-	Redelivered uint64 // delivered jobs whose Deliveries is above 1
+	Redelivered uint64 // delivered jobs whose Deliveries is above 1, also because a prefetch expired
 	Acked       uint64 // jobs whose Ack succeeded
 	Deleted     uint64 // jobs whose Delete succeeded
-	Released    uint64 // jobs whose Release succeeded; the entries that Close releases do not count
+	Released    uint64 // jobs whose Release or ReleaseAfter succeeded; the entries that Close releases do not count
 
 	// ReservationsLost counts the jobs whose Touch or Release returned [ErrReservationLost], unless
 	// the worker had completed or released that Job itself. Ack and Delete do not check the

@@ -31,6 +31,8 @@ type node struct {
 	started  *started.Count         // the pipelines that Pipeline.Start has left running
 	finder   discover.Finder        // nil for a shard, and for a single Addr
 	primary  atomic.Pointer[string] // the primary's most recently discovered address
+
+	lastRefusal lastRefusal // tells a stream consumer why its command is waiting
 }
 
 // nodeSetup holds the extra settings for the node of a cluster shard or a replica. New uses the
@@ -109,6 +111,7 @@ func (n *node) engineOptions() fdengine.Options {
 // for the shared connection.
 func (n *node) newProtocol(addr string, conn *pool.Conn) *protocol {
 	p := newProtocol(addr, n.dial.Limits)
+	p.lastRefusal = &n.lastRefusal
 	p.answered, p.follows = true, n.options.Engine.Rerouter == nil
 	p.stalls = dial.StallsAfterBlocking(cmp.Or(conn, n.pool.conn.Load()))
 	p.watcher = dial.Watcher{Inspector: n.roles, Conn: conn}

@@ -21,6 +21,8 @@ type protocol struct {
 	follows  bool   // the client handles REDIRECT by reconnecting, without a Rerouter
 	stalls   bool   // see dial.StallsAfterBlocking
 	watcher  dial.Watcher
+
+	lastRefusal *lastRefusal // that of the connection's node, or nil
 }
 
 // NewProtocol returns the Redis protocol for one connection to the server at addr. Use it in the
@@ -65,7 +67,9 @@ func (p *protocol) Verdict(frame []byte, maybe bool) fdengine.Verdict {
 	if e != nil && e.Code == "REDIRECT" && !p.follows {
 		return fdengine.Verdict{Then: fdengine.Reroute, Ran: fdengine.RanNo, Hint: fdengine.Hint{Addr: failure.RedirectAddr(e.Message, p.host)}}
 	}
-	return verdictOf(e, p.host)
+	v := verdictOf(e, p.host)
+	p.lastRefusal.note(e, v)
+	return v
 }
 
 // WakeUp implements wakeup.Protocol. A PING that the ACL denies wakes the server too.

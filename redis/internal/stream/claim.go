@@ -104,8 +104,12 @@ func (m member) swap(ctx context.Context, id string, own *ownership, seen *obser
 			// Allow more time between XPENDING and XCLAIM. Otherwise no XCLAIM would ever be sent
 			// on a link whose round trip exceeds the TTR.
 			window *= 2
-		case err == nil, fate == carry.MaybeExecuted && ctx.Err() == nil:
+		case err == nil:
 			claims++
+		case fate == carry.MaybeExecuted && ctx.Err() == nil:
+			claims++
+			own.cuts++
+			own.lastCut = err
 		default:
 			return nil, doubt, err
 		}

@@ -2,6 +2,8 @@ package stream
 
 import (
 	"context"
+	"errors"
+	"math"
 	"time"
 
 	"github.com/fdengine/fullduplex/carry"
@@ -21,11 +23,18 @@ type Consumer struct {
 	// vanished with a claim of this consumer, which points to a trim. After an error, the entry is
 	// tried again.
 	Dropped func(ctx context.Context, id string, afterClaim bool) error
+	// Poisoned, if not nil, is called once for an entry whose fetches keep losing the connection.
+	Poisoned func(id string, cause error)
+	// Served, if not nil, is called after each delivery and each successful read, even an empty one.
+	Served func()
+	// Transient, if not nil, reports whether a refusal is temporary, and so says nothing about an entry.
+	Transient func(error) bool
 
 	current *candidate  // the entry being delivered; kept for the next try if delivery is interrupted
 	ahead   []candidate // entries that were prefetched or found pending for this consumer, in order of id
 	scan    scan
 	pace    pace
+	poison  poisonList
 	joined  bool // the group has answered a command, so it may list this consumer
 
 	last   string // the highest entry id taken; the search for unknown pending entries starts above it
@@ -49,16 +58,22 @@ type candidate struct {
 	read  time.Time // when the entry was prefetched or last renewed; zero if not prefetched
 	own   ownership
 
-	expired  *observation // the entry's XPENDING state if it was found expired, and otherwise nil
+	expired  *observation // the entry's XPENDING state if it was found expired or is a retry, and otherwise nil
 	count    int          // expected delivery count on the server; negative if this consumer does not own the entry yet
 	claiming int          // delivery count that a claim attempt may have set; 0 = no attempt
+	retry    bool         // the entry is in the poison list
 }
+
+// maxTTR caps the TTR. A release sets an idle time above the TTR, and the server ignores one that
+// reaches back beyond 1970.
+const maxTTR = 50 * 365 * 24 * time.Hour
 
 // NewConsumer returns a Consumer that prefetches batch entries at a time.
 func NewConsumer(group Group, name string, batch int, ttr time.Duration) *Consumer {
 	return &Consumer{
-		member: member{group, name, ttr}, batch: batch,
-		last: noID, highest: noID, behind: true, epoch: new(epoch),
+		member: member{group, name, min(ttr, maxTTR)}, batch: batch,
+		poison: poisonList{entries: map[string]*poisonEntry{}},
+		last:   noID, highest: noID, behind: true, epoch: new(epoch),
 	}
 }
 
@@ -69,11 +84,12 @@ func (c *Consumer) Reset() {
 	c.last = noID
 	c.gap.before = ""
 	c.scan.pass = pass{}
+	clear(c.poison.entries)
 }
 
 // Next does one unit of work toward a delivery, such as a read or a claim. It returns nil if it
 // must be called again. After an error, a later call retries the same entry, unless the server
-// refused the entry; it is then left to expire.
+// refused the entry for good; it is then left to expire.
 func (c *Consumer) Next(ctx context.Context) (r *Reservation, err error) {
 	c.scan.resume()
 	c.pace.resume(c.freshFor())
@@ -82,17 +98,26 @@ func (c *Consumer) Next(ctx context.Context) (r *Reservation, err error) {
 	}
 	if err == nil && c.current != nil {
 		r, err = c.deliver(ctx, c.current)
-		if fdengine.FateOf(err) == carry.Answered {
+		transient := err != nil && c.Transient != nil && c.Transient(err)
+		if fdengine.FateOf(err) == carry.Answered && !transient {
 			c.current = nil
 		}
 	}
 	if r != nil {
 		c.pace.count()
+		delete(c.poison.entries, r.ID)
+		c.served()
 	}
 	// After an error, check for unknown pending entries next. That check uses the shared
 	// connection, which waits out an outage.
 	c.behind = c.behind || err != nil
 	return r, err
+}
+
+func (c *Consumer) served() {
+	if c.Served != nil {
+		c.Served()
+	}
 }
 
 // choose selects the next entry as c.current, or takes one step toward finding one.
@@ -153,6 +178,11 @@ func (c *Consumer) prefetch(ctx context.Context) error {
 	read, own := c.readTime(sent, block), ownership{until: c.expiresAt(sent, 0)}
 	if len(entries) == 0 {
 		c.scan.nothingNew()
+	}
+	// A read that ctx has unblocked was waiting on a working server.
+	unblocked := errors.Is(err, ctx.Err()) && fdengine.FateOf(err) == carry.Answered
+	if err == nil || unblocked {
+		c.served()
 	}
 	if err != nil {
 		if fdengine.FateOf(err) == carry.MaybeExecuted {
@@ -247,8 +277,15 @@ func (c *Consumer) take(ctx context.Context, e *candidate) (ok bool, err error) 
 			// run.
 			e.count = e.claiming
 		}
+		if e.isPoison() {
+			c.postponePoison(e)
+			declined = true
+			return Claim{}, false
+		}
 		e.claiming = p.Deliveries
-		if !counted {
+		// The last try of a poison entry has counted a delivery that no worker got.
+		unused := e.retry && p.Consumer == c.name && p.Deliveries == e.count && e.count > 0
+		if !counted && !unused && e.claiming < math.MaxInt {
 			e.claiming++
 		}
 		return Claim{Deliveries: e.claiming, Fetch: !counted}, true

@@ -66,14 +66,21 @@ func (r *Reservation) Touch(ctx context.Context) (held bool, err error) {
 	return held || r.trimmed(), err
 }
 
-// Release makes the entry free to reclaim, and reports false if the reservation is lost. For a
-// trimmed entry it also returns ErrTrimmed.
+// Release is ReleaseAfter without a delay.
 func (r *Reservation) Release(ctx context.Context) (held bool, err error) {
+	return r.ReleaseAfter(ctx, 0)
+}
+
+// ReleaseAfter makes the entry free to reclaim after delay, or after the TTR if that is less. It reports
+// false if the reservation is lost. For a trimmed entry it also returns ErrTrimmed.
+func (r *Reservation) ReleaseAfter(ctx context.Context, delay time.Duration) (held bool, err error) {
 	if err := r.lock(ctx); err != nil {
 		return false, err
 	}
 	defer r.unlock()
-	held, doubt, err := r.setIdle(ctx, r.member.expiry())
+	// The expiry exceeds the TTR, so the idle time stays above 0, by which ownership.claimed
+	// recognizes a release.
+	held, doubt, err := r.setIdle(ctx, r.member.expiry()-min(max(delay, 0), r.member.ttr))
 	// If a release lost its reply, report the reservation as held: that release may be why another
 	// worker now has the entry.
 	held = held || doubt

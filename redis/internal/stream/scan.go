@@ -86,8 +86,12 @@ func (s *scan) reclaimed(p Pending) {
 	}
 }
 
-// findExpired sets c.current to the next expired entry in the pending list, if there is one.
+// findExpired sets c.current to the next expired entry in the pending list, if there is one. A poison
+// entry that is due goes first.
 func (c *Consumer) findExpired(ctx context.Context) error {
+	if id := c.poison.due(); id != "" {
+		return c.retryPoison(ctx, id)
+	}
 	s := &c.scan
 	var err error
 	switch {
@@ -110,7 +114,8 @@ func (c *Consumer) findExpired(ctx context.Context) error {
 		// keeps its delivery count.
 		waiting := func(e candidate) bool { return e.ID == seen.ID && e.count == seen.Deliveries }
 		s.expired = s.expired[1:]
-		if seen.Consumer != c.name || !slices.ContainsFunc(c.ahead, waiting) {
+		prefetched := seen.Consumer == c.name && slices.ContainsFunc(c.ahead, waiting)
+		if !prefetched && c.poison.entries[seen.ID] == nil {
 			c.current = &candidate{Entry: Entry{ID: seen.ID}, expired: seen, count: -1}
 			c.took(seen.ID)
 			s.yield, s.misses = true, s.misses+1

@@ -19,6 +19,9 @@ type ownership struct {
 	released bool      // a release has run, or may still run
 	missed   bool      // a claim did not return the entry or lost its reply, so it may have dropped the entry
 	trimmed  bool
+
+	cuts    int // claims that lost their connection; see poison.go
+	lastCut error
 }
 
 // expiresAt returns the earliest time at which an entry can be reclaimed, if a command sent at the
