@@ -38,17 +38,19 @@ type Consumer struct {
 	outage      time.Duration // how long a call keeps redialing; 0 = no limit
 	ping        time.Duration // idle time after which a ping is sent; 0 = no pings
 	backoff     pool.Backoff
+	log         *pool.Logger
 	ctx         context.Context // canceled when the Consumer is closed
 	close       context.CancelCauseFunc
 	running     sync.WaitGroup // counts the goroutines of all connections, past and present
 	done        chan struct{}
 
-	// cmdLock is a lock that is held while a command is in flight. It guards the session, failures
-	// and timingOut fields, and each connection's record of its reserved jobs.
-	cmdLock   chan struct{}
-	session   *session  // the latest connection; nil before the first dial
-	failures  int       // number of failed dials and lost connections since the last reply
-	timingOut time.Time // when reserves began to time out for lack of a connection, or zero
+	// cmdLock is a lock that is held while a command is in flight. It guards the fields of this
+	// group, and each connection's record of its reserved jobs.
+	cmdLock    chan struct{}
+	session    *session  // the latest connection; nil before the first dial
+	failures   int       // number of failed dials and lost connections since the last reply
+	timingOut  time.Time // when reserves began to time out for lack of a connection, or zero
+	unanswered unanswered
 
 	mu struct {
 		sync.Mutex
@@ -62,7 +64,7 @@ type Consumer struct {
 //
 //   - ReadTimeout, which bounds the wait for a reply, beyond the time that a reserve itself waits;
 //   - BackoffMin and BackoffMax, which bound the pauses between dials;
-//   - MaxOutage, after which a call fails if its dials keep failing;
+//   - MaxOutage, after which a call fails if its dials or new connections keep failing;
 //   - PingEvery, which keeps the connection from being idle for longer, so that a load balancer does
 //     not close it and release its jobs. Unlike a Client, a Consumer sends no pings by default;
 //   - Logger.
@@ -76,6 +78,7 @@ func NewConsumer(o Options, tubes ...string) (*Consumer, error) {
 		outage:      max(cmp.Or(o.Engine.MaxOutage, defaults.MaxOutage), 0),
 		ping:        max(o.Engine.PingEvery, 0),
 		backoff:     pool.Backoff{Min: o.Engine.BackoffMin, Max: o.Engine.BackoffMax},
+		log:         o.Engine.Logger,
 		cmdLock:     make(chan struct{}, 1), done: make(chan struct{}),
 	}
 	for _, tube := range tubes {
@@ -201,6 +204,7 @@ func (c *Consumer) do(ctx context.Context, cmd *Cmd, k call) (*reservation, erro
 		}
 		if frame != nil {
 			c.failures, c.timingOut = 0, time.Time{}
+			c.unanswered = unanswered{}
 			if s.ctx.Err() != nil && ctx.Err() != nil && strings.HasPrefix(cmd.name, "reserve") {
 				return fail(ctx.Err()) // canceling ctx closed the connection, which released the job
 			}
@@ -212,6 +216,7 @@ func (c *Consumer) do(ctx context.Context, cmd *Cmd, k call) (*reservation, erro
 			return fail(err)
 		}
 		c.failures++
+		unavailable := c.noteUnanswered(s, err, tries == 0)
 		if t, ok := errors.AsType[*TornError](err); ok {
 			torn++
 			err = &TornError{ID: t.ID, Times: torn, Cause: t.Cause}
@@ -223,6 +228,10 @@ func (c *Consumer) do(ctx context.Context, cmd *Cmd, k call) (*reservation, erro
 		if last {
 			failed.Class = fdengine.ErrUnavailable
 			return fail(c.timedOut(time.Now(), err))
+		}
+		if unavailable {
+			failed.Class = fdengine.ErrUnavailable
+			return fail(err)
 		}
 	}
 }

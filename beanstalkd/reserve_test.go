@@ -3,6 +3,7 @@ package beanstalkd
 import (
 	"context"
 	"fmt"
+	"math"
 	"net"
 	"runtime"
 	"strings"
@@ -262,4 +263,33 @@ func TestEveryCommandHasANameInMetrics(t *testing.T) {
 	for name := range table {
 		require.Equal(t, name, fdengine.NameOf(newCmd(name)))
 	}
+}
+
+func TestIdleCutsOfAReserveAreNoOutage(t *testing.T) {
+	bubble(t, emptyTube, func(t *testing.T, s *fake) {
+		c := s.consumer(t, s.behindBalancer(300*time.Millisecond, 0))
+		defer end(t, c)
+		ctx, cancel := context.WithTimeout(bg, 5*time.Minute)
+		defer cancel()
+		_, err := c.Reserve(ctx)
+		require.Error(t, ctx.Err(), "Reserve gave up: %v", err)
+	})
+}
+
+func TestConsumerWithLongestDurations(t *testing.T) {
+	t.Parallel()
+	const longest = math.MaxInt64
+	server := testserver.StartBeanstalkd(t)
+	c, err := NewConsumer(Options{
+		Addr: server.Addr(), DialTimeout: longest,
+		Engine: fdengine.Options{ReadTimeout: longest, PingEvery: longest, MaxOutage: longest, BackoffMin: longest, BackoffMax: longest},
+	})
+	require.NoError(t, err)
+	defer end(t, c)
+	ctx, cancel := context.WithTimeout(bg, 20*time.Second)
+	defer cancel()
+	testserver.AskTubes(t, server.Addr()).Ask("put 0 1 60 3\r\njob") // delayed, so that the reserve waits
+	job, err := c.Reserve(ctx)
+	require.NoError(t, err)
+	require.NoError(t, job.Delete(ctx))
 }

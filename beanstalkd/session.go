@@ -148,7 +148,7 @@ func (s *session) exchange(ctx context.Context, req []byte, takes time.Duration)
 	s.askedAt = now
 	var deadline time.Time
 	if takes != forever && s.readTimeout > 0 {
-		deadline = s.expect(now.Add(takes + s.readTimeout))
+		deadline = s.expect(now.Add(takes).Add(s.readTimeout)) // the sum of the durations can overflow
 	}
 	s.asked.Store(true)
 	select {
