@@ -74,7 +74,7 @@ func (g greeting) AppendRequest(dst []byte) ([]byte, error) {
 func (g greeting) exchange(ctx context.Context, c *pool.Conn) (replies [][]byte, err error) {
 	var events []byte
 	_, err = fdengine.Exchange(ctx, c, g, fdengine.ExchangeOptions{
-		Protocol: newProtocol(),
+		Protocol: newProtocol(nil),
 		OnPush:   func(frame []byte) { events = append(events, frame...) },
 		OnFrame:  func(frame []byte) error { replies = append(replies, frame); return nil },
 	})

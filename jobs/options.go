@@ -51,6 +51,8 @@ type Options struct {
 	wait  time.Duration // how long the server may delay a reply; added to the read timeout
 	waits *waits        // the pending Wait calls of the Client that owns these options
 
+	waitLog *waitLog // nil unless the Client belongs to a Worker
+
 	// If the URL names a tls-ca file, ParseURL sets ca to a reloader for that file, and parsedCA to
 	// the certificate pool that it stored in TLS.RootCAs.
 	ca       *certs.Files[x509.CertPool]
@@ -84,7 +86,8 @@ const budget = 100
 
 func (o *Options) engine(p *pool.Pool) fdengine.Options {
 	return fdengine.Options{
-		Protocol: newProtocol, Leaser: p, OnPush: o.push, Logger: o.Logger,
+		Protocol: func() fdengine.Protocol { return newProtocol(o.waitLog) },
+		Leaser:   p, OnPush: o.push, Logger: o.Logger,
 		Ping:        o.ping,
 		ReadTimeout: o.readTimeout(),
 		MaxOutage:   o.MaxOutage, Budget: cmp.Or(o.Budget, budget), BackoffMin: o.BackoffMin, BackoffMax: o.BackoffMax,

@@ -10,9 +10,14 @@ import (
 
 // protocol implements fdengine.Protocol for jobd. It splits one session's input into replies and
 // classifies error replies.
-type protocol struct{ scanner *resp.Scanner }
+type protocol struct {
+	scanner *resp.Scanner
+	waitLog *waitLog // gets the refusals that are retried on the same connection; may be nil
+}
 
-func newProtocol() fdengine.Protocol { return protocol{resp.NewScanner(resp.Limits{})} }
+func newProtocol(log *waitLog) fdengine.Protocol {
+	return protocol{resp.NewScanner(resp.Limits{}), log}
+}
 
 // Next implements fdengine.Protocol.
 func (p protocol) Next(buf []byte) (n, need int, kind fdengine.Kind, err error) {
@@ -31,6 +36,9 @@ func (p protocol) Next(buf []byte) (n, need int, kind fdengine.Kind, err error) 
 // Verdict implements fdengine.Protocol.
 func (p protocol) Verdict(frame []byte, _ bool) fdengine.Verdict {
 	v, _ := classify(frame)
+	if p.waitLog != nil && v.Then == fdengine.RetryHere && v.Conn == fdengine.Keep {
+		p.waitLog.log(wire.ReadOK(frame))
+	}
 	return v
 }
 

@@ -78,6 +78,7 @@ func (w Worker) withDefaults() Worker {
 	w.Options.MaxOutage = -1
 	w.Options.FailFast = false
 	w.Options.Budget = 0
+	w.Options.waitLog = &waitLog{logger: w.Options.Logger}
 	return w
 }
 
@@ -103,8 +104,9 @@ func (w Worker) validate() error {
 }
 
 // Run leases and runs jobs until ctx is done. It then completes the LEASE in flight, runs and
-// reports every job that it holds, and returns nil. It waits indefinitely for a leader. An error is
-// permanent, such as an invalid option or a wrong secret.
+// reports every job that it holds, and returns nil. It waits indefinitely for a leader that serves
+// it, and logs the cause to Options.Logger. An error is permanent, such as an invalid option or a
+// wrong secret.
 //
 // With a StopTimeout, Run returns at most StopTimeout + Grace + 5 s after ctx is done, even without
 // a leader.
@@ -159,7 +161,9 @@ func (w Worker) Run(ctx context.Context) (err error) {
 		if ctx.Err() != nil && err != nil {
 			return nil
 		}
-		if err != nil {
+		if spentBudget(err) {
+			r.pauseAfter(ctx, err)
+		} else if err != nil {
 			return err
 		}
 		free <- struct{}{}
