@@ -10,6 +10,7 @@ import (
 	"io"
 	"log"
 	"log/slog"
+	"math/rand/v2"
 	"net"
 	"net/http"
 	"os"
@@ -23,6 +24,7 @@ import (
 
 	fdprometheus "github.com/fdengine/fullduplex/contrib/prometheus"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/redis"
 )
@@ -32,9 +34,10 @@ const (
 
 	workers       = 8
 	maxPayload    = 1 << 20
-	maxDeliveries = 5
+	maxDeliveries = 20          // with retryDelay, a job keeps trying for 7 to 14 minutes
+	ttr           = time.Minute // also the longest delay that ReleaseAfter allows
 	ioTimeout     = 5 * time.Second
-	jobTimeout    = 15 * time.Second // below the consumer's TTR of a minute, so jobs need no Touch
+	jobTimeout    = 15 * time.Second // below ttr, so jobs need no Touch
 	drainTimeout  = 25 * time.Second
 )
 
@@ -83,7 +86,7 @@ func run(ctx context.Context, listener net.Listener, url, name string, work work
 	if err != nil {
 		return err
 	}
-	consumer, err := redis.NewStreamConsumer(client, redis.StreamOptions{Stream: stream, Group: "workers", Name: name})
+	consumer, err := redis.NewStreamConsumer(client, redis.StreamOptions{Stream: stream, Group: "workers", Name: name, TTR: ttr})
 	if err != nil {
 		return err
 	}
@@ -97,6 +100,7 @@ func run(ctx context.Context, listener net.Listener, url, name string, work work
 	}))
 	server := &http.Server{Handler: routes, ReadTimeout: ioTimeout, IdleTimeout: time.Minute}
 
+	slog.Info("service started", "listen", listener.Addr(), "stream", stream, "name", name, "workers", workers)
 	ctx, stopReserving := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	for range workers {
@@ -179,12 +183,25 @@ func process(client *redis.Client, job *redis.Job, work workFunc) (err error) {
 		slog.Error("giving up on a job", "id", job.ID, "stream", deadStream)
 		err = client.Do(ctx, redis.XAdd(deadStream, "*", "id", job.ID, "payload", job.Fields["payload"]))
 	} else {
-		err = work(ctx, job.Fields["payload"])
+		err = panics.Isolate("work", func() error { return work(ctx, job.Fields["payload"]) })
+	}
+	if p, ok := errors.AsType[*panics.Error](err); ok {
+		slog.Error("a job panicked", "id", job.ID, "error", p, "stack", string(p.Stack))
 	}
 	ctx, cancel = context.WithTimeout(context.Background(), ioTimeout) // the job may have used up its time
 	defer cancel()
 	if err != nil {
-		return errors.Join(err, job.Release(ctx))
+		return errors.Join(err, job.ReleaseAfter(ctx, retryDelay(job.Deliveries)))
 	}
 	return job.Delete(ctx)
+}
+
+// retryDelay returns the pause after a failed delivery. It doubles from a second up to ttr. Up to half
+// of it is dropped at random, so that jobs that failed together do not return together.
+func retryDelay(deliveries int) time.Duration {
+	if deliveries == maxDeliveries {
+		return 0 // the next delivery only moves the job to deadStream
+	}
+	delay := min(time.Second<<min(deliveries-1, 20), ttr)
+	return delay - rand.N(delay/2)
 }

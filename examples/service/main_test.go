@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -97,19 +98,64 @@ func TestJobRunsAndIsCounted(t *testing.T) {
 	require.Empty(t, payloads(t, m, stream))
 }
 
-func TestFailingJobIsRetriedAndThenSetAside(t *testing.T) {
+// addDelivered adds a job that is pending for the service, and has had the given number of deliveries.
+func addDelivered(t *testing.T, addr, payload string, deliveries int) {
+	client, err := redis.New(redis.Options{Addr: addr})
+	require.NoError(t, err)
+	defer client.Close()
+	for _, cmd := range []*redis.Cmd{
+		redis.XAdd(stream, "1-0", "payload", payload),
+		redis.NewCmd("XGROUP", "CREATE", stream, "workers", "0"),
+		redis.NewCmd("XREADGROUP", "GROUP", "workers", "test", "STREAMS", stream, ">"),
+		redis.NewCmd("XCLAIM", stream, "workers", "test", 0, "1-0", "RETRYCOUNT", deliveries),
+	} {
+		require.NoError(t, client.Do(t.Context(), cmd))
+	}
+}
+
+func TestJobIsSetAsideAfterItsLastTry(t *testing.T) {
 	t.Parallel()
 	m := miniredis.RunT(t)
+	addDelivered(t, m.Addr(), "notes.txt", maxDeliveries-1)
 	var runs atomic.Int32
 	s := start(t, m.Addr(), func(context.Context, string) error {
 		runs.Add(1)
 		return errors.New("not an image")
 	})
-	s.post("notes.txt")
 	s.awaitMetric("consumers_deleted_total", 1)
-	s.awaitMetric("consumers_released_total", maxDeliveries)
-	require.EqualValues(t, maxDeliveries, runs.Load())
+	require.EqualValues(t, 1, runs.Load())
 	require.Equal(t, []string{"notes.txt"}, payloads(t, m, deadStream))
+}
+
+func TestPanickingJobIsRetriedAfterADelay(t *testing.T) {
+	t.Parallel()
+	m, runs := miniredis.RunT(t), make(chan time.Time, 2)
+	addDelivered(t, m.Addr(), "cat.jpg", 2)
+	s := start(t, m.Addr(), func(context.Context, string) error {
+		runs <- time.Now()
+		if len(runs) == 1 {
+			panic("a bug")
+		}
+		return nil
+	})
+	s.awaitMetric("consumers_deleted_total", 1)
+	first, second := <-runs, <-runs
+	require.GreaterOrEqual(t, second.Sub(first), 2*time.Second)
+	require.False(t, m.Exists(deadStream))
+}
+
+func TestRetriesOutlastAnOutageOfFiveMinutes(t *testing.T) {
+	totals := map[time.Duration]bool{}
+	for range 100 {
+		var total time.Duration
+		for deliveries := 1; deliveries < maxDeliveries; deliveries++ {
+			total += min(retryDelay(deliveries), ttr)
+		}
+		require.Greater(t, total, 5*time.Minute)
+		totals[total] = true
+	}
+	require.Greater(t, len(totals), 1, "the delays have no jitter")
+	require.GreaterOrEqual(t, retryDelay(math.MaxInt), ttr/2)
 }
 
 func TestStatusFollowsTheFate(t *testing.T) {

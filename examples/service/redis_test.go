@@ -3,6 +3,8 @@ package main
 import (
 	"context"
 	"fmt"
+	"os"
+	"regexp"
 	"sync"
 	"testing"
 	"time"
@@ -12,6 +14,24 @@ import (
 
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
+
+func TestReadmeRequeuesDeadJobs(t *testing.T) {
+	t.Parallel()
+	readme, err := os.ReadFile("README.md")
+	require.NoError(t, err)
+	command := regexp.MustCompile(`EVAL "([^"]+)" 2 (\S+) (\S+)`).FindStringSubmatch(string(readme))
+	server, ran := testserver.StartRedis(t, testserver.RedisOptions{}), make(chan string, 1)
+	addDelivered(t, server.Addr(), "cat.jpg", maxDeliveries)
+	s := start(t, server.Addr(), func(_ context.Context, payload string) error {
+		ran <- payload
+		return nil
+	})
+	s.awaitMetric("consumers_deleted_total", 1)
+	require.Equal(t, 1, server.Int("EVAL", command[1], "2", command[2], command[3]))
+	s.awaitMetric("consumers_deleted_total", 2)
+	require.Equal(t, "cat.jpg", <-ran)
+	require.Zero(t, server.Int("XLEN", deadStream))
+}
 
 // Each accepted job is stored once and runs, although the server keeps killing all connections.
 // Package testserver is internal to this repository, so a copy of this test must start its own server.
