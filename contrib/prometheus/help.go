@@ -78,7 +78,7 @@ var helpTexts = map[string]map[string]string{
 	"redis.ConsumerStats": {
 		"Trimmed":          "Prefetched stream entries that were dropped because they were trimmed and their TTR had passed.",
 		"Delivered":        "Stream jobs given to a worker, including redelivered ones.",
-		"Redelivered":      "Stream jobs given to a worker after an earlier delivery.",
+		"Redelivered":      "Stream jobs given to a worker after an earlier delivery or an expired prefetch.",
 		"Acked":            "Stream jobs completed with Ack.",
 		"Deleted":          "Stream jobs completed with Delete.",
 		"Released":         "Stream jobs that a worker released for redelivery.",
