@@ -281,7 +281,7 @@ func TestConsumerWithLongestDurations(t *testing.T) {
 	const longest = math.MaxInt64
 	server := testserver.StartBeanstalkd(t)
 	c, err := NewConsumer(Options{
-		Addr: server.Addr(), DialTimeout: longest,
+		Addr: server.Addr(), DialTimeout: longest, KeepAlive: longest, UserTimeout: longest,
 		Engine: fdengine.Options{ReadTimeout: longest, PingEvery: longest, MaxOutage: longest, BackoffMin: longest, BackoffMax: longest},
 	})
 	require.NoError(t, err)
