@@ -32,3 +32,23 @@ jobs:
         with:
           name: fuzz-inputs
           path: "**/testdata/fuzz"
+
+  fault-matrix:
+    strategy:
+      fail-fast: false
+      matrix:
+        server: [redis-8.8, valkey-9.1, valkey-9.1+threads]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: go.work
+          cache-dependency-path: "**/go.sum"
+      - uses: mamba-org/setup-micromamba@v3
+      - run: sudo make servers
+      - run: make fault-matrix ARGS=${{ matrix.server }}
+        shell: bash -el {0} # the login shell has micromamba in its PATH
