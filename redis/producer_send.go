@@ -108,14 +108,10 @@ func (s *sender) Send(ctx context.Context, worker int, b *batcher.Batch) (r batc
 		end(cmp.Or(r.Unconfirmed, r.Err))
 	}()
 	for call, moves := s.begin(), 0; ; moves++ {
-		// A composite literal would put a second delivery in this frame, and a send would outgrow
-		// the stack that batcher.growStack has reserved.
-		var d delivery
-		d.lane, d.number = l, l.Next(content.Jobs)
-		d.batch, d.content = b, content
-		d.parts, d.calls = several, calls
-		d.call = call
-		d.last = afterLosing(moves)
+		d := delivery{
+			lane: l, number: l.Next(content.Jobs), batch: b, content: content,
+			parts: several, calls: calls, call: call, last: afterLosing(moves),
+		}
 		if moves == 0 {
 			d.turn = &first
 		}

@@ -70,10 +70,14 @@ func (set *producerSet) stats() ProducerStats {
 // shutdown shuts down the busy producers together, and returns the first error.
 func (set *producerSet) shutdown(ctx context.Context) (err error) {
 	_, busy := set.snapshot(true)
+	var unfinished []*sender // the others only waited for more jobs
 	for _, s := range busy {
 		s.queue.Stop()
+		if jobs, _ := s.queue.Load(); jobs > 0 {
+			unfinished = append(unfinished, s)
+		}
 	}
-	for _, s := range busy {
+	for _, s := range unfinished {
 		_, cut := s.shutdown(ctx)
 		err = cmp.Or(err, cut)
 	}

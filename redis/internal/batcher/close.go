@@ -65,6 +65,7 @@ func (q *Queue) stopLocked() {
 	if !q.mu.stopped {
 		q.mu.stopped = true
 		close(q.stopped)
+		q.dismissAllLocked()
 	}
 	q.endIfDrainedLocked()
 }

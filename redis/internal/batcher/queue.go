@@ -2,8 +2,8 @@
 // delivers their outcomes. It knows nothing about deduplication or connections: a [Sender] sends
 // the batches.
 //
-// There is no timer. A batch fills until a worker is ready to send it, so batches grow with the
-// load. Workers, and the goroutine that runs callbacks, exist only while they have work.
+// No timer delays a batch. It fills until a worker is ready to send it, so batches grow with the
+// load. A queue that has had no work for 100 ms has no goroutine.
 package batcher
 
 import (
@@ -74,10 +74,11 @@ type Queue struct {
 
 	mu struct {
 		sync.Mutex
-		open    *Batch   // the batch that takes new jobs; nil: none
-		waiting []*Batch // batches waiting for a worker, oldest first
-		free    []int    // indexes of idle workers; the last one gets the next batch
-		due     []*Batch // finished batches with callbacks left to run
+		open    *Batch    // the batch that takes new jobs; nil: none
+		waiting []*Batch  // batches waiting for a worker, oldest first
+		free    []int     // indexes of idle workers; the last one gets the next batch
+		idle    []*runner // goroutines that wait for a task; the last one gets the next
+		due     []*Batch  // finished batches with callbacks left to run
 		scale   scale
 		grown   bool // the last batch was sealed with a limit above Limits.BatchJobs
 
@@ -185,8 +186,7 @@ func (q *Queue) openLocked() *Batch {
 	if last := len(q.mu.free) - 1; last >= 0 {
 		worker := q.mu.free[last]
 		q.mu.free = q.mu.free[:last]
-		q.mu.goroutines++
-		go q.work(worker, b)
+		q.startLocked(task{worker, b})
 		return b
 	}
 	if q.mu.grown {

@@ -85,31 +85,31 @@ func (q *Queue) prepare(worker int) {
 	if err := panics.Isolate("producer", func() error { ready = q.sender.Prepare(q.ctx, worker); return nil }); err != nil {
 		q.sender.Panicked(err)
 	}
-	var first *Batch
+	self, first := newRunner(), task{}
 	q.mu.Lock()
 	s := &q.mu.scale
 	s.preparing--
 	if ready {
 		s.ready++
-		first = q.nextLocked(worker)
+		first = q.nextLocked(self, worker)
 	} else {
 		s.wanted, s.spare = max(s.wanted-1, q.limits.Workers), append(s.spare, worker)
-		q.exitLocked()
+		q.idleLocked(self)
 	}
 	q.mu.Unlock()
-	q.work(worker, first)
+	q.work(self, first)
 }
 
-// nextLocked returns the next batch for a worker. If it returns nil, the worker is now free or
-// removed, and its goroutine must exit.
-func (q *Queue) nextLocked(worker int) *Batch {
+// nextLocked returns the next task of a worker. If there is none, the worker is now free or
+// removed, and its runner is idle.
+func (q *Queue) nextLocked(self *runner, worker int) task {
 	if s := &q.mu.scale; s.ready > s.wanted {
 		s.ready, s.spare = s.ready-1, append(s.spare, worker)
 	} else if next := shift(&q.mu.waiting); next != nil {
-		return next
+		return task{worker, next}
 	} else {
 		q.mu.free = append(q.mu.free, worker)
 	}
-	q.exitLocked()
-	return nil
+	q.idleLocked(self)
+	return task{}
 }

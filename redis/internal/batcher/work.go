@@ -1,57 +1,116 @@
 package batcher
 
 import (
-	"runtime"
+	"slices"
+	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/goroutine"
 	"github.com/fdengine/fullduplex/panics"
 )
 
-// work is the loop of one worker. It sends b and then the waiting batches, until none is left. It
-// does nothing if b is nil.
-func (q *Queue) work(worker int, b *Batch) {
-	exited := func(p *panics.Error) { go q.work(worker, q.abort(worker, b, p)) }
-	growStack(false)
-	for b != nil {
+// maxIdle is how long a worker's goroutine waits for another batch before it exits. A new goroutine
+// has to grow its stack, which is much of the cost of a small batch.
+const maxIdle = 100 * time.Millisecond
+
+// task is a batch, and the index of the worker that sends it. The zero value is no task.
+type task struct {
+	worker int
+	batch  *Batch
+}
+
+// runner is the state of a goroutine that sends batches, for one worker at a time.
+type runner struct {
+	tasks chan task   // receives one value for each wait in Queue.mu.idle; capacity 1
+	timer *time.Timer // ends that wait; nil before the first
+}
+
+func newRunner() *runner { return &runner{tasks: make(chan task, 1)} }
+
+// startLocked gives t to the runner that became idle last, or to a new one.
+func (q *Queue) startLocked(t task) {
+	last := len(q.mu.idle) - 1
+	if last < 0 {
+		q.mu.goroutines++
+		go q.work(newRunner(), t)
+		return
+	}
+	q.mu.idle[last].tasks <- t
+	q.mu.idle = q.mu.idle[:last]
+}
+
+// work is the loop of a runner. It sends batches, beginning with that of t if there is one, until it is
+// dismissed.
+func (q *Queue) work(self *runner, t task) {
+	exited := func(p *panics.Error) { go q.work(self, q.abort(self, t, p)) }
+	for {
+		if t.batch == nil {
+			t = <-self.tasks
+		}
+		if t.batch == nil {
+			break
+		}
 		var r Result
-		err := panics.Guard("producer", exited, func() error { r = q.sender.Send(q.ctx, worker, b); return nil })
+		err := panics.Guard("producer", exited, func() error { r = q.sender.Send(q.ctx, t.worker, t.batch); return nil })
 		if err != nil {
-			b = q.abort(worker, b, err)
+			t = q.abort(self, t, err)
 		} else {
-			b = q.finish(worker, b, r)
+			t = q.finish(self, t, r)
 		}
 	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	self.timer.Stop()
+	q.exitLocked()
 }
 
-// growStack gives a new worker the 8 KiB of stack that a send needs. Growing the stack deep inside the
-// send would adjust every frame, which costs a third of the CPU if each batch has one job.
-//
-// Pass false: the array then still enlarges the frame, but no time is spent on zeroing it.
-//
-//go:noinline
-func growStack(use bool) {
-	if use {
-		var room [4 << 10]byte
-		runtime.KeepAlive(&room)
+// idleLocked lets a runner wait for a task, for up to maxIdle.
+func (q *Queue) idleLocked(r *runner) {
+	q.mu.idle = append(q.mu.idle, r)
+	if r.timer == nil {
+		r.timer = time.AfterFunc(maxIdle, func() { q.dismiss(r) })
+	} else {
+		r.timer.Reset(maxIdle)
+	}
+	if q.mu.stopped {
+		q.dismissAllLocked()
 	}
 }
 
-// abort fails a batch whose Send panicked or called Goexit, and returns the worker's next batch.
-func (q *Queue) abort(worker int, b *Batch, cause error) *Batch {
+// dismiss makes r exit if it is idle.
+func (q *Queue) dismiss(r *runner) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if at := slices.Index(q.mu.idle, r); at >= 0 {
+		q.mu.idle = slices.Delete(q.mu.idle, at, at+1)
+		r.tasks <- task{}
+	}
+}
+
+func (q *Queue) dismissAllLocked() {
+	for _, r := range q.mu.idle {
+		r.tasks <- task{}
+	}
+	q.mu.idle = nil
+}
+
+// abort fails a batch whose Send panicked or called Goexit, and returns the runner's next task.
+func (q *Queue) abort(self *runner, t task, cause error) task {
+	b := t.batch
 	q.sender.Panicked(cause)
 	b.Pin()
 	err := &fdengine.CallError{Fate: fdengine.MaybeExecuted, Cause: cause}
 	if b.stage == filling { // read without the lock: only this worker changes b.stage
 		err.Fate = fdengine.NotSent
 	}
-	return q.finish(worker, b, Result{Err: err})
+	return q.finish(self, t, Result{Err: err})
 }
 
-// finish gives the jobs of b their outcome, and returns the worker's next batch. If there is none,
+// finish gives the jobs of t their outcome, and returns the runner's next task. If there is none,
 // it marks the worker idle before it wakes the callers, so that a lone caller's next job goes to
 // the same worker.
-func (q *Queue) finish(worker int, b *Batch, r Result) *Batch {
+func (q *Queue) finish(self *runner, t task, r Result) task {
+	b := t.batch
 	defer func() {
 		for part := range b.parts() {
 			close(part.done)
@@ -71,7 +130,7 @@ func (q *Queue) finish(worker int, b *Batch, r Result) *Batch {
 	if r.RoundTrip > 0 && q.limits.MaxWorkers > q.limits.Workers {
 		q.scaleLocked(r.RoundTrip)
 	}
-	return q.nextLocked(worker)
+	return q.nextLocked(self, t.worker)
 }
 
 // settleLocked counts the jobs of b, which has its result, and arranges for their callbacks.
