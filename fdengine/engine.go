@@ -132,6 +132,9 @@ type Engine struct {
 		streak    int
 		loneCalls uint64
 	}
+
+	blockedHook
+	loneHook
 }
 
 // New validates o as [Options.Validate] does and starts an engine. The engine does not dial until
@@ -161,6 +164,7 @@ func New(o Options) (*Engine, error) {
 	e.mu.out.e, e.mu.noticeReady = e, sync.NewCond(&e.mu)
 	e.stop, e.stopNow = context.WithCancel(context.Background())
 	e.dispatcher = &dispatcher{e: e}
+	e.setHooks()
 	e.start(e.run)
 	e.start(e.sweep)
 	e.start(e.dispatcher.run)

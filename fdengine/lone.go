@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/internal/attempt"
-	"github.com/fdengine/fullduplex/internal/lonecalls"
 	"github.com/fdengine/fullduplex/internal/socket"
 	"github.com/fdengine/fullduplex/panics"
 )
@@ -343,14 +342,5 @@ func (s *session) endLoanLocked(slow bool) {
 		l.moveLocked(readerRests)
 	default:
 		l.moveLocked(readerReads)
-	}
-}
-
-func init() {
-	lonecalls.Of = func(engine any) uint64 {
-		e := engine.(*Engine)
-		e.mu.Lock()
-		defer e.mu.Unlock()
-		return e.mu.loneCalls
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/carry"
-	"github.com/fdengine/fullduplex/internal/blocked"
 	"github.com/fdengine/fullduplex/pool"
 )
 
@@ -113,25 +112,6 @@ func (e *Engine) stats() (s Stats, conn *pool.Conn, last error) {
 		s.State = "idle"
 	}
 	return s, conn, last
-}
-
-func init() { blocked.Of = func(e any) blocked.State { return e.(*Engine).blockedState() } }
-
-func (e *Engine) blockedState() (s blocked.State) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if sess := e.mu.sess; sess != nil {
-		s.Refused = sess.inFlightLoad.calls == 0 && len(e.mu.delayed)+len(e.mu.held) > 0
-		if sess.ending == reasonRetire {
-			s.Retiring = sess.cause
-		}
-	} else if e.mu.dialingSince > 0 {
-		s.Dialing = time.Duration(e.now() - e.mu.dialingSince)
-	}
-	if e.mu.lastRefusal > 0 {
-		s.LastRefusal = e.timeOf(e.mu.lastRefusal)
-	}
-	return s
 }
 
 // connFailure records the reason and time of a lost connection or a failed connection attempt.

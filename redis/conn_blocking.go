@@ -11,12 +11,6 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/serverid"
 )
 
-func init() {
-	serverid.CheckUnblock = func(ctx context.Context, master any, conn *pool.Conn) serverid.Validity {
-		return master.(*Client).backend.primaryOf(nil).checkUnblock(ctx, conn)
-	}
-}
-
 // checkUnblock guards every CLIENT UNBLOCK with the id of conn. An id is valid only on the server
 // process that issued it: after a failover or restart, another client may have it.
 func (n *node) checkUnblock(ctx context.Context, conn *pool.Conn) serverid.Validity {

@@ -40,6 +40,8 @@ type core struct {
 	backend backend
 	sharded bool // this is a cluster's router, or one of its nodes
 
+	clientHook
+
 	handle    *Client // a Client that uses this core without a tracer or interceptors
 	options   Options // the client's options, with the password hidden by Options.sealed
 	dial      dial.Config
@@ -78,6 +80,7 @@ type backend interface {
 func (c *core) init(o Options, b backend) {
 	o = o.withLogins()
 	c.backend = b
+	c.setHook()
 	c.options = o.sealed()
 	c.dial = o.dialConfig()
 	c.handle = c.view(nil)

@@ -52,7 +52,7 @@ func newNode(o Options, setup nodeSetup) (*node, error) {
 	n.pool.startMultiProbe = sync.OnceFunc(func() { n.leases.Go(n.probeMulti) })
 	n.dial.Handshake.Steps = setup.checks
 	n.dial.Handshake.NeedsVersion = true
-	if o.runIDs {
+	if o.ofDialer().RunIDs {
 		n.dial.Handshake.Identify = discover.RunIDQuery
 	}
 	leases := lease.Options{Dialed: n.pool.note}

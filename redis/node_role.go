@@ -30,7 +30,7 @@ func (n *node) initDiscovery(setup nodeSetup) {
 	moved := func(addr string) { n.moved(addr, true) }
 	switch o := &n.options; {
 	case o.MasterName != "":
-		n.finder = o.group.Join(n.dial, o.sentinels(), o.Addrs, moved)
+		n.finder = o.ofDialer().Sentinels.Join(n.dial, o.sentinels(), o.Addrs, moved)
 	case len(o.Addrs) > 0:
 		n.finder = discover.NewPrimaries(n.dial, o.Addrs, moved)
 	}

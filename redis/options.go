@@ -148,9 +148,8 @@ type Options struct {
 
 	tlsName string // TLS server name from a URL with several servers; see dial.Config.TLSFor
 
-	group  *discover.Group // Sentinel discovery shared with other clients, or nil
-	logins *login.Source   // caches the results of Login for one client; set by withLogins
-	runIDs bool            // handshakes ask for the run_id; see serverid.Enable
+	logins *login.Source // caches the results of Login for one client; set by withLogins
+	optionsHook
 }
 
 // Validate returns an error that lists every invalid option, including those of Engine, with its value

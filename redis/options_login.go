@@ -47,9 +47,9 @@ func (o Options) withLogins() Options {
 		l, err := fetch(ctx)
 		return l.Username, l.Password, l.RenewAt, err
 	}, timeout, o.Engine.Logger)
+	if shared := o.ofDialer().Logins; shared != nil {
+		shared.CompareAndSwap(nil, o.logins)
+		o.logins = shared.Load()
+	}
 	return o
-}
-
-func init() {
-	login.Of = func(client any) *login.Keeper { return client.(*Client).dial.Login }
 }

@@ -1,20 +1,15 @@
 package redis
 
 import (
-	"github.com/fdengine/fullduplex/internal/batchhook"
 	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/redis/internal/batcher"
 )
 
-func init() {
-	batchhook.Set = func(p any, stored func()) { p.(interface{ setStored(func()) }).setStored(stored) }
-	batchhook.SkipIsolation = func(p any) {
-		s := p.(*ScriptProducer).sender
-		s.script = s.script.Direct()
-	}
-}
+// SetStored implements batchhook.Controls.
+func (s *sender) SetStored(stored func()) { s.stored = stored }
 
-func (p producer) setStored(stored func()) { p.sender.stored = stored }
+// SkipIsolation implements batchhook.Controls.
+func (s *sender) SkipIsolation() { s.script = s.script.Direct() }
 
 // notifyStored calls the hook of batchhook.Set if r added a job. The hook may run interceptors, whose
 // panic must not affect the batch.

@@ -49,7 +49,7 @@ func NewScriptProducer(c *Client, script *Script, o ProducerOptions) (*ScriptPro
 	if err != nil {
 		return nil, err
 	}
-	return &ScriptProducer{producer{s}}, nil
+	return &ScriptProducer{s.producer()}, nil
 }
 
 // Run runs the script once and returns its result. args are of the types that [Cmd.Args] takes, and

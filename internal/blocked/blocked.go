@@ -17,6 +17,13 @@ type State struct {
 	LastRefusal time.Time
 }
 
-// Of returns the present State of engine, which must be a *fdengine.Engine. Package fdengine sets it,
-// which keeps the query out of the exported API.
-var Of func(engine any) State
+// Hook is embedded in fdengine.Engine. Its method is not exported, so it stays out of that API.
+type Hook struct{ state func() State }
+
+// NewHook returns the Hook of an engine whose State the function state reports.
+func NewHook(state func() State) Hook { return Hook{state} }
+
+func (h Hook) blocked() State { return h.state() }
+
+// Of returns the present State of an engine.
+func Of(engine interface{ blocked() State }) State { return engine.blocked() }

@@ -17,10 +17,8 @@ import (
 	"github.com/fdengine/fullduplex/internal/defaults"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/redis"
-	"github.com/fdengine/fullduplex/redis/internal/discover"
-	"github.com/fdengine/fullduplex/redis/internal/login"
 	"github.com/fdengine/fullduplex/redis/internal/scriptcache"
-	"github.com/fdengine/fullduplex/redis/internal/serverid"
+	"github.com/fdengine/fullduplex/redis/internal/vconnhook"
 )
 
 const (
@@ -258,9 +256,7 @@ func (b *backend) options() redis.Options {
 		o.Engine.MaxOutage = cmp.Or(o.Engine.MaxOutage, defaults.MaxOutage)
 	}
 	o.DialFunc, o.OnConnect = b.dial, b.onConnect
-	discover.SetGroup(&o, &b.dialer.sentinels)
-	login.Share(&o, &b.dialer.logins)
-	serverid.Enable(&o)
+	*vconnhook.SettingsOf(&o) = vconnhook.Settings{Sentinels: &b.dialer.sentinels, Logins: &b.dialer.logins, RunIDs: true}
 	return o
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis"
 	"github.com/fdengine/fullduplex/redis/internal/serverid"
+	"github.com/fdengine/fullduplex/redis/internal/vconnhook"
 )
 
 // link is a dedicated connection: a real one that a virtual connection has borrowed. It returns to
@@ -102,7 +103,7 @@ func (l *link) prepend(words ...string) {
 
 // mayUnblock reports whether a CLIENT UNBLOCK with l's id, sent through master, would reach l.
 func (l *link) mayUnblock(ctx context.Context, master *redis.Client) bool {
-	return serverid.CheckUnblock(ctx, master, l.conn.(*pool.Conn)) == serverid.Valid
+	return vconnhook.MasterOf(master).CheckUnblock(ctx, l.conn.(*pool.Conn)) == serverid.Valid
 }
 
 // read passes incoming frames to l.frames until the connection fails or is released.

@@ -11,6 +11,7 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis/internal/command"
 	"github.com/fdengine/fullduplex/redis/internal/login"
+	"github.com/fdengine/fullduplex/redis/internal/vconnhook"
 )
 
 // With Options.Login, the Redis client renews the shared and the idle connections. This file
@@ -27,7 +28,7 @@ type loginWatch struct {
 }
 
 func newLoginWatch(l *link) loginWatch {
-	return loginWatch{keeper: login.Of(l.master), loggedIn: l.conn.(*pool.Conn).Created()}
+	return loginWatch{keeper: vconnhook.MasterOf(l.master).Keeper(), loggedIn: l.conn.(*pool.Conn).Created()}
 }
 
 // changed returns a channel that is closed when the connection needs the new login.

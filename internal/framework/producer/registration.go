@@ -37,7 +37,7 @@ type registration struct {
 }
 
 // follow makes r renew the name after the batches of s.
-func (r *registration) follow(s sender) {
+func (r *registration) follow(s batchhook.Producer) {
 	if r != nil {
 		batchhook.Set(s, r.stored)
 	}

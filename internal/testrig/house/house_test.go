@@ -69,6 +69,7 @@ var mayImport = map[string][]string{
 	"redis/internal/discover":    {"redis/internal/failure", "redis/internal/dial"},
 	"redis/internal/lease":       {"redis/internal/failure", "redis/internal/discover", "redis/internal/retry", "internal/dialtrace", "internal/dialwait"},
 	"redis/internal/stream":      {"redis/internal/failure"},
+	"redis/internal/vconnhook":   {"redis/internal/discover", "redis/internal/login", "redis/internal/serverid"},
 	"redis/internal/lane":        {"internal/lanetrace"},
 	"redis/internal/pubsub":      {"redis/internal/failure", "redis/internal/dial", "redis/internal/lease", "redis/internal/login", "redis/internal/keyspace", "internal/dialtrace", "internal/dialwait"},
 }

@@ -11,10 +11,6 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/dial"
 )
 
-// SetGroup makes the clients created from options, a *redis.Options, members of g. Package redis
-// sets this variable, since the option is not exported.
-var SetGroup func(options any, g *Group)
-
 // Group is the Sentinel discovery that the clients of one master share. The Sentinels, master and
 // epoch that it has learned outlive any single client. All members must have the same Sentinel
 // settings; their logins at the master may differ.

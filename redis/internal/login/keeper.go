@@ -12,10 +12,6 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-// Of returns the Keeper of client, a *redis.Client of one server, or nil if it has none. Package
-// redis sets this variable, which keeps the query out of the exported API.
-var Of func(client any) *Keeper
-
 // RetryPause is the delay before an open connection repeats a login that has failed.
 const RetryPause = time.Second
 

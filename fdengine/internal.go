@@ -1,0 +1,43 @@
+package fdengine
+
+import (
+	"time"
+
+	"github.com/fdengine/fullduplex/internal/blocked"
+	"github.com/fdengine/fullduplex/internal/lonecalls"
+)
+
+// The module's clients and tests ask an engine questions that do not belong in its API, where a name
+// is permanent. Engine embeds these types, and so implements the interfaces of their packages.
+type (
+	blockedHook = blocked.Hook
+	loneHook    = lonecalls.Hook
+)
+
+func (e *Engine) blockedState() (s blocked.State) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if sess := e.mu.sess; sess != nil {
+		s.Refused = sess.inFlightLoad.calls == 0 && len(e.mu.delayed)+len(e.mu.held) > 0
+		if sess.ending == reasonRetire {
+			s.Retiring = sess.cause
+		}
+	} else if e.mu.dialingSince > 0 {
+		s.Dialing = time.Duration(e.now() - e.mu.dialingSince)
+	}
+	if e.mu.lastRefusal > 0 {
+		s.LastRefusal = e.timeOf(e.mu.lastRefusal)
+	}
+	return s
+}
+
+func (e *Engine) countLoneCalls() uint64 {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.mu.loneCalls
+}
+
+func (e *Engine) setHooks() {
+	e.blockedHook = blocked.NewHook(e.blockedState)
+	e.loneHook = lonecalls.NewHook(e.countLoneCalls)
+}

@@ -1,0 +1,35 @@
+package redis
+
+import (
+	"context"
+
+	"github.com/fdengine/fullduplex/internal/batchhook"
+	"github.com/fdengine/fullduplex/pool"
+	"github.com/fdengine/fullduplex/redis/internal/login"
+	"github.com/fdengine/fullduplex/redis/internal/serverid"
+	"github.com/fdengine/fullduplex/redis/internal/vconnhook"
+)
+
+// Package vconn and the frameworks' producers need controls that do not belong in this package's API,
+// where a name is permanent. Options, Client and the producers embed these types, and so implement the
+// interfaces of their packages.
+type (
+	optionsHook = vconnhook.Options
+	clientHook  = vconnhook.Client
+	batchHook   = batchhook.Hook
+)
+
+func (o *Options) ofDialer() *vconnhook.Settings { return vconnhook.SettingsOf(o) }
+
+func (s *sender) producer() producer { return producer{s, batchhook.NewHook(s)} }
+
+func (c *core) setHook() { c.clientHook = vconnhook.NewClient(dialerMaster{c}) }
+
+// dialerMaster implements vconnhook.Master.
+type dialerMaster struct{ core *core }
+
+func (m dialerMaster) Keeper() *login.Keeper { return m.core.dial.Login }
+
+func (m dialerMaster) CheckUnblock(ctx context.Context, conn *pool.Conn) serverid.Validity {
+	return m.core.backend.primaryOf(nil).checkUnblock(ctx, conn)
+}

@@ -1,0 +1,48 @@
+// Package vconnhook gives package vconn the parts of a Redis client that are not exported.
+package vconnhook
+
+import (
+	"context"
+	"sync/atomic"
+
+	"github.com/fdengine/fullduplex/pool"
+	"github.com/fdengine/fullduplex/redis/internal/discover"
+	"github.com/fdengine/fullduplex/redis/internal/login"
+	"github.com/fdengine/fullduplex/redis/internal/serverid"
+)
+
+// Settings are the options of the clients of one dialer. The zero value is that of any other client.
+type Settings struct {
+	Sentinels *discover.Group // the discovery that the clients share
+	// Logins holds the results of Options.Login that they share. The first client stores its own there.
+	Logins *atomic.Pointer[login.Source]
+	// RunIDs makes handshakes store the server's run_id in pool.Conn.ServerID. That takes no further round trip.
+	RunIDs bool
+}
+
+// Options is embedded in redis.Options.
+type Options struct{ value Settings }
+
+func (o *Options) settings() *Settings { return &o.value }
+
+// SettingsOf returns the Settings within a redis.Options.
+func SettingsOf(o interface{ settings() *Settings }) *Settings { return o.settings() }
+
+// Master is the client of one server.
+type Master interface {
+	// Keeper returns the keeper of its login, or nil.
+	Keeper() *login.Keeper
+	// CheckUnblock must return Valid before CLIENT UNBLOCK is sent with the id of conn. It takes one round trip.
+	CheckUnblock(ctx context.Context, conn *pool.Conn) serverid.Validity
+}
+
+// Client is embedded in redis.Client.
+type Client struct{ value Master }
+
+// NewClient returns the Client that leads to m.
+func NewClient(m Master) Client { return Client{m} }
+
+func (c Client) master() Master { return c.value }
+
+// MasterOf returns the Master within the redis.Client of one server.
+func MasterOf(c interface{ master() Master }) Master { return c.master() }
