@@ -14,17 +14,18 @@ import (
 
 // snapshot returns a function that resets the server to its present data, like a failover to a stale
 // replica.
+// Both steps are scripts, so that no request of a producer can run between two keys.
 func (r *producerRig) snapshot() (restore func()) {
-	dumps := map[string]string{}
-	for _, key := range r.keys("*") {
-		dumps[key], _ = r.do("DUMP", key).(string)
+	dumps, _ := r.do("EVAL", `local all = {}
+for i, key in ipairs(redis.call('KEYS', '*')) do all[2*i - 1], all[2*i] = key, redis.call('DUMP', key) end
+return all`, "0").([]any)
+	command := []string{"EVAL", `redis.call('FLUSHALL')
+for i = 1, #ARGV, 2 do redis.call('RESTORE', ARGV[i], 0, ARGV[i + 1]) end
+return 0`, "0"}
+	for _, word := range dumps {
+		command = append(command, word.(string))
 	}
-	return func() {
-		r.do("FLUSHALL")
-		for key, dump := range dumps {
-			r.do("RESTORE", key, "0", dump)
-		}
-	}
+	return func() { r.do(command...) }
 }
 
 // addCopied adds a job, and returns a copy of its request.

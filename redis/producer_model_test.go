@@ -38,6 +38,7 @@ func runProducerModel(t *testing.T, inParts bool) {
 			r.reopen(ProducerOptions{})
 			m := &producerModel{producerRig: r, rng: rand.New(rand.NewPCG(seed, 0)), rolledBack: map[string]bool{}}
 			m.logf("seed %d", seed)
+			m.restore = func() { m.do("FLUSHALL") }
 			if inParts {
 				m.tracer = &partsTracer{partJobs: 1}
 				require.NoError(t, r.Check(lanetrace.With(bg, m.tracer)))
@@ -75,7 +76,7 @@ type producerModel struct {
 	outcomes   []error
 	rolledBack map[string]bool
 	late       []producerRequest
-	snapshot   map[string]string // for a rollback: the DUMP of each key
+	restore    func() // rolls the server back to its last snapshot
 
 	faults    int    // number of faults still to inject in the current round of jobs
 	cancel    func() // cancels the last job of the current round of jobs
@@ -217,10 +218,7 @@ func (m *producerModel) deliverLate() {
 
 func (m *producerModel) takeSnapshot() {
 	m.logf("a replica has everything so far")
-	m.snapshot = map[string]string{}
-	for _, key := range m.keys("*") {
-		m.snapshot[key], _ = m.do("DUMP", key).(string)
-	}
+	m.restore = m.snapshot()
 }
 
 // rollBack restores the snapshot, like a failover to a lagging replica. It records the removed jobs
@@ -229,10 +227,7 @@ func (m *producerModel) rollBack(sending []byte) {
 	m.logf("the server is rolled back")
 	before := m.stored()
 	m.do("CONFIG", "SET", "maxmemory", "0")
-	m.do("FLUSHALL")
-	for key, dump := range m.snapshot {
-		m.do("RESTORE", key, "0", dump)
-	}
+	m.restore()
 	after := m.stored()
 	for _, job := range before {
 		if !slices.Contains(after, job) && !bytes.Contains(sending, []byte(job)) {
