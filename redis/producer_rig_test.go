@@ -265,7 +265,12 @@ func (r *producerRig) deliver(w producerRequest) {
 func (r *producerRig) awaitIdle() {
 	require.Eventually(r.t, func() bool {
 		_, busy := r.client.producers.snapshot(false)
-		return len(busy) == 0
+		for _, s := range busy {
+			if !s.queue.Idle() {
+				return false
+			}
+		}
+		return true
 	}, time.Minute, 200*time.Microsecond)
 }
 

@@ -36,9 +36,9 @@ type Sender interface {
 	// Prepare makes a worker that was added beyond Limits.Workers ready for Send, and reports
 	// whether it succeeded.
 	Prepare(ctx context.Context, worker int) bool
-	// Wake is called before an idle queue accepts a job. Returning false rejects the job.
+	// Wake is called before a queue without goroutines accepts a job. Returning false rejects the job.
 	Wake() bool
-	// Rest is called when the queue is idle again.
+	// Rest is called when the last goroutine of the queue exits.
 	Rest()
 	// Count receives the counts of finished jobs, before their callers are notified.
 	Count(Tally)
@@ -277,6 +277,13 @@ func (q *Queue) Load() (jobs, bytes int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.jobsLocked(), q.mu.bytes
+}
+
+// Idle reports whether the queue's goroutines, if any, only wait for work.
+func (q *Queue) Idle() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.mu.goroutines == len(q.mu.idle)
 }
 
 func (q *Queue) jobsLocked() int { return q.mu.jobs[filling] + q.mu.jobs[sealed] + q.mu.jobs[finished] }

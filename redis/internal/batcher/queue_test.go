@@ -12,6 +12,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/goroutine"
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
@@ -29,6 +30,7 @@ type rig struct {
 	t        *testing.T
 	results  chan error
 	sent     []string // for each sealed batch, its jobs joined into one string
+	runners  []uint64 // for each batch, the goroutine that sent it
 	outcomes []string // "job:fate", in the order of the callbacks
 }
 
@@ -43,6 +45,7 @@ func withRig(t *testing.T, limits Limits, test func(*testing.T, *rig)) {
 }
 
 func (r *rig) Send(ctx context.Context, _ int, b *Batch) Result {
+	r.runners = append(r.runners, goroutine.ID())
 	b.Gather()
 	content, ok := b.Seal(0)
 	if !ok {
@@ -247,4 +250,22 @@ func TestSmallBatchWaitsForWokenCallers(t *testing.T) {
 		require.Equal(t, []string{"fg"}, r.sent[4:], "the wait has a time limit")
 		wait(t.Context(), woken)
 	})
+}
+
+func TestWorkerWaitsBrieflyForItsNextBatch(t *testing.T) {
+	for _, end := range []func(*rig){(*rig).Close, (*rig).Stop} {
+		withRig(t, Limits{BatchJobs: 1, BatchBytes: unit, Bytes: unit}, func(t *testing.T, r *rig) {
+			for _, pause := range []time.Duration{0, 90, 90, 110} {
+				time.Sleep(pause * time.Millisecond)
+				r.addAll("a")
+				r.finish(nil)
+			}
+			require.Equal(t, r.runners[0], r.runners[2])
+			require.NotEqual(t, r.runners[0], r.runners[3])
+			began := time.Now()
+			end(r)
+			<-r.Done()
+			require.Zero(t, time.Since(began))
+		})
+	}
 }
