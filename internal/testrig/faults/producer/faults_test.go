@@ -100,7 +100,7 @@ func (d *deployment) startServer() {
 
 // startDistantServer starts a server on whose link the producers let their batches grow.
 func (d *deployment) startDistantServer() {
-	s := testserver.StartRedis(d.t, testserver.RedisOptions{Args: appendOnly("always")}) // the quiet queues use WAITAOF
+	s := testserver.StartRedis(d.t, testserver.RedisOptions{})
 	d.options.Addr, d.roundTrip = s.Addr(), 30*time.Millisecond
 	d.primary = func() *testserver.Redis { return s }
 	d.faults = []fault{{"pause", 2, func() { s.Stop(); d.sleepUpTo(time.Second); s.Cont() }}}

@@ -94,7 +94,7 @@ func newQueues(t *testing.T, c *redis.Client, replicas int, grow bool) (queues [
 	queues = append(queues, bulky)
 	for i := range quietQueues {
 		o := redis.ProducerOptions{Replicas: replicas, Timeout: 2 * time.Minute}
-		o.LocalFsync = replicas == 0 && testserver.RedisVersion().AtLeast(7, 2)
+		o.LocalFsync = replicas == 0 && !grow && testserver.RedisVersion().AtLeast(7, 2) // the distant server has no AOF
 		queues = append(queues, newBlockingList(t, c, fmt.Sprint("quiet-", i), o, 1, quietPause))
 	}
 	control := &queue{name: "control", control: true, callers: blockingCallers, pause: pause}
