@@ -5,8 +5,6 @@ package parts
 
 import (
 	"cmp"
-	"os"
-	"strconv"
 	"sync/atomic"
 	"time"
 )
@@ -30,10 +28,6 @@ const (
 	minTime, maxTime      = 10 * time.Millisecond, time.Second
 )
 
-// TestVariable names an environment variable that sets the minimum number of parts in a full batch,
-// even after a fault. Fault tests set it because their inputs would otherwise fit into one part.
-const TestVariable = "FULLDUPLEX_TEST_PARTS"
-
 // Window describes the limit on a run's jobs in flight. The zero value is jobsub's default.
 type Window struct {
 	Jobs    int
@@ -55,7 +49,7 @@ type Owner interface{ Budget() *Budget }
 // for concurrent use, provided that only one of those producers sends at a time.
 type Budget struct {
 	Jobs, Bytes int // upper limits for one batch
-	MinParts    int // 1, except in tests; see TestVariable
+	MinParts    int // 1, except in tests; see Force
 
 	grows  bool
 	window atomic.Int64 // see WantedWindow
@@ -68,8 +62,7 @@ func NewBudget(w Window) *Budget {
 	if w.Grows {
 		window = max(window, MaxWindow)
 	}
-	forced, _ := strconv.Atoi(os.Getenv(TestVariable))
-	return &Budget{Jobs: (window + 1) / 2, Bytes: max(maxBytes/max(w.Targets, 1), minBytes), MinParts: max(forced, 1), grows: w.Grows}
+	return &Budget{Jobs: (window + 1) / 2, Bytes: max(maxBytes/max(w.Targets, 1), minBytes), MinParts: Forced(), grows: w.Grows}
 }
 
 // WantedWindow implements [Widener]. It asks for two batches: one in flight, and the next.

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -20,7 +19,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	_ = os.Setenv(parts.TestVariable, "64") // force batches of several parts on small inputs
+	parts.Force(64) // batches of several parts on small inputs
 	goleak.VerifyTestMain(m)
 }
 

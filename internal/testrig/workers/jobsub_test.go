@@ -13,13 +13,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/fdengine/fullduplex/internal/parts"
+	"github.com/fdengine/fullduplex/internal/testrig/partcount"
 	"github.com/fdengine/fullduplex/internal/testrig/relay"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
 var (
 	jobsubPath = flag.String("jobsub", "", "the built jobsub")
+	partsPath  = flag.String("jobsub-parts", "", "a jobsub that is built to force small parts")
 	jobsubRows = flag.Int("rows", 50_000, "rows in each run of TestJobsubKills")
 )
 
@@ -124,8 +125,12 @@ func TestJobsubKills(t *testing.T) {
 					rows = fmt.Appendf(rows, "j%d,<%[1]d>\n", row)
 				}
 				r.write("rows.csv", rows)
+				var parts partcount.Counter
+				counted := relay.Start(t, r.server.Addr(), relay.Options{Direct: true, OnLink: func(l *relay.Link) {
+					l.SetFilter(relay.Requests, parts.Filter)
+				}})
 				var c cutter
-				addr, params := c.relayTo(t, relay.WithLatency(t, r.server.Addr(), links[name])).Addr(), ""
+				addr, params := c.relayTo(t, relay.WithLatency(t, counted.Addr(), links[name])).Addr(), ""
 				if r.framework == bullmq {
 					params = "&remove_on_complete=true"
 				}
@@ -133,7 +138,7 @@ func TestJobsubKills(t *testing.T) {
 				r.startWorker()
 				for kill := range kills {
 					cmd := r.jobsub(addr, params, args...)
-					cmd.Env = append(cmd.Environ(), parts.TestVariable+"=8")
+					cmd.Path = *partsPath
 					c.cutWhen(func() func() bool {
 						require.NoError(t, cmd.Start())
 						replies := 0
@@ -149,6 +154,7 @@ func TestJobsubKills(t *testing.T) {
 					require.Equal(t, syscall.SIGKILL, cmd.ProcessState.Sys().(syscall.WaitStatus).Signal())
 					r.awaitRuns(kill + 1)
 				}
+				parts.Require(t, 1)
 				c.cutWhen(func() func() bool { return nil })
 				r.succeed(r.jobsub(addr, params, args...))
 				stored := r.storedRows()

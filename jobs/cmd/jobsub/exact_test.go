@@ -21,6 +21,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/partcount"
 	"github.com/fdengine/fullduplex/internal/testrig/relay"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/jobs/submit"
@@ -72,7 +73,7 @@ func killRunsOver(t *testing.T, link time.Duration) {
 		require.NoError(t, err)
 		return int(done.(int64))
 	}
-	args := []string{"submit", "--to", "redis://" + expectParts(t, relay.WithLatency(t, s.Addr(), link), 1) + "?list=a", "--idempotent", "--quiet",
+	args := []string{"submit", "--to", "redis://" + partcount.Expect(t, relay.WithLatency(t, s.Addr(), link), 1) + "?list=a", "--idempotent", "--quiet",
 		"--resume", filepath.Join(t.TempDir(), "state"), file(t, script(strings.Repeat("n", n)))}
 	for kill := range *exactKills {
 		signalAndWait(t, start(t, args...), syscall.SIGKILL, func() int {
@@ -95,7 +96,7 @@ type saboteur struct {
 	t      *testing.T
 	server *testserver.Redis
 	lossy  bool // failovers and evictions may destroy evidence
-	parts  partsCounter
+	parts  partcount.Counter
 
 	sync.Mutex
 	rnd      *rand.Rand
@@ -109,7 +110,7 @@ type saboteur struct {
 
 func (b *saboteur) filter(requests bool) relay.Filter {
 	return func(ctx context.Context, data []byte) []byte {
-		b.parts.filter(ctx, data)
+		b.parts.Filter(ctx, data)
 		b.Lock()
 		defer b.Unlock()
 		batch := requests && bytes.Contains(data, []byte("replicate_commands"))
@@ -265,7 +266,7 @@ func TestKilledRunsResumeExactlyAmongFaults(t *testing.T) {
 				}
 			}
 			require.True(t, code == 0 || b.lossy, errs)
-			b.parts.requireBatches(t, 10)
+			b.parts.Require(t, 10)
 		})
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/partcount"
 	"github.com/fdengine/fullduplex/internal/testrig/relay"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
@@ -218,7 +219,7 @@ func TestKilledRunsFeedAFrameworkExactlyOnce(t *testing.T) {
 			refused := line%700 == 0 && r.hash != ""
 			return line%500 == 0 || refused
 		})
-		r.to = strings.Replace(r.to, r.server.Addr(), expectParts(t, relay.WithLatency(t, r.server.Addr(), 6*time.Millisecond), 5), 1)
+		r.to = strings.Replace(r.to, r.server.Addr(), partcount.Expect(t, relay.WithLatency(t, r.server.Addr(), 6*time.Millisecond), 5), 1)
 		flags := []string{"--window", "400", "--resume", filepath.Join(t.TempDir(), "state"), file(t, input)}
 		for kill := range 4 {
 			// The backlog keeps the run from ending before the kill.

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/internal/testrig/memnet"
+	"github.com/fdengine/fullduplex/internal/testrig/partcount"
 	"github.com/fdengine/fullduplex/internal/testrig/relay"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
@@ -120,7 +121,7 @@ func TestIdempotentLeavesNoMaybeAndStoresTheSameData(t *testing.T) {
 		require.Zero(t, code, errs)
 		want := stored(t, primary, "plain")
 		for key, witness := range map[string]*testserver.Redis{"--idempotent": primary, "--replicas=1": replica} {
-			addr, links := cuttingProxy(t, expectParts(t, primary.Addr(), 10), cutAfter)
+			addr, links := cuttingProxy(t, partcount.Expect(t, primary.Addr(), 10), cutAfter)
 			name := strings.Trim(key, "-=1")
 			code, out, errs := jobsub("", "submit", "--window", "25", "--to", "redis://"+addr+kind+name, key, in)
 			require.Zero(t, code, errs)

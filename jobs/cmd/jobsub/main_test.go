@@ -19,13 +19,9 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	// Force batches of several parts, since most test inputs would fit into one. Child processes
-	// inherit the setting.
-	if _, set := os.LookupEnv(parts.TestVariable); !set {
-		_ = os.Setenv(parts.TestVariable, "8")
-	}
+	parts.Force(8) // most test inputs would fit into one part
 	goleak.VerifyTestMain(m, goleak.Cleanup(func(code int) {
-		_ = os.RemoveAll(binaryDir) // a no-op if no test built the binary
+		_ = os.RemoveAll(binaries.dir) // a no-op if no test built the binary
 		os.Exit(code)
 	}))
 }

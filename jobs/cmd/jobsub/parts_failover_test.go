@@ -102,7 +102,8 @@ func pauseWithinABatch(t *testing.T, s *testserver.Redis, jobs int) (position in
 // is stored once and in order. If the replicas lag, the run reports the jobs that the replicas lack.
 // Half of the cases run only with -faults.full.
 func TestAFailoverWithinABatch(t *testing.T) {
-	t.Setenv(parts.TestVariable, "200")
+	defer parts.Force(parts.Forced())
+	parts.Force(200)
 	for name, setUp := range map[string]func(*testing.T) replicatedQueue{"sentinel": onSentinel, "cluster": onCluster} {
 		for _, mode := range []string{"--idempotent", "--replicas=1", "lagging"} {
 			for kind, killed := range map[string]bool{"list": false, "stream": true} {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/partcount"
 	"github.com/fdengine/fullduplex/internal/testrig/relay"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
@@ -71,7 +72,7 @@ func TestJobsWithResultsGoInFewParts(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	s.Int("HSET", "bull:q:meta", "paused", "1", "version", "bullmq:5.40.0")
-	var c partsCounter
+	var c partcount.Counter
 	link := relay.Start(t, relay.WithLatency(t, s.Addr(), 50*time.Millisecond), relay.Options{OnLink: func(l *relay.Link) { l.SetFilter(relay.Requests, c.filter) }})
 	end, errs := submitForSummary(t, "--to", "redis://"+link.Addr()+"?bullmq=q&task=t", "--window", "50000", file(t, jsonLines(6000)))
 	require.Zero(t, end.Exit, errs)

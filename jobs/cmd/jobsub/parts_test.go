@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -19,47 +18,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
+	"github.com/fdengine/fullduplex/internal/testrig/partcount"
 	"github.com/fdengine/fullduplex/internal/testrig/relay"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
-
-// partsCounter watches requests for batches of several parts.
-type partsCounter struct {
-	sync.Mutex
-	marks []byte // R for each producer script, followed by F unless it is its batch's first part
-}
-
-// filter avoids package regexp, which is very slow under the race detector.
-func (c *partsCounter) filter(_ context.Context, data []byte) []byte {
-	c.Lock()
-	defer c.Unlock()
-	for i, piece := range bytes.Split(data, []byte("replicate_commands()\nlocal key, lane")) {
-		if i > 0 {
-			c.marks = append(c.marks, 'R')
-		}
-		for range bytes.Count(piece, []byte("last ~= start")) {
-			c.marks = append(c.marks, 'F')
-		}
-	}
-	return data
-}
-
-// requireBatches fails the test if fewer than least batches had several parts.
-func (c *partsCounter) requireBatches(t *testing.T, least int) {
-	c.Lock()
-	defer c.Unlock()
-	n := bytes.Count(c.marks, []byte("RRF"))
-	t.Log(n, "batches had several parts")
-	require.GreaterOrEqual(t, n, least, "too few batches had several parts")
-}
-
-// expectParts returns the address of a relay to addr. The test fails at cleanup if fewer than least
-// batches of several parts have passed through the relay.
-func expectParts(t *testing.T, addr string, least int) string {
-	var c partsCounter
-	t.Cleanup(func() { c.requireBatches(t, least) })
-	return relay.Start(t, addr, relay.Options{OnLink: func(l *relay.Link) { l.SetFilter(relay.Requests, c.filter) }}).Addr()
-}
 
 func submitForSummary(t *testing.T, args ...string) (s summary, errs string) {
 	_, out, errs := jobsub("", append([]string{"submit", "--json", "--quiet"}, args...)...)
@@ -118,7 +80,7 @@ func TestAServerThatFillsUpWithinABatchLosesNoJob(t *testing.T) {
 		for line := range n {
 			fmt.Fprintf(&input, "%0100d\n", line)
 		}
-		args := []string{"--to", "redis://" + expectParts(t, s.Addr(), 5) + "?" + kind + "=jobs", "--idempotent", "--format", "lines",
+		args := []string{"--to", "redis://" + partcount.Expect(t, s.Addr(), 5) + "?" + kind + "=jobs", "--idempotent", "--format", "lines",
 			"--window", "2000", "--verify", "--resume", filepath.Join(t.TempDir(), "state"), file(t, input.String())}
 		for range tally.Count(1, 3) {
 			used, err := strconv.Atoi(regexp.MustCompile(`used_memory:(\d+)`).FindStringSubmatch(s.Text("INFO", "memory"))[1])

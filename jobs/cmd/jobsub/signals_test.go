@@ -16,6 +16,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/parts"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
@@ -32,21 +33,31 @@ type jobsubProcess struct {
 	errs *bufio.Reader
 }
 
-// binary builds jobsub once for all tests.
-var binary = sync.OnceValues(func() (string, error) {
-	dir, err := os.MkdirTemp("", "jobsub")
-	if err != nil {
-		return "", err
+// binaries holds the builds of jobsub. TestMain removes the directory.
+var binaries struct {
+	sync.Mutex
+	dir string
+}
+
+// binary returns a jobsub that forces as many parts as this process does. It builds each one once.
+func binary() (name string, err error) {
+	binaries.Lock()
+	defer binaries.Unlock()
+	if binaries.dir == "" {
+		if binaries.dir, err = os.MkdirTemp("", "jobsub"); err != nil {
+			return "", err
+		}
 	}
-	binaryDir = dir
-	name := filepath.Join(dir, "jobsub")
-	if out, err := exec.Command("go", "build", "-o", name, ".").CombinedOutput(); err != nil {
+	name = filepath.Join(binaries.dir, fmt.Sprint(parts.Forced()), "jobsub")
+	if _, err := os.Stat(name); err == nil {
+		return name, nil
+	}
+	force := fmt.Sprint("-ldflags=-X github.com/fdengine/fullduplex/internal/parts.forced=", parts.Forced())
+	if out, err := exec.Command("go", "build", force, "-o", name, ".").CombinedOutput(); err != nil {
 		return "", fmt.Errorf("%w: %s", err, out)
 	}
 	return name, nil
-})
-
-var binaryDir string // removed by TestMain
+}
 
 // start starts jobsub as a process, which is killed when the test ends.
 func start(t *testing.T, args ...string) *jobsubProcess {
