@@ -33,6 +33,12 @@ var (
 // round trip per command.
 func BenchmarkUnpipelined(b *testing.B) { run(b, unpipelined, byCallers) }
 
+// poolSize is go-redis's default on two CPUs.
+const poolSize = 20
+
+// BenchmarkPool is the usual alternative: each call borrows one of poolSize such connections.
+func BenchmarkPool(b *testing.B) { run(b, pooled, byCallers) }
+
 func BenchmarkDo(b *testing.B)      { run(b, do, byCallers) }
 func BenchmarkDoBatch(b *testing.B) { run(b, doBatch, byDepth) }
 func BenchmarkSubmit(b *testing.B)  { run(b, submit, byDepth) }
@@ -70,6 +76,18 @@ func unpipelined(tb testing.TB, f *fixture) func(int) error {
 			return err
 		}
 		return f.cmd.DecodeReply(fdengine.Reply{Frame: buf})
+	})
+}
+
+func pooled(tb testing.TB, f *fixture) func(int) error {
+	idle := make(chan func(int) error, poolSize)
+	for range min(poolSize, f.callers) { // a pool dials no more connections than it needs
+		idle <- unpipelined(tb, f)
+	}
+	return oneByOne(func() error {
+		send := <-idle
+		defer func() { idle <- send }()
+		return send(1)
 	})
 }
 

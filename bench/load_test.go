@@ -118,6 +118,7 @@ func TestBenchmarksSendExpectedCommandCount(t *testing.T) {
 		answered, replays uint64
 	}{
 		"Unpipelined":   {unpipelined, 0, 0},
+		"Pool":          {pooled, 0, 0},
 		"Do":            {do, 50, 0},
 		"AllowCallerIO": {doAlone, 50, 0},
 		"DoBatch":       {doBatch, 50, 0},

@@ -32,7 +32,7 @@ type table struct {
 
 var units = map[metric]string{rate: "thousand commands/s", cpu: "ns of CPU"}
 
-// clientTables are shown in docs/contributing/BENCHMARKS.md and in the chart.
+// clientTables are shown in docs/contributing/BENCHMARKS.md.
 var clientTables = []table{
 	{"Client CPU per command", slices.Concat(calling, pipelined, submitting, streaming, large, largePipelined, borrowing), cpu},
 	{"Throughput", slices.Concat(computing, sweep, alone, aloneVariants, pair, lending, starved, calling[1:3], pipelined, submitting, streaming), rate},
@@ -65,7 +65,7 @@ func (r *run) heading(command string) string {
 
 func (rs results) clientSummary() string {
 	shown := slices.DeleteFunc(slices.Clone(targets), func(t target) bool { return t.id == producerTargets || t.covered })
-	return "![Ratio to the best peer in each load](images/peers.svg)\n\n" + rs.summary("ratio to the best peer, unless stated", shown)
+	return "![Ratio to the best peer in twelve loads](images/peers.svg)\n\n" + rs.summary("ratio to the best peer, unless stated", shown)
 }
 
 func (rs results) clientReport() (text string) {

@@ -1,13 +1,15 @@
 package bench
 
 import (
+	"fmt"
 	"math"
 	"testing"
 	"time"
 )
 
-// BenchmarkSpeedup reports the engine's throughput as a multiple of an unpipelined connection's. The
-// machine's speed drifts, so the two take turns: one operation is a slice of about 50 ms for each.
+// BenchmarkSpeedup reports the engine's throughput as a multiple of that of one unpipelined connection,
+// and of a pool of them. The machine's speed drifts, so the three take turns: one operation is a slice
+// of about 50 ms for each. This summary runs first, because its file's name sorts first.
 func BenchmarkSpeedup(b *testing.B) {
 	one := load{1, 1, 64, 0}
 	b.Run(one.String()+"/AllowCallerIO", func(b *testing.B) { compare(b, doAlone, one) })
@@ -21,14 +23,17 @@ func BenchmarkSpeedup(b *testing.B) {
 
 func compare(b *testing.B, m method, l load) {
 	engine, plain := slicer(b, m, l), slicer(b, unpipelined, l)
-	var engineLogs, plainLogs float64
+	pool := slicer(b, pooled, l)
+	var engineLogs, plainLogs, poolLogs float64
 	for b.Loop() {
 		engineLogs += math.Log(engine())
 		plainLogs += math.Log(plain())
+		poolLogs += math.Log(pool())
 	}
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(math.Exp(engineLogs/float64(b.N)), "commands/s")
 	b.ReportMetric(math.Exp((engineLogs-plainLogs)/float64(b.N)), "x-unpipelined")
+	b.ReportMetric(math.Exp((engineLogs-poolLogs)/float64(b.N)), fmt.Sprint("x-pool-of-", poolSize))
 }
 
 // slicer returns a function that sends commands for one slice, and returns their rate per second.
