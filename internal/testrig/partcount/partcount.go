@@ -42,6 +42,13 @@ func (c *Counter) Require(t *testing.T, least int) {
 	require.GreaterOrEqual(t, n, least, "too few batches had several parts")
 }
 
+// Exceeds reports whether a batch had more than that many parts.
+func (c *Counter) Exceeds(parts int) bool {
+	c.Lock()
+	defer c.Unlock()
+	return bytes.Contains(c.marks, bytes.Repeat([]byte("RF"), parts))
+}
+
 // Expect returns the address of a relay to addr. The test fails at cleanup if fewer than least
 // batches of several parts have passed through the relay.
 func Expect(t *testing.T, addr string, least int) string {

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"path/filepath"
 	"strings"
@@ -73,11 +72,9 @@ func TestJobsWithResultsGoInFewParts(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	s.Int("HSET", "bull:q:meta", "paused", "1", "version", "bullmq:5.40.0")
 	var c partcount.Counter
-	link := relay.Start(t, relay.WithLatency(t, s.Addr(), 50*time.Millisecond), relay.Options{OnLink: func(l *relay.Link) { l.SetFilter(relay.Requests, c.filter) }})
+	link := relay.Start(t, relay.WithLatency(t, s.Addr(), 50*time.Millisecond), relay.Options{OnLink: func(l *relay.Link) { l.SetFilter(relay.Requests, c.Filter) }})
 	end, errs := submitForSummary(t, "--to", "redis://"+link.Addr()+"?bullmq=q&task=t", "--window", "50000", file(t, jsonLines(6000)))
 	require.Zero(t, end.Exit, errs)
-	c.Lock()
-	defer c.Unlock()
-	require.Contains(t, string(c.marks), "RF")
-	require.False(t, bytes.Contains(c.marks, bytes.Repeat([]byte("RF"), 16)), "%s", c.marks)
+	c.Require(t, 1)
+	require.False(t, c.Exceeds(16), "a batch had too many parts")
 }
