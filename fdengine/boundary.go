@@ -25,6 +25,13 @@ func (e *Engine) isolate(boundary string, f func() error) error {
 	return panics.Isolate(boundary, func() error { return e.catch(boundary, f) })
 }
 
+// runOwn runs f, which is the engine's own code. A panic in it closes the engine.
+func (e *Engine) runOwn(f func()) {
+	if err := panics.Catch("engine", func() error { f(); return nil }); err != nil {
+		e.fault(err)
+	}
+}
+
 // connError returns err, the result of a method of pool.Conn that recovers the connection's panics
 // itself. It records such a panic.
 func (e *Engine) connError(err error) error {

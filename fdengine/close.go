@@ -96,7 +96,7 @@ func (e *Engine) close(broken bool) {
 			lent := s.loan.state.readerSleeps()
 			e.start(func() {
 				if lent { // Abort may block, and a lone caller must not wait for it
-					s.loan.interrupter.interrupt()
+					_ = s.conn.SetDeadline(longAgo)
 				}
 				_ = e.connError(s.conn.Abort())
 			})

@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/pool"
 )
 
@@ -206,9 +205,7 @@ func (e *Engine) start(f func()) {
 				close(e.done)
 			}
 		}()
-		if err := panics.Catch("engine", func() error { f(); return nil }); err != nil {
-			e.fault(err)
-		}
+		e.runOwn(f)
 	}()
 }
 

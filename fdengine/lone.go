@@ -8,7 +8,6 @@ import (
 
 	"github.com/fdengine/fullduplex/internal/attempt"
 	"github.com/fdengine/fullduplex/internal/socket"
-	"github.com/fdengine/fullduplex/panics"
 )
 
 // A lone caller is one whose commands are the only ones pending. It would spend a third of its time
@@ -39,6 +38,8 @@ const (
 	// maxLoneTLS limits a caller's write if a timeout would break the connection, as with TLS. Such a
 	// write gets no short deadline, so it must be small enough for an empty socket to take it at once.
 	maxLoneTLS = 4 << 10
+	// maxInstantWrite is what an empty socket takes at once, even with the smallest send buffer.
+	maxInstantWrite = 512
 )
 
 // loanState says which goroutine uses the connection. The writer's goroutine may write in every
@@ -189,18 +190,21 @@ func (s *session) serveAlone(ctx context.Context, own []*call) {
 	}
 	shortened := s.limitLoan(now, own)
 	defer s.stopInterrupts()
-	s.loan.interrupter.watch(ctx, !s.loan.encrypted()) // outside the boundary, because ctx is user code
-	err := panics.Catch("engine", func() error {
-		calls := s.takeAlone(own, now)
-		if len(calls) == 0 {
-			return nil
+	// Starting to watch ctx takes time, which is best spent while the server works.
+	mayBlock := !s.loan.encrypted() && loadOf(own).bytes > maxInstantWrite
+	if mayBlock {
+		s.loan.interrupter.watchWrite(ctx)
+	}
+	sent := 0
+	s.e.runOwn(func() {
+		if calls := s.takeAlone(own, now); len(calls) > 0 {
+			sent = s.loan.writer.writeAlone(calls)
+			slow = sent == 0
 		}
-		sent := s.loan.writer.writeAlone(calls)
-		slow = sent == 0 || !s.reader.readAlone(sent)
-		return nil
 	})
-	if err != nil {
-		s.e.fault(err)
+	if sent > 0 {
+		s.loan.interrupter.watch(ctx)
+		s.e.runOwn(func() { slow = !s.reader.readAlone(sent) })
 	}
 	slow = slow && !shortened && ctx.Err() == nil // the caller's own limits say nothing about the server
 }

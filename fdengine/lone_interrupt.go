@@ -8,8 +8,7 @@ import (
 )
 
 // interrupter ends the I/O of a lone caller by expiring its deadlines, which keeps the connection. It
-// never hits another user of that connection. Its methods belong to the lone caller, except that
-// any goroutine may call interrupt once the session is dead.
+// never hits another user of that connection. Its methods belong to the lone caller.
 type interrupter struct {
 	conn     *pool.Conn
 	onDone   func()        // runs when the watched context is done; made once, to save an allocation
@@ -32,17 +31,28 @@ func newInterrupter(conn *pool.Conn) *interrupter {
 	return i
 }
 
-// watch interrupts the caller when ctx is done. writes is false if a timeout in a write would break the
-// connection. The caller must have set its deadlines, and must call stop.
-func (i *interrupter) watch(ctx context.Context, writes bool) {
-	i.setWrites(writes)
-	if ctx.Done() != nil {
+// watch interrupts the caller's reads when ctx is done, unless it is watched already. The caller must
+// have set its deadlines, and must call stop.
+func (i *interrupter) watch(ctx context.Context) {
+	if i.unwatch == nil && ctx.Done() != nil {
 		i.unwatch = context.AfterFunc(ctx, i.onDone)
 	}
 }
 
+// watchWrite is like watch, but also interrupts the caller's write, which must be one that can be resumed.
+func (i *interrupter) watchWrite(ctx context.Context) {
+	if ctx.Done() != nil {
+		i.setWrites(true)
+		i.watch(ctx)
+	}
+}
+
 // spareWrites must be called after the caller's write, because the writer may then send other calls.
-func (i *interrupter) spareWrites() { i.setWrites(false) }
+func (i *interrupter) spareWrites() {
+	if i.unwatch != nil {
+		i.setWrites(false)
+	}
+}
 
 func (i *interrupter) setWrites(yes bool) {
 	i.mu.Lock()
@@ -64,6 +74,7 @@ func (i *interrupter) stop() (interrupted bool) {
 	if i.unwatch == nil {
 		return false
 	}
+	i.setWrites(false)
 	interrupted = !i.unwatch()
 	i.unwatch = nil
 	if interrupted {

@@ -61,7 +61,7 @@ func TestInterruptSparesTheWritersWrite(t *testing.T) {
 			r.conn(0).Out().Freeze()
 			require.NoError(t, r.Submit(bg, other, o))
 		}))
-		failsAs(t, r.doAlone(contextFor(t, ms), own(scripted.Echo("slow"))), carry.MaybeExecuted)
+		failsAs(t, r.doAlone(contextFor(t, ms), ownOfSize("slow", 1000)), carry.MaybeExecuted)
 		pass(100 * ms)
 		r.conn(0).Out().Thaw()
 		synctest.Wait()

@@ -165,12 +165,17 @@ type recorded interface{ recording() *recordingConn }
 // hasSockets reports whether the program's connections simulate sockets. A simulated socket that
 // cannot resume a write must accept a few KiB without blocking, as the kernel does.
 func (p *program) hasSockets() bool {
-	mentions := func(word string) bool {
-		return slices.ContainsFunc(p.dials, func(d dialFault) bool { return strings.Contains(d.name, word) })
-	}
-	inexact := p.inexact || mentions("inexact")
-	return p.lone && !(inexact && mentions("buffer"))
+	inexact := p.inexact || p.hasDialFault("inexact")
+	return p.lone && !(inexact && p.hasDialFault("buffer"))
 }
+
+func (p *program) hasDialFault(word string) bool {
+	return slices.ContainsFunc(p.dials, func(d dialFault) bool { return strings.Contains(d.name, word) })
+}
+
+// maxLoan is how long a lone caller's write can ignore a cancel if a few hundred bytes block it. That
+// takes a smaller buffer than any real socket has.
+const maxLoan = 20 * ms
 
 // checkGoroutine reports a violation if the engine runs user code on a caller's goroutine. r is the
 // command whose decoder is running, or nil. A decoder that is not user code, or any with

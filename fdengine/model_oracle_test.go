@@ -139,6 +139,9 @@ func (v *evidence) checkSettled(r *record) {
 		}
 	}
 	due := max(r.canceledAt, r.submittedAt)
+	if p := v.w.p; p.hasSockets() && p.hasDialFault("buffer") && r.ctx.how != "gone before" {
+		due = max(due, r.submittedAt+maxLoan)
+	}
 	if r.canceledAt > 0 && r.settledAt > due {
 		v.fail("P9: %s returned at %v, its context had ended at %v", tok, r.settledAt, r.canceledAt)
 	}
