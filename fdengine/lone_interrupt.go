@@ -74,11 +74,11 @@ func (i *interrupter) stop() (interrupted bool) {
 	if i.unwatch == nil {
 		return false
 	}
-	i.setWrites(false)
 	interrupted = !i.unwatch()
 	i.unwatch = nil
 	if interrupted {
 		<-i.finished
 	}
+	i.setWrites(false)
 	return interrupted
 }
