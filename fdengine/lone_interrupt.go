@@ -3,6 +3,7 @@ package fdengine
 import (
 	"context"
 	"sync"
+	"time"
 
 	"github.com/fdengine/fullduplex/pool"
 )
@@ -14,6 +15,7 @@ type interrupter struct {
 	onDone   func()        // runs when the watched context is done; made once, to save an allocation
 	finished chan struct{} // signaled at the end of onDone; capacity 1
 	unwatch  func() bool   // nil if no context is watched
+	watched  *watchedContext
 
 	// mu is held while a deadline is set, which does not block on a connection that is lent.
 	mu struct {
@@ -35,7 +37,8 @@ func newInterrupter(conn *pool.Conn) *interrupter {
 // have set its deadlines, and must call stop.
 func (i *interrupter) watch(ctx context.Context) {
 	if i.unwatch == nil && ctx.Done() != nil {
-		i.unwatch = context.AfterFunc(ctx, i.onDone)
+		i.watched = newWatchedContext(ctx)
+		i.unwatch = context.AfterFunc(i.watched, i.onDone)
 	}
 }
 
@@ -74,11 +77,54 @@ func (i *interrupter) stop() (interrupted bool) {
 	if i.unwatch == nil {
 		return false
 	}
-	interrupted = !i.unwatch()
+	unwatch := i.unwatch
 	i.unwatch = nil
+	defer i.watched.release()
+	interrupted = !unwatch()
 	if interrupted {
 		<-i.finished
 	}
 	i.setWrites(false)
 	return interrupted
+}
+
+// watchedContext stands for a caller's context in context.AfterFunc. If that context has a Done channel
+// of its own making, AfterFunc starts a goroutine, which can outlive the call. It must not reach the
+// caller's context then, because web frameworks reuse theirs.
+type watchedContext struct {
+	done <-chan struct{}
+	mu   struct {
+		sync.Mutex
+		values context.Context
+	}
+}
+
+func newWatchedContext(ctx context.Context) *watchedContext {
+	w := &watchedContext{done: ctx.Done()}
+	w.mu.values = ctx
+	return w
+}
+
+func (w *watchedContext) release() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.mu.values = context.Background()
+}
+
+func (*watchedContext) Deadline() (time.Time, bool) { return time.Time{}, false }
+func (w *watchedContext) Done() <-chan struct{}     { return w.done }
+
+func (w *watchedContext) Err() error {
+	select {
+	case <-w.done:
+		return context.Canceled
+	default:
+		return nil
+	}
+}
+
+func (w *watchedContext) Value(key any) any {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.mu.values.Value(key)
 }

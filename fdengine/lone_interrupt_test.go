@@ -2,6 +2,7 @@ package fdengine_test
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -92,5 +93,36 @@ func TestLateInterruptSparesTheNextReader(t *testing.T) {
 		require.NoError(t, r.doAlone(ctx, c))
 		require.NoError(t, r.Do(bg, scripted.Echo("slow")))
 		require.Equal(t, 1, r.server.Conns())
+	})
+}
+
+// pooledContext has a Done channel of its own, and must not be used once its call has returned.
+type pooledContext struct {
+	context.Context
+	done     chan struct{}
+	released atomic.Bool
+	lateUses atomic.Int32
+}
+
+func (c *pooledContext) Done() <-chan struct{} {
+	if c.released.Load() {
+		c.lateUses.Add(1)
+	}
+	return c.done
+}
+
+func TestLoneCallerLetsGoOfACustomContext(t *testing.T) {
+	forEachSocket(t, slowEcho(), func(t *testing.T, r *loneRig) {
+		for range 50 {
+			ctx := &pooledContext{Context: bg, done: make(chan struct{})}
+			r.afterWrite.Store(new(synctest.Wait)) // the reply is ready, so the caller need not yield
+			require.NoError(t, r.doAlone(ctx, own(scripted.Echo("c"))))
+			ctx.released.Store(true)
+			synctest.Wait()
+			require.Zero(t, ctx.lateUses.Load())
+		}
+		ctx := &pooledContext{Context: bg, done: make(chan struct{})}
+		time.AfterFunc(ms, func() { close(ctx.done) }) // its Err stays nil
+		within(t, 2*ms, func() { failsAs(t, r.doAlone(ctx, own(scripted.Echo("slow"))), carry.MaybeExecuted) })
 	})
 }
