@@ -376,18 +376,28 @@ func (x *exchange) read(missing int) error {
 // asks to close it.
 func (x *exchange) decode() error {
 	var end ConnEnd
-	if v, ok := x.cmd.(Verdicter); ok {
-		end = v.Verdict(x.reply, false).connEnd()
+	notRun := 0 // requests that the server did not run
+	if own, ok := x.cmd.(Verdicter); ok {
+		v := own.Verdict(x.reply, false)
+		end = v.connEnd()
+		if v.Ran == RanNo && !x.spec.Opaque {
+			notRun = x.spec.Frames
+		}
 	} else {
 		for _, frame := range x.refusals {
-			if v := x.Protocol.Verdict(frame, false); !x.spec.Opaque || v.Ran != RanNo {
-				end = max(end, v.connEnd())
+			v := x.Protocol.Verdict(frame, false)
+			if x.spec.Opaque && v.Ran == RanNo {
+				continue
+			}
+			end = max(end, v.connEnd())
+			if v.Ran == RanNo {
+				notRun++
 			}
 		}
 	}
 	err := x.cmd.DecodeReply(Reply{Frame: x.reply[x.skip:], Sends: 1})
 	if err != nil {
-		x.fate = FateOf(answerError(err, len(x.refusals) > 0, false, 1))
+		x.fate = FateOf(answerError(err, answer{notRun: notRun == x.spec.Frames}, false, 1))
 	}
 	x.reusable = end == Keep
 	return err

@@ -126,17 +126,24 @@ func (e withoutFate) Is(target error) bool {
 
 func (e withoutFate) As(target any) bool { return errors.As(e.error, target) }
 
-// answerError wraps an error from DecodeReply so that FateOf can tell whether the command ran. refused
-// says that the reply is an error reply, and maybe that an earlier send may have run. sends only fills
-// in CallError.Sends. The methods of err are user code, so answerError may panic.
-func answerError(err error, refused, maybe bool, sends int) error {
+// answer is what the engine knows about a reply that it passes to DecodeReply.
+type answer struct {
+	refused bool // it is an error reply
+	notRun  bool // its verdict proves that the server did not run this send
+}
+
+// answerError wraps an error from DecodeReply so that FateOf can tell whether the command ran. maybe says
+// that an earlier send may have run. sends only fills in CallError.Sends. The methods of err are user
+// code, so answerError may panic.
+func answerError(err error, a answer, maybe bool, sends int) error {
 	fate, source := findFate(err)
-	// The server has run this command, so such an error is that of a call that the decoder made.
-	borrowed := fate == NotSent && source == fromCallError && !refused
-	notRunNow := refused || fate == NotSent
+	// If the server has run this command, such an error is that of a call that the decoder made.
+	borrowed := fate == NotSent && source == fromCallError && !a.notRun
+	if borrowed {
+		fate, source = Answered, noFate
+	}
+	notRunNow := a.refused || fate == NotSent
 	switch {
-	case borrowed:
-		fate = Answered
 	case notRunNow && maybe:
 		fate = MaybeExecuted
 	case source == noFate:

@@ -98,3 +98,18 @@ func TestUserCodeLendsNoFate(t *testing.T) {
 		hasOnlyFate(t, r.Do(bg, scripted.Echo("waits")), carry.NotSent)
 	})
 }
+
+// borrower is a command whose decoder returns the error of a call that was not sent.
+type borrower struct{ fdengine.Command }
+
+func (borrower) DecodeReply(fdengine.Reply) error { return errUnsent }
+
+func TestDecoderReportsNotSentOnlyIfTheVerdictAgrees(t *testing.T) {
+	o := setup{Server: script{"failed": always(scripted.Refuse("ERR halfway")), "refused": always(scripted.Refuse("BUSY"))}.options()}
+	bubble(t, o, func(t *testing.T, r *rig) {
+		failed := borrower{scripted.Echo("failed")}
+		hasOnlyFate(t, r.Do(bg, failed), carry.Answered)
+		hasOnlyFate(t, r.DoBatch(bg, []fdengine.Command{failed, failed}, nil), carry.Answered)
+		hasOnlyFate(t, r.Stream().Do(bg, borrower{scripted.Echo("refused")}), carry.NotSent)
+	})
+}

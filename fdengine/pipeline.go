@@ -140,7 +140,7 @@ func (r *reader) returnRefused(c *call, v *Verdict, reply Reply, sent carry.Sent
 			fate = carry.MaybeExecuted
 		}
 		ret.Err = &CallError{Fate: fate, Sends: reply.Sends, Class: ErrUnavailable, Cause: v.cause(reply.Frame)}
-	} else if _, ret.Err = r.decode(c, reply, true); ret.Err == nil { // only its prefix was refused
+	} else if _, ret.Err = r.decode(c, reply, answer{refused: true, notRun: sent == carry.None}); ret.Err == nil { // only its prefix was refused
 		r.settle(c, carry.Answered, nil)
 		return
 	}

@@ -27,7 +27,7 @@ func (r *reader) reply(c *call) error {
 	}
 	if owned {
 		r.current = c
-		fate, err := r.decode(c, Reply{Frame: frame, Sends: int(c.sends.Load()) + 1, Maybe: c.maybe}, false)
+		fate, err := r.decode(c, Reply{Frame: frame, Sends: int(c.sends.Load()) + 1, Maybe: c.maybe}, answer{})
 		r.settle(c, fate, err)
 	}
 	return nil
@@ -87,20 +87,20 @@ func (r *reader) applyVerdict(c *call, v Verdict, partly bool) error {
 		r.breakStream(c)
 	}
 	if owned {
-		fate, err := r.decode(c, reply, refused)
+		fate, err := r.decode(c, reply, answer{refused, v.Ran == RanNo && !c.spec.Opaque})
 		r.settle(c, fate, err)
 	}
 	return r.applyConnVerdict(v, frames)
 }
 
-// decode passes the reply to the command's DecodeReply, and returns the outcome of c. refused
-// says that the server replied with an error. If so, and an earlier attempt may have run, an error
+// decode passes the reply to the command's DecodeReply, and returns the outcome of c. If
+// the server replied with an error, and an earlier attempt may have run, an error
 // from DecodeReply is reported as MaybeExecuted.
-func (r *reader) decode(c *call, reply Reply, refused bool) (carry.Fate, error) {
+func (r *reader) decode(c *call, reply Reply, a answer) (carry.Fate, error) {
 	r.boundary = "DecodeReply"
 	fate, err := carry.Answered, c.cmd.DecodeReply(reply)
 	if err != nil {
-		err = answerError(err, refused, reply.Maybe, reply.Sends)
+		err = answerError(err, a, reply.Maybe, reply.Sends)
 		fate = FateOf(err)
 	}
 	r.boundary = ""

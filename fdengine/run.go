@@ -103,10 +103,12 @@ func (r *reader) replyInRun(u *run, frame []byte, refused bool) error {
 		f(request)
 		r.boundary = ""
 	}
+	a := answer{refused: refused}
 	if refused {
 		r.boundary = "Verdict"
 		v := r.proto.Verdict(frame, false)
 		r.boundary = ""
+		a.notRun = v.Ran == RanNo && !u.requests.List[u.first+i].Opaque
 		if v.Then != Deliver || v.Conn != Keep || v.Last {
 			r.splitBatch()
 			r.frames = 1
@@ -137,7 +139,7 @@ func (r *reader) replyInRun(u *run, frame []byte, refused bool) error {
 		err = u.cmds[i].DecodeReply(Reply{Frame: frame, Sends: 1})
 	}
 	if err != nil {
-		err = answerError(err, refused, false, 1)
+		err = answerError(err, a, false, 1)
 		fate = FateOf(err)
 	}
 	r.current, r.boundary = nil, ""
