@@ -9,6 +9,9 @@ import (
 // it resumes at the normal rate, so as not to flood a server that has just recovered.
 const maxBurst = 100 * time.Millisecond
 
+// maxGap caps the time between two jobs, which would overflow for a tiny rate.
+const maxGap = 100 * 365 * 24 * time.Hour
+
 // pacer limits the rate of jobs by spacing them evenly. The zero value does not wait. It is not
 // safe for concurrent use.
 type pacer struct {
@@ -20,7 +23,7 @@ func newPacer(perSecond float64) *pacer {
 	if perSecond <= 0 {
 		return &pacer{}
 	}
-	return &pacer{gap: time.Duration(float64(time.Second) / perSecond)}
+	return &pacer{gap: time.Duration(min(float64(time.Second)/perSecond, float64(maxGap)))}
 }
 
 // early reports whether wait would sleep now.

@@ -226,6 +226,19 @@ func TestHighRateLimitIsAccurate(t *testing.T) {
 	})
 }
 
+func TestATinyRateStillLimits(t *testing.T) {
+	for _, rate := range []float64{1e-9, 1e-10, 5e-324} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			r, err := submit.New(submit.Options{Rate: rate})
+			require.NoError(t, err)
+			a, _ := r.Run(ctx, strings.NewReader(numbered(5)), &fake{})
+			require.EqualValues(t, 1, a.Answered, "rate %v", rate)
+		})
+	}
+}
+
 func TestEachLineOfASlowPipeIsSubmittedAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fake{}
