@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/internal/dialtrace"
+	"github.com/fdengine/fullduplex/internal/dialwait"
 	"github.com/fdengine/fullduplex/panics"
 )
 
@@ -92,6 +93,11 @@ func (p *Pool) dial(ctx context.Context) (*Conn, error) {
 	go func() {
 		defer p.dials.Done()
 		p.establish(a)
+		for i := 0; i < dialwait.MaxAgain && a.wantsRedial(); i++ {
+			_ = a.conn.Abort()
+			a.conn, a.err = nil, nil
+			p.establish(a)
+		}
 		if a.err != nil {
 			p.abandon(a)
 		}
@@ -113,6 +119,12 @@ func (p *Pool) dial(ctx context.Context) (*Conn, error) {
 	case <-a.ctx.Done():
 		return nil, p.dialError(ctx, a, deadline, context.Cause(a.ctx))
 	}
+}
+
+// wantsRedial reports whether the handshake has asked for a new connection, and time is left for one.
+func (a *attempt) wantsRedial() bool {
+	_, again := a.err.(dialwait.Again)
+	return again && a.conn != nil && a.ctx.Err() == nil
 }
 
 // recordSuccess records a successful dial to addr. If the previous dial failed or this is the
@@ -188,7 +200,8 @@ func (p *Pool) establish(a *attempt) {
 		return
 	}
 	// Enforce the dial timeout by closing the connection, since not every one supports deadlines.
-	stop := context.AfterFunc(a.ctx, func() { _ = a.conn.Abort() })
+	conn := a.conn
+	stop := context.AfterFunc(a.ctx, func() { _ = conn.Abort() })
 	defer stop()
 	if config := p.opts.TLS; config != nil {
 		if p.opts.TLSFor != nil {

@@ -1,7 +1,9 @@
 package redis
 
 import (
+	"context"
 	"fmt"
+	"net"
 	"os"
 	"strings"
 	"sync/atomic"
@@ -152,13 +154,35 @@ func TestRESP2ConnectsWhateverAProxyDoesAtHello(t *testing.T) {
 				return map[string]scripted.Action{"HELLO": action}[req.Verb()]
 			}
 			bubble(t, server, Options{Protocol: 2}, func(t *testing.T, r *rig) {
-				do(t, r.Client, Incr("n"))
+				do(t, r.Client, Incr("n").FailFast())
 				require.False(t, r.core.dial.Handshake.Peer.Bare())
 				require.Zero(t, r.core.dial.Handshake.Peer.Stats().Downgrades)
 				require.LessOrEqual(t, r.server.Conns(), 3)
 			})
 		})
 	}
+}
+
+// closesAtHello is a connection to a proxy that disconnects at HELLO without answering earlier commands.
+type closesAtHello struct{ net.Conn }
+
+func (c closesAtHello) Write(b []byte) (int, error) {
+	if strings.Contains(string(b), "HELLO") {
+		return len(b), c.Close()
+	}
+	return c.Conn.Write(b)
+}
+
+func TestRESP2FindsItsPrimaryThroughAProxyThatClosesAtHello(t *testing.T) {
+	t.Parallel()
+	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
+		c, err := new(net.Dialer).DialContext(ctx, network, addr)
+		return closesAtHello{c}, err
+	}
+	c, err := New(Options{Addrs: []string{standaloneServer(t).Addr()}, Protocol: 2, DialFunc: dial})
+	require.NoError(t, err)
+	defer func() { _ = c.Close(); <-c.Done() }()
+	do(t, c, Incr("n").FailFast())
 }
 
 func TestLargePipelineSurvivesAWritePause(t *testing.T) {

@@ -48,3 +48,13 @@ func Deadline(ctx context.Context) (end time.Time, ok bool) {
 	}
 	return end, ok
 }
+
+// Again is the error of a handshake that an optional step of its own may have broken, and that will do
+// without that step next time. The pool repeats the dial at once, up to MaxAgain times within its timeout.
+type Again struct{ Err error }
+
+// MaxAgain allows one dial to isolate the step, and one without it.
+const MaxAgain = 2
+
+func (e Again) Error() string { return e.Err.Error() }
+func (e Again) Unwrap() error { return e.Err }

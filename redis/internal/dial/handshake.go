@@ -12,6 +12,7 @@ import (
 
 	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/dialwait"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
@@ -107,7 +108,8 @@ func (h Handshake) Run(ctx context.Context, d *pool.Dial) error {
 	known.unfenced = false
 	w := NewConn(d.Conn, d.Password)
 	w.types = h.Types
-	served, err := h.runSteps(w, d, &known)
+	query := &versionQuery{conn: d.Conn, peer: h.Peer}
+	served, err := h.runSteps(w, d, &known, query)
 	if d.Conn.Session != nil {
 		h.Peer.proven.Store(true)
 	}
@@ -122,10 +124,12 @@ func (h Handshake) Run(ctx context.Context, d *pool.Dial) error {
 		known.refused = refused
 	case errors.As(err, new(versionError)):
 		h.Peer.versionBrokeAt.Store(new(time.Now()))
+		err = dialwait.Again{Err: err}
 	case onlyIdentify:
 		known.refuse(identify.step)
 	default:
 		known = h.Peer.afterBreak(known, served)
+		err = query.afterBreak(err)
 	}
 	if h.keeper != nil {
 		h.keeper.Dialed(d, err)
@@ -139,7 +143,7 @@ func (h Handshake) Run(ctx context.Context, d *pool.Dial) error {
 // commands (AUTH, SELECT, PING) one by one. A server that disconnects on optional commands gets
 // only those. Identify and the versionQuery then come last and alone, so that a disconnect at one costs
 // no other step. After a failure, the served result reports whether the required commands were answered.
-func (h Handshake) runSteps(w *Conn, d *pool.Dial, known *traits) (served bool, err error) {
+func (h Handshake) runSteps(w *Conn, d *pool.Dial, known *traits, query *versionQuery) (served bool, err error) {
 	if known.unanswered || known.bare {
 		for _, s := range append(append(auth(d), h.Database()...), ping()) {
 			if err := w.Exchange([]Step{s}); err != nil { // sent one by one, so that an error names the step that failed
@@ -165,9 +169,9 @@ func (h Handshake) runSteps(w *Conn, d *pool.Dial, known *traits) (served bool, 
 	if known.unanswered && h.Identify != nil && !h.LoginOnly {
 		identify, h.Identify = []Step{h.identify(d)}, nil
 	}
-	query := versionQuery{conn: d.Conn, peer: h.Peer}
 	version := query.steps(h)
-	if !known.unanswered && !known.bare {
+	if !known.unanswered && !known.bare && !h.Peer.versionSuspect.Load() {
+		query.pipelined = len(version) > 0
 		h.Steps, version = append(slices.Clip(h.Steps), version...), nil
 	}
 	if !known.bare || len(h.Steps) > 0 {

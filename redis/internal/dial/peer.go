@@ -22,6 +22,7 @@ type Peer struct {
 	proven     atomic.Bool            // the server has answered CLIENT ID, so it is unlikely to be a proxy
 
 	toldVersion    atomic.Bool               // the server has answered a versionQuery
+	versionSuspect atomic.Bool               // one may have broken a handshake, so the next is sent alone
 	versionBrokeAt atomic.Pointer[time.Time] // when one last failed a handshake, or nil
 
 	unfenced       atomic.Bool // the last successful handshake could not kill an earlier connection

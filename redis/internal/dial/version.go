@@ -4,6 +4,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/fdengine/fullduplex/internal/dialwait"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/resp"
 )
@@ -37,7 +38,7 @@ func storeVersion(conn *pool.Conn, hello []byte) {
 }
 
 // Users choose RESP2 for proxies that lack HELLO, and such a proxy may disconnect at it or never answer.
-// That costs a dial, and the peer is then not asked again for a long time.
+// The dial is then repeated at once, and the peer is not asked again for a long time.
 const (
 	versionTimeout    = time.Second
 	versionBreakLasts = time.Hour
@@ -48,6 +49,7 @@ const (
 type versionQuery struct {
 	conn              *pool.Conn
 	peer              *Peer
+	pipelined         bool // it was sent with the other steps
 	awaited, answered bool
 }
 
@@ -76,6 +78,7 @@ func (q *versionQuery) await() {
 func (q *versionQuery) read(reply []byte) error {
 	q.answered = true
 	q.peer.toldVersion.Store(true)
+	q.peer.versionSuspect.Store(false)
 	storeVersion(q.conn, reply)
 	return nil
 }
@@ -94,4 +97,14 @@ func (q *versionQuery) finish(w *Conn, err error) error {
 		return versionError{err}
 	}
 	return nil
+}
+
+// afterBreak returns the error of a handshake that lost its connection at an earlier step. The query may
+// still be the cause, because a proxy can disconnect without sending the replies that it owes.
+func (q *versionQuery) afterBreak(err error) error {
+	if !q.pipelined || q.peer.toldVersion.Load() {
+		return err
+	}
+	q.peer.versionSuspect.Store(true)
+	return dialwait.Again{Err: err}
 }
