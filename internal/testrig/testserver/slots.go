@@ -10,8 +10,7 @@ import (
 
 // MoveSlots migrates the slots first to last, with their keys, from one master to another while
 // clients keep running. It marks all slots as migrating first, so clients get ASK and TRYAGAIN
-// until the last key has moved, and MOVED afterwards. Keep the range small, because Valkey waits
-// for its replicas at each SETSLOT.
+// until the last key has moved, and MOVED afterwards.
 func (c *Cluster) MoveSlots(first, last int, from, to *Redis) {
 	c.tb.Helper()
 	c.awaitEpoch(to)
@@ -51,17 +50,28 @@ func (r *Redis) eachSlot(first, last int, sub string, args ...string) (replies [
 			r.tb.Fatalf("CLUSTER %s %v at %s: %v", sub, args, r.Addr(), err)
 		}
 	}
-	w, err := r.dial(context.Background(), r.Addr())
-	must(err)
-	defer w.Close()
+	// Valkey blocks each SETSLOT until its replicas have it. On separate connections they share that wait.
+	conns := make([]*Witness, 1)
+	if sub == "SETSLOT" && RedisVersion().Valkey {
+		conns = make([]*Witness, min(slotBatch, last-first+1))
+	}
+	for i := range conns {
+		w, err := r.dial(context.Background(), r.Addr())
+		must(err)
+		defer w.Close()
+		conns[i] = w
+	}
 	for ; first <= last; first += slotBatch {
-		var batch [][]string
-		for slot := first; slot <= min(first+slotBatch-1, last); slot++ {
-			batch = append(batch, append([]string{"CLUSTER", sub, strconv.Itoa(slot)}, args...))
+		n := min(slotBatch, last-first+1)
+		batches := make([][][]string, min(n, len(conns)))
+		for i := range n {
+			batches[i%len(conns)] = append(batches[i%len(conns)], append([]string{"CLUSTER", sub, strconv.Itoa(first + i)}, args...))
 		}
-		must(w.send(batch...))
-		for range batch {
-			v, err := w.receive()
+		for i, batch := range batches {
+			must(conns[i].send(batch...))
+		}
+		for i := range n {
+			v, err := conns[i%len(conns)].receive()
 			must(err)
 			replies = append(replies, v)
 		}
