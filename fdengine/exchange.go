@@ -52,7 +52,7 @@ var (
 // after a failed write, so it trusts a Preambler even if the server refused the first request.
 //
 // The error comes from DecodeReply, the connection or ctx, or is a [*FramingError], or matches
-// [ErrTooLarge]. It is not wrapped in a [CallError].
+// [ErrTooLarge]. It is not wrapped in a [CallError], so use the returned Fate and not [FateOf].
 //
 // Bytes that follow the reply are left in conn.Unread. If they hold anything but out-of-band frames
 // (pushes), the next Exchange fails without sending.

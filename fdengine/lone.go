@@ -90,7 +90,7 @@ func newLoan(w *writer) loan {
 	if !socket.Interruptible(w.s.conn.Conn) || o.NoCallerIO || o.OnPush != nil || o.OnReply != nil {
 		return loan{}
 	}
-	return loan{writer: w, resume: make(chan struct{}, 1), interrupter: newInterrupter(w.s.conn)}
+	return loan{writer: w, resume: make(chan struct{}, 1), interrupter: newInterrupter(w.s.e, w.s.conn)}
 }
 
 // encrypted reports whether the connection uses TLS. Of those that are lent, no other lacks exact writes.

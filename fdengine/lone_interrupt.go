@@ -11,6 +11,7 @@ import (
 // interrupter ends the I/O of a lone caller by expiring its deadlines, which keeps the connection. It
 // never hits another user of that connection. Its methods belong to the lone caller.
 type interrupter struct {
+	e        *Engine
 	conn     *pool.Conn
 	onDone   func()        // runs when the watched context is done; made once, to save an allocation
 	finished chan struct{} // signaled at the end of onDone; capacity 1
@@ -24,8 +25,8 @@ type interrupter struct {
 	}
 }
 
-func newInterrupter(conn *pool.Conn) *interrupter {
-	i := &interrupter{conn: conn, finished: make(chan struct{}, 1)}
+func newInterrupter(e *Engine, conn *pool.Conn) *interrupter {
+	i := &interrupter{e: e, conn: conn, finished: make(chan struct{}, 1)}
 	i.onDone = func() {
 		i.interrupt()
 		signal(i.finished)
@@ -37,7 +38,7 @@ func newInterrupter(conn *pool.Conn) *interrupter {
 // have set its deadlines, and must call stop.
 func (i *interrupter) watch(ctx context.Context) {
 	if i.unwatch == nil && ctx.Done() != nil {
-		i.watched = newWatchedContext(ctx)
+		i.watched = newWatchedContext(ctx, i.e)
 		i.unwatch = context.AfterFunc(i.watched, i.onDone)
 	}
 }
@@ -92,6 +93,7 @@ func (i *interrupter) stop() (interrupted bool) {
 // of its own making, AfterFunc starts a goroutine, which can outlive the call. It must not reach the
 // caller's context then, because web frameworks reuse theirs.
 type watchedContext struct {
+	e    *Engine
 	done <-chan struct{}
 	mu   struct {
 		sync.Mutex
@@ -99,8 +101,8 @@ type watchedContext struct {
 	}
 }
 
-func newWatchedContext(ctx context.Context) *watchedContext {
-	w := &watchedContext{done: ctx.Done()}
+func newWatchedContext(ctx context.Context, e *Engine) *watchedContext {
+	w := &watchedContext{e: e, done: ctx.Done()}
 	w.mu.values = ctx
 	return w
 }
@@ -123,8 +125,10 @@ func (w *watchedContext) Err() error {
 	}
 }
 
-func (w *watchedContext) Value(key any) any {
+// Value lets AfterFunc find a context of the standard library, for which it needs no goroutine.
+func (w *watchedContext) Value(key any) (value any) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.mu.values.Value(key)
+	_ = w.e.catch("Context.Value", func() error { value = w.mu.values.Value(key); return nil })
+	return value
 }

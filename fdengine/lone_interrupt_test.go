@@ -126,3 +126,16 @@ func TestLoneCallerLetsGoOfACustomContext(t *testing.T) {
 		within(t, 2*ms, func() { failsAs(t, r.doAlone(ctx, own(scripted.Echo("slow"))), carry.MaybeExecuted) })
 	})
 }
+
+type panicsInValue struct{ context.Context }
+
+func (panicsInValue) Value(any) any { panic("bug") }
+
+func TestPanicInAWatchedContextIsContained(t *testing.T) {
+	forEachSocket(t, slowEcho(), func(t *testing.T, r *loneRig) {
+		require.NoError(t, r.doAlone(panicsInValue{contextFor(t, ms)}, own(scripted.Echo("c"))))
+		failsAs(t, r.doAlone(panicsInValue{contextFor(t, ms)}, own(scripted.Echo("slow"))), carry.MaybeExecuted, context.DeadlineExceeded)
+		r.sendAlone(1)
+		require.Positive(t, r.Stats().Panics)
+	})
+}
