@@ -283,7 +283,7 @@ func TestReaderAgreesWithStatsAfterCut(t *testing.T) {
 
 func TestCollectingAddsNoAllocationToCommand(t *testing.T) {
 	c, _, _ := open(t, redis.Options{Addr: testserver.StartRedis(t, testserver.RedisOptions{}).Addr()})
-	ctx, get := t.Context(), redis.Get("k")
+	ctx, get := context.Background(), redis.Get("k") // a lone caller allocates to watch any other context
 	// The race detector makes sync.Pool drop items at random, so take the least of several counts.
 	allocations := func() float64 {
 		var counts []float64

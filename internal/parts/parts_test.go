@@ -13,7 +13,6 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 const ms = time.Millisecond
 
 func TestBatchesGrowToTheirAllowedTime(t *testing.T) {
-	t.Setenv(TestVariable, "")
 	for name, c := range map[string]struct {
 		window                 Window
 		link, perPart, timeout time.Duration
@@ -40,7 +39,6 @@ func TestBatchesGrowToTheirAllowedTime(t *testing.T) {
 }
 
 func TestBatchesShrinkOnlyIfSlowOrFailed(t *testing.T) {
-	t.Setenv(TestVariable, "")
 	l := NewBudget(Window{Grows: true}).NewLimit(1000, time.Minute)
 	for range 3 {
 		l.Succeeded(l.Parts(), 20*ms)
