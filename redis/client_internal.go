@@ -19,7 +19,7 @@ type (
 	batchHook   = batchhook.Hook
 )
 
-func (o *Options) ofDialer() *vconnhook.Settings { return vconnhook.SettingsOf(o) }
+func (o *Options) ofDialer() *vconnhook.Settings { return vconnhook.SettingsOf(&o.optionsHook) }
 
 func (s *sender) producer() producer { return producer{s, batchhook.NewHook(s)} }
 
