@@ -117,10 +117,11 @@ model: ## Check 100,000 random programs against the engine's model (FIRST=)
 	$(GO) test -count=1 -timeout 60m -run '^TestModel$$' ./fdengine -model.programs=100000 -model.first=$(or $(FIRST),1) -model.shrink=1m
 
 # Takes about 15 minutes. SEED repeats the random choices of an earlier run.
+FAULT_SUITES ?= consumers hostile lone rotation soak
 faults: export FULLDUPLEX_REQUIRE_SERVERS := 1
 faults: servers ## Run the full fault injection and soak tests (SEED=)
 	@seed=$(or $(SEED),$$RANDOM); echo "seed $$seed"; bad=; \
-	$(GO) test -race -count=1 -p 1 -timeout 30m $(RIG)/faults/{consumers,hostile,lone,rotation,soak} -args -faults.full -faults.seed=$$seed || bad=1; \
+	$(GO) test -race -count=1 -p 1 -timeout 30m $(FAULT_SUITES:%=$(RIG)/faults/%) -args -faults.full -faults.seed=$$seed || bad=1; \
 	$(GO) test -race -count=1 ./fdproxy -run RotatingPassword -faults.full || bad=1; \
 	$(GO) test -race -count=1 $(RIG)/relay || bad=1; \
 	if [ -n "$$bad" ]; then echo "failed with seed $$seed"; exit 1; fi

@@ -15,7 +15,7 @@ import (
 
 // redisServer is a fake Redis that executes ECHO, alone or in a transaction, by recording its
 // argument. It can also send a RESP3 push and an attribute before each reply to such a command.
-type redisServer struct{ resp3Extras bool }
+type redisServer struct{ resp2, resp3Extras bool }
 
 func (redisServer) next(buf []byte) (words []string, n int) {
 	words, n, _ = scripted.ParseRequest(buf)
@@ -29,6 +29,8 @@ func (d redisServer) handle(c *conn, words []string) (reply string, greeted bool
 	switch words[0] + " " + word {
 	case "HELLO 3":
 		return "%1\r\n+server\r\n+redis\r\n", false
+	case "HELLO 2":
+		return "*2\r\n+server\r\n+redis\r\n", true
 	case "CLIENT ID":
 		return fmt.Sprintf(":%d\r\n", c.index+1), false
 	case "CLIENT INFO":
@@ -39,7 +41,7 @@ func (d redisServer) handle(c *conn, words []string) (reply string, greeted bool
 		}
 		return ":0\r\n", false
 	case "PING ":
-		return "+PONG\r\n", true
+		return "+PONG\r\n", !d.resp2 || c.index > 0 // the first RESP2 handshake ends with HELLO, and later ones may
 	case "MULTI ":
 		c.multi = true
 		return "+OK\r\n", false
@@ -72,7 +74,7 @@ func (d redisServer) addExtras(reply string) string {
 func redisKit(version int) kit {
 	return kit{
 		name:    strings.TrimSuffix(fmt.Sprintf("redis version %d", version), " version 0"),
-		dialect: redisServer{resp3Extras: version == 3},
+		dialect: redisServer{resp2: version == 2, resp3Extras: version == 3},
 		open: func(network *memnet.Network, secure bool, o fdengine.Options) (client, error) {
 			ro := redis.Options{Addr: "server:1", DialFunc: network.Dial, Protocol: version, Engine: o}
 			if secure {
