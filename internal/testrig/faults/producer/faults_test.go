@@ -2,6 +2,7 @@ package producer
 
 import (
 	"context"
+	"fmt"
 	"math/rand/v2"
 	"net"
 	"testing"
@@ -139,6 +140,11 @@ func (d *deployment) startCluster() {
 	slot := int(cluster.Slot([]byte(tag)))
 	d.options.Addrs, d.replicas = c.Addrs(), 1
 	d.primary = func() *testserver.Redis { return c.Master(slot) }
+	setNodeTimeout := func(timeout time.Duration) {
+		for _, n := range c.Nodes {
+			n.Text("CONFIG", "SET", "cluster-node-timeout", fmt.Sprint(timeout.Milliseconds()))
+		}
+	}
 	var elected time.Time
 	election := func(cause func()) func() {
 		return func() {
@@ -163,6 +169,9 @@ func (d *deployment) startCluster() {
 					others = append(others, n)
 				}
 			}
+			// MIGRATE blocks both nodes while a long queue moves, which must not cause an election.
+			setNodeTimeout(time.Minute)
+			defer setNodeTimeout(nodeTimeout)
 			c.MoveSlots(slot, slot, d.primary(), others[d.rnd.IntN(len(others))])
 		}},
 	}
