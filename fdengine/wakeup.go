@@ -1,6 +1,7 @@
 package fdengine
 
 import (
+	"errors"
 	"time"
 
 	"github.com/fdengine/fullduplex/internal/wakeup"
@@ -16,24 +17,33 @@ import (
 // wakeUpAfter is how long the replies must have stopped.
 const wakeUpAfter = int64(40 * time.Millisecond)
 
-// wakeUps is the state of a session's wake-ups. The engine's lock guards all fields but call.
+// errLostReply closes a connection on which a command was about to get the reply to a wake-up. Otherwise
+// each later command would get one too, and no timeout would end that.
+var errLostReply = &FramingError{errors.New("the server has left out a reply")}
+
+// wakeUps is the state of a session's wake-ups. The engine's lock guards all fields but call and reply.
 type wakeUps struct {
-	call     *call // stands for each wake-up in flight; nil if the server needs none
-	armedAt  int64 // when the last reply frame arrived, or 0 if its wake-up is used
-	frames   int   // how many frames of an incomplete reply had arrived by then
-	due      bool  // the writer must send a wake-up
-	writing  bool  // it is doing so
+	call     *call  // stands for each wake-up in flight; nil if the server needs none
+	reply    string // the usual reply to a wake-up
+	armedAt  int64  // when the last reply frame arrived, or 0 if its wake-up is used
+	frames   int    // how many frames of an incomplete reply had arrived by then
+	due      bool   // the writer must send a wake-up
+	writing  bool   // it is doing so
 	inFlight int
 }
 
 func newWakeUps(proto Protocol) wakeUps {
 	p, ok := proto.(wakeup.Protocol)
-	if !ok || p.WakeUp() == "" {
+	if !ok {
 		return wakeUps{}
 	}
-	c := &call{request: []byte(p.WakeUp())}
+	request := p.WakeUp()
+	if request.Encoded == "" {
+		return wakeUps{}
+	}
+	c := &call{request: []byte(request.Encoded)}
 	c.state.Store(orphaned) // so that nothing fails or retries it
-	return wakeUps{call: c}
+	return wakeUps{call: c, reply: request.Reply}
 }
 
 // armWakeUpLocked accounts for the reply frames that r has just handled.

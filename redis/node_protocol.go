@@ -2,7 +2,9 @@ package redis
 
 import (
 	"bytes"
+	"crypto/rand"
 	"errors"
+	"fmt"
 	"net"
 
 	"github.com/fdengine/fullduplex/fdengine"
@@ -74,10 +76,12 @@ func (p *protocol) Verdict(frame []byte, maybe bool) fdengine.Verdict {
 
 // WakeUp implements wakeup.Protocol. A PING that the ACL denies wakes the server too.
 func (p *protocol) WakeUp() wakeup.Request {
-	if p.stalls {
-		return "*1\r\n$4\r\nPING\r\n"
+	if !p.stalls {
+		return wakeup.Request{}
 	}
-	return ""
+	token := rand.Text()
+	echo := fmt.Sprintf("$%d\r\n%s\r\n", len(token), token)
+	return wakeup.Request{Encoded: "*2\r\n$4\r\nPING\r\n" + echo, Reply: echo}
 }
 
 // errorOf parses a complete frame as an error reply, skipping any attributes. It returns nil for

@@ -109,6 +109,26 @@ func TestReplyToAWakeUpCountsForNothing(t *testing.T) {
 	}
 }
 
+// If the server drops a reply, the command must not get the reply to the wake-up behind it.
+func TestWakeUpDoesNotReplaceALostReply(t *testing.T) {
+	server := posingAs("valkey", "9.1.0")
+	server.Script = onceAt("lost", scripted.Action{NoReply: true})
+	server.OnHandshake = func(_ *scripted.ServerConn, req scripted.Request) (a scripted.Action) {
+		if req.Verb() == "PING" && len(req.Args) == 2 {
+			a.Reply = scripted.AppendBulk(nil, req.Args[1])
+		}
+		return a
+	}
+	bubble(t, server, Options{}, func(t *testing.T, r *rig) {
+		for _, want := range []string{"warm", "lost", "next"} {
+			got, err := r.Echo(bg, want)
+			require.NoError(t, err)
+			require.Equal(t, want, got)
+		}
+		require.Equal(t, 2, r.server.Conns())
+	})
+}
+
 func TestWakeUpIsNotReplayed(t *testing.T) {
 	bubble(t, posingAs("valkey", "9.1.0"), Options{}, func(t *testing.T, r *rig) {
 		do(t, r.Client, Echo("warm"))

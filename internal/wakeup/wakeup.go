@@ -2,12 +2,16 @@
 // requests that it has received until more bytes arrive. It knows no such server; the clients do.
 package wakeup
 
-// Request is one encoded request that has no effect, and gets one reply frame.
-type Request string
+// Request is one request that has no effect, and gets one reply frame.
+type Request struct {
+	Encoded string
+	Reply   string // its usual reply, which no command can get
+}
 
 // Protocol is an optional interface of a fdengine.Protocol.
 type Protocol interface {
-	// WakeUp returns the request that wakes the server of this connection, or "" if it needs none.
+	// WakeUp returns the request that wakes the server of this connection, or the zero value if it
+	// needs none. It is called once.
 	WakeUp() Request
 }
 
