@@ -153,7 +153,7 @@ mutants: tools/bin/gremlins ## Run mutation tests on the core (takes hours)
 matrix: tools/bin/gotestsum ## Test redis/... and fdproxy on four Redis and Valkey versions (ARGS=)
 	@.ci/matrix $(ARGS)
 
-# Takes over an hour. ARGS selects servers, as in ARGS=valkey-9.1+threads.
+# Takes over an hour. ARGS selects servers, as in ARGS=redis-8.8+threads.
 fault-matrix: ## Run cluster, producer, faults and resumerun on Redis 8.8 and Valkey 9.1 (SEED=, ARGS=, SUITES=)
 	@.ci/fault-matrix $(ARGS)
 

@@ -37,7 +37,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        server: [redis-8.8, valkey-9.1, valkey-9.1+threads]
+        server: [redis-8.8, valkey-9.1, redis-8.8+threads]
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     steps:
