@@ -32,7 +32,7 @@ func TestDiagnosticsReportTargetVerdictsAndBaselineRatios(t *testing.T) {
 	r := sampleRun()
 	text := r.diagnostics()
 	require.Contains(t, text, "| C: CPU, geometric mean of ten loads | 0.90 (0.88–0.92) | 0.85: **missed** | 0.70: **missed** |")
-	require.Contains(t, text, "| 1: throughput, one caller on loopback | 0.90 (0.88–0.92) | 0.85: met | 1.00: **missed** |")
+	require.Contains(t, text, "| 1: throughput, one caller on a 0.5 ms link | 0.90 (0.88–0.92) | 0.56: met | 0.95: **missed** |")
 	require.Contains(t, text, "| 8 callers | 2.00 (1.95–2.05) **worse** | 2.00 (1.95–2.05) better |")
 	r.options.peers = "rueidis"
 	require.NotContains(t, r.diagnostics(), "missed")
