@@ -98,6 +98,9 @@ func runPlan(t *testing.T, k kit, p plan) (s *cutResult) {
 		}
 		network := &memnet.Network{OnDial: func(n int, client, server *memnet.Conn) error {
 			<-submitted
+			if n > 1 && p.side == setup { // a RESP2 handshake may redial without a backoff, and overtake the cancel below
+				time.Sleep(time.Microsecond)
+			}
 			p.arm(n, client, server)
 			return nil
 		}}
