@@ -258,7 +258,7 @@ func (r *reader) answer() error {
 			r.dropWakeUpReply(n)
 			continue
 		}
-		if r.wakeUp != nil && string(rest[:n]) == r.wakeUpReply {
+		if r.wakeUp != nil && r.answersWakeUp(c, rest[:n], kind) {
 			return errLostReply
 		}
 		if kind == KindRefusal && r.quota > 0 { // an error reply may trigger user code, such as a redirect hook

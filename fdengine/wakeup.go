@@ -21,7 +21,7 @@ const wakeUpAfter = int64(40 * time.Millisecond)
 // each later command would get one too, and no timeout would end that.
 var errLostReply = &FramingError{errors.New("the server has left out a reply")}
 
-// wakeUps is the state of a session's wake-ups. The engine's lock guards all fields but call and reply.
+// wakeUps is the state of a session's wake-ups. The engine's lock guards all fields but call, reply and denied.
 type wakeUps struct {
 	call     *call  // stands for each wake-up in flight; nil if the server needs none
 	reply    string // the usual reply to a wake-up
@@ -30,6 +30,8 @@ type wakeUps struct {
 	due      bool   // the writer must send a wake-up
 	writing  bool   // it is doing so
 	inFlight int
+
+	denied func(frame, request []byte) bool // see wakeup.Request
 }
 
 func newWakeUps(proto Protocol) wakeUps {
@@ -43,7 +45,7 @@ func newWakeUps(proto Protocol) wakeUps {
 	}
 	c := &call{request: []byte(request.Encoded)}
 	c.state.Store(orphaned) // so that nothing fails or retries it
-	return wakeUps{call: c, reply: request.Reply}
+	return wakeUps{call: c, reply: request.Reply, denied: request.Denied}
 }
 
 // armWakeUpLocked accounts for the reply frames that r has just handled.
@@ -95,6 +97,17 @@ func (w *writer) writeWakeUp(calls []*call) {
 	w.buf = append(w.buf, calls[0].request...)
 	w.send(w.buf)
 	w.s.e.change(func() { w.s.wakeUps.writing, w.s.writeBy = false, 0 })
+}
+
+// answersWakeUp reports whether frame, which is due to c, is really the reply to a wake-up.
+func (r *reader) answersWakeUp(c *call, frame []byte, kind Kind) bool {
+	switch {
+	case kind != KindRefusal:
+		return string(frame) == r.wakeUpReply
+	case c.isRun():
+		return r.s.wakeUps.denied(frame, r.requestOf(c.run, c.run.read))
+	}
+	return r.s.wakeUps.denied(frame, c.request)
 }
 
 // dropWakeUpReply consumes the reply to a wake-up, which has n bytes.

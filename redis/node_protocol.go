@@ -81,7 +81,13 @@ func (p *protocol) WakeUp() wakeup.Request {
 	}
 	token := rand.Text()
 	echo := fmt.Sprintf("$%d\r\n%s\r\n", len(token), token)
-	return wakeup.Request{Encoded: "*2\r\n$4\r\nPING\r\n" + echo, Reply: echo}
+	return wakeup.Request{Encoded: "*2\r\n$4\r\nPING\r\n" + echo, Reply: echo, Denied: deniesAnotherPing}
+}
+
+// deniesAnotherPing reports whether frame is the ACL's refusal of a PING, although request holds none.
+func deniesAnotherPing(frame, request []byte) bool {
+	denial := bytes.HasPrefix(frame, []byte("-NOPERM ")) && bytes.HasSuffix(frame, []byte(" 'ping' command\r\n"))
+	return denial && !bytes.Contains(bytes.ToLower(request), []byte("\r\nping\r\n"))
 }
 
 // errorOf parses a complete frame as an error reply, skipping any attributes. It returns nil for

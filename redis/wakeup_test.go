@@ -129,6 +129,28 @@ func TestWakeUpDoesNotReplaceALostReply(t *testing.T) {
 	})
 }
 
+func TestDeniedWakeUpDoesNotReplaceALostReply(t *testing.T) {
+	server := posingAs("valkey", "9.1.0")
+	server.Script = onceAt("lost", scripted.Action{NoReply: true})
+	server.OnHandshake = func(_ *scripted.ServerConn, req scripted.Request) (a scripted.Action) {
+		if req.Verb() == "PING" {
+			a.Reply = []byte("-NOPERM User app has no permissions to run the 'ping' command\r\n")
+		}
+		return a
+	}
+	bubble(t, server, Options{}, func(t *testing.T, r *rig) {
+		for _, want := range []string{"warm", "lost", "next"} {
+			got, err := r.Echo(bg, want)
+			require.NoError(t, err)
+			require.Equal(t, want, got)
+		}
+		// A caller's own PING gets the refusal, and the connection stays.
+		require.ErrorContains(t, r.Do(bg, Ping()), "NOPERM")
+		require.ErrorContains(t, r.DoBatch(bg, []*Cmd{Echo("a"), Echo("b"), Ping(), Echo("c")}, make([]error, 4)), "NOPERM")
+		require.Equal(t, 2, r.server.Conns())
+	})
+}
+
 func TestWakeUpIsNotReplayed(t *testing.T) {
 	bubble(t, posingAs("valkey", "9.1.0"), Options{}, func(t *testing.T, r *rig) {
 		do(t, r.Client, Echo("warm"))

@@ -6,6 +6,9 @@ package wakeup
 type Request struct {
 	Encoded string
 	Reply   string // its usual reply, which no command can get
+
+	// Denied reports whether an error frame refuses the wake-up, and cannot be the reply to request.
+	Denied func(frame, request []byte) bool
 }
 
 // Protocol is an optional interface of a fdengine.Protocol.
