@@ -230,7 +230,7 @@ func (e *Engine) prepareAny(ctx context.Context, c *call, cmd Command, a *attemp
 
 // checkCaller returns an error if ctx is done, or if waiting for c would deadlock.
 func (e *Engine) checkCaller(ctx context.Context, c *call) error {
-	if ctx.Done() != nil && ctx.Err() != nil {
+	if ctx.Err() != nil && ctx.Done() != nil { // in this order, because Done may allocate
 		return notSent(nil, ctx.Err())
 	}
 	if c.done == nil && e.blocksReader() || e.dispatcher.inSubmitAll.Load() && currentDispatcher() == e.dispatcher {

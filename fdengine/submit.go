@@ -48,14 +48,14 @@ func (e *Engine) do(ctx context.Context, cmd Command, s *Stream, a *attempt.Stat
 		e.release(c)
 		return e.reject(err)
 	}
-	switch canceled := ctx.Done(); {
+	switch {
 	case lent != nil, c.noSession || e.checkReentry.Load(): // await checks for a deadlock first
-	case canceled == nil:
+	case ctx.Done() == nil:
 		<-c.ready
 	default:
 		select {
 		case <-c.ready:
-		case <-canceled:
+		case <-ctx.Done():
 		}
 	}
 	e.resumed(c)
