@@ -43,6 +43,12 @@ func (w *work) checkReportPath() error {
 			return fmt.Errorf("--report is %s: it would be written over %s", w.report, name)
 		}
 	}
+	if in, regular := w.in.(*wholeFile); regular { // a named input was checked above
+		report, err := os.Stat(w.report)
+		if err == nil && os.SameFile(report, statOf(in.file)) {
+			return fmt.Errorf("--report is %s: it would be written over standard input", w.report)
+		}
+	}
 	return nil
 }
 

@@ -1,8 +1,10 @@
 package main
 
 import (
+	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -69,4 +71,25 @@ func TestReportFileIsCreatedLazily(t *testing.T) {
 	now, err := os.ReadFile(name)
 	require.NoError(t, err)
 	require.Equal(t, "new\n", string(now))
+}
+
+func TestReportDoesNotOverwriteStandardInput(t *testing.T) {
+	submit := func(name string) (code int, errs string) {
+		in, err := os.Open(name)
+		require.NoError(t, err)
+		defer in.Close()
+		var stderr strings.Builder
+		code = run([]string{"submit", "--to", "embedded:", "--format", "lines", "--report", name}, std{in, io.Discard, &stderr})
+		return code, stderr.String()
+	}
+	name := file(t, "keep\n")
+	code, errs := submit(name)
+	content, err := os.ReadFile(name)
+	require.NoError(t, err)
+	require.Equal(t, "keep\n", string(content))
+	require.Equal(t, exitFailed, code)
+	require.Contains(t, errs, "written over standard input")
+
+	_, errs = submit(os.DevNull)
+	require.NotContains(t, errs, "written over", "a device, such as a terminal, may serve as both")
 }
