@@ -229,9 +229,9 @@ func TestLateDeleteRemovesAnUnreservedJob(t *testing.T) {
 	require.Eventually(t, func() bool {
 		return c.Do(bg, ListTubeUsed()) == nil && strings.Contains(witness.Ask("stats-job %d", overrun.ID), "state: ready")
 	}, time.Minute, 20*time.Millisecond)
-	current, err := other.ReserveJob(bg, overrun.ID)
+	current, err := other.ReserveJob(bg, buried.ID) // not overrun, which it would hold for only a second
 	require.NoError(t, err)
-	require.ErrorIs(t, overrun.Delete(bg), ErrReservationLost, "another worker holds it")
+	require.ErrorIs(t, buried.Delete(bg), ErrReservationLost, "another worker holds it")
 	require.NoError(t, current.Bury(bg, 0))
 
 	for _, job := range []*Job{released, buried, overrun} {
