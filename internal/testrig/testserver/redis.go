@@ -163,6 +163,17 @@ func (r *Redis) tlsArgs(tb testing.TB, binary string) []string {
 	return args
 }
 
+// Crash is Kill9 for a test that relies on the append-only file. With I/O threads, Redis 8.8.0 replies
+// before it writes that file, so SIGKILL would lose acknowledged writes. Such a server is told to exit at
+// once instead, which completes the file and still leaves commands unanswered. It must not be paused.
+func (r *Redis) Crash() {
+	r.tb.Helper()
+	if strings.Contains(os.Getenv("FULLDUPLEX_REDIS_FLAGS"), "--io-threads") {
+		_, _ = r.Do("SHUTDOWN", "NOSAVE", "NOW") // has no reply
+	}
+	r.Kill9()
+}
+
 // Witness opens a new connection to the server, which is closed when the test ends.
 func (r *Redis) Witness() *Witness {
 	r.tb.Helper()

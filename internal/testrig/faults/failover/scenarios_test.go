@@ -38,7 +38,7 @@ var scenarios = []struct {
 	{"a master is killed", true, func(r *rig) {
 		c := r.cluster()
 		r.begin(streams)
-		r.fault(func() { c.Nodes[0].Kill9(); c.AwaitMaster(0, c.Nodes[0]) })
+		r.fault(func() { c.Nodes[0].Crash(); c.AwaitMaster(0, c.Nodes[0]) })
 		r.end()
 	}},
 	{"a master halts and goes on", true, func(r *rig) {
@@ -73,7 +73,7 @@ var scenarios = []struct {
 	{"a primary with Sentinels is killed", true, func(r *rig) {
 		s := r.sentinel()
 		r.begin(streams)
-		r.replace(s, s.Nodes[0].Kill9)
+		r.replace(s, s.Nodes[0].Crash)
 		r.end()
 	}},
 	{"a primary with Sentinels halts and goes on", true, func(r *rig) {
@@ -86,7 +86,7 @@ var scenarios = []struct {
 	{"an old primary is back and says that it is one", true, func(r *rig) {
 		s := r.sentinel()
 		r.begin(streams)
-		next := r.replace(s, s.Nodes[0].Kill9)
+		next := r.replace(s, s.Nodes[0].Crash)
 		s.Nodes[0].Restart()
 		role := s.Nodes[0].Text("ROLE")
 		next.Text("CLIENT", "KILL", "TYPE", "normal") // force a reconnect while two servers claim to be the primary
@@ -95,7 +95,7 @@ var scenarios = []struct {
 	}},
 	{"the primary of a list dies, and replicas name wrong ones", true, func(r *rig) {
 		r.list(func(primary, replica *testserver.Redis) {
-			primary.Kill9()
+			primary.Crash()
 			time.Sleep(500 * time.Millisecond) // simulate the delay before a manual promotion
 			replica.Text("REPLICAOF", "NO", "ONE")
 		})
@@ -104,7 +104,7 @@ var scenarios = []struct {
 		r.list(func(primary, replica *testserver.Redis) {
 			replica.Text("REPLICAOF", "NO", "ONE")
 			r.wrong(r.reached(1000))
-			primary.Kill9()
+			primary.Crash()
 		})
 		if r.lost == 0 {
 			r.wrong(errors.New("the servers must have lost what the old primary took last"))
@@ -218,7 +218,7 @@ func (r *rig) shards() {
 	}
 	r.begin(single)
 	r.fault(func() {
-		all[0].Kill9()
+		all[0].Crash()
 		time.Sleep(2 * time.Second)
 		all[0].Restart()
 	})
@@ -236,8 +236,8 @@ func (r *rig) orphaned() {
 	c := r.cluster()
 	r.begin(single)
 	r.fault(func() {
-		c.Nodes[3].Kill9()
-		c.Nodes[0].Kill9()
+		c.Nodes[3].Crash()
+		c.Nodes[0].Crash()
 	})
 	last := int64(-1)
 	require.Eventually(r, func() bool {
@@ -281,7 +281,7 @@ func (r *rig) drained() {
 		for _, n := range s.Sentinels { // pause the Sentinels, so that no failover happens before Shutdown
 			n.Stop()
 		}
-		s.Nodes[0].Kill9()
+		s.Nodes[0].Crash()
 		time.Sleep(300 * time.Millisecond) // let the load fill the client's queue
 		close(r.load.stop)
 		done := make(chan error, 1)

@@ -93,7 +93,7 @@ func (d *deployment) startServer() {
 	d.options.Addr = s.Addr()
 	d.primary = func() *testserver.Redis { return s }
 	d.faults = []fault{
-		{"kill -9 and restart", 10, func() { s.Kill9(); d.sleepUpTo(300 * time.Millisecond); s.Restart() }},
+		{"crash and restart", 10, func() { s.Crash(); d.sleepUpTo(300 * time.Millisecond); s.Restart() }},
 		{"pause", 2, func() { s.Stop(); d.sleepUpTo(time.Second); s.Cont() }},
 	}
 	d.connect(s)
