@@ -85,7 +85,7 @@ func (u *run) claim() bool {
 // stop ends the delivery of replies, and returns how many commands have been claimed.
 func (u *run) stop() int { return int(u.cursor.Or(stopped) / oneClaim) }
 
-// requestOf returns the request of command i in one piece.
+// requestOf returns the request of command i in one piece, for Options.OnReply.
 func (r *reader) requestOf(u *run, i int) []byte {
 	if request, _, payload := u.requests.Split(u.first + i); payload == "" {
 		return request // it may be large, and r.request lasts as long as the connection

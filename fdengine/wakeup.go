@@ -101,13 +101,14 @@ func (w *writer) writeWakeUp(calls []*call) {
 
 // answersWakeUp reports whether frame, which is due to c, is really the reply to a wake-up.
 func (r *reader) answersWakeUp(c *call, frame []byte, kind Kind) bool {
-	switch {
-	case kind != KindRefusal:
-		return string(frame) == r.wakeUpReply
-	case c.isRun():
-		return r.s.wakeUps.denied(frame, r.requestOf(c.run, c.run.read))
+	if kind != KindRefusal {
+		return string(frame) == r.s.wakeUps.reply
 	}
-	return r.s.wakeUps.denied(frame, c.request)
+	request := c.request
+	if c.isRun() {
+		request, _, _ = c.run.requests.Split(c.run.first + c.run.read)
+	}
+	return r.s.wakeUps.denied(frame, request)
 }
 
 // dropWakeUpReply consumes the reply to a wake-up, which has n bytes.

@@ -129,6 +129,33 @@ func TestWakeUpDoesNotReplaceALostReply(t *testing.T) {
 	})
 }
 
+// A pipeline takes several plain replies in one step, and the wake-up's must not be among them.
+func TestWakeUpDoesNotReplaceAPipelinesReply(t *testing.T) {
+	var woken atomic.Bool
+	server := posingAs("valkey", "9.1.0")
+	server.Script = func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
+		return scripted.Action{NoReply: !woken.Load() && req.Token() != "a"}
+	}
+	server.OnHandshake = func(_ *scripted.ServerConn, req scripted.Request) (a scripted.Action) {
+		if req.Verb() == "PING" && len(req.Args) == 2 {
+			woken.Store(true)
+			a.Reply = scripted.AppendBulk(scripted.AppendBulk(nil, "b"), req.Args[1]) // the replies after b are lost
+		}
+		return a
+	}
+	bubble(t, server, Options{}, func(t *testing.T, r *rig) {
+		do(t, r.Client, Echo("a"))
+		p := r.Pipeline()
+		p.Get("a")
+		p.Get("b")
+		third := p.Get("c")
+		p.Get("d")
+		require.NoError(t, p.Exec(bg))
+		require.Equal(t, "c", third.Val())
+		require.Equal(t, 2, r.server.Conns())
+	})
+}
+
 func TestDeniedWakeUpDoesNotReplaceALostReply(t *testing.T) {
 	server := posingAs("valkey", "9.1.0")
 	server.Script = onceAt("lost", scripted.Action{NoReply: true})
