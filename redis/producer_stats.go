@@ -35,8 +35,8 @@ type ProducerStats struct {
 	Panics uint64 // panics recovered from callbacks and tracers
 }
 
-// producerSet tracks the producers of a Client. It refers only to busy producers, those with
-// unfinished jobs, so that an idle one can be garbage collected. Lock order: a producer's queue
+// producerSet tracks the producers of a Client. It refers only to busy producers, those with a
+// goroutine, so that an idle one can be garbage collected. Lock order: a producer's queue
 // first, then the set.
 type producerSet struct {
 	mu struct {

@@ -35,11 +35,10 @@ func (q *Queue) Drain(ctx context.Context) (r fdengine.Report, err error) {
 	}, err
 }
 
-// Stop rejects new jobs. Accepted jobs are still sent.
+// Stop rejects new jobs. Accepted jobs are still sent. An idle queue is done when Stop returns.
 func (q *Queue) Stop() {
 	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.stopLocked()
+	q.stopAndUnlock()
 }
 
 // Stopped reports whether the queue rejects new jobs.
@@ -50,12 +49,22 @@ func (q *Queue) Stopped() bool {
 }
 
 // Close rejects new jobs and cancels the context of Sender.Send, which must then fail each batch
-// promptly. It does not wait.
+// promptly. It waits for no job or callback, but an idle queue is done when Close returns.
 func (q *Queue) Close() {
 	q.mu.Lock()
-	defer q.mu.Unlock()
 	q.cancel()
+	q.stopAndUnlock()
+}
+
+// stopAndUnlock stops the queue. If its goroutines only wait for work, it awaits their exit, so that they
+// do not outlive the client. That runs no user code.
+func (q *Queue) stopAndUnlock() {
+	idle := q.jobsLocked() == 0 && q.mu.goroutines == len(q.mu.idle)
 	q.stopLocked()
+	q.mu.Unlock()
+	if idle {
+		<-q.done
+	}
 }
 
 // Done is closed after Drain or Close, once no Send or callback is running or will run.

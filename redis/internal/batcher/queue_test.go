@@ -264,7 +264,11 @@ func TestWorkerWaitsBrieflyForItsNextBatch(t *testing.T) {
 			require.NotEqual(t, r.runners[0], r.runners[3])
 			began := time.Now()
 			end(r)
-			<-r.Done()
+			select {
+			case <-r.Done():
+			default:
+				t.Error("the waiting worker has not exited")
+			}
 			require.Zero(t, time.Since(began))
 		})
 	}
