@@ -21,10 +21,11 @@ const (
 // first. It runs on its own goroutine, which owns all non-atomic fields until done is closed. While that
 // goroutine rests, a lone caller may own them instead; see loanState.
 type reader struct {
-	s      *session
-	proto  Protocol
-	wakeUp *call         // a copy of s.wakeUps.call, whose cache line other goroutines write
-	done   chan struct{} // closed when the reader's goroutine exits
+	s           *session
+	proto       Protocol
+	wakeUp      *call         // a copy of s.wakeUps.call, whose cache line other goroutines write
+	wakeUpReply string        // likewise, of s.wakeUps.reply
+	done        chan struct{} // closed when the reader's goroutine exits
 
 	// progress is incremented each time the reader tries to parse a frame. Other goroutines watch
 	// it to detect that the reader is stuck.
@@ -80,7 +81,7 @@ type reader struct {
 	// retry or redirect. A counted reply shows that the server works, and so ends an outage.
 	goodReplies int
 
-	waking        bool // a wake-up was in flight after the last Read, so any frame may be its reply
+	waking        bool // a wake-up was in flight after the last Read, so plainReplies could take its reply
 	wakeUpReplies int  // replies to wake-ups since the last Read
 
 	// These fields serve lone callers.
@@ -92,7 +93,7 @@ type reader struct {
 }
 
 func newReader(s *session, proto Protocol) *reader {
-	r := &reader{s: s, proto: proto, wakeUp: s.wakeUps.call, done: make(chan struct{}), out: outcomes{e: s.e}}
+	r := &reader{s: s, proto: proto, wakeUp: s.wakeUps.call, wakeUpReply: s.wakeUps.reply, done: make(chan struct{}), out: outcomes{e: s.e}}
 	r.resize(max(readBuffer, 2*len(s.conn.Unread)))
 	r.w = copy(r.buf, s.conn.Unread) // bytes that the handshake read ahead
 	s.conn.Unread = nil
@@ -262,7 +263,7 @@ func (r *reader) answer() error {
 			r.dropWakeUpReply(n)
 			continue
 		}
-		if r.waking && r.answersWakeUp(c, rest[:n], kind) {
+		if r.wakeUp != nil && r.answersWakeUp(c, rest[:n], kind) {
 			return errLostReply
 		}
 		if kind == KindRefusal && r.quota > 0 { // an error reply may trigger user code, such as a redirect hook

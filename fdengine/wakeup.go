@@ -102,7 +102,7 @@ func (w *writer) writeWakeUp(calls []*call) {
 // answersWakeUp reports whether frame, which is due to c, is really the reply to a wake-up.
 func (r *reader) answersWakeUp(c *call, frame []byte, kind Kind) bool {
 	if kind != KindRefusal {
-		return string(frame) == r.s.wakeUps.reply
+		return string(frame) == r.wakeUpReply
 	}
 	request := c.request
 	if c.isRun() {

@@ -156,6 +156,26 @@ func TestWakeUpDoesNotReplaceAPipelinesReply(t *testing.T) {
 	})
 }
 
+// A surplus frame passes for the wake-up's reply, and the real one must not reach the next command.
+func TestWakeUpDoesNotHideASurplusReply(t *testing.T) {
+	server := posingAs("valkey", "9.1.0")
+	server.Script = onceAt("twice", scripted.Action{Delay: time.Second, Surplus: []byte("+twice\r\n")})
+	server.OnHandshake = func(_ *scripted.ServerConn, req scripted.Request) (a scripted.Action) {
+		if req.Verb() == "PING" && len(req.Args) == 2 {
+			a = scripted.Action{Delay: 10 * time.Millisecond, Reply: scripted.AppendBulk(nil, req.Args[1])}
+		}
+		return a
+	}
+	bubble(t, server, Options{}, func(t *testing.T, r *rig) {
+		for _, want := range []string{"warm", "twice", "next"} {
+			got, err := r.Echo(bg, want)
+			require.NoError(t, err)
+			require.Equal(t, want, got)
+		}
+		require.Equal(t, 2, r.server.Conns())
+	})
+}
+
 func TestDeniedWakeUpDoesNotReplaceALostReply(t *testing.T) {
 	server := posingAs("valkey", "9.1.0")
 	server.Script = onceAt("lost", scripted.Action{NoReply: true})
