@@ -5,7 +5,7 @@ go 1.26.0
 require (
 	github.com/alicebob/miniredis/v2 v2.40.0
 	github.com/beanstalkd/go-beanstalk v0.2.0
-	github.com/fdengine/fullduplex v0.0.0-20261231165632-6934038dd7c8
+	github.com/fdengine/fullduplex v0.0.0-20261231170804-60d9431b589a
 	github.com/redis/go-redis/v9 v9.24.1
 	github.com/redis/rueidis v1.0.80
 	github.com/stretchr/testify v1.12.1
