@@ -117,7 +117,7 @@ func FuzzRequest(f *testing.F) {
 }
 
 // FuzzOptions checks that Validate never panics, and that New accepts exactly the options that
-// Validate accepts. NewConsumer also requires a valid tube name.
+// Validate accepts. NewConsumer also requires a valid tube name, and no MaxJobSize.
 func FuzzOptions(f *testing.F) {
 	f.Add("localhost:11300", "tcp", "default", "a", 0, int64(0))
 	f.Add("", "udp", "-x", "a b", 1<<30+1, int64(-1))
@@ -130,7 +130,7 @@ func FuzzOptions(f *testing.F) {
 			end(t, c)
 		}
 		consumer, err := NewConsumer(o, watched)
-		require.Equal(t, valid && beanstalk.CheckName(watched) == nil, err == nil)
+		require.Equal(t, valid && size == 0 && beanstalk.CheckName(watched) == nil, err == nil)
 		if err == nil {
 			end(t, consumer)
 		}
