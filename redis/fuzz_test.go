@@ -137,8 +137,8 @@ func checkTx(t *testing.T, frames [][]byte) {
 	}
 }
 
-// FuzzHandshake checks that the handshake terminates without a panic, succeeds only after a PONG,
-// and does not reveal the password in its errors.
+// FuzzHandshake checks that the handshake terminates without a panic, succeeds only after a PONG
+// or a refusal, since PING is optional, and does not reveal the password in its errors.
 func FuzzHandshake(f *testing.F) {
 	for _, s := range []string{
 		"%1\r\n+server\r\n+redis\r\n:7\r\n$12\r\nid=7 addr=a:\r\n+PONG\r\n", "-ERR unknown command\r\n:1\r\n+x\r\n+PONG\r\n:1\r\n-ERR unknown\r\n+PONG\r\n", "-NOPROTO x\r\n",
@@ -166,7 +166,7 @@ func FuzzHandshake(f *testing.F) {
 			require.Empty(t, d.Conn.Unread)
 			return
 		}
-		require.Contains(t, string(replies), "PONG")
+		require.Regexp(t, `PONG|\n[-!]`, string(replies))
 		if len(d.Conn.Unread) > 0 {
 			require.Contains(t, ">|", string(d.Conn.Unread[:1]))
 		}
