@@ -109,6 +109,16 @@ func TestReplyToAWakeUpCountsForNothing(t *testing.T) {
 	}
 }
 
+// requireEchoes sends each word with ECHO, and requires that it comes back.
+func (r *rig) requireEchoes(t *testing.T, words ...string) {
+	t.Helper()
+	for _, want := range words {
+		got, err := r.Echo(bg, want)
+		require.NoError(t, err)
+		require.Equal(t, want, got)
+	}
+}
+
 // If the server drops a reply, the command must not get the reply to the wake-up behind it.
 func TestWakeUpDoesNotReplaceALostReply(t *testing.T) {
 	server := posingAs("valkey", "9.1.0")
@@ -120,11 +130,7 @@ func TestWakeUpDoesNotReplaceALostReply(t *testing.T) {
 		return a
 	}
 	bubble(t, server, Options{}, func(t *testing.T, r *rig) {
-		for _, want := range []string{"warm", "lost", "next"} {
-			got, err := r.Echo(bg, want)
-			require.NoError(t, err)
-			require.Equal(t, want, got)
-		}
+		r.requireEchoes(t, "warm", "lost", "next")
 		require.Equal(t, 2, r.server.Conns())
 	})
 }
@@ -167,11 +173,7 @@ func TestWakeUpDoesNotHideASurplusReply(t *testing.T) {
 		return a
 	}
 	bubble(t, server, Options{}, func(t *testing.T, r *rig) {
-		for _, want := range []string{"warm", "twice", "next"} {
-			got, err := r.Echo(bg, want)
-			require.NoError(t, err)
-			require.Equal(t, want, got)
-		}
+		r.requireEchoes(t, "warm", "twice", "next")
 		require.Equal(t, 2, r.server.Conns())
 	})
 }
@@ -186,11 +188,7 @@ func TestDeniedWakeUpDoesNotReplaceALostReply(t *testing.T) {
 		return a
 	}
 	bubble(t, server, Options{}, func(t *testing.T, r *rig) {
-		for _, want := range []string{"warm", "lost", "next"} {
-			got, err := r.Echo(bg, want)
-			require.NoError(t, err)
-			require.Equal(t, want, got)
-		}
+		r.requireEchoes(t, "warm", "lost", "next")
 		// A caller's own PING gets the refusal, and the connection stays.
 		require.ErrorContains(t, r.Do(bg, Ping()), "NOPERM")
 		require.ErrorContains(t, r.DoBatch(bg, []*Cmd{Echo("a"), Echo("b"), Ping(), Echo("c")}, make([]error, 4)), "NOPERM")
