@@ -71,6 +71,9 @@ func generate(seed uint64) *program {
 	if seed%3 == 0 {
 		g.addLoneCaller()
 	}
+	if seed%4 == 0 {
+		g.addWakeUps()
+	}
 	return p
 }
 

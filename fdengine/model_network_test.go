@@ -2,6 +2,7 @@ package fdengine_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -30,6 +31,7 @@ type recordingConn struct {
 	out        []byte
 	inDoubt    []byte // the whole argument of a failed Write, unless exact is set
 	in         int    // bytes read
+	reads      int    // calls of Read that returned bytes after the handshake
 	replies    []byte // those bytes
 	outAtReply int    // len(out) at the first read after the handshake; 0 = no such read yet
 }
@@ -57,8 +59,9 @@ func (c *recordingConn) Read(b []byte) (int, error) {
 		c.at, c.replies = c.now(), append(c.replies, b[:n]...)
 	}
 	c.in += n
-	if n > 0 && c.in > handshakeReply && c.outAtReply == 0 {
-		c.outAtReply = len(c.out)
+	if n > 0 && c.in > handshakeReply {
+		c.reads++
+		c.outAtReply = cmp.Or(c.outAtReply, len(c.out))
 	}
 	return n, err
 }
@@ -97,6 +100,11 @@ func (c *recordingConn) failedAlone(token string) bool {
 func parseSent(out []byte) (log []sent, truncated bool, err error) {
 	at, leading := 0, ""
 	for at < len(out) {
+		wakeUp := bytes.HasPrefix(out[at:], []byte(emptyLine)) || string(out[at:]) == emptyLine[:1]
+		if wakeUp && leading == "" {
+			at += len(emptyLine)
+			continue
+		}
 		args, n, err := scripted.ParseRequest(out[at:])
 		if n == 0 {
 			return log, true, err
@@ -210,7 +218,8 @@ func (w *world) Put(c *pool.Conn) {
 	if nc.poisoned {
 		w.bad = append(w.bad, "P7: a poisoned connection was Put")
 	}
-	if n := nc.Out().Buffered(); n > 0 && !w.p.surplus {
+	_, harmless := nc.wakeUps()
+	if n := nc.Out().Buffered(); n > harmless*len(emptyLine) && !w.p.surplus {
 		w.bad = append(w.bad, fmt.Sprintf("P7: a connection was Put with %d bytes that the server has not read", n))
 	}
 	w.leased = nil

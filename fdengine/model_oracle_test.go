@@ -56,6 +56,7 @@ func (w *world) check() []string {
 		if c.leaseCount == 0 {
 			continue
 		}
+		v.checkWakeUps(c)
 		v.exact = v.exact && c.exact
 		if truncated {
 			v.truncated++

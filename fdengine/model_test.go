@@ -37,6 +37,7 @@ func TestModel(t *testing.T) {
 		first, last = *modelSeed, *modelSeed+1
 	}
 	failed, loneBefore := 0, modelLoneCalls
+	wakeUpsBefore := modelWakeUps
 	for seed := first; seed < last && failed < *modelFailures; seed++ {
 		for range *modelRepeat {
 			p := generate(seed)
@@ -57,6 +58,11 @@ func TestModel(t *testing.T) {
 	t.Logf("%d commands were sent by lone callers", lone)
 	if last-first >= 100 && runtime.GOOS != "windows" && lone < last-first {
 		t.Errorf("only %d commands of %d programs were sent by lone callers", lone, last-first)
+	}
+	wakeUps := modelWakeUps - wakeUpsBefore
+	t.Logf("%d wake-ups were sent", wakeUps)
+	if last-first >= 100 && wakeUps == 0 {
+		t.Error("no program has sent a wake-up")
 	}
 }
 
@@ -191,6 +197,7 @@ type program struct {
 	surplus         bool // the server sends extra replies, so replies may be mismatched
 	slowCompletions bool // some completions block, which delays other completions
 	lone            bool // the last caller is often alone; see generator.addLoneCaller
+	wakeUps         bool // the protocol asks for wake-ups
 	inexact         bool // no connection can resume a write, as with TLS
 	heal            bool // finish by clearing all faults, running one command and calling Shutdown
 }

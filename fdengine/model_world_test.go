@@ -60,7 +60,7 @@ type world struct {
 func newWorld(p *program) *world {
 	w := &world{p: p, start: time.Now(), byToken: map[string]*record{}, refused: map[string]int{}, lasts: map[string]string{}}
 	w.rng = rand.New(rand.NewPCG(p.seed, 1))
-	w.server = scripted.New(scripted.Options{Script: w.script, OnHandshake: w.handshake})
+	w.server = scripted.New(scripted.Options{Script: w.script, OnHandshake: w.handshake, OnEmptyLine: func(*scripted.ServerConn) {}})
 	w.net = &memnet.Network{OnDial: w.onDial}
 	l, err := w.net.Listen("server")
 	if err != nil {

@@ -79,6 +79,9 @@ type backend interface {
 // init sets the fields that depend only on the options.
 func (c *core) init(o Options, b backend) {
 	o = o.withLogins()
+	if shared := o.ofDialer(); shared.Threads == nil { // shards and replicas inherit it with the options
+		shared.Threads = new(dial.ThreadCheck)
+	}
 	c.backend = b
 	c.setHook()
 	c.options = o.sealed()

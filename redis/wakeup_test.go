@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"net"
@@ -12,218 +13,124 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// posingAs returns the options of a server with the given name and version. It takes a second to echo
-// "slow", never answers "never", and closes the connection a second after "drop".
+// posingAs returns the options of a server with the given name and version, which skips empty lines. It
+// takes a second to echo "slow", and sends no reply to "lost".
 func posingAs(server, version string) scripted.Options {
 	o := scripted.Options{Handshake: scripted.DefaultHandshake(), Transactions: true}
 	o.Handshake["HELLO"] = string(scripted.AppendRequest(nil, "server", server, "version", version))
+	o.OnEmptyLine = func(*scripted.ServerConn) {}
 	o.Script = func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
-		return map[string]scripted.Action{
-			"slow": scripted.Delay(time.Second), "never": scripted.Stall(), "drop": {Delay: time.Second, DropAfter: true},
-		}[req.Token()]
+		return map[string]scripted.Action{"slow": scripted.Delay(time.Second), "lost": {NoReply: true}}[req.Token()]
 	}
 	return o
 }
 
-// afterWarm returns the verbs that the first connection carried after its first ECHO.
-func (r *rig) afterWarm() string {
-	var all []string
-	for _, args := range r.server.ConnLog(0) {
-		all = append(all, args[0])
+// pauseBetweenReplies sends two commands whose replies are a second apart, which is worth one wake-up.
+func (r *rig) pauseBetweenReplies(t *testing.T) {
+	t.Helper()
+	cmds := []*Cmd{Echo("slow").FailFast(), Echo("slow").FailFast()}
+	require.Equal(t, make([]error, 2), submitAll(t, r, cmds))
+	for _, cmd := range cmds {
+		require.Contains(t, string(cmd.reply), "slow")
 	}
-	_, rest, _ := strings.Cut(strings.Join(all, " "), "ECHO ")
-	return rest
 }
+
+// proofAndWakeUp is the number of empty lines that pauseBetweenReplies causes on a new connection.
+const proofAndWakeUp = 2
 
 func TestOnlyServersThatStallAreWoken(t *testing.T) {
-	for server, want := range map[[2]string]string{
-		{"valkey", "9.0.3"}: "ECHO PING", {"valkey", "9.1.0"}: "ECHO PING",
-		{"valkey", "8.1.4"}: "ECHO", {"valkey", "9.10.0"}: "ECHO", {"redis", "9.0.0"}: "ECHO",
+	for want, servers := range map[int][]string{
+		proofAndWakeUp: {"valkey 9.0.0", "valkey 9.0.5", "valkey 9.1.0", "valkey 9.1.1"},
+		0:              {"valkey 8.1.1", "valkey 9.0.6", "valkey 9.0.10", "valkey 9.1.2", "valkey 9.1.11", "valkey 9.10.0", "redis 9.0.0"},
 	} {
-		for _, protocol := range []int{2, 3} {
-			bubble(t, posingAs(server[0], server[1]), Options{Protocol: protocol}, func(t *testing.T, r *rig) {
-				do(t, r.Client, Echo("warm"))
-				time.Sleep(time.Second)
-				do(t, r.Client, Echo("slow"))
-				time.Sleep(time.Second)
-				require.Equal(t, want, r.afterWarm(), "%v, RESP%d", server, protocol)
-				require.EqualValues(t, 2, r.Stats().Engine.Replies)
-			})
+		for _, name := range servers {
+			for _, protocol := range []int{2, 3} {
+				var lines atomic.Int32
+				product, version, _ := strings.Cut(name, " ")
+				server := posingAs(product, version)
+				server.OnEmptyLine = func(*scripted.ServerConn) { lines.Add(1) }
+				bubble(t, server, Options{Protocol: protocol}, func(t *testing.T, r *rig) {
+					r.pauseBetweenReplies(t)
+					lent, err := r.Lend(bg) // it gets no wake-ups, and so needs no proof
+					require.NoError(t, err)
+					lent.Close()
+					require.EqualValues(t, want, lines.Load(), "%v, RESP%d", name, protocol)
+				})
+			}
 		}
 	}
 }
 
-func TestWakeUpPassesAFullWindowAlone(t *testing.T) {
-	bubble(t, posingAs("valkey", "9.1.0"), Options{Engine: fdengine.Options{Window: 1}}, func(t *testing.T, r *rig) {
-		do(t, r.Client, Echo("warm"))
-		last := Echo("last")
-		require.Equal(t, make([]error, 2), submitAll(t, r, []*Cmd{Echo("slow"), last}))
-		require.Equal(t, "ECHO PING ECHO", r.afterWarm())
-		require.Contains(t, string(last.reply), "last")
+func TestWakeUpDoesNotReplaceALostReply(t *testing.T) {
+	bubble(t, posingAs("valkey", "9.0.3"), Options{}, func(t *testing.T, r *rig) {
+		errs := submitAll(t, r, []*Cmd{Echo("slow"), NewCmd("LPOP", "lost")})
+		require.NoError(t, errs[0])
+		require.ErrorIs(t, errs[1], os.ErrDeadlineExceeded)
 	})
 }
 
-// twoSlow is a command of two requests.
-type twoSlow struct{}
-
-func (twoSlow) Spec() fdengine.Spec              { return fdengine.Spec{Frames: 2} }
-func (twoSlow) DecodeReply(fdengine.Reply) error { return nil }
-
-func (twoSlow) AppendRequest(dst []byte) ([]byte, error) {
-	return scripted.AppendRequest(scripted.AppendRequest(dst, "ECHO", "slow"), "ECHO", "slow"), nil
-}
-
-func TestEachFrameArmsAWakeUpAlsoInADrain(t *testing.T) {
-	bubble(t, posingAs("valkey", "9.1.0"), Options{}, func(t *testing.T, r *rig) {
-		do(t, r.Client, Echo("warm"))
-		time.AfterFunc(time.Millisecond, func() { _, _ = r.Shutdown(bg) })
-		require.NoError(t, r.Do(bg, twoSlow{}))
-		require.Equal(t, "ECHO ECHO PING PING", r.afterWarm())
-	})
-}
-
-func TestReplyToAWakeUpCountsForNothing(t *testing.T) {
-	for _, refusal := range []string{"", "NOPERM no", "LOADING soon", "ERR Protocol error"} {
-		var warm atomic.Bool
-		server := posingAs("valkey", "9.1.0")
-		server.OnHandshake = func(*scripted.ServerConn, scripted.Request) (a scripted.Action) {
-			if warm.Load() {
-				a = scripted.Action{Delay: time.Second, Refuse: refusal}
+// The address first leads to the server, then to a proxy that does not skip empty lines, and then to the
+// server again.
+func TestEachConnectionProvesThatEmptyLinesAreSkipped(t *testing.T) {
+	for name, proxy := range map[string]struct {
+		atEmptyLine func(*scripted.ServerConn)
+		proofs      int
+	}{
+		"refuses": {func(c *scripted.ServerConn) { c.Push([]byte("-ERR empty command\r\n")) }, 1},
+		"answers": {func(c *scripted.ServerConn) { c.Push([]byte("+OK\r\n")) }, 1},
+		"closes":  {(*scripted.ServerConn).Close, 2},
+		"hangs":   {func(c *scripted.ServerConn) { <-c.Done() }, 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var proxied atomic.Bool
+			var lines atomic.Int32
+			server := posingAs("valkey", "9.0.3")
+			server.OnEmptyLine = func(c *scripted.ServerConn) {
+				lines.Add(1)
+				if proxied.Load() {
+					proxy.atEmptyLine(c)
+				}
 			}
-			return a
-		}
-		bubble(t, server, Options{}, func(t *testing.T, r *rig) {
-			do(t, r.Client, Echo("warm"))
-			warm.Store(true)
-			do(t, r.Client, Echo("slow"))
-			began := time.Now()
-			require.ErrorIs(t, r.Do(bg, Incr("never")), os.ErrDeadlineExceeded)
-			require.InDelta(t, 5, time.Since(began).Seconds(), 0.01)
-			require.Zero(t, r.Stats().Engine.Retired)
+			bubble(t, server, Options{Protocol: 2, DialTimeout: 100 * time.Millisecond}, func(t *testing.T, r *rig) {
+				linesAfter := func(d time.Duration) int {
+					r.server.CloseConns()
+					time.Sleep(d)
+					r.pauseBetweenReplies(t)
+					require.Equal(t, "valkey 9.0.3", r.node.pool.conn.Load().ServerVersion)
+					return int(lines.Swap(0))
+				}
+				require.Equal(t, proofAndWakeUp, linesAfter(0))
+				proxied.Store(true)
+				require.Equal(t, proxy.proofs, linesAfter(time.Second))
+				proxied.Store(false)
+				require.Zero(t, linesAfter(59*time.Minute))
+				require.Equal(t, proofAndWakeUp, linesAfter(time.Minute))
+			})
 		})
 	}
 }
 
-// requireEchoes sends each word with ECHO, and requires that it comes back.
-func (r *rig) requireEchoes(t *testing.T, words ...string) {
-	t.Helper()
-	for _, want := range words {
-		got, err := r.Echo(bg, want)
-		require.NoError(t, err)
-		require.Equal(t, want, got)
-	}
-}
-
-// If the server drops a reply, the command must not get the reply to the wake-up behind it.
-func TestWakeUpDoesNotReplaceALostReply(t *testing.T) {
-	server := posingAs("valkey", "9.1.0")
-	server.Script = onceAt("lost", scripted.Action{NoReply: true})
-	server.OnHandshake = func(_ *scripted.ServerConn, req scripted.Request) (a scripted.Action) {
-		if req.Verb() == "PING" && len(req.Args) == 2 {
-			a.Reply = scripted.AppendBulk(nil, req.Args[1])
+func TestSingleCutsInProofsKeepTheWakeUps(t *testing.T) {
+	var lines atomic.Int32
+	server := posingAs("valkey", "9.0.3")
+	server.OnEmptyLine = func(c *scripted.ServerConn) {
+		if c.Index()%2 == 0 {
+			c.Close()
+		} else {
+			lines.Add(1)
 		}
-		return a
 	}
 	bubble(t, server, Options{}, func(t *testing.T, r *rig) {
-		r.requireEchoes(t, "warm", "lost", "next")
-		require.Equal(t, 2, r.server.Conns())
-	})
-}
-
-// A pipeline takes several plain replies in one step, and the wake-up's must not be among them.
-func TestWakeUpDoesNotReplaceAPipelinesReply(t *testing.T) {
-	var woken atomic.Bool
-	server := posingAs("valkey", "9.1.0")
-	server.Script = func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
-		return scripted.Action{NoReply: !woken.Load() && req.Token() != "a"}
-	}
-	server.OnHandshake = func(_ *scripted.ServerConn, req scripted.Request) (a scripted.Action) {
-		if req.Verb() == "PING" && len(req.Args) == 2 {
-			woken.Store(true)
-			a.Reply = scripted.AppendBulk(scripted.AppendBulk(nil, "b"), req.Args[1]) // the replies after b are lost
+		for range 3 {
+			r.pauseBetweenReplies(t)
+			require.EqualValues(t, proofAndWakeUp, lines.Swap(0))
+			r.server.CloseConns()
+			time.Sleep(time.Second)
 		}
-		return a
-	}
-	bubble(t, server, Options{}, func(t *testing.T, r *rig) {
-		do(t, r.Client, Echo("a"))
-		p := r.Pipeline()
-		p.Get("a")
-		p.Get("b")
-		third := p.Get("c")
-		p.Get("d")
-		require.NoError(t, p.Exec(bg))
-		require.Equal(t, "c", third.Val())
-		require.Equal(t, 2, r.server.Conns())
-	})
-}
-
-// A surplus frame passes for the wake-up's reply, and the real one must not reach the next command.
-func TestWakeUpDoesNotHideASurplusReply(t *testing.T) {
-	server := posingAs("valkey", "9.1.0")
-	server.Script = onceAt("twice", scripted.Action{Delay: time.Second, Surplus: []byte("+twice\r\n")})
-	server.OnHandshake = func(_ *scripted.ServerConn, req scripted.Request) (a scripted.Action) {
-		if req.Verb() == "PING" && len(req.Args) == 2 {
-			a = scripted.Action{Delay: 10 * time.Millisecond, Reply: scripted.AppendBulk(nil, req.Args[1])}
-		}
-		return a
-	}
-	bubble(t, server, Options{}, func(t *testing.T, r *rig) {
-		r.requireEchoes(t, "warm", "twice", "next")
-		require.Equal(t, 2, r.server.Conns())
-	})
-}
-
-func TestDeniedWakeUpDoesNotReplaceALostReply(t *testing.T) {
-	server := posingAs("valkey", "9.1.0")
-	server.Script = onceAt("lost", scripted.Action{NoReply: true})
-	server.OnHandshake = func(_ *scripted.ServerConn, req scripted.Request) (a scripted.Action) {
-		if req.Verb() == "PING" {
-			a.Reply = []byte("-NOPERM User app has no permissions to run the 'ping' command\r\n")
-		}
-		return a
-	}
-	bubble(t, server, Options{}, func(t *testing.T, r *rig) {
-		r.requireEchoes(t, "warm", "lost", "next")
-		// A caller's own PING gets the refusal, and the connection stays.
-		require.ErrorContains(t, r.Do(bg, Ping()), "NOPERM")
-		require.ErrorContains(t, r.DoBatch(bg, []*Cmd{Echo("a"), Echo("b"), Ping(), Echo("c")}, make([]error, 4)), "NOPERM")
-		require.Equal(t, 2, r.server.Conns())
-	})
-}
-
-func TestWakeUpIsNotReplayed(t *testing.T) {
-	bubble(t, posingAs("valkey", "9.1.0"), Options{}, func(t *testing.T, r *rig) {
-		do(t, r.Client, Echo("warm"))
-		errs := submitAll(t, r, []*Cmd{Incr("drop"), Echo("again")})
-		requireMaybe(t, errs[0])
-		require.NoError(t, errs[1])
-		require.Equal(t, "INCR ECHO PING", r.afterWarm())
-		require.EqualValues(t, 1, r.Stats().Engine.Replays)
-		require.Zero(t, r.Stats().Engine.QueueCommands)
-	})
-}
-
-// A connection that still owes the reply to a wake-up must not be leased again.
-func TestUnansweredWakeUpEndsItsConnection(t *testing.T) {
-	var warm atomic.Bool
-	server := posingAs("valkey", "9.1.0")
-	server.OnHandshake = func(c *scripted.ServerConn, _ scripted.Request) (a scripted.Action) {
-		a.Stall = warm.Load() && c.Index() == 0
-		return a
-	}
-	bubble(t, server, Options{Engine: fdengine.Options{IdleRelease: 30 * time.Second, PingEvery: -1}}, func(t *testing.T, r *rig) {
-		do(t, r.Client, Echo("warm"))
-		warm.Store(true)
-		do(t, r.Client, Echo("slow"))
-		time.Sleep(31 * time.Second)
-		do(t, r.Client, Echo("next"))
-		require.Equal(t, "ECHO PING", r.afterWarm())
-		require.Zero(t, r.Stats().Engine.Cuts)
 	})
 }
 
@@ -288,4 +195,49 @@ func TestLargePipelineSurvivesAWritePause(t *testing.T) {
 			require.Equal(t, 64, s.Int("LLEN", key))
 		}
 	}
+}
+
+// stallsAtWait is a connection on which the job "stalled" arrives together with the start of its WAIT.
+// The server sees the rest only with the next write.
+type stallsAtWait struct {
+	net.Conn
+	unseen []byte
+}
+
+func (c *stallsAtWait) Write(b []byte) (int, error) {
+	c.unseen = append(c.unseen, b...)
+	n := len(c.unseen)
+	if bytes.Contains(c.unseen, []byte("stalled")) {
+		n = max(bytes.LastIndex(c.unseen, []byte("WAIT\r\n")), 0)
+	}
+	_, err := c.Conn.Write(c.unseen[:n])
+	c.unseen = c.unseen[n:]
+	return len(b), err
+}
+
+func TestPartlyReadWaitGetsAWakeUp(t *testing.T) {
+	t.Parallel()
+	primary, _ := testserver.StartReplicated(t)
+	var dials atomic.Int32
+	c, err := New(Options{
+		Addr: primary.Addr(),
+		DialFunc: func(ctx context.Context, network, addr string) (net.Conn, error) {
+			c, err := new(net.Dialer).DialContext(ctx, network, addr)
+			return &stallsAtWait{Conn: c}, err
+		},
+		OnConnect: func(_ context.Context, c *Conn) error {
+			dials.Add(1)
+			c.conn.ServerVersion = "valkey 9.0.3"
+			return nil
+		},
+	})
+	require.NoError(t, err)
+	defer func() { _ = c.Close(); <-c.Done() }()
+	p, err := NewListProducer(c, ProducerOptions{Key: "jobs", Replicas: 1})
+	require.NoError(t, err)
+	require.NoError(t, p.Push(bg, "first"))
+	before := dials.Load()
+	require.NoError(t, p.Push(bg, "stalled"))
+	require.Equal(t, before, dials.Load())
+	require.Equal(t, 2, primary.Int("LLEN", "jobs"))
 }

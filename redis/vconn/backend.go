@@ -256,7 +256,9 @@ func (b *backend) options() redis.Options {
 		o.Engine.MaxOutage = cmp.Or(o.Engine.MaxOutage, defaults.MaxOutage)
 	}
 	o.DialFunc, o.OnConnect = b.dial, b.onConnect
-	*vconnhook.SettingsOf(&o) = vconnhook.Settings{Sentinels: &b.dialer.sentinels, Logins: &b.dialer.logins, RunIDs: true}
+	*vconnhook.SettingsOf(&o) = vconnhook.Settings{
+		Sentinels: &b.dialer.sentinels, Logins: &b.dialer.logins, Threads: &b.dialer.threads, RunIDs: true,
+	}
 	return o
 }
 

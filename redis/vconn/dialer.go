@@ -35,6 +35,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/redis"
+	redisdial "github.com/fdengine/fullduplex/redis/internal/dial"
 	"github.com/fdengine/fullduplex/redis/internal/discover"
 	"github.com/fdengine/fullduplex/redis/internal/login"
 )
@@ -75,6 +76,7 @@ type Dialer struct {
 
 	plaintext plaintextAddrs
 	sentinels discover.Group
+	threads   redisdial.ThreadCheck
 	logins    atomic.Pointer[login.Source] // the results of Options.Login, for all sessions that inherit it
 
 	counters counters

@@ -42,7 +42,7 @@ var mayImport = map[string][]string{
 	"cluster/policy":       {},
 	"cluster":              {"cluster/policy", "fdengine", "pool", "carry", "panics", "internal/dialtrace", "internal/dialwait"},
 	"redis/internal/":      {"cluster", "fdengine", "pool", "carry", "panics", "proto/", "internal/goroutine", "internal/silence", "internal/attempt", "internal/defaults"},
-	"redis":                {"redis/internal/", "cluster", "cluster/policy", "fdengine", "pool", "carry", "panics", "proto/", "internal/attempt", "internal/dialtrace", "internal/lanetrace", "internal/batchhook", "internal/blocked", "internal/wakeup", "internal/growth", "internal/parts", "internal/defaults", "internal/sizedpool", "internal/socket"},
+	"redis":                {"redis/internal/", "cluster", "cluster/policy", "fdengine", "pool", "carry", "panics", "proto/", "internal/attempt", "internal/dialtrace", "internal/lanetrace", "internal/batchhook", "internal/blocked", "internal/growth", "internal/parts", "internal/defaults", "internal/sizedpool", "internal/socket"},
 	"beanstalkd":           {"cluster", "cluster/policy", "fdengine", "pool", "carry", "panics", "proto/", "internal/silence", "internal/defaults", "internal/dialwait"},
 	"enqueue":              {"redis", "fdengine", "internal/framework", "internal/framework/producer"},
 	"internal/pickle":      {"internal/jsontext"},
@@ -69,7 +69,7 @@ var mayImport = map[string][]string{
 	"redis/internal/discover":    {"redis/internal/failure", "redis/internal/dial"},
 	"redis/internal/lease":       {"redis/internal/failure", "redis/internal/discover", "redis/internal/retry", "internal/dialtrace", "internal/dialwait"},
 	"redis/internal/stream":      {"redis/internal/failure"},
-	"redis/internal/vconnhook":   {"redis/internal/discover", "redis/internal/login", "redis/internal/serverid"},
+	"redis/internal/vconnhook":   {"redis/internal/dial", "redis/internal/discover", "redis/internal/login", "redis/internal/serverid"},
 	"redis/internal/lane":        {"internal/lanetrace"},
 	"redis/internal/pubsub":      {"redis/internal/failure", "redis/internal/dial", "redis/internal/lease", "redis/internal/login", "redis/internal/keyspace", "internal/dialtrace", "internal/dialwait"},
 }

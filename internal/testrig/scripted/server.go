@@ -38,6 +38,10 @@ type Options struct {
 	// OnHandshake is like Script, but is called for handshake verbs.
 	OnHandshake func(c *ServerConn, req Request) Action
 
+	// OnEmptyLine, if not nil, makes the server skip empty lines between requests, and is called for each
+	// by the goroutine that reads. Otherwise they are a protocol error.
+	OnEmptyLine func(c *ServerConn)
+
 	// ReadAhead limits the requests per connection that have been read but not handled. A single
 	// read may exceed the limit. Zero means no limit. If it is negative, the server does not read
 	// while it has a request to handle or a reply to write.

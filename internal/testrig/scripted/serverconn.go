@@ -1,6 +1,7 @@
 package scripted
 
 import (
+	"bytes"
 	"net"
 	"strconv"
 	"strings"
@@ -130,6 +131,7 @@ func (c *ServerConn) read() {
 		held = append(held, buf[:n]...)
 		at := 0
 		for {
+			at += c.skipEmptyLines(held[at:])
 			args, size, perr := ParseRequest(held[at:])
 			if perr != nil {
 				c.enqueue(work{raw: []byte("-ERR " + perr.Error() + "\r\n"), close: true})
@@ -150,6 +152,18 @@ func (c *ServerConn) read() {
 	defer c.s.mu.Unlock()
 	c.st.readDone = true
 	c.changed.Broadcast()
+}
+
+// skipEmptyLines returns how many leading bytes of buf to skip; see Options.OnEmptyLine.
+func (c *ServerConn) skipEmptyLines(buf []byte) int {
+	if c.s.o.OnEmptyLine == nil {
+		return 0
+	}
+	n := len(buf) - len(bytes.TrimLeft(buf, "\r\n"))
+	for range bytes.Count(buf[:n], []byte("\n")) {
+		c.s.o.OnEmptyLine(c)
+	}
+	return n
 }
 
 // mayRead blocks while reads are frozen and, if bounded is set, while the ReadAhead limit is

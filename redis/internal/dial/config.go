@@ -58,6 +58,7 @@ func (c Config) At(addr string) Config {
 	c.Verify = nil
 	c.Handshake.CheckMember = nil
 	c.Handshake.NeedsVersion = false
+	c.Handshake.Succeeded = nil
 	return c
 }
 

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/fdengine/fullduplex/pool"
+	"github.com/fdengine/fullduplex/redis/internal/dial"
 	"github.com/fdengine/fullduplex/redis/internal/discover"
 	"github.com/fdengine/fullduplex/redis/internal/login"
 	"github.com/fdengine/fullduplex/redis/internal/serverid"
@@ -18,6 +19,8 @@ type Settings struct {
 	Logins *atomic.Pointer[login.Source]
 	// RunIDs makes handshakes store the server's run_id in pool.Conn.ServerID. That takes no further round trip.
 	RunIDs bool
+	// Threads lets clients share the check of each server. If it is nil, the client makes its own.
+	Threads *dial.ThreadCheck
 }
 
 // Options is embedded in redis.Options.
