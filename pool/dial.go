@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -30,7 +29,8 @@ type Dial struct {
 	// request sent on an old connection could still run after its retry on the new one.
 	//
 	// If the handshake cannot kill them, it must return an error. The next handshake then receives
-	// them again.
+	// them again. If there are more than four, concurrent dials wait for the handshake that has
+	// received them, and share its error.
 	Fence []any
 
 	peerClosed []bool // results of the PeerClosed method
@@ -321,31 +321,4 @@ func (p *Pool) setSocketOptions(tcp *net.TCPConn, encrypted bool) error {
 		return nil
 	}
 	return setTCP(tcp, tcpUserTimeout, int(p.opts.UserTimeout.Milliseconds()))
-}
-
-// handshake runs Options.Handshake on a new connection. It gives the hook the IDs of earlier
-// connections that failed (see [Dial.Fence]). The hook kills those on the server, so that a request
-// sent on one of them cannot run after its retry.
-func (p *Pool) handshake(ctx context.Context, d *Dial) error {
-	p.mu.Lock()
-	// The sessions stay in the list until a handshake that received them succeeds. Until then no
-	// idle connection is leased, so that a retry cannot run while its old session is alive.
-	given := slices.Clone(p.mu.fences)
-	p.mu.Unlock()
-	for _, c := range given {
-		if c.addr == d.Conn.addr {
-			d.Fence, d.peerClosed = append(d.Fence, c.Session), append(d.peerClosed, c.peerClosed)
-		}
-	}
-	if err := p.opts.Handshake(ctx, d); err != nil {
-		return err
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	// This also drops the sessions of other addresses. They cannot be killed through this server,
-	// and their commands are not retried on the server that received them.
-	fenced := func(c *Conn) bool { return slices.Contains(given, c) }
-	p.mu.fences = slices.DeleteFunc(p.mu.fences, fenced)
-	p.serveLocked()
-	return nil
 }

@@ -29,6 +29,10 @@
 // connection fails, the pool passes the ID to the next handshake in [Dial.Fence], and leases no
 // idle connection until such a handshake has succeeded.
 //
+// If more than four sessions are lost, one handshake fences them while the other dials wait. They
+// share its failure, but not a panic or its caller's cancel. If it hangs or fails, the next one
+// starts 500 ms after it.
+//
 // # Failover
 //
 // With [Options.Find], a pool connects to a role, such as the current primary, and looks up its
@@ -71,7 +75,9 @@ type Pool struct {
 		// handshake of the next new connection must kill them on the server. Until then no idle
 		// connection is leased, because the server could run a retry from it first, and
 		// the original request later.
-		fences []*Conn
+		fences     []*Conn
+		fenced     int64       // how many connections have left the front of fences
+		fenceGroup *fenceGroup // of the latest address that had many fences, or nil
 
 		// counts holds the cumulative counters of Stats. Pool.Stats computes the other fields.
 		counts Stats
