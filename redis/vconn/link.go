@@ -2,6 +2,7 @@ package vconn
 
 import (
 	"context"
+	"io"
 	"net"
 	"slices"
 	"sync/atomic"
@@ -30,6 +31,9 @@ type link struct {
 	// TRACKING names the client that holds this connection.
 	dirty  atomic.Bool // the connection must not return to the pool
 	pinned atomic.Bool // the connection has server-side state that lasts until RESET
+
+	halfClosed atomic.Bool // the borrower has closed the sending side, so the server will close too
+	lost       atomic.Bool // reading has ended unexpectedly; valid until the release interrupts it
 
 	// Only the goroutine of the borrowing virtual connection uses the following fields.
 	named         bool // the client's name was set with CLIENT SETNAME
@@ -90,7 +94,7 @@ func (w *worker) borrowFrom(ctx context.Context, b *backend, master *redis.Clien
 	}
 	l.login = newLoginWatch(l)
 	_ = conn.SetDeadline(time.Time{})
-	go l.read(received)
+	go l.read(ctx, received)
 	return l, nil
 }
 
@@ -106,8 +110,9 @@ func (l *link) mayUnblock(ctx context.Context, master *redis.Client) bool {
 	return vconnhook.MasterOf(master).CheckUnblock(ctx, l.conn.(*pool.Conn)) == serverid.Valid
 }
 
-// read passes incoming frames to l.frames until the connection fails or is released.
-func (l *link) read(buf []byte) {
+// read passes incoming frames to l.frames until the connection fails or is released. ctx is that
+// of borrowFrom.
+func (l *link) read(ctx context.Context, buf []byte) {
 	defer close(l.frames)
 	const small = 4 << 10
 	scanner := resp.NewScanner(anyReply)
@@ -130,6 +135,8 @@ func (l *link) read(buf []byte) {
 			buf = buf[:len(buf)+n]
 		}
 		if n == 0 && err != nil {
+			orderly := err == io.EOF && l.halfClosed.Load()
+			l.lost.Store(!orderly && ctx.Err() == nil)
 			if len(buf) > 0 || !isTimeout(err) {
 				l.dirty.Store(true)
 			}
@@ -172,6 +179,9 @@ func (w *worker) release(l *link) {
 	w.mu.Lock()
 	w.publishLocked() // from now on, other clients cannot find l
 	w.mu.Unlock()
+	if pooled, ok := l.conn.(*pool.Conn); ok && l.lost.Load() {
+		pooled.MarkBroken() // have it fenced: behind a balancer, the server may still serve it
+	}
 	reusable := l.stop() && !l.hasState() && !l.dirty.Load() && l.skip == 0 && l.restoreName() &&
 		l.conn.SetReadDeadline(time.Unix(1, 0)) == nil
 	if !reusable {
