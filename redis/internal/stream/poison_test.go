@@ -2,6 +2,7 @@ package stream
 
 import (
 	"context"
+	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -82,4 +83,62 @@ func TestPoisonRetryTakesNoJobFromAnotherWorker(t *testing.T) {
 		w.findNothingFor(ttr)
 		require.Equal(t, "1-0", w.reserve().ID)
 	})
+}
+
+// skipping returns a worker that has skipped n entries for the given time, and has no other entry.
+func skipping(t *testing.T, n int, d time.Duration) (worker, *poisonView) {
+	w, v := withPoison(t, n, fmt.Sprint(n, "-0"))
+	w.findNothingFor(d)
+	return w, v
+}
+
+func TestPoisonRunsAtFullSpeedOnceMended(t *testing.T) {
+	for _, fault := range []time.Duration{2 * ttr, time.Hour} {
+		synctest.Test(t, func(t *testing.T) {
+			const n = 200
+			w, v := skipping(t, n, fault)
+			v.last = noID
+			w.run(1, 0)
+			began := time.Now()
+			v.visited = 0
+			w.run(n-1, 0)
+			require.Empty(t, v.pending)
+			require.Zero(t, time.Since(began))
+			require.Less(t, v.visited, 3*n)
+		})
+	}
+}
+
+func TestPoisonRetriesAlternateWithTheScan(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, v := skipping(t, 100, 2*ttr)
+		v.last = noID
+		v.length += 10
+		_, err := w.join(t, "crashed", 10).Read(t.Context(), 10, 0)
+		require.NoError(t, err)
+		time.Sleep(ttr - time.Second) // its entries expire amid the retries
+		w.run(50, 100*time.Millisecond)
+		require.Len(t, v.pending, 60)
+		require.False(t, above(v.pending[59].ID, "100-0"), "an expired entry is left")
+	})
+}
+
+func TestNewEntryDoesNotWaitForAllPoison(t *testing.T) {
+	for _, removed := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			const n = 2*pageSize + 100
+			w, v := skipping(t, n, time.Second)
+			time.Sleep(2 * ttr)
+			if removed {
+				v.pending = nil
+			}
+			for range 5 {
+				v.length++
+				v.visited = 0
+				w.run(1, 0)
+				require.Less(t, v.visited, pageSize+10)
+			}
+			require.Greater(t, len(w.c.poison.entries), n-10)
+		})
+	}
 }

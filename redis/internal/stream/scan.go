@@ -36,6 +36,7 @@ type scan struct {
 	yield      bool
 	yieldUntil time.Time // new entries have priority until this time
 	delivered  time.Time // when an expired entry was delivered; zero if the last Consumer.Next delivered none
+	retried    bool      // that entry came from the poison list, so it does not delay the next pass
 
 	closed []string // consumers whose prefetched entries were reclaimed after they closed
 }
@@ -56,7 +57,10 @@ func (s *scan) resume() {
 		return
 	}
 	now := time.Now()
-	s.yieldUntil, s.due = now.Add(min(now.Sub(s.delivered), scanEvery)), now.Add(scanEvery)
+	s.yieldUntil = now.Add(min(now.Sub(s.delivered), scanEvery))
+	if !s.retried {
+		s.due = now.Add(scanEvery)
+	}
 	s.delivered = time.Time{}
 }
 
@@ -68,8 +72,18 @@ func (s *scan) wait() time.Duration {
 	return 0
 }
 
-// hasTurn reports whether to look for an expired entry before taking a new one.
-func (s *scan) hasTurn() bool { return !s.yield && s.wait() == 0 && !time.Now().Before(s.yieldUntil) }
+// scanWait returns the time until findExpired has work.
+func (c *Consumer) scanWait() time.Duration {
+	if c.poison.due() != nil {
+		return 0
+	}
+	return c.scan.wait()
+}
+
+// scanHasTurn reports whether to look for an expired entry before taking a new one.
+func (c *Consumer) scanHasTurn() bool {
+	return !c.scan.yield && c.scanWait() == 0 && !time.Now().Before(c.scan.yieldUntil)
+}
 
 // postpone gives other entries priority over expired ones for one scanEvery interval.
 func (s *scan) postpone() { s.yieldUntil = time.Now().Add(scanEvery) }
@@ -79,20 +93,23 @@ func (s *scan) nothingNew() { s.yield, s.yieldUntil = false, time.Time{} }
 
 // reclaimed records the delivery of an expired entry that was found in state p. A delivery count of
 // 0 means that its consumer has closed, since only Close sets that count.
-func (s *scan) reclaimed(p Pending) {
+func (s *scan) reclaimed(p Pending, retried bool) {
+	s.retried = retried
 	s.delivered, s.misses = time.Now(), 0
 	if p.Deliveries == 0 && p.Consumer != "" && !slices.Contains(s.closed, p.Consumer) {
 		s.closed = append(s.closed, p.Consumer)
 	}
 }
 
-// findExpired sets c.current to the next expired entry in the pending list, if there is one. A poison
-// entry that is due goes first.
+// findExpired sets c.current to the next expired entry in the pending list, if there is one. It
+// alternates between the scan and the poison entries while both are due.
 func (c *Consumer) findExpired(ctx context.Context) error {
-	if id := c.poison.due(); id != "" {
-		return c.retryPoison(ctx, id)
+	s, retry := &c.scan, c.poison.due()
+	scanFirst := c.poison.hadTurn && s.wait() == 0
+	c.poison.hadTurn = retry != nil && !scanFirst
+	if c.poison.hadTurn {
+		return c.retryPoison(ctx, retry)
 	}
-	s := &c.scan
 	var err error
 	switch {
 	case len(s.expired) == 0:
@@ -115,7 +132,7 @@ func (c *Consumer) findExpired(ctx context.Context) error {
 		waiting := func(e candidate) bool { return e.ID == seen.ID && e.count == seen.Deliveries }
 		s.expired = s.expired[1:]
 		prefetched := seen.Consumer == c.name && slices.ContainsFunc(c.ahead, waiting)
-		if !prefetched && c.poison.entries[seen.ID] == nil {
+		if !prefetched && !c.poison.has(seen) {
 			c.current = &candidate{Entry: Entry{ID: seen.ID}, expired: seen, count: -1}
 			c.took(seen.ID)
 			s.yield, s.misses = true, s.misses+1
@@ -144,6 +161,9 @@ func (c *Consumer) nextPage(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	found := len(expired) > 0
+	expired = slices.DeleteFunc(expired, c.poison.has)
+	s.yield = found && len(expired) == 0 // a new entry must not wait for many pages of poison entries
 	s.pass = pass{expired: expired}
 	if n := len(expired); n > 0 {
 		s.span = Range{From: expired[0].ID, To: expired[n-1].ID, Count: pageSize, MinIdle: c.expiry()}
@@ -152,7 +172,7 @@ func (c *Consumer) nextPage(ctx context.Context) error {
 		return nil
 	}
 	last := list[len(list)-1].ID
-	s.rest, s.more = r, len(expired) > 0
+	s.rest, s.more = r, found
 	s.rest.From = "(" + last
 	if !s.more && !s.spread { // skip ahead at random, so that consumers that start together scan different parts
 		s.rest.From, s.spread = randomID(last, r.To), true
@@ -169,6 +189,7 @@ func (c *Consumer) reloadPage(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	expired = slices.DeleteFunc(expired, c.poison.has)
 	i := rand.N(max(len(expired), 1))
 	s.expired = slices.Concat(expired[i:], expired[:i])[:min(len(expired), len(s.expired))]
 	return nil
