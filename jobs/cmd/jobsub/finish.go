@@ -19,6 +19,7 @@ type runResult struct {
 	account     submit.Account
 	queued      tally.Queued
 	err         error       // error that stopped the run, or nil
+	timeout     error       // the first error of a job for which timedOutInTransit is true, or nil
 	began       bool        // setup succeeded and the run started to read jobs
 	rereading   bool        // the run stopped while rereading, so account.Earlier is incomplete
 	earlier     earlierRuns // set only if beforeStart
@@ -238,6 +239,7 @@ func (w *work) printMessages(e runResult) {
 		w.say("--report FILE lists the jobs that were not acknowledged, and the corrupt records")
 	}
 	w.printAdvice(e, open > 0)
+	w.adviseSlowLink(e)
 	if !w.hasLanes() && slices.ContainsFunc(e.perTarget(), part.inDoubtOnRedis) {
 		w.say("start runs with --idempotent, so that a cut connection to Redis leaves no job as maybe")
 	}

@@ -142,7 +142,7 @@ func (f *flags) validate(c *cobra.Command) (o target.Options, faults []error) {
 }
 
 func (f *flags) submitOptions() submit.Options {
-	o := submit.Options{Window: f.window, Rate: f.rate, Drain: f.drain, Hopeless: hopeless}
+	o := submit.Options{Window: f.window, Rate: f.rate, Drain: f.drain}
 	if f.drain == 0 {
 		o.Drain = -1
 	}

@@ -128,6 +128,12 @@ func (w *work) attempt(parent context.Context, wrong error) (end runResult) {
 		w.options.Ledger = submit.NewLedger()
 		w.target.ReadBack, w.target.Verify = true, true
 	}
+	w.options.Hopeless = func(err error) bool { // Run calls it on this goroutine, for each unanswered job
+		if end.timeout == nil && timedOutInTransit(err) {
+			end.timeout = err
+		}
+		return hopeless(err)
+	}
 	end.seen = w.watch()
 	r, err := submit.New(w.options)
 	if err != nil {

@@ -1,0 +1,85 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"regexp"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testrig/relay"
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
+	"github.com/fdengine/fullduplex/jobs/submit"
+	"github.com/fdengine/fullduplex/jobs/target"
+)
+
+func TestAdviceForASlowLinkFinishesTheRun(t *testing.T) {
+	t.Parallel()
+	for name, tc := range map[string]struct{ job, query string }{
+		"read timeout": {`{"payload":"slow-job"}`, "read_timeout=400ms"},
+		"max outage":   {`{"payload":"slow-job"}`, "read_timeout=1m"},
+		"id":           {`{"id":"a","payload":"slow-job"}`, "read_timeout=400ms"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			server := testserver.StartRedis(t, testserver.RedisOptions{})
+			var delay atomic.Int64
+			delay.Store(int64(time.Hour)) // so that the first run fails on any machine
+			link := relay.Start(t, server.Addr(), relay.Options{OnLink: func(l *relay.Link) {
+				l.SetFilter(relay.Requests, func(ctx context.Context, data []byte) []byte {
+					if bytes.Contains(data, []byte("slow-job")) {
+						select {
+						case <-time.After(time.Duration(delay.Load())):
+						case <-ctx.Done():
+							return nil
+						}
+					}
+					return data
+				})
+			}})
+			args, to := resuming(t, tc.job+"\n"), "redis://"+link.Addr()+"?"
+			s, errs := stepped(t, append(args, "--to", to+tc.query, "--max-outage", "1s"))
+			require.Equal(t, exitFailed, s.Exit, errs)
+			advice := regexp.MustCompile(`set (\S+) in the Redis URL and pass (\S+) (\S+)`).FindStringSubmatch(errs)
+			require.NotNil(t, advice, errs)
+
+			delay.Store(int64(2500 * time.Millisecond))
+			s, errs = stepped(t, append(args, "--to", to+advice[1], advice[2], advice[3]))
+			require.Zero(t, s.Exit, errs)
+			require.Equal(t, 1, jobCount(server))
+		})
+	}
+}
+
+func TestADeadServerIsNoSlowLink(t *testing.T) {
+	t.Parallel()
+	server := testserver.StartRedis(t, testserver.RedisOptions{})
+	link := relay.Start(t, server.Addr(), relay.Options{})
+	link.OnLink(func(l *relay.Link) {
+		l.SetFilter(relay.Requests, func(_ context.Context, data []byte) []byte {
+			if bytes.Contains(data, []byte("last-job")) {
+				link.Refuse()
+				l.Cut()
+				return nil
+			}
+			return data
+		})
+	})
+	s, errs := stepped(t, append(resuming(t, `{"payload":"last-job"}`+"\n"), "--to", "redis://"+link.Addr(), "--max-outage", "1s"))
+	require.EqualValues(t, 1, s.Maybe, errs)
+	require.NotContains(t, errs, "link is slow")
+}
+
+func TestAdviceAfterTheLongestTimeoutsShrinksTheWindow(t *testing.T) {
+	var errs bytes.Buffer
+	w := &work{std: std{err: &errs}}
+	w.to = []string{"redis://127.0.0.1?read_timeout=120s&write_timeout=2m"}
+	w.outage, w.window = 2*time.Minute, 4096
+	a := submit.Account{Maybe: 1000, NotSent: 4000}
+	w.adviseSlowLink(runResult{timeout: fdengine.ErrTimeout, account: a, accounts: []submit.Account{a}, parts: []target.Part{{Name: w.to[0]}}})
+	require.Contains(t, errs.String(), "unless you pass --window 128\n")
+}
