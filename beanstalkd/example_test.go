@@ -44,6 +44,11 @@ func ExampleConsumer() {
 	ctx := context.Background()
 	for {
 		job, err := c.ReserveWithTimeout(ctx, 10*time.Second)
+		if errors.Is(err, fdengine.ErrUnavailable) && ctx.Err() == nil {
+			fmt.Println("waiting for beanstalkd:", err)
+			time.Sleep(time.Second)
+			continue
+		}
 		if errors.Is(err, beanstalkd.ErrTimedOut) {
 			continue
 		}
