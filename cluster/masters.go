@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/panics"
+	"github.com/fdengine/fullduplex/pool"
 )
 
 // Role is one server's report of its replication role and of the primary that it follows.
@@ -92,7 +93,9 @@ func NewMasters(o MastersOptions) *Masters {
 // servers in that case, or if no address is cached.
 //
 // The error is ctx.Err(), ErrClosed, ErrClusterNotReady if servers respond but none is the primary,
-// or the errors of the queries if no server responds.
+// or the errors of the queries if no server responds. It is permanent (see [pool.IsPermanent]) only
+// if every server refuses the client, or if a replica without a Term, whose link is up, names the
+// refusing server as its primary.
 func (m *Masters) Find(ctx context.Context, failed bool) (string, error) {
 	known := *m.known.Load()
 	if known != "" && !failed {
@@ -217,6 +220,9 @@ func noPrimaryError(addrs []string, all []result[Role]) error {
 	var each []error
 	for i, s := range all {
 		switch {
+		case refuses(s.err) && !hasLinkedReplica(addrs[i], all):
+			// Another server may become the primary, so callers must not act on this refusal.
+			each = append(each, errors.New(s.err.Error()))
 		case s.err != nil:
 			each = append(each, s.err)
 		case s.answer.Primary:
@@ -228,4 +234,20 @@ func noPrimaryError(addrs []string, all []result[Role]) error {
 		}
 	}
 	return errors.Join(each...)
+}
+
+// refuses reports whether err shows that a server does not accept the client. A failed handshake
+// counts even if it is not permanent, as a refused login is not while credentials rotate.
+func refuses(err error) bool {
+	dial, ok := errors.AsType[*pool.DialError](err)
+	inHandshake := ok && dial.Phase == pool.PhaseHandshake
+	return inHandshake || pool.IsPermanent(err)
+}
+
+// hasLinkedReplica reports whether a replica is connected to addr as its primary, so that no
+// failover is to be expected. Servers with terms do not count: they may elect another leader.
+func hasLinkedReplica(addr string, all []result[Role]) bool {
+	return slices.ContainsFunc(all, func(s result[Role]) bool {
+		return s.err == nil && s.answer.Master == addr && !s.answer.LinkDown && s.answer.Term == 0
+	})
 }

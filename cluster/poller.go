@@ -112,6 +112,7 @@ func (r *poller[T]) run() {
 	defer close(r.done)
 	var began time.Time
 	var due <-chan time.Time
+	accepted := false // a poll has succeeded
 	ctx := context.WithValue(r.ctx, firstPoll{}, true)
 	for {
 		select {
@@ -142,6 +143,10 @@ func (r *poller[T]) run() {
 		var interval time.Duration
 		current.answer, interval, current.err = r.poll(ctx)
 		refused, _ := errors.AsType[*partlyRefused](current.err)
+		accepted = accepted || current.err == nil
+		if refused != nil && accepted {
+			refused.refusal = nil // the client's settings have worked, so the fault may be that server's
+		}
 		r.mu.Lock()
 		r.mu.current, r.mu.refused = nil, refused
 		r.mu.Unlock()
@@ -267,7 +272,7 @@ func splitResults[T any](all []result[T]) (good []T, cause error) {
 	for pool.IsPermanent(refusal) {
 		refusal = errors.Unwrap(refusal)
 	}
-	return nil, &partlyRefused{errors.Join(append(permanent, transient...)...), errors.Join(append([]error{refusal}, transient...)...)}
+	return nil, &partlyRefused{errors.Join(append(permanent, transient...)...), refusal, errors.Join(transient...)}
 }
 
 // refusedDial reports whether err is a permanent failure to set up a connection, such as a wrong
@@ -279,12 +284,13 @@ func refusedDial(err error) bool {
 // partlyRefused reports that some servers refused the client, as for a wrong password, and the others
 // did not answer. It is not permanent, because one of those may work later.
 type partlyRefused struct {
-	all    error // all servers' errors; supplies the error text
-	causes error // returned by Unwrap; omits the pool.Permanent wrappers so that callers retry
+	all     error // all servers' errors; supplies the error text
+	refusal error // the first refusal, without pool.Permanent so that callers retry; may be nil
+	others  error // the errors of the servers that did not refuse
 }
 
 func (e *partlyRefused) Error() string { return e.all.Error() }
-func (e *partlyRefused) Unwrap() error { return e.causes }
+func (e *partlyRefused) Unwrap() error { return errors.Join(e.refusal, e.others) }
 
 // debounce is a timer that delays trusting a suspicious answer, such as a topology with fewer slots
 // than the known one. Such answers usually come from servers that have just restarted or are

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/panics"
+	"github.com/fdengine/fullduplex/pool"
 )
 
 // RefresherOptions configure a Refresher. Seeds and Ask are required.
@@ -32,7 +33,8 @@ type RefresherOptions struct {
 // cannot replace a newer one. All methods are safe for concurrent use.
 //
 // A reload first queries the node that the latest redirect pointed to, if any. If that node reports
-// a master for every hash slot, its answer is enough. Otherwise three random nodes are queried.
+// a master for every hash slot, its answer is enough. Otherwise three random nodes are queried,
+// and the others too if all three refuse the client, as for a wrong password.
 // Reloads are at least 100 ms apart, more in large clusters, with random jitter.
 //
 // An answer that covers fewer slots than the current topology comes from a node with a partial
@@ -148,6 +150,12 @@ func (r *Refresher) poll(ctx context.Context) (_ Topology, interval time.Duratio
 	if !hasFullCoverage(all) {
 		others := r.pickNodes(old, redirect)
 		asked, all = append(asked, others...), append(all, r.askAll(ctx, old, others, 2*time.Second)...)
+	}
+	if _, cause := splitResults(all); pool.IsPermanent(cause) && !r.noMember {
+		// The whole sample has refused the client, which says nothing about the other nodes.
+		rest := slices.DeleteFunc(old.addrs(), func(addr string) bool { return slices.Contains(asked, addr) })
+		rest = rest[:min(len(rest), MaxAddrs)]
+		asked, all = append(asked, rest...), append(all, r.askAll(ctx, old, rest, 2*time.Second)...)
 	}
 	if old.covered == 0 {
 		rejectOutvoted(asked, all)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/fdengine/fullduplex/internal/testrig/memnet"
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
+	"github.com/fdengine/fullduplex/pool"
 )
 
 // A call's error must mention the wrong password, even if other servers are unreachable, and
@@ -70,6 +71,7 @@ func TestUnreachableServerDoesNotHideWrongPassword(t *testing.T) {
 						}
 						require.ErrorContains(t, err, "WRONGPASS", "%s %s %v %+v", mode, name, addrs, limit)
 						require.ErrorAs(t, err, new(*ServerError))
+						require.False(t, pool.IsPermanent(err), "%s: another server may accept it", mode)
 					})
 				}
 			}

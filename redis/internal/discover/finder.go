@@ -44,6 +44,9 @@ type Primaries struct {
 	replica map[string]*atomic.Bool // for each listed address; the map itself never changes
 }
 
+// Lists reports whether addr is one of the listed addresses.
+func (p *Primaries) Lists(addr string) bool { return p.replica[addr] != nil }
+
 // IsReplica reports whether the server at addr has answered the latest query, and is no primary.
 func (p *Primaries) IsReplica(addr string) bool {
 	answer := p.replica[addr]

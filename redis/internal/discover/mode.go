@@ -2,6 +2,7 @@ package discover
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/fdengine/fullduplex/pool"
@@ -27,8 +28,10 @@ func Modes(ctx context.Context, c dial.Config, addrs []string, grace time.Durati
 		go func() { answers <- askMode(ctx, c, addr) }()
 	}
 	votes := map[string]int{}
+	allRefuse := true
 	for range addrs {
 		a := <-answers
+		allRefuse = allRefuse && pool.IsPermanent(a.Err)
 		if a.Addr == "" {
 			if best.Addr == "" && a.Err != nil && !pool.IsPermanent(best.Err) {
 				best = a
@@ -46,7 +49,22 @@ func Modes(ctx context.Context, c dial.Config, addrs []string, grace time.Durati
 			cancel()
 		}
 	}
+	if pool.IsPermanent(best.Err) && !allRefuse {
+		best.Err = partlyRefused{best.Err}
+	}
 	return best
+}
+
+// partlyRefused is one server's refusal while others did not answer. It is not permanent, because
+// one of those may accept the client later.
+type partlyRefused struct{ error }
+
+func (e partlyRefused) Unwrap() error {
+	cause := e.error
+	for pool.IsPermanent(cause) {
+		cause = errors.Unwrap(cause)
+	}
+	return cause
 }
 
 // askMode asks addr for its mode. It retries until the server answers or refuses permanently, or

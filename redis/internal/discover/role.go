@@ -86,6 +86,8 @@ func readRole(r resp.Reader) (role cluster.Role, err error) {
 		}
 		port, err := r.Int()
 		role.Master = net.JoinHostPort(host, strconv.FormatInt(port, 10))
+		state, _ := r.Text() // a proxy may omit it
+		role.LinkDown = state != "" && state != "connected"
 		return role, err
 	}
 	return role, nil

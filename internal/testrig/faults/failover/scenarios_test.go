@@ -136,6 +136,7 @@ var scenarios = []struct {
 		r.exact()
 	}},
 	{"Shutdown drains across a Sentinel failover", false, (*rig).drained},
+	{"the primary of a list dies beside a bad member", false, (*rig).badMember},
 }
 
 func (r *rig) planned(k kind) {
