@@ -12,6 +12,7 @@ import (
 
 	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/primarylog"
 	"github.com/fdengine/fullduplex/jobs/internal/room"
 	"github.com/fdengine/fullduplex/jobs/wire"
 	"github.com/fdengine/fullduplex/pool"
@@ -37,7 +38,7 @@ func New(o Options) (*Client, error) {
 	c := &Client{o: o, done: make(chan struct{})}
 	addrs, _ := cluster.ParseAddrs(o.Addrs, DefaultPort)
 	c.masters = cluster.NewMasters(cluster.MastersOptions{Addrs: addrs, Ask: c.o.ask})
-	p, err := pool.New(c.o.pool(c.masters.Find))
+	p, err := pool.New(c.leaderPool())
 	if err == nil {
 		c.pool = p
 		c.engine, err = fdengine.New(c.o.engine(p))
@@ -48,6 +49,17 @@ func New(o Options) (*Client, error) {
 	}
 	go c.run()
 	return c, nil
+}
+
+// leaderPool returns the options of the pool that follows the leader, and logs each change of it.
+func (c *Client) leaderPool() pool.Options {
+	o := c.o.pool(c.masters.Find)
+	logLeader := primarylog.New(c.o.Logger, "")
+	o.OnConnect = func(_ context.Context, conn *pool.Conn) error {
+		logLeader(conn.Addr()) // only the leader completes a handshake
+		return nil
+	}
+	return o
 }
 
 // run is the client's background goroutine. If the client is a member, run sends heartbeats, which

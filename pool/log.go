@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/fdengine/fullduplex/internal/primarylog"
 	"github.com/fdengine/fullduplex/panics"
 )
 
@@ -17,6 +18,7 @@ import (
 // Its methods are safe for concurrent use and never wait for the log handler. A nil Logger discards
 // everything.
 type Logger struct {
+	primaryHistory
 	log *slog.Logger
 	mu  struct {
 		sync.Mutex
@@ -27,6 +29,9 @@ type Logger struct {
 		writing bool
 	}
 }
+
+// primaryHistory lets the clients log their changes of primary without an exported method.
+type primaryHistory = primarylog.History
 
 // outage is a period during which dials to one server fail.
 type outage struct {
@@ -118,7 +123,7 @@ func (l *Logger) connected(o *Options, server, addr string) {
 	if a := l.mu.outages[server]; a != nil && a.endedAt.IsZero() {
 		a.endedAt = time.Now()
 		attrs := append(o.logAttrs(addr), "after", time.Since(a.since).Round(time.Millisecond))
-		if addr != server {
+		if addr != server && !primarylog.Logged(l, o.Name, server, addr) {
 			attrs = append(attrs, "in place of", server)
 		}
 		l.logLocked(slog.LevelInfo, "connected to the server again", attrs...)

@@ -154,7 +154,7 @@ func (c *core) view(h *hooks) *Client {
 
 // Do sends cmd, usually a [*Cmd] or [*Tx], and waits for its reply. An error reply is a
 // [*ServerError] and a delivery failure is a [*fdengine.CallError]; [fdengine.FateOf] reports
-// whether the command may have run. If ctx is done first, Do returns within 2 ms and cmd can be reused.
+// whether the command may have run. If ctx is done first, Do returns at once and cmd can be reused.
 //
 // The client asks the server to describe a command that it does not know, such as that of a module.
 // It caches up to 1,024 descriptions, and refreshes each after a minute. These calls do not wait

@@ -166,6 +166,9 @@ func (r *router) changed(old, next cluster.Topology) {
 		}
 	}
 	for i, c := range s.nodes {
+		if addr := s.master(i); addr != "" {
+			c.logPrimary(addr)
+		}
 		follow(c, i)
 	}
 	for addr, t := range targets {
@@ -331,7 +334,13 @@ func (r *router) Hosts() (hosts []*pubsub.Host) {
 }
 
 // HostOf implements pubsub.Cluster.
-func (r *router) HostOf(channel []byte) *pubsub.Host { return &r.primaryOf(channel).host }
+func (r *router) HostOf(channel []byte) *pubsub.Host {
+	n := r.primaryOf(channel)
+	if channel == nil && n.pool.dialFailed.Load() {
+		n = r.shards.Load().dialable()
+	}
+	return &n.host
+}
 
 // Reload implements pubsub.Cluster.
 func (r *router) Reload(ctx context.Context) error {

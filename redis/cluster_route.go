@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -119,12 +120,22 @@ func (r *router) any() *node {
 			return c
 		}
 	}
+	return s.dialable()
+}
+
+// dialable returns a node that is not known to be stalled, preferably one whose last dial did not fail.
+func (s *shards) dialable() *node {
+	var failed *node
 	for i := range s.nodes {
-		if c := s.nodes[(s.fallback+i)%len(s.nodes)]; !c.pool.stalled.Load() {
+		switch c := s.nodes[(s.fallback+i)%len(s.nodes)]; {
+		case c.pool.stalled.Load():
+		case !c.pool.dialFailed.Load():
 			return c
+		case failed == nil:
+			failed = c
 		}
 	}
-	return s.nodes[s.fallback]
+	return cmp.Or(failed, s.nodes[s.fallback])
 }
 
 // oneSlot reports whether the first keys of the commands share a slot. The server checks their

@@ -17,14 +17,20 @@ func TestDemotedPrimaryFinishesRefusing(t *testing.T) {
 	master := scripted.Reply("*1\r\n$6\r\nmaster\r\n")
 	replica := scripted.Reply("*3\r\n$5\r\nslave\r\n$3\r\nnew\r\n:1\r\n")
 	refusesLate := scripted.Action{Delay: 400 * ms, Refuse: "READONLY replica"}
+	pushes := scripted.Action{Delay: 100 * ms, PushBefore: []byte(">1\r\n+news\r\n"), NoReply: true}
 	for name, test := range map[string]struct {
 		role, first, second scripted.Action // of the old primary, after the failover
+		firsts              int             // how often the first command is sent
 		inDoubtAfter        time.Duration   // 0 if the second command must succeed
 	}{
-		"it reports the role replica": {replica, scripted.Action{}, refusesLate, 0},
-		"it has begun to refuse":      {scripted.Stall(), scripted.Refuse("READONLY replica"), refusesLate, 0},
-		"it stops refusing":           {replica, scripted.Action{}, scripted.Stall(), 500 * ms},
-		"it is silent":                {scripted.Stall(), scripted.Action{}, refusesLate, 100 * ms},
+		"it reports the role replica": {replica, scripted.Action{}, refusesLate, 1, 0},
+		"it has begun to refuse":      {scripted.Stall(), scripted.Refuse("READONLY replica"), refusesLate, 1, 0},
+		"it stops refusing":           {replica, scripted.Action{}, scripted.Stall(), 1, 500 * ms},
+		"it is silent":                {scripted.Stall(), scripted.Action{}, refusesLate, 1, 100 * ms},
+		"it refuses for long":         {replica, refusesLate, refusesLate, 20, 0},
+		"it refuses for too long":     {replica, refusesLate, refusesLate, 30, 10 * time.Second},
+		"it stops refusing later":     {replica, refusesLate, scripted.Stall(), 3, 1700 * ms},
+		"it only pushes":              {replica, pushes, refusesLate, 20, 500 * ms},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -53,14 +59,18 @@ func TestDemotedPrimaryFinishesRefusing(t *testing.T) {
 
 				failedOver.Store(true)
 				time.AfterFunc(ms, c.core.node.finder.Refresh)
-				began, errs := time.Now(), make([]error, 2)
-				_ = c.DoBatch(bg, []*Cmd{NewCmd("DECR", "first"), Incr("second")}, errs)
+				var cmds []*Cmd
+				for range test.firsts {
+					cmds = append(cmds, NewCmd("DECR", "first"))
+				}
+				began, errs := time.Now(), make([]error, test.firsts+1)
+				_ = c.DoBatch(bg, append(cmds, Incr("second")), errs)
 				if test.inDoubtAfter == 0 {
-					require.NoError(t, errs[1])
+					require.NoError(t, errs[test.firsts])
 					require.Equal(t, 1, promoted.Executions("second"))
 					return
 				}
-				requireMaybe(t, errs[1])
+				requireMaybe(t, errs[test.firsts])
 				require.InDelta(t, test.inDoubtAfter, time.Since(began), float64(10*ms))
 			})
 		})

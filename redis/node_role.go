@@ -27,7 +27,13 @@ func (n *node) initDiscovery(setup nodeSetup) {
 	}
 	// After a failover, close the old connections at once, because writes to the old primary would
 	// be lost.
-	moved := func(addr string) { n.moved(addr, true) }
+	moved := func(addr string) {
+		// An unlisted address may be a replica's name for the old primary, so a handshake must confirm it.
+		if listed, ok := n.finder.(*discover.Primaries); !ok || listed.Lists(addr) {
+			n.logPrimary(addr)
+		}
+		n.moved(addr, true)
+	}
 	switch o := &n.options; {
 	case o.MasterName != "":
 		n.finder = o.ofDialer().Sentinels.Join(n.dial, o.sentinels(), o.Addrs, moved)
@@ -59,8 +65,18 @@ func (n *node) initDiscovery(setup nodeSetup) {
 	}
 }
 
-// maxRefusing is how long a demoted primary may take to refuse its outstanding commands.
-const maxRefusing = 500 * time.Millisecond
+// logPrimaryOf makes each successful handshake of a pool report its server to n.logPrimary.
+func (n *node) logPrimaryOf(o *pool.Options) {
+	handshake := o.Handshake
+	o.Handshake = func(ctx context.Context, d *pool.Dial) error {
+		err := handshake(ctx, d)
+		// A failover may have overtaken the dial.
+		if addr := n.primary.Load(); err == nil && addr != nil && *addr == d.Conn.Addr() {
+			n.logPrimary(*addr)
+		}
+		return err
+	}
+}
 
 // steppedDown reports whether the server of the shared connection, at addr, is already known to be a
 // replica: it has told discovery so, or has refused a command for that reason. A script's error does not

@@ -149,17 +149,3 @@ func (s *subscriber) retryLogin(reason string) {
 	}
 	s.host.Dial.Pool.Logger.Log(slog.LevelWarn, "a subscription could not renew its login", "reason", reason)
 }
-
-// outlasts reports whether to reconnect despite the permanent error err. An established
-// subscription retries a refused login for MaxOutage, because its user may be being recreated.
-// Meanwhile it retries refused topics too, since that user may get its rights in a later step.
-func (s *subscriber) outlasts(err error) bool {
-	if s.refusals == 0 {
-		if !s.established || !errors.As(err, new(*pool.DialError)) || s.host.Dial.Handshake.Types.ReplyOf(err) == nil {
-			return false
-		}
-		s.refusedSince = time.Now()
-	}
-	s.refusals++
-	return time.Since(s.refusedSince) < s.host.Dial.MaxOutage
-}

@@ -2,6 +2,7 @@ package pubsub
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,6 +34,8 @@ type subscriber struct {
 	established  bool      // the subscription has logged in before
 	refusals     int       // refusals since all topics were last restored; see outlasts
 	refusedSince time.Time // time of the first of them
+	refusedBy    []*Host   // the masters that have refused a dial since the last connection
+	next         *Host     // the master to try at once after such a refusal, or nil
 
 	// The remaining fields describe the current connection.
 	stream      *dial.Conn
@@ -51,9 +54,17 @@ type subscriber struct {
 func (s *subscriber) reconnect() error {
 	var reported time.Time // when the outage began or was last reported
 	for ; s.ctx.Err() == nil; s.failures++ {
-		err := s.listen()
-		if pool.IsPermanent(err) && !s.outlasts(err) {
-			return err
+		master := s.master()
+		s.next = nil
+		err := s.listen(master)
+		if pool.IsPermanent(err) {
+			inGrace := s.outlasts(err)
+			down := s.passOver(master, err)
+			if down {
+				err = errors.New(err.Error()) // callers must not take it for permanent
+			} else if !inGrace {
+				return err
+			}
 		}
 		if s.failures == 0 {
 			reported = time.Now()
@@ -66,6 +77,9 @@ func (s *subscriber) reconnect() error {
 		s.mu.Lock()
 		s.mu.fault = err
 		s.mu.Unlock()
+		if s.next != nil {
+			continue
+		}
 		if r := s.host.Cluster; r != nil {
 			r.Learn(err)
 		}
@@ -92,6 +106,18 @@ func (s *subscriber) master() *Host {
 	if s.host.Cluster == nil {
 		return s.host
 	}
+	if master := cmp.Or(s.channelOwner(), s.next); master != nil {
+		return master
+	}
+	if s.failures > 1 { // try each master in turn: the preferred one may be down without a replacement
+		masters := s.host.Cluster.Hosts()
+		return masters[s.failures%len(masters)]
+	}
+	return s.host.Cluster.HostOf(nil)
+}
+
+// channelOwner returns the cluster's master for the sharded channels, or nil if there are none.
+func (s *subscriber) channelOwner() *Host {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for t := range s.mu.topics {
@@ -99,11 +125,7 @@ func (s *subscriber) master() *Host {
 			return s.host.Cluster.HostOf([]byte(t.name))
 		}
 	}
-	if s.failures > 1 { // try each master in turn: the preferred one may be down without a replacement
-		masters := s.host.Cluster.Hosts()
-		return masters[s.failures%len(masters)]
-	}
-	return s.host.Cluster.HostOf(nil)
+	return nil
 }
 
 // dial makes one attempt to get a connection. The first request fails after Host.MaxOutage, and its
@@ -119,8 +141,7 @@ func (s *subscriber) dial(ctx context.Context, master *Host) (*pool.Conn, func()
 }
 
 // listen dials one connection and serves it until it fails or is closed.
-func (s *subscriber) listen() (err error) {
-	master := s.master()
+func (s *subscriber) listen(master *Host) (err error) {
 	if !master.Leases.Hold() {
 		return fdengine.ErrClosed
 	}
@@ -183,6 +204,7 @@ func (s *subscriber) begin(stream *dial.Conn) {
 	s.lastFrame = time.Now()
 	s.early = nil
 	s.established = true
+	s.refusedBy = nil
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	var again []*request

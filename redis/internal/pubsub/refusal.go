@@ -1,0 +1,56 @@
+package pubsub
+
+import (
+	"crypto/tls"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/fdengine/fullduplex/pool"
+)
+
+// refusedDial reports whether the permanent error err is a refused login or a bad certificate.
+func (s *subscriber) refusedDial(err error) bool {
+	badCertificate := errors.As(err, new(*tls.CertificateVerificationError))
+	refused := badCertificate || s.host.Dial.Handshake.Types.ReplyOf(err) != nil
+	return refused && errors.As(err, new(*pool.DialError))
+}
+
+// outlasts reports whether to reconnect despite the permanent error err. An established
+// subscription retries a refused dial for MaxOutage, because its user may be being recreated, or
+// the certificate renewed. Meanwhile it retries refused topics too, since that user may get its
+// rights in a later step.
+func (s *subscriber) outlasts(err error) bool {
+	if s.refusals == 0 {
+		if !s.established || !s.refusedDial(err) {
+			return false
+		}
+		s.refusedSince = time.Now()
+	}
+	s.refusals++
+	return time.Since(s.refusedSince) < s.host.Dial.MaxOutage
+}
+
+// passOver records that master failed with the permanent error err. It reports whether master
+// merely counts as down, because other masters of its cluster may serve the subscription. After a
+// master's first refusal, it sets s.next to one that has not refused.
+func (s *subscriber) passOver(master *Host, err error) bool {
+	failed, _ := errors.AsType[*pool.DialError](err)
+	switch {
+	case !s.refusedDial(err), failed.Phase == pool.PhaseFind: // in discovery, all nodes have refused
+		return false
+	case s.feed:
+		return true
+	case s.host.Cluster == nil, s.channelOwner() != nil:
+		return false
+	}
+	first := !slices.Contains(s.refusedBy, master)
+	if first {
+		s.refusedBy = append(s.refusedBy, master)
+	}
+	others := slices.DeleteFunc(s.host.Cluster.Hosts(), func(h *Host) bool { return slices.Contains(s.refusedBy, h) })
+	if first && len(others) > 0 {
+		s.next = others[0]
+	}
+	return len(others) > 0
+}
