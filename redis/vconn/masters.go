@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/redis"
+	"github.com/fdengine/fullduplex/redis/internal/vconnhook"
 )
 
 // Any master of a cluster can serve a login or a command without a key, so a stalled master must
@@ -44,6 +46,21 @@ func responsive(master *redis.Client) bool {
 	s := master.Engine().Stats()
 	return s.OldestAge < slowMasterDelay && s.Outage == 0
 }
+
+// pickMaster returns a master of a cluster, preferably a responsive one whose last dial did not
+// fail. It returns refusing, which may be nil, only if there is no other.
+func pickMaster(client, refusing *redis.Client) *redis.Client {
+	others := slices.DeleteFunc(candidates(client, client.MasterOf(nil)), func(m *redis.Client) bool { return m == refusing })
+	if len(others) == 0 {
+		return refusing
+	}
+	i := slices.IndexFunc(others, func(m *redis.Client) bool { return !vconnhook.MasterOf(m).DialFailed() && responsive(m) })
+	return others[max(i, 0)]
+}
+
+// masterRefused reports whether err is a refused login or a bad certificate, which may be the fault
+// of one master.
+func masterRefused(err error) bool { return pool.IsPermanent(err) || loginRefused(err) }
 
 // pong is the result of a PING to a master. An error reply counts as an answer.
 type pong struct {
@@ -125,19 +142,35 @@ func (w *worker) masterFor(key []byte) (*redis.Client, error) {
 	if key != nil || !w.cluster {
 		return w.masterOf(key), nil
 	}
-	return w.answering(w.backend.client, w.masterOf(nil))
+	return w.answering(w.backend.client, pickMaster(w.backend.client, nil))
+}
+
+// borrowFor is borrow for a command with the given key. If that is nil and master refuses the
+// connection, it tries one other master of the cluster.
+func (w *worker) borrowFor(key []byte, master *redis.Client) (*link, error) {
+	l, err := w.borrow(master)
+	if key != nil || !w.cluster || !masterRefused(err) {
+		return l, err
+	}
+	other, _ := w.answering(w.backend.client, pickMaster(w.backend.client, master))
+	if other == nil || other == master {
+		return nil, err
+	}
+	return w.borrow(other)
 }
 
 // onAnyMaster calls the step function, which must be idempotent, on client's server. On a cluster
-// it cancels the call and repeats it on another master whenever the current one is slow.
+// it cancels the call and repeats it on another master whenever the current one is slow. It also
+// repeats it after the first refusal, so a wrong password costs two attempts in a cluster of any size.
 func (w *worker) onAnyMaster(client *redis.Client, step masterStep) error {
 	if client.Engine() != nil {
 		w.waitFor(false, client)
 		return step(w.ctx, client)
 	}
+	var refusing *redis.Client
 	// The wait doubles with each change of master, so that an operation that is slow on every
 	// master still finishes.
-	for master, wait := candidates(client, client.MasterOf(nil))[0], slowMasterDelay; ; wait *= 2 {
+	for master, wait := pickMaster(client, nil), slowMasterDelay; ; wait *= 2 {
 		w.waitFor(false, master)
 		ctx, cancel := context.WithCancelCause(w.ctx)
 		slow := master
@@ -146,6 +179,11 @@ func (w *worker) onAnyMaster(client *redis.Client, step masterStep) error {
 		timer.Stop()
 		cancel(nil)
 		next, ok := errors.AsType[overtaken](context.Cause(ctx))
+		if err != nil && refusing == nil && masterRefused(err) {
+			refusing = master
+			next.by = pickMaster(client, refusing)
+			ok = next.by != refusing
+		}
 		if err == nil || !ok {
 			return err
 		}

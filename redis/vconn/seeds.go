@@ -3,6 +3,7 @@ package vconn
 import (
 	"context"
 	"errors"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -10,11 +11,37 @@ import (
 )
 
 // The shared client for a new login or database has to discover the cluster, but the configured
-// seed node may be down. It can then use the masters that the dialer's other clients already know.
+// seed node may be down, or refuse it. It can then use the masters that the dialer's other clients
+// already know.
 
-// find is like redis.Open, but if the configured servers are slow it also tries the masters known
-// to the dialer's other shared clients.
+// otherMasterTimeout limits how long a seed's refusal waits for the answer of another master.
+const otherMasterTimeout = 2 * time.Second
+
+// find is like redis.Open, but if the only configured server refuses the client, it tries another master.
 func (b *backend) find(ctx context.Context, o redis.Options) (*redis.Client, error) {
+	client, err := b.findFirst(ctx, o)
+	if len(o.Addrs) > 1 || !masterRefused(err) {
+		return client, err
+	}
+	seed := o.Addr
+	if len(o.Addrs) == 1 {
+		seed = o.Addrs[0]
+	}
+	ctx, cancel := context.WithTimeout(ctx, otherMasterTimeout)
+	defer cancel()
+	others := slices.DeleteFunc(b.answeringAddrs(ctx), func(addr string) bool { return addr == seed })
+	if _, err := netip.ParseAddrPort(seed); err == nil { // a host name may stand for either of them
+		others = others[:min(len(others), 1)]
+	}
+	if client, _ := openThrough(ctx, o, others); client != nil {
+		return client, nil
+	}
+	return nil, err
+}
+
+// findFirst is like redis.Open, but if the configured servers are slow it also tries the masters
+// known to the dialer's other shared clients.
+func (b *backend) findFirst(ctx context.Context, o redis.Options) (*redis.Client, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	type result struct {
@@ -23,7 +50,7 @@ func (b *backend) find(ctx context.Context, o redis.Options) (*redis.Client, err
 	}
 	other := make(chan result, 1)
 	timer := time.AfterFunc(slowMasterDelay, func() {
-		client, err := b.findElsewhere(ctx, o)
+		client, err := openThrough(ctx, o, b.answeringAddrs(ctx))
 		if client != nil || errors.As(err, new(*redis.ServerError)) {
 			cancel()
 		} else {
@@ -45,14 +72,15 @@ func (b *backend) find(ctx context.Context, o redis.Options) (*redis.Client, err
 	return client, err
 }
 
-// findElsewhere opens the cluster through responsive masters known to another of the dialer's
-// shared clients. It returns nil, nil if there are none.
-func (b *backend) findElsewhere(ctx context.Context, o redis.Options) (*redis.Client, error) {
-	addrs := b.answeringAddrs(ctx)
+// openThrough opens the cluster through the masters at addrs. It returns nil, nil if there are none.
+func openThrough(ctx context.Context, o redis.Options, addrs []string) (*redis.Client, error) {
 	if len(addrs) == 0 {
 		return nil, nil
 	}
 	client, err := redis.Open(ctx, withAddr(o, addrs[0])) // unlike NewCluster below, Open connects and so detects a refused login
+	if len(addrs) > 1 && masterRefused(err) {
+		client, err = redis.Open(ctx, withAddr(o, addrs[1]))
+	}
 	defer discard(client)
 	if err != nil || client.Engine() != nil {
 		return nil, err

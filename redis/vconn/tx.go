@@ -170,7 +170,7 @@ func (w *worker) validate(r *redis.Request) string {
 		request: slices.Concat([]byte(multiRequest), r.Frame, []byte(discardRequest)),
 		spec:    fdengine.Spec{Atomic: true, Frames: 3},
 	}
-	l, err := w.borrow(master)
+	l, err := w.borrowFor(nil, master)
 	if err != nil {
 		return replyQueued
 	}

@@ -35,6 +35,8 @@ func SettingsOf(o interface{ settings() *Settings }) *Settings { return o.settin
 type Master interface {
 	// Keeper returns the keeper of its login, or nil.
 	Keeper() *login.Keeper
+	// DialFailed reports whether its last dial failed, for a shared or a dedicated connection.
+	DialFailed() bool
 	// CheckUnblock must return Valid before CLIENT UNBLOCK is sent with the id of conn. It takes one round trip.
 	CheckUnblock(ctx context.Context, conn *pool.Conn) serverid.Validity
 }
