@@ -11,9 +11,11 @@ import (
 
 // refusedDial reports whether the permanent error err is a refused login or a bad certificate.
 func (s *subscriber) refusedDial(err error) bool {
+	if !errors.As(err, new(*pool.DialError)) {
+		return false
+	}
 	badCertificate := errors.As(err, new(*tls.CertificateVerificationError))
-	refused := badCertificate || s.host.Dial.Handshake.Types.ReplyOf(err) != nil
-	return refused && errors.As(err, new(*pool.DialError))
+	return badCertificate || s.host.Dial.Handshake.Types.ReplyOf(err) != nil
 }
 
 // outlasts reports whether to reconnect despite the permanent error err. An established
