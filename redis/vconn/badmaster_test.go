@@ -33,6 +33,10 @@ func TestBadMasterFailsOnlyItsOwnKeys(t *testing.T) {
 			require.ErrorContains(t, err, "WRONGPASS")
 			require.Zero(t, bad.Int("DBSIZE"))
 		},
+		"a subscription": func(t *testing.T, _ *Dialer, old *client) {
+			old.send("SUBSCRIBE news")
+			require.Contains(t, old.reply(), "subscribe")
+		},
 		"a wrong password": func(t *testing.T, d *Dialer, _ *client) {
 			c := dial(t, d, bad.Addr())
 			c.send("AUTH ann wrong")
