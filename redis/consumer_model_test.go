@@ -34,8 +34,8 @@ const (
 )
 
 // With slow jobs, trims, and late or lost replies, a completed job is not delivered or touched
-// again, a job that was read runs, and a released one waits for its delay. The exceptions are those
-// of docs/LIMITS.md.
+// again, a job that was read runs, a released one waits for its delay, and a hand-back undoes only
+// its own delivery. The exceptions are those of docs/LIMITS.md.
 //
 // The consumers run on a fake clock, which stands still while the real server runs a command.
 // Their own jitter is not seeded, so a failure prints the history of its job.
@@ -180,6 +180,7 @@ type modelWorker struct {
 	*streamGroup
 	prefetched  []string  // the entries of the last read that was answered
 	lastCommand time.Time // when the server last ran a command for the worker
+	handingBack *Job      // once set, the worker reserves no more, and one with another name replaces it
 }
 
 func (w *modelWorker) work(ctx context.Context) {
@@ -195,6 +196,11 @@ func (w *modelWorker) work(ctx context.Context) {
 			w.handle(job)
 		} else {
 			assert.Error(w.t, ctx.Err(), "Reserve: %v", err)
+		}
+		if w.handingBack != nil {
+			heir := &modelWorker{consumerModel: w.consumerModel, streamGroup: &streamGroup{w.streamGroup.client, w.key, w.group, w.consumer + "+"}}
+			w.spawn(func() { heir.work(ctx) })
+			return
 		}
 	}
 }
@@ -224,6 +230,10 @@ func (w *modelWorker) handle(job *Job) {
 		w.release(job)
 		return
 	}
+	if w.oneIn(12) {
+		w.handBack(job)
+		return
+	}
 	complete := job.Ack
 	if w.oneIn(2) {
 		complete = job.Delete
@@ -249,6 +259,29 @@ func (w *modelWorker) release(job *Job) {
 	if err == nil && time.Now().Before(expires) { // later, a release in doubt may have lost to the expiry
 		j.delayed, j.notBefore = job.Deliveries, began.Add(min(delay, modelTTR))
 	}
+}
+
+// handBack hands a job back twice, as a worker does after an error.
+func (w *modelWorker) handBack(job *Job) {
+	j := w.jobs[job.ID]
+	w.handingBack = job
+	for range 2 {
+		err := w.call((&workerJob{job: job}).HandBack)
+		j.logf("%s hands back: %v", w.consumer, err)
+		w.check(j.trimmed || !errors.Is(err, stream.ErrTrimmed) || j.completedByEarlierHolder(job), job.ID, "was reported as trimmed")
+		if p := w.onServer(job.ID); err == nil && p.Consumer == w.consumer {
+			w.check(p.Deliveries == job.Deliveries-1, job.ID, "spent a try on a hand-back")
+			w.check(time.Since(j.idleSince) > modelTTR, job.ID, "stayed reserved after a hand-back")
+		}
+		w.sleep(w.upTo(2 * modelTTR))
+	}
+}
+
+// onServer returns the state of an entry, which is zero unless it is pending.
+func (w *modelWorker) onServer(id string) stream.Pending {
+	list, err := w.streamGroup.Pending(bg, stream.Range{From: id, To: id, Count: 1})
+	assert.NoError(w.t, err)
+	return cmp.Or(list...)
 }
 
 func (j *modelJob) completedByEarlierHolder(job *Job) bool {

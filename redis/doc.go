@@ -52,6 +52,12 @@
 //	}
 //	err = p.Push(ctx, payload)
 //
+// # Running jobs
+//
+// A [StreamWorker] calls a function for each entry of a stream. It keeps long jobs reserved, retries
+// failed ones, moves those that keep failing to a dead stream, and waits out outages. For a loop of
+// your own, use a [StreamConsumer].
+//
 // # Pipelines and transactions
 //
 // [Client.Pipeline] sends several commands without waiting for each reply:

@@ -35,7 +35,7 @@ func layerOf(file string) string {
 
 func TestRedisFilesAreNamedByLayer(t *testing.T) {
 	layers := strings.Fields(`doc errors options url cmd node cluster dispatch conn intercept client
-subscription consumer producer pipeline typed`)
+subscription consumer worker producer pipeline typed`)
 	for name := range redisFiles(t) {
 		require.Contains(t, layers, layerOf(name), "%s: see CONTRIBUTING.md", name)
 	}
@@ -63,6 +63,7 @@ func TestRedisChecksClusterModeOnlyInListedFunctions(t *testing.T) {
 		"node_read.go forReplicas", "node_replicas.go connect", // cluster replicas have additional rules
 		"producer.go validateFor",       // in a cluster, a producer's deduplication keys must be in the slot of its queue's key
 		"producer_script.go checkSlots", // and so must the keys of its script
+		"worker_dead.go inCluster",      // and a worker's dead letters
 	}
 	selects := func(e ast.Node, field string) bool {
 		s, ok := e.(*ast.SelectorExpr)

@@ -1,0 +1,136 @@
+// Package worker is the logic of redis.StreamWorker: when a job starts (dispatch.go), how its
+// handler is supervised (try.go) and its reservation renewed (renew.go), and what becomes of it
+// (outcome.go). It leaves commands and the meaning of their errors to a [Queue].
+//
+// A job occupies a slot from its reservation until its outcome is stored, so a crash repeats at
+// most Parallel jobs.
+package worker
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"time"
+)
+
+// Package redis exports and documents these errors.
+var (
+	ErrDoNotRetry = errors.New("redis: do not retry")
+	ErrStopped    = errors.New("redis: the worker was stopped")
+)
+
+// Queue is the consumer that a Worker owns.
+type Queue interface {
+	Reserve(ctx context.Context) (Job, error)
+	// Close releases the entries that were read but not reserved. Reserved jobs stay usable.
+	Close() error
+	// Classify judges a non-nil error of Reserve or of a Job's command.
+	Classify(err error) Failure
+	Log(level slog.Level, msg string, args ...any)
+}
+
+// Job is one delivery of an entry. All methods but Handle are safe to repeat.
+type Job interface {
+	ID() string
+	Deliveries() int
+	// Handle runs the user's code. It may still be running during calls of the other methods.
+	Handle(ctx context.Context) error
+
+	Touch(ctx context.Context) error
+	Complete(ctx context.Context) error
+	ReleaseAfter(ctx context.Context, delay time.Duration) error
+	// HandBack releases the job and undoes its delivery. No Reserve may be running or follow.
+	HandBack(ctx context.Context) error
+	// DeadLetter copies the job to the dead stream and completes it, if it is held or trimmed.
+	DeadLetter(ctx context.Context, reason string) error
+}
+
+// Failure is the kind of a Queue's error.
+type Failure uint8
+
+const (
+	Permanent Failure = iota // a refusal that ends Run
+	Temporary                // an outage, through which the call is repeated
+	Lost                     // the job is no longer held
+	Trimmed                  // a release found that the entry cannot be redelivered
+	NoRoom                   // a dead letter does not fit; repeating it would block a slot
+)
+
+// Options are those of redis.StreamWorker, valid and with their defaults.
+type Options struct {
+	Parallel, Tries                  int
+	TTR, Timeout, Grace, StopTimeout time.Duration
+}
+
+// Worker is the state of one Run.
+type Worker struct {
+	Options
+	queue Queue
+
+	slots      chan struct{}  // has an element for each occupied slot
+	running    sync.WaitGroup // the jobs that occupy a slot
+	dispatched chan struct{}  // closed after the last Reserve
+
+	// The phases of a stop. All have the values of Run's context.
+	reserving context.Context // done once the worker stops
+	handling  context.Context // done StopTimeout later, if that is set
+	storing   context.Context // done storeWait after the stop
+	stop      context.CancelFunc
+
+	failOnce sync.Once
+	err      error // the first permanent error
+}
+
+// New returns a Worker for one call of Run.
+func New(queue Queue, o Options) *Worker {
+	return &Worker{Options: o, queue: queue, slots: make(chan struct{}, o.Parallel), dispatched: make(chan struct{})}
+}
+
+// Run runs jobs until ctx is done or an error is permanent. It then closes the queue, and waits for
+// the running jobs.
+func (w *Worker) Run(ctx context.Context) error {
+	w.reserving, w.stop = context.WithCancel(ctx)
+	w.handling = context.WithoutCancel(ctx)
+	if w.StopTimeout > 0 {
+		handling, cancel := outlive(w.reserving, w.StopTimeout)
+		defer cancel()
+		w.handling = handling
+	}
+	storing, cancel := outlive(w.reserving, storeWait)
+	defer cancel()
+	w.storing = storing
+
+	w.dispatch()
+	close(w.dispatched)
+	if err := w.queue.Close(); err != nil {
+		w.queue.Log(slog.LevelWarn, "a stopping worker could not release its prefetched entries", "reason", err)
+	}
+	w.running.Wait()
+	return w.err
+}
+
+// fail stops the worker, and makes Run return err unless there was an earlier error.
+func (w *Worker) fail(err error) {
+	w.failOnce.Do(func() { w.err = err })
+	w.stop()
+}
+
+// outlive returns a context that is canceled with ErrStopped d after ctx is done.
+func outlive(ctx context.Context, d time.Duration) (context.Context, context.CancelFunc) {
+	later, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	context.AfterFunc(ctx, func() {
+		sleep(later, d)
+		cancel(ErrStopped)
+	})
+	return later, func() { cancel(nil) }
+}
+
+// sleep waits for d, and reports false if ctx is done.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
+}

@@ -1,0 +1,221 @@
+package worker
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"go.uber.org/goleak"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+const second = time.Second
+
+var errFailed = errors.New("failed")
+
+// fault makes a command fail until some time into the run.
+type fault struct {
+	kind  Failure
+	until time.Duration // 0 = for ever
+}
+
+func (fault) Error() string { return "fault" }
+
+// script is a Queue that records the calls that it gets, each with its time in seconds.
+type script struct {
+	Options
+	jobs    []scriptedJob
+	faults  map[string]fault
+	stopAt  time.Duration // default 200 s
+	unblock time.Duration // how long a canceled Reserve takes
+	late    bool          // jobs arrive just as Reserve is canceled
+	want    string
+
+	began time.Time
+	mu    sync.Mutex
+	calls []string
+}
+
+func (s *script) call(name string) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	now := time.Since(s.began)
+	f, faulty := s.faults[name]
+	if faulty && now < cmp.Or(f.until, math.MaxInt64) {
+		if f.kind != Temporary {
+			s.calls = append(s.calls, fmt.Sprint(name, "!", now.Seconds()))
+		}
+		return f
+	}
+	if name != "reserve" {
+		s.calls = append(s.calls, fmt.Sprint(name, "@", now.Seconds()))
+	}
+	return nil
+}
+
+func (s *script) Reserve(ctx context.Context) (Job, error) {
+	synctest.Wait() // orders the starts
+	if err := s.call("reserve"); err != nil {
+		return nil, err
+	}
+	if len(s.jobs) == 0 || s.late {
+		<-ctx.Done()
+		time.Sleep(s.unblock)
+	}
+	if len(s.jobs) == 0 {
+		return nil, ctx.Err()
+	}
+	j := s.jobs[0]
+	j.script, s.jobs = s, s.jobs[1:]
+	return j, nil
+}
+
+func (*script) Close() error                   { return nil }
+func (*script) Classify(err error) Failure     { return err.(fault).kind }
+func (*script) Log(slog.Level, string, ...any) {}
+
+type scriptedJob struct {
+	*script
+	delivery int
+	takes    time.Duration
+	deaf     bool // the handler ignores its context
+	err      error
+}
+
+func (j scriptedJob) Handle(ctx context.Context) error {
+	_ = j.call("start")
+	if j.deaf {
+		ctx = context.Background()
+	}
+	sleep(ctx, j.takes)
+	return j.err
+}
+
+func (j scriptedJob) ID() string                                        { return "1-0" }
+func (j scriptedJob) Deliveries() int                                   { return cmp.Or(j.delivery, 1) }
+func (j scriptedJob) Touch(context.Context) error                       { return j.call("touch") }
+func (j scriptedJob) Complete(context.Context) error                    { return j.call("complete") }
+func (j scriptedJob) ReleaseAfter(context.Context, time.Duration) error { return j.call("release") }
+func (j scriptedJob) HandBack(context.Context) error                    { return j.call("back") }
+func (j scriptedJob) DeadLetter(context.Context, string) error          { return j.call("dead") }
+
+// Unless a case sets them, Parallel is 1, Tries is 3, the TTR is an hour and Grace is 2 s.
+func TestRules(t *testing.T) {
+	type jobs = []scriptedJob
+	type faults = map[string]fault
+	for name, s := range map[string]*script{
+		"outcomes": {
+			jobs: jobs{{}, {err: errFailed}, {err: errFailed, delivery: 3}, {err: fmt.Errorf("bad: %w", ErrDoNotRetry)}, {delivery: 4}},
+			want: "start@0 complete@0 start@0 release@0 start@0 dead@0 start@0 dead@0 dead@0 end@200",
+		},
+		"renewals outlast the stop": {
+			Options: Options{TTR: 30 * second}, jobs: jobs{{takes: 35 * second}}, stopAt: second,
+			want: "start@0 touch@10 touch@20 touch@30 complete@35 end@35",
+		},
+		"a refused renewal cancels nothing": {
+			Options: Options{TTR: 30 * second}, jobs: jobs{{takes: 25 * second}}, faults: faults{"touch": {Permanent, 11 * second}},
+			want: "start@0 touch!10 touch!10.5 touch@11 touch@21 complete@25 end@200",
+		},
+		"a lost job is left alone unless it succeeds": {
+			Options: Options{TTR: 30 * second}, faults: faults{"touch": {kind: Lost}},
+			jobs: jobs{{takes: time.Hour, err: ErrDoNotRetry}, {takes: time.Hour}},
+			want: "start@0 touch!10 start@10 touch!20 complete@20 end@200",
+		},
+		"timeouts": {
+			Options: Options{Timeout: 5 * second},
+			jobs:    jobs{{takes: time.Hour, err: errFailed}, {takes: 6 * second, deaf: true}, {takes: time.Minute, deaf: true}, {}},
+			want:    "start@0 release@5 start@5 complete@11 start@11 release@18 start@18 complete@18 end@200",
+		},
+		"failures around StopTimeout": {
+			Options: Options{Parallel: 4, StopTimeout: 5 * second}, stopAt: second,
+			jobs: jobs{
+				{takes: 2 * second, err: errFailed}, {takes: 7 * second, deaf: true, err: ErrDoNotRetry},
+				{takes: time.Hour, deaf: true}, {takes: time.Hour, err: errFailed, delivery: 3},
+			},
+			want: "start@0 start@0 start@0 start@0 release@2 back@6 dead@7 back@8 end@8",
+		},
+		"a hand-back waits for the last Reserve": {
+			Options: Options{Parallel: 2, StopTimeout: second}, stopAt: second, unblock: 3 * second,
+			jobs: jobs{{takes: time.Hour, err: errFailed}},
+			want: "start@0 back@4 end@4",
+		},
+		"no job starts after the stop": {jobs: jobs{{}, {}}, late: true, want: "back@200 end@200"},
+		"outages": {
+			jobs: jobs{{}}, faults: faults{"reserve": {Temporary, 50 * second}, "complete": {Temporary, 150 * second}},
+			want: "start@50 complete@150 end@200",
+		},
+		"an outcome has 5 s from the stop": {
+			jobs: jobs{{}}, faults: faults{"complete": {kind: Temporary}},
+			want: "start@0 end@205",
+		},
+		"an outcome has 5 s from the handler's end": {
+			jobs: jobs{{takes: 300 * second}}, faults: faults{"complete": {kind: Temporary}},
+			want: "start@0 end@305",
+		},
+		"a refused outcome ends Run after its jobs": {
+			Options: Options{Parallel: 2}, faults: faults{"release": {kind: Permanent}},
+			jobs: jobs{{takes: 9 * second}, {takes: second, err: errFailed}, {}},
+			want: "start@0 start@0 release!1 complete@9 error@9",
+		},
+		"a last try runs alone": {
+			Options: Options{Parallel: 2}, jobs: jobs{{delivery: 3, takes: 9 * second}, {}},
+			want: "start@0 complete@9 start@9 complete@9 end@200",
+		},
+		"a last try runs alone for two minutes": {
+			Options: Options{Parallel: 2}, jobs: jobs{{delivery: 3, takes: 150 * second}, {}},
+			want: "start@0 start@120 complete@120 complete@150 end@200",
+		},
+		"a last try runs alone for two TTRs": {
+			Options: Options{Parallel: 2, TTR: 3 * second}, faults: faults{"touch": {kind: Temporary}},
+			jobs: jobs{{delivery: 3, takes: 9 * second}, {}},
+			want: "start@0 start@6 complete@6 complete@9 end@200",
+		},
+		"an only try does not run alone": {
+			Options: Options{Parallel: 2, Tries: 1}, jobs: jobs{{takes: 9 * second}, {}},
+			want: "start@0 start@0 complete@0 complete@9 end@200",
+		},
+	} {
+		t.Run(name, func(t *testing.T) { synctest.Test(t, s.check) })
+	}
+}
+
+func (s *script) check(t *testing.T) {
+	s.Parallel = cmp.Or(s.Parallel, 1)
+	s.Tries = cmp.Or(s.Tries, 3)
+	s.TTR = cmp.Or(s.TTR, time.Hour)
+	s.Grace = 2 * second
+	s.began = time.Now()
+	ctx, cancel := context.WithTimeout(t.Context(), cmp.Or(s.stopAt, 200*second))
+	defer cancel()
+	last := "end"
+	if New(s, s.Options).Run(ctx) != nil {
+		last = "error"
+	}
+	_ = s.call(last)
+	time.Sleep(2 * time.Hour) // abandoned handlers return, which must have no effect
+	require.Equal(t, s.want, strings.Join(s.calls, " "))
+}
+
+func TestRetryDelayDoublesUpToTheTTR(t *testing.T) {
+	for deliveries, full := range map[int]time.Duration{1: second, 2: 2 * second, 6: 32 * second, 7: time.Minute, math.MaxInt: time.Minute} {
+		seen := map[time.Duration]bool{}
+		for range 100 {
+			delay := retryDelay(deliveries, time.Minute)
+			require.Greater(t, delay, full/2)
+			require.LessOrEqual(t, delay, full)
+			seen[delay] = true
+		}
+		require.Greater(t, len(seen), 1, "the delays have no jitter")
+	}
+	require.Positive(t, retryDelay(math.MaxInt, math.MaxInt64))
+}

@@ -1,0 +1,131 @@
+package redis
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/cluster"
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/redis/internal/failure"
+)
+
+func (w StreamWorker) inCluster() bool {
+	client := w.Client.sharedCore()
+	return client != nil && client.sharded
+}
+
+// reaches reports whether one script can use both the stream and key.
+func (w StreamWorker) reaches(key string) bool {
+	return !w.inCluster() || cluster.Slot([]byte(key)) == cluster.Slot([]byte(w.Options.Stream))
+}
+
+func (w StreamWorker) defaultDeadStream() string {
+	_, rest, _ := strings.Cut(w.Options.Stream, "{")
+	hasTag := strings.Index(rest, "}") > 0
+	if w.inCluster() && !hasTag {
+		return "{" + w.Options.Stream + "}:dead"
+	}
+	return w.Options.Stream + ":dead"
+}
+
+func (w StreamWorker) validateDeadStream() error {
+	switch stream := w.Options.Stream; {
+	case w.DeadStream == stream:
+		return fmt.Errorf("redis: DeadStream is %q, it must differ from Stream", w.DeadStream)
+	case stream != "" && !w.reaches(w.DeadStream):
+		return fmt.Errorf("redis: DeadStream is %q, it must be in the slot of Stream %q: give both the same hash tag", w.DeadStream, stream)
+	}
+	return nil
+}
+
+// addDeadLetter adds a dead letter to KEYS[2], and then completes the job in KEYS[1]. Being one
+// script, it reaches a replica whole or not at all. It is idempotent, except for a trimmed job,
+// which is no longer pending.
+//
+// The outer pcall catches an unpack of more values than Lua's stack holds. Redis 6.2 puts a position
+// in front of the code of a refusal, which the script removes.
+var addDeadLetter = NewScript(`local group, id, consumer, deliveries, trimmed, delete = unpack(ARGV, 1, 6)
+local function refusal(reply) return {err = string.match(reply.err, '^@user_script: ?%d+: %-([^\r\n]*)') or reply.err} end
+if trimmed == 'false' then
+	local pending = redis.pcall('XPENDING', KEYS[1], group, id, id, 1) or {}
+	if pending.err then return refusal(pending) end
+	if #pending == 0 then return 'done' end
+	if pending[1][2] ~= consumer or pending[1][4] ~= tonumber(deliveries) then return 'lost' end
+end
+local fits, added = pcall(function() return redis.pcall('XADD', KEYS[2], '*', unpack(ARGV, 7)) end)
+if not fits then return 'large' end
+if type(added) ~= 'string' then return refusal(added) end
+redis.call('XACK', KEYS[1], group, id)
+if delete == 'true' then redis.call('XDEL', KEYS[1], id) end
+return 'done'`)
+
+// errNoRoom marks a dead letter that must not be repeated: the slots would fill with such jobs,
+// while only finished jobs free memory. The job returns after its TTR.
+var errNoRoom = errors.New("the dead letter is too large, or the server is full")
+
+// maxLetterCuts is the number of lost connections after which a dead letter counts as their cause.
+// A server closes the connection of a request above its input limit.
+const maxLetterCuts = 5
+
+func (j *workerJob) DeadLetter(ctx context.Context, reason string) error {
+	// Only Touch recognizes a rewound group. After an attempt in doubt it would report the job's own
+	// completion as a loss.
+	if j.letterCuts == 0 && !j.job.reservation.Trimmed() {
+		if err := j.job.Touch(ctx); err != nil {
+			return err
+		}
+	}
+	event := jobAcked
+	if j.options.Delete {
+		event = jobDeleted
+	}
+	err := j.job.end(event, func() error { return j.sendLetter(ctx, reason) })
+	j.job.countIfLost(err)
+	if fdengine.FateOf(err) == carry.MaybeExecuted {
+		j.letterCuts++
+	}
+	if j.letterCuts == maxLetterCuts || codeOf(err) == "OOM" || oversized(err) {
+		return fmt.Errorf("%w: %w", errNoRoom, err)
+	}
+	return err
+}
+
+// oversized reports whether the client or the server has refused a request for its size.
+func oversized(err error) bool {
+	if e, ok := errors.AsType[*ServerError](err); ok {
+		return failure.HasPrefixFold(e.Message, "protocol error") || failure.HasPrefixFold(e.Message, "elements are too large")
+	}
+	return errors.Is(err, fdengine.ErrTooLarge) || errors.Is(err, fdengine.ErrPoisoned)
+}
+
+// sendLetter runs addDeadLetter once.
+func (j *workerJob) sendLetter(ctx context.Context, reason string) error {
+	w, job := j.options, j.job
+	fields := make(map[string]string, len(job.Fields))
+	maps.Copy(fields, job.Fields)
+	fields["dead.id"] = job.ID
+	fields["dead.group"] = w.Options.Group
+	fields["dead.error"] = reason
+	args := []any{
+		w.Options.Group, job.ID, w.Options.Name, job.Deliveries,
+		strconv.FormatBool(job.reservation.Trimmed()), strconv.FormatBool(w.Delete),
+	}
+	for _, name := range slices.Sorted(maps.Keys(fields)) {
+		args = append(args, name, fields[name])
+	}
+	cmd := addDeadLetter.Eval([]string{w.Options.Stream, w.DeadStream}, args...)
+	if err := w.Client.Do(ctx, RefusedWhole{cmd}); err != nil {
+		return lostUnless(true, fmt.Errorf("adding to DeadStream %q: %w", w.DeadStream, err))
+	}
+	status, err := cmd.Text()
+	if status == "large" {
+		return &fdengine.CallError{Fate: carry.Answered, Class: fdengine.ErrTooLarge, Cause: fmt.Errorf("%d fields", len(fields))}
+	}
+	return lostUnless(status == "done", err)
+}
