@@ -2,6 +2,7 @@ package redis_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log"
 	"os"
@@ -71,11 +72,15 @@ func Example_listWorker() {
 func runJobs(ctx context.Context, c *redis.Client) {
 	for {
 		job, err := c.BLPop(ctx, redis.Forever, "jobs")
-		if err != nil {
-			log.Println(err)
+		switch {
+		case err == nil:
+			fmt.Println("running", job.Value)
+		case ctx.Err() != nil, errors.Is(err, fdengine.ErrClosed):
 			return
+		default:
+			log.Println("waiting for Redis:", err)
+			time.Sleep(time.Second)
 		}
-		fmt.Println("running", job.Value)
 	}
 }
 
@@ -87,6 +92,11 @@ func handleJobs(ctx context.Context, c *redis.Client) error {
 	defer jobs.Close() // releases prefetched jobs
 	for {
 		job, err := jobs.Reserve(ctx)
+		if errors.Is(err, fdengine.ErrUnavailable) && ctx.Err() == nil {
+			log.Println("waiting for Redis:", err)
+			time.Sleep(time.Second)
+			continue
+		}
 		if err != nil {
 			return err
 		}

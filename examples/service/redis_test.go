@@ -15,11 +15,11 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-func TestReadmeRequeuesDeadJobs(t *testing.T) {
+func TestManualRequeuesDeadJobs(t *testing.T) {
 	t.Parallel()
-	readme, err := os.ReadFile("README.md")
+	manual, err := os.ReadFile("../../docs/queues/QUEUE.md")
 	require.NoError(t, err)
-	command := regexp.MustCompile(`EVAL "([^"]+)" 2 (\S+) (\S+)`).FindStringSubmatch(string(readme))
+	command := regexp.MustCompile(`EVAL "([^"]+)" 2 (\S+) (\S+)`).FindStringSubmatch(string(manual))
 	server, ran := testserver.StartRedis(t, testserver.RedisOptions{}), make(chan string, 1)
 	addDelivered(t, server.Addr(), "cat.jpg", maxDeliveries)
 	s := start(t, server.Addr(), func(_ context.Context, payload string) error {
