@@ -117,7 +117,7 @@ model: ## Check 100,000 random programs against the engine's model (FIRST=)
 	$(GO) test -count=1 -timeout 60m -run '^TestModel$$' ./fdengine -model.programs=100000 -model.first=$(or $(FIRST),1) -model.shrink=1m
 
 # Takes about 15 minutes. SEED repeats the random choices of an earlier run.
-FAULT_SUITES ?= consumers hostile lone rotation soak
+FAULT_SUITES ?= consumers hostile lone rotation soak streamworker
 faults: export FULLDUPLEX_REQUIRE_SERVERS := 1
 faults: servers ## Run the full fault injection and soak tests (SEED=)
 	@seed=$(or $(SEED),$$RANDOM); echo "seed $$seed"; bad=; \
@@ -226,7 +226,7 @@ resumerun: servers ## Interrupt, kill and resume jobsub (SEED=)
 	  -exact.seeds=60 -exact.first=$(or $(SEED),1)
 
 ##@ Benchmarks
-.PHONY: bench bulk peers peers-cluster peers-frameworks peers-jobs proxy
+.PHONY: bench bulk peers peers-cluster peers-frameworks peers-jobs peers-worker proxy
 
 # Needs no server, and prints in benchstat's format. ARGS passes flags such as -count=10.
 bench: ## Benchmark the engine (ARGS=)
@@ -255,6 +255,12 @@ bulk: servers ## Benchmark jobsub against redis-cli --pipe (JOBS=, ROUNDS=, BASE
 # Prints the rates on three links, the outcome under five cuts and the peak memory, in about ten minutes.
 peers-frameworks: servers ## Benchmark package enqueue and jobsub against the frameworks' own clients (ARGS=)
 	@.ci/frameworks bench $(ARGS)
+
+# Prints a table, and checks the memory over a million jobs, in under three minutes.
+peers-worker: export FULLDUPLEX_REQUIRE_SERVERS := 1
+peers-worker: servers ## Benchmark the stream worker against a bare loop and asynq's server (ROUNDS=)
+	cd bench/peers && $(GO) test -timeout 60m -bench StreamWorker -benchtime 1x streamworker_test.go stats.go -args \
+	  $(if $(ROUNDS),-worker.rounds $(ROUNDS))
 
 peers-jobs: ## Benchmark jobd against NATS JetStream (ARGS=)
 	@bench/queues/run $(ARGS)
