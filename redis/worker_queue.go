@@ -29,9 +29,7 @@ func (q *workerQueue) Reserve(ctx context.Context) (worker.Job, error) {
 		}
 		return nil, err
 	}
-	handled := *job
-	handled.Fields = maps.Clone(job.Fields)
-	return &workerJob{options: &q.options, job: job, handled: handled}, nil
+	return &workerJob{options: &q.options, job: job}, nil
 }
 
 func (q *workerQueue) Close() error { return q.consumer.Close() }
@@ -75,15 +73,20 @@ func (q *workerQueue) Classify(err error) worker.Failure {
 type workerJob struct {
 	options *StreamWorker
 	job     *Job
-	handled Job // a copy for the handler, which may change it, even after it was abandoned
 
 	letterCuts int // attempts to store the dead letter that lost their connection
 }
 
-func (j *workerJob) ID() string                       { return j.job.ID }
-func (j *workerJob) Deliveries() int                  { return j.job.Deliveries }
-func (j *workerJob) Handle(ctx context.Context) error { return j.options.Handle(ctx, &j.handled) }
-func (j *workerJob) Touch(ctx context.Context) error  { return j.job.Touch(ctx) }
+func (j *workerJob) ID() string                      { return j.job.ID }
+func (j *workerJob) Deliveries() int                 { return j.job.Deliveries }
+func (j *workerJob) Touch(ctx context.Context) error { return j.job.Touch(ctx) }
+
+// Handle passes a copy of the job, because the handler may change it, even after it was abandoned.
+func (j *workerJob) Handle(ctx context.Context) error {
+	own := *j.job
+	own.Fields = maps.Clone(own.Fields)
+	return j.options.Handle(ctx, &own)
+}
 
 func (j *workerJob) Complete(ctx context.Context) error {
 	if j.options.Delete {

@@ -2,6 +2,8 @@ package worker
 
 import (
 	"context"
+	"math"
+	"runtime"
 	"time"
 )
 
@@ -14,6 +16,7 @@ func (w *Worker) dispatch() {
 	// so that the job that causes the crashes does not use up the last try of the others.
 	startup, cancel := context.WithTimeout(w.reserving, 2*min(w.TTR, time.Minute))
 	defer cancel()
+	defer close(w.next)
 	for {
 		select {
 		case w.slots <- struct{}{}:
@@ -24,8 +27,13 @@ func (w *Worker) dispatch() {
 		if job == nil {
 			return
 		}
-		t := w.start(job)
-		if job.Deliveries() == w.Tries && w.Tries > 1 {
+		t := &try{worker: w, job: job}
+		isLast := job.Deliveries() == w.Tries && w.Tries > 1
+		if isLast {
+			t.stored = make(chan struct{})
+		}
+		w.start(t)
+		if isLast {
 			select {
 			case <-t.stored:
 			case <-startup.Done():
@@ -51,15 +59,32 @@ func (w *Worker) reserve() Job {
 	return nil
 }
 
-// start runs a job in the slot that the caller has occupied.
-func (w *Worker) start(job Job) *try {
-	t := &try{worker: w, job: job, stored: make(chan struct{})}
+// start runs t in the slot that the caller has occupied.
+func (w *Worker) start(t *try) {
 	w.running.Add(1)
-	go t.run()
-	return t
+	select {
+	case w.next <- t:
+	default:
+		go w.serve(t)
+	}
+}
+
+// serve runs first, and then further tries until the worker stops. A new goroutine for each would
+// spend a tenth of an instant job's CPU time on growing its stack.
+func (w *Worker) serve(first *try) {
+	first.run()
+	for t := range w.next {
+		t.run()
+	}
 }
 
 // Idle returns the number of jobs that could start now. Only Queue.Reserve may call it.
 func (w *Worker) Idle() int {
+	// The replies to outcomes arrive together, and the first has woken the caller. Letting the others
+	// free their slots saves a third of the reads for instant jobs.
+	for before := math.MaxInt; 1 < len(w.slots) && len(w.slots) < before; {
+		before = len(w.slots)
+		runtime.Gosched()
+	}
 	return w.Parallel - len(w.slots) + 1 // that Reserve occupies a slot
 }

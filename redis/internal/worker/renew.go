@@ -3,43 +3,29 @@ package worker
 import (
 	"context"
 	"log/slog"
-	"sync"
 	"time"
 )
 
 // renewRetry is the longest pause after a failed renewal.
 const renewRetry = 500 * time.Millisecond
 
-// renewal keeps a running job reserved. A short job needs no goroutine for it.
-type renewal struct {
-	timer   *time.Timer
-	cancel  context.CancelFunc
-	running sync.WaitGroup
-	lost    bool // valid after running.Wait
-}
-
-// start renews the job at each third of the TTR, and calls onLost if its reservation is lost.
-func (r *renewal) start(w *Worker, job Job, onLost context.CancelCauseFunc) {
+// startRenewing renews a supervised job at each third of the TTR, and calls onLost if its
+// reservation is lost. stop ends the renewals, and reports whether that has happened.
+func (w *Worker) startRenewing(job Job, onLost context.CancelCauseFunc) (stop func() (lost bool)) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(w.handling))
-	r.cancel = cancel
-	r.running.Add(1)
-	r.timer = time.AfterFunc(w.TTR/3, func() {
-		defer r.running.Done()
-		if err := w.renew(ctx, job); err != nil {
-			r.lost = true
+	lost := make(chan bool, 1)
+	first := time.AfterFunc(w.TTR/3-superviseAfter, func() {
+		err := w.renew(ctx, job)
+		if err != nil {
 			onLost(err)
 		}
+		lost <- err != nil
 	})
-}
-
-// stop ends the renewals, and reports whether one has found the reservation lost.
-func (r *renewal) stop() (lost bool) {
-	r.cancel()
-	neverRan := r.timer.Stop()
-	if !neverRan {
-		r.running.Wait()
+	return func() bool {
+		cancel()
+		began := !first.Stop()
+		return began && <-lost
 	}
-	return r.lost
 }
 
 // renew touches the job until ctx is done. It returns an error only for a lost reservation.

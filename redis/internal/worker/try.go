@@ -5,22 +5,27 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"sync/atomic"
 	"time"
 
 	"github.com/fdengine/fullduplex/panics"
 )
 
-// maxReason limits the characters that are kept of a handler's error.
-const maxReason = 1000
+const (
+	// maxReason limits the characters that are kept of a handler's error.
+	maxReason = 1000
+	// superviseAfter spares instant jobs the cost of supervision. It is below a third of any valid TTR.
+	superviseAfter = 3 * time.Millisecond
+)
 
-// try is a job in its slot. The handler's goroutine finishes it, unless the handler is abandoned.
+// try is a job in its slot. Its supervisor finishes it, or the handler's goroutine if the handler
+// returns before the supervisor has started.
 type try struct {
-	worker  *Worker
-	job     Job
-	renewal renewal
-	ended   atomic.Bool   // the handler has returned or was abandoned
-	stored  chan struct{} // closed when the slot is free
+	worker *Worker
+	job    Job
+	stored chan struct{} // if not nil, closed once the outcome is stored
+
+	returned chan struct{} // closed when a supervised handler has returned
+	result   result        // the handler's goroutine owns it until then
 }
 
 // result is how a try ended. It holds no error, because the methods of one are the user's code.
@@ -44,7 +49,7 @@ func (t *try) run() {
 	}
 }
 
-// handle calls the handler, and renews the reservation meanwhile.
+// handle calls the handler, and starts a supervisor if that takes a while.
 func (t *try) handle() {
 	w := t.worker
 	ctx, cancel := context.WithCancelCause(w.handling)
@@ -53,24 +58,24 @@ func (t *try) handle() {
 		ctx, stopTimer = context.WithTimeout(ctx, w.Timeout)
 		defer stopTimer()
 	}
-	t.renewal.start(w, t.job, cancel)
-	stopWatching := context.AfterFunc(ctx, func() { t.abandonAfterGrace(context.Cause(ctx)) })
-
-	var r result
+	t.returned = make(chan struct{})
+	supervisor := time.AfterFunc(superviseAfter, func() { t.finish(t.supervise(ctx, cancel)) })
 	defer func() { // also after runtime.Goexit
-		stopWatching()
-		cancel(nil)
-		abandoned := t.ended.Swap(true)
-		if !abandoned {
-			t.handled(r)
+		defer cancel(nil)
+		t.result.stopped = w.handling.Err() != nil
+		unsupervised := supervisor.Stop()
+		if unsupervised {
+			t.finish(t.result)
+		} else {
+			close(t.returned)
 		}
 	}()
 	panicked := func(p *panics.Error) {
-		r = result{reason: describe(p)}
-		w.queue.Log(slog.LevelError, "a job's handler panicked", "id", t.job.ID(), "reason", r.reason, "stack", string(p.Stack))
+		t.result = result{reason: describe(p)}
+		w.queue.Log(slog.LevelError, "a job's handler panicked", "id", t.job.ID(), "reason", t.result.reason, "stack", string(p.Stack))
 	}
 	err := panics.Guard("Handle", panicked, func() error {
-		r = resultOf(t.job.Handle(ctx))
+		t.result = resultOf(t.job.Handle(ctx))
 		return nil
 	})
 	if p, ok := err.(*panics.Error); ok {
@@ -87,31 +92,42 @@ func resultOf(err error) result {
 
 func describe(err error) string { return fmt.Sprintf("%.*s", maxReason, fmt.Sprint(err)) }
 
-// abandonAfterGrace fails the try, unless its canceled handler returns in time.
-func (t *try) abandonAfterGrace(cause error) {
-	select {
-	case <-time.After(t.worker.Grace):
-	case <-t.stored:
-	}
-	returned := t.ended.Swap(true)
-	if !returned {
-		t.worker.queue.Log(slog.LevelWarn, "abandoning a handler that ignores its context", "id", t.job.ID(), "reason", cause)
-		t.handled(result{reason: "the handler was abandoned: " + cause.Error()})
-	}
+// supervise renews the job until its handler returns or is abandoned.
+func (t *try) supervise(ctx context.Context, cancel context.CancelCauseFunc) result {
+	stopRenewing := t.worker.startRenewing(t.job, cancel)
+	r := t.await(ctx)
+	r.lost = stopRenewing()
+	return r
 }
 
-// handled finishes a try whose handler has returned or was abandoned.
-func (t *try) handled(r result) {
-	r.stopped = t.worker.handling.Err() != nil
-	r.lost = t.renewal.stop()
-	t.finish(r)
+// await waits for the handler, until Grace after its context is done.
+func (t *try) await(ctx context.Context) result {
+	w := t.worker
+	select {
+	case <-t.returned:
+	case <-ctx.Done():
+		select {
+		case <-t.returned:
+		case <-time.After(w.Grace):
+		}
+	}
+	select {
+	case <-t.returned:
+		return t.result
+	default:
+		cause := context.Cause(ctx)
+		w.queue.Log(slog.LevelWarn, "abandoning a handler that ignores its context", "id", t.job.ID(), "reason", cause)
+		return result{stopped: w.handling.Err() != nil, reason: "the handler was abandoned: " + cause.Error()}
+	}
 }
 
 // finish stores the outcome, and frees the slot.
 func (t *try) finish(r result) {
 	w := t.worker
 	w.store(t.job, r)
-	close(t.stored)
+	if t.stored != nil {
+		close(t.stored)
+	}
 	<-w.slots
 	w.running.Done()
 }

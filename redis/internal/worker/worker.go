@@ -70,6 +70,7 @@ type Worker struct {
 
 	slots      chan struct{}  // has an element for each occupied slot
 	running    sync.WaitGroup // the jobs that occupy a slot
+	next       chan *try      // to a goroutine that has finished its try
 	dispatched chan struct{}  // closed after the last Reserve
 
 	// The phases of a stop. All have the values of Run's context.
@@ -84,7 +85,7 @@ type Worker struct {
 
 // New returns a Worker for one call of Run.
 func New(queue Queue, o Options) *Worker {
-	return &Worker{Options: o, queue: queue, slots: make(chan struct{}, o.Parallel), dispatched: make(chan struct{})}
+	return &Worker{Options: o, queue: queue, slots: make(chan struct{}, o.Parallel), next: make(chan *try), dispatched: make(chan struct{})}
 }
 
 // Run runs jobs until ctx is done or an error is permanent. It then closes the queue, and waits for
