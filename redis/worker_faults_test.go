@@ -47,6 +47,14 @@ func TestWorkerReturnsPermanentErrors(t *testing.T) {
 	}
 }
 
+func TestWorkerReportsAMissingPassword(t *testing.T) {
+	t.Parallel()
+	s := start(t, testserver.RedisOptions{Password: "secret"})
+	ctx, cancel := context.WithTimeout(bg, time.Minute)
+	defer cancel()
+	require.ErrorContains(t, workerOf(connect(t, Options{Addr: s.Addr()}), finishJob).Run(ctx), "NOAUTH")
+}
+
 func TestWorkerNeedsOnlyTheListedRights(t *testing.T) {
 	skipOnCluster(t, "discovery needs further rights")
 	s, _ := withJobs(t, 2)
