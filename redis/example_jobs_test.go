@@ -14,6 +14,7 @@ import (
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
+	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/redis"
 )
 
@@ -92,7 +93,8 @@ func handleJobs(ctx context.Context, c *redis.Client) error {
 	defer jobs.Close() // releases prefetched jobs
 	for {
 		job, err := jobs.Reserve(ctx)
-		if errors.Is(err, fdengine.ErrUnavailable) && ctx.Err() == nil {
+		outage := errors.Is(err, fdengine.ErrUnavailable) && !pool.IsPermanent(err) // a wrong password is permanent
+		if outage && ctx.Err() == nil {
 			log.Println("waiting for Redis:", err)
 			time.Sleep(time.Second)
 			continue
