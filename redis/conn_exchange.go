@@ -118,9 +118,6 @@ func (c *Conn) drainPushes() error {
 		default:
 			c.node.pushed(frame)
 		}
-		if len(c.stream.Unread) == 0 {
-			c.stream.Unread = nil // the buffer may be large
-		}
 		if err := c.conn.SetReadDeadline(time.Time{}); err != nil {
 			return err
 		}

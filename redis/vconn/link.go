@@ -4,13 +4,13 @@ import (
 	"context"
 	"io"
 	"net"
-	"slices"
 	"sync/atomic"
 	"time"
 
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis"
+	redisdial "github.com/fdengine/fullduplex/redis/internal/dial"
 	"github.com/fdengine/fullduplex/redis/internal/serverid"
 	"github.com/fdengine/fullduplex/redis/internal/vconnhook"
 )
@@ -126,7 +126,7 @@ func (l *link) read(ctx context.Context, buf []byte) {
 		if err == nil {
 			switch {
 			case len(buf) == cap(buf):
-				buf = slices.Grow(buf, max(small, len(buf), min(need, 8*len(buf))-len(buf)))
+				buf = redisdial.Grow(buf, need)
 				size = cap(buf)
 			case len(buf) == 0 && size > small: // drop a large buffer: a subscriber may be idle for days
 				buf, size = make([]byte, 0, small), small
