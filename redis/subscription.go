@@ -44,7 +44,7 @@ func (o SubscribeOptions) command() string {
 
 // Subscription receives published messages over a dedicated connection. If that is lost, it
 // reconnects, restores all subscriptions, and reports the gap in a Message with Missed. It is safe
-// for concurrent use.
+// for concurrent use. To follow many channels, add them to one Subscription.
 //
 // On a cluster, keyspace notifications come from all masters, over one more connection to each. Set
 // notify-keyspace-events on every node, replicas included. A notification channel, or a pattern
@@ -126,17 +126,21 @@ func (c *core) subscribe(ctx context.Context, o SubscribeOptions) (s *Subscripti
 	s = &Subscription{box: newInbox(cmp.Or(o.Buffer, 1024), o.Block), done: make(chan struct{}), out: make(chan Message)}
 	s.ctx, s.cancel = context.WithCancel(c.leases.Open)
 	s.topics = pubsub.New(s.ctx, &c.host, sink{s.box})
+	s.topics.Blocks = o.Block
+	// Queue the topics before the first dial, because they select the master of a cluster.
+	confirmations := []pubsub.Wait{
+		s.topics.Queue("subscribe", "", o.Channels),
+		s.topics.Queue("subscribe", "p", o.Patterns),
+		s.topics.Queue("subscribe", "s", o.ShardChannels),
+	}
+	s.box.addAsking(1)
+	defer s.box.addAsking(-1)
 	go s.run(c.leases)
-	err = s.Subscribe(ctx, o.Channels...)
-	if err == nil {
-		err = s.PSubscribe(ctx, o.Patterns...)
-	}
-	if err == nil {
-		err = s.SSubscribe(ctx, o.ShardChannels...)
-	}
-	if err != nil {
-		_ = s.Close()
-		return nil, err
+	for _, wait := range confirmations {
+		if err := wait(ctx); err != nil {
+			_ = s.Close()
+			return nil, err
+		}
 	}
 	return s, nil
 }
@@ -285,6 +289,10 @@ type Missed struct {
 	// From and To are set if the connection was lost. Messages published between them may be
 	// missing. From is when data last arrived from the server, and To is when all subscriptions
 	// were restored.
+	//
+	// With SubscribeOptions.Block, that data may have been old. From is then when the last answered
+	// request was sent, and the subscription sends a PING every Engine.PingEvery to advance it.
+	// Without those pings, From goes back to the last change, Ping or reconnect.
 	From, To time.Time
 	Cause    error // the error that closed the connection
 }
@@ -308,6 +316,7 @@ type inbox struct {
 	mu      struct {
 		sync.Mutex
 		queue  []Message // messages and gap reports, oldest first
+		array  []Message // the start of the array of queue, with length 0
 		held   int       // number of messages in queue, not counting gap reports
 		missed Missed    // lost messages not yet reported in the queue field; they follow its last element
 		err    error     // why the inbox was closed; nil while it is open
@@ -358,9 +367,21 @@ func (b *inbox) put(m Message) {
 		return
 	}
 	b.flushLocked()
-	b.mu.queue = append(b.mu.queue, m)
+	b.pushLocked(m)
 	b.mu.held++
 	b.changed.Broadcast()
+}
+
+// pushLocked appends m to the queue. An empty queue starts again at the front of its array.
+func (b *inbox) pushLocked(m Message) {
+	if len(b.mu.queue) == 0 {
+		b.mu.queue = b.mu.array
+	}
+	moves := len(b.mu.queue) == cap(b.mu.queue)
+	b.mu.queue = append(b.mu.queue, m)
+	if moves {
+		b.mu.array = b.mu.queue[:0]
+	}
 }
 
 // addPinging is addAsking for a Ping, which is not worth dropping a message for.
@@ -433,7 +454,7 @@ func (b *inbox) miss(m Missed) {
 // flushLocked appends the pending report of lost messages, if any, to the queue.
 func (b *inbox) flushLocked() {
 	if b.mu.missed != (Missed{}) {
-		b.mu.queue = append(b.mu.queue, Message{Missed: new(b.mu.missed)})
+		b.pushLocked(Message{Missed: new(b.mu.missed)})
 		b.mu.missed = Missed{}
 	}
 }
@@ -450,7 +471,8 @@ func (b *inbox) receive(ctx context.Context) (m Message, err error) {
 		if len(b.mu.queue) == 0 {
 			b.mu.patience.CaughtUp()
 			if b.mu.grown {
-				b.mu.queue, b.mu.grown = nil, false
+				b.mu.queue, b.mu.array = nil, nil
+				b.mu.grown = false
 			}
 			b.flushLocked()
 		}

@@ -176,6 +176,7 @@ func (k *keyspaceFeeds) followShards() {
 // starts at the time of the first subscription.
 func (k *keyspaceFeeds) startLocked(master *Host) {
 	feed := New(k.parent.ctx, master, k.parent.sink)
+	feed.Blocks = k.parent.Blocks
 	for t := range k.mu.topics {
 		feed.requestLocked("subscribe", t).answer(nil)
 	}

@@ -85,9 +85,7 @@ func (l *loginState) close() {
 // next renewal, or the zero time if none is scheduled.
 func (s *subscriber) renewLogin() time.Time {
 	o := &s.host.Dial.Pool
-	s.mu.Lock()
-	busy := s.mu.sent > 0 // postpone the renewal: a slow Credentials call would delay the pending replies
-	s.mu.Unlock()
+	busy := s.awaited > 0 // postpone the renewal: a slow Credentials call would delay the pending replies
 	if busy || !s.resp3 || o.Credentials == nil {
 		return time.Time{}
 	}
@@ -131,7 +129,8 @@ func (s *subscriber) answerLoginLocked(r *request, frame []byte, refused *failur
 	if !r.awaitsPing {
 		s.retryLogin("no reply")
 	}
-	s.mu.queue, s.mu.sent = s.mu.queue[1:], s.mu.sent-1
+	s.popLocked()
+	s.caughtUp = r.sentAt
 }
 
 // answersPing reports whether a reply is that of PING, not AUTH.

@@ -3,11 +3,33 @@ package pubsub
 import (
 	"crypto/tls"
 	"errors"
+	"log/slog"
 	"slices"
 	"time"
 
 	"github.com/fdengine/fullduplex/pool"
 )
+
+// restoreError is the server's refusal to subscribe to a topic again.
+type restoreError struct {
+	topic topic
+	err   error
+}
+
+func (e restoreError) Error() string {
+	return "redis: cannot restore the " + e.topic.String() + ": " + e.err.Error()
+}
+func (e restoreError) Unwrap() error { return e.err }
+
+// logUnrestored logs that a connection failed with err before its topics were confirmed, once until
+// they are. A redirect or a lost connection is logged only after several failures.
+func (s *subscriber) logUnrestored(err error) {
+	notable := s.failures > 3 || errors.As(err, new(restoreError))
+	if notable && !s.logged && s.ctx.Err() == nil {
+		s.logged = true
+		s.host.Dial.Pool.Logger.Log(slog.LevelWarn, "a subscription could not be restored", "error", err)
+	}
+}
 
 // refusedDial reports whether the permanent error err is a refused login or a bad certificate.
 func (s *subscriber) refusedDial(err error) bool {

@@ -20,9 +20,10 @@ type request struct {
 	verb       string // the command's name in lower case, such as "psubscribe", "ping" or "auth"
 	login      []any  // the arguments of an AUTH request; cleared once it is written
 	awaitsPing bool   // the AUTH was answered, but not yet the PING behind it
+	background bool   // later requests do not wait for the reply
 	topic      topic
 	callers    int           // number of calls that wait for the reply or have received it
-	written    bool          // the request was written on some connection
+	sentAt     time.Time     // when the request was last written; zero: never
 	answered   bool          // the request was answered on some connection
 	done       chan struct{} // closed when it is answered
 	err        error         // the result of the first answer
@@ -39,27 +40,37 @@ func (r *request) answer(err error) {
 // or "ping". form is "" for channels, "p" for patterns and "s" for sharded channels. A failed
 // subscribe adds none of the names.
 func (s *Subscription) Ask(ctx context.Context, verb, form string, names []string) error {
+	return s.Queue(verb, form, names)(ctx)
+}
+
+// Wait waits for the replies to queued requests. Call it once.
+type Wait func(context.Context) error
+
+// Queue is the part of Ask that does not wait. It may be called before Run.
+func (s *Subscription) Queue(verb, form string, names []string) Wait {
 	names = slices.Clone(names)
 	for i, name := range names {
 		names[i] = strings.Clone(name) // a name outlives the call, and may alias a reused buffer
 	}
 	if s.feeds != nil {
 		if local, broadcast := splitKeyspace(form, names); len(local) > 0 {
-			return s.feeds.ask(ctx, verb, form, local, broadcast)
+			return func(ctx context.Context) error { return s.feeds.ask(ctx, verb, form, local, broadcast) }
 		}
 	}
 	s.mu.Lock()
 	if verb == "subscribe" && form == "s" && !s.oneSlotLocked(names) {
 		s.mu.Unlock()
-		return failure.NotSent(nil, ErrChannelSlots)
+		return func(context.Context) error { return failure.NotSent(nil, ErrChannelSlots) }
 	}
 	rs := s.enqueueLocked(verb, form, names)
 	s.unlock()
-	err := s.await(ctx, rs)
-	if err != nil {
-		s.withdraw(rs)
+	return func(ctx context.Context) error {
+		err := s.await(ctx, rs)
+		if err != nil {
+			s.withdraw(rs)
+		}
+		return err
 	}
-	return err
 }
 
 // Names returns the topics of one form that are subscribed or have a subscribe pending.
@@ -110,6 +121,8 @@ func (s *Subscription) withdraw(rs []*request) {
 		r.callers--
 		if r.callers == 0 && s.mu.topics[r.topic] == r {
 			s.requestLocked("unsubscribe", r.topic)
+		} else if r.verb == "ping" {
+			s.dropIfOfflineLocked(r)
 		}
 	}
 }
@@ -170,7 +183,7 @@ func (s *Subscription) await(ctx context.Context, rs []*request) error {
 	defer s.mu.Unlock()
 	e := &fdengine.CallError{Fate: carry.NotSent, Cause: ended}
 	for _, r := range rs {
-		if r.written || s.mu.conn != nil {
+		if !r.sentAt.IsZero() || s.mu.conn != nil {
 			e.Fate = carry.MaybeExecuted
 		}
 	}
@@ -193,10 +206,8 @@ func (s *Subscription) oneSlotLocked(names []string) bool {
 		return true
 	}
 	slot := cluster.Slot([]byte(names[0]))
-	for t := range s.mu.topics {
-		if t.form == "s" {
-			names = append(slices.Clip(names), t.name)
-		}
+	if s.mu.sharded > 0 {
+		slot = cluster.Slot([]byte(s.mu.inSlot))
 	}
 	return !slices.ContainsFunc(names, func(name string) bool { return cluster.Slot([]byte(name)) != slot })
 }
@@ -205,18 +216,50 @@ func (s *Subscription) requestLocked(verb string, t topic) *request {
 	r := &request{verb: t.form + verb, topic: t, done: make(chan struct{})}
 	switch verb {
 	case "subscribe":
-		s.mu.topics[t] = r
+		s.addLocked(r)
 	case "unsubscribe":
-		delete(s.mu.topics, t)
+		if subscribe := s.mu.topics[t]; subscribe != nil {
+			s.removeLocked(t)
+			s.dropIfOfflineLocked(subscribe)
+		}
+		s.dropIfOfflineLocked(r)
 	}
 	s.mu.queue = append(s.mu.queue, r)
 	return r
 }
 
+// addLocked adds the topic of r, which must be new.
+func (s *Subscription) addLocked(r *request) {
+	s.mu.topics[r.topic] = r
+	if s.mu.first == nil {
+		s.mu.first = []byte(r.topic.name)
+	}
+	if r.topic.form == "s" {
+		s.mu.sharded++
+		s.mu.inSlot = r.topic.name
+	}
+}
+
+// removeLocked removes t, which must be a current topic.
+func (s *Subscription) removeLocked(t topic) {
+	delete(s.mu.topics, t)
+	if t.form == "s" {
+		s.mu.sharded--
+	}
+}
+
+// dropIfOfflineLocked completes r, which a new connection would not need, if there is no connection.
+func (s *Subscription) dropIfOfflineLocked(r *request) {
+	if s.mu.conn == nil && !r.answered {
+		r.answer(nil)
+		s.mu.obsolete++
+	}
+}
+
 // unlock releases mu and wakes the subscriber, which then checks the queue.
 func (s *Subscription) unlock() {
 	conn := s.mu.conn
-	if conn == nil {
+	if conn == nil && s.mu.obsolete > len(s.mu.queue)/2 { // seldom enough for a constant cost per request
 		s.pruneLocked()
 	}
 	s.mu.Unlock()
@@ -228,6 +271,7 @@ func (s *Subscription) unlock() {
 // pruneLocked completes and removes the queued requests that a new connection does not need. For
 // example, it needs no unsubscribes, because it starts without subscriptions.
 func (s *Subscription) pruneLocked() {
+	s.mu.obsolete = 0
 	s.mu.queue = slices.DeleteFunc(s.mu.queue, func(r *request) bool {
 		if r.callers > 0 && !r.answered && (r.verb == "ping" || s.mu.topics[r.topic] == r) {
 			return false

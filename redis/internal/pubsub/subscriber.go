@@ -2,7 +2,6 @@ package pubsub
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,7 +12,6 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/dialtrace"
 	"github.com/fdengine/fullduplex/internal/dialwait"
-	"github.com/fdengine/fullduplex/internal/silence"
 	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/resp"
@@ -29,7 +27,8 @@ type subscriber struct {
 	*Subscription
 	feed     bool   // the subscription is internal, and receives one shard's keyspace notifications
 	gap      Missed // the period of missed messages since the connection was lost
-	failures int    // failed connections since the last frame from the server
+	failures int    // failed connections since one had all its topics confirmed
+	logged   bool   // the cause of those failures was logged
 
 	established  bool      // the subscription has logged in before
 	refusals     int       // refusals since all topics were last restored; see outlasts
@@ -39,6 +38,11 @@ type subscriber struct {
 
 	// The remaining fields describe the current connection.
 	stream      *dial.Conn
+	reader      *dial.Reader
+	lastSent    time.Time // when the last request was written
+	caughtUp    time.Time // when the last answered request was written; all earlier messages have arrived
+	awaited     int       // written and unanswered requests, apart from those in the background
+	initial     int       // unanswered requests that were queued before the connection opened
 	lastFrame   time.Time // when the last frame arrived
 	since       time.Time // ReadTimeout counts from this time: the last frame received or request sent
 	arrived     int       // bytes of the next frame that had arrived when ReadTimeout started
@@ -47,16 +51,25 @@ type subscriber struct {
 	early       []Message // messages held back until all subscriptions are restored
 	resp3       bool      // the server has sent a push frame, so it speaks RESP3
 	login       loginState
+
+	channel, pattern lastName
 }
 
 // reconnect serves one connection after another. It returns nil when ctx is done, or the permanent
 // error that ends the subscription.
 func (s *subscriber) reconnect() error {
 	var reported time.Time // when the outage began or was last reported
+	var master *Host
 	for ; s.ctx.Err() == nil; s.failures++ {
-		master := s.master()
+		provisional := s.mayLackSlots()
+		master = s.master(master)
 		s.next = nil
-		err := s.listen(master)
+		err := s.listen(master, provisional)
+		if err == errOtherMaster {
+			s.failures = -1 // start over
+			master = nil
+			continue
+		}
 		if pool.IsPermanent(err) {
 			inGrace := s.outlasts(err)
 			down := s.passOver(master, err)
@@ -66,7 +79,7 @@ func (s *subscriber) reconnect() error {
 				return err
 			}
 		}
-		if s.failures == 0 {
+		if s.failures == 0 || errors.As(err, new(restoreError)) {
 			reported = time.Now()
 		} else if s.feed && time.Since(reported) >= s.host.Dial.MaxOutage && s.subscribed() && s.ctx.Err() == nil {
 			// Report this shard's outage without waiting for its end. Otherwise the other shards'
@@ -100,34 +113,6 @@ func (s *Subscription) subscribed() bool {
 	return false
 }
 
-// master returns the primary to connect to. In a cluster a sharded channel determines it; other
-// messages reach every node.
-func (s *subscriber) master() *Host {
-	if s.host.Cluster == nil {
-		return s.host
-	}
-	if master := cmp.Or(s.channelOwner(), s.next); master != nil {
-		return master
-	}
-	if s.failures > 1 { // try each master in turn: the preferred one may be down without a replacement
-		masters := s.host.Cluster.Hosts()
-		return masters[s.failures%len(masters)]
-	}
-	return s.host.Cluster.HostOf(nil)
-}
-
-// channelOwner returns the cluster's master for the sharded channels, or nil if there are none.
-func (s *subscriber) channelOwner() *Host {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for t := range s.mu.topics {
-		if t.form == "s" {
-			return s.host.Cluster.HostOf([]byte(t.name))
-		}
-	}
-	return nil
-}
-
 // dial makes one attempt to get a connection. The first request fails after Host.MaxOutage, and its
 // caller then closes the subscription. A dial that is running by then goes on, for a later one.
 func (s *subscriber) dial(ctx context.Context, master *Host) (*pool.Conn, func(), error) {
@@ -140,8 +125,9 @@ func (s *subscriber) dial(ctx context.Context, master *Host) (*pool.Conn, func()
 	return master.Leases.Monitored(ctx)
 }
 
-// listen dials one connection and serves it until it fails or is closed.
-func (s *subscriber) listen(master *Host) (err error) {
+// listen dials one connection and serves it until it fails or is closed. If master is a provisional
+// choice, it returns errOtherMaster if the dial has revealed a better one.
+func (s *subscriber) listen(master *Host, provisional bool) (err error) {
 	if !master.Leases.Hold() {
 		return fdengine.ErrClosed
 	}
@@ -153,6 +139,10 @@ func (s *subscriber) listen(master *Host) (err error) {
 		return err
 	}
 	defer unmonitor()
+	if provisional && s.master(nil) != master {
+		master.Leases.Conns.Remove(conn, nil)
+		return errOtherMaster
+	}
 	abort := func() { _ = conn.Abort() }
 	defer context.AfterFunc(s.ctx, abort)()
 	// Also abort the connection if the master's shard leaves the cluster, which cancels Alive.
@@ -179,34 +169,74 @@ func (s *subscriber) listen(master *Host) (err error) {
 		defer s.login.close()
 		s.resp3 = false
 		s.begin(stream)
-		err := s.write()
-		for err == nil {
-			var frame []byte
-			var kind resp.Kind
-			frame, kind, err = s.stream.Frame()
-			if errors.Is(err, os.ErrDeadlineExceeded) {
-				err = s.write()
-			} else if err == nil {
-				s.lastFrame, s.failures = time.Now(), 0
-				s.restartTimeout(s.lastFrame)
-				s.resp3 = s.resp3 || kind == resp.Push
-				err = s.handleFrame(frame, kind)
-			}
+		err := s.serve()
+		if s.initial > 0 {
+			s.logUnrestored(err)
 		}
 		return err
 	})
 }
 
+// serve writes and reads until the connection fails.
+func (s *subscriber) serve() error {
+	err := s.write()
+	for err == nil {
+		if err = s.handleBuffered(); err != nil {
+			break
+		}
+		if err = s.reader.Fill(); errors.Is(err, os.ErrDeadlineExceeded) {
+			err = s.write()
+		}
+	}
+	return err
+}
+
+// maxWriteDelay is how long a slow sink may keep pings and requests waiting behind buffered messages.
+const maxWriteDelay = 10 * time.Millisecond
+
+// handleBuffered handles the frames that have arrived. The time that the sink takes does not count
+// toward ReadTimeout.
+func (s *subscriber) handleBuffered() error {
+	frame, kind, err := s.reader.Next()
+	if frame == nil {
+		return err
+	}
+	s.lastFrame = time.Now()
+	for checked := s.lastFrame; frame != nil; frame, kind, err = s.reader.Next() {
+		s.resp3 = s.resp3 || kind == resp.Push
+		answered, err := s.handleFrame(frame, kind)
+		if err != nil {
+			return err
+		}
+		if s.initial == 0 {
+			s.failures, s.logged = 0, false
+		}
+		allAnswered := answered && s.awaited == 0
+		delayed := s.Blocks && time.Since(checked) > maxWriteDelay
+		if allAnswered || delayed {
+			checked = time.Now()
+			s.restartTimeout(checked)
+			if err := s.write(); err != nil {
+				return err
+			}
+		}
+	}
+	s.restartTimeout(time.Now())
+	return err
+}
+
 // begin queues a resubscribe for each confirmed topic on a new connection, ahead of the waiting
 // requests.
 func (s *subscriber) begin(stream *dial.Conn) {
-	s.stream = stream
+	s.stream, s.reader = stream, dial.NewReader(stream)
 	s.lastFrame = time.Now()
-	s.early = nil
+	s.lastSent, s.caughtUp = s.lastFrame, s.lastFrame
+	s.awaited = 0
 	s.established = true
 	s.refusedBy = nil
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.pruneLocked()
 	var again []*request
 	for _, r := range s.mu.topics {
 		if r.answered {
@@ -215,6 +245,7 @@ func (s *subscriber) begin(stream *dial.Conn) {
 	}
 	s.unconfirmed = len(again)
 	s.mu.queue = append(again, s.mu.queue...)
+	s.initial = len(s.mu.queue)
 	s.mu.conn = stream.Net
 	if s.unconfirmed == 0 {
 		s.gap, s.refusals = Missed{}, 0 // without topics nothing was missed
@@ -237,114 +268,56 @@ func (s *subscriber) complete() {
 func (s *subscriber) end(why error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.stream, s.reader = nil, nil
+	s.early = nil
 	s.mu.conn = nil
 	s.mu.sent = 0
 	s.mu.lost = time.Now()
 	s.pruneLocked()
 	if s.gap.From.IsZero() {
 		s.gap = Missed{From: s.lastFrame, Cause: why}
-	}
-}
-
-// write sends the queued requests once all earlier ones are answered. It then sets the read
-// deadline, whose expiry makes the read loop call write again. It sends a PING after PingEvery of
-// silence.
-func (s *subscriber) write() error {
-	o := s.host.Dial
-	every, now := s.host.PingEvery, time.Now()
-	wake := dial.Deadline(s.lastFrame, every)
-	if due := s.renewLogin(); !due.IsZero() && (wake.IsZero() || due.Before(wake)) {
-		wake = due
-	}
-	// Set the deadline before checking the queue, so that it cannot overwrite the expired deadline
-	// with which a later caller interrupts Read.
-	if err := s.stream.Net.SetReadDeadline(wake); err != nil {
-		return err
-	}
-	if s.login.takeChange() {
-		return s.write()
-	}
-	var req []byte
-	s.mu.Lock()
-	if s.mu.sent == 0 {
-		if len(s.mu.queue) == 0 && every > 0 && now.Sub(s.lastFrame) >= every {
-			s.requestLocked("ping", topic{})
-		}
-		s.mu.sent = min(len(s.mu.queue), 256) // limit the size of the write, since no reply is read during it
-		for _, r := range s.mu.queue[:s.mu.sent] {
-			words := []any{strings.ToUpper(r.verb)}
-			if r.verb == "auth" {
-				words, r.login = append(words, r.login...), nil
-			} else if r.verb != "ping" {
-				words = append(words, r.topic.name)
-			}
-			req, _ = resp.AppendCommand(req, words...) // encoding strings cannot fail
-			if r.verb == "auth" {
-				req, _ = resp.AppendCommand(req, "PING") // see answerLoginLocked
-			}
-			r.written = true
+		if s.Blocks { // the last frame may have waited on the server for long
+			s.gap.From = s.caughtUp
 		}
 	}
-	waits := s.mu.sent > 0
-	s.mu.Unlock()
-	if !waits {
-		return nil
-	}
-	if len(req) > 0 {
-		now = time.Now() // read the clock again, since renewLogin may have been slow
-		s.restartTimeout(now)
-		if _, err := s.stream.Write(req, o.WriteTimeout); err != nil {
-			return err
-		}
-	}
-	if limit := o.ReadTimeout; limit > 0 && now.Sub(s.since) >= limit && !s.extendTimeout(now, limit) {
-		return errors.New("redis: the server did not answer in time")
-	}
-	return s.stream.Net.SetReadDeadline(dial.Deadline(s.since, o.ReadTimeout))
 }
 
-// restartTimeout makes ReadTimeout count from now.
-func (s *subscriber) restartTimeout(now time.Time) {
-	s.since = now
-	s.arrived = len(s.stream.Unread)
-	s.extended = false
-}
-
-// extendTimeout reports whether to keep waiting although ReadTimeout, which is limit, has expired.
-// The reply may be behind a large message, or may have arrived while the process was paused.
-func (s *subscriber) extendTimeout(now time.Time, limit time.Duration) bool {
-	switch {
-	case len(s.stream.Unread)-s.arrived >= silence.Progress:
-		s.restartTimeout(now)
-	case !s.extended:
-		s.since, s.extended = now.Add(silence.Grace(s.stream, now.Sub(s.since)-limit)-limit), true
-	}
-	return now.Sub(s.since) < limit
-}
-
-// handleFrame handles one frame. An error closes the connection.
-func (s *subscriber) handleFrame(frame []byte, kind resp.Kind) error {
+// handleFrame handles one frame, and reports whether it was a reply. An error closes the connection.
+func (s *subscriber) handleFrame(frame []byte, kind resp.Kind) (answered bool, _ error) {
 	p := dial.Elements(frame)
-	switch word := string(p[0]); {
-	case word == "pmessage" && (s.feed || s.feeds != nil) && keyspace.Is(string(p[2])) != s.feed:
-		// Drop the duplicate: another connection of the subscription delivers this message.
-	case word == "message", word == "smessage":
-		s.deliver(Message{Channel: string(p[1]), Payload: bytes.Clone(p[2])})
-	case word == "pmessage":
-		s.deliver(Message{Pattern: string(p[1]), Channel: string(p[2]), Payload: bytes.Clone(p[3])})
-	case kind == resp.Push && !strings.HasSuffix(word, "subscribe"):
-		s.host.Pushed(frame)
+	switch word := p[0]; {
+	case string(word) == "message", string(word) == "smessage":
+		s.deliver(Message{Channel: s.channel.of(p[1]), Payload: s.reader.Keep(p[2])})
+	case string(word) == "pmessage":
+		// In a cluster, another connection of the subscription may deliver this message.
+		channel, inCluster := s.channel.of(p[2]), s.feed || s.feeds != nil
+		if !inCluster || keyspace.Is(channel) == s.feed {
+			s.deliver(Message{Pattern: s.pattern.of(p[1]), Channel: channel, Payload: s.reader.Keep(p[3])})
+		}
+	case kind == resp.Push && !bytes.HasSuffix(word, []byte("subscribe")):
+		s.host.Pushed(s.reader.Keep(frame))
 	default:
 		if err := s.answer(frame, p); err != nil {
-			return err
+			return true, err
 		}
+		s.initial = max(s.initial-1, 0)
 		s.unconfirmed--
 		if s.unconfirmed == 0 {
 			s.complete()
 		}
-		return s.write()
+		return true, nil
 	}
-	return nil
+	return false, nil
+}
+
+// lastName converts names to strings, and allocates only if a name differs from the previous one.
+type lastName struct{ text string }
+
+func (n *lastName) of(name []byte) string {
+	if n.text != string(name) {
+		n.text = string(name)
+	}
+	return n.text
 }
 
 func (s *subscriber) deliver(m Message) {
@@ -385,23 +358,38 @@ func (s *subscriber) answer(frame []byte, p [4][]byte) (err error) {
 		s.answerLoginLocked(r, frame, refused)
 		return nil
 	}
-	s.mu.queue, s.mu.sent = s.mu.queue[1:], s.mu.sent-1
+	s.popLocked()
 	switch {
 	case refused != nil && r.answered:
-		return dial.Refused(types, r.verb, refused)
+		return restoreError{r.topic, dial.Refused(types, r.verb, refused)}
 	case refused != nil:
 		err = types.ServerError(refused)
 	case r.verb == "ping" && strings.HasSuffix(verb, "subscribe"), r.verb != "ping" && (verb != r.verb || string(p[1]) != r.topic.name):
 		err = errMixed
 	}
 	if err != nil && !r.answered && s.mu.topics[r.topic] == r {
-		delete(s.mu.topics, r.topic)
+		s.removeLocked(r.topic)
+	}
+	if err != errMixed {
+		s.caughtUp = r.sentAt
 	}
 	r.answer(err)
 	if refused != nil && verdict.Conn == fdengine.Keep {
 		return nil
 	}
 	return err
+}
+
+// popLocked removes the oldest request, which was written, from the queue.
+func (s *subscriber) popLocked() {
+	if !s.mu.queue[0].background {
+		s.awaited--
+	}
+	s.mu.queue[0] = nil
+	s.mu.queue, s.mu.sent = s.mu.queue[1:], s.mu.sent-1
+	if len(s.mu.queue) == 0 {
+		s.mu.queue = nil // the array may be large
+	}
 }
 
 // movedLocked reports whether p is an unsolicited sunsubscribe, which means that the slot of a

@@ -100,6 +100,7 @@ func TestDeniedRestoreEndsTheSubscription(t *testing.T) {
 		n.server.CloseConns()
 		<-s.done
 		requireCode(t, "NOPERM", s.Err())
+		require.ErrorContains(t, s.Err(), `channel "a"`)
 		requireCode(t, "NOPERM", s.ask(time.Hour, "subscribe", "", "b"))
 	})
 }
@@ -159,6 +160,15 @@ func TestPlainChannelUsesAnyLiveShard(t *testing.T) {
 		host, _ := newCluster(down, up)
 		subscribe(t, host, "", "a")
 		require.Equal(t, []string{"SUBSCRIBE a"}, up.requests(0))
+	})
+}
+
+func TestPlainChannelMovesOnAfterOneFailure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		mute := newNode(t, func(int, string) scripted.Action { return scripted.Mute() })
+		host, _ := newCluster(mute, newNode(t, nil))
+		subscribe(t, host, "", "a")
+		require.Equal(t, 1, mute.server.Conns())
 	})
 }
 

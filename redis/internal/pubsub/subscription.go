@@ -5,6 +5,7 @@ package pubsub
 import (
 	"context"
 	"net"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -21,6 +22,7 @@ type Host struct {
 	Leases  *lease.Pool
 	Pushed  func(frame []byte) // receives push frames that are not pub/sub messages
 	Cluster Cluster            // nil unless the Host is a whole cluster
+	Down    func() bool        // reports whether a shard is known to be stalled or unreachable; may be nil
 
 	PingEvery time.Duration // idle time before a PING is sent; negative: never
 	MaxOutage time.Duration // if positive, limits a request's wait for a connection
@@ -29,7 +31,7 @@ type Host struct {
 // Cluster is the topology of a cluster.
 type Cluster interface {
 	Hosts() []*Host
-	// HostOf returns the primary of a sharded channel, or for nil any primary that answers.
+	// HostOf returns the primary of a channel, or for nil any primary that answers.
 	HostOf(channel []byte) *Host
 	// Learn refreshes the topology after a connection failed with err.
 	Learn(err error)
@@ -60,6 +62,10 @@ type Sink interface {
 
 // Subscription keeps a set of topics subscribed. It is safe for concurrent use.
 type Subscription struct {
+	// Blocks means that the sink's Put may wait for long, so that messages pile up on the server. Set
+	// it before any method is called.
+	Blocks bool
+
 	dialing atomic.Pointer[dialtrace.Trace] // trace of the latest dial
 
 	created time.Time
@@ -77,6 +83,11 @@ type Subscription struct {
 		conn   net.Conn           // nil while disconnected
 		lost   time.Time          // when the last connection closed
 		fault  error              // why the last connection or dial failed
+
+		obsolete int    // requests in queue that were given up since the connection closed
+		first    []byte // the name of the first topic, or nil
+		sharded  int    // number of sharded channels in topics
+		inSlot   string // the sharded channel that was added last; in a cluster all have its slot
 	}
 }
 
@@ -84,6 +95,12 @@ type Subscription struct {
 type topic struct {
 	form string // the prefix of its commands: "" for a channel, "p" for a pattern, "s" for a sharded channel
 	name string
+}
+
+// String describes t for an error.
+func (t topic) String() string {
+	kinds := map[string]string{"": "channel", "p": "pattern", "s": "sharded channel"}
+	return kinds[t.form] + " " + strconv.Quote(t.name)
 }
 
 // New returns a subscription without topics. It stops when ctx is done or Run fails.

@@ -1,0 +1,157 @@
+package pubsub
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/fdengine/fullduplex/internal/silence"
+	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/dial"
+)
+
+const (
+	// maxWrite limits the bytes of requests for one round trip, since nothing is read while they are
+	// written. A larger request is sent alone.
+	maxWrite = 256 << 10
+	// writePiece is how many bytes must be written within WriteTimeout.
+	writePiece = 16 << 10
+	// minPingGap leaves time to read between pings that do not wait for each other.
+	minPingGap = 10 * time.Millisecond
+)
+
+// write sends the requests that are due. It then sets the read deadline, whose expiry makes the read
+// loop call write again.
+func (s *subscriber) write() error {
+	for {
+		renewal := s.renewLogin()
+		pending, err := s.send()
+		if err != nil {
+			return err
+		}
+		var wake time.Time
+		if s.awaited == 0 {
+			wake = earlier(renewal, s.nextPing())
+		}
+		if limit := s.host.Dial.ReadTimeout; pending && limit > 0 {
+			if now := time.Now(); now.Sub(s.since) >= limit && !s.extendTimeout(now, limit) {
+				return errors.New("redis: the server did not answer in time")
+			}
+			wake = earlier(wake, s.since.Add(limit))
+		}
+		if err := s.stream.Net.SetReadDeadline(wake); err != nil {
+			return err
+		}
+		// That may have overwritten the expired deadline with which another goroutine interrupts Read.
+		loginChanged := s.login.takeChange()
+		if !loginChanged && !s.canSend() {
+			return nil
+		}
+	}
+}
+
+// earlier returns the earlier of two deadlines, where zero means none.
+func earlier(a, b time.Time) time.Time {
+	if a.IsZero() {
+		return b
+	}
+	if b.IsZero() || a.Before(b) {
+		return a
+	}
+	return b
+}
+
+// nextPing returns when a PING is due, or zero for never. If the sink blocks, messages do not postpone
+// it, because only a reply shows up to which time they are complete.
+func (s *subscriber) nextPing() time.Time {
+	if s.Blocks && s.host.PingEvery > 0 {
+		return s.lastSent.Add(max(s.host.PingEvery, minPingGap))
+	}
+	return dial.Deadline(s.lastFrame, s.host.PingEvery)
+}
+
+func (s *subscriber) canSend() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.awaited == 0 && s.mu.sent < len(s.mu.queue)
+}
+
+// send writes the next requests, unless earlier ones are awaited. It reports whether any written
+// request is unanswered.
+func (s *subscriber) send() (pending bool, _ error) {
+	if s.awaited > 0 {
+		return true, nil
+	}
+	s.mu.Lock()
+	pending = s.mu.sent > 0
+	batch := s.takeBatchLocked(time.Now())
+	s.mu.Unlock()
+	if len(batch) == 0 {
+		return pending, nil
+	}
+	for piece := range slices.Chunk(batch, writePiece) {
+		if _, err := s.stream.Write(piece, s.host.Dial.WriteTimeout); err != nil {
+			return true, err
+		}
+	}
+	s.lastSent = time.Now()
+	if !pending || s.awaited > 0 { // a further PING must not postpone the timeout
+		s.restartTimeout(s.lastSent)
+	}
+	return true, nil
+}
+
+// takeBatchLocked encodes the next queued requests, or a PING if one is due, and marks them as sent.
+func (s *subscriber) takeBatchLocked(now time.Time) (batch []byte) {
+	if s.mu.sent == len(s.mu.queue) && s.host.PingEvery > 0 && !now.Before(s.nextPing()) {
+		// Behind a blocking sink the reply may take long, and must not delay a login's renewal.
+		s.requestLocked("ping", topic{}).background = s.Blocks
+	}
+	for _, r := range s.mu.queue[s.mu.sent:] {
+		longer := r.appendTo(batch)
+		if len(longer) > maxWrite && len(batch) > 0 {
+			break
+		}
+		batch, r.login = longer, nil
+		r.sentAt = now
+		s.mu.sent++
+		if !r.background {
+			s.awaited++
+		}
+	}
+	return batch
+}
+
+// appendTo appends the encoding of r to dst. Encoding strings cannot fail.
+func (r *request) appendTo(dst []byte) []byte {
+	switch r.verb {
+	case "auth":
+		dst, _ = resp.AppendCommand(dst, append([]any{"AUTH"}, r.login...)...)
+		fallthrough // see answerLoginLocked
+	case "ping":
+		dst, _ = resp.AppendCommand(dst, "PING")
+	default:
+		dst, _ = resp.AppendCommand(dst, strings.ToUpper(r.verb), r.topic.name)
+	}
+	return dst
+}
+
+// restartTimeout makes ReadTimeout count from now.
+func (s *subscriber) restartTimeout(now time.Time) {
+	s.since = now
+	s.arrived = len(s.stream.Unread)
+	s.extended = false
+}
+
+// extendTimeout reports whether to keep waiting although ReadTimeout, which is limit, has expired.
+// The reply may be behind a large message, or may have arrived while the process was paused.
+func (s *subscriber) extendTimeout(now time.Time, limit time.Duration) bool {
+	switch {
+	case len(s.stream.Unread)-s.arrived >= silence.Progress:
+		s.restartTimeout(now)
+	case !s.extended:
+		s.since, s.extended = now.Add(silence.Grace(s.stream, now.Sub(s.since)-limit)-limit), true
+	}
+	return now.Sub(s.since) < limit
+}
