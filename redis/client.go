@@ -347,6 +347,9 @@ func (c *Client) Done() <-chan struct{} { return c.done }
 // A connection that dies silently is detected within Engine.PingEvery plus ReadTimeout, which
 // bounds how stale a reply can be.
 //
+// The cache does not know the TTLs of hash fields, and a server may invalidate an expired field
+// minutes late. Read such hashes without the cache, or with a ttl for which they may be stale.
+//
 // Other commands, and all if Options.CacheBytes is 0, go to the server as with Do. Concurrent misses
 // of the same read share one request.
 //

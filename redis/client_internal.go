@@ -30,6 +30,8 @@ type dialerMaster struct{ core *core }
 
 func (m dialerMaster) Keeper() *login.Keeper { return m.core.dial.Login }
 
+func (m dialerMaster) NotePublish() { m.core.notePublish() }
+
 func (m dialerMaster) DialFailed() bool { return m.core.backend.primaryOf(nil).pool.dialFailed.Load() }
 
 func (m dialerMaster) CheckUnblock(ctx context.Context, conn *pool.Conn) serverid.Validity {

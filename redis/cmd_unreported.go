@@ -15,8 +15,7 @@ func (c *Cmd) leavesUnreportedState() bool {
 	return unknown(c) && c.conflict() == command.ChangesState
 }
 
-// warnOfConflict logs a warning if cmd needs a dedicated connection. Call it before sending cmd on
-// the shared connection.
+// warnOfConflict logs a warning if cmd needs a dedicated connection.
 func (c *core) warnOfConflict(cmd fdengine.Command) {
 	switch v := cmd.(type) {
 	case *Cmd:

@@ -60,6 +60,8 @@ type Conn struct {
 	asking  bool             // the next command follows an ASK redirect
 	refusal fdengine.Verdict // how to retry the last command if its reply allows that; otherwise zero
 	target  *node            // the node that the last reply redirected to, if it is known
+
+	unknownState bool // a custom command or NetConn was used, so a MULTI may be open
 }
 
 // Do sends cmd and waits for its reply, like Client.Do, or for a blocking command like Client.Blocking.
@@ -112,6 +114,9 @@ func (c *Conn) send(ctx context.Context, call *retry.Record, cmd fdengine.Comman
 	if err := c.admit(ctx, call, cmd); err != nil {
 		return err
 	}
+	if publishes(cmd) {
+		c.beforePublish(ctx)
+	}
 	switch v := cmd.(type) {
 	case *Cmd:
 		if err := v.checkDedicated(true); err != nil {
@@ -152,6 +157,7 @@ func (c *Conn) send(ctx context.Context, call *retry.Record, cmd fdengine.Comman
 		return c.run(ctx, v, 0)
 	}
 	c.dirty, c.wrote = true, true // a custom command may have done anything
+	c.unknownState = true
 	return c.run(ctx, cmd, 0)
 }
 
@@ -239,7 +245,7 @@ func (c *Conn) NetConn() (conn net.Conn, received []byte) {
 	c.short = false               // the short path would leave its deadlines on the connection
 	_ = c.stream.ClearDeadlines() // fails only on a closed connection, which Read and Write report too
 	received, c.stream.Unread = c.stream.Unread, nil
-	c.dirty = true
+	c.dirty, c.unknownState = true, true
 	return c.conn, received
 }
 

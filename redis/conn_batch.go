@@ -2,6 +2,7 @@ package redis
 
 import (
 	"context"
+	"slices"
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/redis/internal/retry"
@@ -44,6 +45,9 @@ func (c *Conn) batchable(ctx context.Context, call *retry.Record, cmd *Cmd) bool
 }
 
 func (c *Conn) runBatch(ctx context.Context, cmds []*Cmd, errs []error) {
+	if slices.ContainsFunc(cmds, (*Cmd).publishes) {
+		c.beforePublish(ctx)
+	}
 	b := &connBatch{cmds: cmds, replies: make([][]byte, 0, len(cmds))}
 	err := c.run(ctx, b, 0)
 	for i, cmd := range cmds {

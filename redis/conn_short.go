@@ -25,7 +25,10 @@ func (c *Conn) beginShort(ctx context.Context, cmd *Cmd) bool {
 	if !plain || roomForRequests(cmd) > dial.MaxShort || ctx.Err() != nil || c.stale() {
 		return false
 	}
-	return len(c.stream.Unread) == 0 && c.conn.Quiet() && c.node.leases.Begin(1)
+	if cmd.entry.Publishes {
+		c.beforePublish(ctx)
+	}
+	return c.lost == nil && len(c.stream.Unread) == 0 && c.conn.Quiet() && c.node.leases.Begin(1)
 }
 
 // doShort is the short path's equivalent of Conn.do.

@@ -130,6 +130,9 @@ func (c *core) plainEngine(cmd *Cmd) (*fdengine.Engine, *router) {
 	case !e.Plain || c.options.ReplicaReads && e.Replica:
 		return nil, nil
 	case c.router == nil:
+		if e.Publishes {
+			c.notePublish()
+		}
 		return c.node.engine, nil
 	}
 	return c.router.plainEngine(cmd), c.router
@@ -160,13 +163,24 @@ func (c *core) dispatchCall(ctx context.Context, call *retry.Record, cmd fdengin
 	if err := c.resolve(ctx, call, cmd, true); err != nil {
 		return err
 	}
-	c.warnOfConflict(cmd)
+	c.beforeSharing(cmd)
 	if tx, ok := cmd.(*Tx); ok {
 		if err := c.adapt(ctx, call, tx.cmds, false); err != nil {
 			return err
 		}
 	}
 	return sendOrOlder(ctx, call, cmd, func() error { return c.divert(ctx, call, cmd) })
+}
+
+// beforeSharing must be called before cmd is sent on the shared connection, except on the fast path.
+func (c *core) beforeSharing(cmd fdengine.Command) {
+	if v, _ := cmd.(*Cmd); v != nil && v.tableEntry().Known && !v.entry.Publishes {
+		return
+	}
+	c.warnOfConflict(cmd)
+	if publishes(cmd) {
+		c.notePublish()
+	}
 }
 
 // divert chooses how to send cmd, and sends it. The command of a blocking typed method gets a
@@ -199,7 +213,7 @@ func (c *core) dispatchBatch(ctx context.Context, call *retry.Record, cmds []*Cm
 	call.Start()
 	err := c.resolveAll(ctx, call, cmds, true)
 	for _, cmd := range cmds {
-		c.warnOfConflict(cmd)
+		c.beforeSharing(cmd)
 	}
 	// In a cluster, continue even if the lookup of unknown commands failed: other shards may be
 	// available.
@@ -228,7 +242,7 @@ func failAll(errs []error, err error) error {
 // dispatchSubmit queues a command, and waits while the queue is full. call is the retry state that
 // the interceptors created, or nil if there is none yet.
 func (c *core) dispatchSubmit(ctx context.Context, call *retry.Record, cmd fdengine.Command, done fdengine.Completion) error {
-	c.warnOfConflict(cmd)
+	c.beforeSharing(cmd)
 	if c.router == nil {
 		_ = c.resolve(ctx, nil, cmd, false) // do not wait for the server to describe an unknown command: only a cluster needs that, for routing
 		if call == nil {
@@ -250,7 +264,7 @@ func (c *core) dispatchSubmit(ctx context.Context, call *retry.Record, cmd fdeng
 func (c *core) dispatchTrySubmit(cmd fdengine.Command, done fdengine.Completion) error {
 	ctx := context.Background()
 	_ = c.resolve(ctx, nil, cmd, false)
-	c.warnOfConflict(cmd)
+	c.beforeSharing(cmd)
 	if c.router == nil {
 		return c.node.engine.TrySubmit(encoderOf(cmd), done)
 	}

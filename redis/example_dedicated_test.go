@@ -168,6 +168,33 @@ func ExampleClient_Subscribe_gaps() {
 	log.Println("subscription closed:", sub.Err())
 }
 
+// A gateway adds the channels of all its users to one subscription.
+func ExampleClient_Subscribe_gateway() {
+	ctx := context.Background()
+	c, invalid := redis.New(redis.Options{Addr: "localhost:6379"})
+	if invalid != nil {
+		log.Fatal(invalid)
+	}
+	defer c.Close()
+
+	sub, err := c.Subscribe(ctx) // one connection for all users
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer sub.Close()
+	join := func(user string) error { return sub.Subscribe(ctx, "user:"+user) }
+	leave := func(user string) error { return sub.Unsubscribe(ctx, "user:"+user) }
+
+	fmt.Println(join("ada"), join("bob"), leave("bob"))
+	fmt.Println(c.Publish(ctx, "user:ada", "hello"))
+	m, err := sub.Receive(ctx)
+	fmt.Println(m.Channel, string(m.Payload), err)
+	// Output on an empty server:
+	// <nil> <nil> <nil>
+	// 1 <nil>
+	// user:ada hello <nil>
+}
+
 // A dedicated connection can change its state without affecting other callers.
 func ExampleClient_Lend() {
 	c, err := redis.New(redis.Options{Addr: "localhost:6379"})

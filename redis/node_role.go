@@ -22,6 +22,7 @@ import (
 // initDiscovery prepares n to find its primary. It runs before the pools are made.
 func (n *node) initDiscovery(setup nodeSetup) {
 	n.roles = &roleChecker{node: n, suspect: make(chan *pool.Conn, 1)}
+	n.roles.publisher = newPublisherCheck(n.roles)
 	if n.options.ReplicaReads {
 		n.replicas = newReplicaSet(n)
 	}
@@ -191,6 +192,8 @@ type roleChecker struct {
 	redirect atomic.Pointer[string] // the address in the last REDIRECT reply, or nil
 	cancel   context.CancelFunc
 	running  sync.WaitGroup
+
+	publisher *publisherCheck
 }
 
 // trigger requests a role check for conn, or for the shared connection if conn is nil. It does not
@@ -208,8 +211,17 @@ func (r *roleChecker) trigger(conn *pool.Conn) {
 
 // run performs the requested checks until ctx is done.
 func (r *roleChecker) run(ctx context.Context) {
+	var polls <-chan time.Time // nil until the client publishes
 	for {
 		select {
+		case <-r.publisher.active:
+			if polls == nil {
+				polls = time.Tick(rolePollEvery)
+			}
+		case <-polls:
+			r.publisher.poll(ctx)
+		case conn := <-r.publisher.demoted:
+			r.publisher.leave(ctx, conn)
 		case conn := <-r.suspect:
 			if c := r.node; c.finder != nil {
 				c.finder.Refresh()
@@ -264,30 +276,41 @@ func (r *roleChecker) checkAddr(ctx context.Context, suspect *pool.Conn) {
 	// The role of a dedicated connection's server cannot be queried here. So dial the address
 	// again. If the new connection reaches a primary, an existing connection to any other server is
 	// stale.
-	server, primary := r.dialAgain(ctx)
-	stale := func(conn *pool.Conn) bool { return conn != nil && serverBehind(conn) != server }
-	if primary && (shared || stale(suspect)) {
-		c.leases.Conns.Evict(began)
-		if shared || stale(c.pool.conn.Load()) {
-			c.pool.Evict(began)
-		}
+	server, role := r.dialAgain(ctx)
+	stale := shared || leadsElsewhere(suspect, server)
+	if role == "master" && stale {
+		r.evict(began, server, shared)
 	}
 }
 
-// dialAgain reports which server a new connection reaches, and whether that is a primary.
-func (r *roleChecker) dialAgain(ctx context.Context) (server string, primary bool) {
+// evict retires the dedicated connections that are older than before. It includes the shared one if
+// shared is set, or if that leads to another server than primary.
+func (r *roleChecker) evict(before time.Time, primary string, shared bool) {
+	c := r.node
+	c.leases.Conns.Evict(before)
+	if shared || leadsElsewhere(c.pool.conn.Load(), primary) {
+		c.pool.Evict(before)
+	}
+}
+
+func leadsElsewhere(conn *pool.Conn, server string) bool {
+	return conn != nil && serverBehind(conn) != server
+}
+
+// dialAgain reports which server a new connection reaches, and its role. Either is "" if unknown.
+func (r *roleChecker) dialAgain(ctx context.Context) (server, _ string) {
 	var role string
 	p, err := pool.New(r.node.dial.PoolOptions(discover.HelloQuery(func(reply []byte) { role = discover.HelloRole(reply) })))
 	if err != nil {
-		return "", false
+		return "", ""
 	}
 	defer p.Close()
 	conn, err := p.Lease(ctx)
 	if err != nil {
-		return "", false
+		return "", ""
 	}
 	defer p.Remove(conn, nil)
-	return serverBehind(conn), role == "master"
+	return serverBehind(conn), role
 }
 
 // serverBehind identifies the server of a connection by its addresses.

@@ -23,6 +23,7 @@ type encodedPart struct {
 	node       *node
 	cmds       []encodedCmd
 	decodes    bool           // at least one command needs its reply kept for decoding
+	publishes  bool           // at least one command publishes a message
 	replies    []encodedReply // one entry per sent command; empty if the decodes field is false
 	errs       []error
 	submission attempt.Pipeline
@@ -176,6 +177,9 @@ func (p *encodedPart) record(entry *command.Entry, words int32, direct directFor
 	last.direct = direct
 	last.status = status
 	p.decodes = p.decodes || !status
+	if entry.Publishes {
+		p.publishes = true
+	}
 }
 
 // argsOf returns the arguments of command i. The result aliases p.
@@ -349,6 +353,9 @@ func (p *encodedPart) send(ctx context.Context, call *retry.Record, o *CallOptio
 	if p.decodes {
 		p.replies = slices.Grow(p.replies, len(p.cmds))[:len(p.cmds)]
 	}
+	if p.publishes {
+		p.node.notePublish()
+	}
 	s := &p.submission
 	s.Context = ctx
 	s.Encoded = &p.Encoded
@@ -390,7 +397,7 @@ func (p *encodedPart) release() {
 		p.replies, p.decodes = p.replies[:0], false
 	}
 	retained := p.submission.Retained
-	p.node = nil
+	p.node, p.publishes = nil, false
 	p.cmds = p.cmds[:0]
 	p.errs = p.errs[:0]
 	p.submission = attempt.Pipeline{}

@@ -174,6 +174,7 @@ func (w *worker) forward(r *redis.Request, data []byte) (n int, err error) {
 	for next := *r; ; {
 		n += len(next.Frame)
 		x.spec.Frames++
+		w.backend.noteIfPublish(&next)
 		x.spec.Class = min(x.spec.Class, next.Class)
 		observed, writes = observed || hasSideEffect(&next), writes || next.Writes
 		changeAfterRead = changeAfterRead || read && (next.Writes || hasSideEffect(&next))

@@ -57,6 +57,7 @@ func (e *express) claimLocked() bool {
 		}
 		spec.Class, c.mu.identity.command = min(spec.Class, r.Class), r.Name
 		spec.Frames++
+		e.backend.noteIfPublish(&r)
 		if !c.proxied {
 			e.history.add(&r)
 		}

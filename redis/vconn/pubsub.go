@@ -6,6 +6,7 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis"
 	"github.com/fdengine/fullduplex/redis/internal/framing"
+	"github.com/fdengine/fullduplex/redis/internal/vconnhook"
 )
 
 // The kinds of subscription.
@@ -27,6 +28,13 @@ func subscriptionKind(command string) (kind int, ok bool) {
 		return shardChannels, true
 	}
 	return 0, false
+}
+
+// noteIfPublish makes b's client watch its server's role if r publishes, which a replica does not refuse.
+func (b *backend) noteIfPublish(r *redis.Request) {
+	if r.Name == "PUBLISH" || r.Name == "SPUBLISH" {
+		vconnhook.MasterOf(b.client).NotePublish()
+	}
 }
 
 func (l *link) subscribed() bool { return l.subscriptions != [subscriptionKinds]int{} }

@@ -69,7 +69,7 @@ func TestRedirectsAreHiddenInEveryConnectionState(t *testing.T) {
 	run("a shard channel moves", func(t *testing.T, c *client) {
 		owner.Need(t, "SSUBSCRIBE")
 		require.Contains(t, c.ask("SSUBSCRIBE b"), "ssubscribe")
-		require.Contains(t, c.ask("SSUBSCRIBE c"), "-CROSSSLOT")
+		require.Regexp(t, "^-CROSSSLOT .* use a second connection", c.ask("SSUBSCRIBE c"))
 		move()
 		c.requireClosed()
 	})

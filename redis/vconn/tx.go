@@ -109,6 +109,7 @@ func (w *worker) add(r *redis.Request) (refusal string) {
 	tx.exclusive = tx.exclusive || !stateless(r) || w.needsLink(r) || tx.spec.Frames > maxSharedTx
 	tx.observed = tx.observed || !stateless(r) || hasSideEffect(r)
 	tx.writes = tx.writes || r.Writes
+	w.backend.noteIfPublish(r)
 	if w.cluster && r.Name != "PUBLISH" && r.Name != "WATCH" {
 		w.broadcastScript(r)
 		for key := range r.Keys() {

@@ -16,6 +16,7 @@ type Entry struct {
 	Script    bool     // the reply may come from a user's script
 	Container bool     // the command has subcommands, whose entries are named NAME|SUB
 	Writes    bool     // the command may modify data
+	Publishes bool     // the command is PUBLISH or SPUBLISH
 	Cacheable bool     // Client.Cached may cache the reply
 	Replica   bool     // a replica may serve the command; see replicaServes
 	Rescue    Rescue
@@ -121,6 +122,7 @@ func buildTable() map[string]*Entry {
 		}
 	}
 	t["PUBLISH"].Key = firstArg // routing by channel keeps its messages in order
+	t["PUBLISH"].Publishes, t["SPUBLISH"].Publishes = true, true
 	t["MSETEX"].Unchecked = true
 
 	vary := func(name string) *Entry {

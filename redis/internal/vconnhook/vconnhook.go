@@ -37,6 +37,8 @@ type Master interface {
 	Keeper() *login.Keeper
 	// DialFailed reports whether its last dial failed, for a shared or a dedicated connection.
 	DialFailed() bool
+	// NotePublish must be called for a PUBLISH or SPUBLISH that the client cannot see. It does not block.
+	NotePublish()
 	// CheckUnblock must return Valid before CLIENT UNBLOCK is sent with the id of conn. It takes one round trip.
 	CheckUnblock(ctx context.Context, conn *pool.Conn) serverid.Validity
 }

@@ -1,0 +1,139 @@
+package redis
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/pool"
+	"github.com/fdengine/fullduplex/redis/internal/discover"
+)
+
+// maxReplicaPause is the longest pause between the dials of a publisher whose address leads to a replica.
+const maxReplicaPause = 30 * time.Second
+
+// publisherCheck moves a client with a single Addr off a demoted server, once it has published. A
+// replica accepts PUBLISH but does not pass it to its primary, so no error reveals the failover.
+type publisherCheck struct {
+	roles     *roleChecker
+	published atomic.Bool     // the client has published since the last poll
+	active    chan struct{}   // capacity 1; signals that published was set
+	asked     sync.Map        // the servers that a dedicated connection has asked since the last poll
+	demoted   chan *pool.Conn // capacity 1; a dedicated connection whose server is a replica
+
+	// The goroutine of roleChecker.run owns the remaining fields.
+	accepted uint64 // the engine's count of commands at the last poll, including that poll's own
+	pause    time.Duration
+	nextDial time.Time
+	logged   bool
+}
+
+func newPublisherCheck(r *roleChecker) *publisherCheck {
+	return &publisherCheck{roles: r, active: make(chan struct{}, 1), demoted: make(chan *pool.Conn, 1)}
+}
+
+func (c *Cmd) publishes() bool { return c != nil && c.tableEntry().Publishes }
+
+// publishes reports whether cmd is known to publish a message.
+func publishes(cmd fdengine.Command) bool {
+	switch v := cmd.(type) {
+	case *Cmd:
+		return v.publishes()
+	case *Tx:
+		return v != nil && slices.ContainsFunc(v.cmds, (*Cmd).publishes)
+	}
+	return false
+}
+
+// notePublish records that the client is about to publish. It does not block.
+func (c *core) notePublish() {
+	if c.node == nil || c.node.discovers() {
+		return
+	}
+	if p := c.node.roles.publisher; !p.published.Load() {
+		p.published.Store(true)
+		select {
+		case p.active <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// answersHello reports whether the handshake of conn got an answer to HELLO. A proxy that gave none
+// may disconnect at it.
+func answersHello(conn *pool.Conn) bool { return conn != nil && conn.ServerVersion != "" }
+
+// poll checks the role on the shared connection, if the client was used since the last poll.
+func (p *publisherCheck) poll(ctx context.Context) {
+	n := p.roles.node
+	p.asked.Clear()
+	published, accepted := p.published.Swap(false), n.engine.Stats().Accepted
+	inUse := published || accepted > p.accepted
+	p.accepted = accepted
+	conn := n.pool.conn.Load()
+	if !inUse || !answersHello(conn) {
+		return
+	}
+	p.accepted++
+	limited, cancel := context.WithTimeout(ctx, 2*roleCheckTimeout)
+	defer cancel()
+	switch p.roles.sharedRole(limited) {
+	case "master":
+		p.reset()
+	case "replica":
+		p.leave(ctx, conn)
+	}
+}
+
+func (p *publisherCheck) reset() {
+	p.pause, p.nextDial = 0, time.Time{}
+	p.logged = false
+}
+
+// leave replaces the connections if a new one reaches a primary. conn leads to a replica.
+func (p *publisherCheck) leave(ctx context.Context, conn *pool.Conn) {
+	n, began := p.roles.node, time.Now()
+	// Round to the nearest poll, so that jitter does not add a whole interval to the pause.
+	if p.nextDial.Sub(began) > rolePollEvery/2 || conn.ShouldHandoff() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, 2*roleCheckTimeout)
+	defer cancel()
+	server, role := p.roles.dialAgain(ctx)
+	if role == "master" {
+		p.roles.evict(began, server, conn == n.pool.conn.Load())
+		p.reset()
+		return
+	}
+	p.pause = min(max(2*p.pause, rolePollEvery), maxReplicaPause)
+	p.nextDial = began.Add(p.pause)
+	if role == "replica" && !p.logged {
+		p.logged = true
+		n.options.Engine.Logger.Log(slog.LevelWarn, "publishing to a replica; the primary's subscribers do not get these messages", "server", conn.Addr())
+	}
+}
+
+// beforePublish records that c is about to publish, and asks its server for the role if that is due.
+// The shared connection cannot do so, because it may be closed or lead to another server.
+func (c *Conn) beforePublish(ctx context.Context) {
+	if c.closed || !c.lent() || c.node.discovers() {
+		return
+	}
+	c.node.notePublish()
+	p, server := c.node.roles.publisher, serverBehind(c.conn)
+	if _, asked := p.asked.Load(server); asked || c.unknownState || !answersHello(c.conn) {
+		return
+	}
+	p.asked.Store(server, true)
+	hello := Build("HELLO")
+	if c.run(ctx, dedicatedCmd{hello}, 0) == nil && discover.HelloRole(hello.reply) == "replica" {
+		select {
+		case p.demoted <- c.conn:
+		default:
+		}
+	}
+}
