@@ -39,7 +39,7 @@ func listen(t *testing.T, reply string) string {
 }
 
 func TestEveryContenderRunsItsLoads(t *testing.T) {
-	for _, l := range slices.Concat(calling[3:6], pipelined[3:], submitting, streaming[3:4], streaming[6:7], computing[1:2], observed, putting) {
+	for _, l := range slices.Concat(calling[3:6], pipelined[3:], submitting, streaming[3:4], streaming[6:7], computing[1:2], subscribing, observed, putting) {
 		eachContender(t, l, serve(t, l.server), succeeds)
 	}
 }

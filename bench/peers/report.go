@@ -36,6 +36,7 @@ var units = map[metric]string{rate: "thousand commands/s", cpu: "ns of CPU"}
 var clientTables = []table{
 	{"Client CPU per command", slices.Concat(calling, pipelined, submitting, streaming, large, largePipelined, borrowing), cpu},
 	{"Throughput", slices.Concat(computing, sweep, alone, aloneVariants, pair, lending, starved, calling[1:3], pipelined, submitting, streaming), rate},
+	{"Subscriber CPU per message", subscribing, cpu},
 }
 
 // sections formats the results of the selected workloads for the report. It also runs the
