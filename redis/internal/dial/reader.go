@@ -73,11 +73,14 @@ func (r *Reader) makeRoom() {
 	case large:
 		w.Unread = Grow(w.Unread, r.need)
 	case streaming || r.need > readSize:
-		size := minBurst
-		if streaming && old != nil {
-			size = maxBurst
+		switch {
+		case old == nil:
+			r.borrowed = sizedpool.Get(minBurst)
+		case streaming && cap(old.B) < maxBurst:
+			r.borrowed = sizedpool.Get(maxBurst)
+		default:
+			r.borrowed, old = old, nil
 		}
-		r.borrowed = sizedpool.Get(size)
 		w.Unread = append(r.borrowed.B, w.Unread...)
 	default:
 		w.Unread = append(r.small, w.Unread...)

@@ -49,6 +49,7 @@ type subscriber struct {
 	extended    bool      // ReadTimeout was already extended by silence.Grace
 	unconfirmed int       // restored subscriptions that the server has not yet confirmed
 	early       []Message // messages held back until all subscriptions are restored
+	batch       []Message // messages of the last read that the sink has not got yet
 	resp3       bool      // the server has sent a push frame, so it speaks RESP3
 	login       loginState
 
@@ -182,6 +183,7 @@ func (s *subscriber) serve() error {
 	err := s.write()
 	for err == nil {
 		if err = s.handleBuffered(); err != nil {
+			s.flush()
 			break
 		}
 		if err = s.reader.Fill(); errors.Is(err, os.ErrDeadlineExceeded) {
@@ -221,6 +223,7 @@ func (s *subscriber) handleBuffered() error {
 			}
 		}
 	}
+	s.flush()
 	s.restartTimeout(time.Now())
 	return err
 }
@@ -295,8 +298,10 @@ func (s *subscriber) handleFrame(frame []byte, kind resp.Kind) (answered bool, _
 			s.deliver(Message{Pattern: s.pattern.of(p[1]), Channel: channel, Payload: s.reader.Keep(p[3])})
 		}
 	case kind == resp.Push && !bytes.HasSuffix(word, []byte("subscribe")):
+		s.flush()
 		s.host.Pushed(s.reader.Keep(frame))
 	default:
+		s.flush()
 		if err := s.answer(frame, p); err != nil {
 			return true, err
 		}
@@ -323,12 +328,30 @@ func (n *lastName) of(name []byte) string {
 func (s *subscriber) deliver(m Message) {
 	switch {
 	case m.Payload == nil:
+		s.flush()
 		s.sink.Miss(Missed{Dropped: 1}) // malformed: a published message always has a payload
 	case s.unconfirmed > 0:
 		s.early = append(s.early, m)
+	case s.Blocks: // handleBuffered must get its turn after each wait
+		s.sink.Put(m)
 	default:
+		s.batch = append(s.batch, m)
+		if len(s.batch) == maxBatch {
+			s.flush()
+		}
+	}
+}
+
+// maxBatch is how many messages are copied before the sink gets them. One by one, a fast receiver
+// would sleep and wake for each.
+const maxBatch = 32
+
+func (s *subscriber) flush() {
+	for _, m := range s.batch {
 		s.sink.Put(m)
 	}
+	clear(s.batch)
+	s.batch = s.batch[:0]
 }
 
 var (

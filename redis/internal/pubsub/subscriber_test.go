@@ -172,6 +172,16 @@ func TestPlainChannelMovesOnAfterOneFailure(t *testing.T) {
 	})
 }
 
+func TestPlainChannelAvoidsAStalledMaster(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		stalled := newNode(t, nil)
+		stalled.Down = func() bool { return true }
+		host, _ := newCluster(stalled, newNode(t, nil))
+		subscribe(t, host, "", "a")
+		require.Zero(t, stalled.server.Conns())
+	})
+}
+
 func TestGapNamesAFormerPrimary(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		old, next := newNode(t, nil), newNode(t, nil)
