@@ -65,7 +65,7 @@ var mayImport = map[string][]string{
 	"redis/internal/retry":       {"redis/internal/failure"},
 	"redis/internal/inorder":     {"redis/internal/command", "redis/internal/failure", "redis/internal/retry"},
 	"redis/internal/login":       {"redis/internal/failure"},
-	"redis/internal/dial":        {"redis/internal/failure", "redis/internal/login", "internal/dialwait", "internal/socket"},
+	"redis/internal/dial":        {"redis/internal/failure", "redis/internal/login", "internal/dialwait", "internal/sizedpool", "internal/socket"},
 	"redis/internal/discover":    {"redis/internal/failure", "redis/internal/dial"},
 	"redis/internal/lease":       {"redis/internal/failure", "redis/internal/discover", "redis/internal/retry", "internal/dialtrace", "internal/dialwait"},
 	"redis/internal/stream":      {"redis/internal/failure"},
