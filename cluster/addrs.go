@@ -21,6 +21,7 @@ const MaxAddrs = 64
 // caller decides whether to log these errors or to reject the list.
 func ParseAddrs(list []string, port uint16) (addrs []string, dropped []error) {
 	seen := map[string]bool{}
+	hasCredentials := strings.Contains(strings.Join(list, ","), "@") // a comma may have split a password
 	for _, element := range list {
 		for written := range strings.SplitSeq(element, ",") {
 			written = strings.TrimSpace(written)
@@ -34,6 +35,10 @@ func ParseAddrs(list []string, port uint16) (addrs []string, dropped []error) {
 				err = errors.New("it is in the list already")
 			case len(addrs) == MaxAddrs:
 				err = fmt.Errorf("the list has %d addresses already", MaxAddrs)
+			}
+			if err != nil && hasCredentials {
+				dropped = append(dropped, errors.New("an address is invalid, and not shown since the list has an @: want host:port, without credentials"))
+				continue
 			}
 			if err != nil {
 				dropped = append(dropped, fmt.Errorf("address %q: %w", written, err))

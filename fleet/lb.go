@@ -20,6 +20,7 @@ import (
 	"github.com/fdengine/fullduplex/cluster/policy"
 	"github.com/fdengine/fullduplex/fleet/child"
 	"github.com/fdengine/fullduplex/fleet/config"
+	"github.com/fdengine/fullduplex/internal/redact"
 )
 
 const lbHelp = `Run the tool of the next model in POOL, with ARGS appended to the model's args. Each run
@@ -197,9 +198,9 @@ func (b *balancer) logf(format string, args ...any) {
 	printPrefixed(b.log, "[lb:"+b.pool+"] ", fmt.Sprintf(format, args...))
 }
 
-// printPrefixed writes message with prefix at the start of each line.
+// printPrefixed writes message with prefix at the start of each line, and without the credentials of URLs.
 func printPrefixed(to io.Writer, prefix string, message any) {
-	for line := range strings.SplitSeq(fmt.Sprint(message), "\n") {
+	for line := range strings.SplitSeq(redact.Credentials(fmt.Sprint(message), os.Args), "\n") {
 		fmt.Fprintf(to, "%s%s\n", prefix, line)
 	}
 }

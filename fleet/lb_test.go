@@ -273,3 +273,9 @@ func TestRevokedKeyErrorSuggestsWorkaround(t *testing.T) {
 	require.Equal(t, "good \n", out)
 	require.NotContains(t, errs, "later runs")
 }
+
+func TestErrorsHideTheCredentialsOfAURL(t *testing.T) {
+	code, _, errs := fleet(t, "", "lb", "web", "http://u:hunter2@127.0.0.1:1/")
+	require.Equal(t, exitFailed, code)
+	require.Contains(t, errs, "http://***@127.0.0.1:1/")
+}

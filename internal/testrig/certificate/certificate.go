@@ -22,13 +22,18 @@ type Pair struct {
 // Issue returns a certificate for server and client use with the given names and IP addresses,
 // valid for a day. If issuer is nil, the result is a self-signed CA certificate.
 func Issue(issuer *Pair, hosts ...string) (*Pair, error) {
+	return IssueBetween(issuer, time.Now().Add(-time.Hour), time.Now().Add(24*time.Hour), hosts...)
+}
+
+// IssueBetween is like [Issue], with the given period of validity.
+func IssueBetween(issuer *Pair, notBefore, notAfter time.Time, hosts ...string) (*Pair, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		return nil, err
 	}
 	template := &x509.Certificate{
 		Subject:   pkix.Name{CommonName: "fullduplex test " + rand.Text()},
-		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(24 * time.Hour),
+		NotBefore: notBefore, NotAfter: notAfter,
 		KeyUsage:    x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}

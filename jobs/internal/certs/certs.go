@@ -7,16 +7,13 @@ import (
 	"bytes"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/pem"
-	"errors"
-	"fmt"
 	"log/slog"
 	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
+	"github.com/fdengine/fullduplex/internal/tlscert"
 	"github.com/fdengine/fullduplex/jobs/internal/textfile"
 )
 
@@ -44,33 +41,13 @@ func OpenPair(certFile, keyFile string) (*Files[tls.Certificate], error) {
 
 // OpenCA loads CA certificates.
 func OpenCA(file string) (*Files[x509.CertPool], error) {
-	return open(func(contents [][]byte, _ *x509.CertPool) (*x509.CertPool, error) {
-		pool := x509.NewCertPool()
-		if !pool.AppendCertsFromPEM(contents[0]) {
-			return nil, fmt.Errorf("%s has no certificate in PEM format", file)
-		}
-		return pool, nil
+	return open(func(contents [][]byte, previous *x509.CertPool) (*x509.CertPool, error) {
+		return tlscert.ParseCA(file, contents[0], previous)
 	}, file)
 }
 
-// parsePair parses a certificate chain and its key. It refuses to replace a currently valid
-// certificate with one that is expired or not yet valid.
 func parsePair(contents [][]byte, previous *tls.Certificate) (*tls.Certificate, error) {
-	pair, err := tls.X509KeyPair(contents[0], contents[1])
-	if err != nil {
-		return nil, err
-	}
-	if previous != nil && inDate(previous.Leaf) && !inDate(pair.Leaf) {
-		return nil, fmt.Errorf("the certificate is valid only from %v to %v", pair.Leaf.NotBefore, pair.Leaf.NotAfter)
-	}
-	return &pair, nil
-}
-
-// inDate reports whether c is within its validity period. A nil c, which GODEBUG=x509keypairleaf=0
-// causes, counts as valid.
-func inDate(c *x509.Certificate) bool {
-	now := time.Now()
-	return c == nil || !now.Before(c.NotBefore) && !now.After(c.NotAfter)
+	return tlscert.ParsePair(contents[0], contents[1], previous)
 }
 
 func open[T any](parse func([][]byte, *T) (*T, error), names ...string) (*Files[T], error) {
@@ -137,9 +114,6 @@ func (f *Files[T]) reloadLocked() (changed bool, err error) {
 	if err != nil || slices.EqualFunc(contents, f.mu.contents, bytes.Equal) {
 		return false, err
 	}
-	if slices.ContainsFunc(contents, isTruncated) {
-		return false, errors.New("a PEM block is incomplete")
-	}
 	value, err := f.parse(contents, f.Loaded())
 	if err != nil {
 		return false, err
@@ -147,16 +121,4 @@ func (f *Files[T]) reloadLocked() (changed bool, err error) {
 	f.mu.contents = contents
 	f.value.Store(value)
 	return true, nil
-}
-
-// isTruncated reports whether PEM data ends in an unfinished block. The parsers would skip that
-// block, and accept an incomplete chain or bundle.
-func isTruncated(rest []byte) bool {
-	for {
-		var block *pem.Block
-		block, rest = pem.Decode(rest)
-		if block == nil {
-			return bytes.Contains(rest, []byte("-----BEGIN")) || bytes.HasPrefix(bytes.TrimSpace(rest), []byte("-"))
-		}
-	}
 }

@@ -1,0 +1,79 @@
+// Package tlscert parses and validates TLS certificates for jobd, jobsub and fdproxy. It reads no
+// files: each tool decides how and when to do that.
+package tlscert
+
+import (
+	"bytes"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"time"
+)
+
+var errTruncated = errors.New("a PEM block is incomplete")
+
+// ParsePair parses a certificate chain and its key. previous is the pair in use, or nil at startup.
+// Truncated files never replace it. While it is valid, neither does a certificate that is expired
+// or not yet valid; that error is a [*DateError], and a later call may succeed.
+func ParsePair(certPEM, keyPEM []byte, previous *tls.Certificate) (*tls.Certificate, error) {
+	truncated := isTruncated(certPEM) || isTruncated(keyPEM)
+	if previous != nil && truncated {
+		return nil, errTruncated
+	}
+	pair, err := tls.X509KeyPair(certPEM, keyPEM)
+	if err != nil {
+		return nil, err
+	}
+	if now := time.Now(); previous != nil && ValidityOf(Chain(previous)).Check(now) == nil {
+		if err := ValidityOf(Chain(&pair)).Check(now); err != nil {
+			return nil, err
+		}
+	}
+	return &pair, nil
+}
+
+// ParseCA parses the CA certificates that were read from the named file. previous is the pool in
+// use, which a truncated file never replaces, or nil at startup.
+func ParseCA(file string, text []byte, previous *x509.CertPool) (*x509.CertPool, error) {
+	if previous != nil && isTruncated(text) {
+		return nil, errTruncated
+	}
+	pool := x509.NewCertPool()
+	if !pool.AppendCertsFromPEM(text) {
+		return nil, fmt.Errorf("%s has no certificate in PEM format", file)
+	}
+	return pool, nil
+}
+
+// Chain returns the certificates of pair, the leaf first, up to the first that is malformed.
+func Chain(pair *tls.Certificate) (chain []*x509.Certificate) {
+	for _, der := range pair.Certificate {
+		cert, err := x509.ParseCertificate(der)
+		if err != nil {
+			break
+		}
+		chain = append(chain, cert)
+	}
+	return chain
+}
+
+// isTruncated reports whether PEM data has an unfinished block. The parsers would skip that block,
+// and accept an incomplete chain or bundle.
+func isTruncated(text []byte) bool {
+	unfinished := 0
+	for line := range bytes.Lines(text) {
+		if bytes.HasPrefix(line, []byte("-----BEGIN")) {
+			unfinished++
+		}
+	}
+	for {
+		block, rest := pem.Decode(text)
+		if block == nil {
+			return unfinished > 0 || bytes.HasPrefix(bytes.TrimSpace(rest), []byte("-"))
+		}
+		text = rest
+		unfinished--
+	}
+}
