@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/fdengine/fullduplex/internal/tlscert"
 	"github.com/fdengine/fullduplex/redis"
 )
 
@@ -27,13 +28,16 @@ Examples:
   # A sidecar that logs in for its local clients
   fdproxy --to rediss://app:@redis.example.com --password-file /run/secrets/redis --on-failure=close
 
+  # A server with a private CA that demands a client certificate
+  fdproxy --to 'rediss://redis.example.com?tls-ca=ca.pem&tls-cert=cert.pem&tls-key=key.pem' --on-failure=close
+
   # For other machines, with TLS, health checks and metrics
   fdproxy --listen :6380 --tls-cert cert.pem --tls-key key.pem --status 127.0.0.1:8081 --on-failure=close
 
 With --on-failure=close an outage looks like a lost connection, from which frameworks recover.
 The default, reply, suits programs that handle the errors UNCERTAIN and UNAVAILABLE themselves.
 
-The certificate, its key and the password file are reloaded when they change, and at SIGHUP.
+Certificates, keys, the CA file and the password file are reloaded when they change, and at SIGHUP.
 SIGTERM drains the clients and exits.
 
 Usage: fdproxy [flags]
@@ -46,6 +50,7 @@ const minRequestLimit = 1 << 10
 // config holds the flags.
 type config struct {
 	server                            redis.Options
+	serverFiles                       tlscert.URLFiles
 	listen, status, onFailure         string
 	cert, key, passwordFile           string
 	maxClients, maxUnread, maxRequest int
@@ -93,7 +98,7 @@ func parseFlags(args []string, stderr io.Writer) (c *config, err error) {
 		// Do not echo the argument: it may hold a password.
 		return nil, errors.New("unexpected argument: give the server's URL with --to")
 	}
-	if c.server, err = redis.ParseURL(*to); err != nil {
+	if c.server, c.serverFiles, err = parseServerURL(*to); err != nil {
 		return nil, fmt.Errorf("--to: %w", err)
 	}
 	if *outage < 0 {

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -10,6 +11,8 @@ import (
 	"slices"
 	"syscall"
 	"time"
+
+	"github.com/fdengine/fullduplex/internal/tlscert"
 )
 
 // A change applies once two polls, minPoll apart, have seen it.
@@ -51,6 +54,7 @@ type follower struct {
 	failure  string    // the text of the read error at the previous poll, if any
 	changed  time.Time // when that result first appeared
 	rejected bool      // that result is invalid, and has been logged
+	early    bool      // that result is a certificate that is not yet valid, so each poll tries it again
 }
 
 func (f *follower) run(ctx context.Context) {
@@ -79,16 +83,19 @@ func (f *follower) poll() {
 		f.rejected = false
 		return
 	}
-	if f.rejected {
+	if f.rejected && !f.early {
 		return
 	}
 	changed := false
 	if err == nil {
 		changed, err = f.use(texts)
 	}
+	date, outOfDate := errors.AsType[*tlscert.DateError](err)
+	f.early = outOfDate && !date.Expired
+	logged := f.rejected
+	f.rejected = err != nil
 	switch {
-	case err != nil:
-		f.rejected = true
+	case err != nil && !logged:
 		f.log.Error(reloadFailed, "error", fmt.Errorf("%s: %w", f.flags, err))
 	case changed:
 		f.log.Info("reloaded", "files", f.flags)

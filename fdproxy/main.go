@@ -62,6 +62,7 @@ func run(ctx context.Context, args []string, stderr io.Writer) error {
 	defer stopFollowing()
 	files.follow(following, log)
 	options := c.server
+	files.configureTLS(&options)
 	options.Engine.Logger = pool.NewLogger(log)
 	if c.passwordFile != "" {
 		options.Login = files.login

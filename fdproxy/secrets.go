@@ -3,20 +3,19 @@ package main
 import (
 	"bytes"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"os"
 	"os/signal"
-	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
 	"time"
 
+	"github.com/fdengine/fullduplex/internal/redact"
 	"github.com/fdengine/fullduplex/redis"
 )
 
@@ -27,15 +26,11 @@ const reloadFailed = "reload failed; keeping the previous value"
 // secrets holds the current contents of the certificate and password files.
 type secrets struct {
 	*config
-	pair          atomic.Pointer[keyPair]
+	forClients    keyPair
+	forServer     keyPair
+	serverCA      atomic.Pointer[parsedCA]
 	password      atomic.Pointer[string]
 	passwordSince atomic.Pointer[time.Time] // when the password last changed
-}
-
-// keyPair is a certificate with the contents of the two files that it was parsed from.
-type keyPair struct {
-	parsed tls.Certificate
-	texts  [][]byte
 }
 
 // source is a group of files that are valid only together.
@@ -49,7 +44,13 @@ type source struct {
 
 func (s *secrets) sources() (all []source) {
 	if s.cert != "" {
-		all = append(all, source{"--tls-cert and --tls-key", []string{s.cert, s.key}, s.useCertificate})
+		all = append(all, source{"--tls-cert and --tls-key", []string{s.cert, s.key}, s.forClients.use})
+	}
+	if f := s.serverFiles; f.Cert != "" {
+		all = append(all, source{"tls-cert and tls-key of --to", []string{f.Cert, f.Key}, s.forServer.use})
+	}
+	if f := s.serverFiles; f.CA != "" {
+		all = append(all, source{"tls-ca of --to", []string{f.CA}, s.useCA})
 	}
 	if s.passwordFile != "" {
 		all = append(all, source{"--password-file", []string{s.passwordFile}, s.usePassword})
@@ -82,18 +83,6 @@ func (s *secrets) load() (failed error) {
 		}
 	}
 	return failed
-}
-
-func (s *secrets) useCertificate(texts [][]byte) (changed bool, err error) {
-	if old := s.pair.Load(); old != nil && slices.EqualFunc(old.texts, texts, bytes.Equal) {
-		return false, nil
-	}
-	parsed, err := tls.X509KeyPair(texts[0], texts[1])
-	if err != nil {
-		return false, err
-	}
-	s.pair.Store(&keyPair{parsed, texts})
-	return true, nil
 }
 
 func (s *secrets) usePassword(texts [][]byte) (changed bool, err error) {
@@ -136,10 +125,6 @@ func decodeText(path string, r io.Reader) ([]byte, error) {
 	return bytes.TrimPrefix(text, []byte("\ufeff")), nil
 }
 
-func (s *secrets) certificate(*tls.ClientHelloInfo) (*tls.Certificate, error) {
-	return &s.pair.Load().parsed, nil
-}
-
 // login implements redis.Options.Login. The password may change at any time, so the client has to
 // keep asking. It renews its connections only after a change.
 func (s *secrets) login(context.Context) (redis.Login, error) {
@@ -169,18 +154,12 @@ func (s *secrets) reloadOnHangup(log *slog.Logger) (stop func()) {
 	}
 }
 
-var (
-	urlUser     = regexp.MustCompile(`://.*@`)
-	urlPassword = regexp.MustCompile(`password=[^&\s"]*`)
-)
-
 // withoutPasswords hides the credentials of a URL in an error, which may quote a misplaced argument.
+// With --flags-env, arguments come from the environment too.
 func withoutPasswords(message string) string {
-	message = urlUser.ReplaceAllStringFunc(message, func(match string) string {
-		if match == "://user:@" { // not a secret, but the example URL in one of our own error messages
-			return match
-		}
-		return "://***@"
-	})
-	return urlPassword.ReplaceAllString(message, "password=***")
+	args := slices.Clone(os.Args)
+	for _, variable := range os.Environ() {
+		args = append(args, splitWords(variable)...)
+	}
+	return redact.Credentials(message, args)
 }

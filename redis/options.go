@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -146,7 +147,8 @@ type Options struct {
 	// Push messages do not count as progress for ReadTimeout, except on a subscription.
 	Engine fdengine.Options
 
-	tlsName string // TLS server name from a URL with several servers; see dial.Config.TLSFor
+	tlsName  string                // TLS server name from a URL with several servers; see dial.Config.TLSFor
+	tlsRoots func() *x509.CertPool // see tlshook.SetRoots
 
 	logins *login.Source // caches the results of Login for one client; set by withLogins
 	optionsHook
@@ -220,7 +222,7 @@ func (o Options) dialConfig() dial.Config {
 			Credentials: o.sealed().Credentials, Logger: o.Engine.Logger, Name: o.ClientName,
 		},
 		Handshake: dial.Handshake{Protocol: o.Protocol, DB: o.DB, Name: o.ClientName, Types: exportedTypes{}},
-		TLSName:   o.tlsName, Map: o.Map, Limits: o.limits(), MaxReply: cmp.Or(o.Engine.MaxReply, resp.DefaultBulk),
+		TLSName:   o.tlsName, TLSRoots: o.tlsRoots, Map: o.Map, Limits: o.limits(), MaxReply: cmp.Or(o.Engine.MaxReply, resp.DefaultBulk),
 		ReadTimeout: o.readTimeout(), WriteTimeout: o.writeTimeout(), MaxOutage: o.outage(),
 		Backoff: pool.Backoff{Min: o.Engine.BackoffMin, Max: o.Engine.BackoffMax},
 	}

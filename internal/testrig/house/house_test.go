@@ -42,12 +42,12 @@ var mayImport = map[string][]string{
 	"cluster/policy":       {},
 	"cluster":              {"cluster/policy", "fdengine", "pool", "carry", "panics", "internal/dialtrace", "internal/dialwait"},
 	"redis/internal/":      {"cluster", "fdengine", "pool", "carry", "panics", "proto/", "internal/goroutine", "internal/silence", "internal/attempt", "internal/defaults"},
-	"redis":                {"redis/internal/", "cluster", "cluster/policy", "fdengine", "pool", "carry", "panics", "proto/", "internal/attempt", "internal/dialtrace", "internal/lanetrace", "internal/batchhook", "internal/blocked", "internal/growth", "internal/parts", "internal/defaults", "internal/sizedpool", "internal/socket", "internal/primarylog"},
+	"redis":                {"redis/internal/", "cluster", "cluster/policy", "fdengine", "pool", "carry", "panics", "proto/", "internal/attempt", "internal/dialtrace", "internal/lanetrace", "internal/batchhook", "internal/tlshook", "internal/blocked", "internal/growth", "internal/parts", "internal/defaults", "internal/sizedpool", "internal/socket", "internal/primarylog"},
 	"beanstalkd":           {"cluster", "cluster/policy", "fdengine", "pool", "carry", "panics", "proto/", "internal/silence", "internal/defaults", "internal/dialwait"},
 	"enqueue":              {"redis", "fdengine", "internal/framework", "internal/framework/producer"},
 	"internal/pickle":      {"internal/jsontext"},
 	"redis/vconn":          {"redis", "redis/internal/", "pool", "panics", "carry", "fdengine", "cluster", "proto/", "internal/blocked", "internal/defaults", "internal/dialwait"},
-	"fdproxy":              {"redis", "redis/vconn", "pool", "statuspage", "internal/version"},
+	"fdproxy":              {"redis", "redis/vconn", "pool", "statuspage", "internal/version", "internal/redact", "internal/tlscert", "internal/tlshook"},
 	"statuspage":           {"fdengine", "redis"}, // only for its tests; the page itself depends only on metric names
 
 	"internal/attempt": {"carry"},

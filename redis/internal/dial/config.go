@@ -5,6 +5,7 @@ package dial
 import (
 	"cmp"
 	"context"
+	"crypto/x509"
 	"slices"
 	"time"
 
@@ -19,6 +20,7 @@ type Config struct {
 	// The PoolOptions method fills in its Handshake, Size and TLSFor fields.
 	Pool      pool.Options
 	TLSName   string                   // the URL's host, which certificates may name if the URL has several servers; see TLSFor
+	TLSRoots  func() *x509.CertPool    // if set, replaces the RootCAs of Pool.TLS for each dial
 	Map       func(addr string) string // translates the addresses that servers announce; may be nil
 	Handshake Handshake
 	Login     *login.Keeper // supplies Pool.Credentials if the login expires, and is otherwise nil; see UseLogin

@@ -11,6 +11,10 @@ import (
 // share one certificate, while self-hosted nodes often have one each.
 func (c Config) TLSFor(addr string) *tls.Config {
 	base := c.Pool.TLS
+	if c.TLSRoots != nil {
+		base = base.Clone()
+		base.RootCAs = c.TLSRoots()
+	}
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil || c.TLSName == "" || host == c.TLSName || base.ServerName != "" && base.ServerName != c.TLSName {
 		return base
