@@ -20,7 +20,7 @@ var redisParams = [...]string{ // read-only
 	"addr", "client_name", "conn_max_lifetime", "db", "dial_timeout", "master_name", "max_retry_backoff", "min_retry_backoff", "protocol",
 	"read_timeout", "sentinel_password", "sentinel_username", "skip_verify", "write_timeout",
 	"max_conn_age", "password", "tls_verify_node_host", "username",
-	"tls-ca", "tls-cert", "tls-key", // parseTLSFiles takes these first
+	"tls-ca", "tls-cert", "tls-key", "password-file", // parseSpec takes these first
 }
 
 // secretParams lists the URL parameters that hold a password.
@@ -45,7 +45,7 @@ func (s *spec) take(name string) (value string, ok bool, err error) {
 func (s *spec) unknown(own string, known ...string) (faults []error) {
 	odd := func(c rune) bool { return c != '_' && c != '-' && (c < 'a' || c > 'z') && (c < 'A' || c > 'Z') }
 	// An unescaped ? or & turns the rest of a password into parameters.
-	cutCredentials := s.url.User == nil && strings.Contains(s.url.RawQuery, "@")
+	cutCredentials := strings.Contains(s.url.RawQuery, "@")
 	given := s.url.Query()
 	mayBeSecret := cutCredentials || slices.ContainsFunc(secretParams[:], given.Has)
 	for _, name := range slices.Sorted(maps.Keys(s.query)) {
@@ -104,10 +104,12 @@ func (s *spec) parseBody() error {
 	return nil
 }
 
+var errBeanstalkCredentials = errors.New("beanstalkd does not support a user or password")
+
 func (s *spec) parseBeanstalk() error {
 	var faults []error
 	if s.url.User != nil {
-		faults = append(faults, errors.New("beanstalkd does not support a user or password"))
+		faults = append(faults, errBeanstalkCredentials)
 	}
 	if s.url.Hostname() == "" {
 		faults = append(faults, errors.New("no host"))

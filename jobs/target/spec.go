@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/beanstalkd"
+	"github.com/fdengine/fullduplex/internal/tlscert"
 	"github.com/fdengine/fullduplex/jobs"
 	"github.com/fdengine/fullduplex/jobs/internal/task"
 	"github.com/fdengine/fullduplex/redis"
@@ -23,11 +24,13 @@ type spec struct {
 	nodes  jobs.Options
 	url    url.URL
 	query  url.Values // parameters not yet consumed; the rest goes to the Redis client
-	tls    tlsFiles
+	tls    tlscert.URLFiles
 	key    string // name of the stream, list or tube
 	list   bool
 	body   body
 	task   *task.Task // nil unless the target is the queue of a framework; key is then its list
+
+	passwordFile string
 
 	priority   uint32
 	delay, ttr time.Duration
@@ -76,10 +79,13 @@ func parseSpec(text string) (s spec, fit bool, err error) {
 	}
 	if strings.HasPrefix(s.scheme, "beanstalk") {
 		s.scheme = "beanstalk"
+		if strings.Contains(u.Path+u.Fragment, "@") { // further errors would quote the password as a tube
+			return s, false, errBeanstalkCredentials
+		}
 		err = s.parseBeanstalk()
 	} else {
 		s.scheme, s.url.Scheme = "redis", strings.Replace(u.Scheme, "valkey", "redis", 1)
-		err = errors.Join(s.parseTLSFiles(), s.refuseCeleryParams(), s.parseRedis())
+		err = errors.Join(s.parseTLSFiles(), s.parsePasswordFile(), s.refuseCeleryParams(), s.parseRedis())
 	}
 	return s, true, err
 }
@@ -88,7 +94,7 @@ func parseSpec(text string) (s spec, fit bool, err error) {
 // parameters. It returns "" if the URL cannot be shown safely.
 func displayURL(text string) string {
 	u, err := url.Parse(text)
-	if err != nil || strings.Contains(u.Path+u.RawQuery+u.Fragment, "@") {
+	if err != nil || strings.Contains(u.Path+u.RawQuery+u.Fragment, "@") || strings.Contains(u.Host+u.Path, "=") {
 		return ""
 	}
 	if isSocket := u.Scheme == "unix" && u.Path != ""; u.Host == "" && !isSocket {
@@ -182,8 +188,13 @@ func (s *spec) server(o Options) (*server, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := s.tls.load(ro.TLS); err != nil { // the Sentinels share this configuration
+	if err := loadTLSFiles(s.tls, ro.TLS); err != nil { // the Sentinels share this configuration
 		return nil, err
+	}
+	if s.passwordFile != "" {
+		if ro.Password, err = o.Passwords.Read(s.passwordFile); err != nil {
+			return nil, fmt.Errorf("password-file: %w", err)
+		}
 	}
 	ro.Engine.MaxOutage = o.MaxOutage
 	return &server{

@@ -18,6 +18,7 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/parts"
 	"github.com/fdengine/fullduplex/jobs/internal/tally"
+	"github.com/fdengine/fullduplex/jobs/internal/textfile"
 	"github.com/fdengine/fullduplex/jobs/state"
 	"github.com/fdengine/fullduplex/jobs/submit"
 	"github.com/fdengine/fullduplex/redis"
@@ -95,6 +96,9 @@ type Options struct {
 	Preview func(target, call string)
 	// Warn, if set, receives a warning as soon as a target has one. It may be called on any goroutine.
 	Warn func(text string)
+
+	// Passwords, if set, makes all calls with these options share one reading of each password-file.
+	Passwords *textfile.Passwords
 
 	// WrapListener, if set, wraps the listener of an embedded server. Other targets ignore it.
 	WrapListener func(net.Listener) net.Listener

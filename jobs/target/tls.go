@@ -5,11 +5,9 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/fdengine/fullduplex/internal/tlscert"
 	"github.com/fdengine/fullduplex/jobs/internal/certs"
 )
-
-// tlsFiles are the PEM files that a Redis URL names. Each may be empty.
-type tlsFiles struct{ ca, cert, key string }
 
 func (s *spec) parseTLSFiles() error {
 	ca, _, err1 := s.take("tls-ca")
@@ -17,32 +15,25 @@ func (s *spec) parseTLSFiles() error {
 	key, _, err3 := s.take("tls-key")
 	err := errors.Join(err1, err2, err3)
 	if err == nil {
-		s.tls = tlsFiles{ca, cert, key}
+		s.tls = tlscert.URLFiles{CA: ca, Cert: cert, Key: key}
 	}
 	return err
 }
 
-// load reads the files into config, which is nil for a URL without TLS.
-func (f tlsFiles) load(config *tls.Config) error {
-	switch {
-	case f == tlsFiles{}:
-		return nil
-	case config == nil:
-		return errors.New("tls-ca, tls-cert and tls-key have no effect without TLS; use rediss://")
-	case (f.cert == "") != (f.key == ""):
-		return errors.New("tls-cert and tls-key need each other; if one file holds both, name it twice")
-	case f.ca != "" && config.InsecureSkipVerify:
-		return errors.New("tls-ca has no effect with skip_verify=true: want one of them")
+// loadTLSFiles reads the files into config, which is nil for a URL without TLS.
+func loadTLSFiles(f tlscert.URLFiles, config *tls.Config) error {
+	if err := f.Validate(config); err != nil {
+		return err
 	}
-	if f.ca != "" {
-		ca, err := certs.OpenCA(f.ca)
+	if f.CA != "" {
+		ca, err := certs.OpenCA(f.CA)
 		if err != nil {
 			return fmt.Errorf("tls-ca: %w", err)
 		}
 		config.RootCAs = ca.Loaded()
 	}
-	if f.cert != "" {
-		pair, err := certs.OpenPair(f.cert, f.key)
+	if f.Cert != "" {
+		pair, err := certs.OpenPair(f.Cert, f.Key)
 		if err != nil {
 			return fmt.Errorf("tls-cert and tls-key: %w", err)
 		}

@@ -143,8 +143,8 @@ func (b *benchWork) print(m measured, err error) (int, error) {
 		m.Exit = exitFailed
 	}
 	if err != nil {
-		m.Error = err.Error()
-		b.say("%v", err)
+		m.Error = errorText(err)
+		b.say("%s", m.Error)
 	}
 	if b.json {
 		return m.Exit, json.NewEncoder(b.out).Encode(m)

@@ -117,7 +117,7 @@ func (w *work) finish(e runResult) int {
 	s := summary{Account: e.account, Seconds: e.account.Elapsed.Seconds(), Rate: e.account.Rate(),
 		Targets: e.perTarget(), Interrupted: e.interrupted, MoreInput: e.left.Limit, Reasons: e.reasons, Verify: e.verdict, Exit: code}
 	if err := errors.Join(e.err, e.verifyErr); err != nil {
-		s.Error = err.Error()
+		s.Error = errorText(err)
 	}
 	_ = text.WriteJSON(w.out, s) // w.out records a write error, and run reports it
 	fmt.Fprintln(w.err, e.account)
@@ -188,7 +188,7 @@ func (w *work) sayNoValidJob() {
 func (w *work) printMessages(e runResult) {
 	a := e.account
 	if e.err != nil {
-		w.say("%v", e.err)
+		w.say("%s", errorText(e.err))
 	}
 	for _, p := range e.perTarget() {
 		if len(e.parts) > 1 {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/fdengine/fullduplex/jobs/internal/textfile"
 	"github.com/fdengine/fullduplex/jobs/submit"
 	"github.com/fdengine/fullduplex/jobs/target"
 )
@@ -107,6 +108,7 @@ func (f *flags) validate(c *cobra.Command) (o target.Options, faults []error) {
 	}
 	o = target.Options{Retries: f.retries, MaxOutage: f.outage, Failover: f.failover, Idempotent: f.idempotent, Replicas: f.replicas, Queue: f.chosenQueue}
 	o.Window.Jobs = f.window
+	o.Passwords = new(textfile.Passwords)
 	if f.replicas < 0 || f.replicas > 1000 {
 		bad("--replicas is %d: want 0 to 1000", f.replicas)
 		o.Replicas = 0

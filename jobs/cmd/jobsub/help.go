@@ -19,6 +19,7 @@ TARGETS
 
   Use rediss:// for Redis over TLS (optional: tls-ca=FILE, and tls-cert=FILE with tls-key=FILE), and
   unix:///path/of/socket?db=N for a socket. valkey:// and valkeys:// equal redis:// and rediss://.
+  password-file=FILE keeps a Redis password off the command line.
 
   Lists and tubes store only the payload; with the parameter body=job they store a JSON object with id, queue and
   payload. Tubes also accept priority=N, delay=90s and ttr=60s.

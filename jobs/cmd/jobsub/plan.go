@@ -56,8 +56,8 @@ func (w *work) plan(ctx context.Context, wrong error) (code int) {
 	p, err := w.planOf(ctx, wrong)
 	p.DryRun = true
 	if err != nil {
-		p.Error, p.Exit = err.Error(), exitFailed
-		w.say("%v", err)
+		p.Error, p.Exit = errorText(err), exitFailed
+		w.say("%s", p.Error)
 	}
 	for _, r := range p.Reasons {
 		w.say("%d would fail: %s", r.Jobs, r.Text)

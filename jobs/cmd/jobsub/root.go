@@ -2,9 +2,11 @@ package main
 
 import (
 	"fmt"
+	"os"
 
 	"github.com/spf13/cobra"
 
+	"github.com/fdengine/fullduplex/internal/redact"
 	"github.com/fdengine/fullduplex/internal/version"
 	"github.com/fdengine/fullduplex/jobs/internal/usage"
 )
@@ -32,8 +34,11 @@ func run(args []string, s std) int {
 		err = fmt.Errorf("standard output: %w", out.err)
 	}
 	if err != nil {
-		s.say("%v", err)
+		s.say("%s", errorText(err))
 		return max(code, exitFailed)
 	}
 	return code
 }
+
+// errorText returns the text of a command's error, which may quote a misplaced URL, without credentials.
+func errorText(err error) string { return redact.Credentials(err.Error(), os.Args) }
