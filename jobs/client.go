@@ -37,8 +37,9 @@ func New(o Options) (*Client, error) {
 	o.waits = newWaits()
 	c := &Client{o: o, done: make(chan struct{})}
 	addrs, _ := cluster.ParseAddrs(o.Addrs, DefaultPort)
-	c.masters = cluster.NewMasters(cluster.MastersOptions{Addrs: addrs, Ask: c.o.ask})
-	p, err := pool.New(c.leaderPool())
+	referred := &referrals{o: &c.o, listed: addrs}
+	c.masters = cluster.NewMasters(cluster.MastersOptions{Addrs: addrs, Ask: referred.ask})
+	p, err := pool.New(c.leaderPool(referred))
 	if err == nil {
 		c.pool = p
 		c.engine, err = fdengine.New(c.o.engine(p))
@@ -52,8 +53,14 @@ func New(o Options) (*Client, error) {
 }
 
 // leaderPool returns the options of the pool that follows the leader, and logs each change of it.
-func (c *Client) leaderPool() pool.Options {
-	o := c.o.pool(c.masters.Find)
+func (c *Client) leaderPool(referred *referrals) pool.Options {
+	o := c.o.pool(func(ctx context.Context, failed bool) (string, error) {
+		leader, err := c.masters.Find(ctx, failed)
+		if err != nil {
+			return "", err
+		}
+		return leader, referred.check(ctx, leader)
+	})
 	logLeader := primarylog.New(c.o.Logger, "")
 	o.OnConnect = func(_ context.Context, conn *pool.Conn) error {
 		logLeader(conn.Addr()) // only the leader completes a handshake

@@ -14,8 +14,22 @@ import (
 
 // handshake authenticates a new connection, and succeeds only on the leader. If o.Member is set, it
 // also registers the client as that member, before any request is resent on the connection.
-func (o *Options) handshake(ctx context.Context, d *pool.Dial) error {
-	requests := greeting{wire.Hello{Secret: o.Secret}}
+func (o *Options) handshake(ctx context.Context, d *pool.Dial) (err error) {
+	for secret := range o.secrets() {
+		err = o.greet(ctx, d, secret)
+		if err == nil || errors.Is(err, cluster.ErrClusterNotReady) {
+			o.noteAccepted(secret)
+		}
+		if !errors.Is(err, wire.NoAuth) {
+			break
+		}
+	}
+	return err
+}
+
+// greet makes the handshake with one secret. A node that refuses the secret leaves the connection open.
+func (o *Options) greet(ctx context.Context, d *pool.Dial, secret string) error {
+	requests := greeting{wire.Hello{Secret: secret}}
 	if o.Member != nil {
 		requests = append(requests, wire.Join{Member: *o.Member})
 	}

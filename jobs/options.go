@@ -57,6 +57,8 @@ type Options struct {
 	// the certificate pool that it stored in TLS.RootCAs.
 	ca       *certs.Files[x509.CertPool]
 	parsedCA *x509.CertPool
+
+	secretFile *secretFile // nil unless the URL names one
 }
 
 // Validate reports every invalid option in one error.

@@ -24,12 +24,17 @@ const Local = "jobd://127.0.0.1:9991,127.0.0.1:9992,127.0.0.1:9993"
 //
 // The jobds scheme uses TLS. Nodes are verified against tls-ca, or by default the system roots.
 // A Client reads tls-ca again for each connection, unless the caller replaces TLS.RootCAs.
+// It reads secret-file again when a node refuses the secret, unless the caller replaces Secret.
+// A URL that holds credentials is refused, with an error that does not repeat them.
 func ParseURL(text string) (o Options, err error) {
 	scheme, rest, _ := strings.Cut(text, "://")
 	if scheme != "jobd" && scheme != "jobds" {
 		return o, errors.New("want jobd://host:port,host:port,host:port")
 	}
 	hosts, params, _ := strings.Cut(rest, "?")
+	if holdsCredentials(hosts, params) {
+		return o, errors.New("the URL cannot hold a user or secret: write the secret to a file, and add ?secret-file=FILE")
+	}
 	o.Addrs = []string{strings.TrimSuffix(hosts, "/")}
 	query, err := url.ParseQuery(params)
 	errs := []error{err}
@@ -41,6 +46,7 @@ func ParseURL(text string) (o Options, err error) {
 		switch {
 		case name == "secret-file":
 			o.Secret, err = ReadSecret(file)
+			o.secretFile = newSecretFile(file, o.Secret)
 		case name == "tls-ca" && o.TLS != nil:
 			if o.ca, err = certs.OpenCA(file); err == nil {
 				o.TLS.RootCAs, o.parsedCA = o.ca.Loaded(), o.ca.Loaded()
@@ -53,6 +59,21 @@ func ParseURL(text string) (o Options, err error) {
 		errs = append(errs, err)
 	}
 	return o, errors.Join(append(errs, o.Validate())...)
+}
+
+// holdsCredentials reports whether the parts of a URL before and after its ? may hold a secret. A ?
+// within the secret moves the @ into the parameters, where only the name of a file may have one.
+func holdsCredentials(hosts, params string) bool {
+	for pair := range strings.SplitSeq(params, "&") {
+		name, _, _ := strings.Cut(pair, "=")
+		namesFile := name == "secret-file" || name == "tls-ca"
+		strayAt := !namesFile && strings.Contains(pair, "@")
+		if strayAt || name == "secret" || name == "password" {
+			return true
+		}
+	}
+	escapedAt := strings.Contains(hosts, "%40") && !strings.Contains(hosts, "::") // not the zone of an IPv6 address
+	return escapedAt || strings.ContainsAny(hosts, "@=")
 }
 
 // ReadSecret reads the shared secret of nodes and clients from file. The secret must have at least

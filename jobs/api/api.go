@@ -37,8 +37,12 @@ type service struct {
 // is bounded only with HTTP/1.
 func New(c *jobs.Client) http.Handler {
 	mux := http.NewServeMux()
-	for pattern, h := range routes(c, newMemory()) {
+	all := routes(c, newMemory())
+	for pattern, h := range all {
 		mux.Handle(pattern, h)
+	}
+	for _, path := range []string{"/healthz", "/readyz"} { // some load balancers check with OPTIONS
+		mux.Handle("OPTIONS "+path, all["GET "+path])
 	}
 	mux.Handle("GET /openapi.json", file("application/json", description))
 	handlePage(mux)

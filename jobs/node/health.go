@@ -71,10 +71,13 @@ func (n *Node) Ready() error {
 	if s := n.stalls.current.Load(); s != nil {
 		return s
 	}
+	if err := n.withdrawn.Load(); err != nil {
+		return *err
+	}
 	return n.inService()
 }
 
-// inService is like Ready, but does not check for shutdown or stalls.
+// inService is like Ready, but does not check for shutdown, stalls or the certificate.
 func (n *Node) inService() error {
 	switch {
 	case n.Term() != 0:
@@ -101,7 +104,8 @@ func (n *Node) caughtUp() bool {
 // view returns the status of all members, which it gets by querying each one. On the leader, it
 // also uses their replication progress.
 func (n *Node) view(ctx context.Context) peer.View {
-	answers := n.surveyMembers(ctx, surveyTimeout)
+	byAddr, silent := n.client().Survey(ctx, n.others(addresses(n.servers())), surveyTimeout)
+	answers := n.byMember(byAddr)
 	v, followers := peer.View{From: n.o.Addr, Leader: n.leader()}, n.Followers()
 	var last uint64
 	for _, a := range answers {
@@ -114,6 +118,7 @@ func (n *Node) view(ctx context.Context) peer.View {
 			f = followers[i]
 		}
 		m := peer.Member{Addr: f.Addr, ID: string(s.ID), Role: peer.Voter, State: f.state(), Lag: f.Lag, Version: a.Version}
+		m.State = cmp.Or(peer.CertificateState(m.Addr, a, silent), m.State)
 		if s.Suffrage != raft.Voter {
 			m.Role = peer.NonVoter
 		} else if m.Addr == v.Leader {

@@ -21,7 +21,7 @@ func (n *Node) join() {
 	if n.store.Empty() && len(n.o.Peers) < 2 {
 		pause(n.ctx, n.o.FoundAfter)
 	}
-	var waiting lastingCondition
+	waiting := waitReport{first: 2*time.Second + n.o.Failover}
 	for n.ctx.Err() == nil {
 		step := n.rejoin
 		if n.store.Empty() {
@@ -34,11 +34,36 @@ func (n *Node) join() {
 		}
 		why = strings.ReplaceAll(why, "\n", "; ")
 		n.waitReason.Store(&why)
-		if waiting.report(why, 2*time.Second+n.o.Failover) {
+		if waiting.due(why, time.Now()) {
 			n.o.Log.Warn("waiting for the cluster", "addr", n.o.Addr, "why", why)
 		}
 		pause(n.ctx, 4*tickInterval)
 	}
+}
+
+// waitReport decides when to log why a node waits. The text may change at each attempt, as when it
+// holds the time. So a report is due once the text has differed from the last report for a while,
+// which doubles with each report up to a minute.
+type waitReport struct {
+	first    time.Duration // the delay before the first report of a wait
+	delay    time.Duration
+	reported string
+	since    time.Time // when the text began to differ from reported; zero while it does not
+}
+
+func (w *waitReport) due(why string, now time.Time) bool {
+	switch delay := max(w.first, w.delay); {
+	case why == "":
+		*w = waitReport{first: w.first}
+	case why == w.reported:
+		w.since = time.Time{}
+	case w.since.IsZero():
+		w.since = now
+	case now.Sub(w.since) >= delay:
+		*w = waitReport{first: w.first, delay: min(2*delay, time.Minute), reported: why}
+		return true
+	}
+	return false
 }
 
 // rejoin asks the leader to admit this node, unless it is already a member and has a leader. why

@@ -26,6 +26,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/hashicorp/raft"
 
+	"github.com/fdengine/fullduplex/internal/tlscert"
 	"github.com/fdengine/fullduplex/jobs/internal/store"
 	"github.com/fdengine/fullduplex/jobs/internal/transport"
 	"github.com/fdengine/fullduplex/jobs/queue"
@@ -61,6 +62,8 @@ type Options struct {
 	Limits Limits // new jobs that would exceed these limits are refused
 	// ReplyLimit is optional; see [queue.State.LimitReplies]. It is called with the state locked.
 	ReplyLimit func(id string) int
+	// Certificate is optional, and returns the dates of the certificate that the node presents now.
+	Certificate func() tlscert.Validity
 }
 
 // maxFailover caps Options.Failover, so that the multiples that we and Raft compute do not overflow.
@@ -90,6 +93,10 @@ type Node struct {
 	raft         atomic.Pointer[raft.Raft] // nil while the node has no cluster
 	full         atomic.Bool               // free disk space is below Limits.MinFree
 	nextSnapshot atomic.Int64              // bytes of disk space to keep free for the next snapshot
+
+	// Only watchCertificate changes these.
+	validity  atomic.Pointer[tlscert.Validity]
+	withdrawn atomic.Pointer[error] // the certificate's fault, while the node leaves the service to the others
 
 	// State for joining a cluster.
 	origin       string                 // digest of Options.Backup
@@ -141,6 +148,7 @@ func openOn(fs vfs.FS, o Options) (_ *Node, err error) {
 	}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.close = sync.OnceValue(n.shutDown)
+	n.validity.Store(new(tlscert.Validity))
 	n.waitReason.Store(new("starting"))
 	n.stalls.abandon.Store(new(make(chan struct{})))
 	broken := make(chan error, 1)
@@ -167,6 +175,9 @@ func openOn(fs vfs.FS, o Options) (_ *Node, err error) {
 		return nil, errors.Join(advise(o.Dir, err), n.Close())
 	}
 	n.wg.Go(n.join)
+	if o.Certificate != nil {
+		n.wg.Go(n.watchCertificate)
+	}
 	return n, nil
 }
 

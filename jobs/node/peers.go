@@ -108,10 +108,10 @@ func (n *Node) info() peer.Info {
 	id := n.store.Identity()
 	i := peer.Info{Cluster: id.Cluster, Node: id.Node, Leader: n.leader(), Applied: n.machine.applied.Load(), Details: peer.Details{
 		Version: rules.Newest, Origin: id.Origin, Founders: id.Founders, Unfit: n.full.Load() || n.closing.Load(),
-		Capacity: new(n.capacity()),
+		Capacity: new(n.capacity()), Addr: n.o.Addr, Certificate: *n.validity.Load(),
 	}}
 	i.Stalled = n.diskStall() != nil
-	if i.Stalled {
+	if i.Stalled || n.withdrawn.Load() != nil {
 		i.Unfit = true
 	}
 	if id.Cluster == "" {
@@ -131,6 +131,11 @@ func (n *Node) client() peer.Client {
 // the expected id.
 func (n *Node) surveyMembers(ctx context.Context, timeout time.Duration) map[raft.ServerID]peer.Info {
 	answers, _ := n.client().Survey(ctx, n.others(addresses(n.servers())), timeout)
+	return n.byMember(answers)
+}
+
+// byMember indexes the answers of members by their ids, and adds this node's own.
+func (n *Node) byMember(answers map[string]peer.Info) map[raft.ServerID]peer.Info {
 	byID := map[raft.ServerID]peer.Info{n.id(): n.info()}
 	for _, s := range n.servers() {
 		if a := answers[string(s.Address)]; a.Node == string(s.ID) {

@@ -19,14 +19,18 @@ const httpIdle = 10 * time.Minute
 
 func (s *Server) routes() http.Handler {
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) {
+	health := func(path string, serve http.HandlerFunc) {
+		mux.Handle("GET "+path, serve) // matches HEAD too
+		mux.Handle("OPTIONS "+path, serve)
+	}
+	health("/healthz", func(w http.ResponseWriter, _ *http.Request) {
 		if !s.node.Healthy() {
 			http.Error(w, "stopping", http.StatusServiceUnavailable)
 			return
 		}
 		fmt.Fprintln(w, "ok")
 	})
-	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, r *http.Request) {
+	health("/readyz", func(w http.ResponseWriter, r *http.Request) {
 		switch err := s.node.Ready(); {
 		case err == nil:
 			fmt.Fprintln(w, "ok")

@@ -26,6 +26,10 @@ func (s *Server) metrics(to io.Writer) {
 	gauge("jobd_primary", "Whether this node is the Raft leader.", bit(s.node.Term() != 0))
 	gauge("jobd_ready", "Whether /readyz succeeds.", bit(s.node.Ready() == nil))
 	gauge("jobd_voters", "Voting members of the cluster.", len(s.node.Nodes()))
+	if expiry := s.validity().NotAfter; !expiry.IsZero() {
+		fmt.Fprintf(to, "# HELP %[1]s When this node's certificate expires, in Unix time.\n# TYPE %[1]s gauge\n%[1]s %[2]d\n",
+			"jobd_certificate_expiry_timestamp_seconds", expiry.Unix())
+	}
 	stalls := s.node.Stalls()
 	stallMetrics(to, stalls)
 	followerMetrics(to, s.node.Followers())

@@ -23,6 +23,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/fdengine/fullduplex/internal/tlscert"
 	"github.com/fdengine/fullduplex/jobs/internal/hostguard"
 	"github.com/fdengine/fullduplex/jobs/internal/incurable"
 	"github.com/fdengine/fullduplex/jobs/internal/membudget"
@@ -48,7 +49,8 @@ type Options struct {
 	AllowHosts []string
 	Limits     node.Limits // new jobs beyond these limits are refused with FULL
 	// RootCAs, if set, replaces TLS.RootCAs for each connection to another node, so that the CAs can
-	// be renewed. To renew this node's certificate, use TLS.GetCertificate.
+	// be renewed. To renew this node's certificate, use TLS.GetCertificate. The node also calls that
+	// about once a second, with only a ServerName, to check the dates of its certificate.
 	RootCAs func() *x509.CertPool
 	// WrapListener, if set, wraps the TCP listener, below TLS. jobsub demo uses it to cut connections.
 	WrapListener func(net.Listener) net.Listener
@@ -117,10 +119,14 @@ func Start(o Options) (*Server, error) {
 	s.mu.subscribers, s.mu.watchers = map[topic]map[*conn]struct{}{}, map[string]map[*conn]struct{}{}
 	s.mu.waiting, s.mu.changed = map[string]*list.List{}, make(chan struct{})
 	s.mu.leases, s.handler = map[string]activeLease{}, s.routes()
+	var certificate func() tlscert.Validity
+	if o.TLS != nil {
+		certificate = s.validity
+	}
 	s.node, err = node.Open(node.Options{
 		Dir: o.Dir, Addr: o.Addr, Peers: o.Peers, Backup: o.Backup, Secret: o.Secret, Failover: o.Failover,
 		Dial: s.dial, Log: o.Log, Events: s.publish, Changed: s.changed, FoundAfter: foundAfter, Limits: o.Limits,
-		ReplyLimit: s.replyLimit,
+		ReplyLimit: s.replyLimit, Certificate: certificate,
 	})
 	if err != nil {
 		return nil, errors.Join(err, l.Close())
@@ -209,7 +215,7 @@ func (s *Server) serveConn(c net.Conn) {
 	switch first[0] {
 	case node.First:
 		s.node.Peer(c)
-	case 'G', 'H':
+	case 'G', 'H', 'O': // GET, HEAD, OPTIONS
 		s.http(c, first[0])
 	default:
 		client := newConn(s, c)

@@ -40,6 +40,7 @@ func (f *facts) addRoutes(t *testing.T, name string, server *testserver.Process,
 		label := name + " " + request + ":"
 		f.add("%s %d %q", label, status, mediaType)
 		switch {
+		case strings.HasPrefix(request, "HEAD "): // has no body
 		case request == "GET /metrics":
 			for _, line := range lines(body) {
 				if strings.HasPrefix(line, "# TYPE") {
@@ -90,6 +91,12 @@ func TestReleasedRoutesAnswerAsBefore(t *testing.T) {
 	}
 	if _, mediaType, _ := fetch(t, proxy, "GET /metrics"); mediaType == "text/plain" { // earlier releases serve the status page at this path
 		f.addRoutes(t, "fdproxy", proxy, "GET /metrics")
+	}
+	if status, _, _ := fetch(t, api, "OPTIONS /healthz"); status == http.StatusOK { // earlier releases refuse the method
+		checks := []string{"HEAD /healthz", "HEAD /readyz", "OPTIONS /healthz", "OPTIONS /readyz"}
+		f.addRoutes(t, "jobd", node, checks...)
+		f.addRoutes(t, "jobd api", api, checks...)
+		f.addRoutes(t, "fdproxy", proxy, "HEAD /livez", "OPTIONS /livez")
 	}
 	f.check(t, "routes.txt")
 }

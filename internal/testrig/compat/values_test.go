@@ -60,6 +60,7 @@ func TestReleasedSubmitFlagValuesAreAccepted(t *testing.T) {
 		"redis://127.0.0.1:1?dial_timeout=1s&read_timeout=1s&write_timeout=1s&conn_max_lifetime=1h",
 		"redis://127.0.0.1:1?min_retry_backoff=1ms&max_retry_backoff=1s",
 		"redis://127.0.0.1:1?addr=127.0.0.1:2&master_name=m&sentinel_username=u&sentinel_password=p",
+		"redis://user:@127.0.0.1:1?password-file=secret",
 		"valkey://127.0.0.1", "valkeys://127.0.0.1:1?tls-ca=ca&tls-cert=ca&tls-key=key", "unix:///run/redis.sock?db=1&list=l",
 		"beanstalk://127.0.0.1/t", "beanstalkd://127.0.0.1:1/t?body=job&priority=1&delay=90s&ttr=60s")
 	f.check(t, "submit-values.txt")
@@ -73,6 +74,14 @@ func TestReleasedListAndFleetFlagValuesAreAccepted(t *testing.T) {
 		"waiting", "running", "done", "failed", "canceled")
 	f.addAccepted(t, dir, "fleet --config fleet.toml lb pool --failover %s -- x", "fleet lb --failover",
 		"off", "safe-only", "always")
+	// fdproxy has no dry run, but it checks --listen only after it has accepted --to.
+	certificate := testserver.NewCertificate(t)
+	write(t, dir, "ca", read(t, "", certificate.CertFile))
+	write(t, dir, "key", read(t, "", certificate.KeyFile))
+	const withFiles = "fdproxy --to rediss://127.0.0.1:1?tls-ca=ca&tls-cert=ca&tls-key=key"
+	if out, err := run(t, dir, withFiles+" --listen "+node.Addr()); strings.Contains(fmt.Sprint(out, err), "--listen:") {
+		f.add("%s", withFiles)
+	}
 	f.check(t, "values.txt")
 }
 

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -20,13 +21,16 @@ const leaderWait = 15 * time.Second
 // admin is the client through which administrative commands reach a running cluster.
 type admin struct {
 	client peer.Client
-	addrs  []string // addresses from --to, plus leaders discovered later
+	addrs  []string // addresses from --to
+	// advertised maps the other addresses that nodes gave for their leader to the cluster of those
+	// nodes. Behind a tunnel, such an address may lead nowhere, or to another cluster.
+	advertised map[string]string
 }
 
 func newAdmin(to string, s std) (*admin, error) {
 	o, err := clientOptions(to, s)
 	addrs, _ := cluster.ParseAddrs(o.Addrs, defaultPort)
-	return &admin{peer.Client{Dial: peer.Dialer(o.TLS), Secret: o.Secret}, addrs}, err
+	return &admin{peer.Client{Dial: peer.Dialer(o.TLS), Secret: o.Secret}, addrs, map[string]string{}}, err
 }
 
 // permanent wraps an error that a new leader would not fix, so that untilLeader does not retry.
@@ -47,47 +51,104 @@ func untilLeader(ctx context.Context, wait time.Duration, step func() error) err
 	}
 }
 
-// survey queries all known nodes. It returns their answers by address, and the leader's address, or
-// "" if no leader answered.
-func (a *admin) survey(ctx context.Context) (answers map[string]peer.Info, leader string, err error) {
-	answers, err = a.client.Survey(ctx, a.addrs, 2*time.Second)
-	if len(answers) == 0 {
-		if errors.Is(err, io.EOF) {
-			err = fmt.Errorf("%w\nIf the nodes use TLS, write jobds://", err)
+// surveyTimeout is how long a node may take to say who it is.
+const surveyTimeout = 2 * time.Second
+
+// findings are the result of a survey.
+type findings struct {
+	answers map[string]peer.Info // by the address that was dialed
+	silent  error                // why the other addresses did not answer
+	leader  string               // the address at which the leader answered, or ""
+}
+
+// survey queries all known nodes. If none of them leads, it follows the address that they advertise
+// for their leader, but only to a node of their cluster.
+func (a *admin) survey(ctx context.Context) (f findings, err error) {
+	addrs := slices.AppendSeq(slices.Clone(a.addrs), maps.Keys(a.advertised))
+	f.answers, f.silent = a.client.Survey(ctx, addrs, surveyTimeout)
+	for addr, cluster := range a.advertised {
+		if f.answers[addr].Cluster != cluster {
+			delete(f.answers, addr)
 		}
-		return nil, "", fmt.Errorf("no node answers: %w", err)
 	}
-	for addr, i := range answers {
-		switch {
-		case i.Leader != "" && !slices.Contains(a.addrs, i.Leader):
-			a.addrs = append(a.addrs, i.Leader)
+	if len(f.answers) == 0 {
+		if errors.Is(f.silent, io.EOF) {
+			return f, fmt.Errorf("no node answers: %w\nIf the nodes use TLS, write jobds://", f.silent)
+		}
+		return f, fmt.Errorf("no node answers: %w", f.silent)
+	}
+	if f.leader, err = a.findLeader(ctx, f); err != nil || f.leader != "" {
+		return f, err
+	}
+	for _, addr := range f.withLeader() {
+		if i := f.answers[addr]; !slices.Contains(addrs, i.Leader) {
+			a.advertised[i.Leader] = i.Cluster
 			return a.survey(ctx)
-		case i.Leader == addr && leader != "":
-			return nil, "", fmt.Errorf("both %s and %s claim to lead: --to may name two clusters", leader, addr)
-		case i.Leader == addr:
+		}
+	}
+	return f, nil
+}
+
+// withLeader returns the addresses of the nodes that know of a leader, sorted.
+func (f findings) withLeader() []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(f.answers)), func(addr string) bool { return f.answers[addr].Leader == "" })
+}
+
+// findLeader returns the address at which the leader answered, or "".
+func (a *admin) findLeader(ctx context.Context, f findings) (leader string, err error) {
+	addrs := f.withLeader()
+	for _, addr := range addrs {
+		switch i := f.answers[addr]; {
+		case i.Cluster != f.answers[addrs[0]].Cluster:
+			return "", fmt.Errorf("%s and %s have different leaders: --to names two clusters", addrs[0], addr)
+		case i.Leader != cmp.Or(i.Addr, addr):
+		case leader != "" && f.answers[leader].Node != i.Node:
+			return "", fmt.Errorf("both %s and %s claim to lead", leader, addr)
+		default:
 			leader = addr
 		}
 	}
-	return answers, leader, nil
+	// An older node does not say which address it advertises, so only a read shows whether it leads.
+	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
+	defer cancel()
+	for _, addr := range addrs {
+		if leader == "" && f.answers[addr].Addr == "" && a.client.ConfirmLeader(ctx, addr) == nil {
+			leader = addr
+		}
+	}
+	return leader, nil
 }
 
-// members returns the cluster's membership as the leader sees it. Without a leader it returns
-// another node's view together with an error.
-func (a *admin) members(ctx context.Context) (view peer.View, err error) {
-	answers, leader, err := a.survey(ctx)
+// outOfReach returns an error if a node knows of a leader that the survey has not found.
+func (f findings) outOfReach() error {
+	followers := f.withLeader()
+	if f.leader != "" || len(followers) == 0 {
+		return nil
+	}
+	return peer.LeaderOutOfReach(followers[0], f.answers[followers[0]].Leader, f.silent)
+}
+
+// members returns the cluster's membership as the leader sees it, and the address at which the
+// leader answered. Without a leader it returns another node's view together with an error.
+func (a *admin) members(ctx context.Context) (view peer.View, leader string, err error) {
+	f, err := a.survey(ctx)
 	if err != nil {
-		return view, err
+		return view, "", err
 	}
 	err = errors.New("the nodes that answer have no cluster yet, or need an upgrade for this command")
-	for _, addr := range append([]string{leader}, slices.Sorted(maps.Keys(answers))...) {
-		if i := answers[addr]; i.Version >= 2 && i.Last > 0 {
+	for _, addr := range append([]string{f.leader}, slices.Sorted(maps.Keys(f.answers))...) {
+		if i := f.answers[addr]; i.Version >= 2 && i.Last > 0 {
 			if view, err = a.client.Members(ctx, addr); err == nil {
 				break
 			}
 		}
 	}
-	if err == nil && (leader == "" || view.Leader == "") {
+	switch {
+	case err != nil:
+	case view.Leader != "" && f.outOfReach() != nil:
+		err = fmt.Errorf("no reachable leader: %w", f.outOfReach())
+	case f.leader == "" || view.Leader == "":
 		err = fmt.Errorf("%s sees no reachable leader. %s", view.From, view.Advice())
 	}
-	return view, err
+	return view, f.leader, err
 }

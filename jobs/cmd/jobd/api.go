@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"log"
 	"log/slog"
 	"net"
 	"net/http"
@@ -102,7 +103,8 @@ func serveAPI(ctx context.Context, o jobs.Options, f *apiFlags, s std) error {
 	routes.Handler = api.New(client)
 	scheme := "http"
 	if srv.TLSConfig != nil {
-		scheme, l = "https", tls.NewListener(l, srv.TLSConfig)
+		scheme, l = "https", tls.NewListener(probeListener{l}, srv.TLSConfig)
+		srv.ErrorLog = log.New(probeFilter{s.err}, "", log.LstdFlags)
 	}
 	fmt.Fprintf(s.out, "%s://%s/\n", scheme, l.Addr())
 	defer srv.Close()

@@ -110,10 +110,15 @@ func (a *admin) backup(ctx context.Context, to io.Writer) (node.Summary, error) 
 }
 
 func (a *admin) requestBackup(ctx context.Context) (io.ReadCloser, error) {
-	_, leader, err := a.survey(ctx)
+	found, err := a.survey(ctx)
 	if err != nil {
 		return nil, err
-	} else if leader == "" {
+	}
+	if err := found.outOfReach(); err != nil {
+		return nil, fmt.Errorf("no reachable leader: %w", err)
+	}
+	leader := found.leader
+	if leader == "" {
 		return nil, errors.New("the cluster has no reachable leader: stop a node and run jobd backup DIR FILE")
 	}
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+leader+"/backup", nil)

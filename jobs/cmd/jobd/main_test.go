@@ -6,7 +6,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -66,12 +65,7 @@ func (d daemon) exitCode() int {
 }
 
 func (d daemon) awaitLog(text string) {
-	require.NoError(d.t, jobdtest.Await(d.t.Context(), text, func() error {
-		if out := d.Output(); !strings.Contains(out, text) {
-			return errors.New(out)
-		}
-		return nil
-	}))
+	require.NoError(d.t, d.AwaitOutput(d.t.Context(), text))
 }
 
 // nodes is a cluster of jobd processes. Its methods fail the test on error.

@@ -48,7 +48,7 @@ Without a leader, it prints one node's view and exits with 1.`,
 		}
 		var view peer.View
 		err = untilLeader(c.Context(), 3*time.Second, func() (err error) {
-			view, err = a.members(c.Context())
+			view, _, err = a.members(c.Context())
 			return err
 		})
 		switch {
@@ -102,7 +102,7 @@ func (a *admin) remove(ctx context.Context, addr string) error {
 	normal, _ := cluster.ParseAddrs([]string{addr}, defaultPort)
 	id := ""
 	return untilLeader(ctx, leaderWait, func() error {
-		view, err := a.members(ctx)
+		view, leader, err := a.members(ctx)
 		if err != nil {
 			return err
 		}
@@ -116,6 +116,6 @@ func (a *admin) remove(ctx context.Context, addr string) error {
 		} else if view.From != view.Leader {
 			return fmt.Errorf("the leader %s is unreachable or needs an upgrade", view.Leader)
 		}
-		return a.client.Call(ctx, view.Leader, peer.Remove, id)
+		return a.client.Call(ctx, leader, peer.Remove, id)
 	})
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/fdengine/fullduplex/internal/redact"
 	"github.com/fdengine/fullduplex/internal/version"
 	"github.com/fdengine/fullduplex/jobs/internal/incurable"
 	"github.com/fdengine/fullduplex/jobs/internal/usage"
@@ -43,7 +44,7 @@ func run(args []string, s std) int {
 	root.SetOut(s.out)
 	root.SetErr(s.err)
 	if c, err := root.ExecuteC(); err != nil {
-		fmt.Fprintf(s.err, "jobd: %v\n", err)
+		fmt.Fprintf(s.err, "jobd: %s\n", redact.Credentials(err.Error(), args))
 		if c == root && incurable.Is(err) {
 			return noRestartCode(args)
 		}

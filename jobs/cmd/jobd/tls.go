@@ -8,16 +8,25 @@ import (
 	"fmt"
 	"io/fs"
 	"log/slog"
+	"sync/atomic"
 
+	"github.com/fdengine/fullduplex/internal/tlscert"
 	"github.com/fdengine/fullduplex/jobs/internal/certs"
 	"github.com/fdengine/fullduplex/jobs/internal/incurable"
 )
 
 // tlsFiles are the files of --tls-cert, --tls-key and --tls-ca. The zero value has none.
 type tlsFiles struct {
-	pair   *certs.Files[tls.Certificate]
-	ca     *certs.Files[x509.CertPool] // nil = use the system's root CAs
-	logger *slog.Logger
+	pair    *certs.Files[tls.Certificate]
+	ca      *certs.Files[x509.CertPool] // nil = use the system's root CAs
+	logger  *slog.Logger
+	checked atomic.Pointer[checkedPair] // nil without a CA file
+}
+
+// checkedPair is a certificate, and whether the CA file verified it when it was loaded.
+type checkedPair struct {
+	pair     *tls.Certificate
+	verified bool
 }
 
 // open loads the files and returns a TLS configuration that picks up a renewed certificate and key.
@@ -42,10 +51,29 @@ func (t *tlsFiles) open(cert, key, ca string) (_ *tls.Config, err error) {
 			}
 			return nil, fmt.Errorf("--tls-ca: %w", err)
 		}
+		t.checked.Store(&checkedPair{t.pair.Loaded(), tlscert.Verify(t.pair.Loaded(), t.ca.Loaded()) == nil})
 	}
 	return &tls.Config{
-		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return t.pair.Current(t.log), nil },
+		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return t.certificate(), nil },
 	}, nil
+}
+
+// certificate returns the current certificate. It warns once of a new one that the CA file does not
+// verify, unless it did not verify the last either: the file need only cover the other nodes.
+func (t *tlsFiles) certificate() *tls.Certificate {
+	last := t.checked.Load()
+	pair := t.pair.Current(t.log)
+	if last == nil || last.pair == pair {
+		return pair
+	}
+	roots := t.roots()
+	err := tlscert.Verify(pair, roots)
+	first := t.checked.CompareAndSwap(last, &checkedPair{pair, err == nil})
+	verifiedLast := last.verified || tlscert.Verify(last.pair, roots) == nil
+	if first && verifiedLast && err != nil {
+		t.logger.Warn("--tls-ca does not verify the new certificate, so nodes and clients may refuse it: add its CA to every CA file", "err", err)
+	}
+	return pair
 }
 
 // roots returns the current CA pool, or nil to use the system's root CAs.
@@ -64,7 +92,7 @@ func (t *tlsFiles) reload() {
 		return
 	}
 	t.roots()
-	if leaf := t.pair.Current(t.log).Leaf; leaf != nil {
+	if leaf := t.certificate().Leaf; leaf != nil {
 		t.logger.Info("certificate in use", "serial", leaf.SerialNumber.Text(16), "expires", leaf.NotAfter)
 	}
 }

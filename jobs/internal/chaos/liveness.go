@@ -62,6 +62,7 @@ var lastingKinds = []kind{
 	lasting("follower loses large packets", false, holdLargePackets),
 	lasting("follower is cut off", false, cutOff),
 	{"all disks hang, then are slow", (*run).slowAllDisks},
+	{"leader's certificate expires", (*run).expireCertificate},
 }
 
 // slowAllDisks hangs every disk until the leader has stepped down. It then makes syncs so slow that

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/fdengine/fullduplex/internal/testrig/certificate"
 )
@@ -50,6 +51,17 @@ func (a *Authority) Renew() error {
 	// The certificate and key share a file, because a node that started with a mismatched pair
 	// would exit.
 	return errors.Join(ReplaceFile(a.caFile, trusted), ReplaceFile(a.certFile, slices.Concat(leaf.CertPEM, leaf.KeyPEM)))
+}
+
+// IssueTo writes a certificate from the current CA, and its key, to a file for a single node.
+func (a *Authority) IssueTo(file string, expiry time.Time) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	leaf, err := certificate.IssueBetween(a.mu.current, time.Now().Add(-time.Hour), expiry, relayHost, listenHost)
+	if err != nil {
+		return err
+	}
+	return ReplaceFile(file, slices.Concat(leaf.CertPEM, leaf.KeyPEM))
 }
 
 // ReplaceFile replaces a file atomically. Calls for the same name must not overlap.

@@ -2,9 +2,11 @@ package jobdtest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
+	"strings"
 	"time"
 
 	"github.com/fdengine/fullduplex/internal/testrig/process"
@@ -50,4 +52,14 @@ func Start(cmd *exec.Cmd, log string) (Process, error) {
 	fmt.Fprintf(file, "--- %s %s\n", time.Now().Format("15:04:05.000"), cmd)
 	p, err := process.Start(cmd, log)
 	return Process{p}, err
+}
+
+// AwaitOutput waits until the process has written text.
+func (p Process) AwaitOutput(ctx context.Context, text string) error {
+	return Await(ctx, text, func() error {
+		if out := p.Output(); !strings.Contains(out, text) {
+			return errors.New(out)
+		}
+		return nil
+	})
 }

@@ -112,7 +112,7 @@ func (c Client) Survey(ctx context.Context, addrs []string, timeout time.Duratio
 			errs[i] = op.Err // drop the OpError's own addresses from the message
 		}
 		if errs[i] != nil {
-			errs[i] = fmt.Errorf("%s: %w", addr, errs[i])
+			errs[i] = &unanswered{addr, errs[i]}
 		} else {
 			answers[addr] = infos[i]
 		}

@@ -17,6 +17,7 @@ import (
 	"errors"
 	"io"
 
+	"github.com/fdengine/fullduplex/internal/tlscert"
 	"github.com/fdengine/fullduplex/jobs/wire"
 	"github.com/fdengine/fullduplex/proto/resp"
 )
@@ -94,10 +95,14 @@ type Details struct {
 	Last     uint64 `json:"last,omitempty"`     // index of the node's last log entry
 	Origin   string `json:"origin,omitempty"`   // digest of the backup that the node restored or will restore
 	Founders int    `json:"founders,omitempty"` // intended size of the cluster, while it is still forming
-	Unfit    bool   `json:"unfit,omitempty"`    // the node should not lead: it is stopping, or its disk is full or stalled
+	Unfit    bool   `json:"unfit,omitempty"`    // the node should not lead: it is stopping, its disk is full or stalled, or its certificate is invalid
 	Stalled  bool   `json:"stalled,omitempty"`  // the node's disk is not responding
 
 	Capacity *Capacity `json:"capacity,omitempty"` // nil before version 3
+
+	// Older releases omit these.
+	Addr        string           `json:"addr,omitempty"` // the address that the node advertises
+	Certificate tlscert.Validity `json:"certificate,omitzero"`
 }
 
 // Capacity holds a node's limits and its free disk space in bytes. A negative limit means no limit.
@@ -161,6 +166,9 @@ func (v View) Advice() string {
 		if m.Role == NonVoter {
 			continue
 		}
+		if m.State == Expired || m.State == NotYetValid {
+			return "Renew the certificate of " + m.Addr + ", and start any missing members"
+		}
 		voters++
 		if m.State != Unreachable {
 			up++
@@ -206,4 +214,6 @@ const (
 	OK          State = "ok"
 	Lagging     State = "lagging"
 	Unreachable State = "unreachable"
+	Expired     State = "certificate-expired"
+	NotYetValid State = "certificate-not-yet-valid"
 )

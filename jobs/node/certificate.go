@@ -1,0 +1,65 @@
+package node
+
+import "time"
+
+const (
+	certificateInterval = time.Second
+	// certificateGrace is how long a node with an invalid certificate carries on. The others may be
+	// about to expire too, and the clients that a handover disconnects could then not return.
+	certificateGrace = 10 * time.Second
+)
+
+// watchCertificate reports an invalid certificate, and withdraws the node from service while the
+// others can do without it. Raft would not notice: its connections stay open, and a leader needs to
+// accept none.
+func (n *Node) watchCertificate() {
+	var (
+		invalid   lastingCondition
+		lastValid = time.Now()
+		tried     time.Time // the latest handover
+		triedTerm uint64
+	)
+	for live := true; live; live = pause(n.ctx, certificateInterval) {
+		validity := n.o.Certificate()
+		n.validity.Store(&validity)
+		err := validity.Check(time.Now())
+		if err == nil {
+			n.withdrawn.Store(nil)
+			if invalid.reported {
+				n.o.Log.Info("this node's certificate is valid again", "addr", n.o.Addr, "expires", validity.NotAfter)
+			}
+			invalid, lastValid = lastingCondition{}, time.Now()
+			continue
+		}
+		if invalid.report(err.Error(), 0) {
+			n.o.Log.Error("this node's certificate is invalid, so new connections to it fail: renew it, or check the clock", "addr", n.o.Addr, "why", err)
+		}
+		// The certificate may have stayed valid for one interval after lastValid.
+		if time.Since(lastValid) < certificateGrace+certificateInterval || !n.othersHaveValidQuorum() {
+			n.withdrawn.Store(nil)
+			continue
+		}
+		n.withdrawn.Store(&err)
+		term := n.Term()
+		due := term != triedTerm || time.Since(tried) > retryInterval
+		if term != 0 && due {
+			n.o.Log.Warn("stepping down so that another node can lead", "addr", n.o.Addr, "term", term, "why", err)
+			n.stepDown()
+			tried, triedTerm = time.Now(), term
+		}
+	}
+}
+
+// othersHaveValidQuorum reports whether a majority of the voters answers, with certificates that
+// last long enough for clients to move. Older releases report no dates, but the dial has checked them.
+func (n *Node) othersHaveValidQuorum() bool {
+	answers, voters := n.surveyMembers(n.ctx, surveyTimeout), n.voters()
+	valid := 0
+	for _, s := range voters {
+		a, answered := answers[s.ID]
+		if answered && s.ID != n.id() && a.Certificate.Check(time.Now().Add(certificateGrace)) == nil {
+			valid++
+		}
+	}
+	return valid > len(voters)/2
+}

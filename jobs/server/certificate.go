@@ -1,0 +1,40 @@
+package server
+
+import (
+	"crypto/tls"
+	"net"
+
+	"github.com/fdengine/fullduplex/internal/tlscert"
+	"github.com/fdengine/fullduplex/panics"
+)
+
+// validity returns the dates of the certificate that a client gets at this node's address. They are
+// zero without TLS, or if only a real handshake can select the certificate.
+func (s *Server) validity() tlscert.Validity {
+	config := s.o.TLS
+	if config == nil || config.GetConfigForClient != nil {
+		return tlscert.Validity{}
+	}
+	hello := &tls.ClientHelloInfo{}
+	if host, _, _ := net.SplitHostPort(s.o.Addr); net.ParseIP(host) == nil {
+		hello.ServerName = host
+	}
+	var pair *tls.Certificate
+	asks := len(config.Certificates) == 0 || hello.ServerName != "" // the rule of crypto/tls
+	if asks && config.GetCertificate != nil {
+		err := panics.Isolate("GetCertificate", func() (err error) { // it may rely on hello.Conn
+			pair, err = config.GetCertificate(hello)
+			return err
+		})
+		if err != nil {
+			return tlscert.Validity{}
+		}
+	}
+	if pair == nil && len(config.Certificates) == 1 {
+		pair = &config.Certificates[0]
+	}
+	if pair == nil {
+		return tlscert.Validity{}
+	}
+	return tlscert.ValidityOf(tlscert.Chain(pair))
+}
