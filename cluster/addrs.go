@@ -37,7 +37,7 @@ func ParseAddrs(list []string, port uint16) (addrs []string, dropped []error) {
 				err = fmt.Errorf("the list has %d addresses already", MaxAddrs)
 			}
 			if err != nil && hasCredentials {
-				dropped = append(dropped, errors.New("an address is invalid, and not shown since the list has an @: want host:port, without credentials"))
+				dropped = append(dropped, errors.New("an address is not a host:port, or is repeated; it is not shown, since the list has an @ and may hold credentials"))
 				continue
 			}
 			if err != nil {
