@@ -35,9 +35,9 @@ type State struct {
 	Gated    bool          // the engine's Options.Gate hook has already admitted the command
 	History
 	Prefix Prefix
-	// Held is the handle that keeps a resent command counted as queued in the engine's statistics.
+	// Handle keeps a resent command counted as queued in the engine's statistics.
 	// It comes from the command's Returned error, and is nil if the command is not being resent.
-	Held Held
+	Handle Handle
 	// NeedsRoom means that no engine has accepted the command yet, so its resend waits for room.
 	NeedsRoom bool
 	// Accepted, if not nil, is called once Engine.Do, or DoBatch with a [Pipeline], has accepted its
@@ -103,7 +103,7 @@ type Returned[Engine any] struct {
 	Refused bool   // the last attempt got an error reply
 	To      Engine // engine of the redirect target, or the same one after a Fallback; nil if none or unknown
 	Prefix  Prefix // requests to send to the redirect target ahead of the command
-	Held    Held   // keeps the command counted as queued; nil if the engine never accepted it
+	Handle  Handle // keeps the command counted as queued; nil if the engine never accepted it
 	// Outage is when the engine's current outage began, if the refusal continues one. MaxOutage counts
 	// from then.
 	Outage time.Time
@@ -111,10 +111,10 @@ type Returned[Engine any] struct {
 
 func (r *Returned[Engine]) Error() string { return r.Err.Error() }
 
-// Held is a handle to a command that the engine has handed back to the client in a [Returned]
+// Handle refers to a command that the engine has handed back to the client in a [Returned]
 // error. The engine's statistics count the command as queued until it is resent or Settle is
 // called.
-type Held interface {
+type Handle interface {
 	// Settle records in the engine's statistics that the command has finished with err. It does
 	// nothing if the command was resent and an engine has accepted it.
 	Settle(err error)
@@ -129,6 +129,6 @@ type Fallback interface {
 	Fallback(request []byte) []byte
 }
 
-// Awaited marks a completion for which the caller of Submit waits. The engine then never holds the
-// command back to fill a write.
+// Awaited marks a completion for which the caller of Submit waits. The engine then never delays the
+// command to fill a write.
 type Awaited interface{ CallerAwaits() }

@@ -102,7 +102,7 @@ func (r *recovery) outcomeOf(m *member) retry.Outcome {
 	m.refused = ok && ret.Refused
 	m.lost = ok && !ret.Refused && ret.Sent == carry.Whole
 	m.record.Gated = true
-	m.record.NeedsRoom = ok && ret.Held == nil
+	m.record.NeedsRoom = ok && ret.Handle == nil
 	if !ok {
 		if m.err != nil && r.Source.Left(m.engine, m.err) {
 			m.to, m.record.Prefix = nil, attempt.Prefix{}
@@ -117,7 +117,7 @@ func (r *recovery) outcomeOf(m *member) retry.Outcome {
 	}
 	m.err = ret.Err
 	m.record.History = ret.History
-	m.record.Held = ret.Held
+	m.record.Handle = ret.Handle
 	o := retry.Outcome{Err: ret.Err, Remedy: retry.Again, Sent: ret.Sent}
 	if ret.Refused {
 		if errors.Is(ret.Err, fdengine.ErrUnavailable) {
@@ -169,8 +169,8 @@ func (r *recovery) explain(m *member, err error) error {
 
 func (r *recovery) finish(m *member, err error) {
 	m.pending, m.err = false, err
-	if m.record.Held != nil {
-		m.record.Held.Settle(err)
+	if m.record.Handle != nil {
+		m.record.Handle.Settle(err)
 	}
 	// The command may still hold the reply to an earlier send, which must be replaced.
 	if (m.record.Sends > 0 || m.record.Discarded) && fdengine.FateOf(err) != fdengine.Answered {

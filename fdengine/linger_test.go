@@ -35,7 +35,7 @@ func beginBurst(t *testing.T, r *rig) {
 	pass(15 * time.Microsecond)
 }
 
-func TestBurstWithinARoundTripIsNotHeld(t *testing.T) {
+func TestBurstWithinARoundTripDoesNotLinger(t *testing.T) {
 	bubble(t, setup{}, func(t *testing.T, r *rig) {
 		r.together(func() {
 			submitSingly(t, r, 300)
@@ -48,7 +48,7 @@ type awaitedOutcomes struct{ outcomes }
 
 func (*awaitedOutcomes) CallerAwaits() {}
 
-func TestBusySubmitterIsHeldUntil(t *testing.T) {
+func TestBusySubmitterLingersUntil(t *testing.T) {
 	last := func() *scripted.Cmd { return scripted.Echo("last") }
 	for name, end := range map[string]func(*rig, *fdengine.Stream) error{
 		"replies":      func(r *rig, _ *fdengine.Stream) error { r.server.FreezeReplies(false); return nil },
@@ -77,7 +77,7 @@ func TestBusySubmitterIsHeldUntil(t *testing.T) {
 	}
 }
 
-func TestFullBatchIsNotHeld(t *testing.T) {
+func TestFullBatchDoesNotLinger(t *testing.T) {
 	bubble(t, slowFirst, func(t *testing.T, r *rig) {
 		beginBurst(t, r)
 		most := 0
@@ -90,7 +90,7 @@ func TestFullBatchIsNotHeld(t *testing.T) {
 	})
 }
 
-func TestHoldIsBounded(t *testing.T) {
+func TestLingerIsBounded(t *testing.T) {
 	bubble(t, slowFirst, func(t *testing.T, r *rig) {
 		beginBurst(t, r)
 		submitSingly(t, r, 126+32+3)
@@ -98,12 +98,12 @@ func TestHoldIsBounded(t *testing.T) {
 		pass(time.Millisecond)
 		require.Zero(t, r.Stats().QueueCommands)
 		submitSingly(t, r, 100)
-		require.Zero(t, r.Stats().QueueCommands, "a hold that gained little is not repeated at once")
+		require.Zero(t, r.Stats().QueueCommands, "a delay that gained little is not repeated at once")
 		r.server.FreezeReplies(false)
 	})
 }
 
-func TestLastBatchOfSubmitAllIsNotHeld(t *testing.T) {
+func TestLastBatchOfSubmitAllDoesNotLinger(t *testing.T) {
 	bubble(t, slowFirst, func(t *testing.T, r *rig) {
 		beginBurst(t, r)
 		submitSingly(t, r, 130)

@@ -69,7 +69,7 @@ func (e *Engine) resumed(c *call) {
 // copy of the field c.ready, taken before c was marked as finished, because a finished call may be
 // reused at once.
 func (o *outcomes) wake(c *call, ready chan struct{}) {
-	// If c has been reused, its new caller gets a harmless spurious wakeup.
+	// If c has been reused, its new caller gets a harmless spurious signal.
 	if c.parked.Load() && c.parked.Swap(false) {
 		o.woken++
 		signal(ready)

@@ -45,7 +45,7 @@ func resend(errs ...error) *attempt.Pipeline {
 	p := &attempt.Pipeline{Resend: true}
 	for _, err := range errs {
 		ret := err.(*returned)
-		p.Each = append(p.Each, attempt.State{History: ret.History, Held: ret.Held, Prefix: ret.Prefix})
+		p.Each = append(p.Each, attempt.State{History: ret.History, Handle: ret.Handle, Prefix: ret.Prefix})
 	}
 	return p
 }
@@ -80,7 +80,7 @@ func TestPipelineIsReplayedOnlyUntilItIsHalted(t *testing.T) {
 		require.Equal(t, attempt.History{Sends: 1}, lost.History, "the client charges the last send")
 		require.ErrorIs(t, lost.Err, fdengine.ErrMaybeExecuted)
 		for _, err := range errs {
-			err.(*returned).Held.Settle(err.(*returned).Err)
+			err.(*returned).Handle.Settle(err.(*returned).Err)
 		}
 		p.Release()
 		require.EqualValues(t, 1, r.Stats().Maybe)
@@ -110,7 +110,7 @@ func TestShutdownWaitsForAHaltedPipeline(t *testing.T) {
 			}
 			require.Equal(t, fdengine.Report{NotSent: 1}, <-reports)
 			require.ErrorIs(t, r.pipeline(resend(errs...), "a")[0], fdengine.ErrClosed)
-			errs[0].(*returned).Held.Settle(fdengine.ErrClosed) // it is counted already
+			errs[0].(*returned).Handle.Settle(fdengine.ErrClosed) // it is counted already
 			p.Release()
 		})
 	}
