@@ -1,7 +1,6 @@
 package redis
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -13,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/batchhook"
 	"github.com/fdengine/fullduplex/internal/lanetrace"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/redis/internal/lane"
@@ -457,7 +457,7 @@ func TestProducerBatchesEntriesOfAnyWidth(t *testing.T) {
 
 type laneTracer struct{ sending []lanetrace.Batch }
 
-func (l *laneTracer) Attached() time.Duration { return 100 * time.Hour }
+func (l *laneTracer) KeyTTL() time.Duration { return 100 * time.Hour }
 func (l *laneTracer) Sending(b lanetrace.Batch) error {
 	l.sending = append(l.sending, b)
 	return nil
@@ -469,9 +469,8 @@ func (*laneTracer) KeepLane() bool               { return true }
 func TestLaneRecordsItsGapsAndCanBeClosed(t *testing.T) {
 	eachForm(t, func(t *testing.T, r *producerRig) {
 		var tracer laneTracer
-		wrapped, cancel := context.WithCancel(lanetrace.With(bg, &tracer))
-		defer cancel()
-		require.NoError(t, r.Check(wrapped))
+		batchhook.Trace(r, &tracer)
+		require.NoError(t, r.Check(bg))
 		require.NoError(t, r.add("kept"))
 		name := r.lanes()[0]
 		replicated := r.server.Text("GET", name)

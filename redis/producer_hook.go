@@ -1,12 +1,19 @@
 package redis
 
 import (
+	"github.com/fdengine/fullduplex/internal/lanetrace"
 	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/redis/internal/batcher"
 )
 
 // SetStored implements batchhook.Controls.
 func (s *sender) SetStored(stored func()) { s.stored = stored }
+
+// SetTracer implements batchhook.Controls.
+func (s *sender) SetTracer(t lanetrace.Tracer) {
+	s.trace, s.laneTTL = t, t.KeyTTL()
+	s.useParts(t)
+}
 
 // SkipIsolation implements batchhook.Controls.
 func (s *sender) SkipIsolation() { s.script = s.script.Direct() }

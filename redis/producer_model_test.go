@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/internal/lanetrace"
+	"github.com/fdengine/fullduplex/internal/batchhook"
 )
 
 var (
@@ -41,7 +41,8 @@ func runProducerModel(t *testing.T, inParts bool) {
 			m.restore = func() { m.do("FLUSHALL") }
 			if inParts {
 				m.tracer = &partsTracer{partJobs: 1}
-				require.NoError(t, r.Check(lanetrace.With(bg, m.tracer)))
+				batchhook.Trace(r, m.tracer)
+				require.NoError(t, r.Check(bg))
 			}
 			r.intercept(m.interceptRequest)
 			for range *producerRounds {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/batchhook"
 	"github.com/fdengine/fullduplex/internal/lanetrace"
 	"github.com/fdengine/fullduplex/internal/parts"
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
@@ -87,7 +88,8 @@ func newPartsRig(t *testing.T, base *producerRig, o ProducerOptions) *partsRig {
 	options.Engine.BackoffMin, options.Engine.BackoffMax = time.Millisecond, 4*time.Millisecond
 	r.client = connect(t, options)
 	r.reopen(o)
-	require.NoError(t, r.Check(lanetrace.With(bg, &r.tracer)))
+	batchhook.Trace(r, &r.tracer)
+	require.NoError(t, r.Check(bg))
 	return r
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/batchhook"
 	"github.com/fdengine/fullduplex/internal/lanetrace"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
@@ -196,7 +197,8 @@ redis.call('RPUSH', KEYS[1], ARGV[1])
 if ARGV[1] == '2b' then return 'known' end`), ProducerOptions{Key: "jobs", Lanes: 1})
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = p.Close(); <-p.Done() })
-	require.NoError(t, p.Check(lanetrace.With(bg, &r.tracer)))
+	batchhook.Trace(p, &r.tracer)
+	require.NoError(t, p.Check(bg))
 	var texts []string
 	r.async = func(job string, done func(error)) error {
 		return p.RunAsync(bg, func(reply Reply, err error) {

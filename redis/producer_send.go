@@ -236,7 +236,7 @@ func (s *sender) create(ctx context.Context, call retry.Record, l *lane.Lane, la
 	a := last
 	for failures := 0; ; failures++ {
 		fresh := lane.New(s.options.Key, rand.Text(), time.Now())
-		fresh.TTL = cmp.Or(s.laneTTL, lane.TTL)
+		fresh.TTL = cmp.Or(l.TTL, s.laneTTL, lane.TTL)
 		set := SetEX(fresh.Name, lane.Initial, fresh.TTL).Arg("NX").WithClass(fdengine.NoRetry)
 		set.fast = s.options.FailFast
 		cmd := createCmd{set, &refusalLog{sender: s}}
@@ -535,19 +535,12 @@ func (s *sender) check(ctx context.Context) error {
 	if s.queue.Stopped() {
 		return s.closedError()
 	}
-	t := lanetrace.From(ctx)
-	if t != nil {
-		s.useParts(t)
-	}
-	var l lane.Lane
+	l := lane.Lane{TTL: lane.TTL} // no tracer needs this key to last
 	err := s.open(ctx, s.begin(), &l, 0)
 	if err != nil && ctx.Err() != nil {
 		return s.explain(fdengine.NotSent, nil, ctx.Err())
 	}
 	s.delete(ctx, &l)
-	if t != nil {
-		s.trace, s.laneTTL = t, t.Attached()
-	}
 	return err
 }
 

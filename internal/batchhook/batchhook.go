@@ -1,10 +1,13 @@
-// Package batchhook gives the module's own code two controls over the batches of a Redis producer.
+// Package batchhook gives the module's own code controls over the batches of a Redis producer.
 // Use them before the first job.
 package batchhook
 
-// Controls is the part of a producer that implements [Set] and [SkipIsolation].
+import "github.com/fdengine/fullduplex/internal/lanetrace"
+
+// Controls is the part of a producer that implements [Set], [Trace] and [SkipIsolation].
 type Controls interface {
 	SetStored(stored func())
+	SetTracer(lanetrace.Tracer)
 	SkipIsolation()
 }
 
@@ -26,6 +29,9 @@ type Producer interface{ controls() Controls }
 // The call happens on the producer's goroutine before the jobs get their results, so a command that
 // stored submits is still drained by Client.Shutdown. stored must not block.
 func Set(p Producer, stored func()) { p.controls().SetStored(stored) }
+
+// Trace makes p report its batches to t. Call it before p's Check, whose round trip sizes the first batch.
+func Trace(p Producer, t lanetrace.Tracer) { p.controls().SetTracer(t) }
 
 // SkipIsolation makes p, which must be a *redis.ScriptProducer, stop isolating the calls of its
 // script from each other. That saves a sixth of a typical job's time on the server.

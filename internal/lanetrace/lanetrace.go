@@ -5,10 +5,7 @@
 // the position of its last job.
 package lanetrace
 
-import (
-	"context"
-	"time"
-)
+import "time"
 
 // Batch describes a batch of jobs. For Acknowledged, it excludes trailing parts that did not run.
 type Batch struct {
@@ -25,9 +22,8 @@ type Batch struct {
 // for the jobs that go through its script; the Tracer's owner must not use both at the same time.
 // A Tracer that is also a parts.Owner makes the producer send its batches in parts.
 type Tracer interface {
-	// Attached is called once the producer uses the Tracer. It returns how long the producer's lanes
-	// must outlast their last batch, or 0 for the default.
-	Attached() (ttl time.Duration)
+	// KeyTTL returns how long the producer's lanes must outlast their last batch, or 0 for the default.
+	KeyTTL() time.Duration
 	// Sending is called before a batch is first sent. An error fails the batch unsent.
 	Sending(Batch) error
 	// Acknowledged is called before the callbacks of the batch's jobs.
@@ -37,16 +33,4 @@ type Tracer interface {
 	Lost([]Gap)
 	// KeepLane reports whether Shutdown must leave the lane's key on the server.
 	KeepLane() bool
-}
-
-type key struct{}
-
-// With returns a context that attaches t to the producer whose Check receives it, or a context derived
-// from it. That must happen before the first job. If Check succeeds, it has called t.Attached.
-func With(ctx context.Context, t Tracer) context.Context { return context.WithValue(ctx, key{}, t) }
-
-// From returns the Tracer of ctx, or nil.
-func From(ctx context.Context) Tracer {
-	t, _ := ctx.Value(key{}).(Tracer)
-	return t
 }

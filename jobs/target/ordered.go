@@ -10,9 +10,9 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/batchhook"
 	"github.com/fdengine/fullduplex/internal/defaults"
 	jobproducer "github.com/fdengine/fullduplex/internal/framework/producer"
-	"github.com/fdengine/fullduplex/internal/lanetrace"
 	"github.com/fdengine/fullduplex/internal/parts"
 	"github.com/fdengine/fullduplex/jobs/internal/lanelog"
 	"github.com/fdengine/fullduplex/jobs/state"
@@ -39,7 +39,6 @@ type ordered struct {
 	ids       *idSender
 	series    *lanelog.Series // nil without a journal
 	budget    *parts.Budget   // the size of the producer's batches
-	attached  bool            // the producer reports to this ordered
 
 	onLoss       func(*submit.LossError) // may be nil
 	warn         func(text string)       // may be nil
@@ -106,10 +105,12 @@ func openOrdered(ctx context.Context, t *server, o Options) (q *ordered, err err
 	if err != nil {
 		return nil, err
 	}
-	if err = q.producer.Check(lanetrace.With(ctx, q)); err == nil && !q.attached {
-		err = errors.New("the producer does not report its batches")
+	if plain, ok := q.producer.(batchhook.Producer); ok {
+		batchhook.Trace(plain, q)
+	} else {
+		q.framework.Trace(q)
 	}
-	if err != nil {
+	if err := q.producer.Check(ctx); err != nil {
 		return nil, errors.Join(t.explainProduceDenial(err, o.Replicas), closeAndWait(q.producer))
 	}
 	q.ids = startIDSender(q, o.Replicas, timeout)

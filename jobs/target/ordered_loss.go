@@ -42,14 +42,8 @@ func (b *ackedBatch) skipFailed() bool {
 	return false
 }
 
-// keyTTL returns how long the keys of the counters outlast their last batch.
-func (q *ordered) keyTTL() time.Duration { return ttlOf(state.Counter{Lasting: q.series != nil}) }
-
-// Attached implements lanetrace.Tracer.
-func (q *ordered) Attached() time.Duration {
-	q.attached = true
-	return q.keyTTL()
-}
+// KeyTTL implements lanetrace.Tracer. It also applies to the counter of the idSender.
+func (q *ordered) KeyTTL() time.Duration { return ttlOf(state.Counter{Lasting: q.series != nil}) }
 
 // Sending implements lanetrace.Tracer.
 func (q *ordered) Sending(b lanetrace.Batch) error {

@@ -12,6 +12,7 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/batchhook"
 	"github.com/fdengine/fullduplex/internal/framework"
+	"github.com/fdengine/fullduplex/internal/lanetrace"
 	"github.com/fdengine/fullduplex/redis"
 )
 
@@ -190,6 +191,16 @@ func (p *Producer) notify(n framework.Notice) {
 	_, repeated := p.noticed.LoadOrStore(n.Text, true)
 	if !repeated {
 		p.onNotice(n)
+	}
+}
+
+// Trace is batchhook.Trace for each lane of p.
+func (p *Producer) Trace(t lanetrace.Tracer) {
+	if p.list != nil {
+		batchhook.Trace(p.list, t)
+	}
+	if p.script != nil {
+		batchhook.Trace(p.script, t)
 	}
 }
 

@@ -50,12 +50,13 @@ var mayImport = map[string][]string{
 	"fdproxy":              {"redis", "redis/vconn", "pool", "statuspage", "internal/version", "internal/redact", "internal/tlscert", "internal/tlshook"},
 	"statuspage":           {"fdengine", "redis"}, // only for its tests; the page itself depends only on metric names
 
-	"internal/attempt": {"carry"},
-	"internal/silence": {"panics"},
-	testrig:            {""}, // may import any package
+	"internal/attempt":   {"carry"},
+	"internal/batchhook": {"internal/lanetrace"},
+	"internal/silence":   {"panics"},
+	testrig:              {""}, // may import any package
 
 	"internal/framework":          {"redis", "internal/jsontext", "internal/pickle"},
-	"internal/framework/producer": {"redis", "fdengine", "internal/framework", "internal/batchhook"},
+	"internal/framework/producer": {"redis", "fdengine", "internal/framework", "internal/batchhook", "internal/lanetrace"},
 
 	// The layers inside package redis, lowest first.
 	"redis/internal/command":     {"redis/internal/fanout"},
