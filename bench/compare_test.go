@@ -12,10 +12,10 @@ import (
 // of about 50 ms for each. This summary runs first, because its file's name sorts first.
 func BenchmarkSpeedup(b *testing.B) {
 	one := load{1, 1, 64, 0}
-	b.Run(one.String()+"/AllowCallerIO", func(b *testing.B) { compare(b, doAlone, one) })
-	for _, l := range []load{one, {64, 1, 64, 0}, {64, 1, 64, far}} {
+	for _, l := range []load{{64, 1, 64, 0}, {64, 1, 64, far}, one} {
 		b.Run(l.String(), func(b *testing.B) { compare(b, do, l) })
 	}
+	b.Run(one.String()+"/AllowCallerIO", func(b *testing.B) { compare(b, doAlone, one) })
 	for _, l := range []load{{1, 1000, 64, 0}, {1, 1000, 64, far}} {
 		b.Run(l.String(), func(b *testing.B) { compare(b, submit, l) })
 	}
