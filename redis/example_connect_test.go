@@ -128,6 +128,19 @@ func ExampleOptions_observer() {
 	fmt.Println(c.Do(context.Background(), redis.Incr("visits")))
 }
 
+// A circuit breaker rejects commands at once while the server is down.
+func ExampleOptions_breaker() {
+	breaker := &cluster.Breaker{After: 2 * time.Second}
+	c, err := redis.New(redis.Options{Addr: "localhost:6379", Engine: fdengine.Options{Gate: breaker.Gate, Observer: breaker}})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+	fmt.Println(c.Incr(context.Background(), "visits"))
+	// Output on an empty server:
+	// 1 <nil>
+}
+
 // Log slow calls. This includes blocking commands, and Watch, whose duration covers its callback.
 func ExampleClient_WithInterceptors_slowLog() {
 	c, err := redis.New(redis.Options{Addr: "localhost:6379"})
