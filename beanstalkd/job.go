@@ -38,6 +38,8 @@ func (j *Job) Lost() <-chan struct{} { return j.held.session.ctx.Done() }
 // or Bury, even if another worker has since released or buried the job. It returns
 // ErrReservationLost if the job is gone, another worker holds it, this Consumer has reserved it
 // again, or the connection is lost.
+//
+// To delete only a job that you still hold, call Touch first.
 func (j *Job) Delete(ctx context.Context) error { return j.do(ctx, Delete(j.ID)) }
 
 // Release returns the job to its tube with a new priority. The job becomes ready after delay,

@@ -13,6 +13,9 @@ const forever = -1
 
 // Reserve waits for a job until ctx is done. It returns ErrDeadlineSoon if there is no job and the
 // TTR of one that this Consumer holds expires within a second.
+//
+// If each connection breaks over 250 ms after the request, which looks like a balancer's idle
+// limit, Reserve keeps redialing without a log line. ReserveWithTimeout bounds that.
 func (c *Consumer) Reserve(ctx context.Context) (*Job, error) {
 	if c.ping > 0 {
 		return c.reserveInSteps(ctx, time.Time{})

@@ -317,6 +317,8 @@ func (c *Client) CheckTx(ctx context.Context, cmds ...*Cmd) error {
 //
 // Watch does not follow ASK, whereas a [Tx] or script does. After a failover that Valkey reports
 // with REDIRECT, Watch aborts once.
+//
+// An empty TxPipeline succeeds without checking the watched keys, so queue at least one command.
 func (c *Client) Watch(ctx context.Context, fn func(tx *Conn) error, keys ...string) error {
 	if c.hooks == nil {
 		return c.watch(ctx, fn, keys)

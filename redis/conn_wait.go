@@ -166,6 +166,8 @@ func (c *Conn) waitWithoutWrite(ctx context.Context, cmd *Cmd) error {
 // A nil error means that o is satisfied. With [ErrUnconfirmed] the write ran and cmd has its reply, but
 // the wait timed out or failed. Any other error is that of the write, as from Do, and nothing was
 // waited for. A write that changes nothing, such as DEL of a missing key, confirms no earlier write.
+// So check the command's own reply: after a SETNX on an existing key, that key's value is
+// unconfirmed.
 func (c *Client) DoAndWait(ctx context.Context, cmd fdengine.Command, o WaitOptions) (acks Acks, err error) {
 	call := c.begin(cmd)
 	err = c.hooks.newCall(cmd).run(ctx, &call, func(ctx context.Context) (err error) {

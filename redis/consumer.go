@@ -169,6 +169,9 @@ func NewStreamConsumer(client StreamClient, o StreamOptions) (*StreamConsumer, e
 // ago, or a twentieth of the TTR if that is less, Reserve spends two round trips to restart the
 // TTR. A job that a read has just returned needs none, so its time on the network counts toward the
 // TTR.
+//
+// A refusal can take a few times MaxOutage to be reported, if the client is still retrying one of
+// the consumer's commands. That is likelier with a TTR below MaxOutage. A deadline bounds the wait.
 func (c *StreamConsumer) Reserve(ctx context.Context) (*Job, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -258,6 +261,9 @@ const closeWait = 5 * time.Second
 // atomically. It stays if the outcome of one of its commands is unknown, or if the ACL denies EVAL
 // or XGROUP DELCONSUMER. That is not an error. It also stays if its last pending job is one that a
 // worker released or abandoned.
+//
+// If a round trip takes over a quarter of the TTR, the prefetched entries are left to expire. Raise
+// the TTR on such a link.
 func (c *StreamConsumer) Close() error {
 	c.close()
 	c.busy <- struct{}{}
@@ -337,6 +343,8 @@ func (j *Job) Release(ctx context.Context) error {
 //   - StreamOptions.TTR caps the delay.
 //   - A consumer that restarts under the same name gets the job at once.
 //   - The job is lost if its entry is trimmed from the stream meanwhile.
+//
+// For longer delays, raise the TTR or use a queue with delays.
 func (j *Job) ReleaseAfter(ctx context.Context, delay time.Duration) error {
 	return j.release(func() error { return lostUnless(j.reservation.ReleaseAfter(ctx, delay)) })
 }

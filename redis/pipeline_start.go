@@ -26,6 +26,10 @@ import (
 // To keep that order, Start also waits for all but the last step of a pipeline that needs several:
 // one of more than 8,192 commands or 8 MiB, or in a cluster one with a command for all shards or
 // for keys of several slots. On a Conn, a Stream, a custom Doer or a replica it waits for all replies.
+//
+// To avoid the first limit, start fewer, larger pipelines, or raise Queue and QueueBytes. To avoid
+// the other waits, start pipelines below that size, of single-slot commands, on the client itself.
+// Do not hold a lock that interceptors need.
 func (p *Pipeline) Start(ctx context.Context) *StartedPipeline {
 	s := &StartedPipeline{pipeline: *p}
 	p.batch = nil

@@ -35,6 +35,9 @@ type service struct {
 // Request bodies and responses above 128 KiB wait for a share of fixed memory budgets, which
 // docs/jobd/LIMITS.md lists. A body that arrives over HTTP/2 never waits, so the memory for bodies
 // is bounded only with HTTP/1.
+//
+// Over HTTP/2, clients that stop reading also block all large responses. Set the server's
+// HTTP2.WriteByteTimeout, for example to 30 s.
 func New(c *jobs.Client) http.Handler {
 	mux := http.NewServeMux()
 	all := routes(c, newMemory())
