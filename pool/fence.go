@@ -64,6 +64,7 @@ func (p *Pool) handshake(ctx context.Context, d *Dial) error {
 			return p.lead(ctx, d, g, start)
 		}
 		p.mu.Unlock()
+		ctx = dialwait.MarkDelayed(ctx)
 		select {
 		case <-result.done:
 			if err := result.errorFor(d); err != nil {
@@ -125,6 +126,9 @@ func (p *Pool) lead(ctx context.Context, d *Dial, g *fenceGroup, start time.Time
 		close(g.next.done)
 		g.next = &fenceResult{done: make(chan struct{})}
 	}()
+	if time.Now().Before(start) {
+		ctx = dialwait.MarkDelayed(ctx)
+	}
 	select {
 	case <-time.After(time.Until(start)):
 	case <-ctx.Done():

@@ -49,6 +49,16 @@ func Deadline(ctx context.Context) (end time.Time, ok bool) {
 	return end, ok
 }
 
+type delayedKey struct{}
+
+// MarkDelayed returns the context for a handshake whose dial has spent time waiting for another dial.
+func MarkDelayed(ctx context.Context) context.Context {
+	return context.WithValue(ctx, delayedKey{}, true)
+}
+
+// Delayed reports whether ctx comes from MarkDelayed. Its timeout then says nothing about the server.
+func Delayed(ctx context.Context) bool { return ctx.Value(delayedKey{}) != nil }
+
 // Again is the error of a handshake that an optional step of its own may have broken, and that will do
 // without that step next time. The pool repeats the dial at once, up to MaxAgain times within its timeout.
 type Again struct{ Err error }
