@@ -69,9 +69,22 @@ return 'done'`)
 // while only finished jobs free memory. The job returns after its TTR.
 var errNoRoom = errors.New("the dead letter is too large, or the server is full")
 
-// maxLetterCuts is the number of lost connections after which a dead letter counts as their cause.
-// A server closes the connection of a request above its input limit.
-const maxLetterCuts = 5
+// A server closes the connection of a request above its input limit, which is at least minInputLimit.
+// A dead letter that may exceed that counts as the cause after maxLetterCuts lost connections.
+const (
+	minInputLimit = 1 << 20
+	maxLetterCuts = 5
+)
+
+// mayExceedInputLimit reports whether the job's dead letter could be above a server's input limit.
+func (j *workerJob) mayExceedInputLimit() bool {
+	const scriptAndError, framing = 16 << 10, 64 // upper bounds, in bytes
+	size := scriptAndError
+	for name, value := range j.job.Fields {
+		size += len(name) + len(value) + framing
+	}
+	return size > minInputLimit
+}
 
 func (j *workerJob) DeadLetter(ctx context.Context, reason string) error {
 	// Only Touch recognizes a rewound group. After an attempt in doubt it would report the job's own
@@ -90,7 +103,9 @@ func (j *workerJob) DeadLetter(ctx context.Context, reason string) error {
 	if fdengine.FateOf(err) == carry.MaybeExecuted {
 		j.letterCuts++
 	}
-	if j.letterCuts == maxLetterCuts || codeOf(err) == "OOM" || oversized(err) {
+	cutsItsConn := j.letterCuts >= maxLetterCuts || errors.Is(err, fdengine.ErrPoisoned)
+	tooLarge := err != nil && cutsItsConn && j.mayExceedInputLimit()
+	if tooLarge || codeOf(err) == "OOM" || oversized(err) {
 		return fmt.Errorf("%w: %w", errNoRoom, err)
 	}
 	return err
@@ -101,7 +116,7 @@ func oversized(err error) bool {
 	if e, ok := errors.AsType[*ServerError](err); ok {
 		return failure.HasPrefixFold(e.Message, "protocol error") || failure.HasPrefixFold(e.Message, "elements are too large")
 	}
-	return errors.Is(err, fdengine.ErrTooLarge) || errors.Is(err, fdengine.ErrPoisoned)
+	return errors.Is(err, fdengine.ErrTooLarge)
 }
 
 // sendLetter runs addDeadLetter once.

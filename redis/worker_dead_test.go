@@ -92,6 +92,23 @@ func TestWorkerLostReplyDoublesNoLetter(t *testing.T) {
 	require.Len(t, deadLetters(t, s), 1)
 }
 
+func TestWorkerRepeatsASmallLetterThroughManyCuts(t *testing.T) {
+	skipOnCluster(t, "it uses a relay")
+	s, _ := withJobs(t, 1)
+	var letters atomic.Int32
+	link := relay.Start(t, s.Addr(), relay.Options{OnLink: func(l *relay.Link) {
+		l.SetFilter(relay.Requests, func(_ context.Context, data []byte) []byte {
+			if bytes.Contains(data, []byte("dead.error")) && letters.Add(1) <= 2*maxLetterCuts {
+				l.Cut()
+				return nil
+			}
+			return data
+		})
+	}})
+	runWorker(t, workerOf(connect(t, Options{Addr: link.Addr()}), rejectJob))
+	awaitEntries(t, s, deadJobs, 1)
+}
+
 // A dead letter that does not fit stays pending, and neither keeps its slot nor ends Run.
 func TestWorkerGoesOnWithoutRoomForALetter(t *testing.T) {
 	t.Parallel()
