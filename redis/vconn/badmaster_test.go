@@ -25,6 +25,14 @@ func TestBadMasterFailsOnlyItsOwnKeys(t *testing.T) {
 			dial(t, d, bad.Addr()).do([]string{"AUTH ann pw", "GET " + live}, "+OK", "$-1")
 			require.Equal(t, "[]", bad.Text("ACL", "LOG"), "the master whose dial failed is avoided")
 		},
+		"a revoked login": func(t *testing.T, d *Dialer, old *client) {
+			c := dial(t, d, bad.Addr())
+			c.do([]string{"AUTH ann pw", "GET " + live}, "+OK", "$-1")
+			c.send("GET " + keyOn(0))
+			_, err := c.conn.Read(make([]byte, 1))
+			require.ErrorContains(t, err, "WRONGPASS")
+			old.do([]string{"GET " + keyOn(0)}, "$-1")
+		},
 		"a new login": func(t *testing.T, d *Dialer, _ *client) {
 			c := dial(t, d, bad.Addr())
 			c.do([]string{"AUTH bob pw", "GET " + live}, "+OK", "$-1")

@@ -79,6 +79,10 @@ type Dialer struct {
 	threads   redisdial.ThreadCheck
 	logins    atomic.Pointer[login.Source] // the results of Options.Login, for all sessions that inherit it
 
+	// generation grows when a master refuses a login for which it still has open connections, and
+	// another master accepts it. Later logins then get new connections, whose handshakes check them.
+	generation atomic.Uint64
+
 	counters counters
 	answered recentAnswers
 	// retiring is locked while the counters of a closed backend (shared Redis client) are added to

@@ -41,13 +41,16 @@ func (w *worker) admit() (err error) {
 	if w.mustLogIn(w.session) {
 		return errNoAuth
 	}
-	if err = w.connect(); err != nil {
+	if err = w.connectLatest(); err != nil {
 		return err
 	}
 	if w.backend.connected.Load() {
 		err = w.checkAnonymous(w.backend)
 	} else {
 		err = w.share(w.backend.client, single("PING")) // forces a handshake, which checks the login
+	}
+	if err == nil {
+		err = w.connectLatest() // the check may have ended the generation
 	}
 	if err != nil {
 		w.disconnect()
@@ -59,6 +62,12 @@ func (w *worker) admit() (err error) {
 	w.publishLocked()
 	signal(w.writable)
 	return nil
+}
+
+// connectLatest is connect for a new login, which must not use connections of an earlier generation.
+func (w *worker) connectLatest() error {
+	w.session.generation = w.dialer.generation.Load()
+	return w.connect()
 }
 
 // admitOversize handles an incomplete request that exceeds the size limits for logged-out clients.
@@ -160,12 +169,28 @@ func (w *worker) check(b *backend, maxAge time.Duration, verify masterStep) erro
 		return nil
 	}
 	began := time.Now()
-	err := w.onAnyMaster(b.client, verify)
+	revoked := false // by a master whose open connections would still serve the login
+	err := w.onAnyMaster(b.client, func(ctx context.Context, master *redis.Client) error {
+		err := verify(ctx, master)
+		if loginRefused(err) && hasConnections(master) {
+			revoked = true
+		}
+		return err
+	})
 	if err == nil {
 		b.checked = began
+	}
+	if err == nil && revoked {
+		w.dialer.generation.CompareAndSwap(b.session.generation, b.session.generation+1)
 	}
 	if err == nil || loginRefused(err) {
 		b.accepted.Store(err == nil)
 	}
 	return err
+}
+
+// hasConnections reports whether master has a connection that has passed its handshake.
+func hasConnections(master *redis.Client) bool {
+	s := master.Stats()
+	return s.Pool.Leased+s.Pool.Idle+s.Lent.Leased+s.Lent.Idle > 0
 }

@@ -16,7 +16,8 @@ type session struct {
 	addr               addr // only a label, and not dialed, if Options.Addrs is set
 	protocol, db       int
 	username, password string
-	inherited          bool // the credentials are those of Dialer.Options
+	inherited          bool   // the credentials are those of Dialer.Options
+	generation         uint64 // Dialer.generation at the login
 }
 
 func (s session) anonymous() bool { return !s.inherited && s.username == "" && s.password == "" }
@@ -64,6 +65,11 @@ func (w *worker) sessionChange(r *redis.Request) (c sessionChange, ok bool) {
 	}
 	args := words(r)
 	c.words = args
+	defer func() {
+		if c.login || !w.loggedIn {
+			c.session.generation = w.dialer.generation.Load()
+		}
+	}()
 	switch {
 	case r.Name == "HELLO":
 		ok = c.parseHello(args)
