@@ -21,6 +21,7 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/pubsub"
 	"github.com/fdengine/fullduplex/redis/internal/retry"
 	"github.com/fdengine/fullduplex/redis/internal/started"
+	"github.com/fdengine/fullduplex/redis/internal/vconnhook"
 )
 
 // A call passes through three layers, along with its retry.Record. First, Client runs the
@@ -79,13 +80,14 @@ type backend interface {
 // init sets the fields that depend only on the options.
 func (c *core) init(o Options, b backend) {
 	o = o.withLogins()
-	if shared := o.ofDialer(); shared.Threads == nil { // shards and replicas inherit it with the options
-		shared.Threads = new(dial.ThreadCheck)
+	if shared := o.ofDialer(); shared.Valkey == nil { // shards and replicas inherit it with the options
+		shared.Valkey = new(vconnhook.ValkeyChecks)
 	}
 	c.backend = b
 	c.setHook()
 	c.options = o.sealed()
 	c.dial = o.dialConfig()
+	c.dial.Proofs = &o.ofDialer().Valkey.Proofs
 	c.handle = c.view(nil)
 	c.dial.Handshake.Peer = dial.NewPeer(o.Credentials != nil || o.Login != nil, o.Engine.Logger)
 	c.catalog = new(command.Catalog)

@@ -35,9 +35,9 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/redis"
-	redisdial "github.com/fdengine/fullduplex/redis/internal/dial"
 	"github.com/fdengine/fullduplex/redis/internal/discover"
 	"github.com/fdengine/fullduplex/redis/internal/login"
+	"github.com/fdengine/fullduplex/redis/internal/vconnhook"
 )
 
 // Dialer makes virtual connections. Those with the same server, credentials, database and protocol
@@ -76,7 +76,7 @@ type Dialer struct {
 
 	plaintext plaintextAddrs
 	sentinels discover.Group
-	threads   redisdial.ThreadCheck
+	valkey    vconnhook.ValkeyChecks
 	logins    atomic.Pointer[login.Source] // the results of Options.Login, for all sessions that inherit it
 
 	// generation grows when a master refuses a login for which it still has open connections, and

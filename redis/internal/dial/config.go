@@ -24,6 +24,7 @@ type Config struct {
 	Map       func(addr string) string // translates the addresses that servers announce; may be nil
 	Handshake Handshake
 	Login     *login.Keeper // supplies Pool.Credentials if the login expires, and is otherwise nil; see UseLogin
+	Proofs    *ProofLog     // see LeaseForEngine
 
 	// Verify holds extra handshake steps that check the server chosen by Pool.Find, such as its
 	// role. Dials to a fixed address skip them; see Config.At.

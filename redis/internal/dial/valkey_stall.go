@@ -48,17 +48,17 @@ var errNotSkipped = errors.New("redis: an empty line got a reply")
 // A connection that fails the proof is replaced at once. The proof is no part of the handshake, so it
 // takes nothing from DialTimeout, and connections without an engine are spared it.
 func (c *Config) LeaseForEngine(ctx context.Context, lease func(context.Context) (*pool.Conn, error)) (conn *pool.Conn, wakeUp string, err error) {
-	peer := c.Handshake.Peer
 	for failed := 0; ; failed++ {
 		began := time.Now()
 		conn, err = lease(ctx)
-		if err != nil || !StallsAfterBlocking(conn) || failed == maxProofs || peer.proofs.paused(conn.Addr()) {
+		if err != nil || !StallsAfterBlocking(conn) || failed == maxProofs || c.Proofs.paused(conn.Addr()) {
 			return conn, "", err
 		}
 		err = proveSkipped(ctx, conn, proofTimeout+2*time.Since(began))
 		canceled := errors.Is(ctx.Err(), context.Canceled)
-		if !canceled && peer.proofs.record(conn, err) {
-			peer.logger.Log(slog.LevelWarn, "cannot work around the stalls of this Valkey; upgrade to 9.1.2 or later",
+		paused := !canceled && c.Proofs.record(conn, err)
+		if paused {
+			c.Pool.Logger.Log(slog.LevelWarn, "cannot work around the stalls of this Valkey; upgrade to 9.1.2 or later",
 				"server", conn.Addr(), "reason", err)
 		}
 		if err == nil {
@@ -90,14 +90,16 @@ func proveSkipped(ctx context.Context, conn *pool.Conn, timeout time.Duration) e
 		conn.Unread = append(pushes, rest...)
 		return nil
 	})
-	if !stop() {
+	aborted := !stop()
+	if aborted {
 		return fmt.Errorf("redis: no reply to the command behind an empty line: %w", ctx.Err())
 	}
 	return err
 }
 
-// proofLog holds the addresses whose latest proof has failed. It is safe for concurrent use.
-type proofLog struct {
+// ProofLog holds the addresses whose latest proof has failed. The zero value is ready, and is safe
+// for concurrent use.
+type ProofLog struct {
 	mu struct {
 		sync.Mutex
 		failures map[string]proofFailure
@@ -111,7 +113,7 @@ type proofFailure struct {
 
 func (f proofFailure) recent() bool { return time.Since(f.at) < proofPause }
 
-func (l *proofLog) paused(addr string) bool {
+func (l *ProofLog) paused(addr string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	f := l.mu.failures[addr]
@@ -121,7 +123,7 @@ func (l *proofLog) paused(addr string) bool {
 // record stores the result of a proof on conn, and reports whether that begins a pause. A wrong reply
 // does, and so does a second failure in a row. Connections that were open together count as one, since a
 // single cut may have broken them all.
-func (l *proofLog) record(conn *pool.Conn, err error) (paused bool) {
+func (l *ProofLog) record(conn *pool.Conn, err error) (paused bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	last := l.mu.failures[conn.Addr()]

@@ -19,8 +19,14 @@ type Settings struct {
 	Logins *atomic.Pointer[login.Source]
 	// RunIDs makes handshakes store the server's run_id in pool.Conn.ServerID. That takes no further round trip.
 	RunIDs bool
-	// Threads lets clients share the check of each server. If it is nil, the client makes its own.
-	Threads *dial.ThreadCheck
+	// Valkey lets clients share what they learn of each server. If it is nil, the client makes its own.
+	Valkey *ValkeyChecks
+}
+
+// ValkeyChecks holds the results of the checks for the bugs of Valkey 9, by address.
+type ValkeyChecks struct {
+	Threads dial.ThreadCheck
+	Proofs  dial.ProofLog
 }
 
 // Options is embedded in redis.Options.
