@@ -29,7 +29,7 @@ func (r *referrals) ask(ctx context.Context, addr string) (cluster.Role, error) 
 	return role, err
 }
 
-// check returns an error if a follower named leader, and no node of its cluster answers there.
+// check returns an error if a follower named leader, unless both answer and are of one cluster.
 func (r *referrals) check(ctx context.Context, leader string) error {
 	value, _ := r.unchecked.Load(leader)
 	follower, referred := value.(string)
@@ -43,7 +43,10 @@ func (r *referrals) check(ctx context.Context, leader string) error {
 	client.Secret, _ = r.o.acceptedSecrets()
 	answers, silent := client.Survey(ctx, []string{follower, leader}, 2*time.Second)
 	own, answered := answers[follower]
-	if answered && own.Cluster != answers[leader].Cluster {
+	if !answered { // silent is not wrapped, since a refusal in it may come from another cluster
+		return fmt.Errorf("%w: cannot confirm that the leader %s is in the cluster of %s: %v", cluster.ErrClusterNotReady, leader, follower, silent)
+	}
+	if own.Cluster != answers[leader].Cluster {
 		return fmt.Errorf("%w: %w", cluster.ErrClusterNotReady, peer.LeaderOutOfReach(follower, leader, silent))
 	}
 	r.unchecked.Delete(leader)

@@ -22,6 +22,14 @@ func runLine(args ...string) (code int, output string) {
 	return code, out.String()
 }
 
+// singleUse is a listener that closes after its first connection.
+type singleUse struct{ net.Listener }
+
+func (l singleUse) Accept() (net.Conn, error) {
+	defer l.Close()
+	return l.Listener.Accept()
+}
+
 // New connections to the leader's advertised address reach another cluster, while the nodes keep theirs.
 func TestCommandsThroughATunnel(t *testing.T) {
 	testserver.SkipIfShort(t)
@@ -55,6 +63,16 @@ func TestCommandsThroughATunnel(t *testing.T) {
 	expect(t, leader, exitDone, "saved 1 jobs", backup...)
 	expect(t, leader, exitDone, follower, "member", "list")
 	t.Run("follower", func(t *testing.T) {
+		t.Run("tunnel closes", func(t *testing.T) {
+			t.Parallel()
+			l, err := net.Listen("tcp", "127.0.0.1:0")
+			require.NoError(t, err)
+			tunnel := relay.Serve(singleUse{l}, follower, relay.Options{})
+			t.Cleanup(tunnel.Close)
+			expect(t, tunnel.Addr(), exitFailed, "", "queue", "pause", "closed-tunnel")
+			_, queues := runLine("--to=jobd://"+other, "queue", "list")
+			require.NotContains(t, queues, "closed-tunnel")
+		})
 		for _, args := range [][]string{backup, {"member", "list"}, {"queue", "pause", "q"}} {
 			t.Run(args[0], func(t *testing.T) {
 				t.Parallel()
