@@ -18,6 +18,7 @@ var errTruncated = errors.New("a PEM block is incomplete")
 // Truncated files never replace it. While it is valid, neither does a certificate that is expired
 // or not yet valid; that error is a [*DateError], and a later call may succeed.
 func ParsePair(certPEM, keyPEM []byte, previous *tls.Certificate) (*tls.Certificate, error) {
+	certPEM, keyPEM = withoutBOMs(certPEM), withoutBOMs(keyPEM)
 	truncated := isTruncated(certPEM) || isTruncated(keyPEM)
 	if previous != nil && truncated {
 		return nil, errTruncated
@@ -37,6 +38,7 @@ func ParsePair(certPEM, keyPEM []byte, previous *tls.Certificate) (*tls.Certific
 // ParseCA parses the CA certificates that were read from the named file. previous is the pool in
 // use, which a truncated file never replaces, or nil at startup.
 func ParseCA(file string, text []byte, previous *x509.CertPool) (*x509.CertPool, error) {
+	text = withoutBOMs(text)
 	if previous != nil && isTruncated(text) {
 		return nil, errTruncated
 	}
@@ -59,19 +61,24 @@ func Chain(pair *tls.Certificate) (chain []*x509.Certificate) {
 	return chain
 }
 
+// withoutBOMs removes the byte order marks of joined files, each of which would hide a block.
+func withoutBOMs(text []byte) []byte { return bytes.ReplaceAll(text, []byte("\ufeff"), nil) }
+
 // isTruncated reports whether PEM data has an unfinished block. The parsers would skip that block,
 // and accept an incomplete chain or bundle.
 func isTruncated(text []byte) bool {
-	unfinished := 0
+	begin, unfinished := []byte("-----BEGIN"), 0
 	for line := range bytes.Lines(text) {
-		if bytes.HasPrefix(line, []byte("-----BEGIN")) {
+		if bytes.HasPrefix(bytes.TrimSpace(line), begin) {
 			unfinished++
 		}
 	}
 	for {
 		block, rest := pem.Decode(text)
 		if block == nil {
-			return unfinished > 0 || bytes.HasPrefix(bytes.TrimSpace(rest), []byte("-"))
+			rest = bytes.TrimSpace(rest)
+			cutInFirstLine := len(rest) > 0 && bytes.HasPrefix(begin, rest)
+			return unfinished > 0 || cutInFirstLine
 		}
 		text = rest
 		unfinished--
