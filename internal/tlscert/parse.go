@@ -9,6 +9,7 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -27,12 +28,24 @@ func ParsePair(certPEM, keyPEM []byte, previous *tls.Certificate) (*tls.Certific
 	if err != nil {
 		return nil, err
 	}
-	if now := time.Now(); previous != nil && ValidityOf(Chain(previous)).Check(now) == nil {
-		if err := ValidityOf(Chain(&pair)).Check(now); err != nil {
+	if previous != nil {
+		if err := checkRenewal(Chain(previous), Chain(&pair), time.Now()); err != nil {
 			return nil, err
 		}
 	}
 	return &pair, nil
+}
+
+// checkRenewal returns a [*DateError] if the leaf or the issuer of next is out of date, and that of old is not.
+func checkRenewal(old, next []*x509.Certificate, now time.Time) error {
+	if ValidityOf(old[:1]).Check(now) != nil {
+		return nil
+	}
+	clientsHaveIssuer := !slices.ContainsFunc(old[1:], isIntermediate) && bytes.Equal(old[0].RawIssuer, next[0].RawIssuer)
+	if clientsHaveIssuer || ValidityOf(old).Check(now) != nil {
+		next = next[:1]
+	}
+	return ValidityOf(next).Check(now)
 }
 
 // ParseCA parses the CA certificates that were read from the named file. previous is the pool in

@@ -21,8 +21,7 @@ func ValidityOf(chain []*x509.Certificate) Validity {
 	v := Validity{leaf.NotBefore, leaf.NotAfter}
 	var issuers []*x509.Certificate
 	for _, c := range chain[1:] {
-		isRoot := bytes.Equal(c.RawSubject, c.RawIssuer)
-		if !isRoot && bytes.Equal(c.RawSubject, leaf.RawIssuer) {
+		if isIntermediate(c) && bytes.Equal(c.RawSubject, leaf.RawIssuer) {
 			issuers = append(issuers, c)
 		}
 	}
@@ -36,6 +35,19 @@ func ValidityOf(chain []*x509.Certificate) Validity {
 		v.NotAfter = issuers[0].NotAfter
 	}
 	return v
+}
+
+func isIntermediate(ca *x509.Certificate) bool { return !bytes.Equal(ca.RawSubject, ca.RawIssuer) }
+
+// ValidityUnder is like [ValidityOf], but ignores the issuer in pair if roots verify the leaf without it.
+// It calls roots only if the issuer shortens the period.
+func ValidityUnder(pair *tls.Certificate, roots func() *x509.CertPool) Validity {
+	chain := Chain(pair)
+	shortened := len(chain) > 1 && ValidityOf(chain) != ValidityOf(chain[:1])
+	if shortened && Verify(&tls.Certificate{Certificate: pair.Certificate[:1]}, roots()) == nil {
+		chain = chain[:1]
+	}
+	return ValidityOf(chain)
 }
 
 // Check returns a [*DateError] if now is outside the period.

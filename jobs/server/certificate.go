@@ -2,6 +2,7 @@ package server
 
 import (
 	"crypto/tls"
+	"crypto/x509"
 	"net"
 
 	"github.com/fdengine/fullduplex/internal/tlscert"
@@ -36,5 +37,13 @@ func (s *Server) validity() tlscert.Validity {
 	if pair == nil {
 		return tlscert.Validity{}
 	}
-	return tlscert.ValidityOf(tlscert.Chain(pair))
+	return tlscert.ValidityUnder(pair, s.roots)
+}
+
+// roots returns the CAs that this node trusts now, or nil for the system's.
+func (s *Server) roots() *x509.CertPool {
+	if s.o.RootCAs != nil {
+		return s.o.RootCAs()
+	}
+	return s.o.TLS.RootCAs
 }

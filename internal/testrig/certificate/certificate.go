@@ -64,6 +64,14 @@ func IssueBetween(issuer *Pair, notBefore, notAfter time.Time, hosts ...string) 
 	}, err
 }
 
+// SignedBy returns p's name and key as an intermediate of issuer that ends at notAfter, in PEM format.
+func (p *Pair) SignedBy(issuer *Pair, notAfter time.Time) ([]byte, error) {
+	template := *p.Cert
+	template.NotAfter = notAfter
+	der, err := x509.CreateCertificate(rand.Reader, &template, issuer.Cert, &p.Key.PublicKey, issuer.Key)
+	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), err
+}
+
 // Roots returns a pool that trusts only this certificate.
 func (p *Pair) Roots() *x509.CertPool {
 	roots := x509.NewCertPool()
