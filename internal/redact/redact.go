@@ -13,6 +13,8 @@ var (
 	example   = regexp.MustCompile(`^://\[?user:(password)?@$`) // in the advice of our own messages
 	parameter = regexp.MustCompile(`((?:password|secret)=)[^&\s"]+`)
 	argument  = regexp.MustCompile(`(?s)\w(?:://?|//)([^/].*@)`)
+	// inQuery matches hosts with numeric ports that are followed by a parameter.
+	inQuery = regexp.MustCompile(`^(.*@)?([^:?]|:\d+[,/]|\[.*\])*(:\d+)?\?.*=`)
 )
 
 // Credentials returns message without the user and password of any URL. args are the command's
@@ -24,7 +26,7 @@ func Credentials(message string, args []string) string {
 			continue
 		}
 		whole := match[1]
-		if strings.Contains(whole, "?") && strings.Contains(whole, "=") { // probably an @ in the name of a file or key
+		if inQuery.MatchString(whole) { // probably an @ in the name of a file or key
 			continue
 		}
 		quoted := strconv.Quote(whole)
@@ -35,11 +37,11 @@ func Credentials(message string, args []string) string {
 			}
 		}
 	}
-	message = userinfo.ReplaceAllStringFunc(message, func(match string) string {
+	message = parameter.ReplaceAllString(message, "${1}***") // first, since its value may have an @
+	return userinfo.ReplaceAllStringFunc(message, func(match string) string {
 		if example.MatchString(match) {
 			return match
 		}
 		return "://***@"
 	})
-	return parameter.ReplaceAllString(message, "${1}***")
 }
