@@ -1,6 +1,10 @@
 package node
 
-import "time"
+import (
+	"time"
+
+	"github.com/fdengine/fullduplex/internal/tlscert"
+)
 
 const (
 	certificateInterval = time.Second
@@ -20,7 +24,10 @@ func (n *Node) watchCertificate() {
 		triedTerm uint64
 	)
 	for live := true; live; live = pause(n.ctx, certificateInterval) {
-		validity := n.o.Certificate()
+		validity, ok := n.readValidity()
+		if !ok {
+			return
+		}
 		n.validity.Store(&validity)
 		err := validity.Check(time.Now())
 		if err == nil {
@@ -48,6 +55,23 @@ func (n *Node) watchCertificate() {
 			tried, triedTerm = time.Now(), term
 		}
 	}
+}
+
+// readValidity calls Options.Certificate, which may hang on a file system or in the user's code. If
+// the node stops meanwhile, it waits for one more interval at most, and returns false.
+func (n *Node) readValidity() (_ tlscert.Validity, ok bool) {
+	result := make(chan tlscert.Validity, 1)
+	go func() { result <- n.o.Certificate() }()
+	select {
+	case validity := <-result:
+		return validity, true
+	case <-n.ctx.Done():
+	}
+	select {
+	case <-result:
+	case <-time.After(certificateInterval):
+	}
+	return tlscert.Validity{}, false
 }
 
 // othersHaveValidQuorum reports whether a majority of the voters answers, with certificates that

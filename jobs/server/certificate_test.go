@@ -3,6 +3,7 @@ package server
 import (
 	"crypto/tls"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -27,4 +28,22 @@ func TestAnExpiredCrossSignatureOfATrustedCADoesNotCount(t *testing.T) {
 	require.ErrorContains(t, s.validity().Check(time.Now()), "expired")
 	s.o.RootCAs = ca.Roots
 	require.NoError(t, s.validity().Check(time.Now()))
+}
+
+func TestCloseDoesNotWaitForAStalledCertificate(t *testing.T) {
+	t.Parallel()
+	asked, closed := make(chan struct{}), make(chan error, 1)
+	stall := sync.OnceFunc(func() { close(asked); <-t.Context().Done() })
+	s, err := Start(Options{Dir: t.TempDir(), Addr: "127.0.0.1:0", TLS: &tls.Config{
+		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { stall(); return nil, nil },
+	}})
+	require.NoError(t, err)
+	<-asked
+	go func() { closed <- s.Close() }()
+	select {
+	case err := <-closed:
+		require.NoError(t, err)
+	case <-time.After(30 * time.Second):
+		t.Fatal("Close waits for GetCertificate")
+	}
 }
