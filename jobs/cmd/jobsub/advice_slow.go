@@ -2,10 +2,12 @@ package main
 
 import (
 	"errors"
+	"io"
 	"net/url"
 	"os"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
@@ -24,7 +26,8 @@ func timedOutInTransit(err error) bool {
 	}
 	sent := fdengine.FateOf(err) == fdengine.MaybeExecuted
 	late := errors.Is(err, fdengine.ErrTimeout) || errors.Is(err, pool.ErrDialTimeout)
-	unanswered := sent && late
+	closedByPeer := errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
+	unanswered := sent && late && !closedByPeer
 	return unanswered || errors.Is(err, os.ErrDeadlineExceeded)
 }
 

@@ -3,8 +3,11 @@ package main
 import (
 	"bytes"
 	"context"
+	"errors"
+	"io"
 	"regexp"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -72,6 +75,14 @@ func TestADeadServerIsNoSlowLink(t *testing.T) {
 	s, errs := stepped(t, append(resuming(t, `{"payload":"last-job"}`+"\n"), "--to", "redis://"+link.Addr(), "--max-outage", "1s"))
 	require.EqualValues(t, 1, s.Maybe, errs)
 	require.NotContains(t, errs, "link is slow")
+}
+
+func TestClosedConnectionsAreNoSlowLink(t *testing.T) {
+	late := errors.Join(fdengine.ErrTimeout, fdengine.ErrMaybeExecuted)
+	require.True(t, timedOutInTransit(late))
+	for _, cause := range []error{io.EOF, syscall.ECONNRESET, syscall.EPIPE} {
+		require.False(t, timedOutInTransit(errors.Join(late, cause)), cause)
+	}
 }
 
 func TestAdviceAfterTheLongestTimeoutsShrinksTheWindow(t *testing.T) {
