@@ -180,9 +180,7 @@ func (c *core) beforeSharing(cmd fdengine.Command) {
 		return
 	}
 	c.warnOfConflict(cmd)
-	if publishes(cmd) {
-		c.notePublish()
-	}
+	c.noteIfPublish(cmd)
 }
 
 // divert chooses how to send cmd, and sends it. The command of a blocking typed method gets a

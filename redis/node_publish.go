@@ -49,6 +49,12 @@ func publishes(cmd fdengine.Command) bool {
 	return false
 }
 
+func (c *core) noteIfPublish(cmd fdengine.Command) {
+	if publishes(cmd) {
+		c.notePublish()
+	}
+}
+
 // notePublish records that the client is about to publish. It does not block.
 func (c *core) notePublish() {
 	if c.node == nil || c.node.discovers() {

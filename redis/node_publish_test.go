@@ -170,3 +170,11 @@ func TestPublisherOnAReplicaBacksOff(t *testing.T) {
 		require.Positive(t, e.heard.Load())
 	})
 }
+
+func TestUnusedStreamKnowsThatItsClientIsClosed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, c := newEndpoint(t, redis.Options{})
+		require.NoError(t, c.Close())
+		require.ErrorIs(t, c.Stream().Reset(), fdengine.ErrClosed)
+	})
+}
