@@ -114,8 +114,8 @@ func (c *Conn) send(ctx context.Context, call *retry.Record, cmd fdengine.Comman
 	if err := c.admit(ctx, call, cmd); err != nil {
 		return err
 	}
-	if publishes(cmd) {
-		c.beforePublish(ctx)
+	if s, ok := cmd.(fdengine.Speccer); ok && publishes(cmd) {
+		c.beforePublish(ctx, s.Spec().Timeout)
 	}
 	switch v := cmd.(type) {
 	case *Cmd:

@@ -46,7 +46,7 @@ func (c *Conn) batchable(ctx context.Context, call *retry.Record, cmd *Cmd) bool
 
 func (c *Conn) runBatch(ctx context.Context, cmds []*Cmd, errs []error) {
 	if slices.ContainsFunc(cmds, (*Cmd).publishes) {
-		c.beforePublish(ctx)
+		c.beforePublish(ctx, cmds[0].Spec().Timeout)
 	}
 	b := &connBatch{cmds: cmds, replies: make([][]byte, 0, len(cmds))}
 	err := c.run(ctx, b, 0)

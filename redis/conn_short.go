@@ -26,7 +26,7 @@ func (c *Conn) beginShort(ctx context.Context, cmd *Cmd) bool {
 		return false
 	}
 	if cmd.entry.Publishes {
-		c.beforePublish(ctx)
+		c.beforePublish(ctx, 0)
 	}
 	return c.lost == nil && len(c.stream.Unread) == 0 && c.conn.Quiet() && c.node.leases.Begin(1)
 }

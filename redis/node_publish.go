@@ -124,8 +124,9 @@ func (p *publisherCheck) leave(ctx context.Context, conn *pool.Conn) {
 }
 
 // beforePublish records that c is about to publish, and asks its server for the role if that is due.
-// The shared connection cannot do so, because it may be closed or lead to another server.
-func (c *Conn) beforePublish(ctx context.Context) {
+// The shared connection cannot do so, because it may be closed or lead to another server. timeout
+// is that of the publishing command, which may allow a longer wait than ReadTimeout.
+func (c *Conn) beforePublish(ctx context.Context, timeout time.Duration) {
 	if c.closed || !c.lent() || c.node.discovers() {
 		return
 	}
@@ -135,7 +136,7 @@ func (c *Conn) beforePublish(ctx context.Context) {
 		return
 	}
 	p.asked.Store(server, true)
-	hello := Build("HELLO")
+	hello := Build("HELLO").WithTimeout(timeout)
 	if c.run(ctx, dedicatedCmd{hello}, 0) == nil && discover.HelloRole(hello.reply) == "replica" {
 		select {
 		case p.demoted <- c.conn:

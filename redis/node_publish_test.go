@@ -31,6 +31,7 @@ type endpoint struct {
 	*scripted.Server
 	replicas                atomic.Int32 // connections with a lower index lead to a replica
 	noHello, noRole, noPong atomic.Bool
+	delay                   atomic.Int64 // nanoseconds before each reply
 	polls, pings, heard     atomic.Int32 // heard counts the messages that reached the primary
 }
 
@@ -48,6 +49,7 @@ func newEndpoint(t *testing.T, o redis.Options) (*endpoint, *redis.Client) {
 }
 
 func (e *endpoint) answer(c *scripted.ServerConn, r scripted.Request) scripted.Action {
+	time.Sleep(time.Duration(e.delay.Load()))
 	role := "master"
 	if c.Index() < int(e.replicas.Load()) {
 		role = "replica"
@@ -177,4 +179,22 @@ func TestUnusedStreamKnowsThatItsClientIsClosed(t *testing.T) {
 		require.NoError(t, c.Close())
 		require.ErrorIs(t, c.Stream().Reset(), fdengine.ErrClosed)
 	})
+}
+
+func TestLentPublishKeepsItsLongTimeout(t *testing.T) {
+	for _, count := range []int{1, 2} {
+		synctest.Test(t, func(t *testing.T) {
+			e, c := newEndpoint(t, redis.Options{Engine: fdengine.Options{ReadTimeout: time.Second}})
+			conn, err := c.Lend(t.Context())
+			require.NoError(t, err)
+			defer conn.Close()
+			e.delay.Store(int64(5 * time.Second))
+			p := conn.With(redis.CallOptions{Timeout: time.Minute}).Pipeline()
+			for range count {
+				p.Publish("c", "m")
+			}
+			require.NoError(t, p.Exec(t.Context()))
+			require.EqualValues(t, count, e.heard.Load())
+		})
+	}
 }
