@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -148,4 +149,46 @@ func TestSubscriptionsStartAtTheirChannelsMaster(t *testing.T) {
 		owner := servers.Master(servers.Nodes[0].Int("CLUSTER", "KEYSLOT", name))
 		require.Equal(t, 1, owner.Int("PUBLISH", name, "m"), name)
 	}
+}
+
+// hookedConn calls beforeWrite for each write, which fails if that returns an error.
+type hookedConn struct {
+	net.Conn
+	beforeWrite func() error
+}
+
+func (c hookedConn) Write(b []byte) (int, error) {
+	if err := c.beforeWrite(); err != nil {
+		return 0, err
+	}
+	return c.Conn.Write(b)
+}
+
+func TestFailedPingKeepsTheMessagesThatHaveArrived(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e, c := newEndpoint(t, redis.Options{Engine: fdengine.Options{PingEvery: time.Second}})
+		var broken atomic.Bool
+		e.wrap = func(conn net.Conn) net.Conn {
+			broken.Store(false)
+			return hookedConn{conn, func() error {
+				if broken.Load() {
+					return syscall.EPIPE
+				}
+				return nil
+			}}
+		}
+		sub, err := c.SubscribeTo(t.Context(), redis.SubscribeOptions{Channels: []string{"c"}, Buffer: 1, Block: true})
+		require.NoError(t, err)
+		began := time.Now()
+		broken.Store(true)
+		e.Conn(0).Push(bytes.Repeat(scripted.PushFrame("message", "c", strings.Repeat("m", 1000)), 30))
+		eachSecond(30, func() {
+			m, err := sub.Receive(t.Context())
+			require.NoError(t, err)
+			require.Nil(t, m.Missed)
+		})
+		m, err := sub.Receive(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, began, m.Missed.From)
+	})
 }

@@ -31,8 +31,9 @@ type endpoint struct {
 	*scripted.Server
 	replicas                atomic.Int32 // connections with a lower index lead to a replica
 	noHello, noRole, noPong atomic.Bool
-	delay                   atomic.Int64 // nanoseconds before each reply
-	polls, pings, heard     atomic.Int32 // heard counts the messages that reached the primary
+	delay                   atomic.Int64            // nanoseconds before each reply
+	wrap                    func(net.Conn) net.Conn // optional; set it before the first dial
+	polls, pings, heard     atomic.Int32            // heard counts the messages that reached the primary
 }
 
 func newEndpoint(t *testing.T, o redis.Options) (*endpoint, *redis.Client) {
@@ -43,6 +44,9 @@ func newEndpoint(t *testing.T, o redis.Options) (*endpoint, *redis.Client) {
 	o.DialFunc = func(context.Context, string, string) (net.Conn, error) {
 		client, server := memnet.Pipe(memnet.Options{})
 		e.ServeConn(server)
+		if e.wrap != nil {
+			return e.wrap(client), nil
+		}
 		return client, nil
 	}
 	return e, openClient(t, redis.New, o)

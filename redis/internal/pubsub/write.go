@@ -2,6 +2,7 @@ package pubsub
 
 import (
 	"errors"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -91,7 +92,10 @@ func (s *subscriber) send() (pending bool, _ error) {
 		return pending, nil
 	}
 	for piece := range slices.Chunk(batch, writePiece) {
-		if _, err := s.stream.Write(piece, s.host.Dial.WriteTimeout); err != nil {
+		_, err := s.stream.Write(piece, s.host.Dial.WriteTimeout)
+		// If a background PING finds the connection closed, read on: messages may have arrived before that.
+		readOn := s.awaited == 0 && !errors.Is(err, os.ErrDeadlineExceeded)
+		if err != nil && !readOn {
 			return true, err
 		}
 	}
