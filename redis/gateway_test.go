@@ -192,3 +192,22 @@ func TestFailedPingKeepsTheMessagesThatHaveArrived(t *testing.T) {
 		require.Equal(t, began, m.Missed.From)
 	})
 }
+
+// What the link cannot carry within WriteTimeout would fill the send buffer, and time out each time.
+func TestSubscriptionWritesFitASlowLink(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e, c := newEndpoint(t, redis.Options{Engine: fdengine.Options{WriteTimeout: time.Second}})
+		var conn turnCounter
+		e.wrap = func(inner net.Conn) net.Conn { conn.Conn = inner; return &conn }
+		e.delay.Store(int64(time.Second / 50))
+		names := make([]string, 300)
+		for i := range names {
+			names[i] = fmt.Sprintf("%01000d", i)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		_, err := c.Subscribe(ctx, names...)
+		require.NoError(t, err)
+		require.Less(t, conn.most.Load(), int64(50*1000))
+	})
+}

@@ -41,6 +41,8 @@ type subscriber struct {
 	reader      *dial.Reader
 	lastSent    time.Time // when the last request was written
 	caughtUp    time.Time // when the last answered request was written; all earlier messages have arrived
+	fullBatch   int       // bytes of the last write if it left requests in the queue, and otherwise 0
+	batchBegan  time.Time // when that write began
 	awaited     int       // written and unanswered requests, apart from those in the background
 	initial     int       // unanswered requests that were queued before the connection opened
 	lastFrame   time.Time // when the last frame arrived
@@ -234,7 +236,7 @@ func (s *subscriber) begin(stream *dial.Conn) {
 	s.stream, s.reader = stream, dial.NewReader(stream)
 	s.lastFrame = time.Now()
 	s.lastSent, s.caughtUp = s.lastFrame, s.lastFrame
-	s.awaited = 0
+	s.awaited, s.fullBatch = 0, 0
 	s.established = true
 	s.refusedBy = nil
 	s.mu.Lock()

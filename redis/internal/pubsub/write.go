@@ -106,15 +106,29 @@ func (s *subscriber) send() (pending bool, _ error) {
 	return true, nil
 }
 
+// writeLimit returns how many bytes the link carries in half of WriteTimeout, judging by the last round
+// trip. A full send buffer drains in large steps, so a longer write can time out on a link that works.
+func (s *subscriber) writeLimit(now time.Time) int {
+	timeout := s.host.Dial.WriteTimeout
+	if timeout <= 0 {
+		return maxWrite
+	}
+	rate := float64(s.fullBatch) / max(now.Sub(s.batchBegan), time.Microsecond).Seconds()
+	return int(min(max(rate*timeout.Seconds()/2, writePiece), maxWrite))
+}
+
 // takeBatchLocked encodes the next queued requests, or a PING if one is due, and marks them as sent.
 func (s *subscriber) takeBatchLocked(now time.Time) (batch []byte) {
 	if s.mu.sent == len(s.mu.queue) && s.host.PingEvery > 0 && !now.Before(s.nextPing()) {
 		// Behind a blocking sink the reply may take long, and must not delay a login's renewal.
 		s.requestLocked("ping", topic{}).background = s.Blocks
 	}
+	limit := s.writeLimit(now)
+	s.fullBatch = 0
 	for _, r := range s.mu.queue[s.mu.sent:] {
 		longer := r.appendTo(batch)
-		if len(longer) > maxWrite && len(batch) > 0 {
+		if len(longer) > limit && len(batch) > 0 {
+			s.fullBatch, s.batchBegan = len(batch), now
 			break
 		}
 		batch, r.login = longer, nil
