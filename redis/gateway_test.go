@@ -211,3 +211,24 @@ func TestSubscriptionWritesFitASlowLink(t *testing.T) {
 		require.Less(t, conn.most.Load(), int64(50*1000))
 	})
 }
+
+func TestSubscriptionsAvoidAMasterThatOutlastedADeadline(t *testing.T) {
+	servers := testserver.StartCluster(t)
+	silent := servers.Master(servers.Nodes[0].Int("CLUSTER", "KEYSLOT", "a")).Addr()
+	var hangs atomic.Bool
+	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
+		if hangs.Load() && addr == silent {
+			<-ctx.Done()
+		}
+		return new(net.Dialer).DialContext(ctx, network, addr)
+	}
+	c := openClient(t, redis.NewCluster, redis.Options{Addrs: servers.Addrs(), DialFunc: dial, DialTimeout: time.Minute})
+	require.NoError(t, c.Set(t.Context(), "b", "v"))
+	hangs.Store(true)
+	require.Eventually(t, func() bool {
+		ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
+		defer cancel()
+		_, err := c.Subscribe(ctx, "a")
+		return err == nil
+	}, 15*time.Second, time.Millisecond)
+}

@@ -2,8 +2,10 @@ package pubsub
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/fdengine/fullduplex/cluster"
 )
@@ -39,7 +41,27 @@ func (s *subscriber) master(failed *Host) *Host {
 	return inTurn
 }
 
-func (h *Host) down() bool { return h.Down != nil && h.Down() }
+// A master is avoided for avoidFor once a dial has waited minSilence for it in vain.
+const (
+	minSilence = 100 * time.Millisecond
+	avoidFor   = time.Minute
+)
+
+// noteDial records the result of a dial. Host.Down misses one whose caller gave up before DialTimeout.
+func (h *Host) noteDial(ctx context.Context, began time.Time, err error) {
+	if err == nil {
+		h.silentAt.Store(nil)
+	} else if ctx.Err() != nil && time.Since(began) >= minSilence {
+		h.silentAt.Store(new(time.Now()))
+	}
+}
+
+func (h *Host) down() bool {
+	if at := h.silentAt.Load(); at != nil && time.Since(*at) < avoidFor {
+		return true
+	}
+	return h.Down != nil && h.Down()
+}
 
 // channelOwner returns the cluster's master for the sharded channels, or nil if there are none.
 func (s *subscriber) channelOwner() *Host {

@@ -137,7 +137,9 @@ func (s *subscriber) listen(master *Host, provisional bool) (err error) {
 	defer master.Leases.Release()
 	ctx, trace := dialtrace.With(s.ctx)
 	s.dialing.Store(trace)
+	began := time.Now()
 	conn, unmonitor, err := s.dial(ctx, master)
+	master.noteDial(ctx, began, err)
 	if err != nil {
 		return err
 	}

@@ -26,6 +26,8 @@ type Host struct {
 
 	PingEvery time.Duration // idle time before a PING is sent; negative: never
 	MaxOutage time.Duration // if positive, limits a request's wait for a connection
+
+	silentAt atomic.Pointer[time.Time] // when a subscription last gave up dialing, or nil; see noteDial
 }
 
 // Cluster is the topology of a cluster.
