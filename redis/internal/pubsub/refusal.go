@@ -22,9 +22,10 @@ func (e restoreError) Error() string {
 func (e restoreError) Unwrap() error { return e.err }
 
 // logUnrestored logs that a connection failed with err before its topics were confirmed, once until
-// they are. A redirect or a lost connection is logged only after several failures.
+// they are. A redirect or a lost connection is logged only if it keeps happening.
 func (s *subscriber) logUnrestored(err error) {
-	notable := s.failures > 3 || errors.As(err, new(restoreError))
+	s.unrestored++
+	notable := s.unrestored > 3 || errors.As(err, new(restoreError))
 	if notable && !s.logged && s.ctx.Err() == nil {
 		s.logged = true
 		s.host.Dial.Pool.Logger.Log(slog.LevelWarn, "a subscription could not be restored", "error", err)

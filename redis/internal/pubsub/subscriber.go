@@ -25,10 +25,11 @@ import (
 // request and then interrupt its Read with an expired deadline.
 type subscriber struct {
 	*Subscription
-	feed     bool   // the subscription is internal, and receives one shard's keyspace notifications
-	gap      Missed // the period of missed messages since the connection was lost
-	failures int    // failed connections since one had all its topics confirmed
-	logged   bool   // the cause of those failures was logged
+	feed       bool   // the subscription is internal, and receives one shard's keyspace notifications
+	gap        Missed // the period of missed messages since the connection was lost
+	failures   int    // failed connections since one had all its topics confirmed
+	unrestored int    // those of them that had passed the handshake
+	logged     bool   // the cause of those failures was logged
 
 	established  bool      // the subscription has logged in before
 	refusals     int       // refusals since all topics were last restored; see outlasts
@@ -215,7 +216,8 @@ func (s *subscriber) handleBuffered() error {
 			return err
 		}
 		if s.initial == 0 {
-			s.failures, s.logged = 0, false
+			s.failures, s.unrestored = 0, 0
+			s.logged = false
 		}
 		allAnswered := answered && s.awaited == 0
 		delayed := s.Blocks && time.Since(checked) > maxWriteDelay
