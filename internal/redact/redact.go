@@ -26,7 +26,10 @@ func Credentials(message string, args []string) string {
 			continue
 		}
 		whole := match[1]
-		if inQuery.MatchString(whole) { // probably an @ in the name of a file or key
+		if query := inQuery.FindStringSubmatch(whole); query != nil { // the last @ is probably in the name of a file or key
+			whole = query[1]
+		}
+		if whole == "" {
 			continue
 		}
 		quoted := strconv.Quote(whole)

@@ -18,6 +18,7 @@ func TestOnlyCredentialsAreHidden(t *testing.T) {
 		{"redis://h?password=p@ss", "open redis://h?password=p@ss", "open redis://h?password=***"},
 		{"redis://u:a?b= c@h", "open redis://u:a?b= c@h", "open redis://***@h"},
 		{"redis://u:topsecret=@h", "open redis://u:topsecret=@h", "open redis://***@h"},
+		{"jobd://u:a b@h?password=c@d", "open jobd://u:a b@h?password=c@d", "open jobd://***@h?password=***"},
 		{"jobd://h?tls-ca=/ca@1", "open /ca@1", "open /ca@1"},
 		{"redis://u:pass@h", "lookup tcp/pass@h", "lookup tcp/***@h"},
 		{"redis:/u:pass@h", "open redis:/u:pass@h", "open redis:/***@h"},
