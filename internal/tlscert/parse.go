@@ -90,7 +90,8 @@ func isTruncated(text []byte) bool {
 		block, rest := pem.Decode(text)
 		if block == nil {
 			rest = bytes.TrimSpace(rest)
-			cutInFirstLine := len(rest) > 0 && bytes.HasPrefix(begin, rest)
+			lastLine := rest[bytes.LastIndexByte(rest, '\n')+1:]
+			cutInFirstLine := len(lastLine) > 0 && bytes.HasPrefix(begin, lastLine)
 			return unfinished > 0 || cutInFirstLine
 		}
 		text = rest

@@ -1,0 +1,15 @@
+package tlscert
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestEachCutInABlockAfterACommentIsFound(t *testing.T) {
+	const block = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----"
+	for n := range len(block) + 1 {
+		text := block + "\n# the issuer\n" + block[:n]
+		require.Equal(t, n > 0 && n < len(block), isTruncated([]byte(text)), text)
+	}
+}
