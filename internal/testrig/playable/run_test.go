@@ -173,7 +173,7 @@ func TestExamplesPrintTheirOutput(t *testing.T) {
 
 			stats, err := server.Do("INFO", "commandstats")
 			require.NoError(t, err)
-			require.Regexp(t, `cmdstat_(set|incr|rpush|lpush|xadd|zincrby)`, stats, "the example wrote nothing to the test's server")
+			require.Regexp(t, `cmdstat_(set|incr|rpush|lpush|xadd|zincrby|publish)`, stats, "the example wrote nothing to the test's server")
 		})
 	}
 }
