@@ -120,6 +120,7 @@ func TestSubscriptionWaitsForARenewedCertificate(t *testing.T) {
 func TestBadPrimaryIsPermanentOnlyWhileFollowed(t *testing.T) {
 	topologyTest(t)
 	primary, replica := replicatedPair(t)
+	awaitRole(t, replica, "master_link_status:up") // Valkey 9 counts a replica for WAIT before that
 	setAppPassword("pw", replica)
 	replica.Text("ACL", "SETUSER", "app", "-info")
 	ping := func() error {

@@ -5,6 +5,7 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -53,11 +54,21 @@ func TestTransactionSentInPiecesIsAtomic(t *testing.T) {
 // slowClose is a connection whose Close takes a moment, as it may on a busy machine.
 type slowClose struct {
 	net.Conn
-	closing chan struct{} // signals that Close has begun
+	closing chan struct{} // signals that Close has begun, if the connection has sent a WATCH
+	watches atomic.Bool
 }
 
-func (c slowClose) Close() error {
-	signal(c.closing)
+func (c *slowClose) Write(b []byte) (int, error) {
+	if strings.Contains(string(b), "WATCH") {
+		c.watches.Store(true)
+	}
+	return c.Conn.Write(b)
+}
+
+func (c *slowClose) Close() error {
+	if c.watches.Load() {
+		signal(c.closing)
+	}
 	time.Sleep(100 * time.Millisecond)
 	return c.Conn.Close()
 }
@@ -69,7 +80,7 @@ func TestNoTransactionRunsWithoutItsWatch(t *testing.T) {
 	closing := make(chan struct{}, 1)
 	d.Options.DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error) {
 		conn, err := new(net.Dialer).DialContext(ctx, network, addr)
-		return slowClose{conn, closing}, err
+		return &slowClose{Conn: conn, closing: closing}, err
 	}
 	c := dial(t, d, s.Addr())
 	c.do([]string{"SET n 1", "WATCH n", "GET n"}, "+OK", "+OK", "$1 1")
