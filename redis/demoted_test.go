@@ -71,7 +71,9 @@ func TestDemotedPrimaryFinishesRefusing(t *testing.T) {
 					return
 				}
 				requireMaybe(t, errs[test.firsts])
-				require.InDelta(t, test.inDoubtAfter, time.Since(began), float64(10*ms))
+				// The drain is sampled, and the jitter of discovery decides at which moments.
+				due := began.Add(test.inDoubtAfter)
+				require.WithinRange(t, time.Now(), due, due.Add(drainCheckEvery))
 			})
 		})
 	}
