@@ -123,7 +123,7 @@ func (l *Logger) connected(o *Options, server, addr string) {
 	if a := l.mu.outages[server]; a != nil && a.endedAt.IsZero() {
 		a.endedAt = time.Now()
 		attrs := append(o.logAttrs(addr), "after", time.Since(a.since).Round(time.Millisecond))
-		if addr != server && !primarylog.Logged(l, o.Name, server, addr) {
+		if addr != server && !primarylog.Logged(&l.primaryHistory, o.Name, server, addr) {
 			attrs = append(attrs, "in place of", server)
 		}
 		l.logLocked(slog.LevelInfo, "connected to the server again", attrs...)

@@ -14,8 +14,11 @@ import (
 type Logger interface {
 	comparable
 	Log(level slog.Level, msg string, args ...any)
-	history() *History
+	hasHistory
 }
+
+// hasHistory is implemented by the types that embed History.
+type hasHistory interface{ history() *History }
 
 // New returns a function to call with the address of the primary of one client or shard. That logs
 // a line if the address differs from the previous one, and is safe for concurrent use. log may be
@@ -42,9 +45,8 @@ func New[L Logger](log L, client string) func(addr string) {
 	}
 }
 
-// Logged reports whether log has recently reported this change of primary.
-func Logged[L Logger](log L, client, from, to string) bool {
-	h := log.history()
+// Logged reports whether h has this change of primary.
+func Logged(h *History, client, from, to string) bool {
 	h.recent.Lock()
 	defer h.recent.Unlock()
 	return h.hasLocked(change{client, from, to})
