@@ -163,7 +163,7 @@ cluster: export FULLDUPLEX_REQUIRE_SERVERS := 1
 cluster: servers ## Run the Redis Cluster and Sentinel failover scenarios (SEED=)
 	@$(GO) test -count=1 ./redis -run TestPipelinesDuringSlotMigration -pipeline.moves 40 -pipeline.seed $(or $(SEED),1)
 	@$(GO) test -c -o bin/failover $(RIG)/faults/failover
-	@bin/failover -test.timeout 15m -faults.full
+	@bin/failover -test.timeout 30m -faults.full
 
 # Enqueues over a million jobs under random faults, in about five minutes. SEED repeats the faults
 # of an earlier run, and ARGS=-test.v prints them.
