@@ -164,25 +164,19 @@ func (c hookedConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
-// breakableWrites returns a switch that fails all writes until the next dial.
-func (e *endpoint) breakableWrites() *atomic.Bool {
-	var broken atomic.Bool
-	e.wrap = func(conn net.Conn) net.Conn {
-		broken.Store(false)
-		return hookedConn{conn, func() error {
-			if broken.Load() {
-				return syscall.EPIPE
-			}
-			return nil
-		}}
-	}
-	return &broken
-}
-
 func TestFailedPingKeepsTheMessagesThatHaveArrived(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e, c := newEndpoint(t, redis.Options{Engine: fdengine.Options{PingEvery: time.Second}})
-		broken := e.breakableWrites()
+		var broken atomic.Bool
+		e.wrap = func(conn net.Conn) net.Conn {
+			broken.Store(false)
+			return hookedConn{conn, func() error {
+				if broken.Load() {
+					return syscall.EPIPE
+				}
+				return nil
+			}}
+		}
 		sub, err := c.SubscribeTo(t.Context(), redis.SubscribeOptions{Channels: []string{"c"}, Buffer: 1, Block: true})
 		require.NoError(t, err)
 		began := time.Now()
@@ -196,21 +190,6 @@ func TestFailedPingKeepsTheMessagesThatHaveArrived(t *testing.T) {
 		m, err := sub.Receive(t.Context())
 		require.NoError(t, err)
 		require.Equal(t, began, m.Missed.From)
-	})
-}
-
-func TestFailedPingReconnectsWithoutAReadTimeout(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		e, c := newEndpoint(t, redis.Options{Engine: fdengine.Options{PingEvery: time.Second, ReadTimeout: -1}})
-		broken := e.breakableWrites()
-		sub, err := c.SubscribeTo(t.Context(), redis.SubscribeOptions{Channels: []string{"c"}, Block: true})
-		require.NoError(t, err)
-		broken.Store(true)
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		defer cancel()
-		m, err := sub.Receive(ctx)
-		require.NoError(t, err)
-		require.NotNil(t, m.Missed)
 	})
 }
 

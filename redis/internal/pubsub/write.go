@@ -94,8 +94,7 @@ func (s *subscriber) send() (pending bool, _ error) {
 	for piece := range slices.Chunk(batch, writePiece) {
 		_, err := s.stream.Write(piece, s.host.Dial.WriteTimeout)
 		// If a background PING finds the connection closed, read on: messages may have arrived before that.
-		// ReadTimeout ends that if only writes fail.
-		readOn := s.awaited == 0 && s.host.Dial.ReadTimeout > 0 && !errors.Is(err, os.ErrDeadlineExceeded)
+		readOn := s.awaited == 0 && !errors.Is(err, os.ErrDeadlineExceeded)
 		if err != nil && !readOn {
 			return true, err
 		}
