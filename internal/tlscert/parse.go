@@ -89,7 +89,6 @@ func isTruncated(text []byte) bool {
 	for {
 		block, rest := pem.Decode(text)
 		if block == nil {
-			rest = bytes.TrimSpace(rest)
 			lastLine := rest[bytes.LastIndexByte(rest, '\n')+1:]
 			cutInFirstLine := len(lastLine) > 0 && bytes.HasPrefix(begin, lastLine)
 			return unfinished > 0 || cutInFirstLine

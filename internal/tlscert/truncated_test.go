@@ -12,4 +12,5 @@ func TestEachCutInABlockAfterACommentIsFound(t *testing.T) {
 		text := block + "\n# the issuer\n" + block[:n]
 		require.Equal(t, n > 0 && n < len(block), isTruncated([]byte(text)), text)
 	}
+	require.False(t, isTruncated([]byte(block+"\n---\n")), "a whole line was not cut")
 }
