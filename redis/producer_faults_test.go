@@ -316,6 +316,21 @@ func TestProducerGivesUpOnLanesThatKeepVanishing(t *testing.T) {
 	require.ErrorContains(t, err, "evicts")
 }
 
+// The deadline may pass just after a reply has reported the loss of yet another lane.
+func TestLaneLostAtTheDeadlineKeepsItsCause(t *testing.T) {
+	t.Parallel()
+	r := newProducerRig(t, start(t, testserver.RedisOptions{}), scriptForm, Options{})
+	expired := r.sender.begin()
+	expired.Began = expired.Began.Add(-r.sender.options.Timeout)
+	for lost, want := range []error{nil, nil, errLanesVanish} {
+		a := laneOutcome{Attempt: lane.Attempt{Outcome: lane.Gone}, class: ErrLaneLost}
+		r.sender.conclude(bg, &expired, &a, afterLosing(lost).cause)
+		require.True(t, a.Last)
+		require.Equal(t, ErrLaneLost, a.class)
+		require.Equal(t, want, a.cause)
+	}
+}
+
 func TestProducerReplacesAnIdleLaneBeforeUse(t *testing.T) {
 	t.Parallel()
 	r := newProducerRig(t, start(t, testserver.RedisOptions{}), scriptForm, Options{})

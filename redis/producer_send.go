@@ -342,7 +342,9 @@ func (s *sender) conclude(ctx context.Context, call *retry.Record, a *laneOutcom
 		if waiting {
 			a.class = fdengine.ErrTimeout
 		}
-		if a.cause == context.DeadlineExceeded && before != nil {
+		bareTimeout := a.cause == context.DeadlineExceeded && before != nil
+		vanishedAgain := a.Outcome == lane.Gone && before == errLanesVanish
+		if bareTimeout || vanishedAgain {
 			a.cause = before
 		}
 	}
