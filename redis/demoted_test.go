@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"fmt"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -18,26 +19,42 @@ func TestDemotedPrimaryFinishesRefusing(t *testing.T) {
 	replica := scripted.Reply("*3\r\n$5\r\nslave\r\n$3\r\nnew\r\n:1\r\n")
 	refusesLate := scripted.Action{Delay: 400 * ms, Refuse: "READONLY replica"}
 	pushes := scripted.Action{Delay: 100 * ms, PushBefore: []byte(">1\r\n+news\r\n"), NoReply: true}
+	bulk := func(text string) scripted.Action {
+		return scripted.Reply(fmt.Sprintf("$%d\r\n%s\r\n", len(text), text))
+	}
+	identify := func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
+		if req.Verb() == "CLIENT" && req.Args[1] == "INFO" {
+			return bulk("laddr=[::1]:2")
+		}
+		return scripted.Action{}
+	}
 	for name, test := range map[string]struct {
 		role, first, second scripted.Action // of the old primary, after the failover
 		firsts              int             // how often the first command is sent
 		inDoubtAfter        time.Duration   // 0 if the second command must succeed
+		follower            string          // a replica in the new primary's INFO
 	}{
-		"it reports the role replica": {replica, scripted.Action{}, refusesLate, 1, 0},
-		"it has begun to refuse":      {scripted.Stall(), scripted.Refuse("READONLY replica"), refusesLate, 1, 0},
-		"it stops refusing":           {replica, scripted.Action{}, scripted.Stall(), 1, 500 * ms},
-		"it is silent":                {scripted.Stall(), scripted.Action{}, refusesLate, 1, 100 * ms},
-		"it refuses for long":         {replica, refusesLate, refusesLate, 20, 0},
-		"it refuses for too long":     {replica, refusesLate, refusesLate, 30, 10 * time.Second},
-		"it stops refusing later":     {replica, refusesLate, scripted.Stall(), 3, 1700 * ms},
-		"it only pushes":              {replica, pushes, refusesLate, 20, 500 * ms},
+		"it reports the role replica": {replica, scripted.Action{}, refusesLate, 1, 0, ""},
+		"it has begun to refuse":      {scripted.Stall(), scripted.Refuse("READONLY replica"), refusesLate, 1, 0, ""},
+		"it stops refusing":           {replica, scripted.Action{}, scripted.Stall(), 1, 500 * ms, ""},
+		"it is silent":                {scripted.Stall(), scripted.Action{}, refusesLate, 1, 100 * ms, ""},
+		"it refuses for long":         {replica, refusesLate, refusesLate, 20, 0, ""},
+		"it refuses for too long":     {replica, refusesLate, refusesLate, 30, 10 * time.Second, ""},
+		"it stops refusing later":     {replica, refusesLate, scripted.Stall(), 3, 1700 * ms, ""},
+		"it only pushes":              {replica, pushes, refusesLate, 20, 500 * ms, ""},
+
+		"it follows the new primary":         {scripted.Stall(), scripted.Action{}, refusesLate, 1, 0, "ip=old,port=1"},
+		"it follows under its local address": {scripted.Stall(), scripted.Action{}, refusesLate, 1, 0, "ip=::1,port=2"},
+		"it follows but stays silent":        {scripted.Stall(), scripted.Action{}, scripted.Stall(), 1, 600 * ms, "ip=old,port=1"},
+		"another server follows":             {scripted.Stall(), scripted.Action{}, refusesLate, 1, 100 * ms, "ip=other,port=1"},
+		"all have one local address":         {scripted.Stall(), scripted.Action{}, refusesLate, 1, 100 * ms, "ip=::1,port=2\r\ntcp_port:2"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var network memnet.Network
 				var failedOver atomic.Bool
 				serve := func(addr string, roleBefore scripted.Action, after map[string]scripted.Action) *scripted.Server {
-					s := scripted.New(scripted.Options{Transactions: true, Script: func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
+					s := scripted.New(scripted.Options{Transactions: true, OnHandshake: identify, Script: func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
 						if failedOver.Load() {
 							return after[req.Verb()]
 						}
@@ -50,7 +67,8 @@ func TestDemotedPrimaryFinishesRefusing(t *testing.T) {
 					return s
 				}
 				serve("old:1", master, map[string]scripted.Action{"ROLE": test.role, "DECR": test.first, "INCR": test.second})
-				promoted := serve("new:1", replica, map[string]scripted.Action{"ROLE": master})
+				info := bulk("# Replication\r\nslave0:state=online," + test.follower + "\r\n")
+				promoted := serve("new:1", replica, map[string]scripted.Action{"ROLE": master, "INFO": info})
 				c, err := New(Options{Addrs: []string{"old:1", "new:1"}, DialFunc: network.Dial})
 				require.NoError(t, err)
 				defer func() { _ = c.Close(); <-c.Done(); time.Sleep(time.Minute) }()

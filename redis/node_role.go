@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -79,14 +80,15 @@ func (n *node) logPrimaryOf(o *pool.Options) {
 	}
 }
 
-// steppedDown reports whether the server of the shared connection, at addr, is already known to be a
-// replica: it has told discovery so, or has refused a command for that reason. A script's error does not
+// steppedDown reports whether the server of conn, the shared connection, is already known to be a
+// replica: discovery has found so, or it has refused a command for that reason. A script's error does not
 // count, because it retires no connection. steppedDown does no I/O, and is false in a cluster.
-func (n *node) steppedDown(addr string) bool {
+func (n *node) steppedDown(conn *pool.Conn) bool {
 	if n.finder == nil {
 		return false
 	}
-	if listed, ok := n.finder.(*discover.Primaries); ok && listed.IsReplica(addr) {
+	aliases := strings.Fields(serverBehind(conn))
+	if listed, ok := n.finder.(*discover.Primaries); ok && listed.IsReplica(conn.Addr(), aliases) {
 		return true
 	}
 	refusal, refused := errors.AsType[*ServerError](blocked.Of(n.engine).Retiring)
@@ -313,7 +315,7 @@ func (r *roleChecker) dialAgain(ctx context.Context) (server, _ string) {
 	return serverBehind(conn), role
 }
 
-// serverBehind identifies the server of a connection by its addresses.
+// serverBehind identifies the server of a connection by its addresses, with a space between them.
 func serverBehind(conn *pool.Conn) string {
 	if s, ok := conn.Session.(*Session); ok {
 		return s.Server

@@ -4,6 +4,7 @@ package discover
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 
 	"github.com/fdengine/fullduplex/cluster"
@@ -22,17 +23,17 @@ type Finder interface {
 // with the address of a new primary that it finds outside a dial.
 func NewPrimaries(c dial.Config, addrs []string, moved func(addr string)) *Primaries {
 	addrs, _ = cluster.ParseAddrs(addrs, 6379)
-	p := &Primaries{replica: map[string]*atomic.Bool{}}
+	p := &Primaries{latest: map[string]*atomic.Pointer[report]{}}
 	for _, addr := range addrs {
-		p.replica[addr] = new(atomic.Bool)
+		p.latest[addr] = new(atomic.Pointer[report])
 	}
 	ask := func(ctx context.Context, addr string) (cluster.Role, error) {
-		p.replica[addr].Store(false)
-		role, err := Role(ctx, c, addr)
+		p.latest[addr].Store(nil)
+		r, err := askRole(ctx, c, addr)
 		if err == nil {
-			p.replica[addr].Store(!role.Primary)
+			p.latest[addr].Store(&r)
 		}
-		return role, err
+		return r.Role, err
 	}
 	p.Finder = cluster.NewMasters(cluster.MastersOptions{Addrs: addrs, Map: c.Map, Ask: ask, Moved: moved})
 	return p
@@ -41,16 +42,28 @@ func NewPrimaries(c dial.Config, addrs []string, moved func(addr string)) *Prima
 // Primaries is the Finder for a list of servers.
 type Primaries struct {
 	Finder
-	replica map[string]*atomic.Bool // for each listed address; the map itself never changes
+	// latest holds each listed server's answer to the latest query, or nil. The map itself never changes.
+	latest map[string]*atomic.Pointer[report]
 }
 
 // Lists reports whether addr is one of the listed addresses.
-func (p *Primaries) Lists(addr string) bool { return p.replica[addr] != nil }
+func (p *Primaries) Lists(addr string) bool { return p.latest[addr] != nil }
 
-// IsReplica reports whether the server at addr has answered the latest query, and is no primary.
-func (p *Primaries) IsReplica(addr string) bool {
-	answer := p.replica[addr]
-	return answer != nil && answer.Load()
+// IsReplica reports whether the latest query showed the server at addr to be a replica. If it was too
+// busy to answer, it counts as one if a primary lists it as online, under addr or one of its aliases.
+func (p *Primaries) IsReplica(addr string, aliases []string) bool {
+	if p.Lists(addr) {
+		if own := p.latest[addr].Load(); own != nil {
+			return !own.Primary
+		}
+	}
+	same := func(follower string) bool { return follower == addr || slices.Contains(aliases, follower) }
+	for _, answer := range p.latest {
+		if r := answer.Load(); r != nil && r.Primary && slices.ContainsFunc(r.followers, same) {
+			return true
+		}
+	}
+	return false
 }
 
 // NewSentinels returns a Finder that asks the Sentinels at addrs. c configures connections to the

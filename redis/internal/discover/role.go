@@ -18,9 +18,20 @@ import (
 // Role asks a server for its role and lineage (its run and replication ids). ROLE and INFO are in
 // the ACL category @dangerous, so it falls back to HELLO, which every user may send.
 func Role(ctx context.Context, c dial.Config, addr string) (cluster.Role, error) {
-	role, err := dial.Ask(ctx, c, addr, func(role *cluster.Role) []dial.Step {
+	r, err := askRole(ctx, c, addr)
+	return r.Role, err
+}
+
+// report is a server's answer to askRole.
+type report struct {
+	cluster.Role
+	followers []string // the addresses of its online replicas, as it announces them
+}
+
+func askRole(ctx context.Context, c dial.Config, addr string) (report, error) {
+	role, err := dial.Ask(ctx, c, addr, func(role *report) []dial.Step {
 		return []dial.Step{{Name: "ROLE", Read: func(reply []byte) (err error) {
-			*role, err = readRole(resp.NewReader(reply))
+			role.Role, err = readRole(resp.NewReader(reply))
 			return err
 		}}, {Name: "INFO", Optional: true, Read: func(reply []byte) error {
 			for i, field := range []string{"run_id", "master_replid", "master_replid2"} {
@@ -31,6 +42,7 @@ func Role(ctx context.Context, c dial.Config, addr string) (cluster.Role, error)
 			// replica.
 			role.LinkDown = InfoValue(reply, "master_link_status") == "down"
 			role.SyncPending = bytes.Contains(reply, []byte(",state=wait_bgsave")) || bytes.Contains(reply, []byte(",state=send_bulk"))
+			role.followers = followers(reply)
 			return nil
 		}}}
 	})
@@ -43,7 +55,24 @@ func Role(ctx context.Context, c dial.Config, addr string) (cluster.Role, error)
 	if word == "" {
 		return role, err
 	}
-	return cluster.Role{Primary: word == "master"}, nil
+	return report{Role: cluster.Role{Primary: word == "master"}}, nil
+}
+
+// maxFollowers bounds the replicas that are read from one reply.
+const maxFollowers = 16
+
+// followers returns the online replicas in a reply to INFO, in canonical form. It omits a loopback
+// address with the server's own port: behind local tunnels, every server has that address.
+func followers(info []byte) (addrs []string) {
+	for _, announced := range OnlineReplicas(info, maxFollowers) {
+		addr := cluster.Announced(announced, "", nil)
+		host, port, err := net.SplitHostPort(addr)
+		tunneled := net.ParseIP(host).IsLoopback() && port == InfoValue(info, "tcp_port")
+		if err == nil && !tunneled {
+			addrs = append(addrs, addr)
+		}
+	}
+	return addrs
 }
 
 // HelloQuery returns an optional HELLO step that only reads the server's properties.
