@@ -8,43 +8,86 @@ import (
 	"strings"
 )
 
+// The first group of each expression is the secret. An unescaped password may hold any character, so
+// everything up to the last @ counts, even if that @ is in the query. In a message, white space ends a URL.
 var (
-	userinfo  = regexp.MustCompile(`://[^\s/]\S*@`)
-	example   = regexp.MustCompile(`^://\[?user:(password)?@$`) // in the advice of our own messages
-	parameter = regexp.MustCompile(`((?:password|secret)=)[^&\s"]+`)
-	argument  = regexp.MustCompile(`(?s)\w(?:://?|//)([^/].*@)`)
-	// inQuery matches hosts with numeric ports that are followed by a parameter.
-	inQuery = regexp.MustCompile(`^(.*@)?([^:?]|:\d+[,/]|\[.*\])*(:\d+)?\?.*=`)
+	userinfoOfArgument  = regexp.MustCompile(`(?s)\w(?:://?|//)([^/].*)@`)
+	parameterOfArgument = regexp.MustCompile(`(?:password|secret)=([^&]+)`)
+	userinfoInMessage   = regexp.MustCompile(`://([^\s/]\S*)@`)
+	parameterInMessage  = regexp.MustCompile(`(?:password|secret)=([^&\s"]+)`)
 )
 
+// example matches the user and password in the advice of our own messages.
+var example = regexp.MustCompile(`^\[?user:(password)?$`)
+
 // Credentials returns message without the user and password of any URL. args are the command's
-// arguments. They reveal credentials that contain white space, or are quoted without their scheme.
+// arguments. They reveal credentials that contain white space, or are quoted in part.
 func Credentials(message string, args []string) string {
+	m := mask{text: message, hidden: make([]bool, len(message))}
+	m.hideMatches(userinfoInMessage)
+	m.hideMatches(parameterInMessage)
 	for _, arg := range args {
-		match := argument.FindStringSubmatch(arg)
+		for _, match := range parameterOfArgument.FindAllStringSubmatch(arg, -1) {
+			m.hideBetween(strings.TrimSuffix(match[0], match[1]), match[1], "")
+		}
+		match := userinfoOfArgument.FindStringSubmatch(arg)
 		if match == nil {
 			continue
 		}
-		whole := match[1]
-		if query := inQuery.FindStringSubmatch(whole); query != nil { // the last @ is probably in the name of a file or key
-			whole = query[1]
+		userinfo := match[1]
+		m.hideBetween("", userinfo, "@")
+		m.hideBetween("", userinfo[strings.LastIndexByte(userinfo, ':')+1:], "@") // taken for a port
+		if name, _, cut := strings.Cut(userinfo, "="); cut && strings.Contains(name, ":") {
+			m.hideBetween("/", name, "") // taken for the name of a flag
 		}
-		if whole == "" {
-			continue
-		}
-		quoted := strconv.Quote(whole)
-		asPort := whole[strings.LastIndexByte(whole, ':')+1:]
-		for _, form := range []string{whole, quoted[1 : len(quoted)-1], asPort} {
-			if !strings.HasSuffix(form, ":@") && form != "@" {
-				message = strings.ReplaceAll(message, form, "***@")
+	}
+	return m.String()
+}
+
+// mask marks the secret bytes of a text. Each search reads the original text, so secrets may overlap.
+type mask struct {
+	text   string
+	hidden []bool
+}
+
+func (m mask) hide(from, to int) {
+	if example.MatchString(m.text[from:to]) {
+		return
+	}
+	for i := from; i < to; i++ {
+		m.hidden[i] = true
+	}
+}
+
+func (m mask) hideMatches(expression *regexp.Regexp) {
+	for _, at := range expression.FindAllStringSubmatchIndex(m.text, -1) {
+		m.hide(at[2], at[3])
+	}
+}
+
+// hideBetween hides secret, as it is or as %q prints it, wherever it stands between before and after.
+func (m mask) hideBetween(before, secret, after string) {
+	quoted := strconv.Quote(secret)
+	for _, form := range []string{secret, quoted[1 : len(quoted)-1]} {
+		whole := before + form + after
+		for i := range len(m.text) {
+			if strings.HasPrefix(m.text[i:], whole) {
+				m.hide(i+len(before), i+len(before)+len(form))
 			}
 		}
 	}
-	message = parameter.ReplaceAllString(message, "${1}***") // first, since its value may have an @
-	return userinfo.ReplaceAllStringFunc(message, func(match string) string {
-		if example.MatchString(match) {
-			return match
+}
+
+// String returns the text with *** in place of each run of hidden bytes.
+func (m mask) String() string {
+	var b strings.Builder
+	for i, hidden := range m.hidden {
+		switch {
+		case !hidden:
+			b.WriteByte(m.text[i])
+		case i == 0 || !m.hidden[i-1]:
+			b.WriteString("***")
 		}
-		return "://***@"
-	})
+	}
+	return b.String()
 }
