@@ -37,9 +37,22 @@ func (f *flow) exactlyOnce() error {
 	return nil
 }
 
+// awaitReceiver delays the send of n while the receiver is far behind. A consumer needs more round
+// trips than its sender, so with slow servers a backlog would grow and look like a stall. The wait
+// is bounded, because the missing numbers may be lost.
+func (f *flow) awaitReceiver(ctx context.Context, n int64) {
+	const maxBacklog = 4
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	for ctx.Err() == nil && n-f.succeeded.Load() > maxBacklog {
+		time.Sleep(5 * time.Millisecond)
+	}
+}
+
 func (o *operations) flow(name string, send func(n int64) *redis.Cmd, receive func() (string, error)) *flow {
 	f := &flow{operation: operation{name: name}, received: map[int64]int{}}
 	o.loop(&f.operation, func(n int64) error {
+		f.awaitReceiver(o.ctx, n)
 		err := o.sender.Do(o.ctx, send(n))
 		if err == nil {
 			f.acked = append(f.acked, n)

@@ -194,9 +194,10 @@ func (o *operations) recovered() (err error) {
 	if o == nil {
 		return nil
 	}
-	marks := map[*operation]int64{}
+	marks, before := map[*operation]int64{}, map[*operation]int64{}
 	for _, op := range o.all {
 		marks[op] = op.begun.Load()
+		before[op] = op.succeeded.Load()
 	}
 	limit := time.Duration(tally.Count(60, 10)) * time.Second
 	late := slices.Clone(o.all)
@@ -207,7 +208,8 @@ func (o *operations) recovered() (err error) {
 		late = slices.DeleteFunc(late, func(op *operation) bool { return op.succeeded.Load() > marks[op] })
 	}
 	for _, op := range late {
-		err = errors.Join(err, fmt.Errorf("%s has not succeeded for %v", op.name, limit))
+		err = errors.Join(err, fmt.Errorf("%s has not passed attempt %d in %v: it went from %d to %d",
+			op.name, marks[op], limit, before[op], op.succeeded.Load()))
 		if last := op.lastErr.Load(); last != nil {
 			err = fmt.Errorf("%w; last error: %w", err, *last)
 		}
