@@ -7,12 +7,14 @@ import (
 )
 
 // spin computes for n iterations. It is not inlined, so that all clients run the same machine code.
+// Its loop ends within the function's first 32 bytes, so no build puts it across two cache lines,
+// where it would run slower than in the baseline's build.
 //
 //go:noinline
 func spin(n int) {
 	x := uint64(n)
-	for range n {
-		x = x*6364136223846793005 + 1442695040888963407
+	for ; n > 0; n-- {
+		x = x*x + 1
 	}
 	runtime.KeepAlive(x) // keeps the loop from being optimized away
 }
