@@ -11,14 +11,14 @@ import (
 // The first group of each expression is the secret. An unescaped password may hold any character, so
 // everything up to the last @ counts, even if that @ is in the query. In a message, white space ends a URL.
 var (
-	userinfoOfArgument  = regexp.MustCompile(`(?s)\w(?:://?|//)([^/].*)@`)
+	userinfoOfArgument  = regexp.MustCompile(`(?s)(?:(?:redis|valkey|jobd)s?:?//+|://?)([^/].*)@`)
 	parameterOfArgument = regexp.MustCompile(`(?:password|secret)=([^&]+)`)
 	userinfoInMessage   = regexp.MustCompile(`://([^\s/]\S*)@`)
 	parameterInMessage  = regexp.MustCompile(`(?:password|secret)=([^&\s"]+)`)
 )
 
 // example matches the user and password in the advice of our own messages.
-var example = regexp.MustCompile(`^\[?user:(password)?$`)
+var example = regexp.MustCompile(`://\[?user:(password)?@(host\b|\])`)
 
 // Credentials returns message without the user and password of any URL. args are the command's
 // arguments. They reveal credentials that contain white space, or are quoted in part.
@@ -37,9 +37,12 @@ func Credentials(message string, args []string) string {
 		userinfo := match[1]
 		m.hideBetween("", userinfo, "@")
 		m.hideBetween("", userinfo[strings.LastIndexByte(userinfo, ':')+1:], "@") // taken for a port
-		if name, _, cut := strings.Cut(userinfo, "="); cut && strings.Contains(name, ":") {
-			m.hideBetween("/", name, "") // taken for the name of a flag
+		if name, _, cut := strings.Cut(userinfo, "="); cut {
+			m.hideBetween("//", name, "") // taken for the name of a flag
 		}
+	}
+	for _, at := range example.FindAllStringIndex(message, -1) {
+		clear(m.hidden[at[0]:at[1]])
 	}
 	return m.String()
 }
@@ -51,9 +54,6 @@ type mask struct {
 }
 
 func (m mask) hide(from, to int) {
-	if example.MatchString(m.text[from:to]) {
-		return
-	}
 	for i := from; i < to; i++ {
 		m.hidden[i] = true
 	}

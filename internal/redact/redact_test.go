@@ -29,6 +29,11 @@ func TestOnlyCredentialsAreHidden(t *testing.T) {
 		{"redis://h?password=a b&db=1", "open redis://h?password=a b&db=1: no", "open redis://h?password=***&db=1: no"},
 		{"--to:redis://u:a=b@h", "no flag -to:redis://u:a", "no flag -to:redis://***"},
 		{"redis://h:1?list=a@b", "redis://h:1/0?list=a%40b: down", "redis://h:1/0?list=a%40b: down"},
+		{"--to redis://abc==@h", "no flag -to redis://abc", "no flag -to redis://***"},
+		{"redis:///abc@h", "open redis:///abc@h", "open redis:///***@h"},
+		{"redis//u:p@h", "open redis//u:p@h", "open redis//***@h"},
+		{"data//ann@x.csv", "open data//ann@x.csv", "open data//ann@x.csv"},
+		{"redis://:password@h", advice, advice},
 		{"redis://user:@h", advice, advice},
 	} {
 		require.Equal(t, c.want, Credentials(c.message, []string{c.arg}))
