@@ -89,6 +89,9 @@ func isTruncated(text []byte) bool {
 	for {
 		block, rest := pem.Decode(text)
 		if block == nil {
+			if trimmed := bytes.TrimSpace(rest); !bytes.HasSuffix(trimmed, []byte("-")) {
+				rest = trimmed // a newline may have been added after the cut; only a line of dashes counts as whole
+			}
 			lastLine := rest[bytes.LastIndexByte(rest, '\n')+1:]
 			cutInFirstLine := len(lastLine) > 0 && bytes.HasPrefix(begin, lastLine)
 			return unfinished > 0 || cutInFirstLine

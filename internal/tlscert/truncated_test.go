@@ -13,4 +13,5 @@ func TestEachCutInABlockAfterACommentIsFound(t *testing.T) {
 		require.Equal(t, n > 0 && n < len(block), isTruncated([]byte(text)), text)
 	}
 	require.False(t, isTruncated([]byte(block+"\n---\n")), "a whole line was not cut")
+	require.True(t, isTruncated([]byte(block+"\n-----BEG\n")), "a newline was added after the cut")
 }
