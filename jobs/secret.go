@@ -4,6 +4,7 @@ import (
 	"iter"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 )
 
@@ -19,8 +20,9 @@ type secretFile struct {
 }
 
 func newSecretFile(name, secret string) *secretFile {
-	if dir, err := os.Getwd(); err == nil && filepath.IsLocal(name) { // the program may change its directory
-		name = filepath.Join(dir, name)
+	relative := filepath.IsLocal(name) || strings.HasPrefix(filepath.Clean(name), "..")
+	if dir, err := os.Getwd(); err == nil && relative { // the program may change its directory
+		name = dir + string(filepath.Separator) + name // Join would resolve .. without regard to symlinks
 	}
 	f := &secretFile{name: name, parsed: secret}
 	f.mu.latest, f.mu.previous = secret, secret

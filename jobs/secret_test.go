@@ -58,3 +58,17 @@ func TestCredentialsInAURLAreNotRepeated(t *testing.T) {
 	require.Error(t, err)
 	require.NotContains(t, err.Error(), "hunter2")
 }
+
+func TestARelativeSecretFileSurvivesAChdir(t *testing.T) {
+	const secret = "the second secret"
+	addr, dir := start(t, server.Options{Secret: secret}).Addr(), t.TempDir()
+	file := filepath.Join(dir, "secret")
+	require.NoError(t, os.WriteFile(file, []byte("the first secret."), 0o600))
+	t.Chdir(dir)
+	o, err := jobs.ParseURL("jobd://" + addr + "?secret-file=../" + filepath.Base(dir) + "/secret")
+	require.NoError(t, err)
+	t.Chdir("..")
+	require.NoError(t, os.WriteFile(file, []byte(secret), 0o600))
+	_, err = connect(t, o).Stats(t.Context())
+	require.NoError(t, err)
+}
