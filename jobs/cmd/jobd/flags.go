@@ -6,6 +6,7 @@ import (
 	"io"
 	"log/slog"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -52,6 +53,17 @@ func (f *flags) add(c *cobra.Command) {
 	fs.DurationVar(&f.failover, "failover", time.Second, "election timeout for an unresponsive leader; if its process exits, the election starts immediately")
 	fs.Uint8(noRestartFlag, exitFailed, "exit with `CODE` when a restart cannot help: the node was removed, its directory is damaged, or a flag is invalid")
 	f.limits.add(c)
+}
+
+// refuseCredentials rejects a URL with credentials as the directory or the address, both of which a
+// node prints and stores.
+func (f *flags) refuseCredentials() error {
+	for _, value := range []string{f.dir, f.addr} {
+		if _, rest, _ := strings.Cut(value, "://"); strings.Contains(rest, "@") {
+			return incurable.Mark(errors.New("a node takes a directory and --addr HOST:PORT, not a URL; give its secret with --secret-file"))
+		}
+	}
+	return nil
 }
 
 // options converts the flags to server options and reads the files that they name. It joins all

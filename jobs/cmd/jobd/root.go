@@ -26,6 +26,9 @@ func run(args []string, s std) int {
 		SilenceErrors: true,
 		RunE: func(c *cobra.Command, args []string) error {
 			f.dir = args[0]
+			if err := f.refuseCredentials(); err != nil {
+				return err
+			}
 			if f.nodes > 0 {
 				return runLocalCluster(c.Context(), f, s)
 			}

@@ -42,3 +42,13 @@ func TestUsageErrorsNameTheLikelyCommand(t *testing.T) {
 		require.Contains(t, out.String(), want)
 	}
 }
+
+func TestAURLWithCredentialsIsNoDirectoryOrAddress(t *testing.T) {
+	const url = "jobd://:hunter2@127.0.0.1:1"
+	for _, args := range [][]string{{url}, {"--addr", url, t.TempDir()}} {
+		var out lockedBuffer
+		require.Equal(t, exitFailed, run(append(args, "--failover=0"), std{&out, &out})) // in no case start a node
+		require.Contains(t, out.String(), "not a URL")
+		require.NotContains(t, out.String(), "hunter2")
+	}
+}
