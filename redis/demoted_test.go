@@ -2,11 +2,14 @@ package redis
 
 import (
 	"fmt"
+	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/internal/testrig/memnet"
@@ -45,6 +48,7 @@ func TestDemotedPrimaryFinishesRefusing(t *testing.T) {
 
 		"it follows the new primary":         {scripted.Stall(), scripted.Action{}, refusesLate, 1, 0, "ip=old,port=1"},
 		"it follows under its local address": {scripted.Stall(), scripted.Action{}, refusesLate, 1, 0, "ip=::1,port=2"},
+		"it follows under a mapped address":  {scripted.Stall(), scripted.Action{}, refusesLate, 1, 0, "ip=inner-old,port=1"},
 		"it follows but stays silent":        {scripted.Stall(), scripted.Action{}, scripted.Stall(), 1, 600 * ms, "ip=old,port=1"},
 		"another server follows":             {scripted.Stall(), scripted.Action{}, refusesLate, 1, 100 * ms, "ip=other,port=1"},
 		"all have one local address":         {scripted.Stall(), scripted.Action{}, refusesLate, 1, 100 * ms, "ip=::1,port=2\r\ntcp_port:2"},
@@ -69,7 +73,8 @@ func TestDemotedPrimaryFinishesRefusing(t *testing.T) {
 				serve("old:1", master, map[string]scripted.Action{"ROLE": test.role, "DECR": test.first, "INCR": test.second})
 				info := bulk("# Replication\r\nslave0:state=online," + test.follower + "\r\n")
 				promoted := serve("new:1", replica, map[string]scripted.Action{"ROLE": master, "INFO": info})
-				c, err := New(Options{Addrs: []string{"old:1", "new:1"}, DialFunc: network.Dial})
+				outer := func(addr string) string { return strings.TrimPrefix(addr, "inner-") }
+				c, err := New(Options{Addrs: []string{"old:1", "new:1"}, Map: outer, DialFunc: network.Dial})
 				require.NoError(t, err)
 				defer func() { _ = c.Close(); <-c.Done(); time.Sleep(time.Minute) }()
 				require.NoError(t, c.Ping(bg))
@@ -95,4 +100,44 @@ func TestDemotedPrimaryFinishesRefusing(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Each search dials every server, and a draining connection carries thousands of refusals.
+func TestRefusalsOfAFormerPrimaryStartNoSearch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var network memnet.Network
+		var failedOver atomic.Bool
+		var searches atomic.Int32
+		for _, addr := range []string{"old:1", "new:1"} {
+			s := scripted.New(scripted.Options{Script: func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
+				primary := failedOver.Load() == (addr == "new:1")
+				switch {
+				case req.Verb() == "ROLE" && primary:
+					return scripted.Reply("*1\r\n$6\r\nmaster\r\n")
+				case req.Verb() == "ROLE":
+					searches.Add(1)
+					return scripted.Reply("*3\r\n$5\r\nslave\r\n$3\r\nnew\r\n:1\r\n")
+				case req.Verb() == "INCR" && !primary:
+					return scripted.Action{Delay: 90 * time.Millisecond, Refuse: "READONLY replica"}
+				}
+				return scripted.Action{}
+			}})
+			l, err := network.Listen(addr)
+			require.NoError(t, err)
+			s.Serve(l)
+			defer s.Close()
+		}
+		c, err := New(Options{Addrs: []string{"old:1", "new:1"}, DialFunc: network.Dial})
+		require.NoError(t, err)
+		defer func() { _ = c.Close(); <-c.Done() }()
+		require.NoError(t, c.Ping(bg))
+		failedOver.Store(true)
+		searches.Store(0)
+		var calls sync.WaitGroup
+		for range 50 {
+			calls.Go(func() { assert.NoError(t, c.Do(bg, Incr("n"))) })
+		}
+		calls.Wait()
+		require.LessOrEqual(t, searches.Load(), int32(5), "at the first refusal, at the redial, and every 2 s")
+	})
 }

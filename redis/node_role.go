@@ -95,6 +95,14 @@ func (n *node) steppedDown(conn *pool.Conn) bool {
 	return refused && slices.Contains([]string{"READONLY", "REDIRECT", "MASTERDOWN", "UNBLOCKED"}, refusal.Code) && !n.silent()
 }
 
+// hasLeft reports whether discovery has found the primary at another address than that of conn, or of
+// the shared connection if conn is nil. It is false in a cluster.
+func (n *node) hasLeft(conn *pool.Conn) bool {
+	conn = cmp.Or(conn, n.pool.conn.Load())
+	addr := n.primary.Load()
+	return n.finder != nil && conn != nil && addr != nil && *addr != conn.Addr()
+}
+
 // discovers reports whether n looks for its primary among several servers.
 func (n *node) discovers() bool { return n.finder != nil || n.owner != nil }
 
@@ -356,6 +364,7 @@ func (r *roleChecker) Inspect(conn *pool.Conn, frame []byte) {
 	// Search the whole reply, because servers and scripts may put text before the error code.
 	has := func(code string) bool { return bytes.Contains(frame, []byte(code)) }
 	switch c := r.node; {
+	case c.hasLeft(conn): // its refusals say nothing about the current primary
 	case has("REDIRECT "):
 		if e := errorOf(frame); e != nil && c.options.Network != "unix" {
 			r.redirect.Store(new(failure.RedirectAddr(e.Message, "")))

@@ -23,7 +23,7 @@ type Finder interface {
 // with the address of a new primary that it finds outside a dial.
 func NewPrimaries(c dial.Config, addrs []string, moved func(addr string)) *Primaries {
 	addrs, _ = cluster.ParseAddrs(addrs, 6379)
-	p := &Primaries{latest: map[string]*atomic.Pointer[report]{}}
+	p := &Primaries{latest: map[string]*atomic.Pointer[report]{}, translate: c.Map}
 	for _, addr := range addrs {
 		p.latest[addr] = new(atomic.Pointer[report])
 	}
@@ -43,7 +43,8 @@ func NewPrimaries(c dial.Config, addrs []string, moved func(addr string)) *Prima
 type Primaries struct {
 	Finder
 	// latest holds each listed server's answer to the latest query, or nil. The map itself never changes.
-	latest map[string]*atomic.Pointer[report]
+	latest    map[string]*atomic.Pointer[report]
+	translate func(addr string) string // dial.Config.Map
 }
 
 // Lists reports whether addr is one of the listed addresses.
@@ -57,7 +58,9 @@ func (p *Primaries) IsReplica(addr string, aliases []string) bool {
 			return !own.Primary
 		}
 	}
-	same := func(follower string) bool { return follower == addr || slices.Contains(aliases, follower) }
+	same := func(follower string) bool {
+		return slices.Contains(aliases, follower) || cluster.Announced(follower, "", p.translate) == addr
+	}
 	for _, answer := range p.latest {
 		if r := answer.Load(); r != nil && r.Primary && slices.ContainsFunc(r.followers, same) {
 			return true
