@@ -37,12 +37,12 @@ func (f *flow) exactlyOnce() error {
 	return nil
 }
 
-// awaitReceiver delays the send of n while the receiver is far behind. A consumer needs more round
-// trips than its sender, so with slow servers a backlog would grow and look like a stall. The wait
-// is bounded, because the missing numbers may be lost.
-func (f *flow) awaitReceiver(ctx context.Context, n int64) {
+// awaitReceiver delays the next send by a few round trips while the receiver is far behind n. A consumer
+// needs more round trips than its sender, so with slow servers a backlog would grow and look like a
+// stall. A receiver that is slow for another reason still falls behind.
+func (f *flow) awaitReceiver(ctx context.Context, n int64, roundTrip time.Duration) {
 	const maxBacklog = 4
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	ctx, cancel := context.WithTimeout(ctx, min(5*roundTrip, 2*time.Second))
 	defer cancel()
 	for ctx.Err() == nil && n-f.succeeded.Load() > maxBacklog {
 		time.Sleep(5 * time.Millisecond)
@@ -52,10 +52,11 @@ func (f *flow) awaitReceiver(ctx context.Context, n int64) {
 func (o *operations) flow(name string, send func(n int64) *redis.Cmd, receive func() (string, error)) *flow {
 	f := &flow{operation: operation{name: name}, received: map[int64]int{}}
 	o.loop(&f.operation, func(n int64) error {
-		f.awaitReceiver(o.ctx, n)
+		began := time.Now()
 		err := o.sender.Do(o.ctx, send(n))
 		if err == nil {
 			f.acked = append(f.acked, n)
+			f.awaitReceiver(o.ctx, n, time.Since(began))
 		}
 		return err
 	})
