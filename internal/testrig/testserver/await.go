@@ -53,25 +53,46 @@ func inSync(n *Redis) error {
 	return nil
 }
 
-// Replicated returns nil once the given number of replicas have all earlier writes to r. It sends a
-// PING first, because WAIT as the first command on a connection does not wait for any write.
+// Replicated returns nil once the given number of replicas have all earlier writes to r. It fails after
+// 5 s. It compares offsets, because on newer servers WAIT covers only the writes of its own connection.
 func (r *Redis) Replicated(replicas int) error {
 	w, err := r.dial(context.Background(), r.Addr())
 	if err != nil {
 		return err
 	}
 	defer w.Close()
-	if _, err := w.Do("PING"); err != nil {
-		return err
+	written, acked, err := offsets(w)
+	for end := time.Now().Add(5 * time.Second); err == nil; {
+		current := len(slices.DeleteFunc(acked, func(offset int64) bool { return offset < written }))
+		if current >= replicas {
+			return nil
+		}
+		if time.Now().After(end) {
+			return fmt.Errorf("%s: %d of %d replicas have every write", r.Addr(), current, replicas)
+		}
+		_, err = w.Do("WAIT", "1000", "10") // a WAIT that blocks asks the replicas for their offsets
+		if err == nil {
+			_, acked, err = offsets(w)
+		}
 	}
-	v, err := w.Do("WAIT", strconv.Itoa(replicas), "5000")
+	return fmt.Errorf("%s: %w", r.Addr(), err)
+}
+
+// offsets returns the replication offset of a primary, and those of its online replicas.
+func offsets(w *Witness) (written int64, acked []int64, err error) {
+	v, err := w.Do("ROLE")
 	if err != nil {
-		return fmt.Errorf("%s: WAIT: %w", r.Addr(), err)
+		return 0, nil, err
 	}
-	if n, _ := strconv.Atoi(text(v)); n < replicas {
-		return fmt.Errorf("%s: %s of %d replicas have every write", r.Addr(), text(v), replicas)
+	role := v.([]any)
+	if role[0] != "master" {
+		return 0, nil, errors.New("not a primary")
 	}
-	return nil
+	for _, replica := range role[2].([]any) {
+		offset, _ := strconv.ParseInt(text(replica.([]any)[2]), 10, 64)
+		acked = append(acked, offset)
+	}
+	return role[1].(int64), acked, nil
 }
 
 func running(nodes []*Redis) []*Redis {
