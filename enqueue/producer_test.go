@@ -106,6 +106,7 @@ func TestOnlySomeFrameworksTakeACluster(t *testing.T) {
 		want := []string{r.add(p, enqueue.Job{Task: "t"}), r.add(p, enqueue.Job{Task: "t", ID: "{b}", Due: due})}
 		require.Equal(t, want, r.ids())
 		require.Equal(t, f.name == "asynq", s.Int("SISMEMBER", "asynq:queues", "mail") == 1)
+		require.NoError(t, second(p.Shutdown(t.Context()))) // or it would register its queue again after the next FLUSHALL
 	}
 	requireFieldError(t, "Prefix", second(enqueue.NewBullMQ(c, enqueue.BullMQOptions{Queue: "mail"})))
 	require.NoError(t, second(enqueue.NewCelery(c, enqueue.CeleryOptions{KeyPrefix: "{celery}"})))
