@@ -46,6 +46,7 @@ func TestGoodCertificateOutlastsBadOnes(t *testing.T) {
 }
 
 func TestTLSFilesOfTheURLAreFollowed(t *testing.T) {
+	testserver.NeedVersion(t, 7, 0) // only then can CONFIG SET change a certificate and its key together
 	t.Parallel()
 	s, log := testserver.StartRedis(t, testserver.RedisOptions{TLS: true}), new(recordedLog)
 	demand := func(certFile, keyFile string) {
