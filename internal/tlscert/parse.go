@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -80,23 +81,24 @@ func withoutBOMs(text []byte) []byte { return bytes.ReplaceAll(text, []byte("\uf
 // isTruncated reports whether PEM data has an unfinished block. The parsers would skip that block,
 // and accept an incomplete chain or bundle.
 func isTruncated(text []byte) bool {
-	begin, unfinished := []byte("-----BEGIN"), 0
-	for line := range bytes.Lines(text) {
-		if bytes.HasPrefix(bytes.TrimSpace(line), begin) {
+	unfinished := 0
+	for line := range strings.Lines(string(text)) {
+		if beginsBlock(line) {
 			unfinished++
 		}
 	}
-	for {
-		block, rest := pem.Decode(text)
-		if block == nil {
-			if trimmed := bytes.TrimSpace(rest); !bytes.HasSuffix(trimmed, []byte("-")) {
-				rest = trimmed // a newline may have been added after the cut; only a line of dashes counts as whole
-			}
-			lastLine := rest[bytes.LastIndexByte(rest, '\n')+1:]
-			cutInFirstLine := len(lastLine) > 0 && bytes.HasPrefix(begin, lastLine)
-			return unfinished > 0 || cutInFirstLine
-		}
-		text = rest
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		unfinished--
 	}
+	return unfinished > 0
+}
+
+// beginsBlock reports whether line, which includes its newline, is a BEGIN line or the start of one.
+func beginsBlock(line string) bool {
+	const begin = "-----BEGIN"
+	trimmed := strings.TrimSpace(line)
+	if strings.Trim(trimmed, "-") == "" {
+		return strings.HasPrefix(begin, line) // with a newline, dashes are a separator
+	}
+	return strings.HasPrefix(trimmed, begin) || strings.HasPrefix(begin, trimmed)
 }

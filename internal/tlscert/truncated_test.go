@@ -14,4 +14,5 @@ func TestEachCutInABlockAfterACommentIsFound(t *testing.T) {
 	}
 	require.False(t, isTruncated([]byte(block+"\n---\n")), "a whole line was not cut")
 	require.True(t, isTruncated([]byte(block+"\n-----BEG\n")), "a newline was added after the cut")
+	require.True(t, isTruncated([]byte(block+"\n-----BEG\n"+block)), "a cut file was joined with another")
 }
