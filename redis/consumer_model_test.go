@@ -38,7 +38,8 @@ const (
 // its own delivery. The exceptions are those of docs/LIMITS.md.
 //
 // The consumers run on a fake clock, which stands still while the real server runs a command.
-// Their own jitter is not seeded, so a failure prints the history of its job.
+// Their own jitter is not seeded, so a failure prints the history of its job. Their links are not
+// fenced, so a command that failed can run after later ones.
 func TestConsumerModel(t *testing.T) {
 	s, client := withJobs(t, 0)
 	outside := outsideBubble{make(chan fdengine.Command), make(chan error)}
@@ -96,6 +97,7 @@ type modelJob struct {
 	notBefore time.Time // when that delay ends
 	runs      int
 	trimmed   bool
+	lateTouch bool // the last claim was a renewal that ran after its worker's hand-back
 	log       []string
 }
 
@@ -181,6 +183,7 @@ type modelWorker struct {
 	prefetched  []string  // the entries of the last read that was answered
 	lastCommand time.Time // when the server last ran a command for the worker
 	handingBack *Job      // once set, the worker reserves no more, and one with another name replaces it
+	handedBack  bool      // the server has applied that hand-back
 }
 
 func (w *modelWorker) work(ctx context.Context) {
@@ -269,7 +272,7 @@ func (w *modelWorker) handBack(job *Job) {
 		err := w.call((&workerJob{job: job}).HandBack)
 		j.logf("%s hands back: %v", w.consumer, err)
 		w.check(j.trimmed || !errors.Is(err, stream.ErrTrimmed) || j.completedByEarlierHolder(job), job.ID, "was reported as trimmed")
-		if p := w.onServer(job.ID); err == nil && p.Consumer == w.consumer {
+		if p := w.onServer(job.ID); err == nil && p.Consumer == w.consumer && !j.lateTouch {
 			w.check(p.Deliveries == job.Deliveries-1, job.ID, "spent a try on a hand-back")
 			w.check(time.Since(j.idleSince) > modelTTR, job.ID, "stayed reserved after a hand-back")
 		}
@@ -394,6 +397,7 @@ func (w *modelWorker) Claim(ctx context.Context, c stream.Claim) ([]stream.Entry
 	w.lock.Lock()
 	defer w.lock.Unlock()
 	var entries []stream.Entry
+	isHandBack := w.handingBack != nil
 	if err := w.roundTrip(ctx, func() {
 		for _, id := range c.IDs {
 			j, one := w.jobs[id], stream.Claim{IDs: []string{id}, Deliveries: c.Deliveries, Fetch: c.Fetch}
@@ -405,6 +409,8 @@ func (w *modelWorker) Claim(ctx context.Context, c stream.Claim) ([]stream.Entry
 			j.logf("%s claims %+v: %v", w.consumer, c, claimed)
 			if len(claimed) > 0 {
 				j.idleSince, entries = time.Now().Add(-c.Idle), append(entries, claimed...)
+				j.lateTouch = w.handedBack && !isHandBack
+				w.handedBack = w.handedBack || isHandBack
 			}
 		}
 	}); err != nil {

@@ -1,0 +1,65 @@
+package redis
+
+import (
+	"bytes"
+	"context"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/internal/testrig/relay"
+)
+
+// A release raises an entry's idle time, so the minimum idle time of an earlier XCLAIM no longer
+// guards it. Only the fence keeps a renewal on a lost connection from undoing the release.
+func TestFenceStopsALateRenewal(t *testing.T) {
+	t.Parallel()
+	handBack := func(job *Job, ctx context.Context) error { return (&workerJob{job: job}).HandBack(ctx) }
+	for name, c := range map[string]struct {
+		release    func(*Job, context.Context) error
+		acl        string
+		released   bool
+		deliveries int
+	}{
+		"release":             {(*Job).Release, "+client", true, 1},
+		"hand-back":           {handBack, "+client", true, 0},
+		"release, unfenced":   {(*Job).Release, "-client", false, 1},
+		"hand-back, unfenced": {handBack, "-client", false, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s, witness := withJobs(t, 1)
+			s.Text("ACL", "SETUSER", "u", "on", ">p", "~*", "+@all", c.acl)
+			proxy, lost := loseFirstClaim(t, s.Addr())
+			client := connect(t, Options{Addr: proxy.Addr(), Username: "u", Password: "p"})
+			job := reserveJob(t, consume(t, client, "me", batchOf(1)))
+			require.NoError(t, job.Touch(bg))
+			require.NoError(t, c.release(job, bg))
+			require.Greater(t, pendingEntry(t, witness, job.ID).Idle, time.Hour)
+
+			link := lost.Load()
+			link.Thaw(relay.Requests)
+			<-link.Done()
+			entry := pendingEntry(t, witness, job.ID)
+			require.Equal(t, c.released, entry.Idle > time.Hour)
+			require.EqualValues(t, c.deliveries, entry.RetryCount)
+		})
+	}
+}
+
+// loseFirstClaim starts a relay that keeps the first XCLAIM back and disconnects its client. The
+// claim reaches the server when the lost link is thawed.
+func loseFirstClaim(t *testing.T, addr string) (proxy *relay.Relay, lost *atomic.Pointer[relay.Link]) {
+	lost = new(atomic.Pointer[relay.Link])
+	return relay.Start(t, addr, relay.Options{OnLink: func(l *relay.Link) {
+		l.SetFilter(relay.Requests, func(_ context.Context, data []byte) []byte {
+			first := bytes.Contains(data, []byte("XCLAIM")) && lost.CompareAndSwap(nil, l)
+			if first {
+				l.Freeze(relay.Requests)
+				l.HalfClose(relay.Replies)
+			}
+			return data
+		})
+	}}), lost
+}
