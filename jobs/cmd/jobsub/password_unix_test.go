@@ -58,7 +58,8 @@ func TestErrorsHideMalformedAndMisplacedURLs(t *testing.T) {
 		for _, password := range []string{"s3cret", "1/s3cret", "x?s3cret&y", "s3cret x", "x@127.0.0.1?s3cret&z", "1#s3cret"} {
 			url := scheme + "://:" + password + "@127.0.0.1:1"
 			for _, args := range [][]string{
-				{url}, {"list", url}, {"submit", "--dry-run", "--json", "--to", "embedded:", url}, {"submit", "--dry-run", "--json", "--to", url},
+				{url}, {"help", url}, {"list", url},
+				{"submit", "--dry-run", "--json", "--to", "embedded:", url}, {"submit", "--dry-run", "--json", "--to", url},
 				{"submit", "--json", "--to", "embedded:", url}, {"submit", "--to", "embedded:", "--rate", url},
 			} {
 				os.Args = append([]string{"jobsub"}, args...)
