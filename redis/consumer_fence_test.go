@@ -63,3 +63,32 @@ func loseFirstClaim(t *testing.T, addr string) (proxy *relay.Relay, lost *atomic
 		})
 	}}), lost
 }
+
+// A claim that runs late makes the next one fail. If that was the last attempt, the call has proved
+// neither a release nor the loss of the reservation.
+func TestLateClaimLeavesTheLastAttemptInDoubt(t *testing.T) {
+	t.Parallel()
+	for name, method := range map[string]func(*Job, context.Context) error{"Touch": (*Job).Touch, "Release": (*Job).Release} {
+		t.Run(name, func(t *testing.T) {
+			s, client := withJobs(t, 1)
+			h := hookable(client)
+			job := reserveJob(t, consume(t, h, "me", batchOf(1)))
+			s.Text("XCLAIM", "jobs", "workers", "me", "0", job.ID, "IDLE", "1800000", "JUSTID")
+			cuts := 0
+			var claim func(run func() error) error
+			claim = func(run func() error) error {
+				if cuts < 3 {
+					cuts++
+					h.hooks["XCLAIM"] = claim
+					return errReplyLost
+				}
+				s.Text("XCLAIM", "jobs", "workers", "me", "0", job.ID, "JUSTID") // the late renewal
+				return run()
+			}
+			h.hooks["XCLAIM"] = claim
+			require.ErrorIs(t, method(job, bg), errReplyLost)
+			require.NoError(t, method(job, bg))
+			require.Equal(t, name == "Release", pendingEntry(t, client, job.ID).Idle > time.Hour)
+		})
+	}
+}

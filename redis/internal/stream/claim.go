@@ -67,6 +67,7 @@ func (m member) swap(ctx context.Context, id string, own *ownership, seen *obser
 	claimed *Entry, doubt bool, err error,
 ) {
 	window := m.ttr
+	var cut error // the error of the last claim that lost its connection
 	// Even the last claim is followed by an XPENDING if it was answered, to detect a trim.
 	for claims := 0; claims < maxClaims || err == nil; seen = nil {
 		scanned := seen != nil
@@ -76,8 +77,11 @@ func (m member) swap(ctx context.Context, id string, own *ownership, seen *obser
 			if err == nil && len(list) == 0 {
 				own.vanished()
 			}
-			if err != nil || len(list) == 0 || claims == maxClaims {
+			if err != nil || len(list) == 0 {
 				return nil, doubt, err
+			}
+			if claims == maxClaims {
+				return nil, doubt, cut // a cut claim that ran late may be why the last one failed
 			}
 			seen = m.observe(list[0], asked)
 		}
@@ -110,6 +114,7 @@ func (m member) swap(ctx context.Context, id string, own *ownership, seen *obser
 			claims++
 			own.cuts++
 			own.lastCut = err
+			cut = err
 		default:
 			return nil, doubt, err
 		}
