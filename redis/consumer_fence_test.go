@@ -13,8 +13,8 @@ import (
 )
 
 // A release raises an entry's idle time, so the minimum idle time of an earlier XCLAIM no longer
-// guards it. Only the fence keeps a renewal on a lost connection from undoing the release.
-func TestFenceStopsALateRenewal(t *testing.T) {
+// guards it. Only the fence keeps a claim on a lost connection from running after the release.
+func TestFenceStopsALateClaim(t *testing.T) {
 	t.Parallel()
 	handBack := func(job *Job, ctx context.Context) error { return (&workerJob{job: job}).HandBack(ctx) }
 	for name, c := range map[string]struct {

@@ -38,8 +38,9 @@ const (
 // its own delivery. The exceptions are those of docs/LIMITS.md.
 //
 // The consumers run on a fake clock, which stands still while the real server runs a command.
-// Their own jitter is not seeded, so a failure prints the history of its job. Their links are not
-// fenced, so a command that failed can run after later ones.
+// Their own jitter is not seeded, so a failure prints the history of its job. A command that failed
+// can run after later ones, as if its connection were not fenced. Only a hand-back relies on the
+// fence; see TestFenceStopsALateClaim.
 func TestConsumerModel(t *testing.T) {
 	s, client := withJobs(t, 0)
 	outside := outsideBubble{make(chan fdengine.Command), make(chan error)}
@@ -97,7 +98,6 @@ type modelJob struct {
 	notBefore time.Time // when that delay ends
 	runs      int
 	trimmed   bool
-	lateTouch bool // the last claim was a renewal that ran after its worker's hand-back
 	log       []string
 }
 
@@ -272,7 +272,7 @@ func (w *modelWorker) handBack(job *Job) {
 		err := w.call((&workerJob{job: job}).HandBack)
 		j.logf("%s hands back: %v", w.consumer, err)
 		w.check(j.trimmed || !errors.Is(err, stream.ErrTrimmed) || j.completedByEarlierHolder(job), job.ID, "was reported as trimmed")
-		if p := w.onServer(job.ID); err == nil && p.Consumer == w.consumer && !j.lateTouch {
+		if p := w.onServer(job.ID); err == nil && p.Consumer == w.consumer {
 			w.check(p.Deliveries == job.Deliveries-1, job.ID, "spent a try on a hand-back")
 			w.check(time.Since(j.idleSince) > modelTTR, job.ID, "stayed reserved after a hand-back")
 		}
@@ -398,7 +398,11 @@ func (w *modelWorker) Claim(ctx context.Context, c stream.Claim) ([]stream.Entry
 	defer w.lock.Unlock()
 	var entries []stream.Entry
 	isHandBack := w.handingBack != nil
+	precedesHandBack := !w.handedBack
 	if err := w.roundTrip(ctx, func() {
+		if precedesHandBack && w.handedBack {
+			return // fenced
+		}
 		for _, id := range c.IDs {
 			j, one := w.jobs[id], stream.Claim{IDs: []string{id}, Deliveries: c.Deliveries, Fetch: c.Fetch}
 			if time.Since(j.idleSince) < c.MinIdle {
@@ -409,7 +413,6 @@ func (w *modelWorker) Claim(ctx context.Context, c stream.Claim) ([]stream.Entry
 			j.logf("%s claims %+v: %v", w.consumer, c, claimed)
 			if len(claimed) > 0 {
 				j.idleSince, entries = time.Now().Add(-c.Idle), append(entries, claimed...)
-				j.lateTouch = w.handedBack && !isHandBack
 				w.handedBack = w.handedBack || isHandBack
 			}
 		}
