@@ -22,19 +22,19 @@ const (
 // catchUp waits until the reader has taken all data from the socket, or has exited because the
 // server closed the connection. It returns at once if the socket cannot be inspected.
 func (s *session) catchUp() {
-	pause := 50 * time.Microsecond
+	interval := 50 * time.Microsecond
 	waited := time.Duration(0)
 	busy := 0
 	for waited < maxCatchUp && busy < maxBusyChecks && s.readable() {
 		before := s.reader.progress.Load()
-		if !s.sleep(pause) {
+		if !s.sleep(interval) {
 			return
 		}
 		if s.reader.progress.Load() != before {
 			busy++
 		}
-		waited += pause
-		pause = min(2*pause, tick)
+		waited += interval
+		interval = min(2*interval, tick)
 	}
 }
 

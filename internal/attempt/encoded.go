@@ -23,11 +23,11 @@ type Encoder[Command any] interface {
 	Describe() (Command, Traits)
 	// Encode appends the command in wire format to dst, which is empty. If split is true, it may
 	// leave a large value out of the request and return it as payload, to avoid a copy. The engine
-	// then sends request[:len(request)-tail], the payload, and the rest of the request.
+	// then sends request[:len(request)-afterPayload], the payload, and the rest of the request.
 	//
 	// Encode returns a nil request if it would copy much more than limit bytes, or if the command
 	// is invalid. The engine then submits the original command like any other.
-	Encode(dst []byte, limit int, split bool) (request []byte, tail int, payload string)
+	Encode(dst []byte, limit int, split bool) (request []byte, afterPayload int, payload string)
 }
 
 // Traits holds the retry and timeout settings of an [Encoder]'s command. Other commands give these
@@ -107,8 +107,8 @@ func (r *Requests) Append(dst []byte, from, to int) []byte {
 }
 
 // Split returns command i as a slice of r.Bytes. If the command has a payload, the payload goes on
-// the wire before the last tail bytes of request.
-func (r *Requests) Split(i int) (request []byte, tail int, payload string) {
+// the wire before the last afterPayload bytes of request.
+func (r *Requests) Split(i int) (request []byte, afterPayload int, payload string) {
 	start, end := r.Start(i), r.Start(i+1)
 	request = r.Bytes[start.Bytes:end.Bytes:end.Bytes]
 	if start.Payloads == end.Payloads {
