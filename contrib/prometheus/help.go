@@ -49,7 +49,7 @@ var helpTexts = map[string]map[string]string{
 		"Sessions":         "Connections acquired from the pool.",
 		"LeaseErrors":      "Failed attempts to acquire a connection.",
 		"Cuts":             "Connections closed without draining.",
-		"Renewals":         "Connections replaced because of their age.",
+		"Renewals":         "Connections replaced because of their age or a new login.",
 		"Retired":          "Connections drained and then closed.",
 		"Panics":           "Panics recovered in callbacks.",
 		"State":            "1 for the current state, given by the key label.",
