@@ -31,8 +31,8 @@ var (
 	// redisClients is pipelineClients plus the autopipelining modes of go-redis, which do not apply
 	// to explicit pipelines.
 	redisClients = slices.Concat(pipelineClients, []contender{
-		{name: "go-redis auto", open: storeClient(openAutoPipeline(false))},
-		{name: "go-redis duplex", open: storeClient(openAutoPipeline(true))},
+		{name: goRedisAuto, open: storeClient(openAutoPipeline(false))},
+		{name: goRedisDuplex, open: storeClient(openAutoPipeline(true))},
 	})
 	observerClients  = []contender{{name: "fullduplex observer", open: storeClient(openFullduplex(new(counter)))}, redisClients[0]}
 	beanstalkClients = []contender{{name: ours, open: openPut}, {name: goBeanstalk, open: openGoBeanstalk}}

@@ -16,12 +16,14 @@ import (
 // The names of the clients that enqueue jobs. Those with WAIT in their name wait for one replica to
 // confirm each job.
 const (
-	producer     = "producer"
-	producerWait = "producer, WAIT"
-	plainPush    = "fullduplex plain"
-	rueidisPush  = "rueidis tuned"
-	goRedisPush  = "go-redis"
-	goRedisWait  = "go-redis, WAIT"
+	producer      = "producer"
+	producerWait  = "producer, WAIT"
+	plainPush     = "fullduplex plain"
+	rueidisPush   = "rueidis tuned"
+	goRedisPush   = "go-redis"
+	goRedisWait   = "go-redis, WAIT"
+	goRedisAuto   = "go-redis auto"
+	goRedisDuplex = "go-redis duplex"
 )
 
 const jobsKey = "jobs"
@@ -51,12 +53,14 @@ type enqueuer struct {
 }
 
 var enqueuers = map[string]func(destination) (enqueuer, error){
-	producer:     func(d destination) (enqueuer, error) { return openProducer(d, 0) },
-	producerWait: func(d destination) (enqueuer, error) { return openProducer(d, 1) },
-	plainPush:    openPlainPush,
-	rueidisPush:  openRueidisPush,
-	goRedisPush:  func(d destination) (enqueuer, error) { return openGoRedisPush(d, false), nil },
-	goRedisWait:  func(d destination) (enqueuer, error) { return openGoRedisPush(d, true), nil },
+	producer:      func(d destination) (enqueuer, error) { return openProducer(d, 0) },
+	producerWait:  func(d destination) (enqueuer, error) { return openProducer(d, 1) },
+	plainPush:     openPlainPush,
+	rueidisPush:   openRueidisPush,
+	goRedisPush:   func(d destination) (enqueuer, error) { return openGoRedisPush(d, false), nil },
+	goRedisWait:   func(d destination) (enqueuer, error) { return openGoRedisPush(d, true), nil },
+	goRedisAuto:   func(d destination) (enqueuer, error) { return openAutoPipelinePush(d, false) },
+	goRedisDuplex: func(d destination) (enqueuer, error) { return openAutoPipelinePush(d, true) },
 }
 
 // enqueuing returns the named job-enqueuing clients, set up for benchmarking. After each timed
@@ -164,15 +168,33 @@ func openRueidisPush(d destination) (enqueuer, error) {
 	}, func() error { r.Close(); return nil }}, err
 }
 
+func (d destination) goRedisClient() *goredis.Client {
+	if d.master != "" {
+		return goredis.NewFailoverClient(&goredis.FailoverOptions{MasterName: d.master, SentinelAddrs: []string{d.addr}})
+	}
+	return newGoRedis(d.addr, load{})
+}
+
+// openAutoPipelinePush returns a go-redis enqueuer for lists with autopipelining, in full or half duplex.
+func openAutoPipelinePush(d destination, duplex bool) (enqueuer, error) {
+	keys := d.keys()
+	r := d.goRedisClient()
+	o := goredis.DefaultBlockingAutoPipelineOptions()
+	o.FullDuplex = duplex
+	p, err := r.AutoPipelineWithOptions(o)
+	if err != nil {
+		return enqueuer{}, errors.Join(err, r.Close())
+	}
+	return enqueuer{
+		add:   func(ctx context.Context, queue int, job string) error { return p.RPush(ctx, keys[queue], job).Err() },
+		close: func() error { return errors.Join(p.Close(), r.Close()) },
+	}, nil
+}
+
 // openGoRedisPush returns a go-redis enqueuer. It supports lists but not streams.
 func openGoRedisPush(d destination, wait bool) enqueuer {
 	keys := d.keys()
-	var r *goredis.Client
-	if d.master != "" {
-		r = goredis.NewFailoverClient(&goredis.FailoverOptions{MasterName: d.master, SentinelAddrs: []string{d.addr}})
-	} else {
-		r = newGoRedis(d.addr, load{})
-	}
+	r := d.goRedisClient()
 	return enqueuer{func(ctx context.Context, queue int, job string) error {
 		if !wait {
 			return r.RPush(ctx, keys[queue], job).Err()

@@ -120,13 +120,28 @@ func enqueueDuring(tb testing.TB, who string, to destination, fault func() *test
 	return h
 }
 
-// faultTable runs each fault scenario once for each enqueuer and formats the counts as a table.
+// faultRuns is how often each enqueuer runs each fault scenario.
+const faultRuns = 3
+
+// totalFaultCounts adds up the runs of one scenario and enqueuer.
+func (r *run) totalFaultCounts(scenario, who string) (total faultCounts) {
+	for range faultRuns {
+		counts := runScenario[faultCounts](r, scenario, who, "", 3*time.Second)
+		total.Acked += counts.Acked
+		total.Errors += counts.Errors
+		total.Duplicated += counts.Duplicated
+		total.Lost += counts.Lost
+	}
+	return total
+}
+
+// faultTable runs the fault scenarios for each enqueuer and formats the counts as a table.
 func (r *run) faultTable() string {
 	var rows [][]string
-	for _, who := range []string{producerWait, producer, plainPush, rueidisPush, goRedisPush, goRedisWait} {
+	for _, who := range []string{producerWait, producer, plainPush, rueidisPush, goRedisPush, goRedisAuto, goRedisDuplex, goRedisWait} {
 		row := []string{who}
 		for _, scenario := range []string{"cuts", "failover"} {
-			h := runScenario[faultCounts](r, scenario, who, "", 3*time.Second)
+			h := r.totalFaultCounts(scenario, who)
 			row = append(row, strconv.Itoa(h.Acked), strconv.Itoa(h.Errors), strconv.Itoa(h.Duplicated), strconv.Itoa(h.Lost))
 		}
 		rows = append(rows, row)

@@ -21,10 +21,13 @@ func TestLostAndDuplicatedJobsAreDetected(t *testing.T) {
 	server := testserver.StartRedis(t, testserver.RedisOptions{})
 	require.ErrorContains(t, destination{addr: server.Addr()}.countAndDelete(1), "has 0 of 1 jobs")
 
-	h := enqueueDuring(t, plainPush, destination{addr: server.Addr()}, func() *testserver.Redis {
-		require.Eventually(t, func() bool { return server.Int("LLEN", jobsKey) > 1 }, time.Minute, time.Millisecond)
-		server.Text("LSET", jobsKey, "0", server.Text("LINDEX", jobsKey, "1"))
-		return server
-	})
-	require.Equal(t, faultCounts{Acked: h.Acked, Duplicated: 1, Lost: 1}, h)
+	for _, who := range []string{plainPush, goRedisAuto, goRedisDuplex} {
+		server.Text("DEL", jobsKey)
+		h := enqueueDuring(t, who, destination{addr: server.Addr()}, func() *testserver.Redis {
+			require.Eventually(t, func() bool { return server.Int("LLEN", jobsKey) > 1 }, time.Minute, time.Millisecond)
+			server.Text("LSET", jobsKey, "0", server.Text("LINDEX", jobsKey, "1"))
+			return server
+		})
+		require.Equal(t, faultCounts{Acked: h.Acked, Duplicated: 1, Lost: 1}, h, who)
+	}
 }
