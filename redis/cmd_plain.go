@@ -39,12 +39,12 @@ func (d *cmdEncoder) Describe() (fdengine.Command, attempt.Traits) {
 }
 
 // Encode implements attempt.Encoder.
-func (d *cmdEncoder) Encode(dst []byte, limit int, split bool) (request []byte, tail int, payload string) {
+func (d *cmdEncoder) Encode(dst []byte, limit int, split bool) (request []byte, afterPayload int, payload string) {
 	c := (*Cmd)(d)
 	a := &c.args
 	size, large := len(a.Enc), a.Payloads()
 	if last := len(large) - 1; split && last >= 0 && large[last].String != "" {
-		tail = size - large[last].At
+		afterPayload = size - large[last].At
 		payload = large[last].String
 		large = large[:last]
 	}
@@ -55,7 +55,7 @@ func (d *cmdEncoder) Encode(dst []byte, limit int, split bool) (request []byte, 
 		return nil, 0, ""
 	}
 	c.clearReply()
-	return a.AppendWith(dst, large), tail, payload
+	return a.AppendWith(dst, large), afterPayload, payload
 }
 
 // valueCall and statusCall encode the call of a typed method, such as Client.Get, on the fast path.
@@ -68,7 +68,7 @@ type (
 
 func (v *valueCall) AppendRequest(dst []byte) ([]byte, error) { return v.cmd.AppendRequest(dst) }
 
-func (v *valueCall) Encode(dst []byte, limit int, split bool) (request []byte, tail int, payload string) {
+func (v *valueCall) Encode(dst []byte, limit int, split bool) (request []byte, afterPayload int, payload string) {
 	return (*cmdEncoder)(&v.cmd).Encode(dst, limit, split)
 }
 
