@@ -53,7 +53,9 @@ func TestNoPartOfAPasswordIsShown(t *testing.T) {
 			arg := fmt.Sprintf(format, password)
 			flagName, _, _ := strings.Cut(arg, "=")
 			message := fmt.Sprintf("open %s: bad %q, no flag %s", arg, arg, flagName)
-			require.NotContains(t, Credentials(message, []string{arg}), "Z", arg)
+			got := Credentials(message, []string{arg})
+			require.NotContains(t, got, "Z", arg)
+			require.True(t, strings.HasPrefix(got, "open "), got)
 		}
 	}
 }

@@ -24,6 +24,8 @@ type flow struct {
 	due      int64 // numbers up to this one must have been received by the end of the run
 }
 
+const consumerFlow = "StreamConsumer"
+
 var errGap = errors.New("gap reported")
 
 // exactlyOnce checks that each acknowledged number up to f.due was received exactly once, unless a
@@ -37,9 +39,9 @@ func (f *flow) exactlyOnce() error {
 	return nil
 }
 
-// awaitReceiver delays the next send by a few round trips while the receiver is far behind n. A consumer
-// needs more round trips than its sender, so with slow servers a backlog would grow and look like a
-// stall. A receiver that is slow for another reason still falls behind.
+// awaitReceiver delays the next send by a few round trips while the receiver is far behind n. A
+// consumer needs more round trips than its sender, so with slow servers a backlog would grow and
+// look like a stall. A receiver that is slow for another reason still falls behind.
 func (f *flow) awaitReceiver(ctx context.Context, n int64, roundTrip time.Duration) {
 	const maxBacklog = 4
 	ctx, cancel := context.WithTimeout(ctx, min(5*roundTrip, 2*time.Second))
@@ -56,7 +58,9 @@ func (o *operations) flow(name string, send func(n int64) *redis.Cmd, receive fu
 		err := o.sender.Do(o.ctx, send(n))
 		if err == nil {
 			f.acked = append(f.acked, n)
-			f.awaitReceiver(o.ctx, n, time.Since(began))
+			if name == consumerFlow {
+				f.awaitReceiver(o.ctx, n, time.Since(began))
+			}
 		}
 		return err
 	})
@@ -101,7 +105,7 @@ func (o *operations) startFlows() error {
 		reply, err := pop.Strings()
 		return strings.TrimPrefix(strings.Join(reply, ""), tag+"queue"), err
 	})
-	jobs := o.flow("StreamConsumer", func(n int64) *redis.Cmd { return redis.XAdd(tag+"jobs", fmt.Sprint(n, "-0"), "n", n) }, func() (string, error) {
+	jobs := o.flow(consumerFlow, func(n int64) *redis.Cmd { return redis.XAdd(tag+"jobs", fmt.Sprint(n, "-0"), "n", n) }, func() (string, error) {
 		job, err := consumer.Reserve(ctx)
 		if err != nil {
 			return "", err
