@@ -65,10 +65,19 @@ func loseFirstClaim(t *testing.T, addr string) (proxy *relay.Relay, lost *atomic
 }
 
 // A claim that runs late makes the next one fail. If that was the last attempt, the call has proved
-// neither a release nor the loss of the reservation.
-func TestLateClaimLeavesTheLastAttemptInDoubt(t *testing.T) {
+// neither a release nor the loss of the reservation, unless a rival has the job.
+func TestLateClaimFailsTheLastAttempt(t *testing.T) {
 	t.Parallel()
-	for name, method := range map[string]func(*Job, context.Context) error{"Touch": (*Job).Touch, "Release": (*Job).Release} {
+	for name, c := range map[string]struct {
+		method      func(*Job, context.Context) error
+		claimer     string
+		want, again error
+		released    bool
+	}{
+		"Touch":         {(*Job).Touch, "me", errReplyLost, nil, false},
+		"Release":       {(*Job).Release, "me", errReplyLost, nil, true},
+		"Touch, beaten": {(*Job).Touch, "rival", ErrReservationLost, ErrReservationLost, false},
+	} {
 		t.Run(name, func(t *testing.T) {
 			s, client := withJobs(t, 1)
 			h := hookable(client)
@@ -82,13 +91,13 @@ func TestLateClaimLeavesTheLastAttemptInDoubt(t *testing.T) {
 					h.hooks["XCLAIM"] = claim
 					return errReplyLost
 				}
-				s.Text("XCLAIM", "jobs", "workers", "me", "0", job.ID, "JUSTID") // the late renewal
+				s.Text("XCLAIM", "jobs", "workers", c.claimer, "0", job.ID, "JUSTID")
 				return run()
 			}
 			h.hooks["XCLAIM"] = claim
-			require.ErrorIs(t, method(job, bg), errReplyLost)
-			require.NoError(t, method(job, bg))
-			require.Equal(t, name == "Release", pendingEntry(t, client, job.ID).Idle > time.Hour)
+			require.ErrorIs(t, c.method(job, bg), c.want)
+			require.ErrorIs(t, c.method(job, bg), c.again)
+			require.Equal(t, c.released, pendingEntry(t, client, job.ID).Idle > time.Hour)
 		})
 	}
 }

@@ -80,15 +80,15 @@ func (m member) swap(ctx context.Context, id string, own *ownership, seen *obser
 			if err != nil || len(list) == 0 {
 				return nil, doubt, err
 			}
-			if claims == maxClaims {
-				return nil, doubt, cut // a cut claim that ran late may be why the last one failed
-			}
 			seen = m.observe(list[0], asked)
 		}
 		claim, ok := decide(seen.Pending)
 		if !ok {
 			*own = ownership{}
 			return nil, doubt, nil
+		}
+		if claims == maxClaims {
+			return nil, doubt, cut // a cut claim that ran late may be why the last one failed
 		}
 		own.listed(m, seen)
 		claim.IDs, claim.MinIdle = []string{id}, seen.Idle
