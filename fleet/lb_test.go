@@ -278,4 +278,7 @@ func TestErrorsHideTheCredentialsOfAURL(t *testing.T) {
 	code, _, errs := fleet(t, "", "lb", "web", "http://u:hunter2@127.0.0.1:1/")
 	require.Equal(t, exitFailed, code)
 	require.Contains(t, errs, "http://***@127.0.0.1:1/")
+	code, out, _ := fleet(t, "", "help", "http://u:hunter2@127.0.0.1:1/")
+	require.Zero(t, code)
+	require.Contains(t, out, "http://***@127.0.0.1:1/")
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/fdengine/fullduplex/fleet/config"
+	"github.com/fdengine/fullduplex/internal/redact"
 	"github.com/fdengine/fullduplex/internal/version"
 )
 
@@ -69,6 +70,11 @@ func run(args []string, in, out, errs *os.File) int {
 	}
 	code := exitDone
 	root.AddCommand(lbCommand(load, &code, in, out, errs), poolsCommand(load), checkCommand(load))
+	root.PersistentPreRun = func(c *cobra.Command, args []string) {
+		if c.Name() == "help" { // it prints an unknown topic itself
+			redact.Arguments(args)
+		}
+	}
 	root.SetArgs(args)
 	root.SetOut(out)
 	root.SetErr(errs)

@@ -47,6 +47,13 @@ func Credentials(message string, args []string) string {
 	return m.String()
 }
 
+// Arguments hides the credentials in each of args, in place.
+func Arguments(args []string) {
+	for i, arg := range args {
+		args[i] = Credentials(arg, []string{arg})
+	}
+}
+
 // mask marks the secret bytes of a text. Each search reads the original text, so secrets may overlap.
 type mask struct {
 	text   string

@@ -26,7 +26,11 @@ func run(args []string, s std) int {
 	}
 	root.AddCommand(submitCommand(s, &code), demoCommand(s, &code), benchCommand(s, &code), listCommand(s))
 	usage.OnBadArgs(root)
-	redactHelpTopics(root)
+	root.PersistentPreRun = func(c *cobra.Command, args []string) {
+		if c.Name() == "help" { // it prints an unknown topic itself
+			redact.Arguments(args)
+		}
+	}
 	root.SetArgs(args)
 	root.SetOut(s.out)
 	root.SetErr(s.err)
@@ -43,15 +47,3 @@ func run(args []string, s std) int {
 
 // errorText returns the text of a command's error, which may quote a misplaced URL, without credentials.
 func errorText(err error) string { return redact.Credentials(err.Error(), os.Args) }
-
-// redactHelpTopics hides credentials from the help command, which itself prints a topic that it does not know.
-func redactHelpTopics(root *cobra.Command) {
-	root.PersistentPreRun = func(c *cobra.Command, topics []string) {
-		if c.Name() != "help" {
-			return
-		}
-		for i, topic := range topics {
-			topics[i] = redact.Credentials(topic, []string{topic})
-		}
-	}
-}
