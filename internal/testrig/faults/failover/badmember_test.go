@@ -23,6 +23,7 @@ func (r *rig) badMember() {
 	r.holds = func(*caller) []*testserver.Redis { return all[1:2] }
 	r.connect(redis.New)
 	r.begin(single)
+	require.NoError(r, primary.Replicated(2)) // the bad member alone may have confirmed the keys of the scans
 	r.fault(func() {
 		primary.Crash()
 		// Two permanent errors in a row would fail the waiting calls.
