@@ -111,3 +111,32 @@ func TestVersionDoesNotRiseWhileOlderNodeIsReplaced(t *testing.T) {
 		c.until(func() bool { return a.Version() == rules.Newest })
 	})
 }
+
+// A join request can outlive its sender. It must not remove a later node at the same address.
+func TestStaleJoinDoesNotReplaceItsSuccessor(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startThree(t)
+		a := c.leader()
+		var restarted atomic.Bool
+		resume := make(chan struct{})
+		c.wipe("c")
+		c.filterReplies(func(l link, request, _ []byte) error {
+			if l.to == "c" && !restarted.Load() && bytes.Contains(request, []byte("\r\nWHO\r\n")) {
+				<-resume
+			}
+			return nil
+		})
+		c.start("c")
+		time.Sleep(time.Second)
+		c.wipe("c")
+		restarted.Store(true)
+		c.start("c")
+		c.until(c.node("c").Joined)
+		members := a.servers()
+
+		close(resume)
+		time.Sleep(2 * time.Second)
+		require.Equal(t, members, a.servers())
+		require.Empty(t, c.node("c").Failed())
+	})
+}

@@ -95,6 +95,12 @@ func (n *Node) changeMembers(ctx context.Context, decide func(r *raft.Raft, prev
 // admit adds a new node as a non-voter, replacing any member at its address. For an existing member
 // it records the new address. admitted is set if the node has recorded that it was once a member.
 func (n *Node) admit(ctx context.Context, id raft.ServerID, addr raft.ServerAddress, admitted bool) (err error) {
+	// The answer from addr proves only that its earlier holders are gone. A member that gets the
+	// address while this request waits may be the successor of the node that sent it.
+	earlier := n.servers()
+	heldEarlier := func(holder raft.ServerID) bool {
+		return slices.ContainsFunc(earlier, func(s raft.Server) bool { return s.ID == holder && s.Address == addr })
+	}
 	info := n.info()
 	if id != n.id() {
 		info, err = n.client().Who(ctx, string(addr))
@@ -119,6 +125,8 @@ func (n *Node) admit(ctx context.Context, id raft.ServerID, addr raft.ServerAddr
 			return nil, wire.Refuse(wire.Invalid, "the cluster has version %d and this node supports %d: upgrade it", n.Version(), info.Version)
 		case holder >= 0 && (listed || all[holder].ID == n.id()):
 			return nil, wire.Refuse(wire.Conflict, "%s is another member's address: check --id, or remove that member", addr)
+		case holder >= 0 && !heldEarlier(all[holder].ID):
+			return nil, wire.Refuse(wire.Conflict, "another node has just joined at %s", addr)
 		case holder >= 0:
 			n.o.Log.Warn("a new node replaces the member at its address", "member", addr)
 			replaced++
