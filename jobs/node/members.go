@@ -95,7 +95,7 @@ func (n *Node) changeMembers(ctx context.Context, decide func(r *raft.Raft, prev
 // admit adds a new node as a non-voter, replacing any member at its address. For an existing member
 // it records the new address. admitted is set if the node has recorded that it was once a member.
 func (n *Node) admit(ctx context.Context, id raft.ServerID, addr raft.ServerAddress, admitted bool) (err error) {
-	// The answer from addr proves only that its earlier holders are gone. A member that gets the
+	// The answer from addr shows only that its earlier holders had left it. A member that gets the
 	// address while this request waits may be the successor of the node that sent it.
 	earlier := n.servers()
 	heldEarlier := func(holder raft.ServerID) bool {
