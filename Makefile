@@ -232,7 +232,7 @@ resumerun: servers ## Interrupt, kill and resume jobsub (SEED=)
 bench: ## Benchmark the engine (ARGS=)
 	$(GO) test -run '^$$' -timeout 60m -bench . ./bench $(ARGS)
 
-# Takes about 25 minutes, and updates docs/PERFORMANCE.md, its chart and the raw tables. QUICK=1 runs
+# Takes about 30 minutes, and updates docs/PERFORMANCE.md, its chart and the raw tables. QUICK=1 runs
 # three rounds, BARS=W,C selects targets, and LOADS= and PEERS= select by regular expression. With one
 # of these it only prints, except that BARS=P updates the producer's tables. BASELINE=commit also
 # prints the ratios to the library at that commit.
