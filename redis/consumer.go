@@ -80,7 +80,7 @@ type StreamClient interface {
 // the claim depend on the entry's idle time. A claim that the network delays for longer than the
 // TTR can still take a job from another worker. If another worker completes an expired job during
 // such a claim, the consumer mistakes the job for a trimmed one: it may run twice, and Touch
-// succeeds.
+// succeeds. After a release a shorter delay is enough, unless the client fences lost connections.
 type StreamConsumer struct {
 	group streamGroup
 	ctx   context.Context // done once Close is called

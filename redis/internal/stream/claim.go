@@ -68,7 +68,7 @@ func (m member) swap(ctx context.Context, id string, own *ownership, seen *obser
 ) {
 	window := m.ttr
 	var cut error // the error of the last claim that lost its connection
-	// Even the last claim is followed by an XPENDING if it was answered, to detect a trim.
+	// Even the last claim is followed by an XPENDING if it was answered, to detect a trim or a rival.
 	for claims := 0; claims < maxClaims || err == nil; seen = nil {
 		scanned := seen != nil
 		if !scanned {
