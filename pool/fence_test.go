@@ -264,3 +264,26 @@ func TestConnWithoutSessionIsNotFenced(t *testing.T) {
 	p.Remove(lease(t, p), errors.New("desync"))
 	require.Zero(t, p.Stats().Fences)
 }
+
+// Close forgets the lost sessions, and its cancel reaches a dial only later. Such a dial must not
+// succeed, or a retry could overtake the request on a connection that nothing has fenced.
+func TestDialFailsOnceThePoolIsClosed(t *testing.T) {
+	for _, lost := range []int{0, 1, 10} {
+		for range 200 { // the dial races with its cancel
+			var closing *pool.Pool
+			o := pool.Options{Credentials: func(context.Context) (user, password string, err error) {
+				if closing != nil {
+					err = closing.Close()
+				}
+				return "", "", err
+			}}
+			p, _ := afterLoss(t, lost, o, func(context.Context, int64) error { return nil })
+			closing = p
+
+			_, err := p.Lease(t.Context())
+			require.ErrorIs(t, err, pool.ErrClosed, "after %d lost connections", lost)
+			<-p.Done()
+			require.Zero(t, p.Stats().Open)
+		}
+	}
+}

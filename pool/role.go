@@ -138,11 +138,14 @@ func (p *Pool) find(a *attempt) (addr string, stop func() bool) {
 	return p.mu.roleAddr, context.AfterFunc(p.mu.moveCtx, func() { a.cancel(errMoved) })
 }
 
-// registerLease records the newly dialed connection c as leased. It returns errMoved instead if a
-// failover made c's address stale during the dial.
+// registerLease records the newly dialed connection c as leased. It fails if the pool was closed or
+// failed over during the dial. Both cancel the dial, but asynchronously.
 func (p *Pool) registerLease(c *Conn) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if p.closedLocked() {
+		return ErrClosed // Close drops the pending fences, so the handshake may have missed them
+	}
 	if p.staleAddrLocked(c) {
 		return errMoved
 	}
