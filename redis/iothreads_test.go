@@ -34,7 +34,7 @@ func useValkey(t *testing.T, version string, config scripted.Action, o Options) 
 			began := time.Now()
 			do(t, r.Client, Echo("a"))
 			require.Zero(t, time.Since(began))
-			time.Sleep(time.Minute)
+			time.Sleep(70 * time.Second) // between two idle pings: cutting one logs a warning of its own
 			r.server.CloseConns()
 			time.Sleep(time.Second)
 		}
