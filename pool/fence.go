@@ -148,6 +148,10 @@ func (p *Pool) lead(ctx context.Context, d *Dial, g *fenceGroup, start time.Time
 // until a handshake that received them succeeds.
 func (p *Pool) fence(ctx context.Context, d *Dial, lost int64) error {
 	p.mu.Lock()
+	if p.closedLocked() { // Close has dropped the list, and ctx may not be canceled yet
+		p.mu.Unlock()
+		return ErrClosed
+	}
 	for _, c := range p.unfencedLocked(lost) {
 		if c.addr == d.Conn.addr {
 			d.Fence, d.peerClosed = append(d.Fence, c.Session), append(d.peerClosed, c.peerClosed)

@@ -268,22 +268,32 @@ func TestConnWithoutSessionIsNotFenced(t *testing.T) {
 // Close forgets the lost sessions, and its cancel reaches a dial only later. Such a dial must not
 // succeed, or a retry could overtake the request on a connection that nothing has fenced.
 func TestDialFailsOnceThePoolIsClosed(t *testing.T) {
-	for _, lost := range []int{0, 1, 10} {
-		for range 200 { // the dial races with its cancel
-			var closing *pool.Pool
-			o := pool.Options{Credentials: func(context.Context) (user, password string, err error) {
-				if closing != nil {
-					err = closing.Close()
+	for _, closeIn := range []pool.Phase{pool.PhaseCredentials, pool.PhaseHandshake, pool.PhaseOnConnect} {
+		for _, lost := range []int{1, 10} {
+			for range 100 { // the dial races with its cancel
+				var p *pool.Pool // nil until the connections are lost
+				var phases []pool.Phase
+				enter := func(phase pool.Phase) error {
+					if p == nil {
+						return nil
+					}
+					phases = append(phases, phase)
+					if phase == closeIn {
+						return p.Close()
+					}
+					return nil
 				}
-				return "", "", err
-			}}
-			p, _ := afterLoss(t, lost, o, func(context.Context, int64) error { return nil })
-			closing = p
+				p, _ = afterLoss(t, lost, pool.Options{
+					Credentials: func(context.Context) (string, string, error) { return "", "", enter(pool.PhaseCredentials) },
+					OnConnect:   func(context.Context, *pool.Conn) error { return enter(pool.PhaseOnConnect) },
+				}, func(context.Context, int64) error { return enter(pool.PhaseHandshake) })
 
-			_, err := p.Lease(t.Context())
-			require.ErrorIs(t, err, pool.ErrClosed, "after %d lost connections", lost)
-			<-p.Done()
-			require.Zero(t, p.Stats().Open)
+				_, err := p.Lease(t.Context())
+				require.ErrorIs(t, err, pool.ErrClosed, "closed in %s, %d lost", closeIn, lost)
+				<-p.Done()
+				require.NotEqual(t, []pool.Phase{pool.PhaseCredentials, pool.PhaseOnConnect}, phases, "OnConnect ran without a fence")
+				require.Zero(t, p.Stats().Open)
+			}
 		}
 	}
 }

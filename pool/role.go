@@ -51,7 +51,8 @@ func (p *Pool) apply(report uint64, addr string, abort bool) {
 
 // Evict retires the connections created before t. It closes the idle ones, and asks the holders of
 // the leased ones to return them (see [Conn.MarkHandoff]), without waiting. Use it when the pool's
-// address now resolves to another server, as after a DNS change.
+// address now resolves to another server, as after a DNS change. It misses a connection whose dial
+// or OnPut hook is still running; call [Pool.Expire] as well to prevent its reuse.
 func (p *Pool) Evict(t time.Time) {
 	var idle []*Conn
 	p.mu.Lock()
@@ -144,7 +145,7 @@ func (p *Pool) registerLease(c *Conn) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closedLocked() {
-		return ErrClosed // Close drops the pending fences, so the handshake may have missed them
+		return ErrClosed
 	}
 	if p.staleAddrLocked(c) {
 		return errMoved
