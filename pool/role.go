@@ -51,8 +51,10 @@ func (p *Pool) apply(report uint64, addr string, abort bool) {
 
 // Evict retires the connections created before t. It closes the idle ones, and asks the holders of
 // the leased ones to return them (see [Conn.MarkHandoff]), without waiting. Use it when the pool's
-// address now resolves to another server, as after a DNS change. It misses a connection whose dial
-// or OnPut hook is still running; call [Pool.Expire] as well to prevent its reuse.
+// address now resolves to another server, as after a DNS change.
+//
+// Evict misses a connection whose handshake, OnConnect or OnPut is still running; call [Pool.Expire]
+// as well to prevent its reuse. Neither affects a connection that DialFunc returns after t.
 func (p *Pool) Evict(t time.Time) {
 	var idle []*Conn
 	p.mu.Lock()
