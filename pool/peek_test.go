@@ -5,9 +5,11 @@ import (
 	"net"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/memnet"
 	"github.com/fdengine/fullduplex/pool"
 )
 
@@ -57,32 +59,30 @@ func TestLeaseDialsIfAllIdleConnsAreDead(t *testing.T) {
 	require.Equal(t, 1, p.Stats().Open)
 }
 
+// The clock is virtual, since on a busy machine the read's deadline can pass before the read begins.
 func TestNonSocketIsCheckedByShortRead(t *testing.T) {
-	server := make(chan net.Conn, 3)
-	addr := listen(t, func(c net.Conn) { server <- c; drain(c) })
-	p := newPool(t, pool.Options{Addr: addr, DialFunc: func(ctx context.Context, n, a string) (net.Conn, error) {
-		c, err := (&net.Dialer{}).DialContext(ctx, n, a)
-		return noSocket{c}, err
-	}})
-	closed := lease(t, p)
-	require.NoError(t, (<-server).Close())
-	stray := lease(t, p)
-	_, err := (<-server).Write([]byte("+"))
-	require.NoError(t, err)
-	quiet := lease(t, p)
-	waitReadable(t, closed.Conn.(noSocket).Conn)
-	waitReadable(t, stray.Conn.(noSocket).Conn)
-	p.Put(quiet)
-	p.Put(stray)
-	p.Put(closed)
-	got := lease(t, p)
-	require.Equal(t, quiet.Conn, got.Conn)
-	require.Equal(t, map[pool.Reason]uint64{pool.ReasonPeerClosed: 1, pool.ReasonStray: 1}, p.Stats().Removed)
-	p.Put(got)
+	synctest.Test(t, func(t *testing.T) {
+		server := make(chan net.Conn, 3)
+		p := newPool(t, pool.Options{DialFunc: func(context.Context, string, string) (net.Conn, error) {
+			near, far := memnet.Pipe(memnet.Options{})
+			server <- far
+			return near, nil
+		}})
+		closed := lease(t, p)
+		require.NoError(t, (<-server).Close())
+		stray := lease(t, p)
+		_, err := (<-server).Write([]byte("+"))
+		require.NoError(t, err)
+		quiet := lease(t, p)
+		p.Put(quiet)
+		p.Put(stray)
+		p.Put(closed)
+		got := lease(t, p)
+		require.Same(t, quiet.Conn, got.Conn)
+		require.Equal(t, map[pool.Reason]uint64{pool.ReasonPeerClosed: 1, pool.ReasonStray: 1}, p.Stats().Removed)
+		p.Put(got)
+	})
 }
-
-// noSocket wraps a connection to hide its SyscallConn method, so that the pool cannot peek it.
-type noSocket struct{ net.Conn }
 
 func TestUnixSocketIsReusedAndPeeked(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "s")
