@@ -38,9 +38,9 @@ type Options struct {
 	// after ctx is done, because it counts toward Size until it returns, even if Lease has already
 	// given up. A connection that it returns too late is closed.
 	//
-	// A wrapper around a socket should implement [syscall.Conn]. Otherwise, and always on Windows,
-	// Lease checks an idle connection with a read of 1 ms, which on a busy machine can miss stray
-	// bytes or a close by the peer.
+	// A socket's wrapper, other than a *tls.Conn, should implement [syscall.Conn]. Otherwise, and
+	// on systems other than Linux, macOS and BSD, Lease checks an idle connection with a read of
+	// 1 ms, which on a busy machine can miss stray bytes or a close by the peer.
 	DialFunc func(ctx context.Context, network, addr string) (net.Conn, error)
 	// TLS, if set, enables TLS on the connection that DialFunc returns. An empty ServerName
 	// defaults to the host being dialed. New clones the configuration.

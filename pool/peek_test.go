@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -77,7 +78,9 @@ func TestNonSocketIsCheckedByShortRead(t *testing.T) {
 		p.Put(quiet)
 		p.Put(stray)
 		p.Put(closed)
+		began := time.Now()
 		got := lease(t, p)
+		require.Equal(t, time.Millisecond, time.Since(began), "only the quiet connection's read waits")
 		require.Same(t, quiet.Conn, got.Conn)
 		require.Equal(t, map[pool.Reason]uint64{pool.ReasonPeerClosed: 1, pool.ReasonStray: 1}, p.Stats().Removed)
 		p.Put(got)
