@@ -42,7 +42,8 @@ type Options struct {
 	KeepAlive   time.Duration // TCP keepalive; default 15 s, negative = off
 	UserTimeout time.Duration // TCP_USER_TIMEOUT (linux only); default 30 s, negative = none
 	MaxAge      time.Duration // connections this old are replaced without failing a command; default none
-	DialFunc    func(ctx context.Context, network, addr string) (net.Conn, error)
+	// DialFunc opens connections. See [pool.Options.DialFunc] before you wrap a socket.
+	DialFunc func(ctx context.Context, network, addr string) (net.Conn, error)
 
 	// Engine sets the engine's queue size, in-flight window, timeouts, retry budget and hooks. Its
 	// Protocol, Leaser, Ping and OnPush fields must be left empty.

@@ -79,7 +79,8 @@ type Options struct {
 	// is used for at least 100 ms. A dedicated connection is closed when it is idle or returned. A
 	// subscription sends AUTH with new credentials instead. RESP2 forbids that, so there the
 	// subscription reconnects when the server closes it, and reports the gap.
-	MaxAge   time.Duration
+	MaxAge time.Duration
+	// DialFunc opens connections. See [pool.Options.DialFunc] before you wrap a socket.
 	DialFunc func(ctx context.Context, network, addr string) (net.Conn, error)
 
 	// OnConnect runs on each new connection, also after a failover, between the handshake and the
