@@ -31,6 +31,12 @@ func TestDemotedPrimaryFinishesRefusing(t *testing.T) {
 		}
 		return scripted.Action{}
 	}
+	ownInfo := map[string]string{
+		"it has kept its history":    "master_link_status:up\r\nmaster_replid2:0000000000a1",
+		"it is in a FAILOVER":        "master_link_status:down\r\nmaster_failover_state:failover-in-progress\r\nmaster_replid2:000000000000",
+		"it may drop its history":    "master_link_status:down\r\nmaster_failover_state:no-failover\r\nmaster_replid2:a1",
+		"it has dropped its history": "master_link_status:up\r\nmaster_replid2:000000000000",
+	}
 	for name, test := range map[string]struct {
 		role, first, second scripted.Action // of the old primary, after the failover
 		firsts              int             // how often the first command is sent
@@ -45,6 +51,11 @@ func TestDemotedPrimaryFinishesRefusing(t *testing.T) {
 		"it refuses for too long":     {replica, refusesLate, refusesLate, 30, 10 * time.Second, ""},
 		"it stops refusing later":     {replica, refusesLate, scripted.Stall(), 3, 1700 * ms, ""},
 		"it only pushes":              {replica, pushes, refusesLate, 20, 500 * ms, ""},
+
+		"it has kept its history":    {replica, scripted.Action{}, refusesLate, 1, 0, ""},
+		"it is in a FAILOVER":        {replica, scripted.Action{}, refusesLate, 1, 0, ""},
+		"it may drop its history":    {replica, scripted.Action{}, refusesLate, 1, ms, ""},
+		"it has dropped its history": {replica, scripted.Action{}, refusesLate, 1, ms, "ip=old,port=1"},
 
 		"it follows the new primary":         {scripted.Stall(), scripted.Action{}, refusesLate, 1, 0, "ip=old,port=1"},
 		"it follows under its local address": {scripted.Stall(), scripted.Action{}, refusesLate, 1, 0, "ip=::1,port=2"},
@@ -70,7 +81,8 @@ func TestDemotedPrimaryFinishesRefusing(t *testing.T) {
 					t.Cleanup(func() { _ = s.Close() })
 					return s
 				}
-				serve("old:1", master, map[string]scripted.Action{"ROLE": test.role, "DECR": test.first, "INCR": test.second})
+				own := bulk("# Replication\r\n" + ownInfo[name] + "\r\n")
+				serve("old:1", master, map[string]scripted.Action{"ROLE": test.role, "INFO": own, "DECR": test.first, "INCR": test.second})
 				info := bulk("# Replication\r\nslave0:state=online," + test.follower + "\r\n")
 				promoted := serve("new:1", replica, map[string]scripted.Action{"ROLE": master, "INFO": info})
 				outer := func(addr string) string { return strings.TrimPrefix(addr, "inner-") }

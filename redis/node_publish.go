@@ -24,16 +24,24 @@ type publisherCheck struct {
 	active    chan struct{}   // capacity 1; signals that published was set
 	asked     sync.Map        // the servers that a dedicated connection has asked since the last poll
 	demoted   chan *pool.Conn // capacity 1; a dedicated connection whose server is a replica
+	answers   chan roleAnswer // capacity 1; the result of the running poll
 
 	// The goroutine of roleChecker.run owns the remaining fields.
 	accepted uint64 // the engine's count of commands at the last poll, including that poll's own
+	polling  bool
 	pause    time.Duration
 	nextDial time.Time
 	logged   bool
 }
 
+// roleAnswer is the role that the server of conn has reported, or "".
+type roleAnswer struct {
+	conn *pool.Conn
+	role string
+}
+
 func newPublisherCheck(r *roleChecker) *publisherCheck {
-	return &publisherCheck{roles: r, active: make(chan struct{}, 1), demoted: make(chan *pool.Conn, 1)}
+	return &publisherCheck{roles: r, active: make(chan struct{}, 1), demoted: make(chan *pool.Conn, 1), answers: make(chan roleAnswer, 1)}
 }
 
 func (c *Cmd) publishes() bool { return c != nil && c.tableEntry().Publishes }
@@ -73,10 +81,13 @@ func (c *core) notePublish() {
 // may disconnect at it.
 func answersHello(conn *pool.Conn) bool { return conn != nil && conn.ServerVersion != "" }
 
-// poll checks the role on the shared connection, if the client was used since the last poll.
+// poll asks for the role on the shared connection, if the client was used since the last poll.
 func (p *publisherCheck) poll(ctx context.Context) {
 	n := p.roles.node
 	p.asked.Clear()
+	if p.polling {
+		return
+	}
 	published, accepted := p.published.Swap(false), n.engine.Stats().Accepted
 	inUse := published || accepted > p.accepted
 	p.accepted = accepted
@@ -85,13 +96,19 @@ func (p *publisherCheck) poll(ctx context.Context) {
 		return
 	}
 	p.accepted++
-	limited, cancel := context.WithTimeout(ctx, 2*roleCheckTimeout)
-	defer cancel()
-	switch p.roles.sharedRole(limited) {
+	p.polling = true
+	// The question waits behind the whole backlog, so it has no timeout but the engine's, and must not
+	// delay the other role checks.
+	p.roles.running.Go(func() { p.answers <- roleAnswer{conn, p.roles.sharedRole(ctx)} })
+}
+
+func (p *publisherCheck) endPoll(ctx context.Context, answer roleAnswer) {
+	p.polling = false
+	switch answer.role {
 	case "master":
 		p.reset()
 	case "replica":
-		p.leave(ctx, conn)
+		p.leave(ctx, answer.conn)
 	}
 }
 

@@ -33,6 +33,7 @@ type endpoint struct {
 	noHello, noRole, noPong atomic.Bool
 	delay                   atomic.Int64            // nanoseconds before each reply
 	wrap                    func(net.Conn) net.Conn // optional; set it before the first dial
+	publishTakes            time.Duration           // likewise
 	polls, pings, heard     atomic.Int32            // heard counts the messages that reached the primary
 }
 
@@ -74,7 +75,7 @@ func (e *endpoint) answer(c *scripted.ServerConn, r scripted.Request) scripted.A
 		if role == "master" {
 			e.heard.Add(1)
 		}
-		return scripted.Reply(":0\r\n")
+		return scripted.Action{Reply: []byte(":0\r\n"), Delay: e.publishTakes}
 	case "SUBSCRIBE":
 		return scripted.Action{Reply: scripted.PushFrame("subscribe", r.Token(), "1")}
 	case "PING":
@@ -132,6 +133,23 @@ func TestPublisherLeavesADemotedServer(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestPublisherWithABacklogLeavesADemotedServer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e, c := newEndpoint(t, redis.Options{})
+		e.replicas.Store(1)
+		e.publishTakes = 100 * time.Millisecond
+		publish := func(n int) {
+			for range n {
+				require.NoError(t, c.Submit(t.Context(), redis.Publish("c", "m"), ignoreResult{}))
+			}
+		}
+		publish(100) // a backlog of 10 s
+		eachSecond(40, func() { publish(10) })
+		require.Positive(t, e.heard.Load())
+		require.Zero(t, c.Stats().Engine.Cuts)
+	})
 }
 
 func TestOnlyAPublisherInUsePolls(t *testing.T) {

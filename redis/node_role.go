@@ -81,14 +81,15 @@ func (n *node) logPrimaryOf(o *pool.Options) {
 }
 
 // steppedDown reports whether the server of conn, the shared connection, is already known to be a
-// replica: discovery has found so, or it has refused a command for that reason. A script's error does not
-// count, because it retires no connection. steppedDown does no I/O, and is false in a cluster.
+// replica whose outstanding replies can be trusted. Either discovery has found so, or it has refused
+// a command as a replica, so that no later reply confirms a write. A script's error does not count,
+// because it retires no connection. steppedDown does no I/O, and is false in a cluster.
 func (n *node) steppedDown(conn *pool.Conn) bool {
 	if n.finder == nil {
 		return false
 	}
 	aliases := strings.Fields(serverBehind(conn))
-	if listed, ok := n.finder.(*discover.Primaries); ok && listed.IsReplica(conn.Addr(), aliases) {
+	if listed, ok := n.finder.(*discover.Primaries); ok && listed.HandedOver(conn.Addr(), aliases) {
 		return true
 	}
 	refusal, refused := errors.AsType[*ServerError](blocked.Of(n.engine).Retiring)
@@ -230,6 +231,8 @@ func (r *roleChecker) run(ctx context.Context) {
 			}
 		case <-polls:
 			r.publisher.poll(ctx)
+		case answer := <-r.publisher.answers:
+			r.publisher.endPoll(ctx, answer)
 		case conn := <-r.publisher.demoted:
 			r.publisher.leave(ctx, conn)
 		case conn := <-r.suspect:

@@ -50,12 +50,13 @@ type Primaries struct {
 // Lists reports whether addr is one of the listed addresses.
 func (p *Primaries) Lists(addr string) bool { return p.latest[addr] != nil }
 
-// IsReplica reports whether the latest query showed the server at addr to be a replica. If it was too
-// busy to answer, it counts as one if a primary lists it as online, under addr or one of its aliases.
-func (p *Primaries) IsReplica(addr string, aliases []string) bool {
+// HandedOver reports whether the latest query showed the server at addr to be a replica that keeps
+// the writes which it has accepted. If it was too busy to answer, it counts as one if a primary lists
+// it as online, under addr or one of its aliases.
+func (p *Primaries) HandedOver(addr string, aliases []string) bool {
 	if p.Lists(addr) {
 		if own := p.latest[addr].Load(); own != nil {
-			return !own.Primary
+			return !own.Primary && !own.discards
 		}
 	}
 	same := func(follower string) bool {

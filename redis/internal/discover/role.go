@@ -26,6 +26,7 @@ func Role(ctx context.Context, c dial.Config, addr string) (cluster.Role, error)
 type report struct {
 	cluster.Role
 	followers []string // the addresses of its online replicas, as it announces them
+	discards  bool     // see discardsWrites
 }
 
 func askRole(ctx context.Context, c dial.Config, addr string) (report, error) {
@@ -43,6 +44,7 @@ func askRole(ctx context.Context, c dial.Config, addr string) (report, error) {
 			role.LinkDown = InfoValue(reply, "master_link_status") == "down"
 			role.SyncPending = bytes.Contains(reply, []byte(",state=wait_bgsave")) || bytes.Contains(reply, []byte(",state=send_bulk"))
 			role.followers = followers(reply)
+			role.discards = discardsWrites(reply)
 			return nil
 		}}}
 	})
@@ -56,6 +58,18 @@ func askRole(ctx context.Context, c dial.Config, addr string) (report, error) {
 		return role, err
 	}
 	return report{Role: cluster.Role{Primary: word == "master"}}, nil
+}
+
+// discardsWrites reports whether a replica's reply to INFO shows that it has dropped the last writes
+// that it accepted as a primary, or may be about to. FAILOVER waits until they are replicated. After
+// REPLICAOF, only a partial resynchronization proves that, and it keeps the former replication id.
+func discardsWrites(info []byte) bool {
+	if InfoValue(info, "master_failover_state") == "failover-in-progress" {
+		return false
+	}
+	formerID := InfoValue(info, "master_replid2")
+	fullSync := formerID != "" && strings.Trim(formerID, "0") == ""
+	return fullSync || InfoValue(info, "master_link_status") == "down"
 }
 
 // maxFollowers bounds the replicas that are read from one reply.
