@@ -81,8 +81,10 @@ func (p *Pool) handshake(ctx context.Context, d *Dial) error {
 func (p *Pool) lostCount() int64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.mu.fenced + int64(len(p.mu.fences))
+	return p.lostCountLocked()
 }
+
+func (p *Pool) lostCountLocked() int64 { return p.mu.fenced + int64(len(p.mu.fences)) }
 
 // unfencedLocked returns the connections that still need a fence, of those that had failed when
 // lostCount returned lost.
@@ -165,9 +167,14 @@ func (p *Pool) fence(ctx context.Context, d *Dial, lost int64) error {
 	defer p.mu.Unlock()
 	// This also drops the sessions of other addresses. They cannot be killed through this server,
 	// and their commands are not retried on the server that received them.
+	p.dropFencesLocked(lost)
+	return nil
+}
+
+// dropFencesLocked records that the sessions of unfencedLocked(lost) are fenced.
+func (p *Pool) dropFencesLocked(lost int64) {
 	n := len(p.unfencedLocked(lost))
 	p.mu.fences = slices.Delete(p.mu.fences, 0, n)
 	p.mu.fenced += int64(n)
 	p.serveLocked()
-	return nil
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/internal/dialwait"
+	"github.com/fdengine/fullduplex/internal/poolhook"
 	"github.com/fdengine/fullduplex/pool"
 )
 
@@ -176,6 +177,9 @@ func TestNoLeasePrecedesItsFence(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				m := &fenceModel{rng: rand.New(rand.NewPCG(*fenceSeed+i, 0))}
 				p := newPool(t, pool.Options{Size: 10 + m.below(30), DialFunc: new(peer).dial, Handshake: m.handshake})
+				if kind := m.below(3); kind > 0 {
+					poolhook.Of(p).SetKiller(poolhook.Killer[*pool.Conn]{Kill: m.kill, Eager: kind == 2})
+				}
 				var callers sync.WaitGroup
 				for range 30 {
 					callers.Go(func() {
@@ -230,6 +234,16 @@ func (m *fenceModel) handshake(ctx context.Context, d *pool.Dial) error {
 	}
 	d.Conn.Session = new(modelSession)
 	return nil
+}
+
+func (m *fenceModel) kill(ctx context.Context, lost []*pool.Conn) poolhook.KillResult {
+	if sleep(ctx, m.upTo(400*ms)) != nil || m.below(4) == 0 {
+		return poolhook.Failed
+	}
+	for _, c := range lost {
+		c.Session.(*modelSession).killed.Store(true)
+	}
+	return poolhook.Killed
 }
 
 func (m *fenceModel) call(t *testing.T, p *pool.Pool) {

@@ -21,7 +21,8 @@ func (p *Pool) Lease(ctx context.Context) (*Conn, error) {
 
 // lease is one round of Lease. It stops waiting at the time end, unless that is zero.
 func (p *Pool) lease(ctx context.Context, end time.Time) (*Conn, error) {
-	c, err := p.acquire(ctx, end)
+	lost := p.awaitKiller(ctx)
+	c, err := p.acquire(ctx, end, lost)
 	if err != nil {
 		return nil, err
 	}
@@ -32,7 +33,7 @@ func (p *Pool) lease(ctx context.Context, end time.Time) (*Conn, error) {
 		switch {
 		case p.closedLocked():
 			why = ReasonClosed
-		case len(p.mu.fences) > 0:
+		case len(p.blockingLocked(lost)) > 0:
 			why = ReasonFence // fencing needs the handshake of a new connection
 		case p.staleAddrLocked(c):
 			why = ReasonMoved
@@ -47,7 +48,7 @@ func (p *Pool) lease(ctx context.Context, end time.Time) (*Conn, error) {
 			return lease, nil
 		}
 		p.mu.Unlock()
-		c = p.replace(c, why)
+		c = p.replace(c, why, lost)
 	}
 	if end.IsZero() {
 		return p.dial(ctx)
@@ -65,10 +66,16 @@ func (p *Pool) Expire(t time.Time) {
 	}
 }
 
+// waitingLease is a Lease call that waits in acquire.
+type waitingLease struct {
+	served chan *Conn
+	lost   int64 // the result of awaitKiller
+}
+
 // acquire waits until the pool has an idle connection, or room for a new one within Options.Size.
 // It returns the idle connection, which the caller must check before use. A nil connection with a
 // nil error means that room was reserved, and the caller must dial. end is as for lease.
-func (p *Pool) acquire(ctx context.Context, end time.Time) (*Conn, error) {
+func (p *Pool) acquire(ctx context.Context, end time.Time, lost int64) (*Conn, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
@@ -77,7 +84,7 @@ func (p *Pool) acquire(ctx context.Context, end time.Time) (*Conn, error) {
 	}
 	served := make(chan *Conn, 1) // receives at most one value, so the send never blocks
 	p.mu.Lock()
-	waiter := p.mu.waiters.PushBack(served)
+	waiter := p.mu.waiters.PushBack(waitingLease{served, lost})
 	p.serveLocked()
 	if p.opts.FailWhenFull && len(served) == 0 && !p.closedLocked() {
 		p.mu.waiters.Remove(waiter)
@@ -120,18 +127,21 @@ func (p *Pool) acquire(ctx context.Context, end time.Time) (*Conn, error) {
 // dial, for as long as either is available.
 func (p *Pool) serveLocked() {
 	for p.mu.waiters.Len() > 0 && !p.closedLocked() {
+		w := p.mu.waiters.Front().Value.(waitingLease)
+		// While old sessions must be killed, the waiter has to dial, so that its handshake kills
+		// them. It then gets an idle connection only if the pool is full, and closes it for room.
+		takesIdle := len(p.blockingLocked(w.lost)) == 0 || p.mu.open == p.opts.Size
 		var c *Conn
 		switch {
-		// While old sessions must be killed, the waiter has to dial, since only a handshake kills
-		// them. It then gets an idle connection only if the pool is full, and closes it for room.
-		case len(p.mu.idle) > 0 && (len(p.mu.fences) == 0 || p.mu.open == p.opts.Size):
+		case len(p.mu.idle) > 0 && takesIdle:
 			c = p.popIdleLocked()
 		case p.mu.open < p.opts.Size:
 			p.mu.open++
 		default:
 			return
 		}
-		p.mu.waiters.Remove(p.mu.waiters.Front()).(chan *Conn) <- c
+		p.mu.waiters.Remove(p.mu.waiters.Front())
+		w.served <- c
 	}
 }
 
@@ -148,15 +158,15 @@ func (p *Pool) popIdleLocked() *Conn {
 
 // replace closes an idle connection that Lease found unusable, and returns another idle connection
 // to try. If it returns nil, the caller must dial instead; room for that dial is already reserved.
-func (p *Pool) replace(c *Conn, why Reason) *Conn {
+func (p *Pool) replace(c *Conn, why Reason, lost int64) *Conn {
 	_ = c.Abort()
 	p.opts.Logger.connClosed(&p.opts, c.addr, why)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.mu.counts.Removed[why]++
-	// Old sessions can only be killed by a handshake, so they force a dial too. The dial takes over
+	// Old sessions that a handshake must kill force a dial too. The dial takes over
 	// the room of the closed connection, which is why open is not decremented.
-	if len(p.mu.idle) == 0 || len(p.mu.fences) > 0 {
+	if len(p.mu.idle) == 0 || len(p.blockingLocked(lost)) > 0 {
 		return nil
 	}
 	next := p.popIdleLocked()

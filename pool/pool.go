@@ -45,6 +45,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/fdengine/fullduplex/internal/poolhook"
 )
 
 // Pool is the standard [Leaser]. Its methods are safe for concurrent use.
@@ -53,10 +55,13 @@ import (
 // until its socket is closed. A dial that outlives its Lease call, because DialFunc ignores its
 // context, keeps its slot until it returns. Thus neither sockets nor dials can exceed Size.
 type Pool struct {
+	hook
+	killer poolhook.Killer[*Conn] // optional; see fence_kill.go
+
 	opts   Options         // the options, with defaults applied; immutable
 	ctx    context.Context // done once the pool is closed; Close cancels it under mu
 	cancel context.CancelFunc
-	dials  sync.WaitGroup // counts the running dial goroutines
+	dials  sync.WaitGroup // counts the running dial goroutines, and the killer's
 	done   chan struct{}
 	// lateConnected wakes one dialing Lease when a late dial has made its connection idle. It has
 	// capacity 1, so a signal may be left over.
@@ -66,7 +71,7 @@ type Pool struct {
 		sync.Mutex
 		open    int       // dials plus idle and leased connections; at most opts.Size
 		idle    []*Conn   // idle connections, most recently used last
-		waiters list.List // one chan *Conn per waiting Lease call, oldest first
+		waiters list.List // one waitingLease per waiting Lease call, oldest first
 		leased  map[*Conn]struct{}
 		late    []*detachedDial // running dials that no Lease waits for
 		lateErr error           // see swapLateError
@@ -78,6 +83,12 @@ type Pool struct {
 		fences     []*Conn
 		fenced     int64       // how many connections have left the front of fences
 		fenceGroup *fenceGroup // of the latest address that had many fences, or nil
+
+		killRound     *killRound // the running call of the killer, or nil
+		killNotBefore time.Time  // the earliest start of the next
+		// waived is the lostCount up to which the killer has done all that can be done. Those sessions
+		// block no idle connection. They stay in fences, so that the next handshake reports them.
+		waived int64
 
 		// counts holds the cumulative counters of Stats. Pool.Stats computes the other fields.
 		counts Stats
@@ -110,6 +121,8 @@ type Pool struct {
 	}
 }
 
+type hook = poolhook.Hook[*Conn]
+
 // New returns an empty pool, which dials only when Lease is called. The error is that of
 // [Options.Validate].
 func New(o Options) (*Pool, error) {
@@ -118,6 +131,9 @@ func New(o Options) (*Pool, error) {
 	}
 	p := &Pool{opts: o.withDefaults(), done: make(chan struct{}), lateConnected: make(chan struct{}, 1)}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
+	p.hook = poolhook.NewHook(poolhook.Controls[*Conn]{
+		SetKiller: func(k poolhook.Killer[*Conn]) { p.killer = k },
+	})
 	p.mu.leased = map[*Conn]struct{}{}
 	p.mu.moveCtx, p.mu.signalMove = context.WithCancel(p.ctx)
 	p.mu.counts = Stats{DialFailures: map[Phase]uint64{}, Removed: map[Reason]uint64{}}

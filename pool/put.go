@@ -119,6 +119,9 @@ func (p *Pool) discard(c *Conn, why Reason) {
 	defer p.mu.Unlock()
 	if (why == ReasonFailed || c.peerClosed || c.broken) && c.Session != nil && p.opts.Handshake != nil && !p.closedLocked() {
 		p.mu.fences = append(p.mu.fences, c)
+		if p.killer.Eager {
+			p.startKillLocked()
+		}
 	}
 	p.mu.counts.Removed[why]++
 	p.mu.open--

@@ -322,6 +322,9 @@ func (c *Client) Stats() Stats {
 // fates. Producers with unfinished jobs are shut down first. It also waits for the interceptors and
 // tracer of started pipelines, unless one of them calls it. Shutdown may be called repeatedly and
 // concurrently.
+//
+// A call that is still dialing its dedicated connection, such as Blocking or Watch, fails unsent and
+// is left out of the report.
 func (c *Client) Shutdown(ctx context.Context) (fdengine.Report, error) {
 	return c.shutdown(ctx)
 }

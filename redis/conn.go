@@ -269,6 +269,9 @@ func (n *node) onConnect(ctx context.Context, conn *pool.Conn) error {
 // Lend borrows a dedicated connection; Close returns it. At most Options.Lent connections are
 // borrowed at a time, and further callers wait in FIFO order. In a cluster, the wait and the dial
 // happen with the first command, which selects the master.
+//
+// Give calls a deadline well above the time of a dial and their work. Each expiry costs a fence and
+// a dial, so after a cut, many callers of Lend or Watch with a tight deadline can keep failing.
 func (c *Client) Lend(ctx context.Context) (*Conn, error) {
 	conn, err := c.lend(ctx)
 	if err == nil {

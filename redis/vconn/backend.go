@@ -257,7 +257,7 @@ func (b *backend) options() redis.Options {
 	}
 	o.DialFunc, o.OnConnect = b.dial, b.onConnect
 	*vconnhook.SettingsOf(&o) = vconnhook.Settings{
-		Sentinels: &b.dialer.sentinels, Logins: &b.dialer.logins, Valkey: &b.dialer.valkey, RunIDs: true,
+		Sentinels: &b.dialer.sentinels, Logins: &b.dialer.logins, Valkey: &b.dialer.valkey, RunIDs: true, EagerFences: true,
 	}
 	return o
 }

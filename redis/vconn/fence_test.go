@@ -13,7 +13,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// A dedicated connection that ends only on our side is killed before another is used.
+// A dedicated connection that ends only on our side is killed at once, without a dial.
 func TestLostDedicatedConnectionIsFenced(t *testing.T) {
 	for command, mark := range map[string]string{"BRPOP lost 0": "cmd=brpop", "SUBSCRIBE lost": "cmd=subscribe", "WATCH lost": "cmd=watch"} {
 		t.Run(command, func(t *testing.T) {
@@ -34,13 +34,11 @@ func TestLostDedicatedConnectionIsFenced(t *testing.T) {
 			}
 			alive := func() bool { return strings.Contains(s.Text("CLIENT", "LIST"), mark) }
 			eventually(t, "the command runs", alive)
+			r.Refuse()
 			dedicated.Load().Freeze(relay.Requests)
 			dedicated.Load().HalfClose(relay.Replies)
 			c.requireClosed()
-			require.True(t, alive())
-
-			dial(t, d, r.Addr()).ask("BLPOP", "other", "0.01")
-			require.False(t, alive())
+			eventually(t, "the session is killed", func() bool { return !alive() })
 		})
 	}
 }

@@ -2,6 +2,7 @@ package vconn
 
 import (
 	"io"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -73,7 +74,9 @@ func TestAnOutputLimitThatAClientSetsAppliesAtOnce(t *testing.T) {
 	c := dial(t, d, s.Addr())
 	_, _ = io.WriteString(c.conn, "CONFIG SET client-output-buffer-limit 'normal 1mb 0 0'\r\n")
 	require.Equal(t, "+OK", c.reply())
+	shared := regexp.MustCompile(`(?m)^(id=\d+ addr=\S+) .*cmd=config`).FindStringSubmatch(s.Text("CLIENT", "LIST"))
+	require.NotNil(t, shared)
 	c.send("GETRANGE big 0 -1") // Valkey 9 sends a GET's value without a copy, and a fast reader then escapes the limit
 	c.requireClosed()
-	require.Contains(t, s.Text("CLIENT", "LIST"), "cmd=config", "the shared connection")
+	require.Contains(t, s.Text("CLIENT", "LIST"), shared[1], "the shared connection")
 }

@@ -19,6 +19,8 @@ type Settings struct {
 	Logins *atomic.Pointer[login.Source]
 	// RunIDs makes handshakes store the server's run_id in pool.Conn.ServerID. That takes no further round trip.
 	RunIDs bool
+	// EagerFences has a lost dedicated connection fenced at once, since its client may return through another proxy.
+	EagerFences bool
 	// Valkey lets clients share what they learn of each server. If it is nil, the client makes its own.
 	Valkey *ValkeyChecks
 }

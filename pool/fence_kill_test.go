@@ -1,0 +1,54 @@
+package pool_test
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/internal/poolhook"
+	"github.com/fdengine/fullduplex/pool"
+)
+
+func TestLeaseWaitsBrieflyForTheKiller(t *testing.T) {
+	for name, test := range map[string]struct {
+		result         poolhook.KillResult
+		takes, timeout time.Duration
+		wait           time.Duration // includes 1 ms for the check of an idle connection
+		inHandshake    int
+	}{
+		"killed":         {poolhook.Killed, 40 * ms, time.Hour, 41 * ms, 0},
+		"unkillable":     {poolhook.Unkillable, 40 * ms, time.Hour, 41 * ms, 0},
+		"failed":         {poolhook.Failed, 40 * ms, time.Hour, 40 * ms, 1},
+		"slow":           {poolhook.Killed, time.Minute, time.Hour, 250 * ms, 1},
+		"short deadline": {poolhook.Killed, time.Minute, 100 * ms, 50 * ms, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				inHandshake := 0
+				p := newPool(t, pool.Options{DialFunc: new(peer).dial, Handshake: func(_ context.Context, d *pool.Dial) error {
+					inHandshake += len(d.Fence)
+					d.Conn.Session = "session"
+					return nil
+				}})
+				poolhook.Of(p).SetKiller(poolhook.Killer[*pool.Conn]{Kill: func(ctx context.Context, _ []*pool.Conn) poolhook.KillResult {
+					_ = sleep(ctx, test.takes)
+					return test.result
+				}})
+				idle, lost := lease(t, p), lease(t, p)
+				p.Put(idle)
+				p.Remove(lost, errBoom)
+				ctx, cancel := context.WithTimeout(t.Context(), test.timeout)
+				defer cancel()
+				began := time.Now()
+				c, err := p.Lease(ctx)
+				require.NoError(t, err)
+				p.Put(c)
+				require.Equal(t, test.wait, time.Since(began))
+				require.Equal(t, test.inHandshake, inHandshake)
+			})
+		})
+	}
+}

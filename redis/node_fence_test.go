@@ -1,0 +1,90 @@
+package redis
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/internal/testrig/relay"
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
+)
+
+// loseBesideIdle leaves c with one idle and one lost dedicated connection, and returns the lost
+// one's line prefix in CLIENT LIST. beforeLoss runs while both are lent.
+func loseBesideIdle(t *testing.T, c *Client, beforeLoss func()) string {
+	idle, err := c.Lend(bg)
+	require.NoError(t, err)
+	defer idle.Close()
+	require.NoError(t, idle.Do(bg, Get("k")))
+	lost, err := c.Lend(bg)
+	require.NoError(t, err)
+	defer lost.Close()
+	query := NewCmd("CLIENT", "ID")
+	require.NoError(t, lost.Do(bg, query))
+	id, err := query.Int64()
+	require.NoError(t, err)
+	beforeLoss()
+	conn, _ := lost.NetConn()
+	require.NoError(t, conn.Close())
+	require.Error(t, lost.Do(bg, Get("k")))
+	return fmt.Sprintf("\nid=%d ", id)
+}
+
+func freezeNewest(r *relay.Relay) {
+	links := r.Each(func(*relay.Link) {})
+	links[len(links)-1].Freeze(relay.Requests)
+}
+
+func TestIdleConnectionsServeWhileNoDialSucceeds(t *testing.T) {
+	t.Parallel()
+	for _, name := range []string{"killed", "kill denied", "Unix socket"} {
+		t.Run(name, func(t *testing.T) {
+			s := testserver.StartRedis(t, testserver.RedisOptions{Unix: true})
+			r := relay.Start(t, s.Addr(), relay.Options{})
+			var full atomic.Bool
+			o := Options{Addr: r.Addr(), DialFunc: func(ctx context.Context, network, addr string) (net.Conn, error) {
+				if full.Load() {
+					return nil, errors.New("no dial succeeds")
+				}
+				return new(net.Dialer).DialContext(ctx, network, addr)
+			}}
+			beforeLoss := func() {}
+			switch name {
+			case "killed":
+				beforeLoss = func() { freezeNewest(r) }
+			case "kill denied":
+				s.Text("ACL", "SETUSER", "default", "-client", "+client|id", "+client|info")
+			default:
+				o.Network, o.Addr = "unix", s.UnixSocket()
+			}
+			c := connect(t, o)
+			require.NoError(t, c.Ping(bg))
+			lost := loseBesideIdle(t, c, beforeLoss)
+			full.Store(true)
+			ctx, cancel := context.WithTimeout(bg, 20*time.Second)
+			defer cancel()
+			require.NoError(t, c.Blocking(ctx, NewCmd("BLPOP", "q", "0.01")))
+			if name == "killed" {
+				require.NotContains(t, "\n"+s.Text("CLIENT", "LIST"), lost)
+			}
+		})
+	}
+}
+
+func TestSharedConnectionToAnotherServerFencesNothing(t *testing.T) {
+	t.Parallel()
+	first, second := testserver.StartRedis(t, testserver.RedisOptions{}), testserver.StartRedis(t, testserver.RedisOptions{})
+	r := relay.Start(t, first.Addr(), relay.Options{})
+	c := connect(t, Options{Addr: r.Addr()})
+	require.NoError(t, c.Ping(bg))
+	r.SetBackend(second.Addr())
+	lost := loseBesideIdle(t, c, func() { freezeNewest(r) })
+	require.NoError(t, c.Blocking(bg, NewCmd("BLPOP", "q", "0.01")))
+	require.NotContains(t, "\n"+second.Text("CLIENT", "LIST"), lost)
+}
