@@ -6,11 +6,9 @@ import (
 	"bytes"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/pem"
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 )
 
@@ -20,14 +18,19 @@ var errTruncated = errors.New("a PEM block is incomplete")
 // Truncated files never replace it. While it is valid, neither does a certificate that is expired
 // or not yet valid; that error is a [*DateError], and a later call may succeed.
 func ParsePair(certPEM, keyPEM []byte, previous *tls.Certificate) (*tls.Certificate, error) {
-	certPEM, keyPEM = withoutBOMs(certPEM), withoutBOMs(keyPEM)
-	truncated := isTruncated(certPEM) || isTruncated(keyPEM)
+	chain, key := normalize(certPEM), normalize(keyPEM)
+	truncated := isTruncated(chain) || isTruncated(key)
 	if previous != nil && truncated {
 		return nil, errTruncated
 	}
-	pair, err := tls.X509KeyPair(certPEM, keyPEM)
+	pair, err := tls.X509KeyPair(chain, key)
 	if err != nil {
-		return nil, err
+		// An unrelated, indented block may precede the leaf or its key. Let the parser skip it.
+		asWritten, skipErr := tls.X509KeyPair(withoutBOMs(certPEM), withoutBOMs(keyPEM))
+		if skipErr != nil {
+			return nil, err
+		}
+		pair = asWritten
 	}
 	if previous != nil {
 		if err := checkRenewal(Chain(previous), Chain(&pair), time.Now()); err != nil {
@@ -52,7 +55,7 @@ func checkRenewal(old, next []*x509.Certificate, now time.Time) error {
 // ParseCA parses the CA certificates that were read from the named file. previous is the pool in
 // use, which a truncated file never replaces, or nil at startup.
 func ParseCA(file string, text []byte, previous *x509.CertPool) (*x509.CertPool, error) {
-	text = withoutBOMs(text)
+	text = normalize(text)
 	if previous != nil && isTruncated(text) {
 		return nil, errTruncated
 	}
@@ -73,32 +76,4 @@ func Chain(pair *tls.Certificate) (chain []*x509.Certificate) {
 		chain = append(chain, cert)
 	}
 	return chain
-}
-
-// withoutBOMs removes the byte order marks of joined files, each of which would hide a block.
-func withoutBOMs(text []byte) []byte { return bytes.ReplaceAll(text, []byte("\ufeff"), nil) }
-
-// isTruncated reports whether PEM data has an unfinished block. The parsers would skip that block,
-// and accept an incomplete chain or bundle.
-func isTruncated(text []byte) bool {
-	unfinished := 0
-	for line := range strings.Lines(string(text)) {
-		if beginsBlock(line) {
-			unfinished++
-		}
-	}
-	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
-		unfinished--
-	}
-	return unfinished > 0
-}
-
-// beginsBlock reports whether line, which includes its newline, is a BEGIN line or the start of one.
-func beginsBlock(line string) bool {
-	const begin = "-----BEGIN"
-	trimmed := strings.TrimSpace(line)
-	if strings.Trim(trimmed, "-") == "" {
-		return strings.HasPrefix(begin, line) // with a newline, dashes are a separator
-	}
-	return strings.HasPrefix(trimmed, begin) || strings.HasPrefix(begin, trimmed)
 }
