@@ -92,3 +92,49 @@ func TestBadTLSParametersAreRefused(t *testing.T) {
 		require.ErrorContains(t, err, want)
 	}
 }
+
+func TestExpiryIsLoggedAndExported(t *testing.T) {
+	t.Parallel()
+	s := testserver.StartRedis(t, testserver.RedisOptions{TLS: true})
+	dir, page := t.TempDir(), socketPath(t)
+	install := func(name string, life time.Duration) float64 {
+		pair, err := certificate.IssueBetween(nil, time.Now().Add(-time.Hour), time.Now().Add(life), "localhost")
+		require.NoError(t, err)
+		replacements["rename"](t, dir, name, string(pair.CertPEM)+string(pair.KeyPEM))
+		return float64(pair.Cert.NotAfter.Unix())
+	}
+	const clients, server = `certificate_expiry_timestamp_seconds{side="clients"}`, `certificate_expiry_timestamp_seconds{side="server"}`
+	want := map[string]float64{clients: install("front", -time.Minute), server: install("back", 2*time.Second), "server_up": 1}
+	log := new(recordedLog)
+	to := fmt.Sprintf("rediss://%s?skip_verify=true&tls-cert=%s/back&tls-key=%[2]s/back", s.TLSAddr(), dir)
+	startLogging(t, log, s.Addr(), "--to", to, "--status", page, "--tls-cert", dir+"/front", "--tls-key", dir+"/front")
+	require.Equal(t, 1, log.count(`--tls-key" why="the certificate expired`))
+	log.await(t, `of --to" why="the certificate expired`)
+	require.Subset(t, scrape(t, page), want)
+
+	want[clients] = install("front", time.Hour)
+	log.await(t, "valid again")
+	require.Subset(t, scrape(t, page), want)
+	require.Equal(t, 2, log.count("expired"))
+}
+
+func TestUnfinishedPEMFilesAreNamedAtStart(t *testing.T) {
+	t.Parallel()
+	s := testserver.StartRedis(t, testserver.RedisOptions{TLS: true})
+	pair, err := certificate.Issue(nil)
+	require.NoError(t, err)
+	dir, log := t.TempDir(), new(recordedLog)
+	whole := string(pair.CertPEM) + string(pair.KeyPEM)
+	cut := []string{"front", "key", "ca"}
+	for _, name := range cut {
+		writeFile(t, filepath.Join(dir, name), whole+whole[:99])
+	}
+	writeFile(t, dir+"/whole", whole)
+	writeFile(t, dir+"/password", "-----BEGIN")
+	to := fmt.Sprintf("rediss://%s?tls-ca=%s/ca&tls-cert=%[2]s/whole&tls-key=%[2]s/key", s.TLSAddr(), dir)
+	startLogging(t, log, s.Addr(), "--to", to, "--tls-cert", dir+"/front", "--tls-key", dir+"/front", "--password-file", dir+"/password")
+	require.Equal(t, len(cut), log.count("PEM block"))
+	for _, name := range cut {
+		require.Equal(t, 1, log.count(filepath.Join(dir, name)), name)
+	}
+}

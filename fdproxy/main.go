@@ -56,11 +56,13 @@ func run(ctx context.Context, args []string, stderr io.Writer) error {
 	if err := files.load(); err != nil {
 		return err
 	}
+	files.warnOfUnfinished(log)
 	defer files.reloadOnHangup(log)()
 	// Follow the files during the drain too, which may have to dial the server.
 	following, stopFollowing := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopFollowing()
 	files.follow(following, log)
+	files.watchDates(following, log)
 	options := c.server
 	files.configureTLS(&options)
 	options.Engine.Logger = pool.NewLogger(log)
@@ -76,7 +78,7 @@ func run(ctx context.Context, args []string, stderr io.Writer) error {
 		// a TCP reset, which discards its last commands.
 		l = tls.NewListener(l, &tls.Config{MinVersion: tls.VersionTLS12, SessionTicketsDisabled: true, GetCertificate: files.certificate})
 	}
-	p := &proxy{config: c, dialer: &vconn.Dialer{
+	p := &proxy{config: c, certificates: files.ownCertificates(), dialer: &vconn.Dialer{
 		Options: options, FindCluster: true, ErrorReplies: c.onFailure == "reply", MaxUnread: c.maxUnread, MaxRequest: c.maxRequest,
 		IdleTimeout: c.idleTimeout,
 	}}

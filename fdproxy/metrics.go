@@ -85,6 +85,14 @@ func (p *proxy) serveMetrics(w http.ResponseWriter, _ *http.Request) {
 	e.add("server_disconnects_total", "", "Shared connections that failed.", only(u.Disconnects))
 	e.add("server_dial_failures_total", "", "Failed attempts to connect to a server.", only(u.DialFailures))
 
+	var expiries []sample
+	for _, c := range p.certificates {
+		expiries = append(expiries, sample{c.side, float64(c.pair.validity().NotAfter.Unix())})
+	}
+	if len(expiries) > 0 {
+		e.add("certificate_expiry_timestamp_seconds", "side", "When the certificate that the proxy presents to that side expires, in Unix time.", expiries...)
+	}
+
 	w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
 	_, _ = e.WriteTo(w) // an error only means that the scraper disconnected
 }

@@ -19,7 +19,8 @@ import (
 // real connection to the server.
 type proxy struct {
 	*config
-	dialer *vconn.Dialer
+	certificates []ownCertificate
+	dialer       *vconn.Dialer
 	// hint, if not nil, is called before each error reply caused by an outage. The first call logs
 	// advice to use --on-failure=close.
 	hint func()

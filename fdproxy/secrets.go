@@ -43,11 +43,8 @@ type source struct {
 }
 
 func (s *secrets) sources() (all []source) {
-	if s.cert != "" {
-		all = append(all, source{"--tls-cert and --tls-key", []string{s.cert, s.key}, s.forClients.use})
-	}
-	if f := s.serverFiles; f.Cert != "" {
-		all = append(all, source{"tls-cert and tls-key of --to", []string{f.Cert, f.Key}, s.forServer.use})
+	for _, c := range s.ownCertificates() {
+		all = append(all, c.source)
 	}
 	if f := s.serverFiles; f.CA != "" {
 		all = append(all, source{"tls-ca of --to", []string{f.CA}, s.useCA})

@@ -34,6 +34,9 @@ func New(o Options) (*Client, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
+	if o.ca != nil && o.Logger != nil {
+		o.ca.WarnOfUnfinished(o.Logger.Log)
+	}
 	o.waits = newWaits()
 	c := &Client{o: o, done: make(chan struct{})}
 	addrs, _ := cluster.ParseAddrs(o.Addrs, DefaultPort)

@@ -28,6 +28,7 @@ type admin struct {
 }
 
 func newAdmin(to string, s std) (*admin, error) {
+	warnOfUnfinished(to, s)
 	o, err := clientOptions(to, s)
 	addrs, _ := cluster.ParseAddrs(o.Addrs, defaultPort)
 	return &admin{peer.Client{Dial: peer.Dialer(o.TLS), Secret: o.Secret}, addrs, map[string]string{}}, err

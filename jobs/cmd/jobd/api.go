@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/fdengine/fullduplex/internal/tlscert"
 	"github.com/fdengine/fullduplex/jobs"
 	"github.com/fdengine/fullduplex/jobs/api"
 	"github.com/fdengine/fullduplex/jobs/internal/hostguard"
@@ -105,6 +106,9 @@ func serveAPI(ctx context.Context, o jobs.Options, f *apiFlags, s std) error {
 	if srv.TLSConfig != nil {
 		scheme, l = "https", tls.NewListener(probeListener{l}, srv.TLSConfig)
 		srv.ErrorLog = log.New(probeFilter{s.err}, "", log.LstdFlags)
+		watching, stopWatching := context.WithCancel(ctx)
+		defer stopWatching()
+		tlscert.WatchDates(watching, f.tls.logger.With("file", f.cert), f.tls.validity)
 	}
 	fmt.Fprintf(s.out, "%s://%s/\n", scheme, l.Addr())
 	defer srv.Close()

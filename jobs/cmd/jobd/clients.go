@@ -6,7 +6,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/fdengine/fullduplex/internal/tlscert"
 	"github.com/fdengine/fullduplex/jobs"
+	"github.com/fdengine/fullduplex/jobs/internal/certs"
 	"github.com/fdengine/fullduplex/pool"
 )
 
@@ -23,4 +25,12 @@ func clientOptions(to string, s std) (jobs.Options, error) {
 	}
 	o.Logger = pool.NewLogger(slog.New(slog.NewTextHandler(s.err, nil)))
 	return o, nil
+}
+
+// warnOfUnfinished names a tls-ca file of --to that has an unfinished block. It is for commands
+// without a logging client, which would do so itself.
+func warnOfUnfinished(to string, s std) {
+	for _, file := range certs.UnfinishedIn(to) {
+		slog.New(slog.NewTextHandler(s.err, nil)).Warn(tlscert.UnfinishedWarning, "file", file)
+	}
 }

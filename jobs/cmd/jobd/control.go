@@ -48,6 +48,7 @@ func withClient(s std, c *cobra.Command, action clientAction) *cobra.Command {
 			return err
 		}
 		o.MaxOutage, o.Logger = leaderWait, nil
+		warnOfUnfinished(*where, s)
 		client, err := jobs.New(o)
 		if err != nil {
 			return err

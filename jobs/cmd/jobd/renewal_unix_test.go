@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/certificate"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/jobs"
 )
@@ -144,4 +146,49 @@ func TestSystemdUnitRestartsOnlyRecoverableFailures(t *testing.T) {
 	require.Equal(t, exitDone, startJobd(t, "member", "remove", "--to", "jobd://"+peers[0], peers[1]).exitCode())
 	require.Equal(t, exitNoRestart, last.exitCode())
 	require.Contains(t, final, strconv.Itoa(exitNoRestart))
+}
+
+func TestAPILogsItsExpiredCertificate(t *testing.T) {
+	t.Parallel()
+	addrs, file := testserver.FreeAddrs(t, 2), filepath.Join(t.TempDir(), "pair")
+	install := func(life time.Duration) (logged string) {
+		pair, err := certificate.IssueBetween(nil, time.Now().Add(-time.Hour), time.Now().Add(life), "127.0.0.1")
+		require.NoError(t, err)
+		require.NoError(t, os.WriteFile(file, append(pair.CertPEM, pair.KeyPEM...), 0o600))
+		return "expired at " + pair.Cert.NotAfter.Format(time.RFC3339)
+	}
+	atStart := install(-time.Minute)
+	startJobd(t, "--addr", addrs[0], t.TempDir())
+	api := startJobd(t, "api", "--listen", addrs[1], "--to", "jobd://"+addrs[0], "--tls-cert", file, "--tls-key", file)
+	awaitReady(t, addrs[1], &tls.Config{InsecureSkipVerify: true})
+	require.Contains(t, api.Output(), atStart)
+	api.awaitLog(install(2 * time.Second))
+	require.Equal(t, 2, strings.Count(api.Output(), "expired at"))
+}
+
+func TestUnfinishedPEMFilesAreNamedAtStart(t *testing.T) {
+	t.Parallel()
+	pair, err := certificate.Issue(nil, "127.0.0.1")
+	require.NoError(t, err)
+	addrs, dir := testserver.FreeAddrs(t, 2), t.TempDir()
+	own, ca := filepath.Join(dir, "own"), filepath.Join(dir, "ca")
+	for _, file := range []string{own, ca} {
+		require.NoError(t, os.WriteFile(file, slices.Concat(pair.CertPEM, pair.KeyPEM, pair.CertPEM[:99]), 0o600))
+	}
+	requireNamed := func(d daemon, file string) {
+		require.Equal(t, 1, strings.Count(d.Output(), "file="+file), d.Output())
+	}
+	url := "jobds://" + addrs[0] + "?tls-ca=" + ca
+	for i, args := range [][]string{{"--addr", addrs[0], "--tls-ca", ca, t.TempDir()}, {"api", "--listen", addrs[1], "--to", url}} {
+		d := startJobd(t, append(args, "--tls-cert", own, "--tls-key", own)...)
+		awaitReady(t, addrs[i], &tls.Config{RootCAs: pair.Roots()})
+		requireNamed(d, own)
+		d.awaitLog(ca)
+		requireNamed(d, ca)
+	}
+	for _, args := range [][]string{{"member", "list"}, {"queue", "list"}} {
+		d := startJobd(t, append(args, "--to", url)...)
+		require.Equal(t, exitDone, d.exitCode(), d.Output())
+		requireNamed(d, ca)
+	}
 }

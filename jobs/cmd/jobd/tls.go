@@ -44,12 +44,16 @@ func (t *tlsFiles) open(cert, key, ca string) (_ *tls.Config, err error) {
 		}
 		return nil, fmt.Errorf("--tls-cert and --tls-key: %w", err)
 	}
+	t.pair.WarnOfUnfinished(t.log)
 	if ca != "" {
 		if t.ca, err = certs.OpenCA(ca); err != nil {
 			if lacksPEM(ca, "CERTIFICATE") {
 				err = incurable.Mark(err)
 			}
 			return nil, fmt.Errorf("--tls-ca: %w", err)
+		}
+		if ca != cert && ca != key {
+			t.ca.WarnOfUnfinished(t.log)
 		}
 		t.checked.Store(&checkedPair{t.pair.Loaded(), tlscert.Verify(t.pair.Loaded(), t.ca.Loaded()) == nil})
 	}
@@ -74,6 +78,11 @@ func (t *tlsFiles) certificate() *tls.Certificate {
 		t.logger.Warn("--tls-ca does not verify the new certificate, so nodes and clients may refuse it: add its CA to every CA file", "err", err)
 	}
 	return pair
+}
+
+// validity returns the dates of the certificate that the next client would get.
+func (t *tlsFiles) validity() tlscert.Validity {
+	return tlscert.ValidityUnder(t.certificate(), t.roots)
 }
 
 // roots returns the current CA pool, or nil to use the system's root CAs.

@@ -66,6 +66,7 @@ type measured struct {
 func (b *benchWork) do(c *cobra.Command) (code int, err error) {
 	none := measured{CPUPerJob: -1, Size: b.size, Targets: b.redactedTargets()}
 	o, errs := b.validate(c)
+	b.warnOfUnfinished(b.to...)
 	so := b.submitOptions()
 	so.Format = submit.FormatLines
 	if b.own {

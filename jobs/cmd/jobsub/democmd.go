@@ -41,6 +41,7 @@ acknowledged them. The engine replays those commands. The demo fails if it repla
 		RunE: func(c *cobra.Command, _ []string) error {
 			w := &work{std: s, flags: f, in: strings.NewReader("")}
 			to, faults := w.validate(c)
+			w.warnOfUnfinished(w.to...)
 			if jobs < 1 {
 				faults = append(faults, fmt.Errorf("--jobs is %d: want at least 1", jobs))
 			}

@@ -28,6 +28,7 @@ Control characters and invalid UTF-8 in a queue name or id are shown as escapes 
 			if err != nil {
 				return fmt.Errorf("--to: %w", err)
 			}
+			s.warnOfUnfinished(to)
 			client, err := jobs.New(o)
 			if err != nil {
 				return err

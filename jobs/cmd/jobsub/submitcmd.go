@@ -80,6 +80,7 @@ func (w *work) prepare(c *cobra.Command, f *submitFlags, args []string) (err err
 		w.chosenQueue = f.queue
 	}
 	to, faults := w.validate(c)
+	w.warnOfUnfinished(w.to...)
 	bad := func(format string, args ...any) { faults = append(faults, fmt.Errorf(format, args...)) }
 	w.target, w.options = to, w.submitOptions()
 	o := &w.options

@@ -2,10 +2,12 @@ package main
 
 import (
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/certificate"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
@@ -74,5 +76,18 @@ func TestRefusedURLsNameTheRemedyAndNoPassword(t *testing.T) {
 		require.Equal(t, exitFailed, code, to)
 		require.Contains(t, errs, want, to)
 		require.NotContains(t, out+errs, "s3cret", to)
+	}
+}
+
+func TestUnfinishedPEMFilesAreNamedAtStart(t *testing.T) {
+	t.Parallel()
+	pair, err := certificate.Issue(nil)
+	require.NoError(t, err)
+	whole := string(pair.CertPEM) + string(pair.KeyPEM)
+	cut := file(t, whole+whole[:99])
+	for _, to := range []string{"jobds://127.0.0.1:1,127.0.0.1:2?tls-ca=", "rediss://127.0.0.1:1?tls-ca=", "rediss://127.0.0.1:1?tls-cert=" + cut + "&tls-key="} {
+		code, _, errs := jobsub(jsonLines(1), "submit", "--dry-run", "--to", to+cut)
+		require.Zero(t, code, errs)
+		require.Equal(t, 1, strings.Count(errs, "warning: "+cut+": a PEM block"), errs)
 	}
 }

@@ -27,6 +27,9 @@ type Files[T any] struct {
 	parse func(contents [][]byte, previous *T) (*T, error)
 	value atomic.Pointer[T]
 
+	unfinished []string // the files that had an unfinished block when they were opened
+	warn       sync.Once
+
 	mu struct {
 		sync.Mutex          // held while the files are read; Current never waits for it
 		contents   [][]byte // the file contents from which value was parsed
@@ -59,7 +62,7 @@ func open[T any](parse func([][]byte, *T) (*T, error), names ...string) (*Files[
 	if err != nil {
 		return nil, err
 	}
-	f := &Files[T]{parse: parse}
+	f := &Files[T]{parse: parse, unfinished: tlscert.Unfinished(names, contents)}
 	if !slices.ContainsFunc(names, isStream) {
 		f.names, f.mu.contents = names, contents
 	}

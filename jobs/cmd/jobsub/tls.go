@@ -1,0 +1,13 @@
+package main
+
+import (
+	"github.com/fdengine/fullduplex/internal/tlscert"
+	"github.com/fdengine/fullduplex/jobs/internal/certs"
+)
+
+// warnOfUnfinished names the TLS files of the URLs that have an unfinished block.
+func (s std) warnOfUnfinished(urls ...string) {
+	for _, file := range certs.UnfinishedIn(urls...) {
+		s.say("warning: %s: %s", file, tlscert.UnfinishedWarning)
+	}
+}
