@@ -3,6 +3,7 @@
 package main
 
 import (
+	"crypto/tls"
 	"errors"
 	"io"
 	"net"
@@ -71,6 +72,44 @@ func TestCurlFailsOverOnlyIfRequestHadNoEffect(t *testing.T) {
 	}
 }
 
+func TestCurlFailsOverAfterFailedHandshake(t *testing.T) {
+	if _, err := exec.LookPath("curl"); err != nil {
+		t.Skip("curl is not installed")
+	}
+	unreached := http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("the first server got a request") })
+	secure := httptest.NewTLSServer(unreached)
+	defer secure.Close()
+	mutual := httptest.NewUnstartedServer(unreached)
+	mutual.TLS = &tls.Config{ClientAuth: tls.RequireAnyClientCert, MaxVersion: tls.VersionTLS12}
+	mutual.StartTLS()
+	defer mutual.Close()
+	plain := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusBadGateway) }))
+	defer plain.Close()
+	frozen, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	defer frozen.Close()
+
+	for name, args := range map[string][]string{
+		"unknown CA":            {secure.URL},
+		"wrong pin":             {secure.URL, "-k", "--pinnedpubkey", "sha256//AAAA"},
+		"no client certificate": {mutual.URL, "-k"},
+		"no TLS":                {"https://" + plain.Listener.Addr().String()},
+		"frozen":                {"https://" + frozen.Addr().String(), "--connect-timeout", "0.3"},
+		"frozen until max-time": {"https://" + frozen.Addr().String(), "--max-time", "0.3"},
+		"tunnel refused":        {secure.URL, "--noproxy", "", "--proxy", plain.URL},
+		"tunnel frozen":         {secure.URL, "--noproxy", "", "--proxy", frozen.Addr().String(), "--connect-timeout", "0.3"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			home(t)
+			conf := "p = ['first', 'second']\n[models.first]\ntool = 'curl'\nargs = ['--noproxy', '*', '" + strings.Join(args, "', '") + "']\n" +
+				"[models.second]\ntool = 'curl'\nargs = ['file:///dev/null']\n"
+			code, _, errs := fleet(t, conf, "lb", "p", "--", "-sS")
+			require.Zero(t, code, errs)
+			require.Contains(t, errs, "first -> failover-safe (reason=upstream_unreachable)")
+		})
+	}
+}
+
 // onTerminal runs the test binary as fleet on a pseudo-terminal, through the given shell script. It
 // returns the exit code and all terminal output. The press argument maps prompts to keystrokes:
 // whenever the output ends with a prompt, onTerminal types its keystrokes.
@@ -115,6 +154,27 @@ ready
 [lb:p] busy -> failover-safe (reason=rate_limited)
 [lb:p] stubborn -> terminal (exit_code=29, reason=user_interrupted)
 `, seen)
+}
+
+func TestCtrlCInRawTerminalStopsFailover(t *testing.T) {
+	for name, c := range map[string]struct {
+		keys, exit, redirect string
+		want                 int
+	}{
+		"Ctrl-C":            {"\x03", "130", "", exitInterrupted},
+		"kitty's encoding":  {"\x1b[99;5u", "130", "", exitInterrupted},
+		"redirected output": {"\x03", "130", ">/dev/null", exitInterrupted},
+		"another exit code": {"\x03", "1", "", exitDone},
+		"another key":       {"q", "130", "", exitDone},
+	} {
+		t.Run(name, func(t *testing.T) {
+			conf := "p = ['raw', 'next']\n[models.next]\ntool = 'sh'\nargs = ['-c', 'true']\n[models.raw]\ntool = 'sh'\n" +
+				"args = ['-c', 'stty raw -echo; printf ready >&2; head -c 1 >/dev/null; exit " + c.exit + "']\n"
+			code, seen := onTerminal(t, conf, `exec "$0" "$1" "$2" lb p --failover always `+c.redirect, map[string]string{"ready": c.keys})
+			require.Equal(t, c.want, code, seen)
+			require.Equal(t, c.want == exitDone, strings.Contains(seen, "try 2/2"), seen)
+		})
+	}
 }
 
 // As a background job, fleet must not take keyboard input. It would be stopped as soon as it

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"regexp"
 	"sync"
 	"time"
 
@@ -161,6 +162,17 @@ func readNow(f *os.File, buf []byte) (n int, err error) {
 	return max(n, 0), err
 }
 
+// ctrlC matches that key as a terminal sends it: plainly, or in the encoding of kitty or xterm that
+// a full-screen program may have asked for.
+var ctrlC = regexp.MustCompile(`\x03|\x1b\[(99;5(:1)?u|27;5;99~)`)
+
+// mayHaveReadCtrlC reports whether the program got that key, or reads the terminal itself, where
+// this process cannot see the keys.
+func (l *link) mayHaveReadCtrlC() bool {
+	readsTerminal := l.cursor == nil && isTerminal(l.s.in)
+	return readsTerminal || l.p.gotCtrlC.Load()
+}
+
 // feed copies input to the program until the input ends or the program exits.
 func (l *link) feed() {
 	for {
@@ -170,6 +182,9 @@ func (l *link) feed() {
 		}
 		if l.s.interactive && l.interrupts(b) {
 			l.p.interrupted.Store(true)
+		}
+		if l.s.interactive && ctrlC.Match(b) {
+			l.p.gotCtrlC.Store(true)
 		}
 		if _, err := l.stdin.ours.Write(b); err != nil {
 			break // the program has closed its stdin or exited

@@ -30,7 +30,8 @@ type Result struct {
 	// next program's.
 	TimedOut bool
 	// Interrupted reports that SIGINT or SIGTERM killed the program, or that the user interrupted
-	// it with a key or a signal to this process, regardless of how the program reacted.
+	// it with a key or a signal to this process, regardless of how the program reacted. In a
+	// raw terminal, Ctrl-C counts only if the program then exits with 130.
 	Interrupted bool
 	Stderr      []byte // the last 4,096 bytes that it wrote to standard error
 }
@@ -53,6 +54,7 @@ type program struct {
 	outputState atomic.Int32
 	ended       atomic.Bool
 	interrupted atomic.Bool
+	gotCtrlC    atomic.Bool // the key was forwarded; in a raw terminal it is ordinary input
 }
 
 // Values of program.outputState. A program's first output can race with its startup timeout. Each
@@ -99,6 +101,10 @@ func (s *Streams) Run(c *exec.Cmd, startup time.Duration, signals <-chan os.Sign
 	if w, _ := c.ProcessState.Sys().(syscall.WaitStatus); w.Signaled() {
 		r.Signal = unix.SignalName(w.Signal())
 		r.Interrupted = r.Interrupted || !timedOut && (w.Signal() == syscall.SIGINT || w.Signal() == syscall.SIGTERM)
+	}
+	// A program with a raw terminal, such as ssh -t, reports an interrupt only by its exit code.
+	if r.Code == 128+int(syscall.SIGINT) && !timedOut && l.mayHaveReadCtrlC() {
+		r.Interrupted = true
 	}
 	return r, err
 }

@@ -131,6 +131,11 @@ failures = [{ exit = 7, reason = "task_failed" }]
 		{"x", -1, "no such option: x", policy.InvalidCLIUsage},
 		{"x", 1, "", policy.Unclassified},
 		{"curl", 7, "", policy.TaskFailed}, // user rules take precedence over built-in rules
+		{"curl", 5, "", policy.UpstreamUnreachable},
+		{"curl", 97, "", policy.UpstreamUnreachable},
+		{"curl", 77, "", policy.Unclassified},
+		{"curl", 56, "curl: (56) OpenSSL SSL_read: error:0A00045C:SSL routines::tlsv13 alert certificate required, errno 0", policy.UpstreamUnreachable},
+		{"curl", 56, "curl: (56) OpenSSL SSL_read: error:0A0003FC:SSL routines::sslv3 alert bad record mac, errno 0", policy.Unclassified},
 		{"curl", 6, "", policy.UpstreamUnreachable},
 		{"curl", 28, "curl: (28) Operation timed out after 1001 milliseconds with 0 bytes received", policy.Unclassified},
 		{"curl", 28, "curl: (28) Connection timed out after 1001 milliseconds", policy.UpstreamUnreachable},

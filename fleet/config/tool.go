@@ -94,13 +94,28 @@ func builtin() map[string]*Tool {
 	}
 	// The exit codes come from curl's manual. A request may be unsafe to repeat, so a failure is
 	// failover-safe only if the server cannot have acted on it. That excludes a lost connection and
-	// a timeout of the whole transfer.
+	// a timeout of the whole transfer. A local mistake, such as an unreadable CA file, is terminal.
 	rules := []Rule{
 		exit(2, "", policy.InvalidCLIUsage),
 		exit(3, "", policy.InvalidRequest),
-		exit(6, "", policy.UpstreamUnreachable), // cannot resolve the host
-		exit(7, "", policy.UpstreamUnreachable), // cannot connect
-		exit(28, `Connection time|Failed to connect|Resolving timed out`, policy.UpstreamUnreachable),
+		exit(5, "", policy.UpstreamUnreachable),   // cannot resolve the proxy
+		exit(6, "", policy.UpstreamUnreachable),   // cannot resolve the host
+		exit(7, "", policy.UpstreamUnreachable),   // cannot connect
+		exit(35, "", policy.UpstreamUnreachable),  // the TLS handshake failed
+		exit(51, "", policy.UpstreamUnreachable),  // as 60, in old versions
+		exit(60, "", policy.UpstreamUnreachable),  // the server's certificate was refused
+		exit(64, "", policy.UpstreamUnreachable),  // the server refused to start TLS
+		exit(83, "", policy.UpstreamUnreachable),  // the certificate has the wrong issuer
+		exit(90, "", policy.UpstreamUnreachable),  // the key is not the pinned one
+		exit(91, "", policy.UpstreamUnreachable),  // the certificate's OCSP status is bad
+		exit(96, "", policy.UpstreamUnreachable),  // the QUIC handshake failed
+		exit(97, "", policy.UpstreamUnreachable),  // the handshake with the proxy failed
+		exit(98, "", policy.UpstreamUnreachable),  // the server requires a client certificate
+		exit(101, "", policy.UpstreamUnreachable), // Encrypted Client Hello failed
+		exit(28, `Connection time|Failed to connect|Resolving timed out|(SSL|TLS) connection timeout|Proxy CONNECT aborted`, policy.UpstreamUnreachable),
+		exit(56, `\(56\) (CONNECT tunnel failed|Proxy CONNECT aborted|Received HTTP code \d+ from proxy after CONNECT)`, policy.UpstreamUnreachable),
+		// In TLS 1.3, the client learns only at its first read that the server refused its certificate.
+		exit(56, `\(56\) .* alert (certificate (required|expired|revoked|unknown)|(bad|unsupported) certificate|unknown ca)`, policy.UpstreamUnreachable),
 	}
 	// curl fails on an HTTP error status only with --fail. Some versions then exit with 56 instead
 	// of 22. Exit code 56 otherwise means a broken transfer, so its rule matches the whole message.
