@@ -12,6 +12,7 @@ import (
 
 	"github.com/fdengine/fullduplex/internal/dialtrace"
 	"github.com/fdengine/fullduplex/internal/dialwait"
+	"github.com/fdengine/fullduplex/internal/netdial"
 	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/pool"
 )
@@ -58,7 +59,7 @@ func newRound[T any]() *round[T] { return &round[T]{done: make(chan struct{})} }
 
 func (r *poller[T]) start() {
 	r.ctx, r.cancel = context.WithCancel(context.Background())
-	r.ctx, r.trace = dialtrace.With(r.ctx)
+	r.ctx, r.trace = dialtrace.With(netdial.ForDiscovery(r.ctx, false))
 	r.done, r.wake = make(chan struct{}), make(chan struct{}, 1)
 	r.mu.next = newRound[T]()
 	go r.run()
@@ -151,7 +152,7 @@ func (r *poller[T]) run() {
 		r.mu.current, r.mu.refused = nil, refused
 		r.mu.Unlock()
 		close(current.done)
-		ctx = r.ctx
+		ctx = netdial.ForDiscovery(r.ctx, current.err != nil)
 		due = time.After(interval - rand.N(interval/4+1))
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/netdial"
 	"github.com/fdengine/fullduplex/internal/primarylog"
 	"github.com/fdengine/fullduplex/jobs/internal/room"
 	"github.com/fdengine/fullduplex/jobs/wire"
@@ -38,6 +39,9 @@ func New(o Options) (*Client, error) {
 		o.ca.WarnOfUnfinished(o.Logger.Log)
 	}
 	o.waits = newWaits()
+	if o.names == nil {
+		o.names = new(netdial.Dialer)
+	}
 	c := &Client{o: o, done: make(chan struct{})}
 	addrs, _ := cluster.ParseAddrs(o.Addrs, DefaultPort)
 	referred := &referrals{o: &c.o, listed: addrs}
@@ -77,6 +81,7 @@ func (c *Client) leaderPool(referred *referrals) pool.Options {
 // leader lookup.
 func (c *Client) run() {
 	defer close(c.done)
+	defer c.o.names.Hold()()
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(c.tendWaits)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/netdial"
 	"github.com/fdengine/fullduplex/jobs/internal/certs"
 	"github.com/fdengine/fullduplex/jobs/wire"
 	"github.com/fdengine/fullduplex/pool"
@@ -51,7 +52,8 @@ type Options struct {
 	wait  time.Duration // how long the server may delay a reply; added to the read timeout
 	waits *waits        // the pending Wait calls of the Client that owns these options
 
-	waitLog *waitLog // nil unless the Client belongs to a Worker
+	names   *netdial.Dialer // shared by a Client and its dedicated clients
+	waitLog *waitLog        // nil unless the Client belongs to a Worker
 
 	// If the URL names a tls-ca file, ParseURL sets ca to a reloader for that file, and parsedCA to
 	// the certificate pool that it stored in TLS.RootCAs.
@@ -139,7 +141,7 @@ func (o *Options) push(frame []byte) {
 }
 
 func (o *Options) pool(find func(context.Context, bool) (string, error)) pool.Options {
-	return pool.Options{Find: find, TLS: o.TLS, TLSFor: o.renewedTLS, Handshake: o.handshake, Logger: o.Logger, Size: 2}
+	return pool.Options{Find: find, DialFunc: o.names.DialContext, TLS: o.TLS, TLSFor: o.renewedTLS, Handshake: o.handshake, Logger: o.Logger, Size: 2}
 }
 
 // renewedTLS returns a copy of o.TLS with the current certificates from the URL's tls-ca file. It

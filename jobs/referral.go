@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/cluster"
+	"github.com/fdengine/fullduplex/internal/netdial"
 	"github.com/fdengine/fullduplex/jobs/internal/peer"
 )
 
@@ -36,12 +37,12 @@ func (r *referrals) check(ctx context.Context, leader string) error {
 	if !referred {
 		return nil
 	}
-	client := peer.Client{Dial: peer.Dialer(nil)}
+	client := peer.Client{Dial: peer.DialerWith(r.o.names, nil)}
 	if r.o.TLS != nil {
-		client.Dial = peer.Dialer(cmp.Or(r.o.renewedTLS(leader), r.o.TLS))
+		client.Dial = peer.DialerWith(r.o.names, cmp.Or(r.o.renewedTLS(leader), r.o.TLS))
 	}
 	client.Secret, _ = r.o.acceptedSecrets()
-	answers, silent := client.Survey(ctx, []string{follower, leader}, 2*time.Second)
+	answers, silent := client.Survey(netdial.ForDiscovery(ctx, false), []string{follower, leader}, 2*time.Second)
 	own, answered := answers[follower]
 	if !answered { // silent is not wrapped, since a refusal in it may come from another cluster
 		return fmt.Errorf("%w: cannot confirm that the leader %s is in the cluster of %s: %v", cluster.ErrClusterNotReady, leader, follower, silent)

@@ -22,7 +22,7 @@ import (
 // panic or runtime.Goexit in a hook fails only that dial or Put.
 type Options struct {
 	Network string // "tcp" (default), "tcp4", "tcp6", "unix", or any that DialFunc accepts
-	Addr    string // host:port or the path of a Unix socket; resolved again for every dial
+	Addr    string // host:port or the path of a Unix socket; a name is resolved again after 250 ms
 
 	// Find looks up the address to dial, for a server whose address can change, such as the current
 	// primary. It replaces Addr. It is called at the start of every dial and counts toward
@@ -34,9 +34,10 @@ type Options struct {
 	// error from Find fails the dial, and should name the servers that were queried.
 	Find func(ctx context.Context, failed bool) (addr string, err error)
 
-	// DialFunc opens the transport connection; the default uses a net.Dialer. It should return soon
-	// after ctx is done, because it counts toward Size until it returns, even if Lease has already
-	// given up. A connection that it returns too late is closed.
+	// DialFunc opens the transport connection. It should return soon after ctx is done, because it
+	// counts toward Size until it returns, even if Lease has already given up. A connection that it
+	// returns too late is closed. The default asks net.DefaultResolver, and tries a name's next
+	// address when one has been silent for 300 ms.
 	//
 	// A socket's wrapper, other than a *tls.Conn, should implement [syscall.Conn]. Otherwise, and
 	// on systems other than Linux, macOS and BSD, Lease checks an idle connection with a read of
@@ -162,9 +163,6 @@ func (o Options) withDefaults() Options {
 	o.MaxAge = duration(o.MaxAge, forever, forever)
 	o.KeepAlive = min(duration(o.KeepAlive, 15*time.Second, 0), maxKeepAlive)
 	o.UserTimeout = min(duration(o.UserTimeout, 30*time.Second, 0), maxSocketTime)
-	if o.DialFunc == nil {
-		o.DialFunc = (&net.Dialer{KeepAlive: -1}).DialContext // setSocketOptions sets keepalive
-	}
 	if o.TLS != nil {
 		o.TLS = o.TLS.Clone()
 	}

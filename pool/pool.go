@@ -46,6 +46,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/fdengine/fullduplex/internal/netdial"
 	"github.com/fdengine/fullduplex/internal/poolhook"
 )
 
@@ -133,7 +134,14 @@ func New(o Options) (*Pool, error) {
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.hook = poolhook.NewHook(poolhook.Controls[*Conn]{
 		SetKiller: func(k poolhook.Killer[*Conn]) { p.killer = k },
+		Has:       p.has,
+		Evict:     p.evict,
 	})
+	if o.DialFunc == nil {
+		names := new(netdial.Dialer)
+		p.opts.DialFunc = names.DialContext
+		context.AfterFunc(p.ctx, names.Hold())
+	}
 	p.mu.leased = map[*Conn]struct{}{}
 	p.mu.moveCtx, p.mu.signalMove = context.WithCancel(p.ctx)
 	p.mu.counts = Stats{DialFailures: map[Phase]uint64{}, Removed: map[Reason]uint64{}}

@@ -3,6 +3,7 @@ package pool
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"time"
 )
@@ -55,11 +56,20 @@ func (p *Pool) apply(report uint64, addr string, abort bool) {
 //
 // Evict misses a connection whose handshake, OnConnect or OnPut is still running; call [Pool.Expire]
 // as well to prevent its reuse. Neither affects a connection that DialFunc returns after t.
-func (p *Pool) Evict(t time.Time) {
+func (p *Pool) Evict(t time.Time) { p.evict(func(c *Conn) bool { return c.created.Before(t) }) }
+
+// has reports whether an idle or leased connection matches.
+func (p *Pool) has(match func(*Conn) bool) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.ContainsFunc(slices.AppendSeq(slices.Clone(p.mu.idle), maps.Keys(p.mu.leased)), match)
+}
+
+func (p *Pool) evict(match func(*Conn) bool) {
 	var idle []*Conn
 	p.mu.Lock()
 	p.mu.idle = slices.DeleteFunc(p.mu.idle, func(c *Conn) bool {
-		if !c.created.Before(t) {
+		if !match(c) {
 			return false
 		}
 		c.expiry.Stop()
@@ -67,7 +77,7 @@ func (p *Pool) Evict(t time.Time) {
 		return true
 	})
 	for c := range p.mu.leased {
-		if c.created.Before(t) {
+		if match(c) {
 			c.MarkHandoff()
 		}
 	}

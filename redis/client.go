@@ -110,7 +110,8 @@ func Open(ctx context.Context, o Options) (*Client, error) {
 	if err := o.Validate(); err != nil || o.MasterName != "" {
 		return New(o)
 	}
-	o = o.withLogins() // the client keeps the login that the detection fetches
+	o = o.withLogins().withNames() // the client keeps the login and the addresses that the detection fetches
+	defer o.holdNames()()
 	addrs := []string{o.Addr}
 	if o.Addr == "" {
 		addrs = o.seeds()

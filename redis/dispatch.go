@@ -79,7 +79,7 @@ type backend interface {
 
 // init sets the fields that depend only on the options.
 func (c *core) init(o Options, b backend) {
-	o = o.withLogins()
+	o = o.withLogins().withNames()
 	if shared := o.ofDialer(); shared.Valkey == nil { // shards and replicas inherit it with the options
 		shared.Valkey = new(vconnhook.ValkeyChecks)
 	}
@@ -101,6 +101,7 @@ func (c *core) initLeases(o lease.Options) {
 	o.Blocking, o.Lent = cmp.Or(c.options.Blocking, 1000), cmp.Or(c.options.Lent, 16)
 	o.Backoff, o.Refresh = c.dial.Backoff, c.backend.refresh
 	c.leases = lease.New(o)
+	context.AfterFunc(c.leases.Alive, c.options.holdNames())
 	c.host.Leases, c.policy = c.leases, retry.NewPolicy(c.options.Engine)
 	c.policy.Closed = c.leases.Alive.Done()
 }

@@ -149,11 +149,12 @@ func (c *Conn) beforePublish(ctx context.Context, timeout time.Duration) {
 	}
 	c.node.notePublish()
 	p, server := c.node.roles.publisher, serverBehind(c.conn)
-	if _, asked := p.asked.Load(server); asked || c.unknownState || !answersHello(c.conn) {
+	changed := c.dirty || c.unknownState // its protocol may be another, or a MULTI open
+	if _, asked := p.asked.Load(server); asked || changed || !answersHello(c.conn) {
 		return
 	}
 	p.asked.Store(server, true)
-	hello := Build("HELLO").WithTimeout(timeout)
+	hello := c.node.roleQuery(c.conn).WithTimeout(timeout)
 	if c.run(ctx, dedicatedCmd{hello}, 0) == nil && discover.HelloRole(hello.reply) == "replica" {
 		select {
 		case p.demoted <- c.conn:

@@ -1,10 +1,12 @@
 package redis_test
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"net"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -34,6 +36,8 @@ type endpoint struct {
 	delay                   atomic.Int64            // nanoseconds before each reply
 	wrap                    func(net.Conn) net.Conn // optional; set it before the first dial
 	publishTakes            time.Duration           // likewise
+	replicaRole             string                  // likewise; the default is "replica"
+	lastHello               sync.Map                // by connection index
 	polls, pings, heard     atomic.Int32            // heard counts the messages that reached the primary
 }
 
@@ -57,11 +61,11 @@ func (e *endpoint) answer(c *scripted.ServerConn, r scripted.Request) scripted.A
 	time.Sleep(time.Duration(e.delay.Load()))
 	role := "master"
 	if c.Index() < int(e.replicas.Load()) {
-		role = "replica"
+		role = cmp.Or(e.replicaRole, "replica")
 	}
 	switch r.Verb() {
 	case "HELLO":
-		if len(r.Args) == 1 {
+		if _, greeted := e.lastHello.Swap(c.Index(), strings.Join(r.Args, " ")); greeted || len(r.Args) == 1 {
 			e.polls.Add(1)
 		}
 		if e.noHello.Load() {
@@ -150,6 +154,43 @@ func TestPublisherWithABacklogLeavesADemotedServer(t *testing.T) {
 		require.Positive(t, e.heard.Load())
 		require.Zero(t, c.Stats().Engine.Cuts)
 	})
+}
+
+// Dragonfly and Kvrocks take a HELLO without a version for HELLO 2, and call a replica "slave".
+func TestPollKeepsTheProtocol(t *testing.T) {
+	for name, test := range map[string]struct {
+		protocol      int
+		lent, changed bool
+		want          string
+	}{
+		"shared":           {want: "HELLO 3"},
+		"RESP2":            {protocol: 2, want: "HELLO"},
+		"lent":             {lent: true, want: "HELLO 3"},
+		"lent and changed": {lent: true, changed: true, want: "HELLO 3"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				e, c := newEndpoint(t, redis.Options{Protocol: test.protocol})
+				e.replicaRole = "slave"
+				e.replicas.Store(1)
+				var publisher redis.Doer = c
+				if test.lent {
+					conn, err := c.Lend(t.Context())
+					require.NoError(t, err)
+					defer conn.Close()
+					publisher = conn
+				}
+				if test.changed {
+					require.NoError(t, publisher.Do(t.Context(), redis.NewCmd("SELECT", 1)))
+				}
+				eachSecond(3, func() { _ = publisher.Do(t.Context(), redis.Publish("c", "m")) })
+				last, _ := e.lastHello.Load(0)
+				require.Equal(t, test.want, last)
+				require.Equal(t, test.changed, e.polls.Load() == 0)
+				require.Equal(t, !test.changed, e.Conns() > 1, "the client looks for a primary")
+			})
+		})
+	}
 }
 
 func TestOnlyAPublisherInUsePolls(t *testing.T) {

@@ -111,6 +111,8 @@ func (n *node) newProbe() *discover.Probe {
 	p := &discover.Probe{Dial: n.dial}
 	if r := n.owner; r != nil {
 		p.Shards = func() int { return len(r.shards.Load().Shards()) }
+	} else {
+		p.Swapped = n.leaveReplica
 	}
 	return p
 }
@@ -260,6 +262,8 @@ func (r *roleChecker) poll(ctx context.Context) {
 			probe.Close()
 		} else if !probe.Check(ctx, conn.Addr()) {
 			c.finder.Refresh()
+		} else if mayBeApart(conn, probe.Conn()) && r.sharedRole(ctx) == "replica" {
+			c.leaveReplica(conn, probe.Conn()) // the address had moved before the probe connected
 		}
 	}
 }
@@ -334,10 +338,20 @@ func serverBehind(conn *pool.Conn) string {
 	return fmt.Sprint(conn.RemoteAddr())
 }
 
+// roleQuery returns a HELLO that keeps the protocol of conn. Without a version, Dragonfly and Kvrocks
+// switch to RESP2.
+func (n *node) roleQuery(conn *pool.Conn) *Cmd {
+	if n.options.Protocol != 2 && answersHello(conn) {
+		return Build("HELLO").ArgInt(3)
+	}
+	return Build("HELLO")
+}
+
 // sharedRole returns the role of the server on the shared connection, or "" if it reports none.
 func (r *roleChecker) sharedRole(ctx context.Context) string {
-	hello := Build("HELLO").FailFast()
-	if r.node.dial.Handshake.Peer.Bare() || r.node.engine.Do(ctx, dedicatedCmd{hello}) != nil {
+	conn := r.node.pool.latest.Load()
+	hello := r.node.roleQuery(conn).FailFast()
+	if conn == nil || r.node.dial.Handshake.Peer.Bare() || r.node.engine.Do(ctx, dedicatedCmd{hello}) != nil {
 		return ""
 	}
 	return discover.HelloRole(hello.reply)

@@ -195,6 +195,7 @@ func (o Options) Validate() error {
 		fault("MasterName is %q and there are no Addrs of Sentinels", o.MasterName)
 	}
 	server := o.dialConfig()
+	server.Pool.DialFunc = o.DialFunc // only a user's DialFunc lifts the checks of the address
 	if len(o.Addrs) > 0 {
 		addrs, dropped := cluster.ParseAddrs(o.Addrs, 6379)
 		for _, err := range dropped {
@@ -226,6 +227,9 @@ func (o Options) dialConfig() dial.Config {
 		TLSName:   o.tlsName, TLSRoots: o.tlsRoots, Map: o.Map, Limits: o.limits(), MaxReply: cmp.Or(o.Engine.MaxReply, resp.DefaultBulk),
 		ReadTimeout: o.readTimeout(), WriteTimeout: o.writeTimeout(), MaxOutage: o.outage(),
 		Backoff: pool.Backoff{Min: o.Engine.BackoffMin, Max: o.Engine.BackoffMax},
+	}
+	if names := o.ofDialer().Names; names != nil && o.DialFunc == nil {
+		c.Pool.DialFunc = names.DialContext
 	}
 	if o.logins != nil {
 		c.UseLogin(login.NewKeeper(o.logins, nil))

@@ -28,6 +28,11 @@ type Killer[Conn any] struct {
 type Controls[Conn any] struct {
 	// SetKiller must be called before the first Lease.
 	SetKiller func(Killer[Conn])
+	// Has reports whether an idle or leased connection matches. match may read only what the
+	// handshake has set, since another goroutine can hold the connection.
+	Has func(match func(Conn) bool) bool
+	// Evict is like pool.Pool.Evict for the connections that match, with the same rule as Has.
+	Evict func(match func(Conn) bool)
 }
 
 // Hook is embedded in pool.Pool. Its method is not exported, so it stays out of that API.

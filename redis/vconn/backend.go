@@ -259,6 +259,9 @@ func (b *backend) options() redis.Options {
 	*vconnhook.SettingsOf(&o) = vconnhook.Settings{
 		Sentinels: &b.dialer.sentinels, Logins: &b.dialer.logins, Valkey: &b.dialer.valkey, RunIDs: true, EagerFences: true,
 	}
+	if b.dialer.Options.DialFunc == nil {
+		vconnhook.SettingsOf(&o).Names = &b.dialer.names
+	}
 	return o
 }
 
@@ -281,7 +284,7 @@ func (d *Dialer) dialSentinel(ctx context.Context, network, addr string) (net.Co
 func (d *Dialer) dialReal(ctx context.Context, network, addr string, loginInClear bool) (conn net.Conn, err error) {
 	dial := d.Options.DialFunc
 	if dial == nil {
-		dial = (&net.Dialer{KeepAlive: -1}).DialContext // the pool sets the socket options
+		dial = d.names.DialContext
 	}
 	if loginInClear {
 		conn, err = d.plaintext.dial(ctx, dial, network, addr)

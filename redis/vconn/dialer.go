@@ -34,6 +34,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/fdengine/fullduplex/internal/netdial"
 	"github.com/fdengine/fullduplex/redis"
 	"github.com/fdengine/fullduplex/redis/internal/discover"
 	"github.com/fdengine/fullduplex/redis/internal/login"
@@ -83,6 +84,7 @@ type Dialer struct {
 	// another master accepts it. Later logins then get new connections, whose handshakes check them.
 	generation atomic.Uint64
 
+	names    netdial.Dialer // unused if Options has a DialFunc
 	counters counters
 	answered recentAnswers
 	// retiring is locked while the counters of a closed backend (shared Redis client) are added to
@@ -94,13 +96,14 @@ type Dialer struct {
 
 	mu struct {
 		sync.Mutex
-		backends map[session]*backend
-		running  map[*backend]struct{} // all shared Redis clients, including those that are closing
-		conns    map[int64]*Conn       // virtual connections by id, until their worker goroutines exit
-		departed map[int64]*Conn       // connections whose clients left with commands unanswered
-		probes   map[addr]*modeProbe
-		lastID   int64
-		closed   bool
+		backends     map[session]*backend
+		running      map[*backend]struct{} // all shared Redis clients, including those that are closing
+		conns        map[int64]*Conn       // virtual connections by id, until their worker goroutines exit
+		departed     map[int64]*Conn       // connections whose clients left with commands unanswered
+		probes       map[addr]*modeProbe
+		releaseNames func() // nil before the first dial
+		lastID       int64
+		closed       bool
 	}
 }
 
@@ -167,6 +170,7 @@ func (d *Dialer) dial(network, address string, peer Peer, proxied bool) *Conn {
 	}
 	if d.mu.conns == nil {
 		d.mu.conns = map[int64]*Conn{}
+		d.mu.releaseNames = d.names.Hold()
 		d.mu.departed = map[int64]*Conn{}
 		d.mu.backends = map[session]*backend{}
 		d.mu.running, d.sentinels.DialFunc = map[*backend]struct{}{}, d.dialSentinel
@@ -253,6 +257,7 @@ func (d *Dialer) Close() error {
 	}
 	d.mu.Lock()
 	backends, probes := slices.Collect(maps.Keys(d.mu.running)), maps.Clone(d.mu.probes)
+	defer notify(d.mu.releaseNames)
 	d.mu.Unlock()
 	for _, p := range probes {
 		p.cancel()

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/fdengine/fullduplex/internal/netdial"
 	"github.com/fdengine/fullduplex/jobs/wire"
 	"github.com/fdengine/fullduplex/proto/resp"
 )
@@ -27,11 +28,26 @@ type Client struct {
 
 // Dialer returns a Client.Dial that uses TLS unless config is nil.
 func Dialer(config *tls.Config) func(context.Context, string) (net.Conn, error) {
+	return DialerWith(&netdial.Dialer{KeepAlive: true}, config)
+}
+
+// DialerWith is like Dialer, but shares the lookups of d.
+func DialerWith(d *netdial.Dialer, config *tls.Config) func(context.Context, string) (net.Conn, error) {
 	return func(ctx context.Context, addr string) (net.Conn, error) {
-		if config == nil {
-			return new(net.Dialer).DialContext(ctx, "tcp", addr)
+		conn, err := d.DialContext(ctx, "tcp", addr)
+		if err != nil || config == nil {
+			return conn, err
 		}
-		return (&tls.Dialer{Config: config}).DialContext(ctx, "tcp", addr)
+		named := config.Clone()
+		if named.ServerName == "" {
+			named.ServerName, _, _ = net.SplitHostPort(addr)
+		}
+		secure := tls.Client(conn, named)
+		if err := secure.HandshakeContext(ctx); err != nil {
+			_ = conn.Close()
+			return nil, err
+		}
+		return secure, nil
 	}
 }
 

@@ -19,9 +19,13 @@ const leaseProbeTimeout = 5 * time.Second
 type Probe struct {
 	Dial   dial.Config
 	Shards func() int // returns the number of known shards; nil outside a cluster
+	// Swapped, if not nil, is called when a server has become a replica and its address now leads to a
+	// primary. The arguments only identify the two servers.
+	Swapped func(replica, primary *pool.Conn)
 
 	addr  string
 	pool  *pool.Pool // connects to addr; nil before the first check
+	conn  *pool.Conn // the connection of the last check, or nil
 	epoch string     // the cluster's epoch at the last check
 
 	unwatch func() bool // stops waiting for a change of the login; may be nil
@@ -54,10 +58,26 @@ func (p *Probe) stopWatching() {
 // Check reports whether the server at addr confirms that it is a primary and, in a cluster, that
 // the topology is unchanged. It reports false if a command is denied.
 func (p *Probe) Check(ctx context.Context, addr string) bool {
+	role, agrees := p.ask(ctx, addr)
+	if role == "replica" && p.Swapped != nil {
+		replica := p.conn
+		p.Close()
+		if next, _ := p.ask(ctx, addr); next == "master" {
+			p.Swapped(replica, p.conn)
+		}
+	}
+	return role == "master" && agrees
+}
+
+// Conn identifies the server that has passed the last Check. It must not be used for I/O.
+func (p *Probe) Conn() *pool.Conn { return p.conn }
+
+// ask returns the server's role, or "", and whether it agrees with the known topology.
+func (p *Probe) ask(ctx context.Context, addr string) (role string, agrees bool) {
 	if addr != p.addr {
 		next, err := pool.New(p.Dial.At(addr).PoolOptions())
 		if err != nil {
-			return false
+			return "", false
 		}
 		p.Close()
 		p.addr, p.pool = addr, next
@@ -66,13 +86,13 @@ func (p *Probe) Check(ctx context.Context, addr string) bool {
 	defer cancel()
 	conn, err := p.pool.Lease(ctx)
 	if err != nil {
-		return false
+		return "", false
 	}
 	p.closeWithLogin(conn)
-	master, agrees := false, p.Shards == nil
+	p.conn, agrees = conn, p.Shards == nil
 	// Unlike ROLE, HELLO needs no ACL permission.
 	steps := []dial.Step{{Name: "HELLO", Optional: true, Read: func(reply []byte) error {
-		master = HelloRole(reply) == "master"
+		role = HelloRole(reply)
 		return nil
 	}}}
 	if !agrees {
@@ -88,7 +108,7 @@ func (p *Probe) Check(ctx context.Context, addr string) bool {
 	} else {
 		p.pool.Remove(conn, err)
 	}
-	return master && agrees
+	return role, agrees
 }
 
 // sameCluster reports whether a reply to CLUSTER INFO shows a healthy cluster with the known number of

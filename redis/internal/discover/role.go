@@ -149,8 +149,14 @@ func PrimaryOnly() dial.Step {
 	}}
 }
 
-// HelloRole returns the role in a reply to HELLO, or "".
-func HelloRole(reply []byte) string { return dial.HelloField(reply, "role") }
+// HelloRole returns the role in a reply to HELLO, such as "master" or "replica", or "".
+func HelloRole(reply []byte) string {
+	role := dial.HelloField(reply, "role")
+	if role == "slave" { // Dragonfly and Kvrocks
+		return "replica"
+	}
+	return role
+}
 
 // OnlineReplicas reads up to limit replicas from a primary's INFO reply, and returns the addresses
 // of those that are online. These are the announced addresses, which Sentinels use too.

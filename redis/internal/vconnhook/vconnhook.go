@@ -5,6 +5,7 @@ import (
 	"context"
 	"sync/atomic"
 
+	"github.com/fdengine/fullduplex/internal/netdial"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/redis/internal/dial"
 	"github.com/fdengine/fullduplex/redis/internal/discover"
@@ -23,6 +24,8 @@ type Settings struct {
 	EagerFences bool
 	// Valkey lets clients share what they learn of each server. If it is nil, the client makes its own.
 	Valkey *ValkeyChecks
+	// Names makes the clients' lookups. It is nil with a user's DialFunc. Any other client makes its own.
+	Names *netdial.Dialer
 }
 
 // ValkeyChecks holds the results of the checks for the bugs of Valkey 9, by address.

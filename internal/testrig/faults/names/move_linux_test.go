@@ -1,0 +1,88 @@
+package names
+
+import (
+	"net"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/internal/testrig/relay"
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
+	"github.com/fdengine/fullduplex/redis"
+)
+
+func TestDedicatedConnectionsFollowOnlyAMovedName(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		answer, later []string
+		oneServer     bool
+		follows       bool
+	}{
+		"the name has moved":           {answer: []string{secondIP}, follows: true},
+		"the old address leaves later": {answer: []string{secondIP, firstIP}, later: []string{secondIP}, follows: true},
+		"the name has both":            {answer: []string{secondIP, firstIP}},
+		"a balancer rotates":           {answer: []string{secondIP}, oneServer: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			old := testserver.StartRedis(t, testserver.RedisOptions{})
+			next := old
+			if !test.oneServer {
+				next = testserver.StartRedis(t, testserver.RedisOptions{})
+			}
+			e := newEndpoint(t, firstIP)
+			first := e.forward(t, firstIP, old.Addr())
+			e.forward(t, secondIP, next.Addr())
+			c := open(t, redis.New, redis.Options{Addr: e.addr()})
+			require.NoError(t, c.Ping(limited(t)))
+			_, err := c.Subscribe(t.Context(), "news")
+			require.NoError(t, err)
+			popped := make(chan error, 1)
+			go func() { popped <- c.Blocking(t.Context(), redis.NewCmd("BLPOP", "q", 0)) }()
+			await(t, "the pop blocks", func() bool { return serves(old, "blpop") })
+
+			resolver.Set(e.name, test.answer...)
+			first.Refuse()
+			first.Each(func(*relay.Link) {})[0].Cut()
+			require.NoError(t, c.Set(limited(t), "k", "v"))
+			if test.later != nil {
+				before := resolver.Lookups(e.name)
+				await(t, "the name is checked again", func() bool { return resolver.Lookups(e.name) > before })
+				resolver.Set(e.name, test.later...)
+			}
+			if !test.follows {
+				require.Never(t, func() bool { return len(popped) > 0 }, 2*time.Second, 50*time.Millisecond)
+				return
+			}
+			await(t, "the subscription follows", func() bool { return serves(next, "subscribe") })
+			require.ErrorIs(t, <-popped, redis.ErrMasterChanged)
+		})
+	}
+}
+
+func TestPublisherFollowsEndpointsThatSwap(t *testing.T) {
+	t.Parallel()
+	for name, afterPoll := range map[string]bool{"after the first role check": true, "before it": false} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			a, b := testserver.StartReplicated(t)
+			primary, reader := relay.Start(t, a.Addr(), relay.Options{}), relay.Start(t, b.Addr(), relay.Options{})
+			c := open(t, redis.New, redis.Options{Addrs: []string{primary.Addr(), reader.Addr()}})
+			require.NoError(t, c.Ping(limited(t)))
+			await(t, "the role is checked", func() bool { return !afterPoll || serves(a, "hello") })
+
+			b.Text("REPLICAOF", "NO", "ONE")
+			primary.SetBackend(b.Addr())
+			reader.SetBackend(a.Addr())
+			host, port, _ := net.SplitHostPort(b.Addr())
+			a.Text("REPLICAOF", host, port)
+			await(t, "a message reaches the new primary", func() bool {
+				_, err := c.Publish(limited(t), "news", "x")
+				require.NoError(t, err)
+				return strings.Contains(b.Text("INFO", "commandstats"), "cmdstat_publish")
+			})
+		})
+	}
+}
