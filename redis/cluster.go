@@ -24,9 +24,10 @@ type router struct {
 	// seedViews holds the last slot map received from each seed address. Its set of keys never
 	// changes.
 	seedViews map[string]*atomic.Pointer[cluster.Topology]
-	shards    atomic.Pointer[shards] // written only by the refresher's goroutine
-	closing   atomic.Bool            // new calls are rejected
-	stopped   chan struct{}          // closed when all nodes are done
+	shards    atomic.Pointer[shards]    // written only by apply, whose calls never overlap
+	firstDial atomic.Pointer[firstDial] // set by holdFirstMap
+	closing   atomic.Bool               // new calls are rejected
+	stopped   chan struct{}             // closed when all nodes are done
 
 	// targets holds the nodes that a redirect named and the slot map lacks. Take its lock before
 	// mu, and hold it while replacing the shards field.
@@ -40,7 +41,7 @@ type router struct {
 		retired Stats              // summed counters of the nodes that have finished closing
 		closed  bool               // no more nodes may be started
 	}
-	ended sync.WaitGroup // counts the running nodes and the expireTargets goroutine
+	ended sync.WaitGroup // counts the running nodes and the router's own goroutines
 }
 
 // onConnectKey is the context key that marks a ctx passed to Options.OnConnect by this router.
@@ -68,6 +69,7 @@ func newRouter(o Options) *router {
 	r.init(o, r)
 	r.initLeases(lease.Options{})
 	r.host.Cluster = r
+	r.host.LeaveFirstMaster = r.leaveFirstMaster
 	r.mu.open = map[*node]struct{}{}
 	r.targets.byAddr = map[string]redirectTarget{}
 	r.shards.Store(&shards{nodes: []*node{r.addNode("")}})
@@ -120,10 +122,14 @@ func (r *router) find(ctx context.Context, c *node, target string, failed bool) 
 	if failed {
 		r.refresher.Refresh("")
 	}
-	if c.pool.dialFailed.Load() || r.shards.Load().Covered() == 0 {
+	unmapped := r.starting() && r.firstDial.Load() == nil
+	if c.pool.dialFailed.Load() || unmapped {
 		if _, err := r.refresher.Wait(ctx); err != nil {
 			return "", err
 		}
+	}
+	if d := r.firstDial.Load(); d != nil && target == "" && r.starting() {
+		return d.addr, nil
 	}
 	s := r.shards.Load()
 	if target != "" && !slices.Contains(s.nodes, c) {
@@ -150,10 +156,24 @@ func (s *shards) master(i int) string {
 	return ""
 }
 
-// changed applies a new topology. Commands that are queued for a shard stay with that shard's node.
+// changed receives each new topology from the refresher.
 func (r *router) changed(old, next cluster.Topology) {
+	first := old.Covered() == 0
+	fallback := r.likelyUp(next, first)
+	if all := next.Shards(); first && len(all) > 1 && all[fallback].Nodes[0].Addr != "" {
+		r.holdFirstMap(next, fallback)
+		return
+	}
+	if d := r.firstDial.Load(); d != nil {
+		<-d.applied
+	}
+	r.apply(old, next, fallback)
+}
+
+// apply puts a topology to use. Commands that are queued for a shard stay with that shard's node.
+func (r *router) apply(old, next cluster.Topology, fallback int) {
 	was := r.shards.Load()
-	s, targets := r.replaceShards(old, next)
+	s, targets := r.replaceShards(old, next, fallback)
 	if s == nil {
 		return
 	}
@@ -187,8 +207,7 @@ func (r *router) changed(old, next cluster.Topology) {
 // replaceShards assigns a node to each shard of the topology next, stores the result in r.shards
 // and returns it. It returns nil if the router is closed. It also returns the remaining redirect
 // targets, the nodes that are known only from redirects.
-func (r *router) replaceShards(old, next cluster.Topology) (*shards, map[string]redirectTarget) {
-	fallback := r.likelyUp(next, old.Covered() == 0)
+func (r *router) replaceShards(old, next cluster.Topology, fallback int) (*shards, map[string]redirectTarget) {
 	r.targets.Lock()
 	defer r.targets.Unlock()
 	was := r.shards.Load()
@@ -345,6 +364,7 @@ func (r *router) HostOf(channel []byte) *pubsub.Host {
 // Reload implements pubsub.Cluster.
 func (r *router) Reload(ctx context.Context) error {
 	_, _ = r.refresher.Wait(ctx) // if the refresh fails, the previous slot map is used
+	r.releaseFirstMap()          // a subscriber needs no shared connection
 	call := r.begin(nil)
 	return r.awaitTopology(ctx, &call)
 }

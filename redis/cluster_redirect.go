@@ -152,15 +152,24 @@ func (r *router) askSlots(ctx context.Context, addr string) (cluster.Topology, e
 	return t, err
 }
 
+// checkMember ends a node's handshake. If it accepts the server, a slot map is in use.
 func (r *router) checkMember(conn *dial.Conn, id string) error {
-	return discover.CheckMember(conn, r.shards.Load().Topology, id)
+	known := r.shards.Load().Topology
+	if d := r.firstDial.Load(); d != nil && known.Covered() == 0 {
+		known = d.topology
+	}
+	err := discover.CheckMember(conn, known, id)
+	if err == nil {
+		r.releaseFirstMap()
+	}
+	return err
 }
 
 // likelyUp returns the index of the first shard of t whose master is not known to be down or in
 // another cluster. If there is none, it returns the first shard with an address. If probe is set,
 // it spends up to a second querying masters that have not answered yet.
 func (r *router) likelyUp(t cluster.Topology, probe bool) int {
-	ctx, cancel := context.WithTimeout(context.Background(), min(time.Second, r.options.outage()/4))
+	ctx, cancel := context.WithTimeout(context.Background(), r.probeTimeout())
 	defer cancel()
 	shards := t.Shards()
 	for i, s := range shards {
@@ -178,7 +187,7 @@ func (r *router) likelyUp(t cluster.Topology, probe bool) int {
 			}
 			view, _ = discover.Slots(ctx, r.dial, master.Addr)
 		}
-		if view.HasNode(master.ID) || master.ID == "" && view.Covered() > 0 {
+		if listsMaster(view, master) {
 			return i
 		}
 	}

@@ -68,7 +68,11 @@ func (c *core) borrow(ctx context.Context, call *retry.Record, f *firstCommand) 
 			return conn, err
 		}
 	}
+	starting := c.router.starting()
 	err = c.onNode(ctx, call, f.cmd, take)
+	if starting && c.router.leaveFirstMaster(ctx, err) {
+		err = c.onNode(ctx, call, f.cmd, take)
+	}
 	return conn, err
 }
 

@@ -64,11 +64,16 @@ type subscriber struct {
 func (s *subscriber) reconnect() error {
 	var reported time.Time // when the outage began or was last reported
 	var master *Host
+	leave := s.host.LeaveFirstMaster
 	for ; s.ctx.Err() == nil; s.failures++ {
 		provisional := s.mayLackSlots()
 		master = s.master(master)
 		s.next = nil
 		err := s.listen(master, provisional)
+		if provisional && leave != nil && leave(s.ctx, err) {
+			leave = nil // a client leaves its first master only once
+			err = errOtherMaster
+		}
 		if err == errOtherMaster {
 			s.failures = -1 // start over
 			master = nil

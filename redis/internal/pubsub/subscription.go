@@ -24,6 +24,10 @@ type Host struct {
 	Cluster Cluster            // nil unless the Host is a whole cluster
 	Down    func() bool        // reports whether a shard is known to be stalled or unreachable; may be nil
 
+	// LeaveFirstMaster takes the error of a dial that began without a slot map, and reports whether
+	// the cluster's only Host has moved to another master because of it. It may be nil.
+	LeaveFirstMaster func(ctx context.Context, err error) bool
+
 	PingEvery time.Duration // idle time before a PING is sent; negative: never
 	MaxOutage time.Duration // if positive, limits a request's wait for a connection
 
