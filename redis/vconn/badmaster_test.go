@@ -1,6 +1,10 @@
 package vconn
 
 import (
+	"bytes"
+	"context"
+	"net"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -61,4 +65,37 @@ func TestBadMasterFailsOnlyItsOwnKeys(t *testing.T) {
 			run(t, d, old)
 		})
 	}
+}
+
+// cutAtLoginCheck closes itself at an AUTH outside a handshake, if it is armed.
+type cutAtLoginCheck struct {
+	net.Conn
+	armed *atomic.Bool
+}
+
+func (c cutAtLoginCheck) Write(p []byte) (int, error) {
+	if bytes.Equal(p, appendRequest(nil, "AUTH", "ann", "pw")) && c.armed.Swap(false) {
+		return len(p), c.Close()
+	}
+	return c.Conn.Write(p)
+}
+
+func TestLoginCheckOutlivesItsMaster(t *testing.T) {
+	t.Parallel()
+	nodes := testserver.StartCluster(t, "--cluster-node-timeout", "600000")
+	for _, n := range nodes.Nodes {
+		n.Text("ACL", "SETUSER", "ann", "on", ">pw", "+@all", "~*")
+	}
+	var armed atomic.Bool
+	d := &Dialer{FindCluster: true}
+	d.Options.DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error) {
+		conn, err := new(net.Dialer).DialContext(ctx, network, addr)
+		return cutAtLoginCheck{conn, &armed}, err
+	}
+	t.Cleanup(func() { _ = d.Close() })
+	seed := nodes.Master(0).Addr()
+	dial(t, d, seed).do([]string{"AUTH ann pw", "GET " + keyOn(0)}, "+OK", "$-1")
+	armed.Store(true)
+	dial(t, d, seed).do([]string{"AUTH ann pw", "GET " + keyOn(1)}, "+OK", "$-1")
+	require.False(t, armed.Load())
 }

@@ -48,11 +48,11 @@ func responsive(master *redis.Client) bool {
 }
 
 // pickMaster returns a master of a cluster, preferably a responsive one whose last dial did not
-// fail. It returns refusing, which may be nil, only if there is no other.
-func pickMaster(client, refusing *redis.Client) *redis.Client {
-	others := slices.DeleteFunc(candidates(client, client.MasterOf(nil)), func(m *redis.Client) bool { return m == refusing })
+// fail. It passes over the masters in avoid, and returns the first of them if there is no other.
+func pickMaster(client *redis.Client, avoid ...*redis.Client) *redis.Client {
+	others := slices.DeleteFunc(candidates(client, client.MasterOf(nil)), func(m *redis.Client) bool { return slices.Contains(avoid, m) })
 	if len(others) == 0 {
-		return refusing
+		return avoid[0]
 	}
 	i := slices.IndexFunc(others, func(m *redis.Client) bool { return !vconnhook.MasterOf(m).DialFailed() && responsive(m) })
 	return others[max(i, 0)]
@@ -142,7 +142,7 @@ func (w *worker) masterFor(key []byte) (*redis.Client, error) {
 	if key != nil || !w.cluster {
 		return w.masterOf(key), nil
 	}
-	return w.answering(w.backend.client, pickMaster(w.backend.client, nil))
+	return w.answering(w.backend.client, pickMaster(w.backend.client))
 }
 
 // borrowFor is borrow for a command with the given key. If that is nil and master refuses the
@@ -161,16 +161,17 @@ func (w *worker) borrowFor(key []byte, master *redis.Client) (*link, error) {
 
 // onAnyMaster calls the step function, which must be idempotent, on client's server. On a cluster
 // it cancels the call and repeats it on another master whenever the current one is slow. It also
-// repeats it after the first refusal, so a wrong password costs two attempts in a cluster of any size.
+// repeats it after the first refusal, so a wrong password costs two attempts in a cluster of any size,
+// and after the first loss of a dedicated connection.
 func (w *worker) onAnyMaster(client *redis.Client, step masterStep) error {
 	if client.Engine() != nil {
 		w.waitFor(false, client)
 		return step(w.ctx, client)
 	}
-	var refusing *redis.Client
+	var refusing, lost *redis.Client
 	// The wait doubles with each change of master, so that an operation that is slow on every
 	// master still finishes.
-	for master, wait := pickMaster(client, nil), slowMasterDelay; ; wait *= 2 {
+	for master, wait := pickMaster(client), slowMasterDelay; ; wait *= 2 {
 		w.waitFor(false, master)
 		ctx, cancel := context.WithCancelCause(w.ctx)
 		slow := master
@@ -181,8 +182,11 @@ func (w *worker) onAnyMaster(client *redis.Client, step masterStep) error {
 		next, ok := errors.AsType[overtaken](context.Cause(ctx))
 		if err != nil && refusing == nil && masterRefused(err) {
 			refusing = master
-			next.by = pickMaster(client, refusing)
+			next.by = pickMaster(client, refusing, lost)
 			ok = next.by != refusing
+		} else if !ok && lost == nil && errors.Is(err, errLinkLost) {
+			lost = master
+			next.by, ok = pickMaster(client, lost, refusing), true
 		}
 		if err == nil || !ok {
 			return err
