@@ -3,6 +3,7 @@ package redis
 import (
 	"context"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -124,5 +125,8 @@ func TestEveryShareableCommandGetsExactlyOneReply(t *testing.T) {
 		}
 	}
 	require.EqualValues(t, 1, c.Stats().Pool.Dials, "all on one connection")
+	// The child of a BGSAVE outlives a killed server, and would write into the directory during its removal.
+	saving := regexp.MustCompile(`(_in_progress|_scheduled):1`)
+	require.Eventually(t, func() bool { return !saving.MatchString(s.Text("INFO", "persistence")) }, time.Minute, 10*time.Millisecond)
 	require.NoError(t, c.Ping(context.Background()))
 }
