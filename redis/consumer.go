@@ -92,6 +92,7 @@ type StreamConsumer struct {
 
 	outage   consumerOutage
 	counters consumerCounters
+	lost     lostJobs
 	// bounds is what XINFO STREAM has returned in the current Reserve, or nil. Its reply holds two
 	// whole entries, so it is not repeated for each dropped one. The lock busy guards it.
 	bounds *streamBounds
@@ -147,6 +148,7 @@ func NewStreamConsumer(client StreamClient, o StreamOptions) (*StreamConsumer, e
 	c := &StreamConsumer{group: streamGroup{client, o.Stream, o.Group, o.Name}, busy: make(chan struct{}, 1)}
 	c.state = stream.NewConsumer(&c.group, o.Name, cmp.Or(o.Batch, 10), cmp.Or(o.TTR, time.Minute))
 	c.state.Dropped = c.dropped
+	c.state.Missed = c.missed
 	c.state.Poisoned = c.poisoned
 	c.state.Served = c.endOutage
 	c.state.Transient = transient
@@ -176,6 +178,11 @@ func (c *StreamConsumer) Reserve(ctx context.Context) (*Job, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(c.ctx, cancel)()
+	return c.reserve(ctx)
+}
+
+// reserve is Reserve for a caller that does not call Close meanwhile.
+func (c *StreamConsumer) reserve(ctx context.Context) (*Job, error) {
 	earlier := c.outage.expired.Load()
 	select {
 	case c.busy <- struct{}{}:
@@ -344,7 +351,7 @@ func (j *Job) Release(ctx context.Context) error {
 //   - A consumer that restarts under the same name gets the job at once.
 //   - The job is lost if its entry is trimmed from the stream meanwhile.
 //
-// For longer delays, raise the TTR or use a queue with delays.
+// For longer delays, use a [StreamWorker] with MaxPause.
 func (j *Job) ReleaseAfter(ctx context.Context, delay time.Duration) error {
 	return j.release(func() error { return lostUnless(j.reservation.ReleaseAfter(ctx, delay)) })
 }
@@ -449,7 +456,9 @@ func readSummary(r *resp.Reader) (stream.Summary, error) {
 
 func (g *streamGroup) Claim(ctx context.Context, c stream.Claim) ([]stream.Entry, error) {
 	cmd := XClaim(g.key, g.group, g.consumer, c.MinIdle, c.IDs...).WithBudget(-1)
-	cmd.Arg("IDLE").ArgInt(c.Idle.Milliseconds())
+	if c.Idle > 0 { // 0 is the default, and Dragonfly would read it as the year 1970
+		cmd.Arg("IDLE").ArgInt(c.Idle.Milliseconds())
+	}
 	if c.Deliveries >= 0 {
 		cmd.Arg("RETRYCOUNT").ArgInt(int64(c.Deliveries))
 	}
@@ -460,14 +469,20 @@ func (g *streamGroup) Claim(ctx context.Context, c stream.Claim) ([]stream.Entry
 	return groupEntries(entries), err
 }
 
-func (g *streamGroup) Ack(ctx context.Context, id string) error { return g.client.Do(ctx, g.ack(id)) }
+func (g *streamGroup) Ack(ctx context.Context, id string) error { return g.ack(ctx, id) }
 
-func (g *streamGroup) ack(id string) *Cmd { return XAck(g.key, g.group, id).WithClass(carry.Replay) }
+func (g *streamGroup) ack(ctx context.Context, ids ...string) error {
+	return g.client.Do(ctx, g.ackCmd(ids))
+}
 
-// delete acknowledges and removes an entry.
-func (g *streamGroup) delete(ctx context.Context, id string) error {
-	del := func() *Cmd { return Build("XDEL").Arg(g.key).Arg(id).WithClass(carry.Replay) }
-	err := g.client.Do(ctx, NewTx(g.ack(id), del()).AllowReplay())
+func (g *streamGroup) ackCmd(ids []string) *Cmd {
+	return XAck(g.key, g.group, ids...).WithClass(carry.Replay)
+}
+
+// delete acknowledges and removes entries.
+func (g *streamGroup) delete(ctx context.Context, ids ...string) error {
+	del := func() *Cmd { return Build("XDEL").Arg(g.key).texts(ids).WithClass(carry.Replay) }
+	err := g.client.Do(ctx, NewTx(g.ackCmd(ids), del()).AllowReplay())
 	if !abortedByOOM(err) {
 		return err
 	}
@@ -476,7 +491,7 @@ func (g *streamGroup) delete(ctx context.Context, id string) error {
 	if err := g.client.Do(ctx, del()); err != nil {
 		return err
 	}
-	if err = g.Ack(ctx, id); fdengine.FateOf(err) == carry.NotSent {
+	if err = g.ack(ctx, ids...); fdengine.FateOf(err) == carry.NotSent {
 		err = &fdengine.CallError{Fate: carry.MaybeExecuted, Cause: err} // the XDEL has run
 	}
 	return err

@@ -8,11 +8,11 @@ import (
 )
 
 // ConsumerStats counts the events of a [StreamConsumer], or of all those of a client. A [Job] adds at
-// most 1 to each counter, however often its methods are repeated. Counting needs no server command.
+// most 1 to each counter, however often its methods are repeated.
 type ConsumerStats struct {
-	// Trimmed counts the prefetched entries that Reserve dropped because they were trimmed from the
-	// stream and had waited for longer than the TTR. Such a job is lost, unless another worker took
-	// it before the trim.
+	// Trimmed estimates the jobs that a trim has lost: prefetched entries that had waited for longer
+	// than the TTR, jobs that XINFO STREAM proves trimmed before their redelivery, and parked jobs that
+	// have left the stream. Another worker may have taken or counted such a job too.
 	Trimmed uint64
 
 	Delivered   uint64 // jobs that Reserve returned, including redelivered ones
@@ -25,6 +25,8 @@ type ConsumerStats struct {
 	// the worker had completed or released that Job itself. Ack and Delete do not check the
 	// reservation, so a job that overruns its TTR without a Touch shows only in Redelivered.
 	ReservationsLost uint64
+
+	Dead uint64 // jobs that a [StreamWorker] moved to its dead stream; they also count as acked or deleted
 }
 
 // Stats returns the consumer's counters.
@@ -41,6 +43,7 @@ const (
 	jobDeleted
 	jobReleased
 	reservationLost
+	jobDead
 	consumerEvents // the number of events
 )
 
@@ -50,6 +53,7 @@ type consumerCounters [consumerEvents]atomic.Uint64
 func (c *consumerCounters) stats() ConsumerStats {
 	return ConsumerStats{
 		Trimmed:          c[entryTrimmed].Load(),
+		Dead:             c[jobDead].Load(),
 		Redelivered:      c[jobRedelivered].Load(),
 		Acked:            c[jobAcked].Load(),
 		Deleted:          c[jobDeleted].Load(),

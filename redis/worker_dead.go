@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"strconv"
@@ -25,11 +26,18 @@ func (w StreamWorker) reaches(key string) bool {
 	return !w.inCluster() || cluster.Slot([]byte(key)) == cluster.Slot([]byte(w.Options.Stream))
 }
 
-func (w StreamWorker) defaultDeadStream() string {
+// inStreamSlot returns the stream's key with a suffix, and with a hash tag if it has none.
+func (w StreamWorker) inStreamSlot(suffix string) string {
 	_, rest, _ := strings.Cut(w.Options.Stream, "{")
-	hasTag := strings.Index(rest, "}") > 0
-	if w.inCluster() && !hasTag {
-		return "{" + w.Options.Stream + "}:dead"
+	if hasTag := strings.Index(rest, "}") > 0; hasTag {
+		return w.Options.Stream + suffix
+	}
+	return "{" + w.Options.Stream + "}" + suffix
+}
+
+func (w StreamWorker) defaultDeadStream() string {
+	if w.inCluster() {
+		return w.inStreamSlot(":dead")
 	}
 	return w.Options.Stream + ":dead"
 }
@@ -44,17 +52,22 @@ func (w StreamWorker) validateDeadStream() error {
 	return nil
 }
 
+// workerPrelude begins the worker's scripts, which run in Lua 5.1 and 5.4. They return a refusal as
+// their own reply. Redis 6.2 puts a position in front of its code, which refusal removes.
+const workerPrelude = `local unpack = table.unpack or unpack
+local function failed(reply) return type(reply) == 'table' and reply.err end
+local function refusal(reply) return {err = string.match(reply.err, '^@user_script: ?%d+: %-([^\r\n]*)') or reply.err} end
+`
+
 // addDeadLetter adds a dead letter to KEYS[2], and then completes the job in KEYS[1]. Being one
 // script, it reaches a replica whole or not at all. It is idempotent, except for a trimmed job,
 // which is no longer pending.
 //
-// The outer pcall catches an unpack of more values than Lua's stack holds. Redis 6.2 puts a position
-// in front of the code of a refusal, which the script removes.
-var addDeadLetter = NewScript(`local group, id, consumer, deliveries, trimmed, delete = unpack(ARGV, 1, 6)
-local function refusal(reply) return {err = string.match(reply.err, '^@user_script: ?%d+: %-([^\r\n]*)') or reply.err} end
+// The outer pcall catches an unpack of more values than Lua's stack holds.
+var addDeadLetter = NewScript(workerPrelude + `local group, id, consumer, deliveries, trimmed, delete = unpack(ARGV, 1, 6)
 if trimmed == 'false' then
 	local pending = redis.pcall('XPENDING', KEYS[1], group, id, id, 1) or {}
-	if pending.err then return refusal(pending) end
+	if failed(pending) then return refusal(pending) end
 	if #pending == 0 then return 'done' end
 	if pending[1][2] ~= consumer or pending[1][4] ~= tonumber(deliveries) then return 'lost' end
 end
@@ -76,6 +89,10 @@ const (
 	maxLetterCuts = 5
 )
 
+// portableFields is the most fields with which a dead letter stays below 3,999 arguments, the limit
+// of ElastiCache Serverless.
+const portableFields = 1990
+
 // mayExceedInputLimit reports whether the job's dead letter could be above a server's input limit.
 func (j *workerJob) mayExceedInputLimit() bool {
 	const scriptAndError, framing = 16 << 10, 64 // upper bounds, in bytes
@@ -94,18 +111,18 @@ func (j *workerJob) DeadLetter(ctx context.Context, reason string) error {
 			return err
 		}
 	}
-	event := jobAcked
-	if j.options.Delete {
-		event = jobDeleted
+	err := j.job.end(j.queue.completionEvent(), func() error { return j.storeLetter(ctx, reason) })
+	if err == nil {
+		j.job.countOnce(jobDead)
 	}
-	err := j.job.end(event, func() error { return j.sendLetter(ctx, reason) })
 	j.job.countIfLost(err)
 	if fdengine.FateOf(err) == carry.MaybeExecuted {
 		j.letterCuts++
 	}
 	cutsItsConn := j.letterCuts >= maxLetterCuts || errors.Is(err, fdengine.ErrPoisoned)
 	tooLarge := err != nil && cutsItsConn && j.mayExceedInputLimit()
-	if tooLarge || codeOf(err) == "OOM" || oversized(err) {
+	tooManyFields := codeOf(err) == "ERR" && len(j.job.Fields) > portableFields
+	if tooLarge || tooManyFields || codeOf(err) == "OOM" || oversized(err) {
 		return fmt.Errorf("%w: %w", errNoRoom, err)
 	}
 	return err
@@ -119,9 +136,35 @@ func oversized(err error) bool {
 	return errors.Is(err, fdengine.ErrTooLarge)
 }
 
+// storeLetter sends the dead letter. A sharded endpoint can look like one server, so after CROSSSLOT
+// a default DeadStream becomes that of a cluster.
+func (j *workerJob) storeLetter(ctx context.Context, reason string) error {
+	q := j.queue
+	inSlot := q.options.inStreamSlot(":dead")
+	if !q.sharded.Load() {
+		err := j.sendLetter(ctx, q.options.DeadStream, reason)
+		if !refusedAsCrossSlot(err) || q.deadStreamChosen || q.options.DeadStream == inSlot {
+			return err
+		}
+		known := q.sharded.Swap(true)
+		if !known {
+			q.Log(slog.LevelWarn, "the server is sharded, so dead jobs go to another stream", "DeadStream", inSlot, "reason", err)
+		}
+	}
+	return j.sendLetter(ctx, inSlot, reason)
+}
+
+// refusedAsCrossSlot allows for a proxy that puts ERR before the code.
+func refusedAsCrossSlot(err error) bool {
+	if e, ok := errors.AsType[*ServerError](err); ok {
+		return e.Code == "CROSSSLOT" || failure.HasPrefixFold(e.Message, "CROSSSLOT")
+	}
+	return false
+}
+
 // sendLetter runs addDeadLetter once.
-func (j *workerJob) sendLetter(ctx context.Context, reason string) error {
-	w, job := j.options, j.job
+func (j *workerJob) sendLetter(ctx context.Context, deadStream, reason string) error {
+	w, job := &j.queue.options, j.job
 	fields := make(map[string]string, len(job.Fields))
 	maps.Copy(fields, job.Fields)
 	fields["dead.id"] = job.ID
@@ -134,9 +177,9 @@ func (j *workerJob) sendLetter(ctx context.Context, reason string) error {
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		args = append(args, name, fields[name])
 	}
-	cmd := addDeadLetter.Eval([]string{w.Options.Stream, w.DeadStream}, args...)
+	cmd := addDeadLetter.Eval([]string{w.Options.Stream, deadStream}, args...)
 	if err := w.Client.Do(ctx, RefusedWhole{cmd}); err != nil {
-		return lostUnless(true, fmt.Errorf("adding to DeadStream %q: %w", w.DeadStream, err))
+		return lostUnless(true, fmt.Errorf("adding to DeadStream %q: %w", deadStream, err))
 	}
 	status, err := cmd.Text()
 	if status == "large" {

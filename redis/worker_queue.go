@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/fdengine/fullduplex/carry"
@@ -19,17 +20,71 @@ import (
 type workerQueue struct {
 	options  StreamWorker
 	consumer *StreamConsumer
+
+	deadStreamChosen bool        // options.DeadStream is not the default
+	sharded          atomic.Bool // the default DeadStream was refused with CROSSSLOT
+
+	// Reserve owns these.
+	rightsChecked bool
+	hasReserved   bool
 }
 
 func (q *workerQueue) Reserve(ctx context.Context) (worker.Job, error) {
-	job, err := q.consumer.Reserve(ctx)
-	if err != nil {
-		if ctx.Err() == nil {
-			q.consumer.logOutage(err)
-		}
-		return nil, err
+	job, err := q.reserve(ctx)
+	if err == nil {
+		q.hasReserved = true
+		return &workerJob{queue: q, job: job}, nil
 	}
-	return &workerJob{options: &q.options, job: job}, nil
+	if ctx.Err() == nil {
+		q.consumer.logOutage(err)
+	}
+	if q.hasReserved && codeOf(err) == "ERR" { // the setup has worked, so this is a limit of the service
+		return nil, outageError{err}
+	}
+	return nil, err
+}
+
+func (q *workerQueue) reserve(ctx context.Context) (*Job, error) {
+	if q.options.MaxPause > 0 && !q.rightsChecked {
+		if err := q.checkParkingRights(ctx); err != nil {
+			return nil, err
+		}
+		q.rightsChecked = true
+	}
+	return q.consumer.reserve(ctx)
+}
+
+// outageError is a refusal that the worker waits out, unless it is a permanent error of a dial.
+type outageError struct{ error }
+
+func (e outageError) Unwrap() error { return e.error }
+
+func (q *workerQueue) Complete(ctx context.Context, jobs ...worker.Job) error {
+	ids := make([]string, len(jobs))
+	for i, j := range jobs {
+		ids[i] = j.ID()
+	}
+	send := q.consumer.group.ack
+	if q.options.Delete {
+		send = q.consumer.group.delete
+	}
+	if err := send(ctx, ids...); err != nil {
+		return err
+	}
+	for range jobs {
+		q.consumer.count(q.completionEvent())
+	}
+	if q.consumer.closed.Load() {
+		q.consumer.state.Leave(ctx)
+	}
+	return nil
+}
+
+func (q *workerQueue) completionEvent() consumerEvent {
+	if q.options.Delete {
+		return jobDeleted
+	}
+	return jobAcked
 }
 
 func (q *workerQueue) Close() error { return q.consumer.Close() }
@@ -50,8 +105,10 @@ func (q *workerQueue) Log(level slog.Level, msg string, args ...any) {
 }
 
 func (q *workerQueue) Classify(err error) worker.Failure {
+	_, outage := errors.AsType[outageError](err)
+	redirected := codeOf(err) == "MOVED" || codeOf(err) == "ASK"
 	switch {
-	case errors.Is(err, errNoRoom):
+	case errors.Is(err, errNoRoom), errors.Is(err, errNoRoomToPark):
 		return worker.NoRoom
 	case errors.Is(err, stream.ErrTrimmed):
 		return worker.Trimmed
@@ -59,7 +116,9 @@ func (q *workerQueue) Classify(err error) worker.Failure {
 		return worker.Lost
 	case errors.Is(err, fdengine.ErrClosed), errors.Is(err, fdengine.ErrBroken), pool.IsPermanent(err):
 		return worker.Permanent
-	case fdengine.FateOf(err) != carry.Answered, transient(err), slices.Contains(refusalCodes, codeOf(err)):
+	case redirected && q.options.inCluster():
+		return worker.Temporary // a redirect that the client cannot follow ends with the slot's migration
+	case outage, fdengine.FateOf(err) != carry.Answered, transient(err), slices.Contains(refusalCodes, codeOf(err)):
 		return worker.Temporary
 	case errors.Is(err, fdengine.ErrTimeout), errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
 		return worker.Temporary // an interrupted read counts as answered
@@ -71,10 +130,11 @@ func (q *workerQueue) Classify(err error) worker.Failure {
 
 // workerJob implements worker.Job.
 type workerJob struct {
-	options *StreamWorker
-	job     *Job
+	queue *workerQueue
+	job   *Job
 
-	letterCuts int // attempts to store the dead letter that lost their connection
+	letterCuts  int  // attempts to store the dead letter that lost their connection
+	maybeParked bool // an attempt to park the job is in doubt
 }
 
 func (j *workerJob) ID() string                      { return j.job.ID }
@@ -85,14 +145,7 @@ func (j *workerJob) Touch(ctx context.Context) error { return j.job.Touch(ctx) }
 func (j *workerJob) Handle(ctx context.Context) error {
 	own := *j.job
 	own.Fields = maps.Clone(own.Fields)
-	return j.options.Handle(ctx, &own)
-}
-
-func (j *workerJob) Complete(ctx context.Context) error {
-	if j.options.Delete {
-		return j.job.Delete(ctx)
-	}
-	return j.job.Ack(ctx)
+	return j.queue.options.Handle(ctx, &own)
 }
 
 func (j *workerJob) ReleaseAfter(ctx context.Context, delay time.Duration) error {

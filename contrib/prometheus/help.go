@@ -83,6 +83,7 @@ var helpTexts = map[string]map[string]string{
 		"Deleted":          "Stream jobs completed with Delete.",
 		"Released":         "Stream jobs that a worker released for redelivery.",
 		"ReservationsLost": "Stream jobs whose Touch or Release found that the worker had lost them.",
+		"Dead":             "Stream jobs that a worker moved to its dead stream.",
 	},
 	"redis.FireStats": {
 		"Calls":     "Fire-and-forget commands.",

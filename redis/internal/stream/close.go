@@ -4,17 +4,19 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 )
 
 // Close releases the entries that were not delivered, and then tries to leave the group. A failure
 // to leave is not an error. Next must not be called afterwards.
 func (c *Consumer) Close(ctx context.Context) error {
+	c.slots = nil
 	var current []candidate
 	if e := c.current; e != nil && e.count >= 0 {
 		current = []candidate{*e}
 	}
-	err := errors.Join(c.release(ctx, current), c.release(ctx, c.ahead))
+	err := errors.Join(c.release(ctx, current), c.release(ctx, c.ahead), c.releaseRedeliveries(ctx))
 	trimmed := c.countTrimmed(ctx, current) + c.countTrimmed(ctx, c.ahead)
 	c.ahead = nil
 	if err == nil && c.wasCut {
@@ -28,6 +30,15 @@ func (c *Consumer) Close(ctx context.Context) error {
 		err = errors.Join(err, fmt.Errorf("redis: cannot release %d of the prefetched entries: trimmed or deleted from the stream", trimmed))
 	}
 	return err
+}
+
+// releaseRedeliveries releases the entries that were claimed or recovered for Slots.
+func (c *Consumer) releaseRedeliveries(ctx context.Context) error {
+	entries := slices.Concat(c.recovered, c.joint.claimed)
+	c.recovered, c.joint.claimed = nil, nil
+	c.inDoubt = c.inDoubt || slices.ContainsFunc(entries, func(e candidate) bool { return e.claiming > 0 })
+	slices.SortStableFunc(entries, func(a, b candidate) int { return compareIDs(a.ID, b.ID) })
+	return c.releaseAmong(ctx, entries, shortList) // jobs that wait for a retry lie between them
 }
 
 // countTrimmed counts the prefetched entries that are known to be trimmed.
@@ -79,33 +90,34 @@ func (c *Consumer) removeClosed(ctx context.Context) {
 }
 
 // release releases those of the entries that this consumer still owns. The entries must be sorted
-// by id, and be either all prefetched or all recovered.
+// by id, and come from one read or one recovery.
 func (c *Consumer) release(ctx context.Context, entries []candidate) error {
+	return c.releaseAmong(ctx, entries, c.batch)
+}
+
+// releaseAmong is release for sorted entries that are among the next count of this consumer.
+func (c *Consumer) releaseAmong(ctx context.Context, entries []candidate, count int) error {
 	if len(entries) == 0 {
 		return nil
 	}
 	wanted := byID(entries)
 	asked := time.Now()
-	list, err := c.group.Pending(ctx, Range{From: entries[0].ID, To: entries[len(entries)-1].ID, Count: c.batch, Consumer: c.name})
-	claim := Claim{MinIdle: c.expiry(), Idle: c.expiry(), Deliveries: -1}
-	if entries[0].Fields != nil {
-		claim.Deliveries = entries[0].count - 1 // undo the delivery that the prefetch counted
-	}
+	list, err := c.group.Pending(ctx, Range{From: entries[0].ID, To: entries[len(entries)-1].ID, Count: count, Consumer: c.name})
 	// A claim has one MinIdle, which must exclude an entry that a rival claims meanwhile. Entries that
 	// can expire before the deadline therefore do not share a claim with younger ones.
-	young, old := claim, claim
+	var young, old []Claim
 	for _, p := range list {
 		if e := wanted[p.ID]; e != nil && e.count == p.Deliveries {
 			e.own.listed(c.member, c.observe(p, asked))
-			its := &young
-			if p.Idle >= c.ttr/2 {
-				its = &old
+			if p.Idle < c.ttr/2 {
+				young = c.addRelease(young, e, p.Idle)
+			} else {
+				old = c.addRelease(old, e, p.Idle)
 			}
-			its.IDs, its.MinIdle = append(its.IDs, p.ID), min(its.MinIdle, p.Idle)
 		}
 	}
-	for _, claim := range []Claim{young, old} {
-		if len(claim.IDs) > 0 && err == nil {
+	for _, claim := range slices.Concat(young, old) {
+		if err == nil {
 			_, err = c.claimAll(ctx, asked.Add(c.ttr/2), claim, wanted)
 		}
 	}
@@ -113,4 +125,19 @@ func (c *Consumer) release(ctx context.Context, entries []candidate) error {
 		return nil // too late to release the entries, but they expire on their own
 	}
 	return err
+}
+
+// addRelease adds e, which has the given idle time, to the claim that sets its delivery count.
+func (m member) addRelease(claims []Claim, e *candidate, idle time.Duration) []Claim {
+	deliveries := -1
+	if e.Fields != nil || e.joint {
+		deliveries = e.count - 1 // undo the delivery that the read or the claim counted
+	}
+	i := slices.IndexFunc(claims, func(c Claim) bool { return c.Deliveries == deliveries })
+	if i < 0 {
+		i = len(claims)
+		claims = append(claims, Claim{MinIdle: m.expiry(), Idle: m.expiry(), Deliveries: deliveries})
+	}
+	claims[i].IDs, claims[i].MinIdle = append(claims[i].IDs, e.ID), min(claims[i].MinIdle, idle)
+	return claims
 }

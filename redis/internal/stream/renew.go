@@ -84,21 +84,30 @@ func byID(entries []candidate) map[string]*candidate {
 	return index
 }
 
-// claimAll claims the wanted entries with one XCLAIM, which it does not send after the deadline. It
-// returns those that were claimed.
+// maxClaimIDs keeps an XCLAIM below 3,999 arguments, the limit of ElastiCache Serverless.
+const maxClaimIDs = 3900
+
+// claimAll claims the wanted entries with as few XCLAIMs as possible, and sends none after the
+// deadline. It returns those that were claimed.
 func (m member) claimAll(ctx context.Context, deadline time.Time, claim Claim, wanted map[string]*candidate) ([]*candidate, error) {
-	sent := time.Now()
-	entries, err := m.claimBefore(ctx, deadline, claim)
-	returned := make(map[string]bool, len(entries))
-	for _, e := range entries {
-		returned[e.ID] = true
-	}
 	var claimed []*candidate
-	for _, id := range claim.IDs {
-		wanted[id].own.claimed(m, claim, sent, returned[id], err)
-		if returned[id] {
-			claimed = append(claimed, wanted[id])
+	for ids := range slices.Chunk(claim.IDs, maxClaimIDs) {
+		claim.IDs = ids
+		sent := time.Now()
+		entries, err := m.claimBefore(ctx, deadline, claim)
+		returned := make(map[string]bool, len(entries))
+		for _, e := range entries {
+			returned[e.ID] = true
+		}
+		for _, id := range ids {
+			wanted[id].own.claimed(m, claim, sent, returned[id], err)
+			if returned[id] {
+				claimed = append(claimed, wanted[id])
+			}
+		}
+		if err != nil {
+			return claimed, err
 		}
 	}
-	return claimed, err
+	return claimed, nil
 }

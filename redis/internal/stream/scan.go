@@ -20,7 +20,7 @@ const (
 	pageSize = 1000
 )
 
-// scan finds expired and released entries. It claims one at a time, when a worker is ready for it,
+// scan finds expired and released entries. It claims one for each worker or slot that is ready,
 // so a consumer never holds more than it can process.
 //
 // New and expired entries share the consumer's time. After each expired entry, new entries have
@@ -37,6 +37,10 @@ type scan struct {
 	yieldUntil time.Time // new entries have priority until this time
 	delivered  time.Time // when an expired entry was delivered; zero if the last Consumer.Next delivered none
 	retried    bool      // that entry came from the poison list, so it does not delay the next pass
+
+	// owed is the number of new entries that go before the next claim for Slots: as many as the last
+	// joint claim took, and all that were read for a slot.
+	owed int
 
 	closed []string // consumers whose prefetched entries were reclaimed after they closed
 }
@@ -74,7 +78,7 @@ func (s *scan) wait() time.Duration {
 
 // scanWait returns the time until findExpired has work.
 func (c *Consumer) scanWait() time.Duration {
-	if c.poison.due() != nil {
+	if c.poison.due() != nil || len(c.joint.claimed) > 0 || len(c.recovered) > 0 {
 		return 0
 	}
 	return c.scan.wait()
@@ -90,6 +94,14 @@ func (s *scan) postpone() { s.yieldUntil = time.Now().Add(scanEvery) }
 
 // nothingNew ends the priority of new entries early, because there are none.
 func (s *scan) nothingNew() { s.yield, s.yieldUntil = false, time.Time{} }
+
+// read records that a read for count entries has returned got, and that the slots wanted so many.
+func (s *scan) read(got, count, wanted int) {
+	s.owed = max(s.owed, min(got, wanted))
+	if got < count {
+		s.owed = min(s.owed, got)
+	}
+}
 
 // reclaimed records the delivery of an expired entry that was found in state p. A delivery count of
 // 0 means that its consumer has closed, since only Close sets that count.
@@ -110,6 +122,17 @@ func (c *Consumer) findExpired(ctx context.Context) error {
 	if c.poison.hadTurn {
 		return c.retryPoison(ctx, retry)
 	}
+	if c.slots != nil && len(s.expired) == 0 { // listing needs no free slot
+		err := c.nextPage(ctx)
+		if err == nil {
+			s.due = time.Now().Add(scanEvery)
+		}
+		return err
+	}
+	free := c.awaitFree(ctx)
+	if free == 0 {
+		return nil
+	}
 	var err error
 	switch {
 	case len(s.expired) == 0:
@@ -118,27 +141,33 @@ func (c *Consumer) findExpired(ctx context.Context) error {
 	// 2, 4, ... failures, since trimmed entries make claims fail too.
 	case bits.OnesCount(s.misses) == 1:
 		err = c.reloadPage(ctx)
-	case time.Since(s.expired[0].asked) >= c.freshFor():
+	case time.Since(s.expired[0].asked) >= c.freshFor() && c.nextJoint(free) == nil:
 		err = c.recheck(ctx)
 	}
 	if err != nil {
 		return err
 	}
 	s.due = time.Now().Add(scanEvery)
+	if list := c.nextJoint(free); list != nil {
+		return c.takeJoint(ctx, list)
+	}
 	for len(s.expired) > 0 && c.current == nil {
 		seen := s.expired[0]
-		// An entry that expired while it waited in c.ahead was never delivered. Skip it, so that it
-		// keeps its delivery count.
-		waiting := func(e candidate) bool { return e.ID == seen.ID && e.count == seen.Deliveries }
 		s.expired = s.expired[1:]
-		prefetched := seen.Consumer == c.name && slices.ContainsFunc(c.ahead, waiting)
-		if !prefetched && !c.poison.has(seen) {
+		if !c.isPrefetched(seen) && !c.poison.has(seen) {
 			c.current = &candidate{Entry: Entry{ID: seen.ID}, expired: seen, count: -1}
 			c.took(seen.ID)
 			s.yield, s.misses = true, s.misses+1
 		}
 	}
 	return nil
+}
+
+// isPrefetched reports whether an entry has expired while it waited in c.ahead. It was never
+// delivered, so the scan skips it, and it keeps its delivery count.
+func (c *Consumer) isPrefetched(seen *observation) bool {
+	waiting := func(e candidate) bool { return e.ID == seen.ID && e.count == seen.Deliveries }
+	return seen.Consumer == c.name && slices.ContainsFunc(c.ahead, waiting)
 }
 
 // nextPage reads a page of the pending list, and begins a pass if none is under way.
@@ -161,6 +190,7 @@ func (c *Consumer) nextPage(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	c.leaveToScan(expired)
 	found := len(expired) > 0
 	expired = slices.DeleteFunc(expired, c.poison.has)
 	s.yield = found && len(expired) == 0 // a new entry must not wait for many pages of poison entries

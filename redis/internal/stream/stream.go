@@ -46,7 +46,7 @@ type Claim struct {
 	IDs        []string
 	MinIdle    time.Duration // entries with a shorter idle time are skipped
 	Idle       time.Duration // the new idle time
-	Deliveries int           // the new delivery count; negative = unchanged
+	Deliveries int           // the new delivery count; negative = unchanged, or with Fetch one more
 	Fetch      bool          // return the fields too
 }
 
@@ -75,8 +75,10 @@ func Trimmed(id, first, maxDeleted string) bool {
 }
 
 // above reports whether stream id a is higher than b. Each id is a pair of decimal numbers.
-func above(a, b string) bool {
+func above(a, b string) bool { return compareIDs(a, b) > 0 }
+
+func compareIDs(a, b string) int {
 	am, as, _ := strings.Cut(a, "-")
 	bm, bs, _ := strings.Cut(b, "-")
-	return cmp.Or(len(am)-len(bm), strings.Compare(am, bm), len(as)-len(bs), strings.Compare(as, bs)) > 0
+	return cmp.Or(len(am)-len(bm), strings.Compare(am, bm), len(as)-len(bs), strings.Compare(as, bs))
 }

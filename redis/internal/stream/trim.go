@@ -20,6 +20,10 @@ type ownership struct {
 	missed   bool      // a claim did not return the entry or lost its reply, so it may have dropped the entry
 	trimmed  bool
 
+	// countAssumed means that a joint claim has left the delivery count to the server. It differs from
+	// ours if a rival took and released the entry just before. The next claim sets it.
+	countAssumed bool
+
 	cuts    int // claims that lost their connection; see poison.go
 	lastCut error
 }
@@ -31,6 +35,12 @@ func (m member) expiresAt(sent time.Time, idle time.Duration) time.Time {
 }
 
 func (o *ownership) exclusive() bool { return !o.released && time.Now().Before(o.until) }
+
+// countMatches reports whether p, which is pending for this consumer, is the delivery with that count.
+func (o *ownership) countMatches(p Pending, count int) bool {
+	provedByTime := o.countAssumed && o.exclusive()
+	return p.Deliveries == count || provedByTime
+}
 
 // listed records that XPENDING has just listed the entry, and that this consumer may claim it.
 func (o *ownership) listed(m member, seen *observation) {
@@ -51,6 +61,7 @@ func (o *ownership) claimed(m member, claim Claim, sent time.Time, returned bool
 	lost := fdengine.FateOf(err) == carry.MaybeExecuted
 	if returned {
 		o.until = m.expiresAt(sent, claim.Idle)
+		o.countAssumed = false
 	} else if err == nil || lost {
 		o.missed = true
 	}

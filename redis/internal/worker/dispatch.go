@@ -1,44 +1,25 @@
 package worker
 
-import (
-	"context"
-	"math"
-	"runtime"
-	"time"
-)
+import "time"
 
 // reservePause follows a failed Reserve.
 const reservePause = time.Second
 
 // dispatch starts a job whenever a slot is idle, until the worker stops.
 func (w *Worker) dispatch() {
-	// A process that has just started may be in a crash loop. No job then starts beside a last try,
-	// so that the job that causes the crashes does not use up the last try of the others.
-	startup, cancel := context.WithTimeout(w.reserving, 2*min(w.TTR, time.Minute))
-	defer cancel()
+	w.startupEnds = time.Now().Add(2 * min(w.TTR, time.Minute))
 	defer close(w.next)
-	for {
-		select {
-		case w.slots <- struct{}{}:
-		case <-w.reserving.Done():
-			return
-		}
+	for w.readLimit().await(w.reserving) > 0 {
 		job := w.reserve()
 		if job == nil {
 			return
 		}
 		t := &try{worker: w, job: job}
-		isLast := job.Deliveries() == w.Tries && w.Tries > 1
-		if isLast {
+		if w.RunsAlone(job.Deliveries()) {
 			t.stored = make(chan struct{})
+			w.alone = t.stored
 		}
 		w.start(t)
-		if isLast {
-			select {
-			case <-t.stored:
-			case <-startup.Done():
-			}
-		}
 	}
 }
 
@@ -59,8 +40,10 @@ func (w *Worker) reserve() Job {
 	return nil
 }
 
-// start runs t in the slot that the caller has occupied.
+// start runs t in a free slot.
 func (w *Worker) start(t *try) {
+	w.slots.add()
+	w.handlers.add()
 	w.running.Add(1)
 	select {
 	case w.next <- t:
@@ -78,13 +61,13 @@ func (w *Worker) serve(first *try) {
 	}
 }
 
-// Idle returns the number of jobs that could start now. Only Queue.Reserve may call it.
-func (w *Worker) Idle() int {
-	// The replies to outcomes arrive together, and the first has woken the caller. Letting the others
-	// free their slots saves a third of the reads for instant jobs.
-	for before := math.MaxInt; 1 < len(w.slots) && len(w.slots) < before; {
-		before = len(w.slots)
-		runtime.Gosched()
+// vacate frees the slots of tries whose outcomes are stored.
+func (w *Worker) vacate(tries ...*try) {
+	for _, t := range tries {
+		if t.stored != nil {
+			close(t.stored)
+		}
 	}
-	return w.Parallel - len(w.slots) + 1 // that Reserve occupies a slot
+	w.slots.remove(len(tries))
+	w.running.Add(-len(tries))
 }

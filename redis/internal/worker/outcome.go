@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"time"
 )
 
@@ -17,33 +16,42 @@ const (
 	storePause = 100 * time.Millisecond
 )
 
-// store decides what becomes of a job, and tells the server.
-func (w *Worker) store(job Job, r result) {
-	ctx := w.storing
-	if w.reserving.Err() != nil {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), storeWait)
-		defer cancel()
+// storeContext returns the context for an outcome whose handler has just ended.
+func (w *Worker) storeContext() (context.Context, context.CancelFunc) {
+	if w.reserving.Err() == nil {
+		return w.storing, func() {}
 	}
+	return context.WithTimeout(context.WithoutCancel(w.storing), storeWait)
+}
+
+// store decides what becomes of a job that has not succeeded, and tells the server.
+func (w *Worker) store(job Job, r result) {
+	ctx, cancel := w.storeContext()
+	defer cancel()
 	var err error
 	switch {
-	case r.succeeded:
-		err = w.repeat(ctx, job, job.Complete)
 	case r.lost:
 		w.logLost(job, r)
-	case r.stopped && !r.final:
+	case r.final:
+		err = w.giveUp(ctx, job, r.reason)
+	case r.pause.snooze:
+		err = w.park(ctx, job, w.delayOf(job, r.pause), job.Deliveries()-1)
+	case r.stopped && !r.pause.chosen:
 		<-w.dispatched
 		err = w.repeat(ctx, job, job.HandBack)
-	case r.final || job.Deliveries() >= w.Tries:
+	case job.Deliveries() >= w.Tries:
 		err = w.giveUp(ctx, job, r.reason)
 	default:
-		delay := retryDelay(job.Deliveries(), w.TTR)
-		w.queue.Log(slog.LevelWarn, "a job failed", "id", job.ID(), "try", job.Deliveries(), "delay", delay, "reason", r.reason)
-		err = w.repeat(ctx, job, func(ctx context.Context) error { return job.ReleaseAfter(ctx, delay) })
+		err = w.retry(ctx, job, r)
 	}
 	if err != nil && w.queue.Classify(err) == Trimmed {
 		err = w.giveUp(ctx, job, "trimmed from the stream before a retry: "+r.reason)
 	}
+	w.report(job, r, err)
+}
+
+// report logs the error of storing an outcome, if any, and stops the worker if it is permanent.
+func (w *Worker) report(job Job, r result, err error) {
 	if err == nil {
 		return
 	}
@@ -78,12 +86,4 @@ func (w *Worker) repeat(ctx context.Context, job Job, step func(context.Context)
 			w.queue.Log(slog.LevelWarn, "cannot store the outcome of a job yet", "id", job.ID(), "reason", err)
 		}
 	}
-}
-
-// retryDelay returns the pause after a failed delivery. It doubles from a second up to ttr. Up to
-// half of it is dropped at random, so that jobs that failed together do not return together.
-func retryDelay(deliveries int, ttr time.Duration) time.Duration {
-	const maxDoublings = 33 // more would overflow
-	delay := min(time.Second<<min(max(deliveries-1, 0), maxDoublings), ttr)
-	return delay - rand.N(delay/2)
 }

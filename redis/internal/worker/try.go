@@ -35,6 +35,7 @@ type result struct {
 	stopped   bool // the worker's stop has cut the try short
 	final     bool // the job must not run again
 	reason    string
+	pause     pause
 }
 
 func (t *try) run() {
@@ -75,7 +76,7 @@ func (t *try) handle() {
 		w.queue.Log(slog.LevelError, "a job's handler panicked", "id", t.job.ID(), "reason", t.result.reason, "stack", string(p.Stack))
 	}
 	err := panics.Guard("Handle", panicked, func() error {
-		t.result = resultOf(t.job.Handle(ctx))
+		t.result = w.checkSnooze(ctx, resultOf(t.job.Handle(ctx)))
 		return nil
 	})
 	if p, ok := err.(*panics.Error); ok {
@@ -87,7 +88,7 @@ func resultOf(err error) result {
 	if err == nil {
 		return result{succeeded: true}
 	}
-	return result{final: errors.Is(err, ErrDoNotRetry), reason: describe(err)}
+	return result{final: errors.Is(err, ErrDoNotRetry), reason: describe(err), pause: pauseOf(err)}
 }
 
 func describe(err error) string { return fmt.Sprintf("%.*s", maxReason, fmt.Sprint(err)) }
@@ -124,10 +125,11 @@ func (t *try) await(ctx context.Context) result {
 // finish stores the outcome, and frees the slot.
 func (t *try) finish(r result) {
 	w := t.worker
-	w.store(t.job, r)
-	if t.stored != nil {
-		close(t.stored)
+	w.handlers.remove(1)
+	if r.succeeded {
+		w.complete(t)
+		return
 	}
-	<-w.slots
-	w.running.Done()
+	w.store(t.job, r)
+	w.vacate(t)
 }

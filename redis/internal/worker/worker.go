@@ -1,9 +1,10 @@
 // Package worker is the logic of redis.StreamWorker: when a job starts (dispatch.go), how its
 // handler is supervised (try.go) and its reservation renewed (renew.go), and what becomes of it
-// (outcome.go). It leaves commands and the meaning of their errors to a [Queue].
+// (outcome.go, complete.go, pause.go). It leaves commands and the meaning of their errors to a [Queue].
 //
 // A job occupies a slot from its reservation until its outcome is stored, so a crash repeats at
-// most Parallel jobs.
+// most Parallel jobs. The next entry for a slot is read once its handler has ended, so that the round
+// trips of the read and of the outcome overlap.
 package worker
 
 import (
@@ -22,10 +23,15 @@ var (
 
 // Queue is the consumer that a Worker owns.
 type Queue interface {
+	// Reserve returns a job only for a free slot, and follows the other rules of slots.go.
 	Reserve(ctx context.Context) (Job, error)
+	// Complete completes jobs with one request. It is safe to repeat.
+	Complete(ctx context.Context, jobs ...Job) error
+	// Wake makes the parked jobs that are due available to Reserve.
+	Wake(ctx context.Context) error
 	// Close releases the entries that were read but not reserved. Reserved jobs stay usable.
 	Close() error
-	// Classify judges a non-nil error of Reserve or of a Job's command.
+	// Classify judges a non-nil error of the Queue or of a Job's command.
 	Classify(err error) Failure
 	Log(level slog.Level, msg string, args ...any)
 }
@@ -38,8 +44,9 @@ type Job interface {
 	Handle(ctx context.Context) error
 
 	Touch(ctx context.Context) error
-	Complete(ctx context.Context) error
 	ReleaseAfter(ctx context.Context, delay time.Duration) error
+	// Park sets the job aside for any delay, with the given number of tries spent.
+	Park(ctx context.Context, delay time.Duration, spent int) error
 	// HandBack releases the job and undoes its delivery. No Reserve may be running or follow.
 	HandBack(ctx context.Context) error
 	// DeadLetter copies the job to the dead stream and completes it, if it is held or trimmed.
@@ -54,13 +61,14 @@ const (
 	Temporary                // an outage, through which the call is repeated
 	Lost                     // the job is no longer held
 	Trimmed                  // a release found that the entry cannot be redelivered
-	NoRoom                   // a dead letter does not fit; repeating it would block a slot
+	NoRoom                   // a dead letter or a parked job does not fit; repeating it would block a slot
 )
 
 // Options are those of redis.StreamWorker, valid and with their defaults.
 type Options struct {
 	Parallel, Tries                  int
 	TTR, Timeout, Grace, StopTimeout time.Duration
+	MaxPause                         time.Duration // 0 = no job is parked
 }
 
 // Worker is the state of one Run.
@@ -68,10 +76,25 @@ type Worker struct {
 	Options
 	queue Queue
 
-	slots      chan struct{}  // has an element for each occupied slot
-	running    sync.WaitGroup // the jobs that occupy a slot
+	slots      *usage         // the jobs whose outcome is not stored yet
+	handlers   *usage         // those of them whose handler has neither returned nor been abandoned
+	running    sync.WaitGroup // the jobs that occupy a slot, and the goroutine that wakes parked ones
 	next       chan *try      // to a goroutine that has finished its try
 	dispatched chan struct{}  // closed after the last Reserve
+
+	// The dispatcher owns these; see RunsAlone.
+	startupEnds time.Time
+	alone       chan struct{}
+
+	gatherer   gatherer
+	completing struct {
+		sync.Mutex
+		open *completion // takes further tries; may be nil
+	}
+	parking struct {
+		sync.Mutex
+		ids map[string]int // the number of deliveries of each job that are being parked
+	}
 
 	// The phases of a stop. All have the values of Run's context.
 	reserving context.Context // done once the worker stops
@@ -85,7 +108,12 @@ type Worker struct {
 
 // New returns a Worker for one call of Run.
 func New(queue Queue, o Options) *Worker {
-	return &Worker{Options: o, queue: queue, slots: make(chan struct{}, o.Parallel), next: make(chan *try), dispatched: make(chan struct{})}
+	w := &Worker{
+		Options: o, queue: queue, slots: newUsage(o.Parallel), handlers: newUsage(o.Parallel),
+		next: make(chan *try), dispatched: make(chan struct{}),
+	}
+	w.parking.ids = map[string]int{}
+	return w
 }
 
 // Run runs jobs until ctx is done or an error is permanent. It then closes the queue, and waits for
@@ -102,6 +130,9 @@ func (w *Worker) Run(ctx context.Context) error {
 	defer cancel()
 	w.storing = storing
 
+	if w.MaxPause > 0 {
+		w.running.Go(w.wake)
+	}
 	w.dispatch()
 	close(w.dispatched)
 	if err := w.queue.Close(); err != nil {

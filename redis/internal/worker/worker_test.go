@@ -39,11 +39,15 @@ type script struct {
 	stopAt  time.Duration // default 200 s
 	unblock time.Duration // how long a canceled Reserve takes
 	late    bool          // jobs arrive just as Reserve is canceled
+	link    time.Duration // how long a read and a completion take; if set, reads are recorded
+	pauses  bool          // record the delays, and the tries that a parked job has spent
 	want    string
 
-	began time.Time
-	mu    sync.Mutex
-	calls []string
+	worker *Worker
+	ahead  int // entries that were read and not reserved
+	began  time.Time
+	mu     sync.Mutex
+	calls  []string
 }
 
 func (s *script) call(name string) error {
@@ -57,7 +61,7 @@ func (s *script) call(name string) error {
 		}
 		return f
 	}
-	if name != "reserve" {
+	if name != "reserve" && name != "wake" {
 		s.calls = append(s.calls, fmt.Sprint(name, "@", now.Seconds()))
 	}
 	return nil
@@ -75,12 +79,40 @@ func (s *script) Reserve(ctx context.Context) (Job, error) {
 	if len(s.jobs) == 0 {
 		return nil, ctx.Err()
 	}
+	for s.jobs[0].delivery > 1 && s.worker.Alone() != nil {
+		time.Sleep(second)
+		synctest.Wait()
+	}
+	if s.link > 0 && s.ahead == 0 {
+		s.ahead = min(s.worker.Wanted(), len(s.jobs))
+		_ = s.call(fmt.Sprint("read", s.ahead))
+		time.Sleep(s.link)
+	}
+	if !s.late && s.worker.AwaitFree(ctx) == 0 {
+		return nil, ctx.Err()
+	}
+	s.ahead = max(s.ahead-1, 0)
 	j := s.jobs[0]
 	j.script, s.jobs = s, s.jobs[1:]
 	return j, nil
 }
 
-func (*script) Close() error                   { return nil }
+func (s *script) Complete(_ context.Context, jobs ...Job) (err error) {
+	time.Sleep(s.link)
+	for range jobs {
+		err = s.call("complete")
+	}
+	return err
+}
+
+func (s *script) Close() error {
+	if s.ahead > 0 {
+		return s.call(fmt.Sprint("unread", s.ahead))
+	}
+	return nil
+}
+
+func (s *script) Wake(context.Context) error   { return s.call("wake") }
 func (*script) Classify(err error) Failure     { return err.(fault).kind }
 func (*script) Log(slog.Level, string, ...any) {}
 
@@ -101,13 +133,25 @@ func (j scriptedJob) Handle(ctx context.Context) error {
 	return j.err
 }
 
-func (j scriptedJob) ID() string                                        { return "1-0" }
-func (j scriptedJob) Deliveries() int                                   { return cmp.Or(j.delivery, 1) }
-func (j scriptedJob) Touch(context.Context) error                       { return j.call("touch") }
-func (j scriptedJob) Complete(context.Context) error                    { return j.call("complete") }
-func (j scriptedJob) ReleaseAfter(context.Context, time.Duration) error { return j.call("release") }
-func (j scriptedJob) HandBack(context.Context) error                    { return j.call("back") }
-func (j scriptedJob) DeadLetter(context.Context, string) error          { return j.call("dead") }
+func (j scriptedJob) ID() string                               { return "1-0" }
+func (j scriptedJob) Deliveries() int                          { return cmp.Or(j.delivery, 1) }
+func (j scriptedJob) Touch(context.Context) error              { return j.call("touch") }
+func (j scriptedJob) HandBack(context.Context) error           { return j.call("back") }
+func (j scriptedJob) DeadLetter(context.Context, string) error { return j.call("dead") }
+
+func (j scriptedJob) ReleaseAfter(_ context.Context, delay time.Duration) error {
+	if j.pauses {
+		return j.call(fmt.Sprintf("release(%v)", delay))
+	}
+	return j.call("release")
+}
+
+func (j scriptedJob) Park(_ context.Context, delay time.Duration, spent int) error {
+	if j.pauses {
+		return j.call(fmt.Sprintf("park(%v,%d)", delay, spent))
+	}
+	return j.call("park")
+}
 
 // Unless a case sets them, Parallel is 1, Tries is 3, the TTR is an hour and Grace is 2 s.
 func TestRules(t *testing.T) {
@@ -168,18 +212,80 @@ func TestRules(t *testing.T) {
 			want: "start@0 start@0 release!1 complete@9 error@9",
 		},
 		"a last try runs alone": {
-			Options: Options{Parallel: 2}, jobs: jobs{{delivery: 3, takes: 9 * second}, {}},
+			Options: Options{Parallel: 2}, jobs: jobs{{delivery: 3, takes: 9 * second}, {delivery: 2}},
 			want: "start@0 complete@9 start@9 complete@9 end@200",
 		},
 		"a last try runs alone for two minutes": {
-			Options: Options{Parallel: 2}, jobs: jobs{{delivery: 3, takes: 150 * second}, {}},
+			Options: Options{Parallel: 2}, jobs: jobs{{delivery: 3, takes: 150 * second}, {delivery: 2}},
 			want: "start@0 start@120 complete@120 complete@150 end@200",
 		},
 		"a last try runs alone for two TTRs": {
 			Options: Options{Parallel: 2, TTR: 3 * second}, faults: faults{"touch": {kind: Temporary}},
-			jobs: jobs{{delivery: 3, takes: 9 * second}, {}},
+			jobs: jobs{{delivery: 3, takes: 9 * second}, {delivery: 2}},
 			want: "start@0 start@6 complete@6 complete@9 end@200",
 		},
+		"new jobs start beside a last try": {
+			Options: Options{Parallel: 2}, jobs: jobs{{delivery: 3, takes: 9 * second}, {}},
+			want: "start@0 start@0 complete@0 complete@9 end@200",
+		},
+		"a read overlaps an outcome": {
+			link: second, jobs: jobs{{takes: 5 * second}, {}},
+			want: "read1@0 start@1 read1@6 complete@7 start@7 complete@8 end@200",
+		},
+		"an only try is not read ahead": {
+			Options: Options{Tries: 1}, link: second, jobs: jobs{{takes: 5 * second}, {}},
+			want: "read1@0 start@1 complete@7 read1@7 start@8 complete@9 end@200",
+		},
+		"in an outage one entry waits for each slot": {
+			link: second, jobs: jobs{{}, {}, {}}, faults: faults{"complete": {Temporary, 13 * second}},
+			want: "read1@0 start@1 read1@1 complete@13 start@13 read1@13 complete@14 start@14 complete@15 end@200",
+		},
+		"a stop returns what was read ahead": {
+			link: second, jobs: jobs{{}, {}}, faults: faults{"complete": {Temporary, 13 * second}}, stopAt: 10 * second,
+			want: "read1@0 start@1 read1@1 unread1@10 complete@13 end@13",
+		},
+		"chosen pauses": {
+			Options: Options{TTR: 10 * second, MaxPause: 50 * second}, pauses: true,
+			jobs: jobs{
+				{err: RetryAfter(10*second, nil)}, {err: RetryAfter(-second, nil)}, {err: fmt.Errorf("busy: %w", RetryAfter(time.Hour, errFailed))},
+				{err: Snooze(-second)}, {err: fmt.Errorf("early: %w", Snooze(time.Hour)), delivery: 3},
+			},
+			want: "start@0 release(10s)@0 start@0 release(250ms)@0 start@0 park(50s,1)@0 start@0 park(0s,0)@0 start@0 park(50s,2)@0 end@200",
+		},
+		"a chosen pause saves no dead job": {
+			Options: Options{MaxPause: time.Hour},
+			jobs:    jobs{{err: RetryAfter(second, ErrDoNotRetry)}, {err: errors.Join(Snooze(second), ErrDoNotRetry)}, {err: RetryAfter(second, nil), delivery: 3}},
+			want:    "start@0 dead@0 start@0 dead@0 start@0 dead@0 end@200",
+		},
+		"pauses without MaxPause": {
+			Options: Options{TTR: 10 * second}, pauses: true, jobs: jobs{{err: RetryAfter(time.Hour, nil)}, {err: Snooze(second), delivery: 3}},
+			want: "start@0 release(10s)@0 start@0 dead@0 end@200",
+		},
+		"retries double beyond the TTR": {
+			Options: Options{Tries: 20, TTR: 8 * second, MaxPause: time.Hour}, jobs: jobs{{err: errFailed, delivery: 4}, {err: errFailed, delivery: 5}},
+			want: "start@0 release@0 start@0 park@0 end@200",
+		},
+		"a snooze after Timeout is a failure": {
+			Options: Options{Timeout: second, MaxPause: 9 * time.Hour},
+			jobs:    jobs{{takes: time.Hour, err: Snooze(2 * time.Hour)}, {takes: time.Hour, err: RetryAfter(2*time.Hour, nil)}},
+			want:    "start@0 release@1 start@1 park@2 end@200",
+		},
+		"a chosen pause wins over the hand-back": {
+			Options: Options{Parallel: 2, StopTimeout: second, MaxPause: time.Hour}, stopAt: second, pauses: true,
+			jobs: jobs{{takes: time.Hour, err: Snooze(9 * second)}, {takes: 3 * second, deaf: true, err: RetryAfter(9*second, nil)}},
+			want: "start@0 start@0 park(9s,0)@2 release(9s)@3 end@3",
+		},
+		"a job without room to park is released": {
+			Options: Options{MaxPause: time.Hour}, jobs: jobs{{err: Snooze(second)}}, faults: faults{"park": {kind: NoRoom}},
+			want: "start@0 park!0 release@0 end@200",
+		},
+		"parking and waking outlast an outage": {
+			Options: Options{MaxPause: time.Hour}, jobs: jobs{{err: Snooze(second)}},
+			faults: faults{"park": {Temporary, 50 * second}, "wake": {kind: Temporary}},
+			want:   "start@0 park@50 end@200",
+		},
+		"denied waking ends Run":     {Options: Options{MaxPause: time.Hour}, faults: faults{"wake": {kind: Permanent}}, want: "wake!0 error@0"},
+		"no waking without MaxPause": {faults: faults{"wake": {kind: Permanent}}, want: "end@200"},
 		"an only try does not run alone": {
 			Options: Options{Parallel: 2, Tries: 1}, jobs: jobs{{takes: 9 * second}, {}},
 			want: "start@0 start@0 complete@0 complete@9 end@200",
@@ -198,7 +304,8 @@ func (s *script) check(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), cmp.Or(s.stopAt, 200*second))
 	defer cancel()
 	last := "end"
-	if New(s, s.Options).Run(ctx) != nil {
+	s.worker = New(s, s.Options)
+	if s.worker.Run(ctx) != nil {
 		last = "error"
 	}
 	_ = s.call(last)
@@ -217,5 +324,6 @@ func TestRetryDelayDoublesUpToTheTTR(t *testing.T) {
 		}
 		require.Greater(t, len(seen), 1, "the delays have no jitter")
 	}
+	require.Positive(t, retryDelay(1, 1))
 	require.Positive(t, retryDelay(math.MaxInt, math.MaxInt64))
 }

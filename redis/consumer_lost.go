@@ -1,0 +1,68 @@
+package redis
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/redis/internal/stream"
+)
+
+const (
+	logLossEvery = time.Second
+	// keepBounds is how long a result of XINFO STREAM is reused. That includes a failure, since the
+	// command may be denied, or the entries in its reply may break the connection.
+	keepBounds = time.Minute
+)
+
+// lostJobs is the state with which a StreamConsumer reports the jobs that left the stream between
+// two tries. The consumer's lock busy guards the fields that are not atomic.
+type lostJobs struct {
+	bounds streamBounds
+	asked  time.Time
+	logged atomic.Pointer[time.Time]
+}
+
+// missed implements stream.Consumer.Missed: it reports the entries that are proved to be trimmed.
+func (c *StreamConsumer) missed(ctx context.Context, ids []string, stillPending bool) {
+	l := &c.lost
+	// trimmed judges an entry by the given first id of the stream.
+	trimmed := func(id, first string) bool {
+		maxDeleted := l.bounds.maxDeleted
+		if stillPending { // Redis 6.2 reports no deletions, but no worker has completed this job
+			maxDeleted = cmp.Or(maxDeleted, "0-0")
+		}
+		return l.bounds.known && stream.Trimmed(id, first, maxDeleted)
+	}
+	// Both bounds only rise, so newer ones matter only if a further trim would change the answer.
+	undecided := func(id string) bool { return trimmed(id, "") != trimmed(id, cmp.Or(l.bounds.first, id)) }
+	if time.Since(l.asked) > keepBounds || slices.ContainsFunc(ids, undecided) {
+		info, err := Typed(c.group.client).XInfoStream(ctx, c.group.key)
+		interrupted := err != nil && ctx.Err() != nil
+		if interrupted || fdengine.FateOf(err) == carry.NotSent {
+			return
+		}
+		l.bounds, l.asked = streamBounds{err == nil, info.FirstEntry.ID, info.MaxDeletedEntryID}, time.Now()
+	}
+	c.reportLost(slices.DeleteFunc(ids, func(id string) bool { return !trimmed(id, l.bounds.first) }))
+}
+
+// reportLost counts lost jobs, and logs them at a limited rate. It needs no lock.
+func (c *StreamConsumer) reportLost(ids []string) {
+	if len(ids) == 0 {
+		return
+	}
+	for range ids {
+		c.count(entryTrimmed)
+	}
+	if last := c.lost.logged.Load(); last != nil && time.Since(*last) < logLossEvery {
+		return
+	}
+	c.lost.logged.Store(new(time.Now()))
+	c.log(slog.LevelError, "a job is lost: it was trimmed or deleted before its next try", "id", ids[0], "total", c.Stats().Trimmed)
+}

@@ -1,0 +1,183 @@
+package redis
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/redis/internal/stream"
+	"github.com/fdengine/fullduplex/redis/internal/worker"
+)
+
+// Snooze returns an error with which the handler of a [StreamWorker] postpones its job by d, without
+// spending a try. It may be wrapped. d is clamped to between 0 and MaxPause. Without MaxPause, or
+// after Timeout, a snooze is an ordinary failure.
+func Snooze(d time.Duration) error { return worker.Snooze(d) }
+
+// RetryAfter returns an error with which the handler of a [StreamWorker] fails its run with err, and
+// chooses the pause before the next try. It may be wrapped. d is clamped to between 0 and MaxPause,
+// which defaults to the TTR.
+func RetryAfter(d time.Duration, err error) error { return worker.RetryAfter(d, err) }
+
+// A parked job is acknowledged, but stays in the stream. A sorted set has the member "ID SPENT-TRIES"
+// for it, whose score is the server's time in milliseconds at which it is due. So it keeps its id, and
+// costs the scans nothing. Only waking uses XCLAIM FORCE, so no late claim can make it pending.
+
+// dueConsumer is the name under which woken jobs wait for a scan.
+const dueConsumer = "fullduplex:due-jobs"
+
+// parkingPrelude sets now to the server's time in whole milliseconds.
+const parkingPrelude = workerPrelude + `if redis.replicate_commands then redis.replicate_commands() end
+local stream, set, group = KEYS[1], KEYS[2], ARGV[1]
+local time = redis.pcall('TIME')
+if failed(time) then return refusal(time) end
+local now = tonumber(time[1]) * 1000 + math.floor(tonumber(time[2]) / 1000)
+`
+
+// parkJob parks a job that is still held. A full server checks only a script's first write, and
+// accepts ZREM. The score has 2 ms more, since both of its terms were rounded down.
+var parkJob = NewScript(parkingPrelude + `local id, consumer, deliveries, spent, delay = unpack(ARGV, 2, 6)
+local pending = redis.pcall('XPENDING', stream, group, id, id, '1') or {}
+if failed(pending) then return refusal(pending) end
+if #pending == 0 or pending[1][2] ~= consumer or pending[1][4] ~= tonumber(deliveries) then return 'lost' end
+local member = id .. ' ' .. spent
+local removed = redis.pcall('ZREM', set, member)
+if failed(removed) then return refusal(removed) end
+local added = redis.pcall('ZADD', set, string.format('%.0f', now + tonumber(delay) + 2), member)
+if failed(added) then return refusal(added) end
+local acked = redis.pcall('XACK', stream, group, id)
+if failed(acked) then
+	redis.call('ZREM', set, member)
+	return refusal(acked)
+end
+return 'done'`)
+
+// wakeJobs makes due jobs pending and expired, until 1,000 wait. It returns the ids of those that have
+// left the stream. A job that is pending already, as in a recreated group, stays with its worker.
+var wakeJobs = NewScript(parkingPrelude + `local consumer, idle, vanished = ARGV[2], ARGV[3], {}
+local due = redis.pcall('ZRANGEBYSCORE', set, '-inf', string.format('%.0f', now), 'LIMIT', '0', '1000')
+if failed(due) then return refusal(due) end
+if #due == 0 then return vanished end
+local waiting = redis.pcall('XPENDING', stream, group, '-', '+', '1000', consumer) or {}
+if failed(waiting) then return refusal(waiting) end
+local writable = redis.pcall('ZREM', set, '')
+if failed(writable) then return refusal(writable) end
+for i = 1, math.min(#due, 1000 - #waiting) do
+	local id, spent = string.match(due[i], '^(%d+%-%d+) (%d+)$')
+	if not id then
+		vanished[#vanished + 1] = due[i]
+	elseif #(redis.call('XPENDING', stream, group, id, id, '1') or {}) == 0 then
+		local claimed = redis.pcall('XCLAIM', stream, group, consumer, '0', id, 'IDLE', idle, 'RETRYCOUNT', spent, 'FORCE', 'JUSTID')
+		if failed(claimed) then return refusal(claimed) end
+		if #claimed == 0 then vanished[#vanished + 1] = id end
+	end
+	redis.call('ZREM', set, due[i])
+end
+return vanished`)
+
+// checkClock reports a failure of TIME as a denial. Inside a script, a denial has no code of its own.
+var checkClock = NewScript(`local time = redis.pcall('TIME')
+if time.err then return {err = 'NOPERM a script cannot call TIME: ' .. time.err} end
+return 0`).AllowReplay()
+
+func (w StreamWorker) parkedSet() string { return w.inStreamSlot(":later:" + w.Options.Group) }
+
+func (w StreamWorker) parkingKeys() []string { return []string{w.Options.Stream, w.parkedSet()} }
+
+func (w StreamWorker) validateMaxPause() error {
+	if w.MaxPause <= 0 {
+		return refuseNegative("MaxPause", w.MaxPause)
+	}
+	var faults []error
+	if !w.Delete {
+		faults = append(faults, errors.New(
+			"redis: MaxPause needs Delete, a stream with one group, and no producer's Trim, because any trim loses parked jobs"))
+	}
+	if w.Options.Name == dueConsumer {
+		faults = append(faults, fmt.Errorf("redis: Name is %q, which MaxPause reserves for the jobs that are due", dueConsumer))
+	}
+	if w.Options.Stream != "" && !w.reaches(w.parkedSet()) {
+		faults = append(faults, fmt.Errorf("redis: MaxPause needs %q in the slot of Stream: give the stream a hash tag", w.parkedSet()))
+	}
+	return errors.Join(faults...)
+}
+
+// checkParkingRights sends each command of the scripts in a form that changes no job. It returns an
+// error only if one is denied or unanswered.
+func (q *workerQueue) checkParkingRights(ctx context.Context) error {
+	o, set := q.options.Options, q.options.parkedSet()
+	for _, cmd := range []*Cmd{
+		checkClock.Eval([]string{set}),
+		NewCmd("ZRANGEBYSCORE", set, 0, 0),
+		NewCmd("ZREM", set, ""),
+		NewCmd("ZADD", set, "XX", 0, ""),
+		NewCmd("XPENDING", o.Stream, o.Group, "-", "+", 1),
+		NewCmd("XCLAIM", o.Stream, o.Group, o.Name, 0, "0-0", "JUSTID"),
+		NewCmd("XACK", o.Stream, o.Group, "0-0"),
+	} {
+		err := q.options.Client.Do(ctx, cmd.AllowReplay())
+		if codeOf(err) == "NOPERM" {
+			return fmt.Errorf("redis: MaxPause needs the key %q, and EVAL, TIME, ZADD, ZREM and ZRANGEBYSCORE: %w", set, err)
+		}
+		if fdengine.FateOf(err) != carry.Answered {
+			return err
+		}
+	}
+	return nil
+}
+
+func (j *workerJob) Park(ctx context.Context, delay time.Duration, spent int) error {
+	// Only Touch recognizes a trim or a rewound group. After an attempt in doubt it would report the
+	// parking itself as a loss.
+	if !j.maybeParked {
+		if err := j.job.Touch(ctx); err != nil {
+			return err
+		}
+		if j.job.reservation.Trimmed() {
+			return lostUnless(false, stream.ErrTrimmed)
+		}
+	}
+	err := j.job.release(func() error { return j.sendParking(ctx, delay, spent) })
+	j.maybeParked = j.maybeParked || fdengine.FateOf(err) == carry.MaybeExecuted
+	if codeOf(err) == "OOM" {
+		return fmt.Errorf("%w: %w", errNoRoomToPark, err)
+	}
+	return err
+}
+
+var errNoRoomToPark = errors.New("the server is full")
+
+// sendParking runs parkJob once.
+func (j *workerJob) sendParking(ctx context.Context, delay time.Duration, spent int) error {
+	w, job := &j.queue.options, j.job
+	cmd := parkJob.Eval(w.parkingKeys(), w.Options.Group, job.ID, w.Options.Name, job.Deliveries, spent, delay.Milliseconds())
+	if err := w.Client.Do(ctx, RefusedWhole{cmd}); err != nil {
+		return lostUnless(true, fmt.Errorf("parking in %q: %w", w.parkedSet(), err))
+	}
+	status, err := cmd.Text()
+	return lostUnless(status == "done" || j.maybeParked, err)
+}
+
+func (q *workerQueue) Wake(ctx context.Context) error {
+	w := &q.options
+	cmd := wakeJobs.Eval(w.parkingKeys(), w.Options.Group, dueConsumer, q.consumer.state.Expiry().Milliseconds())
+	err := w.Client.Do(ctx, RefusedWhole{cmd})
+	if err == nil {
+		var vanished []string
+		vanished, err = cmd.Strings()
+		q.consumer.reportLost(vanished)
+	}
+	if err == nil || q.Classify(err) != worker.Permanent {
+		return err
+	}
+	if denial := q.checkParkingRights(ctx); denial != nil {
+		return denial
+	}
+	if codeOf(err) == "NOPERM" {
+		return fmt.Errorf("redis: waking the jobs in %q: %w", w.parkedSet(), err)
+	}
+	return outageError{err}
+}
