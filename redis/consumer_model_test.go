@@ -35,7 +35,8 @@ const (
 
 // With slow jobs, trims, and late or lost replies, a completed job is not delivered or touched
 // again, a job that was read runs, a released one waits for its delay, and a hand-back undoes only
-// its own delivery. The exceptions are those of docs/LIMITS.md.
+// its own delivery. The exceptions are those of docs/LIMITS.md. Each seed also runs with consumers
+// that have several slots, and so claim jobs together.
 //
 // The consumers run on a fake clock, which stands still while the real server runs a command.
 // Their own jitter is not seeded, so a failure prints the history of its job. A command that failed
@@ -50,18 +51,34 @@ func TestConsumerModel(t *testing.T) {
 			outside.errs <- client.Do(bg, cmd)
 		}
 	}()
+	jointClaims := map[int]int{}
 	for i := range uint64(cmp.Or(*consumerSeeds, sized(3, 100))) {
 		seed := *consumerSeed + i
-		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			s.Text("FLUSHALL")
-			s.Text("XGROUP", "CREATE", "jobs", "workers", "0", "MKSTREAM")
-			synctest.Test(t, func(t *testing.T) {
-				m := &consumerModel{t: t, client: outside, rng: rand.New(rand.NewPCG(seed, 0)), jobs: map[string]*modelJob{}}
-				m.run()
+		for _, slots := range []int{0, 6} {
+			t.Run(fmt.Sprint("seed ", seed, " slots ", slots), func(t *testing.T) {
+				s.Text("FLUSHALL")
+				s.Text("XGROUP", "CREATE", "jobs", "workers", "0", "MKSTREAM")
+				synctest.Test(t, func(t *testing.T) {
+					m := &consumerModel{t: t, client: outside, rng: rand.New(rand.NewPCG(seed, 0)), jobs: map[string]*modelJob{}, slots: slots}
+					m.run()
+					jointClaims[slots] += m.jointClaims
+				})
 			})
-		})
+		}
+	}
+	for slots, n := range jointClaims {
+		require.Equal(t, slots > 0, n > 0, "%d joint claims with %d slots", n, slots)
 	}
 }
+
+// modelSlots implements stream.Slots with a fixed number of free slots.
+type modelSlots int
+
+func (s modelSlots) Wanted() int                   { return int(s) }
+func (s modelSlots) AwaitFree(context.Context) int { return int(s) }
+func (modelSlots) RunsAlone(deliveries int) bool   { return deliveries == 4 }
+func (modelSlots) Alone() <-chan struct{}          { return nil }
+func (modelSlots) Parking(string) bool             { return false }
 
 // outsideBubble passes commands, one at a time, to a goroutine outside the synctest bubble.
 type outsideBubble struct {
@@ -86,6 +103,9 @@ type consumerModel struct {
 	client StreamClient
 	rng    *rand.Rand
 	jobs   map[string]*modelJob
+
+	slots       int // of each consumer; 0 = a plain one
+	jointClaims int
 }
 
 // modelJob is the history of an entry.
@@ -93,9 +113,10 @@ type modelJob struct {
 	read      time.Time // when XREADGROUP returned it
 	idleSince time.Time // replaces the server's idle time
 	completed time.Time
-	completer int       // Deliveries of the job that completed it
-	delayed   int       // Deliveries of the job that was last released with a delay
-	notBefore time.Time // when that delay ends
+	completer int                  // Deliveries of the job that completed it
+	delayed   int                  // Deliveries of the job that was last released with a delay
+	notBefore time.Time            // when that delay ends
+	claimed   map[string]time.Time // when each consumer last claimed it
 	runs      int
 	trimmed   bool
 	log       []string
@@ -160,7 +181,7 @@ func (m *consumerModel) produce() {
 	for len(m.jobs) < modelJobs {
 		for range 1 + m.rng.IntN(25) {
 			id := fmt.Sprint(len(m.jobs)+1, "-0")
-			m.jobs[id] = new(modelJob)
+			m.jobs[id] = &modelJob{claimed: map[string]time.Time{}}
 			assert.NoError(m.t, m.client.Do(bg, XAdd("jobs", id, "n", "1")))
 		}
 		m.sleep(m.upTo(modelTTR / 2))
@@ -191,6 +212,9 @@ func (w *modelWorker) work(ctx context.Context) {
 	require.NoError(w.t, err)
 	c.state = stream.NewConsumer(w, w.consumer, 1+w.rng.IntN(20), modelTTR)
 	c.state.Served = c.endOutage
+	if w.slots > 0 {
+		c.state.Feed(modelSlots(w.slots), true)
+	}
 	for ctx.Err() == nil {
 		w.lock.Unlock() // Reserve sleeps between retries
 		job, err := c.Reserve(ctx)
@@ -213,11 +237,19 @@ func (w *modelWorker) handle(job *Job) {
 	j.runs++
 	j.logf("%s reserves delivery %d", w.consumer, job.Deliveries)
 	// An earlier holder can complete the job while the reply to a claim is in transit.
-	inTransit := job.Deliveries > 1 && j.completer <= job.Deliveries && j.completed.After(w.lastCommand)
+	checked := w.lastCommand
+	if w.slots > 0 {
+		checked = j.claimed[w.consumer] // the commands of other jobs follow a joint claim
+	}
+	inTransit := job.Deliveries > 1 && j.completer <= job.Deliveries && j.completed.After(checked)
 	w.check(j.completed.IsZero() || inTransit, job.ID, "was delivered after its completion")
 	w.check(job.Deliveries <= j.delayed || !time.Now().Before(j.notBefore), job.ID, "was delivered during its delay")
 	if i := slices.Index(w.prefetched, job.ID); i >= 0 && job.Deliveries == 1 {
 		w.checkRan(w.prefetched[:i])
+	}
+	if w.slots > 0 && w.oneIn(2) { // the job fails in another slot, so that many are due together
+		w.spawn(func() { w.release(job) })
+		return
 	}
 	w.sleep(w.upTo(modelTTR / 30))
 	if w.oneIn(8) {
@@ -397,8 +429,12 @@ func (w *modelWorker) Claim(ctx context.Context, c stream.Claim) ([]stream.Entry
 	w.lock.Lock()
 	defer w.lock.Unlock()
 	var entries []stream.Entry
-	isHandBack := w.handingBack != nil
+	isHandBack := w.handingBack != nil && c.IDs[0] == w.handingBack.ID && c.Deliveries < w.handingBack.Deliveries
 	precedesHandBack := !w.handedBack
+	isJoint := c.Fetch && c.Deliveries < 0
+	if isJoint {
+		w.jointClaims++
+	}
 	if err := w.roundTrip(ctx, func() {
 		if precedesHandBack && w.handedBack {
 			return // fenced
@@ -412,6 +448,8 @@ func (w *modelWorker) Claim(ctx context.Context, c stream.Claim) ([]stream.Entry
 			assert.NoError(w.t, err)
 			j.logf("%s claims %+v: %v", w.consumer, c, claimed)
 			if len(claimed) > 0 {
+				w.check(!isJoint || time.Since(j.idleSince) > modelTTR, id, "was taken from its holder by a joint claim")
+				j.claimed[w.consumer] = time.Now()
 				j.idleSince, entries = time.Now().Add(-c.Idle), append(entries, claimed...)
 				w.handedBack = w.handedBack || isHandBack
 			}

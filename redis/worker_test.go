@@ -106,6 +106,7 @@ func TestWorkerCompletesEachJobOnce(t *testing.T) {
 			require.EqualValues(t, 200, starts.Load())
 			require.Equal(t, left, s.Int("XLEN", "jobs"))
 			require.Len(t, deadLetters(t, s), 1)
+			require.EqualValues(t, 1, c.Stats().Consumers.Dead)
 			require.Empty(t, pendingJobs(t, s))
 			require.Empty(t, rowsOf(t, s, "XINFO", "CONSUMERS", "jobs", "workers"))
 		})

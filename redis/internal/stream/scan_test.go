@@ -107,6 +107,8 @@ func (v *view) Claim(ctx context.Context, c Claim) (entries []Entry, _ error) {
 			s.Consumer, s.since = v.name, time.Now().Add(-c.Idle)
 			if c.Deliveries >= 0 {
 				s.Deliveries = c.Deliveries
+			} else if c.Fetch {
+				s.Deliveries++
 			}
 			entries = append(entries, Entry{s.ID, fields})
 		}

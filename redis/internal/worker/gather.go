@@ -7,11 +7,12 @@ import (
 )
 
 const (
-	// quickYield is the time that a yield may take for each job that it gains. A longer one has
-	// waited for a handler that computes.
-	quickYield = 40 * time.Microsecond
+	// A quick yield takes at most quickYield, which allows for a system call, and quickJob for each job
+	// that it gains. A longer one has waited for a handler that computes.
+	quickYield = 100 * time.Microsecond
+	quickJob   = 25 * time.Microsecond
 	// After maxSlowYields in a row, only one call of gather in probeEvery yields.
-	maxSlowYields = 4
+	maxSlowYields = 8
 	probeEvery    = 128
 )
 
@@ -36,7 +37,7 @@ func (g *gatherer) gather(missing func() int) {
 		began := time.Now()
 		runtime.Gosched()
 		gained := before - missing()
-		if time.Since(began) > quickYield*time.Duration(1+gained) {
+		if time.Since(began) > quickYield+quickJob*time.Duration(gained) {
 			return
 		}
 		g.sinceQuick.Store(0)

@@ -1,0 +1,233 @@
+package redis
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/internal/testrig/relay"
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
+)
+
+const parkedJobs = "{jobs}:later:workers"
+
+func parkingWorker(c *Client, handle func(context.Context, *Job) error) StreamWorker {
+	w := workerOf(c, handle)
+	w.MaxPause = 24 * time.Hour
+	return w
+}
+
+// snoozeOnce returns a handler that snoozes each job once, and checks when and how it returns.
+func snoozeOnce(t *testing.T, d time.Duration) func(context.Context, *Job) error {
+	var snoozed sync.Map
+	return func(_ context.Context, j *Job) error {
+		assert.Equal(t, 1, j.Deliveries)
+		at, again := snoozed.LoadOrStore(j.ID, time.Now())
+		if !again {
+			return Snooze(d)
+		}
+		assert.GreaterOrEqual(t, time.Since(at.(time.Time)), d)
+		return nil
+	}
+}
+
+func snoozeForLong(context.Context, *Job) error { return Snooze(time.Hour) }
+
+func awaitParked(t *testing.T, s *testserver.Redis, n int) {
+	t.Helper()
+	awaitWorker(t, func() bool { return s.Int("ZCARD", parkedJobs) == n })
+}
+
+func endPauses(s *testserver.Redis) {
+	s.Int("ZUNIONSTORE", parkedJobs, "1", parkedJobs, "WEIGHTS", "0")
+}
+
+func TestWorkerRefusesAnUnsafeMaxPause(t *testing.T) {
+	t.Parallel()
+	err := StreamWorker{MaxPause: 1, Options: StreamOptions{Name: dueConsumer}}.Run(bg)
+	require.Regexp(t, `MaxPause needs Delete.*one group.*Trim.*\n.*Name is`, err)
+	require.ErrorContains(t, StreamWorker{MaxPause: -1}.Run(bg), "MaxPause")
+}
+
+func TestWorkerSnoozesOnAFullServerWithTheListedRights(t *testing.T) {
+	s, _ := withJobs(t, 30)
+	s.Text(strings.Fields("ACL SETUSER app on >secret ~jobs ~" + parkedJobs + " +xreadgroup +xpending +xclaim +xack +xgroup|create" +
+		" +eval +xadd +xdel +multi +exec +time +zadd +zrem +zrangebyscore +cluster|slots")...)
+	s.Text("XGROUP", "CREATE", "jobs", "workers", "0")
+	s.Text("CONFIG", "SET", "maxmemory", "1")
+	c := connect(t, Options{Addr: s.Addr(), Username: "app", Password: "secret"})
+	w := parkingWorker(c, snoozeOnce(t, 2500*time.Millisecond))
+	w.Parallel, w.Tries = 8, 1
+	stop := runWorker(t, w)
+	awaitEntries(t, s, "jobs", 0)
+	stop()
+	require.Equal(t, ConsumerStats{Delivered: 60, Released: 30, Deleted: 30}, c.Stats().Consumers)
+	require.Zero(t, s.Int("EXISTS", parkedJobs))
+}
+
+func TestWorkerParksALongRetryWithItsTries(t *testing.T) {
+	s, c := withJobs(t, 1)
+	makeJobsDue(t, s, 18)
+	w := parkingWorker(c, func(_ context.Context, j *Job) error { return fmt.Errorf("try %d", j.Deliveries) })
+	stop := runWorker(t, w)
+	awaitParked(t, s, 1)
+	stop()
+	require.Empty(t, pendingJobs(t, s))
+	in := func(d time.Duration) string { return fmt.Sprint(time.Now().Add(d).UnixMilli()) }
+	require.Equal(t, 1, s.Int("ZCOUNT", parkedJobs, in(11*time.Hour), in(25*time.Hour)))
+	endPauses(s)
+	runWorker(t, w)
+	awaitWorker(t, func() bool { return c.Stats().Consumers.Dead == 1 })
+	require.Contains(t, deadLetters(t, s)[0], "try 20")
+}
+
+func TestWorkerExplainsASnoozeWithoutMaxPause(t *testing.T) {
+	s, _ := withJobs(t, 1)
+	c, log := workerClient(t, s.Addr())
+	runWorker(t, workerOf(c, snoozeForLong))
+	awaitWorkerLog(t, log, "without StreamWorker.MaxPause")
+	require.NotContains(t, s.Text("INFO", "commandstats"), "cmdstat_eval")
+}
+
+func TestWorkerChecksItsRightsToPark(t *testing.T) {
+	s, _ := withJobs(t, 1)
+	for i, denial := range []string{"-eval", "-time", "-zadd", "-zrem", "-zrangebyscore", "-xclaim", "-xack", "resetkeys ~jobs"} {
+		user := fmt.Sprint("app", i)
+		s.Text(strings.Fields("ACL SETUSER " + user + " on >secret ~* +@all " + denial)...)
+		c := connect(t, Options{Addr: s.Addr(), Username: user, Password: "secret"})
+		require.ErrorContains(t, errorOfWorker(parkingWorker(c, finishJob)), "NOPERM", denial)
+		require.Zero(t, c.Stats().Consumers.Delivered)
+	}
+}
+
+func TestWorkerWakingEndsOnlyWithADenial(t *testing.T) {
+	s, _ := withJobs(t, 0)
+	s.Text("SET", parkedJobs, "text")
+	c, log := workerClient(t, s.Addr())
+	ended := make(chan error, 1)
+	go func() { ended <- errorOfWorker(parkingWorker(c, snoozeOnce(t, 0))) }()
+	awaitWorkerLog(t, log, "cannot wake")
+	s.Text("DEL", parkedJobs)
+	addJobs(t, c, 0, 1)
+	awaitEntries(t, s, "jobs", 0)
+	s.Text("ACL", "SETUSER", "default", "-zrangebyscore")
+	require.ErrorContains(t, <-ended, "NOPERM")
+}
+
+func TestWorkerReportsAVanishedParkedJob(t *testing.T) {
+	s, _ := withJobs(t, 3)
+	c, log := workerClient(t, s.Addr())
+	runWorker(t, parkingWorker(c, snoozeForLong))
+	awaitParked(t, s, 3)
+	trimJobs(s)
+	endPauses(s)
+	awaitWorkerLog(t, log, "a job is lost")
+	require.EqualValues(t, 3, c.Stats().Consumers.Trimmed)
+	require.Zero(t, s.Int("ZCARD", parkedJobs))
+}
+
+func TestWorkerParksNoTrimmedOrTakenJob(t *testing.T) {
+	testserver.NeedVersion(t, 7, 0)
+	s, c := withJobs(t, 2)
+	runWorker(t, parkingWorker(c, func(_ context.Context, j *Job) error {
+		if j.Fields["n"] == "0" {
+			s.Text("XCLAIM", "jobs", "workers", "rival", "0", j.ID)
+		} else {
+			trimJobs(s)
+		}
+		return Snooze(time.Hour)
+	}))
+	awaitEntries(t, s, deadJobs, 1)
+	require.Zero(t, s.Int("ZCARD", parkedJobs))
+}
+
+// The first job runs although the set lists it, as after the group was recreated.
+func TestWorkerWakesAThousandAndNoRunningJob(t *testing.T) {
+	s, c := withJobs(t, 1201)
+	w := parkingWorker(c, func(context.Context, *Job) error {
+		s.Int("EVAL", `for _, e in ipairs(redis.call('XRANGE', KEYS[1], '-', '+')) do redis.call('ZADD', KEYS[2], #e[2][2], e[1] .. ' 0') end
+			return 0`, "2", "jobs", parkedJobs)
+		<-t.Context().Done()
+		return nil
+	})
+	w.Options.Name = "me"
+	runWorker(t, w)
+	awaitParked(t, s, 200)
+	require.Len(t, rowsOf(t, s, "XPENDING", "jobs", "workers", "-", "+", "2000", dueConsumer), 1000)
+	require.Len(t, rowsOf(t, s, "XPENDING", "jobs", "workers", "-", "+", "2000", "me"), 1)
+}
+
+// The reply to a parking is lost, and its repeat is held up until the job has been woken and scanned.
+func TestWorkerClaimsNoJobWhoseParkingIsUnanswered(t *testing.T) {
+	skipOnCluster(t, "it uses a relay")
+	s, _ := withJobs(t, 1)
+	var cut atomic.Bool
+	link := relay.Start(t, s.Addr(), relay.Options{OnLink: func(l *relay.Link) {
+		l.SetFilter(relay.Replies, func(_ context.Context, data []byte) []byte {
+			if bytes.Contains(data, []byte("$4\r\ndone")) && cut.CompareAndSwap(false, true) {
+				l.Cut()
+				return nil
+			}
+			return data
+		})
+	}})
+	held, repeat := context.WithCancel(t.Context())
+	defer repeat()
+	var reads atomic.Int32
+	c := connect(t, Options{Addr: link.Addr()}).WithInterceptors(Interceptor{Before: func(ctx context.Context, call *Call) (context.Context, error) {
+		if call.Name == "XREADGROUP" {
+			reads.Add(1)
+		}
+		for arg := range call.Cmds[0].Arguments() {
+			if cut.Load() && string(arg) == parkJob.source {
+				<-held.Done()
+			}
+		}
+		return ctx, nil
+	}})
+	w := parkingWorker(c, snoozeOnce(t, 0))
+	w.Parallel = 2
+	stop := runWorker(t, w)
+	awaitWorker(t, func() bool { return cut.Load() && s.Int("ZCARD", parkedJobs) == 0 })
+	reads.Store(0)
+	awaitWorker(t, func() bool { return reads.Load() >= 3 })
+	require.Contains(t, fmt.Sprint(pendingJobs(t, s)), dueConsumer)
+	repeat()
+	awaitEntries(t, s, "jobs", 0)
+	stop()
+	require.Equal(t, ConsumerStats{Delivered: 2, Released: 1, Deleted: 1}, c.Stats().Consumers)
+}
+
+// The scripts are refused while their keys are on two nodes. Other jobs go on meanwhile.
+func TestWorkerKeepsParkedJobsThroughAResharding(t *testing.T) {
+	t.Parallel()
+	servers := testserver.StartCluster(t)
+	c, err := Open(bg, Options{Addrs: servers.Addrs()})
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = c.Close(); <-c.Done() })
+	addJobs(t, c, 0, 5)
+	snooze := snoozeOnce(t, time.Second)
+	w := parkingWorker(c, func(ctx context.Context, j *Job) error {
+		if len(j.Fields["n"]) > 1 {
+			return nil
+		}
+		return snooze(ctx, j)
+	})
+	w.Parallel = 8
+	runWorker(t, w)
+	awaitWorker(t, func() bool { return c.Stats().Consumers.Released == 5 })
+	to, finish := beginMovingJobs(t, servers)
+	addJobs(t, c, 5, 205)
+	awaitWorker(t, func() bool { return c.Stats().Consumers.Deleted >= 200 })
+	finish()
+	awaitEntries(t, to, "jobs", 0)
+	require.Zero(t, to.Int("EXISTS", parkedJobs, deadJobs))
+}

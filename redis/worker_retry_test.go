@@ -1,0 +1,155 @@
+package redis
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
+)
+
+// makeJobsDue creates the group, and makes all entries expire after the given number of deliveries.
+func makeJobsDue(t *testing.T, s *testserver.Redis, deliveries int) {
+	s.Text("XGROUP", "CREATE", "jobs", "workers", "0")
+	rowsOf(t, s, "XREADGROUP", "GROUP", "workers", "gone", "STREAMS", "jobs", ">")
+	claim := []string{"XCLAIM", "jobs", "workers", "gone", "0"}
+	for _, row := range pendingJobs(t, s) {
+		claim = append(claim, fmt.Sprint(row.([]any)[0]))
+	}
+	rowsOf(t, s, append(claim, "IDLE", "7200000", "RETRYCOUNT", fmt.Sprint(deliveries), "JUSTID")...)
+	s.Text("CONFIG", "RESETSTAT")
+}
+
+// workerClient returns a client and its log.
+func workerClient(t *testing.T, addr string) (*Client, *lockedBuffer) {
+	log := new(lockedBuffer)
+	o := logTo(log)
+	o.Addr = addr
+	return connect(t, o), log
+}
+
+func awaitWorkerLog(t *testing.T, log *lockedBuffer, text string) {
+	t.Helper()
+	awaitWorker(t, func() bool { return strings.Contains(log.text(), text) })
+}
+
+// errorOfWorker runs a worker that must end by itself.
+func errorOfWorker(w StreamWorker) error {
+	ctx, cancel := context.WithTimeout(bg, time.Minute)
+	defer cancel()
+	return w.Run(ctx)
+}
+
+func TestWorkerClaimsRetriesTogether(t *testing.T) {
+	s, c := withJobs(t, 100)
+	makeJobsDue(t, s, 3)
+	w := workerOf(c, func(_ context.Context, j *Job) error {
+		assert.Equal(t, 4, j.Deliveries)
+		return nil
+	})
+	w.Parallel = 100
+	stop := runWorker(t, w)
+	awaitEntries(t, s, "jobs", 0)
+	stop()
+	require.Contains(t, s.Text("INFO", "commandstats"), "cmdstat_xclaim:calls=1,")
+	require.Equal(t, ConsumerStats{Delivered: 100, Redelivered: 100, Deleted: 100}, c.Stats().Consumers)
+}
+
+func TestWorkerSpendsNoTryOnAnOversizedNeighbour(t *testing.T) {
+	t.Parallel()
+	for limit, maxReply := range map[string]int{"0": 1 << 20, "256kb": 0} {
+		t.Run("output limit "+limit, func(t *testing.T) {
+			s, admin := withJobs(t, 5)
+			s.Text("XADD", "jobs", "*", "n", strings.Repeat("x", 2<<20))
+			addJobs(t, admin, 5, 5)
+			makeJobsDue(t, s, 1)
+			s.Text("CONFIG", "SET", "client-output-buffer-limit", "normal "+limit+" 0 0")
+			w := workerOf(connect(t, Options{Addr: s.Addr(), Engine: fdengine.Options{MaxReply: maxReply}}), func(_ context.Context, j *Job) error {
+				assert.Equal(t, 2, j.Deliveries)
+				return nil
+			})
+			w.Parallel = 20
+			runWorker(t, w)
+			awaitEntries(t, s, "jobs", 1)
+		})
+	}
+}
+
+func TestWorkerRunsOnlyNewJobsBesideALastTry(t *testing.T) {
+	s, c := withJobs(t, 3)
+	makeJobsDue(t, s, 19)
+	held, finish := context.WithCancel(t.Context())
+	defer finish()
+	var lastTries atomic.Int32
+	w := workerOf(c, func(_ context.Context, j *Job) error {
+		if j.Deliveries == 20 {
+			lastTries.Add(1)
+			<-held.Done()
+		}
+		return nil
+	})
+	w.Parallel = 8
+	runWorker(t, w)
+	awaitWorker(t, func() bool { return lastTries.Load() > 0 })
+	addJobs(t, c, 3, 50)
+	awaitEntries(t, s, "jobs", 3)
+	require.EqualValues(t, 1, lastTries.Load())
+	finish()
+	awaitEntries(t, s, "jobs", 0)
+}
+
+func TestWorkerCountsJobsTrimmedBetweenTries(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		parallel int
+		acl      string
+		want     uint64
+	}{"alone": {1, "+xinfo", 40}, "together": {16, "+xinfo", 40}, "without XINFO": {16, "-xinfo", 0}} {
+		t.Run(name, func(t *testing.T) {
+			s, _ := withJobs(t, 50)
+			makeJobsDue(t, s, 1)
+			s.Text("XTRIM", "jobs", "MAXLEN", "10")
+			s.Text("ACL", "SETUSER", "default", test.acl)
+			c, log := workerClient(t, s.Addr())
+			w, began := workerOf(c, finishJob), time.Now()
+			w.Parallel, w.Delete = test.parallel, false
+			stop := runWorker(t, w)
+			awaitWorker(t, func() bool { return len(pendingJobs(t, s)) == 0 && c.Stats().Consumers.Trimmed >= test.want })
+			stop()
+			require.Equal(t, ConsumerStats{Trimmed: test.want, Delivered: 10, Redelivered: 10, Acked: 10}, c.Stats().Consumers)
+			if test.want > 0 {
+				awaitWorkerLog(t, log, "a job is lost")
+				require.LessOrEqual(t, strings.Count(log.text(), "a job is lost"), 1+int(time.Since(began).Seconds()))
+			}
+		})
+	}
+}
+
+// While outcomes cannot be stored, one entry waits for each slot. A stop undoes its delivery.
+func TestWorkerReadsWhileOutcomesAreStored(t *testing.T) {
+	s, c := withJobs(t, 20)
+	held, store := context.WithCancel(t.Context())
+	defer store()
+	var starts atomic.Int32
+	w := workerOf(c.WithInterceptors(Interceptor{Before: func(ctx context.Context, call *Call) (context.Context, error) {
+		if call.Name == "MULTI" {
+			<-held.Done()
+		}
+		return ctx, nil
+	}}), func(context.Context, *Job) error { starts.Add(1); return nil })
+	stop := runWorker(t, w)
+	awaitWorker(t, func() bool { return starts.Load() > 0 && len(pendingJobs(t, s)) == 2 })
+	go stop()
+	awaitWorker(t, func() bool { return fmt.Sprint(pendingJobs(t, s)[1].([]any)[3]) == "0" })
+	store()
+	stop()
+	require.EqualValues(t, 1, starts.Load())
+	require.Len(t, pendingJobs(t, s), 1)
+}
