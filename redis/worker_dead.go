@@ -141,12 +141,12 @@ func oversized(err error) bool {
 func (j *workerJob) storeLetter(ctx context.Context, reason string) error {
 	q := j.queue
 	inSlot := q.options.inStreamSlot(":dead")
-	if !q.sharded.Load() {
+	if !q.crossSlot.Load() {
 		err := j.sendLetter(ctx, q.options.DeadStream, reason)
 		if !refusedAsCrossSlot(err) || q.deadStreamChosen || q.options.DeadStream == inSlot {
 			return err
 		}
-		known := q.sharded.Swap(true)
+		known := q.crossSlot.Swap(true)
 		if !known {
 			q.Log(slog.LevelWarn, "the server is sharded, so dead jobs go to another stream", "DeadStream", inSlot, "reason", err)
 		}

@@ -22,7 +22,7 @@ type workerQueue struct {
 	consumer *StreamConsumer
 
 	deadStreamChosen bool        // options.DeadStream is not the default
-	sharded          atomic.Bool // the default DeadStream was refused with CROSSSLOT
+	crossSlot        atomic.Bool // the default DeadStream was refused with CROSSSLOT
 
 	// Reserve owns these.
 	rightsChecked bool

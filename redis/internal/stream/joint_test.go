@@ -77,6 +77,16 @@ func TestJointClaimsTakeTurnsWithNewEntries(t *testing.T) {
 	})
 }
 
+func TestBacklogGetsAsMuchTimeAsAJointClaim(t *testing.T) {
+	withDue(t, 100, 2, func(t *testing.T, s *slotted) {
+		s.length += 100
+		s.afterClaim = func() { time.Sleep(80 * time.Millisecond) }
+		require.Equal(t, []int{2, 2, 1, 1, 1, 1, 1, 1}, s.complete(8))
+		time.Sleep(80 * time.Millisecond)
+		require.Equal(t, []int{2, 2}, s.complete(2))
+	})
+}
+
 func TestJointClaimSkipsALastTryAndAParking(t *testing.T) {
 	withDue(t, 5, 10, func(t *testing.T, s *slotted) {
 		s.lastTry, s.parking = 9, "4-0"

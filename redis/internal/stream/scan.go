@@ -41,6 +41,9 @@ type scan struct {
 	// owed is the number of new entries that go before the next claim for Slots: as many as the last
 	// joint claim took, and all that were read for a slot.
 	owed int
+	// began is when the current turn of redeliveries for Slots began, or zero. It lasts until a new entry
+	// gets a slot, and a backlog of new entries then has priority for as long.
+	began time.Time
 
 	closed []string // consumers whose prefetched entries were reclaimed after they closed
 }
@@ -98,8 +101,19 @@ func (s *scan) nothingNew() { s.yield, s.yieldUntil = false, time.Time{} }
 // read records that a read for count entries has returned got, and that the slots wanted so many.
 func (s *scan) read(got, count, wanted int) {
 	s.owed = max(s.owed, min(got, wanted))
-	if got < count {
+	if got < count { // there is no backlog
 		s.owed = min(s.owed, got)
+		s.began, s.yieldUntil = time.Time{}, time.Time{}
+	}
+}
+
+// newGotSlot records that a new entry has got a slot.
+func (s *scan) newGotSlot() {
+	s.yield = false
+	s.owed = max(s.owed-1, 0)
+	if !s.began.IsZero() {
+		s.yieldUntil = time.Now().Add(min(time.Since(s.began), scanEvery))
+		s.began = time.Time{}
 	}
 }
 

@@ -70,9 +70,10 @@ func (c *Consumer) chooseForSlots(ctx context.Context) error {
 	case alone == nil && c.scan.owed == 0 && c.scanHasTurn():
 		return c.findRedelivery(ctx)
 	case len(c.ahead) > 0:
-		c.current = shift(&c.ahead)
-		c.scan.yield = false
-		c.scan.owed = max(c.scan.owed-1, 0)
+		if c.awaitFree(ctx) > 0 {
+			c.current = shift(&c.ahead)
+			c.scan.newGotSlot()
+		}
 	case alone == nil:
 		return c.prefetch(ctx, c.scanWait())
 	default:
@@ -91,6 +92,9 @@ func (c *Consumer) chooseForSlots(ctx context.Context) error {
 // findRedelivery takes one step toward an entry that is not new. The rest of a joint claim goes
 // first, so that the scan cannot deliver one of its entries too.
 func (c *Consumer) findRedelivery(ctx context.Context) error {
+	if c.scan.began.IsZero() {
+		c.scan.began = time.Now()
+	}
 	switch {
 	case len(c.joint.claimed) > 0:
 		c.current = shift(&c.joint.claimed)
