@@ -107,3 +107,48 @@ func ExampleStreamWorker_outcomes() {
 	fmt.Println(worker.Handle(context.Background(), &redis.Job{Deliveries: 1}), outcomes)
 	// Output: <nil> {"done": 1}
 }
+
+// This worker retries for days, and runs a job at the time in its field "at".
+func ExampleSnooze() {
+	c, err := redis.New(redis.Options{Addr: "127.0.0.1:6379"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+	ctx, stop := context.WithCancel(context.Background())
+	defer stop()
+	soon := time.Now().Add(time.Second).Format(time.RFC3339)
+	if _, err := c.XAdd(ctx, redis.XAddArgs{Stream: "jobs", Values: []string{"payload", "hello", "at", soon}}); err != nil {
+		log.Fatal(err)
+	}
+	worker := redis.StreamWorker{
+		Client:  c,
+		Options: redis.StreamOptions{Stream: "jobs", Group: "workers"},
+		Handle: func(_ context.Context, job *redis.Job) error {
+			fmt.Println("sending", job.Fields["payload"], "on try", job.Deliveries)
+			stop()
+			return nil
+		},
+		Delete: true,
+	}
+
+	worker.Tries, worker.MaxPause = 40, 6*time.Hour // retries for three to six days
+	work := worker.Handle
+	worker.Handle = func(ctx context.Context, job *redis.Job) error {
+		if text := job.Fields["at"]; text != "" {
+			at, err := time.Parse(time.RFC3339, text)
+			if err != nil {
+				return errors.Join(err, redis.ErrDoNotRetry)
+			}
+			if wait := time.Until(at); wait > 0 {
+				return redis.Snooze(wait) // repeated if that exceeds MaxPause
+			}
+		}
+		return work(ctx, job)
+	}
+	if err := worker.Run(ctx); err != nil {
+		log.Fatal(err)
+	}
+	// Output on an empty server:
+	// sending hello on try 1
+}

@@ -6,6 +6,7 @@ import (
 	"log"
 
 	"go.opentelemetry.io/otel"
+	"go.opentelemetry.io/otel/propagation"
 
 	fdotel "github.com/fdengine/fullduplex/contrib/otel"
 	"github.com/fdengine/fullduplex/redis"
@@ -47,4 +48,33 @@ func ExampleMeasure() {
 		log.Fatal(err)
 	}
 	fmt.Println(c.Do(context.Background(), redis.Incr("visits")))
+}
+
+// A job carries its producer's trace to the handler. The worker's own commands are not traced.
+func ExampleTrace_worker() {
+	ctx, o := context.Background(), redis.Options{Addr: "localhost:6379"}
+	plain, err := redis.New(o)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer plain.Close()
+	traced := fdotel.Trace(plain, o, otel.GetTracerProvider())
+	worker := redis.StreamWorker{Options: redis.StreamOptions{Stream: "jobs", Group: "workers"}, Delete: true}
+
+	fields := map[string]string{"payload": "hello"}
+	propagation.TraceContext{}.Inject(ctx, propagation.MapCarrier(fields)) // adds traceparent
+	if _, err := traced.XAdd(ctx, redis.XAddArgs{Stream: "jobs", Fields: fields}); err != nil {
+		log.Fatal(err)
+	}
+
+	worker.Client = plain
+	worker.Handle = func(ctx context.Context, job *redis.Job) error {
+		ctx = propagation.TraceContext{}.Extract(ctx, propagation.MapCarrier(job.Fields))
+		ctx, span := otel.Tracer("worker").Start(ctx, "job")
+		defer span.End()
+		return traced.Do(ctx, redis.Incr("greetings"))
+	}
+	if err := worker.Run(ctx); err != nil {
+		log.Fatal(err)
+	}
 }

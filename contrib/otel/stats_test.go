@@ -102,7 +102,7 @@ func TestStatsHaveNamesKindsAndUnits(t *testing.T) {
 			Pool: pool.Stats{Open: 1, Leased: 1, Removed: map[pool.Reason]uint64{pool.ReasonIdle: 2}},
 			Lent: pool.Stats{Idle: 4, Leased: 5, Waiting: 6, DialFailures: map[pool.Phase]uint64{pool.PhaseTLS: 8}},
 
-			Consumers: redis.ConsumerStats{Delivered: 21, Redelivered: 6, Acked: 5, Deleted: 4, Released: 3, ReservationsLost: 2},
+			Consumers: redis.ConsumerStats{Delivered: 21, Redelivered: 6, Acked: 5, Deleted: 4, Released: 3, ReservationsLost: 2, Dead: 1},
 		}
 	})
 	register(m, "b", func() beanstalkd.Usage {
@@ -130,6 +130,7 @@ func TestStatsHaveNamesKindsAndUnits(t *testing.T) {
 		"counter fullduplex.consumers.acked[] a":                                 5,
 		"counter fullduplex.consumers.deleted[] a":                               4,
 		"counter fullduplex.consumers.released[] a":                              3,
+		"counter fullduplex.consumers.dead[] a":                                  1,
 		"counter fullduplex.consumers.reservations_lost[] a":                     2,
 		"counter fullduplex.engine.answered[] b":                                 9,
 		"updown db.client.connection.count[{connection}] b/pool idle b":          1,

@@ -76,7 +76,7 @@ var helpTexts = map[string]map[string]string{
 		"Misses": "Cached reads that went to the server.",
 	},
 	"redis.ConsumerStats": {
-		"Trimmed":          "Prefetched stream entries that were dropped because they were trimmed and their TTR had passed.",
+		"Trimmed":          "Stream jobs that were trimmed while prefetched, parked or waiting for a retry.",
 		"Delivered":        "Stream jobs given to a worker, including redelivered ones.",
 		"Redelivered":      "Stream jobs given to a worker after an earlier delivery or an expired prefetch.",
 		"Acked":            "Stream jobs completed with Ack.",

@@ -43,7 +43,7 @@ func TestScrapeReadsClientStatsOnce(t *testing.T) {
 		Pool:   pool.Stats{Removed: map[pool.Reason]uint64{pool.ReasonIdle: 2}},
 
 		Producers: redis.ProducerStats{QueueJobs: 5, Batches: 9, Deduplicated: 3, LanesLost: 2, Losses: 1},
-		Consumers: redis.ConsumerStats{Delivered: 21, Redelivered: 6, Acked: 5, Deleted: 4, Released: 3, ReservationsLost: 2},
+		Consumers: redis.ConsumerStats{Delivered: 21, Redelivered: 6, Acked: 5, Deleted: 4, Released: 3, ReservationsLost: 2, Dead: 1},
 	}
 	all := gather(t, fdprometheus.NewCollector(func() map[string]any {
 		asked++
@@ -70,6 +70,7 @@ func TestScrapeReadsClientStatsOnce(t *testing.T) {
 		"fullduplex_consumers_acked_total a":             5,
 		"fullduplex_consumers_deleted_total a":           4,
 		"fullduplex_consumers_released_total a":          3,
+		"fullduplex_consumers_dead_total a":              1,
 		"fullduplex_consumers_reservations_lost_total a": 2,
 	} {
 		require.InDelta(t, n, all[name], 0, name)
