@@ -23,10 +23,12 @@ var (
 	childAddrs       = flag.String("child.addrs", "", "run a worker for these servers instead of the tests")
 	childTTR         = flag.Duration("child.ttr", 0, "the worker's TTR")
 	childStopTimeout = flag.Duration("child.stop", 0, "the worker's StopTimeout")
+	childMaxPause    = flag.Duration("child.pause", 0, "the worker's MaxPause")
 )
 
 const (
 	stream, deadStream, group = "jobs", "{jobs}:dead", "workers"
+	parkedSet                 = "{jobs}:later:workers"
 
 	parallel = 8
 	tries    = 5
@@ -39,7 +41,14 @@ const (
 	flaky    = "flaky"    // panics in its first delivery
 	broken   = "broken"   // always fails
 	rejected = "rejected" // returns ErrDoNotRetry
+
+	scheduled = "scheduled" // snoozes until longPause after it was added
+	postponed = "postponed" // fails its first delivery, and asks for longPause
+	distant   = "distant"   // snoozes for an hour, so it outlasts the test
 )
+
+// longPause is above faultTTR, so that the job is parked.
+const longPause = 2 * faultTTR
 
 func TestMain(m *testing.M) {
 	flag.Parse()
@@ -68,12 +77,17 @@ func work() error {
 	defer func() { _ = c.Close(); <-c.Done() }()
 	return redis.StreamWorker{
 		Client: c, Options: redis.StreamOptions{Stream: stream, Group: group, TTR: *childTTR}, Handle: handle,
-		Parallel: parallel, Tries: tries, DeadStream: deadStream, Delete: true, StopTimeout: *childStopTimeout,
+		Parallel: parallel, Tries: tries, DeadStream: deadStream, Delete: true, StopTimeout: *childStopTimeout, MaxPause: *childMaxPause,
 	}.Run(ctx)
 }
 
+// record appends an event to the ledger, dated the given time from now.
+func record(event string, j *redis.Job, after time.Duration) {
+	fmt.Println(event, j.ID, j.Deliveries, time.Now().Add(after).UnixMilli())
+}
+
 func handle(ctx context.Context, j *redis.Job) error {
-	fmt.Println("start", j.ID, j.Deliveries)
+	record("start", j, 0)
 	takes, err := time.ParseDuration(j.Fields["takes"])
 	if err != nil {
 		return err
@@ -83,7 +97,21 @@ func handle(ctx context.Context, j *redis.Job) error {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
+	added, err := time.Parse(time.RFC3339Nano, j.Fields["added"])
+	if err != nil {
+		return err
+	}
+	left := time.Until(added.Add(longPause))
 	switch kind := j.Fields["kind"]; {
+	case kind == scheduled && left > 0:
+		record("snooze", j, left)
+		return redis.Snooze(left)
+	case kind == distant:
+		record("snooze", j, time.Hour)
+		return redis.Snooze(time.Hour)
+	case kind == postponed && j.Deliveries == 1:
+		record("retry", j, longPause)
+		return redis.RetryAfter(longPause, errors.New(postponed))
 	case kind == flaky && j.Deliveries == 1:
 		panic(flaky)
 	case kind == broken:
@@ -91,6 +119,6 @@ func handle(ctx context.Context, j *redis.Job) error {
 	case kind == rejected:
 		return redis.ErrDoNotRetry
 	}
-	fmt.Println("done", j.ID, j.Deliveries)
+	record("done", j, 0)
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -22,7 +23,12 @@ import (
 
 const faultTTR = time.Second
 
-var faultFlags = []string{"-child.ttr", faultTTR.String(), "-child.stop", "10ms"}
+const withMaxPause = "-child.pause=1h"
+
+var (
+	faultFlags   = []string{"-child.ttr", faultTTR.String(), "-child.stop", "10ms"}
+	parkingFlags = append([]string{withMaxPause}, faultFlags...)
+)
 
 // run is three worker processes and their jobs.
 type run struct {
@@ -33,6 +39,7 @@ type run struct {
 	ledger  *os.File
 	workers [3]*process.Process
 	jobs    map[string]*history
+	added   map[string]int // by kind
 }
 
 func newRun(t *testing.T, rng *rand.Rand, primary *testserver.Redis, addrs []string, flags ...string) *run {
@@ -40,7 +47,7 @@ func newRun(t *testing.T, rng *rand.Rand, primary *testserver.Redis, addrs []str
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = ledger.Close() })
 	flags = append([]string{"-child.addrs", strings.Join(addrs, ",")}, flags...)
-	r := &run{t: t, rng: rng, primary: primary, flags: flags, ledger: ledger, jobs: map[string]*history{}}
+	r := &run{t: t, rng: rng, primary: primary, flags: flags, ledger: ledger, jobs: map[string]*history{}, added: map[string]int{}}
 	for i := range r.workers {
 		r.start(i)
 	}
@@ -82,13 +89,25 @@ func (r *run) add(n int, kind string, limit time.Duration) {
 	defer w.Close()
 	for range n {
 		id := fmt.Sprint(len(r.jobs)+1, "-0")
-		_, err := w.Do("XADD", stream, id, "kind", kind, "takes", time.Duration(r.rng.Int64N(int64(limit))).String())
+		takes := time.Duration(r.rng.Int64N(int64(limit)))
+		_, err := w.Do("XADD", stream, id, "kind", kind, "takes", takes.String(), "added", time.Now().Format(time.RFC3339Nano))
 		require.NoError(r.t, err)
 		r.jobs[id] = &history{kind: kind}
+		r.added[kind]++
+	}
+}
+
+func (r *run) addPausing() {
+	for _, kind := range []string{scheduled, postponed, distant} {
+		r.add(5, kind, 50*time.Millisecond)
 	}
 }
 
 func (r *run) addMixed() {
+	if slices.Contains(r.flags, withMaxPause) {
+		r.noteParked()
+		r.addPausing()
+	}
 	r.add(1, healthy, 2*faultTTR)
 	for _, kind := range []string{flaky, broken, rejected} {
 		r.add(2, kind, 50*time.Millisecond)
@@ -99,9 +118,22 @@ func (r *run) addMixed() {
 // pause spaces the faults.
 func (r *run) pause() { time.Sleep(time.Duration(r.rng.IntN(1000)) * time.Millisecond) }
 
+// awaitBacklog waits until the stream has at most n jobs beside the distant ones that are parked.
+func (r *run) awaitBacklog(n int) {
+	require.Eventually(r.t, func() bool {
+		waiting := 0
+		for _, job := range r.noteParked() {
+			if job.kind == distant {
+				waiting++
+			}
+		}
+		return r.primary.Int("XLEN", stream) <= waiting+n
+	}, process.Timeout, 50*time.Millisecond)
+}
+
 // finish lets the workers drain the stream, stops them and audits the run.
 func (r *run) finish() {
-	require.Eventually(r.t, func() bool { return r.primary.Int("XLEN", stream) == 0 }, process.Timeout, 50*time.Millisecond)
+	r.awaitBacklog(0)
 	for i := range r.workers {
 		r.end(i, false)
 	}
@@ -111,22 +143,73 @@ func (r *run) finish() {
 	r.audit()
 }
 
-func TestEachJobStartsOnceWithoutFaults(t *testing.T) {
+func TestEachTryStartsOnceWithoutFaults(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
-	r := newRun(t, tally.Rand(1), s, []string{s.Addr()})
+	r := newRun(t, tally.Rand(1), s, []string{s.Addr()}, withMaxPause)
 	for range tally.Count(3, 20) {
 		r.add(5, rejected, time.Millisecond)
+		r.add(5, flaky, time.Millisecond)
+		r.addPausing()
 		r.add(300, healthy, 20*time.Millisecond)
 		r.replace(false) // a deploy that lets its jobs finish is no fault
 	}
 	r.finish()
 	for id, job := range r.jobs {
-		require.Equal(t, 1, job.starts, "job %s", id)
+		try, due := 0, int64(0)
+		for _, e := range job.events {
+			switch e.name {
+			case "start":
+				try++
+				require.Equal(t, try, e.delivery, "job %s: %+v", id, job)
+				require.GreaterOrEqual(t, e.at, due, "job %s starts early: %+v", id, job)
+			case "snooze":
+				try, due = try-1, e.at
+			case "retry":
+				due = e.at
+			}
+		}
+		want := map[string]int{healthy: 1, rejected: 1, scheduled: 1, flaky: 2, postponed: 2, distant: 0}
+		require.Equal(t, want[job.kind], try, "job %s: %+v", id, job)
 	}
 }
 
-func TestKillsAndCutsLoseNoJob(t *testing.T) {
+// Only dead letters need memory, so all other jobs must go on.
+func TestFullServerLosesNoJob(t *testing.T) {
+	t.Parallel()
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	s.Text("XGROUP", "CREATE", stream, group, "0", "MKSTREAM")
+	r := newRun(t, tally.Rand(4), s, []string{s.Addr()}, parkingFlags...)
+	for round := range tally.Count(1, 8) {
+		r.addMixed()
+		s.Text("CONFIG", "SET", "maxmemory", "1")
+		r.replace(round%2 == 0)
+		r.awaitBacklog(r.added[broken] + r.added[rejected] - s.Int("XLEN", deadStream))
+		s.Text("CONFIG", "SET", "maxmemory", "0")
+	}
+	r.finish()
+}
+
+func TestReshardingLosesNoJob(t *testing.T) {
+	t.Parallel()
+	c := testserver.StartCluster(t, "--cluster-node-timeout", "600000")
+	slot := c.Nodes[0].Int("CLUSTER", "KEYSLOT", stream)
+	r := newRun(t, tally.Rand(5), c.Master(slot), c.Addrs(), parkingFlags...)
+	for range tally.Count(2, 20) {
+		r.addMixed()
+		r.pause()
+		next := c.Nodes[(slices.Index(c.Nodes, r.primary)+1)%3]
+		c.MoveSlots(slot, slot, r.primary, next)
+		r.primary = next
+		c.AwaitHealthy()
+	}
+	r.finish()
+}
+
+func TestKillsAndCutsLoseNoJob(t *testing.T)       { killAndCut(t, faultFlags) }
+func TestKillsAndCutsLoseNoParkedJob(t *testing.T) { killAndCut(t, parkingFlags) }
+
+func killAndCut(t *testing.T, flags []string) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	var links, cuts atomic.Uint64
@@ -141,7 +224,7 @@ func TestKillsAndCutsLoseNoJob(t *testing.T) {
 			return nil
 		})
 	}})
-	r := newRun(t, tally.Rand(2), s, []string{link.Addr()}, faultFlags...)
+	r := newRun(t, tally.Rand(2), s, []string{link.Addr()}, flags...)
 	for round := range tally.Count(4, 70) {
 		r.addMixed()
 		r.pause()
@@ -156,7 +239,7 @@ func TestClusterFailoversLoseNoJob(t *testing.T) {
 	t.Parallel()
 	c := testserver.StartCluster(t)
 	slot := c.Nodes[0].Int("CLUSTER", "KEYSLOT", stream)
-	r := newRun(t, tally.Rand(3), c.Master(slot), c.Addrs(), faultFlags...)
+	r := newRun(t, tally.Rand(3), c.Master(slot), c.Addrs(), parkingFlags...)
 	for range tally.Count(1, 2) {
 		for round := range tally.Count(2, 24) { // the full count also keeps the elections apart
 			r.addMixed()

@@ -1,10 +1,13 @@
 package streamworker
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -14,23 +17,55 @@ type history struct {
 	kind             string
 	starts, finishes int
 	letters          int
+	events           []event
+	parkedAt         map[int64]int64 // by due time: when the test first saw the job in the parked set
 }
 
-// audit completes the histories, and checks that each job is finished or dead.
+// event is a line of the ledger. Times are Unix milliseconds.
+type event struct {
+	name     string
+	delivery int
+	at       int64
+}
+
+// noteParked returns the jobs in the parked set, and records until when they must not start.
+func (r *run) noteParked() (parked []*history) {
+	members := strings.Fields(strings.Trim(r.primary.Text("ZRANGE", parkedSet, "0", "-1", "WITHSCORES"), "[]"))
+	for member := range slices.Chunk(members, 3) { // the id, the spent tries and the score
+		job := r.jobs[member[0]]
+		due, err := strconv.ParseFloat(member[2], 64)
+		require.NoError(r.t, err)
+		if job.parkedAt == nil {
+			job.parkedAt = map[int64]int64{}
+		}
+		job.parkedAt[int64(due)] = cmp.Or(job.parkedAt[int64(due)], time.Now().UnixMilli())
+		parked = append(parked, job)
+	}
+	return parked
+}
+
+// audit completes the histories, and checks that each job is finished, dead or still waiting, and
+// that none started while it was parked.
 func (r *run) audit() {
 	t := r.t
 	ledger, err := os.ReadFile(r.ledger.Name())
 	require.NoError(t, err)
 	for line := range strings.Lines(string(ledger)) {
-		var event, id string
-		var delivery int
-		_, err := fmt.Sscan(line, &event, &id, &delivery)
+		var id string
+		var e event
+		_, err := fmt.Sscan(line, &e.name, &id, &e.delivery, &e.at)
 		require.NoError(t, err, line)
-		require.LessOrEqual(t, delivery, tries, line)
-		if event == "start" {
-			r.jobs[id].starts++
-		} else {
-			r.jobs[id].finishes++
+		require.LessOrEqual(t, e.delivery, tries, line)
+		job := r.jobs[id]
+		job.events = append(job.events, e)
+		switch e.name {
+		case "start":
+			job.starts++
+			for due, seen := range job.parkedAt {
+				require.False(t, seen < e.at && e.at < due, "job %s starts early: %+v", id, job)
+			}
+		case "done":
+			job.finishes++
 		}
 	}
 	letters, err := r.primary.Do("XRANGE", deadStream, "-", "+")
@@ -43,17 +78,23 @@ func (r *run) audit() {
 		job := r.jobs[fields["dead.id"]]
 		job.letters++
 		require.Equal(t, job.kind, fields["kind"])
-		if job.kind == healthy || job.kind == flaky {
+		if job.kind != broken && job.kind != rejected {
 			require.Regexp(t, "^not run|^trimmed", fields["dead.error"], "only faults can spend the tries of %v", fields)
 		}
 	}
 	var starts, finished, repeated int
+	waiting := r.noteParked()
+	require.Len(t, waiting, r.primary.Int("XLEN", stream))
 	for id, job := range r.jobs {
+		if job.kind == distant && slices.Contains(waiting, job) {
+			require.Zero(t, job.letters, "job %s: %+v", id, job)
+			continue
+		}
 		require.Positive(t, job.finishes+job.letters, "job %s is neither finished nor dead: %+v", id, job)
 		require.LessOrEqual(t, job.letters, 1, "job %s: %+v", id, job)
 		starts += job.starts
 		finished += min(job.finishes, 1)
 		repeated += max(job.finishes-1, 0)
 	}
-	t.Logf("jobs=%d starts=%d finished=%d repeated=%d dead=%d", len(r.jobs), starts, finished, repeated, len(letters.([]any)))
+	t.Logf("jobs=%d starts=%d finished=%d repeated=%d dead=%d waiting=%d", len(r.jobs), starts, finished, repeated, len(letters.([]any)), len(waiting))
 }
