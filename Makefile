@@ -256,10 +256,10 @@ bulk: servers ## Benchmark jobsub against redis-cli --pipe (JOBS=, ROUNDS=, BASE
 peers-frameworks: servers ## Benchmark package enqueue and jobsub against the frameworks' own clients (ARGS=)
 	@.ci/frameworks bench $(ARGS)
 
-# Prints a table, and checks the memory over a million jobs, in under three minutes.
+# Prints two tables, and checks the memory over a million jobs, in about four minutes.
 peers-worker: export FULLDUPLEX_REQUIRE_SERVERS := 1
 peers-worker: servers ## Benchmark the stream worker against a bare loop and asynq's server (ROUNDS=)
-	cd bench/peers && $(GO) test -timeout 60m -bench StreamWorker -benchtime 1x streamworker_test.go stats.go -args \
+	cd bench/peers && $(GO) test -timeout 60m -bench StreamWorker -benchtime 1x streamworker*_test.go stats.go -args \
 	  $(if $(ROUNDS),-worker.rounds $(ROUNDS))
 
 peers-jobs: ## Benchmark jobd against NATS JetStream (ARGS=)
