@@ -154,12 +154,16 @@ func openPlainPush(d destination) (enqueuer, error) {
 	}, stop}, err
 }
 
-func openRueidisPush(d destination) (enqueuer, error) {
-	keys := d.keys()
-	r, err := rueidis.NewClient(rueidis.ClientOption{
+func (d destination) rueidisClient() (rueidis.Client, error) {
+	return rueidis.NewClient(rueidis.ClientOption{
 		InitAddress: []string{d.addr}, Sentinel: rueidis.SentinelOption{MasterSet: d.master}, ForceSingleClient: d.master == "",
 		DisableCache: true, MaxFlushDelay: delay, PipelineMultiplex: -1,
 	})
+}
+
+func openRueidisPush(d destination) (enqueuer, error) {
+	keys := d.keys()
+	r, err := d.rueidisClient()
 	return enqueuer{func(ctx context.Context, queue int, job string) error {
 		if d.stream {
 			return r.Do(ctx, r.B().Xadd().Key(keys[queue]).Id("*").FieldValue().FieldValue("payload", job).Build()).Error()

@@ -65,15 +65,14 @@ func (r *run) heading(command string) string {
 }
 
 func (rs results) clientSummary() string {
-	shown := slices.DeleteFunc(slices.Clone(targets), func(t target) bool { return t.id == producerTargets || t.covered })
-	return "![Ratio to the best peer in twelve loads](images/peers.svg)\n\n" + rs.summary("ratio to the best peer, unless stated", shown)
+	return "![Ratio to the best peer in twelve loads](images/peers.svg)\n\n" + rs.summary(inManual)
 }
 
 func (rs results) clientReport() (text string) {
 	for _, t := range clientTables {
 		text += titled(t.title, rs.byLoad(t.loads, t.by))
 	}
-	return text
+	return text + titled("Other measures", rs.summary(inRawTables))
 }
 
 func (rs results) clusterReport() string {
@@ -96,12 +95,13 @@ func (rs results) byLoad(loads []load, by metric) string {
 func (rs results) producerReport() string {
 	others := []string{plainPush, rueidisPush, goRedisWait}
 	var rows [][]string
-	for _, l := range producerLoads {
+	for _, l := range slices.Concat(pushingAlone, pushing, distant, confirmed) {
 		if rs[l.name] != nil {
 			rows = append(rows, append(rs.row(l, append([]string{l.subject()}, others...), rate), rs.compare(l, others[1:], rate).String()))
 		}
 	}
-	return markdown(slices.Concat([]string{"thousand jobs/s", producer}, others, []string{"ratio to the peer"}), rows)
+	header := slices.Concat([]string{"thousand jobs/s", producer}, others, []string{"ratio to the peer"})
+	return markdown(header, rows) + rs.byLoad(pushingAsync, rate) + rs.byLoad(pushingAsync, cpu)
 }
 
 // row returns the cells of a table row: the workload's name and the mean result of each named
@@ -114,16 +114,16 @@ func (rs results) row(l load, names []string, by metric) []string {
 	return row
 }
 
-// summary formats a table with the measured value for each of the given performance targets. It does
+// summary formats a table with the measured value for each performance target of a page. It does
 // not show the required values.
-func (rs results) summary(title string, of []target) string {
+func (rs results) summary(of page) string {
 	var rows [][]string
-	for _, t := range of {
-		if e := t.evaluate(rs); e.value > 0 {
+	for _, t := range targets {
+		if e := t.evaluate(rs); t.page == of && e.value > 0 {
 			rows = append(rows, []string{t.title, e.String()})
 		}
 	}
-	return markdown([]string{title, "result (95% interval)"}, rows)
+	return markdown([]string{"ratio to the best peer, unless stated", "result (95% interval)"}, rows)
 }
 
 // diagnostics returns the part of the report that is printed but not written to the documents.

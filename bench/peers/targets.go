@@ -11,8 +11,17 @@ type target struct {
 	against    []string // the limits apply to the ratio to the best of these clients; nil = absolute limits
 	must, goal float64  // required and desired limits; 0 means no limit
 	mean       bool     // judge the geometric mean over the workloads instead of the worst one
-	covered    bool     // the summary leaves it out, because another target reports the worst of several loads, including this one
+	page       page
 }
+
+// page is where the result of a target is published. The zero value is nowhere, for a result that
+// the tables by load already show.
+type page uint8
+
+const (
+	inManual page = iota + 1
+	inRawTables
+)
 
 // producerTargets is the id shared by the performance targets for the job producer, which have
 // their own section in docs/PERFORMANCE.md.
@@ -22,47 +31,47 @@ const producerTargets = "P"
 var defaultPool = []string{"go-redis pool"}
 
 var targets = []target{
-	{id: "C", title: "CPU, geometric mean of ten loads", loads: tenLoads, by: cpu, against: peers, must: 0.85, goal: 0.70, mean: true},
+	{id: "C", title: "CPU, geometric mean of ten loads", loads: tenLoads, by: cpu, against: peers, must: 0.85, goal: 0.70, mean: true, page: inManual},
 	{id: "C", title: "CPU, worst of the ten apart from pipelines of 4 KiB", loads: tenLoads[:9], by: cpu, against: peers, must: 1, goal: 0.85},
-	{id: "B", title: "CPU, 16 callers' pipelines of 100", loads: pipelined[:1], by: cpu, against: peers, must: 1, goal: 0.80, covered: true},
+	{id: "B", title: "CPU, 16 callers' pipelines of 100", loads: pipelined[:1], by: cpu, against: peers, must: 1, goal: 0.80},
 	{id: "B", title: "CPU, pipelines of 4 KiB values", loads: pipelined[1:2], by: cpu, against: peers, must: 1.05, goal: 0.90},
 	{id: "B", title: "CPU, one caller's pipelines of 100", loads: pipelined[2:3], by: cpu, against: peers, must: 1, goal: 0.80},
 	{id: "B", title: "CPU, 64 callers' pipelines of 3", loads: pipelined[3:4], by: cpu, against: peers, must: 1, goal: 0.80},
 	{id: "B", title: "CPU, pipelines that mix reads and writes", loads: pipelined[4:5], by: cpu, against: peers, must: 1.15, goal: 0.90},
 	{id: "B", title: "CPU, pipelines with a tracer", loads: pipelined[5:], by: cpu, against: peers, must: 1.05, goal: 0.80},
-	{id: "B", title: "CPU, `Submit` from one goroutine, in bursts of 1,000", loads: submitting[:1], by: cpu, against: peers},
+	{id: "B", title: "CPU, `Submit` from one goroutine, in bursts of 1,000", loads: submitting[:1], by: cpu, against: peers, page: inManual},
 	{id: "B", title: "CPU, the same with reused `Cmd`s", loads: submitting[1:], by: cpu, against: peers},
 	{id: "B", title: "throughput, one goroutine streaming with `Submit`", loads: streaming[:1], by: rate, against: peers, must: 0.90},
-	{id: "B", title: "throughput, one goroutine streaming with `Pipeline.Start`", loads: streaming[6:7], by: rate, against: peers, must: 1.10, goal: 1.27},
+	{id: "B", title: "throughput, one goroutine streaming with `Pipeline.Start`", loads: streaming[6:7], by: rate, against: peers, must: 1.10, goal: 1.27, page: inManual},
 	{id: "L", title: "CPU, 1 MiB values", loads: large[:1], by: cpu, against: peers, goal: 1},
-	{id: "L", title: "CPU, pipelines of 100 KiB to 4 MB values, worst load", loads: largePipelined[1:], by: cpu, against: peers, goal: 1.3},
+	{id: "L", title: "CPU, pipelines of 100 KiB to 4 MB values, worst load", loads: largePipelined[1:], by: cpu, against: peers, goal: 1.3, page: inManual},
 	{id: "L", title: "CPU, the same with `Borrow`", loads: borrowing, by: cpu, against: peers, must: 1.25, goal: 1},
 	{id: "U", title: "CPU of a subscriber, messages of 100 B", loads: subscribing[:1], by: cpu, against: subscriberPeers, must: 1.3, goal: 0.9},
 	{id: "U", title: "CPU of a subscriber, messages of 10 KB", loads: subscribing[1:2], by: cpu, against: subscriberPeers, must: 1.3, goal: 0.9},
 	{id: "U", title: "CPU of a subscriber, messages of 1 MB", loads: subscribing[2:], by: cpu, against: subscriberPeers, must: 1.3, goal: 0.9},
-	{id: "R", title: "throughput, geometric mean of the ten loads", loads: tenLoads, by: rate, against: peers, goal: 1.1, mean: true},
-	{id: "R", title: "throughput of 64 callers, against go-redis's default pool", loads: calling[1:2], by: rate, against: defaultPool},
-	{id: "W", title: "throughput, callers that compute for 20 us, worst load", loads: computing, by: rate, against: peers, must: 1.15, goal: 1.50},
-	{id: "S", title: "throughput, 24 callers that compute for 3 ms on a 40 ms link", loads: sweep[3:4], by: rate, against: peers, must: 0.95, goal: 1, covered: true},
+	{id: "R", title: "throughput, geometric mean of the ten loads", loads: tenLoads, by: rate, against: peers, goal: 1.1, mean: true, page: inManual},
+	{id: "R", title: "throughput of 64 callers, against go-redis's default pool", loads: calling[1:2], by: rate, against: defaultPool, page: inManual},
+	{id: "W", title: "throughput, callers that compute for 20 us, worst load", loads: computing, by: rate, against: peers, must: 1.15, goal: 1.50, page: inManual},
+	{id: "S", title: "throughput, 24 callers that compute for 3 ms on a 40 ms link", loads: sweep[3:4], by: rate, against: peers, must: 0.95, goal: 1},
 	{id: "S", title: "throughput, callers that compute for 100 us to 10 ms, worst load", loads: sweep, by: rate, against: peers, goal: 1},
-	{id: "1", title: "throughput, one caller on loopback", loads: alone[:1], by: rate, against: peers, must: 0.92, goal: 1},
+	{id: "1", title: "throughput, one caller on loopback", loads: alone[:1], by: rate, against: peers, must: 0.92, goal: 1, page: inManual},
 	{id: "1", title: "throughput, the same with deadlines", loads: aloneVariants[:1], by: rate, against: peers, must: 0.9, goal: 1},
 	{id: "1", title: "throughput, the same with TLS", loads: aloneVariants[1:], by: rate, against: peers, must: 0.9, goal: 1},
 	{id: "1", title: "throughput, one caller on a 0.5 ms link", loads: alone[1:], by: rate, against: peers, must: 0.56, goal: 0.95},
-	{id: "1", title: "CPU of that caller", loads: alone[1:], by: cpu, against: peers, must: 1.35, goal: 1},
-	{id: "1", title: "throughput, two callers on loopback", loads: pair, by: rate, against: peers, goal: 1},
+	{id: "1", title: "CPU, one caller on a 0.5 ms link", loads: alone[1:], by: cpu, against: peers, must: 1.35, goal: 1, page: inRawTables},
+	{id: "1", title: "throughput, two callers on loopback", loads: pair, by: rate, against: peers, goal: 1, page: inManual},
 	{id: "1", title: "throughput, one caller on a lent connection: worst of plain, deadlines and TLS", loads: lending[:3], by: rate, against: peers, must: 0.90, goal: 1},
 	{id: "1", title: "throughput, its pipelines of 100", loads: lending[3:], by: rate, against: peers, must: 0.85, goal: 1},
 	{id: "1", title: "throughput, one caller on loopback while all threads compute", loads: starved[:1], by: rate, against: peers, goal: 1},
 	{id: "1", title: "throughput, the same on a lent connection", loads: starved[1:2], by: rate, against: peers},
 	{id: "1", title: "throughput, the same on the shared connection and a 0.5 ms link", loads: starved[2:], by: rate, against: peers},
-	{id: "T", title: "p99 latency of 64 and 512 callers, against default settings", loads: calling[1:3], by: p99, against: defaults, goal: 0.7},
-	{id: "A", title: "allocations per command (count; the GET results are 0.5)", loads: calling[:3], by: allocs, must: 0.52},
-	{id: "X", title: "CPU with an Observer, against none", loads: observed, by: cpu, against: []string{ours}, must: 1.35, goal: 1.1},
-	{id: "K", title: "CPU of beanstalkd puts, against go-beanstalk", loads: putting, by: cpu, against: []string{goBeanstalk}, must: 0.75, goal: 0.5},
-	{id: "K", title: "throughput of those puts", loads: putting, by: rate, against: []string{goBeanstalk}, must: 1, goal: 1.3},
-	{id: "M", title: "time to replay a million commands, against sending them", loads: unanswered, by: replay, must: 2},
-	{id: "M", title: "memory per command in flight, beyond its encoding (bytes)", loads: unanswered, by: memory, must: 256},
+	{id: "T", title: "p99 latency of 64 and 512 callers, against default settings", loads: calling[1:3], by: p99, against: defaults, goal: 0.7, page: inManual},
+	{id: "A", title: "allocations per command (count; the GET results are 0.5)", loads: calling[:3], by: allocs, must: 0.52, page: inRawTables},
+	{id: "X", title: "CPU with an Observer, against none", loads: observed, by: cpu, against: []string{ours}, must: 1.35, goal: 1.1, page: inRawTables},
+	{id: "K", title: "CPU of beanstalkd puts, against go-beanstalk", loads: putting, by: cpu, against: []string{goBeanstalk}, must: 0.75, goal: 0.5, page: inRawTables},
+	{id: "K", title: "throughput of those puts", loads: putting, by: rate, against: []string{goBeanstalk}, must: 1, goal: 1.3, page: inRawTables},
+	{id: "M", title: "time to replay a million commands, against sending them", loads: unanswered, by: replay, must: 2, page: inRawTables},
+	{id: "M", title: "memory per command in flight, beyond its encoding (bytes)", loads: unanswered, by: memory, must: 256, page: inRawTables},
 	{id: producerTargets, title: "producer's rate on a list, 64 callers", loads: pushing[:1], by: rate, against: []string{rueidisPush}, must: 0.8, goal: 1.2},
 	{id: producerTargets, title: "the same, 512 callers", loads: pushing[1:2], by: rate, against: []string{rueidisPush}, must: 1.3, goal: 2},
 	{id: producerTargets, title: "the same, 4 KiB", loads: pushing[2:3], by: rate, against: []string{rueidisPush}, must: 1.1, goal: 1.5},
@@ -70,6 +79,9 @@ var targets = []target{
 	{id: producerTargets, title: "producer's rate on a 2 ms link", loads: pushing[4:], by: rate, against: []string{rueidisPush}, must: 0.95, goal: 1.2},
 	{id: producerTargets, title: "producer's rate on a 20 ms link, worst load", loads: distant, by: rate, against: []string{rueidisPush}, must: 0.95, goal: 1},
 	{id: producerTargets, title: "producer's rate against plain commands, worst load", loads: slices.Concat(pushing, distant), by: rate, against: []string{plainPush}},
+	{id: producerTargets, title: "producer's rate against plain commands, one caller", loads: pushingAlone[:1], by: rate, against: []string{plainPush}},
+	{id: producerTargets, title: "the same on a 0.5 ms link", loads: pushingAlone[1:], by: rate, against: []string{plainPush}},
+	{id: producerTargets, title: "rate of `PushAsync`, against pipelines", loads: pushingAsync, by: rate, against: []string{rueidisPush, goRedisPush}},
 	{id: producerTargets, title: "producer's rate with a replica, against go-redis", loads: confirmed[:1], by: rate, against: []string{goRedisWait}, must: 6, goal: 15},
 	{id: producerTargets, title: "the same, 200 queues with one caller each", loads: confirmed[1:], by: rate, against: []string{goRedisWait}},
 }
