@@ -4,19 +4,21 @@ import (
 	"context"
 
 	"github.com/fdengine/fullduplex/internal/batchhook"
+	"github.com/fdengine/fullduplex/internal/tlshook"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/redis/internal/login"
 	"github.com/fdengine/fullduplex/redis/internal/serverid"
 	"github.com/fdengine/fullduplex/redis/internal/vconnhook"
 )
 
-// Package vconn and the frameworks' producers need controls that do not belong in this package's API,
+// Package vconn, fdproxy and the frameworks' producers need controls that do not belong in this package's API,
 // where a name is permanent. Options, Client and the producers embed these types, and so implement the
 // interfaces of their packages.
 type (
 	optionsHook = vconnhook.Options
 	clientHook  = vconnhook.Client
 	batchHook   = batchhook.Hook
+	rootsHook   = tlshook.Hook
 )
 
 func (o *Options) ofDialer() *vconnhook.Settings { return vconnhook.SettingsOf(&o.optionsHook) }

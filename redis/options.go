@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -16,6 +15,7 @@ import (
 	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/defaults"
+	"github.com/fdengine/fullduplex/internal/tlshook"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis/internal/dial"
@@ -148,8 +148,8 @@ type Options struct {
 	// Push messages do not count as progress for ReadTimeout, except on a subscription.
 	Engine fdengine.Options
 
-	tlsName  string                // TLS server name from a URL with several servers; see dial.Config.TLSFor
-	tlsRoots func() *x509.CertPool // see tlshook.SetRoots
+	tlsName string // TLS server name from a URL with several servers; see dial.Config.TLSFor
+	rootsHook
 
 	logins *login.Source // caches the results of Login for one client; set by withLogins
 	optionsHook
@@ -224,7 +224,7 @@ func (o Options) dialConfig() dial.Config {
 			Credentials: o.sealed().Credentials, Logger: o.Engine.Logger, Name: o.ClientName,
 		},
 		Handshake: dial.Handshake{Protocol: o.Protocol, DB: o.DB, Name: o.ClientName, Types: exportedTypes{}},
-		TLSName:   o.tlsName, TLSRoots: o.tlsRoots, Map: o.Map, Limits: o.limits(), MaxReply: cmp.Or(o.Engine.MaxReply, resp.DefaultBulk),
+		TLSName:   o.tlsName, TLSRoots: tlshook.Roots(o.rootsHook), Map: o.Map, Limits: o.limits(), MaxReply: cmp.Or(o.Engine.MaxReply, resp.DefaultBulk),
 		ReadTimeout: o.readTimeout(), WriteTimeout: o.writeTimeout(), MaxOutage: o.outage(),
 		Backoff: pool.Backoff{Min: o.Engine.BackoffMin, Max: o.Engine.BackoffMax},
 	}
