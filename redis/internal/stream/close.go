@@ -11,7 +11,10 @@ import (
 // Close releases the entries that were not delivered, and then tries to leave the group. A failure
 // to leave is not an error. Next must not be called afterwards.
 func (c *Consumer) Close(ctx context.Context) error {
-	c.slots = nil
+	if e := c.current; c.slots != nil && e != nil && e.claiming > 0 {
+		e.count, e.joint = e.claiming, true // a stop spends no try: undo this claim like a joint one
+	}
+	c.slots = nil // releaseUnknown recovers into c.ahead
 	var current []candidate
 	if e := c.current; e != nil && e.count >= 0 {
 		current = []candidate{*e}

@@ -132,6 +132,19 @@ func TestCloseUndoesAJointClaim(t *testing.T) {
 	}
 }
 
+func TestCloseUndoesAnInterruptedSingleClaim(t *testing.T) {
+	withDue(t, 1, 1, func(t *testing.T, s *slotted) {
+		ctx, stop := context.WithCancel(t.Context())
+		defer stop()
+		s.loseClaim, s.afterClaim = true, stop
+		for ctx.Err() == nil {
+			_, _ = s.c.Next(ctx)
+		}
+		require.NoError(t, s.c.Close(t.Context()))
+		require.Equal(t, 1, s.pending[0].Deliveries)
+	})
+}
+
 func TestNewEntriesPassRecoveredOnes(t *testing.T) {
 	withDue(t, 0, 1, func(t *testing.T, s *slotted) {
 		s.length = 100
