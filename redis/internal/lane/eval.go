@@ -29,8 +29,15 @@ const (
 
 // compileScript is the [Probe] of the verb Eval. The rest of ARGV is the user's source. A lane gets
 // no job unless that source compiles by itself, so a stray "end" cannot escape from its function.
-const compileScript = `local _, invalid = loadstring(ARGV[4], '@user_script')
-if not invalid then _, invalid = loadstring([[` + jobHead + `]] .. ARGV[4] .. '\n' .. [[` + jobTail + `]], '@user_script') end
+//
+// Only the form of load that takes a function exists in both Lua 5.1 and 5.4. A server without load, such
+// as Garnet, skips the check.
+const compileScript = `local function fault(source)
+ local function read() local rest = source source = nil return rest end
+ local _, _, message = pcall(function() return load(read, '@user_script') end)
+ return message
+end
+local invalid = fault(ARGV[4]) or fault([[` + jobHead + `]] .. ARGV[4] .. '\n' .. [[` + jobTail + `]])
 if invalid then return {err = 'ERR ' .. invalid .. '` + refusalMark + `the script'} end
 ` + begin
 
@@ -42,7 +49,7 @@ if invalid then return {err = 'ERR ' .. invalid .. '` + refusalMark + `the scrip
 // to the later jobs and to the lane's record.
 const isolatingLoop = substitute + eachJob +
 	`  local ok, r = pcall(job, {unpack(k, 1, nk)}, {unpack(a, 1, na)}, batch, api, api)
-  if changed then changed = false redis.setresp(2) redis.set_repl(redis.REPL_ALL) end
+  if changed then changed = false pcall(redis.setresp, 2) pcall(redis.set_repl, redis.REPL_ALL) end
 ` + endOfJobs
 
 // directLoop replaces isolatingLoop for a script whose calls need no isolation from each other.
@@ -59,7 +66,7 @@ local function guarded(call)
  end
 end
 local function noted(set)
- return function(mode) changed = true return set(mode) end
+ return set and function(mode) changed = true return set(mode) end
 end
 local api = setmetatable({call = guarded(redis.call), pcall = guarded(redis.pcall),
  setresp = noted(redis.setresp), set_repl = noted(redis.set_repl)}, {__index = redis})
@@ -68,7 +75,8 @@ local api = setmetatable({call = guarded(redis.call), pcall = guarded(redis.pcal
 // eachJob and endOfJobs surround the call of a job, whose keys and arguments are in k and a.
 //
 // The result has one RESP3 frame for each job. A blob error is a failure of the script. An empty
-// simple error stands for a result that the lane does not store.
+// simple error stands for a result that the lane does not store. A number is truncated as by EVAL,
+// because %d raises an error in Lua 5.4 unless it gets a 64-bit integer.
 const eachJob = `local keys, argv, pcall, type = KEYS, ARGV, pcall, type
 local common = {[false] = '_\r\n', [true] = ':1\r\n', [0] = ':0\r\n', [1] = ':1\r\n'}
 local function frame(ok, r)
@@ -80,7 +88,10 @@ local function frame(ok, r)
   r = type(r) == 'string' and string.sub(r, 1, 256) or 'ERR the script failed'
   return '!' .. #r .. '\r\n' .. r .. '\r\n'
  end
- if type(r) == 'number' then return string.format(':%d\r\n', r) end
+ if type(r) == 'number' then
+  if not (r > -2^63 and r < 2^63) then r = -2^63 end
+  return string.format(':%d\r\n', r < 0 and r + -r % 1 or r - r % 1)
+ end
  if type(r) == 'string' and #r <= 256 then return '$' .. #r .. '\r\n' .. r .. '\r\n' end
  return '-\r\n'
 end

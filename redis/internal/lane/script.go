@@ -5,6 +5,8 @@ package lane
 // routes by the first. ARGV starts with the batch's number, the lane's TTL in milliseconds, and
 // Request.Acked and the position before the batch's first job, separated by a space.
 //
+// They must mean the same in Lua 5.1 and 5.4, where / and ^ yield floats, which print as "1.0".
+//
 // A lane holds "NUMBER PREVIOUS RESULT". PREVIOUS starts with the number that the lane held before
 // the batch; lanetrace.Record describes the rest of it.
 // RESULT has a word for each append that succeeded, then "-" and the error if one failed;
@@ -52,8 +54,11 @@ const (
 	beginScriptFollower = beginReading + describePrevious + afterPredecessor + afterScript + recordNumber
 )
 
-const beginReading = `redis.replicate_commands()
-local key, lane, number, ttl = KEYS[1], KEYS[2], ARGV[1], ARGV[2]
+// replicateEffects makes Redis 6.2 replicate a script's commands, whatever its configuration. Kvrocks
+// lacks the function.
+const replicateEffects = "local _ = redis.replicate_commands and redis.replicate_commands()\n"
+
+const beginReading = replicateEffects + `local key, lane, number, ttl = KEYS[1], KEYS[2], ARGV[1], ARGV[2]
 local function refusal(name, r)
  return type(r) == 'table' and r.err and {err = r.err .. '` + refusalMark + `' .. name}
 end
@@ -119,8 +124,7 @@ const Denied = "denied"
 //
 // The server checks the ACL again at EXEC. If that has denied the push, the script changes nothing
 // and replies [Denied]. Redis 6.2 lacks the function to ask; see lanetrace.DeniedPush.
-const checkReading = `redis.replicate_commands()
-local key, lane, number = KEYS[1], KEYS[2], ARGV[1]
+const checkReading = replicateEffects + `local key, lane, number = KEYS[1], KEYS[2], ARGV[1]
 local asked, allowed = pcall(redis.acl_check_cmd, ARGV[4] == '0' and 'RPUSH' or 'LPUSH', key, '')
 if asked and not allowed then return '` + Denied + `' end
 local result
