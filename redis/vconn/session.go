@@ -92,6 +92,9 @@ func (w *worker) sessionChange(r *redis.Request) (c sessionChange, ok bool) {
 
 func (c *sessionChange) parseHello(args []string) bool {
 	if len(args) == 1 {
+		if c.session.protocol == 3 { // on Dragonfly and Kvrocks, a bare HELLO would switch the shared connection to RESP2
+			c.words = []string{args[0], "3"}
+		}
 		return true
 	}
 	if args[1] != "2" && args[1] != "3" {
