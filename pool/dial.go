@@ -211,6 +211,9 @@ func (p *Pool) establish(a *attempt) {
 		a.conn.Conn = t
 		trace.Begin(addr)
 		a.run(PhaseTLS, func() error { return t.HandshakeContext(a.ctx) })
+		if p.opts.Find != nil && config.ServerName == "" {
+			a.err = suggestServerName(a.err)
+		}
 		if a.ctx.Err() == nil {
 			trace.End(addr)
 		}

@@ -3,6 +3,7 @@ package pool
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -70,6 +71,18 @@ func (e *DialError) Error() string {
 		}
 	}
 	return fmt.Sprintf("dial %s: %s: %s", e.Addr, e.Phase, why)
+}
+
+// suggestServerName adds the remedy to the error of a TLS handshake with a discovered server, if its
+// certificate is for another name.
+func suggestServerName(err error) error {
+	e, ok := err.(*tls.CertificateVerificationError)
+	if !ok || !safeCheck(func() bool { return is[x509.HostnameError](e.Err) }) {
+		return err
+	}
+	advised := *e
+	advised.Err = fmt.Errorf("%w (if the nodes share the certificate of an endpoint, set TLS.ServerName to its name)", e.Err)
+	return &advised
 }
 
 // suggestsTLSMismatch reports whether a handshake failed as it does when only one side uses TLS.
