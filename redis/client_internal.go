@@ -3,6 +3,7 @@ package redis
 import (
 	"context"
 
+	"github.com/fdengine/fullduplex/internal/arglimit"
 	"github.com/fdengine/fullduplex/internal/batchhook"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/redis/internal/login"
@@ -17,13 +18,29 @@ type (
 	optionsHook = vconnhook.Options
 	clientHook  = vconnhook.Client
 	batchHook   = batchhook.Hook
+	argHook     = arglimit.Hook
 )
 
 func (o *Options) ofDialer() *vconnhook.Settings { return vconnhook.SettingsOf(&o.optionsHook) }
 
 func (s *sender) producer() producer { return producer{s, batchhook.NewHook(s)} }
 
-func (c *core) setHook() { c.clientHook = vconnhook.NewClient(dialerMaster{c}) }
+func (c *core) setHook() {
+	c.clientHook = vconnhook.NewClient(dialerMaster{c})
+	c.argHook = arglimit.NewHook(argSource{c})
+}
+
+// argSource implements arglimit.Source.
+type argSource struct{ core *core }
+
+func (s argSource) ArgLimit() int {
+	peer := s.core.dial.Handshake.Peer
+	cluster := s.core.sharded || peer.MayBeCluster()
+	if cluster && !peer.Proven() {
+		return arglimit.Narrow
+	}
+	return arglimit.None
+}
 
 // dialerMaster implements vconnhook.Master.
 type dialerMaster struct{ core *core }

@@ -42,6 +42,7 @@ type core struct {
 	sharded bool // this is a cluster's router, or one of its nodes
 
 	clientHook
+	argHook
 
 	handle    *Client // a Client that uses this core without a tracer or interceptors
 	options   Options // the client's options, with the password hidden by Options.sealed

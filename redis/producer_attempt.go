@@ -165,8 +165,9 @@ func (s *sender) useFast(size int, now time.Time) bool {
 		return false
 	}
 	// Use no transaction after the minimal handshake for proxies, which does not check that MULTI
-	// works.
-	return !s.client.dial.Handshake.Peer.Bare()
+	// works. Nor behind any other proxy: Envoy refuses the script, and runs the push without it.
+	peer := s.client.dial.Handshake.Peer
+	return peer.Proven() && !peer.Bare()
 }
 
 // failedAttempt classifies the error of a command that got no reply.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/fdengine/fullduplex/internal/arglimit"
 	"github.com/fdengine/fullduplex/internal/lanetrace"
 	"github.com/fdengine/fullduplex/jobs/state"
 	"github.com/fdengine/fullduplex/redis"
@@ -173,7 +174,7 @@ func (t *server) deleteCounters(ctx context.Context) {
 			keys = append(keys, c.Key)
 		}
 	}
-	if keys != nil {
-		_ = t.client.Do(ctx, redis.Del(keys...).FailFast().WithTimeout(counterDeleteTimeout))
+	for some := range slices.Chunk(keys, arglimit.Of(t.client)) {
+		_ = t.client.Do(ctx, redis.Del(some...).FailFast().WithTimeout(counterDeleteTimeout))
 	}
 }

@@ -86,6 +86,14 @@ type idBatch struct {
 	added   []bool // per job: whether the reply to any attempt reported the job as added
 }
 
+// addWidth returns the number of arguments after the key in the command that adds one job.
+func (t *server) addWidth() int {
+	if t.list {
+		return 1
+	}
+	return 7
+}
+
 func (b *idBatch) build(jobs []*orderedJob) {
 	t := b.t
 	b.flags = ""
@@ -93,10 +101,7 @@ func (b *idBatch) build(jobs []*orderedJob) {
 	b.maybe = false
 	b.resent = false
 	b.added = make([]bool, len(jobs))
-	width := 7
-	if t.list {
-		width = 1
-	}
+	width := t.addWidth()
 	head := []string{
 		"EVAL", batchScript, "3", t.key, t.idsKey, b.counter.key, t.verb(),
 		strconv.Itoa(width), fmt.Sprint(b.counter.next(len(jobs))), fmt.Sprint(b.counter.ttl.Milliseconds()), fmt.Sprint(b.counter.acked),

@@ -8,6 +8,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/arglimit"
 	"github.com/fdengine/fullduplex/internal/growth"
 	"github.com/fdengine/fullduplex/internal/lanetrace"
 	"github.com/fdengine/fullduplex/redis"
@@ -88,7 +89,7 @@ func (s *idSender) take() (jobs []*orderedJob, draining bool) {
 	defer s.mu.Unlock()
 	n := 0
 	size := 0
-	maxJobs := s.growth.Jobs()
+	maxJobs := min(s.growth.Jobs(), arglimit.Of(s.q.t.client)/(1+s.q.t.addWidth()))
 	for ; n < min(len(s.mu.queue), maxJobs); n++ {
 		size += len(s.mu.queue[n].kept)
 		if n > 0 && size > batchBytes {

@@ -18,7 +18,7 @@ import (
 type Batch struct {
 	Created time.Time
 
-	maxJobs, maxBytes int // the limits for adding jobs
+	maxJobs, maxBytes, maxWords int // the limits for adding jobs
 
 	queue *Queue
 	done  chan struct{} // closed when result is set
@@ -30,6 +30,7 @@ type Batch struct {
 	// batch owns them.
 	*buffer
 	size       int   // sum of Size over the jobs, including withdrawn ones
+	words      int   // their command arguments
 	live       int   // jobs that were not withdrawn
 	callbacks  int   // jobs with a callback
 	withdrawn  []int // ascending indexes of the jobs that their callers withdrew
@@ -39,8 +40,9 @@ type Batch struct {
 	joinedBody *[]byte  // the jobs of all of them; nil if there is none
 
 	// The queue's lock always guards these fields.
-	stage   stage
-	waiters int // callers that wait for the result in Ticket.Wait, or are about to
+	stage    stage
+	overflow *Batch // see overflow.go; usually nil
+	waiters  int    // callers that wait for the result in Ticket.Wait, or are about to
 }
 
 type stage uint8
@@ -86,6 +88,7 @@ func (b *Batch) add(words []string, size int, done Callback) int {
 	}
 	b.body, b.jobs = body, append(b.jobs, job{len(body), len(words), done})
 	b.size += size
+	b.words += len(words)
 	b.live++
 	if done != nil {
 		b.callbacks++
@@ -115,13 +118,13 @@ type Content struct {
 // Seal closes the batch to changes; from now on its jobs may be executed. It reports false if there
 // is nothing to send, because all jobs were withdrawn or the queue was closed.
 //
-// Waiting batches join b up to maxJobs jobs and Limits.BatchBytes. The methods of b and its result then
-// cover them too. maxJobs is always 0, which joins none, or always at least Limits.BatchJobs.
+// Waiting batches join b up to maxJobs jobs, Limits.BatchBytes and Limits.Words. The methods of b and its
+// result then cover them too. maxJobs is always 0, which joins none, or always at least Limits.BatchJobs.
 func (b *Batch) Seal(maxJobs int) (Content, bool) {
 	q := b.queue
 	join := func() {
 		q.mu.grown = maxJobs > q.limits.BatchJobs
-		q.joinLocked(b, math.MaxInt, maxJobs, q.limits.BatchBytes)
+		q.joinLocked(b, math.MaxInt, maxJobs, q.limits.BatchBytes, q.limits.maxWords())
 	}
 	switch {
 	case !q.seal(b, join):

@@ -18,17 +18,23 @@ const partsPerBatch = 10
 var joinedBodies = sync.Pool{New: func() any { return new([]byte) }}
 
 // joinLocked seals waiting batches and joins them to b. The limits apply to the total, including b.
-func (q *Queue) joinLocked(b *Batch, maxBatches, maxJobs, maxBytes int) {
+func (q *Queue) joinLocked(b *Batch, maxBatches, maxJobs, maxBytes, maxWords int) {
 	jobs, size := b.live, b.size
+	words := b.words
+	own := q.detachLocked(b, 0) // the next batch continues b, so maxJobs does not apply
 	for len(q.mu.waiting) > 0 && 1+len(b.joined) < maxBatches {
 		next := q.mu.waiting[0]
 		jobs, size = jobs+next.live, size+next.size
 		oversized := max(b.size, next.size) > q.limits.BatchBytes
-		if jobs > maxJobs || size > maxBytes || oversized {
+		words += next.words
+		tooMany := jobs > maxJobs && !own
+		if tooMany || size > maxBytes || words > maxWords || oversized {
 			return
 		}
 		q.advanceLocked(shift(&q.mu.waiting), sealed)
 		b.joined = append(b.joined, next)
+		continued := q.detachLocked(next, 0)
+		own = own && continued
 	}
 }
 

@@ -37,6 +37,7 @@ func (j *joiner) Send(_ context.Context, _ int, b *Batch) Result {
 	}
 	require.LessOrEqual(j.t, content.Jobs, max(limit, j.limits.BatchJobs))
 	require.LessOrEqual(j.t, len(content.Body), j.limits.BatchBytes)
+	require.LessOrEqual(j.t, content.Words, j.limits.maxWords())
 	j.joined += len(b.joined)
 	r := Result{Added: j.random.IntN(content.Jobs + 1), Err: errRefused, Failed: map[int]error{}}
 	words, total := resp.NewReader([]byte(content.Body)), 0
@@ -68,10 +69,13 @@ func (f idCallback) Done(id string, err error) { f(id, err) }
 // Joined batches keep the order of their jobs, omit the withdrawn ones, and give each job its own outcome.
 func TestJoinedBatchesActLikeOne(t *testing.T) {
 	joined := 0
-	for seed := range uint64(200) {
+	for seed := range uint64(600) {
 		synctest.Test(t, func(t *testing.T) {
 			j := &joiner{rig: rig{t: t}, random: rand.New(rand.NewPCG(seed, 1)), start: make(chan struct{}), want: map[string]string{}}
-			j.Queue = New(Limits{Workers: 1, BatchJobs: 3, BatchBytes: 16 * unit, Bytes: 1 << 20}, j)
+			// The limit on words before and after the first handshake.
+			guess, final := []int{1000, 3, 3}[seed%3], []int{1000, 1000, 3}[seed%3]
+			maxWords := guess
+			j.Queue = New(Limits{Workers: 1, BatchJobs: 3, BatchBytes: 16 * unit, Bytes: 1 << 20, Words: func() int { return maxWords }}, j)
 			got, tickets := map[string]string{}, map[string]Ticket{}
 			outcome := func(id string, err error) string { return strings.TrimSpace(fmt.Sprint(id, " ", err)) }
 			canceled, cancel := context.WithCancel(t.Context())
@@ -96,6 +100,7 @@ func TestJoinedBatchesActLikeOne(t *testing.T) {
 				}
 				order = append(order, job)
 			}
+			maxWords = final
 			close(j.start)
 			_, err := j.Drain(t.Context())
 			require.NoError(t, err)
@@ -147,5 +152,25 @@ func TestJoinedBatchesComeCloseToTheirLimit(t *testing.T) {
 		}
 		_, err := s.Drain(t.Context())
 		require.NoError(t, err)
+	})
+}
+
+// unreachable is a Sender that fails each batch before it seals it.
+type unreachable struct{ rig }
+
+func (u *unreachable) Send(context.Context, int, *Batch) Result { return Result{Err: <-u.results} }
+
+// The jobs of one batch wait for an unreachable server once, and not once for each overflow.
+func TestOverflowsFailWithTheirBatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		u := &unreachable{rig{t: t, results: make(chan error)}}
+		u.Queue = New(Limits{Workers: 1, BatchJobs: 3, BatchBytes: 1 << 20, Bytes: 1 << 20, Words: func() int { return 1 }}, u)
+		defer u.Close()
+		u.addAll("a", "b", "c", "d")
+		u.finish(errRefused)
+		require.Len(t, u.outcomes, 3)
+		u.finish(errRefused)
+		jobs, bytes := u.Load()
+		require.Zero(t, jobs+bytes)
 	})
 }

@@ -1,6 +1,9 @@
 package batcher
 
-import "iter"
+import (
+	"iter"
+	"math"
+)
 
 // Part is one of the batches that [Batch.SealParts] has joined.
 type Part struct {
@@ -22,7 +25,7 @@ func (q *Queue) Shrink(jobs, bytes int) {
 // The result is nil if there is nothing to send.
 func (b *Batch) SealParts(maxParts, maxJobs, maxBytes int) (parts []Part) {
 	q := b.queue
-	if !q.seal(b, func() { q.joinLocked(b, maxParts, maxJobs, maxBytes) }) {
+	if !q.seal(b, func() { q.joinLocked(b, maxParts, maxJobs, maxBytes, math.MaxInt) }) {
 		return nil
 	}
 	parts = make([]Part, 0, 1+len(b.joined))

@@ -24,6 +24,10 @@ type Limits struct {
 	BatchJobs  int
 	BatchBytes int
 	Bytes      int // limit on the total size of unfinished jobs
+
+	// Words, if not nil, returns the most command arguments in a batch of several jobs. It runs under
+	// the queue's lock, when a batch is started and when it is sealed.
+	Words func() int
 }
 
 // Sender sends the batches of a [Queue] and receives its events. Wake, Rest, Count and Fatal run
@@ -81,6 +85,7 @@ type Queue struct {
 		due     []*Batch  // finished batches with callbacks left to run
 		scale   scale
 		grown   bool // the last batch was sealed with a limit above Limits.BatchJobs
+		started bool // a batch has been sealed
 
 		gathering *Batch        // the batch that is waiting in Batch.Gather for more jobs, or nil
 		gathered  chan struct{} // closed to wake the batch in Gather
@@ -127,8 +132,14 @@ func (q *Queue) Add(ctx context.Context, words []string, size int, done Callback
 		return Ticket{}, fdengine.ErrClosed
 	}
 	b := q.mu.open
-	if b == nil || len(b.jobs) == b.maxJobs || b.size+size > b.maxBytes {
+	switch {
+	case b == nil || len(b.jobs) == b.maxJobs || b.size+size > b.maxBytes:
 		b = q.openLocked()
+	case b.words+len(words) <= b.maxWords:
+	case q.mu.started && q.limits.maxWords() <= b.maxWords:
+		b = q.openLocked()
+	default:
+		b = q.overflowLocked(b)
 	}
 	q.mu.jobs[filling]++
 	q.mu.bytes += size
@@ -180,13 +191,9 @@ func (q *Queue) awaitRoomLocked(ctx context.Context, size int) (err error) {
 
 // openLocked starts a new batch, and a worker for it if one is free.
 func (q *Queue) openLocked() *Batch {
-	b := &Batch{Created: time.Now(), queue: q, done: make(chan struct{}), buffer: buffers.Get().(*buffer)}
-	b.maxJobs, b.maxBytes = q.limits.BatchJobs, q.limits.BatchBytes
-	q.mu.open = b
-	if last := len(q.mu.free) - 1; last >= 0 {
-		worker := q.mu.free[last]
-		q.mu.free = q.mu.free[:last]
-		q.startLocked(task{worker, b})
+	b := q.newBatchLocked(q.limits.BatchJobs, q.limits.BatchBytes)
+	if len(q.mu.free) > 0 {
+		q.assignLocked(b)
 		return b
 	}
 	if q.mu.grown {
@@ -194,6 +201,23 @@ func (q *Queue) openLocked() *Batch {
 	}
 	q.mu.waiting = append(q.mu.waiting, b)
 	return b
+}
+
+// newBatchLocked returns an empty batch, which takes the next jobs.
+func (q *Queue) newBatchLocked(maxJobs, maxBytes int) *Batch {
+	q.mu.open = &Batch{
+		Created: time.Now(), queue: q, done: make(chan struct{}), buffer: buffers.Get().(*buffer),
+		maxJobs: maxJobs, maxBytes: maxBytes, maxWords: q.limits.maxWords(),
+	}
+	return q.mu.open
+}
+
+// assignLocked gives b to a free worker. There must be one.
+func (q *Queue) assignLocked(b *Batch) {
+	last := len(q.mu.free) - 1
+	worker := q.mu.free[last]
+	q.mu.free = q.mu.free[:last]
+	q.startLocked(task{worker, b})
 }
 
 // seal is the part of Batch.Seal that runs under the queue's lock. If it seals b, it calls join under
@@ -208,7 +232,9 @@ func (q *Queue) seal(b *Batch, join func()) bool {
 		return false
 	}
 	q.advanceLocked(b, sealed)
+	q.mu.started = true
 	join()
+	q.startWaitingLocked()
 	return true
 }
 
@@ -244,6 +270,7 @@ func (q *Queue) withdraw(b *Batch, i int) Status {
 	if b.live == 0 {
 		if at := slices.Index(q.mu.waiting, b); at >= 0 {
 			q.mu.waiting = slices.Delete(q.mu.waiting, at, at+1)
+			q.detachLocked(b, at)
 			q.advanceLocked(b, finished)
 			q.releaseLocked(b)
 		}

@@ -122,6 +122,14 @@ func (q *Queue) finish(self *runner, t task, r Result) task {
 		q.cancel()
 		q.stopLocked()
 	}
+	if r.Err != nil && b.live > 0 { // the overflows of an unsealed batch fail with it
+		for next := b.overflow; next != nil; next = next.overflow {
+			b.joined = append(b.joined, next)
+		}
+		b.overflow = nil
+	}
+	q.detachLocked(b, 0)
+	q.startWaitingLocked()
 	rest := r
 	for part := range b.parts() {
 		part.result, rest = rest.cut(part.live)

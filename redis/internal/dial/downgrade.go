@@ -116,7 +116,7 @@ func (p *Peer) afterBreak(known traits, hungUp bool) traits {
 	if known.hangUps == 0 {
 		next.firstHangUp = time.Now()
 	}
-	next.bare = !p.proven.Load() || next.hangUps >= provenHangUps && time.Since(next.firstHangUp) >= provenFor
+	next.bare = !p.tolerant.Load() || next.hangUps >= provenHangUps && time.Since(next.firstHangUp) >= provenFor
 	return next
 }
 
@@ -139,7 +139,7 @@ func (p *Peer) confirm(ctx context.Context, known *traits) {
 		return // the caller's deadline cut the probes short, so they prove nothing
 	}
 	known.confirmed = true
-	p.proven.Store(false)
+	p.tolerant.Store(false)
 }
 
 // AllowBare lets the handshakes of c fall back to a bare handshake, which has only the required
@@ -190,7 +190,7 @@ func (c Config) RecheckBare(ctx context.Context, shared, dedicated *pool.Pool) {
 		case <-p.bareInUse: // discard a pending wake-up: the connection that sent it is replaced below
 		default:
 		}
-		p.proven.Store(true)
+		p.tolerant.Store(true)
 		p.known.Store(new(traits))
 		restored = time.Now()
 		// Unlike Evict, Expire does not interrupt lent connections and subscriptions.
