@@ -248,9 +248,9 @@ peers-cluster: servers ## Benchmark against other Redis Cluster clients (QUICK=1
 
 # Prints a table, in about ten minutes. Naming the files saves compiling the other clients.
 bulk: export FULLDUPLEX_REQUIRE_SERVERS := 1
-bulk: servers ## Benchmark jobsub against redis-cli --pipe (JOBS=, ROUNDS=, BASELINE=commit)
+bulk: servers ## Benchmark jobsub against redis-cli --pipe (JOBS=, LOADS=, ROUNDS=, BASELINE=commit)
 	cd bench/peers && $(GO) test -timeout 60m -bench Bulk -benchtime 1x bulk_test.go stats.go -args \
-	  $(if $(JOBS),-bulk.jobs $(JOBS)) $(if $(ROUNDS),-bulk.rounds $(ROUNDS)) -bulk.baseline '$(BASELINE)'
+	  $(if $(JOBS),-bulk.jobs $(JOBS)) $(if $(ROUNDS),-bulk.rounds $(ROUNDS)) -bulk.loads '$(value LOADS)' -bulk.baseline '$(BASELINE)'
 
 # Prints the rates on three links, the outcome under five cuts and the peak memory, in about ten minutes.
 peers-frameworks: servers ## Benchmark package enqueue and jobsub against the frameworks' own clients (ARGS=)

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -21,6 +22,7 @@ import (
 var (
 	bulkJobs     = flag.Int("bulk.jobs", 300_000, "jobs in each run of BenchmarkBulk")
 	bulkRounds   = flag.Int("bulk.rounds", 9, "runs of each contender for each load")
+	bulkRows     = flag.String("bulk.loads", "", "measure the loads whose names match this regular expression")
 	bulkBaseline = flag.String("bulk.baseline", "", "also measure the jobsub of this commit")
 )
 
@@ -91,6 +93,11 @@ func BenchmarkBulk(b *testing.B) {
 
 // printRow measures programs, which reach server at addr.
 func (l bulkLoad) printRow(b *testing.B, server *testserver.Redis, addr string, programs []string) {
+	selected, err := regexp.MatchString(*bulkRows, l.name)
+	require.NoError(b, err)
+	if !selected {
+		return
+	}
 	samples := make([]bulkSamples, len(programs))
 	for round := range *bulkRounds {
 		for turn := range programs {

@@ -33,6 +33,7 @@ type destination struct {
 	addr   string
 	master string // Sentinel master name; if set, addr is a Sentinel
 	stream bool
+	fields int // of a stream entry; 0 means 1
 	queues int // number of queues; 0 means 1
 }
 
@@ -68,7 +69,7 @@ var enqueuers = map[string]func(destination) (enqueuer, error){
 func enqueuing(names ...string) (contenders []contender) {
 	for _, name := range names {
 		contenders = append(contenders, contender{name: name, open: func(addr string, l load) (client, error) {
-			d := destination{addr: addr, stream: l.stream, queues: l.queues}
+			d := destination{addr: addr, stream: l.stream, fields: l.fields, queues: l.queues}
 			e, err := enqueuers[name](d)
 			job := l.value()
 			return client{
@@ -132,7 +133,15 @@ func openProducer(d destination, replicas int) (enqueuer, error) {
 			return enqueuer{}, errors.Join(err, stop())
 		}
 	}
+	var further []any
+	for i := 1; i < d.fields; i++ {
+		further = append(further, fmt.Sprint("field", i), "value")
+	}
 	return enqueuer{func(ctx context.Context, queue int, job string) error {
+		if further != nil {
+			_, err := streams[queue].Add(ctx, append([]any{"payload", job}, further...)...)
+			return err
+		}
 		if d.stream {
 			_, err := streams[queue].Add(ctx, "payload", job)
 			return err

@@ -55,6 +55,9 @@ func (o options) selectLoads() ([]load, error) {
 			return nil, err
 		}
 	}
+	if o.baseline != "" && slices.Contains(loadNames(wanted), pushing[0].name) {
+		candidates, wanted = slices.Concat(candidates, wide), slices.Concat(wanted, wide)
+	}
 	var selected []load
 	for _, l := range candidates {
 		if loadName.MatchString(l.name) && slices.Contains(loadNames(wanted), l.name) {
