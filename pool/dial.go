@@ -204,14 +204,15 @@ func (p *Pool) establish(a *attempt) {
 	stop := context.AfterFunc(a.ctx, func() { _ = conn.Abort() })
 	defer stop()
 	if config := p.opts.TLS; config != nil {
+		var ofNode *tls.Config
 		if p.opts.TLSFor != nil {
-			a.run(PhaseTLS, func() error { config = cmp.Or(p.opts.TLSFor(addr), config); return nil })
+			a.run(PhaseTLS, func() error { ofNode = p.opts.TLSFor(addr); return nil })
 		}
-		t := tls.Client(a.conn.Conn, tlsFor(config, addr))
+		t := tls.Client(a.conn.Conn, tlsFor(cmp.Or(ofNode, config), addr))
 		a.conn.Conn = t
 		trace.Begin(addr)
 		a.run(PhaseTLS, func() error { return t.HandshakeContext(a.ctx) })
-		if p.opts.Find != nil && config.ServerName == "" {
+		if ofNode != nil && ofNode.ServerName == "" {
 			a.err = suggestServerName(a.err)
 		}
 		if a.ctx.Err() == nil {

@@ -73,7 +73,7 @@ func (e *DialError) Error() string {
 	return fmt.Sprintf("dial %s: %s: %s", e.Addr, e.Phase, why)
 }
 
-// suggestServerName adds the remedy to the error of a TLS handshake with a discovered server, if its
+// suggestServerName adds the remedy to the error of a TLS handshake with one of several nodes, if its
 // certificate is for another name.
 func suggestServerName(err error) error {
 	e, ok := err.(*tls.CertificateVerificationError)

@@ -30,18 +30,6 @@ func (c *core) setHook() {
 	c.argHook = arglimit.NewHook(argSource{c})
 }
 
-// argSource implements arglimit.Source.
-type argSource struct{ core *core }
-
-func (s argSource) ArgLimit() int {
-	peer := s.core.dial.Handshake.Peer
-	cluster := s.core.sharded || peer.MayBeCluster()
-	if cluster && !peer.Proven() {
-		return arglimit.Narrow
-	}
-	return arglimit.None
-}
-
 // dialerMaster implements vconnhook.Master.
 type dialerMaster struct{ core *core }
 

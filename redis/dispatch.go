@@ -11,6 +11,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/arglimit"
 	"github.com/fdengine/fullduplex/internal/defaults"
 	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/redis/internal/command"
@@ -449,4 +450,16 @@ func (c *core) serverOf(key []byte) string {
 		return c.options.Addrs[0]
 	}
 	return c.options.Addr
+}
+
+// argSource implements arglimit.Source.
+type argSource struct{ core *core }
+
+func (s argSource) ArgLimit() int {
+	peer := s.core.dial.Handshake.Peer
+	cluster := s.core.sharded || peer.MayBeCluster()
+	if cluster && !peer.Proven() {
+		return arglimit.Narrow
+	}
+	return arglimit.None
 }

@@ -167,7 +167,8 @@ if not q then
  end
  if limit and call('LLEN', KEYS[4]) >= limit then q.asleep = false end
  call('XADD', hash, 'NOMKSTREAM', '*', 'event', '')
- call('XTRIM', events, 'MAXLEN', '~', tonumber(meta[4]) or 10000)
+ local trim = try('XTRIM', events, 'MAXLEN', '~', tonumber(meta[4]) or 10000)
+ if type(trim) == 'table' then return {err = trim.err .. ' (BullMQ needs XTRIM MAXLEN ~)'} end
  BATCH.queue = q
 end
 local due = ARGV[5] ~= '0' and ARGV[3] + ARGV[5]
