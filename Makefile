@@ -14,7 +14,7 @@ FUZZTIME ?= 5s
 TIMEOUT ?= 20m
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 # Pairs of binary and Debian package.
-SERVERS := redis-server:redis-server redis-sentinel:redis-sentinel beanstalkd:beanstalkd memcached:memcached
+SERVERS := redis-server:redis-server redis-sentinel:redis-sentinel beanstalkd:beanstalkd memcached:memcached lua5.4:lua5.4
 RIG := ./internal/testrig
 
 ##@ Getting started
@@ -148,10 +148,13 @@ mutants: tools/bin/gremlins ## Run mutation tests on the core (takes hours)
 	done
 
 ##@ Long tests of the Redis client and fdproxy
-.PHONY: matrix fault-matrix cluster producer differential dropin frameworks proxy-soak
+.PHONY: matrix managed fault-matrix cluster producer differential dropin frameworks proxy-soak
 
 matrix: tools/bin/gotestsum ## Test redis/... and fdproxy on four Redis and Valkey versions (ARGS=)
 	@.ci/matrix $(ARGS)
+
+managed: servers ## Test each feature on Kvrocks and on imitations of managed services (ARGS=)
+	@GO=$(GO) .ci/managed $(ARGS)
 
 # Takes over an hour. ARGS selects servers, as in ARGS=redis-8.8+threads.
 fault-matrix: ## Run cluster, producer, faults and resumerun on Redis 8.8 and Valkey 9.1 (SEED=, ARGS=, SUITES=)

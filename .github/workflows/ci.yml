@@ -37,7 +37,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [matrix, volume, chaos, compat]
+        target: [matrix, managed, volume, chaos, compat]
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     env:
