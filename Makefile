@@ -14,7 +14,7 @@ FUZZTIME ?= 5s
 TIMEOUT ?= 20m
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 # Pairs of binary and Debian package.
-SERVERS := redis-server:redis-server redis-sentinel:redis-sentinel beanstalkd:beanstalkd memcached:memcached
+SERVERS := redis-server:redis-server redis-sentinel:redis-sentinel beanstalkd:beanstalkd memcached:memcached lua5.4:lua5.4
 RIG := ./internal/testrig
 
 ##@ Getting started
@@ -148,10 +148,13 @@ mutants: tools/bin/gremlins ## Run mutation tests on the core (takes hours)
 	done
 
 ##@ Long tests of the Redis client and fdproxy
-.PHONY: matrix fault-matrix cluster producer differential dropin frameworks proxy-soak
+.PHONY: matrix managed fault-matrix cluster producer differential dropin frameworks proxy-soak
 
 matrix: tools/bin/gotestsum ## Test redis/... and fdproxy on four Redis and Valkey versions (ARGS=)
 	@.ci/matrix $(ARGS)
+
+managed: servers ## Test each feature on Kvrocks and on imitations of managed services (ARGS=)
+	@GO=$(GO) .ci/managed $(ARGS)
 
 # Takes over an hour. ARGS selects servers, as in ARGS=redis-8.8+threads.
 fault-matrix: ## Run cluster, producer, faults and resumerun on Redis 8.8 and Valkey 9.1 (SEED=, ARGS=, SUITES=)
@@ -248,9 +251,9 @@ peers-cluster: servers ## Benchmark against other Redis Cluster clients (QUICK=1
 
 # Prints a table, in about ten minutes. Naming the files saves compiling the other clients.
 bulk: export FULLDUPLEX_REQUIRE_SERVERS := 1
-bulk: servers ## Benchmark jobsub against redis-cli --pipe (JOBS=, ROUNDS=, BASELINE=commit)
+bulk: servers ## Benchmark jobsub against redis-cli --pipe (JOBS=, LOADS=, ROUNDS=, BASELINE=commit)
 	cd bench/peers && $(GO) test -timeout 60m -bench Bulk -benchtime 1x bulk_test.go stats.go -args \
-	  $(if $(JOBS),-bulk.jobs $(JOBS)) $(if $(ROUNDS),-bulk.rounds $(ROUNDS)) -bulk.baseline '$(BASELINE)'
+	  $(if $(JOBS),-bulk.jobs $(JOBS)) $(if $(ROUNDS),-bulk.rounds $(ROUNDS)) -bulk.loads '$(value LOADS)' -bulk.baseline '$(BASELINE)'
 
 # Prints the rates on three links, the outcome under five cuts and the peak memory, in about ten minutes.
 peers-frameworks: servers ## Benchmark package enqueue and jobsub against the frameworks' own clients (ARGS=)

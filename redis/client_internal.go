@@ -3,6 +3,7 @@ package redis
 import (
 	"context"
 
+	"github.com/fdengine/fullduplex/internal/arglimit"
 	"github.com/fdengine/fullduplex/internal/batchhook"
 	"github.com/fdengine/fullduplex/internal/tlshook"
 	"github.com/fdengine/fullduplex/pool"
@@ -19,13 +20,17 @@ type (
 	clientHook  = vconnhook.Client
 	batchHook   = batchhook.Hook
 	rootsHook   = tlshook.Hook
+	argHook     = arglimit.Hook
 )
 
 func (o *Options) ofDialer() *vconnhook.Settings { return vconnhook.SettingsOf(&o.optionsHook) }
 
 func (s *sender) producer() producer { return producer{s, batchhook.NewHook(s)} }
 
-func (c *core) setHook() { c.clientHook = vconnhook.NewClient(dialerMaster{c}) }
+func (c *core) setHook() {
+	c.clientHook = vconnhook.NewClient(dialerMaster{c})
+	c.argHook = arglimit.NewHook(argSource{c})
+}
 
 // dialerMaster implements vconnhook.Master.
 type dialerMaster struct{ core *core }
