@@ -79,6 +79,9 @@ func New(o Options) (*Client, error) {
 // To reload the slot map, the client asks the node that a redirect named, or three at random, and
 // takes the most complete answer. At most 256 nodes that own no slot yet are in use as redirect
 // targets; further redirects wait until the slot map has their node.
+//
+// The first calls all go through one master. If that fails right after its handshake, they share
+// its outage, whatever their keys. To avoid that, call Ping at the start.
 func NewCluster(o Options) (*Client, error) {
 	if o.Addr != "" && len(o.Addrs) == 0 {
 		o.Addrs, o.Addr = []string{o.Addr}, ""

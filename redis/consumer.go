@@ -81,6 +81,17 @@ type StreamClient interface {
 // TTR can still take a job from another worker. If another worker completes an expired job during
 // such a claim, the consumer mistakes the job for a trimmed one: it may run twice, and Touch
 // succeeds. After a release a shorter delay is enough, unless the client fences lost connections.
+//
+// Rarer limits:
+//
+//   - The group cannot be created at maxmemory, so create it in advance.
+//   - More consumers or a lower Batch shorten the search among over 10,000 pending entries.
+//   - An entry above the server's output limit cuts the shared connection three times for each
+//     consumer, and once at each retry, which can leave other commands in doubt. Raise
+//     client-output-buffer-limit, or remove the entry. While it is the stream's first or last,
+//     ConsumerStats.Trimmed also counts prefetched entries that another worker completed.
+//   - After XNACK FATAL, Deliveries no longer grows, so Touch and Release of an old Job can act on
+//     a later delivery to the same consumer. Give such a job up.
 type StreamConsumer struct {
 	group streamGroup
 	ctx   context.Context // done once Close is called

@@ -32,6 +32,12 @@ type Options struct {
 	Addr    string // host:port, or the path of a socket
 	// Addrs replaces Addr with several host:port addresses: Sentinels if MasterName is set, seed
 	// nodes for NewCluster, and otherwise servers among which each dial finds the primary.
+	//
+	// List the addresses that the servers announce. If the primary is at an unlisted address and
+	// rejects the client's login or has a bad certificate, calls fail without waiting for a
+	// failover. A restarted primary is ignored until a known replica synchronizes with it, so
+	// repair the replication or promote a replica. A rebuilt cluster or new Sentinels are followed
+	// within about 30 s after all old nodes have stopped.
 	Addrs []string
 	// MasterName is the name under which the Sentinels in Addrs know the primary.
 	//
@@ -57,7 +63,17 @@ type Options struct {
 	//
 	// If the result has changed and the server accepts it, the connections are renewed, which fails
 	// no command and loses no message. Until then they are kept, and Login is retried with a backoff.
-	// A Conn keeps its login until it is closed.
+	//
+	// A connection that keeps its old token fails if the server closes it at the expiry. These keep
+	// it:
+	//
+	//   - A WAIT, a module's blocking command, a Conn, and a call that blocks during Shutdown. End
+	//     them between RenewAt and the expiry.
+	//   - A blocked XREAD with the ID $ or +, unless the user may run XREVRANGE.
+	//   - A subscriber that uses RESP2, or is not receiving.
+	//   - All connections, while the server is at maxclients.
+	//
+	// If connections are renewed every second, RenewAt is close or has passed: check the clock.
 	Login func(ctx context.Context) (Login, error) `json:"-"`
 
 	SentinelUsername string      // Sentinels have their own users and passwords
@@ -68,12 +84,14 @@ type Options struct {
 	ClientName string // shown by CLIENT LIST; without spaces
 	Protocol   int    // 3 (default; falls back when the server has no HELLO) or 2
 
-	TLS         *tls.Config // enables TLS; it is cloned, and an empty ServerName is taken from Addr
+	TLS *tls.Config // enables TLS; it is cloned, and an empty ServerName is taken from Addr
+	// DialTimeout should allow ten round trips, because after one handshake has timed out, the next
+	// ones send their first commands one by one.
 	DialTimeout time.Duration
 	KeepAlive   time.Duration // TCP keepalive; default 15 s, negative = off
 	UserTimeout time.Duration // TCP_USER_TIMEOUT (linux only); default 30 s, negative = none
 	// MaxAge is the age at which connections are replaced, without failing a command; default none.
-	// For tokens that expire, use Login instead.
+	// For tokens that expire, use Login instead: a connection can outlive a cached token.
 	//
 	// The shared connection is replaced before the next command, once its replies have arrived; it
 	// is used for at least 100 ms. A dedicated connection is closed when it is idle or returned. A
@@ -81,6 +99,10 @@ type Options struct {
 	// subscription reconnects when the server closes it, and reports the gap.
 	MaxAge time.Duration
 	// DialFunc opens connections. See [pool.Options.DialFunc] before you wrap a socket.
+	//
+	// A command can go to an idle connection that the server has closed, on Windows or if the
+	// wrapper has no SyscallConn method. Keep Engine.PingEvery below the server's idle timeout
+	// then.
 	DialFunc func(ctx context.Context, network, addr string) (net.Conn, error)
 
 	// OnConnect runs on each new connection, also after a failover, between the handshake and the
@@ -146,6 +168,13 @@ type Options struct {
 	// other connections, and PingEvery to subscriptions.
 	//
 	// Push messages do not count as progress for ReadTimeout, except on a subscription.
+	//
+	// Set MaxOutage above the time of a dial. Otherwise Open fails, and commands fail unsent while
+	// a connection is renewed. Two kinds of call can outlast it, and need a deadline: a pipeline
+	// that begins with a read while the server stays READONLY, and a cluster read with
+	// ReplicaMaxStale that may have found no key.
+	//
+	// Set NoCallerIO if other network input waits while the client's only caller computes.
 	Engine fdengine.Options
 
 	tlsName string // TLS server name from a URL with several servers; see dial.Config.TLSFor

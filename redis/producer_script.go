@@ -31,6 +31,8 @@ import (
 //
 // A server at maxmemory refuses a batch before any call runs. A batch that has begun may exceed
 // maxmemory.
+//
+// If the ACL denies a key of one call, its whole batch fails.
 type ScriptProducer struct{ producer }
 
 // NewScriptProducer returns a producer that runs script, which must have no shebang line. o.Key

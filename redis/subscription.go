@@ -28,6 +28,9 @@ type SubscribeOptions struct {
 	// Without Block, a full buffer waits up to 100 ms for its receiver, and 250 ms for a whole burst.
 	// Then messages that do not fit are dropped without a wait, until the receiver has caught up. A
 	// Missed in their position reports how many.
+	//
+	// Keep an Engine.ReadTimeout with Block. Without one, a failed ping causes no reconnect while
+	// reads still work, as they can on a wrapped connection.
 	Block bool
 }
 

@@ -12,12 +12,45 @@
 //
 // A virtual connection behaves like a connection to the server, or it closes. It keeps its client's
 // login, database, name and transaction, and borrows a dedicated connection for subscriptions,
-// blocking commands, WATCH and other state that only the server can keep. docs/LIMITS.md lists the
-// remaining differences.
+// blocking commands, WATCH and other state that only the server can keep. docs/LIMITS.md and the
+// lists below have the remaining differences.
 //
 // Idempotent commands are retried after a reconnect. Any other command that may have run ends the
 // virtual connection with an error that matches [fdengine.ErrMaybeExecuted]. That error is neither
 // io.EOF nor a timeout, so client libraries do not retry it.
+//
+// # Rare differences from a direct connection
+//
+// These apply to fdproxy too.
+//
+//   - A transaction gets an error such as OOM only at EXEC, and aborts if its slot has moved.
+//     Inside it, WAIT and WAITAOF return 0, and subscriptions, MONITOR, CLIENT REPLY and SCRIPT
+//     DEBUG are rejected.
+//   - When a server has lost its scripts, the latest 1,024 are reloaded, up to 512 KiB each and 16
+//     MiB in all. A client that calls another is disconnected, and must load it again.
+//   - A blocked client follows Valkey's REDIRECT after a failover only if Addrs lists all servers.
+//   - Under CLIENT PAUSE WRITE, reads wait behind other clients' writes.
+//   - The CLIENT subcommands ID, INFO, SETNAME, LIST, KILL and UNBLOCK do not see the virtual
+//     connections of another proxy. If a server has several addresses, UNBLOCK returns 0 unless the
+//     user may run INFO.
+//   - CLIENT TRACKING with REDIRECT fails unless its target has subscribed first.
+//   - A correct login gets WRONGPASS if no connection uses it yet, and the only member that answers
+//     has another password. Mend that member, or list at least three.
+//   - When a password rotates, a blocked client keeps the old one unless the user may run CLIENT ID
+//     and CLIENT UNBLOCK. No client can log in to a server that is two passwords behind the others.
+//
+// WAIT fails in these cases:
+//
+//   - The server is at maxmemory, and the marker that WAIT replicates is a key. From Redis 7.0 and
+//     outside a cluster, allow the channels fullduplex:wait:* instead.
+//   - The writes went to another server behind a balancer, or several masters have one address.
+//     Give each server its own address, and connect to it directly.
+//   - The real connection was replaced, or the client has changed its login, database or protocol,
+//     since the writes. Repeat them.
+//   - Nearly all slots of a master are migrating. Migrate a few at a time.
+//
+// In a cluster, WAIT also outlasts its timeout if a master is silent. Lower ReadTimeout and
+// MaxOutage.
 package vconn
 
 import (
@@ -61,7 +94,8 @@ type Dialer struct {
 	FindCluster bool
 	// ErrorReplies reports a failed command as an error reply and keeps the virtual connection open:
 	// UNCERTAIN if the command may have run, UNAVAILABLE if not. Losing a dedicated connection still
-	// closes the virtual one.
+	// closes the virtual one. So does an outage that fails AUTH, HELLO or SELECT, and a move of the slot
+	// of a subscribed shard channel.
 	ErrorReplies bool
 	// MaxUnread is how many bytes of replies a client may leave unread. Above the limit, the next
 	// reply closes the connection with ErrUnread. A client that is still reading gets backpressure
