@@ -14,6 +14,7 @@ const (
 	shareFor    = 250 * time.Millisecond // how long the result of a lookup serves every dial
 	slowAfter   = 500 * time.Millisecond // how long discovery waits before it uses an earlier answer
 	keepFor     = time.Minute            // the greatest age of that answer
+	repeatAfter = time.Second            // how long a lookup may take before a new dial asks again, in case the query was lost
 	lookupLimit = time.Minute            // allows for a dead name server at each entry of a search list
 )
 
@@ -25,10 +26,13 @@ type history struct {
 	answered *lookup // the last that succeeded; nil if there is none, or if the name has since vanished
 }
 
-// lookup is one call of the resolver. Its results are set under the Dialer's lock, before done is closed.
+// lookup takes the first result of one or more calls of the resolver. Its fields are set under the
+// Dialer's lock, and do not change once done is closed.
 type lookup struct {
+	ctx    context.Context
 	cancel context.CancelFunc
 	done   chan struct{}
+	asked  time.Time // when the latest call began
 	ended  time.Time
 	ips    []net.IPAddr
 	err    error
@@ -97,22 +101,27 @@ func (d *Dialer) join(q question) (current, earlier *lookup) {
 	}
 	if h.latest == nil || h.latest.olderThan(shareFor) {
 		ctx, cancel := context.WithTimeout(context.Background(), lookupLimit)
-		l, resolver := &lookup{cancel: cancel, done: make(chan struct{})}, interruptible(ctx)
-		h.latest = l
+		h.latest = &lookup{ctx: ctx, cancel: cancel, done: make(chan struct{})}
+	}
+	if l := h.latest; l.ended.IsZero() && time.Since(l.asked) >= repeatAfter {
+		l.asked = time.Now()
+		resolver := interruptible(l.ctx)
 		go func() {
-			defer cancel()
-			ips, err := q.ask(ctx, resolver)
-			d.finish(h, ips, err)
+			ips, err := q.ask(l.ctx, resolver)
+			d.finish(h, l, ips, err)
 		}()
 	}
 	return h.latest, h.answered
 }
 
-// finish publishes the result of h.latest.
-func (d *Dialer) finish(h *history, ips []net.IPAddr, err error) {
+// finish publishes the result of l, unless it has one.
+func (d *Dialer) finish(h *history, l *lookup, ips []net.IPAddr, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	l := h.latest
+	if !l.ended.IsZero() {
+		return
+	}
+	l.cancel()
 	l.ips, l.err = ips, err
 	l.ended = time.Now()
 	if err == nil {

@@ -86,6 +86,23 @@ func TestAgeOfAnAnswer(t *testing.T) {
 	}
 }
 
+func TestALostQueryDoesNotStallLaterDials(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var d Dialer
+		defer d.Hold()()
+		lookUp := func(takes time.Duration) error {
+			names.Delay("lost.test", takes)
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			_, err := d.Lookup(ctx, "tcp4", "lost.test")
+			return err
+		}
+		names.Set("lost.test", "127.0.0.1")
+		require.Error(t, lookUp(time.Hour))
+		require.NoError(t, lookUp(0))
+	})
+}
+
 func TestErrorsAreThoseOfTheStandardDialer(t *testing.T) {
 	names.Set("closed.test", "127.0.0.1")
 	_, port, _ := net.SplitHostPort(testserver.FreeAddr(t))
