@@ -23,11 +23,12 @@ type router struct {
 	refresher *cluster.Refresher
 	// seedViews holds the last slot map received from each seed address. Its set of keys never
 	// changes.
-	seedViews map[string]*atomic.Pointer[cluster.Topology]
-	shards    atomic.Pointer[shards]    // written only by apply, whose calls never overlap
-	firstDial atomic.Pointer[firstDial] // set by holdFirstMap
-	closing   atomic.Bool               // new calls are rejected
-	stopped   chan struct{}             // closed when all nodes are done
+	seedViews  map[string]*atomic.Pointer[cluster.Topology]
+	shards     atomic.Pointer[shards]    // written only by apply, whose calls never overlap
+	firstDial  atomic.Pointer[firstDial] // set by holdFirstMap
+	mapAwaited atomic.Bool               // a dial has waited for the slot map
+	closing    atomic.Bool               // new calls are rejected
+	stopped    chan struct{}             // closed when all nodes are done
 
 	// targets holds the nodes that a redirect named and the slot map lacks. Take its lock before
 	// mu, and hold it while replacing the shards field.
@@ -124,6 +125,7 @@ func (r *router) find(ctx context.Context, c *node, target string, failed bool) 
 	}
 	unmapped := r.starting() && r.firstDial.Load() == nil
 	if c.pool.dialFailed.Load() || unmapped {
+		r.mapAwaited.Store(true)
 		if _, err := r.refresher.Wait(ctx); err != nil {
 			return "", err
 		}
@@ -160,7 +162,7 @@ func (s *shards) master(i int) string {
 func (r *router) changed(old, next cluster.Topology) {
 	first := old.Covered() == 0
 	fallback := r.likelyUp(next, first)
-	if all := next.Shards(); first && len(all) > 1 && all[fallback].Nodes[0].Addr != "" {
+	if all := next.Shards(); first && r.mapAwaited.Load() && len(all) > 1 && all[fallback].Nodes[0].Addr != "" {
 		r.holdFirstMap(next, fallback)
 		return
 	}

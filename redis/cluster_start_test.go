@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -75,4 +76,20 @@ func TestFirstCallOutlivesTheFirstMaster(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestRefreshWithoutACallProbesNoOtherMaster(t *testing.T) {
+	t.Parallel()
+	nodes, _ := startCluster(t, "--cluster-node-timeout", "600000")
+	seed := nodes.Master(0).Addr()
+	var others atomic.Int32
+	c := clientFactory(t, NewCluster, Options{Addr: seed, DialFunc: func(ctx context.Context, network, addr string) (net.Conn, error) {
+		if addr != seed {
+			others.Add(1)
+		}
+		return new(net.Dialer).DialContext(ctx, network, addr)
+	}})()
+	c.RefreshTopology()
+	require.Eventually(t, func() bool { return len(c.Masters()) == 3 }, time.Minute, time.Millisecond)
+	require.Zero(t, others.Load())
 }
