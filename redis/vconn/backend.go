@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/internal/defaults"
+	"github.com/fdengine/fullduplex/internal/netdial"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/redis"
 	"github.com/fdengine/fullduplex/redis/internal/scriptcache"
@@ -318,6 +319,7 @@ func (b *backend) onConnect(ctx context.Context, c *redis.Conn) error {
 	if pooled, ok := conn.(*pool.Conn); ok && b.dialer.FindCluster && !b.upstream.standalone.Load() {
 		b.dialed.Store(fmt.Sprint(conn.RemoteAddr()), pooled.Addr())
 	}
+	b.showToOthers(conn)
 	b.dialer.withdrawDeparted()
 	b.upstream.connects.Add(1)
 	server := serverSession(conn)
@@ -331,6 +333,19 @@ func (b *backend) onConnect(ctx context.Context, c *redis.Conn) error {
 	b.accepted.Store(true)
 	b.connected.Store(true)
 	return nil
+}
+
+// showToOthers lets the other sessions of b's address follow its name to the server of conn.
+func (b *backend) showToOthers(conn net.Conn) {
+	pooled, ok := conn.(*pool.Conn)
+	if !ok || !netdial.IsName(cmp.Or(b.session.addr.network, "tcp"), pooled.Addr()) {
+		return
+	}
+	for _, other := range b.dialer.backends() {
+		if client := other.opened(); client != nil && other != b && other.upstream == b.upstream {
+			vconnhook.MasterOf(client).FollowName(pooled)
+		}
+	}
 }
 
 // serverSession returns the server's id and address for a real connection, or zero if unknown.

@@ -11,6 +11,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/relay"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/redis"
+	"github.com/fdengine/fullduplex/redis/vconn"
 )
 
 func TestDedicatedConnectionsFollowOnlyAMovedName(t *testing.T) {
@@ -60,6 +61,29 @@ func TestDedicatedConnectionsFollowOnlyAMovedName(t *testing.T) {
 			require.ErrorIs(t, <-popped, redis.ErrMasterChanged)
 		})
 	}
+}
+
+func TestAllSessionsOfAProxyFollowAMovedName(t *testing.T) {
+	t.Parallel()
+	old, next := testserver.StartRedis(t, testserver.RedisOptions{}), testserver.StartRedis(t, testserver.RedisOptions{})
+	e := newEndpoint(t, firstIP)
+	first := e.forward(t, firstIP, old.Addr())
+	e.forward(t, secondIP, next.Addr())
+	var proxy vconn.Dialer
+	t.Cleanup(func() { _ = proxy.Close() })
+	writer := open(t, redis.New, redis.Options{Addr: e.addr(), DialFunc: proxy.DialContext})
+	require.NoError(t, writer.Set(limited(t), "k", "v"))
+	writerLinks := first.Each(func(*relay.Link) {})
+	_, err := open(t, redis.New, redis.Options{Addr: e.addr(), DB: 1, DialFunc: proxy.DialContext}).Subscribe(t.Context(), "news")
+	require.NoError(t, err)
+
+	resolver.Set(e.name, secondIP)
+	first.Refuse()
+	for _, l := range writerLinks {
+		l.Cut()
+	}
+	require.NoError(t, writer.Set(limited(t), "k", "v"))
+	await(t, "the subscription follows", func() bool { return next.Int("PUBLISH", "news", "x") == 1 })
 }
 
 func TestPublisherFollowsEndpointsThatSwap(t *testing.T) {
