@@ -24,12 +24,13 @@ func ParsePair(certPEM, keyPEM []byte, previous *tls.Certificate) (*tls.Certific
 		return nil, errTruncated
 	}
 	pair, err := tls.X509KeyPair(chain, key)
-	if err != nil {
-		// An unrelated, indented block may precede the leaf or its key. Let the parser skip it.
-		asWritten, skipErr := tls.X509KeyPair(withoutBOMs(certPEM), withoutBOMs(keyPEM))
-		if skipErr != nil {
-			return nil, err
-		}
+	// An indented block may precede the leaf or its key. If the files work without it, it is an old one.
+	asWritten, skipErr := tls.X509KeyPair(withoutBOMs(certPEM), withoutBOMs(keyPEM))
+	switch {
+	case skipErr != nil && err != nil:
+		return nil, err
+	case skipErr != nil:
+	case err != nil, !bytes.Equal(pair.Certificate[0], asWritten.Certificate[0]):
 		pair = asWritten
 	}
 	if previous != nil {
