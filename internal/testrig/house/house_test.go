@@ -42,7 +42,7 @@ var mayImport = map[string][]string{
 	"cluster/policy":       {},
 	"cluster":              {"cluster/policy", "fdengine", "pool", "carry", "panics", "internal/dialtrace", "internal/dialwait", "internal/netdial"},
 	"redis/internal/":      {"cluster", "fdengine", "pool", "carry", "panics", "proto/", "internal/goroutine", "internal/silence", "internal/attempt", "internal/defaults"},
-	"redis":                {"redis/internal/", "cluster", "cluster/policy", "fdengine", "pool", "carry", "panics", "proto/", "internal/attempt", "internal/dialtrace", "internal/lanetrace", "internal/batchhook", "internal/tlshook", "internal/streamhook", "internal/blocked", "internal/growth", "internal/parts", "internal/defaults", "internal/sizedpool", "internal/socket", "internal/primarylog", "internal/poolhook", "internal/netdial"},
+	"redis":                {"redis/internal/", "cluster", "cluster/policy", "fdengine", "pool", "carry", "panics", "proto/", "internal/attempt", "internal/dialtrace", "internal/lanetrace", "internal/arglimit", "internal/batchhook", "internal/tlshook", "internal/streamhook", "internal/blocked", "internal/growth", "internal/parts", "internal/defaults", "internal/sizedpool", "internal/socket", "internal/primarylog", "internal/poolhook", "internal/netdial"},
 	"beanstalkd":           {"cluster", "cluster/policy", "fdengine", "pool", "carry", "panics", "proto/", "internal/silence", "internal/defaults", "internal/dialwait"},
 	"enqueue":              {"redis", "fdengine", "internal/framework", "internal/framework/producer"},
 	"internal/pickle":      {"internal/jsontext"},
