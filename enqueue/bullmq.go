@@ -60,6 +60,8 @@ type BullMQKeep struct {
 // NewBullMQ returns a producer for a queue of BullMQ 5 or 6, on one server or a cluster. Its jobs may
 // have Payload, ID, Due and Tries. An empty Payload is an empty object. If the queue records version 3
 // or 4, each job fails. It does no I/O; an error means that o is not valid.
+//
+// If a dashboard does not list the queue, create a Queue for it once with BullMQ's own client.
 func NewBullMQ(c *redis.Client, o BullMQOptions) (*Producer, error) {
 	options, err := o.jobOptions()
 	if err != nil {

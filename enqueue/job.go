@@ -11,6 +11,11 @@ import (
 
 // Job is one call of a task. Only Task is required. A producer reads a Job and its arguments only
 // until Enqueue or EnqueueAsync returns.
+//
+// A Celery or RQ job that nearly fills Engine.MaxRequest is stored without the text that shows its
+// arguments in logs and monitors. That text can also take a Celery message over the server's
+// proto-max-bulk-len. Pass a reference in place of large arguments, or set Engine.MaxRequest below
+// the server's limit.
 type Job struct {
 	// Task names the code to run: a Sidekiq class, a Celery task, an asynq type, a BullMQ job name,
 	// or the dotted path of a function for RQ.

@@ -12,6 +12,12 @@ import (
 // Producer adds jobs to one queue of one framework. It is safe for concurrent use, and has the
 // guarantee of [redis.ListProducer]: one call stores its job at most once. New jobs go behind those
 // that are already waiting. Its QueueBytes is 4 MiB by default.
+//
+// The constructors reject a queue name that could collide with another of the framework's keys,
+// such as "unacked" for Celery. Rename such a queue.
+//
+// If you remove the queue's name from the framework's list of queues, a running producer adds it
+// again. Stop the producers first.
 type Producer struct{ inner *producer.Producer }
 
 // newProducer returns a producer for q, which a constructor of package framework has returned with err.

@@ -21,6 +21,8 @@ import (
 
 // Client is a pipelined connection to the leader of a jobd cluster. It connects on demand, follows
 // failovers, and is safe for concurrent use.
+//
+// A large reply delays the Client's other calls, so use a second Client for large reads.
 type Client struct {
 	o         Options
 	masters   *cluster.Masters

@@ -23,6 +23,9 @@ const maxShownQueues = 10
 
 // WorkerWarning returns a warning if the server knows no worker that would read the jobs of q, and
 // otherwise "". It only reads, and uses no SCAN.
+//
+// It can be wrong either way, so users should check a trial job. It warns needlessly if a Celery
+// queue has an unusual exchange, and stays silent if stopped workers have left their keys.
 func (q *Queue) WorkerWarning(ctx context.Context, c *redis.Client) (string, error) {
 	w, err := q.format.findWorkers(ctx, c)
 	if err != nil || slices.Contains(w.queues, q.Name) {

@@ -23,6 +23,8 @@ func bodyOf(r *http.Request) []byte { return r.Body.(loadedBody).data }
 // readBody reads a request body of up to limit bytes. As bytes arrive, it grows its buffer and the
 // memory reservation share. It consumes the whole body, because only then does net/http watch for
 // the client to disconnect.
+//
+// In jobd api, an upload may take 2 minutes, and a whole request 5.
 func readBody(w http.ResponseWriter, r *http.Request, limit int64, share *membudget.Share) ([]byte, error) {
 	from, peak := http.MaxBytesReader(w, r.Body, limit), int(limit)+1 // one extra byte to detect the end of the body
 	size := 4 << 10

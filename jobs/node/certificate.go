@@ -16,6 +16,11 @@ const (
 // watchCertificate reports an invalid certificate, and withdraws the node from service while the
 // others can do without it. Raft would not notice: its connections stay open, and a leader needs to
 // accept none.
+//
+// Only the dates of the certificate and of its issuer are checked. While one of three nodes has an
+// invalid certificate and another is down, the first leads and no client can connect, until the
+// certificate is renewed or the missing node starts. Until an expired certificate is renewed, "jobd
+// member list" shows the whole log as that member's lag.
 func (n *Node) watchCertificate() {
 	var (
 		invalid   lastingCondition

@@ -16,6 +16,9 @@ import (
 
 // metrics writes the node's metrics in the Prometheus text format. Queue metrics come from this
 // node's state, which may lag behind the leader's.
+//
+// With very many queues or jobs it holds up writes briefly, as do STATS, snapshots and changes of
+// retention. The remedy is to scrape less often, and to change the retention at a quiet time.
 func (s *Server) metrics(to io.Writer) {
 	s.mu.Lock()
 	conns, members := len(s.mu.conns), len(s.mu.members)

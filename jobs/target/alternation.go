@@ -26,6 +26,8 @@ const alternationWarning = "jobs with and without an id alternate, and each chan
 
 // alternation warns once if switching between jobs with and without ids slows the run. It is safe
 // for concurrent use.
+//
+// The remedy is to group the input by kind, or to pass --ids always.
 type alternation struct {
 	name   string            // the target's name
 	warn   func(text string) // may be nil

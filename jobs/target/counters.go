@@ -33,6 +33,9 @@ func age(c state.Counter) time.Duration { return time.Since(time.Unix(c.Time, 0)
 
 // counters returns the journal's counters for t whose keys may exist or deserve a warning.
 // Unacknowledged batches renew a key, so it can outlive its TTL.
+//
+// These small keys, NAME:producer:*, remain after a killed or abandoned run. They should be left to
+// expire, because a resumed run cannot check for a loss without them.
 func (t *server) counters() []state.Counter {
 	if t.evidence == nil {
 		return nil

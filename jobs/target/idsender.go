@@ -28,6 +28,9 @@ var errSenderClosed = &fdengine.CallError{Fate: carry.NotSent, Class: fdengine.E
 // idSender sends jobs with ids in batches, one batch at a time, so that retries cannot reorder
 // them. Its WAIT command blocks the client's shared connection, which is harmless because nothing
 // else is pending on it then.
+//
+// On a link that carries less than about 1 KB a second, its batches time out unless the URL raises
+// read_timeout.
 type idSender struct {
 	q        *ordered
 	counter  *idCounter

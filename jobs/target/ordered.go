@@ -30,6 +30,16 @@ var errHalted = errors.New("an earlier job could not be delivered")
 // A failed batch stops its sender before the next batch can be sent: the producer closes itself,
 // and the idSender reports outcomes on its sending goroutine. A batch that reveals the loss of
 // earlier jobs succeeds, but stops both senders.
+//
+// Jobs with ids that a framework's queue already holds go in smaller batches, so a rerun over a
+// distant link needs more round trips. The remedy is --resume, or to run jobsub near the server.
+//
+// If the lane vanishes within a batch, the run stops. The earlier parts count as added, and the
+// rest as not sent. The remedy is to set noeviction and resume the run.
+//
+// If a link slows down and also breaks, the batch is resent from its first part. The run stops if
+// resending the parts that are already stored takes longer than --max-outage. The remedy is to
+// resume, or to use a smaller --window.
 type ordered struct {
 	t         *server
 	producer  producer

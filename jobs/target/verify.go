@@ -11,6 +11,10 @@ import (
 
 // Verify reads t back into l. Unlike ReadBack it also accounts for the jobs that have ended in
 // jobd, which drops their payloads and later their records.
+//
+// On jobd and beanstalkd it reads every job since the first run, as a resume does, so allow time
+// for it on a busy server. On beanstalkd, a run that reads back also puts and deletes a job in the
+// tube jobsub-mark.
 func Verify(ctx context.Context, t Target, l *submit.Ledger) error {
 	switch t := t.(type) {
 	case *controller:

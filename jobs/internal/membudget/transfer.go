@@ -35,6 +35,10 @@ func (s *Share) Read(r io.Reader, buf []byte, want int, interrupt func()) (n int
 
 // Writer wraps w to detect stalls. conn is the connection beneath w, or nil if that is unknown. If a
 // write stalls, another goroutine calls interrupt, which must unblock w.
+//
+// While others wait for memory, a client is disconnected unless it transfers 64 KiB in 5 s, or in 2
+// s at a node. Outside Linux, or with api.New in another program's server, it must be a few times
+// faster. A slow client should request smaller pages, and read a whole reply before processing it.
 func (s *Share) Writer(w io.Writer, conn net.Conn, interrupt func()) io.Writer {
 	n := acknowledged(conn)
 	return &writer{share: s, to: w, conn: conn, interrupt: interrupt, written: n, credited: n, due: time.Now()}

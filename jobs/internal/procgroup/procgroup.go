@@ -28,6 +28,10 @@ type Command struct {
 // If ctx is done first, Run stops the whole group and returns an error that wraps the cause,
 // whatever the exit status. If this process dies first, a watchdog stops the group. The watchdog
 // needs /bin/sh, and is armed just after the command starts, before the command gets its input.
+//
+// Child processes are left behind if they run in the background or leave the process group. That
+// also happens if the worker is killed on a system without /bin/sh, and on Windows. Windows gives
+// no grace period, so commands should avoid children there.
 func (c Command) Run(ctx context.Context) ([]byte, error) {
 	if ctx.Err() != nil {
 		return nil, fmt.Errorf("not started: %w", context.Cause(ctx))

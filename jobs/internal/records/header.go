@@ -11,6 +11,9 @@ import (
 // This file decides whether the options confirm a header, and shows the user an unconfirmed header.
 
 // HeaderOptions say how a header is chosen and shown.
+//
+// A column that has no name in the header is called column_N, and makes its rows fail with
+// args=list. The remedy is to name the column.
 type HeaderOptions struct {
 	// Choice, if positive, overrides header detection. It is a 1-based index into the rows that
 	// could be the header. A resumed run tries each value until the checksum matches or ErrNoChoice

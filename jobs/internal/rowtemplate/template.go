@@ -115,6 +115,9 @@ func notWhole(column string) error {
 // parseReference parses the text between ${ and }. A suffix that is not a type stays part of the
 // name, since a column may be called dc:title. The suffix :text also stays, until bind can check it
 // against the column names.
+//
+// A template cannot insert a column whose name contains } or ends like a type, so such a column
+// must be renamed. The exception is a column named "a:text", to which ${a:text} refers.
 func parseReference(text string) slot {
 	column, kind := cutType(text)
 	kind, optional := strings.CutSuffix(kind, "?")

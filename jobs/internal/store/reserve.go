@@ -24,6 +24,9 @@ const (
 // takes writes too. A write that finds the disk full deletes one piece and is retried. Releasing
 // one piece at a time keeps another program that is filling the disk from taking the rest. Pieces
 // hold no data, and may be lost or deleted at any time.
+//
+// It has no effect on a file system that cannot preallocate, such as ZFS. There the operator must
+// keep other programs from filling the disk.
 type reserve struct {
 	sync.Mutex
 	fs      vfs.FS       // the underlying file system; unlike Options.FS, it never releases pieces
