@@ -31,6 +31,8 @@ var errSenderClosed = &fdengine.CallError{Fate: carry.NotSent, Class: fdengine.E
 //
 // On a link that carries less than about 1 KB a second, its batches time out unless the URL raises
 // read_timeout.
+//
+// Unlike a producer's batches, these are not split into parts, and the window does not grow.
 type idSender struct {
 	q        *ordered
 	counter  *idCounter

@@ -26,6 +26,9 @@ var batchPool = sync.Pool{New: func() any { return &push{pooled: true} }}
 // hold adds a job to the open batch, and reports whether it did. It first sends that batch if the job
 // cannot join it, which keeps the order of the jobs. An XADD takes one job, so a stream batches only
 // jobs with ids.
+//
+// Without --idempotent, a list's jobs without ids share one RPUSH of up to 128 jobs and 16 KiB.
+// They have the same outcome, and are resent only together.
 func (t *server) hold(ctx context.Context, job *submit.Job, ticket *submit.Ticket, done submit.Done) (held bool, err error) {
 	once := ticket.Traits.Once
 	size, limit := len(job.ID)+len(job.Queue)+len(job.Payload), scriptPushBytes

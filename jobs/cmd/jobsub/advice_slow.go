@@ -32,6 +32,9 @@ func timedOutInTransit(err error) bool {
 }
 
 // adviseSlowLink names the options that let jobs cross a slow link to Redis, if any timed out.
+//
+// Each part of a batch, of up to 1 MiB, must cross the link within read_timeout. At the default of
+// 5 s that takes about 2 Mbit/s. A lower --window makes the parts smaller.
 func (w *work) adviseSlowLink(e runResult) {
 	unfinished := func(p part) bool { return p.onRedis() && p.Maybe+p.NotSent > 0 }
 	// A batch's time can also run out during a redial. But on a slow link most dials succeed.

@@ -10,6 +10,9 @@ import (
 
 // earlierRuns summarizes the earlier runs recorded in a state file. The closing messages use it when
 // the current run's account does not cover those runs.
+//
+// So a run that fails before it sends anything still reports how many jobs the earlier runs
+// submitted. If the input does not match the state, it reports their last line instead.
 type earlierRuns struct {
 	last    int64 // last record that may have been sent; 0 if none, or if the state is unreadable
 	format  submit.Format

@@ -16,6 +16,11 @@ import (
 
 // sayResult prints the closing sentence for a run with the given exit code. For a trial run with
 // --limit, it first shows the first job.
+//
+// --quiet and --json omit the sentence. It counts scheduled jobs, with their first and last due
+// time in UTC. Known jobs are called "already submitted", but count as queued if this run resent
+// all of them after lost replies. The input is not called complete if jobs may be missing, as after
+// an eviction or --maybe skip, unless --verify finds them.
 func (w *work) sayResult(e runResult, code int) {
 	if w.quiet || w.json {
 		return

@@ -89,6 +89,10 @@ func (t *table) headerHasData(below []sampleRow) bool {
 
 // showHeader tells the user about a detected header, so that a data row mistaken for it is not
 // dropped silently. A confirming name is not enough beside data, since a value may equal a name.
+//
+// --header-line hides the notice. --quiet and --json hide it only if the row is clearly a header,
+// with a name above a column of numbers, dates or ids. If an option names one of the columns, the
+// notice appears only if another cell looks like data, and --quiet and --json do not hide it.
 func (t *table) showHeader() {
 	top := &t.top
 	needless := top.evident && !t.o.Header.Show
