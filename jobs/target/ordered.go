@@ -133,6 +133,9 @@ func openOrdered(ctx context.Context, t *server, o Options) (q *ordered, err err
 }
 
 // submit implements submit.Target.Submit.
+//
+// While Sidekiq jobs with and without a due time alternate, both kinds are added through a script,
+// which is about half as fast as a plain push.
 func (q *ordered) submit(ctx context.Context, job submit.Job, ticket *submit.Ticket, done submit.Done) (err error) {
 	j, _ := ticket.Carrier.(*orderedJob)
 	if j == nil {
