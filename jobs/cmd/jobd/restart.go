@@ -15,6 +15,10 @@ import (
 
 // noRestartCode returns the value of --no-restart-exit-code in args, or exitFailed. It finds the
 // flag even after an invalid flag, at which normal parsing stops.
+//
+// A node exits with that code if it was removed, its directory is damaged or from a later version,
+// a write failed for a reason other than a full disk, or a flag is invalid or names the wrong kind
+// of file.
 func noRestartCode(args []string) int {
 	c := &cobra.Command{FParseErrWhitelist: cobra.FParseErrWhitelist{UnknownFlags: true}}
 	c.InitDefaultHelpFlag()
