@@ -27,6 +27,9 @@ const (
 //
 // It has no effect on a file system that cannot preallocate, such as ZFS. There the operator must
 // keep other programs from filling the disk.
+//
+// du shows the reserve, and ls -l does not. The free space that a node reports differs from that of
+// df, because it allows for the reserve and the next snapshot.
 type reserve struct {
 	sync.Mutex
 	fs      vfs.FS       // the underlying file system; unlike Options.FS, it never releases pieces
