@@ -89,6 +89,9 @@ type producer interface {
 // openOrdered creates an ordered and opens its producer's lane right away, so that missing
 // permissions or replicas are reported before any job is sent. When replicas confirm the lane, they
 // also confirm any jobs that earlier runs left unconfirmed.
+//
+// A batch may stay in doubt or unconfirmed for --max-outage. That time starts again whenever a
+// further part of the batch is stored.
 func openOrdered(ctx context.Context, t *server, o Options) (q *ordered, err error) {
 	// Time out slightly later than the engine, so that the engine's error, which names the cause,
 	// comes first.
