@@ -16,6 +16,9 @@ import (
 // arguments in logs and monitors. That text can also take a Celery message over the server's
 // proto-max-bulk-len. Pass a reference in place of large arguments, or set Engine.MaxRequest below
 // the server's limit.
+//
+// A job is rejected if Args or Kwargs hold NaN or infinity, and can be if they are nested about 95
+// levels deep. Encode such values, and binary data, as strings.
 type Job struct {
 	// Task names the code to run: a Sidekiq class, a Celery task, an asynq type, a BullMQ job name,
 	// or the dotted path of a function for RQ.

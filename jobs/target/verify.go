@@ -15,6 +15,9 @@ import (
 // On jobd and beanstalkd it reads every job since the first run, as a resume does, so allow time
 // for it on a busy server. On beanstalkd, a run that reads back also puts and deletes a job in the
 // tube jobsub-mark.
+//
+// Jobs that jobd may have deleted are reported as unchecked ("expired" in jobsub's JSON). To avoid
+// that, verify within 15 minutes of the first run's start.
 func Verify(ctx context.Context, t Target, l *submit.Ledger) error {
 	switch t := t.(type) {
 	case *controller:

@@ -14,6 +14,8 @@ import (
 //
 // A column that has no name in the header is called column_N, and makes its rows fail with
 // args=list. The remedy is to name the column.
+//
+// A table is rejected if two columns have the same name, so one must be renamed.
 type HeaderOptions struct {
 	// Choice, if positive, overrides header detection. It is a 1-based index into the rows that
 	// could be the header. A resumed run tries each value until the checksum matches or ErrNoChoice
