@@ -26,6 +26,8 @@ const maxShownQueues = 10
 //
 // It can be wrong either way, so users should check a trial job. It warns needlessly if a Celery
 // queue has an unusual exchange, and stays silent if stopped workers have left their keys.
+//
+// jobsub skips this check if the Redis user may not read the framework's keys.
 func (q *Queue) WorkerWarning(ctx context.Context, c *redis.Client) (string, error) {
 	w, err := q.format.findWorkers(ctx, c)
 	if err != nil || slices.Contains(w.queues, q.Name) {
