@@ -30,6 +30,16 @@ var errHalted = errors.New("an earlier job could not be delivered")
 // A failed batch stops its sender before the next batch can be sent: the producer closes itself,
 // and the idSender reports outcomes on its sending goroutine. A batch that reveals the loss of
 // earlier jobs succeeds, but stops both senders.
+//
+// Jobs with ids that a framework's queue already holds go in smaller batches, so a rerun over a
+// distant link needs more round trips. The remedy is --resume, or to run jobsub near the server.
+//
+// If the lane vanishes within a batch, the run stops. The earlier parts count as added, and the
+// rest as not sent. The remedy is to set noeviction and resume the run.
+//
+// If a link slows down and also breaks, the batch is resent from its first part. The run stops if
+// resending the parts that are already stored takes longer than --max-outage. The remedy is to
+// resume, or to use a smaller --window.
 type ordered struct {
 	t         *server
 	producer  producer
@@ -79,6 +89,9 @@ type producer interface {
 // openOrdered creates an ordered and opens its producer's lane right away, so that missing
 // permissions or replicas are reported before any job is sent. When replicas confirm the lane, they
 // also confirm any jobs that earlier runs left unconfirmed.
+//
+// A batch may stay in doubt or unconfirmed for --max-outage. That time starts again whenever a
+// further part of the batch is stored.
 func openOrdered(ctx context.Context, t *server, o Options) (q *ordered, err error) {
 	// Time out slightly later than the engine, so that the engine's error, which names the cause,
 	// comes first.
@@ -123,6 +136,9 @@ func openOrdered(ctx context.Context, t *server, o Options) (q *ordered, err err
 }
 
 // submit implements submit.Target.Submit.
+//
+// While Sidekiq jobs with and without a due time alternate, both kinds are added through a script,
+// which is about half as fast as a plain push.
 func (q *ordered) submit(ctx context.Context, job submit.Job, ticket *submit.Ticket, done submit.Done) (err error) {
 	j, _ := ticket.Carrier.(*orderedJob)
 	if j == nil {

@@ -11,6 +11,11 @@ import (
 // This file decides whether the options confirm a header, and shows the user an unconfirmed header.
 
 // HeaderOptions say how a header is chosen and shown.
+//
+// A column that has no name in the header is called column_N, and makes its rows fail with
+// args=list. The remedy is to name the column.
+//
+// A table is rejected if two columns have the same name, so one must be renamed.
 type HeaderOptions struct {
 	// Choice, if positive, overrides header detection. It is a 1-based index into the rows that
 	// could be the header. A resumed run tries each value until the checksum matches or ErrNoChoice
@@ -86,6 +91,10 @@ func (t *table) headerHasData(below []sampleRow) bool {
 
 // showHeader tells the user about a detected header, so that a data row mistaken for it is not
 // dropped silently. A confirming name is not enough beside data, since a value may equal a name.
+//
+// --header-line hides the notice. --quiet and --json hide it only if the row is clearly a header,
+// with a name above a column of numbers, dates or ids. If an option names one of the columns, the
+// notice appears only if another cell looks like data, and --quiet and --json do not hide it.
 func (t *table) showHeader() {
 	top := &t.top
 	needless := top.evident && !t.o.Header.Show
