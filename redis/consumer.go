@@ -90,7 +90,7 @@ type StreamClient interface {
 //     consumer, and once at each retry, which can leave other commands in doubt. Raise
 //     client-output-buffer-limit, or remove the entry. While it is the stream's first or last,
 //     ConsumerStats.Trimmed also counts prefetched entries that another worker completed.
-//   - After XNACK FATAL, Deliveries no longer grows, so Touch and Release of an old Job can act on
+//   - After XNACK FATAL, Deliveries stays at MaxInt, so Touch and Release of an old Job can act on
 //     a later delivery to the same consumer. Give such a job up.
 type StreamConsumer struct {
 	group streamGroup
