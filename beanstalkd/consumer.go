@@ -12,7 +12,7 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/defaults"
-	"github.com/fdengine/fullduplex/internal/dialwait"
+	"github.com/fdengine/fullduplex/internal/dialctx"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/beanstalk"
 )
@@ -283,7 +283,7 @@ func (c *Consumer) connect(ctx context.Context, until time.Time, redial bool) (*
 	}
 	began, limited := time.Now(), ctx
 	if c.outage > 0 {
-		limited = dialwait.Until(ctx, began.Add(c.outage))
+		limited = dialctx.Until(ctx, began.Add(c.outage))
 	}
 	var last error // the latest dial error
 	for ; ; redial = true {

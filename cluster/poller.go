@@ -10,8 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/fdengine/fullduplex/internal/dialtrace"
-	"github.com/fdengine/fullduplex/internal/dialwait"
+	"github.com/fdengine/fullduplex/internal/dialctx"
 	"github.com/fdengine/fullduplex/internal/netdial"
 	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/pool"
@@ -32,7 +31,7 @@ type poller[T any] struct {
 	ctx    context.Context // canceled to stop the poller
 	cancel context.CancelFunc
 	done   chan struct{}
-	trace  *dialtrace.Trace // records unanswered TLS handshakes in the dials of all polls
+	trace  *dialctx.Trace // records unanswered TLS handshakes in the dials of all polls
 	// wake signals the poller's goroutine to poll. Its capacity is 1, so that requests coalesce.
 	wake chan struct{}
 
@@ -59,7 +58,7 @@ func newRound[T any]() *round[T] { return &round[T]{done: make(chan struct{})} }
 
 func (r *poller[T]) start() {
 	r.ctx, r.cancel = context.WithCancel(context.Background())
-	r.ctx, r.trace = dialtrace.With(netdial.ForDiscovery(r.ctx, false))
+	r.ctx, r.trace = dialctx.WithTrace(netdial.ForDiscovery(r.ctx, false))
 	r.done, r.wake = make(chan struct{}), make(chan struct{}, 1)
 	r.mu.next = newRound[T]()
 	go r.run()
@@ -85,13 +84,13 @@ func (r *poller[T]) wait(ctx context.Context, joinCurrent bool) (answer T, err e
 	}
 	refused := r.mu.refused
 	r.mu.Unlock()
-	waiter := dialtrace.From(ctx)
+	waiter := dialctx.TraceOf(ctx)
 	waiter.Follow(r.trace)
 	// If a server refused the client in the last poll, as for a wrong password, return that error
 	// shortly before ctx expires. Otherwise a server that never replies could delay the new poll
 	// past the deadline, and the caller would see only a timeout.
 	var expiring <-chan time.Time
-	if deadline, ok := dialwait.Deadline(ctx); ok && refused != nil {
+	if deadline, ok := dialctx.Deadline(ctx); ok && refused != nil {
 		expiring = time.After(time.Until(deadline) / 10 * 9)
 	}
 	select {
@@ -188,7 +187,7 @@ func askAll[T any](ctx context.Context, addrs []string, limit time.Duration,
 	}
 	outcomes := make(chan outcome, len(addrs))
 	all := make([]result[T], len(addrs))
-	traces := make([]*dialtrace.Trace, len(addrs))
+	traces := make([]*dialctx.Trace, len(addrs))
 	defer func() {
 		for i, s := range all {
 			if errors.Is(s.err, errNoAnswer) || errors.Is(s.err, context.DeadlineExceeded) {
@@ -198,7 +197,7 @@ func askAll[T any](ctx context.Context, addrs []string, limit time.Duration,
 	}()
 	for i, addr := range addrs {
 		all[i].err = fmt.Errorf("%s: %w", addr, errNoAnswer)
-		ctx, trace := dialtrace.With(ctx)
+		ctx, trace := dialctx.WithTrace(ctx)
 		traces[i] = trace
 		// ask may be user code. If it ignores its context, this goroutine outlives askAll.
 		go func() {

@@ -10,7 +10,7 @@ import (
 )
 
 // The SentinelOptions.Listen callback receives the context of the goroutine that polls the
-// Sentinels, and may pass it to Find. Find links the dialtrace.Trace in its context to that
+// Sentinels, and may pass it to Find. Find links the dialctx.Trace in its context to that
 // goroutine's Trace. Here both are the same, and a link to itself would make Trace.Explain loop
 // forever.
 func TestWaitWithThePollersOwnContext(t *testing.T) {

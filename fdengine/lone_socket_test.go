@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/enginehook"
 	"github.com/fdengine/fullduplex/internal/goroutine"
-	"github.com/fdengine/fullduplex/internal/lonecalls"
 	"github.com/fdengine/fullduplex/internal/testrig/certificate"
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 	"github.com/fdengine/fullduplex/pool"
@@ -75,9 +75,9 @@ func engineOver(t *testing.T, o pool.Options) *fdengine.Engine {
 
 // sendUntilAlone sends up to n commands, and stops once the caller has written one itself.
 func sendUntilAlone(t *testing.T, e *fdengine.Engine, n int) (reached bool) {
-	for before := lonecalls.Of(e); n > 0 && !reached; n-- {
+	for before := enginehook.LoneCalls(e); n > 0 && !reached; n-- {
 		require.NoError(t, e.Do(bg, own(scripted.Echo("warm"))))
-		reached = lonecalls.Of(e) > before
+		reached = enginehook.LoneCalls(e) > before
 	}
 	return reached
 }

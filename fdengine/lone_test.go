@@ -20,8 +20,8 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/attempt"
+	"github.com/fdengine/fullduplex/internal/enginehook"
 	"github.com/fdengine/fullduplex/internal/goroutine"
-	"github.com/fdengine/fullduplex/internal/lonecalls"
 	"github.com/fdengine/fullduplex/internal/testrig/memnet"
 	"github.com/fdengine/fullduplex/internal/testrig/memsocket"
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
@@ -155,22 +155,22 @@ func forEachSocket(t *testing.T, o setup, f func(t *testing.T, r *loneRig)) {
 
 // sendAlone sends n commands in sequence, and returns how many the caller wrote itself.
 func (r *rig) sendAlone(n int) int {
-	before := lonecalls.Of(r.Engine)
+	before := enginehook.LoneCalls(r.Engine)
 	for i := range n {
 		c := own(scripted.ReplayEcho(fmt.Sprint("alone", i)))
 		require.NoError(r.t, r.Do(bg, c))
 		require.Equal(r.t, c.Token, c.Reply)
 		synctest.Wait()
 	}
-	return int(lonecalls.Of(r.Engine) - before)
+	return int(enginehook.LoneCalls(r.Engine) - before)
 }
 
 // doAlone is Do for a command that the caller must write itself.
 func (r *loneRig) doAlone(ctx context.Context, c *ownCmd) error {
 	r.t.Helper()
-	before := lonecalls.Of(r.Engine)
+	before := enginehook.LoneCalls(r.Engine)
 	err := r.Do(ctx, c)
-	require.Equal(r.t, before+1, lonecalls.Of(r.Engine), "the caller did not write %s", c.Token)
+	require.Equal(r.t, before+1, enginehook.LoneCalls(r.Engine), "the caller did not write %s", c.Token)
 	return err
 }
 
@@ -201,9 +201,9 @@ func TestAllowCallerIOOpensThePathToAnyCommand(t *testing.T) {
 			require.Equal(t, goroutine.ID(), c.decodedOn)
 		}
 
-		before := lonecalls.Of(r.Engine)
+		before := enginehook.LoneCalls(r.Engine)
 		failsAs(t, r.Do(bg, &scripted.Cmd{Token: "d", OnDecode: func(fdengine.Reply) { panic(io.EOF) }}), carry.Answered, io.EOF)
-		require.Equal(t, before+1, lonecalls.Of(r.Engine))
+		require.Equal(t, before+1, enginehook.LoneCalls(r.Engine))
 		r.sendAlone(1)
 		require.EqualValues(t, 1, r.Stats().Panics)
 		require.EqualValues(t, 1, r.Stats().Retired)
@@ -228,9 +228,9 @@ func TestLargeWriteIsLeftToTheWriter(t *testing.T) {
 	for exact, limit := range map[bool]int{true: 64 << 10, false: 4 << 10} {
 		loneBubble(t, setup{}, exact, func(t *testing.T, r *loneRig) {
 			require.NoError(t, r.doAlone(bg, ownOfSize("small", limit-100)))
-			before := lonecalls.Of(r.Engine)
+			before := enginehook.LoneCalls(r.Engine)
 			require.NoError(t, r.Do(bg, ownOfSize("large", limit)))
-			require.Equal(t, before, lonecalls.Of(r.Engine))
+			require.Equal(t, before, enginehook.LoneCalls(r.Engine))
 		})
 	}
 }

@@ -13,7 +13,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/internal/lonecalls"
+	"github.com/fdengine/fullduplex/internal/enginehook"
 	"github.com/fdengine/fullduplex/internal/testrig/memnet"
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 )
@@ -135,7 +135,7 @@ func execute(t *testing.T, p *program) (bad []string, details string) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(p)
 		w.run()
-		modelLoneCalls += lonecalls.Of(w.Engine)
+		modelLoneCalls += enginehook.LoneCalls(w.Engine)
 		bad = w.check()
 		if len(bad) > 0 {
 			details = w.explain(bad)

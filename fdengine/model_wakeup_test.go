@@ -24,7 +24,7 @@ func (g *generator) addWakeUps() {
 	})
 }
 
-// WakeUp implements wakeup.Protocol.
+// WakeUp implements enginehook.Protocol.
 func (s *watchingProtocol) WakeUp() string {
 	if s.w.p.wakeUps {
 		return emptyLine

@@ -10,8 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/fdengine/fullduplex/internal/dialtrace"
-	"github.com/fdengine/fullduplex/internal/dialwait"
+	"github.com/fdengine/fullduplex/internal/dialctx"
 	"github.com/fdengine/fullduplex/panics"
 )
 
@@ -93,7 +92,7 @@ func (p *Pool) dial(ctx context.Context) (*Conn, error) {
 	go func() {
 		defer p.dials.Done()
 		p.establish(a)
-		for i := 0; i < dialwait.MaxAgain && a.wantsRedial(); i++ {
+		for i := 0; i < dialctx.MaxAgain && a.wantsRedial(); i++ {
 			_ = a.conn.Abort()
 			a.conn, a.err = nil, nil
 			p.establish(a)
@@ -123,7 +122,7 @@ func (p *Pool) dial(ctx context.Context) (*Conn, error) {
 
 // wantsRedial reports whether the handshake has asked for a new connection, and time is left for one.
 func (a *attempt) wantsRedial() bool {
-	_, again := a.err.(dialwait.Again)
+	_, again := a.err.(dialctx.Again)
 	return again && a.conn != nil && a.ctx.Err() == nil
 }
 
@@ -191,7 +190,7 @@ func (p *Pool) establish(a *attempt) {
 		addr, stop = p.find(a)
 		defer stop()
 	}
-	trace := dialtrace.From(a.ctx)
+	trace := dialctx.TraceOf(a.ctx)
 	a.run(PhaseConnect, func() error { return p.connect(a, addr) })
 	if a.err != nil {
 		if a.ctx.Err() == nil {

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/fdengine/fullduplex/internal/dialtrace"
+	"github.com/fdengine/fullduplex/internal/dialctx"
 	"github.com/fdengine/fullduplex/panics"
 )
 
@@ -67,7 +67,7 @@ func (e *DialError) Error() string {
 			why = strings.Replace(why, fmt.Sprint(op), fmt.Sprint(withoutAddr(op)), 1)
 		}
 		if e.suggestsTLSMismatch() {
-			why += dialtrace.Mismatch
+			why += dialctx.Mismatch
 		}
 	}
 	return fmt.Sprintf("dial %s: %s: %s", e.Addr, e.Phase, why)

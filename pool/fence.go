@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/fdengine/fullduplex/internal/dialwait"
+	"github.com/fdengine/fullduplex/internal/dialctx"
 )
 
 // A dial succeeds only once the sessions that were lost before its handshake phase are fenced. If
@@ -64,7 +64,7 @@ func (p *Pool) handshake(ctx context.Context, d *Dial) error {
 			return p.lead(ctx, d, g, start)
 		}
 		p.mu.Unlock()
-		ctx = dialwait.MarkDelayed(ctx)
+		ctx = dialctx.MarkDelayed(ctx)
 		select {
 		case <-result.done:
 			if err := result.errorFor(d); err != nil {
@@ -129,7 +129,7 @@ func (p *Pool) lead(ctx context.Context, d *Dial, g *fenceGroup, start time.Time
 		g.next = &fenceResult{done: make(chan struct{})}
 	}()
 	if time.Now().Before(start) {
-		ctx = dialwait.MarkDelayed(ctx)
+		ctx = dialctx.MarkDelayed(ctx)
 	}
 	select {
 	case <-time.After(time.Until(start)):
@@ -137,7 +137,7 @@ func (p *Pool) lead(ctx context.Context, d *Dial, g *fenceGroup, start time.Time
 		return context.Cause(ctx)
 	}
 	err := p.fence(ctx, d, p.lostCount())
-	_, redials := err.(dialwait.Again)
+	_, redials := err.(dialctx.Again)
 	deadline, limited := ctx.Deadline()
 	expired := limited && !time.Now().Before(deadline) // a socket can time out before its context
 	if !redials && !expired && ctx.Err() == nil {

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/fdengine/fullduplex/internal/dialwait"
+	"github.com/fdengine/fullduplex/internal/dialctx"
 	"github.com/fdengine/fullduplex/internal/poolhook"
 )
 
@@ -34,7 +34,7 @@ func (p *Pool) awaitKiller(ctx context.Context) (lost int64) {
 		return lost
 	}
 	wait := time.Until(round.overdueAt)
-	if deadline, ok := dialwait.Deadline(ctx); ok {
+	if deadline, ok := dialctx.Deadline(ctx); ok {
 		wait = min(wait, time.Until(deadline)/2) // leave time for the dial
 	}
 	ctx, cancel := context.WithTimeout(ctx, wait)

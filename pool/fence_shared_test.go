@@ -16,7 +16,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/fdengine/fullduplex/internal/dialwait"
+	"github.com/fdengine/fullduplex/internal/dialctx"
 	"github.com/fdengine/fullduplex/internal/poolhook"
 	"github.com/fdengine/fullduplex/pool"
 )
@@ -84,7 +84,7 @@ func TestOneHandshakeFencesForAll(t *testing.T) {
 		"caller left":  {50, time.Hour, 10 * ms, succeed, 5 * ms, 2, 15 * ms, nil},
 		"panic":        {50, 10 * ms, 10 * ms, func() error { panic("boom") }, time.Hour, 2, 20 * ms, nil},
 		"goexit":       {50, 10 * ms, 10 * ms, func() error { runtime.Goexit(); return nil }, time.Hour, 2, 20 * ms, nil},
-		"redial":       {50, 10 * ms, 10 * ms, func() error { return dialwait.Again{Err: errBoom} }, time.Hour, 2, 20 * ms, nil},
+		"redial":       {50, 10 * ms, 10 * ms, func() error { return dialctx.Again{Err: errBoom} }, time.Hour, 2, 20 * ms, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -225,7 +225,7 @@ func (m *fenceModel) handshake(ctx context.Context, d *pool.Dial) error {
 	case 0:
 		return errBoom
 	case 1:
-		return dialwait.Again{Err: errBoom}
+		return dialctx.Again{Err: errBoom}
 	case 2:
 		panic("boom")
 	}
@@ -250,7 +250,7 @@ func (m *fenceModel) call(t *testing.T, p *pool.Pool) {
 	ctx, cancel := context.WithTimeout(t.Context(), m.upTo(8*time.Second))
 	defer cancel()
 	if m.below(3) == 0 {
-		ctx = dialwait.Until(ctx, time.Now().Add(m.upTo(time.Second)))
+		ctx = dialctx.Until(ctx, time.Now().Add(m.upTo(time.Second)))
 	}
 	m.lock.Lock()
 	earlier := m.lost

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/fdengine/fullduplex/internal/dialwait"
+	"github.com/fdengine/fullduplex/internal/dialctx"
 )
 
-// A dial is late if its Lease has stopped waiting at the time set with dialwait.Until. It runs on
+// A dial is late if its Lease has stopped waiting at the time set with dialctx.Until. It runs on
 // until DialTimeout, and its connection becomes idle.
 //
 // A late dial may be slow, or may never be answered although the server is back. So the next such
@@ -70,7 +70,7 @@ func (p *Pool) dialUntil(ctx context.Context, end time.Time) (*Conn, error) {
 	if p.keepLate(older) {
 		own.cancel()
 	} else if p.keepLate(own) && p.opts.DialTimeout == forever {
-		time.AfterFunc(dialwait.Fallback, own.cancel) // or it could occupy its slot for good
+		time.AfterFunc(dialctx.Fallback, own.cancel) // or it could occupy its slot for good
 	}
 	if err := p.swapLateError(nil); err != nil && !errors.Is(err, context.DeadlineExceeded) {
 		return nil, err
@@ -101,7 +101,7 @@ func (p *Pool) startDetached(ctx context.Context) (own, older *detachedDial) {
 		p.mu.late = slices.Delete(p.mu.late, 0, 1)
 	}
 	own = &detachedDial{result: make(chan dialResult), left: make(chan struct{})}
-	ctx, own.cancel = context.WithCancel(dialwait.Detach(ctx))
+	ctx, own.cancel = context.WithCancel(dialctx.Detach(ctx))
 	p.dials.Go(func() { p.runDetached(ctx, own) })
 	return own, older
 }

@@ -12,7 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/fdengine/fullduplex/internal/dialwait"
+	"github.com/fdengine/fullduplex/internal/dialctx"
 	"github.com/fdengine/fullduplex/pool"
 )
 
@@ -31,7 +31,7 @@ func TestLateDialsAreBoundedAndEndAtClose(t *testing.T) {
 		for range callers {
 			wg.Go(func() {
 				for range 20 {
-					if _, err := p.Lease(dialwait.Until(t.Context(), time.Now().Add(time.Second))); err != context.DeadlineExceeded {
+					if _, err := p.Lease(dialctx.Until(t.Context(), time.Now().Add(time.Second))); err != context.DeadlineExceeded {
 						t.Error(err)
 					}
 				}
@@ -68,7 +68,7 @@ func leaseAfterSlowDials(t *testing.T, finish func(*pool.Dial) error) (c *pool.C
 		},
 	})
 	for range 5 {
-		if c, err = p.Lease(dialwait.Until(t.Context(), time.Now().Add(time.Second))); err != context.DeadlineExceeded {
+		if c, err = p.Lease(dialctx.Until(t.Context(), time.Now().Add(time.Second))); err != context.DeadlineExceeded {
 			break
 		}
 	}

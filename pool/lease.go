@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/fdengine/fullduplex/internal/dialwait"
+	"github.com/fdengine/fullduplex/internal/dialctx"
 )
 
 // Lease implements [Leaser]. It returns the most recently used idle connection that is still
@@ -12,7 +12,7 @@ import (
 // order, unless Options.FailWhenFull is set. Lease returns ctx.Err() as soon as ctx is done, even
 // if a dial hook is still running.
 func (p *Pool) Lease(ctx context.Context) (*Conn, error) {
-	for end := dialwait.End(ctx); ; {
+	for end := dialctx.End(ctx); ; {
 		if c, err := p.lease(ctx, end); err != errLateConnected {
 			return c, err
 		}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/internal/dialtrace"
+	"github.com/fdengine/fullduplex/internal/dialctx"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/redis/internal/discover"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
@@ -125,7 +125,7 @@ func Open(ctx context.Context, o Options) (*Client, error) {
 	}
 	limited, cancel := context.WithTimeout(ctx, most)
 	defer cancel()
-	limited, trace := dialtrace.With(limited)
+	limited, trace := dialctx.WithTrace(limited)
 	answer := discover.Modes(limited, o.dialConfig(), addrs, min(2*time.Second, most/20))
 	switch {
 	case answer.Addr == "":

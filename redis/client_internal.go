@@ -8,7 +8,6 @@ import (
 	"github.com/fdengine/fullduplex/internal/tlshook"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/redis/internal/login"
-	"github.com/fdengine/fullduplex/redis/internal/serverid"
 	"github.com/fdengine/fullduplex/redis/internal/vconnhook"
 )
 
@@ -47,6 +46,6 @@ func (m dialerMaster) FollowName(shared *pool.Conn) {
 
 func (m dialerMaster) DialFailed() bool { return m.core.backend.primaryOf(nil).pool.dialFailed.Load() }
 
-func (m dialerMaster) CheckUnblock(ctx context.Context, conn *pool.Conn) serverid.Validity {
+func (m dialerMaster) CheckUnblock(ctx context.Context, conn *pool.Conn) vconnhook.Validity {
 	return m.core.backend.primaryOf(nil).checkUnblock(ctx, conn)
 }

@@ -13,9 +13,9 @@ import (
 	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/redis/internal/command"
-	"github.com/fdengine/fullduplex/redis/internal/destination"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 	"github.com/fdengine/fullduplex/redis/internal/retry"
+	"github.com/fdengine/fullduplex/redis/internal/vconnhook"
 )
 
 // on calls f with the node that serves cmd. It tries again if that shard left the cluster before it
@@ -262,7 +262,7 @@ func (r *router) do(ctx context.Context, call *retry.Record, cmd fdengine.Comman
 	}
 	send := func(master *node) error {
 		k, hasKey := cmd.(keyed)
-		if observe := destination.ObserverOf(ctx); observe != nil && hasKey {
+		if observe := vconnhook.ObserverOf(ctx); observe != nil && hasKey {
 			key, _ := k.Key()
 			master.reportWrite(observe, key)
 		}

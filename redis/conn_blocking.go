@@ -8,29 +8,29 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/pool"
-	"github.com/fdengine/fullduplex/redis/internal/serverid"
+	"github.com/fdengine/fullduplex/redis/internal/vconnhook"
 )
 
 // checkUnblock guards every CLIENT UNBLOCK with the id of conn. An id is valid only on the server
 // process that issued it: after a failover or restart, another client may have it.
-func (n *node) checkUnblock(ctx context.Context, conn *pool.Conn) serverid.Validity {
+func (n *node) checkUnblock(ctx context.Context, conn *pool.Conn) vconnhook.Validity {
 	// The PING makes a shared connection that was lost reconnect before it is compared.
 	if conn.Session == nil || fdengine.FateOf(n.engine.Ping(ctx)) != carry.Answered {
-		return serverid.Invalid
+		return vconnhook.Invalid
 	}
 	switch shared := n.pool.latest.Load(); {
 	case shared == nil:
-		return serverid.Invalid
+		return vconnhook.Invalid
 	case shared.ServerID != "" && conn.ServerID != "":
 		if shared.ServerID != conn.ServerID {
-			return serverid.Invalid
+			return vconnhook.Invalid
 		}
 	case shared.Session == nil || serverBehind(shared) != serverBehind(conn):
-		return serverid.Invalid
+		return vconnhook.Invalid
 	case !conn.Quiet(): // a restart keeps the addresses, but closes conn
-		return serverid.Readable
+		return vconnhook.Readable
 	}
-	return serverid.Valid
+	return vconnhook.Valid
 }
 
 // unblock sends CLIENT UNBLOCK for the command that blocks conn, and reports whether that command
@@ -53,9 +53,9 @@ func (n *node) unblock(conn *pool.Conn, answered <-chan struct{}) bool {
 		default:
 		}
 		switch n.checkUnblock(ctx, conn) {
-		case serverid.Invalid:
+		case vconnhook.Invalid:
 			return false
-		case serverid.Valid:
+		case vconnhook.Valid:
 			if n.dispatch(ctx, Build("CLIENT").Arg("UNBLOCK").ArgInt(session.ID)) != nil {
 				return false
 			}

@@ -15,7 +15,6 @@ import (
 	"github.com/fdengine/fullduplex/internal/defaults"
 	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/redis/internal/command"
-	"github.com/fdengine/fullduplex/redis/internal/destination"
 	"github.com/fdengine/fullduplex/redis/internal/dial"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 	"github.com/fdengine/fullduplex/redis/internal/lease"
@@ -397,7 +396,7 @@ func (c *core) likelyNode(cmd *Cmd) *node {
 
 // reportWrite passes c to observe as the master that gets a write of key, in the form in which
 // Client.Masters returns it.
-func (c *core) reportWrite(observe destination.Observer, key []byte) { observe(c.handle, key) }
+func (c *core) reportWrite(observe vconnhook.Observer, key []byte) { observe(c.handle, key) }
 
 // lend borrows a dedicated connection. In a cluster, that is deferred until the first command
 // selects a shard.

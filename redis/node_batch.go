@@ -8,10 +8,10 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/attempt"
 	"github.com/fdengine/fullduplex/redis/internal/command"
-	"github.com/fdengine/fullduplex/redis/internal/destination"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 	"github.com/fdengine/fullduplex/redis/internal/inorder"
 	"github.com/fdengine/fullduplex/redis/internal/retry"
+	"github.com/fdengine/fullduplex/redis/internal/vconnhook"
 )
 
 // ErrOvertaken is returned for a command of a pipeline that could no longer take effect in order.
@@ -84,7 +84,7 @@ func (n *node) sendBatch(ctx context.Context, call *retry.Record, r *router, cmd
 		b.NoReplay(i)
 	}
 	if r != nil {
-		b.reportWrites(destination.ObserverOf(ctx))
+		b.reportWrites(vconnhook.ObserverOf(ctx))
 	}
 	err := b.Do(ctx, call, errs)
 	b.release()
@@ -93,7 +93,7 @@ func (n *node) sendBatch(ctx context.Context, call *retry.Record, r *router, cmd
 
 // reportWrites passes the master of each write in b to observe, now and at each resend. observe may
 // be nil.
-func (b *nodeBatch) reportWrites(observe destination.Observer) {
+func (b *nodeBatch) reportWrites(observe vconnhook.Observer) {
 	if observe == nil {
 		return
 	}

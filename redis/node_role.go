@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/cluster"
-	"github.com/fdengine/fullduplex/internal/blocked"
+	"github.com/fdengine/fullduplex/internal/enginehook"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/redis/internal/dial"
 	"github.com/fdengine/fullduplex/redis/internal/discover"
@@ -92,7 +92,7 @@ func (n *node) steppedDown(conn *pool.Conn) bool {
 	if listed, ok := n.finder.(*discover.Primaries); ok && listed.HandedOver(conn.Addr(), aliases) {
 		return true
 	}
-	refusal, refused := errors.AsType[*ServerError](blocked.Of(n.engine).Retiring)
+	refusal, refused := errors.AsType[*ServerError](enginehook.BlockedOf(n.engine).Retiring)
 	return refused && slices.Contains([]string{"READONLY", "REDIRECT", "MASTERDOWN", "UNBLOCKED"}, refusal.Code) && !n.silent()
 }
 

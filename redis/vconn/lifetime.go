@@ -9,8 +9,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/fdengine/fullduplex/internal/blocked"
 	"github.com/fdengine/fullduplex/internal/defaults"
+	"github.com/fdengine/fullduplex/internal/enginehook"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/redis"
 )
@@ -188,7 +188,7 @@ func (c *Conn) inOutage() bool {
 		s := master.Engine().Stats()
 		failed := s.LastError != "" && s.LastErrorAge <= waited
 		recovered := s.State == running && s.SessionAge > left // the server was back before the client left
-		b := blocked.Of(master.Engine())
+		b := enginehook.BlockedOf(master.Engine())
 		refused := b.Refused || s.State != running && !b.LastRefusal.Before(w.since) // a renewal does not end refusals
 		silent := w.dialing || b.Dialing > silentOutage || refused || s.State == "closed"
 		return failed && !recovered || slow && silent || waited > defaults.MaxOutage

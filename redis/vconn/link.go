@@ -11,7 +11,6 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis"
 	redisdial "github.com/fdengine/fullduplex/redis/internal/dial"
-	"github.com/fdengine/fullduplex/redis/internal/serverid"
 	"github.com/fdengine/fullduplex/redis/internal/vconnhook"
 )
 
@@ -107,7 +106,7 @@ func (l *link) prepend(words ...string) {
 
 // mayUnblock reports whether a CLIENT UNBLOCK with l's id, sent through master, would reach l.
 func (l *link) mayUnblock(ctx context.Context, master *redis.Client) bool {
-	return vconnhook.MasterOf(master).CheckUnblock(ctx, l.conn.(*pool.Conn)) == serverid.Valid
+	return vconnhook.MasterOf(master).CheckUnblock(ctx, l.conn.(*pool.Conn)) == vconnhook.Valid
 }
 
 // read passes incoming frames to l.frames until the connection fails or is released. ctx is that

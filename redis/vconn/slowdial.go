@@ -8,7 +8,7 @@ import (
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/defaults"
-	"github.com/fdengine/fullduplex/internal/dialwait"
+	"github.com/fdengine/fullduplex/internal/dialctx"
 	"github.com/fdengine/fullduplex/redis"
 )
 
@@ -22,7 +22,7 @@ func (b *backend) slowDialTime() time.Duration {
 	o := &b.dialer.Options
 	wait, limit := cmp.Or(o.Engine.MaxOutage, defaults.MaxOutage), cmp.Or(o.DialTimeout, defaults.DialTimeout)
 	if limit < 0 {
-		limit = dialwait.Fallback
+		limit = dialctx.Fallback
 	}
 	if wait < 0 || wait >= limit || time.Since(b.created) < wait || b.dialError.Load() != nil {
 		return 0

@@ -16,7 +16,7 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis"
-	"github.com/fdengine/fullduplex/redis/internal/destination"
+	"github.com/fdengine/fullduplex/redis/internal/vconnhook"
 )
 
 // WAIT covers only the writes of its own connection, and must not block the shared connection. So
@@ -107,7 +107,7 @@ func (w *worker) noteServer(l *link) {
 // of connections shows any later restart.
 func (w *worker) observed() context.Context {
 	if w.routing.ctx == nil {
-		w.routing.ctx = destination.Observe(w.ctx, func(master any, key []byte) {
+		w.routing.ctx = vconnhook.Observe(w.ctx, func(master any, key []byte) {
 			w.routing.Lock()
 			defer w.routing.Unlock()
 			w.routing.master = master.(*redis.Client)

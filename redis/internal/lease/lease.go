@@ -13,8 +13,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/internal/dialtrace"
-	"github.com/fdengine/fullduplex/internal/dialwait"
+	"github.com/fdengine/fullduplex/internal/dialctx"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/redis/internal/discover"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
@@ -192,10 +191,10 @@ func (l *Pool) DialOnce(ctx context.Context) (*pool.Conn, error) {
 // or makes a single attempt if once is set. The returned function stops the monitoring. A dial
 // that is still running at end goes on, for later calls.
 func (l *Pool) dial(ctx context.Context, end time.Time, once bool) (*pool.Conn, func(), error) {
-	limited := dialwait.Until(ctx, end)
-	var trace *dialtrace.Trace
+	limited := dialctx.Until(ctx, end)
+	var trace *dialctx.Trace
 	if !l.reached.Load() { // trace dials to diagnose a TLS mismatch; one successful dial rules that out
-		limited, trace = dialtrace.With(limited)
+		limited, trace = dialctx.WithTrace(limited)
 	}
 	var last error
 	interrupted := func() error {

@@ -10,8 +10,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/internal/dialtrace"
-	"github.com/fdengine/fullduplex/internal/dialwait"
+	"github.com/fdengine/fullduplex/internal/dialctx"
 	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/resp"
@@ -126,7 +125,7 @@ func (s *Subscription) subscribed() bool {
 // caller then closes the subscription. A dial that is running by then goes on, for a later one.
 func (s *subscriber) dial(ctx context.Context, master *Host) (*pool.Conn, func(), error) {
 	if end := s.created.Add(s.host.MaxOutage); time.Now().Before(end) {
-		conn, unmonitor, err := master.Leases.Monitored(dialwait.Until(ctx, end))
+		conn, unmonitor, err := master.Leases.Monitored(dialctx.Until(ctx, end))
 		if err != context.DeadlineExceeded {
 			return conn, unmonitor, err
 		}
@@ -141,7 +140,7 @@ func (s *subscriber) listen(master *Host, provisional bool) (err error) {
 		return fdengine.ErrClosed
 	}
 	defer master.Leases.Release()
-	ctx, trace := dialtrace.With(s.ctx)
+	ctx, trace := dialctx.WithTrace(s.ctx)
 	s.dialing.Store(trace)
 	began := time.Now()
 	conn, unmonitor, err := s.dial(ctx, master)

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/internal/dialtrace"
+	"github.com/fdengine/fullduplex/internal/dialctx"
 	"github.com/fdengine/fullduplex/redis/internal/dial"
 	"github.com/fdengine/fullduplex/redis/internal/lease"
 )
@@ -72,7 +72,7 @@ type Subscription struct {
 	// it before any method is called.
 	Blocks bool
 
-	dialing atomic.Pointer[dialtrace.Trace] // trace of the latest dial
+	dialing atomic.Pointer[dialctx.Trace] // trace of the latest dial
 
 	created time.Time
 	host    *Host

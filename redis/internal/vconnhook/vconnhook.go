@@ -10,7 +10,6 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/dial"
 	"github.com/fdengine/fullduplex/redis/internal/discover"
 	"github.com/fdengine/fullduplex/redis/internal/login"
-	"github.com/fdengine/fullduplex/redis/internal/serverid"
 )
 
 // Settings are the options of the clients of one dialer. The zero value is that of any other client.
@@ -54,7 +53,7 @@ type Master interface {
 	// reveal that the name has moved. It does not block, and does nothing for a whole cluster.
 	FollowName(shared *pool.Conn)
 	// CheckUnblock must return Valid before CLIENT UNBLOCK is sent with the id of conn. It takes one round trip.
-	CheckUnblock(ctx context.Context, conn *pool.Conn) serverid.Validity
+	CheckUnblock(ctx context.Context, conn *pool.Conn) Validity
 }
 
 // Client is embedded in redis.Client.

@@ -16,7 +16,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/internal/lonecalls"
+	"github.com/fdengine/fullduplex/internal/enginehook"
 	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/internal/testrig/relay"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
@@ -173,7 +173,7 @@ func TestLoneCallerHasTrueFatesUnderFaults(t *testing.T) {
 			// Each round first makes calls until the caller uses the connection itself, which takes more
 			// calls on a slow machine. The disturbance then runs concurrently with the next calls.
 			l, rng := &load{t: t, client: client}, tally.Rand(uint64(i))
-			alone := func() uint64 { return lonecalls.Of(client.Engine()) }
+			alone := func() uint64 { return enginehook.LoneCalls(client.Engine()) }
 			for round := range tally.Count(60, 2000) {
 				for before, calls := alone(), 0; alone() < before+10; calls++ {
 					require.Less(t, calls, 20_000, "round %d has too few lone calls", round)

@@ -16,7 +16,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/internal/lonecalls"
+	"github.com/fdengine/fullduplex/internal/enginehook"
 	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/redis"
 	"github.com/fdengine/fullduplex/redis/vconn"
@@ -235,7 +235,7 @@ func runCell(t *testing.T, p *path, c *column, cluster bool, h hook) error {
 // loneCalls returns how many commands the callers of client have written themselves.
 func loneCalls(client *redis.Client) (n uint64) {
 	for _, master := range client.Masters() {
-		n += lonecalls.Of(master.Engine())
+		n += enginehook.LoneCalls(master.Engine())
 	}
 	return n
 }

@@ -1,5 +1,6 @@
-// Package serverid says what a client id means on a server process.
-package serverid
+// This file says what a client id means on a server process.
+
+package vconnhook
 
 // Validity is what a client id means on the server of the shared connection.
 type Validity uint8

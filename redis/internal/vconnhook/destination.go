@@ -1,6 +1,7 @@
-// Package destination lets vconn learn which masters of a cluster get a client's writes. Only the
+// This file lets vconn learn which masters of a cluster get a client's writes. Only the
 // router knows that, because the slot map can change and a master can redirect.
-package destination
+
+package vconnhook
 
 import "context"
 

@@ -1,7 +1,8 @@
-// Package dialtrace lets code that abandons a dial find out whether the dial was stuck in a TLS
+// This file lets code that abandons a dial find out whether the dial was stuck in a TLS
 // handshake. A server without TLS usually ignores the handshake, and the error of a context that
 // expires before the dial timeout would not show that. A Trace is passed in the dial's context.
-package dialtrace
+
+package dialctx
 
 import (
 	"context"
@@ -29,18 +30,18 @@ type handshake struct {
 	since time.Time
 }
 
-type key struct{}
+type traceKey struct{}
 
-// With returns a new context and a Trace of the dials that use it. If ctx already has a Trace, that
+// WithTrace returns a new context and a Trace of the dials that use it. If ctx already has a Trace, that
 // one records the dials too.
-func With(ctx context.Context) (context.Context, *Trace) {
-	t := &Trace{parent: From(ctx)}
-	return context.WithValue(ctx, key{}, t), t
+func WithTrace(ctx context.Context) (context.Context, *Trace) {
+	t := &Trace{parent: TraceOf(ctx)}
+	return context.WithValue(ctx, traceKey{}, t), t
 }
 
-// From returns the Trace in ctx, or nil.
-func From(ctx context.Context) *Trace {
-	t, _ := ctx.Value(key{}).(*Trace)
+// TraceOf returns the Trace in ctx, or nil.
+func TraceOf(ctx context.Context) *Trace {
+	t, _ := ctx.Value(traceKey{}).(*Trace)
 	return t
 }
 

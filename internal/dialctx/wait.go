@@ -1,7 +1,8 @@
-// Package dialwait lets a caller of pool.Pool.Lease limit its wait without limiting the dial, which
+// This file lets a caller of pool.Pool.Lease limit its wait without limiting the dial, which
 // a context's deadline would. The limit is passed in the context, so it reaches the pool through
 // any Leaser that wraps it.
-package dialwait
+
+package dialctx
 
 import (
 	"context"

@@ -1,6 +1,7 @@
-// Package wakeup lets the module's clients tell an engine about a server that can stop processing the
+// This file lets the module's clients tell an engine about a server that can stop processing the
 // requests that it has received until more bytes arrive. It knows no such server; the clients do.
-package wakeup
+
+package enginehook
 
 // Protocol is an optional interface of a fdengine.Protocol.
 type Protocol interface {

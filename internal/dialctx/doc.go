@@ -1,0 +1,2 @@
+// Package dialctx holds the values that travel in the context of a dial.
+package dialctx

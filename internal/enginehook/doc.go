@@ -1,0 +1,2 @@
+// Package enginehook holds what the module's clients and tests ask of an engine outside its API.
+package enginehook
