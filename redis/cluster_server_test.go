@@ -17,31 +17,6 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/pubsub"
 )
 
-// startCluster starts three masters, each with a replica, and returns a client seeded with one
-// node. Unless args set a shorter node timeout, a busy machine causes no failover.
-func startCluster(t *testing.T, args ...string) (*testserver.Cluster, *Client) {
-	t.Helper()
-	skipOnCluster(t, ownTopology)
-	nodes := testserver.StartCluster(t, append([]string{"--cluster-node-timeout", "60000"}, args...)...)
-	c, err := NewCluster(Options{Addrs: nodes.Addrs()[:1]})
-	require.NoError(t, err)
-	t.Cleanup(func() { _ = c.Close(); <-c.Done() })
-	return nodes, c
-}
-
-// keysOf returns one key for each master, in the order of c.Masters.
-func keysOf(c *Client) (keys []string) {
-	for _, master := range c.Masters() {
-		for i := 0; ; i++ {
-			if key := fmt.Sprint("k", i); c.router.at([]byte(key)).handle == master {
-				keys = append(keys, key)
-				break
-			}
-		}
-	}
-	return keys
-}
-
 // A redirect breaks a Stream, so a Stream that starts before the slot map is loaded must not guess
 // its master.
 func TestStreamsCanStartBeforeSlotMapIsLoaded(t *testing.T) {

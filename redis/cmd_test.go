@@ -22,15 +22,6 @@ var (
 	_ fdengine.Submitter = (*Client)(nil)
 )
 
-// answered returns a command that has been encoded and has decoded frame as its reply.
-func answered(t *testing.T, frame string) *Cmd {
-	c := Get("k")
-	_, err := c.AppendRequest(nil)
-	require.NoError(t, err)
-	_ = c.DecodeReply(fdengine.Reply{Frame: []byte(frame)})
-	return c
-}
-
 func TestCommandsAreEncodedAsGiven(t *testing.T) {
 	for want, c := range map[string]*Cmd{
 		"SET k v EX 10":            Set("k", "v").Arg("EX").ArgInt(10),

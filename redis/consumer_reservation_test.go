@@ -15,39 +15,9 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// withJobs starts a server whose stream has n jobs, and runs the test in parallel with others.
-func withJobs(t *testing.T, n int) (*testserver.Redis, *Client) {
-	t.Parallel()
-	s := start(t, testserver.RedisOptions{})
-	client := connect(t, Options{Addr: s.Addr()})
-	addJobs(t, client, 0, n)
-	return s, client
-}
-
-// batchOf returns an option that sets Batch to n, and a TTR too long to expire during a test.
-func batchOf(n int) func(*StreamOptions) {
-	return func(o *StreamOptions) { o.Batch, o.TTR = n, time.Hour }
-}
-
-func reserveJob(t *testing.T, c *StreamConsumer) *Job {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(bg, time.Minute)
-	defer cancel()
-	job, err := c.Reserve(ctx)
-	require.NoError(t, err)
-	return job
-}
-
 // expireJob simulates the expiry of a job's TTR by setting its idle time to two hours.
 func expireJob(s *testserver.Redis, consumer string, job *Job) {
 	s.Text("XCLAIM", "jobs", "workers", consumer, "0", job.ID, "IDLE", "7200000", "JUSTID")
-}
-
-func pendingEntry(t *testing.T, c *Client, id string) XPendingExt {
-	list, err := c.XPendingExt(bg, XPendingExtArgs{Stream: "jobs", Group: "workers", Start: id, End: id, Count: 1})
-	require.NoError(t, err)
-	require.Len(t, list, 1)
-	return list[0]
 }
 
 // awaitAge waits until the server reports that an entry has been pending for age.

@@ -18,31 +18,6 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-var bg = context.Background()
-
-// consume makes a consumer of the stream "jobs".
-func consume(t testing.TB, c StreamClient, name string, change func(o *StreamOptions)) *StreamConsumer {
-	o := StreamOptions{Stream: "jobs", Group: "workers", Name: name}
-	if change != nil {
-		change(&o)
-	}
-	sc, err := NewStreamConsumer(c, o)
-	require.NoError(t, err)
-	t.Cleanup(func() { _ = sc.Close() })
-	return sc
-}
-
-// addJobs adds n entries to the stream "jobs". Their field "n" counts up from first.
-func addJobs(t testing.TB, c *Client, first, n int) {
-	var cmds []*Cmd
-	for i := range n {
-		cmds = append(cmds, XAdd("jobs", "*", "n", strconv.Itoa(first+i)))
-	}
-	for _, err := range submitAll(t, c, cmds) {
-		require.NoError(t, err)
-	}
-}
-
 // work reserves and acknowledges n jobs, and checks that no more are available. It returns the
 // number of deliveries for each value of the field "n".
 func work(t *testing.T, c *StreamConsumer, n int) map[string]int {
@@ -58,15 +33,6 @@ func work(t *testing.T, c *StreamConsumer, n int) map[string]int {
 	_, err := c.Reserve(ctx)
 	require.ErrorIs(t, err, context.DeadlineExceeded)
 	return seen
-}
-
-// once returns the expected result of work if n jobs, numbered from first, are each delivered once.
-func once(first, n int) map[string]int {
-	m := map[string]int{}
-	for i := range n {
-		m[strconv.Itoa(first+i)] = 1
-	}
-	return m
 }
 
 var childConsumer = flag.String("consumer.child", "", "address, protocol and name of the consumer that this process runs")

@@ -14,8 +14,6 @@ import (
 	"github.com/fdengine/fullduplex/pool"
 )
 
-func trimJobs(s *testserver.Redis) { s.Text("XTRIM", "jobs", "MAXLEN", "0") }
-
 func TestConsumerDeliversPrefetchedEntriesAfterATrim(t *testing.T) {
 	s, client := withJobs(t, 10)
 	c := consume(t, client, "me", batchOf(10))

@@ -6,9 +6,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"net"
-	"regexp"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -60,16 +57,6 @@ func awaited(submit func(fdengine.Completion) error) error {
 	}
 	<-o.done
 	return o.err
-}
-
-// equal returns a check that a call returned want, unless it failed.
-func equal[T any](t *testing.T, want T) func(T, error) error {
-	return func(got T, err error) error {
-		if err == nil {
-			require.Equal(t, want, got)
-		}
-		return err
-	}
 }
 
 func onLent(c *Client, f func(*Conn) error) error {
@@ -216,57 +203,6 @@ func pointers(clients []*Client) (all []string) {
 	}
 	return all
 }
-
-// eachDeployment runs test on a primary with a replica, and on a cluster. The test gets the
-// masters, and a function open that creates a client.
-func eachDeployment(t *testing.T, test func(t *testing.T, masters []*testserver.Redis, open func(Options) *Client)) {
-	skipOnCluster(t, ownTopology)
-	t.Parallel()
-	args := []string{"--rename-command", "SETNX", "X.SETNX", "--repl-diskless-sync-delay", "0"}
-	opener := func(t *testing.T, addr string) func(Options) *Client {
-		return func(o Options) *Client {
-			o.Addr = addr
-			c, err := Open(bg, o)
-			require.NoError(t, err)
-			t.Cleanup(func() { _ = c.Close(); <-c.Done() })
-			require.NoError(t, second(c.DBSize(bg))) // connects to every master
-			return c
-		}
-	}
-	t.Run("server", func(t *testing.T) {
-		t.Parallel()
-		primary := testserver.StartRedis(t, testserver.RedisOptions{Args: args})
-		host, port, _ := net.SplitHostPort(primary.Addr())
-		testserver.StartRedis(t, testserver.RedisOptions{Args: append([]string{"--replicaof", host, port}, args...)})
-		pollUntil(t, func() bool { return primary.Replicated(1) == nil })
-		test(t, []*testserver.Redis{primary}, opener(t, primary.Addr()))
-	})
-	t.Run("cluster", func(t *testing.T) {
-		t.Parallel()
-		nodes := testserver.StartCluster(t, append(args, "--cluster-node-timeout", "60000")...)
-		test(t, nodes.Nodes[:3], opener(t, nodes.Addrs()[0]))
-	})
-}
-
-// storedKeys returns the sorted keys of all masters. The deduplication keys of producers are left
-// out, and their number is returned in lanes.
-func storedKeys(t *testing.T, masters []*testserver.Redis) (keys []string, lanes int) {
-	for _, m := range masters {
-		all, err := m.Do("KEYS", "*")
-		require.NoError(t, err)
-		for _, key := range all.([]any) {
-			if laneOfKey.MatchString(key.(string)) {
-				lanes++
-			} else {
-				keys = append(keys, key.(string))
-			}
-		}
-	}
-	slices.Sort(keys)
-	return keys, lanes
-}
-
-var laneOfKey = regexp.MustCompile(`^\{?p:k\}?:producer:`)
 
 func TestInterceptorsRunOnceOnEveryPath(t *testing.T) {
 	eachDeployment(t, func(t *testing.T, masters []*testserver.Redis, open func(Options) *Client) {

@@ -23,12 +23,6 @@ import (
 
 func words(cmd *Cmd) string { return strings.Join(keyStrings(cmd.Arguments()), " ") }
 
-type tracerFunc func(context.Context, CallInfo) (context.Context, func(CallResult))
-
-func (f tracerFunc) StartCall(ctx context.Context, call CallInfo) (context.Context, func(CallResult)) {
-	return f(ctx, call)
-}
-
 func TestInterceptorsNestInsideTheTracer(t *testing.T) {
 	bubble(t, scripted.Options{}, Options{}, func(t *testing.T, r *rig) {
 		type tenant struct{}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net"
 	"regexp"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -31,13 +30,6 @@ func openQueues(t *testing.T, c *Client, n int, o ProducerOptions) (queues []*Li
 		queues = append(queues, p)
 	}
 	return queues
-}
-
-// counterOf returns the number after "field=" in a section of INFO, or 0 if the field is absent.
-func counterOf(s *testserver.Redis, section, field string) (n int) {
-	_, rest, _ := strings.Cut(s.Text("INFO", section), field+"=")
-	_, _ = fmt.Sscanf(rest, "%d", &n)
-	return n
 }
 
 func TestProducersShareAWait(t *testing.T) {

@@ -40,17 +40,6 @@ func TestTypedValuesOfEverySizeRoundTrip(t *testing.T) {
 	}
 }
 
-// typedClient starts a server and returns a caching client, the server, and a context with a
-// timeout.
-func typedClient(t *testing.T) (*Client, *testserver.Redis, context.Context) {
-	s := start(t, testserver.RedisOptions{})
-	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
-	t.Cleanup(cancel)
-	return connect(t, Options{Addr: s.Addr(), CacheBytes: 1 << 20}), s, ctx
-}
-
-func errOnly[T any](_ T, err error) error { return err }
-
 func TestTypedMethodsRejectAmbiguousArguments(t *testing.T) {
 	t.Parallel()
 	c, s, ctx := typedClient(t)
@@ -99,13 +88,6 @@ func TestPipelineResultsAreIndependentAndSurviveReuse(t *testing.T) {
 		p.XRead(XReadArgs{Streams: []string{"x", "$"}, Block: Forever})
 		require.ErrorIs(t, p.Exec(ctx), ErrNotShared)
 	}
-}
-
-type callNames []string
-
-func (n *callNames) StartCall(ctx context.Context, call CallInfo) (context.Context, func(CallResult)) {
-	*n = append(*n, call.Name)
-	return ctx, func(CallResult) {}
 }
 
 func TestTypedMethodsUseTheCacheWatchAndTracer(t *testing.T) {

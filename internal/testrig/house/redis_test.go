@@ -39,6 +39,13 @@ subscription consumer worker producer pipeline typed`)
 	for name := range redisFiles(t) {
 		require.Contains(t, layers, layerOf(name), "%s: see CONTRIBUTING.md", name)
 	}
+	tests, err := filepath.Glob(filepath.Join(root, "redis", "*_test.go"))
+	require.NoError(t, err)
+	require.NotEmpty(t, tests)
+	layers = append(layers, "example", "main", "rig")
+	for _, name := range tests {
+		require.Contains(t, layers, layerOf(filepath.Base(name)), "%s: see CONTRIBUTING.md", name)
+	}
 }
 
 // The lower layers must not refer to Client, because calling its methods would run the interceptors

@@ -3,35 +3,14 @@ package redis
 import (
 	"context"
 	"fmt"
-	"net"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
-
-func slotOfKey(key string) int { return int(cluster.Slot([]byte(key))) }
-
-// migrateKey moves one key to the master to which beginMove migrates its slot.
-func migrateKey(nodes *testserver.Cluster, key string) {
-	migrateKeyTo(key, nodes.Master(slotOfKey(key)), nodes.Master((slotOfKey(key)+cluster.Slots/2)%cluster.Slots))
-}
-
-func migrateKeyTo(key string, from, to *testserver.Redis) {
-	host, port, _ := net.SplitHostPort(to.Addr())
-	from.Text("MIGRATE", host, port, key, "0", "60000")
-}
-
-func connectCluster(t *testing.T, o Options) *Client {
-	c, err := NewCluster(o)
-	require.NoError(t, err)
-	t.Cleanup(func() { _ = c.Close(); <-c.Done() })
-	return c
-}
 
 func TestMultiKeyCallsAcrossSlots(t *testing.T) {
 	t.Parallel()

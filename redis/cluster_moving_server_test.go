@@ -3,32 +3,15 @@ package redis
 import (
 	"context"
 	"errors"
-	"strconv"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
-
-// beginMove marks the slot of key as migrating but moves no keys, so that commands for missing keys
-// get an ASK redirect. finish completes the migration.
-func beginMove(nodes *testserver.Cluster, key string) (finish func()) {
-	slot := int(cluster.Slot([]byte(key)))
-	return beginMoveTo(nodes, slot, nodes.Master((slot+cluster.Slots/2)%cluster.Slots))
-}
-
-func beginMoveTo(nodes *testserver.Cluster, slot int, to *testserver.Redis) (finish func()) {
-	from := nodes.Master(slot)
-	at := strconv.Itoa(slot)
-	to.Text("CLUSTER", "SETSLOT", at, "IMPORTING", from.Text("CLUSTER", "MYID"))
-	from.Text("CLUSTER", "SETSLOT", at, "MIGRATING", to.Text("CLUSTER", "MYID"))
-	return func() { nodes.MoveSlots(slot, slot, from, to) }
-}
 
 // Blocking commands and Watch must follow redirects during a migration, instead of retrying on the
 // old master until the whole slot has moved.

@@ -2,56 +2,14 @@ package redis
 
 import (
 	"context"
-	"net"
 	"strings"
-	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
-
-// standaloneServer starts a server for a test that sets up its own topology.
-func standaloneServer(t *testing.T) *testserver.Redis {
-	t.Helper()
-	skipOnCluster(t, ownTopology)
-	return testserver.StartRedis(t, testserver.RedisOptions{Args: []string{"--repl-diskless-sync-delay", "0"}})
-}
-
-// pollUntil calls ok, on the goroutine of the test, until it returns true.
-func pollUntil(t *testing.T, ok func() bool) {
-	t.Helper()
-	for end := time.Now().Add(40 * time.Second); !ok(); time.Sleep(10 * time.Millisecond) {
-		require.True(t, time.Now().Before(end), "the condition was not met in time")
-	}
-}
-
-// assignRoles makes primary a master and returns when replica has synchronized with it.
-func assignRoles(t *testing.T, primary, replica *testserver.Redis) {
-	t.Helper()
-	host, port, _ := net.SplitHostPort(primary.Addr())
-	primary.Text("REPLICAOF", "NO", "ONE")
-	replica.Text("REPLICAOF", host, port)
-	pollUntil(t, func() bool { return strings.Contains(replica.Text("ROLE"), " connected ") })
-}
-
-// addrAlias routes the dials of one address to another server, as DNS or address reuse would.
-type addrAlias struct {
-	from  string
-	to    atomic.Pointer[testserver.Redis]
-	dials atomic.Int32 // number of rerouted dials
-}
-
-func (a *addrAlias) dial(ctx context.Context, network, addr string) (net.Conn, error) {
-	if to := a.to.Load(); to != nil && addr == a.from {
-		addr = to.Addr()
-		a.dials.Add(1)
-	}
-	return new(net.Dialer).DialContext(ctx, network, addr)
-}
 
 // opaqueCommand is a user-defined command with an Opaque spec: an error reply does not prove that
 // it did not run.

@@ -2,36 +2,13 @@ package redis
 
 import (
 	"context"
-	"runtime/debug"
-	"slices"
 	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 )
-
-// nullServerClient returns a client of a server that stores nothing and always replies +OK. The client is
-// warmed up, so its one-time allocations are done.
-func nullServerClient(t *testing.T) *Client {
-	l, err := (&scripted.Null{Reply: "+OK\r\n"}).Listen()
-	require.NoError(t, err)
-	t.Cleanup(func() { _ = l.Close() })
-	c := connect(t, Options{Addr: l.Addr().String()})
-	for range 2000 {
-		do(t, c, Set("key", "warm"))
-	}
-	return c
-}
-
-// raceEnabled reports whether the race detector is on. The detector makes sync.Pool drop values, which
-// causes allocations.
-func raceEnabled() bool {
-	info, _ := debug.ReadBuildInfo()
-	return slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
-}
 
 // countdown is a Completion that decrements its WaitGroup for each command, and fails the test on
 // an error.

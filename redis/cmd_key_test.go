@@ -2,7 +2,6 @@ package redis
 
 import (
 	"fmt"
-	"iter"
 	"slices"
 	"strings"
 	"testing"
@@ -93,13 +92,6 @@ func sampleCommands(t *testing.T, s *testserver.Redis) []*Cmd {
 	}
 	require.Greater(t, len(cmds), 400)
 	return cmds
-}
-
-func keyStrings(keys iter.Seq[[]byte]) (all []string) {
-	for key := range keys {
-		all = append(all, string(key))
-	}
-	return all
 }
 
 func TestKeysOfEveryCommandMatchServerGetKeys(t *testing.T) {

@@ -15,16 +15,6 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// next returns the next message of s, waiting for at most 20 s.
-func next(t *testing.T, s *Subscription) Message {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
-	defer cancel()
-	m, err := s.Receive(ctx)
-	require.NoError(t, err)
-	return m
-}
-
 func TestEverySubscriptionKindReceivesInRESP2AndRESP3(t *testing.T) {
 	t.Parallel()
 	testserver.NeedVersion(t, 7, 0) // sharded channels need Redis 7.0

@@ -15,13 +15,6 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// do runs a command and returns it.
-func do(t *testing.T, c *Client, cmd *Cmd) *Cmd {
-	t.Helper()
-	require.NoError(t, c.Do(context.Background(), cmd))
-	return cmd
-}
-
 func TestCommonCommandsWorkInRESP2AndRESP3(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{Unix: true, Password: "secret"})
@@ -126,12 +119,6 @@ func TestUsersPasswordsAndCertificatesAreChecked(t *testing.T) {
 	require.Equal(t, "NOPERM", codeOf(c.Do(context.Background(), NewCmd("FLUSHALL"))))
 	require.NoError(t, c.Do(context.Background(), Echo("still here")))
 }
-
-// raw is a command that bypasses the checks of the command table.
-type raw struct{ *Cmd }
-
-func (r raw) AppendRequest(dst []byte) ([]byte, error) { return r.appendTo(dst), nil }
-func (r raw) Spec() fdengine.Spec                      { return fdengine.Spec{} }
 
 // Closing a socket does not stop the server from running commands that it has already received.
 // Unless the client fences the old connection, a write left on it could overwrite a later one.

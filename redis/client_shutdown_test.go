@@ -12,23 +12,6 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 )
 
-// completionLog is a Completion that records each error and the number of connections that the server
-// had open at that moment.
-type completionLog struct {
-	server *scripted.Server
-	mu     struct {
-		sync.Mutex
-		errs  []error
-		conns []int
-	}
-}
-
-func (w *completionLog) Complete(_ fdengine.Command, err error) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.mu.errs, w.mu.conns = append(w.mu.errs, err), append(w.mu.conns, w.server.OpenConns())
-}
-
 func TestConcurrentShutdownsDrainOnceBeforeClosingPools(t *testing.T) {
 	slow := scripted.Options{Script: func(*scripted.ServerConn, scripted.Request) scripted.Action {
 		return scripted.Delay(10 * time.Millisecond)

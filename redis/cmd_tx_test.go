@@ -12,8 +12,6 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 )
 
-const queued = "+QUEUED\r\n"
-
 func TestTransactionEncodesAsOneMultiFrameCommand(t *testing.T) {
 	tx := NewTx(Set("k", "v"), Incr("n")).WithBudget(2).WithTimeout(time.Second)
 	require.Equal(t, fdengine.Spec{Frames: 4, Budget: 2, Timeout: time.Second, Atomic: true}, tx.Spec())

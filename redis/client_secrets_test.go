@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"log/slog"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -101,28 +100,6 @@ func TestRefusedPasswordIsRedactedFromErrorsEventsAndLogs(t *testing.T) {
 		}
 	}
 }
-
-// lockedBuffer is a buffer that engines and their hooks can write to concurrently.
-type lockedBuffer struct {
-	mu struct {
-		sync.Mutex
-		b bytes.Buffer
-	}
-}
-
-func (l *lockedBuffer) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.mu.b.Write(p)
-}
-
-func (l *lockedBuffer) text() string {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.mu.b.String()
-}
-
-func second[T any](_ T, err error) error { return err }
 
 type observer func(fdengine.Event)
 

@@ -16,22 +16,6 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// addOne increments a counter with a read-modify-write under WATCH.
-func addOne(c *Client, key string) error {
-	ctx := context.Background()
-	return c.Watch(ctx, func(tx *Conn) error {
-		get := Get(key)
-		if err := tx.Do(ctx, get); err != nil {
-			return err
-		}
-		n, err := get.Int64()
-		if err != nil && !errors.Is(err, Nil) {
-			return err
-		}
-		return tx.Do(ctx, NewTx(Build("SET").Arg(key).ArgInt(n+1)))
-	}, key)
-}
-
 func TestConcurrentWatchedTransactionsLoseNoUpdate(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})

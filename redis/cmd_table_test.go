@@ -12,20 +12,6 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/command"
 )
 
-// split builds a command from the words of line. It passes the words alternately as strings and as
-// byte slices.
-func split(line string) *Cmd {
-	c := new(Cmd)
-	for i, w := range strings.Fields(line) {
-		if i%2 == 0 {
-			c.Arg(w)
-		} else {
-			c.ArgBytes([]byte(w))
-		}
-	}
-	return c
-}
-
 func TestOnlyReadsAndFullOverwritesHaveClassReplay(t *testing.T) {
 	for class, lines := range map[carry.Class][]string{
 		carry.Replay: {

@@ -2,7 +2,6 @@ package redis
 
 import (
 	"context"
-	"net"
 	"os"
 	"strings"
 	"testing"
@@ -14,47 +13,6 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
-
-// followLimit is the time a client may take to follow a topology change. It is shorter than the
-// periodic cluster refresh, so that refresh cannot make a test pass.
-const followLimit = 20 * time.Second
-
-// topologyTest marks a test that starts its own servers and mostly waits for them.
-func topologyTest(t *testing.T) {
-	skipOnCluster(t, ownTopology)
-	t.Parallel()
-}
-
-// replicatedPair starts a master and a replica that is in sync.
-func replicatedPair(t *testing.T, args ...string) (master, replica *testserver.Redis) {
-	return replicatedPairOf(t, "", args...)
-}
-
-// replicatedPairOf is replicatedPair with a server binary other than the default.
-func replicatedPairOf(t *testing.T, binary string, args ...string) (master, replica *testserver.Redis) {
-	o := testserver.RedisOptions{Binary: binary, Args: append([]string{"--repl-diskless-sync-delay", "0"}, args...)}
-	master, replica = testserver.StartRedis(t, o), testserver.StartRedis(t, o)
-	makeReplica(replica, master)
-	require.Eventually(t, func() bool { return master.Replicated(1) == nil }, time.Minute, 10*time.Millisecond)
-	return master, replica
-}
-
-func makeReplica(n, master *testserver.Redis) {
-	host, port, _ := net.SplitHostPort(master.Addr())
-	n.Text("REPLICAOF", host, port)
-}
-
-func clientFactory(t *testing.T, build func(Options) (*Client, error), o Options) func() *Client {
-	return func() *Client {
-		c, err := build(o)
-		require.NoError(t, err)
-		t.Cleanup(func() { _ = c.Close(); <-c.Done() })
-		return c
-	}
-}
-
-// dedicatedTag is a hash tag in slot 0.
-const dedicatedTag = "{06S}"
 
 // holdDedicated opens each kind of dedicated connection to the old server, each on an otherwise
 // idle client. The returned function checks that all of them have failed or have moved to the
@@ -159,12 +117,6 @@ func TestDedicatedConnectionsFollowSentinels(t *testing.T) {
 	s.Nodes[0].Stop()
 	next, _ := s.AwaitPrimary(s.Nodes[0])
 	verify(next)
-}
-
-// stableCluster starts a cluster that never fails over by itself, however slow the machine is.
-func stableCluster(t *testing.T, args ...string) (*testserver.Cluster, func() *Client) {
-	nodes := testserver.StartCluster(t, append(args, "--cluster-replica-no-failover", "yes", "--cluster-require-full-coverage", "no")...)
-	return nodes, clientFactory(t, NewCluster, Options{Addrs: nodes.Addrs()})
 }
 
 func TestDedicatedConnectionsFollowACluster(t *testing.T) {

@@ -88,11 +88,6 @@ func with(o CallOptions, cmd *Cmd) *Cmd {
 	return cmd
 }
 
-func expireField(p *Pipeline) error {
-	p.HExpire("k", time.Minute, "f")
-	return nil
-}
-
 func increments(n int) func(*Pipeline) error {
 	return func(p *Pipeline) error {
 		for range n {

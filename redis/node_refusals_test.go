@@ -17,13 +17,6 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 )
 
-var errDecoder = errors.New("decoder failed")
-
-// failing is a command whose decoder returns an error.
-type failing struct{ *Cmd }
-
-func (failing) DecodeReply(fdengine.Reply) error { return errDecoder }
-
 // A write must be retried if its refusal proves that it did not run, and only then.
 func TestNoRetryCommandIsResentOnlyIfProvenUnexecuted(t *testing.T) {
 	for _, tc := range []struct {

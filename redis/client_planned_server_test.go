@@ -14,12 +14,6 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-func awaitRole(t *testing.T, s *testserver.Redis, line string) {
-	for end := time.Now().Add(time.Minute); !strings.Contains(s.Text("INFO", "replication"), line); time.Sleep(5 * time.Millisecond) {
-		require.True(t, time.Now().Before(end), "no %s", line)
-	}
-}
-
 // More than 64 KiB are in flight, so the write pause finds a command that is only partly read.
 func TestPlannedFailoverUnderLoadFailsNoCall(t *testing.T) {
 	primary, replica := testserver.StartReplicated(t)

@@ -3,7 +3,6 @@ package redis
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -14,7 +13,6 @@ import (
 
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
-	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/redis/internal/dial"
 )
 
@@ -54,11 +52,6 @@ func (r *rig) doLent(ctx context.Context, cmd *Cmd) error {
 	}
 	defer conn.Close()
 	return conn.Do(ctx, cmd)
-}
-
-func logTo(log *lockedBuffer) (o Options) {
-	o.Engine.Logger = pool.NewLogger(slog.New(slog.NewTextHandler(log, nil)))
-	return o
 }
 
 func TestFewBrokenHandshakesCauseNoDowngrade(t *testing.T) {
