@@ -154,7 +154,7 @@ func TestDocLinksResolve(t *testing.T) {
 
 // go doc shows no fields or methods of an alias, nor the methods that a struct gets by embedding one.
 func TestAliasesDoNotHideDocumentation(t *testing.T) {
-	withoutExports := []string{"blockedHook", "loneHook", "optionsHook", "primaryHistory"} // these have nothing to document
+	withoutExports := []string{"blockedHook", "loneHook", "optionsHook", "primaryHistory", "rootsHook"} // these have nothing to document
 	for dir, p := range publicPackages(t) {
 		private := map[string]bool{}
 		for _, typ := range p.Types {
