@@ -38,12 +38,6 @@ func (m dialerMaster) Keeper() *login.Keeper { return m.core.dial.Login }
 
 func (m dialerMaster) NotePublish() { m.core.notePublish() }
 
-func (m dialerMaster) FollowName(shared *pool.Conn) {
-	if n := m.core.node; n != nil {
-		n.pool.names.connected(shared)
-	}
-}
-
 func (m dialerMaster) DialFailed() bool { return m.core.backend.primaryOf(nil).pool.dialFailed.Load() }
 
 func (m dialerMaster) CheckUnblock(ctx context.Context, conn *pool.Conn) vconnhook.Validity {

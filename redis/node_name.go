@@ -6,7 +6,6 @@ import (
 	"net"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/fdengine/fullduplex/internal/netdial"
@@ -34,34 +33,29 @@ func (o *Options) holdNames() (release func()) {
 	return func() {}
 }
 
-// nameWatcher moves older connections after a shared one, when their name has moved to another
-// server. A blocked or subscribed connection would not notice.
+// nameWatcher moves dedicated connections after the shared one, when their name has moved to another
+// server. A blocked or subscribed connection would not notice. The engine's goroutine owns it.
 type nameWatcher struct {
-	node *node
-	mu   struct {
-		sync.Mutex
-		created time.Time          // when the newest shared connection was opened
-		stop    context.CancelFunc // ends the checks for that connection; may be nil
-	}
+	node    *node
+	created time.Time          // when the shared connection was opened
+	stop    context.CancelFunc // ends the checks for that connection; may be nil
 }
 
-// connected starts the checks if shared is a new connection to a name. In a proxy it may be that of
-// another session's client, since an idle one does not reconnect.
-func (w *nameWatcher) connected(shared *pool.Conn) {
+// leased starts the checks if shared is a new connection to a name.
+func (w *nameWatcher) leased(shared *pool.Conn) {
 	n := w.node
-	if n.options.ofDialer().Names == nil || !netdial.IsName(n.network(), shared.Addr()) {
+	if shared.Created().Equal(w.created) {
 		return
 	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if !shared.Created().After(w.mu.created) {
-		return
+	w.created = shared.Created()
+	if w.stop != nil {
+		w.stop()
 	}
-	if w.mu.stop != nil {
-		w.mu.stop()
+	if n.options.ofDialer().Names == nil || !netdial.IsName(n.network(), shared.Addr()) || n.leases.Conns.Stats().Open == 0 {
+		return
 	}
 	ctx, stop := context.WithCancel(n.leases.Open)
-	w.mu.created, w.mu.stop = shared.Created(), stop
+	w.stop = stop
 	n.leases.Go(func() {
 		n.followName(ctx, shared) // always check again, since this misses the connections in a handshake
 		for pause := rolePollEvery; dial.Sleep(ctx, pause); pause = min(2*pause, maxNamePause) {
@@ -74,20 +68,21 @@ func (w *nameWatcher) connected(shared *pool.Conn) {
 
 func (n *node) network() string { return cmp.Or(n.options.Network, "tcp") }
 
-// followName retires the connections that are older than shared and lead to another server,
+// followName retires the dedicated connections that are older than shared and lead to another server,
 // at an IP address that their name no longer has. It reports whether a later check may find more.
 func (n *node) followName(ctx context.Context, shared *pool.Conn) (again bool) {
 	behind := func(c *pool.Conn) bool {
 		older := c.Addr() == shared.Addr() && c.Created().Before(shared.Created())
 		return older && !remoteIP(c).Equal(remoteIP(shared)) && provenApart(c, shared)
 	}
-	if !poolhook.Of(n.leases.Conns).Has(behind) && !poolhook.Of(n.pool.Pool).Has(behind) {
+	dedicated := poolhook.Of(n.leases.Conns)
+	if !dedicated.Has(behind) {
 		return false
 	}
 	host, _, _ := net.SplitHostPort(shared.Addr())
 	ips, err := n.options.ofDialer().Names.Lookup(ctx, n.network(), host)
 	if err == nil {
-		n.evictWhere(func(c *pool.Conn) bool {
+		dedicated.Evict(func(c *pool.Conn) bool {
 			return behind(c) && !slices.ContainsFunc(ips, func(ip net.IPAddr) bool { return ip.IP.Equal(remoteIP(c)) })
 		})
 	}
@@ -108,8 +103,12 @@ func ownAddr(c *pool.Conn) string {
 	return addr
 }
 
-// provenApart reports whether CLIENT INFO has shown two different servers.
+// provenApart reports whether CLIENT INFO has shown two different servers. Equal run ids, where they
+// are known, show one server with two addresses.
 func provenApart(a, b *pool.Conn) bool {
+	if a.ServerID != "" && a.ServerID == b.ServerID {
+		return false
+	}
 	return ownAddr(a) != "" && ownAddr(b) != "" && ownAddr(a) != ownAddr(b)
 }
 
@@ -127,10 +126,6 @@ func (n *node) leaveReplica(replica, primary *pool.Conn) {
 		}
 		return mayBeApart(c, primary) || c.Created().Before(primary.Created())
 	}
-	n.evictWhere(behind)
-}
-
-func (n *node) evictWhere(match func(*pool.Conn) bool) {
-	poolhook.Of(n.leases.Conns).Evict(match)
-	poolhook.Of(n.pool.Pool).Evict(match)
+	poolhook.Of(n.leases.Conns).Evict(behind)
+	poolhook.Of(n.pool.Pool).Evict(behind)
 }

@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/internal/defaults"
-	"github.com/fdengine/fullduplex/internal/netdial"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/redis"
 	"github.com/fdengine/fullduplex/redis/internal/scriptcache"
@@ -69,6 +68,8 @@ type backend struct {
 	noConfig   atomic.Bool // CONFIG GET is denied
 	noACL      atomic.Bool // ACL GETUSER is denied
 
+	moved chan struct{} // another backend has reached another server under the same name; see moved.go
+
 	dialError atomic.Pointer[string] // error text of the last failed dial
 
 	checking chan struct{} // serializes login checks and guards the checked field; a channel, so that waiting can be canceled
@@ -92,6 +93,7 @@ func (d *Dialer) acquire(s session) *backend {
 	if b == nil {
 		b = &backend{dialer: d, session: s, upstream: new(upstream), created: time.Now(), ready: make(chan struct{}), done: make(chan struct{})}
 		b.checking, b.checked = make(chan struct{}, 1), b.created
+		b.moved = make(chan struct{}, 1)
 		for _, other := range d.mu.backends {
 			if other.session.addr == s.addr {
 				b.upstream = other.upstream
@@ -193,7 +195,7 @@ func (b *backend) run(ctx context.Context) {
 		return
 	}
 	close(b.ready)
-	<-ctx.Done()
+	b.pingAfterMoves(ctx)
 	discard(b.client)
 }
 
@@ -316,10 +318,10 @@ func (b *backend) onConnect(ctx context.Context, c *redis.Conn) error {
 		return nil // the remaining setup is needed only on a shared connection
 	}
 	b.servers.note(serverOf(conn))
+	b.reportMove(serverOf(conn))
 	if pooled, ok := conn.(*pool.Conn); ok && b.dialer.FindCluster && !b.upstream.standalone.Load() {
 		b.dialed.Store(fmt.Sprint(conn.RemoteAddr()), pooled.Addr())
 	}
-	b.showToOthers(conn)
 	b.dialer.withdrawDeparted()
 	b.upstream.connects.Add(1)
 	server := serverSession(conn)
@@ -333,19 +335,6 @@ func (b *backend) onConnect(ctx context.Context, c *redis.Conn) error {
 	b.accepted.Store(true)
 	b.connected.Store(true)
 	return nil
-}
-
-// showToOthers lets the other sessions of b's address follow its name to the server of conn.
-func (b *backend) showToOthers(conn net.Conn) {
-	pooled, ok := conn.(*pool.Conn)
-	if !ok || !netdial.IsName(cmp.Or(b.session.addr.network, "tcp"), pooled.Addr()) {
-		return
-	}
-	for _, other := range b.dialer.backends() {
-		if client := other.opened(); client != nil && other != b && other.upstream == b.upstream {
-			vconnhook.MasterOf(client).FollowName(pooled)
-		}
-	}
 }
 
 // serverSession returns the server's id and address for a real connection, or zero if unknown.

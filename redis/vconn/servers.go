@@ -66,6 +66,14 @@ func (l *serverLog) note(id serverID) {
 	l.mu.byRemote[id.remote], l.mu.byDialed[id.dialed] = id, id
 }
 
+// differs reports whether the dialed address of id last led to another server at another remote address.
+func (l *serverLog) differs(id serverID) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	last, ok := l.mu.byDialed[id.dialed]
+	return ok && last.remote != id.remote && !sameServer(last, id)
+}
+
 // ofShared returns the server of the shared connection with the given remote address.
 func (l *serverLog) ofShared(remote string) serverID {
 	l.mu.Lock()

@@ -49,9 +49,6 @@ type Master interface {
 	DialFailed() bool
 	// NotePublish must be called for a PUBLISH or SPUBLISH that the client cannot see. It does not block.
 	NotePublish()
-	// FollowName shows it a new shared connection of another client with the same address, which may
-	// reveal that the name has moved. It does not block, and does nothing for a whole cluster.
-	FollowName(shared *pool.Conn)
 	// CheckUnblock must return Valid before CLIENT UNBLOCK is sent with the id of conn. It takes one round trip.
 	CheckUnblock(ctx context.Context, conn *pool.Conn) Validity
 }

@@ -73,17 +73,32 @@ func TestAllSessionsOfAProxyFollowAMovedName(t *testing.T) {
 	t.Cleanup(func() { _ = proxy.Close() })
 	writer := open(t, redis.New, redis.Options{Addr: e.addr(), DialFunc: proxy.DialContext})
 	require.NoError(t, writer.Set(limited(t), "k", "v"))
-	writerLinks := first.Each(func(*relay.Link) {})
 	_, err := open(t, redis.New, redis.Options{Addr: e.addr(), DB: 1, DialFunc: proxy.DialContext}).Subscribe(t.Context(), "news")
 	require.NoError(t, err)
 
 	resolver.Set(e.name, secondIP)
 	first.Refuse()
-	for _, l := range writerLinks {
-		l.Cut()
-	}
+	old.Int("CLIENT", "KILL", "TYPE", "normal")
 	require.NoError(t, writer.Set(limited(t), "k", "v"))
 	await(t, "the subscription follows", func() bool { return next.Int("PUBLISH", "news", "x") == 1 })
+}
+
+func TestStaleAnswerMovesNoOtherSessionOfAProxy(t *testing.T) {
+	t.Parallel()
+	current, stale := testserver.StartRedis(t, testserver.RedisOptions{}), testserver.StartRedis(t, testserver.RedisOptions{})
+	e := newEndpoint(t, firstIP)
+	first := e.forward(t, firstIP, current.Addr())
+	e.forward(t, secondIP, stale.Addr())
+	var proxy vconn.Dialer
+	t.Cleanup(func() { _ = proxy.Close() })
+	_, err := open(t, redis.New, redis.Options{Addr: e.addr(), DialFunc: proxy.DialContext}).Subscribe(t.Context(), "news")
+	require.NoError(t, err)
+
+	resolver.Set(e.name, secondIP)
+	first.Refuse()
+	require.NoError(t, open(t, redis.New, redis.Options{Addr: e.addr(), DB: 1, DialFunc: proxy.DialContext}).Set(limited(t), "k", "v"))
+	time.Sleep(2 * time.Second) // covers two checks of the name
+	require.EqualValues(t, 1, current.Int("PUBLISH", "news", "x"))
 }
 
 func TestPublisherFollowsEndpointsThatSwap(t *testing.T) {
