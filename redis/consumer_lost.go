@@ -42,14 +42,36 @@ func (c *StreamConsumer) missed(ctx context.Context, ids []string, stillPending 
 	// Both bounds only rise, so newer ones matter only if a further trim would change the answer.
 	undecided := func(id string) bool { return trimmed(id, "") != trimmed(id, cmp.Or(l.bounds.first, id)) }
 	if time.Since(l.asked) > keepBounds || slices.ContainsFunc(ids, undecided) {
-		info, err := Typed(c.group.client).XInfoStream(ctx, c.group.key)
+		bounds, err := c.group.bounds(ctx)
 		interrupted := err != nil && ctx.Err() != nil
 		if interrupted || fdengine.FateOf(err) == carry.NotSent {
 			return
 		}
-		l.bounds, l.asked = streamBounds{err == nil, info.FirstEntry.ID, info.MaxDeletedEntryID}, time.Now()
+		l.bounds, l.asked = bounds, time.Now()
 	}
 	c.reportLost(slices.DeleteFunc(ids, func(id string) bool { return !trimmed(id, l.bounds.first) }))
+}
+
+// readBounds returns the two ids of streamBounds. The reply of XINFO STREAM itself holds two whole
+// entries, which may be large enough to delay or break the shared connection.
+var readBounds = NewScript(`local info, first, deleted = redis.call('XINFO', 'STREAM', KEYS[1]), '', ''
+for i = 1, #info, 2 do
+	if info[i] == 'first-entry' and info[i + 1] then first = info[i + 1][1] end
+	if info[i] == 'max-deleted-entry-id' then deleted = info[i + 1] end
+end
+return {first, deleted}`).AllowReplay()
+
+// bounds runs readBounds, or the bare command if the script is refused.
+func (g *streamGroup) bounds(ctx context.Context) (streamBounds, error) {
+	ids, err := Ask(ctx, g.client, readBounds.Eval([]string{g.key}), (*Cmd).Strings)
+	if err == nil && len(ids) == 2 {
+		return streamBounds{true, ids[0], ids[1]}, nil
+	}
+	if fdengine.FateOf(err) != carry.Answered {
+		return streamBounds{}, err
+	}
+	info, err := Typed(g.client).XInfoStream(ctx, g.key)
+	return streamBounds{err == nil, info.FirstEntry.ID, info.MaxDeletedEntryID}, err
 }
 
 // reportLost counts lost jobs, and logs them at a limited rate. It needs no lock.

@@ -58,8 +58,47 @@ func TestWorkerClaimsRetriesTogether(t *testing.T) {
 	stop := runWorker(t, w)
 	awaitEntries(t, s, "jobs", 0)
 	stop()
-	require.Contains(t, s.Text("INFO", "commandstats"), "cmdstat_xclaim:calls=1,")
+	require.Contains(t, s.Text("INFO", "commandstats"), "cmdstat_xclaim:calls=2,") // the first finds the size
 	require.Equal(t, ConsumerStats{Delivered: 100, Redelivered: 100, Deleted: 100}, c.Stats().Consumers)
+}
+
+func TestWorkerClaimsLargeRetriesBelowAnOutputLimit(t *testing.T) {
+	s, c := withJobs(t, 0)
+	for range 40 {
+		s.Text("XADD", "jobs", "*", "n", strings.Repeat("x", 100<<10))
+	}
+	makeJobsDue(t, s, 1)
+	s.Text("CONFIG", "SET", "client-output-buffer-limit", "normal 1mb 0 0")
+	requireSameConnection := watchSharedConnection(t, c)
+	w := workerOf(c, finishJob)
+	w.Parallel = 40
+	runWorker(t, w)
+	awaitEntries(t, s, "jobs", 0)
+	requireSameConnection()
+}
+
+// watchSharedConnection returns a function that fails the test if c has reconnected.
+func watchSharedConnection(t *testing.T, c *Client) func() {
+	id := func() int64 {
+		n, err := Ask(bg, c, NewCmd("CLIENT", "ID"), (*Cmd).Int64)
+		require.NoError(t, err)
+		return n
+	}
+	before := id()
+	return func() { require.Equal(t, before, id()) }
+}
+
+func TestWorkerProvesATrimWithoutFetchingEntries(t *testing.T) {
+	s, c := withJobs(t, 1)
+	large := s.Text("XADD", "jobs", "*", "n", strings.Repeat("x", 2<<20))
+	makeJobsDue(t, s, 1)
+	s.Text("XACK", "jobs", "workers", large)
+	s.Text("XTRIM", "jobs", "MAXLEN", "1")
+	s.Text("CONFIG", "SET", "client-output-buffer-limit", "normal 1mb 0 0")
+	requireSameConnection := watchSharedConnection(t, c)
+	runWorker(t, workerOf(c, finishJob))
+	awaitWorker(t, func() bool { return c.Stats().Consumers.Trimmed == 1 })
+	requireSameConnection()
 }
 
 func TestWorkerSpendsNoTryOnAnOversizedNeighbour(t *testing.T) {
@@ -111,7 +150,7 @@ func TestWorkerCountsJobsTrimmedBetweenTries(t *testing.T) {
 		parallel int
 		acl      string
 		want     uint64
-	}{"alone": {1, "+xinfo", 40}, "together": {16, "+xinfo", 40}, "without XINFO": {16, "-xinfo", 0}} {
+	}{"alone": {1, "+xinfo", 40}, "together": {16, "+xinfo", 40}, "without XINFO": {16, "-xinfo", 0}, "without scripts": {16, "-@scripting", 40}} {
 		t.Run(name, func(t *testing.T) {
 			s, _ := withJobs(t, 50)
 			makeJobsDue(t, s, 1)

@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -18,6 +19,9 @@ import (
 // delivery. That also isolates an entry that breaks the connection.
 const (
 	maxJoint = 250
+	// maxJointBytes limits the expected reply, since renewals and other callers wait behind it on the
+	// shared connection. Only claims reveal the size of failing jobs, so the first takes one entry.
+	maxJointBytes = 256 << 10
 	// shrinkFor is how long claims stay smaller after two in a row have lost their replies. The sum
 	// of their entries may be above an output limit, and each such claim cuts the shared connection.
 	shrinkFor = time.Minute
@@ -27,16 +31,34 @@ const (
 type jointClaims struct {
 	claimed []candidate // the undelivered entries of the last claim; those that it returned come first
 
+	entrySize int // the expected bytes of an entry; 0 before the first claim
+
 	lastFailed  bool
 	shrunk      int // replaces maxJoint until shrunkUntil
 	shrunkUntil time.Time
 }
 
 func (j *jointClaims) limit() int {
+	fits := maxJointBytes / cmp.Or(j.entrySize, maxJointBytes)
 	if time.Now().Before(j.shrunkUntil) {
-		return j.shrunk
+		return min(fits, j.shrunk)
 	}
-	return maxJoint
+	return min(fits, maxJoint)
+}
+
+// measure records the entries that a claim has fetched. The expected size falls by at most half.
+func (j *jointClaims) measure(entries ...Entry) {
+	if len(entries) == 0 {
+		return
+	}
+	size := 0
+	for _, e := range entries {
+		size += len(e.ID)
+		for name, value := range e.Fields {
+			size += len(name) + len(value)
+		}
+	}
+	j.entrySize = max(size/len(entries), j.entrySize/2)
 }
 
 func (j *jointClaims) record(size int, failed bool) {
@@ -108,6 +130,7 @@ func (c *Consumer) claimJoint(ctx context.Context, list []*observation) error {
 		return err
 	}
 	c.joint.record(len(list), inDoubt)
+	c.joint.measure(entries...)
 
 	missing, read := observationsByID(list), time.Now()
 	own := ownership{until: c.expiresAt(sent, 0), countAssumed: true}

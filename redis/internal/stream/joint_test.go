@@ -45,6 +45,7 @@ func withDue(t *testing.T, due, free int, test func(*testing.T, *slotted)) {
 		s := &slotted{worker: m.join(t, "me", free), free: free}
 		s.c.group = s
 		s.c.Feed(s, true)
+		s.c.joint.measure(Entry{"1-0", fields}) // as after a first claim
 		test(t, s)
 	})
 }
@@ -155,6 +156,15 @@ func TestNewEntriesPassRecoveredOnes(t *testing.T) {
 		require.Equal(t, []int{1, 1, 1}, s.complete(3))
 		s.alone = nil
 		require.Equal(t, []int{2, 1}, s.complete(2))
+	})
+}
+
+func TestFewRecoveredEntriesKeepTheOrder(t *testing.T) {
+	withDue(t, 0, 1, func(t *testing.T, s *slotted) {
+		s.length = 100
+		_, err := s.Read(t.Context(), 3, 0)
+		require.NoError(t, err)
+		require.Equal(t, []int{2, 2, 2, 1}, s.complete(4))
 	})
 }
 

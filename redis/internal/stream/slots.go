@@ -60,6 +60,18 @@ func (c *Consumer) startsInTime(e *candidate) bool {
 // would delay the next redelivery by at least a serverTick, however soon it may start.
 const alonePoll = 50 * time.Millisecond
 
+// maxResumed bounds the wait of new entries behind recovered ones, which take two round trips each.
+const maxResumed = 32
+
+// resumeLimit returns the most recovered entries that go before all new ones. It covers what a crash
+// or a lost reply leaves of a worker with one slot, which so keeps the stream's order.
+func (c *Consumer) resumeLimit() int {
+	if c.limitReads {
+		return maxResumed
+	}
+	return max(maxResumed, c.batch+1)
+}
+
 // chooseForSlots is choose for a consumer with Slots.
 func (c *Consumer) chooseForSlots(ctx context.Context) error {
 	switch alone := c.slots.Alone(); {
@@ -67,6 +79,8 @@ func (c *Consumer) chooseForSlots(ctx context.Context) error {
 		c.current = shift(&c.joint.claimed)
 	case c.recovering():
 		return c.recover(ctx)
+	case alone == nil && c.resuming && len(c.recovered) > 0:
+		c.current = shift(&c.recovered)
 	case alone == nil && c.scan.owed == 0 && c.scanHasTurn():
 		return c.findRedelivery(ctx)
 	case len(c.ahead) > 0:
