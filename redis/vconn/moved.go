@@ -3,13 +3,18 @@ package vconn
 import (
 	"cmp"
 	"context"
+	"time"
 
 	"github.com/fdengine/fullduplex/internal/netdial"
+	redisdial "github.com/fdengine/fullduplex/redis/internal/dial"
 )
 
 // Subscriptions and blocked commands follow a moved name after their backend's shared connection,
 // but an idle backend does not reconnect. A PING makes it do so if its connection is dead. A working
 // one stays, since the other server may have come from a stale DNS answer.
+
+// moveWait keeps that reconnect from sharing the DNS answer, or a short spell of stale ones.
+const moveWait = 2 * time.Second
 
 // reportMove tells the backends that last reached another server under the name of server.
 func (b *backend) reportMove(server serverID) {
@@ -33,7 +38,7 @@ func (b *backend) pingAfterMoves(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-b.moved:
-			if b.client.Engine() != nil { // a cluster client follows its slot map
+			if b.client.Engine() != nil && redisdial.Sleep(ctx, moveWait) { // a cluster client follows its slot map
 				_ = b.client.Ping(ctx) // only the reconnect matters
 			}
 		}

@@ -97,7 +97,7 @@ func TestStaleAnswerMovesNoOtherSessionOfAProxy(t *testing.T) {
 	resolver.Set(e.name, secondIP)
 	first.Refuse()
 	require.NoError(t, open(t, redis.New, redis.Options{Addr: e.addr(), DB: 1, DialFunc: proxy.DialContext}).Set(limited(t), "k", "v"))
-	time.Sleep(2 * time.Second) // covers two checks of the name
+	time.Sleep(4 * time.Second) // covers the PING, and two checks of the name
 	require.EqualValues(t, 1, current.Int("PUBLISH", "news", "x"))
 }
 
