@@ -58,12 +58,12 @@ func TestWorkerClaimsRetriesTogether(t *testing.T) {
 	stop := runWorker(t, w)
 	awaitEntries(t, s, "jobs", 0)
 	stop()
-	require.Contains(t, s.Text("INFO", "commandstats"), "cmdstat_xclaim:calls=2,") // the first finds the size
+	require.Contains(t, s.Text("INFO", "commandstats"), "cmdstat_xclaim:calls=5,") // of 1, 4, 16, 64 and 15
 	require.Equal(t, ConsumerStats{Delivered: 100, Redelivered: 100, Deleted: 100}, c.Stats().Consumers)
 }
 
 func TestWorkerClaimsLargeRetriesBelowAnOutputLimit(t *testing.T) {
-	s, c := withJobs(t, 0)
+	s, c := withJobs(t, 1) // a small job must not lift the limit
 	for range 40 {
 		s.Text("XADD", "jobs", "*", "n", strings.Repeat("x", 100<<10))
 	}
@@ -142,6 +142,19 @@ func TestWorkerRunsOnlyNewJobsBesideALastTry(t *testing.T) {
 	require.EqualValues(t, 1, lastTries.Load())
 	finish()
 	awaitEntries(t, s, "jobs", 0)
+}
+
+func TestWorkerResumesLastTriesInOrder(t *testing.T) {
+	s, c := withJobs(t, 3)
+	makeJobsDue(t, s, 19)
+	addJobs(t, c, 3, 2)
+	order := ""
+	w := workerOf(c, func(_ context.Context, j *Job) error { order += j.Fields["n"]; return nil })
+	w.Options.Name = "gone"
+	stop := runWorker(t, w)
+	awaitEntries(t, s, "jobs", 0)
+	stop()
+	require.Equal(t, "01234", order)
 }
 
 func TestWorkerCountsJobsTrimmedBetweenTries(t *testing.T) {

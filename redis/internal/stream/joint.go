@@ -1,7 +1,6 @@
 package stream
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -31,7 +30,7 @@ const (
 type jointClaims struct {
 	claimed []candidate // the undelivered entries of the last claim; those that it returned come first
 
-	entrySize int // the expected bytes of an entry; 0 before the first claim
+	entrySize int // the expected bytes of an entry
 
 	lastFailed  bool
 	shrunk      int // replaces maxJoint until shrunkUntil
@@ -39,14 +38,15 @@ type jointClaims struct {
 }
 
 func (j *jointClaims) limit() int {
-	fits := maxJointBytes / cmp.Or(j.entrySize, maxJointBytes)
+	fits := maxJointBytes / j.entrySize
 	if time.Now().Before(j.shrunkUntil) {
 		return min(fits, j.shrunk)
 	}
 	return min(fits, maxJoint)
 }
 
-// measure records the entries that a claim has fetched. The expected size falls by at most half.
+// measure records the entries that a claim has fetched. A few small ones say little about the
+// others, so the limit grows at most fourfold.
 func (j *jointClaims) measure(entries ...Entry) {
 	if len(entries) == 0 {
 		return
@@ -58,7 +58,7 @@ func (j *jointClaims) measure(entries ...Entry) {
 			size += len(name) + len(value)
 		}
 	}
-	j.entrySize = max(size/len(entries), j.entrySize/2)
+	j.entrySize = max(size/len(entries), j.entrySize/4, 1)
 }
 
 func (j *jointClaims) record(size int, failed bool) {

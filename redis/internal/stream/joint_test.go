@@ -45,7 +45,7 @@ func withDue(t *testing.T, due, free int, test func(*testing.T, *slotted)) {
 		s := &slotted{worker: m.join(t, "me", free), free: free}
 		s.c.group = s
 		s.c.Feed(s, true)
-		s.c.joint.measure(Entry{"1-0", fields}) // as after a first claim
+		s.c.joint.entrySize = 1 // as after a few claims
 		test(t, s)
 	})
 }

@@ -66,7 +66,7 @@ const maxResumed = 32
 // resumeLimit returns the most recovered entries that go before all new ones. It covers what a crash
 // or a lost reply leaves of a worker with one slot, which so keeps the stream's order.
 func (c *Consumer) resumeLimit() int {
-	if c.limitReads {
+	if c.slots.Wanted() > 1 {
 		return maxResumed
 	}
 	return max(maxResumed, c.batch+1)
@@ -74,12 +74,16 @@ func (c *Consumer) resumeLimit() int {
 
 // chooseForSlots is choose for a consumer with Slots.
 func (c *Consumer) chooseForSlots(ctx context.Context) error {
+	resumes := c.resuming && len(c.recovered) > 0
+	if resumes && c.awaitFree(ctx) == 0 { // a last try that holds them back may be in the only slot
+		return nil
+	}
 	switch alone := c.slots.Alone(); {
 	case len(c.joint.claimed) > 0 && c.startsInTime(&c.joint.claimed[0]):
 		c.current = shift(&c.joint.claimed)
 	case c.recovering():
 		return c.recover(ctx)
-	case alone == nil && c.resuming && len(c.recovered) > 0:
+	case alone == nil && resumes:
 		c.current = shift(&c.recovered)
 	case alone == nil && c.scan.owed == 0 && c.scanHasTurn():
 		return c.findRedelivery(ctx)
