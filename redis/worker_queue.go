@@ -55,9 +55,10 @@ func (q *workerQueue) reserve(ctx context.Context) (*Job, error) {
 }
 
 // outageError is a refusal that the worker waits out, unless it is a permanent error of a dial.
-type outageError struct{ error }
+type outageError struct{ err error }
 
-func (e outageError) Unwrap() error { return e.error }
+func (e outageError) Error() string { return e.err.Error() }
+func (e outageError) Unwrap() error { return e.err }
 
 func (q *workerQueue) Complete(ctx context.Context, jobs ...worker.Job) error {
 	ids := make([]string, len(jobs))

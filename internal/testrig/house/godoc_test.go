@@ -184,3 +184,11 @@ func TestAliasesDoNotHideDocumentation(t *testing.T) {
 		}
 	}
 }
+
+// If any struct of a package embeds error, go doc takes that for one of the package's types. It then
+// lists no function that returns an error as a constructor.
+func TestDocListsTheClientsConstructors(t *testing.T) {
+	types := publicPackages(t)["redis"].Types
+	client := types[slices.IndexFunc(types, func(typ *doc.Type) bool { return typ.Name == "Client" })]
+	require.True(t, slices.ContainsFunc(client.Funcs, func(f *doc.Func) bool { return f.Name == "Open" }))
+}
