@@ -38,8 +38,8 @@ type Splitter interface {
 // reports [MaybeExecuted], because the first requests may have run. With a Preambler it reports
 // [NotSent] if only a harmless beginning, the preamble, was written.
 //
-// A command that is a single request does not need this, because a server does not run a request
-// until its last byte arrives. One reply does not imply one request: if the server answers several
+// A command that is a single request does not need this, unless the server acts on a request
+// before its last byte arrives. One reply does not imply one request: if the server answers several
 // messages with a single frame, as PostgreSQL does, the command may still need a preamble.
 //
 // The engine calls Preamble once per submission, on the caller's goroutine, after AppendRequest.

@@ -172,7 +172,7 @@ func NewStreamConsumer(client StreamClient, o StreamOptions) (*StreamConsumer, e
 // connection, because the dial is canceled with ctx.
 //
 // Other errors are fdengine.ErrUnavailable after an outage of MaxOutage, fdengine.ErrClosed, and
-// permanent refusals by the server. The consumer remains usable after all but ErrClosed.
+// the server's other error replies. The consumer remains usable after all but ErrClosed.
 //
 // Temporary refusals, such as READONLY from a replica, are an outage too. Reserve backs off, logs the
 // cause once, and includes it in ErrUnavailable. Only a job or a successful read ends the outage. A

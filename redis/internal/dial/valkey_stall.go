@@ -34,7 +34,8 @@ func StallsAfterBlocking(conn *pool.Conn) bool {
 // the line is skipped before it gets wake-ups.
 const (
 	emptyLine = "\r\n"
-	// proofTimeout limits the proof, together with twice the time that the lease took.
+	// proofTimeout limits the proof, together with twice the time that the lease took. A proxy that
+	// hangs at the line delays that connect by about a second.
 	proofTimeout = 500 * time.Millisecond
 	// maxProofs is how many connections one lease may lose to failed proofs.
 	maxProofs = 2
