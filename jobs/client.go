@@ -83,7 +83,9 @@ func (c *Client) leaderPool(referred *referrals) pool.Options {
 // leader lookup.
 func (c *Client) run() {
 	defer close(c.done)
-	defer c.o.names.Hold()()
+	if c.o.names != nil {
+		defer c.o.names.Hold()()
+	}
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(c.tendWaits)

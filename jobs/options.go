@@ -52,7 +52,7 @@ type Options struct {
 	wait  time.Duration // how long the server may delay a reply; added to the read timeout
 	waits *waits        // the pending Wait calls of the Client that owns these options
 
-	names   *netdial.Dialer // shared by a Client and its dedicated clients
+	names   *netdial.Dialer // shared by a Client and its dedicated clients; nil = each pool has its own
 	waitLog *waitLog        // nil unless the Client belongs to a Worker
 
 	// If the URL names a tls-ca file, ParseURL sets ca to a reloader for that file, and parsedCA to
@@ -141,7 +141,11 @@ func (o *Options) push(frame []byte) {
 }
 
 func (o *Options) pool(find func(context.Context, bool) (string, error)) pool.Options {
-	return pool.Options{Find: find, DialFunc: o.names.DialContext, TLS: o.TLS, TLSFor: o.renewedTLS, Handshake: o.handshake, Logger: o.Logger, Size: 2}
+	p := pool.Options{Find: find, TLS: o.TLS, TLSFor: o.renewedTLS, Handshake: o.handshake, Logger: o.Logger, Size: 2}
+	if o.names != nil {
+		p.DialFunc = o.names.DialContext
+	}
+	return p
 }
 
 // renewedTLS returns a copy of o.TLS with the current certificates from the URL's tls-ca file. It
