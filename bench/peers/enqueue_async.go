@@ -18,15 +18,16 @@ var pushingAsync = group([]contender{
 	{name: goRedisPush, open: openGoRedisPipelines},
 }, standard, load{name: "PushAsync", callers: 1, batch: streamLength})
 
-// submitterClient returns a client each of whose calls runs push the given number of times.
-func submitterClient(d destination, times int, push func(context.Context) error, stop func() error) client {
+// submitterClient returns a client each of whose calls adds that many jobs, perPush at a time.
+func submitterClient(d destination, jobs, perPush int, push func(context.Context) error, stop func() error) client {
 	call := func() (first error) {
-		for range times {
+		for range jobs / perPush {
 			first = cmp.Or(first, push(context.Background()))
 		}
 		return first
 	}
-	return client{caller: func(int) func() error { return call }, verify: d.countAndDelete, close: stop}
+	verify := func(calls int64) error { return d.countAndDelete(calls * int64(jobs)) }
+	return client{caller: func(int) func() error { return call }, verify: verify, close: stop}
 }
 
 func openPushAsync(addr string, l load) (client, error) {
@@ -39,7 +40,7 @@ func openPushAsync(addr string, l load) (client, error) {
 	if err != nil {
 		return client{}, errors.Join(err, stop())
 	}
-	return submitterClient(d, 1, func(ctx context.Context) error {
+	return submitterClient(d, l.batch, l.batch, func(ctx context.Context) error {
 		all := newCountdown(l.batch)
 		done := func(err error) { all.Complete(nil, err) }
 		for range l.batch {
@@ -54,7 +55,7 @@ func openPushAsync(addr string, l load) (client, error) {
 func openRueidisPipelines(addr string, l load) (client, error) {
 	d, job := destination{addr: addr}, l.value()
 	r, err := d.rueidisClient()
-	return submitterClient(d, l.batch/peerPipeline, func(ctx context.Context) (first error) {
+	return submitterClient(d, l.batch, peerPipeline, func(ctx context.Context) (first error) {
 		cmds := make(rueidis.Commands, peerPipeline)
 		for i := range cmds {
 			cmds[i] = r.B().Rpush().Key(jobsKey).Element(job).Build()
@@ -69,7 +70,7 @@ func openRueidisPipelines(addr string, l load) (client, error) {
 func openGoRedisPipelines(addr string, l load) (client, error) {
 	d, job := destination{addr: addr}, l.value()
 	r := d.goRedisClient()
-	return submitterClient(d, l.batch/peerPipeline, func(ctx context.Context) error {
+	return submitterClient(d, l.batch, peerPipeline, func(ctx context.Context) error {
 		p := r.Pipeline()
 		for range peerPipeline {
 			p.RPush(ctx, jobsKey, job)
