@@ -12,8 +12,8 @@ import (
 
 // HeaderOptions say how a header is chosen and shown.
 //
-// A column that has no name in the header is called column_N, and makes its rows fail with
-// args=list. The remedy is to name the column.
+// A column that has no name in the header is called column_N. With args=list, a row that has a
+// value in it fails. The remedy is to name the column.
 //
 // A table is rejected if two columns have the same name, so one must be renamed.
 type HeaderOptions struct {
