@@ -36,7 +36,7 @@ func age(c state.Counter) time.Duration { return time.Since(time.Unix(c.Time, 0)
 // Unacknowledged batches renew a key, so it can outlive its TTL.
 //
 // These small keys, NAME:producer:*, remain after a killed or abandoned run. They should be left to
-// expire, because a resumed run reports the jobs of a deleted key as possibly lost.
+// expire, because a resumed run treats the jobs of a deleted key as possibly lost.
 func (t *server) counters() []state.Counter {
 	if t.evidence == nil {
 		return nil
