@@ -11,6 +11,38 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/vconnhook"
 )
 
+// replyWait waits for the reply to a canceled command on conn, and reports whether it came.
+type replyWait func(n *node, conn *pool.Conn, answered <-chan struct{}) bool
+
+// takesEntriesKey marks the context of a consumer's read that does not block. Its reply is worth the
+// same wait as that of a blocking read, because the server has counted its entries as delivered.
+type takesEntriesKey struct{}
+
+// replyWaitFor returns how a cancel waits for a command's reply, or nil if it does not wait.
+func (c *Conn) replyWaitFor(ctx context.Context, hold time.Duration) replyWait {
+	switch {
+	case !c.lent():
+		return nil
+	case hold != 0:
+		return (*node).unblock
+	case ctx.Value(takesEntriesKey{}) != nil:
+		return (*node).awaitReply
+	}
+	return nil
+}
+
+func (n *node) cancelWait() time.Duration { return cmp.Or(n.options.CancelWait, 500*time.Millisecond) }
+
+// awaitReply is the replyWait of a command that does not block.
+func (n *node) awaitReply(_ *pool.Conn, answered <-chan struct{}) bool {
+	select {
+	case <-answered:
+		return true
+	case <-time.After(n.cancelWait()):
+		return false
+	}
+}
+
 // checkUnblock guards every CLIENT UNBLOCK with the id of conn. An id is valid only on the server
 // process that issued it: after a failover or restart, another client may have it.
 func (n *node) checkUnblock(ctx context.Context, conn *pool.Conn) vconnhook.Validity {
@@ -38,7 +70,7 @@ func (n *node) checkUnblock(ctx context.Context, conn *pool.Conn) vconnhook.Vali
 // that the server pops at that moment. The caller closes answered when the reply has arrived or
 // conn has failed.
 func (n *node) unblock(conn *pool.Conn, answered <-chan struct{}) bool {
-	wait := cmp.Or(n.options.CancelWait, 500*time.Millisecond)
+	wait := n.cancelWait()
 	session, _ := conn.Session.(*Session)
 	if wait < 0 || session == nil {
 		return false

@@ -71,7 +71,7 @@ func (c *Conn) roundTrip(ctx context.Context, cmd fdengine.Command, hold time.Du
 
 	// This error is overwritten below, unless a decoder calls runtime.Goexit.
 	c.lost = errNoReturn
-	interrupt := c.interruptOn(ctx, hold)
+	interrupt := c.interruptOn(ctx, c.replyWaitFor(ctx, hold))
 	fate, err := c.exchange(r, hold)
 	cut := interrupt.disarm()
 	c.node.cache.Written(req)
@@ -153,26 +153,26 @@ func (c *Conn) exchange(r *connRequest, hold time.Duration) (fate carry.Fate, er
 // interruption interrupts a command on a dedicated connection when the command's context is done.
 type interruption struct {
 	stop    func() bool
-	replied chan struct{} // closed after the exchange; nil if the command cannot be unblocked
+	replied chan struct{} // closed after the exchange; nil if a cancel does not wait for the reply
 	running sync.WaitGroup
 	cut     error // the context's error, if the connection was closed
 }
 
-// interruptOn arranges for the next command to be interrupted when ctx is done, by unblocking it if
-// possible, or else by closing the connection. It returns nil if ctx cannot be done. Call disarm
-// after the exchange.
-func (c *Conn) interruptOn(ctx context.Context, hold time.Duration) *interruption {
+// interruptOn arranges for the next command to be interrupted when ctx is done, by closing the
+// connection unless wait gets the reply. wait may be nil. It returns nil if ctx cannot be done. Call
+// disarm after the exchange.
+func (c *Conn) interruptOn(ctx context.Context, wait replyWait) *interruption {
 	if ctx.Done() == nil {
 		return nil
 	}
 	in := new(interruption)
-	if hold != 0 && c.lent() {
+	if wait != nil {
 		in.replied = make(chan struct{})
 	}
 	in.running.Add(1)
 	in.stop = context.AfterFunc(ctx, func() {
 		defer in.running.Done()
-		if in.replied == nil || !c.node.unblock(c.conn, in.replied) {
+		if wait == nil || !wait(c.node, c.conn, in.replied) {
 			in.cut = ctx.Err()
 			_ = c.conn.Abort()
 		}

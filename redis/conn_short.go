@@ -42,7 +42,7 @@ func (c *Conn) doShort(ctx context.Context, cmd *Cmd) (err error) {
 	var reply []byte
 	var cut error
 	if err == nil {
-		interrupt := c.interruptOn(ctx, 0) // set up after the write, to overlap with the server's work
+		interrupt := c.interruptOn(ctx, nil) // set up after the write, to overlap with the server's work
 		reply, err = c.stream.Receive(c.replyTimeout(0))
 		cut = interrupt.disarm()
 	}

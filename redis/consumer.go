@@ -402,6 +402,9 @@ func (g *streamGroup) create(ctx context.Context) error {
 
 func (g *streamGroup) Read(ctx context.Context, count int, block time.Duration) ([]stream.Entry, error) {
 	cmd := XReadGroup(g.group, g.consumer, g.key, ">", count, block)
+	if block == 0 {
+		ctx = context.WithValue(ctx, takesEntriesKey{}, true)
+	}
 	if err := g.client.Blocking(ctx, cmd); err != nil {
 		return nil, err
 	}
