@@ -167,7 +167,7 @@ func NewStreamConsumer(client StreamClient, o StreamOptions) (*StreamConsumer, e
 	return c, nil
 }
 
-// Reserve waits for a job until ctx is done, and starts the job's TTR. Canceling loses nothing: an
+// Reserve waits for a job until ctx is done, and starts the job's TTR. Canceling loses no job: an
 // entry that arrives at that moment goes to the next Reserve. A deadline must leave time to dial a
 // connection, because the dial is canceled with ctx.
 //
