@@ -172,7 +172,9 @@ func NewStreamConsumer(client StreamClient, o StreamOptions) (*StreamConsumer, e
 // connection, because the dial is canceled with ctx.
 //
 // Other errors are fdengine.ErrUnavailable after an outage of MaxOutage, fdengine.ErrClosed, and
-// the server's other error replies. The consumer remains usable after all but ErrClosed.
+// the server's other error replies. The consumer remains usable after all but ErrClosed. Reserve
+// sends several commands, so even after an error with fate NotSent, the server may have counted a
+// delivery whose reply was lost.
 //
 // Temporary refusals, such as READONLY from a replica, are an outage too. Reserve backs off, logs the
 // cause once, and includes it in ErrUnavailable. Only a job or a successful read ends the outage. A
@@ -244,6 +246,9 @@ func (c *StreamConsumer) interrupted(ctx context.Context, last, outage error) er
 	err := last
 	if !errors.Is(last, ctx.Err()) {
 		e := failure.Canceled(ctx, carry.NotSent)
+		if fdengine.FateOf(last) == carry.MaybeExecuted {
+			e.Fate = carry.MaybeExecuted
+		}
 		e.Cause = errors.Join(e.Cause, last)
 		err = e
 	}

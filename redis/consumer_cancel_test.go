@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/testrig/relay"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
@@ -18,11 +19,13 @@ func TestCancelDuringNonBlockingRead(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct {
 		cancelWait, replyDelay time.Duration
+		cut                    bool // the connection fails in place of the reply
 		deliveries             int
 	}{
-		"reply in time": {time.Hour, 100 * time.Millisecond, 1},
-		"no reply":      {time.Millisecond, time.Hour, 2},
-		"no wait":       {-1, time.Hour, 2},
+		"reply in time":   {time.Hour, 100 * time.Millisecond, false, 1},
+		"connection lost": {time.Hour, 100 * time.Millisecond, true, 2},
+		"no reply":        {time.Millisecond, time.Hour, false, 2},
+		"no wait":         {-1, time.Hour, false, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -45,6 +48,10 @@ func TestCancelDuringNonBlockingRead(t *testing.T) {
 						case <-time.After(tc.replyDelay):
 						case <-alive.Done():
 						}
+						if tc.cut {
+							l.Cut()
+							return nil
+						}
 					}
 					return data
 				})
@@ -60,6 +67,9 @@ func TestCancelDuringNonBlockingRead(t *testing.T) {
 			require.NoError(t, err)
 			_, err = c.Reserve(ctx)
 			require.ErrorIs(t, err, context.Canceled)
+			if tc.deliveries > 1 {
+				require.Equal(t, fdengine.MaybeExecuted, fdengine.FateOf(err), "the read ran, and its reply was lost")
+			}
 
 			deliveries := map[string]int{}
 			for range 2 {
