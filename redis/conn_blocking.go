@@ -112,7 +112,7 @@ func (n *node) unblock(conn *pool.Conn, answered <-chan struct{}) bool {
 // Answered. That takes two more round trips, and at most Options.CancelWait. If CLIENT UNBLOCK is
 // denied or unanswered, or the server has changed, the connection is cut and the fate is
 // MaybeExecuted. A canceled command that cannot block, such as XREADGROUP without BLOCK, is cut at
-// once, with the same fate.
+// once, and is MaybeExecuted if it was sent.
 //
 // With Options.Login, a pop or read times out on the server before each renewal, and is sent again.
 //

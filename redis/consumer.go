@@ -173,8 +173,8 @@ func NewStreamConsumer(client StreamClient, o StreamOptions) (*StreamConsumer, e
 //
 // Other errors are fdengine.ErrUnavailable after an outage of MaxOutage, fdengine.ErrClosed, and
 // the server's other error replies. The consumer remains usable after all but ErrClosed. Reserve
-// sends several commands, so even after an error with fate NotSent, the server may have counted a
-// delivery whose reply was lost.
+// sends several commands, so whatever the error's fate, the server may have counted a delivery
+// whose reply was lost.
 //
 // Temporary refusals, such as READONLY from a replica, are an outage too. Reserve backs off, logs the
 // cause once, and includes it in ErrUnavailable. Only a job or a successful read ends the outage. A
@@ -240,15 +240,16 @@ func (c *StreamConsumer) step(ctx context.Context) (*stream.Reservation, error) 
 // interrupted returns the error of a Reserve that Close or ctx has ended. last is the error of its
 // last step, and outage is the cause of the current outage. Both may be nil.
 func (c *StreamConsumer) interrupted(ctx context.Context, last, outage error) error {
+	fate := carry.NotSent
+	if fdengine.FateOf(last) == carry.MaybeExecuted {
+		fate = carry.MaybeExecuted
+	}
 	if c.ctx.Err() != nil {
-		return failure.NotSent(fdengine.ErrClosed, nil)
+		return &fdengine.CallError{Fate: fate, Class: fdengine.ErrClosed}
 	}
 	err := last
 	if !errors.Is(last, ctx.Err()) {
-		e := failure.Canceled(ctx, carry.NotSent)
-		if fdengine.FateOf(last) == carry.MaybeExecuted {
-			e.Fate = carry.MaybeExecuted
-		}
+		e := failure.Canceled(ctx, fate)
 		e.Cause = errors.Join(e.Cause, last)
 		err = e
 	}

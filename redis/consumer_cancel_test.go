@@ -81,3 +81,35 @@ func TestCancelDuringNonBlockingRead(t *testing.T) {
 		})
 	}
 }
+
+func TestConsumerCloseKeepsTheFateOfACutRead(t *testing.T) {
+	t.Parallel()
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	s.Text("XADD", "jobs", "1-0", "kind", "brand-new")
+	withheld, withhold := context.WithCancel(bg)
+	defer withhold()
+	link := relay.Start(t, s.Addr(), relay.Options{Direct: true, OnLink: func(l *relay.Link) {
+		l.SetFilter(relay.Replies, func(alive context.Context, data []byte) []byte {
+			if withheld.Err() == nil && bytes.Contains(data, []byte("brand-new")) {
+				withhold()
+				<-alive.Done()
+			}
+			return data
+		})
+	}})
+	client, err := New(Options{Addr: link.Addr(), CancelWait: time.Millisecond})
+	require.NoError(t, err)
+	defer client.Close()
+	c, err := NewStreamConsumer(client, StreamOptions{Stream: "jobs", Group: "workers", Name: "me"})
+	require.NoError(t, err)
+	closed := make(chan error, 1)
+	context.AfterFunc(withheld, func() { closed <- c.Close() })
+
+	_, err = c.Reserve(bg)
+	require.ErrorIs(t, err, fdengine.ErrClosed)
+	require.Equal(t, fdengine.MaybeExecuted, fdengine.FateOf(err))
+	require.NoError(t, <-closed)
+
+	_, err = c.Reserve(bg)
+	require.ErrorIs(t, err, fdengine.ErrNotSent)
+}

@@ -135,7 +135,8 @@ type Options struct {
 	MaxIdle     int
 	// CancelWait is how long the client waits, after a blocking command is canceled, to learn
 	// whether the command popped an element. The default is 500 ms. A negative value means no wait,
-	// so that the element may be lost. It also applies to each read of a [StreamConsumer].
+	// so that the element may be lost. CancelWait also applies when a [StreamConsumer]'s read of new
+	// entries is canceled.
 	CancelWait time.Duration
 
 	// CacheBytes limits the memory of Client.Cached, in a cluster for each master. The default, 0, disables
