@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/fdengine/fullduplex/internal/testrig/memnet"
@@ -53,6 +54,7 @@ type stream struct {
 	filter   Filter      // optional
 	in       halfCloser  // the buffer's input; without a buffer, the destination socket
 	out      io.WriterTo // the buffer's output, or nil
+	ended    atomic.Bool // no more bytes will enter the buffer
 }
 
 type halfCloser interface {
@@ -186,6 +188,7 @@ func (s *stream) forward(ctx context.Context) {
 	} else {
 		s.copyFiltered(ctx)
 	}
+	s.ended.Store(true)
 	_ = s.in.CloseWrite()
 	if s.out != nil {
 		_, _ = io.Copy(io.Discard, s.from) // drain the socket if the pipe was cut

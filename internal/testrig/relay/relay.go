@@ -1,5 +1,5 @@
 // Package relay is a TCP proxy for tests. It sits between a client and a real server, and cuts,
-// stalls, delays or rewrites their connections on request.
+// stalls, delays or rewrites their connections on request. [Trips] counts their round trips.
 package relay
 
 import (
