@@ -41,7 +41,7 @@ func (w *worker) scatter(data []byte) (n int, err error) {
 		}
 		w.broadcastScript(&r)
 		if exclusive {
-			return w.forward(&r, r.Frame)
+			return w.forward(w.unitOf(&r), r.Frame)
 		}
 		if r.Writes {
 			writesKey = writesKey || keyed

@@ -33,15 +33,19 @@ type exchange struct {
 	exclusive bool          // must run on a dedicated connection
 	writes    bool          // a later WAIT must cover the server that gets it
 	blocks    bool
+	stateless bool // the requests leave no state on their connection
 	pubsub    bool // the replies are subscription confirmations, or one error
 	asking    bool // send ASKING first, to follow an ASK redirect on a dedicated connection
 	logsIn    bool // the request is a login, whose refusal the server may omit
 	pinged    bool // the request is a login and a PING; see logInWithPing
+	// units is set for a bundle. spec.Atomic then means that it contains a transaction.
+	units []unit
 	// redirected, if not nil, is called before the engine follows a redirect of a transaction.
 	redirected func(addr string, key []byte)
 
 	reply     []byte
 	got       int   // number of reply frames received so far
+	maybe     bool  // an earlier send may have run
 	unwritten error // error of the last write to a dedicated connection, if that write sent no bytes
 
 	resumable
@@ -64,7 +68,12 @@ func exchangeOf(r *redis.Request) *exchange {
 func (x *exchange) Spec() fdengine.Spec { return x.spec }
 
 // Name labels the exchange in metrics and traces.
-func (x *exchange) Name() string { return nameOf(x.request, x.spec) }
+func (x *exchange) Name() string {
+	if x.units != nil {
+		return "PIPELINE"
+	}
+	return nameOf(x.request, x.spec)
+}
 
 // nameOf returns the metrics label for a group of requests. Names come from the command table, so
 // that clients cannot create arbitrary labels.
@@ -87,6 +96,9 @@ func (x *exchange) AppendRequest(dst []byte) ([]byte, error) { return append(dst
 
 // Preamble implements fdengine.Preambler.
 func (x *exchange) Preamble(request []byte) int {
+	if x.units != nil {
+		return x.units[0].size - 1
+	}
 	if x.spec.Atomic { // a transaction cannot run until the last byte of EXEC is sent
 		return len(request) - 1
 	}
@@ -104,17 +116,26 @@ func firstRequest(requests []byte, n int) int {
 // DecodeReply implements fdengine.Command.
 func (x *exchange) DecodeReply(r fdengine.Reply) error {
 	x.reply, x.got = append(framing.Grow(x.reply[:0], len(r.Frame)), r.Frame...), x.spec.Frames
+	x.maybe = r.Maybe
 	return nil
 }
 
-func (x *exchange) verdict() fdengine.Verdict { return redis.JudgeAll(x.reply, x.got, x.spec.Atomic) }
+func (x *exchange) verdict() fdengine.Verdict { return x.judge(x.reply, x.got, x.maybe) }
 
-// group is an exchange of several requests, which is retried if the server refused all of them.
+// judge returns the verdict on n replies to x. maybe is set if an earlier send may have run.
+func (x *exchange) judge(replies []byte, n int, maybe bool) fdengine.Verdict {
+	if x.units != nil {
+		return judgeBundle(x.units, replies, maybe)
+	}
+	return redis.JudgeAll(replies, n, x.spec.Atomic)
+}
+
+// group is an exchange of several requests, whose replies are judged together.
 type group struct{ *exchange }
 
 // Verdict implements fdengine.Verdicter.
-func (g group) Verdict(replies []byte, _ bool) fdengine.Verdict {
-	v := redis.JudgeAll(replies, g.spec.Frames, g.spec.Atomic)
+func (g group) Verdict(replies []byte, maybe bool) fdengine.Verdict {
+	v := g.judge(replies, g.spec.Frames, maybe)
 	if v.Then == fdengine.Reroute && g.redirected != nil {
 		g.redirected(v.Hint.Addr, g.key)
 	}
@@ -161,55 +182,37 @@ func (w *worker) execute(x *exchange) (*link, error) {
 	return nil, w.share(w.backend.client, x)
 }
 
-// forward sends the leading requests of data that need no connection state as one pipeline, and
-// returns their length in bytes. r is the first of them, already parsed.
-func (w *worker) forward(r *redis.Request, data []byte) (n int, err error) {
+// forward runs u, a group of stateless requests at the start of data, and returns its length.
+func (w *worker) forward(u unit, data []byte) (int, error) {
 	x := &w.x
-	x.spec, x.exclusive = fdengine.Spec{Class: r.Class, Opaque: r.Opaque}, w.needsLink(r)
+	x.load(u, data)
 	if w.cluster {
-		x.key, _ = r.Key()
-	}
-	limit := cmp.Or(w.groupSize, firstGroup)
-	var observed, writes, read, changeAfterRead bool
-	for next := *r; ; {
-		n += len(next.Frame)
-		x.spec.Frames++
-		w.backend.noteIfPublish(&next)
-		x.spec.Class = min(x.spec.Class, next.Class)
-		observed, writes = observed || hasSideEffect(&next), writes || next.Writes
-		changeAfterRead = changeAfterRead || read && (next.Writes || hasSideEffect(&next))
-		read = read || !next.Writes
-		if n == len(data) || x.spec.Frames == limit {
-			break
-		}
-		next = parse(data[n:])
-		if w.resolve(&next) != nil || !w.forwardable(&next) || next.Opaque != r.Opaque || n+len(next.Frame) > maxShared {
-			break
-		}
-		x.exclusive = x.exclusive || w.needsLink(&next)
-	}
-	x.request, x.writes = data[:n], writes
-	if changeAfterRead {
-		x.spec.Class = classOfGroup(x.spec, x.request)
+		first := parse(data)
+		x.key, _ = first.Key()
 	}
 	l, err := w.execute(x)
 	w.settle(l)
-	w.groupSize = max(min(x.spec.Frames*large/max(len(x.reply), 1), 2*limit, maxGroup), 1)
+
+	w.adaptGroupLimit(u.frames, x.reply)
 	w.reply, x.reply = x.reply, w.reply
 	switch {
 	case errors.Is(err, errReconnect):
-		return n, err
+		return u.size, err
 	case err != nil:
-		return n, w.fail(err, x.spec.Frames-x.got)
-	case l != nil && !r.Opaque && hasCode(w.reply, "ERR Protocol error"):
+		return u.size, w.fail(err, u.frames-x.got)
+	case l != nil && !u.has(opaque) && hasCode(w.reply, "ERR Protocol error"):
 		return 0, errReconnect // close the connection, as the server did
-	case observed:
-		replies := w.reply
-		for r := range requests(x.request) {
-			w.observe(&r, nextReply(&replies), l)
-		}
+	case u.has(observed):
+		w.observeAll(x.request, w.reply, l)
 	}
-	return w.checkScripts(n, x.spec.Frames)
+	return w.checkScripts(u.size, u.frames)
+}
+
+// observeAll calls observe for each of the stateless requests in data.
+func (w *worker) observeAll(data, replies []byte, l *link) {
+	for r := range requests(data) {
+		w.observe(&r, nextReply(&replies), l)
+	}
 }
 
 // classOfGroup returns the retry class of a group of requests: NoRetry if a write may change the
@@ -228,21 +231,22 @@ func (w *worker) needsLink(r *redis.Request) bool {
 	if len(r.Frame) > maxShared {
 		return true
 	}
-	if !w.backend.upstream.limitsOutput.Load() {
-		return false
-	}
-	// Frequent commands whose replies are known to be short can stay on the shared connection.
+	return w.backend.upstream.limitsOutput.Load() && !shortReply(r)
+}
+
+// shortReply reports whether r is a frequent command whose reply is known to be short.
+func shortReply(r *redis.Request) bool {
 	switch r.Name {
 	case "SET":
-		return r.Class != fdengine.Replay // a SET that is not replayable may have the GET option, whose reply can be large
+		return r.Class == fdengine.Replay // a SET that is not replayable may have the GET option, whose reply can be large
 	case "PING":
-		return framing.Count(r.Frame) > 1
+		return framing.Count(r.Frame) == 1
 	case "SETEX", "SETNX", "MSET", "DEL", "UNLINK", "EXISTS", "EXPIRE", "PEXPIRE", "TTL", "PTTL", "INCR", "INCRBY", "DECR", "DECRBY",
 		"LPUSH", "RPUSH", "LLEN", "LREM", "LTRIM", "HSET", "HMSET", "HDEL", "HINCRBY", "SADD", "SREM", "SCARD", "SISMEMBER",
 		"ZADD", "ZREM", "ZCARD", "XADD", "XACK", "XDEL", "XLEN", "PUBLISH":
-		return false
+		return true
 	}
-	return true
+	return false
 }
 
 // permitted checks the ACL for a command that this package emulates, by sending a form of it that

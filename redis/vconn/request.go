@@ -164,6 +164,41 @@ func nextReply(replies *[]byte) []byte {
 	return all[:end:end]
 }
 
+// nextReplies removes the first n values from replies and returns them; nil if there are fewer.
+func nextReplies(replies *[]byte, n int) []byte {
+	all := *replies
+	for range n {
+		if nextReply(replies) == nil {
+			return nil
+		}
+	}
+	return all[:len(all)-len(*replies)]
+}
+
+// nextError removes the values up to the first error from replies and returns that; nil if there is none.
+func nextError(replies *[]byte) []byte {
+	if bytes.IndexByte(*replies, '-') < 0 && bytes.IndexByte(*replies, '!') < 0 {
+		return nil
+	}
+	for {
+		if reply := nextReply(replies); reply == nil || isError(reply) {
+			return reply
+		}
+	}
+}
+
+func hasError(replies []byte) bool { return nextError(&replies) != nil }
+
+// hasRefusal reports whether one of the replies is an error that can pass, such as LOADING.
+func hasRefusal(replies []byte) bool {
+	for reply := nextError(&replies); reply != nil; reply = nextError(&replies) {
+		if redis.JudgeAll(reply, 1, false).Then == fdengine.RetryHere {
+			return true
+		}
+	}
+	return false
+}
+
 // anyReply disables all of the scanner's limits on replies.
 var anyReply = resp.Limits{Depth: -1, Elements: -1, Line: -1, Bulk: -1}
 

@@ -84,14 +84,14 @@ func (w *worker) step(data []byte) (n int, err error) {
 		return w.refuse(&r, data, err)
 	case s == subscribed:
 		return n, w.onLink(&r)
-	case s == queuing, is(&r, "MULTI"):
+	case s == queuing, w.cluster && is(&r, "MULTI"):
 		return w.queue(data)
-	case !w.forwardable(&r):
+	case !w.forwardable(&r) && !is(&r, "MULTI"):
 		return n, w.stateful(&r)
 	case w.cluster:
 		return w.scatter(data)
 	}
-	return w.forward(&r, data)
+	return w.pipeline(&r, data)
 }
 
 // stateful runs a request that reads or changes the state of the connection, or blocks it.

@@ -199,12 +199,17 @@ func (w *worker) validate(r *redis.Request) string {
 const maxValidated = 32
 
 // exec runs the transaction.
-func (w *worker) exec(exec *redis.Request) (err error) {
+func (w *worker) exec(exec *redis.Request) error {
 	tx := w.tx
 	w.tx = nil
-	pending := strings.Repeat(replyQueued, tx.spec.Frames-tx.answered)
 	tx.request, tx.exclusive = append(tx.request, exec.Frame...), tx.exclusive || !is(exec, "EXEC")
 	tx.spec.Frames++
+	return w.sendTx(tx)
+}
+
+// sendTx runs a transaction whose requests are complete, from MULTI to EXEC.
+func (w *worker) sendTx(tx *transaction) (err error) {
+	pending := strings.Repeat(replyQueued, tx.spec.Frames-1-tx.answered)
 	var l *link
 	switch {
 	case tx.crossSlot, w.watch != nil && tx.key != nil && cluster.Slot(tx.key) != cluster.Slot(w.watch.key):
@@ -236,7 +241,7 @@ func (w *worker) exec(exec *redis.Request) (err error) {
 	}
 	result, clean := w.relayTx(tx, l)
 	if l != nil {
-		l.observe(exec, result)
+		l.observe(&redis.Request{Name: "EXEC"}, result)
 		if !clean {
 			l.dirty.Store(true)
 		}
@@ -291,7 +296,8 @@ func (w *worker) relayTx(tx *transaction, l *link) (result []byte, clean bool) {
 func (w *worker) observeResults(tx *transaction, acknowledgements, results []byte, l *link) {
 	header := bytes.IndexByte(results, '\n') + 1
 	w.reply, results = append(w.reply, results[:header]...), results[header:]
-	for r := range requests(tx.request[len(multiRequest):]) {
+	multi := parse(tx.request)
+	for r := range requests(tx.request[len(multi.Frame):]) {
 		if isError(nextReply(&acknowledgements)) || len(results) == 0 {
 			continue
 		}

@@ -1,0 +1,251 @@
+package vconn
+
+import (
+	"cmp"
+	"sync"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/redis"
+)
+
+// In front of a single server, a client's input is cut into units, and a step sends as many of
+// them as it can. A plain step is one transaction, or one group of requests that are all scripts
+// or all not. It is retried as a whole. Any larger step is a bundle: see bundle.go.
+
+// maxBundle is the maximum number of requests in a bundle.
+const maxBundle = maxSharedTx
+
+// access is a kind of request that a server can refuse. If it refuses reads, it refuses writes too.
+type access uint8
+
+const (
+	noAccess access = iota
+	readAccess
+	writeAccess
+)
+
+// unit describes one stateless request, or one whole transaction of such requests. The sum of
+// consecutive units has the same type.
+type unit struct {
+	size   int // in bytes
+	frames int // the number of requests, including MULTI and EXEC
+	long   int // how many of their replies may be long
+	class  fdengine.Class
+	tests  access // what a reply without a refusal proves that the server grants
+	traits traits
+}
+
+// traits is a set of properties, each of which holds for some request of a unit.
+type traits uint16
+
+const (
+	inTx   traits = 1 << iota
+	opaque        // a script or an unknown command, outside a transaction
+	reads
+	writes
+	changesAfterRead // see classOfGroup
+	observed         // see hasSideEffect
+	exclusive        // see needsLink
+	configures       // it may change which requests are exclusive
+	// irrevocable is a request that can have an effect while the server refuses writes, such as a
+	// script or PUBLISH.
+	irrevocable
+)
+
+func (u *unit) has(anyOf traits) bool { return u.traits&anyOf != 0 }
+
+// add extends u, which may be empty, by the unit that follows it.
+func (u *unit) add(next unit) {
+	if u.frames == 0 {
+		*u = next
+		return
+	}
+	if u.has(reads) && next.has(writes|observed) {
+		u.traits |= changesAfterRead
+	}
+
+	u.size += next.size
+	u.frames += next.frames
+	u.long += next.long
+	u.class = min(u.class, next.class)
+	u.tests = max(u.tests, next.tests)
+	u.traits |= next.traits
+}
+
+// staysPlain reports whether the plain step u is still one with next. limit is that of groupLimit.
+func (u *unit) staysPlain(next unit, limit int) bool {
+	return !u.has(inTx) && !next.has(inTx) && u.has(opaque) == next.has(opaque) && u.frames < limit
+}
+
+// load makes x the exchange for u, whose requests are at the start of data.
+func (x *exchange) load(u unit, data []byte) {
+	x.request = data[:u.size]
+	x.spec = fdengine.Spec{Class: u.class, Opaque: u.has(opaque), Atomic: u.has(inTx), Frames: u.frames}
+	x.writes = u.has(writes)
+	x.exclusive = u.has(exclusive)
+	x.stateless = true
+	if u.has(changesAfterRead) {
+		x.spec.Class = classOfGroup(x.spec, x.request)
+	}
+}
+
+// unitOf returns the unit for a request that is about to be forwarded.
+func (w *worker) unitOf(r *redis.Request) unit {
+	w.backend.noteIfPublish(r)
+
+	u := unit{size: len(r.Frame), frames: 1, class: r.Class, tests: readAccess, traits: reads}
+	if r.Writes {
+		u.tests = writeAccess
+		u.traits = writes
+	}
+	if r.Opaque {
+		u.tests = noAccess
+		u.traits |= opaque
+	}
+	if !shortReply(r) {
+		u.long = 1
+	}
+	if w.needsLink(r) {
+		u.traits |= exclusive
+	}
+	if hasSideEffect(r) {
+		u.traits |= observed
+	}
+	if r.Name == "CONFIG|SET" {
+		u.traits |= configures
+	}
+
+	onlyReads := r.Class == fdengine.Replay && !r.Writes && (r.Opaque || !u.has(observed))
+	if !onlyReads && u.tests != writeAccess {
+		u.traits |= irrevocable
+	}
+	return u
+}
+
+// unitAt returns the unit at the start of data, if there is one. first is its first request.
+func (w *worker) unitAt(first *redis.Request, data []byte) (_ unit, ok bool) {
+	if w.forwardable(first) {
+		return w.unitOf(first), true
+	}
+	if !is(first, "MULTI") {
+		return unit{}, false
+	}
+
+	tx := unit{size: len(first.Frame), frames: 1, class: fdengine.NoRetry, traits: inTx}
+	maxSize := min(maxShared, w.dialer.maxRequest())
+	for r := range requests(data[tx.size:]) {
+		if tx.size+len(r.Frame) > maxSize || tx.frames == maxBundle {
+			break
+		}
+		if is(&r, "EXEC") {
+			tx.add(unit{size: len(r.Frame), frames: 1})
+			tx.traits &^= opaque // a script's error is inside the reply to EXEC
+			return tx, true
+		}
+		if !stateless(&r) || !w.allowedInTx(&r) {
+			break
+		}
+		tx.add(w.unitOf(&r))
+	}
+	return unit{}, false
+}
+
+// plan lists the units of one step.
+type plan struct {
+	units   []unit
+	sum     unit
+	bundled bool // the units are more than one plain step
+}
+
+// plans is a pool, so that an idle client holds no list of units.
+var plans = sync.Pool{New: func() any { return new(plan) }}
+
+// pipeline runs the leading stateless requests and transactions of data on a single server, and
+// returns their length. r is the first request.
+func (w *worker) pipeline(r *redis.Request, data []byte) (n int, err error) {
+	first, ok := w.unitAt(r, data)
+	if !ok {
+		return w.queue(data)
+	}
+	if first.size == len(data) {
+		return w.plainStep(first, data)
+	}
+
+	p := plans.Get().(*plan)
+	defer plans.Put(p)
+	*p = plan{units: append(p.units[:0], first), sum: first}
+	w.extend(p, data)
+
+	if p.bundled {
+		n, err = w.sendBundle(p, data[:p.sum.size])
+	} else {
+		n, err = w.plainStep(p.sum, data)
+	}
+	if w.tested != noAccess && hasRefusal(w.reply) {
+		w.tested = noAccess
+	}
+	return n, err
+}
+
+// extend adds the following units of data to p, as far as they can travel together.
+func (w *worker) extend(p *plan, data []byte) {
+	limit := w.groupLimit()
+	// A client without replies would not see a unit fail, and EXEC ends a WATCH even if it is refused.
+	watching := w.held != nil && w.held.watching
+	mayBundle := !w.muted && !watching
+
+	for sum := &p.sum; sum.size < len(data); {
+		r := parse(data[sum.size:])
+		if w.resolve(&r) != nil {
+			return
+		}
+		u, ok := w.unitAt(&r, data[sum.size:])
+		if !ok || sum.size+u.size > maxShared {
+			return
+		}
+
+		if p.bundled || !sum.staysPlain(u, limit) {
+			fits := sum.frames+u.frames <= maxBundle && sum.long+u.long <= limit
+			if !fits || !mayBundle || sum.has(configures) {
+				return
+			}
+			// Once u is sent, a refusal can no longer be waited out. So the units before it test
+			// the server first.
+			if u.has(irrevocable) && sum.tests > w.tested {
+				w.tested = sum.tests
+				return
+			}
+			p.bundled = true
+		}
+		p.units = append(p.units, u)
+		sum.add(u)
+	}
+}
+
+// plainStep runs u, a transaction or a group at the start of data, and returns its length.
+func (w *worker) plainStep(u unit, data []byte) (int, error) {
+	if !u.has(inTx) {
+		return w.forward(u, data)
+	}
+	if err := w.sendTx(w.openTx(u, data)); err != nil {
+		return u.size, err
+	}
+	return w.checkScripts(u.size, u.frames-2)
+}
+
+// openTx answers the MULTI of the transaction u, which is at the start of data.
+func (w *worker) openTx(u unit, data []byte) *transaction {
+	tx := &transaction{answered: 1, observed: u.has(observed)}
+	tx.load(u, data)
+	w.answer(replyOK)
+	return tx
+}
+
+// groupLimit returns how many requests a group may have, and how many long replies a bundle.
+func (w *worker) groupLimit() int { return cmp.Or(w.groupSize, firstGroup) }
+
+// adaptGroupLimit sets that limit after n requests got the given replies.
+func (w *worker) adaptGroupLimit(n int, replies []byte) {
+	fitting := min(n, maxGroup) * large / max(len(replies), 1)
+	w.groupSize = max(min(fitting, 2*w.groupLimit(), maxGroup), 1)
+}
