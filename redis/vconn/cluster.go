@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 
 	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
@@ -15,12 +16,13 @@ import (
 )
 
 // scatter runs the leading requests of data that need no connection state, in parallel on a
-// cluster, and returns their length in bytes. It stops before a second request for the same slot,
-// which could overtake the first if that one is redirected.
+// cluster, and returns their length in bytes. It stops before a request that could overtake an
+// earlier one, or that needs its reply.
 func (w *worker) scatter(data []byte) (n int, err error) {
 	var (
 		cmds      []*redis.Cmd
-		slots     []uint16
+		slots     slotUsers
+		sent      sources
 		masters   []*redis.Client
 		movable   bool // there is a single command, and any master can run it
 		writesKey bool // a command writes a key
@@ -30,17 +32,21 @@ func (w *worker) scatter(data []byte) (n int, err error) {
 			break
 		}
 		key, keyed := r.Key()
-		slot, exclusive := cluster.Slot(key), w.needsLink(&r) && !r.Spread
+		dedicated := w.needsLink(&r) && !r.Spread
 		// PUBLISH can run on any master. It is routed by channel only to keep messages in order.
 		anywhere := !r.Spread && (!keyed || r.Name == "PUBLISH" && !w.dialer.answered.has(w.masterOf(key)))
 		// An unknown command without arguments has no key to route by.
 		anywhere = anywhere || r.Name == "" && r.Opaque && framing.Count(r.Frame) == 1
-		alone := exclusive || anywhere || r.Spread
-		if n > 0 && (alone || !stateless(&r) || len(cmds) >= max(w.groupSize, 1) || slices.Contains(slots, slot)) {
+		alone := dedicated || anywhere || r.Spread
+		if n > 0 && (alone || !stateless(&r) || len(cmds) >= max(w.groupSize, 1)) {
+			break
+		}
+		pipelined := len(r.Frame) < len(data)
+		if pipelined && (!slots.admit(cluster.Slot(key), &r) || w.awaitsSource(&sent, &r)) {
 			break
 		}
 		w.broadcastScript(&r)
-		if exclusive {
+		if dedicated {
 			return w.forward(w.unitOf(&r), r.Frame)
 		}
 		if r.Writes {
@@ -49,7 +55,6 @@ func (w *worker) scatter(data []byte) (n int, err error) {
 		}
 		n = n + len(r.Frame)
 		cmds = append(cmds, r.Cmd())
-		slots = append(slots, slot)
 		if master := w.masterOf(key); !slices.Contains(masters, master) {
 			masters = append(masters, master)
 		}
@@ -88,6 +93,36 @@ func (w *worker) scatter(data []byte) (n int, err error) {
 	}
 	w.groupSize = max(min(len(cmds)*large/max(len(w.reply), 1), maxGroup), 1)
 	return w.checkScripts(n, len(cmds))
+}
+
+// slotUsers records the first request for each slot in one step.
+type slotUsers struct {
+	slots  []uint16
+	firsts [][]byte
+}
+
+// admit reports whether r can join the step, and records it. Requests for one slot must name the
+// same keys, since DoBatch keeps only those in order: in a migrating slot, a master redirects some
+// keys and serves others. They must be all scripts or all not, since a refused script is not retried.
+func (s *slotUsers) admit(slot uint16, r *redis.Request) bool {
+	i := slices.Index(s.slots, slot)
+	if i < 0 {
+		s.slots = append(s.slots, slot)
+		s.firsts = append(s.firsts, r.Frame)
+		return true
+	}
+
+	first := parse(s.firsts[i])
+	return first.Opaque == r.Opaque && sameKeys(first, *r)
+}
+
+// sameKeys reports whether two requests name the same keys. A channel is no key.
+func sameKeys(a, b redis.Request) bool {
+	if strings.HasSuffix(a.Name, "PUBLISH") || strings.HasSuffix(b.Name, "PUBLISH") {
+		return false
+	}
+	keys := slices.Collect(a.Keys())
+	return len(keys) > 0 && slices.EqualFunc(keys, slices.Collect(b.Keys()), bytes.Equal)
 }
 
 // doAnywhere runs a command that any master can serve. If the command has a channel, preferred is

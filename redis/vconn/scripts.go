@@ -2,6 +2,9 @@ package vconn
 
 import (
 	"context"
+	"crypto/sha1"
+	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -143,6 +146,35 @@ func (w *worker) broadcastScript(r *redis.Request) {
 		}
 	}
 	s.Broadcast.Store(true)
+}
+
+// sources holds the scripts that the requests of one step carry. They are hashed only when needed.
+type sources struct {
+	unhashed [][]byte
+	digests  []string
+}
+
+func (s *sources) contain(digest string) bool {
+	for _, source := range s.unhashed {
+		s.digests = append(s.digests, fmt.Sprintf("%x", sha1.Sum(source)))
+	}
+	s.unhashed = nil
+	return slices.Contains(s.digests, digest)
+}
+
+// awaitsSource reports whether r names a new script that an earlier request of the step carries.
+// It can be broadcast only once that request is answered. Call it for each request, in order.
+func (w *worker) awaitsSource(sent *sources, r *redis.Request) bool {
+	switch r.Name {
+	case "EVAL", "EVAL_RO":
+		sent.unhashed = append(sent.unhashed, argument(r, 1))
+	case "EVALSHA", "EVALSHA_RO":
+		if len(sent.unhashed)+len(sent.digests) > 0 {
+			digest := digestOf(r)
+			return w.backend.upstream.scripts.Use(digest) == nil && sent.contain(digest)
+		}
+	}
+	return false
 }
 
 // completions receives a value for each completed command. Its capacity must cover all of them.
