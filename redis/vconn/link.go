@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"net"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -35,8 +36,10 @@ type link struct {
 	lost       atomic.Bool // reading has ended unexpectedly; valid until the release interrupts it
 
 	// Only the goroutine of the borrowing virtual connection uses the following fields.
-	named         bool // the client's name was set with CLIENT SETNAME
-	skip          int  // replies to internal commands, such as ASKING, still to be dropped
+	named         bool   // the client's name was set with CLIENT SETNAME
+	restoring     bool   // the command that removes that name has been sent, so no request may follow
+	prefix        []byte // internal commands to send ahead of the next request
+	skip          int    // replies to internal commands, such as ASKING, still to be dropped
 	watching      bool
 	monitoring    bool
 	redirect      int64 // the virtual connection id given to CLIENT TRACKING REDIRECT
@@ -97,11 +100,34 @@ func (w *worker) borrowFrom(ctx context.Context, b *backend, master *redis.Clien
 	return l, nil
 }
 
-// prepend sends an internal command ahead of the client's request. Its reply is dropped, and a
-// write error surfaces in the next read.
+// prepend queues an internal command ahead of the next request. Its reply is dropped.
 func (l *link) prepend(words ...string) {
 	l.skip++
-	_, _ = l.conn.Write(appendRequest(nil, words...))
+	l.prefix = appendRequest(l.prefix, words...)
+}
+
+// write sends request with the internal commands around it. If it is the last one before l is
+// released, the client's name is removed in the same round trip. n is 0 only if none of request
+// was written.
+func (l *link) write(request []byte, last bool) (n int, err error) {
+	prefix := l.prefix
+	l.prefix = nil
+	if len(request) > maxShared { // too large to copy
+		if prefix != nil {
+			_, _ = l.conn.Write(prefix) // an error surfaces in the next write or read
+		}
+		return l.conn.Write(request)
+	}
+
+	var suffix []byte
+	if last && l.named {
+		l.restoring = true
+		suffix = appendRequest(nil, "CLIENT", "SETNAME", l.backend.dialer.Options.ClientName)
+	}
+	if prefix != nil || suffix != nil {
+		request = slices.Concat(prefix, request, suffix)
+	}
+	return l.conn.Write(request)
 }
 
 // mayUnblock reports whether a CLIENT UNBLOCK with l's id, sent through master, would reach l.
@@ -202,7 +228,9 @@ func (l *link) restoreName() bool {
 	if !l.named {
 		return true
 	}
-	_, _ = l.conn.Write(appendRequest(nil, "CLIENT", "SETNAME", l.backend.dialer.Options.ClientName))
+	if !l.restoring {
+		_, _ = l.write(nil, true)
+	}
 	select {
 	case reply := <-l.frames:
 		return string(reply) == replyOK
