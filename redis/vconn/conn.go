@@ -60,6 +60,8 @@ type Conn struct {
 		invalid  error         // the protocol error that follows the last request
 		admitted bool          // the client is logged in, or uses the credentials of Dialer.Options
 
+		subscribing bool // the current pipeline has a subscribe command; not set behind a proxy
+
 		out    framing.Queue // replies that the client has not read
 		head   []byte        // the replies that Read is returning; a chunk taken from the output queue
 		taken  int           // number of bytes of the head field that Read has returned
@@ -110,10 +112,14 @@ func signal(c chan struct{}) {
 // Write implements net.Conn. Requests may be split across calls at any byte. Write blocks while too
 // many requests are queued. A protocol error closes the connection after an error reply, as on a
 // server.
+//
+// If b subscribes a connection that has no subscription, Write waits for the confirmation, so that
+// the caller's next PUBLISH does not overtake it. It waits at most a second, or half of the time
+// until the write deadline, and then succeeds. A connection from [Dialer.DialFor] does not wait.
 func (c *Conn) Write(b []byte) (int, error) {
 	c.writing.Lock()
 	defer c.writing.Unlock()
-	express, err := c.accept(b)
+	express, await, err := c.accept(b)
 	switch {
 	case err != nil:
 		return 0, err
@@ -122,33 +128,39 @@ func (c *Conn) Write(b []byte) (int, error) {
 	default:
 		signal(c.work)
 	}
+	if await {
+		c.awaitSubscription()
+	}
 	return len(b), nil
 }
 
 // accept queues the requests in b. It reports whether the caller must submit them directly to the
-// shared connection, bypassing the worker goroutine.
-func (c *Conn) accept(b []byte) (express bool, err error) {
+// shared connection, bypassing the worker goroutine, and whether it must await a subscription.
+func (c *Conn) accept(b []byte) (express, await bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err := c.awaitRoomLocked(); err != nil {
-		return false, c.pipelineErrorLocked(err)
+		return false, false, c.pipelineErrorLocked(err)
 	}
 	c.touchLocked()
 	if !c.inPipelineLocked() {
 		c.mu.answered = history{}
+		c.mu.subscribing = false
 		c.partlyRan.Store(false)
 	}
 	before := c.mu.framer.Requests
+	subscribed := c.mu.subscribing || c.mu.identity.subscriptions != [subscriptionKinds]int{}
 	err = c.mu.framer.Feed(b, &c.mu.in)
 	c.counters.commands.Add(c.mu.framer.Requests - before)
 	if err != nil {
 		c.mu.invalid = err
 		c.endInputLocked(err)
-		return false, err
+		return false, false, err
 	}
+	await = c.mu.subscribing && !subscribed
 	idle := c.mu.batch == nil
 	c.startBatchLocked()
-	return idle && c.express.claimLocked(), nil
+	return idle && c.express.claimLocked(), await, nil
 }
 
 // startBatchLocked gives an idle worker the next queued requests as its batch. Requests written

@@ -196,6 +196,9 @@ func (d *Dialer) dial(network, address string, peer Peer, proxied bool) *Conn {
 	}
 	c := newConn(d, s, peer)
 	c.proxied = proxied
+	if !proxied {
+		c.mu.framer.OnRequest = c.noteSubscribeLocked
+	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.mu.closed {

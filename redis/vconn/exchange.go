@@ -36,6 +36,7 @@ type exchange struct {
 	stateless bool // the requests leave no state on their connection
 	pubsub    bool // the replies are subscription confirmations, or one error
 	asking    bool // send ASKING first, to follow an ASK redirect on a dedicated connection
+	written   bool // the request was written with an earlier one, so only its replies are due
 	logsIn    bool // the request is a login, whose refusal the server may omit
 	pinged    bool // the request is a login and a PING; see logInWithPing
 	// units is set for a bundle. spec.Atomic then means that it contains a transaction.

@@ -30,6 +30,12 @@ func subscriptionKind(command string) (kind int, ok bool) {
 	return 0, false
 }
 
+// changesSubscription reports whether r is a subscribe or unsubscribe command that the server answers.
+func (w *worker) changesSubscription(r *redis.Request) bool {
+	_, ok := subscriptionKind(r.Name)
+	return ok && !w.partialSubscription(r)
+}
+
 // noteIfPublish makes b's client watch its server's role if r publishes, which a replica does not refuse.
 func (b *backend) noteIfPublish(r *redis.Request) {
 	if r.Name == "PUBLISH" || r.Name == "SPUBLISH" {

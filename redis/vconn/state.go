@@ -82,6 +82,8 @@ func (w *worker) step(data []byte) (n int, err error) {
 	switch s := w.state(); {
 	case err != nil:
 		return w.refuse(&r, data, err)
+	case (s == subscribed || s == holding) && w.changesSubscription(&r):
+		return w.changeSubscriptions(data)
 	case s == subscribed:
 		return n, w.onLink(&r)
 	case s == queuing, w.cluster && is(&r, "MULTI"):

@@ -32,6 +32,8 @@ var (
 type Framer struct {
 	Limit    int    // size limit of one request, in bytes
 	Requests uint64 // number of requests found so far
+	// OnRequest, if not nil, is called with the command name of each request, as the client wrote it.
+	OnRequest func(name []byte)
 
 	pending []byte // the incomplete request
 	pos     int    // number of bytes of the incomplete request that are validated
@@ -77,7 +79,7 @@ func (f *Framer) Feed(b []byte, out *Queue) (err error) {
 			flush()
 			from += n
 		} else if n > 0 {
-			f.Requests++
+			f.found(data[at:])
 		}
 	}
 	flush()
@@ -94,6 +96,16 @@ func (f *Framer) Feed(b []byte, out *Queue) (err error) {
 		f.pending = extend(f.pending[:0], data[at:])
 	}
 	return err
+}
+
+// found accounts for the complete request at the start of data.
+func (f *Framer) found(data []byte) {
+	f.Requests++
+	if f.OnRequest != nil {
+		_, at, _ := number(data, 1)
+		size, start, _ := number(data, at+1)
+		f.OnRequest(data[start : start+size])
+	}
 }
 
 // array returns the length in bytes of the array at the start of data, or 0 if it is incomplete.

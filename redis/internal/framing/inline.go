@@ -47,7 +47,7 @@ func (f *Framer) inline(data []byte, out *Queue) (n int, err error) {
 		request = resp.AppendBulk(request, word)
 	}
 	out.Append(request)
-	f.Requests++
+	f.found(request)
 	return end + 1, nil
 }
 
