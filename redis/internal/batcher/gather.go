@@ -16,26 +16,43 @@ import (
 // trip.
 const maxGather = 200 * time.Microsecond
 
+// loneStreak is how many awaited jobs in a row must find the queue empty before it is taken to have a
+// single caller. Its batches then skip the yield, which wakes another thread, and in a busy process waits
+// for a whole time slice. If the guess is wrong, one job is sent by itself.
+const loneStreak = 4
+
 // Gather briefly waits or yields, so that callers that are ready to run can add their jobs to b.
 // Call it just before Seal.
 func (b *Batch) Gather() {
-	if gathered := b.queue.beginGather(b); gathered != nil {
+	gathered, lone := b.queue.beginGather(b)
+	switch {
+	case gathered != nil:
 		<-gathered
-	} else {
+	case !lone:
 		runtime.Gosched()
 	}
 }
 
+// countStreakLocked updates the streak before a job is added. awaited says that its caller waits for it.
+func (q *Queue) countStreakLocked(awaited bool) {
+	alone := q.jobsLocked() == 0 && q.woken.Load() == 0
+	if awaited && alone {
+		q.mu.streak = min(q.mu.streak+1, loneStreak)
+	} else {
+		q.mu.streak = 0
+	}
+}
+
 // beginGather returns a channel that is closed when b should stop waiting for more jobs, or nil if
-// it should not wait at all.
-func (q *Queue) beginGather(b *Batch) <-chan struct{} {
+// it should not wait at all. lone says that the queue seems to have a single caller.
+func (q *Queue) beginGather(b *Batch) (gathered <-chan struct{}, lone bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if !q.expectsJobsLocked(b) {
-		return nil
+		return nil, q.mu.streak == loneStreak
 	}
 	q.mu.gathering, q.mu.gathered = b, make(chan struct{})
-	return q.mu.gathered
+	return q.mu.gathered, false
 }
 
 func (q *Queue) expectsJobsLocked(b *Batch) bool {

@@ -89,6 +89,7 @@ type Queue struct {
 
 		gathering *Batch        // the batch that is waiting in Batch.Gather for more jobs, or nil
 		gathered  chan struct{} // closed to wake the batch in Gather
+		streak    int           // see loneStreak
 
 		// Number of jobs in filling, sealed and finished batches; a job counts until its callback
 		// has run.
@@ -131,6 +132,7 @@ func (q *Queue) Add(ctx context.Context, words []string, size int, done Callback
 	if q.mu.stopped || q.mu.goroutines == 0 && !q.sender.Wake() {
 		return Ticket{}, fdengine.ErrClosed
 	}
+	q.countStreakLocked(done == nil)
 	b := q.mu.open
 	switch {
 	case b == nil || len(b.jobs) == b.maxJobs || b.size+size > b.maxBytes:

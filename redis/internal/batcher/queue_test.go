@@ -273,3 +273,33 @@ func TestWorkerWaitsBrieflyForItsNextBatch(t *testing.T) {
 		})
 	}
 }
+
+func TestOnlyASingleWaitingCallerSkipsTheYield(t *testing.T) {
+	withRig(t, Limits{BatchJobs: 10, BatchBytes: 10 * unit, Bytes: 100 * unit}, func(t *testing.T, r *rig) {
+		lone := func() bool {
+			_, lone := r.beginGather(new(Batch))
+			return lone
+		}
+		await := func() {
+			ticket, err := r.Add(t.Context(), []string{"a"}, unit, nil)
+			require.NoError(t, err)
+			go ticket.Wait(t.Context())
+			synctest.Wait()
+		}
+
+		for name, disturb := range map[string]func(){
+			"a second caller": func() { await(); await(); r.finish(nil, nil) },
+			"a callback":      func() { r.addAll("b"); r.finish(nil) },
+		} {
+			for range loneStreak {
+				require.False(t, lone())
+				await()
+				r.finish(nil)
+			}
+			require.True(t, lone())
+
+			disturb()
+			require.False(t, lone(), name)
+		}
+	})
+}
