@@ -17,13 +17,9 @@ import (
 func BenchmarkEnqueueAsync(b *testing.B) {
 	s := testserver.StartRedis(b, testserver.RedisOptions{})
 	c := connect(b, redis.Options{Addr: s.Addr()})
-	payload := json.RawMessage(`{"user": 123456, "email": "u123456@example.com", "note": "` + strings.Repeat("word ", 32) + `"}`)
 	for _, f := range frameworks {
 		b.Run(f.name, func(b *testing.B) {
-			job := enqueue.Job{Task: "deliver", Args: []any{payload}}
-			if f.name == "asynq" || f.name == "bullmq" {
-				job.Args, job.Payload = nil, payload
-			}
+			job := benchmarkJob(f.name)
 			p, err := f.open(c, "mail", redis.ProducerOptions{})
 			require.NoError(b, err)
 			s.Text("FLUSHALL")
@@ -40,6 +36,34 @@ func BenchmarkEnqueueAsync(b *testing.B) {
 			b.ReportMetric((serverSeconds(b, c)-before)*1e9/float64(b.N), "server-ns/op")
 		})
 	}
+}
+
+// BenchmarkEnqueue adds the same jobs from one goroutine that waits for each.
+func BenchmarkEnqueue(b *testing.B) {
+	c := connect(b, redis.Options{Addr: testserver.StartRedis(b, testserver.RedisOptions{}).Addr()})
+	for _, f := range frameworks {
+		b.Run(f.name, func(b *testing.B) {
+			job := benchmarkJob(f.name)
+			p, err := f.open(c, "mail", redis.ProducerOptions{})
+			require.NoError(b, err)
+
+			b.ReportAllocs()
+			for b.Loop() {
+				if _, err := p.Enqueue(bg, job); err != nil {
+					b.Fatal(err)
+				}
+			}
+			require.NoError(b, second(p.Shutdown(bg)))
+		})
+	}
+}
+
+func benchmarkJob(framework string) enqueue.Job {
+	payload := json.RawMessage(`{"user": 123456, "email": "u123456@example.com", "note": "` + strings.Repeat("word ", 32) + `"}`)
+	if framework == "asynq" || framework == "bullmq" {
+		return enqueue.Job{Task: "deliver", Payload: payload}
+	}
+	return enqueue.Job{Task: "deliver", Args: []any{payload}}
 }
 
 // serverSeconds returns the CPU time that the server has used since it started.

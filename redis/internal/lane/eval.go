@@ -152,32 +152,55 @@ type shape struct{ keys, sharedKeys, args, sharedArgs int }
 // Arrange converts jobs to Calls. body holds the words of all jobs as RESP bulk strings, and widths
 // yields the number of words in each. A job is the number of its keys, the keys and the arguments.
 func Arrange(body string, widths iter.Seq[int]) Calls {
-	var (
-		keys, args section
-		layout     []byte
-		last       shape
-		count      int
-	)
-	args.out.Grow(len(body))
-	endRun := func() {
-		layout = fmt.Appendf(layout, "%dx%d,%d,%d,%d ", count, last.keys, last.sharedKeys, last.args, last.sharedArgs)
-	}
+	a := &arrangement{rest: body}
+	a.layout = a.shortLayout[:0]
+	a.args.out.Grow(len(body))
+
 	for width := range widths {
-		var s shape
-		text, size := blob(body)
-		s.keys, _ = strconv.Atoi(text)
-		s.args = width - 1 - s.keys
-		s.sharedKeys, body = keys.add(body[size:], s.keys)
-		s.sharedArgs, body = args.add(body, s.args)
-		if s != last && count > 0 {
-			endRun()
-			count = 0
-		}
-		last = s
-		count++
+		a.add(width)
 	}
-	endRun()
-	return Calls{Keys: keys.out.String(), Args: args.out.String(), KeyCount: keys.words, ArgCount: args.words, Layout: string(layout)}
+	a.endRun()
+
+	return Calls{Keys: a.keys.out.String(), Args: a.args.out.String(), KeyCount: a.keys.words, ArgCount: a.args.words, Layout: string(a.layout)}
+}
+
+// arrangement is the state of Arrange. As local variables, its fields would each be allocated.
+type arrangement struct {
+	rest        string // the jobs that are still to be added
+	keys, args  section
+	layout      []byte
+	shortLayout [32]byte // backs layout at first
+	last        shape    // of the jobs in the current run
+	count       int      // the number of those jobs
+}
+
+// add takes the next job, which has width words.
+func (a *arrangement) add(width int) {
+	var s shape
+	text, size := blob(a.rest)
+	s.keys, _ = strconv.Atoi(text)
+	s.args = width - 1 - s.keys
+	s.sharedKeys, a.rest = a.keys.add(a.rest[size:], s.keys)
+	s.sharedArgs, a.rest = a.args.add(a.rest, s.args)
+
+	if s != a.last && a.count > 0 {
+		a.endRun()
+	}
+	a.last = s
+	a.count++
+}
+
+func (a *arrangement) endRun() {
+	a.appendNumber(a.count, 'x')
+	a.appendNumber(a.last.keys, ',')
+	a.appendNumber(a.last.sharedKeys, ',')
+	a.appendNumber(a.last.args, ',')
+	a.appendNumber(a.last.sharedArgs, ' ')
+	a.count = 0
+}
+
+func (a *arrangement) appendNumber(n int, separator byte) {
+	a.layout = append(strconv.AppendInt(a.layout, int64(n), 10), separator)
 }
 
 // section collects either the keys or the arguments of a batch.
