@@ -266,7 +266,7 @@ func (r *router) do(ctx context.Context, call *retry.Record, cmd fdengine.Comman
 			key, _ := k.Key()
 			master.reportWrite(observe, key)
 		}
-		return call.Do(ctx, master.engine, encoderOf(sent))
+		return call.Do(ctx, master.engine, markOwn(sent))
 	}
 	err := r.on(ctx, call, cmd, send)
 	if err != nil && (errors.Is(err, errForAll) || errors.Is(err, errPerMaster)) && r.awaitTopology(ctx, call) == nil {

@@ -18,11 +18,27 @@ import (
 // no further method, and a type that embeds a Cmd does not inherit this faster encoding.
 type cmdEncoder Cmd
 
-// encoderOf returns a *Cmd as a *cmdEncoder, which the engine encodes faster but otherwise treats
-// the same. It returns any other command unchanged.
-func encoderOf(cmd fdengine.Command) fdengine.Command {
-	if c, _ := cmd.(*Cmd); c != nil {
-		return (*cmdEncoder)(c)
+// ownTx and ownScript implement attempt.Own, and are types of their own for the same reasons.
+type (
+	ownTx     struct{ *Tx }
+	ownScript struct{ RefusedWhole }
+)
+
+func (o ownTx) OwnCommand(attempt.Internal) fdengine.Command     { return o.Tx }
+func (o ownScript) OwnCommand(attempt.Internal) fdengine.Command { return o.RefusedWhole }
+
+// markOwn returns a command of this package in a form that tells the engine that it is no user code.
+// It returns any other command unchanged.
+func markOwn(cmd fdengine.Command) fdengine.Command {
+	switch c := cmd.(type) {
+	case *Cmd:
+		if c != nil {
+			return (*cmdEncoder)(c)
+		}
+	case *Tx:
+		return ownTx{c}
+	case RefusedWhole:
+		return ownScript{c}
 	}
 	return cmd
 }

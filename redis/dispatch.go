@@ -204,7 +204,7 @@ func (c *core) divert(ctx context.Context, call *retry.Record, cmd fdengine.Comm
 	case v != nil && c.forReplicas(ctx, v):
 		return c.node.replicas.read(ctx, call, v)
 	}
-	return call.Do(ctx, c.node.engine, encoderOf(cmd))
+	return call.Do(ctx, c.node.engine, markOwn(cmd))
 }
 
 // dispatchBatch sends a pipeline and waits for its replies.
@@ -248,9 +248,9 @@ func (c *core) dispatchSubmit(ctx context.Context, call *retry.Record, cmd fdeng
 	if c.router == nil {
 		_ = c.resolve(ctx, nil, cmd, false) // do not wait for the server to describe an unknown command: only a cluster needs that, for routing
 		if call == nil {
-			return c.node.engine.Submit(ctx, encoderOf(cmd), done)
+			return c.node.engine.Submit(ctx, markOwn(cmd), done)
 		}
-		return call.Submit(ctx, c.node.engine, encoderOf(cmd), done)
+		return call.Submit(ctx, c.node.engine, markOwn(cmd), done)
 	}
 	if call == nil {
 		call = new(c.begin(cmd))
@@ -259,7 +259,7 @@ func (c *core) dispatchSubmit(ctx context.Context, call *retry.Record, cmd fdeng
 		return err
 	}
 	sent, completion := wrapAsync(cmd, done)
-	return c.router.on(ctx, call, cmd, func(master *node) error { return call.Submit(ctx, master.engine, encoderOf(sent), completion) })
+	return c.router.on(ctx, call, cmd, func(master *node) error { return call.Submit(ctx, master.engine, markOwn(sent), completion) })
 }
 
 // dispatchTrySubmit queues a command without waiting.
@@ -268,11 +268,11 @@ func (c *core) dispatchTrySubmit(cmd fdengine.Command, done fdengine.Completion)
 	_ = c.resolve(ctx, nil, cmd, false)
 	c.beforeSharing(cmd)
 	if c.router == nil {
-		return c.node.engine.TrySubmit(encoderOf(cmd), done)
+		return c.node.engine.TrySubmit(markOwn(cmd), done)
 	}
 	call := c.begin(nil) // TrySubmit never waits, so the retry record needs no timeout or budget
 	sent, completion := wrapAsync(cmd, done)
-	return c.router.on(ctx, &call, cmd, func(master *node) error { return master.engine.TrySubmit(encoderOf(sent), completion) })
+	return c.router.on(ctx, &call, cmd, func(master *node) error { return master.engine.TrySubmit(markOwn(sent), completion) })
 }
 
 // cacheHit tries to answer cmd from the client-side cache without waiting, and reports whether it

@@ -133,9 +133,9 @@ func (n *node) newBatch(r *router, cmds []*Cmd) *nodeBatch {
 	b.Sharded = n.owner != nil
 	for _, cmd := range cmds {
 		if r != nil {
-			b.Add(encoderOf(wrapForCluster(cmd)))
+			b.Add(markOwn(wrapForCluster(cmd)))
 		} else {
-			b.Add(encoderOf(cmd))
+			b.Add(markOwn(cmd))
 		}
 	}
 	return b

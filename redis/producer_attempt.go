@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/attempt"
 	"github.com/fdengine/fullduplex/internal/lanetrace"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/resp"
@@ -284,6 +285,9 @@ func (c *batchCmd) Key() ([]byte, bool) { return c.key, true }
 
 // Name labels the command in metrics.
 func (c *batchCmd) Name() string { return "PRODUCER" }
+
+// OwnCommand implements attempt.Own.
+func (c *batchCmd) OwnCommand(attempt.Internal) fdengine.Command { return c }
 
 // Spec implements fdengine.Speccer.
 func (c *batchCmd) Spec() fdengine.Spec { return c.spec }

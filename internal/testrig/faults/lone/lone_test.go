@@ -2,9 +2,7 @@ package lone
 
 import (
 	"context"
-	"fmt"
 	"math/rand/v2"
-	"runtime"
 	"strconv"
 	"strings"
 	"sync"
@@ -16,7 +14,6 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/internal/enginehook"
 	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/internal/testrig/relay"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
@@ -61,6 +58,10 @@ func (l *load) call(rng *rand.Rand) {
 	}
 	text := key + strings.Repeat("x", padding)
 	switch kind := rng.IntN(100); {
+	case kind < 10:
+		reply, err := l.client.RunScript(ctx, incrScript, []string{key})
+		n, _ := reply.Int64()
+		l.record(key, n, err)
 	case kind < 40:
 		n, err := l.client.Incr(ctx, key)
 		l.record(key, n, err)
@@ -71,13 +72,14 @@ func (l *load) call(rng *rand.Rand) {
 		if _, err := l.client.Incr(ctx, "list"); err == nil {
 			l.t.Error("INCR of a list succeeded")
 		}
+	case kind < 89:
+		l.pipeline(ctx, l.client.TxPipeline(), text, 1+rng.IntN(12))
 	default:
-		l.pipeline(ctx, text, 1+rng.IntN(12))
+		l.pipeline(ctx, l.client.Pipeline(), text, 1+rng.IntN(12))
 	}
 }
 
-func (l *load) pipeline(ctx context.Context, text string, pairs int) {
-	p := l.client.Pipeline()
+func (l *load) pipeline(ctx context.Context, p *redis.Pipeline, text string, pairs int) {
 	var checks []func()
 	for range pairs {
 		key := l.newKey()
@@ -154,44 +156,29 @@ func (l *load) judge(server *testserver.Redis) (inDoubt int) {
 }
 
 func TestLoneCallerHasTrueFatesUnderFaults(t *testing.T) {
-	if runtime.GOOS == "windows" {
-		t.Skip("sockets cannot be inspected")
-	}
-	for i, secure := range []bool{false, true} {
-		t.Run(fmt.Sprint("TLS=", secure), func(t *testing.T) {
-			server := testserver.StartRedis(t, testserver.RedisOptions{TLS: secure, First: []string{"RPUSH", "list", "a"}})
-			o, backend := redis.Options{}, server.Addr()
-			if secure {
-				o.TLS, backend = server.TLSConfig(), server.TLSAddr()
+	rng := tally.Rand(0)
+	eachTransport(t, func(t *testing.T, r rig) {
+		// Each round first makes calls until the caller uses the connection itself, which takes more
+		// calls on a slow machine. The disturbance then runs concurrently with the next calls.
+		l := &load{t: t, client: r.client}
+		alone := func() uint64 { return loneCalls(r.client) }
+		for round := range tally.Count(60, 2000) {
+			for before, calls := alone(), 0; alone() < before+10; calls++ {
+				require.Less(t, calls, 20_000, "round %d has too few lone calls", round)
+				l.call(rng)
 			}
-			link := relay.Start(t, backend, relay.Options{})
-			o.Addr = link.Addr()
-			client, err := redis.New(o)
-			require.NoError(t, err)
-			defer func() { _ = client.Close(); <-client.Done() }()
-
-			// Each round first makes calls until the caller uses the connection itself, which takes more
-			// calls on a slow machine. The disturbance then runs concurrently with the next calls.
-			l, rng := &load{t: t, client: client}, tally.Rand(uint64(i))
-			alone := func() uint64 { return enginehook.LoneCalls(client.Engine()) }
-			for round := range tally.Count(60, 2000) {
-				for before, calls := alone(), 0; alone() < before+10; calls++ {
-					require.Less(t, calls, 20_000, "round %d has too few lone calls", round)
-					l.call(rng)
-				}
-				var wg sync.WaitGroup
-				own := rand.New(rand.NewPCG(rng.Uint64(), 0))
-				wg.Go(func() { l.disturb(own, server, link) })
-				for range rng.IntN(20) {
-					l.call(rng)
-				}
-				wg.Wait()
+			var wg sync.WaitGroup
+			own := rand.New(rand.NewPCG(rng.Uint64(), 0))
+			wg.Go(func() { l.disturb(own, r.server, r.link) })
+			for range rng.IntN(20) {
+				l.call(rng)
 			}
-			_, err = client.Shutdown(t.Context())
-			require.NoError(t, err)
-			s := client.Stats().Engine
-			require.Equal(t, s.Accepted, s.Settled)
-			t.Logf("%d of %d commands were sent alone, on %d connections; %d INCRs are in doubt", alone(), s.Sent, s.Sessions, l.judge(server))
-		})
-	}
+			wg.Wait()
+		}
+		_, err := r.client.Shutdown(t.Context())
+		require.NoError(t, err)
+		s := r.client.Stats().Engine
+		require.Equal(t, s.Accepted, s.Settled)
+		t.Logf("%d of %d commands were sent alone, on %d connections; %d INCRs are in doubt", alone(), s.Sent, s.Sessions, l.judge(r.server))
+	})
 }
