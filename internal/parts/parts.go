@@ -28,10 +28,11 @@ const (
 	minTime, maxTime      = 10 * time.Millisecond, time.Second
 )
 
-// Window describes the limit on a run's jobs in flight. The zero value is jobsub's default.
+// Window describes the limit on a run's jobs in flight. Jobs defaults to that of jobsub.
 type Window struct {
 	Jobs    int
 	Grows   bool // the run exceeds Jobs if a [Widener] asks for that
+	Default bool // the user has not paced the run, so Jobs need only limit the jobs in doubt
 	Targets int  // how many targets share the window
 }
 
@@ -51,9 +52,10 @@ type Budget struct {
 	Jobs, Bytes int // upper limits for one batch
 	MinParts    int // 1, except in tests; see Force
 
-	grows  bool
-	window atomic.Int64 // see WantedWindow
-	link   atomic.Int64 // see Link
+	halfWindow int // determines the size of a part
+	grows      bool
+	window     atomic.Int64 // see WantedWindow
+	link       atomic.Int64 // see Link
 }
 
 // NewBudget returns the Budget of one of the targets that share w.
@@ -62,7 +64,16 @@ func NewBudget(w Window) *Budget {
 	if w.Grows {
 		window = max(window, MaxWindow)
 	}
-	return &Budget{Jobs: (window + 1) / 2, Bytes: max(maxBytes/max(w.Targets, 1), minBytes), MinParts: Forced(), grows: w.Grows}
+
+	half := divideUp(window, 2)
+	b := &Budget{Jobs: half, Bytes: max(maxBytes/max(w.Targets, 1), minBytes), MinParts: Forced(), halfWindow: half, grows: w.Grows}
+
+	// One target sends one batch at a time. That may fill the window, while the next waits outside it.
+	if w.Default && !w.Grows && w.Targets <= 1 {
+		b.Jobs = window
+		b.grows = true
+	}
+	return b
 }
 
 // WantedWindow implements [Widener]. It asks for two batches: one in flight, and the next.
@@ -83,8 +94,8 @@ type Limit struct {
 // NewLimit returns the Limit for a producer. usualJobs is the size of the producer's batches
 // without parts, and timeout is the time limit of a batch.
 func (b *Budget) NewLimit(usualJobs int, timeout time.Duration) *Limit {
-	full := max(divideUp(b.Jobs, usualJobs), b.MinParts) // equal parts leave little of the window unused
-	return &Limit{Budget: b, PartJobs: max(b.Jobs/full, 1), parts: 1, longest: min(maxTime, timeout/4)}
+	full := max(divideUp(b.halfWindow, usualJobs), b.MinParts) // equal parts leave little of the window unused
+	return &Limit{Budget: b, PartJobs: max(b.halfWindow/full, 1), parts: 1, longest: min(maxTime, timeout/4)}
 }
 
 func divideUp(a, b int) int { return (a + b - 1) / b }

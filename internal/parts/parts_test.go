@@ -58,3 +58,19 @@ func TestTargetsShareTheBytes(t *testing.T) {
 		require.Equal(t, want, NewBudget(Window{Targets: targets}).Bytes)
 	}
 }
+
+// Larger parts would need a faster link to arrive within the read timeout.
+func TestABatchFillsTheDefaultWindowWithPartsOfTheSameSize(t *testing.T) {
+	for window, wantParts := range map[Window]int{
+		{Default: true, Targets: 1}: 6,
+		{Default: true, Targets: 2}: 3,
+		{Targets: 1}:                3,
+	} {
+		l := NewBudget(window).NewLimit(1000, time.Minute)
+		l.Succeeded(1, 20*ms)
+
+		require.Equal(t, 682, l.PartJobs, window)
+		require.Equal(t, wantParts, l.Parts(), window)
+		require.GreaterOrEqual(t, max(l.WantedWindow(), defaultWindow), 2*l.Parts()*l.PartJobs, "no room for the next batch")
+	}
+}

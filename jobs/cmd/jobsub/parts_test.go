@@ -66,9 +66,41 @@ func TestTheWindowGrowsOnlyForAResumableLoad(t *testing.T) {
 			}
 			end, errs := submitForSummary(t, args...)
 			require.Positive(t, end.Maybe, errs)
-			require.Equal(t, grows, end.Accepted-end.Answered > 4096, "%d jobs were in flight", end.Accepted-end.Answered)
+			inFlight := end.Accepted - end.Answered
+			if flags == "--idempotent PLAIN" { // the next batch waits unsent, outside the window
+				require.Greater(t, inFlight, int64(4096))
+				require.LessOrEqual(t, inFlight, int64(2*4096))
+				inFlight = end.Maybe
+			}
+			require.Equal(t, grows, inFlight > 4096, "%d jobs were in flight", inFlight)
 		})
 	}
+}
+
+// The link slows down once the batches have grown. A whole batch then takes longer than the read timeout.
+func TestAFullWindowCrossesALinkOfTwoMegabits(t *testing.T) {
+	t.Parallel()
+	const jobs, size, bytesPerSecond = 14_000, 350, 250_000
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	var sent atomic.Int64
+	link := relay.Start(t, relay.WithLatency(t, s.Addr(), 80*time.Millisecond), relay.Options{OnLink: func(l *relay.Link) {
+		l.SetFilter(relay.Requests, func(_ context.Context, data []byte) []byte {
+			if sent.Add(int64(len(data))) > 8000*size {
+				time.Sleep(time.Duration(len(data)) * time.Second / bytesPerSecond)
+			}
+			return data
+		})
+	}})
+
+	var input strings.Builder
+	for line := range jobs {
+		fmt.Fprintf(&input, "%0*d\n", size, line)
+	}
+	end, errs := submitForSummary(t, "--to", "redis://"+link.Addr()+"?list=jobs", "--idempotent", "--format", "lines", "--verify", file(t, input.String()))
+
+	require.Zero(t, end.Exit, errs)
+	require.Equal(t, jobs, jobCount(s))
+	require.Less(t, sent.Load(), int64(jobs*size*11/10), "a batch was sent twice")
 }
 
 func TestAServerThatFillsUpWithinABatchLosesNoJob(t *testing.T) {

@@ -108,7 +108,8 @@ func (w *work) prepare(c *cobra.Command, f *submitFlags, args []string) (err err
 	}
 	// The window grows only with --resume, since only a resumed run can resolve the many jobs that
 	// an outage leaves in doubt. With --rate, a large window would cause a burst after a stall.
-	w.target.Window.Grows = w.resume != "" && !slices.ContainsFunc([]string{"window", "max-backlog", "rate"}, c.Flags().Changed)
+	w.target.Window.Default = !slices.ContainsFunc([]string{"window", "max-backlog", "rate"}, c.Flags().Changed)
+	w.target.Window.Grows = w.resume != "" && w.target.Window.Default
 	w.target.Wait = w.wait
 	if w.wait && !target.CanWait(w.to) {
 		bad("--wait is for one --to jobd://...: other targets do not know when a job has ended")
