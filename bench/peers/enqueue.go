@@ -58,6 +58,10 @@ var enqueuers = map[string]func(destination) (enqueuer, error){
 	producerWait:  func(d destination) (enqueuer, error) { return openProducer(d, 1) },
 	plainPush:     openPlainPush,
 	rueidisPush:   openRueidisPush,
+	ourTx:         openTxPush,
+	ourScript:     openScriptPush,
+	goRedisTx:     openGoRedisTxPush,
+	goRedisScript: openGoRedisScriptPush,
 	goRedisPush:   func(d destination) (enqueuer, error) { return openGoRedisPush(d, false), nil },
 	goRedisWait:   func(d destination) (enqueuer, error) { return openGoRedisPush(d, true), nil },
 	goRedisAuto:   func(d destination) (enqueuer, error) { return openAutoPipelinePush(d, false) },
@@ -99,7 +103,12 @@ func (d destination) countAndDelete(want int64) error {
 	if d.stream {
 		length = "XLEN"
 	}
-	n, _, err := askNodes([]string{d.addr}, slices.Concat([]string{"EVAL", drainScript, strconv.Itoa(len(keys))}, keys, []string{length})...)
+	return expectJobs(d.addr, want, slices.Concat([]string{"EVAL", drainScript, strconv.Itoa(len(keys))}, keys, []string{length})...)
+}
+
+// expectJobs runs a command that counts jobs, and checks its result.
+func expectJobs(addr string, want int64, command ...string) error {
+	n, _, err := askNodes([]string{addr}, command...)
 	if err == nil && n != want {
 		err = fmt.Errorf("the server has %v of %d jobs", n, want)
 	}

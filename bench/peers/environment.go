@@ -27,7 +27,7 @@ func versions() string {
 	binary := cmp.Or(os.Getenv("FULLDUPLEX_REDIS_SERVER"), "redis-server")
 	banner, _ := exec.Command(binary, "--version").Output()
 	server := filepath.Base(binary) + " " + regexp.MustCompile(`\d+\.\d+\.\d+`).FindString(string(banner))
-	return server + ", " + libraries("rueidis|valkey-go|go-redis|go-beanstalk")
+	return server + ", " + libraries("rueidis|valkey-go|go-redis|go-beanstalk|asynq")
 }
 
 // libraries lists the versions of the modules whose names match pattern.

@@ -54,7 +54,9 @@ func (r *run) sections() (all []section) {
 		return faults
 	}
 	add(clientCommand, clientLoads, r.results.clientReport, r.results.clientSummary)
-	add(producerCommand, producerLoads, r.results.producerReport, unlessFiltered(r.faultTable))
+	add(producerCommand, producerLoads, r.results.producerReport, func() string {
+		return r.results.fewCallersReport() + unlessFiltered(r.faultTable)()
+	})
 	add(clusterCommand, clusterLoads, r.results.clusterReport, unlessFiltered(r.failoverTable))
 	return all
 }

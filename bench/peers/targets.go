@@ -81,6 +81,7 @@ var targets = []target{
 	{id: producerTargets, title: "producer's rate against plain commands, worst load", loads: slices.Concat(pushing, distant), by: rate, against: []string{plainPush}},
 	{id: producerTargets, title: "producer's rate against plain commands, one caller", loads: pushingAlone[:1], by: rate, against: []string{plainPush}},
 	{id: producerTargets, title: "the same on a 0.5 ms link", loads: pushingAlone[1:], by: rate, against: []string{plainPush}},
+	{id: producerTargets, title: "rate of few callers, worst load", loads: fewCallers, by: rate, against: []string{goRedisPush, goRedisTx, goRedisScript, asynqClient}},
 	{id: producerTargets, title: "rate of `PushAsync`, against pipelines", loads: pushingAsync, by: rate, against: []string{rueidisPush, goRedisPush}},
 	{id: producerTargets, title: "producer's rate with a replica, against go-redis", loads: confirmed[:1], by: rate, against: []string{goRedisWait}, must: 6, goal: 15},
 	{id: producerTargets, title: "the same, 200 queues with one caller each", loads: confirmed[1:], by: rate, against: []string{goRedisWait}},

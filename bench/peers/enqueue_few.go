@@ -1,0 +1,132 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/hibiken/asynq"
+	goredis "github.com/redis/go-redis/v9"
+
+	"github.com/fdengine/fullduplex/enqueue"
+	"github.com/fdengine/fullduplex/redis"
+)
+
+// These loads have one or a few callers, so they gain little or nothing from batching. Each has one peer.
+
+const (
+	ourTx         = "fullduplex transaction"
+	ourScript     = "fullduplex script"
+	goRedisTx     = "go-redis transaction"
+	goRedisScript = "go-redis script"
+	asynqClient   = "asynq"
+
+	pushSource = "return redis.call('RPUSH', KEYS[1], ARGV[1])"
+)
+
+var fewCallers = slices.Concat(
+	group(enqueuing(producer, goRedisPush), standard, load{name: "Push, 1 caller", callers: 1}),
+	group(enqueuing(producer, goRedisPush), longSlices, load{name: "Push, 1 caller, busy process", callers: 1, busy: true}),
+	group(enqueuing(ourTx, goRedisTx), standard, load{name: "transaction, 1 caller", callers: 1}),
+	group(enqueuing(ourTx, goRedisTx), longSlices, load{name: "transaction, 1 caller, busy process", callers: 1, busy: true}),
+	group(enqueuing(ourScript, goRedisScript), standard, load{name: "RunScript, 1 caller", callers: 1}),
+	group([]contender{{name: producer, open: openEnqueue}, {name: asynqClient, open: openAsynqClient}}, standard,
+		load{name: "Enqueue, 1 caller", callers: 1},
+		load{name: "Enqueue, 8 callers", callers: 8},
+	),
+)
+
+func (rs results) fewCallersReport() string {
+	var rows [][]string
+	for _, l := range fewCallers {
+		if rs[l.name] != nil {
+			names := contenderNames(l.contenders)
+			rows = append(rows, append(rs.row(l, names, rate), rs.compare(l, names[1:], rate).String()))
+		}
+	}
+	return markdown([]string{"thousand jobs/s", ours, "peer", "ratio"}, rows)
+}
+
+// openTxPush registers the queue and pushes the job in one transaction, as Resque's clients do.
+func openTxPush(d destination) (enqueuer, error) {
+	c, stop, err := d.client()
+	return enqueuer{func(ctx context.Context, _ int, job string) error {
+		p := c.TxPipeline()
+		p.SAdd("queues", jobsKey)
+		p.RPush(jobsKey, job)
+		return p.Exec(ctx)
+	}, stop}, err
+}
+
+func openGoRedisTxPush(d destination) (enqueuer, error) {
+	r := d.goRedisClient()
+	return enqueuer{func(ctx context.Context, _ int, job string) error {
+		p := r.TxPipeline()
+		p.SAdd(ctx, "queues", jobsKey)
+		p.RPush(ctx, jobsKey, job)
+		_, err := p.Exec(ctx)
+		return err
+	}, r.Close}, nil
+}
+
+func openScriptPush(d destination) (enqueuer, error) {
+	c, stop, err := d.client()
+	script := redis.NewScript(pushSource)
+	return enqueuer{func(ctx context.Context, _ int, job string) error {
+		_, err := c.RunScript(ctx, script, []string{jobsKey}, job)
+		return err
+	}, stop}, err
+}
+
+func openGoRedisScriptPush(d destination) (enqueuer, error) {
+	r := d.goRedisClient()
+	script := goredis.NewScript(pushSource)
+	return enqueuer{func(ctx context.Context, _ int, job string) error {
+		return script.Run(ctx, r, []string{jobsKey}, job).Err()
+	}, r.Close}, nil
+}
+
+func openEnqueue(addr string, l load) (client, error) {
+	c, stop, err := destination{addr: addr}.client()
+	if err != nil {
+		return client{}, err
+	}
+	p, err := enqueue.NewAsynq(c, enqueue.AsynqOptions{})
+	if err != nil {
+		return client{}, errors.Join(err, stop())
+	}
+
+	payload := []byte(l.value())
+	return asynqFeeder(addr, stop, func() error {
+		_, err := p.Enqueue(context.Background(), enqueue.Job{Task: "deliver", Payload: payload})
+		return err
+	}), nil
+}
+
+func openAsynqClient(addr string, l load) (client, error) {
+	c := asynq.NewClient(asynq.RedisClientOpt{Addr: addr})
+	payload := []byte(l.value())
+	return asynqFeeder(addr, c.Close, func() error {
+		_, err := c.Enqueue(asynq.NewTask("deliver", payload))
+		return err
+	}), nil
+}
+
+// drainAsynqScript empties asynq's default queue, and returns how many of its ids had a task.
+const drainAsynqScript = `local n = 0
+for _, id in ipairs(redis.call('LRANGE', KEYS[1], 0, -1)) do
+	n = n + redis.call('DEL', 'asynq:{default}:t:' .. id)
+end
+redis.call('DEL', KEYS[1])
+return n`
+
+// asynqFeeder returns a client whose callers repeat add, which adds a task to asynq's default queue.
+func asynqFeeder(addr string, stop, add func() error) client {
+	return client{
+		caller: func(int) func() error { return add },
+		verify: func(want int64) error {
+			return expectJobs(addr, want, "EVAL", drainAsynqScript, "1", "asynq:{default}:pending")
+		},
+		close: stop,
+	}
+}
