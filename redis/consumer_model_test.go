@@ -76,7 +76,7 @@ type modelSlots int
 
 func (s modelSlots) Wanted() int                   { return int(s) }
 func (s modelSlots) AwaitFree(context.Context) int { return int(s) }
-func (modelSlots) RunsAlone(deliveries int) bool   { return deliveries == 4 }
+func (modelSlots) IsLastTry(deliveries int) bool   { return deliveries == 4 }
 func (modelSlots) Alone() <-chan struct{}          { return nil }
 func (modelSlots) Parking(string) bool             { return false }
 

@@ -205,3 +205,32 @@ func TestWorkerReadsWhileOutcomesAreStored(t *testing.T) {
 	require.EqualValues(t, 1, starts.Load())
 	require.Len(t, pendingJobs(t, s), 1)
 }
+
+// A crash spends the try of each job of a claim, also of those that have not started.
+func TestWorkerClaimsLastTriesAloneLongAfterItsStart(t *testing.T) {
+	s, c := withJobs(t, 0)
+	w := workerOf(c, finishJob)
+	w.Parallel = 32
+	w.Options.TTR = 200 * time.Millisecond
+	w.Tries = 1000
+	runWorker(t, w)
+	awaitWorker(t, func() bool { return s.Int("EXISTS", "jobs") == 1 })
+	time.Sleep(2 * w.Options.TTR) // until then, a last try even runs alone
+
+	s.Int("EVAL", `for i = 1, 32 do
+			local id = redis.call('XADD', KEYS[1], '*', 'n', i)
+			redis.call('XCLAIM', KEYS[1], 'workers', 'gone', 0, id, 'IDLE', 60000, 'RETRYCOUNT', 999, 'FORCE', 'JUSTID', 'LASTID', id)
+		end
+		return 0`, "1", "jobs")
+	awaitEntries(t, s, "jobs", 0)
+	require.GreaterOrEqual(t, commandCalls(t, s, "xclaim"), 32+32, "the script's claims, and one for each job")
+}
+
+// commandCalls returns how often the server has run a command.
+func commandCalls(t *testing.T, s *testserver.Redis, name string) (n int) {
+	if _, stats, ran := strings.Cut(s.Text("INFO", "commandstats"), "cmdstat_"+name+":"); ran {
+		_, err := fmt.Sscanf(stats, "calls=%d", &n)
+		require.NoError(t, err)
+	}
+	return n
+}

@@ -70,7 +70,7 @@ func (j *jointClaims) record(size int, failed bool) {
 
 func (c *Consumer) joinable(seen *observation) bool {
 	skipped := c.isPrefetched(seen) || c.poison.has(seen) || c.parking(seen.ID)
-	return !skipped && seen.Deliveries < math.MaxInt && !c.slots.RunsAlone(seen.Deliveries+1)
+	return !skipped && seen.Deliveries < math.MaxInt && !c.slots.IsLastTry(seen.Deliveries+1)
 }
 
 // nextJoint returns the expired entries for a joint claim into free slots, in order of id. It

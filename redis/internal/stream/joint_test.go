@@ -23,7 +23,7 @@ type slotted struct {
 
 func (s *slotted) Wanted() int                   { return s.free }
 func (s *slotted) AwaitFree(context.Context) int { return s.free }
-func (s *slotted) RunsAlone(deliveries int) bool { return deliveries == s.lastTry }
+func (s *slotted) IsLastTry(deliveries int) bool { return deliveries == s.lastTry }
 func (s *slotted) Alone() <-chan struct{}        { return s.alone }
 func (s *slotted) Parking(id string) bool        { return id == s.parking }
 

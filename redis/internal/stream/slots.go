@@ -13,9 +13,9 @@ type Slots interface {
 	Wanted() int
 	// AwaitFree waits for a free slot, and returns the number of them. It returns 0 if ctx is done.
 	AwaitFree(ctx context.Context) int
-	// RunsAlone reports whether a delivery with this count holds back other redeliveries.
-	RunsAlone(deliveries int) bool
-	// Alone returns a channel that is closed at the end of such a delivery, or nil if none is running.
+	// IsLastTry reports whether a delivery with this count gets a claim of its own.
+	IsLastTry(deliveries int) bool
+	// Alone returns a channel that is closed at the end of a last try that holds back redeliveries, or nil.
 	Alone() <-chan struct{}
 	// Parking reports whether the entry is being parked, and so must not be claimed.
 	Parking(id string) bool

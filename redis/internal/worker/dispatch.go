@@ -15,7 +15,7 @@ func (w *Worker) dispatch() {
 			return
 		}
 		t := &try{worker: w, job: job}
-		if w.RunsAlone(job.Deliveries()) {
+		if w.runsAlone(job.Deliveries()) {
 			t.stored = make(chan struct{})
 			w.alone = t.stored
 		}

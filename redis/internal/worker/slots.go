@@ -62,11 +62,15 @@ func (w *Worker) Wanted() int {
 // AwaitFree waits for a free slot, and returns the number of them. It returns 0 if ctx is done.
 func (w *Worker) AwaitFree(ctx context.Context) int { return w.slots.await(ctx) }
 
-// RunsAlone reports whether a delivery is a last try in a process that has just started, and so may
+// IsLastTry reports whether a delivery is a job's last retry. It is claimed only as it starts, because
+// a joint claim would spend it even if an earlier job of that claim crashes the process.
+func (w *Worker) IsLastTry(deliveries int) bool { return deliveries == w.Tries && w.Tries > 1 }
+
+// runsAlone reports whether a delivery is a last try in a process that has just started, and so may
 // be in a crash loop. No job is redelivered beside it, so that the job that causes the crashes does
 // not use up the last try of the others. New jobs have tries to spare.
-func (w *Worker) RunsAlone(deliveries int) bool {
-	return deliveries == w.Tries && w.Tries > 1 && time.Now().Before(w.startupEnds)
+func (w *Worker) runsAlone(deliveries int) bool {
+	return w.IsLastTry(deliveries) && time.Now().Before(w.startupEnds)
 }
 
 // Alone returns a channel that is closed once the outcome of such a try is stored, or nil if

@@ -82,7 +82,7 @@ type Worker struct {
 	next       chan *try      // to a goroutine that has finished its try
 	dispatched chan struct{}  // closed after the last Reserve
 
-	// The dispatcher owns these; see RunsAlone.
+	// The dispatcher owns these; see runsAlone.
 	startupEnds time.Time
 	alone       chan struct{}
 
