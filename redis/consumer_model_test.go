@@ -78,6 +78,8 @@ func (s modelSlots) Wanted() int                   { return int(s) }
 func (s modelSlots) AwaitFree(context.Context) int { return int(s) }
 func (modelSlots) IsLastTry(deliveries int) bool   { return deliveries == 4 }
 func (modelSlots) Alone() <-chan struct{}          { return nil }
+func (modelSlots) NextWake() (time.Time, bool)     { return time.Time{}, false }
+func (modelSlots) WakeMore(context.Context)        {}
 func (modelSlots) Parking(string) bool             { return false }
 
 // outsideBubble passes commands, one at a time, to a goroutine outside the synctest bubble.

@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -55,28 +56,31 @@ if failed(acked) then
 end
 return 'done'`)
 
-// wakeJobs makes due jobs pending and expired, until 1,000 wait. It returns the ids of those that have
-// left the stream. A job that is pending already, as in a recreated group, stays with its worker.
-var wakeJobs = NewScript(parkingPrelude + `local consumer, idle, vanished = ARGV[2], ARGV[3], {}
+// wakeJobs makes due jobs pending and expired, until 1,000 wait. It returns the fields of worker.Woken,
+// and then the ids of the jobs that have left the stream. A job that is pending already, as in a recreated
+// group, stays with its worker.
+var wakeJobs = NewScript(parkingPrelude + `local consumer, idle = ARGV[2], ARGV[3]
 local due = redis.pcall('ZRANGEBYSCORE', set, '-inf', string.format('%.0f', now), 'LIMIT', '0', '1000')
 if failed(due) then return refusal(due) end
-if #due == 0 then return vanished end
+if #due == 0 then return {'false', 'false'} end
 local waiting = redis.pcall('XPENDING', stream, group, '-', '+', '1000', consumer) or {}
 if failed(waiting) then return refusal(waiting) end
 local writable = redis.pcall('ZREM', set, '')
 if failed(writable) then return refusal(writable) end
-for i = 1, math.min(#due, 1000 - #waiting) do
+local room = 1000 - #waiting
+local result = {tostring(room > 0), tostring(#due >= room)}
+for i = 1, math.min(#due, room) do
 	local id, spent = string.match(due[i], '^(%d+%-%d+) (%d+)$')
 	if not id then
-		vanished[#vanished + 1] = due[i]
+		result[#result + 1] = due[i]
 	elseif #(redis.call('XPENDING', stream, group, id, id, '1') or {}) == 0 then
 		local claimed = redis.pcall('XCLAIM', stream, group, consumer, '0', id, 'IDLE', idle, 'RETRYCOUNT', spent, 'FORCE', 'JUSTID')
 		if failed(claimed) then return refusal(claimed) end
-		if #claimed == 0 then vanished[#vanished + 1] = id end
+		if #claimed == 0 then result[#result + 1] = id end
 	end
 	redis.call('ZREM', set, due[i])
 end
-return vanished`)
+return result`)
 
 // checkClock reports a failure of TIME as a denial. Inside a script, a denial has no code of its own.
 var checkClock = NewScript(`local time = redis.pcall('TIME')
@@ -85,7 +89,13 @@ return 0`).AllowReplay()
 
 func (w StreamWorker) parkedSet() string { return w.inStreamSlot(":later:" + w.Options.Group) }
 
-func (w StreamWorker) parkingKeys() []string { return []string{w.Options.Stream, w.parkedSet()} }
+// parkingKeys returns the stream and the set. It omits a set in another slot, where nothing can be parked.
+func (w StreamWorker) parkingKeys() []string {
+	if set := w.parkedSet(); w.reaches(set) {
+		return []string{w.Options.Stream, set}
+	}
+	return []string{w.Options.Stream}
+}
 
 func (w StreamWorker) validateMaxPause() error {
 	if w.MaxPause <= 0 {
@@ -161,23 +171,31 @@ func (j *workerJob) sendParking(ctx context.Context, delay time.Duration, spent 
 	return lostUnless(status == "done" || j.maybeParked, err)
 }
 
-func (q *workerQueue) Wake(ctx context.Context) error {
+func (q *workerQueue) Wake(ctx context.Context) (worker.Woken, error) {
 	w := &q.options
-	cmd := wakeJobs.Eval(w.parkingKeys(), w.Options.Group, dueConsumer, q.consumer.state.Expiry().Milliseconds())
-	err := w.Client.Do(ctx, RefusedWhole{cmd})
-	if err == nil {
-		var vanished []string
-		vanished, err = cmd.Strings()
-		q.consumer.reportLost(vanished)
+	cmd := wakeJobs.Eval(w.parkingKeys(), w.Options.Group, dueConsumer, stream.Expiry(w.Options.TTR).Milliseconds())
+	if err := w.Client.Do(ctx, RefusedWhole{cmd}); err != nil {
+		return worker.Woken{}, q.wakeFailed(ctx, err)
 	}
-	if err == nil || q.Classify(err) != worker.Permanent {
+
+	reply, err := cmd.Strings()
+	if err != nil || len(reply) < 2 {
+		return worker.Woken{}, outageError{cmp.Or(err, errors.New("redis: the reply to a wake is incomplete"))}
+	}
+	q.consumer.reportLost(reply[2:])
+	return worker.Woken{Any: reply[0] == "true", More: reply[1] == "true"}, nil
+}
+
+// wakeFailed returns the error of a Wake that failed with err. Of the refusals, only a denial ends Run.
+func (q *workerQueue) wakeFailed(ctx context.Context, err error) error {
+	if q.Classify(err) != worker.Permanent {
 		return err
 	}
 	if denial := q.checkParkingRights(ctx); denial != nil {
 		return denial
 	}
 	if codeOf(err) == "NOPERM" {
-		return fmt.Errorf("redis: waking the jobs in %q: %w", w.parkedSet(), err)
+		return fmt.Errorf("redis: waking the jobs in %q: %w", q.options.parkedSet(), err)
 	}
 	return outageError{err}
 }

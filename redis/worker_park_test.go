@@ -15,6 +15,7 @@ import (
 
 	"github.com/fdengine/fullduplex/internal/testrig/relay"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
+	"github.com/fdengine/fullduplex/redis/internal/worker"
 )
 
 const parkedJobs = "{jobs}:later:workers"
@@ -230,4 +231,55 @@ func TestWorkerKeepsParkedJobsThroughAResharding(t *testing.T) {
 	finish()
 	awaitEntries(t, to, "jobs", 0)
 	require.Zero(t, to.Int("EXISTS", parkedJobs, deadJobs))
+}
+
+// parkJobs adds n jobs as parked ones that are due after the given time. The group must have read all others.
+func parkJobs(s *testserver.Redis, n int, due time.Duration) {
+	s.Int("EVAL", `for i = 1, ARGV[1] do redis.call('ZADD', KEYS[2], ARGV[2], redis.call('XADD', KEYS[1], '*', 'n', 'parked') .. ' 0') end
+		redis.pcall('XGROUP', 'CREATE', KEYS[1], 'workers', '$')
+		redis.call('XGROUP', 'SETID', KEYS[1], 'workers', '$')
+		return 0`, "2", "jobs", parkedJobs, fmt.Sprint(n), fmt.Sprint(time.Now().Add(due).UnixMilli()))
+}
+
+// The rules for the pauses are tested on a fake clock, in packages worker and stream.
+func TestWorkersRunABacklogOfDueJobsOnceAndAmongNewOnes(t *testing.T) {
+	const due, fresh = 3500, 200
+	s, c := withJobs(t, 0)
+	parkJobs(s, due, 0)
+
+	var runs, lastFresh atomic.Int64
+	w := parkingWorker(c, func(_ context.Context, j *Job) error {
+		assert.Equal(t, 1, j.Deliveries)
+		run := runs.Add(1)
+		if j.Fields["n"] != "parked" {
+			lastFresh.Store(run)
+		}
+		return nil
+	})
+	w.Parallel = 32
+	addJobs(t, c, 0, fresh)
+	runWorker(t, w)
+	runWorker(t, w)
+
+	awaitEntries(t, s, "jobs", 0)
+	require.EqualValues(t, due+fresh, runs.Load())
+	require.Less(t, lastFresh.Load(), int64(due))
+	require.Zero(t, c.Stats().Consumers.Trimmed)
+}
+
+func TestAWakeReportsItsProgressAndTheBacklog(t *testing.T) {
+	s, c := withJobs(t, 0)
+	parkJobs(s, 1500, 0)
+	q := &workerQueue{options: parkingWorker(c, nil), consumer: new(StreamConsumer)}
+	requireWake := func(want worker.Woken) {
+		got, err := q.Wake(bg)
+		require.NoError(t, err)
+		require.Equal(t, want, got)
+	}
+
+	requireWake(worker.Woken{Any: true, More: true})
+	requireWake(worker.Woken{More: true})
+	require.Equal(t, 1000, s.Int("XGROUP", "DELCONSUMER", "jobs", "workers", dueConsumer))
+	requireWake(worker.Woken{Any: true})
+	requireWake(worker.Woken{})
 }

@@ -26,6 +26,8 @@ func (s *slotted) AwaitFree(context.Context) int { return s.free }
 func (s *slotted) IsLastTry(deliveries int) bool { return deliveries == s.lastTry }
 func (s *slotted) Alone() <-chan struct{}        { return s.alone }
 func (s *slotted) Parking(id string) bool        { return id == s.parking }
+func (*slotted) NextWake() (time.Time, bool)     { return time.Time{}, false }
+func (*slotted) WakeMore(context.Context)        {}
 
 func (s *slotted) Claim(ctx context.Context, c Claim) ([]Entry, error) {
 	s.claims = append(s.claims, len(c.IDs))

@@ -73,7 +73,15 @@ func (s *scan) resume() {
 
 // wait returns the time until there is something to scan: 0, or at least a millisecond.
 func (s *scan) wait() time.Duration {
-	if left := time.Until(s.due); len(s.expired) == 0 && !s.more && left > 0 {
+	if len(s.expired) > 0 || s.more {
+		return 0
+	}
+	return blockUntil(s.due)
+}
+
+// blockUntil returns the timeout of a read that ends at t: 0, or at least a millisecond.
+func blockUntil(t time.Time) time.Duration {
+	if left := time.Until(t); left > 0 {
 		return max(left, time.Millisecond)
 	}
 	return 0
@@ -83,6 +91,9 @@ func (s *scan) wait() time.Duration {
 func (c *Consumer) scanWait() time.Duration {
 	if c.poison.due() != nil || len(c.joint.claimed) > 0 || len(c.recovered) > 0 {
 		return 0
+	}
+	if at, backlog := c.nextWake(); backlog {
+		return min(c.scan.wait(), blockUntil(at))
 	}
 	return c.scan.wait()
 }
@@ -184,12 +195,18 @@ func (c *Consumer) isPrefetched(seen *observation) bool {
 	return seen.Consumer == c.name && slices.ContainsFunc(c.ahead, waiting)
 }
 
-// nextPage reads a page of the pending list, and begins a pass if none is under way.
+// nextPage reads a page of the pending list, and begins a pass if none is under way. While there is a
+// backlog of parked entries, a pass begins by waking some, and makes no pause.
 func (c *Consumer) nextPage(ctx context.Context) error {
 	s := &c.scan
 	r := s.rest
+	_, backlog := c.nextWake()
 	if r == (Range{}) {
 		c.removeClosed(ctx)
+		if backlog {
+			c.slots.WakeMore(ctx)
+			s.yield = true // in case that nothing is pending
+		}
 		all, err := c.group.Summary(ctx)
 		if err != nil || all.Count == 0 {
 			return err
@@ -205,9 +222,9 @@ func (c *Consumer) nextPage(ctx context.Context) error {
 		return err
 	}
 	c.leaveToScan(expired)
-	found := len(expired) > 0
+	more := len(expired) > 0 || backlog
 	expired = slices.DeleteFunc(expired, c.poison.has)
-	s.yield = found && len(expired) == 0 // a new entry must not wait for many pages of poison entries
+	s.yield = more && len(expired) == 0 // a new entry must not wait for many pages that deliver nothing
 	s.pass = pass{expired: expired}
 	if n := len(expired); n > 0 {
 		s.span = Range{From: expired[0].ID, To: expired[n-1].ID, Count: pageSize, MinIdle: c.expiry()}
@@ -216,7 +233,8 @@ func (c *Consumer) nextPage(ctx context.Context) error {
 		return nil
 	}
 	last := list[len(list)-1].ID
-	s.rest, s.more = r, found
+	s.more = more
+	s.rest = r
 	s.rest.From = "(" + last
 	if !s.more && !s.spread { // skip ahead at random, so that consumers that start together scan different parts
 		s.rest.From, s.spread = randomID(last, r.To), true

@@ -19,6 +19,11 @@ type Slots interface {
 	Alone() <-chan struct{}
 	// Parking reports whether the entry is being parked, and so must not be claimed.
 	Parking(id string) bool
+	// NextWake reports whether there is a backlog of parked entries that are due, and when WakeMore may
+	// wake some.
+	NextWake() (at time.Time, backlog bool)
+	// WakeMore makes further due entries pending and expired, if NextWake allows that.
+	WakeMore(ctx context.Context)
 }
 
 // Feed makes the consumer deliver only into free slots, and claim an expired entry for each of them
@@ -34,6 +39,13 @@ func (c *Consumer) awaitFree(ctx context.Context) int {
 }
 
 func (c *Consumer) parking(id string) bool { return c.slots != nil && c.slots.Parking(id) }
+
+func (c *Consumer) nextWake() (at time.Time, backlog bool) {
+	if c.slots == nil {
+		return time.Time{}, false
+	}
+	return c.slots.NextWake()
+}
 
 // readSize returns how many new entries to read, and for how many of them there are slots.
 func (c *Consumer) readSize() (count, wanted int) {

@@ -10,12 +10,9 @@ import (
 	"time"
 )
 
-const (
-	wakeEvery = time.Second
-	// minRelease is the shortest pause of a released job. It outlasts a rival's listing of the job as
-	// expired, with which that rival would claim it under an outdated delivery count.
-	minRelease = 250 * time.Millisecond
-)
+// minRelease is the shortest pause of a released job. It outlasts a rival's listing of the job as
+// expired, with which that rival would claim it under an outdated delivery count.
+const minRelease = 250 * time.Millisecond
 
 // pause is a handler's choice of the time until the next run. The zero value is no choice.
 type pause struct {
@@ -122,22 +119,5 @@ func (w *Worker) countParking(id string, change int) {
 	w.parking.ids[id] += change
 	if w.parking.ids[id] == 0 {
 		delete(w.parking.ids, id)
-	}
-}
-
-// wake wakes the parked jobs that are due, until the worker stops.
-func (w *Worker) wake() {
-	failing := false
-	for w.reserving.Err() == nil {
-		err := w.queue.Wake(w.reserving)
-		switch {
-		case err == nil || w.reserving.Err() != nil:
-		case w.queue.Classify(err) == Permanent:
-			w.fail(err)
-		case !failing:
-			w.queue.Log(slog.LevelWarn, "cannot wake parked jobs", "reason", err)
-		}
-		failing = err != nil
-		sleep(w.reserving, wakeEvery)
 	}
 }

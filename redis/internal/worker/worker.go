@@ -1,6 +1,7 @@
 // Package worker is the logic of redis.StreamWorker: when a job starts (dispatch.go), how its
 // handler is supervised (try.go) and its reservation renewed (renew.go), and what becomes of it
-// (outcome.go, complete.go, pause.go). It leaves commands and the meaning of their errors to a [Queue].
+// (outcome.go, complete.go, pause.go, wake.go). It leaves commands and the meaning of their errors to
+// a [Queue].
 //
 // A job occupies a slot from its reservation until its outcome is stored, so a crash repeats at
 // most Parallel jobs. The next entry for a slot is read once its handler has ended, so that the round
@@ -27,8 +28,8 @@ type Queue interface {
 	Reserve(ctx context.Context) (Job, error)
 	// Complete completes jobs with one request. It is safe to repeat.
 	Complete(ctx context.Context, jobs ...Job) error
-	// Wake makes the parked jobs that are due available to Reserve.
-	Wake(ctx context.Context) error
+	// Wake makes parked jobs that are due available to Reserve, as many as may wait for it.
+	Wake(ctx context.Context) (Woken, error)
 	// Close releases the entries that were read but not reserved. Reserved jobs stay usable.
 	Close() error
 	// Classify judges a non-nil error of the Queue or of a Job's command.
@@ -86,6 +87,7 @@ type Worker struct {
 	startupEnds time.Time
 	alone       chan struct{}
 
+	waker      *waker
 	gatherer   gatherer
 	completing struct {
 		sync.Mutex
@@ -110,7 +112,7 @@ type Worker struct {
 func New(queue Queue, o Options) *Worker {
 	w := &Worker{
 		Options: o, queue: queue, slots: newUsage(o.Parallel), handlers: newUsage(o.Parallel),
-		next: make(chan *try), dispatched: make(chan struct{}),
+		next: make(chan *try), dispatched: make(chan struct{}), waker: newWaker(),
 	}
 	w.parking.ids = map[string]int{}
 	return w

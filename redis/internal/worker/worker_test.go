@@ -112,9 +112,9 @@ func (s *script) Close() error {
 	return nil
 }
 
-func (s *script) Wake(context.Context) error   { return s.call("wake") }
-func (*script) Classify(err error) Failure     { return err.(fault).kind }
-func (*script) Log(slog.Level, string, ...any) {}
+func (s *script) Wake(context.Context) (Woken, error) { return Woken{}, s.call("wake") }
+func (*script) Classify(err error) Failure            { return err.(fault).kind }
+func (*script) Log(slog.Level, string, ...any)        {}
 
 type scriptedJob struct {
 	*script
