@@ -56,7 +56,8 @@
 //
 // A [StreamWorker] calls a function for each entry of a stream. It keeps long jobs reserved, retries
 // failed ones, moves those that keep failing to a dead stream, and waits out outages. For a loop of
-// your own, use a [StreamConsumer].
+// your own, use a [StreamConsumer]. [StreamWorker.Status] and [StreamWorker.Cancel] also work in a
+// process that runs no jobs.
 //
 // # Pipelines and transactions
 //

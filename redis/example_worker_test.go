@@ -152,3 +152,33 @@ func ExampleSnooze() {
 	// Output on an empty server:
 	// sending hello on try 1
 }
+
+// A web process needs neither Run nor Handle to count and cancel jobs.
+func ExampleStreamWorker_Cancel() {
+	c, err := redis.New(redis.Options{Addr: "127.0.0.1:6379"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+	ctx := context.Background()
+	id, err := c.XAdd(ctx, redis.XAddArgs{Stream: "jobs", Values: []string{"payload", "hello"}})
+	if err != nil {
+		log.Fatal(err)
+	}
+
+	queue := redis.StreamWorker{Client: c, Options: redis.StreamOptions{Stream: "jobs", Group: "workers"}, Delete: true}
+	status, err := queue.Status(ctx)
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println("backlog:", status.Entries-status.Scheduled)
+
+	found, err := queue.Cancel(ctx, id)
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println("canceled:", found)
+	// Output on an empty server:
+	// backlog: 1
+	// canceled: true
+}

@@ -56,6 +56,13 @@ func worker(maxPause time.Duration) feature {
 		}
 		require.Equal(t, want, runs)
 		require.EqualValues(t, 1, s.Ask("XLEN", "q:dead").(int64)+s.Ask("XLEN", "{q}:dead").(int64))
+
+		found, err := w.Cancel(bounded(t), s.Ask("XADD", "q", "*", "kind", "canceled").(string))
+		require.NoError(t, err)
+		require.True(t, found)
+		status, err := w.Status(bounded(t))
+		require.NoError(t, err)
+		require.Equal(t, redis.StreamStatus{Dead: 1}, status)
 		return nil
 	}
 }
