@@ -65,12 +65,9 @@ func work() error {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer stop()
 	slog.Info(ready)
-	open, o := redis.New, redis.Options{Addr: *childAddrs}
-	if addrs := strings.Split(*childAddrs, ","); len(addrs) > 1 {
-		open, o = redis.NewCluster, redis.Options{Addrs: addrs}
-	}
+	var o redis.Options
 	o.Engine.Logger = pool.NewLogger(slog.Default())
-	c, err := open(o)
+	c, err := connect(strings.Split(*childAddrs, ","), o)
 	if err != nil {
 		return err
 	}
@@ -79,6 +76,16 @@ func work() error {
 		Client: c, Options: redis.StreamOptions{Stream: stream, Group: group, TTR: *childTTR}, Handle: handle,
 		Parallel: parallel, Tries: tries, DeadStream: deadStream, Delete: true, StopTimeout: *childStopTimeout, MaxPause: *childMaxPause,
 	}.Run(ctx)
+}
+
+// connect takes several addresses for a cluster.
+func connect(addrs []string, o redis.Options) (*redis.Client, error) {
+	if len(addrs) > 1 {
+		o.Addrs = addrs
+		return redis.NewCluster(o)
+	}
+	o.Addr = addrs[0]
+	return redis.New(o)
 }
 
 // record appends an event to the ledger, dated the given time from now.

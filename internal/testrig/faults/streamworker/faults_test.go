@@ -19,6 +19,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/process"
 	"github.com/fdengine/fullduplex/internal/testrig/relay"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
+	"github.com/fdengine/fullduplex/redis"
 )
 
 const faultTTR = time.Second
@@ -35,6 +36,7 @@ type run struct {
 	t       *testing.T
 	rng     *rand.Rand
 	primary *testserver.Redis
+	queue   redis.StreamWorker // for Status and Cancel
 	flags   []string
 	ledger  *os.File
 	workers [3]*process.Process
@@ -48,6 +50,12 @@ func newRun(t *testing.T, rng *rand.Rand, primary *testserver.Redis, addrs []str
 	t.Cleanup(func() { _ = ledger.Close() })
 	flags = append([]string{"-child.addrs", strings.Join(addrs, ",")}, flags...)
 	r := &run{t: t, rng: rng, primary: primary, flags: flags, ledger: ledger, jobs: map[string]*history{}, added: map[string]int{}}
+
+	c, err := connect(addrs, redis.Options{})
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = c.Close(); <-c.Done() })
+	r.queue = redis.StreamWorker{Client: c, Options: redis.StreamOptions{Stream: stream, Group: group}, Delete: true}
+
 	for i := range r.workers {
 		r.start(i)
 	}
@@ -88,13 +96,19 @@ func (r *run) add(n int, kind string, limit time.Duration) {
 	w := r.primary.Witness()
 	defer w.Close()
 	for range n {
-		id := fmt.Sprint(len(r.jobs)+1, "-0")
+		id := r.newJob(kind)
 		takes := time.Duration(r.rng.Int64N(int64(limit)))
 		_, err := w.Do("XADD", stream, id, "kind", kind, "takes", takes.String(), "added", time.Now().Format(time.RFC3339Nano))
 		require.NoError(r.t, err)
-		r.jobs[id] = &history{kind: kind}
-		r.added[kind]++
 	}
+}
+
+// newJob enters a job in the ledger.
+func (r *run) newJob(kind string) (id string) {
+	id = fmt.Sprint(len(r.jobs)+1, "-0")
+	r.jobs[id] = &history{id: id, kind: kind}
+	r.added[kind]++
+	return id
 }
 
 func (r *run) addPausing() {
@@ -112,7 +126,9 @@ func (r *run) addMixed() {
 	for _, kind := range []string{flaky, broken, rejected} {
 		r.add(2, kind, 50*time.Millisecond)
 	}
+	r.cancelAtRandom(2, 7) // these last, however slowly the others are added
 	r.add(150, healthy, 80*time.Millisecond)
+	r.cancelAtRandom(10, 40)
 }
 
 // pause spaces the faults.
@@ -183,6 +199,7 @@ func TestFullServerLosesNoJob(t *testing.T) {
 	for round := range tally.Count(1, 8) {
 		r.addMixed()
 		s.Text("CONFIG", "SET", "maxmemory", "1")
+		r.cancelAtRandom(5, 200)
 		r.replace(round%2 == 0)
 		r.awaitBacklog(r.added[broken] + r.added[rejected] - s.Int("XLEN", deadStream))
 		s.Text("CONFIG", "SET", "maxmemory", "0")

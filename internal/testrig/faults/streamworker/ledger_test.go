@@ -14,7 +14,8 @@ import (
 
 // history is what the test added, what the handlers wrote and what the server holds for one job.
 type history struct {
-	kind             string
+	id, kind         string
+	canceled         bool // a Cancel has found the job, or lost its reply
 	starts, finishes int
 	letters          int
 	events           []event
@@ -44,7 +45,7 @@ func (r *run) noteParked() (parked []*history) {
 	return parked
 }
 
-// audit completes the histories, and checks that each job is finished, dead or still waiting, and
+// audit completes the histories, and checks that each job is finished, canceled, dead or still waiting, and
 // that none started while it was parked.
 func (r *run) audit() {
 	t := r.t
@@ -82,10 +83,16 @@ func (r *run) audit() {
 			require.Regexp(t, "^not run|^trimmed", fields["dead.error"], "only faults can spend the tries of %v", fields)
 		}
 	}
-	var starts, finished, repeated int
+	var starts, finished, repeated, canceled int
 	waiting := r.noteParked()
 	require.Len(t, waiting, r.primary.Int("XLEN", stream))
+	r.requireStatus(len(waiting), len(letters.([]any)))
 	for id, job := range r.jobs {
+		if job.canceled { // it may still have run, or have become dead
+			require.False(t, slices.Contains(waiting, job), "job %s: %+v", id, job)
+			canceled++
+			continue
+		}
 		if job.kind == distant && slices.Contains(waiting, job) {
 			require.Zero(t, job.letters, "job %s: %+v", id, job)
 			continue
@@ -96,5 +103,6 @@ func (r *run) audit() {
 		finished += min(job.finishes, 1)
 		repeated += max(job.finishes-1, 0)
 	}
-	t.Logf("jobs=%d starts=%d finished=%d repeated=%d dead=%d waiting=%d", len(r.jobs), starts, finished, repeated, len(letters.([]any)), len(waiting))
+	t.Logf("jobs=%d starts=%d finished=%d repeated=%d canceled=%d dead=%d waiting=%d",
+		len(r.jobs), starts, finished, repeated, canceled, len(letters.([]any)), len(waiting))
 }
