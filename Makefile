@@ -259,7 +259,7 @@ bulk: servers ## Benchmark jobsub against redis-cli --pipe (JOBS=, LOADS=, ROUND
 peers-frameworks: servers ## Benchmark package enqueue and jobsub against the frameworks' own clients (ARGS=)
 	@.ci/frameworks bench $(ARGS)
 
-# Prints two tables, and checks the memory over a million jobs, in about four minutes.
+# Prints three tables, and checks the memory over a million jobs, in about six minutes.
 peers-worker: export FULLDUPLEX_REQUIRE_SERVERS := 1
 peers-worker: servers ## Benchmark the stream worker against a bare loop and asynq's server (ROUNDS=)
 	cd bench/peers && $(GO) test -timeout 60m -bench StreamWorker -benchtime 1x streamworker*_test.go stats.go -args \

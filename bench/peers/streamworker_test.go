@@ -95,9 +95,14 @@ func (l drainLoad) asynq(ctx context.Context, n int, handle func()) {
 		_, err := client.Enqueue(asynq.NewTask("job", []byte(drainPayload)))
 		require.NoError(l.b, err)
 	}
+	l.serveAsynq(ctx, handle)
+}
+
+func (l drainLoad) serveAsynq(ctx context.Context, handle func()) {
 	server := asynq.NewServer(asynq.RedisClientOpt{Addr: l.addr}, asynq.Config{
 		Concurrency: l.parallel, LogLevel: asynq.ErrorLevel,
-		TaskCheckInterval: 10 * time.Millisecond, // applies to an empty queue, so it only shortens the shutdown
+		TaskCheckInterval:        10 * time.Millisecond, // applies to an empty queue, so it only shortens the shutdown
+		DelayedTaskCheckInterval: time.Second,           // as our worker
 	})
 	require.NoError(l.b, server.Start(asynq.HandlerFunc(func(context.Context, *asynq.Task) error { handle(); return nil })))
 	<-ctx.Done()
@@ -122,8 +127,9 @@ func (l drainLoad) drain(d drainer, n int, started func(int)) {
 }
 
 // rate returns the jobs per second over n jobs. Some untimed jobs go first, to open the connections.
-func (l drainLoad) rate(d drainer, n int) float64 {
-	warmup := n / 4
+func (l drainLoad) rate(d drainer, n int) float64 { return l.rateAfter(d, n/4, n) }
+
+func (l drainLoad) rateAfter(d drainer, warmup, n int) float64 {
 	var began, ended time.Time
 	l.drain(d, warmup+n, func(i int) {
 		switch i {
