@@ -65,6 +65,10 @@ const (
 
 // Send implements batcher.Sender.
 func (s *sender) Send(ctx context.Context, worker int, b *batcher.Batch) (r batcher.Result) {
+	sending := &s.client.producers.sending
+	sending.Add(1)
+	defer sending.Add(-1)
+
 	l, ready := s.laneOf(worker), s.begin()
 	now, waiting := ready.Began, b.Created
 	if at := s.succeeded.Load(); at != nil && at.After(waiting) {
@@ -91,7 +95,7 @@ func (s *sender) Send(ctx context.Context, worker int, b *batcher.Batch) (r batc
 		return batcher.Result{Err: jobError(fdengine.NotSent, 0, fdengine.ErrTimeout, fmt.Errorf("redis: earlier batches are unconfirmed: %w", err))}
 	}
 	defer first.End(0)
-	b.Gather()
+	b.Gather(sending.Load() > 1)
 	content, several, ok := s.seal(b, maxJobs)
 	if !ok {
 		return batcher.Result{Err: s.closedError()}

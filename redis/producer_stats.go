@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/redis/internal/batcher"
@@ -39,6 +40,8 @@ type ProducerStats struct {
 // goroutine, so that an idle one can be garbage collected. Lock order: a producer's queue
 // first, then the set.
 type producerSet struct {
+	sending atomic.Int32 // the batches that are in sender.Send
+
 	mu struct {
 		sync.Mutex
 		busy       map[*sender]struct{}

@@ -22,13 +22,14 @@ const maxGather = 200 * time.Microsecond
 const loneStreak = 4
 
 // Gather briefly waits or yields, so that callers that are ready to run can add their jobs to b.
-// Call it just before Seal.
-func (b *Batch) Gather() {
+// Call it just before Seal. crowded says that the client is sending other batches too. Even a single
+// caller's batch then yields, so that they share their writes.
+func (b *Batch) Gather(crowded bool) {
 	gathered, lone := b.queue.beginGather(b)
 	switch {
 	case gathered != nil:
 		<-gathered
-	case !lone:
+	case crowded || !lone:
 		runtime.Gosched()
 	}
 }

@@ -46,7 +46,7 @@ func withRig(t *testing.T, limits Limits, test func(*testing.T, *rig)) {
 
 func (r *rig) Send(ctx context.Context, _ int, b *Batch) Result {
 	r.runners = append(r.runners, goroutine.ID())
-	b.Gather()
+	b.Gather(false)
 	content, ok := b.Seal(0)
 	if !ok {
 		return Result{Err: &fdengine.CallError{Fate: fdengine.NotSent}}
