@@ -1,7 +1,9 @@
 package vconn
 
 import (
+	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"testing"
 
@@ -39,4 +41,21 @@ func TestAClientWhoseScriptCannotBeRestoredIsClosed(t *testing.T) {
 	c.send("MULTI", "EVALSHA "+digest(uncached)+" 0", "EXEC")
 	_, err := c.read()
 	require.Equal(t, io.EOF, err, "nothing ran, so the client may retry")
+}
+
+func TestDigestFindsTheSourceInItsPipeline(t *testing.T) {
+	t.Parallel()
+	nodes, d := testserver.StartCluster(t, "--cluster-node-timeout", "60000"), &Dialer{FindCluster: true}
+	t.Cleanup(func() { _ = d.Close() })
+	c := dial(t, d, nodes.Addrs()[0])
+	c.ask("GET k") // a client's first step has only one request
+
+	for n, spell := range []func(string) string{strings.ToLower, strings.ToUpper} {
+		script := fmt.Sprintf("return(%d)", n)
+		commands := []string{"EVAL " + script + " 1 k"}
+		for i := range 30 {
+			commands = append(commands, fmt.Sprint("EVALSHA ", spell(digest(script)), " 1 k", i))
+		}
+		c.do(commands, slices.Repeat([]string{fmt.Sprint(":", n)}, len(commands))...)
+	}
 }
