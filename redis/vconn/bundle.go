@@ -30,7 +30,7 @@ func (w *worker) sendBundle(p *plan, data []byte) (int, error) {
 	// Only a transaction's replies may need changes, and only an error may need a fallback.
 	observesTx := p.sum.has(inTx) && p.sum.has(observed)
 	verbatim := err == nil && !observesTx && !hasError(x.reply)
-	w.adaptGroupLimit(cmp.Or(p.sum.long, p.sum.frames), x.reply)
+	w.adaptGroupLimit(int(cmp.Or(p.sum.long, p.sum.count)), x.reply)
 	if verbatim {
 		w.reply, x.reply = x.reply, w.reply
 		if p.sum.has(observed) {
@@ -81,7 +81,7 @@ func multiDenied(err error) bool {
 // commandsIn counts the requests of units, without MULTI and EXEC.
 func commandsIn(units []unit) (n int) {
 	for _, u := range units {
-		n += u.frames
+		n += u.frames()
 		if u.has(inTx) {
 			n -= 2
 		}
@@ -111,8 +111,8 @@ func judgeBundle(units []unit, replies []byte, maybe bool) fdengine.Verdict {
 func judgeUnits(units []unit, replies []byte) (v fdengine.Verdict, final int) {
 	for i, u := range units {
 		var each fdengine.Verdict
-		if reply := nextReplies(&replies, u.frames); hasError(reply) {
-			each = redis.JudgeAll(reply, u.frames, u.has(inTx))
+		if reply := nextReplies(&replies, u.frames()); hasError(reply) {
+			each = redis.JudgeAll(reply, u.frames(), u.has(inTx))
 		}
 
 		fromScript := u.has(opaque) && each.Ran == fdengine.RanNo // a script can return any error
@@ -136,7 +136,7 @@ func judgeUnits(units []unit, replies []byte) (v fdengine.Verdict, final int) {
 
 // keepsRefusal reports whether u is a script that must not be sent again after a refusal, since it
 // may have published before its first write.
-func (u *unit) keepsRefusal() bool { return u.has(opaque) && u.has(irrevocable) }
+func (u unit) keepsRefusal() bool { return u.has(opaque) && u.has(irrevocable) }
 
 // unanswered is the part of a bundle for which the client has no replies yet.
 type unanswered struct {
@@ -148,14 +148,14 @@ type unanswered struct {
 // nextReply returns the replies to the first unit; nil if any is missing.
 func (r *unanswered) nextReply() []byte {
 	replies := r.replies
-	return nextReplies(&replies, r.units[0].frames)
+	return nextReplies(&replies, r.units[0].frames())
 }
 
 // pop removes the first unit.
 func (r *unanswered) pop() (u unit, request, reply []byte) {
 	u, r.units = r.units[0], r.units[1:]
 	request, r.data = r.data[:u.size], r.data[u.size:]
-	return u, request, nextReplies(&r.replies, u.frames)
+	return u, request, nextReplies(&r.replies, u.frames())
 }
 
 // keepsReply reports whether u, one of the units, is left out of a fallback.
@@ -208,7 +208,7 @@ func (w *worker) failUnits(units []unit, err error) error {
 	w.reply = w.reply[:start]
 	for _, u := range units {
 		if u.has(inTx) {
-			w.answer(replyOK + strings.Repeat(replyQueued, u.frames-2))
+			w.answer(replyOK + strings.Repeat(replyQueued, u.frames()-2))
 		}
 		w.pass(nextReply(&failures))
 	}
@@ -218,7 +218,7 @@ func (w *worker) failUnits(units []unit, err error) error {
 // fallBack runs rest, the end of the bundle data, in plain steps. It returns the length of the
 // bundle's requests that have run, or may have.
 func (w *worker) fallBack(rest *unanswered, data []byte) (n int, err error) {
-	w.tested = noAccess
+	w.tested = 0
 	w.groupSize = min(w.groupSize, firstGroup) // refusals say nothing about the size of replies
 	refused := len(rest.replies) > 0
 
@@ -239,7 +239,7 @@ func (w *worker) fallBack(rest *unanswered, data []byte) (n int, err error) {
 		} else {
 			u, request := rest.popPlain(w.groupLimit())
 			_, err = w.plainStep(u, request)
-			recovered = refused && u.tests == writeAccess && !hasError(w.reply)
+			recovered = refused && u.has(testsWrites) && !hasError(w.reply)
 		}
 		if ran && errors.Is(err, fdengine.ErrNotSent) {
 			err = afterEarlierPart(err, data)

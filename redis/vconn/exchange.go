@@ -194,19 +194,19 @@ func (w *worker) forward(u unit, data []byte) (int, error) {
 	l, err := w.execute(x)
 	w.settle(l)
 
-	w.adaptGroupLimit(u.frames, x.reply)
+	w.adaptGroupLimit(u.frames(), x.reply)
 	w.reply, x.reply = x.reply, w.reply
 	switch {
 	case errors.Is(err, errReconnect):
 		return u.size, err
 	case err != nil:
-		return u.size, w.fail(err, u.frames-x.got)
+		return u.size, w.fail(err, u.frames()-x.got)
 	case l != nil && !u.has(opaque) && hasCode(w.reply, "ERR Protocol error"):
 		return 0, errReconnect // close the connection, as the server did
 	case u.has(observed):
 		w.observeAll(x.request, w.reply, l)
 	}
-	return w.checkScripts(u.size, u.frames)
+	return w.checkScripts(u.size, u.frames())
 }
 
 // observeAll calls observe for each of the stateless requests in data.

@@ -12,26 +12,20 @@ import (
 // them as it can. A plain step is one transaction, or one group of requests that are all scripts
 // or all not. It is retried as a whole. Any larger step is a bundle: see bundle.go.
 
-// maxBundle is the maximum number of requests in a bundle.
-const maxBundle = maxSharedTx
-
-// access is a kind of request that a server can refuse. If it refuses reads, it refuses writes too.
-type access uint8
-
 const (
-	noAccess access = iota
-	readAccess
-	writeAccess
+	// maxBundle is the maximum number of requests in a bundle.
+	maxBundle = maxSharedTx
+	// maxCompared replaces it if classOfGroup must compare the requests' keys, which takes several
+	// times their size in memory.
+	maxCompared = 1024
 )
 
 // unit describes one stateless request, or one whole transaction of such requests. The sum of
-// consecutive units has the same type.
+// consecutive units has the same type. It is small, because a bundle lists thousands.
 type unit struct {
-	size   int // in bytes
-	frames int // the number of requests, including MULTI and EXEC
-	long   int // how many of their replies may be long
-	class  fdengine.Class
-	tests  access // what a reply without a refusal proves that the server grants
+	size   int   // in bytes
+	count  int16 // of requests, including MULTI and EXEC
+	long   int16 // how many of their replies may be long
 	traits traits
 }
 
@@ -43,6 +37,7 @@ const (
 	opaque        // a script or an unknown command, outside a transaction
 	reads
 	writes
+	noRetry
 	changesAfterRead // see classOfGroup
 	observed         // see hasSideEffect
 	exclusive        // see needsLink
@@ -50,41 +45,55 @@ const (
 	// irrevocable is a request that can have an effect while the server refuses writes, such as a
 	// script or PUBLISH.
 	irrevocable
+
+	// A request that is not refused shows that the server accepts reads, or writes too. A script
+	// shows neither.
+	testsReads
+	testsWrites
+	testsAny = testsReads | testsWrites
 )
 
-func (u *unit) has(anyOf traits) bool { return u.traits&anyOf != 0 }
+func (u unit) frames() int { return int(u.count) }
 
-// add extends u, which may be empty, by the unit that follows it.
+func (u unit) has(anyOf traits) bool { return u.traits&anyOf != 0 }
+
+// add extends u by the unit that follows it.
 func (u *unit) add(next unit) {
-	if u.frames == 0 {
-		*u = next
-		return
-	}
 	if u.has(reads) && next.has(writes|observed) {
 		u.traits |= changesAfterRead
 	}
 
 	u.size += next.size
-	u.frames += next.frames
+	u.count += next.count
 	u.long += next.long
-	u.class = min(u.class, next.class)
-	u.tests = max(u.tests, next.tests)
 	u.traits |= next.traits
 }
 
 // staysPlain reports whether the plain step u is still one with next. limit is that of groupLimit.
-func (u *unit) staysPlain(next unit, limit int) bool {
-	return !u.has(inTx) && !next.has(inTx) && u.has(opaque) == next.has(opaque) && u.frames < limit
+func (u unit) staysPlain(next unit, limit int) bool {
+	return !u.has(inTx) && !next.has(inTx) && u.has(opaque) == next.has(opaque) && u.frames() < limit
+}
+
+// hasRoom reports whether u and next fit in one bundle. limit is that of groupLimit.
+func (u unit) hasRoom(next unit, limit int) bool {
+	u.add(next)
+	most := maxBundle
+	if u.has(changesAfterRead) && !u.has(noRetry) {
+		most = maxCompared
+	}
+	return u.frames() <= most && int(u.long) <= limit
 }
 
 // load makes x the exchange for u, whose requests are at the start of data.
 func (x *exchange) load(u unit, data []byte) {
 	x.request = data[:u.size]
-	x.spec = fdengine.Spec{Class: u.class, Opaque: u.has(opaque), Atomic: u.has(inTx), Frames: u.frames}
+	x.spec = fdengine.Spec{Class: fdengine.Replay, Opaque: u.has(opaque), Atomic: u.has(inTx), Frames: u.frames()}
 	x.writes = u.has(writes)
 	x.exclusive = u.has(exclusive)
 	x.stateless = true
-	if u.has(changesAfterRead) {
+	if u.has(noRetry) {
+		x.spec.Class = fdengine.NoRetry
+	} else if u.has(changesAfterRead) {
 		x.spec.Class = classOfGroup(x.spec, x.request)
 	}
 }
@@ -93,14 +102,15 @@ func (x *exchange) load(u unit, data []byte) {
 func (w *worker) unitOf(r *redis.Request) unit {
 	w.backend.noteIfPublish(r)
 
-	u := unit{size: len(r.Frame), frames: 1, class: r.Class, tests: readAccess, traits: reads}
+	u := unit{size: len(r.Frame), count: 1, traits: reads | testsReads}
 	if r.Writes {
-		u.tests = writeAccess
-		u.traits = writes
+		u.traits = writes | testsReads | testsWrites
 	}
 	if r.Opaque {
-		u.tests = noAccess
-		u.traits |= opaque
+		u.traits = u.traits&^testsAny | opaque
+	}
+	if r.Class != fdengine.Replay {
+		u.traits |= noRetry
 	}
 	if !shortReply(r) {
 		u.long = 1
@@ -115,8 +125,8 @@ func (w *worker) unitOf(r *redis.Request) unit {
 		u.traits |= configures
 	}
 
-	onlyReads := r.Class == fdengine.Replay && !r.Writes && (r.Opaque || !u.has(observed))
-	if !onlyReads && u.tests != writeAccess {
+	onlyReads := !u.has(noRetry|writes) && (r.Opaque || !u.has(observed))
+	if !onlyReads && !u.has(testsWrites) {
 		u.traits |= irrevocable
 	}
 	return u
@@ -127,18 +137,22 @@ func (w *worker) unitAt(first *redis.Request, data []byte) (_ unit, ok bool) {
 	if w.forwardable(first) {
 		return w.unitOf(first), true
 	}
-	if !is(first, "MULTI") {
-		return unit{}, false
+	if is(first, "MULTI") {
+		return w.txAt(first, data)
 	}
+	return unit{}, false
+}
 
-	tx := unit{size: len(first.Frame), frames: 1, class: fdengine.NoRetry, traits: inTx}
+// txAt is unitAt for data that starts with MULTI.
+func (w *worker) txAt(multi *redis.Request, data []byte) (_ unit, ok bool) {
+	tx := unit{size: len(multi.Frame), count: 1, traits: inTx | noRetry}
 	maxSize := min(maxShared, w.dialer.maxRequest())
 	for r := range requests(data[tx.size:]) {
-		if tx.size+len(r.Frame) > maxSize || tx.frames == maxBundle {
+		if tx.size+len(r.Frame) > maxSize || tx.frames() == maxBundle {
 			break
 		}
 		if is(&r, "EXEC") {
-			tx.add(unit{size: len(r.Frame), frames: 1})
+			tx.add(unit{size: len(r.Frame), count: 1})
 			tx.traits &^= opaque // a script's error is inside the reply to EXEC
 			return tx, true
 		}
@@ -181,8 +195,8 @@ func (w *worker) pipeline(r *redis.Request, data []byte) (n int, err error) {
 	} else {
 		n, err = w.plainStep(p.sum, data)
 	}
-	if w.tested != noAccess && hasRefusal(w.reply) {
-		w.tested = noAccess
+	if w.tested != 0 && hasRefusal(w.reply) {
+		w.tested = 0
 	}
 	return n, err
 }
@@ -205,14 +219,13 @@ func (w *worker) extend(p *plan, data []byte) {
 		}
 
 		if p.bundled || !sum.staysPlain(u, limit) {
-			fits := sum.frames+u.frames <= maxBundle && sum.long+u.long <= limit
-			if !fits || !mayBundle || sum.has(configures) {
+			if !mayBundle || !sum.hasRoom(u, limit) || sum.has(configures) {
 				return
 			}
 			// Once u is sent, a refusal can no longer be waited out. So the units before it test
 			// the server first.
-			if u.has(irrevocable) && sum.tests > w.tested {
-				w.tested = sum.tests
+			if u.has(irrevocable) && sum.has(testsAny&^w.tested) {
+				w.tested = sum.traits & testsAny
 				return
 			}
 			p.bundled = true
@@ -230,7 +243,7 @@ func (w *worker) plainStep(u unit, data []byte) (int, error) {
 	if err := w.sendTx(w.openTx(u, data)); err != nil {
 		return u.size, err
 	}
-	return w.checkScripts(u.size, u.frames-2)
+	return w.checkScripts(u.size, u.frames()-2)
 }
 
 // openTx answers the MULTI of the transaction u, which is at the start of data.
