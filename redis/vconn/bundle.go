@@ -233,13 +233,13 @@ func (w *worker) fallBack(rest *unanswered, data []byte) (n int, err error) {
 		}
 		w.commitPart()
 
-		recovered := false
+		refusalOver := false
 		if rest.keepsReply(rest.units[0]) {
 			err = w.answerUnit(rest)
 		} else {
 			u, request := rest.popPlain(w.groupLimit())
 			_, err = w.plainStep(u, request)
-			recovered = refused && u.has(testsWrites) && !hasError(w.reply)
+			refusalOver = refused && u.has(testsWrites) && !hasRefusal(w.reply)
 		}
 		if ran && errors.Is(err, fdengine.ErrNotSent) {
 			err = afterEarlierPart(err, data)
@@ -248,7 +248,7 @@ func (w *worker) fallBack(rest *unanswered, data []byte) (n int, err error) {
 			return len(data), err
 		}
 
-		if recovered && !slices.ContainsFunc(rest.units, rest.keepsReply) {
+		if refusalOver && !slices.ContainsFunc(rest.units, rest.keepsReply) {
 			break // the rest can form a new bundle
 		}
 	}
