@@ -5,10 +5,12 @@ import (
 	"context"
 	"io"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/fdengine/fullduplex/internal/enginehook"
 	"github.com/fdengine/fullduplex/redis/internal/framing"
 )
 
@@ -190,8 +192,8 @@ func (c *Conn) awaitRoomLocked() error {
 			// Keep accepting requests, so that a proxy keeps reading its socket and notices a
 			// disconnect, which cancels the blocking command.
 			return nil
-		case c.mu.admitted && queued < stalledReadAhead && time.Since(c.mu.waiting.since) >= stallAfter:
-			return nil
+		case c.mu.admitted && queued < stalledReadAhead && c.stalledLocked():
+			return c.mu.inErr
 		}
 		wait := stallAfter / 4
 		if by != 0 {
@@ -205,6 +207,32 @@ func (c *Conn) awaitRoomLocked() error {
 		c.mu.Lock()
 	}
 	return c.mu.inErr
+}
+
+// stalledLocked reports whether the running requests are late, and not merely queued behind the
+// bundles of other clients. It may release the lock temporarily.
+func (c *Conn) stalledLocked() bool {
+	w := &c.mu.waiting
+	if time.Since(w.since) < stallAfter {
+		return false
+	}
+	if len(w.masters) == 0 || w.dialing || !w.heldAt.IsZero() {
+		return true
+	}
+
+	masters := slices.Clone(w.masters)
+	c.mu.Unlock()
+	defer c.mu.Lock()
+	busy := false
+	for _, master := range masters {
+		s := master.Engine().Stats()
+		refusing := time.Since(enginehook.BlockedOf(master.Engine()).LastRefusal) < silentOutage
+		if s.State != running || s.Outage > 0 || s.OldestAge >= stallAfter || refusing {
+			return true
+		}
+		busy = busy || s.InFlightCommands > 0
+	}
+	return !busy
 }
 
 // endInputLocked makes Write fail with err. The worker exits after it has run the queued requests.

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -75,6 +77,34 @@ func TestOnlyTrailingRefusedUnitsRunAgain(t *testing.T) {
 				}
 				require.Equal(t, want, c.reply(), "%v", tc)
 				require.Equal(t, tc.runs[i], s.Executions(token), "%s in %v", token, tc)
+			}
+		})
+	}
+}
+
+// Write takes more than its usual share of a flood only while the server does not answer.
+func TestWaitBehindOtherClientsIsNoStall(t *testing.T) {
+	for delay, stalls := range map[time.Duration]bool{stallAfter / 2: false, 4 * stallAfter: true} {
+		script := func(req scripted.Request) (a scripted.Action) {
+			if req.Token() == "slow" {
+				a.Delay = delay
+			}
+			return a
+		}
+
+		d := new(Dialer)
+		bubble(t, script, d, func(t *testing.T, _ *scripted.Server, c *client) {
+			for range 8 {
+				dial(t, d, "server").send("GET slow")
+			}
+			synctest.Wait()
+
+			c.send("EVAL a 0", "INCR b")
+			c.send("SET k " + strings.Repeat("v", readAhead))
+			waited := c.timeWrite(request("GET k"))
+			require.Equal(t, stalls, waited < 8*delay, "waited %v", waited)
+			for range 4 {
+				c.reply()
 			}
 		})
 	}
