@@ -84,7 +84,7 @@ ONCE OR TWICE
 
   A larger --window speeds up a distant server, but an outage can leave more jobs as maybe. With --resume, the window
   grows by itself for frameworks, and for jobs without ids under --idempotent or --replicas, unless you pass --window,
-  --max-backlog or --rate.
+  --max-backlog or --rate. Their batches fill the default window, but only half of one that you set, so go above 8192.
 
 RESUME
   --resume STATEFILE keeps a synced journal. After an interruption, a crash or a refusal (such as jobd's FULL), run the
