@@ -69,17 +69,30 @@ local writable = redis.pcall('ZREM', set, '')
 if failed(writable) then return refusal(writable) end
 local room = 1000 - #waiting
 local result = {tostring(room > 0), tostring(#due >= room)}
-for i = 1, math.min(#due, room) do
+if room == 0 then return result end
+
+local taken, bySpent = math.min(#due, room), {}
+for i = 1, taken do
 	local id, spent = string.match(due[i], '^(%d+%-%d+) (%d+)$')
 	if not id then
 		result[#result + 1] = due[i]
 	elseif #(redis.call('XPENDING', stream, group, id, id, '1') or {}) == 0 then
-		local claimed = redis.pcall('XCLAIM', stream, group, consumer, '0', id, 'IDLE', idle, 'RETRYCOUNT', spent, 'FORCE', 'JUSTID')
-		if failed(claimed) then return refusal(claimed) end
-		if #claimed == 0 then result[#result + 1] = id end
+		bySpent[spent] = bySpent[spent] or {}
+		table.insert(bySpent[spent], id)
 	end
-	redis.call('ZREM', set, due[i])
 end
+
+for spent, words in pairs(bySpent) do
+	local ids, found = #words, {}
+	for _, word in ipairs({'IDLE', idle, 'RETRYCOUNT', spent, 'FORCE', 'JUSTID'}) do table.insert(words, word) end
+	local claimed = redis.pcall('XCLAIM', stream, group, consumer, '0', unpack(words))
+	if failed(claimed) then return refusal(claimed) end
+	for _, id in ipairs(claimed) do found[id] = true end
+	for i = 1, ids do
+		if not found[words[i]] then result[#result + 1] = words[i] end
+	end
+end
+redis.call('ZREM', set, unpack(due, 1, taken))
 return result`)
 
 // checkClock reports a failure of TIME as a denial. Inside a script, a denial has no code of its own.
