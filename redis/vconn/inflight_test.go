@@ -1,0 +1,310 @@
+package vconn
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/internal/testrig/memnet"
+	"github.com/fdengine/fullduplex/internal/testrig/relay"
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
+	"github.com/fdengine/fullduplex/redis"
+)
+
+// These tests disturb pipelines that are in flight. The server's lists then show that no push ran
+// twice or out of order, and that none that ran was reported as unsent or refused.
+
+func TestCutAmidAPipeline(t *testing.T) {
+	t.Parallel()
+	onServerAndCluster(t, func(t *testing.T, s *testserver.Redis) {
+		random := rand.New(rand.NewPCG(1, 0))
+		for _, p := range newPushers(t, redis.Options{Addr: s.Addr()}) {
+			for _, cut := range []struct {
+				direction relay.Direction
+				within    int64 // bytes
+			}{{relay.Requests, 100}, {relay.Requests, 3000}, {relay.Replies, 10}, {relay.Replies, 240}} {
+				l := p.sharedLink(s)
+				l.Lanes(cut.direction)[0].CutAfter(1+random.Int64N(cut.within), memnet.Cut{})
+				p.push(60)
+				p.collect()
+				p.requireRecovery(s)
+			}
+			require.Contains(t, p.outcomes, pushInDoubt, p.list)
+		}
+	})
+}
+
+// holdReplies gives each pusher a pipeline in flight, of which master and its replica have run more
+// than was answered.
+func holdReplies(t *testing.T, pushers []*pusher, master *testserver.Redis) (held []*relay.Link) {
+	for _, p := range pushers {
+		held = append(held, p.pushAndHold(master, relay.Replies))
+	}
+	require.NoError(t, master.Replicated(1))
+	return held
+}
+
+// loseReplies cuts the held links, and checks the pushers' outcomes against the new master.
+func loseReplies(pushers []*pusher, held []*relay.Link, master *testserver.Redis) {
+	for _, l := range held {
+		l.Cut()
+	}
+	for _, p := range pushers {
+		p.collect()
+		p.requireRecovery(master)
+	}
+}
+
+// keepPushing sends pipelines, which must succeed, until stop is called.
+func (p *pusher) keepPushing() (stop func()) {
+	var over atomic.Bool
+	var running sync.WaitGroup
+	running.Go(func() {
+		for !over.Load() {
+			p.push(heldPushes)
+			p.requireSuccess()
+		}
+	})
+	return func() {
+		over.Store(true)
+		running.Wait()
+	}
+}
+
+func TestClusterFailoverAmidAPipeline(t *testing.T) {
+	t.Parallel()
+	nodes := testserver.StartCluster(t, "--cluster-node-timeout", "60000")
+	first := nodes.Master(pushSlot)
+	pushers := newPushers(t, redis.Options{Addrs: nodes.Addrs()})
+
+	// A planned failover can leave a stalled pipeline in doubt, but fails none that is flowing.
+	var held []*relay.Link
+	for _, p := range pushers {
+		held = append(held, p.pushAndHold(first, relay.Requests))
+	}
+	forms := slices.Concat(slices.Repeat(pushShapes["plain"], 10), slices.Repeat(pushShapes["scripts"], 10), pushShapes["mixed"])
+	flowing := newPusher(t, &Dialer{Options: redis.Options{Addrs: nodes.Addrs()}}, "flowing", forms)
+	stop := flowing.keepPushing()
+	defer stop()
+
+	second, _ := nodes.Failover(pushSlot)
+	for _, l := range held {
+		l.Thaw(relay.Requests)
+	}
+	stop()
+	for _, p := range append(pushers, flowing) {
+		p.collect()
+		p.requireRecovery(second)
+	}
+
+	// The new master is killed.
+	eventually(t, "the old master replicates", func() bool {
+		return strings.Contains(first.Text("INFO", "replication"), "master_link_status:up")
+	})
+	held = holdReplies(t, pushers, second)
+	second.Kill9()
+	first.Text("CLUSTER", "FAILOVER", "TAKEOVER")
+	loseReplies(pushers, held, first)
+}
+
+func TestSentinelFailoverAmidAPipeline(t *testing.T) {
+	t.Parallel()
+	s := testserver.Monitor(t, testserver.StartNodes(t, 1))
+	for _, sentinel := range s.Sentinels { // a slow machine must not cause another failover
+		sentinel.Text("SENTINEL", "SET", testserver.PrimaryName, "down-after-milliseconds", "60000")
+	}
+	pushers := newPushers(t, redis.Options{Addrs: s.Addrs(), MasterName: testserver.PrimaryName})
+	held := holdReplies(t, pushers, s.Nodes[0])
+
+	primary, _ := s.Failover()
+	_, port, _ := net.SplitHostPort(primary.Addr())
+	for _, sentinel := range s.Sentinels {
+		eventually(t, "the Sentinel names the new primary", func() bool {
+			addr, _ := sentinel.Do("SENTINEL", "GET-MASTER-ADDR-BY-NAME", testserver.PrimaryName)
+			return strings.Contains(fmt.Sprint(addr), port)
+		})
+	}
+	loseReplies(pushers, held, primary)
+}
+
+// refusablePushers is newPushers for tests that set min-replicas-to-write, which scripts ignore
+// before Redis 7.0.
+func refusablePushers(t *testing.T, s *testserver.Redis) []*pusher {
+	all := newPushers(t, redis.Options{Addr: s.Addr()})
+	if testserver.RedisVersion().AtLeast(7, 0) {
+		return all
+	}
+	return slices.DeleteFunc(all, func(p *pusher) bool { return strings.Contains(p.list, "scripts") })
+}
+
+func TestRefusalBeginsAmidAPipeline(t *testing.T) {
+	t.Parallel()
+	onServerAndCluster(t, func(t *testing.T, s *testserver.Redis) {
+		for _, p := range refusablePushers(t, s) {
+			p.pushIntoRefusal(s)
+			s.Text("CONFIG", "SET", "min-replicas-to-write", "0")
+
+			p.collect()
+			require.NotContains(t, p.outcomes, pushInDoubt, "%s: %s", p.list, p.failure)
+			p.requireRecovery(s)
+		}
+	})
+}
+
+// A deadline withdraws the refused rest of a pipeline, but must not call the whole unsent.
+func TestDeadlineAmidARefusedPipeline(t *testing.T) {
+	t.Parallel()
+	onServerAndCluster(t, func(t *testing.T, s *testserver.Redis) {
+		for _, p := range refusablePushers(t, s) {
+			p.pushIntoRefusal(s)
+			require.NoError(t, p.conn.SetDeadline(time.Now().Add(50*time.Millisecond)))
+			p.collect()
+
+			require.NoError(t, p.dialer.Close())
+			s.Text("CONFIG", "SET", "min-replicas-to-write", "0")
+			p.requireTruth(s)
+		}
+	})
+}
+
+// pushIntoRefusal sends a pipeline, amid which s begins to refuse writes.
+func (p *pusher) pushIntoRefusal(s *testserver.Redis) {
+	held := p.pushAndHold(s, relay.Requests)
+	eventually(p.t, "the first push", func() bool { return s.Int("LLEN", p.list) > 0 })
+	s.Text("CONFIG", "RESETSTAT")
+	s.Text("CONFIG", "SET", "min-replicas-to-write", "1")
+
+	held.Thaw(relay.Requests)
+	awaitErrorReply(p.t, s, "")
+}
+
+// The refused pushes must not be resent behind those that ran.
+func TestRefusalEndsAmidAPipeline(t *testing.T) {
+	t.Parallel()
+	onServerAndCluster(t, func(t *testing.T, s *testserver.Redis) {
+		for _, p := range refusablePushers(t, s) {
+			requests := p.sharedLink(s).Lanes(relay.Requests)[0]
+			requests.StallAt(requests.Accepted() + 500)
+			s.Text("CONFIG", "RESETSTAT")
+			s.Text("CONFIG", "SET", "min-replicas-to-write", "1")
+			p.push(60)
+			awaitErrorReply(t, s, "")
+
+			s.Text("CONFIG", "SET", "min-replicas-to-write", "0")
+			requests.Thaw()
+			p.collect()
+			p.requireRecovery(s)
+		}
+	})
+}
+
+func TestWaitBehindAPipeline(t *testing.T) {
+	t.Parallel()
+	primary, replica := testserver.StartReplicated(t)
+	pushers := newPushers(t, redis.Options{Addr: primary.Addr()})
+	for _, p := range pushers {
+		p.push(heldPushes, "WAIT 1 0")
+		p.requireSuccess()
+		require.Equal(t, ":1", p.reply(), p.list)
+		p.requireTruth(replica)
+	}
+
+	// The replica has confirmed all earlier writes, so only the new pipeline can make WAIT fail.
+	replica.Stop()
+	for _, p := range pushers {
+		p.push(heldPushes, "GET absent", "WAIT 1 1")
+	}
+	for _, p := range pushers {
+		p.requireSuccess()
+		require.Equal(t, "$-1", p.reply(), p.list)
+		require.Equal(t, ":0", p.reply(), p.list)
+	}
+
+	// A restart loses those writes, which WAIT must not confirm.
+	replica.Cont()
+	primary.Restart()
+	for _, p := range pushers {
+		p.send("WAIT 0 0")
+		if reply, err := p.read(); err == nil {
+			require.Contains(t, reply, "-UNCERTAIN", p.list)
+		}
+	}
+}
+
+func TestRenewalAmidAPipeline(t *testing.T) {
+	t.Parallel()
+	onServerAndCluster(t, func(t *testing.T, s *testserver.Redis) {
+		for name, forms := range pushShapes {
+			users := []string{"old-" + name, "new-" + name}
+			for _, user := range users {
+				s.Text("ACL", "SETUSER", user, "on", ">"+user, "~*", "&*", "+@all")
+			}
+			var current, fetched atomic.Int32
+			login := func(context.Context) (redis.Login, error) {
+				i := current.Load()
+				fetched.Store(i)
+				return redis.Login{Username: users[i], Password: users[i], RenewAt: time.Now().Add(100 * time.Millisecond)}, nil
+			}
+			p := newPusher(t, &Dialer{Options: redis.Options{Addr: s.Addr(), Login: login}}, name, forms)
+
+			held := p.pushAndHold(s, relay.Requests)
+			current.Store(1)
+			eventually(t, "the new login is fetched", func() bool { return fetched.Load() == 1 })
+			held.Thaw(relay.Requests)
+			p.requireSuccess()
+
+			for p.ask("ACL WHOAMI") != bulk(users[1]) {
+				p.push(30)
+				p.requireSuccess()
+			}
+			s.Text("ACL", "DELUSER", users[0])
+			p.requireRecovery(s)
+		}
+	})
+}
+
+// As on a direct connection, all that the client wrote runs, except its unfinished transaction.
+func TestClientLeavesAmidAPipeline(t *testing.T) {
+	t.Parallel()
+	onServerAndCluster(t, func(t *testing.T, s *testserver.Redis) {
+		for name, forms := range pushShapes {
+			for _, leave := range departures {
+				p := newPusher(t, &Dialer{Options: redis.Options{Addr: s.Addr()}}, name, forms)
+				held := p.pushAndHold(s, relay.Requests, "MULTI", "DEL "+p.list)
+				require.NoError(t, leave(p.conn.(*Conn)))
+				bystander := dial(t, p.dialer, "")
+				bystander.send("INCRBY " + p.list + ":other 777")
+
+				held.Thaw(relay.Requests)
+				require.Equal(t, ":777", bystander.reply())
+				eventually(t, "the client is gone", func() bool { return len(p.dialer.conns()) == 1 })
+				bystander.do([]string{"LLEN " + p.list}, fmt.Sprint(":", heldPushes))
+				p.requireTruth(s)
+			}
+		}
+	})
+}
+
+func TestCutAfterTheClientLeftItsPipeline(t *testing.T) {
+	t.Parallel()
+	onServerAndCluster(t, func(t *testing.T, s *testserver.Redis) {
+		for _, p := range newPushers(t, redis.Options{Addr: s.Addr()}) {
+			held := p.pushAndHold(s, relay.Replies)
+			require.NoError(t, p.conn.(*Conn).CloseWrite())
+			held.Cut()
+
+			p.collect()
+			p.connect(t)
+			p.requireRecovery(s)
+		}
+	})
+}
