@@ -176,6 +176,46 @@ func TestDeadlineAmidARefusedPipeline(t *testing.T) {
 	})
 }
 
+// The server dies while the refused rest of a pipeline waits to be resent.
+func TestOutageAmidARefusedPipeline(t *testing.T) {
+	t.Parallel()
+	testserver.NeedVersion(t, 7, 0) // see refusablePushers
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	o := redis.Options{Addr: s.Addr()}
+	o.Engine.MaxOutage = testserver.ShortTimeout
+	var pushers []*pusher
+	for name, forms := range pushShapes { // with ErrorReplies, each further step would wait again
+		pushers = append(pushers, newPusher(t, &Dialer{Options: o}, name, forms))
+	}
+
+	var held []*relay.Link
+	for _, p := range pushers {
+		held = append(held, p.pushAndHold(s, relay.Requests))
+	}
+	s.Text("CONFIG", "SET", "min-replicas-to-write", "1")
+	s.Text("SAVE")
+	for i, p := range pushers {
+		before := p.unread()
+		held[i].Thaw(relay.Requests)
+		eventually(t, "the replies to "+p.list, func() bool { return p.unread() > before })
+	}
+
+	// By then the backoff is long, so the server most likely dies between two sends.
+	i := slices.IndexFunc(pushers, func(p *pusher) bool { return strings.Contains(p.list, "transactions") })
+	requests := held[i].Lanes(relay.Requests)[0]
+	before := requests.Writes()
+	eventually(t, "six resends", func() bool { return requests.Writes() >= before+6 })
+
+	s.Kill9()
+	for _, p := range pushers {
+		p.collect()
+	}
+	s.Restart()
+	for _, p := range pushers {
+		p.requireTruth(s)
+	}
+}
+
 // pushIntoRefusal sends a pipeline, amid which s begins to refuse writes.
 func (p *pusher) pushIntoRefusal(s *testserver.Redis) {
 	held := p.pushAndHold(s, relay.Requests)

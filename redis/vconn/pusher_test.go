@@ -37,7 +37,8 @@ var pushShapes = map[string][]pushForm{
 	"scripts":      {pushByScript},
 	"transactions": {pushInTx},
 	"mixed":        {pushPlain, pushByScript, pushInTx},
-	"idempotent":   {pushBehindRead, pushInTx, pushBehindSet},
+	"reads":        {pushBehindRead, pushInTx},
+	"idempotent":   {pushBehindSet, pushByScript},
 }
 
 // pushSlot is the slot of every pusher's list.
