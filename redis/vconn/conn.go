@@ -230,7 +230,7 @@ func (c *Conn) stalledLocked() bool {
 		if s.State != running || s.Outage > 0 || s.OldestAge >= stallAfter || refusing {
 			return true
 		}
-		busy = busy || s.InFlightCommands > 0
+		busy = busy || s.InFlightCommands+s.QueueCommands > 0
 	}
 	return !busy
 }

@@ -94,8 +94,15 @@ func TestWaitBehindOtherClientsIsNoStall(t *testing.T) {
 
 		d := new(Dialer)
 		bubble(t, script, d, func(t *testing.T, _ *scripted.Server, c *client) {
-			for range 8 {
-				dial(t, d, "server").send("GET slow")
+			// Connect first, so that no client's setup waits behind a slow request.
+			c.ask("GET k")
+			var others [8]*client
+			for i := range others {
+				others[i] = dial(t, d, "server")
+				others[i].ask("GET k")
+			}
+			for _, other := range others {
+				other.send("GET slow")
 			}
 			synctest.Wait()
 
