@@ -47,7 +47,8 @@ func (c *Client) Ping(ctx context.Context) error { return c.engine.Ping(ctx) }
 // dials only when it has a command to send; use [Client.Ping] to make it connect.
 func (c *Client) Ready() <-chan struct{} { return c.engine.Ready() }
 
-// Flush waits until the client has no pending commands or ctx is done.
+// Flush waits until the client has no pending commands or ctx is done. It reports no command's error,
+// and does not wait for the callbacks of Submit. Before the program exits, use [Client.Shutdown].
 func (c *Client) Flush(ctx context.Context) error { return c.engine.Flush(ctx) }
 
 // Shutdown rejects new commands and waits for the accepted ones. If ctx is done first, it fails the
