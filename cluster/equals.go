@@ -36,7 +36,7 @@ type Equals[C Doer] struct {
 // NewEquals returns an [Equals] over clients whose servers can all do the same work. It tries them
 // in the given order, moving on when a server certainly did not run a command and is unreachable or
 // not accepting work. recognise classifies the servers' error replies; pass beanstalkd.Recognise or
-// redis.Recognise.
+// redis.Recognise. If it is nil, no error reply causes a failover.
 func NewEquals[C Doer](recognise func(error) policy.Reason, clients ...C) (*Equals[C], error) {
 	if len(clients) == 0 {
 		return nil, errors.New("cluster: Equals needs at least one server")
@@ -93,6 +93,9 @@ func Classify(cmd fdengine.Command, err error, recognise func(error) policy.Reas
 		r.InDoubt = ok && s.Spec().Opaque
 	default:
 		r.InDoubt = true
+	}
+	if recognise == nil {
+		return policy.Classify(r, policy.Unclassified)
 	}
 	return policy.Classify(r, recognise(err))
 }

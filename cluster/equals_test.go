@@ -97,3 +97,14 @@ func TestEqualsSuccessDoesNotAllocate(t *testing.T) {
 	ctx := t.Context()
 	require.Zero(t, testing.AllocsPerRun(100, func() { _, _ = e.Do(ctx, nil) }))
 }
+
+func TestEqualsWithoutAFunctionLeavesOnlyUnreachableServers(t *testing.T) {
+	unreachable := &fakeClient{err: &fdengine.CallError{Fate: fdengine.NotSent, Class: fdengine.ErrUnavailable}}
+	full := &fakeClient{err: errFull}
+	e, err := cluster.NewEquals(nil, unreachable, full, new(fakeClient))
+	require.NoError(t, err)
+
+	at, err := e.Do(t.Context(), nil)
+	require.Same(t, errFull, err)
+	require.Same(t, full, at)
+}
