@@ -12,17 +12,17 @@ import (
 
 // Error replies of the server, for use with errors.Is.
 var (
-	ErrNotFound      error = &ServerError{"NOT_FOUND"}     // no such job or tube, or no reservation on this connection
-	ErrTimedOut      error = &ServerError{"TIMED_OUT"}     // the timeout of ReserveWithTimeout expired
-	ErrDeadlineSoon  error = &ServerError{"DEADLINE_SOON"} // the TTR of a reserved job is about to expire
-	ErrNotIgnored    error = &ServerError{"NOT_IGNORED"}   // the last watched tube cannot be ignored
-	ErrDraining      error = &ServerError{"DRAINING"}      // the server accepts no more jobs
-	ErrJobTooBig     error = &ServerError{"JOB_TOO_BIG"}   // also returned for a Put above Options.MaxJobSize
-	ErrOutOfMemory   error = &ServerError{"OUT_OF_MEMORY"}
-	ErrInternalError error = &ServerError{"INTERNAL_ERROR"}
+	ErrNotFound      = error(&ServerError{"NOT_FOUND"})     // no such job or tube, or no reservation on this connection
+	ErrTimedOut      = error(&ServerError{"TIMED_OUT"})     // the timeout of ReserveWithTimeout expired
+	ErrDeadlineSoon  = error(&ServerError{"DEADLINE_SOON"}) // the TTR of a reserved job is about to expire
+	ErrNotIgnored    = error(&ServerError{"NOT_IGNORED"})   // the last watched tube cannot be ignored
+	ErrDraining      = error(&ServerError{"DRAINING"})      // the server accepts no more jobs
+	ErrJobTooBig     = error(&ServerError{"JOB_TOO_BIG"})   // also returned for a Put above Options.MaxJobSize
+	ErrOutOfMemory   = error(&ServerError{"OUT_OF_MEMORY"})
+	ErrInternalError = error(&ServerError{"INTERNAL_ERROR"})
 	// ErrBuried means that the server ran out of memory during a Release and buried the job
 	// instead.
-	ErrBuried error = &ServerError{"BURIED"}
+	ErrBuried = error(&ServerError{"BURIED"})
 )
 
 // Errors that the client detects itself.

@@ -118,13 +118,15 @@ func claims(err, sentinel error) bool {
 }
 
 // withoutFate hides ErrNotSent and ErrMaybeExecuted from errors.Is, and leaves all other matches intact.
-type withoutFate struct{ error }
+type withoutFate struct{ err error }
+
+func (e withoutFate) Error() string { return e.err.Error() }
 
 func (e withoutFate) Is(target error) bool {
-	return target != ErrNotSent && target != ErrMaybeExecuted && errors.Is(e.error, target)
+	return target != ErrNotSent && target != ErrMaybeExecuted && errors.Is(e.err, target)
 }
 
-func (e withoutFate) As(target any) bool { return errors.As(e.error, target) }
+func (e withoutFate) As(target any) bool { return errors.As(e.err, target) }
 
 // answer is what the engine knows about a reply that it passes to DecodeReply.
 type answer struct {

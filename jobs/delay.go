@@ -26,12 +26,13 @@ func RetryAfter(d time.Duration, err error) error {
 // delayError is the error that [Snooze] and [RetryAfter] return. It carries the delay before the
 // job's next run.
 type delayError struct {
-	error
+	err    error
 	delay  time.Duration
 	snooze bool
 }
 
-func (e *delayError) Unwrap() error { return e.error }
+func (e *delayError) Error() string { return e.err.Error() }
+func (e *delayError) Unwrap() error { return e.err }
 
 func (e *delayError) request(j *Record, output []byte) wire.Request {
 	delay := min(max(e.delay, 0), wire.MaxDelay)

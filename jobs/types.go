@@ -56,15 +56,15 @@ const (
 
 // The server's refusals, for [errors.Is].
 var (
-	ErrConflict    error = wire.Conflict    // the id belongs to a job with another queue or payload, or one that cannot be replaced yet
-	ErrExpired     error = wire.Expired     // the submit is too old to be deduplicated
-	ErrFull        error = wire.Full        // a limit on jobs, bytes or free disk is reached
-	ErrNotFound    error = wire.NoJob       // no job has this id
-	ErrEnded       error = wire.Ended       // the job's state does not allow the Cancel, Retry or Reschedule
-	ErrStale       error = wire.Stale       // the caller no longer holds the job's lease
-	ErrAuth        error = wire.NoAuth      // the secret is wrong
-	ErrInvalid     error = wire.Invalid     // the server rejected an argument
-	ErrUnsupported error = wire.Unsupported // some node must be upgraded first
+	ErrConflict    = error(wire.Conflict)    // the id belongs to a job with another queue or payload, or one that cannot be replaced yet
+	ErrExpired     = error(wire.Expired)     // the submit is too old to be deduplicated
+	ErrFull        = error(wire.Full)        // a limit on jobs, bytes or free disk is reached
+	ErrNotFound    = error(wire.NoJob)       // no job has this id
+	ErrEnded       = error(wire.Ended)       // the job's state does not allow the Cancel, Retry or Reschedule
+	ErrStale       = error(wire.Stale)       // the caller no longer holds the job's lease
+	ErrAuth        = error(wire.NoAuth)      // the secret is wrong
+	ErrInvalid     = error(wire.Invalid)     // the server rejected an argument
+	ErrUnsupported = error(wire.Unsupported) // some node must be upgraded first
 )
 
 var (

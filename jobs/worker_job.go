@@ -40,7 +40,7 @@ func (o outcome) reason() string {
 }
 
 // errHandBack is the outcome of a run that StopTimeout has interrupted.
-var errHandBack = &delayError{error: ErrStopped, snooze: true}
+var errHandBack = &delayError{err: ErrStopped, snooze: true}
 
 // work runs one job and reports its outcome. Unless its context argument is done, it also leases
 // and returns the next job if one is ready.

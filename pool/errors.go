@@ -105,9 +105,10 @@ func withoutAddr(err error) error {
 
 func (e *DialError) Unwrap() error { return e.Err }
 
-type permanentError struct{ error }
+type permanentError struct{ err error }
 
-func (e *permanentError) Unwrap() error { return e.error }
+func (e *permanentError) Error() string { return e.err.Error() }
+func (e *permanentError) Unwrap() error { return e.err }
 
 // Permanent marks err as an error that dialing again will not fix, such as a wrong password or a
 // missing permission, so that [IsPermanent] reports true for it. Use it in the Credentials,

@@ -185,10 +185,12 @@ func TestAliasesDoNotHideDocumentation(t *testing.T) {
 	}
 }
 
-// If any struct of a package embeds error, go doc takes that for one of the package's types. It then
-// lists no function that returns an error as a constructor.
-func TestDocListsTheClientsConstructors(t *testing.T) {
-	types := publicPackages(t)["redis"].Types
-	client := types[slices.IndexFunc(types, func(typ *doc.Type) bool { return typ.Name == "Client" })]
-	require.True(t, slices.ContainsFunc(client.Funcs, func(f *doc.Func) bool { return f.Name == "Open" }))
+// If a struct embeds error, or a variable is declared as "error = ...", go doc takes error for one of
+// the package's types. It then lists no function that returns an error as a constructor.
+func TestDocListsConstructors(t *testing.T) {
+	for dir, name := range map[string]string{"fdengine": "Engine", "pool": "Pool", "redis": "Client", "beanstalkd": "Client", "jobs": "Client"} {
+		types := publicPackages(t)[dir].Types
+		typ := types[slices.IndexFunc(types, func(typ *doc.Type) bool { return typ.Name == name })]
+		require.True(t, slices.ContainsFunc(typ.Funcs, func(f *doc.Func) bool { return f.Name == "New" }), dir)
+	}
 }
