@@ -45,6 +45,8 @@ func advise(dir string, err error) error {
 		advice = ". Keep this directory and upgrade jobd"
 	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
 		advice = ". Keep this directory, free some disk space and start the node again"
+	case errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENFILE):
+		advice = ". Keep this directory, raise the limit of open files and start the node again"
 	case errors.Is(err, store.ErrWrite):
 		advice = ". The disk may have dropped data: repair or replace it. " + replaceAdvice
 	case errors.Is(err, store.ErrDamaged):

@@ -89,6 +89,9 @@ func (n *Node) diskStall() *stallError {
 	if took <= n.stallLimit() {
 		return nil
 	}
+	if n.store.AwaitsDescriptor() {
+		return &stallError{diskStalled, "the store cannot open a file: raise the limit of open files"}
+	}
 	return &stallError{diskStalled, fmt.Sprintf("the disk is stalled: a read or write in %s has taken %v so far", n.o.Dir, took.Round(time.Second))}
 }
 

@@ -53,6 +53,6 @@ func serve(ctx context.Context, f *flags, s std) error {
 	case closeErr := <-closed:
 		return errors.Join(err, closeErr)
 	case <-time.After(stopTimeout): // exiting is safe: everything acknowledged is already on disk
-		return errors.Join(err, fmt.Errorf("shutdown took more than %v: check the disk", stopTimeout))
+		return errors.Join(err, fmt.Errorf("shutdown took more than %v: check the disk and the limit of open files", stopTimeout))
 	}
 }

@@ -23,18 +23,27 @@ func (fs retryFS) withSpace(f func() error) error {
 	return err
 }
 
-// awaitDescriptor retries open for up to a minute while the process is out of file descriptors, as
-// during a burst of connections.
-func awaitDescriptor(open func() (vfs.File, error)) (vfs.File, error) {
-	for end := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {
-		if f, err := open(); !outOfDescriptors(err) || time.Now().After(end) {
-			return f, err
-		}
+// awaitDescriptor retries open for up to a minute while the process is out of file descriptors.
+func (s *Store) awaitDescriptor(open func() (vfs.File, error)) (vfs.File, error) {
+	f, err := open()
+	if !outOfDescriptors(err) {
+		return f, err
 	}
+
+	s.starved.Add(1)
+	defer s.starved.Add(-1)
+	for end := time.Now().Add(time.Minute); outOfDescriptors(err) && time.Now().Before(end); {
+		time.Sleep(50 * time.Millisecond)
+		f, err = open()
+	}
+	return f, err
 }
 
+// AwaitsDescriptor reports whether an operation is waiting for a file descriptor, and not for the disk.
+func (s *Store) AwaitsDescriptor() bool { return s.starved.Load() > 0 }
+
 func (fs retryFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
-	return awaitDescriptor(func() (vfs.File, error) { return fs.FS.Open(name, opts...) })
+	return fs.s.awaitDescriptor(func() (vfs.File, error) { return fs.FS.Open(name, opts...) })
 }
 
 func (fs retryFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
@@ -52,7 +61,7 @@ func (fs retryFS) Rename(old, name string) error {
 func (fs retryFS) writable(open func() (vfs.File, error)) (vfs.File, error) {
 	f := &retryFile{fs: fs}
 	err := fs.withSpace(func() (err error) {
-		f.File, err = awaitDescriptor(open)
+		f.File, err = fs.s.awaitDescriptor(open)
 		return err
 	})
 	if err != nil {

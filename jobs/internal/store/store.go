@@ -25,6 +25,7 @@ import (
 	"path/filepath"
 	"sync"
 	"sync/atomic"
+	"syscall"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -41,7 +42,7 @@ var (
 )
 
 func damaged(what string, cause error) error {
-	for _, class := range []error{nil, os.ErrPermission, ErrDamaged, ErrWrite, ErrLocked, queue.ErrNewerVersion} {
+	for _, class := range []error{nil, os.ErrPermission, syscall.EMFILE, syscall.ENFILE, ErrDamaged, ErrWrite, ErrLocked, queue.ErrNewerVersion} {
 		if errors.Is(cause, class) {
 			return cause
 		}
@@ -73,6 +74,7 @@ type Store struct {
 	rewrite  atomic.Pointer[rewriteInput]
 	voteTerm atomic.Uint64 // term of a vote, buffered until Raft sets its candidate
 	pending  operations
+	starved  atomic.Int32 // the calls that wait for a file descriptor
 
 	// The fields below have locks, and are listed in lock order.
 	imports  imports
