@@ -54,7 +54,7 @@ func (o *Options) greet(ctx context.Context, d *pool.Dial, secret string) error 
 }
 
 // handshakeError classifies a handshake error for the pool: the peer is not jobd, the node is not ready to
-// serve, or the failure is permanent.
+// serve or has too many connections, or the failure is permanent.
 func handshakeError(err error) error {
 	r, ok := errors.AsType[*wire.Refusal](err)
 	switch {
@@ -62,6 +62,8 @@ func handshakeError(err error) error {
 		return fmt.Errorf("%w: %w", pool.ErrForeign, err)
 	case r.Word.NotHere():
 		return fmt.Errorf("%w: %w", cluster.ErrClusterNotReady, err)
+	case r.Word.Later():
+		return err
 	case r.Word == wire.NoAuth:
 		return pool.Permanent(fmt.Errorf("the secret is wrong or missing (set ?secret-file=FILE in the URL): %w", err))
 	case r.Word == wire.Invalid:

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/jobs/internal/admission"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
@@ -50,7 +51,8 @@ func TestSlowMemberGetsGapEventWithoutBlockingOthers(t *testing.T) {
 	other := dialLeader(t, s)
 	here, there := net.Pipe() // unbuffered, so the server's writes block until the test reads
 	defer here.Close()
-	s.wg.Go(func() { s.serveConn(there) })
+	limiter := admission.Limiter{Files: admission.FileLimit}
+	s.wg.Go(func() { s.serveConn(there, limiter.Add(there)) })
 	m := &client{t: t, Conn: here, scanner: newScanner()}
 	require.NoError(t, wire.ReadOK(m.do(wire.Join{Member: wire.Member{Name: "slow", Ends: []string{"q"}}})))
 	var submits, ends []wire.Request

@@ -66,6 +66,7 @@ type Server struct {
 	replies   *membudget.Pool
 	loads     chan struct{} // semaphore that limits concurrent loads of replies from disk
 	fullLoads chan struct{} // the same for pages with payloads
+	refusals  logLimit      // of clients
 	wg        sync.WaitGroup
 	mu        struct {
 		sync.Mutex
@@ -83,6 +84,9 @@ type Server struct {
 // Start opens the directory and starts listening, without waiting for an election. Only the leader
 // serves requests; other nodes redirect clients to it. Listening beyond loopback requires TLS and a
 // secret.
+//
+// The server refuses new clients near the process's limit of open files. It does not count the files of
+// other code in the process.
 func Start(o Options) (*Server, error) {
 	if o.Log == nil {
 		o.Log = slog.Default()
@@ -108,9 +112,6 @@ func Start(o Options) (*Server, error) {
 	}
 	if o.WrapListener != nil {
 		l = o.WrapListener(l)
-	}
-	if o.TLS != nil {
-		l = tls.NewListener(l, o.TLS)
 	}
 	s := &Server{o: o, listener: l, frames: membudget.New(frameTotal, stallTimeout), replies: membudget.New(replyTotal, stallTimeout)}
 	s.loads, s.fullLoads = make(chan struct{}, maxLoading), make(chan struct{}, maxLoadingFull)
@@ -184,51 +185,6 @@ func (s *Server) Addr() string { return s.o.Addr }
 // Failed returns a channel that receives an error if the node fails permanently. The caller must
 // then close the Server.
 func (s *Server) Failed() <-chan error { return s.node.Failed() }
-
-func (s *Server) accept() {
-	for {
-		c, err := s.listener.Accept()
-		if errors.Is(err, net.ErrClosed) {
-			return
-		}
-		if err != nil { // such as too many open files
-			s.o.Log.Error("failed to accept a connection", "err", err)
-			time.Sleep(100 * time.Millisecond)
-			continue
-		}
-		s.mu.Lock()
-		s.mu.conns[c] = nil
-		s.mu.Unlock()
-		s.wg.Go(func() { s.serveConn(c) })
-	}
-}
-
-// serveConn serves one connection. Its first byte shows whether the peer is another node, an HTTP
-// client or a jobd client.
-func (s *Server) serveConn(c net.Conn) {
-	defer s.forget(c)
-	var first [1]byte
-	if _, err := c.Read(first[:]); err != nil {
-		_ = c.Close()
-		return
-	}
-	switch first[0] {
-	case node.First:
-		s.node.Peer(c)
-	case 'G', 'H', 'O': // GET, HEAD, OPTIONS
-		s.http(c, first[0])
-	default:
-		client := newConn(s, c)
-		s.mu.Lock()
-		s.mu.conns[c] = client
-		s.mu.Unlock()
-		var wg sync.WaitGroup
-		wg.Go(client.write)
-		client.read(first[0])
-		wg.Wait()
-		_ = c.Close()
-	}
-}
 
 func (s *Server) forget(c net.Conn) {
 	s.mu.Lock()
