@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"text/tabwriter"
@@ -59,28 +58,6 @@ func withClient(s std, c *cobra.Command, action clientAction) *cobra.Command {
 	return c
 }
 
-var errNoSuchJob = errors.New("no such job; its retention may have passed (see jobd retention get)")
-
-// forEachArg returns an action that applies change to every argument, even after an error. For each
-// success it prints a verb in the past tense, such as "paused", and the argument.
-func forEachArg(s std, past string, change func(*jobs.Client, context.Context, string) error) clientAction {
-	return func(ctx context.Context, client *jobs.Client, args []string) error {
-		var errs []error
-		for _, arg := range args {
-			err := change(client, ctx, arg)
-			if errors.Is(err, jobs.ErrNotFound) {
-				err = errNoSuchJob
-			}
-			if err != nil {
-				errs = append(errs, fmt.Errorf("%s: %w", text.Terminal(arg), err))
-			} else {
-				fmt.Fprintln(s.out, past, text.Terminal(arg))
-			}
-		}
-		return errors.Join(errs...)
-	}
-}
-
 func queueListCommand(s std) *cobra.Command {
 	c := &cobra.Command{
 		Use: "list", Short: "Show each queue's state and job counts", Example: "  jobd queue list\n  jobd queue list --wide", Args: cobra.NoArgs,
@@ -125,14 +102,8 @@ A pause survives restarts and failovers. The queue need not exist yet.`,
 		Example: "  jobd queue pause mail",
 		Args:    cobra.MinimumNArgs(1),
 	}, func(ctx context.Context, client *jobs.Client, queues []string) error {
-		var paused []string
-		err := forEachArg(s, "paused", func(client *jobs.Client, ctx context.Context, queue string) error {
-			err := client.Pause(ctx, queue)
-			if err == nil {
-				paused = append(paused, queue)
-			}
-			return err
-		})(ctx, client, queues)
+		pause := argChange{past: "paused", apply: (*jobs.Client).Pause, anyOrder: true}
+		paused, err := pause.applyAll(ctx, s, client, queues)
 		noteEmptyQueues(ctx, s, client, paused)
 		return err
 	})
@@ -160,5 +131,5 @@ func noteEmptyQueues(ctx context.Context, s std, client *jobs.Client, paused []s
 func queueResumeCommand(s std) *cobra.Command {
 	return withClient(s, &cobra.Command{
 		Use: "resume QUEUE...", Short: "Resume paused queues", Example: "  jobd queue resume mail", Args: cobra.MinimumNArgs(1),
-	}, forEachArg(s, "resumed", (*jobs.Client).Resume))
+	}, argChange{past: "resumed", apply: (*jobs.Client).Resume, anyOrder: true}.action(s))
 }

@@ -94,7 +94,7 @@ func jobRetryCommand(s std) *cobra.Command {
 		Short:   "Retry failed jobs",
 		Long:    "Retry failed jobs: by id, in one queue, or in all queues. Each job gets all its tries again.",
 		Example: "  jobd job retry mail-1 mail-2\n  jobd job retry --queue mail",
-	}, new(jobs.Filter), "retried", (*jobs.Client).Retry, (*jobs.Client).RetryAll)
+	}, new(jobs.Filter), argChange{past: "retried", apply: (*jobs.Client).Retry}, (*jobs.Client).RetryAll)
 }
 
 func jobCancelCommand(s std) *cobra.Command {
@@ -107,14 +107,13 @@ A running job stops when its worker next renews the lease.`,
 	}
 	var f jobs.Filter
 	c.Flags().StringVar((*string)(&f.State), "state", "", "with --queue or --all: waiting, running or failed (default waiting and running)")
-	return withSelection(s, c, &f, "canceled", (*jobs.Client).Cancel, (*jobs.Client).CancelAll)
+	return withSelection(s, c, &f, argChange{past: "canceled", apply: (*jobs.Client).Cancel, anyOrder: true}, (*jobs.Client).CancelAll)
 }
 
-// withSelection makes c act on a selection of jobs. It calls the function one for each job id in
-// the arguments, or the function many with the filter f if --queue or --all is given. The past
-// argument is the past-tense verb to print on success.
-func withSelection(s std, c *cobra.Command, f *jobs.Filter, past string,
-	one func(*jobs.Client, context.Context, string) error, many func(*jobs.Client, context.Context, jobs.Filter) (int, error),
+// withSelection makes c act on a selection of jobs. It applies one to each job id in the arguments,
+// or calls many with the filter f if --queue or --all is given.
+func withSelection(s std, c *cobra.Command, f *jobs.Filter,
+	one argChange, many func(*jobs.Client, context.Context, jobs.Filter) (int, error),
 ) *cobra.Command {
 	c.Flags().StringVar(&f.Queue, "queue", "", "select the jobs of the queue `NAME`")
 	all := c.Flags().Bool("all", false, "select the jobs of all queues, unless --queue names one")
@@ -129,13 +128,13 @@ func withSelection(s std, c *cobra.Command, f *jobs.Filter, past string,
 		case !bulk && f.State != "":
 			return errors.New("--state needs --queue or --all instead of job ids")
 		case !bulk:
-			return forEachArg(s, past, one)(ctx, client, ids)
+			return one.action(s)(ctx, client, ids)
 		}
 		n, err := many(client, ctx, *f)
 		if n == 1 {
-			fmt.Fprintln(s.out, past, "1 job")
+			fmt.Fprintln(s.out, one.past, "1 job")
 		} else if n > 0 || err == nil {
-			fmt.Fprintln(s.out, past, n, "jobs")
+			fmt.Fprintln(s.out, one.past, n, "jobs")
 		}
 		return err
 	})

@@ -21,9 +21,9 @@ func jobRunCommand(s std) *cobra.Command {
 		Long:    "Make waiting jobs ready now, whether they wait for their due time or for a retry. For a failed job, use jobd job retry.",
 		Example: "  jobd job run mail-1",
 		Args:    cobra.MinimumNArgs(1),
-	}, forEachArg(s, "ready", func(client *jobs.Client, ctx context.Context, id string) error {
+	}, argChange{past: "ready", apply: func(client *jobs.Client, ctx context.Context, id string) error {
 		return client.Reschedule(ctx, id, time.Time{})
-	}))
+	}}.action(s))
 }
 
 func jobRescheduleCommand(s std) *cobra.Command {
@@ -35,9 +35,9 @@ func jobRescheduleCommand(s std) *cobra.Command {
 	}
 	due := dueFlags(c)
 	c.MarkFlagsOneRequired("due", "delay")
-	return withClient(s, c, forEachArg(s, "rescheduled", func(client *jobs.Client, ctx context.Context, id string) error {
+	return withClient(s, c, argChange{past: "rescheduled", apply: func(client *jobs.Client, ctx context.Context, id string) error {
 		return client.Reschedule(ctx, id, due())
-	}))
+	}}.action(s))
 }
 
 // dueFlags adds --due and --delay to c. The returned function gives the due time that they specify,
