@@ -205,3 +205,48 @@ func (m *handoffLeaser) Put(c *pool.Conn) {
 	}
 	m.Leaser.Put(c)
 }
+
+func TestAClosedPoolFailsTheUnsentCalls(t *testing.T) {
+	bubble(t, setup{}, func(t *testing.T, r *rig) {
+		dial := func(ctx context.Context, _, _ string) (net.Conn, error) { return r.leaser.DialFunc(ctx) }
+		conns, err := pool.New(pool.Options{Addr: "server:1", DialFunc: dial})
+		require.NoError(t, err)
+		e, err := fdengine.New(fdengine.Options{Protocol: scripted.NewProtocol, Leaser: conns})
+		require.NoError(t, err)
+		defer e.Close()
+
+		require.NoError(t, e.Do(bg, scripted.Echo("a")))
+		require.NoError(t, conns.Close())
+		require.NoError(t, e.Do(bg, scripted.Echo("b")), "a leased connection keeps serving")
+
+		r.server.CloseConns()
+		synctest.Wait()
+		for call := range 3 {
+			require.Zero(t, took(func() { err = e.Do(bg, scripted.Echo("c")) }))
+			require.ErrorIs(t, err, pool.ErrClosed)
+			require.ErrorIs(t, err, fdengine.ErrNotSent)
+			require.EqualValues(t, 2+call, e.Stats().LeaseErrors)
+		}
+	})
+}
+
+// A Leaser that swaps its pool returns pool.ErrClosed once for each swap.
+func TestASingleClosedLeaseFailsNoCall(t *testing.T) {
+	wrongPassword := pool.Permanent(io.EOF)
+	otherPool := &pool.DialError{Err: pool.ErrClosed}
+	for name, errs := range map[string][]error{
+		"two swaps":                {pool.ErrClosed, io.EOF, pool.ErrClosed},
+		"beside a permanent error": {wrongPassword, pool.ErrClosed, wrongPassword},
+		"within a dial":            {otherPool, otherPool, otherPool},
+	} {
+		bubble(t, setup{}, func(t *testing.T, r *rig) {
+			r.leaser.OnLease = func(n int) error {
+				if n <= len(errs) {
+					return errs[n-1]
+				}
+				return nil
+			}
+			require.NoError(t, r.Do(bg, scripted.Echo("a")), name)
+		})
+	}
+}

@@ -16,7 +16,9 @@ import (
 // negative value turns a setting off, where the field's comment says so.
 type Options struct {
 	Protocol func() Protocol // creates the reply parser for each connection
-	Leaser   pool.Leaser     // provides connections, usually a *pool.Pool
+	// Leaser provides connections, and is usually a *pool.Pool. Two leases in a row that return
+	// pool.ErrClosed fail the unsent calls, so replace a pool before you close it.
+	Leaser pool.Leaser
 	// Rerouter picks the engine that retries a command which the server redirected. If it is nil,
 	// the redirect, such as Redis's MOVED error, goes to the command's DecodeReply.
 	Rerouter Rerouter
