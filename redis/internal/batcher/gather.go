@@ -22,14 +22,14 @@ const maxGather = 200 * time.Microsecond
 const loneStreak = 4
 
 // Gather briefly waits or yields, so that callers that are ready to run can add their jobs to b.
-// Call it just before Seal. crowded says that the client is sending other batches too. Even a single
-// caller's batch then yields, so that they share their writes.
+// Call it just before Seal. crowded says that the client is sending other batches too. That ends a
+// single caller's streak, because batches that yield share their writes.
 func (b *Batch) Gather(crowded bool) {
-	gathered, lone := b.queue.beginGather(b)
+	gathered, lone := b.queue.beginGather(b, crowded)
 	switch {
 	case gathered != nil:
 		<-gathered
-	case crowded || !lone:
+	case !lone:
 		runtime.Gosched()
 	}
 }
@@ -46,9 +46,12 @@ func (q *Queue) countStreakLocked(awaited bool) {
 
 // beginGather returns a channel that is closed when b should stop waiting for more jobs, or nil if
 // it should not wait at all. lone says that the queue seems to have a single caller.
-func (q *Queue) beginGather(b *Batch) (gathered <-chan struct{}, lone bool) {
+func (q *Queue) beginGather(b *Batch, crowded bool) (gathered <-chan struct{}, lone bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	if crowded {
+		q.mu.streak = 0
+	}
 	if !q.expectsJobsLocked(b) {
 		return nil, q.mu.streak == loneStreak
 	}

@@ -277,7 +277,7 @@ func TestWorkerWaitsBrieflyForItsNextBatch(t *testing.T) {
 func TestOnlyASingleWaitingCallerSkipsTheYield(t *testing.T) {
 	withRig(t, Limits{BatchJobs: 10, BatchBytes: 10 * unit, Bytes: 100 * unit}, func(t *testing.T, r *rig) {
 		lone := func() bool {
-			_, lone := r.beginGather(new(Batch))
+			_, lone := r.beginGather(new(Batch), false)
 			return lone
 		}
 		await := func() {
@@ -289,6 +289,7 @@ func TestOnlyASingleWaitingCallerSkipsTheYield(t *testing.T) {
 
 		for name, disturb := range map[string]func(){
 			"a second caller": func() { await(); await(); r.finish(nil, nil) },
+			"another queue":   func() { new(Batch{queue: r.Queue}).Gather(true) },
 			"a callback":      func() { r.addAll("b"); r.finish(nil) },
 		} {
 			for range loneStreak {
