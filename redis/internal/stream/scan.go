@@ -29,6 +29,7 @@ const (
 type scan struct {
 	pass
 	due    time.Time // when to read the pending list again
+	paged  time.Time // when it was last read
 	spread bool      // the one-time jump to a random position in a long pending list is done
 
 	// yield gives one new entry, if there is one, priority over the next expired entry. An expired
@@ -195,18 +196,19 @@ func (c *Consumer) isPrefetched(seen *observation) bool {
 	return seen.Consumer == c.name && slices.ContainsFunc(c.ahead, waiting)
 }
 
-// nextPage reads a page of the pending list, and begins a pass if none is under way. While there is a
-// backlog of parked entries, a pass begins by waking some, and makes no pause.
+// nextPage reads a page of the pending list, and begins a pass if none is under way. A backlog of
+// parked entries fills the pauses between those pages.
 func (c *Consumer) nextPage(ctx context.Context) error {
 	s := &c.scan
+	pausing := !s.more && time.Since(s.paged) < scanEvery
+	if _, backlog := c.nextWake(); backlog && pausing {
+		return c.wokenPage(ctx)
+	}
+
+	s.paged = time.Now()
 	r := s.rest
-	_, backlog := c.nextWake()
 	if r == (Range{}) {
 		c.removeClosed(ctx)
-		if backlog {
-			c.slots.WakeMore(ctx)
-			s.yield = true // in case that nothing is pending
-		}
 		all, err := c.group.Summary(ctx)
 		if err != nil || all.Count == 0 {
 			return err
@@ -222,9 +224,9 @@ func (c *Consumer) nextPage(ctx context.Context) error {
 		return err
 	}
 	c.leaveToScan(expired)
-	more := len(expired) > 0 || backlog
+	found := len(expired) > 0
 	expired = slices.DeleteFunc(expired, c.poison.has)
-	s.yield = more && len(expired) == 0 // a new entry must not wait for many pages that deliver nothing
+	s.yield = found && len(expired) == 0 // a new entry must not wait for many pages of poison entries
 	s.pass = pass{expired: expired}
 	if n := len(expired); n > 0 {
 		s.span = Range{From: expired[0].ID, To: expired[n-1].ID, Count: pageSize, MinIdle: c.expiry()}
@@ -233,12 +235,26 @@ func (c *Consumer) nextPage(ctx context.Context) error {
 		return nil
 	}
 	last := list[len(list)-1].ID
-	s.more = more
-	s.rest = r
+	s.rest, s.more = r, found
 	s.rest.From = "(" + last
 	if !s.more && !s.spread { // skip ahead at random, so that consumers that start together scan different parts
 		s.rest.From, s.spread = randomID(last, r.To), true
 	}
+	return nil
+}
+
+// wokenPage wakes parked entries and lists only those, so its cost does not grow with the pending list.
+func (c *Consumer) wokenPage(ctx context.Context) error {
+	c.slots.WakeMore(ctx)
+	woken := Range{From: "-", To: "+", Count: pageSize, Consumer: DueConsumer}
+	_, expired, err := c.listExpired(ctx, woken)
+	if err != nil {
+		return err
+	}
+
+	s := &c.scan
+	s.pass = pass{rest: s.rest, expired: expired, span: woken}
+	s.yield = len(expired) == 0
 	return nil
 }
 

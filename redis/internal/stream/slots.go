@@ -6,6 +6,9 @@ import (
 	"time"
 )
 
+// DueConsumer is the name under which woken entries wait for a scan.
+const DueConsumer = "fullduplex:due-jobs"
+
 // Slots is a caller that runs several jobs at once, and renews each within a third of the TTR.
 // Only Consumer.Next calls its methods.
 type Slots interface {
@@ -22,7 +25,7 @@ type Slots interface {
 	// NextWake reports whether there is a backlog of parked entries that are due, and when WakeMore may
 	// wake some.
 	NextWake() (at time.Time, backlog bool)
-	// WakeMore makes further due entries pending and expired, if NextWake allows that.
+	// WakeMore makes further due entries pending and expired for [DueConsumer], if NextWake allows that.
 	WakeMore(ctx context.Context)
 }
 

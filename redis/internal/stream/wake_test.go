@@ -39,7 +39,7 @@ func (p *parked) WakeMore(context.Context) {
 	p.drained = p.woken == p.last
 	for range min(100, p.last-p.woken) {
 		p.woken++
-		p.pending = append(p.pending, &slot{Pending{ID: fmt.Sprint(p.woken, "-0"), Consumer: "due", Deliveries: 1}, time.Now().Add(-2 * ttr)})
+		p.pending = append(p.pending, &slot{Pending{ID: fmt.Sprint(p.woken, "-0"), Consumer: DueConsumer, Deliveries: 1}, time.Now().Add(-2 * ttr)})
 	}
 	slices.SortFunc(p.pending, func(a, b *slot) int { return compareIDs(a.ID, b.ID) })
 }
@@ -55,6 +55,7 @@ func TestDueEntriesWaitOnlyForTheirWakes(t *testing.T) {
 			began := time.Now()
 			s.complete(300)
 			require.Equal(t, 60*time.Millisecond, time.Since(began), "beside %d pending entries", held)
+			require.LessOrEqual(t, s.visited, pageSize+300)
 		})
 	}
 }
@@ -72,5 +73,15 @@ func TestWakesThatYieldNothingDoNotStarveNewEntries(t *testing.T) {
 		s.park(300).vanished = true
 		s.length += 10
 		require.Equal(t, slices.Repeat([]int{1}, 10), s.complete(10))
+	})
+}
+
+func TestABacklogOfDueEntriesDoesNotStarveAnExpiredOne(t *testing.T) {
+	withDue(t, 1, 2, func(t *testing.T, s *slotted) {
+		s.park(10_000).pause = 100 * time.Millisecond
+		s.release(s.reserve())
+
+		s.complete(1200)
+		require.NotEqual(t, "1-0", s.pending[0].ID)
 	})
 }

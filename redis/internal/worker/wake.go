@@ -8,19 +8,30 @@ import (
 )
 
 // One goroutine wakes parked jobs, every second. A wake takes only as many as may wait for a scan. If
-// that leaves a backlog of due jobs, each pass of the scan asks for the next wake.
+// that leaves a backlog of due jobs, the scan asks for the next wake once it has taken those.
 //
 // A wake can block the server, so the next waits for as long as the last one took.
 const (
 	wakeEvery = time.Second
-	// noRoomPause is the least pause after a wake that found no room, as when a rival has just filled it.
-	noRoomPause = 20 * time.Millisecond
+	// maxWakeWait limits how long new jobs wait for a wake that is being retried. One that is only slow is
+	// ahead of the scan's next command on the connection.
+	maxWakeWait = 100 * time.Millisecond
 )
 
 // Woken is the result of Queue.Wake.
 type Woken struct {
 	Any  bool // a job has left the parked ones
 	More bool // further jobs may be due
+}
+
+// leavesBacklog reports whether the scan should hurry after this wake, which followed previous. A wake
+// finds no room if a rival has just filled it. If that repeats, nobody is taking the woken jobs.
+func (w Woken) leavesBacklog(previous Woken) bool {
+	if w.Any {
+		return w.More || previous.More // the scan has yet to take the last ones
+	}
+	hadNoRoom := previous.More && !previous.Any
+	return w.More && !hadNoRoom
 }
 
 // waker is what the goroutine that wakes jobs shares with the dispatcher.
@@ -57,12 +68,7 @@ func (w *Worker) wake() {
 		}
 		failing = err != nil
 
-		pause := min(time.Since(began), wakeEvery)
-		if !woken.Any {
-			pause = max(pause, noRoomPause)
-		}
-		wokeTheRest := previous.More && woken.Any // the scan has yet to find those
-		w.waker.finish(woken.More || wokeTheRest, pause)
+		w.waker.finish(woken.leavesBacklog(previous), min(time.Since(began), wakeEvery))
 		previous = woken
 
 		select {
@@ -108,13 +114,12 @@ func (w *Worker) NextWake() (at time.Time, backlog bool) {
 	return w.waker.mu.earliest, w.waker.mu.backlog
 }
 
-// WakeMore wakes further jobs, if NextWake allows that. New jobs wait meanwhile, so it returns within
-// a second even if the wake is being retried.
+// WakeMore wakes further jobs, if NextWake allows that.
 func (w *Worker) WakeMore(ctx context.Context) {
 	if ended := w.waker.ask(); ended != nil {
 		select {
 		case <-ended:
-		case <-time.After(wakeEvery):
+		case <-time.After(maxWakeWait):
 		case <-ctx.Done():
 		}
 	}

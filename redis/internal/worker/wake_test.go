@@ -48,17 +48,18 @@ func (q *dueQueue) Reserve(ctx context.Context) (Job, error) {
 
 func TestThePauseBetweenWakes(t *testing.T) {
 	more := Woken{Any: true, More: true}
+	noRoom := Woken{More: true}
 	all := Woken{Any: true}
 	for name, c := range map[string]struct {
 		wakes []scriptedWake
 		want  []int64
 	}{
-		"a second without a backlog":    {[]scriptedWake{{all, 5, nil}, {all, 5, nil}}, []int64{0, 1005, 2010}},
-		"as long as the last wake":      {[]scriptedWake{{more, 5, nil}, {more, 500, nil}}, []int64{0, 10, 1010}},
-		"at most a second":              {[]scriptedWake{{more, 5, nil}, {more, 9000, nil}}, []int64{0, 10, 10010}},
-		"a second again after the rest": {[]scriptedWake{{more, 5, nil}, {all, 5, nil}, {all, 5, nil}}, []int64{0, 10, 20, 1025}},
-		"longer without room":           {[]scriptedWake{{Woken{More: true}, 1, nil}}, []int64{0, 21}},
-		"a second after an error":       {[]scriptedWake{{more, 5, nil}, {Woken{}, 5, fault{kind: Temporary}}}, []int64{0, 10, 1015}},
+		"a second without a backlog":      {[]scriptedWake{{all, 5, nil}, {all, 5, nil}}, []int64{0, 1005, 2010}},
+		"as long as the last wake":        {[]scriptedWake{{more, 5, nil}, {more, 500, nil}}, []int64{0, 10, 1010}},
+		"at most a second":                {[]scriptedWake{{more, 5, nil}, {more, 9000, nil}}, []int64{0, 10, 10010}},
+		"a second again after the rest":   {[]scriptedWake{{more, 5, nil}, {all, 5, nil}, {all, 5, nil}}, []int64{0, 10, 20, 1025}},
+		"a second while there is no room": {[]scriptedWake{{noRoom, 5, nil}, {noRoom, 5, nil}, {noRoom, 5, nil}}, []int64{0, 10, 1015, 2020}},
+		"a second after an error":         {[]scriptedWake{{more, 5, nil}, {Woken{}, 5, fault{kind: Temporary}}}, []int64{0, 10, 1015}},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			q := &dueQueue{wakes: c.wakes}
@@ -67,7 +68,7 @@ func TestThePauseBetweenWakes(t *testing.T) {
 
 			require.NoError(t, q.worker.Run(t.Context()))
 			require.Equal(t, c.want, q.starts, name)
-			require.LessOrEqual(t, q.longestWait, second, name)
+			require.LessOrEqual(t, q.longestWait, maxWakeWait, name)
 		})
 	}
 }
