@@ -27,8 +27,7 @@ func RetryAfter(d time.Duration, err error) error { return worker.RetryAfter(d, 
 // for it, whose score is the server's time in milliseconds at which it is due. So it keeps its id, and
 // costs the scans nothing. Only waking uses XCLAIM FORCE, so no late claim can make it pending.
 
-// dueConsumer is the name under which woken jobs wait for a scan.
-const dueConsumer = "fullduplex:due-jobs"
+const dueConsumer = stream.DueConsumer
 
 // parkingPrelude sets now to the server's time in whole milliseconds.
 const parkingPrelude = workerPrelude + `if redis.replicate_commands then redis.replicate_commands() end
@@ -59,8 +58,11 @@ return 'done'`)
 // wakeJobs makes due jobs pending and expired, until 1,000 wait. It returns the fields of worker.Woken,
 // and then the ids of the jobs that have left the stream. A job that is pending already, as in a recreated
 // group, stays with its worker.
-var wakeJobs = NewScript(parkingPrelude + `local consumer, idle = ARGV[2], ARGV[3]
-local due = redis.pcall('ZRANGEBYSCORE', set, '-inf', string.format('%.0f', now), 'LIMIT', '0', '1000')
+//
+// A job's idle time includes the seconds for which it is overdue, for Status. That is at most a year, since
+// the server ignores an idle time that reaches back beyond 1970. Equal jobs share a claim.
+var wakeJobs = NewScript(parkingPrelude + `local consumer, expiry = ARGV[2], tonumber(ARGV[3])
+local due = redis.pcall('ZRANGEBYSCORE', set, '-inf', string.format('%.0f', now), 'WITHSCORES', 'LIMIT', '0', '1000')
 if failed(due) then return refusal(due) end
 if #due == 0 then return {'false', 'false'} end
 local waiting = redis.pcall('XPENDING', stream, group, '-', '+', '1000', consumer) or {}
@@ -68,23 +70,27 @@ if failed(waiting) then return refusal(waiting) end
 local writable = redis.pcall('ZREM', set, '')
 if failed(writable) then return refusal(writable) end
 local room = 1000 - #waiting
-local result = {tostring(room > 0), tostring(#due >= room)}
+local result = {tostring(room > 0), tostring(#due >= 2 * room)}
 if room == 0 then return result end
 
-local taken, bySpent = math.min(#due, room), {}
-for i = 1, taken do
-	local id, spent = string.match(due[i], '^(%d+%-%d+) (%d+)$')
+local taken, claims = {}, {}
+for i = 1, math.min(#due, 2 * room), 2 do
+	taken[#taken + 1] = due[i]
+	local id, added, spent = string.match(due[i], '^((%d+)%-%d+) (%d+)$')
 	if not id then
 		result[#result + 1] = due[i]
 	elseif #(redis.call('XPENDING', stream, group, id, id, '1') or {}) == 0 then
-		bySpent[spent] = bySpent[spent] or {}
-		table.insert(bySpent[spent], id)
+		local late = math.floor((now - math.max(tonumber(due[i + 1]) or 0, tonumber(added))) / 1000)
+		late = math.max(0, math.min(late, 365 * 86400))
+		local kind = string.format('%s %d', spent, late)
+		claims[kind] = claims[kind] or {spent = spent, idle = string.format('%.0f', expiry + 1000.0 * late)}
+		table.insert(claims[kind], id)
 	end
 end
 
-for spent, words in pairs(bySpent) do
+for _, words in pairs(claims) do
 	local ids, found = #words, {}
-	for _, word in ipairs({'IDLE', idle, 'RETRYCOUNT', spent, 'FORCE', 'JUSTID'}) do table.insert(words, word) end
+	for _, word in ipairs({'IDLE', words.idle, 'RETRYCOUNT', words.spent, 'FORCE', 'JUSTID'}) do table.insert(words, word) end
 	local claimed = redis.pcall('XCLAIM', stream, group, consumer, '0', unpack(words))
 	if failed(claimed) then return refusal(claimed) end
 	for _, id in ipairs(claimed) do found[id] = true end
@@ -92,7 +98,7 @@ for spent, words in pairs(bySpent) do
 		if not found[words[i]] then result[#result + 1] = words[i] end
 	end
 end
-redis.call('ZREM', set, unpack(due, 1, taken))
+redis.call('ZREM', set, unpack(taken))
 return result`)
 
 // checkClock reports a failure of TIME as a denial. Inside a script, a denial has no code of its own.

@@ -22,8 +22,8 @@ type StreamStatus struct {
 	Dead      int64 // the length of DeadStream, or if that is not set, of both its defaults
 
 	// Wait is how long the oldest unread or overdue job has waited, by the server's clock, or 0 if there is
-	// none. It needs ids that the server has made. Up to 1,000 overdue jobs are woken ahead of their run.
-	// Those count from their waking, which is derived from Options.TTR, so set that as the workers do.
+	// none. It needs ids that the server has made. For a job that is already woken it is derived from
+	// Options.TTR, so set that as the workers do.
 	Wait time.Duration
 }
 

@@ -52,9 +52,10 @@ func TestStatusFollowsAJobThroughItsStates(t *testing.T) {
 	endPauses(s)
 	requireStatus(t, w, StreamStatus{Entries: 2, Overdue: 1, Wait: 5 * time.Hour})
 
-	s.Int("DEL", parkedJobs)
-	idle := w.Options.TTR + 2*time.Hour + time.Second
-	rowsOf(t, s, "XCLAIM", "jobs", "workers", dueConsumer, "0", id, "IDLE", fmt.Sprint(idle.Milliseconds()), "FORCE", "JUSTID")
+	waker := &workerQueue{options: w, consumer: new(StreamConsumer)}
+	s.Int("ZADD", parkedJobs, fmt.Sprint(time.Now().Add(-2*time.Hour).UnixMilli()), id+" 3")
+	require.NoError(t, second(waker.Wake(bg)))
+	require.Zero(t, s.Int("ZCARD", parkedJobs))
 	requireStatus(t, w, StreamStatus{Entries: 2, Overdue: 1, Wait: 2 * time.Hour})
 }
 
