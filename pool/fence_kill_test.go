@@ -52,3 +52,34 @@ func TestLeaseWaitsBrieflyForTheKiller(t *testing.T) {
 		})
 	}
 }
+
+// A session that the killer could not end reaches the next handshake, even after it has ended others.
+func TestHandshakeReceivesWhatTheKillerLeft(t *testing.T) {
+	for name, test := range map[string]struct {
+		results []poolhook.KillResult
+		want    []any
+	}{
+		"killed":                  {[]poolhook.KillResult{poolhook.Killed}, nil},
+		"unkillable":              {[]poolhook.KillResult{poolhook.Unkillable}, []any{1}},
+		"unkillable, then killed": {[]poolhook.KillResult{poolhook.Unkillable, poolhook.Killed}, []any{1, 2}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var h fakeHandshake
+				p := newPool(t, pool.Options{Size: 3, DialFunc: new(peer).dial, Handshake: h.handshake})
+				poolhook.Of(p).SetKiller(poolhook.Killer[*pool.Conn]{Eager: true, Kill: func(_ context.Context, lost []*pool.Conn) poolhook.KillResult {
+					return test.results[lost[0].Session.(int)-1]
+				}})
+
+				conns := []*pool.Conn{lease(t, p), lease(t, p)}
+				for i := range test.results {
+					p.Remove(conns[i], errBoom)
+					synctest.Wait()
+				}
+
+				lease(t, p)
+				require.Equal(t, test.want, h.lastFence())
+			})
+		})
+	}
+}

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
+	"os"
 	"strings"
 	"syscall"
 	"testing"
@@ -114,4 +116,43 @@ func TestErrorsAreThoseOfTheStandardDialer(t *testing.T) {
 		require.IsType(t, errors.Unwrap(want), errors.Unwrap(got))
 		require.Equal(t, errors.Is(want, syscall.ECONNREFUSED), errors.Is(got, syscall.ECONNREFUSED))
 	}
+}
+
+func TestDiscoveryForgetsAVanishedName(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var d Dialer
+		defer d.Hold()()
+		lookUp := func(takes time.Duration, ips ...string) error {
+			time.Sleep(shareFor)
+			names.Set("gone.test", ips...)
+			names.Delay("gone.test", takes)
+			_, err := d.Lookup(ForDiscovery(t.Context(), false), "tcp4", "gone.test")
+			return err
+		}
+
+		require.NoError(t, lookUp(0, "127.0.0.1"))
+		require.Error(t, lookUp(0))
+		require.Error(t, lookUp(900*time.Millisecond), "a slow resolver brought the old address back")
+	})
+}
+
+func TestSecondConnectIsClosed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ips := []net.IPAddr{{IP: net.IPv6loopback}, {IP: net.IPv4(127, 0, 0, 1)}}
+		accepted := make(chan net.Conn, len(ips))
+		conn, err := race(t.Context(), ips, func(context.Context, net.IPAddr) (net.Conn, error) {
+			time.Sleep(2 * stagger)
+			near, far := net.Pipe()
+			_ = far.SetReadDeadline(time.Now().Add(time.Minute))
+			accepted <- far
+			return near, nil
+		})
+		require.NoError(t, err)
+		defer conn.Close()
+
+		_, err = (<-accepted).Read(make([]byte, 1))
+		require.ErrorIs(t, err, os.ErrDeadlineExceeded)
+		_, err = (<-accepted).Read(make([]byte, 1))
+		require.ErrorIs(t, err, io.EOF)
+	})
 }

@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -74,4 +75,15 @@ func TestLayoutsWorkAtStartAndRenewal(t *testing.T) {
 	roots, err := ParseCA("ca", []byte(string(ca.CertPEM)+"# "+string(leaf.CertPEM)), both)
 	require.NoError(t, err)
 	require.True(t, ca.Roots().Equal(roots), "a block that is commented out is not trusted")
+}
+
+func TestIndentedOldCertificateWithTheSameKeyIsSkipped(t *testing.T) {
+	current, err := certificate.Issue(nil)
+	require.NoError(t, err)
+	old, err := current.SignedBy(current, time.Now().Add(time.Hour))
+	require.NoError(t, err)
+
+	pair, err := ParsePair([]byte(" "+string(old)+string(current.CertPEM)), current.KeyPEM, nil)
+	require.NoError(t, err)
+	require.Equal(t, [][]byte{current.Cert.Raw}, pair.Certificate)
 }

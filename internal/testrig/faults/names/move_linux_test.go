@@ -125,3 +125,23 @@ func TestPublisherFollowsEndpointsThatSwap(t *testing.T) {
 		})
 	}
 }
+
+// An idle session must not reconnect while the answer that misled another session is still given.
+func TestIdleSessionWaitsBeforeItChecksAMove(t *testing.T) {
+	t.Parallel()
+	current, stale := testserver.StartRedis(t, testserver.RedisOptions{}), testserver.StartRedis(t, testserver.RedisOptions{})
+	e := newEndpoint(t, firstIP)
+	first := e.forward(t, firstIP, current.Addr())
+	e.forward(t, secondIP, stale.Addr())
+	var proxy vconn.Dialer
+	t.Cleanup(func() { _ = proxy.Close() })
+	require.NoError(t, open(t, redis.New, redis.Options{Addr: e.addr(), DialFunc: proxy.DialContext}).Set(limited(t), "k", "v"))
+	current.Text("CONFIG", "RESETSTAT")
+
+	resolver.Set(e.name, secondIP)
+	first.Refuse()
+	began := time.Now()
+	require.NoError(t, open(t, redis.New, redis.Options{Addr: e.addr(), DB: 1, DialFunc: proxy.DialContext}).Set(limited(t), "k", "v"))
+	await(t, "the idle session pings", func() bool { return strings.Contains(current.Text("INFO", "commandstats"), "cmdstat_ping") })
+	require.GreaterOrEqual(t, time.Since(began), 2*time.Second)
+}
