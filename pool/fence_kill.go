@@ -11,7 +11,7 @@ import (
 )
 
 // A fence in a handshake needs a dial, so one lost connection would block all idle ones while the
-// server accepts no more. A pool with a poolhook.Killer therefore tries that first.
+// server accepts no more. A pool with a poolhook.Killer therefore falls back on that.
 
 // maxKillWait is how long the killer may take before a handshake takes over. A later answer still counts.
 const maxKillWait = 250 * time.Millisecond

@@ -27,8 +27,12 @@ func TestLeaseWaitsBrieflyForTheKiller(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				inHandshake := 0
+				var inHandshake, dials int
 				p := newPool(t, pool.Options{DialFunc: new(peer).dial, Handshake: func(_ context.Context, d *pool.Dial) error {
+					dials++
+					if dials == 3 {
+						return errBoom // the replacement of the lost connection
+					}
 					inHandshake += len(d.Fence)
 					d.Conn.Session = "session"
 					return nil

@@ -21,6 +21,10 @@ func (p *Pool) Lease(ctx context.Context) (*Conn, error) {
 
 // lease is one round of Lease. It stops waiting at the time end, unless that is zero.
 func (p *Pool) lease(ctx context.Context, end time.Time) (*Conn, error) {
+	if c := p.replaceLost(ctx); c != nil {
+		return c, nil
+	}
+
 	lost := p.awaitKiller(ctx)
 	c, err := p.acquire(ctx, end, lost)
 	if err != nil {

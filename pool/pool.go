@@ -85,6 +85,9 @@ type Pool struct {
 		fenced     int64       // how many connections have left the front of fences
 		fenceGroup *fenceGroup // of the latest address that had many fences, or nil
 
+		unreplaced int       // lost connections for which replaceLost may still dial
+		lostAt     time.Time // when the latest was lost
+
 		killRound     *killRound // the running call of the killer, or nil
 		killNotBefore time.Time  // the earliest start of the next
 		// waived is the lostCount up to which the killer has done all that can be done. Those sessions

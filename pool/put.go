@@ -117,7 +117,12 @@ func (p *Pool) discard(c *Conn, why Reason) {
 	p.opts.Logger.connClosed(&p.opts, c.addr, why)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if (why == ReasonFailed || c.peerClosed || c.broken) && c.Session != nil && p.opts.Handshake != nil && !p.closedLocked() {
+	lost := why == ReasonFailed || c.peerClosed || c.broken
+	if lost {
+		p.mu.unreplaced++
+		p.mu.lostAt = time.Now()
+	}
+	if lost && c.Session != nil && p.opts.Handshake != nil && !p.closedLocked() {
 		p.mu.fences = append(p.mu.fences, c)
 		if p.killer.Eager {
 			p.startKillLocked()

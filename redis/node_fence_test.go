@@ -88,3 +88,37 @@ func TestSharedConnectionToAnotherServerFencesNothing(t *testing.T) {
 	require.NoError(t, c.Blocking(bg, NewCmd("BLPOP", "q", "0.01")))
 	require.NotContains(t, "\n"+second.Text("CLIENT", "LIST"), lost)
 }
+
+// When a firewall forgets all connections, only the first call is lent a dead one.
+func TestForgottenIdleConnectionsFailOneCall(t *testing.T) {
+	t.Parallel()
+	for name, acl := range map[string]string{"fenced": "+client", "unfenced": "-client"} {
+		t.Run(name, func(t *testing.T) {
+			s := testserver.StartRedis(t, testserver.RedisOptions{})
+			s.Text("ACL", "SETUSER", "default", acl)
+			r := relay.Start(t, s.Addr(), relay.Options{})
+			c := connect(t, Options{Addr: r.Addr()})
+			require.NoError(t, c.Ping(bg))
+
+			var conns []*Conn
+			for range 4 {
+				conn, err := c.Lend(bg)
+				require.NoError(t, err)
+				conns = append(conns, conn)
+			}
+			for _, conn := range conns[1:] {
+				conn.Close()
+			}
+			for _, l := range r.Each(func(*relay.Link) {})[1:] {
+				l.Freeze(relay.Requests)
+			}
+			require.Error(t, conns[0].Do(bg, Incr("n").WithTimeout(100*time.Millisecond)))
+			conns[0].Close()
+
+			for range 3 {
+				require.NoError(t, c.Watch(bg, func(tx *Conn) error { return tx.Do(bg, Incr("n")) }, "k"))
+			}
+			require.Equal(t, 3, s.Int("GET", "n"))
+		})
+	}
+}

@@ -1,0 +1,70 @@
+package pool_test
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/internal/poolhook"
+	"github.com/fdengine/fullduplex/pool"
+)
+
+func TestLostConnectionIsReplacedByADial(t *testing.T) {
+	for name, test := range map[string]struct {
+		dialErr        error
+		takes, timeout time.Duration
+		wait           time.Duration // includes 1 ms for the check of an idle connection
+		first, later   string
+		killed         int
+	}{
+		"connects":       {nil, 40 * ms, time.Hour, 40 * ms, "new", "new", 0},
+		"fails":          {errBoom, 40 * ms, time.Hour, 41 * ms, "old", "old", 3},
+		"slow":           {nil, 2 * time.Second, time.Hour, 1001 * ms, "old", "new", 3},
+		"short deadline": {nil, 80 * ms, 100 * ms, 51 * ms, "old", "new", 3},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				server := new(peer)
+				session := "old"
+				p := newPool(t, pool.Options{Size: 8, DialFunc: server.dial, Handshake: func(ctx context.Context, d *pool.Dial) error {
+					d.Conn.Session = session
+					if session == "old" {
+						return nil
+					}
+					_ = sleep(ctx, test.takes)
+					return test.dialErr
+				}})
+				killed := 0
+				poolhook.Of(p).SetKiller(poolhook.Killer[*pool.Conn]{Kill: func(_ context.Context, lost []*pool.Conn) poolhook.KillResult {
+					killed += len(lost)
+					return poolhook.Killed
+				}})
+
+				lost := []*pool.Conn{lease(t, p), lease(t, p), lease(t, p)}
+				p.Put(lease(t, p))
+				for _, c := range lost {
+					p.Remove(c, errBoom)
+				}
+				session = "new"
+				time.Sleep(ms)
+
+				ctx, cancel := context.WithTimeout(t.Context(), test.timeout)
+				defer cancel()
+				began := time.Now()
+				c, err := p.Lease(ctx)
+				require.NoError(t, err)
+				require.Equal(t, test.first, c.Session)
+				require.Equal(t, test.wait, time.Since(began))
+				require.Equal(t, test.killed, killed)
+				p.Put(c)
+
+				time.Sleep(test.takes)
+				require.Equal(t, test.later, lease(t, p).Session)
+				require.Equal(t, 5, server.dials(), "one caller needs one replacement")
+			})
+		})
+	}
+}
