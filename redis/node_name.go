@@ -3,6 +3,7 @@ package redis
 import (
 	"cmp"
 	"context"
+	"maps"
 	"net"
 	"slices"
 	"strings"
@@ -57,9 +58,10 @@ func (w *nameWatcher) leased(shared *pool.Conn) {
 	ctx, stop := context.WithCancel(n.leases.Open)
 	w.stop = stop
 	n.leases.Go(func() {
-		n.followName(ctx, shared) // always check again, since this misses the connections in a handshake
+		aliases := map[string]bool{}
+		n.followName(ctx, shared, aliases) // always check again, since this misses the connections in a handshake
 		for pause := rolePollEvery; dial.Sleep(ctx, pause); pause = min(2*pause, maxNamePause) {
-			if !n.followName(ctx, shared) {
+			if !n.followName(ctx, shared, aliases) {
 				return
 			}
 		}
@@ -70,10 +72,11 @@ func (n *node) network() string { return cmp.Or(n.options.Network, "tcp") }
 
 // followName retires the dedicated connections that are older than shared and lead to another server,
 // at an IP address that their name no longer has. It reports whether a later check may find more.
-func (n *node) followName(ctx context.Context, shared *pool.Conn) (again bool) {
+// aliases collects the results of findAliases.
+func (n *node) followName(ctx context.Context, shared *pool.Conn, aliases map[string]bool) (again bool) {
 	behind := func(c *pool.Conn) bool {
 		older := c.Addr() == shared.Addr() && c.Created().Before(shared.Created())
-		return older && !remoteIP(c).Equal(remoteIP(shared)) && provenApart(c, shared)
+		return older && !remoteIP(c).Equal(remoteIP(shared)) && provenApart(c, shared) && !aliases[serverBehind(c)]
 	}
 	dedicated := poolhook.Of(n.leases.Conns)
 	if !dedicated.Has(behind) {
@@ -81,10 +84,26 @@ func (n *node) followName(ctx context.Context, shared *pool.Conn) (again bool) {
 	}
 	host, _, _ := net.SplitHostPort(shared.Addr())
 	ips, err := n.options.ofDialer().Names.Lookup(ctx, n.network(), host)
-	if err == nil {
-		dedicated.Evict(func(c *pool.Conn) bool {
-			return behind(c) && !slices.ContainsFunc(ips, func(ip net.IPAddr) bool { return ip.IP.Equal(remoteIP(c)) })
-		})
+	if err != nil {
+		return true
+	}
+
+	dropped := map[string]*pool.Conn{} // one connection for each serverBehind
+	dedicated.Has(func(c *pool.Conn) bool {
+		if behind(c) && !slices.ContainsFunc(ips, func(ip net.IPAddr) bool { return ip.IP.Equal(remoteIP(c)) }) {
+			dropped[serverBehind(c)] = c
+		}
+		return false // visit all
+	})
+	if len(dropped) == 0 {
+		return true
+	}
+
+	for _, alias := range n.findAliases(ctx, shared, slices.Collect(maps.Values(dropped))) {
+		aliases[alias] = true
+	}
+	if ctx.Err() == nil {
+		dedicated.Evict(func(c *pool.Conn) bool { return behind(c) && dropped[serverBehind(c)] != nil })
 	}
 	return true
 }
