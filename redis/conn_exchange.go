@@ -251,6 +251,9 @@ func (c *Conn) decode(cmd fdengine.Command, reply []byte, skip int) error {
 		if v.Conn != fdengine.Keep {
 			c.node.backend.refresh() // re-check the topology, even if a script may have produced the error
 		}
+		if c.redirectsToItself(v) {
+			c.dirty, c.refused = true, errAddressMoved
+		}
 		c.target = c.node.redirected(v)
 		err := cmd.DecodeReply(fdengine.Reply{Frame: reply[skip:], Sends: 1})
 		if refusedUnrun(cmd, v) && c.node.refusedAsFormerPrimary(err) {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/redis/internal/command"
 	"github.com/fdengine/fullduplex/redis/internal/lease"
@@ -140,6 +141,14 @@ func (n *node) redirected(v fdengine.Verdict) *node {
 		}
 	}
 	return nil
+}
+
+var errAddressMoved = errors.New("redis: the server redirects to the address that led to it")
+
+// redirectsToItself reports whether v names the address that c has dialed, which thus leads to another
+// server by now. Discovery compares addresses, so it sees no change.
+func (c *Conn) redirectsToItself(v fdengine.Verdict) bool {
+	return v.Then == fdengine.Reroute && cluster.Announced(v.Hint.Addr, "", c.node.options.Map) == c.conn.Addr()
 }
 
 // refusedAsFormerPrimary reports whether err proves that a command did not run because the primary
