@@ -202,6 +202,10 @@ func (c *Consumer) do(ctx context.Context, cmd *Cmd, k call) (*reservation, erro
 			failed.Fate = carry.MaybeExecuted
 			failed.Sends++
 		}
+		if takes == forever && isTimedOut(frame) {
+			frame, err = nil, errHalfClosed
+			s.cut(err)
+		}
 		if frame != nil {
 			c.failures, c.timingOut = 0, time.Time{}
 			c.unanswered = unanswered{}

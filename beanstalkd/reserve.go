@@ -11,6 +11,12 @@ import (
 // means no limit, as for a reserve without a timeout.
 const forever = -1
 
+// errHalfClosed is the meaning of TIMED_OUT after a reserve without a timeout. The server sends it
+// when its input ends, as it does at HAProxy's "timeout client".
+var errHalfClosed = errors.New("beanstalkd: the connection was half-closed during a reserve")
+
+func isTimedOut(frame []byte) bool { return string(frame) == "TIMED_OUT\r\n" }
+
 // Reserve waits for a job until ctx is done. It returns ErrDeadlineSoon if there is no job and the
 // TTR of one that this Consumer holds expires within a second.
 //
@@ -30,7 +36,8 @@ func (c *Consumer) Reserve(ctx context.Context) (*Job, error) {
 // counts in seconds, so a reconnect can prolong the timeout by one second. If the timeout expires
 // while the server is unreachable, the error matches both ErrTimedOut and
 // [fdengine.ErrUnavailable]. Each time such an outage has lasted for MaxOutage, one call returns an
-// error that matches only ErrUnavailable.
+// error that matches only ErrUnavailable. If a proxy half-closes the connection, ErrTimedOut can
+// come early, and the next call reconnects.
 func (c *Consumer) ReserveWithTimeout(ctx context.Context, d time.Duration) (*Job, error) {
 	n, err := seconds("the reserve timeout", d)
 	n = min(n, math.MaxInt32) // the largest timeout that the server can parse

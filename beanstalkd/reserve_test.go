@@ -17,6 +17,7 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/testrig/memnet"
+	"github.com/fdengine/fullduplex/internal/testrig/relay"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
@@ -292,4 +293,44 @@ func TestConsumerWithLongestDurations(t *testing.T) {
 	job, err := c.Reserve(ctx)
 	require.NoError(t, err)
 	require.NoError(t, job.Delete(ctx))
+}
+
+func TestReserveReconnectsAfterAHalfClose(t *testing.T) {
+	for _, ping := range []time.Duration{0, time.Hour} {
+		server := testserver.StartBeanstalkd(t)
+		witness := testserver.AskTubes(t, server.Addr())
+		proxy := relay.Start(t, server.Addr(), relay.Options{})
+		c := realConsumer(t, proxy.Addr(), func(o *Options) { o.Engine.PingEvery = ping })
+		ctx, cancel := context.WithTimeout(bg, time.Minute)
+		defer cancel()
+		done := make(chan error, 1)
+		go func() {
+			_, err := c.Reserve(ctx)
+			done <- err
+		}()
+		awaitReserves := func(n int) {
+			for len(done) == 0 && witness.Stat("stats", "cmd-reserve")+witness.Stat("stats", "cmd-reserve-with-timeout") < n {
+				time.Sleep(time.Millisecond)
+			}
+		}
+
+		awaitReserves(1)
+		proxy.Each(func(l *relay.Link) { l.HalfClose(relay.Requests) })
+		awaitReserves(2)
+		witness.Ask("put 0 0 60 1\r\nx")
+		require.NoError(t, <-done)
+		require.Equal(t, 1, witness.Stat("stats", "current-jobs-reserved"))
+	}
+}
+
+func TestConstantHalfClosesAreAnOutage(t *testing.T) {
+	bubble(t, replyTo("reserve", "TIMED_OUT\r\n", nil), func(t *testing.T, s *fake) {
+		c := s.consumer(t, func(o *Options) { o.Engine.MaxOutage = 5 * time.Second })
+		defer end(t, c)
+
+		_, err := c.Reserve(bg)
+		require.ErrorIs(t, err, fdengine.ErrUnavailable)
+		require.NotErrorIs(t, err, ErrTimedOut)
+		require.Less(t, s.Conns(), 100)
+	})
 }
