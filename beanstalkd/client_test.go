@@ -62,7 +62,7 @@ func TestRefusedPutKeepsConnectionAndRetriesOnlyOutOfMemory(t *testing.T) {
 		}
 		return normal
 	}, func(t *testing.T, s *fake) {
-		c := s.client(t, func(o *Options) { o.Engine.MaxOutage = time.Second })
+		c := s.client(t, func(o *Options) { o.Engine.MaxOutage = 5 * time.Second })
 		defer end(t, c)
 		bodies := []string{"a", "drain", "b", "big", "c", "twice", "d", "never", "e"}
 		var cmds []fdengine.Command

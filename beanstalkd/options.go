@@ -109,10 +109,10 @@ func (o Options) pool(watched func() []string) pool.Options {
 	}
 }
 
-// tubes returns the tube selection settings and the job size limit.
+// tubes returns the tube selection settings and the limits of a put.
 func (o Options) tubes() *tubes {
 	limit := cmp.Or(o.MaxJobSize, DefaultMaxJobSize)
-	return &tubes{own: o.tube(), many: o.ManyTubes, limit: limit, next: o.Engine.Gate}
+	return &tubes{own: o.tube(), many: o.ManyTubes, limit: limit, next: o.Engine.Gate, maxOutage: o.Engine.MaxOutage}
 }
 
 // engine returns the options for an engine that leases its connections from l.

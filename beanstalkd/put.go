@@ -89,7 +89,20 @@ func (p *Put) Preamble(request []byte) int { return preamble(request, p.encoded)
 // Verdict implements fdengine.Verdicter.
 func (p *Put) Verdict(frames []byte, maybe bool) fdengine.Verdict {
 	a := p.answer(frames)
-	return a.verdict()
+	v := a.verdict()
+	if a.Word == beanstalk.OutOfMemory && v.Then == fdengine.RetryHere {
+		v.After = p.retryPause()
+	}
+	return v
+}
+
+// retryPause returns the pause after OUT_OF_MEMORY. It is long, because a server with a full binlog
+// keeps each refused job in memory until it restarts.
+func (p *Put) retryPause() time.Duration {
+	if p.tubes != nil && p.tubes.maxOutage > 0 {
+		return min(time.Second, p.tubes.maxOutage)
+	}
+	return time.Second
 }
 
 // selected returns the tube that a `use` before the put selects, or "" if there is no `use`.

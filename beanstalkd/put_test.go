@@ -127,3 +127,38 @@ func TestPutInWrongTubeReportsIDWithoutRetry(t *testing.T) {
 		require.Equal(t, 1, s.Conns())
 	})
 }
+
+func TestOnlyARefusedPutIsRetriedSlowly(t *testing.T) {
+	for _, tc := range []struct {
+		cmd         fdengine.Command
+		manyTubes   bool
+		outage      time.Duration
+		least, most int // sends
+	}{
+		{&Put{}, false, 5 * time.Second, 6, 6},
+		{&Put{Tube: "other"}, true, 5 * time.Second, 6, 6},
+		{&Put{}, false, 200 * time.Millisecond, 2, 2},
+		{Peek(1), false, 5 * time.Second, 12, 2000},
+	} {
+		sends := 0
+		bubble(t, func(r request) string {
+			if verb, _, _ := strings.Cut(r.Line, " "); verb != "put" && verb != "peek" {
+				return normal
+			}
+			sends++
+			return "OUT_OF_MEMORY\r\n"
+		}, func(t *testing.T, s *fake) {
+			c := s.client(t, func(o *Options) {
+				o.ManyTubes = tc.manyTubes
+				o.Engine.MaxOutage = tc.outage
+			})
+			defer end(t, c)
+
+			began := time.Now()
+			require.ErrorIs(t, c.Do(bg, tc.cmd), ErrOutOfMemory)
+			require.InDelta(t, tc.outage.Seconds(), time.Since(began).Seconds(), 0.1)
+		})
+		require.GreaterOrEqual(t, sends, tc.least)
+		require.LessOrEqual(t, sends, tc.most)
+	}
+}

@@ -2,6 +2,7 @@ package beanstalkd
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -13,6 +14,7 @@ var (
 	deliver   = fdengine.Verdict{}
 	refusedNo = fdengine.Verdict{Ran: fdengine.RanNo}
 	again     = fdengine.Verdict{Then: fdengine.RetryHere, Ran: fdengine.RanNo}
+	later     = fdengine.Verdict{Then: fdengine.RetryHere, Ran: fdengine.RanNo, After: time.Second}
 	elsewhere = fdengine.Verdict{Then: fdengine.Reroute, Ran: fdengine.RanNo}
 	outOfStep = fdengine.Verdict{Ran: fdengine.RanNo, Conn: fdengine.Cut}
 	desync    = fdengine.Verdict{Conn: fdengine.Cut}
@@ -68,7 +70,7 @@ func TestPutVerdictCombinesUseAndPutReplies(t *testing.T) {
 		{"USING a\r\nINSERTED 7\r\n", deliver, nil, 7},
 		{"USING a\r\nBURIED 7\r\n", deliver, nil, 7},
 		{"USING a\r\nDRAINING\r\n", elsewhere, new(*ServerError), 0},
-		{"USING a\r\nOUT_OF_MEMORY\r\n", again, new(*ServerError), 0},
+		{"USING a\r\nOUT_OF_MEMORY\r\n", later, new(*ServerError), 0},
 		{"USING a\r\nINTERNAL_ERROR\r\n", retire, new(*ServerError), 0},
 		{"USING a\r\nEXPECTED_CRLF\r\n", outOfStep, new(*ServerError), 0},
 		// The use was refused and the job was stored in another tube, so the put is not retried.
@@ -77,7 +79,7 @@ func TestPutVerdictCombinesUseAndPutReplies(t *testing.T) {
 		{"INTERNAL_ERROR\r\nINSERTED 7\r\n", retire, new(*WrongTubeError), 7},
 		{"BAD_FORMAT\r\nINSERTED 7\r\n", desync, new(*WrongTubeError), 7},
 		// Both the use and the put were refused.
-		{"OUT_OF_MEMORY\r\nOUT_OF_MEMORY\r\n", again, new(*ServerError), 0},
+		{"OUT_OF_MEMORY\r\nOUT_OF_MEMORY\r\n", later, new(*ServerError), 0},
 		{"OUT_OF_MEMORY\r\nDRAINING\r\n", again, new(*ServerError), 0},
 		{"OUT_OF_MEMORY\r\nINTERNAL_ERROR\r\n", fdengine.Verdict{Then: fdengine.RetryHere, Conn: fdengine.Retire}, new(*ServerError), 0},
 		{"BAD_FORMAT\r\nUNKNOWN_COMMAND\r\n", outOfStep, new(*ServerError), 0},

@@ -3,6 +3,7 @@ package beanstalkd
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/proto/beanstalk"
@@ -17,6 +18,8 @@ type tubes struct {
 	many  bool
 	limit int // maximum job size in bytes; negative = not checked
 	next  func(ctx context.Context, cmd fdengine.Command) error
+
+	maxOutage time.Duration // Engine.MaxOutage; if positive, it caps the pause after a refused put
 }
 
 // gate is the engine's admission hook (fdengine.Options.Gate). It checks the job size and the tube,
