@@ -55,8 +55,8 @@ func (t *tube) probe(ctx context.Context, mark bool) (err error) {
 	if err != nil {
 		return err
 	}
-	if n, err := stats.Int("max-job-size"); err == nil && n > 0 && n <= maxJob {
-		t.options.MaxJobSize = int(n)
+	if n, err := stats.Int("max-job-size"); err == nil && n > 0 {
+		t.options.MaxJobSize = int(min(n, maxJob))
 	}
 	if mark {
 		id, err := t.putMark(ctx)
@@ -146,8 +146,7 @@ func (t *tube) Engine() fdengine.Stats { return t.client.Usage().Engine }
 // Close implements Target.
 func (t *tube) Close() error { return closeAndWait(t.client) }
 
-// maxJob is the largest max-job-size, in bytes, that the client adopts from a server. A larger
-// limit is ignored.
+// maxJob is the largest max-job-size, in bytes, that the client adopts from a server.
 const maxJob = 64 << 20
 
 const (
