@@ -1,10 +1,12 @@
 package target
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 
 	"github.com/fdengine/fullduplex/beanstalkd"
@@ -16,13 +18,15 @@ import (
 // begin is unknown.
 var ErrNoMark = errors.New("no start position was recorded (the first run had no --verify, or no read permission)")
 
-// peekAtOnce is the number of peek commands sent in one batch.
-const peekAtOnce = 512
+// The number of commands in one batch of a read-back.
+const (
+	statsAtOnce = 4096
+	peekAtOnce  = 512 // fewer, because each reply holds a body
+)
 
 // ReadBack implements Target. beanstalkd cannot list a tube, but its job ids increase. So ReadBack
-// puts a marker job, and peeks at every id between it and the marker job that the first run put at
-// its start. It misses deleted jobs, and includes jobs put into other tubes in that time. It uses a
-// separate connection.
+// puts a marker job, and looks up every id between it and the marker job that the first run put at
+// its start. It misses deleted jobs. It uses a separate connection.
 //
 // A draining server refuses the new marker job. ReadBack then stops once it is past this run's last
 // job and has seen many consecutive unused ids.
@@ -44,13 +48,17 @@ func (t *tube) ReadBack(ctx context.Context, found func(id, queue, payload []byt
 	}
 	defer func() { err = errors.Join(err, closeAndWait(c)) }()
 	last := max(from, t.newest.Load()) // approximate id of the last job known to exist
-	for next := from + 1; next < to && (!draining || next < last+maxIDGap); next += peekAtOnce {
-		err := t.peek(ctx, c, next, min(next+peekAtOnce, to), func(id, queue, payload []byte) {
-			last = max(last, next)
-			found(id, queue, payload)
-		})
+	for next := from + 1; next < to && (!draining || next < last+maxIDGap); next += statsAtOnce {
+		ids, highest, err := t.storedIDs(ctx, c, next, min(next+statsAtOnce, to))
 		if err != nil {
 			return fmt.Errorf("%s: jobs from %d: %w", t.name, next, err)
+		}
+		last = max(last, highest)
+
+		for batch := range slices.Chunk(ids, peekAtOnce) {
+			if err := t.peek(ctx, c, batch, found); err != nil {
+				return fmt.Errorf("%s: jobs from %d: %w", t.name, batch[0], err)
+			}
 		}
 	}
 	return nil
@@ -60,10 +68,40 @@ func (t *tube) ReadBack(ctx context.Context, found func(id, queue, payload []byt
 // stops. It exceeds the number of jobs in flight with the default window.
 const maxIDGap = 8192
 
-// peek calls found for each job whose id is in the range [from, to).
-func (t *tube) peek(ctx context.Context, c *beanstalkd.Client, from, to uint64, found func(id, queue, payload []byte)) error {
+// storedIDs returns the ids in the range [from, to) whose jobs are stored in t's tube, and the
+// highest id in the range that the server knows, or 0. A peek alone would also find the jobs of
+// other tubes, and those that a full binlog refused, which the server keeps in the state "invalid".
+func (t *tube) storedIDs(ctx context.Context, c *beanstalkd.Client, from, to uint64) (ids []uint64, highest uint64, _ error) {
 	var cmds []fdengine.Command
 	for id := from; id < to; id++ {
+		cmds = append(cmds, beanstalkd.StatsJob(id))
+	}
+	errs := make([]error, len(cmds))
+	_ = c.DoBatch(ctx, cmds, errs) // the returned error is also in errs
+
+	for i, cmd := range cmds {
+		if errors.Is(errs[i], beanstalkd.ErrNotFound) {
+			continue
+		}
+		stats, err := cmd.(*beanstalkd.Cmd).Stats()
+		if err := cmp.Or(errs[i], err); err != nil {
+			return nil, 0, err
+		}
+
+		highest = from + uint64(i)
+		name, _ := stats.Text("tube")
+		state, _ := stats.Text("state")
+		if name == t.options.Tube && state != "invalid" {
+			ids = append(ids, highest)
+		}
+	}
+	return ids, highest, nil
+}
+
+// peek calls found for each job that has one of the ids.
+func (t *tube) peek(ctx context.Context, c *beanstalkd.Client, ids []uint64, found func(id, queue, payload []byte)) error {
+	var cmds []fdengine.Command
+	for _, id := range ids {
 		cmds = append(cmds, beanstalkd.Peek(id))
 	}
 	errs := make([]error, len(cmds))
@@ -76,8 +114,7 @@ func (t *tube) peek(ctx context.Context, c *beanstalkd.Client, from, to uint64, 
 			// Reading a truncated job breaks the connection. With two of them in a batch, intact
 			// jobs exhaust their retry budgets too. So peek at this job alone to see whether it is
 			// truncated.
-			id := from + uint64(i)
-			if err := t.peek(ctx, c, id, id+1, found); err != nil {
+			if err := t.peek(ctx, c, ids[i:i+1], found); err != nil {
 				return err
 			}
 			continue

@@ -23,6 +23,8 @@ func TestReadBackContinuesPastTornBinlogJobs(t *testing.T) {
 		switch verb, id, _ := strings.Cut(r.Line, " "); {
 		case verb == "stats":
 			return "OK 29\r\n---\nmax-job-size: 65535\nx: 12\r\n"
+		case verb == "stats-job":
+			return "OK 24\r\n---\ntube: t\nstate: ready\r\n"
 		case verb != "peek":
 			return scripted.Normal
 		case id == "9": // a deleted job
