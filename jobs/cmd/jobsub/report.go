@@ -1,8 +1,12 @@
 package main
 
 import (
+	"encoding/json"
 	"fmt"
+	"io"
 	"os"
+
+	"github.com/fdengine/fullduplex/jobs/submit"
 )
 
 // lateFile is the file of --report. It is created only after the target has been opened, so that a
@@ -10,19 +14,35 @@ import (
 type lateFile struct {
 	name string
 	f    *os.File
+	keep bool // the old content stays until the first call of Write or discardOld
 }
 
 func (l *lateFile) create() (err error) {
-	if l.name != "" {
+	switch {
+	case l.keep:
+		l.f, err = os.OpenFile(l.name, os.O_WRONLY|os.O_CREATE, 0o666)
+	case l.name != "":
 		l.f, err = os.Create(l.name)
 	}
 	return err
+}
+
+// discardOld empties the file if create has kept its content.
+func (l *lateFile) discardOld() error {
+	if !l.keep {
+		return nil
+	}
+	l.keep = false
+	return l.f.Truncate(0)
 }
 
 // Write implements io.Writer.
 func (l *lateFile) Write(p []byte) (int, error) {
 	if l.f == nil {
 		return len(p), nil
+	}
+	if err := l.discardOld(); err != nil {
+		return 0, err
 	}
 	return l.f.Write(p)
 }
@@ -33,6 +53,40 @@ func (l *lateFile) Close() error {
 		return nil
 	}
 	return l.f.Close()
+}
+
+// conclude decides on kept content after a run: it is discarded only if a record has arrived.
+func (l *lateFile) conclude(a submit.Account) error {
+	if l.keep && a.Accepted+a.Corrupt == 0 {
+		return forgottenInputError(l.name)
+	}
+	return l.discardOld()
+}
+
+func forgottenInputError(report string) error {
+	return fmt.Errorf("no input is named, and --report would be written over %s: want --report FILE and then the input, or - for standard input", report)
+}
+
+// maxNote is how many bytes of a file are read to recognize a report.
+const maxNote = 4 << 20
+
+// holdsOtherData reports whether name is a regular file that has content and is no report.
+func holdsOtherData(name string) bool {
+	info, err := os.Stat(name)
+	if err != nil || !info.Mode().IsRegular() || info.Size() == 0 {
+		return false
+	}
+	f, err := os.Open(name)
+	if err != nil {
+		return true
+	}
+	defer f.Close()
+
+	var first submit.Note
+	d := json.NewDecoder(io.LimitReader(f, maxNote))
+	d.DisallowUnknownFields()
+	err = d.Decode(&first)
+	return err != nil || first.Line == 0 || first.Fate == ""
 }
 
 // checkReportPath returns an error if the report would overwrite the input or the state file. A new

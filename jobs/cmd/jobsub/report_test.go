@@ -93,3 +93,57 @@ func TestReportDoesNotOverwriteStandardInput(t *testing.T) {
 	_, errs = submit(os.DevNull)
 	require.NotContains(t, errs, "written over", "a device, such as a terminal, may serve as both")
 }
+
+// Someone who takes --report for a switch passes the input as its value.
+func TestReportSparesAForgottenInput(t *testing.T) {
+	t.Parallel()
+	const (
+		table  = "id,name\n1,a\n"
+		job    = `{"id":"a","payload":1}` + "\n"
+		report = `{"line":1,"id":"","fate":"corrupt","error":"x"}` + "\n"
+	)
+	for name, tc := range map[string]struct {
+		old, stdin, args string
+		device, refused  bool
+		notes            int
+	}{
+		"device":           {old: table, device: true, refused: true},
+		"empty pipe":       {old: table, refused: true},
+		"blank lines":      {old: job, stdin: "\n\n", refused: true},
+		"only a header":    {old: table, stdin: "id,name\n", args: "--format csv", refused: true},
+		"empty array":      {old: `{"id":"a"}`, stdin: "[]", args: "--format json", refused: true},
+		"job":              {old: table, stdin: job},
+		"corrupt record":   {old: strings.Repeat(table, 99), stdin: job + "oops\n", args: "--skip-corrupt", notes: 1},
+		"named input":      {old: table, args: "-"},
+		"report at device": {old: report, device: true},
+		"report at pipe":   {old: report},
+		"empty file":       {device: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var in io.Reader = strings.NewReader(tc.stdin)
+			if tc.device {
+				null, err := os.Open(os.DevNull)
+				require.NoError(t, err)
+				defer null.Close()
+				in = null
+			}
+			path := file(t, tc.old)
+			args := append([]string{"submit", "--to", "embedded:", "--report", path}, strings.Fields(tc.args)...)
+
+			var errs strings.Builder
+			code := run(args, std{in, io.Discard, &errs})
+			content, err := os.ReadFile(path)
+			require.NoError(t, err)
+
+			if !tc.refused {
+				require.Zero(t, code, errs.String())
+				require.Equal(t, tc.notes, strings.Count(string(content), "\n"))
+				return
+			}
+			require.Equal(t, tc.old, string(content))
+			require.Equal(t, exitFailed, code)
+			require.Contains(t, errs.String(), "no input is named")
+			require.NotContains(t, errs.String(), "reading jobs from")
+		})
+	}
+}

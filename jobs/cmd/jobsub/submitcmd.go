@@ -161,10 +161,18 @@ func (w *work) prepare(c *cobra.Command, f *submitFlags, args []string) (err err
 	o.IDPrefix = name + ":"
 	w.formatName = f.format
 	err = errors.Join(append(faults, f.input.apply(c, w)...)...)
-	if err == nil && len(args) == 0 && isDevice(w.in) {
+	if err != nil || len(args) > 0 {
+		return err
+	}
+
+	w.reportMayBeInput = holdsOtherData(w.report)
+	if isDevice(w.in) {
+		if w.reportMayBeInput {
+			return forgottenInputError(w.report)
+		}
 		w.say("reading jobs from standard input")
 	}
-	return err
+	return nil
 }
 
 // isDevice reports whether in is a character device, such as a terminal.

@@ -42,6 +42,8 @@ type work struct {
 	skipCorrupt bool          // corrupt lines do not affect the exit code
 	corrupted   map[error]int // number of corrupt lines, by innermost error
 
+	reportMayBeInput bool // no input is named, and the file of --report holds other data
+
 	said struct {
 		sync.Mutex
 		early []string // messages that were printed before the summary, which omits them
@@ -120,7 +122,7 @@ func (w *work) attempt(parent context.Context, wrong error) (end runResult) {
 			return end
 		}
 	}
-	report := &lateFile{name: w.report}
+	report := &lateFile{name: w.report, keep: w.reportMayBeInput}
 	defer closed(report)
 	w.options.Report = report
 	w.options.Corrupt = w.corrupt
@@ -177,6 +179,9 @@ func (w *work) attempt(parent context.Context, wrong error) (end runResult) {
 	bar := newProgress(w, r, in)
 	end.account, end.err = r.Run(ctx, submit.Decode(in), t)
 	bar.stop()
+	if err := report.conclude(end.account); err != nil {
+		end.err = errors.Join(end.err, err)
+	}
 	end.interrupted = errors.Is(end.err, submit.ErrInterrupted)
 	end.parts = t.Parts()
 	end.accounts = r.Parts()
