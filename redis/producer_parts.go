@@ -195,7 +195,7 @@ func (s *sender) awaitParts(ctx context.Context, d *delivery, engine *fdengine.E
 	for i, f := range flights {
 		select {
 		case err := <-f.done:
-			outcomes[i] = f.cmd.conclude(d, asTimeout(ctx, engine, err))
+			outcomes[i] = f.cmd.conclude(d, asTimeout(ctx, err))
 			f.cmd.outcome.result = lane.Result{}
 			if outcomes[i].result.Earlier > 0 { // it repeats these replies, and keeping all copies is quadratic
 				outcomes[i-1].result.IDs, outcomes[i-1].result.Failed = nil, nil
@@ -211,10 +211,10 @@ func (s *sender) awaitParts(ctx context.Context, d *delivery, engine *fdengine.E
 			time.Sleep(time.Millisecond)
 		}
 		if len(f.done) > 0 {
-			outcomes[i] = f.cmd.conclude(d, asTimeout(ctx, engine, <-f.done))
+			outcomes[i] = f.cmd.conclude(d, asTimeout(ctx, <-f.done))
 		} else { // an engine still owns the command
 			d.batch.Pin()
-			outcomes[i] = failedAttempt(asTimeout(ctx, engine, failure.Canceled(ctx, fdengine.MaybeExecuted)))
+			outcomes[i] = failedAttempt(asTimeout(ctx, failure.Canceled(ctx, fdengine.MaybeExecuted)))
 		}
 	}
 	return outcomes
@@ -239,14 +239,20 @@ func (s *sender) withdraw(engine *fdengine.Engine, flights []flight) {
 
 // asTimeout turns the error of a part that was withdrawn at its batch's deadline into a timeout with
 // the same fate. It returns other errors unchanged.
-func asTimeout(ctx context.Context, engine *fdengine.Engine, err error) error {
+func asTimeout(ctx context.Context, err error) error {
 	e, ok := errors.AsType[*fdengine.CallError](err)
 	if !ok || !errors.Is(err, context.Canceled) || context.Cause(ctx) != fdengine.ErrTimeout {
 		return err
 	}
+
+	// In an outage, the engine joins the cancellation with ErrUnavailable and the reason. Keep those.
 	cause := context.DeadlineExceeded
-	if stats := engine.Stats(); stats.Outage > 0 && e.Cause != context.Canceled {
-		cause = fmt.Errorf("%w: %w: %s", cause, fdengine.ErrUnavailable, stats.LastError)
+	if outage, ok := e.Cause.(interface{ Unwrap() []error }); ok {
+		for _, reason := range outage.Unwrap() {
+			if !errors.Is(reason, context.Canceled) {
+				cause = fmt.Errorf("%w: %w", cause, reason)
+			}
+		}
 	}
 	return jobError(e.Fate, e.Sends, fdengine.ErrTimeout, cause)
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"io"
 	"net/url"
@@ -19,16 +20,26 @@ import (
 // accept. A part of 1 MiB crosses a link of 100 kbit/s in this time.
 const slowLinkTimeout = redis.MaxProducerTimeout
 
-// timedOutInTransit reports whether a job's error is a timeout that a slow link can cause.
+// timedOutInTransit reports whether a job's error is a timeout that a slow link can cause: one on
+// a live connection, or during a dial that got no answer.
 func timedOutInTransit(err error) bool {
 	if errors.Is(err, redis.ErrUnconfirmed) || errors.As(err, new(*redis.ServerError)) {
 		return false
 	}
+	if dial, ok := errors.AsType[*pool.DialError](err); ok && !isSilent(dial) {
+		return false
+	}
+
 	sent := fdengine.FateOf(err) == fdengine.MaybeExecuted
 	late := errors.Is(err, fdengine.ErrTimeout) || errors.Is(err, pool.ErrDialTimeout)
 	closedByPeer := errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 	unanswered := sent && late && !closedByPeer
 	return unanswered || errors.Is(err, os.ErrDeadlineExceeded)
+}
+
+// isSilent reports whether a dial failed only because its time ran out.
+func isSilent(dial *pool.DialError) bool {
+	return errors.Is(dial, pool.ErrDialTimeout) || errors.Is(dial, context.DeadlineExceeded) || errors.Is(dial, os.ErrDeadlineExceeded)
 }
 
 // adviseSlowLink names the options that let jobs cross a slow link to Redis, if any timed out.
@@ -37,9 +48,7 @@ func timedOutInTransit(err error) bool {
 // 5 s that takes about 2 Mbit/s. A lower --window makes the parts smaller.
 func (w *work) adviseSlowLink(e runResult) {
 	unfinished := func(p part) bool { return p.onRedis() && p.Maybe+p.NotSent > 0 }
-	// A batch's time can also run out during a redial. But on a slow link most dials succeed.
-	unreachable := errors.Is(e.timeout, fdengine.ErrUnavailable) && e.engine.LeaseErrors > e.engine.Cuts
-	if e.timeout == nil || unreachable || !slices.ContainsFunc(e.perTarget(), unfinished) {
+	if e.timeout == nil || !slices.ContainsFunc(e.perTarget(), unfinished) {
 		return
 	}
 	const intro = "requests timed out; if the link is slow, the next run will fail too, unless you"

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net"
 	"regexp"
 	"sync/atomic"
 	"syscall"
@@ -18,6 +19,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/jobs/submit"
 	"github.com/fdengine/fullduplex/jobs/target"
+	"github.com/fdengine/fullduplex/pool"
 )
 
 func TestAdviceForASlowLinkFinishesTheRun(t *testing.T) {
@@ -60,21 +62,42 @@ func TestAdviceForASlowLinkFinishesTheRun(t *testing.T) {
 
 func TestADeadServerIsNoSlowLink(t *testing.T) {
 	t.Parallel()
-	server := testserver.StartRedis(t, testserver.RedisOptions{})
-	link := relay.Start(t, server.Addr(), relay.Options{})
-	link.OnLink(func(l *relay.Link) {
-		l.SetFilter(relay.Requests, func(_ context.Context, data []byte) []byte {
-			if bytes.Contains(data, []byte("last-job")) {
-				link.Refuse()
-				l.Cut()
-				return nil
-			}
-			return data
+	for name, jobs := range map[string]int{"one job": 1, "a batch in parts": 200} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			server := testserver.StartRedis(t, testserver.RedisOptions{})
+			link := relay.Start(t, server.Addr(), relay.Options{})
+			link.OnLink(func(l *relay.Link) {
+				l.SetFilter(relay.Requests, func(_ context.Context, data []byte) []byte {
+					if bytes.Contains(data, []byte("last-job")) {
+						link.Refuse()
+						l.Cut()
+						return nil
+					}
+					return data
+				})
+			})
+
+			input := jsonLines(jobs/2) + `{"payload":"last-job"}` + "\n" + jsonLines(jobs/2)
+			s, errs := stepped(t, append(resuming(t, input), "--to", "redis://"+link.Addr(), "--max-outage", "1s", "--window", "64"))
+			require.Positive(t, s.Maybe, errs)
+			require.NotContains(t, errs, "link is slow")
 		})
-	})
-	s, errs := stepped(t, append(resuming(t, `{"payload":"last-job"}`+"\n"), "--to", "redis://"+link.Addr(), "--max-outage", "1s"))
-	require.EqualValues(t, 1, s.Maybe, errs)
-	require.NotContains(t, errs, "link is slow")
+	}
+}
+
+func TestOnlyASilentDialSuggestsASlowLink(t *testing.T) {
+	for cause, want := range map[error]bool{
+		pool.ErrDialTimeout:             true,
+		syscall.ECONNREFUSED:            false,
+		syscall.EHOSTUNREACH:            false,
+		syscall.ENOENT:                  false,
+		&net.DNSError{IsNotFound: true}: false,
+	} {
+		dial := &pool.DialError{Phase: pool.PhaseConnect, Err: cause}
+		err := errors.Join(fdengine.ErrTimeout, fdengine.ErrMaybeExecuted, context.DeadlineExceeded, fdengine.ErrUnavailable, dial)
+		require.Equal(t, want, timedOutInTransit(err), cause)
+	}
 }
 
 func TestClosedConnectionsAreNoSlowLink(t *testing.T) {
