@@ -5,8 +5,9 @@ import (
 	"sync"
 )
 
-// readBuffer is a large read buffer. These are pooled, so that an idle client holds none.
-type readBuffer [64 << 10]byte
+// readBuffer is a large read buffer. These are pooled, so that an idle client holds none. With the
+// incomplete request before it, a read should fit the 64 KiB that a virtual connection pools.
+type readBuffer [60 << 10]byte
 
 var readBuffers = sync.Pool{New: func() any { return new(readBuffer) }}
 

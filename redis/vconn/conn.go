@@ -17,6 +17,9 @@ import (
 const (
 	// readAhead is how many bytes of requests may be queued before Write blocks.
 	readAhead = 256 << 10
+	// proxiedReadAhead replaces readAhead behind a proxy, where the client's socket buffers the rest.
+	// One nearly full chunk is enough for the next step.
+	proxiedReadAhead = framing.ChunkSize * 7 / 8
 	// stalledReadAhead replaces readAhead while the server does not answer, so that a proxy can
 	// keep reading and notice when its client disconnects.
 	stalledReadAhead = 16 << 20
@@ -169,11 +172,20 @@ func (c *Conn) accept(b []byte) (express, await bool, err error) {
 // later are not added to that batch, so they do not fail with it.
 func (c *Conn) startBatchLocked() {
 	if c.mu.batch == nil && c.mu.in.Len() > 0 {
-		if c.mu.in.Len() >= readAhead || !c.mu.admitted {
+		if c.mu.in.Len() >= c.readAheadLocked() || !c.mu.admitted {
 			signal(c.writable)
 		}
 		c.mu.batch, c.mu.waiting.since = c.mu.in.Pop(), time.Now()
 	}
+}
+
+// readAheadLocked returns how many bytes may be queued. Until the client is admitted, these include
+// an incomplete request, so the largest login must fit.
+func (c *Conn) readAheadLocked() int {
+	if c.proxied && c.mu.admitted {
+		return proxiedReadAhead
+	}
+	return readAhead
 }
 
 // awaitRoomLocked applies backpressure. It releases the lock while it waits.
@@ -186,7 +198,7 @@ func (c *Conn) awaitRoomLocked() error {
 		switch {
 		case by != 0 && (queued > 0 || c.mu.batch != nil) && time.Now().UnixNano() >= by:
 			return c.deadlineErrorLocked()
-		case queued < readAhead:
+		case queued < c.readAheadLocked():
 			return nil
 		case c.mu.identity.blocked && queued < c.mu.framer.Limit:
 			// Keep accepting requests, so that a proxy keeps reading its socket and notices a
