@@ -31,6 +31,7 @@ func (w *worker) sendBundle(p *plan, data []byte) (int, error) {
 	observesTx := p.sum.has(inTx) && p.sum.has(observed)
 	verbatim := err == nil && !observesTx && !hasError(x.reply)
 	w.adaptGroupLimit(int(cmp.Or(p.sum.long, p.sum.count)), x.reply)
+	w.shrinkGroupIfLost(err)
 	if verbatim {
 		w.reply, x.reply = x.reply, w.reply
 		if p.sum.has(observed) {

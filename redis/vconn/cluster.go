@@ -92,6 +92,9 @@ func (w *worker) scatter(data []byte) (n int, err error) {
 		i++
 	}
 	w.groupSize = max(min(len(cmds)*large/max(len(w.reply), 1), maxGroup), 1)
+	for _, err := range errs {
+		w.shrinkGroupIfLost(err)
+	}
 	return w.checkScripts(n, len(cmds))
 }
 
@@ -121,8 +124,17 @@ func sameKeys(a, b redis.Request) bool {
 	if strings.HasSuffix(a.Name, "PUBLISH") || strings.HasSuffix(b.Name, "PUBLISH") {
 		return false
 	}
-	keys := slices.Collect(a.Keys())
-	return len(keys) > 0 && slices.EqualFunc(keys, slices.Collect(b.Keys()), bytes.Equal)
+
+	var roomA, roomB [16][]byte
+	keys := appendKeys(roomA[:0], &a)
+	return len(keys) > 0 && slices.EqualFunc(keys, appendKeys(roomB[:0], &b), bytes.Equal)
+}
+
+func appendKeys(keys [][]byte, r *redis.Request) [][]byte {
+	for key := range r.Keys() {
+		keys = append(keys, key)
+	}
+	return keys
 }
 
 // doAnywhere runs a command that any master can serve. If the command has a channel, preferred is

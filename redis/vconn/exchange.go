@@ -1,12 +1,14 @@
 package vconn
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"strings"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis"
 	"github.com/fdengine/fullduplex/redis/internal/framing"
 )
@@ -239,13 +241,31 @@ func (w *worker) needsLink(r *redis.Request) bool {
 func shortReply(r *redis.Request) bool {
 	switch r.Name {
 	case "SET":
-		return r.Class == fdengine.Replay // a SET that is not replayable may have the GET option, whose reply can be large
+		return r.Class == fdengine.Replay || !hasGetOption(r)
 	case "PING":
 		return framing.Count(r.Frame) == 1
 	case "SETEX", "SETNX", "MSET", "DEL", "UNLINK", "EXISTS", "EXPIRE", "PEXPIRE", "TTL", "PTTL", "INCR", "INCRBY", "DECR", "DECRBY",
 		"LPUSH", "RPUSH", "LLEN", "LREM", "LTRIM", "HSET", "HMSET", "HDEL", "HINCRBY", "SADD", "SREM", "SCARD", "SISMEMBER",
-		"ZADD", "ZREM", "ZCARD", "XADD", "XACK", "XDEL", "XLEN", "PUBLISH":
+		"ZADD", "ZREM", "ZCARD", "XADD", "XACK", "XDEL", "XLEN", "PUBLISH",
+		"LPUSHX", "RPUSHX", "LINSERT", "LSET", "PSETEX", "MSETNX", "HSETNX", "ZINCRBY", "PFADD", "EXPIREAT", "PEXPIREAT":
 		return true
+	}
+	return false
+}
+
+// hasGetOption reports whether the SET request r may return the old value. It compares prefixes,
+// because a server reads an option only up to a NUL byte.
+func hasGetOption(r *redis.Request) bool {
+	const firstOption = 3
+	get := []byte("GET")
+
+	reader := resp.NewReader(r.Frame)
+	n, _ := reader.Array()
+	for i := range n {
+		word, _ := reader.Bytes()
+		if i >= firstOption && len(word) >= len(get) && bytes.EqualFold(word[:len(get)], get) {
+			return true
+		}
 	}
 	return false
 }

@@ -79,6 +79,12 @@ func (w *worker) step(data []byte) (n int, err error) {
 	if err == nil && w.tx == nil {
 		err = w.resolve(&r)
 	}
+
+	needsState := !w.forwardable(&r) && !is(&r, "MULTI")
+	if needsState && w.tx == nil {
+		w.tested = 0 // the step may take long, or change the connection
+	}
+
 	switch s := w.state(); {
 	case err != nil:
 		return w.refuse(&r, data, err)
@@ -88,7 +94,7 @@ func (w *worker) step(data []byte) (n int, err error) {
 		return n, w.onLink(&r)
 	case s == queuing, w.cluster && is(&r, "MULTI"):
 		return w.queue(data)
-	case !w.forwardable(&r) && !is(&r, "MULTI"):
+	case needsState:
 		return n, w.stateful(&r)
 	case w.cluster:
 		return w.scatter(data)

@@ -77,6 +77,10 @@ func (u unit) staysPlain(next unit, limit int) bool {
 // hasRoom reports whether u and next fit in one bundle. limit is that of groupLimit.
 func (u unit) hasRoom(next unit, limit int) bool {
 	u.add(next)
+	if u.has(exclusive) {
+		return false // together, the replies could exceed the server's output limit
+	}
+
 	most := maxBundle
 	if u.has(changesAfterRead) && !u.has(noRetry) {
 		most = maxCompared
@@ -169,6 +173,18 @@ type plan struct {
 	units   []unit
 	sum     unit
 	bundled bool // the units are more than one plain step
+	testing bool // the units test the server for those behind them
+}
+
+// passed returns which of testsAny the units have shown, given their replies. An error shows
+// nothing, since a server checks a request's arguments and permissions before it refuses it.
+func (p *plan) passed(replies []byte) (tests traits) {
+	for _, u := range p.units {
+		if reply := nextReplies(&replies, u.frames()); reply != nil && !hasError(reply) {
+			tests |= u.traits & testsAny
+		}
+	}
+	return tests
 }
 
 // plans is a pool, so that an idle client holds no list of units.
@@ -194,6 +210,10 @@ func (w *worker) pipeline(r *redis.Request, data []byte) (n int, err error) {
 		n, err = w.sendBundle(p, data[:p.sum.size])
 	} else {
 		n, err = w.plainStep(p.sum, data)
+	}
+
+	if p.testing {
+		w.tested &= p.passed(w.reply)
 	}
 	if w.tested != 0 && hasRefusal(w.reply) {
 		w.tested = 0
@@ -226,6 +246,7 @@ func (w *worker) extend(p *plan, data []byte) {
 			// the server first.
 			if u.has(irrevocable) && sum.has(testsAny&^w.tested) {
 				w.tested = sum.traits & testsAny
+				p.testing = true
 				return
 			}
 			p.bundled = true
@@ -261,4 +282,12 @@ func (w *worker) groupLimit() int { return cmp.Or(w.groupSize, firstGroup) }
 func (w *worker) adaptGroupLimit(n int, replies []byte) {
 	fitting := min(n, maxGroup) * large / max(len(replies), 1)
 	w.groupSize = max(min(fitting, 2*w.groupLimit(), maxGroup), 1)
+}
+
+// shrinkGroupIfLost lowers that limit if err says that a step lost its replies. They may have
+// exceeded an output limit that the server does not disclose.
+func (w *worker) shrinkGroupIfLost(err error) {
+	if err != nil && fdengine.FateOf(err) == fdengine.MaybeExecuted {
+		w.groupSize = 1
+	}
 }
