@@ -11,7 +11,7 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// Version is the newest cluster version of release 3b88ee2.
+// Version is the newest cluster version of release 0.2.0.
 //
 // Deprecated: this package also applies later versions. Use [State.Version].
 const Version = 3
