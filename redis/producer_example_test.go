@@ -113,3 +113,40 @@ func ExampleScriptProducer() {
 	}
 	fmt.Println(reply.Int64())
 }
+
+// A submitter that needs no order leaves Lanes unset.
+func ExampleNewListProducer() {
+	ctx := context.Background()
+	c, err := redis.Open(ctx, redis.Options{Addr: "127.0.0.1:6379"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+
+	p, err := redis.NewListProducer(c, redis.ProducerOptions{Key: "frames"})
+	if err != nil {
+		log.Fatal(err)
+	}
+
+	done := func(err error) {
+		if err != nil {
+			log.Println(fdengine.FateOf(err), err) // "maybe executed" is not safe to repeat
+		}
+	}
+	for i := range 10_000 {
+		if err := p.PushAsync(ctx, fmt.Appendf(nil, "frame-%d.png", i), done); err != nil {
+			done(err)
+		}
+	}
+	if _, err := p.Shutdown(ctx); err != nil { // waits for every callback
+		log.Fatal(err)
+	}
+
+	n, err := c.LLen(ctx, "frames")
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println(n, "jobs are queued")
+	// Output on an empty server:
+	// 10000 jobs are queued
+}
