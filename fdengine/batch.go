@@ -28,18 +28,22 @@ func (e *Engine) DoBatch(ctx context.Context, cmds []Command, errs []error) erro
 		}
 		return nil
 	}
+
 	if errs != nil && len(errs) != len(cmds) {
 		return e.reject(notSent(nil, fmt.Errorf("fdengine: DoBatch got %d commands and %d errs", len(cmds), len(errs))))
 	}
+
 	ctx, a := stateOf(ctx)
 	p := e.parts.Get().(*part)
 	var first error
 	anySent := false
+
 	for len(cmds) > 0 {
 		p.encode(ctx, e, cmds, errs, a, nil)
 		if lent := e.admitBatch(p, e.opt.AllowCallerIO && ctx.Err() == nil); lent != nil {
 			lent.serveAlone(ctx, p.entries)
 		}
+
 		results := p.errs
 		p.await(ctx, e)
 		for _, err := range results {
@@ -48,6 +52,7 @@ func (e *Engine) DoBatch(ctx context.Context, cmds []Command, errs []error) erro
 			}
 			anySent = anySent || FateOf(err) != NotSent
 		}
+
 		cmds = cmds[len(results):]
 		if errs != nil {
 			errs = errs[len(results):]
@@ -55,6 +60,7 @@ func (e *Engine) DoBatch(ctx context.Context, cmds []Command, errs []error) erro
 			clear(results)
 		}
 	}
+
 	e.parts.Put(p)
 	if anySent {
 		return asPartlySent(first)
@@ -106,9 +112,11 @@ func asPartlySent(err error) error {
 	if FateOf(err) != NotSent {
 		return err
 	}
+
 	whole := &CallError{Fate: MaybeExecuted, Cause: err}
 	if one, ok := err.(*CallError); ok {
-		whole.Class, whole.Cause = one.Class, one.Cause
+		whole.Class = one.Class
+		whole.Cause = one.Cause
 	}
 	return whole
 }

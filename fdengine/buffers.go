@@ -48,12 +48,15 @@ func (h *sizeHint) record(size int) {
 
 // appendRequest encodes the call's command into c.request.
 func (c *call) appendRequest() error {
-	dst, scratch := c.request[:0], c.engine.hint.borrow()
+	dst := c.request[:0]
+	scratch := c.engine.hint.borrow()
 	if scratch != nil {
 		dst = scratch.B
 	}
+
 	request, err := c.appendTo(dst)
 	size := len(request)
+
 	// A result outside dst is copied below, because it may be the command's own memory.
 	inPlace := size > 0 && cap(dst) > 0 && &request[0] == &dst[:1][0]
 	switch {
@@ -69,6 +72,7 @@ func (c *call) appendRequest() error {
 		c.useBuffer(sizedpool.Get(size), size)
 		copy(c.request, request)
 	}
+
 	sizedpool.Put(scratch)
 	c.engine.hint.record(size)
 	return err
@@ -99,5 +103,6 @@ func (r *reader) resize(size int) {
 	buf := b.B[:cap(b.B)]
 	r.r, r.w = 0, copy(buf, r.buf[r.r:r.w])
 	sizedpool.Put(r.borrowed)
-	r.borrowed, r.buf = b, buf
+	r.borrowed = b
+	r.buf = buf
 }

@@ -16,6 +16,7 @@ func (e *Engine) Withdraw(cmd Command) {
 	if cmd == nil { // it would match every run
 		return
 	}
+
 	e.change(func() {
 		e.withdrawUnsentLocked(cmd)
 		if s := e.mu.sess; s != nil {
@@ -54,6 +55,7 @@ func (s *session) finishWithdrawalsLocked(unanswered []*call) {
 	if len(s.withdrawals) == 0 {
 		return
 	}
+
 	for _, c := range unanswered {
 		if s.withdrawnLocked(c) {
 			s.e.withdrawSentLocked(c)
