@@ -25,14 +25,17 @@ func (s *session) catchUp() {
 	interval := 50 * time.Microsecond
 	waited := time.Duration(0)
 	busy := 0
+
 	for waited < maxCatchUp && busy < maxBusyChecks && s.readable() {
 		before := s.reader.progress.Load()
 		if !s.sleep(interval) {
 			return
 		}
+
 		if s.reader.progress.Load() != before {
 			busy++
 		}
+
 		waited += interval
 		interval = min(2*interval, tick)
 	}
@@ -91,6 +94,7 @@ func (s *session) confirmOverdueLocked(deadline int64) bool {
 		s.overdueChecks++
 		check := s.overdueChecks
 		late := time.Duration(e.now() - deadline)
+
 		e.start(func() {
 			defer e.change(func() { // also runs if the connection calls Goexit
 				if s.overdue == checkingOverdue && s.overdueChecks == check {
@@ -98,10 +102,12 @@ func (s *session) confirmOverdueLocked(deadline int64) bool {
 				}
 				e.sweepByLocked(e.now())
 			})
+
 			s.catchUp()
 			// The reader may hold bytes that it has yet to parse. A late sweep means a pause.
 			s.sleep(min(late, silence.MaxGrace))
 		})
 	}
+
 	return s.overdue == confirmedOverdue
 }

@@ -39,6 +39,7 @@ func (o *outcomes) settle(c *call, final uint32, fate carry.Fate, err error) {
 	ready := c.ready
 	done := c.done
 	moved := c.hasMoved()
+
 	if err != nil {
 		c.err = err
 	}
@@ -74,6 +75,7 @@ func (o *outcomes) count(c *call, fate carry.Fate, err error) {
 		o.countRun(c.run, c.run.stop(), int(c.commands), fate, err, int(c.sends.Load()))
 		return
 	}
+
 	o.fates[fate]++
 	if o.e.opt.Observer != nil && len(o.samples) < maxObserverBacklog {
 		o.samples = append(o.samples, o.e.sample(c, fate, err))
@@ -85,11 +87,15 @@ func (o *outcomes) merge(other *outcomes) {
 	for f, n := range other.fates {
 		o.fates[f] += n
 	}
+
 	// Tell the writer how many callers were woken: they are likely to submit more commands soon.
 	o.e.woken.Add(o.woken + other.woken)
-	o.woken, other.woken = 0, 0
+	o.woken = 0
+	other.woken = 0
+
 	o.notices = append(o.notices, other.notices...)
 	o.samples = append(o.samples, other.samples...)
+
 	clear(other.notices)
 	clear(other.samples)
 	other.fates = [3]uint64{}
@@ -121,6 +127,7 @@ func (t *dispatcher) run() {
 		t.e.recordPanic(p)
 		t.e.start(t.run)
 	}
+
 	for {
 		err := panics.Guard("Complete", exited, t.work)
 		if err == nil {
@@ -142,6 +149,7 @@ func (t *dispatcher) work() error {
 				t.complete(n.call)
 			}
 		}
+
 		if !t.fetch() {
 			return nil
 		}
@@ -154,13 +162,16 @@ func (t *dispatcher) complete(c *call) {
 	done := c.done
 	err := c.err
 	stream := c.stream
+
 	// Recycle c first, so that a panic in the callback cannot make it run twice.
 	if c.state.Load() == settled {
 		t.e.release(c)
 	}
+
 	if stream != nil {
 		defer stream.leave() // so that Stream.Flush returns after the completion
 	}
+
 	done.Complete(cmd, err)
 }
 
@@ -170,6 +181,7 @@ func (t *dispatcher) fetch() bool {
 	e := t.e
 	e.mu.Lock()
 	defer e.mu.Unlock()
+
 	for {
 		o := &e.mu.out
 		if samples := o.samples; len(samples) > 0 {
@@ -178,6 +190,7 @@ func (t *dispatcher) fetch() bool {
 				e.opt.Observer.Observe(Event{Kind: EventCompleted, Commands: len(samples), Samples: samples})
 			}})
 		}
+
 		if len(o.notices) > 0 {
 			t.list, o.notices = o.notices, t.list[:0]
 			t.next = 0
@@ -187,6 +200,7 @@ func (t *dispatcher) fetch() bool {
 			}
 			return true
 		}
+
 		if e.mu.exited {
 			return false
 		}

@@ -69,6 +69,7 @@ func Exchange(ctx context.Context, conn *pool.Conn, cmd Command, o ExchangeOptio
 	if err := panics.Catch("AppendRequest", x.encode); err != nil {
 		return NotSent, err
 	}
+
 	if x.spec.Timeout > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeoutCause(ctx, x.spec.Timeout, fmt.Errorf("%w: %w", ErrTimeout, context.DeadlineExceeded))
@@ -77,12 +78,14 @@ func Exchange(ctx context.Context, conn *pool.Conn, cmd Command, o ExchangeOptio
 	if ctx.Err() != nil {
 		return NotSent, contextError(ctx)
 	}
+
 	defer x.finish() // also runs if user code calls Goexit
 	stop := func() bool { return true }
 	if ctx.Done() != nil {
 		stop = context.AfterFunc(ctx, func() { _ = conn.Abort() })
 		defer stop()
 	}
+
 	err := panics.Catch("Exchange", x.roundTrip)
 	interrupted := !stop()
 	switch {
@@ -91,6 +94,7 @@ func Exchange(ctx context.Context, conn *pool.Conn, cmd Command, o ExchangeOptio
 	case err != nil:
 		return x.fate, err
 	}
+
 	err = panics.Catch("DecodeReply", x.decode)
 	x.reusable = x.reusable && !interrupted
 	return x.fate, err
@@ -150,6 +154,7 @@ func (x *exchange) encode() (err error) {
 	case x.Protocol == nil:
 		return errNoExchangeProtocol
 	}
+
 	if s, ok := x.cmd.(Speccer); ok {
 		x.spec = s.Spec()
 	}
@@ -160,14 +165,17 @@ func (x *exchange) encode() (err error) {
 	case x.spec.Atomic && x.conn.NotAtomic != nil:
 		return x.conn.NotAtomic
 	}
+
 	if x.request, err = x.cmd.AppendRequest(nil); err != nil {
 		return err
 	}
+
 	if p, ok := x.cmd.(Preambler); ok {
 		x.preamble = min(p.Preamble(x.request), len(x.request)-1)
 	} else if x.spec.Frames == 1 {
 		x.preamble = len(x.request) - 1
 	}
+
 	return nil
 }
 
@@ -181,12 +189,14 @@ func (x *exchange) roundTrip() error {
 			return err
 		}
 	}
+
 	_, judgesAll := x.cmd.(Verdicter)
 	for i := 1; i <= x.spec.Frames; i++ {
 		frame, err := x.replyFrame()
 		if err != nil {
 			return err
 		}
+
 		switch {
 		case i <= x.spec.Skip && !judgesAll:
 		case x.reply == nil:
@@ -194,9 +204,11 @@ func (x *exchange) roundTrip() error {
 		default:
 			x.reply = append(x.reply, frame...)
 		}
+
 		if i == x.spec.Skip {
 			x.skip = len(x.reply)
 		}
+
 		if i == x.spec.Frames {
 			x.fate = Answered
 		}
@@ -206,6 +218,7 @@ func (x *exchange) roundTrip() error {
 			}
 		}
 	}
+
 	return nil
 }
 
@@ -233,6 +246,7 @@ func (x *exchange) write() error {
 				return err
 			}
 		}
+
 		x.accepted(written + len(piece)) // assume the whole piece until Write reports less
 		n, err := x.conn.Write(piece)
 		switch {
@@ -244,6 +258,7 @@ func (x *exchange) write() error {
 		case err != nil:
 			return err
 		}
+
 		written += n
 	}
 	return nil
@@ -264,7 +279,8 @@ func (x *exchange) armRead() error {
 	if x.ReadTimeout <= 0 || x.armed {
 		return nil
 	}
-	x.armed, x.deadline = true, time.Now().Add(x.ReadTimeout)
+	x.armed = true
+	x.deadline = time.Now().Add(x.ReadTimeout)
 	return x.conn.SetReadDeadline(x.deadline)
 }
 
@@ -274,18 +290,21 @@ func (x *exchange) extendRead(err error) bool {
 	if x.deadline.IsZero() || !isTimeout(err) {
 		return false
 	}
+
 	late := time.Since(x.deadline)
 	x.deadline = time.Time{}
 	if late < 0 { // the timeout is not ours
 		return false
 	}
+
 	grace := silence.Grace(x.conn, late)
 	return grace > 0 && x.conn.SetReadDeadline(time.Now().Add(grace)) == nil
 }
 
 // replyFrame returns the next frame of the reply, skipping out-of-band frames (pushes).
 func (x *exchange) replyFrame() ([]byte, error) {
-	x.mark, x.armed = 0, false
+	x.mark = 0
+	x.armed = false
 	for {
 		frame, kind, err := x.frame()
 		if kind == KindRefusal && err == nil {
@@ -304,8 +323,10 @@ func (x *exchange) frame() ([]byte, Kind, error) {
 	if limit <= 0 {
 		limit = 512 << 20
 	}
+
 	for {
-		buf, missing := x.conn.Unread, 0
+		buf := x.conn.Unread
+		missing := 0
 		if len(buf) > 0 {
 			n, need, kind, err := x.Protocol.Next(buf)
 			switch size := leastSize(buf, n, need); {
@@ -325,10 +346,12 @@ func (x *exchange) frame() ([]byte, Kind, error) {
 				}
 				return buf[:n:n], kind, nil
 			case kind != KindPush && len(buf)-x.mark >= silence.Progress:
-				x.mark, x.armed = len(buf), false
+				x.mark = len(buf)
+				x.armed = false
 			}
 			missing = max(need, len(buf)) - len(buf)
 		}
+
 		if err := x.read(missing); err != nil {
 			return nil, 0, err
 		}
@@ -350,6 +373,7 @@ func (x *exchange) read(missing int) error {
 	if err := x.armRead(); err != nil {
 		return err
 	}
+
 	buf := x.conn.Unread
 	room := cap(buf) - len(buf)
 	endMayFit := 0 < missing && missing <= room
@@ -360,11 +384,13 @@ func (x *exchange) read(missing int) error {
 		buf = append(make([]byte, 0, len(buf)+room), buf...)
 		x.grown = x.grown || cap(buf) > maxIdleRead
 	}
+
 	n, err := x.conn.Read(buf[len(buf):cap(buf)])
 	x.conn.Unread = buf[:len(buf)+n]
 	if len(buf)+n == cap(buf) && n >= minReadSize {
 		x.readSize = min(2*n, maxReadSize)
 	}
+
 	if n == 0 && err != nil && !x.extendRead(err) {
 		return err
 	}
@@ -395,10 +421,12 @@ func (x *exchange) decode() error {
 			}
 		}
 	}
+
 	err := x.cmd.DecodeReply(Reply{Frame: x.reply[x.skip:], Sends: 1})
 	if err != nil {
 		x.fate = FateOf(answerError(err, answer{notRun: notRun == x.spec.Frames}, false, 1))
 	}
+
 	x.reusable = end == Keep
 	return err
 }

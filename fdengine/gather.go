@@ -54,6 +54,7 @@ func (e *Engine) sleep(c *call, canceled <-chan struct{}) (signalled bool) {
 			signalled = false
 		}
 	}
+
 	e.resumed(c)
 	return signalled
 }
@@ -100,10 +101,12 @@ func (s *session) gatheringLocked() bool {
 	if !s.expectsCallsLocked() {
 		return false
 	}
+
 	now := s.e.now()
 	if now-s.gatherFrom > s.e.allowanceLocked() && !s.readerStuckLocked() {
 		return false
 	}
+
 	s.e.sweepByLocked(now + int64(tick))
 	s.gathering = true
 	return true
@@ -114,7 +117,8 @@ func (s *session) gatheringLocked() bool {
 // that a few slow callers cannot exceed it. After those, only every checkEvery-th call does.
 func (e *Engine) keepsGatheringLocked() bool {
 	const checkEvery = 8
-	n, s := len(e.mu.queue), e.mu.sess
+	n := len(e.mu.queue)
+	s := e.mu.sess
 	return n > checkEvery && n%checkEvery != 0 && s != nil && s.gathering && s.expectsCallsLocked()
 }
 
@@ -125,6 +129,7 @@ func (s *session) readerStuckLocked() bool {
 	if !s.waitsForReaderLocked() {
 		return false
 	}
+
 	// The first check after the writer's delay runs out takes a snapshot. The reader counts as
 	// stuck until it moves past that snapshot.
 	progress := s.reader.progress.Load()
@@ -160,7 +165,8 @@ func (e *Engine) allowanceLocked() int64 {
 // Until it is done, the writer delays small batches so that the callers' next commands can join.
 // The time also serves to detect a callback that blocks the reader.
 func (s *session) beginDeliveryLocked() {
-	s.deliveringSince, s.readerMark = s.e.now(), 0
+	s.deliveringSince = s.e.now()
+	s.readerMark = 0
 	if s.e.woken.Load() <= 0 { // otherwise the wait for the callers of an earlier read continues
 		s.gatherFrom = s.deliveringSince
 	}

@@ -31,7 +31,8 @@ type linger struct {
 // makes sure that a timer ends the wait.
 func (s *session) lingersLocked() bool {
 	e := s.e
-	l, n := &e.mu.linger, len(e.mu.queue)
+	l := &e.mu.linger
+	n := len(e.mu.queue)
 	switch {
 	case l.streak < max(lingerFrom, n), !l.replied, s.inFlightLoad.calls <= inFlightPerLingering*n:
 		return false
@@ -42,6 +43,7 @@ func (s *session) lingersLocked() bool {
 	case l.armed:
 		return true
 	}
+
 	if left := maxLinger - time.Duration(e.now()-s.takenAt); left > 0 {
 		l.armed = true
 		e.lingerTimer.Reset(left)

@@ -78,13 +78,16 @@ func (i *interrupter) stop() (interrupted bool) {
 	if i.unwatch == nil {
 		return false
 	}
+
 	unwatch := i.unwatch
 	i.unwatch = nil
 	defer i.watched.release()
+
 	interrupted = !unwatch()
 	if interrupted {
 		<-i.finished
 	}
+
 	i.setWrites(false)
 	return interrupted
 }

@@ -14,7 +14,8 @@ const (
 // rest blocks the reader's goroutine while lone callers read for themselves, unless the reader is needed.
 // It reports whether a caller has left bytes in the buffer. It may set r.err.
 func (r *reader) rest() (unparsed bool) {
-	s, rests := r.s, false
+	s := r.s
+	rests := false
 	r.drainTLS()
 	s.e.change(func() {
 		clean := r.r == r.w && r.err == nil
@@ -23,12 +24,15 @@ func (r *reader) rest() (unparsed bool) {
 			s.loan.moveLocked(readerRests)
 		}
 	})
+
 	if rests {
 		r.awaitResume()
 		unparsed = r.r < r.w
 		r.checkInput()
 	}
-	r.mayRest, r.loanEnds = false, 0
+
+	r.mayRest = false
+	r.loanEnds = 0
 	_ = s.conn.SetReadDeadline(time.Time{})
 	if s.interrupted.Load() { // restore the deadline that stopReader may have set already
 		_ = s.conn.SetReadDeadline(longAgo)
@@ -43,6 +47,7 @@ func (r *reader) drainTLS() {
 	if !r.s.loan.encrypted() {
 		return
 	}
+
 	r.loanEnds = 0
 	_ = r.s.conn.SetReadDeadline(longAgo)
 	for timedOut := false; !timedOut && r.mayReadOn(); {
@@ -56,16 +61,19 @@ func (r *reader) mayReadOn() bool { return r.err == nil && r.errorFrame == 0 && 
 // checkInput handles the input that arrived during the rest, and only then lets the writer go on. That
 // input may close the connection, or be a surplus reply that the next command would take for its own.
 func (r *reader) checkInput() {
-	s, due := r.s, false
+	s := r.s
+	due := false
 	s.e.change(func() { due = s.loan.state == readerChecks })
 	if !due {
 		return
 	}
+
 	for i := 0; i < maxCheckReads && r.mayReadOn() && s.readable(); i++ {
 		_ = s.conn.SetReadDeadline(time.Now().Add(checkRead))
 		r.readOnce()
 		r.drainTLS()
 	}
+
 	s.e.change(func() {
 		if r.err != nil {
 			s.markDeadLocked(r.err)
@@ -82,9 +90,11 @@ func (r *reader) readOnce() (timedOut bool) {
 	if timedOut {
 		r.err = nil
 	}
+
 	if arrived {
 		if err := r.answerAll(); err != nil {
-			r.w, r.err = r.r, err // the remaining bytes must not be parsed again
+			r.w = r.r // the remaining bytes must not be parsed again
+			r.err = err
 		}
 	}
 	return timedOut
@@ -98,6 +108,7 @@ func (r *reader) awaitResume() {
 		r.restTimer = time.NewTimer(maxRest)
 	}
 	defer r.restTimer.Stop()
+
 	for wait := maxRest; ; {
 		r.restTimer.Reset(wait)
 		select {
@@ -105,6 +116,7 @@ func (r *reader) awaitResume() {
 			return
 		case <-r.restTimer.C:
 		}
+
 		s.e.change(func() {
 			wait = maxRest - time.Duration(s.e.now()-s.repliedAt)
 			if wait <= 0 {

@@ -17,14 +17,18 @@ func (r *reader) reply(c *call) error {
 		f(c.request)
 		r.boundary = ""
 	}
+
 	if len(r.refusals) > 0 || c.hasVerdicter {
 		return r.judge(c)
 	}
-	frame, owned := r.buf[r.r+r.skip:r.r+r.replyLen], c.state.CompareAndSwap(sent, deciding)
+
+	frame := r.buf[r.r+r.skip : r.r+r.replyLen]
+	owned := c.state.CompareAndSwap(sent, deciding)
 	r.advance(c)
 	if !r.refusedHere {
 		r.goodReplies++
 	}
+
 	if owned {
 		r.current = c
 		fate, err := r.decode(c, Reply{Frame: frame, Sends: int(c.sends.Load()) + 1, Maybe: c.maybe}, answer{})
@@ -63,17 +67,21 @@ func (r *reader) applyVerdict(c *call, v Verdict, partly bool) error {
 			}
 		}
 	}
+
 	// The refusal may come from a script, and then proves nothing about the connection.
 	if c.spec.Opaque && v.Ran == RanNo {
 		v.Conn = Keep
 	}
+
 	v.Last = v.Last && !(c.spec.Opaque && refused)
 	if v.Last {
-		v.Conn, r.last = Retire, true
+		v.Conn = Retire
+		r.last = true
 	}
 	if partly {
 		v.Ran = RanMaybe
 	}
+
 	reply := Reply{Frame: frames[r.skip:], Sends: int(c.sends.Load()) + 1, Maybe: c.maybe}
 	r.advance(c)
 	switch {
@@ -86,10 +94,12 @@ func (r *reader) applyVerdict(c *call, v Verdict, partly bool) error {
 	default:
 		r.breakStream(c)
 	}
+
 	if owned {
 		fate, err := r.decode(c, reply, answer{refused, v.Ran == RanNo && !c.spec.Opaque})
 		r.settle(c, fate, err)
 	}
+
 	return r.applyConnVerdict(v, frames)
 }
 
@@ -98,12 +108,14 @@ func (r *reader) applyVerdict(c *call, v Verdict, partly bool) error {
 // from DecodeReply is reported as MaybeExecuted.
 func (r *reader) decode(c *call, reply Reply, a answer) (carry.Fate, error) {
 	r.boundary = "DecodeReply"
-	fate, err := carry.Answered, c.cmd.DecodeReply(reply)
+	fate := carry.Answered
+	err := c.cmd.DecodeReply(reply)
 	if err != nil {
 		err = answerError(err, a, reply.Maybe, reply.Sends)
 		fate = FateOf(err)
 	}
 	r.boundary = ""
+
 	if fate == carry.MaybeExecuted {
 		r.breakStream(c)
 	}
@@ -143,14 +155,17 @@ func (r *reader) applyConnVerdict(v Verdict, frames []byte) error {
 	if v.Conn == Keep {
 		return nil
 	}
+
 	cause := v.cause(frames)
 	if v.Conn == Cut {
 		return fmt.Errorf("%w: %w", errFatalReply, cause)
 	}
+
 	why := errRefused
 	if v.Last && v.Then == Deliver {
 		why = errLastReply
 	}
+
 	r.refusedHere = r.refusedHere || v.Then != Deliver
 	r.s.e.change(func() { r.s.retireLocked(reasonRetire, fmt.Errorf("%w: %w", why, cause)) })
 	return nil
@@ -172,6 +187,7 @@ func (r *reader) explain(err error, refusal []byte) error {
 	if r.s.e.catch("Verdict", func() error { v = r.proto.Verdict(refusal, false); return nil }) != nil || v.Conn != Cut {
 		return err
 	}
+
 	// The reply is not wrapped, because other commands fail with this error too.
 	if err == errSurplus {
 		return &FramingError{fmt.Errorf("the server closed the connection: %v", v.cause(refusal))}
@@ -189,6 +205,7 @@ func (r *reader) tooLarge(kind Kind, size uint64) error {
 			r.splitBatch()
 			c = r.head()
 		}
+
 		owned := c.state.CompareAndSwap(sent, deciding)
 		r.advance(c)
 		r.breakStream(c) // the reply may have been a refusal
@@ -207,14 +224,18 @@ func (r *reader) recoverFrom(err error) bool {
 	if !ok {
 		return false
 	}
+
 	// A panic in the engine's own code closes the engine.
 	if r.boundary == "" {
 		r.s.e.fault(p)
 		return false
 	}
+
 	boundary := r.boundary
-	p.Boundary, r.boundary = boundary, ""
+	p.Boundary = boundary
+	r.boundary = ""
 	r.s.e.recordPanic(p)
+
 	// Fail the call whose reply was being handled, and write nothing more on this connection.
 	if c := r.current; c != nil {
 		r.settlePanicked(c, p)
@@ -232,10 +253,12 @@ func (r *reader) settlePanicked(c *call, p *panics.Error) {
 		r.settleInRun(c.run, carry.Answered, &CallError{Fate: carry.Answered, Sends: 1, Cause: p})
 		return
 	}
+
 	if r.replyLen > 0 {
 		r.advance(c)
 	}
 	r.breakStream(c)
+
 	fate := carry.Answered
 	if c.maybe { // an earlier send may have run, and this reply may be a refusal
 		fate = carry.MaybeExecuted
