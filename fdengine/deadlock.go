@@ -63,15 +63,18 @@ func (e *Engine) watchReaderLocked() {
 // The engine's timer goroutine calls it. due(t) reports whether time t has passed, and otherwise
 // schedules another check for t.
 func (s *session) checkReaderLocked(due func(int64) bool) {
-	e, now := s.e, s.e.now()
+	e := s.e
+	now := s.e.now()
 	// Passing a future time to due schedules the next check.
 	due(now + int64(deadlockCheckAfter))
+
 	if progress := s.reader.progress.Load(); progress != s.stall.progress || s.stall.since < s.deliveringSince {
 		s.stall = stall{progress, now}
 	}
 	if !due(s.stall.since + int64(deadlockCheckAfter)) {
 		return
 	}
+
 	// The reader has stalled. Wake each waiting goroutine, to check whether it is the reader.
 	if !e.checkReentry.Swap(true) {
 		for _, calls := range [][]*call{e.mu.queue, e.mu.bypassed, e.mu.waiting} {
@@ -81,6 +84,7 @@ func (s *session) checkReaderLocked(due func(int64) bool) {
 		}
 		s.eachInFlightLocked((*call).alertLocked)
 	}
+
 	// If the stall continues, as when a callback waits through another goroutine or engine, fail
 	// all calls after the reader's current batch.
 	limit := max(3*min(cmp.Or(e.opt.ReadTimeout, drainTimeout), maxDuration/3), time.Second)
@@ -118,9 +122,11 @@ func (t *dispatcher) register() (unregister func()) {
 	id := goroutine.ID()
 	dispatchers.Lock()
 	defer dispatchers.Unlock()
+
 	if id != 0 {
 		dispatchers.byGoroutine[id] = t
 	}
+
 	return func() {
 		dispatchers.Lock()
 		defer dispatchers.Unlock()
@@ -145,6 +151,7 @@ func (t *dispatcher) waitFor(other *dispatcher) bool {
 	if t == nil { // the caller is not a dispatcher, so it cannot be part of a cycle
 		return true
 	}
+
 	dispatchers.Lock()
 	defer dispatchers.Unlock()
 	for next := other; next != nil; next = next.waitsFor {
@@ -152,6 +159,7 @@ func (t *dispatcher) waitFor(other *dispatcher) bool {
 			return false
 		}
 	}
+
 	t.waitsFor = other
 	return true
 }
@@ -166,6 +174,7 @@ func (e *Engine) inCallback() bool { return e.onReader() || currentDispatcher() 
 func awaitUnless(ctx context.Context, done <-chan struct{}, deadlocked func() bool) error {
 	check := time.NewTimer(deadlockCheckAfter)
 	defer check.Stop()
+
 	for {
 		select {
 		case <-done:

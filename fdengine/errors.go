@@ -83,16 +83,19 @@ type CallError struct {
 }
 
 func (e *CallError) Error() string {
-	s, sends := e.Fate.String(), "sends"
+	s := e.Fate.String()
+	sends := "sends"
 	if e.Sends == 1 {
 		sends = "send"
 	}
+
 	switch {
 	case e.Fate == carry.NotSent && e.Sends > 0:
 		s = fmt.Sprintf("%v, %d %s refused", e.Fate, e.Sends, sends)
 	case e.Sends > 0:
 		s = fmt.Sprintf("%v after %d %s", e.Fate, e.Sends, sends)
 	}
+
 	if e.Class != nil {
 		s = e.Class.Error() + " (" + s + ")"
 	}

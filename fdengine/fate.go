@@ -39,13 +39,16 @@ func findFate(err error) (Fate, fateSource) {
 	if source == fromCallError {
 		return fate, source
 	}
-	inner, innerSource := MaybeExecuted, noFate
+
+	inner := MaybeExecuted
+	innerSource := noFate
 	switch wrapper := err.(type) {
 	case interface{ Unwrap() error }:
 		inner, innerSource = findFate(wrapper.Unwrap())
 	case interface{ Unwrap() []error }:
 		inner, innerSource = jointFate(wrapper.Unwrap())
 	}
+
 	if innerSource > source {
 		return inner, innerSource
 	}
@@ -58,6 +61,7 @@ func ownFate(err error) (Fate, fateSource) {
 	if call, ok := err.(*CallError); ok {
 		return call.Fate, fromCallError
 	}
+
 	stated, _ := err.(fated)
 	_, isJoin := err.(interface{ Unwrap() []error })
 	if custom, ok := err.(interface{ As(any) bool }); ok && !isJoin {
@@ -65,11 +69,13 @@ func ownFate(err error) (Fate, fateSource) {
 		if custom.As(&call) {
 			return call.Fate, fromCallError
 		}
+
 		var exposed fated
 		if stated == nil && custom.As(&exposed) {
 			stated = exposed
 		}
 	}
+
 	if stated != nil {
 		return stated.Fate(), fromMethod
 	}
@@ -78,7 +84,8 @@ func ownFate(err error) (Fate, fateSource) {
 
 // jointFate is findFate for the branches of a join.
 func jointFate(branches []error) (Fate, fateSource) {
-	joint, highest := MaybeExecuted, noFate
+	joint := MaybeExecuted
+	highest := noFate
 	for _, branch := range branches {
 		fate, source := findFate(branch)
 		switch {
@@ -106,6 +113,7 @@ func claims(err, sentinel error) bool {
 	if custom, ok := err.(interface{ Is(error) bool }); ok && custom.Is(sentinel) {
 		return true
 	}
+
 	switch wrapper := err.(type) {
 	case *CallError:
 		return false
@@ -139,11 +147,14 @@ type answer struct {
 // code, so answerError may panic.
 func answerError(err error, a answer, maybe bool, sends int) error {
 	fate, source := findFate(err)
+
 	// If the server has run this command, such an error is that of a call that the decoder made.
 	borrowed := fate == NotSent && source == fromCallError && !a.notRun
 	if borrowed {
-		fate, source = Answered, noFate
+		fate = Answered
+		source = noFate
 	}
+
 	notRunNow := a.refused || fate == NotSent
 	switch {
 	case notRunNow && maybe:

@@ -24,6 +24,7 @@ func (r *reader) judgeRefusals(c *call, frames []byte) (v Verdict, partly bool) 
 	// The first error decides whether and where to retry.
 	first := r.refusals[0]
 	v = r.proto.Verdict(frames[first.from:first.to], c.maybe)
+
 	// A Verdicter classifies its whole reply itself, so only its first refusal is examined.
 	if c.spec.Frames > 1 && !c.hasVerdicter {
 		from := c.prefixFrames() // the first frame whose request may have an effect
@@ -31,6 +32,7 @@ func (r *reader) judgeRefusals(c *call, frames []byte) (v Verdict, partly bool) 
 		if int(c.spec.Preamble) == c.size()-1 && !r.refusedPreamble(c) {
 			from = int(c.spec.Frames) - 1
 		}
+
 		notRun := 0
 		for i, f := range r.refusals {
 			each := v
@@ -38,9 +40,11 @@ func (r *reader) judgeRefusals(c *call, frames []byte) (v Verdict, partly bool) 
 				each = r.proto.Verdict(frames[f.from:f.to], c.maybe)
 				// The connection gets the most severe action that any of the errors calls for.
 				if each.Conn > v.Conn {
-					v.Conn, v.Err = each.Conn, each.Err
+					v.Conn = each.Conn
+					v.Err = each.Err
 				}
 			}
+
 			v.Last = each.Last && f.index == int(c.spec.Frames)-1
 			if f.index >= from && each.Ran == RanNo {
 				notRun++
@@ -50,6 +54,7 @@ func (r *reader) judgeRefusals(c *call, frames []byte) (v Verdict, partly bool) 
 	} else if first.index < int(c.spec.Frames)-1 {
 		v.Last = false
 	}
+
 	r.boundary = ""
 	return v, partly
 }
@@ -79,16 +84,19 @@ func (r *reader) retry(c *call, v *Verdict, reply Reply) bool {
 		sent = carry.None // a request that did not run counts as unsent
 	}
 	d := carry.Decide(carry.Call{Class: c.spec.Class, Budget: int(c.spec.Budget), Charged: int(c.charged), Maybe: c.maybe, Sent: sent})
+
 	now := e.now()
 	c.needDetails()
 	if c.refusedAt == 0 {
 		c.refusedAt = now
 	}
+
 	late := e.opt.MaxOutage > 0 && now-c.refusedAt >= int64(e.opt.MaxOutage)
 	onNextConn := v.Then == RetryHere && v.Conn == Retire // attemptFailed limits these retries
 	// A call in a Stream is never retried. Others are limited by their class, their retry budget
 	// and MaxOutage.
 	willRetry := c.stream == nil && d.Next == carry.Again && (onNextConn || !late) && (v.Then != Reroute || e.opt.Rerouter != nil)
+
 	var to *Engine
 	// The Rerouter learns the topology from redirects, so call it even without a retry.
 	if v.Then == Reroute && e.opt.Rerouter != nil {
@@ -96,22 +104,29 @@ func (r *reader) retry(c *call, v *Verdict, reply Reply) bool {
 		to = e.opt.Rerouter.Reroute(v.Hint)
 		r.boundary = ""
 	}
+
 	// A redirect back to this engine means that its server has moved. Change the caller's verdict
 	// to force a reconnect.
 	if to == e && (willRetry || !c.spec.Opaque) {
-		onNextConn, v.Conn = true, Retire
+		onNextConn = true
+		v.Conn = Retire
 	}
+
 	if !willRetry {
 		return false
 	}
+
 	if c.inPipeline() {
 		r.returnRefused(c, v, reply, sent, to)
 		return true
 	}
+
 	atOnce := r.fallBack(c)
 	r.current = nil
 	c.sends.Add(1)
-	c.charged, c.maybe = int32(d.Charged), d.Maybe
+	c.charged = int32(d.Charged)
+	c.maybe = d.Maybe
+
 	pause := min(v.After, maxRetryAfter)
 	if pause <= 0 {
 		// The server is reachable, so the backoff stays short.
@@ -120,10 +135,12 @@ func (r *reader) retry(c *call, v *Verdict, reply Reply) bool {
 			pause = min(pause, e.opt.MaxOutage-time.Duration(now-c.refusedAt))
 		}
 	}
+
 	if to != nil && to != e {
 		r.move(c, v.Hint, to, pause)
 		return true
 	}
+
 	e.change(func() {
 		switch {
 		case onNextConn:
@@ -133,8 +150,10 @@ func (r *reader) retry(c *call, v *Verdict, reply Reply) bool {
 		default:
 			e.delayLocked(c, pause)
 		}
+
 		e.mu.count.Refusals++
 		e.mu.pending.add(c.load()) // endDelivery subtracts every answered call, including c
+
 		withdrawn := r.s.withdrawnLocked(c)
 		c.state.Store(queued)
 		signal(c.ready) // a caller that is waiting to cancel c can do so now
@@ -174,24 +193,31 @@ func (r *reader) move(c *call, h Hint, to *Engine, pause time.Duration) {
 	// Let go of c first, so that it never belongs to both engines and Close on this one cannot find
 	// it. No lock is held during the handover.
 	withdrawn := false
-	from.change(func() { r.calls[r.next-1], withdrawn = nil, r.s.withdrawnLocked(c) })
+	from.change(func() {
+		r.calls[r.next-1] = nil
+		withdrawn = r.s.withdrawnLocked(c)
+	})
 	if withdrawn {
 		r.out.fail(c, settled, c.fate(), nil, context.Canceled)
 		return
 	}
+
 	// Follow the first redirect at once. Pause before later ones, because two servers may redirect
 	// to each other for a while.
 	if !c.moved {
 		pause = 0
 	}
+
 	c.moved = true
 	c.setPrefix(h)
+
 	clockOffset := int64(from.base.Sub(to.base))
 	c.start += clockOffset
 	c.refusedAt += clockOffset
 	if c.deadline != 0 {
 		c.deadline = max(c.deadline+clockOffset, 1)
 	}
+
 	if !to.adopt(c, pause) {
 		r.out.fail(c, settled, c.fate(), ErrClosed, nil)
 		return
@@ -207,15 +233,18 @@ func (e *Engine) adopt(c *call, pause time.Duration) (ok bool) {
 		if ok = !e.shouldExitLocked(); !ok {
 			return
 		}
+
 		c.engine = e
 		e.mu.count.Accepted++
 		e.noteIdleLocked()
 		e.mu.pending.add(c.load())
+
 		if pause > 0 {
 			e.delayLocked(c, pause)
 		} else {
 			e.requeueLocked(e.mu.requeued, c) // behind other retries, ahead of new calls
 		}
+
 		e.watchDeadlineLocked(c)
 		c.state.Store(queued)
 		signal(c.ready)

@@ -71,6 +71,7 @@ func (s *slowStart) sent(n, fullWindow int, retriesQueued bool) {
 	} else if n > 0 {
 		s.limit *= 2
 	}
+
 	if s.limit > fullWindow && !retriesQueued {
 		s.limit = 0
 	}
@@ -79,13 +80,16 @@ func (s *slowStart) sent(n, fullWindow int, retriesQueued bool) {
 // end sets the limits of the next session.
 func (s *slowStart) end(how sessionEnd) {
 	if s.active() && how.unanswered > 1 && !how.announced {
-		s.safeBatch, s.safeCalls = how.unanswered/2, 32
+		s.safeBatch = how.unanswered / 2
+		s.safeCalls = 32
 	}
+
 	if how.announced {
 		s.closesAfter = how.replies
 	} else if how.replies > s.closesAfter {
 		s.closesAfter = 0
 	}
+
 	stillNeeded := s.needed && !how.served
 	s.needed = how.lost || stillNeeded
 }
