@@ -131,8 +131,10 @@ func (o *Options) complete() error {
 			faults = append(faults, fmt.Errorf("fdengine: "+format, args...))
 		}
 	}
+
 	fault(o.Protocol == nil, "Protocol is required")
 	fault(o.Leaser == nil, "Leaser is required")
+
 	for _, f := range []struct {
 		name           string
 		v              *int
@@ -150,8 +152,10 @@ func (o *Options) complete() error {
 		fault(*f.v > f.high, "%s is %d, must be at most %d", f.name, *f.v, f.high)
 		*f.v = min(max(cmp.Or(*f.v, f.def), 0), maxSummand)
 	}
+
 	fault(o.BackoffMin < 0, "BackoffMin is %v, must not be negative", o.BackoffMin)
 	fault(o.BackoffMax < 0, "BackoffMax is %v, must not be negative", o.BackoffMax)
+
 	for _, f := range []struct {
 		name     string
 		v        *time.Duration
@@ -169,6 +173,7 @@ func (o *Options) complete() error {
 		fault(*f.v > 0 && *f.v < f.low, "%s is %v, must be at least %v (or negative for none)", f.name, *f.v, f.low)
 		*f.v = min(max(cmp.Or(*f.v, f.def), 0), maxDuration)
 	}
+
 	fault(o.BackoffMax < o.BackoffMin, "BackoffMax is %v, must be at least BackoffMin, %v", o.BackoffMax, o.BackoffMin)
 	return errors.Join(faults...)
 }
