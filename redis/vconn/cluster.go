@@ -100,9 +100,17 @@ func (w *worker) scatter(data []byte) (n int, err error) {
 
 // slotUsers records the first request for each slot in one step.
 type slotUsers struct {
-	slots  []uint16
-	firsts [][]byte
+	slots     []uint16
+	firsts    [][]byte
+	followers int // the later small requests for those slots
 }
+
+// Each request becomes a Cmd, which takes many times the memory of a small one. maxFollowers bounds that
+// for a client that floods one key.
+const (
+	maxFollowers = 100
+	smallRequest = 256 // bytes
+)
 
 // admit reports whether r can join the step, and records it. Requests for one slot must name the
 // same keys, since DoBatch keeps only those in order: in a migrating slot, a master redirects some
@@ -115,8 +123,11 @@ func (s *slotUsers) admit(slot uint16, r *redis.Request) bool {
 		return true
 	}
 
+	if len(r.Frame) < smallRequest {
+		s.followers++
+	}
 	first := parse(s.firsts[i])
-	return first.Opaque == r.Opaque && sameKeys(first, *r)
+	return s.followers < maxFollowers && first.Opaque == r.Opaque && sameKeys(first, *r)
 }
 
 // sameKeys reports whether two requests name the same keys. A channel is no key.
