@@ -75,6 +75,8 @@ type backend struct {
 	checking chan struct{} // serializes login checks and guards the checked field; a channel, so that waiting can be canceled
 	checked  time.Time     // when the last successful login check began
 
+	counted bool // the dialer's totals include the client's counters; guarded by Dialer.retiring
+
 	// The following fields are guarded by the dialer's lock.
 	refs int
 	// writers counts the virtual connections that wrote through this backend and may still send a
@@ -196,6 +198,7 @@ func (b *backend) run(ctx context.Context) {
 	}
 	close(b.ready)
 	b.pingAfterMoves(ctx)
+	b.finishCounting()
 	discard(b.client)
 }
 

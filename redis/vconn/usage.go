@@ -95,7 +95,9 @@ func (d *Dialer) Usage() Usage {
 			continue
 		}
 		s := client.Stats()
-		u.addCounters(s.Engine)
+		if !b.counted {
+			u.addCounters(s.Engine)
+		}
 		u.Dedicated, u.Spare = u.Dedicated+s.Lent.Leased, u.Spare+s.Lent.Idle
 		u.OldestAge = max(u.OldestAge, s.Engine.OldestAge)
 		for _, master := range client.Masters() {
@@ -118,15 +120,19 @@ func (u *Usage) addCounters(s fdengine.Stats) {
 	u.Retries += s.Replays + s.Refusals
 }
 
-// retire adds the counters of b, whose Redis client has closed, to the dialer's totals, and
-// unregisters b.
-func (b *backend) retire() {
+// finishCounting adds the counters of b to the dialer's totals. Call it before closing b's client,
+// whose engine counts that as a cut.
+func (b *backend) finishCounting() {
 	d := b.dialer
 	d.retiring.Lock()
 	defer d.retiring.Unlock()
-	if b.client != nil {
-		d.retiring.counted.addCounters(b.client.Stats().Engine)
-	}
+	d.retiring.counted.addCounters(b.client.Stats().Engine)
+	b.counted = true
+}
+
+// retire unregisters b, whose Redis client has closed.
+func (b *backend) retire() {
+	d := b.dialer
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	delete(d.mu.running, b)
