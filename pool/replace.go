@@ -35,11 +35,7 @@ func (p *Pool) replaceLost(ctx context.Context) *Conn {
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if ctx.Err() != nil {
-		p.mu.unreplaced++ // a cancel says nothing about the server
-	} else {
-		p.mu.unreplaced = 0 // spare the next callers the same wait
-	}
+	p.mu.unreplaced = 0 // spare the next callers the same wait, even if this one has canceled it
 	return nil
 }
 

@@ -68,3 +68,24 @@ func TestLostConnectionIsReplacedByADial(t *testing.T) {
 		})
 	}
 }
+
+func TestACanceledReplacementIsNotRepeated(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := new(peer)
+		p := newPool(t, pool.Options{Size: 8, DialFunc: server.dial, Handshake: func(ctx context.Context, _ *pool.Dial) error {
+			return sleep(ctx, 3*time.Second)
+		}})
+		poolhook.Of(p).SetKiller(poolhook.Killer[*pool.Conn]{Kill: func(context.Context, []*pool.Conn) poolhook.KillResult { return poolhook.Killed }})
+		lost, idle := lease(t, p), lease(t, p)
+		p.Put(idle)
+		p.Remove(lost, errBoom)
+
+		for _, want := range []error{context.Canceled, nil} {
+			ctx, cancel := context.WithCancel(t.Context())
+			time.AfterFunc(500*ms, cancel)
+			_, err := p.Lease(ctx)
+			require.ErrorIs(t, err, want)
+		}
+		require.Equal(t, 3, server.dials())
+	})
+}
