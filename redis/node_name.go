@@ -99,10 +99,13 @@ func (n *node) followName(ctx context.Context, shared *pool.Conn, aliases map[st
 		return true
 	}
 
-	for _, alias := range n.findAliases(ctx, shared, slices.Collect(maps.Values(dropped))) {
+	// Reuse none of them while their run ids are unknown. The query outlives ctx, or frequent renewals of
+	// the shared connection would keep it from ending.
+	n.leases.Conns.Expire(shared.Created())
+	for _, alias := range n.findAliases(n.leases.Open, shared, slices.Collect(maps.Values(dropped))) {
 		aliases[alias] = true
 	}
-	if ctx.Err() == nil {
+	if n.leases.Open.Err() == nil {
 		dedicated.Evict(func(c *pool.Conn) bool { return behind(c) && dropped[serverBehind(c)] != nil })
 	}
 	return true

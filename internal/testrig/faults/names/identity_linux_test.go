@@ -3,9 +3,11 @@ package names
 import (
 	"net"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/cluster"
@@ -113,4 +115,38 @@ func TestPopLeavesAServerThatRedirectsToItsOwnAddress(t *testing.T) {
 			require.Equal(t, queued-1, next.Int("LLEN", "q"))
 		})
 	}
+}
+
+// The old address still serves its connections, but answers no new one, so its run id never arrives.
+func TestAMoveIsFollowedWhileTheOldAddressIsSilent(t *testing.T) {
+	t.Parallel()
+	old, next := testserver.StartRedis(t, testserver.RedisOptions{}), testserver.StartRedis(t, testserver.RedisOptions{})
+	e := newEndpoint(t, firstIP)
+	first := e.forward(t, firstIP, old.Addr())
+	e.forward(t, secondIP, next.Addr())
+	c := open(t, redis.New, redis.Options{Addr: e.addr()})
+	require.NoError(t, c.Ping(limited(t)))
+
+	popped := make(chan error, 1)
+	go func() { popped <- c.Blocking(t.Context(), redis.NewCmd("BLPOP", "q", 0)) }()
+	await(t, "the pop blocks", func() bool { return serves(old, "blpop") })
+	require.NoError(t, c.Blocking(limited(t), redis.Incr("n"))) // leaves an idle connection
+
+	var asked atomic.Bool
+	first.OnLink(func(l *relay.Link) { l.Freeze(relay.BothWays); asked.Store(true) })
+	resolver.Set(e.name, secondIP)
+	time.Sleep(300 * time.Millisecond) // the last answer is no longer shared
+	first.Each(func(*relay.Link) {})[0].Cut()
+	require.NoError(t, c.Set(limited(t), "k", "v"))
+
+	await(t, "the client asks for the run id", asked.Load)
+	require.NoError(t, c.Blocking(limited(t), redis.Incr("n")))
+	assert.Equal(t, 1, next.Int("GET", "n"), "the idle connection wrote to the old server")
+
+	await(t, "the pop ends, however often the shared connection is replaced", func() bool {
+		next.Int("CLIENT", "KILL", "TYPE", "normal")
+		_ = c.Ping(limited(t))
+		return len(popped) > 0
+	})
+	require.ErrorIs(t, <-popped, redis.ErrMasterChanged)
 }
