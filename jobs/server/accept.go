@@ -62,8 +62,8 @@ func (s *Server) serveConn(c net.Conn, slot *admission.Slot) {
 		slot.Keep()
 		s.node.Peer(c)
 	case 'G', 'H', 'O': // GET, HEAD, OPTIONS
-		slot.Keep()
-		s.http(c, first)
+		slot.Enter(admission.Handshaking)
+		s.http(c, first, slot.Keep)
 	default:
 		if slot.KeepClient() {
 			s.serveClient(c, first)

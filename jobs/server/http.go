@@ -88,12 +88,17 @@ func (s *Server) backup(w http.ResponseWriter) {
 }
 
 // http serves one HTTP request and closes the connection. first is the request's first byte, which
-// the caller has consumed.
-func (s *Server) http(c net.Conn, first byte) {
+// the caller has consumed. It calls arrived once the request's header is complete.
+func (s *Server) http(c net.Conn, first byte, arrived func()) {
+	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		arrived()
+		s.handler.ServeHTTP(w, r)
+	})
+
 	l := &oneConn{conns: make(chan net.Conn, 1), addr: c.LocalAddr()}
 	l.conns <- httpConn{c, io.MultiReader(strings.NewReader(string(first)), c), sync.OnceFunc(func() { close(l.conns) })}
 	server := &http.Server{
-		Handler: s.handler, ReadTimeout: 10 * time.Second, MaxHeaderBytes: 64 << 10,
+		Handler: handler, ReadTimeout: 10 * time.Second, MaxHeaderBytes: 64 << 10,
 		ErrorLog: slog.NewLogLogger(s.o.Log.Handler(), slog.LevelWarn),
 	}
 	server.SetKeepAlivesEnabled(false)

@@ -24,7 +24,7 @@ type Stage uint8
 
 const (
 	Idle        Stage = iota // it has sent no request, or has been refused
-	Handshaking              // it has begun a TLS handshake
+	Handshaking              // it has begun a TLS handshake, or the header of an HTTP request
 )
 
 // grace is how long a connection may stay in a stage while there is no room. The first is short,
