@@ -17,7 +17,7 @@ import (
 type Options struct {
 	Protocol func() Protocol // creates the reply parser for each connection
 	// Leaser provides connections, and is usually a *pool.Pool. Two leases in a row that return
-	// pool.ErrClosed fail the unsent calls, so replace a pool before you close it.
+	// pool.ErrClosed fail the unsent calls, so a Leaser that swaps pools should repeat such a lease itself.
 	Leaser pool.Leaser
 	// Rerouter picks the engine that retries a command which the server redirected. If it is nil,
 	// the redirect, such as Redis's MOVED error, goes to the command's DecodeReply.
