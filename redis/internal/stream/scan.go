@@ -29,7 +29,7 @@ const (
 type scan struct {
 	pass
 	due    time.Time // when to read the pending list again
-	paged  time.Time // when it was last read
+	paged  time.Time // when its latest page was due
 	spread bool      // the one-time jump to a random position in a long pending list is done
 
 	// yield gives one new entry, if there is one, priority over the next expired entry. An expired
@@ -201,11 +201,18 @@ func (c *Consumer) isPrefetched(seen *observation) bool {
 func (c *Consumer) nextPage(ctx context.Context) error {
 	s := &c.scan
 	pausing := !s.more && time.Since(s.paged) < scanEvery
-	if _, backlog := c.nextWake(); backlog && pausing {
+	_, backlog := c.nextWake()
+	if backlog && pausing {
 		return c.wokenPage(ctx)
 	}
 
-	s.paged = time.Now()
+	// A pass catches up on the pages that were due while woken entries ran.
+	if underWay := s.rest != (Range{}); underWay && time.Since(s.paged) >= scanEvery {
+		s.paged = s.paged.Add(scanEvery)
+	} else {
+		s.paged = time.Now()
+	}
+
 	r := s.rest
 	if r == (Range{}) {
 		c.removeClosed(ctx)
@@ -226,7 +233,8 @@ func (c *Consumer) nextPage(ctx context.Context) error {
 	c.leaveToScan(expired)
 	found := len(expired) > 0
 	expired = slices.DeleteFunc(expired, c.poison.has)
-	s.yield = found && len(expired) == 0 // a new entry must not wait for many pages of poison entries
+	noPause := found || backlog
+	s.yield = noPause && len(expired) == 0 // a new entry must not wait for many pages that deliver nothing
 	s.pass = pass{expired: expired}
 	if n := len(expired); n > 0 {
 		s.span = Range{From: expired[0].ID, To: expired[n-1].ID, Count: pageSize, MinIdle: c.expiry()}

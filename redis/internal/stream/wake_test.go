@@ -85,3 +85,24 @@ func TestABacklogOfDueEntriesDoesNotStarveAnExpiredOne(t *testing.T) {
 		require.NotEqual(t, "1-0", s.pending[0].ID)
 	})
 }
+
+func TestSlowDueEntriesLeaveALongPassItsPace(t *testing.T) {
+	withDue(t, 0, 1, func(t *testing.T, s *slotted) {
+		s.length = shortList + pageSize
+		_, err := s.join(t, "busy", 1).Read(t.Context(), s.length, 0)
+		require.NoError(t, err)
+		running := slices.Clone(s.pending[:len(s.pending)-1])
+		last := s.pending[len(s.pending)-1]
+		last.since = time.Now().Add(-2 * ttr)
+		s.c.scan.spread = true
+		s.park(10_000)
+
+		for range 11 { // the 100 entries of a wake take longer than the pass
+			s.run(10, 200*time.Millisecond)
+			for _, renewed := range running {
+				renewed.since = time.Now()
+			}
+		}
+		require.Equal(t, "me", last.Consumer)
+	})
+}
