@@ -6,7 +6,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -102,7 +101,6 @@ func TestSlotMigrationCausesNoClientErrors(t *testing.T) {
 func TestScriptsOwnRedirectIsNotFollowed(t *testing.T) {
 	t.Parallel()
 	nodes, d := testserver.StartCluster(t, "--cluster-node-timeout", "60000"), &Dialer{FindCluster: true, ErrorReplies: true}
-	d.Options.Engine.MaxOutage = time.Second
 	t.Cleanup(func() { _ = d.Close() })
 	c := dial(t, d, nodes.Addrs()[0])
 	script := `redis.call('INCR',KEYS[1]);return(redis.error_reply('MOVED\0321\032` + nodes.Addrs()[0] + `'))` // \032 is a space, escaped because c.ask splits arguments at spaces
