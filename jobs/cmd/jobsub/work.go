@@ -179,8 +179,8 @@ func (w *work) attempt(parent context.Context, wrong error) (end runResult) {
 	bar := newProgress(w, r, in)
 	end.account, end.err = r.Run(ctx, submit.Decode(in), t)
 	bar.stop()
-	if err := report.conclude(end.account); err != nil {
-		end.err = errors.Join(end.err, err)
+	if err := report.conclude(end.account); end.err == nil { // the run's own error says why no record came
+		end.err = err
 	}
 	end.interrupted = errors.Is(end.err, submit.ErrInterrupted)
 	end.parts = t.Parts()
