@@ -52,10 +52,10 @@ type Budget struct {
 	Jobs, Bytes int // upper limits for one batch
 	MinParts    int // 1, except in tests; see Force
 
-	halfWindow int // determines the size of a part
-	grows      bool
-	window     atomic.Int64 // see WantedWindow
-	link       atomic.Int64 // see Link
+	doubled bool // Jobs is a whole window, but the parts stay as small as for half of one
+	grows   bool
+	window  atomic.Int64 // see WantedWindow
+	link    atomic.Int64 // see Link
 }
 
 // NewBudget returns the Budget of one of the targets that share w.
@@ -65,12 +65,12 @@ func NewBudget(w Window) *Budget {
 		window = max(window, MaxWindow)
 	}
 
-	half := divideUp(window, 2)
-	b := &Budget{Jobs: half, Bytes: max(maxBytes/max(w.Targets, 1), minBytes), MinParts: Forced(), halfWindow: half, grows: w.Grows}
+	b := &Budget{Jobs: divideUp(window, 2), Bytes: max(maxBytes/max(w.Targets, 1), minBytes), MinParts: Forced(), grows: w.Grows}
 
 	// One target sends one batch at a time. That may fill the window, while the next waits outside it.
 	if w.Default && !w.Grows && w.Targets <= 1 {
 		b.Jobs = window
+		b.doubled = true
 		b.grows = true
 	}
 	return b
@@ -94,8 +94,13 @@ type Limit struct {
 // NewLimit returns the Limit for a producer. usualJobs is the size of the producer's batches
 // without parts, and timeout is the time limit of a batch.
 func (b *Budget) NewLimit(usualJobs int, timeout time.Duration) *Limit {
-	full := max(divideUp(b.halfWindow, usualJobs), b.MinParts) // equal parts leave little of the window unused
-	return &Limit{Budget: b, PartJobs: max(b.halfWindow/full, 1), parts: 1, longest: min(maxTime, timeout/4)}
+	jobs := b.Jobs
+	if b.doubled {
+		jobs = divideUp(jobs, 2)
+	}
+
+	full := max(divideUp(jobs, usualJobs), b.MinParts) // equal parts leave little of the window unused
+	return &Limit{Budget: b, PartJobs: max(jobs/full, 1), parts: 1, longest: min(maxTime, timeout/4)}
 }
 
 func divideUp(a, b int) int { return (a + b - 1) / b }
