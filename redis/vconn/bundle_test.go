@@ -15,7 +15,7 @@ import (
 // Replies that each fit the server's output limit must not exceed it together. If the limit is
 // unknown, the steps shrink after a failure.
 func TestPipelineUnderAnOutputLimit(t *testing.T) {
-	t.Parallel()
+	// Not parallel: under the race detector, its large buffers stall the other tests.
 	const units = 2 * maxGroup
 	for name, unit := range map[string][]string{
 		"server":  {"MULTI", "GET big", "RPUSH q a", "EXEC"},

@@ -42,7 +42,7 @@ func pipelineReplies(ctx context.Context, d *Dialer, requests []string) (string,
 }
 
 func TestConformance(t *testing.T) {
-	t.Parallel()
+	// Not parallel: it keeps all threads busy, so each round trip of another test would wait for one.
 	for name, tc := range map[string]struct {
 		requests, replies string // K stands for the key
 	}{

@@ -4,6 +4,7 @@ import (
 	"crypto/sha1"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -63,7 +64,7 @@ func (c *client) send(commands ...string) {
 // read returns the next frame, with each CRLF replaced by a space.
 func (c *client) read() (string, error) {
 	for {
-		n, _, _, err := c.scan.Next(c.buf)
+		n, need, _, err := c.scan.Next(c.buf)
 		if err != nil {
 			return "", err
 		}
@@ -72,11 +73,14 @@ func (c *client) read() (string, error) {
 			c.buf = c.buf[n:]
 			return strings.TrimSpace(strings.ReplaceAll(frame, "\r\n", " ")), nil
 		}
-		chunk := make([]byte, 4096)
-		if n, err = c.conn.Read(chunk); err != nil {
+
+		const chunk = 4096
+		have := len(c.buf)
+		c.buf = slices.Grow(c.buf, max(chunk, need-have+chunk))
+		if n, err = c.conn.Read(c.buf[have : have+chunk]); err != nil {
 			return "", err
 		}
-		c.buf = append(c.buf, chunk[:n]...)
+		c.buf = c.buf[:have+n]
 	}
 }
 
