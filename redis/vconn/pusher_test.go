@@ -9,7 +9,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -90,10 +89,9 @@ func newPushers(t *testing.T, o redis.Options) (all []*pusher) {
 	return all
 }
 
-func (p *pusher) connect(t *testing.T) {
-	p.client = dial(t, p.dialer, "")
-	require.NoError(t, p.conn.SetDeadline(time.Now().Add(2*time.Minute)))
-}
+// connect sets no deadline, because a pipeline goes on after its client has timed out. It would then
+// mix with the pipelines of the next connection.
+func (p *pusher) connect(t *testing.T) { p.client = dial(t, p.dialer, "") }
 
 func (p *pusher) form(id int) pushForm { return p.forms[id%len(p.forms)] }
 
