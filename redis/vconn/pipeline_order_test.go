@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -117,4 +118,19 @@ func TestPipelineOrderInAMigratingSlot(t *testing.T) {
 		p.requireRecovery(to)
 	}
 	jobs.requireRecovery(to)
+}
+
+// A step takes only so many small requests for one key of a cluster, which bounds their memory.
+func TestStepLimitsSmallRequestsForOneKey(t *testing.T) {
+	t.Parallel()
+	for size, want := range map[int]int{1: maxFollowers, smallRequest: maxGroup} {
+		r := parse(request("RPUSH {b}q " + strings.Repeat("x", size)))
+
+		var step slotUsers
+		admitted := 0
+		for admitted < maxGroup && step.admit(pushSlot, &r) {
+			admitted++
+		}
+		require.Equal(t, want, admitted, "values of %d bytes", size)
+	}
 }
