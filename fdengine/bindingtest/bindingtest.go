@@ -110,6 +110,7 @@ func Run[C io.Closer](ctx context.Context, c Config[C]) error {
 	if c.Timeout <= 0 {
 		c.Timeout = 30 * time.Second
 	}
+
 	t := &tester[C]{Config: c, ctx: ctx, prefix: "k" + strings.ToLower(rand.Text()[:12]), suspect: "AppendRequest"}
 	if err := t.concurrent(false, nil); err != nil {
 		return fmt.Errorf("bindingtest: on a healthy connection: %w", err)
@@ -122,12 +123,14 @@ func Run[C io.Closer](ctx context.Context, c Config[C]) error {
 			return fmt.Errorf("bindingtest: after the bad key %.40q: %w", key, err)
 		}
 	}
+
 	if err := t.cutEverywhere(); err != nil {
 		return fmt.Errorf("bindingtest: %w", err)
 	}
 	if err := t.cutLoneCalls(); err != nil {
 		return fmt.Errorf("bindingtest: for a lone caller: %w", err)
 	}
+
 	t.suspect = "Spec.Class, Preamble and the client's own retries"
 	for range c.StressRounds {
 		if err := t.stress(); err != nil {
@@ -170,10 +173,14 @@ func (t *tester[C]) trial(n int, f func(C, *network, []call)) (*network, error) 
 	if err := t.ctx.Err(); err != nil {
 		return nil, err
 	}
-	nw, warmUp := &network{timeout: t.Timeout}, 1
+
+	nw := &network{timeout: t.Timeout}
+	warmUp := 1
 	if t.lone {
-		nw.loneCaller, warmUp = goroutine.ID(), loneWarmUp
+		nw.loneCaller = goroutine.ID()
+		warmUp = loneWarmUp
 	}
+
 	calls := make([]call, warmUp+n)
 	for i := range calls {
 		t.keys++
@@ -184,6 +191,7 @@ func (t *tester[C]) trial(n int, f func(C, *network, []call)) (*network, error) 
 			}
 		}
 	}
+
 	client, err := t.Open(nw.dial)
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("Config.Open: %w", err), nw.close())
@@ -195,6 +203,7 @@ func (t *tester[C]) trial(n int, f func(C, *network, []call)) (*network, error) 
 	if err == nil {
 		f(client, nw, calls[warmUp:])
 	}
+
 	err = nw.close()
 	_ = client.Close() // may well complain about its connections
 	for i := 0; i < len(calls) && err == nil; i++ {
@@ -222,6 +231,7 @@ func (t *tester[C]) check(c call) error {
 	if c.err != nil && (!c.mayFail || fate == fdengine.Answered) {
 		return fmt.Errorf("the command for %s failed (check Protocol.Next and Spec.Frames): %w", c.key, c.err)
 	}
+
 	runs, want, err := t.Witness(c.key)
 	switch {
 	case err != nil:
@@ -246,6 +256,7 @@ func (t *tester[C]) concurrent(drip bool, badKey *string) error {
 	const callers, each = 16, 4
 	_, err := t.trial(callers*each+1, func(client C, nw *network, calls []call) {
 		nw.drip.Store(drip)
+
 		var next atomic.Int64
 		var wg sync.WaitGroup
 		for range callers {
@@ -261,6 +272,7 @@ func (t *tester[C]) concurrent(drip bool, badKey *string) error {
 			})
 		}
 		wg.Wait()
+
 		t.do(client, &calls[len(calls)-1])
 	})
 	return err
@@ -287,6 +299,7 @@ func (t *tester[C]) stress() error {
 			})
 		}
 		wg.Wait()
+
 		nw.arm("", 0)
 		last := calls[callers*each:]
 		last[0].mayFail = true // its connection may have been cut already
@@ -303,6 +316,7 @@ func (t *tester[C]) cutEverywhere() error {
 		if side == reply {
 			t.suspect = "Spec.Class"
 		}
+
 		for at, reached := 0, true; reached; at++ {
 			var err error
 			if reached, err = t.cut(side, at); err != nil {
@@ -323,6 +337,7 @@ const loneWarmUp = 16
 func (t *tester[C]) cutLoneCalls() error {
 	t.lone = true
 	defer func() { t.lone = false }()
+
 	nw, err := t.trial(4*loneWarmUp, func(client C, _ *network, calls []call) {
 		for i := range calls {
 			t.do(client, &calls[i])
@@ -342,17 +357,20 @@ func (t *tester[C]) cut(s side, at int) (reached bool, err error) {
 		calls[0].mayFail = true
 		t.do(client, &calls[0])
 		succeeded = calls[0].err == nil
+
 		var cut bool
 		cut, retried = nw.state()
 		if cut {
 			t.do(client, &calls[1])
 		} else { // stay armed, to notice the rest of a reply that the client did not wait for
-			calls[0].mayFail, calls[1].key = false, ""
+			calls[0].mayFail = false
+			calls[1].key = ""
 		}
 	})
 	if err != nil {
 		return false, err
 	}
+
 	reached, _ = nw.state()
 	if reached && s == reply && succeeded && !retried {
 		return true, errors.New("the command succeeded without the rest of its reply (check Protocol.Next and Spec.Frames)")

@@ -55,6 +55,7 @@ func (n *network) dial(ctx context.Context, kind, addr string) (net.Conn, error)
 	if err != nil {
 		return nil, err
 	}
+
 	socket, ok := raw.(halfCloser)
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -62,6 +63,7 @@ func (n *network) dial(ctx context.Context, kind, addr string) (net.Conn, error)
 		_ = raw.Close()
 		return nil, fmt.Errorf("bindingtest: the trial is over, or %q is no stream network", kind)
 	}
+
 	c := &conn{network: n, socket: socket, drained: make(chan struct{})}
 	c.Conn, c.feed = net.Pipe()
 	n.mu.conns = append(n.mu.conns, c)
@@ -164,6 +166,7 @@ func (c *conn) relayReplies() {
 	defer close(c.drained)
 	defer c.feed.Close()
 	defer c.socket.Close()
+
 	buf := make([]byte, 16<<10)
 	for c.readErr == nil {
 		var n int
@@ -171,13 +174,16 @@ func (c *conn) relayReplies() {
 		if n == 0 {
 			continue
 		}
-		allowed, size := c.network.admit(c, reply, n), len(buf)
+
+		allowed := c.network.admit(c, reply, n)
+		size := len(buf)
 		if c.network.drip.Load() {
 			size = 1
 		}
 		for piece := range slices.Chunk(buf[:allowed], size) {
 			_, _ = c.feed.Write(piece) // fails at once if the client has closed
 		}
+
 		if allowed < n {
 			c.endRequests()
 			_, c.readErr = io.Copy(io.Discard, c.socket)
