@@ -81,10 +81,15 @@ func (p *pusher) keepPushing() (stop func()) {
 }
 
 func TestClusterFailoverAmidAPipeline(t *testing.T) {
-	t.Parallel()
+	// Not parallel: its many stalled clients keep polling the topology, which is slow under the race detector.
 	nodes := testserver.StartCluster(t, "--cluster-node-timeout", "60000")
 	first := nodes.Master(pushSlot)
 	pushers := newPushers(t, redis.Options{Addrs: nodes.Addrs()})
+	for _, p := range pushers {
+		if serial := len(slices.Concat(p.forms...)) > 1; serial {
+			p.held = 12 // on a cluster, each of these pushes takes a round trip
+		}
+	}
 
 	// A planned failover can leave a stalled pipeline in doubt, but fails none that is flowing.
 	var held []*relay.Link

@@ -48,7 +48,7 @@ func awaitLoginChecksExpired(t *testing.T, d *Dialer) {
 // Timeouts and failover are effectively disabled, so each reply proves that the command avoided the
 // frozen master.
 func TestFrozenMasterBlocksOnlyItsOwnKeys(t *testing.T) {
-	t.Parallel()
+	// Not parallel: its many stalled clients keep polling the topology, which is slow under the race detector.
 	nodes := testserver.StartCluster(t, "--cluster-node-timeout", "600000")
 	for _, n := range nodes.Nodes {
 		n.Text("ACL", "SETUSER", "ann", "on", ">pw", "+@all", "~*", "&*")
@@ -150,7 +150,7 @@ func TestACommandThatIsSlowOnEveryMasterFinishes(t *testing.T) {
 }
 
 func TestUnpauseAndKillReachEveryMasterThatAnswers(t *testing.T) {
-	t.Parallel()
+	// Not parallel: its last clients must discover the cluster within their short MaxOutage.
 	nodes := testserver.StartCluster(t, "--cluster-node-timeout", "600000")
 	var masters []*testserver.Redis
 	for third := range 3 {

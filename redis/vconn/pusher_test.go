@@ -59,6 +59,7 @@ type pusher struct {
 	relays *relay.Group
 	list   string
 	forms  []pushForm
+	held   int // the length of the pipeline of pushAndHold
 
 	sent     int
 	outcomes []pushOutcome // by number
@@ -68,7 +69,7 @@ type pusher struct {
 var pusherCount atomic.Int64
 
 func newPusher(t *testing.T, d *Dialer, name string, forms []pushForm) *pusher {
-	p := &pusher{dialer: d, relays: relay.StartGroup(t, relay.Options{}), forms: forms}
+	p := &pusher{dialer: d, relays: relay.StartGroup(t, relay.Options{}), forms: forms, held: heldPushes}
 	p.list = fmt.Sprintf("{b}%s:replies=%v:%d", name, d.ErrorReplies, pusherCount.Add(1))
 	d.FindCluster = true
 	d.Options.DialFunc = p.relays.DialContext
@@ -108,12 +109,12 @@ func (p *pusher) push(n int, behind ...string) {
 	p.send(append(commands, behind...)...)
 }
 
-// heldPushes is the length of the pipeline of pushAndHold.
+// heldPushes is the usual length of a pipeline that is disturbed.
 const heldPushes = 300
 
 // pushAndHold sends a pipeline, and returns its link to s once direction d has stalled amid it.
 func (p *pusher) pushAndHold(s *testserver.Redis, d relay.Direction, behind ...string) *relay.Link {
-	passed := int64(3 * heldPushes) // a reply has at least four bytes
+	passed := int64(3 * p.held) // a reply has at least four bytes
 	if d == relay.Requests {
 		passed *= 10
 	}
@@ -122,7 +123,7 @@ func (p *pusher) pushAndHold(s *testserver.Redis, d relay.Direction, behind ...s
 	end := lane.Accepted() + passed
 	lane.StallAt(end)
 
-	p.push(heldPushes, behind...)
+	p.push(p.held, behind...)
 	eventually(p.t, "the stall of "+p.list, func() bool { return lane.Taken() == end && lane.Buffered() > 0 })
 	return held
 }
