@@ -82,7 +82,9 @@ func TestWorkerWaitsOutLastingRefusals(t *testing.T) {
 			} else {
 				log.await(t, string(test.word))
 			}
-			require.Eventually(t, func() bool { return refusals.Load() >= test.attempts }, 20*time.Second, time.Millisecond)
+			for n := range test.attempts {
+				require.Eventually(t, func() bool { return refusals.Load() > n }, 20*time.Second, time.Millisecond, "no attempt after %d", n)
+			}
 			if test.backoff == 0 {
 				require.Less(t, float64(refusals.Load()), 20*(1+time.Since(began).Seconds()))
 			}

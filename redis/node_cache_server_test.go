@@ -174,8 +174,7 @@ func TestUntrackableReadFallsBackToUncached(t *testing.T) {
 // may return an older number. After every tenth write to the first key, race calls trouble to
 // inject a fault.
 func race(t *testing.T, c *redis.Client, write func(key, value string) error, trouble func()) {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-	defer cancel()
+	ctx := t.Context()
 	var writers, readers sync.WaitGroup
 	var stop atomic.Bool
 	var known [4]atomic.Int64
