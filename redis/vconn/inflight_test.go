@@ -87,7 +87,7 @@ func TestClusterFailoverAmidAPipeline(t *testing.T) {
 	pushers := newPushers(t, redis.Options{Addrs: nodes.Addrs()})
 	for _, p := range pushers {
 		if serial := len(slices.Concat(p.forms...)) > 1; serial {
-			p.held = 12 // on a cluster, each of these pushes takes a round trip
+			p.held = 16 // on a cluster, each of these pushes takes a round trip
 		}
 	}
 
