@@ -59,7 +59,9 @@ func loseReplies(pushers []*pusher, held []*relay.Link, master *testserver.Redis
 		l.Cut()
 	}
 	for _, p := range pushers {
+		first := len(p.outcomes)
 		p.collect()
+		require.Contains(p.t, p.outcomes[first:], pushInDoubt, "%s lost no push's reply", p.list)
 		p.requireRecovery(master)
 	}
 }
@@ -187,7 +189,7 @@ func TestOutageAmidARefusedPipeline(t *testing.T) {
 	testserver.NeedVersion(t, 7, 0) // see refusablePushers
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	o := redis.Options{Addr: s.Addr()}
-	o.Engine.MaxOutage = testserver.ShortTimeout
+	o.Engine.MaxOutage = 5 * testserver.ShortTimeout // must outlast the six resends below
 	var pushers []*pusher
 	for name, forms := range pushShapes { // with ErrorReplies, each further step would wait again
 		pushers = append(pushers, newPusher(t, &Dialer{Options: o}, name, forms))
@@ -279,9 +281,13 @@ func TestWaitBehindAPipeline(t *testing.T) {
 	primary.Restart()
 	for _, p := range pushers {
 		p.send("WAIT 0 0")
-		if reply, err := p.read(); err == nil {
-			require.Contains(t, reply, "-UNCERTAIN", p.list)
+		reply, err := p.read()
+		if p.dialer.ErrorReplies {
+			require.Contains(t, reply, "-UNCERTAIN", "%s: %v", p.list, err)
+			continue
 		}
+		require.Error(t, err, "%s: %s", p.list, reply)
+		require.False(t, libraryWouldResend(err), "%s: %v", p.list, err)
 	}
 }
 
@@ -307,7 +313,9 @@ func TestRenewalAmidAPipeline(t *testing.T) {
 			held.Thaw(relay.Requests)
 			p.requireSuccess()
 
+			began := time.Now()
 			for p.ask("ACL WHOAMI") != bulk(users[1]) {
+				require.Less(t, time.Since(began), time.Minute, "the new login is not applied")
 				p.push(30)
 				p.requireSuccess()
 			}
