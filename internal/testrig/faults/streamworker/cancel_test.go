@@ -80,7 +80,7 @@ func TestReshardingWhileManyJobsAreDue(t *testing.T) {
 		r.primary = next
 
 		r.cancelAtRandom(20, due)
-		r.awaitBacklog(0)
+		r.awaitDrain()
 	}
 	r.finish()
 }

@@ -41,7 +41,6 @@ type run struct {
 	ledger  *os.File
 	workers [3]*process.Process
 	jobs    map[string]*history
-	added   map[string]int // by kind
 }
 
 func newRun(t *testing.T, rng *rand.Rand, primary *testserver.Redis, addrs []string, flags ...string) *run {
@@ -49,7 +48,7 @@ func newRun(t *testing.T, rng *rand.Rand, primary *testserver.Redis, addrs []str
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = ledger.Close() })
 	flags = append([]string{"-child.addrs", strings.Join(addrs, ",")}, flags...)
-	r := &run{t: t, rng: rng, primary: primary, flags: flags, ledger: ledger, jobs: map[string]*history{}, added: map[string]int{}}
+	r := &run{t: t, rng: rng, primary: primary, flags: flags, ledger: ledger, jobs: map[string]*history{}}
 
 	c, err := connect(addrs, redis.Options{})
 	require.NoError(t, err)
@@ -107,7 +106,6 @@ func (r *run) add(n int, kind string, limit time.Duration) {
 func (r *run) newJob(kind string) (id string) {
 	id = fmt.Sprint(len(r.jobs)+1, "-0")
 	r.jobs[id] = &history{id: id, kind: kind}
-	r.added[kind]++
 	return id
 }
 
@@ -126,7 +124,8 @@ func (r *run) addMixed() {
 	for _, kind := range []string{flaky, broken, rejected} {
 		r.add(2, kind, 50*time.Millisecond)
 	}
-	r.cancelAtRandom(2, 7) // these last, however slowly the others are added
+	r.cancelAtRandom(2, 7)        // these last, however slowly the others are added
+	r.add(1, healthy, 2*faultTTR) // the first long job may be canceled
 	r.add(150, healthy, 80*time.Millisecond)
 	r.cancelAtRandom(10, 40)
 }
@@ -134,8 +133,8 @@ func (r *run) addMixed() {
 // pause spaces the faults.
 func (r *run) pause() { time.Sleep(time.Duration(r.rng.IntN(1000)) * time.Millisecond) }
 
-// awaitBacklog waits until the stream has at most n jobs beside the distant ones that are parked.
-func (r *run) awaitBacklog(n int) {
+// awaitDrain waits until the stream has only distant jobs that are parked, and jobs of the excused kinds.
+func (r *run) awaitDrain(excused ...string) {
 	require.Eventually(r.t, func() bool {
 		waiting := 0
 		for _, job := range r.noteParked() {
@@ -143,13 +142,20 @@ func (r *run) awaitBacklog(n int) {
 				waiting++
 			}
 		}
-		return r.primary.Int("XLEN", stream) <= waiting+n
+
+		entries := r.primary.Int("XLEN", stream) // first, so that a job that leaves meanwhile excuses no other
+		for id, job := range r.jobs {
+			if slices.Contains(excused, job.kind) && r.primary.Text("XRANGE", stream, id, id) != "[]" {
+				waiting++
+			}
+		}
+		return entries <= waiting
 	}, process.Timeout, 50*time.Millisecond)
 }
 
 // finish lets the workers drain the stream, stops them and audits the run.
 func (r *run) finish() {
-	r.awaitBacklog(0)
+	r.awaitDrain()
 	for i := range r.workers {
 		r.end(i, false)
 	}
@@ -201,7 +207,7 @@ func TestFullServerLosesNoJob(t *testing.T) {
 		s.Text("CONFIG", "SET", "maxmemory", "1")
 		r.cancelAtRandom(5, 200)
 		r.replace(round%2 == 0)
-		r.awaitBacklog(r.added[broken] + r.added[rejected] - s.Int("XLEN", deadStream))
+		r.awaitDrain(broken, rejected)
 		s.Text("CONFIG", "SET", "maxmemory", "0")
 	}
 	r.finish()

@@ -88,6 +88,7 @@ func (r *run) audit() {
 	require.Len(t, waiting, r.primary.Int("XLEN", stream))
 	r.requireStatus(len(waiting), len(letters.([]any)))
 	for id, job := range r.jobs {
+		require.LessOrEqual(t, job.letters, 1, "job %s: %+v", id, job)
 		if job.canceled { // it may still have run, or have become dead
 			require.False(t, slices.Contains(waiting, job), "job %s: %+v", id, job)
 			canceled++
@@ -98,7 +99,6 @@ func (r *run) audit() {
 			continue
 		}
 		require.Positive(t, job.finishes+job.letters, "job %s is neither finished nor dead: %+v", id, job)
-		require.LessOrEqual(t, job.letters, 1, "job %s: %+v", id, job)
 		starts += job.starts
 		finished += min(job.finishes, 1)
 		repeated += max(job.finishes-1, 0)
