@@ -81,6 +81,7 @@ func TestADeadServerIsNoSlowLink(t *testing.T) {
 			input := jsonLines(jobs/2) + `{"payload":"last-job"}` + "\n" + jsonLines(jobs/2)
 			s, errs := stepped(t, append(resuming(t, input), "--to", "redis://"+link.Addr(), "--max-outage", "1s", "--window", "64"))
 			require.Positive(t, s.Maybe, errs)
+			require.LessOrEqual(t, s.Maybe, int64(jobs), errs)
 			require.NotContains(t, errs, "link is slow")
 		})
 	}

@@ -100,7 +100,7 @@ func TestAFullWindowCrossesALinkOfTwoMegabits(t *testing.T) {
 
 	require.Zero(t, end.Exit, errs)
 	require.Equal(t, jobs, jobCount(s))
-	require.Less(t, sent.Load(), int64(jobs*size*11/10), "a batch was sent twice")
+	require.Less(t, sent.Load(), int64(jobs*size*105/100), "a part was sent twice")
 }
 
 func TestAServerThatFillsUpWithinABatchLosesNoJob(t *testing.T) {
