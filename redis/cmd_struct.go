@@ -111,9 +111,9 @@ func pairsOf(all any) (pairs []any, err error) {
 // Reading needs the matching unmarshal method, or a method ScanRedis(string) error. An integer from
 // 0 to 255 needs only its marshal method.
 //
-// Methods may have pointer receivers. Earlier releases ignored those and stored the bare number or
-// string, which is still read. The bare form is also written if the marshaled one could be mistaken
-// for it, as hexadecimal or base64 can.
+// Methods may have pointer receivers. Releases before 0.3.0 ignored those and stored the bare number
+// or string, which is still read. The bare form is also written if the marshaled one could be
+// mistaken for it, as hexadecimal or base64 can.
 //
 // If a type embeds a marshaler, such as time.Time, and adds fields, its own marshal and unmarshal
 // methods are used where the promoted ones would drop a field. It is an error if the two forms

@@ -20,8 +20,8 @@ type Input struct {
 	Scheduling bool  // the target supports Job.Schedule; otherwise a job that has one is corrupt
 	KeepCR     bool  // a lone CR never ends a line, even in an input without LF
 	// Redetect makes a resumed run detect a table's header as a new run does. By default a resumed
-	// run accepts ids as column names, as earlier releases did. Set Redetect if Options.CheckInput
-	// fails without it.
+	// run accepts ids as column names, as releases before 0.8.0 did. Set Redetect if
+	// Options.CheckInput fails without it.
 	Redetect bool
 	Header   records.HeaderOptions // how a table's header is chosen and shown; for cmd/jobsub
 }

@@ -67,8 +67,8 @@ type Options struct {
 	// Mark returns the Part.Mark that an earlier run recorded for the named target, or "" if there
 	// is none. Mark may be nil.
 	Mark func(name string) string
-	// LegacyHash spreads jobs over several targets as the first version of jobsub did, which is needed to
-	// resume its runs. See DetectHash.
+	// LegacyHash spreads jobs over several targets as jobsub did before release 0.1.0, which is
+	// needed to resume those runs. See DetectHash.
 	LegacyHash bool
 
 	// Idempotent resends jobs after a lost reply without duplicating or reordering them, also those
