@@ -41,6 +41,8 @@ type run struct {
 	ledger  *os.File
 	workers [3]*process.Process
 	jobs    map[string]*history
+
+	losesReplies bool // the faults cut connections of workers that go on running
 }
 
 func newRun(t *testing.T, rng *rand.Rand, primary *testserver.Redis, addrs []string, flags ...string) *run {
@@ -248,6 +250,7 @@ func killAndCut(t *testing.T, flags []string) {
 		})
 	}})
 	r := newRun(t, tally.Rand(2), s, []string{link.Addr()}, flags...)
+	r.losesReplies = true
 	for round := range tally.Count(4, 70) {
 		r.addMixed()
 		r.pause()
@@ -263,6 +266,7 @@ func TestClusterFailoversLoseNoJob(t *testing.T) {
 	c := testserver.StartCluster(t)
 	slot := c.Nodes[0].Int("CLUSTER", "KEYSLOT", stream)
 	r := newRun(t, tally.Rand(3), c.Master(slot), c.Addrs(), parkingFlags...)
+	r.losesReplies = true
 	for range tally.Count(1, 2) {
 		for round := range tally.Count(2, 24) { // the full count also keeps the elections apart
 			r.addMixed()

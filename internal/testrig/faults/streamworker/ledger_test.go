@@ -88,7 +88,12 @@ func (r *run) audit() {
 	require.Len(t, waiting, r.primary.Int("XLEN", stream))
 	r.requireStatus(len(waiting), len(letters.([]any)))
 	for id, job := range r.jobs {
-		require.LessOrEqual(t, job.letters, 1, "job %s: %+v", id, job)
+		// A cancel can look like a trim, and a lost reply repeats the dead letter of a trimmed job.
+		mayRepeatLetter := job.canceled && r.losesReplies
+		if !mayRepeatLetter {
+			require.LessOrEqual(t, job.letters, 1, "job %s: %+v", id, job)
+		}
+
 		if job.canceled { // it may still have run, or have become dead
 			require.False(t, slices.Contains(waiting, job), "job %s: %+v", id, job)
 			canceled++
