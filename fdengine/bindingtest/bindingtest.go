@@ -197,6 +197,9 @@ func (t *tester[C]) trial(n int, f func(C, *network, []call)) (*network, error) 
 		return nil, errors.Join(fmt.Errorf("Config.Open: %w", err), nw.close())
 	}
 	for i := 0; i < warmUp && err == nil; i++ {
+		if i >= loneStreak {
+			nw.pauseUnlessLent()
+		}
 		t.do(client, &calls[i])
 		err = calls[i].err
 	}
@@ -330,16 +333,19 @@ func (t *tester[C]) cutEverywhere() error {
 	return nil
 }
 
-// loneWarmUp is more calls in sequence than the engine needs before it lends its connection.
-const loneWarmUp = 16
+const (
+	loneStreak = 8              // calls in sequence that the engine needs before it lends its connection
+	loneWarmUp = 2 * loneStreak // calls that a trial makes for that
+)
 
 // cutLoneCalls repeats the cuts on the engine's path for a lone caller, if the client takes that path.
 func (t *tester[C]) cutLoneCalls() error {
 	t.lone = true
 	defer func() { t.lone = false }()
 
-	nw, err := t.trial(4*loneWarmUp, func(client C, _ *network, calls []call) {
+	nw, err := t.trial(4*loneWarmUp, func(client C, nw *network, calls []call) {
 		for i := range calls {
+			nw.pauseUnlessLent()
 			t.do(client, &calls[i])
 		}
 	})

@@ -125,6 +125,15 @@ func (n *network) state() (cut, several bool) {
 	return n.mu.victim != nil, len(n.mu.wrote) > 1 || n.mu.victim != nil && !n.mu.wrote[n.mu.victim]
 }
 
+// pauseUnlessLent gives the engine's writer and reader time to become idle, unless the lone caller has
+// written already. The engine lends a connection only while both are idle, and a caller that makes its
+// next call at once can get ahead of them every time.
+func (n *network) pauseUnlessLent() {
+	if !n.callerWrote.Load() {
+		time.Sleep(time.Millisecond)
+	}
+}
+
 // close ends all connections, and waits until the server has closed them too.
 func (n *network) close() (err error) {
 	n.mu.Lock()
