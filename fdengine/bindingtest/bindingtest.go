@@ -102,7 +102,8 @@ type Config[C io.Closer] struct {
 //   - the client's next command succeeds after a cut.
 //
 // If the client sets [fdengine.Options.AllowCallerIO], Run repeats the cuts while the caller uses the
-// connection itself. Last come the [Config.StressRounds], with the same checks.
+// connection itself. That needs a server that answers within 10 ms, because the engine stops lending
+// a slow connection. Last come the [Config.StressRounds], with the same checks.
 func Run[C io.Closer](ctx context.Context, c Config[C]) error {
 	if c.Open == nil || c.Do == nil || c.Witness == nil {
 		return errors.New("bindingtest: Config.Open, Do and Witness are required")
@@ -334,7 +335,7 @@ func (t *tester[C]) cutEverywhere() error {
 }
 
 const (
-	loneStreak = 8              // calls in sequence that the engine needs before it lends its connection
+	loneStreak = 8              // as in fdengine: the calls in sequence after which it lends its connection
 	loneWarmUp = 2 * loneStreak // calls that a trial makes for that
 )
 
