@@ -135,8 +135,8 @@ func (s *splitCmd) failure(ctx context.Context) error {
 			continue
 		}
 		first = cmp.Or(first, p.err)
-		_, rejected := p.err.(*ServerError)
-		maybe = maybe || !rejected && fdengine.FateOf(p.err) != fdengine.NotSent
+		refusal, rejected := p.err.(*ServerError)
+		maybe = maybe || refusal.uncertain() || !rejected && fdengine.FateOf(p.err) != fdengine.NotSent
 	}
 	if first == nil || confirmed == 0 && !maybe {
 		return first

@@ -11,6 +11,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/proxycode"
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
@@ -216,7 +217,13 @@ func (t *Tx) split(frames []byte) (x txReply, err error) {
 	if _, reason, ok := strings.Cut(end.Message, "because of: "); ok && end.Code == "EXECABORT" {
 		end = newServerError(resp.Error(reason))
 	}
-	x.open = refused == nil && end.Code != "EXECABORT" && errorOf(x.exec).Code != "EXECABORT" && verdictOf(end, "").Then == fdengine.Deliver
+	if end.uncertain() && !x.ran { // no earlier refusal proves that the transaction was discarded
+		x.cause, x.index = end, -1
+		return x, nil
+	}
+
+	ended := end.Code == "EXECABORT" || errorOf(x.exec).Code == "EXECABORT" || proxycode.Is(end.Code)
+	x.open = refused == nil && !ended && verdictOf(end, "").Then == fdengine.Deliver
 	x.cause = cmp.Or(refused, x.cause, end)
 	return x, nil
 }
@@ -244,13 +251,17 @@ func (t *Tx) Verdict(frames []byte, maybe bool) fdengine.Verdict {
 
 // DecodeReply implements fdengine.Command. Each command receives its own reply, or the error that
 // aborted the transaction. The returned error is a *TxError, or ErrTxAborted if a watched key had
-// changed.
+// changed. If fdproxy has lost the reply, it is the *ServerError UNCERTAIN.
 func (t *Tx) DecodeReply(r fdengine.Reply) error {
 	x, err := t.split(r.Frame)
 	results := x.queued
-	if err == nil && x.cause == nil {
+	switch {
+	case err != nil:
+	case x.cause == nil:
 		results, err = x.results()
-	} else if err == nil {
+	case x.cause.uncertain():
+		err = x.cause
+	default:
 		err = &TxError{Index: x.index, Aborted: !x.ran, Err: x.cause}
 	}
 	if err != nil && !x.ran {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/proxycode"
 	"github.com/fdengine/fullduplex/internal/socket"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/redis/internal/command"
@@ -163,7 +164,8 @@ func (c *Conn) send(ctx context.Context, call *retry.Record, cmd fdengine.Comman
 
 // completed records the outcome of cmd and returns the error for its caller.
 func (c *Conn) completed(cmd *Cmd, err error) error {
-	c.wrote = c.wrote || fdengine.FateOf(err) == carry.Answered && c.canConfirm(cmd)
+	replied := fdengine.FateOf(err) == carry.Answered || codeOf(err) == proxycode.Uncertain // a script may return that code
+	c.wrote = c.wrote || replied && c.canConfirm(cmd)
 	if c.watches && cmd.entry.Conflict != command.Watches && !cmd.Spec().Opaque && c.node.refusedAsFormerPrimary(err) {
 		// Report the transaction as aborted: the WATCH was on the old primary, and the new one does
 		// not watch the keys.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/proxycode"
 	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis/internal/dial"
@@ -261,8 +262,25 @@ func (c *Conn) decode(cmd fdengine.Command, reply []byte, skip int) error {
 		}
 		return err
 	})
-	if fdengine.FateOf(err) != carry.Answered {
-		return &fdengine.CallError{Fate: carry.Answered, Sends: 1, Cause: err}
+	return withReplyFate(err, refusal)
+}
+
+// withReplyFate gives the error of a decoder the fate that the reply proves. refusal is the reply's
+// first frame if that is an error, and otherwise nil.
+func withReplyFate(err error, refusal *ServerError) error {
+	if err == nil {
+		return nil
 	}
-	return err
+
+	fate := carry.Answered
+	proxyLostReply := codeOf(err) == proxycode.Uncertain && fdengine.FateOf(err) == carry.MaybeExecuted
+	if proxyLostReply || refusal.uncertain() {
+		fate = carry.MaybeExecuted
+	}
+
+	claimsDoubt := errors.Is(err, fdengine.ErrMaybeExecuted)
+	if fdengine.FateOf(err) == fate && claimsDoubt == (fate == carry.MaybeExecuted) {
+		return err
+	}
+	return &fdengine.CallError{Fate: fate, Sends: 1, Cause: err}
 }

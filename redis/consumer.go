@@ -122,7 +122,7 @@ func (c *StreamConsumer) dropped(ctx context.Context, id string, afterClaim bool
 		if c.bounds == nil {
 			info, err := Typed(g.client).XInfoStream(ctx, g.key)
 			// The entries in the reply may break the connection on every try.
-			if fdengine.FateOf(err) != carry.Answered && !errors.Is(err, fdengine.ErrBudget) {
+			if !serverAnswered(err) && !errors.Is(err, fdengine.ErrBudget) {
 				return err
 			}
 			c.bounds = &streamBounds{err == nil, info.FirstEntry.ID, info.MaxDeletedEntryID}
@@ -511,7 +511,7 @@ func (g *streamGroup) delete(ctx context.Context, ids ...string) error {
 	if err := g.client.Do(ctx, del()); err != nil {
 		return err
 	}
-	if err = g.ack(ctx, ids...); fdengine.FateOf(err) == carry.NotSent {
+	if err = g.ack(ctx, ids...); neverArrived(err) {
 		err = &fdengine.CallError{Fate: carry.MaybeExecuted, Cause: err} // the XDEL has run
 	}
 	return err

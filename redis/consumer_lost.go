@@ -8,8 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/fdengine/fullduplex/carry"
-	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/redis/internal/stream"
 )
 
@@ -44,7 +42,7 @@ func (c *StreamConsumer) missed(ctx context.Context, ids []string, stillPending 
 	if time.Since(l.asked) > keepBounds || slices.ContainsFunc(ids, undecided) {
 		bounds, err := c.group.bounds(ctx)
 		interrupted := err != nil && ctx.Err() != nil
-		if interrupted || fdengine.FateOf(err) == carry.NotSent {
+		if interrupted || neverArrived(err) {
 			return
 		}
 		l.bounds, l.asked = bounds, time.Now()
@@ -67,7 +65,7 @@ func (g *streamGroup) bounds(ctx context.Context) (streamBounds, error) {
 	if err == nil && len(ids) == 2 {
 		return streamBounds{true, ids[0], ids[1]}, nil
 	}
-	if fdengine.FateOf(err) != carry.Answered {
+	if !serverAnswered(err) {
 		return streamBounds{}, err
 	}
 	info, err := Typed(g.client).XInfoStream(ctx, g.key)

@@ -10,6 +10,7 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/defaults"
+	"github.com/fdengine/fullduplex/internal/proxycode"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 	"github.com/fdengine/fullduplex/redis/internal/stream"
 )
@@ -29,15 +30,20 @@ type consumerOutage struct {
 	expired atomic.Pointer[fdengine.CallError]
 }
 
-// transient reports whether Reserve should retry after err: a connection was lost, or the server is
-// temporarily unable to serve.
+// transient reports whether Reserve should retry after err: a connection was lost, here or behind
+// fdproxy, or the server is temporarily unable to serve.
 func transient(err error) bool {
 	if e, ok := errors.AsType[*ServerError](err); ok {
-		return verdictOf(e, "").Then == fdengine.RetryHere
+		return proxycode.Is(e.Code) || verdictOf(e, "").Then == fdengine.RetryHere
 	}
 	final := errors.Is(err, fdengine.ErrUnavailable) || errors.Is(err, fdengine.ErrClosed)
 	lost := errors.Is(err, fdengine.ErrMaybeExecuted) || errors.Is(err, ErrSessionLost)
 	return lost && !final
+}
+
+// neverArrived reports whether one of the consumer's own commands did not reach the server.
+func neverArrived(err error) bool {
+	return fdengine.FateOf(err) == carry.NotSent || codeOf(err) == proxycode.Unavailable
 }
 
 func (c *StreamConsumer) maxOutage() time.Duration {
@@ -63,7 +69,7 @@ func (c *StreamConsumer) stepFailed(ctx context.Context, err error, began time.T
 	}
 	// The client may have spent the whole step on retries of a refusal. But a read that was cut or
 	// unblocked has spent it waiting on a healthy server.
-	if code := codeOf(err); code == "" || code == "UNBLOCKED" {
+	if code := codeOf(err); code == "" || code == "UNBLOCKED" || code == proxycode.Uncertain {
 		began = time.Now()
 	}
 	cause := err

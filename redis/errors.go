@@ -7,6 +7,8 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/cluster/policy"
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/proxycode"
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 	"github.com/fdengine/fullduplex/redis/internal/lease"
@@ -48,8 +50,28 @@ func (e *ServerError) Error() string {
 	return "redis: " + e.Code + " " + e.Message
 }
 
-// Fate returns carry.Answered, because the server replied to the command.
-func (e *ServerError) Fate() carry.Fate { return carry.Answered }
+// Fate returns carry.Answered, because the server replied to the command. The exception is the code
+// UNCERTAIN, with which fdproxy reports a lost reply: its fate is carry.MaybeExecuted. fdproxy's
+// UNAVAILABLE stays Answered, since a script can return that code after it has written.
+func (e *ServerError) Fate() carry.Fate {
+	if e.uncertain() {
+		return carry.MaybeExecuted
+	}
+	return carry.Answered
+}
+
+// Is matches fdengine.ErrMaybeExecuted if that is the error's fate.
+func (e *ServerError) Is(target error) bool {
+	return target == fdengine.ErrMaybeExecuted && e.uncertain()
+}
+
+func (e *ServerError) uncertain() bool { return e != nil && e.Code == proxycode.Uncertain }
+
+// serverAnswered reports whether the command that ended with err got a reply from the server itself,
+// and not from an fdproxy that has lost it. Use it before drawing a conclusion from a refusal.
+func serverAnswered(err error) bool {
+	return fdengine.FateOf(err) == carry.Answered && !proxycode.Is(codeOf(err))
+}
 
 func (e *ServerError) unknownCommand() bool {
 	return failure.HasPrefixFold(e.Message, "unknown command")

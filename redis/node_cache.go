@@ -131,8 +131,8 @@ func (n *node) fromCache(ctx context.Context, call *retry.Record, read *Cmd, cou
 		if n.cache.Lookup(&read.args) == nil {
 			return false, nil
 		}
-		// Any reply to the PING suffices, even NOPERM.
-		if err := call.DoAuxiliary(ctx, n.engine, Ping()); fdengine.FateOf(err) != fdengine.Answered {
+		// Any reply of the server suffices, even NOPERM.
+		if err := call.DoAuxiliary(ctx, n.engine, Ping()); !serverAnswered(err) {
 			return false, err
 		}
 		n.cache.MarkSynced(count)

@@ -12,6 +12,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/proxycode"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis/internal/command"
@@ -169,7 +170,9 @@ func (l *locatedCmd) identify(ctx context.Context, call *retry.Record) (server s
 	}
 	if !l.master.dial.Handshake.Peer.Bare() {
 		info := &locatedCmd{Cmd: Build("INFO").Arg("server").AllowReplay(), master: l.master}
-		if err := call.DoAuxiliary(ctx, l.master.engine, info); err != nil && !errors.As(err, new(*ServerError)) {
+		err := call.DoAuxiliary(ctx, l.master.engine, info)
+		denied := errors.As(err, new(*ServerError)) && !proxycode.Is(codeOf(err))
+		if err != nil && !denied {
 			return "", err
 		}
 		if info.conn != l.conn {

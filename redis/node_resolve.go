@@ -105,7 +105,7 @@ func (q *infoQuery) run(ctx context.Context, call *retry.Record) (*command.Descr
 	if !q.node.hasConnected() {
 		err = call.DoAuxiliary(ctx, q.node.engine, Ping())
 	}
-	if fdengine.FateOf(err) == carry.Answered && q.safe() {
+	if serverAnswered(err) && q.safe() {
 		err = call.DoAuxiliary(ctx, q.node.engine, q.request())
 	}
 	// After ErrClosed, go on without a description: the client may be open, and only this shard
@@ -141,7 +141,7 @@ func (q *infoQuery) Complete(_ fdengine.Command, err error) {
 // store caches the command description that the query returned, and returns it. It returns nil if
 // the server was not reached.
 func (q *infoQuery) store(err error) *command.Description {
-	if fdengine.FateOf(err) != carry.Answered && !errors.Is(err, fdengine.ErrBudget) {
+	if !serverAnswered(err) && !errors.Is(err, fdengine.ErrBudget) {
 		return nil
 	}
 	d := &command.Description{Expires: time.Now().Add(command.DescribedFor)}

@@ -12,6 +12,7 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/attempt"
 	"github.com/fdengine/fullduplex/internal/lanetrace"
+	"github.com/fdengine/fullduplex/internal/proxycode"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis/internal/batcher"
@@ -202,11 +203,11 @@ func refusedAttempt(command string, e *ServerError) laneOutcome {
 	switch v := verdictOf(e, ""); {
 	// The command did not run, and the refusal is temporary. UNAVAILABLE is fdproxy's code for
 	// that.
-	case v.Ran == fdengine.RanNo && v.Then != fdengine.Deliver, e.Code == "UNAVAILABLE":
+	case v.Ran == fdengine.RanNo && v.Then != fdengine.Deliver, e.Code == proxycode.Unavailable:
 		a.Outcome, a.class = lane.Unavailable, fdengine.ErrUnavailable
 	case v.Ran == fdengine.RanNo, forbidden(e), e.Code == "OOM", e.Code == "MISCONF", e.Code == "CROSSSLOT":
 		a.Outcome = lane.Refused
-	case e.Code != "UNCERTAIN" && strings.Contains(e.Message, "script"):
+	case !e.uncertain() && strings.Contains(e.Message, "script"):
 		a.Outcome = lane.Unknown
 	default:
 		a.Outcome = lane.NoReply

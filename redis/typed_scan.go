@@ -173,7 +173,7 @@ func (d iterationDoer) Do(ctx context.Context, cmd fdengine.Command) (err error)
 	check := func(first bool) error {
 		info := Build("INFO").Arg("server")
 		info.fast = call.FailFast
-		if err := d.Doer.Do(ctx, info); fdengine.FateOf(err) != fdengine.Answered {
+		if err := d.Doer.Do(ctx, info); !serverAnswered(err) {
 			return err
 		}
 		server := discover.InfoValue(info.reply, "run_id")

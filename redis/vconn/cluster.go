@@ -92,8 +92,8 @@ func (w *worker) scatter(data []byte) (n int, err error) {
 		i++
 	}
 	w.groupSize = max(min(len(cmds)*large/max(len(w.reply), 1), maxGroup), 1)
-	for _, err := range errs {
-		w.shrinkGroupIfLost(err)
+	if i := slices.IndexFunc(errs, lostReply); i >= 0 {
+		w.shrinkGroupIfLost(errs[i])
 	}
 	return w.checkScripts(n, len(cmds))
 }
@@ -158,6 +158,13 @@ func (w *worker) doAnywhere(cmd *redis.Cmd, preferred *redis.Client) error {
 	return w.withoutKey(w.backend.client, cmd.Spec(), do)
 }
 
+// lostReply reports whether a send of the command that ended with err got no reply. The fate alone
+// does not show that, since a script can return the code UNCERTAIN.
+func lostReply(err error) bool {
+	errorReplyOnly := errors.As(err, new(*redis.ServerError)) && !errors.As(err, new(*fdengine.CallError))
+	return fdengine.FateOf(err) == fdengine.MaybeExecuted && !errorReplyOnly
+}
+
 // gather passes the reply or the error of one request to the client, after the scatter method has
 // run it.
 func (w *worker) gather(r *redis.Request, cmd *redis.Cmd, err error) error {
@@ -168,7 +175,7 @@ func (w *worker) gather(r *redis.Request, cmd *redis.Cmd, err error) error {
 	case unanswered == nil:
 	case w.withdrawn(err):
 		return w.fail(err, 1)
-	case refused && fate != fdengine.MaybeExecuted && !loginRefused(err):
+	case refused && !lostReply(err) && !loginRefused(err):
 		reply = []byte(errorReply(refusalText(refusal)))
 	case fate == fdengine.NotSent && w.ctx.Err() == nil && !errors.Is(err, fdengine.ErrUnavailable) && (failure == nil || failure.Class == nil):
 		reply = []byte(errorReply("ERR " + err.Error())) // the request cannot run on a cluster

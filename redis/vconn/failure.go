@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/proxycode"
 	"github.com/fdengine/fullduplex/redis"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 	"github.com/fdengine/fullduplex/redis/internal/framing"
@@ -92,10 +93,10 @@ func (w *worker) fail(err error, n int) error {
 
 // answerFailure gives error replies to n commands that failed because of an outage.
 func (w *worker) answerFailure(err error, n int) {
-	fate, text := fdengine.FateOf(err), "UNCERTAIN the server may have run this: "+err.Error()
+	fate, text := fdengine.FateOf(err), proxycode.Uncertain+" the server may have run this: "+err.Error()
 	if fate == fdengine.NotSent {
 		why := strings.Replace(err.Error(), " (not sent)", "", 1) // the prefix below already says "not sent"
-		text = "UNAVAILABLE not sent: " + strings.TrimPrefix(why, "not sent: ")
+		text = proxycode.Unavailable + " not sent: " + strings.TrimPrefix(why, "not sent: ")
 	}
 	w.counters.countFailed(fate, n)
 	if w.dialer.ErrorReplies {

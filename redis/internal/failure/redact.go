@@ -3,6 +3,8 @@ package failure
 import (
 	"slices"
 	"strings"
+
+	"github.com/fdengine/fullduplex/internal/proxycode"
 )
 
 // standardCodes are the error codes that servers define. Any other code may be data: a script can
@@ -64,7 +66,8 @@ func ParseRedacted(frame []byte, secret string) *Reply {
 		e.Message = Redact(e.Message, secret)
 		// A known code never echoes the password, even if a short password happens to be part of
 		// it.
-		if !Permanent(&Reply{Code: e.Code}) && !slices.ContainsFunc(Refusals, func(r refusal) bool { return r.Code == e.Code }) {
+		listed := slices.ContainsFunc(Refusals, func(r refusal) bool { return r.Code == e.Code })
+		if !listed && !Permanent(&Reply{Code: e.Code}) && !proxycode.Is(e.Code) {
 			e.Code = Redact(e.Code, secret)
 		}
 	}
