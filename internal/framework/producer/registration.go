@@ -2,6 +2,7 @@ package producer
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/batchhook"
+	"github.com/fdengine/fullduplex/internal/proxycode"
 	"github.com/fdengine/fullduplex/redis"
 )
 
@@ -62,7 +64,7 @@ func (r *registration) register(ctx context.Context) error {
 		return nil
 	}
 	err := r.client.Do(ctx, r.command())
-	if err != nil && fdengine.FateOf(err) == fdengine.Answered {
+	if refused(err) {
 		return &fdengine.CallError{Fate: fdengine.NotSent, Cause: fmt.Errorf("enqueue: cannot add the queue's name to the set %q: %w", r.set, err)}
 	}
 	if err == nil {
@@ -72,6 +74,14 @@ func (r *registration) register(ctx context.Context) error {
 	}
 	r.attempted.Store(true)
 	return nil
+}
+
+// refused reports whether err is the server's own refusal, and not an outage, here or behind fdproxy.
+func refused(err error) bool {
+	if reply, ok := errors.AsType[*redis.ServerError](err); ok && proxycode.Is(reply.Code) {
+		return false
+	}
+	return err != nil && fdengine.FateOf(err) == fdengine.Answered
 }
 
 // stored renews the name after a batch: at once, unless that was done within renewEvery.
@@ -113,7 +123,7 @@ func (c renewal) Complete(_ fdengine.Command, err error) {
 	defer r.mu.Unlock()
 	if err == nil {
 		r.mu.covered = max(r.mu.covered, c.batches)
-	} else if fdengine.FateOf(err) != fdengine.Answered {
+	} else if !refused(err) {
 		r.mu.sent = time.Time{}
 	}
 }
