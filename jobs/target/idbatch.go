@@ -171,7 +171,7 @@ func (b *idBatch) Verdict(frames []byte, maybe bool) fdengine.Verdict {
 	if err != nil {
 		return fdengine.Verdict{}
 	}
-	return redis.RefusedWhole{}.Verdict(eval, maybe)
+	return verdictOf(eval, maybe)
 }
 
 // DecodeReply implements fdengine.Command.
@@ -250,9 +250,9 @@ func (b *idBatch) settle(jobs []*orderedJob, err error) {
 	}
 }
 
-// isTransient reports whether err is a temporary refusal, which the engine retries until the
-// command times out.
+// isTransient reports whether err is a temporary refusal or an outage behind fdproxy, which the
+// engine retries until the command times out.
 func isTransient(err error) bool {
 	e := refusal(err)
-	return redis.RefusedWhole{}.Verdict(fmt.Appendf(nil, "-%s %s\r\n", e.Code, e.Message), false).Then != fdengine.Deliver
+	return verdictOf(fmt.Appendf(nil, "-%s %s\r\n", e.Code, e.Message), false).Then != fdengine.Deliver
 }

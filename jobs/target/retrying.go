@@ -2,12 +2,13 @@ package target
 
 import (
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/proxycode"
 	"github.com/fdengine/fullduplex/redis"
 )
 
 // retryingCmd is a Redis command that is retried while the server is temporarily unable to serve, as
-// when it was demoted to a replica or is loading its data. Retries stop at the outage limit. If the
-// command is a script, it must meet the requirements of redis.RefusedWhole.
+// when it was demoted to a replica, is loading its data, or is out of fdproxy's reach. Retries stop at
+// the outage limit. If the command is a script, it must meet the requirements of redis.RefusedWhole.
 type retryingCmd struct {
 	redis.Cmd
 	refused bool // the last reply was a temporary refusal; at completion, this means that retries timed out
@@ -18,7 +19,29 @@ func (p *retryingCmd) Spec() fdengine.Spec { return redis.RefusedWhole{Cmd: &p.C
 
 // Verdict implements fdengine.Verdicter.
 func (p *retryingCmd) Verdict(frames []byte, maybe bool) fdengine.Verdict {
-	v := redis.RefusedWhole{Cmd: &p.Cmd}.Verdict(frames, maybe)
-	p.refused = v.Then == fdengine.RetryHere
+	v := verdictOf(frames, maybe)
+	p.refused = v.Then == fdengine.RetryHere && v.Ran == fdengine.RanNo
 	return v
+}
+
+// verdictOf judges the reply to one of this package's commands. None of its scripts returns fdproxy's
+// codes, so the engine can treat UNAVAILABLE like a temporary refusal, and UNCERTAIN like a lost
+// connection: it resends only an idempotent command, within its budget.
+func verdictOf(frame []byte, maybe bool) fdengine.Verdict {
+	switch errorCode(frame) {
+	case proxycode.Unavailable:
+		return fdengine.Verdict{Then: fdengine.RetryHere, Ran: fdengine.RanNo}
+	case proxycode.Uncertain:
+		return fdengine.Verdict{Then: fdengine.RetryHere, Ran: fdengine.RanMaybe}
+	}
+	return redis.RefusedWhole{}.Verdict(frame, maybe)
+}
+
+// errorCode returns the code of a simple error reply, or "" for any other frame.
+func errorCode(frame []byte) string {
+	if len(frame) == 0 || frame[0] != '-' {
+		return ""
+	}
+	_, err := replyText(frame)
+	return refusal(err).Code
 }
