@@ -14,6 +14,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/growth"
 	"github.com/fdengine/fullduplex/internal/lanetrace"
 	"github.com/fdengine/fullduplex/internal/parts"
+	"github.com/fdengine/fullduplex/internal/proxycode"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis/internal/batcher"
@@ -366,7 +367,7 @@ func (s *sender) keepsWaiting(call *retry.Record, a *laneOutcome) bool {
 		return false
 	case s.client.options.Engine.MaxOutage == 0 && !s.options.FailFast && s.hasReachedServer():
 		return true
-	case a.busy:
+	case a.busy, codeOf(a.cause) == proxycode.Unavailable && !s.options.FailFast: // the engine has not waited
 		call.Since = cmp.Or(call.Since, time.Now())
 		return time.Since(call.Since) < call.MaxOutage
 	}
