@@ -116,8 +116,8 @@ volume: servers ## Run the seeded and volume tests at their full size (SEED=)
 model: ## Check 100,000 random programs against the engine's model (FIRST=)
 	$(GO) test -count=1 -timeout 60m -run '^TestModel$$' ./fdengine -model.programs=100000 -model.first=$(or $(FIRST),1) -model.shrink=1m
 
-# Takes about 15 minutes. SEED repeats the random choices of an earlier run.
-FAULT_SUITES ?= consumers hostile lone rotation soak streamworker
+# Takes about 18 minutes. SEED repeats the random choices of an earlier run.
+FAULT_SUITES ?= consumers hostile lone rotation seams soak streamworker
 faults: export FULLDUPLEX_REQUIRE_SERVERS := 1
 faults: servers ## Run the full fault injection and soak tests (SEED=)
 	@seed=$(or $(SEED),$$RANDOM); echo "seed $$seed"; bad=; \
