@@ -9,7 +9,6 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/internal/proxycode"
 	"github.com/fdengine/fullduplex/jobs/submit"
 	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis"
@@ -273,9 +272,7 @@ func (p *push) resendWithEval(err error) bool {
 // the link does not carry a request of that size. Later jobs are sent one by one. If the user has
 // set no limit on resends, resendSingly also resends the batch's jobs one by one and returns true.
 func (p *push) resendSingly(err error) bool {
-	cutHere := errors.Is(err, fdengine.ErrBudget) || errors.Is(err, fdengine.ErrPoisoned)
-	cutBehindProxy := refusal(err).Code == proxycode.Uncertain && p.t.retries.of(p.once) > 0
-	if len(p.jobs) == 1 || !cutHere && !cutBehindProxy {
+	if len(p.jobs) == 1 || !errors.Is(err, fdengine.ErrBudget) && !errors.Is(err, fdengine.ErrPoisoned) {
 		return false
 	}
 	p.t.unbatched.Store(true)
