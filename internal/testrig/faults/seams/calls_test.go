@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -183,6 +184,7 @@ var callRows = map[string]row{
 	"Cached":    cachedRead,
 	"NewClient": newClient,
 	"Status":    status,
+	"Scan":      scan,
 	"Cancel": func(s *seam) {
 		w := s.worker()
 		series{trigger: "XDEL", removes: true}.run(s, func(job string) error {
@@ -264,6 +266,30 @@ func newClient(s *seam) {
 	})
 	require.NoError(s, err)
 	assert.Equal(s, "%0\r\n", string(frame), "the reply must be a map of RESP3")
+}
+
+// scan meets the fault halfway. It may fail, but must not end early without an error.
+func scan(s *seam) {
+	if s.network.fault == failover && s.route != direct && s.deployment.kind != cluster {
+		s.Skip("a stated limit: fdproxy hides that the cursor has reached another server")
+	}
+
+	const members = 1000
+	s.witness("EVAL", "for i = 1, ARGV[1] do redis.call('SADD', KEYS[1], 'm' .. i) end", "1", s.queue, strconv.Itoa(members))
+	arm := sync.OnceFunc(func() { s.network.arm("SSCAN") })
+	seen := map[string]bool{}
+	for member, err := range s.open().SScanIter(s.ctx, s.queue, redis.ScanArgs{Count: 100}) {
+		if err != nil {
+			s.checkFate(err)
+			s.await("the fault is over", s.network.over)
+			return
+		}
+		seen[member] = true
+		if len(seen) == members/2 {
+			arm()
+		}
+	}
+	assert.Equal(s, members, len(seen))
 }
 
 // status checks that each successful Status is right.

@@ -78,7 +78,7 @@ func (s *seam) proxyMaxOutage() time.Duration {
 	return patience
 }
 
-// open returns a client that is connected on the case's route.
+// open returns a client on the case's route. Behind fdproxy it has not connected yet.
 func (s *seam) open(configure ...func(*redis.Options)) *redis.Client {
 	o, err := redis.ParseURL(s.url)
 	require.NoError(s, err)
@@ -87,7 +87,12 @@ func (s *seam) open(configure ...func(*redis.Options)) *redis.Client {
 		f(&o)
 	}
 
-	c, err := redis.Open(s.ctx, o)
+	var c *redis.Client
+	if s.route == direct {
+		c, err = redis.Open(s.ctx, o)
+	} else {
+		c, err = redis.New(o)
+	}
 	require.NoError(s, err)
 	s.Cleanup(func() {
 		_ = c.Close()
