@@ -22,7 +22,7 @@ type sender func(job string) error
 
 // A series is the calls of a row that sends its jobs one by one.
 type series struct {
-	trigger string // the word at which the fault strikes; by default the name of the third job
+	trigger string // the word at which the fault strikes; by default the next job to leave after the second
 	key     string // where the jobs are stored; by default seam.queue
 	waits   bool   // no call may fail
 	removes bool   // a call that runs removes its job
@@ -34,7 +34,7 @@ func (o series) run(s *seam, send sender) {
 	for recovered := 0; recovered < 2; {
 		n := len(outcomes)
 		if n == 2 {
-			s.network.arm(cmp.Or(o.trigger, jobName(n)))
+			s.network.arm(cmp.Or(o.trigger, jobPrefix))
 		}
 
 		wasOver := s.network.over()
@@ -246,7 +246,8 @@ func cachedRead(s *seam) {
 
 // newClient connects during the fault. It must wait, and then lack nothing that a handshake provides.
 func newClient(s *seam) {
-	require.NoError(s, s.open().Ping(s.ctx)) // fdproxy has now met the server
+	earlier := s.open()
+	s.await("the route works", func() bool { return earlier.Ping(s.ctx) == nil })
 	if s.network.fault == outage {
 		s.network.begin()
 	} else {
@@ -261,11 +262,14 @@ func newClient(s *seam) {
 	s.await("a transaction works", func() bool { return c.Do(s.ctx, s.pushTx(jobName(1))) == nil })
 	s.checkOutcome(jobName(0), first, s.stored(s.queue)[jobName(0)])
 
-	frame, err := redis.Ask(s.ctx, c, redis.NewCmd("HGETALL", s.key("absent")), func(cmd *redis.Cmd) ([]byte, error) {
-		return redis.As(cmd, (*resp.Reader).Raw)
+	// Disconnects during a handshake can downgrade it until the client has checked again.
+	s.await("the client speaks RESP3", func() bool {
+		frame, _ := redis.Ask(s.ctx, c, redis.NewCmd("HGETALL", s.key("absent")), func(cmd *redis.Cmd) ([]byte, error) {
+			return redis.As(cmd, (*resp.Reader).Raw)
+		})
+		require.False(s, s.route == replyMode && string(frame) == "*0\r\n", "an error reply has caused a fallback to RESP2")
+		return string(frame) == "%0\r\n"
 	})
-	require.NoError(s, err)
-	assert.Equal(s, "%0\r\n", string(frame), "the reply must be a map of RESP3")
 }
 
 // scan meets the fault halfway. It may fail, but must not end early without an error.

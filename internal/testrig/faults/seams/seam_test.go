@@ -117,9 +117,11 @@ func (s *seam) witness(args ...string) string {
 	return fmt.Sprint(reply)
 }
 
-func jobName(n int) string { return fmt.Sprintf("job-%04d", n) }
+const jobPrefix = "job-"
 
-var anyJobName = regexp.MustCompile(`job-\d{4}`)
+func jobName(n int) string { return fmt.Sprintf("%s%04d", jobPrefix, n) }
+
+var anyJobName = regexp.MustCompile(jobPrefix + `\d{4}`)
 
 // dumpQueue returns the jobs of a stream or list. If there is a prefix, the list has the ids of hashes.
 const dumpQueue = `if redis.call('TYPE', KEYS[1]).ok == 'stream' then return redis.call('XRANGE', KEYS[1], '-', '+') end
