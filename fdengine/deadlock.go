@@ -13,8 +13,9 @@ import (
 
 // Callbacks run on two goroutines that other calls depend on: the reader, and the dispatcher, which
 // runs completions. A call that would wait for its own goroutine fails with ErrReentrant. A timeout
-// cannot distinguish that from a slow callback, so the engine compares goroutine ids. Reading an id
-// takes microseconds, so a caller does so only when a deadlock is plausible.
+// cannot distinguish that from a slow callback, so the engine compares goroutine ids. That walks the
+// caller's stack, so a caller does so only when a deadlock is plausible. In an overloaded process
+// every caller may have to, because a reader that waits for a thread looks blocked.
 
 // deadlockCheckAfter is how long a wait must last before the engine checks for a deadlock, in which
 // a callback waits for work that only its own goroutine can do.
@@ -24,10 +25,7 @@ var errReaderBlocked = fmt.Errorf("fdengine: a callback such as OnPush or Decode
 
 // onReader reports whether it is called on the goroutine that reads replies, that is, from a
 // callback such as OnPush or DecodeReply.
-func (e *Engine) onReader() bool {
-	id := e.readerID.Load()
-	return id != 0 && id == goroutine.ID()
-}
+func (e *Engine) onReader() bool { return goroutine.Is(e.readerID.Load()) }
 
 // blocksReader reports whether it is called on the goroutine that reads replies, where waiting for
 // a reply would deadlock. The check is slow, so it is skipped, with the result false, unless that
@@ -137,7 +135,11 @@ func (t *dispatcher) register() (unregister func()) {
 // currentDispatcher returns the dispatcher that runs on the calling goroutine, or nil if the caller
 // is not in a completion or an Observer.
 func currentDispatcher() *dispatcher {
-	id := goroutine.ID()
+	id := goroutine.OwnID()
+	if id == 0 {
+		return nil
+	}
+
 	dispatchers.Lock()
 	defer dispatchers.Unlock()
 	return dispatchers.byGoroutine[id]

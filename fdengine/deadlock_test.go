@@ -1,16 +1,21 @@
 package fdengine_test
 
 import (
+	"errors"
 	"os"
+	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/goroutine"
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 )
 
@@ -153,4 +158,71 @@ func TestSlowCompletionAppliesBackpressure(t *testing.T) {
 		pass(0)
 		require.Equal(t, 1, r.server.Executions("last"))
 	})
+}
+
+// belowFrames calls f below n more stack frames.
+func belowFrames(n int, f func()) {
+	if n == 0 {
+		f()
+		return
+	}
+	belowFrames(n-1, f)
+}
+
+func TestDeepCallbacksAreRecognized(t *testing.T) {
+	for _, depth := range []int{50, 55, 60, 65, 1000} {
+		bubble(t, setup{Engine: fdengine.Options{Window: 2, Queue: 2}}, func(t *testing.T, r *rig) {
+			var inDecoder, inCompletion error
+			a := scripted.Echo("a")
+			a.OnDecode = func(fdengine.Reply) {
+				belowFrames(depth, func() { inDecoder = r.Do(bg, scripted.Echo("inner")) })
+			}
+			submitAll(t, r, callback{func() { runtime.Goexit() }}, scripted.Echo("replaces the dispatcher's goroutine"))
+			submitAll(t, r, callback{func() { belowFrames(depth, func() { inCompletion = flood(r) }) }}, a)
+
+			pass(time.Second)
+			require.ErrorIs(t, inDecoder, fdengine.ErrReentrant, depth)
+			require.ErrorIs(t, inCompletion, fdengine.ErrReentrant, depth)
+		})
+	}
+}
+
+// A reader that waits for a thread looks like one that a callback blocks. The callers must then find
+// out that they are no callback without printing their stacks, which takes a global lock.
+func TestCallersBehindAStalledReaderPrintNoStack(t *testing.T) {
+	for name, call := range map[string]func(*rig) error{
+		"Do":      func(r *rig) error { return r.Do(bg, scripted.Echo("b")) },
+		"DoBatch": func(r *rig) error { return r.DoBatch(bg, commands(echoes("b", 3, carry.Replay)), nil) },
+		"Flush":   func(r *rig) error { return r.Flush(bg) },
+		"Submit":  flood,
+		"Stream.Flush": func(r *rig) error {
+			s := r.Stream()
+			return errors.Join(s.Submit(bg, scripted.Echo("b"), callback{func() {}}), s.Flush(bg))
+		},
+		"SubmitAll": func(r *rig) (err error) {
+			for _, err = range fdengine.SubmitAll(bg, r, slices.Values(echoes("b", 3, carry.Replay))) {
+			}
+			return err
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, setup{Engine: fdengine.Options{Window: 2, Queue: 2}}, func(t *testing.T, r *rig) {
+				slow := scripted.Echo("a")
+				slow.OnDecode = func(fdengine.Reply) { time.Sleep(time.Second) }
+				stalled := r.later(bg, slow)
+				pass(time.Millisecond)
+				before := goroutine.StackPrints.Load()
+
+				var callers sync.WaitGroup
+				for range 10 { // some arrive before the stall is noticed, and some after
+					callers.Go(func() { assert.NoError(t, call(r)) })
+					pass(50 * time.Millisecond)
+				}
+				callers.Wait()
+
+				require.NoError(t, <-stalled)
+				require.Zero(t, goroutine.StackPrints.Load()-before)
+			})
+		})
+	}
 }

@@ -9,11 +9,20 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 )
 
+// StackPrints counts the calls of [ID], for tests.
+var StackPrints atomic.Uint64
+
 // ID returns the id of the calling goroutine, parsed from the header of its stack trace,
-// "goroutine 7 [running]:". It returns 0 if parsing fails. It takes microseconds.
+// "goroutine 7 [running]:". It returns 0 if parsing fails.
+//
+// The runtime formats every frame, under a lock that the whole process shares. So use [OwnID] on
+// any path that a user's goroutine can take.
 func ID() uint64 {
+	StackPrints.Add(1)
+
 	var buf [40]byte
 	header := bytes.TrimPrefix(buf[:runtime.Stack(buf[:], false)], []byte("goroutine "))
 	number, _, _ := bytes.Cut(header, []byte(" "))

@@ -304,3 +304,33 @@ func TestOnlyASingleWaitingCallerSkipsTheYield(t *testing.T) {
 		}
 	})
 }
+
+// Only a callback is refused for waiting on a full queue, however deep its stack is. Other callers
+// must not pay for that check with a print of their stacks.
+func TestFullQueueRecognizesOnlyItsCallback(t *testing.T) {
+	withRig(t, Limits{BatchJobs: 1, BatchBytes: unit, Bytes: unit}, func(t *testing.T, r *rig) {
+		var nested error
+		var addBelow func(frames int)
+		addBelow = func(frames int) {
+			if frames > 0 {
+				addBelow(frames - 1)
+				return
+			}
+			nested = r.add(t.Context(), "n")
+		}
+		release := make(chan struct{})
+		_, err := r.Add(t.Context(), []string{"a"}, unit, callback(func(error) { addBelow(200); <-release }))
+		require.NoError(t, err)
+		r.finish(nil)
+		require.ErrorIs(t, nested, fdengine.ErrReentrant)
+
+		before := goroutine.StackPrints.Load()
+		blocked := r.start(t.Context(), "b")
+		prints := goroutine.StackPrints.Load() - before
+		require.Empty(t, blocked)
+
+		close(release)
+		require.NoError(t, <-blocked)
+		require.Zero(t, prints)
+	})
+}

@@ -154,7 +154,7 @@ func (q *Queue) settleLocked(b *Batch) {
 	if !q.mu.dispatch {
 		q.mu.dispatch = true
 		q.mu.goroutines++
-		go q.dispatch(shift(&q.mu.due), 0)
+		q.startDispatch(shift(&q.mu.due), 0)
 	}
 }
 
@@ -198,13 +198,16 @@ func shift(list *[]*Batch) (first *Batch) {
 	return first
 }
 
+// startDispatch runs dispatch on a goroutine that inCallback can recognize.
+func (q *Queue) startDispatch(b *Batch, i int) { goroutine.Go(func() { q.dispatch(b, i) }) }
+
 // dispatch runs the callbacks of b, starting with job i, and then those of the other finished
 // batches.
 func (q *Queue) dispatch(b *Batch, i int) {
 	q.dispatcher.Store(goroutine.ID())
 	exited := func(p *panics.Error) {
 		q.sender.Panicked(p)
-		go q.dispatch(b, i+1)
+		q.startDispatch(b, i+1)
 	}
 	run := func() error {
 		for ; i < len(b.jobs); i++ {
@@ -240,10 +243,7 @@ func (q *Queue) dispatched(b *Batch) (next *Batch) {
 }
 
 // inCallback reports whether it is called from one of the queue's callbacks.
-func (q *Queue) inCallback() bool {
-	id := q.dispatcher.Load()
-	return id != 0 && id == goroutine.ID()
-}
+func (q *Queue) inCallback() bool { return goroutine.Is(q.dispatcher.Load()) }
 
 // exitLocked records that one of the queue's goroutines is exiting.
 func (q *Queue) exitLocked() {

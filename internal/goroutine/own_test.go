@@ -1,0 +1,36 @@
+package goroutine
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"go.uber.org/goleak"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+func ownIDBelow(frames int) uint64 {
+	if frames == 0 {
+		return OwnID()
+	}
+	return ownIDBelow(frames - 1)
+}
+
+func TestOwnIDAtEveryDepth(t *testing.T) {
+	ids := make(chan uint64)
+	for frames := range 300 {
+		Go(func() {
+			ids <- ID()
+			ids <- ownIDBelow(frames)
+			go func() { ids <- ownIDBelow(frames) }()
+		})
+		id := <-ids
+		require.NotZero(t, id)
+		require.Equal(t, id, <-ids, "below %d frames", frames)
+
+		before := StackPrints.Load()
+		require.Zero(t, <-ids, "a child goroutine")
+		require.Zero(t, ownIDBelow(frames))
+		require.Equal(t, before, StackPrints.Load())
+	}
+}
