@@ -73,6 +73,10 @@ type Conn struct {
 	renewal *renewal
 	owner   *Pool // the Pool that leased the connection, or nil
 
+	// afterReplacement is set if the holder has waited for the dial that replaces a lost connection.
+	// That wait may be why its time runs out, so the loss of this lease must not delay the next caller.
+	afterReplacement bool
+
 	broken bool // MarkBroken was called
 	// peerClosed is set if the other end, possibly a proxy, closed or reset the connection while
 	// the server may still hold requests from it. The pool then asks the handshake of its next new

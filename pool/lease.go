@@ -12,19 +12,22 @@ import (
 // order, unless Options.FailWhenFull is set. Lease returns ctx.Err() as soon as ctx is done, even
 // if a dial hook is still running.
 func (p *Pool) Lease(ctx context.Context) (*Conn, error) {
-	for end := dialctx.End(ctx); ; {
-		if c, err := p.lease(ctx, end); err != errLateConnected {
-			return c, err
+	end := dialctx.End(ctx)
+	c, waited := p.replaceLost(ctx)
+	for c == nil {
+		var err error
+		c, err = p.lease(ctx, end)
+		if err != nil && err != errLateConnected {
+			return nil, err
 		}
 	}
+
+	c.afterReplacement = waited
+	return c, nil
 }
 
 // lease is one round of Lease. It stops waiting at the time end, unless that is zero.
 func (p *Pool) lease(ctx context.Context, end time.Time) (*Conn, error) {
-	if c := p.replaceLost(ctx); c != nil {
-		return c, nil
-	}
-
 	lost := p.awaitKiller(ctx)
 	c, err := p.acquire(ctx, end, lost)
 	if err != nil {

@@ -118,7 +118,7 @@ func (p *Pool) discard(c *Conn, why Reason) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	lost := why == ReasonFailed || c.peerClosed || c.broken
-	if lost {
+	if lost && !c.afterReplacement {
 		p.mu.unreplaced++
 		p.mu.lostAt = time.Now()
 	}

@@ -14,10 +14,10 @@ import (
 const maxReplaceWait = time.Second
 
 // replaceLost leases a new connection in place of a lost one. It returns nil if no dial is due, or
-// if the dial fails or is late.
-func (p *Pool) replaceLost(ctx context.Context) *Conn {
+// if the dial fails or is late. waited reports whether a dial was due.
+func (p *Pool) replaceLost(ctx context.Context) (c *Conn, waited bool) {
 	if p.killer.Kill == nil || ctx.Err() != nil || p.Dialing(ctx) || !p.reserveReplacement() {
-		return nil
+		return nil, false
 	}
 
 	wait := maxReplaceWait
@@ -30,13 +30,13 @@ func (p *Pool) replaceLost(ctx context.Context) *Conn {
 	}
 	c, err := p.dialUntil(ctx, time.Now().Add(wait))
 	if err == nil {
-		return c
+		return c, true
 	}
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.mu.unreplaced = 0 // spare the next callers the same wait, even if this one has canceled it
-	return nil
+	return nil, true
 }
 
 // reserveReplacement reserves room for a dial, if a loss is unreplaced and the next idle connection

@@ -89,3 +89,32 @@ func TestACanceledReplacementIsNotRepeated(t *testing.T) {
 		require.Equal(t, 3, server.dials())
 	})
 }
+
+// The wait for a replacement may be what makes its caller time out. If that counted as a loss, the next
+// caller would wait and time out too, and so on.
+func TestLossAfterAReplacementDelaysNoCaller(t *testing.T) {
+	for name, dial := range map[string]time.Duration{"in time": 40 * ms, "late": time.Minute} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				server := new(peer)
+				var takes time.Duration
+				p := newPool(t, pool.Options{Size: 8, DialFunc: server.dial, Handshake: func(ctx context.Context, _ *pool.Dial) error {
+					return sleep(ctx, takes)
+				}})
+				poolhook.Of(p).SetKiller(poolhook.Killer[*pool.Conn]{Kill: func(context.Context, []*pool.Conn) poolhook.KillResult { return poolhook.Killed }})
+				for _, c := range []*pool.Conn{lease(t, p), lease(t, p), lease(t, p), lease(t, p), lease(t, p)} {
+					p.Put(c)
+				}
+				takes = dial
+				time.Sleep(ms)
+
+				// The third lease has not waited, so its loss counts again.
+				for i, dials := range []int{5, 6, 6, 7} {
+					c := lease(t, p)
+					require.Equal(t, dials, server.dials(), "lease %d", i+1)
+					p.Remove(c, context.DeadlineExceeded)
+				}
+			})
+		})
+	}
+}
