@@ -182,3 +182,32 @@ func TestConfirmedBatchesLeaveAFrozenMaster(t *testing.T) {
 	next.Text("CLUSTER", "FAILOVER", "TAKEOVER")
 	pollUntil(t, func() bool { length, _ := next.Do("LLEN", "jobs"); return fmt.Sprint(length) == "2" })
 }
+
+func TestShutdownDeletesAllLanesTogether(t *testing.T) {
+	topologyTest(t)
+	const producers = 40
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	var trips relay.Trips
+	link := relay.Start(t, s.Addr(), relay.Options{OnLink: trips.Watch})
+
+	trips.AtMost(t, 8, func() func() {
+		s.Text("FLUSHALL")
+		c := connect(t, Options{Addr: link.Addr()})
+		queues := openQueues(t, c, producers, ProducerOptions{})
+		return func() {
+			for _, p := range queues {
+				require.NoError(t, p.PushAsync(bg, "second", func(error) {
+					for !p.sender.queue.Stopped() { // Shutdown skips a producer that is idle
+						time.Sleep(time.Millisecond)
+					}
+				}))
+			}
+			require.NoError(t, second(c.Shutdown(bg)))
+		}
+	})
+
+	for i := range producers {
+		require.Equal(t, 2, s.Int("LLEN", fmt.Sprint("q", i)))
+	}
+	require.Less(t, s.Int("DBSIZE"), 2*producers, "the lanes of the busy producers are deleted")
+}

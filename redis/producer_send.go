@@ -529,11 +529,22 @@ func (s *sender) explain(fate fdengine.Fate, class, cause error) error {
 // shutdown drains the queue and deletes the producer's deduplication keys on the server.
 func (s *sender) shutdown(ctx context.Context) (fdengine.Report, error) {
 	report, err := s.queue.Drain(ctx)
-	if err != nil || ctx.Err() != nil || s.trace != nil && s.trace.KeepLane() || s.deleted.Swap(true) {
-		return report, err
+	if err == nil {
+		s.deleteLanes(ctx)
 	}
-	s.delete(ctx, s.lanes...)
-	return report, nil
+	return report, err
+}
+
+// deleteLanes deletes the deduplication keys of a drained producer, once.
+func (s *sender) deleteLanes(ctx context.Context) {
+	if ctx.Err() != nil {
+		return
+	}
+
+	kept := s.trace != nil && s.trace.KeepLane()
+	if !kept && !s.deleted.Swap(true) {
+		s.delete(ctx, s.lanes...)
+	}
 }
 
 // check implements Check by creating, testing and deleting a deduplication key that no worker uses.

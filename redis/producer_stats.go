@@ -80,8 +80,15 @@ func (set *producerSet) shutdown(ctx context.Context) (err error) {
 			unfinished = append(unfinished, s)
 		}
 	}
+
+	// The deletions share their round trips. Drain stays on this goroutine, to recognize a callback.
+	var deletions sync.WaitGroup
+	defer deletions.Wait()
 	for _, s := range unfinished {
-		_, cut := s.shutdown(ctx)
+		_, cut := s.queue.Drain(ctx)
+		if cut == nil {
+			deletions.Go(func() { s.deleteLanes(ctx) })
+		}
 		err = cmp.Or(err, cut)
 	}
 	return err
