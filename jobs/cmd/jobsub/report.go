@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
+	"strings"
 
 	"github.com/fdengine/fullduplex/jobs/submit"
 )
@@ -89,7 +91,7 @@ func holdsOtherData(name string) bool {
 	return err != nil || first.Line == 0 || first.Fate == ""
 }
 
-// checkReportPath returns an error if the report would overwrite the input or the state file. A new
+// checkReportPath returns an error if the report would overwrite an input or the state file. A new
 // state file is detected only once it exists, so call checkReportPath again after opening it.
 func (w *work) checkReportPath() error {
 	for _, name := range []string{w.input, w.resume} {
@@ -102,6 +104,13 @@ func (w *work) checkReportPath() error {
 		if err == nil && os.SameFile(report, statOf(in.file)) {
 			return fmt.Errorf("--report is %s: it would be written over standard input", w.report)
 		}
+	}
+
+	// After "--report *.csv", the report's name is that of the first input.
+	extension := filepath.Ext(w.input)
+	likeInput := extension != "" && strings.EqualFold(extension, filepath.Ext(w.report))
+	if likeInput && holdsOtherData(w.report) {
+		return fmt.Errorf("--report is %s: it looks like another input, and would be written over: name a new file for the report", w.report)
 	}
 	return nil
 }

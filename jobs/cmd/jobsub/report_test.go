@@ -147,3 +147,45 @@ func TestReportSparesAForgottenInput(t *testing.T) {
 		})
 	}
 }
+
+// After "--report *.csv", the first of two inputs is the flag's value.
+func TestReportSparesAFileLikeTheInput(t *testing.T) {
+	const (
+		table  = "id,name\n1,a\n"
+		report = `{"line":1,"id":"","fate":"corrupt","error":"x"}` + "\n"
+	)
+	for name, tc := range map[string]struct {
+		report, old, input string
+		refused            bool
+	}{
+		"same extension":  {"a.csv", table, "b.csv", true},
+		"in upper case":   {"A.CSV", table, "b.csv", true},
+		"earlier report":  {"a.csv", report, "b.csv", false},
+		"empty file":      {"a.csv", "", "b.csv", false},
+		"other extension": {"a.txt", table, "b.csv", false},
+		"no extension":    {"a", table, "b", false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			path := filepath.Join(dir, tc.report)
+			input := filepath.Join(dir, tc.input)
+			require.NoError(t, os.WriteFile(path, []byte(tc.old), 0o600))
+			require.NoError(t, os.WriteFile(input, []byte(table), 0o600))
+
+			var errs strings.Builder
+			args := []string{"submit", "--to", "embedded:", "--format", "csv", "--report", path, input}
+			code := run(args, std{strings.NewReader(""), io.Discard, &errs})
+			content, err := os.ReadFile(path)
+			require.NoError(t, err)
+
+			if !tc.refused {
+				require.Zero(t, code, errs.String())
+				require.Empty(t, content)
+				return
+			}
+			require.Equal(t, tc.old, string(content))
+			require.Equal(t, exitFailed, code)
+			require.Contains(t, errs.String(), "looks like another input")
+		})
+	}
+}
