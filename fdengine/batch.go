@@ -117,6 +117,7 @@ func asPartlySent(err error) error {
 	if one, ok := err.(*CallError); ok {
 		whole.Class = one.Class
 		whole.Cause = one.Cause
+		whole.Refusal = one.Refusal
 	}
 	return whole
 }

@@ -62,7 +62,11 @@ func (o *outcomes) settle(c *call, final uint32, fate carry.Fate, err error) {
 // The caller must have taken sole ownership of c, by setting c.state to deciding, and must not
 // touch c afterwards.
 func (o *outcomes) fail(c *call, final uint32, fate carry.Fate, class, cause error) {
-	o.settle(c, final, fate, &CallError{Fate: fate, Sends: int(c.sends.Load()), Class: class, Cause: cause})
+	err := &CallError{Fate: fate, Sends: int(c.sends.Load()), Class: class, Cause: cause}
+	if final != settled { // c was interrupted, so the cause does not tell why it took so long
+		err.Refusal = c.refusalText()
+	}
+	o.settle(c, final, fate, err)
 }
 
 // count records the outcome of c for Stats and the Observer. It ignores the engine's own keepalive

@@ -80,6 +80,10 @@ type CallError struct {
 	Sends int   // how many times the command was sent, even if the server refused it
 	Class error // the category, such as ErrTimeout; nil if none fits and Cause tells the reason
 	Cause error // the transport error, context error or server's refusal; may be nil
+
+	// Refusal is the text of the server's last refusal, if a timeout, a cancel or Close ended the
+	// retries that it had caused. It is for people to read, and its form may change.
+	Refusal string
 }
 
 func (e *CallError) Error() string {
@@ -101,6 +105,9 @@ func (e *CallError) Error() string {
 	}
 	if e.Cause != nil {
 		s += ": " + e.Cause.Error()
+	}
+	if e.Refusal != "" {
+		s += "; last refusal: " + e.Refusal
 	}
 	return s
 }

@@ -3,10 +3,13 @@ package fdengine_test
 import (
 	"bytes"
 	"context"
+	"io"
 	"net"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -183,5 +186,30 @@ func TestLastReplyEndsAnExchangesConnection(t *testing.T) {
 		require.NoError(t, err)
 		p.Put(conn)
 		require.Zero(t, p.Stats().Open)
+	})
+}
+
+// A server may reject a request for its size, and close, before the request has ended.
+func TestEarlyLastReplyIsNamed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var servers sync.WaitGroup
+		defer servers.Wait()
+		conns, err := pool.New(pool.Options{Addr: "server:1", DialFunc: func(context.Context, string, string) (net.Conn, error) {
+			client, server := net.Pipe()
+			servers.Go(func() {
+				defer server.Close()
+				_, _ = io.ReadFull(server, make([]byte, 100))
+				_, _ = io.WriteString(server, "-message too big, bye\r\n")
+				time.Sleep(10 * time.Millisecond)
+			})
+			return client, nil
+		}})
+		require.NoError(t, err)
+		defer conns.Close()
+		e, err := fdengine.New(fdengine.Options{Leaser: conns, Protocol: newClosingProtocol})
+		require.NoError(t, err)
+		defer func() { _ = e.Close(); <-e.Done() }()
+
+		require.ErrorContains(t, e.Do(bg, scripted.Echo(strings.Repeat("x", 2<<20))), "message too big")
 	})
 }

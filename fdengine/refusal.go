@@ -1,8 +1,11 @@
 package fdengine
 
 import (
+	"bytes"
 	"context"
+	"fmt"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/fdengine/fullduplex/carry"
@@ -75,9 +78,47 @@ func (r *reader) refusedPreamble(c *call) bool {
 	return slices.ContainsFunc(r.refusals, func(f refusedFrame) bool { return f.index == c.prefixFrames() })
 }
 
+// refusalIn returns the frame of c's reply that a verdict for a retry refers to. It returns nil if that
+// is unknown, because the other frames may hold data.
+func (r *reader) refusalIn(c *call, frames []byte) []byte {
+	switch {
+	case len(r.refusals) > 0:
+		return frames[r.refusals[0].from:r.refusals[0].to]
+	case int(c.spec.Frames)-c.prefixFrames() == 1:
+		return frames[r.prefixLen:]
+	}
+	return nil
+}
+
+// maxRefusalText is how much of a refusal an error quotes.
+const maxRefusalText = 200
+
+// noteRefusal keeps the text of a refusal for the error of c: that of v.Err, or else the frame itself.
+func (c *call) noteRefusal(v *Verdict, frame []byte) {
+	if v.Err != nil {
+		c.refusal = fmt.Sprintf("%.*v", maxRefusalText, v.Err)
+		return
+	}
+
+	text := bytes.TrimSpace(frame[:min(len(frame), maxRefusalText)])
+	if c.refusal != string(text) { // a repeated refusal allocates nothing
+		c.refusal = string(text)
+	}
+}
+
+// refusalText returns CallError.Refusal for c, which the caller must own. It escapes unprintable bytes.
+func (c *call) refusalText() string {
+	if c.details == nil || c.refusal == "" {
+		return ""
+	}
+	quoted := strconv.Quote(c.refusal)
+	return quoted[1 : len(quoted)-1]
+}
+
 // retry schedules another attempt of a call that the server refused, as the verdict directs. It
 // returns false if the call may not be retried; the caller must then deliver the error reply.
-func (r *reader) retry(c *call, v *Verdict, reply Reply) bool {
+// refusal is the result of refusalIn.
+func (r *reader) retry(c *call, v *Verdict, reply Reply, refusal []byte) bool {
 	e := r.s.e
 	sent := carry.Whole
 	if v.Ran == RanNo && !c.spec.Opaque {
@@ -122,6 +163,13 @@ func (r *reader) retry(c *call, v *Verdict, reply Reply) bool {
 	}
 
 	atOnce := r.fallBack(c)
+	firstRedirect := to != nil && !c.moved
+	if atOnce || onNextConn || firstRedirect { // no pause follows, and an outage names its own cause
+		c.refusal = ""
+	} else {
+		c.noteRefusal(v, refusal)
+	}
+
 	r.current = nil
 	c.sends.Add(1)
 	c.charged = int32(d.Charged)

@@ -263,3 +263,67 @@ func TestOpaqueRefusalKeepsConnection(t *testing.T) {
 		})
 	}
 }
+
+func TestTimeoutNamesTheLastRefusal(t *testing.T) {
+	do := func(r *rig, ctx context.Context, c *scripted.Cmd) error { return r.Do(ctx, c) }
+	submit := func(r *rig, ctx context.Context, c *scripted.Cmd) error {
+		o := &outcomes{}
+		require.NoError(r.t, r.Submit(ctx, c, o))
+		pass(time.Minute)
+		return settledOf(r.t, o, c)
+	}
+	batch := func(r *rig, ctx context.Context, c *scripted.Cmd) error {
+		return r.DoBatch(ctx, []fdengine.Command{scripted.Echo("runs"), c}, nil)
+	}
+	refuse := scripted.Refuse("LOADING now\a retry=300")
+	inFlight := scripted.Delay(2 * time.Second)
+
+	for name, tc := range map[string]struct {
+		call  func(*rig, context.Context, *scripted.Cmd) error
+		third scripted.Action // the server's action from the third send on
+		fate  carry.Fate
+	}{
+		"Do":               {do, refuse, carry.NotSent},
+		"Do in flight":     {do, inFlight, carry.MaybeExecuted},
+		"Submit":           {submit, refuse, carry.NotSent},
+		"Submit in flight": {submit, inFlight, carry.MaybeExecuted},
+		"DoBatch":          {batch, refuse, carry.MaybeExecuted},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := script{"l": func(attempt int) scripted.Action {
+				return []scripted.Action{scripted.Refuse("LOADING at first retry=300"), refuse, tc.third}[min(attempt, 3)-1]
+			}}
+			bubble(t, setup{Server: s.options()}, func(t *testing.T, r *rig) {
+				ctx, cancel := context.WithTimeout(bg, time.Second)
+				defer cancel()
+				err := tc.call(r, ctx, scripted.Echo("l"))
+
+				failsAs(t, err, tc.fate, context.DeadlineExceeded)
+				require.ErrorContains(t, err, `LOADING now\a retry=300`)
+				require.NotErrorAs(t, err, new(*scripted.ServerError))
+				var failure *fdengine.CallError
+				require.ErrorAs(t, err, &failure)
+				require.Equal(t, context.DeadlineExceeded, failure.Cause)
+				require.NotContains(t, failure.Refusal, "at first")
+				pass(time.Minute)
+			})
+		})
+	}
+}
+
+// A command's own verdict may rest on any of its replies, and the others may hold data.
+func TestTimeoutQuotesNoOtherReply(t *testing.T) {
+	for replies, want := range map[string]string{"+secret\r\n-LOADING\r\n": "-LOADING", "+secret\r\n+busy\r\n": ""} {
+		bubble(t, setup{Server: script{"l": always(scripted.Reply(replies))}.options()}, func(t *testing.T, r *rig) {
+			c := &scripted.JudgingCmd{Judge: func([]byte, bool) fdengine.Verdict {
+				return fdengine.Verdict{Then: fdengine.RetryHere, Ran: fdengine.RanNo, After: time.Minute}
+			}}
+			c.Token = "l"
+			c.Traits = fdengine.Spec{Frames: 2, Class: carry.Replay, Timeout: time.Second}
+
+			var failure *fdengine.CallError
+			require.ErrorAs(t, r.Do(bg, c), &failure)
+			require.Equal(t, want, failure.Refusal)
+		})
+	}
+}

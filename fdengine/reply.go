@@ -83,13 +83,14 @@ func (r *reader) applyVerdict(c *call, v Verdict, partly bool) error {
 	}
 
 	reply := Reply{Frame: frames[r.skip:], Sends: int(c.sends.Load()) + 1, Maybe: c.maybe}
+	refusal := r.refusalIn(c, frames)
 	r.advance(c)
 	switch {
 	case v.Then == Deliver:
 		if !r.refusedHere {
 			r.goodReplies++
 		}
-	case owned && r.retry(c, &v, reply):
+	case owned && r.retry(c, &v, reply, refusal):
 		owned = false
 	default:
 		r.breakStream(c)
@@ -180,11 +181,13 @@ func (v *Verdict) cause(frames []byte) error {
 }
 
 // explain adds the text of an error reply to err, which is closing the connection, if that reply
-// is fatal. A server sends one as soon as it sees that a request is too large, so it may arrive
-// while the request is still being written.
+// is fatal or the server's last. A server sends one as soon as it sees that a request is too large,
+// so it may arrive while the request is still being written.
 func (r *reader) explain(err error, refusal []byte) error {
 	var v Verdict
-	if r.s.e.catch("Verdict", func() error { v = r.proto.Verdict(refusal, false); return nil }) != nil || v.Conn != Cut {
+	panicked := r.s.e.catch("Verdict", func() error { v = r.proto.Verdict(refusal, false); return nil })
+	closes := v.Conn == Cut || v.Last
+	if panicked != nil || !closes {
 		return err
 	}
 

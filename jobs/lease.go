@@ -64,7 +64,7 @@ func (c *Client) leaseOnce(ctx context.Context, q Lease, o LeaseOptions) ([]Reco
 	// still have run on a previous leader, which the error's fate must reflect.
 	leased, err := do(ctx, c, q, wire.ReadJobs)
 	if e, ok := errors.AsType[*fdengine.CallError](err); ok && first.maybeRan {
-		err = &fdengine.CallError{Fate: fdengine.MaybeExecuted, Sends: e.Sends, Class: e.Class, Cause: e.Cause}
+		err = &fdengine.CallError{Fate: fdengine.MaybeExecuted, Sends: e.Sends, Class: e.Class, Cause: e.Cause, Refusal: e.Refusal}
 	}
 	return leased, err
 }

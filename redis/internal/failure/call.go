@@ -68,6 +68,7 @@ func WithFate(ctx context.Context, fate carry.Fate, err error) *fdengine.CallErr
 	e := &fdengine.CallError{Fate: fate, Cause: err}
 	if inner, ok := errors.AsType[*fdengine.CallError](err); ok {
 		e.Class, e.Cause = inner.Class, inner.Cause
+		e.Refusal = inner.Refusal
 	}
 	if context.Cause(ctx) == fdengine.ErrTimeout {
 		e.Class = fdengine.ErrTimeout

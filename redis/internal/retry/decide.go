@@ -2,6 +2,7 @@ package retry
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -115,6 +116,10 @@ func Decide(r Record, o Outcome, now time.Time) (Record, Decision) {
 	next.Charged = replay.Charged
 	next.Maybe = replay.Maybe
 	next.Discarded = r.Discarded || o.Discarded
+	if o.Remedy != waited {
+		next.refusal = r.refusalIn(o)
+	}
+
 	switch {
 	case r.Expired(now):
 		return next, next.interrupt(o.Err, fdengine.ErrTimeout, context.DeadlineExceeded)
@@ -156,15 +161,44 @@ func Decide(r Record, o Outcome, now time.Time) (Record, Decision) {
 	return next, d
 }
 
+// refusalIn returns the error of o if it is an error reply that calls for a backoff. A CallError needs
+// no record, because interrupt keeps its cause.
+func (r *Record) refusalIn(o Outcome) error {
+	_, hasCause := o.Err.(*fdengine.CallError)
+	backsOff := o.Remedy == Later || o.Remedy == Elsewhere && r.redirects >= maxHops
+	if hasCause || !backsOff || fdengine.FateOf(o.Err) != fdengine.Answered {
+		return nil
+	}
+	return o.Err
+}
+
+// withRefusal names the last refusal in err, if err interrupts the retries that it caused.
+func (r *Record) withRefusal(err error) error {
+	e, ok := err.(*fdengine.CallError)
+	if !ok || r.refusal == nil || e.Refusal != "" {
+		return err
+	}
+
+	interrupted := errors.Is(e, context.DeadlineExceeded) || errors.Is(e, context.Canceled) || e.Class == fdengine.ErrClosed
+	if !interrupted {
+		return err
+	}
+
+	named := *e
+	named.Refusal = fmt.Sprintf("%.200v", r.refusal)
+	return &named
+}
+
 // end returns the decision that finishes the call with the error of the last attempt. If an earlier
 // attempt may have run and the error's fate does not show that, the fate becomes MaybeExecuted.
 func (r *Record) end(o Outcome) Decision {
-	err := o.Err
+	err := r.withRefusal(o.Err)
 	fate := fdengine.FateOf(err)
 	if r.Maybe && o.Sent != carry.Whole && fate != fdengine.MaybeExecuted || r.Discarded && fate == fdengine.NotSent {
 		doubt := &fdengine.CallError{Fate: fdengine.MaybeExecuted, Sends: r.Sends, Cause: err}
 		if e, ok := err.(*fdengine.CallError); ok {
 			doubt.Class, doubt.Cause = e.Class, e.Cause
+			doubt.Refusal = e.Refusal
 		}
 		return Decision{Action: Fail, Err: doubt}
 	}

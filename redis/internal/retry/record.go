@@ -65,6 +65,7 @@ type Record struct {
 	GaveUp    bool      // the call has exhausted MaxOutage, so its later commands fail fast
 	Discarded bool      // the command has run, but its reply was discarded
 
+	refusal           error // the error reply that the latest backoff was for, if any
 	pauses, redirects int
 	continued         bool // the call has already started, so the next send must carry its retry state
 	policy            *Policy
