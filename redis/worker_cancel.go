@@ -11,21 +11,27 @@ import (
 )
 
 // cancelJob removes a job, and returns 1 if it found any trace of it. A full server accepts all its
-// commands. The first two change nothing, and prove that a denial cannot stop it halfway.
+// commands. The first three change nothing, and prove that a denial cannot stop it halfway.
 //
-// A parked job's member includes its spent tries, and the caller need not know the workers' Tries.
+// A parked job's member includes its spent tries, and the caller need not know the workers' Tries. So the
+// script tries the counts in turn. A ZREM that removes anything is replicated with all its arguments, so
+// each count below the default Tries gets its own, and the others go by tens.
 var cancelJob = NewScript(workerPrelude + `local stream, set, group, id = KEYS[1], KEYS[2], ARGV[1], ARGV[2]
 local deletes = redis.pcall('XDEL', stream, '0-0')
 if failed(deletes) then return refusal(deletes) end
 local acks = redis.pcall('XACK', stream, group, '0-0')
 if failed(acks) then return refusal(acks) end
+local removes = set and redis.pcall('ZREM', set, '')
+if failed(removes) then return refusal(removes) end
 
 local parked = 0
 if set then
-	local members = {}
-	for spent = 0, 1000 do members[spent + 1] = id .. ' ' .. spent end
-	parked = redis.pcall('ZREM', set, unpack(members))
-	if failed(parked) then return refusal(parked) end
+	for spent = 0, 19 do parked = parked + redis.call('ZREM', set, id .. ' ' .. spent) end
+	for tens = 2, 100 do
+		if parked > 0 then break end
+		local m = id .. ' ' .. tens
+		parked = redis.call('ZREM', set, m .. '0', m .. '1', m .. '2', m .. '3', m .. '4', m .. '5', m .. '6', m .. '7', m .. '8', m .. '9')
+	end
 end
 return math.min(parked + redis.call('XACK', stream, group, id) + redis.call('XDEL', stream, id), 1)`)
 
@@ -41,10 +47,13 @@ var errCancelNeedsDelete = errors.New("redis: Cancel needs Delete, because it re
 //
 // Its limits:
 //
-//   - A job that a worker has already read can still start.
-//   - A cancel during the job's renewal or release looks like a trim, so the job can run on and become dead.
+//   - True does not prove that the job did not run. One that a worker has read can start and finish.
+//   - A failover can undo a cancel.
+//   - A cancel during the job's renewal or release looks like a trim, so the job can run on, and become
+//     dead unless it is parked.
 //   - After a lost reply, whose error is fdengine.ErrMaybeExecuted, a repeat may report false.
-//   - A job that was parked after more than 1,000 tries counts as scheduled until it is due, and then as trimmed.
+//   - A job may count as scheduled until it is due, and then as trimmed, if it was parked after more than
+//     1,000 tries, or after 20 or more and again in a recreated group.
 func (w StreamWorker) Cancel(ctx context.Context, id string) (found bool, err error) {
 	id, err = canonicalID(id)
 	err = errors.Join(w.validateGroup(), err)
