@@ -61,20 +61,38 @@ return 'done'`)
 //
 // A job's idle time includes the seconds for which it is overdue, for Status. That is at most a year, since
 // the server ignores an idle time that reaches back beyond 1970. Equal jobs share a claim.
+//
+// It counts its room before it lists the due jobs. Listing the waiting jobs costs a row for each, and the
+// group's summary a row for each consumer. So it reads the summary only if many jobs are due or waiting.
 var wakeJobs = NewScript(parkingPrelude + `local consumer, expiry = ARGV[2], tonumber(ARGV[3])
-local due = redis.pcall('ZRANGEBYSCORE', set, '-inf', string.format('%.0f', now), 'WITHSCORES', 'LIMIT', '0', '1000')
-if failed(due) then return refusal(due) end
-if #due == 0 then return {'false', 'false'} end
-local waiting = redis.pcall('XPENDING', stream, group, '-', '+', '1000', consumer) or {}
-if failed(waiting) then return refusal(waiting) end
+local bound, few = string.format('%.0f', now), 100
+local first = redis.pcall('ZRANGEBYSCORE', set, '-inf', bound, 'LIMIT', '0', '100')
+if failed(first) then return refusal(first) end
+if #first == 0 then return {'false', 'false'} end
+
+local waiting = few
+if #first < few then
+	local listed = redis.pcall('XPENDING', stream, group, '-', '+', '100', consumer) or {}
+	if failed(listed) then return refusal(listed) end
+	waiting = #listed
+end
+if waiting == few then
+	local summary = redis.pcall('XPENDING', stream, group)
+	if failed(summary) then return refusal(summary) end
+	waiting = 0
+	for _, owner in ipairs(summary[4] or {}) do
+		if owner[1] == consumer then waiting = tonumber(owner[2]) end
+	end
+end
 local writable = redis.pcall('ZREM', set, '')
 if failed(writable) then return refusal(writable) end
-local room = 1000 - #waiting
-local result = {tostring(room > 0), tostring(#due >= 2 * room)}
-if room == 0 then return result end
+local room = 1000 - waiting
+if room <= 0 then return {'false', 'true'} end
 
+local due = redis.call('ZRANGEBYSCORE', set, '-inf', bound, 'WITHSCORES', 'LIMIT', '0', string.format('%d', room))
+local result = {'true', tostring(#due == 2 * room)}
 local taken, claims = {}, {}
-for i = 1, math.min(#due, 2 * room), 2 do
+for i = 1, #due, 2 do
 	taken[#taken + 1] = due[i]
 	local id, added, spent = string.match(due[i], '^((%d+)%-%d+) (%d+)$')
 	if not id then
@@ -159,14 +177,11 @@ func (q *workerQueue) checkParkingRights(ctx context.Context) error {
 }
 
 func (j *workerJob) Park(ctx context.Context, delay time.Duration, spent int) error {
-	// Only Touch recognizes a trim or a rewound group. After an attempt in doubt it would report the
-	// parking itself as a loss.
+	// Only Touch recognizes a rewound group. After an attempt in doubt it would report the parking itself
+	// as a loss. MaxPause allows no trim, so a job that has vanished was canceled, and parkJob finds it lost.
 	if !j.maybeParked {
 		if err := j.job.Touch(ctx); err != nil {
 			return err
-		}
-		if j.job.reservation.Trimmed() {
-			return lostUnless(false, stream.ErrTrimmed)
 		}
 	}
 	err := j.job.release(func() error { return j.sendParking(ctx, delay, spent) })

@@ -146,8 +146,56 @@ func TestWorkerParksNoTrimmedOrTakenJob(t *testing.T) {
 		}
 		return Snooze(time.Hour)
 	}))
-	awaitEntries(t, s, deadJobs, 1)
-	require.Zero(t, s.Int("ZCARD", parkedJobs))
+	awaitWorker(t, func() bool { return c.Stats().Consumers.ReservationsLost == 2 })
+	require.Zero(t, s.Int("EXISTS", parkedJobs, deadJobs))
+}
+
+// countingRows makes a script return the number of rows that its commands have listed. They are most of its cost.
+const countingRows = `local rows, server = 0, redis
+local function counted(reply)
+	if type(reply) == 'table' then rows = rows + #reply + (type(reply[4]) == 'table' and #reply[4] or 0) end
+	return reply
+end
+local redis = {
+	replicate_commands = server.replicate_commands,
+	call = function(...) return counted(server.call(...)) end,
+	pcall = function(...) return counted(server.pcall(...)) end,
+}
+local function script() %s end
+script()
+return rows`
+
+func TestWakeListsFewRows(t *testing.T) {
+	s, _ := withJobs(t, 0)
+	const fill = `local consumers, waiting, due = tonumber(ARGV[1]), tonumber(ARGV[2]), tonumber(ARGV[3])
+		for i = 1, consumers + waiting + due do
+			local id = redis.call('XADD', KEYS[1], i .. '-0', 'n', i)
+			if i > consumers + waiting then
+				redis.call('ZADD', KEYS[2], 0, id .. ' 0')
+			else
+				redis.call('XCLAIM', KEYS[1], 'workers', i > consumers and ARGV[4] or i, 0, id, 'FORCE', 'JUSTID')
+			end
+		end
+		return 0`
+
+	for _, tc := range []struct{ consumers, waiting, due, woken, maxRows int }{
+		{consumers: 500, waiting: 0, due: 1, woken: 1, maxRows: 10},
+		{consumers: 500, waiting: 50, due: 3, woken: 3, maxRows: 70},
+		{consumers: 5, waiting: 1000, due: 1500, woken: 0, maxRows: 120},
+		{consumers: 5, waiting: 1000, due: 3, woken: 0, maxRows: 120},
+		{consumers: 5, waiting: 1005, due: 100, woken: 0, maxRows: 120},
+		{consumers: 5, waiting: 990, due: 1500, woken: 10, maxRows: 150},
+		{consumers: 5, waiting: 100, due: 99, woken: 99, maxRows: 520},
+	} {
+		s.Text("FLUSHALL")
+		s.Text("XGROUP", "CREATE", "jobs", "workers", "0", "MKSTREAM")
+		s.Int("EVAL", fill, "2", "jobs", parkedJobs, fmt.Sprint(tc.consumers), fmt.Sprint(tc.waiting), fmt.Sprint(tc.due), dueConsumer)
+
+		rows := s.Int("EVAL", fmt.Sprintf(countingRows, wakeJobs.source), "2", "jobs", parkedJobs, "workers", dueConsumer, "60000")
+		require.LessOrEqual(t, rows, tc.maxRows, "%+v", tc)
+		require.Equal(t, tc.due-tc.woken, s.Int("ZCARD", parkedJobs), "%+v", tc)
+		require.Len(t, rowsOf(t, s, "XPENDING", "jobs", "workers", "-", "+", "2000", dueConsumer), tc.waiting+tc.woken, "%+v", tc)
+	}
 }
 
 // The first job runs although the set lists it, as after the group was recreated.

@@ -110,7 +110,13 @@ func (w *Worker) park(ctx context.Context, job Job, delay time.Duration, spent i
 		return err
 	}
 	w.queue.Log(slog.LevelWarn, "cannot park a job; it spends a try and returns within the TTR", "id", job.ID(), "reason", err)
-	return w.release(ctx, job, delay)
+
+	err = w.release(ctx, job, delay)
+	if err != nil && w.queue.Classify(err) == Trimmed { // MaxPause allows no trim, so the job was canceled
+		w.logLost(job, result{reason: "it has vanished while it was being parked"})
+		return nil
+	}
+	return err
 }
 
 func (w *Worker) countParking(id string, change int) {

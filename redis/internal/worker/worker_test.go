@@ -279,6 +279,11 @@ func TestRules(t *testing.T) {
 			Options: Options{MaxPause: time.Hour}, jobs: jobs{{err: Snooze(second)}}, faults: faults{"park": {kind: NoRoom}},
 			want: "start@0 park!0 release@0 end@200",
 		},
+		"a job that vanishes without room to park is not dead": {
+			Options: Options{MaxPause: time.Hour}, jobs: jobs{{err: Snooze(second)}},
+			faults: faults{"park": {kind: NoRoom}, "release": {kind: Trimmed}},
+			want:   "start@0 park!0 release!0 end@200",
+		},
 		"parking and waking outlast an outage": {
 			Options: Options{MaxPause: time.Hour}, jobs: jobs{{err: Snooze(second)}},
 			faults: faults{"park": {Temporary, 50 * second}, "wake": {kind: Temporary}},
