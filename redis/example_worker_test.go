@@ -182,3 +182,47 @@ func ExampleStreamWorker_Cancel() {
 	// backlog: 1
 	// canceled: true
 }
+
+// A name that the caller chooses makes a job unique, or a tick of a schedule run once.
+func ExampleScriptProducer_namedJobs() {
+	c, err := redis.New(redis.Options{Addr: "127.0.0.1:6379"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+	ctx := context.Background()
+	queue := redis.StreamWorker{Client: c, Options: redis.StreamOptions{Stream: "jobs", Group: "workers"}, Delete: true}
+
+	addNamed := redis.NewScript(`
+		local id = redis.call('GET', KEYS[2])
+		if id and (ARGV[1] == 'once' or #redis.call('XRANGE', KEYS[1], id, id) > 0) then return id end
+		id = redis.call('XADD', KEYS[1], '*', 'payload', ARGV[2])
+		redis.call('SET', KEYS[2], id, 'EX', 86400)
+		return id`)
+	p, err := redis.NewScriptProducer(c, addNamed, redis.ProducerOptions{Key: "jobs"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer p.Shutdown(ctx)
+	add := func(name, scope, payload string) {
+		if _, err := p.Run(ctx, []string{"jobs", "{jobs}:name:" + name}, scope, payload); err != nil {
+			log.Println(err) // safe to repeat
+		}
+	}
+
+	// Unique: the name is taken until its job is done, dead or canceled.
+	add("reindex:42", "unfinished", "reindex")
+
+	// Periodic: run this every minute in every replica. The first call of each hour adds the job.
+	add("report:"+time.Now().UTC().Format("2006-01-02T15"), "once", "report")
+
+	// Cancel by name.
+	id, err := c.Get(ctx, "{jobs}:name:reindex:42")
+	if err == nil {
+		fmt.Println(queue.Cancel(ctx, id))
+	}
+	fmt.Println(c.XLen(ctx, "jobs"))
+	// Output on an empty server:
+	// true <nil>
+	// 1 <nil>
+}
