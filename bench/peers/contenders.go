@@ -15,9 +15,10 @@ type contender struct {
 }
 
 const (
-	ours        = "fullduplex"
-	goBeanstalk = "go-beanstalk"
-	delay       = 20 * time.Microsecond // the MaxFlushDelay that rueidis recommends under load
+	ours         = "fullduplex"
+	tunedRueidis = "rueidis 20us"
+	goBeanstalk  = "go-beanstalk"
+	delay        = 20 * time.Microsecond // the MaxFlushDelay that rueidis recommends under load
 )
 
 var (
@@ -25,7 +26,7 @@ var (
 		{name: ours, open: storeClient(openFullduplex(nil))},
 		{name: "rueidis", open: storeClient(openRueidis(0))},
 		{name: "go-redis pool", open: storeClient(openGoRedis)},
-		{name: "rueidis 20us", open: storeClient(openRueidis(delay))},
+		{name: tunedRueidis, open: storeClient(openRueidis(delay))},
 		{name: "valkey-go 20us", open: storeClient(openValkey(delay))},
 	}
 	// redisClients is pipelineClients plus the autopipelining modes of go-redis, which do not apply

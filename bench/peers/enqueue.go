@@ -78,8 +78,7 @@ func enqueuing(names ...string) (contenders []contender) {
 			job := l.value()
 			return client{
 				caller: func(i int) func() error {
-					queue := i % max(l.queues, 1)
-					return func() error { return e.add(context.Background(), queue, job) }
+					return func() error { return e.add(context.Background(), l.queue(i), job) }
 				},
 				verify: d.countAndDelete,
 				close:  e.close,

@@ -12,7 +12,7 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// These loads have one or a few callers, so they gain little or nothing from batching. Each has one peer.
+// These loads have few callers for each queue, so they gain little or nothing from batching. Each has one peer.
 
 const (
 	ourTx         = "fullduplex transaction"
@@ -24,21 +24,28 @@ const (
 	pushSource = "return redis.call('RPUSH', KEYS[1], ARGV[1])"
 )
 
+var asynqContenders = []contender{{name: producer, open: openEnqueue}, {name: asynqClient, open: openAsynqClient}}
+
 var fewCallers = slices.Concat(
 	group(enqueuing(producer, goRedisPush), standard, load{name: "Push, 1 caller", callers: 1}),
 	group(enqueuing(producer, goRedisPush), longSlices, load{name: "Push, 1 caller, busy process", callers: 1, busy: true}),
 	group(enqueuing(ourTx, goRedisTx), standard, load{name: "transaction, 1 caller", callers: 1}),
 	group(enqueuing(ourTx, goRedisTx), longSlices, load{name: "transaction, 1 caller, busy process", callers: 1, busy: true}),
 	group(enqueuing(ourScript, goRedisScript), standard, load{name: "RunScript, 1 caller", callers: 1}),
-	group([]contender{{name: producer, open: openEnqueue}, {name: asynqClient, open: openAsynqClient}}, standard,
+	group(asynqContenders, standard,
 		load{name: "Enqueue, 1 caller", callers: 1},
 		load{name: "Enqueue, 8 callers", callers: 8},
 	),
 )
 
+var manyQueues = slices.Concat(
+	group(enqueuing(producer, rueidisPush), longWarmUp, load{name: "Push, 64 callers, 1,000 queues", callers: 64, queues: 1000}),
+	group(asynqContenders, longWarmUp, load{name: "Enqueue, 64 callers, 1,000 queues", callers: 64, queues: 1000}),
+)
+
 func (rs results) fewCallersReport() string {
 	var rows [][]string
-	for _, l := range fewCallers {
+	for _, l := range slices.Concat(fewCallers, manyQueues) {
 		if rs[l.name] != nil {
 			names := contenderNames(l.contenders)
 			rows = append(rows, append(rs.row(l, names, rate), rs.compare(l, names[1:], rate).String()))
@@ -86,47 +93,58 @@ func openGoRedisScriptPush(d destination) (enqueuer, error) {
 	}, r.Close}, nil
 }
 
+// asynqQueues returns the name of each queue of l.
+func asynqQueues(l load) []string { return destination{queues: l.queues}.keys() }
+
 func openEnqueue(addr string, l load) (client, error) {
 	c, stop, err := destination{addr: addr}.client()
 	if err != nil {
 		return client{}, err
 	}
-	p, err := enqueue.NewAsynq(c, enqueue.AsynqOptions{})
-	if err != nil {
-		return client{}, errors.Join(err, stop())
+
+	var producers []*enqueue.Producer
+	for _, queue := range asynqQueues(l) {
+		p, err := enqueue.NewAsynq(c, enqueue.AsynqOptions{Queue: queue})
+		if err != nil {
+			return client{}, errors.Join(err, stop())
+		}
+		producers = append(producers, p)
 	}
 
 	payload := []byte(l.value())
-	return asynqFeeder(addr, stop, func() error {
-		_, err := p.Enqueue(context.Background(), enqueue.Job{Task: "deliver", Payload: payload})
+	return asynqFeeder(addr, l, stop, func(queue int) error {
+		_, err := producers[queue].Enqueue(context.Background(), enqueue.Job{Task: "deliver", Payload: payload})
 		return err
 	}), nil
 }
 
 func openAsynqClient(addr string, l load) (client, error) {
 	c := asynq.NewClient(asynq.RedisClientOpt{Addr: addr})
+	queues := asynqQueues(l)
 	payload := []byte(l.value())
-	return asynqFeeder(addr, c.Close, func() error {
-		_, err := c.Enqueue(asynq.NewTask("deliver", payload))
+	return asynqFeeder(addr, l, c.Close, func(queue int) error {
+		_, err := c.Enqueue(asynq.NewTask("deliver", payload), asynq.Queue(queues[queue]))
 		return err
 	}), nil
 }
 
-// drainAsynqScript empties asynq's default queue, and returns how many of its ids had a task.
+// drainAsynqScript empties the asynq queues that ARGV names, and returns how many of their ids had a task.
 const drainAsynqScript = `local n = 0
-for _, id in ipairs(redis.call('LRANGE', KEYS[1], 0, -1)) do
-	n = n + redis.call('DEL', 'asynq:{default}:t:' .. id)
+for _, queue in ipairs(ARGV) do
+	local prefix = 'asynq:{' .. queue .. '}:'
+	for _, id in ipairs(redis.call('LRANGE', prefix .. 'pending', 0, -1)) do
+		n = n + redis.call('DEL', prefix .. 't:' .. id)
+	end
+	redis.call('DEL', prefix .. 'pending')
 end
-redis.call('DEL', KEYS[1])
 return n`
 
-// asynqFeeder returns a client whose callers repeat add, which adds a task to asynq's default queue.
-func asynqFeeder(addr string, stop, add func() error) client {
+// asynqFeeder returns a client whose callers repeat add, which adds a task to one of asynqQueues(l).
+func asynqFeeder(addr string, l load, stop func() error, add func(queue int) error) client {
+	drain := slices.Concat([]string{"EVAL", drainAsynqScript, "0"}, asynqQueues(l))
 	return client{
-		caller: func(int) func() error { return add },
-		verify: func(want int64) error {
-			return expectJobs(addr, want, "EVAL", drainAsynqScript, "1", "asynq:{default}:pending")
-		},
-		close: stop,
+		caller: func(i int) func() error { return func() error { return add(l.queue(i)) } },
+		verify: func(want int64) error { return expectJobs(addr, want, drain...) },
+		close:  stop,
 	}
 }

@@ -12,8 +12,31 @@ import (
 
 func TestEveryEnqueuerRunsItsLoads(t *testing.T) {
 	addr := serve(t, "replicated")
-	for _, l := range slices.Concat(pushing[:1], pushing[3:4], confirmed, pushingAsync, fewCallers) {
+	for _, l := range slices.Concat(pushing[:1], pushing[3:4], confirmed, pushingAsync, fewCallers, manyQueues) {
 		eachContender(t, l, addr, succeeds)
+	}
+}
+
+func TestCallersSpreadOverMoreQueuesThanCallers(t *testing.T) {
+	l := manyQueues[0]
+	used := map[int]bool{}
+	for range l.queues {
+		used[l.queue(0)] = true
+	}
+	require.Greater(t, len(used), l.callers)
+	require.Equal(t, 7, confirmed[1].queue(7))
+}
+
+func TestBacklogChecksItsJobs(t *testing.T) {
+	server := testserver.StartRedis(t, testserver.RedisOptions{})
+	for _, who := range []string{plainPush, rueidisPush} {
+		r, err := measureBacklog(who, server.Addr(), 10)
+		require.NoError(t, err)
+		require.Positive(t, r[rate])
+
+		server.Text("RPUSH", jobsKey, "stray")
+		_, err = measureBacklog(who, server.Addr(), 10)
+		require.ErrorContains(t, err, "has 31 of 30 jobs")
 	}
 }
 

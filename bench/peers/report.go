@@ -35,7 +35,7 @@ var units = map[metric]string{rate: "thousand commands/s", cpu: "ns of CPU"}
 // clientTables are shown in docs/contributing/BENCHMARKS.md.
 var clientTables = []table{
 	{"Client CPU per command", slices.Concat(calling, pipelined, submitting, streaming, large, largePipelined, borrowing), cpu},
-	{"Throughput", slices.Concat(computing, sweep, alone, aloneVariants, pair, lending, starved, calling[1:3], pipelined, submitting, streaming), rate},
+	{"Throughput", slices.Concat(computing, sweep, alone, aloneVariants, pair, lending, starved, calling[1:3], backlog, pipelined, submitting, streaming), rate},
 	{"Subscriber CPU per message", subscribing, cpu},
 }
 
