@@ -114,6 +114,12 @@ const maxFrames = 65535
 // backlog of completions has reached its limit, Options.Window + Options.Queue.
 type Completion interface{ Complete(cmd Command, err error) }
 
+// CompletionFunc adapts a function to [Completion].
+type CompletionFunc func(cmd Command, err error)
+
+// Complete calls f(cmd, err).
+func (f CompletionFunc) Complete(cmd Command, err error) { f(cmd, err) }
+
 // Submitter is the interface that [SubmitAll] sends commands through. Engine, Stream and protocol
 // clients such as that of package redis implement it.
 type Submitter interface {

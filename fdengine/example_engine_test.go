@@ -73,11 +73,6 @@ func ExampleEngine_Do() {
 	// connections: 1
 }
 
-// printer is a Completion that prints each outcome.
-type printer struct{}
-
-func (printer) Complete(cmd fdengine.Command, err error) { fmt.Println(cmd.(*query).reply, err) }
-
 // Submit returns before the reply. If the server falls behind, the queue fills up: then TrySubmit
 // fails, and Submit waits for room.
 func ExampleEngine_Submit_backpressure() {
@@ -87,15 +82,16 @@ func ExampleEngine_Submit_backpressure() {
 		echoAll(conn)
 	})
 	defer stop()
+	done := fdengine.CompletionFunc(func(cmd fdengine.Command, err error) { fmt.Println(cmd.(*query).reply, err) })
 	submit := func(text string) {
-		if err := e.Submit(context.Background(), &query{text: text}, printer{}); err != nil {
+		if err := e.Submit(context.Background(), &query{text: text}, done); err != nil {
 			log.Fatal(err)
 		}
 	}
 
 	submit("job 1") // in flight
 	submit("job 2") // queued
-	err := e.TrySubmit(&query{text: "job 3"}, printer{})
+	err := e.TrySubmit(&query{text: "job 3"}, done)
 	fmt.Println("queue full:", errors.Is(err, fdengine.ErrQueueFull))
 
 	close(resume)

@@ -10,6 +10,12 @@ import (
 // Observer the engine measures no latencies.
 type Observer interface{ Observe(Event) }
 
+// ObserverFunc adapts a function to [Observer].
+type ObserverFunc func(Event)
+
+// Observe calls f(e).
+func (f ObserverFunc) Observe(e Event) { f(e) }
+
 // Event notifies an Observer of a change in the connection, or of commands being written, retried
 // or completed. Commands that are handled together share one event. Kind determines which other
 // fields are set.

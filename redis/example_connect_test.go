@@ -108,19 +108,15 @@ func ExampleWithPrimary() {
 	fmt.Println(c.Get(redis.WithPrimary(ctx), "balance")) // from the primary
 }
 
-// logged is an Observer that logs each sample, in place of a real metrics exporter.
-type logged struct{}
-
-func (logged) Observe(e fdengine.Event) {
-	for _, s := range e.Samples {
-		log.Println(s.Command, s.Took, s.Fate, s.Err)
-	}
-}
-
 // An Observer receives events for all commands. The module contrib/prometheus has an Observer that
 // builds histograms from them.
 func ExampleOptions_observer() {
-	c, err := redis.New(redis.Options{Addr: "localhost:6379", Engine: fdengine.Options{Observer: logged{}}})
+	logged := fdengine.ObserverFunc(func(e fdengine.Event) {
+		for _, s := range e.Samples {
+			log.Println(s.Command, s.Took, s.Fate, s.Err)
+		}
+	})
+	c, err := redis.New(redis.Options{Addr: "localhost:6379", Engine: fdengine.Options{Observer: logged}})
 	if err != nil {
 		log.Fatal(err)
 	}

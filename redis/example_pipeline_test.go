@@ -140,16 +140,6 @@ func ExampleClient_DoBatch_many() {
 	// 1000 <nil>
 }
 
-// pushes is a completion callback for many commands.
-type pushes struct{ sync.WaitGroup }
-
-func (p *pushes) Complete(cmd fdengine.Command, err error) {
-	if err != nil {
-		log.Println(cmd, fdengine.FateOf(err), err)
-	}
-	p.Done()
-}
-
 // Submit many commands asynchronously, then wait for all of them.
 func ExampleClient_Submit() {
 	c, err := redis.New(redis.Options{Addr: "localhost:6379"})
@@ -157,12 +147,18 @@ func ExampleClient_Submit() {
 		log.Fatal(err)
 	}
 	defer c.Close()
-	all := new(pushes)
+	var all sync.WaitGroup
+	done := fdengine.CompletionFunc(func(cmd fdengine.Command, err error) {
+		if err != nil {
+			log.Println(cmd, fdengine.FateOf(err), err)
+		}
+		all.Done()
+	})
 	for i := range 1000 {
 		cmd := redis.RPush("jobs", i)
 		all.Add(1)
-		if err := c.Submit(context.Background(), cmd, all); err != nil {
-			all.Complete(cmd, err) // it was not queued
+		if err := c.Submit(context.Background(), cmd, done); err != nil {
+			done(cmd, err) // it was not queued
 		}
 	}
 	all.Wait()
@@ -207,12 +203,18 @@ func ExampleClient_Stream() {
 	}
 	defer c.Close()
 	s := c.Stream()
-	ctx, all := context.Background(), new(pushes)
+	var all sync.WaitGroup
+	done := fdengine.CompletionFunc(func(cmd fdengine.Command, err error) {
+		if err != nil {
+			log.Println(cmd, fdengine.FateOf(err), err)
+		}
+		all.Done()
+	})
 	for _, step := range []string{"opened", "closed"} {
 		cmd := redis.RPush("door", step)
 		all.Add(1)
-		if err := s.Submit(ctx, cmd, all); err != nil {
-			all.Complete(cmd, err) // fdengine.ErrStreamBroken, until s.Reset
+		if err := s.Submit(context.Background(), cmd, done); err != nil {
+			done(cmd, err) // fdengine.ErrStreamBroken, until s.Reset
 		}
 	}
 	all.Wait()
