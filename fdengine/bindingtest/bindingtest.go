@@ -89,7 +89,8 @@ type Config[C io.Closer] struct {
 	StressRounds int
 }
 
-// Run tests the command that c describes, and returns the first violation that it finds.
+// Run tests the command that c describes, and returns the first violation that it finds. If ctx
+// ends first, the error wraps that of ctx.
 //
 // It first runs the command concurrently on healthy connections, with whole replies, with replies
 // that arrive byte by byte, and among the BadKeys. Then it cuts the connection at each byte of the
@@ -165,6 +166,7 @@ type call struct {
 	canceledBy *network // if set, its next write cancels the call
 	reply      string
 	err        error
+	canceled   bool // its context was canceled before Do returned
 }
 
 // trial runs f with a new client that has made a call already, and so has finished its handshake.
@@ -210,6 +212,10 @@ func (t *tester[C]) trial(n int, f func(C, *network, []call)) (*network, error) 
 
 	err = nw.close()
 	_ = client.Close() // may well complain about its connections
+	if ended := t.ctx.Err(); ended != nil {
+		return nil, ended // the calls that this has failed say nothing about the client
+	}
+
 	for i := 0; i < len(calls) && err == nil; i++ {
 		if calls[i].key != "" {
 			err = t.check(calls[i])
@@ -224,7 +230,10 @@ func (t *tester[C]) do(client C, c *call) {
 	if c.canceledBy != nil {
 		c.canceledBy.beforeNextWrite(cancel)
 	}
-	if c.reply, c.err = t.Do(ctx, client, c.key); c.err != nil && ctx.Err() == context.DeadlineExceeded {
+
+	c.reply, c.err = t.Do(ctx, client, c.key)
+	c.canceled = ctx.Err() == context.Canceled
+	if c.err != nil && ctx.Err() == context.DeadlineExceeded {
 		c.mayFail = false // a hang is no acceptable outcome
 	}
 }
@@ -232,7 +241,11 @@ func (t *tester[C]) do(client C, c *call) {
 // check compares the outcome of c with the server's state.
 func (t *tester[C]) check(c call) error {
 	fate := fdengine.FateOf(c.err)
-	if c.err != nil && (!c.mayFail || fate == fdengine.Answered) {
+	failedAsAnswered := c.err != nil && fate == fdengine.Answered
+	if failedAsAnswered && c.canceled {
+		return fmt.Errorf("the command for %s was canceled but is reported as Answered (check the client's errors: without a result it is MaybeExecuted): %w", c.key, c.err)
+	}
+	if failedAsAnswered || c.err != nil && !c.mayFail {
 		return fmt.Errorf("the command for %s failed (check Protocol.Next and Spec.Frames): %w", c.key, c.err)
 	}
 

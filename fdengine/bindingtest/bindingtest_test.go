@@ -10,6 +10,7 @@ import (
 	"runtime"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -130,7 +131,9 @@ type binding struct {
 	change  func(*bindingtest.Config[client])
 }
 
-func (b binding) run(t *testing.T) error {
+func (b binding) run(t *testing.T) error { return b.runUntil(t.Context(), t) }
+
+func (b binding) runUntil(ctx context.Context, t *testing.T) error {
 	s := startCounters(t)
 	c := bindingtest.Config[client]{
 		Open: func(dial bindingtest.DialFunc) (client, error) {
@@ -161,7 +164,7 @@ func (b binding) run(t *testing.T) error {
 	if b.change != nil {
 		b.change(&c)
 	}
-	return bindingtest.Run(t.Context(), c)
+	return bindingtest.Run(ctx, c)
 }
 
 var (
@@ -197,6 +200,46 @@ func TestStressFindsAFalseFateAfterCancel(t *testing.T) {
 	}
 	require.NoError(t, run(0))
 	require.Regexp(t, "cuts and cancels.*reported as NotSent", run(20))
+}
+
+// A wrong fate after a cancel is a fault of the client's errors, and says nothing about its framing.
+func TestAnsweredAfterCancelDoesNotBlameFraming(t *testing.T) {
+	for name, cause := range map[string]error{"wrapped": context.Canceled, "replaced": errors.New("gave up")} {
+		err := binding{command: incr, change: func(c *bindingtest.Config[client]) {
+			do := c.Do
+			c.StressRounds = 20
+			c.Do = func(ctx context.Context, client client, key string) (string, error) {
+				reply, err := do(ctx, client, key)
+				if errors.Is(err, context.Canceled) {
+					err = &fdengine.CallError{Fate: fdengine.Answered, Cause: cause}
+				}
+				return reply, err
+			}
+		}}.run(t)
+		require.ErrorContains(t, err, "was canceled but is reported as Answered", name)
+		require.NotContains(t, err.Error(), "Protocol.Next", name)
+	}
+}
+
+// The calls that fail because Run's own context has ended are no verdict on the binding.
+func TestCanceledRunDoesNotBlameFraming(t *testing.T) {
+	for _, cancelAt := range []int64{1, 10, 140} { // in a warm-up, among concurrent calls, among the cuts
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+
+		var calls atomic.Int64
+		err := binding{command: incr, change: func(c *bindingtest.Config[client]) {
+			do := c.Do
+			c.Do = func(ctx context.Context, client client, key string) (string, error) {
+				if calls.Add(1) == cancelAt {
+					cancel()
+				}
+				return do(ctx, client, key)
+			}
+		}}.runUntil(ctx, t)
+		require.ErrorIs(t, err, context.Canceled)
+		require.NotContains(t, err.Error(), "Protocol.Next", "canceled at call %d", cancelAt)
+	}
 }
 
 func TestBrokenBindingsFail(t *testing.T) {
