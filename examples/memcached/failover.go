@@ -3,6 +3,8 @@ package main
 import (
 	"context"
 	"errors"
+	"sync/atomic"
+	"time"
 
 	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/pool"
@@ -52,4 +54,17 @@ func newFailoverClient(addrs []string) (c *client, err error) {
 		masters.Close()
 	}()
 	return c, nil
+}
+
+// newRotatingClient returns a client for servers that have no primary. After a failure it dials the
+// next of addrs, which must not be empty.
+func newRotatingClient(addrs []string) (*client, error) {
+	var at atomic.Uint64
+	find := func(_ context.Context, failed bool) (string, error) {
+		if failed {
+			at.Add(1)
+		}
+		return addrs[at.Load()%uint64(len(addrs))], nil
+	}
+	return newClient(pool.Options{Find: find, DialTimeout: time.Second})
 }

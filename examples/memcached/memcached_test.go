@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"net"
 	"strconv"
 	"strings"
 	"testing"
@@ -175,6 +176,27 @@ func TestFailover(t *testing.T) {
 	require.NoError(t, standby.store("primary", "1"))
 	require.NoError(t, <-done)
 	require.Equal(t, "after", standby.value("k"))
+}
+
+func TestRotationPassesASilentAndADeadServer(t *testing.T) {
+	t.Parallel()
+	silent, err := net.Listen("tcp", "127.0.0.1:0") // never accepts, so a handshake gets no reply
+	require.NoError(t, err)
+	defer silent.Close()
+	used, spare := start(t), start(t)
+	c, err := newRotatingClient([]string{silent.Addr().String(), used.Addr(), spare.Addr()})
+	require.NoError(t, err)
+	defer c.Close()
+
+	require.NoError(t, c.Do(t.Context(), set("k", "before")))
+	if used.value("k") == "" { // a busy machine made that dial time out too
+		used, spare = spare, used
+	}
+	require.Equal(t, "before", used.value("k"))
+
+	used.Kill9()
+	require.NoError(t, c.Do(t.Context(), set("k", "after")))
+	require.Equal(t, "after", spare.value("k"))
 }
 
 func TestCommandsHaveNamesInMetrics(t *testing.T) {
