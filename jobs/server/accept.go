@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"sync"
@@ -113,7 +114,9 @@ func (s *Server) refuseClient(c net.Conn, first byte) {
 	refusal := wire.Refuse(wire.Busy, "too many connections: the node's limit of %d open files admits %d; close some, or raise that limit", files, clients)
 	refusal.Retry = time.Second
 	if s.refusals.allow() {
-		s.o.Log.Warn("refusing new clients", "why", refusal.Text, "from", c.RemoteAddr().String())
+		advice := fmt.Sprintf("a worker takes two connections, so beyond %d workers some cannot report, and their jobs repeat or never finish; "+
+			"raise LimitNOFILE or ulimit -Hn, or run fewer workers with a higher --parallel", clients/2)
+		s.o.Log.Warn("refusing new clients", "why", refusal.Text, "from", c.RemoteAddr().String(), "advice", advice)
 	}
 
 	_ = c.SetDeadline(time.Now().Add(linger))
