@@ -68,6 +68,10 @@ type backend struct {
 	noConfig   atomic.Bool // CONFIG GET is denied
 	noACL      atomic.Bool // ACL GETUSER is denied
 
+	// shared is the server of the latest shared connection. Each connection has its own pointer.
+	shared  atomic.Pointer[serverID]
+	retired atomic.Pointer[time.Time] // when a serverProbe last retired the shared connection
+
 	moved chan struct{} // another backend has reached another server under the same name; see moved.go
 
 	dialError atomic.Pointer[string] // error text of the last failed dial
@@ -320,8 +324,10 @@ func (b *backend) onConnect(ctx context.Context, c *redis.Conn) error {
 	if ctx.Value(forLink{}) != nil {
 		return nil // the remaining setup is needed only on a shared connection
 	}
-	b.servers.note(serverOf(conn))
-	b.reportMove(serverOf(conn))
+	id := serverOf(conn)
+	b.shared.Store(&id)
+	b.servers.note(id)
+	b.reportMove(id)
 	if pooled, ok := conn.(*pool.Conn); ok && b.dialer.FindCluster && !b.upstream.standalone.Load() {
 		b.dialed.Store(fmt.Sprint(conn.RemoteAddr()), pooled.Addr())
 	}

@@ -24,8 +24,7 @@ func (w *worker) sendBundle(p *plan, data []byte) (int, error) {
 	x.load(p.sum, data)
 	x.spec.Opaque = false // judgeUnits knows which replies come from scripts
 	x.units = p.units
-	l, err := w.execute(x)
-	w.settle(l)
+	l, err := w.executeStep(x)
 
 	// Only a transaction's replies may need changes, and only an error may need a fallback.
 	observesTx := p.sum.has(inTx) && p.sum.has(observed)
@@ -47,6 +46,7 @@ func (w *worker) sendBundle(p *plan, data []byte) (int, error) {
 	}
 
 	v, final := judgeUnits(rest.units, rest.replies)
+	resend := false
 	switch {
 	case v.Conn == fdengine.Cut && l != nil:
 		err = errReconnect // the server may still be inside MULTI
@@ -54,6 +54,12 @@ func (w *worker) sendBundle(p *plan, data []byte) (int, error) {
 		err = cmp.Or[error](err, errLeftOpen)
 	case err != nil, x.maybe:
 		final = len(rest.units)
+	case p.units[0].keepsRefusal() && w.opensPipeline() && invitesResend(rest.nextReply()):
+		final = len(rest.units) // the library resends all of them
+	default:
+		if from := w.scriptsToResend(x, rest.units, rest.replies); from < len(rest.units) {
+			final, resend = from, true
+		}
 	}
 
 	w.reply = slices.Grow(w.reply, len(rest.replies))
@@ -67,6 +73,8 @@ func (w *worker) sendBundle(p *plan, data []byte) (int, error) {
 		if err := w.failUnits(rest.units, err); err != nil {
 			return len(data), err
 		}
+	} else if resend {
+		return w.checkScripts(len(data)-len(rest.data), commandsIn(p.units))
 	} else if len(rest.units) > 0 {
 		return w.fallBack(&rest, data)
 	}

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync/atomic"
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/proto/resp"
@@ -45,7 +46,10 @@ type exchange struct {
 	units []unit
 	// redirected, if not nil, is called before the engine follows a redirect of a transaction.
 	redirected func(addr string, key []byte)
+	// shared, if not nil, is the backend's field of that name, from which DecodeReply sets server.
+	shared *atomic.Pointer[serverID]
 
+	server    *serverID // the server that answered; set only for scripts that may get a second attempt
 	reply     []byte
 	got       int   // number of reply frames received so far
 	maybe     bool  // an earlier send may have run
@@ -120,6 +124,9 @@ func firstRequest(requests []byte, n int) int {
 func (x *exchange) DecodeReply(r fdengine.Reply) error {
 	x.reply, x.got = append(framing.Grow(x.reply[:0], len(r.Frame)), r.Frame...), x.spec.Frames
 	x.maybe = r.Maybe
+	if x.shared != nil {
+		x.server = x.shared.Load()
+	}
 	return nil
 }
 
@@ -185,6 +192,24 @@ func (w *worker) execute(x *exchange) (*link, error) {
 	return nil, w.share(w.backend.client, x)
 }
 
+// executeStep runs x, the exchange of a step, and settles its connection. It returns the dedicated
+// connection, if it used one.
+func (w *worker) executeStep(x *exchange) (*link, error) {
+	if w.mayResendScripts() {
+		x.shared = &w.backend.shared
+	}
+	l, err := w.execute(x)
+
+	if l != nil && x.shared != nil && hasError(x.reply) {
+		x.server = x.shared.Load()
+		if id := serverOf(l.conn); x.server == nil || !sameProcess(id, *x.server) {
+			x.server = &id
+		}
+	}
+	w.settle(l)
+	return l, err
+}
+
 // forward runs u, a group of stateless requests at the start of data, and returns its length.
 func (w *worker) forward(u unit, data []byte) (int, error) {
 	x := &w.x
@@ -193,8 +218,7 @@ func (w *worker) forward(u unit, data []byte) (int, error) {
 		first := parse(data)
 		x.key, _ = first.Key()
 	}
-	l, err := w.execute(x)
-	w.settle(l)
+	l, err := w.executeStep(x)
 
 	w.adaptGroupLimit(u.frames(), x.reply)
 	w.reply, x.reply = x.reply, w.reply

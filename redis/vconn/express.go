@@ -35,7 +35,7 @@ type express struct {
 func (w *worker) openExpressLocked() {
 	e := &w.express
 	e.open = w.mu.batch == nil && w.state() == sharing && !w.cluster && w.replies == repliesOn && w.groupSize >= firstGroup &&
-		w.backend != nil && w.backend.session == w.session
+		w.backend != nil && w.backend.session == w.session && w.refusal == nil
 	if e.open {
 		e.backend, e.writes = w.backend, w.writes.has(w.backend.client)
 	}

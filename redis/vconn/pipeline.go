@@ -94,7 +94,7 @@ func (c *Conn) pipelineUnsafeLocked() bool {
 // pipelineErrorLocked returns the error for the client if err interrupts its pipeline, whose
 // queued requests may still run.
 func (c *Conn) pipelineErrorLocked(err error) error {
-	if c.proxied || c.mu.closed || !invitesRetry(err) {
+	if c.proxied || c.mu.closed || !invitesRetry(err) || endsRefusal(err) {
 		return err
 	}
 	if uncertain, ok := c.mu.outErr.(*uncertainError); ok {
@@ -113,6 +113,8 @@ func (w *worker) closingError(err error, ran []byte) error {
 	defer w.mu.Unlock()
 	lost := errors.Is(err, errReconnect)
 	switch {
+	case endsRefusal(err):
+		return err
 	case errors.Is(err, fdengine.ErrNotSent) && w.partlyRan.Load():
 	// Part of the pipeline ran in an earlier batch, so it must not be reported as not sent.
 	case err == io.EOF && (w.proxied || w.command == "QUIT"):

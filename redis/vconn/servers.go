@@ -33,6 +33,9 @@ func sameServer(a, b serverID) bool {
 	return a.remote == b.remote
 }
 
+// sameProcess is like sameServer, but also recognizes one server under two names by its run id.
+func sameProcess(a, b serverID) bool { return sameServer(a, b) || a.runID != "" && a.runID == b.runID }
+
 // serverOf returns the server of a real connection.
 func serverOf(conn net.Conn) serverID {
 	id := serverID{remote: fmt.Sprint(conn.RemoteAddr())}

@@ -49,6 +49,10 @@ func (w *worker) step(data []byte) (n int, err error) {
 	if w.ctx.Err() != nil {
 		return 0, context.Cause(w.ctx)
 	}
+	if err := w.checkRefusal(data); err != nil {
+		return 0, err
+	}
+
 	r := parse(data)
 	n, w.command = len(r.Frame), r.Name
 	w.muted = w.replies != repliesOn
@@ -99,7 +103,12 @@ func (w *worker) step(data []byte) (n int, err error) {
 	case w.cluster:
 		return w.scatter(data)
 	}
-	return w.pipeline(&r, data)
+
+	n, err = w.pipeline(&r, data)
+	if err == nil && r.Opaque {
+		w.noteRefusal(data[:n])
+	}
+	return n, err
 }
 
 // stateful runs a request that reads or changes the state of the connection, or blocks it.

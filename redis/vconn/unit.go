@@ -198,7 +198,7 @@ func (w *worker) pipeline(r *redis.Request, data []byte) (n int, err error) {
 		return w.queue(data)
 	}
 	if first.size == len(data) {
-		return w.plainStep(first, data)
+		return w.firstAttempt(first, data)
 	}
 
 	p := plans.Get().(*plan)
@@ -209,7 +209,7 @@ func (w *worker) pipeline(r *redis.Request, data []byte) (n int, err error) {
 	if p.bundled {
 		n, err = w.sendBundle(p, data[:p.sum.size])
 	} else {
-		n, err = w.plainStep(p.sum, data)
+		n, err = w.firstAttempt(p.sum, data)
 	}
 
 	if p.testing {
@@ -254,6 +254,15 @@ func (w *worker) extend(p *plan, data []byte) {
 		p.units = append(p.units, u)
 		sum.add(u)
 	}
+}
+
+// firstAttempt is like plainStep, but its result omits the requests that get a second attempt.
+func (w *worker) firstAttempt(u unit, data []byte) (int, error) {
+	n, err := w.plainStep(u, data)
+	if err == nil && u.has(opaque) {
+		n = w.holdBackScripts(data[:n])
+	}
+	return n, err
 }
 
 // plainStep runs u, a transaction or a group at the start of data, and returns its length.

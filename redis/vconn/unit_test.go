@@ -50,7 +50,7 @@ func TestOnlyTrailingRefusedUnitsRunAgain(t *testing.T) {
 		runs              []int  // for each command; 0: the client gets the refusal
 	}{
 		{"EVAL a 0, INCR b, INCR c", "b c", []int{1, 1, 1}},
-		{"EVAL a 0, INCR b, INCR c", "a b c", []int{0, 1, 1}},
+		{"EVAL a 0, INCR b, INCR c", "a b c", []int{0, 0, 0}}, // go-redis resends all three
 		{"EVAL a 0, INCR b, INCR c", "b", []int{1, 0, 1}},
 		{"EVAL a 0, INCR b, GET c", "b", []int{1, 1, 2}},
 		{"INCR a, EVAL b 0, INCR c, EVAL d 0, INCR e", "c d e", []int{1, 1, 1, 0, 1}},

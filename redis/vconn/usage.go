@@ -38,6 +38,7 @@ type Usage struct {
 type counters struct {
 	commands, errorReplies, unavailable, uncertain atomic.Uint64
 	idle, unread, invalid, outage, dialFailures    atomic.Uint64
+	resent                                         atomic.Uint64 // steps whose scripts got a second attempt
 }
 
 // countErrors counts the top-level error replies in replies. It ignores errors nested in an array.
@@ -76,6 +77,7 @@ func (d *Dialer) Usage() Usage {
 	u.ClosedUnread = c.unread.Load()
 	u.ClosedInvalid = c.invalid.Load()
 	u.ClosedOutage = c.outage.Load()
+	u.Retries += c.resent.Load()
 	for _, conn := range conns {
 		conn.mu.Lock()
 		if conn.mu.identity.blocked {
