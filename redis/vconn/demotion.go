@@ -113,6 +113,7 @@ func (w *worker) primaryMoved(refuser *serverID) bool {
 
 	for range maxServerProbes {
 		probe := serverProbe{single("PING"), b, refuser}
+		probe.spec.Class = fdengine.NoRetry
 		probe.shared = &b.shared
 		if b.client.Do(w.ctx, probe) != nil {
 			return false
@@ -138,7 +139,9 @@ func (p serverProbe) Verdict([]byte, bool) fdengine.Verdict {
 	last := b.retired.Load()
 	tooSoon := last != nil && time.Since(*last) < reconnectGap
 	if b.shared.Load() != p.refuser || tooSoon {
-		return fdengine.Verdict{}
+		// A delivered reply would end the engine's backoff, and a lasting refusal would cost a dial for
+		// each script. The PING is NoRetry, so this verdict causes no retry.
+		return fdengine.Verdict{Then: fdengine.RetryHere, Ran: fdengine.RanMaybe}
 	}
 
 	b.retired.Store(new(time.Now()))
