@@ -1,0 +1,337 @@
+package vconn
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/cluster"
+	"github.com/fdengine/fullduplex/internal/testrig/relay"
+	"github.com/fdengine/fullduplex/internal/testrig/scripted"
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
+	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis"
+)
+
+const (
+	pushSource  = "return(redis.call('RPUSH',KEYS[1],ARGV[1]))"
+	pushLibrary = "#!lua name=jobs\nredis.register_function('push', function(KEYS, ARGV) " + pushSource + " end)"
+	// replicaWords is a replica's refusal as a Lua string, without the spaces that would split a request.
+	replicaWords = `"READONLY\32You\32can't\32write\32against\32a\32read\32only\32replica."`
+)
+
+// switchover is two servers behind one address, which leads to the former until the test demotes it.
+type switchover struct {
+	former, next *testserver.Redis
+	endpoint     *relay.Relay
+	dialer       *Dialer
+}
+
+func startSwitchover(t *testing.T) *switchover {
+	s := &switchover{former: testserver.StartRedis(t, testserver.RedisOptions{}), next: testserver.StartRedis(t, testserver.RedisOptions{})}
+	s.endpoint = relay.Start(t, s.former.Addr(), relay.Options{})
+	s.dialer = &Dialer{Options: redis.Options{Addr: s.endpoint.Addr()}}
+	t.Cleanup(func() { _ = s.dialer.Close() })
+	return s
+}
+
+func (s *switchover) demote() {
+	replicate(s.former, s.next)
+	s.endpoint.SetBackend(s.next.Addr())
+}
+
+func (s *switchover) sharedLink(t *testing.T) *relay.Link {
+	links := s.endpoint.Each(func(*relay.Link) {})
+	require.Len(t, links, 1)
+	return links[0]
+}
+
+func replicate(replica, primary *testserver.Redis) {
+	host, port, _ := net.SplitHostPort(primary.Addr())
+	replica.Text("REPLICAOF", host, port)
+}
+
+// dialProxied returns a client as a proxy has it, whose shared connection is open.
+func dialProxied(t *testing.T, d *Dialer) *client {
+	c := &client{t: t, conn: d.DialFor(Peer{}), scan: resp.NewScanner(resp.Limits{})}
+	t.Cleanup(func() { _ = c.conn.Close() })
+	c.do([]string{"LLEN q"}, ":0")
+	return c
+}
+
+// numbered returns n commands, which take the forms in turn and end with their index.
+func numbered(n int, forms ...string) (commands []string) {
+	for i := range n {
+		commands = append(commands, fmt.Sprint(forms[i%len(forms)], " ", i))
+	}
+	return commands
+}
+
+// requirePushed checks that c gets the replies to n pushes, and that s has each once and in order.
+func requirePushed(t *testing.T, c *client, s *testserver.Redis, n int) {
+	t.Helper()
+	var want []any
+	for i := range n {
+		require.Equal(t, fmt.Sprint(":", i+1), c.reply())
+		want = append(want, strconv.Itoa(i))
+	}
+	stored, err := s.Do("LRANGE", "q", "0", "-1")
+	require.NoError(t, err)
+	require.Equal(t, want, stored)
+}
+
+func TestDemotedScriptsRunOnTheNewPrimary(t *testing.T) {
+	t.Parallel()
+	const (
+		eval    = "EVAL " + pushSource + " 1 q"
+		flagged = "#!lua flags=allow-oom\n" + pushSource
+	)
+	for name, row := range map[string]struct {
+		forms     []string
+		n         int
+		since7    bool
+		dedicated bool
+	}{
+		"one":       {forms: []string{eval}, n: 1},
+		"EVAL":      {forms: []string{eval}, n: 200},
+		"EVALSHA":   {forms: []string{"EVALSHA " + digest(pushSource) + " 1 q"}, n: 200},
+		"pcall":     {forms: []string{strings.Replace(eval, "call", "pcall", 1)}, n: 3},
+		"bundle":    {forms: []string{eval, "RPUSH q"}, n: 200},
+		"dedicated": {forms: []string{eval}, n: 3, dedicated: true},
+		"flags":     {forms: []string{"EVALSHA " + digest(flagged) + " 1 q"}, n: 3, since7: true},
+		"FCALL":     {forms: []string{"FCALL push 1 q"}, n: 200, since7: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			if row.since7 {
+				testserver.NeedVersion(t, 7, 0)
+			}
+			s := startSwitchover(t)
+			for _, server := range []*testserver.Redis{s.former, s.next} {
+				if row.since7 {
+					server.Text("SCRIPT", "LOAD", flagged)
+					server.Text("FUNCTION", "LOAD", pushLibrary)
+				}
+				if row.dedicated {
+					server.Text("CONFIG", "SET", "client-output-buffer-limit", "normal 2mb 0 0")
+				}
+			}
+			c := dialProxied(t, s.dialer)
+			c.do([]string{"SCRIPT LOAD " + pushSource}, bulk(digest(pushSource)))
+
+			s.demote()
+			c.send(numbered(row.n, row.forms...)...)
+			requirePushed(t, c, s.next, row.n)
+		})
+	}
+}
+
+// The scripts before the demotion keep their replies, and those behind it run in order.
+func TestDemotionAmidAStep(t *testing.T) {
+	t.Parallel()
+	for _, forms := range [][]string{{"EVAL " + pushSource + " 1 q"}, {"EVAL " + pushSource + " 1 q", "RPUSH q"}} {
+		s := startSwitchover(t)
+		c := dialProxied(t, s.dialer)
+		commands := numbered(10, forms...)
+
+		link := s.sharedLink(t)
+		requests := link.Lanes(relay.Requests)[0]
+		end := requests.Accepted()
+		for _, command := range commands[:4] {
+			end += int64(len(request(command)))
+		}
+		requests.StallAt(end)
+		c.send(commands...)
+		eventually(t, "the first pushes", func() bool { return s.former.Int("LLEN", "q") == 4 })
+
+		s.next.Int("RPUSH", "q", "0", "1", "2", "3")
+		s.demote()
+		link.Thaw(relay.Requests)
+		requirePushed(t, c, s.next, len(commands))
+	}
+}
+
+func TestDemotedScriptFollowsDiscovery(t *testing.T) {
+	t.Parallel()
+	for _, sentinel := range []bool{false, true} {
+		former, next := testserver.StartReplicated(t)
+		d := &Dialer{Options: redis.Options{Addrs: []string{former.Addr(), next.Addr()}}}
+		t.Cleanup(func() { _ = d.Close() })
+		promote := func() { next.Text("REPLICAOF", "NO", "ONE") }
+		if sentinel {
+			sentinels := testserver.Monitor(t, []*testserver.Redis{former, next})
+			d.Options = redis.Options{Addrs: sentinels.Addrs(), MasterName: testserver.PrimaryName}
+			promote = func() {
+				eventually(t, "the failover", func() bool {
+					_, err := sentinels.Sentinels[0].Do("SENTINEL", "FAILOVER", testserver.PrimaryName)
+					return err == nil
+				})
+			}
+		}
+		c := dialProxied(t, d)
+
+		// For a while there is no primary.
+		replicate(former, testserver.StartRedis(t, testserver.RedisOptions{Password: "pw"}))
+		c.send(numbered(3, "EVAL "+pushSource+" 1 q")...)
+		eventually(t, "the refusal", func() bool { return strings.Contains(former.Text("INFO", "commandstats"), "cmdstat_eval:") })
+		promote()
+		requirePushed(t, c, next, 3)
+	}
+}
+
+// A script can write and then imitate the server. The primary is the witness that it ran once.
+func TestImitatedDemotionIsPassedOn(t *testing.T) {
+	t.Parallel()
+	s := startSwitchover(t)
+	c := dialProxied(t, s.dialer)
+	for i, ending := range []string{
+		"return(redis.error_reply(" + replicaWords + "))",
+		"error({err=" + replicaWords + "})",
+		"error('-'.." + replicaWords + ")",
+	} {
+		script := "EVAL redis.call('INCR','runs');" + ending + " 0"
+		c.send(script, "GET runs")
+		require.True(t, strings.HasPrefix(c.reply(), "-"), ending)
+		require.Equal(t, bulk(fmt.Sprint(i+1)), c.reply(), ending)
+	}
+	require.Equal(t, "3", s.former.Text("GET", "runs"))
+}
+
+// A script's own READONLY is final even if the primary changes before its reply arrives.
+func TestOwnReadonlyIsFinalInAFailover(t *testing.T) {
+	t.Parallel()
+	s := startSwitchover(t)
+	c := dialProxied(t, s.dialer)
+	link := s.sharedLink(t)
+	link.Freeze(relay.Replies)
+	c.send(`EVAL redis.call('INCR','runs');error({err='READONLY\32frozen'}) 0`)
+	eventually(t, "the script's write", func() bool { return s.former.Int("EXISTS", "runs") == 1 })
+
+	s.demote()
+	link.Thaw(relay.Replies)
+	require.True(t, strings.HasPrefix(c.reply(), "-"))
+	require.Zero(t, s.next.Int("EXISTS", "runs"))
+}
+
+func TestRefusedScriptIsNotResent(t *testing.T) {
+	t.Parallel()
+	const push = "EVAL " + pushSource + " 1 q a"
+	for name, row := range map[string]struct {
+		commands     []string
+		errorReplies bool
+	}{
+		"with error replies":         {commands: []string{push}, errorReplies: true},
+		"before a script that ran":   {commands: []string{push, "EVAL return(7) 0", push}},
+		"before a message that left": {commands: []string{push, "PUBLISH news a"}},
+		"in a transaction":           {commands: []string{"MULTI", push, "EXEC"}},
+		"under WATCH":                {commands: []string{"WATCH q", push}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := startSwitchover(t)
+			s.dialer.ErrorReplies = row.errorReplies
+			c := dialProxied(t, s.dialer)
+			if row.commands[0] == "WATCH q" {
+				c.do(row.commands[:1], "+OK")
+				row.commands = row.commands[1:]
+			}
+
+			s.demote()
+			c.send(row.commands...)
+			var replies []string
+			for range row.commands {
+				replies = append(replies, c.reply())
+			}
+			require.Contains(t, strings.Join(replies, " "), "READONLY")
+			require.Equal(t, "+PONG", c.ask("PING"))
+			require.Zero(t, s.next.Int("LLEN", "q"))
+		})
+	}
+}
+
+// The refusal is reported after at most two attempts, even if each connection reaches another replica.
+func TestLastingDemotionIsReported(t *testing.T) {
+	t.Parallel()
+	const script = "EVAL redis.call('PUBLISH','attempts','x');" + pushSource + " 1 q a"
+	// A replica of this server cannot log in, so no message is replicated.
+	primary := testserver.StartRedis(t, testserver.RedisOptions{Password: "pw"})
+	for _, count := range []int{1, 2} {
+		var replicas []*testserver.Redis
+		for range count {
+			replicas = append(replicas, testserver.StartRedis(t, testserver.RedisOptions{}))
+		}
+		d := &Dialer{Options: redis.Options{Addr: "balancer:1", DialFunc: inTurn(replicas)}}
+		t.Cleanup(func() { _ = d.Close() })
+		c := dialProxied(t, d)
+		for _, replica := range replicas {
+			replicate(replica, primary)
+		}
+
+		require.Contains(t, c.ask(script), "READONLY")
+		require.Equal(t, "+PONG", c.ask("PING"))
+		attempts := 0
+		for _, replica := range replicas {
+			attempts += publishes(replica)
+		}
+		require.LessOrEqual(t, attempts, count)
+	}
+}
+
+// Asking which server answers must not turn a lasting refusal into a flood of dials.
+func TestLastingDemotionCostsFewDials(t *testing.T) {
+	const (
+		refusal = "READONLY You can't write against a read only replica."
+		lasts   = 10 * time.Second
+		gap     = 10 * time.Millisecond
+	)
+	for _, location := range []string{"", " script: on @user_script:1."} {
+		d := &Dialer{Options: redis.Options{Addr: "server"}}
+		refuseScripts := func(req scripted.Request) (a scripted.Action) {
+			if req.Token() == "push" {
+				return scripted.Refuse(refusal + location)
+			}
+			return a
+		}
+
+		bubble(t, refuseScripts, d, func(t *testing.T, _ *scripted.Server, plain *client) {
+			c := &client{t: t, conn: d.DialFor(Peer{}), scan: plain.scan}
+			for end := time.Now().Add(lasts); time.Now().Before(end); time.Sleep(gap) {
+				require.Equal(t, "-"+refusal+location, c.ask("EVAL push 0"))
+			}
+			require.Less(t, d.backends()[0].dials.Load(), int64(lasts/gap/10))
+		})
+	}
+}
+
+// inTurn returns a dial function that connects to each of the servers in turn.
+func inTurn(servers []*testserver.Redis) func(context.Context, string, string) (net.Conn, error) {
+	var dials atomic.Int64
+	return func(ctx context.Context, network, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, network, servers[int(dials.Add(1))%len(servers)].Addr())
+	}
+}
+
+// publishes returns how many PUBLISH commands s has run.
+func publishes(s *testserver.Redis) (n int) {
+	_, stats, _ := strings.Cut(s.Text("INFO", "commandstats"), "cmdstat_publish:")
+	_, _ = fmt.Sscanf(stats, "calls=%d", &n)
+	return n
+}
+
+// A cluster's former master redirects a script instead of refusing it.
+func TestScriptsRunOnceInAClusterFailover(t *testing.T) {
+	t.Parallel()
+	nodes := testserver.StartCluster(t)
+	d := &Dialer{Options: redis.Options{Addrs: nodes.Addrs()}, FindCluster: true}
+	t.Cleanup(func() { _ = d.Close() })
+	c := dialProxied(t, d)
+
+	next, _ := nodes.Failover(int(cluster.Slot([]byte("q"))))
+	c.send(numbered(200, "EVAL "+pushSource+" 1 q")...)
+	requirePushed(t, c, next, 200)
+}
