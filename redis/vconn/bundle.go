@@ -143,8 +143,8 @@ func judgeUnits(units []unit, replies []byte) (v fdengine.Verdict, final int) {
 	return v, final
 }
 
-// keepsRefusal reports whether u is a script that must not be sent again after a refusal, since it
-// may have published before its first write.
+// keepsRefusal reports whether u is a script that a fallback must not send again after a refusal,
+// since it may have published before its first write. demotion.go has the one exception.
 func (u unit) keepsRefusal() bool { return u.has(opaque) && u.has(irrevocable) }
 
 // unanswered is the part of a bundle for which the client has no replies yet.

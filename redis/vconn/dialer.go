@@ -28,6 +28,14 @@
 //     DEBUG are rejected.
 //   - When a server has lost its scripts, the latest 1,024 are reloaded, up to 512 KiB each and 16
 //     MiB in all. A client that calls another is disconnected, and must load it again.
+//   - If a pipeline opens with a script that the server refuses, as with READONLY, the connection
+//     closes before the pipeline's next write. The error matches io.EOF, or ErrMaybeExecuted if a
+//     request has had an effect. This does not apply to a cluster, or to fdproxy.
+//   - A connection from [Dialer.DialFor] without ErrorReplies instead resends a script that a demoted
+//     server has refused, once, if a reconnect reaches another server. It does not for a script in a
+//     transaction or of a client that holds a dedicated connection,
+//     or if a later script or PUBLISH has run. A script that writes and then returns a replica's exact
+//     error runs twice if the server changes just then.
 //   - A blocked client follows Valkey's REDIRECT after a failover only if Addrs lists all servers.
 //   - Under CLIENT PAUSE WRITE, reads wait behind other clients' writes.
 //   - The CLIENT subcommands ID, INFO, SETNAME, LIST, KILL and UNBLOCK do not see the virtual
@@ -95,7 +103,7 @@ type Dialer struct {
 	// ErrorReplies reports a failed command as an error reply and keeps the virtual connection open:
 	// UNCERTAIN if the command may have run, UNAVAILABLE if not. Losing a dedicated connection still
 	// closes the virtual one. So does an outage that fails AUTH, HELLO or SELECT, and a move of the slot
-	// of a subscribed shard channel.
+	// of a subscribed shard channel. See the package comment for a pipeline that opens with a refused script.
 	ErrorReplies bool
 	// MaxUnread is how many bytes of replies a client may leave unread. Above the limit, the next
 	// reply closes the connection with ErrUnread. A client that is still reading gets backpressure

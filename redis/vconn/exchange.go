@@ -49,7 +49,7 @@ type exchange struct {
 	// shared, if not nil, is the backend's field of that name, from which DecodeReply sets server.
 	shared *atomic.Pointer[serverID]
 
-	server    *serverID // the server that answered; set only for scripts that may get a second attempt
+	server    *serverID // the server that answered; nil if scripts get no second attempt
 	reply     []byte
 	got       int   // number of reply frames received so far
 	maybe     bool  // an earlier send may have run
