@@ -47,9 +47,18 @@ func (s *switchover) demote() {
 	s.endpoint.SetBackend(s.next.Addr())
 }
 
-func (s *switchover) sharedLink(t *testing.T) *relay.Link {
-	links := s.endpoint.Each(func(*relay.Link) {})
-	require.Len(t, links, 1)
+// sharedLink returns the link that carries the requests of c. The checks of a Valkey server use others.
+func (s *switchover) sharedLink(c *client) *relay.Link {
+	const long = 64 << 10
+	c.do([]string{"EXISTS " + strings.Repeat("x", long)}, ":0")
+
+	var links []*relay.Link
+	s.endpoint.Each(func(l *relay.Link) {
+		if l.Lanes(relay.Requests)[0].Accepted() > long {
+			links = append(links, l)
+		}
+	})
+	require.Len(c.t, links, 1)
 	return links[0]
 }
 
@@ -140,7 +149,7 @@ func TestDemotionAmidAStep(t *testing.T) {
 		c := dialProxied(t, s.dialer)
 		commands := numbered(10, forms...)
 
-		link := s.sharedLink(t)
+		link := s.sharedLink(c)
 		requests := link.Lanes(relay.Requests)[0]
 		end := requests.Accepted()
 		for _, command := range commands[:4] {
@@ -208,7 +217,7 @@ func TestOwnReadonlyIsFinalInAFailover(t *testing.T) {
 	t.Parallel()
 	s := startSwitchover(t)
 	c := dialProxied(t, s.dialer)
-	link := s.sharedLink(t)
+	link := s.sharedLink(c)
 	link.Freeze(relay.Replies)
 	c.send(`EVAL redis.call('INCR','runs');error({err='READONLY\32frozen'}) 0`)
 	eventually(t, "the script's write", func() bool { return s.former.Int("EXISTS", "runs") == 1 })

@@ -33,9 +33,9 @@
 //     request has had an effect. This does not apply to a cluster, or to fdproxy.
 //   - A connection from [Dialer.DialFor] without ErrorReplies instead resends a script that a demoted
 //     server has refused, once, if a reconnect reaches another server. It does not for a script in a
-//     transaction or of a client that holds a dedicated connection,
-//     or if a later script or PUBLISH has run. A script that writes and then returns a replica's exact
-//     error runs twice if the server changes just then.
+//     transaction or of a client that holds a dedicated connection, or if a later script or PUBLISH
+//     has run. A script that writes and then returns a replica's exact error runs twice if the
+//     reconnect reaches another server.
 //   - A blocked client follows Valkey's REDIRECT after a failover only if Addrs lists all servers.
 //   - Under CLIENT PAUSE WRITE, reads wait behind other clients' writes.
 //   - The CLIENT subcommands ID, INFO, SETNAME, LIST, KILL and UNBLOCK do not see the virtual
