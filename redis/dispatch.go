@@ -414,7 +414,7 @@ func (c *core) lend(ctx context.Context) (*Conn, error) {
 }
 
 func (c *core) shutdown(ctx context.Context) (fdengine.Report, error) {
-	undrained := c.producers.shutdown(ctx)
+	undrained := c.producers.shutdown(ctx, cmp.Or(c.options.Engine.Window, defaults.Commands))
 	r, err := c.backend.drain(ctx)
 	err = errors.Join(cmp.Or(err, undrained), c.leases.Drain(ctx, &r))
 	if err == nil && !started.InPipeline() { // an interceptor would wait for itself

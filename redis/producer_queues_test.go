@@ -183,6 +183,17 @@ func TestConfirmedBatchesLeaveAFrozenMaster(t *testing.T) {
 	pollUntil(t, func() bool { length, _ := next.Do("LLEN", "jobs"); return fmt.Sprint(length) == "2" })
 }
 
+// holdUntilShutdown gives each producer a job whose callback lasts until the shutdown, which skips idle producers.
+func holdUntilShutdown(t *testing.T, queues []*ListProducer) {
+	for _, p := range queues {
+		require.NoError(t, p.PushAsync(bg, "second", func(error) {
+			for !p.sender.queue.Stopped() {
+				time.Sleep(time.Millisecond)
+			}
+		}))
+	}
+}
+
 func TestShutdownDeletesAllLanesTogether(t *testing.T) {
 	topologyTest(t)
 	const producers = 40
@@ -195,13 +206,7 @@ func TestShutdownDeletesAllLanesTogether(t *testing.T) {
 		c := connect(t, Options{Addr: link.Addr()})
 		queues := openQueues(t, c, producers, ProducerOptions{})
 		return func() {
-			for _, p := range queues {
-				require.NoError(t, p.PushAsync(bg, "second", func(error) {
-					for !p.sender.queue.Stopped() { // Shutdown skips a producer that is idle
-						time.Sleep(time.Millisecond)
-					}
-				}))
-			}
+			holdUntilShutdown(t, queues)
 			require.NoError(t, second(c.Shutdown(bg)))
 		}
 	})
@@ -210,4 +215,29 @@ func TestShutdownDeletesAllLanesTogether(t *testing.T) {
 		require.Equal(t, 2, s.Int("LLEN", fmt.Sprint("q", i)))
 	}
 	require.Less(t, s.Int("DBSIZE"), 2*producers, "the lanes of the busy producers are deleted")
+}
+
+// A deletion beyond the window would spend its timeout in the engine's queue.
+func TestShutdownKeepsItsDeletionsWithinTheWindow(t *testing.T) {
+	t.Parallel()
+	const window = 2
+	var deleting, deleted, excess atomic.Int32
+	gate := func(_ context.Context, cmd fdengine.Command) error {
+		if fdengine.NameOf(cmd) == "DEL" {
+			if deleting.Add(1) > window {
+				excess.Add(1)
+			}
+			time.Sleep(20 * time.Millisecond) // the slow link
+			deleting.Add(-1)
+			deleted.Add(1)
+		}
+		return nil
+	}
+	s := start(t, testserver.RedisOptions{})
+	c := connect(t, Options{Addr: s.Addr(), Engine: fdengine.Options{Window: window, Gate: gate}})
+
+	holdUntilShutdown(t, openQueues(t, c, 12, ProducerOptions{}))
+	require.NoError(t, second(c.Shutdown(bg)))
+	require.Positive(t, deleted.Load())
+	require.Zero(t, excess.Load())
 }

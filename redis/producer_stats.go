@@ -70,8 +70,9 @@ func (set *producerSet) stats() ProducerStats {
 	return sum
 }
 
-// shutdown shuts down the busy producers together, and returns the first error.
-func (set *producerSet) shutdown(ctx context.Context) (err error) {
+// shutdown shuts down the busy producers together, and returns the first error. window is the most
+// commands that the client has in flight on one connection.
+func (set *producerSet) shutdown(ctx context.Context, window int) (err error) {
 	_, busy := set.snapshot(true)
 	var unfinished []*sender // the others only waited for more jobs
 	for _, s := range busy {
@@ -81,13 +82,19 @@ func (set *producerSet) shutdown(ctx context.Context) (err error) {
 		}
 	}
 
-	// The deletions share their round trips. Drain stays on this goroutine, to recognize a callback.
+	// The deletions share their round trips. Beyond the window they would time out in the engine's queue.
 	var deletions sync.WaitGroup
 	defer deletions.Wait()
+	inFlight := make(chan struct{}, window)
+
 	for _, s := range unfinished {
-		_, cut := s.queue.Drain(ctx)
+		_, cut := s.queue.Drain(ctx) // on this goroutine, to recognize a callback
 		if cut == nil {
-			deletions.Go(func() { s.deleteLanes(ctx) })
+			deletions.Go(func() {
+				inFlight <- struct{}{}
+				defer func() { <-inFlight }()
+				s.deleteLanes(ctx)
+			})
 		}
 		err = cmp.Or(err, cut)
 	}
