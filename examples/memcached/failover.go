@@ -60,11 +60,15 @@ func newFailoverClient(addrs []string) (c *client, err error) {
 // next of addrs, which must not be empty.
 func newRotatingClient(addrs []string) (*client, error) {
 	var at atomic.Uint64
-	find := func(_ context.Context, failed bool) (string, error) {
-		if failed {
-			at.Add(1)
+	find := func(ctx context.Context, failed bool) (string, error) {
+		n := uint64(len(addrs))
+		if failed && at.Add(1)%n == 0 { // a new address ends the engine's backoff, so pause after each round
+			select {
+			case <-time.After(250 * time.Millisecond):
+			case <-ctx.Done():
+			}
 		}
-		return addrs[at.Load()%uint64(len(addrs))], nil
+		return addrs[at.Load()%n], nil
 	}
 	return newClient(pool.Options{Find: find, DialTimeout: time.Second})
 }

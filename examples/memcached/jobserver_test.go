@@ -59,6 +59,12 @@ func (j job) DecodeReply(r fdengine.Reply) error {
 	return nil
 }
 
+// request is a command of the given lines, which together get one reply.
+type request string
+
+func (r request) AppendRequest(dst []byte) ([]byte, error) { return append(dst, r...), nil }
+func (request) DecodeReply(fdengine.Reply) error           { return nil }
+
 // jobServer returns a pool whose connections are served by serve. The first has the number 1.
 func jobServer(t *testing.T, serve func(number int64, conn net.Conn)) *pool.Pool {
 	var dials atomic.Int64
@@ -176,13 +182,42 @@ func TestPingsSatisfyAServerWithHeartbeats(t *testing.T) {
 				}
 			})
 
-			ping := func() fdengine.Command { return job{} }
+			ping := func() fdengine.Command { return request("ping\n") }
 			e := jobEngine(t, fdengine.Options{Leaser: conns, Ping: ping, PingEvery: pingEvery})
 			require.NoError(t, e.Do(t.Context(), job{}))
 			time.Sleep(time.Minute)
 			require.Equal(t, wantDropped, dropped.Load())
 		})
 	}
+}
+
+// The server wants "nop" for each heartbeat, and does not reply to that.
+func TestOnPushAnswersHeartbeats(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const heartbeats = 3
+		var answers atomic.Int64
+		conns := jobServer(t, func(_ int64, conn net.Conn) {
+			for requests := bufio.NewScanner(conn); requests.Scan(); {
+				switch {
+				case requests.Text() == "nop":
+					answers.Add(1)
+				case answers.Load() < heartbeats:
+					_, _ = fmt.Fprint(conn, "ok\n!heartbeat\n")
+				default:
+					_, _ = fmt.Fprint(conn, "ok\n")
+				}
+			}
+		})
+
+		var e *fdengine.Engine
+		ignore := fdengine.CompletionFunc(func(fdengine.Command, error) {})
+		answer := func([]byte) { _ = e.TrySubmit(request("nop\nping\n"), ignore) }
+		e = jobEngine(t, fdengine.Options{Leaser: conns, OnPush: answer})
+		require.NoError(t, e.Do(t.Context(), job{}))
+
+		time.Sleep(time.Second)
+		require.EqualValues(t, heartbeats, answers.Load())
+	})
 }
 
 // results holds the jobs whose result the server has yet to push, by handle.

@@ -6,7 +6,9 @@ import (
 	"net"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
@@ -197,6 +199,35 @@ func TestRotationPassesASilentAndADeadServer(t *testing.T) {
 	used.Kill9()
 	require.NoError(t, c.Do(t.Context(), set("k", "after")))
 	require.Equal(t, "after", spare.value("k"))
+}
+
+func TestRotatingClientPausesWhileAllServersFail(t *testing.T) {
+	var dials atomic.Int64
+	var addrs []string
+	for range 2 {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		require.NoError(t, err)
+		defer l.Close()
+		addrs = append(addrs, l.Addr().String())
+		go func() {
+			for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
+				dials.Add(1)
+				_ = conn.Close()
+			}
+		}()
+	}
+
+	began := time.Now()
+	c, err := newRotatingClient(addrs)
+	require.NoError(t, err)
+	defer c.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
+	defer cancel()
+	require.Error(t, c.Do(ctx, get("k")))
+
+	dialed := dials.Load()
+	rounds := 1 + int64(time.Since(began)/(250*time.Millisecond))
+	require.LessOrEqual(t, dialed, 2*rounds+1)
 }
 
 func TestCommandsHaveNamesInMetrics(t *testing.T) {
