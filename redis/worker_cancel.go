@@ -49,8 +49,8 @@ var errCancelNeedsDelete = errors.New("redis: Cancel needs Delete, because it re
 //
 //   - True does not prove that the job did not run. One that a worker has read can start and finish.
 //   - A failover can undo a cancel.
-//   - A cancel during the job's renewal or release looks like a trim, so the job can run on, and become
-//     dead unless it is parked.
+//   - A cancel during the job's renewal or release looks like a trim, so the job can run on and become
+//     dead. It does not if the handler then snoozes it, or its pause is longer than the TTR.
 //   - After a lost reply, whose error is fdengine.ErrMaybeExecuted, a repeat may report false.
 //   - A job may count as scheduled until it is due, and then as trimmed, if it was parked after more than
 //     1,000 tries, or after 20 or more and again in a recreated group.

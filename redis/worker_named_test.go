@@ -119,9 +119,12 @@ func TestNamedTicksSurviveAFailover(t *testing.T) {
 				if tick == ticks-1 { // even on a fast machine, some calls meet the failover
 					<-killed.Done()
 				}
-				for ids[i][tick] == "" && ctx.Err() == nil { // the manual says that a call is safe to repeat
-					ids[i][tick], _ = p.add(ctx, fmt.Sprint(tick), "once")
+				id, err := p.add(ctx, fmt.Sprint(tick), "once")
+				for err != nil && ctx.Err() == nil { // the manual says that a call is safe to repeat
+					time.Sleep(10 * time.Millisecond)
+					id, err = p.add(ctx, fmt.Sprint(tick), "once")
 				}
+				ids[i][tick] = id
 				added.Add(1)
 			}
 		})

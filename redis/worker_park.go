@@ -63,23 +63,21 @@ return 'done'`)
 // the server ignores an idle time that reaches back beyond 1970. Equal jobs share a claim.
 //
 // It counts its room before it lists the due jobs. Listing the waiting jobs costs a row for each, and the
-// group's summary a row for each consumer. So it reads the summary only if many jobs are due or waiting.
+// group's summary a row for each consumer. So it reads the summary only beside a backlog of due jobs.
 var wakeJobs = NewScript(parkingPrelude + `local consumer, expiry = ARGV[2], tonumber(ARGV[3])
-local bound, few = string.format('%.0f', now), 100
+local bound = string.format('%.0f', now)
 local first = redis.pcall('ZRANGEBYSCORE', set, '-inf', bound, 'LIMIT', '0', '100')
 if failed(first) then return refusal(first) end
 if #first == 0 then return {'false', 'false'} end
 
-local waiting = few
-if #first < few then
-	local listed = redis.pcall('XPENDING', stream, group, '-', '+', '100', consumer) or {}
+local waiting = 0
+if #first < 100 then
+	local listed = redis.pcall('XPENDING', stream, group, '-', '+', '1000', consumer) or {}
 	if failed(listed) then return refusal(listed) end
 	waiting = #listed
-end
-if waiting == few then
+else
 	local summary = redis.pcall('XPENDING', stream, group)
 	if failed(summary) then return refusal(summary) end
-	waiting = 0
 	for _, owner in ipairs(summary[4] or {}) do
 		if owner[1] == consumer then waiting = tonumber(owner[2]) end
 	end

@@ -180,9 +180,9 @@ func TestWakeListsFewRows(t *testing.T) {
 
 	for _, tc := range []struct{ consumers, waiting, due, woken, maxRows int }{
 		{consumers: 500, waiting: 0, due: 1, woken: 1, maxRows: 10},
-		{consumers: 500, waiting: 50, due: 3, woken: 3, maxRows: 70},
+		{consumers: 500, waiting: 100, due: 3, woken: 3, maxRows: 120},
 		{consumers: 5, waiting: 1000, due: 1500, woken: 0, maxRows: 120},
-		{consumers: 5, waiting: 1000, due: 3, woken: 0, maxRows: 120},
+		{consumers: 5, waiting: 1000, due: 3, woken: 0, maxRows: 1020},
 		{consumers: 5, waiting: 1005, due: 100, woken: 0, maxRows: 120},
 		{consumers: 5, waiting: 990, due: 1500, woken: 10, maxRows: 150},
 		{consumers: 5, waiting: 100, due: 99, woken: 99, maxRows: 520},
