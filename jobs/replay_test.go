@@ -52,8 +52,6 @@ func TestSubmitDistinguishesReplayFromExistingJob(t *testing.T) {
 	}
 }
 
-// Regression test: a stopping worker abandoned its in-flight LEASE, so leased jobs with a single
-// try failed without having run.
 func TestAStoppingWorkerLeavesNoJobLeased(t *testing.T) {
 	o := jobs.Options{Addrs: []string{start(t, server.Options{}).Addr()}}
 	c := connect(t, o)

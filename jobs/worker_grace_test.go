@@ -11,8 +11,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs"
 )
 
-// Regression test: the server failed a run 1 s after the job's timeout, while the worker was still
-// stopping it. The output was lost, and the retry overlapped the run.
+// If the server failed the run while the worker is still stopping it, the output would be lost and
+// the retry would overlap the run.
 func TestTheServerWaitsForAWorkersGracePeriod(t *testing.T) {
 	o, c := single(t)
 	submit(t, c, jobs.Job{ID: "a", Queue: "q", Tries: 1, Timeout: time.Millisecond})

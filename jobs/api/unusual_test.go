@@ -15,8 +15,6 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// Regression test: one stored date after the year 9999 made the whole job listing return status 200
-// with an empty body.
 func TestDatesOutsideRFC3339AreClamped(t *testing.T) {
 	east := time.FixedZone("", 2*60*60)
 	for at, want := range map[time.Time]string{
@@ -34,7 +32,7 @@ func TestDatesOutsideRFC3339AreClamped(t *testing.T) {
 	}
 }
 
-// Regression test: these values overflowed into the valid range when converted to nanoseconds.
+// Converted to nanoseconds, these values overflow into the valid range.
 func TestAnOverflowingBackoffIsRejected(t *testing.T) {
 	t.Parallel()
 	h := New(start(t))

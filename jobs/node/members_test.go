@@ -17,8 +17,8 @@ import (
 // severalElections is enough time for several elections.
 const severalElections = 10 * time.Second
 
-// Regression test: a wiped node voted under its previous identity, and so elected a follower that
-// lacked acknowledged jobs.
+// If a wiped node voted under its previous identity, it could elect a follower that lacks
+// acknowledged jobs.
 func TestAWipedNodeDoesNotElectALaggingOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startThree(t)

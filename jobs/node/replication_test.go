@@ -9,9 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Regression test: when the reply to the first entries after a snapshot was lost, the follower
-// rejected the retry. The leader then searched backward through its whole log, one entry per
-// request.
+// If the follower rejected the resend, the leader would search backward through its whole log, one
+// entry per request.
 func TestFollowerAcceptsResentEntriesAfterSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startThree(t)

@@ -11,8 +11,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// Regression test: Raft's main loop reads a snapshot without a deadline. When the sender froze, the
-// receiver could no longer vote or append, so one failed node out of three stopped the cluster.
+// Raft's main loop reads a snapshot without a deadline, and cannot vote or append meanwhile.
 func TestAFollowerAbandonsAStalledSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := threeInMemory(t)

@@ -18,8 +18,6 @@ func opened(in string) func() (io.ReadCloser, error) {
 	return func() (io.ReadCloser, error) { return io.NopCloser(strings.NewReader(in)), nil }
 }
 
-// Regression test: after a kill, --maybe resend resent jobs without an ID although they could be
-// found in the stream by line number.
 func TestInDoubtJobsFoundOnTargetAreNotResent(t *testing.T) {
 	in := numbered(10)
 	d := newDiary(t)
@@ -86,8 +84,6 @@ func TestInDoubtJobIsNotConfusedWithIdenticalAcknowledgedJob(t *testing.T) {
 	require.Zero(t, landed.Count(), "both may be of line 1")
 }
 
-// Regression test: after one run had resent in-doubt jobs, verification in a later run reported the
-// duplicates as an error.
 func TestLaterRunsAttributeDuplicatesToResend(t *testing.T) {
 	in := numbered(4)
 	found := func(l *submit.Ledger, ids ...string) submit.Verdict {

@@ -29,7 +29,6 @@ func lost(n int) error {
 	}}
 }
 
-// Regression test: the reasons why jobs failed were available only with --report.
 func TestEachReasonIsKeptOnceWithItsCount(t *testing.T) {
 	f := &fake{answer: func(c call) error {
 		switch {
@@ -105,7 +104,6 @@ func (f impatient) Shutdown(ctx context.Context) error {
 	return errors.Join(f.fake.Shutdown(ctx), ctx.Err())
 }
 
-// Regression test: the expiry of the drain timeout was reported as "context canceled".
 func TestDrainTimeoutReportsUnansweredJobCount(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fake{answer: func(c call) error {

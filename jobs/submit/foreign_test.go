@@ -31,8 +31,6 @@ func gzipped(t *testing.T, text string) string {
 	return b.String()
 }
 
-// Regression test: input that was not NDJSON, such as pretty-printed JSON, a table or compressed
-// data, was submitted line by line as fragments.
 func TestNonNDJSONInputIsIdentifiedAndRejectedBeforeSubmitting(t *testing.T) {
 	jobs := "{\"id\":\"a\",\"payload\":1}\n{\"id\":\"b\",\"payload\":2}\n"
 	for in, want := range map[string]string{

@@ -243,8 +243,6 @@ func TestResumeResendsRefusedAndUnsentLines(t *testing.T) {
 	require.EqualValues(t, 7, a.Earlier)
 }
 
-// Regression test: a corrupt line made every resumed run fail, even if that run had no error of its
-// own.
 func TestCorruptLineIsReportedOnceAndSentOnceValid(t *testing.T) {
 	d := newDiary(t)
 	in := "short\n" + strings.Repeat("x", 50) + "\n\nlast\n"
@@ -266,8 +264,6 @@ func TestCorruptLineIsReportedOnceAndSentOnceValid(t *testing.T) {
 	require.Equal(t, []int64{2}, f.lines())
 }
 
-// Regression test: a rejected input left a state file that required the same format from all later
-// runs.
 func TestUnusedStateFileAcceptsDifferentSettings(t *testing.T) {
 	d := newDiary(t)
 	_, err := d.run("[{}]\n", &fake{}, submit.Options{Format: submit.FormatNDJSON})

@@ -85,9 +85,7 @@ func idJobs(n int) string {
 	return b.String()
 }
 
-// Regression test: when the server was a replica for one second, thousands of jobs with IDs ended
-// in doubt. A refusal from inside the script counted as an execution, so each one used up retry
-// budget.
+// A refusal from inside the script is no execution, so it must not use up retry budget.
 func TestJobsAreHeldWhileServerRefusesWrites(t *testing.T) {
 	t.Parallel()
 	for _, line := range refusals {

@@ -6,8 +6,6 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Regression test: a password with an unescaped / or # appeared in the URL parser's error about the
-// port.
 func TestParseErrorsDoNotRevealPasswords(t *testing.T) {
 	for _, text := range []string{
 		"redis://:s3cr3t/x@127.0.0.1:1/0", "redis://:s3cr3t#x@127.0.0.1:1/0", "beanstalk://u:s3cr3t/x@h:1/t", "redis://u:123/s3cr3t@h:1",

@@ -12,10 +12,9 @@ import (
 	"github.com/fdengine/fullduplex/jobs/target"
 )
 
-// Regression test: a beanstalkd that was killed while writing its binlog recovered a torn job, with
-// a body of zeros and no trailing CRLF. Peeking at that job broke the connection and failed the
-// whole read-back. In a second bug, with two torn jobs, intact jobs peeked in the same batch were
-// treated as torn and counted as lost.
+// A beanstalkd that is killed while it writes its binlog can recover a torn job, with a body of zeros
+// and no trailing CRLF. Peeking at that job breaks the connection, which must neither fail the
+// read-back nor make the intact jobs of the same batch count as lost.
 func TestReadBackContinuesPastTornBinlogJobs(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)

@@ -126,8 +126,6 @@ func TestATokenAndTLSPermitAnyListenAddress(t *testing.T) {
 	require.Equal(t, ":8443", srv.Addr)
 }
 
-// Regression test: the process exited as soon as its listener closed, which cut off the requests in
-// progress.
 func TestAPIShutdownFinishesActiveRequestsAndDropsStalledOnes(t *testing.T) {
 	if runtime.GOOS == "windows" {
 		t.Skip("needs SIGTERM")

@@ -33,8 +33,6 @@ func TestASchedulerRetriesARunThatAFullClusterRefused(t *testing.T) {
 	}, time.Minute, 10*time.Millisecond)
 }
 
-// Regression test: retries kept the time of the first attempt, so a cluster that stayed full for
-// longer than its deduplication window answered EXPIRED, and the run was dropped.
 func TestARefusedRunOutlastsTheDeduplicationWindow(t *testing.T) {
 	due := time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)
 	for _, line := range []string{"@daily q", "@daily  q"} { // the second line is not in canonical form, so the scheduler also claims its legacy ID

@@ -15,8 +15,6 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// Regression test: after the clock stepped backward, the scheduler processed the same minutes
-// again.
 func TestSchedulerCoversEachMinuteOnceDespiteClockJumps(t *testing.T) {
 	for name, tc := range map[string]struct {
 		clock   []time.Duration // successive clock readings, in minutes
@@ -62,9 +60,7 @@ func TestASchedulerCatchesUpOneDayAndReportsTheRest(t *testing.T) {
 	require.Contains(t, errs.String(), "more than 24 hours")
 }
 
-// Regression test: a scheduler that resumed after a long pause sent old runs as first attempts. If
-// another scheduler had submitted such a run and the server had since forgotten its ID, the job was
-// created twice.
+// Another scheduler may have submitted such a run, and the server may have forgotten its ID.
 func TestPausedSchedulerSkipsRunsOutsideDeduplicationWindow(t *testing.T) {
 	paused := time.Date(2020, 1, 1, 0, 30, 0, 0, time.UTC)
 	c, err := jobs.New(jobs.Options{Addrs: []string{forgetfulServer(t, paused.Add(89*time.Minute))}})

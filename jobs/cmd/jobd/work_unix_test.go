@@ -29,8 +29,6 @@ func runToEnd(t *testing.T, c *jobs.Client, job wire.Job) (j *wire.Record) {
 	return j
 }
 
-// Regression test: a background process that kept the command's pipes open turned exit status 0
-// into a failed run.
 func TestBackgroundProcessDoesNotFailAFinishedJob(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 1, 100*time.Millisecond)
@@ -56,8 +54,7 @@ func TestJobHistoryRecordsExitStatusOrSignal(t *testing.T) {
 	}
 }
 
-// Regression test: a job with NUL in its ID never started, because an environment variable cannot
-// hold NUL. IDs were also printed to the terminal unescaped.
+// An environment variable cannot hold NUL, and a terminal must not get the other characters.
 func TestAJobWithControlCharactersInItsIDRuns(t *testing.T) {
 	t.Parallel()
 	cluster := startNodes(t, 1, 100*time.Millisecond)
@@ -68,8 +65,6 @@ func TestAJobWithControlCharactersInItsIDRuns(t *testing.T) {
 	require.Contains(t, worker.Output(), `a\x00\x1b[2J\n done after`)
 }
 
-// Regression test: when a worker stopped, it signaled only the command itself, and the command's
-// children kept running.
 func TestStoppingAJobEndsItsChildProcesses(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct {

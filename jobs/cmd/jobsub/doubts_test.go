@@ -36,8 +36,6 @@ func tenLines(t *testing.T) string {
 	return file(t, s)
 }
 
-// Regression test: in-doubt jobs without an ID were resent to a stream, although their entries can
-// be found by line number.
 func TestResumeLooksUpInDoubtJobsOnTheTarget(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
@@ -92,7 +90,6 @@ func TestResumeLooksUpInDoubtJobsOnTheTarget(t *testing.T) {
 	}
 }
 
-// Regression test: every later --verify reported the duplicates from --maybe resend as an error.
 func TestVerifyAttributesDuplicatesToEarlierResend(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})

@@ -9,8 +9,6 @@ import (
 	"github.com/fdengine/fullduplex/jobs/server"
 )
 
-// Regression test: a tab or newline in an ID added false columns and rows to the listing, and
-// escape sequences reached the terminal.
 func TestListEscapesIDsAndQueueNames(t *testing.T) {
 	to := "jobd://" + testnode.Start(t, server.Options{}).Addr()
 	code, _, errs := jobsub(`{"id":"ä\n\u001b[2J","queue":"q\t\u202e","payload":1}`, "submit", "--to", to)

@@ -17,8 +17,6 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// Regression test: invalid options were reported one per run, some under their Go field names, and
-// some invalid values silently selected the default.
 func TestInvalidFlagsAreReportedTogetherByFlagName(t *testing.T) {
 	dir := t.TempDir()
 	in := filepath.Join(dir, "jobs.txt")
@@ -100,8 +98,6 @@ func TestAnAccountThatCannotBeWrittenIsAFailure(t *testing.T) {
 	}
 }
 
-// Regression test: opening a target had a separate timeout, whose error hid the cause of the
-// connection failure.
 func TestOpenWaitsForMaxOutageAndReportsTheCause(t *testing.T) {
 	t.Parallel()
 	nobody := testserver.FreeAddr(t)
@@ -144,8 +140,6 @@ func TestOpenWaitsForAServerThatStartsLate(t *testing.T) {
 	require.Contains(t, r.out, "account: accepted=1 answered=1 ")
 }
 
-// Regression test: --format lines with a body=job target was rejected only at the first job, after
-// the state file had been created.
 func TestFormatIsCheckedAgainstTargetBeforeSending(t *testing.T) {
 	code, out, errs := jobsub("plain\n", "submit", "--to", "redis://127.0.0.1:1?list=l&body=job", "--format", "lines")
 	require.Equal(t, exitFailed, code)
@@ -153,8 +147,6 @@ func TestFormatIsCheckedAgainstTargetBeforeSending(t *testing.T) {
 	require.Contains(t, out, "accepted=0 ")
 }
 
-// Regression test: after rejecting an input, jobsub advised repeating the same command, which
-// failed again.
 func TestStateFileIsReusableAfterRejectedInput(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
@@ -191,7 +183,6 @@ func TestCorruptLinesFailOnlyFirstRunWithBoundedMessages(t *testing.T) {
 	require.NotContains(t, errs, "invalid character")
 }
 
-// Regression test: --retries 0 selected the default, which is 16 for jobs with IDs.
 func TestZeroRetriesDisablesRetries(t *testing.T) {
 	t.Parallel()
 	for want, args := range map[int][]string{0: nil, -1: {"--retries", "0"}, 3: {"--retries", "3"}} {

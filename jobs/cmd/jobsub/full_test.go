@@ -29,8 +29,7 @@ func TestFullJobdStopsTheRunAndAllowsResume(t *testing.T) {
 	require.EqualValues(t, 50, stats.Last)
 }
 
-// Regression test: in-doubt jobs that jobd refused with FULL stayed in doubt, and could not be
-// resent once jobd's deduplication window had passed.
+// Otherwise the job could not be resent once jobd's deduplication window has passed.
 func TestFullProvesThatAJobInDoubtWasNotSubmitted(t *testing.T) {
 	t.Parallel()
 	to, _ := startJobdNode(t, server.Options{Limits: node.Limits{MaxJobs: 1}})

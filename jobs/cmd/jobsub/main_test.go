@@ -121,9 +121,7 @@ func TestJSONIsAloneOnStandardOutput(t *testing.T) {
 	require.Nil(t, got["verify"])
 }
 
-// Regression test: a user with write-only access to a key could not submit. jobsub read the
-// stream's last entry ID before sending, and its Lua script declared its keys, which requires both
-// read and write permission.
+// Reading the stream's last ID, or declaring a script's keys, would need read permission.
 func TestWriteOnlyUserCanSubmitAndResume(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
@@ -203,8 +201,6 @@ func TestRefusedJobsAreFailedReportedAndExitOne(t *testing.T) {
 	}, notes)
 }
 
-// Regression test: corrupt lines were skipped with exit code 0, and appeared in neither the account
-// line nor the report.
 func TestCorruptLinesAreInTheAccountTheReportAndTheExitCode(t *testing.T) {
 	t.Parallel()
 	report := filepath.Join(t.TempDir(), "report")
@@ -251,8 +247,7 @@ func TestPermanentOutageFailsTheRun(t *testing.T) {
 	require.Regexp(t, accountLine, lastLine(r.out))
 }
 
-// Regression test: without a FILE, jobsub waited for terminal input without printing anything. The
-// null device stands in for a terminal, since both are character devices.
+// The null device stands in for a terminal, since both are character devices.
 func TestReadingFromATerminalPrintsANotice(t *testing.T) {
 	t.Parallel()
 	null, err := os.Open(os.DevNull)

@@ -10,7 +10,6 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Regression test: --report truncated its file at startup, even if that file was the input.
 func TestReportDoesNotOverwriteInputOrStateFile(t *testing.T) {
 	dir := t.TempDir()
 	input := filepath.Join(dir, "in")
@@ -30,9 +29,6 @@ func TestReportDoesNotOverwriteInputOrStateFile(t *testing.T) {
 	}
 }
 
-// Regression test: if --report named a state file that the same run created, the report truncated
-// it and the next run could not resume. An empty input that was also the state file went undetected
-// too.
 func TestReportDoesNotOverwriteNewStateFile(t *testing.T) {
 	dir := t.TempDir()
 	input := filepath.Join(dir, "in")
@@ -54,8 +50,6 @@ func TestReportDoesNotOverwriteNewStateFile(t *testing.T) {
 	require.Contains(t, errs, "that is the input")
 }
 
-// Regression test: a run that failed to start replaced the previous run's report with an empty
-// file.
 func TestReportFileIsCreatedLazily(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "report")
 	require.NoError(t, os.WriteFile(name, []byte("old\n"), 0o600))

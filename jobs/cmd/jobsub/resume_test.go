@@ -245,8 +245,6 @@ func TestResumeRejectsMismatchedInputTargetOrFlags(t *testing.T) {
 	require.Equal(t, 2, s.Int("LLEN", "in"))
 }
 
-// Regression test: after a user corrected a corrupt line, the error said only that the input was a
-// different file and gave no advice.
 func TestCorrectedInputErrorAdvisesASeparateFile(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})

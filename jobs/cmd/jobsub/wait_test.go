@@ -11,8 +11,6 @@ import (
 	"github.com/fdengine/fullduplex/jobs/server"
 )
 
-// Regression test: a resumed --wait ignored the jobs of earlier runs, and exited with 0 although
-// they had failed.
 func TestWaitIncludesTheJobsOfEarlierRuns(t *testing.T) {
 	t.Parallel()
 	to, c := startJobdNode(t, server.Options{})

@@ -65,8 +65,6 @@ func stopWhenUp(t *testing.T, c Command, expect func(string)) <-chan error {
 	return result
 }
 
-// Regression test: SIGKILL was sent only to the command, so a child that ignored SIGTERM outlived a
-// canceled job.
 func TestAChildThatIgnoresSIGTERMIsKilled(t *testing.T) {
 	closed := make(chan struct{})
 	close(closed)

@@ -9,8 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Regression test: if init did not reap orphans, as in many containers, zombies made every stop
-// take the whole grace period.
+// In many containers, init does not reap orphans.
 func TestAZombieDoesNotKeepItsGroupAlive(t *testing.T) {
 	join := func(group int) *exec.Cmd {
 		cmd := exec.Command("sleep", "100")

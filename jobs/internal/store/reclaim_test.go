@@ -12,7 +12,6 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// Regression test: a slow backup suspended all space reclamation, so a busy node filled its disk.
 func TestABackupRetainsOnlyTheEntriesBeforeIt(t *testing.T) {
 	r := createReplica(t, openOn(t, vfs.NewMem(), "/"))
 	stored := func(index uint64) bool { return r.Fill(&raft.Log{Index: index, Term: 2}) == nil }
