@@ -60,11 +60,13 @@ func (s *sender) attempt(ctx context.Context, d *delivery, earlier int, now time
 	if d.parts != nil {
 		return s.attemptParts(ctx, d, t, earlier)
 	}
+
 	whole := part{Part: batcher.Part{Content: d.content}, calls: d.calls}
 	if s.verb == lane.XAdd && d.batch != nil {
 		whole.Widths = d.batch.Widths()
 	}
 	cmd := s.newBatchCmd(d, &whole, d.number, earlier == 0, now)
+
 	var err error
 	if s.options.confirmation() == (WaitOptions{}) {
 		err = s.client.backend.primaryOf(s.key).engine.Do(ctx, cmd)
@@ -104,6 +106,7 @@ func (s *sender) newBatchCmd(d *delivery, p *part, number uint64, mayBeFast bool
 	if s.verb == lane.XAdd && d.batch != nil {
 		cmd.First, cmd.Layout = s.first, lane.Layout(p.Widths)
 	}
+
 	cmd.spec = fdengine.Spec{
 		Class: fdengine.Replay, Budget: batchBudget, Frames: cmd.Frames(), Timeout: d.call.Deadline().Sub(now),
 		FailFast: s.options.FailFast && !d.state.Maybe,
@@ -130,9 +133,11 @@ func (s *sender) sendConfirmed(ctx context.Context, cmd *batchCmd, t *turn, dead
 		cmd.sent = time.Now()
 		cmd.spec.Timeout = max(deadline.Sub(cmd.sent), 0)
 	}
+
 	if err := t.confirmer.do(ctx, cmd, &t.Turn); err != nil || cmd.write == nil {
 		return err
 	}
+
 	cmd.untilReply = time.Since(cmd.sent)
 	if err := cmd.write.Await(ctx, deadline); err != nil {
 		cmd.outcome.unconfirmed(err)
@@ -353,6 +358,7 @@ func (c *batchCmd) readScript(frame []byte) fdengine.Verdict {
 		}
 		return verdictOf(e, "")
 	}
+
 	c.outcome = laneOutcome{}
 	c.outcome.Outcome, c.outcome.result = c.Parse(text)
 	switch c.outcome.Outcome {
@@ -378,6 +384,7 @@ func (c *batchCmd) readTx(frames []byte) (v fdengine.Verdict) {
 	} else if err == nil {
 		v = tx.Verdict(frames, false)
 	}
+
 	switch {
 	case err != nil:
 		c.outcome = laneOutcome{cause: err}
@@ -399,6 +406,7 @@ func (c *batchCmd) readTx(frames []byte) (v fdengine.Verdict) {
 	default:
 		c.readScript(results[lane.FastCheck])
 	}
+
 	c.outcome.fastFailed = x.ran || c.outcome.Outcome == lane.Refused || c.outcome.Outcome == lane.Unknown
 	return v
 }

@@ -84,7 +84,9 @@ func (s *sender) Send(ctx context.Context, worker int, b *batcher.Batch) (r batc
 			return batcher.Result{Err: err}
 		}
 	}
+
 	maxJobs := s.batchLimit(ctx, l)
+
 	// Wait for permission to send before fixing the batch's contents, so that jobs can still be
 	// added and withdrawn while earlier batches are being confirmed.
 	first, err := s.takeTurn(ctx, ready.Deadline())
@@ -95,6 +97,7 @@ func (s *sender) Send(ctx context.Context, worker int, b *batcher.Batch) (r batc
 		return batcher.Result{Err: jobError(fdengine.NotSent, 0, fdengine.ErrTimeout, fmt.Errorf("redis: earlier batches are unconfirmed: %w", err))}
 	}
 	defer first.End(0)
+
 	b.Gather(sending.Load() > 1)
 	content, several, ok := s.seal(b, maxJobs)
 	if !ok {
@@ -105,12 +108,14 @@ func (s *sender) Send(ctx context.Context, worker int, b *batcher.Batch) (r batc
 		calls = lane.Arrange(content.Body, b.Widths())
 		content.Body = calls.Args
 	}
+
 	s.count(func(n *ProducerStats) { n.Batches++ })
 	ctx, end := s.span(ctx, "PRODUCER BATCH", content.Jobs)
 	defer func() {
 		s.notifyStored(r)
 		end(cmp.Or(r.Unconfirmed, r.Err))
 	}()
+
 	for call, moves := s.begin(), 0; ; moves++ {
 		d := delivery{
 			lane: l, number: l.Next(content.Jobs), batch: b, content: content,
@@ -124,12 +129,14 @@ func (s *sender) Send(ctx context.Context, worker int, b *batcher.Batch) (r batc
 				return batcher.Result{Err: failure.NotSent(nil, err)}
 			}
 		}
+
 		if next := s.deliver(ctx, &d); next != lane.Reopen {
 			r = s.result(ctx, next, &d)
 			d.failDenied(&r)
 			s.resize(&d, r)
 			return r
 		}
+
 		call.Backoff(ctx, moves)
 		if err := s.open(ctx, call, l, moves+1); err != nil {
 			return batcher.Result{Err: err}
@@ -193,12 +200,14 @@ func (s *sender) begin() retry.Record {
 func (s *sender) open(ctx context.Context, call retry.Record, l *lane.Lane, lost int) (err error) {
 	ctx, end := s.span(ctx, "PRODUCER OPEN", 0)
 	defer func() { end(err) }()
+
 	for vanished := 0; ; vanished++ {
 		if !l.Usable(time.Now()) {
 			if a := s.create(ctx, call, l, afterLosing(lost+vanished)); a.Outcome != lane.Applied {
 				return openError(a.class, a.cause)
 			}
 		}
+
 		d := delivery{lane: l, number: lane.Probe, call: call, last: afterLosing(lost + vanished)}
 		switch next := s.deliver(ctx, &d); {
 		case next == lane.Settle:
@@ -244,6 +253,7 @@ func (s *sender) create(ctx context.Context, call retry.Record, l *lane.Lane, la
 		set := SetEX(fresh.Name, lane.Initial, fresh.TTL).Arg("NX").WithClass(fdengine.NoRetry)
 		set.fast = s.options.FailFast
 		cmd := createCmd{set, &refusalLog{sender: s}}
+
 		err := call.DoAuxiliary(ctx, s.client.backend.primaryOf(s.key).engine, cmd)
 		if err == nil {
 			*l = fresh
@@ -251,6 +261,7 @@ func (s *sender) create(ctx context.Context, call retry.Record, l *lane.Lane, la
 			s.count(func(n *ProducerStats) { n.LanesOpened++ })
 			return laneOutcome{Attempt: lane.Attempt{Outcome: lane.Applied}}
 		}
+
 		if ctx.Err() != nil {
 			*l = lane.Lane{Name: fresh.Name} // the SET may have run, so Shutdown must delete this key
 		}
@@ -260,6 +271,7 @@ func (s *sender) create(ctx context.Context, call retry.Record, l *lane.Lane, la
 		} else {
 			a = cmd.failed(err)
 		}
+
 		s.conclude(ctx, &call, &a, before)
 		if next, _ := lane.Decide(lane.State{}, a.Attempt); next != lane.Resend {
 			return a
@@ -295,6 +307,7 @@ func (s *sender) deliver(ctx context.Context, d *delivery) (next lane.Next) {
 	for attempts, cuts := 0, 0; ; attempts++ {
 		began := time.Now()
 		a := s.attempt(ctx, d, attempts, began)
+
 		// Limit the attempts of an empty test batch, since a proxy may disconnect at every WAIT.
 		if d.batch == nil && a.cause == groupwait.ErrDisconnected {
 			cuts++
@@ -302,11 +315,13 @@ func (s *sender) deliver(ctx context.Context, d *delivery) (next lane.Next) {
 				a.Last, a.class = true, fdengine.ErrBudget
 			}
 		}
+
 		s.conclude(ctx, &d.call, &a, d.last.cause)
 		d.last, d.sends = a, d.sends+a.sends
 		if d.batch == nil { // an empty test batch has no jobs, so it does not matter whether it ran
 			d.state, a.Maybe = lane.State{}, false
 		}
+
 		next, d.state = lane.Decide(d.state, a.Attempt)
 		s.observe(ctx, d, began)
 		if next != lane.Resend {
@@ -327,6 +342,7 @@ func (s *sender) conclude(ctx context.Context, call *retry.Record, a *laneOutcom
 		}
 		return
 	}
+
 	waiting := a.Outcome != lane.Refused && a.Outcome != lane.Gone && a.Outcome != lane.Unknown
 	a.Wait = s.keepsWaiting(call, a)
 	if a.Wait && !errors.Is(a.cause, fdengine.ErrUnavailable) {
@@ -334,6 +350,7 @@ func (s *sender) conclude(ctx context.Context, call *retry.Record, a *laneOutcom
 		// class.
 		a.cause = fmt.Errorf("%w: %w", fdengine.ErrUnavailable, a.cause)
 	}
+
 	switch closed := s.closed(ctx); {
 	case closed && waiting:
 		a.Last = true
@@ -352,6 +369,7 @@ func (s *sender) conclude(ctx context.Context, call *retry.Record, a *laneOutcom
 			a.cause = before
 		}
 	}
+
 	if a.cause != nil {
 		s.lastErr.Store(new(a.cause))
 	}
@@ -397,6 +415,7 @@ func (s *sender) observe(ctx context.Context, d *delivery, began time.Time) {
 			s.observeResult(ctx, d, began)
 		}
 	}
+
 	switch a.Outcome {
 	case lane.Gone:
 		s.dropLostLane(ctx, d.lane)
@@ -412,6 +431,7 @@ func (s *sender) observe(ctx context.Context, d *delivery, began time.Time) {
 			s.client.backend.refresh()
 		}
 	}
+
 	if d.batch != nil && d.state.Unconfirmed {
 		leading := d.result.Added
 		for failed := range d.result.Failed {
@@ -451,6 +471,7 @@ func (s *sender) result(ctx context.Context, next lane.Next, d *delivery) (r bat
 	fate := fdengine.NotSent
 	class := d.last.class
 	cause := d.last.cause
+
 	if next == lane.Settle || next == lane.SettleUnconfirmed {
 		s.measuredBatch(d)
 		r.Added = d.result.Added
@@ -474,6 +495,7 @@ func (s *sender) result(ctx context.Context, next lane.Next, d *delivery) (r bat
 		if r.Added == d.content.Jobs {
 			return r
 		}
+
 		fate = fdengine.Answered
 		switch {
 		case d.last.denied != nil:
@@ -490,6 +512,7 @@ func (s *sender) result(ctx context.Context, next lane.Next, d *delivery) (r bat
 	} else if d.last.Outcome == lane.Refused {
 		fate = fdengine.Answered
 	}
+
 	if d.state.Maybe {
 		fate = fdengine.MaybeExecuted
 	}

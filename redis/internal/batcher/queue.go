@@ -124,6 +124,7 @@ func New(limits Limits, sender Sender) *Queue {
 func (q *Queue) Add(ctx context.Context, words []string, size int, done Callback) (Ticket, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	if q.mu.blocked > 0 || !q.fitsLocked(size) {
 		if err := q.awaitRoomLocked(ctx, size); err != nil {
 			return Ticket{}, err
@@ -132,6 +133,7 @@ func (q *Queue) Add(ctx context.Context, words []string, size int, done Callback
 	if q.mu.stopped || q.mu.goroutines == 0 && !q.sender.Wake() {
 		return Ticket{}, fdengine.ErrClosed
 	}
+
 	q.countStreakLocked(done == nil)
 	b := q.mu.open
 	switch {
@@ -143,6 +145,7 @@ func (q *Queue) Add(ctx context.Context, words []string, size int, done Callback
 	default:
 		b = q.overflowLocked(b)
 	}
+
 	q.mu.jobs[filling]++
 	q.mu.bytes += size
 	t := Ticket{b, b.add(words, size, done)}
@@ -159,6 +162,7 @@ func (q *Queue) fitsLocked(size int) bool {
 func (q *Queue) awaitRoomLocked(ctx context.Context, size int) (err error) {
 	q.mu.blocked++
 	q.mu.Unlock()
+
 	if q.inCallback() {
 		err = fdengine.ErrReentrant
 	} else {
@@ -171,6 +175,7 @@ func (q *Queue) awaitRoomLocked(ctx context.Context, size int) (err error) {
 			err = ctx.Err()
 		}
 	}
+
 	q.mu.Lock()
 	for err == nil && !q.fitsLocked(size) {
 		q.mu.Unlock()
@@ -184,6 +189,7 @@ func (q *Queue) awaitRoomLocked(ctx context.Context, size int) (err error) {
 		q.mu.Lock()
 	}
 	q.mu.blocked--
+
 	// A callback cannot wait, so it goes ahead of blocked callers if its job fits.
 	if err == fdengine.ErrReentrant && q.fitsLocked(size) {
 		return nil

@@ -50,6 +50,7 @@ func (q *Queue) work(self *runner, t task) {
 		if t.batch == nil {
 			break
 		}
+
 		var r Result
 		err := panics.Guard("producer", exited, func() error { r = q.sender.Send(q.ctx, t.worker, t.batch); return nil })
 		if err != nil {
@@ -58,6 +59,7 @@ func (q *Queue) work(self *runner, t task) {
 			t = q.finish(self, t, r)
 		}
 	}
+
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	self.timer.Stop()
@@ -116,8 +118,10 @@ func (q *Queue) finish(self *runner, t task, r Result) task {
 			close(part.done)
 		}
 	}()
+
 	q.mu.Lock()
 	defer q.mu.Unlock()
+
 	if b.live > 0 && q.sender.Fatal(r) {
 		q.cancel()
 		q.stopLocked()
@@ -130,11 +134,13 @@ func (q *Queue) finish(self *runner, t task, r Result) task {
 	}
 	q.detachLocked(b, 0)
 	q.startWaitingLocked()
+
 	rest := r
 	for part := range b.parts() {
 		part.result, rest = rest.cut(part.live)
 		q.settleLocked(part)
 	}
+
 	if r.RoundTrip > 0 && q.limits.MaxWorkers > q.limits.Workers {
 		q.scaleLocked(r.RoundTrip)
 	}
