@@ -85,7 +85,9 @@ func (s *sender) Send(ctx context.Context, worker int, b *batcher.Batch) (r batc
 			return batcher.Result{Err: err}
 		}
 	}
+
 	maxJobs := s.batchLimit(ctx, l)
+
 	// Wait for permission to send before fixing the batch's contents, so that jobs can still be
 	// added and withdrawn while earlier batches are being confirmed.
 	first, err := s.takeTurn(ctx, ready.Deadline())
@@ -96,6 +98,7 @@ func (s *sender) Send(ctx context.Context, worker int, b *batcher.Batch) (r batc
 		return batcher.Result{Err: jobError(fdengine.NotSent, 0, fdengine.ErrTimeout, fmt.Errorf("redis: earlier batches are unconfirmed: %w", err))}
 	}
 	defer first.End(0)
+
 	b.Gather(sending.Load() > 1)
 	content, several, ok := s.seal(b, maxJobs)
 	if !ok {
@@ -106,12 +109,14 @@ func (s *sender) Send(ctx context.Context, worker int, b *batcher.Batch) (r batc
 		calls = lane.Arrange(content.Body, b.Widths())
 		content.Body = calls.Args
 	}
+
 	s.count(func(n *ProducerStats) { n.Batches++ })
 	ctx, end := s.span(ctx, "PRODUCER BATCH", content.Jobs)
 	defer func() {
 		s.notifyStored(r)
 		end(cmp.Or(r.Unconfirmed, r.Err))
 	}()
+
 	for call, moves := s.begin(), 0; ; moves++ {
 		d := delivery{
 			lane: l, number: l.Next(content.Jobs), batch: b, content: content,
@@ -125,12 +130,14 @@ func (s *sender) Send(ctx context.Context, worker int, b *batcher.Batch) (r batc
 				return batcher.Result{Err: failure.NotSent(nil, err)}
 			}
 		}
+
 		if next := s.deliver(ctx, &d); next != lane.Reopen {
 			r = s.result(ctx, next, &d)
 			d.failDenied(&r)
 			s.resize(&d, r)
 			return r
 		}
+
 		call.Backoff(ctx, moves)
 		if err := s.open(ctx, call, l, moves+1); err != nil {
 			return batcher.Result{Err: err}
@@ -194,12 +201,14 @@ func (s *sender) begin() retry.Record {
 func (s *sender) open(ctx context.Context, call retry.Record, l *lane.Lane, lost int) (err error) {
 	ctx, end := s.span(ctx, "PRODUCER OPEN", 0)
 	defer func() { end(err) }()
+
 	for vanished := 0; ; vanished++ {
 		if !l.Usable(time.Now()) {
 			if a := s.create(ctx, call, l, afterLosing(lost+vanished)); a.Outcome != lane.Applied {
 				return openError(a.class, a.cause)
 			}
 		}
+
 		d := delivery{lane: l, number: lane.Probe, call: call, last: afterLosing(lost + vanished)}
 		switch next := s.deliver(ctx, &d); {
 		case next == lane.Settle:
@@ -245,6 +254,7 @@ func (s *sender) create(ctx context.Context, call retry.Record, l *lane.Lane, la
 		set := SetEX(fresh.Name, lane.Initial, fresh.TTL).Arg("NX").WithClass(fdengine.NoRetry)
 		set.fast = s.options.FailFast
 		cmd := createCmd{set, &refusalLog{sender: s}}
+
 		err := call.DoAuxiliary(ctx, s.client.backend.primaryOf(s.key).engine, cmd)
 		if err == nil {
 			*l = fresh
@@ -252,6 +262,7 @@ func (s *sender) create(ctx context.Context, call retry.Record, l *lane.Lane, la
 			s.count(func(n *ProducerStats) { n.LanesOpened++ })
 			return laneOutcome{Attempt: lane.Attempt{Outcome: lane.Applied}}
 		}
+
 		if ctx.Err() != nil {
 			*l = lane.Lane{Name: fresh.Name} // the SET may have run, so Shutdown must delete this key
 		}
@@ -261,6 +272,7 @@ func (s *sender) create(ctx context.Context, call retry.Record, l *lane.Lane, la
 		} else {
 			a = cmd.failed(err)
 		}
+
 		s.conclude(ctx, &call, &a, before)
 		if next, _ := lane.Decide(lane.State{}, a.Attempt); next != lane.Resend {
 			return a
@@ -296,6 +308,7 @@ func (s *sender) deliver(ctx context.Context, d *delivery) (next lane.Next) {
 	for attempts, cuts := 0, 0; ; attempts++ {
 		began := time.Now()
 		a := s.attempt(ctx, d, attempts, began)
+
 		// Limit the attempts of an empty test batch, since a proxy may disconnect at every WAIT.
 		if d.batch == nil && a.cause == groupwait.ErrDisconnected {
 			cuts++
@@ -303,11 +316,13 @@ func (s *sender) deliver(ctx context.Context, d *delivery) (next lane.Next) {
 				a.Last, a.class = true, fdengine.ErrBudget
 			}
 		}
+
 		s.conclude(ctx, &d.call, &a, d.last.cause)
 		d.last, d.sends = a, d.sends+a.sends
 		if d.batch == nil { // an empty test batch has no jobs, so it does not matter whether it ran
 			d.state, a.Maybe = lane.State{}, false
 		}
+
 		next, d.state = lane.Decide(d.state, a.Attempt)
 		s.observe(ctx, d, began)
 		if next != lane.Resend {
@@ -328,6 +343,7 @@ func (s *sender) conclude(ctx context.Context, call *retry.Record, a *laneOutcom
 		}
 		return
 	}
+
 	waiting := a.Outcome != lane.Refused && a.Outcome != lane.Gone && a.Outcome != lane.Unknown
 	a.Wait = s.keepsWaiting(call, a)
 	if a.Wait && !errors.Is(a.cause, fdengine.ErrUnavailable) {
@@ -335,6 +351,7 @@ func (s *sender) conclude(ctx context.Context, call *retry.Record, a *laneOutcom
 		// class.
 		a.cause = fmt.Errorf("%w: %w", fdengine.ErrUnavailable, a.cause)
 	}
+
 	switch closed := s.closed(ctx); {
 	case closed && waiting:
 		a.Last = true
@@ -353,6 +370,7 @@ func (s *sender) conclude(ctx context.Context, call *retry.Record, a *laneOutcom
 			a.cause = before
 		}
 	}
+
 	if a.cause != nil {
 		s.lastErr.Store(new(a.cause))
 	}
@@ -398,6 +416,7 @@ func (s *sender) observe(ctx context.Context, d *delivery, began time.Time) {
 			s.observeResult(ctx, d, began)
 		}
 	}
+
 	switch a.Outcome {
 	case lane.Gone:
 		s.dropLostLane(ctx, d.lane)
@@ -413,6 +432,7 @@ func (s *sender) observe(ctx context.Context, d *delivery, began time.Time) {
 			s.client.backend.refresh()
 		}
 	}
+
 	if d.batch != nil && d.state.Unconfirmed {
 		leading := d.result.Added
 		for failed := range d.result.Failed {
@@ -452,6 +472,7 @@ func (s *sender) result(ctx context.Context, next lane.Next, d *delivery) (r bat
 	fate := fdengine.NotSent
 	class := d.last.class
 	cause := d.last.cause
+
 	if next == lane.Settle || next == lane.SettleUnconfirmed {
 		s.measuredBatch(d)
 		r.Added = d.result.Added
@@ -475,6 +496,7 @@ func (s *sender) result(ctx context.Context, next lane.Next, d *delivery) (r bat
 		if r.Added == d.content.Jobs {
 			return r
 		}
+
 		fate = fdengine.Answered
 		switch {
 		case d.last.denied != nil:
@@ -491,6 +513,7 @@ func (s *sender) result(ctx context.Context, next lane.Next, d *delivery) (r bat
 	} else if d.last.Outcome == lane.Refused {
 		fate = fdengine.Answered
 	}
+
 	if d.state.Maybe {
 		fate = fdengine.MaybeExecuted
 	}
@@ -530,11 +553,22 @@ func (s *sender) explain(fate fdengine.Fate, class, cause error) error {
 // shutdown drains the queue and deletes the producer's deduplication keys on the server.
 func (s *sender) shutdown(ctx context.Context) (fdengine.Report, error) {
 	report, err := s.queue.Drain(ctx)
-	if err != nil || ctx.Err() != nil || s.trace != nil && s.trace.KeepLane() || s.deleted.Swap(true) {
-		return report, err
+	if err == nil {
+		s.deleteLanes(ctx)
 	}
-	s.delete(ctx, s.lanes...)
-	return report, nil
+	return report, err
+}
+
+// deleteLanes deletes the deduplication keys of a drained producer, once.
+func (s *sender) deleteLanes(ctx context.Context) {
+	if ctx.Err() != nil {
+		return
+	}
+
+	kept := s.trace != nil && s.trace.KeepLane()
+	if !kept && !s.deleted.Swap(true) {
+		s.delete(ctx, s.lanes...)
+	}
 }
 
 // check implements Check by creating, testing and deleting a deduplication key that no worker uses.

@@ -3,9 +3,12 @@ package main
 import (
 	"context"
 	"fmt"
+	"net"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
@@ -175,6 +178,56 @@ func TestFailover(t *testing.T) {
 	require.NoError(t, standby.store("primary", "1"))
 	require.NoError(t, <-done)
 	require.Equal(t, "after", standby.value("k"))
+}
+
+func TestRotationPassesASilentAndADeadServer(t *testing.T) {
+	t.Parallel()
+	silent, err := net.Listen("tcp", "127.0.0.1:0") // never accepts, so a handshake gets no reply
+	require.NoError(t, err)
+	defer silent.Close()
+	used, spare := start(t), start(t)
+	c, err := newRotatingClient([]string{silent.Addr().String(), used.Addr(), spare.Addr()})
+	require.NoError(t, err)
+	defer c.Close()
+
+	require.NoError(t, c.Do(t.Context(), set("k", "before")))
+	if used.value("k") == "" { // a busy machine made that dial time out too
+		used, spare = spare, used
+	}
+	require.Equal(t, "before", used.value("k"))
+
+	used.Kill9()
+	require.NoError(t, c.Do(t.Context(), set("k", "after")))
+	require.Equal(t, "after", spare.value("k"))
+}
+
+func TestRotatingClientPausesWhileAllServersFail(t *testing.T) {
+	var dials atomic.Int64
+	var addrs []string
+	for range 2 {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		require.NoError(t, err)
+		defer l.Close()
+		addrs = append(addrs, l.Addr().String())
+		go func() {
+			for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
+				dials.Add(1)
+				_ = conn.Close()
+			}
+		}()
+	}
+
+	began := time.Now()
+	c, err := newRotatingClient(addrs)
+	require.NoError(t, err)
+	defer c.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
+	defer cancel()
+	require.Error(t, c.Do(ctx, get("k")))
+
+	dialed := dials.Load()
+	rounds := 1 + int64(time.Since(began)/(250*time.Millisecond))
+	require.LessOrEqual(t, dialed, 2*rounds+1)
 }
 
 func TestCommandsHaveNamesInMetrics(t *testing.T) {

@@ -10,7 +10,6 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Regression test: --report truncated its file at startup, even if that file was the input.
 func TestReportDoesNotOverwriteInputOrStateFile(t *testing.T) {
 	dir := t.TempDir()
 	input := filepath.Join(dir, "in")
@@ -30,9 +29,6 @@ func TestReportDoesNotOverwriteInputOrStateFile(t *testing.T) {
 	}
 }
 
-// Regression test: if --report named a state file that the same run created, the report truncated
-// it and the next run could not resume. An empty input that was also the state file went undetected
-// too.
 func TestReportDoesNotOverwriteNewStateFile(t *testing.T) {
 	dir := t.TempDir()
 	input := filepath.Join(dir, "in")
@@ -54,8 +50,6 @@ func TestReportDoesNotOverwriteNewStateFile(t *testing.T) {
 	require.Contains(t, errs, "that is the input")
 }
 
-// Regression test: a run that failed to start replaced the previous run's report with an empty
-// file.
 func TestReportFileIsCreatedLazily(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "report")
 	require.NoError(t, os.WriteFile(name, []byte("old\n"), 0o600))
@@ -144,6 +138,48 @@ func TestReportSparesAForgottenInput(t *testing.T) {
 			require.Equal(t, exitFailed, code)
 			require.Contains(t, errs.String(), "no input is named")
 			require.NotContains(t, errs.String(), "reading jobs from")
+		})
+	}
+}
+
+// After "--report *.csv", the first of two inputs is the flag's value.
+func TestReportSparesAFileLikeTheInput(t *testing.T) {
+	const (
+		table  = "id,name\n1,a\n"
+		report = `{"line":1,"id":"","fate":"corrupt","error":"x"}` + "\n"
+	)
+	for name, tc := range map[string]struct {
+		report, old, input string
+		refused            bool
+	}{
+		"same extension":  {"a.csv", table, "b.csv", true},
+		"in upper case":   {"A.CSV", table, "b.csv", true},
+		"earlier report":  {"a.csv", report, "b.csv", false},
+		"empty file":      {"a.csv", "", "b.csv", false},
+		"other extension": {"a.txt", table, "b.csv", false},
+		"no extension":    {"a", table, "b", false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			path := filepath.Join(dir, tc.report)
+			input := filepath.Join(dir, tc.input)
+			require.NoError(t, os.WriteFile(path, []byte(tc.old), 0o600))
+			require.NoError(t, os.WriteFile(input, []byte(table), 0o600))
+
+			var errs strings.Builder
+			args := []string{"submit", "--to", "embedded:", "--format", "csv", "--report", path, input}
+			code := run(args, std{strings.NewReader(""), io.Discard, &errs})
+			content, err := os.ReadFile(path)
+			require.NoError(t, err)
+
+			if !tc.refused {
+				require.Zero(t, code, errs.String())
+				require.Empty(t, content)
+				return
+			}
+			require.Equal(t, tc.old, string(content))
+			require.Equal(t, exitFailed, code)
+			require.Contains(t, errs.String(), "looks like another input")
 		})
 	}
 }
