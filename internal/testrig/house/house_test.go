@@ -41,12 +41,12 @@ var mayImport = map[string][]string{
 	"examples/submitter":   {"redis"},
 	"cluster/policy":       {},
 	"cluster":              {"cluster/policy", "fdengine", "pool", "carry", "panics", "internal/dialctx", "internal/netdial"},
-	"redis/internal/":      {"cluster", "fdengine", "pool", "carry", "panics", "proto/", "internal/goroutine", "internal/silence", "internal/attempt", "internal/defaults"},
-	"redis":                {"redis/internal/", "cluster", "cluster/policy", "fdengine", "pool", "carry", "panics", "proto/", "internal/attempt", "internal/dialctx", "internal/lanetrace", "internal/arglimit", "internal/batchhook", "internal/tlshook", "internal/enginehook", "internal/growth", "internal/parts", "internal/defaults", "internal/sizedpool", "internal/socket", "internal/primarylog", "internal/poolhook", "internal/netdial"},
+	"redis/internal/":      {"cluster", "fdengine", "pool", "carry", "panics", "proto/", "internal/goroutine", "internal/silence", "internal/attempt", "internal/defaults", "internal/proxycode"},
+	"redis":                {"redis/internal/", "cluster", "cluster/policy", "fdengine", "pool", "carry", "panics", "proto/", "internal/attempt", "internal/dialctx", "internal/lanetrace", "internal/arglimit", "internal/batchhook", "internal/tlshook", "internal/enginehook", "internal/growth", "internal/parts", "internal/defaults", "internal/sizedpool", "internal/socket", "internal/primarylog", "internal/poolhook", "internal/netdial", "internal/proxycode"},
 	"beanstalkd":           {"cluster", "cluster/policy", "fdengine", "pool", "carry", "panics", "proto/", "internal/silence", "internal/defaults", "internal/dialctx"},
 	"enqueue":              {"redis", "fdengine", "internal/framework", "internal/framework/producer"},
 	"internal/pickle":      {"internal/jsontext"},
-	"redis/vconn":          {"redis", "redis/internal/", "pool", "panics", "carry", "fdengine", "cluster", "proto/", "internal/enginehook", "internal/defaults", "internal/dialctx", "internal/netdial"},
+	"redis/vconn":          {"redis", "redis/internal/", "pool", "panics", "carry", "fdengine", "cluster", "proto/", "internal/enginehook", "internal/defaults", "internal/dialctx", "internal/netdial", "internal/proxycode"},
 	"fdproxy":              {"redis", "redis/vconn", "pool", "statuspage", "internal/version", "internal/redact", "internal/tlscert", "internal/tlshook"},
 	"statuspage":           {"fdengine", "redis"}, // only for its tests; the page itself depends only on metric names
 
@@ -56,7 +56,7 @@ var mayImport = map[string][]string{
 	testrig:              {""}, // may import any package
 
 	"internal/framework":          {"redis", "internal/jsontext", "internal/pickle"},
-	"internal/framework/producer": {"redis", "fdengine", "internal/framework", "internal/batchhook", "internal/lanetrace"},
+	"internal/framework/producer": {"redis", "fdengine", "internal/framework", "internal/batchhook", "internal/lanetrace", "internal/proxycode"},
 
 	// The layers inside package redis, lowest first.
 	"redis/internal/command":     {"redis/internal/fanout"},
