@@ -19,12 +19,12 @@ import (
 // [NewCluster]). It is safe for concurrent use, and all callers share one connection per primary.
 // It dials on first use and reconnects automatically.
 //
-// On Linux, macOS and the BSDs, the client checks whether the server has closed the socket before a
-// write that comes 10 ms or more after the last one (250 ms while replies are outstanding). A
-// failed write over TLS or on Windows is MaybeExecuted, because the number of bytes sent is
-// unknown.
+// Data commands are typed methods, and [Commands] has the rules that they share. [fdengine.FateOf]
+// reports whether a failed call may have run. Call [Client.Shutdown] or [Client.Close] at the end.
 //
-// [Commands] has the rules that all typed methods share.
+// A failed write over TLS or on Windows is MaybeExecuted, because the number of bytes sent is
+// unknown. On Linux, macOS and the BSDs, the client checks for a closed socket before a write that
+// comes 10 ms or more after the last one (250 ms while replies are outstanding).
 type Client struct {
 	commands
 	*core
