@@ -100,8 +100,9 @@ func (n *network) translate(_ context.Context, reply []byte) []byte {
 		if '0' <= c && c <= '9' {
 			continue
 		}
-		isLength := start > 0 && reply[start-1] == '$'
-		if i-start == 5 && !isLength {
+		// Digits elsewhere are a length, or part of a job's random id.
+		standsAlone := start > 0 && strings.IndexByte(":= \n", reply[start-1]) >= 0 && strings.IndexByte("@, \r", c) >= 0
+		if i-start == 5 && standsAlone {
 			copy(reply[start:], n.ports[string(reply[start:i])])
 		}
 		start = i + 1
