@@ -256,7 +256,10 @@ func newClient(s *seam) {
 
 	c := s.open()
 	first := c.Do(s.ctx, s.push(jobName(0)))
-	if s.network.fault == outage {
+
+	// In a cluster, one master answers the handshake while fdproxy may still give up on another.
+	handshakeEndsOutage := s.route == direct || s.deployment.kind != cluster
+	if s.network.fault == outage && handshakeEndsOutage {
 		require.NoError(s, first)
 	}
 	s.await("a transaction works", func() bool { return c.Do(s.ctx, s.pushTx(jobName(1))) == nil })
