@@ -102,7 +102,8 @@ func TestNamedTicksSurviveAFailover(t *testing.T) {
 	topologyTest(t)
 	const schedulers, ticks = 3, 100
 	nodes := testserver.StartNodes(t, 2)
-	old, heir, other := nodes[0], nodes[1], nodes[2]
+	old := nodes[0]
+	heir, other := nodes[1], nodes[2]
 	ctx, cancel := context.WithTimeout(bg, 3*time.Minute)
 	var running sync.WaitGroup
 	defer running.Wait()

@@ -167,7 +167,7 @@ func (q *workerQueue) checkParkingRights(ctx context.Context) error {
 		if codeOf(err) == "NOPERM" {
 			return fmt.Errorf("redis: MaxPause needs the key %q, and EVAL, TIME, ZADD, ZREM and ZRANGEBYSCORE: %w", set, err)
 		}
-		if fdengine.FateOf(err) != carry.Answered {
+		if !serverAnswered(err) {
 			return err
 		}
 	}
