@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -124,9 +125,10 @@ func TestRepeatedInputIDIsNotReportedAsPreexisting(t *testing.T) {
 	require.Contains(t, errs, "1 of the known jobs were not read back: their ids existed before this run, or were submitted with another payload")
 }
 
-func jsonLines(n int) (s string) {
+func jsonLines(n int) string {
+	var s strings.Builder
 	for i := range n {
-		s += fmt.Sprintf("{\"payload\":%d}\n", i)
+		fmt.Fprintf(&s, "{\"payload\":%d}\n", i)
 	}
-	return s
+	return s.String()
 }
