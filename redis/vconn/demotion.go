@@ -2,6 +2,7 @@ package vconn
 
 import (
 	"errors"
+	"math"
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
@@ -31,7 +32,11 @@ func (w *worker) scriptsToResend(x *exchange, units []unit, replies []byte) int 
 		return len(units)
 	}
 	from := demotedTail(units, replies)
-	if from == len(units) || !w.primaryMoved(x.server) {
+	if from == len(units) {
+		return len(units)
+	}
+	if !w.primaryMoved(x.server) {
+		w.resent = math.MaxInt // the refusal lasts, so the rest of the batch need not ask again
 		return len(units)
 	}
 

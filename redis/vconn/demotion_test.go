@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"strconv"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -315,6 +316,40 @@ func TestLastingDemotionCostsFewDials(t *testing.T) {
 			require.Less(t, d.backends()[0].dials.Load(), int64(lasts/gap/10))
 		})
 	}
+}
+
+// Once a probe has found no other primary, the rest of the pipeline goes without one.
+func TestLastingDemotionIsProbedOnceForAPipeline(t *testing.T) {
+	const (
+		refusal = "READONLY You can't write against a read only replica."
+		scripts = 4 * maxGroup
+	)
+	refuseScripts := func(req scripted.Request) (a scripted.Action) {
+		if req.Token() == "push" {
+			return scripted.Action{Refuse: refusal, Delay: 10 * time.Millisecond}
+		}
+		return a
+	}
+
+	d := &Dialer{Options: redis.Options{Addr: "server"}}
+	bubble(t, refuseScripts, d, func(t *testing.T, s *scripted.Server, plain *client) {
+		c := &client{t: t, conn: d.DialFor(Peer{}), scan: plain.scan}
+		c.send(slices.Repeat([]string{"EVAL push 0"}, scripts)...)
+		for range scripts {
+			require.Equal(t, "-"+refusal, c.reply())
+		}
+
+		probes := -s.Conns() // each handshake has a PING
+		for conn := range s.Conns() {
+			for _, req := range s.Requests(conn) {
+				if req.Verb() == "PING" {
+					probes++
+				}
+			}
+		}
+		require.Positive(t, probes)
+		require.LessOrEqual(t, probes, maxServerProbes)
+	})
 }
 
 // inTurn returns a dial function that connects to each of the servers in turn.
