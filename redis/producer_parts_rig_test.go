@@ -16,6 +16,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/lanetrace"
 	"github.com/fdengine/fullduplex/internal/parts"
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
@@ -41,6 +42,9 @@ func (p *partsTracer) Sending(lanetrace.Batch) error {
 type partsRig struct {
 	*producerRig
 	tracer partsTracer
+	// timeout, if set, becomes the producer's Timeout after the first job, so that it does not limit
+	// the setup.
+	timeout time.Duration
 
 	lock sync.Mutex // guards the fields below, and is held while a request runs
 	// before is called ahead of each part, with its index and the number of its earlier sends.
@@ -69,6 +73,15 @@ func eachFormInParts(t *testing.T, o ProducerOptions, test func(t *testing.T, r 
 	eachForm(t, func(t *testing.T, base *producerRig) { test(t, newPartsRig(t, base, o)) })
 }
 
+// escalateParts calls try with new rigs and a growing Timeout, until it reports that its batch
+// reached the phase under test.
+func escalateParts(t *testing.T, form producerForm, replicas int, try func(r *partsRig) (reached bool)) {
+	testserver.EscalateFrom(t, testserver.ShortTimeout, func(timeout time.Duration) bool {
+		base := newProducerRig(t, start(t, testserver.RedisOptions{}), form, Options{})
+		return try(newPartsRig(t, base, ProducerOptions{Replicas: replicas, Timeout: timeout}))
+	})
+}
+
 func newPartsRig(t *testing.T, base *producerRig, o ProducerOptions) *partsRig {
 	r := &partsRig{producerRig: base, tracer: partsTracer{partJobs: 2}, acks: func() int { return 1 }}
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -86,7 +99,12 @@ func newPartsRig(t *testing.T, base *producerRig, o ProducerOptions) *partsRig {
 	})
 	options := Options{Addr: listener.Addr().String(), Username: "app", Password: "secret"}
 	options.Engine.BackoffMin, options.Engine.BackoffMax = time.Millisecond, 4*time.Millisecond
+	if o.Timeout > 0 {
+		options.Engine.ReadTimeout = time.Minute // so that the producer's Timeout expires first
+	}
 	r.client = connect(t, options)
+
+	r.timeout, o.Timeout = o.Timeout, 0
 	r.reopen(o)
 	batchhook.Trace(r, &r.tracer)
 	require.NoError(t, r.Check(bg))
@@ -100,21 +118,41 @@ func (r *partsRig) send(before func(part, sends int) partFault) []error {
 	r.before = before
 	r.lock.Unlock()
 	sealed, queued := make(chan struct{}), make(chan struct{})
-	r.tracer.sending = sync.OnceFunc(func() { close(sealed); <-queued })
+	proceed := sync.OnceFunc(func() { close(sealed) })
+	r.tracer.sending = sync.OnceFunc(func() {
+		if r.timeout > 0 {
+			r.sender.options.Timeout = r.timeout
+		}
+		proceed()
+		<-queued
+	})
+
 	errs := make([]error, len(partsJobs))
 	var done sync.WaitGroup
 	for i, job := range partsJobs {
 		done.Add(1)
-		require.NoError(r.t, r.async(job, func(err error) { errs[i] = err; done.Done() }))
+		require.NoError(r.t, r.async(job, func(err error) {
+			errs[i] = err
+			proceed() // the first job can fail before it is sealed
+			done.Done()
+		}))
 		<-sealed
 	}
 	close(queued)
 	done.Wait()
+
 	r.lock.Lock()
 	defer r.lock.Unlock()
 	r.before = nil
 	require.NoError(r.t, errs[0])
 	return errs[1:]
+}
+
+// sendsOf returns how often the part has arrived.
+func (r *partsRig) sendsOf(part int) int {
+	r.lock.Lock()
+	defer r.lock.Unlock()
+	return r.sends[part]
 }
 
 func (r *partsRig) setFull(full bool) {

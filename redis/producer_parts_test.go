@@ -246,18 +246,26 @@ func TestLeadingPartsNeedTheirConfirmation(t *testing.T) {
 		"lost lane":     func(r *partsRig) { r.evict() },
 	} {
 		t.Run(name, func(t *testing.T) {
-			eachFormInParts(t, ProducerOptions{Replicas: 1, Timeout: testserver.ShortTimeout}, func(t *testing.T, r *partsRig) {
-				errs := r.send(func(part, sends int) partFault {
-					if part == 2 && sends == 0 {
-						r.acks = func() int { return 0 }
-						stop(r)
+			t.Parallel()
+			for _, form := range producerForms {
+				t.Run(form.name, func(t *testing.T) {
+					t.Parallel()
+					var errs []error
+					escalateParts(t, form, 1, func(r *partsRig) bool {
+						errs = r.send(func(part, sends int) partFault {
+							if part == 2 && sends == 0 {
+								r.acks = func() int { return 0 }
+								stop(r)
+							}
+							return passPart
+						})
+						return r.sendsOf(2) > 0
+					})
+					for _, err := range errs[:4] {
+						require.True(t, errors.Is(err, ErrUnconfirmed) || errors.Is(err, fdengine.ErrMaybeExecuted), "%v", err)
 					}
-					return passPart
 				})
-				for _, err := range errs[:4] {
-					require.True(t, errors.Is(err, ErrUnconfirmed) || errors.Is(err, fdengine.ErrMaybeExecuted), "%v", err)
-				}
-			})
+			}
 		})
 	}
 }

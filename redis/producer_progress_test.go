@@ -2,42 +2,46 @@ package redis
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// withShortTimeout runs test with and without confirmations, which use another engine.
-func withShortTimeout(t *testing.T, test func(t *testing.T, r *partsRig)) {
+// withShortTimeout escalates try with and without confirmations, which use another engine.
+func withShortTimeout(t *testing.T, try func(t *testing.T, r *partsRig) (reached bool)) {
 	t.Parallel()
 	for replicas, form := range []producerForm{fastForm, streamForm} {
 		t.Run(form.name, func(t *testing.T) {
 			t.Parallel()
-			base := newProducerRig(t, start(t, testserver.RedisOptions{}), form, Options{})
-			test(t, newPartsRig(t, base, ProducerOptions{Replicas: replicas, Timeout: testserver.ShortTimeout}))
+			escalateParts(t, form, replicas, func(r *partsRig) bool { return try(t, r) })
 		})
 	}
 }
 
 func TestProgressRenewsTheDeadlineOfABatch(t *testing.T) {
-	withShortTimeout(t, func(t *testing.T, r *partsRig) {
+	withShortTimeout(t, func(t *testing.T, r *partsRig) bool {
 		errs := r.send(func(int, int) partFault {
-			time.Sleep(testserver.ShortTimeout / 3) // the slow link
+			time.Sleep(r.timeout / 3) // the slow link: the four parts outlast any Timeout
 			return passPart
 		})
+		if errors.Is(errors.Join(errs...), fdengine.ErrTimeout) {
+			return false
+		}
+
 		r.requireLeading(errs, 8, 0)
 		require.Equal(t, [4]int{1, 1, 1, 1}, r.sends)
+		return true
 	})
 }
 
 func TestPartsWithoutProgressTimeOut(t *testing.T) {
 	for name, fault := range map[string]partFault{"silence": muteLink, "repeated results": answerEarly} {
 		t.Run(name, func(t *testing.T) {
-			withShortTimeout(t, func(t *testing.T, r *partsRig) {
+			withShortTimeout(t, func(t *testing.T, r *partsRig) bool {
 				errs := r.send(func(part, sends int) partFault {
 					switch {
 					case part != 2:
@@ -47,11 +51,16 @@ func TestPartsWithoutProgressTimeOut(t *testing.T) {
 					}
 					return fault
 				})
+				if r.sendsOf(2) < 2 {
+					return false
+				}
+
 				for _, err := range errs {
 					requireFate(t, fdengine.MaybeExecuted, err)
 					require.ErrorIs(t, err, fdengine.ErrTimeout)
 					require.NotErrorIs(t, err, context.Canceled)
 				}
+				return true
 			})
 		})
 	}
