@@ -16,7 +16,7 @@ func TestEqualsFailsOverFromFullOrDeadServer(t *testing.T) {
 	to := func(s *testserver.Redis) *Client {
 		o := Options{Addr: s.Addr()}
 		o.Engine.MaxOutage = testserver.ShortTimeout
-		return connect(t, o)
+		return awaitConnected(t, connect(t, o))
 	}
 	a, b := to(one), to(two)
 	e, err := cluster.NewEquals(Recognise, a, b)

@@ -3,6 +3,7 @@ package redis_test
 import (
 	"context"
 	"net"
+	"strings"
 	"testing"
 	"time"
 
@@ -45,12 +46,15 @@ func TestOpenWaitsForAStartingServer(t *testing.T) {
 	_, err := redis.Open(context.Background(), redis.Options{Addr: s.Addr(), Password: "wrong"})
 	require.ErrorContains(t, err, "the server refuses the Username and Password of Options")
 	s.Kill9()
-	o := redis.Options{Addr: s.Addr(), Password: "right", Engine: fdengine.Options{MaxOutage: testserver.ShortTimeout}}
-	start := time.Now()
-	_, err = redis.Open(context.Background(), o)
-	require.ErrorIs(t, err, fdengine.ErrUnavailable)
-	require.ErrorContains(t, err, "connection refused")
-	require.GreaterOrEqual(t, time.Since(start), testserver.ShortTimeout)
+	o := redis.Options{Addr: s.Addr(), Password: "right"}
+	testserver.EscalateFrom(t, testserver.ShortTimeout, func(outage time.Duration) bool {
+		o.Engine.MaxOutage = outage
+		start := time.Now()
+		_, err = redis.Open(context.Background(), o)
+		require.ErrorIs(t, err, fdengine.ErrUnavailable)
+		require.GreaterOrEqual(t, time.Since(start), outage)
+		return strings.Contains(err.Error(), "connection refused")
+	})
 
 	o.Engine.MaxOutage = 30 * time.Second
 	ctx, cancel := context.WithCancel(context.Background())

@@ -241,6 +241,7 @@ func TestServerAtMaxClientsCountsAsAFailedDial(t *testing.T) {
 	require.Equal(t, carry.NotSent, fdengine.FateOf(err))
 	_, err = w.Do("CONFIG", "SET", "maxclients", "100")
 	require.NoError(t, err)
+	awaitConnected(t, c)
 	n, err := do(t, c, Incr("n")).Int64()
 	require.NoError(t, err)
 	require.EqualValues(t, 1, n)

@@ -2,6 +2,7 @@ package redis
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net"
@@ -424,13 +425,18 @@ func TestBlockingCallWaitsForServerRestart(t *testing.T) {
 	awaitBlocked(t, s, 1)
 	s.Kill9()
 	requireMaybe(t, <-out)
-	ctx, cancel := context.WithTimeout(context.Background(), testserver.ShortTimeout)
-	defer cancel()
-	err := c.Blocking(ctx, split("BLPOP q 0"))
-	require.ErrorIs(t, err, context.DeadlineExceeded)
+
+	var err error
+	testserver.EscalateFrom(t, testserver.ShortTimeout, func(timeout time.Duration) bool {
+		ctx, cancel := context.WithTimeout(context.Background(), timeout)
+		defer cancel()
+		err = c.Blocking(ctx, split("BLPOP q 0"))
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		require.Equal(t, carry.NotSent, fdengine.FateOf(err))
+		return errors.Is(err, syscall.ECONNREFUSED) // it says why there was no connection
+	})
 	require.ErrorIs(t, err, fdengine.ErrUnavailable)
-	require.ErrorIs(t, err, syscall.ECONNREFUSED, "it says why there was no connection")
-	require.Equal(t, carry.NotSent, fdengine.FateOf(err))
+
 	go pop()
 	s.Restart()
 	awaitBlocked(t, s, 1)

@@ -313,6 +313,7 @@ func TestReserveReturnsUnrecoverableErrors(t *testing.T) {
 	require.ErrorContains(t, err, "TTR is 1µs")
 	s := start(t, testserver.RedisOptions{})
 	client := connect(t, Options{Addr: s.Addr(), Engine: fdengine.Options{MaxOutage: testserver.ShortTimeout}})
+	awaitConnected(t, client)
 	c := consume(t, client, "me", nil)
 	do(t, client, Set("jobs", "no stream"))
 	_, err = c.Reserve(bg)

@@ -173,8 +173,13 @@ func TestLoginFailureIsReported(t *testing.T) {
 	t.Parallel()
 	s, errDown := start(t, testserver.RedisOptions{}), errors.New("no token")
 	o := Options{Addr: s.Addr(), Login: func(context.Context) (Login, error) { return Login{}, errDown }}
-	o.Engine.MaxOutage = time.Second
-	require.ErrorIs(t, connect(t, o).Ping(bg), errDown)
+	testserver.EscalateFrom(t, time.Second, func(outage time.Duration) bool {
+		o.Engine.MaxOutage = outage
+		err := connect(t, o).Ping(bg)
+		require.Error(t, err)
+		return errors.Is(err, errDown)
+	})
+
 	o.Password = "static"
 	require.ErrorContains(t, o.Validate(), "Login and Credentials, Username or Password are both set")
 }

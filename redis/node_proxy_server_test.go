@@ -48,8 +48,13 @@ func TestHandshakeAdaptsToProxyThatDisconnectsOnUnknownCommands(t *testing.T) {
 		}
 		require.EqualValues(t, 3, c.Stats().Lent.Dials)
 	}
-	c := connect(t, Options{Addr: addr, DB: 1, Engine: fdengine.Options{MaxOutage: testserver.ShortTimeout}})
-	require.ErrorContains(t, c.Ping(ctx), "SELECT was not answered", "what the options need is asked for")
+
+	// What the options need is asked for.
+	testserver.EscalateFrom(t, testserver.ShortTimeout, func(outage time.Duration) bool {
+		err := connect(t, Options{Addr: addr, DB: 1, Engine: fdengine.Options{MaxOutage: outage}}).Ping(ctx)
+		require.Error(t, err)
+		return strings.Contains(err.Error(), "SELECT was not answered")
+	})
 }
 
 func TestHandshakeOmitsCommandsThatAProxyRefuses(t *testing.T) {

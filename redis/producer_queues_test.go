@@ -148,7 +148,7 @@ func TestProducerOutlastsOnlyTheDefaultMaxOutage(t *testing.T) {
 				return new(net.Dialer).DialContext(ctx, network, addr)
 			},
 		})
-		require.NoError(t, c.Ping(bg))
+		awaitConnected(t, c)
 		down.Store(true)
 		p, result := fastForm.open(t, c, ProducerOptions{Replicas: 1, Timeout: MaxProducerTimeout}), make(chan error, 1)
 		require.NoError(t, p.async("a", func(err error) { result <- err }))

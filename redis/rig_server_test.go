@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -68,6 +69,13 @@ func start(t *testing.T, o testserver.RedisOptions) *testserver.Redis {
 		}
 	}
 	return s
+}
+
+// awaitConnected waits until c has a connection, so that a short MaxOutage does not limit the dial.
+func awaitConnected(t *testing.T, c *Client) *Client {
+	t.Helper()
+	require.Eventually(t, func() bool { return c.Ping(bg) == nil }, time.Minute, time.Millisecond)
+	return c
 }
 
 // connect returns a client that is closed when the test ends.

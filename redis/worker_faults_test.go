@@ -134,7 +134,7 @@ func TestWorkerStoresOutcomesAfterAnOutage(t *testing.T) {
 			var log lockedBuffer
 			o := logTo(&log)
 			o.Addr, o.Engine.MaxOutage = s.Addr(), testserver.ShortTimeout
-			finish := holdTwoJobs(t, connect(t, o))
+			finish := holdTwoJobs(t, awaitConnected(t, connect(t, o)))
 			end := begin(t, s)
 			finish()
 			awaitWorker(t, func() bool {
