@@ -202,26 +202,39 @@ func TestLateDeleteKeepsAnotherWorkersJob(t *testing.T) {
 }
 
 func TestDeadlineSoonPrecedesReservationLoss(t *testing.T) {
-	srv := testserver.StartBeanstalkd(t)
-	c := realClient(t, srv.Addr(), nil)
-	_, err := c.Put(bg, &Put{Body: []byte("x"), TTR: time.Second})
-	require.NoError(t, err)
-	first, second := realConsumer(t, srv.Addr(), nil), realConsumer(t, srv.Addr(), nil)
-	j, err := first.Reserve(bg)
-	require.NoError(t, err)
-	_, err = first.Reserve(bg)
-	require.ErrorIs(t, err, ErrDeadlineSoon)
-	// The second consumer gets the job when its TTR expires. After a DEADLINE_SOON, the server
-	// sometimes notices the expiry only when the connection that holds the job sends a command.
-	mine, err := second.ReserveWithTimeout(bg, 2*time.Second)
-	for errors.Is(err, ErrTimedOut) {
-		require.NoError(t, first.Do(bg, ListTubeUsed()))
-		mine, err = second.ReserveWithTimeout(bg, 2*time.Second)
-	}
-	require.NoError(t, err)
-	require.Equal(t, j.ID, mine.ID)
-	err = j.Delete(bg)
-	require.ErrorIs(t, err, ErrReservationLost)
-	require.ErrorIs(t, err, ErrNotFound)
-	require.NoError(t, mine.Delete(bg))
+	testserver.EscalateFrom(t, time.Second, func(ttr time.Duration) bool {
+		srv := testserver.StartBeanstalkd(t)
+		witness := testserver.AskTubes(t, srv.Addr())
+		expiries := func() int { return witness.Stat("stats", "job-timeouts") }
+		_, err := realClient(t, srv.Addr(), nil).Put(bg, &Put{Body: []byte("x"), TTR: ttr})
+		require.NoError(t, err)
+
+		first, second := realConsumer(t, srv.Addr(), nil), realConsumer(t, srv.Addr(), nil)
+		j, err := first.Reserve(bg)
+		require.NoError(t, err)
+		_, err = first.Reserve(bg)
+		if err == nil && expiries() > 0 { // the reservation expired before the server could warn
+			return false
+		}
+		require.ErrorIs(t, err, ErrDeadlineSoon)
+
+		// The second consumer gets the job when its TTR expires. After a DEADLINE_SOON, the server
+		// sometimes notices the expiry only when the connection that holds the job sends a command.
+		mine, err := second.ReserveWithTimeout(bg, 2*time.Second)
+		for polls := 0; errors.Is(err, ErrTimedOut) && polls < 15; polls++ {
+			require.NoError(t, first.Do(bg, ListTubeUsed()))
+			mine, err = second.ReserveWithTimeout(bg, 2*time.Second)
+		}
+		require.NoError(t, err)
+		require.Equal(t, j.ID, mine.ID)
+
+		err = j.Delete(bg)
+		if err == nil && expiries() > 1 { // the second reservation has expired too
+			return false
+		}
+		require.ErrorIs(t, err, ErrReservationLost)
+		require.ErrorIs(t, err, ErrNotFound)
+		require.NoError(t, mine.Delete(bg))
+		return true
+	})
 }
