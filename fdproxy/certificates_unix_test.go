@@ -110,11 +110,11 @@ func TestExpiryIsLoggedAndExported(t *testing.T) {
 	startLogging(t, log, s.Addr(), "--to", to, "--status", page, "--tls-cert", dir+"/front", "--tls-key", dir+"/front")
 	require.Equal(t, 1, log.count(`--tls-key" why="the certificate expired`))
 	log.await(t, `of --to" why="the certificate expired`)
-	require.Subset(t, scrape(t, page), want)
+	awaitMetrics(t, page, want)
 
 	want[clients] = install("front", time.Hour)
 	log.await(t, "valid again")
-	require.Subset(t, scrape(t, page), want)
+	awaitMetrics(t, page, want)
 	require.Equal(t, 2, log.count("expired"))
 }
 

@@ -39,6 +39,17 @@ func scrape(t *testing.T, page string) map[string]float64 {
 	return all
 }
 
+// awaitMetrics scrapes until the series include want. One scrape can find a live server down, because
+// its PING has only healthTimeout, also to connect.
+func awaitMetrics(t *testing.T, page string, want map[string]float64) (got map[string]float64) {
+	t.Helper()
+	require.EventuallyWithT(t, func(c *assert.CollectT) {
+		got = scrape(t, page)
+		assert.Subset(c, got, want)
+	}, time.Minute, 10*time.Millisecond)
+	return got
+}
+
 func TestMetricsFollowClientsCommandsErrorsAndOutages(t *testing.T) {
 	t.Parallel()
 	s, page := testserver.StartRedis(t, testserver.RedisOptions{}), socketPath(t)
@@ -46,10 +57,7 @@ func TestMetricsFollowClientsCommandsErrorsAndOutages(t *testing.T) {
 	series := len(scrape(t, page))
 	expect := func(want map[string]float64) (got map[string]float64) {
 		t.Helper()
-		require.EventuallyWithT(t, func(c *assert.CollectT) {
-			got = scrape(t, page)
-			assert.Subset(c, got, want)
-		}, time.Minute, 10*time.Millisecond)
+		got = awaitMetrics(t, page, want)
 		require.Len(t, got, series, "the set of series is fixed")
 		return got
 	}
