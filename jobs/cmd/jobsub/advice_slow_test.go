@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"regexp"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -47,7 +48,12 @@ func TestAdviceForASlowLinkFinishesTheRun(t *testing.T) {
 				})
 			}})
 			args, to := resuming(t, tc.job+"\n"), "redis://"+link.Addr()+"?"
-			s, errs := stepped(t, append(args, "--to", to+tc.query, "--max-outage", "1s"))
+			var s summary
+			var errs string
+			testserver.EscalateFrom(t, time.Second, func(outage time.Duration) bool {
+				s, errs = stepped(t, append(args, "--to", to+tc.query, "--max-outage", outage.String()))
+				return s.Accepted > 0 // the target was opened in time
+			})
 			require.Equal(t, exitFailed, s.Exit, errs)
 			advice := regexp.MustCompile(`set (\S+) in the Redis URL and pass (\S+) (\S+)`).FindStringSubmatch(errs)
 			require.NotNil(t, advice, errs)
@@ -65,26 +71,33 @@ func TestADeadServerIsNoSlowLink(t *testing.T) {
 	for name, jobs := range map[string]int{"one job": 1, "a batch in parts": 200} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			server := testserver.StartRedis(t, testserver.RedisOptions{})
-			link := relay.Start(t, server.Addr(), relay.Options{})
-			link.OnLink(func(l *relay.Link) {
-				l.SetFilter(relay.Requests, func(_ context.Context, data []byte) []byte {
-					if bytes.Contains(data, []byte("last-job")) {
-						link.Refuse()
-						l.Cut()
-						return nil
-					}
-					return data
-				})
-			})
-
 			input := jsonLines(jobs/2) + `{"payload":"last-job"}` + "\n" + jsonLines(jobs/2)
-			s, errs := stepped(t, append(resuming(t, input), "--to", "redis://"+link.Addr(), "--max-outage", "1s", "--window", "64"))
-			require.Positive(t, s.Maybe, errs)
-			require.LessOrEqual(t, s.Maybe, int64(jobs), errs)
-			require.NotContains(t, errs, "link is slow")
+			// If --max-outage expires during a dial or a round trip, the link does look slow.
+			testserver.EscalateFrom(t, time.Second, func(outage time.Duration) bool {
+				s, errs := stepped(t, append(resuming(t, input), "--to", "redis://"+diesAt(t, "last-job"), "--max-outage", outage.String(), "--window", "64"))
+				t.Log(errs)
+				require.LessOrEqual(t, s.Maybe, int64(jobs))
+				return s.Maybe > 0 && !strings.Contains(errs, "link is slow")
+			})
 		})
 	}
+}
+
+// diesAt returns the address of a Redis server that vanishes when a request contains text.
+func diesAt(t *testing.T, text string) (addr string) {
+	server := testserver.StartRedis(t, testserver.RedisOptions{})
+	link := relay.Start(t, server.Addr(), relay.Options{})
+	link.OnLink(func(l *relay.Link) {
+		l.SetFilter(relay.Requests, func(_ context.Context, data []byte) []byte {
+			if bytes.Contains(data, []byte(text)) {
+				link.Refuse()
+				l.Cut()
+				return nil
+			}
+			return data
+		})
+	})
+	return link.Addr()
 }
 
 func TestOnlyASilentDialSuggestsASlowLink(t *testing.T) {

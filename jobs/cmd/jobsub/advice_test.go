@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -122,7 +123,12 @@ func TestAnOutageAdvisesTheExactResume(t *testing.T) {
 	r.to = strings.Replace(r.to, r.server.Addr(), link.Addr(), 1)
 	input, marks := markedJobs(3000, noFields)
 	flags := resuming(t, input)
-	s, errs := r.submit("", append(flags, "--max-outage", testserver.ShortTimeout.String())...)
+	var s summary
+	var errs string
+	testserver.EscalateFrom(t, testserver.ShortTimeout, func(outage time.Duration) bool {
+		s, errs = r.submit("", append(flags, "--max-outage", outage.String())...)
+		return s.Accepted > 0 // the target was opened in time
+	})
 	require.Positive(t, s.Maybe, errs)
 	require.Contains(t, errs, fmt.Sprintf("run the same command again: it learns from the server which of the %d jobs", s.Maybe))
 	require.NotContains(t, errs, "--maybe")

@@ -58,13 +58,15 @@ func second(_ int, out, _ string) string { return out }
 
 func TestBenchRunsForTheGivenDuration(t *testing.T) {
 	t.Parallel()
-	begin := time.Now()
-	code, out, errs := jobsub("", "bench", "embedded:", "--for", testserver.ShortTimeout.String(), "--rate", "1000", "--quiet", "--json")
-	require.Zero(t, code, errs)
-	var m measured
-	require.NoError(t, json.Unmarshal([]byte(out), &m))
-	require.Positive(t, m.Jobs)
-	require.GreaterOrEqual(t, time.Since(begin), testserver.ShortTimeout)
+	testserver.EscalateFrom(t, testserver.ShortTimeout, func(duration time.Duration) bool {
+		begin := time.Now()
+		code, out, errs := jobsub("", "bench", "embedded:", "--for", duration.String(), "--rate", "1000", "--quiet", "--json")
+		require.Zero(t, code, errs)
+		var m measured
+		require.NoError(t, json.Unmarshal([]byte(out), &m))
+		require.GreaterOrEqual(t, time.Since(begin), duration)
+		return m.Jobs > 0
+	})
 }
 
 func TestBenchReportsAllInvalidFlagsTogether(t *testing.T) {

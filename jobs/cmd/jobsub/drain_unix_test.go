@@ -9,6 +9,7 @@ import (
 	"io"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -21,11 +22,11 @@ import (
 func failoverJobCount() int { return tally.Count(1500, 5000) }
 
 // submitWithFailover submits jobs with --failover to a tube on each of the servers one and two. If fail is
-// not nil, it is called once the first server has 1,000 jobs.
+// not nil, it is called once the first server has 1,000 jobs. --max-outage is a minute, unless args set it.
 func submitWithFailover(t *testing.T, one, two string, fail func(), args ...string) (s summary, errs string) {
 	t.Helper()
 	args = append([]string{"submit", "--to", "beanstalk://" + one + "/in", "--to", "beanstalk://" + two + "/in",
-		"--failover", "--json", "--rate", "10000", "--max-outage", testserver.ShortTimeout.String(), "--format", "lines"}, args...)
+		"--failover", "--json", "--rate", "10000", "--max-outage", "1m", "--format", "lines"}, args...)
 	in, feed := io.Pipe()
 	defer feed.Close()
 	ended := make(chan struct{})
@@ -40,16 +41,24 @@ func submitWithFailover(t *testing.T, one, two string, fail func(), args ...stri
 	for i := range failoverJobCount() {
 		if i == 1200 && fail != nil { // the rest of the input waits, so the run cannot finish first
 			w := testserver.AskTubes(t, one)
-			require.Eventually(t, func() bool { return w.Stat("stats", "total-jobs") >= 1000 }, testWait, testPoll)
-			fail()
+			if awaitOrEnd(t, ended, func() bool { return w.Stat("stats", "total-jobs") >= 1000 }) {
+				fail()
+			}
 		}
-		fmt.Fprintln(feed, "job", i)
+		if _, err := fmt.Fprintln(feed, "job", i); err != nil {
+			break // the run has given up
+		}
 	}
 	require.NoError(t, feed.Close())
 	<-ended
-	require.Len(t, s.Targets, 2, errs)
-	require.EqualValues(t, failoverJobCount(), s.Accepted)
 	return s, errs
+}
+
+// requireAllAccepted checks that a run of submitWithFailover read its whole input.
+func requireAllAccepted(t *testing.T, s summary, errs string) {
+	t.Helper()
+	require.Len(t, s.Targets, 2, errs)
+	require.EqualValues(t, failoverJobCount(), s.Accepted, errs)
 }
 
 func drain(t *testing.T, p *testserver.Process) {
@@ -61,6 +70,7 @@ func TestFailoverStoresEachJobOnceWhenAServerDrains(t *testing.T) {
 	t.Parallel()
 	one, two := testserver.StartBeanstalkd(t), testserver.StartBeanstalkd(t)
 	s, errs := submitWithFailover(t, one.Addr(), two.Addr(), func() { drain(t, one) }, "--verify")
+	requireAllAccepted(t, s, errs)
 	require.Zero(t, s.Exit, errs)
 	require.Equal(t, []int64{int64(failoverJobCount()), 0, 0, 0, 0}, []int64{s.Answered, s.Failed, s.Maybe, *s.Lost, *s.Duplicated})
 
@@ -81,13 +91,21 @@ func TestFailoverLeavesOnlyDeadServersJobsInDoubt(t *testing.T) {
 	for _, retries := range []string{"0", "3"} {
 		t.Run("retries="+retries, func(t *testing.T) {
 			t.Parallel()
-			one, two := testserver.StartBeanstalkd(t), testserver.StartBeanstalkd(t)
-			s, errs := submitWithFailover(t, one.Addr(), two.Addr(), one.Kill9, "--retries", retries)
-			require.Empty(t, s.Error, errs)
-			require.Zero(t, s.Failed+s.NotSent)
-			require.Equal(t, s.Maybe, s.Targets[0].Maybe)
-			require.EqualValues(t, failoverJobCount(), s.Answered+s.Maybe)
-			require.Len(t, testserver.AskTubes(t, two.Addr()).Count("in"), int(s.Targets[1].Answered))
+			testserver.EscalateFrom(t, testserver.ShortTimeout, func(outage time.Duration) bool {
+				one, two := testserver.StartBeanstalkd(t), testserver.StartBeanstalkd(t)
+				s, errs := submitWithFailover(t, one.Addr(), two.Addr(), one.Kill9, "--retries", retries, "--max-outage", outage.String())
+				if s.Error != "" && metSilence(t, errs) {
+					return false
+				}
+
+				requireAllAccepted(t, s, errs)
+				require.Empty(t, s.Error, errs)
+				require.Zero(t, s.Failed+s.NotSent)
+				require.Equal(t, s.Maybe, s.Targets[0].Maybe)
+				require.EqualValues(t, failoverJobCount(), s.Answered+s.Maybe)
+				require.Len(t, testserver.AskTubes(t, two.Addr()).Count("in"), int(s.Targets[1].Answered))
+				return true
+			})
 		})
 	}
 }
@@ -96,14 +114,27 @@ func TestFailoverSkipsServerDownOrDrainingAtStart(t *testing.T) {
 	t.Parallel()
 	one, two := testserver.StartBeanstalkd(t), testserver.StartBeanstalkd(t)
 	drain(t, one)
-	for _, first := range []string{one.Addr(), "127.0.0.1:1"} {
-		s, errs := submitWithFailover(t, first, two.Addr(), nil, "--verify")
+	requireSkipped := func(s summary, errs string) {
+		requireAllAccepted(t, s, errs)
 		require.Zero(t, s.Exit, errs)
 		require.EqualValues(t, failoverJobCount(), s.Targets[1].Answered)
 		require.Zero(t, *s.Lost)
 	}
+	requireSkipped(submitWithFailover(t, one.Addr(), two.Addr(), nil, "--verify"))
+
+	// The run waits --max-outage for the server that is down, but that also limits the other's dials.
+	testserver.EscalateFrom(t, testserver.ShortTimeout, func(outage time.Duration) bool {
+		s, errs := submitWithFailover(t, testserver.FreeAddr(t), two.Addr(), nil, "--verify", "--max-outage", outage.String())
+		if s.Exit != 0 && metSilence(t, errs) {
+			return false
+		}
+		requireSkipped(s, errs)
+		return true
+	})
+
 	drain(t, two)
 	s, errs := submitWithFailover(t, one.Addr(), two.Addr(), nil)
+	requireAllAccepted(t, s, errs)
 	require.Equal(t, exitFailed, s.Exit)
 	require.EqualValues(t, failoverJobCount(), s.Failed)
 	require.Contains(t, errs, fmt.Sprint(failoverJobCount(), " refused: beanstalkd: DRAINING"))

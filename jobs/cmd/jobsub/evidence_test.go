@@ -20,7 +20,7 @@ import (
 func stopInOutage(t *testing.T, server *testserver.Redis, user, letters string) ([]string, *relay.Relay) {
 	link := relay.Start(t, server.Addr(), relay.Options{})
 	args := []string{"--to", "redis://" + user + link.Addr(), "--resume", filepath.Join(t.TempDir(), "state"), file(t, script(letters))}
-	s, errs := stepped(t, append(args, "--max-outage", testserver.ShortTimeout.String()), func() {
+	s, errs := steppedIntoOutage(t, args, func() {
 		awaitJobs(t, 3, server)
 		link.Refuse()
 		link.Each((*relay.Link).Cut)

@@ -104,11 +104,7 @@ func TestOpenWaitsForMaxOutageAndReportsTheCause(t *testing.T) {
 	for name, to := range map[string]string{"stream": "redis://" + nobody, "list": "redis://" + nobody + "?list=l", "tube": "beanstalk://" + nobody + "/t"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			start := time.Now()
-			code, out, errs := jobsub("a\n", "submit", "--to", to, "--max-outage", testserver.ShortTimeout.String())
-			require.Equal(t, exitFailed, code)
-			require.GreaterOrEqual(t, time.Since(start), testserver.ShortTimeout)
-			require.Contains(t, errs, "connection refused")
+			out := submitUntilCause(t, "connection refused", "a\n", "--to", to)
 			require.Regexp(t, accountLine, lastLine(out))
 		})
 	}

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -72,6 +73,12 @@ func requireInOrder(t *testing.T, s *testserver.Redis, key string, n int) {
 // piped runs jobsub submit --json on the jobs that feed writes.
 func piped(t *testing.T, feed func(write func(jobs string)), args ...string) (s summary, errs string) {
 	t.Helper()
+	return pipedUntilEnd(t, func(write func(string), _ <-chan struct{}) { feed(write) }, args...)
+}
+
+// pipedUntilEnd is like piped, and gives feed a channel that is closed when the run has ended.
+func pipedUntilEnd(t *testing.T, feed func(write func(jobs string), ended <-chan struct{}), args ...string) (s summary, errs string) {
+	t.Helper()
 	in, w := io.Pipe()
 	var out, stderr bytes.Buffer
 	ended := make(chan struct{})
@@ -82,7 +89,7 @@ func piped(t *testing.T, feed func(write func(jobs string)), args ...string) (s 
 	}()
 	func() {
 		defer func() { _ = w.Close(); <-ended }()
-		feed(func(jobs string) { _, _ = io.WriteString(w, jobs) }) // the write fails if jobsub has already stopped
+		feed(func(jobs string) { _, _ = io.WriteString(w, jobs) }, ended) // the write fails if jobsub has already stopped
 	}()
 	require.NoError(t, json.Unmarshal(out.Bytes(), &s))
 	return s, stderr.String()
@@ -192,21 +199,34 @@ func TestAJobThatNoReplicaHoldsIsNotAcknowledged(t *testing.T) {
 	for name, job := range map[string]string{"no id": `{"payload":1}`, "known id": `{"id":"known","payload":1}`} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			primary, replica := testserver.StartReplicated(t)
-			s, errs := piped(t, func(write func(string)) {
-				write(jsonLines(1))
-				awaitLength(t, primary, "jobs", 1)
-				write(mixedJobs(50, 51))
-				require.Eventually(t, func() bool { return replica.Int("XLEN", "jobs") == 2 && !waitsForReplicas(primary) }, testWait, testPoll)
-				replica.Stop()
-				primary.Text("SADD", "jobs:ids", "known")
-				write(job + "\n")
-			}, "--replicas", "1", "--max-outage", testserver.ShortTimeout.String(), "--to", "redis://"+primary.Addr())
-			require.Equal(t, exitFailed, s.Exit, errs)
-			require.Less(t, s.Answered, int64(3))
-			require.Positive(t, s.Maybe)
-			require.Contains(t, s.Error, "not confirmed")
-			require.Equal(t, 2, primary.Int("SCARD", "jobs:ids"))
+			testserver.EscalateFrom(t, testserver.ShortTimeout, func(outage time.Duration) bool {
+				primary, replica := testserver.StartReplicated(t)
+				stopped := false
+				s, errs := pipedUntilEnd(t, func(write func(string), ended <-chan struct{}) {
+					write(jsonLines(1))
+					if !awaitOrEnd(t, ended, func() bool { return primary.Int("XLEN", "jobs") == 1 }) {
+						return
+					}
+					write(mixedJobs(50, 51))
+					if !awaitOrEnd(t, ended, func() bool { return replica.Int("XLEN", "jobs") == 2 && !waitsForReplicas(primary) }) {
+						return
+					}
+					replica.Stop()
+					stopped = true
+					primary.Text("SADD", "jobs:ids", "known")
+					write(job + "\n")
+				}, "--replicas", "1", "--max-outage", outage.String(), "--to", "redis://"+primary.Addr())
+				require.Equal(t, exitFailed, s.Exit, errs)
+				require.Less(t, s.Answered, int64(3))
+				if !stopped || !strings.Contains(s.Error, "not confirmed") {
+					t.Log(errs) // the time ran out before the first WAIT for the last job returned
+					return false
+				}
+
+				require.Positive(t, s.Maybe)
+				require.Equal(t, 2, primary.Int("SCARD", "jobs:ids"))
+				return true
+			})
 		})
 	}
 }
@@ -214,10 +234,8 @@ func TestAJobThatNoReplicaHoldsIsNotAcknowledged(t *testing.T) {
 func TestTooFewReplicasAreReportedBeforeAnyJobIsSent(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
-	code, out, errs := jobsub(mixedJobs(50, 60), "submit", "--replicas", "1", "--max-outage", testserver.ShortTimeout.String(), "--to", "redis://"+s.Addr())
-	require.Equal(t, exitFailed, code)
+	out := submitUntilCause(t, "0 of 1 replicas", mixedJobs(50, 60), "--replicas", "1", "--to", "redis://"+s.Addr())
 	require.Contains(t, out, "accepted=0 ")
-	require.Contains(t, errs, "0 of 1 replicas")
 	require.Zero(t, s.Int("EXISTS", "jobs"))
 }
 
@@ -227,16 +245,23 @@ func TestIdempotentStopsAfterAnOutage(t *testing.T) {
 	for _, from := range []int{0, 50} { // without and with ids
 		t.Run(fmt.Sprint(from), func(t *testing.T) {
 			t.Parallel()
-			server := testserver.StartRedis(t, testserver.RedisOptions{})
-			s, errs := piped(t, func(write func(string)) {
-				write("\n")
-				server.Text("CONFIG", "SET", "min-replicas-to-write", "1")
-				write(mixedJobs(from, 200))
-			}, "--idempotent", "--max-outage", testserver.ShortTimeout.String(), "--to", "redis://"+server.Addr()+"?list=l")
-			require.Contains(t, s.Error, "gave up", errs)
-			require.Contains(t, errs, "NOREPLICAS")
-			require.Equal(t, s.Accepted, s.NotSent, errs)
-			require.Zero(t, server.Int("LLEN", "l"))
+			testserver.EscalateFrom(t, testserver.ShortTimeout, func(outage time.Duration) bool {
+				server := testserver.StartRedis(t, testserver.RedisOptions{})
+				s, errs := piped(t, func(write func(string)) {
+					write("\n")
+					server.Text("CONFIG", "SET", "min-replicas-to-write", "1")
+					write(mixedJobs(from, 200))
+				}, "--idempotent", "--max-outage", outage.String(), "--to", "redis://"+server.Addr()+"?list=l")
+				require.Zero(t, server.Int("LLEN", "l"))
+				if !strings.Contains(errs, "NOREPLICAS") || s.Maybe > 0 {
+					t.Log(errs) // the time ran out before the first refusal, or during a resend
+					return false
+				}
+
+				require.Contains(t, s.Error, "gave up", errs)
+				require.Equal(t, s.Accepted, s.NotSent, errs)
+				return true
+			})
 		})
 	}
 }

@@ -64,7 +64,7 @@ func TestResumeAfterAnOutageWarnsWithoutEvidence(t *testing.T) {
 		server.Text("FLUSHALL")
 		link, path := relay.Start(t, server.Addr(), relay.Options{}), filepath.Join(t.TempDir(), "state")
 		args := []string{"--to", "redis://" + link.Addr(), "--resume", path, file(t, script("ini|i"))}
-		s, errs := stepped(t, append(args, "--max-outage", testserver.ShortTimeout.String()), func() {
+		s, errs := steppedIntoOutage(t, args, func() {
 			awaitJobs(t, 3, server)
 			link.Refuse()
 			link.Each((*relay.Link).Cut)
@@ -93,7 +93,7 @@ func TestResumeDoesNotWarnOfARepairedLoss(t *testing.T) {
 		link := relay.Start(t, server.Addr(), relay.Options{})
 		args := []string{"--to", "redis://" + link.Addr(), "--resume", filepath.Join(t.TempDir(), "state"), file(t, script(input))}
 		var failover func()
-		s, errs := stepped(t, append(args, "--max-outage", testserver.ShortTimeout.String()),
+		s, errs := steppedIntoOutage(t, args,
 			func() { awaitJobs(t, 3, server); failover = snapshot(t, server) },
 			func() {
 				awaitJobs(t, 6, server)
@@ -187,7 +187,7 @@ func TestLossIncludesJobsThatWereLookedUp(t *testing.T) {
 	input := file(t, script("nni|")+`{"payload":"unanswered"}`+"\n"+pause)
 	args := []string{"--to", "redis://" + link.Addr() + "?stream=jobs", "--resume", filepath.Join(t.TempDir(), "state"), input}
 	var failover func()
-	s, errs := stepped(t, append(args, "--max-outage", testserver.ShortTimeout.String()),
+	s, errs := steppedIntoOutage(t, args,
 		func() {
 			awaitJobs(t, 3, server)
 			failover = snapshot(t, server)

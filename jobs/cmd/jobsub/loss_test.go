@@ -38,12 +38,19 @@ func (w *stepWriter) Write(p []byte) (int, error) {
 // the steps argument.
 func stepped(t *testing.T, args []string, steps ...func()) (s summary, errs string) {
 	t.Helper()
+	s, errs, left := runSteps(t, args, steps)
+	require.Zero(t, left, errs)
+	return s, errs
+}
+
+// runSteps is like stepped, but returns how many steps the run did not reach.
+func runSteps(t *testing.T, args []string, steps []func()) (s summary, errs string, left int) {
+	t.Helper()
 	var out bytes.Buffer
 	w := &stepWriter{steps: steps}
 	run(append([]string{"submit", "--json", "--quiet", "--idempotent", "--skip-corrupt"}, args...), std{strings.NewReader(""), &out, w})
-	require.Empty(t, w.steps, w.text.String())
-	require.NoError(t, json.Unmarshal(out.Bytes(), &s))
-	return s, w.text.String()
+	require.NoError(t, json.Unmarshal(out.Bytes(), &s), w.text.String())
+	return s, w.text.String(), len(w.steps)
 }
 
 // snapshot returns a function that resets s to its present data, like a failover to a stale replica.

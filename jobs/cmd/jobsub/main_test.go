@@ -68,7 +68,6 @@ func TestExitCodesAndTheAccountLine(t *testing.T) {
 		"the rest of a file": {"", []string{"submit", "--to", "embedded:", "--from-line", "3", good}, 0, "account: accepted=1 ", ""},
 		"no target":          {"", []string{"submit", good}, 1, "account: accepted=0 answered=0 not_sent=0 maybe=0 lost=? duplicated=? rate=0/s", "--to is not given"},
 		"a bad target":       {"", []string{"submit", "--to", "ftp://x", good}, 1, "account: accepted=0 answered=0 not_sent=0 maybe=0 lost=? duplicated=? rate=0/s", "want embedded:"},
-		"a dead target":      {"", []string{"submit", "--to", "redis://127.0.0.1:1", "--max-outage", testserver.ShortTimeout.String(), good}, 1, "account: accepted=0 answered=0 not_sent=0 maybe=0 lost=? duplicated=? rate=0/s", "connection refused"},
 		"no such file":       {"", []string{"submit", "--to", "embedded:", good + "x"}, 1, "account: accepted=0 answered=0 not_sent=0 maybe=0 lost=? duplicated=? rate=0/s", "no such file"},
 		"a directory":        {"", []string{"submit", "--to", "embedded:", t.TempDir()}, 1, "account: accepted=0 answered=0 not_sent=0 maybe=0 lost=? duplicated=? rate=0/s", "is a directory"},
 		"no such format":     {"", []string{"submit", "--to", "embedded:", "--format", "xml", good}, 1, "account: accepted=0 answered=0 not_sent=0 maybe=0 lost=? duplicated=? rate=0/s", `"xml"`},
@@ -89,6 +88,12 @@ func TestExitCodesAndTheAccountLine(t *testing.T) {
 			require.Regexp(t, accountLine, lastLine(out))
 		})
 	}
+
+	t.Run("a dead target", func(t *testing.T) {
+		out := submitUntilCause(t, "connection refused", "", "--to", "redis://"+testserver.FreeAddr(t), good)
+		require.True(t, strings.HasPrefix(lastLine(out), "account: accepted=0 answered=0 not_sent=0 maybe=0 lost=? duplicated=? rate=0/s"), out)
+		require.Regexp(t, accountLine, lastLine(out))
+	})
 }
 
 func TestJSONIsAloneOnStandardOutput(t *testing.T) {

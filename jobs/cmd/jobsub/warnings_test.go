@@ -5,6 +5,7 @@ import (
 	"context"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -120,9 +121,14 @@ func TestLanesThatVanishAreNamedAsTheCause(t *testing.T) {
 					return data
 				})
 			}})
-			code, _, errs := jobsub(`{"payload":"<1>"}`, "submit", "--idempotent", "--max-outage", "1s", "--to", "redis://"+link.Addr()+"?list=a")
-			require.Equal(t, exitFailed, code)
-			require.Contains(t, errs, "evicts")
+			var errs string
+			testserver.EscalateFrom(t, time.Second, func(outage time.Duration) bool {
+				var code int
+				code, _, errs = jobsub(`{"payload":"<1>"}`, "submit", "--idempotent", "--max-outage", outage.String(), "--to", "redis://"+link.Addr()+"?list=a")
+				t.Log(errs)
+				require.Equal(t, exitFailed, code)
+				return strings.Contains(errs, "evicts")
+			})
 			require.NotContains(t, errs, "deadline exceeded")
 		})
 	}
