@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/jobs/queue"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
@@ -122,22 +123,31 @@ func TestAStalledDisk(t *testing.T) {
 	})
 	t.Run("is no progress in a snapshot", func(t *testing.T) {
 		t.Parallel()
-		c := inMemory(t)
-		hang, _ := c.hangingDisk("c")
-		c.start(c.peers...)
-		c.ready(c.peers...)
-		c.pinLeader("a")
-		c.kill("c")
-		c.submitToAnyLeader("missed")
-		a := c.leader()
-		require.True(t, a.save())
-		require.NoError(t, a.store.DeleteRange(0, a.store.SnapshotIndex()))
-		c.sever(a.o.Addr, "c", true)
-		c.start("c")
-		hang()
-		c.sever(a.o.Addr, "c", false)
-		c.until(func() bool { return c.node("c").Stalls()[diskStalled].Active })
-		c.until(func() bool { return a.followerStalled(c.node("c").id(), a.Term()) })
+		// The term must last, because a node with a stalled disk cannot enter the next one.
+		testserver.EscalateFrom(t, time.Second, func(failover time.Duration) bool {
+			c := inMemory(t)
+			hang, _ := c.hangingDisk("c")
+			c.open(Options{Addr: "a", Peers: c.peers, Failover: failover})
+			c.start("b", "c")
+			c.ready(c.peers...)
+			c.pinLeader("a")
+			c.kill("c")
+			c.submitToAnyLeader("missed")
+
+			a := c.leader()
+			term := a.Term()
+			require.True(t, a.save())
+			require.NoError(t, a.store.DeleteRange(0, a.store.SnapshotIndex()))
+			c.sever(a.o.Addr, "c", true)
+			c.start("c")
+			hang()
+			c.sever(a.o.Addr, "c", false)
+
+			deposed := func() bool { return term == 0 || a.Term() != term }
+			c.until(func() bool { return deposed() || c.node("c").Stalls()[diskStalled].Active })
+			c.until(func() bool { return deposed() || a.followerStalled(c.node("c").id(), term) })
+			return !deposed()
+		})
 	})
 	t.Run("only delays a single node", func(t *testing.T) {
 		c, _, result, release := stalled(t, true, "a")

@@ -57,17 +57,26 @@ func (c *client) send(all ...wire.Request) {
 }
 
 func (c *client) next() []byte {
+	frame, err := c.read()
+	require.NoError(c.t, err)
+	return frame
+}
+
+// read returns the next frame, or the connection's error.
+func (c *client) read() ([]byte, error) {
 	for {
 		n, _, _, err := c.scanner.Next(c.buf)
 		require.NoError(c.t, err)
 		if n > 0 {
 			frame := c.buf[:n:n]
 			c.buf = c.buf[n:]
-			return frame
+			return frame, nil
 		}
 		b := make([]byte, 4096)
 		n, err = c.Read(b)
-		require.NoError(c.t, err)
+		if err != nil {
+			return nil, err
+		}
 		c.buf = append(c.buf, b[:n]...)
 	}
 }

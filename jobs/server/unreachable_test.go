@@ -20,9 +20,10 @@ func TestStatsNameTheNodesThatAreDown(t *testing.T) {
 	}
 	await := func(unreachable ...string) (s wire.Stats) {
 		require.Eventually(t, func() bool {
-			c := dialLeader(t, all...)
-			defer c.Close()
-			s, _ = wire.ReadStats(c.do(wire.GetStats{}))
+			c := leaderClient{t: t, servers: all}
+			defer c.close()
+			frame, _ := c.ask(wire.GetStats{})
+			s, _ = wire.ReadStats(frame)
 			return len(s.Nodes) == 3 && slices.Equal(unreachable, s.Unreachable)
 		}, time.Minute, 50*time.Millisecond)
 		return s
