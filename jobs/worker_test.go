@@ -34,7 +34,9 @@ func run(t *testing.T, w jobs.Worker, handle func(ctx context.Context, j *wire.R
 
 // ended waits until the job is done, failed or canceled, and returns its record.
 func ended(t *testing.T, c *jobs.Client, id string) *wire.Record {
-	j, err := c.Wait(t.Context(), id)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	j, err := c.Wait(ctx, id)
 	require.NoError(t, err)
 	return j
 }
