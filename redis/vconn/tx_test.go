@@ -22,7 +22,9 @@ func TestTransactionSentInPiecesIsAtomic(t *testing.T) {
 	d.ErrorReplies = true
 	d.Options.Engine.MaxOutage = testserver.ShortTimeout
 	c := dial(t, d, s.Addr())
-	c.do([]string{"GET x", "MULTI", "INCR x"}, "$-1", "+OK", "+QUEUED")
+	connected := func() bool { return c.ask("GET", "x") == "$-1" } // MaxOutage also limits a dial
+	eventually(t, "connected", connected)
+	c.do([]string{"MULTI", "INCR x"}, "+OK", "+QUEUED")
 	s.Kill9()
 	c.do([]string{"INCR y"}, "+QUEUED")
 	c.send("EXEC")
@@ -30,6 +32,7 @@ func TestTransactionSentInPiecesIsAtomic(t *testing.T) {
 	s.Restart()
 	require.Equal(t, "", s.Text("GET", "x")+s.Text("GET", "y"))
 
+	eventually(t, "reconnected", connected)
 	c.do([]string{"PING"}, "+PONG")
 	// During an outage, queued commands are not checked with the server. The engine marks the
 	// outage as over only just after the first reply, so wait for that.

@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
@@ -223,33 +224,38 @@ func TestCorruptLinesAreInTheAccountTheReportAndTheExitCode(t *testing.T) {
 
 func TestPermanentOutageFailsTheRun(t *testing.T) {
 	t.Parallel()
-	s := testserver.StartRedis(t, testserver.RedisOptions{})
-	pr, pw, err := os.Pipe()
-	require.NoError(t, err)
-	type result struct {
-		code      int
-		out, errs string
-	}
-	ended := make(chan result, 1)
-	go func() {
-		var o, e bytes.Buffer
-		code := run([]string{"submit", "--format", "lines", "--to", "redis://" + s.Addr(), "--max-outage", testserver.ShortTimeout.String()}, std{pr, &o, &e})
-		ended <- result{code, o.String(), e.String()}
-	}()
-	_, err = fmt.Fprintln(pw, "one")
-	require.NoError(t, err)
-	require.Eventually(t, func() bool { return s.Int("XLEN", "jobs") == 1 }, testWait, testPoll)
-	s.Kill9()
-	// Keep writing jobs until the run exits and closes the pipe.
-	for err == nil {
-		_, err = fmt.Fprintln(pw, "more")
-	}
-	r := <-ended
-	require.NoError(t, pw.Close())
-	require.Equal(t, 1, r.code)
-	require.Contains(t, r.errs, "gave up: no usable connection")
-	require.Contains(t, r.errs, "--from-line")
-	require.Regexp(t, accountLine, lastLine(r.out))
+	testserver.EscalateFrom(t, testserver.ShortTimeout, func(outage time.Duration) bool {
+		s := testserver.StartRedis(t, testserver.RedisOptions{})
+		pr, pw, err := os.Pipe()
+		require.NoError(t, err)
+		defer pw.Close()
+		_, err = fmt.Fprintln(pw, "one")
+		require.NoError(t, err)
+
+		var code int
+		var out, errs bytes.Buffer
+		ended := make(chan struct{})
+		go func() {
+			defer close(ended)
+			code = run([]string{"submit", "--format", "lines", "--to", "redis://" + s.Addr(), "--max-outage", outage.String()}, std{pr, &out, &errs})
+		}()
+		if !awaitOrEnd(t, ended, func() bool { return s.Int("XLEN", "jobs") == 1 }) {
+			t.Log(errs.String())
+			return false
+		}
+
+		s.Kill9()
+		// Keep writing jobs until the run exits and closes the pipe.
+		for err == nil {
+			_, err = fmt.Fprintln(pw, "more")
+		}
+		<-ended
+		require.Equal(t, 1, code)
+		require.Contains(t, errs.String(), "gave up: no usable connection")
+		require.Contains(t, errs.String(), "--from-line")
+		require.Regexp(t, accountLine, lastLine(out.String()))
+		return true
+	})
 }
 
 // The null device stands in for a terminal, since both are character devices.
