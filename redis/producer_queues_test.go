@@ -72,43 +72,50 @@ func TestProducerWaitIsAdmittedToAFullEngine(t *testing.T) {
 
 func TestProducerOutcomesAreCertainWhileOnlyReplicaIsDown(t *testing.T) {
 	topologyTest(t)
-	master, replica := replicatedPair(t)
-	c := connect(t, Options{Addr: master.Addr()})
-	queues := openQueues(t, c, 20, ProducerOptions{Replicas: 1})
-	pollUntil(t, func() bool { _, busy := c.producers.snapshot(false); return len(busy) == 0 })
-	replica.Kill9()
-	const jobs = 6 // more than the number of batches that a producer may have in flight
-	errs := make([][jobs]error, len(queues))
-	var all sync.WaitGroup
-	for i, p := range queues {
-		p.sender.options.Timeout = testserver.ShortTimeout * time.Duration(1+i%2)
-		for job := range jobs {
-			all.Go(func() {
-				// Spread the jobs over several WAIT commands.
-				time.Sleep(time.Duration(i+len(queues)*job) * 5 * time.Millisecond)
-				errs[i][job] = p.Push(bg, job)
-			})
-		}
-	}
-	all.Wait()
-	named := 0
-	for i := range queues {
-		stored, err := master.Do("LRANGE", fmt.Sprint("q", i), "0", "-1")
-		require.NoError(t, err)
-		for job, err := range errs[i] {
-			if errors.Is(err, ErrUnconfirmed) {
-				requireFate(t, fdengine.Answered, err)
-				require.Contains(t, stored, fmt.Sprint(job))
-				continue
-			}
-			requireFate(t, fdengine.NotSent, err)
-			require.NotContains(t, stored, fmt.Sprint(job))
-			if regexp.MustCompile("a replica is missing.* 0 of 1 replicas").MatchString(err.Error()) {
-				named++
+	testserver.EscalateFrom(t, testserver.ShortTimeout, func(timeout time.Duration) bool {
+		master, replica := replicatedPair(t)
+		c := connect(t, Options{Addr: master.Addr()})
+		queues := openQueues(t, c, 20, ProducerOptions{Replicas: 1})
+		pollUntil(t, func() bool { _, busy := c.producers.snapshot(false); return len(busy) == 0 })
+		replica.Kill9()
+		const jobs = 6 // more than the number of batches that a producer may have in flight
+		errs := make([][jobs]error, len(queues))
+		var all sync.WaitGroup
+		for i, p := range queues {
+			p.sender.options.Timeout = timeout * time.Duration(1+i%2)
+			for job := range jobs {
+				all.Go(func() {
+					// Spread the jobs over several WAIT commands.
+					time.Sleep(time.Duration(i+len(queues)*job) * 5 * time.Millisecond)
+					errs[i][job] = p.Push(bg, job)
+				})
 			}
 		}
-	}
-	require.Positive(t, named)
+		all.Wait()
+
+		named := 0
+		for i := range queues {
+			stored, err := master.Do("LRANGE", fmt.Sprint("q", i), "0", "-1")
+			require.NoError(t, err)
+			for job, err := range errs[i] {
+				if errors.Is(err, ErrUnconfirmed) {
+					requireFate(t, fdengine.Answered, err)
+					require.Contains(t, stored, fmt.Sprint(job))
+					continue
+				}
+				if errors.Is(err, fdengine.ErrTimeout) && fdengine.FateOf(err) == fdengine.MaybeExecuted {
+					t.Log(err) // the time ran out before the primary's reply was read
+					return false
+				}
+				requireFate(t, fdengine.NotSent, err)
+				require.NotContains(t, stored, fmt.Sprint(job))
+				if regexp.MustCompile("a replica is missing.* 0 of 1 replicas").MatchString(err.Error()) {
+					named++
+				}
+			}
+		}
+		return named > 0
+	})
 }
 
 func TestProducerAddsLanesOnlyIfLanesIsUnset(t *testing.T) {
