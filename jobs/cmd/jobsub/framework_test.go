@@ -343,7 +343,7 @@ func TestMistakesInFrameworkTargetsShowEarly(t *testing.T) {
 		require.Contains(t, errs, want)
 	}
 	to := "redis://" + s.Addr() + "?rq=a&task=t"
-	for _, args := range [][]string{{"bench", "--with-ids", to}, {"demo", "--to", to}} {
+	for _, args := range [][]string{{"bench", "--with-ids", to}, {"demo", "--root", filepath.Dir(file(t, "a")), "--to", to}} {
 		code, _, errs := jobsub("", args...)
 		require.Equal(t, exitFailed, code)
 		require.Contains(t, errs, "not for the queue of a framework")
