@@ -2,7 +2,6 @@ package vconn
 
 import (
 	"errors"
-	"math"
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
@@ -36,7 +35,7 @@ func (w *worker) scriptsToResend(x *exchange, units []unit, replies []byte) int 
 		return len(units)
 	}
 	if !w.primaryMoved(x.server) {
-		w.resent = math.MaxInt // the refusal lasts, so the rest of the batch need not ask again
+		w.refusalLasts = true
 		return len(units)
 	}
 
@@ -50,7 +49,8 @@ func (w *worker) scriptsToResend(x *exchange, units []unit, replies []byte) int 
 // mayResendScripts reports whether the client and its current step qualify for a second attempt.
 func (w *worker) mayResendScripts() bool {
 	acceptsResends := w.proxied && !w.dialer.ErrorReplies
-	return acceptsResends && w.resent == 0 && w.held == nil && !w.muted && !w.cluster
+	tried := w.resent > 0 || w.refusalLasts
+	return acceptsResends && !tried && w.held == nil && !w.muted && !w.cluster
 }
 
 // demotedTail returns the index of the first of the trailing units that can run again in order, since

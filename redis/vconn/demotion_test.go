@@ -4,8 +4,8 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"strconv"
 	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -318,38 +318,43 @@ func TestLastingDemotionCostsFewDials(t *testing.T) {
 	}
 }
 
-// Once a probe has found no other primary, the rest of the pipeline goes without one.
+// Once a probe has found no other primary, a pipeline goes without one until its scripts succeed again.
 func TestLastingDemotionIsProbedOnceForAPipeline(t *testing.T) {
-	const (
-		refusal = "READONLY You can't write against a read only replica."
-		scripts = 4 * maxGroup
-	)
+	const refusal = "READONLY You can't write against a read only replica."
 	refuseScripts := func(req scripted.Request) (a scripted.Action) {
 		if req.Token() == "push" {
 			return scripted.Action{Refuse: refusal, Delay: 10 * time.Millisecond}
 		}
 		return a
 	}
+	refused := slices.Repeat([]string{"EVAL push 0"}, 2*maxGroup)
+	accepted := slices.Repeat([]string{"EVAL read 0"}, 2*maxGroup)
 
-	d := &Dialer{Options: redis.Options{Addr: "server"}}
-	bubble(t, refuseScripts, d, func(t *testing.T, s *scripted.Server, plain *client) {
-		c := &client{t: t, conn: d.DialFor(Peer{}), scan: plain.scan}
-		c.send(slices.Repeat([]string{"EVAL push 0"}, scripts)...)
-		for range scripts {
-			require.Equal(t, "-"+refusal, c.reply())
-		}
+	probesOf := func(pipeline []string) (probes int) {
+		d := &Dialer{Options: redis.Options{Addr: "server"}}
+		bubble(t, refuseScripts, d, func(t *testing.T, s *scripted.Server, plain *client) {
+			c := &client{t: t, conn: d.DialFor(Peer{}), scan: plain.scan}
+			c.send(pipeline...)
+			for _, command := range pipeline {
+				require.Equal(t, command == refused[0], c.reply() == "-"+refusal)
+			}
 
-		probes := -s.Conns() // each handshake has a PING
-		for conn := range s.Conns() {
-			for _, req := range s.Requests(conn) {
-				if req.Verb() == "PING" {
-					probes++
+			for conn := range s.Conns() {
+				for _, req := range s.Requests(conn) {
+					if req.Verb() == "PING" {
+						probes++
+					}
 				}
 			}
-		}
-		require.Positive(t, probes)
-		require.LessOrEqual(t, probes, maxServerProbes)
-	})
+			probes -= s.Conns() // each handshake has a PING
+		})
+		return probes
+	}
+
+	once := probesOf(slices.Concat(refused, refused))
+	require.Positive(t, once)
+	require.LessOrEqual(t, once, maxServerProbes)
+	require.Greater(t, probesOf(slices.Concat(refused, accepted, refused)), once)
 }
 
 // inTurn returns a dial function that connects to each of the servers in turn.
