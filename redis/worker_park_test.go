@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/internal/testrig/relay"
+	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/redis/internal/worker"
 )
@@ -56,6 +57,29 @@ func TestWorkerRefusesAnUnsafeMaxPause(t *testing.T) {
 	err := StreamWorker{MaxPause: 1, Options: StreamOptions{Name: dueConsumer}}.Run(bg)
 	require.Regexp(t, `MaxPause needs Delete.*one group.*Trim.*\n.*Name is`, err)
 	require.ErrorContains(t, StreamWorker{MaxPause: -1}.Run(bg), "MaxPause")
+}
+
+// A reply of fdproxy in an outage says nothing about the user's rights.
+func TestWorkerChecksItsRightsAfterAnOutageBehindAProxy(t *testing.T) {
+	var restored atomic.Bool
+	server := scripted.Options{Script: func(_ *scripted.ServerConn, r scripted.Request) scripted.Action {
+		switch {
+		case !restored.Load():
+			return scripted.Refuse("UNAVAILABLE not sent")
+		case r.Verb() == "ZADD":
+			return scripted.Refuse("NOPERM no ZADD")
+		}
+		return scripted.Action{Reply: []byte("*0\r\n"), Delay: 10 * time.Millisecond}
+	}}
+
+	bubble(t, server, Options{}, func(t *testing.T, r *rig) {
+		time.AfterFunc(time.Second, func() { restored.Store(true) })
+		ctx, cancel := context.WithTimeout(bg, 20*time.Second)
+		defer cancel()
+		q := &workerQueue{options: parkingWorker(r.Client, finishJob)}
+		require.Equal(t, "UNAVAILABLE", codeOf(q.checkParkingRights(ctx)))
+		require.ErrorContains(t, q.options.Run(ctx), "MaxPause needs")
+	})
 }
 
 func TestWorkerSnoozesOnAFullServerWithTheListedRights(t *testing.T) {
