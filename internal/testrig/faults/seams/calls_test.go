@@ -310,6 +310,7 @@ func status(s *seam) {
 		}
 		assert.Equal(s, entries, got.Entries)
 		s.witness("XADD", s.queue, "*", "name", job)
+		s.deployment.replicate(s.T) // a client with one address keeps reading from a demoted server
 		entries++
 		return nil
 	})

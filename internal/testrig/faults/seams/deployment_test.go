@@ -71,6 +71,13 @@ func (d *deployment) awaitReplicas(t *testing.T) {
 	}
 }
 
+// replicate waits until every server has the writes so far.
+func (d *deployment) replicate(t *testing.T) {
+	d.mu.RLock()
+	defer d.mu.RUnlock()
+	d.awaitReplicas(t)
+}
+
 // newName returns a name for a case. As a hash tag, it selects the shard that is the next to fail over.
 func (d *deployment) newName() string {
 	d.mu.RLock()
