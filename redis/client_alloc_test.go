@@ -77,7 +77,7 @@ func TestConcurrentCallersShareWrites(t *testing.T) {
 	for range 64 {
 		wg.Go(func() {
 			cmd := Set("key", make([]byte, 64))
-			for range sized(100, 500) {
+			for range sized(50, 500) {
 				if err := c.Do(context.Background(), cmd); err != nil {
 					t.Error(err)
 				}

@@ -42,6 +42,14 @@ var writeKinds = map[string]func(ctx context.Context, c *Client, key string) err
 // function waits until each has succeeded ten more times in a row, and returns all errors by their
 // name in writeKinds.
 func useAll(t *testing.T, c *Client, key string) (stop func() map[string][]error) {
+	return useAllWithPause(t, c, key, 0)
+}
+
+// sentinelPause is the pause between writes for a test that waits seconds for Sentinels.
+func sentinelPause() time.Duration { return time.Duration(sized(10, 0)) * time.Millisecond }
+
+// useAllWithPause is like useAll, but each writer pauses between its calls.
+func useAllWithPause(t *testing.T, c *Client, key string, pause time.Duration) (stop func() map[string][]error) {
 	ctx, cancel := context.WithTimeout(bg, time.Minute)
 	var all sync.WaitGroup
 	var mu sync.Mutex
@@ -49,7 +57,7 @@ func useAll(t *testing.T, c *Client, key string) (stop func() map[string][]error
 	errs := map[string][]error{}
 	for name, use := range writeKinds {
 		all.Go(func() {
-			for good := 0; good < 10 && ctx.Err() == nil; {
+			for good := 0; good < 10 && ctx.Err() == nil; time.Sleep(pause) {
 				err := use(ctx, c, key)
 				switch {
 				case err != nil:
@@ -173,7 +181,7 @@ func TestClientFollowsSentinelFailover(t *testing.T) {
 			require.NoError(t, err)
 			defer func() { _ = c.Close(); <-c.Done() }()
 			require.NoError(t, c.Ping(bg))
-			stop := useAll(t, c, name)
+			stop := useAllWithPause(t, c, name, sentinelPause())
 			old, _ := s.AwaitPrimary(nil)
 			old.Kill9()
 			_, took := s.AwaitPrimary(old)
@@ -207,7 +215,7 @@ func TestPlannedFailoverIsFollowedOnceSentinelsAnnounceIt(t *testing.T) {
 		}
 	}
 	c := connect(t, Options{Addrs: s.Addrs(), MasterName: testserver.PrimaryName})
-	stop := useAll(t, c, "load")
+	stop := useAllWithPause(t, c, "load", sentinelPause())
 	primary, _ := s.Failover()
 	answer := "[" + strings.Replace(primary.Addr(), ":", " ", 1) + "]"
 	promoted := time.Now()

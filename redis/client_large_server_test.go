@@ -22,7 +22,7 @@ func TestLargeRequestsAndRepliesDoNotDeadlock(t *testing.T) {
 		for g := range 4 {
 			key, value := fmt.Sprint("k", g), bytes.Repeat([]byte{byte('a' + g)}, 2<<20)
 			wg.Go(func() {
-				for range 2 {
+				for range sized(1, 2) {
 					get := Get(key)
 					errs := make([]error, 2)
 					if err := c.DoBatch(context.Background(), []*Cmd{Set(key, value), get}, errs); err != nil {

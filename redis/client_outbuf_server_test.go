@@ -13,8 +13,8 @@ import (
 // reply fits within the limit, but two do not.
 func TestPipelinedRepliesOverTheOutputLimitAllSucceed(t *testing.T) {
 	// Not parallel: under the race detector, its large buffers stall the other tests.
-	s := start(t, testserver.RedisOptions{Args: []string{"--client-output-buffer-limit", "normal", "1mb", "0", "0"}})
-	s.Text("SET", "big", strings.Repeat("x", 600_000))
+	s := start(t, testserver.RedisOptions{Args: []string{"--client-output-buffer-limit", "normal", "256kb", "0", "0"}})
+	s.Text("SET", "big", strings.Repeat("x", 150_000))
 	for _, protocol := range []int{2, 3} {
 		c := connect(t, Options{Addr: s.Addr(), Protocol: protocol})
 		cmds := make([]*Cmd, 64)
@@ -25,7 +25,7 @@ func TestPipelinedRepliesOverTheOutputLimitAllSucceed(t *testing.T) {
 			require.NoError(t, err, "%d", i)
 			got, err := cmds[i].Bytes()
 			require.NoError(t, err)
-			require.Len(t, got, 600_000)
+			require.Len(t, got, 150_000)
 		}
 		require.Less(t, c.Stats().Pool.Dials, uint64(16), "it learns how many the server bears")
 	}

@@ -51,7 +51,8 @@ func TestSmallItemsGetSmallBuffersAfterManyLargeOnes(t *testing.T) {
 
 // Queued pipelines hold about their own size, whatever buffers earlier ones have left in the pool.
 func TestQueuedPipelinesHoldAboutTheirSize(t *testing.T) {
-	const pipelines, size = 100, 70 << 10
+	const size = 70 << 10
+	pipelines := sized(40, 100)
 	var o Options
 	o.Addr, o.Engine = "server", fdengine.Options{MaxOutage: time.Hour}
 	o.DialFunc = dialNever

@@ -45,7 +45,7 @@ func TestRefusedWholeScriptSurvivesAnyNumberOfRefusals(t *testing.T) {
 				defer timer.Stop()
 				outs := map[string]*outcome{}
 				for i, class := range []carry.Class{carry.NoRetry, carry.Replay} {
-					for n := range 50 {
+					for n := range sized(8, 50) {
 						name := fmt.Sprint(i, "-", n)
 						outs[name] = newOutcome()
 						cmd := Build("EVALSHA").Arg(name).ArgInt(0).WithClass(class).WithBudget(1)

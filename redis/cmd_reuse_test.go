@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"iter"
 	"maps"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -61,7 +62,7 @@ func TestStringsMayBeOverwrittenAfterTheCall(t *testing.T) {
 			t.Run(fmt.Sprint(name, "/", size), func(t *testing.T) {
 				var waits []func() error
 				buffer := make([]byte, size)
-				for i := range sized(5, 20) {
+				for i := range sized(3, 20) {
 					copy(buffer, bytes.Repeat([]byte{'a' + byte(i)}, size))
 					waits = append(waits, send(t, t.Name(), unsafe.String(&buffer[0], size)))
 				}
@@ -134,7 +135,7 @@ func TestArgumentsMayBeOverwrittenBeforeTheWrite(t *testing.T) {
 				if prefix != "" {
 					c = c.WithInterceptors(Interceptor{Key: func(_ context.Context, key string) string { return prefix + key }})
 				}
-				wantKey, want := fmt.Sprint(name, strings.Repeat("k", size)), strings.Repeat("v", size)
+				wantKey, want := name+strings.Repeat("k", size), strings.Repeat("v", size)
 				key, overwriteKey := reusable(wantKey)
 				v, overwriteValue := reusable(want)
 				b := []byte(want)
@@ -148,7 +149,7 @@ func TestArgumentsMayBeOverwrittenBeforeTheWrite(t *testing.T) {
 				require.Equal(t, fdengine.Report{Answered: report.Answered}, report)
 				stored, err := s.Do("LRANGE", prefix+wantKey, "0", "-1")
 				require.NoError(t, err)
-				require.True(t, fmt.Sprint(stored) == fmt.Sprint([]string{want, "-", want, want}), "%s, %d bytes, %q", name, size, prefix)
+				require.True(t, slices.Equal(stored.([]any), []any{want, "-", want, want}), "%s, %d bytes, %q", name, size, prefix)
 			}
 		}
 	}

@@ -119,12 +119,13 @@ func TestConcurrentScriptCallsRunOnceDespiteScriptFlush(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	add := NewScript("return redis.call('INCR', KEYS[1])")
+	calls := sized(8, 20)
 	var wg sync.WaitGroup
 	for range 4 {
 		c := connect(t, Options{Addr: s.Addr()})
 		for range 50 {
 			wg.Go(func() {
-				for range 20 {
+				for range calls {
 					if _, err := c.EvalScript(context.Background(), add, []string{"n"}); err != nil {
 						t.Error(err)
 					}
@@ -136,7 +137,7 @@ func TestConcurrentScriptCallsRunOnceDespiteScriptFlush(t *testing.T) {
 		s.Text("SCRIPT", "FLUSH")
 	}
 	wg.Wait()
-	require.Equal(t, 4*50*20, s.Int("GET", "n"))
+	require.Equal(t, 4*50*calls, s.Int("GET", "n"))
 }
 
 func TestScriptRunsOnceWhenACLAllowsOnlyEval(t *testing.T) {

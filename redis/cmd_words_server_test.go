@@ -33,7 +33,7 @@ redis.register_function{function_name='say', callback=function(_, a) return redi
 			words = append(words, row.Code+" "+row.Text+" mine")
 		}
 	}
-	behind := sized(5, 100)
+	behind, witness := sized(5, 100), s.Witness()
 	for _, protocol := range []int{2, 3} {
 		for _, speaker := range []func(string) *Cmd{
 			func(w string) *Cmd { return NewScript(say).Eval(nil, w) },
@@ -45,7 +45,7 @@ redis.register_function{function_name='say', callback=function(_, a) return redi
 			c := connect(t, Options{Addr: s.Addr(), Protocol: protocol})
 			for i, w := range words {
 				key := fmt.Sprint("n", i)
-				s.Text("DEL", key)
+				require.NoError(t, second(witness.Do("DEL", key)))
 				cmds := []*Cmd{speaker(w)}
 				for range behind {
 					cmds = append(cmds, Incr(key))
@@ -56,7 +56,7 @@ redis.register_function{function_name='say', callback=function(_, a) return redi
 				for _, err := range errs[1:] {
 					require.NoError(t, err, "behind %v: %s", cmds[0], w)
 				}
-				require.Equal(t, behind, s.Int("GET", key))
+				require.NoError(t, equal[any](t, fmt.Sprint(behind))(witness.Do("GET", key)))
 			}
 			require.EqualValues(t, 1, c.Stats().Pool.Dials, speaker("x").Name())
 			for _, w := range words {

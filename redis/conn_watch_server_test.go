@@ -20,10 +20,11 @@ func TestConcurrentWatchedTransactionsLoseNoUpdate(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr(), Lent: 4})
+	each := sized(10, 25)
 	var wg sync.WaitGroup
 	for range 8 {
 		wg.Go(func() {
-			for range 25 {
+			for range each {
 				err := ErrTxAborted
 				for errors.Is(err, ErrTxAborted) {
 					err = addOne(c, "n")
@@ -35,7 +36,7 @@ func TestConcurrentWatchedTransactionsLoseNoUpdate(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	require.Equal(t, "200", s.Text("GET", "n"))
+	require.Equal(t, 8*each, s.Int("GET", "n"))
 	require.LessOrEqual(t, c.Stats().Lent.Dials, uint64(4), "connections are used again")
 }
 

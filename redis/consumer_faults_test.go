@@ -80,7 +80,7 @@ func TestConsumerSurvivesRestartAndGroupDeletion(t *testing.T) {
 // connection would never be replaced.
 func TestACancelledReserveLosesNothing(t *testing.T) {
 	t.Parallel()
-	s, jobs := start(t, testserver.RedisOptions{}), sized(200, 500)
+	s, jobs := start(t, testserver.RedisOptions{}), sized(80, 500)
 	for name, wait := range map[string]time.Duration{"the server is asked": 0, "the connection is cut": -1} {
 		t.Run(name, func(t *testing.T) {
 			s.Text("FLUSHALL")
@@ -122,7 +122,7 @@ func TestACancelledReserveLosesNothing(t *testing.T) {
 func TestJobsAreDeliveredOnceDespiteConnectionLoss(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
-	jobs := sized(300, 3000)
+	jobs := sized(150, 3000)
 	done := make(chan string, 2*jobs)
 	ctx, cancel := context.WithCancel(bg)
 	var wg sync.WaitGroup

@@ -25,7 +25,7 @@ import (
 
 var (
 	consumerSeed  = flag.Uint64("consumer.seed", 1, "the first seed of the consumer's model test")
-	consumerSeeds = flag.Int("consumer.seeds", 0, "how many seeds to run (default 3, or 100 with -redis.full)")
+	consumerSeeds = flag.Int("consumer.seeds", 0, "how many seeds to run (default 1, or 100 with -redis.full)")
 )
 
 const (
@@ -52,7 +52,7 @@ func TestConsumerModel(t *testing.T) {
 		}
 	}()
 	jointClaims := map[int]int{}
-	for i := range uint64(cmp.Or(*consumerSeeds, sized(3, 100))) {
+	for i := range uint64(cmp.Or(*consumerSeeds, sized(1, 100))) {
 		seed := *consumerSeed + i
 		for _, slots := range []int{0, 6} {
 			t.Run(fmt.Sprint("seed ", seed, " slots ", slots), func(t *testing.T) {

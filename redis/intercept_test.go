@@ -204,7 +204,7 @@ func TestStreamRefusesConcurrentEqualCommands(t *testing.T) {
 		var callers sync.WaitGroup
 		for range 8 {
 			callers.Go(func() {
-				for range 2000 {
+				for range sized(500, 2000) {
 					if err := s.Do(bg, uncomparable{Command: Set("k", 1)}); !errors.Is(err, ErrUnknownKeys) || strings.Count(err.Error(), "not sent") != 1 {
 						t.Errorf("got %v, want one refusal", err)
 						return

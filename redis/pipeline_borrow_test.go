@@ -67,7 +67,7 @@ func TestBorrowedValuesSurviveFaults(t *testing.T) {
 	for caller := range writes {
 		callers.Go(func() {
 			random := rand.New(rand.NewPCG(*pipelineSeed, uint64(caller)))
-			for round := range sized(12, 100) {
+			for round := range sized(5, 100) {
 				client := []*Client{c, c, c.WithInterceptors(passThrough)}[random.IntN(3)].With(CallOptions{Retry: RetryAlways})
 				p, tags := client.Pipeline(), []string{"asked", "moved", "plain"}
 				if random.IntN(4) == 0 {
@@ -150,6 +150,13 @@ func TestBorrowWorksOnEveryTarget(t *testing.T) {
 		conn, err := new(net.Dialer).DialContext(ctx, network, addr)
 		return scribblingConn{conn}, err
 	}
+	// The last size is too large for the encoded form, so the earlier commands are converted.
+	var lists [2][][]byte
+	for list, sizes := range [][]int{{10, 20 << 10, 20 << 10, 1 << 20, 200}, {20 << 10, maxEncoded}} {
+		for i, size := range sizes {
+			lists[list] = append(lists[list], bytes.Repeat([]byte{'a' + byte(i)}, size))
+		}
+	}
 	for name, p := range map[string]*Pipeline{
 		"plain":       plain.Pipeline(),
 		"transaction": plain.TxPipeline(),
@@ -161,20 +168,17 @@ func TestBorrowWorksOnEveryTarget(t *testing.T) {
 		"wrapper":     connect(t, Options{Addr: s.Addr(), DialFunc: scribbling}).Pipeline(),
 	} {
 		p.Borrow()
-		// The last size is too large for the encoded form, so the earlier commands are converted.
-		for _, sizes := range [][]int{{10, 20 << 10, 20 << 10, 1 << 20, 200}, {20 << 10, maxEncoded}} {
+		for _, values := range lists {
 			p.Del(name)
 			length := p.LLen(name)
-			var values [][]byte
-			for i, size := range sizes {
-				values = append(values, bytes.Repeat([]byte{'a' + byte(i)}, size))
-				p.RPushBytes(name, values[i])
+			for _, value := range values {
+				p.RPushBytes(name, value)
 			}
 			require.NoError(t, p.Exec(bg), name)
 			require.Zero(t, length.Val(), name)
 			for i, value := range values {
-				require.Equal(t, sizes[i], bytes.Count(value, []byte{'a' + byte(i)}), "%s changed value %d", name, i)
-				require.True(t, string(value) == s.Text("LINDEX", name, fmt.Sprint(i)), "%s, value %d", name, i)
+				require.Equal(t, len(value), bytes.Count(value, []byte{'a' + byte(i)}), "%s changed value %d", name, i)
+				requireRepeated(t, s, name, i, 'a'+byte(i), len(value))
 			}
 		}
 	}

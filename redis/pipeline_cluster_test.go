@@ -62,9 +62,7 @@ func TestEncodedPipelinesOnACluster(t *testing.T) {
 			counts[i] = p.Incr(keys[i%3])
 		}
 		require.NoError(t, p.Start(bg).Wait())
-		for i, count := range counts {
-			require.EqualValues(t, i/3+1, count.Val())
-		}
+		requireCounts(t, counts, func(i int) int { return i/3 + 1 })
 	})
 
 	t.Run("a canceled pipeline sends nothing", func(t *testing.T) {

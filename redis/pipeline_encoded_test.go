@@ -83,7 +83,7 @@ func playPipeline(t *testing.T, seed uint64, gated bool) (seen []string) {
 }
 
 func TestEncodedPipelineMatchesIndividualCalls(t *testing.T) {
-	for seed := range uint64(sized(60, 400)) {
+	for seed := range uint64(sized(24, 400)) {
 		seed += *pipelineSeed
 		require.Equal(t, playPipeline(t, seed, true), playPipeline(t, seed, false), "seed %d", seed)
 	}

@@ -44,8 +44,7 @@ func TestLargeArgumentsMayBeOverwrittenBeforeExec(t *testing.T) {
 		require.NoError(t, p.Exec(bg))
 		require.Equal(t, len(sizes), s.Int("LLEN", key))
 		for i, size := range sizes {
-			stored := s.Text("LINDEX", key, fmt.Sprint(i))
-			require.True(t, stored == strings.Repeat(string('a'+rune(i)), size), "value %d of %s", i, key)
+			requireRepeated(t, s, key, i, 'a'+byte(i), size)
 		}
 	}
 }

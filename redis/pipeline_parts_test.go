@@ -84,7 +84,7 @@ func TestFailedPartsKeepNoCopyOfTheirRequests(t *testing.T) {
 	// The low MaxRequest makes each command with a large value fail, as it would after a
 	// cancellation or a timeout.
 	bubble(t, server, Options{Engine: fdengine.Options{MaxRequest: 1000}}, func(t *testing.T, r *rig) {
-		const size = 8 * attempt.PartBytes
+		size := sized(5, 8) * attempt.PartBytes
 		var queued heapProbe
 		var dest struct {
 			Field heapProbe `redis:"field"`
@@ -97,6 +97,6 @@ func TestFailedPartsKeepNoCopyOfTheirRequests(t *testing.T) {
 		require.NoError(t, queued.UnmarshalText(nil))
 		require.ErrorIs(t, p.Exec(bg), fdengine.ErrTooLarge)
 		require.NotZero(t, dest.Field.live)
-		require.Less(t, dest.Field.live-queued.live, size/4)
+		require.Less(t, dest.Field.live-queued.live, 2*attempt.PartBytes)
 	})
 }

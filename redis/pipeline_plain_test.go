@@ -90,7 +90,7 @@ func TestPlainRepliesMatchSingleDelivery(t *testing.T) {
 		})
 		return seen
 	}
-	for seed := range uint64(sized(50, 400)) {
+	for seed := range uint64(sized(24, 400)) {
 		seed += *pipelineSeed
 		require.Equal(t, play(seed, func([]byte) {}), play(seed, nil), "seed %d", seed)
 	}

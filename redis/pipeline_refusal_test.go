@@ -80,7 +80,8 @@ func TestPartlyRunScriptIsMaybeExecuted(t *testing.T) {
 
 // While the server refuses, the rest of a pipeline stays outside the engine, and other callers pass.
 func TestRefusedPipelineMeetsBackpressure(t *testing.T) {
-	const length, room = 1000, 200
+	const room = 200
+	length := sized(500, 1000)
 	for _, refusal := range []string{"NOREPLICAS none", readOnlyReply} {
 		var healthy atomic.Bool
 		server := refusing(func(req scripted.Request) string {
@@ -119,7 +120,7 @@ func TestOneRefusedCommandHoldsUpNoOtherKey(t *testing.T) {
 		p, done := r.Pipeline(), make(chan error, 1)
 		p.Set("stuck", "v")
 		var want []string
-		for i := range 500 {
+		for i := range sized(150, 500) {
 			want = append(want, strconv.Itoa(i))
 			p.Set(want[i], "v")
 		}

@@ -49,9 +49,7 @@ func TestStartedPipelinesRunInOrder(t *testing.T) {
 	for _, s := range started {
 		require.NoError(t, s.Wait())
 	}
-	for i, count := range counts {
-		require.EqualValues(t, i+1, count.Val())
-	}
+	requireCounts(t, counts, func(i int) int { return i + 1 })
 }
 
 // The reader is held up, so a Start that waited for a reply would hang.

@@ -40,6 +40,7 @@ func TestPipelineSpanIsTheSameInBothForms(t *testing.T) {
 // requireSameSpans runs pipelines on three keys, with and without an interceptor.
 func requireSameSpans(t *testing.T, c *Client, keys []string) {
 	require.NoError(t, c.Set(bg, keys[0], "text"))
+	large := strings.Repeat("v", maxEncoded)
 	many := func(p *Pipeline) {
 		for range attempt.PartCommands + 1 {
 			p.Set(keys[1], "v")
@@ -56,10 +57,10 @@ func requireSameSpans(t *testing.T, c *Client, keys []string) {
 		{"PIPELINE", "", 2, func(p *Pipeline) { p.Get(keys[2]); p.Do("get", keys[0]) }},
 		{"PIPELINE", "", 2, func(p *Pipeline) { p.Get(keys[0]); p.GetRange(keys[0], 0, 1) }},
 		{"PIPELINE", "WRONGTYPE", 3, func(p *Pipeline) { p.Get(keys[1]); p.LLen(keys[0]); p.Do("GET", keys[1], 1) }},
+		{"GET", "", 0, func(p *Pipeline) { p.Get(keys[1]); p.Del() }},
 		{"PIPELINE SET", "", attempt.PartCommands + 1, many},
 		{"PIPELINE", "WRONGTYPE", attempt.PartCommands + 2, func(p *Pipeline) { many(p); p.LLen(keys[1]) }},
-		{"PIPELINE SET", "", 2, func(p *Pipeline) { p.Set(keys[1], "v"); p.Set(keys[1], strings.Repeat("v", maxEncoded)) }},
-		{"GET", "", 0, func(p *Pipeline) { p.Get(keys[1]); p.Del() }},
+		{"PIPELINE SET", "", 2, func(p *Pipeline) { p.Set(keys[1], "v"); p.Set(keys[1], large) }},
 	} {
 		var spans []span
 		traced := recordSpans(c, &spans)

@@ -379,7 +379,8 @@ func TestProducerWorksBehindTwemproxy(t *testing.T) {
 
 func TestProducerSurvivesCutsUnderLoad(t *testing.T) {
 	eachForm(t, func(t *testing.T, r *producerRig) {
-		const callers, each = 16, 40
+		const callers = 16
+		each := sized(16, 40)
 		p := r.form.open(t, r.client, ProducerOptions{})
 		writes := 0
 		r.intercept(func(w producerRequest) bool {
@@ -402,14 +403,15 @@ func TestProducerSurvivesCutsUnderLoad(t *testing.T) {
 		}
 		all.Wait()
 		var next [callers]int
-		for _, job := range r.stored() {
+		stored := r.stored()
+		for _, job := range stored {
 			var caller, i int
 			_, err := fmt.Sscan(job, &caller, &i)
 			require.NoError(t, err)
 			require.Equal(t, next[caller], i, "the jobs of caller %d", caller)
 			next[caller]++
 		}
-		require.Len(t, r.stored(), callers*each)
+		require.Len(t, stored, callers*each)
 		require.Positive(t, p.Stats().Deduplicated)
 	})
 }

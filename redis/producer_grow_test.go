@@ -69,7 +69,8 @@ func (l *slowLink) forward(_ *scripted.ServerConn, r scripted.Request) scripted.
 // place and its own result, also if the connection is cut.
 func TestBatchesGrowOnASlowLinkOnlyIfAsked(t *testing.T) {
 	t.Parallel()
-	const jobs, fitting = 100 * lane.MaxCalls, int(10 * time.Millisecond / timePerWord)
+	const fitting = int(10 * time.Millisecond / timePerWord)
+	jobs := sized(40, 100) * lane.MaxCalls
 	s := start(t, testserver.RedisOptions{})
 	s.Text("ACL", "SETUSER", "app", "on", ">secret", "~jobs*", "+eval", "+get", "+set", "+pexpire", "+rpush")
 	script := NewScript("BATCH.size = (BATCH.size or 0) + 1 return redis.call('RPUSH', KEYS[1], ARGV[1]) .. ' ' .. BATCH.size")

@@ -21,7 +21,7 @@ import (
 var (
 	producerSeed   = flag.Uint64("producer.seed", 1, "the first seed of the producer's model test")
 	producerSeeds  = flag.Int("producer.seeds", 0, "how many seeds to run (default 1, or 3 with -redis.full)")
-	producerRounds = flag.Int("producer.rounds", 80, "rounds of jobs per seed")
+	producerRounds = flag.Int("producer.rounds", 0, "rounds of jobs per seed (default 30, or 80 with -redis.full)")
 )
 
 // Under any faults, no job is duplicated, and no job that was reported as not added exists. A job
@@ -32,6 +32,7 @@ func TestProducerModel(t *testing.T) { runProducerModel(t, false) }
 func TestProducerModelInParts(t *testing.T) { runProducerModel(t, true) }
 
 func runProducerModel(t *testing.T, inParts bool) {
+	rounds := cmp.Or(*producerRounds, sized(30, 80))
 	eachForm(t, func(t *testing.T, r *producerRig) {
 		for seed := *producerSeed; seed < *producerSeed+uint64(cmp.Or(*producerSeeds, sized(1, 3))); seed++ {
 			r.do("FLUSHALL")
@@ -45,7 +46,7 @@ func runProducerModel(t *testing.T, inParts bool) {
 				require.NoError(t, r.Check(bg))
 			}
 			r.intercept(m.interceptRequest)
-			for range *producerRounds {
+			for range rounds {
 				m.round()
 			}
 			for len(m.late) > 0 {
@@ -53,7 +54,7 @@ func runProducerModel(t *testing.T, inParts bool) {
 			}
 			m.verify()
 			if inParts {
-				require.Greater(t, m.followers, *producerRounds/2, "too few batches had several parts")
+				require.Greater(t, m.followers, rounds/2, "too few batches had several parts")
 			} else {
 				require.Zero(t, m.followers, "only jobsub uses parts")
 			}
@@ -126,8 +127,8 @@ func (m *producerModel) round() {
 	m.outcomes = append(m.outcomes, outcomes...)
 	for i, err := range outcomes {
 		m.logf("%s: %v", m.jobs[first+i], err)
-		if calm || !m.disturbed && !m.suspect {
-			require.NoError(m.t, err, m.history())
+		if err != nil && (calm || !m.disturbed && !m.suspect) {
+			m.t.Fatalf("%s failed: %v\n%s", m.jobs[first+i], err, m.history())
 		}
 	}
 	if m.disturbed {

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/pool"
 )
 
@@ -123,3 +124,27 @@ func next(t *testing.T, s *Subscription) Message {
 }
 
 func errOnly[T any](_ T, err error) error { return err }
+
+// Sized exports sized for package redis_test.
+var Sized = sized
+
+// requireRepeated checks that an element of a list consists of size copies of fill. The server
+// compares the bytes, because the race detector makes a large reply expensive.
+func requireRepeated(t *testing.T, s *testserver.Redis, key string, index int, fill byte, size int) {
+	t.Helper()
+	const describe = `local v = redis.call('LINDEX', KEYS[1], ARGV[1])
+		return {#v, v:byte(1), v:sub(2) == v:sub(1, -2) and 'uniform' or 'mixed'}`
+	got, err := s.Do("EVAL", describe, "1", key, strconv.Itoa(index))
+	require.NoError(t, err)
+	require.Equal(t, []any{int64(size), int64(fill), "uniform"}, got, "value %d of %s", index, key)
+}
+
+// requireCounts checks that each result has the value that want returns for its index.
+func requireCounts(t *testing.T, results []*Result[int64], want func(i int) int) {
+	t.Helper()
+	for i, r := range results {
+		if r.Val() != int64(want(i)) {
+			t.Fatalf("result %d is %d, %v, want %d", i, r.Val(), r.Err(), want(i))
+		}
+	}
+}

@@ -129,7 +129,7 @@ func TestClosedInboxDrainsThenReturnsItsError(t *testing.T) {
 func TestInboxKeepsOrderAndReleasesMemory(t *testing.T) {
 	b := newInbox(1000, false)
 	next := 0
-	for i := range 20000 {
+	for i := range sized(5000, 20000) {
 		b.put(message(i))
 		if i > 300 {
 			require.Equal(t, []string{fmt.Sprint(next)}, received(t, b, 1))

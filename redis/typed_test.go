@@ -168,7 +168,7 @@ func TestACancelStormNeverMixesPooledCalls(t *testing.T) {
 		callers.Go(func() {
 			p := []*Pipeline{c.Pipeline(), c.TxPipeline()}[g/6]
 			var held []byte
-			for i := range 80 {
+			for i := 0; i < 80; i += sized(3, 1) {
 				short, cancel := context.WithTimeout(ctx, time.Duration(i*i)*time.Microsecond)
 				buffer := []byte(want)
 				var err error

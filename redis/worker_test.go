@@ -54,7 +54,12 @@ func awaitWorker(t *testing.T, done func() bool) {
 
 func awaitEntries(t *testing.T, s *testserver.Redis, key string, n int) {
 	t.Helper()
-	awaitWorker(t, func() bool { return s.Int("XLEN", key) == n })
+	// Each poll dials the server, so the pause grows during a long wait.
+	for began := time.Now(); !t.Failed() && s.Int("XLEN", key) != n; {
+		waited := time.Since(began)
+		require.Less(t, waited, time.Minute, "waiting for %d entries in %s", n, key)
+		time.Sleep(min(10*time.Millisecond+waited/8, 100*time.Millisecond))
+	}
 }
 
 func rowsOf(t *testing.T, s *testserver.Redis, command ...string) []any {
