@@ -58,8 +58,7 @@ func TestBlockingAndWatchWorkWhileSlotMigrates(t *testing.T) {
 // If the OnConnect hook of each master waited for the connection to the other master, both would
 // block until the dial timeout.
 func TestCrossShardOnConnectDoesNotDeadlock(t *testing.T) {
-	t.Parallel()
-	nodes, known := startCluster(t)
+	nodes, known := borrowClusterWithClient(t)
 	require.NoError(t, known.Ping(bg))
 	keys := keysOf(known)
 	var c *Client

@@ -20,8 +20,7 @@ import (
 // A redirect breaks a Stream, so a Stream that starts before the slot map is loaded must not guess
 // its master.
 func TestStreamsCanStartBeforeSlotMapIsLoaded(t *testing.T) {
-	t.Parallel()
-	_, c := startCluster(t)
+	_, c := borrowClusterWithClient(t)
 	var all sync.WaitGroup
 	for g := range 16 {
 		all.Go(func() { require.NoError(t, c.Stream().Do(bg, Set(fmt.Sprint("k", g), "early"))) })
@@ -118,8 +117,7 @@ func TestScriptsFollowClusterRedirects(t *testing.T) {
 }
 
 func TestEveryClientMethodWorksInClusterMode(t *testing.T) {
-	t.Parallel()
-	_, c := startCluster(t)
+	_, c := borrowClusterWithClient(t)
 	ctx, cancel := context.WithTimeout(bg, time.Minute)
 	defer cancel()
 	var early sync.WaitGroup
@@ -131,13 +129,13 @@ func TestEveryClientMethodWorksInClusterMode(t *testing.T) {
 	<-c.Ready()
 	require.Nil(t, c.Engine())
 	require.Len(t, c.Masters(), 3)
-	keys := keysOf(c)
+	keys, each := keysOf(c), sized(54, 100) // each master gets more keys than one SCAN returns
 
 	t.Run("Do, of many callers and keys", func(t *testing.T) {
 		var all sync.WaitGroup
 		for g := range 64 {
 			all.Go(func() {
-				for i := range 100 {
+				for i := range each {
 					key := fmt.Sprint("do", g, "-", i)
 					require.NoError(t, c.Do(ctx, Set(key, key)))
 					v, err := Ask(ctx, c, Get(key), (*Cmd).Text)
@@ -152,10 +150,10 @@ func TestEveryClientMethodWorksInClusterMode(t *testing.T) {
 	t.Run("Do, for all masters", func(t *testing.T) {
 		n, err := Ask(ctx, c, Build("DBSIZE"), (*Cmd).Int64)
 		require.NoError(t, err)
-		require.EqualValues(t, 6400, n)
+		require.EqualValues(t, 64*each, n)
 		found, err := Ask(ctx, c, NewCmd("KEYS", "do1-*"), (*Cmd).Strings)
 		require.NoError(t, err)
-		require.Len(t, found, 100)
+		require.Len(t, found, each)
 		require.ErrorIs(t, c.Do(ctx, NewCmd("CLIENT", "LIST")), errPerMaster)
 		seen := map[string]bool{}
 		for key, err := range Keys(ctx, c, "do1-*") {
@@ -163,7 +161,7 @@ func TestEveryClientMethodWorksInClusterMode(t *testing.T) {
 			require.False(t, seen[key])
 			seen[key] = true
 		}
-		require.Len(t, seen, 100)
+		require.Len(t, seen, each)
 		require.ErrorContains(t, c.Do(ctx, NewCmd("SCAN", "x")), "no cursor")
 	})
 	t.Run("DoBatch, in the order of each master", func(t *testing.T) {

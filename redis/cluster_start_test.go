@@ -22,8 +22,7 @@ func (o firstOutcome) Complete(_ fdengine.Command, err error) { o <- err }
 // A master that fails just after it has supplied the slot map must not take a new client's calls
 // for other shards with it.
 func TestFirstCallOutlivesTheFirstMaster(t *testing.T) {
-	t.Parallel()
-	nodes, _ := startCluster(t, "--cluster-node-timeout", "600000")
+	nodes, _ := borrowClusterWithClient(t)
 	first, owner := nodes.Master(0), nodes.Master(int(cluster.Slot([]byte("a"))))
 	var expired expiredCertificates
 	expired.Store(first.Addr(), true)
@@ -79,8 +78,7 @@ func TestFirstCallOutlivesTheFirstMaster(t *testing.T) {
 }
 
 func TestRefreshWithoutACallProbesNoOtherMaster(t *testing.T) {
-	t.Parallel()
-	nodes, _ := startCluster(t, "--cluster-node-timeout", "600000")
+	nodes, _ := borrowClusterWithClient(t)
 	seed := nodes.Master(0).Addr()
 	var others atomic.Int32
 	c := clientFactory(t, NewCluster, Options{Addr: seed, DialFunc: func(ctx context.Context, network, addr string) (net.Conn, error) {

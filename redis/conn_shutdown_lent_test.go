@@ -39,8 +39,7 @@ func TestCanceledShutdownReportsOneErrorForAllLentConnections(t *testing.T) {
 // On a cluster, the report must include a blocking command that is answered while Shutdown drains
 // the shared connections.
 func TestShutdownCountsABlockingCommandThatEndsWhileOthersDrain(t *testing.T) {
-	t.Parallel()
-	nodes, c := startCluster(t)
+	nodes, c := borrowClusterWithClient(t)
 	require.NoError(t, c.Ping(bg))
 	keys := keysOf(c)
 	blocked, paused := nodes.Master(int(cluster.Slot([]byte(keys[0])))), nodes.Master(int(cluster.Slot([]byte(keys[1]))))

@@ -73,12 +73,16 @@ func checkRefusals(t *testing.T) {
 		{Valkey: true, Major: 8}: "testdata/refusals.valkey.golden",
 	}[version]
 	host, port := silentPrimary(t)
+	unchanged := start(t, testserver.RedisOptions{})
 	var got bytes.Buffer
 	for _, p := range refusalCases {
 		if p.name == "no replicas, script" && !since7() { // Redis 6.2 does not refuse the script's write
 			continue
 		}
-		s := start(t, testserver.RedisOptions{})
+		s := unchanged
+		if p.before != nil {
+			s = start(t, testserver.RedisOptions{})
+		}
 		nc, err := new(net.Dialer).DialContext(context.Background(), "tcp", s.Addr())
 		require.NoError(t, err)
 		w := dial.NewConn(nc, "")

@@ -37,15 +37,16 @@ func afterEach(c *Client, f func()) *Client {
 }
 
 func TestTinyStartedPipelinesAreLimited(t *testing.T) {
+	pipelines := sized(400, 1000)
 	for form := range 4 {
 		bubble(t, scripted.Options{}, Options{Engine: roomFor8192}, func(t *testing.T, r *rig) {
 			r.server.FreezeReplies(true)
-			returned := startMany(sharedPipelines(r.Client)[form], "k", 1000)
+			returned := startMany(sharedPipelines(r.Client)[form], "k", pipelines)
 			time.Sleep(time.Second)
 			require.EqualValues(t, 253, returned.Load())
 			r.server.FreezeReplies(false)
 			time.Sleep(time.Second)
-			require.EqualValues(t, 1000, returned.Load())
+			require.EqualValues(t, pipelines, returned.Load())
 		})
 	}
 }
@@ -234,8 +235,7 @@ func TestStalledShardLimitsOnlyItsOwnPipelines(t *testing.T) {
 }
 
 func TestShutdownAndDoneWaitForTheHooksOfStartedPipelines(t *testing.T) {
-	t.Parallel()
-	nodes, _ := startCluster(t)
+	nodes, _ := borrowClusterWithClient(t)
 	for name, open := range map[string]func() (c, through *Client){
 		"server": func() (c, through *Client) {
 			c = connect(t, Options{Addr: nodes.Master(15495).Addr()})

@@ -15,11 +15,11 @@ import (
 // only the push that its producer needs.
 func eachDenial(t *testing.T, test func(t *testing.T, r *partsRig)) {
 	t.Parallel()
+	s := start(t, testserver.RedisOptions{})
 	for _, name := range []string{"rpush", "lpush", "rpush unchecked", "lpush unchecked"} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
 			form := producerForm{fast: true, options: ProducerOptions{Left: name[0] == 'l'}}
-			r := newPartsRig(t, newProducerRig(t, start(t, testserver.RedisOptions{}), form, Options{}), ProducerOptions{})
+			r := newPartsRig(t, resetProducerRig(t, s, form), ProducerOptions{})
 			r.do("ACL", "SETUSER", "app", "-rpush", "-lpush", "+"+name[:5])
 			r.lock.Lock()
 			r.unchecked = len(name) > 5 || r.server.Text("EVAL", "return type(redis.acl_check_cmd)", "0") == "nil"

@@ -38,11 +38,12 @@ func (r *producerRig) addCopied(job string) (request producerRequest) {
 // A loss is reported once, also if the batch that recorded it ends in doubt.
 func TestProducerReportsTheGapOfABatchInDoubt(t *testing.T) {
 	t.Parallel()
+	s := start(t, testserver.RedisOptions{})
 	for _, form := range producerForms {
 		t.Run(form.name, func(t *testing.T) {
-			t.Parallel()
+			s.Text("FLUSHALL")
 			var log lockedBuffer
-			r := newProducerRig(t, start(t, testserver.RedisOptions{}), form, logTo(&log))
+			r := newProducerRig(t, s, form, logTo(&log))
 			require.NoError(t, r.add("kept"))
 			failover := r.snapshot()
 			require.NoError(t, errors.Join(r.add("lost"), r.add("lost too")))

@@ -38,15 +38,26 @@ var (
 	}
 )
 
-// eachForm runs test for each producer variant, in parallel, each with its own server.
+// eachForm runs test for each producer variant in turn, on one server.
 func eachForm(t *testing.T, test func(t *testing.T, r *producerRig)) {
 	t.Parallel()
+	s := start(t, testserver.RedisOptions{})
 	for _, form := range producerForms {
 		t.Run(form.name, func(t *testing.T) {
-			t.Parallel()
-			test(t, newProducerRig(t, start(t, testserver.RedisOptions{}), form, Options{}))
+			test(t, resetProducerRig(t, s, form))
 		})
 	}
+}
+
+// resetProducerRig returns a new rig on s, after undoing what an earlier rig has done there.
+func resetProducerRig(t *testing.T, s *testserver.Redis, form producerForm) *producerRig {
+	w := s.Witness()
+	defer w.Close()
+	// Deleting the user closes its connections, so that no earlier request runs after the flush.
+	for _, command := range []string{"ACL DELUSER app", "CONFIG SET maxmemory 0", "FLUSHALL", "SCRIPT FLUSH"} {
+		require.NoError(t, second(w.Do(strings.Fields(command)...)), command)
+	}
+	return newProducerRig(t, s, form, Options{})
 }
 
 // jobPadding makes a single job large enough to be pushed in a transaction.

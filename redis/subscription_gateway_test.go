@@ -75,7 +75,7 @@ func TestRestoringManyChannelsTakesFewRoundTrips(t *testing.T) {
 		last.Store(&turnCounter{Conn: conn})
 		return last.Load(), nil
 	}})
-	names := make([]string, 100000)
+	names := make([]string, redis.Sized(10_000, 100_000)) // about 4,000 fit in one round trip
 	for i := range names {
 		names[i] = fmt.Sprintf("user:%036d", i)
 	}
@@ -85,9 +85,9 @@ func TestRestoringManyChannelsTakesFewRoundTrips(t *testing.T) {
 	m, err := sub.Receive(t.Context())
 	require.NoError(t, err)
 	require.NotNil(t, m.Missed)
-	require.Contains(t, s.Text("INFO", "stats"), "pubsub_channels:100000")
+	require.Contains(t, s.Text("INFO", "stats"), fmt.Sprintf("pubsub_channels:%d\r\n", len(names)))
 	t.Log(last.Load().turns.Load(), "round trips")
-	require.LessOrEqual(t, last.Load().turns.Load(), int64(50))
+	require.LessOrEqual(t, last.Load().turns.Load(), int64(redis.Sized(8, 50)))
 	require.LessOrEqual(t, last.Load().most.Load(), int64(256<<10))
 }
 
@@ -134,7 +134,7 @@ func TestPayloadsOfAllSizesStayIntact(t *testing.T) {
 
 // The client has no slot map yet when the subscriptions start.
 func TestSubscriptionsStartAtTheirChannelsMaster(t *testing.T) {
-	servers := testserver.StartCluster(t)
+	servers := redis.BorrowCluster(t)
 	c := openClient(t, redis.NewCluster, redis.Options{Addrs: servers.Addrs()})
 	var all sync.WaitGroup
 	for i := range 30 {
@@ -213,7 +213,7 @@ func TestSubscriptionWritesFitASlowLink(t *testing.T) {
 }
 
 func TestSubscriptionsAvoidAMasterThatOutlastedADeadline(t *testing.T) {
-	servers := testserver.StartCluster(t)
+	servers := redis.BorrowCluster(t)
 	silent := servers.Master(servers.Nodes[0].Int("CLUSTER", "KEYSLOT", "a")).Addr()
 	var hangs atomic.Bool
 	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {

@@ -112,8 +112,7 @@ func TestStatusNamesMissingOptions(t *testing.T) {
 }
 
 func TestStatusAndCancelOnACluster(t *testing.T) {
-	t.Parallel()
-	c, err := Open(bg, Options{Addrs: testserver.StartCluster(t).Addrs()})
+	c, err := Open(bg, Options{Addrs: BorrowCluster(t).Addrs()})
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = c.Close(); <-c.Done() })
 
