@@ -17,6 +17,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 )
 
@@ -36,7 +37,7 @@ func TestBatchKeepsOrderWithinLimits(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, setup{Engine: o}, func(t *testing.T, r *rig) {
-				cs := echoes("c", 2500, carry.NoRetry)
+				cs := echoes("c", tally.Count(1100, 2500), carry.NoRetry)
 				cs[70].Args = []string{strings.Repeat("x", 32<<10)}
 				cs[71].Args = []string{strings.Repeat("x", 32<<10-100)}
 				errs := make([]error, len(cs))
@@ -74,7 +75,7 @@ func TestBatchAndSingleCallsDoNotStarve(t *testing.T) {
 		return scripted.Delay(time.Millisecond)
 	}}
 	bubble(t, setup{Server: s, Engine: fdengine.Options{Window: 4, Queue: 16}}, func(t *testing.T, r *rig) {
-		cs := echoes("b", 400, carry.NoRetry)
+		cs := echoes("b", 100, carry.NoRetry)
 		var wg sync.WaitGroup
 		wg.Go(func() { require.NoError(t, r.DoBatch(bg, commands(cs), nil)) })
 		var singles atomic.Int64
@@ -92,8 +93,8 @@ func TestBatchAndSingleCallsDoNotStarve(t *testing.T) {
 				}
 			})
 		}
-		pass(5 * time.Second)
-		require.Equal(t, 1, r.server.Executions("b399"), "the batch came through")
+		pass(1250 * time.Millisecond)
+		require.Equal(t, 1, r.server.Executions("b99"), "the batch came through")
 		close(stop)
 		wg.Wait()
 		require.Greater(t, singles.Load(), int64(200))

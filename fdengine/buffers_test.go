@@ -117,7 +117,7 @@ func TestCanceledCallsNeverShareBuffer(t *testing.T) {
 	for id := range 8 {
 		callers.Go(func() {
 			value := bytes.Repeat([]byte{byte(id)}, 600<<10)
-			for i := range tally.Count(18, 60) {
+			for i := range tally.Count(12, 60) {
 				ctx, cancel := context.WithCancel(bg)
 				if i%3 > 0 {
 					time.AfterFunc(rand.N(2*time.Millisecond), cancel)

@@ -132,7 +132,7 @@ func TestCancelRacingDecodeReleasesCommand(t *testing.T) {
 	require.NoError(t, err)
 	var wg sync.WaitGroup
 	var canceled, answered sync.Map
-	calls := tally.Count(300, 1250)
+	calls := tally.Count(150, 1250)
 	for g := range 8 {
 		wg.Go(func() {
 			for i := range calls {

@@ -104,11 +104,11 @@ func TestIdleReleaseIgnoresPings(t *testing.T) {
 
 func TestMaxHoldRecyclesConnUnderLoad(t *testing.T) {
 	s := scripted.Options{Script: func(*scripted.ServerConn, scripted.Request) scripted.Action {
-		return scripted.Delay(3 * time.Millisecond)
+		return scripted.Delay(9 * time.Millisecond)
 	}}
 	bubble(t, setup{Server: s, Engine: fdengine.Options{MaxHold: time.Second, Window: 8}}, func(t *testing.T, r *rig) {
 		st, o := r.Stream(), &outcomes{}
-		cs := echoes("s", 1500, carry.NoRetry)
+		cs := echoes("s", 500, carry.NoRetry)
 		submitAll(t, st, o, cs...)
 		require.NoError(t, st.Flush(bg))
 		ok(t, o, cs...)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 	"github.com/fdengine/fullduplex/pool"
 )
@@ -110,7 +111,7 @@ func TestLastReplyOverTCP(t *testing.T) {
 	var failures atomic.Int32
 	for i := range 32 {
 		wg.Go(func() {
-			for _, c := range echoes(itoa(i)+"-", 100, carry.NoRetry) {
+			for _, c := range echoes(itoa(i)+"-", tally.Count(30, 100), carry.NoRetry) {
 				if e.Do(bg, c) != nil || s.Executions(c.Token) != 1 {
 					failures.Add(1)
 				}

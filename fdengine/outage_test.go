@@ -13,6 +13,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 	"github.com/fdengine/fullduplex/pool"
 )
@@ -79,6 +80,9 @@ func TestDialsFollowBackoff(t *testing.T) {
 					n += r.leaser.Counts().Granted
 				}
 				at = append(at, time.Duration(n))
+				if n >= len(rs) && !tally.Full() {
+					break
+				}
 			}
 			for i := 1; i < len(at); i++ {
 				buckets[time.Duration(i)] = int(at[i] - at[i-1])
@@ -125,7 +129,7 @@ func TestMaxOutageDefaultsAndOverrides(t *testing.T) {
 	require.InDelta(t, 5, wait(fdengine.Options{}, false).Seconds(), 0.1, "a wrong port is a wrong address")
 	bubble(t, setup{NoStart: true, Engine: fdengine.Options{MaxOutage: -1}}, func(t *testing.T, r *rig) {
 		c := r.later(bg, scripted.Echo("c"))
-		pass(time.Hour)
+		pass(time.Duration(tally.Count(3, 60)) * time.Minute)
 		r.listen()
 		require.NoError(t, <-c)
 	})

@@ -124,7 +124,7 @@ func noise(n int) []byte {
 
 func TestRepliesArriveInAnyPiecesBetweenPushes(t *testing.T) {
 	bodies := noise(5 << 20)
-	for seed := range uint64(tally.Count(6, 40)) {
+	for seed := range uint64(tally.Count(3, 40)) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		// Sizes have any magnitude, and half of them are next to a power of two, as the buffer's are.
 		size := func(maxLog int) int {

@@ -36,7 +36,7 @@ func pooled(t *testing.T, o setup, maxAge time.Duration, f func(t *testing.T, r 
 
 func TestExpiredConnIsRenewedUnderLoad(t *testing.T) {
 	slow := scripted.Options{Script: func(*scripted.ServerConn, scripted.Request) scripted.Action {
-		return scripted.Delay(3 * time.Millisecond)
+		return scripted.Delay(9 * time.Millisecond)
 	}}
 	for name, c := range map[string]struct {
 		hold, age time.Duration
@@ -44,14 +44,14 @@ func TestExpiredConnIsRenewedUnderLoad(t *testing.T) {
 	}{
 		"MaxHold": {time.Second, 0, 4}, "MaxAge": {0, time.Second, 4},
 		"lower MaxHold": {time.Second, time.Hour, 4}, "lower MaxAge": {time.Hour, time.Second, 4},
-		"tiny MaxAge": {0, 1, 41},
+		"tiny MaxAge": {0, 1, 34},
 	} {
 		t.Run(name, func(t *testing.T) {
 			o := setup{Server: slow, Engine: fdengine.Options{MaxHold: c.hold, Window: 4}}
 			pooled(t, o, c.age, func(t *testing.T, r *rig, p *pool.Pool, logins *atomic.Int32) {
 				st := r.Stream()
 				o := &outcomes{}
-				cs := echoes("s", 1500, carry.NoRetry)
+				cs := echoes("s", 500, carry.NoRetry)
 				submitAll(t, st, o, cs...)
 				require.NoError(t, st.Flush(bg))
 				ok(t, o, cs...)

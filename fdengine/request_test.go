@@ -14,6 +14,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/internal/testrig/memnet"
 	"github.com/fdengine/fullduplex/internal/testrig/reuse"
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
@@ -34,7 +35,7 @@ func TestEncoderOwnedBufferIsNotModified(t *testing.T) {
 				own := &ownBufferCmd{Cmd: scripted.Echo("own")}
 				own.req = append(make([]byte, 0, 2*size), scripted.AppendRequest(nil, "ECHO", "own", string(bytes.Repeat([]byte("o"), size)))...)
 				before := bytes.Clone(own.req[:cap(own.req)])
-				for i := range 20 {
+				for i := range tally.Count(7, 20) {
 					require.NoError(t, r.Do(bg, own))
 					for j := range 1 + i%3 {
 						other := scripted.Echo(fmt.Sprintf("other%d-%d", i, j))
@@ -208,7 +209,7 @@ func TestLargeRequestsAndRepliesDoNotDeadlock(t *testing.T) {
 			bubble(t, setup{Server: s, OnDial: dial}, func(t *testing.T, r *rig) {
 				oc := &outcomes{}
 				var cs []*scripted.Cmd
-				for i := range 4 {
+				for i := range tally.Count(2, 4) {
 					cs = append(cs, scripted.Echo("get"+itoa(i)), &scripted.Cmd{Token: "set" + itoa(i), Args: []string{big}})
 				}
 				cs = append(cs, echoes("e", 100, carry.NoRetry)...)

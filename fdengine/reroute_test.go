@@ -12,6 +12,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 )
 
@@ -142,14 +143,14 @@ func TestConcurrentRedirectsGetOwnReplies(t *testing.T) {
 		var wg sync.WaitGroup
 		for g := range 8 {
 			wg.Go(func() {
-				for i := range 100 {
+				for i := range tally.Count(40, 100) {
 					c := scripted.Echo([]string{"m", "s"}[i%2] + itoa(g) + "-" + itoa(i))
 					require.NoError(t, p.a.Do(bg, c))
 					require.Equal(t, c.Token, c.Reply)
 				}
 			})
 			wg.Go(func() {
-				for i := range 20 {
+				for i := range tally.Count(8, 20) {
 					cs := []fdengine.Command{scripted.Echo("m" + itoa(g) + "b" + itoa(i)), scripted.Echo("s" + itoa(g) + "b" + itoa(i))}
 					require.NoError(t, p.a.DoBatch(bg, cs, nil))
 				}

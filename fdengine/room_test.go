@@ -144,9 +144,10 @@ func TestQueueStaysBoundedDuringOutage(t *testing.T) {
 		o := fdengine.Options{QueueBytes: 1 << 20, WindowBytes: 1 << 20, Window: 100}
 		bubble(t, setup{NoStart: true, Engine: o}, func(t *testing.T, r *rig) {
 			oc := &outcomes{}
+			value := strings.Repeat("x", size)
 			var accepted []string
 			for i := range tries {
-				c := &scripted.Cmd{Token: fmt.Sprint(i), Args: []string{strings.Repeat("x", size)}}
+				c := &scripted.Cmd{Token: fmt.Sprint(i), Args: []string{value}}
 				if err := r.TrySubmit(c, oc); err == nil {
 					accepted = append(accepted, c.Token)
 				}
@@ -156,7 +157,7 @@ func TestQueueStaysBoundedDuringOutage(t *testing.T) {
 			require.Equal(t, uint64(tries-len(accepted)), st.Rejected)
 			ctx, cancel := context.WithTimeout(bg, time.Second)
 			defer cancel()
-			require.ErrorIs(t, r.Submit(ctx, &scripted.Cmd{Token: "late", Args: []string{strings.Repeat("x", size)}}, oc), context.DeadlineExceeded)
+			require.ErrorIs(t, r.Submit(ctx, &scripted.Cmd{Token: "late", Args: []string{value}}, oc), context.DeadlineExceeded)
 			r.listen()
 			pass(5 * time.Second)
 			require.Equal(t, accepted, r.server.Order(), "in order, once")

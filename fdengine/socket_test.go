@@ -39,15 +39,16 @@ func TestSocketResetResendsOnlyUnwritten(t *testing.T) {
 	require.NoError(t, e.Do(bg, scripted.Echo("warm")))
 	s.FreezeReads(true)
 	o, cs := &outcomes{}, echoes("big", 16, carry.NoRetry)
+	value := strings.Repeat("x", 1<<20)
 	for _, c := range cs {
-		c.Args = []string{strings.Repeat("x", 1<<20)}
+		c.Args = []string{value}
 	}
 	submitAll(t, e, o, cs...)
-	require.Eventually(t, func() bool { n := e.Stats().QueueCommands; return n > 0 && n < 16 }, 20*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { n := e.Stats().QueueCommands; return n > 0 && n < 16 }, 20*time.Second, 10*time.Millisecond)
 	s.ResetConns()
 	s.FreezeReads(false)
 	require.NoError(t, e.Do(bg, scripted.Echo("last")))
-	require.Eventually(t, func() bool { return o.count() == 16 }, 20*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { return o.count() == 16 }, 20*time.Second, 10*time.Millisecond)
 	inDoubt := 0
 	for _, c := range cs {
 		if err, _ := o.of(c); err != nil {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 )
 
@@ -134,7 +135,7 @@ func TestCancelRacingAdmissionKeepsCapacity(t *testing.T) {
 			seed := rng.Uint64()
 			wg.Go(func() {
 				own := rand.New(rand.NewPCG(seed, 1))
-				for range 100 {
+				for range tally.Count(30, 100) {
 					ctx, cancel := context.WithCancel(bg)
 					if own.IntN(2) == 0 {
 						go cancel()
@@ -218,14 +219,16 @@ func TestCanceledWaitersAreFreed(t *testing.T) {
 		submitAll(t, r, o, scripted.Echo("busy"), scripted.Echo("queued"))
 		go func() { o.Complete(nil, r.Do(bg, scripted.Echo("stays"))) }()
 		synctest.Wait()
+		const size = 100 << 10
+		waiters := tally.Count(250, 1000)
 		before := heap()
-		for range 1000 {
+		for range waiters {
 			ctx, cancel := context.WithTimeout(bg, time.Millisecond)
-			require.Error(t, r.Do(ctx, scripted.Echo(strings.Repeat("x", 100<<10))))
+			require.Error(t, r.Do(ctx, scripted.Echo(strings.Repeat("x", size))))
 			cancel()
 		}
 		pass(time.Second)
-		require.Less(t, heap(), before+20<<20)
+		require.Less(t, int(heap()), int(before)+waiters*size/5)
 		_ = r.Close()
 	})
 }

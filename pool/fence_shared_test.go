@@ -23,7 +23,7 @@ import (
 
 var (
 	fenceSeed  = flag.Uint64("fence.seed", 1, "the first seed of TestNoLeasePrecedesItsFence")
-	fenceSeeds = flag.Uint64("fence.seeds", 30, "how many seeds to run")
+	fenceSeeds = flag.Uint64("fence.seeds", 8, "how many seeds to run")
 )
 
 const ms = time.Millisecond

@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/pool"
 )
@@ -270,7 +271,7 @@ func TestConnWithoutSessionIsNotFenced(t *testing.T) {
 func TestDialFailsOnceThePoolIsClosed(t *testing.T) {
 	for _, closeIn := range []pool.Phase{pool.PhaseCredentials, pool.PhaseHandshake, pool.PhaseOnConnect} {
 		for _, lost := range []int{1, 10} {
-			for range 100 { // the dial races with its cancel
+			for range tally.Count(30, 100) { // the dial races with its cancel
 				var p *pool.Pool // nil until the connections are lost
 				var phases []pool.Phase
 				enter := func(phase pool.Phase) error {

@@ -132,7 +132,7 @@ func TestFaultyLogHandlerDoesNotBlockPool(t *testing.T) {
 			_, err := p.Lease(context.Background())
 			require.ErrorIs(t, err, errBoom)
 			s.failWith(nil)
-			for range 2000 {
+			for range 1100 { // more lines than the logger holds back
 				p.Remove(lease(t, p), nil)
 			}
 		})

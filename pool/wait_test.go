@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/pool"
 )
 
@@ -148,8 +149,9 @@ func TestCanceledWaiterReturnsItsSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &peer{}
 		p := newPool(t, pool.Options{DialFunc: s.dial, Size: 1})
+		rounds := tally.Count(500, 2000)
 		served := 0
-		for i := range 2000 {
+		for i := range rounds {
 			held := lease(t, p)
 			ctx, cancel := context.WithCancel(context.Background())
 			got := leaseAsync(ctx, p)
@@ -174,18 +176,18 @@ func TestCanceledWaiterReturnsItsSlot(t *testing.T) {
 			require.Equal(t, st.Idle, st.Open, "round %d: nothing may be out", i)
 		}
 		require.Positive(t, served)
-		require.Less(t, served, 2000)
+		require.Less(t, served, rounds)
 	})
 }
 
 // The pool's capacity stays exactly Options.Size, even if Lease calls are canceled just as they are
 // served. Eight callers cancel at random times and return some leases twice.
 func TestSizeLimitHoldsUnderRaces(t *testing.T) {
-	const size, callers, rounds = 3, 8, 10_000
+	const size, callers = 3, 8
 	s := &peer{}
 	p := newPool(t, pool.Options{DialFunc: s.dial, Size: size})
 	var left, got, out atomic.Int64
-	left.Store(rounds)
+	left.Store(int64(tally.Count(2500, 10_000)))
 	var wg sync.WaitGroup
 	for range callers {
 		wg.Go(func() {

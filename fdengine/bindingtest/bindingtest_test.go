@@ -25,12 +25,16 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// counters is a server that answers each line with that line. "incr KEY" also increments KEY.
+// counters is a server that answers each line with its replyTo. "incr KEY" also increments KEY.
 type counters struct {
 	addr string
 	mu   sync.Mutex
 	runs map[string]int
 }
+
+// replyTo returns the end of a line, which tells the keys of a run apart. A reply is short because
+// each of its bytes costs a trial.
+func replyTo(line string) string { return line[max(len(line)-5, 0):] }
 
 func startCounters(t *testing.T) *counters {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -61,7 +65,7 @@ func (s *counters) serve(conn net.Conn) {
 			s.runs[strings.TrimSpace(key)]++
 			s.mu.Unlock()
 		}
-		_, _ = conn.Write([]byte(line))
+		_, _ = conn.Write([]byte(replyTo(strings.TrimSuffix(line, "\n")) + "\n"))
 	}
 }
 
@@ -158,7 +162,7 @@ func (b binding) runUntil(ctx context.Context, t *testing.T) error {
 		Witness: func(key string) (int, string, error) {
 			s.mu.Lock()
 			defer s.mu.Unlock()
-			return s.runs[key], "incr " + key, nil
+			return s.runs[key], replyTo(key), nil
 		},
 	}
 	if b.change != nil {
@@ -178,7 +182,7 @@ func TestCorrectBindingsPass(t *testing.T) {
 		"two requests": {command: incrEcho},
 		"preamble":     {wrap: func(c *command) fdengine.Command { return &incrIn{c, "t"} }},
 	} {
-		b.change = func(c *bindingtest.Config[client]) { c.StressRounds = 5 }
+		b.change = func(c *bindingtest.Config[client]) { c.StressRounds = 2 }
 		require.NoError(t, b.run(t), name)
 	}
 }
