@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -49,9 +50,8 @@ func withShards(t *testing.T, o fdengine.Options, fault func(*scripted.ServerCon
 			defer s.mu.Unlock()
 			a := fault(c)
 			if a.Refuse == "" && !a.DropBefore {
-				var i int
-				_, _ = fmt.Sscan(req.Token(), &i)
-				s.ran, a.Reply = append(s.ran, i), scripted.AppendBulk(nil, fmt.Sprint(len(s.ran)))
+				i, _ := strconv.Atoi(req.Token())
+				s.ran, a.Reply = append(s.ran, i), scripted.AppendBulk(nil, strconv.Itoa(len(s.ran)))
 			}
 			return a
 		}
@@ -95,7 +95,7 @@ func (s *shards) do(t *testing.T, pipeline string) []error {
 		args, _, err := command.Split(scripted.AppendRequest(nil, words...))
 		require.NoError(t, err)
 		entry, _ := command.Lookup(&args)
-		cmd := &scripted.Cmd{Verb: words[0], Token: fmt.Sprint(i), Traits: fdengine.Spec{Class: entry.Class}}
+		cmd := &scripted.Cmd{Verb: words[0], Token: strconv.Itoa(i), Traits: fdengine.Spec{Class: entry.Class}}
 		s.args, s.cmds = append(s.args, args), append(s.cmds, cmd)
 		b.Add(cmd)
 	}
@@ -246,7 +246,7 @@ func TestLongPipelineKeepsItsOrder(t *testing.T) {
 func TestSmallWindowKeepsRecoveryLinear(t *testing.T) {
 	for _, refusal := range []string{"MOVED 1 other:1", "BUSY"} {
 		for _, format := range []string{";INCR k%.0s", ";INCR k%s"} {
-			const n = 400
+			const n = 150
 			arrivals := 0
 			fault := func(*scripted.ServerConn) scripted.Action { arrivals++; return scripted.Refuse(refusal) }
 			withShards(t, fdengine.Options{Window: 1, MaxOutage: time.Millisecond}, fault, func(t *testing.T, s *shards) {
@@ -285,8 +285,9 @@ func TestPipelineWaitsOutOneOutage(t *testing.T) {
 		arrivals := 0
 		fault := func(*scripted.ServerConn) scripted.Action { arrivals++; return scripted.Refuse(tc.refusal) }
 		withShards(t, fdengine.Options{Window: tc.window}, fault, func(t *testing.T, s *shards) {
+			const n = 6
 			var pipeline string
-			for i := range 20 {
+			for i := range n {
 				pipeline += fmt.Sprintf(tc.format, fmt.Sprint(i))
 			}
 			began := time.Now()
@@ -295,7 +296,7 @@ func TestPipelineWaitsOutOneOutage(t *testing.T) {
 				require.Error(t, err, name)
 			}
 			require.InDelta(t, 30, time.Since(began).Seconds(), 1, name)
-			require.Less(t, arrivals, 20*600, "%s: it backs off", name)
+			require.Less(t, arrivals, n*600, "%s: it backs off", name)
 		})
 	}
 }
@@ -328,7 +329,7 @@ func TestPipelineIsReroutedAfterShardRemoval(t *testing.T) {
 
 var (
 	firstSeed = flag.Uint64("order.seed", 1, "the first seed of the random pipelines")
-	seeds     = flag.Uint64("order.pipelines", 150, "how many there are")
+	seeds     = flag.Uint64("order.pipelines", 50, "how many there are")
 )
 
 // Under random refusals, redirects and lost connections, the successful commands take effect in

@@ -3,6 +3,7 @@ package stream
 import (
 	"context"
 	"fmt"
+	"strconv"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -82,9 +83,10 @@ func (m *meter) attach(w worker) worker {
 // heldBy returns a simulated consumer group with n entries, all pending for the named consumer with
 // the given idle time.
 func heldBy(name string, n int, idle time.Duration) *model {
-	m := &model{length: n, read: n}
+	m := &model{length: n, read: n, pending: make([]*slot, n)}
+	since := time.Now().Add(-idle)
 	for i := range n {
-		m.pending = append(m.pending, &slot{Pending{ID: fmt.Sprint(i+1, "-0"), Consumer: name, Deliveries: 1}, time.Now().Add(-idle)})
+		m.pending[i] = &slot{Pending{ID: strconv.Itoa(i+1) + "-0", Consumer: name, Deliveries: 1}, since}
 	}
 	return m
 }

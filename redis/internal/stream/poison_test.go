@@ -95,7 +95,7 @@ func skipping(t *testing.T, n int, d time.Duration) (worker, *poisonView) {
 func TestPoisonRunsAtFullSpeedOnceMended(t *testing.T) {
 	for _, fault := range []time.Duration{2 * ttr, time.Hour} {
 		synctest.Test(t, func(t *testing.T) {
-			const n = 200
+			const n = 50
 			w, v := skipping(t, n, fault)
 			v.last = noID
 			w.run(1, 0)

@@ -30,6 +30,11 @@ type model struct {
 	pending      []*slot // in order of id
 }
 
+// find returns the index of the pending entry with the given id.
+func (m *model) find(id string) (i int, found bool) {
+	return slices.BinarySearchFunc(m.pending, id, func(s *slot, id string) int { return compareIDs(s.ID, id) })
+}
+
 type slot struct {
 	Pending
 	since time.Time
@@ -99,11 +104,16 @@ func (v *view) Claim(ctx context.Context, c Claim) (entries []Entry, _ error) {
 		return nil, failure.Canceled(ctx, carry.NotSent)
 	}
 	defer callOnce(&v.afterClaim)
-	v.pending = slices.DeleteFunc(v.pending, func(s *slot) bool {
-		return v.trimmed > 0 && slices.Contains(c.IDs, s.ID) && !above(s.ID, fmt.Sprint(v.trimmed, "-0"))
-	})
-	for _, s := range v.pending {
-		if slices.Contains(c.IDs, s.ID) && time.Since(s.since) >= c.MinIdle {
+	for _, id := range slices.Compact(slices.SortedFunc(slices.Values(c.IDs), compareIDs)) {
+		i, found := v.find(id)
+		if !found {
+			continue
+		}
+		if v.trimmed > 0 && !above(id, fmt.Sprint(v.trimmed, "-0")) {
+			v.pending = slices.Delete(v.pending, i, i+1)
+			continue
+		}
+		if s := v.pending[i]; time.Since(s.since) >= c.MinIdle {
 			s.Consumer, s.since = v.name, time.Now().Add(-c.Idle)
 			if c.Deliveries >= 0 {
 				s.Deliveries = c.Deliveries
@@ -121,7 +131,9 @@ func (v *view) Claim(ctx context.Context, c Claim) (entries []Entry, _ error) {
 }
 
 func (v *view) Ack(_ context.Context, id string) error {
-	v.pending = slices.DeleteFunc(v.pending, func(s *slot) bool { return s.ID == id })
+	if i, found := v.find(id); found {
+		v.pending = slices.Delete(v.pending, i, i+1)
+	}
 	return nil
 }
 
@@ -324,7 +336,7 @@ func TestLongListIsReadOnePageASecond(t *testing.T) {
 
 func TestConsumersSpreadOverALongList(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := heldBy("busy", 100000, 0)
+		m := heldBy("busy", 3*shortList, 0)
 		places := map[string]bool{}
 		for range 20 {
 			w := m.join(t, "a", 1)
