@@ -326,7 +326,7 @@ func TestConsumerAcceptsClientCommands(t *testing.T) {
 // Connections are dropped at random while several goroutines work on jobs. The server records which
 // connection reserved each job, and checks that every touch and delete arrives on that connection.
 func TestNoCommandForAJobEverReachesAnotherConnection(t *testing.T) {
-	for seed := range uint64(tally.Count(5, 20)) {
+	for seed := range uint64(tally.Count(2, 20)) {
 		var mu sync.Mutex
 		rng := rand.New(rand.NewPCG(seed, 1))
 		reservedOn := map[string]int{}

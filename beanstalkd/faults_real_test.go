@@ -13,6 +13,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
@@ -44,7 +45,8 @@ func TestCanceledReserveLosesNoJob(t *testing.T) {
 	rng := rand.New(rand.NewPCG(3, 4))
 	got := map[string]int{}
 	firsts := 0
-	for round := range 200 {
+	rounds := tally.Count(60, 200)
+	for round := range rounds {
 		body := fmt.Sprint(round)
 		ctx, cancel := context.WithTimeout(bg, 10*time.Millisecond)
 		put := make(chan error, 1)
@@ -65,8 +67,8 @@ func TestCanceledReserveLosesNoJob(t *testing.T) {
 		require.NoError(t, j.Delete(bg))
 		require.NoError(t, <-put)
 	}
-	require.Len(t, got, 200)
-	t.Logf("%d of 200 went to the first", firsts)
+	require.Len(t, got, rounds)
+	t.Logf("%d of %d went to the first", firsts, rounds)
 	require.Empty(t, testserver.AskTubes(t, srv.Addr()).Count("default"))
 }
 

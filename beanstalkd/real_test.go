@@ -12,6 +12,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
@@ -160,7 +161,7 @@ func TestRandomPipelinedCommandsMatchSequentialReplies(t *testing.T) {
 	w := testserver.AskTubes(t, alone.Addr())
 	c := realClient(t, shared.Addr(), func(o *Options) { o.MaxJobSize = -1 })
 	rng := rand.New(rand.NewPCG(1, 2))
-	for round := range 20 {
+	for round := range tally.Count(4, 20) {
 		var want []string
 		var cmds []fdengine.Command
 		puts := 0
@@ -324,7 +325,7 @@ func TestDecodeErrorFailsOnlyItsCommand(t *testing.T) {
 
 func TestHugeJobRoundTripsUnlessOverMaxReply(t *testing.T) {
 	t.Parallel()
-	const size = 8 << 20
+	size := tally.Count(3, 8) << 20
 	srv := testserver.StartBeanstalkd(t, "-z", fmt.Sprint(size))
 	c := realClient(t, srv.Addr(), func(o *Options) { o.MaxJobSize = size })
 	body := []byte(replyLikeBody(size))

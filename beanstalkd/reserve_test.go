@@ -16,6 +16,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/internal/testrig/memnet"
 	"github.com/fdengine/fullduplex/internal/testrig/relay"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
@@ -270,7 +271,7 @@ func TestIdleCutsOfAReserveAreNoOutage(t *testing.T) {
 	bubble(t, emptyTube, func(t *testing.T, s *fake) {
 		c := s.consumer(t, s.behindBalancer(300*time.Millisecond, 0))
 		defer end(t, c)
-		ctx, cancel := context.WithTimeout(bg, 5*time.Minute)
+		ctx, cancel := context.WithTimeout(bg, time.Duration(tally.Count(2, 5))*time.Minute)
 		defer cancel()
 		_, err := c.Reserve(ctx)
 		require.Error(t, ctx.Err(), "Reserve gave up: %v", err)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/internal/testrig/memnet"
 	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/pool"
@@ -292,7 +293,7 @@ func TestReserveReadsLargeJobInPieces(t *testing.T) {
 // the connection is closed and the server releases the job.
 func TestJobRacingWithCancelIsReturnedOrReleased(t *testing.T) {
 	taken, left := 0, 0
-	for range 200 {
+	for range tally.Count(60, 200) {
 		bubble(t, func(r request) string {
 			if r.Line == "reserve" {
 				time.Sleep(time.Second)

@@ -134,8 +134,8 @@ func TestJobsAreStoredOnceAndInOrderDespiteLostReplies(t *testing.T) {
 			return replyLoser{conn, &reads}, err
 		}})
 		p := r.own(r.open(c, "mail", redis.ProducerOptions{Lanes: 1}))
-		jobs := tally.Count(2000, 6000)
-		var immediate, later []string // callbacks do not overlap, so they need no lock
+		jobs := tally.Count(1100, 6000) // more than a batch
+		var immediate, later []string   // callbacks do not overlap, so they need no lock
 		calls := 0
 		for i := range jobs {
 			job, ids := enqueue.Job{Task: "t"}, &immediate
@@ -153,8 +153,9 @@ func TestJobsAreStoredOnceAndInOrderDespiteLostReplies(t *testing.T) {
 		require.NoError(t, second(p.Shutdown(bg)))
 		<-p.Done()
 		require.Equal(t, jobs, calls)
-		require.Equal(t, append(immediate, later...), r.ids())
-		require.Len(t, slices.Compact(slices.Sorted(slices.Values(r.ids()))), jobs)
+		stored := r.ids()
+		require.Equal(t, append(immediate, later...), stored)
+		require.Len(t, slices.Compact(slices.Sorted(slices.Values(stored))), jobs)
 		require.EqualValues(t, jobs, p.Stats().Added)
 		require.Positive(t, p.Stats().Deduplicated)
 		require.ErrorIs(t, second(p.Enqueue(bg, enqueue.Job{Task: "t"})), fdengine.ErrClosed)
@@ -258,8 +259,7 @@ func TestAQueueIsRegisteredAgainButNotForEachJob(t *testing.T) {
 
 		r.do("DEL", set)
 		r.do("CONFIG", "RESETSTAT")
-		const jobs = 5000
-		for range jobs {
+		for range tally.Count(1000, 5000) {
 			require.NoError(t, p.EnqueueAsync(bg, enqueue.Job{Task: "t"}, func(string, error) {}))
 		}
 		require.NoError(t, second(p.Shutdown(bg)))

@@ -68,6 +68,14 @@ func produce(t *testing.T, s *Service, jobs int, add func(i int, done func(error
 	return first
 }
 
+// jobCount returns full under make managed, and short otherwise.
+func jobCount(short, full int) int {
+	if *binDir != "" {
+		return full
+	}
+	return short
+}
+
 // wide returns the 40 arguments of job i, so that 100 jobs exceed 3,999.
 func wide(i int) []any { return slices.Repeat([]any{i}, 40) }
 
@@ -76,7 +84,7 @@ func produceList(t *testing.T, s *Service) error { return pushWith(t, s, open(t,
 func pushWith(t *testing.T, s *Service, c *redis.Client) error {
 	p, err := redis.NewListProducer(c, redis.ProducerOptions{Key: "q"})
 	require.NoError(t, err)
-	return produce(t, s, 2000, func(i int, done func(error)) error {
+	return produce(t, s, jobCount(400, 2000), func(i int, done func(error)) error {
 		return p.PushAsync(t.Context(), fmt.Sprint("job ", i), done)
 	}, "LLEN", "q")
 }
@@ -84,7 +92,7 @@ func pushWith(t *testing.T, s *Service, c *redis.Client) error {
 func produceStream(t *testing.T, s *Service) error {
 	p, err := redis.NewStreamProducer(open(t, s.options()), redis.ProducerOptions{Key: "q", GrowBatches: true})
 	require.NoError(t, err)
-	return produce(t, s, 400, func(i int, done func(error)) error {
+	return produce(t, s, jobCount(200, 400), func(i int, done func(error)) error {
 		return p.AddAsync(t.Context(), func(_ string, err error) { done(err) }, wide(i)...)
 	}, "XLEN", "q")
 }
@@ -93,7 +101,7 @@ func produceScript(t *testing.T, s *Service) error {
 	script := redis.NewScript("return redis.call('RPUSH', KEYS[1], ARGV[1])")
 	p, err := redis.NewScriptProducer(open(t, s.options()), script, redis.ProducerOptions{Key: "q"})
 	require.NoError(t, err)
-	return produce(t, s, 400, func(i int, done func(error)) error {
+	return produce(t, s, jobCount(200, 400), func(i int, done func(error)) error {
 		return p.RunAsync(t.Context(), func(_ redis.Reply, err error) { done(err) }, []string{"q"}, wide(i)...)
 	}, "LLEN", "q")
 }
@@ -107,7 +115,7 @@ func framework[O any](newProducer func(*redis.Client, O) (*enqueue.Producer, err
 			return err
 		}
 		defer p.Shutdown(bounded(t))
-		return produce(t, s, 30, func(_ int, done func(error)) error {
+		return produce(t, s, jobCount(10, 30), func(_ int, done func(error)) error {
 			return p.EnqueueAsync(t.Context(), job, func(_ string, err error) { done(err) })
 		}, count...)
 	}
