@@ -36,7 +36,7 @@ func (n *fakeNodes) Ask(ctx context.Context, addr string) (cluster.Topology, err
 	if !ok {
 		return cluster.Topology{}, errRefused
 	}
-	return topology(view), nil
+	return cachedTopology(view), nil
 }
 
 func (n *fakeNodes) set(views map[string]string) {
@@ -49,6 +49,18 @@ func (n *fakeNodes) seen() []string {
 	n.Lock()
 	defer n.Unlock()
 	return n.asked
+}
+
+var topologies sync.Map // by rows
+
+// cachedTopology is topology for servers that are asked often. A Topology is immutable, and slow to
+// build under the race detector.
+func cachedTopology(rows string) cluster.Topology {
+	cached, ok := topologies.Load(rows)
+	if !ok {
+		cached, _ = topologies.LoadOrStore(rows, topology(rows))
+	}
+	return cached.(cluster.Topology)
 }
 
 // withRefresher runs f in a synctest bubble, with a Refresher that has already loaded the complete

@@ -66,7 +66,7 @@ func TestRefresherLooksBeyondARefusingSample(t *testing.T) {
 			if strings.Contains(refusing, addr[:1]) {
 				return cluster.Topology{}, failedHandshake(addr, pool.Permanent(errPassword))
 			}
-			return topology("a,b,c=0-99 d,e,f=100-16383"), nil
+			return cachedTopology("a,b,c=0-99 d,e,f=100-16383"), nil
 		}
 		r := cluster.NewRefresher(cluster.RefresherOptions{Seeds: []string{"a:1"}, Ask: ask})
 		defer r.Close()

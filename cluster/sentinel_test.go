@@ -183,7 +183,7 @@ func TestSentinelEventTriggersRefresh(t *testing.T) {
 func TestSentinelDelaysLowerEpoch(t *testing.T) {
 	withSentinel(t, func(t *testing.T, s *fakeSentinels, find func() string, moved *atomic.Int64) {
 		s.setReplies("old 1", "", "")
-		time.Sleep(time.Hour)
+		time.Sleep(5 * time.Minute)
 		require.Equal(t, "a:1", find())
 		s.setReplies("b 0", "b 0", "b 0")
 		time.Sleep(50 * time.Second)

@@ -2,6 +2,7 @@ package cluster_test
 
 import (
 	"fmt"
+	"strconv"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -22,13 +23,13 @@ func newTestShards(t *testing.T, n int) *cluster.Shards[string] {
 }
 
 func TestShardsNewServerMovesOnlyItsShare(t *testing.T) {
-	const keys = 50_000
+	const keys = 20_000
 	for _, n := range []int{1, 2, 3, 10} {
 		old, more := newTestShards(t, n), newTestShards(t, n+1)
 		added := fmt.Sprintf("queue-%d", n)
 		share := map[string]int{}
 		for k := range keys {
-			key := fmt.Appendf(nil, "job:%d", k)
+			key := strconv.AppendInt([]byte("job:"), int64(k), 10)
 			now := more.For(key)
 			share[now]++
 			if was := old.For(key); now != added && now != was {

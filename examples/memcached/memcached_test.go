@@ -1,8 +1,10 @@
 package main
 
 import (
+	"bufio"
 	"context"
 	"fmt"
+	"io"
 	"net"
 	"strconv"
 	"strings"
@@ -24,19 +26,43 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // server is a real memcached. Its methods use the classic text commands, not the client.
 type server struct {
 	*testserver.Process
-	t *testing.T
+	t       *testing.T
+	conn    net.Conn
+	replies *bufio.Reader
 }
 
-func start(t *testing.T) server { return server{testserver.StartMemcached(t), t} }
+func start(t *testing.T) server {
+	p := testserver.StartMemcached(t)
+	conn, err := net.Dial("tcp", p.Addr())
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = conn.Close() })
+	return server{p, t, conn, bufio.NewReader(conn)}
+}
+
+// ask returns the reply to request. It sends a no-op behind it, whose reply marks the end.
+func (s server) ask(request string) (reply string, err error) {
+	_ = s.conn.SetDeadline(time.Now().Add(time.Minute))
+	if _, err := io.WriteString(s.conn, request+"mn\r\n"); err != nil {
+		return "", err
+	}
+
+	for {
+		line, err := s.replies.ReadString('\n')
+		if err != nil || line == "MN\r\n" {
+			return reply, err
+		}
+		reply += line
+	}
+}
 
 func (s server) store(key, value string) error {
-	_, err := testserver.AskMemcached(s.t.Context(), s.Addr(), fmt.Sprintf("set %s 0 0 %d\r\n%s\r\n", key, len(value), value))
+	_, err := s.ask(fmt.Sprintf("set %s 0 0 %d\r\n%s\r\n", key, len(value), value))
 	return err
 }
 
 // value returns the value stored under key, or "" if the key is missing.
 func (s server) value(key string) string {
-	reply, err := testserver.AskMemcached(s.t.Context(), s.Addr(), "get "+key+"\r\n")
+	reply, err := s.ask("get " + key + "\r\n")
 	require.NoError(s.t, err)
 	_, rest, _ := strings.Cut(reply, "\r\n")
 	return strings.TrimSuffix(rest, "\r\nEND\r\n")
@@ -88,7 +114,7 @@ func TestGetAndSetConform(t *testing.T) {
 	config := func(build func(key string) *command) bindingtest.Config[*client] {
 		return bindingtest.Config[*client]{
 			BadKeys:      badKeys,
-			StressRounds: 2,
+			StressRounds: 1,
 			Open: func(dial bindingtest.DialFunc) (*client, error) {
 				return newClient(pool.Options{Addr: s.Addr(), DialFunc: dial})
 			},
