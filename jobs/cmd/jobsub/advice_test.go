@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/internal/testrig/relay"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
@@ -121,7 +122,8 @@ func TestAnOutageAdvisesTheExactResume(t *testing.T) {
 		})
 	}})
 	r.to = strings.Replace(r.to, r.server.Addr(), link.Addr(), 1)
-	input, marks := markedJobs(3000, noFields)
+	n := tally.Count(1200, 3000) // the journal announces 1,024 lines at a time
+	input, marks := markedJobs(n, noFields)
 	flags := resuming(t, input)
 	var s summary
 	var errs string
@@ -134,7 +136,7 @@ func TestAnOutageAdvisesTheExactResume(t *testing.T) {
 	require.NotContains(t, errs, "--maybe")
 
 	_, out, errs := jobsub("", append([]string{"submit", "--dry-run", "--to", r.to}, flags...)...)
-	require.Contains(t, out, "jobs=3000 once=0 in_doubt=0 ")
+	require.Contains(t, out, fmt.Sprintf("jobs=%d once=0 in_doubt=0 ", n))
 	require.Contains(t, errs, fmt.Sprint(s.Maybe, " of the jobs were in flight"))
 
 	healed.Store(true)

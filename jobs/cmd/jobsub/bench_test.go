@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
@@ -22,6 +23,7 @@ func TestBenchMeasuresEveryKindOfTarget(t *testing.T) {
 	stream := "redis://" + s.Addr() + "?stream=s"
 	list := "redis://" + s.Addr() + "?list=l"
 	tube := "beanstalk://" + b.Addr() + "/t"
+	jobs := tally.Count(150, 500)
 	for name, args := range map[string][]string{
 		"stream":          {stream},
 		"stream with ids": {stream, "--with-ids"},
@@ -31,11 +33,11 @@ func TestBenchMeasuresEveryKindOfTarget(t *testing.T) {
 		"embedded":        {"embedded:"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			code, out, errs := jobsub("", append([]string{"bench", "--quiet", "--json", "--jobs", "500"}, args...)...)
+			code, out, errs := jobsub("", append([]string{"bench", "--quiet", "--json", "--jobs", strconv.Itoa(jobs)}, args...)...)
 			require.Zero(t, code, errs)
 			var m measured
 			require.NoError(t, json.Unmarshal([]byte(out), &m))
-			require.EqualValues(t, 500, m.Jobs)
+			require.EqualValues(t, jobs, m.Jobs)
 			require.Zero(t, m.Open)
 			require.Positive(t, m.Rate)
 			require.Positive(t, m.P50)
@@ -91,8 +93,9 @@ func TestBenchReportsAllInvalidFlagsTogether(t *testing.T) {
 }
 
 func TestGeneratedJobsHaveTheRequestedSize(t *testing.T) {
+	jobs := tally.Count(700, 3000)
 	for _, own := range []bool{false, true} {
-		g := newGenerator(3000, 100, own)
+		g := newGenerator(int64(jobs), 100, own)
 		lines, ids := 0, map[string]bool{}
 		for in := bufio.NewScanner(g); in.Scan(); lines++ {
 			payload := json.RawMessage(in.Bytes())
@@ -108,8 +111,8 @@ func TestGeneratedJobsHaveTheRequestedSize(t *testing.T) {
 			require.Len(t, payload, 100)
 			require.True(t, json.Valid(payload))
 		}
-		require.Equal(t, 3000, lines)
-		require.Len(t, ids, map[bool]int{false: 0, true: 3000}[own])
+		require.Equal(t, jobs, lines)
+		require.Len(t, ids, map[bool]int{false: 0, true: jobs}[own])
 	}
 }
 

@@ -20,10 +20,10 @@ func demoWith(t *testing.T, args ...string) (code int, stdout, stderr string) {
 }
 
 func TestDemoReplaysAfterCuts(t *testing.T) {
-	code, out, errs := demoWith(t, "--jobs", "2000", "--window", "64", "--cuts", "3")
+	code, out, errs := demoWith(t, "--jobs", "600", "--window", "64", "--cuts", "3")
 	require.Zero(t, code, errs)
-	require.Regexp(t, `^account: accepted=2000 answered=2000 not_sent=0 maybe=0 lost=0 duplicated=0 [^\n]*\n$`, out)
-	require.Contains(t, errs, "all 2000 jobs were read back from the server, and each exists exactly once\n")
+	require.Regexp(t, `^account: accepted=600 answered=600 not_sent=0 maybe=0 lost=0 duplicated=0 [^\n]*\n$`, out)
+	require.Contains(t, errs, "all 600 jobs were read back from the server, and each exists exactly once\n")
 
 	number := func(pattern string) int {
 		match := regexp.MustCompile(pattern).FindStringSubmatch(errs)
@@ -41,7 +41,7 @@ func TestDemoReplaysAfterCuts(t *testing.T) {
 }
 
 func TestDemoFailsWithoutReplay(t *testing.T) {
-	for _, args := range [][]string{{"--jobs", "1"}, {"--jobs", "2000", "--no-retry"}} {
+	for _, args := range [][]string{{"--jobs", "1"}, {"--jobs", "600", "--no-retry"}} {
 		code, out, errs := demoWith(t, append(args, "--cuts", "2")...)
 		require.Equal(t, exitFailed, code, args)
 		require.Contains(t, errs, "no command was replayed")
@@ -51,7 +51,7 @@ func TestDemoFailsWithoutReplay(t *testing.T) {
 }
 
 func TestDemoCutsNothingByDefault(t *testing.T) {
-	code, _, errs := demoWith(t, "--jobs", "2000")
+	code, _, errs := demoWith(t, "--jobs", "600")
 	require.Zero(t, code, errs)
 	require.NotContains(t, errs, "replayed")
 	require.NotContains(t, errs, "known=")

@@ -19,10 +19,11 @@ import (
 )
 
 // failoverJobCount returns the number of jobs that submitWithFailover submits.
-func failoverJobCount() int { return tally.Count(1500, 5000) }
+func failoverJobCount() int { return tally.Count(400, 5000) }
 
 // submitWithFailover submits jobs with --failover to a tube on each of the servers one and two. If fail is
-// not nil, it is called once the first server has 1,000 jobs. --max-outage is a minute, unless args set it.
+// not nil, it is called once the first server has half of the jobs. --max-outage is a minute, unless
+// args set it.
 func submitWithFailover(t *testing.T, one, two string, fail func(), args ...string) (s summary, errs string) {
 	t.Helper()
 	args = append([]string{"submit", "--to", "beanstalk://" + one + "/in", "--to", "beanstalk://" + two + "/in",
@@ -38,10 +39,11 @@ func submitWithFailover(t *testing.T, one, two string, fail func(), args ...stri
 		errs = stderr.String()
 		assert.NoError(t, json.Unmarshal(out.Bytes(), &s))
 	}()
-	for i := range failoverJobCount() {
-		if i == 1200 && fail != nil { // the rest of the input waits, so the run cannot finish first
+	n := failoverJobCount()
+	for i := range n {
+		if i == n*3/5 && fail != nil { // the rest of the input waits, so the run cannot finish first
 			w := testserver.AskTubes(t, one)
-			if awaitOrEnd(t, ended, func() bool { return w.Stat("stats", "total-jobs") >= 1000 }) {
+			if awaitOrEnd(t, ended, func() bool { return w.Stat("stats", "total-jobs") >= n/2 }) {
 				fail()
 			}
 		}

@@ -11,25 +11,26 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/cluster"
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// submitDuringFailover submits 8,000 jobs to a stream at 4,000 per second, and calls fail when primary has
-// 2,000 of them. flags apply to this run only. The returned args can be used for another run; the
+// submitDuringFailover submits n jobs to a stream over two seconds, and calls fail when primary has a
+// quarter of them. flags apply to this run only. The returned args can be used for another run; the
 // last two are --resume and the state file.
-func submitDuringFailover(t *testing.T, to, stream string, ids bool, primary *testserver.Redis, fail func(), flags ...string) (s summary, args []string) {
+func submitDuringFailover(t *testing.T, n int, to, stream string, ids bool, primary *testserver.Redis, fail func(), flags ...string) (s summary, args []string) {
 	t.Helper()
 	format := map[bool]string{true: "ndjson", false: "lines"}[ids]
-	args = []string{"submit", "--to", to, "--json", "--verify", "--format", format, bigFile(t, 8000, ids), "--resume", filepath.Join(t.TempDir(), "state")}
+	args = []string{"submit", "--to", to, "--json", "--verify", "--format", format, bigFile(t, n, ids), "--resume", filepath.Join(t.TempDir(), "state")}
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		s = submitAndVerify(t, append(append(args, "--rate", "4000"), flags...)...)
+		s = submitAndVerify(t, append(append(args, "--rate", fmt.Sprint(n/2)), flags...)...)
 	}()
-	awaitLength(t, primary, stream, 2000)
+	awaitLength(t, primary, stream, n/4)
 	fail()
 	<-ended
-	require.EqualValues(t, []int64{8000, 0, 0}, []int64{s.Accepted, s.Failed, s.NotSent})
+	require.EqualValues(t, []int64{int64(n), 0, 0}, []int64{s.Accepted, s.Failed, s.NotSent})
 	require.Equal(t, s.Accepted, s.Answered+s.Maybe)
 	require.Equal(t, s.Exit == 0, *s.Lost+s.Maybe == 0)
 	return s, args
@@ -78,7 +79,7 @@ func TestClusterFailoverAndSlotMigrationLoseNoJob(t *testing.T) {
 	}{{true, failover}, {false, failover}, {true, func(slot int) { nodes.MoveSlots(slot, slot, nodes.Master(slot), nodes.Master(0)) }}} {
 		stream, slot := inShard(shard)
 		to := "redis://" + nodes.Nodes[2].Addr() + "?stream=" + stream
-		s, args := submitDuringFailover(t, to, stream, tc.ids, nodes.Master(slot), func() { tc.fail(slot) })
+		s, args := submitDuringFailover(t, 8000, to, stream, tc.ids, nodes.Master(slot), func() { tc.fail(slot) })
 		require.EqualValues(t, 8000, s.Answered)
 		require.Zero(t, *s.Lost)
 		require.Equal(t, 8000, nodes.Master(slot).Int("XLEN", stream))
@@ -92,7 +93,7 @@ func TestUnreplicatedJobsAreReportedLostAndCanBeResubmitted(t *testing.T) {
 	stream, slot := inShard(0)
 	master := nodes.Master(slot)
 	const window = 500 // jobs in flight at the kill are replayed, so only earlier jobs are lost
-	s, args := submitDuringFailover(t, "redis://"+master.Addr()+"?stream="+stream, stream, true, master, func() {
+	s, args := submitDuringFailover(t, 8000, "redis://"+master.Addr()+"?stream="+stream, stream, true, master, func() {
 		nodes.Replica(master).Text("CONFIG", "SET", "masterauth", "wrong") // keeps the replica from reconnecting
 		master.Text("CLIENT", "KILL", "TYPE", "replica")
 		awaitLength(t, master, stream, master.Int("XLEN", stream)+100+window)
@@ -112,7 +113,7 @@ func TestUnreplicatedJobsAreReportedLostAndCanBeResubmitted(t *testing.T) {
 
 	stream, slot = inShard(1) // repeat with jobs that have no IDs
 	master = nodes.Master(slot)
-	s, _ = submitDuringFailover(t, "redis://"+master.Addr()+"?stream="+stream, stream, false, master, master.Kill9)
+	s, _ = submitDuringFailover(t, 8000, "redis://"+master.Addr()+"?stream="+stream, stream, false, master, master.Kill9)
 	require.EqualValues(t, s.Answered-*s.Lost+s.Verify.Landed, nodes.Master(slot).Int("XLEN", stream))
 }
 
@@ -122,16 +123,19 @@ func TestSubmitFollowsSentinelFailover(t *testing.T) {
 	for _, addr := range watched.Addrs()[1:] {
 		to += "&addr=" + addr
 	}
-	s, _ := submitDuringFailover(t, to, "in", true, watched.Nodes[0], watched.Nodes[0].Kill9)
-	require.EqualValues(t, 8000, s.Once)
+	n := tally.Count(1600, 8000)
+	s, _ := submitDuringFailover(t, n, to, "in", true, watched.Nodes[0], watched.Nodes[0].Kill9)
+	require.EqualValues(t, n, s.Once)
 	primary, _ := watched.AwaitPrimary(nil)
-	require.EqualValues(t, 8000-*s.Lost, primary.Int("XLEN", "in"))
+	require.EqualValues(t, int64(n)-*s.Lost, primary.Int("XLEN", "in"))
 }
 
 func TestJobsWaitForDeadServerAndAreCountedPerTarget(t *testing.T) {
 	durable := testserver.RedisOptions{Args: []string{"--appendonly", "yes", "--appendfsync", "always"}}
 	alive, dies := testserver.StartRedis(t, durable), testserver.StartRedis(t, durable)
-	args := []string{"submit", "--json", "--verify", "--rate", "4000", "--to", "redis://" + alive.Addr(), "--to", "redis://" + dies.Addr(), bigFile(t, 8000, true)}
+	n := tally.Count(1600, 8000)
+	args := []string{"submit", "--json", "--verify", "--rate", fmt.Sprint(n / 2), "--window", fmt.Sprint(n / 2),
+		"--to", "redis://" + alive.Addr(), "--to", "redis://" + dies.Addr(), bigFile(t, n, true)}
 	during := func(fail func(), args ...string) (s summary) {
 		ended := make(chan struct{})
 		go func() {
@@ -139,15 +143,15 @@ func TestJobsWaitForDeadServerAndAreCountedPerTarget(t *testing.T) {
 			_, out, _ := jobsub("", args...)
 			assert.NoError(t, json.Unmarshal([]byte(out), &s))
 		}()
-		awaitLength(t, dies, "jobs", 1000)
+		awaitLength(t, dies, "jobs", n/8)
 		fail()
 		<-ended
 		return s
 	}
 	s := during(func() { dies.Kill9(); dies.Restart() }, args...)
 	require.Empty(t, s.Error)
-	require.Equal(t, []int64{8000, 0, 0}, []int64{s.Once, *s.Lost, *s.Duplicated})
-	require.Equal(t, 8000, alive.Int("XLEN", "jobs")+dies.Int("XLEN", "jobs"))
+	require.Equal(t, []int64{int64(n), 0, 0}, []int64{s.Once, *s.Lost, *s.Duplicated})
+	require.Equal(t, n, alive.Int("XLEN", "jobs")+dies.Int("XLEN", "jobs"))
 
 	dies.Text("FLUSHALL")
 	s = during(dies.Kill9, append(args, "--max-outage", testserver.ShortTimeout.String())...)

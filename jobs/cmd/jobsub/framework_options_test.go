@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 )
 
 func TestActiveJobArguments(t *testing.T) {
@@ -83,12 +85,13 @@ func TestAnEmptyPausedQueueAsksForItsVersion(t *testing.T) {
 	t.Parallel()
 	r := newFrameworkRig(t, "bullmq")
 	r.server.Text("HSET", "bull:mail:meta", "paused", "1")
-	input, _ := markedJobs(300, noFields)
+	n := tally.Count(40, 300)
+	input, _ := markedJobs(n, noFields)
 	flags := []string{"--resume", filepath.Join(t.TempDir(), "state"), file(t, input)}
 	s, errs := r.submit("", flags...)
 	require.Zero(t, s.Exit, errs)
 	require.Equal(t, 1, strings.Count(errs, "bullmq_version=6"), errs)
-	require.Equal(t, 300, r.server.Int("LLEN", "bull:mail:paused"))
+	require.Equal(t, n, r.server.Int("LLEN", "bull:mail:paused"))
 
 	_, errs = r.submit(oneJob)
 	require.Contains(t, errs, "bullmq_version=6", "a guess is no evidence")
@@ -97,7 +100,7 @@ func TestAnEmptyPausedQueueAsksForItsVersion(t *testing.T) {
 	r.to = to + "&bullmq_version=6"
 	s, errs = r.submit(input, "--verify")
 	require.Zero(t, s.Exit, errs)
-	require.Equal(t, 300, r.server.Int("LLEN", "bull:mail:wait"))
+	require.Equal(t, n, r.server.Int("LLEN", "bull:mail:wait"))
 
 	// Version 5 would rename its list over the jobs in "wait".
 	for id, options := range map[string]string{"1": `{}`, "own": `{"jobId":"own"}`} {
@@ -106,16 +109,16 @@ func TestAnEmptyPausedQueueAsksForItsVersion(t *testing.T) {
 		r.server.Text("LPUSH", "bull:mail:paused", id)
 		_, errs = r.submit(input)
 		require.Contains(t, errs, "despite bullmq_version=6")
-		require.Equal(t, 301, r.server.Int("LLEN", "bull:mail:paused"))
+		require.Equal(t, n+1, r.server.Int("LLEN", "bull:mail:paused"))
 	}
 
 	for version, list := range map[string]string{"5": "paused", "6": "wait"} {
 		r.to = to + "&bullmq_version=" + version
 		s, errs = r.submit("", flags...)
-		require.EqualValues(t, 300, s.Earlier, "the version is no part of the target's name: %s", errs)
+		require.EqualValues(t, n, s.Earlier, "the version is no part of the target's name: %s", errs)
 		r.server.Text("DEL", "bull:mail:paused", "bull:mail:wait")
 		_, errs = r.submit(input)
 		require.NotContains(t, errs, "paused")
-		require.Equal(t, 300, r.server.Int("LLEN", "bull:mail:"+list))
+		require.Equal(t, n, r.server.Int("LLEN", "bull:mail:"+list))
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/internal/testrig/partcount"
 	"github.com/fdengine/fullduplex/internal/testrig/relay"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
@@ -70,14 +70,18 @@ func (r *frameworkRig) jobs() []string {
 	for _, element := range due.([]any) {
 		jobs = append(jobs, element.(string))
 	}
-	witness := r.server.Witness()
-	for i, job := range jobs {
-		if r.hash != "" {
-			value, err := witness.Do("HGET", r.hash+job, r.field)
-			require.NoError(r.t, err)
-			jobs[i] = value.(string)
-		} else if r.name == "celery" {
-			body, err := base64.StdEncoding.DecodeString(strings.Split(job, `"`)[3])
+	if r.hash != "" {
+		const readFields = `local values = {}
+for i = 3, #ARGV do values[i - 2] = redis.call('HGET', ARGV[1] .. ARGV[i], ARGV[2]) end
+return values`
+		values, err := r.server.Do(append([]string{"EVAL", readFields, "0", r.hash, r.field}, jobs...)...)
+		require.NoError(r.t, err)
+		for i := range jobs {
+			jobs[i] = values.([]any)[i].(string)
+		}
+	} else if r.name == "celery" {
+		for i, job := range jobs {
+			body, err := base64.StdEncoding.DecodeString(strings.SplitN(job, `"`, 5)[3])
 			require.NoError(r.t, err)
 			jobs[i] = string(body)
 		}
@@ -85,11 +89,21 @@ func (r *frameworkRig) jobs() []string {
 	return jobs
 }
 
-var rowMark = regexp.MustCompile(`<\d+>`)
+// rowMark returns the first number in angle brackets. It avoids package regexp, which is very slow under
+// the race detector.
+func rowMark(job string) string {
+	for _, rest := range strings.Split(job, "<")[1:] {
+		number, _, closed := strings.Cut(rest, ">")
+		if closed && number != "" && strings.Trim(number, "0123456789") == "" {
+			return "<" + number + ">"
+		}
+	}
+	return ""
+}
 
 func (r *frameworkRig) marks() (marks []string) {
 	for _, job := range r.jobs() {
-		marks = append(marks, rowMark.FindString(job))
+		marks = append(marks, rowMark(job))
 	}
 	return marks
 }
@@ -110,7 +124,7 @@ const dueLater = `,"due":"2999-01-01T00:00:00Z"`
 
 func TestFrameworkJobsKeepTheirOrderAndAreVerified(t *testing.T) {
 	eachFramework(t, func(t *testing.T, r *frameworkRig) {
-		input, marks := markedJobs(500, noFields)
+		input, marks := markedJobs(tally.Count(270, 500), noFields) // more than one part
 		for range 2 {
 			s, errs := r.submit(input, "--verify")
 			require.Zero(t, s.Exit, errs)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/internal/testrig/partcount"
 	"github.com/fdengine/fullduplex/internal/testrig/relay"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
@@ -29,6 +30,7 @@ func TestAResumeSendsTheJobsOfADeniedPush(t *testing.T) {
 		trim   = "*4\r\n$5\r\nLTRIM\r\n$4\r\njobs\r\n$1\r\n0\r\n$2\r\n-1\r\n"
 		revoke = "*4\r\n$3\r\nACL\r\n$7\r\nSETUSER\r\n$7\r\ndefault\r\n$6\r\n-rpush\r\n"
 	)
+	n := tally.Count(5000, 10_000) // a batch has at most 1,000 jobs
 	for _, check := range []string{"acl_check_cmd", "no_such_check"} {
 		s := testserver.StartRedis(t, testserver.RedisOptions{})
 		var seen atomic.Int64
@@ -40,18 +42,18 @@ func TestAResumeSendsTheJobsOfADeniedPush(t *testing.T) {
 			return strings.ReplaceAll(requests, "acl_check_cmd", check)
 		})
 		args := []string{"--to", "redis://" + addr + "?list=jobs", "--idempotent", "--format", "lines", "--verify", "--window", "2000",
-			"--resume", filepath.Join(t.TempDir(), "state"), file(t, numberedRows(10_000))}
+			"--resume", filepath.Join(t.TempDir(), "state"), file(t, numberedRows(n))}
 		end, errs := submitForSummary(t, args...)
 		require.Equal(t, exitFailed, end.Exit, errs)
 		require.Zero(t, end.Maybe, errs)
-		require.EqualValues(t, 10_000-end.Failed, jobCount(s), errs)
+		require.EqualValues(t, n-int(end.Failed), jobCount(s), errs)
 		if check == "no_such_check" {
 			require.Regexp(t, `denied the push of .*\d+-\d+`, errs)
 		}
 		s.Text("ACL", "SETUSER", "default", "+rpush")
 		end, errs = submitForSummary(t, args...)
 		require.Zero(t, end.Exit, errs)
-		require.Equal(t, 10_000, jobCount(s))
+		require.Equal(t, n, jobCount(s))
 	}
 }
 

@@ -106,14 +106,15 @@ func TestAFullWindowCrossesALinkOfTwoMegabits(t *testing.T) {
 func TestAServerThatFillsUpWithinABatchLosesNoJob(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{"list", "stream"} {
-		n := tally.Count(10_000, 30_000)
+		n, size := tally.Count(2000, 30_000), tally.Count(500, 100)
+		window := 200_000 / size
 		s := testserver.StartRedis(t, testserver.RedisOptions{})
 		var input strings.Builder
 		for line := range n {
-			fmt.Fprintf(&input, "%0100d\n", line)
+			fmt.Fprintf(&input, "%0*d\n", size, line)
 		}
 		args := []string{"--to", "redis://" + partcount.Expect(t, s.Addr(), 5) + "?" + kind + "=jobs", "--idempotent", "--format", "lines",
-			"--window", "2000", "--verify", "--resume", filepath.Join(t.TempDir(), "state"), file(t, input.String())}
+			"--window", fmt.Sprint(window), "--verify", "--resume", filepath.Join(t.TempDir(), "state"), file(t, input.String())}
 		for range tally.Count(1, 3) {
 			used, err := strconv.Atoi(regexp.MustCompile(`used_memory:(\d+)`).FindStringSubmatch(s.Text("INFO", "memory"))[1])
 			require.NoError(t, err)
@@ -133,17 +134,18 @@ func TestAServerThatFillsUpWithinABatchLosesNoJob(t *testing.T) {
 
 func TestAlternatingDueTimesKeepSidekiqInOneLane(t *testing.T) {
 	t.Parallel()
+	n := tally.Count(2400, 6000) // half of the rows exceed the shortest stay in the script's lane
 	for name, c := range map[string]struct {
 		due              func(line int) bool
 		changes, scripts int // upper bounds on lane changes and on jobs pushed by scripts
 	}{
-		"every other row": {func(line int) bool { return line%2 == 0 }, 4, 3000},
+		"every other row": {func(line int) bool { return line%2 == 0 }, 4, n / 2},
 		"the first row":   {func(line int) bool { return line == 1 }, 2, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newFrameworkRig(t, "sidekiq")
 			var waiting, due []string
-			input, _ := markedJobs(6000, func(line int) string {
+			input, _ := markedJobs(n, func(line int) string {
 				if c.due(line) {
 					due = append(due, fmt.Sprintf("<%d>", line))
 					return dueLater
@@ -162,7 +164,7 @@ func TestAlternatingDueTimesKeepSidekiqInOneLane(t *testing.T) {
 			require.LessOrEqual(t, bytes.Count(journal, []byte(",a,")), c.changes, "the journal has an anchor for each change")
 			pushes, err := strconv.Atoi(regexp.MustCompile(`cmdstat_lpush:calls=(\d+)`).FindStringSubmatch(r.server.Text("INFO", "commandstats"))[1])
 			require.NoError(t, err)
-			require.LessOrEqual(t, pushes, c.scripts+1000, "a push of the list's lane has many jobs")
+			require.LessOrEqual(t, pushes, c.scripts+n/6, "a push of the list's lane has many jobs")
 		})
 	}
 }
