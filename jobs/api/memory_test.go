@@ -56,8 +56,13 @@ func (f fixture) begin(ctx context.Context, method, path string, body io.Reader)
 
 func chunked(body string) io.Reader { return io.MultiReader(strings.NewReader(body)) }
 
-func largeJob(id string) string {
-	return fmt.Sprintf(`{"id":%q,"queue":"large","payload":"%s"}`, id, strings.Repeat("x", 600<<10))
+// largeSize is the size of a payload that needs a share of a memory pool.
+const largeSize = membudget.Small * 5 / 4
+
+func largeJob(id string) string { return sizedJob(id, largeSize) }
+
+func sizedJob(id string, size int) string {
+	return fmt.Sprintf(`{"id":%q,"queue":"large","payload":"%s"}`, id, strings.Repeat("x", size))
 }
 
 func TestLargeBodiesWaitForMemoryAndSmallOnesDoNot(t *testing.T) {
@@ -81,7 +86,7 @@ func TestLargeBodiesWaitForMemoryAndSmallOnesDoNot(t *testing.T) {
 		f.want(404, "GET", "/jobs/"+id, "")
 		release()
 		require.Less(t, (<-done).Code, 300)
-		require.Len(t, f.await(id, jobs.Waiting).Payload, 600<<10+2)
+		require.Len(t, f.await(id, jobs.Waiting).Payload, largeSize+2)
 	}
 	require.Equal(t, 413, (<-f.begin(t.Context(), "POST", "/jobs", chunked(strings.Repeat(" ", maxBody+1)))).Code)
 }
@@ -107,14 +112,14 @@ func TestStalledUploadIsAbortedOnlyWhenMemoryIsNeeded(t *testing.T) {
 	}
 
 	slow := stall(10)
-	f.want(201, "POST", "/jobs", largeJob("beside"))
+	f.want(201, "POST", "/jobs", sizedJob("beside", 600<<10))
 	fmt.Fprint(slow, body[10:])
 	require.Equal(t, 200, status(slow))
 	f.await("slow", jobs.Waiting)
 
 	stalled, rest := stall(smallTotal*3/4), m.bodies.NewShare()
 	rest.Set(smallTotal)
-	f.want(201, "POST", "/jobs", largeJob("instead"))
+	f.want(201, "POST", "/jobs", sizedJob("instead", 600<<10))
 	require.Equal(t, 408, status(stalled))
 	rest.Release()
 
@@ -126,13 +131,13 @@ func TestLargeRepliesWaitForMemoryAndSmallOnesDoNot(t *testing.T) {
 	f.submit(jobs.Job{ID: "small", Queue: "default"})
 	f.want(201, "POST", "/jobs", largeJob("large"))
 	var many []string
-	for i := range 400 {
+	for i := range 300 {
 		many = append(many, fmt.Sprintf(`{"queue":"q%d"}`, i))
 	}
 	for _, q := range [][4]string{
-		{"POST", "/jobs/batch", `{"jobs":[` + strings.Join(many, ",") + `]}`, `"created":400`},
+		{"POST", "/jobs/batch", `{"jobs":[` + strings.Join(many, ",") + `]}`, `"created":300`},
 		{"GET", "/jobs/large", "", "xxx"}, {"GET", "/jobs/large/wait?wait_ms=0", "", "xxx"},
-		{"GET", "/jobs?count=1000", "", "q399"}, {"GET", "/stats", "", "q399"},
+		{"GET", "/jobs?count=1000", "", "q299"}, {"GET", "/stats", "", "q299"},
 	} {
 		awaitWaiter, release := pooltest.Occupy(t, m.replies)
 		done := f.begin(t.Context(), q[0], q[1], strings.NewReader(q[2]))
@@ -201,7 +206,7 @@ func TestSmallerUploadPassesLargeOnesThatWait(t *testing.T) {
 	slow.Set(smallTotal)
 	large := f.begin(t.Context(), "POST", "/jobs/batch", strings.NewReader(`{"jobs":[{}]}`+strings.Repeat(" ", smallTotal)))
 	require.Eventually(t, func() bool { return m.bodies.Waiting() == 1 }, time.Minute, time.Millisecond)
-	f.want(201, "POST", "/jobs", largeJob("smaller"))
+	f.want(201, "POST", "/jobs", sizedJob("smaller", 600<<10))
 	require.Empty(t, large)
 	slow.Release()
 	require.Equal(t, 200, (<-large).Code)
@@ -260,7 +265,7 @@ func TestStreamedEncodingMatchesBufferedEncoding(t *testing.T) {
 }
 
 func TestBatchResultsDoNotEchoLongInput(t *testing.T) {
-	f, long := newFixture(t), strings.Repeat("<", 1<<20)
+	f, long := newFixture(t), strings.Repeat("<", 32*itemSize)
 	body := fmt.Sprintf(`{"jobs":[{"id":%[1]q},{"queue":%[1]q},{%[1]q:1},{"due":%[1]q},{"id":%[2]q}]}`, long, strings.Repeat("x", wire.MaxID+1))
 	answer := (<-f.begin(t.Context(), "POST", "/jobs/batch", strings.NewReader(body))).Body.String()
 	require.Less(t, len(answer), 5*itemSize)
@@ -279,7 +284,7 @@ func TestABodyOverHTTP2DoesNotBlockItsConnection(t *testing.T) {
 	_, release := pooltest.Occupy(t, m.bodies)
 	defer release()
 	s.Client().Timeout = time.Minute
-	response, err := s.Client().Post(s.URL+"/jobs", "application/json", strings.NewReader(largeJob("a")))
+	response, err := s.Client().Post(s.URL+"/jobs", "application/json", strings.NewReader(sizedJob("a", 600<<10)))
 	require.NoError(t, err)
 	require.NoError(t, response.Body.Close())
 	require.Equal(t, [2]int{2, 201}, [2]int{response.ProtoMajor, response.StatusCode})

@@ -181,9 +181,12 @@ func TestRetentionAppliesToEndedJobsAndKeepsDeduplication(t *testing.T) {
 func TestStoredRepliesAreBoundedAndSurviveALargeSnapshot(t *testing.T) {
 	r := newRig(t)
 	pause := func(i int) wire.Pause { return wire.Pause{Queue: "q", RequestID: fmt.Sprintf("%040d", i)} }
-	for i := range maxReceipts + 1 {
-		r.apply(pause(i))
+	var pauses []wire.Request
+	for i := range maxReceipts {
+		pauses = append(pauses, pause(i))
 	}
+	r.apply(pauses...)
+	r.apply(pause(maxReceipts))
 	r.restart()
 	r.apply(wire.Pause{Queue: "q", Resume: true}, pause(1), pause(maxReceipts))
 	require.Empty(t, r.Paused())

@@ -10,17 +10,19 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
 func TestIndexSetMatchesASortedSlice(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 1))
+	phase := tally.Count(750, 3000) // steps of filling or draining; enough for several runs of words
 	for _, most := range []uint64{200, 100_000, 1 << 60} {
 		var set indexSet
 		var model []uint64
-		for step := range 12_000 {
+		for step := range 4 * phase {
 			n := 1 + rnd.Uint64N(most)
-			if draining := step/3000%2 == 1; draining && len(model) > 0 {
+			if draining := step/phase%2 == 1; draining && len(model) > 0 {
 				i := rnd.IntN(len(model))
 				set.remove(model[i])
 				model = slices.Delete(model, i, i+1)

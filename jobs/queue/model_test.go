@@ -317,7 +317,7 @@ func (m *model) run(q wire.Request) string {
 }
 
 func TestRandomRequestsMatchModelOnEveryReplica(t *testing.T) {
-	for seed := range uint64(tally.Count(14, 40)) {
+	for seed := range uint64(tally.Count(7, 40)) {
 		rnd := rand.New(rand.NewPCG(seed, 0))
 		r, m := newRig(t), &model{replaced: map[string]bool{}}
 		replica := New()

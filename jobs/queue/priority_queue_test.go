@@ -8,6 +8,8 @@ import (
 	"unsafe"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 )
 
 func TestPriorityQueueMatchesSortedSlice(t *testing.T) {
@@ -15,7 +17,7 @@ func TestPriorityQueueMatchesSortedSlice(t *testing.T) {
 	for _, disorder := range []int64{1, 5, 1000} {
 		var model []*job
 		l := newPriorityQueue(earlier)
-		for step := range 5000 {
+		for step := range tally.Count(1500, 5000) {
 			growing := step%500 < 200
 			switch n := rnd.IntN(100); {
 			case len(model) == 0 || n < 30 || growing && n < 70:

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
@@ -38,7 +39,7 @@ func TestAStoredStateBehavesLikeOneInMemory(t *testing.T) {
 	storage := &segments{}
 	rnd := rand.New(rand.NewPCG(1, 1))
 	stored := NewStored(storage)
-	for step := range 1000 {
+	for step := range tally.Count(400, 1000) {
 		id, value := fmt.Sprint(rnd.IntN(10)), bytes.Repeat(fmt.Append(nil, step), rnd.IntN(3)*wire.ListOutput/4)
 		finish := wire.Finish{ID: id, Token: 1, Failed: rnd.IntN(2) == 0, Output: value}
 		if j := r.Get(id); j != nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
@@ -28,7 +29,8 @@ func TestJobsSurviveLossOfLeaderAndItsDisk(t *testing.T) {
 	}
 	c := &leaderClient{t: t, servers: all}
 	waitForNodes(t, c, 3)
-	for i := range 100 {
+	jobs := tally.Count(20, 100)
+	for i := range jobs {
 		frame, resent := c.ask(testSubmit(fmt.Sprint(i)))
 		if err := submitError(frame); !resent || !errors.Is(err, wire.Exists) {
 			require.NoError(t, err)
@@ -56,7 +58,7 @@ func TestJobsSurviveLossOfLeaderAndItsDisk(t *testing.T) {
 	frame, _ = c.ask(wire.List{Count: 1000})
 	page, err := wire.ReadPage(frame)
 	require.NoError(t, err)
-	require.Len(t, page.Jobs, 100, "two nodes of which one is new have all")
+	require.Len(t, page.Jobs, jobs, "two nodes of which one is new have all")
 
 	// The follower names the leader, except during an election.
 	var redirect *wire.Refusal

@@ -1,7 +1,7 @@
 package server
 
 import (
-	"fmt"
+	"strconv"
 	"testing"
 	"time"
 
@@ -42,7 +42,7 @@ func TestWatchesAreLimitedPerConnection(t *testing.T) {
 	s.mu.Lock()
 	for _, conn := range s.mu.conns {
 		for i := 0; conn != nil && i < wire.MaxWatches; i++ {
-			conn.watches.ids[fmt.Sprint(i)] = struct{}{}
+			conn.watches.ids[strconv.Itoa(i)] = struct{}{}
 		}
 	}
 	s.mu.Unlock()
