@@ -55,9 +55,6 @@ func TestUnreachableServerDoesNotHideWrongPassword(t *testing.T) {
 						defer server.Close()
 						o := Options{Addrs: slices.Clone(addrs), Password: "wrong", DialTimeout: limit.dial}
 						o.Engine.MaxOutage = limit.outage
-						if !*fullSize { // fewer dials, but still several within the shortest limit
-							o.Engine.BackoffMin = 250 * time.Millisecond
-						}
 						o.DialFunc = func(ctx context.Context, _, addr string) (net.Conn, error) {
 							if addr == "silent:1" {
 								<-ctx.Done()
