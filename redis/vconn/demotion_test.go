@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/cluster"
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/internal/testrig/relay"
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
@@ -296,9 +297,9 @@ func TestLastingDemotionIsReported(t *testing.T) {
 func TestLastingDemotionCostsFewDials(t *testing.T) {
 	const (
 		refusal = "READONLY You can't write against a read only replica."
-		lasts   = 10 * time.Second
 		gap     = 10 * time.Millisecond
 	)
+	lasts := time.Duration(tally.Count(4, 10)) * time.Second
 	for _, location := range []string{"", " script: on @user_script:1."} {
 		d := &Dialer{Options: redis.Options{Addr: "server"}}
 		refuseScripts := func(req scripted.Request) (a scripted.Action) {

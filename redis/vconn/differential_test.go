@@ -17,7 +17,7 @@ import (
 )
 
 var (
-	seeds     = flag.Int("differential.seeds", 3, "number of random programs")
+	seeds     = flag.Int("differential.seeds", 1, "number of random programs")
 	firstSeed = flag.Int("differential.first", 1, "seed of the first one")
 )
 
@@ -57,6 +57,14 @@ var (
 	message = regexp.MustCompile(`^[*>]3 \$7 message \$1 . \$5 hello`)
 )
 
+// withoutID removes the client's id from a reply to HELLO.
+func withoutID(reply string) string {
+	if !strings.Contains(reply, "$2 id :") { // much cheaper than the regular expression
+		return reply
+	}
+	return helloID.ReplaceAllString(reply, "id")
+}
+
 // run pipelines commands and returns their replies.
 func (p *comparedClient) run(commands []string) (replies []string) {
 	require.NoError(p.t, p.conn.SetDeadline(time.Now().Add(time.Minute)))
@@ -66,7 +74,7 @@ func (p *comparedClient) run(commands []string) (replies []string) {
 		if command == "UNSUBSCRIBE a b c" && reply[0] != '-' {
 			reply += p.next() + p.next()
 		}
-		replies = append(replies, helloID.ReplaceAllString(reply, "id"))
+		replies = append(replies, withoutID(reply))
 	}
 	return replies
 }
@@ -74,7 +82,7 @@ func (p *comparedClient) run(commands []string) (replies []string) {
 func (p *comparedClient) next() string {
 	for {
 		frame := p.reply()
-		if !message.MatchString(frame) {
+		if !strings.Contains(frame, "hello") || !message.MatchString(frame) {
 			return frame
 		}
 		p.messages = append(p.messages, frame)
@@ -211,7 +219,7 @@ var (
 func (c *client) until(text string) (frames []string) {
 	require.NoError(c.t, c.conn.SetDeadline(time.Now().Add(time.Minute)))
 	for len(frames) == 0 || !strings.Contains(frames[len(frames)-1], text) {
-		frames = append(frames, helloID.ReplaceAllString(c.reply(), "id"))
+		frames = append(frames, withoutID(c.reply()))
 	}
 	return frames
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/internal/testrig/memnet"
 	"github.com/fdengine/fullduplex/internal/testrig/relay"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
@@ -26,15 +27,16 @@ import (
 func TestCutAmidAPipeline(t *testing.T) {
 	t.Parallel()
 	onServerAndCluster(t, func(t *testing.T, s *testserver.Redis) {
+		pushes := int64(tally.Count(20, 60)) // each has at least 50 bytes, and its reply 4
 		random := rand.New(rand.NewPCG(1, 0))
 		for _, p := range newPushers(t, redis.Options{Addr: s.Addr()}) {
 			for _, cut := range []struct {
 				direction relay.Direction
 				within    int64 // bytes
-			}{{relay.Requests, 100}, {relay.Requests, 3000}, {relay.Replies, 10}, {relay.Replies, 240}} {
+			}{{relay.Requests, 100}, {relay.Requests, 50 * pushes}, {relay.Replies, 10}, {relay.Replies, 4 * pushes}} {
 				l := p.sharedLink(s)
 				l.Lanes(cut.direction)[0].CutAfter(1+random.Int64N(cut.within), memnet.Cut{})
-				p.push(60)
+				p.push(int(pushes))
 				p.collect()
 				p.requireRecovery(s)
 			}
@@ -88,8 +90,8 @@ func TestClusterFailoverAmidAPipeline(t *testing.T) {
 	first := nodes.Master(pushSlot)
 	pushers := newPushers(t, redis.Options{Addrs: nodes.Addrs()})
 	for _, p := range pushers {
-		if serial := len(slices.Concat(p.forms...)) > 1; serial {
-			p.held = 16 // on a cluster, each of these pushes takes a round trip
+		if p.serialInCluster() {
+			p.held = heldSerialPushes
 		}
 	}
 
@@ -243,7 +245,7 @@ func TestRefusalEndsAmidAPipeline(t *testing.T) {
 			requests.StallAt(requests.Accepted() + 500)
 			s.Text("CONFIG", "RESETSTAT")
 			s.Text("CONFIG", "SET", "min-replicas-to-write", "1")
-			p.push(60)
+			p.push(tally.Count(20, 60))
 			awaitErrorReply(t, s, "")
 
 			s.Text("CONFIG", "SET", "min-replicas-to-write", "0")
@@ -340,7 +342,7 @@ func TestClientLeavesAmidAPipeline(t *testing.T) {
 				held.Thaw(relay.Requests)
 				require.Equal(t, ":777", bystander.reply())
 				eventually(t, "the client is gone", func() bool { return len(p.dialer.conns()) == 1 })
-				bystander.do([]string{"LLEN " + p.list}, fmt.Sprint(":", heldPushes))
+				bystander.do([]string{"LLEN " + p.list}, fmt.Sprint(":", p.held))
 				p.requireTruth(s)
 			}
 		}

@@ -23,7 +23,7 @@ var departures = map[string]func(*Conn) error{"Close": (*Conn).Close, "CloseWrit
 func TestDisconnectDuringOutageWithdrawsQueuedCommands(t *testing.T) {
 	for _, commands := range [][]string{
 		{"BRPOP q 0"}, {"LPOP q"}, {"SET q 1"}, {"MULTI", "LPOP q", "EXEC"}, {"SELECT 1", "LPOP q"}, {"WATCH w", "LPOP q"},
-		slices.Repeat([]string{"LPOP q"}, 1000),
+		slices.Repeat([]string{"LPOP q"}, 2*maxGroup),
 	} {
 		for name, leave := range departures {
 			for _, stay := range []time.Duration{0, 3 * time.Second} {

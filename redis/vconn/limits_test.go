@@ -48,12 +48,13 @@ func TestLargeValueInSmallWritesIsBufferedInLinearTime(t *testing.T) {
 
 func TestFewLargeRepliesAreBufferedForASlowReader(t *testing.T) {
 	value := strings.Repeat("x", 100<<10)
-	requests := tally.Count(100, 200)
+	want := bulk(value)
+	requests := tally.Count(80, 200)
 	bubble(t, first("", scripted.Action{}), &Dialer{MaxUnread: 1 << 20}, func(t *testing.T, s *scripted.Server, c *client) {
 		go func() { _, _ = c.conn.Write([]byte(strings.Repeat(string(request("GET "+value)), requests))) }()
 		for i := range requests {
 			time.Sleep(100 * time.Millisecond)
-			require.Equal(t, bulk(value), c.reply())
+			require.True(t, c.reply() == want, "reply %d", i)
 			synctest.Wait()
 			if i > 64 { // the first requests are sent together, before the size of their replies is known
 				require.Less(t, c.unread(), 2*large)

@@ -44,7 +44,7 @@ func dialDirect(t *testing.T, s *testserver.Redis) *client {
 // request encodes a command whose arguments are separated by spaces.
 func request(words string) []byte {
 	all := strings.Fields(words)
-	b := resp.AppendArrayHeader(nil, len(all))
+	b := resp.AppendArrayHeader(make([]byte, 0, len(words)+16*(len(all)+1)), len(all))
 	for _, word := range all {
 		b = resp.AppendBulkString(b, word)
 	}
@@ -52,13 +52,14 @@ func request(words string) []byte {
 }
 
 func (c *client) send(commands ...string) {
-	c.t.Helper()
 	var b []byte
 	for _, words := range commands {
 		b = append(b, request(words)...)
 	}
-	_, err := c.conn.Write(b)
-	require.NoError(c.t, err)
+	if _, err := c.conn.Write(b); err != nil {
+		c.t.Helper()
+		require.NoError(c.t, err)
+	}
 }
 
 // read returns the next frame, with each CRLF replaced by a space.
@@ -85,9 +86,11 @@ func (c *client) read() (string, error) {
 }
 
 func (c *client) reply() string {
-	c.t.Helper()
 	frame, err := c.read()
-	require.NoError(c.t, err)
+	if err != nil { // Helper is too slow to call for each reply
+		c.t.Helper()
+		require.NoError(c.t, err)
+	}
 	return frame
 }
 
@@ -96,7 +99,9 @@ func (c *client) do(commands []string, replies ...string) {
 	c.t.Helper()
 	c.send(commands...)
 	for i, want := range replies {
-		require.Equal(c.t, want, c.reply(), "reply %d of %v", i, commands)
+		if got := c.reply(); got != want {
+			require.Equal(c.t, want, got, "reply %d of %v", i, commands)
+		}
 	}
 }
 
@@ -118,10 +123,17 @@ func connections(s *testserver.Redis) int {
 	return n
 }
 
-// eventually polls ok until it returns true, and fails the test after a minute.
+// eventually polls ok until it returns true, and fails the test after a minute. Most polls dial,
+// so their pauses grow.
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	require.Eventually(t, ok, time.Minute, 5*time.Millisecond, what)
+	for began := time.Now(); !ok(); {
+		waited := time.Since(began)
+		if waited > time.Minute {
+			t.Fatal("still waiting after a minute:", what)
+		}
+		time.Sleep(min(5*time.Millisecond+waited/4, 100*time.Millisecond))
+	}
 }
 
 // unread is the size of the replies that the virtual connection has buffered.

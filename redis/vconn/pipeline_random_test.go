@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
@@ -88,12 +89,14 @@ func TestRandomPipelinesGetTheServersOwnReplies(t *testing.T) {
 				}
 
 				random := rand.New(rand.NewPCG(uint64(seed), 0))
-				for range 20 {
+				for range tally.Count(5, 20) {
 					commands := statelessPipeline(random, phase.transactions)
 					virtual.send(commands...)
 					direct.send(commands...)
 					for i := range commands {
-						require.Equal(t, direct.reply(), virtual.reply(), "%v: the last of %q", phase, commands[:i+1])
+						if want, got := direct.reply(), virtual.reply(); want != got {
+							require.Equal(t, want, got, "%v: the last of %q", phase, commands[:i+1])
+						}
 					}
 				}
 			}

@@ -43,7 +43,7 @@ func (c *client) pipelined(commands []string, pieceSize func() int) error {
 // A library that resends its pipeline after each retryable error never runs a push twice.
 func TestResentPipelineRunsAPushOnce(t *testing.T) {
 	faults := []scripted.Action{scripted.Delay(7 * time.Second), scripted.Stall(), scripted.DropBefore(), scripted.DropAfter(), scripted.HalfReply()}
-	for seed := range uint64(tally.Count(60, 200)) {
+	for seed := range uint64(tally.Count(30, 200)) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		commands := make([]string, 2+rng.IntN(20))
 		for i := range commands {

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/internal/testrig/relay"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/redis"
@@ -112,8 +113,18 @@ func (p *pusher) push(n int, behind ...string) {
 // heldPushes is the usual length of a pipeline that is disturbed.
 const heldPushes = 300
 
+// heldSerialPushes is that length for a pipeline whose pushes take a round trip each.
+const heldSerialPushes = 16
+
+// serialInCluster reports whether each push takes a round trip if the server is a cluster.
+func (p *pusher) serialInCluster() bool { return len(slices.Concat(p.forms...)) > 1 }
+
 // pushAndHold sends a pipeline, and returns its link to s once direction d has stalled amid it.
 func (p *pusher) pushAndHold(s *testserver.Redis, d relay.Direction, behind ...string) *relay.Link {
+	if !tally.Full() && p.serialInCluster() && strings.Contains(s.Text("INFO", "cluster"), "cluster_enabled:1") {
+		p.held = heldSerialPushes
+	}
+
 	passed := int64(3 * p.held) // a reply has at least four bytes
 	if d == relay.Requests {
 		passed *= 10
@@ -168,11 +179,15 @@ func (p *pusher) readOutcome(form pushForm) (_ pushOutcome, err error) {
 	reply = strings.TrimPrefix(reply, "*1 ")
 	if length, ok := strings.CutPrefix(reply, ":"); ok {
 		n, err := strconv.Atoi(length)
-		require.NoError(p.t, err)
+		if err != nil {
+			p.t.Fatal(err)
+		}
 		return pushOutcome(n), nil
 	}
 
-	require.Regexp(p.t, "^-", reply, p.list)
+	if !strings.HasPrefix(reply, "-") {
+		p.t.Fatalf("%s: the reply %q is neither a length nor an error", p.list, reply)
+	}
 	p.failure = reply
 	if strings.HasPrefix(reply, "-UNCERTAIN") {
 		return pushInDoubt, nil
@@ -225,8 +240,9 @@ func (p *pusher) requireTruth(s *testserver.Redis) {
 	last := -1
 	for i, element := range stored.([]any) {
 		id, err := strconv.Atoi(element.(string))
-		require.NoError(p.t, err)
-		require.Greater(p.t, id, last, "%s: a push ran twice or out of order", p.list)
+		if err != nil || id <= last {
+			p.t.Fatalf("%s: %q follows %d, so a push ran twice or out of order", p.list, element, last)
+		}
 		truth[id] = pushOutcome(i + 1)
 		last = id
 	}

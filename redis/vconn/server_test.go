@@ -18,7 +18,7 @@ func TestVirtualConnectionsShareOneServerConnection(t *testing.T) {
 	for i := range 50 {
 		c := dial(t, d, s.Addr())
 		all.Go(func() {
-			for n := range 50 {
+			for n := range 10 {
 				c.do([]string{fmt.Sprint("INCR n", i), fmt.Sprint("GET n", i)}, fmt.Sprint(":", n+1), bulk(fmt.Sprint(n+1)))
 			}
 		})

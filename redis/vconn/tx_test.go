@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
@@ -111,7 +112,7 @@ func TestDedicatedConnectionIsNotReleasedDuringAWrite(t *testing.T) {
 	for i := range 8 {
 		c, value := dial(t, d, s.Addr()), strings.Repeat("v", i+1)
 		c.do([]string{"SET k" + value + " " + value}, "+OK")
-		const rounds = 300
+		rounds := tally.Count(100, 300)
 		all.Go(func() {
 			for range rounds {
 				for _, words := range []string{"WATCH x", "UNWATCH", "GET k" + value} {
