@@ -27,6 +27,7 @@ type cluster struct {
 	dirs  map[string]string
 	disks map[string]vfs.FS                             // by node address; a node without an entry uses the real disk
 	taps  atomic.Pointer[func(link, net.Conn) net.Conn] // wraps the dialer's end of new connections
+	lag   atomic.Int64                                  // nanoseconds by which each reply is delayed; see idle
 	wg    sync.WaitGroup
 	mu    struct {
 		sync.Mutex
@@ -107,7 +108,8 @@ func (c *cluster) dial(l link) (net.Conn, error) {
 	if n == nil || c.mu.cut[l] {
 		return nil, syscall.ECONNREFUSED
 	}
-	here, there := net.Pipe()
+	near, there := net.Pipe()
+	here := laggingConn{near, &c.lag}
 	c.mu.links[l] = append(c.mu.links[l], there)
 	c.wg.Go(func() {
 		if _, err := io.ReadFull(there, make([]byte, 1)); err == nil {
@@ -118,6 +120,30 @@ func (c *cluster) dial(l link) (net.Conn, error) {
 		return (*tap)(l, here), nil
 	}
 	return here, nil
+}
+
+// laggingConn delays what it reads.
+type laggingConn struct {
+	net.Conn
+	lag *atomic.Int64
+}
+
+func (c laggingConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if err == nil {
+		time.Sleep(time.Duration(c.lag.Load()))
+	}
+	return n, err
+}
+
+// idle lets d pass with a round-trip time that is far below all timeouts. Without one, an idle leader
+// sends each follower over a hundred empty appends a second, which are costly under the race detector.
+func (c *cluster) idle(d time.Duration) {
+	const roundTrip = 40 * time.Millisecond
+	c.lag.Store(int64(roundTrip))
+	time.Sleep(d - roundTrip)
+	c.lag.Store(0)
+	time.Sleep(roundTrip)
 }
 
 func (c *cluster) tap(wrap func(link, net.Conn) net.Conn) { c.taps.Store(&wrap) }

@@ -60,7 +60,7 @@ func TestARemovedNodeStaysOutAfterALostJoinReply(t *testing.T) {
 				d := Options{Addr: "d", Peers: []string{"a", "d"}}
 				c.open(d)
 				c.until(func() bool { return len(a.servers()) == 4 })
-				time.Sleep(time.Second)
+				c.idle(time.Second)
 				id := c.node("d").id()
 				if witness == "its own log" {
 					c.kill("d")
@@ -72,7 +72,7 @@ func TestARemovedNodeStaysOutAfterALostJoinReply(t *testing.T) {
 					require.NoError(t, a.store.DeleteRange(0, a.store.SnapshotIndex()))
 					c.open(d)
 				}
-				time.Sleep(2 * time.Second)
+				c.idle(2 * time.Second)
 				require.Len(t, a.servers(), 3)
 				require.ErrorIs(t, <-c.node("d").Failed(), errRemoved)
 			})
@@ -127,7 +127,7 @@ func TestStaleJoinDoesNotReplaceItsSuccessor(t *testing.T) {
 			return nil
 		})
 		c.start("c")
-		time.Sleep(time.Second)
+		c.idle(time.Second)
 		c.wipe("c")
 		restarted.Store(true)
 		c.start("c")
@@ -135,7 +135,7 @@ func TestStaleJoinDoesNotReplaceItsSuccessor(t *testing.T) {
 		members := a.servers()
 
 		close(resume)
-		time.Sleep(2 * time.Second)
+		c.idle(2 * time.Second)
 		require.Equal(t, members, a.servers())
 		require.Empty(t, c.node("c").Failed())
 	})

@@ -21,7 +21,7 @@ func TestOneBadLinkIsReportedAndDeposesNoLeader(t *testing.T) {
 		term := a.Term()
 		c.sever("b", "a", true)
 		c.sever("a", "b", true)
-		time.Sleep(severalElections)
+		c.idle(severalElections)
 		require.Equal(t, term, a.Term())
 		c.submit("missed")
 		for _, f := range a.Followers() {
@@ -30,7 +30,7 @@ func TestOneBadLinkIsReportedAndDeposesNoLeader(t *testing.T) {
 		}
 		require.Contains(t, c.log(), `"a member is unreachable" node=a member=b`)
 		c.sever("a", "b", false)
-		time.Sleep(2 * time.Second)
+		c.idle(2 * time.Second)
 		require.Contains(t, c.log(), "healthy again")
 	})
 }

@@ -153,7 +153,7 @@ func TestAFollowerThatGetsOnlyHeartbeatsIsNotReady(t *testing.T) {
 		term := a.Term()
 		setDelay(losesLargePackets(func(l link) bool { return l.to == "c" }))
 		c.commit(sizedSubmit(0, 10_000))
-		time.Sleep(7 * time.Second)
+		c.idle(7 * time.Second)
 		require.ErrorContains(t, c.node("c").Ready(), "catching up")
 		for _, f := range a.Followers() {
 			require.Equal(t, f.Addr == "c", f.Stalled)

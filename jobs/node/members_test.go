@@ -175,7 +175,7 @@ func TestRecoveredClusterAdmitsEmptyNodeButNotOldMember(t *testing.T) {
 		_, err := Recover(c.dirs["a"])
 		require.NoError(t, err)
 		c.start("a", "b", "c")
-		time.Sleep(severalElections)
+		c.idle(severalElections)
 		c.ready("a", "b")
 		require.ErrorContains(t, c.node("c").Ready(), "this directory is obsolete")
 	})

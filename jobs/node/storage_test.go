@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/jobs/queue"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
@@ -50,7 +51,7 @@ func (c *cluster) commit(q wire.Request) {
 func TestAcknowledgedJobSurvivesPowerCutOnAllNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := threeInMemory(t)
-		for round := range 6 {
+		for round := range tally.Count(3, 6) {
 			c.commit(sizedSubmit(round, 10_000))
 			for _, addr := range c.peers {
 				c.disks[addr] = c.disks[addr].(*vfs.MemFS).CrashClone(vfs.CrashCloneCfg{})

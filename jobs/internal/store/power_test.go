@@ -61,7 +61,7 @@ func TestAPowerCutLosesNoAcknowledgedJob(t *testing.T) {
 	for seed := range *effort {
 		var acked atomic.Uint64
 		var outages []outage
-		disk := powerCuts(vfs.NewCrashableMem(), seed, 4, &acked, &outages)
+		disk := powerCuts(vfs.NewCrashableMem(), seed, max(4, 8 / *effort), &acked, &outages)
 		r := createReplica(t, openOn(t, disk, "/"))
 		require.NoError(t, r.work(&acked))
 		require.NoError(t, r.Close())

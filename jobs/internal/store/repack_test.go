@@ -13,20 +13,20 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// openEager opens a store whose repack threshold is a quarter of the default, so that tests need
+// openEager opens a store whose repack threshold is a sixteenth of the default, so that tests need
 // less data.
 func openEager(t *testing.T, disk vfs.FS) *Store {
 	s := openOn(t, disk, "/")
-	s.memTable /= 4
+	s.memTable /= 16
 	return s
 }
 
-// sparse returns a replica that has stored 1.5 MB of payloads and then canceled nine jobs in ten.
+// sparse returns a replica that has stored 390 KB of payloads and then canceled nine jobs in ten.
 func sparse(t *testing.T, disk vfs.FS) *replica {
 	r := createReplica(t, openEager(t, disk))
-	for first := uint64(0); first < 1500; first += 500 {
+	for first := uint64(0); first < 390; first += 130 {
 		var requests []wire.Request
-		for id := first; id < first+500; id++ {
+		for id := first; id < first+130; id++ {
 			requests = append(requests, submit(id, 1000))
 			if id%10 != 0 {
 				requests = append(requests, wire.Cancel{ID: fmt.Sprint(id)})
@@ -79,12 +79,12 @@ func TestRepack(t *testing.T) {
 			disk := vfs.NewMem()
 			r := sparse(t, disk)
 			want := digest(t, r.state)
-			require.Greater(t, r.chunkBytes(), 500_000)
+			require.Greater(t, r.chunkBytes(), 130_000)
 			r.repack()
 			meanwhile(r, disk)
 			require.Equal(t, want, digest(t, r.state))
 			require.NoError(t, r.checkpoint())
-			require.Equal(t, 150*1000, r.chunkBytes())
+			require.Equal(t, 39*1000, r.chunkBytes())
 			require.NoError(t, r.Close())
 			require.Equal(t, want, digest(t, replay(t, openOn(t, disk, "/")).state))
 		})

@@ -18,7 +18,7 @@ func TestLoadReturnsTheSameBytesInAnyOrderOfReads(t *testing.T) {
 	require.NoError(t, r.Close())
 
 	s := openOn(t, disk, "/") // reopen the store to empty its entry cache
-	for range 200 {
+	for range 100 * *effort {
 		l, most := logs[rnd.IntN(len(logs))], 1<<rnd.IntN(17)
 		for at, n := rnd.IntN(len(l.Data)), 0; at < len(l.Data) && n < 20; n++ {
 			ref := DataRef(l, at)
