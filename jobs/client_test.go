@@ -11,6 +11,7 @@ import (
 
 	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/jobs"
 	"github.com/fdengine/fullduplex/jobs/internal/testnode"
@@ -117,7 +118,7 @@ func TestLeaderShutdownIsTransparentToCallers(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, wire.Gap, (<-events).Kind)
 	closed := make(chan error, 1)
-	const all = 5_000
+	all := tally.Count(1500, 5000) // more than one page
 	n := 0
 	for s, err := range c.SubmitAll(ctx, func(yield func(wire.Job) bool) {
 		for i := range all {

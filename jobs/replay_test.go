@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/internal/testrig/relay"
 	"github.com/fdengine/fullduplex/jobs"
 	"github.com/fdengine/fullduplex/jobs/server"
@@ -56,7 +57,7 @@ func TestAStoppingWorkerLeavesNoJobLeased(t *testing.T) {
 	o := jobs.Options{Addrs: []string{start(t, server.Options{}).Addr()}}
 	c := connect(t, o)
 	var ran atomic.Uint64
-	for round := range 20 {
+	for round := range tally.Count(8, 20) {
 		for i := range 20 {
 			_, err := c.Submit(t.Context(), wire.Job{ID: fmt.Sprint(round, "-", i), Queue: "q", Tries: 1})
 			require.NoError(t, err)

@@ -83,7 +83,7 @@ func TestWorkerWaitsOutLastingRefusals(t *testing.T) {
 				log.await(t, string(test.word))
 			}
 			for n := range test.attempts {
-				require.Eventually(t, func() bool { return refusals.Load() > n }, 20*time.Second, time.Millisecond, "no attempt after %d", n)
+				require.Eventually(t, func() bool { return refusals.Load() > n }, 20*time.Second, 20*time.Millisecond, "no attempt after %d", n)
 			}
 			if test.backoff == 0 {
 				require.Less(t, float64(refusals.Load()), 20*(1+time.Since(began).Seconds()))
@@ -92,7 +92,7 @@ func TestWorkerWaitsOutLastingRefusals(t *testing.T) {
 				require.Empty(t, log, "the refusal is logged once")
 			}
 			repaired.Store(true)
-			require.Eventually(t, leased.Load, 20*time.Second, time.Millisecond)
+			require.Eventually(t, leased.Load, 20*time.Second, 5*time.Millisecond)
 		})
 	}
 }

@@ -88,7 +88,7 @@ func TestWorkerRenewsLeaseUntilJobIsCanceled(t *testing.T) {
 		j, err := c.Get(t.Context(), "a")
 		require.NoError(t, err)
 		return j.Until.After(first.Until.Add(2 * lease))
-	}, time.Minute, 10*time.Millisecond)
+	}, time.Minute, 100*time.Millisecond)
 	require.Empty(t, got, "nobody else has got it")
 	require.NoError(t, c.Cancel(t.Context(), "a"))
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/jobs/state"
 	"github.com/fdengine/fullduplex/jobs/submit"
 )
@@ -94,7 +95,7 @@ func mixed(c call) error {
 func onceIfOwn(j submit.Job) submit.Traits { return submit.Traits{Once: j.Own} }
 
 func TestStateFileNeverMarksASentLineUnsent(t *testing.T) {
-	const lines = 3000
+	lines := tally.Count(1200, 3000) // the journal announces 1,024 lines at a time
 	in := patchy(lines)
 	d := newDiary(t)
 	checks := 0
@@ -136,7 +137,7 @@ func crashes(t *testing.T, in string, o submit.Options, f *fake) []crash {
 	sent, ok := map[int64]bool{}, map[int64]bool{}
 	f.refuse = func(c call) error {
 		sent[c.line] = true
-		if len(sent)%397 == 1 {
+		if len(sent)%tally.Count(223, 397) == 1 {
 			b, err := os.ReadFile(d.path)
 			require.NoError(t, err)
 			cr := crash{file: b, sent: map[int64]bool{}, ok: map[int64]bool{}}
@@ -162,7 +163,7 @@ func crashes(t *testing.T, in string, o submit.Options, f *fake) []crash {
 }
 
 func TestResumeAfterCrashResendsOnlyDeduplicatedJobs(t *testing.T) {
-	const lines = 3000
+	lines := tally.Count(1200, 3000) // the journal announces 1,024 lines at a time
 	in := patchy(lines)
 	all := crashes(t, in, submit.Options{Format: submit.FormatNDJSON, Window: 16}, &fake{traits: onceIfOwn, answer: mixed})
 	require.Greater(t, len(all), 4)
@@ -182,7 +183,7 @@ func TestResumeAfterCrashResendsOnlyDeduplicatedJobs(t *testing.T) {
 			}
 		}
 		doubt, earlier := int64(0), int64(0)
-		for n := int64(1); n <= lines; n++ {
+		for n := int64(1); n <= int64(lines); n++ {
 			switch {
 			case !isJob(n):
 			case again[n]:
@@ -203,7 +204,7 @@ func TestResumeAfterCrashResendsOnlyDeduplicatedJobs(t *testing.T) {
 		require.Equal(t, earlier, a.Earlier)
 
 		left := d.past()
-		for n := int64(1); n <= lines; n++ {
+		for n := int64(1); n <= int64(lines); n++ {
 			require.Equal(t, isJob(n) && n%2 == 1 && before.Doubt(n), isJob(n) && !left.Acked.Has(n), "line %d", n)
 		}
 		f = &fake{traits: onceIfOwn}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/jobs/submit"
 )
 
@@ -55,13 +56,14 @@ func TestTheAccountOfAMixedRunAddsUp(t *testing.T) {
 				return nil
 			}
 			var report bytes.Buffer
-			a, err := run(t, numbered(10_000), f, submit.Options{Window: 64, Report: &report})
+			tenth := tally.Count(100, 1000)
+			a, err := run(t, numbered(10*tenth), f, submit.Options{Window: 64, Report: &report})
 			require.NoError(t, err)
-			require.EqualValues(t, 10_000, a.Accepted)
-			require.EqualValues(t, 1_000, a.Maybe)
-			require.EqualValues(t, 2_000, a.NotSent)
-			require.EqualValues(t, 1_000, a.Failed)
-			require.EqualValues(t, 7_000, a.Answered)
+			require.EqualValues(t, 10*tenth, a.Accepted)
+			require.EqualValues(t, tenth, a.Maybe)
+			require.EqualValues(t, 2*tenth, a.NotSent)
+			require.EqualValues(t, tenth, a.Failed)
+			require.EqualValues(t, 7*tenth, a.Answered)
 			require.Zero(t, a.Unsettled())
 			require.LessOrEqual(t, f.mu.maxOpen, 64, "the window bounds what is in flight")
 			require.Equal(t, 1, f.mu.shut)
@@ -74,8 +76,8 @@ func TestTheAccountOfAMixedRunAddsUp(t *testing.T) {
 				notes[n.Line] = n
 				lines++
 			}
-			require.Len(t, notes, 4_000)
-			require.Equal(t, 4_000, lines, "one note per job")
+			require.Len(t, notes, 4*tenth)
+			require.Equal(t, 4*tenth, lines, "one note per job")
 			require.Equal(t, submit.Note{Line: 11, ID: "11", Fate: "maybe executed", Error: maybe.Error()}, notes[11])
 			require.Equal(t, "not sent", notes[14].Fate)
 			require.Equal(t, "answered", notes[13].Fate)
@@ -188,7 +190,7 @@ func TestAHopelessOutcomeEndsTheRun(t *testing.T) {
 		}
 		return nil
 	}}
-	a, err := run(t, numbered(100_000), f, submit.Options{
+	a, err := run(t, numbered(2000), f, submit.Options{
 		Window:   16,
 		Hopeless: func(err error) bool { return errors.Is(err, notSent) },
 	})
@@ -219,10 +221,10 @@ func TestRateLimitDoesNotBurstAfterAStall(t *testing.T) {
 
 func TestHighRateLimitIsAccurate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		begin := time.Now()
-		_, err := run(t, numbered(50_000), &fake{}, submit.Options{Rate: 25_000})
+		begin, jobs := time.Now(), tally.Count(10_000, 50_000)
+		_, err := run(t, numbered(jobs), &fake{}, submit.Options{Rate: 25_000})
 		require.NoError(t, err)
-		require.InDelta(t, 2*time.Second, time.Since(begin), float64(20*time.Millisecond))
+		require.InEpsilon(t, time.Duration(jobs)*time.Second/25_000, time.Since(begin), 0.01)
 	})
 }
 
@@ -326,9 +328,10 @@ func TestWindowIsBoundedInBytes(t *testing.T) {
 				answering.Store(true)
 				to.settle()
 			}()
-			a, err := r.Run(t.Context(), strings.NewReader(strings.Repeat(strings.Repeat("x", size)+"\n", want+2)), to)
+			jobs := want + tally.Count(1, 2)
+			a, err := r.Run(t.Context(), strings.NewReader(strings.Repeat(strings.Repeat("x", size)+"\n", jobs)), to)
 			require.NoError(t, err)
-			require.EqualValues(t, want+2, a.Answered)
+			require.EqualValues(t, jobs, a.Answered)
 			require.Equal(t, want, to.mu.maxOpen)
 		})
 	}

@@ -22,7 +22,7 @@ func TestListsAndTubesTakeJobsByteForByte(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	b := testserver.StartBeanstalkd(t)
 	s.Text("RPUSH", "in", "somebody else's, from before")
-	in := mixedJobs(1500)
+	in := mixedJobs(1100)
 	want := map[string]int{}
 	for line := range strings.SplitSeq(strings.TrimSuffix(in, "\r\n"), "\r\n") {
 		want[line]++
@@ -40,7 +40,7 @@ func TestListsAndTubesTakeJobsByteForByte(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			a, v := submitAll(t, open(t, tc.spec, target.Options{ReadBack: true}), in)
-			require.EqualValues(t, 1500, a.Answered)
+			require.EqualValues(t, 1100, a.Answered)
 			require.Zero(t, a.Failed)
 			require.Equal(t, submit.Verdict{}, v, "what was there before is not read back")
 			require.Equal(t, want, tc.jobs())

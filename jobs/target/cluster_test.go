@@ -6,6 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/cluster"
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/jobs/target"
 )
@@ -16,6 +17,7 @@ func TestClusterKeepsIDSetInTheSlotOfItsKey(t *testing.T) {
 	for _, n := range nodes.Nodes {
 		n.Text("ACL", "SETUSER", "writer", "on", ">secret", "%W~*", "+@all")
 	}
+	n := tally.Count(10, 100)
 	replica := nodes.Nodes[3]
 	for key, ids := range map[string]string{"in": "{in}:ids", "{in}s": "{in}s:ids", "x{": "{x{}:ids", "a}{b}": "a}{b}:ids"} {
 		for _, user := range []string{"", "writer:secret@"} {
@@ -24,11 +26,11 @@ func TestClusterKeepsIDSetInTheSlotOfItsKey(t *testing.T) {
 				master.Text("FLUSHALL")
 				spec := "redis://" + user + replica.Addr() + "?" + kind + "=" + escaped(key)
 				for known := range int64(2) {
-					a := submitted(t, open(t, spec, target.Options{}), idJobs(100))
-					require.Equal(t, []int64{100, 100 * known}, []int64{a.Once, a.Known}, spec)
+					a := submitted(t, open(t, spec, target.Options{}), idJobs(n))
+					require.Equal(t, []int64{int64(n), int64(n) * known}, []int64{a.Once, a.Known}, spec)
 				}
-				require.Equal(t, 100, master.Int("SCARD", ids))
-				require.Len(t, listOrStreamJobs(t, master, kind, key), 100)
+				require.Equal(t, n, master.Int("SCARD", ids))
+				require.Len(t, listOrStreamJobs(t, master, kind, key), n)
 			}
 		}
 	}

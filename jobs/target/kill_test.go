@@ -1,6 +1,7 @@
 package target_test
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/jobs/submit"
 	"github.com/fdengine/fullduplex/jobs/target"
@@ -18,9 +20,12 @@ import (
 
 // These flags size the kill -9 tests. "make killrun" sets larger values.
 var (
-	killJobs  = flag.Int("kill.jobs", 3_000, "jobs of the kill -9 tests")
+	killJobs  = flag.Int("kill.jobs", 0, "jobs of the kill -9 tests; the default depends on -faults.full")
 	killCount = flag.Int("kill.count", 3, "kills of the kill -9 tests")
 )
+
+// killJobCount returns the number of jobs in a kill -9 test.
+func killJobCount() int { return cmp.Or(*killJobs, tally.Count(1000, 3000)) }
 
 // startDurable runs a redis-server that syncs each write to its disk.
 func startDurable(t *testing.T) *testserver.Redis {
@@ -118,7 +123,7 @@ func killed(t *testing.T, s killable, spec, jobs string, rate float64, o target.
 	require.NoError(t, to.ReadBack(context.Background(), l.Found))
 	v := l.Verdict()
 	t.Logf("%v verdict=%+v sessions=%d", end.account, v, to.Engine().Sessions)
-	require.EqualValues(t, *killJobs, end.account.Accepted)
+	require.EqualValues(t, killJobCount(), end.account.Accepted)
 	require.Zero(t, end.account.Unsettled())
 	require.Zero(t, end.account.Failed)
 	require.GreaterOrEqual(t, to.Engine().Sessions, uint64(*killCount+1))
@@ -129,11 +134,11 @@ func killed(t *testing.T, s killable, spec, jobs string, rate float64, o target.
 // during the run and not after its last job.
 const killRate = 20_000
 
-func withoutIDs() string { return numbered(*killJobs) }
+func withoutIDs() string { return numbered(killJobCount()) }
 
 func withIDs() string {
 	var b strings.Builder
-	for i := range *killJobs {
+	for i := range killJobCount() {
 		fmt.Fprintf(&b, "{\"id\":\"job-%d\",\"payload\":%d}\n", i, i)
 	}
 	return b.String()
@@ -201,7 +206,7 @@ func TestKill9WithRetriesLosesNoJobAndBoundsDuplicates(t *testing.T) {
 		require.Zero(t, v.Excess)
 		require.Zero(t, v.Unsent)
 		require.Zero(t, v.Strange)
-		require.EqualValues(t, *killJobs, a.Answered, "every job is taken in the end")
+		require.EqualValues(t, killJobCount(), a.Answered, "every job is taken in the end")
 		require.EqualValues(t, a.Answered-v.Lost, len(present))
 		copies := 0
 		for _, n := range present {
@@ -230,12 +235,12 @@ func TestKill9StoresEachJobWithIDOnce(t *testing.T) {
 			s := startDurable(t)
 			// No rate limit, so that many jobs are in flight at each kill.
 			a, v := killed(t, s, redisURL(s, kind, "in"), withIDs(), 0, target.Options{})
-			require.EqualValues(t, *killJobs, a.Answered, "every job is taken in the end")
-			require.EqualValues(t, *killJobs, a.Once)
+			require.EqualValues(t, killJobCount(), a.Answered, "every job is taken in the end")
+			require.EqualValues(t, killJobCount(), a.Once)
 			require.Equal(t, submit.Verdict{}, v)
-			require.Equal(t, *killJobs, s.Int("SCARD", "in:ids"))
+			require.Equal(t, killJobCount(), s.Int("SCARD", "in:ids"))
 			present := listOrStreamJobs(t, s, kind, "in")
-			require.Len(t, present, *killJobs)
+			require.Len(t, present, killJobCount())
 			for job, n := range present {
 				require.Equal(t, 1, n, job)
 			}

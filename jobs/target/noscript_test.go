@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/internal/testrig/relay"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/jobs/submit"
@@ -31,7 +32,7 @@ func TestTheScriptIsSentAgainAfterERRNOSCRIPT(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	addr := relay.Start(t, s.Addr(), relay.Options{Direct: true, OnLink: prefixNoScript}).Addr()
 	to := open(t, "redis://"+addr+"?list=l", target.Options{})
-	const jobs = 2000
+	jobs := tally.Count(500, 2000)
 	r, err := submit.New(submit.Options{Format: submit.FormatNDJSON, Window: 16})
 	require.NoError(t, err)
 	_, err = r.Run(t.Context(), &lineReader{line: func(i int) string {

@@ -162,7 +162,7 @@ func unavailable(err error) error {
 
 func TestJobsWithIDsAreStoredOnceAcrossTemporaryDemotion(t *testing.T) {
 	t.Parallel()
-	n := tally.Count(4000, 20_000)
+	n, demoteAt := tally.Count(1800, 20_000), tally.Count(300, 1500)
 	for _, kind := range []string{"stream", "list"} {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
@@ -176,7 +176,7 @@ func TestJobsWithIDsAreStoredOnceAcrossTemporaryDemotion(t *testing.T) {
 				switch i {
 				case n:
 					return ""
-				case 1500: // errors are ignored here: the assertions below check that the outage happened
+				case demoteAt: // errors are ignored here: the assertions below check that the outage happened
 					_, _ = s.Do("REPLICAOF", "127.0.0.1", nobody)
 					outage.Go(func() {
 						refuseFor(3*time.Second, 100, to)

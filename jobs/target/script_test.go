@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/jobs/submit"
 	"github.com/fdengine/fullduplex/jobs/target"
@@ -70,14 +71,14 @@ func TestIDIsNotStoredWhenAddingItsJobFails(t *testing.T) {
 
 func TestScriptIsReloadedAfterScriptFlush(t *testing.T) {
 	t.Parallel()
-	const n = 5000
+	n := tally.Count(1000, 5000)
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	to := open(t, streamURL(s, "in"), target.Options{})
-	r, err := submit.New(submit.Options{Format: submit.FormatNDJSON, Window: 256})
+	r, err := submit.New(submit.Options{Format: submit.FormatNDJSON, Window: n / 20})
 	require.NoError(t, err)
 	flushed := 0
 	in := &lineReader{line: func(i int) string {
-		if i%500 == 499 {
+		if (i+1)%(n/10) == 0 {
 			s.Text("SCRIPT", "FLUSH")
 			flushed++
 		}
@@ -89,7 +90,7 @@ func TestScriptIsReloadedAfterScriptFlush(t *testing.T) {
 	a, err := r.Run(context.Background(), in, to)
 	require.NoError(t, err)
 	require.Equal(t, 10, flushed)
-	require.Equal(t, []int64{n, n, 0, 0}, []int64{a.Answered, a.Once, a.Known, a.Failed})
+	require.Equal(t, []int64{int64(n), int64(n), 0, 0}, []int64{a.Answered, a.Once, a.Known, a.Failed})
 	jobs := streamJobs(t, s, "in")
 	require.Len(t, jobs, n)
 	for i := range n {

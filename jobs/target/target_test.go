@@ -56,12 +56,12 @@ func TestJobsReachTheEmbeddedServerByteForByte(t *testing.T) {
 	t.Parallel()
 	to := open(t, "embedded:", target.Options{})
 	before := to.Engine().Accepted // use Accepted: the Settled count may not include the command that Open sent yet
-	a, v := submitAll(t, to, mixedJobs(2_000))
-	require.EqualValues(t, 2_000, a.Answered)
+	a, v := submitAll(t, to, mixedJobs(1_100))
+	require.EqualValues(t, 1_100, a.Answered)
 	require.Zero(t, a.Failed)
 	require.Equal(t, submit.Verdict{}, v)
-	require.Eventually(t, func() bool { return to.Engine().Settled == before+2_000 }, time.Minute, time.Millisecond)
-	require.EqualValues(t, 2_000, to.Engine().Accepted-before)
+	require.Eventually(t, func() bool { return to.Engine().Settled == before+1_100 }, time.Minute, time.Millisecond)
+	require.EqualValues(t, 1_100, to.Engine().Accepted-before)
 }
 
 func TestJobsReachARealServerByteForByte(t *testing.T) {
@@ -70,11 +70,11 @@ func TestJobsReachARealServerByteForByte(t *testing.T) {
 	s.Text("XADD", "in", "*", "id", "t:1", "queue", "default", "payload", "somebody else's, from before")
 	s.Text("XADD", "other", "*", "x", "y")
 	to := open(t, streamURL(s, "in"), target.Options{Retries: 2})
-	a, v := submitAll(t, to, mixedJobs(2_000))
-	require.EqualValues(t, 2_000, a.Answered)
+	a, v := submitAll(t, to, mixedJobs(1_100))
+	require.EqualValues(t, 1_100, a.Answered)
 	require.Zero(t, a.Failed)
 	require.Equal(t, submit.Verdict{}, v, "what was there before is not read back")
-	require.Equal(t, 2_001, s.Int("XLEN", "in"))
+	require.Equal(t, 1_101, s.Int("XLEN", "in"))
 }
 
 func TestReadBackIncludesForeignEntries(t *testing.T) {

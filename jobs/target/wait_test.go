@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	tcprelay "github.com/fdengine/fullduplex/internal/testrig/relay" // renamed, since package target declares a type named relay
 	"github.com/fdengine/fullduplex/jobs"
 	jobserver "github.com/fdengine/fullduplex/jobs/server"
@@ -28,7 +29,8 @@ func countReplies(t *testing.T, backend string) (addr string, replies *atomic.In
 // A wait reads few jobs other than its own. While its oldest job is unfinished, it reads only one
 // job per poll.
 func TestWaitReadsFewJobsOfOthers(t *testing.T) {
-	const own, others, record = 200, 50, 200 // jobs waited for; jobs submitted for each of those; reply bytes per job
+	const others, record = 50, 200 // jobs submitted for each one that is waited for; reply bytes per job
+	own := tally.Count(70, 200)    // jobs waited for
 	s, err := jobserver.Start(jobserver.Options{Dir: t.TempDir(), Addr: "127.0.0.1:0", Log: slog.New(slog.DiscardHandler)})
 	require.NoError(t, err)
 	defer s.Close()
@@ -53,7 +55,7 @@ func TestWaitReadsFewJobsOfOthers(t *testing.T) {
 
 	require.NoError(t, w.pass(t.Context(), false))
 	require.Less(t, replies.Load(), int64(3*record))
-	for _, id := range []int{1, 7, 100, 9950} {
+	for _, id := range []int{1, 7, 100, (own - 1) * others} {
 		require.NoError(t, direct.Cancel(t.Context(), fmt.Sprint(id)))
 	}
 	require.NoError(t, w.pass(t.Context(), true))

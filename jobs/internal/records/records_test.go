@@ -56,7 +56,7 @@ func FuzzReadersAgreeWithTheStandardWriters(f *testing.F) {
 }
 
 func TestAnOverlongRecordIsSkippedInBoundedMemory(t *testing.T) {
-	long := strings.Repeat(",", 1<<20)
+	long := strings.Repeat(",", tally.Count(512<<10, 1<<20))
 	table, err := NewTable(strings.NewReader("a\n\""+long+`"`+long+"\nx"), TableOptions{Delimiter: ',', HeaderLine: 1, Limit: 100})
 	require.NoError(t, err)
 	for _, r := range []Reader{table, NewJSON(strings.NewReader(`["`+long+`",{"a":"x"}]`), 100)} {
@@ -66,7 +66,7 @@ func TestAnOverlongRecordIsSkippedInBoundedMemory(t *testing.T) {
 		runtime.ReadMemStats(&after)
 		require.NoError(t, err)
 		require.ErrorIs(t, rec.Err, ErrTooLong)
-		require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(256<<10))
+		require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(len(long)/4))
 		rec, err = r.Next()
 		require.NoError(t, err)
 		require.Equal(t, `{"a":"x"}`, string(rec.Data))
@@ -119,7 +119,7 @@ func TestTableReadsTheSameWithoutChecksum(t *testing.T) {
 	}
 	pieces := []string{`"`, `,"`, `",`, "\"\n", `""`, ",", "\n", "\r", "\r\n", " ", "é", strings.Repeat("x", 511)}
 	random := rand.New(rand.NewPCG(1, 1))
-	for range tally.Count(150, 3000) {
+	for range tally.Count(75, 3000) {
 		text := "a,b\n"
 		for range 20 {
 			text += pieces[random.IntN(len(pieces))]

@@ -19,7 +19,9 @@ func requireCutLikeDecoder(t *testing.T, text []byte) bool {
 	wantValue, wantRest, wantErr := tokenizer.decode(text)
 	value, rest, err := tokenizer.Cut(text)
 	same := string(value) == string(wantValue) && string(rest) == string(wantRest) && fmt.Sprint(err) == fmt.Sprint(wantErr)
-	require.True(t, same, "%q: got %q, %q, %v; want %q, %q, %v", text, value, rest, err, wantValue, wantRest, wantErr)
+	if !same {
+		t.Fatalf("%q: got %q, %q, %v; want %q, %q, %v", text, value, rest, err, wantValue, wantRest, wantErr)
+	}
 	return err == nil
 }
 
@@ -45,7 +47,7 @@ func randomValue(r *rand.Rand, depth int) string {
 }
 
 func TestCutAgreesWithTheDecoder(t *testing.T) {
-	rounds := tally.Count(20_000, 200_000)
+	rounds := tally.Count(8000, 200_000)
 	const marks = "\"\\{}[],:.-+eEu019aftn \t\n\f\x00\x1f\x80\xff"
 	r, accepted := rand.New(rand.NewPCG(1, 2)), 0
 	for range rounds {
