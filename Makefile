@@ -99,13 +99,15 @@ volume: SEED ?= 1
 volume: servers ## Run the seeded and volume tests at their full size (SEED=)
 	$(RACE_TEST) ./redis -redis.full -consumer.seed=$(SEED) -pipeline.seed=$(SEED) -producer.seed=$(SEED)
 	$(GO) test -count=1 ./redis -run Alloc -redis.full
-	$(RACE_TEST) ./redis/vconn -run 'Random|ResentPipeline|FewLargeReplies' -faults.full -differential.seeds=6 -differential.first=$(SEED)
+	$(RACE_TEST) ./redis/vconn -run 'Random|ResentPipeline|FewLargeReplies|Amid|LeftItsPipeline|NotReleasedDuring|CostsFewDials' \
+	  -faults.full -differential.seeds=6 -differential.first=$(SEED)
 	$(RACE_TEST) ./redis/internal/inorder -order.pipelines=500
 	$(RACE_TEST) ./fdengine -faults.full -model.programs=300
+	$(RACE_TEST) ./pool -faults.full -fence.seeds=30
 	$(RACE_TEST) ./beanstalkd ./enqueue ./jobs/queue ./jobs/internal/lanelog ./jobs/internal/records -args -faults.full
-	$(RACE_TEST) $(RIG)/faults/recovery ./jobs/target ./jobs/cmd/jobsub -args -faults.full
+	$(RACE_TEST) $(RIG)/faults/recovery ./jobs ./jobs/submit ./jobs/server ./jobs/target ./jobs/cmd/jobsub -args -faults.full
 	$(RACE_TEST) ./jobs/internal/store -store.effort=2
-	$(RACE_TEST) ./jobs/node -node.seeds=4
+	$(RACE_TEST) ./jobs/node -node.seeds=4 -faults.full
 	$(RACE_TEST) ./jobs/internal/jobdtest -run Crash -crash.points=5 -crash.seed=$(SEED)
 	$(RACE_TEST) ./jobs/internal/chaos -run ShortRun
 
