@@ -85,7 +85,7 @@ func TestOnlyCertificateTLSErrorsArePermanent(t *testing.T) {
 		"expired":           {RootCAs: roots, Time: func() time.Time { return time.Now().Add(48 * time.Hour) }},
 	} {
 		t.Run(name, func(t *testing.T) {
-			p := newPool(t, pool.Options{Addr: addr, TLS: cfg})
+			p := newPool(t, pool.Options{Addr: addr, TLS: cfg, DialTimeout: time.Minute})
 			_, err := p.Lease(context.Background())
 			var de *pool.DialError
 			require.ErrorAs(t, err, &de)
@@ -98,7 +98,7 @@ func TestOnlyCertificateTLSErrorsArePermanent(t *testing.T) {
 		_, _ = c.Write([]byte("-ERR this is no TLS\r\n"))
 		drain(c)
 	})
-	p := newPool(t, pool.Options{Addr: plain, TLS: &tls.Config{RootCAs: roots}})
+	p := newPool(t, pool.Options{Addr: plain, TLS: &tls.Config{RootCAs: roots}, DialTimeout: time.Minute})
 	_, err := p.Lease(context.Background())
 	require.ErrorContains(t, err, "tls")
 	require.False(t, pool.IsPermanent(err))

@@ -113,7 +113,7 @@ func bounded(t *testing.T) context.Context {
 
 // options sets a MaxOutage with which a call that does not fail at once reaches its deadline.
 func (s *Service) options() redis.Options {
-	o := redis.Options{Addr: s.Addr, Engine: fdengine.Options{MaxOutage: 2 * hang}}
+	o := redis.Options{Addr: s.Addr, DialTimeout: hang, Engine: fdengine.Options{MaxOutage: 2 * hang}}
 	if s.Roots != nil {
 		o.TLS = &tls.Config{RootCAs: s.Roots, ServerName: "localhost"}
 	}
