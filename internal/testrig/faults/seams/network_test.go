@@ -30,6 +30,9 @@ const (
 	outageLasts    = 1200 * time.Millisecond // long enough for fdproxy to give up several times
 )
 
+// A sharedFailover tells the cases that wait for one failover how far it is.
+type sharedFailover struct{ started, finished chan struct{} }
+
 // A network is the relays through which one case reaches the servers. They replace the servers' ports in
 // replies with their own, so that clients which discover servers stay behind them.
 type network struct {
@@ -41,12 +44,12 @@ type network struct {
 	relays     []*relay.Relay    // those of the data nodes
 	ports      map[string]string // from a server's to its relay's
 
-	reached    func() // reports that the fault has begun
-	failedOver <-chan struct{}
-	ending     sync.WaitGroup // the goroutine that ends an outage or a failover
-	begun      atomic.Bool
-	ended      atomic.Bool
-	released   chan struct{} // closed after the failover
+	reached  func() // reports that the fault has begun
+	failover sharedFailover
+	ending   sync.WaitGroup // the goroutine that ends an outage or a failover
+	begun    atomic.Bool
+	ended    atomic.Bool
+	released chan struct{} // closed after the failover
 
 	mu struct {
 		sync.Mutex
@@ -54,10 +57,10 @@ type network struct {
 	}
 }
 
-func newNetwork(t *testing.T, d *deployment, f fault, reached func(), failedOver <-chan struct{}) *network {
+func newNetwork(t *testing.T, d *deployment, f fault, reached func(), shared sharedFailover) *network {
 	n := &network{
 		t: t, deployment: d, fault: f, name: d.newName(), ports: map[string]string{},
-		reached: reached, failedOver: failedOver, released: make(chan struct{}),
+		reached: reached, failover: shared, released: make(chan struct{}),
 	}
 	start := func(server *testserver.Redis, onLink func(*relay.Link)) *relay.Relay {
 		r := relay.Start(t, server.Addr(), relay.Options{Direct: true, OnLink: onLink})
@@ -156,7 +159,11 @@ func (n *network) watch(l *relay.Link) {
 			l.Cut()
 			return nil
 		case lasts && n.fault == failover && mayWrite:
-			return n.hold(ctx, request)
+			return hold(ctx, request, n.released)
+		case lasts && n.fault == failover:
+			// A cluster client whose reply is overdue asks three nodes for the topology four times a second.
+			// Answering all waiting cases would starve those that have yet to reach their fault.
+			return hold(ctx, request, n.failover.started)
 		}
 		return request
 	})
@@ -170,10 +177,10 @@ func (n *network) watch(l *relay.Link) {
 	})
 }
 
-// hold returns request after the failover, or nothing if its link closes first.
-func (n *network) hold(ctx context.Context, request []byte) []byte {
+// hold returns request once released is closed, or nothing if its link closes first.
+func hold(ctx context.Context, request []byte, released <-chan struct{}) []byte {
 	select {
-	case <-n.released:
+	case <-released:
 		return request
 	case <-ctx.Done():
 		return nil
@@ -205,7 +212,7 @@ func (n *network) endOutage() {
 }
 
 func (n *network) endFailover() {
-	<-n.failedOver
+	<-n.failover.finished
 	if n.deployment.kind == oneAddress {
 		n.relays[0].SetBackend(n.deployment.primary().Addr())
 	}

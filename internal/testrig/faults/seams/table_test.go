@@ -1,7 +1,6 @@
 package seams
 
 import (
-	"context"
 	"maps"
 	"os/exec"
 	"path/filepath"
@@ -74,9 +73,9 @@ func buildCommands(t *testing.T) (dir string) {
 // each of them has reached its fault or has ended.
 func runRows(t *testing.T, bin string, d *deployment, f fault, r route) {
 	var cases, approaching sync.WaitGroup
-	failedOver, finishFailover := context.WithCancel(context.Background())
+	shared := sharedFailover{started: make(chan struct{}), finished: make(chan struct{})}
 	defer cases.Wait()
-	defer finishFailover()
+	defer close(shared.finished)
 
 	for name, run := range rows() {
 		approaching.Add(1)
@@ -84,7 +83,7 @@ func runRows(t *testing.T, bin string, d *deployment, f fault, r route) {
 		cases.Go(func() {
 			defer reached()
 			t.Run(name, func(t *testing.T) {
-				s := newSeam(t, bin, d, r, newNetwork(t, d, f, reached, failedOver.Done()))
+				s := newSeam(t, bin, d, r, newNetwork(t, d, f, reached, shared))
 				run(s)
 				require.True(t, s.network.over(), "the row ended before its fault")
 			})
@@ -93,6 +92,7 @@ func runRows(t *testing.T, bin string, d *deployment, f fault, r route) {
 
 	if f == failover {
 		approaching.Wait()
+		close(shared.started)
 		d.failOver(t)
 	}
 }
