@@ -53,6 +53,14 @@ func (w *worker) mayResendScripts() bool {
 	return acceptsResends && !tried && w.held == nil && !w.muted && !w.cluster
 }
 
+// noteAcceptedWrite ends a lasting refusal if the step that has just run data wrote without an error.
+// A read or a SELECT shows nothing, since a demoted server accepts those.
+func (w *worker) noteAcceptedWrite(data []byte) {
+	if w.refusalLasts && !hasError(w.reply) && unsafeToRetry(data) {
+		w.refusalLasts = false
+	}
+}
+
 // demotedTail returns the index of the first of the trailing units that can run again in order, since
 // each was refused or only reads. It returns len(units) unless they include a script that was refused as
 // on a replica, and all such scripts.

@@ -356,6 +356,11 @@ func TestLastingDemotionIsProbedOnceForAPipeline(t *testing.T) {
 	require.Positive(t, once)
 	require.LessOrEqual(t, once, maxServerProbes)
 	require.Greater(t, probesOf(slices.Concat(refused, accepted, refused)), once)
+
+	// A demoted server accepts these too.
+	for _, between := range []string{"SELECT 0", "XREAD BLOCK 1 STREAMS s $"} {
+		require.LessOrEqual(t, probesOf(slices.Repeat([]string{refused[0], between}, 10)), maxServerProbes, between)
+	}
 }
 
 // inTurn returns a dial function that connects to each of the servers in turn.
