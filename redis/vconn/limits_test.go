@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -49,14 +50,22 @@ func TestLargeValueInSmallWritesIsBufferedInLinearTime(t *testing.T) {
 func TestFewLargeRepliesAreBufferedForASlowReader(t *testing.T) {
 	value := strings.Repeat("x", 100<<10)
 	want := bulk(value)
-	requests := tally.Count(80, 200)
-	bubble(t, first("", scripted.Action{}), &Dialer{MaxUnread: 1 << 20}, func(t *testing.T, s *scripted.Server, c *client) {
-		go func() { _, _ = c.conn.Write([]byte(strings.Repeat(string(request("GET "+value)), requests))) }()
+	reply := scripted.Reply(fmt.Sprintf("$%d\r\n%s\r\n", len(value), value))
+	script := func(req scripted.Request) (a scripted.Action) {
+		if req.Token() == "big" {
+			return reply
+		}
+		return a
+	}
+
+	requests := tally.Count(100, 200)
+	bubble(t, script, &Dialer{MaxUnread: 1 << 20}, func(t *testing.T, s *scripted.Server, c *client) {
+		c.send(slices.Repeat([]string{"GET big"}, requests)...)
 		for i := range requests {
 			time.Sleep(100 * time.Millisecond)
 			require.True(t, c.reply() == want, "reply %d", i)
 			synctest.Wait()
-			if i > 64 { // the first requests are sent together, before the size of their replies is known
+			if i >= firstGroup { // the first requests are sent together, before the size of their replies is known
 				require.Less(t, c.unread(), 2*large)
 			}
 		}
