@@ -13,7 +13,6 @@ import (
 
 	"github.com/fdengine/fullduplex/internal/testrig/relay"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
-	"github.com/fdengine/fullduplex/proto/resp"
 	"github.com/fdengine/fullduplex/redis"
 	"github.com/fdengine/fullduplex/redis/vconn"
 )
@@ -165,9 +164,9 @@ func newRawClient(t *testing.T, conn net.Conn) *rawClient {
 
 // add appends a request. In reply, spaces separate the lines.
 func (c *rawClient) add(reply string, words ...string) {
-	c.requests = resp.AppendArrayHeader(c.requests, len(words))
+	c.requests = fmt.Appendf(c.requests, "*%d\r\n", len(words))
 	for _, word := range words {
-		c.requests = resp.AppendBulkString(c.requests, word)
+		c.requests = fmt.Appendf(c.requests, "$%d\r\n%s\r\n", len(word), word)
 	}
 	c.replies = append(c.replies, strings.ReplaceAll(reply+" ", " ", "\r\n")...)
 }
@@ -213,7 +212,7 @@ func rawAddBulk(c *rawClient) func() {
 func rawPushes(n, queues int) func(*rawClient) func() {
 	return func(c *rawClient) func() {
 		for i := range n {
-			c.add(":"+strconv.Itoa(i/queues+1), "RPUSH", "q"+strconv.Itoa(i%queues), strconv.Itoa(i))
+			c.add(fmt.Sprint(":", i/queues+1), "RPUSH", fmt.Sprint("q", i%queues), strconv.Itoa(i))
 		}
 		return c.run
 	}
@@ -276,7 +275,7 @@ func typedPushes(n, queues int) func(*testing.T, *redis.Client) {
 	return func(t *testing.T, c *redis.Client) {
 		p := c.Pipeline()
 		for i := range n {
-			p.RPush("q"+strconv.Itoa(i%queues), "job")
+			p.RPush(fmt.Sprint("q", i%queues), "job")
 		}
 		length := p.LLen("q0")
 
