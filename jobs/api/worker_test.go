@@ -289,7 +289,7 @@ func TestPythonExampleFallsBackAfter501(t *testing.T) {
 		t.Skip("python3 is not installed")
 	}
 	f := newFixture(t)
-	newer := regexp.MustCompile(`/snooze|/release|"retry_after_ms"|"retry": false|"p", "q"`)
+	newer := regexp.MustCompile(`^/job/snooze|^/job/release|"retry_after_ms"|"retry": false|"p", "q"`)
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		r.Body = io.NopCloser(bytes.NewReader(body))
