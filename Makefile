@@ -99,10 +99,11 @@ volume: SEED ?= 1
 volume: servers ## Run the seeded and volume tests at their full size (SEED=)
 	$(RACE_TEST) ./redis -redis.full -consumer.seed=$(SEED) -pipeline.seed=$(SEED) -producer.seed=$(SEED)
 	$(GO) test -count=1 ./redis -run Alloc -redis.full
-	$(RACE_TEST) ./redis/vconn -run 'Random|ResentPipeline|FewLargeReplies|Amid|LeftItsPipeline|NotReleasedDuring|CostsFewDials' \
+	$(RACE_TEST) ./redis/vconn -run 'Random|ResentPipeline|FewLargeReplies|Amid|LeftItsPipeline|NotReleasedDuring|CostsFewDials|ShareOne' \
 	  -faults.full -differential.seeds=6 -differential.first=$(SEED)
-	$(RACE_TEST) ./redis/internal/inorder -order.pipelines=500
+	$(RACE_TEST) ./redis/internal/inorder -faults.full -order.pipelines=500
 	$(RACE_TEST) ./fdengine -faults.full -model.programs=300
+	$(RACE_TEST) ./cluster ./fdengine/bindingtest ./redis/internal/stream -args -faults.full
 	$(RACE_TEST) ./pool -faults.full -fence.seeds=30
 	$(RACE_TEST) ./beanstalkd ./enqueue ./jobs/queue ./jobs/internal/lanelog ./jobs/internal/records -args -faults.full
 	$(RACE_TEST) $(RIG)/faults/recovery ./jobs ./jobs/submit ./jobs/server ./jobs/target ./jobs/cmd/jobsub -args -faults.full

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/cluster"
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 )
 
 func newTestShards(t *testing.T, n int) *cluster.Shards[string] {
@@ -23,7 +24,7 @@ func newTestShards(t *testing.T, n int) *cluster.Shards[string] {
 }
 
 func TestShardsNewServerMovesOnlyItsShare(t *testing.T) {
-	const keys = 20_000
+	keys := tally.Count(20_000, 50_000)
 	for _, n := range []int{1, 2, 3, 10} {
 		old, more := newTestShards(t, n), newTestShards(t, n+1)
 		added := fmt.Sprintf("queue-%d", n)

@@ -20,6 +20,7 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/fdengine/bindingtest"
 	"github.com/fdengine/fullduplex/internal/goroutine"
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/pool"
 )
 
@@ -182,7 +183,7 @@ func TestCorrectBindingsPass(t *testing.T) {
 		"two requests": {command: incrEcho},
 		"preamble":     {wrap: func(c *command) fdengine.Command { return &incrIn{c, "t"} }},
 	} {
-		b.change = func(c *bindingtest.Config[client]) { c.StressRounds = 2 }
+		b.change = func(c *bindingtest.Config[client]) { c.StressRounds = tally.Count(2, 5) }
 		require.NoError(t, b.run(t), name)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/jobs/submit"
 	"github.com/fdengine/fullduplex/jobs/target"
@@ -22,7 +23,8 @@ func TestListsAndTubesTakeJobsByteForByte(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	b := testserver.StartBeanstalkd(t)
 	s.Text("RPUSH", "in", "somebody else's, from before")
-	in := mixedJobs(1100)
+	n := tally.Count(1100, 1500)
+	in := mixedJobs(n)
 	want := map[string]int{}
 	for line := range strings.SplitSeq(strings.TrimSuffix(in, "\r\n"), "\r\n") {
 		want[line]++
@@ -40,7 +42,7 @@ func TestListsAndTubesTakeJobsByteForByte(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			a, v := submitAll(t, open(t, tc.spec, target.Options{ReadBack: true}), in)
-			require.EqualValues(t, 1100, a.Answered)
+			require.EqualValues(t, n, a.Answered)
 			require.Zero(t, a.Failed)
 			require.Equal(t, submit.Verdict{}, v, "what was there before is not read back")
 			require.Equal(t, want, tc.jobs())

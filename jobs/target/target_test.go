@@ -13,6 +13,7 @@ import (
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/parts"
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/jobs/submit"
 	"github.com/fdengine/fullduplex/jobs/target"
@@ -56,12 +57,13 @@ func TestJobsReachTheEmbeddedServerByteForByte(t *testing.T) {
 	t.Parallel()
 	to := open(t, "embedded:", target.Options{})
 	before := to.Engine().Accepted // use Accepted: the Settled count may not include the command that Open sent yet
-	a, v := submitAll(t, to, mixedJobs(1_100))
-	require.EqualValues(t, 1_100, a.Answered)
+	n := tally.Count(1100, 2000)
+	a, v := submitAll(t, to, mixedJobs(n))
+	require.EqualValues(t, n, a.Answered)
 	require.Zero(t, a.Failed)
 	require.Equal(t, submit.Verdict{}, v)
-	require.Eventually(t, func() bool { return to.Engine().Settled == before+1_100 }, time.Minute, time.Millisecond)
-	require.EqualValues(t, 1_100, to.Engine().Accepted-before)
+	require.Eventually(t, func() bool { return to.Engine().Settled == before+uint64(n) }, time.Minute, time.Millisecond)
+	require.EqualValues(t, n, to.Engine().Accepted-before)
 }
 
 func TestJobsReachARealServerByteForByte(t *testing.T) {
@@ -70,11 +72,12 @@ func TestJobsReachARealServerByteForByte(t *testing.T) {
 	s.Text("XADD", "in", "*", "id", "t:1", "queue", "default", "payload", "somebody else's, from before")
 	s.Text("XADD", "other", "*", "x", "y")
 	to := open(t, streamURL(s, "in"), target.Options{Retries: 2})
-	a, v := submitAll(t, to, mixedJobs(1_100))
-	require.EqualValues(t, 1_100, a.Answered)
+	n := tally.Count(1100, 2000)
+	a, v := submitAll(t, to, mixedJobs(n))
+	require.EqualValues(t, n, a.Answered)
 	require.Zero(t, a.Failed)
 	require.Equal(t, submit.Verdict{}, v, "what was there before is not read back")
-	require.Equal(t, 1_101, s.Int("XLEN", "in"))
+	require.Equal(t, n+1, s.Int("XLEN", "in"))
 }
 
 func TestReadBackIncludesForeignEntries(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
@@ -18,7 +19,7 @@ func TestVirtualConnectionsShareOneServerConnection(t *testing.T) {
 	for i := range 50 {
 		c := dial(t, d, s.Addr())
 		all.Go(func() {
-			for n := range 10 {
+			for n := range tally.Count(10, 50) {
 				c.do([]string{fmt.Sprint("INCR n", i), fmt.Sprint("GET n", i)}, fmt.Sprint(":", n+1), bulk(fmt.Sprint(n+1)))
 			}
 		})

@@ -19,6 +19,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/internal/testrig/memnet"
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 	"github.com/fdengine/fullduplex/redis/internal/command"
@@ -246,7 +247,7 @@ func TestLongPipelineKeepsItsOrder(t *testing.T) {
 func TestSmallWindowKeepsRecoveryLinear(t *testing.T) {
 	for _, refusal := range []string{"MOVED 1 other:1", "BUSY"} {
 		for _, format := range []string{";INCR k%.0s", ";INCR k%s"} {
-			const n = 150
+			n := tally.Count(150, 400)
 			arrivals := 0
 			fault := func(*scripted.ServerConn) scripted.Action { arrivals++; return scripted.Refuse(refusal) }
 			withShards(t, fdengine.Options{Window: 1, MaxOutage: time.Millisecond}, fault, func(t *testing.T, s *shards) {
@@ -285,7 +286,7 @@ func TestPipelineWaitsOutOneOutage(t *testing.T) {
 		arrivals := 0
 		fault := func(*scripted.ServerConn) scripted.Action { arrivals++; return scripted.Refuse(tc.refusal) }
 		withShards(t, fdengine.Options{Window: tc.window}, fault, func(t *testing.T, s *shards) {
-			const n = 6
+			n := tally.Count(6, 20)
 			var pipeline string
 			for i := range n {
 				pipeline += fmt.Sprintf(tc.format, fmt.Sprint(i))

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 )
 
 // poisonView loses the reply to each fetch of an entry with an id up to last.
@@ -95,7 +97,7 @@ func skipping(t *testing.T, n int, d time.Duration) (worker, *poisonView) {
 func TestPoisonRunsAtFullSpeedOnceMended(t *testing.T) {
 	for _, fault := range []time.Duration{2 * ttr, time.Hour} {
 		synctest.Test(t, func(t *testing.T) {
-			const n = 50
+			n := tally.Count(50, 200)
 			w, v := skipping(t, n, fault)
 			v.last = noID
 			w.run(1, 0)

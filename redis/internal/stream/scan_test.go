@@ -15,6 +15,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
 
@@ -336,7 +337,7 @@ func TestLongListIsReadOnePageASecond(t *testing.T) {
 
 func TestConsumersSpreadOverALongList(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := heldBy("busy", 3*shortList, 0)
+		m := heldBy("busy", tally.Count(3*shortList, 100_000), 0)
 		places := map[string]bool{}
 		for range 20 {
 			w := m.join(t, "a", 1)
