@@ -40,6 +40,10 @@ func (m dialerMaster) NotePublish() { m.core.notePublish() }
 
 func (m dialerMaster) DialFailed() bool { return m.core.backend.primaryOf(nil).pool.dialFailed.Load() }
 
+func (m dialerMaster) LeaveReplica(ctx context.Context) {
+	m.core.backend.primaryOf(nil).roles.checkNow(ctx)
+}
+
 func (m dialerMaster) CheckUnblock(ctx context.Context, conn *pool.Conn) vconnhook.Validity {
 	return m.core.backend.primaryOf(nil).checkUnblock(ctx, conn)
 }

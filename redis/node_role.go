@@ -300,6 +300,28 @@ func (r *roleChecker) checkAddr(ctx context.Context, suspect *pool.Conn) {
 	}
 }
 
+// checkNow implements vconnhook.Master.LeaveReplica, for a caller that cannot go on without the result.
+// A client that knows all servers waits for a promotion.
+func (r *roleChecker) checkNow(ctx context.Context) {
+	began := time.Now()
+	ctx, cancel := context.WithTimeout(ctx, roleCheckTimeout)
+	defer cancel()
+
+	for r.sharedRole(ctx) == "replica" {
+		finder := r.node.finder
+		if finder != nil {
+			_, _ = finder.Find(ctx, true) // updates the address for the dial, which shows any failure
+		}
+		if server, role := r.dialAgain(ctx); role == "master" {
+			r.evict(began, server, true)
+			return
+		}
+		if finder == nil || !dial.Sleep(ctx, roleCheckGap) {
+			return
+		}
+	}
+}
+
 // evict retires the dedicated connections that are older than before. It includes the shared one if
 // shared is set, or if that leads to another server than primary.
 func (r *roleChecker) evict(before time.Time, primary string, shared bool) {

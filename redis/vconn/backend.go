@@ -69,8 +69,10 @@ type backend struct {
 	noACL      atomic.Bool // ACL GETUSER is denied
 
 	// shared is the server of the latest shared connection. Each connection has its own pointer.
-	shared  atomic.Pointer[serverID]
-	retired atomic.Pointer[time.Time] // when a serverProbe last retired the shared connection
+	shared atomic.Pointer[serverID]
+
+	searching      chan struct{}             // serializes the dials that look for a primary after a refused script
+	searchedInVain atomic.Pointer[time.Time] // when the last such search ended at the server that had refused
 
 	moved chan struct{} // another backend has reached another server under the same name; see moved.go
 
@@ -100,6 +102,7 @@ func (d *Dialer) acquire(s session) *backend {
 		b = &backend{dialer: d, session: s, upstream: new(upstream), created: time.Now(), ready: make(chan struct{}), done: make(chan struct{})}
 		b.checking, b.checked = make(chan struct{}, 1), b.created
 		b.moved = make(chan struct{}, 1)
+		b.searching = make(chan struct{}, 1)
 		for _, other := range d.mu.backends {
 			if other.session.addr == s.addr {
 				b.upstream = other.upstream

@@ -1,11 +1,12 @@
 package vconn
 
 import (
-	"errors"
+	"context"
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/redis"
+	"github.com/fdengine/fullduplex/redis/internal/vconnhook"
 )
 
 // If a proxy passes on a demoted server's refusal of a script, the client's next command reaches the
@@ -17,11 +18,11 @@ import (
 // believed only if a new connection reaches another server than the one that sent it.
 
 const (
-	// maxServerProbes is how many PINGs it takes to reach a new connection: one retires the old
-	// connection, and the next may still be written to it.
+	// maxServerProbes is how many PINGs a search takes at most: one shows that the old connection is
+	// still in use, and the first after its eviction may still be written to it.
 	maxServerProbes = 3
-	// reconnectGap is the least time between the reconnects that refused scripts force on one backend.
-	reconnectGap = time.Second
+	// searchGap is how long a backend passes refusals on after a search that found no other primary.
+	searchGap = time.Second
 )
 
 // scriptsToResend returns the index of the unit from which on the step x is to run again, or
@@ -31,11 +32,7 @@ func (w *worker) scriptsToResend(x *exchange, units []unit, replies []byte) int 
 		return len(units)
 	}
 	from := demotedTail(units, replies)
-	if from == len(units) {
-		return len(units)
-	}
-	if !w.primaryMoved(x.server) {
-		w.refusalLasts = true
+	if from == len(units) || !w.primaryMoved(x.server) {
 		return len(units)
 	}
 
@@ -49,16 +46,7 @@ func (w *worker) scriptsToResend(x *exchange, units []unit, replies []byte) int 
 // mayResendScripts reports whether the client and its current step qualify for a second attempt.
 func (w *worker) mayResendScripts() bool {
 	acceptsResends := w.proxied && !w.dialer.ErrorReplies
-	tried := w.resent > 0 || w.refusalLasts
-	return acceptsResends && !tried && w.held == nil && !w.muted && !w.cluster
-}
-
-// noteAcceptedWrite ends a lasting refusal if the step that has just run data wrote without an error.
-// A read or a SELECT shows nothing, since a demoted server accepts those.
-func (w *worker) noteAcceptedWrite(data []byte) {
-	if w.refusalLasts && !hasError(w.reply) && unsafeToRetry(data) {
-		w.refusalLasts = false
-	}
+	return acceptsResends && w.resent == 0 && w.held == nil && !w.muted && !w.cluster
 }
 
 // demotedTail returns the index of the first of the trailing units that can run again in order, since
@@ -118,47 +106,64 @@ func (w *worker) holdBackScripts(data []byte) int {
 	return len(data) - len(rest.data)
 }
 
-// primaryMoved replaces the shared connection if it is the one on which refuser answered. It reports
-// whether the connection then leads to another server.
+// primaryMoved reports whether the shared connection leads to another server than refuser. It searches
+// for one first, unless that has just been in vain.
 func (w *worker) primaryMoved(refuser *serverID) bool {
 	b := w.backend
-	w.waitFor(false, b.client)
-
-	for range maxServerProbes {
-		probe := serverProbe{single("PING"), b, refuser}
-		probe.spec.Class = fdengine.NoRetry
-		probe.shared = &b.shared
-		if b.client.Do(w.ctx, probe) != nil {
-			return false
-		}
-		if probe.server != refuser {
-			return !sameProcess(*probe.server, *refuser)
-		}
+	if !b.refusalLasts() {
+		w.waitFor(false, b.client)
+		b.searchPrimary(w.ctx, refuser)
 	}
-	return false
+	return b.hasLeft(refuser)
 }
 
-// serverProbe is a PING that shows which server the shared connection reaches.
-type serverProbe struct {
-	*exchange
-	backend *backend
-	refuser *serverID
-}
-
-// Verdict implements fdengine.Verdicter. It retires the connection of the refusal. The engine has kept
-// that one if the reply did not name a line of the script, as for FCALL.
-func (p serverProbe) Verdict([]byte, bool) fdengine.Verdict {
-	b := p.backend
-	last := b.retired.Load()
-	tooSoon := last != nil && time.Since(*last) < reconnectGap
-	if b.shared.Load() != p.refuser || tooSoon {
-		// A delivered reply would end the engine's backoff, and a lasting refusal would cost a dial for
-		// each script. The PING is NoRetry, so this verdict causes no retry.
-		return fdengine.Verdict{Then: fdengine.RetryHere, Ran: fdengine.RanMaybe}
+// searchPrimary waits for the shared connection to be replaced, if it is the one on which refuser
+// answered and there is a better one.
+func (b *backend) searchPrimary(ctx context.Context, refuser *serverID) {
+	// The engine reconnects by itself if the reply named a line of the script, unlike that to FCALL.
+	if b.staysOn(ctx, refuser) {
+		select {
+		case b.searching <- struct{}{}:
+			defer func() { <-b.searching }()
+		case <-ctx.Done():
+			return
+		}
+		b.leaveRefuser(ctx, refuser)
 	}
 
-	b.retired.Store(new(time.Now()))
-	return fdengine.Verdict{Conn: fdengine.Retire, Err: errScriptRefused}
+	if ctx.Err() == nil && !b.hasLeft(refuser) {
+		b.searchedInVain.Store(new(time.Now()))
+	}
 }
 
-var errScriptRefused = errors.New("the server refused a script with READONLY")
+// leaveRefuser replaces the connection of refuser if a new one reaches a primary. It does nothing if
+// another client's search has just settled that.
+func (b *backend) leaveRefuser(ctx context.Context, refuser *serverID) {
+	if b.refusalLasts() || b.shared.Load() != refuser {
+		return
+	}
+
+	vconnhook.MasterOf(b.client).LeaveReplica(ctx)
+	for range maxServerProbes - 1 {
+		if !b.staysOn(ctx, refuser) {
+			return
+		}
+	}
+}
+
+// staysOn sends a PING, which waits for a reconnect. It reports whether the connection of refuser
+// has answered.
+func (b *backend) staysOn(ctx context.Context, refuser *serverID) bool {
+	return b.client.Do(ctx, single("PING")) == nil && b.shared.Load() == refuser
+}
+
+// hasLeft reports whether the latest shared connection has reached another server than refuser.
+func (b *backend) hasLeft(refuser *serverID) bool {
+	latest := b.shared.Load()
+	return latest != nil && !sameProcess(*latest, *refuser)
+}
+
+func (b *backend) refusalLasts() bool {
+	last := b.searchedInVain.Load()
+	return last != nil && time.Since(*last) < searchGap
+}

@@ -196,6 +196,57 @@ func TestDemotedScriptFollowsDiscovery(t *testing.T) {
 	}
 }
 
+// The refusal of a function leaves the shared connection open, so the search has to replace it.
+func TestDemotedFunctionsOfManyClientsFollowDiscovery(t *testing.T) {
+	t.Parallel()
+	testserver.NeedVersion(t, 7, 0)
+	former, next := testserver.StartReplicated(t)
+	former.Text("FUNCTION", "LOAD", pushLibrary)
+	eventually(t, "replication", func() bool { return strings.Contains(next.Text("INFO", "memory"), "number_of_functions:1") })
+	d := &Dialer{Options: redis.Options{Addrs: []string{former.Addr(), next.Addr()}}}
+	t.Cleanup(func() { _ = d.Close() })
+	var clients []*client
+	for range 20 {
+		clients = append(clients, dialProxied(t, d))
+	}
+
+	next.Text("REPLICAOF", "NO", "ONE")
+	replicate(former, next)
+	for i, c := range clients {
+		c.send(fmt.Sprint("FCALL push 1 q", i, " job"))
+	}
+	for i, c := range clients {
+		require.Equal(t, ":1", c.reply())
+		require.Equal(t, 1, next.Int("LLEN", fmt.Sprint("q", i)))
+	}
+}
+
+// A working connection must not be given up for one that cannot be made.
+func TestRefusedFunctionDisconnectsNobody(t *testing.T) {
+	t.Parallel()
+	testserver.NeedVersion(t, 7, 0)
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	s.Text("FUNCTION", "LOAD", pushLibrary)
+	d := &Dialer{Options: redis.Options{Addr: s.Addr()}}
+	t.Cleanup(func() { _ = d.Close() })
+	c, bystander := dialProxied(t, d), dialProxied(t, d)
+	replicate(s, testserver.StartRedis(t, testserver.RedisOptions{Password: "pw"}))
+
+	// This connection keeps the server full even if the shared one closes.
+	conn, err := net.Dial("tcp", s.Addr())
+	require.NoError(t, err)
+	defer conn.Close()
+	admin := &client{t: t, conn: conn, scan: resp.NewScanner(resp.Limits{})}
+	admin.do([]string{"CONFIG SET maxclients 1"}, "+OK")
+
+	calls := numbered(2*firstGroup, "FCALL push 1 q")
+	c.send(calls...)
+	for range calls {
+		require.Contains(t, c.reply(), "READONLY")
+	}
+	bystander.do([]string{"LLEN q"}, ":0")
+}
+
 // A script can write and then imitate the server. The primary is the witness that it ran once.
 func TestImitatedDemotionIsPassedOn(t *testing.T) {
 	t.Parallel()
@@ -319,48 +370,54 @@ func TestLastingDemotionCostsFewDials(t *testing.T) {
 	}
 }
 
-// Once a probe has found no other primary, a pipeline goes without one until its scripts succeed again.
-func TestLastingDemotionIsProbedOnceForAPipeline(t *testing.T) {
+// A search that finds no other primary spares all clients the next ones, whatever else they send.
+func TestLastingDemotionIsProbedOnceASecond(t *testing.T) {
 	const refusal = "READONLY You can't write against a read only replica."
 	refuseScripts := func(req scripted.Request) (a scripted.Action) {
 		if req.Token() == "push" {
-			return scripted.Action{Refuse: refusal, Delay: 10 * time.Millisecond}
+			return scripted.Refuse(refusal)
 		}
 		return a
 	}
-	refused := slices.Repeat([]string{"EVAL push 0"}, 2*maxGroup)
-	accepted := slices.Repeat([]string{"EVAL read 0"}, 2*maxGroup)
 
-	probesOf := func(pipeline []string) (probes int) {
-		d := &Dialer{Options: redis.Options{Addr: "server"}}
-		bubble(t, refuseScripts, d, func(t *testing.T, s *scripted.Server, plain *client) {
-			c := &client{t: t, conn: d.DialFor(Peer{}), scan: plain.scan}
-			c.send(pipeline...)
-			for _, command := range pipeline {
-				require.Equal(t, command == refused[0], c.reply() == "-"+refusal)
-			}
-
+	d := &Dialer{Options: redis.Options{Addr: "server"}}
+	bubble(t, refuseScripts, d, func(t *testing.T, s *scripted.Server, plain *client) {
+		newClient := func() *client { return &client{t: t, conn: d.DialFor(Peer{}), scan: plain.scan} }
+		probes := func() (n int) {
 			for conn := range s.Conns() {
 				for _, req := range s.Requests(conn) {
 					if req.Verb() == "PING" {
-						probes++
+						n++
 					}
 				}
 			}
-			probes -= s.Conns() // each handshake has a PING
-		})
-		return probes
-	}
+			return n - s.Conns() // each handshake has a PING
+		}
+		refuseNewClient := func(between string) {
+			c := newClient()
+			c.send(slices.Repeat([]string{"EVAL push 0", between}, 10)...)
+			for range 10 {
+				require.Equal(t, "-"+refusal, c.reply())
+				c.reply()
+			}
+		}
 
-	once := probesOf(slices.Concat(refused, refused))
-	require.Positive(t, once)
-	require.LessOrEqual(t, once, maxServerProbes)
-	require.Greater(t, probesOf(slices.Concat(refused, accepted, refused)), once)
+		newClient().ask("EVAL read 0") // opens the shared connection
+		before := probes()
+		refuseNewClient("SELECT 0")
+		once := probes()
+		require.Greater(t, once, before)
+		require.LessOrEqual(t, once, before+maxServerProbes)
 
-	// A demoted server accepts these too.
-	for _, between := range []string{"SELECT 0", "XREAD BLOCK 1 STREAMS s $"} {
-		require.LessOrEqual(t, probesOf(slices.Repeat([]string{refused[0], between}, 10)), maxServerProbes, between)
-	}
+		for _, between := range []string{"SELECT 0", "XREAD BLOCK 1 STREAMS s $", "EVAL read 0"} {
+			refuseNewClient(between)
+			require.Equal(t, once, probes(), between)
+		}
+
+		time.Sleep(time.Second)
+		refuseNewClient("SELECT 0")
+		require.Greater(t, probes(), once)
+	})
 }
 
 // inTurn returns a dial function that connects to each of the servers in turn.

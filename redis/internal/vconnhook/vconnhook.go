@@ -49,6 +49,9 @@ type Master interface {
 	DialFailed() bool
 	// NotePublish must be called for a PUBLISH or SPUBLISH that the client cannot see. It does not block.
 	NotePublish()
+	// LeaveReplica evicts the connections if the shared one leads to a replica and a new one reaches a
+	// primary. It takes two seconds at most.
+	LeaveReplica(ctx context.Context)
 	// CheckUnblock must return Valid before CLIENT UNBLOCK is sent with the id of conn. It takes one round trip.
 	CheckUnblock(ctx context.Context, conn *pool.Conn) Validity
 }
