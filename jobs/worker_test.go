@@ -32,9 +32,10 @@ func run(t *testing.T, w jobs.Worker, handle func(ctx context.Context, j *wire.R
 	return got
 }
 
-// ended waits until the job is done, failed or canceled, and returns its record.
+// ended waits until the job is done, failed or canceled, and returns its record. The limit is long,
+// because each pause of the process gives a running job another 10 s.
 func ended(t *testing.T, c *jobs.Client, id string) *wire.Record {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	j, err := c.Wait(ctx, id)
 	require.NoError(t, err)

@@ -67,12 +67,13 @@ func (f fixture) finish(status int, j map[string]any, verb, fields string) {
 	f.want(status, "POST", fmt.Sprintf("/jobs/%s/%s", j["url_id"], verb), fmt.Sprintf(`{"token":%q%s}`, j["token"], fields))
 }
 
+// await has a long limit, because each pause of the process gives a running job another 10 s.
 func (f fixture) await(id string, state jobs.State) (j *jobs.Record) {
 	f.t.Helper()
 	require.Eventually(f.t, func() bool {
 		j, _ = f.c.Get(f.t.Context(), id)
 		return j != nil && j.State == state
-	}, time.Minute, 10*time.Millisecond, "%q is %s", id, state)
+	}, 2*time.Minute, 10*time.Millisecond, "%q is %s", id, state)
 	return j
 }
 
