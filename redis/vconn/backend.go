@@ -68,8 +68,8 @@ type backend struct {
 	noConfig   atomic.Bool // CONFIG GET is denied
 	noACL      atomic.Bool // ACL GETUSER is denied
 
-	// shared is the server of the latest shared connection. Each connection has its own pointer.
-	shared atomic.Pointer[serverID]
+	// shared describes the latest shared connection. Each connection has its own pointer.
+	shared atomic.Pointer[connInfo]
 
 	searching      chan struct{}             // serializes the dials that look for a primary after a refused script
 	searchedInVain atomic.Pointer[time.Time] // when the last such search ended at the server that had refused
@@ -328,7 +328,7 @@ func (b *backend) onConnect(ctx context.Context, c *redis.Conn) error {
 		return nil // the remaining setup is needed only on a shared connection
 	}
 	id := serverOf(conn)
-	b.shared.Store(&id)
+	b.shared.Store(infoOf(conn))
 	b.servers.note(id)
 	b.reportMove(id)
 	if pooled, ok := conn.(*pool.Conn); ok && b.dialer.FindCluster && !b.upstream.standalone.Load() {

@@ -28,11 +28,11 @@ const (
 // scriptsToResend returns the index of the unit from which on the step x is to run again, or
 // len(units) if there is none. It may wait for a new primary.
 func (w *worker) scriptsToResend(x *exchange, units []unit, replies []byte) int {
-	if x.server == nil {
+	if x.answerer == nil {
 		return len(units)
 	}
 	from := demotedTail(units, replies)
-	if from == len(units) || !w.primaryMoved(x.server) {
+	if from == len(units) || !w.primaryMoved(x.answerer) {
 		return len(units)
 	}
 
@@ -88,7 +88,7 @@ func refusedWhole(u unit, reply []byte) bool {
 // holdBackScripts takes the requests that get a second attempt out of the plain step that has just run
 // data, a group of scripts. It returns the length of the others.
 func (w *worker) holdBackScripts(data []byte) int {
-	if w.x.server == nil || !hasError(w.reply) {
+	if w.x.answerer == nil || !hasError(w.reply) {
 		return len(data)
 	}
 
@@ -106,9 +106,9 @@ func (w *worker) holdBackScripts(data []byte) int {
 	return len(data) - len(rest.data)
 }
 
-// primaryMoved reports whether the shared connection leads to another server than refuser. It searches
-// for one first, unless that has just been in vain.
-func (w *worker) primaryMoved(refuser *serverID) bool {
+// primaryMoved reports whether the primary has left the server of refuser, the connection on which a
+// script was refused. It searches first, unless that has just been in vain.
+func (w *worker) primaryMoved(refuser *connInfo) bool {
 	b := w.backend
 	if !b.refusalLasts() {
 		w.waitFor(false, b.client)
@@ -117,9 +117,8 @@ func (w *worker) primaryMoved(refuser *serverID) bool {
 	return b.hasLeft(refuser)
 }
 
-// searchPrimary waits for the shared connection to be replaced, if it is the one on which refuser
-// answered and there is a better one.
-func (b *backend) searchPrimary(ctx context.Context, refuser *serverID) {
+// searchPrimary waits for the shared connection to be replaced, if it is refuser and there is a better one.
+func (b *backend) searchPrimary(ctx context.Context, refuser *connInfo) {
 	// The engine reconnects by itself if the reply named a line of the script, unlike that to FCALL.
 	if b.staysOn(ctx, refuser) {
 		select {
@@ -136,9 +135,9 @@ func (b *backend) searchPrimary(ctx context.Context, refuser *serverID) {
 	}
 }
 
-// leaveRefuser replaces the connection of refuser if a new one reaches a primary. It does nothing if
+// leaveRefuser replaces refuser if a new connection reaches a primary. It does nothing if
 // another client's search has just settled that.
-func (b *backend) leaveRefuser(ctx context.Context, refuser *serverID) {
+func (b *backend) leaveRefuser(ctx context.Context, refuser *connInfo) {
 	if b.refusalLasts() || b.shared.Load() != refuser {
 		return
 	}
@@ -151,16 +150,15 @@ func (b *backend) leaveRefuser(ctx context.Context, refuser *serverID) {
 	}
 }
 
-// staysOn sends a PING, which waits for a reconnect. It reports whether the connection of refuser
-// has answered.
-func (b *backend) staysOn(ctx context.Context, refuser *serverID) bool {
+// staysOn sends a PING, which waits for a reconnect. It reports whether refuser is still in use.
+func (b *backend) staysOn(ctx context.Context, refuser *connInfo) bool {
 	return b.client.Do(ctx, single("PING")) == nil && b.shared.Load() == refuser
 }
 
-// hasLeft reports whether the latest shared connection has reached another server than refuser.
-func (b *backend) hasLeft(refuser *serverID) bool {
+// hasLeft reports whether a shared connection that is newer than refuser has reached another server.
+func (b *backend) hasLeft(refuser *connInfo) bool {
 	latest := b.shared.Load()
-	return latest != nil && !sameProcess(*latest, *refuser)
+	return latest != nil && latest.created.After(refuser.created) && !sameProcess(latest.server, refuser.server)
 }
 
 func (b *backend) refusalLasts() bool {

@@ -265,6 +265,20 @@ func TestImitatedDemotionIsPassedOn(t *testing.T) {
 	require.Equal(t, "3", s.former.Text("GET", "runs"))
 }
 
+// After a failover that no command has noticed, the shared connection still leads to the former primary.
+// That is no proof that the primary has left the server of a newer dedicated connection.
+func TestImitatedDemotionOnANewerConnectionIsPassedOn(t *testing.T) {
+	t.Parallel()
+	s := startSwitchover(t)
+	c := dialProxied(t, s.dialer)
+	s.demote()
+
+	needsDedicated := strings.Repeat("x", maxShared)
+	reply := c.ask("EVAL redis.call('INCR','runs');return(redis.error_reply(" + replicaWords + ")) 0 " + needsDedicated)
+	require.Contains(t, reply, "READONLY")
+	require.Equal(t, "1", s.next.Text("GET", "runs"))
+}
+
 // A script's own READONLY is final even if the primary changes before its reply arrives.
 func TestOwnReadonlyIsFinalInAFailover(t *testing.T) {
 	t.Parallel()

@@ -46,10 +46,10 @@ type exchange struct {
 	units []unit
 	// redirected, if not nil, is called before the engine follows a redirect of a transaction.
 	redirected func(addr string, key []byte)
-	// shared, if not nil, is the backend's field of that name, from which DecodeReply sets server.
-	shared *atomic.Pointer[serverID]
+	// shared, if not nil, is the backend's field of that name, from which DecodeReply sets answerer.
+	shared *atomic.Pointer[connInfo]
 
-	server    *serverID // the server that answered; nil if scripts get no second attempt
+	answerer  *connInfo // the connection of the reply; nil if scripts get no second attempt
 	reply     []byte
 	got       int   // number of reply frames received so far
 	maybe     bool  // an earlier send may have run
@@ -125,7 +125,7 @@ func (x *exchange) DecodeReply(r fdengine.Reply) error {
 	x.reply, x.got = append(framing.Grow(x.reply[:0], len(r.Frame)), r.Frame...), x.spec.Frames
 	x.maybe = r.Maybe
 	if x.shared != nil {
-		x.server = x.shared.Load()
+		x.answerer = x.shared.Load()
 	}
 	return nil
 }
@@ -201,9 +201,9 @@ func (w *worker) executeStep(x *exchange) (*link, error) {
 	l, err := w.execute(x)
 
 	if l != nil && x.shared != nil && hasError(x.reply) {
-		x.server = x.shared.Load()
-		if id := serverOf(l.conn); x.server == nil || !sameProcess(id, *x.server) {
-			x.server = &id
+		x.answerer = x.shared.Load()
+		if own := infoOf(l.conn); x.answerer == nil || !sameProcess(own.server, x.answerer.server) {
+			x.answerer = own
 		}
 	}
 	w.settle(l)

@@ -5,6 +5,7 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/fdengine/fullduplex/pool"
 )
@@ -44,6 +45,20 @@ func serverOf(conn net.Conn) serverID {
 	}
 	_, id.local, _ = strings.Cut(strings.TrimPrefix(serverSession(conn).Server, id.remote), " ")
 	return id
+}
+
+// connInfo says which server a real connection reaches, and when it was made.
+type connInfo struct {
+	server  serverID
+	created time.Time
+}
+
+func infoOf(conn net.Conn) *connInfo {
+	info := &connInfo{server: serverOf(conn)}
+	if pooled, ok := conn.(*pool.Conn); ok {
+		info.created = pooled.Created()
+	}
+	return info
 }
 
 // serverLog records the servers that the shared connections of one Redis client have reached.
