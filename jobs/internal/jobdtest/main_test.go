@@ -59,9 +59,15 @@ type fixture struct {
 	acked []string // ids of the acknowledged jobs in the queue "kept", which has no worker
 }
 
-func newFixture(t *testing.T, size int) *fixture {
+func newFixture(t *testing.T, size int) *fixture { return fixtureOf(t, NewCluster, size) }
+
+// newDirectFixture is for tests whose workers need a steady leader. The relays run in the test's
+// process, so a pause of that process would partition the cluster.
+func newDirectFixture(t *testing.T, size int) *fixture { return fixtureOf(t, NewDirectCluster, size) }
+
+func fixtureOf(t *testing.T, prepare func(dir, binary string, size int) (*Cluster, error), size int) *fixture {
 	jobd, dir := built(t, currentJobd), t.TempDir()
-	c, err := NewCluster(dir, jobd, size)
+	c, err := prepare(dir, jobd, size)
 	require.NoError(t, err)
 	ctx, cancel := context.WithTimeout(t.Context(), 3*Timeout)
 	t.Cleanup(func() {

@@ -22,7 +22,7 @@ func TestCurrentClientWorksWithOldCluster(t *testing.T) {
 	})
 	t.Run("current leader", func(t *testing.T) {
 		release := built(t, releasedJobd)
-		f := newFixture(t, 3)
+		f := newDirectFixture(t, 3)
 		for _, n := range f.Nodes {
 			n.Binary = release
 		}

@@ -20,7 +20,7 @@ import (
 func TestUpgradeNodeByNodeUnderLoad(t *testing.T) {
 	t.Parallel()
 	release, jobsub := built(t, releasedJobd), built(t, releasedJobsub)
-	f := newFixture(t, 3)
+	f := newDirectFixture(t, 3)
 	for _, n := range f.Nodes {
 		n.Binary = release
 	}
