@@ -109,13 +109,21 @@ func TestABacklogDrainsWhileTheDiskIsLow(t *testing.T) {
 	require.ErrorContains(t, submitError(c.do(testSubmit("c"))), "FULL the disk is nearly full")
 	require.ErrorIs(t, submitError(c.do(testSubmit("a"))), wire.Exists)
 	require.NoError(t, wire.ReadOK(c.do(wire.Cancel{ID: "b"})))
+
+	// The first lease must expire. Each pause of the process extends it by 10 s.
 	var token uint64
-	for _, d := range []time.Duration{200 * time.Millisecond, time.Hour} { // the first lease must expire
-		leased, err := wire.ReadJobs(c.do(wire.Lease{Queue: "q", Count: 1, For: d, Wait: wire.MaxWait}))
-		require.NoError(t, err)
+	giveUp := time.Now().Add(2 * time.Minute)
+	for _, d := range []time.Duration{200 * time.Millisecond, time.Hour} {
+		var leased []wire.Record
+		for len(leased) == 0 && time.Now().Before(giveUp) {
+			var err error
+			leased, err = wire.ReadJobs(c.do(wire.Lease{Queue: "q", Count: 1, For: d, Wait: time.Second}))
+			require.NoError(t, err)
+		}
 		require.Len(t, leased, 1)
 		token = leased[0].Token
 	}
+
 	require.NoError(t, wire.ReadOK(c.do(wire.Finish{ID: "a", Token: token})))
 	require.NoError(t, s.node.Ready(), "workers must still be routed here")
 }
