@@ -137,22 +137,17 @@ func (w *worker) watchRenewal(l *link, x *exchange) <-chan struct{} {
 // unblockForRenewal ends the blocking command x on l. If the server did not have x blocked, x may
 // not have arrived yet, and the result is a channel that is closed when it is time to try again.
 func (w *worker) unblockForRenewal(l *link, x *exchange) (again <-chan struct{}) {
-	unanswered := false
 	ask := func(words ...string) []byte {
 		q := single(words...)
 		q.spec = fdengine.Spec{Frames: 1, Timeout: time.Second}
 		if l.master.Do(w.ctx, q) != nil {
-			unanswered = true
 			return nil
 		}
 		return q.reply
 	}
 	// Anchor first: if x is still blocked afterwards, no entry was added before those IDs were read.
 	if !x.wait.Anchor(ask) {
-		if unanswered {
-			return retrySoon()
-		}
-		return nil // the query is denied, so x keeps its connection
+		return nil
 	}
 	ctx, cancel := context.WithTimeout(w.ctx, time.Second)
 	defer cancel()

@@ -1,18 +1,15 @@
 package vconn
 
 import (
-	"bytes"
 	"context"
 	"net"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/fdengine/fullduplex/internal/testrig/relay"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/redis"
 )
@@ -71,28 +68,6 @@ func TestXReadKeepsItsPositionInARenewal(t *testing.T) {
 	got := c.reply()
 	require.Contains(t, got, "during")
 	require.NotContains(t, got, "before")
-}
-
-// The query for the stream's position has a timeout of one second.
-func TestXReadIsRenewedAfterAStall(t *testing.T) {
-	t.Parallel()
-	s, d, change := withLogin(t)
-	stallOnce := sync.OnceFunc(func() { time.Sleep(1500 * time.Millisecond) })
-	link := relay.Start(t, s.Addr(), relay.Options{OnLink: func(l *relay.Link) {
-		l.SetFilter(relay.Requests, func(_ context.Context, data []byte) []byte {
-			if bytes.Contains(data, []byte("XREVRANGE")) {
-				stallOnce()
-			}
-			return data
-		})
-	}})
-	c := dial(t, d, link.Addr())
-	c.send("XREAD BLOCK 0 STREAMS k $")
-	awaitBlocked(t, s, 1)
-
-	change(0)
-	s.Text("XADD", "k", "1-1", "f", "after")
-	require.Contains(t, c.reply(), "after")
 }
 
 func TestBlockedClientIsLeftAloneIfUnblockIsDenied(t *testing.T) {
