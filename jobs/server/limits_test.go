@@ -111,16 +111,20 @@ func TestABacklogDrainsWhileTheDiskIsLow(t *testing.T) {
 	require.NoError(t, wire.ReadOK(c.do(wire.Cancel{ID: "b"})))
 
 	// The first lease must expire. Each pause of the process extends it by 10 s.
+	const wait = 30 * time.Second
 	var token uint64
 	giveUp := time.Now().Add(2 * time.Minute)
 	for _, d := range []time.Duration{200 * time.Millisecond, time.Hour} {
 		var leased []wire.Record
+		var asked time.Time
 		for len(leased) == 0 && time.Now().Before(giveUp) {
 			var err error
-			leased, err = wire.ReadJobs(c.do(wire.Lease{Queue: "q", Count: 1, For: d, Wait: time.Second}))
+			asked = time.Now()
+			leased, err = wire.ReadJobs(c.do(wire.Lease{Queue: "q", Count: 1, For: d, Wait: wait}))
 			require.NoError(t, err)
 		}
 		require.Len(t, leased, 1)
+		require.Less(t, time.Since(asked), wait, "the expiry did not wake the request")
 		token = leased[0].Token
 	}
 

@@ -80,6 +80,7 @@ func TestTheWindowGrowsOnlyForAResumableLoad(t *testing.T) {
 				args = append(args, words.Replace(flag))
 			}
 			end, errs := submitForSummary(t, args...)
+			require.True(t, stopped.Load(), "no batch grew beyond half the window: %s", errs)
 			require.Positive(t, end.Maybe, errs)
 			inFlight := end.Accepted - end.Answered
 			if fillsWindow { // the next batch waits unsent, outside the window
