@@ -371,16 +371,15 @@ func (t *tester[C]) cutLoneCalls() error {
 
 // cut makes one call whose request or reply is cut after at bytes, and reports whether it had more.
 func (t *tester[C]) cut(s side, at int) (reached bool, err error) {
-	var succeeded, retried bool
+	var succeeded, cutInCall, elsewhere bool
 	nw, err := t.trial(2, func(client C, nw *network, calls []call) {
 		nw.arm(s, at)
 		calls[0].mayFail = true
 		t.do(client, &calls[0])
 		succeeded = calls[0].err == nil
 
-		var cut bool
-		cut, retried = nw.state()
-		if cut {
+		cutInCall, elsewhere = nw.state()
+		if cutInCall {
 			t.do(client, &calls[1])
 		} else { // stay armed, to notice the rest of a reply that the client did not wait for
 			calls[0].mayFail = false
@@ -391,8 +390,11 @@ func (t *tester[C]) cut(s side, at int) (reached bool, err error) {
 		return false, err
 	}
 
-	reached, _ = nw.state()
-	if reached && s == reply && succeeded && !retried {
+	reached, several := nw.state()
+	if !cutInCall {
+		elsewhere = several // a later cut may have hit a connection that works in the background
+	}
+	if reached && s == reply && succeeded && !elsewhere {
 		return true, errors.New("the command succeeded without the rest of its reply (check Protocol.Next and Spec.Frames)")
 	}
 	return reached, nil

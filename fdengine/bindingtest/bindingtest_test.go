@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"runtime"
 	"strings"
@@ -186,6 +187,35 @@ func TestCorrectBindingsPass(t *testing.T) {
 		b.change = func(c *bindingtest.Config[client]) { c.StressRounds = tally.Count(2, 5) }
 		require.NoError(t, b.run(t), name)
 	}
+}
+
+// A client may have a second connection, for checks in the background. A cut of that one after the
+// call has returned says nothing about the call's reply.
+func TestLateReplyOnAnotherConnectionPasses(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	defer l.Close()
+	go func() {
+		for {
+			conn, err := l.Accept()
+			if err != nil {
+				return
+			}
+			_, _ = io.Copy(io.Discard, conn) // until the end of the trial
+			_, _ = conn.Write([]byte("longer than a reply\n"))
+			_ = conn.Close()
+		}
+	}()
+
+	require.NoError(t, binding{command: incr, change: func(c *bindingtest.Config[client]) {
+		open := c.Open
+		c.Open = func(dial bindingtest.DialFunc) (client, error) {
+			if _, err := dial(t.Context(), "tcp", l.Addr().String()); err != nil {
+				return client{}, err
+			}
+			return open(dial)
+		}
+	}}.run(t))
 }
 
 // A client that reports every canceled call as NotSent passes all checks but the stress rounds.
