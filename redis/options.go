@@ -69,7 +69,8 @@ type Options struct {
 	//
 	//   - A WAIT, a module's blocking command, a Conn, and a call that blocks during Shutdown. End
 	//     them between RenewAt and the expiry.
-	//   - A blocked XREAD with the ID $ or +, unless the user may run XREVRANGE.
+	//   - A blocked XREAD with the ID $ or +, unless the user may run XREVRANGE. Package vconn also
+	//     needs that reply within a second.
 	//   - A subscriber that uses RESP2, or is not receiving.
 	//   - All connections, while the server is at maxclients.
 	//
