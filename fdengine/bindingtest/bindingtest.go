@@ -371,15 +371,17 @@ func (t *tester[C]) cutLoneCalls() error {
 
 // cut makes one call whose request or reply is cut after at bytes, and reports whether it had more.
 func (t *tester[C]) cut(s side, at int) (reached bool, err error) {
-	var succeeded, cutInCall, elsewhere bool
+	var succeeded, retried bool
 	nw, err := t.trial(2, func(client C, nw *network, calls []call) {
 		nw.arm(s, at)
 		calls[0].mayFail = true
 		t.do(client, &calls[0])
 		succeeded = calls[0].err == nil
 
-		cutInCall, elsewhere = nw.state()
-		if cutInCall {
+		nw.spareOthers()
+		var cut bool
+		cut, retried = nw.state()
+		if cut {
 			t.do(client, &calls[1])
 		} else { // stay armed, to notice the rest of a reply that the client did not wait for
 			calls[0].mayFail = false
@@ -390,11 +392,8 @@ func (t *tester[C]) cut(s side, at int) (reached bool, err error) {
 		return false, err
 	}
 
-	reached, several := nw.state()
-	if !cutInCall {
-		elsewhere = several // a later cut may have hit a connection that works in the background
-	}
-	if reached && s == reply && succeeded && !elsewhere {
+	reached, _ = nw.state()
+	if reached && s == reply && succeeded && !retried {
 		return true, errors.New("the command succeeded without the rest of its reply (check Protocol.Next and Spec.Frames)")
 	}
 	return reached, nil

@@ -46,6 +46,7 @@ type network struct {
 		passed map[*conn]int  // those bytes, since arm
 		wrote  map[*conn]bool // connections written to since arm
 		victim *conn          // the first one to exceed at; nil: none yet
+		spares bool           // only the connections in wrote may still be cut
 	}
 }
 
@@ -83,6 +84,15 @@ func (n *network) arm(s side, at int) {
 	n.mu.passed = map[*conn]int{}
 	n.mu.wrote = map[*conn]bool{}
 	n.mu.victim = nil
+	n.mu.spares = false
+}
+
+// spareOthers limits the cut to the connections that were written to since arm. A later reply on
+// another one, such as that of a background check, says nothing about the call.
+func (n *network) spareOthers() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.mu.spares = true
 }
 
 // beforeNextWrite has cancel called when the client next writes. Its call is then either part of
@@ -104,6 +114,9 @@ func (n *network) takeCancels() (cancels []func()) {
 func (n *network) admit(c *conn, s side, size int) int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	if n.mu.spares && !n.mu.wrote[c] {
+		return size
+	}
 	if s == request && n.mu.side != "" {
 		n.mu.wrote[c] = true
 	}
