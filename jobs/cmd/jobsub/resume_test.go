@@ -26,7 +26,7 @@ import (
 var (
 	resumeJobs  = flag.Int("resume.jobs", 3000, "jobs of the tests that interrupt jobsub")
 	resumeCount = flag.Int("resume.count", 2, "interruptions of each kind")
-	resumeRate  = flag.Int("resume.rate", 3000, "jobs per second")
+	resumeRate  = flag.Int("resume.rate", 500, "jobs per second; the load must outlast a pause of the test's process")
 )
 
 // bigFile writes a file of n jobs, as NDJSON with IDs or as plain lines, and returns its path.
