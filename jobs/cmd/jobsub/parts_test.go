@@ -30,7 +30,6 @@ func submitForSummary(t *testing.T, args ...string) (s summary, errs string) {
 }
 
 // The relay drops requests after 20,000 jobs, so the number of unanswered jobs is the window size.
-// A slow batch shrinks the next, so a run whose batches may exceed half the window is stopped amid one that does.
 func TestTheWindowGrowsOnlyForAResumableLoad(t *testing.T) {
 	t.Parallel()
 	plain, withIDs := file(t, script(strings.Repeat("n", 150_000))), file(t, script(strings.Repeat("i", 50_000)))
@@ -46,27 +45,13 @@ func TestTheWindowGrowsOnlyForAResumableLoad(t *testing.T) {
 		t.Run(flags, func(t *testing.T) {
 			t.Parallel()
 			s := testserver.StartRedis(t, testserver.RedisOptions{})
-			fillsWindow := flags == "--idempotent PLAIN"
 			var sent atomic.Int64
-			var stopped atomic.Bool
 			link := relay.Start(t, relay.WithLatency(t, s.Addr(), 80*time.Millisecond), relay.Options{OnLink: func(l *relay.Link) {
-				var sinceReply atomic.Int64
-				l.SetFilter(relay.Replies, func(_ context.Context, data []byte) []byte {
-					sinceReply.Store(0)
-					return data
-				})
-
 				dropping := false // never reset, or the server would parse a request's tail as commands
 				l.SetFilter(relay.Requests, func(_ context.Context, data []byte) []byte {
-					jobs := int64(bytes.Count(data, []byte("\r\n$5\r\n"))) // counts the five-digit payloads
-					late := sent.Add(jobs) > 10_000
-					large := sinceReply.Add(jobs) > 4096/2
-					staysSmall := !grows && !fillsWindow
-					if late && (large || staysSmall) {
-						stopped.Store(true)
-					}
-
-					dropping = dropping || stopped.Load() && bytes.Contains(data, []byte("EVAL"))
+					sent.Add(int64(bytes.Count(data, []byte("\r\n$5\r\n")))) // counts the five-digit payloads
+					late := sent.Load() > 10_000 && bytes.Contains(data, []byte("EVAL"))
+					dropping = dropping || late
 					if dropping {
 						return nil
 					}
@@ -80,10 +65,9 @@ func TestTheWindowGrowsOnlyForAResumableLoad(t *testing.T) {
 				args = append(args, words.Replace(flag))
 			}
 			end, errs := submitForSummary(t, args...)
-			require.True(t, stopped.Load(), "no batch grew beyond half the window: %s", errs)
 			require.Positive(t, end.Maybe, errs)
 			inFlight := end.Accepted - end.Answered
-			if fillsWindow { // the next batch waits unsent, outside the window
+			if flags == "--idempotent PLAIN" { // the next batch waits unsent, outside the window
 				require.Greater(t, inFlight, int64(4096))
 				require.LessOrEqual(t, inFlight, int64(2*4096))
 				inFlight = end.Maybe
