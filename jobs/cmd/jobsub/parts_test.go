@@ -29,7 +29,33 @@ func submitForSummary(t *testing.T, args ...string) (s summary, errs string) {
 	return s, errs
 }
 
-// The relay drops requests after 20,000 jobs, so the number of unanswered jobs is the window size.
+// droppingLate returns the address of a distant relay to s. After 10,000 jobs with payloads of five
+// digits, it drops all requests from the first batch that has more than maxParts parts.
+func droppingLate(t *testing.T, s *testserver.Redis, maxParts int) string {
+	var sent atomic.Int64
+	var stopped atomic.Bool
+	return relay.Start(t, relay.WithLatency(t, s.Addr(), 80*time.Millisecond), relay.Options{OnLink: func(l *relay.Link) {
+		var late partcount.Counter
+		dropping := false // never reset, or the server would parse a request's tail as commands
+		l.SetFilter(relay.Requests, func(ctx context.Context, data []byte) []byte {
+			jobs := bytes.Count(data, []byte("\r\n$5\r\n"))
+			if sent.Add(int64(jobs)) > 10_000 {
+				late.Filter(ctx, data)
+				stopped.CompareAndSwap(false, late.Exceeds(maxParts))
+			}
+
+			due := stopped.Load() && bytes.Contains(data, []byte("EVAL"))
+			dropping = dropping || due
+			if dropping {
+				return nil
+			}
+			return data
+		})
+	}}).Addr()
+}
+
+// The relay drops requests in mid-run, so the number of unanswered jobs is the window size.
+// A slow batch shrinks the next one and the window, so the relay waits for a batch above half the window.
 func TestTheWindowGrowsOnlyForAResumableLoad(t *testing.T) {
 	t.Parallel()
 	plain, withIDs := file(t, script(strings.Repeat("n", 150_000))), file(t, script(strings.Repeat("i", 50_000)))
@@ -45,20 +71,15 @@ func TestTheWindowGrowsOnlyForAResumableLoad(t *testing.T) {
 		t.Run(flags, func(t *testing.T) {
 			t.Parallel()
 			s := testserver.StartRedis(t, testserver.RedisOptions{})
-			var sent atomic.Int64
-			link := relay.Start(t, relay.WithLatency(t, s.Addr(), 80*time.Millisecond), relay.Options{OnLink: func(l *relay.Link) {
-				dropping := false // never reset, or the server would parse a request's tail as commands
-				l.SetFilter(relay.Requests, func(_ context.Context, data []byte) []byte {
-					sent.Add(int64(bytes.Count(data, []byte("\r\n$5\r\n")))) // counts the five-digit payloads
-					late := sent.Load() > 10_000 && bytes.Contains(data, []byte("EVAL"))
-					dropping = dropping || late
-					if dropping {
-						return nil
-					}
-					return data
-				})
-			}})
-			to := "redis://" + link.Addr() + "?list="
+			fillsWindow := flags == "--idempotent PLAIN"
+			var halfWindow int // the most parts that fit into 2,048 jobs; 0 if batches stay small
+			if grows {
+				halfWindow = 2
+			} else if fillsWindow {
+				halfWindow = 3
+			}
+
+			to := "redis://" + droppingLate(t, s, halfWindow) + "?list="
 			words := strings.NewReplacer("STATE", filepath.Join(t.TempDir(), "state"), "PLAIN", plain, "IDS", withIDs, "SECOND", to+"b")
 			args := []string{"--to", to + "a", "--max-outage", "3s"}
 			for _, flag := range strings.Fields(flags) {
@@ -67,7 +88,7 @@ func TestTheWindowGrowsOnlyForAResumableLoad(t *testing.T) {
 			end, errs := submitForSummary(t, args...)
 			require.Positive(t, end.Maybe, errs)
 			inFlight := end.Accepted - end.Answered
-			if flags == "--idempotent PLAIN" { // the next batch waits unsent, outside the window
+			if fillsWindow { // the next batch waits unsent, outside the window
 				require.Greater(t, inFlight, int64(4096))
 				require.LessOrEqual(t, inFlight, int64(2*4096))
 				inFlight = end.Maybe
