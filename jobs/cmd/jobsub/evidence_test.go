@@ -91,12 +91,21 @@ func TestJobsWithIDsAreResentAfterTheirKeyHasVanished(t *testing.T) {
 func TestAKeyThatVanishesDuringARunFailsIt(t *testing.T) {
 	t.Parallel()
 	server := testserver.StartRedis(t, testserver.RedisOptions{})
-	for _, input := range []string{"nni|n", "iin|i"} {
+	for input, withoutIDs := range map[string]string{"nni|n": "lines 1-2", "iin|i": "lines 3"} {
 		server.Text("FLUSHALL")
-		s, errs := stepped(t, []string{"--to", "redis://" + server.Addr(), "--resume", filepath.Join(t.TempDir(), "state"), file(t, script(input))},
-			func() { awaitJobs(t, 3, server); server.Text("FLUSHALL") })
+		args := []string{"--to", "redis://" + server.Addr(), "--resume", filepath.Join(t.TempDir(), "state"), file(t, script(input))}
+		s, errs := stepped(t, args, func() { awaitJobs(t, 3, server); server.Text("FLUSHALL") })
 		require.Equal(t, exitFailed, s.Exit, errs)
-		require.Contains(t, s.Error, "lines 1-")
+
+		// The check at the end of a run has a fixed timeout. If a pause cuts it short, the next run
+		// must name the lost jobs, except those with ids, which it resends.
+		lost := "lines 1-"
+		if strings.Contains(s.Error, "cannot be read: command timed out") {
+			lost = withoutIDs
+			s, errs = stepped(t, args)
+			require.Equal(t, exitFailed, s.Exit, errs)
+		}
+		require.Contains(t, s.Error, lost)
 	}
 }
 
