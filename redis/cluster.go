@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
@@ -29,6 +30,8 @@ type router struct {
 	mapAwaited atomic.Bool               // a dial has waited for the slot map
 	closing    atomic.Bool               // new calls are rejected
 	stopped    chan struct{}             // closed when all nodes are done
+
+	searchTimeout time.Duration // limits otherLiveShard; one probe timeout, unless a test raises it
 
 	// targets holds the nodes that a redirect named and the slot map lacks. Take its lock before
 	// mu, and hold it while replacing the shards field.
@@ -68,6 +71,7 @@ func newRouter(o Options) *router {
 	r := &router{stopped: make(chan struct{})}
 	r.router, r.sharded = r, true
 	r.init(o, r)
+	r.searchTimeout = r.probeTimeout()
 	r.initLeases(lease.Options{})
 	r.host.Cluster = r
 	r.host.LeaveFirstMaster = r.leaveFirstMaster

@@ -58,7 +58,7 @@ func (r *router) probeTimeout() time.Duration { return min(time.Second, r.option
 // otherLiveShard returns the shard of t, other than suspect, whose master answers first. It returns
 // suspect if none does.
 func (r *router) otherLiveShard(ctx context.Context, t cluster.Topology, suspect int) int {
-	ctx, cancel := context.WithTimeout(ctx, r.probeTimeout())
+	ctx, cancel := context.WithTimeout(ctx, r.searchTimeout)
 	defer cancel()
 	shards, live := t.Shards(), suspect
 	var first sync.Once
