@@ -126,6 +126,10 @@ type Dialer struct {
 	// another master accepts it. Later logins then get new connections, whose handshakes check them.
 	generation atomic.Uint64
 
+	// renewalTimeout limits each query that precedes the renewal of a blocked client's login. Zero
+	// means one second; only tests set it.
+	renewalTimeout time.Duration
+
 	names    netdial.Dialer // unused if Options has a DialFunc
 	counters counters
 	answered recentAnswers

@@ -137,9 +137,10 @@ func (w *worker) watchRenewal(l *link, x *exchange) <-chan struct{} {
 // unblockForRenewal ends the blocking command x on l. If the server did not have x blocked, x may
 // not have arrived yet, and the result is a channel that is closed when it is time to try again.
 func (w *worker) unblockForRenewal(l *link, x *exchange) (again <-chan struct{}) {
+	timeout := cmp.Or(w.dialer.renewalTimeout, time.Second)
 	ask := func(words ...string) []byte {
 		q := single(words...)
-		q.spec = fdengine.Spec{Frames: 1, Timeout: time.Second}
+		q.spec = fdengine.Spec{Frames: 1, Timeout: timeout}
 		if l.master.Do(w.ctx, q) != nil {
 			return nil
 		}
@@ -149,7 +150,7 @@ func (w *worker) unblockForRenewal(l *link, x *exchange) (again <-chan struct{})
 	if !x.wait.Anchor(ask) {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(w.ctx, time.Second)
+	ctx, cancel := context.WithTimeout(w.ctx, timeout)
 	defer cancel()
 	if !l.mayUnblock(ctx, l.master) {
 		return retrySoon()

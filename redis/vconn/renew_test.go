@@ -52,6 +52,7 @@ func TestWatchSurvivesARenewal(t *testing.T) {
 func TestXReadKeepsItsPositionInARenewal(t *testing.T) {
 	t.Parallel()
 	s, d, change := withLogin(t)
+	d.renewalTimeout = time.Minute // without the stream's position in time, there is no renewal
 	s.Text("XADD", "k", "1-1", "f", "before")
 	var blocked atomic.Bool
 	d.Options.OnConnect = func(context.Context, *redis.Conn) error {
