@@ -95,7 +95,11 @@ func TestNoCommandIsLostOrRepeatedWhenServerIsKilled(t *testing.T) {
 }
 
 func TestSIGTERMUnderLoadDeliversEveryReply(t *testing.T) {
-	// Not parallel: its clients keep all cores busy.
+	// Not parallel: its clients keep all cores busy, and it changes lingerQuiet.
+	usual := lingerQuiet
+	lingerQuiet = time.Minute // a pause must not make the clients look silent
+	t.Cleanup(func() { lingerQuiet = usual })
+
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	address := testserver.FreeAddr(t)
 	_, stop := start(t, s.Addr(), "--listen", address, "--drain", "5m")

@@ -43,13 +43,14 @@ type proxy struct {
 const (
 	handshakeTimeout = 10 * time.Second
 	maxRefusing      = 100
-
-	// Closing a socket with unread input discards the replies still in transit. So after the last
-	// reply, a socket is closed only once the client has sent nothing for lingerQuiet, or after
-	// lingerMax.
-	lingerQuiet = 100 * time.Millisecond
-	lingerMax   = 10 * time.Second
 )
+
+// Closing a socket with unread input discards the replies still in transit. So after the last
+// reply, a socket is closed only once the client has sent nothing for lingerQuiet, or after
+// lingerMax.
+const lingerMax = 10 * time.Second
+
+var lingerQuiet = 100 * time.Millisecond // a test raises it
 
 // serve accepts clients until ctx is done, and then closes l. It returns an error only if l was
 // closed before that.
