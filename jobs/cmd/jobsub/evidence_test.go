@@ -94,6 +94,7 @@ func TestAKeyThatVanishesDuringARunFailsIt(t *testing.T) {
 	for input, withoutIDs := range map[string]string{"nni|n": "lines 1-2", "iin|i": "lines 3"} {
 		server.Text("FLUSHALL")
 		args := []string{"--to", "redis://" + server.Addr(), "--resume", filepath.Join(t.TempDir(), "state"), file(t, script(input))}
+		began := time.Now()
 		s, errs := stepped(t, args, func() { awaitJobs(t, 3, server); server.Text("FLUSHALL") })
 		require.Equal(t, exitFailed, s.Exit, errs)
 
@@ -101,6 +102,7 @@ func TestAKeyThatVanishesDuringARunFailsIt(t *testing.T) {
 		// must name the lost jobs, except those with ids, which it resends.
 		lost := "lines 1-"
 		if strings.Contains(s.Error, "cannot be read: command timed out") {
+			require.GreaterOrEqual(t, time.Since(began), 2*time.Second, "the check gave up early")
 			lost = withoutIDs
 			s, errs = stepped(t, args)
 			require.Equal(t, exitFailed, s.Exit, errs)
