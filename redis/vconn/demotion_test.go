@@ -177,7 +177,7 @@ func TestDemotedScriptFollowsDiscovery(t *testing.T) {
 		promote := func() { next.Text("REPLICAOF", "NO", "ONE") }
 		if sentinel {
 			sentinels := testserver.Monitor(t, []*testserver.Redis{former, next})
-			d.Options = redis.Options{Addrs: sentinels.Addrs(), MasterName: testserver.PrimaryName}
+			d.Options = throughSentinels(sentinels.Addrs())
 			promote = func() {
 				eventually(t, "the failover", func() bool {
 					_, err := sentinels.Sentinels[0].Do("SENTINEL", "FAILOVER", testserver.PrimaryName)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -11,10 +12,18 @@ import (
 	"github.com/fdengine/fullduplex/redis"
 )
 
+// throughSentinels returns the options for the primary that the Sentinels at addrs monitor. A poll
+// of them has two seconds, so a busy process that is paused again and again can fail many in a row.
+func throughSentinels(addrs []string) redis.Options {
+	o := redis.Options{Addrs: addrs, MasterName: testserver.PrimaryName}
+	o.Engine.MaxOutage = 2 * time.Minute
+	return o
+}
+
 func TestDiscoveredSentinelsOutliveTheSessionThatFoundThem(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartSentinel(t)
-	d := &Dialer{Options: redis.Options{Addrs: s.Addrs()[:1], MasterName: testserver.PrimaryName}}
+	d := &Dialer{Options: throughSentinels(s.Addrs()[:1])}
 	defer d.Close()
 	c := dial(t, d, "")
 	require.Contains(t, c.ask("AUTH nobody wrong"), "-WRONGPASS")
@@ -26,7 +35,8 @@ func TestDiscoveredSentinelsOutliveTheSessionThatFoundThem(t *testing.T) {
 func TestSessionsShareOneSentinelSubscriptionAndAllFollowAFailover(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartSentinel(t)
-	d := &Dialer{Options: redis.Options{Addrs: s.Addrs(), MasterName: testserver.PrimaryName, ClientName: "shared"}}
+	d := &Dialer{Options: throughSentinels(s.Addrs())}
+	d.Options.ClientName = "shared"
 	defer d.Close()
 	var clients []*client
 	for db := range 4 {

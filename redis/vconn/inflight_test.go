@@ -131,7 +131,7 @@ func TestSentinelFailoverAmidAPipeline(t *testing.T) {
 	for _, sentinel := range s.Sentinels { // a slow machine must not cause another failover
 		sentinel.Text("SENTINEL", "SET", testserver.PrimaryName, "down-after-milliseconds", "60000")
 	}
-	pushers := newPushers(t, redis.Options{Addrs: s.Addrs(), MasterName: testserver.PrimaryName})
+	pushers := newPushers(t, throughSentinels(s.Addrs()))
 	held := holdReplies(t, pushers, s.Nodes[0])
 
 	primary, _ := s.Failover()
