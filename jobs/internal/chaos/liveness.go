@@ -22,7 +22,7 @@ func (r *run) requireServiceWithin(ctx context.Context, limit time.Duration) err
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	began := time.Now()
-	if err := r.load.submitBatch(ctx, bulkQueue, 1, largePayload); err != nil {
+	if err := r.load.submit(ctx, r.cluster.Client, r.load.newRequest(bulkQueue, largePayload)); err != nil {
 		return fmt.Errorf("a healthy majority accepted no job within %v: %w", limit, err)
 	}
 	r.slowestResume = max(r.slowestResume, time.Since(began))
