@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -29,22 +30,32 @@ func submitForSummary(t *testing.T, args ...string) (s summary, errs string) {
 	return s, errs
 }
 
-// droppingLate returns the address of a distant relay to s. After 10,000 jobs with payloads of five
-// digits, it drops all requests from the first batch that has more than maxParts parts.
-func droppingLate(t *testing.T, s *testserver.Redis, maxParts int) string {
-	var sent atomic.Int64
-	var stopped atomic.Bool
-	return relay.Start(t, relay.WithLatency(t, s.Addr(), 80*time.Millisecond), relay.Options{OnLink: func(l *relay.Link) {
-		var late partcount.Counter
-		dropping := false // never reset, or the server would parse a request's tail as commands
-		l.SetFilter(relay.Requests, func(ctx context.Context, data []byte) []byte {
-			jobs := bytes.Count(data, []byte("\r\n$5\r\n"))
-			if sent.Add(int64(jobs)) > 10_000 {
-				late.Filter(ctx, data)
-				stopped.CompareAndSwap(false, late.Exceeds(maxParts))
-			}
+// droppingLate returns the address of a distant relay to s, which drops all requests after 10,000
+// jobs with payloads of five digits. A pause of the process makes a batch slow, which shrinks the
+// window. So after a silence the relay lets 10,000 more jobs pass, but no more than 30,000 in all.
+func droppingLate(t *testing.T, s *testserver.Redis) string {
+	var mu sync.Mutex
+	var lastRequest time.Time
+	sent, limit := 0, 10_000
+	isLate := func(request []byte) bool {
+		mu.Lock()
+		defer mu.Unlock()
+		if sent > limit {
+			return true
+		}
 
-			due := stopped.Load() && bytes.Contains(data, []byte("EVAL"))
+		if time.Since(lastRequest) >= time.Second {
+			limit = min(sent+10_000, 30_000)
+		}
+		lastRequest = time.Now()
+		sent += bytes.Count(request, []byte("\r\n$5\r\n"))
+		return sent > limit
+	}
+
+	return relay.Start(t, relay.WithLatency(t, s.Addr(), 80*time.Millisecond), relay.Options{OnLink: func(l *relay.Link) {
+		dropping := false // never reset, or the server would parse a request's tail as commands
+		l.SetFilter(relay.Requests, func(_ context.Context, data []byte) []byte {
+			due := isLate(data) && bytes.Contains(data, []byte("EVAL"))
 			dropping = dropping || due
 			if dropping {
 				return nil
@@ -55,7 +66,6 @@ func droppingLate(t *testing.T, s *testserver.Redis, maxParts int) string {
 }
 
 // The relay drops requests in mid-run, so the number of unanswered jobs is the window size.
-// A slow batch shrinks the next one and the window, so the relay waits for a batch above half the window.
 func TestTheWindowGrowsOnlyForAResumableLoad(t *testing.T) {
 	t.Parallel()
 	plain, withIDs := file(t, script(strings.Repeat("n", 150_000))), file(t, script(strings.Repeat("i", 50_000)))
@@ -71,15 +81,7 @@ func TestTheWindowGrowsOnlyForAResumableLoad(t *testing.T) {
 		t.Run(flags, func(t *testing.T) {
 			t.Parallel()
 			s := testserver.StartRedis(t, testserver.RedisOptions{})
-			fillsWindow := flags == "--idempotent PLAIN"
-			var halfWindow int // the most parts that fit into 2,048 jobs; 0 if batches stay small
-			if grows {
-				halfWindow = 2
-			} else if fillsWindow {
-				halfWindow = 3
-			}
-
-			to := "redis://" + droppingLate(t, s, halfWindow) + "?list="
+			to := "redis://" + droppingLate(t, s) + "?list="
 			words := strings.NewReplacer("STATE", filepath.Join(t.TempDir(), "state"), "PLAIN", plain, "IDS", withIDs, "SECOND", to+"b")
 			args := []string{"--to", to + "a", "--max-outage", "3s"}
 			for _, flag := range strings.Fields(flags) {
@@ -88,7 +90,7 @@ func TestTheWindowGrowsOnlyForAResumableLoad(t *testing.T) {
 			end, errs := submitForSummary(t, args...)
 			require.Positive(t, end.Maybe, errs)
 			inFlight := end.Accepted - end.Answered
-			if fillsWindow { // the next batch waits unsent, outside the window
+			if flags == "--idempotent PLAIN" { // the next batch waits unsent, outside the window
 				require.Greater(t, inFlight, int64(4096))
 				require.LessOrEqual(t, inFlight, int64(2*4096))
 				inFlight = end.Maybe
