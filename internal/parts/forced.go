@@ -15,3 +15,10 @@ func Forced() int {
 	n, _ := strconv.Atoi(forced)
 	return max(n, 1)
 }
+
+// untimed makes every successful batch count as fast. A test sets it to make growth independent of
+// the machine's speed.
+var untimed bool
+
+// SetUntimed sets that for this process. No run may be in progress.
+func SetUntimed(on bool) { untimed = on }

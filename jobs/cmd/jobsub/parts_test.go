@@ -11,13 +11,13 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/parts"
 	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/internal/testrig/partcount"
 	"github.com/fdengine/fullduplex/internal/testrig/relay"
@@ -30,44 +30,12 @@ func submitForSummary(t *testing.T, args ...string) (s summary, errs string) {
 	return s, errs
 }
 
-// droppingLate returns the address of a distant relay to s, which drops all requests after 10,000
-// jobs with payloads of five digits. A pause of the process makes a batch slow, which shrinks the
-// window. So after a silence the relay lets 10,000 more jobs pass, but no more than 30,000 in all.
-func droppingLate(t *testing.T, s *testserver.Redis) string {
-	var mu sync.Mutex
-	var lastRequest time.Time
-	sent, limit := 0, 10_000
-	isLate := func(request []byte) bool {
-		mu.Lock()
-		defer mu.Unlock()
-		if sent > limit {
-			return true
-		}
-
-		if time.Since(lastRequest) >= time.Second {
-			limit = min(sent+10_000, 30_000)
-		}
-		lastRequest = time.Now()
-		sent += bytes.Count(request, []byte("\r\n$5\r\n"))
-		return sent > limit
-	}
-
-	return relay.Start(t, relay.WithLatency(t, s.Addr(), 80*time.Millisecond), relay.Options{OnLink: func(l *relay.Link) {
-		dropping := false // never reset, or the server would parse a request's tail as commands
-		l.SetFilter(relay.Requests, func(_ context.Context, data []byte) []byte {
-			due := isLate(data) && bytes.Contains(data, []byte("EVAL"))
-			dropping = dropping || due
-			if dropping {
-				return nil
-			}
-			return data
-		})
-	}}).Addr()
-}
-
-// The relay drops requests in mid-run, so the number of unanswered jobs is the window size.
+// The relay drops requests after 20,000 jobs, so the number of unanswered jobs is the window size.
 func TestTheWindowGrowsOnlyForAResumableLoad(t *testing.T) {
-	t.Parallel()
+	// Not parallel: the setting is global. Without it, a slow batch would shrink the window.
+	parts.SetUntimed(true)
+	t.Cleanup(func() { parts.SetUntimed(false) })
+
 	plain, withIDs := file(t, script(strings.Repeat("n", 150_000))), file(t, script(strings.Repeat("i", 50_000)))
 	for flags, grows := range map[string]bool{
 		"--idempotent --resume STATE PLAIN":                       true,
@@ -81,7 +49,20 @@ func TestTheWindowGrowsOnlyForAResumableLoad(t *testing.T) {
 		t.Run(flags, func(t *testing.T) {
 			t.Parallel()
 			s := testserver.StartRedis(t, testserver.RedisOptions{})
-			to := "redis://" + droppingLate(t, s) + "?list="
+			var sent atomic.Int64
+			link := relay.Start(t, relay.WithLatency(t, s.Addr(), 80*time.Millisecond), relay.Options{OnLink: func(l *relay.Link) {
+				dropping := false // never reset, or the server would parse a request's tail as commands
+				l.SetFilter(relay.Requests, func(_ context.Context, data []byte) []byte {
+					sent.Add(int64(bytes.Count(data, []byte("\r\n$5\r\n")))) // counts the five-digit payloads
+					late := sent.Load() > 10_000 && bytes.Contains(data, []byte("EVAL"))
+					dropping = dropping || late
+					if dropping {
+						return nil
+					}
+					return data
+				})
+			}})
+			to := "redis://" + link.Addr() + "?list="
 			words := strings.NewReplacer("STATE", filepath.Join(t.TempDir(), "state"), "PLAIN", plain, "IDS", withIDs, "SECOND", to+"b")
 			args := []string{"--to", to + "a", "--max-outage", "3s"}
 			for _, flag := range strings.Fields(flags) {
