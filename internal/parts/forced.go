@@ -1,6 +1,9 @@
 package parts
 
-import "strconv"
+import (
+	"strconv"
+	"time"
+)
 
 // forced is the least number of parts in a full batch, even after a fault. Fault tests set it, because
 // their inputs would otherwise fit into one part. It is text so that the linker can set it for a test's
@@ -16,9 +19,9 @@ func Forced() int {
 	return max(n, 1)
 }
 
-// untimed makes every successful batch count as fast. A test sets it to make growth independent of
-// the machine's speed.
-var untimed bool
+// forcedTime, if not 0, replaces the time that each successful batch took. A test sets it to make
+// growth independent of the machine's speed.
+var forcedTime time.Duration
 
-// SetUntimed sets that for this process. No run may be in progress.
-func SetUntimed(on bool) { untimed = on }
+// ForceTime sets that time for this process. No run may be in progress.
+func ForceTime(took time.Duration) { forcedTime = took }

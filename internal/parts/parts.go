@@ -119,11 +119,8 @@ func (l *Limit) RoundTrip(took time.Duration) {
 // is the number of parts in that batch.
 func (l *Limit) Succeeded(parts int, took time.Duration) {
 	l.RoundTrip(took)
+	took = cmp.Or(forcedTime, took)
 	allowed := min(max(roundTrips*l.Link(), minTime), l.longest)
-	if untimed {
-		allowed = time.Hour
-	}
-
 	fit := int(min(time.Duration(parts)*allowed/max(took, 1), time.Duration(maxGrowth*parts)))
 	if took <= allowed { // a fast batch must not lower the limit just because it was not full
 		fit = max(fit, l.parts)

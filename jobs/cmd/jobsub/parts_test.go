@@ -33,8 +33,9 @@ func submitForSummary(t *testing.T, args ...string) (s summary, errs string) {
 // The relay drops requests after 20,000 jobs, so the number of unanswered jobs is the window size.
 func TestTheWindowGrowsOnlyForAResumableLoad(t *testing.T) {
 	// Not parallel: the setting is global. Without it, a slow batch would shrink the window.
-	parts.SetUntimed(true)
-	t.Cleanup(func() { parts.SetUntimed(false) })
+	const roundTrip = 80 * time.Millisecond
+	parts.ForceTime(roundTrip)
+	t.Cleanup(func() { parts.ForceTime(0) })
 
 	plain, withIDs := file(t, script(strings.Repeat("n", 150_000))), file(t, script(strings.Repeat("i", 50_000)))
 	for flags, grows := range map[string]bool{
@@ -50,7 +51,7 @@ func TestTheWindowGrowsOnlyForAResumableLoad(t *testing.T) {
 			t.Parallel()
 			s := testserver.StartRedis(t, testserver.RedisOptions{})
 			var sent atomic.Int64
-			link := relay.Start(t, relay.WithLatency(t, s.Addr(), 80*time.Millisecond), relay.Options{OnLink: func(l *relay.Link) {
+			link := relay.Start(t, relay.WithLatency(t, s.Addr(), roundTrip), relay.Options{OnLink: func(l *relay.Link) {
 				dropping := false // never reset, or the server would parse a request's tail as commands
 				l.SetFilter(relay.Requests, func(_ context.Context, data []byte) []byte {
 					sent.Add(int64(bytes.Count(data, []byte("\r\n$5\r\n")))) // counts the five-digit payloads
