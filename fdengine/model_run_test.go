@@ -177,6 +177,7 @@ func (w *world) sample(callers, stop <-chan struct{}) {
 	silence := max(or(o.ReadTimeout, 5*time.Second), 3*or(o.WriteTimeout, 5*time.Second)) + 200*ms
 	bad := false
 	idle := false
+	var emptyAt time.Duration // the time of the last sample with no command in flight
 	hasChildren := false
 	w.p.each(func(pl *plan) { hasChildren = hasChildren || pl.child != nil })
 	for n := 0; ; n++ {
@@ -207,11 +208,16 @@ func (w *world) sample(callers, stop <-chan struct{}) {
 		must(total <= most || w.p.engines > 0, "commands")
 		must(bytes <= mostBytes || total <= 1 || w.p.engines > 0, "bytes")
 		must(min(s.QueueCommands, s.QueueBytes, s.InFlightCommands, s.InFlightBytes) >= 0, "negative")
-		if o.ReadTimeout >= 0 && w.second == nil && s.InFlightCommands > 0 {
+
+		// Silence counts only while a command is in flight.
+		if s.InFlightCommands == 0 {
+			emptyAt = w.now()
+		} else if o.ReadTimeout >= 0 && w.second == nil {
 			w.mu.Lock()
 			c := w.leased
 			w.mu.Unlock()
-			must(c == nil || c.silent() <= silence, "a silent connection is kept")
+			busyFor := w.now() - emptyAt
+			must(c == nil || min(c.silent(), busyFor) <= silence, "a silent connection is kept")
 		}
 	}
 }

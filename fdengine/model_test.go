@@ -124,6 +124,23 @@ func TestModelLastAttemptFailsInAnInexactWrite(t *testing.T) {
 	}
 }
 
+// The write of c2 makes steady progress, but returns only after the model has sampled it. The idle
+// time before that write is no silence of the server, because no reply was due.
+func TestModelSlowWriteFollowsIdleTime(t *testing.T) {
+	p := &program{heal: true, fenced: true, opt: fdengine.Options{PingEvery: -1}, callers: [][]step{{
+		{op: "Do", stream: -1, cmds: []*plan{{token: "c1"}}},
+		{op: "Do", stream: -1, wait: 32 * time.Second, cmds: []*plan{{token: "c2", size: 200}}},
+	}}}
+	p.dials = []dialFault{{name: "buffer 13 and drip", arm: func(c, _ *memnet.Conn) {
+		c.Out().SetBuffer(13)
+		c.Out().Drip(ms)
+	}}}
+
+	if bad, details := execute(t, p); len(bad) > 0 {
+		t.Fatalf("%s\n%s", strings.Join(bad, "\n"), details)
+	}
+}
+
 // execute runs p in a synctest bubble. It returns the violated guarantees and details for
 // debugging.
 func execute(t *testing.T, p *program) (bad []string, details string) {
