@@ -41,7 +41,8 @@ type Options struct {
 	// it closes the connection. Pushes do not count. Default 5 s; negative means none.
 	ReadTimeout time.Duration
 	// WriteTimeout is how long a write may make no progress before the engine closes the
-	// connection. Detection takes up to twice as long. Default 5 s; negative means none.
+	// connection. Detection takes up to twice as long. If the connection cannot resume a write, as
+	// with TLS, progress counts in pieces of 16 KiB. Default 5 s; negative means none.
 	WriteTimeout time.Duration
 	// PingEvery is how long a connection may be idle before the engine pings it. Default 30 s;
 	// negative means no pings.
