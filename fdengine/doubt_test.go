@@ -176,3 +176,32 @@ func TestAHaltedPipelineKeepsItsDoubts(t *testing.T) {
 		}
 	}
 }
+
+// A command that is cut off in mid-write behind a refusal did not run this time. That clears no earlier doubt.
+func TestAPartlyWrittenCommandOfAHaltedPipelineKeepsItsDoubt(t *testing.T) {
+	for maybe, want := range map[bool]carry.Fate{false: carry.NotSent, true: carry.MaybeExecuted} {
+		o := setup{Server: firstSends(map[string]scripted.Action{"a": scripted.Refuse("BUSY")})}
+		o.OnDial = func(_ int, c, _ *memnet.Conn) error {
+			c.Out().StallAt(1000) // within the second command
+			return nil
+		}
+		bubble(t, o, func(t *testing.T, r *rig) {
+			large := scripted.ReplayEcho("large")
+			large.Args = []string{strings.Repeat("x", 2*memnet.DefaultBuffer)}
+			p := &attempt.Pipeline{Context: context.Background(), Each: make([]attempt.State, 2)}
+			p.Each[1].History.Maybe = maybe
+			time.AfterFunc(time.Second, func() { _ = r.conn(0).Reset() })
+
+			errs := make([]error, 2)
+			_ = r.DoBatch(p, []fdengine.Command{scripted.ReplayEcho("a"), large}, errs)
+			for _, err := range errs {
+				err.(*returned).Handle.Settle(err.(*returned).Err)
+			}
+			p.Release()
+
+			cut := errs[1].(*returned)
+			require.Equal(t, carry.Part, cut.Sent)
+			require.Equal(t, want, fdengine.FateOf(cut.Err))
+		})
+	}
+}
