@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -194,6 +195,18 @@ func TestCommandThatExtendsATxIsNotRetried(t *testing.T) {
 		require.NotEqual(t, fdengine.NotSent, fdengine.FateOf(err))
 		require.Equal(t, 1, r.server.Executions("count"))
 	})
+}
+
+// A type that embeds a Tx may send another transaction first. Its success says nothing about the Tx.
+func TestExtendedTxIsJudgedByItsOwnReplies(t *testing.T) {
+	tx := NewTx(Set("k", "v"))
+	own, err := tx.AppendRequest(nil)
+	require.NoError(t, err)
+	tx.Preamble(slices.Concat(own, own))
+
+	executed := ok + queued + "*1\r\n" + ok
+	leftOpen := ok + queued + "-NOPERM exec\r\n"
+	require.Equal(t, fdengine.Cut, tx.Verdict([]byte(executed+leftOpen), false).Conn)
 }
 
 // The usual replies to a transaction skip Tx.split. For any replies, the verdict, the error and each
