@@ -12,6 +12,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"github.com/hashicorp/go-msgpack/v2/codec"
 	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
@@ -90,8 +91,21 @@ func TestAPowerCutDuringMigrationLosesNothing(t *testing.T) {
 			require.NoError(t, errors.Join(f.Sync(), f.Close()))
 		}
 		var outages []outage
-		require.NoError(t, openOn(t, powerCuts(disk, seed, max(4, 8 / *effort), new(atomic.Uint64), &outages), dir).Close())
-		for _, o := range append(outages, outage{disk: disk}) {
+		cut := powerCuts(disk, seed, max(4, 8 / *effort), new(atomic.Uint64), &outages)
+
+		// In the worst case, the only unsynced change that survives is the rename over the old log.
+		var worst *vfs.MemFS
+		watched := errorfs.Wrap(cut, errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if op.Kind != errorfs.OpRename || filepath.Base(op.Path) != newMarkFile {
+				return nil
+			}
+			worst = disk.CrashClone(vfs.CrashCloneCfg{})
+			return worst.Rename(op.Path, filepath.Join(dir, markFile))
+		}))
+		require.NoError(t, openOn(t, watched, dir).Close())
+		require.NotNil(t, worst)
+
+		for _, o := range append(outages, outage{disk: worst}, outage{disk: disk}) {
 			after := t.TempDir()
 			_, err := vfs.Clone(o.disk, vfs.Default, dir, after)
 			require.NoError(t, err)

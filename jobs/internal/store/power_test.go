@@ -1,8 +1,10 @@
 package store
 
 import (
+	"errors"
 	"flag"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -82,6 +84,45 @@ func TestAPowerCutLosesNoAcknowledgedJob(t *testing.T) {
 			require.NoError(t, r.Close())
 		}
 	}
+}
+
+func TestANewDirectorySurvivesAPowerCut(t *testing.T) {
+	t.Parallel()
+	disk := vfs.NewCrashableMem()
+	require.NoError(t, disk.MkdirAll("/new", 0o700))
+	createReplica(t, openOn(t, disk, "/new")).advance(3)
+
+	after := disk.CrashClone(vfs.CrashCloneCfg{})
+	require.NoError(t, after.MkdirAll("/new", 0o700)) // as a node does
+	s := openOn(t, after, "/new")
+	require.False(t, s.Empty())
+	replay(t, s).requireHistory(3)
+}
+
+// Pebble takes a damaged end of its write-ahead log for a torn write, so only the mark reveals it.
+func TestASyncedMarkRevealsDamageAfterAPowerCut(t *testing.T) {
+	t.Parallel()
+	disk := vfs.NewCrashableMem()
+	r := createReplica(t, openOn(t, disk, "/"))
+	r.advance(3)
+	r.SyncMark()
+
+	after := disk.CrashClone(vfs.CrashCloneCfg{})
+	names, err := after.List(r.path(databaseDir))
+	require.NoError(t, err)
+	names = slices.DeleteFunc(names, func(name string) bool { return !strings.HasSuffix(name, ".log") })
+	wal, err := after.OpenReadWrite(r.path(databaseDir, slices.Max(names)), vfs.WriteCategoryUnspecified)
+	require.NoError(t, err)
+	info, err := wal.Stat()
+	require.NoError(t, err)
+	_, err = wal.WriteAt(make([]byte, 100), info.Size()-100)
+	require.NoError(t, errors.Join(err, wal.Close()))
+
+	s, err := Open(Options{Dir: "/", FS: after})
+	if err == nil {
+		defer s.Close()
+	}
+	require.ErrorIs(t, err, ErrDamaged)
 }
 
 // Pebble switches to a new manifest on every start. The store must open whichever unsynced
