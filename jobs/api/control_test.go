@@ -1,6 +1,7 @@
 package api
 
 import (
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"testing"
@@ -135,4 +136,43 @@ func TestRequestIDMakesRetryAndBulkChangesIdempotent(t *testing.T) {
 		require.Equal(t, 1.0, f.want(200, "POST", "/jobs/cancel?queue=q&request_id=1", "")["count"])
 	}
 	f.await("c", jobs.Waiting)
+}
+
+// A repeated request must not undo the change that another has made since.
+func TestRequestIDKeepsALaterChange(t *testing.T) {
+	f := newFixture(t)
+	f.submit(jobs.Job{ID: "a", Queue: "q", Due: time.Now().Add(time.Hour)})
+	type request struct{ method, path, body string }
+	pause, resume := request{"POST", "/queues/q/pause", ""}, request{"POST", "/queues/q/resume", ""}
+	postpone := request{"POST", "/jobs/a/reschedule", `{"due":"2200-01-01T00:00:00Z"}`}
+	send := func(q request, query string) {
+		w := f.send(q.method, q.path+query, q.body)
+		require.Less(t, w.Code, 300, "%v: %s", q, w.Body)
+	}
+	observe := func() []any {
+		stats, err := f.c.Stats(t.Context())
+		require.NoError(t, err)
+		j, err := f.c.Get(t.Context(), "a")
+		require.NoError(t, err)
+		return []any{stats.Paused, stats.Retention, j.State, j.Due}
+	}
+
+	for i, tc := range []struct{ repeated, later request }{
+		{pause, resume},
+		{resume, pause},
+		{request{"POST", "/jobs/a/run", ""}, postpone},
+		{request{"POST", "/jobs/a/reschedule", `{"delay_ms":60000}`}, postpone},
+		{request{"PUT", "/retention", `{"done_ms":3600000}`}, request{"PUT", "/retention", `{"done_ms":7200000}`}},
+		{request{"DELETE", "/jobs/a", ""}, request{"POST", "/jobs", `{"id":"a","replace":true,"request_id":"new"}`}},
+	} {
+		once := fmt.Sprint("?request_id=", i)
+		send(tc.repeated, once)
+		first := observe()
+		send(tc.later, "")
+		want := observe()
+		require.NotEqual(t, first, want, tc.later)
+
+		send(tc.repeated, once)
+		require.Equal(t, want, observe(), tc.repeated)
+	}
 }
