@@ -35,3 +35,23 @@ func TestEvidenceSurvivesReopening(t *testing.T) {
 		require.ElementsMatch(t, want, lines.Ranges(), position)
 	}
 }
+
+// That the second send of a line was not stored says nothing about the first.
+func TestALineThatWasSentTwiceStaysInDoubt(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "state")
+	j := begin(t, path)
+	j.Sending(2, 1)
+	j.Twice(2)
+	require.NoError(t, j.Close())
+
+	j = begin(t, path)
+	require.NoError(t, j.Evidence().Correct(Set{}, Set{[]Range{{1, 2}}}, Set{}))
+	require.NoError(t, j.Close())
+	reloaded, err := Load(path)
+	require.NoError(t, err)
+
+	for _, past := range []*Past{j.Past(), reloaded} {
+		require.False(t, past.Doubt(1))
+		require.True(t, past.Doubt(2))
+	}
+}
