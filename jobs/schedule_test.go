@@ -186,6 +186,16 @@ func TestACallWithARequestIDIsSafeToRepeat(t *testing.T) {
 		require.Equal(t, jobs.Failed, get(t, c, "a").State)
 	}
 	require.ErrorIs(t, once.Retry(ctx, "b"), jobs.ErrNotFound, "another target is another request")
+
+	// Each of these filters selects one job, and differs from an earlier call in one respect.
+	submit(t, c, jobs.Job{ID: "b", Queue: "q"})
+	submit(t, c, jobs.Job{ID: "c", Queue: "r"})
+	submit(t, c, jobs.Job{ID: "d", Queue: "s"})
+	for i, f := range []jobs.Filter{{Queue: "q", State: jobs.Failed}, {Queue: "q", State: jobs.Waiting}, {Queue: "r", State: jobs.Waiting}, {}} {
+		_, err := once.CancelAll(ctx, f)
+		require.NoError(t, err)
+		require.Equal(t, jobs.Canceled, get(t, c, "abcd"[i:i+1]).State, f)
+	}
 }
 
 func TestWaitSurvivesAFailoverAndBlocksNothing(t *testing.T) {
