@@ -60,7 +60,7 @@ func second(_ int, out, _ string) string { return out }
 
 func TestBenchRunsForTheGivenDuration(t *testing.T) {
 	t.Parallel()
-	testserver.EscalateFrom(t, testserver.ShortTimeout, func(duration time.Duration) bool {
+	testserver.EscalateAfterPause(t, testserver.ShortTimeout, func(duration time.Duration) bool {
 		begin := time.Now()
 		code, out, errs := jobsub("", "bench", "embedded:", "--for", duration.String(), "--rate", "1000", "--quiet", "--json")
 		require.Zero(t, code, errs)

@@ -239,13 +239,15 @@ func TestTooFewReplicasAreReportedBeforeAnyJobIsSent(t *testing.T) {
 	require.Zero(t, s.Int("EXISTS", "jobs"))
 }
 
+// Refused jobs are not in doubt. The last resend leaves at --max-outage, and its batch times out a second
+// later, so only a pause can keep the refusal from arriving in time.
 func TestIdempotentStopsAfterAnOutage(t *testing.T) {
 	testserver.NeedVersion(t, 7, 0) // older servers let scripts ignore min-replicas-to-write
 	t.Parallel()
 	for _, from := range []int{0, 50} { // without and with ids
 		t.Run(fmt.Sprint(from), func(t *testing.T) {
 			t.Parallel()
-			testserver.EscalateFrom(t, testserver.ShortTimeout, func(outage time.Duration) bool {
+			testserver.EscalateAfterPause(t, time.Second, func(outage time.Duration) bool {
 				server := testserver.StartRedis(t, testserver.RedisOptions{})
 				s, errs := piped(t, func(write func(string)) {
 					write("\n")
@@ -256,11 +258,12 @@ func TestIdempotentStopsAfterAnOutage(t *testing.T) {
 				require.Zero(t, s.Answered, errs)
 				require.Equal(t, exitFailed, s.Exit, errs)
 				if !strings.Contains(errs, "NOREPLICAS") || s.Maybe > 0 {
-					t.Log(errs) // the time ran out before the first refusal, or during a resend
+					t.Log(errs)
 					return false
 				}
 
 				require.Contains(t, s.Error, "gave up", errs)
+				require.Positive(t, s.NotSent, errs)
 				require.Equal(t, s.Accepted, s.NotSent, errs)
 				return true
 			})

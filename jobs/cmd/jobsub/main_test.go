@@ -224,7 +224,7 @@ func TestCorruptLinesAreInTheAccountTheReportAndTheExitCode(t *testing.T) {
 
 func TestPermanentOutageFailsTheRun(t *testing.T) {
 	t.Parallel()
-	testserver.EscalateFrom(t, testserver.ShortTimeout, func(outage time.Duration) bool {
+	testserver.EscalateAfterPause(t, testserver.ShortTimeout, func(outage time.Duration) bool {
 		s := testserver.StartRedis(t, testserver.RedisOptions{})
 		pr, pw, err := os.Pipe()
 		require.NoError(t, err)
