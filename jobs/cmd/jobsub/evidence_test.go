@@ -132,6 +132,22 @@ func TestAReplicaProvesNoLoss(t *testing.T) {
 	require.Equal(t, 4, jobCount(server))
 }
 
+// A server that has become a replica may lag, so a key that it lacks at the end of a run has not vanished.
+func TestAReplicaProvesNoLossAfterTheLastBatch(t *testing.T) {
+	t.Parallel()
+	server := testserver.StartRedis(t, testserver.RedisOptions{})
+	silent := testserver.StartRedis(t, testserver.RedisOptions{})
+	silent.Stop()
+	host, port, _ := strings.Cut(silent.Addr(), ":")
+
+	s, errs := stepped(t, []string{"--to", "redis://" + server.Addr(), file(t, script("nnn|"))}, onceStored(t, server, 3, func() {
+		deleteProducerKeys(server)
+		server.Text("REPLICAOF", host, port)
+	}))
+	require.Zero(t, s.Exit, errs)
+	require.Empty(t, s.Targets[0].Warning)
+}
+
 // The keys in the state of an earlier release last ten minutes, so their absence is only a warning.
 func TestKeysOfEarlierReleasesKeepTheirRule(t *testing.T) {
 	t.Parallel()

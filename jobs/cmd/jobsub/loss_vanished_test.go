@@ -190,3 +190,41 @@ func TestVerifyDecidesAfterAVanishedKeyWithAState(t *testing.T) {
 		}
 	}
 }
+
+func TestVerifyNamesTheLostLinesOfEarlierRuns(t *testing.T) {
+	t.Parallel()
+	server := testserver.StartRedis(t, testserver.RedisOptions{})
+	report := filepath.Join(t.TempDir(), "report")
+	args := []string{"--to", "redis://" + server.Addr(), "--verify", "--report", report,
+		"--resume", filepath.Join(t.TempDir(), "state"), file(t, script("nnnn|"))}
+	s, errs := stepped(t, append(args, "--limit", "2"))
+	require.Zero(t, s.Exit, errs)
+
+	s, errs = stepped(t, args, onceStored(t, server, 4, func() { server.Text("FLUSHALL") }))
+	require.Equal(t, exitFailed, s.Exit, errs)
+	require.Equal(t, []int64{1, 2, 3, 4}, lostLines(t, report), errs)
+}
+
+// --verify finds every job, which outweighs the vanished key of one target, but not the loss on the other.
+func TestAVanishedKeyDoesNotVoidAProvenLoss(t *testing.T) {
+	t.Parallel()
+	a, b := testserver.StartRedis(t, testserver.RedisOptions{}), testserver.StartRedis(t, testserver.RedisOptions{})
+	part := strings.Repeat("n", 50) + "|"
+	args := []string{"--to", "redis://" + a.Addr(), "--to", "redis://" + b.Addr(), "--verify",
+		"--resume", filepath.Join(t.TempDir(), "state"), file(t, script(part+part))}
+	var key, count string
+	s, errs := stepped(t, args,
+		func() {
+			awaitJobs(t, 50, a, b)
+			key = a.Text("EVAL", "return redis.call('KEYS', '*:producer:*')[1]", "0")
+			count = a.Text("GET", key)
+		},
+		func() {
+			awaitJobs(t, 100, a, b)
+			a.Text("SET", key, count)
+			deleteProducerKeys(b)
+		})
+
+	require.Equal(t, exitFailed, s.Exit, errs)
+	require.Contains(t, s.Error, a.Addr()+"/0?stream=jobs: the server has lost")
+}
