@@ -205,7 +205,12 @@ func TestStaleJobCannotActOnANewReservationOfItsConsumer(t *testing.T) {
 		require.ErrorIs(t, err, ErrReservationLost)
 		require.Equal(t, carry.NotSent, fdengine.FateOf(err))
 	}
-	require.NoError(t, current.Delete(bg))
+
+	require.NoError(t, current.Release(bg, 0, 0))
+	byID, err := c.ReserveJob(bg, id)
+	require.NoError(t, err)
+	require.ErrorIs(t, current.Delete(bg), ErrReservationLost)
+	require.NoError(t, byID.Delete(bg))
 }
 
 // Delete removes a job that no other worker holds, even after its reservation has ended.

@@ -150,6 +150,30 @@ func TestOnlyReplayCommandsAreResentWithinBudget(t *testing.T) {
 	})
 }
 
+// Only a Delete that was resent may take NOT_FOUND for its own work.
+func TestConsumersResentDeleteMayFindNoJob(t *testing.T) {
+	var dropped atomic.Bool
+	bubble(t, func(r request) string {
+		if !strings.HasPrefix(r.Line, "delete") {
+			return normal
+		}
+		if dropped.Swap(true) {
+			return "NOT_FOUND\r\n"
+		}
+		return doDrop
+	}, func(t *testing.T, s *fake) {
+		c := s.consumer(t, nil)
+		defer end(t, c)
+		cmd := Delete(1)
+		cmd.Class = carry.Replay
+		require.NoError(t, c.Do(bg, cmd))
+		require.True(t, cmd.Replayed())
+
+		require.ErrorIs(t, c.Do(bg, cmd), ErrNotFound)
+		require.False(t, cmd.Replayed())
+	})
+}
+
 var errDown = errors.New("down")
 
 func TestConsumerCallFailsAfterMaxOutage(t *testing.T) {
