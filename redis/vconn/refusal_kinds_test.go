@@ -31,12 +31,13 @@ var scriptRefusals = []string{
 
 // requestsWithEffect has one request of each kind that must not run twice, or not before an earlier write.
 var requestsWithEffect = map[string][]string{
-	"write":            {"RPUSH effect a"},
-	"idempotent write": {"SET effect a"},
-	"message":          {"PUBLISH effect a"},
-	"script":           {"EVAL return(1) 0 effect"},
-	"blocking pop":     {"BLPOP effect 0.001"},
-	"transaction":      {"MULTI", "RPUSH effect a", "EXEC"},
+	"write":                 {"RPUSH effect a"},
+	"idempotent write":      {"SET effect a"},
+	"message":               {"PUBLISH effect a"},
+	"script":                {"EVAL return(1) 0 effect"},
+	"script's own NOSCRIPT": {"EVAL return(redis.error_reply('NOSCRIPT\\32mine')) 0 effect"},
+	"blocking pop":          {"BLPOP effect 0.001"},
+	"transaction":           {"MULTI", "RPUSH effect a", "EXEC"},
 }
 
 const refusedScript = "EVAL refused 0"
@@ -104,7 +105,7 @@ func TestEachEffectBesideARefusalIsUncertain(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	for _, refusal := range scriptRefusals {
-		for _, kind := range []string{"write", "message", "script", "transaction"} {
+		for _, kind := range []string{"write", "message", "script", "script's own NOSCRIPT", "transaction"} {
 			afterRefusal(t, s, refusal, func(t *testing.T, c *client, effects func() int) {
 				c.send(append([]string{refusedScript}, requestsWithEffect[kind]...)...)
 				time.Sleep(time.Second)
