@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/fdengine"
@@ -154,14 +155,15 @@ func TestOnlyAFullAcknowledgmentConfirms(t *testing.T) {
 
 	for _, row := range []struct {
 		options ProducerOptions
+		request string // without its timeout
 		full    string
 		short   []string
 	}{
-		{ProducerOptions{Replicas: 1}, ":1\r\n", []string{":0\r\n", refused, "-UNCERTAIN lost\r\n", "-UNAVAILABLE not sent\r\n", "+OK\r\n"}},
-		{ProducerOptions{Replicas: 3}, ":3\r\n", []string{":2\r\n"}},
-		{ProducerOptions{LocalFsync: true}, fsynced(1, 0), []string{fsynced(0, 1), refused}},
-		{ProducerOptions{Replicas: 2, ReplicaFsync: true}, fsynced(0, 2), []string{fsynced(1, 1)}},
-		{ProducerOptions{Replicas: 1, ReplicaFsync: true, LocalFsync: true}, fsynced(1, 1), []string{fsynced(1, 0), fsynced(0, 1)}},
+		{ProducerOptions{Replicas: 1}, "WAIT 1", ":1\r\n", []string{":0\r\n", refused, "-UNCERTAIN lost\r\n", "-UNAVAILABLE not sent\r\n", "+OK\r\n"}},
+		{ProducerOptions{Replicas: 3}, "WAIT 3", ":3\r\n", []string{":2\r\n"}},
+		{ProducerOptions{LocalFsync: true}, "WAITAOF 1 0", fsynced(1, 0), []string{fsynced(0, 1), refused}},
+		{ProducerOptions{Replicas: 2, ReplicaFsync: true}, "WAITAOF 0 2", fsynced(0, 2), []string{fsynced(1, 1)}},
+		{ProducerOptions{Replicas: 1, ReplicaFsync: true, LocalFsync: true}, "WAITAOF 1 1", fsynced(1, 1), []string{fsynced(1, 0), fsynced(0, 1)}},
 	} {
 		for _, short := range row.short {
 			var reply atomic.Pointer[string]
@@ -170,6 +172,7 @@ func TestOnlyAFullAcknowledgmentConfirms(t *testing.T) {
 				if !strings.HasPrefix(r.Words[0], "WAIT") {
 					return r.Run()
 				}
+				assert.Equal(t, row.request, withoutTimeout(r))
 				time.Sleep(130 * time.Millisecond)
 				return *reply.Load()
 			}
@@ -187,6 +190,77 @@ func TestOnlyAFullAcknowledgmentConfirms(t *testing.T) {
 			})
 		}
 	}
+}
+
+// withoutTimeout returns the words of a WAIT or WAITAOF, except the last.
+func withoutTimeout(r interpose.Request) string { return strings.Join(r.Words[:len(r.Words)-1], " ") }
+
+func TestARedirectedBatchNeedsTheSameConfirmation(t *testing.T) {
+	t.Parallel()
+	s := standaloneServer(t)
+	for _, redirect := range []string{"MOVED", "ASK"} {
+		var waits atomic.Int32 // at the second master
+		hook := func(master string, r interpose.Request) string {
+			switch {
+			case strings.HasPrefix(r.Words[0], "WAIT"):
+				assert.Equal(t, "WAITAOF 1 2", withoutTimeout(r))
+				if master == secondMaster {
+					waits.Add(1)
+				}
+				return "*2\r\n:1\r\n:2\r\n"
+			case master == firstMaster && carries(r, "a"):
+				return fmt.Sprintf("-%s %d %s\r\n", redirect, slotOfKey("jobs"), secondMaster)
+			}
+			return r.Run()
+		}
+
+		onFakeCluster(t, s, hook, func(t *testing.T, o Options) {
+			p := streamForm.open(t, openFakeCluster(t, o), ProducerOptions{Replicas: 2, ReplicaFsync: true, LocalFsync: true})
+			require.NoError(t, p.add("a"))
+			require.Positive(t, waits.Load(), redirect)
+			require.Equal(t, []string{"a"}, streamForm.stored(t, s))
+		})
+	}
+}
+
+// A caller that stops waiting for the confirmation learns only what is true of its own call.
+func TestAFailedScriptIsNeverUnconfirmed(t *testing.T) {
+	t.Parallel()
+	s := standaloneServer(t)
+	var ran atomic.Bool
+	hook := func(r interpose.Request) string {
+		if r.Words[0] != "WAIT" {
+			ran.Store(ran.Load() || carries(r, "fails"))
+			return r.Run()
+		}
+		time.Sleep(130 * time.Millisecond)
+		if ran.Load() {
+			return ":0\r\n"
+		}
+		return ":1\r\n"
+	}
+
+	onFakeClock(t, s, hook, func(t *testing.T, o Options) {
+		script := NewScript("if ARGV[1]:find('fails') then error('no') end return redis.call('RPUSH', KEYS[1], ARGV[1])")
+		p, err := NewScriptProducer(openOnFakeClock(t, o), script, ProducerOptions{Key: "jobs", Replicas: 1, Lanes: 1})
+		require.NoError(t, err)
+		defer func() { _ = p.Close(); <-p.Done() }()
+		ctx, cancel := context.WithTimeout(bg, time.Second)
+		defer cancel()
+
+		errs := make([]error, 3)
+		var calls sync.WaitGroup
+		for i, job := range []string{"a", "fails", "b"} {
+			calls.Go(func() { _, errs[i] = p.Run(ctx, []string{"jobs"}, job+jobPadding) })
+			time.Sleep(time.Millisecond) // the lane is still being opened, so the calls share a batch
+		}
+		calls.Wait()
+
+		require.Equal(t, []string{"a", "b"}, evalForm.stored(t, s))
+		require.ErrorIs(t, errs[0], ErrUnconfirmed)
+		require.Error(t, errs[1])
+		require.NotErrorIs(t, errs[1], ErrUnconfirmed)
+	})
 }
 
 // carries reports whether r appends the given job of a testProducer.

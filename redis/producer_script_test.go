@@ -273,9 +273,12 @@ func TestScriptProducerWaitsWhileItsSlotMoves(t *testing.T) {
 	require.NoError(t, err)
 	defer p.Shutdown(bg)
 
-	err = second(p.Run(bg, []string{"{jobs}a", "other"}))
-	requireFate(t, fdengine.NotSent, err)
-	require.ErrorContains(t, err, "key 2 is not in the cluster slot")
+	for i := range 4 {
+		keys := slices.Insert([]string{"{jobs}a", "{jobs}b", "{jobs}c"}, i, "other")
+		err = second(p.Run(bg, keys))
+		requireFate(t, fdengine.NotSent, err)
+		require.ErrorContains(t, err, fmt.Sprintf("key %d is not in the cluster slot", i+1))
+	}
 	require.NoError(t, second(p.Run(bg, []string{"{jobs}a"})))
 
 	finish := beginMove(nodes, "jobs")
