@@ -1,6 +1,8 @@
 package redis
 
 import (
+	"context"
+	"io"
 	"log/slog"
 	"strconv"
 	"strings"
@@ -32,19 +34,32 @@ func TestConsumerDeliversPrefetchedEntriesAfterATrim(t *testing.T) {
 }
 
 func TestConsumerTouchesATrimmedJobUntilItIsCompleted(t *testing.T) {
-	s, client := withJobs(t, 2)
+	s, client := withJobs(t, 3)
 	c := consume(t, client, "me", batchOf(1))
 	acked, deleted := reserveJob(t, c), reserveJob(t, c)
+	inDoubt := reserveJob(t, consume(t, ackInDoubt{client}, "other", batchOf(1)))
 	trimJobs(s)
 	for job, complete := range map[*Job]func(*Job) error{
 		acked:   func(j *Job) error { return j.Ack(bg) },
 		deleted: func(j *Job) error { return j.Delete(bg) },
+		inDoubt: func(j *Job) error { requireMaybe(t, j.Ack(bg)); return nil },
 	} {
 		require.NoError(t, job.Touch(bg))
 		require.NoError(t, job.Touch(bg))
 		require.NoError(t, complete(job))
 		require.ErrorIs(t, job.Touch(bg), ErrReservationLost)
 	}
+}
+
+// ackInDoubt runs each XACK, and reports that its reply was lost.
+type ackInDoubt struct{ *Client }
+
+func (c ackInDoubt) Do(ctx context.Context, cmd fdengine.Command) error {
+	err := c.Client.Do(ctx, cmd)
+	if plain, ok := cmd.(*Cmd); ok && plain.Name() == "XACK" {
+		return &fdengine.CallError{Fate: fdengine.MaybeExecuted, Cause: io.EOF}
+	}
+	return err
 }
 
 func TestConsumerCannotReleaseTrimmedEntries(t *testing.T) {
