@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/jobs"
@@ -141,4 +142,27 @@ func TestListAndCancelAllReachAJobBehind100000Others(t *testing.T) {
 	n, err := c.CancelAll(t.Context(), jobs.Filter{State: jobs.Failed})
 	require.NoError(t, err)
 	require.Equal(t, 1, n)
+}
+
+// Each step names the last job that existed at the first, so that later jobs are left alone.
+func TestBulkStepsKeepTheBoundOfTheFirst(t *testing.T) {
+	t.Parallel()
+	const last = 3
+	addr := fakeNode(t, func(q wire.Request) []byte {
+		step, ok := q.(wire.Bulk)
+		if !ok {
+			return wire.AppendWelcome(nil, wire.Welcome{Term: 1})
+		}
+		if step.After > 0 {
+			assert.EqualValues(t, last, step.Last)
+		}
+		return wire.AppendProgress(nil, wire.Progress{Changed: 1, Next: (step.After + 1) % last, Last: last})
+	})
+
+	c := connect(t, jobs.Options{Addrs: []string{addr}})
+	for _, bulk := range []func(context.Context, jobs.Filter) (int, error){c.CancelAll, c.RetryAll} {
+		changed, err := bulk(t.Context(), jobs.Filter{Queue: "q"})
+		require.NoError(t, err)
+		require.Equal(t, last, changed)
+	}
 }

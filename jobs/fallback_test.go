@@ -27,6 +27,29 @@ func TestLeaseFallbackKeepsFateOfFirstRequest(t *testing.T) {
 	}
 }
 
+// Below cluster version 3, a RETRY has no request id. A resend could retry a job that has run and
+// failed again meanwhile.
+func TestRetryFallbackIsNotResent(t *testing.T) {
+	t.Parallel()
+	var sends atomic.Int64
+	addr := fakeNode(t, func(q wire.Request) []byte {
+		switch q.(type) {
+		case wire.RetryOnce:
+			return wire.AppendError(nil, wire.Invalid)
+		case wire.Retry:
+			if sends.Add(1) == 1 {
+				return wire.AppendError(nil, wire.Refuse(wire.Uncertain, ""))
+			}
+			return wire.AppendOK(nil)
+		}
+		return wire.AppendWelcome(nil, wire.Welcome{Term: 1})
+	})
+
+	err := connect(t, jobs.Options{Addrs: []string{addr}}).Retry(t.Context(), "a")
+	require.EqualValues(t, 1, sends.Load())
+	require.ErrorIs(t, err, wire.Uncertain)
+}
+
 // leaseScript starts a fake node that answers each LEASE with the next of replies. After the last
 // reply, it answers every request with NOAUTH.
 func leaseScript(t *testing.T, replies ...string) (addr string) {

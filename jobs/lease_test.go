@@ -2,6 +2,7 @@ package jobs_test
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -64,4 +65,50 @@ func TestWorkerReleasesJobItCannotConfirm(t *testing.T) {
 	}
 	require.NoError(t, w.Run(ctx))
 	require.ErrorIs(t, ctx.Err(), context.Canceled, "no hand-back arrived")
+}
+
+// Without CONFIRM or a request id, a lost reply could fail a job that never ran.
+func TestEveryLeaseOfAWorkerProtectsTheLastTry(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		queues []string
+		older  bool // the cluster is below version 3
+	}{
+		"one queue":     {queues: []string{"q"}},
+		"two queues":    {queues: []string{"q", "r"}},
+		"polled queues": {queues: []string{"q", "r"}, older: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			ctx, stop := context.WithCancel(t.Context())
+			defer stop()
+			var leases atomic.Int32
+			lease := func(q wire.LeaseOnce) []byte {
+				assert.True(t, q.Confirm)
+				assert.NotEmpty(t, q.ID)
+				if leases.Add(1) > 1 { // this one comes with the completion, if the cluster allows that
+					stop()
+					return wire.AppendJobs(nil, nil)
+				}
+				return wire.AppendJobs(nil, []wire.Record{{Job: wire.Job{ID: "a", Tries: 2}, Token: 1, Runs: 1}})
+			}
+			addr := fakeNode(t, func(q wire.Request) []byte {
+				switch q := q.(type) {
+				case wire.Hello:
+					return wire.AppendWelcome(nil, wire.Welcome{Term: 1})
+				case wire.LeaseOnce:
+					return lease(q)
+				case wire.LeaseNext:
+					if test.older {
+						return wire.AppendError(nil, wire.Invalid)
+					}
+					return lease(q.LeaseOnce)
+				}
+				return wire.AppendOK(nil)
+			})
+
+			w := jobs.Worker{Options: jobs.Options{Addrs: []string{addr}}, Queues: test.queues, Handle: succeed}
+			require.NoError(t, w.Run(ctx))
+			require.Greater(t, leases.Load(), int32(1))
+		})
+	}
 }

@@ -63,7 +63,13 @@ func TestStopTimeoutReleasesJobsWithoutSpendingTries(t *testing.T) {
 	for id, test := range map[string]struct {
 		grace time.Duration
 		want  jobs.State
-	}{"obeys": {time.Hour, jobs.Waiting}, "hangs": {time.Millisecond, jobs.Waiting}, "succeeds": {time.Hour, jobs.Done}} {
+	}{
+		"obeys":    {time.Hour, jobs.Waiting},
+		"hangs":    {time.Millisecond, jobs.Waiting},
+		"succeeds": {time.Hour, jobs.Done},
+		"gives up": {time.Hour, jobs.Failed},
+		"retries":  {time.Hour, jobs.Failed}, // it spends the only try
+	} {
 		submit(t, c, jobs.Job{ID: id, Queue: id, Tries: 1})
 		ctx, stop := context.WithCancel(context.WithValue(t.Context(), key{}, "value"))
 		seen := make(chan string, 1)
@@ -75,6 +81,10 @@ func TestStopTimeoutReleasesJobsWithoutSpendingTries(t *testing.T) {
 			switch id {
 			case "succeeds":
 				return nil, nil
+			case "gives up":
+				return nil, jobs.ErrDoNotRetry
+			case "retries":
+				return nil, jobs.RetryAfter(time.Hour, errors.New("later"))
 			case "hangs":
 				<-release
 			}
@@ -85,7 +95,7 @@ func TestStopTimeoutReleasesJobsWithoutSpendingTries(t *testing.T) {
 		j := get(t, c, id)
 		require.Equal(t, test.want, j.State, id)
 		require.Equal(t, test.want == jobs.Waiting, j.Runs == 0, id)
-		require.Empty(t, j.Errors)
+		require.Equal(t, test.want == jobs.Failed, len(j.Errors) > 0, id)
 	}
 }
 

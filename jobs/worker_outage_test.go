@@ -97,6 +97,41 @@ func TestWorkerWaitsOutLastingRefusals(t *testing.T) {
 	}
 }
 
+// Only STALE proves that a lease is lost. After a renewal that has spent its resends, the run goes on.
+func TestAFailedRenewalDoesNotStopTheRun(t *testing.T) {
+	t.Parallel()
+	const refused = 110 // more than the resends of one request
+	var renewals atomic.Int64
+	addr := fakeNode(t, func(q wire.Request) []byte {
+		switch q.(type) {
+		case wire.Hello:
+			return wire.AppendWelcome(nil, wire.Welcome{Term: 1})
+		case wire.LeaseOnce:
+			return wire.AppendJobs(nil, []wire.Record{{Job: wire.Job{ID: "a", Tries: 2}, Token: 1, Runs: 1}})
+		case wire.Renew:
+			if renewals.Add(1) <= refused {
+				return wire.AppendError(nil, wire.Refuse(wire.Uncertain, ""))
+			}
+			return wire.AppendError(nil, wire.Refuse(wire.Stale, ""))
+		}
+		return wire.AppendOK(nil)
+	})
+
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	var cause error
+	o := jobs.Options{Addrs: []string{addr}, BackoffMin: time.Millisecond, BackoffMax: time.Millisecond}
+	w := jobs.Worker{Options: o, Queue: "q", Lease: 100 * time.Millisecond}
+	w.Handle = func(ctx context.Context, _ *jobs.Record) ([]byte, error) {
+		<-ctx.Done()
+		cause = context.Cause(ctx)
+		stop()
+		return nil, nil
+	}
+	require.NoError(t, w.Run(ctx))
+	require.ErrorIs(t, cause, jobs.ErrStale)
+}
+
 func TestWorkerWaitsForANodeThatIsDown(t *testing.T) {
 	t.Parallel()
 	addr := start(t, server.Options{}).Addr()

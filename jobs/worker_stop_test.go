@@ -55,6 +55,29 @@ func TestAJobLeasedAfterTheStopTimeoutKeepsItsLastTry(t *testing.T) {
 	require.NoError(t, w.Run(ctx))
 }
 
+func TestAStoppingWorkerRunsTheJobOfTheLeaseInFlight(t *testing.T) {
+	t.Parallel()
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	var done atomic.Bool
+	addr := fakeNode(t, func(q wire.Request) []byte {
+		switch q := q.(type) {
+		case wire.Hello:
+			return wire.AppendWelcome(nil, wire.Welcome{Term: 1})
+		case wire.LeaseOnce:
+			stop()
+			return wire.AppendJobs(nil, []wire.Record{{Job: wire.Job{ID: "a", Tries: 2}, Token: 1, Runs: 1}})
+		case wire.Finish:
+			done.Store(!q.Failed)
+		}
+		return wire.AppendOK(nil)
+	})
+
+	w := jobs.Worker{Options: jobs.Options{Addrs: []string{addr}}, Queue: "q", Handle: succeed}
+	require.NoError(t, w.Run(ctx))
+	require.True(t, done.Load())
+}
+
 func TestAStopTimeoutEndsAWorkerThatHasNoLeader(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits until the worker gives up")
