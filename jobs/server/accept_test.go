@@ -13,6 +13,7 @@ import (
 
 	"github.com/fdengine/fullduplex/jobs"
 	"github.com/fdengine/fullduplex/jobs/internal/admission"
+	"github.com/fdengine/fullduplex/jobs/node"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
@@ -28,6 +29,27 @@ func TestRefusingClientsLogsTheLimitOfWorkers(t *testing.T) {
 	require.Contains(t, log.String(), "refusing new clients")
 	require.Contains(t, log.String(), fmt.Sprintf("a worker takes two connections, so beyond %d workers", clients/2))
 	require.Contains(t, log.String(), "LimitNOFILE")
+}
+
+// To make room, a node closes a silent connection, and not an older one of a node or client.
+func TestAFullNodeKeepsTheConnectionsThatItServes(t *testing.T) {
+	t.Parallel()
+	s := start(t, Options{})
+	for _, first := range []byte{node.First, '*'} {
+		limiter := &admission.Limiter{Files: func() int { return 4 }} // room for two connections
+		served, sender := net.Pipe()
+		defer sender.Close()
+		slot := limiter.Add(served)
+		go s.serveConn(served, slot)
+		_, err := sender.Write([]byte{first, '1'}) // returns once the second byte is read too
+		require.NoError(t, err)
+
+		silent, _ := net.Pipe()
+		limiter.Add(silent)
+		limiter.AwaitRoom()
+		_, err = sender.Write([]byte{'\r'})
+		require.NoError(t, err, "first byte %q", first)
+	}
 }
 
 // The log and the manual count two connections for each worker, however many jobs it runs at once.

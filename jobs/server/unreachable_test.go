@@ -1,6 +1,7 @@
 package server
 
 import (
+	"net/http"
 	"slices"
 	"testing"
 	"time"
@@ -32,4 +33,20 @@ func TestStatsNameTheNodesThatAreDown(t *testing.T) {
 	require.NoError(t, all[follower].Close())
 	all = slices.Delete(all, follower, follower+1)
 	await(addrs[follower])
+}
+
+// A leader that has lost its quorum may lack jobs that a successor has acknowledged.
+func TestALeaderWithoutAQuorumServesNoBackup(t *testing.T) {
+	t.Parallel()
+	addrs := testserver.FreeAddrs(t, 2)
+	leader := start(t, Options{Addr: addrs[0], Peers: addrs})
+	follower := start(t, Options{Addr: addrs[1], Peers: addrs})
+	dialLeader(t, leader, follower)
+	if follower.node.Term() != 0 {
+		leader, follower = follower, leader
+	}
+
+	require.NoError(t, follower.Close())
+	status, _ := get(t, "http://"+leader.Addr()+"/backup", "")
+	require.Equal(t, http.StatusServiceUnavailable, status)
 }
