@@ -42,6 +42,20 @@ func TestACompletionWithALeaseIsIdempotent(t *testing.T) {
 	require.Equal(t, wire.Waiting, r.Get("c").State)
 }
 
+// The repeat gets its job although the token of its completion has become stale.
+func TestARepeatedCompletionWithALeaseOutlastsTheNextRun(t *testing.T) {
+	r := newRig(t)
+	require.NoError(t, r.submit(testJob("a")))
+	require.NoError(t, r.submit(testJob("b")))
+	q := wire.LeaseNext{Finish: &wire.Finish{ID: "a", Token: r.lease("w").Token, Failed: true}}
+	lost := r.leaseNext("x", q)
+	require.Equal(t, "b", lost[0].ID)
+
+	r.pass(2 * time.Second)
+	require.NoError(t, r.do(wire.Finish{ID: "a", Token: r.lease("other").Token}))
+	require.Equal(t, lost[0].Token, r.leaseNext("x", q)[0].Token)
+}
+
 func TestMultiQueueLeaseIsRoundRobinRegardlessOfPriority(t *testing.T) {
 	r := newRig(t)
 	for i, name := range "qqqqrrs" {
