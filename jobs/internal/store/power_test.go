@@ -4,6 +4,7 @@ import (
 	"errors"
 	"flag"
 	"math/rand/v2"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -141,6 +142,11 @@ func TestAPowerCutDuringAManifestSwitch(t *testing.T) {
 			for range 24 {
 				outages = append(outages, disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 50, RNG: rnd}))
 			}
+
+			// In the worst case, the only unsynced change that survives is this removal.
+			worst := disk.CrashClone(vfs.CrashCloneCfg{})
+			outages = append(outages, worst)
+			return worst.Remove(op.Path)
 		}
 		return nil
 	}))
@@ -152,6 +158,29 @@ func TestAPowerCutDuringAManifestSwitch(t *testing.T) {
 		r.requireHistory(5)
 		require.NoError(t, r.Close())
 	}
+}
+
+// Only the file that marks a creation as unfinished tells its remains from a damaged directory. So
+// their removal must be durable before that of the file can be.
+func TestAPowerCutWhileARestoreIsAbandoned(t *testing.T) {
+	t.Parallel()
+	disk := vfs.NewCrashableMem()
+	var worst *vfs.MemFS
+	watched := errorfs.Wrap(disk, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if op.Kind != errorfs.OpRemoveAll || filepath.Base(op.Path) != creatingFile {
+			return nil
+		}
+		worst = disk.CrashClone(vfs.CrashCloneCfg{})
+		return worst.Remove(op.Path)
+	}))
+
+	s := openOn(t, watched, "/")
+	_, err := s.Stage(strings.NewReader("no backup"))
+	require.Error(t, err)
+	require.NoError(t, s.Close())
+
+	require.NotNil(t, worst)
+	require.True(t, openOn(t, worst, "/").Empty())
 }
 
 func TestWritesFailAfterFirstWriteError(t *testing.T) {
