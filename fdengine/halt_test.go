@@ -125,6 +125,10 @@ func TestContinuedCallKeepsItsTimeAndHistory(t *testing.T) {
 		require.ErrorIs(t, r.Do(call, scripted.ReplayEcho("lost")), fdengine.ErrBudget)
 		require.Len(t, r.server.Order(), 2)
 
+		call.State = attempt.State{NoReplay: true}
+		require.ErrorIs(t, r.Do(call, scripted.ReplayEcho("lost")), fdengine.ErrMaybeExecuted)
+		require.Len(t, r.server.Order(), 3)
+
 		call.State = attempt.State{Began: time.Now(), Timeout: 100 * time.Millisecond}
 		time.Sleep(60 * time.Millisecond)
 		require.ErrorIs(t, r.Do(call, scripted.Echo("slow")), fdengine.ErrTimeout)

@@ -123,3 +123,15 @@ func TestUnreadBytesMayExceedReadBuffer(t *testing.T) {
 		require.Equal(t, 200, got)
 	})
 }
+
+// The next holder of a connection would take the rest of a partly read frame for its own reply.
+func TestIdleReleaseClosesAConnectionInMidFrame(t *testing.T) {
+	bubble(t, setup{Engine: fdengine.Options{IdleRelease: time.Minute, PingEvery: -1}}, func(t *testing.T, r *rig) {
+		require.NoError(t, r.Do(bg, scripted.Echo("a")))
+		r.server.Conn(0).Push([]byte(">2\r\n$7\r\nmessage\r\n"))
+		pass(2 * time.Minute)
+
+		require.Zero(t, r.leaser.Counts().Puts)
+		require.Equal(t, 1, r.leaser.Counts().Removes)
+	})
+}

@@ -34,3 +34,15 @@ func TestSentPartsAtEachBoundary(t *testing.T) {
 	}
 	require.Empty(t, sentParts(nil, 5))
 }
+
+// A caller cancels its call before it takes the lock to stop the Stream. If the connection fails in
+// between, the commands behind that call must not be replayed.
+func TestACanceledCallOfTheTailStopsItsStream(t *testing.T) {
+	for _, part := range []carry.Sent{carry.None, carry.Part, carry.Whole} {
+		c := &call{stream: new(Stream), section: new(section)}
+		c.state.Store(orphaned)
+
+		require.False(t, new(Engine).carryLocked(c, part, 0))
+		require.True(t, c.section.broken)
+	}
+}
