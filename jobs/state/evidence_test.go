@@ -55,3 +55,20 @@ func TestALineThatWasSentTwiceStaysInDoubt(t *testing.T) {
 		require.True(t, past.Doubt(2))
 	}
 }
+
+// A job that was looked up has no known position, so it is at risk if any counter that was ahead goes back.
+func TestLandedLinesDependOnEveryCounterThatIsAhead(t *testing.T) {
+	j := begin(t, filepath.Join(t.TempDir(), "state"))
+	defer j.Close()
+	keys := []string{"first", "second"}
+	for _, key := range keys {
+		j.Evidence().Ahead(Counter{Target: key, Key: key, Number: 2}, 5)
+	}
+	j.Evidence().Landed(Set{[]Range{{7, 8}}})
+
+	for _, key := range keys {
+		lines, err := j.Evidence().LinesAfter(key, 4)
+		require.NoError(t, err)
+		require.Equal(t, []Range{{7, 8}}, lines.Ranges(), key)
+	}
+}

@@ -66,3 +66,17 @@ func TestRunRecordsEveryLoss(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, []state.Range{{First: 1, Last: 2}, {First: 5, Last: 6}, {First: 9, Last: 9}}, past.Acked.Ranges())
 }
+
+// A line that was found in the target belongs to an earlier run, so the loss of this run's jobs spares it.
+func TestALossSparesTheLinesThatWereFound(t *testing.T) {
+	d := newDiary(t)
+	_, err := d.run(numbered(2), &fake{answer: func(call) error { return maybe }}, submit.Options{})
+	require.NoError(t, err)
+
+	var found state.Set
+	found.Add(1, 2)
+	a, err := d.runLanded(numbered(4), &lossy{err: lossOf(1, 3)}, submit.Options{}, found)
+	require.Error(t, err)
+	require.EqualValues(t, 1, *a.Lost)
+	require.Equal(t, []state.Range{{First: 1, Last: 2}, {First: 4, Last: 4}}, d.past().Acked.Ranges())
+}

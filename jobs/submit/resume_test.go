@@ -232,6 +232,28 @@ func TestLineStaysInDoubtWhenResendFails(t *testing.T) {
 	}
 }
 
+// A line in doubt that is sent again takes a position in the lane, from which the next run can settle it.
+func TestAResentLineIsPlannedInItsLane(t *testing.T) {
+	d := newDiary(t)
+	unanswered := func(call) error { return maybe }
+	_, err := d.run("a\n", &fake{answer: unanswered}, submit.Options{})
+	require.NoError(t, err)
+
+	j, err := state.Open(d.path)
+	require.NoError(t, err)
+	require.NoError(t, j.Start(state.Origin{}))
+	traits := submit.Traits{Series: j.Evidence().Lanes().NewSeries("t")}
+	r, err := submit.New(submit.Options{Journal: j, Past: j.Past(), ResendMaybe: true})
+	require.NoError(t, err)
+	_, err = r.Run(t.Context(), strings.NewReader("a\n"), &fake{answer: unanswered, traits: func(submit.Job) submit.Traits { return traits }})
+	require.NoError(t, err)
+	require.NoError(t, j.Close())
+
+	inFlight, err := state.LoadInFlight(d.path, d.past())
+	require.NoError(t, err)
+	require.Len(t, inFlight, 1)
+}
+
 func TestResumeResendsRefusedAndUnsentLines(t *testing.T) {
 	d := newDiary(t)
 	_, err := d.run(numbered(10), &fake{answer: mixed}, submit.Options{})
