@@ -7,12 +7,19 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/jobs/submit"
+	"github.com/fdengine/fullduplex/redis"
 )
 
 type sink struct{ outcomes int }
 
 func (s *sink) Done(*submit.Ticket, error) { s.outcomes++ }
+
+// fates records the fate of each outcome.
+type fates []carry.Fate
+
+func (f *fates) Done(_ *submit.Ticket, err error) { *f = append(*f, fdengine.FateOf(err)) }
 
 func TestAJobCostsNoAllocation(t *testing.T) {
 	entry, inserted := []byte("$15\r\n1700000000000-0\r\n"), []byte("INSERTED 17\r\n")
@@ -82,6 +89,27 @@ func TestTicketRecordsSendsOnSuccessAndFailure(t *testing.T) {
 	require.NoError(t, a.build(to, submit.Job{}, &ticket, new(sink)))
 	c.Complete(&a, &fdengine.CallError{Sends: 4})
 	require.Equal(t, 4, ticket.Sends)
+}
+
+// A batch may have run, and is then resent in a form that is never written in full. Its jobs keep that doubt
+// when they are resent one by one.
+func TestSplitBatchKeepsItsDoubt(t *testing.T) {
+	client, err := redis.New(redis.Options{Addr: testserver.FreeAddr(t)})
+	require.NoError(t, err)
+	require.NoError(t, closeAndWait(client)) // so the single jobs are not sent either
+	to := &server{key: "s", idsKey: "s:ids", client: client}
+
+	var p push
+	var got fates
+	p.begin(to, true)
+	for range 2 {
+		require.NoError(t, p.add(new(submit.Job), new(submit.Ticket), &got))
+	}
+	p.maybe = true
+	p.complete(&fdengine.CallError{Fate: carry.NotSent, Class: fdengine.ErrBudget})
+	to.resender.wait()
+
+	require.Equal(t, fates{carry.MaybeExecuted, carry.MaybeExecuted}, got)
 }
 
 func TestPageCountAdaptsToEntrySizeWithinLimit(t *testing.T) {
