@@ -50,6 +50,21 @@ func TestALossAfterACleanStopIsFoundAndNotResentUnasked(t *testing.T) {
 	}
 }
 
+// Workers may have run the jobs of a run that stopped at --limit, even if their key vanishes only during the next run.
+func TestALossDuringTheNextRunIsNotResentUnasked(t *testing.T) {
+	t.Parallel()
+	server := testserver.StartRedis(t, testserver.RedisOptions{})
+	args := append(resuming(t, script("iin|")), "--to", "redis://"+server.Addr())
+	s, errs := stepped(t, append(args, "--limit", "2"))
+	require.Zero(t, s.Exit, errs)
+	s, errs = stepped(t, args, onceStored(t, server, 3, func() { server.Text("FLUSHALL") }))
+	require.Equal(t, exitFailed, s.Exit, errs)
+
+	s, errs = stepped(t, args)
+	require.EqualValues(t, 3, s.Maybe, errs)
+	require.Zero(t, jobCount(server))
+}
+
 func TestRefusedJobsKeepTheKeys(t *testing.T) {
 	t.Parallel()
 	server := testserver.StartRedis(t, testserver.RedisOptions{})

@@ -132,3 +132,17 @@ func jsonLines(n int) string {
 	}
 	return s.String()
 }
+
+// The state remembers --retries, so a run without that option does not fail on the copies that it allowed.
+func TestVerifyAllowsTheRetriesOfAnEarlierRun(t *testing.T) {
+	t.Parallel()
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	to := "redis://" + losingOneReply(t, s.Addr()) + "?list=l"
+	args := []string{"submit", "--to", to, "--resume", namedFile(t, "state", ""), file(t, `{"payload":"<cut>"}`)}
+	code, _, errs := jobsub("", append(args, "--retries", "1")...)
+	require.Zero(t, code, errs)
+
+	code, out, errs := jobsub("", append(args, "--verify")...)
+	require.Zero(t, code, errs)
+	require.Contains(t, out, "lost=0 duplicated=1 ")
+}

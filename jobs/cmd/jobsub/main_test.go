@@ -175,6 +175,25 @@ func TestAppendOnlyUserCanSubmitButNotVerify(t *testing.T) {
 	}
 }
 
+// A target that cannot be read back fails --verify, and its jobs do not count as lost.
+func TestVerifyFailsIfOneTargetCannotBeRead(t *testing.T) {
+	t.Parallel()
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	s.Text("ACL", "SETUSER", "writer", "on", ">secret", "~*", "+@all", "-xrange")
+	code, out, errs := jobsub(jsonLines(20), "submit", "--verify",
+		"--to", "redis://"+s.Addr()+"?stream=a", "--to", "redis://writer:secret@"+s.Addr()+"?stream=b")
+
+	require.Equal(t, exitFailed, code, errs)
+	require.Contains(t, out, "answered=20 not_sent=0 maybe=0 lost=? ")
+	require.Contains(t, errs, "reading back: ")
+}
+
+func TestEachFindingOfVerifyFailsTheRun(t *testing.T) {
+	for _, v := range []submit.Verdict{{Lost: 1}, {Unsent: 1}, {Excess: 1}, {Duplicated: 2, Resent: 1}} {
+		require.Equal(t, exitFailed, new(work).exitCode(runResult{verdict: &v}), "%+v", v)
+	}
+}
+
 func TestRefusedJobsAreFailedReportedAndExitOne(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})

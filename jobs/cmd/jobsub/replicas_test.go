@@ -3,7 +3,9 @@ package main
 import (
 	"fmt"
 	"regexp"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -72,4 +74,33 @@ func TestAnUnconfirmedJobStaysInDoubtAfterARefusal(t *testing.T) {
 	require.Equal(t, exitFailed, s.Exit, errs)
 	require.Contains(t, errs, "WRONGTYPE")
 	require.EqualValues(t, 1, s.Maybe, errs)
+}
+
+// The job that has the id may itself be lost in a failover, so a duplicate needs the replica too.
+func TestAnIDThatAFrameworkHoldsIsInDoubtUntilConfirmed(t *testing.T) {
+	t.Parallel()
+	const job = `{"id":"same","payload":[1]}` + "\n"
+	testserver.EscalateAfterPause(t, testserver.ShortTimeout, func(outage time.Duration) bool {
+		primary, replica := testserver.StartReplicated(t)
+		stopped := false
+		s, errs := pipedUntilEnd(t, func(write func(string), ended <-chan struct{}) {
+			write(job)
+			confirmed := func() bool { return replica.Int("LLEN", frameworkQueues["rq"].list) == 1 && !waitsForReplicas(primary) }
+			stopped = awaitOrEnd(t, ended, confirmed)
+			if stopped {
+				replica.Stop()
+				write(job)
+			}
+		}, "--replicas", "1", "--max-outage", outage.String(), "--to", "redis://"+primary.Addr()+"?rq=mail&task=deliver")
+
+		require.Equal(t, exitFailed, s.Exit, errs)
+		require.Zero(t, s.Known, errs)
+		if !stopped || s.Answered == 0 || !strings.Contains(s.Error, "not confirmed") {
+			t.Log(errs) // the time ran out before the first WAIT for the duplicate returned
+			return false
+		}
+
+		require.EqualValues(t, 1, s.Maybe, errs)
+		return true
+	})
 }

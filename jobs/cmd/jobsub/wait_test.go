@@ -41,3 +41,23 @@ func TestWaitIncludesTheJobsOfEarlierRuns(t *testing.T) {
 	require.NotContains(t, errs, "retention")
 	require.Equal(t, exitFailed, code)
 }
+
+// A job in doubt may be on the server, so --wait covers it even if this run does not get to resend it.
+func TestWaitIncludesAJobInDoubt(t *testing.T) {
+	t.Parallel()
+	to, c := startJobdNode(t, server.Options{})
+	path := namedFile(t, "state", "")
+	args := []string{"submit", "--to", to, "--resume", path, file(t, script("ii"))}
+	code, _, errs := jobsub("", args...)
+	require.Zero(t, code, errs)
+	simulateKillAfter(t, path, 0)
+
+	leased, err := c.Lease(t.Context(), jobs.Lease{Queue: "default", Count: 1, For: time.Hour})
+	require.NoError(t, err)
+	require.NoError(t, c.Done(t.Context(), &leased[0], nil))
+	require.NoError(t, c.Cancel(t.Context(), "job-2"))
+
+	code, _, errs = jobsub("", append(args, "--limit", "1", "--wait")...)
+	require.Contains(t, errs, "done=1 failed=0 canceled=1")
+	require.Equal(t, exitFailed, code, errs)
+}

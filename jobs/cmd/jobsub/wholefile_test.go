@@ -98,3 +98,14 @@ func TestAResumeFailsUntilAShrunkFileIsRestored(t *testing.T) {
 	require.Zero(t, code, errs)
 	require.Equal(t, 100, s.Int("LLEN", "jobs"))
 }
+
+// --wait reads the input again after the run, and must not wait for only the part that is left.
+func TestAReopenedInputMustNotHaveShrunk(t *testing.T) {
+	w := &work{input: file(t, numberedRows(2)), bytes: int64(len(numberedRows(3)))}
+	in, err := w.reopen()
+	require.NoError(t, err)
+	defer in.Close()
+
+	_, err = io.ReadAll(in)
+	require.ErrorContains(t, err, "shrunk")
+}
