@@ -9,6 +9,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/memnet"
+	"github.com/fdengine/fullduplex/internal/testrig/scripted"
+	"github.com/fdengine/fullduplex/redis"
 	"github.com/fdengine/fullduplex/redis/vconn"
 )
 
@@ -41,4 +44,38 @@ func TestASocketLingersWhileItsClientSends(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Nobody would receive the element that such a command pops.
+func TestAPopIsWithdrawnIfItsClientLeavesInAnOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var network memnet.Network
+		l, err := network.Listen("server:1")
+		require.NoError(t, err)
+		s := scripted.New(scripted.Options{})
+		defer s.Close()
+		s.RefuseConns(true)
+		s.Serve(l)
+		p := &proxy{dialer: &vconn.Dialer{Options: redis.Options{Addr: "server:1", DialFunc: network.Dial}}}
+		defer p.dialer.Close()
+		send := func(request string) net.Conn {
+			client, socket := net.Pipe()
+			p.all.Go(func() { p.serveClient(socket, p.dialer.DialFor(vconn.Peer{})) })
+			_, err := io.WriteString(client, request)
+			require.NoError(t, err)
+			return client
+		}
+
+		stays, leaves := send("LPOP kept\r\n"), send("LPOP withdrawn\r\n")
+		time.Sleep(time.Second)
+		require.NoError(t, leaves.Close())
+		time.Sleep(time.Second)
+		s.RefuseConns(false)
+		time.Sleep(time.Minute)
+		require.NoError(t, stays.Close())
+		p.all.Wait()
+
+		require.Equal(t, 1, s.Executions("kept"))
+		require.Zero(t, s.Executions("withdrawn"))
+	})
 }

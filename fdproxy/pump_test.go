@@ -3,6 +3,7 @@ package main
 import (
 	"strings"
 	"testing"
+	"testing/iotest"
 
 	"github.com/stretchr/testify/require"
 )
@@ -16,4 +17,12 @@ func TestReadsLeaveRoomForAnIncompleteRequest(t *testing.T) {
 		total += len(b)
 	})
 	require.Equal(t, size, total)
+}
+
+// A TLS connection returns its last data together with io.EOF if the client closed right behind it.
+func TestDataThatComesWithEOFIsDelivered(t *testing.T) {
+	const request = "LPUSH q 1\r\n"
+	var got []byte
+	pumpReader(iotest.DataErrReader(strings.NewReader(request)), func(b []byte) { got = append(got, b...) })
+	require.Equal(t, request, string(got))
 }
