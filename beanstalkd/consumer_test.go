@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -165,6 +166,36 @@ func TestWatchedTubesAreRestoredOnReconnect(t *testing.T) {
 			require.Equal(t, []string{"use mine", "watch a", "watch b", "ignore default", "list-tube-used", "reserve"}, s.all(n))
 		}
 		require.Equal(t, []string{"a", "b"}, c.Watched())
+	})
+}
+
+// A slow dial goes on beside a second one. If both connect at once, one can remain as a spare, with
+// the tubes of that time.
+func TestSpareConnectionDoesNotRestoreAnIgnoredTube(t *testing.T) {
+	var reservedOn atomic.Int64
+	bubble(t, func(r request) string {
+		if r.Line == "reserve" {
+			reservedOn.Store(int64(r.Conn))
+			if r.Conn == 0 {
+				return drop
+			}
+		}
+		return oneJob(r)
+	}, func(t *testing.T, s *fake) {
+		c := s.consumer(t, nil)
+		defer end(t, c)
+		_, err := c.Watch(bg, "a")
+		require.NoError(t, err)
+		spare, err := c.pool.Lease(bg)
+		require.NoError(t, err)
+		c.pool.Put(spare)
+		time.Sleep(time.Millisecond)
+
+		_, err = c.Ignore(bg, "default")
+		require.NoError(t, err)
+		_, err = c.Reserve(bg)
+		require.NoError(t, err)
+		require.Subset(t, s.all(int(reservedOn.Load())), []string{"watch a", "ignore default"})
 	})
 }
 

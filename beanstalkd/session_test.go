@@ -174,6 +174,31 @@ func TestConsumersResentDeleteMayFindNoJob(t *testing.T) {
 	})
 }
 
+func TestConsumerCallStaysInDoubtIfItsRedialFails(t *testing.T) {
+	bubble(t, func(r request) string {
+		if strings.HasPrefix(r.Line, "delete") {
+			return doDrop
+		}
+		return normal
+	}, func(t *testing.T, s *fake) {
+		var dialed atomic.Bool
+		s.net.OnDial = func(int, *memnet.Conn, *memnet.Conn) error {
+			if dialed.Swap(true) {
+				return errDown
+			}
+			return nil
+		}
+		c := s.consumer(t, nil)
+		defer end(t, c)
+		cmd := Delete(1)
+		cmd.Class = carry.Replay
+
+		err := c.Do(bg, cmd)
+		require.ErrorIs(t, err, errDown)
+		require.Equal(t, carry.MaybeExecuted, fdengine.FateOf(err))
+	})
+}
+
 var errDown = errors.New("down")
 
 func TestConsumerCallFailsAfterMaxOutage(t *testing.T) {
