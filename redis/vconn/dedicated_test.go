@@ -59,34 +59,42 @@ func (c cutWithinPops) Write(b []byte) (int, error) {
 	return n, syscall.EPIPE
 }
 
-// Under an output limit, pops take a borrowed connection.
+// Under an output limit, pops take a borrowed connection. Writes take the fast path only after the first.
 func TestAPartlyWrittenGroupIsNotResent(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
-	s.Text("CONFIG", "SET", "client-output-buffer-limit", "normal 1mb 0 0")
-	s.Int("RPUSH", "q", "a", "b", "c")
+	for name, row := range map[string]struct{ outputLimit, earlier string }{
+		"on a borrowed connection": {"1mb", "EXISTS other"},
+		"as the first write":       {"0", "EXISTS other"},
+		"on the fast path":         {"0", "DEL other"},
+	} {
+		s.Text("CONFIG", "SET", "client-output-buffer-limit", "normal "+row.outputLimit+" 0 0")
+		s.Int("DEL", "q")
+		s.Int("RPUSH", "q", "a", "b", "c")
 
-	synctest.Test(t, func(t *testing.T) {
-		var network memnet.Network
-		l, err := network.Listen("server:1")
-		require.NoError(t, err)
-		interpose.Serve(t, l, s.Addr(), func(r interpose.Request) string { return r.Run() })
-		var armed atomic.Bool
-		d := &Dialer{Options: redis.Options{Addr: "server:1"}}
-		d.Options.DialFunc = func(ctx context.Context, kind, addr string) (net.Conn, error) {
-			conn, err := network.Dial(ctx, kind, addr)
-			return cutWithinPops{conn, &armed}, err
-		}
-		defer d.Close()
-		c := dial(t, d, "")
-		c.do([]string{"LLEN q"}, ":3")
+		synctest.Test(t, func(t *testing.T) {
+			var network memnet.Network
+			l, err := network.Listen("server:1")
+			require.NoError(t, err)
+			interpose.Serve(t, l, s.Addr(), func(r interpose.Request) string { return r.Run() })
+			var armed atomic.Bool
+			d := &Dialer{Options: redis.Options{Addr: "server:1"}}
+			d.Options.DialFunc = func(ctx context.Context, kind, addr string) (net.Conn, error) {
+				conn, err := network.Dial(ctx, kind, addr)
+				return cutWithinPops{conn, &armed}, err
+			}
+			defer d.Close()
+			c := dial(t, d, "")
+			c.do([]string{row.earlier}, ":0")
+			synctest.Wait()
 
-		armed.Store(true)
-		c.send("LPOP q", "LPOP q")
-		time.Sleep(10 * time.Second)
-		require.NoError(t, c.conn.SetReadDeadline(time.Now().Add(time.Second)))
-		require.EqualValues(t, 2, s.Int("LLEN", "q"))
-		require.ErrorIs(t, c.lastError(), fdengine.ErrMaybeExecuted)
-		require.False(t, armed.Load())
-	})
+			armed.Store(true)
+			c.send("LPOP q", "LPOP q")
+			time.Sleep(10 * time.Second)
+			require.NoError(t, c.conn.SetReadDeadline(time.Now().Add(time.Second)))
+			require.EqualValues(t, 2, s.Int("LLEN", "q"), name)
+			require.ErrorIs(t, c.lastError(), fdengine.ErrMaybeExecuted, name)
+			require.False(t, armed.Load(), name)
+		})
+	}
 }

@@ -143,6 +143,34 @@ func TestInDoubtCommandIsNeverReportedAsUnavailable(t *testing.T) {
 	})
 }
 
+// The write runs and loses its reply. Its replay is refused for MaxOutage, and then the server goes down.
+func TestAReplayedBundleIsNeverReportedAsUnavailable(t *testing.T) {
+	const maxOutage = 30 * time.Second
+	d := &Dialer{ErrorReplies: true}
+	d.Options.Engine.MaxOutage = maxOutage
+	script := func(req scripted.Request) scripted.Action {
+		switch {
+		case req.Token() == "a" && req.Attempt == 1:
+			return scripted.DropAfter()
+		case req.Token() == "a":
+			return scripted.Refuse("NOREPLICAS Not enough good replicas to write.")
+		}
+		return scripted.Action{}
+	}
+	bubble(t, script, d, func(t *testing.T, s *scripted.Server, c *client) {
+		c.ask("GET earlier")
+		c.send("SET a 1", "EVAL_RO script 0")
+		time.Sleep(maxOutage + 5*time.Second)
+		s.RefuseConns(true)
+		s.CloseConns()
+		time.Sleep(2 * maxOutage)
+
+		require.NoError(t, c.conn.SetReadDeadline(time.Now().Add(time.Second)))
+		require.Regexp(t, "^-(NOREPLICAS|UNCERTAIN)", c.reply())
+		require.Equal(t, 1, s.Executions("a"))
+	})
+}
+
 func TestWatchWorksOnceMultiIsGranted(t *testing.T) {
 	t.Parallel()
 	s, d := server(t, testserver.RedisOptions{})
@@ -151,4 +179,24 @@ func TestWatchWorksOnceMultiIsGranted(t *testing.T) {
 	c.do([]string{"WATCH a", "UNWATCH"}, "+OK", "+OK")
 	s.Text("ACL", "SETUSER", "default", "+multi")
 	c.do([]string{"WATCH a", "MULTI", "INCR a", "EXEC"}, "+OK", "+OK", "+QUEUED", "*1 :1")
+}
+
+// A server that refuses MULTI runs the commands one by one.
+func TestRefusedMultiIsInDoubtIfAnyCommandRan(t *testing.T) {
+	t.Parallel()
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	const runs, fails = "INCR n", "INCR list"
+	s.Int("RPUSH", "list", "a")
+	for i, commands := range [][]string{{runs, fails}, {fails, runs}} {
+		s.Text("ACL", "SETUSER", "default", "+multi")
+		d := &Dialer{ErrorReplies: true}
+		defer d.Close()
+		c := dial(t, d, s.Addr())
+		c.do([]string{"MULTI", "PING", "EXEC"}, "+OK", "+QUEUED", "*1 +PONG")
+		c.do(append([]string{"MULTI"}, commands...), "+OK", "+QUEUED", "+QUEUED")
+
+		s.Text("ACL", "SETUSER", "default", "-multi")
+		require.Contains(t, c.ask("EXEC"), "-UNCERTAIN", commands)
+		require.Equal(t, i+1, s.Int("GET", "n"))
+	}
 }

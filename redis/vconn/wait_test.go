@@ -96,6 +96,37 @@ func TestWaitConfirmsNothingOnAnotherServer(t *testing.T) {
 	}
 }
 
+func TestWaitKnowsTheServerOfEachKindOfWrite(t *testing.T) {
+	t.Parallel()
+	first, second := testserver.StartRedis(t, testserver.RedisOptions{}), testserver.StartRedis(t, testserver.RedisOptions{})
+	for name, commands := range map[string][]string{
+		"behind a read":                     {"SET k 1"},
+		"a transaction that ends in a read": {"MULTI", "SET k 1", "GET k", "EXEC"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			balancer := relay.Start(t, first.Addr(), relay.Options{})
+			d := &Dialer{ErrorReplies: true}
+			defer d.Close()
+			c := dial(t, d, balancer.Addr())
+			c.do([]string{"GET other"}, "$-1")
+			conn := c.conn.(*Conn)
+			eventually(t, "the fast path is open", func() bool {
+				conn.mu.Lock()
+				defer conn.mu.Unlock()
+				return conn.express.open
+			})
+			for _, command := range commands {
+				require.NotRegexp(t, "^-", c.ask(command))
+			}
+
+			balancer.SetBackend(second.Addr())
+			balancer.Each(func(l *relay.Link) { l.Cut() })
+			c.do([]string{"GET k"}, "$-1")
+			require.Contains(t, c.ask("WAIT 1 1"), "-UNCERTAIN")
+		})
+	}
+}
+
 // The write runs on a dedicated connection to one server, but WAIT would get a connection to the
 // other server.
 func TestWaitDoesNotConfirmDedicatedWriteToAnotherServer(t *testing.T) {
