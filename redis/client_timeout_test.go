@@ -248,6 +248,26 @@ func TestSlowPipelineStillRetriesAfterADividedPart(t *testing.T) {
 	}
 }
 
+func TestADividedPartKeepsItsDoubt(t *testing.T) {
+	var arrivals atomic.Int32
+	data := func(req scripted.Request) scripted.Action {
+		switch {
+		case req.Verb() == "PING":
+			return scripted.Action{}
+		case len(req.Args) == 2:
+			return scripted.Refuse("NOPERM no access to this key")
+		case arrivals.Add(1) == 1:
+			return scripted.DropAfter()
+		}
+		return scripted.Refuse("TRYAGAIN")
+	}
+	clusterAnswering(t, data, func(context.Context) error { return nil }, func(t *testing.T, c *Client, _ *scripted.Server) {
+		_, err := c.MGet(bg, "b", "{a}1", "{a}2")
+		require.ErrorIs(t, err, ErrIncomplete)
+		requireFate(t, fdengine.MaybeExecuted, err)
+	})
+}
+
 // Each call needs several round trips, and each of those takes most of the timeout. The timeout
 // must cover them all, and not restart at each one.
 func TestTimeoutSpansTheStepsOfACall(t *testing.T) {

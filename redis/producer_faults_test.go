@@ -81,6 +81,18 @@ func TestProducerNeverMovesInDoubtJobsToANewLane(t *testing.T) {
 	})
 }
 
+// A copy of the batch may still be on its way, and only the lane can tell that it has run.
+func TestShutdownKeepsALaneInDoubtAfterARefusal(t *testing.T) {
+	eachForm(t, func(t *testing.T, r *producerRig) {
+		require.NoError(t, r.add("a"))
+		r.loseNextReply(func() { r.do("ACL", "SETUSER", "app", "-eval", "-evalsha") })
+		requireFate(t, fdengine.MaybeExecuted, r.add("b"))
+
+		require.NoError(t, second(r.Shutdown(bg)))
+		require.Len(t, r.lanes(), 1)
+	})
+}
+
 func TestProducerStopsOnFailure(t *testing.T) {
 	eachForm(t, func(t *testing.T, r *producerRig) {
 		r.reopen(ProducerOptions{StopOnFailure: true})
