@@ -334,16 +334,19 @@ func TestInterruptedRunRecordsUnsentLines(t *testing.T) {
 		j, err := state.Open(d.path)
 		require.NoError(t, err)
 		require.NoError(t, j.Start(state.Origin{}))
-		r, err := submit.New(submit.Options{Journal: j, Past: j.Past()})
+		r, err := submit.New(submit.Options{Journal: j, Past: j.Past(), MaxLine: 10})
 		require.NoError(t, err)
 		ctx, cancel := context.WithTimeout(context.Background(), time.Hour)
 		defer cancel()
-		_, err = r.Run(ctx, strings.NewReader(numbered(10)), &room{left: 4})
+		tooLong := strings.Repeat("x", 50) + "\n"
+		a, err := r.Run(ctx, strings.NewReader(tooLong+numbered(9)), &room{left: 3})
 		require.ErrorIs(t, err, submit.ErrInterrupted)
 		require.NoError(t, j.Close())
 		p := d.past()
-		require.Equal(t, []state.Range{{First: 1, Last: 4}}, p.Acked.Ranges())
-		require.Equal(t, []state.Range{{First: 5, Last: 10}}, p.Free.Ranges(), "announced, and certainly not sent")
+		require.Equal(t, []state.Range{{First: 2, Last: 4}}, p.Acked.Ranges())
+		require.Equal(t, []state.Range{{First: 1, Last: 1}, {First: 5, Last: 10}}, p.Free.Ranges(), "announced, and certainly not sent")
+		require.EqualValues(t, 1, a.Corrupt)
+		require.Zero(t, p.Told.Count(), "the corrupt line must still fail the next run")
 	})
 }
 

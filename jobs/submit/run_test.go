@@ -278,6 +278,17 @@ type errReader struct{ err error }
 
 func (e errReader) Read([]byte) (int, error) { return 0, e.err }
 
+// A short report is written only at the end of the run.
+func TestAReportThatCannotBeWrittenFailsTheRun(t *testing.T) {
+	reader, report := io.Pipe()
+	require.NoError(t, reader.Close())
+	r, err := submit.New(submit.Options{Report: report})
+	require.NoError(t, err)
+
+	_, err = r.Run(t.Context(), strings.NewReader("a\n"), &fake{answer: func(call) error { return refused }})
+	require.ErrorIs(t, err, io.ErrClosedPipe)
+}
+
 func TestInvalidOptionsAreReportedTogether(t *testing.T) {
 	_, err := submit.New(submit.Options{MaxLine: -1, Window: 1 << 30, Rate: -3, FromLine: -2, Format: 9})
 	for _, want := range []string{"MaxLine is -1", "Window is 1073741824", "Rate is -3", "FromLine is -2", "Format is 9"} {
