@@ -212,6 +212,40 @@ func TestLossOnOneTargetDoesNotAffectAnother(t *testing.T) {
 	require.Equal(t, 150, jobCount(a, b))
 }
 
+// Each of several targets is checked for a loss, both at the end of a run and before the next one.
+func TestLossOnAnyTargetFailsTheRun(t *testing.T) {
+	t.Parallel()
+	a, b := testserver.StartRedis(t, testserver.RedisOptions{}), testserver.StartRedis(t, testserver.RedisOptions{})
+	part := strings.Repeat("n", 50)
+	in := file(t, script(part+"|"+part+"|"))
+	for _, failing := range []*testserver.Redis{a, b} {
+		for _, duringRun := range []bool{true, false} {
+			a.Text("FLUSHALL")
+			b.Text("FLUSHALL")
+			args := []string{"--to", "redis://" + a.Addr(), "--to", "redis://" + b.Addr(), "--resume", filepath.Join(t.TempDir(), "state"), in}
+
+			var failover func()
+			s, errs := stepped(t, args,
+				func() { awaitJobs(t, 50, a, b); failover = snapshot(t, failing) },
+				func() {
+					awaitJobs(t, 100, a, b)
+					if duringRun {
+						failover()
+					}
+				})
+			if !duringRun {
+				require.Zero(t, s.Exit, errs)
+				failover()
+				s, errs = stepped(t, args)
+			}
+
+			require.Equal(t, exitFailed, s.Exit, errs)
+			require.Contains(t, s.Error, failing.Addr()+"/0?stream=jobs: the server has lost")
+			require.Equal(t, new(int64(100-jobCount(a, b))), s.Lost, errs)
+		}
+	}
+}
+
 func TestLossWithoutResumeRestartsAtTheFirstLostLine(t *testing.T) {
 	t.Parallel()
 	server := testserver.StartRedis(t, testserver.RedisOptions{})

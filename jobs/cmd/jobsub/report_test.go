@@ -50,6 +50,26 @@ func TestReportDoesNotOverwriteNewStateFile(t *testing.T) {
 	require.Contains(t, errs, "that is the input")
 }
 
+// readHook is an empty input that calls the function when it is read.
+type readHook func()
+
+func (f readHook) Read([]byte) (int, error) {
+	f()
+	return 0, io.EOF
+}
+
+// A network file system may report a failed write only when the file is closed.
+func TestAReportThatCannotBeClosedFailsTheRun(t *testing.T) {
+	t.Parallel()
+	w := &work{std: std{out: io.Discard, err: io.Discard}}
+	w.to = []string{"embedded:"}
+	w.report = filepath.Join(t.TempDir(), "report")
+	w.in = readHook(func() { _ = w.options.Report.(*lateFile).Close() })
+
+	end := w.attempt(t.Context(), nil)
+	require.ErrorIs(t, end.err, os.ErrClosed)
+}
+
 func TestReportFileIsCreatedLazily(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "report")
 	require.NoError(t, os.WriteFile(name, []byte("old\n"), 0o600))

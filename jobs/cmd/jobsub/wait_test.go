@@ -1,12 +1,16 @@
 package main
 
 import (
+	"bytes"
+	"encoding/json"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/relay"
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/jobs"
 	"github.com/fdengine/fullduplex/jobs/server"
 )
@@ -60,4 +64,28 @@ func TestWaitIncludesAJobInDoubt(t *testing.T) {
 	code, _, errs = jobsub("", append(args, "--limit", "1", "--wait")...)
 	require.Contains(t, errs, "done=1 failed=0 canceled=1")
 	require.Equal(t, exitFailed, code, errs)
+}
+
+// All jobs are acknowledged, and then the connection that would poll them is refused.
+func TestWaitFailsIfTheServerCannotBeAsked(t *testing.T) {
+	t.Parallel()
+	to, _ := startJobdNode(t, server.Options{})
+	in := file(t, script("n|"))
+
+	var s summary
+	var errs string
+	testserver.EscalateFrom(t, testserver.ShortTimeout, func(outage time.Duration) bool {
+		link := relay.Start(t, strings.TrimPrefix(to, "jobd://"), relay.Options{})
+		args := []string{"submit", "--json", "--skip-corrupt", "--wait", "--max-outage", outage.String(), "--to", "jobd://" + link.Addr(), in}
+		var out bytes.Buffer
+		w := &stepWriter{steps: []func(){func() { link.Refuse() }}}
+		run(args, std{strings.NewReader(""), &out, w})
+
+		errs = w.text.String()
+		require.NoError(t, json.Unmarshal(out.Bytes(), &s), errs)
+		return s.Accepted > 0 || !metSilence(t, errs)
+	})
+
+	require.EqualValues(t, 1, s.Answered, errs)
+	require.Equal(t, exitFailed, s.Exit, errs)
 }
