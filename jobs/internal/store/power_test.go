@@ -14,6 +14,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+	"github.com/hashicorp/raft"
 	"github.com/stretchr/testify/require"
 )
 
@@ -98,6 +99,46 @@ func TestANewDirectorySurvivesAPowerCut(t *testing.T) {
 	s := openOn(t, after, "/new")
 	require.False(t, s.Empty())
 	replay(t, s).requireHistory(3)
+}
+
+func TestAnAppendOfSeveralBatchesSurvivesAPowerCut(t *testing.T) {
+	t.Parallel()
+	disk := vfs.NewCrashableMem()
+	r := createReplica(t, openOn(t, disk, "/"))
+	require.NoError(t, r.StoreLogs([]*raft.Log{command(2, submit(2, batchBytes)), entryAt(3)}))
+
+	last, err := openOn(t, disk.CrashClone(vfs.CrashCloneCfg{}), "/").LastIndex()
+	require.NoError(t, err)
+	require.EqualValues(t, 3, last)
+}
+
+// A node that is joining has no snapshot yet, and a copy of its files may omit the empty directory.
+func TestARecreatedSnapshotDirectorySurvivesAPowerCut(t *testing.T) {
+	t.Parallel()
+	disk := vfs.NewCrashableMem()
+	s := openOn(t, disk, "/")
+	require.NoError(t, s.Create(identity, nil))
+	require.NoError(t, s.SetUint64([]byte(termKey), 2))
+	require.NoError(t, s.remove(snapshotDir))
+	require.NoError(t, s.Close())
+
+	r := &replica{Store: openOn(t, disk, "/"), t: t}
+	require.NoError(t, r.receive(3, 2))
+	replay(t, openOn(t, disk.CrashClone(vfs.CrashCloneCfg{}), "/")).requireHistory(3)
+}
+
+// The kernel may drop the data of a failed sync, and let the next sync succeed.
+func TestAFailedSyncWithinALargeFileFailsItsWrite(t *testing.T) {
+	t.Parallel()
+	var failed atomic.Bool
+	s := openOn(t, errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+		isSync := op.Kind == errorfs.OpFileSync || op.Kind == errorfs.OpFileSyncData
+		if isSync && filepath.Base(op.Path) == "large" && !failed.Swap(true) {
+			return syscall.EIO
+		}
+		return nil
+	})), "/")
+	require.ErrorIs(t, s.writeInSteps("large", writeBytes(make([]byte, syncInterval+1))), syscall.EIO)
 }
 
 // Pebble takes a damaged end of its write-ahead log for a torn write, so only the mark reveals it.

@@ -22,6 +22,7 @@ func TestVoteIsStoredAtomically(t *testing.T) {
 	require.NoError(t, s.Set([]byte("LastVoteCand"), []byte("a")))
 	require.NoError(t, s.SetUint64([]byte("LastVoteTerm"), 3))
 	require.NoError(t, s.UpdateIdentity(func(*Identity) {}))
+	require.NoError(t, s.SetUint64([]byte("CurrentTerm"), 4)) // a heartbeat can arrive during a vote
 	requireStored(2, "a")
 	require.NoError(t, s.Set([]byte("LastVoteCand"), []byte("b")))
 	requireStored(3, "b")
