@@ -3,6 +3,8 @@
 package main
 
 import (
+	"fmt"
+	"os"
 	"os/signal"
 	"path/filepath"
 	"strconv"
@@ -206,10 +208,22 @@ func TestWorkerHonorsCommandDelayAndStopTimeout(t *testing.T) {
 		require.Equal(t, want.runs, j.Runs, script)
 		require.WithinDuration(t, time.Now().Add(time.Duration(want.hours)*time.Hour), j.Due, 30*time.Minute, script)
 	}
-	submit("exec sleep 100")
-	until("exec sleep 100", jobs.Running)
+
+	// This command takes longer to stop than a Go handler may by default.
+	dir := t.TempDir()
+	script := fmt.Sprintf(`cd %q; trap 'sleep 1; : >stopped' TERM; sleep 100 & echo "$JOBD_QUEUE $JOBD_RUN $JOBD_TOKEN" >env; wait`, dir)
+	_, err := c.Submit(t.Context(), jobs.Job{ID: "slow to stop", Queue: "default", Payload: []byte(script)})
+	require.NoError(t, err)
+	var env []byte
+	await(t, "the command runs", func() bool {
+		env, _ = os.ReadFile(filepath.Join(dir, "env"))
+		return len(env) > 0
+	})
+	require.Equal(t, fmt.Sprintln("default", 1, until("slow to stop", jobs.Running).Token), string(env))
+
 	require.NoError(t, worker.Signal(syscall.SIGTERM))
-	require.Zero(t, until("exec sleep 100", jobs.Waiting).Runs)
+	require.Zero(t, until("slow to stop", jobs.Waiting).Runs)
+	require.FileExists(t, filepath.Join(dir, "stopped"), "the job was handed back while its command ran")
 	worker.exitCode()
 	cluster.cli(exitFailed, "work sh --snooze-exit-code 1 --no-retry-exit-code 1", "given to both")
 }
