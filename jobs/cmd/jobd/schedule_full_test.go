@@ -67,4 +67,10 @@ func TestFullClusterDoesNotCauseDuplicateScheduledRuns(t *testing.T) {
 		require.NoError(t, s.submitDue(t.Context(), at))
 		require.Empty(t, errs.String())
 	}
+
+	// Of a run that exists and a new one, only the new one is kept for a retry.
+	s, _, _ := newTestScheduler(t, c, "@hourly  q\n@hourly new")
+	require.NoError(t, s.submitDue(t.Context(), at))
+	require.Len(t, s.refused, 1)
+	require.Equal(t, "new", s.refused[0].Queue)
 }

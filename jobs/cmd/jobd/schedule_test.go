@@ -2,16 +2,21 @@ package main
 
 import (
 	"bufio"
+	"context"
 	"fmt"
 	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/relay"
 	"github.com/fdengine/fullduplex/jobs"
+	"github.com/fdengine/fullduplex/jobs/internal/testnode"
+	"github.com/fdengine/fullduplex/jobs/server"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
@@ -52,11 +57,11 @@ func newTestScheduler(t *testing.T, c *jobs.Client, crontab string) (s *schedule
 
 func TestASchedulerCatchesUpOneDayAndReportsTheRest(t *testing.T) {
 	t.Parallel()
-	s, out, errs := newTestScheduler(t, startNodes(t, 1, 100*time.Millisecond).connect(), "@hourly q\x1b[2J")
+	s, out, errs := newTestScheduler(t, startNodes(t, 1, 100*time.Millisecond).connect(), "3-59/5 * * * * q\x1b[2J")
 	now := time.Now().Truncate(time.Hour).Add(30 * time.Minute)
 	require.NoError(t, s.submitDue(t.Context(), now))
 	require.NoError(t, s.submitDue(t.Context(), now.AddDate(1, 0, 0)))
-	require.Equal(t, 24, strings.Count(out.String(), ` in q\x1b[2J`+"\n"))
+	require.Equal(t, 24*12, strings.Count(out.String(), ` in q\x1b[2J`+"\n")) // more than runsInFlight
 	require.Contains(t, errs.String(), "more than 24 hours")
 }
 
@@ -128,4 +133,34 @@ func scriptedServer(t *testing.T, submit func(wire.Submit) string) (addr string)
 		}
 	})
 	return l.Addr().String()
+}
+
+// A scheduler waits for a leader beyond the time at which other clients give up.
+func TestASchedulerOutlastsAnOutage(t *testing.T) {
+	t.Parallel()
+	n := testnode.Start(t, server.Options{})
+	witness := testnode.Connect(t, jobs.Options{Addrs: []string{n.Addr()}, MaxOutage: time.Minute})
+	link := relay.Start(t, n.Addr(), relay.Options{})
+	var dials atomic.Int64
+	link.OnLink(func(l *relay.Link) {
+		if dials.Add(1) <= 5 {
+			l.Cut()
+		}
+	})
+
+	s, _, _ := newTestScheduler(t, nil, "* * * * * q")
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	ended := make(chan error, 1)
+	go func() {
+		ended <- schedule(ctx, jobs.Options{Addrs: []string{link.Addr()}, MaxOutage: time.Millisecond}, s.entries, s.std)
+	}()
+	await(t, "the scheduler has submitted a run, or ended", func() bool {
+		for _, err := range witness.All(t.Context(), wire.List{Queue: "q"}) {
+			return err == nil
+		}
+		return len(ended) > 0
+	})
+	stop()
+	require.NoError(t, <-ended)
 }
