@@ -223,7 +223,7 @@ func TestAFailureWithRepliesOffClosesTheConnection(t *testing.T) {
 	})
 }
 
-// The server's own error would say that the write did not run, so it must not follow a lost reply.
+// If the server refuses the reconnect after a lost reply, its error would say that the write did not run.
 func TestRefusalAfterALostReplyIsUncertain(t *testing.T) {
 	for _, refusal := range []string{"ERR max number of clients reached", "LOADING Redis is loading the dataset in memory"} {
 		var server *scripted.Server
