@@ -1,8 +1,10 @@
 package beanstalkd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
@@ -20,12 +22,45 @@ type tubes struct {
 	next  func(ctx context.Context, cmd fdengine.Command) error
 
 	maxOutage time.Duration // Engine.MaxOutage; if positive, it caps the pause after a refused put
+
+	// switched is nil until a command selects a tube other than own. It then replaces these
+	// settings for all commands, and makes each send its own `use`.
+	switched atomic.Pointer[tubes]
 }
 
-// gate is the engine's admission hook (fdengine.Options.Gate). It checks the job size and the tube,
-// and stores t in the command. It runs on the caller's goroutine before any command is encoded,
-// however the command was submitted.
+// tubeCommand is a Put, a Cmd, or a type that embeds one.
+type tubeCommand interface {
+	// tubeFields returns the tube that the command selects, or "", and the field for its settings.
+	tubeFields() (tube string, settings **tubes)
+}
+
+func (p *Put) tubeFields() (string, **tubes) { return p.Tube, &p.tubes }
+
+func (c *Cmd) tubeFields() (string, **tubes) {
+	if !c.usesTube {
+		return "", &c.tubes
+	}
+	return c.tube, &c.tubes
+}
+
+// gate is the engine's admission hook (fdengine.Options.Gate). It checks the command, and stores the
+// settings in it. It runs on the caller's goroutine before any command is encoded, however the
+// command was submitted.
 func (t *tubes) gate(ctx context.Context, cmd fdengine.Command) error {
+	if err := t.check(cmd); err != nil {
+		return err
+	}
+
+	t.assign(cmd)
+	if t.next == nil {
+		return nil
+	}
+	defer t.assign(cmd) // the settings may change while the user's Gate waits
+	return t.next(ctx, cmd)
+}
+
+// check applies Options.MaxJobSize and Options.ManyTubes. They do not limit a type that embeds a command.
+func (t *tubes) check(cmd fdengine.Command) error {
 	tube := ""
 	switch c := cmd.(type) {
 	case *Put:
@@ -33,21 +68,40 @@ func (t *tubes) gate(ctx context.Context, cmd fdengine.Command) error {
 			return fmt.Errorf("%w: it has %d bytes, Options.MaxJobSize is %d (%w)",
 				ErrJobTooBig, len(c.Body), t.limit, fdengine.ErrTooLarge)
 		}
-		c.tubes, tube = t, c.Tube
+		tube = c.Tube
 	case *Cmd:
-		if c.usesTube {
-			c.tubes, tube = t, c.tube
-		}
+		tube, _ = c.tubeFields()
 	}
-	if tube != "" && tube != t.own && !t.many {
+
+	if t.isOther(tube) && !t.many {
 		return fmt.Errorf("%w: it uses %q, the command names %q; Options.ManyTubes allows both",
 			ErrOtherTube, t.own, tube)
 	}
-	if t.next != nil {
-		return t.next(ctx, cmd)
-	}
 	return nil
 }
+
+// assign stores the current settings in cmd. An embedded command gets none before a switch, because
+// its type may encode the request itself, without a `use` unless it names a tube.
+func (t *tubes) assign(cmd fdengine.Command) {
+	c, ok := cmd.(tubeCommand)
+	if !ok {
+		return
+	}
+
+	tube, settings := c.tubeFields()
+	if t.isOther(tube) && t.switched.Load() == nil {
+		t.switched.Store(&tubes{own: t.own, many: true, maxOutage: t.maxOutage})
+	}
+
+	switch cmd.(type) {
+	case *Put, *Cmd:
+		*settings = cmp.Or(t.switched.Load(), t)
+	default:
+		*settings = t.switched.Load()
+	}
+}
+
+func (t *tubes) isOther(tube string) bool { return tube != "" && tube != t.own }
 
 // use returns the tube to select with a `use` before a command that acts on the given tube, or ""
 // if no `use` is needed.

@@ -1,0 +1,129 @@
+package beanstalkd
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/fdengine"
+)
+
+// These types embed a command, as an application does to keep its own data beside it.
+type (
+	putByValue   struct{ Put }
+	putByPointer struct{ *Put }
+	wrappedCmd   struct{ *Cmd }
+	ownEncoder   struct{ Put }
+)
+
+// AppendRequest sends a `use` only for a job that names its tube.
+func (o *ownEncoder) AppendRequest(dst []byte) ([]byte, error) {
+	if o.Tube != "" {
+		dst = fmt.Appendf(dst, "use %s\r\n", o.Tube)
+	}
+	return fmt.Appendf(dst, "put 0 0 60 %d\r\n%s\r\n", len(o.Body), o.Body), nil
+}
+
+// tubesOfJobs returns the tube of each stored job, by its body.
+func (s *fake) tubesOfJobs() map[string]string {
+	tubes := map[string]string{}
+	for _, j := range s.Jobs() {
+		tubes[j.Body] = j.Tube
+	}
+	return tubes
+}
+
+// Each job reaches its own tube, whichever tube an embedded command has selected before it.
+func TestEmbeddedCommandMovesNoOtherJob(t *testing.T) {
+	for name, other := range map[string]func() fdengine.Command{
+		"by value":    func() fdengine.Command { return &putByValue{Put{Tube: "sms", Body: []byte("other")}} },
+		"by pointer":  func() fdengine.Command { return putByPointer{&Put{Tube: "sms", Body: []byte("other")}} },
+		"own encoder": func() fdengine.Command { return &ownEncoder{Put{Tube: "sms", Body: []byte("other")}} },
+		"kick":        func() fdengine.Command { return wrappedCmd{Kick("sms", 1)} },
+	} {
+		for _, many := range []bool{false, true} {
+			t.Run(fmt.Sprint(name, "/many=", many), func(t *testing.T) {
+				bubble(t, replyTo("kick", "KICKED 0\r\n", nil), func(t *testing.T, s *fake) {
+					c := s.client(t, func(o *Options) { o.Tube, o.ManyTubes = "mail", many })
+					defer end(t, c)
+
+					for _, next := range []fdengine.Command{&Put{Body: []byte("plain")}, &putByValue{Put{Body: []byte("embedded")}}} {
+						require.NoError(t, c.Do(bg, other()))
+						require.NoError(t, c.Do(bg, next))
+					}
+					require.NoError(t, c.Do(bg, other()))
+					require.NoError(t, c.Do(bg, Kick("", 2)))
+
+					want := map[string]string{"plain": "mail", "embedded": "mail", "other": "sms"}
+					if name == "kick" {
+						delete(want, "other")
+					}
+					require.Equal(t, want, s.tubesOfJobs())
+					log := s.Log()
+					require.Equal(t, request{Line: "kick 2", Tube: "mail"}, log[len(log)-1])
+					if !many {
+						require.ErrorIs(t, c.Do(bg, &Put{Tube: "sms"}), ErrOtherTube)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestEmbeddedPutDoesNotFollowAPlainOne(t *testing.T) {
+	bubble(t, nil, func(t *testing.T, s *fake) {
+		c := s.client(t, func(o *Options) { o.Tube, o.ManyTubes = "mail", true })
+		defer end(t, c)
+
+		require.NoError(t, c.Do(bg, &Put{Tube: "sms", Body: []byte("other")}))
+		require.NoError(t, c.Do(bg, &putByValue{Put{Body: []byte("embedded")}}))
+		require.Equal(t, map[string]string{"embedded": "mail", "other": "sms"}, s.tubesOfJobs())
+	})
+}
+
+// While no command selects another tube, an embedded put costs no `use`, and no limit applies to it.
+func TestEmbeddedPutInTheOwnTubeIsSentAsItIs(t *testing.T) {
+	for _, many := range []bool{false, true} {
+		bubble(t, replyTo("pause-tube", "PAUSED\r\n", nil), func(t *testing.T, s *fake) {
+			c := s.client(t, func(o *Options) {
+				o.Tube, o.ManyTubes = "mail", many
+				o.MaxJobSize = 1
+			})
+			defer end(t, c)
+
+			require.NoError(t, c.Do(bg, wrappedCmd{PauseTube("sms", 0)}))
+			require.NoError(t, c.Do(bg, &putByValue{Put{Tube: "mail", Body: []byte("named")}}))
+			require.NoError(t, c.Do(bg, &putByValue{Put{Body: []byte("large")}}))
+			require.NoError(t, c.Do(bg, &ownEncoder{Put{Body: []byte("own")}}))
+			require.Equal(t, []string{"pause-tube sms 0", "use mail", "put 0 0 60 5", "put 0 0 60 5", "put 0 0 60 3"}, s.lines(0))
+		})
+	}
+}
+
+func TestPutThatWaitsInAGateKeepsItsTube(t *testing.T) {
+	bubble(t, nil, func(t *testing.T, s *fake) {
+		waiting, open := &Put{Body: []byte("waiting")}, make(chan struct{})
+		c := s.client(t, func(o *Options) {
+			o.Engine.Gate = func(_ context.Context, cmd fdengine.Command) error {
+				if cmd == waiting {
+					<-open
+				}
+				return nil
+			}
+		})
+		defer end(t, c)
+
+		done := make(chan error, 1)
+		go func() { done <- c.Do(bg, waiting) }()
+		synctest.Wait()
+		err := c.Do(bg, &putByValue{Put{Tube: "sms", Body: []byte("other")}})
+		close(open)
+
+		require.NoError(t, err)
+		require.NoError(t, <-done)
+		require.Equal(t, map[string]string{"waiting": "default", "other": "sms"}, s.tubesOfJobs())
+	})
+}
