@@ -24,7 +24,8 @@ type Doer interface {
 // A server counts as unreachable once its client stops waiting for a reconnect. The wait lasts for
 // fdengine.Options.MaxOutage, so keep that option short. A command with fdengine.Spec.FailFast does
 // not wait. A command's own timeout applies to each server in turn, so that a dead server leaves time
-// for the next. Use the deadline of the context to bound the whole call.
+// for the next. A server that refuses the command until that timeout counts as not accepting work.
+// Use the deadline of the context to bound the whole call.
 type Equals[C Doer] struct {
 	clients   []C
 	recognise func(error) policy.Reason
@@ -87,6 +88,9 @@ func Classify(cmd fdengine.Command, err error, recognise func(error) policy.Reas
 		if errors.Is(err, fdengine.ErrUnavailable) {
 			return policy.Classify(r, policy.UpstreamUnreachable)
 		}
+		if recognise != nil && refusedUntilTimeout(err) {
+			return policy.Classify(r, policy.NotAccepting)
+		}
 		return policy.Classify(r, policy.Unclassified)
 	case fdengine.Answered:
 		s, ok := cmd.(fdengine.Speccer)
@@ -98,4 +102,11 @@ func Classify(cmd fdengine.Command, err error, recognise func(error) policy.Reas
 		return policy.Classify(r, policy.Unclassified)
 	}
 	return policy.Classify(r, recognise(err))
+}
+
+// refusedUntilTimeout reports whether a command timed out while it was being retried after a refusal.
+// A timeout alone says nothing about the server.
+func refusedUntilTimeout(err error) bool {
+	e, ok := errors.AsType[*fdengine.CallError](err)
+	return ok && e.Class == fdengine.ErrTimeout && e.Refusal != ""
 }

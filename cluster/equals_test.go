@@ -31,6 +31,10 @@ func (opaqueCommand) Spec() fdengine.Spec { return fdengine.Spec{Opaque: true} }
 
 var errFull, errOther = &fdengine.CallError{Fate: fdengine.Answered}, &fdengine.CallError{Fate: fdengine.Answered}
 
+func refusedUntil(class error, fate fdengine.Fate) error {
+	return &fdengine.CallError{Fate: fate, Class: class, Refusal: "full"}
+}
+
 func recogniseFull(err error) policy.Reason {
 	if err == errFull {
 		return policy.NotAccepting
@@ -44,14 +48,18 @@ func TestEqualsFailsOverOnlyIfNotExecuted(t *testing.T) {
 		cmd       fdengine.Command
 		failsOver bool
 	}{
-		"full":                            {errFull, nil, true},
-		"full, reported by a script":      {errFull, opaqueCommand{}, false},
-		"another error reply":             {errOther, nil, false},
-		"cannot be reached":               {&fdengine.CallError{Fate: fdengine.NotSent, Class: fdengine.ErrUnavailable}, opaqueCommand{}, true},
-		"closed":                          {&fdengine.CallError{Fate: fdengine.NotSent, Class: fdengine.ErrClosed}, nil, false},
-		"may have run":                    {&fdengine.CallError{Fate: fdengine.MaybeExecuted, Class: fdengine.ErrUnavailable}, nil, false},
-		"may have run before it was full": {&fdengine.CallError{Fate: fdengine.MaybeExecuted, Cause: errFull}, nil, false},
-		"an error that proves nothing":    {errors.New("odd"), nil, false},
+		"full":                              {errFull, nil, true},
+		"full, reported by a script":        {errFull, opaqueCommand{}, false},
+		"another error reply":               {errOther, nil, false},
+		"cannot be reached":                 {&fdengine.CallError{Fate: fdengine.NotSent, Class: fdengine.ErrUnavailable}, opaqueCommand{}, true},
+		"refused until its timeout":         {refusedUntil(fdengine.ErrTimeout, fdengine.NotSent), nil, true},
+		"refused until Close":               {refusedUntil(fdengine.ErrClosed, fdengine.NotSent), nil, false},
+		"refused, then timed out in flight": {refusedUntil(fdengine.ErrTimeout, fdengine.MaybeExecuted), nil, false},
+		"timed out in the queue":            {&fdengine.CallError{Fate: fdengine.NotSent, Class: fdengine.ErrTimeout}, nil, false},
+		"closed":                            {&fdengine.CallError{Fate: fdengine.NotSent, Class: fdengine.ErrClosed}, nil, false},
+		"may have run":                      {&fdengine.CallError{Fate: fdengine.MaybeExecuted, Class: fdengine.ErrUnavailable}, nil, false},
+		"may have run before it was full":   {&fdengine.CallError{Fate: fdengine.MaybeExecuted, Cause: errFull}, nil, false},
+		"an error that proves nothing":      {errors.New("odd"), nil, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bad, good := &fakeClient{err: tc.err}, new(fakeClient)
@@ -106,5 +114,9 @@ func TestEqualsWithoutAFunctionLeavesOnlyUnreachableServers(t *testing.T) {
 
 	at, err := e.Do(t.Context(), nil)
 	require.Same(t, errFull, err)
+	require.Same(t, full, at)
+
+	full.err = refusedUntil(fdengine.ErrTimeout, fdengine.NotSent)
+	at, _ = e.Do(t.Context(), nil)
 	require.Same(t, full, at)
 }
