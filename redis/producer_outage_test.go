@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"net"
+	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -19,6 +21,7 @@ var errNoRoute = errors.New("no route")
 // outageLink dials for a client. It can lose a batch, and start an outage at that moment.
 type outageLink struct {
 	proxy    bool        // in an outage, answer as fdproxy does instead of failing dials
+	brief    bool        // with proxy: the outage ends after one reply
 	loseNext atomic.Bool // close the connection at the next batch, and start the outage
 	down     atomic.Bool // the outage is on
 }
@@ -49,6 +52,9 @@ func (c outageConn) Write(b []byte) (int, error) {
 		c.link.down.Store(true)
 		return len(b), c.Close()
 	case c.link.down.Load() && c.link.proxy:
+		if c.link.brief {
+			c.link.down.Store(false)
+		}
 		_, err := c.Conn.Write(scripted.AppendRequest(nil, "EVAL", "return redis.error_reply('UNAVAILABLE no server')", "0"))
 		return len(b), err
 	}
@@ -113,6 +119,84 @@ func TestProducerFailsFastBehindABatchInDoubt(t *testing.T) {
 			require.NoError(t, p.add("after"))
 			require.Equal(t, []string{"before", "in doubt", "after"}, c.form.stored(t, primary))
 		})
+	}
+}
+
+// Once the server answers again, new jobs wait, even if the batch in doubt must wait too.
+func TestFailFastEndsWhenTheServerAnswers(t *testing.T) {
+	topologyTest(t)
+	primary, replica := replicatedPair(t)
+	type obstacle struct {
+		begin, end    func()
+		section, sign string
+	}
+	refusal := obstacle{
+		begin:   func() { primary.Text("CONFIG", "SET", "min-replicas-to-write", "9") },
+		end:     func() { primary.Text("CONFIG", "SET", "min-replicas-to-write", "0") },
+		section: "errorstats", sign: "errorstat_",
+	}
+	slowReplica := obstacle{
+		begin:   replica.Stop,
+		end:     replica.Cont,
+		section: "clients", sign: "blocked_clients:1",
+	}
+
+	for _, c := range []struct {
+		name    string
+		form    producerForm
+		options ProducerOptions
+		proxy   bool
+		obstacle
+	}{
+		{name: "transaction", form: fastForm, obstacle: refusal},
+		{name: "stream", form: streamForm, obstacle: refusal},
+		{name: "replicas", form: scriptForm, options: ProducerOptions{Replicas: 1}, obstacle: refusal},
+		{name: "proxy", form: scriptForm, proxy: true, obstacle: refusal},
+		{name: "slow replica", form: scriptForm, options: ProducerOptions{Replicas: 1}, obstacle: slowReplica},
+		{name: "proxy and slow replica", form: scriptForm, options: ProducerOptions{Replicas: 1}, proxy: true, obstacle: slowReplica},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			primary.Text("FLUSHALL")
+			link := &outageLink{proxy: c.proxy}
+			client := connect(t, Options{Addr: primary.Addr(), DialFunc: link.dial})
+			p, inDoubt := holdInDoubt(t, client, link, c.form, c.options)
+
+			c.begin()
+			defer c.end()
+			primary.Text("CONFIG", "RESETSTAT")
+			link.down.Store(false)
+			pollUntil(t, func() bool { return strings.Contains(primary.Text("INFO", c.section), c.sign) })
+			primary.Stop() // no later reply may help
+			defer primary.Cont()
+			late := make(chan error, 1)
+			pollUntil(t, func() bool { return p.async("late", func(err error) { late <- err }) == nil })
+
+			primary.Cont()
+			c.end()
+			require.NoError(t, errors.Join(<-inDoubt, <-late))
+			require.Equal(t, []string{"before", "in doubt", "late"}, c.form.stored(t, primary))
+		})
+	}
+}
+
+// With FailFast, a batch that is not in doubt fails at fdproxy's first UNAVAILABLE, instead of waiting for MaxOutage.
+func TestFailFastDoesNotWaitOutAProxysOutage(t *testing.T) {
+	t.Parallel()
+	s := start(t, testserver.RedisOptions{})
+	for _, form := range []producerForm{scriptForm, streamForm} {
+		link := &outageLink{proxy: true, brief: true}
+		client := connect(t, Options{Addr: s.Addr(), DialFunc: link.dial, Engine: fdengine.Options{MaxOutage: time.Hour}})
+		p := form.open(t, client, ProducerOptions{FailFast: true, Timeout: MaxProducerTimeout})
+		require.NoError(t, p.add("before"))
+
+		link.down.Store(true)
+		err := p.add("refused")
+		requireFate(t, fdengine.NotSent, err)
+		require.Equal(t, "UNAVAILABLE", codeOf(err))
+
+		require.NoError(t, p.add("after"))
+		require.Equal(t, []string{"before", "after"}, form.stored(t, s))
+		s.Text("FLUSHALL")
 	}
 }
 
