@@ -327,8 +327,8 @@ func (c *Client) Stats() Stats {
 // tracer of started pipelines, unless one of them calls it. Shutdown may be called repeatedly and
 // concurrently.
 //
-// A call that is still dialing its dedicated connection, such as Blocking or Watch, fails unsent and
-// is left out of the report.
+// A call that is still dialing its dedicated connection, such as Blocking or Watch, fails unsent, and
+// the report counts it so.
 func (c *Client) Shutdown(ctx context.Context) (fdengine.Report, error) {
 	return c.shutdown(ctx)
 }

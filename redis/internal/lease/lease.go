@@ -67,6 +67,7 @@ type Pool struct {
 	mu    struct {
 		sync.Mutex
 		running int    // number of running commands
+		taking  [3]int // calls of Take that wait or dial, counted by the fate that they have if it fails
 		ended   [3]int // commands that finished during a shutdown, counted by fate
 	}
 }
@@ -270,8 +271,14 @@ func (l *Pool) Close() (first bool) {
 	if first && l.mu.running == 0 {
 		close(l.idle)
 	}
+	if first {
+		for fate, n := range l.mu.taking {
+			l.mu.ended[fate] += n // none of these can begin a command now
+		}
+	}
 	l.shut()
 	l.mu.Unlock()
+
 	if l.Conns != nil { // the Pool of a whole cluster has no connection pool
 		_ = l.Conns.Close() // cancels dials; its error is not actionable
 	}
@@ -312,14 +319,21 @@ func (l *Pool) Take(ctx context.Context, call *retry.Record, kind Kind) (_ Loan,
 	if l.Conns.Dialing(ctx) { // called from this pool's own dial, which would recurse forever
 		return Loan{}, failure.NotSent(fdengine.ErrReentrant, nil)
 	}
-	if !l.Hold() {
+
+	fate := carry.NotSent
+	if call.Maybe {
+		fate = carry.MaybeExecuted
+	}
+	if !l.enter(func() { l.users.Add(1); l.mu.taking[fate]++ }) {
 		return Loan{}, failure.NotSent(fdengine.ErrClosed, nil)
 	}
 	defer func() {
+		l.enter(func() { l.mu.taking[fate]-- }) // after Close, the count is no longer used
 		if err != nil {
 			l.users.Done()
 		}
 	}()
+
 	queued := time.Now()
 	if err := l.awaitPlace(ctx, places, kind); err != nil {
 		return Loan{}, err
