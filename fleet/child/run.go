@@ -17,6 +17,8 @@ import (
 const (
 	// StartupTimeout is how long a program may take to produce its first output.
 	StartupTimeout = 3 * time.Second
+	// startupTicks is the number of steps in which the startup timeout is counted.
+	startupTicks = 30
 	// killAfter is the delay between SIGTERM and SIGKILL after a startup timeout.
 	killAfter = 500 * time.Millisecond
 )
@@ -115,10 +117,14 @@ func (s *Streams) Stdout() []byte { return []byte(s.stdout) }
 // wait forwards signals and enforces the startup timeout until the program exits. It reports
 // whether that timeout expired.
 func (p *program) wait(exited <-chan struct{}, startup time.Duration, signals <-chan os.Signal, resize func()) (timedOut bool) {
-	var late, kill <-chan time.Time
+	// A ticker drops the ticks that are not received, so time in which this process is suspended does
+	// not count. The program may have finished meanwhile, with its output still unread.
+	var tick, kill <-chan time.Time
+	ticksLeft := startupTicks
 	if startup > 0 {
-		late = time.After(startup)
+		tick = time.Tick(max(startup/startupTicks, 1))
 	}
+
 	for {
 		select {
 		case <-exited:
@@ -126,7 +132,13 @@ func (p *program) wait(exited <-chan struct{}, startup time.Duration, signals <-
 				p.signal(syscall.SIGKILL) // kill any children that the timed-out program left running
 			}
 			return timedOut
-		case <-late:
+		case <-tick:
+			ticksLeft--
+			if ticksLeft > 0 {
+				continue
+			}
+
+			tick = nil
 			timedOut = p.outputState.CompareAndSwap(noOutput, startupExpired)
 			if timedOut {
 				p.signal(syscall.SIGTERM)
