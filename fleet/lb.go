@@ -94,6 +94,7 @@ type balancer struct {
 	pool    string
 	models  []*config.Model
 	args    []string
+	pipes   []argumentPipe // those in args that may have had data before the first attempt
 	mode    policy.Mode
 	log     io.Writer
 	streams *child.Streams
@@ -120,6 +121,7 @@ func (b *balancer) run() (int, error) {
 	for _, m := range b.models {
 		names = append(names, m.Name)
 	}
+	b.pipes = argumentPipes(b.args)
 	pool := policy.Pool{Size: len(names), First: firstMember(b.log, b.pool, names)}
 	o, err := policy.Run(ctx, pool, b.mode, b.try, b.logAttempt)
 	if err != nil {
@@ -157,10 +159,15 @@ var stopMessages = map[policy.End]string{
 // try runs the tool of the given pool member once, and classifies the result.
 func (b *balancer) try(member int) (policy.Result, policy.Reason, error) {
 	b.tries++
+	m := b.models[member]
 	if b.tries > 1 {
+		if i := slices.IndexFunc(b.pipes, argumentPipe.isEmpty); i >= 0 {
+			return policy.Result{}, 0, fmt.Errorf("cannot fail over to model %q: nothing is left to read in the pipe %s; "+
+				"pass its data in a file, or on standard input", m.Name, b.pipes[i].path)
+		}
 		b.logf("trying next model...")
 	}
-	m := b.models[member]
+
 	b.logf("try %d/%d %s:%s", b.tries, len(b.models), m.Tool, m.Name)
 	startup := child.StartupTimeout
 	if m.Runs.Silent {
