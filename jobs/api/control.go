@@ -20,8 +20,8 @@ func (s service) idempotent(r *http.Request) *jobs.Client {
 
 // onName returns a handler that applies change to the job or queue given by the parameter called
 // name.
-func onName(name string, change func(*jobs.Client, context.Context, string) error) serviceHandler {
-	return func(s service, r *http.Request) (int, any, error) {
+func (s service) onName(name string, change func(*jobs.Client, context.Context, string) error) handler {
+	return func(r *http.Request) (int, any, error) {
 		return http.StatusNoContent, nil, change(s.idempotent(r), r.Context(), param(r, name))
 	}
 }
@@ -56,8 +56,8 @@ type changed struct {
 }
 
 // inBulk returns a handler that applies change to the jobs that the query selects.
-func inBulk(change func(*jobs.Client, context.Context, jobs.Filter) (int, error)) serviceHandler {
-	return func(s service, r *http.Request) (int, any, error) {
+func (s service) inBulk(change func(*jobs.Client, context.Context, jobs.Filter) (int, error)) handler {
+	return func(r *http.Request) (int, any, error) {
 		query := r.URL.Query()
 		f := jobs.Filter{Queue: query.Get("queue"), State: jobs.State(query.Get("state"))}
 		if all := query.Get("all") == "true"; all && query.Has("queue") || !all && f.Queue == "" {
