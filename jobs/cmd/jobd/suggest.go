@@ -63,9 +63,27 @@ func guessCommand(word string) string {
 	return ""
 }
 
+// notDirectories are the words of guesses that ask about a running node, or act on one. It leaves out
+// likely names of a directory, such as "jobs", and words such as "serve", which do ask for a node.
+const notDirectories = "status health healthz ready ping check info stats top list ls ps version usage stop shutdown reload restart"
+
+// refuseCommandWord returns an error if the node would create its directory under such a word.
+func (f *flags) refuseCommandWord() error {
+	isCommand := slices.Contains(strings.Fields(notDirectories), strings.ToLower(f.dir))
+	if !isCommand {
+		return nil
+	}
+	if info, err := os.Stat(f.dir); err == nil && info.IsDir() {
+		return nil
+	}
+
+	err := fmt.Errorf("%q is not a command; try \"%s\", or write ./%s if you meant a directory", f.dir, guessCommand(f.dir), f.dir)
+	return incurable.Mark(err)
+}
+
 // warnAtStartup prints a warning if the node is about to found a new cluster without peers, or if its
-// directory looks like a mistyped command. Any word is a valid directory name, so neither case can
-// be an error.
+// directory looks like a mistyped command. A word such as "jobs" is a valid directory name, so neither
+// case can be an error.
 func (f *flags) warnAtStartup(to io.Writer) {
 	_, err := os.Stat(filepath.Join(f.dir, "snapshots"))
 	founds := len(f.peers) == 0 && f.restore == "" && f.nodes <= 0 && !isNodeDir(f.dir) && err != nil

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"os"
 	"strings"
 	"testing"
 
@@ -25,13 +26,37 @@ func TestUnknownWordStartsANodeWithNewClusterWarning(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	for _, founds := range []bool{true, false} {
-		cmd := jobdCommand(t, "--addr", "127.0.0.1:0", "status")
+		cmd := jobdCommand(t, "--addr", "127.0.0.1:0", "state")
 		cmd.Dir = dir
 		d := spawn(t, cmd)
 		d.awaitLog("jobd serves at")
 		require.Equal(t, founds, strings.Contains(d.Output(), "FOUNDING A NEW CLUSTER"), d.Output())
 		require.Contains(t, d.Output(), `Did you mean "jobd member list"?`)
 		d.Kill()
+	}
+}
+
+// A word that asks about a node, or stops one, creates no directory. As a path, or as an existing
+// directory, it still reaches the start of a node, which rejects the flag.
+func TestCommandWordFoundsNoCluster(t *testing.T) {
+	t.Chdir(t.TempDir())
+	start := func(args ...string) string {
+		var out lockedBuffer
+		require.Equal(t, exitFailed, run(append(args, "--failover=0"), std{&out, &out}))
+		return out.String()
+	}
+
+	for word, command := range map[string]string{"status": "jobd member list", "Stop": "kill PID", "version": "jobd --version"} {
+		require.Contains(t, start(word), `try "`+command+`"`)
+		require.Contains(t, start("--nodes", "3", word), `try "`+command+`"`)
+		require.NoDirExists(t, word)
+	}
+
+	require.NoError(t, os.Mkdir("status", 0o700))
+	for _, word := range []string{"status", "./stop", "serve", "start", "jobs", "state"} {
+		out := start(word)
+		require.NotContains(t, out, "if you meant a directory")
+		require.Contains(t, out, "--failover")
 	}
 }
 
