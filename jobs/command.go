@@ -123,6 +123,9 @@ func (s *Submission) DecodeReply(r fdengine.Reply) (err error) {
 		s.Existed = !r.Maybe && s.Replace == ""
 		return nil
 	}
+	if r.Maybe && errors.Is(err, wire.Expired) { // the earlier send may have created the job that was forgotten
+		return &fdengine.CallError{Fate: fdengine.MaybeExecuted, Sends: r.Sends, Cause: err}
+	}
 	// AppendRequest has validated these fields, whose memory the caller may have reused since.
 	q := s.request()
 	q.ID = "id"

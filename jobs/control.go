@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/jobs/internal/requestid"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
@@ -77,7 +78,8 @@ func (c *Client) SetRetention(ctx context.Context, r Retention) error {
 
 // RetryAll retries the failed jobs that match f and returns how many it retried. It sends a series
 // of requests that visit each job once, and skips jobs submitted after it began. After an error,
-// the count covers only the requests that were acknowledged.
+// the count covers only the requests that were acknowledged. If it is not zero, the error's fate is
+// never NotSent.
 func (c *Client) RetryAll(ctx context.Context, f Filter) (int, error) {
 	return c.bulk(ctx, wire.Bulk{Filter: f})
 }
@@ -93,6 +95,9 @@ func (c *Client) bulk(ctx context.Context, q wire.Bulk) (changed int, err error)
 		q.RequestID = c.idFor("bulk", q.Queue, string(q.State), fmt.Sprint(q.Cancel, q.After))
 		p, err := do(ctx, c, q, wire.ReadProgress)
 		changed += p.Changed
+		if err != nil && changed > 0 {
+			return changed, fdengine.BatchError(nil, err) // never NotSent, since earlier requests have run
+		}
 		if err != nil || p.Next == 0 {
 			return changed, err
 		}
