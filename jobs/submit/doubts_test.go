@@ -84,6 +84,57 @@ func TestInDoubtJobIsNotConfusedWithIdenticalAcknowledgedJob(t *testing.T) {
 	require.Zero(t, landed.Count(), "both may be of line 1")
 }
 
+// Of equal lines, one in doubt counts as stored only if the target has more copies than the sends of the
+// acknowledged ones can explain. Lines 1 and 2 are acknowledged, and line 3 is in doubt.
+func TestEqualLinesAreCountedWithTheirResends(t *testing.T) {
+	in := strings.Repeat(`{"id":"same","queue":"q","payload":1}`+"\n", 3)
+	for name, tc := range map[string]struct {
+		resent    []int64 // lines that a run has sent again while they were in doubt
+		retries   int64   // the most that a run allowed
+		explained int
+	}{
+		"no resend":               {nil, 0, 2},
+		"the first resent":        {[]int64{1}, 0, 3},
+		"the second resent":       {[]int64{2}, 0, 3},
+		"both resent":             {[]int64{1, 2}, 0, 4},
+		"the one in doubt resent": {[]int64{3}, 0, 2},
+		"retries":                 {nil, 2, 6},
+		"retries, and one resent": {[]int64{2}, 2, 9},
+	} {
+		t.Run(name, func(t *testing.T) {
+			past := &state.Past{Sent: 3, Again: tc.retries}
+			past.Acked.Add(1, 2)
+			for _, line := range tc.resent {
+				past.Twice.Add(line, line)
+			}
+			o := submit.Options{Format: submit.FormatNDJSON, Past: past}
+			d, err := submit.FindDoubts(opened(in), o, &fake{})
+			require.NoError(t, err)
+
+			past.Sent = 2 // a read-back of the acknowledged lines allows as many copies
+			o.Ledger = submit.NewLedger()
+			_, err = run(t, in[:len(in)/3*2], &fake{}, o)
+			require.NoError(t, err)
+			found := func() {
+				d.Found([]byte("same"), []byte("q"), []byte("1"))
+				o.Ledger.Found([]byte("same"), []byte("q"), []byte("1"))
+			}
+
+			for range tc.explained {
+				found()
+			}
+			extra := int64(tc.explained - 2)
+			require.Equal(t, 1, d.Count())
+			require.Equal(t, submit.Verdict{Duplicated: extra, Resent: extra}, o.Ledger.Verdict())
+
+			found()
+			landed := d.Landed()
+			require.Equal(t, []state.Range{{First: 3, Last: 3}}, landed.Ranges())
+			require.EqualValues(t, 1, o.Ledger.Verdict().Excess)
+		})
+	}
+}
+
 func TestLaterRunsAttributeDuplicatesToResend(t *testing.T) {
 	in := numbered(4)
 	found := func(l *submit.Ledger, ids ...string) submit.Verdict {
