@@ -3,6 +3,7 @@ package target
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -33,6 +34,9 @@ func (t *server) startChecks(ctx context.Context, o Options, routed <-chan struc
 			<-routed
 		}
 		evicts = t.checkPolicy(ctx)
+		if t.memory.evictsOnlyExpiring() && o.idempotent() && o.Evidence == nil { // for mayHaveSparedJobs
+			t.memory.flushes = t.readFlushes(ctx)
+		}
 	})
 	if t.task != nil && !o.Verify { // --verify needs stopped workers
 		running.Go(func() { unread, _ = t.task.Queue.WorkerWarning(ctx, t.reader) })
@@ -50,22 +54,54 @@ func (t *server) startChecks(ctx context.Context, o Options, routed <-chan struc
 
 // memoryInfo is what INFO shows about evictions.
 type memoryInfo struct {
+	known         bool // the server has answered
 	runID, policy string
 	limited       bool // maxmemory is set, or not shown
 	evicted       int64
+	flushes       string // set by readFlushes
 }
 
 // canEvictQueue reports whether the server may evict a key without a TTL.
 func (m memoryInfo) canEvictQueue() bool { return m.limited && strings.HasPrefix(m.policy, "allkeys-") }
 
+// evictsOnlyExpiring reports whether the server may evict keys, but only those with a TTL.
+func (m memoryInfo) evictsOnlyExpiring() bool {
+	return m.limited && strings.HasPrefix(m.policy, "volatile-")
+}
+
+// readInfo returns the reply to INFO from the primary of the key, and whether there was one.
+func (t *server) readInfo(ctx context.Context, info *redis.Cmd) (text string, ok bool) {
+	info.WithClass(fdengine.NoRetry) // some proxies answer it by disconnecting
+	if t.reader.MasterOf(t.slotKey).Do(ctx, info) != nil {
+		return "", false
+	}
+	text, _ = info.Text()
+	return text, true
+}
+
+// readFlushes returns the server's statistics of the commands that empty a database. Each use changes them.
+func (t *server) readFlushes(ctx context.Context) string {
+	text, _ := t.readInfo(ctx, redis.Build("INFO").Arg("commandstats"))
+	var counts []string
+	for line := range strings.Lines(text) {
+		name, _, _ := strings.Cut(line, ":")
+		if name == "cmdstat_flushall" || name == "cmdstat_flushdb" || name == "cmdstat_swapdb" {
+			calls, _, _ := strings.Cut(line, ",")
+			counts = append(counts, calls)
+		}
+	}
+	slices.Sort(counts)
+	return strings.Join(counts, " ")
+}
+
 // readMemoryInfo returns the zero value if the server does not answer.
 func (t *server) readMemoryInfo(ctx context.Context) (m memoryInfo) {
-	info := redis.Build("INFO").WithClass(fdengine.NoRetry) // some proxies answer it by disconnecting
-	if t.reader.MasterOf(t.slotKey).Do(ctx, info) != nil {
+	text, ok := t.readInfo(ctx, redis.Build("INFO"))
+	if !ok {
 		return m
 	}
-	text, _ := info.Text()
-	m.limited = true
+
+	m.known, m.limited = true, true
 	for line := range strings.Lines(text) {
 		switch name, value, _ := strings.Cut(strings.TrimSpace(line), ":"); name {
 		case "run_id":
@@ -99,6 +135,7 @@ func (t *server) checkEvictions(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), probeTimeout)
 	defer cancel()
 	now := t.readMemoryInfo(ctx)
+	t.unchecked = t.unchecked || !now.known
 	evicted := now.evicted
 	if now.runID == t.memory.runID && evicted >= t.memory.evicted { // otherwise the count has started again
 		evicted -= t.memory.evicted
@@ -108,4 +145,28 @@ func (t *server) checkEvictions(ctx context.Context) string {
 	}
 	return fmt.Sprintf("warning: the server evicted %d keys during this run, under the policy %.40s; "+
 		"if the queue was among them, acknowledged jobs are missing, so compare what the workers have run with the input", evicted, t.memory.policy)
+}
+
+// mayHaveSparedJobs reports whether an eviction that takes only keys with a TTL can explain a vanished
+// key. The counters have a TTL, and the jobs do not. Without INFO, the only evidence is that the
+// connection has lasted, which rules out a restart and a failover.
+func (t *server) mayHaveSparedJobs(ctx context.Context) bool {
+	before := t.memory
+	if !before.known {
+		return t.sessions > 0 && t.countSessions() == t.sessions
+	}
+	if !before.evictsOnlyExpiring() {
+		return false
+	}
+
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), probeTimeout)
+	defer cancel()
+	now := t.readMemoryInfo(ctx)
+	sameServer := now.runID == before.runID && !now.canEvictQueue()
+	return sameServer && now.evicted > before.evicted && t.readFlushes(ctx) == before.flushes
+}
+
+// countSessions returns how many connections the client has made to the primary of the key.
+func (t *server) countSessions() uint64 {
+	return t.client.MasterOf(t.slotKey).Engine().Stats().Sessions
 }

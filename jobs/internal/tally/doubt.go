@@ -9,5 +9,6 @@ const (
 	KeysEvicted                     // Redis has evicted keys, and its policy covers the queue
 	JobsBuried                      // beanstalkd has buried jobs for lack of memory
 	JobsEnded                       // ids belong to jobd jobs that have failed or were canceled
-	VanishedInRun                   // with KeyVanished: this run was using the key, and it cannot have expired
+	VanishedInRun                   // with KeyVanished: this run was using the key, and no harmless cause explains its absence
+	Unchecked                       // the server did not answer the last check for lost jobs
 )
