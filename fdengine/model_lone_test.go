@@ -94,7 +94,7 @@ type owned struct{ *command }
 
 func (o owned) Describe() (fdengine.Command, attempt.Traits) {
 	s := o.spec
-	return o.command, attempt.Traits{Class: s.Class, Opaque: s.Opaque, FailFast: s.FailFast, Budget: int32(s.Budget), Timeout: s.Timeout}
+	return o.command, attempt.Traits{Class: s.Class, Flags: attempt.Flags{Opaque: s.Opaque, FailFast: s.FailFast}, Budget: int32(s.Budget), Timeout: s.Timeout}
 }
 
 func (o owned) Encode(dst []byte, _ int, _ bool) (request []byte, tail int, payload string) {
