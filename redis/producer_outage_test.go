@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"net"
@@ -55,7 +56,9 @@ func (c outageConn) Write(b []byte) (int, error) {
 		if c.link.brief {
 			c.link.down.Store(false)
 		}
-		_, err := c.Conn.Write(scripted.AppendRequest(nil, "EVAL", "return redis.error_reply('UNAVAILABLE no server')", "0"))
+		refusal := scripted.AppendRequest(nil, "EVAL", "return redis.error_reply('UNAVAILABLE no server')", "0")
+		requests := 1 + bytes.Count(b, []byte("$4\r\nWAIT\r\n")) // a WAIT can share the batch's write
+		_, err := c.Conn.Write(bytes.Repeat(refusal, requests))
 		return len(b), err
 	}
 	return c.Conn.Write(b)
@@ -127,18 +130,18 @@ func TestFailFastEndsWhenTheServerAnswers(t *testing.T) {
 	topologyTest(t)
 	primary, replica := replicatedPair(t)
 	type obstacle struct {
-		begin, end    func()
-		section, sign string
+		begin, end func()
+		met        func() bool // the batch in doubt has got that far
 	}
 	refusal := obstacle{
-		begin:   func() { primary.Text("CONFIG", "SET", "min-replicas-to-write", "9") },
-		end:     func() { primary.Text("CONFIG", "SET", "min-replicas-to-write", "0") },
-		section: "errorstats", sign: "errorstat_",
+		begin: func() { primary.Text("CONFIG", "SET", "min-replicas-to-write", "9") },
+		end:   func() { primary.Text("CONFIG", "SET", "min-replicas-to-write", "0") },
+		met:   func() bool { return strings.Contains(primary.Text("INFO", "errorstats"), "NOREPLICAS") },
 	}
 	slowReplica := obstacle{
-		begin:   replica.Stop,
-		end:     replica.Cont,
-		section: "clients", sign: "blocked_clients:1",
+		begin: replica.Stop,
+		end:   replica.Cont,
+		met:   func() bool { return primary.Int("LLEN", "jobs") == 2 },
 	}
 
 	for _, c := range []struct {
@@ -158,15 +161,16 @@ func TestFailFastEndsWhenTheServerAnswers(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			primary.Text("FLUSHALL")
 			link := &outageLink{proxy: c.proxy}
-			client := connect(t, Options{Addr: primary.Addr(), DialFunc: link.dial})
+			client := connect(t, Options{Addr: primary.Addr(), DialFunc: link.dial, Engine: fdengine.Options{ReadTimeout: time.Hour}})
 			p, inDoubt := holdInDoubt(t, client, link, c.form, c.options)
 
 			c.begin()
 			defer c.end()
 			primary.Text("CONFIG", "RESETSTAT")
 			link.down.Store(false)
-			pollUntil(t, func() bool { return strings.Contains(primary.Text("INFO", c.section), c.sign) })
-			primary.Stop() // no later reply may help
+			pollUntil(t, c.met)
+			primary.Text("PING") // the server has now written the batch's reply
+			primary.Stop()       // no later reply may help
 			defer primary.Cont()
 			late := make(chan error, 1)
 			pollUntil(t, func() bool { return p.async("late", func(err error) { late <- err }) == nil })
