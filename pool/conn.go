@@ -173,7 +173,7 @@ func (c *Conn) ExactWrite() bool {
 // Abort closes the underlying socket immediately, which unblocks pending reads and writes. It sends
 // no TLS alert, because that could block. It may be called repeatedly and from any goroutine. A
 // panic or runtime.Goexit in the socket's Close method is returned as an error.
-func (c *Conn) Abort() error { return panics.Isolate("conn.Close", c.raw.Close) }
+func (c *Conn) Abort() error { return isolateCallback("conn.Close", c.raw.Close) }
 
 // SetDeadline sets the read and write deadlines of the underlying connection and returns its error;
 // some connections, such as SSH tunnels, do not support deadlines. If the underlying method panics,
@@ -188,7 +188,7 @@ func (c *Conn) SetReadDeadline(t time.Time) error { return c.setDeadline(c.Conn.
 func (c *Conn) SetWriteDeadline(t time.Time) error { return c.setDeadline(c.Conn.SetWriteDeadline, t) }
 
 func (c *Conn) setDeadline(set func(time.Time) error, t time.Time) error {
-	err := panics.Catch("conn.SetDeadline", func() error { return set(t) })
+	err := catchCallback("conn.SetDeadline", func() error { return set(t) })
 	if _, panicked := err.(*panics.Error); panicked {
 		_ = c.Abort() // the panic is the more useful error
 	}

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/internal/dialctx"
-	"github.com/fdengine/fullduplex/panics"
 )
 
 // Dial is the argument of [Options.Handshake]: a new connection, the credentials to log in with,
@@ -264,7 +263,7 @@ func (a *attempt) run(phase Phase, f func() error) {
 	}
 	a.progress.Store(&progress{a.progress.Load().addr, phase})
 	// f calls user code, so run it on a goroutine where a panic or Goexit becomes an error.
-	a.err = panics.Isolate(string(phase), f)
+	a.err = isolateCallback(string(phase), f)
 	if a.err == nil {
 		a.err = context.Cause(a.ctx) // f may have ignored the context
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/internal/dialctx"
+	"github.com/fdengine/fullduplex/internal/goroutine"
 	"github.com/fdengine/fullduplex/internal/poolhook"
 )
 
@@ -82,7 +83,9 @@ func (p *Pool) startKillLocked() {
 	p.mu.killRound = round
 	p.dials.Go(func() {
 		defer close(round.done)
-		result := p.killer.Kill(p.ctx, conns)
+		var result poolhook.KillResult
+		goroutine.Callback(func() { result = p.killer.Kill(p.ctx, conns) })
+
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.mu.killRound = nil

@@ -4,8 +4,6 @@ import (
 	"errors"
 	"syscall"
 	"time"
-
-	"github.com/fdengine/fullduplex/panics"
 )
 
 // checkIdle returns the reason why the idle connection c must not be leased, or "" if it is usable.
@@ -13,7 +11,7 @@ import (
 // the next command.
 func checkIdle(c *Conn) Reason {
 	var n int
-	err := panics.Catch("conn.Read", func() (err error) { n, err = peek(c); return err })
+	err := catchCallback("conn.Read", func() (err error) { n, err = peek(c); return err })
 	switch {
 	case n > 0:
 		return ReasonStray

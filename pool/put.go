@@ -4,8 +4,6 @@ import (
 	"context"
 	"slices"
 	"time"
-
-	"github.com/fdengine/fullduplex/panics"
 )
 
 // Put implements [Leaser]. It runs Options.OnPut, clears the deadlines, and keeps the connection
@@ -101,7 +99,7 @@ func (p *Pool) onPut(c *Conn) error {
 	ctx, cancel := context.WithTimeout(p.ctx, p.opts.DialTimeout)
 	defer cancel()
 	stop := context.AfterFunc(ctx, func() { _ = c.Abort() })
-	err := panics.Isolate("OnPut", func() error { return p.opts.OnPut(c) })
+	err := isolateCallback("OnPut", func() error { return p.opts.OnPut(c) })
 	if !stop() && err == nil {
 		err = ctx.Err()
 	}

@@ -3,6 +3,7 @@ package redis
 import (
 	"context"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -70,9 +71,34 @@ func TestStartInAWorkerPoolIsLimited(t *testing.T) {
 	})
 }
 
-// Package started knows the callers of callbacks by name, so renaming or moving one must fail here.
+// A dial waits for Login, so Start must not wait there for replies that need the connection.
+func TestStartInLoginDoesNotWaitAtTheLimit(t *testing.T) {
+	var client atomic.Pointer[Client]
+	var returned atomic.Int32
+	startAll := sync.OnceFunc(func() {
+		time.Sleep(time.Millisecond) // until the client is stored
+		for range 300 {
+			p := client.Load().Pipeline()
+			p.Set("k", "v")
+			p.Start(bg)
+			returned.Add(1)
+		}
+	})
+	login := func(context.Context) (Login, error) {
+		startAll()
+		return Login{Password: "any"}, nil
+	}
+
+	bubble(t, scripted.Options{}, Options{Engine: roomFor8192, Login: login}, func(t *testing.T, r *rig) {
+		client.Store(r.Client)
+		time.Sleep(time.Second)
+		require.EqualValues(t, 300, returned.Load())
+	})
+}
+
+// Each owner of callbacks must run them below a mark.
 func TestEachKindOfCallbackIsRecognized(t *testing.T) {
-	for _, from := range []string{"OnConnect", "OnReply", "completion", "started pipeline", "producer"} {
+	for _, from := range []string{"Login", "OnConnect", "OnReply", "completion", "started pipeline", "producer"} {
 		var recognized atomic.Bool
 		in := func(callback string) {
 			if callback == from {
@@ -80,6 +106,7 @@ func TestEachKindOfCallbackIsRecognized(t *testing.T) {
 			}
 		}
 		o := Options{OnConnect: func(context.Context, *Conn) error { in("OnConnect"); return nil }}
+		o.Login = func(context.Context) (Login, error) { in("Login"); return Login{Password: "any"}, nil }
 		o.Engine.OnReply = func([]byte) { in("OnReply") }
 		bubble(t, scripted.Options{}, o, func(t *testing.T, r *rig) {
 			require.NoError(t, r.Submit(bg, Ping(), runOnCompletion(func() { in("completion") })))

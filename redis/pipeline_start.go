@@ -54,7 +54,7 @@ func (p *Pipeline) Start(ctx context.Context) *StartedPipeline {
 	case started.UntilAnswered:
 		on.answered = notify
 	}
-	s.sending.Go(func() { s.send(ctx, counts, on, notify) })
+	s.sending.Go(func() { started.Run(func() { s.send(ctx, counts, on, notify) }) })
 	<-queued
 	return s
 }
@@ -99,8 +99,7 @@ func (s *StartedPipeline) count() (counts []*started.Count, longest started.Wait
 	return counts, longest
 }
 
-// send is the goroutine of the pipeline. It calls done at its end. Package started recognizes it by
-// its name.
+// send is the goroutine of the pipeline. It calls done at its end.
 func (s *StartedPipeline) send(ctx context.Context, counts []*started.Count, on progress, done func()) {
 	defer func() {
 		for _, count := range counts {

@@ -1,16 +1,58 @@
-// Package goroutine identifies the calling goroutine, so that a callback which would wait for itself
-// can get an error instead.
+// Package goroutine tells a call whether it comes from a callback, so that a callback which would wait
+// for itself can get an error instead. A callback has no context that could say so, and a timeout
+// cannot distinguish it from a slow caller. So the evidence is on the stack: an owner runs its
+// callbacks below a marker function, whose return address [Mark] holds.
 package goroutine
 
 import (
 	"bytes"
-	"reflect"
 	"runtime"
 	"slices"
 	"strconv"
-	"strings"
 	"sync/atomic"
 )
+
+// Mark is the return address that a marker function leaves on the stack.
+type Mark uintptr
+
+// NewMark returns the Mark of marker, which must only call its argument, and must not be inlined.
+func NewMark(marker func(func())) Mark {
+	var returnsTo [1]uintptr
+	marker(func() { runtime.Callers(2, returnsTo[:]) })
+	return Mark(returnsTo[0])
+}
+
+// Within reports whether the caller runs below one of the marks. It walks the stack, but takes no
+// lock, formats nothing and looks up no function, which a frame of C would lack.
+func Within(marks ...Mark) bool {
+	var usual [64]uintptr
+	callers := usual[:]
+	n := runtime.Callers(2, callers)
+	for n == len(callers) {
+		callers = make([]uintptr, 4*n)
+		n = runtime.Callers(2, callers)
+	}
+	return slices.ContainsFunc(callers[:n], func(pc uintptr) bool { return slices.Contains(marks, Mark(pc)) })
+}
+
+var (
+	// Own marks the goroutines that [Go] has started.
+	Own = NewMark(own)
+	// InCallback marks the calls of [Callback].
+	InCallback = NewMark(Callback)
+)
+
+// Go runs f on a new goroutine that [OwnID] recognizes. Use it only for a few goroutines, because
+// [ID] does not scale.
+func Go(f func()) { go own(f) }
+
+//go:noinline
+func own(f func()) { f() }
+
+// Callback calls f, which runs callbacks that other calls wait for.
+//
+//go:noinline
+func Callback(f func()) { f() }
 
 // StackPrints counts the calls of [ID], for tests.
 var StackPrints atomic.Uint64
@@ -30,26 +72,13 @@ func ID() uint64 {
 	return id
 }
 
-// module is how the names of this module's functions begin. It comes from the running program,
-// because a fork or a copy has another import path.
-var module = strings.TrimSuffix(runtime.FuncForPC(reflect.ValueOf(ID).Pointer()).Name(), "internal/goroutine.ID")
-
-// Within reports whether the calling goroutine is inside a function of this module whose name begins
-// with one of the prefixes. A prefix starts with the package's directory in the module, as in
-// "redis/internal/batcher.(*Queue).". Within takes microseconds, but unlike a comparison of ids it
-// costs the function nothing.
-func Within(prefixes ...string) bool {
-	callers := make([]uintptr, 64)
-	n := runtime.Callers(2, callers)
-	for ; n == len(callers); n = runtime.Callers(2, callers) {
-		callers = make([]uintptr, 2*n)
+// OwnID returns the [ID] of the calling goroutine if [Go] has started it, and otherwise 0.
+func OwnID() uint64 {
+	if !Within(Own) {
+		return 0
 	}
-	for frames := runtime.CallersFrames(callers[:n]); ; {
-		frame, more := frames.Next()
-		name, ours := strings.CutPrefix(frame.Function, module)
-		found := ours && slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(name, p) })
-		if found || !more {
-			return found
-		}
-	}
+	return ID()
 }
+
+// Is reports whether the calling goroutine was started by [Go] and has the given id, which may be 0.
+func Is(id uint64) bool { return id != 0 && id == OwnID() }

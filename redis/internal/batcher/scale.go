@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/fdengine/fullduplex/internal/goroutine"
 	"github.com/fdengine/fullduplex/panics"
 )
 
@@ -82,7 +83,8 @@ func (q *Queue) scaleLocked(roundTrip time.Duration) {
 // prepare adds a worker. No batch is assigned to it before it is ready, so a failure affects no job.
 func (q *Queue) prepare(worker int) {
 	ready := false
-	if err := panics.Isolate("producer", func() error { ready = q.sender.Prepare(q.ctx, worker); return nil }); err != nil {
+	prepare := func() { ready = q.sender.Prepare(q.ctx, worker) }
+	if err := panics.Isolate("producer", func() error { goroutine.Callback(prepare); return nil }); err != nil {
 		q.sender.Panicked(err)
 	}
 	self, first := newRunner(), task{}

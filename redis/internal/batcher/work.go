@@ -52,7 +52,8 @@ func (q *Queue) work(self *runner, t task) {
 		}
 
 		var r Result
-		err := panics.Guard("producer", exited, func() error { r = q.sender.Send(q.ctx, t.worker, t.batch); return nil })
+		send := func() { r = q.sender.Send(q.ctx, t.worker, t.batch) }
+		err := panics.Guard("producer", exited, func() error { goroutine.Callback(send); return nil })
 		if err != nil {
 			t = q.abort(self, t, err)
 		} else {
@@ -255,7 +256,7 @@ func (q *Queue) inCallback() bool { return goroutine.Is(q.dispatcher.Load()) }
 func (q *Queue) exitLocked() {
 	q.mu.goroutines--
 	if q.mu.goroutines == 0 {
-		q.sender.Rest()
+		goroutine.Callback(q.sender.Rest)
 	}
 	q.endIfDrainedLocked()
 }

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/fdengine/fullduplex/internal/goroutine"
 	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
@@ -235,7 +236,7 @@ func (s *Source) call(ctx context.Context, previous *Token) answer {
 	go func() {
 		var a answer
 		failed := panics.Isolate("Login", func() (err error) {
-			a.username, a.password, a.renewAt, err = s.fetch(ctx)
+			goroutine.Callback(func() { a.username, a.password, a.renewAt, err = s.fetch(ctx) })
 			return err
 		})
 		if failed != nil {

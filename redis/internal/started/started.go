@@ -101,14 +101,18 @@ func (c *Count) Drain(ctx context.Context) error {
 	}
 }
 
-const pipelineGoroutine = "redis.(*StartedPipeline).send"
+// Run calls f, which sends a started pipeline and runs its hooks.
+//
+//go:noinline
+func Run(f func()) { f() }
+
+var inRun = goroutine.NewMark(Run)
 
 // InPipeline reports whether the caller is an interceptor or tracer of a started pipeline.
-func InPipeline() bool { return goroutine.Within(pipelineGoroutine) }
+func InPipeline() bool { return goroutine.Within(inRun) }
 
 // InCallback reports whether the caller is a callback that other calls wait for: a hook of a started
-// pipeline or of a dial, OnPush, a completion, or the callback of a producer.
-func InCallback() bool {
-	return goroutine.Within(pipelineGoroutine,
-		"pool.(*Pool).", "fdengine.(*reader).", "fdengine.(*dispatcher).", "redis/internal/batcher.(*Queue).")
-}
+// pipeline or of a pool, Login, any code on an engine's goroutines, or the callback of a producer.
+// A lone caller needs no mark: in the Redis client it runs no decoder of the user, and in another
+// binding its decoder may not block.
+func InCallback() bool { return goroutine.Within(inRun, goroutine.Own, goroutine.InCallback) }

@@ -18,7 +18,7 @@ import (
 )
 
 //export ask
-func ask() { fmt.Println(goroutine.OwnID() != 0, goroutine.Within("internal/goroutine.own")) }
+func ask() { fmt.Println(goroutine.OwnID() != 0, goroutine.Within(goroutine.Own)) }
 
 func main() {
 	runtime.SetCgoTraceback(0, C.listFrames, C.saveContext, nil)
