@@ -76,9 +76,8 @@ func New(o Options) (*Client, error) {
 // each replica that it needs. The count of SLOWLOG GET applies to each node, and PUBSUB NUMPAT
 // counts a pattern once for each node.
 //
-// To reload the slot map, the client asks the node that a redirect named, or three at random, and
-// takes the most complete answer. At most 256 nodes that own no slot yet are in use as redirect
-// targets; further redirects wait until the slot map has their node.
+// At most 256 nodes that own no slot yet are in use as redirect targets. Further redirects wait until
+// the slot map has their node.
 //
 // The first calls all go through one master. If that fails right after its handshake, they share
 // its outage, whatever their keys. To avoid that, call Ping at the start.
@@ -160,12 +159,9 @@ func (c *core) view(h *hooks) *Client {
 // [*ServerError] and a delivery failure is a [*fdengine.CallError]; [fdengine.FateOf] reports
 // whether the command may have run. If ctx is done first, Do returns at once and cmd can be reused.
 //
-// The client asks the server to describe a command that it does not know, such as that of a module.
-// It caches up to 1,024 descriptions, and refreshes each after a minute. These calls do not wait
-// for a description: TrySubmit, Fire, Submit outside a cluster, and batches and transactions with a
-// timeout or FailFast. A Stream outside a cluster and [Client.Engine] do not look commands up. With
-// interceptors, a Stream does. With Interceptor.Key, only the calls that [ErrUnknownKeys] names do
-// not wait.
+// For a command that it does not know, such as a module's, Do first asks the server to describe it,
+// and caches up to 1,024 answers for a minute each. Calls that must not wait, such as TrySubmit, go
+// on without one; see [ErrUnknownKeys].
 func (c *Client) Do(ctx context.Context, cmd fdengine.Command) error {
 	if c.hooks == nil {
 		return c.dispatch(ctx, cmd)

@@ -41,7 +41,8 @@ func As[T any](c *Cmd, f func(*resp.Reader) (T, error)) (v T, err error) {
 }
 
 // Err returns the error reply, or ErrNoReply if there is no reply. It returns nil for any other
-// reply, including a null.
+// reply, including a null. It describes only the last send: to learn whether the command may have
+// run, pass the error of Do, or its element of DoBatch's errs, to fdengine.FateOf.
 func (c *Cmd) Err() error {
 	_, err := c.Reader()
 	return err
