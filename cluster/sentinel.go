@@ -256,11 +256,8 @@ func (s *Sentinel) poll(ctx context.Context) (_ []string, interval time.Duration
 			masters, down = masters[i:i+1], down && i == 0
 		}
 	}
-	if len(s.masters) > 0 && s.masters[0] != masters[0] && s.o.Moved != nil {
-		// Clear the cache so that no dial reaches the old master, which accepts writes for some
-		// seconds after a failover.
-		s.known.Store(new(string))
-		if err := panics.Isolate("Moved", func() error { s.o.Moved(masters[0]); return nil }); err != nil {
+	if len(s.masters) > 0 && s.masters[0] != masters[0] {
+		if err := s.moveTo(masters[0]); err != nil {
 			return nil, retryInterval, err
 		}
 	}
@@ -269,6 +266,16 @@ func (s *Sentinel) poll(ctx context.Context) (_ []string, interval time.Duration
 		return nil, retryInterval, fmt.Errorf("%w: Sentinels say that the master %s is down", ErrClusterNotReady, masters[0])
 	}
 	return masters, interval, nil
+}
+
+// moveTo announces a new master. It clears the cache first, so that no dial reaches the old master,
+// which accepts writes for some seconds after a failover.
+func (s *Sentinel) moveTo(addr string) error {
+	s.known.Store(new(string))
+	if s.o.Moved == nil {
+		return nil
+	}
+	return panics.Isolate("Moved", func() error { s.o.Moved(addr); return nil })
 }
 
 // firstPrimary queries the data servers at addrs for their roles. It returns the index of the first
