@@ -23,7 +23,7 @@ func newRenewal() *renewal {
 
 // Renew makes all present connections expire, including those being dialed. Use it when their
 // login is about to become invalid. Each expires at a random time within the given duration, so
-// that they are not all replaced at once.
+// that they are not all replaced at once. A later Renew can only bring that time forward.
 //
 // An idle connection is closed at that time. A leased one stays usable until it is returned; its
 // holder learns the time from [Conn.Expires] and [Conn.AfterRenew]. Renew does not block.
@@ -47,9 +47,13 @@ func (c *Conn) AfterRenew(f func()) (stop func() bool) { return context.AfterFun
 // called whenever c becomes idle or leased, because Renew misses a connection that is neither.
 func (p *Pool) scheduleRenewalLocked(c *Conn) {
 	r := c.renewal
-	if p.mu.renewedAt.IsZero() || c.created.After(p.mu.renewedAt) || r.at.Load() != nil {
+	if p.mu.renewedAt.IsZero() || c.created.After(p.mu.renewedAt) {
 		return
 	}
+	if at := r.at.Load(); at != nil && at.Sub(p.mu.renewedAt) <= max(p.mu.renewWithin, 0) {
+		return // it expires in time already
+	}
+
 	at := p.mu.renewedAt.Add(rand.N(max(p.mu.renewWithin, 1)))
 	r.at.Store(&at)
 	time.AfterFunc(time.Until(at), func() {
