@@ -59,3 +59,12 @@ func TestSetDeadlineDoesNotAllocate(t *testing.T) {
 	conn, at := pool.NewConn(c, c, time.Now()), time.Now().Add(time.Hour)
 	require.Zero(t, testing.AllocsPerRun(100, func() { _ = conn.SetWriteDeadline(at) }))
 }
+
+func TestExpireByOnlyShortensTheLife(t *testing.T) {
+	now := time.Now()
+	c := pool.NewConn(nil, nil, now)
+	for _, step := range []struct{ by, want time.Duration }{{2, 2}, {3, 2}, {1, 1}} {
+		c.ExpireBy(now.Add(step.by))
+		require.Equal(t, now.Add(step.want), c.Expires())
+	}
+}

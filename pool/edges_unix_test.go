@@ -111,3 +111,24 @@ func TestPeekNeedsNoReadOrDeadline(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, "stray", string(all))
 }
+
+// Quiet is false once the peer has sent data or closed the socket, and true for what is no socket.
+func TestQuietByStateOfThePeer(t *testing.T) {
+	for name, act := range map[string]func(net.Conn){
+		"data":  func(c net.Conn) { _, _ = c.Write([]byte("x")); drain(c) },
+		"close": func(net.Conn) {},
+	} {
+		addr := listen(t, func(c net.Conn) { _, _ = c.Read(make([]byte, 1)); act(c) })
+		p := newPool(t, pool.Options{Addr: addr})
+		c := lease(t, p)
+		require.True(t, c.Quiet(), name)
+
+		_, err := c.Write([]byte("x"))
+		require.NoError(t, err)
+		waitEvent(t, c.Conn)
+		require.False(t, c.Quiet(), name)
+		p.Remove(c, nil)
+	}
+
+	require.True(t, lease(t, newPool(t, pool.Options{DialFunc: new(peer).dial})).Quiet())
+}

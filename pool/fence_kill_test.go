@@ -87,3 +87,45 @@ func TestHandshakeReceivesWhatTheKillerLeft(t *testing.T) {
 		})
 	}
 }
+
+// Calls of the killer do not overlap. A session that is lost during one is passed to the next.
+func TestKillerRunsOneCallAtATime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var h fakeHandshake
+		p := newPool(t, pool.Options{DialFunc: new(peer).dial, Handshake: h.handshake})
+		calls := make(chan []*pool.Conn, 3)
+		poolhook.Of(p).SetKiller(poolhook.Killer[*pool.Conn]{Eager: true, Kill: func(_ context.Context, lost []*pool.Conn) poolhook.KillResult {
+			calls <- lost
+			time.Sleep(time.Second)
+			return poolhook.Killed
+		}})
+
+		conns := leaseMany(t, p, 3)
+		for _, c := range conns {
+			p.Remove(c, errBoom)
+		}
+		synctest.Wait()
+		require.Len(t, calls, 1)
+
+		time.Sleep(time.Minute)
+		require.Len(t, calls, 2)
+		require.Equal(t, conns[:1], <-calls)
+		require.Equal(t, conns[1:], <-calls)
+		require.Zero(t, p.Stats().Fences)
+	})
+}
+
+// Without an idle connection, a Lease dials anyway, so a killer that is not eager leaves the fence to it.
+func TestKillerIsNotCalledUnlessItSavesADial(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var h fakeHandshake
+		p := newPool(t, pool.Options{DialFunc: new(peer).dial, Handshake: h.handshake})
+		poolhook.Of(p).SetKiller(poolhook.Killer[*pool.Conn]{Kill: killAll})
+
+		p.Remove(lease(t, p), errBoom)
+		lease(t, p)
+		require.Equal(t, []any{1}, h.lastFence())
+	})
+}
+
+func killAll(context.Context, []*pool.Conn) poolhook.KillResult { return poolhook.Killed }

@@ -148,6 +148,104 @@ func TestRefusedLoginIsNotSharedWithAnother(t *testing.T) {
 	})
 }
 
+// A waiting dial shares the failure of the handshake that fences for it, unless that failure concerns
+// only the other dial's login or caller.
+func TestWaitingDialSharesOnlyTheServersFailure(t *testing.T) {
+	for name, test := range map[string]struct {
+		err                error
+		username, password string // of the waiting dial
+		leader             string // what happens to the other dial's caller
+		shared             bool
+	}{
+		"refused, the same login":   {pool.Permanent(errBoom), "app", "secret", "", true},
+		"refused, another username": {pool.Permanent(errBoom), "other", "secret", "", false},
+		"failed, another login":     {errBoom, "other", "other", "", true},
+		"canceled":                  {errBoom, "app", "secret", "cancels", false},
+		"past its deadline":         {errBoom, "app", "secret", "is overdue", false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				ctx, cancel := context.WithCancel(t.Context())
+				defer cancel()
+				if test.leader == "is overdue" {
+					ctx = overdueContext{ctx}
+				}
+
+				username, password := "app", "secret"
+				o := pool.Options{Credentials: func(context.Context) (string, string, error) { return username, password, nil }}
+				p, _ := afterLoss(t, 5, o, func(_ context.Context, i int64) error {
+					if i > 1 {
+						return nil
+					}
+					time.Sleep(10 * ms)
+					if test.leader == "cancels" {
+						cancel()
+					}
+					return test.err
+				})
+				leaseAsync(ctx, p)
+				synctest.Wait()
+
+				username, password = test.username, test.password
+				_, err := p.Lease(t.Context())
+				require.Equal(t, test.shared, err != nil, "%v", err)
+			})
+		})
+	}
+}
+
+// A handshake learns whether its dial has lost time to the fences of another.
+func TestHandshakeIsToldOfItsDelay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		delayed := make(chan bool, 3)
+		p, _ := afterLoss(t, 5, pool.Options{}, func(ctx context.Context, i int64) error {
+			delayed <- dialctx.Delayed(ctx)
+			if i == 1 {
+				_ = sleep(ctx, time.Hour)
+			}
+			return errBoom
+		})
+
+		leaseAsync(t.Context(), p)
+		require.False(t, <-delayed)
+
+		leaseAsync(t.Context(), p)
+		require.True(t, <-delayed, "it has waited for a handshake that hangs")
+
+		synctest.Wait()
+		leaseAsync(t.Context(), p)
+		require.True(t, <-delayed, "it has paused after a handshake that failed")
+	})
+}
+
+// A handshake that fences for the old primary does not hold up one that fences for the new primary.
+func TestFencesOfTwoServersAreIndependent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		role := newFakeRole("a:1")
+		p := newPool(t, pool.Options{Find: role.find, DialFunc: new(peer).dial, Handshake: func(_ context.Context, d *pool.Dial) error {
+			d.Conn.Session = "session"
+			if len(d.Fence) > 0 && d.Conn.Addr() == "a:1" {
+				return errBoom
+			}
+			return nil
+		}})
+		conns := leaseMany(t, p, 5)
+		role.addr.Store("b:1")
+		for _, c := range append(conns, leaseMany(t, p, 5)...) {
+			p.Remove(c, errBoom)
+		}
+
+		role.addr.Store("a:1")
+		_, err := p.Lease(t.Context())
+		require.ErrorIs(t, err, errBoom)
+
+		began := time.Now()
+		role.addr.Store("b:1")
+		lease(t, p)
+		require.Zero(t, time.Since(began))
+	})
+}
+
 func TestFencesDelayNeitherFailoverNorClose(t *testing.T) {
 	for _, failover := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
@@ -176,7 +274,8 @@ func TestNoLeasePrecedesItsFence(t *testing.T) {
 		t.Run(fmt.Sprint("seed ", *fenceSeed+i), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				m := &fenceModel{rng: rand.New(rand.NewPCG(*fenceSeed+i, 0))}
-				p := newPool(t, pool.Options{Size: 10 + m.below(30), DialFunc: new(peer).dial, Handshake: m.handshake})
+				server, size := new(peer), 10+m.below(30)
+				p := newPool(t, pool.Options{Size: size, DialFunc: server.dial, Handshake: m.handshake})
 				if kind := m.below(3); kind > 0 {
 					poolhook.Of(p).SetKiller(poolhook.Killer[*pool.Conn]{Kill: m.kill, Eager: kind == 2})
 				}
@@ -190,6 +289,10 @@ func TestNoLeasePrecedesItsFence(t *testing.T) {
 				}
 				callers.Wait()
 				require.Greater(t, m.leases.Load(), int64(50))
+
+				require.LessOrEqual(t, server.maxOpen(), size)
+				require.NoError(t, p.Close())
+				requireEmpty(t, p, server)
 			})
 		})
 	}

@@ -298,3 +298,22 @@ func TestDialFailsOnceThePoolIsClosed(t *testing.T) {
 		}
 	}
 }
+
+// Only a handshake can fence, and only a session. Any other loss leaves the idle connections in use.
+func TestLossThatCannotBeFencedBlocksNothing(t *testing.T) {
+	for name, o := range map[string]pool.Options{
+		"no session":   {Handshake: func(context.Context, *pool.Dial) error { return nil }},
+		"no handshake": {OnConnect: func(_ context.Context, c *pool.Conn) error { c.Session = 1; return nil }},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			o.DialFunc = new(peer).dial
+			p := newPool(t, o)
+			idle, lost := lease(t, p), lease(t, p)
+			p.Put(idle)
+
+			p.Remove(lost, errBoom)
+			require.Zero(t, p.Stats().Fences, name)
+			require.Same(t, idle.Conn, lease(t, p).Conn, name)
+		})
+	}
+}

@@ -150,3 +150,54 @@ func (b blockingHandler) WithGroup(string) slog.Handler             { return b }
 
 // panickingHandler is a slog.Handler whose methods panic, because the embedded Handler is nil.
 type panickingHandler struct{ slog.Handler }
+
+// Every outage is logged under the address that last worked, and so is its end. A failure within a
+// second of that end belongs to the old outage.
+func TestEachOutageIsLoggedUnderItsServer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var b logBuffer
+		server, role := new(peer), newFakeRole("")
+		p := newPool(t, pool.Options{Find: role.find, DialFunc: server.dial, Logger: b.logger(slog.LevelInfo)})
+
+		for _, dial := range []struct {
+			pause time.Duration
+			addr  string
+			err   error
+		}{
+			{0, "a:1", nil},
+			{0, "x:1", errBoom},
+			{time.Second, "b:1", nil},
+			{0, "x:1", errBoom},
+			{time.Second, "b:1", nil},
+			{time.Second - 1, "b:1", errBoom},
+			{1, "b:1", errBoom},
+		} {
+			time.Sleep(dial.pause)
+			role.addr.Store(dial.addr)
+			server.failWith(dial.err)
+			if c, err := p.Lease(t.Context()); err == nil {
+				p.Remove(c, nil)
+			}
+		}
+
+		require.Equal(t, []string{
+			`level=WARN msg="no connection to the server" server=a:1 reason=boom`,
+			`level=INFO msg="connected to the server again" server=b:1 after=1s "in place of"=a:1`,
+			`level=WARN msg="no connection to the server" server=b:1 reason=boom`,
+			`level=INFO msg="connected to the server again" server=b:1 after=1s`,
+			`level=WARN msg="no connection to the server" server=b:1 reason=boom`,
+		}, b.lines())
+	})
+}
+
+func TestConnThatLeaseSkipsIsLogged(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var b logBuffer
+		p := newPool(t, pool.Options{DialFunc: new(peer).dial, Logger: b.logger(slog.LevelDebug)})
+		p.Put(lease(t, p))
+		p.Expire(time.Now().Add(1))
+
+		lease(t, p)
+		require.Equal(t, []string{`level=DEBUG msg="connection closed" server=peer.test:1 reason=age`}, b.lines())
+	})
+}

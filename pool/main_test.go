@@ -155,3 +155,17 @@ func leaseAsync(ctx context.Context, p *pool.Pool) <-chan leaseResult {
 	}()
 	return ch
 }
+
+func leaseMany(t testing.TB, p *pool.Pool, n int) (conns []*pool.Conn) {
+	t.Helper()
+	for range n {
+		conns = append(conns, lease(t, p))
+	}
+	return conns
+}
+
+func putAll(p *pool.Pool, conns []*pool.Conn) {
+	for _, c := range conns {
+		p.Put(c)
+	}
+}

@@ -56,3 +56,16 @@ func TestRenewCoversARunningDial(t *testing.T) {
 		require.Zero(t, s.open())
 	})
 }
+
+// The time that Renew has picked for a connection holds for all its later leases.
+func TestRenewalTimeIsPickedOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPool(t, pool.Options{DialFunc: new(peer).dial})
+		c := lease(t, p)
+		p.Renew(100 * 365 * 24 * time.Hour)
+		at := c.Expires()
+
+		p.Put(c)
+		require.Equal(t, at, lease(t, p).Expires())
+	})
+}

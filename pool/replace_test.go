@@ -75,7 +75,7 @@ func TestACanceledReplacementIsNotRepeated(t *testing.T) {
 		p := newPool(t, pool.Options{Size: 8, DialFunc: server.dial, Handshake: func(ctx context.Context, _ *pool.Dial) error {
 			return sleep(ctx, 3*time.Second)
 		}})
-		poolhook.Of(p).SetKiller(poolhook.Killer[*pool.Conn]{Kill: func(context.Context, []*pool.Conn) poolhook.KillResult { return poolhook.Killed }})
+		poolhook.Of(p).SetKiller(poolhook.Killer[*pool.Conn]{Kill: killAll})
 		lost, idle := lease(t, p), lease(t, p)
 		p.Put(idle)
 		p.Remove(lost, errBoom)
@@ -101,7 +101,7 @@ func TestLossAfterAReplacementDelaysNoCaller(t *testing.T) {
 				p := newPool(t, pool.Options{Size: 8, DialFunc: server.dial, Handshake: func(ctx context.Context, _ *pool.Dial) error {
 					return sleep(ctx, takes)
 				}})
-				poolhook.Of(p).SetKiller(poolhook.Killer[*pool.Conn]{Kill: func(context.Context, []*pool.Conn) poolhook.KillResult { return poolhook.Killed }})
+				poolhook.Of(p).SetKiller(poolhook.Killer[*pool.Conn]{Kill: killAll})
 				for _, c := range []*pool.Conn{lease(t, p), lease(t, p), lease(t, p), lease(t, p), lease(t, p)} {
 					p.Put(c)
 				}
@@ -117,4 +117,62 @@ func TestLossAfterAReplacementDelaysNoCaller(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A replacement is dialed only for a loss, for a caller that can use it, and within Size.
+func TestReplacementIsDialedOnlyIfDue(t *testing.T) {
+	background := func(context.Context) context.Context { return context.Background() }
+	canceled := func(context.Context) context.Context {
+		ctx, cancel := context.WithCancel(context.Background())
+		cancel()
+		return ctx
+	}
+
+	for name, test := range map[string]struct {
+		why   error
+		ctx   func(ofHook context.Context) context.Context
+		dials int
+	}{
+		"a loss":            {errBoom, background, 1},
+		"a clean end":       {nil, background, 0},
+		"a canceled caller": {errBoom, canceled, 0},
+		"a hook's lease":    {errBoom, context.WithoutCancel, 0},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			server := new(peer)
+			var ofHook context.Context
+			p := newPool(t, pool.Options{DialFunc: server.dial, OnConnect: func(ctx context.Context, _ *pool.Conn) error {
+				ofHook = ctx
+				return nil
+			}})
+			poolhook.Of(p).SetKiller(poolhook.Killer[*pool.Conn]{Kill: killAll})
+			idle, lost := lease(t, p), lease(t, p)
+			p.Put(idle)
+			p.Remove(lost, test.why)
+
+			_, _ = p.Lease(test.ctx(ofHook))
+			synctest.Wait()
+			require.Equal(t, 2+test.dials, server.dials(), name)
+			require.Equal(t, server.open(), p.Stats().Open, name)
+		})
+	}
+}
+
+func TestReplacementStaysWithinSize(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := new(peer)
+		p := newPool(t, pool.Options{Size: 2, DialFunc: server.dial})
+		poolhook.Of(p).SetKiller(poolhook.Killer[*pool.Conn]{Kill: killAll})
+		old, lost := lease(t, p), lease(t, p)
+
+		// The waiter takes the slot of the lost connection, and does not count as its replacement.
+		waiter := leaseAsync(t.Context(), p)
+		synctest.Wait()
+		p.Remove(lost, errBoom)
+		require.NoError(t, (<-waiter).err)
+		p.Put(old)
+
+		require.Same(t, old.Conn, lease(t, p).Conn)
+		require.Equal(t, 2, server.maxOpen())
+	})
 }

@@ -3,6 +3,7 @@ package pool_test
 import (
 	"context"
 	"crypto/tls"
+	"math"
 	"net"
 	"syscall"
 	"testing"
@@ -46,6 +47,8 @@ func TestKeepAliveAndUserTimeoutAreSet(t *testing.T) {
 		"none":        {pool.Options{KeepAlive: -1, UserTimeout: -1}, 0, 0, 0, 0},
 		"own dialer":  {pool.Options{DialFunc: own, KeepAlive: 3 * time.Second}, 1, 3, 1, 30_000},
 		"left alone":  {pool.Options{DialFunc: tuned, UserTimeout: -1}, 1, 15, 5, 1234},
+		"at the caps": {pool.Options{KeepAlive: 32767 * time.Second, UserTimeout: math.MaxInt32 * ms}, 1, 32767, 10923, math.MaxInt32},
+		"above them":  {pool.Options{KeepAlive: 32768 * time.Second, UserTimeout: (math.MaxInt32 + 1) * ms}, 1, 32767, 10923, math.MaxInt32},
 		"none on own": {pool.Options{DialFunc: own, KeepAlive: -1}, 0, 0, 0, 30_000},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -90,6 +93,7 @@ func TestTLSSocketLimitsUnsentBytes(t *testing.T) {
 				raw = s.NetConn()
 			}
 			require.Equal(t, tc.unsent, sockopt(t, raw, unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT))
+			require.Equal(t, 30_000, sockopt(t, raw, unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT))
 		})
 	}
 }
@@ -131,4 +135,23 @@ func TestUnsupportedSocketOptionIsIgnored(t *testing.T) {
 	require.Error(t, pool.SetTCP(c.(*net.TCPConn), unix.TCP_USER_TIMEOUT, -1), "an option that it refuses is one")
 	require.NoError(t, c.Close())
 	require.ErrorIs(t, pool.SetTCP(c.(*net.TCPConn), 9999, 1), net.ErrClosed)
+}
+
+// A socket that rejects all TCP options as unsupported, as a Unix socket does, is usable too.
+func TestSocketWithoutTCPOptionsIsAccepted(t *testing.T) {
+	c, err := net.Dial("tcp", listen(t, drain))
+	require.NoError(t, err)
+	defer c.Close()
+
+	other, err := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	require.NoError(t, err)
+	defer unix.Close(other)
+
+	rc, err := c.(syscall.Conn).SyscallConn()
+	require.NoError(t, err)
+	var replaced error
+	require.NoError(t, rc.Control(func(fd uintptr) { replaced = unix.Dup3(other, int(fd), unix.O_CLOEXEC) }))
+	require.NoError(t, replaced)
+
+	require.NoError(t, pool.SetTCP(c.(*net.TCPConn), unix.TCP_USER_TIMEOUT, 1))
 }
