@@ -12,8 +12,9 @@ import (
 
 // topology parses space-separated rows such as "a,a2=0-99,200", in which master a and its replica
 // a2 serve slots 0 to 99 and 200. Node a gets the address "a:1"; written as "a!", it gets none.
-func topology(rows string) cluster.Topology {
-	var shards []cluster.Shard
+func topology(rows string) cluster.Topology { return cluster.NewTopology(shardsOf(rows)) }
+
+func shardsOf(rows string) (shards []cluster.Shard) {
 	for row := range strings.FieldsSeq(rows) {
 		nodes, slots, _ := strings.Cut(row, "=")
 		var s cluster.Shard
@@ -33,7 +34,7 @@ func topology(rows string) cluster.Topology {
 		}
 		shards = append(shards, s)
 	}
-	return cluster.NewTopology(shards)
+	return shards
 }
 
 const (
