@@ -111,3 +111,35 @@ func TestBreakerRecoversAfterProbePanics(t *testing.T) {
 		require.NoError(t, call(&scripted.Cmd{Token: "good"}))
 	})
 }
+
+// The breaker opens once dials have failed for After, and then admits one command per Every, however
+// many more dials fail. A handshake closes it, and the next outage starts from zero.
+//
+// Each character of a script is a step: f is a failed dial, h a handshake, and a dot one second. A plus
+// or a minus is a command that is admitted or rejected.
+func TestBreakerFollowsItsTimes(t *testing.T) {
+	for name, script := range map[string]string{
+		"a short outage":     "f++.f++h.f++",
+		"it opens at After":  "f..++f--",
+		"one probe in Every": "f..f-..-.+-..-.+-",
+		"failures in a row":  "f..f.f.f-.f+-",
+		"a handshake":        "f..f-h++.++",
+		"a second outage":    "f..f-hf++.f++.f-",
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			b := &cluster.Breaker{After: 2 * time.Second, Every: 3 * time.Second}
+			for i, step := range script {
+				switch step {
+				case 'f':
+					b.Observe(fdengine.Event{Kind: fdengine.EventLeaseFailed, Err: errRefused})
+				case 'h':
+					b.Observe(fdengine.Event{Kind: fdengine.EventSessionStart})
+				case '.':
+					time.Sleep(time.Second)
+				default:
+					require.Equal(t, step == '+', b.Gate(t.Context(), nil) == nil, "%s: %s", name, script[:i+1])
+				}
+			}
+		})
+	}
+}

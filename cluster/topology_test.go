@@ -83,6 +83,23 @@ func TestTopologyMapsSlotsToShards(t *testing.T) {
 	require.Equal(t, topology("a,a2,a3=0-9 b=10"), topology("b=10 a,a3,a2=0-9"), "servers list in any order")
 }
 
+// NewTopology ignores what has no identity, and leaves its argument as it was.
+func TestNewTopologyToleratesOddRows(t *testing.T) {
+	rows := func() []cluster.Shard {
+		return append(shardsOf("b=10 !,x=5 a,a3,!,a2=0"), cluster.Shard{Slots: []cluster.Range{{First: 7, Last: 7}}})
+	}
+
+	given := rows()
+	got := cluster.NewTopology(given)
+	require.Equal(t, shardsOf("a,a2,a3=0 b=10"), got.Shards())
+	require.Equal(t, rows(), given)
+}
+
+func TestEmptyIDNamesNoNode(t *testing.T) {
+	withoutIDs := cluster.NewTopology([]cluster.Shard{{Nodes: []cluster.Node{{Addr: "a:1"}}}})
+	require.False(t, withoutIDs.HasNode(""))
+}
+
 func TestContinueMatchesOldAndNewShards(t *testing.T) {
 	for name, tc := range map[string]struct {
 		old, next string
@@ -101,6 +118,10 @@ func TestContinueMatchesOldAndNewShards(t *testing.T) {
 		"a moved replica is promoted":     {"a,a2,a3=0-99 b=100", "a,a2=0-99 a3,b=100", []int{0, 1}, nil},
 		"a shard splits":                  {"a,a2=0-99", "a=0-9 a2=10-99", []int{0, -1}, nil},
 		"a shard splits, replica first":   {"a,a2=0-99", "a2=0-9 a=10-99", []int{-1, 0}, nil},
+		"a promotion beats a common node": {"a,a2,a3=0-99", "x,a3=0-9 a2=10-99", []int{-1, 0}, nil},
+		"a promotion beats the slots":     {"a,a2=0-99 b=100", "x=0-99 a2=100", []int{-1, 0}, []int{1}},
+		"a common node beats the slots":   {"a,a2=0-99 b=100", "x=0-99 y,a2=100", []int{-1, 0}, []int{1}},
+		"a single slot changes hands":     {"a=0-99 b=100", "a=0-99 x=100", []int{0, 1}, nil},
 		"only the address is new":         {"a!=0-99", "a=0-99", []int{0}, nil},
 		"unknown nodes take over":         {fullView, "x=0-8191 b=8192-16383", []int{0, 1}, nil},
 		"another cluster":                 {fullView, "x=0-99 y=100-16383", []int{0, 1}, nil},
@@ -124,6 +145,8 @@ func TestBestTopologyPrefersMostSlots(t *testing.T) {
 		"a tie: the redirect target":     {[]string{failoverView, fullView, fullView}, true, 0},
 		"a tie: the majority":            {[]string{fullView, failoverView, failoverView}, false, 1},
 		"a tie of all":                   {[]string{failoverView, fullView}, false, 0},
+		"the same two, listed last":      {[]string{failoverView, partialView, partialView}, false, 0},
+		"a tie beside a partial target":  {[]string{partialView, fullView, failoverView, failoverView}, true, 2},
 		"two partitioned nodes agree":    {[]string{partialView, partialView, failoverView}, false, 2},
 	} {
 		var answers []cluster.Topology

@@ -2,6 +2,7 @@ package pool_test
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"strings"
 	"sync"
@@ -199,5 +200,26 @@ func TestConnThatLeaseSkipsIsLogged(t *testing.T) {
 
 		lease(t, p)
 		require.Equal(t, []string{`level=DEBUG msg="connection closed" server=peer.test:1 reason=age`}, b.lines())
+	})
+}
+
+// Lines reach a slow handler one at a time, in order, however they are grouped.
+func TestLinesKeepTheirOrder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var b logBuffer
+		log := pool.NewLogger(slog.New(unlockedHandler{w: slowWriter{&b}}))
+
+		var want []string
+		for i := range 50 {
+			want = append(want, fmt.Sprint(i))
+			log.Log(slog.LevelInfo, want[i])
+			if i%5 == 4 {
+				synctest.Wait()
+			}
+			if i%10 == 9 {
+				time.Sleep(time.Minute)
+			}
+		}
+		require.Equal(t, want, b.lines())
 	})
 }

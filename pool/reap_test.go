@@ -83,3 +83,15 @@ func TestNegativeIdleTimeoutKeepsConns(t *testing.T) {
 		require.Equal(t, 1, s.dials())
 	})
 }
+
+// The half second that a connection beyond MaxIdle gets does not extend a shorter IdleTimeout.
+func TestSurplusConnObeysIdleTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server := new(peer)
+		p := newPool(t, pool.Options{DialFunc: server.dial, MaxIdle: 1, IdleTimeout: 100 * ms})
+		putAll(p, leaseMany(t, p, 2))
+
+		time.Sleep(100 * ms)
+		requireEmpty(t, p, server)
+	})
+}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/dialctx"
 	"github.com/fdengine/fullduplex/pool"
 )
 
@@ -213,4 +214,22 @@ func TestSlowFindYieldsToNewerAddress(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The error of Find names no address, even if the same dial has had one before.
+func TestFindErrorOfARedialHasNoAddr(t *testing.T) {
+	server := new(peer)
+	p := newPool(t, pool.Options{
+		Find: func(context.Context, bool) (string, error) {
+			if server.dials() > 0 {
+				return "", errBoom
+			}
+			return "a.test:1", nil
+		},
+		DialFunc:  server.dial,
+		Handshake: func(context.Context, *pool.Dial) error { return dialctx.Again{Err: errBoom} },
+	})
+
+	_, err := p.Lease(t.Context())
+	require.Equal(t, &pool.DialError{Phase: pool.PhaseFind, Err: errBoom}, err)
 }
