@@ -291,3 +291,17 @@ func TestRefresherLeavesTheAnswerUnchanged(t *testing.T) {
 		require.Equal(t, shardsOf(partialView), given.Shards())
 	})
 }
+
+// A partitioned node keeps reporting the old master. The majority wins, whichever node is asked first.
+func TestRefresherFollowsTheMajorityOfItsSample(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var nodes fakeNodes
+		nodes.set(map[string]string{"a:1": "a,b,c=0", "b:1": "b,a,c=0", "c:1": "b,a,c=0"})
+		r := cluster.NewRefresher(cluster.RefresherOptions{Seeds: []string{"b:1"}, Ask: nodes.Ask})
+		defer r.Close()
+
+		for range 16 {
+			require.Equal(t, "b", masters(waitFor(t, r), 0))
+		}
+	})
+}

@@ -159,7 +159,11 @@ func changeViews(c *comparison, answers map[string]viewAnswer, views [][]*view, 
 	randomCluster := func() []*view { return views[oneOf(c, 0, 0, 0, 0, 0, 1, 1, 1, 2, 3)] }
 	ofCluster := randomCluster()
 	common := oneOf(c, ofCluster...)
-	changes, dissents, fails := oneOf(c, 1, 1, 2), oneOf(c, 1, 3, 100), oneOf(c, 2, 6, 100)
+
+	// One in so many servers changes its answer, has a view of its own, or fails.
+	changes := oneOf(c, 1, 1, 2)
+	dissents := oneOf(c, 1, 3, 100)
+	fails := oneOf(c, 2, 6, 100)
 	refusing := c.oneIn(10)
 
 	for _, addr := range []string{"a:1", "b:1", "c:1", "d:1", "e:1", "s:1", "x:1", "y:1"} {
