@@ -14,7 +14,7 @@ import (
 func TestMastersAgreesWithItsReference(t *testing.T) {
 	listed := []string{"a:1", "b:1", "c:1"}
 
-	forEachOrder(t, 250, 4, func(uint64) []string { return listed }, func(c *comparison) {
+	forEachOrder(t, 250, 12, func(uint64) []string { return listed }, func(c *comparison) {
 		var nodes servers[cluster.Role]
 		var moved hook
 		addrs := slices.Clone(c.addrs)

@@ -18,7 +18,7 @@ import (
 func TestSentinelAgreesWithItsReference(t *testing.T) {
 	configured := func(seed uint64) []string { return []string{"p:1", "q:1", "r:1"}[:3-oneIf(seed%3 == 0)] }
 
-	forEachOrder(t, 200, 3, configured, func(c *comparison) {
+	forEachOrder(t, 200, 9, configured, func(c *comparison) {
 		var sentinels servers[cluster.Master]
 		var roles servers[cluster.Role]
 		var moved hook
