@@ -177,7 +177,7 @@ func (s *servers[T]) ask(ctx context.Context, addr string) (T, error) {
 	case <-time.After(a.delay):
 		return a.value, a.err
 	case <-ctx.Done():
-		time.Sleep(1) // so that the poll has ended
+		time.Sleep(time.Nanosecond) // so that the poll has ended
 		return a.value, ctx.Err()
 	}
 }

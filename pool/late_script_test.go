@@ -65,7 +65,7 @@ func TestLateDialEndsWithoutDialTimeout(t *testing.T) {
 			time.Sleep(time.Until(end) - 1)
 			require.Equal(t, "0 timeout", d.state())
 
-			time.Sleep(1)
+			time.Sleep(time.Nanosecond)
 			require.Empty(t, d.state())
 			require.Zero(t, d.pool.Stats().Open)
 		})

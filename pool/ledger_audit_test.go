@@ -77,7 +77,7 @@ func (l *ledger) reasonsToClose(s *socket) []pool.Reason {
 	}
 
 	// A caller that detaches can drop its dial for an idle connection, before any hook has seen that dial.
-	unseen := count(l.callers, func(c *caller) bool { return c.detaches && !c.returned })
+	unseen := count(l.callers, (*caller).mayDetach)
 	if len(l.lost) > 0 && l.slots()+unseen >= l.options.Size {
 		reasons = append(reasons, pool.ReasonFence)
 	}

@@ -63,6 +63,8 @@ type caller struct {
 	dialError          *pool.DialError // from Lease, until the next audit
 }
 
+func (c *caller) mayDetach() bool { return c.detaches && !c.returned }
+
 type callerKey struct{}
 
 // dial is a call of Find, DialFunc or Handshake that waits for its answer.
@@ -223,7 +225,10 @@ func (l *ledger) find(ctx context.Context, failed bool) (string, error) {
 
 	// A dial that takes over the slot of a failed one can start before that failure is recorded.
 	immediate := ctx.Value(callerKey{}).(*caller).step == l.steps
-	if immediate && failed != l.failed && !(failed && l.late) {
+
+	// A caller that detaches can hand back a late dial at any time, which counts as a failure too.
+	late := l.late || slices.ContainsFunc(l.callers, (*caller).mayDetach)
+	if immediate && failed != l.failed && !(failed && late) {
 		l.fault("Find receives failed = %v", failed)
 	}
 

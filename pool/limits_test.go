@@ -62,7 +62,7 @@ func idleOf(t *testing.T, n int) int {
 	time.Sleep(500*ms - 1)
 	require.Equal(t, n, server.open())
 
-	time.Sleep(1)
+	time.Sleep(time.Nanosecond)
 	synctest.Wait()
 	return server.open()
 }
