@@ -42,9 +42,11 @@ func TestEventsReachAConnectionBetweenLeases(t *testing.T) {
 					} else {
 						p.Put(c)
 						socket.read = func([]byte) (int, error) { event.happen(p, role); return 0, os.ErrDeadlineExceeded }
-						next, err := p.Lease(t.Context())
-						if err == nil {
-							requireRetired(t, p, next, socket)
+
+						// A renewal's timer may fire only after the check. The lease then shows that it has expired.
+						if next, err := p.Lease(t.Context()); err == nil && next.Conn == socket {
+							require.True(t, reached(next.Expires()), "it is leased as if nothing had happened")
+							p.Put(next)
 						}
 					}
 
@@ -54,15 +56,6 @@ func TestEventsReachAConnectionBetweenLeases(t *testing.T) {
 			})
 		}
 	}
-}
-
-// requireRetired checks that the lease c has another socket than old, or has expired. It puts c back.
-func requireRetired(t *testing.T, p *pool.Pool, c *pool.Conn, old net.Conn) {
-	t.Helper()
-	if c.Conn == old {
-		require.True(t, reached(c.Expires()), "the connection is leased as if nothing had happened")
-	}
-	p.Put(c)
 }
 
 // A Lease that has reserved room for a dial gives it back if the pool is closed first.

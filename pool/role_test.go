@@ -233,3 +233,18 @@ func TestFindErrorOfARedialHasNoAddr(t *testing.T) {
 	_, err := p.Lease(t.Context())
 	require.Equal(t, &pool.DialError{Phase: pool.PhaseFind, Err: errBoom}, err)
 }
+
+// A holder that has stopped waiting is no evidence against the cached address.
+func TestFindIsNotNotifiedOfContextErrors(t *testing.T) {
+	for _, why := range []error{context.Canceled, context.DeadlineExceeded} {
+		p := newPool(t, pool.Options{DialFunc: new(peer).dial, Find: func(_ context.Context, failed bool) (string, error) {
+			if failed {
+				t.Errorf("Find is told of a failure after %v", why)
+			}
+			return "a.test:1", nil
+		}})
+
+		p.Remove(lease(t, p), why)
+		lease(t, p)
+	}
+}
