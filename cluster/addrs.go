@@ -84,7 +84,7 @@ func Announced(addr, from string, translate func(addr string) string) string {
 func parseAddr(s string, port uint16) (string, error) {
 	host, digits := s, ""
 	// If the port is mandatory, it follows the last colon, so "::1:6379" means "[::1]:6379".
-	bare := strings.HasSuffix(s, "]") || port != 0 && !strings.HasPrefix(s, "[") && isIP(s)
+	bare := strings.HasSuffix(s, "]") || port != 0 && isIP(s)
 	if colon := strings.LastIndexByte(s, ':'); colon >= 0 && !bare {
 		host, digits = s[:colon], s[colon+1:]
 		n, err := strconv.ParseUint(digits, 10, 16)

@@ -47,7 +47,7 @@ func (c *Conn) AfterRenew(f func()) (stop func() bool) { return context.AfterFun
 // called whenever c becomes idle or leased, because Renew misses a connection that is neither.
 func (p *Pool) scheduleRenewalLocked(c *Conn) {
 	r := c.renewal
-	if p.mu.renewedAt.IsZero() || c.created.After(p.mu.renewedAt) {
+	if c.created.After(p.mu.renewedAt) { // also before the first Renew
 		return
 	}
 	if at := r.at.Load(); at != nil && at.Sub(p.mu.renewedAt) <= max(p.mu.renewWithin, 0) {
