@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"runtime"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -36,7 +35,11 @@ type record struct {
 	settledAt    time.Duration
 	canceledAt   time.Duration // when the context was canceled or expired; 0 = never
 	decodedAt    time.Duration
-	withdrawnOn  int // number of connections dialed when Withdraw was called; 0 = never
+	withdrawnOn  int  // number of connections dialed when Withdraw was called; 0 = never
+	withdrawn    bool // Withdraw was called
+	oversized    bool // the server sent a reply that exceeds MaxReply
+	shown        int  // calls of OnReply
+	samples      []fdengine.Sample
 	decodes      int
 	sends        int
 	maybe        bool
@@ -89,7 +92,7 @@ func (c *command) preamble(request []byte) int {
 func newCommand(r *record) fdengine.Command {
 	p := r.plan
 	c := &command{r: r, token: p.token, pad: strings.Repeat("x", p.size)}
-	c.spec = fdengine.Spec{Class: p.class, Budget: p.budget, Timeout: p.timeout, FailFast: p.failFast, Opaque: p.opaque}
+	c.spec = fdengine.Spec{Class: p.class, Budget: p.budget, Timeout: p.timeout, FailFast: p.failFast, Opaque: p.opaque, Atomic: p.atomic}
 	switch p.leading {
 	case "ASKING":
 		c.spec.Frames, c.spec.Skip = 2, 1
@@ -113,7 +116,14 @@ func (c *command) self() *command { return c }
 
 func commandOf(cmd fdengine.Command) *command { return cmd.(interface{ self() *command }).self() }
 
-func (c *command) Spec() fdengine.Spec { return c.spec }
+func (c *command) Name() string { return c.r.plan.token }
+
+func (c *command) Spec() fdengine.Spec {
+	if c.r.plan.encode == "panics in Spec" {
+		c.r.w.crash(byPanic, "Spec")
+	}
+	return c.spec
+}
 
 var (
 	errEncode = errors.New("cannot encode")
@@ -125,7 +135,7 @@ func (c *command) AppendRequest(dst []byte) ([]byte, error) {
 	case "fails":
 		return nil, errEncode
 	case "panics":
-		panic("encoder")
+		c.r.w.crash(byPanic, "encoder")
 	}
 	switch c.r.plan.leading {
 	case "ASKING":
@@ -169,10 +179,10 @@ func (c *command) DecodeReply(reply fdengine.Reply) error {
 		return errDecode
 	case "panics":
 		w.poison()
-		panic("decoder")
+		w.crash(byPanic, "decoder")
 	case "exits":
 		w.poison()
-		w.exit()
+		w.crash(byGoexit, "decoder")
 	}
 	if r.plan.leading == "ECHO" {
 		rest, ok := strings.CutPrefix(frame, string(scripted.AppendBulk(nil, "p"+c.token)))
@@ -224,9 +234,9 @@ func (j judging) Verdict(frames []byte, maybe bool) fdengine.Verdict {
 			c.panicked = true
 			r.w.poison()
 			if r.plan.judge == "exits" {
-				r.w.exit()
+				r.w.crash(byGoexit, "judge")
 			}
-			panic("judge")
+			r.w.crash(byPanic, "judge")
 		}
 	case "retires":
 		r.w.poison()
@@ -258,9 +268,9 @@ func (w *world) Complete(cmd fdengine.Command, err error) {
 	c.release()
 	switch r.plan.done {
 	case "panics":
-		panic("completion")
+		w.crash(byPanic, "completion")
 	case "exits":
-		runtime.Goexit()
+		w.crash(byGoexit, "completion")
 	case "submits":
 		w.submit(w.prepare(r.plan.child, "TrySubmit", ctxPlan{}, nil))
 	case "does":

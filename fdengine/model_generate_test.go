@@ -22,7 +22,9 @@ type generator struct {
 	p *program
 
 	// Probabilities of each kind of fault, per command, connection or call.
-	server, net, cancel, decode, encode, judge, done float64
+	server, net, cancel, timeout, slow, decode, encode, judge, done, atomic, crash float64
+	// subsets holds the choices that favor makes at each site. It is nil without a profile.
+	subsets map[string][]int
 	// refuse enables refusals, and prefix enables commands of several requests.
 	refuse, prefix bool
 	ids            int
@@ -30,15 +32,12 @@ type generator struct {
 
 func generate(seed uint64) *program {
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, 0x5eed)), p: &program{seed: seed}}
-	chance := func() float64 { return pick(g, 0, 0, 0.05, 0.2, 0.5) }
-	g.server = chance()
-	g.net = chance()
-	g.cancel = chance()
-	g.decode = chance() / 4
-	g.encode = chance() / 4
-	g.judge = chance() / 2
-	g.done = chance() / 2
+	g.chooseRates()
 	p := g.p
+	p.gated = seed%3 != 0 && g.IntN(2) == 0
+	if g.atomic > 0 {
+		p.notAtomic = g.Uint64()
+	}
 	p.surplus = g.IntN(16) == 0
 	p.heal = g.IntN(2) == 0
 	p.observed = g.IntN(2) == 0
@@ -74,6 +73,13 @@ func generate(seed uint64) *program {
 	if seed%4 == 0 {
 		g.addWakeUps()
 	}
+	if g.IntN(4) == 0 {
+		g.addPool()
+	}
+	if g.IntN(8) == 0 {
+		g.addIdleRelease()
+	}
+	g.addHooks()
 	return p
 }
 
@@ -97,7 +103,6 @@ func (g *generator) options() {
 	o.Budget = pick(g, 0, 1, 2, -1)
 	o.BackoffMin, o.BackoffMax = pick(g, ms, 5*ms, 0), pick(g, 10*ms, 40*ms, 0)
 	o.MaxOutage = pick(g, 0, 100*ms, 500*ms, -1)
-	o.IdleRelease = pick(g, 0, 0, 0, 0, 0, 0, 0, 30*time.Second)
 	o.MaxHold = pick(g, 0, 0, 0, 0, 0, 0, time.Second, time.Second)
 	o.MaxReply = pick(g, 0, 0, 0, 0, 0, 2048)
 	o.MaxRequest = pick(g, 0, 0, 0, 0, 0, 0, 0, 8192)
@@ -107,7 +112,7 @@ func (g *generator) caller() (steps []step) {
 	streams, streamChance := g.IntN(3), g.Float64()
 	eager := streams > 0 && g.IntN(3) == 0 // pipeline many commands on one stream
 	for range 1 + g.IntN(16) {
-		s := step{stream: -1, op: pick(g, "Do", "Do", "Do", "Do", "Submit", "Submit", "Submit", "Submit", "TrySubmit", "DoBatch", "DoBatch", "Ping", "pause", "Flush", "Reset")}
+		s := step{stream: -1, op: favor(g, "op", "Do", "Do", "Do", "Do", "Submit", "Submit", "Submit", "Submit", "TrySubmit", "DoBatch", "DoBatch", "Ping", "pause", "Flush", "Reset")}
 		switch {
 		case eager && g.IntN(4) > 0:
 			s.op, s.stream = pick(g, "Submit", "Submit", "TrySubmit", "Do"), 0
@@ -120,7 +125,9 @@ func (g *generator) caller() (steps []step) {
 			s.wait = g.span(0, 10*ms)
 		}
 		if g.hit(g.cancel) {
-			s.ctx = ctxPlan{pick(g, "gone before", "after", "deadline", "on arrival", "in its decoder"), pick(g, 0, g.span(0, ms), g.span(0, 40*ms))}
+			s.ctx = ctxPlan{g.cancellation(), pick(g, 0, g.span(0, ms), g.span(0, 40*ms))}
+		} else if s.op == "Submit" && g.hit(g.timeout) {
+			s.ctx = ctxPlan{"deadline", g.span(0, 80*ms)}
 		}
 		switch s.op {
 		case "Do", "Submit", "TrySubmit":
@@ -132,9 +139,6 @@ func (g *generator) caller() (steps []step) {
 			s.cmds, s.uniform = g.batch()
 		case "pause":
 			s.wait = g.span(10*ms, 200*ms)
-			if g.p.opt.IdleRelease > 0 && g.IntN(4) == 0 {
-				s.wait = 32 * time.Second
-			}
 			if g.p.opt.MaxHold > 0 && g.IntN(4) == 0 {
 				s.wait = time.Second
 			}
@@ -147,10 +151,15 @@ func (g *generator) caller() (steps []step) {
 	return steps
 }
 
+func (g *generator) cancellation() string {
+	return favor(g, "cancel", "gone before", "after", "deadline", "on arrival", "in its decoder")
+}
+
 // batch returns the commands of a DoBatch. If they are uniform, most of them share the settings that
-// let the engine send them as runs.
+// let the engine send them as runs. In a mixed batch, some differ in one setting.
 func (g *generator) batch() (cmds []*plan, uniform bool) {
 	uniform = g.IntN(3) > 0
+	mixed := g.IntN(2) == 0
 	n := 1 + g.IntN(12)
 	if uniform && g.IntN(40) == 0 {
 		n = 100 + g.IntN(150) // fills a Window that allows short runs
@@ -162,9 +171,10 @@ func (g *generator) batch() (cmds []*plan, uniform bool) {
 		}
 		cmds = append(cmds, pl)
 		if uniform {
-			pl.budget = cmds[0].budget
-			pl.failFast = cmds[0].failFast
-			pl.timeout = cmds[0].timeout
+			pl.shareSettings(cmds[0])
+		}
+		if uniform && mixed && i > 0 && i < 12 {
+			g.varySetting(pl)
 		}
 		if uniform && g.IntN(8) > 0 {
 			pl.leading = ""
@@ -182,6 +192,25 @@ func (g *generator) batch() (cmds []*plan, uniform bool) {
 	return cmds, uniform
 }
 
+// shareSettings gives pl the settings of other that all commands of a run have in common.
+func (pl *plan) shareSettings(other *plan) {
+	pl.budget = other.budget
+	pl.failFast = other.failFast
+	pl.timeout = other.timeout
+}
+
+// varySetting may change one of the settings that shareSettings sets.
+func (g *generator) varySetting(pl *plan) {
+	switch g.IntN(8) {
+	case 0:
+		pl.budget = pick(g, -1, 1, 3)
+	case 1:
+		pl.failFast = !pl.failFast
+	case 2, 3:
+		pl.timeout = pick(g, 0, g.span(ms, 60*ms))
+	}
+}
+
 func (g *generator) plan(parent bool) *plan {
 	g.ids++
 	pl := &plan{token: fmt.Sprintf("c%d", g.ids), class: pick(g, carry.NoRetry, carry.Replay, carry.Replay)}
@@ -190,7 +219,8 @@ func (g *generator) plan(parent bool) *plan {
 	if g.prefix && g.IntN(3) == 0 {
 		pl.leading, pl.declares = pick(g, "ASKING", "ECHO", "ECHO"), g.IntN(2) == 0
 	}
-	if g.hit(g.cancel / 2) {
+	pl.atomic = g.hit(g.atomic)
+	if g.hit(g.timeout) {
 		pl.timeout = pick(g, ms, g.span(ms, 50*ms))
 	}
 	pl.size = g.IntN(60)
@@ -200,16 +230,19 @@ func (g *generator) plan(parent bool) *plan {
 		pl.size = 100 + g.IntN(4000)
 	}
 	if g.hit(g.encode) {
-		pl.encode = pick(g, "fails", "panics")
+		pl.encode = pick(g, "fails", "panics", "panics in Spec")
+		if g.p.gated && g.IntN(2) == 0 {
+			pl.encode = pick(g, "is vetoed", "panics in Gate")
+		}
 	}
 	if g.hit(g.decode) {
 		pl.decode = pick(g, "fails", "panics", "exits")
 	}
 	if g.hit(g.judge) && !g.p.surplus {
-		pl.judge, pl.times = pick(g, "delivers", "again", "retires", "cuts", "panics", "exits"), 1+g.IntN(3)
+		pl.judge, pl.times = favor(g, "judge", "delivers", "again", "retires", "cuts", "panics", "exits"), 1+g.IntN(3)
 	}
 	if parent && g.hit(g.done) {
-		pl.done = pick(g, "panics", "exits", "submits", "submits", "does", "blocks")
+		pl.done = favor(g, "done", "panics", "exits", "submits", "submits", "does", "blocks")
 		if !g.p.heal && g.IntN(8) == 0 {
 			pl.done = pick(g, "closes", "shuts down")
 		}
@@ -219,6 +252,8 @@ func (g *generator) plan(parent bool) *plan {
 		g.p.slowCompletions = g.p.slowCompletions || pl.done == "does" || pl.done == "blocks"
 	}
 	switch {
+	case g.hit(max(g.slow, g.timeout) / 2):
+		pl.acts = []act{delayed(g.span(0, 40*ms))}
 	case !g.hit(g.server):
 	case g.refuse && g.IntN(4) == 0:
 		a := g.refusal()
@@ -233,6 +268,8 @@ func (g *generator) plan(parent bool) *plan {
 	return pl
 }
 
+func delayed(d time.Duration) act { return act{Action: scripted.Delay(d), name: "delay"} }
+
 // act returns a random server action for one attempt of a command.
 func (g *generator) act() act {
 	named := func(name string, a scripted.Action) act { return act{Action: a, name: name} }
@@ -242,7 +279,7 @@ func (g *generator) act() act {
 	all := []act{
 		named("drop before", scripted.Action{DropBefore: true, Reset: reset}),
 		named("drop after", scripted.Action{DropAfter: true, Reset: reset}),
-		named("delay", scripted.Delay(2*late)),
+		delayed(2 * late),
 		named("late drop before", scripted.Action{Delay: late, DropBefore: true, Reset: reset}),
 		named("late drop after", scripted.Action{Delay: late, DropAfter: true, Reset: reset}),
 		named("stall", scripted.Stall()),
@@ -263,11 +300,11 @@ func (g *generator) act() act {
 	if g.refuse {
 		all = append(all, g.refusal(), g.refusal(), g.refusal(), g.refusal())
 	}
-	return pick(g, all...)
+	return favor(g, "act", all...)
 }
 
 func (g *generator) refusal() act {
-	line := pick(g, "LOADING soon", "TRYAGAIN retry=7", "BUSY", "READONLY no", "ERR no", "MOVED 1 there:1", "ASK 1 there:1")
+	line := favor(g, "refusal", "LOADING soon", "TRYAGAIN retry=7", "BUSY", "READONLY no", "ERR no", "MOVED 1 there:1", "ASK 1 there:1")
 	if g.IntN(6) == 0 {
 		return act{Action: scripted.Action{Refuse: line, Close: true}, name: "last " + line, last: true}
 	}
@@ -305,7 +342,7 @@ func (g *generator) dialOnce() dialFault {
 	on := func(f func(l *memnet.Lane), name string, args ...any) dialFault {
 		return dialFault{name: fmt.Sprintf(side+": "+name, args...), arm: func(c, _ *memnet.Conn) { f(lane(c)) }}
 	}
-	switch g.IntN(12) {
+	switch g.favorIndex("dial", 12) {
 	case 0:
 		return dialFault{name: "refused", err: os.NewSyscallError("connect", syscall.ECONNREFUSED)}
 	case 1:
@@ -358,7 +395,7 @@ func (g *generator) faults() {
 			continue
 		}
 		at = g.span(0, 200*ms)
-		switch g.IntN(10) {
+		switch g.favorIndex("event", 10) {
 		case 0, 1:
 			add("handoff mark", (*world).markHandoff)
 		case 2:

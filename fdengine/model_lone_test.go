@@ -3,7 +3,6 @@ package fdengine_test
 import (
 	"bytes"
 	"context"
-	"runtime"
 	"slices"
 	"strings"
 	"syscall"
@@ -49,7 +48,7 @@ func (g *generator) loneStep() step {
 		s.wait = g.span(90*ms, 110*ms) // about as long as the reader rests
 	}
 	if g.hit(g.cancel) {
-		s.ctx = ctxPlan{pick(g, "gone before", "after", "deadline", "on arrival", "in its decoder"), pick(g, 0, g.span(0, 3*ms))}
+		s.ctx = ctxPlan{g.cancellation(), pick(g, 0, g.span(0, 3*ms))}
 	}
 	s.cmds = []*plan{g.plan(false)}
 	if g.p.opt.AllowCallerIO {
@@ -71,6 +70,9 @@ func (g *generator) loneStep() step {
 	}
 	for _, pl := range s.cmds {
 		g.makeOwn(pl)
+		if s.encoded {
+			pl.shareSettings(s.cmds[0])
+		}
 	}
 	return s
 }
@@ -79,6 +81,7 @@ func (g *generator) loneStep() step {
 // commands lack. It also delays some replies by about a lone caller's timeout.
 func (g *generator) makeOwn(pl *plan) {
 	pl.own = true
+	pl.atomic = false
 	pl.leading, pl.declares = "", false
 	pl.judge, pl.encode = "", ""
 	if pl.decode == "exits" {
@@ -127,7 +130,7 @@ func (w *world) doPipeline(ctx context.Context, s step, cmds []fdengine.Command,
 // receiver delivers each reply of an encoded pipeline to its command.
 type receiver []fdengine.Command
 
-func (receiver) Name(int) string { return "ECHO" }
+func (r receiver) Name(i int) string { return commandOf(r[i]).Name() }
 
 func (r receiver) Receive(i int, frame []byte) error {
 	c := commandOf(r[i])
@@ -196,12 +199,4 @@ func (w *world) checkGoroutine(what string, r *record) {
 	if onCaller && !allowed {
 		w.violation("P11: a caller ran %s", what)
 	}
-}
-
-// exit calls Goexit, or panics if the binding has promised not to call that.
-func (w *world) exit() {
-	if w.p.opt.AllowCallerIO {
-		panic("instead of Goexit")
-	}
-	runtime.Goexit()
 }

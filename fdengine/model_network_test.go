@@ -7,8 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"runtime"
+	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/fdengine/fullduplex/internal/testrig/memnet"
@@ -24,7 +25,10 @@ type recordingConn struct {
 	conn       *pool.Conn
 	leaseCount int  // number of times the connection was leased; guarded by world.mu
 	poisoned   bool // the engine must not return the connection with Put; guarded by world.mu
-	now        func() time.Duration
+	mayEnd     bool // a reply or a crash may have made the engine close it; guarded by world.mu
+	notAtomic  bool
+	held       atomic.Pointer[tenure] // the current lease, or nil
+	w          *world
 
 	mu         sync.Mutex
 	at         time.Duration // when a byte was last written or read
@@ -34,17 +38,42 @@ type recordingConn struct {
 	reads      int    // calls of Read that returned bytes after the handshake
 	replies    []byte // those bytes
 	outAtReply int    // len(out) at the first read after the handshake; 0 = no such read yet
+
+	readCalls, writeCalls []transfer
+	blocked               bool          // a Write took time
+	stuckFor              time.Duration // how long a failed Write lasted without progress that counts
+	failed                bool          // the network or the server ended the connection
+	closed                bool          // the client did
+	closedAt              time.Duration
 }
 
 const handshakeReply = len("+PONG\r\n")
 
 func (c *recordingConn) Write(b []byte) (int, error) {
+	began := c.w.now()
 	n, err := c.Conn.Write(b)
+	crash := noCrash
+	if c.held.Load() != nil {
+		crash = c.w.drawCrash("Write")
+	}
+	defer c.w.crash(crash, "Write")
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.out = append(c.out, b[:n]...)
-	c.at = c.now()
-	if err != nil && !c.exact {
+	c.at = c.w.now()
+	c.writeCalls = append(c.writeCalls, transfer{began, c.at, len(c.out)})
+	c.blocked = c.blocked || c.at > began
+	c.noteErrorLocked(err)
+	if err != nil && (n == 0 || !c.exact || len(b) <= len(emptyLine)) {
+		c.stuckFor = c.at - began
+	}
+
+	if crash != noCrash {
+		c.failed = true
+		c.exact = false
+	}
+	if (err != nil || crash != noCrash) && !c.exact {
 		c.inDoubt = bytes.Clone(b)
 		n = 0 // simulate a connection that cannot report partial writes
 	}
@@ -53,10 +82,16 @@ func (c *recordingConn) Write(b []byte) (int, error) {
 
 func (c *recordingConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
+	if n > 0 && c.held.Load() != nil {
+		c.w.maybeCrashConn("Read")
+	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.noteErrorLocked(err)
 	if n > 0 {
-		c.at, c.replies = c.now(), append(c.replies, b[:n]...)
+		c.at, c.replies = c.w.now(), append(c.replies, b[:n]...)
+		c.readCalls = append(c.readCalls, transfer{c.at, c.at, len(c.replies)})
 	}
 	c.in += n
 	if n > 0 && c.in > handshakeReply {
@@ -66,11 +101,28 @@ func (c *recordingConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
+// noteErrorLocked records whether err, the result of a Read or Write, is a fault of the other side.
+func (c *recordingConn) noteErrorLocked(err error) {
+	if err != nil && !c.closed && !errors.Is(err, os.ErrDeadlineExceeded) {
+		c.failed = true
+	}
+}
+
+func (c *recordingConn) Close() error {
+	c.mu.Lock()
+	if !c.closed {
+		c.closed = true
+		c.closedAt = c.w.now()
+	}
+	c.mu.Unlock()
+	return c.Conn.Close()
+}
+
 // silent returns the time since c last read or wrote.
 func (c *recordingConn) silent() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.now() - c.at
+	return c.w.now() - c.at
 }
 
 // sent is one fully written command: a request with a token, and any leading request.
@@ -147,13 +199,14 @@ func (w *world) dial(ctx context.Context) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &recordingConn{Conn: nc.(*memnet.Conn), now: w.now, at: w.now()}
+	c := &recordingConn{Conn: nc.(*memnet.Conn), w: w, at: w.now()}
 	if w.p.inexact {
 		c.SetExactWrite(false)
 	}
 	c.exact = c.ExactWrite()
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	c.notAtomic = w.p.notAtomic>>(len(w.conns)%64)&1 == 1
 	w.conns = append(w.conns, c)
 	if w.p.hasSockets() {
 		return recordingSocket{recordingConn: c}, nil
@@ -186,9 +239,9 @@ func (w *world) Lease(ctx context.Context) (c *pool.Conn, err error) {
 	case fault == "fails":
 		return nil, errLease
 	case fault == "panics":
-		panic("lease")
+		w.crash(byPanic, "Lease")
 	case fault == "exits":
-		runtime.Goexit()
+		w.crash(byGoexit, "Lease")
 	case fault == "fails for good":
 		return nil, pool.Permanent(errLease)
 	default:
@@ -207,7 +260,30 @@ func (w *world) Lease(ctx context.Context) (c *pool.Conn, err error) {
 	if w.p.opt.MaxHold > 0 && w.leases%2 == 0 { // as a pool with MaxAge does; it strikes while calls are in flight
 		c.ExpireBy(time.Now().Add(time.Duration(w.leases) * 30 * time.Millisecond))
 	}
+	if w.leased.notAtomic {
+		c.NotAtomic = errNotAtomic
+	}
+
+	l := &tenure{conn: w.leased, began: w.now(), stale: !c.Expires().IsZero() && time.Until(c.Expires()) <= 0}
+	w.tenures = append(w.tenures, l)
+	w.leased.held.Store(l)
 	return c, nil
+}
+
+// endTenureLocked records the end of the lease of c. It returns nil if that has ended already.
+func (w *world) endTenureLocked(c *pool.Conn) *tenure {
+	w.leased = nil
+	l := c.Conn.(recorded).recording().held.Swap(nil)
+	if l == nil {
+		return nil
+	}
+
+	l.ended = w.now()
+	l.handoff = c.ShouldHandoff()
+	if !c.Expires().IsZero() {
+		l.expires = c.Expires().Sub(w.start)
+	}
+	return l
 }
 
 func (w *world) Put(c *pool.Conn) {
@@ -222,11 +298,13 @@ func (w *world) Put(c *pool.Conn) {
 	if n := nc.Out().Buffered(); n > harmless*len(emptyLine) && !w.p.surplus {
 		w.bad = append(w.bad, fmt.Sprintf("P7: a connection was Put with %d bytes that the server has not read", n))
 	}
-	w.leased = nil
+	w.endTenureLocked(c).put = true
 	w.mu.Unlock()
 	switch {
 	case fail:
-		panic("put")
+		w.crash(byPanic, "Put")
+	case w.p.pooled:
+		w.leaser.Put(c)
 	case c.ShouldHandoff():
 		w.leaser.Remove(c, errHandoff) // simulate a handoff to another owner
 	case !c.Expires().IsZero() && time.Until(c.Expires()) <= 0:
@@ -238,9 +316,13 @@ func (w *world) Put(c *pool.Conn) {
 
 func (w *world) Remove(c *pool.Conn, why error) {
 	w.mu.Lock()
-	w.leased = nil
+	if l := w.endTenureLocked(c); l != nil {
+		l.why = why
+	}
 	w.mu.Unlock()
+
 	w.leaser.Remove(c, why)
+	w.maybeCrash("Remove")
 }
 
 // poison records that the engine must not return the currently leased connection with Put.
@@ -249,6 +331,15 @@ func (w *world) poison() {
 	defer w.mu.Unlock()
 	if w.leased != nil && w.second == nil {
 		w.leased.poisoned = true
+	}
+	w.excuseLocked()
+}
+
+// excuseLocked records that the engine has a cause to close its connection. With two engines it
+// is unknown which one that is.
+func (w *world) excuseLocked() {
+	for _, c := range w.conns {
+		c.mayEnd = c.mayEnd || c.held.Load() != nil
 	}
 }
 

@@ -33,6 +33,8 @@ type evidence struct {
 	exact      bool              // every connection reports exact byte counts for failed writes
 	answeredAt []time.Duration   // times of the successful replies
 	bad        []string          // violations found so far
+
+	trips map[string][]roundTrip // by token
 }
 
 func (v *evidence) fail(format string, args ...any) {
@@ -75,6 +77,7 @@ func (w *world) check() []string {
 		v.countIgnored(c, log)
 		v.logs, v.conns = append(v.logs, log), append(v.conns, c)
 	}
+	v.checkTenures()
 	for _, r := range w.records {
 		if r.err == nil && !refusal(r) { // a delivered refusal does not end an outage
 			v.answeredAt = append(v.answeredAt, r.decodedAt)
@@ -83,6 +86,11 @@ func (w *world) check() []string {
 	for _, r := range w.records {
 		v.checkSettled(r)
 		v.checkTimes(r)
+		v.checkCause(r)
+		v.checkSample(r)
+		if w.p.onReply && !w.p.surplus {
+			v.checkOnReply(r)
+		}
 		if !w.p.surplus {
 			v.checkFate(r)
 			v.checkSends(r)
@@ -93,6 +101,23 @@ func (w *world) check() []string {
 	}
 	v.checkCounters()
 	return v.bad
+}
+
+// checkTenures checks each lease, and fills in v.trips.
+func (v *evidence) checkTenures() {
+	v.trips = map[string][]roundTrip{}
+	for _, c := range v.conns {
+		trips, leftover := c.roundTrips()
+		for _, x := range trips {
+			v.trips[x.token] = append(v.trips[x.token], x)
+		}
+
+		for _, l := range v.w.tenures {
+			if l.conn == c {
+				v.checkTenure(l, trips, leftover)
+			}
+		}
+	}
 }
 
 // countIgnored counts the commands that were written to c behind a last reply. log is its output.
@@ -239,7 +264,8 @@ func (v *evidence) checkSends(r *record) {
 		if spent && v.exact && written+v.truncated < budget+1 {
 			v.fail("P5: the budget of %s is spent after %d sends, it has %d: %v", tok, written, budget+1, r.err)
 		}
-		if ce.Fate == carry.MaybeExecuted && ce.Class == nil && !withdrawn(r) && r.decodes == 0 && !errors.As(r.err, new(*panics.Error)) && r.plan.class == carry.Replay {
+		ownFault := errors.As(r.err, new(*panics.Error)) && v.explains(r, ce.Cause) || errors.Is(r.err, errNotAtomic)
+		if ce.Fate == carry.MaybeExecuted && ce.Class == nil && !withdrawn(r) && r.decodes == 0 && !ownFault && r.plan.class == carry.Replay {
 			v.fail("P5: %s may go again and failed: %v", tok, r.err)
 		}
 	}
@@ -272,10 +298,7 @@ func (v *evidence) checkTimes(r *record) {
 	if r.op == "DoBatch" || r.op != "Do" && p.slowCompletions {
 		return // the outcome may be delivered well after it was decided
 	}
-	by := r.plan.timeout
-	if r.op == "Submit" && r.ctx.how == "deadline" && (by == 0 || r.ctx.at < by) {
-		by = max(r.ctx.at, 1)
-	}
+	by := r.timeLimit()
 	if took := r.settledAt - r.submittedAt; by > 0 && took > by+15*ms {
 		v.fail("P9: %s was to settle within %v, took %v: %v", r.plan.token, by, took, r.err)
 	}
@@ -312,6 +335,7 @@ func (v *evidence) checkCounters() {
 		s.NotSent = s.NotSent + o.NotSent
 		s.Maybe = s.Maybe + o.Maybe
 		s.Rejected += o.Rejected
+		s.Panics += o.Panics
 		s.QueueCommands, s.QueueBytes = s.QueueCommands+o.QueueCommands, s.QueueBytes+o.QueueBytes
 	} else {
 		// A command that is rerouted to the same engine is accepted twice.
@@ -322,6 +346,9 @@ func (v *evidence) checkCounters() {
 	}
 	if s.QueueCommands != 0 || s.QueueBytes != 0 || s.InFlightCommands != 0 || s.InFlightBytes != 0 {
 		v.fail("P8: gauges at the end: %+v", s)
+	}
+	if n := w.crashes.Load(); s.Panics != n {
+		v.fail("P11: %d panics were counted, %d injected", s.Panics, n)
 	}
 	unobserved := 0 // a call canceled during Close may settle too late for the Observer
 	for _, r := range w.records {
@@ -358,6 +385,9 @@ func (w *world) explain(bad []string) string {
 		}
 		fmt.Fprintln(&b)
 	}
-	fmt.Fprintf(&b, "executed: %v\nremoved: %v\nstats: %+v\n", w.server.Order(), w.leaser.Reasons(), w.Stats())
+	for _, l := range w.tenures {
+		fmt.Fprintf(&b, "lease of wire %d: %v to %v, expires %v, put %v, %v\n", slices.Index(w.conns, l.conn), l.began, l.ended, l.expires, l.put, l.why)
+	}
+	fmt.Fprintf(&b, "executed: %v\nstats: %+v\n", w.server.Order(), w.Stats())
 	return b.String()
 }

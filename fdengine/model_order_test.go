@@ -90,10 +90,10 @@ func (v *evidence) brokeStream(r *record) bool {
 		errors.Is(r.err, fdengine.ErrTimeout) && o.Window == 0 && o.Queue == 0 && o.WindowBytes == 0 && o.QueueBytes == 0
 }
 
-// waitExpired reports whether r failed with an outage or a timeout, which may have happened while
-// it was blocked by backpressure.
+// waitExpired reports whether r failed with an outage, a timeout or an unsuitable connection, which
+// may have happened while it was blocked by backpressure.
 func (v *evidence) waitExpired(r *record) bool {
-	return errors.Is(r.err, fdengine.ErrUnavailable) || errors.Is(r.err, fdengine.ErrTimeout)
+	return errors.Is(r.err, fdengine.ErrUnavailable) || errors.Is(r.err, fdengine.ErrTimeout) || errors.Is(r.err, errNotAtomic)
 }
 
 // mayBreak reports whether r may have broken its Stream.
@@ -110,7 +110,8 @@ func (v *evidence) checkAfterGap(r *record, later []*record) {
 		if next.epoch != r.epoch {
 			return
 		}
-		if n := next.plan.token; v.written[n] > 0 && (v.written[tok] == 0 || v.last[n][0] > v.last[tok][0]) {
+		afterwards := r.op == "Do" || next.submittedAt > r.settledAt
+		if n := next.plan.token; v.written[n] > 0 && (afterwards || v.written[tok] == 0 || v.last[n][0] > v.last[tok][0]) {
 			v.fail("P6: %s was sent behind the gap %s of %s: %v", n, tok, r.sequence.name, r.err)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/fdengine/fullduplex/carry"
@@ -57,7 +58,8 @@ func (w *world) run() {
 	w.leaser.Close()
 }
 
-// waits returns the largest total time that any one caller sleeps between its calls.
+// waits returns the largest total time that any one caller sleeps between its calls, or waits for a
+// very slow reply.
 func (p *program) waits() (longest time.Duration) {
 	for _, steps := range p.callers {
 		var d time.Duration
@@ -66,7 +68,7 @@ func (p *program) waits() (longest time.Duration) {
 		}
 		longest = max(longest, d)
 	}
-	return longest
+	return longest + p.longDelay
 }
 
 // waitFor reports whether done is closed within d.
@@ -138,8 +140,19 @@ func (w *world) end(c closing) {
 	}
 }
 
+// noteStop records that Close or Shutdown is about to be called, and returns the time.
+func (w *world) noteStop() time.Duration {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !w.stopping {
+		w.stopping = true
+		w.stoppedAt = w.now()
+	}
+	return w.now()
+}
+
 func (w *world) closeNow() {
-	before := w.now()
+	before := w.noteStop()
 	_ = w.Close()
 	if w.now() != before {
 		w.violation("P10: Close took time")
@@ -147,7 +160,7 @@ func (w *world) closeNow() {
 }
 
 func (w *world) shutdown(e *fdengine.Engine, bound time.Duration) error {
-	before := w.now()
+	before := w.noteStop()
 	ctx, cancel := context.WithTimeout(context.Background(), bound)
 	defer cancel()
 	_, err := e.Shutdown(ctx)
@@ -266,10 +279,11 @@ func (w *world) step(s step, l *sequence) {
 	case "Ping":
 		ctx, cancel := w.context(s.ctx)
 		defer cancel()
+		_ = w.Ping(ctx)
 		w.mu.Lock()
 		w.calls++
+		w.lastPing = w.now()
 		w.mu.Unlock()
-		_ = w.Ping(ctx)
 	case "Flush":
 		ctx, cancel := w.context(s.ctx)
 		defer cancel()
@@ -384,6 +398,7 @@ func (w *world) withdraw() {
 	w.toWithdraw = nil
 	for _, cmd := range cmds {
 		commandOf(cmd).r.withdrawnOn = len(w.conns)
+		commandOf(cmd).r.withdrawn = true
 	}
 	w.mu.Unlock()
 	for _, cmd := range cmds {
@@ -411,8 +426,9 @@ func (w *world) batch(s step, l *sequence) {
 	default:
 		first = w.DoBatch(ctx, cmds, errs)
 	}
-	if s.uniform && len(rs) > 0 && rs[0].plan.timeout > 0 && w.now()-began > rs[0].plan.timeout+15*ms {
-		w.violation("P9: the batch of %s was to settle within %v, took %v", rs[0].plan.token, rs[0].plan.timeout, w.now()-began)
+	mayLast := func(pl *plan) bool { return pl.timeout == 0 || w.now()-began <= pl.timeout+15*ms }
+	if len(rs) > 0 && !slices.ContainsFunc(s.cmds, mayLast) {
+		w.violation("P9: the batch of %s took %v, longer than each of its timeouts", rs[0].plan.token, w.now()-began)
 	}
 	var want error
 	anySent := false

@@ -217,6 +217,13 @@ type program struct {
 	wakeUps         bool // the protocol asks for wake-ups
 	inexact         bool // no connection can resume a write, as with TLS
 	heal            bool // finish by clearing all faults, running one command and calling Shutdown
+
+	gated, onReply bool           // the engine has a Gate, an OnReply hook
+	crashes        map[string]int // the percentage of the calls of each hook that crash
+	notAtomic      uint64         // bit n%64 is set if connection n cannot run Atomic commands
+	pooled         bool           // the connections come from a pool.Pool
+	maxAge         time.Duration  // of that pool
+	longDelay      time.Duration  // of one reply, which takes about IdleRelease
 }
 
 // step is one action of a simulated caller, such as a Do, a Flush or a pause.
@@ -250,10 +257,11 @@ type plan struct {
 	budget   int // Spec.Budget
 	failFast bool
 	opaque   bool
+	atomic   bool
 	leading  string // verb of an extra request before the main one: "ASKING" or "ECHO"
 	timeout  time.Duration
 	size     int    // bytes of padding in the request
-	encode   string // fault in AppendRequest
+	encode   string // fault in Gate, Spec or AppendRequest
 	decode   string // fault in DecodeReply
 	judge    string // behavior of the command's Verdict method
 	times    int    // number of retries that Verdict requests if judge is "again"

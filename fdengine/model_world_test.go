@@ -29,7 +29,9 @@ type world struct {
 	second    *fdengine.Engine // nil unless the program uses two engines
 	server    *scripted.Server
 	net       *memnet.Network
-	leaser    *scripted.Leaser
+	leaser    connSource
+	pool      *pool.Pool     // nil unless the program is pooled
+	crashes   atomic.Uint64  // number of panics and Goexit calls that were injected
 	faultsOff atomic.Bool    // no more faults are injected
 	wg        sync.WaitGroup // the callers and the timed Close and Shutdown calls
 	shutdowns sync.WaitGroup // Shutdowns started by completions, which may race with wg.Wait
@@ -42,6 +44,10 @@ type world struct {
 	calls     int // number of submissions, to compare with Stats
 	conns     []*recordingConn
 	leased    *recordingConn // the connection that the engine holds, or nil
+	tenures   []*tenure
+	stopping  bool          // Close or Shutdown was called
+	stoppedAt time.Duration // when that first happened
+	lastPing  time.Duration // when a caller's Ping last returned
 	puts      int
 	leases    int
 	failed    []time.Duration    // when a Lease failed
@@ -67,13 +73,19 @@ func newWorld(p *program) *world {
 		panic(err)
 	}
 	w.server.Serve(l)
-	w.leaser = scripted.NewLeaser(w.dial)
+	w.leaser = w.newConnSource()
 	o := p.opt
 	o.Protocol = w.protocol
 	o.Leaser = w
-	o.Ping = scripted.Ping
+	o.Ping = w.ping
 	if !p.lone {
-		o.OnPush = func([]byte) { w.maybeCrash(3, "push") }
+		o.OnPush = w.onPush
+	}
+	if p.gated {
+		o.Gate = w.gate
+	}
+	if p.onReply {
+		o.OnReply = w.onReply
 	}
 	o.Logger = pool.NewLogger(slog.New(slog.NewTextHandler(io.Discard, &slog.HandlerOptions{ReplaceAttr: w.checkLog})))
 	if p.observed {
@@ -106,24 +118,6 @@ func (w *world) violation(format string, args ...any) {
 	w.bad = append(w.bad, fmt.Sprintf(format, args...))
 }
 
-// maybeCrash panics or calls runtime.Goexit with a probability of percent/100. Otherwise it returns
-// true about four times as often, which callers can use to inject a milder fault.
-func (w *world) maybeCrash(percent int, site string) (mildFault bool) {
-	if w.faultsOff.Load() {
-		return false
-	}
-	w.mu.Lock()
-	n, exit := w.rng.IntN(100), w.rng.IntN(2) == 0
-	w.mu.Unlock()
-	switch {
-	case n >= percent:
-		return n < 5*percent
-	case exit:
-		w.exit()
-	}
-	panic(site)
-}
-
 // rerouter is a Rerouter that usually returns *to, but randomly returns nil or crashes.
 type rerouter struct {
 	w  *world
@@ -132,26 +126,42 @@ type rerouter struct {
 
 func (r rerouter) Reroute(fdengine.Hint) *fdengine.Engine {
 	r.w.checkGoroutine("Reroute", nil)
-	if r.w.maybeCrash(3, "reroute") {
+	r.w.maybeCrashConn("Reroute")
+
+	r.w.mu.Lock()
+	defer r.w.mu.Unlock()
+	if !r.w.faultsOff.Load() && r.w.rng.IntN(8) == 0 {
 		return nil
+	}
+	if r.w.p.engines == 1 { // the engine reconnects
+		r.w.excuseLocked()
 	}
 	return *r.to
 }
 
-// Observe counts the samples, so that the model can check that there is one per outcome.
+// Observe records the samples, so that the model can check that there is one per outcome.
 func (w *world) Observe(ev fdengine.Event) {
 	w.mu.Lock()
 	w.samples += len(ev.Samples)
+	for _, s := range ev.Samples {
+		if r := w.byToken[s.Command]; r != nil {
+			r.samples = append(r.samples, s)
+		}
+	}
 	w.mu.Unlock()
-	w.maybeCrash(1, "observer")
+	w.maybeCrash("Observer")
 }
 
-// checkLog is a slog ReplaceAttr function that reports a violation if the engine logs a panic in
-// its own code.
+// checkLog is a slog ReplaceAttr function that reports a violation if the engine logs a panic that
+// was not injected.
 func (w *world) checkLog(_ []string, a slog.Attr) slog.Attr {
 	err, _ := a.Value.Any().(error)
 	var p *panics.Error
-	if errors.As(err, &p) && slices.Contains([]string{"engine", "reader", "writer"}, p.Boundary) {
+	if !errors.As(err, &p) {
+		return a
+	}
+
+	if _, injected := p.Value.(injectedPanic); !injected && p.Value != panics.ErrGoexit {
 		w.violation("P11: a fault of the engine: %v\n%s", p, p.Stack)
 	}
 	return a
@@ -170,6 +180,12 @@ func (w *world) script(_ *scripted.ServerConn, req scripted.Request) (a scripted
 		a = act.Action
 		if act.big > 0 {
 			a.Reply = scripted.AppendBulk(nil, r.plan.token+":"+strings.Repeat("y", act.big))
+		}
+		if limit := w.p.opt.MaxReply; limit > 0 && act.big > limit {
+			w.mu.Lock()
+			r.oversized = true
+			w.excuseLocked()
+			w.mu.Unlock()
 		}
 		if mark := fmt.Sprintf("%s:bye%d.", r.plan.token, req.Attempt); act.last && a.Refuse != "" {
 			a.Refuse += " for=" + mark
@@ -223,7 +239,10 @@ func closesConn(line string, v fdengine.Verdict) bool {
 }
 
 // protocol returns the scripted Protocol, wrapped to record when a refusal closes the connection.
-func (w *world) protocol() fdengine.Protocol { return &watchingProtocol{new(closingProtocol), w} }
+func (w *world) protocol() fdengine.Protocol {
+	w.maybeCrashConn("Protocol")
+	return &watchingProtocol{new(closingProtocol), w}
+}
 
 // lastMark matches the text that identifies a last reply: the command's token and its attempt.
 var lastMark = regexp.MustCompile(`(c\d+):bye\d+\.`)
@@ -233,13 +252,20 @@ type watchingProtocol struct {
 	w *world
 }
 
+func (s *watchingProtocol) Next(buf []byte) (n, need int, kind fdengine.Kind, err error) {
+	s.w.maybeCrashConn("Next")
+	return s.closingProtocol.Next(buf)
+}
+
 func (s *watchingProtocol) Verdict(frame []byte, maybe bool) fdengine.Verdict {
+	s.w.maybeCrashConn("Verdict")
 	v := s.closingProtocol.Verdict(frame, maybe)
 	if m := lastMark.FindStringSubmatch(string(frame)); m != nil {
 		s.w.mu.Lock()
 		pl := s.w.byToken[m[1]].plan
 		if !pl.opaque {
 			s.w.lasts[m[0]] = m[1]
+			s.w.excuseLocked()
 		}
 		s.w.mu.Unlock()
 		if !pl.opaque && pl.judge == "" {
