@@ -193,6 +193,9 @@ func TestRejectedResendKeepsItsHandle(t *testing.T) {
 func TestResendFromACallbackIsReentrant(t *testing.T) {
 	t.Run("DecodeReply", func(t *testing.T) {
 		bubble(t, setup{}, func(t *testing.T, r *rig) {
+			require.NoError(t, r.Ping(bg))
+			pass(time.Second) // until no timer of the dial is left
+
 			var err error
 			outer := scripted.Echo("outer")
 			outer.OnDecode = func(fdengine.Reply) { err = r.pipeline(resendOfNew(1, false), "inner")[0] }
@@ -243,7 +246,8 @@ func TestLostConnHaltsOnlyRefusedResends(t *testing.T) {
 			server := firstSends(map[string]scripted.Action{"a": scripted.Refuse(c.refusal), "b": scripted.DropBefore()})
 			bubble(t, setup{Server: server, Engine: fdengine.Options{Window: c.window}}, func(t *testing.T, r *rig) {
 				r.freezeConnected()
-				refused := r.startPipeline(resendOfNew(2, false), replayEchoes("a b")...)
+				p := resendOfNew(2, false)
+				refused := r.startPipeline(p, replayEchoes("a b")...)
 				other := r.startPipeline(resendOfNew(1, false), replayEchoes("c")...)
 				o := new(outcomes)
 				ordered := scripted.ReplayEcho("d")
@@ -252,6 +256,7 @@ func TestLostConnHaltsOnlyRefusedResends(t *testing.T) {
 
 				r.server.FreezeExec(false)
 				asReturned(t, (<-refused)[1])
+				require.Nil(t, p.Release, "only the first halt needs a release")
 				require.NoError(t, (<-other)[0])
 				require.NoError(t, r.Flush(bg))
 				synctest.Wait()
@@ -262,14 +267,55 @@ func TestLostConnHaltsOnlyRefusedResends(t *testing.T) {
 	}
 }
 
-// The commands of a halted pipeline leave no trace in the calls that reuse their memory.
-func TestHaltDoesNotOutliveItsPipeline(t *testing.T) {
-	s := script{"a": always(scripted.Refuse("BUSY")), "b": first(1, scripted.Refuse("BUSY"))}
-	bubble(t, setup{Server: s.options()}, func(t *testing.T, r *rig) {
-		for _, err := range r.pipeline(resendOfNew(1, false), "a") {
-			asReturned(t, err)
-		}
+// The engine retries the refused command of an ordinary batch that follows a pipeline.
+func TestBatchAfterAPipelineIsNotHalted(t *testing.T) {
+	bubble(t, setup{Server: busyAtFirst("b")}, func(t *testing.T, r *rig) {
+		require.NoError(t, r.pipeline(new(attempt.Pipeline), "a")[0])
 		require.NoError(t, r.DoBatch(bg, replayEchoes("b"), nil))
+	})
+}
+
+// A resend that has returned to its caller is not halted with the connection of its canceled command.
+func TestLostConnIgnoresAFinishedResend(t *testing.T) {
+	server := firstSends(map[string]scripted.Action{"a": scripted.Refuse("BUSY"), "b": scripted.Stall()})
+	bubble(t, setup{Server: server}, func(t *testing.T, r *rig) {
+		ctx, cancel := context.WithTimeout(bg, time.Second)
+		defer cancel()
+		p := resendOfNew(2, false)
+		p.Context = ctx
+		failsAs(t, r.pipelineOf(p, replayEchoes("a b")...)[1], carry.MaybeExecuted, context.DeadlineExceeded)
+
+		r.server.CloseConns()
+		synctest.Wait()
+		require.NoError(t, r.Ping(bg))
+	})
+}
+
+// A rejected resend does not wait for room, where its successor would be taken for it.
+func TestRejectedResendLeavesNoTrace(t *testing.T) {
+	bubble(t, setup{Engine: fdengine.Options{Window: 1, Queue: 1}}, func(t *testing.T, r *rig) {
+		r.freezeConnected()
+		r.startPipeline(resendOfNew(3, true), replayEchoes("a b c")...)
+		failsAs(t, r.pipelineOf(resendOfNew(1, true), nil)[0], carry.NotSent)
+
+		r.server.FreezeExec(false)
+		require.EqualValues(t, 4, r.Stats().Accepted)
+		require.Equal(t, []string{"a", "b", "c"}, r.server.Order())
+	})
+}
+
+// A pipeline is not alone behind another command, even if a rejected one makes up for it in the count.
+func TestPipelineBehindACommandIsNotAlone(t *testing.T) {
+	loneBubble(t, setup{Engine: fdengine.Options{MaxRequest: 100}}, true, func(t *testing.T, r *loneRig) {
+		for range 5 {
+			require.Positive(t, r.sendAlone(12))
+			before := enginehook.LoneCalls(r.Engine)
+			submitAll(t, r, new(outcomes), scripted.Echo("other"))
+			errs := r.pipelineOf(new(attempt.Pipeline), own(scripted.Echo("a")), ownOfSize("large", 100))
+
+			require.NoError(t, errs[0])
+			require.LessOrEqual(t, enginehook.LoneCalls(r.Engine)-before, uint64(1))
+		}
 	})
 }
 

@@ -294,3 +294,27 @@ func TestFlushWaitsForTheReleaseOfAHalt(t *testing.T) {
 		require.Nil(t, p.Release, "the value can be used again")
 	})
 }
+
+// The returned commands count once while their connection drains, and nothing is written to it.
+func TestHaltOnARetiredConnCountsEachCommandOnce(t *testing.T) {
+	server := firstSends(map[string]scripted.Action{"a": scripted.Refuse("READONLY"), "b": scripted.Delay(time.Second)})
+	bubble(t, setup{Server: server, Engine: fdengine.Options{Window: 2}}, func(t *testing.T, r *rig) {
+		results := r.startPipeline(new(attempt.Pipeline), replayEchoes("a b c d")...)
+		s := r.Stats()
+		require.Equal(t, []int{3, 1}, []int{s.QueueCommands, s.InFlightCommands})
+		require.NoError(t, (<-results)[1])
+	})
+}
+
+// A panic in OnPush affects neither the connection nor the command that was returned before it (P11).
+func TestPanicAfterAReturnFailsNoCommand(t *testing.T) {
+	server := firstSends(map[string]scripted.Action{"a": scripted.Refuse("BUSY")})
+	o := fdengine.Options{OnPush: func([]byte) { panic("push") }}
+	bubble(t, setup{Server: server, Engine: o}, func(t *testing.T, r *rig) {
+		asReturned(t, r.pipeline(new(attempt.Pipeline), "a")[0])
+		r.server.Conn(0).Push(scripted.PushFrame("x"))
+
+		s := r.Stats()
+		require.Equal(t, []uint64{1, 0}, []uint64{s.Panics, s.Retired})
+	})
+}

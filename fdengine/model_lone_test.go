@@ -69,7 +69,9 @@ func (g *generator) loneStep() step {
 		s.encoded = s.uniform && g.IntN(3) > 0
 	}
 	for _, pl := range s.cmds {
-		g.makeOwn(pl)
+		if s.encoded || !s.pipeline || g.IntN(20) > 0 { // some pipelines have a user's command
+			g.makeOwn(pl)
+		}
 		if s.encoded {
 			pl.shareSettings(s.cmds[0])
 		}
