@@ -25,6 +25,7 @@ type tenure struct {
 	put     bool
 	why     error         // the argument of Remove
 	handoff bool          // the pool had asked for the connection
+	broken  bool          // the engine had called MarkBroken
 	expires time.Duration // 0 = never
 }
 
@@ -47,6 +48,7 @@ func (v *evidence) checkTenure(l *tenure, trips []roundTrip, leftover bool) {
 
 	stopped := v.w.stoppedBy(l.ended)
 	if !l.put {
+		v.checkMarkedBroken(n, l, trips)
 		if !stopped && !leftover && !v.mayRemove(l, trips) {
 			v.fail("P7: wire %d was closed at %v without a cause: %v", n, l.ended, l.why)
 		}
@@ -64,6 +66,18 @@ func (v *evidence) checkTenure(l *tenure, trips []roundTrip, leftover bool) {
 		v.fail("P7: wire %d was Put at %v without a cause", n, l.ended)
 	}
 }
+
+// checkMarkedBroken checks that the pool was told to fence a connection on which the server may still
+// run a command. Behind a last reply, it runs none.
+func (v *evidence) checkMarkedBroken(n int, l *tenure, trips []roundTrip) {
+	pending := slices.ContainsFunc(trips, func(x roundTrip) bool { return !x.answered && !v.w.byToken[x.token].isOversized() })
+	if pending && !l.broken && !lastMark.Match(l.conn.replies) {
+		v.fail("P7: wire %d had a command without a reply, and was not marked as broken", n)
+	}
+}
+
+// isOversized reports whether the engine may have settled r with a part of its reply. r is nil for a ping.
+func (r *record) isOversized() bool { return r != nil && r.oversized }
 
 // lastUse returns when the engine last began to write commands during l, or else when l began.
 func (l *tenure) lastUse(trips []roundTrip) time.Duration {
@@ -119,13 +133,14 @@ func (v *evidence) checkHold(n int, l *tenure, trips []roundTrip) {
 // checkIdleRelease checks that l did not outlast IdleRelease with nothing but pings to do.
 func (v *evidence) checkIdleRelease(n int, l *tenure, trips []roundTrip) {
 	idleRelease := v.w.p.opt.IdleRelease
-	if idleRelease == 0 || l.conn.blocked || v.w.p.longDelay > 0 {
+	if idleRelease == 0 || l.conn.blocked {
 		return
 	}
 
 	used := l.began
 	for _, x := range trips {
-		if !x.answered || x.answeredAt-x.write.began > 5*ms && x.token == "" {
+		dueAtLimit := x.answeredAt-x.write.began >= idleRelease || x.token == "" && x.answeredAt-x.write.began > 5*ms
+		if !x.answered || dueAtLimit {
 			return // the engine does not release a connection while a reply is due
 		}
 		if x.token != "" || x.write.began <= v.w.lastPing {

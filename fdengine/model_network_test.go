@@ -280,6 +280,7 @@ func (w *world) endTenureLocked(c *pool.Conn) *tenure {
 
 	l.ended = w.now()
 	l.handoff = c.ShouldHandoff()
+	l.broken = c.Broken()
 	if !c.Expires().IsZero() {
 		l.expires = c.Expires().Sub(w.start)
 	}

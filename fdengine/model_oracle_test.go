@@ -287,7 +287,7 @@ func (v *evidence) partial(r *record) int {
 func withdrawn(r *record) bool {
 	var ce *fdengine.CallError
 	return (r.withdrawnOn > 0 || r.op == "Do" || r.op == "DoBatch") && errors.As(r.err, &ce) && ce.Class == nil &&
-		(errors.Is(ce, context.Canceled) || errors.Is(ce, context.DeadlineExceeded))
+		!errors.Is(ce, errNotAtomic) && (errors.Is(ce, context.Canceled) || errors.Is(ce, context.DeadlineExceeded))
 }
 
 // checkTimes checks that r met its deadline, that it did not wait through a failed dial if it is

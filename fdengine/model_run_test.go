@@ -182,7 +182,7 @@ func or[N int | time.Duration](n, def N) N {
 }
 
 // sample polls the engine's Stats until stop is closed. It reports a violation if a gauge exceeds
-// its limit or a silent connection outlasts its timeouts.
+// its limit, a silent connection outlasts its timeouts, or commands wait beside an unused connection.
 func (w *world) sample(callers, stop <-chan struct{}) {
 	o := w.p.opt
 	window, windowBytes := or(o.Window, 65536), or(o.WindowBytes, 64<<20)
@@ -190,9 +190,15 @@ func (w *world) sample(callers, stop <-chan struct{}) {
 	silence := max(or(o.ReadTimeout, 5*time.Second), 3*or(o.WriteTimeout, 5*time.Second)) + 200*ms
 	bad := false
 	idle := false
-	var emptyAt time.Duration // the time of the last sample with no command in flight
+	var emptyAt time.Duration     // the time of the last sample with no command in flight
+	var unusedSince time.Duration // the time of the last sample that showed progress, or no need for it
+	var writes uint64
 	hasChildren := false
-	w.p.each(func(pl *plan) { hasChildren = hasChildren || pl.child != nil })
+	mayPause := w.p.wakeUps // the write of a wake-up can block
+	w.p.each(func(pl *plan) {
+		hasChildren = hasChildren || pl.child != nil
+		mayPause = mayPause || pl.judge == "again"
+	})
 	for n := 0; ; n++ {
 		every := 500 * time.Microsecond
 		if n > 400 || idle {
@@ -222,6 +228,13 @@ func (w *world) sample(callers, stop <-chan struct{}) {
 		must(bytes <= mostBytes || total <= 1 || w.p.engines > 0, "bytes")
 		must(min(s.QueueCommands, s.QueueBytes, s.InFlightCommands, s.InFlightBytes) >= 0, "negative")
 
+		waiting := s.State == "running" && s.QueueCommands > 0 && s.InFlightCommands == 0
+		if !waiting || s.Writes != writes || mayPause || w.hasRefused() || n > 400 {
+			unusedSince = w.now()
+		}
+		writes = s.Writes
+		must(w.now()-unusedSince <= 15*ms, "queued commands are not written")
+
 		// Silence counts only while a command is in flight.
 		if s.InFlightCommands == 0 {
 			emptyAt = w.now()
@@ -233,6 +246,12 @@ func (w *world) sample(callers, stop <-chan struct{}) {
 			must(c == nil || min(c.silent(), busyFor) <= silence, "a silent connection is kept")
 		}
 	}
+}
+
+func (w *world) hasRefused() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return len(w.refused) > 0
 }
 
 // runCaller performs the steps of the program's i-th caller.

@@ -32,10 +32,23 @@ var (
 // outcomes against the guarantees P1 to P11 of docs/ENGINE.md. A failure prints its seed, which
 // -model.seed runs again.
 func TestModel(t *testing.T) {
-	first, last := *modelFirst, *modelFirst+uint64(*modelPrograms)
 	if *modelSeed != 0 {
-		first, last = *modelSeed, *modelSeed+1
+		runPrograms(t, *modelSeed, *modelSeed+1)
+	} else {
+		runPrograms(t, *modelFirst, *modelFirst+uint64(*modelPrograms))
 	}
+}
+
+// TestModelRunsMorePrograms continues behind the default programs of TestModel.
+func TestModelRunsMorePrograms(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes seconds")
+	}
+	runPrograms(t, 101, 701)
+}
+
+// runPrograms checks the programs from the seed first up to, but without, last.
+func runPrograms(t *testing.T, first, last uint64) {
 	failed, loneBefore := 0, modelLoneCalls
 	wakeUpsBefore := modelWakeUps
 	for seed := first; seed < last && failed < *modelFailures; seed++ {
