@@ -315,3 +315,56 @@ func TestOutageIsLoggedSparingly(t *testing.T) {
 		})
 	}
 }
+
+// A command that arrives during an attempt that has outlasted the outage gets one attempt of its own, at once.
+func TestCallBehindAnExpiredAttemptGetsTheNext(t *testing.T) {
+	const never = 1000 * time.Hour
+	o := fdengine.Options{MaxOutage: time.Second, BackoffMin: never, BackoffMax: never}
+	bubble(t, setup{Engine: o}, func(t *testing.T, r *rig) {
+		r.leaser.OnLease = func(n int) error {
+			if n == 1 {
+				time.Sleep(1200 * ms)
+			}
+			time.Sleep(ms)
+			return errDown
+		}
+		failsAs(t, r.Ping(bg), carry.NotSent, fdengine.ErrUnavailable)
+
+		d := took(func() { failsAs(t, r.Ping(bg), carry.NotSent, fdengine.ErrUnavailable, errDown) })
+		require.InDelta(t, 200*ms, d, float64(6*ms))
+		require.Equal(t, 2, r.leaser.Counts().Leases)
+	})
+}
+
+// A connection that answers nothing does not give the next dial a new MaxOutage.
+func TestMaxOutageSpansAUselessConn(t *testing.T) {
+	dial := func(n int, _, _ *memnet.Conn) error {
+		return map[int]error{1: syscall.ECONNREFUSED, 3: memnet.ErrBlackHole}[n]
+	}
+	s := script{"a": always(scripted.Action{Delay: 500 * ms, DropBefore: true})}
+
+	bubble(t, setup{OnDial: dial, Server: s.options(), Engine: fdengine.Options{MaxOutage: time.Second}}, func(t *testing.T, r *rig) {
+		d := took(func() { require.ErrorIs(t, r.Do(bg, scripted.ReplayEcho("a")), fdengine.ErrUnavailable) })
+		require.InDelta(t, time.Second, d, float64(11*ms))
+	})
+}
+
+// An engine takes a redirected command although the replays that were ahead in its queue were canceled.
+func TestRedirectFollowsCanceledReplays(t *testing.T) {
+	from := setup{Server: script{"moves": always(scripted.Refuse("MOVED 1 b:1"))}.options()}
+	to := setup{Server: script{"lost": always(scripted.DropBefore())}.options(), OnDial: func(n int, _, _ *memnet.Conn) error {
+		if n == 2 {
+			time.Sleep(2 * time.Second)
+		}
+		return nil
+	}}
+
+	twoEngines(t, from, to, func(t *testing.T, engines *pair) {
+		ctx, cancel := context.WithTimeout(bg, 500*ms)
+		defer cancel()
+		require.Error(t, engines.b.DoBatch(ctx, replayEchoes("lost lost lost"), nil))
+
+		pass(500 * ms)
+		require.NoError(t, engines.a.Do(bg, scripted.Echo("moves")))
+	})
+}
