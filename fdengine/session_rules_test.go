@@ -3,8 +3,10 @@ package fdengine_test
 import (
 	"context"
 	"net"
+	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -76,4 +78,155 @@ func TestPanicOfTheWriterBreaksTheEngine(t *testing.T) {
 		failsAs(t, r.Ping(bg), carry.NotSent, fdengine.ErrBroken)
 		require.EqualValues(t, 1, r.Stats().Panics)
 	})
+}
+
+// noLastDeadlineConn is a connection whose deadlines cannot be cleared together.
+type noLastDeadlineConn struct{ net.Conn }
+
+func (noLastDeadlineConn) SetDeadline(time.Time) error { return errDown }
+
+// leaseLog is a Leaser that keeps its first lease, and records whether Remove was called.
+type leaseLog struct {
+	*scripted.Leaser
+	first   atomic.Pointer[pool.Conn]
+	removed atomic.Bool
+}
+
+func (l *leaseLog) Put(c *pool.Conn) {
+	if c.ShouldHandoff() {
+		l.Leaser.Remove(c, nil) // as a pool does
+	} else {
+		l.Leaser.Put(c)
+	}
+}
+
+func (l *leaseLog) Remove(c *pool.Conn, why error) {
+	l.removed.Store(true)
+	l.Leaser.Remove(c, why)
+}
+
+func (l *leaseLog) Lease(ctx context.Context) (*pool.Conn, error) {
+	c, err := l.Leaser.Lease(ctx)
+	l.first.CompareAndSwap(nil, c)
+	return c, err
+}
+
+// sessionEnd is what an engine reports about the end of its first connection.
+type sessionEnd struct {
+	reason                  string
+	removed, fenced, failed bool // passed to Remove; marked as broken; has set Stats.LastError
+	cuts, retired, renewals uint64
+}
+
+// Each way in which a session ends has its reason, its counter and its way back to the Leaser.
+func TestEachEndOfASessionIsReported(t *testing.T) {
+	send := func(token string) func(*rig, *pool.Conn) {
+		return func(r *rig, _ *pool.Conn) { _ = r.Do(bg, scripted.Echo(token)) }
+	}
+	idle := func(*rig, *pool.Conn) { pass(35 * time.Second) }
+
+	for name, c := range map[string]struct {
+		wrap func(net.Conn) net.Conn
+		end  func(*rig, *pool.Conn)
+		want sessionEnd
+	}{
+		"Shutdown":    {end: func(r *rig, _ *pool.Conn) { _, _ = r.Shutdown(bg) }, want: sessionEnd{reason: "graceful"}},
+		"IdleRelease": {end: idle, want: sessionEnd{reason: "idle"}},
+		"no deadlines": {
+			wrap: func(c net.Conn) net.Conn { return noDeadlineConn{c} }, end: idle,
+			want: sessionEnd{reason: "retire", removed: true, failed: true, retired: 1},
+		},
+		"deadlines stay": {
+			wrap: func(c net.Conn) net.Conn { return noLastDeadlineConn{c} }, end: idle,
+			want: sessionEnd{reason: "idle", removed: true},
+		},
+		"MaxHold": {
+			end:  func(r *rig, c *pool.Conn) { pass(2 * time.Second); send("a")(r, c) },
+			want: sessionEnd{reason: "recycle", renewals: 1},
+		},
+		"handoff": {
+			end:  func(r *rig, c *pool.Conn) { c.MarkHandoff(); r.later(bg, scripted.Echo("a")) },
+			want: sessionEnd{reason: "recycle"},
+		},
+		"refusal":      {end: send("refused"), want: sessionEnd{reason: "retire", removed: true, failed: true, retired: 1}},
+		"lost command": {end: send("lost"), want: sessionEnd{reason: "cut", removed: true, fenced: true, failed: true, cuts: 1}},
+		"closed while idle": {
+			end:  func(r *rig, _ *pool.Conn) { r.server.CloseConns() },
+			want: sessionEnd{reason: "cut", removed: true, failed: true, cuts: 1},
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			seen := new(events)
+			l := new(leaseLog)
+			s := script{"refused": first(1, scripted.Refuse("READONLY")), "lost": always(scripted.DropAfter())}
+			o := fdengine.Options{Leaser: l, Observer: seen, IdleRelease: 30 * time.Second, MaxHold: time.Second, PingEvery: -1}
+			bubble(t, setup{Server: s.options(), Engine: o, Wrap: c.wrap}, func(t *testing.T, r *rig) {
+				l.Leaser = r.leaser
+				require.NoError(t, r.Ping(bg))
+				synctest.Wait()
+
+				conn := l.first.Load()
+				c.end(r, conn)
+				stats := r.Stats()
+				ev := seen.of(fdengine.EventSessionEnd)[0]
+				require.Equal(t, "server", ev.Addr)
+
+				got := sessionEnd{reason: ev.Reason, removed: l.removed.Load(), fenced: conn.Broken()}
+				got.failed = stats.LastError != ""
+				got.cuts = stats.Cuts
+				got.retired = stats.Retired
+				got.renewals = stats.Renewals
+				require.Equal(t, c.want, got)
+			})
+		})
+	}
+}
+
+// A connection counts as a failed attempt only if there was work for it, and no reply showed that the
+// server works.
+func TestOnlyAUselessConnStartsAnOutage(t *testing.T) {
+	for tokens, outage := range map[string]bool{"lost": true, "refused": true, "good lost": false, "good refused": false} {
+		s := script{"lost": always(scripted.DropAfter()), "refused": always(scripted.Refuse("READONLY"))}
+		bubble(t, setup{Server: s.options()}, func(t *testing.T, r *rig) {
+			for token := range strings.FieldsSeq(tokens) {
+				_ = r.Stream().Do(bg, scripted.Echo(token))
+			}
+			pass(time.Second)
+			require.Equal(t, outage, r.Stats().Outage > 0, tokens)
+		})
+	}
+}
+
+// A Protocol that cannot be created fails the attempt, and gives its connection back.
+func TestMissingProtocolFailsTheAttempt(t *testing.T) {
+	seen := new(events)
+	o := fdengine.Options{Observer: seen, Protocol: func() fdengine.Protocol { return nil }}
+	bubble(t, setup{Engine: o}, func(t *testing.T, r *rig) {
+		failsAs(t, r.Do(bg, failFastEcho("a")), carry.NotSent, fdengine.ErrUnavailable)
+		require.EqualValues(t, 1, r.Stats().LeaseErrors)
+		require.Equal(t, []error{seen.of(fdengine.EventLeaseFailed)[0].Err}, r.leaser.Reasons())
+	})
+}
+
+// With MaxHold, a Leaser that offers an expired connection again gets it back after another MaxHold.
+// Without, an expired connection is used for 100 ms.
+func TestExpiredConnIsStillOfUse(t *testing.T) {
+	for maxHold, want := range map[time.Duration]time.Duration{time.Second: time.Second, 0: 100 * ms} {
+		l := new(leaseLog)
+		bubble(t, setup{Engine: fdengine.Options{Leaser: l, MaxHold: maxHold, IdleRelease: 30 * time.Second}}, func(t *testing.T, r *rig) {
+			l.Leaser = r.leaser
+			r.leaser.OnPut = func(c *pool.Conn) { c.ExpireBy(time.Now()) }
+			require.NoError(t, r.Ping(bg))
+			pass(time.Minute)
+
+			for _, step := range []struct {
+				wait     time.Duration
+				sessions uint64
+			}{{0, 2}, {want - 1, 2}, {1, 3}} {
+				pass(step.wait)
+				require.NoError(t, r.Ping(bg))
+				require.Equal(t, step.sessions, r.Stats().Sessions)
+			}
+		})
+	}
 }
