@@ -1,6 +1,7 @@
 package fdengine_test
 
 import (
+	"bytes"
 	"io"
 	"net"
 	"testing"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/attempt"
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 	"github.com/fdengine/fullduplex/panics"
 )
@@ -126,4 +128,61 @@ func TestMalformedPushVoidsALastReply(t *testing.T) {
 		require.NoError(t, errs[0])
 		failsAs(t, errs[1], carry.MaybeExecuted)
 	})
+}
+
+// replyLog is the Receiver of a pipeline whose command i echoes itoa(i). It lists the commands whose
+// replies it got.
+type replyLog struct {
+	commands int
+	got      []int
+	plain    int  // how many of them came through ReceivePlain
+	late     bool // it was called after the reply to the last command
+}
+
+func (*replyLog) Name(int) string { return "ECHO" }
+
+func (l *replyLog) Receive(i int, _ []byte) error {
+	l.got = append(l.got, i)
+	return nil
+}
+
+func (l *replyLog) ReceivePlain(from, to int, buf []byte) (n, size int) {
+	l.late = l.late || from >= l.commands
+	for ; from+n < to; n++ {
+		frame := scripted.AppendBulk(nil, itoa(from+n))
+		if !bytes.HasPrefix(buf[size:], frame) {
+			break
+		}
+
+		l.got = append(l.got, from+n)
+		size += len(frame)
+	}
+	l.plain += n
+	return n, size
+}
+
+// A Receiver gets each reply once and in order, in bulk where possible, also around a refusal (P2).
+func TestReceiverGetsEachReplyOnce(t *testing.T) {
+	for _, refused := range []string{"", "3"} {
+		bubble(t, setup{Server: busyAtFirst(refused)}, func(t *testing.T, r *rig) {
+			log := &replyLog{commands: 8}
+			encoded := &attempt.Encoded{Receiver: log}
+			for i := range log.commands {
+				request := scripted.AppendRequest(nil, "ECHO", itoa(i))
+				encoded.Bytes = append(encoded.Bytes, request...)
+				encoded.End(len(request), carry.Replay, false)
+			}
+
+			require.NoError(t, r.Ping(bg))
+			r.conn(0).In().Freeze() // so that all replies arrive in one read
+			results := r.startPipeline(&attempt.Pipeline{Encoded: encoded}, make([]fdengine.Command, log.commands)...)
+			r.conn(0).In().Thaw()
+			<-results
+
+			require.Zero(t, r.Stats().InFlightCommands)
+			require.Equal(t, []int{0, 1, 2, 3, 4, 5, 6, 7}, log.got)
+			require.Positive(t, log.plain)
+			require.False(t, log.late)
+		})
+	}
 }

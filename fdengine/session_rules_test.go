@@ -6,7 +6,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -162,8 +161,10 @@ func TestEachEndOfASessionIsReported(t *testing.T) {
 			o := fdengine.Options{Leaser: l, Observer: seen, IdleRelease: 30 * time.Second, MaxHold: time.Second, PingEvery: -1}
 			bubble(t, setup{Server: s.options(), Engine: o, Wrap: c.wrap}, func(t *testing.T, r *rig) {
 				l.Leaser = r.leaser
-				require.NoError(t, r.Ping(bg))
-				synctest.Wait()
+				for range 2 { // the engine must see a write that is later than the dial
+					require.NoError(t, r.Ping(bg))
+					pass(ms)
+				}
 
 				conn := l.first.Load()
 				c.end(r, conn)
