@@ -173,7 +173,7 @@ func TestCallFromADecoderFailsWithoutTimeouts(t *testing.T) {
 
 		var err error
 		outer := scripted.Echo("outer")
-		outer.OnDecode = func(fdengine.Reply) { err = r.Do(bg, scripted.Echo("inner")) }
+		outer.OnDecode = func(fdengine.Reply) { err = r.Do(bg, paddedEcho("inner", 40<<10)) } // too large to be delayed
 		within(t, time.Second, func() { require.NoError(t, r.Do(bg, outer)) })
 		require.ErrorIs(t, err, fdengine.ErrReentrant)
 	})

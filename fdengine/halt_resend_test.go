@@ -198,7 +198,8 @@ func TestResendFromACallbackIsReentrant(t *testing.T) {
 
 			var err error
 			outer := scripted.Echo("outer")
-			outer.OnDecode = func(fdengine.Reply) { err = r.pipeline(resendOfNew(1, false), "inner")[0] }
+			inner := paddedEcho("inner", 40<<10) // too large to be delayed
+			outer.OnDecode = func(fdengine.Reply) { err = r.pipelineOf(resendOfNew(1, false), inner)[0] }
 			require.Less(t, took(func() { require.NoError(t, r.Do(bg, outer)) }), time.Second)
 			require.ErrorIs(t, err, fdengine.ErrReentrant)
 		})

@@ -130,32 +130,28 @@ func TestMalformedPushVoidsALastReply(t *testing.T) {
 	})
 }
 
+const digitReply = len("$1\r\n0\r\n")
+
 // replyLog is the Receiver of a pipeline whose command i echoes itoa(i). It lists the commands whose
 // replies it got.
 type replyLog struct {
-	commands int
-	got      []int
-	plain    int  // how many of them came through ReceivePlain
-	late     bool // it was called after the reply to the last command
+	got   []int
+	plain int  // how many of them came through ReceivePlain
+	wrong bool // a command got the reply to another
 }
 
 func (*replyLog) Name(int) string { return "ECHO" }
 
-func (l *replyLog) Receive(i int, _ []byte) error {
+func (l *replyLog) Receive(i int, frame []byte) error {
 	l.got = append(l.got, i)
+	l.wrong = l.wrong || frame[0] == '$' && !bytes.Equal(frame, scripted.AppendBulk(nil, itoa(i)))
 	return nil
 }
 
 func (l *replyLog) ReceivePlain(from, to int, buf []byte) (n, size int) {
-	l.late = l.late || from >= l.commands
-	for ; from+n < to; n++ {
-		frame := scripted.AppendBulk(nil, itoa(from+n))
-		if !bytes.HasPrefix(buf[size:], frame) {
-			break
-		}
-
-		l.got = append(l.got, from+n)
-		size += len(frame)
+	for ; from+n < to && len(buf)-size >= digitReply && buf[size] == '$'; n++ {
+		_ = l.Receive(from+n, buf[size:size+digitReply])
+		size += digitReply
 	}
 	l.plain += n
 	return n, size
@@ -165,9 +161,9 @@ func (l *replyLog) ReceivePlain(from, to int, buf []byte) (n, size int) {
 func TestReceiverGetsEachReplyOnce(t *testing.T) {
 	for _, refused := range []string{"", "3"} {
 		bubble(t, setup{Server: busyAtFirst(refused)}, func(t *testing.T, r *rig) {
-			log := &replyLog{commands: 8}
+			log := new(replyLog)
 			encoded := &attempt.Encoded{Receiver: log}
-			for i := range log.commands {
+			for i := range 8 {
 				request := scripted.AppendRequest(nil, "ECHO", itoa(i))
 				encoded.Bytes = append(encoded.Bytes, request...)
 				encoded.End(len(request), carry.Replay, false)
@@ -175,14 +171,32 @@ func TestReceiverGetsEachReplyOnce(t *testing.T) {
 
 			require.NoError(t, r.Ping(bg))
 			r.conn(0).In().Freeze() // so that all replies arrive in one read
-			results := r.startPipeline(&attempt.Pipeline{Encoded: encoded}, make([]fdengine.Command, log.commands)...)
+			results := r.startPipeline(&attempt.Pipeline{Encoded: encoded}, make([]fdengine.Command, 8)...)
 			r.conn(0).In().Thaw()
 			<-results
 
 			require.Zero(t, r.Stats().InFlightCommands)
 			require.Equal(t, []int{0, 1, 2, 3, 4, 5, 6, 7}, log.got)
 			require.Positive(t, log.plain)
-			require.False(t, log.late)
+			require.False(t, log.wrong)
 		})
 	}
+}
+
+// A command's Verdict sees its skipped frames, but not those that answer the prefix of a redirect.
+func TestVerdictSeesNoReplyToAPrefix(t *testing.T) {
+	bubble(t, setup{}, func(t *testing.T, r *rig) {
+		var seen string
+		c := &scripted.JudgingCmd{Cmd: *scripted.Echo("b")}
+		c.Prefix = [][]string{{"ECHO", "a"}}
+		c.Traits = fdengine.Spec{Frames: 2, Skip: 1}
+		c.Judge = func(frames []byte, _ bool) fdengine.Verdict {
+			seen = string(frames)
+			return fdengine.Verdict{}
+		}
+
+		require.NoError(t, r.Do(&attempt.Context{Context: bg, State: attempt.State{Prefix: askingPrefix}}, c))
+		require.Equal(t, "$1\r\na\r\n$1\r\nb\r\n", seen)
+		require.Equal(t, "b", c.Reply)
+	})
 }
