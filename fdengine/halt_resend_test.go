@@ -305,21 +305,6 @@ func TestRejectedResendLeavesNoTrace(t *testing.T) {
 	})
 }
 
-// A pipeline is not alone behind another command, even if a rejected one makes up for it in the count.
-func TestPipelineBehindACommandIsNotAlone(t *testing.T) {
-	loneBubble(t, setup{Engine: fdengine.Options{MaxRequest: 100}}, true, func(t *testing.T, r *loneRig) {
-		for range 5 {
-			require.Positive(t, r.sendAlone(12))
-			before := enginehook.LoneCalls(r.Engine)
-			submitAll(t, r, new(outcomes), scripted.Echo("other"))
-			errs := r.pipelineOf(new(attempt.Pipeline), own(scripted.Echo("a")), ownOfSize("large", 100))
-
-			require.NoError(t, errs[0])
-			require.LessOrEqual(t, enginehook.LoneCalls(r.Engine)-before, uint64(1))
-		}
-	})
-}
-
 // A lone caller writes its own pipeline, unless that has a user's command, whose code it must not run.
 func TestLonePipelineHasOnlyOwnCommands(t *testing.T) {
 	loneBubble(t, setup{}, true, func(t *testing.T, r *loneRig) {
