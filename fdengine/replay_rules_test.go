@@ -1,7 +1,9 @@
 package fdengine_test
 
 import (
+	"context"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -36,5 +38,38 @@ func TestConnsThatTakeNoByteAreAnOutage(t *testing.T) {
 	bubble(t, setup{OnDial: dial, Engine: fdengine.Options{MaxOutage: time.Second}}, func(t *testing.T, r *rig) {
 		failsAs(t, r.Do(bg, scripted.Echo("a")), carry.NotSent, fdengine.ErrUnavailable)
 		require.Less(t, r.net.Dials(), mostDials)
+	})
+}
+
+// A command whose time is up when its connection fails reports the timeout, even if the timer is late.
+func TestExpiredCommandOfTheTailTimesOut(t *testing.T) {
+	s := script{"a": always(scripted.Action{Delay: 13 * ms, DropAfter: true})}
+	bubble(t, setup{Server: s.options()}, func(t *testing.T, r *rig) {
+		a := &scripted.Cmd{Token: "a", Traits: fdengine.Spec{Class: carry.Replay, Timeout: 10 * ms}}
+		b := &scripted.Cmd{Token: "b", Traits: fdengine.Spec{Class: carry.Replay, Timeout: 11 * ms}}
+
+		errs := make([]error, 2)
+		_ = r.DoBatch(bg, []fdengine.Command{a, b}, errs)
+		failsAs(t, errs[1], carry.MaybeExecuted, fdengine.ErrTimeout, context.DeadlineExceeded)
+	})
+}
+
+// Slow start outlasts a connection that fails before any command is written to it.
+func TestSlowStartOutlastsAnUnusedConn(t *testing.T) {
+	dial := func(n int, c, _ *memnet.Conn) error {
+		if n == 2 {
+			c.In().CutAt(int64(handshakeReply), memnet.Cut{})
+		}
+		return nil
+	}
+
+	seen := new(events)
+	s := script{"a": first(1, scripted.DropAfter())}
+	bubble(t, setup{Server: s.options(), OnDial: dial, Engine: fdengine.Options{Observer: seen}}, func(t *testing.T, r *rig) {
+		require.NoError(t, r.DoBatch(bg, replayEchoes("a b c"), nil))
+		synctest.Wait()
+
+		writes := seen.of(fdengine.EventWrote)
+		require.Equal(t, 2, writes[len(writes)-1].Commands)
 	})
 }

@@ -3,6 +3,7 @@ package fdengine_test
 import (
 	"context"
 	"net"
+	"runtime"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -200,13 +201,19 @@ func TestOnlyAUselessConnStartsAnOutage(t *testing.T) {
 
 // A Protocol that cannot be created fails the attempt, and gives its connection back.
 func TestMissingProtocolFailsTheAttempt(t *testing.T) {
-	seen := new(events)
-	o := fdengine.Options{Observer: seen, Protocol: func() fdengine.Protocol { return nil }}
-	bubble(t, setup{Engine: o}, func(t *testing.T, r *rig) {
-		failsAs(t, r.Do(bg, failFastEcho("a")), carry.NotSent, fdengine.ErrUnavailable)
-		require.EqualValues(t, 1, r.Stats().LeaseErrors)
-		require.Equal(t, []error{seen.of(fdengine.EventLeaseFailed)[0].Err}, r.leaser.Reasons())
-	})
+	for reason, protocol := range map[string]func() fdengine.Protocol{
+		"returned nil": func() fdengine.Protocol { return nil },
+		"no parser":    func() fdengine.Protocol { panic("no parser") },
+	} {
+		seen := new(events)
+		bubble(t, setup{Engine: fdengine.Options{Observer: seen, Protocol: protocol}}, func(t *testing.T, r *rig) {
+			err := r.Do(bg, failFastEcho("a"))
+			failsAs(t, err, carry.NotSent, fdengine.ErrUnavailable)
+			require.ErrorContains(t, err, reason)
+			require.EqualValues(t, 1, r.Stats().LeaseErrors)
+			require.Equal(t, []error{seen.of(fdengine.EventLeaseFailed)[0].Err}, r.leaser.Reasons())
+		})
+	}
 }
 
 // With MaxHold, a Leaser that offers an expired connection again gets it back after another MaxHold.
@@ -230,4 +237,128 @@ func TestExpiredConnIsStillOfUse(t *testing.T) {
 			}
 		})
 	}
+}
+
+// tardyLeaser is a Leaser that returns each connection a minute late, whatever its context says.
+type tardyLeaser struct{ *scripted.Leaser }
+
+func (l *tardyLeaser) Lease(ctx context.Context) (*pool.Conn, error) {
+	defer time.Sleep(time.Minute)
+	return l.Leaser.Lease(ctx)
+}
+
+func TestLateLeaseIsUsed(t *testing.T) {
+	l := new(tardyLeaser)
+	bubble(t, setup{Engine: fdengine.Options{Leaser: l}}, func(t *testing.T, r *rig) {
+		l.Leaser = r.leaser
+		failsAs(t, r.Ping(bg), carry.NotSent, fdengine.ErrUnavailable)
+		pass(time.Minute)
+		require.NoError(t, r.Ping(bg))
+		require.Equal(t, 1, r.net.Dials())
+	})
+}
+
+// A lease that times out after MaxOutage is reported as the server's silence. Other errors stay as they are.
+func TestOnlyALongTimeoutIsCalledSilence(t *testing.T) {
+	for name, c := range map[string]struct {
+		maxOutage, takes time.Duration
+		err              error
+		silence          bool
+	}{
+		"long timeout":      {time.Second, 2 * time.Second, context.DeadlineExceeded, true},
+		"short timeout":     {time.Second, 500 * ms, context.DeadlineExceeded, false},
+		"no MaxOutage":      {-1, time.Minute, context.DeadlineExceeded, false},
+		"other error":       {time.Second, 2 * time.Second, errDown, false},
+		"after the context": {time.Second, time.Minute, errDown, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			seen := new(events)
+			bubble(t, setup{Engine: fdengine.Options{MaxOutage: c.maxOutage, Observer: seen}}, func(t *testing.T, r *rig) {
+				r.leaser.OnLease = func(int) error {
+					time.Sleep(c.takes)
+					return c.err
+				}
+				require.Error(t, r.Do(bg, failFastEcho("a")))
+				pass(c.takes)
+
+				err := seen.of(fdengine.EventLeaseFailed)[0].Err
+				require.ErrorIs(t, err, c.err)
+				require.Equal(t, c.silence, strings.Contains(err.Error(), "nothing was heard"), "%v", err)
+			})
+		})
+	}
+}
+
+// exitsInDeadline is a connection that calls Goexit when it is given a write deadline.
+type exitsInDeadline struct{ net.Conn }
+
+func (exitsInDeadline) SetWriteDeadline(time.Time) error {
+	runtime.Goexit()
+	return nil
+}
+
+// A Goexit on the writer outside of Write costs the connection, not the engine (P11).
+func TestGoexitInAWriteDeadlineCutsTheConn(t *testing.T) {
+	var wrapped atomic.Bool
+	wrap := func(c net.Conn) net.Conn {
+		if wrapped.Swap(true) {
+			return c
+		}
+		return exitsInDeadline{c}
+	}
+
+	bubble(t, setup{Wrap: wrap}, func(t *testing.T, r *rig) {
+		require.NoError(t, r.Do(bg, scripted.Echo("a")))
+		s := r.Stats()
+		require.Equal(t, []uint64{1, 1}, []uint64{s.Cuts, s.Panics})
+	})
+}
+
+// PingEvery and IdleRelease count from the start of a session that has had no command.
+func TestUnusedConnIsIdleFromItsStart(t *testing.T) {
+	o := fdengine.Options{PingEvery: 20 * time.Second, IdleRelease: 30 * time.Second}
+	bubble(t, setup{NoStart: true, Engine: o}, func(t *testing.T, r *rig) {
+		require.Error(t, r.Do(bg, failFastEcho("a")))
+		pass(time.Hour)
+		r.listen()
+		require.Error(t, r.Do(bg, failFastEcho("dials")))
+
+		pass(19 * time.Second)
+		require.Zero(t, r.Stats().Sent)
+		pass(10 * time.Second)
+		require.EqualValues(t, 1, r.Stats().Sent)
+		require.Zero(t, r.leaser.Counts().Puts)
+		pass(time.Second)
+		require.Equal(t, 1, r.leaser.Counts().Puts)
+	})
+}
+
+// The wait for the last replies of a retired connection ends, although no other timeout is pending.
+func TestDrainEndsWithoutOtherTimeouts(t *testing.T) {
+	server := firstSends(map[string]scripted.Action{"a": scripted.Refuse("READONLY"), "b": scripted.Stall()})
+	bubble(t, setup{Server: server, Engine: fdengine.Options{ReadTimeout: -1, PingEvery: -1}}, func(t *testing.T, r *rig) {
+		require.NoError(t, r.Ping(bg))
+		pass(time.Minute)
+		within(t, 6*time.Second, func() { require.NoError(t, r.DoBatch(bg, replayEchoes("a b"), nil)) })
+	})
+}
+
+// The engine replaces a connection that has timed out, even if that cannot be closed (P11).
+func TestConnThatCannotBeClosedIsReplaced(t *testing.T) {
+	var wrapped atomic.Bool
+	wrap := func(c net.Conn) net.Conn {
+		if wrapped.Swap(true) {
+			return c
+		}
+		return &hookConn{Conn: c, closing: func() { panic("Close") }}
+	}
+
+	server := firstSends(map[string]scripted.Action{"a": scripted.Stall()})
+	bubble(t, setup{Server: server, Wrap: wrap}, func(t *testing.T, r *rig) {
+		require.NoError(t, r.Ping(bg))
+		result := r.later(bg, scripted.ReplayEcho("a"))
+		pass(6 * time.Second)
+		require.Len(t, result, 1)
+		require.NoError(t, <-result)
+	})
 }
