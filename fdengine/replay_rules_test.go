@@ -73,3 +73,20 @@ func TestSlowStartOutlastsAnUnusedConn(t *testing.T) {
 		require.Equal(t, 2, writes[len(writes)-1].Commands)
 	})
 }
+
+// A NoRetry command that may have run fails for that reason, even on the last attempt of its budget.
+func TestLostNoRetryCommandIsNoPoison(t *testing.T) {
+	dial := func(n int, c, _ *memnet.Conn) error {
+		if n == 1 {
+			c.Out().CutAt(14+5, memnet.Cut{}) // behind the handshake
+		}
+		return nil
+	}
+
+	s := script{"a": always(scripted.DropAfter())}
+	bubble(t, setup{Server: s.options(), OnDial: dial, Engine: fdengine.Options{Budget: 1}}, func(t *testing.T, r *rig) {
+		err := r.Do(bg, scripted.Echo("a"))
+		failsAs(t, err, carry.MaybeExecuted)
+		require.NotErrorIs(t, err, fdengine.ErrBudget)
+	})
+}

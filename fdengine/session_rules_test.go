@@ -80,10 +80,10 @@ func TestPanicOfTheWriterBreaksTheEngine(t *testing.T) {
 	})
 }
 
-// noLastDeadlineConn is a connection whose deadlines cannot be cleared together.
-type noLastDeadlineConn struct{ net.Conn }
+// keepsDeadlines is a connection whose SetDeadline fails, although SetReadDeadline works.
+type keepsDeadlines struct{ net.Conn }
 
-func (noLastDeadlineConn) SetDeadline(time.Time) error { return errDown }
+func (keepsDeadlines) SetDeadline(time.Time) error { return errDown }
 
 // leaseLog is a Leaser that keeps its first lease, and records whether Remove was called.
 type leaseLog struct {
@@ -137,7 +137,7 @@ func TestEachEndOfASessionIsReported(t *testing.T) {
 			want: sessionEnd{reason: "retire", removed: true, failed: true, retired: 1},
 		},
 		"deadlines stay": {
-			wrap: func(c net.Conn) net.Conn { return noLastDeadlineConn{c} }, end: idle,
+			wrap: func(c net.Conn) net.Conn { return keepsDeadlines{c} }, end: idle,
 			want: sessionEnd{reason: "idle", removed: true},
 		},
 		"MaxHold": {
@@ -289,6 +289,17 @@ func TestOnlyALongTimeoutIsCalledSilence(t *testing.T) {
 	}
 }
 
+// wrapFirstConn returns a setup.Wrap function that applies wrap to the first connection only.
+func wrapFirstConn(wrap func(net.Conn) net.Conn) func(net.Conn) net.Conn {
+	var wrapped atomic.Bool
+	return func(c net.Conn) net.Conn {
+		if wrapped.Swap(true) {
+			return c
+		}
+		return wrap(c)
+	}
+}
+
 // exitsInDeadline is a connection that calls Goexit when it is given a write deadline.
 type exitsInDeadline struct{ net.Conn }
 
@@ -299,14 +310,7 @@ func (exitsInDeadline) SetWriteDeadline(time.Time) error {
 
 // A Goexit on the writer outside of Write costs the connection, not the engine (P11).
 func TestGoexitInAWriteDeadlineCutsTheConn(t *testing.T) {
-	var wrapped atomic.Bool
-	wrap := func(c net.Conn) net.Conn {
-		if wrapped.Swap(true) {
-			return c
-		}
-		return exitsInDeadline{c}
-	}
-
+	wrap := wrapFirstConn(func(c net.Conn) net.Conn { return exitsInDeadline{c} })
 	bubble(t, setup{Wrap: wrap}, func(t *testing.T, r *rig) {
 		require.NoError(t, r.Do(bg, scripted.Echo("a")))
 		s := r.Stats()
@@ -343,16 +347,14 @@ func TestDrainEndsWithoutOtherTimeouts(t *testing.T) {
 	})
 }
 
+// panicsInClose is a connection that stays open.
+type panicsInClose struct{ net.Conn }
+
+func (panicsInClose) Close() error { panic("Close") }
+
 // The engine replaces a connection that has timed out, even if that cannot be closed (P11).
 func TestConnThatCannotBeClosedIsReplaced(t *testing.T) {
-	var wrapped atomic.Bool
-	wrap := func(c net.Conn) net.Conn {
-		if wrapped.Swap(true) {
-			return c
-		}
-		return &hookConn{Conn: c, closing: func() { panic("Close") }}
-	}
-
+	wrap := wrapFirstConn(func(c net.Conn) net.Conn { return panicsInClose{c} })
 	server := firstSends(map[string]scripted.Action{"a": scripted.Stall()})
 	bubble(t, setup{Server: server, Wrap: wrap}, func(t *testing.T, r *rig) {
 		require.NoError(t, r.Ping(bg))
