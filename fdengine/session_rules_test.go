@@ -364,3 +364,42 @@ func TestConnThatCannotBeClosedIsReplaced(t *testing.T) {
 		require.NoError(t, <-result)
 	})
 }
+
+// acceptsDeadlines is a connection whose SetDeadline succeeds even after Close.
+type acceptsDeadlines struct{ net.Conn }
+
+func (c acceptsDeadlines) SetDeadline(t time.Time) error {
+	_ = c.Conn.SetDeadline(t)
+	return nil
+}
+
+// A retired or cut connection goes to Remove, even if it does not show that it is closed (P7).
+func TestPoisonedConnIsNeverPut(t *testing.T) {
+	for _, action := range []scripted.Action{scripted.Refuse("READONLY"), scripted.DropAfter()} {
+		server := firstSends(map[string]scripted.Action{"a": action})
+		bubble(t, setup{Server: server, Wrap: func(c net.Conn) net.Conn { return acceptsDeadlines{c} }}, func(t *testing.T, r *rig) {
+			require.NoError(t, r.Do(bg, scripted.ReplayEcho("a")))
+			require.Zero(t, r.leaser.Counts().Puts)
+		})
+	}
+}
+
+// takesNothingBack is a Leaser whose Put and Remove panic.
+type takesNothingBack struct{ leaseLog }
+
+func (*takesNothingBack) Put(*pool.Conn)           { panic("Put") }
+func (*takesNothingBack) Remove(*pool.Conn, error) { panic("Remove") }
+
+// The engine itself closes a connection that the Leaser fails to take back (P11).
+func TestConnThatNobodyTakesIsClosed(t *testing.T) {
+	l := new(takesNothingBack)
+	bubble(t, setup{Engine: fdengine.Options{Leaser: l}}, func(t *testing.T, r *rig) {
+		l.Leaser = r.leaser
+		require.NoError(t, r.Ping(bg))
+		_, err := r.Shutdown(bg)
+		require.NoError(t, err)
+
+		require.True(t, r.conn(0).Closed())
+		r.leaser.Remove(l.first.Load(), nil)
+	})
+}
