@@ -191,8 +191,9 @@ func (w *world) sample(callers, stop <-chan struct{}) {
 	bad := false
 	idle := false
 	var emptyAt time.Duration     // the time of the last sample with no command in flight
-	var unusedSince time.Duration // the time of the last sample that showed progress, or no need for it
-	var writes uint64
+	var stalled bool               // the last sample had commands that could have been written
+	var stalledSince time.Duration // the first such sample since progress last changed
+	var progress uint64
 	hasChildren := false
 	mayPause := w.p.wakeUps // the write of a wake-up can block
 	w.p.each(func(pl *plan) {
@@ -229,11 +230,13 @@ func (w *world) sample(callers, stop <-chan struct{}) {
 		must(min(s.QueueCommands, s.QueueBytes, s.InFlightCommands, s.InFlightBytes) >= 0, "negative")
 
 		waiting := s.State == "running" && s.QueueCommands > 0 && s.InFlightCommands == 0
-		if !waiting || s.Writes != writes || mayPause || w.hasRefused() || n > 400 {
-			unusedSince = w.now()
+		latest := s.Writes + s.Sessions + s.Accepted
+		if !stalled || latest != progress {
+			stalledSince = w.now()
 		}
-		writes = s.Writes
-		must(w.now()-unusedSince <= 15*ms, "queued commands are not written")
+		stalled = waiting && !mayPause && !w.hasRefused()
+		progress = latest
+		must(!stalled || w.now()-stalledSince <= 15*ms, "queued commands are not written")
 
 		// Silence counts only while a command is in flight.
 		if s.InFlightCommands == 0 {
