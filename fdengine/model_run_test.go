@@ -190,7 +190,7 @@ func (w *world) sample(callers, stop <-chan struct{}) {
 	silence := max(or(o.ReadTimeout, 5*time.Second), 3*or(o.WriteTimeout, 5*time.Second)) + 200*ms
 	bad := false
 	idle := false
-	var emptyAt time.Duration     // the time of the last sample with no command in flight
+	var emptyAt time.Duration      // the time of the last sample with no command in flight
 	var stalled bool               // the last sample had commands that could have been written
 	var stalledSince time.Duration // the first such sample since progress last changed
 	var progress uint64

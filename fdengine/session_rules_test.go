@@ -40,7 +40,8 @@ func TestLeaseHasATimeLimit(t *testing.T) {
 func TestRenewPrecedesMaxAge(t *testing.T) {
 	for age, want := range map[time.Duration]time.Duration{10 * ms: 100 * ms, time.Second: time.Second} {
 		pooled(t, setup{}, time.Hour, func(t *testing.T, r *rig, p *pool.Pool, logins *atomic.Int32) {
-			require.NoError(t, r.Ping(bg))
+			checksEarly := &scripted.Cmd{Token: "a", Traits: fdengine.Spec{Timeout: 50 * ms}} // makes the engine look at its timers
+			require.NoError(t, r.Do(bg, checksEarly))
 			pass(age)
 			p.Renew(0)
 			if want > age {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/attempt"
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 	"github.com/fdengine/fullduplex/pool"
 )
@@ -94,4 +95,53 @@ func TestCanceledCommandsArePruned(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestNegativePingEverySendsNoKeepalive(t *testing.T) {
+	bubble(t, setup{Engine: fdengine.Options{PingEvery: -1}}, func(t *testing.T, r *rig) {
+		require.NoError(t, r.Do(bg, scripted.Echo("a")))
+		pass(time.Minute)
+		require.EqualValues(t, 1, r.Stats().Sent)
+	})
+}
+
+// A connection that is being retired has the same ReadTimeout as any other.
+func TestDrainKeepsReadTimeout(t *testing.T) {
+	for _, limit := range []time.Duration{time.Second, time.Minute} {
+		s := script{"a": always(scripted.Refuse("READONLY")), "b": always(scripted.Stall())}
+		bubble(t, setup{Server: s.options(), Engine: fdengine.Options{ReadTimeout: limit}}, func(t *testing.T, r *rig) {
+			d := took(func() { r.pipelineOf(new(attempt.Pipeline), scripted.Echo("a"), scripted.Echo("b")) })
+			require.InDelta(t, limit, d, float64(11*ms))
+		})
+	}
+}
+
+// A renewal that waits for a slow command notices that the pool wants the connection back, although
+// no other timeout is pending.
+func TestRenewalNoticesAnEviction(t *testing.T) {
+	s := script{"slow": always(scripted.Stall())}
+	o := setup{Server: s.options(), Engine: fdengine.Options{ReadTimeout: -1, PingEvery: -1}}
+	pooled(t, o, 0, func(t *testing.T, r *rig, p *pool.Pool, _ *atomic.Int32) {
+		result := r.later(bg, scripted.Echo("slow"))
+		pass(time.Second)
+		p.Renew(0)
+		pass(time.Minute)
+		require.Empty(t, result)
+
+		p.Evict(time.Now())
+		within(t, time.Second, func() { failsAs(t, <-result, carry.MaybeExecuted) })
+	})
+}
+
+// A timeout that expires during a slow decoder fires within 5 ms of that decoder's return.
+func TestTimeoutFollowsADecoderClosely(t *testing.T) {
+	s := script{"b": always(scripted.Stall())}
+	bubble(t, setup{Server: s.options()}, func(t *testing.T, r *rig) {
+		a := scripted.Echo("a")
+		a.OnDecode = func(fdengine.Reply) { time.Sleep(22 * ms) }
+		b := &scripted.Cmd{Token: "b", Traits: fdengine.Spec{Timeout: 10 * ms}}
+
+		d := took(func() { require.ErrorIs(t, r.DoBatch(bg, []fdengine.Command{a, b}, nil), fdengine.ErrTimeout) })
+		require.LessOrEqual(t, d, 27*ms)
+	})
 }
