@@ -199,3 +199,41 @@ func TestSubmitAllInACallbackRejectsNoOtherCaller(t *testing.T) {
 		synctest.Wait()
 	})
 }
+
+// The Gate is not asked again about a command that it admitted at an earlier submission.
+func TestGateAdmitsACommandOnce(t *testing.T) {
+	gate := func(context.Context, fdengine.Command) error { return errVeto }
+	bubble(t, setup{Engine: fdengine.Options{Gate: gate}}, func(t *testing.T, r *rig) {
+		call := &attempt.Context{Context: bg}
+		failsAs(t, r.Do(call, scripted.Echo("a")), carry.NotSent, errVeto)
+
+		call.Gated = true
+		require.NoError(t, r.Do(call, scripted.Echo("a")))
+	})
+}
+
+// splitsOffToken is a command whose two encodings differ: AppendSplit echoes payload, if there is one.
+type splitsOffToken struct {
+	*scripted.Cmd
+	payload string
+}
+
+func (c splitsOffToken) AppendSplit(_ fdengine.Command, dst []byte) (request []byte, at int, payload string) {
+	whole := scripted.AppendRequest(dst, "ECHO", c.payload)
+	at = len(whole) - len(c.payload+"\r\n")
+	return append(whole[:at], "\r\n"...), at, c.payload
+}
+
+type splitsAndDeclares struct{ splitsOffToken }
+
+func (splitsAndDeclares) Preamble([]byte) int { return 0 }
+
+// AppendSplit encodes a command unless its payload is empty, or Preamble needs the whole request.
+func TestSplitterYieldsToAppendRequest(t *testing.T) {
+	bubble(t, setup{}, func(t *testing.T, r *rig) {
+		require.NoError(t, r.Do(bg, splitsOffToken{scripted.Echo("unused"), "split"}))
+		require.NoError(t, r.Do(bg, splitsOffToken{scripted.Echo("empty"), ""}))
+		require.NoError(t, r.Do(bg, splitsAndDeclares{splitsOffToken{scripted.Echo("declares"), "unused"}}))
+		require.Equal(t, []string{"split", "empty", "declares"}, r.server.Order())
+	})
+}
