@@ -71,6 +71,8 @@ func (g *generator) loneStep() step {
 	for _, pl := range s.cmds {
 		if s.encoded || !s.pipeline || g.IntN(20) > 0 { // some pipelines have a user's command
 			g.makeOwn(pl)
+		} else if pl.judge == "again" { // it would halt the pipeline
+			pl.judge = ""
 		}
 		if s.encoded {
 			pl.shareSettings(s.cmds[0])

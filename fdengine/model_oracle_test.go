@@ -213,11 +213,16 @@ func (v *evidence) checkFate(r *record) {
 			v.fail("P3: %s is not sent, has left %d times, %d refused, executed %d: %v", tok, written, refused, n, r.err)
 		}
 	case carry.MaybeExecuted:
-		lostInFlight := called && (ce.Class == nil || errors.Is(ce, fdengine.ErrBudget)) && !withdrawn(r)
+		if !called {
+			v.fail("P3: %s failed with a %T, which has no fate: %v", tok, r.err, r.err)
+			return
+		}
+
+		lostInFlight := (ce.Class == nil || errors.Is(ce, fdengine.ErrBudget)) && !withdrawn(r)
 		if lostInFlight && written > 0 && written == v.excused[tok] && v.exact && v.truncated == 0 {
 			v.fail("P3: %s was only ever written behind a last reply, and failed: %v", tok, r.err)
 		}
-		if called && ce.Sends == 0 || written+v.partial(r) == 0 && v.exact && (ce.Class == fdengine.ErrUnavailable || len(v.logs) == 0) {
+		if ce.Sends == 0 || written+v.partial(r) == 0 && v.exact && (ce.Class == fdengine.ErrUnavailable || len(v.logs) == 0) {
 			v.fail("P3: %s never left, and is said to have: %v", tok, r.err)
 		}
 	case carry.Answered:
