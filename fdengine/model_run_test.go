@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/fdengine/fullduplex/carry"
@@ -57,7 +58,8 @@ func (w *world) run() {
 	w.leaser.Close()
 }
 
-// waits returns the largest total time that any one caller sleeps between its calls.
+// waits returns the largest total time that any one caller sleeps between its calls, or waits for a
+// very slow reply.
 func (p *program) waits() (longest time.Duration) {
 	for _, steps := range p.callers {
 		var d time.Duration
@@ -66,7 +68,7 @@ func (p *program) waits() (longest time.Duration) {
 		}
 		longest = max(longest, d)
 	}
-	return longest
+	return longest + p.longDelay
 }
 
 // waitFor reports whether done is closed within d.
@@ -138,8 +140,19 @@ func (w *world) end(c closing) {
 	}
 }
 
+// noteStop records that Close or Shutdown is about to be called, and returns the time.
+func (w *world) noteStop() time.Duration {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !w.stopping {
+		w.stopping = true
+		w.stoppedAt = w.now()
+	}
+	return w.now()
+}
+
 func (w *world) closeNow() {
-	before := w.now()
+	before := w.noteStop()
 	_ = w.Close()
 	if w.now() != before {
 		w.violation("P10: Close took time")
@@ -147,7 +160,7 @@ func (w *world) closeNow() {
 }
 
 func (w *world) shutdown(e *fdengine.Engine, bound time.Duration) error {
-	before := w.now()
+	before := w.noteStop()
 	ctx, cancel := context.WithTimeout(context.Background(), bound)
 	defer cancel()
 	_, err := e.Shutdown(ctx)
@@ -169,7 +182,7 @@ func or[N int | time.Duration](n, def N) N {
 }
 
 // sample polls the engine's Stats until stop is closed. It reports a violation if a gauge exceeds
-// its limit or a silent connection outlasts its timeouts.
+// its limit, a silent connection outlasts its timeouts, or commands wait beside an unused connection.
 func (w *world) sample(callers, stop <-chan struct{}) {
 	o := w.p.opt
 	window, windowBytes := or(o.Window, 65536), or(o.WindowBytes, 64<<20)
@@ -177,9 +190,16 @@ func (w *world) sample(callers, stop <-chan struct{}) {
 	silence := max(or(o.ReadTimeout, 5*time.Second), 3*or(o.WriteTimeout, 5*time.Second)) + 200*ms
 	bad := false
 	idle := false
-	var emptyAt time.Duration // the time of the last sample with no command in flight
+	var emptyAt time.Duration      // the time of the last sample with no command in flight
+	var stalled bool               // the last sample had commands that could have been written
+	var stalledSince time.Duration // the first such sample since progress last changed
+	var progress uint64
 	hasChildren := false
-	w.p.each(func(pl *plan) { hasChildren = hasChildren || pl.child != nil })
+	mayPause := w.p.wakeUps // the write of a wake-up can block
+	w.p.each(func(pl *plan) {
+		hasChildren = hasChildren || pl.child != nil
+		mayPause = mayPause || pl.judge == "again"
+	})
 	for n := 0; ; n++ {
 		every := 500 * time.Microsecond
 		if n > 400 || idle {
@@ -209,6 +229,15 @@ func (w *world) sample(callers, stop <-chan struct{}) {
 		must(bytes <= mostBytes || total <= 1 || w.p.engines > 0, "bytes")
 		must(min(s.QueueCommands, s.QueueBytes, s.InFlightCommands, s.InFlightBytes) >= 0, "negative")
 
+		waiting := s.State == "running" && s.QueueCommands > 0 && s.InFlightCommands == 0
+		latest := s.Writes + s.Sessions + s.Accepted
+		if !stalled || latest != progress {
+			stalledSince = w.now()
+		}
+		stalled = waiting && !mayPause && !w.hasRefused()
+		progress = latest
+		must(!stalled || w.now()-stalledSince <= 15*ms, "queued commands are not written")
+
 		// Silence counts only while a command is in flight.
 		if s.InFlightCommands == 0 {
 			emptyAt = w.now()
@@ -220,6 +249,12 @@ func (w *world) sample(callers, stop <-chan struct{}) {
 			must(c == nil || min(c.silent(), busyFor) <= silence, "a silent connection is kept")
 		}
 	}
+}
+
+func (w *world) hasRefused() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return len(w.refused) > 0
 }
 
 // runCaller performs the steps of the program's i-th caller.
@@ -266,10 +301,11 @@ func (w *world) step(s step, l *sequence) {
 	case "Ping":
 		ctx, cancel := w.context(s.ctx)
 		defer cancel()
+		_ = w.Ping(ctx)
 		w.mu.Lock()
 		w.calls++
+		w.lastPing = w.now()
 		w.mu.Unlock()
-		_ = w.Ping(ctx)
 	case "Flush":
 		ctx, cancel := w.context(s.ctx)
 		defer cancel()
@@ -384,6 +420,7 @@ func (w *world) withdraw() {
 	w.toWithdraw = nil
 	for _, cmd := range cmds {
 		commandOf(cmd).r.withdrawnOn = len(w.conns)
+		commandOf(cmd).r.withdrawn = true
 	}
 	w.mu.Unlock()
 	for _, cmd := range cmds {
@@ -411,8 +448,9 @@ func (w *world) batch(s step, l *sequence) {
 	default:
 		first = w.DoBatch(ctx, cmds, errs)
 	}
-	if s.uniform && len(rs) > 0 && rs[0].plan.timeout > 0 && w.now()-began > rs[0].plan.timeout+15*ms {
-		w.violation("P9: the batch of %s was to settle within %v, took %v", rs[0].plan.token, rs[0].plan.timeout, w.now()-began)
+	mayLast := func(pl *plan) bool { return pl.timeout == 0 || w.now()-began <= pl.timeout+15*ms }
+	if len(rs) > 0 && !slices.ContainsFunc(s.cmds, mayLast) {
+		w.violation("P9: the batch of %s took %v, longer than each of its timeouts", rs[0].plan.token, w.now()-began)
 	}
 	var want error
 	anySent := false
