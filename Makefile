@@ -116,8 +116,10 @@ volume: servers ## Run the seeded and volume tests at their full size (SEED=)
 .PHONY: model faults fuzz cover mutants
 
 # FIRST is the seed of the first program.
-model: ## Check 100,000 random programs against the engine's model (FIRST=)
+model: ## Check the engine, the pool and discovery against their models, at length (FIRST=)
 	$(GO) test -count=1 -timeout 60m -run '^TestModel$$' ./fdengine -model.programs=100000 -model.first=$(or $(FIRST),1) -model.shrink=1m
+	$(GO) test -count=1 -timeout 60m -run '^TestLedger$$' ./pool -ledger.programs=100000 -ledger.first=$(or $(FIRST),1)
+	$(GO) test -count=1 -timeout 60m -run 'AgreesWithItsReference$$' ./cluster -reference.seeds=3000 -reference.first=$(or $(FIRST),1)
 
 # Takes about 18 minutes. SEED repeats the random choices of an earlier run.
 FAULT_SUITES ?= consumers hostile lone rotation seams soak streamworker

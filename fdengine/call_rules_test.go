@@ -104,7 +104,7 @@ type wrapsCommand struct {
 }
 
 func (w *wrapsCommand) Describe() (fdengine.Command, attempt.Traits) {
-	return w.inner, attempt.Traits{Receives: w.receives}
+	return w.inner, attempt.Traits{Flags: attempt.Flags{Receives: w.receives}}
 }
 
 func (w *wrapsCommand) Encode(dst []byte, _ int, _ bool) (request []byte, afterPayload int, payload string) {

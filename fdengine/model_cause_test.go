@@ -139,8 +139,8 @@ func (v *evidence) checkIdleRelease(n int, l *tenure, trips []roundTrip) {
 
 	used := l.began
 	for _, x := range trips {
-		dueAtLimit := x.answeredAt-x.write.began >= idleRelease || x.token == "" && x.answeredAt-x.write.began > 5*ms
-		if !x.answered || dueAtLimit {
+		slowPing := x.token == "" && x.answeredAt-x.write.began > 5*ms
+		if !x.answered || slowPing {
 			return // the engine does not release a connection while a reply is due
 		}
 		if x.token != "" || x.write.began <= v.w.lastPing {
