@@ -14,6 +14,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/attempt"
 	"github.com/fdengine/fullduplex/internal/testrig/memnet"
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 )
@@ -348,5 +349,83 @@ func TestShutdownAfterOversizedCanceledReply(t *testing.T) {
 		failsAs(t, r.Do(ctx, scripted.Echo("a")), carry.MaybeExecuted)
 		_, err := r.shutdown(time.Second)
 		require.NoError(t, err)
+	})
+}
+
+// Neither Close nor a Shutdown without commands waits for a dial.
+func TestClosingInterruptsADial(t *testing.T) {
+	o := setup{Engine: fdengine.Options{MaxOutage: time.Second}, OnDial: func(int, *memnet.Conn, *memnet.Conn) error { return memnet.ErrBlackHole }}
+	bubble(t, o, func(t *testing.T, r *rig) {
+		submitAll(t, r, &outcomes{}, scripted.Echo("c"))
+		pass(ms)
+		within(t, ms, func() { _ = r.Close(); <-r.Done() })
+	})
+
+	bubble(t, o, func(t *testing.T, r *rig) {
+		failsAs(t, r.Do(bg, scripted.Echo("c")), carry.NotSent, fdengine.ErrUnavailable)
+		pass(time.Second)
+		within(t, ms, func() { _, _ = r.Shutdown(bg) })
+	})
+}
+
+// A connection that Close is closing does not return to the pool, however long that takes.
+func TestCloseDiscardsAnIdleConnection(t *testing.T) {
+	slowClose := func(c net.Conn) net.Conn { return &hookConn{Conn: c, closing: func() { time.Sleep(time.Second) }} }
+	bubble(t, setup{Wrap: slowClose}, func(t *testing.T, r *rig) {
+		require.NoError(t, r.Ping(bg))
+		synctest.Wait()
+		require.NoError(t, r.Close())
+		<-r.Done()
+		require.Zero(t, r.leaser.Counts().Puts)
+	})
+}
+
+// Close has time to learn what was not written, so such a command is reported as NotSent.
+func TestCloseReportsAPartlyWrittenCommandAsNotSent(t *testing.T) {
+	slowClose := func(c net.Conn) net.Conn {
+		return slowClosingConn{c.(*memnet.Conn)}
+	}
+	bubble(t, setup{Wrap: slowClose}, func(t *testing.T, r *rig) {
+		require.NoError(t, r.Ping(bg))
+		pass(time.Second)
+		r.conn(0).Out().Freeze()
+		outcome := r.later(bg, requestOfSize("c", 2*memnet.DefaultBuffer))
+		synctest.Wait()
+
+		require.NoError(t, r.Close())
+		failsAs(t, <-outcome, carry.NotSent, fdengine.ErrClosed)
+	})
+}
+
+type slowClosingConn struct{ *memnet.Conn }
+
+func (c slowClosingConn) Close() error {
+	time.Sleep(10 * ms)
+	return c.Conn.Close()
+}
+
+// A callback that calls Shutdown with a deadline waits until then.
+func TestShutdownInACallbackWaitsForItsContext(t *testing.T) {
+	bubble(t, setup{}, func(t *testing.T, r *rig) {
+		var err error
+		submitAll(t, r, callback{func() { _, err = r.shutdown(time.Second) }}, scripted.Echo("c"))
+		<-r.Done()
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+	})
+}
+
+// Shutdown drains the resend of a pipeline even if that is still waiting for room.
+func TestShutdownDrainsAResendThatWaitsForRoom(t *testing.T) {
+	bubble(t, setup{Engine: fdengine.Options{Window: 1, Queue: 1}}, func(t *testing.T, r *rig) {
+		results := make(chan []error, 1)
+		r.together(func() {
+			submitAll(t, r, &outcomes{}, echoes("other", 2, carry.NoRetry)...)
+			go func() {
+				results <- r.pipeline(&attempt.Pipeline{Resend: true, Each: []attempt.State{{NeedsRoom: true}}}, "a")
+			}()
+			synctest.Wait()
+			go r.Shutdown(bg)
+		})
+		require.NoError(t, (<-results)[0])
 	})
 }

@@ -62,3 +62,13 @@ func TestDecodeErrorFailsOnlyItsCommand(t *testing.T) {
 		require.Equal(t, 1, r.server.Conns())
 	})
 }
+
+func TestCallErrorNamesAllThatItKnows(t *testing.T) {
+	for want, err := range map[string]*fdengine.CallError{
+		carry.NotSent.String(): {Fate: carry.NotSent},
+		carry.NotSent.String() + ", 1 send refused; last refusal: BUSY":  {Fate: carry.NotSent, Sends: 1, Refusal: "BUSY"},
+		"too large (" + carry.Answered.String() + " after 2 sends): EOF": {Fate: carry.Answered, Sends: 2, Class: fdengine.ErrTooLarge, Cause: io.EOF},
+	} {
+		require.EqualError(t, err, want)
+	}
+}

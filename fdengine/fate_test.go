@@ -32,6 +32,24 @@ type onlyAs struct{ error }
 
 func (w onlyAs) As(target any) bool { return errors.As(w.error, target) }
 
+// statesFate has a Fate method that returns the given fate.
+type statesFate carry.Fate
+
+func (statesFate) Error() string      { return "states its fate" }
+func (f statesFate) Fate() carry.Fate { return carry.Fate(f) }
+
+// answeredAs has a Fate method, and exposes another error through an As method.
+type answeredAs struct{ onlyAs }
+
+func (answeredAs) Fate() carry.Fate { return carry.Answered }
+
+// joinWithAs is a join with an As method, as some libraries have.
+type joinWithAs []error
+
+func (j joinWithAs) Error() string      { return errors.Join(j...).Error() }
+func (j joinWithAs) Unwrap() []error    { return j }
+func (j joinWithAs) As(target any) bool { return errors.As(errors.Join(j...), target) }
+
 func TestFateOfChainsAndJoins(t *testing.T) {
 	answered := &scripted.ServerError{Line: "ERR"}
 	for want, errs := range map[carry.Fate][]error{
@@ -42,16 +60,24 @@ func TestFateOfChainsAndJoins(t *testing.T) {
 			&fdengine.CallError{Fate: carry.NotSent, Cause: errors.Join(answered, errInDoubt)},
 			answeredWrapper{errUnsent},
 			onlyAs{errUnsent},
+			answeredAs{onlyAs{errUnsent}},
+			answeredWrapper{errors.Join(errUnsent, statesFate(carry.NotSent))},
+			joinWithAs{errUnsent, io.EOF},
 		},
 		carry.Answered: {
 			errors.Join(answered, io.EOF, &fdengine.CallError{Fate: carry.Answered}),
 			answeredWrapper{errors.Join(io.EOF, io.EOF)},
 			onlyAs{answered},
+			answeredWrapper{statesFate(carry.NotSent)},
+			answeredAs{onlyAs{statesFate(carry.NotSent)}},
 		},
 		carry.MaybeExecuted: {
 			errors.Join(errUnsent, errInDoubt),
 			errors.Join(errInDoubt, errUnsent),
 			errors.Join(errUnsent, answered),
+			errors.Join(errUnsent, answered, errUnsent),
+			joinWithAs{errUnsent, errInDoubt},
+			onlyAs{io.EOF},
 			errors.Join(io.EOF, fdengine.ErrNotSent),
 			fmt.Errorf("while: %w", errors.Join(errUnsent, errors.Join(errUnsent, answered))),
 		},
@@ -148,4 +174,44 @@ func TestPartialResendKeepsTheDoubt(t *testing.T) {
 		failed(t, done, large, carry.MaybeExecuted, fdengine.ErrMaybeExecuted)
 		require.Equal(t, 1, r.server.Executions("large"))
 	})
+}
+
+// A cause that claims another fate loses only that claim.
+func TestCauseOfAnotherFateStaysInspectable(t *testing.T) {
+	refusal := &scripted.ServerError{Line: "ERR"}
+	for _, claim := range []error{fdengine.ErrNotSent, fdengine.ErrMaybeExecuted} {
+		cause := errors.Join(claim, refusal)
+		err := &fdengine.CallError{Fate: carry.Answered, Cause: cause}
+		hasOnlyFate(t, err, carry.Answered)
+		require.ErrorIs(t, err, refusal)
+		require.ErrorAs(t, err, new(*scripted.ServerError))
+		require.EqualError(t, err.Unwrap(), cause.Error())
+	}
+
+	for _, cause := range []error{errUnsent, errInDoubt, io.EOF} {
+		err := &fdengine.CallError{Fate: fdengine.FateOf(cause), Cause: cause}
+		require.Equal(t, cause, err.Unwrap(), "a cause that agrees is not wrapped")
+	}
+}
+
+// A decoder's error keeps a fate that it states, unless the engine knows better. FateOf and errors.Is agree.
+func TestFateOfADecodersError(t *testing.T) {
+	for _, c := range []struct {
+		decoder           error
+		firstSend, resent carry.Fate
+	}{
+		{io.EOF, carry.Answered, carry.Answered},
+		{statesFate(carry.NotSent), carry.NotSent, carry.MaybeExecuted},
+		{errUnsent, carry.Answered, carry.Answered},
+		{errInDoubt, carry.MaybeExecuted, carry.MaybeExecuted},
+		{answeredWrapper{fdengine.ErrNotSent}, carry.Answered, carry.Answered},
+	} {
+		bubble(t, setup{Server: script{"resent": first(1, scripted.DropAfter())}.options()}, func(t *testing.T, r *rig) {
+			for token, want := range map[string]carry.Fate{"first": c.firstSend, "resent": c.resent} {
+				err := r.Do(bg, &scripted.Cmd{Token: token, DecodeErr: c.decoder, Traits: fdengine.Spec{Class: carry.Replay}})
+				failsAs(t, err, want, c.decoder)
+				require.False(t, want != carry.NotSent && errors.Is(err, fdengine.ErrNotSent), "%v", err)
+			}
+		})
+	}
 }

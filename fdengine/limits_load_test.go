@@ -210,3 +210,42 @@ func (c payloadCmd) AppendSplit(_ fdengine.Command, dst []byte) (request []byte,
 }
 
 func (payloadCmd) DecodeReply(fdengine.Reply) error { return nil }
+
+// An Observer that blocks is sent 65,536 samples later. Further ones are dropped.
+func TestLimitOfTheObserverBacklog(t *testing.T) {
+	const limit = 1 << 16
+	for name, submit := range map[string]func(*rig){
+		"Submit": func(r *rig) {
+			done := callback{func() {}}
+			for range limit + 1 {
+				_ = r.Submit(bg, payloadCmd("c"), done)
+			}
+		},
+		"encoded": func(r *rig) {
+			encoded := &attempt.Encoded{Receiver: echoReceiver(slices.Repeat([]*scripted.Cmd{{}}, limit+1))}
+			encoded.Bytes = make([]byte, 0, limit+1)
+			for range limit + 1 {
+				encoded.Bytes = append(encoded.Bytes, '\n')
+				encoded.End(1, carry.NoRetry, false)
+			}
+			go sendEncoded(r, encoded)
+		},
+	} {
+		samples := 0
+		var unblock chan struct{}
+		observer := fdengine.ObserverFunc(func(ev fdengine.Event) {
+			<-unblock
+			samples += len(ev.Samples)
+		})
+
+		bubble(t, setup{Engine: fdengine.Options{Observer: observer}, NoStart: true}, func(t *testing.T, r *rig) {
+			unblock = make(chan struct{})
+			submit(r)
+			synctest.Wait()
+			require.NoError(t, r.Close())
+			synctest.Wait()
+			close(unblock)
+		})
+		require.Equal(t, limit, samples, name)
+	}
+}
