@@ -1,6 +1,7 @@
 package fdengine_test
 
 import (
+	"net"
 	"os"
 	"sync/atomic"
 	"syscall"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testrig/memnet"
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 )
 
@@ -24,6 +26,8 @@ type wakeUpRig struct {
 	*rig
 	outcomes outcomes
 	wakeUps  atomic.Int32 // as the server counts them
+	// nextWrite, if set, replaces the next Write.
+	nextWrite atomic.Pointer[func() (int, error)]
 }
 
 func wakeUpBubble(t *testing.T, o fdengine.Options, f func(t *testing.T, r *wakeUpRig)) {
@@ -33,11 +37,20 @@ func wakeUpBubble(t *testing.T, o fdengine.Options, f func(t *testing.T, r *wake
 		"quick": always(scripted.Delay(10 * ms)), "slow": always(scripted.Delay(3 * time.Second)), "never": always(scripted.Stall()),
 	}.options()
 	server.OnEmptyLine = func(*scripted.ServerConn) { w.wakeUps.Add(1) }
-	bubble(t, setup{Server: server, Engine: o}, func(t *testing.T, r *rig) {
+	bubble(t, setup{Server: server, Engine: o, Wrap: w.wrap}, func(t *testing.T, r *rig) {
 		w.rig = r
 		require.NoError(t, r.Ping(t.Context()))
 		f(t, w)
 	})
+}
+
+func (r *wakeUpRig) wrap(c net.Conn) net.Conn {
+	return &faultyConn{Conn: c.(*memnet.Conn), write: func(b []byte) (int, error) {
+		if f := r.nextWrite.Swap(nil); f != nil {
+			return (*f)()
+		}
+		return c.Write(b)
+	}}
 }
 
 // arm returns a command that a read has left unanswered.
@@ -122,4 +135,58 @@ func TestBlockedWakeUpTimesOutForAQueuedCommand(t *testing.T) {
 		require.LessOrEqual(t, time.Since(began), time.Second)
 		failed(t, &r.outcomes, never, carry.MaybeExecuted, os.ErrDeadlineExceeded)
 	})
+}
+
+// A wake-up follows 40 ms after the last reply, once for each stall, and however old the last write is.
+func TestWakeUpFollowsEachStall(t *testing.T) {
+	wakeUpBubble(t, fdengine.Options{WriteTimeout: time.Second}, func(t *testing.T, r *wakeUpRig) {
+		cmds := []*scripted.Cmd{scripted.Echo("slow"), scripted.Echo("quick"), scripted.Echo("slow"), scripted.Echo("slow")}
+		submitAll(t, r, &r.outcomes, cmds...)
+		began := time.Now()
+		for stalls, lastReply := range []time.Duration{3010 * ms, 6010 * ms} {
+			pass(time.Until(began.Add(lastReply + 39*ms)))
+			require.EqualValues(t, stalls, r.wakeUps.Load())
+			pass(7 * ms)
+			require.EqualValues(t, stalls+1, r.wakeUps.Load())
+		}
+
+		pass(4 * time.Second)
+		ok(t, &r.outcomes, cmds...)
+		require.EqualValues(t, 2, r.wakeUps.Load())
+	})
+}
+
+// Nothing is written behind a wake-up that has failed or is incomplete.
+func TestFailedWakeUpEndsItsConnection(t *testing.T) {
+	for name, write := range map[string]func() (int, error){
+		"short":  func() (int, error) { return 1, nil },
+		"failed": func() (int, error) { return 0, syscall.EPIPE },
+		"panics": func() (int, error) { panic("bug") },
+	} {
+		wakeUpBubble(t, fdengine.Options{WriteTimeout: time.Second}, func(t *testing.T, r *wakeUpRig) {
+			r.arm("slow")
+			r.nextWrite.Store(&write)
+			pass(100 * ms)
+			require.NoError(t, r.Do(bg, scripted.Echo("next")), name)
+			require.Equal(t, []string{"next"}, r.server.ConnTokens(1), name)
+			if name == "failed" {
+				require.ErrorIs(t, r.leaser.Reasons()[0], syscall.EPIPE)
+			}
+		})
+	}
+}
+
+// A wake-up that was sent leaves no timeout behind. One that blocks has WriteTimeout from the last reply.
+func TestWakeUpIsBoundedByWriteTimeout(t *testing.T) {
+	for _, blocked := range []bool{false, true} {
+		wakeUpBubble(t, fdengine.Options{WriteTimeout: time.Second}, func(t *testing.T, r *wakeUpRig) {
+			slow := r.arm("slow")
+			if blocked {
+				r.blockWrites()
+			}
+			pass(4*time.Second + 10*ms)
+			ok(t, &r.outcomes, slow)
+			require.Equal(t, blocked, r.conn(0).Closed())
+		})
+	}
 }
