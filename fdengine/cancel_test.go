@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/carry"
@@ -258,4 +259,22 @@ func TestRequeuedCommandKeepsItsFate(t *testing.T) {
 			})
 		})
 	}
+}
+
+// slowErrContext is a context whose Err takes a second once it is done.
+type slowErrContext struct{ context.Context }
+
+func (c slowErrContext) Err() error {
+	err := c.Context.Err()
+	if err != nil {
+		time.Sleep(time.Second)
+	}
+	return err
+}
+
+// A caller that is about to cancel when its reply arrives gets that reply.
+func TestReplyMayOvertakeACancel(t *testing.T) {
+	bubble(t, slowEcho(), func(t *testing.T, r *rig) {
+		within(t, time.Minute, func() { assert.NoError(t, r.Do(slowErrContext{contextFor(t, ms)}, scripted.Echo("slow"))) })
+	})
 }

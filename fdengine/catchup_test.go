@@ -103,9 +103,36 @@ func TestConnWithCommandsInFlightIsInspectedAfterALongerGap(t *testing.T) {
 
 func TestReplyThatArrivedInPauseIsDelivered(t *testing.T) {
 	pausable(t, script{"n": always(scripted.Delay(second / 2))}, func(t *testing.T, r *rig, c *watchedConn) {
-		c.Pause(1300 * time.Millisecond)
-		require.NoError(t, r.Do(bg, scripted.Echo("n")))
+		for range 2 {
+			c.Pause(1300 * time.Millisecond)
+			require.NoError(t, r.Do(bg, scripted.Echo("n")))
+			pass(second)
+		}
 		require.Zero(t, r.Stats().Cuts)
+	})
+}
+
+// A timeout that is noticed late points to a pause, so the reply gets up to 250 ms more.
+func TestLimitOfTheGraceAfterAPause(t *testing.T) {
+	for delay, want := range map[time.Duration]error{1240 * ms: nil, 1260 * ms: os.ErrDeadlineExceeded} {
+		pausable(t, script{"n": always(scripted.Delay(delay))}, func(t *testing.T, r *rig, _ *watchedConn) {
+			outcome := r.later(bg, scripted.Echo("n"))
+			pass(second / 2)
+			r.ShiftClock(time.Minute)
+			require.ErrorIs(t, <-outcome, want)
+		})
+	}
+}
+
+// A reader that runs but never empties the socket delays a write only briefly.
+func TestSteadyPushesHardlyDelayAWrite(t *testing.T) {
+	pausable(t, nil, func(t *testing.T, r *rig, c *watchedConn) {
+		pass(second)
+		c.onLook = func() {
+			c.Pause(time.Microsecond)
+			_, _ = r.server.Conn(0).NetConn().Write(scripted.PushFrame("news"))
+		}
+		require.Less(t, took(func() { require.NoError(t, r.Ping(bg)) }), 50*ms)
 	})
 }
 

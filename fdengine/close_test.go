@@ -4,11 +4,13 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"runtime"
 	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
+	"weak"
 
 	"github.com/stretchr/testify/require"
 
@@ -428,4 +430,18 @@ func TestShutdownDrainsAResendThatWaitsForRoom(t *testing.T) {
 		})
 		require.NoError(t, (<-results)[0])
 	})
+}
+
+// Nothing global refers to an engine that is done.
+func TestClosedEngineIsCollected(t *testing.T) {
+	var engine weak.Pointer[fdengine.Engine]
+	synctest.Test(t, func(t *testing.T) {
+		e, err := fdengine.New(validOptions())
+		require.NoError(t, err)
+		engine = weak.Make(e)
+		require.NoError(t, e.Close())
+	})
+
+	runtime.GC()
+	require.True(t, engine.Value() == nil)
 }

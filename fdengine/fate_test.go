@@ -203,6 +203,7 @@ func TestFateOfADecodersError(t *testing.T) {
 		{io.EOF, carry.Answered, carry.Answered},
 		{statesFate(carry.NotSent), carry.NotSent, carry.MaybeExecuted},
 		{errUnsent, carry.Answered, carry.Answered},
+		{onlyAs{errUnsent}, carry.Answered, carry.Answered},
 		{errInDoubt, carry.MaybeExecuted, carry.MaybeExecuted},
 		{answeredWrapper{fdengine.ErrNotSent}, carry.Answered, carry.Answered},
 	} {

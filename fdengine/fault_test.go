@@ -30,5 +30,6 @@ func TestInternalPanicStopsEngine(t *testing.T) {
 		failsAs(t, r.TrySubmit(scripted.Echo("x"), o), carry.NotSent, fdengine.ErrBroken)
 		require.ErrorIs(t, r.Stream().Reset(), fdengine.ErrBroken)
 		require.Equal(t, "closed", r.Stats().State)
+		require.EqualValues(t, 1, r.Stats().Panics)
 	})
 }

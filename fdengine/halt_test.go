@@ -171,3 +171,50 @@ func TestResendThatWaitsForRoomIsHaltedWithItsConnection(t *testing.T) {
 		require.Zero(t, r.server.Executions("b"))
 	})
 }
+
+// Returned commands take room only from a pipeline whose caller does not wait for replies. That caller is
+// told once, when the last valid command is accepted.
+func TestReturnedCommandsHoldUpOnlyAStartedPipeline(t *testing.T) {
+	server := firstSends(map[string]scripted.Action{"a": scripted.Refuse("BUSY")})
+	bubble(t, setup{Server: server, Engine: fdengine.Options{Window: 1, Queue: 1}}, func(t *testing.T, r *rig) {
+		halted := new(attempt.Pipeline)
+		errs := r.pipeline(halted, "a b")
+
+		accepted := 0
+		started := attempt.State{Accepted: func() { accepted++ }}
+		require.NoError(t, r.pipeline(new(attempt.Pipeline), "awaited")[0])
+		require.NoError(t, r.Do(continued(started), scripted.Echo("single")))
+		require.Equal(t, 1, accepted)
+
+		cmds := []fdengine.Command{scripted.Echo("c"), scripted.Echo("d"), emptyCmd{}}
+		go r.DoBatch(&attempt.Pipeline{Context: bg, State: started}, cmds, make([]error, len(cmds)))
+		pass(time.Second)
+		require.Equal(t, 1, accepted)
+
+		for _, err := range errs {
+			err.(*returned).Handle.Settle(err.(*returned).Err)
+		}
+		halted.Release()
+		synctest.Wait()
+		require.Equal(t, 2, accepted)
+		require.Equal(t, strings.Fields("awaited single c d"), r.server.Order())
+	})
+}
+
+// A resend is accepted whole, whatever its size, and each command continues its own earlier call.
+func TestResendIsOnePart(t *testing.T) {
+	server := firstSends(map[string]scripted.Action{"a": scripted.Refuse("BUSY")})
+	bubble(t, setup{Server: server, Engine: fdengine.Options{MaxRequest: 100}}, func(t *testing.T, r *rig) {
+		halted := new(attempt.Pipeline)
+		p := resend(r.pipeline(halted, "a")...)
+		defer halted.Release()
+		p.Context = bg
+		p.Each = slices.Insert(p.Each, 0, make([]attempt.State, 3)...)
+
+		endsAPart := payloadCmd(strings.Repeat("x", attempt.PartBytes))
+		cmds := []fdengine.Command{endsAPart, scripted.Echo("b"), scripted.Echo("c"), scripted.Echo("a")}
+		require.ErrorIs(t, r.DoBatch(p, cmds, make([]error, len(cmds))), fdengine.ErrTooLarge)
+		require.Equal(t, strings.Fields("b c a"), r.server.Order())
+		require.Zero(t, r.Stats().QueueCommands)
+	})
+}

@@ -132,9 +132,13 @@ func TestLimitOfALoneWrite(t *testing.T) {
 // Each 16 KiB of a reply restart ReadTimeout. One byte less does not.
 func TestLimitOfReadProgress(t *testing.T) {
 	const progress = 16 << 10
-	for piece, want := range map[int]error{progress: nil, progress - 1: os.ErrDeadlineExceeded} {
+	for pieces, want := range map[[2]int]error{
+		{progress, progress}:     nil,
+		{progress - 1, progress}: os.ErrDeadlineExceeded,
+		{progress, progress - 1}: os.ErrDeadlineExceeded,
+	} {
 		server := scripted.Options{Script: func(c *scripted.ServerConn, _ scripted.Request) scripted.Action {
-			for _, text := range []string{"+" + strings.Repeat("x", piece-1), strings.Repeat("x", piece)} {
+			for _, text := range []string{"+" + strings.Repeat("x", pieces[0]-1), strings.Repeat("x", pieces[1])} {
 				time.Sleep(900 * ms)
 				_, _ = c.NetConn().Write([]byte(text))
 			}

@@ -54,7 +54,19 @@ func TestCancelKeepsTheStreak(t *testing.T) {
 }
 
 func TestInterruptSparesTheWritersWrite(t *testing.T) {
+	for _, size := range []int{10, 1000} {
+		interruptBesideAWrite(t, size)
+	}
+}
+
+func interruptBesideAWrite(t *testing.T, size int) {
 	forEachSocket(t, slowEcho(), func(t *testing.T, r *loneRig) {
+		// An earlier caller was ready to have its write interrupted, and then left it to the writer.
+		pass(ms)
+		r.beforePeek.Store(new(func() { submitAll(t, r, &outcomes{}, scripted.Echo("joins")) }))
+		require.NoError(t, r.Do(contextFor(t, time.Hour), ownOfSize("earlier", 1000)))
+		r.sendAlone(12)
+
 		other, o := ownOfSize("other", 1000).Cmd, &outcomes{}
 		r.beforeRead.Store(new(func() {
 			synctest.Wait()
@@ -62,7 +74,7 @@ func TestInterruptSparesTheWritersWrite(t *testing.T) {
 			r.conn(0).Out().Freeze()
 			require.NoError(t, r.Submit(bg, other, o))
 		}))
-		failsAs(t, r.doAlone(contextFor(t, ms), ownOfSize("slow", 1000)), carry.MaybeExecuted)
+		failsAs(t, r.doAlone(contextFor(t, ms), ownOfSize("slow", size)), carry.MaybeExecuted)
 		pass(100 * ms)
 		r.conn(0).Out().Thaw()
 		synctest.Wait()
@@ -111,6 +123,13 @@ func (c *pooledContext) Done() <-chan struct{} {
 	return c.done
 }
 
+func (c *pooledContext) Value(any) any {
+	if c.released.Load() {
+		c.lateUses.Add(1)
+	}
+	return nil
+}
+
 func TestLoneCallerLetsGoOfACustomContext(t *testing.T) {
 	forEachSocket(t, slowEcho(), func(t *testing.T, r *loneRig) {
 		for range 50 {
@@ -118,12 +137,14 @@ func TestLoneCallerLetsGoOfACustomContext(t *testing.T) {
 			r.afterWrite.Store(new(synctest.Wait)) // the reply is ready, so the caller need not yield
 			require.NoError(t, r.doAlone(ctx, own(scripted.Echo("c"))))
 			ctx.released.Store(true)
+			close(ctx.done)
 			synctest.Wait()
 			require.Zero(t, ctx.lateUses.Load())
 		}
 		ctx := &pooledContext{Context: bg, done: make(chan struct{})}
 		time.AfterFunc(ms, func() { close(ctx.done) }) // its Err stays nil
 		within(t, 2*ms, func() { failsAs(t, r.doAlone(ctx, own(scripted.Echo("slow"))), carry.MaybeExecuted) })
+		require.Zero(t, r.Stats().Panics)
 	})
 }
 
@@ -138,4 +159,23 @@ func TestPanicInAWatchedContextIsContained(t *testing.T) {
 		r.sendAlone(1)
 		require.Positive(t, r.Stats().Panics)
 	})
+}
+
+// A context that ends after its call has returned interrupts nobody, even if the writer finished the call.
+func TestCancelAfterALoneCallSparesTheConnection(t *testing.T) {
+	for _, blocked := range []time.Duration{0, 50 * ms} {
+		loneBubble(t, setup{}, true, func(t *testing.T, r *loneRig) {
+			r.conn(0).Out().SetBuffer(100)
+			r.conn(0).Out().Freeze()
+			time.AfterFunc(blocked, r.conn(0).Out().Thaw)
+			ctx, cancel := context.WithCancel(bg)
+			defer cancel()
+			require.NoError(t, r.doAlone(ctx, ownOfSize("c", 1000)))
+
+			require.NoError(t, r.Ping(bg)) // the reader reads again
+			synctest.Wait()
+			cancel()
+			require.Zero(t, r.Stats().Cuts)
+		})
+	}
 }

@@ -67,6 +67,10 @@ func runOnce(hook *atomic.Pointer[func()]) {
 }
 
 func (s hookedSocket) Read(b []byte) (int, error) {
+	if read := s.r.buffered.Swap(nil); read != nil {
+		return (*read).Read(b)
+	}
+
 	runOnce(&s.r.beforeRead)
 	n, err := s.Socket.Read(b)
 	if n > 0 {
@@ -108,6 +112,8 @@ type loneRig struct {
 	beforeRead, afterRead, afterWrite, beforePeek, afterRest, beforeInterrupt, beforeClose atomic.Pointer[func()]
 	eofWithData                                                                            atomic.Bool // the next Read returns io.EOF with its bytes, as TLS 1.2 can
 	leased                                                                                 atomic.Pointer[pool.Conn]
+	// buffered serves the next Read at once, as a record does that TLS has already taken from the socket.
+	buffered atomic.Pointer[io.Reader]
 }
 
 // Lease, Put and Remove implement pool.Leaser.
@@ -266,6 +272,7 @@ func TestCloseDuringTheRestFailsNoCommand(t *testing.T) {
 			t.Run(fmt.Sprint(name, " after ", pause), func(t *testing.T) {
 				forEachSocket(t, setup{}, func(t *testing.T, r *loneRig) {
 					r.beforeRead.Store(new(func() { time.Sleep(ms) })) // the reader is slower than the writer
+					r.afterRest.Store(new(func() { time.Sleep(ms) }))
 					written := r.conn(0).Out().Accepted()
 					r.server.Conn(0).NetConn().(*memnet.Conn).CloseWrite()
 					pass(pause)

@@ -128,3 +128,18 @@ func TestSubmitAllInACompletionSparesOtherCallers(t *testing.T) {
 		pass(time.Minute)
 	})
 }
+
+func TestDecoderCannotWaitForAStreamOrAShutdown(t *testing.T) {
+	bubble(t, setup{}, func(t *testing.T, r *rig) {
+		s := r.Stream()
+		var flushErr, shutdownErr error
+		cmd := &scripted.Cmd{Token: "c", OnDecode: func(fdengine.Reply) {
+			flushErr = s.Flush(bg)
+			_, shutdownErr = r.Shutdown(bg)
+		}}
+
+		within(t, time.Second, func() { assert.NoError(t, s.Do(bg, cmd)) })
+		require.ErrorIs(t, flushErr, fdengine.ErrReentrant)
+		require.ErrorIs(t, shutdownErr, fdengine.ErrReentrant)
+	})
+}

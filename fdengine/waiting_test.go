@@ -241,3 +241,23 @@ func heap() int {
 	runtime.ReadMemStats(&m)
 	return int(m.HeapAlloc)
 }
+
+// The command behind a large one that waits for room is accepted as soon as that one's caller leaves.
+func TestSmallRequestIsAcceptedWhenTheLargeOneLeaves(t *testing.T) {
+	for name, send := range map[string]func(*rig, context.Context, fdengine.Command) error{
+		"Do":     (*rig).Do,
+		"Submit": func(r *rig, ctx context.Context, cmd fdengine.Command) error { return r.Submit(ctx, cmd, &outcomes{}) },
+	} {
+		bubble(t, setup{Engine: fdengine.Options{WindowBytes: 50, QueueBytes: 50}}, func(t *testing.T, r *rig) {
+			r.together(func() {
+				submitAll(t, r, &outcomes{}, requestOfSize("first", 50))
+				ctx, cancel := context.WithCancel(bg)
+				time.AfterFunc(ms, cancel)
+				go send(r, ctx, requestOfSize("large", 60))
+				synctest.Wait()
+
+				require.Equal(t, ms, took(func() { submitAll(t, r, &outcomes{}, requestOfSize("small", 40)) }), name)
+			})
+		})
+	}
+}
