@@ -135,3 +135,31 @@ func TestCanceledCallsNeverShareBuffer(t *testing.T) {
 		require.Zero(t, e.Stats().Cuts)
 	}
 }
+
+// No way to submit allocates for each command.
+func TestCommandsAllocateNothing(t *testing.T) {
+	needsStablePools(t)
+	defer debug.SetGCPercent(debug.SetGCPercent(-1))
+	e := echoEngine(t, echo.Start(t), fdengine.Options{})
+	cmd := &echo.Cmd{Value: make([]byte, 10)}
+	batch := []fdengine.Command{cmd, cmd, &echo.Cmd{Value: make([]byte, 3<<10)}}
+	outcome := make(chan error, 1)
+	var done fdengine.Completion = fdengine.CompletionFunc(func(_ fdengine.Command, err error) { outcome <- err })
+
+	for name, send := range map[string]func() error{
+		"Do":      func() error { return e.Do(bg, cmd) },
+		"DoBatch": func() error { return e.DoBatch(bg, batch, nil) },
+		"Submit": func() error {
+			if err := e.Submit(bg, cmd, done); err != nil {
+				return err
+			}
+			return <-outcome
+		},
+	} {
+		require.Zero(t, testing.AllocsPerRun(200, func() {
+			if err := send(); err != nil {
+				t.Fatal(err)
+			}
+		}), name)
+	}
+}

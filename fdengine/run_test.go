@@ -208,6 +208,7 @@ func TestCanceledRunKeepsItsRequests(t *testing.T) {
 			ctx, cancel := context.WithTimeout(context.Background(), ms)
 			require.ErrorIs(t, r.DoBatch(ctx, cmds, nil), fdengine.ErrMaybeExecuted)
 			cancel()
+			require.ErrorIs(t, r.DoBatch(ctx, cmds, nil), fdengine.ErrNotSent)
 		}
 		r.server.FreezeReplies(false)
 		synctest.Wait()
@@ -231,4 +232,78 @@ func TestHaltReturnsTheUnsentRunsOfAPipeline(t *testing.T) {
 		p.Release()
 		require.EqualValues(t, 400, r.Stats().Accepted)
 	})
+}
+
+// plainHook is a receiver that calls onPlain before it takes plain replies.
+type plainHook struct {
+	attempt.Receiver
+	onPlain func()
+}
+
+func (h plainHook) ReceivePlain(from, to int, buf []byte) (n, size int) {
+	h.onPlain()
+	return h.Receiver.ReceivePlain(from, to, buf)
+}
+
+// A caller that cancels while its client takes several replies at once waits only until that is over.
+func TestCanceledRunWaitsForItsReceiver(t *testing.T) {
+	bubble(t, setup{}, func(t *testing.T, r *rig) {
+		encoded := preEncode(echoes("c", 5, carry.NoRetry), false)
+		encoded.Receiver = plainHook{encoded.Receiver, sync.OnceFunc(func() { time.Sleep(50 * ms) })}
+
+		var errs []error
+		began := time.Now()
+		within(t, time.Second, func() { errs = sendEncodedAs(r, &attempt.Pipeline{Context: contextFor(t, ms)}, encoded) })
+		require.Equal(t, 50*ms, time.Since(began))
+		require.NoError(t, errs[0])
+		failsAs(t, errs[4], carry.MaybeExecuted, context.DeadlineExceeded)
+	})
+}
+
+// ReceivePlain is this module's own code, so a panic in it stops the engine, whatever user code ran before.
+func TestPanicInAReceiverStopsTheEngine(t *testing.T) {
+	bubble(t, setup{}, func(t *testing.T, r *rig) {
+		encoded := preEncode(echoes("c", 5, carry.NoRetry), false)
+		encoded.Receiver = plainHook{encoded.Receiver, func() { panic("bug") }}
+		failsAs(t, sendEncoded(r, encoded)[4], carry.MaybeExecuted, fdengine.ErrBroken)
+	})
+}
+
+// A canceled context rejects every command of an encoded batch, and leaves no trace in the next batch.
+func TestEncodedBatchWithACanceledContext(t *testing.T) {
+	bubble(t, slowEcho(), func(t *testing.T, r *rig) {
+		ctx, cancel := context.WithCancel(bg)
+		cancel()
+		for _, err := range sendEncodedAs(r, &attempt.Pipeline{Context: ctx}, preEncode(echoes("canceled", 3, carry.NoRetry), false)) {
+			failsAs(t, err, carry.NotSent, context.Canceled)
+		}
+
+		p := &attempt.Pipeline{Context: bg, State: attempt.State{Timeout: ms}}
+		require.NoError(t, errors.Join(sendEncodedAs(r, p, preEncode(echoes("c", 3, carry.NoRetry), false))...))
+		require.Equal(t, 3, p.Submitted)
+		require.NoError(t, r.DoBatch(bg, []fdengine.Command{scripted.Echo("slow")}, nil))
+		require.Equal(t, strings.Fields("c0 c1 c2 slow"), r.server.Order())
+	})
+}
+
+// The commands behind a refused one keep their Timeout, and after a cancel none of them is decoded or resent.
+func TestRefusalInARunSparesItsTimeoutAndCancel(t *testing.T) {
+	server := script{"c0": always(scripted.Action{Delay: 10 * ms, Refuse: "BUSY retry=5000"}), "c1": always(scripted.Delay(time.Second))}.options()
+	for _, ctx := range []func(*testing.T) context.Context{
+		func(*testing.T) context.Context { return continued(attempt.State{Began: time.Now(), Timeout: 50 * ms}) },
+		func(t *testing.T) context.Context { return contextFor(t, ms) },
+	} {
+		bubble(t, setup{Server: server}, func(t *testing.T, r *rig) {
+			cmds := echoes("c", 4, carry.Replay)
+			errs := make([]error, len(cmds))
+			within(t, 60*ms, func() { _ = r.DoBatch(ctx(t), commands(cmds), errs) })
+
+			pass(10 * time.Second)
+			for i, c := range cmds {
+				require.ErrorIs(t, errs[i], context.DeadlineExceeded)
+				require.Zero(t, c.Decodes)
+			}
+			require.Equal(t, tokens(cmds), r.server.ConnTokens(0))
+		})
+	}
 }
