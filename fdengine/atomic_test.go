@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -46,5 +47,14 @@ func TestAtomicNotSentOnNonAtomicConn(t *testing.T) {
 		require.NoError(t, p.b.Do(bg, scripted.Echo("after")))
 		require.Equal(t, 1, p.b.server.Executed())
 		require.NoError(t, p.b.Flush(bg))
+	})
+}
+
+func TestAtomicCommandWaitsOutAnOutage(t *testing.T) {
+	bubble(t, setup{NoStart: true}, func(t *testing.T, r *rig) {
+		submitAll(t, r, &outcomes{}, scripted.Echo("begins the outage"))
+		pass(time.Second)
+		time.AfterFunc(time.Second, r.listen)
+		require.NoError(t, r.Do(bg, &scripted.Cmd{Token: "c", Traits: fdengine.Spec{Atomic: true}}))
 	})
 }

@@ -163,3 +163,18 @@ func TestCommandsAllocateNothing(t *testing.T) {
 		}), name)
 	}
 }
+
+func TestSubmitAllAllocatesNothingPerCommand(t *testing.T) {
+	cmds := slices.Values(make([]emptyCmd, 1000))
+	require.Less(t, testing.AllocsPerRun(1, func() {
+		for range fdengine.SubmitAll(bg, completesAtOnce{}, cmds) {
+		}
+	}), 20.0)
+}
+
+type completesAtOnce struct{}
+
+func (completesAtOnce) Submit(_ context.Context, cmd fdengine.Command, done fdengine.Completion) error {
+	done.Complete(cmd, nil)
+	return nil
+}

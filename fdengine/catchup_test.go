@@ -275,3 +275,34 @@ func TestBusyReaderDoesNotRestartTheCheck(t *testing.T) {
 		require.EqualValues(t, 1, conn.looks.Load())
 	})
 }
+
+// A check of the socket for a command that is then canceled does not count for the next command.
+func TestCheckForACanceledCommandIsRepeated(t *testing.T) {
+	pausable(t, nil, func(t *testing.T, r *rig, c *watchedConn) {
+		pass(second)
+		withdrawn := scripted.Echo("withdrawn")
+		c.onLook = func() { r.Withdraw(withdrawn) }
+		submitAll(t, r, &outcomes{}, withdrawn)
+		synctest.Wait()
+
+		c.Pause(100 * ms)
+		require.NoError(t, r.server.Conn(0).NetConn().(*memnet.Conn).CloseWrite())
+		pass(50 * ms)
+		require.NoError(t, r.Do(bg, scripted.Echo("n")))
+	})
+}
+
+// After a failed write, the reader gets the time to take a reply that is in the socket or about to arrive.
+func TestReplyIsReadAfterAFailedWrite(t *testing.T) {
+	for _, pause := range []time.Duration{0, 100 * ms} {
+		pausable(t, script{"answered": always(scripted.Delay(ms))}, func(t *testing.T, r *rig, c *watchedConn) {
+			c.Pause(pause)
+			outcome := r.later(bg, scripted.Echo("answered"))
+			pass(min(pause, 2*ms))
+
+			c.Out().ShortWrites(1, syscall.EPIPE)
+			require.NoError(t, r.Do(bg, scripted.Echo("n")))
+			require.NoError(t, <-outcome)
+		})
+	}
+}

@@ -106,6 +106,18 @@ func TestLimitOfTheWindowForLargeBatches(t *testing.T) {
 	}
 }
 
+// A group of commands that would exceed the window by one is not written.
+func TestLimitOfTheWindowForTheLastGroup(t *testing.T) {
+	const window = 256
+	bubble(t, setup{Engine: fdengine.Options{Window: window}}, func(t *testing.T, r *rig) {
+		r.together(func() {
+			go r.DoBatch(bg, slices.Insert(replayBatch(window), 0, fdengine.Command(requestOfSize("travels alone", 3000))), nil)
+			require.LessOrEqual(t, r.Stats().InFlightCommands, window)
+		})
+		require.NoError(t, r.Flush(bg))
+	})
+}
+
 // Window + Queue completions may wait behind one that blocks. Then no further one is accepted.
 func TestLimitOfTheCompletionBacklog(t *testing.T) {
 	bubble(t, setup{Engine: fdengine.Options{Window: 2, Queue: 3}}, func(t *testing.T, r *rig) {
@@ -248,4 +260,35 @@ func TestLimitOfTheObserverBacklog(t *testing.T) {
 		})
 		require.Equal(t, limit, samples, name)
 	}
+}
+
+// An event is dropped while 65,536 callbacks are waiting.
+func TestLimitOfTheEventBacklog(t *testing.T) {
+	const limit = 1 << 16
+	observer := &events{}
+	bubble(t, setup{Engine: fdengine.Options{Observer: observer, MaxOutage: -1}}, func(t *testing.T, r *rig) {
+		failLease := make(chan struct{})
+		defer close(failLease)
+		r.leaser.OnLease = func(int) error { <-failLease; return errDown }
+
+		unblock := make(chan struct{})
+		submitAll(t, r, &outcomes{}, scripted.Echo("keeps the engine dialing"))
+		require.NoError(t, r.Submit(contextFor(t, ms), payloadCmd("blocks"), callback{func() { <-unblock }}))
+		pass(time.Second)
+
+		expires := contextFor(t, ms)
+		done := callback{func() {}}
+		for range limit - 1 {
+			_ = r.Submit(expires, payloadCmd("c"), done)
+		}
+		pass(10 * ms)
+
+		for range 2 {
+			failLease <- struct{}{}
+		}
+		synctest.Wait()
+		close(unblock)
+		synctest.Wait()
+		require.Len(t, observer.of(fdengine.EventLeaseFailed), 1)
+	})
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -125,6 +126,7 @@ func TestLimitOfALoan(t *testing.T) {
 	forEachSocket(t, setup{}, func(t *testing.T, r *loneRig) {
 		for _, pause := range []time.Duration{0, 5 * ms, 15 * ms, 50 * ms} {
 			for delay, byCaller := range map[time.Duration]bool{10*ms - 1: true, 20*ms + 1: false} {
+				synctest.Wait() // the reader may still be counting the last reply
 				r.PretendLoneStreak()
 				r.conn(0).In().Delay(0)
 				r.sendAlone(2)
@@ -153,5 +155,25 @@ func TestCancelEndsALoneWrite(t *testing.T) {
 		r.conn(0).Out().Thaw()
 		r.sendAlone(1)
 		require.Equal(t, 1, r.server.Executions("c"))
+	})
+}
+
+// A caller whose command is rejected does not take the connection from a command that is queued.
+func TestRejectedCallerIsNotLentTheConnection(t *testing.T) {
+	loneBubble(t, setup{}, true, func(t *testing.T, r *loneRig) {
+		r.leased.Load().NotAtomic = errNotAtomic
+		rejected := vouchedFor{&scripted.Cmd{Token: "atomic", Traits: fdengine.Spec{Atomic: true}}}
+		for range 10 { // the writer may be faster than the second call
+			r.restAfterReader(func() {})
+			done := &outcomes{}
+			queued := scripted.Echo("queued")
+			submitErr := r.Submit(bg, queued, done)
+			doErr := r.Do(bg, rejected)
+
+			require.NoError(t, submitErr)
+			require.ErrorIs(t, doErr, errNotAtomic)
+			synctest.Wait()
+			ok(t, done, queued)
+		}
 	})
 }

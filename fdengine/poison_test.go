@@ -2,6 +2,7 @@ package fdengine_test
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -137,4 +138,41 @@ func TestReplayShrinksBatchToServerLimit(t *testing.T) {
 			})
 		}
 	}
+}
+
+// After a cut, batches start at one command and double. A command on its last attempt is sent alone, and
+// the batches behind it start over.
+func TestLastAttemptIsSentAlone(t *testing.T) {
+	observer := &events{}
+	bubble(t, setup{Engine: fdengine.Options{Observer: observer}}, func(t *testing.T, r *rig) {
+		require.NoError(t, r.Ping(bg))
+		synctest.Wait()
+		loseReplies(r)
+		cmds := echoes("c", 11, carry.Replay)
+		cmds[4].Traits.Budget = 1
+		submitAll(t, r, &outcomes{}, cmds...)
+		synctest.Wait()
+		before := len(observer.of(fdengine.EventWrote))
+
+		pass(time.Second)
+		var batches []int
+		for _, ev := range observer.of(fdengine.EventWrote)[before:] {
+			batches = append(batches, ev.Commands)
+		}
+		require.Equal(t, []int{1, 2, 1, 1, 2, 4}, batches)
+	})
+}
+
+// Once the batches have grown beyond the window, a command no longer waits for earlier replies.
+func TestSlowStartEnds(t *testing.T) {
+	o := setup{Server: script{"lost": first(1, scripted.DropAfter())}.options(), Engine: fdengine.Options{Window: 4}}
+	bubble(t, o, func(t *testing.T, r *rig) {
+		for range 3 {
+			require.NoError(t, r.Do(bg, scripted.ReplayEcho("lost")))
+		}
+		r.together(func() {
+			submitSingly(t, r, 2)
+			require.Equal(t, 2, r.Stats().InFlightCommands)
+		})
+	})
 }

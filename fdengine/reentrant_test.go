@@ -46,3 +46,22 @@ func TestCallFromOnConnectIsReentrant(t *testing.T) {
 		require.NoError(t, server.Close())
 	})
 }
+
+// dialingLeaser takes every context for that of one of its dials.
+type dialingLeaser struct{ *scripted.Leaser }
+
+func (*dialingLeaser) Dialing(context.Context) bool { return true }
+
+// A connect hook may call an engine that has a connection already.
+func TestCallFromAConnectHookNeedsAConnection(t *testing.T) {
+	leaser := new(dialingLeaser)
+	bubble(t, setup{Engine: fdengine.Options{Leaser: leaser}, NoStart: true}, func(t *testing.T, r *rig) {
+		leaser.Leaser = r.leaser
+		failsAs(t, r.DoBatch(t.Context(), replayBatch(2), nil), carry.NotSent, fdengine.ErrReentrant)
+
+		r.listen()
+		require.NoError(t, r.Ping(bg))
+		r.conn(0).In().Delay(ms)
+		require.NoError(t, r.DoBatch(t.Context(), replayBatch(2), nil))
+	})
+}

@@ -81,7 +81,7 @@ func TestEachCommandKeepsItsOwnSpec(t *testing.T) {
 			{spec{}, nil},
 		}},
 		"Atomic": {routes: specRoutes, cmds: []specOutcome{
-			{spec{}, nil}, {spec{Atomic: true}, errNotAtomic}, {spec{}, nil},
+			{spec{}, nil}, {spec{Atomic: true}, errNotAtomic}, {spec{}, nil}, {spec{FailFast: true}, nil},
 		}},
 		"Frames and Skip": {routes: specRoutes, cmds: []specOutcome{
 			{spec{}, nil}, {spec{Frames: 3, Skip: 2}, nil}, {spec{}, nil},

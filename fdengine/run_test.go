@@ -307,3 +307,15 @@ func TestRefusalInARunSparesItsTimeoutAndCancel(t *testing.T) {
 		})
 	}
 }
+
+// A client must leave its requests alone if a command that was split off their run is still in flight.
+func TestSplitRunIsRetainedWhileACommandIsInFlight(t *testing.T) {
+	server := script{"c0": always(scripted.Refuse("BUSY")), "c2": always(scripted.Stall())}.options()
+	bubble(t, setup{Server: server}, func(t *testing.T, r *rig) {
+		p := &attempt.Pipeline{Context: contextFor(t, ms)}
+		errs := sendEncodedAs(r, p, preEncode(echoes("c", 3, carry.NoRetry), false))
+		require.NoError(t, errs[1])
+		require.True(t, p.Retained)
+		p.Release()
+	})
+}

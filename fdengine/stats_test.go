@@ -27,6 +27,8 @@ func TestStatsReportLatencyAddrAndLastError(t *testing.T) {
 		require.InDelta(t, 2*time.Second, took, float64(time.Millisecond), "two commands, a second each")
 		pass(time.Minute)
 		require.Equal(t, s.InFlightNanos+took, r.Stats().InFlightNanos, "nothing was in flight")
+		require.Equal(t, time.Minute+time.Second, r.Stats().SessionAge)
+		require.Zero(t, r.Stats().OldestAge)
 		r.server.CloseConns()
 		synctest.Wait()
 		pass(time.Minute)

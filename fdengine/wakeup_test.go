@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -68,6 +69,8 @@ func (r *wakeUpRig) blockWrites() {
 
 func TestSequentialCallsGetNoWakeUp(t *testing.T) {
 	wakeUpBubble(t, fdengine.Options{}, func(t *testing.T, r *wakeUpRig) {
+		r.arm("quick") // its reply disarms the wake-up
+		pass(10 * ms)
 		for range 3 {
 			require.NoError(t, r.Do(t.Context(), scripted.Echo("slow")))
 		}
@@ -165,9 +168,12 @@ func TestFailedWakeUpEndsItsConnection(t *testing.T) {
 	} {
 		wakeUpBubble(t, fdengine.Options{WriteTimeout: time.Second}, func(t *testing.T, r *wakeUpRig) {
 			r.arm("slow")
+			submitAll(t, r, &r.outcomes, scripted.Echo("slow"))
+			synctest.Wait()
 			r.nextWrite.Store(&write)
 			pass(100 * ms)
 			require.NoError(t, r.Do(bg, scripted.Echo("next")), name)
+			require.Zero(t, r.wakeUps.Load(), name)
 			require.Equal(t, []string{"next"}, r.server.ConnTokens(1), name)
 			if name == "failed" {
 				require.ErrorIs(t, r.leaser.Reasons()[0], syscall.EPIPE)

@@ -87,3 +87,12 @@ func TestWithdrawDuringDelivery(t *testing.T) {
 		})
 	}
 }
+
+func TestWithdrawMakesRoomAtOnce(t *testing.T) {
+	bubble(t, setup{Engine: fdengine.Options{Window: 1, Queue: 1}, NoStart: true}, func(t *testing.T, r *rig) {
+		cmds := echoes("c", 3, carry.NoRetry)
+		submitAll(t, r, &outcomes{}, cmds[:2]...)
+		r.Withdraw(cmds[1])
+		require.NoError(t, r.TrySubmit(cmds[2], &outcomes{}))
+	})
+}
