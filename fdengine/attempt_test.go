@@ -92,13 +92,13 @@ func TestContinuedCallSendsItsPrefixAndCountsItsSends(t *testing.T) {
 }
 
 // twoForms is an attempt.Fallback. Its first form is the token "short". Its second is the opaque pair
-// of the tokens "load" and "long", in which only "load" is harmless.
+// of the tokens "loading" and "long", in which only "loading" is harmless.
 type twoForms struct {
 	scripted.Cmd
 	onFallback func() // may be nil
 }
 
-var loadRequest = scripted.AppendRequest(nil, "ECHO", "load")
+var loadRequest = scripted.AppendRequest(nil, "ECHO", "loading")
 
 func newTwoForms() *twoForms { return &twoForms{Cmd: *scripted.Echo("short")} }
 
@@ -123,10 +123,10 @@ func (c *twoForms) Preamble(request []byte) int {
 
 // The second form of a refused command is sent at once, behind the same prefix, and gets its own replies.
 func TestFallbackReplacesARefusedRequest(t *testing.T) {
-	for want, prefix := range map[string]attempt.Prefix{"load long": {}, "prefix prefix load long": asking} {
+	for want, prefix := range map[string]attempt.Prefix{"loading long": {}, "prefix prefix loading long": asking} {
 		bubble(t, setup{Server: script{"short": always(scripted.Refuse("BUSY"))}.options()}, func(t *testing.T, r *rig) {
 			cmd := newTwoForms()
-			cmd.OnDecode = func(reply fdengine.Reply) { assert.Equal(t, "$4\r\nload\r\n$4\r\nlong\r\n", string(reply.Frame)) }
+			cmd.OnDecode = func(reply fdengine.Reply) { assert.Equal(t, "$7\r\nloading\r\n$4\r\nlong\r\n", string(reply.Frame)) }
 			cmd.Traits.Class = carry.Replay
 			require.Zero(t, took(func() { require.NoError(t, r.Do(continued(attempt.State{Prefix: prefix}), cmd)) }))
 			require.Equal(t, strings.Fields(want), r.server.Order())
@@ -137,7 +137,7 @@ func TestFallbackReplacesARefusedRequest(t *testing.T) {
 // The Spec and the Preamble of the second form decide whether it is sent again.
 func TestFallbackHasItsOwnSpecAndPreamble(t *testing.T) {
 	busy := first(1, scripted.Refuse("BUSY"))
-	bubble(t, setup{Server: script{"short": busy, "load": busy, "long": busy}.options()}, func(t *testing.T, r *rig) {
+	bubble(t, setup{Server: script{"short": busy, "loading": busy, "long": busy}.options()}, func(t *testing.T, r *rig) {
 		cmd := newTwoForms()
 		require.NoError(t, r.Do(bg, cmd))
 		require.Equal(t, "-BUSY\r\n-BUSY\r\n", cmd.Raw)
@@ -159,7 +159,7 @@ func TestFallbackIsAskedInABatch(t *testing.T) {
 		other := newTwoForms()
 		other.Token = "other"
 		require.NoError(t, errors.Join(sendByBatch(r, []fdengine.Command{scripted.Echo("a"), newTwoForms(), other})...))
-		require.Equal(t, []string{"a", "load", "long", "other"}, r.server.Order())
+		require.Equal(t, []string{"a", "loading", "long", "other"}, r.server.Order())
 	})
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/sizedpool"
 	"github.com/fdengine/fullduplex/internal/testrig/echo"
 	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/pool"
@@ -177,4 +178,16 @@ type completesAtOnce struct{}
 func (completesAtOnce) Submit(_ context.Context, cmd fdengine.Command, done fdengine.Completion) error {
 	done.Complete(cmd, nil)
 	return nil
+}
+
+// The pools are shared with the whole module, so a buffer that a call has borrowed must not be in any.
+func TestBorrowedBufferIsInNoOtherPool(t *testing.T) {
+	bubble(t, setup{}, func(t *testing.T, r *rig) {
+		for _, size := range []int{64, 30 << 10, 30 << 10} {
+			require.NoError(t, r.Do(bg, requestOfSize("c", size)))
+		}
+		for size := 8; size <= 256; size += 8 {
+			require.Less(t, cap(sizedpool.Tight(size).B), 2*size)
+		}
+	})
 }

@@ -81,6 +81,7 @@ func TestExchangeRejectsBeforeItWrites(t *testing.T) {
 		x.say("+OK\r\n")
 		_, err = x.do(withSpec(fdengine.Spec{Atomic: true}))
 		require.NoError(t, err)
+		require.Equal(t, 2, x.client.Out().Writes())
 	})
 }
 

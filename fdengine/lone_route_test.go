@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/carry"
@@ -175,5 +176,15 @@ func TestRejectedCallerIsNotLentTheConnection(t *testing.T) {
 			synctest.Wait()
 			ok(t, done, queued)
 		}
+	})
+}
+
+// WriteTimeout applies again once the writer has removed a lone caller's deadline.
+func TestWriteTimeoutAppliesAfterALoan(t *testing.T) {
+	loneBubble(t, setup{Engine: fdengine.Options{WriteTimeout: time.Second, ReadTimeout: -1}}, true, func(t *testing.T, r *loneRig) {
+		r.conn(0).Out().SetBuffer(100)
+		r.conn(0).Out().Freeze()
+		within(t, 3*time.Second, func() { assert.NoError(t, r.Do(bg, requestOfSize("c", 1000))) })
+		require.Equal(t, 2, r.server.Conns())
 	})
 }

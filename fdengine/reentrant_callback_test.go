@@ -101,7 +101,7 @@ func TestCompletionMayWaitWithoutADeadlock(t *testing.T) {
 
 		inCompletion(p.a, func() error {
 			for range 2 {
-				go p.a.Do(bg, scripted.Echo("slow"))
+				go p.a.Do(bg, &scripted.Cmd{Token: "slow", OnDecode: func(fdengine.Reply) { time.Sleep(time.Second) }})
 			}
 			time.Sleep(ms)
 			return p.a.Submit(bg, scripted.Echo("waits for room"), &outcomes{})

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 )
@@ -49,4 +50,23 @@ func TestRedirectTargetCannotFailALaterCommand(t *testing.T) {
 			require.NoError(t, via.send(p.a, scripted.Echo("slow"))[0], via.name)
 		})
 	}
+}
+
+// A command whose caller gave up waiting for room is let go, even while the engine stays full.
+func TestCanceledWaiterIsCollected(t *testing.T) {
+	bubble(t, setup{Engine: fdengine.Options{Window: 1, Queue: 1, ReadTimeout: -1, PingEvery: -1, MaxOutage: -1}}, func(t *testing.T, r *rig) {
+		r.together(func() {
+			submitAll(t, r, &outcomes{}, echoes("fills", 2, carry.NoRetry)...)
+			pass(time.Second)
+			go r.Do(bg, scripted.Echo("waits ahead"))
+			synctest.Wait()
+
+			cmd := scripted.Echo("c")
+			command := weak.Make(cmd)
+			failsAs(t, r.Do(contextFor(t, ms), cmd), carry.NotSent)
+			pass(time.Second)
+			runtime.GC()
+			require.True(t, command.Value() == nil)
+		})
+	})
 }

@@ -319,3 +319,15 @@ func TestSplitRunIsRetainedWhileACommandIsInFlight(t *testing.T) {
 		p.Release()
 	})
 }
+
+// A run that has timed out keeps that outcome when a refusal arrives for it, even if its caller has yet to look.
+func TestLateRefusalLeavesATimedOutRunFailed(t *testing.T) {
+	server := script{"a": always(scripted.Action{Delay: time.Second, Refuse: "BUSY"})}.options()
+	bubble(t, setup{Server: server}, func(t *testing.T, r *rig) {
+		hurried := attempt.State{Began: time.Now(), Timeout: ms}
+		errs := r.pipeline(&attempt.Pipeline{Each: []attempt.State{hurried, hurried, {}}}, "a b c")
+		failsAs(t, errs[0], carry.MaybeExecuted, fdengine.ErrTimeout)
+		failsAs(t, errs[1], carry.MaybeExecuted, fdengine.ErrTimeout)
+		require.NoError(t, errs[2])
+	})
+}

@@ -196,3 +196,13 @@ func TestWakeUpIsBoundedByWriteTimeout(t *testing.T) {
 		})
 	}
 }
+
+func TestWakeUpWithoutWriteTimeoutMayBlock(t *testing.T) {
+	wakeUpBubble(t, fdengine.Options{WriteTimeout: -1}, func(t *testing.T, r *wakeUpRig) {
+		slow := r.arm("slow")
+		r.blockWrites()
+		pass(10 * time.Second)
+		ok(t, &r.outcomes, slow)
+		require.False(t, r.conn(0).Closed())
+	})
+}

@@ -2,11 +2,14 @@ package fdengine_test
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"net"
 	"os"
 	"slices"
+	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -39,7 +42,7 @@ var largeWrites = map[string][]int{
 
 // Requests arrive whole and in order, however the writer divides them.
 func TestLargeWritesArriveIntact(t *testing.T) {
-	routes := routesNamed("Do plain", "Do Splitter", "DoBatch Splitter", "encoded", "encoded with payloads")
+	routes := routesNamed("Do plain", "Do Splitter", "DoBatch plain", "DoBatch Splitter", "encoded", "encoded with payloads")
 	for kind, wrap := range connKinds {
 		bubble(t, setup{Wrap: wrap}, func(t *testing.T, r *rig) {
 			require.NoError(t, r.Ping(bg))
@@ -133,6 +136,80 @@ func TestLimitOfWriteProgress(t *testing.T) {
 
 		bubble(t, setup{Wrap: wrap, Engine: fdengine.Options{WriteTimeout: time.Second}}, func(t *testing.T, r *rig) {
 			require.ErrorIs(t, r.Do(bg, requestOfSize("c", 3*progress)), want)
+		})
+	}
+}
+
+// The first request of a large command is answered while the rest is being written. The buffer for that
+// write is not shared with later requests.
+func TestLargeCommandOfSeveralRequests(t *testing.T) {
+	for _, kind := range []string{"custom", "TCP"} {
+		forEachRoute(t, routesNamed("Submit plain", "Submit Splitter"), setup{Wrap: connKinds[kind]}, func(t *testing.T, r *rig, via route) {
+			require.NoError(t, r.Ping(bg))
+			r.conn(0).Out().Delay(ms)
+
+			for round := range 2 {
+				var cmds []*scripted.Cmd
+				for i := range 3 {
+					cmd := requestOfSize(itoa(round)+itoa(i), 300<<10)
+					cmd.Prefix = [][]string{{"ECHO", "first"}}
+					cmd.Traits = fdengine.Spec{Frames: 2, Skip: 1}
+					cmds = append(cmds, scripted.Echo("small"), cmd)
+				}
+
+				require.NoError(t, errors.Join(via.send(r, cmds...)...))
+				for _, c := range cmds {
+					require.Equal(t, c.Token, c.Reply)
+				}
+			}
+			require.Equal(t, 1, r.server.Conns())
+		})
+	}
+}
+
+// Without deadlines, a large write must still send only 16 KiB within each WriteTimeout.
+func TestSlowWriteWithoutDeadlinesIsNotCut(t *testing.T) {
+	wrap := func(c net.Conn) net.Conn {
+		slow := func(b []byte) (int, error) {
+			time.Sleep(900 * ms * time.Duration(len(b)) / (16 << 10))
+			return c.Write(b)
+		}
+		return &faultyConn{Conn: c.(*memnet.Conn), write: slow, writeDeadline: func(time.Time) error { return errors.ErrUnsupported }}
+	}
+
+	bubble(t, setup{Wrap: wrap, Engine: fdengine.Options{WriteTimeout: time.Second}}, func(t *testing.T, r *rig) {
+		require.NoError(t, r.Do(bg, requestOfSize("c", 48<<10)))
+		require.Equal(t, 1, r.server.Conns())
+	})
+}
+
+// A Write that fails, other than by a timeout, is the last on its connection. Its count is believed only if
+// it is possible.
+func TestFailedWriteIsTheLast(t *testing.T) {
+	for _, c := range []struct {
+		n    int
+		want error
+	}{{1, nil}, {-1, fdengine.ErrMaybeExecuted}, {1000, fdengine.ErrMaybeExecuted}} {
+		wakeUpBubble(t, fdengine.Options{}, func(t *testing.T, r *wakeUpRig) {
+			synctest.Wait()
+			written := r.conn(0).Out().Accepted()
+			r.nextWrite.Store(new(func() (int, error) { return c.n, syscall.EPIPE }))
+
+			require.ErrorIs(t, r.Do(bg, scripted.Echo("c")), c.want)
+			require.Equal(t, written, r.conn(0).Out().Accepted())
+			require.NoError(t, r.Ping(bg))
+		})
+	}
+}
+
+// A write that has made progress is resumed after a timeout, whichever error the connection uses for that.
+func TestTimedOutWriteWithProgressIsResumed(t *testing.T) {
+	for _, timeout := range []error{os.ErrDeadlineExceeded, context.DeadlineExceeded} {
+		bubble(t, setup{}, func(t *testing.T, r *rig) {
+			require.NoError(t, r.Ping(bg))
+			r.conn(0).Out().ShortWrites(5, timeout)
+			require.NoError(t, r.Do(bg, scripted.Echo("c")))
+			require.Equal(t, 1, r.server.Conns())
 		})
 	}
 }
