@@ -1,9 +1,12 @@
 package fdengine_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"log/slog"
 	"runtime"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -13,6 +16,7 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
+	"github.com/fdengine/fullduplex/pool"
 )
 
 // pings returns the number of PINGs received on connection i, excluding the handshake's.
@@ -166,3 +170,24 @@ type exitingCmd struct{}
 
 func (exitingCmd) AppendRequest([]byte) ([]byte, error) { runtime.Goexit(); return nil, nil }
 func (exitingCmd) DecodeReply(fdengine.Reply) error     { return nil }
+
+// IdleRelease returns only a connection that is idle, however long a command takes.
+func TestIdleReleaseWaitsForASlowCommand(t *testing.T) {
+	o := setup{Server: script{"slow": always(scripted.Delay(time.Minute))}.options()}
+	o.Engine = fdengine.Options{ReadTimeout: -1, IdleRelease: 30 * time.Second}
+	bubble(t, o, func(t *testing.T, r *rig) {
+		require.NoError(t, r.Do(bg, scripted.Echo("slow")))
+		require.Zero(t, r.leaser.Counts().Removes)
+	})
+}
+
+// A panic in the factory of a keepalive ping is logged once, and not again as a failed ping.
+func TestPanicInAnIdlePingIsLoggedOnce(t *testing.T) {
+	var log bytes.Buffer
+	o := fdengine.Options{Logger: pool.NewLogger(slog.New(slog.NewTextHandler(&log, nil))), Ping: func() fdengine.Command { panic("bug") }}
+	bubble(t, setup{Engine: o}, func(t *testing.T, r *rig) {
+		require.NoError(t, r.Do(bg, scripted.Echo("c")))
+		pass(40 * time.Second)
+		require.Equal(t, 1, strings.Count(log.String(), "user code failed"))
+	})
+}

@@ -2,6 +2,7 @@ package fdengine_test
 
 import (
 	"io"
+	"net"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -178,5 +179,21 @@ func TestCallerWaitsForAWakeUp(t *testing.T) {
 		pass(41 * ms)
 		require.Nil(t, r.afterWrite.Load(), "the wake-up has begun")
 		require.Zero(t, r.sendAlone(1))
+	})
+}
+
+// A streak of lone calls does not make the reader rest on a later connection that cannot be lent.
+func TestStreakDoesNotCarryOverToACustomConnection(t *testing.T) {
+	kind := "TCP"
+	bubble(t, setup{Wrap: func(c net.Conn) net.Conn { return connKinds[kind](c) }}, func(t *testing.T, r *rig) {
+		r.sendAlone(12)
+		kind = "custom"
+		r.server.CloseConns()
+		pass(time.Second)
+
+		for range 2 {
+			require.NoError(t, sendBySubmit(r, replayBatch(1))[0])
+			synctest.Wait()
+		}
 	})
 }

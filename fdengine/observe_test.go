@@ -128,7 +128,7 @@ func TestStatsAreExactWhenIdle(t *testing.T) {
 		st := r.Stats()
 		require.Equal(t, []uint64{13, 13, 12, 0, 1, 1}, []uint64{st.Accepted, st.Settled, st.Answered, st.NotSent, st.Maybe, st.Rejected})
 		require.Equal(t, []uint64{1, 2, 2, 2}, []uint64{st.Replays, st.Refusals, st.Cuts, st.Sessions})
-		require.Equal(t, []uint64{16, 14}, []uint64{st.Sent, st.Replies})
+		require.Equal(t, []uint64{16, 16, 14}, []uint64{st.Writes, st.Sent, st.Replies})
 		require.Zero(t, st.QueueCommands+st.QueueBytes+st.InFlightCommands+st.InFlightBytes)
 		require.Zero(t, st.OldestAge)
 	})

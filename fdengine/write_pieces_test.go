@@ -144,7 +144,8 @@ func TestLimitOfWriteProgress(t *testing.T) {
 // write is not shared with later requests.
 func TestLargeCommandOfSeveralRequests(t *testing.T) {
 	for _, kind := range []string{"custom", "TCP"} {
-		forEachRoute(t, routesNamed("Submit plain", "Submit Splitter"), setup{Wrap: connKinds[kind]}, func(t *testing.T, r *rig, via route) {
+		o := setup{Wrap: connKinds[kind], Engine: fdengine.Options{Window: 1}}
+		forEachRoute(t, routesNamed("Submit plain", "Submit Splitter"), o, func(t *testing.T, r *rig, via route) {
 			require.NoError(t, r.Ping(bg))
 			r.conn(0).Out().Delay(ms)
 
