@@ -191,9 +191,7 @@ func TestStreakDoesNotCarryOverToACustomConnection(t *testing.T) {
 		r.server.CloseConns()
 		pass(time.Second)
 
-		for range 2 {
-			require.NoError(t, sendBySubmit(r, replayBatch(1))[0])
-			synctest.Wait()
-		}
+		require.NoError(t, sendBySubmit(r, replayBatch(1))[0])
+		require.EqualValues(t, 1, r.Stats().Cuts)
 	})
 }

@@ -155,7 +155,7 @@ func TestLargeCommandOfSeveralRequests(t *testing.T) {
 					cmd := requestOfSize(itoa(round)+itoa(i), 300<<10)
 					cmd.Prefix = [][]string{{"ECHO", "first"}}
 					cmd.Traits = fdengine.Spec{Frames: 2, Skip: 1}
-					cmds = append(cmds, scripted.Echo("small"), cmd)
+					cmds = append(cmds, scripted.Echo("a small one between"), cmd)
 				}
 
 				require.NoError(t, errors.Join(via.send(r, cmds...)...))
