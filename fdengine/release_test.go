@@ -61,6 +61,10 @@ func TestCanceledWaiterIsCollected(t *testing.T) {
 			go r.Do(bg, scripted.Echo("waits ahead"))
 			synctest.Wait()
 
+			// Empty the engine's pools, because the reader's last batch still points to the call of the ping.
+			runtime.GC()
+			runtime.GC()
+
 			cmd := scripted.Echo("c")
 			command := weak.Make(cmd)
 			failsAs(t, r.Do(contextFor(t, ms), cmd), carry.NotSent)
