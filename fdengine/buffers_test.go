@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/sizedpool"
 	"github.com/fdengine/fullduplex/internal/testrig/echo"
 	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/pool"
@@ -134,4 +135,59 @@ func TestCanceledCallsNeverShareBuffer(t *testing.T) {
 	for _, e := range engines {
 		require.Zero(t, e.Stats().Cuts)
 	}
+}
+
+// No way to submit allocates for each command.
+func TestCommandsAllocateNothing(t *testing.T) {
+	needsStablePools(t)
+	defer debug.SetGCPercent(debug.SetGCPercent(-1))
+	e := echoEngine(t, echo.Start(t), fdengine.Options{})
+	cmd := &echo.Cmd{Value: make([]byte, 10)}
+	batch := []fdengine.Command{cmd, cmd, &echo.Cmd{Value: make([]byte, 3<<10)}}
+	outcome := make(chan error, 1)
+	var done fdengine.Completion = fdengine.CompletionFunc(func(_ fdengine.Command, err error) { outcome <- err })
+
+	for name, send := range map[string]func() error{
+		"Do":      func() error { return e.Do(bg, cmd) },
+		"DoBatch": func() error { return e.DoBatch(bg, batch, nil) },
+		"Submit": func() error {
+			if err := e.Submit(bg, cmd, done); err != nil {
+				return err
+			}
+			return <-outcome
+		},
+	} {
+		require.Zero(t, testing.AllocsPerRun(200, func() {
+			if err := send(); err != nil {
+				t.Fatal(err)
+			}
+		}), name)
+	}
+}
+
+func TestSubmitAllAllocatesNothingPerCommand(t *testing.T) {
+	cmds := slices.Values(make([]emptyCmd, 1000))
+	require.Less(t, testing.AllocsPerRun(1, func() {
+		for range fdengine.SubmitAll(bg, completesAtOnce{}, cmds) {
+		}
+	}), 20.0)
+}
+
+type completesAtOnce struct{}
+
+func (completesAtOnce) Submit(_ context.Context, cmd fdengine.Command, done fdengine.Completion) error {
+	done.Complete(cmd, nil)
+	return nil
+}
+
+// The pools are shared with the whole module, so a buffer that a call has borrowed must not be in any.
+func TestBorrowedBufferIsInNoOtherPool(t *testing.T) {
+	bubble(t, setup{}, func(t *testing.T, r *rig) {
+		for _, size := range []int{64, 30 << 10, 30 << 10} {
+			require.NoError(t, r.Do(bg, requestOfSize("c", size)))
+		}
+		for size := 8; size <= 256; size += 8 {
+			require.Less(t, cap(sizedpool.Tight(size).B), 2*size)
+		}
+	})
 }

@@ -103,9 +103,36 @@ func TestConnWithCommandsInFlightIsInspectedAfterALongerGap(t *testing.T) {
 
 func TestReplyThatArrivedInPauseIsDelivered(t *testing.T) {
 	pausable(t, script{"n": always(scripted.Delay(second / 2))}, func(t *testing.T, r *rig, c *watchedConn) {
-		c.Pause(1300 * time.Millisecond)
-		require.NoError(t, r.Do(bg, scripted.Echo("n")))
+		for range 2 {
+			c.Pause(1300 * time.Millisecond)
+			require.NoError(t, r.Do(bg, scripted.Echo("n")))
+			pass(second)
+		}
 		require.Zero(t, r.Stats().Cuts)
+	})
+}
+
+// A timeout that is noticed late points to a pause, so the reply gets up to 250 ms more.
+func TestLimitOfTheGraceAfterAPause(t *testing.T) {
+	for delay, want := range map[time.Duration]error{1240 * ms: nil, 1260 * ms: os.ErrDeadlineExceeded} {
+		pausable(t, script{"n": always(scripted.Delay(delay))}, func(t *testing.T, r *rig, _ *watchedConn) {
+			outcome := r.later(bg, scripted.Echo("n"))
+			pass(second / 2)
+			r.ShiftClock(time.Minute)
+			require.ErrorIs(t, <-outcome, want)
+		})
+	}
+}
+
+// A reader that runs but never empties the socket delays a write only briefly.
+func TestSteadyPushesHardlyDelayAWrite(t *testing.T) {
+	pausable(t, nil, func(t *testing.T, r *rig, c *watchedConn) {
+		pass(second)
+		c.onLook = func() {
+			c.Pause(time.Microsecond)
+			_, _ = r.server.Conn(0).NetConn().Write(scripted.PushFrame("news"))
+		}
+		require.Less(t, took(func() { require.NoError(t, r.Ping(bg)) }), 50*ms)
 	})
 }
 
@@ -247,4 +274,35 @@ func TestBusyReaderDoesNotRestartTheCheck(t *testing.T) {
 		require.NoError(t, r.Do(bg, scripted.Echo("a")))
 		require.EqualValues(t, 1, conn.looks.Load())
 	})
+}
+
+// A check of the socket for a command that is then canceled does not count for the next command.
+func TestCheckForACanceledCommandIsRepeated(t *testing.T) {
+	pausable(t, nil, func(t *testing.T, r *rig, c *watchedConn) {
+		pass(second)
+		withdrawn := scripted.Echo("withdrawn")
+		c.onLook = func() { r.Withdraw(withdrawn) }
+		submitAll(t, r, &outcomes{}, withdrawn)
+		synctest.Wait()
+
+		c.Pause(100 * ms)
+		require.NoError(t, r.server.Conn(0).NetConn().(*memnet.Conn).CloseWrite())
+		pass(50 * ms)
+		require.NoError(t, r.Do(bg, scripted.Echo("n")))
+	})
+}
+
+// After a failed write, the reader gets the time to take a reply that is in the socket or about to arrive.
+func TestReplyIsReadAfterAFailedWrite(t *testing.T) {
+	for _, pause := range []time.Duration{0, 100 * ms} {
+		pausable(t, script{"answered": always(scripted.Delay(ms))}, func(t *testing.T, r *rig, c *watchedConn) {
+			c.Pause(pause)
+			outcome := r.later(bg, scripted.Echo("answered"))
+			pass(min(pause, 2*ms))
+
+			c.Out().ShortWrites(1, syscall.EPIPE)
+			require.NoError(t, r.Do(bg, scripted.Echo("n")))
+			require.NoError(t, <-outcome)
+		})
+	}
 }
