@@ -136,7 +136,7 @@ type judgesItself struct {
 }
 
 func (c judgesItself) Describe() (fdengine.Command, attempt.Traits) {
-	return c.judging, attempt.Traits{Judges: true}
+	return c.judging, attempt.Traits{Flags: attempt.Flags{Judges: true}}
 }
 
 // A command's own Verdict decides about its reply, and about no other, also in the middle of a batch.

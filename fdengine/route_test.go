@@ -153,7 +153,7 @@ type encodesItself struct{ *scripted.Cmd }
 
 func (c encodesItself) Describe() (fdengine.Command, attempt.Traits) {
 	s := c.Traits
-	return c.Cmd, attempt.Traits{Class: s.Class, Opaque: s.Opaque, FailFast: s.FailFast, Budget: int32(s.Budget), Timeout: s.Timeout}
+	return c.Cmd, attempt.Traits{Class: s.Class, Flags: attempt.Flags{Opaque: s.Opaque, FailFast: s.FailFast}, Budget: int32(s.Budget), Timeout: s.Timeout}
 }
 
 func (c encodesItself) Encode(dst []byte, _ int, split bool) (request []byte, afterPayload int, payload string) {
