@@ -27,8 +27,7 @@ type Cmd struct {
 	tube    string // the tube that the command names, if any
 	request []byte // the encoded command, without any `use` command sent before it
 	argErr  error  // set if the arguments are invalid
-	tubes   *tubes
-	encoded int // length of the last encoded request, including any `use` command before it
+	encoding
 
 	answered bool
 	err      error

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/enginehook"
 	"github.com/fdengine/fullduplex/proto/beanstalk"
 )
 
@@ -28,19 +29,38 @@ type tubes struct {
 	switched atomic.Pointer[tubes]
 }
 
-// tubeCommand is a Put, a Cmd, or a type that embeds one.
-type tubeCommand interface {
-	// tubeFields returns the tube that the command selects, or "", and the field for its settings.
-	tubeFields() (tube string, settings **tubes)
+// encoding is the part of a Put or Cmd that describes how its request selects a tube.
+type encoding struct {
+	specHook
+	tubes   *tubes
+	encoded int // length of the last encoded request, including any `use` command before it
 }
 
-func (p *Put) tubeFields() (string, **tubes) { return p.Tube, &p.tubes }
+type specHook = enginehook.SpecHook
 
-func (c *Cmd) tubeFields() (string, **tubes) {
-	if !c.usesTube {
-		return "", &c.tubes
+// dropSettings is called after an embedded command has been encoded. If its type has done that itself,
+// the request lacks the `use` that the settings call for. It then drops them, and reports true.
+func (e *encoding) dropSettings() bool {
+	if e.encoded > 0 {
+		return false
 	}
-	return c.tube, &c.tubes
+	e.tubes = nil
+	return true
+}
+
+// tubeCommand is a Put, a Cmd, or a type that embeds one.
+type tubeCommand interface {
+	// tubeFields returns the tube that the command selects, or "", and its encoding.
+	tubeFields() (string, *encoding)
+}
+
+func (p *Put) tubeFields() (string, *encoding) { return p.Tube, &p.encoding }
+
+func (c *Cmd) tubeFields() (string, *encoding) {
+	if !c.usesTube {
+		return "", &c.encoding
+	}
+	return c.tube, &c.encoding
 }
 
 // gate is the engine's admission hook (fdengine.Options.Gate). It checks the command, and stores the
@@ -80,24 +100,27 @@ func (t *tubes) check(cmd fdengine.Command) error {
 	return nil
 }
 
-// assign stores the current settings in cmd. An embedded command gets none before a switch, because
-// its type may encode the request itself, without a `use` unless it names a tube.
+// assign stores the current settings in cmd. An embedded command gets none before a switch, so it
+// sends a `use` only if it names a tube.
 func (t *tubes) assign(cmd fdengine.Command) {
 	c, ok := cmd.(tubeCommand)
 	if !ok {
 		return
 	}
 
-	tube, settings := c.tubeFields()
+	tube, e := c.tubeFields()
 	if t.isOther(tube) && t.switched.Load() == nil {
 		t.switched.Store(&tubes{own: t.own, many: true, maxOutage: t.maxOutage})
 	}
 
+	*e = encoding{tubes: t.switched.Load()}
 	switch cmd.(type) {
 	case *Put, *Cmd:
-		*settings = cmp.Or(t.switched.Load(), t)
+		e.tubes = cmp.Or(e.tubes, t)
 	default:
-		*settings = t.switched.Load()
+		if e.tubes != nil {
+			e.specHook = enginehook.NewSpecHook(e.dropSettings)
+		}
 	}
 }
 

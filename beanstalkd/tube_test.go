@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -101,6 +102,36 @@ func TestEmbeddedPutInTheOwnTubeIsSentAsItIs(t *testing.T) {
 			require.Equal(t, []string{"pause-tube sms 0", "use mail", "put 0 0 60 5", "put 0 0 60 5", "put 0 0 60 3"}, s.lines(0))
 		})
 	}
+}
+
+// The client cannot add a `use` to a request that a type encodes itself, and must not expect a reply to one.
+func TestOwnEncoderNeedsNoUseAmongOtherTubes(t *testing.T) {
+	bubble(t, nil, func(t *testing.T, s *fake) {
+		c := s.client(t, func(o *Options) { o.Tube, o.ManyTubes = "mail", true })
+		defer end(t, c)
+
+		own := &ownEncoder{Put{Body: []byte("own")}}
+		for range 2 {
+			require.NoError(t, c.Do(bg, &Put{Tube: "sms", Body: []byte("other")}))
+			require.NoError(t, c.Do(bg, &own.Put))
+			require.NoError(t, c.Do(bg, own))
+		}
+		require.Equal(t, map[string]string{"own": "mail", "other": "sms"}, s.tubesOfJobs())
+		require.Equal(t, 4, s.stored("own"))
+		require.Equal(t, 1, s.Conns())
+	})
+}
+
+func TestSwitchKeepsThePauseAfterARefusal(t *testing.T) {
+	bubble(t, replyTo("put", "OUT_OF_MEMORY\r\n", nil), func(t *testing.T, s *fake) {
+		const maxOutage = 300 * time.Millisecond
+		c := s.client(t, func(o *Options) { o.ManyTubes, o.Engine.MaxOutage = true, maxOutage })
+		defer end(t, c)
+
+		began := time.Now()
+		require.ErrorIs(t, c.Do(bg, &Put{Tube: "sms"}), ErrOutOfMemory)
+		require.InDelta(t, maxOutage, time.Since(began), float64(50*time.Millisecond))
+	})
 }
 
 func TestPutThatWaitsInAGateKeepsItsTube(t *testing.T) {
