@@ -98,7 +98,7 @@ func TestStartInLoginDoesNotWaitAtTheLimit(t *testing.T) {
 
 // Each owner of callbacks must run them below a mark.
 func TestEachKindOfCallbackIsRecognized(t *testing.T) {
-	for _, from := range []string{"Login", "OnConnect", "OnReply", "completion", "started pipeline", "producer"} {
+	for _, from := range []string{"Login", "OnConnect", "OnReply", "completion", "started pipeline", "producer", "producer's Gate"} {
 		var recognized atomic.Bool
 		in := func(callback string) {
 			if callback == from {
@@ -108,6 +108,12 @@ func TestEachKindOfCallbackIsRecognized(t *testing.T) {
 		o := Options{OnConnect: func(context.Context, *Conn) error { in("OnConnect"); return nil }}
 		o.Login = func(context.Context) (Login, error) { in("Login"); return Login{Password: "any"}, nil }
 		o.Engine.OnReply = func([]byte) { in("OnReply") }
+		o.Engine.Gate = func(_ context.Context, cmd fdengine.Command) error {
+			if fdengine.NameOf(cmd) == "PRODUCER" {
+				in("producer's Gate")
+			}
+			return nil
+		}
 		bubble(t, scripted.Options{}, o, func(t *testing.T, r *rig) {
 			require.NoError(t, r.Submit(bg, Ping(), runOnCompletion(func() { in("completion") })))
 			p := afterEach(r.Client, func() { in("started pipeline") }).Pipeline()

@@ -183,6 +183,24 @@ func TestFailFastEndsWhenTheServerAnswers(t *testing.T) {
 	}
 }
 
+// A refusal shows that the server was reachable then, and says nothing about a later failure.
+func TestFailFastResumesAfterARefusal(t *testing.T) {
+	t.Parallel()
+	s := start(t, testserver.RedisOptions{})
+	link := new(outageLink)
+	p, _ := holdInDoubt(t, connect(t, Options{Addr: s.Addr(), DialFunc: link.dial}), link, scriptForm, ProducerOptions{})
+
+	s.Text("CONFIG", "SET", "min-replicas-to-write", "1")
+	link.down.Store(false)
+	pollUntil(t, func() bool {
+		return p.sender.failFast() == nil && strings.Contains(s.Text("INFO", "errorstats"), "NOREPLICAS")
+	})
+
+	link.loseNext.Store(true)
+	pollUntil(t, func() bool { return errors.Is(p.sender.failFast(), errNoRoute) })
+	require.NoError(t, p.Close())
+}
+
 // With FailFast, a batch that is not in doubt fails at fdproxy's first UNAVAILABLE, instead of waiting for MaxOutage.
 func TestFailFastDoesNotWaitOutAProxysOutage(t *testing.T) {
 	t.Parallel()

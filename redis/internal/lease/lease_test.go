@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -263,5 +264,23 @@ func TestDialOutlastsMaxOutage(t *testing.T) {
 		require.Equal(t, 2*maxOutage, time.Since(start))
 		p.take(t, Lent)
 		require.InDelta(t, 2.5*maxOutage.Seconds(), time.Since(start).Seconds(), 0.01)
+	})
+}
+
+// A call that waits for a connection to resend its command may have run already.
+func TestDrainCountsAWaitingCallWithItsDoubt(t *testing.T) {
+	withPool(t, func(t *testing.T, p *fixture) {
+		p.take(t, Lent)
+		for _, maybe := range []bool{false, true} {
+			call := newCall()
+			call.Maybe = maybe
+			go func() { _, _ = p.Take(t.Context(), call, Lent) }()
+		}
+		synctest.Wait()
+
+		var report fdengine.Report
+		p.Close()
+		require.NoError(t, p.Drain(t.Context(), &report))
+		require.Equal(t, fdengine.Report{NotSent: 1, MaybeExecuted: 1}, report)
 	})
 }
