@@ -23,7 +23,8 @@ func newRenewal() *renewal {
 
 // Renew makes all present connections expire, including those being dialed. Use it when their
 // login is about to become invalid. Each expires at a random time within the given duration, so
-// that they are not all replaced at once. A later Renew can only bring that time forward.
+// that they are not all replaced at once. A later Renew can bring that time forward. It can delay it
+// only for a connection that was still being dialed or checked.
 //
 // An idle connection is closed at that time. A leased one stays usable until it is returned; its
 // holder learns the time from [Conn.Expires] and [Conn.AfterRenew]. Renew does not block.
