@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
@@ -34,6 +35,8 @@ type controller struct {
 	unended *unended
 	replace bool
 	dead    deadIDs
+
+	forgotten atomic.Bool // jobd has answered EXPIRED for a job that it may have had
 }
 
 func (s *spec) controller(o Options) *controller {
@@ -133,6 +136,9 @@ func (s *submission) Complete(_ fdengine.Command, err error) {
 		s.t.unended.add(s.Index)
 		s.t.dead.add(&s.Submission)
 	}
+	if errors.Is(err, wire.Expired) && (t.Resent || t.Resumed) {
+		s.t.forgotten.Store(true)
+	}
 	t.Sends, t.Known = max(s.Sends, sends(err)), s.Known
 	s.ticket = nil
 	s.done = nil
@@ -202,6 +208,9 @@ func (t *controller) Parts() []Part {
 	p := Part{Name: t.name, Mark: t.mark, Warning: t.dead.warning()}
 	if p.Warning != "" {
 		p.Doubt = tally.JobsEnded
+	}
+	if t.forgotten.Load() {
+		p.Doubt |= tally.Forgotten
 	}
 	return []Part{p}
 }

@@ -54,7 +54,8 @@ func (t *server) startChecks(ctx context.Context, o Options, routed <-chan struc
 
 // memoryInfo is what INFO shows about evictions.
 type memoryInfo struct {
-	known         bool // the server has answered
+	known         bool // the server has given the figures
+	refused       bool // it has answered with an error instead
 	runID, policy string
 	limited       bool // maxmemory is set, or not shown
 	evicted       int64
@@ -69,14 +70,14 @@ func (m memoryInfo) evictsOnlyExpiring() bool {
 	return m.limited && strings.HasPrefix(m.policy, "volatile-")
 }
 
-// readInfo returns the reply to INFO from the primary of the key, and whether there was one.
-func (t *server) readInfo(ctx context.Context, info *redis.Cmd) (text string, ok bool) {
+// readInfo returns the reply to INFO from the primary of the key.
+func (t *server) readInfo(ctx context.Context, info *redis.Cmd) (text string, _ error) {
 	info.WithClass(fdengine.NoRetry) // some proxies answer it by disconnecting
-	if t.reader.MasterOf(t.slotKey).Do(ctx, info) != nil {
-		return "", false
+	if err := t.reader.MasterOf(t.slotKey).Do(ctx, info); err != nil {
+		return "", err
 	}
 	text, _ = info.Text()
-	return text, true
+	return text, nil
 }
 
 // readFlushes returns the server's statistics of the commands that empty a database. Each use changes them.
@@ -94,11 +95,11 @@ func (t *server) readFlushes(ctx context.Context) string {
 	return strings.Join(counts, " ")
 }
 
-// readMemoryInfo returns the zero value if the server does not answer.
+// readMemoryInfo returns the zero value if the server does not answer at all.
 func (t *server) readMemoryInfo(ctx context.Context) (m memoryInfo) {
-	text, ok := t.readInfo(ctx, redis.Build("INFO"))
-	if !ok {
-		return m
+	text, err := t.readInfo(ctx, redis.Build("INFO"))
+	if err != nil {
+		return memoryInfo{refused: fdengine.FateOf(err) == fdengine.Answered}
 	}
 
 	m.known, m.limited = true, true
@@ -152,7 +153,7 @@ func (t *server) checkEvictions(ctx context.Context) string {
 // connection has lasted, which rules out a restart and a failover.
 func (t *server) mayHaveSparedJobs(ctx context.Context) bool {
 	before := t.memory
-	if !before.known {
+	if before.refused {
 		return t.sessions > 0 && t.countSessions() == t.sessions
 	}
 	if !before.evictsOnlyExpiring() {

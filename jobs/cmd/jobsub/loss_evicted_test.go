@@ -2,10 +2,12 @@ package main
 
 import (
 	"path/filepath"
+	"strconv"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/interpose"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
@@ -27,12 +29,15 @@ func TestEvictionThatSparesTheQueueOnlyWarns(t *testing.T) {
 	}})
 	const withoutInfo = "app:secret@"
 	evict := func() { evictExpiring(t, s) }
-	flush := func() { s.Text("FLUSHDB") }
+	run := func(command ...string) func() { return func() { s.Text(command...) } }
 	restart := func() {
 		s.Kill9()
 		s.Restart()
+		for i := range 100 { // so that the new count of evictions exceeds the old one
+			s.Text("SET", strconv.Itoa(i), "1", "EX", "600")
+		}
 	}
-	evictAnyKey := func() { s.Text("CONFIG", "SET", "maxmemory-policy", "allkeys-lru") }
+	evictAnyKey := run("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
 
 	for _, tc := range []struct {
 		name, user, input string
@@ -46,12 +51,15 @@ func TestEvictionThatSparesTheQueueOnlyWarns(t *testing.T) {
 		{name: "eviction, without INFO", user: withoutInfo, input: "nnn|n", faults: []func(){evict}},
 		{name: "eviction, with a state", input: "nnn|n", faults: []func(){evict}, resume: true, exit: exitFailed},
 		{name: "deletion", input: "nnn|n", faults: []func(){func() { deleteProducerKeys(s) }}, exit: exitFailed},
-		{name: "flush", input: "nnn|n", faults: []func(){flush, evict}, exit: exitFailed},
+		{name: "FLUSHDB", input: "nnn|n", faults: []func(){run("FLUSHDB"), evict}, exit: exitFailed},
+		{name: "FLUSHALL", input: "nnn|n", faults: []func(){run("FLUSHALL"), evict}, exit: exitFailed},
+		{name: "SWAPDB", input: "nnn|n", faults: []func(){run("SWAPDB", "0", "1"), evict}, exit: exitFailed},
 		{name: "restart, without INFO", user: withoutInfo, input: "nnn|", faults: []func(){restart}, exit: exitFailed},
 		{name: "restart", input: "nnn|n", faults: []func(){restart, evict}, exit: exitFailed},
 		{name: "other policy", input: "nnn|n", faults: []func(){evict, evictAnyKey}, exit: exitFailed},
 	} {
-		s.Text("FLUSHALL")
+		s.Kill9() // for a server without data and statistics
+		s.Restart()
 		args := []string{"--to", "redis://" + tc.user + s.Addr(), file(t, script(tc.input))}
 		if tc.resume {
 			args = append(args, "--resume", filepath.Join(t.TempDir(), "state"))
@@ -69,4 +77,20 @@ func TestEvictionThatSparesTheQueueOnlyWarns(t *testing.T) {
 			require.Equal(t, len(tc.input)-1, jobCount(s), tc.name)
 		}
 	}
+}
+
+// An INFO that gets no answer does not show that the user may not run it.
+func TestFlushFailsTheRunAfterAnUnansweredInfo(t *testing.T) {
+	t.Parallel()
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	addr := interpose.Start(t, s.Addr(), func(r interpose.Request) string {
+		if len(r.Words) == 1 && r.Words[0] == "INFO" {
+			return ""
+		}
+		return r.Run()
+	})
+
+	got, errs := stepped(t, []string{"--to", "redis://" + addr, file(t, script("nnn|n"))}, onceStored(t, s, 3, func() { s.Text("FLUSHALL") }))
+	require.Equal(t, exitFailed, got.Exit, errs)
+	require.Contains(t, errs, "vanished")
 }

@@ -1,6 +1,6 @@
 package tally
 
-// Doubt is a set of reasons why jobs that a target has acknowledged may never run.
+// Doubt is a set of reasons why jobs that a target has acknowledged, or may have, may never run.
 type Doubt uint8
 
 // The reasons in a Doubt.
@@ -11,4 +11,5 @@ const (
 	JobsEnded                       // ids belong to jobd jobs that have failed or were canceled
 	VanishedInRun                   // with KeyVanished: this run was using the key, and no harmless cause explains its absence
 	Unchecked                       // the server did not answer the last check for lost jobs
+	Forgotten                       // jobd can no longer tell whether it had jobs in doubt
 )
