@@ -254,7 +254,7 @@ func (w *world) sample(callers, stop <-chan struct{}) {
 func (w *world) hasRefused() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return len(w.refused) > 0
+	return len(w.refused) > 0 || w.refusedPing
 }
 
 // runCaller performs the steps of the program's i-th caller.

@@ -37,28 +37,29 @@ type world struct {
 	shutdowns sync.WaitGroup // Shutdowns started by completions, which may race with wg.Wait
 	hung      bool           // some callers never returned, even after Close
 
-	mu        sync.Mutex
-	records   []*record
-	byToken   map[string]*record
-	sequences []*sequence
-	calls     int // number of submissions, to compare with Stats
-	conns     []*recordingConn
-	leased    *recordingConn // the connection that the engine holds, or nil
-	tenures   []*tenure
-	stopping  bool          // Close or Shutdown was called
-	stoppedAt time.Duration // when that first happened
-	lastPing  time.Duration // when a caller's Ping last returned
-	puts      int
-	leases    int
-	failed    []time.Duration    // when a Lease failed
-	refusing  string             // if not empty, the error with which the server refuses every command
-	refused   map[string]int     // number of refusals, by token
-	lasts     map[string]string  // the token of each last reply that the engine may believe, by lastMark
-	leasing   [][2]time.Duration // when each Lease began and ended
-	samples   int
-	callerIDs []uint64 // the goroutines of the callers
-	rng       *rand.Rand
-	bad       []string // violations found during the run
+	mu          sync.Mutex
+	records     []*record
+	byToken     map[string]*record
+	sequences   []*sequence
+	calls       int // number of submissions, to compare with Stats
+	conns       []*recordingConn
+	leased      *recordingConn // the connection that the engine holds, or nil
+	tenures     []*tenure
+	stopping    bool          // Close or Shutdown was called
+	stoppedAt   time.Duration // when that first happened
+	lastPing    time.Duration // when a caller's Ping last returned
+	puts        int
+	leases      int
+	failed      []time.Duration    // when a Lease failed
+	refusing    string             // if not empty, the error with which the server refuses every command
+	refused     map[string]int     // number of refusals, by token
+	refusedPing bool               // a keepalive may be waiting for its retry
+	lasts       map[string]string  // the token of each last reply that the engine may believe, by lastMark
+	leasing     [][2]time.Duration // when each Lease began and ended
+	samples     int
+	callerIDs   []uint64 // the goroutines of the callers
+	rng         *rand.Rand
+	bad         []string // violations found during the run
 
 	toWithdraw []fdengine.Command // submitted commands for the next DecodeReply to withdraw
 }
@@ -215,6 +216,7 @@ func (w *world) handshake(_ *scripted.ServerConn, req scripted.Request) (a scrip
 	defer w.mu.Unlock()
 	if req.Verb() == "PING" {
 		a.Refuse = w.refusing
+		w.refusedPing = w.refusedPing || a.Refuse != ""
 	}
 	return a
 }
