@@ -31,6 +31,12 @@ func (opaqueCommand) Spec() fdengine.Spec { return fdengine.Spec{Opaque: true} }
 
 var errFull, errOther = &fdengine.CallError{Fate: fdengine.Answered}, &fdengine.CallError{Fate: fdengine.Answered}
 
+// unsentError has a fate, although it is no CallError.
+type unsentError struct{}
+
+func (unsentError) Error() string       { return "unsent" }
+func (unsentError) Fate() fdengine.Fate { return fdengine.NotSent }
+
 func refusedUntil(class error, fate fdengine.Fate) error {
 	return &fdengine.CallError{Fate: fate, Class: class, Refusal: "full"}
 }
@@ -56,6 +62,7 @@ func TestEqualsFailsOverOnlyIfNotExecuted(t *testing.T) {
 		"refused until Close":               {refusedUntil(fdengine.ErrClosed, fdengine.NotSent), nil, false},
 		"refused, then timed out in flight": {refusedUntil(fdengine.ErrTimeout, fdengine.MaybeExecuted), nil, false},
 		"timed out in the queue":            {&fdengine.CallError{Fate: fdengine.NotSent, Class: fdengine.ErrTimeout}, nil, false},
+		"not sent, by its own method":       {unsentError{}, nil, false},
 		"closed":                            {&fdengine.CallError{Fate: fdengine.NotSent, Class: fdengine.ErrClosed}, nil, false},
 		"may have run":                      {&fdengine.CallError{Fate: fdengine.MaybeExecuted, Class: fdengine.ErrUnavailable}, nil, false},
 		"may have run before it was full":   {&fdengine.CallError{Fate: fdengine.MaybeExecuted, Cause: errFull}, nil, false},
