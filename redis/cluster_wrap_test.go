@@ -2,18 +2,14 @@ package redis
 
 import (
 	"bytes"
-	"context"
 	"fmt"
-	"net"
-	"sync/atomic"
-	"syscall"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/testrig/interpose"
+	"github.com/fdengine/fullduplex/internal/testrig/memnet"
 )
 
 // If the ACL denies MULTI, a cluster's script runs as soon as it arrives, and its reply may be its own.
@@ -37,33 +33,13 @@ func TestWithoutMultiAScriptsOwnRefusalIsFinal(t *testing.T) {
 	}
 }
 
-// cutAtExec is a connection that, once armed, breaks between a script and its EXEC. The replies are
-// lost too, so the client does not learn that MULTI was denied.
-type cutAtExec struct {
-	net.Conn
-	armed, cut *atomic.Bool
-}
-
-func (c cutAtExec) Read(b []byte) (int, error) {
-	n, err := c.Conn.Read(b)
-	if c.cut.Load() {
-		time.Sleep(20 * time.Millisecond)
-		return 0, syscall.ECONNRESET
+// beforeExec cuts a write between a script and its EXEC.
+func beforeExec(write []byte) int {
+	before, found := bytes.CutSuffix(write, []byte(execRequest))
+	if !found || !bytes.Contains(before, []byte("EVAL")) {
+		return -1
 	}
-	return n, err
-}
-
-func (cutAtExec) ExactWrite() bool { return true }
-
-func (c cutAtExec) Write(b []byte) (int, error) {
-	before, found := bytes.CutSuffix(b, []byte(execRequest))
-	if !found || !bytes.Contains(before, []byte("EVAL")) || !c.armed.Swap(false) {
-		return c.Conn.Write(b)
-	}
-	c.cut.Store(true)
-	n, _ := c.Conn.Write(before)
-	time.Sleep(10 * time.Millisecond)
-	return n, syscall.EPIPE
+	return len(before)
 }
 
 func TestWithoutMultiAScriptCutBeforeExecIsInDoubt(t *testing.T) {
@@ -72,13 +48,9 @@ func TestWithoutMultiAScriptCutBeforeExecIsInDoubt(t *testing.T) {
 	s.Text("ACL", "SETUSER", "default", "-multi")
 
 	onFakeCluster(t, s, passAll, func(t *testing.T, o Options) {
-		var armed atomic.Bool
-		armed.Store(true)
-		dial := o.DialFunc
-		o.DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error) {
-			conn, err := dial(ctx, network, addr)
-			return cutAtExec{conn, &armed, new(atomic.Bool)}, err
-		}
+		cutter := memnet.WriteCutter{Keep: beforeExec, LoseReplies: true} // the client does not learn that MULTI was denied
+		cutter.Arm()
+		o.DialFunc = cutter.Wrap(o.DialFunc)
 
 		err := openFakeCluster(t, o).Do(bg, NewCmd("EVAL", "return redis.call('INCR', KEYS[1])", 1, "runs"))
 		require.Equal(t, "1", s.Text("GET", "runs"))

@@ -4,12 +4,10 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"net"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -104,23 +102,8 @@ func (l *laggingReplica) answer(r interpose.Request) string {
 	return ":1\r\n"
 }
 
-// cutAtWait is a connection that, once armed, breaks before a WAIT, after the requests before it were answered.
-type cutAtWait struct {
-	net.Conn
-	armed *atomic.Bool
-}
-
-func (cutAtWait) ExactWrite() bool { return true }
-
-func (c cutAtWait) Write(b []byte) (int, error) {
-	before, _, found := bytes.Cut(b, []byte("*3\r\n$4\r\nWAIT\r\n"))
-	if !found || !c.armed.Swap(false) {
-		return c.Conn.Write(b)
-	}
-	n, _ := c.Conn.Write(before)
-	time.Sleep(10 * time.Millisecond)
-	return n, syscall.EPIPE
-}
+// beforeWait cuts a write before its WAIT.
+func beforeWait(write []byte) int { return bytes.Index(write, []byte("*3\r\n$4\r\nWAIT\r\n")) }
 
 func TestAWaitConfirmsNoBatchOfAnotherConnection(t *testing.T) {
 	t.Parallel()
@@ -128,19 +111,15 @@ func TestAWaitConfirmsNoBatchOfAnotherConnection(t *testing.T) {
 	for _, form := range producerForms {
 		var replica laggingReplica
 		onFakeClock(t, s, replica.answer, func(t *testing.T, o Options) {
-			var armed atomic.Bool
-			dial := o.DialFunc
-			o.DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error) {
-				conn, err := dial(ctx, network, addr)
-				return cutAtWait{conn, &armed}, err
-			}
+			cutter := memnet.WriteCutter{Keep: beforeWait}
+			o.DialFunc = cutter.Wrap(o.DialFunc)
 			p := form.open(t, openOnFakeClock(t, o), ProducerOptions{Replicas: 1, Lanes: 1, Timeout: time.Second})
 			require.NoError(t, p.add("a"))
 
 			replica.frozen.Store(true)
-			armed.Store(true)
+			cutter.Arm()
 			require.ErrorIs(t, p.add("b"), ErrUnconfirmed, form.name)
-			require.False(t, armed.Load())
+			require.False(t, cutter.Armed())
 			require.Equal(t, []string{"a", "b"}, form.stored(t, s))
 		})
 	}

@@ -2,11 +2,7 @@ package vconn
 
 import (
 	"bytes"
-	"context"
-	"net"
 	"strings"
-	"sync/atomic"
-	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -42,21 +38,12 @@ func TestALargeWriteStaysInDoubtIfItsRetryCannotConnect(t *testing.T) {
 	})
 }
 
-// cutWithinPops is a connection that, once armed, breaks before the last byte of a write with several LPOPs.
-type cutWithinPops struct {
-	net.Conn
-	armed *atomic.Bool
-}
-
-func (cutWithinPops) ExactWrite() bool { return true }
-
-func (c cutWithinPops) Write(b []byte) (int, error) {
-	if bytes.Count(b, []byte("LPOP")) < 2 || !c.armed.Swap(false) {
-		return c.Conn.Write(b)
+// withinPops cuts a write with several LPOPs before its last byte.
+func withinPops(write []byte) int {
+	if bytes.Count(write, []byte("LPOP")) < 2 {
+		return -1
 	}
-	n, _ := c.Conn.Write(b[:len(b)-1])
-	time.Sleep(10 * time.Millisecond)
-	return n, syscall.EPIPE
+	return len(write) - 1
 }
 
 // Under an output limit, pops take a borrowed connection. Writes take the fast path only after the first.
@@ -77,24 +64,20 @@ func TestAPartlyWrittenGroupIsNotResent(t *testing.T) {
 			l, err := network.Listen("server:1")
 			require.NoError(t, err)
 			interpose.Serve(t, l, s.Addr(), func(r interpose.Request) string { return r.Run() })
-			var armed atomic.Bool
-			d := &Dialer{Options: redis.Options{Addr: "server:1"}}
-			d.Options.DialFunc = func(ctx context.Context, kind, addr string) (net.Conn, error) {
-				conn, err := network.Dial(ctx, kind, addr)
-				return cutWithinPops{conn, &armed}, err
-			}
+			cutter := memnet.WriteCutter{Keep: withinPops}
+			d := &Dialer{Options: redis.Options{Addr: "server:1", DialFunc: cutter.Wrap(network.Dial)}}
 			defer d.Close()
 			c := dial(t, d, "")
 			c.do([]string{row.earlier}, ":0")
 			synctest.Wait()
 
-			armed.Store(true)
+			cutter.Arm()
 			c.send("LPOP q", "LPOP q")
 			time.Sleep(10 * time.Second)
 			require.NoError(t, c.conn.SetReadDeadline(time.Now().Add(time.Second)))
 			require.EqualValues(t, 2, s.Int("LLEN", "q"), name)
 			require.ErrorIs(t, c.lastError(), fdengine.ErrMaybeExecuted, name)
-			require.False(t, armed.Load(), name)
+			require.False(t, cutter.Armed(), name)
 		})
 	}
 }
