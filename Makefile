@@ -146,7 +146,8 @@ cover: ## Check the core's statement coverage
 	    for (p in all) {c=100*ran[p]/all[p]; printf "%-10s %.1f%% of %d statements\n",p,c,all[p]; bad=bad||c<95}; exit bad}' "$$profile"
 
 # Changes one operator at a time and expects a test to fail. gremlins derives the timeout of a mutant
-# from a first test run, so that run must not come from the cache.
+# from a first test run, so that run must not come from the cache. It skips the conditions of `case`,
+# which hold all rules of carry.Decide, so even an efficacy of 100% says nothing about those.
 mutants: tools/bin/gremlins ## Run mutation tests on the core (takes hours)
 	for p in carry fdengine; do \
 	  GOFLAGS="$$($(GO) env GOFLAGS) -count=1" tools/bin/gremlins unleash --timeout-coefficient 5 --output-statuses lt ./$$p; \

@@ -37,14 +37,14 @@ func TestRedisFilesAreNamedByLayer(t *testing.T) {
 	layers := strings.Fields(`doc errors options url cmd node cluster dispatch conn intercept client
 subscription consumer worker producer pipeline typed`)
 	for name := range redisFiles(t) {
-		require.Contains(t, layers, layerOf(name), "%s: see CONTRIBUTING.md", name)
+		require.Contains(t, layers, layerOf(name), "%s: see docs/contributing/PATHS.md", name)
 	}
 	tests, err := filepath.Glob(filepath.Join(root, "redis", "*_test.go"))
 	require.NoError(t, err)
 	require.NotEmpty(t, tests)
 	layers = append(layers, "example", "main", "rig")
 	for _, name := range tests {
-		require.Contains(t, layers, layerOf(filepath.Base(name)), "%s: see CONTRIBUTING.md", name)
+		require.Contains(t, layers, layerOf(filepath.Base(name)), "%s: see docs/contributing/PATHS.md", name)
 	}
 }
 
