@@ -27,7 +27,8 @@ type Cmd struct {
 	tube    string // the tube that the command names, if any
 	request []byte // the encoded command, without any `use` command sent before it
 	argErr  error  // set if the arguments are invalid
-	encoding
+	selection
+	encoded int // length of the last encoded request, including any `use` command before it
 
 	answered bool
 	err      error

@@ -37,8 +37,9 @@ type Put struct {
 	Sends  int  // number of times that the request was sent
 	Maybe  bool // an earlier send may also have stored the job
 
-	encoding
-	used string // the tube that the last request selects with `use`, or ""
+	selection
+	encoded int    // length of the last encoded request
+	used    string // the tube that the last request selects with `use`, or ""
 }
 
 // Name returns "put", the command's name in the protocol and in metrics.

@@ -25,42 +25,32 @@ type tubes struct {
 	maxOutage time.Duration // Engine.MaxOutage; if positive, it caps the pause after a refused put
 
 	// switched is nil until a command selects a tube other than own. It then replaces these
-	// settings for all commands, and makes each send its own `use`.
+	// settings, and from then on every command has a `use` before it.
 	switched atomic.Pointer[tubes]
 }
 
-// encoding is the part of a Put or Cmd that describes how its request selects a tube.
-type encoding struct {
-	specHook
-	tubes   *tubes
-	encoded int // length of the last encoded request, including any `use` command before it
+// selection is the part of a Put or Cmd that says how its tube is selected.
+type selection struct {
+	tubes      *tubes // nil for an embedded command, which sends a `use` only if it names a tube
+	prefixHook        // the `use` that the engine sends before any other embedded command
 }
 
-type specHook = enginehook.SpecHook
-
-// dropSettings is called after an embedded command has been encoded. If its type has done that itself,
-// the request lacks the `use` that the settings call for. It then drops them, and reports true.
-func (e *encoding) dropSettings() bool {
-	if e.encoded > 0 {
-		return false
-	}
-	e.tubes = nil
-	return true
-}
+type prefixHook = enginehook.PrefixHook
 
 // tubeCommand is a Put, a Cmd, or a type that embeds one.
 type tubeCommand interface {
-	// tubeFields returns the tube that the command selects, or "", and its encoding.
-	tubeFields() (string, *encoding)
+	// tubeFields returns the tube that the command names, or "". The selection is nil if the
+	// command does not depend on the connection's tube.
+	tubeFields() (string, *selection)
 }
 
-func (p *Put) tubeFields() (string, *encoding) { return p.Tube, &p.encoding }
+func (p *Put) tubeFields() (string, *selection) { return p.Tube, &p.selection }
 
-func (c *Cmd) tubeFields() (string, *encoding) {
+func (c *Cmd) tubeFields() (string, *selection) {
 	if !c.usesTube {
-		return "", &c.encoding
+		return "", nil
 	}
-	return c.tube, &c.encoding
+	return c.tube, &c.selection
 }
 
 // gate is the engine's admission hook (fdengine.Options.Gate). It checks the command, and stores the
@@ -100,26 +90,31 @@ func (t *tubes) check(cmd fdengine.Command) error {
 	return nil
 }
 
-// assign stores the current settings in cmd. An embedded command gets none before a switch, so it
-// sends a `use` only if it names a tube.
+// assign tells cmd how to select its tube. The request of an embedded command stays as it is, because
+// its type may have a Spec, an encoder or a decoder of its own.
 func (t *tubes) assign(cmd fdengine.Command) {
 	c, ok := cmd.(tubeCommand)
 	if !ok {
 		return
 	}
+	tube, s := c.tubeFields()
+	if s == nil {
+		return
+	}
 
-	tube, e := c.tubeFields()
 	if t.isOther(tube) && t.switched.Load() == nil {
 		t.switched.Store(&tubes{own: t.own, many: true, maxOutage: t.maxOutage})
 	}
+	switched := t.switched.Load()
 
-	*e = encoding{tubes: t.switched.Load()}
+	*s = selection{}
 	switch cmd.(type) {
 	case *Put, *Cmd:
-		e.tubes = cmp.Or(e.tubes, t)
+		s.tubes = cmp.Or(switched, t)
 	default:
-		if e.tubes != nil {
-			e.specHook = enginehook.NewSpecHook(e.dropSettings)
+		if switched != nil && tube == "" {
+			use, _ := appendUse(nil, t.own) // Options.Validate has checked the name
+			s.prefixHook = enginehook.NewPrefixHook(use)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package beanstalkd
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"testing"
@@ -104,22 +105,49 @@ func TestEmbeddedPutInTheOwnTubeIsSentAsItIs(t *testing.T) {
 	}
 }
 
-// The client cannot add a `use` to a request that a type encodes itself, and must not expect a reply to one.
-func TestOwnEncoderNeedsNoUseAmongOtherTubes(t *testing.T) {
-	bubble(t, nil, func(t *testing.T, s *fake) {
-		c := s.client(t, func(o *Options) { o.Tube, o.ManyTubes = "mail", true })
-		defer end(t, c)
+// These types replace a method of Put with one that knows nothing of a `use`.
+type (
+	ownSpec    struct{ Put }
+	ownDecoder struct{ Put }
+)
 
-		own := &ownEncoder{Put{Body: []byte("own")}}
-		for range 2 {
-			require.NoError(t, c.Do(bg, &Put{Tube: "sms", Body: []byte("other")}))
-			require.NoError(t, c.Do(bg, &own.Put))
-			require.NoError(t, c.Do(bg, own))
+func (*ownSpec) Spec() fdengine.Spec { return fdengine.Spec{Timeout: time.Minute} }
+
+func (*ownDecoder) DecodeReply(r fdengine.Reply) error {
+	if !bytes.HasPrefix(r.Frame, []byte("INSERTED")) {
+		return fmt.Errorf("unexpected reply %q", r.Frame)
+	}
+	return nil
+}
+
+// The `use` before an embedded put is hidden from its type, and also precedes a resend.
+func TestEmbeddingTypeSeesNoUse(t *testing.T) {
+	job := func() Put { return Put{Body: []byte("own")} }
+	for _, own := range []fdengine.Command{&ownEncoder{job()}, &ownSpec{job()}, &ownDecoder{job()}} {
+		refusals := 0
+		refuseOnce := func(r request) string {
+			if r.Body == "own" && refusals == 0 {
+				refusals++
+				return "OUT_OF_MEMORY\r\n"
+			}
+			return normal
 		}
-		require.Equal(t, map[string]string{"own": "mail", "other": "sms"}, s.tubesOfJobs())
-		require.Equal(t, 4, s.stored("own"))
-		require.Equal(t, 1, s.Conns())
-	})
+
+		bubble(t, refuseOnce, func(t *testing.T, s *fake) {
+			c := s.client(t, func(o *Options) { o.Tube, o.ManyTubes = "mail", true })
+			defer end(t, c)
+
+			for range 2 {
+				other := &Put{Tube: "sms", Body: []byte("other")}
+				require.NoError(t, c.DoBatch(bg, []fdengine.Command{other, own, &Put{Tube: "sms", Body: other.Body}}, make([]error, 3)))
+			}
+			for _, j := range s.Jobs() {
+				require.Equal(t, map[string]string{"own": "mail", "other": "sms"}[j.Body], j.Tube)
+			}
+			require.Equal(t, 2, s.stored("own"))
+			require.Equal(t, 1, s.Conns())
+		})
+	}
 }
 
 func TestSwitchKeepsThePauseAfterARefusal(t *testing.T) {

@@ -70,7 +70,6 @@ type Reply struct {
 
 // Speccer is an optional interface that lets a Command provide its [Spec]. Other commands get the
 // zero Spec. Spec is called once per submission, on the caller's goroutine, before AppendRequest.
-// It may be called again after that if the command embeds one of this module's, and replaces its encoder.
 type Speccer interface{ Spec() Spec }
 
 // Spec describes how the engine treats a command. The zero value is the safe default: NoRetry, one
