@@ -37,8 +37,8 @@ type Equals[C Doer] struct {
 // NewEquals returns an [Equals] over clients whose servers can all do the same work. It tries them
 // in the given order, moving on when a server certainly did not run a command and is unreachable or
 // not accepting work. recognise classifies the servers' error replies; pass beanstalkd.Recognise or
-// redis.Recognise. It is not asked about a refusal that the client has retried until the command's
-// timeout, which always causes a failover. If it is nil, no error reply causes one.
+// redis.Recognise. If it is nil, no error reply causes a failover. Otherwise, a refusal that the client
+// has retried until the command's timeout counts as not accepting work, and recognise is not asked.
 func NewEquals[C Doer](recognise func(error) policy.Reason, clients ...C) (*Equals[C], error) {
 	if len(clients) == 0 {
 		return nil, errors.New("cluster: Equals needs at least one server")

@@ -34,4 +34,10 @@ func TestExpiredAfterALostReplyStaysInDoubt(t *testing.T) {
 		require.Contains(t, out, "answered=0 not_sent=0 maybe=1")
 		require.Contains(t, errs, "find out whether they have run before you repeat the command")
 	}
+
+	// Without a lost reply, EXPIRED is a refusal.
+	code, out, errs := jobsub("", "submit", "--to", "jobd://"+addr, "--resume", filepath.Join(t.TempDir(), "state"), file(t, script("n")))
+	require.Equal(t, exitFailed, code, errs)
+	require.Contains(t, out, "failed=1")
+	require.NotContains(t, errs, "find out")
 }
