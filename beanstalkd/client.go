@@ -138,7 +138,8 @@ func (c *Client) Kick(ctx context.Context, tube string, bound int) (int, error) 
 // KickJob makes a buried or delayed job ready.
 func (c *Client) KickJob(ctx context.Context, id uint64) error { return c.Do(ctx, KickJob(id)) }
 
-// PauseTube prevents the jobs of a tube from being reserved for d, rounded up to whole seconds.
+// PauseTube prevents the jobs of a tube from being reserved for d, rounded up to whole seconds. The
+// pause ends early if the server restarts, or the tube is empty and no connection uses or watches it.
 func (c *Client) PauseTube(ctx context.Context, tube string, d time.Duration) error {
 	return c.Do(ctx, PauseTube(tube, d))
 }

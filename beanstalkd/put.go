@@ -21,7 +21,7 @@ type Put struct {
 	Body     []byte
 	Priority uint32        // smaller is more urgent; statistics count values below 1,024 as urgent
 	Delay    time.Duration // time until the job becomes ready, rounded up to whole seconds
-	TTR      time.Duration // time to run, once reserved; whole seconds, rounded up; default DefaultTTR
+	TTR      time.Duration // time to run, once reserved; rounded up to whole seconds, so 60 means 1 s; default DefaultTTR
 	Tube     string        // default Options.Tube; any other tube requires Options.ManyTubes
 	// Replay declares that storing the job twice is harmless, because its workers handle
 	// duplicates. Without it, a Put that may have been stored is never resent.

@@ -52,9 +52,10 @@ type MastersOptions struct {
 // All methods are safe for concurrent use.
 //
 // If several servers claim to be the primary, the most recently elected one (highest Role.Term)
-// wins. Ties go to the previously found primary, then to the one with the most replicas, then to
-// the first in the list. If no listed server is the primary, Masters uses an unlisted server that a
-// listed replica reports as its primary.
+// wins. Only those count that answer within 100 ms of the first acceptable primary. Ties go to the
+// previously found primary, then to the one with the most replicas, then to the first in the list.
+// If no listed server is the primary, Masters uses an unlisted server that a listed replica reports
+// as its primary.
 //
 // A primary with a lower term than the last one found has usually been deposed, and is ignored. But
 // terms start over when the servers are set up afresh, so it is accepted once it has been the only

@@ -55,6 +55,9 @@ const (
 )
 
 // The server's refusals, for [errors.Is].
+//
+// ErrConflict and ErrFull describe only the last send of a submit. If it was resent, a delayed first
+// send can still create the job.
 var (
 	ErrConflict    = error(wire.Conflict)    // the id belongs to a job with another queue or payload, or one that cannot be replaced yet
 	ErrExpired     = error(wire.Expired)     // the submit is too old to be deduplicated

@@ -107,6 +107,9 @@ func (p *Pipeline) Discard() {
 // transaction, or else that of the first command that failed. Nil is not a failure: only the
 // command's own Result reports it. Use each Result's error to learn whether that command ran. The
 // error of Exec matches fdengine.ErrNotSent only if no command was sent.
+//
+// Exec empties the pipeline even if it fails. To retry, queue the commands again: a second Exec alone
+// sends nothing, and returns nil.
 func (p *Pipeline) Exec(ctx context.Context) (first error) {
 	b := p.batch
 	if b == nil {
