@@ -24,6 +24,7 @@ type SubscribeOptions struct {
 	// messages, and closes the connection at its own limit, which is reported as a Missed. While a
 	// change or Ping waits for its confirmation, the buffer takes up to 32 MiB more. Beyond that a
 	// Ping waits, and a change drops messages, but only if the receiver has taken none for a second.
+	// Those messages are counted in a Missed.
 	//
 	// Without Block, a full buffer waits up to 100 ms for its receiver, and 250 ms for a whole burst.
 	// Then messages that do not fit are dropped without a wait, until the receiver has caught up. A
