@@ -28,7 +28,6 @@ type Cmd struct {
 	request []byte // the encoded command, without any `use` command sent before it
 	argErr  error  // set if the arguments are invalid
 	selection
-	encoded int // length of the last encoded request, including any `use` command before it
 
 	answered bool
 	err      error

@@ -38,8 +38,7 @@ type Put struct {
 	Maybe  bool // an earlier send may also have stored the job
 
 	selection
-	encoded int    // length of the last encoded request
-	used    string // the tube that the last request selects with `use`, or ""
+	used string // the tube that the last request selects with `use`, or ""
 }
 
 // Name returns "put", the command's name in the protocol and in metrics.

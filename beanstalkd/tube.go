@@ -29,10 +29,11 @@ type tubes struct {
 	switched atomic.Pointer[tubes]
 }
 
-// selection is the part of a Put or Cmd that says how its tube is selected.
+// selection is the part of a Put or Cmd that says how the current submission selects its tube.
 type selection struct {
 	tubes      *tubes // nil for an embedded command, which sends a `use` only if it names a tube
 	prefixHook        // the `use` that the engine sends before any other embedded command
+	encoded    int    // length of the encoded request, with its own `use`; 0 if an embedding type has encoded it
 }
 
 type prefixHook = enginehook.PrefixHook

@@ -56,16 +56,18 @@ func TestEmbeddedCommandMovesNoOtherJob(t *testing.T) {
 						require.NoError(t, c.Do(bg, other()))
 						require.NoError(t, c.Do(bg, next))
 					}
-					require.NoError(t, c.Do(bg, other()))
-					require.NoError(t, c.Do(bg, Kick("", 2)))
+					for _, kick := range []fdengine.Command{Kick("", 2), wrappedCmd{Kick("", 2)}} {
+						require.NoError(t, c.Do(bg, other()))
+						require.NoError(t, c.Do(bg, kick))
+						log := s.Log()
+						require.Equal(t, request{Line: "kick 2", Tube: "mail"}, log[len(log)-1])
+					}
 
 					want := map[string]string{"plain": "mail", "embedded": "mail", "other": "sms"}
 					if name == "kick" {
 						delete(want, "other")
 					}
 					require.Equal(t, want, s.tubesOfJobs())
-					log := s.Log()
-					require.Equal(t, request{Line: "kick 2", Tube: "mail"}, log[len(log)-1])
 					if !many {
 						require.ErrorIs(t, c.Do(bg, &Put{Tube: "sms"}), ErrOtherTube)
 					}
@@ -148,6 +150,24 @@ func TestEmbeddingTypeSeesNoUse(t *testing.T) {
 			require.Equal(t, 1, s.Conns())
 		})
 	}
+}
+
+// A submission as a plain Put leaves nothing behind for a later one as an embedded Put.
+func TestPutIsReusedAsAnEmbeddedOne(t *testing.T) {
+	bubble(t, nil, func(t *testing.T, s *fake) {
+		c := s.client(t, func(o *Options) { o.Tube = "mail" })
+		defer end(t, c)
+
+		own := &ownEncoder{Put{Body: []byte("own")}}
+		for range 2 {
+			require.NoError(t, c.Do(bg, &putByValue{Put{Tube: "sms", Body: []byte("other")}}))
+			require.NoError(t, c.Do(bg, &own.Put))
+			require.NoError(t, c.Do(bg, own))
+		}
+		require.Equal(t, map[string]string{"own": "mail", "other": "sms"}, s.tubesOfJobs())
+		require.Equal(t, 4, s.stored("own"))
+		require.Equal(t, 1, s.Conns())
+	})
 }
 
 func TestSwitchKeepsThePauseAfterARefusal(t *testing.T) {
