@@ -39,37 +39,38 @@ func TestExpiredSubmitKeepsTheDoubtOfALostReply(t *testing.T) {
 	}
 }
 
-// expiresAfterAReply is a context whose deadline falls between two requests of a client.
-type expiresAfterAReply struct {
+// expiresUnnoticed is a context whose deadline does not interrupt a request, and so falls between two.
+type expiresUnnoticed struct {
 	context.Context
-	client   *jobs.Client
-	answered uint64
+	expired *atomic.Bool
 }
 
-func (e expiresAfterAReply) Err() error {
-	if e.client.Engine().Stats().Answered > e.answered {
+func (e expiresUnnoticed) Err() error {
+	if e.expired.Load() {
 		return context.DeadlineExceeded
 	}
 	return nil
 }
 
 func TestBulkChangeIsUnsentOnlyIfItChangedNothing(t *testing.T) {
-	_, c := single(t)
-	many := make([]jobs.Job, 1500)
-	for i := range many {
-		many[i].Queue = "q"
-	}
-	submit(t, c, many...)
+	var expired atomic.Bool
+	addr := fakeNode(t, func(q wire.Request) []byte {
+		if _, ok := q.(wire.Bulk); !ok {
+			return wire.AppendWelcome(nil, wire.Welcome{Term: 1})
+		}
+		expired.Store(true)
+		return wire.AppendProgress(nil, wire.Progress{Changed: 1000, Next: 1000, Last: 3000})
+	})
+	c := connect(t, jobs.Options{Addrs: []string{addr}})
+	ctx := expiresUnnoticed{t.Context(), &expired}
 
-	canceled, cancel := context.WithCancel(t.Context())
-	cancel()
-	changed, err := c.CancelAll(canceled, jobs.Filter{Queue: "q"})
-	require.Zero(t, changed)
-	require.ErrorIs(t, err, fdengine.ErrNotSent)
-
-	changed, err = c.CancelAll(expiresAfterAReply{t.Context(), c, c.Engine().Stats().Answered}, jobs.Filter{Queue: "q"})
-	require.NotZero(t, changed)
+	changed, err := c.CancelAll(ctx, jobs.Filter{Queue: "q"})
+	require.Equal(t, 1000, changed)
 	require.ErrorIs(t, err, context.DeadlineExceeded)
 	require.ErrorIs(t, err, fdengine.ErrMaybeExecuted)
 	require.NotErrorIs(t, err, fdengine.ErrNotSent)
+
+	changed, err = c.RetryAll(ctx, jobs.Filter{Queue: "q"})
+	require.Zero(t, changed)
+	require.ErrorIs(t, err, fdengine.ErrNotSent)
 }
