@@ -348,6 +348,34 @@ func TestDrainEndsWithoutOtherTimeouts(t *testing.T) {
 	})
 }
 
+// returnsLate is a connection whose Write returns a second after it has passed the bytes on.
+type returnsLate struct{ net.Conn }
+
+func (c returnsLate) Write(p []byte) (int, error) {
+	defer time.Sleep(time.Second)
+	return c.Conn.Write(p)
+}
+
+// If a connection is retired during a write, the wait for its last replies ends too. It counts from
+// the end of that write.
+func TestDrainEndsWhenRetiredDuringAWrite(t *testing.T) {
+	wrap := wrapFirstConn(func(c net.Conn) net.Conn { return returnsLate{c} })
+	server := firstSends(map[string]scripted.Action{"a": scripted.Refuse("READONLY"), "b": scripted.Stall()})
+	o := fdengine.Options{ReadTimeout: -1, WriteTimeout: -1, PingEvery: -1}
+	bubble(t, setup{Server: server, Wrap: wrap, Engine: o}, func(t *testing.T, r *rig) {
+		require.NoError(t, r.Ping(bg))
+		pass(time.Minute)
+
+		result := make(chan error, 1)
+		go func() { result <- r.DoBatch(bg, replayEchoes("a b"), nil) }()
+		pass(5500 * time.Millisecond)
+		require.Empty(t, result)
+		pass(time.Second)
+		require.Len(t, result, 1)
+		require.NoError(t, <-result)
+	})
+}
+
 // panicsInClose is a connection that stays open.
 type panicsInClose struct{ net.Conn }
 
