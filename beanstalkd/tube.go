@@ -9,6 +9,7 @@ import (
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/enginehook"
+	"github.com/fdengine/fullduplex/panics"
 	"github.com/fdengine/fullduplex/proto/beanstalk"
 )
 
@@ -54,6 +55,17 @@ func (c *Cmd) tubeFields() (string, *selection) {
 	return c.tube, &c.selection
 }
 
+// tubeFieldsOf returns the tubeFields of cmd. It has none if it embeds no command, or a nil one.
+func tubeFieldsOf(cmd fdengine.Command) (tube string, s *selection) {
+	if c, ok := cmd.(tubeCommand); ok {
+		_ = panics.Catch("tubeFields", func() error { // only an embedded nil pointer panics
+			tube, s = c.tubeFields()
+			return nil
+		})
+	}
+	return tube, s
+}
+
 // gate is the engine's admission hook (fdengine.Options.Gate). It checks the command, and stores the
 // settings in it. It runs on the caller's goroutine before any command is encoded, however the
 // command was submitted.
@@ -94,11 +106,7 @@ func (t *tubes) check(cmd fdengine.Command) error {
 // assign tells cmd how to select its tube. The request of an embedded command stays as it is, because
 // its type may have a Spec, an encoder or a decoder of its own.
 func (t *tubes) assign(cmd fdengine.Command) {
-	c, ok := cmd.(tubeCommand)
-	if !ok {
-		return
-	}
-	tube, s := c.tubeFields()
+	tube, s := tubeFieldsOf(cmd)
 	if s == nil {
 		return
 	}

@@ -77,6 +77,32 @@ func TestEmbeddedCommandMovesNoOtherJob(t *testing.T) {
 	}
 }
 
+// replacedPut replaces every method of the Put that it embeds, so that pointer may be nil.
+type replacedPut struct {
+	*Put
+	inner *Put
+}
+
+func (r replacedPut) Name() string                             { return r.inner.Name() }
+func (r replacedPut) Spec() fdengine.Spec                      { return r.inner.Spec() }
+func (r replacedPut) AppendRequest(dst []byte) ([]byte, error) { return r.inner.AppendRequest(dst) }
+func (r replacedPut) Preamble(request []byte) int              { return r.inner.Preamble(request) }
+func (r replacedPut) DecodeReply(reply fdengine.Reply) error   { return r.inner.DecodeReply(reply) }
+
+func (r replacedPut) Verdict(frames []byte, maybe bool) fdengine.Verdict {
+	return r.inner.Verdict(frames, maybe)
+}
+
+func TestEmbeddedCommandMayBeNil(t *testing.T) {
+	bubble(t, nil, func(t *testing.T, s *fake) {
+		c := s.client(t, func(o *Options) { o.Tube = "mail" })
+		defer end(t, c)
+
+		require.NoError(t, c.Do(bg, replacedPut{inner: &Put{Body: []byte("job")}}))
+		require.Equal(t, map[string]string{"job": "mail"}, s.tubesOfJobs())
+	})
+}
+
 func TestEmbeddedPutDoesNotFollowAPlainOne(t *testing.T) {
 	bubble(t, nil, func(t *testing.T, s *fake) {
 		c := s.client(t, func(o *Options) { o.Tube, o.ManyTubes = "mail", true })
