@@ -1,6 +1,8 @@
 package fdengine_test
 
 import (
+	"net"
+	"strings"
 	"testing"
 	"time"
 
@@ -18,6 +20,25 @@ func TestIdleReleaseFollowsASlowCommand(t *testing.T) {
 		require.NoError(t, r.Do(bg, scripted.Echo("slow")))
 		require.NoError(t, r.Do(bg, scripted.Echo("fast")))
 		pass(time.Hour)
+		require.Equal(t, 1, r.leaser.Counts().Puts)
+	})
+}
+
+// A connection is not idle while the first pieces of a large request are being written.
+func TestIdleReleaseSparesALargeWrite(t *testing.T) {
+	large := strings.Repeat("x", 600<<10)
+	s := script{large: always(scripted.Delay(8 * time.Second))}
+	wrap := wrapFirstConn(func(c net.Conn) net.Conn { return returnsLate{c} })
+	o := fdengine.Options{IdleRelease: 30 * time.Second, ReadTimeout: -1, PingEvery: -1}
+	bubble(t, setup{Server: s.options(), Wrap: wrap, Engine: o}, func(t *testing.T, r *rig) {
+		require.NoError(t, r.Do(bg, scripted.Echo("first")))
+		pass(29500 * time.Millisecond)
+
+		require.NoError(t, r.Do(bg, scripted.Echo(large)))
+		pass(time.Second)
+		require.Zero(t, r.leaser.Counts().Puts)
+
+		pass(time.Minute)
 		require.Equal(t, 1, r.leaser.Counts().Puts)
 	})
 }
