@@ -3,7 +3,7 @@ module github.com/fdengine/fullduplex/contrib/otel
 go 1.26.0
 
 require (
-	github.com/fdengine/fullduplex v0.0.0-20270104213126-244308d65845
+	github.com/fdengine/fullduplex v0.0.0-20270104213654-363c386712ad
 	github.com/stretchr/testify v1.12.1
 	go.opentelemetry.io/otel v1.48.0
 	go.opentelemetry.io/otel/sdk v1.48.0
