@@ -87,8 +87,8 @@ func (w *world) finish(callers <-chan struct{}) {
 	if w.p.heal {
 		w.clearFaults()
 		time.Sleep(3 * time.Second) // a dial that is already in progress may take this long
-		if w.p.opt.ReadTimeout <= 0 {
-			w.server.CloseConns() // without ReadTimeout, a silent connection would stay open
+		if timeout := w.p.opt.ReadTimeout; timeout <= 0 || timeout > 3*time.Second {
+			w.server.CloseConns() // a connection that a fault has silenced would still be open
 			// In an expired outage a command gets one connection attempt. That must be neither this one,
 			// nor one that it shares with a faulty command that was stuck or that a completion submits.
 			time.Sleep(3 * time.Second)
