@@ -132,11 +132,13 @@ func TestFailFastEndsWhenTheServerAnswers(t *testing.T) {
 	type obstacle struct {
 		begin, end func()
 		met        func() bool // the batch in doubt has got that far
+		since7     bool        // scripts ignore the obstacle before Redis 7.0
 	}
 	refusal := obstacle{
-		begin: func() { primary.Text("CONFIG", "SET", "min-replicas-to-write", "9") },
-		end:   func() { primary.Text("CONFIG", "SET", "min-replicas-to-write", "0") },
-		met:   func() bool { return strings.Contains(primary.Text("INFO", "errorstats"), "NOREPLICAS") },
+		begin:  func() { primary.Text("CONFIG", "SET", "min-replicas-to-write", "9") },
+		end:    func() { primary.Text("CONFIG", "SET", "min-replicas-to-write", "0") },
+		met:    func() bool { return strings.Contains(primary.Text("INFO", "errorstats"), "NOREPLICAS") },
+		since7: true,
 	}
 	slowReplica := obstacle{
 		begin: replica.Stop,
@@ -159,6 +161,9 @@ func TestFailFastEndsWhenTheServerAnswers(t *testing.T) {
 		{name: "proxy and slow replica", form: scriptForm, options: ProducerOptions{Replicas: 1}, proxy: true, obstacle: slowReplica},
 	} {
 		t.Run(c.name, func(t *testing.T) {
+			if c.since7 {
+				testserver.NeedVersion(t, 7, 0)
+			}
 			primary.Text("FLUSHALL")
 			link := &outageLink{proxy: c.proxy}
 			client := connect(t, Options{Addr: primary.Addr(), DialFunc: link.dial, Engine: fdengine.Options{ReadTimeout: time.Hour}})
@@ -185,6 +190,7 @@ func TestFailFastEndsWhenTheServerAnswers(t *testing.T) {
 
 // A refusal shows that the server was reachable then, and says nothing about a later failure.
 func TestFailFastResumesAfterARefusal(t *testing.T) {
+	testserver.NeedVersion(t, 7, 0) // older servers let scripts ignore min-replicas-to-write
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	link := new(outageLink)
