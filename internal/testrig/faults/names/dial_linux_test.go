@@ -14,6 +14,7 @@ import (
 
 	"github.com/fdengine/fullduplex/beanstalkd"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
+	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/redis"
 	"github.com/fdengine/fullduplex/redis/vconn"
 )
@@ -98,6 +99,24 @@ func TestCloseEndsLookups(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A lookup outlives the dial that began it, so a resolver that is slower than DialTimeout still gets to answer.
+func TestPoolKeepsASlowLookupForTheNextDial(t *testing.T) {
+	e := newEndpoint(t, firstIP)
+	resolver.Delay(e.name, time.Hour)
+	synctest.Test(t, func(t *testing.T) {
+		p, err := pool.New(pool.Options{Addr: e.addr(), DialTimeout: 100 * time.Millisecond})
+		require.NoError(t, err)
+		defer p.Close()
+
+		for range 3 {
+			_, err := p.Lease(t.Context())
+			require.Error(t, err)
+			synctest.Wait()
+		}
+		require.Equal(t, 1, resolver.Lookups(e.name))
+	})
 }
 
 func TestDialFuncGetsTheName(t *testing.T) {
