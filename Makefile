@@ -55,7 +55,7 @@ test: servers tools/bin/gotestsum ## Test every package against real servers, un
 test-long: servers tools/bin/gotestsum ## Run the slow scenarios that test leaves out, listed in .ci/long-tests
 	@GO=$(GO) .ci/test long $(TIMEOUT)
 
-compat: servers tools/bin/apidiff ## Compare API, flags, routes and stored formats with every release (RELEASE=commit)
+compat: servers tools/bin/apidiff ## Compare API, flags and routes with the last release, and open the data of all (RELEASE=commit)
 	@.ci/compat check $(RELEASE)
 
 ##@ Static checks

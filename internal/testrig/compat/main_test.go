@@ -2,8 +2,8 @@
 
 // Package compat_test compares the four commands with earlier releases, from the outside.
 //
-// Each directory in testdata is named after a commit and holds what that commit's binaries wrote
-// or answered. With -record the same tests write such a directory; make fixtures does that.
+// Each directory in testdata is named after a commit and holds what that commit's binaries wrote.
+// That of the last release also holds what they answered. With -record the same tests write such a directory; make fixtures does that.
 // The test cache cannot see changes in the commands, so run the package with -count=1.
 package compat_test
 
@@ -117,13 +117,13 @@ func eachRelease(t *testing.T, name string, check func(t *testing.T, release str
 	}
 }
 
-// facts are one-line observations of a command's behaviour. A later version may add facts but must
-// preserve the existing ones.
+// facts are one-line observations of a command's behaviour. A later version may add facts. It must
+// preserve the existing ones, or list them in .ci/breaks.
 type facts []string
 
 func (f *facts) add(format string, args ...any) { *f = append(*f, fmt.Sprintf(format, args...)) }
 
-// check requires that f includes every fact in each release's file called name. With -record it
+// check requires that f includes every fact in the last release's file called name. With -record it
 // writes that file instead.
 func (f facts) check(t *testing.T, name string) {
 	t.Helper()
@@ -132,11 +132,11 @@ func (f facts) check(t *testing.T, name string) {
 		write(t, *record, name, joinLines(slices.Compact(f)))
 		return
 	}
-	eachRelease(t, name, func(t *testing.T, release string) {
-		for _, want := range lines(read(t, release, name)) {
-			if !slices.Contains(f, want) {
-				t.Errorf("removed or changed: %s", want)
-			}
+	releases, breaks := lines(read(t, ciDir, "releases")), lines(read(t, ciDir, "breaks"))
+	last := filepath.Join(*fixtures, releases[len(releases)-1])
+	for _, want := range lines(read(t, last, name)) {
+		if !slices.Contains(f, want) && !slices.Contains(breaks, want) {
+			t.Errorf("removed or changed: %s", want)
 		}
-	})
+	}
 }

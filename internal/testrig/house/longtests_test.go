@@ -34,3 +34,16 @@ func TestListOfLongTestsIsCurrent(t *testing.T) {
 		}
 	}
 }
+
+// linesOf returns the lines of a file, without comments and empty lines.
+func linesOf(t *testing.T, name string) (lines []string) {
+	text, err := os.ReadFile(name)
+	require.NoError(t, err)
+	for line := range strings.Lines(string(text)) {
+		line = strings.TrimSpace(line)
+		if line != "" && line[0] != '#' {
+			lines = append(lines, line)
+		}
+	}
+	return lines
+}
