@@ -34,7 +34,7 @@
 // # Errors and retries
 //
 // An error reply is a [*ServerError]. After a connection failure, idempotent commands such as GET
-// and SET are retried automatically. Others, such as INCR, are never resent once they may have run:
+// are retried automatically. Writes, such as SET and INCR, are not resent once they may have run:
 // they fail with an error that matches [fdengine.ErrMaybeExecuted]. [fdengine.FateOf] classifies
 // any error. [Client.With] overrides the retry policy and the timeout.
 //
