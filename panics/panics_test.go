@@ -110,3 +110,20 @@ func TestNoOtherPackageCallsRecover(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, 1, seen)
 }
+
+// A deferred panic is recovered, but does not end the Goexit that ran it.
+func TestPanicDoesNotHideAGoexit(t *testing.T) {
+	exits := make(chan *panics.Error, 1)
+	go func() {
+		defer close(exits)
+		_ = panics.Guard("hook", func(e *panics.Error) { exits <- e }, func() error {
+			defer func() { panic("cleanup") }()
+			runtime.Goexit()
+			return nil
+		})
+	}()
+
+	exit := <-exits
+	require.NotNil(t, exit, "the goroutine ended unnoticed")
+	require.ErrorIs(t, exit, panics.ErrGoexit)
+}
