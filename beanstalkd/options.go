@@ -30,7 +30,8 @@ type Options struct {
 	Tube string
 	// ManyTubes lets a Client's commands name tubes other than Tube. Each command that acts on a
 	// tube is then sent together with its own `use`, which about halves the throughput. Without
-	// ManyTubes, a command for another tube fails with ErrOtherTube.
+	// ManyTubes, a command for another tube fails with ErrOtherTube. With it, a Put or Cmd that
+	// another type embeds must name its tube.
 	ManyTubes bool
 	// MaxJobSize is the largest body, in bytes, that a Put may send. The default is
 	// DefaultMaxJobSize, and a negative value disables the check. It should equal max-job-size in

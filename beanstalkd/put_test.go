@@ -162,3 +162,18 @@ func TestOnlyARefusedPutIsRetriedSlowly(t *testing.T) {
 		require.LessOrEqual(t, sends, tc.most)
 	}
 }
+
+// A bare number is nanoseconds, and would become a TTR of one second.
+func TestTTRWithoutAUnitIsRefused(t *testing.T) {
+	bubble(t, nil, func(t *testing.T, s *fake) {
+		c := s.client(t, nil)
+		defer end(t, c)
+
+		err := c.Do(bg, &Put{TTR: 60})
+		require.ErrorIs(t, err, fdengine.ErrNotSent)
+		require.ErrorContains(t, err, "60 * time.Second")
+		require.Empty(t, s.Jobs())
+
+		require.NoError(t, c.Do(bg, &Put{TTR: time.Millisecond}))
+	})
+}
