@@ -195,3 +195,41 @@ func TestPipelineDoQueuesAnyCommand(t *testing.T) {
 		require.ErrorIs(t, p.Exec(ctx), ErrNotShared)
 	}
 }
+
+// A loop that repeats a failed pipeline without queueing its commands again never sees a success.
+func TestEmptiedPipelineKeepsItsError(t *testing.T) {
+	t.Parallel()
+	s := start(t, testserver.RedisOptions{})
+	c := connect(t, Options{Addr: s.Addr()})
+	s.Text("SET", "text", "no list")
+
+	ways := map[string]func(*Pipeline) error{
+		"Exec":  func(p *Pipeline) error { return p.Exec(bg) },
+		"Start": func(p *Pipeline) error { return p.Start(bg).Wait() },
+	}
+	for name, first := range ways {
+		for _, p := range []*Pipeline{c.Pipeline(), c.TxPipeline()} {
+			require.NoError(t, first(p), "a new pipeline")
+			p.RPush("text", "job")
+			failed := first(p)
+			require.ErrorContains(t, failed, "WRONGTYPE")
+
+			for _, again := range ways {
+				err := again(p)
+				require.ErrorIs(t, err, failed, name)
+				require.ErrorContains(t, err, "Discard")
+				require.Equal(t, fdengine.FateOf(failed), fdengine.FateOf(err))
+			}
+
+			p.Discard()
+			require.NoError(t, first(p), "after Discard")
+
+			p.RPush("text", "job")
+			require.Error(t, first(p))
+			p.RPush("jobs", "job")
+			require.NoError(t, first(p))
+			require.NoError(t, first(p), "after a success")
+		}
+	}
+	require.Equal(t, 4, s.Int("LLEN", "jobs"))
+}
