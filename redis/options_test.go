@@ -149,3 +149,23 @@ func TestParseURLAcceptsValidAndRejectsInvalidURLs(t *testing.T) {
 	require.Equal(t, []any{2 * time.Second, 250 * time.Millisecond, -1, 5 * time.Millisecond, time.Second, time.Hour, 4},
 		[]any{o.Engine.ReadTimeout, o.Engine.WriteTimeout, o.Engine.Budget, o.Engine.BackoffMin, o.Engine.BackoffMax, o.MaxAge, o.Lent})
 }
+
+func TestTLSRequiresAChoiceForTheSentinelPassword(t *testing.T) {
+	o := Options{Addrs: []string{"sentinel"}, MasterName: "primary", TLS: &tls.Config{}}
+	require.NoError(t, o.Validate(), "no password")
+
+	o.SentinelPassword = "s3cret"
+	_, err := New(o)
+	require.ErrorContains(t, err, "set SentinelTLS, or SentinelPlaintext")
+	require.NotContains(t, err.Error(), "s3cret")
+
+	for _, choose := range []func(*Options){
+		func(o *Options) { o.SentinelTLS = o.TLS },
+		func(o *Options) { o.SentinelPlaintext = true },
+		func(o *Options) { o.TLS = nil },
+	} {
+		chosen := o
+		choose(&chosen)
+		require.NoError(t, chosen.Validate())
+	}
+}
