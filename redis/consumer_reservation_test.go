@@ -335,3 +335,17 @@ func TestConsumerDrainsAFullServer(t *testing.T) {
 	require.Zero(t, s.Int("XLEN", "jobs"))
 	require.Zero(t, pendingOf(t, client))
 }
+
+// The server can delay a pending job for one TTR at most, so a longer delay is refused.
+func TestReleaseAfterRefusesADelayAboveTheTTR(t *testing.T) {
+	_, client := withJobs(t, 1)
+	job := reserveJob(t, consume(t, client, "me", func(o *StreamOptions) { o.TTR = time.Hour }))
+
+	err := job.ReleaseAfter(bg, time.Hour+time.Second)
+	require.ErrorIs(t, err, ErrInvalidArgument)
+	require.ErrorIs(t, err, fdengine.ErrNotSent)
+	require.ErrorContains(t, err, "MaxPause")
+
+	require.NoError(t, job.Touch(bg), "the job is still reserved")
+	require.NoError(t, job.ReleaseAfter(bg, time.Hour))
+}
