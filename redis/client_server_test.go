@@ -131,7 +131,7 @@ func TestWriteOnTimedOutConnectionNeverRunsAfterItsReplay(t *testing.T) {
 	// A blocking command keeps the server from running what follows it on this connection.
 	blocked, old := newOutcome(), newOutcome()
 	require.NoError(t, c.Submit(context.Background(), raw{NewCmd("BLPOP", "list", "0")}, blocked))
-	require.NoError(t, c.Submit(context.Background(), Set("k", "old"), old))
+	require.NoError(t, c.Submit(context.Background(), Set("k", "old").AllowReplay(), old))
 	<-blocked.done
 	requireMaybe(t, blocked.err)
 	<-old.done

@@ -32,7 +32,7 @@ func TestAnotherClusterAtADeadMastersAddressGetsNoWrites(t *testing.T) {
 	reused.to.Store(other)
 	dead.Kill9()
 	for _, key := range []string{"a", "b", "c"} { // one on each shard
-		require.NoError(t, c.Do(bg, Set(key, 1)))
+		require.NoError(t, c.Do(bg, Set(key, 1).AllowReplay()))
 		require.Zero(t, other.Int("DBSIZE"))
 	}
 	require.Positive(t, reused.dials.Load())
@@ -51,7 +51,7 @@ func TestAnUnrelatedServerAtThePrimarysAddressGetsNoWrites(t *testing.T) {
 	b.Text("REPLICAOF", "NO", "ONE")
 	reused.to.Store(other)
 	a.Kill9()
-	require.NoError(t, c.Do(bg, Set("k", 1)))
+	require.NoError(t, c.Do(bg, Set("k", 1).AllowReplay()))
 	require.Zero(t, other.Int("DBSIZE"))
 	require.Equal(t, 1, b.Int("GET", "k"))
 }
@@ -87,7 +87,7 @@ func TestRebuiltSentinelsAreFollowedWhenTheOldMasterIsDead(t *testing.T) {
 	s.Text("SENTINEL", "REMOVE", "m")
 	s.Text("SENTINEL", "MONITOR", "m", host, port, "1")
 	a.Kill9()
-	require.NoError(t, c.Do(bg, Set("k", 1)))
+	require.NoError(t, c.Do(bg, Set("k", 1).AllowReplay()))
 	require.Equal(t, 1, b.Int("GET", "k"))
 }
 

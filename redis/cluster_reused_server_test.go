@@ -68,7 +68,7 @@ func TestUnrelatedServerAtOldPrimaryAddressGetsNoWrites(t *testing.T) {
 	reused.to.Store(other)
 	done := make(chan error, 1)
 	before := reused.dials.Load()
-	go func() { done <- c.Do(bg, Set("k", 1)) }()
+	go func() { done <- c.Do(bg, Set("k", 1).AllowReplay()) }()
 	pollUntil(t, func() bool { return len(done) > 0 || reused.dials.Load() > before+2 })
 	b.Text("REPLICAOF", "NO", "ONE")
 	require.NoError(t, <-done)

@@ -12,20 +12,18 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/command"
 )
 
-func TestOnlyReadsAndFullOverwritesHaveClassReplay(t *testing.T) {
+func TestOnlyReadsHaveClassReplay(t *testing.T) {
 	for class, lines := range map[carry.Class][]string{
 		carry.Replay: {
 			"GET k", "MGET a b", "HGETALL h", "ZRANGE z 0 -1", "XRANGE s - +", "SCAN 0", "EXISTS k", "TTL k", "PING", "ECHO x", "INFO",
-			"SET k v", "SET k v EX 10", "SET k v PX 10", "SET k v EXAT 10", "SET k v PXAT 10", "SETEX k 1 v", "MSET a 1 b 2", "HMSET h f v",
 			"XREAD COUNT 1 STREAMS s 0", "OBJECT ENCODING k", "CONFIG GET x", "CLIENT ID", "SCRIPT LOAD x", "EVAL_RO x 0", "COMMAND",
 			"COMMAND COUNT", "MEMORY USAGE k", "BITFIELD_RO k", "SORT_RO l", "HTTL h FIELDS 1 f", "ARGET a 0", "VCARD v",
-			"SET k NX", "SET NX XX EX 5", // a value and a key that look like options
 		},
 		carry.NoRetry: {
 			"INCR k", "INCRBY k 1", "APPEND k v", "LPUSH l v", "RPUSH l v", "LPOP l", "SADD s m", "SREM s m", "HSET h f v", "HINCRBY h f 1",
 			"ZADD z 1 m", "ZINCRBY z 1 m", "XADD s * f v", "XADD s 1-1 f v", "XACK s g 1", "DEL k", "UNLINK k", "EXPIRE k 1", "PERSIST k",
 			"RENAME a b", "GETSET k v", "GETDEL k", "GETEX k", "SETNX k v", "MSETNX a 1", "SETBIT k 1 1", "SETRANGE k 1 x", "BITFIELD k GET u8 0",
-			"SET k v NX", "SET k v XX", "SET k v GET", "SET k v EX 10 NX", "SET k v KEEPTTL", "SET k v IFEQ x", "SET k v EX 1 EX 1 GET",
+			"SET k v", "SET k v NX", "SETEX k 1 v", "PSETEX k 1 v", "MSET a 1 b 2", "HMSET h f v",
 			"PUBLISH c m", "SPUBLISH c m", "EVAL x 0", "EVALSHA x 0", "FCALL f 0", "XREADGROUP GROUP g c STREAMS s >", "SPOP s", "SORT l",
 			"CONFIG SET a b", "CONFIG NEW", "OBJECT", "CLIENT KILL ID 1", "CLIENT PAUSE 1", "ACL SETUSER u", "FLUSHALL", "LTRIM l 0 1", "LSET l 0 v",
 			"ZUNIONSTORE z 1 a", "SINTERSTORE s a", "GEORADIUS g 1 1 1 m", "COPY a b", "RESTORE k 0 x", "NOSUCHCOMMAND", "JSON.SET k . 1",
@@ -41,6 +39,28 @@ func TestOnlyReadsAndFullOverwritesHaveClassReplay(t *testing.T) {
 	}
 	require.Equal(t, carry.NoRetry, NewCmd(12, "GET").Class(), "a number is no name")
 	require.Equal(t, carry.NoRetry, NewCmd("CONFIG", 12).Class())
+}
+
+func TestRetrySetsCoversOnlyFullOverwrites(t *testing.T) {
+	for class, lines := range map[carry.Class][]string{
+		carry.Replay: {
+			"SET k v", "SET k v EX 10", "SET k v PX 10", "SET k v EXAT 10", "set k v pxat 10", "SETEX k 1 v", "MSET a 1 b 2", "HMSET h f v", "GET k",
+			"SET k NX", "SET NX XX EX 5", // a value and a key that look like options
+		},
+		carry.NoRetry: {
+			"SET k v NX", "SET k v XX", "SET k v GET", "SET k v EX 10 NX", "SET k v KEEPTTL", "SET k v IFEQ x", "SET k v EX 1 EX 1 GET",
+			"DEL k", "HSET h f v", "MSETNX a 1",
+		},
+	} {
+		for _, line := range lines {
+			require.Equal(t, class, NewTx(split(line)).AllowReplay().Spec().Class, line)
+
+			cmd := split(line)
+			(&CallOptions{Retry: RetrySets}).apply(cmd)
+			require.Equal(t, class, cmd.Class(), line)
+		}
+	}
+	require.Equal(t, carry.NoRetry, NewTx(Set("k", "v").WithClass(carry.NoRetry)).AllowReplay().Spec().Class)
 }
 
 func TestUnshareableCommandsAreRejectedInAnyCaseBeforeEncoding(t *testing.T) {

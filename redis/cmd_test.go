@@ -71,10 +71,9 @@ func TestSettingsReachTheSpec(t *testing.T) {
 	require.Equal(t, fdengine.Spec{Class: carry.Replay, Budget: 2, Timeout: time.Second},
 		Incr("k").WithClass(carry.Replay).WithBudget(2).WithTimeout(time.Second).Spec())
 	require.Equal(t, fdengine.Spec{Budget: -1}, Get("k").WithClass(carry.NoRetry).WithBudget(-1).Spec())
-	require.Equal(t, carry.NoRetry, Set("k", "v").Arg("NX").Class())
 	c := Set("k", "v")
-	require.Equal(t, carry.Replay, c.Class())
-	require.Equal(t, carry.NoRetry, c.Arg("NX").Class(), "what is added later counts")
+	require.True(t, c.tableEntry().Overwrites)
+	require.False(t, c.Arg("NX").tableEntry().Overwrites, "what is added later counts")
 }
 
 func TestRepliesAreReadAsTheTypeAskedFor(t *testing.T) {

@@ -34,7 +34,7 @@ func TestFenceAfterPeerClose(t *testing.T) {
 			writes, old := c.Stats().Engine.Writes, newOutcome()
 			lane := link.Lanes(relay.Requests)[0]
 			before := lane.Accepted()
-			require.NoError(t, c.Submit(bg, Set("k", "old"), old))
+			require.NoError(t, c.Submit(bg, Set("k", "old").AllowReplay(), old))
 			require.Eventually(t, func() bool { return lane.Accepted() > before && c.Stats().Engine.Writes > writes }, time.Minute, time.Millisecond)
 			end(link)
 			<-old.done

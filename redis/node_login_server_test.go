@@ -166,7 +166,7 @@ func TestRevokedLoginIsReplacedBeforeItsTime(t *testing.T) {
 	require.NoError(t, c.Ping(bg))
 	user.Store("new")
 	s.Int("ACL", "DELUSER", "old")
-	require.NoError(t, c.Do(bg, Set("k", "v")))
+	require.NoError(t, c.Do(bg, Set("k", "v").AllowReplay()))
 }
 
 func TestLoginFailureIsReported(t *testing.T) {

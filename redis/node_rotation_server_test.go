@@ -40,7 +40,7 @@ func TestStaleCredentialsAreRefetchedAfterRotation(t *testing.T) {
 			s.Text("CLIENT", "KILL", "USER", "u")
 			var cmds []*Cmd
 			for i := range 1000 {
-				cmds = append(cmds, Set(fmt.Sprint("k", i), "v"))
+				cmds = append(cmds, Set(fmt.Sprint("k", i), "v").AllowReplay())
 			}
 			sub, err := c.Subscribe(ctx, "news")
 			require.NoError(t, err)

@@ -128,13 +128,14 @@ func TestTheRetryClassFollowsArgumentsAndCallOptions(t *testing.T) {
 	c, ctx := Typed(&r), t.Context()
 	_, _ = c.With(CallOptions{Retry: RetryAlways, Budget: 2}).With(CallOptions{Timeout: time.Second, FailFast: true}).Incr(ctx, "k")
 	require.Equal(t, fdengine.Spec{Class: fdengine.Replay, Budget: 2, Timeout: time.Second, FailFast: true}, r.Spec)
-	_, _ = c.SetNX(ctx, "k", "v", time.Second)
+	sets := c.With(CallOptions{Retry: RetrySets})
+	_, _ = sets.SetNX(ctx, "k", "v", time.Second)
 	require.Equal(t, fdengine.Spec{Class: fdengine.NoRetry}, r.Spec)
-	_ = c.SetEx(ctx, "k", "NX", time.Second)
+	_ = sets.SetEx(ctx, "k", "NX", time.Second)
 	require.Equal(t, fdengine.Replay, r.Class)
 	_, _ = c.With(CallOptions{Retry: RetryAlways}).With(CallOptions{Retry: RetryIdempotent}).Incr(ctx, "k")
 	require.Equal(t, fdengine.NoRetry, r.Class)
-	_ = c.With(CallOptions{Retry: RetryNever}).Set(ctx, "k", "v")
+	_, _ = c.With(CallOptions{Retry: RetryNever}).Get(ctx, "k")
 	require.Equal(t, fdengine.NoRetry, r.Class)
 }
 

@@ -192,7 +192,7 @@ func TestAPipelineThatPartlyRanIsNotReportedAsNotSent(t *testing.T) {
 
 // A connection's first pipeline runs on its worker goroutine, whereas Write submits the second
 // directly to the shared connection. The test covers both paths.
-func TestReadIsNotReplayedAfterLaterWrite(t *testing.T) {
+func TestPipelineWithASetIsNotReplayed(t *testing.T) {
 	for _, express := range []bool{false, true} {
 		bubble(t, first("k", scripted.DropAfter()), new(Dialer), func(t *testing.T, s *scripted.Server, c *client) {
 			if express {
@@ -206,12 +206,6 @@ func TestReadIsNotReplayedAfterLaterWrite(t *testing.T) {
 			require.Equal(t, 1, s.Executions("k"))
 		})
 	}
-}
-
-func TestReadIsReplayedAfterUnrelatedWrite(t *testing.T) {
-	bubble(t, first("a", scripted.DropAfter()), new(Dialer), func(t *testing.T, _ *scripted.Server, c *client) {
-		c.do([]string{"GET a", "SET b 0"}, "$1 a", "$1 b")
-	})
 }
 
 // A client takes the reply to CLIENT REPLY ON as proof that its commands have run.

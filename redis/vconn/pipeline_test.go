@@ -75,7 +75,7 @@ func TestResentPipelineRunsAPushOnce(t *testing.T) {
 func TestOnlyARepeatablePipelineIsRetryable(t *testing.T) {
 	for commands, want := range map[[3]string]error{
 		{"GET a", "GET b", "GET slow"}:     os.ErrDeadlineExceeded,
-		{"SET a 1", "SET b 1", "GET slow"}: os.ErrDeadlineExceeded,
+		{"SET a 1", "SET b 1", "GET slow"}: fdengine.ErrMaybeExecuted,
 		{"GET a", "SET a 1", "GET slow"}:   fdengine.ErrMaybeExecuted,
 		{"INCR a", "GET b", "GET slow"}:    fdengine.ErrMaybeExecuted,
 	} {

@@ -37,7 +37,7 @@ func requireUnsent(t *testing.T, err error) {
 func TestDeadlineWithdrawsAnUnsentCommand(t *testing.T) {
 	pipelines := map[string][]string{
 		"one": {"RPUSH q a"}, "pipeline": {"GET q", "RPUSH q a", "RPUSH q b"}, "transaction": {"MULTI", "RPUSH q a", "EXEC"},
-		"blocking": {"BLPOP q 0"}, "large": {"RPUSH q " + strings.Repeat("x", maxShared)}, "set-up": {"HELLO 3", "SET q 1"},
+		"blocking": {"BLPOP q 0"}, "large": {"RPUSH q " + strings.Repeat("x", maxShared)}, "set-up": {"HELLO 3", "GET q"},
 	}
 	for name, commands := range pipelines {
 		// After an earlier write command, the next one bypasses the worker goroutine.

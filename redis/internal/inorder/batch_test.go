@@ -97,6 +97,9 @@ func (s *shards) do(t *testing.T, pipeline string) []error {
 		require.NoError(t, err)
 		entry, _ := command.Lookup(&args)
 		cmd := &scripted.Cmd{Verb: words[0], Token: strconv.Itoa(i), Traits: fdengine.Spec{Class: entry.Class}}
+		if entry.Overwrites { // as with RetrySets
+			cmd.Traits.Class = fdengine.Replay
+		}
 		s.args, s.cmds = append(s.args, args), append(s.cmds, cmd)
 		b.Add(cmd)
 	}

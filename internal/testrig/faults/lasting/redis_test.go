@@ -106,7 +106,7 @@ func increment(p *redis.Pipeline) error {
 // callers has a function for each way of calling, which returns a call that can be repeated.
 var callers = map[string]func(context.Context, *rig) func() error{
 	"command": func(ctx context.Context, r *rig) func() error {
-		return func() error { return r.client.Set(ctx, "n", "1") }
+		return func() error { return r.client.With(redis.CallOptions{Retry: redis.RetrySets}).Set(ctx, "n", "1") }
 	},
 	"transaction": func(ctx context.Context, r *rig) func() error {
 		return func() error { return r.client.TxPipelined(ctx, increment) }

@@ -57,7 +57,7 @@ func TestRunIDTellsAMoveFromAnotherAddress(t *testing.T) {
 			}
 
 			first.Each(func(*relay.Link) {})[0].Cut()
-			require.NoError(t, c.Set(limited(t), "k", "v"))
+			require.NoError(t, c.Do(limited(t), redis.Set("k", "v").AllowReplay()))
 			await(t, "the pop leaves the other server", func() bool { return len(atOther) > 0 })
 			require.ErrorIs(t, <-atOther, redis.ErrMasterChanged)
 			if test.denied {
@@ -137,7 +137,7 @@ func TestAMoveIsFollowedWhileTheOldAddressIsSilent(t *testing.T) {
 	resolver.Set(e.name, secondIP)
 	time.Sleep(300 * time.Millisecond) // the last answer is no longer shared
 	first.Each(func(*relay.Link) {})[0].Cut()
-	require.NoError(t, c.Set(limited(t), "k", "v"))
+	require.NoError(t, c.Do(limited(t), redis.Set("k", "v").AllowReplay()))
 
 	await(t, "the client asks for the run id", asked.Load)
 	require.NoError(t, c.Blocking(limited(t), redis.Incr("n")))

@@ -47,7 +47,7 @@ func TestDedicatedConnectionsFollowOnlyAMovedName(t *testing.T) {
 			resolver.Set(e.name, test.answer...)
 			first.Refuse()
 			first.Each(func(*relay.Link) {})[0].Cut()
-			require.NoError(t, c.Set(limited(t), "k", "v"))
+			require.NoError(t, c.Do(limited(t), redis.Set("k", "v").AllowReplay()))
 			if test.later != nil {
 				before := resolver.Lookups(e.name)
 				await(t, "the name is checked again", func() bool { return resolver.Lookups(e.name) > before })
@@ -72,14 +72,14 @@ func TestAllSessionsOfAProxyFollowAMovedName(t *testing.T) {
 	var proxy vconn.Dialer
 	t.Cleanup(func() { _ = proxy.Close() })
 	writer := open(t, redis.New, redis.Options{Addr: e.addr(), DialFunc: proxy.DialContext})
-	require.NoError(t, writer.Set(limited(t), "k", "v"))
+	require.NoError(t, writer.Do(limited(t), redis.Set("k", "v").AllowReplay()))
 	_, err := open(t, redis.New, redis.Options{Addr: e.addr(), DB: 1, DialFunc: proxy.DialContext}).Subscribe(t.Context(), "news")
 	require.NoError(t, err)
 
 	resolver.Set(e.name, secondIP)
 	first.Refuse()
 	old.Int("CLIENT", "KILL", "TYPE", "normal")
-	require.NoError(t, writer.Set(limited(t), "k", "v"))
+	require.NoError(t, writer.Do(limited(t), redis.Set("k", "v").AllowReplay()))
 	await(t, "the subscription follows", func() bool { return next.Int("PUBLISH", "news", "x") == 1 })
 }
 

@@ -78,7 +78,7 @@ var paths = []path{
 	{"Do", byKey("INCR"), sentAlone, func(x *caller) error { return x.do(x.client.Do, redis.Incr(key)) }},
 	{"Do of a script", eval, script, func(x *caller) error { return x.do(x.client.Do, lua.Eval([]string{key}, value)) }},
 	{"Submit", byKey("SET") + "|" + value, idempotent | async, func(x *caller) error {
-		return x.submit(func(v []byte) *redis.Cmd { return redis.Set(key, v) })
+		return x.submit(func(v []byte) *redis.Cmd { return redis.Set(key, v).AllowReplay() })
 	}},
 	{"Submit of a script", eval, script | async, func(x *caller) error {
 		return x.submit(func(v []byte) *redis.Cmd { return lua.Eval([]string{key}, v) })

@@ -109,7 +109,7 @@ func (c *cell) judge(value any) []error {
 func (l *load) set(c *cell, rng *rand.Rand) {
 	for l.running() {
 		ctx, cancel := l.callContext(rng)
-		err := l.redis.Do(ctx, redis.Set(c.key, strconv.Itoa(len(c.outcomes))))
+		err := l.redis.Do(ctx, redis.Set(c.key, strconv.Itoa(len(c.outcomes))).AllowReplay())
 		cancel()
 		w, wrong := classify(err)
 		c.outcomes = append(c.outcomes, w)
