@@ -359,7 +359,7 @@ func TestRandomFaultsKeepOrderAndFates(t *testing.T) {
 				runs := len(slices.DeleteFunc(slices.Clone(s.ran), func(j int) bool { return j != i }))
 				require.True(t, err != nil || runs > 0, about)
 				require.False(t, errors.Is(err, fdengine.ErrNotSent) && runs > 0, "%s: command %d ran: %v", about, i, err)
-				require.True(t, e.IsRead() || runs <= 1 || e.Class == fdengine.Replay && runs <= 4, about)
+				require.True(t, e.IsRead() || runs <= 1 || e.Overwrites && runs <= 4, about)
 				this := command.NewFootprints(false)
 				this.Add(e, args)
 				for j := i + 1; j < len(errs) && err == nil; j++ {
