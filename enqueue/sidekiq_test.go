@@ -136,3 +136,14 @@ func TestSidekiqCallbackMayWaitForTheOtherKind(t *testing.T) {
 	require.NoError(t, second(p.Shutdown(bg)))
 	require.Equal(t, []string{"first", "a", "b", "c"}, order)
 }
+
+func TestSidekiqShutdownSumsTheLossesOfBothLanes(t *testing.T) {
+	r := newRig(t, sidekiq)
+	p := r.producer()
+	for _, at := range []time.Time{{}, {}, due} {
+		r.add(p, enqueue.Job{Task: "t", Due: at})
+	}
+	r.do("FLUSHALL")
+	_, err := p.Shutdown(bg)
+	require.Equal(t, &redis.LossError{Jobs: 3}, err)
+}

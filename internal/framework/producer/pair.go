@@ -8,13 +8,14 @@ import (
 	"sync/atomic"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/batchhook"
 	"github.com/fdengine/fullduplex/redis"
 )
 
 // senderPair makes two producers of package redis act as one. Sidekiq needs two, because its due jobs
 // do not go to the list. The methods callback and accepting also work on a nil pair.
 type senderPair struct {
-	first, second sender
+	first, second member
 	stopped       atomic.Bool
 
 	callbacks serializer
@@ -23,7 +24,13 @@ type senderPair struct {
 	done     chan struct{}
 }
 
-func newSenderPair(first, second sender, stopOnFailure bool) *senderPair {
+// member is one producer of a pair.
+type member interface {
+	sender
+	batchhook.Producer
+}
+
+func newSenderPair(first, second member, stopOnFailure bool) *senderPair {
 	p := &senderPair{first: first, second: second, done: make(chan struct{})}
 	p.callbacks.idle.L = &p.callbacks.mu
 	if stopOnFailure {
@@ -72,7 +79,20 @@ func (p *senderPair) Shutdown(ctx context.Context) (fdengine.Report, error) {
 	report.Answered += more.Answered
 	report.NotSent += more.NotSent
 	report.MaybeExecuted += more.MaybeExecuted
-	return report, cmp.Or(err, later)
+	return report, combine(err, later)
+}
+
+// combine returns one error for the Shutdown of both producers. It keeps each loss.
+func combine(a, b error) error {
+	first, firstLost := errors.AsType[*redis.LossError](a)
+	second, secondLost := errors.AsType[*redis.LossError](b)
+	switch {
+	case a == nil || b == nil || !firstLost && !secondLost:
+		return cmp.Or(a, b)
+	case a == error(first) && b == error(second):
+		return &redis.LossError{Jobs: first.Jobs + second.Jobs}
+	}
+	return errors.Join(a, b)
 }
 
 func (p *senderPair) Close() error { return errors.Join(p.first.Close(), p.second.Close()) }
@@ -88,7 +108,7 @@ func (p *senderPair) Done() <-chan struct{} {
 				other = p.second
 			case <-p.second.Done():
 			}
-			_, _ = other.Shutdown(context.Background())
+			_, _ = batchhook.Drain(context.Background(), other)
 			<-other.Done()
 		}()
 	})
