@@ -290,3 +290,23 @@ func TestIdleFailFastProducerRecovers(t *testing.T) {
 	pollUntil(t, func() bool { return p.add("after") == nil })
 	require.Equal(t, []string{"after"}, scriptForm.stored(t, s))
 }
+
+// The client's shared connection does not redial while it is idle, so it remembers an outage that is over.
+func TestFailFastOpensALaneAfterAnOutage(t *testing.T) {
+	topologyTest(t)
+	primary, _ := replicatedPair(t)
+	link := new(outageLink)
+	c := connect(t, Options{Addr: primary.Addr(), DialFunc: link.dial})
+	o := ProducerOptions{Replicas: 1, FailFast: true}
+	p := scriptForm.open(t, c, o)
+	require.NoError(t, p.add("before"))
+
+	link.down.Store(true)
+	primary.Text("CLIENT", "KILL", "TYPE", "normal")
+	pollUntil(t, func() bool { return c.Do(bg, Ping().FailFast()) != nil && c.Engine().Stats().Outage > 0 })
+	pollUntil(t, func() bool { return c.Engine().Stats().State == "idle" })
+	link.down.Store(false)
+	pollUntil(t, func() bool { return p.add("after") == nil })
+
+	require.NoError(t, scriptForm.open(t, c, o).add("on a new lane"))
+}

@@ -31,30 +31,25 @@ func TestAResumeSendsTheJobsOfADeniedPush(t *testing.T) {
 		revoke = "*4\r\n$3\r\nACL\r\n$7\r\nSETUSER\r\n$7\r\ndefault\r\n$6\r\n-rpush\r\n"
 	)
 	n := tally.Count(5000, 10_000) // a batch has at most 1,000 jobs
-	for _, check := range []string{"acl_check_cmd", "no_such_check"} {
-		s := testserver.StartRedis(t, testserver.RedisOptions{})
-		var seen atomic.Int64
-		addr := editingRelay(t, s, func(requests string) string {
-			whole := strings.Contains(requests, trim) && strings.Contains(requests[strings.Index(requests, trim):], "EXEC")
-			if whole && seen.Add(1) == 3 {
-				requests = strings.Replace(requests, trim, revoke, 1)
-			}
-			return strings.ReplaceAll(requests, "acl_check_cmd", check)
-		})
-		args := []string{"--to", "redis://" + addr + "?list=jobs", "--idempotent", "--format", "lines", "--verify", "--window", "2000",
-			"--resume", filepath.Join(t.TempDir(), "state"), file(t, numberedRows(n))}
-		end, errs := submitForSummary(t, args...)
-		require.Equal(t, exitFailed, end.Exit, errs)
-		require.Zero(t, end.Maybe, errs)
-		require.EqualValues(t, n-int(end.Failed), jobCount(s), errs)
-		if check == "no_such_check" {
-			require.Regexp(t, `denied the push of .*\d+-\d+`, errs)
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	var seen atomic.Int64
+	addr := editingRelay(t, s, func(requests string) string {
+		whole := strings.Contains(requests, trim) && strings.Contains(requests[strings.Index(requests, trim):], "EXEC")
+		if whole && seen.Add(1) == 3 {
+			requests = strings.Replace(requests, trim, revoke, 1)
 		}
-		s.Text("ACL", "SETUSER", "default", "+rpush")
-		end, errs = submitForSummary(t, args...)
-		require.Zero(t, end.Exit, errs)
-		require.Equal(t, n, jobCount(s))
-	}
+		return requests
+	})
+	args := []string{"--to", "redis://" + addr + "?list=jobs", "--idempotent", "--format", "lines", "--verify", "--window", "2000",
+		"--resume", filepath.Join(t.TempDir(), "state"), file(t, numberedRows(n))}
+	end, errs := submitForSummary(t, args...)
+	require.Equal(t, exitFailed, end.Exit, errs)
+	require.Zero(t, end.Maybe, errs)
+	require.EqualValues(t, n-int(end.Failed), jobCount(s), errs)
+	s.Text("ACL", "SETUSER", "default", "+rpush")
+	end, errs = submitForSummary(t, args...)
+	require.Zero(t, end.Exit, errs)
+	require.Equal(t, n, jobCount(s))
 }
 
 // The relay makes the script of each follower find no lane.

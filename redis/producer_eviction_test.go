@@ -1,0 +1,97 @@
+package redis
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
+)
+
+func (r *producerRig) setPolicy(maxmemory, policy string) {
+	r.do("CONFIG", "SET", "maxmemory", maxmemory)
+	r.do("CONFIG", "SET", "maxmemory-policy", policy)
+}
+
+func TestProducerRefusesAnEvictableQueue(t *testing.T) {
+	eachForm(t, func(t *testing.T, r *producerRig) {
+		for _, c := range []struct {
+			maxmemory, policy string
+			ttl               bool
+			remedy            string // empty if the job is accepted
+		}{
+			{"1gb", "allkeys-lru", false, "noeviction"},
+			{"1gb", "allkeys-random", true, "noeviction"},
+			{"1gb", "volatile-lru", true, "PERSIST"},
+			{"1gb", "volatile-lru", false, ""},
+			{"0", "allkeys-lru", false, ""},
+			{"0", "volatile-lru", true, ""},
+			{"1gb", "noeviction", true, ""},
+		} {
+			r.do("FLUSHALL")
+			r.setPolicy(c.maxmemory, c.policy)
+			r.reopen(ProducerOptions{AllowEviction: true})
+			require.NoError(t, r.add("allowed"), "%v", c)
+			if c.ttl {
+				r.do("EXPIRE", "jobs", "3600")
+			}
+
+			r.reopen(ProducerOptions{})
+			for _, err := range []error{r.Check(bg), r.add("default")} {
+				if c.remedy == "" {
+					require.NoError(t, err, "%v", c)
+					continue
+				}
+				requireFate(t, fdengine.NotSent, err)
+				require.ErrorContains(t, err, c.remedy)
+				require.ErrorContains(t, err, "AllowEviction")
+				require.Equal(t, []string{"allowed"}, r.stored())
+			}
+		}
+	})
+}
+
+func TestProducerNoticesThatItsQueueHasBecomeEvictable(t *testing.T) {
+	eachForm(t, func(t *testing.T, r *producerRig) {
+		r.setPolicy("1gb", "volatile-lru")
+		require.NoError(t, r.add("before"))
+		r.do("EXPIRE", "jobs", "3600")
+		r.sender.evictionChecked.Store(nil)
+
+		for range 2 {
+			err := r.add("refused")
+			requireFate(t, fdengine.Answered, err)
+			require.ErrorContains(t, err, "PERSIST")
+		}
+		r.do("PERSIST", "jobs")
+		require.NoError(t, r.add("after"))
+		require.Equal(t, []string{"before", "after"}, r.stored())
+		require.Zero(t, lostAtShutdown(t, r.Shutdown))
+	})
+}
+
+func TestAStoredBatchIsNotRefusedForEviction(t *testing.T) {
+	eachForm(t, func(t *testing.T, r *producerRig) {
+		r.setPolicy("1gb", "noeviction")
+		require.NoError(t, r.add("before"))
+		r.sender.evictionChecked.Store(nil)
+		r.loseNextReply(func() { r.setPolicy("1gb", "allkeys-lru") })
+		require.NoError(t, r.add("resent"))
+		require.Equal(t, []string{"before", "resent"}, r.stored())
+	})
+}
+
+func TestEvictionCheckNeedsNoPermission(t *testing.T) {
+	t.Parallel()
+	r := newProducerRig(t, start(t, testserver.RedisOptions{}), scriptForm, Options{})
+	r.setPolicy("1gb", "volatile-lru")
+	for _, denied := range []string{"-pttl", "-info"} {
+		r.do("ACL", "SETUSER", "app", denied)
+		r.reopen(ProducerOptions{})
+		require.NoError(t, r.add(denied))
+	}
+	if r.checksACL() {
+		require.Empty(t, r.do("ACL", "LOG"))
+	}
+}
