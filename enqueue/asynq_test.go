@@ -27,3 +27,11 @@ func TestAsynqStoresAProtobufMessage(t *testing.T) {
 	}, r.hash(r.hashPrefix+"b"))
 	require.Equal(t, []string{"b", "2051319846"}, r.texts("ZRANGE", r.sorted, "0", "-1", "WITHSCORES"))
 }
+
+func TestAsynqRetentionIsInTheMessage(t *testing.T) {
+	r := newRig(t, asynq)
+	p := r.own(enqueue.NewAsynq(r.client, enqueue.AsynqOptions{Queue: "mail", Retention: 99*time.Second + 1}))
+	r.add(p, enqueue.Job{Task: "t", ID: "a"})
+	require.Equal(t, "\x0a\x01t\x1a\x01a\x22\x04mail\x28\x19\x40\x88\x0e\x60\x64", r.hash(r.hashPrefix + "a")["msg"])
+	requireFieldError(t, "Retention", second(enqueue.NewAsynq(r.client, enqueue.AsynqOptions{Retention: -1})))
+}

@@ -191,3 +191,31 @@ func TestBullMQChecksTheRecordedVersion(t *testing.T) {
 	require.Equal(t, 1, strings.Count(log.String(), "level=WARN"))
 	require.Contains(t, log.String(), "bullmq:10.0.0")
 }
+
+// BullMQ 5 resumes a queue by renaming "paused" over "wait".
+func TestAnEmptyPausedQueueIgnoresARecordedSix(t *testing.T) {
+	r := newRig(t, bullmq)
+	for version, list := range map[int]string{0: "paused", 5: "paused", 6: "wait"} {
+		r.do("FLUSHALL")
+		r.do("HSET", r.hashPrefix+"meta", "paused", "1", "version", "bullmq:6.9.0")
+		p := r.own(enqueue.NewBullMQ(r.client, enqueue.BullMQOptions{Queue: "mail", Prefix: "{bull}", Version: version, Logger: slog.New(slog.DiscardHandler)}))
+		ids := []string{r.add(p, enqueue.Job{Task: "t"}), r.add(p, enqueue.Job{Task: "t"})}
+		require.ElementsMatch(t, ids, r.texts("LRANGE", r.hashPrefix+list, "0", "-1"), "version %d", version)
+	}
+}
+
+func TestBullMQRefusesIntegersThatItsWorkersRound(t *testing.T) {
+	r := newRig(t, bullmq)
+	strict := r.producer()
+	lenient := r.own(enqueue.NewBullMQ(r.client, enqueue.BullMQOptions{Queue: "mail", Prefix: "{bull}", LargeIntegers: true}))
+	for _, payload := range []string{`{"id":9007199254740993}`, `[1,-9007199254740993]`, `1152921504606846976`} {
+		job := enqueue.Job{Task: "t", Payload: []byte(payload)}
+		_, err := strict.Enqueue(bg, job)
+		requireFieldError(t, "Payload", err)
+		require.ErrorContains(t, err, "LargeIntegers")
+		require.Equal(t, payload, r.hash(r.hashPrefix + r.add(lenient, job))["data"])
+	}
+
+	r.add(strict, enqueue.Job{Task: "t", Payload: []byte(`[9007199254740992,"9007199254740993",1e300]`)})
+	require.Len(t, r.ids(), 4)
+}

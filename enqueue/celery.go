@@ -1,6 +1,8 @@
 package enqueue
 
 import (
+	"time"
+
 	"github.com/fdengine/fullduplex/internal/framework"
 	"github.com/fdengine/fullduplex/redis"
 )
@@ -15,6 +17,9 @@ type CeleryOptions struct {
 	Priority int
 	// PrioritySep is the sep in the workers' broker_transport_options; default "\x06\x16".
 	PrioritySep string
+	// VisibilityTimeout is the shortest visibility_timeout in the workers' broker_transport_options; default
+	// one hour. A job that is due further ahead is refused, because Celery would run it several times.
+	VisibilityTimeout time.Duration
 	// Producer has the options for replicas, order, memory and timeouts. Leave Key and Left unset.
 	Producer redis.ProducerOptions
 }
@@ -25,6 +30,9 @@ type CeleryOptions struct {
 // Celery has no cluster mode. A cluster is accepted only with a hash tag in KeyPrefix, for workers
 // that connect through fdproxy.
 func NewCelery(c *redis.Client, o CeleryOptions) (*Producer, error) {
-	q, err := framework.NewCelery(framework.CeleryOptions{Queue: o.Queue, KeyPrefix: o.KeyPrefix, Priority: o.Priority, PrioritySep: o.PrioritySep})
+	q, err := framework.NewCelery(framework.CeleryOptions{
+		Queue: o.Queue, KeyPrefix: o.KeyPrefix, Priority: o.Priority, PrioritySep: o.PrioritySep,
+		VisibilityTimeout: o.VisibilityTimeout, VisibilityOption: "CeleryOptions.VisibilityTimeout",
+	})
 	return newProducer(c, q, err, o.Producer, nil)
 }

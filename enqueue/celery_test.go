@@ -67,3 +67,19 @@ func TestCeleryPriorityChoosesTheList(t *testing.T) {
 		requireFieldError(t, "Priority", second(enqueue.NewCelery(r.client, o)))
 	}
 }
+
+// The broker delivers a job again after each visibility timeout, and the worker runs every copy.
+func TestCeleryRefusesAJobDueAfterTheVisibilityTimeout(t *testing.T) {
+	r := newRig(t, celery)
+	for stated, limit := range map[time.Duration]time.Duration{0: time.Hour, 20 * time.Minute: 20 * time.Minute, 48 * time.Hour: 48 * time.Hour} {
+		r.do("FLUSHALL")
+		p := r.own(enqueue.NewCelery(r.client, enqueue.CeleryOptions{Queue: "mail", VisibilityTimeout: stated}))
+		id := r.add(p, enqueue.Job{Task: "t", Due: time.Now().Add(limit)})
+
+		_, err := p.Enqueue(bg, enqueue.Job{Task: "t", Due: time.Now().Add(limit + 10*time.Minute)})
+		requireFieldError(t, "Due", err)
+		require.ErrorContains(t, err, "CeleryOptions.VisibilityTimeout")
+		require.Equal(t, []string{id}, r.ids())
+	}
+	requireFieldError(t, "VisibilityTimeout", second(enqueue.NewCelery(r.client, enqueue.CeleryOptions{VisibilityTimeout: 3600})))
+}

@@ -3,6 +3,7 @@ package enqueue_test
 import (
 	"context"
 	"encoding/json"
+	"math"
 	"slices"
 	"strings"
 	"testing"
@@ -43,7 +44,7 @@ var (
 		}}
 	celery = framework{name: "celery", list: "mail", rights: "lpush",
 		open: func(c *redis.Client, queue string, o redis.ProducerOptions) (*enqueue.Producer, error) {
-			return enqueue.NewCelery(c, enqueue.CeleryOptions{Queue: queue, Producer: o})
+			return enqueue.NewCelery(c, enqueue.CeleryOptions{Queue: queue, VisibilityTimeout: math.MaxInt64, Producer: o})
 		}}
 	asynq = framework{name: "asynq", list: "asynq:{mail}:pending", sorted: "asynq:{mail}:scheduled", hashPrefix: "asynq:{mail}:t:",
 		rights: "hlen hset del lpush zadd sadd",
