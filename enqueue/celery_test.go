@@ -18,7 +18,7 @@ var uuid = regexp.MustCompile(`[0-9a-f]{8}-[0-9a-f]{4}-4[0-9a-f]{3}-[89ab][0-9a-
 func TestCeleryStoresAMessage(t *testing.T) {
 	r := newRig(t, celery)
 	r.list = "app:celery"
-	p := r.own(enqueue.NewCelery(r.client, enqueue.CeleryOptions{KeyPrefix: "app:"}))
+	p := r.own(enqueue.NewCelery(r.client, enqueue.CeleryOptions{KeyPrefix: "app:", VisibilityTimeout: time.Until(due) + time.Hour}))
 	job := enqueue.Job{Task: "a.b", ID: `"`, Args: []any{1.0}, Kwargs: map[string]any{"k": nil}, Due: due, Timeout: 1500 * time.Millisecond}
 	r.add(p, job)
 	r.add(p, job)

@@ -50,7 +50,11 @@ func eachFramework(t *testing.T, test func(t *testing.T, r *frameworkRig)) {
 
 func newFrameworkRig(t *testing.T, name string) *frameworkRig {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
-	return &frameworkRig{frameworkQueues[name], t, s, name, "redis://" + s.Addr() + "?" + name + "=mail&task=deliver"}
+	to := "redis://" + s.Addr() + "?" + name + "=mail&task=deliver"
+	if name == "celery" {
+		to += "&visibility_timeout=500000h"
+	}
+	return &frameworkRig{frameworkQueues[name], t, s, name, to}
 }
 
 func (r *frameworkRig) submit(input string, flags ...string) (s summary, errs string) {
@@ -120,7 +124,7 @@ func markedJobs(n int, fields func(line int) string) (input string, marks []stri
 
 func noFields(int) string { return "" }
 
-const dueLater = `,"due":"2999-01-01T00:00:00Z"`
+const dueLater = `,"due":"2070-01-01T00:00:00Z"`
 
 func TestFrameworkJobsKeepTheirOrderAndAreVerified(t *testing.T) {
 	eachFramework(t, func(t *testing.T, r *frameworkRig) {

@@ -1,0 +1,76 @@
+package jsontext
+
+import (
+	"encoding/json"
+	"math"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+type inner struct{ Text string }
+
+type hidden struct{ Text string }
+
+func (*hidden) MarshalJSON() ([]byte, error) { return []byte("0"), nil }
+
+type outer struct {
+	*inner
+	Named    inner  `json:"n"`
+	Skipped  string `json:"-"`
+	Optional []int  `json:",omitempty"`
+	Custom   hidden
+	private  string
+}
+
+func TestMeasureIsACloseLowerBound(t *testing.T) {
+	long := strings.Repeat("x", 1000)
+	for i, value := range []any{
+		nil, 7, 1.5, long, strings.Repeat("\x01\n\"é", 300), json.RawMessage(`"` + long + `"`), time.Now(),
+		[]any{long, []any(nil), map[string]any{long: long}}, []string{long}, [2]string{long}, make([]int, 1000), map[int]string{1: long},
+		struct{ Data []byte }{[]byte(long)}, struct{ Raw json.RawMessage }{json.RawMessage(`"` + long + `"`)}, struct{ Any any }{&long},
+		&outer{&inner{long}, inner{long}, long, nil, hidden{long}, long}, outer{Custom: hidden{long}}, (*outer)(nil),
+	} {
+		text, err := AppendArray(nil, []any{value}, MaxDepth)
+		require.NoError(t, err)
+		size, err := MeasureArray([]any{value}, len(text))
+		require.NoError(t, err)
+		require.LessOrEqual(t, size, len(text), "value %d", i)
+		require.Greater(t, size, len(text)-50, "value %d", i)
+	}
+}
+
+func TestMeasureAllowsTheDepthThatAppendAllows(t *testing.T) {
+	type box struct{ In any }
+	for name, wrap := range map[string]func(any) any{
+		"array": func(v any) any { return []any{v} }, "object": func(v any) any { return map[string]any{"a": v} },
+		"struct": func(v any) any { return &box{v} }, "typed": func(v any) any { return [1]any{v} },
+	} {
+		var value any
+		for depth := range MaxDepth + 2 {
+			_, appendErr := AppendArray(nil, []any{value}, MaxDepth)
+			_, err := MeasureArray([]any{value}, math.MaxInt32)
+			require.Equal(t, appendErr, err, "%s at depth %d", name, depth)
+			value = wrap(value)
+		}
+	}
+}
+
+// Without the memory of large parts, this walk would not end.
+func TestMeasureVisitsASharedPartOnce(t *testing.T) {
+	type pair struct{ A, B *pair }
+	var plain any
+	var typed *pair
+	for range 90 {
+		plain, typed = []any{plain, plain}, &pair{typed, typed}
+	}
+
+	const limit = math.MaxInt / 16
+	for _, value := range []any{plain, typed} {
+		size, err := MeasureArray([]any{value}, limit)
+		require.NoError(t, err)
+		require.Greater(t, size, limit)
+	}
+}
