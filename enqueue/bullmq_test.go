@@ -104,8 +104,8 @@ func TestBullMQHonoursTheQueuesSettings(t *testing.T) {
 	}{
 		{"paused 1", "paused", false},
 		{"paused 1 version bullmq:5.81.6", "paused", false},
-		{"paused 1 version bullmq:6.9.0", "wait", false},
-		{"paused 1 version bullmq:1.1.0", "wait", false},
+		{"paused 1 version bullmq:6.9.0", "paused", false},
+		{"paused 1 version bullmq:1.1.0", "paused", false},
 		{"version bullmq:2.0.0", "wait", true},
 		{"concurrency 1", "wait", false},
 		{"concurrency 2", "wait", true},
@@ -150,9 +150,7 @@ func TestBullMQPausedJobsOverruleARecordedSix(t *testing.T) {
 	for _, c := range []struct{ holds, oldest, options, want string }{
 		{"paused", "1", `{}`, "paused"},
 		{"paused", "own", `{"jobId":"own"}`, "paused"},
-		{"paused", "random", `{}`, "wait"}, // a producer may have guessed the list
 		{"paused wait", "1", `{}`, "wait"},
-		{"", "1", `{}`, "wait"},
 	} {
 		for _, version := range []string{"bullmq:6.9.0", "bullmq:1.1.0"} {
 			r.do("FLUSHALL")

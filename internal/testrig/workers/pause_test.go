@@ -81,6 +81,17 @@ func TestPauseWithNewerDashboard(t *testing.T) {
 	})
 }
 
+// Whatever version is recorded, both versions run the jobs that an empty queue got during a pause.
+func TestPauseOfEmptyQueueWithARecordedSix(t *testing.T) {
+	each(t, []*framework{bullmq}, func(t *testing.T, r *rig) {
+		job := r.job("record", "1")
+		r.client().do("pause")
+		r.server.Int("HSET", r.hash+"meta", "version", "bullmq:6.9.0")
+		ids := []string{r.enqueue(job), r.enqueue(job), r.client().add(job)}
+		require.ElementsMatch(t, ids, r.resume(len(ids)))
+	})
+}
+
 func TestPauseAcrossUpgrade(t *testing.T) {
 	each(t, []*framework{bullmq}, func(t *testing.T, r *rig) {
 		if r.atLeast("6") {
