@@ -150,7 +150,7 @@ func TestBullMQPausedJobsOverruleARecordedSix(t *testing.T) {
 	for _, c := range []struct{ holds, oldest, options, want string }{
 		{"paused", "1", `{}`, "paused"},
 		{"paused", "own", `{"jobId":"own"}`, "paused"},
-		{"paused wait", "1", `{}`, "wait"},
+		{"wait", "1", `{}`, "wait"},
 	} {
 		for _, version := range []string{"bullmq:6.9.0", "bullmq:1.1.0"} {
 			r.do("FLUSHALL")
