@@ -55,12 +55,13 @@ func TestExchangeRejectsBeforeItWrites(t *testing.T) {
 	exchangeBubble(t, func(t *testing.T, x *exchangeRig) {
 		x.conn.NotAtomic = errNotAtomic
 		for want, cmd := range map[string]fdengine.Command{
-			"command is nil":      nil,
-			"Spec.Skip is -1":     withSpec(fdengine.Spec{Skip: -1}),
-			"Spec.Skip is 2":      withSpec(fdengine.Spec{Frames: 2, Skip: 2}),
-			errNotAtomic.Error():  withSpec(fdengine.Spec{Atomic: true}),
-			"cannot be encoded":   &scripted.Cmd{EncodeErr: errors.New("cannot be encoded")},
-			"panics when encoded": &scripted.Cmd{EncodePanic: "panics when encoded"},
+			"command is nil":              nil,
+			"Spec.Skip is -1":             withSpec(fdengine.Spec{Skip: -1}),
+			"Spec.Skip is 2":              withSpec(fdengine.Spec{Frames: 2, Skip: 2}),
+			errNotAtomic.Error():          withSpec(fdengine.Spec{Atomic: true}),
+			fdengine.ErrOtherConn.Error(): withSpec(fdengine.Spec{Conn: new(pool.Conn)}),
+			"cannot be encoded":           &scripted.Cmd{EncodeErr: errors.New("cannot be encoded")},
+			"panics when encoded":         &scripted.Cmd{EncodePanic: "panics when encoded"},
 		} {
 			fate, err := x.do(cmd)
 			require.ErrorContains(t, err, want)

@@ -10,6 +10,7 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 	"github.com/fdengine/fullduplex/panics"
+	"github.com/fdengine/fullduplex/pool"
 )
 
 // The other rules of the model would accept an engine that fails every command honestly. This file
@@ -18,6 +19,7 @@ import (
 // tenure is one lease of a connection. world.mu guards it.
 type tenure struct {
 	conn         *recordingConn
+	leased       *pool.Conn
 	began, ended time.Duration
 	stale        bool // the connection had expired before the lease began
 
@@ -38,6 +40,7 @@ func (v *evidence) checkTenure(l *tenure, trips []roundTrip, leftover bool) {
 	if l.conn.notAtomic {
 		v.checkNothingAtomic(n, trips)
 	}
+	v.checkBound(n, l.conn, trips)
 	if v.w.p.surplus {
 		return
 	}
@@ -162,6 +165,22 @@ func (v *evidence) checkNothingAtomic(n int, trips []roundTrip) {
 	}
 }
 
+// checkBound checks that no command with a Spec.Conn was written to another connection.
+func (v *evidence) checkBound(n int, c *recordingConn, trips []roundTrip) {
+	for _, x := range trips {
+		if r := v.w.byToken[x.token]; r != nil && r.boundTo != nil && r.boundTo.Conn.(recorded).recording() != c {
+			v.fail("P3: %s was written to wire %d, but is bound to another", x.token, n)
+		}
+	}
+}
+
+// hadOtherConn reports whether a connection other than that of Spec.Conn was leased while r was pending.
+func (v *evidence) hadOtherConn(r *record) bool {
+	return r.boundTo != nil && slices.ContainsFunc(v.w.tenures, func(l *tenure) bool {
+		return l.leased != r.boundTo && l.began <= r.settledAt && r.submittedAt <= l.ended
+	})
+}
+
 // timeLimit returns how long after its submission r times out, or 0 for never.
 func (r *record) timeLimit() time.Duration {
 	limit := r.plan.timeout
@@ -211,6 +230,8 @@ func (v *evidence) hasCause(r *record) bool {
 		return r.sequence != nil && r.sequence.stream != nil // checkOrder looks for the gap
 	case fdengine.ErrUnavailable:
 		return v.hadOutage(r.settledAt)
+	case fdengine.ErrOtherConn:
+		return v.hadOtherConn(r)
 	}
 	return false
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
+	"github.com/fdengine/fullduplex/pool"
 )
 
 // record holds the history and outcome of one command in a model run.
@@ -21,6 +22,8 @@ type record struct {
 	op       string
 	ctx      ctxPlan
 	cancel   func() // cancels the context, if ctx.how is "on arrival" or "in its decoder"
+
+	boundTo *pool.Conn // Spec.Conn
 
 	callerID uint64 // the caller's goroutine, if the program has a lone caller
 	encoded  bool   // the reply came through an attempt.Receiver, which is not told of earlier sends
@@ -92,7 +95,7 @@ func (c *command) preamble(request []byte) int {
 func newCommand(r *record) fdengine.Command {
 	p := r.plan
 	c := &command{r: r, token: p.token, pad: strings.Repeat("x", p.size)}
-	c.spec = fdengine.Spec{Class: p.class, Budget: p.budget, Timeout: p.timeout, FailFast: p.failFast, Opaque: p.opaque, Atomic: p.atomic}
+	c.spec = fdengine.Spec{Class: p.class, Budget: p.budget, Timeout: p.timeout, FailFast: p.failFast, Opaque: p.opaque, Atomic: p.atomic, Conn: r.boundTo}
 	switch p.leading {
 	case "ASKING":
 		c.spec.Frames, c.spec.Skip = 2, 1

@@ -22,7 +22,7 @@ type generator struct {
 	p *program
 
 	// Probabilities of each kind of fault, per command, connection or call.
-	server, net, cancel, timeout, slow, decode, encode, judge, done, atomic, crash float64
+	server, net, cancel, timeout, slow, decode, encode, judge, done, atomic, bound, crash float64
 	// subsets holds the choices that favor makes at each site. It is nil without a profile.
 	subsets map[string][]int
 	// refuse enables refusals, and prefix enables commands of several requests.
@@ -219,7 +219,8 @@ func (g *generator) plan(parent bool) *plan {
 	if g.prefix && g.IntN(3) == 0 {
 		pl.leading, pl.declares = pick(g, "ASKING", "ECHO", "ECHO"), g.IntN(2) == 0
 	}
-	pl.atomic = g.hit(g.atomic)
+	pl.atomic, pl.bound = g.hit(g.atomic), g.hit(g.bound)
+	pl.staleBy = pick(g, 0, 0, 0, 1)
 	if g.hit(g.timeout) {
 		pl.timeout = pick(g, ms, g.span(ms, 50*ms))
 	}

@@ -264,7 +264,7 @@ func (w *world) Lease(ctx context.Context) (c *pool.Conn, err error) {
 		c.NotAtomic = errNotAtomic
 	}
 
-	l := &tenure{conn: w.leased, began: w.now(), stale: !c.Expires().IsZero() && time.Until(c.Expires()) <= 0}
+	l := &tenure{conn: w.leased, leased: c, began: w.now(), stale: !c.Expires().IsZero() && time.Until(c.Expires()) <= 0}
 	w.tenures = append(w.tenures, l)
 	w.leased.held.Store(l)
 	return c, nil

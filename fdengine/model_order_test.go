@@ -93,7 +93,8 @@ func (v *evidence) brokeStream(r *record) bool {
 // waitExpired reports whether r failed with an outage, a timeout or an unsuitable connection, which
 // may have happened while it was blocked by backpressure.
 func (v *evidence) waitExpired(r *record) bool {
-	return errors.Is(r.err, fdengine.ErrUnavailable) || errors.Is(r.err, fdengine.ErrTimeout) || errors.Is(r.err, errNotAtomic)
+	return errors.Is(r.err, fdengine.ErrUnavailable) || errors.Is(r.err, fdengine.ErrTimeout) || errors.Is(r.err, errNotAtomic) ||
+		errors.Is(r.err, fdengine.ErrOtherConn)
 }
 
 // mayBreak reports whether r may have broken its Stream.

@@ -12,7 +12,7 @@ func (g *generator) chooseRates() {
 		scale float64
 	}{
 		{&g.server, 1}, {&g.net, 1}, {&g.cancel, 1}, {&g.timeout, 1}, {&g.slow, 1},
-		{&g.decode, 0.25}, {&g.encode, 0.25}, {&g.judge, 0.5}, {&g.done, 0.5}, {&g.atomic, 0.5}, {&g.crash, 0.5},
+		{&g.decode, 0.25}, {&g.encode, 0.25}, {&g.judge, 0.5}, {&g.done, 0.5}, {&g.atomic, 0.5}, {&g.bound, 1}, {&g.crash, 0.5},
 	}
 
 	if g.IntN(3) == 0 {

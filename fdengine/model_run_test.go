@@ -333,6 +333,9 @@ func (w *world) prepare(pl *plan, op string, ctx ctxPlan, l *sequence) *record {
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if pl.bound && len(w.tenures) > 0 {
+		r.boundTo = w.tenures[max(len(w.tenures)-1-pl.staleBy, 0)].leased
+	}
 	w.calls++
 	w.records = append(w.records, r)
 	w.byToken[pl.token] = r

@@ -271,6 +271,8 @@ type plan struct {
 	failFast bool
 	opaque   bool
 	atomic   bool
+	bound    bool   // Spec.Conn is a connection that was leased before the submission
+	staleBy  int    // how many leases came after that one
 	leading  string // verb of an extra request before the main one: "ASKING" or "ECHO"
 	timeout  time.Duration
 	size     int    // bytes of padding in the request

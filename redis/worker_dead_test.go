@@ -149,3 +149,21 @@ func TestWorkerGoesOnWithoutRoomForALetter(t *testing.T) {
 		})
 	}
 }
+
+// A failover can look like a trim, so the id of a trimmed job may be another job's by now.
+func TestLetterOfATrimmedJobSparesItsID(t *testing.T) {
+	s, c := withJobs(t, 1)
+	testserver.NeedVersion(t, 7, 0)
+	w := workerOf(c, finishJob).withDefaults()
+	consumer := consume(t, c, w.Options.Name, nil)
+	job := reserveJob(t, consumer)
+	trimJobs(s)
+	require.NoError(t, job.Touch(bg))
+
+	s.Int("DEL", "jobs")
+	s.Text("XADD", "jobs", job.ID, "n", "another")
+	dead := &workerJob{queue: &workerQueue{options: w, consumer: consumer}, job: job}
+	require.NoError(t, dead.DeadLetter(bg, "failed"))
+	require.Len(t, deadLetters(t, s), 1)
+	require.Equal(t, 1, s.Int("XLEN", "jobs"))
+}
