@@ -30,11 +30,16 @@ const (
 type reasons struct {
 	counts map[Reason]int64
 	others map[carry.Fate]int64
+	reused *reusedIDError // the first one, which stands for all
 }
 
 func (r *reasons) add(fate carry.Fate, err error) {
 	if r.counts == nil {
 		r.counts, r.others = map[Reason]int64{}, map[carry.Fate]int64{}
+	}
+	if e, ok := err.(*reusedIDError); ok {
+		r.reused = cmp.Or(r.reused, e)
+		err = r.reused
 	}
 	key := Reason{Fate: fate.String(), Text: reasonOf(err)}
 	if _, known := r.counts[key]; !known && len(r.counts) == maxReasons {

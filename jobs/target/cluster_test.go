@@ -26,7 +26,8 @@ func TestClusterKeepsIDSetInTheSlotOfItsKey(t *testing.T) {
 				master.Text("FLUSHALL")
 				spec := "redis://" + user + replica.Addr() + "?" + kind + "=" + escaped(key)
 				for known := range int64(2) {
-					a := submitted(t, open(t, spec, target.Options{}), idJobs(n))
+					plain := user != "" || key == "x{" // a producer refuses both
+					a := submitted(t, open(t, spec, target.Options{Plain: plain}), idJobs(n))
 					require.Equal(t, []int64{int64(n), int64(n) * known}, []int64{a.Once, a.Known}, spec)
 				}
 				require.Equal(t, n, master.Int("SCARD", ids))

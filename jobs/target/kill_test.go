@@ -182,12 +182,12 @@ func TestKill9WithoutRetriesLosesAndDuplicatesNoJob(t *testing.T) {
 	t.Parallel()
 	t.Run("stream", func(t *testing.T) {
 		s := startDurable(t)
-		a, v := killed(t, s, streamURL(s, "in"), withoutIDs(), killRate, target.Options{})
+		a, v := killed(t, s, streamURL(s, "in"), withoutIDs(), killRate, target.Options{Plain: true})
 		never(t, a, v, streamJobs(t, s, "in"), 0)
 	})
 	t.Run("list", func(t *testing.T) {
 		s := startDurable(t)
-		a, v := killed(t, s, listURL(s, "in"), withoutIDs(), killRate, target.Options{})
+		a, v := killed(t, s, listURL(s, "in"), withoutIDs(), killRate, target.Options{Plain: true})
 		never(t, a, v, listJobs(t, s, "in"), 0)
 	})
 	t.Run("tube", func(t *testing.T) {
@@ -216,7 +216,7 @@ func TestKill9WithRetriesLosesNoJobAndBoundsDuplicates(t *testing.T) {
 	}
 	t.Run("stream", func(t *testing.T) {
 		s := startDurable(t)
-		a, v := killed(t, s, streamURL(s, "in"), withoutIDs(), killRate, target.Options{Retries: 10})
+		a, v := killed(t, s, streamURL(s, "in"), withoutIDs(), killRate, target.Options{Plain: true, Retries: 10})
 		check(t, a, v, streamJobs(t, s, "in"), 0)
 	})
 	t.Run("tube", func(t *testing.T) {

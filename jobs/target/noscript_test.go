@@ -31,7 +31,7 @@ func TestTheScriptIsSentAgainAfterERRNOSCRIPT(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	addr := relay.Start(t, s.Addr(), relay.Options{Direct: true, OnLink: prefixNoScript}).Addr()
-	to := open(t, "redis://"+addr+"?list=l", target.Options{})
+	to := open(t, "redis://"+addr+"?list=l", target.Options{Plain: true})
 	jobs := tally.Count(500, 2000)
 	r, err := submit.New(submit.Options{Format: submit.FormatNDJSON, Window: 16})
 	require.NoError(t, err)

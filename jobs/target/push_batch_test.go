@@ -47,8 +47,8 @@ func TestBatchesKeepOrderWithFewCommands(t *testing.T) {
 	for _, kind := range []string{"list", "stream"} {
 		s.Text("FLUSHALL")
 		s.Text("CONFIG", "RESETSTAT")
-		witness := open(t, redisURL(s, kind, "in"), target.Options{})
-		a := submitted(t, open(t, "redis://u:pw@"+s.Addr()+"?"+kind+"=in", target.Options{}), in.String())
+		witness := open(t, redisURL(s, kind, "in"), target.Options{Plain: true})
+		a := submitted(t, open(t, "redis://u:pw@"+s.Addr()+"?"+kind+"=in", target.Options{Plain: true}), in.String())
 		require.Equal(t, []int64{1750, 1500, 750, 0}, []int64{a.Answered, a.Once, a.Known, a.Failed})
 		require.Less(t, calls(s, "eval")+calls(s, "evalsha"), 50)
 		var got []string
@@ -73,7 +73,7 @@ func TestBatchHasAnOutcomePerJob(t *testing.T) {
 	} {
 		s.Text("FLUSHALL")
 		s.Text("SADD", "in:ids", "job-3")
-		to := open(t, redisURL(s, tc.kind, "in"), target.Options{})
+		to := open(t, redisURL(s, tc.kind, "in"), target.Options{Plain: true})
 		s.Text(strings.Fields(tc.fault)...)
 		a := submitted(t, to, idJob(1)+idJob(2)+idJob(2)+idJob(3)+idJob(4))
 		require.Equal(t, []int64{5, 5 - tc.once, tc.once, tc.known}, []int64{a.Answered, a.Failed, a.Once, a.Known}, tc)
@@ -103,7 +103,7 @@ func TestBatchesAreNotHeld(t *testing.T) {
 	}{"window": {0, 1100, 1000}, "pipe": {0, 3, 3}, "rate": {1e-4, 3, 1}} {
 		t.Run(name, func(t *testing.T) {
 			link := relay.Start(t, s.Addr(), relay.Options{Direct: true, OnLink: withholdResults})
-			to := open(t, "redis://"+link.Addr()+"?read_timeout=1h&list="+name, target.Options{})
+			to := open(t, "redis://"+link.Addr()+"?read_timeout=1h&list="+name, target.Options{Plain: true})
 			r, err := submit.New(submit.Options{Format: submit.FormatNDJSON, Window: 1000, Rate: tc.rate, Drain: -1})
 			require.NoError(t, err)
 			var running sync.WaitGroup
@@ -131,7 +131,7 @@ func TestBatchesSurviveCuts(t *testing.T) {
 			fmt.Fprintf(&in, "{\"id\":%d,\"payload\":\"%0500[1]d\"}\n", i)
 		}
 		s.Text("FLUSHALL")
-		a := submitted(t, open(t, "redis://"+link.Addr()+"?list=in&max_retry_backoff=10ms", target.Options{}), in.String())
+		a := submitted(t, open(t, "redis://"+link.Addr()+"?list=in&max_retry_backoff=10ms", target.Options{Plain: true}), in.String())
 		require.EqualValues(t, jobs, a.Once, a)
 		require.Equal(t, jobs, s.Int("LLEN", "in"))
 		require.Len(t, listJobs(t, s, "in"), jobs)

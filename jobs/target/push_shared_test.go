@@ -72,7 +72,7 @@ func TestSharedPushLimits(t *testing.T) {
 	} {
 		s.Text("FLUSHALL")
 		s.Text("CONFIG", "RESETSTAT")
-		to := open(t, redisURL(s, "list", "in")+tc.params, target.Options{})
+		to := open(t, redisURL(s, "list", "in")+tc.params, target.Options{Plain: true})
 		_, outcomes := pushWaiting(t, to, tc.payloads)
 		require.Equal(t, make([]error, len(tc.payloads)), outcomes, name)
 		require.Equal(t, tc.pushes, calls(s, "rpush"), name)
@@ -91,7 +91,7 @@ func TestRefusedPushFailsAllItsJobs(t *testing.T) {
 	} {
 		s := testserver.StartRedis(t, testserver.RedisOptions{})
 		s.Text("ACL", "SETUSER", "u", "on", ">pw", "~in", "+rpush")
-		to := open(t, "redis://u:pw@"+s.Addr()+"?list=in", target.Options{Retries: 3})
+		to := open(t, "redis://u:pw@"+s.Addr()+"?list=in", target.Options{Plain: true, Retries: 3})
 		s.Text(strings.Fields(fault)...)
 		before := to.Engine().Accepted
 		tickets, outcomes := pushWaiting(t, to, sized(5, 8))
@@ -126,7 +126,7 @@ func TestUnansweredPushIsNeverSplit(t *testing.T) {
 				return data
 			})
 		}})
-		to := open(t, "redis://"+link.Addr()+"?list=in&max_retry_backoff=10ms", target.Options{Retries: tc.retries})
+		to := open(t, "redis://"+link.Addr()+"?list=in&max_retry_backoff=10ms", target.Options{Plain: true, Retries: tc.retries})
 		tickets, outcomes := pushWaiting(t, to, sized(5, 8))
 		for i, err := range outcomes {
 			if tc.sends > tc.cuts {

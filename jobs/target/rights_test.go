@@ -33,7 +33,7 @@ func TestScriptIsResentWithoutKeysOnlyIfNeverStarted(t *testing.T) {
 			return scripted.Refuse(line)
 		}})
 		require.NoError(t, err)
-		a := submitted(t, open(t, "redis://w:x@"+addr, target.Options{}), "{\"id\":1,\"payload\":1}\n")
+		a := submitted(t, open(t, "redis://w:x@"+addr, target.Options{Plain: true}), "{\"id\":1,\"payload\":1}\n")
 		require.EqualValues(t, 1, a.Failed)
 		require.Equal(t, sends, evals.Load(), line)
 		require.NoError(t, s.Close())
@@ -71,7 +71,7 @@ func TestDoubtOutlivesAResendInAnotherForm(t *testing.T) {
 			require.NoError(t, err)
 			defer s.Close()
 
-			to := open(t, "redis://w:x@"+addr+"?min_retry_backoff=1ms&max_retry_backoff=1ms", target.Options{})
+			to := open(t, "redis://w:x@"+addr+"?min_retry_backoff=1ms&max_retry_backoff=1ms", target.Options{Plain: true})
 			a := submitted(t, to, idJobs(2))
 			require.EqualValues(t, 2, a.Maybe, a)
 		})

@@ -55,7 +55,7 @@ func TestKnownIDIsAcknowledgedWithoutAddingTheJob(t *testing.T) {
 func TestIDIsNotStoredWhenAddingItsJobFails(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
-	to := open(t, streamURL(s, "in"), target.Options{})
+	to := open(t, streamURL(s, "in"), target.Options{Plain: true})
 	s.Text("SET", "in", "no stream any more")
 	a := submitted(t, to, threeJobs)
 	require.EqualValues(t, 4, a.Failed)
@@ -64,7 +64,7 @@ func TestIDIsNotStoredWhenAddingItsJobFails(t *testing.T) {
 
 	s.Text("DEL", "in")
 	s.Text("SET", "in:ids", "no set")
-	a = submitted(t, open(t, streamURL(s, "in"), target.Options{}), threeJobs)
+	a = submitted(t, open(t, streamURL(s, "in"), target.Options{Plain: true}), threeJobs)
 	require.EqualValues(t, 3, a.Failed)
 	require.Equal(t, 1, s.Int("XLEN", "in"), "only the job without an id")
 }
@@ -73,7 +73,7 @@ func TestScriptIsReloadedAfterScriptFlush(t *testing.T) {
 	t.Parallel()
 	n := tally.Count(1000, 5000)
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
-	to := open(t, streamURL(s, "in"), target.Options{})
+	to := open(t, streamURL(s, "in"), target.Options{Plain: true})
 	r, err := submit.New(submit.Options{Format: submit.FormatNDJSON, Window: n / 20})
 	require.NoError(t, err)
 	flushed := 0

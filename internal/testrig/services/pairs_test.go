@@ -38,8 +38,8 @@ var features = map[string]feature{
 var programs = map[string]feature{
 	"jobsub-list":         jobsub("list=q", "LLEN", "q", "--idempotent"),
 	"jobsub-stream":       jobsub("stream=q", "XLEN", "q", "--idempotent"),
-	"jobsub-plain":        jobsub("list=q", "LLEN", "q"),
-	"jobsub-plain-ids":    jobsub("list={q}", "LLEN", "{q}", "--id-column", "id"),
+	"jobsub-plain":        jobsub("list=q", "LLEN", "q", "--idempotent=false"),
+	"jobsub-plain-ids":    jobsub("list={q}", "LLEN", "{q}", "--idempotent=false", "--id-column", "id"),
 	"jobsub-list-ids":     jobsub("list={q}", "LLEN", "{q}", "--idempotent", "--id-column", "id"),
 	"jobsub-stream-ids":   jobsub("stream={q}", "XLEN", "{q}", "--idempotent", "--id-column", "id"),
 	"jobsub-untagged-ids": jobsub("stream=q", "XLEN", "q", "--idempotent", "--id-column", "id"),

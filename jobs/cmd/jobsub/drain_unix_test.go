@@ -101,7 +101,8 @@ func TestFailoverLeavesOnlyDeadServersJobsInDoubt(t *testing.T) {
 				}
 
 				requireAllAccepted(t, s, errs)
-				require.Empty(t, s.Error, errs)
+				require.Contains(t, s.Error, "has no binlog", errs)
+				require.Equal(t, s.Targets[0].Answered, *s.Lost)
 				require.Zero(t, s.Failed+s.NotSent)
 				require.Equal(t, s.Maybe, s.Targets[0].Maybe)
 				require.EqualValues(t, failoverJobCount(), s.Answered+s.Maybe)

@@ -30,10 +30,10 @@ func stopInOutage(t *testing.T, server *testserver.Redis, user, letters string) 
 	return args, link
 }
 
-func TestKeysLastThirtyDaysOnlyWithResume(t *testing.T) {
+func TestKeysHaveNoTTLAndAreDeletedAtTheEnd(t *testing.T) {
 	t.Parallel()
 	server := testserver.StartRedis(t, testserver.RedisOptions{})
-	for want, flags := range map[time.Duration][]string{10 * time.Minute: nil, 30 * 24 * time.Hour: {"--resume", filepath.Join(t.TempDir(), "state")}} {
+	for _, flags := range [][]string{nil, {"--resume", filepath.Join(t.TempDir(), "state")}} {
 		server.Text("FLUSHALL")
 		s, errs := stepped(t, append(flags, "--to", "redis://"+server.Addr(), file(t, script("nin|"))), func() {
 			awaitJobs(t, 3, server)
@@ -41,7 +41,7 @@ func TestKeysLastThirtyDaysOnlyWithResume(t *testing.T) {
 			require.NoError(t, err)
 			require.Len(t, keys, 2)
 			for _, key := range keys.([]any) {
-				require.InEpsilon(t, want.Seconds(), server.Int("TTL", key.(string)), 0.4)
+				require.Equal(t, -1, server.Int("TTL", key.(string)))
 			}
 		})
 		require.Zero(t, s.Exit, errs)
@@ -133,6 +133,7 @@ func TestAReplicaProvesNoLoss(t *testing.T) {
 }
 
 // A server that has become a replica may lag, so a key that it lacks at the end of a run has not vanished.
+// The run then has no answer to its last check.
 func TestAReplicaProvesNoLossAfterTheLastBatch(t *testing.T) {
 	t.Parallel()
 	server := testserver.StartRedis(t, testserver.RedisOptions{})
@@ -140,12 +141,14 @@ func TestAReplicaProvesNoLossAfterTheLastBatch(t *testing.T) {
 	silent.Stop()
 	host, port, _ := strings.Cut(silent.Addr(), ":")
 
-	s, errs := stepped(t, []string{"--to", "redis://" + server.Addr(), file(t, script("nnn|"))}, onceStored(t, server, 3, func() {
+	s, errs := stepped(t, []string{"--to", "redis://" + server.Addr(), "--max-outage", "3s", file(t, script("nnn|"))}, onceStored(t, server, 3, func() {
 		deleteProducerKeys(server)
 		server.Text("REPLICAOF", host, port)
 	}))
-	require.Zero(t, s.Exit, errs)
-	require.Empty(t, s.Targets[0].Warning)
+	require.Equal(t, exitFailed, s.Exit, errs)
+	require.Contains(t, errs, "the last check for lost jobs failed")
+	require.NotContains(t, errs, "vanished")
+	require.Nil(t, s.Lost)
 }
 
 // The keys in the state of an earlier release last ten minutes, so their absence is only a warning.

@@ -98,7 +98,7 @@ func TestUnreplicatedJobsAreReportedLostAndCanBeResubmitted(t *testing.T) {
 		master.Text("CLIENT", "KILL", "TYPE", "replica")
 		awaitLength(t, master, stream, master.Int("XLEN", stream)+100+window)
 		master.Kill9()
-	}, "--window", fmt.Sprint(window))
+	}, "--window", fmt.Sprint(window), "--idempotent=false")
 	lost := *s.Lost
 	require.EqualValues(t, 8000, s.Once)
 	require.GreaterOrEqual(t, lost, int64(100))
@@ -113,7 +113,7 @@ func TestUnreplicatedJobsAreReportedLostAndCanBeResubmitted(t *testing.T) {
 
 	stream, slot = inShard(1) // repeat with jobs that have no IDs
 	master = nodes.Master(slot)
-	s, _ = submitDuringFailover(t, 8000, "redis://"+master.Addr()+"?stream="+stream, stream, false, master, master.Kill9)
+	s, _ = submitDuringFailover(t, 8000, "redis://"+master.Addr()+"?stream="+stream, stream, false, master, master.Kill9, "--idempotent=false")
 	require.EqualValues(t, s.Answered-*s.Lost+s.Verify.Landed, nodes.Master(slot).Int("XLEN", stream))
 }
 

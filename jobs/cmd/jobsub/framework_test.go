@@ -207,7 +207,7 @@ func TestAFieldThatAFrameworkLacksFailsItsJob(t *testing.T) {
 func TestAnIDThatAFrameworkHoldsIsKnown(t *testing.T) {
 	eachFramework(t, func(t *testing.T, r *frameworkRig) {
 		input, _ := markedJobs(4, func(line int) string { return fmt.Sprintf(`,"id":"j%d"`, line%3) })
-		s, errs := r.submit(input, "--verify")
+		s, errs := r.submit(input, "--verify", "--keep-first")
 		require.Zero(t, s.Exit, errs)
 		require.Zero(t, s.Once)
 		require.EqualValues(t, map[bool]int{true: 1}[r.hash != ""], s.Known)
@@ -347,7 +347,7 @@ func TestMistakesInFrameworkTargetsShowEarly(t *testing.T) {
 		"celery=a&task=t&priority=5&priority_sep=: --rate -1": "must be among the priority_steps",
 		"rq=a&task=t --queue b":                               `the target is the queue "a"`,
 		"rq=a&task=t --ids always":                            "RQ allows no colon",
-		"rq=a&task=t --retries 1":                             "implies --idempotent",
+		"rq=a&task=t --retries 1":                             "want neither --retries nor --no-retry",
 		"rq=a&task=t --replace":                               "--replace needs jobd",
 		"rq=a&task=t --max-backlog -1":                        "want at least 0",
 		"stream=a --max-backlog 1":                            "--max-backlog is for Redis lists",

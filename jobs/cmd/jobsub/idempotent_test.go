@@ -143,20 +143,20 @@ func TestIdempotentLeavesNoMaybeAndStoresTheSameData(t *testing.T) {
 func TestInDoubtMessageSuggestsIdempotent(t *testing.T) {
 	t.Parallel()
 	addr := losingOneReply(t, testserver.StartRedis(t, testserver.RedisOptions{}).Addr())
-	code, _, errs := jobsub(jsonLines(1000)+`{"payload":"<cut>"}`, "submit", "--to", "redis://"+addr+"?list=l")
+	code, _, errs := jobsub(jsonLines(1000)+`{"payload":"<cut>"}`, "submit", "--idempotent=false", "--to", "redis://"+addr+"?list=l")
 	require.Equal(t, exitFailed, code)
-	require.Contains(t, errs, "start runs with --idempotent")
+	require.Contains(t, errs, "without --idempotent=false")
 }
 
 func TestIdempotentRejectsUnsupportedTargetsAndFlags(t *testing.T) {
 	t.Parallel()
 	for want, args := range map[string][]string{
-		"jobd always deduplicates":           {"--idempotent", "--to", "jobd://127.0.0.1:1"},
-		"target 2: --idempotent and":         {"--replicas", "1", "--to", "redis://127.0.0.1:1", "--to", "embedded:"},
-		"beanstalkd can neither":             {"--replicas", "1", "--to", "beanstalk://127.0.0.1:1/t"},
-		"neither --retries nor --no-retry":   {"--idempotent", "--no-retry", "--to", "redis://127.0.0.1:1"},
-		"--max-outage is 3m0s: want at most": {"--idempotent", "--max-outage", "3m", "--to", "redis://127.0.0.1:1"},
-		"--replicas is -1":                   {"--replicas", "-1", "--to", "redis://127.0.0.1:1"},
+		"jobd always deduplicates":         {"--idempotent", "--to", "jobd://127.0.0.1:1"},
+		"target 2: --idempotent and":       {"--replicas", "1", "--to", "redis://127.0.0.1:1", "--to", "embedded:"},
+		"beanstalkd can neither":           {"--replicas", "1", "--to", "beanstalk://127.0.0.1:1/t"},
+		"neither --retries nor --no-retry": {"--idempotent", "--no-retry", "--to", "redis://127.0.0.1:1"},
+		"want no --idempotent=false":       {"--idempotent=false", "--replicas", "1", "--to", "redis://127.0.0.1:1"},
+		"--replicas is -1":                 {"--replicas", "-1", "--to", "redis://127.0.0.1:1"},
 	} {
 		code, _, errs := jobsub(jsonLines(1), append([]string{"submit", "--dry-run"}, args...)...)
 		require.Equal(t, exitFailed, code)

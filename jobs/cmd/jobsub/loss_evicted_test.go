@@ -2,7 +2,7 @@ package main
 
 import (
 	"path/filepath"
-	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -11,70 +11,96 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
+func startEvicting(t *testing.T, policy string) *testserver.Redis {
+	return testserver.StartRedis(t, testserver.RedisOptions{Args: []string{
+		"--maxmemory", "1gb", "--maxmemory-policy", policy, "--user", "app", "on", ">secret", "~*", "+@all", "-info",
+	}})
+}
+
 // evictExpiring makes a server under a volatile- policy evict every key that has a TTL.
 func evictExpiring(t *testing.T, s *testserver.Redis) {
 	s.Text("SET", "cached", "1", "EX", "600")
 	s.Text("CONFIG", "SET", "maxmemory", "1")
-	require.Eventually(t, func() bool { return s.Int("EXISTS", "cached") == 0 && s.Text("KEYS", "*:producer:*") == "[]" }, testWait, testPoll)
+	require.Eventually(t, func() bool {
+		keyspace := s.Text("INFO", "keyspace")
+		return !strings.Contains(keyspace, "expires=") || strings.Contains(keyspace, "expires=0")
+	}, testWait, testPoll)
 	s.Text("CONFIG", "SET", "maxmemory", "1gb")
 }
 
-// A volatile- policy cannot evict the queue, so the key that it takes causes only a warning. Any other
-// cause that jobsub can see still fails the run, even if the server evicts keys too.
-func TestEvictionThatSparesTheQueueOnlyWarns(t *testing.T) {
+func TestAServerThatCanEvictTheQueueIsRefused(t *testing.T) {
 	t.Parallel()
-	s := testserver.StartRedis(t, testserver.RedisOptions{Args: []string{
-		"--maxmemory", "1gb", "--maxmemory-policy", "volatile-lru", "--save", "", "--appendonly", "no",
-		"--user", "app", "on", ">secret", "~*", "+@all", "-info",
-	}})
-	const withoutInfo = "app:secret@"
-	evict := func() { evictExpiring(t, s) }
-	run := func(command ...string) func() { return func() { s.Text(command...) } }
-	restart := func() {
-		s.Kill9()
-		s.Restart()
-		for i := range 100 { // so that the new count of evictions exceeds the old one
-			s.Text("SET", strconv.Itoa(i), "1", "EX", "600")
+	s := startEvicting(t, "noeviction")
+	for _, tc := range []struct {
+		policy, limit string
+		ttl, refused  bool
+	}{
+		{"allkeys-lfu", "1gb", false, true},
+		{"allkeys-lru", "0", false, false},
+		{"volatile-lru", "1gb", true, true},
+		{"volatile-lru", "1gb", false, false},
+		{"noeviction", "1gb", true, false},
+	} {
+		s.Text("CONFIG", "SET", "maxmemory-policy", tc.policy)
+		s.Text("CONFIG", "SET", "maxmemory", tc.limit)
+		for _, mode := range []string{"--idempotent=true", "--idempotent=false"} {
+			s.Text("FLUSHALL")
+			s.Text("RPUSH", "jobs", "old")
+			if tc.ttl {
+				s.Text("EXPIRE", "jobs", "3600")
+			}
+			args := []string{"submit", mode, "--to", "redis://" + s.Addr() + "?list=jobs"}
+
+			code, _, errs := jobsub(oneJob, args...)
+			require.Equal(t, tc.refused, code == exitFailed, "%v %s: %s", tc, mode, errs)
+			if tc.refused {
+				require.Contains(t, errs, "--allow-eviction")
+				require.Equal(t, 1, jobCount(s))
+				code, _, errs = jobsub(oneJob, append(args, "--allow-eviction")...)
+				require.Zero(t, code, errs)
+			}
+			require.Equal(t, 2, jobCount(s))
 		}
 	}
-	evictAnyKey := run("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
+}
+
+// Under a volatile- policy, the run fails if and only if the server has taken its jobs.
+func TestVolatilePolicyFailsOnlyALoadThatLosesJobs(t *testing.T) {
+	t.Parallel()
+	s := startEvicting(t, "volatile-lru")
+	evict := func() { evictExpiring(t, s) }
+	do := func(command ...string) func() { return func() { s.Text(command...) } }
+	expire, take := do("EXPIRE", "jobs", "3600"), do("LPOP", "jobs")
 
 	for _, tc := range []struct {
 		name, user, input string
 		faults            []func()
-		resume            bool
 		exit              int
 	}{
-		{name: "eviction", input: "nnn|n", faults: []func(){evict}},
-		{name: "eviction, with ids", input: "iii|i", faults: []func(){evict}},
-		{name: "eviction at the end", input: "nnn|", faults: []func(){evict}},
-		{name: "eviction, without INFO", user: withoutInfo, input: "nnn|n", faults: []func(){evict}},
-		{name: "eviction, with a state", input: "nnn|n", faults: []func(){evict}, resume: true, exit: exitFailed},
-		{name: "deletion", input: "nnn|n", faults: []func(){func() { deleteProducerKeys(s) }}, exit: exitFailed},
-		{name: "FLUSHDB", input: "nnn|n", faults: []func(){run("FLUSHDB"), evict}, exit: exitFailed},
-		{name: "FLUSHALL", input: "nnn|n", faults: []func(){run("FLUSHALL"), evict}, exit: exitFailed},
-		{name: "SWAPDB", input: "nnn|n", faults: []func(){run("SWAPDB", "0", "1"), evict}, exit: exitFailed},
-		{name: "restart, without INFO", user: withoutInfo, input: "nnn|", faults: []func(){restart}, exit: exitFailed},
-		{name: "restart", input: "nnn|n", faults: []func(){restart, evict}, exit: exitFailed},
-		{name: "other policy", input: "nnn|n", faults: []func(){evict, evictAnyKey}, exit: exitFailed},
+		{name: "eviction of other keys", input: "nni|n", faults: []func(){evict}},
+		{name: "eviction beside a worker", input: "nnn|n", faults: []func(){take, evict}},
+		{name: "a TTL without an eviction", input: "nnn|n", faults: []func(){take, expire}},
+		{name: "eviction of the queue", input: "nni|n", faults: []func(){expire, evict}, exit: exitFailed},
+		{name: "eviction of the queue at the end", input: "nnn|", faults: []func(){expire, evict}, exit: exitFailed},
+		{name: "a TTL again, beside a worker", input: "nnn|", faults: []func(){take, expire, evict, do("RPUSH", "jobs", "other"), expire}, exit: exitFailed},
+		{name: "flush, without INFO", user: "app:secret@", input: "nnn|n", faults: []func(){do("FLUSHALL")}, exit: exitFailed},
 	} {
-		s.Kill9() // for a server without data and statistics
-		s.Restart()
-		args := []string{"--to", "redis://" + tc.user + s.Addr(), file(t, script(tc.input))}
-		if tc.resume {
-			args = append(args, "--resume", filepath.Join(t.TempDir(), "state"))
-		}
+		for _, resume := range [][]string{nil, {"--resume", filepath.Join(t.TempDir(), "state")}} {
+			s.Text("FLUSHALL")
+			args := append(resume, "--to", "redis://"+tc.user+s.Addr()+"?list=jobs", file(t, script(tc.input)))
 
-		got, errs := stepped(t, args, onceStored(t, s, 3, func() {
-			for _, fault := range tc.faults {
-				fault()
+			got, errs := stepped(t, args, onceStored(t, s, 3, func() {
+				for _, fault := range tc.faults {
+					fault()
+				}
+			}))
+			require.Equal(t, tc.exit, got.Exit, "%s: %s", tc.name, errs)
+
+			if resume != nil {
+				s.Text("PERSIST", "jobs")
+				got, errs = stepped(t, args)
+				require.Equal(t, tc.exit, got.Exit, "%s, repeated: %s", tc.name, errs)
 			}
-		}))
-
-		require.Equal(t, tc.exit, got.Exit, "%s: %s", tc.name, errs)
-		if tc.exit == exitDone {
-			require.Contains(t, errs, "vanished", tc.name)
-			require.Equal(t, len(tc.input)-1, jobCount(s), tc.name)
 		}
 	}
 }

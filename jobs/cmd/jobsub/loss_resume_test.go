@@ -115,12 +115,13 @@ func TestResumeDoesNotWarnOfARepairedLoss(t *testing.T) {
 	}
 }
 
-// backdate makes the counters in a state file older than the TTL of their keys.
+// backdate turns the counters in a state file into those of an early release, whose keys have expired.
 func backdate(t *testing.T, path, target string) {
 	j, err := state.Open(path)
 	require.NoError(t, err)
 	for _, c := range j.Evidence().Counters(target) {
 		c.Time = time.Now().Add(-31 * 24 * time.Hour).Unix()
+		c.Lasting = false
 		j.Evidence().Add(c, 1, 1)
 	}
 	require.NoError(t, j.Close())

@@ -48,7 +48,7 @@ func runSteps(t *testing.T, args []string, steps []func()) (s summary, errs stri
 	t.Helper()
 	var out bytes.Buffer
 	w := &stepWriter{steps: steps}
-	run(append([]string{"submit", "--json", "--quiet", "--idempotent", "--skip-corrupt"}, args...), std{strings.NewReader(""), &out, w})
+	run(append([]string{"submit", "--json", "--quiet", "--skip-corrupt"}, args...), std{strings.NewReader(""), &out, w})
 	require.NoError(t, json.Unmarshal(out.Bytes(), &s), w.text.String())
 	return s, w.text.String(), len(w.steps)
 }

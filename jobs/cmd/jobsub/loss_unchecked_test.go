@@ -4,6 +4,7 @@ import (
 	"io"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -12,34 +13,24 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// A server that dies or stalls after the last job leaves the run without its check for lost jobs. That
-// fails only a stalled run with a state, whose repeat adds nothing.
-func TestFailedLastCheckIsReported(t *testing.T) {
+// A server that dies or stalls after the last job leaves the run without its check for lost jobs.
+func TestUnansweredLastCheckFailsTheRun(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct {
-		input, policy string
+		input         string
 		stall, resume bool
-		exit          int
 	}{
-		"death":                {input: "nnn|"},
-		"death, with a state":  {input: "nnn|", resume: true},
-		"death, evicting":      {input: "nnn|", policy: "allkeys-lru"},
-		"stall":                {input: "nnn|", stall: true},
-		"stall, with ids":      {input: "nii|", stall: true},
-		"stall, with a state":  {input: "nnn|", stall: true, resume: true, exit: exitFailed},
-		"stall, evicting":      {input: "nnn|", stall: true, policy: "allkeys-lru"},
-		"stall, only expiring": {input: "nnn|", stall: true, policy: "volatile-lru"},
+		"death":               {input: "nnn|"},
+		"death, with a state": {input: "nnn|", resume: true},
+		"stall, with ids":     {input: "nii|", stall: true},
+		"stall, with a state": {input: "nnn|", stall: true, resume: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			var options testserver.RedisOptions
-			if tc.policy != "" {
-				options.Args = []string{"--maxmemory", "1gb", "--maxmemory-policy", tc.policy}
-			}
-			server := testserver.StartRedis(t, options)
+			server := testserver.StartRedis(t, testserver.RedisOptions{})
 			link := startFailingLink(t, server, tc.stall)
 
-			args := []string{"submit", "--idempotent", "--skip-corrupt", "--to", "redis://" + link.addr, file(t, script(tc.input))}
+			args := []string{"submit", "--skip-corrupt", "--max-outage", "3s", "--to", "redis://" + link.addr, file(t, script(tc.input))}
 			if tc.resume {
 				args = append(args, "--resume", filepath.Join(t.TempDir(), "state"))
 			}
@@ -47,11 +38,36 @@ func TestFailedLastCheckIsReported(t *testing.T) {
 			code := run(args, std{strings.NewReader(""), io.Discard, w})
 
 			errs := w.text.String()
-			require.Equal(t, tc.exit, code, errs)
-			require.Contains(t, errs, "warning: the last check for lost jobs failed")
-			require.NotContains(t, errs, "the input is complete")
+			require.Equal(t, exitFailed, code, errs)
+			require.Contains(t, errs, "the last check for lost jobs failed")
 			require.Equal(t, 3, jobCount(server))
 		})
+	}
+}
+
+// The last check waits for a server that restarts, and the run fails only if that has lost the jobs.
+func TestLastCheckWaitsThroughAnOutage(t *testing.T) {
+	t.Parallel()
+	for _, empty := range []bool{false, true} {
+		server := testserver.StartRedis(t, testserver.RedisOptions{})
+		var refused atomic.Int64 // negative until the outage begins
+		refused.Store(-1)
+		addr := interpose.Start(t, server.Addr(), func(r interpose.Request) string {
+			if r.Words[0] == "GET" && refused.Load() >= 0 && refused.Add(1) <= 3 {
+				return "-LOADING Redis is loading the dataset in memory\r\n"
+			}
+			return r.Run()
+		})
+
+		s, errs := stepped(t, []string{"--to", "redis://" + addr, file(t, script("nnn|"))}, onceStored(t, server, 3, func() {
+			refused.Store(0)
+			if empty {
+				server.Text("FLUSHALL")
+			}
+		}))
+
+		require.Equal(t, empty, s.Exit == exitFailed, errs)
+		require.Greater(t, refused.Load(), int64(3))
 	}
 }
 

@@ -96,13 +96,6 @@ func TestSentenceNamesSignsOfMissingJobs(t *testing.T) {
 	}
 	const vanished = "; jobs may be missing because a key that tracked them vanished"
 	require.Regexp(t, vanished+"; the run failed, and the input is not complete$", sentenceAfter(func() { s.Text("FLUSHALL") }))
-
-	s.Text("CONFIG", "SET", "maxmemory-policy", "allkeys-random")
-	s.Text("CONFIG", "SET", "maxmemory", "1gb")
-	require.Regexp(t, vanished+", and jobs may be missing because the server evicted keys; the run failed, and the input is not complete$", sentenceAfter(func() {
-		s.Text("CONFIG", "SET", "maxmemory", "1")
-		s.Text("CONFIG", "SET", "maxmemory", "1gb")
-	}))
 }
 
 func TestSentenceNamesJobsThatWillNotRun(t *testing.T) {

@@ -51,7 +51,7 @@ func TestRefusedJobsAreInTheSentenceAndTheAccount(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	s.Text("CONFIG", "SET", "maxmemory", "1")
-	code, out, errs := jobsub(jsonLines(3)+"oops\n", "submit", "--to", "redis://"+s.Addr()+"?list=l")
+	code, out, errs := jobsub(jsonLines(3)+"oops\n", "submit", "--idempotent=false", "--to", "redis://"+s.Addr()+"?list=l")
 	require.Equal(t, exitFailed, code)
 	require.Regexp(t, ` corrupt=1 failed=3\n$`, out)
 	require.Equal(t, `jobsub: queued 0 jobs in Redis list "l" in T; 3 refused, 1 corrupt; the run failed, and the input is not complete`, sentenceOf(errs))

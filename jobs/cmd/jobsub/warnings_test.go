@@ -68,32 +68,6 @@ func TestAWrongSeparatorGetsAWarning(t *testing.T) {
 	require.Equal(t, 1, r.server.Int("LLEN", "mail|3"))
 }
 
-func TestAServerThatCanEvictTheQueueGetsWarnings(t *testing.T) {
-	t.Parallel()
-	server := testserver.StartRedis(t, testserver.RedisOptions{})
-	args := []string{"--to", "redis://" + server.Addr()}
-	for config, warns := range map[string]bool{"allkeys-lfu 1gb": true, "allkeys-lru 0": false, "volatile-lru 1gb": false, "noeviction 1gb": false} {
-		policy, limit, _ := strings.Cut(config, " ")
-		server.Text("CONFIG", "SET", "maxmemory-policy", policy)
-		server.Text("CONFIG", "SET", "maxmemory", limit)
-		s, errs := stepped(t, append(args, file(t, script("n"))))
-		require.Zero(t, s.Exit)
-		require.Equal(t, warns, strings.Contains(errs, "maxmemory-policy is "+policy), errs)
-		require.NotContains(t, errs, "evicted")
-	}
-
-	server.Text("FLUSHALL")
-	server.Text("CONFIG", "SET", "maxmemory-policy", "allkeys-random")
-	server.Text("CONFIG", "SET", "maxmemory", "1gb") // the loop may have ended without a limit
-	s, errs := stepped(t, append(args, file(t, script("n|"))), func() {
-		awaitJobs(t, 1, server)
-		server.Text("CONFIG", "SET", "maxmemory", "1")
-		server.Text("CONFIG", "SET", "maxmemory", "1gb")
-	})
-	require.Zero(t, s.Exit, errs)
-	require.Regexp(t, "evicted [12] keys during this run, under the policy allkeys-random", s.Targets[0].Warning)
-}
-
 func TestThePolicyIsThatOfTheQueuesMaster(t *testing.T) {
 	t.Parallel()
 	nodes := testserver.StartCluster(t)
@@ -101,8 +75,10 @@ func TestThePolicyIsThatOfTheQueuesMaster(t *testing.T) {
 	evicting.Text("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
 	evicting.Text("CONFIG", "SET", "maxmemory", "1gb")
 	for _, key := range []string{"a", "b", "c"} { // one on each master
-		_, _, errs := jobsub(oneJob, "submit", "--to", "redis://"+evicting.Addr()+"?list="+key)
-		require.Equal(t, key == "a", strings.Contains(errs, "allkeys-lru"), errs)
+		for _, mode := range []string{"--idempotent=true", "--idempotent=false"} {
+			_, _, errs := jobsub(oneJob, "submit", mode, "--to", "redis://"+evicting.Addr()+"?list="+key)
+			require.Equal(t, key == "a", strings.Contains(errs, "--allow-eviction"), errs)
+		}
 	}
 }
 

@@ -38,13 +38,13 @@ type load struct {
 const loadJobs = 200
 
 var jobsubRows = map[string]row{
-	"jobsubList":         load{target: "list", promise: atMostOnce}.run,
-	"jobsubListResume":   load{target: "list", flags: "--resume", promise: atMostOnce}.run,
-	"jobsubStreamResume": load{target: "stream", flags: "--resume", promise: atMostOnce}.run,
-	"jobsubRetries":      load{target: "list", flags: "--retries 8", promise: atLeastOnce}.run,
-	"jobsubNoRetry":      load{target: "list", ids: true, flags: "--no-retry", promise: atMostOnce}.run,
-	"jobsubIDs":          load{target: "stream", ids: true}.run,
-	"jobsubIDsResume":    load{target: "list", ids: true, flags: "--resume"}.run,
+	"jobsubList":         load{target: "list", flags: "--idempotent=false", promise: atMostOnce}.run,
+	"jobsubListResume":   load{target: "list", flags: "--idempotent=false --resume", promise: atMostOnce}.run,
+	"jobsubStreamResume": load{target: "stream", flags: "--idempotent=false --resume", promise: atMostOnce}.run,
+	"jobsubRetries":      load{target: "list", flags: "--idempotent=false --retries 8", promise: atLeastOnce}.run,
+	"jobsubNoRetry":      load{target: "list", ids: true, flags: "--idempotent=false --no-retry", promise: atMostOnce}.run,
+	"jobsubIDs":          load{target: "stream", ids: true, flags: "--idempotent=false"}.run,
+	"jobsubIDsResume":    load{target: "list", ids: true, flags: "--idempotent=false --resume"}.run,
 
 	"jobsubIdempotent":    load{target: "list", flags: "--idempotent --resume"}.run,
 	"jobsubIdempotentIDs": load{target: "stream", ids: true, flags: "--idempotent --resume"}.run,
