@@ -10,13 +10,19 @@
 // servers.
 package cluster
 
-import "errors"
+import (
+	"errors"
+	"fmt"
+)
 
 var (
 	// ErrClusterNotReady means that servers respond but none is the primary, or that no server owns
 	// the slot, as during an election or a restart. The condition is temporary, and the command was
 	// not sent.
 	ErrClusterNotReady = errors.New("cluster not ready")
+	// ErrSeveralPrimaries means that [Masters] cannot tell which of several primaries is the current
+	// one. It matches ErrClusterNotReady.
+	ErrSeveralPrimaries = fmt.Errorf("%w: several servers are primaries", ErrClusterNotReady)
 	// ErrClosed is returned by [Masters], [Sentinel] and [Refresher] after Close.
 	ErrClosed = errors.New("cluster closed")
 )
