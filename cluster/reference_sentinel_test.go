@@ -13,10 +13,12 @@ import (
 // On random answers and in every order of its addresses, Sentinel asks the same servers as its
 // reference, and finds the same master at the same time or fails in the same way.
 //
-// The Sentinels p, q and r are configured, or only the first two. They may know s. The Sentinels t and
+// The Sentinels p, q and r are configured, or only the first one or two. They may know s. The Sentinels t and
 // u belong to another deployment, and never answer. The masters are a, b and c.
 func TestSentinelAgreesWithItsReference(t *testing.T) {
-	configured := func(seed uint64) []string { return []string{"p:1", "q:1", "r:1"}[:3-oneIf(seed%3 == 0)] }
+	configured := func(seed uint64) []string {
+		return []string{"p:1", "q:1", "r:1"}[:3-oneIf(seed%3 == 0)-oneIf(seed%6 == 0)]
+	}
 
 	forEachOrder(t, 200, 9, configured, func(c *comparison) {
 		var sentinels servers[cluster.Master]
@@ -35,7 +37,7 @@ func TestSentinelAgreesWithItsReference(t *testing.T) {
 		compare := func() {
 			panics := c.oneIn(10)
 			moved.reset(panics)
-			began, addrs := time.Now(), reference.addrs()
+			began := time.Now()
 			addr, err := s.Find(c.t.Context(), true)
 			got := outcome{addr, failureOf(err), moved.reset(false), time.Since(began)}
 			agree(c, got, reference.find(began, panics))
@@ -44,8 +46,8 @@ func TestSentinelAgreesWithItsReference(t *testing.T) {
 				addr, err = s.Find(c.t.Context(), false)
 				agree(c, outcome{Found: addr, Failure: failureOf(err)}, outcome{Found: reference.cached})
 			}
-			if groups, _ := sentinels.asked(); len(groups) != 1 || !sameSet(groups[0], addrs) {
-				c.fail("asked %v, not %v", groups, addrs)
+			if groups, _ := sentinels.asked(); !slices.EqualFunc(groups, reference.asked, sameSet) {
+				c.fail("asked %v, not %v", groups, reference.asked)
 			}
 
 			time.Sleep(700 * ms) // no periodic poll is due yet
@@ -96,6 +98,7 @@ func changeReports(c *comparison, reports map[string]answer[cluster.Master], pee
 		case 1:
 			m.Addr, m.Down = oneOf(c, "a:9", "b:9"), c.oneIn(2)
 		}
+		m.RunID = oneOf(c, "", addr, addr+" restarted", addr+" restarted twice")
 		reports[addr] = randomAnswer(c, addr, m, 5)
 	}
 }
@@ -122,6 +125,10 @@ type sentinelReference struct {
 	epoch   uint64
 	cached  string
 
+	witnesses []string   // the processes that have reported that epoch
+	minority  bool       // at most half of a deployment with unconfigured members has answered
+	asked     [][]string // the Sentinels of each poll of the last find
+
 	lowerFor period // a majority reports a lower epoch
 	goneFor  period // it does so while the known master is no primary
 }
@@ -134,7 +141,12 @@ func (r *sentinelReference) addrs() []string {
 func (r *sentinelReference) find(began time.Time, movedPanics bool) outcome {
 	r.now = began
 	failed := r.cached
+	first := r.masters == nil
+	r.asked = nil
 	o := r.poll(movedPanics)
+	if first && !o.Failure.failed && r.minority {
+		o = r.poll(movedPanics)
+	}
 	o.Took = r.now.Sub(began)
 	r.ended(o.Failure)
 
@@ -149,6 +161,7 @@ func (r *sentinelReference) poll(movedPanics bool) (o outcome) {
 	voters := len(r.configured) + count(r.addrs(), func(addr string) bool { return r.learned[addr] })
 	hasMajority := func(reports []report) bool { return 2*count(reports, report.ok) > voters }
 
+	r.asked = append(r.asked, r.addrs())
 	reports := hear(&r.listener, translated(r.sentinels.of(r.addrs()...)), 2*time.Second, hasMajority)
 	r.rejectStrangers(reports)
 	r.learn(reports)
@@ -157,18 +170,22 @@ func (r *sentinelReference) poll(movedPanics bool) (o outcome) {
 		return outcome{Failure: unanswered(&r.listener, reports)}
 	}
 
+	largest := best(usable, func(a report) []int { return []int{len(a.value.Sentinels)} })[0]
+	r.minority = len(r.learned) > 0 && 2*len(usable) <= 1+len(largest.value.Sentinels)
+
 	newest := best(usable, func(a report) []int { return []int{int(a.value.Epoch)} })
 	epoch, masters := newest[0].value.Epoch, r.rank(newest)
 	down := !slices.ContainsFunc(newest, func(a report) bool { return a.value.Addr == masters[0] && !a.value.Down })
 
-	// The three cases in which a lower epoch is accepted.
+	// The four cases in which a lower epoch is accepted.
 	lower := epoch < r.epoch
 	suspect := lower && hasMajority(reports)
 	persists := r.lowerFor.lasts(suspect, r.now, time.Minute)
 	vacant := suspect && r.roles != nil && r.firstPrimary(r.masters) == ""
 	replaced := r.goneFor.lasts(vacant, r.now, 2*time.Second)
 	unchanged := len(usable) >= voters && slices.Equal(masters, r.masters)
-	if lower && !persists && !replaced && !unchanged {
+	reset := suspect && overlap(runIDs(usable), r.witnesses)
+	if lower && !persists && !replaced && !unchanged && !reset {
 		return o
 	}
 
@@ -187,10 +204,18 @@ func (r *sentinelReference) poll(movedPanics bool) (o outcome) {
 	}
 
 	r.masters, r.epoch = masters, epoch
+	r.witnesses = runIDs(newest)
 	if down {
 		o.Failure = failureOf(cluster.ErrClusterNotReady)
 	}
 	return o
+}
+
+func runIDs(reports []report) (ids []string) {
+	for _, a := range reports {
+		ids = append(ids, a.value.RunID)
+	}
+	return ids
 }
 
 // translated returns the reports with the addresses that the client can dial.

@@ -258,3 +258,19 @@ func TestSlowFindDoesNotCacheOldMaster(t *testing.T) {
 		require.Equal(t, "b:1", addr)
 	})
 }
+
+// The only Sentinel that a new client reaches may have missed a failover, so those that it names count too.
+func TestNewSentinelAsksThePeersOfAMinority(t *testing.T) {
+	for _, configured := range [][]string{{"s1:1"}, {"s1:1", "s4:1"}} {
+		synctest.Test(t, func(t *testing.T) {
+			s := &fakeSentinels{peers: []string{"s2:1", "s3:1"}}
+			s.setReplies("old 4", "new 5", "new 5")
+			finder := cluster.NewSentinel(cluster.SentinelOptions{Sentinels: configured, Ask: s.Ask})
+			defer finder.Close()
+
+			addr, err := finder.Find(t.Context(), false)
+			require.NoError(t, err)
+			require.Equal(t, "new:1", addr)
+		})
+	}
+}
