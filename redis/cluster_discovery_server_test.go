@@ -3,8 +3,6 @@ package redis
 import (
 	"context"
 	"net"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -67,20 +65,12 @@ func TestOpenSkipsPausedServer(t *testing.T) {
 	require.Equal(t, 1, b.Int("GET", "k"))
 }
 
-// loneSentinel starts a Sentinel that monitors primary as "m" at epoch 7.
-func loneSentinel(t *testing.T, primary *testserver.Redis) *testserver.Redis {
-	config := filepath.Join(t.TempDir(), "sentinel.conf")
-	text := "sentinel monitor m " + strings.Replace(primary.Addr(), ":", " ", 1) + " 1\nsentinel config-epoch m 7\n"
-	require.NoError(t, os.WriteFile(config, []byte(text), 0o600))
-	return testserver.StartRedis(t, testserver.RedisOptions{Config: config, Args: []string{"--sentinel"}})
-}
-
 // Reconfigured Sentinels report a lower epoch. The client must accept it before MaxOutage expires,
 // not after the usual minute of distrust.
 func TestRebuiltSentinelsAreFollowedWhenTheOldMasterIsDead(t *testing.T) {
 	t.Parallel()
 	a, b := standaloneServer(t), standaloneServer(t)
-	s := loneSentinel(t, a)
+	s := sentinelOf(t, a, 7)
 	c := connect(t, Options{Addrs: []string{s.Addr()}, MasterName: "m"})
 	require.NoError(t, c.Ping(bg))
 	host, port, _ := net.SplitHostPort(b.Addr())
@@ -94,7 +84,7 @@ func TestRebuiltSentinelsAreFollowedWhenTheOldMasterIsDead(t *testing.T) {
 func TestASentinelUserNeedsOnlyGetMasterAddrByName(t *testing.T) {
 	t.Parallel()
 	a := standaloneServer(t)
-	s := loneSentinel(t, a)
+	s := sentinelOf(t, a, 7)
 	s.Text("ACL", "SETUSER", "app", "on", ">pw", "+sentinel|get-master-addr-by-name")
 	o := Options{Addrs: []string{s.Addr()}, MasterName: "m", SentinelUsername: "app", SentinelPassword: "pw"}
 	require.NoError(t, connect(t, o).Do(bg, Incr("k")))
@@ -108,7 +98,7 @@ func TestASentinelUserNeedsOnlyGetMasterAddrByName(t *testing.T) {
 func TestASilentSentinelSubscriptionIsReplaced(t *testing.T) {
 	t.Parallel()
 	a := standaloneServer(t)
-	first, second := loneSentinel(t, a), loneSentinel(t, a)
+	first, second := sentinelOf(t, a, 7), sentinelOf(t, a, 7)
 	c := connect(t, Options{Addrs: []string{first.Addr(), second.Addr()}, MasterName: "m"})
 	require.NoError(t, c.Ping(bg))
 	subscribed := func(s *testserver.Redis) bool { return strings.Contains(s.Text("CLIENT", "LIST"), " sub=2 ") }

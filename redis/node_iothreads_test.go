@@ -1,9 +1,6 @@
 package redis
 
 import (
-	"os"
-	"os/exec"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -11,15 +8,16 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
+	"github.com/fdengine/fullduplex/pool"
 )
 
 func ioThreads(n string) scripted.Action {
 	return scripted.Action{Reply: scripted.AppendRequest(nil, "io-threads", n)}
 }
 
-// useValkey makes calls on three connections to a server that answers CONFIG with the given action. It
-// returns how often the server was asked.
-func useValkey(t *testing.T, version string, config scripted.Action, o Options) int {
+// withValkey runs test with a server of the given version that answers CONFIG as config says. It returns
+// how often the server was asked.
+func withValkey(t *testing.T, version string, config func() scripted.Action, test func(*testing.T, *rig)) int {
 	var asked atomic.Int32
 	server := posingAs("valkey", version)
 	server.Script = func(_ *scripted.ServerConn, req scripted.Request) scripted.Action {
@@ -27,54 +25,73 @@ func useValkey(t *testing.T, version string, config scripted.Action, o Options) 
 			return scripted.Action{}
 		}
 		asked.Add(1)
-		return config
+		return config()
 	}
-	bubble(t, server, o, func(t *testing.T, r *rig) {
-		for range 3 {
-			began := time.Now()
-			do(t, r.Client, Echo("a"))
-			require.Zero(t, time.Since(began))
-			time.Sleep(70 * time.Second) // between two idle pings: cutting one logs a warning of its own
-			r.server.CloseConns()
-			time.Sleep(time.Second)
-		}
-	})
+	bubble(t, server, Options{}, test)
 	return int(asked.Load())
 }
 
-func TestOnlyValkey910WithThreadsIsLogged(t *testing.T) {
+// A server that does not admit to I/O threads is asked once, and only a silent one delays a dial.
+func TestValkeyWithoutKnownThreadsIsUsed(t *testing.T) {
 	for name, c := range map[string]struct {
-		version       string
-		config        scripted.Action
-		asked, logged int
+		version string
+		config  scripted.Action
+		asked   int
+		delay   time.Duration
 	}{
-		"threads":    {"9.1.0", ioThreads("2"), 1, 1},
 		"one thread": {"9.1.0", ioThreads("1"), 1, 0},
 		"fixed":      {"9.1.1", ioThreads("2"), 0, 0},
 		"denied":     {"9.1.0", scripted.Refuse("NOPERM no"), 1, 0},
 		"closes":     {"9.1.0", scripted.DropBefore(), 1, 0},
-		"hangs":      {"9.1.0", scripted.Stall(), 1, 0},
+		"hangs":      {"9.1.0", scripted.Stall(), 1, time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
-			var log lockedBuffer
-			require.Equal(t, c.asked, useValkey(t, c.version, c.config, logTo(&log)))
-			require.Equal(t, c.logged, strings.Count(log.text(), "\n"), log.text())
-			require.Equal(t, c.logged, strings.Count(log.text(), `level=ERROR msg="Valkey 9.1.0 with io-threads`))
+			asked := withValkey(t, c.version, func() scripted.Action { return c.config }, func(t *testing.T, r *rig) {
+				var delay time.Duration
+				for range 3 {
+					began := time.Now()
+					do(t, r.Client, Echo("a"))
+					delay += time.Since(began)
+
+					time.Sleep(70 * time.Second)
+					r.server.CloseConns()
+					time.Sleep(time.Second)
+				}
+				require.Equal(t, c.delay, delay)
+			})
+			require.Equal(t, c.asked, asked)
 		})
 	}
 }
 
-func TestThreadsAreLoggedOnceAProcessWithoutALogger(t *testing.T) {
-	const inChild = "FULLDUPLEX_TEST_THREADS_CHILD"
-	if os.Getenv(inChild) != "" {
-		for range 2 {
-			useValkey(t, "9.1.0", ioThreads("2"), Options{})
+// The server is refused, also if its answer comes after the dial, and is used once its setting has changed.
+func TestValkey910WithThreadsIsRefused(t *testing.T) {
+	for _, delay := range []time.Duration{0, 2 * time.Second} {
+		var mended atomic.Bool
+		config := func() scripted.Action {
+			if mended.Load() {
+				return ioThreads("1")
+			}
+			late := ioThreads("2")
+			late.Delay = delay
+			return late
 		}
-		return
+
+		withValkey(t, "9.1.0", config, func(t *testing.T, r *rig) {
+			if delay > 0 {
+				do(t, r.Client, Echo("before the answer"))
+			}
+			for range 3 {
+				time.Sleep(10 * time.Second)
+				err := r.Do(bg, Echo("refused"))
+				require.ErrorContains(t, err, "set io-threads to 1")
+				require.True(t, pool.IsPermanent(err))
+			}
+			require.Zero(t, r.server.Executions("refused"))
+
+			mended.Store(true)
+			time.Sleep(10 * time.Second)
+			do(t, r.Client, Echo("served"))
+		})
 	}
-	child := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
-	child.Env = append(os.Environ(), inChild+"=1")
-	out, err := child.CombinedOutput()
-	require.NoError(t, err, "%s", out)
-	require.Equal(t, 1, strings.Count(string(out), "ERROR Valkey 9.1.0 with io-threads"), "%s", out)
 }
