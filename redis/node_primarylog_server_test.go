@@ -39,7 +39,7 @@ func TestEachChangeOfPrimaryIsLoggedOnce(t *testing.T) {
 	clients := []*Client{connect(t, o), connect(t, o)}
 	use := func() {
 		for _, c := range clients {
-			require.NoError(t, c.Set(bg, "k", "v"))
+			require.NoError(t, c.Do(bg, Set("k", "v").AllowReplay()))
 			lent, err := c.Lend(bg)
 			require.NoError(t, err)
 			lent.Close()
