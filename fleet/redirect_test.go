@@ -1,0 +1,57 @@
+//go:build unix
+
+package main
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestCurlDoesNotRepeatARedirectedRequest(t *testing.T) {
+	if _, err := exec.LookPath("curl"); err != nil {
+		t.Skip("curl is not installed")
+	}
+	var repeats atomic.Int32
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		status, _ := strconv.Atoi(r.URL.Path[1:])
+		if status == http.StatusOK {
+			repeats.Add(1)
+		}
+		w.Header().Set("Location", "/503")
+		w.WriteHeader(status)
+	}))
+	defer s.Close()
+	t.Chdir(t.TempDir())
+	require.NoError(t, os.WriteFile("options", []byte("location\ndata = a\n"), 0o600))
+	temp := t.TempDir()
+
+	for request, failsOver := range map[string]bool{
+		"303 -L -d a": false, "302 -Ld a": false, "301 --location --json {}": false, "303 -LXDELETE": false, "303 -K options": false,
+		"303 -L -d a -D headers": false, "303 -L -d a -D -": false, "303 -L -d a -D /dev/null": false,
+		"503 -L -d a": true, "307 -L -d a": true, "308 -L -d a": true, "301 -L --post301 -d a": true, "302 -L": true, "302 -LG -d a": true,
+		"503 -LXDELETE": true, "503 -K options": true, "503 -L -d a -D headers": true, "503 -L -d a -D-": true, "503 -d a -D /dev/null": true,
+	} {
+		t.Run(request, func(t *testing.T) {
+			home(t)
+			repeats.Store(0)
+			t.Setenv("TMPDIR", temp)
+			words := strings.Fields(request)
+			conf := "p = ['first', 'second']\n[models.first]\ntool = 'curl'\nargs = ['" + s.URL + "/" + words[0] + "']\n" +
+				"[models.second]\ntool = 'curl'\nargs = ['" + s.URL + "/200']\n"
+			code, _, errs := fleet(t, conf, append([]string{"lb", "p", "--", "--noproxy", "*", "-fsS"}, words[1:]...)...)
+			require.Equal(t, failsOver, repeats.Load() == 1, errs)
+			require.Equal(t, failsOver, code == 0, errs)
+			left, _ := filepath.Glob(filepath.Join(temp, "fleet-*"))
+			require.Empty(t, left)
+		})
+	}
+}
