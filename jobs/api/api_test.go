@@ -169,20 +169,20 @@ func TestOpenAPIMatchesRoutesAndSchemas(t *testing.T) {
 	}
 	require.ElementsMatch(t, served, described)
 
-	full := wire.Record{Job: wire.Job{ID: "a", Queue: "q", Payload: []byte("text"), Priority: 1, Due: moment, Tries: 1, Backoff: 1e9}}
+	full := wire.Record{Job: wire.Job{ID: "a", Queue: "\xff", Payload: []byte("text"), Priority: 1, Due: moment, Tries: 1, Backoff: 1e9}}
 	full.State = wire.Failed
 	full.Index = 1
 	full.Runs = 1
 	full.Worker = "w"
-	full.Output = []byte("o")
+	full.Output = []byte("\xff" + strings.Repeat("o", wire.ListOutput-1))
 	full.Submitted = moment
 	full.Started = moment
 	full.Ended = moment
 	full.FailingSince = moment
 	full.Errors = make([]wire.RunError, 1)
 	for name, value := range map[string]any{
-		"Record": fromRecord(&full), "Made": submitResponse{State: wire.Done}, "Page": jobPage{}, "Stats": stats{}, "Queue": queue{Oldest: moment, FailingSince: moment},
-		"Worker": worker{}, "RunError": runError{Reason: "r"}, "Limits": limits{}, "Snooze": snooze{}, "Release": holder{}, "Schedule": schedule{},
+		"Record": fromListed(&full), "Made": submitResponse{State: wire.Done}, "Page": jobPage{}, "Stats": stats{Full: "f"}, "Queue": queue{Oldest: moment, FailingSince: moment},
+		"Worker": worker{}, "RunError": runError{Reason: "r", outputNotes: outputNotes{true, true}}, "Limits": limits{}, "Snooze": snooze{}, "Release": holder{}, "Schedule": schedule{},
 		"Batch": batch{}, "BatchResults": batchResults{}, "BatchResult": batchResult{201, "a", 1, wire.Done, "e"},
 		"LeaseRequest": leaseRequest{}, "Leases": leasedJobs{}, "Renewal": renewal{}, "Result": result{}, "Failure": failure{},
 		"Changed": changed{}, "Retention": retention{}, "Job": submission{job: fromRecord(&full).job},

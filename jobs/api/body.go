@@ -115,6 +115,8 @@ func (f field) fromJSON(into reflect.Value, value []byte) error {
 	switch t := into.Type(); {
 	case t == reflect.TypeFor[json.RawMessage]():
 		into.SetBytes(value)
+	case t == reflect.TypeFor[rawText]() && value[0] == '"':
+		into.SetString(unquoteRaw(value))
 	case t == reflect.TypeFor[string]() && value[0] == '"' && utf8.Valid(value):
 		into.SetString(unquote(value))
 	case (t == reflect.TypeFor[time.Time]() || t == reflect.TypeFor[*time.Time]()) && value[0] == '"':

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"encoding/json"
 	"iter"
+	"slices"
+	"strconv"
 )
 
 // The functions in this file split JSON that [json.Valid] has accepted. They replace package json,
@@ -66,4 +68,39 @@ func unquote(quoted []byte) string {
 	var s string
 	_ = json.Unmarshal(quoted, &s) // cannot fail: the JSON was validated
 	return s
+}
+
+// rawText is a JSON string that keeps what package json would replace by U+FFFD.
+type rawText string
+
+// unquoteRaw decodes a valid JSON string. Bytes that are not UTF-8 are kept, and half a surrogate
+// pair gets the three bytes that a character with its number would have.
+func unquoteRaw(quoted []byte) string {
+	if isUnicode(quoted) {
+		return unquote(quoted)
+	}
+
+	var out []byte
+	for rest := quoted[1 : len(quoted)-1]; len(rest) > 0; {
+		if rest[0] != '\\' {
+			out, rest = append(out, rest[0]), rest[1:]
+			continue
+		}
+
+		size := 2
+		if rest[1] == 'u' {
+			size = 6
+		}
+		if !isUnicode(rest[:size]) && len(rest) >= 12 && isUnicode(rest[:12]) {
+			size = 12
+		}
+		if escape := rest[:size]; isUnicode(escape) {
+			out = append(out, unquote(slices.Concat([]byte(`"`), escape, []byte(`"`)))...)
+		} else {
+			n, _ := strconv.ParseUint(string(escape[2:]), 16, 16)
+			out = append(out, 0xed, 0x80|byte(n>>6&0x3f), 0x80|byte(n&0x3f))
+		}
+		rest = rest[size:]
+	}
+	return string(out)
 }

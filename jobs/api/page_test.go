@@ -40,7 +40,7 @@ const failedJobsScript = `frame.onload = async () => {
   const first = frame.contentDocument.body.innerText
   ;(await see(button(["a", "Retry"]))).click()
   await see(gone("a"))
-  for (const id of ["b/c", "..", "\ufffd\\u202e"]) {
+  for (const id of ["b/c", "..", "\\xff\\u202e"]) {
     ;(await see(button([id, "Delete"]))).click()
     await see(gone(id))
   }

@@ -34,7 +34,7 @@ func (s service) jobAnswer(ctx context.Context, read func(context.Context, *jobs
 	case err != nil:
 		return "", nil, err
 	case share.Held() > 0:
-		return j.State, streamed(share, func(w *jobWriter) { w.detail(j, "") }), nil
+		return j.State, streamed(share, func(w *jobWriter) { w.detail(j, false) }), nil
 	}
 	return j.State, fromDetail(j), nil
 }
@@ -64,7 +64,7 @@ func (s service) list(r *http.Request) (int, any, error) {
 	}
 	answer := jobPage{Next: p.Next, Jobs: make([]record, len(p.Jobs))}
 	for i := range p.Jobs {
-		answer.Jobs[i] = fromRecord(&p.Jobs[i])
+		answer.Jobs[i] = fromListed(&p.Jobs[i])
 	}
 	return http.StatusOK, answer, nil
 }

@@ -27,6 +27,8 @@ func param(r *http.Request, name string) string {
 
 func jobID(r *http.Request) string { return param(r, "id") }
 
+func idempotencyKey(r *http.Request) string { return r.Header.Get("Idempotency-Key") }
+
 func numberParam(r *http.Request, name string, absent uint64) (uint64, error) {
 	value := param(r, name)
 	if value == "" {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/fdengine/fullduplex/jobs/internal/text"
 	"github.com/fdengine/fullduplex/jobs/wire"
@@ -34,6 +35,9 @@ type record struct {
 	Runs   int        `json:"runs,omitempty"`
 	Worker string     `json:"worker,omitempty"`
 	Output string     `json:"output,omitempty"`
+	outputNotes
+
+	URLQueue string `json:"url_queue,omitempty"` // set if the queue's name is not UTF-8
 
 	Submitted    time.Time  `json:"submitted,omitzero"`
 	Started      time.Time  `json:"started,omitzero"`
@@ -48,6 +52,22 @@ type runError struct {
 	Worker string    `json:"worker"`
 	Output string    `json:"output"`
 	Reason string    `json:"reason,omitempty"`
+	outputNotes
+}
+
+// outputNotes tell how the field "output" differs from the stored output.
+type outputNotes struct {
+	Excerpt bool `json:"output_truncated,omitempty"` // it fills the room of a list or an error, so its start may be missing
+	Altered bool `json:"output_altered,omitempty"`   // it has U+FFFD for bytes that are not UTF-8
+}
+
+// excerpt returns the JSON form of the end of an output, which is all that lists and errors have.
+func excerpt(output []byte) (string, outputNotes) {
+	full := len(output) == wire.ListOutput
+	if full {
+		output = text.FromCharacter(output)
+	}
+	return string(output), outputNotes{full, !utf8.Valid(output)}
 }
 
 // detail is a record plus the payload and output in base64, because JSON values and strings cannot
@@ -77,15 +97,28 @@ func fromRecord(j *wire.Record) record {
 	}
 	var failures []runError
 	for _, e := range j.Errors {
-		failures = append(failures, runError{e.Run, clampDate(e.At), e.Worker, string(e.Output), e.Reason})
+		output, notes := excerpt(e.Output)
+		failures = append(failures, runError{e.Run, clampDate(e.At), e.Worker, output, e.Reason, notes})
 	}
-	return record{
+
+	r := record{
 		job:   job{j.ID, j.Queue, payload, j.Priority, clampDate(j.Due), j.Tries, toMillis(j.Backoff), toMillis(j.Timeout)},
 		URLID: escape(j.ID),
 		State: j.State, Index: j.Index, Runs: j.Runs, Worker: j.Worker, Output: string(j.Output),
 		Submitted: clampDate(j.Submitted), Started: clampDate(j.Started), Ended: clampDate(j.Ended),
 		FailingSince: clampDate(j.FailingSince), Errors: failures,
 	}
+	r.Altered = !utf8.Valid(j.Output)
+	if !utf8.ValidString(j.Queue) {
+		r.URLQueue = escape(j.Queue)
+	}
+	return r
+}
+
+func fromListed(j *wire.Record) record {
+	r := fromRecord(j)
+	r.Output, r.outputNotes = excerpt(j.Output)
+	return r
 }
 
 // escape percent-encodes a name for a path or a query.
@@ -120,6 +153,7 @@ type stats struct {
 	Retention retention `json:"retention"`
 
 	Unreachable []string `json:"unreachable"`
+	Full        string   `json:"full,omitempty"`
 }
 
 type queue struct {
@@ -151,6 +185,7 @@ type worker struct {
 func fromStats(s *wire.Stats) stats {
 	all := stats{Primary: s.Node, Term: s.Term, Nodes: s.Nodes, Queues: make([]queue, len(s.Queues)), Workers: make([]worker, len(s.Members))}
 	all.Version, all.Retention = s.Version, fromRetention(s.Retention)
+	all.Full = s.Full
 	all.Unreachable = append([]string{}, s.Unreachable...)
 	for i, q := range s.Queues {
 		_, paused := slices.BinarySearch(s.Paused, q.Name)

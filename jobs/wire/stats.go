@@ -22,6 +22,8 @@ type Stats struct {
 
 	// Unreachable are the Nodes that do not answer the primary. Servers that predate cluster version 5 report none.
 	Unreachable []string
+	// Full says why new jobs are refused, and is empty if they are not. A brief reply and older servers leave it empty.
+	Full string
 }
 
 // Queue holds a queue's current job counts and its cumulative totals. To get a rate, subtract the
@@ -53,7 +55,7 @@ type Joined struct {
 
 // AppendStats writes the reply to a GetStats.
 func AppendStats(dst []byte, s *Stats) []byte {
-	dst = resp.AppendBulkString(resp.AppendArrayHeader(dst, 11), s.Node)
+	dst = resp.AppendBulkString(resp.AppendArrayHeader(dst, 12), s.Node)
 	dst = appendTexts(resp.AppendBulkUint(dst, s.Term), s.Nodes)
 	dst = resp.AppendArrayHeader(dst, len(s.Queues))
 	for _, q := range s.Queues {
@@ -72,7 +74,7 @@ func AppendStats(dst []byte, s *Stats) []byte {
 	}
 	dst = appendTexts(appendInt(resp.AppendBulkUint(dst, s.Last), int64(s.Version)), s.Paused)
 	dst = appendInt(appendInt(dst, s.Retention.Done.Milliseconds()), s.Retention.Failed.Milliseconds())
-	return appendTexts(dst, s.Unreachable)
+	return resp.AppendBulkString(appendTexts(dst, s.Unreachable), s.Full)
 }
 
 // ReadStats reads the reply to a GetStats.
@@ -109,5 +111,6 @@ func ReadStats(frame []byte) (s Stats, err error) {
 	s.Paused = f.texts()
 	s.Retention = Retention{Done: f.duration(), Failed: f.duration()}
 	s.Unreachable = f.texts()
+	s.Full = f.text()
 	return s, asRefusal(f.close())
 }

@@ -99,22 +99,27 @@ def as_bytes(output: object) -> bytes:
     if output is None:
         return b""
     if isinstance(output, str):
-        return output.encode(errors="replace")
+        return output.encode(errors="surrogatepass")
     if isinstance(output, (bytes, bytearray, memoryview)):
         return bytes(output)
     # A retry would repeat the work. But the job may not be done either: a coroutine has not run.
     raise DoNotRetry(f"handle returned {type(output).__name__}: want bytes, str or None")
 
 
+def stored(output: bytes) -> dict:
+    """One byte too many makes the API mark the output as truncated."""
+    return {"output_base64": base64.b64encode(output[-MAX_OUTPUT - 1 :]).decode()}
+
+
 def attempt(job: dict, lost: threading.Event) -> tuple[str, dict]:
     """Calls the handler and returns the request that reports its outcome."""
     try:
         output = as_bytes(handle(base64.b64decode(job["payload_base64"]), lost))
-        return "done", {"output_base64": base64.b64encode(output[-MAX_OUTPUT:]).decode()}
+        return "done", stored(output)
     except Snooze as snooze:
         return "snooze", {"delay_ms": round(snooze.args[0] * 1000)}
     except Exception as error:
-        fields = {"output": traceback.format_exc()[-MAX_OUTPUT:], "retry": not isinstance(error, DoNotRetry)}
+        fields = {"output": traceback.format_exc()[-MAX_OUTPUT - 1 :], "retry": not isinstance(error, DoNotRetry)}
         if isinstance(error, RetryAfter):
             fields["retry_after_ms"] = round(error.args[0] * 1000)
         return "fail", fields

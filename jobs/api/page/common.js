@@ -4,25 +4,30 @@ const $ = id => document.getElementById(id)
 const HOUR = 3600e3
 const MIN_PAUSE = 2000, MAX_PAUSE = 10000 // between refreshes
 const READ_TIMEOUT = 30000 // so that a dead connection does not stop the refreshes for good
+let serverLead = 0 // how far the server's clock is ahead of ours, if that is noticeable
 let stats // the latest response of /stats
 
+const now = () => Date.now() + serverLead
+
 // modern reports whether the cluster has history, limits and rescheduling.
-const modern = () => stats?.version >= 4
+const modern = () => !stats || stats.version >= 4
+
+const STATUS = Symbol() // the key of the HTTP status in a result of ask
 
 async function ask(method, path, body) {
   const signal = method === "GET" ? AbortSignal.timeout(READ_TIMEOUT) : undefined
   // A relative URL would inherit any credentials in the page's own, which fetch rejects.
   const r = await fetch(new URL(path, location.origin + location.pathname), { method, signal, body: JSON.stringify(body) })
-  if (r.ok) return r.status === 204 ? null : r.json()
+    .catch(e => { throw Object.assign(new Error(e.message), { outage: true, method }) })
+  const lead = Date.parse(r.headers.get("Date")) + 500 - Date.now() // the header has whole seconds
+  if (path === "stats") serverLead = Math.abs(lead) > 2000 ? lead : 0
+  if (r.ok) return r.status === 204 ? null : { ...await r.json(), [STATUS]: r.status }
   const { error } = await r.json().catch(() => ({ error: `HTTP ${r.status}` }))
-  throw Object.assign(new Error(r.status === 404 ? "No such job. Its retention may have passed." : error), { status: r.status })
+  throw Object.assign(new Error(r.status === 404 ? "No such job. Its retention may have passed." : error),
+    { status: r.status, outage: r.status > 501, method })
 }
 
-// visible escapes the characters that would hide or reorder a name.
-const visible = name => name.replace(/[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu,
-  c => "\\u" + c.charCodeAt(0).toString(16).padStart(4, "0"))
-
-const plural = (n, noun) => `${n} ${noun}${n === 1 ? "" : "s"}`
+const plural = (n, noun) => `${figure(n)} ${noun}${n === 1 ? "" : "s"}`
 const figure = n => n.toLocaleString(undefined, { maximumFractionDigits: n < 10 ? 1 : 0 })
 
 function duration(ms) {
@@ -31,7 +36,7 @@ function duration(ms) {
 }
 
 function relative(time) {
-  const ms = Date.parse(time) - Date.now()
+  const ms = Date.parse(time) - now()
   return ms > 1000 ? "in " + duration(ms) : duration(-ms) + " ago"
 }
 
@@ -53,6 +58,7 @@ function element(tag, properties, ...children) {
 
 const pre = text => element("pre", {}, text)
 const label = name => element("span", {}, visible(name))
+const nameLabel = encoded => element("span", {}, shown(encoded))
 const styled = (className, text) => element("span", { className }, text)
 const td = (className, ...content) => element("td", { className }, ...content)
 
@@ -97,17 +103,29 @@ addEventListener("click", event => {
   event.stopPropagation()
 }, true)
 
-// act runs a user's action and shows the message that it returns, or its error.
 let noticeTimer
+let outageError // the error in the notice, if an outage has caused it
+
+// notify shows a message for a while, or an error until the next action.
+function notify(message = "", error) {
+  clearTimeout(noticeTimer)
+  outageError = error?.outage ? error : undefined
+  report("notice", message, error)
+  if (!error) noticeTimer = setTimeout(notify, 10000)
+}
+
+// noteRecovery takes back the error of an outage.
+function noteRecovery() {
+  if (outageError) notify(outageError.method === "GET" ? "" : "The cluster answers again. Check whether your last change has taken effect.")
+}
+
+// act runs a user's action and shows the message that it returns, or its error.
 async function act(action) {
   try {
-    const message = await action()
-    clearTimeout(noticeTimer)
-    report("notice", message || "")
-    noticeTimer = setTimeout(() => report("notice", ""), 10000)
+    notify(await action() || "")
   } catch (e) {
-    clearTimeout(noticeTimer)
-    report("notice", e.message, true)
+    notify(e.message, e)
+    e.shownAt = Date.now()
   }
   await show()
 }

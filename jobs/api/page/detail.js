@@ -5,25 +5,36 @@ let opened = "" // its url_id
 // exact decodes the stored bytes. Parsing them as JSON would round large numbers.
 function exact(base64) {
   try {
-    return new TextDecoder("utf-8", { fatal: true }).decode(Uint8Array.from(atob(base64), c => c.charCodeAt(0)))
+    return utf8.decode(Uint8Array.from(atob(base64), c => c.charCodeAt(0)))
   } catch {
     return "base64: " + base64
   }
 }
 
-function closeDetail() {
-  opened = ""
-  $("detail").hidden = true
-  for (const part of ["controls", "facts", "errors"]) fill("detail-" + part, [])
+// outputOf shows a run's output, and says how it differs from what the run wrote.
+function outputOf({ output = "", output_truncated, output_altered }) {
+  const notes = [output_truncated && "Only the last 1 KiB is kept.", output_altered && "Bytes that are not UTF-8 are shown as \ufffd."]
+  return element("div", {}, styled("dim", notes.filter(Boolean).join(" ")), pre(output))
 }
 
-async function lookUp(id) {
-  closeDetail()
+// chooseJob empties the panel, which appears when the job with that url_id has been loaded.
+function chooseJob(id) {
   opened = id
+  $("detail").hidden = true
+  $("reschedule").reset()
+  for (const part of ["controls", "facts", "errors"]) fill("detail-" + part, [])
+  writeAddress()
+}
+
+const closeDetail = () => chooseJob("")
+
+// lookUp opens a job. In an outage it stays chosen, and the next refresh that succeeds shows it.
+async function lookUp(id) {
+  chooseJob(id)
   try {
     showDetail({ id, job: await ask("GET", "job?id=" + id) })
   } catch (e) {
-    if (opened === id) closeDetail()
+    if (opened === id && !e.outage) closeDetail()
     throw e
   }
 }
@@ -36,6 +47,7 @@ async function loadDetail() {
 
 function showDetail({ id, job: j }) {
   if (!id || id !== opened) return
+  $("detail").hidden = false
   $("reschedule-save").disabled = $("reschedule-due").disabled = !modern() || j?.state !== "waiting"
   if (!j) {
     for (const b of $("detail-controls").querySelectorAll("button")) b.disabled = true
@@ -43,25 +55,24 @@ function showDetail({ id, job: j }) {
   }
   fill("detail-controls", [[jobButtons(j)]])
   fill("detail-facts", [
-    ["id", label(j.id)], ["queue", label(j.queue)], ["state", stateCell(j)], ["runs", `${j.runs || 0} of ${j.tries}`],
+    ["id", nameLabel(j.url_id)], ["queue", nameLabel(queueOf(j))], ["state", stateCell(j)], ["runs", `${j.runs || 0} of ${j.tries}`],
     ["failing since", moment(j.failing_since)], ["submitted", moment(j.submitted)], ["due", moment(j.due)],
     ["last start", moment(j.started)], ["ended", moment(j.ended)], ["priority", j.priority ? String(j.priority) : ""],
     ["timeout", j.timeout_ms ? j.timeout_ms / 1000 + " s" : ""], ["worker", j.worker && label(j.worker)],
     ["payload", j.payload_base64 && pre(exact(j.payload_base64))],
-    ["output", j.output && j.output !== j.errors?.at(-1).output && pre(j.output)],
+    ["output", j.output && j.output !== j.errors?.at(-1).output && outputOf(j)],
   ].filter(([, value]) => value))
   fill("detail-errors", (j.errors ?? []).toReversed().map(e => [
     `run ${e.run}`, element("div", {}, styled("dim", `${clock(e.at)} on ${visible(e.worker)}`),
-      element("div", { className: "bad" }, visible(e.reason ?? "")), pre(e.output)),
+      element("div", { className: "bad" }, visible(e.reason ?? "")), outputOf(e)),
   ]), modern() ? "none" : "To record errors, upgrade every node.")
-  $("detail").hidden = false
 }
 
-onSubmit("lookup", () => lookUp(encodeURIComponent($("id").value)))
+onSubmit("lookup", () => lookUp(encode($("id").value)))
 onSubmit("reschedule", async () => {
   const due = new Date($("reschedule-due").value)
   await ask("POST", "job/reschedule?id=" + opened, { due })
   return `The job is due on ${clock(due)}.`
 })
 $("close").onclick = closeDetail
-addEventListener("keydown", event => { if (event.key === "Escape") closeDetail() })
+addEventListener("keydown", event => { if (event.key === "Escape" && opened) closeDetail() })

@@ -6,47 +6,63 @@ async function submitJob() {
   formID ||= Array.from(crypto.getRandomValues(new Uint8Array(16)), b => b.toString(16).padStart(2, "0")).join("")
   const payload = new TextEncoder().encode($("new-payload").value), given = $("new-id").value, replace = $("new-replace").checked
   if (replace && !given) throw new Error("Enter the id of the job to replace.")
-  if (replace && !confirm(`Replace job ${visible(given)}? This erases its payload, output and errors.`)) return
-  const { id, state } = await ask("POST", "jobs", {
+  if (replace && !confirm(`Replace job ${shown(encode(given))}? This erases its payload, output and errors.`)) return
+  const unchanged = `Job ${shown(encode(given || formID))} already exists and is unchanged`
+  const remedy = `Choose another id, or tick "Replace an ended job" once it has ended.`
+  const { id, state, [STATUS]: status } = await ask("POST", "jobs", {
     id: given || formID, queue: $("new-queue").value, replace, request_id: replace ? formID : "",
     tries: +$("new-tries").value, timeout_ms: Math.round($("new-timeout").value * 1000),
     payload_base64: btoa(Array.from(payload, b => String.fromCharCode(b)).join("")),
-  })
+  }).catch(e => { throw e.status === 409 && !replace ? new Error(`${unchanged}: it has another queue or payload. ${remedy}`) : e })
   if (replace) formID = "" // a further replacement is a new request
-  await lookUp(encodeURIComponent(id))
-  if (["done", "failed", "canceled"].includes(state)) {
-    throw new Error(`Job ${visible(id)} already exists and will not run: its state is ${state}. Replace it, or choose another id.`)
-  }
-  return `Job ${visible(id)} is submitted. Edit the form to submit another.`
+  await lookUp(encode(id))
+  if (["done", "failed", "canceled"].includes(state)) throw new Error(`${unchanged}, and will not run: its state is ${state}. ${remedy}`)
+  if (status === 200 && given && !replace) throw new Error(`${unchanged}: its state is ${state}. ${remedy}`)
+  return `Job ${shown(encode(id))} is submitted. Edit the form to submit another.`
 }
 
-// limitsQueue finds a queue by its displayed name, which may differ from its bytes.
-const limitsQueue = () => stats?.queues.find(q => visible(q.name) === $("limits-queue").value)
+// The fields of settings show the current values as their defaults, which leaves an edited field alone.
+// Only edited fields are saved, since someone else may just have changed the others.
+const edited = new Set()
+const isEdited = field => edited.has(field) || field.value !== field.defaultValue
+const editedValue = (id, convert = Number) => isEdited($(id)) ? convert($(id).value) : undefined
 
-function fillLimits() {
-  const limits = limitsQueue()?.limits
-  $("limits-running").value = limits?.max_running || ""
-  $("limits-rate").value = limits?.max_rate || ""
+function resetForm(id) {
+  for (const field of $(id).elements) edited.delete(field)
+  $(id).reset()
+}
+
+function fillLimits(limits = stats?.queues.find(q => shown(q.url_name) === $("limits-queue").value)?.limits) {
+  $("limits-running").defaultValue = limits?.max_running || ""
+  $("limits-rate").defaultValue = limits?.max_rate || ""
+}
+
+function resetLimits(urlName, limits) {
+  resetForm("limits")
+  $("limits-queue").value = shown(urlName)
+  fillLimits(limits)
 }
 
 function editLimits(urlName) {
-  $("limits-queue").value = visible(stats.queues.find(q => q.url_name === urlName).name)
-  fillLimits()
+  resetLimits(urlName)
   $("limits-running").focus()
 }
 
 async function saveLimits() {
-  const queue = limitsQueue()?.url_name ?? encodeURIComponent($("limits-queue").value)
-  const limits = await ask("PUT", "queue/limits?queue=" + queue, { max_running: +$("limits-running").value, max_rate: +$("limits-rate").value })
-  return `Limits saved: ${describeLimits(limits) || "none"}.`
+  const queue = typed($("limits-queue").value), change = { max_running: editedValue("limits-running"), max_rate: editedValue("limits-rate") }
+  if (change.max_running === undefined && change.max_rate === undefined) return "No limit was edited."
+  const limits = await ask("PUT", "queue/limits?queue=" + queue, change)
+  resetLimits(queue, limits)
+  return `Limits saved for ${shown(queue)}: ${describeLimits(limits) || "none"}.`
 }
 
 async function saveRetention() {
-  const fields = [$("keep-done"), $("keep-failed")]
-  if (fields.some(f => +f.value < +f.defaultValue) && !confirm("A shorter retention deletes older jobs. Continue?")) return
-  const [done_ms, failed_ms] = fields.map(f => Math.round(f.value * HOUR))
+  const ids = ["keep-done", "keep-failed"]
+  const [done_ms, failed_ms] = ids.map(id => editedValue(id, hours => Math.round(hours * HOUR)))
+  if (!done_ms && !failed_ms) return "No retention was edited."
+  if (ids.some(id => +$(id).value < +$(id).defaultValue) && !confirm("A shorter retention deletes older jobs. Continue?")) return
   await ask("PUT", "retention", { done_ms, failed_ms })
-  $("retention").reset()
+  resetForm("retention")
   return "Retention saved."
 }
 
@@ -54,4 +70,5 @@ onSubmit("new", submitJob)
 onSubmit("limits", saveLimits)
 onSubmit("retention", saveRetention)
 $("new").oninput = () => { formID = "" }
-$("limits-queue").onchange = () => { if (describeLimits(limitsQueue()?.limits ?? {})) fillLimits() }
+$("limits").oninput = $("retention").oninput = event => edited.add(event.target)
+$("limits-queue").oninput = $("limits-queue").onchange = () => fillLimits()

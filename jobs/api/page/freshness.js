@@ -7,6 +7,7 @@ function showFreshness() {
   const problem = refreshError || (Date.now() > refreshDue + OVERDUE ? "The API server has not answered" : "")
   const age = refreshedAt ? `The data is stale: it is from ${clock(refreshedAt)}, ${duration(Date.now() - refreshedAt)} ago.` : "There is no data yet."
   $("stale").textContent = problem && `${age} ${problem}.`
+  document.documentElement.style.setProperty("--banner", $("stale").offsetHeight + "px")
   document.body.classList.toggle("stale", Boolean(problem))
   if (problem) report("state", "the cluster's state is unknown", true)
 }
@@ -14,9 +15,11 @@ function showFreshness() {
 // noteRefresh takes the error of a refresh that has ended, if it had one.
 function noteRefresh(error) {
   if (!error) refreshedAt = Date.now()
+  if (!error && (refreshError || refreshedAt > outageError?.shownAt + MAX_PAUSE)) noteRecovery()
   refreshError = error ? "The last refresh failed: " + error.message.replace(/\.$/, "") : ""
   refreshDue = Date.now() + MAX_PAUSE
   showFreshness()
 }
 
 setInterval(showFreshness, 1000)
+addEventListener("resize", showFreshness)

@@ -1,11 +1,27 @@
 
-// The list of jobs, with its filters, paging and bulk actions.
-const PAGE_SIZE = 100, CANCELABLE = ["waiting", "running", "failed"]
+// The list of jobs, with its filters and paging.
+const PAGE_SIZE = 100, MAX_COUNT = 1000, CANCELABLE = ["waiting", "running", "failed"]
+const MAX_SEARCHED = 50 * MAX_COUNT // waiting jobs that are read for one page of ready or delayed ones
 let cursors = [0] // the "after" of each page up to the current one
 
 function listJobs(state, queue, order, after, count) {
+  if (state === "ready" || state === "delayed") return searchWaiting(state, queue, order, after, count)
   const filter = state === "retrying" ? "retrying=true" : "state=" + state
   return ask("GET", `jobs?${filter}&queue=${queue}&order=${modern() ? order : "oldest"}&after=${after}&count=${count}`)
+}
+
+// searchWaiting picks the ready or the delayed jobs, which the server lists together.
+async function searchWaiting(state, queue, order, after, count) {
+  const jobs = [], total = countOf(state, queue)
+  for (let searched = 0, step = count; ; step = MAX_COUNT) {
+    const page = await listJobs("waiting", queue, order, after, step)
+    jobs.push(...page.jobs.filter(j => isDelayed(j) === (state === "delayed")))
+    searched += step
+    after = page.next
+    if (jobs.length > count) return { jobs: jobs.slice(0, count), next: jobs[count - 1].index }
+    if (jobs.length >= total && total < count) return { jobs, next: 0 }
+    if (!after || jobs.length === count || searched >= MAX_SEARCHED) return { jobs, next: after }
+  }
 }
 
 // loadJobs merges two lists for the default view. A cursor is a job's index, so it fits both.
@@ -20,7 +36,7 @@ async function loadJobs() {
   return { jobs, next: all.length > PAGE_SIZE || pages.some(p => p.next) ? jobs.at(-1).index : 0 }
 }
 
-const isDelayed = j => j.state === "waiting" && Date.parse(j.due) > Date.now()
+const isDelayed = j => j.state === "waiting" && Date.parse(j.due) > now()
 
 // stateCell tells apart the kinds of waiting jobs.
 function stateCell(j) {
@@ -36,7 +52,7 @@ function lastEvent(j) {
 const jobLink = (j, text) => element("a", { href: "#job=" + j.url_id }, text)
 
 function jobButtons(j) {
-  const name = visible(j.id), failed = j.state === "failed"
+  const name = shown(j.url_id), failed = j.state === "failed"
   const change = (method, path, done, question) => async id => {
     if (question && !confirm(question)) return
     await ask(method, `${path}?id=${id}`)
@@ -54,42 +70,36 @@ function jobButtons(j) {
 function showJobs({ jobs, next }) {
   const state = $("filter-state").value
   fill("jobs", jobs.map(j => [
-    jobLink(j, visible(j.id)), label(j.queue), stateCell(j), td("n", `${j.runs || 0}/${j.tries}`), lastEvent(j),
+    jobLink(j, shown(j.url_id)), nameLabel(queueOf(j)), stateCell(j), td("n", `${j.runs || 0}/${j.tries}`), lastEvent(j),
     pre(j.state === "done" && j.output ? lastLine(j.output) : errorLine(lastError(j))), [button("Details", j.url_id, lookUp), ...jobButtons(j)],
-  ]), "none")
+  ]), next ? "none so far; press Next to search on" : "none")
   $("filter-order").disabled = !modern()
   if (!modern()) $("filter-order").value = "oldest"
   $("page").textContent = "page " + cursors.length
   $("previous").disabled = cursors.length === 1
   $("next").disabled = !next
   $("next").onclick = () => turn([...cursors, next])
-  const queue = $("filter-queue").value, anyFailed = stats.queues.some(q => q.failed && (!queue || q.url_name === queue))
-  $("retry-all").disabled = !anyFailed || !["failed", "failing"].includes(state)
-  $("cancel-all").disabled = !jobs.length || !CANCELABLE.includes(state)
+  const queue = $("filter-queue").value, any = state => countOf(state, queue) > 0
+  $("retry-all").disabled = !["failed", "failing"].includes(state) || !any("failed")
+  $("run-all").disabled = !["failing", "retrying", "delayed"].includes(state) || !any(state === "delayed" ? state : "retrying")
+  $("cancel-all").disabled = ![...CANCELABLE, "ready", "delayed", "retrying"].includes(state) || !any(state)
 }
 
 function turn(to) {
   cursors = to
-  for (const id of ["previous", "next", "retry-all", "cancel-all"]) $(id).disabled = true
+  for (const id of ["previous", "next", "retry-all", "run-all", "cancel-all"]) $(id).disabled = true
+  writeAddress()
   show()
 }
 
-// chooseState lists waiting jobs in the order of their submission, and others newest first.
-function chooseState() {
-  $("filter-order").value = $("filter-state").value === "waiting" ? "oldest" : "newest"
-  turn([0])
-}
+// usualOrder lists waiting jobs in the order of their submission, and others newest first.
+const usualOrder = state => ["waiting", "ready", "delayed"].includes(state) ? "oldest" : "newest"
 
-async function bulk(verb, past, state, warning = "") {
-  const queue = $("filter-queue").selectedOptions[0]
-  if (!confirm(`${verb} every ${state} job in ${queue.value && "queue "}${queue.text}, on all pages?${warning}`)) return
-  const { count } = await ask("POST", `jobs/${verb.toLowerCase()}?state=${state}&${queue.value ? "queue=" + queue.value : "all=true"}`)
-  cursors = [0]
-  return `${past} ${plural(count, "job")}.`
+function chooseState() {
+  $("filter-order").value = usualOrder($("filter-state").value)
+  turn([0])
 }
 
 $("filter-state").onchange = chooseState
 $("filter-queue").onchange = $("filter-order").onchange = () => turn([0])
 $("previous").onclick = () => turn(cursors.slice(0, -1))
-$("retry-all").onclick = () => act(() => bulk("Retry", "Retried", "failed"))
-$("cancel-all").onclick = () => act(() => bulk("Cancel", "Canceled", $("filter-state").value, " This erases their payloads."))

@@ -67,6 +67,9 @@ func printJob(w io.Writer, j *jobs.Record) error {
 	field("worker:", text.Terminal(j.Worker))
 	for _, e := range j.Errors {
 		run := fmt.Sprintf("run %d at %s on %s", e.Run, e.At.Format(time.RFC3339), text.Terminal(e.Worker))
+		if len(e.Output) == wire.ListOutput {
+			run += fmt.Sprintf(" (the last %d bytes)", wire.ListOutput)
+		}
 		if e.Reason != "" {
 			run += ": " + text.Terminal(e.Reason)
 		}

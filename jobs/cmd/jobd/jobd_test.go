@@ -21,6 +21,7 @@ func TestInvalidFlagsAreReportedTogetherBeforeStartup(t *testing.T) {
 			"--failover is 1ms", "--tls-cert and --tls-key: open none", "--secret-file: open none", "--restore: open none",
 		},
 		"--addr 0.0.0.0:1":        {"without TLS and a secret"},
+		"--secret-file= --id 1":   {"--secret-file is empty"},
 		"--nodes 3 --id 1":        {"want at most 9, and neither --peers"},
 		"--nodes 3 --addr nobody": {"--addr: address nobody"},
 	} {
