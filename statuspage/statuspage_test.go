@@ -32,7 +32,7 @@ func TestPageIsSelfContainedAndWorksAtAnyPath(t *testing.T) {
 	page, err := io.ReadAll(get(h, "/debug/status").Body)
 	require.NoError(t, err)
 	require.Zero(t, asked, "the page itself has no numbers")
-	require.Equal(t, []string{"fetch('?stats'"}, regexp.MustCompile(`fetch\('[^']*'`).FindAllString(string(page), -1))
+	require.Equal(t, []string{"fetch(location.origin + location.pathname + '?stats'"}, regexp.MustCompile(`fetch\([^,]*`).FindAllString(string(page), -1))
 	require.NotRegexp(t, `(src|href)=|@import|url\(`, string(page))
 
 	var all map[string]struct {

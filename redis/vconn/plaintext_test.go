@@ -79,7 +79,7 @@ func TestNoPlaintextCredentialsAreSentToATLSPort(t *testing.T) {
 			Credentials: func(context.Context) (string, string, error) { return "ann", "secret", nil },
 		}},
 		{name: "Sentinel", command: "GET k", options: redis.Options{
-			Addrs: []string{addr}, MasterName: "m", SentinelPassword: "secret", TLS: new(tls.Config),
+			Addrs: []string{addr}, MasterName: "m", SentinelPassword: "secret",
 		}},
 	}
 	for behavior, serve := range ports {

@@ -32,7 +32,10 @@ func TestWaitDistinguishesServersWithEqualAddresses(t *testing.T) {
 	t.Parallel()
 	first := testserver.StartRedis(t, testserver.RedisOptions{})
 	second, _ := testserver.StartReplicated(t)
-	for name, rights := range map[string][]string{"all rights": nil, "no CLIENT": {"-client"}} {
+	for name, rights := range map[string][]string{
+		"all rights": nil, "no CLIENT": {"-client"},
+		"no INFO": {"-info"}, "no INFO or keys": {"-info", "resetkeys", "~k", "~other"}, "no INFO or channels": {"-info", "resetchannels"},
+	} {
 		for _, s := range []*testserver.Redis{first, second} {
 			s.Text(append([]string{"ACL", "SETUSER", "app", "reset", "on", ">pw", "~*", "&*", "+@all"}, rights...)...)
 		}

@@ -20,6 +20,9 @@ type Usage struct {
 	// Unavailable and Uncertain count the commands on shared connections that failed because of an
 	// outage: those that did not run, and those that may have run.
 	Unavailable, Uncertain uint64
+	// Dropped counts the commands that were given up in an outage or failover because their client had
+	// left. Those already sent may have run.
+	Dropped uint64
 	// Virtual connections that were closed for IdleTimeout, for MaxUnread, for a protocol error, and
 	// because an outage lost their command or their state.
 	ClosedIdle, ClosedUnread, ClosedInvalid, ClosedOutage uint64
@@ -38,6 +41,7 @@ type Usage struct {
 type counters struct {
 	commands, errorReplies, unavailable, uncertain atomic.Uint64
 	idle, unread, invalid, outage, dialFailures    atomic.Uint64
+	dropped                                        atomic.Uint64
 	resent                                         atomic.Uint64 // steps whose scripts got a second attempt
 }
 
@@ -73,6 +77,7 @@ func (d *Dialer) Usage() Usage {
 	u.ErrorReplies = c.errorReplies.Load()
 	u.DialFailures = c.dialFailures.Load()
 	u.Unavailable, u.Uncertain = c.unavailable.Load(), c.uncertain.Load()
+	u.Dropped = c.dropped.Load()
 	u.ClosedIdle = c.idle.Load()
 	u.ClosedUnread = c.unread.Load()
 	u.ClosedInvalid = c.invalid.Load()

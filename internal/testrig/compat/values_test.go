@@ -79,7 +79,7 @@ func TestReleasedListAndFleetFlagValuesAreAccepted(t *testing.T) {
 	write(t, dir, "ca", read(t, "", certificate.CertFile))
 	write(t, dir, "key", read(t, "", certificate.KeyFile))
 	const withFiles = "fdproxy --to rediss://127.0.0.1:1?tls-ca=ca&tls-cert=ca&tls-key=key"
-	if out, err := run(t, dir, withFiles+" --listen "+node.Addr()); strings.Contains(fmt.Sprint(out, err), "--listen:") {
+	if out, err := run(t, dir, withFiles+" --require-auth --listen "+node.Addr()); strings.Contains(fmt.Sprint(out, err), "--listen:") {
 		f.add("%s", withFiles)
 	}
 	f.check(t, "values.txt")
