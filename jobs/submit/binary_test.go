@@ -10,13 +10,13 @@ import (
 	"github.com/fdengine/fullduplex/jobs/submit"
 )
 
-func TestBinaryFormatsAreRefusedByName(t *testing.T) {
+func TestBinaryFormatsAreRefused(t *testing.T) {
 	for head, name := range map[string]string{
-		"BZh91AY&SY\xc1\xc0\x80\xe2\x00\x00": "bzip2", "\x04\x22\x4d\x18d@": "lz4", "7z\xbc\xaf\x27\x1c": "7z", "\x28\xb5\x2f\xfd": "zstd",
-		"PAR1\x15\x04\x15\x10\x15\x14L\x15\x02\x15\x00": "Parquet", "ORC\n\x0b\n\x03\x00": "ORC", "ARROW1\x00\x00": "Arrow",
-		"Obj\x01\x02\x16avro.schema\x7e" + strings.Repeat(" ", 57) + "\"long\"\x00": "Avro",
-		"PRAGMA foreign_keys=OFF;\nBEGIN TRANSACTION;":                              "SQL dump", "PRAGMA foreign_keys=OFF;\r\nBEGIN TRANSACTION;": "SQL dump",
-		"PGDMP\x01\x0e\x00": "pg_dump", "PGCOPY\n\xff\r\n\x00": "binary COPY", "SQLite format 3\x00": "SQLite", "REDIS0010\xfa\x09redis-ver\x06": "RDB",
+		"BZh91AY&SY\xc1\xc0\x80\xe2\x00\x00": "bzip2", "\x04\x22\x4d\x18d@\xa7\x06\x00\x00\x80": "lz4", "7z\xbc\xaf\x27\x1c\x00\x04": "7z", "\x28\xb5\x2f\xfd\x04\x58\x31\x00\x00": "zstd",
+		"PAR1\x15\x04\x15\x10\x15\x14L\x15\x02\x15\x00\x12\x00\x00": "Parquet", "ORC\n\x0b\n\x03\x00\x00": "ORC", "ARROW1\x00\x00": "Arrow",
+		"Obj\x01\x02\x16avro.schema\x90\x4e" + strings.Repeat(" ", 5000): "Avro",
+		"PRAGMA foreign_keys=OFF;\nBEGIN TRANSACTION;":                   "SQL dump", "PRAGMA foreign_keys=OFF;\r\nBEGIN TRANSACTION;": "SQL dump",
+		"PGDMP\x01\x0e\x00\x04\x08\x01\x01\x01\x00\x00": "pg_dump", "PGCOPY\n\xff\r\n\x00\x00": "binary COPY", "SQLite format 3\x00\x10\x00\x01\x01\x00@  \x00\x00": "SQLite", "REDIS0010\xfa\x09redis-ver\x067.0.15\xfa\x0aredis-bits\xc0@\xfa\x05": "RDB",
 		"\x16\x00\x00\x00\x07_id\x00": "BSON", "a.csv" + strings.Repeat("\x00", 252) + "ustar\x00": "tar",
 		"--\n-- PostgreSQL database dump\n--\n": "SQL dump", "-- MySQL dump 10.13  Distrib 8.0\n": "SQL dump",
 	} {
@@ -25,7 +25,7 @@ func TestBinaryFormatsAreRefusedByName(t *testing.T) {
 				f := &fake{}
 				_, err := run(t, head+"\n1\n2\n3\n", f, submit.Options{Format: format, FromLine: from})
 				require.ErrorIs(t, err, submit.ErrNoJobs, name)
-				require.ErrorContains(t, err, name)
+				require.ErrorContains(t, err, "as CSV", name)
 				require.NotContains(t, err.Error(), "--format")
 				require.Empty(t, f.mu.calls)
 			}

@@ -41,7 +41,7 @@ func TestReleasedSubmitFlagValuesAreAccepted(t *testing.T) {
 		"--maybe list", "--maybe resend",
 		"--rate 0", "--rate 0.5", "--rate 1e9", "--window 1", "--window 1048576",
 		"--retries 0", "--retries 1000", "--max-line 268435456", "--max-outage 1ms", "--drain 0s")
-	write(t, dir, "table", "id\tpayload\na\tb\n")
+	write(t, dir, "table", "id\tpayload\nx\ty\n")
 	f.addAccepted(t, dir, "jobsub submit --dry-run --to embedded: table %s", "jobsub submit",
 		"--format tsv", "--format csv", "--format csv --delimiter tab --header-line 1",
 		`--format tsv --columns a,b --payload ["${a:text}","${b:text?}"]`, "--format tsv --due-column payload --skip-corrupt",

@@ -29,13 +29,13 @@ func TestColumnsNameATableWithoutAHeader(t *testing.T) {
 		{"f.tsv --columns a", "x,y\n\n# z\n", `{"a":"x,y"}{"a":"# z"}`, "", 0},
 		{"f.csv --columns a", "x|y\nz\n", `{"a":"x|y"}{"a":"z"}`, "", 0},
 		{"f.csv --columns a,b", "Title,\n\nid,name\n1,x\n", `{"a":"Title","b":""}{"a":"id","b":"name"}` + x, "", 0},
-		{`f.csv --columns a,b --id-column A --payload ["${a:int}"]`, "1,x\n1,y\n2,z\n", "[1][2]", "known=1", 0},
+		{`f.csv --columns a,b --id-column A --keep-first --payload ["${a:int}"]`, "1,x\n1,y\n2,z\n", "[1][2]", "known=1", 0},
 		{"f.csv --columns a,b", "", "", "", 0},
-		{"f.csv --columns a,b", "A,B\n1,x\n", `{"a":"A","b":"B"}` + x, "line 1 equals the names of --columns", 0},
-		{"f.csv --columns a", "1\na\n", `{"a":"1"}{"a":"a"}`, "line 2 equals the names of --columns", 0},
+		{"f.csv --columns a,b", "A,B\n1,x\n", x, "line 1: it has the names of the columns", 1},
+		{"f.csv --columns a", "1\na\n", `{"a":"1"}`, "line 2: it has the names of the columns", 1},
 		{"f.csv --columns a,b --from-line 2", "a,b\n1,x\n", x, "", 0},
 		{"f.csv --columns a", "1;x\n2;y\n", `{"a":"1;x"}{"a":"2;y"}`, "--delimiter", 0},
-		{"f.csv --columns a,b", "All users,\n1,x\n", `{"a":"All users","b":""}` + x, "line 1 has only one value and may be a title", 0},
+		{"f.csv --columns a,b", "All users,\n1,x\n", x, "line 1: it has only one value, like a title", 1},
 		{"f.csv --columns a,b", "1, x\n", `{"a":"1","b":" x"}`, "a space after each delimiter", 0},
 		{"f.csv --columns a,b", "Title\n1,x\n", x, "line 1: wrong number of fields: 1, but --columns has 2", 1},
 		{"f.csv --columns a,b", "1,x,p\n2,y,p;q\n", "", "3, but --columns has 2", 1},
@@ -139,7 +139,7 @@ func TestExistingStateKeepsItsHeader(t *testing.T) {
 		s.Text("FLUSHALL")
 		path := filepath.Join(t.TempDir(), "state")
 		args := []string{"submit", "--to", "redis://" + s.Addr() + "?list=l", "--resume", path, namedFile(t, "in.csv", c.table)}
-		code, _, errs := jobsub("", append(args, c.first, "--limit", "1")...)
+		code, _, errs := jobsub("", append(args, c.first, "--as-is", "--limit", "1")...)
 		require.Zero(t, code, errs)
 		for _, mode := range []string{"--dry-run", "--verify"} {
 			code, _, errs = jobsub("", append(args, mode)...)

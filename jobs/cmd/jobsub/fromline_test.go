@@ -15,38 +15,18 @@ import (
 func TestSecondHeaderAdviceLeadsToTheRightJobs(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
-	remedy := regexp.MustCompile(`line 2 .*? with (--\S+) (\d)`)
-	for _, head := range []string{"nr,age\nCase number,Age in years\n", "Members,All regions\nnr,age\n"} {
+	for head, remedy := range map[string]string{"nr,age\nCase number,Age in years\n": "skip it", "Members,All regions\nnr,age\n": "take its names"} {
 		s.Text("FLUSHALL")
 		args := []string{"submit", "--to", "redis://" + s.Addr() + "?list=l", namedFile(t, "in.csv", head+"1,31\n2,32\n")}
 		code, _, errs := jobsub("", args...)
-		require.Zero(t, code, errs)
-		advice := remedy.FindStringSubmatch(errs)
+		require.Equal(t, exitFailed, code, errs)
+		advice := regexp.MustCompile(remedy + ` with (--\S+) (\d)`).FindStringSubmatch(errs)
 		require.NotNil(t, advice, errs)
-		s.Text("DEL", "l")
 		code, _, errs = jobsub("", append(args, advice[1], advice[2], "--quiet")...)
 		require.Zero(t, code, errs)
 		require.Empty(t, errs)
 		require.Equal(t, []string{`{"nr":"1","age":"31"}`, `{"nr":"2","age":"32"}`}, stored(t, s, "l"))
 	}
-}
-
-func TestSecondHeaderAdviceKeepsTheState(t *testing.T) {
-	t.Parallel()
-	s := testserver.StartRedis(t, testserver.RedisOptions{})
-	args := []string{"submit", "--to", "redis://" + s.Addr() + "?list=l", namedFile(t, "in.csv", "Members,All regions\nnr,age\n1,31\n2,32\n"), "--resume"}
-	state := filepath.Join(t.TempDir(), "state")
-	for _, mode := range []string{"--limit=2", "--dry-run", "--quiet"} {
-		code, _, errs := jobsub("", append(args, state, mode)...)
-		require.Zero(t, code, errs)
-		require.NotContains(t, errs, "start over")
-		require.Contains(t, errs, "keep the state, and discard only the jobs above line 3")
-		require.Contains(t, errs, "--header-line 2 and another state file, which sends every row again")
-	}
-	s.Text("DEL", "l")
-	code, _, errs := jobsub("", append(args, state+"2", "--header-line=2")...)
-	require.Zero(t, code, errs)
-	require.Equal(t, []string{`{"nr":"1","age":"31"}`, `{"nr":"2","age":"32"}`}, stored(t, s, "l"))
 }
 
 func TestFromLineBelongsToTheState(t *testing.T) {

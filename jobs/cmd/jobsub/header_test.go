@@ -144,21 +144,20 @@ func TestStateFindsItsHeaderWhateverTheRules(t *testing.T) {
 	}
 }
 
-func TestOneColumnWarnsOnceOfARowThatIsNoData(t *testing.T) {
+func TestOneColumnHasNoJobForARowThatIsNoData(t *testing.T) {
 	t.Parallel()
 	for rows, warning := range map[string]string{
-		"id 1 id 2 id": "line 3 equals the header", "id 1 \ufeff\"id\" 2 3": "line 3 equals the header", "id 1 2 3 (3~rows)": "line 5 looks like a row count",
-		"id 1 (1~row) id 2": "line 3 looks like a row count", "id 1 2 3 (3~rows~affected)": "row count", "id 1 2 3 3~rows~in~set~(0.00~sec)": "row count",
+		"id 1 id 2 3": "line 3: it has the names", "id 1 \ufeff\"id\" 2 3": "line 3: it has the names", "id 1 2 3 (3~rows)": "line 5: it looks like the row count",
+		"id 1 (1~row) 2 3": "line 3: it looks like the row count", "id 1 2 3 (3~rows~affected)": "row count", "id 1 2 3 3~rows~in~set~(0.00~sec)": "row count",
 		"id 1 2 3 3~rows~selected.": "row count", "id 1 2 3 3~rows~of~seats": "", "id,n 1,2 3,4 5,6 (3~rows),7": "",
 	} {
 		code, out, errs := submitTable(rows, "--dry-run", "--header-line=1")
-		require.Zero(t, code, errs)
-		require.Contains(t, out, " jobs=4 ")
+		require.Equal(t, warning == "", code == exitDone, errs)
+		require.Contains(t, out, map[bool]string{true: " jobs=4 ", false: " jobs=3 "}[warning == ""])
 		require.Contains(t, errs, warning)
-		require.Equal(t, min(len(warning), 1), strings.Count(errs, `\copy`), "%s: %s", rows, errs)
 	}
 	_, _, errs := submitTable("1 (1~row)", "--dry-run", "--columns=id")
-	require.Contains(t, errs, "line 2 looks like a row count")
+	require.Contains(t, errs, "line 2: it looks like the row count")
 	_, _, errs = submitTable("id id 1", "--dry-run", "--header-line=1", "--from-line=3")
 	require.Empty(t, errs)
 }
@@ -166,8 +165,8 @@ func TestOneColumnWarnsOnceOfARowThatIsNoData(t *testing.T) {
 func TestNullWithADoubledBackslashIsReported(t *testing.T) {
 	t.Parallel()
 	code, _, errs := submitTable(`id,name 1,\\N 2,\\N`, "--dry-run")
-	require.Zero(t, code, errs)
-	require.Equal(t, 1, strings.Count(errs, `has \\N, which probably means NULL`), errs)
+	require.Equal(t, exitFailed, code, errs)
+	require.Equal(t, 2, strings.Count(errs, "probably means NULL"), errs)
 	_, _, errs = submitTable(`id,n 1,\\N`, "--dry-run", `--payload="${n:int}"`)
 	require.Contains(t, errs, `\N or NULL probably means NULL`)
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestBullMQWarnsOnceOfARoundedIntegerInJSON(t *testing.T) {
+func TestBullMQGetsNoRoundedIntegerFromJSON(t *testing.T) {
 	t.Parallel()
 	r := newFrameworkRig(t, "bullmq")
 	const input = `{"id":"a1","payload":{"id":"1234567890123456789"}}
@@ -18,11 +18,14 @@ func TestBullMQWarnsOnceOfARoundedIntegerInJSON(t *testing.T) {
 		"--format ndjson": "line 2: ", "--format ndjson --raw": "line 2: ", "--format json": "element 2: ", "--format json --raw": "element 2: ",
 		"--format lines": "",
 	} {
-		r.inEachMode(input, strings.Fields(flags), func(errs string) {
-			require.Equal(t, min(1, len(want)), strings.Count(errs, "rounds"), errs)
+		for _, mode := range []string{"--dry-run", "--json"} {
+			r.server.Text("FLUSHALL")
+			code, _, errs := jobsub(input, append(strings.Fields("submit "+mode+" "+flags), "--to", r.to)...)
+			require.Equal(t, want == "", code == exitDone, errs)
 			if want != "" {
-				require.Regexp(t, want+".* rounds the integer 1234567890123456789, .* as strings", errs)
+				require.Regexp(t, want+"the integer 1234567890123456789 .* as strings", errs)
+				require.LessOrEqual(t, len(r.jobs()), 1)
 			}
-		})
+		}
 	}
 }

@@ -16,7 +16,7 @@ func TestTableFindsHeaderOrExplainsAmbiguity(t *testing.T) {
 		{"ID,Id\n7,8\n", "id", `the column "id" may be "ID" or "Id"`},
 		{"a,,b\n7,8,9\n", "_", `no column "_"`},
 		{"# exported\n# today\nsku\nab\n", "sku", `ab{"sku":"ab"}`},
-		{"```csv\nsku\nab\n```\n", "sku", `line 1 has no column "sku", but line 2 has`},
+		{"```csv\nsku\nab\n```\n", "sku", `ab{"sku":"ab"}`},
 		{"Details,Values\nid,name\nab,c\n", "id", `line 1 has no column "id", but line 2 has`},
 		{"n\n\n1\n2\n", "", `{"n":"1"}{"n":"2"}`},
 		{"mail\na@b.c\n\nd@e.f\n", "", `{"mail":"a@b.c"}{"mail":"d@e.f"}`},

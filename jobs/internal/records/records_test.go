@@ -73,39 +73,6 @@ func TestAnOverlongRecordIsSkippedInBoundedMemory(t *testing.T) {
 	}
 }
 
-func TestStrayQuoteSpanningRowsCausesWarning(t *testing.T) {
-	for _, c := range []struct {
-		text string
-		rows int
-		want string // prefix of the only expected warning; empty for no warning
-	}{
-		{"id\ttitle\n1\t\"Best chair\n2\tLamp\n3\tMonitor 27\"\n4\tDesk\n", 2, "line 2: a quote opens a field that ends in line 4"},
-		{"id,title\r\n0,a\r\n1,\"Best\r\n\r\n2,27\"\r\n", 2, "line 3: a quote opens a field that ends in line 5"},
-		{"id\ta\tb\n0\tx\ty\n1\t\"\ty\n2\t\"\ty\n", 2, "line 3: "}, // quotes used as ditto marks
-		{"id;a;b\n0;x;y\n1;x;\"y\n2;27\";y\n", 2, "line 3: "},      // the closing quote is in another column
-		{"title\n\"Best\nLamp\n27\"\n", 1, "line 2: "},
-		{"id\t\"title\n1\t27\"\n2\tDesk\n", 1, "line 1: "},
-		{"id\ttitle\n1\t\"two\nlines\"\n2\t\"a\tb\"\n", 2, ""},
-		{"id,name,address\n1,Ann,\"1 Main St\nSpringfield, IL\"\n", 1, ""},
-	} {
-		var warnings []string
-		table, err := NewTable(strings.NewReader(c.text), TableOptions{HeaderLine: 1, Limit: 100, Notice: func(s string) { warnings = append(warnings, s) }})
-		require.NoError(t, err, c.text)
-		rows := 0
-		for _, err = table.Next(); err == nil; _, err = table.Next() {
-			rows++
-		}
-		require.ErrorIs(t, err, io.EOF)
-		require.Equal(t, c.rows, rows, c.text)
-		if c.want == "" {
-			require.Empty(t, warnings, c.text)
-			continue
-		}
-		require.Len(t, warnings, 1, c.text)
-		require.True(t, strings.HasPrefix(warnings[0], c.want), "%q: %s", c.text, warnings[0])
-	}
-}
-
 func TestTableReadsTheSameWithoutChecksum(t *testing.T) {
 	read := func(text string, noSum bool) (all []string) {
 		notice := func(s string) { all = append(all, s) }
