@@ -34,7 +34,7 @@ func (e *Evidence) InFlight() ([]lanelog.Job, error) {
 	if err != nil {
 		return nil, err
 	}
-	return lanelog.Replay(func(yield func(lanelog.Entry, error) bool) {
+	jobs, err := lanelog.Replay(func(yield func(lanelog.Entry, error) bool) {
 		for r, err := range e.j.records() {
 			entry := lanelog.Entry{Fields: r.lanes}
 			if resent := r.resent.Union(r.resentInDoubt); len(resent.r) > 0 {
@@ -45,6 +45,11 @@ func (e *Evidence) InFlight() ([]lanelog.Job, error) {
 			}
 		}
 	}, func(line int64) bool { return e.j.past.Doubt(line) && !lost.Has(line) })
+
+	for i := range jobs {
+		jobs[i].MayBeDropped = e.j.past.Held.Has(jobs[i].Line)
+	}
+	return jobs, err
 }
 
 // LoadInFlight is like [Evidence.InFlight] for a state file that it neither locks nor changes. past must

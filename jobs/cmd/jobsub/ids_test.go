@@ -1,10 +1,13 @@
 package main
 
 import (
+	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/interpose"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
@@ -42,6 +45,33 @@ func TestAFrameworkThatDropsAReusedIDFailsTheRun(t *testing.T) {
 		require.Equal(t, len(r.jobs()) == 1, s.Exit == exitFailed, errs)
 		require.Equal(t, r.hash != "", s.Failed == 1, errs)
 	})
+}
+
+// The lane counts a job that the framework has dropped, so it cannot settle one with a reused id.
+func TestAReusedIDInFlightIsNotSettledAsStored(t *testing.T) {
+	t.Parallel()
+	r := newFrameworkRig(t, "asynq")
+	var silent atomic.Bool
+	silent.Store(true)
+	addr := interpose.Start(t, r.server.Addr(), func(request interpose.Request) string {
+		reply := request.Run()
+		if silent.Load() && strings.Contains(strings.Join(request.Words, " "), "<2>") {
+			return ""
+		}
+		return reply
+	})
+	input, _ := markedJobs(2, func(int) string { return `,"id":"same"` })
+	args := append(resuming(t, input), "--to", "redis://"+addr+"?asynq=mail&task=deliver")
+	s, errs := submitForSummary(t, append(args, "--max-outage", "2s")...)
+	require.Positive(t, s.Maybe, errs)
+	silent.Store(false)
+
+	s, errs = submitForSummary(t, args...)
+	require.Equal(t, []int64{exitFailed, 1}, []int64{int64(s.Exit), s.Maybe}, errs)
+	s, errs = submitForSummary(t, append(args, "--maybe", "resend")...)
+	require.Equal(t, exitFailed, s.Exit, errs)
+	require.Contains(t, errs, "--keep-first")
+	require.Equal(t, []string{"<1>"}, r.marks())
 }
 
 func TestGeneratedIDsTellFilesOfOneNameApart(t *testing.T) {

@@ -45,6 +45,9 @@ func Decide(jobs []Job, lanes map[string]lanetrace.Record) []Verdict {
 		default:
 			verdicts[i] = NotAppended
 		}
+		if verdicts[i] == Appended && j.MayBeDropped {
+			verdicts[i] = Unknown
+		}
 	}
 	return verdicts
 }

@@ -66,7 +66,7 @@ func TestLaterRecordsOverrideAPlan(t *testing.T) {
 	is := func(lines ...int64) func(int64) bool {
 		return func(line int64) bool { return slices.Contains(lines, line) }
 	}
-	require.Equal(t, []Job{{2, "t", "l", 1, false}, {3, "t", "k", 3, false}}, replay(t, []Entry{
+	require.Equal(t, []Job{{2, "t", "l", 1, false, false}, {3, "t", "k", 3, false, false}}, replay(t, []Entry{
 		{Fields: []string{"A,p,1-3", "A,a,t,k,0,1"}},
 		{Resent: is(1, 2), Fields: []string{"B,p,2"}},
 		{Fields: []string{"B,a,t,l,0,2"}},

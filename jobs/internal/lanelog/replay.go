@@ -17,6 +17,8 @@ type Job struct {
 	Target, Key string // empty if no batch with the line was about to be sent
 	Position    int64
 	Excluded    bool // the job was refused, or failed without a position
+	// MayBeDropped means that the job may have been dropped for its id, which a lane counts as appended.
+	MayBeDropped bool
 }
 
 // Entry is one record of the journal.
