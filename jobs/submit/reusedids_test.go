@@ -8,8 +8,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
+// The garbage collector lets the heap grow to twice the live data.
 func TestStoredIDsTakeAtMost24BytesEach(t *testing.T) {
-	const n = 500_000
+	const n = 1_000_000
 	var s storedIDs
 	random := rand.New(rand.NewPCG(1, 2))
 	for range n {
@@ -18,9 +19,9 @@ func TestStoredIDsTakeAtMost24BytesEach(t *testing.T) {
 
 	size := unsafe.Sizeof(*s.buckets)
 	for _, bucket := range s.buckets {
-		size += uintptr(cap(bucket)) * unsafe.Sizeof(idDigest{})
+		size += uintptr(cap(bucket)) * unsafe.Sizeof(bucket[0])
 	}
-	require.LessOrEqual(t, int(size), 24*n)
+	require.LessOrEqual(t, 2*int(size), 24*n)
 }
 
 func TestAnIDThatIsStoredAgainReplacesItsData(t *testing.T) {
