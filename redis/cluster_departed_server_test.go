@@ -75,7 +75,8 @@ func TestClientStaysWhenItsMasterJoinsAnotherCluster(t *testing.T) {
 	for name, listed := range map[string]bool{"two nodes": true, "the map has no replica yet": false} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			departing, heir, other := foundCluster(t), clusterNode(t), foundCluster(t)
+			departing, heir := foundCluster(t), clusterNode(t)
+			other := foundCluster(t)
 			joinAsReplica(t, heir, departing)
 			if listed {
 				awaitListed(t, heir, departing)

@@ -41,7 +41,7 @@ func (g *streamGroup) sharedOrigin() *stream.Origin {
 		return from
 	}
 
-	keyMayMove := client.sharded && len(client.hooks.interceptors()) > 0
+	keyMayMove := len(client.hooks.interceptors()) > 0 && len(client.backend.primaries()) > 1
 	if !keyMayMove {
 		from.Conn = client.backend.primaryOf([]byte(g.key)).directConn()
 	}
