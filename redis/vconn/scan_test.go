@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
@@ -71,4 +72,25 @@ func TestScanFailsOnAnotherServerProcess(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestKeyScanFailsAfterAClusterFailover(t *testing.T) {
+	t.Parallel()
+	nodes, d := testserver.StartCluster(t, "--cluster-node-timeout", "60000"), &Dialer{FindCluster: true, ErrorReplies: true}
+	t.Cleanup(func() { _ = d.Close() })
+	slot := int(cluster.Slot([]byte("h")))
+	master := nodes.Master(slot)
+	master.Text("EVAL", "for i = 1, 2000 do redis.call('HSET', KEYS[1], i, 1) end return 'OK'", "1", "h")
+	c := dial(t, d, nodes.Addrs()[0])
+	twoPages := func() string {
+		next := scanPage(c, "HSCAN h", scanPage(c, "HSCAN h", "0"))
+		require.Regexp(t, `^[1-9]\d*$`, next)
+		return next
+	}
+	next := twoPages()
+
+	nodes.Replica(master).Text("CLUSTER", "FAILOVER")
+	eventually(t, "the demotion", func() bool { return strings.Contains(master.Text("INFO", "replication"), "role:slave") })
+	require.Contains(t, scanPage(c, "HSCAN h", next), "scan interrupted")
+	twoPages()
 }
