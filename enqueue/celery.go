@@ -20,6 +20,8 @@ type CeleryOptions struct {
 	// VisibilityTimeout is the shortest visibility_timeout in the workers' broker_transport_options; default
 	// one hour. A job that is due further ahead is refused, because Celery would run it several times.
 	VisibilityTimeout time.Duration
+	// Remember stores a job with a stated ID at most once in that time; see [Job.ID].
+	Remember time.Duration
 	// Producer has the options for replicas, order, memory and timeouts. Leave Key and Left unset.
 	Producer redis.ProducerOptions
 }
@@ -34,5 +36,5 @@ func NewCelery(c *redis.Client, o CeleryOptions) (*Producer, error) {
 		Queue: o.Queue, KeyPrefix: o.KeyPrefix, Priority: o.Priority, PrioritySep: o.PrioritySep,
 		VisibilityTimeout: o.VisibilityTimeout, VisibilityOption: "CeleryOptions.VisibilityTimeout",
 	})
-	return newProducer(c, q, err, o.Producer, nil)
+	return newProducer(c, q, err, o.Remember, o.Producer, nil)
 }

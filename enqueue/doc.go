@@ -4,7 +4,7 @@
 //
 // # Enqueuing
 //
-// Make one [Producer] for each queue, with [NewSidekiq], [NewCelery], [NewAsynq], [NewBullMQ] or
+// Make a [Producer] with [NewSidekiq], [NewCelery], [NewAsynq], [NewBullMQ] or
 // [NewRQ], and share it between goroutines:
 //
 //	p, err := enqueue.NewSidekiq(c, enqueue.SidekiqOptions{Queue: "mail"})
@@ -14,13 +14,15 @@
 //	defer p.Shutdown(ctx)
 //	id, err := p.Enqueue(ctx, enqueue.Job{Task: "Deliver", Args: []any{42, "welcome"}})
 //
-// To add many jobs from one goroutine, use [Producer.EnqueueAsync] and then [Producer.Shutdown].
+// [Job.Queue] sends a job to another queue. To add many jobs from one goroutine, use
+// [Producer.EnqueueAsync] and then [Producer.Shutdown].
 //
 // # Errors
 //
 // A [Job] that the framework cannot express fails unsent with a [*FieldError]. With asynq, BullMQ and
-// RQ, the id of a job that the framework still holds is [ErrExists]. Sidekiq and Celery add such a
-// job again. All other errors, and the limits of the guarantee, are those of [redis.ListProducer].
+// RQ, the id of a job that the framework still holds is [ErrExists]. With the option Remember, so is any
+// id that was stored within that time, in all five frameworks. All other errors, and the limits of the
+// guarantee, are those of [redis.ListProducer].
 //
 // # Limits
 //

@@ -28,7 +28,7 @@ var (
 // framework describes the queue "mail" of one framework.
 type framework struct {
 	name string
-	open func(c *redis.Client, queue string, o redis.ProducerOptions) (*enqueue.Producer, error)
+	make func(c *redis.Client, queue string, remember time.Duration, o redis.ProducerOptions) (*enqueue.Producer, error)
 
 	list, sorted string // the keys of the immediate jobs, and of the due ones if those have their own
 	fifoFromHead bool   // workers take jobs from the head of the list
@@ -39,35 +39,39 @@ type framework struct {
 
 var (
 	sidekiq = framework{name: "sidekiq", list: "queue:mail", sorted: "schedule", rights: "lpush zadd sadd",
-		open: func(c *redis.Client, queue string, o redis.ProducerOptions) (*enqueue.Producer, error) {
-			return enqueue.NewSidekiq(c, enqueue.SidekiqOptions{Queue: queue, Producer: o})
+		make: func(c *redis.Client, queue string, remember time.Duration, o redis.ProducerOptions) (*enqueue.Producer, error) {
+			return enqueue.NewSidekiq(c, enqueue.SidekiqOptions{Queue: queue, Remember: remember, Producer: o})
 		}}
 	celery = framework{name: "celery", list: "mail", rights: "lpush",
-		open: func(c *redis.Client, queue string, o redis.ProducerOptions) (*enqueue.Producer, error) {
-			return enqueue.NewCelery(c, enqueue.CeleryOptions{Queue: queue, VisibilityTimeout: math.MaxInt64, Producer: o})
+		make: func(c *redis.Client, queue string, remember time.Duration, o redis.ProducerOptions) (*enqueue.Producer, error) {
+			return enqueue.NewCelery(c, enqueue.CeleryOptions{Queue: queue, VisibilityTimeout: math.MaxInt64, Remember: remember, Producer: o})
 		}}
 	asynq = framework{name: "asynq", list: "asynq:{mail}:pending", sorted: "asynq:{mail}:scheduled", hashPrefix: "asynq:{mail}:t:",
 		rights: "hlen hset del lpush zadd sadd",
-		open: func(c *redis.Client, queue string, o redis.ProducerOptions) (*enqueue.Producer, error) {
-			return enqueue.NewAsynq(c, enqueue.AsynqOptions{Queue: queue, Producer: o})
+		make: func(c *redis.Client, queue string, remember time.Duration, o redis.ProducerOptions) (*enqueue.Producer, error) {
+			return enqueue.NewAsynq(c, enqueue.AsynqOptions{Queue: queue, Remember: remember, Producer: o})
 		}}
 	bullmq = framework{name: "bullmq", list: "{bull}:mail:wait", sorted: "{bull}:mail:delayed", hashPrefix: "{bull}:mail:",
 		rights: "hlen hset del lpush zadd hmget llen xadd xtrim zrange zcount",
-		open: func(c *redis.Client, queue string, o redis.ProducerOptions) (*enqueue.Producer, error) {
-			return enqueue.NewBullMQ(c, enqueue.BullMQOptions{Queue: queue, Prefix: "{bull}", Producer: o})
+		make: func(c *redis.Client, queue string, remember time.Duration, o redis.ProducerOptions) (*enqueue.Producer, error) {
+			return enqueue.NewBullMQ(c, enqueue.BullMQOptions{Queue: queue, Prefix: "{bull}", Remember: remember, Producer: o})
 		}}
 	prioritized = framework{name: "bullmq", list: "{bull}:mail:prioritized", ranked: true, sorted: bullmq.sorted, hashPrefix: bullmq.hashPrefix,
 		rights: "hlen hset del incr zadd hmget llen xadd xtrim zrange zcount",
-		open: func(c *redis.Client, queue string, o redis.ProducerOptions) (*enqueue.Producer, error) {
-			return enqueue.NewBullMQ(c, enqueue.BullMQOptions{Queue: queue, Prefix: "{bull}", Priority: 1<<21 - 1, Producer: o})
+		make: func(c *redis.Client, queue string, remember time.Duration, o redis.ProducerOptions) (*enqueue.Producer, error) {
+			return enqueue.NewBullMQ(c, enqueue.BullMQOptions{Queue: queue, Prefix: "{bull}", Priority: 1<<21 - 1, Remember: remember, Producer: o})
 		}}
 	rq = framework{name: "rq", list: "rq:queue:mail", sorted: "rq:scheduled:mail", hashPrefix: "rq:job:", fifoFromHead: true,
 		rights: "hlen hset del rpush zadd sadd",
-		open: func(c *redis.Client, queue string, o redis.ProducerOptions) (*enqueue.Producer, error) {
-			return enqueue.NewRQ(c, enqueue.RQOptions{Queue: queue, Producer: o})
+		make: func(c *redis.Client, queue string, remember time.Duration, o redis.ProducerOptions) (*enqueue.Producer, error) {
+			return enqueue.NewRQ(c, enqueue.RQOptions{Queue: queue, Remember: remember, Producer: o})
 		}}
 	frameworks = []framework{sidekiq, celery, asynq, bullmq, prioritized, rq}
 )
+
+func (f framework) open(c *redis.Client, queue string, o redis.ProducerOptions) (*enqueue.Producer, error) {
+	return f.make(c, queue, 0, o)
+}
 
 // rig is a server of its own, and a client of it for the ACL user "app".
 type rig struct {

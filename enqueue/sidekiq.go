@@ -1,6 +1,8 @@
 package enqueue
 
 import (
+	"time"
+
 	"github.com/fdengine/fullduplex/internal/framework"
 	"github.com/fdengine/fullduplex/redis"
 )
@@ -17,6 +19,8 @@ type SidekiqOptions struct {
 	// Sidekiq's standard retries, which overrides the class's setting. The class's options dead and
 	// retry_queue never apply.
 	ClassRetry bool
+	// Remember stores a job with a stated ID at most once in that time; see [Job.ID].
+	Remember time.Duration
 	// Producer has the options for replicas, order, memory and timeouts. Leave Key and Left unset.
 	Producer redis.ProducerOptions
 }
@@ -26,5 +30,5 @@ type SidekiqOptions struct {
 // cluster.
 func NewSidekiq(c *redis.Client, o SidekiqOptions) (*Producer, error) {
 	q, err := framework.NewSidekiq(framework.SidekiqOptions{Queue: o.Queue, ActiveJob: o.ActiveJob, ClassRetry: o.ClassRetry})
-	return newProducer(c, q, err, o.Producer, nil)
+	return newProducer(c, q, err, o.Remember, o.Producer, nil)
 }

@@ -11,20 +11,25 @@ import (
 // failover, CONFIG SET or EXPIRE can change the answer while a lane lasts.
 const evictionCheckEvery = 2 * time.Second
 
-// checksEviction reports whether the request of d whose jobs follow the position start asks that. Only the
-// first part of a batch does, so that a refusal covers all its jobs.
-func (s *sender) checksEviction(d *delivery, start uint64, now time.Time) bool {
-	if s.options.AllowEviction || start != d.number-uint64(d.content.Jobs) {
-		return false
-	}
+// evictionCheck returns what is asked by the request of d whose jobs follow the position start. Only the
+// first part of a batch asks, so that a refusal covers all its jobs.
+func (s *sender) evictionCheck(d *delivery, start uint64, now time.Time) lane.Eviction {
 	last := s.evictionChecked.Load()
-	return d.batch == nil || last == nil || now.Sub(*last) >= evictionCheckEvery
+	recent := d.batch != nil && last != nil && now.Sub(*last) < evictionCheckEvery
+	switch {
+	case s.options.AllowEviction, recent, start != d.number-uint64(d.content.Jobs):
+		return lane.SkipEviction
+	case s.markers:
+		return lane.KeepsAll
+	}
+	return lane.KeepsQueue
 }
 
 // evictionRefusal returns the error for a script's reply that refuses an evictable queue, or else nil.
-func evictionRefusal(reply string) error {
-	if reply != lane.EvictsAny && reply != lane.EvictsVolatile {
+func (s *sender) evictionRefusal(reply string) error {
+	volatile := reply == lane.EvictsVolatile
+	if reply != lane.EvictsAny && !volatile {
 		return nil
 	}
-	return &lanetrace.Evictable{Volatile: reply == lane.EvictsVolatile, Option: "set ProducerOptions.AllowEviction"}
+	return &lanetrace.Evictable{Volatile: volatile, Markers: volatile && s.markers, Option: lanetrace.AllowInGo}
 }

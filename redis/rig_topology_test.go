@@ -5,9 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -180,31 +177,7 @@ func eachDeployment(t *testing.T, test func(t *testing.T, masters []*testserver.
 }
 
 // twemproxy starts a twemproxy in front of s and returns its address.
-func twemproxy(t *testing.T, s *testserver.Redis) string {
-	if _, err := exec.LookPath("nutcracker"); err != nil {
-		// Skip rather than fail, because twemproxy is optional.
-		t.Skip("twemproxy is not installed (Debian package nutcracker)")
-	}
-	p := testserver.Start(t, testserver.Spec{
-		Binary: "nutcracker", Package: "nutcracker",
-		Args: func(p testserver.Place) []string {
-			conf := filepath.Join(p.Dir, "conf.yml")
-			text := fmt.Sprintf("a:\n  listen: 127.0.0.1:%d\n  redis: true\n  servers:\n   - %s:1\n", p.Port, s.Addr())
-			require.NoError(t, os.WriteFile(conf, []byte(text), 0o600))
-			return []string{"-c", conf, "-a", "127.0.0.2", "-s", fmt.Sprint(p.Port), "-o", "/dev/stderr", "-p", filepath.Join(p.Dir, "pid")}
-		},
-		Ready: func(ctx context.Context, at testserver.Ask) error {
-			w, err := testserver.NewWitness(ctx, "tcp", at.Addr, nil)
-			if err != nil {
-				return err
-			}
-			defer w.Close()
-			_, err = w.Do("PING")
-			return err
-		},
-	})
-	return p.Addr()
-}
+func twemproxy(t *testing.T, s *testserver.Redis) string { return testserver.StartTwemproxy(t, s).Addr() }
 
 // standaloneServer starts a server for a test that sets up its own topology.
 func standaloneServer(t *testing.T) *testserver.Redis {

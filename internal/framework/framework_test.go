@@ -183,28 +183,32 @@ func TestOnlyAPlainObjectGetsIndifferentAccess(t *testing.T) {
 // the one before it.
 func TestCallsOfAScriptHaveOneShape(t *testing.T) {
 	for _, f := range framework.All {
-		for _, query := range append(variants[f], "") {
+		for _, query := range append(variants[f], "", "remember=1h") {
 			q, _, err := parse(t, f, query)
 			require.NoError(t, err)
-			if q.Script == nil {
-				continue
-			}
+			sibling, err := q.Sibling("other")
+			require.NoError(t, err)
 			shapes := map[[2]int]bool{}
 			for _, change := range []func(*framework.Job){
 				func(*framework.Job) {},
 				func(j *framework.Job) { j.ID = "given" },
-				func(j *framework.Job) { j.Tries = 3 },
+				func(j *framework.Job) {
+					if f.Tries {
+						j.Tries = 3
+					}
+				},
 				func(j *framework.Job) { j.Due = time.Now().Add(time.Hour) },
 			} {
-				job := jobFor(q, 1)
-				if q.Pushes { // only due jobs run the script
-					job.Due = time.Now().Add(time.Hour)
+				for _, q := range []*framework.Queue{q, sibling} {
+					job := jobFor(q, 1)
+					change(&job)
+					m, err := q.Encode(&job)
+					require.NoError(t, err)
+					if len(m.Keys) > 0 {
+						shapes[[2]int{len(m.Keys), len(m.Words)}] = true
+					}
+					m.Release()
 				}
-				change(&job)
-				m, err := q.Encode(&job)
-				require.NoError(t, err)
-				shapes[[2]int{len(m.Keys), len(m.Words)}] = true
-				m.Release()
 			}
 			require.Len(t, shapes, 1, "%s?%s", f.Key, query)
 		}

@@ -34,7 +34,7 @@ func (f *Framework) Parameters() (names []string) {
 	if f.Timeout {
 		names = append(names, "job_timeout")
 	}
-	return append(names, f.parameters...)
+	return append(append(names, f.parameters...), "remember")
 }
 
 // Parse returns the queue of f with that name and the options in p. If it fails, the queue has only
@@ -46,7 +46,13 @@ func (f *Framework) Parse(queue string, p *Params) (*Queue, error) {
 			p.Faultf("%s: %s has no such setting for a job", name, f.Title)
 		}
 	}
+	remember := p.seconds("remember")
+	delete(p.canonical, "remember") // a resumed run may add it
+
 	q, err := f.parse(queue, p)
+	if err == nil {
+		q, err = q.Remembering(remember)
+	}
 	if err != nil {
 		return &Queue{Name: queue, Features: f.Features}, err
 	}

@@ -1,15 +1,14 @@
 package target
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/fdengine/fullduplex/internal/framework"
 	"github.com/fdengine/fullduplex/jobs/submit"
+	"github.com/fdengine/fullduplex/redis"
 )
 
 // HasBacklog reports whether all the targets implement submit.Backlogged: lists, and the queues of
@@ -32,28 +31,8 @@ func (t *server) counts(ofQueue func(*framework.Queue) []framework.Count) []fram
 }
 
 // sum runs counts in one round trip, and adds their replies.
-func (t *server) sum(ctx context.Context, counts []framework.Count) (total int64, _ error) {
-	cmds, errs := make([]retryingCmd, len(counts)), make([]error, len(counts))
-	var running sync.WaitGroup
-	for i, count := range counts {
-		cmds[i].Reset(count[0])
-		for _, word := range count[1:] {
-			cmds[i].Arg(word)
-		}
-		running.Go(func() { errs[i] = t.reader.Do(ctx, &cmds[i]) })
-	}
-	running.Wait()
-	if err := cmp.Or(errs...); err != nil {
-		return 0, err
-	}
-	for i := range cmds {
-		n, err := cmds[i].Int64()
-		if err != nil {
-			return 0, err
-		}
-		total += n
-	}
-	return total, nil
+func (t *server) sum(ctx context.Context, counts []framework.Count) (int64, error) {
+	return framework.Sum(counts, func(cmd *redis.Cmd) error { return t.reader.Do(ctx, retrying{cmd}) })
 }
 
 // Backlog implements submit.Backlogged.

@@ -24,6 +24,15 @@ func (p *retryingCmd) Verdict(frames []byte, maybe bool) fdengine.Verdict {
 	return v
 }
 
+// retrying is like retryingCmd, for a command that exists already.
+type retrying struct{ *redis.Cmd }
+
+// Spec implements fdengine.Speccer.
+func (r retrying) Spec() fdengine.Spec { return redis.RefusedWhole{Cmd: r.Cmd}.Spec() }
+
+// Verdict implements fdengine.Verdicter.
+func (retrying) Verdict(frames []byte, maybe bool) fdengine.Verdict { return verdictOf(frames, maybe) }
+
 // verdictOf judges the reply to one of this package's commands. None of its scripts returns fdproxy's
 // codes, so the engine can treat UNAVAILABLE like a temporary refusal, and UNCERTAIN like a lost
 // connection: it resends only an idempotent command, within its budget.

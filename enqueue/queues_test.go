@@ -1,0 +1,238 @@
+package enqueue_test
+
+import (
+	"errors"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/enqueue"
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
+	"github.com/fdengine/fullduplex/redis"
+)
+
+// of returns a view of r for the queue with another name.
+func (r *rig) of(queue string) *rig {
+	view := *r
+	for _, key := range []*string{&view.list, &view.sorted, &view.hashPrefix} {
+		*key = strings.Replace(*key, "mail", queue, 1)
+	}
+	return &view
+}
+
+// dump returns the type of each key, and the members of the sets.
+func (r *rig) dump() map[string][]string {
+	all := map[string][]string{}
+	for _, key := range r.keys() {
+		kind := r.server.Text("TYPE", key)
+		all[key] = []string{kind}
+		if kind == "set" {
+			all[key] = slices.Sorted(slices.Values(r.texts("SMEMBERS", key)))
+		}
+	}
+	return all
+}
+
+func TestANamedQueueGetsWhatItsOwnProducerStores(t *testing.T) {
+	each(t, frameworks, func(t *testing.T, r *rig) {
+		store := func(producerOf func(queue string) (p *enqueue.Producer, name string)) map[string][]string {
+			r.do("FLUSHALL")
+			for _, queue := range []string{"sms", "push"} {
+				p, name := producerOf(queue)
+				r.add(p, enqueue.Job{Task: "t", ID: queue + "-now", Queue: name})
+				r.add(p, enqueue.Job{Task: "t", ID: queue + "-later", Queue: name, Due: due})
+				require.Subset(t, r.of(queue).ids(), []string{queue + "-now", queue + "-later"})
+			}
+			return r.dump()
+		}
+
+		want := store(func(queue string) (*enqueue.Producer, string) {
+			return r.own(r.open(r.client, queue, redis.ProducerOptions{})), ""
+		})
+		shared := r.producer()
+		require.Equal(t, want, store(func(queue string) (*enqueue.Producer, string) { return shared, queue }))
+		if r.hashPrefix == "" {
+			require.Contains(t, r.of("sms").waiting()[0], `:"sms"`, "the job names its queue")
+		}
+	})
+}
+
+func TestQueuesShareBatches(t *testing.T) {
+	each(t, frameworks, func(t *testing.T, r *rig) {
+		const queues, perQueue = 100, 3
+		p := r.own(r.open(r.client, "mail", redis.ProducerOptions{Lanes: 1}))
+		r.add(p, enqueue.Job{Task: "t", Queue: "first"})
+		r.do("HSET", r.of("q7").hashPrefix+"meta", "paused", "1") // for BullMQ, a setting of one queue
+
+		r.server.Stop()
+		for i := range queues * perQueue {
+			job := enqueue.Job{Task: "t", ID: "id" + strconv.Itoa(i), Queue: "q" + strconv.Itoa(i%queues)}
+			require.NoError(t, p.EnqueueAsync(bg, job, func(_ string, err error) { assert.NoError(t, err) }))
+		}
+		r.server.Cont()
+		require.NoError(t, second(p.Shutdown(bg)))
+
+		require.Less(t, p.Stats().Batches, uint64(10))
+		for i := range queues {
+			view := r.of("q" + strconv.Itoa(i))
+			if i == 7 && r.name == "bullmq" && !r.ranked {
+				view.list = view.hashPrefix + "paused"
+			}
+			require.Equal(t, []string{"id" + strconv.Itoa(i), "id" + strconv.Itoa(queues+i), "id" + strconv.Itoa(2*queues+i)}, view.ids())
+		}
+		if registry := map[string]string{"sidekiq": "queues", "asynq": "asynq:queues", "rq": "rq:queues"}[r.name]; registry != "" {
+			require.Equal(t, queues+1, r.server.Int("SCARD", registry), "all names but the producer's own")
+		}
+	})
+}
+
+func TestABadQueueFailsOnlyItsOwnJobs(t *testing.T) {
+	each(t, frameworks, func(t *testing.T, r *rig) {
+		r.do("CONFIG", "SET", "maxmemory", "1gb")
+		r.do("CONFIG", "SET", "maxmemory-policy", "volatile-lru")
+		p := r.own(r.open(r.client, "mail", redis.ProducerOptions{Lanes: 1}))
+		r.add(p, enqueue.Job{Task: "t", Queue: "expiring"})
+		r.do("EXPIRE", r.of("expiring").list, "3600")
+		r.do("SET", r.of("broken").list, "a string")
+		requireFieldError(t, "Queue", second(p.Enqueue(bg, enqueue.Job{Task: "t", Queue: "a\nb"})))
+
+		errs := map[string]error{}
+		r.server.Stop()
+		for _, queue := range []string{"a", "broken", "b", "expiring", "c"} {
+			require.NoError(t, p.EnqueueAsync(bg, enqueue.Job{Task: "t", Queue: queue}, func(_ string, err error) { errs[queue] = err }))
+		}
+		r.server.Cont()
+		require.NoError(t, second(p.Shutdown(bg)))
+
+		require.ErrorContains(t, errs["broken"], "WRONGTYPE")
+		require.ErrorContains(t, errs["expiring"], "AllowEviction")
+		require.NoError(t, errors.Join(errs["a"], errs["b"], errs["c"]))
+		for _, queue := range []string{"a", "b", "c", "expiring"} {
+			require.Len(t, r.of(queue).waiting(), 1, queue)
+		}
+	})
+}
+
+func TestQueuesOfOneProducerSpreadOverACluster(t *testing.T) {
+	t.Parallel()
+	nodes := testserver.StartCluster(t)
+	c := connect(t, redis.Options{Addrs: nodes.Addrs()})
+	for _, f := range []framework{asynq, bullmq} {
+		p, err := f.make(c, "mail", time.Hour, redis.ProducerOptions{})
+		require.NoError(t, err)
+
+		const queues = 50
+		var inCallback atomic.Bool
+		var all sync.WaitGroup
+		for i := range 2 * queues {
+			all.Add(1)
+			job := enqueue.Job{Task: "t", ID: "a", Queue: "q" + strconv.Itoa(i%queues)}
+			require.NoError(t, p.EnqueueAsync(bg, job, func(string, error) {
+				assert.False(t, inCallback.Swap(true), "callbacks run one at a time")
+				time.Sleep(100 * time.Microsecond)
+				inCallback.Store(false)
+				all.Done()
+			}))
+		}
+		all.Wait()
+
+		for i := range queues {
+			n, err := p.Backlog(bg, "q"+strconv.Itoa(i))
+			require.NoError(t, err)
+			require.EqualValues(t, 1, n)
+		}
+		require.NoError(t, second(p.Shutdown(bg)))
+		<-p.Done()
+		require.Equal(t, [2]uint64{queues, queues}, [2]uint64{p.Stats().Added, p.Stats().Repeats})
+		require.ErrorIs(t, second(p.Enqueue(bg, enqueue.Job{Task: "t", Queue: "late"})), fdengine.ErrClosed)
+	}
+
+	registered, err := c.SCard(bg, "asynq:queues")
+	require.NoError(t, err)
+	require.EqualValues(t, 50, registered)
+	for _, n := range nodes.Nodes {
+		if n.Text("EVAL", "return redis.call('INFO', 'replication'):match('role:(%a+)')", "0") == "master" {
+			lanes, err := n.Do("KEYS", "*:producer:*")
+			require.NoError(t, err)
+			require.Empty(t, lanes)
+		}
+	}
+}
+
+func TestNoJobReachesAnotherShardThanItsQueue(t *testing.T) {
+	t.Parallel()
+	shards := []*testserver.Redis{testserver.StartRedis(t, testserver.RedisOptions{}), testserver.StartRedis(t, testserver.RedisOptions{})}
+	c, err := redis.New(redis.Options{Addr: testserver.StartTwemproxy(t, shards...).Addr()})
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = c.Close(); <-c.Done() })
+	p, err := celery.open(c, "mail", redis.ProducerOptions{})
+	require.NoError(t, err)
+
+	stored := map[bool]int{}
+	for i := range 40 {
+		queue := strconv.Itoa(i*7919) + "-queue"
+		_, err := p.Enqueue(bg, enqueue.Job{Task: "t", Queue: queue})
+		stored[err == nil]++
+		if err != nil {
+			requireFieldError(t, "Queue", err)
+			require.Zero(t, shards[0].Int("LLEN", queue)+shards[1].Int("LLEN", queue))
+			continue
+		}
+		asAWorker, err := c.LLen(bg, queue)
+		require.NoError(t, err)
+		require.EqualValues(t, 1, asAWorker)
+	}
+	require.Len(t, stored, 2, "some queues share the producer's shard, and some do not")
+}
+
+// The test is not parallel, because it measures the heap of the process.
+func TestMemoryDoesNotGrowWithTheNamesOfQueues(t *testing.T) {
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	p, err := sidekiq.open(connect(t, redis.Options{Addr: s.Addr()}), "mail", redis.ProducerOptions{})
+	require.NoError(t, err)
+
+	var names int
+	heapAfter := func(more int) int {
+		var all sync.WaitGroup
+		for range more {
+			names++
+			all.Add(1)
+			job := enqueue.Job{Task: "t", Queue: strings.Repeat("x", 100) + strconv.Itoa(names)}
+			require.NoError(t, p.EnqueueAsync(bg, job, func(_ string, err error) { assert.NoError(t, err); all.Done() }))
+		}
+		all.Wait()
+		return liveHeap()
+	}
+
+	before := heapAfter(5000)
+	require.Less(t, heapAfter(30_000)-before, 30_000*50)
+	require.NoError(t, second(p.Shutdown(bg)))
+	require.Equal(t, names, s.Int("SCARD", "queues"))
+}
+
+func TestBacklogCountsTheWaitingJobsOfOneQueue(t *testing.T) {
+	each(t, frameworks, func(t *testing.T, r *rig) {
+		p := r.producer()
+		for _, queue := range []string{"", "", "sms"} {
+			r.add(p, enqueue.Job{Task: "t", Queue: queue})
+		}
+		if r.sorted != "" {
+			r.add(p, enqueue.Job{Task: "t", Due: due})
+		}
+
+		for queue, want := range map[string]int64{"": 2, "mail": 2, "sms": 1, "empty": 0} {
+			n, err := p.Backlog(bg, queue)
+			require.NoError(t, err)
+			require.Equal(t, want, n, queue)
+		}
+		requireFieldError(t, "Queue", second(p.Backlog(bg, " ")))
+	})
+}

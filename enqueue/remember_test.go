@@ -1,0 +1,176 @@
+package enqueue_test
+
+import (
+	"context"
+	"errors"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/enqueue"
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
+	"github.com/fdengine/fullduplex/redis"
+)
+
+func (r *rig) remembering(o redis.ProducerOptions) *enqueue.Producer {
+	return r.own(r.make(r.client, "mail", time.Hour, o))
+}
+
+func (r *rig) markers() []string { return r.texts("KEYS", "*:sent:*") }
+
+// finishJobs removes what workers remove when they have run all jobs.
+func (r *rig) finishJobs() {
+	for _, key := range r.keys() {
+		if !strings.Contains(key, ":sent:") {
+			r.do("DEL", key)
+		}
+	}
+}
+
+func TestARememberedIDOutlastsItsJob(t *testing.T) {
+	each(t, frameworks, func(t *testing.T, r *rig) {
+		r.do(strings.Fields("ACL SETUSER app -@all +eval +get +set +pexpire +" + strings.ReplaceAll(r.rights, " ", " +"))...)
+		jobs := []enqueue.Job{{Task: "t", ID: "now"}, {Task: "t", ID: "later", Due: due}}
+		first := r.remembering(redis.ProducerOptions{})
+		for _, job := range jobs {
+			r.add(first, job)
+		}
+		require.Equal(t, []string{"now", "later"}, r.ids())
+		r.finishJobs()
+
+		second := r.remembering(redis.ProducerOptions{})
+		for _, job := range jobs {
+			id, err := second.Enqueue(bg, job)
+			require.ErrorIs(t, err, enqueue.ErrExists)
+			require.Equal(t, job.ID, id)
+		}
+		require.Empty(t, r.ids())
+
+		require.Len(t, r.markers(), 2)
+		for _, key := range r.markers() {
+			require.True(t, strings.HasPrefix(key, strings.Replace(r.list, "prioritized", "wait", 1)), key)
+			require.InDelta(t, 3600, r.server.Int("TTL", key), 600)
+			r.do("PEXPIRE", key, "0")
+		}
+		r.add(second, jobs[0])
+		require.Equal(t, []string{"now"}, r.ids())
+	})
+}
+
+func TestOnlyAStatedIDIsRememberedAndOnlyInItsQueue(t *testing.T) {
+	each(t, frameworks, func(t *testing.T, r *rig) {
+		p := r.remembering(redis.ProducerOptions{})
+		ids := []string{r.add(p, enqueue.Job{Task: "t"}), r.add(p, enqueue.Job{Task: "t", ID: "a"}), r.add(p, enqueue.Job{Task: "t"})}
+		require.Equal(t, ids, r.ids())
+		require.Len(t, r.markers(), 1)
+
+		r.finishJobs()
+		other := enqueue.Job{Task: "t", ID: "a", Queue: "sms"}
+		r.add(p, other)
+		r.finishJobs()
+		require.ErrorIs(t, second(p.Enqueue(bg, other)), enqueue.ErrExists)
+		require.ErrorIs(t, second(r.own(r.make(r.client, "sms", time.Hour, redis.ProducerOptions{})).Enqueue(bg, other)), enqueue.ErrExists)
+	})
+}
+
+func TestRepeatsAreCountedApart(t *testing.T) {
+	each(t, frameworks, func(t *testing.T, r *rig) {
+		p := r.remembering(redis.ProducerOptions{})
+		var all sync.WaitGroup
+		for range 10 {
+			all.Go(func() {
+				for i := range 20 {
+					if _, err := p.Enqueue(bg, enqueue.Job{Task: "t", ID: "id" + strconv.Itoa(i)}); !errors.Is(err, enqueue.ErrExists) {
+						assert.NoError(t, err)
+					}
+				}
+			})
+		}
+		all.Wait()
+
+		require.Len(t, r.ids(), 20)
+		for _, n := range []redis.ProducerStats{p.Stats(), r.client.Stats().Producers} {
+			require.Equal(t, [3]uint64{20, 180, 0}, [3]uint64{n.Added, n.Repeats, n.Failed})
+		}
+	})
+}
+
+func TestAJobThatIsNotStoredLeavesNoMarker(t *testing.T) {
+	each(t, frameworks, func(t *testing.T, r *rig) {
+		p, job := r.remembering(redis.ProducerOptions{}), enqueue.Job{Task: "t", ID: "a"}
+		fails := func(want string) {
+			t.Helper()
+			require.ErrorContains(t, second(p.Enqueue(bg, job)), want)
+			require.Empty(t, r.markers())
+		}
+
+		r.do("SET", r.list, "a string")
+		fails("WRONGTYPE")
+		r.do("DEL", r.list)
+
+		r.do("ACL", "SETUSER", "app", "-lpush", "-rpush", "-zadd")
+		fails("command")
+		r.do("ACL", "SETUSER", "app", "+@all")
+
+		r.do("CONFIG", "SET", "maxmemory", "1")
+		fails("OOM")
+		r.do("CONFIG", "SET", "maxmemory", "0")
+
+		if r.hashPrefix != "" {
+			r.add(r.producer(), job)
+			fails("exists")
+			r.finishJobs()
+		}
+		r.add(p, job)
+		require.Equal(t, []string{"a"}, r.ids())
+	})
+}
+
+func TestARepeatSucceedsOnlyOnceItsJobIsConfirmed(t *testing.T) {
+	t.Parallel()
+	primary, replica := testserver.StartReplicated(t)
+	c := connect(t, redis.Options{Addr: primary.Addr()})
+	job := enqueue.Job{Task: "t", ID: "a"}
+	unconfirmed, err := sidekiq.make(c, "mail", time.Hour, redis.ProducerOptions{})
+	require.NoError(t, err)
+	confirmed, err := sidekiq.make(c, "mail", time.Hour, redis.ProducerOptions{Replicas: 1, Lanes: 1})
+	require.NoError(t, err)
+	require.NoError(t, second(confirmed.Enqueue(bg, enqueue.Job{Task: "opens the lane"})))
+
+	replica.Stop()
+	require.NoError(t, second(unconfirmed.Enqueue(bg, job)))
+	ctx, cancel := context.WithTimeout(bg, 200*time.Millisecond)
+	defer cancel()
+	require.ErrorIs(t, second(confirmed.Enqueue(ctx, job)), context.DeadlineExceeded)
+
+	replica.Cont()
+	require.ErrorIs(t, second(confirmed.Enqueue(bg, job)), enqueue.ErrExists)
+	require.Equal(t, 2, replica.Int("LLEN", sidekiq.list))
+}
+
+// A volatile- policy takes exactly the keys with a TTL.
+func TestRememberRefusesAServerThatEvictsMarkers(t *testing.T) {
+	r := newRig(t, celery)
+	r.do("CONFIG", "SET", "maxmemory", "1gb")
+	r.do("CONFIG", "SET", "maxmemory-policy", "volatile-lru")
+	job := enqueue.Job{Task: "t", ID: "a"}
+
+	_, err := r.remembering(redis.ProducerOptions{}).Enqueue(bg, job)
+	require.ErrorIs(t, err, fdengine.ErrNotSent)
+	require.ErrorContains(t, err, "AllowEviction")
+	r.add(r.remembering(redis.ProducerOptions{AllowEviction: true}), job)
+	require.Equal(t, []string{"a"}, r.ids())
+}
+
+func TestRememberNeedsAUnit(t *testing.T) {
+	r := newRig(t, rq)
+	for _, d := range []time.Duration{-time.Hour, 86400} {
+		requireFieldError(t, "Remember", second(r.make(r.client, "mail", d, redis.ProducerOptions{})))
+	}
+}

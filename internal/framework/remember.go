@@ -1,0 +1,49 @@
+package framework
+
+import (
+	"cmp"
+	"strconv"
+	"time"
+)
+
+// Remembering returns a copy of q that stores a job with a stated id at most once in the time d, which is
+// rounded up to milliseconds. If d is 0, it returns q.
+func (q *Queue) Remembering(d time.Duration) (*Queue, error) {
+	if d == 0 {
+		return q, nil
+	}
+	if d < time.Millisecond || d > maxTimeout {
+		return nil, &FieldError{"Remember", "must be 0, or a duration from a millisecond to 68 years, such as 24*time.Hour"}
+	}
+
+	// All jobs take the script, so that those without an id keep their place among the others.
+	c := *q
+	c.Remember = (d + time.Millisecond - 1).Truncate(time.Millisecond)
+	c.Pushes, c.Scripts = false, true
+	return &c, nil
+}
+
+// Marker returns the key that remembers an id. Like a lane it starts with the queue's key, so that the
+// same ACL pattern covers it, and it is in the same cluster slot.
+func (q *Queue) Marker(id string) string {
+	home := cmp.Or(q.home, q.Key)
+	if hasHashTag(home) {
+		return home + ":sent:" + id
+	}
+	return home + ":sent:{" + home + "}:" + id
+}
+
+// remember wraps the source of a script that stores a job. The marker is the last of KEYS. It is removed
+// again unless the job is stored, with a command that every producer may use.
+func remember(source string, d time.Duration) string {
+	return `local function store()
+` + source + `
+end
+if mode ~= '1' then return store() end
+local marker = KEYS[#KEYS]
+if not redis.call('SET', marker, '1', 'NX', 'PX', '` + strconv.FormatInt(d.Milliseconds(), 10) + `') then return 0 end
+local ok, result = pcall(store)
+if not ok or result == 0 or type(result) == 'table' then redis.call('PEXPIRE', marker, 0) end
+if not ok then error(result, 0) end
+return result`
+}
