@@ -19,8 +19,9 @@ import (
 // without a producer, and a queue that gets a TTL and is evicted between two batches.
 
 // evictable returns the refusal of a server that may evict the queue.
-func evictable(volatile bool) error {
-	return &lanetrace.Evictable{Volatile: volatile, Option: "pass --allow-eviction to accept that risk"}
+func evictable(e lanetrace.Evictable) error {
+	e.Option = "pass --allow-eviction to accept that risk"
+	return &e
 }
 
 // info is the fields of a reply to INFO.
@@ -71,7 +72,7 @@ func (t *server) checkPolicy(ctx context.Context, plain bool) error {
 	now := t.readInfo(ctx, "")
 	volatile := now.evicts("volatile-")
 	if plain && (now.evicts("allkeys-") || volatile && t.queueExpires(ctx)) {
-		return evictable(volatile)
+		return evictable(lanetrace.Evictable{Volatile: volatile})
 	}
 	if plain || !volatile {
 		return nil

@@ -20,7 +20,7 @@ func TestJobsStayInTheScriptsLaneWhileDueJobsRecur(t *testing.T) {
 		"rare":          {20 * time.Millisecond, []int{0, 20_000, 20_000}, []int{0, 0, 0}},
 		"loopback":      {50 * time.Microsecond, []int{0, 1, 5000, 5000}, []int{0, 0, 1000, 0}},
 	} {
-		var r dueRouter
+		var r scriptRouter
 		got := make([]int, len(c.plain))
 		for i, plain := range c.plain {
 			for range plain {

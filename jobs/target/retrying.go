@@ -1,6 +1,8 @@
 package target
 
 import (
+	"fmt"
+
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/proxycode"
 	"github.com/fdengine/fullduplex/redis"
@@ -53,4 +55,20 @@ func errorCode(frame []byte) string {
 	}
 	_, err := replyText(frame)
 	return refusal(err).Code
+}
+
+// replyText returns the string in a frame, or its *redis.ServerError.
+func replyText(frame []byte) (string, error) {
+	var c redis.Cmd
+	if err := c.Reset("EVAL").DecodeReply(fdengine.Reply{Frame: frame, Sends: 1}); err != nil {
+		return "", err
+	}
+	return c.Text()
+}
+
+// isTransient reports whether err is a temporary refusal or an outage behind fdproxy, which the
+// engine retries until the command times out.
+func isTransient(err error) bool {
+	e := refusal(err)
+	return verdictOf(fmt.Appendf(nil, "-%s %s\r\n", e.Code, e.Message), false).Then != fdengine.Deliver
 }

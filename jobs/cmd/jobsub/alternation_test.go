@@ -1,52 +1,52 @@
 package main
 
 import (
-	"context"
 	"fmt"
+	"regexp"
+	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/fdengine/fullduplex/internal/testrig/relay"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// The warning is printed once. Each remedy that it suggests stores all jobs without a warning.
-func TestAlternatingIDsWarnWithARemedy(t *testing.T) {
+func TestJobsWithAndWithoutIDsShareBatches(t *testing.T) {
 	t.Parallel()
-	const jobs, warning = 80, "jobs with and without an id alternate"
-	var mixed, withID, without strings.Builder
-	for i := 0; i < jobs; i += 2 {
-		first, second := fmt.Sprintf("{\"id\":%d,\"payload\":%[1]d}\n", i), fmt.Sprintf("{\"payload\":%d}\n", i+1)
-		mixed.WriteString(first + second)
-		withID.WriteString(first)
-		without.WriteString(second)
+	const jobs = 2000
+	var input strings.Builder
+	var all, withoutID []string
+	for i := range jobs {
+		mark := fmt.Sprintf("<%d>", i)
+		all = append(all, mark)
+		if i%2 == 1 {
+			fmt.Fprintf(&input, "{\"id\":%d,\"payload\":%q}\n", i, mark)
+		} else {
+			fmt.Fprintf(&input, "{\"payload\":%q}\n", mark)
+			withoutID = append(withoutID, mark)
+		}
 	}
-	for kind, length := range map[string]string{"list": "LLEN", "stream": "XLEN"} {
+
+	for kind, read := range map[string][]string{"list": {"LRANGE", "q", "0", "-1"}, "stream": {"XRANGE", "q", "-", "+"}} {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
 			s := testserver.StartRedis(t, testserver.RedisOptions{})
-			far := relay.Start(t, s.Addr(), relay.Options{OnLink: func(l *relay.Link) {
-				l.SetFilter(relay.Replies, func(_ context.Context, data []byte) []byte {
-					time.Sleep(20 * time.Millisecond)
-					return data
-				})
-			}})
-			load := func(input string, flags ...string) (stderr string) {
-				s.Text("FLUSHALL")
-				args := append([]string{"submit", "--idempotent", "--to", "redis://" + far.Addr() + "?" + kind + "=q"}, flags...)
-				code, _, errs := jobsub("", append(args, file(t, input))...)
-				require.Zero(t, code, errs)
-				require.Equal(t, jobs, s.Int(length, "q"))
-				return errs
+			args := []string{"--to", "redis://" + s.Addr() + "?" + kind + "=q", file(t, input.String())}
+			for _, known := range []int64{0, jobs / 2} {
+				end, errs := submitForSummary(t, args...)
+				require.Zero(t, end.Exit, errs)
+				require.Equal(t, known, end.Known)
 			}
-			errs := load(mixed.String())
-			require.Equal(t, 1, strings.Count(errs, warning), errs)
-			require.Contains(t, errs, "--ids always")
-			require.NotContains(t, load(mixed.String(), "--ids", "always"), warning)
-			require.NotContains(t, load(withID.String()+without.String()), warning)
+
+			reply, err := s.Do(read...)
+			require.NoError(t, err)
+			require.Equal(t, append(all, withoutID...), regexp.MustCompile(`<\d+>`).FindAllString(fmt.Sprint(reply), -1))
+			require.Equal(t, jobs/2, s.Int("SCARD", "q:ids"))
+
+			scripts, err := strconv.Atoi(regexp.MustCompile(`cmdstat_eval:calls=(\d+)`).FindStringSubmatch(s.Text("INFO", "commandstats"))[1])
+			require.NoError(t, err)
+			require.Less(t, scripts, jobs/2, "two loads took a script for each change of the kind")
 		})
 	}
 }

@@ -78,7 +78,7 @@ func TestJobsWithIDsAreResentAfterTheirKeyHasVanished(t *testing.T) {
 	server := testserver.StartRedis(t, testserver.RedisOptions{})
 	args, _ := stopInOutage(t, server, "", "iin|i")
 	server.Text("EVAL", `for _, key in ipairs(redis.call('KEYS', 'jobs:producer:*')) do
-		if not string.find(redis.call('GET', key), ':') then redis.call('DEL', key) end end return 'OK'`, "0")
+		if string.find(redis.call('GET', key), '\r\n') then redis.call('DEL', key) end end return 'OK'`, "0")
 	server.Text("SREM", "jobs:ids", "job-2") // only this one is lost
 	s, errs := stepped(t, args)
 	require.Zero(t, s.Exit, errs)

@@ -55,7 +55,7 @@ func frameworkUsages() string {
 	}
 	var rows []string
 	for _, f := range framework.All {
-		rows = append(rows, fmt.Sprintf("    %-*s  %s", width, f.Title, f.Usage))
+		rows = append(rows, fmt.Sprintf("    %-*s  %s", width, f.Title, f.Usage+", remember=24h"))
 	}
 	return strings.Join(rows, "\n")
 }

@@ -134,7 +134,7 @@ func TestProvenLossFailsTheRunAndIsResumed(t *testing.T) {
 		"last batch":          {"list", "nnn|nnn|n|", "5-7", []int64{5, 6, 7}, 3},
 		"ids":                 {"list", "iii|iii|i|ii", "5-7", []int64{5, 6, 7}, 0},
 		"ids, last batch":     {"stream", "iii|iii|i|", "5-7", []int64{5, 6, 7}, 0},
-		"ids stop too":        {"list", "inn|ini|n|in", "5-7", []int64{5, 6, 7}, 1},
+		"ids stop too":        {"list", "inn|nnn|n|in", "5-7", []int64{5, 6, 7}, 3},
 		"ids stop the others": {"list", "nii|nin|i|ni", "5-7", []int64{5, 6, 7}, 2},
 		"kept job in doubt":   {"stream", "iin|iii|i|", "3, 5-7", []int64{3, 5, 6, 7}, 0},
 	} {

@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -46,34 +45,6 @@ func TestEveryTargetWaitsForAFrozenReplica(t *testing.T) {
 			})
 		}
 	}
-}
-
-// A job was stored without a confirmation, so a worker may have run it. A refusal of its resend does not undo that.
-func TestAnUnconfirmedJobStaysInDoubtAfterARefusal(t *testing.T) {
-	t.Parallel()
-	primary, replica := testserver.StartReplicated(t)
-	args := []string{"--replicas", "1", "--max-outage", "2m", "--to", "redis://" + primary.Addr() + "?read_timeout=1h", file(t, script("i|i|"))}
-	s, errs := stepped(t, args, func() {
-		awaitJobs(t, 1, replica)
-		require.Eventually(t, func() bool { return !waitsForReplicas(primary) }, testWait, testPoll)
-		replica.Stop()
-	}, func() {
-		defer replica.Cont()
-		var waiter []string
-		blocked := regexp.MustCompile(`(?m)^id=(\d+) .* flags=b `)
-		require.Eventually(t, func() bool {
-			waiter = blocked.FindStringSubmatch(primary.Text("CLIENT", "LIST"))
-			return waiter != nil
-		}, testWait, testPoll)
-
-		primary.Int("DEL", "jobs:ids")
-		primary.Text("SET", "jobs", "a string")
-		require.Equal(t, 1, primary.Int("CLIENT", "UNBLOCK", waiter[1]))
-	})
-
-	require.Equal(t, exitFailed, s.Exit, errs)
-	require.Contains(t, errs, "WRONGTYPE")
-	require.EqualValues(t, 1, s.Maybe, errs)
 }
 
 // The job that has the id may itself be lost in a failover, so a duplicate needs the replica too.

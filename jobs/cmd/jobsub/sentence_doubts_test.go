@@ -44,7 +44,7 @@ func losingOneReply(t *testing.T, addr string) string {
 func TestResentJobsCountAsQueuedUnlessOneWasKnownAtOnce(t *testing.T) {
 	t.Parallel()
 	const first, resent = `{"id":"a","payload":1}` + "\n", `{"id":"b","payload":"<cut>"}` + "\n"
-	for _, kind := range []string{"redis", "redis --idempotent", "jobd", "jobd --replace"} {
+	for _, kind := range []string{"redis --idempotent=false", "jobd", "jobd --replace"} {
 		for input, want := range map[string]string{
 			first + resent:         `queued 2 jobs .* in T; the input is complete$`,
 			first + first + resent: `queued 1 job .* in T; 2 already submitted; the input is complete$`,

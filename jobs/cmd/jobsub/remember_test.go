@@ -1,0 +1,34 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestASecondLoadWithRememberAddsNothingTwice(t *testing.T) {
+	eachFramework(t, func(t *testing.T, r *frameworkRig) {
+		r.to += "&remember=1h"
+		const first, more = "id\na\nb\n", "c\n"
+		flags := []string{"--format", "csv", "--id-column", "id"}
+		s, errs := r.submit(first, flags...)
+		require.Zero(t, s.Exit, errs)
+		require.Len(t, r.jobs(), 2)
+
+		// The workers finish the jobs, and remove them.
+		r.server.Text("EVAL", `for _, key in ipairs(redis.call('KEYS', '*')) do
+			if not string.find(key, ':sent:') then redis.call('DEL', key) end end return 'OK'`, "0")
+		s, errs = r.submit(first+more, flags...)
+		require.Zero(t, s.Exit, errs)
+		require.EqualValues(t, 2, s.Known)
+		require.Len(t, r.jobs(), 1)
+
+		for _, mode := range []string{"--dry-run", "--quiet"} {
+			code, _, errs := jobsub(first, strings.Fields("submit --format csv --to "+r.to+" "+mode)...)
+			require.Equal(t, exitFailed, code, errs)
+			require.Contains(t, errs, "--id-column")
+		}
+		require.Len(t, r.jobs(), 1)
+	})
+}
