@@ -3,6 +3,7 @@ package workers
 import (
 	"encoding/json"
 	"strings"
+	"time"
 
 	"github.com/fdengine/fullduplex/enqueue"
 	"github.com/fdengine/fullduplex/redis"
@@ -28,6 +29,7 @@ type settings struct {
 
 	bullmq     enqueue.BullMQOptions // the same as JobOptions, for our producer
 	classRetry bool                  // Sidekiq
+	remember   time.Duration
 	producer   redis.ProducerOptions
 }
 
@@ -43,19 +45,19 @@ var (
 	sidekiq = &framework{
 		name: "sidekiq", program: "sidekiq_app.rb", list: "queue:" + queue, push: "LPUSH",
 		newProducer: func(c *redis.Client, s settings) (*enqueue.Producer, error) {
-			return enqueue.NewSidekiq(c, enqueue.SidekiqOptions{Queue: s.Queue, ActiveJob: s.ActiveJob, ClassRetry: s.classRetry, Producer: s.producer})
+			return enqueue.NewSidekiq(c, enqueue.SidekiqOptions{Queue: s.Queue, ActiveJob: s.ActiveJob, ClassRetry: s.classRetry, Remember: s.remember, Producer: s.producer})
 		},
 	}
 	celery = &framework{
 		name: "celery", program: "celery_app.py", list: queue, push: "LPUSH",
 		newProducer: func(c *redis.Client, s settings) (*enqueue.Producer, error) {
-			return enqueue.NewCelery(c, enqueue.CeleryOptions{Queue: s.Queue, KeyPrefix: s.Prefix, Priority: s.Priority, PrioritySep: s.PrioritySep, Producer: s.producer})
+			return enqueue.NewCelery(c, enqueue.CeleryOptions{Queue: s.Queue, KeyPrefix: s.Prefix, Priority: s.Priority, PrioritySep: s.PrioritySep, Remember: s.remember, Producer: s.producer})
 		},
 	}
 	asynq = &framework{
 		name: "asynq", list: "asynq:{" + queue + "}:pending", push: "LPUSH", hash: "asynq:{" + queue + "}:t:",
 		newProducer: func(c *redis.Client, s settings) (*enqueue.Producer, error) {
-			return enqueue.NewAsynq(c, enqueue.AsynqOptions{Queue: s.Queue, Producer: s.producer})
+			return enqueue.NewAsynq(c, enqueue.AsynqOptions{Queue: s.Queue, Remember: s.remember, Producer: s.producer})
 		},
 	}
 	bullmq = &framework{
@@ -66,14 +68,14 @@ var (
 			o.Prefix = s.Prefix
 			o.RemoveOnComplete = s.RemoveOnComplete
 			o.Priority = s.Priority
-			o.Producer = s.producer
+			o.Remember, o.Producer = s.remember, s.producer
 			return enqueue.NewBullMQ(c, o)
 		},
 	}
 	rq = &framework{
 		name: "rq", program: "rq_app.py", list: "rq:queue:" + queue, push: "RPUSH", hash: "rq:job:",
 		newProducer: func(c *redis.Client, s settings) (*enqueue.Producer, error) {
-			return enqueue.NewRQ(c, enqueue.RQOptions{Queue: s.Queue, JSON: s.JSON, Producer: s.producer})
+			return enqueue.NewRQ(c, enqueue.RQOptions{Queue: s.Queue, JSON: s.JSON, Remember: s.remember, Producer: s.producer})
 		},
 	}
 

@@ -22,6 +22,10 @@ func TestMain(m *testing.M) {
 		runFeeder(frameworks[name])
 		return
 	}
+	if os.Getenv(outboxVariable) != "" {
+		runOutbox()
+		return
+	}
 	flag.Func("installed", "NAME,VERSION,PATH of a framework; may be repeated", addInstallation)
 	goleak.VerifyTestMain(m)
 }
