@@ -82,10 +82,10 @@ func enqueuing(names ...string) (contenders []contender) {
 		contenders = append(contenders, contender{name: name, open: func(addr string, l load) (client, error) {
 			d := destination{addr: addr, stream: l.stream, fields: l.fields, queues: l.queues}
 			e, err := enqueuers[name](d)
-			job := l.value()
+			jobs := l.values()
 			return client{
 				caller: func(i int) func() error {
-					return func() error { return e.add(context.Background(), l.queue(i), job) }
+					return func() error { return e.add(context.Background(), l.queue(i), jobs[l.pickValue()]) }
 				},
 				verify: d.countAndDelete,
 				close:  e.close,

@@ -2,13 +2,10 @@ package main
 
 import (
 	"context"
-	"errors"
 	"slices"
 
-	"github.com/hibiken/asynq"
 	goredis "github.com/redis/go-redis/v9"
 
-	"github.com/fdengine/fullduplex/enqueue"
 	"github.com/fdengine/fullduplex/redis"
 )
 
@@ -91,60 +88,4 @@ func openGoRedisScriptPush(d destination) (enqueuer, error) {
 	return enqueuer{func(ctx context.Context, _ int, job string) error {
 		return script.Run(ctx, r, []string{jobsKey}, job).Err()
 	}, r.Close}, nil
-}
-
-// asynqQueues returns the name of each queue of l.
-func asynqQueues(l load) []string { return destination{queues: l.queues}.keys() }
-
-func openEnqueue(addr string, l load) (client, error) {
-	c, stop, err := destination{addr: addr}.client()
-	if err != nil {
-		return client{}, err
-	}
-
-	var producers []*enqueue.Producer
-	for _, queue := range asynqQueues(l) {
-		p, err := enqueue.NewAsynq(c, enqueue.AsynqOptions{Queue: queue})
-		if err != nil {
-			return client{}, errors.Join(err, stop())
-		}
-		producers = append(producers, p)
-	}
-
-	payload := []byte(l.value())
-	return asynqFeeder(addr, l, stop, func(queue int) error {
-		_, err := producers[queue].Enqueue(context.Background(), enqueue.Job{Task: "deliver", Payload: payload})
-		return err
-	}), nil
-}
-
-func openAsynqClient(addr string, l load) (client, error) {
-	c := asynq.NewClient(asynq.RedisClientOpt{Addr: addr})
-	queues := asynqQueues(l)
-	payload := []byte(l.value())
-	return asynqFeeder(addr, l, c.Close, func(queue int) error {
-		_, err := c.Enqueue(asynq.NewTask("deliver", payload), asynq.Queue(queues[queue]))
-		return err
-	}), nil
-}
-
-// drainAsynqScript empties the asynq queues that ARGV names, and returns how many of their ids had a task.
-const drainAsynqScript = `local n = 0
-for _, queue in ipairs(ARGV) do
-	local prefix = 'asynq:{' .. queue .. '}:'
-	for _, id in ipairs(redis.call('LRANGE', prefix .. 'pending', 0, -1)) do
-		n = n + redis.call('DEL', prefix .. 't:' .. id)
-	end
-	redis.call('DEL', prefix .. 'pending')
-end
-return n`
-
-// asynqFeeder returns a client whose callers repeat add, which adds a task to one of asynqQueues(l).
-func asynqFeeder(addr string, l load, stop func() error, add func(queue int) error) client {
-	drain := slices.Concat([]string{"EVAL", drainAsynqScript, "0"}, asynqQueues(l))
-	return client{
-		caller: func(i int) func() error { return func() error { return add(l.queue(i)) } },
-		verify: func(want int64) error { return expectJobs(addr, want, drain...) },
-		close:  stop,
-	}
 }

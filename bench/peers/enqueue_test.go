@@ -12,7 +12,7 @@ import (
 
 func TestEveryEnqueuerRunsItsLoads(t *testing.T) {
 	addr := serve(t, "replicated")
-	for _, l := range slices.Concat(pushing[:1], pushing[3:4], confirmed, pushingAsync, fewCallers, manyQueues, scriptLoads) {
+	for _, l := range slices.Concat(pushing[:1], pushing[3:4], confirmed, pushingAsync, fewCallers, manyQueues, remembering, scriptLoads) {
 		eachContender(t, l, addr, succeeds)
 	}
 }

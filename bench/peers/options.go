@@ -59,6 +59,9 @@ func (o options) selectLoads() ([]load, error) {
 	if o.baseline != "" && slices.Contains(loadNames(wanted), pushing[0].name) {
 		candidates, wanted = slices.Concat(candidates, wide), slices.Concat(wanted, wide)
 	}
+	if strings.Contains(o.loads, "sweep") {
+		candidates, wanted = slices.Concat(candidates, frameworkSweep), slices.Concat(wanted, frameworkSweep)
+	}
 	var selected []load
 	for _, l := range candidates {
 		if loadName.MatchString(l.name) && slices.Contains(loadNames(wanted), l.name) {

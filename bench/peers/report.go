@@ -58,7 +58,7 @@ func (r *run) sections() (all []section) {
 	}
 	add(clientCommand, clientLoads, r.results.clientReport, r.results.clientSummary)
 	add(producerCommand, producerLoads, r.results.producerReport, func() string {
-		return r.results.pairsReport(slices.Concat(fewCallers, manyQueues)) + unlessFiltered(r.faultTable)()
+		return r.results.pairsReport(slices.Concat(fewCallers, manyQueues, remembering)) + unlessFiltered(r.faultTable)()
 	})
 	add(scriptCommand, scriptLoads, nothing, func() string { return r.results.pairsReport(scriptLoads) })
 	add(serviceCommand, serving, nothing, r.results.serviceReport)
@@ -136,6 +136,8 @@ func (rs results) summary(of page) string {
 // diagnostics returns the part of the report that is printed but not written to the documents.
 func (r *run) diagnostics() string {
 	text := titled("Ratio to the baseline, "+r.options.baseline, r.results.baselineTable(r.loads))
+	text += titled("Frameworks, with Remember", r.results.pairsReport(frameworkSweep))
+
 	// The performance targets are ratios to the best other client, so all must have run.
 	if r.options.peers == "" {
 		text += titled("Targets", r.results.verdicts())
