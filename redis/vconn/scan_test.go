@@ -9,6 +9,7 @@ import (
 
 	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
+	"github.com/fdengine/fullduplex/redis"
 )
 
 // scanPage sends one page of a scan, and returns the next cursor or the error reply.
@@ -45,6 +46,10 @@ func TestScanFailsOnAnotherServerProcess(t *testing.T) {
 				pooled = append(pooled, scanPage(first, command, scanPage(other, command, owned[len(owned)-1])))
 			}
 
+			through, err := redis.New(redis.Options{Addr: s.Addr(), Protocol: 2, DialFunc: d.DialContext})
+			require.NoError(t, err)
+			defer through.Close()
+
 			s.Kill9()
 			awaitDisconnected(t, d)
 			s.Restart()
@@ -63,6 +68,13 @@ func TestScanFailsOnAnotherServerProcess(t *testing.T) {
 				require.Contains(t, scanPage(other, command, pooled[i]), "scan interrupted")
 
 				stale := command + " " + pooled[i]
+				fields := strings.Fields(stale)
+				cmd := redis.Build(fields[0])
+				for _, arg := range fields[1:] {
+					cmd = cmd.Arg(arg)
+				}
+				require.ErrorIs(t, through.Do(t.Context(), cmd), redis.ErrScanInterrupted)
+
 				other.send("INCR n", stale, "MULTI", stale, "PING", "EXEC")
 				var replies []string
 				for range 6 {
