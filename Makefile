@@ -105,10 +105,10 @@ volume: servers ## Run the seeded and volume tests at their full size (SEED=)
 	$(RACE_TEST) ./fdengine -faults.full -model.programs=300
 	$(RACE_TEST) ./cluster ./fdengine/bindingtest ./redis/internal/stream -args -faults.full
 	$(RACE_TEST) ./pool -faults.full -fence.seeds=30
-	$(RACE_TEST) ./beanstalkd ./enqueue ./jobs/queue ./jobs/internal/lanelog ./jobs/internal/records -args -faults.full
-	$(RACE_TEST) $(RIG)/faults/recovery ./jobs ./jobs/submit ./jobs/server ./jobs/target ./jobs/cmd/jobsub -args -faults.full
+	$(RACE_TEST) ./beanstalkd ./enqueue ./jobs/internal/queue ./jobs/cmd/jobsub/internal/lanelog ./jobs/cmd/jobsub/internal/records -args -faults.full
+	$(RACE_TEST) $(RIG)/faults/recovery ./jobs ./jobs/cmd/jobsub/internal/submit ./jobs/server ./jobs/cmd/jobsub/internal/target ./jobs/cmd/jobsub -args -faults.full
 	$(RACE_TEST) ./jobs/internal/store -store.effort=2
-	$(RACE_TEST) ./jobs/node -node.seeds=4 -faults.full
+	$(RACE_TEST) ./jobs/internal/node -node.seeds=4 -faults.full
 	$(RACE_TEST) ./jobs/internal/jobdtest -run Crash -crash.points=5 -crash.seed=$(SEED)
 	$(RACE_TEST) ./jobs/internal/chaos -run ShortRun
 
@@ -226,7 +226,7 @@ backlog: ## Store, replicate and drain 4 GB of large jobs (ARGS=)
 # Submits 200,000 jobs at 20,000 a second while the server is killed and restarted five times. It
 # covers streams, lists and tubes, with and without retries.
 killrun: servers ## Submit jobs while Redis and beanstalkd are killed
-	cd jobs && $(GO) test -v -timeout 10m -run Kill9 ./target -args -kill.jobs=200000 -kill.count=5
+	cd jobs && $(GO) test -v -timeout 10m -run Kill9 ./cmd/jobsub/internal/target -args -kill.jobs=200000 -kill.count=5
 
 # Stops jobsub by ten SIGINTs, ten SIGKILLs and --limit during 100,000 jobs, and resumes it after each. Then it
 # kills an idempotent run of a million jobs twenty times, and others at random points among faults.

@@ -20,7 +20,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/fdengine/fullduplex/fleet/config"
+	"github.com/fdengine/fullduplex/fleet/internal/config"
 	"github.com/fdengine/fullduplex/internal/redact"
 	"github.com/fdengine/fullduplex/internal/version"
 )

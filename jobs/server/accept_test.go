@@ -13,7 +13,7 @@ import (
 
 	"github.com/fdengine/fullduplex/jobs"
 	"github.com/fdengine/fullduplex/jobs/internal/admission"
-	"github.com/fdengine/fullduplex/jobs/node"
+	"github.com/fdengine/fullduplex/jobs/internal/node"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 

@@ -1,6 +1,6 @@
 package server
 
-import "github.com/fdengine/fullduplex/jobs/queue"
+import "github.com/fdengine/fullduplex/jobs/internal/queue"
 
 // snapshot returns the leader's state, and lets writes proceed while it copies the job records.
 func (s *Server) snapshot() (c *queue.Snapshot, err error) {

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/fdengine/fullduplex/jobs/node"
-	"github.com/fdengine/fullduplex/jobs/queue"
+	"github.com/fdengine/fullduplex/jobs/internal/node"
+	"github.com/fdengine/fullduplex/jobs/internal/queue"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 

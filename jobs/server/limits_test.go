@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
-	"github.com/fdengine/fullduplex/jobs/node"
-	"github.com/fdengine/fullduplex/jobs/queue"
+	"github.com/fdengine/fullduplex/jobs/internal/node"
+	"github.com/fdengine/fullduplex/jobs/internal/queue"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 

@@ -8,9 +8,9 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/fdengine/fullduplex/jobs/internal/node"
+	"github.com/fdengine/fullduplex/jobs/internal/queue"
 	"github.com/fdengine/fullduplex/jobs/internal/text"
-	"github.com/fdengine/fullduplex/jobs/node"
-	"github.com/fdengine/fullduplex/jobs/queue"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 

@@ -3,7 +3,7 @@ package server
 import (
 	"container/list"
 
-	"github.com/fdengine/fullduplex/jobs/queue"
+	"github.com/fdengine/fullduplex/jobs/internal/queue"
 )
 
 // spareLeases is how many more waiters are woken than a queue has jobs. They get the jobs that are

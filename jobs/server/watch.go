@@ -1,7 +1,7 @@
 package server
 
 import (
-	"github.com/fdengine/fullduplex/jobs/queue"
+	"github.com/fdengine/fullduplex/jobs/internal/queue"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 

@@ -17,10 +17,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/fdengine/fullduplex/jobs/internal/node"
+	"github.com/fdengine/fullduplex/jobs/internal/queue"
 	"github.com/fdengine/fullduplex/jobs/internal/store"
 	"github.com/fdengine/fullduplex/jobs/internal/textfile"
-	"github.com/fdengine/fullduplex/jobs/node"
-	"github.com/fdengine/fullduplex/jobs/queue"
 )
 
 func backupCommand(s std) *cobra.Command {

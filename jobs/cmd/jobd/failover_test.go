@@ -144,7 +144,7 @@ func TestFaultsToPrimariesLoseAndDuplicateNoAcknowledgedJob(t *testing.T) {
 // This is the negative control of the failover test: the same run must find duplicates when jobd is
 // built without its check for existing IDs.
 func TestSameRunFindsDuplicatesWithoutTheIDCheck(t *testing.T) {
-	const file = "queue/limits.go"
+	const file = "internal/queue/limits.go"
 	source, err := os.ReadFile("../../" + file)
 	require.NoError(t, err)
 	const check = "if j := s.find(q.ID);"

@@ -10,7 +10,7 @@ import (
 
 	"github.com/fdengine/fullduplex/jobs/internal/bytesize"
 	"github.com/fdengine/fullduplex/jobs/internal/memlimit"
-	"github.com/fdengine/fullduplex/jobs/node"
+	"github.com/fdengine/fullduplex/jobs/internal/node"
 )
 
 // limitFlags are the flags that set the limits beyond which a node refuses new jobs.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/fdengine/fullduplex/jobs/node"
+	"github.com/fdengine/fullduplex/jobs/internal/node"
 )
 
 func recoverCommand(s std) *cobra.Command {

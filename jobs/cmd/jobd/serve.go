@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/jobs/internal/incurable"
-	"github.com/fdengine/fullduplex/jobs/queue"
+	"github.com/fdengine/fullduplex/jobs/internal/queue"
 	"github.com/fdengine/fullduplex/jobs/server"
 )
 

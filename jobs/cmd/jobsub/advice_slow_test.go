@@ -18,8 +18,8 @@ import (
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/testrig/relay"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
-	"github.com/fdengine/fullduplex/jobs/submit"
-	"github.com/fdengine/fullduplex/jobs/target"
+	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/submit"
+	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/target"
 	"github.com/fdengine/fullduplex/pool"
 )
 

@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/fdengine/fullduplex/jobs/submit"
-	"github.com/fdengine/fullduplex/jobs/target"
+	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/submit"
+	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/target"
 )
 
 // benchWork holds the options of one run of the bench command.

@@ -16,8 +16,8 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"github.com/spf13/cobra"
 
-	"github.com/fdengine/fullduplex/jobs/submit"
-	"github.com/fdengine/fullduplex/jobs/target"
+	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/submit"
+	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/target"
 )
 
 func demoCommand(s std, code *int) *cobra.Command {

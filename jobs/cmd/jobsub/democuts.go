@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"net"
 
-	"github.com/fdengine/fullduplex/jobs/internal/cutter"
+	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/cutter"
 )
 
 // maxCuts is the largest value of --cuts. It is below a job's limit of 16 retries, because one job

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/fdengine/fullduplex/jobs/internal/tally"
-	"github.com/fdengine/fullduplex/jobs/submit"
+	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/submit"
+	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/tally"
 )
 
 // This file formats due times for a dry run, a trial run with --limit, and the closing sentence.

@@ -24,7 +24,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/partcount"
 	"github.com/fdengine/fullduplex/internal/testrig/relay"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
-	"github.com/fdengine/fullduplex/jobs/submit"
+	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/submit"
 )
 
 // These flags size the tests of the exact resume. "make resumerun" sets larger values.

@@ -1,8 +1,8 @@
 package main
 
 import (
-	"github.com/fdengine/fullduplex/jobs/state"
-	"github.com/fdengine/fullduplex/jobs/submit"
+	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/state"
+	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/submit"
 )
 
 // resolveFormat reconciles --format with the format in a state file when either is "auto".

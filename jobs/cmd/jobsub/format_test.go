@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
-	"github.com/fdengine/fullduplex/jobs/state"
+	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/state"
 )
 
 func TestFormatAutoFollowsTheFirstNonBlankLine(t *testing.T) {

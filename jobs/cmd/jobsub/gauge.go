@@ -5,8 +5,8 @@ import (
 	"os"
 	"time"
 
-	"github.com/fdengine/fullduplex/jobs/state"
-	"github.com/fdengine/fullduplex/jobs/submit"
+	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/state"
+	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/submit"
 )
 
 // The sample of an input file ends at the first of these limits.

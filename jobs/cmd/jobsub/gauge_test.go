@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/fdengine/fullduplex/jobs/submit"
+	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/submit"
 )
 
 func TestProgressCountsSettledJobsAtThisRunsRate(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 
 	"github.com/fdengine/fullduplex/internal/testrig/relay"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
-	"github.com/fdengine/fullduplex/jobs/state"
+	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/state"
 )
 
 // A resumed run finds exactly the jobs that the server lost after the last batch, and finds them once.

@@ -12,7 +12,7 @@ import (
 	"github.com/schollz/progressbar/v3"
 	"golang.org/x/term"
 
-	"github.com/fdengine/fullduplex/jobs/submit"
+	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/submit"
 )
 
 const (

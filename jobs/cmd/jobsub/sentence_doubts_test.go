@@ -13,8 +13,8 @@ import (
 
 	"github.com/fdengine/fullduplex/internal/testrig/relay"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
+	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/state"
 	"github.com/fdengine/fullduplex/jobs/server"
-	"github.com/fdengine/fullduplex/jobs/state"
 )
 
 // losingOneReply returns the address of a relay to addr. The relay forwards the first request that

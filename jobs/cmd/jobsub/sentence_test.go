@@ -13,8 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
-	"github.com/fdengine/fullduplex/jobs/submit"
-	"github.com/fdengine/fullduplex/jobs/target"
+	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/submit"
+	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/target"
 )
 
 var runTime = regexp.MustCompile(` in \d+\.\d s`)

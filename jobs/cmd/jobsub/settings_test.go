@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
-	"github.com/fdengine/fullduplex/jobs/state"
+	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/state"
 )
 
 // flagNames is generic, so that the module need not import the package of cobra's flags.

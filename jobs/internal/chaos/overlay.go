@@ -18,28 +18,28 @@ var reverts = map[string][]patch{
 	// A node with an empty directory joins an existing cluster even if that has no leader, and
 	// accepts Raft connections that are meant for the node that had its address before.
 	"identity": {
-		{"node/bootstrap.go", "case exists:", `case exists:
+		{"internal/node/bootstrap.go", "case exists:", `case exists:
 			for _, a := range answers {
 				if a.Cluster != "" {
 					return "joining the cluster", n.create(store.Identity{Cluster: a.Cluster, Founders: a.Founders}, nil)
 				}
 			}`},
-		{"node/peers.go", "if target == string(n.id()) {", `if target != "" {`},
+		{"internal/node/peers.go", "if target == string(n.id()) {", `if target != "" {`},
 	},
 	// A vote's term and candidate are stored in separate commits, and a stored vote is granted
 	// again.
 	"vote": {
 		{"internal/store/manifest.go", "if string(key) == voteTermKey {", "if false {"},
-		{"node/vote.go", "&& !s.voted {", "&& false {"},
+		{"internal/node/vote.go", "&& !s.voted {", "&& false {"},
 	},
 	// A leader that makes no progress does not step down.
-	"progress": {{"node/stall.go", "n.resign(term, stall)", ""}},
+	"progress": {{"internal/node/stall.go", "n.resign(term, stall)", ""}},
 	// The election timeout does not grow.
-	"election": {{"node/timeouts.go", "min(2*timeout,", "min(timeout,"}},
+	"election": {{"internal/node/timeouts.go", "min(2*timeout,", "min(timeout,"}},
 	// A snoozed job keeps its position in the queue.
-	"snooze": {{"queue/requests.go", "s.version >= 5 && q.Delay > 0", "false"}},
+	"snooze": {{"internal/queue/requests.go", "s.version >= 5 && q.Delay > 0", "false"}},
 	// The server ignores the ID and CONFIRM options of LEASE.
-	"lease": {{"queue/lease.go", "if g := s.grants[q.ID]; g != nil {", `q.ID, q.Confirm = "", false
+	"lease": {{"internal/queue/lease.go", "if g := s.grants[q.ID]; g != nil {", `q.ID, q.Confirm = "", false
 		if g := s.grants[q.ID]; g != nil {`}},
 }
 
@@ -58,7 +58,7 @@ func overlay(names ...string) (jobdtest.Overlay, error) {
 	if err != nil {
 		return nil, err
 	}
-	files := jobdtest.Overlay{"node/clock.go": clockSource, "internal/store/chaos.go": diskSource}
+	files := jobdtest.Overlay{"internal/node/clock.go": clockSource, "internal/store/chaos.go": diskSource}
 	for _, p := range append([]patch{diskPatch}, patches...) {
 		if files[p.file] == "" {
 			source, err := os.ReadFile(filepath.Join(module, p.file))

@@ -71,9 +71,9 @@ func buildSlowJobd(dir string) (string, error) {
 		return "", err
 	}
 
-	files := Overlay{"queue/slow.go": slowVisitSource, "cmd/jobd/slow.go": slowKeySource}
+	files := Overlay{"internal/queue/slow.go": slowVisitSource, "cmd/jobd/slow.go": slowKeySource}
 	for _, patch := range []struct{ file, old, new string }{
-		{"queue/capture.go", "change(s.willChange(j))", "change(s.willChange(slowVisit(j)))"},
+		{"internal/queue/capture.go", "change(s.willChange(j))", "change(s.willChange(slowVisit(j)))"},
 		{"cmd/jobd/tls.go", "return t.certificate(), nil", "return withSlowKey(t.certificate()), nil"},
 	} {
 		source, err := os.ReadFile(filepath.Join(module, patch.file))

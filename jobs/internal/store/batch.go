@@ -6,7 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/fdengine/fullduplex/jobs/queue"
+	"github.com/fdengine/fullduplex/jobs/internal/queue"
 )
 
 // LoadAll is [Store.Load] for many values. It reads them in the order in which they are stored, so

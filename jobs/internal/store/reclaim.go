@@ -7,7 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/fdengine/fullduplex/jobs/queue"
+	"github.com/fdengine/fullduplex/jobs/internal/queue"
 )
 
 // liveSpan is a span of chunks, with the number and total size of the values in it that are still

@@ -9,7 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 
-	"github.com/fdengine/fullduplex/jobs/queue"
+	"github.com/fdengine/fullduplex/jobs/internal/queue"
 )
 
 // A segment holds either one log entry, or payloads and outputs from an imported snapshot or a

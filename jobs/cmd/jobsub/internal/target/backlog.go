@@ -1,0 +1,73 @@
+package target
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/fdengine/fullduplex/internal/framework"
+	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/submit"
+	"github.com/fdengine/fullduplex/redis"
+)
+
+// HasBacklog reports whether all the targets implement submit.Backlogged: lists, and the queues of
+// frameworks.
+func HasBacklog(specs []string) bool {
+	for _, text := range specs {
+		if s, _, err := parseSpec(text); err == nil && !s.list && s.task == nil {
+			return false
+		}
+	}
+	return true
+}
+
+// counts returns the commands that count the waiting jobs of t. ofQueue selects them for a framework.
+func (t *server) counts(ofQueue func(*framework.Queue) []framework.Count) []framework.Count {
+	if t.task != nil {
+		return ofQueue(t.task.Queue)
+	}
+	return []framework.Count{{"LLEN", t.key}}
+}
+
+// sum runs counts in one round trip, and adds their replies.
+func (t *server) sum(ctx context.Context, counts []framework.Count) (int64, error) {
+	return framework.Sum(counts, func(cmd *redis.Cmd) error { return t.reader.Do(ctx, retrying{cmd}) })
+}
+
+// Backlog implements submit.Backlogged.
+func (t *server) Backlog(ctx context.Context) (int64, error) {
+	counts := t.counts((*framework.Queue).Backlog)
+	n, err := t.sum(ctx, counts)
+	if err != nil {
+		return 0, fmt.Errorf("%s: %w", t.name, t.lacks(err, distinct(counts, 0)+" with the key "+distinct(counts, 1)))
+	}
+	return n, nil
+}
+
+// distinct lists the different words that counts have at a position.
+func distinct(counts []framework.Count, position int) string {
+	var words []string
+	for _, count := range counts {
+		if !slices.Contains(words, count[position]) {
+			words = append(words, count[position])
+		}
+	}
+	return strings.Join(words, " and ")
+}
+
+// Backlog implements submit.Backlogged.
+func (s *spread) Backlog(ctx context.Context) (longest int64, _ error) {
+	for _, t := range s.ts {
+		queue, ok := t.(submit.Backlogged)
+		if !ok {
+			return 0, fmt.Errorf("%s has no backlog", t.Parts()[0].Name)
+		}
+		n, err := queue.Backlog(ctx)
+		if err != nil {
+			return 0, err
+		}
+		longest = max(longest, n)
+	}
+	return longest, nil
+}

@@ -1,0 +1,148 @@
+package target
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"regexp"
+	"strings"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/framework"
+	"github.com/fdengine/fullduplex/internal/lanetrace"
+	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/state"
+	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/submit"
+	"github.com/fdengine/fullduplex/redis"
+)
+
+// A producer refuses a server that can evict its queue. This file covers what that leaves open: a run
+// without a producer, and a queue that gets a TTL and is evicted between two batches.
+
+// evictable returns the refusal of a server that may evict the queue.
+func evictable(e lanetrace.Evictable) error {
+	e.Option = "pass --allow-eviction to accept that risk"
+	return &e
+}
+
+// info is the fields of a reply to INFO.
+type info map[string]string
+
+// readInfo returns nothing unless the primary of the key answers.
+func (t *server) readInfo(ctx context.Context, section string) info {
+	cmd := redis.Build("INFO").WithClass(fdengine.NoRetry) // some proxies answer it by disconnecting
+	if section != "" {
+		cmd.Arg(section)
+	}
+	_ = t.reader.MasterOf(t.slotKey).Do(ctx, cmd)
+	text, _ := cmd.Text()
+
+	fields := info{}
+	for line := range strings.Lines(text) {
+		if name, value, ok := strings.Cut(strings.TrimSpace(line), ":"); ok {
+			fields[name] = value
+		}
+	}
+	return fields
+}
+
+// evicts reports whether the server has a maxmemory, and a policy with that prefix.
+func (i info) evicts(policy string) bool {
+	return i["maxmemory"] != "0" && strings.HasPrefix(i["maxmemory_policy"], policy)
+}
+
+// takesJobs matches the statistics of the commands with which a worker can take jobs from a queue.
+var takesJobs = regexp.MustCompile(`^cmdstat_.*(pop|move|lrem|zrem|lrange|xrange|xread|rename)`)
+
+// readTakes returns statistics that change whenever a worker takes a job.
+func (t *server) readTakes(ctx context.Context) info {
+	stats := t.readInfo(ctx, "commandstats")
+	maps.DeleteFunc(stats, func(name, _ string) bool { return !takesJobs.MatchString(name) })
+	return stats
+}
+
+// volatileStart describes a server under a volatile- policy before the first job of the run.
+type volatileStart struct {
+	info, takes info
+	waiting     int64
+}
+
+// checkPolicy returns an error if a run without a producer must not begin. For another run it prepares
+// checkEviction.
+func (t *server) checkPolicy(ctx context.Context, plain bool) error {
+	now := t.readInfo(ctx, "")
+	volatile := now.evicts("volatile-")
+	if plain && (now.evicts("allkeys-") || volatile && t.queueExpires(ctx)) {
+		return evictable(lanetrace.Evictable{Volatile: volatile})
+	}
+	if plain || !volatile {
+		return nil
+	}
+
+	takes := t.readTakes(ctx)
+	if waiting, err := t.countWaiting(ctx); err == nil {
+		t.volatile = &volatileStart{now, takes, waiting}
+	}
+	return nil
+}
+
+func (t *server) queueExpires(ctx context.Context) bool {
+	ttl, err := t.sum(ctx, []framework.Count{{"PTTL", t.key}})
+	return err == nil && ttl >= 0
+}
+
+func (t *server) countWaiting(ctx context.Context) (int64, error) {
+	if t.list || t.task != nil {
+		return t.sum(ctx, t.counts((*framework.Queue).Position))
+	}
+	return t.sum(ctx, []framework.Count{{"XLEN", t.key}})
+}
+
+// mayBeEvicted reports whether the queue lacks jobs after the server has evicted keys, and either has a
+// TTL, or no worker can have taken them. An evicted queue takes its TTL with it.
+func (t *server) mayBeEvicted(ctx context.Context, start *volatileStart) bool {
+	now := t.readInfo(ctx, "")
+	if now["run_id"] != start.info["run_id"] || now["evicted_keys"] == start.info["evicted_keys"] {
+		return false
+	}
+	waiting, err := t.countWaiting(ctx)
+	if err != nil || waiting >= start.waiting+t.ordered.appended.Load() {
+		return false
+	}
+
+	noWorker := start.info["blocked_clients"] == "0" && maps.Equal(t.readTakes(ctx), start.takes)
+	return noWorker || t.queueExpires(ctx)
+}
+
+// checkEviction returns a *submit.LossError with all acknowledged lines if the queue may have been evicted.
+func (t *server) checkEviction(ctx context.Context) error {
+	if t.volatile == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	if !t.mayBeEvicted(ctx, t.volatile) {
+		return nil
+	}
+
+	loss := &submit.LossError{Target: t.name, Cause: "probably by evicting the queue, which it can do once that has a TTL " +
+		"(it may have kept their ids, and then drops the jobs as known until you delete those)"}
+	if t.evidence == nil {
+		loss.Lines = t.ordered.ackedLines()
+		if loss.Lines.Count() == 0 {
+			return nil
+		}
+		return loss
+	}
+
+	for _, c := range t.counters() {
+		if c.Status == state.Checked {
+			continue
+		}
+		lines, err := t.evidence.LinesAfter(c.Key, 0)
+		if err != nil {
+			return err
+		}
+		loss.Lines = loss.Lines.Union(lines)
+	}
+	return errors.Join(t.evidence.Hold(loss.Lines), revoke(t.evidence, loss))
+}

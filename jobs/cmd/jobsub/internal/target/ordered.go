@@ -1,0 +1,404 @@
+package target
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/batchhook"
+	"github.com/fdengine/fullduplex/internal/defaults"
+	jobproducer "github.com/fdengine/fullduplex/internal/framework/producer"
+	"github.com/fdengine/fullduplex/internal/lanetrace"
+	"github.com/fdengine/fullduplex/internal/parts"
+	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/lanelog"
+	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/state"
+	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/submit"
+	"github.com/fdengine/fullduplex/redis"
+)
+
+var errHalted = errors.New("an earlier job could not be delivered")
+
+// longestOutage keeps the sums of timeouts from overflowing.
+const longestOutage = 365 * 24 * time.Hour
+
+// ordered implements counted batches for one stream, list or queue of a framework. Jobs are sent
+// by a single-lane producer, or by a second one with a script. For a stream or list, that takes the
+// jobs with an id, and for Sidekiq those with a due time; see scriptRouter. To preserve the order of
+// submission, a job waits until the other sender has no pending jobs.
+//
+// A failed batch stops its sender before the next batch can be sent. A batch that reveals the loss of
+// earlier jobs succeeds, but stops both senders.
+//
+// Jobs with ids that the queue already holds go in smaller batches, so a rerun over a
+// distant link needs more round trips. The remedy is --resume, or to run jobsub near the server.
+//
+// If the lane vanishes within a batch, the run stops. The earlier parts count as added, and the
+// rest as not sent. The remedy is to set noeviction and resume the run.
+//
+// If a link slows down and also breaks, the batch is resent from its first part. The run stops if
+// resending the parts that are already stored takes longer than --max-outage. The remedy is to
+// resume, or to use a smaller --window.
+type ordered struct {
+	t         *server
+	producer  producer
+	list      *redis.ListProducer // producer is one of these three
+	stream    *redis.StreamProducer
+	framework *jobproducer.Producer
+	ids       *redis.ScriptProducer // the second sender of a list or stream; nil for a framework
+	series    *lanelog.Series       // nil without a journal
+	timeout   time.Duration         // see openOrdered
+	budget    *parts.Budget         // the size of the producer's batches
+
+	onLoss        func(*submit.LossError) // may be nil
+	warn          func(text string)       // may be nil
+	reporting     sync.Mutex              // makes a batch wait until the loss that it proves is journaled; taken before mu
+	settling      sync.WaitGroup          // counts mu.batches
+	vanishedAtEnd atomic.Bool             // checkKeys has missed a key
+	lostByCheck   uint64                  // lanes that vanished before the first job
+	appended      atomic.Int64            // the jobs that this run has added behind the waiting ones
+	watcher       sync.WaitGroup
+	stopWatch     context.CancelFunc
+
+	mu struct {
+		sync.Mutex
+		pending int           // jobs submitted and not settled
+		second  bool          // whether the pending jobs belong to the second sender
+		idle    chan struct{} // closed when pending falls to 0; nil if no job waits for that
+		halted  bool          // a job could not be delivered, so no later one is sent
+		router  scriptRouter
+		mixed   bool // ids has got a job without an id
+
+		unsent  []int64 // with a series: the lines that the producer has accepted, and not yet put into a batch
+		acked   ackLog
+		batches []ackedBatch           // oldest first
+		latest  map[bool]state.Counter // for the second sender and the first, as of the last acknowledged batch
+		keys    []string               // the lanes of the producer's batches
+		rekeyed map[bool]int32         // how often the key in latest has changed
+		loss    error                  // the first *submit.LossError, or nil
+	}
+}
+
+// producer is the set of methods common to the producers.
+type producer interface {
+	Check(context.Context) error
+	Shutdown(context.Context) (fdengine.Report, error)
+	Close() error
+	Done() <-chan struct{}
+	Stats() redis.ProducerStats
+}
+
+// openOrdered creates an ordered and opens its producer's lane right away, so that missing
+// permissions or replicas are reported before any job is sent. When replicas confirm the lane, they
+// also confirm any jobs that earlier runs left unconfirmed.
+//
+// A batch may stay in doubt or unconfirmed for --max-outage. That time starts again whenever a
+// further part of the batch is stored.
+func openOrdered(ctx context.Context, t *server, o Options) (q *ordered, err error) {
+	// Time out slightly later than the engine, so that the engine's error, which names the cause,
+	// comes first.
+	timeout := min(cmp.Or(o.MaxOutage, defaults.MaxOutage), longestOutage) + time.Second
+	po := redis.ProducerOptions{Key: t.key, Replicas: o.Replicas, StopOnFailure: true, AllowEviction: o.AllowEviction}
+	q = &ordered{t: t, timeout: timeout, onLoss: o.OnLoss, warn: o.Warn, budget: parts.NewBudget(o.Window)}
+	q.mu.latest, q.mu.rekeyed = map[bool]state.Counter{}, map[bool]int32{}
+	if o.Evidence != nil {
+		q.series = o.Evidence.Lanes().NewSeries(t.name)
+	}
+	switch {
+	case t.task != nil:
+		po.Key, po.QueueBytes = "", 2*q.budget.Bytes
+		q.framework, err = t.task.NewProducer(t.client, po, t.warnOf(o.Warn))
+		q.producer = q.framework
+	case t.list:
+		q.list, err = redis.NewListProducer(t.client, po)
+		q.producer = q.list
+	default:
+		q.stream, err = redis.NewStreamProducer(t.client, po)
+		q.producer = q.stream
+	}
+	if err == nil && t.task == nil {
+		q.ids, err = q.newIDProducer(po)
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	if plain, ok := q.producer.(batchhook.Producer); ok {
+		batchhook.Trace(plain, q)
+	} else {
+		q.framework.Trace(q)
+	}
+	if err := q.producer.Check(ctx); err != nil {
+		return nil, errors.Join(t.explainProduceDenial(err, o.Replicas), closeAndWait(q.producer))
+	}
+	q.lostByCheck = q.producer.Stats().LanesLost
+	watching, stop := context.WithCancel(context.Background())
+	q.stopWatch = stop
+	if o.Replicas > 0 || o.Evidence != nil {
+		q.watcher.Go(func() { q.watch(watching) })
+	}
+	return q, nil
+}
+
+// submit implements submit.Target.Submit.
+func (q *ordered) submit(ctx context.Context, job submit.Job, ticket *submit.Ticket, done submit.Done) (err error) {
+	j, _ := ticket.Carrier.(*orderedJob)
+	if j == nil {
+		j = new(orderedJob)
+		j.pushed, j.added = j.settle, func(_ string, err error) { j.settle(err) }
+		ticket.Carrier = j
+	}
+	j.q = q
+	j.ticket = ticket
+	j.done = done
+	j.scheduled = job.Schedule != nil
+	if q.framework != nil {
+		return q.enqueue(ctx, job, j)
+	}
+
+	element := job.Payload // the producer copies it
+	if q.t.list && q.t.body != bodyPayload {
+		if j.body, err = q.t.body.append(j.body[:0], job); err != nil {
+			return err
+		}
+		element = j.body
+	}
+	j.second = q.takesScript(ticket.Traits.Once)
+	if err := q.enter(ctx, j); err != nil {
+		return err
+	}
+	switch {
+	case j.second:
+		err = q.submitWithID(ctx, job, element, j)
+	case q.t.list:
+		err = q.list.PushAsync(ctx, element, j.pushed)
+	default:
+		err = q.stream.AddAsync(ctx, j.added, "id", job.ID, "queue", job.Queue, "payload", job.Payload)
+	}
+	if err == nil {
+		return nil
+	}
+	return q.rejected(ctx, j, err)
+}
+
+// rejected undoes enter for a job that its sender has refused with err, and returns the job's error.
+func (q *ordered) rejected(ctx context.Context, j *orderedJob, err error) error {
+	if q.series != nil {
+		q.mu.Lock()
+		q.mu.unsent = q.mu.unsent[:len(q.mu.unsent)-1]
+		q.mu.Unlock()
+	}
+	q.leave()
+	if errors.Is(err, fdengine.ErrClosed) {
+		closed := q.producer
+		if j.second && q.ids != nil {
+			closed = q.ids
+		}
+		select {
+		case <-closed.Done(): // wait until the failure that closed the producer is reported
+		case <-ctx.Done():
+		}
+		return q.failed(err, j.second && q.ids != nil)
+	}
+	return err
+}
+
+// enter waits until no job of the other sender is pending, then counts one
+// job as pending. It fails if ctx is done or sending has stopped.
+func (q *ordered) enter(ctx context.Context, j *orderedJob) error {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for q.mu.pending > 0 && q.mu.second != j.second && ctx.Err() == nil {
+		if q.mu.idle == nil {
+			q.mu.idle = make(chan struct{})
+		}
+		idle := q.mu.idle
+		q.mu.Unlock()
+		select {
+		case <-idle:
+		case <-ctx.Done():
+		}
+		q.mu.Lock()
+	}
+	switch {
+	case ctx.Err() != nil:
+		return &fdengine.CallError{Fate: carry.NotSent, Cause: ctx.Err()}
+	case q.mu.loss != nil:
+		return errAfterLoss
+	case q.mu.halted:
+		return &fdengine.CallError{Fate: carry.NotSent, Cause: errHalted}
+	}
+	q.mu.pending++
+	q.mu.second = j.second
+	q.mu.mixed = q.mu.mixed || j.second && !j.ticket.Traits.Once
+	if q.series != nil {
+		q.mu.unsent = append(q.mu.unsent, j.ticket.Line)
+	}
+	return nil
+}
+
+func (q *ordered) leave() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.mu.pending--
+	if q.mu.pending == 0 && q.mu.idle != nil {
+		close(q.mu.idle)
+		q.mu.idle = nil
+	}
+}
+
+// failed converts a job's error for package submit. Unless the job was permanently refused, it also
+// stops sending, so that later jobs cannot overtake this one, and returns an error that stops the
+// run.
+func (q *ordered) failed(err error, withID bool) error {
+	fate := fdengine.FateOf(err)
+	evicts, isEvictable := errors.AsType[*lanetrace.Evictable](err)
+	switch {
+	case isEvictable:
+		err = stopError{&fdengine.CallError{Fate: fate, Cause: evictable(*evicts)}}
+	case errors.Is(err, redis.ErrUnconfirmed): // the job may be stored, so a resumed run must not simply resend it
+		err = withFate(err, carry.MaybeExecuted)
+	case errors.Is(err, fdengine.ErrUnavailable), errors.Is(err, fdengine.ErrTimeout):
+	case isTransient(err):
+		if fate == carry.Answered {
+			fate = carry.NotSent
+		}
+		err = &fdengine.CallError{Fate: fate, Class: fdengine.ErrUnavailable, Cause: err}
+	case errors.Is(err, fdengine.ErrClosed) && q.isHalted():
+		return &fdengine.CallError{Fate: fate, Cause: errHalted}
+	case errors.Is(err, fdengine.ErrClosed):
+		return err
+	case fate == carry.Answered:
+		return q.withRights(err, withID)
+	case errors.Is(err, redis.ErrLaneLost):
+		err = stopError{err}
+	default:
+		err = &fdengine.CallError{Fate: fate, Class: fdengine.ErrUnavailable, Cause: q.withRights(err, withID)}
+	}
+	q.mu.Lock()
+	q.mu.halted = true
+	q.mu.Unlock()
+	q.close()
+	return err
+}
+
+// stopError matches fdengine.ErrUnavailable, which stops a run, but lacks its text about connections.
+type stopError struct{ error }
+
+func (e stopError) Unwrap() []error { return []error{e.error, fdengine.ErrUnavailable} }
+
+// withRights adds the required permissions to err if it is an ACL denial.
+func (q *ordered) withRights(err error, withID bool) error {
+	if withID {
+		return q.t.explainAddDenial(err, true)
+	}
+	if !denied(err) {
+		return err
+	}
+	reply := refusal(err)
+	return &fdengine.CallError{Fate: fdengine.FateOf(err), Cause: q.t.explainProduceDenial(&reply, 0)}
+}
+
+// withFate returns err as a CallError with the given fate.
+func withFate(err error, fate carry.Fate) error {
+	e := fdengine.CallError{Cause: err}
+	if call, ok := err.(*fdengine.CallError); ok {
+		e = *call
+	}
+	e.Fate = fate
+	return &e
+}
+
+func (q *ordered) isHalted() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.mu.halted
+}
+
+func (q *ordered) senders() []producer {
+	if q.ids == nil {
+		return []producer{q.producer}
+	}
+	return []producer{q.producer, q.ids}
+}
+
+// shutdown implements submit.Target.Shutdown.
+func (q *ordered) shutdown(ctx context.Context) error {
+	defer context.AfterFunc(ctx, q.close)()
+	var err error
+	for _, p := range q.senders() {
+		_, failed := p.Shutdown(ctx)
+		err = cmp.Or(err, failed)
+	}
+	q.wait()
+	return errors.Join(err, q.lossError())
+}
+
+// keys returns the keys that have counted the batches of this run. Call it after shutdown.
+func (q *ordered) keys() []string {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.mu.keys
+}
+
+// close fails the pending jobs. It does not block.
+func (q *ordered) close() {
+	for _, p := range q.senders() {
+		_ = p.Close()
+	}
+}
+
+// wait returns when all jobs have settled after a shutdown or close.
+func (q *ordered) wait() {
+	for _, p := range q.senders() {
+		<-p.Done()
+	}
+	q.stopWatch()
+	q.watcher.Wait()
+}
+
+// orderedJob is a job submitted through an [ordered]. It is stored in the job's ticket and reused
+// with it.
+type orderedJob struct {
+	q         *ordered
+	ticket    *submit.Ticket
+	done      submit.Done
+	second    bool                // the job belongs to the second sender
+	scheduled bool                // the job may not go behind the waiting ones
+	pushed    func(error)         // list producer's callback; calls settle
+	added     func(string, error) // the other producers' callback; calls settle
+
+	body  []byte    // encoded element, if the target is a list with body=job
+	words [4]string // backs the words for submitWithID
+}
+
+func (j *orderedJob) settle(err error) {
+	q := j.q
+	ticket := j.ticket
+	done := j.done
+	if err != nil && existed(err) {
+		ticket.Known, err = true, nil
+	}
+	if err == nil {
+		q.record(ticket.Line, j.second)
+		if !ticket.Known && !j.scheduled {
+			q.appended.Add(1)
+		}
+	} else {
+		err = q.failed(err, j.second && q.ids != nil)
+	}
+	if fdengine.FateOf(err) != carry.NotSent {
+		ticket.Sends = 1 // count one send, since resends are deduplicated
+	}
+	j.ticket = nil
+	j.done = nil
+	if cap(j.body) > maxKept {
+		j.body = nil
+	}
+	done.Done(ticket, err)
+	q.leave()
+}
