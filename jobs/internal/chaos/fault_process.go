@@ -40,7 +40,9 @@ func pause(ctx context.Context, f fault, p jobdtest.Process) error {
 func (r *run) upgradeNode(ctx context.Context, f fault) error {
 	released := func(n *jobdtest.Node) bool { return n.Binary != r.cluster.Binary }
 	return r.withNode(ctx, f, released, func(n *jobdtest.Node) error {
-		n.StopRelease(ctx)
+		if err := n.Process().Terminate(ctx); err != nil {
+			return err
+		}
 		n.Binary = r.cluster.Binary
 		return r.start(ctx, n)
 	})

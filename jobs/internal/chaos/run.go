@@ -76,7 +76,6 @@ func (r *run) execute(ctx context.Context) error {
 }
 
 // build returns the paths of the jobd under test and of the release that the cluster starts with.
-// The seed selects that release.
 func (r *run) build() (current, first string, err error) {
 	files, err := overlay(r.revert)
 	if err != nil {
@@ -85,8 +84,7 @@ func (r *run) build() (current, first string, err error) {
 	if current, err = jobdtest.Build(r.dir, files); err != nil {
 		return "", "", err
 	}
-	release := []string{jobdtest.Version4Release, jobdtest.Release, jobdtest.Version3Release}[r.seed%3]
-	first, err = jobdtest.BuildRelease(r.dir, release, "jobd")
+	first, err = jobdtest.BuildRelease(r.dir, jobdtest.Release, "jobd")
 	if errors.Is(err, jobdtest.ErrNoHistory) {
 		fmt.Fprintln(r.out, "skipping mixed versions:", err)
 		return current, current, nil

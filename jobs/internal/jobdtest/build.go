@@ -11,13 +11,11 @@ import (
 	"strings"
 )
 
-// Release is the commit that upgrades start from. Its nodes speak cluster version 1.
-const Release = "20726d2"
-
-// The commits of later releases, named after their cluster version.
 const (
-	Version3Release = "3b88ee2"
-	Version4Release = "97c0f6b"
+	// Release is the commit of the last release, from which a rolling upgrade must work.
+	Release = "8a05200"
+	// FirstRelease is the commit whose directories need the longest migration. It has cluster version 1.
+	FirstRelease = "20726d2"
 )
 
 // strip is the build flag that omits debugging information, which takes much of the linker's time.
@@ -96,7 +94,7 @@ func BuildRelease(dir, release, command string) (string, error) {
 		return "", err
 	}
 	workspace := filepath.Join(source, "go.work")
-	if release == Release { // this release uses a replace directive instead of a workspace
+	if release == FirstRelease { // this release uses a replace directive instead of a workspace
 		workspace = "off"
 	}
 	// Omit -trimpath, so that the build cache is shared with the current build and with make

@@ -57,7 +57,7 @@ func TestNodeRestartsAfterCrashDuringRestore(t *testing.T) {
 
 func TestNodeRestartsAfterCrashDuringMigration(t *testing.T) {
 	t.Parallel()
-	release := built(t, releasedJobd)
+	release := built(t, firstJobd)
 	crashAtSeededPoints(t, func(f *fixture, crash crashFunc) {
 		n := f.Nodes[0]
 		n.Binary = release

@@ -124,7 +124,7 @@ func TestBacklogDrainsOnExternallyFilledDisk(t *testing.T) {
 
 func TestAMigrationThatRunsOutOfSpaceChangesNothing(t *testing.T) {
 	t.Parallel()
-	release := built(t, releasedJobd)
+	release := built(t, firstJobd)
 	f, n := onSmallDisk(t, "100m")
 	n.Binary = release
 	f.start(f.Nodes)

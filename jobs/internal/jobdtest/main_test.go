@@ -21,6 +21,7 @@ var (
 	binaryDir      string
 	currentJobd    = sync.OnceValues(func() (string, error) { return Build(binaryDir, nil) })
 	releasedJobd   = sync.OnceValues(func() (string, error) { return BuildRelease(binaryDir, Release, "jobd") })
+	firstJobd      = sync.OnceValues(func() (string, error) { return BuildRelease(binaryDir, FirstRelease, "jobd") })
 	releasedJobsub = sync.OnceValues(func() (string, error) { return BuildRelease(binaryDir, Release, "jobsub") })
 )
 
@@ -98,7 +99,7 @@ func (f *fixture) start(members []*Node, flags ...string) *Node {
 		}
 	}
 	for _, n := range members {
-		if n.Binary == f.Binary { // the previous release has no /readyz
+		if n.Binary == f.Binary { // FirstRelease has no /readyz
 			require.NoError(f.t, n.AwaitReady(f.ctx))
 		}
 	}

@@ -87,7 +87,7 @@ func (n *Node) Start(ctx context.Context, peers []*Node, flags ...string) error 
 	if err := n.Launch(ctx, peers, flags...); err != nil {
 		return err
 	}
-	return n.awaitOK(ctx, "/metrics") // the previous release has no /healthz
+	return n.awaitOK(ctx, "/metrics") // FirstRelease has no /healthz
 }
 
 // ErrExited means that a node that should be running is not.
@@ -118,16 +118,6 @@ func (n *Node) AwaitFailure(ctx context.Context, reason string) error {
 		err = fmt.Errorf("%s exited without mentioning %q: %s", n, reason, p.Output())
 	}
 	return err
-}
-
-// StopRelease stops a node that runs [Release]. That version can hang on SIGTERM, so the node is
-// killed after three seconds.
-func (n *Node) StopRelease(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
-	defer cancel()
-	if n.Process().Terminate(ctx) != nil {
-		n.Process().Kill()
-	}
 }
 
 // Wipe kills the node and leaves its directory empty.

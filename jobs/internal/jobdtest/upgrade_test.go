@@ -33,11 +33,7 @@ func TestUpgradeNodeByNodeUnderLoad(t *testing.T) {
 
 	restart := func(n *Node, binary string) {
 		t.Log("restarting", n, "as", filepath.Base(binary))
-		if n.Binary == release {
-			n.StopRelease(f.ctx)
-		} else {
-			require.NoError(t, n.Process().Terminate(f.ctx))
-		}
+		require.NoError(t, n.Process().Terminate(f.ctx))
 		n.Binary = binary
 		f.start(f.Nodes)
 		load.awaitProgress()
@@ -46,33 +42,35 @@ func TestUpgradeNodeByNodeUnderLoad(t *testing.T) {
 			return n.CheckMetric(`jobd_jobs_waiting{queue="kept"}`, len(f.acked))
 		}))
 	}
-	restart(f.Nodes[0], f.Binary)
-	restart(f.Nodes[1], f.Binary)
-	require.NoError(t, AwaitVersion(f.ctx, f.Nodes[:2], 1))
-
-	// The old release refuses a migrated directory, even at cluster version 1.
-	back := f.Nodes[0]
-	require.NoError(t, back.Process().Terminate(f.ctx))
-	back.Binary = release
-	require.NoError(t, back.Launch(f.ctx, f.Nodes))
-	require.NoError(t, back.Process().AwaitExit(f.ctx, 1))
-	restart(back, f.Binary)
-	restart(f.Nodes[2], f.Binary)
+	for _, n := range f.Nodes {
+		restart(n, f.Binary)
+	}
 	require.NoError(t, AwaitVersion(f.ctx, f.Nodes, rules.Newest))
-
-	// A rollback is now refused, and the attempt leaves the directory intact.
-	n := f.Nodes[1]
-	require.NoError(t, n.Process().Terminate(f.ctx))
-	n.Binary = release
-	require.NoError(t, n.Launch(f.ctx, f.Nodes))
-	require.NoError(t, n.Process().AwaitExit(f.ctx, 1))
-	restart(n, f.Binary)
 	load.finish()
 
 	// The backup from before the upgrade is still usable.
 	f.wipe(f.Nodes...)
 	f.start(f.Nodes, "--restore", backup)
 	f.acked = f.acked[:20]
+	f.requireIntact()
+}
+
+func TestAStoppedClusterOfTheFirstReleaseUpgrades(t *testing.T) {
+	t.Parallel()
+	f := newFixture(t, 3)
+	for _, n := range f.Nodes {
+		n.Binary = built(t, firstJobd)
+	}
+	f.start(f.Nodes)
+	f.submit(20)
+
+	for _, n := range f.Nodes {
+		n.Process().Kill()
+		n.Binary = f.Binary
+	}
+	f.start(f.Nodes)
+	require.NoError(t, AwaitVersion(f.ctx, f.Nodes, rules.Newest))
+	f.submit(20)
 	f.requireIntact()
 }
 
@@ -87,7 +85,7 @@ func TestAnEmptyNodeJoinsALeaderOfThePreviousRelease(t *testing.T) {
 	f.start(old)
 	f.submit(20)
 	f.start(f.Nodes)
-	require.NoError(t, AwaitVersion(f.ctx, f.Nodes[2:], 1))
+	require.NoError(t, AwaitVersion(f.ctx, f.Nodes[2:], rules.Newest))
 	f.requireIntact()
 	old[1].Process().Kill() // the quorum now depends on the new node
 	f.requireIntact()
@@ -114,7 +112,7 @@ func TestSnapshotsTransferBetweenReleasesInBothDirections(t *testing.T) {
 
 	// Upgrade one old node and wipe the other, which rejoins empty on the old release, as in a
 	// rollback.
-	old[0].StopRelease(f.ctx)
+	require.NoError(t, old[0].Process().Terminate(f.ctx))
 	old[0].Binary = f.Binary
 	f.start(f.Nodes)
 	f.wipe(old[1])
