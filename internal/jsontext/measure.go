@@ -1,12 +1,10 @@
 package jsontext
 
 import (
-	"cmp"
-	"encoding"
+	"bytes"
 	"encoding/json"
 	"reflect"
 	"strings"
-	"sync"
 )
 
 // MeasureArray returns a lower bound on the size of values as JSON, without encoding them. It stops once the
@@ -138,15 +136,15 @@ func (m *meter) once(v reflect.Value, walk func()) {
 	}
 }
 
-// typed measures what encoding/json encodes of v. hops is the number of pointers and embedded structs since
+// typed measures what encoding/json encodes of v. hops is the number of pointers and interfaces since
 // the last level of nesting. A cycle of those is left for encoding/json to handle.
 func (m *meter) typed(v reflect.Value, levels, hops int) {
 	if !v.IsValid() || m.stopped() || hops > MaxDepth {
 		return
 	}
 	t := v.Type()
-	if t == reflect.TypeFor[json.RawMessage]() { // encoding/json removes its spaces, but reads them all
-		m.size += int64(v.Len())
+	if t == reflect.TypeFor[json.RawMessage]() {
+		m.compacted(v.Bytes())
 		return
 	}
 	shape := shapeOf(t)
@@ -156,13 +154,15 @@ func (m *meter) typed(v reflect.Value, levels, hops int) {
 	}
 
 	switch kind := v.Kind(); {
+	case t == reflect.TypeFor[json.Number]():
+		m.size += int64(v.Len())
 	case kind == reflect.String:
 		m.text(v.String())
 	case kind == reflect.Interface:
 		m.typed(v.Elem(), levels, hops+1)
 	case kind == reflect.Struct:
 		if m.open(0, levels-1) {
-			m.fields(v, shape, levels-1, 0)
+			m.fields(v, shape, levels-1)
 		}
 	case kind == reflect.Array:
 		m.elements(v, levels-1)
@@ -198,70 +198,25 @@ func (m *meter) entries(v reflect.Value, levels int) {
 	}
 }
 
-func (m *meter) fields(v reflect.Value, s *shape, levels, hops int) {
+func (m *meter) fields(v reflect.Value, s *shape, levels int) {
 	for _, f := range s.fields {
-		field := v.Field(f.index)
-		switch {
-		case f.embedded:
-			if inner := reflect.Indirect(field); inner.IsValid() && hops < MaxDepth {
-				m.fields(inner, shapeOf(inner.Type()), levels, hops+1)
-			}
-		case f.optional && isEmpty(field):
-		default:
-			m.size += int64(f.nameSize)
+		field, err := v.FieldByIndexErr(f.path) // fails at an embedded nil pointer
+		if err == nil && (!f.optional || !isEmpty(field)) {
+			m.size += int64(len(f.name) + len(`"":`))
 			m.typed(field, levels, 0)
 		}
+	}
+}
+
+// compacted counts JSON from which encoding/json removes the white space.
+func (m *meter) compacted(text []byte) {
+	m.size += int64(len(text))
+	for _, space := range []byte(" \t\r\n") {
+		m.size -= int64(bytes.Count(text, []byte{space}))
 	}
 }
 
 func isEmpty(v reflect.Value) bool {
 	kind := v.Kind()
 	return v.IsZero() || (kind == reflect.Slice || kind == reflect.Map) && v.Len() == 0
-}
-
-// shape is what a meter needs to know of a type.
-type shape struct {
-	custom, customByAddress bool // it has its own method for encoding; its pointer has one
-	fields                  []field
-}
-
-type field struct {
-	index, nameSize    int
-	embedded, optional bool
-}
-
-var shapes sync.Map // the *shape of each reflect.Type
-
-func shapeOf(t reflect.Type) *shape {
-	if s, ok := shapes.Load(t); ok {
-		return s.(*shape)
-	}
-	s := &shape{custom: t.Kind() != reflect.Interface && isCustom(t), customByAddress: isCustom(reflect.PointerTo(t))}
-	if t.Kind() == reflect.Struct {
-		s.fields = encodedFields(t)
-	}
-	shapes.Store(t, s)
-	return s
-}
-
-func isCustom(t reflect.Type) bool {
-	return t.Implements(reflect.TypeFor[json.Marshaler]()) || t.Implements(reflect.TypeFor[encoding.TextMarshaler]())
-}
-
-func encodedFields(t reflect.Type) (fields []field) {
-	for i := range t.NumField() {
-		f := t.Field(i)
-		tag := f.Tag.Get("json")
-		name, options, _ := strings.Cut(tag, ",")
-		target := f.Type
-		if target.Kind() == reflect.Pointer {
-			target = target.Elem()
-		}
-
-		embedded := f.Anonymous && name == "" && target.Kind() == reflect.Struct
-		if tag != "-" && (embedded || f.IsExported()) {
-			fields = append(fields, field{i, len(cmp.Or(name, f.Name)) + len(`"":`), embedded, strings.Contains(options, "omit")})
-		}
-	}
-	return fields
 }

@@ -3,10 +3,12 @@ package jsontext
 import (
 	"encoding/json"
 	"math"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
@@ -39,6 +41,61 @@ func TestMeasureIsACloseLowerBound(t *testing.T) {
 		require.NoError(t, err)
 		require.LessOrEqual(t, size, len(text), "value %d", i)
 		require.Greater(t, size, len(text)-50, "value %d", i)
+	}
+}
+
+type (
+	record struct {
+		Body   string  `json:"body"`
+		Parent *record `json:"parent"`
+	}
+	summary struct {
+		*record
+		Body   *struct{} `json:"body,omitempty"`
+		Parent int       `json:"parent"`
+	}
+	twin   struct{ Text string }
+	tagged struct {
+		Other string `json:"Text"`
+	}
+	chain struct {
+		*chain
+		Text string
+	}
+	maybe struct{ Text string }
+)
+
+func (*maybe) IsZero() bool { return true }
+
+func TestMeasureCountsOnlyWhatIsEncoded(t *testing.T) {
+	long := strings.Repeat("x", 1000)
+	loop, self := &record{Body: long}, &chain{Text: long}
+	loop.Parent, self.chain = loop, self
+	for name, value := range map[string]any{
+		"hidden fields": summary{record: loop}, "embedded in itself": self,
+		"numbers": slices.Repeat([]any{json.Number("1")}, 100),
+		"spaces":  []json.RawMessage{json.RawMessage("[" + strings.Repeat(" \t\r\n", 100) + "]")},
+		"a tie": struct {
+			inner
+			twin
+		}{inner{long}, twin{long}},
+		"a tag breaks the tie": struct {
+			inner
+			tagged
+		}{inner{long + long}, tagged{long}},
+		"embedded under a name": struct {
+			inner `json:"in"`
+		}{inner{long}},
+		"IsZero": struct {
+			Value maybe `json:",omitzero"`
+		}{maybe{long}},
+	} {
+		text, err := AppendArray(nil, []any{value}, MaxDepth)
+		require.NoError(t, err, name)
+		size, err := MeasureArray([]any{value}, math.MaxInt32)
+		assert.NoError(t, err, name)
+		assert.LessOrEqual(t, size, len(text), name)
+		assert.Greater(t, size, len(text)-50, name)
 	}
 }
 
