@@ -190,6 +190,15 @@ func TestBullMQChecksTheRecordedVersion(t *testing.T) {
 	require.Contains(t, log.String(), "bullmq:10.0.0")
 }
 
+func TestABullMQWarningNamesTheQueueOfItsJob(t *testing.T) {
+	r := newRig(t, bullmq)
+	var log bytes.Buffer
+	p := r.own(enqueue.NewBullMQ(r.client, enqueue.BullMQOptions{Queue: "mail", Prefix: "{bull}", Logger: slog.New(slog.NewTextHandler(&log, nil))}))
+	r.do("HSET", "{bull}:sms:meta", "paused", "1")
+	r.add(p, enqueue.Job{Task: "t", Queue: "sms"})
+	require.Contains(t, log.String(), "queue=sms")
+}
+
 // BullMQ 5 resumes a queue by renaming "paused" over "wait".
 func TestAnEmptyPausedQueueIgnoresARecordedSix(t *testing.T) {
 	r := newRig(t, bullmq)

@@ -236,3 +236,43 @@ func TestBacklogCountsTheWaitingJobsOfOneQueue(t *testing.T) {
 		requireFieldError(t, "Queue", second(p.Backlog(bg, " ")))
 	})
 }
+
+// The test is not parallel, because it measures the heap of the process.
+func TestTheSlotsOfAClusterShareOneScript(t *testing.T) {
+	s := testserver.StartRedis(t, testserver.RedisOptions{Cluster: true})
+	p, err := enqueue.NewBullMQ(connect(t, redis.Options{Addr: s.Addr()}), enqueue.BullMQOptions{Queue: "{mail}"})
+	require.NoError(t, err)
+
+	const queues = 1000
+	before := liveHeap()
+	for i := range queues {
+		require.NoError(t, second(p.Enqueue(bg, enqueue.Job{Task: "t", Queue: "{" + strconv.Itoa(i) + "}"})))
+	}
+	require.Less(t, (liveHeap()-before)/queues, 6<<10)
+	require.NoError(t, second(p.Shutdown(bg)))
+}
+
+func TestShutdownOfTheClientLeavesNoQueueUnregistered(t *testing.T) {
+	each(t, []framework{sidekiq, asynq}, func(t *testing.T, r *rig) {
+		p := r.producer()
+		names := []string{"a", "b", "c"}
+		for _, queue := range names {
+			require.NoError(t, p.EnqueueAsync(bg, enqueue.Job{Task: "t", Queue: queue}, func(_ string, err error) { assert.NoError(t, err) }))
+		}
+		require.NoError(t, second(r.client.Shutdown(bg)))
+		require.ElementsMatch(t, names, r.texts("SMEMBERS", map[string]string{"sidekiq": "queues", "asynq": "asynq:queues"}[r.name]))
+	})
+}
+
+func TestAClientThatHasNotDialedYetChecksNoShardOfAServer(t *testing.T) {
+	r := newRig(t, celery)
+	r.do("ACL", "SETUSER", "app", "resetkeys", "~mail*", "~sms")
+	c, err := redis.New(redis.Options{Addr: r.server.Addr(), Username: "app", Password: "secret"})
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = c.Close(); <-c.Done() })
+
+	p := r.own(r.open(c, "mail", redis.ProducerOptions{}))
+	r.add(p, enqueue.Job{Task: "t", Queue: "sms"})
+	require.NoError(t, second(p.Shutdown(bg)))
+	require.Equal(t, []string{"sms"}, r.texts("KEYS", "*"))
+}

@@ -177,7 +177,9 @@ func eachDeployment(t *testing.T, test func(t *testing.T, masters []*testserver.
 }
 
 // twemproxy starts a twemproxy in front of s and returns its address.
-func twemproxy(t *testing.T, s *testserver.Redis) string { return testserver.StartTwemproxy(t, s).Addr() }
+func twemproxy(t *testing.T, s *testserver.Redis) string {
+	return testserver.StartTwemproxy(t, s).Addr()
+}
 
 // standaloneServer starts a server for a test that sets up its own topology.
 func standaloneServer(t *testing.T) *testserver.Redis {
