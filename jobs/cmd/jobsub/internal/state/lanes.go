@@ -92,7 +92,16 @@ func (e *Evidence) lostSinceSent() (lost Set, _ error) {
 // stored; the latter has no effect on a line that an earlier send may have stored. The lines in
 // unproven were acknowledged, and are in doubt again until this or a later run sends them.
 func (e *Evidence) Correct(stored, notStored, unproven Set) error {
-	r := record{acked: stored, notAccepted: notStored.Clone(), lost: unproven}
+	return e.correct(record{acked: stored, notAccepted: notStored.Clone(), lost: unproven})
+}
+
+// Settle is Correct for the verdicts of a lane. A lane also counts a job that was dropped for its id, so
+// the counted lines become part of [Past.Known].
+func (e *Evidence) Settle(counted, notCounted Set) error {
+	return e.correct(record{acked: counted, known: counted, notAccepted: notCounted.Clone()})
+}
+
+func (e *Evidence) correct(r record) error {
 	for _, x := range e.j.past.Twice.r {
 		r.notAccepted.RemoveRange(x.First, x.Last)
 	}

@@ -316,14 +316,16 @@ func (r *Run) fill(t *Ticket, it *item, traits Traits) {
 func (r *Run) skip(it *item, traits Traits) {
 	r.outcomes.line.Store(it.job.Line)
 	r.outcomes.earlier.Add(1)
-	r.outcomes.ids.differs(r.digestOf(&it.job), r.o.Past.Known.Has(it.job.Line)) // later records are compared with it
+	hasID := traits.Once || traits.Recognizes || traits.Resumable
+	known := hasID && r.o.Past.Known.Has(it.job.Line)
+	r.outcomes.ids.differs(r.digestOf(&it.job), known) // later records are compared with it
 	if it.prior == landed {
 		r.accept(it.job.Line)
 	}
 	if r.o.Ledger != nil {
 		k := keyOf(it.job, traits)
 		r.o.Ledger.track(it.job, traits, k)
-		r.o.Ledger.earlier(k, traits, r.priorSends(it), r.o.Past.Known.Has(it.job.Line))
+		r.o.Ledger.earlier(k, traits, r.priorSends(it), known)
 	}
 }
 

@@ -174,7 +174,7 @@ func settleInFlight(evidence *state.Evidence, jobs []lanelog.Job, readings []rea
 			notStored.Add(j.Line, j.Line)
 		}
 	}
-	return stored.Count(), notStored.Count(), evidence.Correct(stored, notStored, state.Set{})
+	return stored.Count(), notStored.Count(), evidence.Settle(stored, notStored)
 }
 
 // markBrief marks the counters of earlier releases as checked, because their keys may expire at any
