@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -293,14 +294,16 @@ func (e stopError) Unwrap() []error { return []error{e.error, fdengine.ErrUnavai
 
 // withRights adds the required permissions to err if it is an ACL denial.
 func (q *ordered) withRights(err error, withID bool) error {
-	if withID {
-		return q.t.explainAddDenial(err, true)
-	}
 	if !denied(err) {
 		return err
 	}
+
 	reply := refusal(err)
-	return &fdengine.CallError{Fate: fdengine.FateOf(err), Cause: q.t.explainProduceDenial(&reply, 0)}
+	needs := q.t.producerRights()
+	if withID {
+		needs = fmt.Sprintf("SADD and SREM with the key %s for jobs with ids, and to %s", q.t.idsKey, needs)
+	}
+	return &fdengine.CallError{Fate: fdengine.FateOf(err), Cause: q.t.deniedError(needs, &reply)}
 }
 
 // withFate returns err as a CallError with the given fate.

@@ -14,7 +14,7 @@ import (
 
 // idsHead begins both scripts. A job's first word is its id, or empty if it is not deduplicated. The frame of a
 // job that is skipped is 0. At an error, fail removes the new ids of the jobs from first to last, and fails
-// all jobs from first on.
+// all jobs from first on. The empty id is never in the set, so removing it only proves the permission for that.
 const idsHead = `local argv, try, queue, ids, frames = ARGV, redis.pcall, KEYS[1], KEYS[3], {}
 local jobs, added, skipped = (#argv - 4) / width, '_\r\n', ':0\r\n'
 local function fail(first, last, reply)
@@ -26,6 +26,8 @@ local function fail(first, last, reply)
  for i = first, jobs do frames[i] = '!' .. #text .. '\r\n' .. text .. '\r\n' end
  return table.concat(frames)
 end
+local undoable = try('SREM', ids, '')
+if type(undoable) == 'table' then return fail(1, 0, undoable) end
 `
 
 // A job of a list is its id and its element. One RPUSH adds all that are new.

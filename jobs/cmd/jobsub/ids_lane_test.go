@@ -1,0 +1,120 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/internal/testrig/relay"
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
+)
+
+// killingRelay kills a run once the server has answered its first batch with ids, and drops that reply.
+type killingRelay struct {
+	addr     string
+	armed    atomic.Bool
+	answered chan struct{}
+}
+
+func startKillingRelay(t *testing.T, s *testserver.Redis) *killingRelay {
+	k := &killingRelay{answered: make(chan struct{}, 1)}
+	k.addr = relay.Start(t, s.Addr(), relay.Options{OnLink: func(l *relay.Link) {
+		var muted atomic.Bool
+		l.SetFilter(relay.Requests, func(_ context.Context, data []byte) []byte {
+			if bytes.Contains(data, []byte("job-")) && k.armed.Swap(false) {
+				muted.Store(true)
+			}
+			return data
+		})
+		l.SetFilter(relay.Replies, func(_ context.Context, data []byte) []byte {
+			if !muted.Load() {
+				return data
+			}
+			select {
+			case k.answered <- struct{}{}:
+			default:
+			}
+			return nil
+		})
+	}}).Addr()
+	return k
+}
+
+func (k *killingRelay) run(t *testing.T, args []string) {
+	k.armed.Store(true)
+	p := start(t, append([]string{"submit"}, args...)...)
+	require.Eventually(t, func() bool { return len(k.answered) > 0 }, testWait, testPoll)
+	require.NoError(t, p.Process.Kill())
+	p.end(t)
+}
+
+// A job in doubt that is resent for its id takes a position in the lane, which no later line may claim.
+func TestAKillAmongResentIDsLosesNoLaterLine(t *testing.T) {
+	t.Parallel()
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	link, state := startKillingRelay(t, s), filepath.Join(t.TempDir(), "state")
+	args := []string{"--to", "redis://" + link.addr + "?list=jobs", "--window", "10", "--resume", state, file(t, script(strings.Repeat("i", 200)))}
+	end, errs := submitForSummary(t, append(args, "--limit", "100")...)
+	require.Zero(t, end.Exit, errs)
+	simulateKillAfter(t, state, 0)
+
+	link.run(t, args)
+	end, errs = submitForSummary(t, args...)
+	require.Zero(t, end.Exit, errs)
+	require.Equal(t, 200, jobCount(s))
+}
+
+// A lane also counts the jobs that were dropped for their ids, and --verify must not miss those.
+func TestKnownIDsInFlightAreNotLost(t *testing.T) {
+	t.Parallel()
+	for _, queue := range []string{"list=jobs", "stream=jobs", "bullmq=jobs&task=Deliver", "sidekiq=jobs&task=Deliver&remember=1h"} {
+		t.Run(queue, func(t *testing.T) {
+			t.Parallel()
+			s := testserver.StartRedis(t, testserver.RedisOptions{})
+			link := startKillingRelay(t, s)
+			input := strings.NewReplacer(`"payload":`, `"payload":[`, "}", "]}").Replace(script(strings.Repeat("i", 20)))
+			args := []string{"--to", "redis://" + link.addr + "?" + queue, "--verify", file(t, input)}
+			end, errs := submitForSummary(t, args...)
+			require.Zero(t, end.Exit, errs)
+
+			args = append(args, "--resume", filepath.Join(t.TempDir(), "state"))
+			link.run(t, args)
+			for range 2 {
+				end, errs = submitForSummary(t, args...)
+				require.Zero(t, end.Exit, errs)
+			}
+		})
+	}
+}
+
+// Without SREM, the id of a refused job would stay in the set, and a resume would drop the job as known.
+func TestJobsWithIDsNeedAllTheirPermissions(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []string{"list", "stream"} {
+		for _, lack := range []string{"-sadd", "-srem", "resetkeys ~jobs ~jobs:producer:*"} {
+			t.Run(kind+" "+lack, func(t *testing.T) {
+				t.Parallel()
+				s := testserver.StartRedis(t, testserver.RedisOptions{})
+				setUser := func(rules string) { s.Text(strings.Fields("ACL SETUSER u " + rules)...) }
+				setUser("on >pw ~jobs* +eval +get +set +pexpire +rpush +xadd +sadd +srem " + lack)
+				args := []string{"--to", "redis://u:pw@" + s.Addr() + "?" + kind + "=jobs",
+					"--resume", filepath.Join(t.TempDir(), "state"), file(t, script("iii"))}
+
+				code, _, errs := jobsub("", append([]string{"submit"}, args...)...)
+				require.Equal(t, 1, code, errs)
+				require.Contains(t, errs, "user u needs permission to SADD and SREM with the key jobs:ids")
+				require.Zero(t, s.Int("EXISTS", "jobs", "jobs:ids"))
+
+				setUser("~jobs* +sadd +srem")
+				end, errs := submitForSummary(t, args...)
+				require.Zero(t, end.Exit, errs)
+				require.Equal(t, 3, jobCount(s))
+			})
+		}
+	}
+}
