@@ -1,6 +1,7 @@
 package main
 
 import (
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -31,4 +32,20 @@ func TestASecondLoadWithRememberAddsNothingTwice(t *testing.T) {
 		}
 		require.Len(t, r.jobs(), 1)
 	})
+}
+
+// The option decides the form of the generated ids only in the first run of a state.
+func TestAResumeMayAddOrDropRemember(t *testing.T) {
+	t.Parallel()
+	for _, params := range [][2]string{{"", "&remember=1h"}, {"&remember=1h", ""}} {
+		r := newFrameworkRig(t, "sidekiq")
+		to := r.to
+		flags := []string{"--ids", "always", "--limit", "1", "--resume", filepath.Join(t.TempDir(), "state"), file(t, script("nn"))}
+		for _, param := range params {
+			r.to = to + param
+			s, errs := r.submit("", flags...)
+			require.Zero(t, s.Exit, errs)
+		}
+		require.Len(t, r.jobs(), 2)
+	}
 }
