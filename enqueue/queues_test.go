@@ -276,3 +276,24 @@ func TestAClientThatHasNotDialedYetChecksNoShardOfAServer(t *testing.T) {
 	require.NoError(t, second(p.Shutdown(bg)))
 	require.Equal(t, []string{"sms"}, r.texts("KEYS", "*"))
 }
+
+func TestANamedQueueHasTheOptionsOfItsProducer(t *testing.T) {
+	r := newRig(t, asynq)
+	job := enqueue.Job{Task: "t", ID: "a", Queue: "sms"}
+	r.add(r.own(enqueue.NewAsynq(r.client, enqueue.AsynqOptions{Retention: 100 * time.Second})), job)
+	require.Equal(t, "\x0a\x01t\x1a\x01a\x22\x03sms\x28\x19\x40\x88\x0e\x60\x64", r.hash("asynq:{sms}:t:a")["msg"])
+
+	r.add(r.own(enqueue.NewBullMQ(r.client, enqueue.BullMQOptions{Queue: "mail", Attempts: 7})), job)
+	require.Contains(t, r.hash("bull:sms:a")["opts"], `"attempts":7`)
+}
+
+func TestAClusterRefusesANamedQueueWithoutAHashTag(t *testing.T) {
+	t.Parallel()
+	s := testserver.StartRedis(t, testserver.RedisOptions{Cluster: true})
+	p, err := enqueue.NewBullMQ(connect(t, redis.Options{Addr: s.Addr()}), enqueue.BullMQOptions{Queue: "{mail}"})
+	require.NoError(t, err)
+	defer p.Close()
+
+	requireFieldError(t, "Prefix", second(p.Enqueue(bg, enqueue.Job{Task: "t", Queue: "sms"})))
+	require.Zero(t, s.Int("DBSIZE"))
+}

@@ -174,3 +174,13 @@ func TestRememberNeedsAUnit(t *testing.T) {
 		requireFieldError(t, "Remember", second(r.make(r.client, "mail", d, redis.ProducerOptions{})))
 	}
 }
+
+func TestCeleryRemembersAnIDAtEveryPriority(t *testing.T) {
+	r := newRig(t, celery)
+	at := func(priority int) *enqueue.Producer {
+		return r.own(enqueue.NewCelery(r.client, enqueue.CeleryOptions{Queue: "mail", Priority: priority, Remember: time.Hour}))
+	}
+	job := enqueue.Job{Task: "t", ID: "a"}
+	r.add(at(3), job)
+	require.ErrorIs(t, second(at(0).Enqueue(bg, job)), enqueue.ErrExists)
+}
