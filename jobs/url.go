@@ -77,8 +77,7 @@ func holdsCredentials(hosts, params string) bool {
 }
 
 // ReadSecret reads the shared secret of nodes and clients from file. The secret must have at least
-// 16 characters. A byte order mark stays in the result, because nodes of release 0.1.0 require
-// it; later nodes ignore it.
+// 16 characters. A byte order mark stays in the result; nodes ignore it.
 func ReadSecret(file string) (string, error) {
 	b, err := os.ReadFile(file)
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 // If the job is retried or replaced before its end is read, Wait continues until the next end.
 //
 // Errors: [ErrNotFound], also once the job's retention has passed; [ErrFull] if the Client already
-// waits for wire.MaxWatches other jobs; [ErrUnsupported]; ctx.Err(); and those of an outage.
+// waits for wire.MaxWatches other jobs; ctx.Err(); and those of an outage.
 func (c *Client) Wait(ctx context.Context, id string) (*Record, error) {
 	id = strings.Clone(id) // the watch can outlive the call, and id may alias a reused buffer
 	waits, watched := c.o.waits, true

@@ -6,13 +6,11 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
-	"io"
 	"math"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"os/exec"
-	"regexp"
 	"runtime"
 	"strings"
 	"testing"
@@ -280,47 +278,4 @@ worker.work(sys.argv[1], ["q"])`
 	j := f.await("a", jobs.Waiting)
 	require.Zero(t, j.Runs)
 	require.NotZero(t, j.Started)
-}
-
-// Like jobs.Worker, the Python example falls back to older requests if the cluster is too old for a
-// newer one.
-func TestPythonExampleFallsBackAfter501(t *testing.T) {
-	python, err := exec.LookPath("python3")
-	if err != nil {
-		t.Skip("python3 is not installed")
-	}
-	f := newFixture(t)
-	newer := regexp.MustCompile(`^/job/snooze|^/job/release|"retry_after_ms"|"retry": false|"p", "q"`)
-	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		body, _ := io.ReadAll(r.Body)
-		r.Body = io.NopCloser(bytes.NewReader(body))
-		if newer.MatchString(r.URL.Path + string(body)) {
-			respond(w, r, 0, nil, wire.Unsupported)
-		} else {
-			f.h.ServeHTTP(w, r)
-		}
-	}))
-	defer s.Close()
-	outputs := map[string]string{"Snooze": "snooze", "RetryAfter": "RetryAfter: 9", "DoNotRetry": "DoNotRetry: 9", "stop": "release"}
-	for _, id := range []string{"Snooze", "RetryAfter", "DoNotRetry", "stop"} {
-		f.submit(jobs.Job{ID: id, Queue: "q", Tries: 1, Payload: []byte(id)})
-	}
-	const program = `import sys, worker
-def handle(payload, lost):
-    if payload != b"stop":
-        raise getattr(worker, payload.decode())(9)
-    worker.stop()
-    lost.wait()
-worker.handle = handle
-worker.work(sys.argv[1], ["p", "q"])`
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	output, err := procgroup.Command{
-		Args: []string{python, "-B", "-c", program, s.URL}, MaxOutput: 4096,
-		Env: append(os.Environ(), "no_proxy=*", "PYTHONPATH=example", "JOBD_STOP_TIMEOUT=0.1"),
-	}.Run(ctx)
-	require.NoError(t, err, "%s", output)
-	for id, want := range outputs {
-		require.Contains(t, string(f.await(id, jobs.Failed).Output), want)
-	}
 }

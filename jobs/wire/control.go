@@ -7,7 +7,7 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// These operator requests need cluster version 3. A RequestID makes a request idempotent: a retry
+// These are requests of operators. A RequestID makes a request idempotent: a retry
 // gets the first reply and changes nothing. The id is optional, and must be unique to the request.
 type (
 	// RetryOnce is a RETRY with a request id.

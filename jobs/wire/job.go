@@ -17,7 +17,7 @@ type Job struct {
 	Due      time.Time     // earliest time to run; zero = now
 	Tries    int           // maximum number of runs; 0 = DefaultTries
 	Backoff  time.Duration // delay before the first retry, doubled for each later one; 0 = DefaultBackoff
-	Timeout  time.Duration // a run that takes longer fails; 0 = none. Needs cluster version 3
+	Timeout  time.Duration // a run that takes longer fails; 0 = none
 }
 
 // Validate checks the job's fields and returns all errors, joined.
@@ -83,8 +83,8 @@ type RunError struct {
 	At     time.Time
 	Worker string
 	Output []byte // the last ListOutput bytes of the run's output
-	// Reason is how the run ended, such as "signal: killed". It is empty before cluster version 5,
-	// and if the worker gave no reason, for example because Output already explains the failure.
+	// Reason is how the run ended, such as "signal: killed". It is empty
+	// if the worker gave no reason, for example because Output already explains the failure.
 	Reason string
 }
 

@@ -7,8 +7,7 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// Abort is a FAIL after which the job is not retried, even if it has tries left. It needs cluster
-// version 3.
+// Abort is a FAIL after which the job is not retried, even if it has tries left.
 type Abort struct {
 	ID     string
 	Token  uint64
@@ -19,7 +18,7 @@ func (q Abort) Append(dst []byte) []byte {
 	return resp.AppendBulk(resp.AppendBulkUint(resp.AppendBulkString(begin(dst, 4, "ABORT"), q.ID), q.Token), q.Output)
 }
 
-// LeaseNext is a LEASE with the options of cluster version 3. If none of them is set, it is encoded
+// LeaseNext is a LEASE with further options. If none of them is set, it is encoded
 // and decoded as the embedded LeaseOnce.
 type LeaseNext struct {
 	LeaseOnce

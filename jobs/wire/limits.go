@@ -8,11 +8,10 @@ import (
 
 // These requests read or change a queue's limits. The reply is the resulting [QueueLimits].
 type (
-	// GetLimits is the LIMITS request, which reads a queue's limits. Older servers refuse it as
-	// Invalid.
+	// GetLimits is the LIMITS request, which reads a queue's limits.
 	GetLimits struct{ Queue string }
 	// SetLimits changes some limits of a queue atomically. A repeat with the same RequestID changes
-	// nothing. It needs cluster version 5.
+	// nothing.
 	SetLimits struct {
 		Queue string
 		LimitsChange

@@ -9,8 +9,7 @@ import (
 // MaxReason is the maximum length of [WithReason.Reason], in bytes.
 const MaxReason = 128
 
-// WithReason is a request that fails a run, and records how the run ended as [RunError.Reason]. It
-// needs cluster version 5.
+// WithReason is a request that fails a run, and records how the run ended as [RunError.Reason].
 type WithReason struct {
 	Request Request // a failed Finish, a FailAfter, an Abort, or a LeaseNext with a failed Finish
 	Reason  string  // such as "signal: killed"
@@ -26,8 +25,7 @@ func (q WithReason) Append(dst []byte) []byte {
 }
 
 // withReason wraps q in a WithReason, or returns q itself if reason is nil. An empty reason is
-// wrapped too, so that the request still needs cluster version 5. It enters the Raft log exactly as
-// it was sent, and older nodes cannot parse its REASON option.
+// wrapped too, because the request enters the Raft log exactly as it was sent.
 func withReason(q Request, reason *string) Request {
 	if reason == nil {
 		return q

@@ -71,7 +71,7 @@ type Refusal struct {
 	Index uint64
 	Addr  string
 	Text  string // one-line explanation
-	State State  // state of the existing job, with Exists; empty from a server that predates cluster version 4
+	State State  // state of the existing job, with Exists
 }
 
 func (r *Refusal) Error() string { return string(r.append(nil)) }

@@ -20,8 +20,7 @@ type (
 		Since time.Time // time of the first attempt, the same in all retries; if zero, the reply is never EXPIRED
 		// Replace is an optional request id that lets the job replace an ended job with the same
 		// ID. The reply is CONFLICT if that job has not ended, and EXISTS only for a retry of this
-		// request. Replace must be unique among the requests for this job ID. It needs cluster
-		// version 4.
+		// request. Replace must be unique among the requests for this job ID.
 		Replace string
 	}
 	Get  struct{ ID string }
@@ -32,7 +31,6 @@ type (
 		Count int    // maximum number of jobs; 0 means 100
 		Full  bool   // include payloads and whole outputs; a page is then cut off at a few megabytes
 
-		// These need cluster version 4.
 		Newest   bool // in reverse order of submission
 		Retrying bool // only waiting jobs that have a failed try
 	}
@@ -45,7 +43,7 @@ type (
 		For    time.Duration
 		Wait   time.Duration // how long to wait for the first job; 0 means no wait
 	}
-	// LeaseOnce is a LEASE with options, which a version 1 server refuses as INVALID.
+	// LeaseOnce is a LEASE with options.
 	LeaseOnce struct {
 		Lease
 		// ID makes the request idempotent: a retry with the same ID gets the same jobs. It must be
@@ -68,12 +66,11 @@ type (
 	}
 	Join      struct{ Member }
 	Heartbeat struct{}
-	// GetBrief is Get without payload and output; older servers refuse it as Invalid.
+	// GetBrief is Get without payload and output.
 	GetBrief struct{ ID string }
-	// ListNoOutput is like List, but omits outputs even if Full is set. Older servers refuse it as
-	// Invalid.
+	// ListNoOutput is like List, but omits outputs even if Full is set.
 	ListNoOutput List
-	// GetStats asks for Stats. Brief omits Queues, Members and Paused; older servers refuse it as Invalid.
+	// GetStats asks for Stats. Brief omits Queues, Members and Paused.
 	GetStats struct{ Brief bool }
 )
 
@@ -149,8 +146,7 @@ func (q Submit) Append(dst []byte) []byte {
 func (q List) Append(dst []byte) []byte         { return q.append(dst) }
 func (q ListNoOutput) Append(dst []byte) []byte { return List(q).append(dst, "NOOUTPUT") }
 
-// append encodes the request with the given extra flags. It omits unset flags, because older
-// servers refuse flags that they do not know.
+// append encodes the request with the given extra flags. It omits unset flags.
 func (q List) append(dst []byte, flags ...string) []byte {
 	if q.Newest {
 		flags = append(flags, "NEWEST")

@@ -7,10 +7,10 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// These requests control when jobs run. They need cluster version 4.
+// These requests control when jobs run.
 type (
 	// Snooze ends a run without counting it as a try. The job is ready again after Delay, so a zero
-	// Delay releases it at once. From cluster version 5 on, a nonzero Delay also moves the job
+	// Delay releases it at once. A nonzero Delay also moves the job
 	// behind the ready jobs of its priority.
 	Snooze struct {
 		ID    string

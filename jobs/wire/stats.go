@@ -15,12 +15,11 @@ type Stats struct {
 	Members []Joined // sorted by name
 	Last    uint64   // upper bound on the Index of every job so far
 
-	// Servers that predate cluster version 3 leave these zero.
 	Version   int      // cluster version
 	Paused    []string // sorted names of the paused queues, which are in Queues even when empty
 	Retention Retention
 
-	// Unreachable are the Nodes that do not answer the primary. Servers that predate cluster version 5 report none.
+	// Unreachable are the Nodes that do not answer the primary.
 	Unreachable []string
 	// Full says why new jobs are refused, and is empty if they are not. A brief reply and older servers leave it empty.
 	Full string
@@ -39,7 +38,6 @@ type Queue struct {
 	Failures  uint64    // total of failed runs, including those that were retried
 	Oldest    time.Time // when the longest-waiting ready job became ready, regardless of priority
 
-	// Servers that predate cluster version 4 leave these zero.
 	Retrying     int         // waiting and delayed jobs that have a failed try
 	FailingSince time.Time   // the earliest Record.FailingSince among the retrying jobs
 	Limits       QueueLimits // a queue with limits is listed even when empty

@@ -2,7 +2,7 @@ package wire
 
 import "github.com/fdengine/fullduplex/proto/resp"
 
-// These requests let a client wait for jobs without blocking its connection. They need cluster version 4.
+// These requests let a client wait for jobs without blocking its connection.
 type (
 	// Watch is answered like a Get if the job has ended or is unknown. Otherwise the answer is that of
 	// a GetBrief, and the connection gets one [Watched] push when the job ends.

@@ -7,7 +7,6 @@ On SIGINT or SIGTERM it exits after the current job. If that takes longer than J
 seconds (default 20), or after a second signal, it hands the job back without spending a try.
 """
 import base64
-import contextlib
 import http.client
 import json
 import os
@@ -20,7 +19,6 @@ import traceback
 import urllib.error
 import urllib.request
 import uuid
-from collections.abc import Iterator
 from typing import Union
 
 LEASE_MS = 30_000
@@ -46,10 +44,6 @@ class RetryAfter(Exception):
 
 class LeaseLost(Exception):
     """The job was canceled, timed out or went to another worker."""
-
-
-class Unsupported(Exception):
-    """The request needs every node to be upgraded."""
 
 
 def handle(payload: bytes, lost: threading.Event) -> Union[bytes, str, None]:
@@ -81,8 +75,6 @@ def post(url: str, body: dict) -> dict:
         except urllib.error.HTTPError as error:
             if error.code == 409:
                 raise LeaseLost from error
-            if error.code == 501:
-                raise Unsupported(error.read().decode().strip()) from None
             if error.code not in (408, 429, 502, 503, 504):
                 raise RuntimeError(f"{error}: {error.read().decode()}") from None
             print(f"retrying: {error}", file=sys.stderr)
@@ -136,20 +128,12 @@ def run(api: str, job: dict) -> None:
         except LeaseLost:
             lost.set()
 
-    def report(verb: str, fields: dict) -> None:
-        try:
-            send(verb, fields)
-        except Unsupported as error:
-            print(f"reporting an ordinary failure instead: {error}", file=sys.stderr)
-            send("fail", {"output": fields.get("output", f"the cluster does not support {verb} yet")})
-
     def renew() -> None:
         while not lost.is_set() and not finished.wait(LEASE_MS / 3000):
             send("renew", {"lease_ms": LEASE_MS})
 
     if stopping():
-        with contextlib.suppress(Unsupported):  # the job has not run, so let its lease expire
-            send("release", {})
+        send("release", {})
         return
     threading.Thread(target=renew, daemon=True).start()
     handler = threading.Thread(target=lambda: outcome.extend(attempt(job, lost)), daemon=True)
@@ -159,9 +143,9 @@ def run(api: str, job: dict) -> None:
     if handler.is_alive():
         lost.set()
         handler.join(1)  # time to clean up; its result may be partial
-        report("release", {})
+        send("release", {})
     else:
-        report(*(outcome or ("fail", {"output": "the handler exited without a result"})))
+        send(*(outcome or ("fail", {"output": "the handler exited without a result"})))
     finished.set()
 
 
@@ -171,20 +155,11 @@ def lease(api: str, queues: list[str], wait_ms: int) -> list[dict]:
     return post(f"{api}/leases", body)["jobs"]
 
 
-def next_jobs(api: str, queues: list[str]) -> Iterator[dict]:
-    try:
-        yield from lease(api, queues, WAIT_MS)
-    except Unsupported:  # an old cluster serves one queue per request
-        for queue in queues:
-            if not stopping():
-                yield from lease(api, [queue], 100)
-
-
 def work(api: str, queues: list[str]) -> None:
     signal.signal(signal.SIGINT, stop)
     signal.signal(signal.SIGTERM, stop)
     while not stopping():
-        for job in next_jobs(api, queues):
+        for job in lease(api, queues, WAIT_MS):
             run(api, job)
 
 

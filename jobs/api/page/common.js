@@ -9,9 +9,6 @@ let stats // the latest response of /stats
 
 const now = () => Date.now() + serverLead
 
-// modern reports whether the cluster has history, limits and rescheduling.
-const modern = () => !stats || stats.version >= 4
-
 const STATUS = Symbol() // the key of the HTTP status in a result of ask
 
 async function ask(method, path, body) {

@@ -48,7 +48,7 @@ async function loadDetail() {
 function showDetail({ id, job: j }) {
   if (!id || id !== opened) return
   $("detail").hidden = false
-  $("reschedule-save").disabled = $("reschedule-due").disabled = !modern() || j?.state !== "waiting"
+  $("reschedule-save").disabled = $("reschedule-due").disabled = j?.state !== "waiting"
   if (!j) {
     for (const b of $("detail-controls").querySelectorAll("button")) b.disabled = true
     return fill("detail-facts", [], "The job no longer exists. Its retention may have passed.")
@@ -65,7 +65,7 @@ function showDetail({ id, job: j }) {
   fill("detail-errors", (j.errors ?? []).toReversed().map(e => [
     `run ${e.run}`, element("div", {}, styled("dim", `${clock(e.at)} on ${visible(e.worker)}`),
       element("div", { className: "bad" }, visible(e.reason ?? "")), outputOf(e)),
-  ]), modern() ? "none" : "To record errors, upgrade every node.")
+  ]), "none")
 }
 
 onSubmit("lookup", () => lookUp(encode($("id").value)))

@@ -52,5 +52,5 @@ function showFailing(failing) {
   fill("failing", failing.map(({ q, sample }) => [
     nameLabel(q.url_name), count(q, q.retrying, "retrying"), count(q, q.failed, "failed"), moment(earliest([q.failing_since, sample?.since])),
     sample ? describeCauses(sample, q.retrying + q.failed) : styled("dim", "follow a count to see them"),
-  ]), modern() ? "No job has failed or waits for a retry." : "No job has failed. To see jobs that wait for a retry, upgrade every node.")
+  ]), "No job has failed or waits for a retry.")
 }

@@ -7,7 +7,7 @@ let cursors = [0] // the "after" of each page up to the current one
 function listJobs(state, queue, order, after, count) {
   if (state === "ready" || state === "delayed") return searchWaiting(state, queue, order, after, count)
   const filter = state === "retrying" ? "retrying=true" : "state=" + state
-  return ask("GET", `jobs?${filter}&queue=${queue}&order=${modern() ? order : "oldest"}&after=${after}&count=${count}`)
+  return ask("GET", `jobs?${filter}&queue=${queue}&order=${order}&after=${after}&count=${count}`)
 }
 
 // searchWaiting picks the ready or the delayed jobs, which the server lists together.
@@ -30,7 +30,7 @@ async function loadJobs() {
   const list = state => listJobs(state, $("filter-queue").value, order, cursors.at(-1), PAGE_SIZE)
   if (state !== "failing") return list(state)
   const pages = await Promise.all(["failed", "retrying"].filter(s => stats.queues.some(q => q[s])).map(list))
-  const sign = order === "newest" && modern() ? -1 : 1
+  const sign = order === "newest" ? -1 : 1
   const all = [...new Map(pages.flatMap(p => p.jobs).map(j => [j.index, j])).values()].sort((a, b) => sign * (a.index - b.index))
   const jobs = all.slice(0, PAGE_SIZE)
   return { jobs, next: all.length > PAGE_SIZE || pages.some(p => p.next) ? jobs.at(-1).index : 0 }
@@ -61,7 +61,7 @@ function jobButtons(j) {
   const cancel = failed ? "Delete" : "Cancel"
   return [
     button("Retry", j.url_id, change("POST", "job/retry", "will run again"), failed),
-    button("Run now", j.url_id, change("POST", "job/run", "is ready to run"), modern() && isDelayed(j)),
+    button("Run now", j.url_id, change("POST", "job/run", "is ready to run"), isDelayed(j)),
     button(cancel, j.url_id, change("DELETE", "job", "is canceled", `${cancel} job ${name}? This erases its payload, and it cannot be retried.`),
       CANCELABLE.includes(j.state)),
   ]
@@ -73,8 +73,6 @@ function showJobs({ jobs, next }) {
     jobLink(j, shown(j.url_id)), nameLabel(queueOf(j)), stateCell(j), td("n", `${j.runs || 0}/${j.tries}`), lastEvent(j),
     pre(j.state === "done" && j.output ? lastLine(j.output) : errorLine(lastError(j))), [button("Details", j.url_id, lookUp), ...jobButtons(j)],
   ]), next ? "none so far; press Next to search on" : "none")
-  $("filter-order").disabled = !modern()
-  if (!modern()) $("filter-order").value = "oldest"
   $("page").textContent = "page " + cursors.length
   $("previous").disabled = cursors.length === 1
   $("next").disabled = !next

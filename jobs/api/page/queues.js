@@ -30,7 +30,7 @@ function showStats() {
     q.oldest ? duration(now() - Date.parse(q.oldest)) : "", describeLimits(q.limits),
     [
       button(q.paused ? "Resume" : "Pause", q.url_name, name => ask("POST", `queue/${q.paused ? "resume" : "pause"}?queue=${name}`)),
-      button("Limits", q.url_name, editLimits, modern()),
+      button("Limits", q.url_name, editLimits),
     ],
   ]), "no jobs")
   fill("workers", stats.workers.map(w => [label(w.name), w.role, label(w.role === "worker" ? w.info : ""), w.addr, clock(w.since)]), "none")

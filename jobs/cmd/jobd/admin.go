@@ -136,9 +136,9 @@ func (a *admin) members(ctx context.Context) (view peer.View, leader string, err
 	if err != nil {
 		return view, "", err
 	}
-	err = errors.New("the nodes that answer have no cluster yet, or need an upgrade for this command")
+	err = errors.New("the nodes that answer have no cluster yet")
 	for _, addr := range append([]string{f.leader}, slices.Sorted(maps.Keys(f.answers))...) {
-		if i := f.answers[addr]; i.Version >= 2 && i.Last > 0 {
+		if i := f.answers[addr]; i.Last > 0 {
 			if view, err = a.client.Members(ctx, addr); err == nil {
 				break
 			}

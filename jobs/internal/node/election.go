@@ -147,7 +147,7 @@ func (n *Node) goneForQuorum(ctx context.Context, leader string) bool {
 	}
 	votes := 0
 	for range voters {
-		if err := <-answers; err == nil || errors.Is(err, wire.NoMaster) { // version 1 nodes refuse GONE with NoMaster, which counts as agreement
+		if err := <-answers; err == nil || errors.Is(err, wire.NoMaster) { // a node that has not started Raft has no leader either
 			votes++
 			if votes > len(voters)/2 {
 				return true

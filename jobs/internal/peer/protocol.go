@@ -1,15 +1,14 @@
 // Package peer is the protocol between jobd nodes, which administrative commands use too. It shares
 // the clients' port. A connection carries one request, an array of strings that begins with [First]:
 //
-//	secret cluster WHO | addr                [cluster, node, leader, applied | Details as JSON]
-//	secret cluster ADD node addr | admitted  OK once the node is a member; REMOVED
-//	secret cluster LOG addr | target         OK, or the target's id; then Raft's own protocol
+//	secret cluster WHO addr                  [cluster, node, leader, applied, Details as JSON]
+//	secret cluster ADD node addr admitted    OK once the node is a member; REMOVED
+//	secret cluster LOG addr target           the target's id; then Raft's own protocol
 //	secret cluster GONE leader               OK if that leader is gone for this node too
 //	secret cluster MEMBERS                   a View as JSON
 //	secret cluster REMOVE node               OK once the node is not a member
 //
-// cluster and addr are the sender's; cluster is empty if it has none. Version 1 ignores the fields
-// after a bar, and refuses the last three requests as if it were not the leader.
+// cluster and addr are the sender's; cluster is empty if it has none.
 package peer
 
 import (
@@ -89,7 +88,7 @@ type Info struct {
 	Details
 }
 
-// Details are the part of Info that version 1 does not send.
+// Details are the part of Info that is sent as JSON.
 type Details struct {
 	Version  int    `json:"version"`            // newest cluster version that the node supports
 	Last     uint64 `json:"last,omitempty"`     // index of the node's last log entry
@@ -98,7 +97,7 @@ type Details struct {
 	Unfit    bool   `json:"unfit,omitempty"`    // the node should not lead: it is stopping, its disk is full or stalled, or its certificate is invalid
 	Stalled  bool   `json:"stalled,omitempty"`  // the node's disk is not responding
 
-	Capacity *Capacity `json:"capacity,omitempty"` // nil before version 3
+	Capacity *Capacity `json:"capacity,omitempty"`
 
 	// Older releases omit these.
 	Addr        string           `json:"addr,omitempty"` // the address that the node advertises
@@ -135,8 +134,7 @@ func readInfo(frame []byte) (i Info, err error) {
 	if err == nil {
 		i.Applied, err = r.Int()
 	}
-	if err != nil || !r.More() {
-		i.Version, i.Last = 1, uint64(i.Applied)
+	if err != nil {
 		return i, err
 	}
 	details, err := r.Bytes()

@@ -22,7 +22,7 @@ func Secret(raw string) string {
 }
 
 // SameSecret compares two secrets in constant time, regardless of the encodings of their files.
-// Decoding happens on the receiving side, because older nodes require senders to include the BOM.
+// Decoding happens on the receiving side, because senders include the BOM.
 func SameSecret(a, b string) bool {
 	return subtle.ConstantTimeCompare([]byte(Secret(a)), []byte(Secret(b))) == 1
 }

@@ -11,9 +11,6 @@ const (
 	// idleTimeout is how long an RPC may make no progress before it fails. An RPC that makes
 	// progress has no time limit.
 	idleTimeout = 10 * time.Second
-	// maxWriteStall replaces idleTimeout for writing a snapshot to a node that does not send
-	// progress reports.
-	maxWriteStall = time.Minute
 	// writeChunk is the size in bytes of the pieces that a large write is split into. Each piece
 	// has its own timeout.
 	writeChunk = 256 << 10
@@ -25,7 +22,6 @@ const (
 type outgoing struct {
 	net.Conn
 	progress func() Progress // returns the progress of the node at the other end
-	allowed  time.Duration   // Raft's timeout for the current RPC; hours per gigabyte for a snapshot
 
 	// timer runs during a read or write. On expiry it closes the connection. A deadline is not used
 	// because a TLS write cannot be resumed after one.
@@ -52,21 +48,13 @@ func (c *outgoing) expire() {
 	}
 }
 
-func (c *outgoing) SetDeadline(t time.Time) error {
-	c.allowed = time.Until(t)
-	return nil
-}
+// SetDeadline ignores Raft's deadline.
+func (c *outgoing) SetDeadline(time.Time) error { return nil }
 
-// withTimeout runs one read or write under idleTimeout. If the other node does not send progress
-// reports, it uses the longer of idleTimeout and the fallback argument, because such a node is
-// silent while it installs a snapshot.
-func (c *outgoing) withTimeout(fallback time.Duration, op func([]byte) (int, error), b []byte) (int, error) {
-	timeout := idleTimeout
-	if fallback > idleTimeout && !c.progress().reports {
-		timeout = fallback
-	}
+// withTimeout runs one read or write under idleTimeout.
+func (c *outgoing) withTimeout(op func([]byte) (int, error), b []byte) (int, error) {
 	c.busy.Store(true)
-	c.timer.Reset(timeout)
+	c.timer.Reset(idleTimeout)
 	n, err := op(b)
 	c.busy.Store(false)
 	c.timer.Stop()
@@ -76,11 +64,11 @@ func (c *outgoing) withTimeout(fallback time.Duration, op func([]byte) (int, err
 	return n, err
 }
 
-func (c *outgoing) Read(b []byte) (int, error) { return c.withTimeout(c.allowed, c.Conn.Read, b) }
+func (c *outgoing) Read(b []byte) (int, error) { return c.withTimeout(c.Conn.Read, b) }
 
 func (c *outgoing) Write(b []byte) (written int, err error) {
 	for n := 0; written < len(b) && err == nil; written += n {
-		n, err = c.withTimeout(min(c.allowed, maxWriteStall), c.Conn.Write, b[written:min(len(b), written+writeChunk)])
+		n, err = c.withTimeout(c.Conn.Write, b[written:min(len(b), written+writeChunk)])
 	}
 	return written, err
 }

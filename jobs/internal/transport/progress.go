@@ -27,16 +27,12 @@ type Progress struct {
 	inFlight bool
 	worked   time.Time // when the follower last reported progress on the request in flight
 
-	reports bool   // the follower's heartbeat replies carry a counter of its progress, which older releases omit
-	work    uint64 // latest value of that progress counter
+	work uint64 // latest value of the progress counter in the follower's heartbeat replies
 }
 
 // Stalled reports whether replication has waited for longer than limit without any progress.
 // Answering heartbeats does not count as progress.
 func (p Progress) Stalled(limit time.Duration) bool {
-	if !p.reports {
-		limit += idleTimeout
-	}
 	return !p.waiting.IsZero() && time.Since(p.waiting) > limit && time.Since(p.worked) > limit
 }
 
@@ -58,10 +54,13 @@ func (p *Progress) end(succeeded bool) {
 
 // report records the work counter in the reply to a heartbeat; see [Transport.heartbeat].
 func (p *Progress) report(a *raft.AppendEntriesResponse) {
-	if p.inFlight && p.reports && a.NoRetryBackoff && a.LastLog != p.work {
+	if !a.NoRetryBackoff { // Raft's main loop has answered, without the counter
+		return
+	}
+	if p.inFlight && a.LastLog != p.work {
 		p.worked = time.Now()
 	}
-	p.reports, p.work = a.NoRetryBackoff, a.LastLog
+	p.work = a.LastLog
 }
 
 // answered records the follower's reply to a request sent at the given time. The match argument is
