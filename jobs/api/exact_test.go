@@ -31,7 +31,7 @@ func TestIdempotencyKeyMakesEachJobOnce(t *testing.T) {
 func TestBulkCancelWithUnknownInputCancelsNothing(t *testing.T) {
 	f := newFixture(t)
 	f.submit(jobs.Job{ID: "a", Queue: "q"})
-	for _, body := range []string{`{"id_prefix":"test"}`, `{"tag":null}`, "tag=x", `{"all":"yes"}`, strings.Repeat(" ", maxStrayBody) + "tag=x"} {
+	for _, body := range []string{`{"id_prefix":"test"}`, `{"tag":null}`, "tag=x", `{"all":"yes"}`, strings.Repeat(" ", 2*maxStrayBody) + "tag=x"} {
 		f.want(400, "POST", "/jobs/cancel?queue=q", body)
 	}
 	require.Equal(t, 400, f.send("POST", "/jobs/cancel?queue=q", "", "If-Match", `"1"`).Code)
