@@ -5,6 +5,7 @@ import (
 	"context"
 	"path/filepath"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -14,7 +15,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
-// killingRelay kills a run once the server has answered its first batch with ids, and drops that reply.
+// killingRelay kills a run once the server has answered its first request with "job-", and drops that reply.
 type killingRelay struct {
 	addr     string
 	armed    atomic.Bool
@@ -117,4 +118,47 @@ func TestJobsWithIDsNeedAllTheirPermissions(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestARefusedBatchOfMixedJobsIsResumedWhole(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []string{"list", "stream"} {
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			s := testserver.StartRedis(t, testserver.RedisOptions{})
+			input := script(strings.Repeat("in", 50))
+			var refuse sync.Once
+			addr := editingRelay(t, s, func(requests string) string {
+				if strings.Contains(requests, "job-") {
+					refuse.Do(func() { s.Text("SET", "jobs", "of another type") })
+				}
+				return requests
+			})
+			args := []string{"--to", "redis://" + addr + "?" + kind + "=jobs", "--resume", filepath.Join(t.TempDir(), "state"), file(t, input)}
+			end, errs := submitForSummary(t, args...)
+			require.EqualValues(t, 100, end.Failed, errs)
+			require.Zero(t, s.Int("SCARD", "jobs:ids"))
+
+			s.Int("DEL", "jobs")
+			end, errs = submitForSummary(t, append(args, "--verify")...)
+			require.Zero(t, end.Exit, errs)
+			require.Equal(t, 100, jobCount(s))
+			require.Equal(t, 50, s.Int("SCARD", "jobs:ids"))
+		})
+	}
+}
+
+// A job without an id cannot be known, so --verify must miss it even if a lane has settled it.
+func TestVerifyMissesASettledJobWithoutAnID(t *testing.T) {
+	t.Parallel()
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	link := startKillingRelay(t, s)
+	args := []string{"--to", "redis://" + link.addr + "?list=jobs", "--verify", "--resume", filepath.Join(t.TempDir(), "state"),
+		file(t, `{"payload":"job-1"}`+"\n")}
+	link.run(t, args)
+	require.Eventually(t, func() bool { return s.Int("DEL", "jobs") == 1 }, testWait, testPoll)
+
+	end, errs := submitForSummary(t, args...)
+	require.Equal(t, exitFailed, end.Exit, errs)
+	require.EqualValues(t, 1, *end.Lost)
 }
