@@ -32,16 +32,10 @@ func pollInterval(changed time.Time) time.Duration {
 // for its goroutines, so a file system that hangs cannot delay the exit.
 func (s *secrets) follow(ctx context.Context, log *slog.Logger) {
 	for _, from := range s.sources() {
-		if !slices.ContainsFunc(from.paths, isIrregular) {
+		if !slices.ContainsFunc(from.paths, tlscert.IsStream) {
 			go (&follower{source: from, log: log, changed: time.Now()}).run(ctx)
 		}
 	}
-}
-
-// isIrregular reports whether path exists and is not a regular file or a link to one.
-func isIrregular(path string) bool {
-	file, err := os.Stat(path)
-	return err == nil && !file.Mode().IsRegular()
 }
 
 // follower polls the files of one source. It compares their contents, because a rewrite can keep a
@@ -71,7 +65,7 @@ func (f *follower) run(ctx context.Context) {
 // poll reads the files, and acts only if the previous poll had the same result. Otherwise a file
 // may be half written, and the first half of a password looks valid.
 func (f *follower) poll() {
-	texts, err := f.read(readRegular)
+	texts, err := tlscert.ReadAll(readRegular, f.paths)
 	failure := ""
 	if err != nil {
 		failure = err.Error()
@@ -104,7 +98,7 @@ func (f *follower) poll() {
 
 // readRegular is like readText, but fails instead of blocking if the file has become a pipe.
 func readRegular(path string) ([]byte, error) {
-	if isIrregular(path) {
+	if tlscert.IsStream(path) {
 		return nil, fmt.Errorf("%s is not a regular file", path)
 	}
 	f, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0)

@@ -3,6 +3,8 @@ package main
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -16,6 +18,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/internal/redact"
+	"github.com/fdengine/fullduplex/internal/tlscert"
 	"github.com/fdengine/fullduplex/redis"
 )
 
@@ -26,9 +29,9 @@ const reloadFailed = "reload failed; keeping the previous value"
 // secrets holds the current contents of the certificate and password files.
 type secrets struct {
 	*config
-	forClients    keyPair
-	forServer     keyPair
-	serverCA      atomic.Pointer[parsedCA]
+	forClients    *tlscert.Files[tls.Certificate]
+	forServer     *tlscert.Files[tls.Certificate]
+	serverCA      *tlscert.Files[x509.CertPool]
 	password      atomic.Pointer[string]
 	passwordSince atomic.Pointer[time.Time] // when the password last changed
 }
@@ -44,10 +47,10 @@ type source struct {
 
 func (s *secrets) sources() (all []source) {
 	for _, c := range s.ownCertificates() {
-		all = append(all, c.source)
+		all = append(all, source{c.flags, c.pair.Names(), c.pair.Use})
 	}
-	if f := s.serverFiles; f.CA != "" {
-		all = append(all, source{"tls-ca of --to", []string{f.CA}, s.useCA})
+	if s.serverFiles.CA != "" {
+		all = append(all, source{"tls-ca of --to", s.serverCA.Names(), s.serverCA.Use})
 	}
 	if s.passwordFile != "" {
 		all = append(all, source{"--password-file", []string{s.passwordFile}, s.usePassword})
@@ -55,23 +58,11 @@ func (s *secrets) sources() (all []source) {
 	return all
 }
 
-// read returns the contents of the files, in the order of paths.
-func (s source) read(readFile func(path string) ([]byte, error)) (texts [][]byte, err error) {
-	for _, path := range s.paths {
-		text, err := readFile(path)
-		if err != nil {
-			return nil, err
-		}
-		texts = append(texts, text)
-	}
-	return texts, nil
-}
-
 // load reads the certificate and password files. If a file is invalid, its previous value stays in
 // use.
 func (s *secrets) load() (failed error) {
 	for _, from := range s.sources() {
-		texts, err := from.read(readText)
+		texts, err := tlscert.ReadAll(readText, from.paths)
 		if err == nil {
 			_, err = from.use(texts)
 		}

@@ -11,7 +11,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/fdengine/fullduplex/jobs/internal/certs"
+	"github.com/fdengine/fullduplex/internal/tlscert"
+	"github.com/fdengine/fullduplex/jobs/internal/textfile"
 )
 
 // Local is the URL of the nodes that "jobd DIR" or "jobd --nodes 3 DIR" starts by default.
@@ -48,7 +49,7 @@ func ParseURL(text string) (o Options, err error) {
 			o.Secret, err = ReadSecret(file)
 			o.secretFile = newSecretFile(file, o.Secret)
 		case name == "tls-ca" && o.TLS != nil:
-			if o.ca, err = certs.OpenCA(file); err == nil {
+			if o.ca, err = tlscert.NewCA(file).Open(textfile.Read); err == nil {
 				o.TLS.RootCAs, o.parsedCA = o.ca.Loaded(), o.ca.Loaded()
 			}
 		case name == "tls-ca":
@@ -92,7 +93,7 @@ func ReadSecret(file string) (string, error) {
 
 // ReadCA reads CA certificates from a PEM file.
 func ReadCA(file string) (*x509.CertPool, error) {
-	ca, err := certs.OpenCA(file)
+	ca, err := tlscert.NewCA(file).Open(textfile.Read)
 	if err != nil {
 		return nil, err
 	}

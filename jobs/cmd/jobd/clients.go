@@ -8,7 +8,7 @@ import (
 
 	"github.com/fdengine/fullduplex/internal/tlscert"
 	"github.com/fdengine/fullduplex/jobs"
-	"github.com/fdengine/fullduplex/jobs/internal/certs"
+	"github.com/fdengine/fullduplex/jobs/internal/textfile"
 	"github.com/fdengine/fullduplex/pool"
 )
 
@@ -30,7 +30,7 @@ func clientOptions(to string, s std) (jobs.Options, error) {
 // warnOfUnfinished names a tls-ca file of --to that has an unfinished block. It is for commands
 // without a logging client, which would do so itself.
 func warnOfUnfinished(to string, s std) {
-	for _, file := range certs.UnfinishedIn(to) {
+	for _, file := range tlscert.UnfinishedIn(textfile.Read, to) {
 		slog.New(slog.NewTextHandler(s.err, nil)).Warn(tlscert.UnfinishedWarning, "file", file)
 	}
 }

@@ -11,14 +11,14 @@ import (
 	"sync/atomic"
 
 	"github.com/fdengine/fullduplex/internal/tlscert"
-	"github.com/fdengine/fullduplex/jobs/internal/certs"
 	"github.com/fdengine/fullduplex/jobs/internal/incurable"
+	"github.com/fdengine/fullduplex/jobs/internal/textfile"
 )
 
 // tlsFiles are the files of --tls-cert, --tls-key and --tls-ca. The zero value has none.
 type tlsFiles struct {
-	pair    *certs.Files[tls.Certificate]
-	ca      *certs.Files[x509.CertPool] // nil = use the system's root CAs
+	pair    *tlscert.Files[tls.Certificate]
+	ca      *tlscert.Files[x509.CertPool] // nil = use the system's root CAs
 	logger  *slog.Logger
 	checked atomic.Pointer[checkedPair] // nil without a CA file
 }
@@ -32,7 +32,7 @@ type checkedPair struct {
 // open loads the files and returns a TLS configuration that picks up a renewed certificate and key.
 // ca may be empty.
 func (t *tlsFiles) open(cert, key, ca string) (_ *tls.Config, err error) {
-	t.pair, err = certs.OpenPair(cert, key)
+	t.pair, err = tlscert.NewPair(cert, key).Open(textfile.Read)
 	if missing, ok := errors.AsType[*fs.PathError](err); ok && missing.Path == "" {
 		err = errors.New("both flags are required for TLS")
 	}
@@ -46,7 +46,7 @@ func (t *tlsFiles) open(cert, key, ca string) (_ *tls.Config, err error) {
 	}
 	t.pair.WarnOfUnfinished(t.log)
 	if ca != "" {
-		if t.ca, err = certs.OpenCA(ca); err != nil {
+		if t.ca, err = tlscert.NewCA(ca).Open(textfile.Read); err != nil {
 			if lacksPEM(ca, "CERTIFICATE") {
 				err = incurable.Mark(err)
 			}

@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/fdengine/fullduplex/internal/tlscert"
-	"github.com/fdengine/fullduplex/jobs/internal/certs"
+	"github.com/fdengine/fullduplex/jobs/internal/textfile"
 )
 
 func (s *spec) parseTLSFiles() error {
@@ -26,14 +26,14 @@ func loadTLSFiles(f tlscert.URLFiles, config *tls.Config) error {
 		return err
 	}
 	if f.CA != "" {
-		ca, err := certs.OpenCA(f.CA)
+		ca, err := tlscert.NewCA(f.CA).Open(textfile.Read)
 		if err != nil {
 			return fmt.Errorf("tls-ca: %w", err)
 		}
 		config.RootCAs = ca.Loaded()
 	}
 	if f.Cert != "" {
-		pair, err := certs.OpenPair(f.Cert, f.Key)
+		pair, err := tlscert.NewPair(f.Cert, f.Key).Open(textfile.Read)
 		if err != nil {
 			return fmt.Errorf("tls-cert and tls-key: %w", err)
 		}

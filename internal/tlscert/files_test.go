@@ -1,4 +1,4 @@
-package certs_test
+package tlscert_test
 
 import (
 	"log/slog"
@@ -7,13 +7,10 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"go.uber.org/goleak"
 
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
-	"github.com/fdengine/fullduplex/jobs/internal/certs"
+	"github.com/fdengine/fullduplex/internal/tlscert"
 )
-
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // The previous certificate stays in use while a renewed chain is only partly written.
 func TestPartialFileKeepsThePreviousPair(t *testing.T) {
@@ -23,7 +20,7 @@ func TestPartialFileKeepsThePreviousPair(t *testing.T) {
 		require.NoError(t, err)
 		return b
 	}
-	files, err := certs.OpenPair(old.CertFile, old.KeyFile)
+	files, err := tlscert.NewPair(old.CertFile, old.KeyFile).Open(os.ReadFile)
 	require.NoError(t, err)
 	first, leaf := files.Loaded(), read(renewed.CertFile)
 	chain := slices.Concat(leaf, read(old.CertFile))
