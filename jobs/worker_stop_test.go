@@ -14,8 +14,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
-// A cluster below version 4 does not support releasing a job. The worker must not confirm or fail a
-// job that arrives after the stop timeout, because either would spend the job's last try.
+// Even if the job cannot be released, the worker must not confirm or fail a job that arrives after
+// the stop timeout, because either would spend the job's last try.
 func TestAJobLeasedAfterTheStopTimeoutKeepsItsLastTry(t *testing.T) {
 	t.Parallel()
 	leasing, overdue := make(chan struct{}), make(chan struct{})

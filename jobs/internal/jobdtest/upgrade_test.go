@@ -68,6 +68,13 @@ func TestAStoppedClusterOfTheFirstReleaseUpgrades(t *testing.T) {
 		n.Process().Kill()
 		n.Binary = f.Binary
 	}
+
+	// Clients have no fallbacks, so the version must not wait for the third member.
+	for _, n := range f.Nodes[:2] {
+		require.NoError(t, n.Start(f.ctx, f.Nodes))
+	}
+	require.NoError(t, AwaitVersion(f.ctx, f.Nodes[:2], rules.Oldest))
+
 	f.start(f.Nodes)
 	require.NoError(t, AwaitVersion(f.ctx, f.Nodes, rules.Newest))
 	f.submit(20)
