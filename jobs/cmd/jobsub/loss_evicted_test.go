@@ -120,3 +120,14 @@ func TestFlushFailsTheRunAfterAnUnansweredInfo(t *testing.T) {
 	require.Equal(t, exitFailed, got.Exit, errs)
 	require.Contains(t, errs, "vanished")
 }
+
+func TestJobsWithIDsNoticeAPolicyThatChangesInMidRun(t *testing.T) {
+	t.Parallel()
+	s := startEvicting(t, "noeviction")
+	end, _ := stepped(t, []string{"--to", "redis://" + s.Addr() + "?list=jobs", file(t, script("n|i"))}, func() {
+		awaitJobs(t, 1, s)
+		s.Text("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
+	})
+	require.Contains(t, end.Error, "--allow-eviction")
+	require.Equal(t, 1, jobCount(s))
+}
