@@ -54,6 +54,7 @@ type ordered struct {
 	series    *lanelog.Series       // nil without a journal
 	timeout   time.Duration         // see openOrdered
 	budget    *parts.Budget         // the size of the producer's batches
+	idBudget  *parts.Budget         // the same for ids, if that is set
 
 	onLoss        func(*submit.LossError) // may be nil
 	warn          func(text string)       // may be nil
@@ -122,7 +123,7 @@ func openOrdered(ctx context.Context, t *server, o Options) (q *ordered, err err
 		q.producer = q.stream
 	}
 	if err == nil && t.task == nil {
-		q.ids, err = q.newIDProducer(po)
+		q.ids, err = q.newIDProducer(po, o.Window)
 	}
 	if err != nil {
 		return nil, err

@@ -5,6 +5,7 @@ import (
 	"unsafe"
 
 	"github.com/fdengine/fullduplex/internal/batchhook"
+	"github.com/fdengine/fullduplex/internal/parts"
 	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/submit"
 	"github.com/fdengine/fullduplex/redis"
 )
@@ -70,7 +71,13 @@ end
 return table.concat(frames)`)
 
 // newIDProducer returns the second sender of a list or stream. It opens its lane with its first job.
-func (q *ordered) newIDProducer(o redis.ProducerOptions) (*redis.ScriptProducer, error) {
+//
+// A second load settles the jobs with ids that an outage has left in doubt. So their window grows as that of
+// a resumable load does, until a job without an id joins them.
+func (q *ordered) newIDProducer(o redis.ProducerOptions, w parts.Window) (*redis.ScriptProducer, error) {
+	w.Grows = w.Grows || w.Default
+	q.idBudget = parts.NewBudget(w)
+
 	script := idsToStream
 	if q.t.list {
 		script = idsToList
@@ -80,15 +87,21 @@ func (q *ordered) newIDProducer(o redis.ProducerOptions) (*redis.ScriptProducer,
 		return nil, err
 	}
 	batchhook.SetBulk(p, q.t.idsKey)
-	batchhook.Trace(p, q)
+	batchhook.Trace(p, idTracer{q})
 	return p, nil
 }
+
+type idTracer struct{ *ordered }
+
+// Budget implements parts.Owner.
+func (t idTracer) Budget() *parts.Budget { return t.idBudget }
 
 // submitWithID gives a job to that sender, which copies it. element is the job's form in a list.
 func (q *ordered) submitWithID(ctx context.Context, job submit.Job, element []byte, j *orderedJob) error {
 	id, plainID := view(job.ID), ""
 	if !j.ticket.Traits.Once {
 		id, plainID = "", id
+		q.idBudget.Narrow(q.budget.Jobs)
 	}
 
 	words := append(j.words[:0], id)

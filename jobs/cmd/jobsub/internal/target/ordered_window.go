@@ -10,6 +10,9 @@ func (t *server) WantedWindow() int {
 	if t.ordered == nil {
 		return 0
 	}
+	if ids := t.ordered.idBudget; ids != nil {
+		return max(ids.WantedWindow(), t.ordered.budget.WantedWindow())
+	}
 	return t.ordered.budget.WantedWindow()
 }
 
