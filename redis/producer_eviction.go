@@ -16,8 +16,10 @@ const evictionCheckEvery = 2 * time.Second
 func (s *sender) evictionCheck(d *delivery, start uint64, now time.Time) lane.Eviction {
 	last := s.evictionChecked.Load()
 	recent := d.batch != nil && last != nil && now.Sub(*last) < evictionCheckEvery
-	switch {
-	case s.options.AllowEviction, recent, start != d.number-uint64(d.content.Jobs):
+	switch skip := s.options.AllowEviction || recent || start != d.number-uint64(d.content.Jobs); {
+	case skip && s.volatile.Load():
+		return lane.SkipVolatile
+	case skip:
 		return lane.SkipEviction
 	case s.markers:
 		return lane.KeepsAll

@@ -34,15 +34,17 @@ func (q *Queue) Marker(id string) string {
 }
 
 // remember wraps the source of a script that stores a job. The marker is the last of KEYS. It is removed
-// again unless the job is stored, with a command that every producer may use.
+// again unless the job is stored, with a command that every producer may use. The jobs of a batch share one
+// function, as they share the tables KEYS and ARGV.
 func remember(source string, d time.Duration) string {
-	return `local function store()
+	return `local store = BATCH.store or function(mode)
 ` + source + `
 end
-if mode ~= '1' then return store() end
+BATCH.store = store
+if mode ~= '1' then return store(mode) end
 local marker = KEYS[#KEYS]
 if not redis.call('SET', marker, '1', 'NX', 'PX', '` + strconv.FormatInt(d.Milliseconds(), 10) + `') then return 0 end
-local ok, result = pcall(store)
+local ok, result = pcall(store, mode)
 if not ok or result == 0 or type(result) == 'table' then redis.call('PEXPIRE', marker, 0) end
 if not ok then error(result, 0) end
 return result`

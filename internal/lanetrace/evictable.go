@@ -22,22 +22,3 @@ func (e *Evictable) Error() string {
 
 // AllowInGo is the Option for users of the library.
 const AllowInGo = "set ProducerOptions.AllowEviction"
-
-// ReadInfo is Lua that defines ask, which returns nil if the server refuses a command, and info, which returns a
-// section of INFO or "". They ask the ACL first, so that a denial leaves no entry in the ACL LOG.
-const ReadInfo = `local function ask(name, argument)
- local asked, allowed = pcall(function() return redis.acl_check_cmd(name, argument) end)
- if asked and not allowed then return end
- local ok, reply = pcall(redis.call, name, argument)
- if ok then return reply end
-end
-local function info(section)
- local text = ask('INFO', section)
- return type(text) == 'string' and text or ''
-end
-`
-
-// ReadPolicy follows ReadInfo. It sets the variable policy to "allkeys" or "volatile" if the server evicts such keys.
-const ReadPolicy = `local memory = info('memory')
-local policy = not string.find(memory, '\nmaxmemory:0\r', 1, true) and string.match(memory, '\nmaxmemory_policy:(%a+)%-')
-`
