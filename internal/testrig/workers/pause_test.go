@@ -100,7 +100,11 @@ func TestPauseAcrossUpgrade(t *testing.T) {
 		ids := r.fillPaused()
 		versions := versionsOf(bullmq)
 		r.installation, r.theirs = versions[len(versions)-1], nil
-		ids = append(ids, r.client().add(r.job("record", "1")), r.enqueue(r.job("record", "1")))
+
+		// Version 6 adds its job to "wait". Ours joins the earlier ones in "paused", since a worker of
+		// version 5 might still resume the queue, and so runs first.
+		theirs := r.client().add(r.job("record", "1"))
+		ids = append(ids, r.enqueue(r.job("record", "1")), theirs)
 		require.Equal(t, ids, r.resume(len(ids)))
 	})
 }
