@@ -26,7 +26,7 @@ var writeKinds = map[string]func(ctx context.Context, c *Client, key string) err
 	},
 	"a watched one": func(_ context.Context, c *Client, key string) error { return addOne(c, key+"watched") },
 	"a script": func(ctx context.Context, c *Client, key string) error {
-		_, err := c.EvalScript(ctx, NewScript("return redis.call('INCR', KEYS[1])"), []string{key + "script"})
+		_, err := c.RunScript(ctx, NewScript("return redis.call('INCR', KEYS[1])"), []string{key + "script"})
 		return err
 	},
 	"a blocking one": func(ctx context.Context, c *Client, key string) error {

@@ -75,7 +75,7 @@ func TestScanSurvivesReorderingOfMasters(t *testing.T) {
 	}
 	require.NoError(t, c.DoBatch(bg, cmds, nil))
 	seen := 0
-	for key, err := range Keys(bg, c, "*") {
+	for key, err := range c.ScanIter(bg, ScanArgs{Match: "*"}) {
 		require.NoError(t, err)
 		delete(missing, key)
 		seen++

@@ -108,7 +108,7 @@ func TestScanReturnsProxyError(t *testing.T) {
 
 		arm()
 		var last error
-		for _, err := range Keys(bg, c.backend.primaryOf(nil).engine, "*") {
+		for _, err := range Typed(c.backend.primaryOf(nil).engine).ScanIter(bg, ScanArgs{Match: "*"}) {
 			last = err
 		}
 		require.Equal(t, code, codeOf(last))

@@ -54,7 +54,7 @@ func TestCommonCommandsWorkInRESP2AndRESP3(t *testing.T) {
 			id, err := do(t, c, XAdd("s", "*", "f", "v")).Text()
 			require.NoError(t, err)
 			require.Contains(t, id, "-")
-			set, err := do(t, c, Expire("k", time.Minute)).Bool()
+			set, err := do(t, c, NewCmd("PEXPIRE", "k", 60_000)).Bool()
 			require.NoError(t, err)
 			require.True(t, set)
 			err = c.Do(context.Background(), LPush("k", "x"))

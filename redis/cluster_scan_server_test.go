@@ -16,7 +16,7 @@ import (
 // after the first key.
 func scanAcross(d Doer, change func()) (int, error) {
 	seen := map[string]bool{}
-	for key, err := range Keys(bg, d, "key:*") {
+	for key, err := range Typed(d).ScanIter(bg, ScanArgs{Match: "key:*"}) {
 		if err != nil {
 			return len(seen), err
 		}

@@ -42,7 +42,7 @@ func TestScriptsFollowClusterRedirects(t *testing.T) {
 			got, err := Ask(ctx, c, NewCmd("EVAL", source, 1, key), (*Cmd).Int64)
 			require.NoError(t, err, key)
 			require.Equal(t, n, got)
-			cmd, err := c.EvalScript(ctx, NewScript(source), []string{key})
+			cmd, err := c.RunScript(ctx, NewScript(source), []string{key})
 			require.NoError(t, err, key)
 			got, err = cmd.Int64()
 			require.NoError(t, err)
@@ -156,7 +156,7 @@ func TestEveryClientMethodWorksInClusterMode(t *testing.T) {
 		require.Len(t, found, each)
 		require.ErrorIs(t, c.Do(ctx, NewCmd("CLIENT", "LIST")), errPerMaster)
 		seen := map[string]bool{}
-		for key, err := range Keys(ctx, c, "do1-*") {
+		for key, err := range c.ScanIter(ctx, ScanArgs{Match: "do1-*"}) {
 			require.NoError(t, err)
 			require.False(t, seen[key])
 			seen[key] = true
@@ -232,9 +232,9 @@ func TestEveryClientMethodWorksInClusterMode(t *testing.T) {
 			require.NoError(t, <-out)
 		}
 	})
-	t.Run("EvalScript", func(t *testing.T) {
+	t.Run("RunScript", func(t *testing.T) {
 		for _, key := range keys {
-			cmd, err := c.EvalScript(ctx, NewScript("return KEYS[1] .. ARGV[1]"), []string{key}, "!")
+			cmd, err := c.RunScript(ctx, NewScript("return KEYS[1] .. ARGV[1]"), []string{key}, "!")
 			require.NoError(t, err)
 			got, err := cmd.Text()
 			require.NoError(t, err)

@@ -23,7 +23,6 @@ func builders(k, v string) map[string]func() *Cmd {
 		"GET K":                     func() *Cmd { return Get(k) },
 		"SET K V":                   func() *Cmd { return Set(k, v) },
 		"SET K V PX 1000":           func() *Cmd { return SetEX(k, b, time.Second) },
-		"SET K V PX 1000 NX":        func() *Cmd { return SetNX(k, v, time.Second) },
 		"INCRBY K -9000000000":      func() *Cmd { return IncrBy(k, -9e9) },
 		"DEL K K":                   func() *Cmd { return Del(k, k) },
 		"LPUSH K V":                 func() *Cmd { return LPush(k, b) },

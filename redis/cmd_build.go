@@ -59,18 +59,6 @@ func SetEX[T Text](key string, value T, ttl time.Duration) *Cmd {
 	return c
 }
 
-// SetNX builds a SET with NX, which expires after ttl, or never if ttl is 0. Do returns Nil if the
-// key exists. Its class is NoRetry.
-//
-// Deprecated: Use [Client.SetNX], which takes [Forever] instead of 0. For a Cmd, add Arg("NX") to
-// [Set] or [SetEX].
-func SetNX[T Text](key string, value T, ttl time.Duration) *Cmd {
-	if ttl == 0 {
-		return put(opSET.build(roomForValues(value).plus(1), key), value).Arg("NX").built()
-	}
-	return SetEX(key, value, ttl).Arg("NX").built()
-}
-
 // Incr builds an INCR, whose reply is the new value. Its class is NoRetry.
 func Incr(key string) *Cmd { return opINCR.of(key) }
 
@@ -83,14 +71,6 @@ func Del(keys ...string) *Cmd { return opDEL.of(keys...) }
 
 // Exists builds an EXISTS, whose reply is the number of the given keys that exist.
 func Exists(keys ...string) *Cmd { return opEXISTS.of(keys...) }
-
-// Expire builds a PEXPIRE with d rounded up to a millisecond. A d of 0 or less deletes the key. Its
-// class is NoRetry.
-//
-// Deprecated: Use [Client.Expire], which rejects such a duration. For a Cmd, use [NewCmd].
-func Expire(key string, d time.Duration) *Cmd {
-	return withValues(opPEXPIRE, key, millis(d))
-}
 
 // millis converts d to milliseconds, rounded up.
 func millis(d time.Duration) int64 {

@@ -34,7 +34,7 @@ func TestCRLFInArgumentsCannotInjectRequests(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, []string{"l" + id, evil}, words)
 		require.NoError(t, c.Watch(ctx, func(tx *Conn) error { return tx.Do(ctx, NewTx(Incr("n"+id))) }, id))
-		script, err := c.EvalScript(ctx, NewScript("return ARGV[1] -- \r\n"), []string{id}, evil)
+		script, err := c.RunScript(ctx, NewScript("return ARGV[1] -- \r\n"), []string{id}, evil)
 		require.NoError(t, err)
 		got, err = script.Text()
 		require.NoError(t, err)

@@ -73,11 +73,11 @@ func TestOnlyRefusedWholeScriptsRetryWithoutSpendingBudget(t *testing.T) {
 		bubble(t, so, Options{}, func(t *testing.T, r *rig) {
 			ctx := context.Background()
 			plain, vouched := NewScript("plain"), NewScript("vouched").RefusedWhole()
-			_, err := r.EvalScript(ctx, plain, []string{"k"})
+			_, err := r.RunScript(ctx, plain, []string{"k"})
 			require.Equal(t, carry.Answered, fdengine.FateOf(err))
 			require.NotEmpty(t, codeOf(err), line)
 			require.Zero(t, r.server.Executions(plain.Digest()), line)
-			_, err = r.EvalScript(ctx, vouched, []string{"k"})
+			_, err = r.RunScript(ctx, vouched, []string{"k"})
 			require.NoError(t, err, line)
 			require.Equal(t, 1, r.server.Executions(vouched.Digest()))
 			err = r.Do(ctx, NewScript("replayed").AllowReplay().EvalSha([]string{"k"}).WithBudget(2))
@@ -106,7 +106,7 @@ func TestRefusedWholeScriptRunsOnceAcrossATemporaryDemotion(t *testing.T) {
 	demote(t, s)
 	done := make(chan error, 1)
 	go func() {
-		_, err := c.EvalScript(context.Background(), add, []string{"n"})
+		_, err := c.RunScript(context.Background(), add, []string{"n"})
 		done <- err
 	}()
 	require.Eventually(t, func() bool { return c.Stats().Engine.Refusals >= 5 }, 20*time.Second, time.Millisecond)

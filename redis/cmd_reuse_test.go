@@ -178,7 +178,7 @@ func TestIteratorsScriptsAndConsumersCopyTheirStrings(t *testing.T) {
 	source, overwriteSource := reusable("return 7")
 	stream, overwriteStream := reusable("jobs")
 	members, keys := c.SScanIter(bg, name, ScanArgs{Match: name}), c.ScanIter(bg, ScanArgs{Type: name})
-	matches, script := Keys(bg, c, name), NewScript(source)
+	matches, script := Typed(c).ScanIter(bg, ScanArgs{Match: name}), NewScript(source)
 	consumer := consume(t, c, "me", func(o *StreamOptions) { o.Stream = stream })
 	overwriteName()
 	overwriteSource()

@@ -44,7 +44,7 @@ func TestTransactionDeniedByACLRunsNoCommand(t *testing.T) {
 			do(t, c, Incr("n"))
 			if user == "few" {
 				for n := range 3 {
-					cmd, err := c.EvalScript(bg, NewScript("return redis.call('INCR', KEYS[1])"), []string{"n"})
+					cmd, err := c.RunScript(bg, NewScript("return redis.call('INCR', KEYS[1])"), []string{"n"})
 					require.NoError(t, err)
 					got, err := cmd.Int64()
 					require.NoError(t, err)

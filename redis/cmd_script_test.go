@@ -20,7 +20,7 @@ func TestScriptUsesEvalShaAndSendsItsSourceOnce(t *testing.T) {
 	ctx := context.Background()
 	add := NewScript("return redis.call('INCRBY', KEYS[1], ARGV[1])")
 	for i := range 3 {
-		cmd, err := c.EvalScript(ctx, add, []string{"n"}, 5)
+		cmd, err := c.RunScript(ctx, add, []string{"n"}, 5)
 		require.NoError(t, err)
 		n, err := cmd.Int64()
 		require.NoError(t, err)
@@ -30,19 +30,19 @@ func TestScriptUsesEvalShaAndSendsItsSourceOnce(t *testing.T) {
 	require.Contains(t, stats, "cmdstat_evalsha:calls=3,")
 	require.Contains(t, stats, "cmdstat_eval:calls=1,")
 	s.Text("SCRIPT", "FLUSH")
-	_, err := c.EvalScript(ctx, add, []string{"n"}, 5)
+	_, err := c.RunScript(ctx, add, []string{"n"}, 5)
 	require.NoError(t, err)
 	require.Equal(t, "20", s.Text("GET", "n"))
 
 	testserver.NeedVersion(t, 7, 0)
 	get := NewScript("return redis.call('GET', KEYS[1])").ReadOnly()
-	cmd, err := c.EvalScript(ctx, get, []string{"n"})
+	cmd, err := c.RunScript(ctx, get, []string{"n"})
 	require.NoError(t, err)
 	text, err := cmd.Text()
 	require.NoError(t, err)
 	require.Equal(t, "20", text)
-	require.Equal(t, carry.Replay, cmd.Class())
-	require.Equal(t, "EVAL_RO", cmd.Name())
+	require.Equal(t, carry.Replay, get.Eval(nil).Class())
+	require.Equal(t, "EVAL_RO", get.Eval(nil).Name())
 	do(t, c, get.Load())
 	do(t, c, get.EvalSha([]string{"n"}))
 
@@ -69,7 +69,7 @@ func TestScriptErrorIsNotMistakenForNoScript(t *testing.T) {
 		s.Text("DEL", "n")
 		sc := NewScript(source)
 		for n := range 3 { // the script is not cached on the first call
-			_, err := c.EvalScript(context.Background(), sc, []string{"n"})
+			_, err := c.RunScript(context.Background(), sc, []string{"n"})
 			require.Error(t, err)
 			require.Equal(t, n+1, s.Int("GET", "n"), "script %d: %v", i, err)
 		}
@@ -92,11 +92,11 @@ func TestNoScriptFallsBackToEvalAndRunsOnce(t *testing.T) {
 	bubble(t, so, Options{}, func(t *testing.T, r *rig) {
 		ctx := context.Background()
 		for i := range words {
-			_, err := r.EvalScript(ctx, NewScript("good"), []string{"k"})
+			_, err := r.RunScript(ctx, NewScript("good"), []string{"k"})
 			require.NoError(t, err)
 			require.Equal(t, i+1, r.server.Executions("good"))
 		}
-		_, err := r.EvalScript(ctx, NewScript("drop"), []string{"k"})
+		_, err := r.RunScript(ctx, NewScript("drop"), []string{"k"})
 		requireMaybe(t, err)
 		require.Equal(t, 1, r.server.Executions("drop"), "no second send")
 		require.Equal(t, len(words)+1, strings.Count(verbs(r.server, 0), "EVALSHA"))
@@ -106,7 +106,7 @@ func TestNoScriptFallsBackToEvalAndRunsOnce(t *testing.T) {
 	}
 	bubble(t, so, Options{}, func(t *testing.T, r *rig) {
 		sc := NewScript("good")
-		_, err := r.EvalScript(context.Background(), sc, nil)
+		_, err := r.RunScript(context.Background(), sc, nil)
 		requireMaybe(t, err)
 		require.Equal(t, 1, r.server.Executions(sc.Digest()))
 		require.Zero(t, r.server.Executions("good"), "nobody said that it did not run")
@@ -126,7 +126,7 @@ func TestConcurrentScriptCallsRunOnceDespiteScriptFlush(t *testing.T) {
 		for range 50 {
 			wg.Go(func() {
 				for range calls {
-					if _, err := c.EvalScript(context.Background(), add, []string{"n"}); err != nil {
+					if _, err := c.RunScript(context.Background(), add, []string{"n"}); err != nil {
 						t.Error(err)
 					}
 				}
@@ -146,7 +146,7 @@ func TestScriptRunsOnceWhenACLAllowsOnlyEval(t *testing.T) {
 	s.Text("ACL", "SETUSER", "few", "on", ">secret", "~*", "+@read", "+@write", "+@transaction", "+eval", "+cluster|slots")
 	c := connect(t, Options{Addr: s.Addr(), Username: "few", Password: "secret"})
 	for n := range 3 {
-		cmd, err := c.EvalScript(context.Background(), NewScript("return redis.call('INCR', KEYS[1])"), []string{"n"})
+		cmd, err := c.RunScript(context.Background(), NewScript("return redis.call('INCR', KEYS[1])"), []string{"n"})
 		require.NoError(t, err)
 		got, err := cmd.Int64()
 		require.NoError(t, err)

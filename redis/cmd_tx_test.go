@@ -69,7 +69,7 @@ func TestErrorInsideExecFailsOnlyItsOwnCommand(t *testing.T) {
 	require.NoError(t, a.Err())
 	require.Equal(t, se, b.Err())
 
-	lock := SetNX("lock", "me", 0)
+	lock := Set("lock", "me").Arg("NX")
 	err = NewTx(a, lock).DecodeReply(fdengine.Reply{Frame: []byte(ok + queued + queued + "*2\r\n" + ok + "$-1\r\n")})
 	require.ErrorIs(t, err, Nil, "it was not taken")
 	did, err := lock.Bool()
@@ -213,7 +213,7 @@ func TestExtendedTxIsJudgedByItsOwnReplies(t *testing.T) {
 // command's result must be those of the path through Tx.split, which an extended Tx always takes.
 func TestShortcutForExecutedTxChangesNoResult(t *testing.T) {
 	decode := func(frames string, extended bool) []any {
-		tx := NewTx(Get("k"), SetNX("lock", "me", 0))
+		tx := NewTx(Get("k"), Set("lock", "me").Arg("NX"))
 		tx.extended = extended
 		verdict := tx.Verdict([]byte(frames), false)
 		verdict.Ran = 0 // it differs for an extended Tx

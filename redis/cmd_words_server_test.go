@@ -77,7 +77,7 @@ func TestRefusedWholeScriptsOwnErrorsKeepTheConnection(t *testing.T) {
 	s := start(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
 	for _, w := range []string{"ERR Protocol error: no", "ERR max number of clients reached", "NOAUTH no", "UNBLOCKED client unblocked via me"} {
-		_, err := c.EvalScript(context.Background(), NewScript("return redis.error_reply(ARGV[1])").RefusedWhole(), nil, w)
+		_, err := c.RunScript(context.Background(), NewScript("return redis.error_reply(ARGV[1])").RefusedWhole(), nil, w)
 		require.EqualError(t, err, "redis: "+w)
 	}
 	require.EqualValues(t, 1, c.Stats().Pool.Dials)

@@ -68,7 +68,7 @@ func TestCachedReadsSeeTheClientsOwnWrites(t *testing.T) {
 	}
 	push := func() *Cmd { return RPush(key, "x") }
 	script := func(target string, keys ...string) error {
-		_, err := c.EvalScript(bg, NewScript("return redis.call('RPUSH', "+target+", 'x')"), keys)
+		_, err := c.RunScript(bg, NewScript("return redis.call('RPUSH', "+target+", 'x')"), keys)
 		return err
 	}
 	writes := map[string]func() error{

@@ -33,7 +33,7 @@ func TestHandshakeAdaptsToProxyThatDisconnectsOnUnknownCommands(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, "v", got)
 		for range 3 {
-			_, err = c.EvalScript(ctx, NewScript("return redis.call('INCR', KEYS[1])"), []string{"n"})
+			_, err = c.RunScript(ctx, NewScript("return redis.call('INCR', KEYS[1])"), []string{"n"})
 			require.NoError(t, err)
 		}
 		require.Equal(t, "3", s.Text("GET", "n"))

@@ -25,8 +25,8 @@ func TestAnAmbiguousRefusalTriggersARoleCheck(t *testing.T) {
 	assignRoles(t, a, b)
 	incr := NewScript("return redis.call('INCR', KEYS[1])")
 	writes := map[string]func(c *Client, key string) error{
-		"EvalScript": func(c *Client, key string) error { _, err := c.EvalScript(bg, incr, []string{key}); return err },
-		"EXEC":       func(c *Client, key string) error { return c.Do(bg, NewTx(incr.Eval([]string{key}))) },
+		"RunScript": func(c *Client, key string) error { _, err := c.RunScript(bg, incr, []string{key}); return err },
+		"EXEC":      func(c *Client, key string) error { return c.Do(bg, NewTx(incr.Eval([]string{key}))) },
 		"lent": func(c *Client, key string) error {
 			return c.Watch(bg, func(conn *Conn) error { return conn.Do(bg, NewTx(incr.Eval([]string{key}))) })
 		},

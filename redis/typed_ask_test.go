@@ -70,7 +70,7 @@ func TestNullReplyToConditionalWriteIsNotSuccess(t *testing.T) {
 			require.Equal(t, Nil, err, words)
 		}
 	}
-	did, err := Ask(ctx, replying{frame: ok}, SetNX("lock", "me", time.Second), (*Cmd).Bool)
+	did, err := Ask(ctx, replying{frame: ok}, SetEX("lock", "me", time.Second).Arg("NX"), (*Cmd).Bool)
 	require.NoError(t, err)
 	require.True(t, did)
 }
@@ -173,14 +173,14 @@ func TestFieldsAreGivenAsPairsMapsSlicesAndStructs(t *testing.T) {
 		"redis: HSET: 3 fields and values, the last field has no value":            HSet("h", "name", "x", "age"),
 		"redis: HSET: 1 fields and values, the last field has no value":            HSet("h", []byte("name")),
 		"redis: XADD: no field was given":                                          XAdd("s", "*", map[string]string{}),
-		"redis: a time to live of -1s, it must be above 0; Set stores without one": SetNX("k", "v", -time.Second),
+		"redis: a time to live of -1s, it must be above 0; Set stores without one": SetEX("k", "v", -time.Second),
 	} {
 		_, err := cmd.AppendRequest(nil)
 		require.EqualError(t, err, want)
 	}
 }
 
-func TestKeysYieldsAllMatchesAndStopsAtError(t *testing.T) {
+func TestScanIterYieldsAllMatchesAndStopsAtError(t *testing.T) {
 	t.Parallel()
 	s := start(t, testserver.RedisOptions{})
 	c, err := New(Options{Addr: s.Addr()})
@@ -192,19 +192,19 @@ func TestKeysYieldsAllMatchesAndStopsAtError(t *testing.T) {
 	}
 	require.NoError(t, c.DoBatch(ctx, sets, nil))
 	seen := map[string]bool{}
-	for key, err := range Keys(ctx, c, "k*") {
+	for key, err := range c.ScanIter(ctx, ScanArgs{Match: "k*"}) {
 		require.NoError(t, err)
 		seen[key] = true
 	}
 	require.Len(t, seen, 3000)
 	require.False(t, seen["other"])
-	for range Keys(ctx, c, "k*") {
+	for range c.ScanIter(ctx, ScanArgs{Match: "k*"}) {
 		break
 	}
 	require.NoError(t, c.Close())
 	<-c.Done()
 	n := 0
-	for key, err := range Keys(ctx, c, "k*") {
+	for key, err := range c.ScanIter(ctx, ScanArgs{Match: "k*"}) {
 		n++
 		require.Empty(t, key)
 		require.ErrorIs(t, err, fdengine.ErrClosed)

@@ -103,16 +103,6 @@ func (d *decoder) scoredPage() Page[Z] { return Page[Z]{Cursor: d.cursor(), Item
 // maxScanRestarts is how often an iterator starts over before it returns ErrScanInterrupted.
 const maxScanRestarts = 3
 
-// Keys is like ScanIter with a pattern.
-//
-// Deprecated: Use [Client.ScanIter], through [Typed] for another Doer.
-func Keys(ctx context.Context, d Doer, pattern string) iter.Seq2[string, error] {
-	pattern = strings.Clone(pattern)
-	return scanAll(ctx, d,
-		func(cursor string) *Cmd { return NewCmd("SCAN", cursor, "MATCH", pattern, "COUNT", 1000) },
-		func(r *resp.Reader) ([]string, error) { return sliceOf(r, (*resp.Reader).Array, (*resp.Reader).Text) })
-}
-
 // scanAll iterates with SCAN, HSCAN, SSCAN or ZSCAN and gives the guarantees of ScanIter. build makes
 // the command for a cursor; read decodes the array of elements in a page.
 func scanAll[T any](ctx context.Context, d Doer, build func(cursor string) *Cmd, read func(*resp.Reader) ([]T, error)) iter.Seq2[T, error] {

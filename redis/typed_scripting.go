@@ -94,16 +94,6 @@ func (c *typedCall) scalars(args []any) *typedCall {
 	return c
 }
 
-// EvalScript is like RunScript, but takes the arguments of [Cmd.Args] and returns the command with
-// its reply. A null reply is not an error.
-//
-// Deprecated: Use [Client.RunScript]. For an argument with a MarshalBinary method, pass its bytes,
-// or send [Script.Eval] with [Client.Do].
-func (c *Client) EvalScript(ctx context.Context, s *Script, keys []string, args ...any) (*Cmd, error) {
-	cmd := s.EvalSha(keys, args...)
-	return cmd, c.evalScript(ctx, s, CallOptions{}, cmd)
-}
-
 // evalScript runs cmd, the EVALSHA of s, as one call.
 func (c *Client) evalScript(ctx context.Context, s *Script, o CallOptions, cmd *Cmd) error {
 	o.apply(cmd)

@@ -155,9 +155,12 @@ func discarded(why string) string { return "discarded: " + why }
 func (o *ours) script(ctx context.Context, pc *segment) {
 	for j := range pc.ops {
 		source, keys, args := evalParts(&pc.ops[j])
-		//lint:ignore SA1019 the rows read a Cmd, and RunScript shares this code
-		c, err := o.EvalScript(ctx, redis.NewScript(source), keys, args...)
-		o.results[pc.first+j] = answer(c, &pc.ops[j], err)
+		reply, err := o.RunScript(ctx, redis.NewScript(source), keys, args...)
+		var value any
+		if err == nil {
+			value, err = reply.Any()
+		}
+		o.results[pc.first+j] = decodedAnswer(value, &pc.ops[j], err)
 	}
 }
 

@@ -41,7 +41,7 @@ const (
 	do                       // Do, one at a time
 	tx                       // MULTI and EXEC, with both clients
 	blocking                 // commands that may block, on a dedicated connection
-	script                   // EvalScript in this library, Script.Run in go-redis
+	script                   // RunScript in this library, Script.Run in go-redis
 )
 
 // segment is a run of consecutive commands that are sent through the same API, such as DoBatch.

@@ -120,7 +120,7 @@ var serverRows = []commandTemplate{
 	{text: "CLUSTER INFO", noCorrupt: true}, {text: "ACL GETUSER nobody", noCorrupt: true},
 }
 
-// evalRow is the EVAL template that can also be run through EvalScript.
+// evalRow is the EVAL template that can also be run through RunScript.
 var evalRow = commandTemplate{text: "EVAL lua 2 any any value integer", noCorrupt: true}
 
 var scriptRows = []commandTemplate{

@@ -139,6 +139,11 @@ func answer(c *redis.Cmd, o *op, err error) string {
 		return rawAnswer(c, e)
 	}
 	v, err := c.Any()
+	return decodedAnswer(v, o, err)
+}
+
+func decodedAnswer(v any, o *op, err error) string {
+	var e *redis.ServerError
 	switch {
 	case errors.Is(err, redis.Nil):
 		v = nil
