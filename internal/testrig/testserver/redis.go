@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -34,6 +35,7 @@ type Redis struct {
 	socket    string
 	password  string
 	first     []string
+	cluster   bool
 	tlsPort   int
 	clientTLS *tls.Config
 }
@@ -42,7 +44,7 @@ type Redis struct {
 func StartRedis(tb testing.TB, o RedisOptions) *Redis {
 	tb.Helper()
 	o.Binary = cmp.Or(o.Binary, redisBinary())
-	r := &Redis{password: o.Password, first: o.First}
+	r := &Redis{password: o.Password, first: o.First, cluster: o.Cluster}
 	extra := o.Args
 	if !slices.Contains(o.Args, "--sentinel") {
 		extra = append(strings.Fields(os.Getenv("FULLDUPLEX_REDIS_FLAGS")), extra...)
@@ -127,8 +129,21 @@ func (r *Redis) probe(ctx context.Context, at Ask) error {
 	if err == nil && !strings.Contains(text(v), fmt.Sprintf("\r\nprocess_id:%d\r\n", at.Pid)) {
 		err = fmt.Errorf("another server answers on %s", at.Addr)
 	}
+	if err == nil && r.cluster {
+		err = clusterUp(w)
+	}
 	if err == nil && r.first != nil {
 		_, err = w.Do(r.first...)
+	}
+	return err
+}
+
+// clusterUp fails until the node has evaluated its cluster, a moment after it begins to answer. If it
+// took over before that, it would wait the two seconds of a new master.
+func clusterUp(w *Witness) error {
+	v, err := w.Do("CLUSTER", "INFO")
+	if err == nil && !strings.Contains(text(v), "cluster_state:ok") {
+		err = errors.New("the cluster is not up yet")
 	}
 	return err
 }
