@@ -9,6 +9,7 @@ import (
 
 	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/ctxtime"
 	"github.com/fdengine/fullduplex/redis/internal/dial"
 	"github.com/fdengine/fullduplex/redis/internal/discover"
 )
@@ -75,7 +76,7 @@ func (r *router) target(announced string) (_ *node, exists bool) {
 func (r *router) probeTarget(ctx context.Context, addr string) {
 	_, err := discover.Slots(ctx, r.dial, addr)
 	if err != nil {
-		dial.Sleep(ctx, roleCheckGap)
+		ctxtime.Sleep(ctx, roleCheckGap)
 	}
 	r.targets.Lock()
 	defer r.targets.Unlock()

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
-	"github.com/fdengine/fullduplex/redis/internal/dial"
+	"github.com/fdengine/fullduplex/internal/ctxtime"
 )
 
 // A connection that refused MULTI in its handshake sends no transactions, because the server would
@@ -47,7 +47,7 @@ func (p *multiProbe) DecodeReply(r fdengine.Reply) error {
 
 // probeMulti probes the shared connection whenever it lacks MULTI, until the node closes.
 func (n *node) probeMulti() {
-	for ctx := n.leases.Open; dial.Sleep(ctx, multiProbeEvery); {
+	for ctx := n.leases.Open; ctxtime.Sleep(ctx, multiProbeEvery); {
 		if conn := n.pool.lacksMulti.Load(); conn != nil {
 			if p := new(multiProbe); n.engine.Do(ctx, p) == nil && p.granted {
 				n.pool.lacksMulti.CompareAndSwap(conn, nil)

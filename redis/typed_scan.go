@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/ctxtime"
 	"github.com/fdengine/fullduplex/proto/resp"
-	"github.com/fdengine/fullduplex/redis/internal/dial"
 	"github.com/fdengine/fullduplex/redis/internal/discover"
 	"github.com/fdengine/fullduplex/redis/internal/failure"
 )
@@ -121,7 +121,7 @@ func scanAll[T any](ctx context.Context, d Doer, build func(cursor string) *Cmd,
 				})
 			})
 			if errors.Is(err, ErrScanInterrupted) && restarts < maxScanRestarts {
-				dial.Sleep(ctx, time.Duration(restarts)*250*time.Millisecond)
+				ctxtime.Sleep(ctx, time.Duration(restarts)*250*time.Millisecond)
 				restarts++
 				*it = iteration{cursor: "0"}
 				continue

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/ctxtime"
 	"github.com/fdengine/fullduplex/jobs"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
@@ -128,7 +129,7 @@ func awaitEnd(ctx context.Context, c *jobs.Client, id string, d time.Duration) (
 		if err == nil || polling.Err() == nil && !errors.Is(err, fdengine.ErrUnavailable) && !errors.Is(err, context.DeadlineExceeded) {
 			return j, err
 		}
-		sleep(polling, outagePause)
+		ctxtime.Sleep(polling, outagePause)
 	}
 	return c.Get(ctx, id)
 }

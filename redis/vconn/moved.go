@@ -5,8 +5,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/fdengine/fullduplex/internal/ctxtime"
 	"github.com/fdengine/fullduplex/internal/netdial"
-	redisdial "github.com/fdengine/fullduplex/redis/internal/dial"
 )
 
 // Subscriptions and blocked commands follow a moved name after their backend's shared connection,
@@ -38,7 +38,7 @@ func (b *backend) pingAfterMoves(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-b.moved:
-			if b.client.Engine() != nil && redisdial.Sleep(ctx, moveWait) { // a cluster client follows its slot map
+			if b.client.Engine() != nil && ctxtime.Sleep(ctx, moveWait) { // a cluster client follows its slot map
 				_ = b.client.Ping(ctx) // only the reconnect matters
 			}
 		}

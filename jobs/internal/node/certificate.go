@@ -3,6 +3,7 @@ package node
 import (
 	"time"
 
+	"github.com/fdengine/fullduplex/internal/ctxtime"
 	"github.com/fdengine/fullduplex/internal/tlscert"
 )
 
@@ -28,7 +29,7 @@ func (n *Node) watchCertificate() {
 		tried     time.Time // the latest handover
 		triedTerm uint64
 	)
-	for live := true; live; live = pause(n.ctx, certificateInterval) {
+	for live := true; live; live = ctxtime.Sleep(n.ctx, certificateInterval) {
 		validity, ok := n.readValidity()
 		if !ok {
 			return

@@ -6,6 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/fdengine/fullduplex/internal/ctxtime"
 	"github.com/fdengine/fullduplex/jobs/internal/queue"
 	"github.com/fdengine/fullduplex/jobs/internal/store"
 )
@@ -54,7 +55,7 @@ func (m *machine) due() bool {
 func (n *Node) compact() {
 	var retry time.Time
 	unsaved := false // a repack has happened, and no snapshot covers it yet
-	for checked, logged := time.Now(), int64(0); pause(n.ctx, tickInterval); {
+	for checked, logged := time.Now(), int64(0); ctxtime.Sleep(n.ctx, tickInterval); {
 		g, periodic := n.machine.growth(), time.Since(checked) >= upkeepInterval
 		spare, _ := n.headroom()
 		eager := g.garbage > spare/4 || periodic && g.logged-logged < idleBytes

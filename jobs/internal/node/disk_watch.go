@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/fdengine/fullduplex/internal/ctxtime"
 	"github.com/fdengine/fullduplex/jobs/internal/bytesize"
 	"github.com/fdengine/fullduplex/jobs/internal/peer"
 	"github.com/fdengine/fullduplex/jobs/internal/store"
@@ -66,7 +67,7 @@ func (n *Node) headroom() (spare, free int64) {
 // watchDisk reports low disk space, and hands leadership to a node that has room.
 func (n *Node) watchDisk() {
 	var tried time.Time
-	for pause(n.ctx, tickInterval) {
+	for ctxtime.Sleep(n.ctx, tickInterval) {
 		n.reserveSpace()
 		c := n.capacity()
 		full := c.Free < c.MinFree
@@ -97,7 +98,7 @@ type capacities struct {
 }
 
 func (n *Node) watchCapacity(ctx context.Context) {
-	for pause(ctx, capacityInterval) {
+	for ctxtime.Sleep(ctx, capacityInterval) {
 		n.surveyCapacity(ctx, surveyTimeout)
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/fdengine/fullduplex/internal/ctxtime"
 	"github.com/fdengine/fullduplex/jobs/internal/peer"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
@@ -103,11 +104,11 @@ func (n *Node) campaignIfGone(leader string) {
 			break
 		}
 		if string(s.Address) != leader {
-			pause(ctx, 100*time.Millisecond)
+			ctxtime.Sleep(ctx, 100*time.Millisecond)
 		}
 	}
 	if int64(r.LastIndex())-n.machine.applied.Load() > maxLag {
-		pause(ctx, 300*time.Millisecond) // this node is still applying its log, so let another that could serve sooner go first
+		ctxtime.Sleep(ctx, 300*time.Millisecond) // this node is still applying its log, so let another that could serve sooner go first
 	}
 	// Campaign skips the pre-vote, so a quorum must confirm that the leader is gone. One bad link
 	// must not start an election.

@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"reflect"
-	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -33,13 +32,4 @@ func await(ctx context.Context, f raft.Future) error {
 		return ctx.Err()
 	}
 	return err
-}
-
-// pause sleeps for d or until ctx is done. It returns false if ctx is done.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-	return ctx.Err() == nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/fdengine/fullduplex/internal/ctxtime"
 	"github.com/fdengine/fullduplex/jobs/internal/peer"
 	"github.com/fdengine/fullduplex/jobs/internal/transport"
 )
@@ -149,7 +150,7 @@ func (p *lastingCondition) report(what string, after time.Duration) bool {
 // reportFollowers logs lasting changes in the followers' health.
 func (n *Node) reportFollowers(ctx context.Context) {
 	states, degraded := map[string]lastingCondition{}, map[string]bool{}
-	for pause(ctx, 250*time.Millisecond) {
+	for ctxtime.Sleep(ctx, 250*time.Millisecond) {
 		for _, f := range n.Followers() {
 			state := states[f.Addr]
 			changed := state.report(string(f.state()), 500*time.Millisecond)
@@ -171,7 +172,7 @@ func (n *Node) reportFollowers(ctx context.Context) {
 func (n *Node) comparePeers() {
 	join := func(addrs []string) string { return strings.Join(slices.Sorted(slices.Values(addrs)), ",") }
 	peers := cmp.Or(join(n.o.Peers), n.o.Addr)
-	for p := (lastingCondition{}); pause(n.ctx, 250*time.Millisecond); {
+	for p := (lastingCondition{}); ctxtime.Sleep(n.ctx, 250*time.Millisecond); {
 		if members := join(addresses(n.servers())); p.report(members, 2*time.Second) && members != peers {
 			n.o.Log.Warn("--peers differs from the membership: start the missing peers, update the flag, or use jobd member remove",
 				"peers", peers, "members", members)

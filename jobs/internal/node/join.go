@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/fdengine/fullduplex/internal/ctxtime"
 	"github.com/fdengine/fullduplex/jobs/internal/peer"
 	"github.com/fdengine/fullduplex/jobs/internal/store"
 )
@@ -19,7 +20,7 @@ var errRemoved = errors.New("this node was removed from its cluster, or replaced
 // join brings the node into its cluster, and notices when it has been removed.
 func (n *Node) join() {
 	if n.store.Empty() && len(n.o.Peers) < 2 {
-		pause(n.ctx, n.o.FoundAfter)
+		ctxtime.Sleep(n.ctx, n.o.FoundAfter)
 	}
 	waiting := waitReport{first: 2*time.Second + n.o.Failover}
 	for n.ctx.Err() == nil {
@@ -37,7 +38,7 @@ func (n *Node) join() {
 		if waiting.due(why, time.Now()) {
 			n.o.Log.Warn("waiting for the cluster", "addr", n.o.Addr, "why", why)
 		}
-		pause(n.ctx, 4*tickInterval)
+		ctxtime.Sleep(n.ctx, 4*tickInterval)
 	}
 }
 
@@ -131,7 +132,7 @@ func (n *Node) awaitFounders() {
 	if founders == 0 {
 		return
 	}
-	for short := time.Now(); pause(n.ctx, 10*time.Millisecond); {
+	for short := time.Now(); ctxtime.Sleep(n.ctx, 10*time.Millisecond); {
 		voters := len(n.voters())
 		if voters <= founders/2 {
 			short = time.Now()

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/fdengine/fullduplex/internal/ctxtime"
 	"github.com/fdengine/fullduplex/jobs/internal/queue"
 	"github.com/fdengine/fullduplex/jobs/internal/rules"
 	"github.com/fdengine/fullduplex/jobs/wire"
@@ -61,7 +62,7 @@ func (n *Node) leadTerm(r *raft.Raft, term uint64, catchUp time.Duration) {
 	}
 	n.upgrade(ctx, 250*time.Millisecond) // upgrade before serving, so that the term's first entry can extend the leases
 	wg.Go(func() {
-		for n.Version() < rules.Newest && pause(ctx, 500*time.Millisecond) {
+		for n.Version() < rules.Newest && ctxtime.Sleep(ctx, 500*time.Millisecond) {
 			n.upgrade(ctx, surveyTimeout)
 		}
 	})

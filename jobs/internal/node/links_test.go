@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/ctxtime"
 	"github.com/fdengine/fullduplex/jobs/internal/queue"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
@@ -64,7 +65,7 @@ func slowLinks(t *testing.T) (*cluster, func(delay)) {
 						// Skip the timer if there is no delay. Timers that are already due run on
 						// their own goroutines, and two at once in a synctest bubble crash the race
 						// detector of Go 1.26.
-						if delay > 0 && !pause(s.ctx, delay) {
+						if delay > 0 && !ctxtime.Sleep(s.ctx, delay) {
 							return
 						}
 						if _, err := conn.Write(p); err != nil {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/fdengine/fullduplex/internal/ctxtime"
 	"github.com/fdengine/fullduplex/jobs/internal/peer"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
@@ -148,7 +149,7 @@ func (n *Node) promote(ctx context.Context, term uint64) {
 		p := n.transport.Progress(s.ID, term)
 		return s.Suffrage != raft.Voter && p.Err == nil && time.Since(p.Current) < max(n.o.Failover, time.Second)
 	}
-	for pause(ctx, tickInterval) {
+	for ctxtime.Sleep(ctx, tickInterval) {
 		if !slices.ContainsFunc(n.servers(), ready) {
 			continue
 		}

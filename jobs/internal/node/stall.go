@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/fdengine/fullduplex/internal/ctxtime"
 )
 
 // Stall is the status of one condition that can keep a node from making progress.
@@ -60,7 +62,7 @@ func (n *Node) watchProgress() {
 	defer func() { close(*n.stalls.abandon.Load()) }()
 	r := n.raft.Load()
 	commit, committed := r.CommitIndex(), time.Now() // the commit index, and when it last advanced or no entry was pending
-	for pause(n.ctx, tickInterval) {
+	for ctxtime.Sleep(n.ctx, tickInterval) {
 		term := r.CurrentTerm()
 		if index := r.CommitIndex(); index != commit || index >= r.LastIndex() || !n.leads(term) {
 			commit, committed = index, time.Now()

@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/fdengine/fullduplex/internal/ctxtime"
 )
 
 // maxElectionSteps caps the election timeout, as a multiple of the stall limit. An election can
@@ -19,7 +21,7 @@ const maxElectionSteps = 6
 func (n *Node) adaptTimeouts() {
 	r := n.raft.Load()
 	term, timeout := r.CurrentTerm(), n.o.Failover
-	for pause(n.ctx, tickInterval) {
+	for ctxtime.Sleep(n.ctx, tickInterval) {
 		previous, next := term, timeout
 		term = r.CurrentTerm()
 		if n.leader() != "" {

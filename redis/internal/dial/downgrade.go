@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/fdengine/fullduplex/internal/ctxtime"
 	"github.com/fdengine/fullduplex/pool"
 )
 
@@ -179,7 +180,7 @@ func (c Config) RecheckBare(ctx context.Context, shared, dedicated *pool.Pool) {
 		case <-p.bareInUse:
 		}
 		for pause := recheckMin; ; pause = min(2*pause, recheckMax) {
-			if !Sleep(ctx, pause) {
+			if !ctxtime.Sleep(ctx, pause) {
 				return
 			}
 			if p.probe(ctx) {

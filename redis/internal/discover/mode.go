@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/fdengine/fullduplex/internal/ctxtime"
 	"github.com/fdengine/fullduplex/internal/netdial"
 	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/proto/resp"
@@ -74,7 +75,7 @@ func askMode(ctx context.Context, c dial.Config, addr string) (a Mode) {
 	var pause time.Duration
 	c.Handshake.DB = 0 // Sentinels and most clusters have only database 0
 	refusals := 0
-	for failures := 1; dial.Sleep(ctx, pause); failures++ {
+	for failures := 1; ctxtime.Sleep(ctx, pause); failures++ {
 		mode, err := dial.Ask(netdial.ForDiscovery(ctx, failures > 1), c, addr, func(mode *string) []dial.Step {
 			return []dial.Step{HelloQuery(func(reply []byte) {
 				*mode, _ = readMode(resp.NewReader(reply)) // ignore a malformed reply, as from a proxy

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/internal/ctxtime"
 )
 
 // scriptedWake is the result of one Wake, and the milliseconds that it takes.
@@ -38,7 +40,7 @@ func (q *dueQueue) Wake(context.Context) (Woken, error) {
 }
 
 func (q *dueQueue) Reserve(ctx context.Context) (Job, error) {
-	for sleep(ctx, time.Millisecond) {
+	for ctxtime.Sleep(ctx, time.Millisecond) {
 		began := time.Now()
 		q.worker.WakeMore(ctx)
 		q.longestWait = max(q.longestWait, time.Since(began))
