@@ -41,13 +41,6 @@ func (m *meter) Submit(ctx context.Context, job submit.Job, t *submit.Ticket, do
 	return err
 }
 
-// Flush implements submit.Flusher.
-func (m *meter) Flush(ctx context.Context) {
-	if f, ok := m.Target.(submit.Flusher); ok {
-		f.Flush(ctx)
-	}
-}
-
 // Done implements submit.Done.
 func (s *stamp) Done(t *submit.Ticket, err error) {
 	s.m.latency.add(time.Since(s.at))

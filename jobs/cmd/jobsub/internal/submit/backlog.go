@@ -6,12 +6,6 @@ import (
 	"time"
 )
 
-// Backlogged is a Target whose queue can be measured.
-type Backlogged interface {
-	// Backlog returns how many jobs wait in the queue, or in the longest one if there are several.
-	Backlog(context.Context) (int64, error)
-}
-
 // backlogEvery is how long a measurement of the backlog stays valid, and so how often a paused run
 // repeats it.
 const backlogEvery = 50 * time.Millisecond
@@ -33,10 +27,6 @@ func (r *Run) awaitRoom(ctx context.Context, b *batch, to Target) error {
 	if r.o.MaxBacklog == nil {
 		return nil
 	}
-	queue, ok := to.(Backlogged)
-	if !ok {
-		return fmt.Errorf("MaxBacklog is set, but a %T has no backlog", to)
-	}
 	var jobs int64
 	for i := range b.items {
 		if b.items[i].isPending() {
@@ -52,7 +42,7 @@ func (r *Run) awaitRoom(ctx context.Context, b *batch, to Target) error {
 			return err
 		}
 		inFlight := int64(r.made - len(r.free)) // counted first, since they may be added at any time
-		waiting, err := queue.Backlog(ctx)
+		waiting, err := to.Backlog(ctx)
 		if ctx.Err() != nil {
 			return ErrInterrupted
 		} else if err != nil {

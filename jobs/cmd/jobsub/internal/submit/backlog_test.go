@@ -13,7 +13,10 @@ import (
 )
 
 // idleQueue is a target without workers.
-type idleQueue struct{ waiting int64 }
+type idleQueue struct {
+	submit.Direct
+	waiting int64
+}
 
 func (q *idleQueue) Traits(submit.Job) submit.Traits        { return submit.Traits{} }
 func (q *idleQueue) Shutdown(context.Context) error         { return nil }

@@ -27,6 +27,7 @@ type call struct {
 // fake is a Target that records its calls and settles each with the result of answer. If that
 // result is errOpen, the call stays open. Shutdown settles open calls as MaybeExecuted.
 type fake struct {
+	submit.Direct
 	answer func(call) error // returns a job's outcome; if nil, every job succeeds
 	refuse func(call) error // returns the error of Submit itself; if nil, Submit succeeds
 	sends  int              // send count reported for each job; 0 means 1, or 0 for an unsent job

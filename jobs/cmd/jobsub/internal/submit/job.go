@@ -5,6 +5,7 @@ package submit
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/fdengine/fullduplex/carry"
@@ -38,7 +39,7 @@ type Ticket struct {
 	Known     bool      // set by the Target before Done: the id already existed, so the job was not added
 	Resent    bool      // set by the Target with Known: an earlier send of this run got no reply, and may have added the job
 	Resumed   bool      // an earlier run may have sent the job, and Options.ResendMaybe is off, so it must not be duplicated
-	MayHold   bool      // the Target may delay the job until the next Flush; see Flusher
+	MayHold   bool      // the Target may delay the job until the next Flush
 	FirstSent time.Time // with Resumed: no run sent the job before that time; zero if unknown
 	Carrier   any       // for the Target's use, such as an encoded command; preserved when the ticket is reused
 
@@ -93,18 +94,27 @@ type Target interface {
 	// fdengine.FateOf of the error is the job's fate. While the target is full, Submit may block
 	// until ctx is done.
 	Submit(ctx context.Context, job Job, t *Ticket, done Done) error
+	// Flush sends the jobs that the target holds for a batch. Run calls it on the goroutine that submits,
+	// before it waits for input, the rate limit or outcomes. While the target is full it may block until
+	// ctx is done, and then fails those jobs.
+	Flush(ctx context.Context)
+	// Backlog returns how many jobs wait in the queue, or in the longest one if there are several.
+	Backlog(context.Context) (int64, error)
 	// Shutdown gives every accepted job an outcome: it waits for replies until ctx is done, then
 	// fails the remaining jobs. No Done call is outstanding when it returns. The error contains a
 	// [*LossError] for each server that has lost acknowledged jobs.
 	Shutdown(ctx context.Context) error
 }
 
-// Flusher is a Target that can collect jobs into batches. Run sets Ticket.MayHold for such a target,
-// and calls Flush before it waits for input, the rate limit or outcomes.
-type Flusher interface {
-	// Flush sends the held jobs. It is called on the goroutine that submitted them. While the target
-	// is full it may block until ctx is done, and then fails those jobs.
-	Flush(ctx context.Context)
+// Direct provides Flush and Backlog for a Target that holds no job, and cannot count the waiting ones.
+type Direct struct{}
+
+// Flush implements Target.
+func (Direct) Flush(context.Context) {}
+
+// Backlog implements Target.
+func (Direct) Backlog(context.Context) (int64, error) {
+	return 0, errors.New("the target has no backlog")
 }
 
 // Done receives the outcome of a job. Its method does not block and is safe for concurrent use. err

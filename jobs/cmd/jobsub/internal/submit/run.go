@@ -42,10 +42,10 @@ type Run struct {
 	report   *reportWriter
 	free     []*Ticket // unused tickets; the goroutine of Run owns this field and those below
 	made     int
-	bytes    int64         // size of the jobs in flight
-	flusher  Flusher       // the target, if it can hold jobs
-	widener  parts.Widener // the target, if it can ask for a larger window
-	parts    []Account     // one account per target, indexed by Traits.Part
+	bytes    int64                 // size of the jobs in flight
+	sendHeld func(context.Context) // Target.Flush
+	widener  parts.Widener         // the target, if it can ask for a larger window
+	parts    []Account             // one account per target, indexed by Traits.Part
 	failures reasons
 	skipped  skipped
 	room     room
@@ -101,7 +101,7 @@ func (r *Run) Run(ctx context.Context, in io.Reader, to Target) (Account, error)
 		defer t.Stop()
 		r.tick = t.C
 	}
-	r.flusher, _ = to.(Flusher)
+	r.sendHeld = to.Flush
 	r.widener, _ = to.(parts.Widener)
 	r.beginSkipping()
 	f := startFeed(in, r.o, &r.landed, &r.parsed)
@@ -191,13 +191,6 @@ func (r *Run) submitBatch(ctx context.Context, b *batch, to Target) error {
 		}
 	}
 	return nil
-}
-
-// sendHeld makes the target send the jobs that it has collected.
-func (r *Run) sendHeld(ctx context.Context) {
-	if r.flusher != nil {
-		r.flusher.Flush(ctx)
-	}
 }
 
 // processItem submits, skips or reports one item of the input. An error stops the run.

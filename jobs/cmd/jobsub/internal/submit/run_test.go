@@ -311,7 +311,7 @@ func TestSubmittingCostsNoAllocationPerJob(t *testing.T) {
 }
 
 // taker is a Target that acknowledges every job immediately, without allocating.
-type taker struct{}
+type taker struct{ submit.Direct }
 
 func (taker) Traits(submit.Job) submit.Traits { return submit.Traits{} }
 

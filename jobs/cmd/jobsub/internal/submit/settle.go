@@ -45,7 +45,7 @@ func (r *Run) ticket(ctx context.Context, size int) (t *Ticket, _ error) {
 		}
 		if fits() {
 			r.made++
-			return &Ticket{MayHold: r.flusher != nil}, nil
+			return &Ticket{MayHold: true}, nil
 		}
 		r.sendHeld(ctx)
 		select {

@@ -7,11 +7,10 @@ import (
 	"strings"
 
 	"github.com/fdengine/fullduplex/internal/framework"
-	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/submit"
 	"github.com/fdengine/fullduplex/redis"
 )
 
-// HasBacklog reports whether all the targets implement submit.Backlogged: lists, and the queues of
+// HasBacklog reports whether all the targets can count their waiting jobs: lists, and the queues of
 // frameworks.
 func HasBacklog(specs []string) bool {
 	for _, text := range specs {
@@ -35,7 +34,7 @@ func (t *server) sum(ctx context.Context, counts []framework.Count) (int64, erro
 	return framework.Sum(counts, func(cmd *redis.Cmd) error { return t.reader.Do(ctx, retrying{cmd}) })
 }
 
-// Backlog implements submit.Backlogged.
+// Backlog implements submit.Target.
 func (t *server) Backlog(ctx context.Context) (int64, error) {
 	counts := t.counts((*framework.Queue).Backlog)
 	n, err := t.sum(ctx, counts)
@@ -56,14 +55,10 @@ func distinct(counts []framework.Count, position int) string {
 	return strings.Join(words, " and ")
 }
 
-// Backlog implements submit.Backlogged.
+// Backlog implements submit.Target.
 func (s *spread) Backlog(ctx context.Context) (longest int64, _ error) {
 	for _, t := range s.ts {
-		queue, ok := t.(submit.Backlogged)
-		if !ok {
-			return 0, fmt.Errorf("%s has no backlog", t.Parts()[0].Name)
-		}
-		n, err := queue.Backlog(ctx)
+		n, err := t.Backlog(ctx)
 		if err != nil {
 			return 0, err
 		}

@@ -21,6 +21,7 @@ import (
 // controller is the target for a jobd cluster. Each job goes to the queue that it names. jobd
 // deduplicates by id, so a job is resent until it gets a reply. Submit is safe for concurrent use.
 type controller struct {
+	submit.Direct
 	name    string
 	client  *jobs.Client
 	options jobs.Options

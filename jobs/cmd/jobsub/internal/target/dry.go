@@ -70,5 +70,11 @@ func (d *dry) Submit(_ context.Context, job submit.Job, t *submit.Ticket, done s
 // Shutdown implements submit.Target.
 func (d *dry) Shutdown(context.Context) error { return nil }
 
+// Flush implements submit.Target.
+func (d *dry) Flush(context.Context) {}
+
+// Backlog implements submit.Target.
+func (d *dry) Backlog(context.Context) (int64, error) { return 0, nil }
+
 // Close implements Target.
 func (d *dry) Close() error { return nil }

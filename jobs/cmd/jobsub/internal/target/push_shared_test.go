@@ -35,7 +35,7 @@ func pushWaiting(t *testing.T, to target.Target, payloads []string) (tickets []*
 		reuse.Overwrite(job.Payload) // the reader reuses its buffer
 		tickets, waits = append(tickets, ticket), append(waits, done)
 	}
-	to.(submit.Flusher).Flush(t.Context())
+	to.Flush(t.Context())
 	for _, done := range waits {
 		outcomes = append(outcomes, <-done)
 	}

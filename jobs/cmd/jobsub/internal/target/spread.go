@@ -76,12 +76,10 @@ func (s *spread) Submit(ctx context.Context, job submit.Job, t *submit.Ticket, d
 	return err
 }
 
-// Flush implements submit.Flusher.
+// Flush implements submit.Target.
 func (s *spread) Flush(ctx context.Context) {
 	for _, t := range s.ts {
-		if f, ok := t.(submit.Flusher); ok {
-			f.Flush(ctx)
-		}
+		t.Flush(ctx)
 	}
 }
 

@@ -18,6 +18,7 @@ import (
 // tube is the target for a beanstalkd tube. beanstalkd does not deduplicate, so a job that may have
 // been stored is resent only if Options.Retries is positive. Submit is safe for concurrent use.
 type tube struct {
+	submit.Direct
 	name     string
 	spec     spec
 	client   *beanstalkd.Client
