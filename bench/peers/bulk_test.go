@@ -32,11 +32,11 @@ type bulkLoad struct{ name, kind, args string }
 // distantLoads also run over each of bulkLinks.
 var distantLoads = []bulkLoad{
 	{"NDJSON", "list", "jobs.ndjson"},
-	{"NDJSON, `--idempotent`", "list", "--idempotent jobs.ndjson"},
-	{"NDJSON with ids, `--idempotent`", "list", "--idempotent ids.ndjson"},
-	{"NDJSON into a stream, `--idempotent`", "stream", "--idempotent jobs.ndjson"},
-	{"NDJSON, `--idempotent --resume`", "list", "--idempotent --resume state/run jobs.ndjson"},
-	{"NDJSON into a stream, `--idempotent --resume`", "stream", "--idempotent --resume state/run jobs.ndjson"},
+	{"NDJSON, `--idempotent=false`", "list", "--idempotent=false jobs.ndjson"},
+	{"NDJSON with ids", "list", "ids.ndjson"},
+	{"NDJSON into a stream", "stream", "jobs.ndjson"},
+	{"NDJSON, `--resume`", "list", "--resume state/run jobs.ndjson"},
+	{"NDJSON into a stream, `--resume`", "stream", "--resume state/run jobs.ndjson"},
 }
 
 var bulkLinks = []time.Duration{2 * time.Millisecond, 20 * time.Millisecond}
@@ -45,9 +45,7 @@ var bulkLoads = []bulkLoad{
 	{"lines", "list", "--format lines jobs.txt"},
 	{"NDJSON", "list", "jobs.ndjson"},
 	{"CSV", "list", "jobs.csv"},
-	{"lines, `--idempotent`", "list", "--idempotent --format lines jobs.txt"},
-	{"NDJSON, `--idempotent`", "list", "--idempotent jobs.ndjson"},
-	{"CSV, `--idempotent`", "list", "--idempotent jobs.csv"},
+	{"NDJSON, `--idempotent=false`", "list", "--idempotent=false jobs.ndjson"},
 	{"NDJSON with ids", "list", "ids.ndjson"},
 	{"NDJSON, `--resume`", "list", "--resume state/run jobs.ndjson"},
 	{"NDJSON into a stream", "stream", "jobs.ndjson"},
