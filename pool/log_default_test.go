@@ -35,7 +35,7 @@ func TestNilLoggerPassesErrorsOnAtALimitedRate(t *testing.T) {
 		none.Log(slog.LevelError, "another "+message)
 		require.Len(t, out.lines(), 21)
 
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		none.Log(slog.LevelError, message)
 		require.Len(t, out.lines(), 22)
 	})
