@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/jobs"
@@ -30,6 +31,23 @@ func TestCommandLineInput(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, 720*time.Hour, j.Timeout)
 		require.WithinDuration(t, time.Now().Add(48*time.Hour), j.Due, time.Hour)
+	})
+	t.Run("a second queue or cluster is not dropped", func(t *testing.T) {
+		for line, remedy := range map[string]string{
+			"work --queue a --queue b":       "use --queues",
+			"work --queue a,b":               "use --queues",
+			"work --to jobd://127.0.0.1:1":   "a worker for each cluster",
+			"job retry --queue a --queue b":  "once for each queue",
+			"job cancel --queue a --queue b": "once for each queue",
+		} {
+			args := append(strings.Fields(line), "--to", cluster.URL())
+			if args[0] == "work" {
+				args = append(args, "--", "no-such-program") // so that a worker that accepts the flags ends too
+			}
+			var out lockedBuffer
+			assert.Equal(t, exitFailed, run(args, std{&out, &out}), line)
+			assert.Contains(t, out.String(), remedy, line)
+		}
 	})
 	t.Run("queue lists may contain spaces", func(t *testing.T) {
 		worker := cluster.role("work", "--queues", "q, r", "--no-retry-exit-code", "1", "--", "false")
