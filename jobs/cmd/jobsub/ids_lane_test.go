@@ -148,17 +148,26 @@ func TestARefusedBatchOfMixedJobsIsResumedWhole(t *testing.T) {
 	}
 }
 
-// A job without an id cannot be known, so --verify must miss it even if a lane has settled it.
-func TestVerifyMissesASettledJobWithoutAnID(t *testing.T) {
+// A job cannot be known without an id that its target compares, so --verify must miss it even if a lane has settled it.
+func TestVerifyMissesASettledJobThatCannotBeKnown(t *testing.T) {
 	t.Parallel()
-	s := testserver.StartRedis(t, testserver.RedisOptions{})
-	link := startKillingRelay(t, s)
-	args := []string{"--to", "redis://" + link.addr + "?list=jobs", "--verify", "--resume", filepath.Join(t.TempDir(), "state"),
-		file(t, `{"payload":"job-1"}`+"\n")}
-	link.run(t, args)
-	require.Eventually(t, func() bool { return s.Int("DEL", "jobs") == 1 }, testWait, testPoll)
+	for _, c := range []struct{ queue, key, job string }{
+		{"list=jobs", "jobs", `{"payload":"job-1"}`},
+		{"sidekiq=jobs&task=Deliver", "queue:jobs", `{"id":"a","payload":["job-1"]}`},
+		{"celery=jobs&task=deliver", "jobs", `{"id":"a","payload":["job-1"]}`},
+	} {
+		t.Run(c.queue, func(t *testing.T) {
+			t.Parallel()
+			s := testserver.StartRedis(t, testserver.RedisOptions{})
+			link := startKillingRelay(t, s)
+			args := []string{"--to", "redis://" + link.addr + "?" + c.queue, "--verify", "--resume", filepath.Join(t.TempDir(), "state"),
+				file(t, c.job+"\n")}
+			link.run(t, args)
+			require.Eventually(t, func() bool { return s.Int("DEL", c.key) == 1 }, testWait, testPoll)
 
-	end, errs := submitForSummary(t, args...)
-	require.Equal(t, exitFailed, end.Exit, errs)
-	require.EqualValues(t, 1, *end.Lost)
+			end, errs := submitForSummary(t, args...)
+			require.Equal(t, exitFailed, end.Exit, errs)
+			require.EqualValues(t, 1, *end.Lost)
+		})
+	}
 }

@@ -83,9 +83,13 @@ func DropsKnownIDs(specs []string) bool {
 		if s.task == nil {
 			return s.scheme == "redis"
 		}
-		comparesIDs := s.task.Framework != framework.Sidekiq && s.task.Framework != framework.Celery
-		return comparesIDs || s.task.Queue.Remember > 0
+		return comparesIDs(s.task)
 	})
+}
+
+// comparesIDs reports whether the queue of t can drop a job for its id.
+func comparesIDs(t *task.Task) bool {
+	return t.Framework != framework.Sidekiq && t.Framework != framework.Celery || t.Queue.Remember > 0
 }
 
 // TakesSchedule reports whether all the targets support at least a part of submit.Job.Schedule. The
