@@ -121,6 +121,27 @@ func TestABadQueueFailsOnlyItsOwnJobs(t *testing.T) {
 	})
 }
 
+func TestANamedQueueWithATTLFollowsAChangeOfPolicy(t *testing.T) {
+	each(t, []framework{sidekiq}, func(t *testing.T, r *rig) {
+		r.do("CONFIG", "SET", "maxmemory", "1gb")
+		p := r.own(r.open(r.client, "mail", redis.ProducerOptions{Lanes: 1}))
+		job := enqueue.Job{Task: "t", Queue: "expiring"}
+		r.add(p, job)
+		r.do("EXPIRE", r.of("expiring").list, "3600")
+
+		for _, policy := range []string{"volatile-lru", "noeviction"} {
+			r.do("CONFIG", "SET", "maxmemory-policy", policy)
+			follows := func() bool { return (second(p.Enqueue(bg, job)) == nil) == (policy == "noeviction") }
+			require.Eventually(t, follows, time.Minute, 50*time.Millisecond, policy)
+			before := len(r.of("expiring").waiting())
+			for range 5 {
+				require.True(t, follows(), "the batches that do not ask for the policy %s", policy)
+			}
+			require.Len(t, r.of("expiring").waiting(), before+map[string]int{"noeviction": 5}[policy])
+		}
+	})
+}
+
 func TestQueuesOfOneProducerSpreadOverACluster(t *testing.T) {
 	t.Parallel()
 	nodes := testserver.StartCluster(t)
