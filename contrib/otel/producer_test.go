@@ -34,7 +34,7 @@ func TestProducerSpansShowReplaysLostLanesAndLosses(t *testing.T) {
 	server.Text("DEL", lane)
 	push()
 	_, err = p.Shutdown(t.Context())
-	require.NoError(t, err)
+	require.ErrorAs(t, err, new(*redis.LossError))
 
 	spans := map[string][]sdk.ReadOnlySpan{}
 	for _, span := range recorder.Ended() {

@@ -185,6 +185,13 @@ func TestEnqueue(t *testing.T) {
 	largest.Durations(t, enqueue.BullMQOptions{Queue: "q"}, func(t *testing.T, o enqueue.BullMQOptions, field string) {
 		if p, err := enqueue.NewBullMQ(c, o); !refused(t, err, field) {
 			defer p.Close()
+			if field == "Remember" {
+				_, err := p.Enqueue(bounded(t), enqueue.Job{Task: "mail", ID: "remembered"})
+				require.NoError(t, err)
+				marker := server.Text("EVAL", "return redis.call('KEYS', '*:sent:*')[1]", "0")
+				require.Greater(t, server.Int("TTL", marker), 1_000_000_000)
+				return
+			}
 			id, err := p.Enqueue(bounded(t), enqueue.Job{Task: "mail"})
 			require.NoError(t, err)
 			require.Regexp(t, `"(delay|age)":\d{10}`, server.Text("HGET", "bull:q:"+id, "opts"))
