@@ -109,6 +109,7 @@ func (f *framework) sampleJobs(t *testing.T) map[string]enqueue.Job {
 }
 
 func checkArguments(t *testing.T, r *rig) {
+	r.settings.bullmq.LargeIntegers = true // the samples have some
 	jobs, names := r.sampleJobs(t), map[string]string{}
 	for name, job := range jobs {
 		names[r.enqueue(job)] = name
