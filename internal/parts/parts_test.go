@@ -19,7 +19,7 @@ func TestBatchesGrowToTheirAllowedTime(t *testing.T) {
 		want                   []int
 	}{
 		"eight round trips": {Window{Grows: true}, 20 * ms, 4 * ms, time.Minute, []int{1, 6, 21, 32, 34, 34}},
-		"at least 10 ms":    {Window{Grows: true}, ms / 10, 2 * ms, time.Minute, []int{1, 4, 4}},
+		"at least 100 ms":   {Window{Grows: true}, ms / 10, 20 * ms, time.Minute, []int{1, 4, 4}},
 		"at most a second":  {Window{Grows: true}, 400 * ms, 100 * ms, time.Minute, []int{1, 2, 3, 4, 5, 5}},
 		"short timeout":     {Window{Grows: true}, 20 * ms, 10 * ms, 240 * ms, []int{1, 2, 3, 3}},
 		"at most 128":       {Window{Grows: true}, 100 * ms, 0, time.Minute, []int{1, 8, 64, 128, 128}},

@@ -105,7 +105,7 @@ func (t *server) mayBeEvicted(ctx context.Context, start *volatileStart) bool {
 		return false
 	}
 	waiting, err := t.countWaiting(ctx)
-	if err != nil || waiting >= start.waiting+t.ordered.appended.Load() {
+	if err != nil || waiting >= start.waiting+t.ordered.appended() {
 		return false
 	}
 

@@ -55,6 +55,7 @@ type ordered struct {
 	timeout   time.Duration         // see openOrdered
 	budget    *parts.Budget         // the size of the producer's batches
 	idBudget  *parts.Budget         // the same for ids, if that is set
+	router    scriptRouter          // owned by the goroutine that submits
 
 	onLoss        func(*submit.LossError) // may be nil
 	warn          func(text string)       // may be nil
@@ -62,7 +63,6 @@ type ordered struct {
 	settling      sync.WaitGroup          // counts mu.batches
 	vanishedAtEnd atomic.Bool             // checkKeys has missed a key
 	lostByCheck   uint64                  // lanes that vanished before the first job
-	appended      atomic.Int64            // the jobs that this run has added behind the waiting ones
 	watcher       sync.WaitGroup
 	stopWatch     context.CancelFunc
 
@@ -72,16 +72,16 @@ type ordered struct {
 		second  bool          // whether the pending jobs belong to the second sender
 		idle    chan struct{} // closed when pending falls to 0; nil if no job waits for that
 		halted  bool          // a job could not be delivered, so no later one is sent
-		router  scriptRouter
-		mixed   bool // ids has got a job without an id
+		mixed   bool          // ids has got a job without an id
 
-		unsent  []int64 // with a series: the lines that the producer has accepted, and not yet put into a batch
-		acked   ackLog
-		batches []ackedBatch           // oldest first
-		latest  map[bool]state.Counter // for the second sender and the first, as of the last acknowledged batch
-		keys    []string               // the lanes of the producer's batches
-		rekeyed map[bool]int32         // how often the key in latest has changed
-		loss    error                  // the first *submit.LossError, or nil
+		unsent   []int64 // with a series: the lines that the producer has accepted, and not yet put into a batch
+		acked    ackLog
+		appended int64                  // the jobs that this run has added behind the waiting ones
+		batches  []ackedBatch           // oldest first
+		latest   map[bool]state.Counter // for the second sender and the first, as of the last acknowledged batch
+		keys     []string               // the lanes of the producer's batches
+		rekeyed  map[bool]int32         // how often the key in latest has changed
+		loss     error                  // the first *submit.LossError, or nil
 	}
 }
 
@@ -317,6 +317,12 @@ func withFate(err error, fate carry.Fate) error {
 	return &e
 }
 
+func (q *ordered) appended() int64 {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.mu.appended
+}
+
 func (q *ordered) isHalted() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -388,10 +394,7 @@ func (j *orderedJob) settle(err error) {
 		ticket.Known, err = true, nil
 	}
 	if err == nil {
-		q.record(ticket.Line, j.second)
-		if !ticket.Known && !j.scheduled {
-			q.appended.Add(1)
-		}
+		q.record(ticket.Line, j.second, !ticket.Known && !j.scheduled)
 	} else {
 		err = q.failed(err, j.second && q.ids != nil)
 	}

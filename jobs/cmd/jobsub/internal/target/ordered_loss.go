@@ -100,9 +100,13 @@ func (q *ordered) Acknowledged(b lanetrace.Batch) {
 
 // record stores the acknowledgment of a job, so that a loss detected later can be mapped to input
 // lines.
-func (q *ordered) record(line int64, second bool) {
+func (q *ordered) record(line int64, second, appended bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	if appended {
+		q.mu.appended++
+	}
+
 	b := &q.mu.batches[0]
 	q.mu.acked.add(line, place{position: b.next, key: b.key, second: second})
 	if q.t.evidence != nil {

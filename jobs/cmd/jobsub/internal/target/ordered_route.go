@@ -38,7 +38,5 @@ func (r *scriptRouter) byScript(needsScript bool, link time.Duration) bool {
 
 // takesScript reports whether the next job uses the script lane.
 func (q *ordered) takesScript(needsScript bool) bool {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	return q.mu.router.byScript(needsScript, q.budget.Link())
+	return q.router.byScript(needsScript, q.budget.Link())
 }
