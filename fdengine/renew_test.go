@@ -77,6 +77,31 @@ func TestMaxHoldSpansIdleRelease(t *testing.T) {
 	})
 }
 
+// A keepalive ping can join the queue behind a command that arrives while the ping is created.
+func TestMaxHoldHoldsForACommandAheadOfAPing(t *testing.T) {
+	s := script{"slow": always(scripted.Delay(time.Second))}
+	var beforePing atomic.Pointer[func()]
+	ping := func() fdengine.Command {
+		if f := beforePing.Swap(nil); f != nil {
+			(*f)()
+		}
+		return scripted.Ping()
+	}
+	options := fdengine.Options{MaxHold: 2 * time.Second, PingEvery: 1500 * time.Millisecond, Ping: ping, Window: 1}
+
+	bubble(t, setup{Server: s.options(), Engine: options}, func(t *testing.T, r *rig) {
+		require.NoError(t, r.Do(bg, scripted.Echo("first")))
+		o := &outcomes{}
+		slow, late := scripted.Echo("slow"), scripted.Echo("late")
+		beforePing.Store(new(func() { submitAll(t, r, o, slow, late) }))
+
+		pass(2600 * time.Millisecond) // slow has held the window until after MaxHold
+		ok(t, o, slow)
+		ok(t, o, late)
+		require.Equal(t, 2, r.leaser.Counts().Leases)
+	})
+}
+
 // Without a ReadTimeout, a renewal waits for a slow command, but a failover does not.
 func TestRenewalWaitsForSlowCommand(t *testing.T) {
 	for _, evict := range []bool{false, true} {
