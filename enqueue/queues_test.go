@@ -258,6 +258,34 @@ func TestBacklogCountsTheWaitingJobsOfOneQueue(t *testing.T) {
 	})
 }
 
+func TestBacklogCountsEveryPriority(t *testing.T) {
+	for name, open := range map[string]func(*redis.Client, int) (*enqueue.Producer, error){
+		"bullmq": func(c *redis.Client, priority int) (*enqueue.Producer, error) {
+			return enqueue.NewBullMQ(c, enqueue.BullMQOptions{Queue: "mail", Priority: priority})
+		},
+		"celery": func(c *redis.Client, priority int) (*enqueue.Producer, error) {
+			return enqueue.NewCelery(c, enqueue.CeleryOptions{Queue: "mail", Priority: priority})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t, celery)
+			r.do("ACL", "SETUSER", "app", "allkeys", "+@all")
+			var producers []*enqueue.Producer
+			for _, priority := range []int{0, 3, 6, 9} {
+				p := r.own(open(r.client, priority))
+				r.add(p, enqueue.Job{Task: "t"})
+				producers = append(producers, p)
+			}
+
+			for i, p := range producers {
+				n, err := p.Backlog(bg, "")
+				require.NoError(t, err)
+				require.EqualValues(t, len(producers), n, "producer %d", i)
+			}
+		})
+	}
+}
+
 // The test is not parallel, because it measures the heap of the process.
 func TestTheSlotsOfAClusterShareOneScript(t *testing.T) {
 	s := testserver.StartRedis(t, testserver.RedisOptions{Cluster: true})
