@@ -33,7 +33,7 @@ func get(key string) *command {
 }
 
 func set(key, value string) *command {
-	return &command{verb: "ms", key: key, args: fmt.Sprintf("%d k\r\n%s", len(value), value), class: fdengine.Replay}
+	return &command{verb: "ms", key: key, args: fmt.Sprintf("%d k\r\n%s", len(value), value), class: fdengine.NoRetry}
 }
 
 // incr adds one to a counter, which it creates if necessary. It is not idempotent.

@@ -188,6 +188,12 @@ func TestMissIsReturnedUnwrapped(t *testing.T) {
 	require.Equal(t, fdengine.Answered, fdengine.FateOf(err))
 }
 
+// replayable lets c be resent, since a client may write it before it notices that its server has died.
+func replayable(c *command) *command {
+	c.class = fdengine.Replay
+	return c
+}
+
 func TestFailover(t *testing.T) {
 	standby, primary := start(t), start(t)
 	require.NoError(t, primary.store("primary", "1"))
@@ -200,7 +206,7 @@ func TestFailover(t *testing.T) {
 
 	primary.Kill9()
 	done := make(chan error, 1)
-	go func() { done <- c.Do(t.Context(), set("k", "after")) }()
+	go func() { done <- c.Do(t.Context(), replayable(set("k", "after"))) }()
 	require.NoError(t, standby.store("primary", "1"))
 	require.NoError(t, <-done)
 	require.Equal(t, "after", standby.value("k"))
@@ -223,7 +229,7 @@ func TestRotationPassesASilentAndADeadServer(t *testing.T) {
 	require.Equal(t, "before", used.value("k"))
 
 	used.Kill9()
-	require.NoError(t, c.Do(t.Context(), set("k", "after")))
+	require.NoError(t, c.Do(t.Context(), replayable(set("k", "after"))))
 	require.Equal(t, "after", spare.value("k"))
 }
 
