@@ -54,7 +54,7 @@ func ExampleStreamWorker() {
 // A service runs its worker until SIGTERM.
 func ExampleStreamWorker_service() {
 	options := redis.Options{Addr: "127.0.0.1:6379"}
-	options.Engine.Logger = pool.NewLogger(slog.Default()) // without it, the worker logs nothing
+	options.Engine.Logger = pool.NewLogger(slog.Default()) // without it, only errors appear
 	c, err := redis.New(options)
 	if err != nil {
 		log.Fatal(err)

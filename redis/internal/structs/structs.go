@@ -27,8 +27,6 @@ type field struct {
 }
 
 // redundant reports whether value, the field f of the struct v, can be omitted without losing data.
-// Earlier releases silently skipped hidden and unnamed fields, so a redundant one must not cause an
-// error.
 func (f *field) redundant(v, value reflect.Value) bool {
 	if f.hiddenBy != nil {
 		outer, absent := v.FieldByIndexErr(f.hiddenBy)
