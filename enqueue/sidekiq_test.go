@@ -133,7 +133,7 @@ func TestSidekiqCallbackMayWaitForTheOtherKind(t *testing.T) {
 		order = append(order, "first")
 	}))
 	require.Eventually(t, func() bool { return p.Stats().Panics == 1 }, time.Minute, time.Millisecond)
-	require.NoError(t, second(p.Shutdown(bg)))
+	require.ErrorIs(t, second(p.Shutdown(bg)), fdengine.ErrClosed, "the client cannot check for a loss any more")
 	require.Equal(t, []string{"first", "a", "b", "c"}, order)
 }
 
