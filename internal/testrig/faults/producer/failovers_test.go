@@ -2,6 +2,7 @@ package producer
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"strings"
@@ -153,8 +154,12 @@ func (f failover) measure(t *testing.T, replicas int) (rows string) {
 
 	for confirming, q := range queues {
 		_, err := q.shutdown(t.Context())
-		require.NoError(t, err)
+		_, reported := errors.AsType[*redis.LossError](err)
+		if !reported {
+			require.NoError(t, err)
+		}
 		n, first := q.judge(q.read(t, primary))
+		assert.Equal(t, n.lost > 0, reported, "%s: %d jobs are lost, and Shutdown returns %v", q.name, n.lost, err)
 		t.Logf("%s: %+v; first error: %v", q.name, n, first)
 		assert.Zero(t, n.duplicated, "%s: duplicated jobs", q.name)
 		assert.Zero(t, n.phantom, "%s: stored jobs that were reported as not added", q.name)
@@ -166,7 +171,7 @@ func (f failover) measure(t *testing.T, replicas int) (rows string) {
 		switch losses := clients[confirming].Stats().Producers.Losses; {
 		case n.lost == 0:
 			assert.Zero(t, losses, "%s: the producer reported a loss that did not happen", q.name)
-		case losses > 0:
+		case reported:
 			detected = "yes"
 		default:
 			detected = "no"
