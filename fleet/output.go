@@ -5,8 +5,11 @@ package main
 import (
 	"errors"
 	"os"
+	"slices"
+	"time"
 
 	"github.com/fdengine/fullduplex/cluster/policy"
+	"github.com/fdengine/fullduplex/fleet/internal/config"
 )
 
 // isCaptured reports whether standard output is a file or pipe of its own. Anything else is a
@@ -17,9 +20,18 @@ func isCaptured(out, errs *os.File) bool {
 	return err == nil && o.Mode()&os.ModeCharDevice == 0 && !os.SameFile(o, e)
 }
 
+// holdTime returns how long the start of a tool's standard output is kept back. An error message is
+// short, and the tool exits soon after it, while anything else must stream. A tool that prints its
+// errors there gets longer, since a report of its progress may precede them.
+func holdTime(tool *config.Tool) time.Duration {
+	if slices.ContainsFunc(tool.Failures, func(r config.Rule) bool { return r.Stdout != "" }) {
+		return 5 * time.Second
+	}
+	return time.Second
+}
+
 // dropOutput keeps the output of the failed attempt from preceding that of the next. If it is too
-// late, only the user's own choice allows the failover: the mode always, or a rule that expects the
-// failure on standard output.
+// late, only the mode always allows the failover.
 func (b *balancer) dropOutput() error {
 	size, dropped := b.held.Drop()
 	b.held = nil
@@ -27,7 +39,7 @@ func (b *balancer) dropOutput() error {
 	case size == 0:
 	case dropped:
 		b.logf("dropped %d bytes of the failed attempt's standard output", size)
-	case b.mode == policy.Always || b.failedOnStdout:
+	case b.mode == policy.Always:
 		b.logf("%d bytes of the failed attempt are already in standard output", size)
 	default:
 		return errors.New("its output would follow that of the failed attempt: redirect it to a file with >, or add >&2 if it is only a log")

@@ -39,3 +39,28 @@ func TestOutputThatCannotBeTakenBackEndsFailover(t *testing.T) {
 		})
 	}
 }
+
+func TestAStdoutRuleJoinsNoOutputsInAPipe(t *testing.T) {
+	run := func(first string) (code int, out, log string) {
+		c := process(t, "")
+		conf := "pools.p = ['x', 'y']\n[tools.sh]\nsilent = true\nfailures = [{ stdout = 'limit', reason = 'rate_limited' }]\n" +
+			"[models.x]\ntool = 'sh'\nargs = ['-c', '" + first + "; echo limit; exit 1']\n[models.y]\ntool = 'sh'\nargs = ['-c', 'echo answer']\n"
+		require.NoError(t, os.WriteFile(filepath.Join(c.Dir, "fleet.toml"), []byte(conf), 0o600))
+		c.Args = append(c.Args, "--failover", "safe-only")
+		var piped bytes.Buffer
+		c.Stdout = &piped
+		require.NoError(t, c.Start())
+
+		code, log = waitForExit(c)
+		return code, piped.String(), log
+	}
+
+	code, out, log := run("head -c 200000 /dev/zero")
+	require.Equal(t, exitFailed, code, log)
+	require.Contains(t, log, "its output would follow that of the failed attempt")
+	require.NotContains(t, out, "answer")
+
+	// A busy machine may stretch the pause beyond the time for which output is held.
+	code, out, log = run("echo thinking; sleep 1.2")
+	require.Equal(t, map[int]string{exitDone: "answer\n", exitFailed: "thinking\nlimit\n"}[code], out, log)
+}

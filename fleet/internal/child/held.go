@@ -11,17 +11,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// An error message is short, and the program exits soon after it. Anything else must stream.
-const (
-	maxHeld = 64 << 10
-	holdFor = time.Second
-)
+const maxHeld = 64 << 10
 
 // Held is the standard output of a program that may fail. Its start is kept back, so that it can be
 // dropped. A nil Held holds nothing.
 type Held struct {
-	out *os.File
-	mu  struct {
+	out   *os.File
+	limit time.Duration
+	mu    struct {
 		sync.Mutex
 		data    []byte
 		timer   *time.Timer
@@ -30,10 +27,10 @@ type Held struct {
 	}
 }
 
-// Hold keeps back the standard output of the next program, up to 64 KiB and for up to a second.
+// Hold keeps back the standard output of the next program, up to 64 KiB and for up to limit.
 // After that program, call Release or Drop.
-func (s *Streams) Hold() *Held {
-	s.held = &Held{out: s.out}
+func (s *Streams) Hold(limit time.Duration) *Held {
+	s.held = &Held{out: s.out, limit: limit}
 	return s.held
 }
 
@@ -41,7 +38,7 @@ func (h *Held) write(b []byte) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.mu.timer == nil {
-		h.mu.timer = time.AfterFunc(holdFor, func() { _ = h.Release() }) // the next call returns the error again
+		h.mu.timer = time.AfterFunc(h.limit, func() { _ = h.Release() }) // the next call returns the error again
 	}
 	h.mu.data = append(h.mu.data, b...)
 	if h.mu.written > 0 || len(h.mu.data) > maxHeld {

@@ -223,9 +223,8 @@ func (l *link) resize() {
 type tail []byte
 
 func (t *tail) add(b []byte) {
-	const most = 4096
-	*t = append(*t, b[max(0, len(b)-most):]...)
-	if len(*t) > most {
-		*t = append((*t)[:0], (*t)[len(*t)-most:]...)
+	*t = append(*t, b[max(0, len(b)-TailSize):]...)
+	if len(*t) > TailSize {
+		*t = append((*t)[:0], (*t)[len(*t)-TailSize:]...)
 	}
 }

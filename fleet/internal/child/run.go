@@ -23,6 +23,9 @@ const (
 	killAfter = 500 * time.Millisecond
 )
 
+// TailSize is how many bytes of the end of each output stream are kept.
+const TailSize = 4096
+
 // Result is how a program ended.
 type Result struct {
 	Code   int    // exit code, or -1 if a signal killed the program

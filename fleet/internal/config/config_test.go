@@ -142,7 +142,7 @@ failures = [{ exit = 7, reason = "task_failed" }]
 		{"curl", 28, "curl: (28) Operation timed out after 1001 milliseconds with 0 bytes received", policy.Unclassified},
 		{"curl", 28, "curl: (28) Connection timed out after 1001 milliseconds", policy.UpstreamUnreachable},
 	} {
-		require.Equal(t, tc.want, c.Tools[tc.tool].Recognise(tc.exit, []byte(tc.stderr)), "%+v", tc)
+		require.Equal(t, tc.want, c.Tools[tc.tool].Recognise(tc.exit, nil, []byte(tc.stderr)), "%+v", tc)
 	}
 }
 
@@ -202,9 +202,9 @@ func TestCurlHTTPStatusRulesMatchExit22And56(t *testing.T) {
 	} {
 		for _, exit := range []int{22, 56} {
 			line := fmt.Sprintf("curl: (%d) The requested URL returned error: %d\n", exit, status)
-			require.Equal(t, want, curl.Recognise(exit, []byte(line)), line)
+			require.Equal(t, want, curl.Recognise(exit, nil, []byte(line)), line)
 		}
 	}
 	const retriedThenReset = "curl: (22) The requested URL returned error: 429\ncurl: (56) Recv failure: Connection reset by peer\n"
-	require.Equal(t, policy.Unclassified, curl.Recognise(56, []byte(retriedThenReset)))
+	require.Equal(t, policy.Unclassified, curl.Recognise(56, nil, []byte(retriedThenReset)))
 }

@@ -61,14 +61,9 @@ func (r *Rule) compile() (faults []error) {
 	return faults
 }
 
-// Recognise is [Tool.RecogniseOutput] for a tool that wrote nothing to standard output.
-func (t *Tool) Recognise(exit int, stderr []byte) policy.Reason {
-	return t.RecogniseOutput(exit, nil, stderr)
-}
-
-// RecogniseOutput returns the reason of the first rule that matches a failure, or Unclassified. exit
+// Recognise returns the reason of the first rule that matches a failure, or Unclassified. exit
 // is -1 if a signal ended the tool. stdout and stderr are the last bytes that it wrote to each.
-func (t *Tool) RecogniseOutput(exit int, stdout, stderr []byte) policy.Reason {
+func (t *Tool) Recognise(exit int, stdout, stderr []byte) policy.Reason {
 	stdout, stderr = plainLines(stdout), plainLines(stderr)
 	for _, r := range t.Failures {
 		if (r.Exit == nil || *r.Exit == exit) && r.stdout.Match(stdout) && r.stderr.Match(stderr) {
