@@ -1,0 +1,51 @@
+package main
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+)
+
+const (
+	weekday = `(?:sun|mon|tue|wed|thu|fri|sat|(?:sun|mon|tues|wednes|thurs|fri|satur)day)`
+	year    = `(?:19[7-9]\d|2[01]\d\d)`
+
+	sixFields = "a line has five time fields, with no seconds or year"
+)
+
+// These variables are read-only.
+var (
+	// timeField matches a day of the week, a year or a time of day, in the syntax of cron or Quartz.
+	timeField = regexp.MustCompile(`^(?:L|(?i:[*?]|\d+L?|` + weekday + `)(?i:[-,/#:](?:\d+|` + weekday + `))*)$`)
+	// plainName matches the time fields that may also be the name of a queue.
+	plainName = regexp.MustCompile(`^(?:[a-z]+|[A-Z][a-z]+day|L|\d+|\d\d+(?:[-:]\d+)+)$`)
+	// sixthField matches the plain names that other schedulers take after five fields: a day of the week,
+	// seconds or years.
+	sixthField = regexp.MustCompile(`^(?:[A-Za-z]+|[0-5]?\d(?:-[0-5]?\d)?|` + year + `(?:-` + year + `)?)$`)
+	timeOfDay  = regexp.MustCompile(`^\d\d?:\d\d(?::\d\d)?$`)
+	dayName    = regexp.MustCompile(`^(?i)` + weekday + `$`)
+	quotedName = regexp.MustCompile(`^"([^"]+)"$`)
+)
+
+// readQueue returns the queue that word names, between a line's time fields and its payload. It
+// refuses a word that may be a further time field, since the runs would go to the wrong queue at the
+// wrong times.
+func readQueue(times []string, word, payload string) (string, error) {
+	if m := quotedName.FindStringSubmatch(word); m != nil {
+		return m[1], nil
+	}
+	if !timeField.MatchString(word) {
+		return word, nil
+	}
+
+	fits := sixthField.MatchString(word)
+	if len(times) == 1 {
+		fits = times[0] == "@weekly" && dayName.MatchString(word)
+	}
+	queueFollows := payload != "" && !strings.ContainsAny(payload[:1], "{[")
+	ambiguous := queueFollows && (fits || timeOfDay.MatchString(word))
+	if plainName.MatchString(word) && !ambiguous {
+		return word, nil
+	}
+	return "", fmt.Errorf("%s may be a time field: %s; if it is the queue, put it in double quotes", word, sixFields)
+}
