@@ -34,6 +34,22 @@ func TestCommandLineOverridesFlagsVariable(t *testing.T) {
 	require.Equal(t, ":1", c.listen)
 }
 
+func TestASecondServerIsRefused(t *testing.T) {
+	const a, b = "--to=redis://127.0.0.1:1", "--to=redis://u:hunter2@127.0.0.1:2"
+	_, err := parseFlags([]string{a, b}, io.Discard)
+	require.ErrorContains(t, err, "given twice")
+	require.NotContains(t, withoutPasswords(err.Error()), "hunter2")
+
+	t.Setenv("FLAGS", a+" "+b)
+	_, err = parseFlags([]string{"--flags-env=FLAGS"}, io.Discard)
+	require.ErrorContains(t, err, "given twice")
+
+	t.Setenv("FLAGS", a)
+	c, err := parseFlags([]string{b, b, "--flags-env=FLAGS"}, io.Discard)
+	require.NoError(t, err)
+	require.Equal(t, "u", c.server.Username)
+}
+
 func TestErrorsHideThePasswordOfAMisplacedURL(t *testing.T) {
 	for _, url := range []string{"redis://u:hunter2@h", "redis://hunter2@h", "redis://h?db=1&sentinel_password=hunter2"} {
 		for _, args := range [][]string{{url}, {"--drain", url}, {"--to:" + url}, {"--on-failure", url}, {"--password-file", url}, {"--listen", url}} {

@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"testing"
 	"time"
@@ -61,8 +62,11 @@ func startLogging(t *testing.T, output io.Writer, server string, args ...string)
 	socket = socketPath(t)
 	ctx, cancel := context.WithCancel(context.Background())
 	ended, log := make(chan error, 1), make(readyLog)
+	if !slices.Contains(args, "--to") {
+		args = append([]string{"--to", "redis://" + server}, args...)
+	}
 	go func() {
-		ended <- run(ctx, append([]string{"--to", "redis://" + server, "--listen", socket}, args...), io.MultiWriter(output, log))
+		ended <- run(ctx, append([]string{"--listen", socket}, args...), io.MultiWriter(output, log))
 	}()
 	over := false
 	stop = func() error {

@@ -34,11 +34,19 @@ func TestCommandLineInput(t *testing.T) {
 	})
 	t.Run("a second queue or cluster is not dropped", func(t *testing.T) {
 		for line, remedy := range map[string]string{
-			"work --queue a --queue b":       "use --queues",
-			"work --queue a,b":               "use --queues",
-			"work --to jobd://127.0.0.1:1":   "a worker for each cluster",
-			"job retry --queue a --queue b":  "once for each queue",
-			"job cancel --queue a --queue b": "once for each queue",
+			"work --queue a --queue b":                        "use --queues",
+			"work --queue a,b":                                "use --queues",
+			"work --to jobd://127.0.0.1:1":                    "one cluster in one URL",
+			"job retry --queue a --queue b":                   "once for each",
+			"job cancel --queue a --queue b":                  "once for each",
+			"job list --queue a --queue b":                    "once for each",
+			"job cancel --all --state failed --state waiting": "once for each",
+			"job cancel --request-id a --request-id b days":   "once for each",
+			"job submit --id twice --queue a --queue b x":     "once for each",
+			"job submit --id a --id twice x":                  "once for each",
+			"job submit --id twice --to jobd://127.0.0.1:1 x": "one cluster in one URL",
+			"queue pause q --to jobd://127.0.0.1:1":           "one cluster in one URL",
+			"member list --to jobd://127.0.0.1:1":             "one cluster in one URL",
 		} {
 			args := append(strings.Fields(line), "--to", cluster.URL())
 			if args[0] == "work" {
@@ -48,6 +56,14 @@ func TestCommandLineInput(t *testing.T) {
 			assert.Equal(t, exitFailed, run(args, std{&out, &out}), line)
 			assert.Contains(t, out.String(), remedy, line)
 		}
+		require.Contains(t, cli(t, exitFailed, "job get twice"), "no such job")
+	})
+	t.Run("a value may be repeated, and a setting overridden", func(t *testing.T) {
+		cli(t, exitDone, "job submit --id same --id same --queue a --queue=a --timeout 1h --timeout 2h x --to "+cluster.URL())
+		j, err := c.Get(t.Context(), "same")
+		require.NoError(t, err)
+		require.Equal(t, "a", j.Queue)
+		require.Equal(t, 2*time.Hour, j.Timeout)
 	})
 	t.Run("queue lists may contain spaces", func(t *testing.T) {
 		worker := cluster.role("work", "--queues", "q, r", "--no-retry-exit-code", "1", "--", "false")

@@ -26,6 +26,7 @@ func run(args []string, s std) int {
 	}
 	root.AddCommand(submitCommand(s, &code), demoCommand(s, &code), benchCommand(s, &code), listCommand(s))
 	usage.OnBadArgs(root)
+	usage.RefuseRepeats(root)
 	root.PersistentPreRun = func(c *cobra.Command, args []string) {
 		if c.Name() == "help" { // it prints an unknown topic itself
 			redact.Arguments(args)

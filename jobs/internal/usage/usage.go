@@ -1,5 +1,4 @@
-// Package usage adds the usage line to cobra's errors about positional arguments, which by
-// themselves give only a count.
+// Package usage adds checks of the command line, and clearer errors, to a tree of cobra commands.
 package usage
 
 import (
@@ -8,7 +7,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// OnBadArgs wraps the argument validators of c and of all its subcommands.
+// OnBadArgs adds the usage line to the errors of c and all its subcommands about positional
+// arguments, which by themselves give only a count.
 func OnBadArgs(c *cobra.Command) {
 	if validate := c.Args; validate != nil {
 		c.Args = func(c *cobra.Command, args []string) error {
