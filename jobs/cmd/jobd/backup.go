@@ -15,11 +15,12 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/spf13/cobra"
 
+	"github.com/fdengine/fullduplex/jobs/internal/dirsync"
 	"github.com/fdengine/fullduplex/jobs/internal/node"
 	"github.com/fdengine/fullduplex/jobs/internal/queue"
-	"github.com/fdengine/fullduplex/jobs/internal/store"
 	"github.com/fdengine/fullduplex/jobs/internal/textfile"
 )
 
@@ -87,7 +88,7 @@ func replaceFile(name string, write func(io.Writer) error) error {
 	if err := os.Rename(f.Name(), name); err != nil {
 		return err
 	}
-	return store.SyncDir(dir)
+	return dirsync.Sync(vfs.Default, dir)
 }
 
 // backup downloads the leader's state into to, and verifies it while streaming.

@@ -10,8 +10,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
-
-	"github.com/fdengine/fullduplex/jobs/internal/store"
 )
 
 // The null device accepts writes and refuses syncs.
@@ -36,8 +34,6 @@ func TestABackupIsSyncedBeforeItReplacesTheOldOne(t *testing.T) {
 // No event reports a sync, so the witness is that the directory is opened after the rename.
 func TestTheNameOfABackupIsSynced(t *testing.T) {
 	t.Parallel()
-	require.ErrorIs(t, store.SyncDir(os.DevNull), syscall.EINVAL)
-
 	dir := t.TempDir()
 	watcher, err := unix.InotifyInit1(unix.IN_CLOEXEC | unix.IN_NONBLOCK)
 	require.NoError(t, err)

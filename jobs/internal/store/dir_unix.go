@@ -26,12 +26,3 @@ func lockDir(dir string) (io.Closer, error) {
 	}
 	return nil, errors.Join(ErrLocked, f.Close())
 }
-
-// SyncDir makes the names in a directory durable.
-func SyncDir(dir string) error {
-	f, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
-}

@@ -8,6 +8,8 @@ import (
 	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/fdengine/fullduplex/jobs/internal/dirsync"
 )
 
 // The functions in this file take file names relative to the Store's directory.
@@ -53,11 +55,7 @@ func writeBytes(b []byte) func(io.Writer) error {
 }
 
 func (s *Store) syncDir(name ...string) error {
-	f, err := s.o.FS.OpenDir(s.path(name...))
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
+	return dirsync.Sync(s.o.FS, s.path(name...))
 }
 
 // remove durably removes those of the files and trees that exist.

@@ -15,12 +15,14 @@ import (
 	"math"
 	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"sync"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/lanelog"
+	"github.com/fdengine/fullduplex/jobs/internal/dirsync"
 )
 
 // Journal is an open state file. It is not safe for concurrent use. Flush and Close block on the
@@ -94,7 +96,7 @@ func (j *Journal) Start(o Origin) error {
 	if err := j.append(b); err != nil {
 		return err
 	}
-	return syncDir(filepath.Dir(j.path))
+	return dirsync.Sync(vfs.Default, filepath.Dir(j.path))
 }
 
 // Sending records the intent to send the input up to and including line. hash is the hash of the
@@ -230,15 +232,3 @@ func (j *Journal) damaged(err error) error {
 
 // Close flushes the journal, then unlocks and closes the file.
 func (j *Journal) Close() error { return errors.Join(j.Flush(), unlockAndClose(j.f)) }
-
-// syncDir syncs a directory, which makes the names of new files in it durable.
-func syncDir(dir string) error {
-	if runtime.GOOS == "windows" {
-		return nil // Windows cannot sync a directory
-	}
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
-}

@@ -61,8 +61,6 @@ func TestEachRecordIsSynced(t *testing.T) {
 }
 
 func TestTheNameOfANewFileIsSynced(t *testing.T) {
-	require.ErrorIs(t, syncDir(os.DevNull), syscall.EINVAL)
-
 	// Start can miss the directory only if it tries to sync it.
 	dir := filepath.Join(t.TempDir(), "dir")
 	require.NoError(t, os.Mkdir(dir, 0o700))
