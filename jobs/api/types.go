@@ -201,9 +201,8 @@ func fromStats(s *wire.Stats) stats {
 	return all
 }
 
-// fromMember converts a member to its JSON form, keeping only the first word of Info. Older
-// versions of the "jobd work" command put their whole command line there, which may hold secrets.
-// They cannot be distinguished from other members, so every Info is shortened.
+// fromMember converts a member to its JSON form, keeping only the first word of Info. A worker
+// may put its command line there, whose arguments can hold secrets.
 func fromMember(m wire.Joined) worker {
 	w := worker{Name: m.Name, Role: "worker", Addr: m.Addr, Since: clampDate(m.Since)}
 	w.Info, _, _ = strings.Cut(m.Info, " ")

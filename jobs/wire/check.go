@@ -2,34 +2,6 @@ package wire
 
 import "cmp"
 
-// MinVersion returns the lowest cluster version that supports the request.
-func MinVersion(q Request) int {
-	switch q := q.(type) {
-	case LeaseOnce:
-		return 2
-	case LeaseNext, Abort, RetryOnce, Pause, Retain, Bulk:
-		return 3
-	case Snooze, FailAfter, Reschedule, CancelOnce, Limit, Watch, Unwatch:
-		return 4
-	case SetLimits, WithReason:
-		return 5
-	case ListNoOutput:
-		return MinVersion(List(q))
-	case List:
-		if q.Newest || q.Retrying {
-			return 4
-		}
-	case Submit:
-		if q.Replace != "" {
-			return 4
-		}
-		if q.Timeout != 0 {
-			return 3
-		}
-	}
-	return 1
-}
-
 // check validates the values of a request.
 func check(q Request) error {
 	switch q := q.(type) {

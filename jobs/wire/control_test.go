@@ -19,7 +19,6 @@ func TestVersion3RequestsRoundTrip(t *testing.T) {
 		got, err := ReadRequest(q.Append(nil))
 		require.NoError(t, err)
 		require.Equal(t, q, got)
-		require.Equal(t, 3, MinVersion(got))
 	}
 }
 
@@ -54,22 +53,17 @@ func TestVersion4RequestsRoundTrip(t *testing.T) {
 		got, err := ReadRequest(q.Append(nil))
 		require.NoError(t, err)
 		require.Equal(t, q, got)
-		require.Equal(t, 4, MinVersion(got))
 	}
 }
 
 func TestLimitRequestsRoundTrip(t *testing.T) {
-	for q, version := range map[Request]int{
-		GetLimits{"q"}:        1,
-		SetLimits{Queue: "q"}: 5,
-		SetLimits{"q", LimitsChange{Running: new(0)}, ""}:   5,
-		SetLimits{"q", LimitsChange{Rate: new(0.0)}, ""}:    5,
-		SetLimits{"q", LimitsChange{new(3), new(0.1)}, "x"}: 5,
+	for _, q := range []Request{
+		GetLimits{"q"}, SetLimits{Queue: "q"}, SetLimits{"q", LimitsChange{Running: new(0)}, ""},
+		SetLimits{"q", LimitsChange{Rate: new(0.0)}, ""}, SetLimits{"q", LimitsChange{new(3), new(0.1)}, "x"},
 	} {
 		got, err := ReadRequest(q.Append(nil))
 		require.NoError(t, err)
 		require.Equal(t, q, got)
-		require.Equal(t, version, MinVersion(got))
 	}
 	for _, q := range []Request{
 		GetLimits{}, SetLimits{}, SetLimits{"q", LimitsChange{Running: new(-1)}, ""}, SetLimits{"q", LimitsChange{Rate: new(1e-9)}, ""},
@@ -89,20 +83,5 @@ func TestReasonsRoundTrip(t *testing.T) {
 		got, err := ReadRequest(q.Append(nil))
 		require.NoError(t, err)
 		require.Equal(t, q, got)
-		require.Equal(t, 5, MinVersion(got))
-	}
-}
-
-// Even an empty REASON needs version 5: a request is logged exactly as it was sent, and an older
-// node stops at an unknown option.
-func TestEmptyReasonNeedsVersion5(t *testing.T) {
-	failed := Finish{"a", 9, true, []byte("no")}
-	for _, q := range []Request{
-		failed, FailAfter{"a", 9, nil, time.Second}, Abort{"a", 9, nil},
-		LeaseNext{LeaseOnce: LeaseOnce{Lease: Lease{Queue: "q", Count: 1, For: time.Second}}, Finish: &failed},
-	} {
-		got, err := ReadRequest(WithReason{Request: q}.Append(nil))
-		require.NoError(t, err)
-		require.Equal(t, 5, MinVersion(got), "%T", q)
 	}
 }

@@ -49,7 +49,7 @@ const (
 // These codes are final for this request, which changed nothing. A later request may succeed.
 const (
 	Full        Word = "FULL"        // a limit is reached; Text names it
-	Unsupported Word = "UNSUPPORTED" // the cluster's version is below the request's [MinVersion]
+	Unsupported Word = "UNSUPPORTED" // the request needs a higher cluster version
 )
 
 func (w Word) Error() string { return string(w) }

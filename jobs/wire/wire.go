@@ -6,8 +6,7 @@
 // takes one round trip. Requests may be pipelined, and replies arrive in order. A request sees the
 // effects of the earlier ones on its connection, and of no later one.
 //
-// docs/jobd/PROTOCOL.md lists the commands and their replies. [MinVersion] gives the cluster
-// version that a request needs.
+// docs/jobd/PROTOCOL.md lists the commands and their replies.
 //
 // Times are Unix milliseconds, and durations are milliseconds. A record is an array to which later
 // versions may append fields: a reader skips unknown fields and treats missing ones as zero.

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -78,7 +77,7 @@ func (a *admin) survey(ctx context.Context) (f findings, err error) {
 		}
 		return f, fmt.Errorf("no node answers: %w", f.silent)
 	}
-	if f.leader, err = a.findLeader(ctx, f); err != nil || f.leader != "" {
+	if f.leader, err = f.findLeader(); err != nil || f.leader != "" {
 		return f, err
 	}
 	for _, addr := range f.withLeader() {
@@ -96,24 +95,16 @@ func (f findings) withLeader() []string {
 }
 
 // findLeader returns the address at which the leader answered, or "".
-func (a *admin) findLeader(ctx context.Context, f findings) (leader string, err error) {
+func (f findings) findLeader() (leader string, err error) {
 	addrs := f.withLeader()
 	for _, addr := range addrs {
 		switch i := f.answers[addr]; {
 		case i.Cluster != f.answers[addrs[0]].Cluster:
 			return "", fmt.Errorf("%s and %s have different leaders: --to names two clusters", addrs[0], addr)
-		case i.Leader != cmp.Or(i.Addr, addr):
+		case i.Leader != i.Addr:
 		case leader != "" && f.answers[leader].Node != i.Node:
 			return "", fmt.Errorf("both %s and %s claim to lead", leader, addr)
 		default:
-			leader = addr
-		}
-	}
-	// An older node does not say which address it advertises, so only a read shows whether it leads.
-	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
-	defer cancel()
-	for _, addr := range addrs {
-		if leader == "" && f.answers[addr].Addr == "" && a.client.ConfirmLeader(ctx, addr) == nil {
 			leader = addr
 		}
 	}

@@ -114,7 +114,7 @@ func (a *admin) remove(ctx context.Context, addr string) error {
 		if id == "" {
 			return permanent{fmt.Errorf("%q is not a member: see jobd member list", addr)}
 		} else if view.From != view.Leader {
-			return fmt.Errorf("the leader %s is unreachable or needs an upgrade", view.Leader)
+			return fmt.Errorf("the leader %s is unreachable", view.Leader)
 		}
 		return a.client.Call(ctx, leader, peer.Remove, id)
 	})

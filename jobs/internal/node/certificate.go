@@ -81,7 +81,7 @@ func (n *Node) readValidity() (_ tlscert.Validity, ok bool) {
 }
 
 // othersHaveValidQuorum reports whether a majority of the voters answers, with certificates that
-// last long enough for clients to move. Older releases report no dates, but the dial has checked them.
+// last long enough for clients to move.
 func (n *Node) othersHaveValidQuorum() bool {
 	answers, voters := n.surveyMembers(n.ctx, surveyTimeout), n.voters()
 	valid := 0

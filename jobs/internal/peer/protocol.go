@@ -99,7 +99,6 @@ type Details struct {
 
 	Capacity *Capacity `json:"capacity,omitempty"`
 
-	// Older releases omit these.
 	Addr        string           `json:"addr,omitempty"` // the address that the node advertises
 	Certificate tlscert.Validity `json:"certificate,omitzero"`
 }

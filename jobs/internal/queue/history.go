@@ -18,7 +18,7 @@ type runError struct {
 }
 
 // stamp returns the timestamp to record in a job's history. Before cluster version 4 it returns 0,
-// so that the state matches that of replicas running older releases.
+// so that an old log replays to the same state.
 func (s *State) stamp() int64 {
 	if s.version < 4 {
 		return 0

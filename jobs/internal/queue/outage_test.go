@@ -69,6 +69,34 @@ type randomLog struct {
 // often expire together.
 func (l *randomLog) pick(all ...time.Duration) time.Duration { return all[l.rnd.IntN(len(all))] }
 
+// minVersion returns the lowest cluster version that supports the request.
+func minVersion(q wire.Request) int {
+	switch q := q.(type) {
+	case wire.LeaseOnce:
+		return 2
+	case wire.LeaseNext, wire.Abort, wire.RetryOnce, wire.Pause, wire.Retain, wire.Bulk:
+		return 3
+	case wire.Snooze, wire.FailAfter, wire.Reschedule, wire.CancelOnce, wire.Limit, wire.Watch, wire.Unwatch:
+		return 4
+	case wire.SetLimits, wire.WithReason:
+		return 5
+	case wire.ListNoOutput:
+		return minVersion(wire.List(q))
+	case wire.List:
+		if q.Newest || q.Retrying {
+			return 4
+		}
+	case wire.Submit:
+		if q.Replace != "" {
+			return 4
+		}
+		if q.Timeout != 0 {
+			return 3
+		}
+	}
+	return 1
+}
+
 func (l *randomLog) applyNext(step, version int) {
 	l.at = l.at.Add(l.pick(0, 0, 0, 5*time.Second, time.Minute))
 	outage := l.rnd.IntN(8) == 0
@@ -78,7 +106,7 @@ func (l *randomLog) applyNext(step, version int) {
 
 	entry := Header{Now: l.at, Version: version, Resume: outage}.Append(nil)
 	for i := range 3 {
-		if q := l.request(fmt.Sprint(step, "-", i)); wire.MinVersion(q) <= version {
+		if q := l.request(fmt.Sprint(step, "-", i)); minVersion(q) <= version {
 			entry = q.Append(entry)
 		}
 	}
