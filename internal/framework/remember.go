@@ -45,6 +45,7 @@ if mode ~= '1' then return store(mode) end
 local marker = KEYS[#KEYS]
 if not redis.call('SET', marker, '1', 'NX', 'PX', '` + strconv.FormatInt(d.Milliseconds(), 10) + `') then return 0 end
 local ok, result = pcall(store, mode)
+if ok and not result then return end
 if not ok or result == 0 or type(result) == 'table' then redis.call('PEXPIRE', marker, 0) end
 if not ok then error(result, 0) end
 return result`
