@@ -226,7 +226,7 @@ func TestMemoryDoesNotGrowWithTheNamesOfQueues(t *testing.T) {
 		for range more {
 			names++
 			all.Add(1)
-			job := enqueue.Job{Task: "t", Queue: strings.Repeat("x", 100) + strconv.Itoa(names)}
+			job := enqueue.Job{Task: "t", Queue: strings.Repeat("x", 90) + strconv.Itoa(names)}
 			require.NoError(t, p.EnqueueAsync(bg, job, func(_ string, err error) { assert.NoError(t, err); all.Done() }))
 		}
 		all.Wait()
@@ -345,4 +345,19 @@ func TestAClusterRefusesANamedQueueWithoutAHashTag(t *testing.T) {
 
 	requireFieldError(t, "Prefix", second(p.Enqueue(bg, enqueue.Job{Task: "t", Queue: "sms"})))
 	require.Zero(t, s.Int("DBSIZE"))
+}
+
+// An operator who clears a queue removes its name, at any time between two renewals.
+func TestANamedQueueIsRegisteredAgainAfterLaterJobs(t *testing.T) {
+	sets := map[string]string{"sidekiq": "queues", "asynq": "asynq:queues"}
+	each(t, []framework{sidekiq, asynq}, func(t *testing.T, r *rig) {
+		p, set := r.producer(), sets[r.name]
+		for range 3 {
+			r.do("DEL", set)
+			for range 5 {
+				r.add(p, enqueue.Job{Task: "t", Queue: "sms"})
+			}
+			require.Eventually(t, func() bool { return r.server.Int("SISMEMBER", set, "sms") == 1 }, time.Minute, 10*time.Millisecond)
+		}
+	})
 }
