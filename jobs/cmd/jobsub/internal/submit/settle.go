@@ -37,7 +37,11 @@ func (r *Run) ticket(ctx context.Context, size int) (t *Ticket, _ error) {
 			return t, nil
 		}
 		had := len(r.free)
-		if err := r.collect(max(1, (r.made-had)/4)); err != nil {
+		need := max(1, (r.made-had)/4)
+		if r.widener != nil && r.parts == nil { // the first batch is small, and may widen the window
+			need = 1
+		}
+		if err := r.collect(need); err != nil {
 			return nil, err
 		}
 		if len(r.free) > had {
