@@ -108,8 +108,9 @@ func (r reading) unproven() bool {
 
 // readScript returns the value of a counter's key. It writes first, so a replica refuses it, but a
 // server at maxmemory does not. ARGV is the key's TTL in milliseconds, and the prefix that closes a
-// lane, or nothing. A second run returns the same record.
-const readScript = lanetrace.Expiry + `redis.call('PEXPIRE', KEYS[1], ARGV[1])
+// lane, or nothing. The TTL of lastingTTL stands for none. A second run returns the same record.
+const readScript = `local function expiry(ttl) if ttl ~= '1000000000000' then return 'PX', ttl end end
+redis.call('PEXPIRE', KEYS[1], ARGV[1])
 local held, closed = redis.call('GET', KEYS[1]), ARGV[2]
 if held then redis.call('SET', KEYS[1], string.sub(held, 1, #closed) == closed and held or closed .. held, expiry(ARGV[1])) end
 return held`
