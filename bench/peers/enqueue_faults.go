@@ -139,7 +139,7 @@ func (r *run) totalFaultCounts(scenario, who string) (total faultCounts) {
 func (r *run) faultTable() string {
 	var rows [][]string
 	for _, who := range []string{producerWait, producer, plainPush, rueidisPush, goRedisPush, goRedisAuto, goRedisDuplex, goRedisWait} {
-		row := []string{who}
+		row := []string{who, number3(r.results.mean(pushing[0], who, rate))}
 		for _, scenario := range []string{"cuts", "failover"} {
 			h := r.totalFaultCounts(scenario, who)
 			row = append(row, strconv.Itoa(h.Acked), strconv.Itoa(h.Errors), strconv.Itoa(h.Duplicated), strconv.Itoa(h.Lost))
@@ -147,6 +147,6 @@ func (r *run) faultTable() string {
 		rows = append(rows, row)
 	}
 	return markdown([]string{
-		"jobs", "cuts: acknowledged", "errors", "duplicated", "lost", "failover: acknowledged", "errors", "duplicated", "lost",
+		"jobs", "thousand/s without faults", "cuts: acknowledged", "errors", "duplicated", "lost", "failover: acknowledged", "errors", "duplicated", "lost",
 	}, rows)
 }
