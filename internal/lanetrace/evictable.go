@@ -1,5 +1,46 @@
 package lanetrace
 
+import "strings"
+
+// Policy says which keys a full server evicts. It is the first word of its maxmemory-policy, or empty if
+// it evicts none.
+type Policy string
+
+// The policies that evict.
+const (
+	AllKeys  Policy = "allkeys"
+	Volatile Policy = "volatile" // only keys with a TTL
+)
+
+// The parts of a reply to INFO that show the Policy.
+const (
+	noLimit     = "maxmemory:0"
+	policyField = "maxmemory_policy:"
+)
+
+// ReadPolicy is PolicyOf in Lua. It sets the variable policy from the variable memory.
+const ReadPolicy = `local policy = not string.find(memory, '\n` + noLimit + `\r', 1, true) and string.match(memory, '\n` + policyField + `(%a+)%-')
+`
+
+// PolicyOf returns the Policy in a reply to INFO, for a user who may not run scripts.
+func PolicyOf(info string) Policy {
+	_, value, _ := strings.Cut(info, "\n"+policyField)
+	value, _, _ = strings.Cut(value, "\r")
+	policy, _, evicts := strings.Cut(value, "-")
+	if !evicts || strings.Contains(info, "\n"+noLimit+"\r") {
+		return ""
+	}
+	return Policy(policy)
+}
+
+// Refusal returns why a queue is not safe under p, or nil. It calls hasTTL only if that matters.
+func (p Policy) Refusal(hasTTL func() bool) *Evictable {
+	if p == AllKeys || p == Volatile && hasTTL() {
+		return &Evictable{Volatile: p == Volatile}
+	}
+	return nil
+}
+
 // Evictable is why a producer refuses a queue: a full server would delete it without an error.
 type Evictable struct {
 	Volatile bool   // the queue has a TTL under a volatile- policy; otherwise the policy is one of allkeys-

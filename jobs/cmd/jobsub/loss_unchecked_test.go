@@ -53,7 +53,7 @@ func TestLastCheckWaitsThroughAnOutage(t *testing.T) {
 		var refused atomic.Int64 // negative until the outage begins
 		refused.Store(-1)
 		addr := interpose.Start(t, server.Addr(), func(r interpose.Request) string {
-			if r.Words[0] == "GET" && refused.Load() >= 0 && refused.Add(1) <= 3 {
+			if r.Words[0] == "EVAL" && refused.Load() >= 0 && refused.Add(1) <= 3 {
 				return "-LOADING Redis is loading the dataset in memory\r\n"
 			}
 			return r.Run()
@@ -93,4 +93,55 @@ func startFailingLink(t *testing.T, server *testserver.Redis, stall bool) failin
 		return ""
 	})
 	return failingLink{addr, func() { close(failed) }}
+}
+
+// The last check is resent after a lost reply, so it must leave the keys that it reads.
+func TestLastCheckSurvivesALostReply(t *testing.T) {
+	t.Parallel()
+	for _, queue := range []string{"list=jobs", "sidekiq=jobs&task=Deliver"} {
+		server := testserver.StartRedis(t, testserver.RedisOptions{})
+		var armed atomic.Bool
+		addr := interpose.Start(t, server.Addr(), func(r interpose.Request) string {
+			reply := r.Run()
+			if r.Words[0] == "EVAL" && strings.Contains(r.Words[1], "evicted_keys") && armed.Swap(false) {
+				return ""
+			}
+			return reply
+		})
+
+		armed.Store(true)
+		s, errs := submitForSummary(t, "--to", "redis://"+addr+"?"+queue, file(t, `{"payload":[1]}`+"\n"))
+		require.Zero(t, s.Exit, errs)
+		require.False(t, armed.Load(), "the producer has not checked its lane")
+		require.Equal(t, "[]", server.Text("KEYS", "*:producer:*"))
+	}
+}
+
+// A loss in the lane of one sender starts at its own lines, also if the other sender had the last batch.
+func TestLastCheckNamesTheLinesOfTheRightSender(t *testing.T) {
+	t.Parallel()
+	server := testserver.StartRedis(t, testserver.RedisOptions{})
+	var key, count string
+	s, errs := stepped(t, []string{"--to", "redis://" + server.Addr(), file(t, script("nn|nn|ii|"))},
+		onceStored(t, server, 2, func() {
+			key = server.Text("EVAL", "return redis.call('KEYS', '*:producer:*')[1]", "0")
+			count = server.Text("GET", key)
+		}),
+		onceStored(t, server, 4, func() {}),
+		onceStored(t, server, 6, func() { server.Text("SET", key, count) }))
+
+	require.Equal(t, exitFailed, s.Exit, errs)
+	require.Contains(t, s.Error, "lines 4-5")
+}
+
+// A server that has become a replica after the last job can still show that it has them all.
+func TestAReplicaPassesTheLastCheck(t *testing.T) {
+	t.Parallel()
+	server, other := testserver.StartRedis(t, testserver.RedisOptions{}), testserver.StartRedis(t, testserver.RedisOptions{})
+	other.Text("CONFIG", "SET", "requirepass", "secret") // so the replica keeps its data
+	host, port, _ := strings.Cut(other.Addr(), ":")
+
+	s, errs := stepped(t, []string{"--max-outage", "2s", "--to", "redis://" + server.Addr(), file(t, script("nnn|"))},
+		onceStored(t, server, 3, func() { server.Text("REPLICAOF", host, port) }))
+	require.Zero(t, s.Exit, errs)
 }

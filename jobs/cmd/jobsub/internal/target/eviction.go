@@ -24,18 +24,21 @@ func evictable(e lanetrace.Evictable) error {
 	return &e
 }
 
-// info is the fields of a reply to INFO.
-type info map[string]string
-
-// readInfo returns nothing unless the primary of the key answers.
-func (t *server) readInfo(ctx context.Context, section string) info {
+// readInfo returns the reply to INFO, or "" unless the primary of the key answers.
+func (t *server) readInfo(ctx context.Context, section string) string {
 	cmd := redis.Build("INFO").WithClass(fdengine.NoRetry) // some proxies answer it by disconnecting
 	if section != "" {
 		cmd.Arg(section)
 	}
 	_ = t.reader.MasterOf(t.slotKey).Do(ctx, cmd)
 	text, _ := cmd.Text()
+	return text
+}
 
+// info is the fields of a reply to INFO.
+type info map[string]string
+
+func fieldsOf(text string) info {
 	fields := info{}
 	for line := range strings.Lines(text) {
 		if name, value, ok := strings.Cut(strings.TrimSpace(line), ":"); ok {
@@ -45,17 +48,12 @@ func (t *server) readInfo(ctx context.Context, section string) info {
 	return fields
 }
 
-// evicts reports whether the server has a maxmemory, and a policy with that prefix.
-func (i info) evicts(policy string) bool {
-	return i["maxmemory"] != "0" && strings.HasPrefix(i["maxmemory_policy"], policy)
-}
-
 // takesJobs matches the statistics of the commands with which a worker can take jobs from a queue.
 var takesJobs = regexp.MustCompile(`^cmdstat_.*(pop|move|lrem|zrem|lrange|xrange|xread|rename)`)
 
 // readTakes returns statistics that change whenever a worker takes a job.
 func (t *server) readTakes(ctx context.Context) info {
-	stats := t.readInfo(ctx, "commandstats")
+	stats := fieldsOf(t.readInfo(ctx, "commandstats"))
 	maps.DeleteFunc(stats, func(name, _ string) bool { return !takesJobs.MatchString(name) })
 	return stats
 }
@@ -70,17 +68,19 @@ type volatileStart struct {
 // checkEviction.
 func (t *server) checkPolicy(ctx context.Context, plain bool) error {
 	now := t.readInfo(ctx, "")
-	volatile := now.evicts("volatile-")
-	if plain && (now.evicts("allkeys-") || volatile && t.queueExpires(ctx)) {
-		return evictable(lanetrace.Evictable{Volatile: volatile})
+	policy := lanetrace.PolicyOf(now)
+	if plain {
+		if refusal := policy.Refusal(func() bool { return t.queueExpires(ctx) }); refusal != nil {
+			return evictable(*refusal)
+		}
 	}
-	if plain || !volatile {
+	if plain || policy != lanetrace.Volatile {
 		return nil
 	}
 
 	takes := t.readTakes(ctx)
 	if waiting, err := t.countWaiting(ctx); err == nil {
-		t.volatile = &volatileStart{now, takes, waiting}
+		t.volatile = &volatileStart{fieldsOf(now), takes, waiting}
 	}
 	return nil
 }
@@ -100,7 +100,7 @@ func (t *server) countWaiting(ctx context.Context) (int64, error) {
 // mayBeEvicted reports whether the queue lacks jobs after the server has evicted keys, and either has a
 // TTL, or no worker can have taken them. An evicted queue takes its TTL with it.
 func (t *server) mayBeEvicted(ctx context.Context, start *volatileStart) bool {
-	now := t.readInfo(ctx, "")
+	now := fieldsOf(t.readInfo(ctx, ""))
 	if now["run_id"] != start.info["run_id"] || now["evicted_keys"] == start.info["evicted_keys"] {
 		return false
 	}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/fdengine/fullduplex/carry"
@@ -57,14 +56,13 @@ type ordered struct {
 	idBudget  *parts.Budget         // the same for ids, if that is set
 	router    scriptRouter          // owned by the goroutine that submits
 
-	onLoss        func(*submit.LossError) // may be nil
-	warn          func(text string)       // may be nil
-	reporting     sync.Mutex              // makes a batch wait until the loss that it proves is journaled; taken before mu
-	settling      sync.WaitGroup          // counts mu.batches
-	vanishedAtEnd atomic.Bool             // checkKeys has missed a key
-	lostByCheck   uint64                  // lanes that vanished before the first job
-	watcher       sync.WaitGroup
-	stopWatch     context.CancelFunc
+	onLoss      func(*submit.LossError) // may be nil
+	warn        func(text string)       // may be nil
+	reporting   sync.Mutex              // makes a batch wait until the loss that it proves is journaled; taken before mu
+	settling    sync.WaitGroup          // counts mu.batches
+	lostByCheck uint64                  // lanes that vanished before the first job
+	watcher     sync.WaitGroup
+	stopWatch   context.CancelFunc
 
 	mu struct {
 		sync.Mutex
@@ -74,14 +72,15 @@ type ordered struct {
 		halted  bool          // a job could not be delivered, so no later one is sent
 		mixed   bool          // ids has got a job without an id
 
-		unsent   []int64 // with a series: the lines that the producer has accepted, and not yet put into a batch
-		acked    ackLog
-		appended int64                  // the jobs that this run has added behind the waiting ones
-		batches  []ackedBatch           // oldest first
-		latest   map[bool]state.Counter // for the second sender and the first, as of the last acknowledged batch
-		keys     []string               // the lanes of the producer's batches
-		rekeyed  map[bool]int32         // how often the key in latest has changed
-		loss     error                  // the first *submit.LossError, or nil
+		unsent    []int64 // with a series: the lines that the producer has accepted, and not yet put into a batch
+		acked     ackLog
+		appended  int64                  // the jobs that this run has added behind the waiting ones
+		batches   []ackedBatch           // oldest first
+		latest    map[bool]state.Counter // for the second sender and the first, as of the last acknowledged batch
+		keys      []string               // the lanes of the producer's batches
+		rekeyed   map[bool]int32         // how often the key in latest has changed
+		loss      error                  // the first *submit.LossError, or nil
+		unchecked error                  // why the check after the last batch has failed
 	}
 }
 
@@ -345,7 +344,11 @@ func (q *ordered) shutdown(ctx context.Context) error {
 		err = cmp.Or(err, failed)
 	}
 	q.wait()
-	return errors.Join(err, q.lossError())
+
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.t.unchecked = cmp.Or(q.t.unchecked, q.mu.unchecked)
+	return errors.Join(err, q.mu.loss)
 }
 
 // keys returns the keys that have counted the batches of this run. Call it after shutdown.

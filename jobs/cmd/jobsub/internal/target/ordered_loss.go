@@ -3,7 +3,6 @@ package target
 import (
 	"context"
 	"errors"
-	"maps"
 	"slices"
 	"time"
 
@@ -120,14 +119,30 @@ func (q *ordered) record(line int64, second, appended bool) {
 }
 
 // Lost implements lanetrace.Tracer.
-func (q *ordered) Lost(gaps []lanetrace.Gap) {
+func (q *ordered) Lost(key string, gaps []lanetrace.Gap) {
 	q.settling.Wait()
-	at := q.progress()
-	q.lose(at, at.second, gaps)
+	q.mu.Lock()
+	at, second := q.progressLocked(), q.mu.latest[true].Key == key
+	q.mu.Unlock()
+	q.lose(at, second, gaps)
 }
 
-// KeepLane implements lanetrace.Tracer. The keys must outlast the last check; see server.deleteCounters.
-func (q *ordered) KeepLane() bool { return true }
+// WantsCheck implements lanetrace.Tracer. With a journal, server.auditAtEnd reads the keys of all its runs instead.
+func (q *ordered) WantsCheck() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	failsAnyway := q.mu.halted || q.mu.loss != nil || q.mu.unchecked != nil
+	return q.t.evidence == nil && !failsAnyway
+}
+
+// Unchecked implements lanetrace.Tracer.
+func (q *ordered) Unchecked(err error) {
+	if q.WantsCheck() && !errors.Is(err, context.Canceled) { // an interruption is no evidence about the server
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		q.mu.unchecked = err
+	}
+}
 
 // progress is the state of the sender that has the pending jobs.
 type progress struct {
@@ -227,35 +242,5 @@ func (q *ordered) keyVanished() bool {
 	for _, p := range q.senders() {
 		lost += p.Stats().LanesLost
 	}
-	return lost > q.lostByCheck || q.vanishedAtEnd.Load()
-}
-
-// checkKeys reads the senders' keys at the end of a run without a journal, since no batch shows what
-// has happened to a key after its last one.
-func (q *ordered) checkKeys(ctx context.Context) {
-	if q.isHalted() || q.hasLoss() { // the run fails anyway
-		return
-	}
-
-	q.mu.Lock()
-	latest := maps.Clone(q.mu.latest)
-	q.mu.Unlock()
-
-	for second, counter := range latest {
-		readings, _, err := q.t.readEvidence(ctx, q.t.client, []state.Counter{counter}, readMode{wait: true})
-		if errors.Is(err, context.Canceled) { // an interruption is no evidence about the server
-			return
-		} else if err != nil {
-			q.t.unchecked = err
-			return
-		}
-
-		// Further readings are about an earlier absence of the key, which its batch has judged.
-		switch r := readings[0]; {
-		case r.vanished():
-			q.vanishedAtEnd.Store(true)
-		case r.setBack():
-			q.lose(q.progress(), second, r.gaps())
-		}
-	}
+	return lost > q.lostByCheck
 }
