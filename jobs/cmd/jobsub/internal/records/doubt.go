@@ -11,14 +11,16 @@ import (
 // This file recognizes rows that are well-formed, but probably no data; see Record.Doubt.
 
 var (
-	errTotals   = errors.New("it looks like a row of totals")
-	errRowCount = errors.New("it looks like the row count of a database client")
-	errTypeLine = errors.New("it is the #TYPE line of PowerShell's Export-Csv")
-	errNames    = errors.New("it has the names of the columns, like a header")
-	errTitle    = errors.New("it has only one value, like a title")
-	errNot1252  = errors.New("it has a byte that Windows-1252 does not define: convert the file from its real encoding with iconv")
-	errCut      = errors.New("a carriage return (CR) outside of quotes seems to cut a row, since other rows end in LF: quote its value")
-	errJoined   = errors.New(`a stray quote seems to join rows: enclose its value in quotes, and write the quote as ""`)
+	errTotals     = errors.New("it looks like a row of totals")
+	errSums       = fmt.Errorf("%w, since it has the sum of the rows above it", errTotals)
+	errOtherNames = errors.New("it has words in columns of numbers, dates or addresses, like another header")
+	errRowCount   = errors.New("it looks like the row count of a database client")
+	errTypeLine   = errors.New("it is the #TYPE line of PowerShell's Export-Csv")
+	errNames      = errors.New("it has the names of the columns, like a header")
+	errTitle      = errors.New("it has only one value, like a title")
+	errNot1252    = errors.New("it has a byte that Windows-1252 does not define: convert the file from its real encoding with iconv")
+	errCut        = errors.New("a carriage return (CR) outside of quotes seems to cut a row, since other rows end in LF: quote its value")
+	errJoined     = errors.New(`a stray quote seems to join rows: enclose its value in quotes, and write the quote as ""`)
 )
 
 // doubt returns why the current row is probably no job as it stands, or nil.
@@ -45,6 +47,13 @@ func (t *table) doubt() error {
 		return errCut
 	case t.joinsRows():
 		return fmt.Errorf("lines up to %d: %w", t.lastLine, errJoined)
+	}
+	switch {
+	case t.o.AsIs:
+	case t.addUp():
+		return errSums
+	case t.isLaterHeader():
+		return errOtherNames
 	}
 	for i, field := range t.fields {
 		if isEscapedNull(field) && (t.encode == nil || slices.Contains(t.used, i)) {

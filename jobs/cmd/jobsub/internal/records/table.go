@@ -40,7 +40,7 @@ type TableOptions struct {
 	DueColumn   string   // supplies Record.Due
 	Payload     Binder   // supplies Record.Data; nil means an object of strings
 	Windows1252 bool     // the text is Windows-1252 instead of UTF-8
-	AsIs        bool     // a row that looks like a second header is data
+	AsIs        bool     // a row that looks like totals or a second header is data
 	File        bool     // reading ahead does not delay a row
 	NoSum       bool     // Record.Sum is not needed, and is undefined
 	Limit       int      // maximum size of a row in bytes
@@ -72,6 +72,9 @@ type table struct {
 	encode    Encoder  // nil without TableOptions.Payload
 	out       []byte
 	top       headerCheck
+	sums      []columnSum
+	numbers   []number // the cells of the current row
+	kinds     columnKinds
 }
 
 // NewTable returns a Reader that converts each row to JSON, by default an object of strings keyed by
@@ -158,6 +161,10 @@ func (t *table) useNames(names [][]byte) error {
 		columns[string(name)] = i
 		t.keys = append(t.keys, append(appendString(nil, name), ':'))
 	}
+	t.sums = make([]columnSum, len(names))
+	t.numbers = make([]number, len(names))
+	t.kinds.kinds = make([]kind, len(names))
+
 	var noID, noQueue, noDue error
 	t.id, noID = t.findColumn(columns, t.o.IDColumn)
 	t.queue, noQueue = t.findColumn(columns, t.o.QueueColumn)
@@ -237,6 +244,8 @@ func (t *table) nextRecord() (Record, error) {
 			r.Err = t.convert(&r)
 			if r.Err == nil {
 				r.Doubt = t.doubt()
+			} else {
+				t.addUp() // a total includes this row
 			}
 			t.begun = t.line >= t.o.FromLine
 			return r, nil
