@@ -16,12 +16,15 @@ import (
 // A job and its id are stored together or not at all: the server runs, logs and replicates a script
 // atomically, and the script removes the id again if the job is refused. A server that refuses all
 // writes fails the first SADD, and with it the script. A refused script therefore has no effect, as
-// redis.RefusedWhole requires.
+// redis.RefusedWhole requires. A user who may not run SREM is refused before that, if the script can ask the
+// ACL. It cannot just try the command, because a first write lifts the limit of maxmemory.
 //
 // The new jobs of a list share one RPUSH. If that fails they are added one by one, so that the
 // duplicate of a refused job does not count as known.
 const script = `local argv, call, try, type = ARGV, redis.call, redis.pcall, type
 local key, ids, list, results = argv[1], argv[2], argv[3] == 'RPUSH', {}
+local asked, mayUndo = pcall(function() return redis.acl_check_cmd('SREM', ids, '') end)
+if asked and not mayUndo then call('SREM', ids, '') end
 if list and #argv > 5 then
  local new, n = {}, 0
  for i = 1, (#argv - 3) / 2 do
