@@ -10,6 +10,9 @@ import (
 // higher than any other, and so refuse every batch.
 const Closed = "1000000000000000000 0 "
 
+// Dropped is the RESP frame of a job whose script has dropped it, because its id was known.
+const Dropped = ":0\r\n"
+
 // Record is the value of a lane's key: "NUMBER PREVIOUS:START!FROM-TO RESULT", with any number of gaps
 // "!FROM-TO". A new lane, and one of an earlier release, has neither START nor gaps.
 // Each part of a batch counts as a batch here, except that the parts of a script can share a record.
@@ -65,7 +68,7 @@ func CutGaps(word string) (before string, gaps []Gap, err error) {
 func (r Record) Appended() []bool {
 	jobs := int(r.Number - r.Start)
 	if strings.HasSuffix(r.Result, "\r\n") {
-		return succeeded(r.Result, jobs)
+		return r.matchFrames(func(frame string) bool { return frame[0] != '!' })
 	}
 	ids, _, refused := strings.Cut(" "+r.Result, " -")
 	added := len(strings.Fields(ids))
@@ -82,9 +85,15 @@ func (r Record) Appended() []bool {
 	return appended
 }
 
-// succeeded is Appended for the frames of a script producer.
-func succeeded(frames string, jobs int) (ok []bool) {
-	for frames != "" {
+// Dropped returns, for each job of the last batch, whether its script has dropped it. Appended counts such
+// a job. It returns nil if the result is not that of a script producer.
+func (r Record) Dropped() []bool {
+	return r.matchFrames(func(frame string) bool { return frame == Dropped })
+}
+
+// matchFrames calls match with the frame of each job of the last batch. It returns nil unless all have one.
+func (r Record) matchFrames(match func(frame string) bool) (matches []bool) {
+	for frames := r.Result; frames != ""; {
 		kind := frames[0]
 		header, rest, whole := strings.Cut(frames[1:], "\r\n")
 		if kind == '$' || kind == '!' {
@@ -97,10 +106,10 @@ func succeeded(frames string, jobs int) (ok []bool) {
 		if !whole {
 			return nil
 		}
-		ok, frames = append(ok, kind != '!'), rest
+		matches, frames = append(matches, match(frames[:len(frames)-len(rest)])), rest
 	}
-	if len(ok) != jobs {
+	if len(matches) != int(r.Number-r.Start) {
 		return nil
 	}
-	return ok
+	return matches
 }

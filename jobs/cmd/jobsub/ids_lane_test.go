@@ -171,3 +171,60 @@ func TestVerifyMissesASettledJobThatCannotBeKnown(t *testing.T) {
 		})
 	}
 }
+
+// The lane shows which jobs in flight were dropped for their ids, so --verify misses exactly the others.
+func TestVerifyTellsLostFromKnownJobsInFlight(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ queue, length, key string }{
+		{"list=jobs", "LLEN", "jobs"},
+		{"stream=jobs", "XLEN", "jobs"},
+		{"asynq=jobs&task=deliver", "LLEN", "asynq:{jobs}:pending"},
+		{"bullmq=jobs&task=Deliver", "LLEN", "bull:jobs:wait"},
+		{"rq=jobs&task=app.deliver", "LLEN", "rq:queue:jobs"},
+		{"sidekiq=jobs&task=Deliver&remember=1h", "LLEN", "queue:jobs"},
+	} {
+		t.Run(c.queue, func(t *testing.T) {
+			t.Parallel()
+			s := testserver.StartRedis(t, testserver.RedisOptions{})
+			link := startKillingRelay(t, s)
+			input := strings.NewReplacer(`"payload":`, `"payload":[`, "}", "]}").Replace(script("iiiiii"))
+			args := []string{"--to", "redis://" + link.addr + "?" + c.queue, file(t, input)}
+			end, errs := submitForSummary(t, append(args, "--from-line", "2", "--limit", "2")...)
+			require.Zero(t, end.Exit, errs)
+			require.Equal(t, 1, s.Int("DEL", c.key))
+
+			args = append(args, "--verify", "--resume", filepath.Join(t.TempDir(), "state"))
+			link.run(t, args)
+			require.Eventually(t, func() bool { return s.Int(c.length, c.key) > 0 }, testWait, testPoll)
+			lost := s.Int(c.length, c.key)
+			s.Int("DEL", c.key)
+
+			for range 2 {
+				end, errs = submitForSummary(t, args...)
+				require.Equal(t, exitFailed, end.Exit, errs)
+				require.EqualValues(t, lost, *end.Lost, errs)
+			}
+		})
+	}
+}
+
+func TestPlainJobsWithIDsNeedSREM(t *testing.T) {
+	t.Parallel()
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	if s.Int("EVAL", "return rawget(redis, 'acl_check_cmd') and 1 or 0", "0") == 0 {
+		t.Skip("scripts cannot ask the ACL")
+	}
+	s.Text(strings.Fields("ACL SETUSER u on >pw ~jobs* +eval +evalsha +rpush +sadd")...)
+	s.Text("SET", "jobs", "of another type")
+	args := []string{"--to", "redis://u:pw@" + s.Addr() + "?list=jobs", "--idempotent=false",
+		"--resume", filepath.Join(t.TempDir(), "state"), file(t, script("iii"))}
+	end, errs := submitForSummary(t, args...)
+	require.Equal(t, exitFailed, end.Exit, errs)
+	require.Contains(t, errs, "SREM")
+
+	s.Int("DEL", "jobs")
+	s.Text("ACL", "SETUSER", "u", "+srem")
+	end, errs = submitForSummary(t, args...)
+	require.Zero(t, end.Exit, errs)
+	require.Equal(t, 3, jobCount(s))
+}

@@ -1,6 +1,7 @@
 package lanelog
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -17,7 +18,7 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func TestDecide(t *testing.T) {
-	// Each letter is the verdict for one position from 1: appended, not appended or unknown.
+	// Each letter is the verdict for one position from 1: appended, not appended, dropped or unknown.
 	for value, want := range map[string]string{
 		"0 0":                     "nnnnnnn",
 		"6 2:2 ok":                "aaaaaan",
@@ -26,7 +27,7 @@ func TestDecide(t *testing.T) {
 		"7 6:6!2-4 ok":            "aa??aaa",
 		"6 2:2 -OOM no":           "aannnnn",
 		"6 2:2 1-0 1-1 -ERR a -b": "aaaannn",
-		"6 2:2 _\r\n!4\r\n:\r\n \r\n$1\r\n!\r\n:0\r\n": "aaanaan",
+		"6 2:2 _\r\n!4\r\n:\r\n \r\n$1\r\n!\r\n:0\r\n": "aaanadn",
 		"6 2:2 _\r\n!9\r\n_\r\n":                       "aa????n",
 		"6 2:2 ?":                                      "aa????n",
 		"6 2:2 1-0":                                    "aa????n",
@@ -40,7 +41,7 @@ func TestDecide(t *testing.T) {
 			}
 			var got []byte
 			for _, v := range Decide(jobs, map[string]lanetrace.Record{"k": record}) {
-				got = append(got, "?an"[v])
+				got = append(got, "?and"[v])
 			}
 			require.Equal(t, want, string(got), value)
 		}
@@ -66,14 +67,14 @@ func TestLaterRecordsOverrideAPlan(t *testing.T) {
 	is := func(lines ...int64) func(int64) bool {
 		return func(line int64) bool { return slices.Contains(lines, line) }
 	}
-	require.Equal(t, []Job{{2, "t", "l", 1, false, false}, {3, "t", "k", 3, false, false}}, replay(t, []Entry{
+	require.Equal(t, []Job{{Line: 2, Target: "t", Key: "l", Position: 1}, {Line: 3, Target: "t", Key: "k", Position: 3}}, replay(t, []Entry{
 		{Fields: []string{"A,p,1-3", "A,a,t,k,0,1"}},
 		{Resent: is(1, 2), Fields: []string{"B,p,2"}},
 		{Fields: []string{"B,a,t,l,0,2"}},
 	}))
 }
 
-// A run with refusals, local failures and replaced lanes is examined after every step, as if it had
+// A run with refusals, known ids, local failures and replaced lanes is examined after every step, as if it had
 // been killed there. The simulated server is the witness.
 func TestVerdictsAreExactAtEveryPoint(t *testing.T) {
 	for seed := range uint64(tally.Count(50, 200)) {
@@ -85,11 +86,11 @@ func TestVerdictsAreExactAtEveryPoint(t *testing.T) {
 		})
 		series := log.NewSeries("a, b")
 		lanes := map[string]lanetrace.Record{}
-		appended := map[int64]bool{}
+		verdicts := map[int64]Verdict{}
 		kill := func() {
 			jobs := replay(t, journal)
 			for i, v := range Decide(jobs, lanes) {
-				if want := map[bool]Verdict{true: Appended, false: NotAppended}[appended[jobs[i].Line]]; v != want {
+				if want := cmp.Or(verdicts[jobs[i].Line], NotAppended); v != want {
 					t.Fatalf("seed %d: %+v has the verdict %d: %v", seed, jobs[i], v, journal)
 				}
 			}
@@ -128,11 +129,25 @@ func TestVerdictsAreExactAtEveryPoint(t *testing.T) {
 				if added < n {
 					result += "-ERR"
 				}
-				lanes[key] = lanetrace.Record{Number: number, Previous: lanes[key].Number, Start: number - int64(n), Result: result}
-				for i := range added {
-					appended[queue[i]] = true
-					series.Appended(i)
+				scripted := seed%2 == 1
+				if scripted {
+					result = ""
 				}
+				for i := range added {
+					verdict, frame := Appended, "_\r\n"
+					if scripted && rnd.IntN(3) == 0 {
+						verdict, frame = Dropped, lanetrace.Dropped
+					}
+					if scripted {
+						result += frame
+					}
+					verdicts[queue[i]] = verdict
+					series.Appended(i, verdict == Dropped)
+				}
+				if scripted {
+					result += strings.Repeat("!3\r\nERR\r\n", n-added)
+				}
+				lanes[key] = lanetrace.Record{Number: number, Previous: lanes[key].Number, Start: number - int64(n), Result: result}
 			}
 			queue = queue[n:]
 			kill()
@@ -150,8 +165,8 @@ func TestARegularRunSyncsOnce(t *testing.T) {
 		log.TakePlans()
 		s.Seal([]int64{3*batch + 1, 3*batch + 3})
 		require.NoError(t, s.Sending("k", 2*batch))
-		s.Appended(0)
-		s.Appended(1)
+		s.Appended(0, false)
+		s.Appended(1, false)
 	}
 	require.Equal(t, 1, syncs)
 }

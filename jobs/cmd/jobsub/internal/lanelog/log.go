@@ -4,13 +4,14 @@
 //
 // Syncing each batch's lines would be slow. So a run announces the lines that it is going to give to
 // a lane, together with its intent to send them, and they take consecutive positions. Only a departure
-// from that plan needs a sync of its own, before the next batch is sent.
+// from that plan, or a dropped job, needs a sync of its own, before the next batch is sent.
 //
 // A Series is the lines that one run gives to one target's producer. Its fields are:
 //
 //	SERIES,p,1-80;83             the plan: these lines follow those planned before
 //	SERIES,a,TARGET,KEY,500,81   an anchor: the planned lines from 81 on follow position 500 of KEY
 //	SERIES,x,17;70-80            these planned lines were certainly not appended
+//	SERIES,k,18-20               these were dropped for their ids, although the lane counts them
 package lanelog
 
 import (
@@ -74,8 +75,8 @@ type Series struct {
 		planned lines // taken for the journal, and not yet in a batch
 	}
 
-	batch    []job // the latest batch
-	excluded lines // not yet written
+	batch             []job // the latest batch
+	excluded, dropped lines // not yet written
 	// The planned line after the latest batch has the position next in key, unless adrift is set.
 	key    string
 	next   int64
@@ -86,6 +87,7 @@ type job struct {
 	line     int64
 	anchored bool // its position does not follow from that of the job before it
 	appended bool
+	dropped  bool
 }
 
 // Plan announces that line will be submitted. Lines must ascend.
@@ -97,6 +99,8 @@ func (s *Series) Seal(batch []int64) {
 	for _, j := range s.batch {
 		if !j.appended {
 			s.excluded.add(j.line)
+		} else if j.dropped {
+			s.dropped.add(j.line)
 		}
 	}
 	s.batch = s.batch[:0]
@@ -121,6 +125,9 @@ func (s *Series) Sending(key string, before int64) error {
 	if len(s.excluded) > 0 {
 		fields = append(fields, s.id+",x,"+s.excluded.String())
 	}
+	if len(s.dropped) > 0 {
+		fields = append(fields, s.id+",k,"+s.dropped.String())
+	}
 	continues := key == s.key && before+1 == s.next
 	for i, j := range s.batch {
 		if startsAnew := i == 0 && !continues; startsAnew || j.anchored {
@@ -129,12 +136,14 @@ func (s *Series) Sending(key string, before int64) error {
 	}
 	s.key = key
 	s.next = before + int64(len(s.batch)) + 1
-	s.excluded = nil
+	s.excluded, s.dropped = nil, nil
 	if fields == nil {
 		return nil
 	}
 	return s.log.sync(s.target, key, fields)
 }
 
-// Appended records that the server has appended job i of the batch.
-func (s *Series) Appended(i int) { s.batch[i].appended = true }
+// Appended records that the server has appended job i of the batch, or else has dropped it for its id.
+func (s *Series) Appended(i int, dropped bool) {
+	s.batch[i].appended, s.batch[i].dropped = true, dropped
+}

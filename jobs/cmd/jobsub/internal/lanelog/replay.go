@@ -17,8 +17,8 @@ type Job struct {
 	Target, Key string // empty if no batch with the line was about to be sent
 	Position    int64
 	Excluded    bool // the job was refused, or failed without a position
-	// MayBeDropped means that the job may have been dropped for its id, which a lane counts as appended.
-	MayBeDropped bool
+	Dropped     bool // the job was dropped for its id, which a lane counts as appended
+	ReusesID    bool // an earlier record has its id and other data, so a count does not settle it
 }
 
 // Entry is one record of the journal.
@@ -34,9 +34,9 @@ type anchor struct {
 
 // replayed is a series as the journal describes it.
 type replayed struct {
-	anchors  []anchor // those that the planned lines have not reached yet, by line
-	current  anchor   // the one that they have; its field before counts them
-	excluded map[int64]bool
+	anchors           []anchor // those that the planned lines have not reached yet, by line
+	current           anchor   // the one that they have; its field before counts them
+	excluded, dropped map[int64]bool
 }
 
 // Replay returns the jobs among the lines in doubt, in their order. It ranges twice over journal,
@@ -48,7 +48,7 @@ func Replay(journal iter.Seq2[Entry, error], inDoubt func(line int64) bool) ([]J
 		for i := 0; i < len(entry.Fields) && err == nil; i++ {
 			id, field, _ := strings.Cut(entry.Fields[i], ",")
 			if all[id] == nil {
-				all[id] = &replayed{excluded: map[int64]bool{}}
+				all[id] = &replayed{excluded: map[int64]bool{}, dropped: map[int64]bool{}}
 			}
 			err = all[id].read(field, inDoubt)
 		}
@@ -82,19 +82,15 @@ func Replay(journal iter.Seq2[Entry, error], inDoubt func(line int64) bool) ([]J
 	return sorted, nil
 }
 
-// read takes in an anchor or excluded lines.
+// read takes in an anchor, or excluded or dropped lines.
 func (s *replayed) read(field string, inDoubt func(int64) bool) error {
 	switch parts := strings.Split(field, ","); {
 	case parts[0] == "p" && len(parts) == 2:
 		return nil
 	case parts[0] == "x" && len(parts) == 2:
-		excluded, err := parseLines(parts[1])
-		for line := range excluded.all() {
-			if inDoubt(line) {
-				s.excluded[line] = true
-			}
-		}
-		return err
+		return markLines(s.excluded, parts[1], inDoubt)
+	case parts[0] == "k" && len(parts) == 2:
+		return markLines(s.dropped, parts[1], inDoubt)
 	case parts[0] == "a" && len(parts) == 5:
 		var a anchor
 		var errs [4]error
@@ -111,6 +107,17 @@ func (s *replayed) read(field string, inDoubt func(int64) bool) error {
 	return errors.New("no field of a lane")
 }
 
+// markLines adds the lines of text that are in doubt to set.
+func markLines(set map[int64]bool, text string, inDoubt func(int64) bool) error {
+	marked, err := parseLines(text)
+	for line := range marked.all() {
+		if inDoubt(line) {
+			set[line] = true
+		}
+	}
+	return err
+}
+
 // number gives the next planned lines their positions, and adds those in doubt to jobs.
 func (s *replayed) number(plan string, inDoubt func(int64) bool, jobs map[int64]*Job) error {
 	planned, err := parseLines(plan)
@@ -120,7 +127,10 @@ func (s *replayed) number(plan string, inDoubt func(int64) bool, jobs map[int64]
 		}
 		s.current.before++
 		if inDoubt(line) {
-			jobs[line] = &Job{Line: line, Target: s.current.target, Key: s.current.key, Position: s.current.before, Excluded: s.excluded[line]}
+			jobs[line] = &Job{
+				Line: line, Target: s.current.target, Key: s.current.key, Position: s.current.before,
+				Excluded: s.excluded[line], Dropped: s.dropped[line],
+			}
 		}
 	}
 	return err

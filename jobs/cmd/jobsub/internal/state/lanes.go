@@ -47,7 +47,7 @@ func (e *Evidence) InFlight() ([]lanelog.Job, error) {
 	}, func(line int64) bool { return e.j.past.Doubt(line) && !lost.Has(line) })
 
 	for i := range jobs {
-		jobs[i].MayBeDropped = e.j.past.Held.Has(jobs[i].Line)
+		jobs[i].ReusesID = e.j.past.Held.Has(jobs[i].Line)
 	}
 	return jobs, err
 }
@@ -95,10 +95,9 @@ func (e *Evidence) Correct(stored, notStored, unproven Set) error {
 	return e.correct(record{acked: stored, notAccepted: notStored.Clone(), lost: unproven})
 }
 
-// Settle is Correct for the verdicts of a lane. A lane also counts a job that was dropped for its id, so
-// the counted lines become part of [Past.Known].
-func (e *Evidence) Settle(counted, notCounted Set) error {
-	return e.correct(record{acked: counted, known: counted, notAccepted: notCounted.Clone()})
+// Settle is Correct for the verdicts of a lane. known is the counted lines that were dropped for their ids.
+func (e *Evidence) Settle(counted, known, notCounted Set) error {
+	return e.correct(record{acked: counted, known: known, notAccepted: notCounted.Clone()})
 }
 
 func (e *Evidence) correct(r record) error {

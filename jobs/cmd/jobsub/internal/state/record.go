@@ -20,7 +20,7 @@ const magic = "jobsub-state 1 "
 //	w=1767225600000 with s=: the lines that it adds are not sent before this time, in Unix milliseconds
 //	t=17,19         earlier lines that were not accepted, and may be resent from now on
 //	a=1-80,83       acknowledged lines
-//	k=83            acknowledged lines whose job the target already had, or may have had if it has an id
+//	k=83            acknowledged lines whose job the target already had
 //	l=70-80         lines acknowledged here or earlier, but in doubt again because the target lost jobs
 //	u=70-80         lines that, once in doubt, are resent only if the user asks for it
 //	f=81-82         lines that the target definitely did not accept

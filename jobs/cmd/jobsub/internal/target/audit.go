@@ -164,9 +164,12 @@ func settleInFlight(evidence *state.Evidence, jobs []lanelog.Job, readings []rea
 			lanes[r.Key], counters[r.Key] = r.record, r.Counter
 		}
 	}
-	var stored, notStored state.Set
+	var stored, known, notStored state.Set
 	for i, verdict := range lanelog.Decide(jobs, lanes) {
 		switch j := jobs[i]; verdict {
+		case lanelog.Dropped:
+			known.Add(j.Line, j.Line)
+			fallthrough
 		case lanelog.Appended:
 			evidence.Add(counters[j.Key], j.Position, j.Line) // a later failover can still lose it
 			stored.Add(j.Line, j.Line)
@@ -174,7 +177,7 @@ func settleInFlight(evidence *state.Evidence, jobs []lanelog.Job, readings []rea
 			notStored.Add(j.Line, j.Line)
 		}
 	}
-	return stored.Count(), notStored.Count(), evidence.Settle(stored, notStored)
+	return stored.Count(), notStored.Count(), evidence.Settle(stored, known, notStored)
 }
 
 // markBrief marks the counters of earlier releases as checked, because their keys may expire at any

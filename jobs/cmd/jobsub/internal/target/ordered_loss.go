@@ -77,7 +77,7 @@ func (q *ordered) Acknowledged(b lanetrace.Batch) {
 	if q.series != nil {
 		for i := range b.Added {
 			if _, failed := b.Failed[i]; !failed {
-				q.series.Appended(i)
+				q.series.Appended(i, i < len(b.Replies) && b.Replies[i] == lanetrace.Dropped)
 			}
 		}
 	}
