@@ -228,3 +228,22 @@ func TestAVanishedKeyDoesNotVoidAProvenLoss(t *testing.T) {
 	require.Equal(t, exitFailed, s.Exit, errs)
 	require.Contains(t, s.Error, a.Addr()+"/0?stream=jobs: the server has lost")
 }
+
+// After two failovers, an older key can be gone while a newer one is set back. One run reports both.
+func TestOneResumeNamesAllLosses(t *testing.T) {
+	t.Parallel()
+	server := testserver.StartRedis(t, testserver.RedisOptions{})
+	anyKey := func() string { return server.Text("EVAL", "return redis.call('KEYS', '*:producer:*')[1]", "0") }
+	args := []string{"--to", "redis://" + server.Addr(), "--resume", filepath.Join(t.TempDir(), "state"), file(t, script("nnnnn"))}
+	s, errs := stepped(t, append(args, "--limit", "2"))
+	require.Zero(t, s.Exit, errs)
+	older := anyKey()
+	s, errs = stepped(t, append(args, "--limit", "2"))
+	require.Zero(t, s.Exit, errs)
+
+	server.Int("DEL", older)
+	server.Text("SET", anyKey(), "0 0")
+	s, errs = stepped(t, args)
+	require.Equal(t, exitFailed, s.Exit, errs)
+	require.Contains(t, s.Error, "lines 1-4")
+}

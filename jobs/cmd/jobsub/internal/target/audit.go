@@ -286,6 +286,11 @@ func (t *server) revokeSetBack(readings []reading) error {
 		createdLater := lost.Count() > 0 && r.vanished()
 		return r.setBack() || createdLater
 	})
+	if err == nil && lines.Count() > 0 { // the run stops here, so it must name the other losses too
+		var vanished state.Set
+		vanished, err = t.missingIf(readings, func(r reading, _ state.Set) bool { return r.fails() })
+		lines = lines.Union(vanished)
+	}
 	return cmp.Or(err, revoke(t.evidence, &submit.LossError{Target: t.name, Lines: lines}))
 }
 
