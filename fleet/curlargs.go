@@ -33,7 +33,8 @@ var (
 
 	// curlLong has the long names of the short options that matter here.
 	curlLong = map[rune]string{
-		'd': "data", 'D': "dump-header", 'F': "form", 'G': "get", 'K': "config", 'L': "location", 'T': "upload-file", 'X': "request", ':': "next",
+		'd': "data", 'D': "dump-header", 'F': "form", 'g': "globoff", 'G': "get", 'K': "config",
+		'L': "location", 'T': "upload-file", 'X': "request", ':': "next",
 	}
 
 	curlGlob       = regexp.MustCompile(`\{.*,|\[\w+-`)
@@ -48,11 +49,15 @@ const (
 // curlCommand is what the arguments of curl, and the config files that they name, ask of it.
 type curlCommand struct {
 	dir     string
+	piped   pipeReader // may be nil
 	groups  []*curlGroup
-	urls    int  // a list or range counts as two
+	urls    int  // a file of URLs counts as two
 	opaque  bool // a config file, such as a pipe, cannot be read here, and may hold any option
 	configs int
 }
+
+// pipeReader returns the data that curl has read from the pipe with the given name, if it is known.
+type pipeReader func(name string) (data []byte, ok bool)
 
 // curlGroup holds the options between one --next and the following.
 type curlGroup struct {
@@ -60,13 +65,14 @@ type curlGroup struct {
 	dump             string // the value of --dump-header
 	data, get, other bool   // other is an upload, a form, a method that may write, or an opaque config file
 	follows, post301 bool
+	glob, globOff    bool // glob is a list or range in a URL or an upload
 }
 
 // sends reports whether the group's requests may change something.
 func (g *curlGroup) sends() bool { return g.data && !g.get || g.other }
 
-func parseCurl(dir string, args []string) *curlCommand {
-	c := &curlCommand{dir: dir, groups: []*curlGroup{{}}}
+func parseCurl(dir string, args []string, piped pipeReader) *curlCommand {
+	c := &curlCommand{dir: dir, piped: piped, groups: []*curlGroup{{}}}
 	for i := 0; i < len(args); {
 		last, configs := c.group(), c.configs
 		i += c.read(args[i:])
@@ -117,14 +123,15 @@ func (c *curlCommand) apply(option, value string) {
 	switch g := c.group(); option {
 	case "url":
 		c.urls++
-		if curlGlob.MatchString(value) || strings.HasPrefix(value, "@") { // @ names a file of URLs
+		if strings.HasPrefix(value, "@") { // @ names a file of URLs
 			c.urls++
 		}
+		g.glob = g.glob || curlGlob.MatchString(value)
 	case "upload-file":
 		g.other = true
-		if curlGlob.MatchString(value) {
-			c.urls++
-		}
+		g.glob = g.glob || curlGlob.MatchString(value)
+	case "globoff", "no-globoff":
+		g.globOff = option == "globoff"
 	case "data", "data-ascii", "data-binary", "data-raw", "data-urlencode", "json":
 		g.data = true
 	case "form", "form-string":
@@ -149,7 +156,10 @@ func (c *curlCommand) apply(option, value string) {
 func (c *curlCommand) readConfig(file string) {
 	c.configs++
 	text, ok := c.readFile(file)
-	if !ok || c.configs > maxCurlConfigs {
+	if !ok && c.piped != nil {
+		text, ok = c.piped(file)
+	}
+	if !ok && file != os.DevNull || c.configs > maxCurlConfigs {
 		c.opaque = true
 		c.group().other = true
 		return

@@ -76,6 +76,13 @@ func (in *input) read() {
 	}
 }
 
+// content returns the whole input, if it has ended and none of it has been dropped.
+func (in *input) content() (data []byte, ok bool) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.buf, in.err == io.EOF && in.dropped == 0
+}
+
 // inputCursor tracks how much of this process's standard input one child program has been given.
 type inputCursor struct {
 	in      *input

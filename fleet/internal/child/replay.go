@@ -25,6 +25,9 @@ func NewPipe(fd int) (*Pipe, error) {
 	return &Pipe{fd, newInput(blocking{os.NewFile(uintptr(source), "pipe")}, maxReplay)}, nil
 }
 
+// Content returns all the pipe's data, if it has ended and can still be replayed.
+func (p *Pipe) Content() (data []byte, ok bool) { return p.in.content() }
+
 // Rewind puts a new pipe at the descriptor, which gets the data from the start. Call stop when the
 // program has exited.
 func (p *Pipe) Rewind() (stop func(), err error) {

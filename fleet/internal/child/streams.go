@@ -54,6 +54,18 @@ func NewStreams(in, out, err *os.File) *Streams {
 	return s
 }
 
+// Stdin returns all of standard input, if it has ended and can still be replayed.
+func (s *Streams) Stdin() (data []byte, ok bool) {
+	switch {
+	case s.input != nil:
+		return s.input.content()
+	case s.start < 0:
+		return nil, false
+	}
+	data, err := io.ReadAll(io.NewSectionReader(s.in, s.start, maxReplay))
+	return data, err == nil && len(data) < maxReplay
+}
+
 func isTerminal(f *os.File) bool { return term.IsTerminal(int(f.Fd())) }
 
 // inBackground reports whether another process group is in the foreground of tty, as when a shell
