@@ -187,3 +187,16 @@ func TestMastersAcceptsLoneLowerTerm(t *testing.T) {
 		})
 	}
 }
+
+func TestMastersRefusesATieAtAnyAddresses(t *testing.T) {
+	for _, states := range []string{"a=master b=master c=?", "a=master b=? c=master", "a=? b=master c=master"} {
+		synctest.Test(t, func(t *testing.T) {
+			g := &fakeServers{}
+			g.set(states)
+			m := cluster.NewMasters(cluster.MastersOptions{Addrs: []string{"a:1", "b:1", "c:1"}, Ask: g.ask})
+			defer func() { m.Close(); <-m.Done() }()
+			_, err := m.Find(t.Context(), false)
+			require.ErrorIs(t, err, cluster.ErrSeveralPrimaries, states)
+		})
+	}
+}

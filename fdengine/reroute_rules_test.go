@@ -1,6 +1,8 @@
 package fdengine_test
 
 import (
+	"context"
+	"errors"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -12,6 +14,7 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
+	"github.com/fdengine/fullduplex/pool"
 )
 
 // redirects is a server that redirects every token that begins with "moved".
@@ -46,6 +49,31 @@ func TestRedirectedCommandsGoFirstAndInOrder(t *testing.T) {
 		})
 		require.NoError(t, p.b.Flush(bg))
 		require.Equal(t, []string{"moved", "in flight", "moved0", "moved1", "moved2", "new"}, p.b.server.Order())
+	})
+}
+
+// connLog is a Leaser that remembers its last connection.
+type connLog struct {
+	*scripted.Leaser
+	last *pool.Conn
+}
+
+func (l *connLog) Lease(ctx context.Context) (_ *pool.Conn, err error) {
+	l.last, err = l.Leaser.Lease(ctx)
+	return l.last, err
+}
+
+func TestRedirectTakesNoCommandOffItsConn(t *testing.T) {
+	source, leases := redirects("MOVED 7 b:1"), &connLog{}
+	source.Engine.Leaser = leases
+	twoEngines(t, source, setup{}, func(t *testing.T, p *pair) {
+		leases.Leaser = p.a.leaser
+		require.NoError(t, errors.Join(p.a.Do(bg, scripted.Echo("a")), p.b.Do(bg, scripted.Echo("b"))))
+
+		err := p.a.Do(bg, &scripted.Cmd{Token: "moved", Traits: fdengine.Spec{Conn: leases.last}})
+		require.ErrorIs(t, err, fdengine.ErrOtherConn)
+		require.ErrorIs(t, err, fdengine.ErrNotSent)
+		require.Equal(t, []string{"b"}, p.b.server.Order())
 	})
 }
 

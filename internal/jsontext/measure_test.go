@@ -58,7 +58,8 @@ type (
 	tagged struct {
 		Other string `json:"Text"`
 	}
-	chain struct {
+	retagged tagged
+	chain    struct {
 		*chain
 		Text string
 	}
@@ -79,6 +80,10 @@ func TestMeasureCountsOnlyWhatIsEncoded(t *testing.T) {
 			inner
 			twin
 		}{inner{long}, twin{long}},
+		"a tie of tags": struct {
+			*tagged
+			*retagged
+		}{&tagged{long}, &retagged{long}},
 		"a tag breaks the tie": struct {
 			inner
 			tagged
@@ -96,6 +101,21 @@ func TestMeasureCountsOnlyWhatIsEncoded(t *testing.T) {
 		assert.NoError(t, err, name)
 		assert.LessOrEqual(t, size, len(text), name)
 		assert.Greater(t, size, len(text)-50, name)
+	}
+}
+
+// A walk that stops at the limit itself would let the rest of a value through to the encoder.
+func TestMeasureExceedsEveryLowerLimit(t *testing.T) {
+	values := []any{"a", "b", "c", "d"}
+	for name, measure := range map[string]func(limit int) (int, error){
+		"array":  func(limit int) (int, error) { return MeasureArray(values, limit) },
+		"object": func(limit int) (int, error) { return MeasureObject(map[string]any{"a": values}, limit) },
+	} {
+		for limit := range len(`["a","b","c","d"]`) {
+			size, err := measure(limit)
+			require.NoError(t, err)
+			require.Greater(t, size, limit, name)
+		}
 	}
 }
 
