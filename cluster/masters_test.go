@@ -70,6 +70,7 @@ func TestMastersPicksPrimaryWithHighestTerm(t *testing.T) {
 		"replicas follow an unlisted server": {"a=x b=x c=? -> x"},
 		"replicas follow each other":         {"a=b b=a c=? -> not ready"},
 		"a lower term is stale":              {"a=master:7 b=a c=a -> a", "a=? b=master:8 c=a -> b", "a=master:7 b=? c=? -> not ready"},
+		"more replicas win":                  {"a=master b=master c=b -> b"},
 		"the higher term wins":               {"a=master:7 b=master:8 c=a:7 -> b"},
 		"replicas without a primary":         {"a=alone b=alone c=alone -> not ready"},
 		"no server answers":                  {"a=? b=? c=? -> connection refused"},

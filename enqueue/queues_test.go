@@ -301,6 +301,40 @@ func TestTheSlotsOfAClusterShareOneScript(t *testing.T) {
 	require.NoError(t, second(p.Shutdown(bg)))
 }
 
+func TestCheckAndBacklogReturnADenial(t *testing.T) {
+	each(t, frameworks, func(t *testing.T, r *rig) {
+		p := r.producer()
+		require.NoError(t, p.Check(bg))
+		require.Empty(t, r.ids())
+
+		r.do("ACL", "SETUSER", "app", "-eval", "-llen")
+		require.ErrorContains(t, p.Check(bg), "NOPERM")
+		require.ErrorContains(t, second(p.Backlog(bg, "")), "NOPERM")
+	})
+}
+
+func TestADeniedRegistrationFailsTheFirstJobAndCheck(t *testing.T) {
+	each(t, []framework{sidekiq, asynq}, func(t *testing.T, r *rig) {
+		r.do("ACL", "SETUSER", "app", "-sadd")
+		p := r.producer()
+		require.ErrorIs(t, second(p.Enqueue(bg, enqueue.Job{Task: "t", Queue: "sms"})), fdengine.ErrNotSent)
+		require.ErrorContains(t, p.Check(bg), "NOPERM")
+		require.Empty(t, r.of("sms").ids())
+	})
+}
+
+func TestANamedQueueIsRegisteredAgain(t *testing.T) {
+	each(t, []framework{sidekiq, asynq}, func(t *testing.T, r *rig) {
+		p, set := r.producer(), map[string]string{"sidekiq": "queues", "asynq": "asynq:queues"}[r.name]
+		r.add(p, enqueue.Job{Task: "t", Queue: "sms"})
+		require.Eventually(t, func() bool { return r.server.Int("DEL", set) == 1 }, time.Minute, time.Millisecond)
+
+		r.add(p, enqueue.Job{Task: "t", Queue: "sms"})
+		require.NoError(t, second(p.Shutdown(bg)))
+		require.Equal(t, []string{"sms"}, r.texts("SMEMBERS", set))
+	})
+}
+
 func TestShutdownOfTheClientLeavesNoQueueUnregistered(t *testing.T) {
 	each(t, []framework{sidekiq, asynq}, func(t *testing.T, r *rig) {
 		p := r.producer()

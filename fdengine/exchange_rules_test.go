@@ -75,7 +75,7 @@ func TestExchangeRejectsBeforeItWrites(t *testing.T) {
 		require.Zero(t, x.client.Out().Accepted())
 
 		x.say("+OK\r\n+OK\r\n")
-		_, err = x.do(withSpec(fdengine.Spec{Frames: 2, Skip: 1}))
+		_, err = x.do(withSpec(fdengine.Spec{Frames: 2, Skip: 1, Conn: x.conn}))
 		require.NoError(t, err)
 
 		x.conn.NotAtomic = nil

@@ -64,6 +64,7 @@ type (
 		Text string
 	}
 	maybe struct{ Text string }
+	Label string
 )
 
 func (*maybe) IsZero() bool { return true }
@@ -91,6 +92,10 @@ func TestMeasureCountsOnlyWhatIsEncoded(t *testing.T) {
 		"embedded under a name": struct {
 			inner `json:"in"`
 		}{inner{long}},
+		"embedded text": struct{ Label }{Label(long)},
+		"omitzero": struct {
+			Value string `json:",omitzero"`
+		}{long},
 		"IsZero": struct {
 			Value maybe `json:",omitzero"`
 		}{maybe{long}},

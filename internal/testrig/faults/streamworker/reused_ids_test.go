@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/testrig/relay"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/redis"
@@ -148,8 +149,70 @@ func TestDeleteAfterAckAndFailoverNeedsTheComparison(t *testing.T) {
 	w.next.Text("XADD", "jobs", "7-0", "to", "bob")
 
 	w.failOver(t, c)
+	require.NoError(t, job.Ack(t.Context()))
 	require.ErrorContains(t, job.Delete(t.Context()), "EVAL and XRANGE")
 	require.Equal(t, 1, w.next.Int("XLEN", "jobs"))
+}
+
+func TestRepeatedCompletionSparesAnotherJobWithItsID(t *testing.T) {
+	t.Parallel()
+	eachRoute(t, func(t *testing.T, w twins, c *redis.Client) {
+		job := addAndReserve(t, w.old, consumerOf(t, c, "jobs"), "jobs", "7-0")
+		require.NoError(t, job.Ack(t.Context()))
+		require.NoError(t, job.Delete(t.Context()))
+		require.Equal(t, [2]int{0, 0}, holdings(t, w.old, "jobs"))
+		w.next.Text("XADD", "jobs", "7-0", "to", "bob")
+
+		w.failOver(t, c)
+		require.NoError(t, job.Delete(t.Context()))
+		require.Equal(t, 1, w.next.Int("XLEN", "jobs"))
+	})
+}
+
+// A completion that a failover interrupts is not resent to the next server without a check.
+func TestCompletionInFlightSparesAnotherJobWithItsID(t *testing.T) {
+	t.Parallel()
+	for name, complete := range map[string]func(*redis.Job, context.Context) error{"ack": (*redis.Job).Ack, "delete": (*redis.Job).Delete} {
+		for _, denied := range []bool{false, true} {
+			w := startTwins(t)
+			job := addAndReserve(t, w.old, consumerOf(t, w.client(t, false, leastRights), "jobs"), "jobs", "7-0")
+			w.next.Text("XADD", "jobs", "7-0", "to", "bob")
+			w.next.Text("XGROUP", "CREATE", "jobs", "g", "0")
+			_, err := w.next.Do("XREADGROUP", "GROUP", "g", "rival", "STREAMS", "jobs", ">")
+			require.NoError(t, err)
+			if denied {
+				w.next.Text("ACL", "SETUSER", "app", "-xpending")
+			}
+
+			w.old.Text("CLIENT", "PAUSE", "60000", "WRITE")
+			result := make(chan error, 1)
+			go func() { result <- complete(job, t.Context()) }()
+			require.Eventually(t, func() bool { return strings.Contains(w.old.Text("INFO", "clients"), "blocked_clients:1") }, time.Minute, time.Millisecond)
+			w.link.SetBackend(w.next.Addr())
+			w.link.Each((*relay.Link).Cut)
+
+			if err := <-result; denied {
+				require.Equal(t, fdengine.MaybeExecuted, fdengine.FateOf(err), "%s: %v", name, err)
+			} else {
+				require.NoError(t, err, name)
+			}
+			require.Equal(t, [2]int{1, 1}, holdings(t, w.next, "jobs"), name)
+			w.old.Text("CLIENT", "UNPAUSE")
+		}
+	}
+}
+
+func TestCompletionFailsIfItCannotIdentifyItsJob(t *testing.T) {
+	t.Parallel()
+	w := startTwins(t)
+	c := w.client(t, false, leastRights)
+	job := addAndReserve(t, w.old, consumerOf(t, c, "jobs"), "jobs", "7-0")
+	addAndReserve(t, w.next, consumerOf(t, openClient(t, redis.Options{Addr: w.next.Addr()}), "jobs"), "jobs", "7-0")
+
+	w.failOver(t, c)
+	w.next.Text("ACL", "SETUSER", "app", "-xpending")
+	require.ErrorContains(t, job.Delete(t.Context()), "NOPERM")
+	require.Equal(t, [2]int{1, 1}, holdings(t, w.next, "jobs"))
 }
 
 // A direct connection needs no script. Behind a proxy the script reads no entry while the server is the same.
