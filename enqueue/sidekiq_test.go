@@ -66,6 +66,10 @@ func TestSidekiqDueJobSurvivesTheScheduler(t *testing.T) {
 	digits := strings.Repeat("9", 400)
 	for _, value := range []string{"1e309", `{"a":["\\",-1.8E+308]}`, digits + ".0", "1" + strings.Repeat("0", 30000) + "e-30000"} {
 		requireFieldError(t, "Args", second(p.Enqueue(bg, job(value))))
+
+		immediate := job(value) // a retry writes it again too
+		immediate.Due = time.Time{}
+		requireFieldError(t, "Args", second(p.Enqueue(bg, immediate)))
 	}
 	for _, value := range []string{"1.7976931348623157e308", "1e-999", "0e999", `"\"1e999"`, `{"1e999":true}`, digits} {
 		r.add(p, job(value))

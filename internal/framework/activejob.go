@@ -33,7 +33,7 @@ func (s *sidekiq) appendActiveJob(dst []byte, m *Message) (_ []byte, err error) 
 	dst = jsontext.AppendString(append(dst, `,"args":[{"job_class":`...), m.Task)
 	dst = appendUUID(append(dst, `,"job_id":"`...))
 	dst = append(append(dst, `","provider_job_id":null,"queue_name":`...), s.queue...) // retry_on enqueues the job there
-	dst, err = s.appendCheckedArguments(append(dst, `,"priority":null,"arguments":`...), &m.Job, true)
+	dst, err = s.appendCheckedArguments(append(dst, `,"priority":null,"arguments":`...), &m.Job)
 	if err != nil {
 		return dst, err
 	}

@@ -1,8 +1,8 @@
 package jsontext
 
 import (
-	"bytes"
 	"math"
+	"slices"
 	"strconv"
 )
 
@@ -31,7 +31,9 @@ func HasInfiniteNumber(text []byte) bool {
 const maxNumber = 19_000
 
 func isInfinite(number []byte) bool {
-	if !bytes.ContainsAny(number, ".eE") {
+	const finiteDigits = 308
+	hasExponent := slices.ContainsFunc(number, func(c byte) bool { return c|0x20 == 'e' })
+	if !hasExponent && (len(number) <= finiteDigits || !slices.Contains(number, '.')) {
 		return false
 	}
 	f, _ := strconv.ParseFloat(string(number), 64)
