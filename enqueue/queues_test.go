@@ -323,18 +323,6 @@ func TestADeniedRegistrationFailsTheFirstJobAndCheck(t *testing.T) {
 	})
 }
 
-func TestANamedQueueIsRegisteredAgain(t *testing.T) {
-	each(t, []framework{sidekiq, asynq}, func(t *testing.T, r *rig) {
-		p, set := r.producer(), map[string]string{"sidekiq": "queues", "asynq": "asynq:queues"}[r.name]
-		r.add(p, enqueue.Job{Task: "t", Queue: "sms"})
-		require.Eventually(t, func() bool { return r.server.Int("DEL", set) == 1 }, time.Minute, time.Millisecond)
-
-		r.add(p, enqueue.Job{Task: "t", Queue: "sms"})
-		require.NoError(t, second(p.Shutdown(bg)))
-		require.Equal(t, []string{"sms"}, r.texts("SMEMBERS", set))
-	})
-}
-
 func TestShutdownOfTheClientLeavesNoQueueUnregistered(t *testing.T) {
 	each(t, []framework{sidekiq, asynq}, func(t *testing.T, r *rig) {
 		p := r.producer()

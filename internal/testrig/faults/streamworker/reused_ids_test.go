@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -123,6 +124,24 @@ func TestCompletionSparesAnotherJobWithItsID(t *testing.T) {
 	})
 }
 
+// The consumer has the id on both servers, so only the fields tell the jobs apart.
+func TestCompletionSparesItsConsumersOtherJob(t *testing.T) {
+	t.Parallel()
+	for _, proxied := range []bool{false, true} {
+		w := startTwins(t)
+		c := w.client(t, proxied, comparingRights)
+		job := addAndReserve(t, w.old, consumerOf(t, c, "jobs"), "jobs", "7-0")
+		w.next.Text("XADD", "jobs", "7-0", "to", "bob")
+		w.next.Text("XGROUP", "CREATE", "jobs", "g", "0")
+		_, err := w.next.Do("XREADGROUP", "GROUP", "g", "me", "STREAMS", "jobs", ">")
+		require.NoError(t, err)
+
+		w.failOver(t, c)
+		require.NoError(t, job.Delete(t.Context()))
+		require.Equal(t, [2]int{1, 1}, holdings(t, w.next, "jobs"))
+	}
+}
+
 // The job itself is completed on the server that has taken over, whatever its handler did to the fields.
 func TestCompletionFindsItsJobOnAnotherServer(t *testing.T) {
 	t.Parallel()
@@ -228,6 +247,10 @@ func TestUsualCompletionComparesNothing(t *testing.T) {
 		for range 10 {
 			require.NoError(t, addAndReserve(t, w.old, jobs, "jobs", "*").Delete(t.Context()))
 		}
+		require.NoError(t, addAndReserve(t, w.old, jobs, "jobs", "*").Release(t.Context()))
+		again, err := jobs.Reserve(t.Context())
+		require.NoError(t, err)
+		require.NoError(t, again.Delete(t.Context()))
 		require.Equal(t, [2]int{0, 0}, holdings(t, w.old, "jobs"))
 		require.NotContains(t, w.old.Text("INFO", "commandstats"), unused)
 	}
@@ -237,14 +260,15 @@ func TestUsualCompletionComparesNothing(t *testing.T) {
 func TestWorkerBehindAProxyNeedsTheRightsToCompare(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct {
-		proxied, deletes, refused bool
-		rights                    string
+		proxied, deletes, refused, outage bool
+		rights                            string
 	}{
-		"no XRANGE":      {proxied: true, deletes: true, refused: true, rights: leastRights + " +eval +xadd"},
-		"no EVAL":        {proxied: true, deletes: true, refused: true, rights: "+@all -eval"},
-		"both":           {proxied: true, deletes: true, rights: comparingRights},
-		"without Delete": {proxied: true, rights: leastRights},
-		"direct":         {deletes: true, rights: leastRights},
+		"no XRANGE":       {proxied: true, deletes: true, refused: true, rights: leastRights + " +eval +xadd"},
+		"no EVAL":         {proxied: true, deletes: true, refused: true, rights: "+@all -eval"},
+		"after an outage": {proxied: true, deletes: true, refused: true, outage: true, rights: "+@all -eval"},
+		"both":            {proxied: true, deletes: true, rights: comparingRights},
+		"without Delete":  {proxied: true, rights: leastRights},
+		"direct":          {deletes: true, rights: leastRights},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -266,7 +290,18 @@ func TestWorkerBehindAProxyNeedsTheRightsToCompare(t *testing.T) {
 					return nil
 				},
 			}
+			var interrupted atomic.Bool
+			if tc.outage {
+				worker.Options.Name = "me" // so that its first script is the probe
+				worker.Client = worker.Client.WithInterceptors(redis.Interceptor{Before: func(ctx context.Context, call *redis.Call) (context.Context, error) {
+					if call.Name == "EVAL" && !interrupted.Swap(true) {
+						return ctx, fdengine.ErrUnavailable
+					}
+					return ctx, nil
+				}})
+			}
 			err := worker.Run(ctx)
+			require.Equal(t, tc.outage, interrupted.Load())
 
 			switch {
 			case tc.refused:

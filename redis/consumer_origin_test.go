@@ -1,0 +1,59 @@
+package redis
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
+)
+
+// A newer shared connection may lead to a process that has replaced the one that answered the read.
+func TestOnlyAnOlderConnToTheSameServerProvesAnOrigin(t *testing.T) {
+	topologyTest(t)
+	before := time.Now()
+	var lent []*Conn
+	for range 2 {
+		c := connect(t, Options{Addr: standaloneServer(t).Addr()})
+		require.NoError(t, c.Ping(bg))
+		conn, err := c.Lend(bg)
+		require.NoError(t, err)
+		defer conn.Close()
+		lent = append(lent, conn)
+	}
+	proves := func(asked time.Time, dedicated *Conn) bool {
+		read := pendingRead{asked: asked}
+		read.answeredOn(dedicated)
+		return read.Conn != nil
+	}
+
+	require.True(t, proves(time.Now(), lent[0]))
+	require.False(t, proves(before, lent[0]))
+	require.False(t, proves(time.Now(), &Conn{node: lent[0].node, conn: lent[1].conn}))
+}
+
+func TestJointCompletionWithoutAComparisonSparesALostJob(t *testing.T) {
+	topologyTest(t)
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	for key, denied := range map[string]string{"a": "-@scripting", "b": "-xrange"} {
+		s.Text("ACL", "SETUSER", "app", "reset", "on", ">secret", "~*", "+@all", denied)
+		c := connect(t, Options{Addr: s.Addr(), Username: "app", Password: "secret"})
+		consumer, err := NewStreamConsumer(c, StreamOptions{Stream: key, Group: "g", Name: "me"})
+		require.NoError(t, err)
+		defer consumer.Close()
+		reserve := func(id string) *Job {
+			s.Text("XADD", key, id, "f", "v")
+			job, err := consumer.Reserve(bg)
+			require.NoError(t, err)
+			job.reservation.Origin = nil // as after a reconnect
+			return job
+		}
+		lost, held := reserve("1-0"), reserve("2-0")
+		require.NoError(t, second(s.Do("XCLAIM", key, "g", "rival", "0", lost.ID)))
+
+		require.NoError(t, consumer.group.complete(bg, true, lost.reservation, held.reservation))
+		require.Equal(t, 1, s.Int("XLEN", key))
+		require.Equal(t, 1, s.Int("XDEL", key, lost.ID))
+	}
+}
