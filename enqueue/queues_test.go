@@ -1,6 +1,7 @@
 package enqueue_test
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"strconv"
@@ -299,6 +300,23 @@ func TestTheSlotsOfAClusterShareOneScript(t *testing.T) {
 	}
 	require.Less(t, (liveHeap()-before)/queues, 6<<10)
 	require.NoError(t, second(p.Shutdown(bg)))
+}
+
+func TestAProducerHoldsFourMiBByDefault(t *testing.T) {
+	r := newRig(t, celery)
+	p, job := r.producer(), enqueue.Job{Task: "t", Args: []any{strings.Repeat("x", 100<<10)}}
+	r.add(p, job)
+	r.do("CLIENT", "PAUSE", "60000", "WRITE")
+	defer r.do("CLIENT", "UNPAUSE")
+
+	for misses := 0; misses < 3; { // a pause of the process can cause a miss
+		ctx, cancel := context.WithTimeout(bg, 50*time.Millisecond)
+		if p.EnqueueAsync(ctx, job, func(string, error) {}) != nil && p.Stats().QueueBytes > 3<<20 {
+			misses++
+		}
+		cancel()
+		require.LessOrEqual(t, p.Stats().QueueBytes, 4<<20)
+	}
 }
 
 func TestCheckAndBacklogReturnADenial(t *testing.T) {

@@ -64,10 +64,13 @@ type (
 		Text string
 	}
 	maybe struct{ Text string }
+	brief struct{ Text string }
 	Label string
 )
 
 func (*maybe) IsZero() bool { return true }
+
+func (brief) MarshalJSON() ([]byte, error) { return []byte("0"), nil }
 
 func TestMeasureCountsOnlyWhatIsEncoded(t *testing.T) {
 	long := strings.Repeat("x", 1000)
@@ -92,7 +95,8 @@ func TestMeasureCountsOnlyWhatIsEncoded(t *testing.T) {
 		"embedded under a name": struct {
 			inner `json:"in"`
 		}{inner{long}},
-		"embedded text": struct{ Label }{Label(long)},
+		"embedded text":  struct{ Label }{Label(long)},
+		"its own method": brief{long},
 		"omitzero": struct {
 			Value string `json:",omitzero"`
 		}{long},
