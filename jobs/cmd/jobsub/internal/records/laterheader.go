@@ -62,14 +62,15 @@ func (t *table) isLaterHeader() bool {
 }
 
 // namesColumns reports whether row has different names in all columns, and a row of data below it. Tables
-// have an odd word among their numbers, so one is not enough, unless the first column lacks its id, or the
-// row has a name of the real header.
+// have an odd word among their numbers, so one is not enough, unless the row has a name of the real header,
+// or lacks its id. If the odd word is the one in place of the id, the row must also have a usual name.
 func (t *table) namesColumns(row []string) bool {
 	if len(row) != t.named || t.named < 2 {
 		return false
 	}
 
-	amongData, keepsName := 0, false
+	var amongData int
+	var keepsName, hasLabel bool
 	seen := map[string]bool{}
 	for i, cell := range row {
 		name := strings.ToLower(cell)
@@ -79,13 +80,14 @@ func (t *table) namesColumns(row []string) bool {
 		seen[name] = true
 
 		keepsName = keepsName || bytes.EqualFold([]byte(cell), t.header[i])
+		hasLabel = hasLabel || isLabel(cell, string(t.header[i]))
 		if t.kinds.holdsData(i) && !isValue(cell) {
 			amongData++
 		}
 	}
 
 	lacksID := t.kinds.kinds[0] != words && t.kinds.kinds[0] != unseen && !isValue(row[0])
-	supported := amongData > 1 || amongData == 1 && (lacksID || keepsName)
+	supported := amongData > 1 || amongData == 1 && (keepsName || lacksID && (hasLabel || !t.kinds.holdsData(0)))
 	return supported && mayBeValue(t.nextLine())
 }
 

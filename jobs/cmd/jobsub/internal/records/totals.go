@@ -136,7 +136,7 @@ func (t *table) addUp() (isTotal bool) {
 // 1 and 2. So the row must begin unlike the others, or be the last one and match too well for chance.
 func (t *table) isTotal(cells [][]byte) bool {
 	var points, addends, others int
-	var hasNumber, hasLabel, beginsUnlike bool
+	var hasNumber, hasLabel, hasUsualWord, beginsUnlike bool
 	for i, cell := range cells {
 		switch c, n := &t.sums[i], t.numbers[i]; {
 		case n.ok && c.equals(n.amount):
@@ -150,16 +150,21 @@ func (t *table) isTotal(cells [][]byte) bool {
 		case len(cell) == 0:
 			hasLabel = true
 			beginsUnlike = beginsUnlike || !hasNumber && !c.hasGap
-		default:
+		case !c.hasWord && c.addends > 0, t.kinds.holdsData(i):
 			hasLabel = true
-			beginsUnlike = beginsUnlike || !hasNumber && (!c.hasWord && c.addends > 0 || t.kinds.holdsData(i)) && !noValue.Match(cell)
+			beginsUnlike = beginsUnlike || !hasNumber && !noValue.Match(cell)
+		default:
+			hasLabel, hasUsualWord = true, true
 		}
 		hasNumber = hasNumber || t.numbers[i].ok || others > 0
 	}
 
 	const enough, perOther = 2, 3
-	if beginsUnlike {
-		return points >= enough || t.nextLine() == nil
+	if beginsUnlike { // as any row may whose first cell is optional, so its other values count against it
+		if hasUsualWord {
+			others++
+		}
+		return points >= enough*max(others, 1) || (points > 0 || others == 0) && t.nextLine() == nil
 	}
 	if !hasLabel {
 		others++
