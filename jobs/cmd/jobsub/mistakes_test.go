@@ -68,6 +68,22 @@ func TestMistakesAreSentOnlyAsIs(t *testing.T) {
 	}
 }
 
+func TestAnExcusedTotalIsNotSentWhenRowsFollowIt(t *testing.T) {
+	t.Parallel()
+	r := newListRig(t)
+	const table = "name,n\nann,120\nbob,35\ncy,17\nSumme,172\n"
+	file := namedFile(t, "t.csv", table)
+	args := r.args("--verify", "--resume", namedFile(t, "state", ""), file)
+	code, _, errs := jobsub("", append(args, "--skip-corrupt")...)
+	require.Zero(t, code, errs)
+
+	require.NoError(t, os.WriteFile(file, []byte(table+"di,5\n"), 0o600))
+	code, _, errs = jobsub("", args...)
+	require.Zero(t, code, errs)
+	require.NotContains(t, r.stored(), "Summe")
+	require.Equal(t, 4, jobCount(r.Redis))
+}
+
 func TestARowThatWasSentStaysAJob(t *testing.T) {
 	t.Parallel()
 	r := newListRig(t)

@@ -50,8 +50,9 @@ type TableOptions struct {
 	// data.
 	KeepDetection bool
 	Header        HeaderOptions
-	Empty         func(line int64) // if not nil, it is called for each row of empty cells below the header
-	Notice        func(string)     // receives warnings about skipped rows
+	Empty         func(line int64)      // if not nil, it is called for each row of empty cells below the header
+	Excused       func(line int64) bool // if not nil, it reports whether an earlier run has skipped the row as corrupt for good
+	Notice        func(string)          // receives warnings about skipped rows
 
 	fenced bool // the table is a Markdown code block
 }

@@ -164,12 +164,17 @@ func (t *table) isTotal(cells [][]byte) bool {
 		if hasUsualWord {
 			others++
 		}
-		return points >= enough*max(others, 1) || (points > 0 || others == 0) && t.nextLine() == nil
+		return points >= enough*max(others, 1) || (points > 0 || others == 0) && t.isLast()
 	}
 	if !hasLabel {
 		others++
 	}
-	return addends >= 3 && points >= enough+perOther*others && t.nextLine() == nil
+	return addends >= 3 && points >= enough+perOther*others && t.isLast()
+}
+
+// isLast reports whether the current row ends the input, or may have done so when it was excused.
+func (t *table) isLast() bool {
+	return t.o.Excused != nil && t.o.Excused(t.line) || t.nextLine() == nil
 }
 
 // nextLine returns the start of the next line that has a value, or nil at the end of the input. It may wait

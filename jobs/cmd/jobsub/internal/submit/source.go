@@ -106,6 +106,8 @@ func (s *source) next() (r records.Record, err error) {
 // resumed reports whether an earlier run has read the start of the input.
 func (s *source) resumed() bool { return s.o.Past != nil && s.o.Past.Sent > 0 }
 
+func (s *source) excused(line int64) bool { return s.resumed() && s.o.Past.Told.Has(line) }
+
 // minHead is the number of bytes of a table or JSON input after which a read error is reported with
 // a line number. An earlier read error is reported as ErrNoJobs.
 const minHead = 6
@@ -182,7 +184,7 @@ func (s *source) openTable(in io.Reader) error {
 		IDColumn: t.IDColumn, QueueColumn: t.QueueColumn, DueColumn: t.DueColumn, Windows1252: t.Windows1252, Payload: payload,
 		FromLine: s.o.FromLine, AsIs: s.o.Input.AsIs, File: s.o.Input.File,
 		Resumed: s.resumed(), KeepDetection: s.resumed() && !s.o.Input.Redetect, Header: s.o.Input.Header,
-		NoSum: s.noSum, Limit: s.o.MaxLine, Notice: s.notice, Empty: s.countEmpty,
+		NoSum: s.noSum, Limit: s.o.MaxLine, Notice: s.notice, Empty: s.countEmpty, Excused: s.excused,
 	})
 	if err == nil || err == io.EOF {
 		return err
