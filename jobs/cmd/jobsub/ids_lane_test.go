@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"os"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -205,6 +206,22 @@ func TestVerifyTellsLostFromKnownJobsInFlight(t *testing.T) {
 				require.EqualValues(t, lost, *end.Lost, errs)
 			}
 		})
+	}
+}
+
+// A lane has only the results of its last batch, so the state must name the dropped jobs of the others.
+func TestTheStateNamesDroppedJobsOfEarlierBatches(t *testing.T) {
+	t.Parallel()
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	args := []string{"--to", "redis://" + s.Addr() + "?list=jobs", "--window", "4", file(t, script(strings.Repeat("i", 20)))}
+	for _, known := range []bool{false, true} {
+		state := filepath.Join(t.TempDir(), "state")
+		end, errs := submitForSummary(t, append(args, "--resume", state)...)
+		require.Zero(t, end.Exit, errs)
+
+		text, err := os.ReadFile(state)
+		require.NoError(t, err)
+		require.Equal(t, known, bytes.Contains(text, []byte(",k,1")), "%s", text)
 	}
 }
 
