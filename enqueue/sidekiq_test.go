@@ -137,7 +137,7 @@ func TestSidekiqCallbackMayWaitForTheOtherKind(t *testing.T) {
 		order = append(order, "first")
 	}))
 	require.Eventually(t, func() bool { return p.Stats().Panics == 1 }, time.Minute, time.Millisecond)
-	require.ErrorIs(t, second(p.Shutdown(bg)), fdengine.ErrClosed, "the client cannot check for a loss any more")
+	require.NoError(t, second(p.Shutdown(bg)))
 	require.Equal(t, []string{"first", "a", "b", "c"}, order)
 }
 

@@ -52,9 +52,6 @@ func (l *slowLink) forward(_ *scripted.ServerConn, r scripted.Request) scripted.
 	defer l.mu.Unlock()
 	l.mu.requests++
 	a := scripted.Action{Delay: slowRoundTrip + time.Duration(len(r.Args))*timePerWord, DropAfter: l.mu.requests%cutEvery == 0}
-	if r.Token() == lane.ReleaseScript {
-		a.DropAfter = false // Shutdown would return an error
-	}
 	_, err := l.mu.conn.Write(scripted.AppendRequest(nil, r.Args...))
 	scanner, piece := resp.NewScanner(resp.Limits{}), make([]byte, 4096)
 	for size := 0; size == 0 && err == nil; {
