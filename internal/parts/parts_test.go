@@ -18,13 +18,15 @@ func TestBatchesGrowToTheirAllowedTime(t *testing.T) {
 		link, perPart, timeout time.Duration
 		want                   []int
 	}{
-		"eight round trips": {Window{Grows: true}, 20 * ms, 4 * ms, time.Minute, []int{1, 6, 21, 32, 34, 34}},
-		"at least 100 ms":   {Window{Grows: true}, ms / 10, 20 * ms, time.Minute, []int{1, 4, 4}},
-		"at most a second":  {Window{Grows: true}, 400 * ms, 100 * ms, time.Minute, []int{1, 2, 3, 4, 5, 5}},
-		"short timeout":     {Window{Grows: true}, 20 * ms, 10 * ms, 240 * ms, []int{1, 2, 3, 3}},
-		"at most 128":       {Window{Grows: true}, 100 * ms, 0, time.Minute, []int{1, 8, 64, 128, 128}},
-		"half the window":   {Window{Jobs: 1000}, 100 * ms, 0, time.Minute, []int{1, 5, 5}},
-		"a window of one":   {Window{Jobs: 1}, 100 * ms, 0, time.Minute, []int{1, 1}},
+		"eight round trips":    {Window{Grows: true}, 20 * ms, 4 * ms, time.Minute, []int{1, 6, 21, 32, 34, 34}},
+		"at least 10 ms":       {Window{Grows: true}, ms / 10, ms / 8, time.Minute, []int{1, 8, 64, 79, 79}},
+		"100 ms in the window": {Window{Grows: true}, ms / 10, 20 * ms, time.Minute, []int{1, 4, 4}},
+		"the window":           {Window{Grows: true}, ms / 10, ms, time.Minute, []int{1, 8, 40, 40}},
+		"at most a second":     {Window{Grows: true}, 400 * ms, 100 * ms, time.Minute, []int{1, 2, 3, 4, 5, 5}},
+		"short timeout":        {Window{Grows: true}, 20 * ms, 10 * ms, 240 * ms, []int{1, 2, 3, 3}},
+		"at most 128":          {Window{Grows: true}, 100 * ms, 0, time.Minute, []int{1, 8, 64, 128, 128}},
+		"half the window":      {Window{Jobs: 1000}, 100 * ms, 0, time.Minute, []int{1, 5, 5}},
+		"a window of one":      {Window{Jobs: 1}, 100 * ms, 0, time.Minute, []int{1, 1}},
 	} {
 		l := NewBudget(c.window).NewLimit(100, c.timeout)
 		l.RoundTrip(c.link)
