@@ -18,8 +18,7 @@ import (
 var (
 	// ErrUnconfirmed means that the write of DoAndWait, or a producer's job, ran on the master but did
 	// not get the requested acknowledgements. It is not rolled back, and a failover may lose it. Its
-	// fate is Answered, or MaybeExecuted if a producer's caller gave up first. From Shutdown, it means
-	// that a producer could not check for lost jobs.
+	// fate is Answered, or MaybeExecuted if a producer's caller gave up first.
 	ErrUnconfirmed = errors.New("redis: the write ran but is not confirmed")
 	// ErrWaitWithoutWrite is returned for a WAIT or WAITAOF on a Conn whose borrower has not sent a
 	// write on it. One that requests nothing, such as WAIT 0, is allowed.
