@@ -1,6 +1,7 @@
 package enqueue_test
 
 import (
+	"math"
 	"testing"
 	"time"
 
@@ -34,4 +35,9 @@ func TestAsynqRetentionIsInTheMessage(t *testing.T) {
 	r.add(p, enqueue.Job{Task: "t", ID: "a"})
 	require.Equal(t, "\x0a\x01t\x1a\x01a\x22\x04mail\x28\x19\x40\x88\x0e\x60\x64", r.hash(r.hashPrefix + "a")["msg"])
 	requireFieldError(t, "Retention", second(enqueue.NewAsynq(r.client, enqueue.AsynqOptions{Retention: -1})))
+}
+
+func TestAsynqRefusesARetentionBeyond68Years(t *testing.T) {
+	r := newRig(t, asynq)
+	requireFieldError(t, "Retention", second(enqueue.NewAsynq(r.client, enqueue.AsynqOptions{Retention: math.MaxInt64})))
 }

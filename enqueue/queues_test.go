@@ -102,6 +102,7 @@ func TestABadQueueFailsOnlyItsOwnJobs(t *testing.T) {
 		p := r.own(r.open(r.client, "mail", redis.ProducerOptions{Lanes: 1}))
 		r.add(p, enqueue.Job{Task: "t", Queue: "expiring"})
 		r.do("EXPIRE", r.of("expiring").list, "3600")
+		require.ErrorContains(t, second(p.Enqueue(bg, enqueue.Job{Task: "t", ID: "stated", Queue: "expiring"})), "AllowEviction")
 		r.do("SET", r.of("broken").list, "a string")
 		requireFieldError(t, "Queue", second(p.Enqueue(bg, enqueue.Job{Task: "t", Queue: "a\nb"})))
 

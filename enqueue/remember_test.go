@@ -3,6 +3,7 @@ package enqueue_test
 import (
 	"context"
 	"errors"
+	"math"
 	"strconv"
 	"strings"
 	"sync"
@@ -170,9 +171,10 @@ func TestRememberRefusesAServerThatEvictsMarkers(t *testing.T) {
 
 func TestRememberNeedsAUnit(t *testing.T) {
 	r := newRig(t, rq)
-	for _, d := range []time.Duration{-time.Hour, 86400} {
+	for _, d := range []time.Duration{-time.Hour, 86400, math.MaxInt64} {
 		requireFieldError(t, "Remember", second(r.make(r.client, "mail", d, redis.ProducerOptions{})))
 	}
+	r.own(r.make(r.client, "mail", time.Millisecond, redis.ProducerOptions{}))
 }
 
 func TestCeleryRemembersAnIDAtEveryPriority(t *testing.T) {

@@ -53,6 +53,8 @@ func TestActiveJobIsWrapped(t *testing.T) {
 	for _, kwargs := range []map[string]any{{"a": nested(96)}, {"_aj_globalid": "x"}} {
 		requireFieldError(t, "Kwargs", second(p.Enqueue(bg, enqueue.Job{Task: "T", Kwargs: kwargs})))
 	}
+	infinite := map[string]any{"a": json.Number("1e309")}
+	require.ErrorContains(t, second(p.Enqueue(bg, enqueue.Job{Task: "T", Kwargs: infinite})), "beyond the range of a double")
 	requireFieldError(t, "ClassRetry", second(enqueue.NewSidekiq(r.client, enqueue.SidekiqOptions{ActiveJob: true, ClassRetry: true})))
 }
 

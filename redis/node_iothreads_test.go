@@ -9,6 +9,7 @@ import (
 
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 	"github.com/fdengine/fullduplex/pool"
+	"github.com/fdengine/fullduplex/redis/internal/vconnhook"
 )
 
 func ioThreads(n string) scripted.Action {
@@ -94,4 +95,35 @@ func TestValkey910WithThreadsIsRefused(t *testing.T) {
 			do(t, r.Client, Echo("served"))
 		})
 	}
+}
+
+// Clients share the question to a server. One that closes before the answer must not settle it for the others.
+func TestAClosedClientLeavesTheQuestionOfThreadsOpen(t *testing.T) {
+	var silent atomic.Bool
+	config := func() scripted.Action {
+		if silent.Load() {
+			return scripted.Stall()
+		}
+		return ioThreads("2")
+	}
+
+	withValkey(t, "9.1.0", config, func(t *testing.T, r *rig) {
+		o := Options{Addr: "server", DialFunc: r.net.Dial}
+		o.ofDialer().Valkey = new(vconnhook.ValkeyChecks)
+		visit := func(answers bool) error {
+			silent.Store(!answers)
+			c, err := New(o)
+			require.NoError(t, err)
+			defer func() { _ = c.Close(); <-c.Done() }()
+			return c.Do(bg, Echo("a"))
+		}
+
+		for range 2 {
+			require.NoError(t, visit(false), "no answer is no reason to refuse")
+		}
+		require.ErrorContains(t, visit(true), "set io-threads to 1")
+		for range 2 {
+			require.ErrorContains(t, visit(false), "set io-threads to 1", "only an answer lifts the refusal")
+		}
+	})
 }

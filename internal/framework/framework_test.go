@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/internal/framework"
 	"github.com/fdengine/fullduplex/internal/framework/producer"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
@@ -212,5 +213,62 @@ func TestCallsOfAScriptHaveOneShape(t *testing.T) {
 			}
 			require.Len(t, shapes, 1, "%s?%s", f.Key, query)
 		}
+	}
+}
+
+// A resumed run may add these parameters, so they are no part of the canonical form.
+func TestRememberAndVisibilityTimeoutAreNotCanonical(t *testing.T) {
+	q, canonical, err := parse(t, framework.Celery, "remember=1h&visibility_timeout=1s")
+	require.NoError(t, err)
+	require.Equal(t, time.Hour, q.Remember)
+	require.Empty(t, canonical)
+}
+
+func TestASiblingHasTheTriesAndTimeoutOfItsQueue(t *testing.T) {
+	q, _, err := parse(t, framework.Asynq, "tries=3&job_timeout=1m")
+	require.NoError(t, err)
+	sibling, err := q.Sibling("other")
+	require.NoError(t, err)
+
+	m, err := sibling.Encode(&framework.Job{Task: "t"})
+	require.NoError(t, err)
+	require.Equal(t, 3, m.Tries)
+	require.Equal(t, time.Minute, m.Timeout)
+}
+
+// On a cluster, a script may touch only one slot.
+func TestAMarkerIsInTheSlotOfItsQueue(t *testing.T) {
+	for _, f := range framework.All {
+		q, _, err := parse(t, f, "remember=1h")
+		require.NoError(t, err)
+		require.Equal(t, cluster.Slot([]byte(q.Key)), cluster.Slot([]byte(q.Marker("{id}"))), f.Key)
+	}
+}
+
+// jobsub keeps the order of the jobs by sending immediate ones in the lane of the due ones.
+func TestOnlySidekiqHasTwoLanes(t *testing.T) {
+	for _, f := range framework.All {
+		q, _, err := parse(t, f, "")
+		require.NoError(t, err)
+		require.Equal(t, f == framework.Sidekiq, q.HasTwoLanes(), f.Key)
+		if !q.HasTwoLanes() {
+			continue
+		}
+
+		for form, scripted := range map[framework.Form]bool{framework.Full: false, framework.Scripted: true} {
+			m, err := q.EncodeAs(&framework.Job{Task: "t"}, form, 1<<20)
+			require.NoError(t, err)
+			require.Equal(t, scripted, len(m.Keys) > 0)
+		}
+	}
+}
+
+// Waiting counts each list that the workers can have. Backlog does so only if the URL names priorities.
+func TestCeleryCountsThePossibleSteps(t *testing.T) {
+	for query, lists := range map[string]int{"": 1, "priority=3": 4, "priority_sep=:": 10} {
+		q, _, err := parse(t, framework.Celery, query)
+		require.NoError(t, err)
+		require.Len(t, q.Backlog(), lists, query)
+		require.Len(t, q.Waiting(), max(lists, 4), query)
 	}
 }

@@ -100,6 +100,13 @@ func TestMeasureCountsOnlyWhatIsEncoded(t *testing.T) {
 		"omitzero": struct {
 			Value string `json:",omitzero"`
 		}{long},
+		"omitempty ignores IsZero": struct {
+			Value maybe `json:",omitempty"`
+		}{maybe{long}},
+		"embedded under a name, beside its own field": struct {
+			inner `json:"in"`
+			Text  string
+		}{inner{long}, long},
 		"IsZero": struct {
 			Value maybe `json:",omitzero"`
 		}{maybe{long}},

@@ -29,11 +29,15 @@ func TestCheckMemberRejectsOtherCluster(t *testing.T) {
 		known, err := Slots(t.Context(), s.Config, "a")
 		require.NoError(t, err)
 		s.Pool.Addr = "a"
-		s.Handshake.CheckMember = func(w *dial.Conn, id string) error { return CheckMember(w, known, id) }
 		for _, tc := range []struct {
 			id, lists string
+			known     cluster.Topology
 			want      error
-		}{{"known", "other", nil}, {"new", "known", nil}, {"new", "", nil}, {"other", "other", errOtherCluster}} {
+		}{
+			{"known", "other", known, nil}, {"new", "known", known, nil}, {"new", "", known, nil}, {"other", "other", known, errOtherCluster},
+			{"other", "other", cluster.Topology{}, errOtherCluster},
+		} {
+			s.Handshake.CheckMember = func(w *dial.Conn, id string) error { return CheckMember(w, tc.known, id) }
 			s.set("a", replies{"CLUSTER MYID": encode(tc.id), "CLUSTER SLOTS": oneShard(tc.lists)})
 			p, err := pool.New(s.PoolOptions())
 			require.NoError(t, err)
