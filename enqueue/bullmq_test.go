@@ -187,7 +187,7 @@ func TestBullMQChecksTheRecordedVersion(t *testing.T) {
 		r.add(p, enqueue.Job{Task: "t"})
 	}
 	require.Equal(t, 1, strings.Count(log.String(), "level=WARN"))
-	require.Contains(t, log.String(), "bullmq:10.0.0")
+	require.Contains(t, log.String(), "queue=mail version=bullmq:10.0.0")
 }
 
 func TestABullMQWarningNamesTheQueueOfItsJob(t *testing.T) {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/fdengine/fullduplex/enqueue"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testrig/interpose"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/redis"
 )
@@ -337,6 +338,7 @@ func TestADeniedRegistrationFailsTheFirstJobAndCheck(t *testing.T) {
 		r.do("ACL", "SETUSER", "app", "-sadd")
 		p := r.producer()
 		require.ErrorIs(t, second(p.Enqueue(bg, enqueue.Job{Task: "t", Queue: "sms"})), fdengine.ErrNotSent)
+		require.ErrorIs(t, p.EnqueueAsync(bg, enqueue.Job{Task: "t", Queue: "sms"}, func(string, error) {}), fdengine.ErrNotSent)
 		require.ErrorContains(t, p.Check(bg), "NOPERM")
 		require.Empty(t, r.of("sms").ids())
 	})
@@ -397,8 +399,43 @@ func TestANamedQueueIsRegisteredAgainAfterLaterJobs(t *testing.T) {
 			r.do("DEL", set)
 			for range 5 {
 				r.add(p, enqueue.Job{Task: "t", Queue: "sms"})
+				r.add(p, enqueue.Job{Task: "t", Queue: "push"})
 			}
-			require.Eventually(t, func() bool { return r.server.Int("SISMEMBER", set, "sms") == 1 }, time.Minute, 10*time.Millisecond)
+			require.Eventually(t, func() bool { return r.server.Int("SCARD", set) == 2 }, time.Minute, 10*time.Millisecond)
 		}
 	})
+}
+
+// A second lane would let these jobs overtake the others of their queue.
+func TestNamingTheOwnQueueOpensNoSecondLane(t *testing.T) {
+	r := newRig(t, celery)
+	p := r.own(r.open(r.client, "mail", redis.ProducerOptions{Lanes: 1}))
+	r.add(p, enqueue.Job{Task: "t"})
+	r.add(p, enqueue.Job{Task: "t", Queue: "mail"})
+	require.Len(t, r.texts("KEYS", "*:producer:*"), 1)
+}
+
+// Only a proxy's CROSSSLOT says that the queue is in the wrong place.
+func TestAFailedCheckOfAShardNamesItsCause(t *testing.T) {
+	r := newRig(t, celery)
+	for _, code := range []string{"CROSSSLOT", "NOPERM"} {
+		addr := interpose.Start(t, r.server.Addr(), func(req interpose.Request) string {
+			switch {
+			case req.Words[0] == "HELLO" || req.Words[0] == "CLIENT" || req.Words[0] == "INFO":
+				return "-ERR unknown command\r\n" // as a proxy does
+			case req.Words[0] == "EVAL" && slices.Contains(req.Words, "sms"):
+				return "-" + code + " no\r\n"
+			}
+			return req.Run()
+		})
+		p := r.own(r.open(connect(t, redis.Options{Addr: addr}), "mail", redis.ProducerOptions{}))
+
+		_, err := p.Enqueue(bg, enqueue.Job{Task: "t", Queue: "sms"})
+		if code == "CROSSSLOT" {
+			requireFieldError(t, "Queue", err)
+		} else {
+			require.ErrorContains(t, err, "cannot check the shard")
+			require.ErrorIs(t, err, fdengine.ErrNotSent)
+		}
+	}
 }

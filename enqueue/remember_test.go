@@ -71,6 +71,11 @@ func TestOnlyAStatedIDIsRememberedAndOnlyInItsQueue(t *testing.T) {
 		require.Equal(t, ids, r.ids())
 		require.Len(t, r.markers(), 1)
 
+		for range 2 {
+			r.add(p, enqueue.Job{Task: "t", Queue: "sms"})
+		}
+		require.Len(t, r.of("sms").ids(), 2)
+
 		r.finishJobs()
 		other := enqueue.Job{Task: "t", ID: "a", Queue: "sms"}
 		r.add(p, other)

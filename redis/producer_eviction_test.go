@@ -2,6 +2,7 @@ package redis
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -57,7 +58,8 @@ func TestProducerNoticesThatItsQueueHasBecomeEvictable(t *testing.T) {
 		r.setPolicy("1gb", "volatile-lru")
 		require.NoError(t, r.add("before"))
 		r.do("EXPIRE", "jobs", "3600")
-		r.sender.evictionChecked.Store(nil)
+		requireFate(t, fdengine.NotSent, r.Check(bg)) // it asks however recent the last answer is
+		r.sender.evictionChecked.Store(new(time.Now().Add(-evictionCheckEvery)))
 
 		for range 2 {
 			err := r.add("refused")

@@ -76,3 +76,10 @@ func TestABatchFillsTheDefaultWindowWithPartsOfTheSameSize(t *testing.T) {
 		require.GreaterOrEqual(t, max(l.WantedWindow(), defaultWindow), 2*l.Parts()*l.PartJobs, "no room for the next batch")
 	}
 }
+
+func TestNarrowLimitsLaterBatches(t *testing.T) {
+	b := NewBudget(Window{Grows: true})
+	require.Greater(t, b.BatchJobs(), 10)
+	b.Narrow(10)
+	require.Equal(t, 10, b.BatchJobs())
+}

@@ -14,6 +14,12 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
+func TestARenewalInFlightIsOwedAtShutdown(t *testing.T) {
+	r := newRegistration(nil, &framework.Queue{})
+	r.mu.inFlight[&renewal{r, []string{"mail"}}] = struct{}{}
+	require.Equal(t, []string{"mail"}, r.stop())
+}
+
 func TestOnlyAnUnansweredRenewalIsOwedAtShutdown(t *testing.T) {
 	for name, c := range map[string]struct {
 		outcome error
