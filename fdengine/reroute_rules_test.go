@@ -217,3 +217,21 @@ func TestOutageStartsAgainForARedirectedCommand(t *testing.T) {
 		require.NoError(t, p.a.Do(bg, scripted.Echo("moved")))
 	})
 }
+
+func TestABatchRunsABoundCommandOnlyOnItsConn(t *testing.T) {
+	leases := &connLog{}
+	bubble(t, setup{Engine: fdengine.Options{Leaser: leases}}, func(t *testing.T, r *rig) {
+		leases.Leaser = r.leaser
+		require.NoError(t, r.Do(bg, scripted.Echo("first")))
+		boundTo := func(token string, conn *pool.Conn) fdengine.Command {
+			return &scripted.Cmd{Token: token, Traits: fdengine.Spec{Conn: conn}}
+		}
+
+		require.NoError(t, r.Do(bg, boundTo("own", leases.last)))
+		require.ErrorIs(t, r.TrySubmit(boundTo("at once", new(pool.Conn)), &outcomes{}), fdengine.ErrOtherConn)
+		errs := make([]error, 3)
+		require.Error(t, r.DoBatch(bg, []fdengine.Command{scripted.Echo("a"), boundTo("other", new(pool.Conn)), scripted.Echo("b")}, errs))
+		require.ErrorIs(t, errs[1], fdengine.ErrOtherConn)
+		require.NotContains(t, r.server.Order(), "other")
+	})
+}

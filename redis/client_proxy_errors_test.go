@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/proxycode"
 	"github.com/fdengine/fullduplex/internal/testrig/interpose"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
@@ -172,4 +173,10 @@ func TestHandshakeRedialsAfterProxyError(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestOnlyTheProxysOwnErrorIsAnInterruptedScan(t *testing.T) {
+	require.ErrorIs(t, &ServerError{Code: "ERR", Message: proxycode.ScanInterrupted}, ErrScanInterrupted)
+	require.NotErrorIs(t, &ServerError{Code: "APP", Message: proxycode.ScanInterrupted}, ErrScanInterrupted)
+	require.NotErrorIs(t, &ServerError{Code: "ERR", Message: "invalid cursor"}, ErrScanInterrupted)
 }

@@ -57,3 +57,14 @@ func TestJointCompletionWithoutAComparisonSparesALostJob(t *testing.T) {
 		require.Equal(t, 1, s.Int("XDEL", key, lost.ID))
 	}
 }
+
+// After a reconnect, Delete identifies the entry by its fields.
+func TestDeleteWorksAfterTheCallerHasChangedTheFields(t *testing.T) {
+	s, client := withJobs(t, 1)
+	job := reserveJob(t, consume(t, client, "me", batchOf(1)))
+	job.Fields["note"] = "the caller's own"
+	job.reservation.Origin = nil // as after a reconnect
+
+	require.NoError(t, job.Delete(bg))
+	require.Zero(t, s.Int("XLEN", "jobs"))
+}

@@ -127,3 +127,15 @@ func TestAClosedClientLeavesTheQuestionOfThreadsOpen(t *testing.T) {
 		}
 	})
 }
+
+func TestASilentValkeyLeavesAShortDialTimeToFinish(t *testing.T) {
+	withValkey(t, "9.1.0", scripted.Stall, func(t *testing.T, r *rig) {
+		c, err := New(Options{Addr: "server", DialFunc: r.net.Dial, DialTimeout: 400 * time.Millisecond})
+		require.NoError(t, err)
+		defer func() { _ = c.Close(); <-c.Done() }()
+
+		began := time.Now()
+		do(t, c, Echo("a"))
+		require.Equal(t, 200*time.Millisecond, time.Since(began))
+	})
+}

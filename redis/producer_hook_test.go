@@ -28,6 +28,22 @@ func TestATracerCanAskForLanesThatLast(t *testing.T) {
 	})
 }
 
+// A process can die before its first batch.
+func TestAnyOtherLaneExpiresFromItsCreation(t *testing.T) {
+	t.Parallel()
+	r := newProducerRig(t, start(t, testserver.RedisOptions{}), scriptForm, Options{})
+	ttl := make(chan any, 1)
+	r.intercept(func(w producerRequest) bool {
+		if w.kind == "probe" {
+			r.intercept(nil)
+			ttl <- r.do("TTL", r.lanes()[0])
+		}
+		return false
+	})
+	require.NoError(t, r.add("job"))
+	require.Positive(t, <-ttl)
+}
+
 type frameChannel chan any
 
 func (c frameChannel) Done(frame string, err error) {

@@ -121,3 +121,12 @@ func TestURLSetsIdleTimeout(t *testing.T) {
 		require.Equal(t, want, o.IdleTimeout)
 	}
 }
+
+func TestAFalseSwitchInAURLEnablesNothing(t *testing.T) {
+	for text, on := range map[string]bool{"false": false, "true": true} {
+		o, err := ParseURL("rediss://name?skip_verify=" + text + "&read_only=" + text)
+		require.NoError(t, err)
+		require.Equal(t, on, o.TLS.InsecureSkipVerify)
+		require.Equal(t, on, o.ReplicaReads)
+	}
+}

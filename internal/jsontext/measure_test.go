@@ -30,6 +30,7 @@ type outer struct {
 func TestMeasureIsACloseLowerBound(t *testing.T) {
 	long := strings.Repeat("x", 1000)
 	for i, value := range []any{
+		strings.Repeat(` \`, 300),
 		nil, 7, 1.5, long, strings.Repeat("\x01\n\"é", 300), json.RawMessage(`"` + long + `"`), time.Now(),
 		[]any{long, []any(nil), map[string]any{long: long}}, []string{long}, [2]string{long}, make([]int, 1000), map[int]string{1: long},
 		struct{ Data []byte }{[]byte(long)}, struct{ Raw json.RawMessage }{json.RawMessage(`"` + long + `"`)}, struct{ Any any }{&long},
@@ -72,6 +73,10 @@ func (*maybe) IsZero() bool { return true }
 
 func (brief) MarshalJSON() ([]byte, error) { return []byte("0"), nil }
 
+type briefText struct{ Text string }
+
+func (briefText) MarshalText() ([]byte, error) { return []byte("0"), nil }
+
 func TestMeasureCountsOnlyWhatIsEncoded(t *testing.T) {
 	long := strings.Repeat("x", 1000)
 	loop, self := &record{Body: long}, &chain{Text: long}
@@ -97,6 +102,20 @@ func TestMeasureCountsOnlyWhatIsEncoded(t *testing.T) {
 		}{inner{long}},
 		"embedded text":  struct{ Label }{Label(long)},
 		"its own method": brief{long},
+		"its own text":   briefText{long},
+		"long keys":      map[string]int{long: 1},
+		"empty, but not nil": slices.Repeat([]struct {
+			List []int          `json:",omitempty"`
+			Map  map[string]int `json:",omitempty"`
+		}{{[]int{}, map[string]int{}}}, 20),
+		"optional, but not empty": struct {
+			List []string `json:",omitempty"`
+			Text string   `json:",omitempty"`
+		}{[]string{long}, long},
+		"empty, but not optional": struct{ AVeryLongNameOfAFieldThatIsEncodedEvenIfItsValueIsEmpty int }{},
+		"IsZero of a pointer": struct {
+			Value *maybe `json:",omitzero"`
+		}{&maybe{long}},
 		"omitzero": struct {
 			Value string `json:",omitzero"`
 		}{long},
@@ -140,6 +159,7 @@ func TestMeasureAllowsTheDepthThatAppendAllows(t *testing.T) {
 	for name, wrap := range map[string]func(any) any{
 		"array": func(v any) any { return []any{v} }, "object": func(v any) any { return map[string]any{"a": v} },
 		"struct": func(v any) any { return &box{v} }, "typed": func(v any) any { return [1]any{v} },
+		"typed map": func(v any) any { return map[int]any{1: v} },
 	} {
 		var value any
 		for depth := range MaxDepth + 2 {
@@ -166,4 +186,22 @@ func TestMeasureVisitsASharedPartOnce(t *testing.T) {
 		require.NoError(t, err)
 		require.Greater(t, size, limit)
 	}
+}
+
+// Slices of one array share their address, but not their size.
+func TestMeasureTellsAPrefixFromItsSlice(t *testing.T) {
+	all := slices.Repeat([]string{strings.Repeat("x", 1000)}, 100)
+	values := []any{all, all, all[:1]}
+	text, err := AppendArray(nil, values, MaxDepth)
+	require.NoError(t, err)
+	size, err := MeasureArray(values, math.MaxInt32)
+	require.NoError(t, err)
+	require.LessOrEqual(t, size, len(text))
+}
+
+func TestMeasureEndsAtACycleOfPointers(t *testing.T) {
+	var cycle any
+	cycle = &cycle
+	_, err := MeasureArray([]any{cycle}, math.MaxInt32)
+	require.NoError(t, err, "the encoder reports the cycle")
 }
