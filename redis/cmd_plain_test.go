@@ -1,9 +1,12 @@
 package redis
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/pool"
 )
 
 // A renamed command gets a copy of the built-in command's table entry. It must still not take the
@@ -18,4 +21,16 @@ func TestReusedRenamedCommandFollowsARedirect(t *testing.T) {
 	n, err := Ask(bg, c, cmd, (*Cmd).Int64)
 	require.NoError(t, err)
 	require.EqualValues(t, 1, n)
+}
+
+// The engine sends what Encode returns without any further check.
+func TestOnlyAnOrdinaryCommandTakesTheFastPath(t *testing.T) {
+	encodes := func(cmd *Cmd) bool {
+		request, _, _ := (*cmdEncoder)(cmd).Encode(nil, 100, false)
+		return request != nil
+	}
+	require.True(t, encodes(Get("k")))
+	require.False(t, encodes(Get(strings.Repeat("k", 101))), "too large")
+	require.False(t, encodes(NewCmd("SET", "k", struct{}{})), "invalid")
+	require.False(t, encodes(onlyOn(new(pool.Conn), Get("k"))), "bound to a connection")
 }

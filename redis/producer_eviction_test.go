@@ -1,12 +1,14 @@
 package redis
 
 import (
+	"errors"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/batchhook"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
@@ -80,6 +82,7 @@ func TestAStoredBatchIsNotRefusedForEviction(t *testing.T) {
 		r.sender.evictionChecked.Store(nil)
 		r.loseNextReply(func() { r.setPolicy("1gb", "allkeys-lru") })
 		require.NoError(t, r.add("resent"))
+		require.ErrorContains(t, r.add("refused"), "AllowEviction", "the reply to a repeat says nothing of the policy")
 		require.Equal(t, []string{"before", "resent"}, r.stored())
 	})
 }
@@ -96,4 +99,19 @@ func TestEvictionCheckNeedsNoPermission(t *testing.T) {
 	if r.checksACL() {
 		require.Empty(t, r.do("ACL", "LOG"))
 	}
+}
+
+// Only the first part of a batch asks, so that a refusal covers all its jobs.
+func TestAChangeOfPolicySplitsNoBatch(t *testing.T) {
+	eachFormInParts(t, ProducerOptions{}, func(t *testing.T, r *partsRig) {
+		r.setPolicy("1gb", "noeviction")
+		batchhook.Set(r, func() { r.sender.evictionChecked.Store(nil) }) // so that every batch asks
+		errs := r.send(func(part, _ int) partFault {
+			if part == 1 {
+				r.setPolicy("1gb", "allkeys-lru")
+			}
+			return passPart
+		})
+		require.NoError(t, errors.Join(errs...))
+	})
 }

@@ -456,3 +456,14 @@ func BenchmarkProducer(b *testing.B) {
 		})
 	}
 }
+
+func TestClientShutdownLeavesAClosedProducerAlone(t *testing.T) {
+	t.Parallel()
+	r := newProducerRig(t, start(t, testserver.RedisOptions{}), scriptForm, Options{})
+	require.NoError(t, r.add("job"))
+	require.NoError(t, r.Close())
+	<-r.Done()
+
+	require.NoError(t, second(r.client.Shutdown(bg)))
+	require.Len(t, r.lanes(), 1, "it is left to expire")
+}

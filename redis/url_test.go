@@ -129,4 +129,11 @@ func TestAFalseSwitchInAURLEnablesNothing(t *testing.T) {
 		require.Equal(t, on, o.TLS.InsecureSkipVerify)
 		require.Equal(t, on, o.ReplicaReads)
 	}
+
+	for _, query := range []string{"read_only=true&route_randomly=false", "read_only=false&route_randomly=true"} {
+		o, err := ParseURL("redis://name?" + query)
+		require.NoError(t, err)
+		require.True(t, o.ReplicaReads, query)
+	}
+	require.ErrorContains(t, second(ParseURL("rediss://name?skip_verify=perhaps")), "neither true nor false")
 }

@@ -272,3 +272,10 @@ func TestCeleryCountsThePossibleSteps(t *testing.T) {
 		require.Len(t, q.Waiting(), max(lists, 4), query)
 	}
 }
+
+// jobsub finds such integers itself, and lets its user allow them.
+func TestAQueueFromAURLTakesLargeIntegers(t *testing.T) {
+	q, _, err := parse(t, framework.BullMQ, "")
+	require.NoError(t, err)
+	require.NoError(t, q.Check(&framework.Job{Task: "t", Payload: []byte(`{"id":9007199254740993}`)}))
+}
