@@ -339,3 +339,17 @@ func TestShutdownInACallbackDoesNotWait(t *testing.T) {
 		}
 	})
 }
+
+func TestShutdownBesideACallbackWaitsForIt(t *testing.T) {
+	p := newRig(t, celery).producer()
+	ctx, giveUp := context.WithCancel(bg)
+	release := make(chan struct{})
+	defer close(release)
+	require.NoError(t, p.EnqueueAsync(bg, enqueue.Job{Task: "t"}, func(string, error) {
+		giveUp()
+		<-release
+	}))
+
+	<-ctx.Done()
+	require.ErrorIs(t, second(p.Shutdown(ctx)), context.Canceled)
+}

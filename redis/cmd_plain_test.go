@@ -26,11 +26,13 @@ func TestReusedRenamedCommandFollowsARedirect(t *testing.T) {
 // The engine sends what Encode returns without any further check.
 func TestOnlyAnOrdinaryCommandTakesTheFastPath(t *testing.T) {
 	encodes := func(cmd *Cmd) bool {
+		cmd.lookUp()
 		request, _, _ := (*cmdEncoder)(cmd).Encode(nil, 100, false)
 		return request != nil
 	}
 	require.True(t, encodes(Get("k")))
 	require.False(t, encodes(Get(strings.Repeat("k", 101))), "too large")
+	require.False(t, encodes(new(Cmd)), "empty")
 	require.False(t, encodes(NewCmd("SET", "k", struct{}{})), "invalid")
 	require.False(t, encodes(onlyOn(new(pool.Conn), Get("k"))), "bound to a connection")
 }

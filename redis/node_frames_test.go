@@ -67,3 +67,21 @@ func TestPushesGoToTheHandlerAndNeverToACommand(t *testing.T) {
 		require.Equal(t, 1, r.server.Conns())
 	})
 }
+
+func TestAPanicOfOnPushIsLoggedForALentConn(t *testing.T) {
+	var log lockedBuffer
+	o := logTo(&log)
+	o.OnPush = func([]byte) { panic("in the handler") }
+	pushing := func(*scripted.ServerConn, scripted.Request) scripted.Action {
+		return scripted.Action{PushBefore: []byte(scripted.PushFrame("invalidate", "k"))}
+	}
+	bubble(t, scripted.Options{Script: pushing}, o, func(t *testing.T, r *rig) {
+		conn, err := r.Lend(bg)
+		require.NoError(t, err)
+		defer conn.Close()
+
+		require.NoError(t, conn.Do(bg, Echo("a")))
+		synctest.Wait()
+		require.Contains(t, log.text(), "in the handler")
+	})
+}
