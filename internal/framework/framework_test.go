@@ -11,7 +11,6 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
-	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/internal/framework"
 	"github.com/fdengine/fullduplex/internal/framework/producer"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
@@ -238,10 +237,12 @@ func TestASiblingHasTheTriesAndTimeoutOfItsQueue(t *testing.T) {
 
 // On a cluster, a script may touch only one slot.
 func TestAMarkerIsInTheSlotOfItsQueue(t *testing.T) {
-	for _, f := range framework.All {
+	for f, want := range map[*framework.Framework]string{
+		framework.Sidekiq: "queue:mail:sent:{queue:mail}:a", framework.Asynq: "asynq:{mail}:pending:sent:a",
+	} {
 		q, _, err := parse(t, f, "remember=1h")
 		require.NoError(t, err)
-		require.Equal(t, cluster.Slot([]byte(q.Key)), cluster.Slot([]byte(q.Marker("{id}"))), f.Key)
+		require.Equal(t, want, q.Marker("a"))
 	}
 }
 
