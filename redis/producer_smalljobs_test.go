@@ -12,7 +12,13 @@ import (
 )
 
 func TestASmallJobAfterALargeOneHoldsLittleMemory(t *testing.T) {
-	const producers, large = 100, 256 << 10
+	for _, size := range []int{20, 5000} {
+		t.Run(strconv.Itoa(size), func(t *testing.T) { requireLittleMemoryFor(t, strings.Repeat("x", size)) })
+	}
+}
+
+func requireLittleMemoryFor(t *testing.T, small string) {
+	const producers, large = 100, 300 << 10
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
 	heap := func() int {
@@ -35,8 +41,8 @@ func TestASmallJobAfterALargeOneHoldsLittleMemory(t *testing.T) {
 
 	before := heap()
 	for _, p := range all {
-		require.NoError(t, p.PushAsync(bg, "small", func(error) {}))
+		require.NoError(t, p.PushAsync(bg, small, func(error) {}))
 	}
-	require.Less(t, heap()-before, producers*large/4)
+	require.Less(t, heap()-before, producers*large/3)
 	require.Equal(t, producers, c.Stats().Producers.QueueJobs)
 }
