@@ -139,6 +139,7 @@ func New(o Options) (*Pool, error) {
 		SetKiller: func(k poolhook.Killer[*Conn]) { p.killer = k },
 		Has:       p.has,
 		Evict:     p.evict,
+		AwaitLog:  o.Logger.await,
 	})
 	if o.DialFunc == nil {
 		names := new(netdial.Dialer)

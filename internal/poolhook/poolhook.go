@@ -33,6 +33,8 @@ type Controls[Conn any] struct {
 	Has func(match func(Conn) bool) bool
 	// Evict is like pool.Pool.Evict for the connections that match, with the same rule as Has.
 	Evict func(match func(Conn) bool)
+	// AwaitLog waits until the pool's Logger has passed on its queued lines, unless its handler is slow.
+	AwaitLog func()
 }
 
 // Hook is embedded in pool.Pool. Its method is not exported, so it stays out of that API.
