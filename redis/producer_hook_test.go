@@ -29,19 +29,62 @@ func TestATracerCanAskForLanesThatLast(t *testing.T) {
 }
 
 // A process can die before its first batch.
-func TestAnyOtherLaneExpiresFromItsCreation(t *testing.T) {
+func TestALaneHasItsTTLFromItsCreation(t *testing.T) {
 	t.Parallel()
 	r := newProducerRig(t, start(t, testserver.RedisOptions{}), scriptForm, Options{})
-	ttl := make(chan any, 1)
-	r.intercept(func(w producerRequest) bool {
-		if w.kind == "probe" {
-			r.intercept(nil)
-			ttl <- r.do("TTL", r.lanes()[0])
+	ttlAtProbe := func() any {
+		ttl := make(chan any, 1)
+		r.intercept(func(w producerRequest) bool {
+			if w.kind == "probe" {
+				r.intercept(nil)
+				ttl <- r.do("TTL", r.lanes()[0])
+			}
+			return false
+		})
+		require.NoError(t, r.add("job"))
+		return <-ttl
+	}
+	require.Positive(t, ttlAtProbe())
+
+	r.evict()
+	r.reopen(ProducerOptions{})
+	batchhook.Trace(r, new(lastingTracer))
+	require.EqualValues(t, -1, ttlAtProbe())
+}
+
+// checkingTracer asks Shutdown for a check, and records what that reports.
+type checkingTracer struct {
+	laneTracer
+	lost      []lanetrace.Gap
+	unchecked error
+}
+
+func (*checkingTracer) WantsCheck() bool                      { return true }
+func (c *checkingTracer) Lost(_ string, gaps []lanetrace.Gap) { c.lost = append(c.lost, gaps...) }
+func (c *checkingTracer) Unchecked(err error)                 { c.unchecked = err }
+
+func TestShutdownLeavesALossAndItsLaneToTheTracer(t *testing.T) {
+	eachForm(t, func(t *testing.T, r *producerRig) {
+		tracer := new(checkingTracer)
+		batchhook.Trace(r, tracer)
+		r.loseOneJob()
+
+		r.do("ACL", "SETUSER", "app", "-eval")
+		r.onNextRelease(func(producerRequest) bool {
+			r.onNextRelease(func(producerRequest) bool { t.Error("a denied check was resent"); return false })
+			return false
+		})
+		require.Zero(t, lostAtShutdown(t, r.Shutdown))
+		require.ErrorContains(t, tracer.unchecked, "NOPERM")
+		r.onNextRelease(nil)
+
+		r.do("ACL", "SETUSER", "app", "+eval")
+		for range 2 {
+			require.Zero(t, lostAtShutdown(t, r.Shutdown))
 		}
-		return false
+		require.Equal(t, []lanetrace.Gap{{From: 1, To: 2}}, tracer.lost)
+		require.Len(t, r.lanes(), 1)
 	})
-	require.NoError(t, r.add("job"))
-	require.Positive(t, <-ttl)
 }
 
 type frameChannel chan any
