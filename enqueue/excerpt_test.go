@@ -3,14 +3,17 @@ package enqueue_test
 import (
 	"encoding/json"
 	"errors"
+	"slices"
 	"sort"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/enqueue"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testrig/interpose"
 	"github.com/fdengine/fullduplex/redis"
 )
 
@@ -78,4 +81,23 @@ func TestExcerptsYieldToMaxRequest(t *testing.T) {
 			})
 		}
 	}
+}
+
+// Here the reply is too large, and not the job, which has been stored.
+func TestAJobThatWasSentIsNotSentAgainWithoutItsExcerpt(t *testing.T) {
+	r := newRig(t, rq)
+	var replaced atomic.Bool
+	addr := interpose.Start(t, r.server.Addr(), func(req interpose.Request) string {
+		reply := req.Run()
+		hasJob := slices.ContainsFunc(req.Words, func(word string) bool { return strings.Contains(word, "the_task") })
+		if hasJob && !replaced.Swap(true) {
+			return "$100000\r\n" + strings.Repeat("x", 100000) + "\r\n"
+		}
+		return reply
+	})
+	c := connect(t, redis.Options{Addr: addr, Engine: fdengine.Options{MaxReply: 64 << 10}})
+
+	_, err := r.own(r.open(c, "mail", redis.ProducerOptions{})).Enqueue(bg, enqueue.Job{Task: "the_task", Args: []any{1}})
+	require.Equal(t, 1, r.server.Int("LLEN", r.list))
+	require.ErrorIs(t, err, fdengine.ErrTooLarge)
 }

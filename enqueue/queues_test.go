@@ -418,12 +418,15 @@ func TestNamingTheOwnQueueOpensNoSecondLane(t *testing.T) {
 // Only a proxy's CROSSSLOT says that the queue is in the wrong place.
 func TestAFailedCheckOfAShardNamesItsCause(t *testing.T) {
 	r := newRig(t, celery)
-	for _, code := range []string{"CROSSSLOT", "NOPERM"} {
+	for _, code := range []string{"CROSSSLOT", "NOPERM", "cut"} {
 		addr := interpose.Start(t, r.server.Addr(), func(req interpose.Request) string {
 			switch {
 			case req.Words[0] == "HELLO" || req.Words[0] == "CLIENT" || req.Words[0] == "INFO":
 				return "-ERR unknown command\r\n" // as a proxy does
 			case req.Words[0] == "EVAL" && slices.Contains(req.Words, "sms"):
+				if code == "cut" {
+					return ""
+				}
 				return "-" + code + " no\r\n"
 			}
 			return req.Run()

@@ -176,3 +176,17 @@ func TestLentPublishKeepsItsLongTimeout(t *testing.T) {
 		})
 	}
 }
+
+func TestAClosedConnAndOnConnectMakeNoPublisher(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		publish := func(ctx context.Context, c *redis.Conn) error { return c.Do(ctx, redis.NewCmd("PUBLISH", "c", "m")) }
+		e, c := newEndpoint(t, redis.Options{OnConnect: publish})
+		conn, err := c.Lend(t.Context())
+		require.NoError(t, err)
+		conn.Close()
+		require.ErrorIs(t, publish(t.Context(), conn), fdengine.ErrNotSent)
+
+		eachSecond(10, func() { require.NoError(t, c.Set(t.Context(), "k", "v")) })
+		require.Zero(t, e.polls.Load())
+	})
+}

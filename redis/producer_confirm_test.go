@@ -295,3 +295,18 @@ func TestProducerLosesNoConfirmedJobInAFailover(t *testing.T) {
 	requireEachOnce(t, jobs, fastForm.stored(t, replica))
 	require.Zero(t, c.Stats().Producers.Losses)
 }
+
+// The WAIT for a batch must go to the node that has run it.
+func TestTheRedirectOfAnotherCommandLeavesABatchItsConfirmer(t *testing.T) {
+	topologyTest(t)
+	nodes, connectCluster := stableCluster(t)
+	c := connectCluster()
+	do(t, c, Get("jobs"))
+	from := c.backend.primaryOf([]byte("jobs")).confirmer(WaitOptions{Replicas: 1})
+	batch := new(batchCmd)
+	from.redirected = batch
+
+	engine := from.Reroute(fdengine.Hint{Addr: nodes.Addrs()[0]})
+	require.NotSame(t, engine, from.Reroute(fdengine.Hint{Addr: nodes.Addrs()[1]}))
+	require.Same(t, engine, batch.confirmer.Load().engine)
+}
