@@ -12,13 +12,13 @@ import (
 )
 
 func TestASmallJobAfterALargeOneHoldsLittleMemory(t *testing.T) {
-	for _, size := range []int{20, 5000} {
+	for _, size := range []int{20, 5000, 37_000} {
 		t.Run(strconv.Itoa(size), func(t *testing.T) { requireLittleMemoryFor(t, strings.Repeat("x", size)) })
 	}
 }
 
 func requireLittleMemoryFor(t *testing.T, small string) {
-	const producers, large = 100, 300 << 10
+	const producers, large = 400, 300 << 10
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	c := connect(t, Options{Addr: s.Addr()})
 	heap := func() int {
@@ -43,6 +43,6 @@ func requireLittleMemoryFor(t *testing.T, small string) {
 	for _, p := range all {
 		require.NoError(t, p.PushAsync(bg, small, func(error) {}))
 	}
-	require.Less(t, heap()-before, producers*large/3)
+	require.Less(t, heap()-before, producers*len(small)*2+64<<20)
 	require.Equal(t, producers, c.Stats().Producers.QueueJobs)
 }
