@@ -3,6 +3,7 @@ package pool_test
 import (
 	"context"
 	"fmt"
+	"io"
 	"log/slog"
 	"strings"
 	"sync"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/poolhook"
 	"github.com/fdengine/fullduplex/pool"
 )
 
@@ -221,5 +223,24 @@ func TestLinesKeepTheirOrder(t *testing.T) {
 			}
 		}
 		require.Equal(t, want, b.lines())
+	})
+}
+
+func TestOnlyTheFirstWaitForABlockedHandlerTakesTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		release := make(chan struct{})
+		defer close(release)
+		blocked := &slog.HandlerOptions{ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr { <-release; return a }}
+		log := pool.NewLogger(slog.New(slog.NewTextHandler(io.Discard, blocked)))
+		p, err := pool.New(pool.Options{Addr: "127.0.0.1:1", Logger: log})
+		require.NoError(t, err)
+		defer p.Close()
+
+		log.Log(slog.LevelError, "line")
+		began := time.Now()
+		for range 50 {
+			poolhook.Of(p).AwaitLog()
+		}
+		require.InDelta(t, 100*time.Millisecond, time.Since(began), float64(10*time.Millisecond))
 	})
 }
