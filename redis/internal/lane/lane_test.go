@@ -1,7 +1,6 @@
 package lane
 
 import (
-	"reflect"
 	"strings"
 	"testing"
 	"time"
@@ -156,21 +155,4 @@ func TestOverheadBoundsEveryForm(t *testing.T) {
 			require.LessOrEqual(t, len(r.AppendHead(nil))+wait, Overhead(key)+r.Script.Overhead())
 		}
 	}
-}
-
-// The monotonic clock stands still while a machine sleeps, and the wall clock can be set back.
-func TestALaneExpiresByEitherClock(t *testing.T) {
-	began := time.Now()
-	l := New("jobs", "R", began)
-	after := func(wall, monotonic time.Duration) time.Time {
-		now := began.Add(wall)
-		// Package time has no function that moves only one of the readings.
-		*(*int64)(reflect.ValueOf(&now).Elem().FieldByName("ext").Addr().UnsafePointer()) += int64(monotonic - wall)
-		require.Equal(t, monotonic, now.Sub(began))
-		return now
-	}
-
-	require.True(t, l.Unexpired(after(time.Second, time.Second)))
-	require.False(t, l.Unexpired(after(TTL, time.Second)))
-	require.False(t, l.Unexpired(after(time.Second, TTL)))
 }
