@@ -328,6 +328,7 @@ func TestCloseFailsBlockingCallsAndShutdownWaits(t *testing.T) {
 	require.ErrorIs(t, err, fdengine.ErrClosed)
 
 	// Unlike Close, Shutdown waits for a blocking command to finish.
+	awaitBlocked(t, s, 0)
 	c = connect(t, Options{Addr: s.Addr()})
 	do(t, c, Echo("x"))
 	pop := split("BLPOP q 0")
