@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// StartTwemproxy starts a twemproxy that shards its keys over the servers. It skips the test if that
+// StartTwemproxy starts a twemproxy that shards its keys over the servers, by their hash tags. It skips the test if that
 // optional program is missing.
 func StartTwemproxy(tb testing.TB, shards ...*Redis) *Process {
 	if _, err := exec.LookPath("nutcracker"); err != nil {
@@ -21,7 +21,7 @@ func StartTwemproxy(tb testing.TB, shards ...*Redis) *Process {
 		Binary: "nutcracker", Package: "nutcracker",
 		Args: func(p Place) []string {
 			conf := filepath.Join(p.Dir, "conf.yml")
-			text := fmt.Sprintf("a:\n  listen: 127.0.0.1:%d\n  redis: true\n  hash: md5\n  distribution: modula\n  servers:\n", p.Port)
+			text := fmt.Sprintf("a:\n  listen: 127.0.0.1:%d\n  redis: true\n  hash: md5\n  hash_tag: \"{}\"\n  distribution: modula\n  servers:\n", p.Port)
 			for _, s := range shards {
 				text += fmt.Sprintf("   - %s:1\n", s.Addr())
 			}
