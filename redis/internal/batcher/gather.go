@@ -25,11 +25,11 @@ const loneStreak = 4
 // Call it just before Seal. crowded says that the client is sending other batches too. That ends a
 // single caller's streak, because batches that yield share their writes.
 func (b *Batch) Gather(crowded bool) {
-	gathered, lone := b.queue.beginGather(b, crowded)
+	gathered, ready := b.queue.beginGather(b, crowded)
 	switch {
 	case gathered != nil:
 		<-gathered
-	case !lone:
+	case !ready:
 		runtime.Gosched()
 	}
 }
@@ -45,15 +45,17 @@ func (q *Queue) countStreakLocked(awaited bool) {
 }
 
 // beginGather returns a channel that is closed when b should stop waiting for more jobs, or nil if
-// it should not wait at all. lone says that the queue seems to have a single caller.
-func (q *Queue) beginGather(b *Batch, crowded bool) (gathered <-chan struct{}, lone bool) {
+// it should not wait at all. ready says that a yield would gain nothing, because b is full or the queue seems
+// to have a single caller.
+func (q *Queue) beginGather(b *Batch, crowded bool) (gathered <-chan struct{}, ready bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if crowded {
 		q.mu.streak = 0
 	}
 	if !q.expectsJobsLocked(b) {
-		return nil, q.mu.streak == loneStreak
+		full := b.live > 0 && q.mu.open != b
+		return nil, q.mu.streak == loneStreak || full && !crowded
 	}
 	q.mu.gathering, q.mu.gathered = b, make(chan struct{})
 	return q.mu.gathered, false
