@@ -9,13 +9,13 @@ import (
 )
 
 // Limits on the items and bytes of one batch. The last line of a batch may exceed the byte limit.
-// With a journal, the larger syncedItems and syncedBytes apply, because each batch costs an fsync.
+// A file has larger batches, because each costs a switch of goroutines, and with a journal an fsync.
 const (
 	batchItems = 256
 	batchBytes = 64 << 10
 
-	syncedItems = 1024
-	syncedBytes = 1 << 20
+	fileItems = 1024
+	fileBytes = 1 << 20
 )
 
 // item is one parsed entry of the input: a job, a corrupt line (err is set), or the end of the
@@ -64,7 +64,7 @@ type batch struct {
 }
 
 // feed reads and parses the input on its own goroutine, so that parsing overlaps with submitting.
-// It delivers a batch when the batch is full or no more input is buffered, so lines from a slow
+// It delivers a batch when the batch is full or a pipe has no more input buffered, so lines from a slow
 // pipe are submitted without delay. It reuses two batches in turn.
 type feed struct {
 	past         *state.Past
@@ -83,9 +83,9 @@ func startFeed(in io.Reader, o Options, landed *state.Set, parsed *atomic.Int64)
 	f.free <- new(batch)
 	f.free <- new(batch)
 	l := newReader(in, o, o.Journal != nil)
-	if o.Journal != nil {
-		f.items = syncedItems
-		f.bytes = syncedBytes
+	if o.Journal != nil || o.Input.File && o.MaxBacklog == nil {
+		f.items = fileItems
+		f.bytes = fileBytes
 		f.fullBatches = true
 	}
 	checksBatches := o.Journal != nil || o.MaxBacklog != nil
