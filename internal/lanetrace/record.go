@@ -21,7 +21,7 @@ type Record struct {
 	Previous int64 // of the batch that ran before it
 	Start    int64 // the position before the first job of the last batch
 	Gaps     []Gap
-	// Result has "ok" for the jobs of a list, or an id for each job of a stream, and then "-" and the
+	// Result has "ok" for the jobs of a list, or a word for each job of a stream, and then "-" and the
 	// error if the server refused the rest. It is "?" if the script stopped halfway. For the jobs of
 	// a script producer it has one RESP frame each, which is a blob error if the job failed.
 	Result string
