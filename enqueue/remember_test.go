@@ -138,6 +138,49 @@ func TestAJobThatIsNotStoredLeavesNoMarker(t *testing.T) {
 	})
 }
 
+func TestARememberedBatchKeepsTheOrderOfEachQueue(t *testing.T) {
+	each(t, frameworks, func(t *testing.T, r *rig) {
+		p, queues := r.remembering(redis.ProducerOptions{Lanes: 1}), []string{"mail", "sms", "broken"}
+		for _, queue := range queues {
+			r.add(p, enqueue.Job{Task: "t", Queue: queue})
+			r.do("DEL", r.of(queue).list)
+		}
+		r.do("SET", r.of("broken").list, "a string")
+		r.do("CONFIG", "RESETSTAT")
+
+		r.do("CLIENT", "PAUSE", "600000", "WRITE") // so that the jobs share batches
+		var done sync.WaitGroup
+		want := map[string][]string{}
+		for i := range 90 {
+			job, repeat := enqueue.Job{Task: "t", Queue: queues[i%3], ID: "id" + strconv.Itoa(i%60)}, i >= 60
+			if !repeat {
+				want[job.Queue] = append(want[job.Queue], job.ID)
+			}
+			done.Add(1)
+			require.NoError(t, p.EnqueueAsync(bg, job, func(_ string, err error) {
+				defer done.Done()
+				switch {
+				case job.Queue == "broken":
+					assert.ErrorContains(t, err, "WRONGTYPE")
+				case repeat:
+					assert.ErrorIs(t, err, enqueue.ErrExists)
+				default:
+					assert.NoError(t, err)
+				}
+			}))
+		}
+		r.do("CLIENT", "UNPAUSE")
+		done.Wait()
+
+		require.Equal(t, want["mail"], r.ids())
+		require.Equal(t, want["sms"], r.of("sms").ids())
+		require.Len(t, r.markers(), 40)
+		if !r.ranked { // 30 of the pushes fail, and two batches have at most two for each other queue
+			require.Regexp(t, `cmdstat_[lr]push:calls=3[4-8],`, r.do("INFO", "commandstats"))
+		}
+	})
+}
+
 func TestARepeatSucceedsOnlyOnceItsJobIsConfirmed(t *testing.T) {
 	t.Parallel()
 	primary, replica := testserver.StartReplicated(t)

@@ -37,10 +37,13 @@ func (q *Queue) Marker(id string) string {
 // again unless the job is stored, with a command that every producer may use. The jobs of a batch share one
 // function, as they share the tables KEYS and ARGV.
 func remember(source string, d time.Duration) string {
-	return `local store = BATCH.store or function(mode)
+	return `local store = BATCH.store
+if not store then
+` + gatherPushes + `store = function(mode)
 ` + source + `
 end
 BATCH.store = store
+end
 if mode ~= '1' then return store(mode) end
 local marker = KEYS[#KEYS]
 if not redis.call('SET', marker, '1', 'NX', 'PX', '` + strconv.FormatInt(d.Milliseconds(), 10) + `') then return 0 end
@@ -50,3 +53,21 @@ if not ok or result == 0 or type(result) == 'table' then redis.call('PEXPIRE', m
 if not ok then error(result, 0) end
 return result`
 }
+
+// gatherPushes defines a push that adds the jobs of a list in two commands, which wins back some of the time that
+// the markers take. Only a list's first push can fail, because nothing else changes its key or the ACL while the
+// script runs. So the later ones wait for the end of the request, and keep their order.
+const gatherPushes = `local gathered = {}
+local function push(verb, list, job)
+ local command = gathered[list]
+ if command then command[#command + 1] = job return end
+ local reply = redis.pcall(verb, list, job)
+ if type(reply) ~= 'table' then gathered[list] = {verb, list} end
+ return reply
+end
+function BATCH.finish()
+ for _, command in pairs(gathered) do
+  if command[3] then redis.call(unpack(command)) end
+ end
+end
+`
