@@ -141,7 +141,7 @@ func (q *ordered) enqueue(ctx context.Context, job submit.Job, j *orderedJob) er
 	if err := q.enter(ctx, j); err != nil {
 		return err
 	}
-	if err := enqueue(ctx, &call.Job, j.added); err != nil {
+	if err := enqueue(ctx, &call.Job, j.enqueued); err != nil {
 		return q.rejected(ctx, j, q.t.task.Explain(err))
 	}
 	return nil

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"sync"
 	"time"
+	"unsafe"
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
@@ -46,15 +47,17 @@ const longestOutage = 365 * 24 * time.Hour
 type ordered struct {
 	t         *server
 	producer  producer
-	list      *redis.ListProducer // producer is one of these three
-	stream    *redis.StreamProducer
+	plain     plainProducer // producer is one of these two
 	framework *jobproducer.Producer
 	ids       *redis.ScriptProducer // the second sender of a list or stream; nil for a framework
 	series    *lanelog.Series       // nil without a journal
 	timeout   time.Duration         // see openOrdered
 	budget    *parts.Budget         // the size of the producer's batches
 	idBudget  *parts.Budget         // the same for ids, if that is set
-	router    scriptRouter          // owned by the goroutine that submits
+
+	// The goroutine that submits owns these.
+	router scriptRouter
+	words  [6]string // backs the words of the job that is being submitted
 
 	onLoss      func(*submit.LossError) // may be nil
 	warn        func(text string)       // may be nil
@@ -93,6 +96,12 @@ type producer interface {
 	Stats() redis.ProducerStats
 }
 
+// plainProducer is the producer of a list or stream.
+type plainProducer interface {
+	producer
+	batchhook.Producer
+}
+
 // openOrdered creates an ordered and opens its producer's lane right away, so that missing
 // permissions or replicas are reported before any job is sent. When replicas confirm the lane, they
 // also confirm any jobs that earlier runs left unconfirmed.
@@ -115,11 +124,11 @@ func openOrdered(ctx context.Context, t *server, o Options) (q *ordered, err err
 		q.framework, err = t.task.NewProducer(t.client, po, t.warnOf(o.Warn))
 		q.producer = q.framework
 	case t.list:
-		q.list, err = redis.NewListProducer(t.client, po)
-		q.producer = q.list
+		q.plain, err = redis.NewListProducer(t.client, po)
+		q.producer = q.plain
 	default:
-		q.stream, err = redis.NewStreamProducer(t.client, po)
-		q.producer = q.stream
+		q.plain, err = redis.NewStreamProducer(t.client, po)
+		q.producer = q.plain
 	}
 	if err == nil && t.task == nil {
 		q.ids, err = q.newIDProducer(po, o.Window)
@@ -128,13 +137,14 @@ func openOrdered(ctx context.Context, t *server, o Options) (q *ordered, err err
 		return nil, err
 	}
 
-	if plain, ok := q.producer.(batchhook.Producer); ok {
-		batchhook.Trace(plain, q)
+	if q.plain != nil {
+		batchhook.Trace(q.plain, q)
 	} else {
 		q.framework.Trace(q)
 	}
 	if err := q.producer.Check(ctx); err != nil {
-		return nil, errors.Join(t.explainProduceDenial(err, o.Replicas), closeAndWait(q.producer))
+		q.deleteUnusedLanes()
+		return nil, t.explainProduceDenial(err, o.Replicas)
 	}
 	q.lostByCheck = q.producer.Stats().LanesLost
 	watching, stop := context.WithCancel(context.Background())
@@ -150,7 +160,9 @@ func (q *ordered) submit(ctx context.Context, job submit.Job, ticket *submit.Tic
 	j, _ := ticket.Carrier.(*orderedJob)
 	if j == nil {
 		j = new(orderedJob)
-		j.pushed, j.added = j.settle, func(_ string, err error) { j.settle(err) }
+		if q.framework != nil {
+			j.enqueued = func(_ string, err error) { j.settle(err) }
+		}
 		ticket.Carrier = j
 	}
 	j.q = q
@@ -172,19 +184,24 @@ func (q *ordered) submit(ctx context.Context, job submit.Job, ticket *submit.Tic
 	if err := q.enter(ctx, j); err != nil {
 		return err
 	}
+	to, words := q.plain, q.words[:0]
 	switch {
 	case j.second:
-		err = q.submitWithID(ctx, job, element, j)
+		to, words = q.ids, q.appendWithID(words, job, element, ticket.Traits.Once)
 	case q.t.list:
-		err = q.list.PushAsync(ctx, element, j.pushed)
+		words = append(words, view(element))
 	default:
-		err = q.stream.AddAsync(ctx, j.added, "id", job.ID, "queue", job.Queue, "payload", job.Payload)
+		words = append(words, "id", view(job.ID), "queue", view(job.Queue), "payload", view(job.Payload))
 	}
+	err = batchhook.SubmitWords(ctx, to, words, j)
+	clear(words)
 	if err == nil {
 		return nil
 	}
 	return q.rejected(ctx, j, err)
 }
+
+func view(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
 // rejected undoes enter for a job that its sender has refused with err, and returns the job's error.
 func (q *ordered) rejected(ctx context.Context, j *orderedJob, err error) error {
@@ -374,6 +391,13 @@ func (q *ordered) wait() {
 	q.watcher.Wait()
 }
 
+// deleteUnusedLanes deletes the lanes of a run that ends before its first batch. No job may be pending.
+func (q *ordered) deleteUnusedLanes() {
+	if len(q.keys()) == 0 {
+		_, _ = q.producer.Shutdown(context.Background()) // it waits only for the deletion, and for a second at most
+	}
+}
+
 // orderedJob is a job submitted through an [ordered]. It is stored in the job's ticket and reused
 // with it.
 type orderedJob struct {
@@ -382,11 +406,14 @@ type orderedJob struct {
 	done      submit.Done
 	second    bool                // the job belongs to the second sender
 	scheduled bool                // the job may not go behind the waiting ones
-	pushed    func(error)         // list producer's callback; calls settle
-	added     func(string, error) // the other producers' callback; calls settle
+	enqueued  func(string, error) // the callback of a framework's producer; calls settle
+	body      []byte              // encoded element, if the target is a list with body=job
+}
 
-	body  []byte    // encoded element, if the target is a list with body=job
-	words [4]string // backs the words for submitWithID
+// Done implements batchhook.Callback. No id of a stream's entry equals that frame.
+func (j *orderedJob) Done(frame string, err error) {
+	j.ticket.Known = err == nil && frame == lanetrace.Dropped
+	j.settle(err)
 }
 
 func (j *orderedJob) settle(err error) {

@@ -1,9 +1,6 @@
 package target
 
 import (
-	"context"
-	"unsafe"
-
 	"github.com/fdengine/fullduplex/internal/batchhook"
 	"github.com/fdengine/fullduplex/internal/parts"
 	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/submit"
@@ -96,28 +93,17 @@ type idTracer struct{ *ordered }
 // Budget implements parts.Owner.
 func (t idTracer) Budget() *parts.Budget { return t.idBudget }
 
-// submitWithID gives a job to that sender, which copies it. element is the job's form in a list.
-func (q *ordered) submitWithID(ctx context.Context, job submit.Job, element []byte, j *orderedJob) error {
+// appendWithID appends the words of a job for that sender. element is the job's form in a list, and once says
+// that its id is deduplicated.
+func (q *ordered) appendWithID(words []string, job submit.Job, element []byte, once bool) []string {
 	id, plainID := view(job.ID), ""
-	if !j.ticket.Traits.Once {
+	if !once {
 		id, plainID = "", id
 		q.idBudget.Narrow(q.budget.Jobs)
 	}
 
-	words := append(j.words[:0], id)
 	if q.t.list {
-		words = append(words, view(element))
-	} else {
-		words = append(words, plainID, view(job.Queue), view(job.Payload))
+		return append(words, id, view(element))
 	}
-	return batchhook.SubmitWords(ctx, q.ids, words, j)
-}
-
-func view(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
-
-// Done implements batchhook.Callback.
-func (j *orderedJob) Done(frame string, err error) {
-	j.words = [4]string{}
-	j.ticket.Known = err == nil && frame == ":0\r\n"
-	j.settle(err)
+	return append(words, id, plainID, view(job.Queue), view(job.Payload))
 }

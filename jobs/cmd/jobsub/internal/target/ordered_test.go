@@ -24,7 +24,7 @@ func TestOrderedSendsNothingAfterAFailedBatch(t *testing.T) {
 	to, err := Open(t.Context(), []string{"redis://u:pw@" + s.Addr() + "?list=l"}, Options{Idempotent: true})
 	require.NoError(t, err)
 	defer to.Close()
-	stats, outcomes := to.(*server).ordered.list.Stats, make(chan error, 3)
+	stats, outcomes := to.(*server).ordered.plain.Stats, make(chan error, 3)
 	send := func(payload string, done doneFunc) {
 		if err := to.Submit(t.Context(), submit.Job{Payload: []byte(payload)}, new(submit.Ticket), done); err != nil {
 			done(err)
