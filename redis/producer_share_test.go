@@ -1,6 +1,8 @@
 package redis
 
 import (
+	"fmt"
+	"math"
 	"math/rand/v2"
 	"sync"
 	"testing"
@@ -44,4 +46,35 @@ func TestStreamEntriesInPartsKeepAllTheirFields(t *testing.T) {
 		stored = append(stored, entry.([]any)[1].([]any))
 	}
 	require.Equal(t, want, stored)
+}
+
+// The result of a part has no ids, so only its number of words tells which entries precede a refused one.
+func TestAStreamThatRunsOutOfIDsWithinAPartKeepsTrueFates(t *testing.T) {
+	const jobs = 40
+	s := start(t, testserver.RedisOptions{})
+	c := connect(t, Options{Addr: s.Addr()})
+	for room := range jobs {
+		key := fmt.Sprint("jobs", room)
+		s.Text("XADD", key, fmt.Sprintf("%d-%d", uint64(math.MaxUint64), math.MaxUint64-uint64(room)), "job", "old")
+		p, err := NewStreamProducer(c, ProducerOptions{Key: key, Lanes: 1})
+		require.NoError(t, err)
+		queued := make(chan struct{})
+		batchhook.Trace(p, &partsTracer{partJobs: 8, sending: func() { <-queued }})
+
+		errs := make([]error, jobs)
+		for i := range errs { // every third job shares fewer words, and so begins a run of the layout
+			require.NoError(t, p.AddAsync(bg, func(_ string, err error) { errs[i] = err }, "group", i/3, "job", i))
+		}
+		close(queued)
+		require.NoError(t, second(p.Shutdown(bg)))
+
+		require.Equal(t, 1+room, s.Int("XLEN", key))
+		for i, err := range errs {
+			if i < room {
+				require.NoError(t, err, "job %d with room for %d", i, room)
+			} else {
+				require.ErrorContains(t, err, "exhausted", "job %d with room for %d", i, room)
+			}
+		}
+	}
 }
