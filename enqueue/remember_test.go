@@ -181,6 +181,32 @@ func TestARememberedBatchKeepsTheOrderOfEachQueue(t *testing.T) {
 	})
 }
 
+// The first job of a list is pushed at once and the others together, so the smallest groups are the edge cases.
+func TestARememberedBatchStoresQueuesWithFewJobs(t *testing.T) {
+	each(t, frameworks, func(t *testing.T, r *rig) {
+		p := r.remembering(redis.ProducerOptions{Lanes: 1})
+		want := map[string][]string{"one": {"a"}, "two": {"b", "c"}, "three": {"d", "e", "f"}, "pair": {"g", "h"}}
+		for queue := range want { // a queue's first job waits for its registration
+			r.add(p, enqueue.Job{Task: "t", Queue: queue})
+			r.do("DEL", r.of(queue).list)
+		}
+
+		r.do("CLIENT", "PAUSE", "600000", "WRITE") // so that there are at most two batches, which split at most one pair
+		for queue, ids := range want {
+			for _, id := range ids {
+				job := enqueue.Job{Task: "t", Queue: queue, ID: id}
+				require.NoError(t, p.EnqueueAsync(bg, job, func(_ string, err error) { assert.NoError(t, err) }))
+			}
+		}
+		r.do("CLIENT", "UNPAUSE")
+		require.NoError(t, second(p.Shutdown(bg)))
+
+		for queue, ids := range want {
+			require.Equal(t, ids, r.of(queue).ids(), queue)
+		}
+	})
+}
+
 func TestARepeatSucceedsOnlyOnceItsJobIsConfirmed(t *testing.T) {
 	t.Parallel()
 	primary, replica := testserver.StartReplicated(t)
