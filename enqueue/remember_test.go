@@ -207,6 +207,39 @@ func TestARememberedBatchStoresQueuesWithFewJobs(t *testing.T) {
 	})
 }
 
+func TestEachMarkerOfABatchExpiresWhetherOrNotTheUserMayCopy(t *testing.T) {
+	each(t, frameworks, func(t *testing.T, r *rig) {
+		p := r.remembering(redis.ProducerOptions{Lanes: 1})
+		r.add(p, enqueue.Job{Task: "t", Queue: "broken"})
+		r.do("SET", r.of("broken").list, "a string")
+
+		for round, right := range []string{"+copy", "-copy"} {
+			r.do("ACL", "SETUSER", "app", right)
+			r.do("CONFIG", "RESETSTAT")
+			r.do("CLIENT", "PAUSE", "600000", "WRITE") // so that the jobs share batches
+			errs := make(chan error, 20)
+			for i := range 20 {
+				job := enqueue.Job{Task: "t", ID: "id" + strconv.Itoa(round) + "-" + strconv.Itoa(i), Queue: []string{"broken", "mail"}[i%2]}
+				require.NoError(t, p.EnqueueAsync(bg, job, func(_ string, err error) { errs <- err }))
+			}
+			r.do("CLIENT", "UNPAUSE")
+			for i := range 20 {
+				require.Equal(t, i%2 == 0, <-errs != nil, i)
+			}
+
+			mayAsk := r.do("EVAL", "return pcall(function() return assert(redis.acl_check_cmd) end) and 1 or 0", "0") == int64(1)
+			require.Equal(t, mayAsk && right == "+copy", strings.Contains(r.do("INFO", "commandstats").(string), "cmdstat_copy:"))
+		}
+
+		require.Len(t, r.ids(), 20)
+		require.Len(t, r.markers(), 20)
+		for _, key := range r.markers() {
+			require.InDelta(t, 3600, r.server.Int("TTL", key), 600)
+		}
+		require.Empty(t, r.do("ACL", "LOG"))
+	})
+}
+
 func TestARepeatSucceedsOnlyOnceItsJobIsConfirmed(t *testing.T) {
 	t.Parallel()
 	primary, replica := testserver.StartReplicated(t)

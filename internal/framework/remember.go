@@ -36,6 +36,9 @@ func (q *Queue) Marker(id string) string {
 // remember wraps the source of a script that stores a job. The marker is the last of KEYS. It is removed
 // again unless the job is stored, with a command that every producer may use. The jobs of a batch share one
 // function, as they share the tables KEYS and ARGV.
+//
+// COPY makes a marker faster than SET does. So the marker of the batch's first stored job is the model for the
+// later ones, if the server says that the user may copy it. SET decides whenever COPY has made none.
 func remember(source string, d time.Duration) string {
 	return `local store = BATCH.store
 if not store then
@@ -45,10 +48,17 @@ end
 BATCH.store = store
 end
 if mode ~= '1' then return store(mode) end
-local marker = KEYS[#KEYS]
-if not redis.call('SET', marker, '1', 'NX', 'PX', '` + strconv.FormatInt(d.Milliseconds(), 10) + `') then return 0 end
+local marker, model = KEYS[#KEYS], BATCH.model
+local copied = model and redis.pcall('COPY', model, marker) == 1
+if not copied and not redis.call('SET', marker, '1', 'NX', 'PX', '` + strconv.FormatInt(d.Milliseconds(), 10) + `') then return 0 end
 local ok, result = pcall(store, mode)
-if ok and not result then return end
+if ok and not result then
+ if model == nil then
+  local asked, allowed = pcall(function() return redis.acl_check_cmd('COPY', marker, marker) end)
+  BATCH.model = asked and allowed and marker
+ end
+ return
+end
 if not ok or result == 0 or type(result) == 'table' then redis.call('PEXPIRE', marker, 0) end
 if not ok then error(result, 0) end
 return result`
