@@ -1,13 +1,16 @@
 package pool_test
 
 import (
+	"io"
 	"log/slog"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/poolhook"
 	"github.com/fdengine/fullduplex/pool"
 )
 
@@ -38,5 +41,28 @@ func TestNilLoggerPassesErrorsOnAtALimitedRate(t *testing.T) {
 		time.Sleep(time.Nanosecond)
 		none.Log(slog.LevelError, message)
 		require.Len(t, out.lines(), 22)
+	})
+}
+
+func TestAPoolWithoutALoggerWaitsForTheDefaultHandler(t *testing.T) {
+	defer slog.SetDefault(slog.Default())
+	message := "unchecked at " + time.Now().Format(time.RFC3339Nano)
+
+	synctest.Test(t, func(t *testing.T) {
+		var handled atomic.Bool
+		slow := &slog.HandlerOptions{ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
+			time.Sleep(time.Millisecond)
+			handled.Store(true)
+			return a
+		}}
+		slog.SetDefault(slog.New(slog.NewTextHandler(io.Discard, slow)))
+		p, err := pool.New(pool.Options{Addr: "127.0.0.1:1"})
+		require.NoError(t, err)
+		defer p.Close()
+
+		var none *pool.Logger
+		none.Log(slog.LevelError, message)
+		poolhook.Of(p).AwaitLog()
+		require.True(t, handled.Load())
 	})
 }

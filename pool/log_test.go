@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -242,5 +243,37 @@ func TestOnlyTheFirstWaitForABlockedHandlerTakesTime(t *testing.T) {
 			poolhook.Of(p).AwaitLog()
 		}
 		require.InDelta(t, 100*time.Millisecond, time.Since(began), float64(10*time.Millisecond))
+	})
+}
+
+func TestAWaitEndsWithItsLinesOnceTheHandlerHasRecovered(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var handled atomic.Int32
+		delays := make(chan time.Duration, 1)
+		slow := &slog.HandlerOptions{ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
+			if a.Key == slog.MessageKey {
+				time.Sleep(<-delays)
+				handled.Add(1)
+			}
+			return a
+		}}
+		log := pool.NewLogger(slog.New(slog.NewTextHandler(io.Discard, slow)))
+		p, err := pool.New(pool.Options{Addr: "127.0.0.1:1", Logger: log})
+		require.NoError(t, err)
+		defer p.Close()
+		logAndWait := func(delay time.Duration) time.Duration {
+			began := time.Now()
+			delays <- delay
+			log.Log(slog.LevelError, "line")
+			poolhook.Of(p).AwaitLog()
+			return time.Since(began)
+		}
+
+		logAndWait(time.Second)
+		require.Zero(t, handled.Load())
+		time.Sleep(time.Second)
+
+		require.InDelta(t, 20*time.Millisecond, logAndWait(20*time.Millisecond), float64(time.Millisecond))
+		require.EqualValues(t, 2, handled.Load())
 	})
 }
