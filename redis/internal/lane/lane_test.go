@@ -156,3 +156,26 @@ func TestOverheadBoundsEveryForm(t *testing.T) {
 		}
 	}
 }
+
+// The monotonic clock stands still while a machine sleeps, and the wall clock can be set back.
+func TestALaneExpiresByEitherClock(t *testing.T) {
+	// time.Now reads its two clocks one after the other, so they disagree by nanoseconds about most intervals.
+	first := time.Now()
+	second := first
+	wall := func(from, to time.Time) time.Duration { return to.Round(0).Sub(from.Round(0)) }
+	for tries := 0; second.Sub(first) == wall(first, second); tries++ {
+		if tries == 100_000 {
+			t.Skip("the two clocks of this system advance together")
+		}
+		second = time.Now()
+	}
+
+	// The clock that is ahead in one direction is behind in the other.
+	for _, pair := range [][2]time.Time{{first, second}, {second, first}} {
+		from, to := pair[0], pair[1]
+		l := New("k", "R", from)
+		end := to.Add(TTL/2 - max(to.Sub(from), wall(from, to)))
+		require.True(t, l.Unexpired(end.Add(-1)))
+		require.False(t, l.Unexpired(end), "monotonic %v, wall %v", end.Sub(from), wall(from, end))
+	}
+}
