@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"context"
 	"testing"
 	"time"
 
@@ -67,4 +68,27 @@ func TestDeleteWorksAfterTheCallerHasChangedTheFields(t *testing.T) {
 
 	require.NoError(t, job.Delete(bg))
 	require.Zero(t, s.Int("XLEN", "jobs"))
+}
+
+// Only an interceptor on a cluster's client can send a read to another node than that of the stream.
+func TestAClaimedJobNeedsNoScriptOnADirectConnection(t *testing.T) {
+	topologyTest(t)
+	nodes, connectCluster := stableCluster(t)
+	single := testserver.StartRedis(t, testserver.RedisOptions{})
+	passive := Interceptor{Before: func(ctx context.Context, _ *Call) (context.Context, error) { return ctx, nil }}
+
+	for s, c := range map[*testserver.Redis]*Client{
+		nodes.Master(slotOfKey("jobs")): connectCluster(),
+		single:                          connect(t, Options{Addr: single.Addr()}).WithInterceptors(passive),
+	} {
+		addJobs(t, c, 0, 1)
+		consumer := consume(t, c, "me", batchOf(1))
+		require.NoError(t, reserveJob(t, consumer).Release(bg))
+		claimed := reserveJob(t, consumer)
+
+		s.Text("CONFIG", "RESETSTAT")
+		require.NoError(t, claimed.Delete(bg))
+		require.NotContains(t, s.Text("INFO", "commandstats"), "cmdstat_eval")
+		require.Zero(t, s.Int("XLEN", "jobs"))
+	}
 }

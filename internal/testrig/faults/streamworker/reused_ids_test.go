@@ -230,7 +230,9 @@ func TestCompletionFailsIfItCannotIdentifyItsJob(t *testing.T) {
 
 	w.failOver(t, c)
 	w.next.Text("ACL", "SETUSER", "app", "-xpending")
-	require.ErrorContains(t, job.Delete(t.Context()), "NOPERM")
+	err := job.Delete(t.Context())
+	require.ErrorContains(t, err, "NOPERM")
+	require.Equal(t, fdengine.Answered, fdengine.FateOf(err))
 	require.Equal(t, [2]int{1, 1}, holdings(t, w.next, "jobs"))
 }
 
@@ -261,7 +263,7 @@ func TestWorkerBehindAProxyNeedsTheRightsToCompare(t *testing.T) {
 	t.Parallel()
 	for name, tc := range map[string]struct {
 		proxied, deletes, refused, outage bool
-		rights                            string
+		rights, consumer                  string
 	}{
 		"no XRANGE":       {proxied: true, deletes: true, refused: true, rights: leastRights + " +eval +xadd"},
 		"no EVAL":         {proxied: true, deletes: true, refused: true, rights: "+@all -eval"},
@@ -269,6 +271,7 @@ func TestWorkerBehindAProxyNeedsTheRightsToCompare(t *testing.T) {
 		"both":            {proxied: true, deletes: true, rights: comparingRights},
 		"without Delete":  {proxied: true, rights: leastRights},
 		"direct":          {deletes: true, rights: leastRights},
+		"direct, named":   {deletes: true, rights: leastRights, consumer: "me"}, // it has not connected before its first step
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -281,7 +284,8 @@ func TestWorkerBehindAProxyNeedsTheRightsToCompare(t *testing.T) {
 			defer stop()
 			ran := make(chan struct{}, 5)
 			worker := redis.StreamWorker{
-				Client: w.client(t, tc.proxied, tc.rights), Options: redis.StreamOptions{Stream: "jobs", Group: "g"}, Delete: tc.deletes, Parallel: 5,
+				Client: w.client(t, tc.proxied, tc.rights), Options: redis.StreamOptions{Stream: "jobs", Group: "g", Name: tc.consumer},
+				Delete: tc.deletes, Parallel: 5,
 				Handle: func(context.Context, *redis.Job) error {
 					ran <- struct{}{}
 					if len(ran) == cap(ran) {
