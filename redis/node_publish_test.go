@@ -190,3 +190,17 @@ func TestAClosedConnAndOnConnectMakeNoPublisher(t *testing.T) {
 		require.Zero(t, e.polls.Load())
 	})
 }
+
+func TestALentPublisherStaysOnItsPrimary(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e, c := newEndpoint(t, redis.Options{})
+		require.NoError(t, c.Set(t.Context(), "k", "v"))
+		conn, err := c.Lend(t.Context())
+		require.NoError(t, err)
+		defer conn.Close()
+
+		eachSecond(10, func() { require.NoError(t, conn.Do(t.Context(), redis.Publish("c", "m"))) })
+		require.EqualValues(t, 10, e.heard.Load())
+		require.Equal(t, 2, e.Conns())
+	})
+}
