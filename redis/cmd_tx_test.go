@@ -11,6 +11,7 @@ import (
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
 func TestTransactionEncodesAsOneMultiFrameCommand(t *testing.T) {
@@ -244,4 +245,14 @@ func TestShortcutForExecutedTxChangesNoResult(t *testing.T) {
 			require.Equal(t, decode(before+exec, true), decode(before+exec, false), "%q", before+exec)
 		}
 	}
+}
+
+func TestAClientRefusesAnEmptyTransaction(t *testing.T) {
+	t.Parallel()
+	c := connect(t, Options{Addr: start(t, testserver.RedisOptions{}).Addr()})
+	_, empty := NewTx().AppendRequest(nil)
+
+	err := c.Do(bg, NewTx())
+	require.ErrorContains(t, err, empty.Error())
+	requireFate(t, fdengine.NotSent, err)
 }

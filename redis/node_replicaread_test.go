@@ -228,3 +228,24 @@ func TestReplicaMaxStale(t *testing.T) {
 		require.ErrorContains(t, Options{Addr: "host:1", ReplicaReads: true, ReplicaMaxStale: -1}.Validate(), "ReplicaMaxStale")
 	})
 }
+
+func TestAPanicOfMapIsLoggedAndReadsGoToThePrimary(t *testing.T) {
+	var log lockedBuffer
+	var broken atomic.Bool
+	o := logTo(&log)
+	o.Map = func(addr string) string {
+		if broken.Load() {
+			panic("no such address")
+		}
+		return addr
+	}
+	withScriptedPair(t, o, func(t *testing.T, p *scriptedPair) {
+		broken.Store(true)
+		time.Sleep(2 * replicaCheckEvery)
+		require.Contains(t, log.text(), `level=ERROR msg="user code failed"`)
+
+		server, err := p.Get(bg, "k")
+		require.NoError(t, err)
+		require.Equal(t, "primary", server)
+	})
+}
