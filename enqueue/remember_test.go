@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"regexp"
 	"strconv"
 	"strings"
 	"sync"
@@ -227,8 +228,7 @@ func TestEachMarkerOfABatchExpiresWhetherOrNotTheUserMayCopy(t *testing.T) {
 				require.Equal(t, i%2 == 0, <-errs != nil, i)
 			}
 
-			mayAsk := r.do("EVAL", "return pcall(function() return assert(redis.acl_check_cmd) end) and 1 or 0", "0") == int64(1)
-			require.Equal(t, mayAsk && right == "+copy", strings.Contains(r.do("INFO", "commandstats").(string), "cmdstat_copy:"))
+			require.Equal(t, r.scriptsMayAskTheACL() && right == "+copy", strings.Contains(r.do("INFO", "commandstats").(string), "cmdstat_copy:"))
 		}
 
 		require.Len(t, r.ids(), 20)
@@ -238,6 +238,73 @@ func TestEachMarkerOfABatchExpiresWhetherOrNotTheUserMayCopy(t *testing.T) {
 		}
 		require.Empty(t, r.do("ACL", "LOG"))
 	})
+}
+
+// enqueueTogether holds up the server while it enqueues jobs, so that they share batches, and returns their errors.
+func (r *rig) enqueueTogether(p *enqueue.Producer, jobs []enqueue.Job) (errs []error) {
+	results := make(chan error, len(jobs))
+	r.do("CLIENT", "PAUSE", "600000", "WRITE")
+	for _, job := range jobs {
+		require.NoError(r.t, p.EnqueueAsync(bg, job, func(_ string, err error) { results <- err }))
+	}
+	r.do("CLIENT", "UNPAUSE")
+	for range jobs {
+		errs = append(errs, <-results)
+	}
+	return errs
+}
+
+// commandStat returns a field of a command's line in INFO commandstats, or 0 if it has none.
+func (r *rig) commandStat(command, field string) int {
+	match := regexp.MustCompile(`cmdstat_` + command + `:.*\b` + field + `=(\d+)`).FindStringSubmatch(r.do("INFO", "commandstats").(string))
+	if match == nil {
+		return 0
+	}
+	n, err := strconv.Atoi(match[1])
+	require.NoError(r.t, err)
+	return n
+}
+
+func (r *rig) scriptsMayAskTheACL() bool {
+	return r.do("EVAL", "return pcall(function() return assert(redis.acl_check_cmd) end) and 1 or 0", "0") == int64(1)
+}
+
+func TestARepeatInsideABatchCausesNoErrorOnTheServer(t *testing.T) {
+	r := newRig(t, sidekiq)
+	var jobs []enqueue.Job
+	for i := range 40 {
+		jobs = append(jobs, enqueue.Job{Task: "t", ID: "id" + strconv.Itoa(i/4)})
+	}
+
+	for i, err := range r.enqueueTogether(r.remembering(redis.ProducerOptions{Lanes: 1}), jobs) {
+		require.Equal(t, i%4 != 0, errors.Is(err, enqueue.ErrExists), i)
+	}
+	require.Len(t, r.ids(), 10)
+	require.Zero(t, r.commandStat("copy", "failed_calls"))
+}
+
+func TestABatchCopiesItsMarkersUntilTheACLRefusesOne(t *testing.T) {
+	r := newRig(t, sidekiq)
+	if !r.scriptsMayAskTheACL() {
+		t.Skip("the server has no redis.acl_check_cmd")
+	}
+	r.do("ACL", "SETUSER", "app", "-copy", "(+copy ~queue:mail*)")
+	p := r.remembering(redis.ProducerOptions{Lanes: 1})
+	load := func(queues ...string) {
+		var jobs []enqueue.Job
+		for i := range 60 {
+			jobs = append(jobs, enqueue.Job{Task: "t", ID: strconv.Itoa(len(queues)) + "-" + strconv.Itoa(i), Queue: queues[i%len(queues)]})
+		}
+		require.NoError(t, errors.Join(r.enqueueTogether(p, jobs)...))
+	}
+
+	load("mail")
+	require.Less(t, r.commandStat("set", "calls"), 60)
+
+	before := p.Stats().Batches
+	load("mail", "mail", "sms")
+	require.LessOrEqual(t, r.commandStat("copy", "rejected_calls"), int(p.Stats().Batches-before))
+	require.Len(t, r.markers(), 120)
 }
 
 func TestARepeatSucceedsOnlyOnceItsJobIsConfirmed(t *testing.T) {

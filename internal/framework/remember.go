@@ -38,7 +38,8 @@ func (q *Queue) Marker(id string) string {
 // function, as they share the tables KEYS and ARGV.
 //
 // COPY makes a marker faster than SET does. So the marker of the batch's first stored job is the model for the
-// later ones, if the server says that the user may copy it. SET decides whenever COPY has made none.
+// later ones, if the server says that the user may copy it. SET decides whenever COPY has made none. An ACL
+// selector can still deny another marker, and each denial is logged, so the batch copies nothing after an error.
 func remember(source string, d time.Duration) string {
 	return `local store = BATCH.store
 if not store then
@@ -49,8 +50,11 @@ BATCH.store = store
 end
 if mode ~= '1' then return store(mode) end
 local marker, model = KEYS[#KEYS], BATCH.model
-local copied = model and redis.pcall('COPY', model, marker) == 1
-if not copied and not redis.call('SET', marker, '1', 'NX', 'PX', '` + strconv.FormatInt(d.Milliseconds(), 10) + `') then return 0 end
+local copied = model and model ~= marker and redis.pcall('COPY', model, marker)
+if copied ~= 1 then
+ if type(copied) == 'table' then BATCH.model = false end
+ if not redis.call('SET', marker, '1', 'NX', 'PX', '` + strconv.FormatInt(d.Milliseconds(), 10) + `') then return 0 end
+end
 local ok, result = pcall(store, mode)
 if ok and not result then
  if model == nil then
