@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"os"
 	"regexp"
 	"strconv"
 	"strings"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/fdengine/fullduplex/enqueue"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testrig/services"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/redis"
 )
@@ -137,6 +139,25 @@ func TestAJobThatIsNotStoredLeavesNoMarker(t *testing.T) {
 		r.add(p, job)
 		require.Equal(t, []string{"a"}, r.ids())
 	})
+}
+
+func TestTheRepeatOfAFailedJobIsNotKnownOnKvrocks(t *testing.T) {
+	if os.Getenv("FULLDUPLEX_KVROCKS") == "" {
+		t.Skip("FULLDUPLEX_KVROCKS is not set")
+	}
+	t.Parallel()
+	server := services.Kvrocks(t)
+	server.Ask("SET", sidekiq.list, "a string")
+	r := &rig{t: t}
+	p := r.own(sidekiq.make(connect(t, redis.Options{Addr: server.Addr}), "mail", time.Hour, redis.ProducerOptions{}))
+
+	errs := make(chan error, 200)
+	for range cap(errs) {
+		require.NoError(t, p.EnqueueAsync(bg, enqueue.Job{Task: "t", ID: "a"}, func(_ string, err error) { errs <- err }))
+	}
+	for range cap(errs) {
+		require.ErrorContains(t, <-errs, "WRONGTYPE")
+	}
 }
 
 func TestARememberedBatchKeepsTheOrderOfEachQueue(t *testing.T) {

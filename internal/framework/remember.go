@@ -34,8 +34,9 @@ func (q *Queue) Marker(id string) string {
 }
 
 // remember wraps the source of a script that stores a job. The marker is the last of KEYS. It is removed
-// again unless the job is stored, with a command that every producer may use. The jobs of a batch share one
-// function, as they share the tables KEYS and ARGV.
+// again unless the job is stored, with a command that every producer may use. That TTL is negative, because
+// Kvrocks keeps a key with a TTL of 0 for the rest of the millisecond. The jobs of a batch share one function, as
+// they share the tables KEYS and ARGV.
 //
 // COPY makes a marker faster than SET does. So the marker of the batch's first stored job is the model for the
 // later ones, if the server says that the user may copy it. SET decides whenever COPY has made none. An ACL
@@ -63,7 +64,7 @@ if ok and not result then
  end
  return
 end
-if not ok or result == 0 or type(result) == 'table' then redis.call('PEXPIRE', marker, 0) end
+if not ok or result == 0 or type(result) == 'table' then redis.call('PEXPIRE', marker, -1) end
 if not ok then error(result, 0) end
 return result`
 }
