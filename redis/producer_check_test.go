@@ -245,7 +245,9 @@ func TestClientShutdownWaitsForTheJobsOfAClosedProducer(t *testing.T) {
 
 	ctx, cancel := context.WithTimeout(bg, 50*time.Millisecond)
 	defer cancel()
-	require.ErrorIs(t, second(r.client.Shutdown(ctx)), context.DeadlineExceeded)
+	report, err := r.client.Shutdown(ctx)
+	require.ErrorIs(t, err, context.DeadlineExceeded)
+	require.Zero(t, report, "Close has ended those jobs")
 }
 
 func TestAPanicInACallbackIsLogged(t *testing.T) {
