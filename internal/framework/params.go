@@ -131,7 +131,7 @@ func (p *Params) seconds(name string) time.Duration {
 	}
 	d, err := time.ParseDuration(value)
 	if err != nil || d <= 0 || d > maxTimeout {
-		p.Faultf("%s is %q: want a duration with its unit, such as 900s or 15m", name, value)
+		p.Faultf("%s is %q: want a duration with its unit, such as 900s or 15m, and 24h for a day", name, value)
 		return 0
 	}
 	d = (d + time.Second - 1).Truncate(time.Second)
