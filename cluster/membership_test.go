@@ -37,6 +37,52 @@ func TestRefresherIgnoresForeignNode(t *testing.T) {
 	}
 }
 
+// The configured address is not in the topology, so its answer can outvote that of a known replica. Both
+// answers are partial, which keeps the old topology in use.
+func TestRefresherAsksEveryAddressOnlyAfterAPollWithoutAKnownNode(t *testing.T) {
+	withoutIDs := cluster.NewTopology([]cluster.Shard{{Nodes: []cluster.Node{{Addr: "y:1"}}, Slots: []cluster.Range{{Last: 100}}}})
+	const sample, everyAddress = 3, 5
+	for name, tc := range map[string]struct {
+		atSeed  cluster.Topology
+		first   string
+		queries int
+	}{
+		"the known node answers first": {withoutIDs, "b2:1", sample},
+		"the known node answers last":  {withoutIDs, "s:1", sample},
+		"the known node is outvoted":   {topology("y=0-100"), "b2:1", everyAddress},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := &fakeNodes{views: map[string]string{"s:1": fullView}}
+			var split atomic.Bool
+			ask := func(ctx context.Context, addr string) (cluster.Topology, error) {
+				if addr == "s:1" && split.Load() {
+					return tc.atSeed, nil
+				}
+				return n.Ask(ctx, addr)
+			}
+			synctest.Test(t, func(t *testing.T) {
+				r := cluster.NewRefresher(cluster.RefresherOptions{Seeds: []string{"s:1"}, Ask: ask})
+				defer r.Close()
+				_, err := r.Wait(t.Context())
+				require.NoError(t, err)
+
+				split.Store(true)
+				n.set(map[string]string{"a2:1": "x,b2=0-100", "b2:1": "x,b2=0-100"})
+				r.Refresh(tc.first)
+				time.Sleep(500 * time.Millisecond) // one poll, but not its retry
+				require.Equal(t, topology(fullView), r.Topology())
+
+				split.Store(false)
+				n.set(sameView(fullView, ""))
+				_, err = r.Wait(t.Context())
+				require.NoError(t, err)
+				synctest.Wait()
+				require.Len(t, n.seen(), tc.queries)
+			})
+		})
+	}
+}
+
 // A Sentinel of another deployment is ignored even if its epoch is higher. Many deployments use the
 // same master name, and their epochs are unrelated.
 func TestSentinelIgnoresForeignDeployment(t *testing.T) {
