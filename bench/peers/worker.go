@@ -38,7 +38,7 @@ func runWorker(task, who, addr, spinsText string) error {
 			return answer(os.Stdin, os.Stdout, func(time.Duration) (outage, error) { return measureOutage(c, addr, spins) })
 		}
 	}
-	for _, l := range slices.Concat(singleServerLoads, wide, clusterLoads) {
+	for _, l := range slices.Concat(singleServerLoads, wide, frameworkSweep, clusterLoads) {
 		for _, c := range l.contenders {
 			if l.name == task && c.name == who {
 				return runContender(os.Stdin, os.Stdout, c, l, addr, spins)
