@@ -14,8 +14,7 @@ const evictionCheckEvery = 2 * time.Second
 // evictionCheck returns what is asked by the request of d whose jobs follow the position start. Only the
 // first part of a batch asks, so that a refusal covers all its jobs.
 func (s *sender) evictionCheck(d *delivery, start uint64, now time.Time) lane.Eviction {
-	last := s.evictionChecked.Load()
-	recent := d.batch != nil && last != nil && now.Sub(*last) < evictionCheckEvery
+	recent := d.batch != nil && s.checkedRecently(now)
 	switch skip := s.options.AllowEviction || recent || start != d.number-uint64(d.content.Jobs); {
 	case skip && s.volatile.Load():
 		return lane.SkipVolatile
@@ -25,6 +24,24 @@ func (s *sender) evictionCheck(d *delivery, start uint64, now time.Time) lane.Ev
 		return lane.KeepsAll
 	}
 	return lane.KeepsQueue
+}
+
+// checkedRecently reports whether a recent request has found that the server keeps the queue. Another producer's
+// counts too if the server evicts nothing, or else a client with many producers would ask in most of its batches.
+func (s *sender) checkedRecently(now time.Time) bool {
+	isRecent := func(at *time.Time) bool { return at != nil && now.Sub(*at) < evictionCheckEvery }
+	return isRecent(s.evictionChecked.Load()) || !s.volatile.Load() && isRecent(s.client.backend.primaryOf(s.key).keptAll.Load())
+}
+
+// noteEvictionCheck records that c has found the queue safe. That says nothing of other queues after the fast form,
+// whose reply lacks the policy, or behind a proxy, which may keep them on other servers.
+func (s *sender) noteEvictionCheck(c *batchCmd, volatile bool) {
+	sent := c.sent
+	s.volatile.Store(volatile)
+	s.evictionChecked.Store(&sent)
+	if !volatile && !c.Fast && s.client.dial.Handshake.Peer.Direct() {
+		s.client.backend.primaryOf(s.key).keptAll.Store(&sent)
+	}
 }
 
 // evictionRefusal returns the error for a script's reply that refuses an evictable queue, or else nil.

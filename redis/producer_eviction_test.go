@@ -17,6 +17,38 @@ func (r *producerRig) setPolicy(maxmemory, policy string) {
 	r.do("CONFIG", "SET", "maxmemory-policy", policy)
 }
 
+func (r *producerRig) forgetEvictionCheck() {
+	r.sender.evictionChecked.Store(nil)
+	r.sender.client.backend.primaryOf(r.sender.key).keptAll.Store(nil)
+}
+
+func TestProducersShareTheCheckOnlyOfAServerThatEvictsNothing(t *testing.T) {
+	eachForm(t, func(t *testing.T, r *producerRig) {
+		other, err := NewListProducer(r.client, ProducerOptions{Key: "jobs2", Lanes: 1})
+		require.NoError(t, err)
+		defer func() { _ = other.Close(); <-other.Done() }()
+		asksAfter := func(add func() error) bool {
+			r.forgetEvictionCheck()
+			other.sender.evictionChecked.Store(nil)
+			began := time.Now()
+			require.NoError(t, add())
+			return !other.sender.checkedRecently(began)
+		}
+
+		r.setPolicy("1gb", "noeviction")
+		require.NoError(t, other.Push(bg, "a"))
+		third, err := NewListProducer(r.client, ProducerOptions{Key: "jobs3"})
+		require.NoError(t, err)
+		defer func() { _ = third.Close(); <-third.Done() }()
+		require.False(t, asksAfter(func() error { return third.Push(bg, "a") }))
+
+		r.setPolicy("1gb", "volatile-lru")
+		r.do("EXPIRE", "jobs2", "3600")
+		require.True(t, asksAfter(func() error { return r.add("a") }))
+		require.ErrorContains(t, other.Push(bg, "b"), "PERSIST")
+	})
+}
+
 func TestProducerRefusesAnEvictableQueue(t *testing.T) {
 	eachForm(t, func(t *testing.T, r *producerRig) {
 		for _, c := range []struct {
@@ -79,7 +111,7 @@ func TestAStoredBatchIsNotRefusedForEviction(t *testing.T) {
 	eachForm(t, func(t *testing.T, r *producerRig) {
 		r.setPolicy("1gb", "noeviction")
 		require.NoError(t, r.add("before"))
-		r.sender.evictionChecked.Store(nil)
+		r.forgetEvictionCheck()
 		r.loseNextReply(func() { r.setPolicy("1gb", "allkeys-lru") })
 		require.NoError(t, r.add("resent"))
 		require.ErrorContains(t, r.add("refused"), "AllowEviction", "the reply to a repeat says nothing of the policy")
@@ -105,7 +137,7 @@ func TestEvictionCheckNeedsNoPermission(t *testing.T) {
 func TestAChangeOfPolicySplitsNoBatch(t *testing.T) {
 	eachFormInParts(t, ProducerOptions{}, func(t *testing.T, r *partsRig) {
 		r.setPolicy("1gb", "noeviction")
-		batchhook.Set(r, func() { r.sender.evictionChecked.Store(nil) }) // so that every batch asks
+		batchhook.Set(r, func() { r.forgetEvictionCheck() }) // so that every batch asks
 		errs := r.send(func(part, _ int) partFault {
 			if part == 1 {
 				r.setPolicy("1gb", "allkeys-lru")
