@@ -49,6 +49,24 @@ func TestProducersShareTheCheckOnlyOfAServerThatEvictsNothing(t *testing.T) {
 	})
 }
 
+// After a redirect, the reply is that of another node than the slot's owner.
+func TestProducersOfAClusterShareNoCheck(t *testing.T) {
+	t.Parallel()
+	c, err := NewCluster(Options{Addrs: testserver.StartCluster(t).Addrs()})
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = c.Close(); <-c.Done() })
+	var asks []bool
+	began := time.Now()
+	for _, key := range []string{"{a}busy", "{a}other"} {
+		p, err := NewListProducer(c, ProducerOptions{Key: key})
+		require.NoError(t, err)
+		asks = append(asks, !p.sender.checkedRecently(began))
+		require.NoError(t, p.Push(bg, "a"))
+		require.Zero(t, lostAtShutdown(t, p.Shutdown))
+	}
+	require.Equal(t, []bool{true, true}, asks)
+}
+
 func TestProducerRefusesAnEvictableQueue(t *testing.T) {
 	eachForm(t, func(t *testing.T, r *producerRig) {
 		for _, c := range []struct {
