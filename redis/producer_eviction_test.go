@@ -41,6 +41,9 @@ func TestProducersShareTheCheckOnlyOfAServerThatEvictsNothing(t *testing.T) {
 		require.NoError(t, err)
 		defer func() { _ = third.Close(); <-third.Done() }()
 		require.False(t, asksAfter(func() error { return third.Push(bg, "a") }))
+		other.sender.volatile.Store(true)
+		require.True(t, asksAfter(func() error { third.sender.evictionChecked.Store(nil); return third.Push(bg, "a") }), "it must learn that the policy has changed")
+		other.sender.volatile.Store(false)
 
 		r.setPolicy("1gb", "volatile-lru")
 		r.do("EXPIRE", "jobs2", "3600")
@@ -49,12 +52,25 @@ func TestProducersShareTheCheckOnlyOfAServerThatEvictsNothing(t *testing.T) {
 	})
 }
 
+// A proxy may keep each queue on another server.
+func TestProducersBehindAProxyShareNoCheck(t *testing.T) {
+	t.Parallel()
+	c, err := New(Options{Addr: testserver.StartTwemproxy(t, start(t, testserver.RedisOptions{})).Addr()})
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = c.Close(); <-c.Done() })
+	requireNoSharedCheck(t, c)
+}
+
 // After a redirect, the reply is that of another node than the slot's owner.
 func TestProducersOfAClusterShareNoCheck(t *testing.T) {
 	t.Parallel()
 	c, err := NewCluster(Options{Addrs: testserver.StartCluster(t).Addrs()})
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = c.Close(); <-c.Done() })
+	requireNoSharedCheck(t, c)
+}
+
+func requireNoSharedCheck(t *testing.T, c *Client) {
 	var asks []bool
 	began := time.Now()
 	for _, key := range []string{"{a}busy", "{a}other"} {
