@@ -5,6 +5,7 @@ package main
 import (
 	"bufio"
 	"io"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -14,13 +15,17 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
+var blockedClients = regexp.MustCompile(`\nblocked_clients:\d+`)
+
 // blockedWorker starts a proxy with one client that is blocked in BRPOP.
 func blockedWorker(t *testing.T, s *testserver.Redis, flags ...string) (replies *bufio.Reader, stop func() error) {
 	socket, stop := start(t, s.Addr(), flags...)
 	conn, replies := connect(t, socket)
+	blocked := func() string { return blockedClients.FindString(s.Text("INFO", "clients")) }
+	before := blocked()
 	_, err := io.WriteString(conn, "BRPOP jobs 0\r\n")
 	require.NoError(t, err)
-	require.Eventually(t, func() bool { return strings.Contains(s.Text("INFO", "clients"), "blocked_clients:1\r") }, time.Minute, 10*time.Millisecond)
+	require.Eventually(t, func() bool { return blocked() != before }, time.Minute, 10*time.Millisecond)
 	return replies, stop
 }
 
@@ -47,12 +52,25 @@ func TestStopBesideABusyServerLosesNoJob(t *testing.T) {
 	}
 }
 
+// The end of --drain also cuts the clients, which must not hide the pop. Many proxies give such a race its chance.
 func TestStopFailsIfAPopGetsNoAnswer(t *testing.T) {
 	t.Parallel()
+	const proxies = 40
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	s.Text("ACL", "SETUSER", "default", "-client")
-	_, stop := blockedWorker(t, s, "--drain", "3s")
-	require.ErrorContains(t, stop(), "grant CLIENT UNBLOCK")
+	var stops []func() error
+	for range proxies {
+		_, stop := blockedWorker(t, s, "--drain", "3s")
+		stops = append(stops, stop)
+	}
+
+	results := make(chan error, proxies)
+	for _, stop := range stops {
+		go func() { results <- stop() }()
+	}
+	for range proxies {
+		require.ErrorContains(t, <-results, "grant CLIENT UNBLOCK")
+	}
 }
 
 func TestCommandsOfADepartedClientAreCountedAndLogged(t *testing.T) {
