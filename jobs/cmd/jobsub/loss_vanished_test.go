@@ -110,10 +110,11 @@ func TestVerifyDecidesAfterAVanishedKey(t *testing.T) {
 	flush()
 	stepped(t, args("iii"))
 	s, errs := stepped(t, args("iii|i"), func() {
-		require.Eventually(t, func() bool {
-			return server.Int("EVAL", "local key = redis.call('KEYS', '*:producer:*')[1] "+
-				"return key and tonumber(string.match(redis.call('GET', key), '%d+')) or 0", "0") == 3
-		}, testWait, testPoll)
+		// Beside the key of the jobs with ids there is that of the check, whose count is 0.
+		const counted = `local n = 0
+for _, key in ipairs(redis.call('KEYS', '*:producer:*')) do n = n + string.match(redis.call('GET', key), '%d+') end
+return n`
+		require.Eventually(t, func() bool { return server.Int("EVAL", counted, "0") == 3 }, testWait, testPoll)
 		flush()
 	})
 	require.EqualValues(t, 3, s.Verify.Before, errs)
