@@ -1,6 +1,7 @@
 package enqueue_test
 
 import (
+	"context"
 	"math"
 	"testing"
 	"time"
@@ -8,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/enqueue"
+	"github.com/fdengine/fullduplex/redis"
 )
 
 func TestAsynqStoresAProtobufMessage(t *testing.T) {
@@ -40,4 +42,11 @@ func TestAsynqRetentionIsInTheMessage(t *testing.T) {
 func TestAsynqRefusesARetentionBeyond68Years(t *testing.T) {
 	r := newRig(t, asynq)
 	requireFieldError(t, "Retention", second(enqueue.NewAsynq(r.client, enqueue.AsynqOptions{Retention: math.MaxInt64})))
+}
+
+func TestAsynqQueuesTheIDWhateverAnInterceptorMakesOfTheKeys(t *testing.T) {
+	r := newRig(t, asynq)
+	c := r.client.WithInterceptors(redis.Interceptor{Key: func(_ context.Context, key string) string { return key + ":test" }})
+	r.add(r.own(r.open(c, "mail", redis.ProducerOptions{})), enqueue.Job{Task: "t", ID: "order-12345"})
+	require.Equal(t, []string{"order-12345"}, r.texts("LRANGE", "asynq:{mail}:pending:test", "0", "-1"))
 }
