@@ -3,7 +3,7 @@ module github.com/fdengine/fullduplex/bench/queues
 go 1.26.0
 
 require (
-	github.com/fdengine/fullduplex v0.0.0-20270105173652-f459e0e85463
+	github.com/fdengine/fullduplex v0.0.0-20270105174621-15dbb8b449a7
 	github.com/fdengine/fullduplex/jobs v0.0.0
 	github.com/nats-io/nats.go v1.56.0
 	github.com/stretchr/testify v1.12.1
