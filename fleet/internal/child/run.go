@@ -100,7 +100,7 @@ func (s *Streams) Run(c *exec.Cmd, startup time.Duration, signals <-chan os.Sign
 	p.guard.release()
 	p.ended.Store(true)
 	err = l.end()
-	s.stdout = string(l.stdoutTail)
+	s.stdout = l.stdoutTail
 
 	r := Result{Code: c.ProcessState.ExitCode(), TimedOut: timedOut, Interrupted: p.interrupted.Load(), Stderr: l.stderrTail}
 	if w, _ := c.ProcessState.Sys().(syscall.WaitStatus); w.Signaled() {
@@ -115,7 +115,7 @@ func (s *Streams) Run(c *exec.Cmd, startup time.Duration, signals <-chan os.Sign
 }
 
 // Stdout returns the last 4,096 bytes that the latest program wrote to standard output.
-func (s *Streams) Stdout() []byte { return []byte(s.stdout) }
+func (s *Streams) Stdout() []byte { return s.stdout }
 
 // wait forwards signals and enforces the startup timeout until the program exits. It reports
 // whether that timeout expired.

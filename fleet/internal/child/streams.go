@@ -28,10 +28,8 @@ type Streams struct {
 	start       int64  // offset at which each program starts reading, if standard input is seekable; otherwise -1
 	input       *input // shared reader of standard input; nil if programs read it directly
 
-	// stdout holds the last 4,096 bytes of the latest program's standard output. It is a string
-	// because a slice field would keep Streams from being compared with ==.
-	stdout string
-	held   *Held // for the next program; see Hold
+	stdout []byte // the last 4,096 bytes of the latest program's standard output
+	held   *Held  // for the next program; see Hold
 }
 
 // NewStreams returns Streams for the given files, usually os.Stdin, os.Stdout and os.Stderr. From
