@@ -8,14 +8,14 @@ import (
 	"strings"
 	"time"
 
+	"github.com/fdengine/fullduplex/internal/ctxtime"
 	"github.com/fdengine/fullduplex/jobs"
 	"github.com/fdengine/fullduplex/jobs/internal/jobdtest"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
 
 // controls is the part of the test load that snoozes jobs, stops workers so that they return their
-// unfinished jobs to the queue, sets queue limits and calls Replace. It starts while the cluster
-// has mixed versions, and accepts UNSUPPORTED only until the upgrade is complete.
+// unfinished jobs to the queue, sets queue limits and calls Replace.
 type controls struct {
 	*load
 	cancel                context.CancelFunc // aborts all requests
@@ -41,7 +41,7 @@ func repeat(ctx context.Context, pause time.Duration, steps ...step) (stop func(
 	for _, step := range steps {
 		go func() {
 			var err error
-			for ; err == nil && stopping.Err() == nil; jobdtest.Sleep(stopping, pause) {
+			for ; err == nil && stopping.Err() == nil; ctxtime.Sleep(stopping, pause) {
 				err = step(ctx, stopping)
 			}
 			results <- err
@@ -69,7 +69,7 @@ func (c *controls) submitBurst(ctx, stopping context.Context) error {
 			return err
 		}
 	}
-	jobdtest.Sleep(stopping, 5*time.Second)
+	ctxtime.Sleep(stopping, 5*time.Second)
 	return nil
 }
 
@@ -103,13 +103,11 @@ func (c *controls) work(_, stopping context.Context) error {
 
 // watchLimits sets the limits, checks them until the load stops, and removes them.
 func (c *controls) watchLimits(ctx, stopping context.Context) error {
-	client, upgraded := c.cluster.Client, c.oneTry.Load()
-	if err := client.SetLimits(ctx, limitedQueue, limits); errors.Is(err, jobs.ErrUnsupported) && !upgraded {
-		return nil
-	} else if err != nil {
+	client := c.cluster.Client
+	if err := client.SetLimits(ctx, limitedQueue, limits); err != nil {
 		return fmt.Errorf("setting limits: %w", err)
 	}
-	for jobdtest.Sleep(stopping, 100*time.Millisecond) {
+	for ctxtime.Sleep(stopping, 100*time.Millisecond) {
 		stats, err := client.Stats(ctx)
 		if err != nil {
 			return err
@@ -127,7 +125,7 @@ func (c *controls) watchLimits(ctx, stopping context.Context) error {
 // which snoozes until a child job has run, and then submits that child. The parents alone would
 // keep the only worker busy. The leases never expire, so a parent reruns only after a snooze.
 func (c *controls) poll(ctx, stopping context.Context) error {
-	if !jobdtest.Sleep(stopping, 500*time.Millisecond) || !c.oneTry.Load() { // wait for the upgrade, since earlier versions starve the child job
+	if !ctxtime.Sleep(stopping, 500*time.Millisecond) {
 		return nil
 	}
 	client := c.cluster.Client
@@ -141,7 +139,7 @@ func (c *controls) poll(ctx, stopping context.Context) error {
 			return err
 		}
 	}
-	for left > 0 && jobdtest.Sleep(ctx, 20*time.Millisecond) {
+	for left > 0 && ctxtime.Sleep(ctx, 20*time.Millisecond) {
 		leased, err := client.Lease(ctx, wire.Lease{Queue: pollingQueue, Count: 1, For: wire.MaxLease})
 		if err != nil {
 			return err
@@ -170,7 +168,7 @@ func (c *controls) poll(ctx, stopping context.Context) error {
 // replace submits three successive generations of a new job id with Replace. After each generation
 // has finished, it repeats all Replace requests so far, which must change nothing.
 func (c *controls) replace(ctx, stopping context.Context) error {
-	id, upgraded := fmt.Sprint(replaceQueue, "-", c.serial.Add(1)), c.oneTry.Load()
+	id := fmt.Sprint(replaceQueue, "-", c.serial.Add(1))
 	c.ledger.sendReplaceable(id)
 	send := func(generation int) error {
 		job := wire.Job{ID: id, Queue: replaceQueue, Payload: fmt.Append(nil, generation)}
@@ -181,7 +179,7 @@ func (c *controls) replace(ctx, stopping context.Context) error {
 		return err
 	}
 	var previous *wire.Record
-	for generation := 0; generation < 3 && jobdtest.Sleep(stopping, 200*time.Millisecond); generation++ {
+	for generation := 0; generation < 3 && ctxtime.Sleep(stopping, 200*time.Millisecond); generation++ {
 		err := send(generation)
 		if err == nil {
 			previous, err = c.endReplacement(ctx, id, generation, previous)
@@ -189,7 +187,7 @@ func (c *controls) replace(ctx, stopping context.Context) error {
 		for earlier := 0; earlier <= generation && err == nil; earlier++ {
 			err = send(earlier)
 		}
-		if errors.Is(err, jobs.ErrUnsupported) && !upgraded && generation == 0 || errors.Is(err, jobs.ErrExpired) {
+		if errors.Is(err, jobs.ErrExpired) {
 			return nil
 		} else if err != nil {
 			return fmt.Errorf("replacement %d of %s: %w", generation, id, err)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/fdengine/fullduplex/internal/ctxtime"
 	"github.com/fdengine/fullduplex/jobs/internal/jobdtest"
 )
 
@@ -37,7 +38,7 @@ func (r *run) expireCertificate(ctx context.Context, f fault) error {
 	if err := issue(certificateLife); err != nil {
 		return err
 	}
-	jobdtest.Sleep(ctx, certificateLife)
+	ctxtime.Sleep(ctx, certificateLife)
 	if err := n.Process().AwaitOutput(ctx, "this node's certificate is invalid"); err != nil {
 		return err
 	}

@@ -5,6 +5,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/fdengine/fullduplex/internal/ctxtime"
 	"github.com/fdengine/fullduplex/jobs/internal/jobdtest"
 )
 
@@ -44,7 +45,7 @@ func (r *run) jumpClock(ctx context.Context, f fault) error {
 	if err := r.setClock(f, n, pick(f, []time.Duration{jump, -jump})); err != nil {
 		return err
 	}
-	jobdtest.Sleep(ctx, f.duration)
+	ctxtime.Sleep(ctx, f.duration)
 	return r.setClock(f, n, 0)
 }
 

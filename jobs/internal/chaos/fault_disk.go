@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/fdengine/fullduplex/internal/ctxtime"
 	"github.com/fdengine/fullduplex/jobs/internal/jobdtest"
 )
 
@@ -110,6 +111,6 @@ func (r *run) staleMajority(ctx context.Context, f fault) error {
 	if err := errors.Join(r.start(ctx, stale...), r.replaceDisk(ctx, wiped)); err != nil {
 		return err
 	}
-	jobdtest.Sleep(ctx, 10*jobdtest.Failover) // time for several elections
+	ctxtime.Sleep(ctx, 10*jobdtest.Failover) // time for several elections
 	return r.start(ctx, intact...)
 }

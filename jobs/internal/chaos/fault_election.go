@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/fdengine/fullduplex/internal/ctxtime"
 	"github.com/fdengine/fullduplex/jobs/internal/chaos/faultdisk"
 	"github.com/fdengine/fullduplex/jobs/internal/jobdtest"
 )
@@ -38,7 +39,7 @@ func cutElection(syncs int) kind {
 		}
 		leader.Process().Kill()
 
-		jobdtest.Sleep(ctx, jobdtest.Failover/5) // let appends finish, so that their syncs are not counted
+		ctxtime.Sleep(ctx, jobdtest.Failover/5) // let appends finish, so that their syncs are not counted
 		if err := armDiskFault(voter, faultdisk.Order{Effect: faultdisk.PowerCut, Suffix: ".log", Skip: syncs}); err != nil {
 			return err
 		}
@@ -59,7 +60,7 @@ func (r *run) electWithout(ctx context.Context, winner, absent *jobdtest.Node, f
 			return nil
 		}
 		err := winner.Campaign(ctx)
-		jobdtest.Sleep(ctx, jobdtest.Failover/2)
+		ctxtime.Sleep(ctx, jobdtest.Failover/2)
 		return errors.Join(err, winner.CheckMetric("jobd_primary", 1))
 	}); err != nil {
 		return err
@@ -81,6 +82,6 @@ func (r *run) campaignFirst(ctx context.Context, candidate, voter *jobdtest.Node
 	if err := candidate.Campaign(ctx); err != nil {
 		return fmt.Errorf("%s: %w", candidate, err)
 	}
-	jobdtest.Sleep(ctx, 2*jobdtest.Failover)
+	ctxtime.Sleep(ctx, 2*jobdtest.Failover)
 	return nil
 }

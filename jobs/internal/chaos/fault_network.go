@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/fdengine/fullduplex/internal/ctxtime"
 	"github.com/fdengine/fullduplex/jobs/internal/jobdtest"
 )
 
@@ -56,7 +57,7 @@ func (r *run) throttleLinks(ctx context.Context, f fault) error {
 	n, rate := r.targets(ctx, f)[0], 50_000+f.rand.IntN(950_000)
 	r.log.Printf("%s: %s bytes/s=%d", f.name, n, rate)
 	defer r.cluster.Network.Throttle(peersOf(n), rate)()
-	jobdtest.Sleep(ctx, 2*f.duration)
+	ctxtime.Sleep(ctx, 2*f.duration)
 	return ctx.Err()
 }
 
@@ -65,7 +66,7 @@ func (r *run) loseLargePackets(ctx context.Context, f fault) error {
 	n := r.targets(ctx, f)[0]
 	r.log.Printf("%s: %s", f.name, n)
 	defer r.cluster.Network.HoldLarge(peersOf(n))()
-	jobdtest.Sleep(ctx, 2*f.duration)
+	ctxtime.Sleep(ctx, 2*f.duration)
 	return ctx.Err()
 }
 
@@ -94,7 +95,7 @@ func (r *run) cutConnections(ctx context.Context, f fault) error {
 	const times = 4
 	for range times {
 		r.cluster.Network.Cut(func(jobdtest.Flow) bool { return true })
-		jobdtest.Sleep(ctx, f.duration/times)
+		ctxtime.Sleep(ctx, f.duration/times)
 	}
 	return ctx.Err()
 }
@@ -104,7 +105,7 @@ func (r *run) cutConnections(ctx context.Context, f fault) error {
 func (r *run) hold(ctx context.Context, f fault, discard bool, match jobdtest.Filter) error {
 	release := r.cluster.Network.Hold(match)
 	defer release()
-	jobdtest.Sleep(ctx, f.duration)
+	ctxtime.Sleep(ctx, f.duration)
 	if discard {
 		r.cluster.Network.Cut(match)
 	}

@@ -4,13 +4,14 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/fdengine/fullduplex/internal/ctxtime"
 	"github.com/fdengine/fullduplex/jobs/internal/jobdtest"
 )
 
 func (r *run) killNode(ctx context.Context, f fault) error {
 	return r.withNode(ctx, f, anyNode, func(n *jobdtest.Node) error {
 		n.Process().Kill()
-		jobdtest.Sleep(ctx, f.duration)
+		ctxtime.Sleep(ctx, f.duration)
 		return r.start(ctx, n)
 	})
 }
@@ -20,7 +21,7 @@ func (r *run) terminateNode(ctx context.Context, f fault) error {
 		if err := n.Process().Terminate(ctx); err != nil {
 			return err
 		}
-		jobdtest.Sleep(ctx, f.duration)
+		ctxtime.Sleep(ctx, f.duration)
 		return r.start(ctx, n)
 	})
 }
@@ -33,7 +34,7 @@ func pause(ctx context.Context, f fault, p jobdtest.Process) error {
 	if err := p.Pause(); err != nil {
 		return err
 	}
-	jobdtest.Sleep(ctx, f.duration)
+	ctxtime.Sleep(ctx, f.duration)
 	return p.Resume()
 }
 
@@ -53,7 +54,7 @@ func (r *run) killAll(ctx context.Context, f fault) error {
 	nodes := r.targets(ctx, f)
 	r.log.Printf("%s: %v", f.name, nodes)
 	kill(nodes)
-	jobdtest.Sleep(ctx, f.duration)
+	ctxtime.Sleep(ctx, f.duration)
 	return r.start(ctx, nodes...)
 }
 
@@ -77,7 +78,7 @@ func (r *run) stopWorker(ctx context.Context, f fault) error {
 func (r *run) killWorker(ctx context.Context, f fault) error {
 	return r.withWorker(f, r.workers.retry, func(w *worker) error {
 		w.process.Kill()
-		jobdtest.Sleep(ctx, f.duration)
+		ctxtime.Sleep(ctx, f.duration)
 		return w.start(ctx)
 	})
 }

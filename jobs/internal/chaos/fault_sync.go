@@ -7,6 +7,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/fdengine/fullduplex/internal/ctxtime"
 	"github.com/fdengine/fullduplex/jobs/internal/chaos/faultdisk"
 	"github.com/fdengine/fullduplex/jobs/internal/jobdtest"
 )
@@ -39,7 +40,7 @@ func disarmDiskFault(n *jobdtest.Node) (executed bool) {
 // awaitEffect waits until n exits or timeout passes, then disarms the disk fault and reports
 // whether it was triggered. The timeout is needed because a node without a leader does not sync.
 func awaitEffect(ctx context.Context, n *jobdtest.Node, timeout time.Duration) (executed bool) {
-	for end := time.Now().Add(timeout); n.Process().Running() && time.Now().Before(end) && jobdtest.Sleep(ctx, 10*time.Millisecond); {
+	for end := time.Now().Add(timeout); n.Process().Running() && time.Now().Before(end) && ctxtime.Sleep(ctx, 10*time.Millisecond); {
 	}
 	return disarmDiskFault(n)
 }
@@ -50,7 +51,7 @@ func (r *run) stallSyncs(ctx context.Context, f fault) error {
 	return r.withNode(ctx, f, anyNode, func(n *jobdtest.Node) error {
 		defer disarmDiskFault(n)
 		err := armDiskFault(n, faultdisk.Order{Effect: faultdisk.Stall})
-		jobdtest.Sleep(ctx, 2*f.duration)
+		ctxtime.Sleep(ctx, 2*f.duration)
 		return err
 	})
 }
@@ -81,7 +82,7 @@ func (r *run) cutPower(ctx context.Context, f fault) error {
 		if err := r.awaitPowerCut(ctx, f, n, 4*r.gap); err != nil {
 			return err
 		}
-		jobdtest.Sleep(ctx, f.duration/2)
+		ctxtime.Sleep(ctx, f.duration/2)
 		return r.start(ctx, n)
 	})
 }

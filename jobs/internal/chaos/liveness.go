@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/fdengine/fullduplex/internal/ctxtime"
 	"github.com/fdengine/fullduplex/jobs/internal/chaos/faultdisk"
 	"github.com/fdengine/fullduplex/jobs/internal/jobdtest"
 )
@@ -48,7 +49,7 @@ func lasting(name string, ofLeader bool, cause func(*run, *jobdtest.Node) (repai
 		}
 		defer repair()
 		if !ofLeader {
-			jobdtest.Sleep(ctx, 3*jobdtest.Failover) // give the follower time to disrupt the other nodes
+			ctxtime.Sleep(ctx, 3*jobdtest.Failover) // give the follower time to disrupt the other nodes
 		}
 		return r.requireService(ctx)
 	}}

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/fdengine/fullduplex/internal/ctxtime"
 	"github.com/fdengine/fullduplex/jobs"
 	"github.com/fdengine/fullduplex/jobs/internal/jobdtest"
 	"github.com/fdengine/fullduplex/jobs/wire"
@@ -36,7 +37,6 @@ type load struct {
 	cluster *jobdtest.Cluster
 	ledger  *ledger
 	serial  atomic.Int64
-	oneTry  atomic.Bool // set after the upgrade; until then a lost LEASE reply or a snooze may use up a try
 	cancel  context.CancelFunc
 	results []chan error // one for each submitter
 }
@@ -74,7 +74,7 @@ func (q request) job() wire.Job {
 
 func (l *load) newRequest(queue string, size int) request {
 	q := request{id: fmt.Sprint(queue, "-", l.serial.Add(1)), queue: queue, size: size, tries: 100, since: time.Now()}
-	if (queue == onceQueue || queue == limitedQueue) && l.oneTry.Load() {
+	if queue == onceQueue || queue == limitedQueue {
 		q.tries = 1
 	}
 	l.ledger.send(q.job())
@@ -103,7 +103,7 @@ func (l *load) submitter(ctx context.Context, queue string) error {
 		size = largePayload
 	}
 	var sent []request
-	for i := 1; jobdtest.Sleep(ctx, rand.N(2*submitInterval)); i++ {
+	for i := 1; ctxtime.Sleep(ctx, rand.N(2*submitInterval)); i++ {
 		var q request
 		if i%8 == 0 {
 			q = sent[rand.IntN(len(sent))]

@@ -62,7 +62,7 @@ func TestEveryScheduleHasEnoughFaultsAndEveryKind(t *testing.T) {
 			counts[f.name]++
 		}
 		require.Equal(t, minMembers, counts[upgrade.name])
-		for _, k := range slices.Concat(basicKinds, version2Kinds, lastingKinds, []kind{staleMajority, killAll, cutElection(0)}) {
+		for _, k := range slices.Concat(basicKinds, laterKinds, lastingKinds, []kind{staleMajority, killAll, cutElection(0)}) {
 			require.Positive(t, counts[k.name], k.name)
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/fdengine/fullduplex/internal/ctxtime"
 	"github.com/fdengine/fullduplex/jobs/internal/jobdtest"
 	"github.com/fdengine/fullduplex/jobs/internal/rules"
 	"github.com/fdengine/fullduplex/jobs/wire"
@@ -131,7 +132,6 @@ func (r *run) runRounds(ctx context.Context, rounds []round) error {
 		if err := r.awaitHealthy(ctx); err != nil {
 			return fmt.Errorf("the healed cluster did not recover: %w", err)
 		}
-		r.load.oneTry.Store(true)
 		fmt.Fprintf(r.out, "round %d of %d after %v: faults=%d acked=%d members=%d slowest_resume=%v\n",
 			i+1, len(rounds), time.Since(began).Round(time.Second), r.injected.Load(), v.acked, len(r.roster.members()),
 			r.slowestResume.Round(100*time.Millisecond))
@@ -146,7 +146,7 @@ func (r *run) runRound(ctx context.Context, faults round) error {
 	defer cancel(nil)
 	var wg sync.WaitGroup
 	for _, f := range faults {
-		if !jobdtest.Sleep(ctx, f.delay) {
+		if !ctxtime.Sleep(ctx, f.delay) {
 			break
 		}
 		wg.Go(func() {

@@ -15,7 +15,7 @@ type kind struct {
 }
 
 var (
-	// basicKinds are the faults that the previous release also tolerates.
+	// basicKinds are the faults that also occur during the upgrade.
 	basicKinds = []kind{
 		{"kill", (*run).killNode},
 		{"pause", (*run).pauseNode},
@@ -29,8 +29,8 @@ var (
 		{"kill worker", (*run).killWorker},
 		{"pause worker", (*run).pauseWorker},
 	}
-	// version2Kinds need a cluster without nodes of the previous release.
-	version2Kinds = []kind{
+	// laterKinds come after it, because several need the overlay, which only the jobd under test has.
+	laterKinds = []kind{
 		{"terminate", (*run).terminateNode},
 		{"wipe disk", (*run).wipeDisk},
 		{"damage disk", (*run).damageDisk},
@@ -105,7 +105,7 @@ func schedule(o options, mixed bool) (rounds []round) {
 			add(staleMajority)
 			add(killAll)
 		}
-		add(shuffled(basicKinds, version2Kinds)...)
+		add(shuffled(basicKinds, laterKinds)...)
 	}
 	return rounds
 }

@@ -19,6 +19,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/ctxtime"
 	"github.com/fdengine/fullduplex/jobs"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
@@ -79,13 +80,13 @@ func startSystem(t *testing.T) *system {
 		w := jobs.Worker{Options: s.Options(), Name: fmt.Sprint("worker", i), Queue: workQueue, Lease: time.Minute, StopTimeout: time.Second}
 		w.Handle = func(ctx context.Context, j *jobs.Record) ([]byte, error) {
 			s.countRun(j.ID)
-			Sleep(ctx, time.Duration(i)*15*time.Millisecond) // so that the workers make room at different times
+			ctxtime.Sleep(ctx, time.Duration(i)*15*time.Millisecond) // so that the workers make room at different times
 			return nil, nil
 		}
 		running.Go(func() { _ = w.Run(ctx) }) // requireService notices a worker that has ended
 	}
 	running.Go(func() {
-		for Sleep(ctx, 200*time.Millisecond) {
+		for ctxtime.Sleep(ctx, 200*time.Millisecond) {
 			s.submitNew(1)
 		}
 	})
@@ -186,7 +187,7 @@ func (s *system) hold(id string, lease time.Duration) *heldJob {
 	}
 	s.t.Cleanup(held.stop)
 	renewing.Go(func() {
-		for Sleep(ctx, time.Second) {
+		for ctxtime.Sleep(ctx, time.Second) {
 			_, err := s.post("/jobs/"+id+"/renew", fmt.Sprintf(`{"token":%q,"lease_ms":%d}`, held.token, lease.Milliseconds()))
 			if err == nil {
 				held.renewals.Add(1)

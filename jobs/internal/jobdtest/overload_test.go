@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/ctxtime"
 	"github.com/fdengine/fullduplex/jobs"
 )
 
@@ -51,7 +52,7 @@ func (s *system) pauseLargeLeader(*heldJob) {
 
 	leader := s.leader(s.Nodes).Process()
 	require.NoError(s.t, leader.Pause())
-	Sleep(s.ctx, 1200*time.Millisecond)
+	ctxtime.Sleep(s.ctx, 1200*time.Millisecond)
 	require.NoError(s.t, leader.Resume())
 	s.requireLeaseExpires("after-pause")
 	require.NotContains(s.t, leader.Output(), idleVisitNotice) // a loop of outages can also end by chance
@@ -100,7 +101,7 @@ func (s *system) submitAtLimit(held *heldJob) {
 
 	for _, size := range []int{1000, 1000, 1000, 1000, 1, 1, 1, 1} {
 		producers.Go(func() {
-			for !over.Load() && Sleep(s.ctx, 100*time.Millisecond) {
+			for !over.Load() && ctxtime.Sleep(s.ctx, 100*time.Millisecond) {
 				s.submitNew(size)
 			}
 		})

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/fdengine/fullduplex/internal/ctxtime"
 	"github.com/fdengine/fullduplex/internal/testrig/process"
 )
 
@@ -24,19 +25,10 @@ func Await(ctx context.Context, what string, check func() error) error {
 		if err == nil {
 			return nil
 		}
-		if !Sleep(ctx, delay) {
+		if !ctxtime.Sleep(ctx, delay) {
 			return fmt.Errorf("gave up waiting for %s: %w", what, err)
 		}
 	}
-}
-
-// Sleep waits for d and reports whether ctx is still live.
-func Sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-	return ctx.Err() == nil
 }
 
 // Process is a node, a worker or another client. The zero value is not running.

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/fdengine/fullduplex/internal/ctxtime"
 	"github.com/fdengine/fullduplex/internal/testrig/relay"
 )
 
@@ -155,11 +156,11 @@ func (w *Network) newLink(conn *relay.Link, target *Node, firstByte byte) *link 
 // impair blocks for as long as the rules hold or delay size bytes of a flow.
 func (w *Network) impair(ctx context.Context, f func() Flow, size int) {
 	held, delay := w.impairment(f, size)
-	for held && Sleep(ctx, 20*time.Millisecond) {
+	for held && ctxtime.Sleep(ctx, 20*time.Millisecond) {
 		held, delay = w.impairment(f, size)
 	}
 	if delay > 0 {
-		Sleep(ctx, delay)
+		ctxtime.Sleep(ctx, delay)
 	}
 }
 

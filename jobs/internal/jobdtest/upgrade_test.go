@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/ctxtime"
 	"github.com/fdengine/fullduplex/jobs/internal/rules"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
@@ -161,7 +162,7 @@ func startReleasedLoad(f *fixture, jobd, jobsub string) *releasedLoad {
 	go func() {
 		defer stdin.Close()
 		var ids []string
-		for Sleep(ctx, 20*time.Millisecond) {
+		for ctxtime.Sleep(ctx, 20*time.Millisecond) {
 			if runs, _ := os.ReadFile(l.runs); len(ids)-bytes.Count(runs, []byte("\n")) >= maxBacklog {
 				continue
 			}
