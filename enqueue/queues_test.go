@@ -395,11 +395,13 @@ func TestANamedQueueIsRegisteredAgainAfterLaterJobs(t *testing.T) {
 	sets := map[string]string{"sidekiq": "queues", "asynq": "asynq:queues"}
 	each(t, []framework{sidekiq, asynq}, func(t *testing.T, r *rig) {
 		p, set := r.producer(), sets[r.name]
+		results := make(chan error, 1)
 		for range 3 {
 			r.do("DEL", set)
 			for range 5 {
 				r.add(p, enqueue.Job{Task: "t", Queue: "sms"})
-				r.add(p, enqueue.Job{Task: "t", Queue: "push"})
+				require.NoError(t, p.EnqueueAsync(bg, enqueue.Job{Task: "t", Queue: "push"}, func(_ string, err error) { results <- err }))
+				require.NoError(t, <-results)
 			}
 			require.Eventually(t, func() bool { return r.server.Int("SCARD", set) == 2 }, time.Minute, 10*time.Millisecond)
 		}
