@@ -113,7 +113,14 @@ func TestLastCheckSurvivesALostReply(t *testing.T) {
 		s, errs := submitForSummary(t, "--to", "redis://"+addr+"?"+queue, file(t, `{"payload":[1]}`+"\n"))
 		require.Zero(t, s.Exit, errs)
 		require.False(t, armed.Load(), "the producer has not checked its lane")
-		require.Equal(t, "[]", server.Text("KEYS", "*:producer:*"))
+
+		// The cut can also hit the deletion of the unused key of Sidekiq's other sender, which then expires.
+		keys, err := server.Do("KEYS", "*:producer:*")
+		require.NoError(t, err)
+		for _, key := range keys.([]any) {
+			require.Equal(t, "0 0", server.Text("GET", key.(string)))
+			require.Positive(t, server.Int("TTL", key.(string)))
+		}
 	}
 }
 
