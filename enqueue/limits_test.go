@@ -83,6 +83,7 @@ func TestAWaitingJobHoldsNoBufferOfALargerOne(t *testing.T) {
 	const callers = 100
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
 	c := connect(t, redis.Options{Addr: s.Addr(), Engine: fdengine.Options{ReadTimeout: time.Minute}})
+	require.NoError(t, c.Ping(bg))                   // a dial would soon give up on the stopped server
 	defer debug.SetGCPercent(debug.SetGCPercent(-1)) // a collection would empty the pools
 
 	// enqueueAll lets each caller wait with a job on a producer of its own, and then calls waiting.
