@@ -40,7 +40,7 @@ func TestProducersShareTheCheckOnlyOfAServerThatEvictsNothing(t *testing.T) {
 		third, err := NewListProducer(r.client, ProducerOptions{Key: "jobs3"})
 		require.NoError(t, err)
 		defer func() { _ = third.Close(); <-third.Done() }()
-		require.False(t, asksAfter(func() error { return third.Push(bg, "a") }))
+		require.Equal(t, onCluster(t), asksAfter(func() error { return third.Push(bg, "a") }), "only a cluster shares no check")
 		other.sender.volatile.Store(true)
 		require.True(t, asksAfter(func() error { third.sender.evictionChecked.Store(nil); return third.Push(bg, "a") }), "it must learn that the policy has changed")
 		other.sender.volatile.Store(false)
