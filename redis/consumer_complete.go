@@ -106,7 +106,8 @@ func (c completion) sendChecked(ctx context.Context, history string) error {
 	refusedAt := c.scriptRefusedAt.Load()
 	if refusedAt == nil || time.Since(*refusedAt) > dial.RefusalsLast {
 		err := c.sendScripts(ctx, history)
-		if code := codeOf(err); code != "NOPERM" && code != "ERR" { // inside a script, a denial has no code of its own
+		// Inside a script, a denial has the code ERR, or on Redis 6.2 none.
+		if e, ok := errors.AsType[*ServerError](err); !ok || e.Code != "NOPERM" && e.Code != "ERR" && e.Code != "" {
 			return err
 		}
 		c.scriptRefusedAt.Store(new(time.Now()))
