@@ -14,6 +14,7 @@ import (
 
 	"github.com/fdengine/fullduplex/enqueue"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/redis"
 )
 
@@ -82,6 +83,7 @@ func TestSidekiqDueJobSurvivesTheScheduler(t *testing.T) {
 }
 
 func TestSidekiqAndCeleryTakeTheFastForm(t *testing.T) {
+	testserver.NeedVersion(t, 7, 0) // before that, a script cannot ask the ACL, so all jobs take the script
 	each(t, []framework{sidekiq, celery}, func(t *testing.T, r *rig) {
 		r.add(r.producer(), enqueue.Job{Task: "t", Args: []any{strings.Repeat("x", 1024)}})
 		require.Contains(t, r.server.Text("INFO", "commandstats"), "cmdstat_ltrim:")
