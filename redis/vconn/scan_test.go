@@ -54,11 +54,13 @@ func TestScanFailsOnAnotherServerProcess(t *testing.T) {
 			awaitDisconnected(t, d)
 			s.Restart()
 			fill()
+			// A client that is given its own old cursor by chance is rightly refused, so the new scans have new ones.
+			fresh := []*client{dial(t, d, s.Addr()), dial(t, d, s.Addr())}
 			for i, command := range commands {
 				// A new scan works, and excuses no old cursor that it happens to pass.
 				pages := 0
 				for cursor := ""; cursor != "0"; pages++ {
-					cursor = scanPage([]*client{first, other}[pages%2], command, cmp.Or(cursor, "0"))
+					cursor = scanPage(fresh[pages%2], command, cmp.Or(cursor, "0"))
 					require.NotContains(t, cursor, "-")
 					require.Less(t, pages, 5000)
 				}
