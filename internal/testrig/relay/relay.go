@@ -97,8 +97,14 @@ func (p *Relay) Refuse() {
 	_ = p.mu.listener.Close()
 }
 
-// Admit undoes [Relay.Refuse]. It fails if another socket has taken the port meanwhile.
+// Admit undoes [Relay.Refuse]. It fails if another socket has taken the port meanwhile, and
+// returns [net.ErrClosed] after [Relay.Close].
 func (p *Relay) Admit() error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.ctx.Err() != nil {
+		return net.ErrClosed
+	}
 	l, err := net.Listen("tcp", p.addr)
 	if err == nil {
 		p.accept(l)
@@ -122,14 +128,15 @@ func (p *Relay) Wait() { p.wg.Wait() }
 
 // Close stops listening, resets all links and waits for the relay's goroutines.
 func (p *Relay) Close() {
-	p.Refuse()
+	p.mu.Lock()
+	_ = p.mu.listener.Close()
 	p.cancel()
+	p.mu.Unlock()
 	p.Wait()
 }
 
+// accept needs p.mu, unless p is not yet shared.
 func (p *Relay) accept(l net.Listener) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
 	p.mu.listener = l
 	p.wg.Go(func() {
 		for {

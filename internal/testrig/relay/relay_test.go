@@ -175,6 +175,14 @@ func TestRefuseAndSetBackendAffectOnlyNewConnections(t *testing.T) {
 	receive(t, s, "still there")
 }
 
+func TestAClosedRelayDoesNotListenAgain(t *testing.T) {
+	r := newRig(t, Options{})
+	r.Close()
+	require.ErrorIs(t, r.Admit(), net.ErrClosed)
+	_, err := net.Dial("tcp", r.Addr())
+	require.ErrorIs(t, err, syscall.ECONNREFUSED)
+}
+
 func TestFilterRewritesOneDirectionAndSeesEOF(t *testing.T) {
 	for _, direct := range []bool{false, true} {
 		c, s, _ := newRig(t, Options{Direct: direct}).connect(t, func(l *Link) {

@@ -3,6 +3,8 @@ package seams
 import (
 	"bytes"
 	"context"
+	"errors"
+	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -211,7 +213,9 @@ func (n *network) endOutage() {
 	time.Sleep(outageLasts)
 	n.ended.Store(true)
 	for _, r := range n.relays {
-		assert.NoError(n.t, r.Admit())
+		if err := r.Admit(); !errors.Is(err, net.ErrClosed) { // a failed case may have ended
+			assert.NoError(n.t, err)
+		}
 	}
 }
 
