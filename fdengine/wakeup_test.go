@@ -136,6 +136,7 @@ func TestBlockedWakeUpTimesOutForAQueuedCommand(t *testing.T) {
 		began := time.Now()
 		require.NoError(t, r.Do(t.Context(), scripted.Echo("next")))
 		require.LessOrEqual(t, time.Since(began), time.Second)
+		synctest.Wait() // callbacks run on a goroutine of their own
 		failed(t, &r.outcomes, never, carry.MaybeExecuted, os.ErrDeadlineExceeded)
 	})
 }
