@@ -69,7 +69,7 @@ func TestStopFailsIfAPopGetsNoAnswer(t *testing.T) {
 		go func() { results <- stop() }()
 	}
 	for range proxies {
-		require.ErrorContains(t, <-results, "grant CLIENT UNBLOCK")
+		require.ErrorContains(t, <-results, "grant CLIENT UNBLOCK and CLIENT ID")
 	}
 }
 

@@ -42,7 +42,7 @@ func (b *balancer) dropOutput() error {
 	case b.mode == policy.Always:
 		b.logf("%d bytes of the failed attempt are already in standard output", size)
 	default:
-		return errors.New("its output would follow that of the failed attempt: redirect it to a file with >, or add >&2 if it is only a log")
+		return errors.New("its output would follow that of the failed attempt: redirect each run to a file of its own with >, or add >&2 if it is only a log")
 	}
 	return nil
 }

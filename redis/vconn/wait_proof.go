@@ -13,7 +13,7 @@ import (
 const (
 	maxProofs = 64
 
-	replyNoProof = "-ERR WAIT cannot cover writes on a shared connection: grant INFO, or the keys fullduplex:wait:*\r\n"
+	replyNoProof = "-ERR WAIT cannot cover writes on a shared connection: grant INFO, or SET and DEL on the keys fullduplex:wait:*\r\n"
 )
 
 // proofs holds the dedicated connections that are proven to reach the server of one shared connection.
