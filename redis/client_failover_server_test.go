@@ -223,7 +223,7 @@ func TestPlannedFailoverIsFollowedOnceSentinelsAnnounceIt(t *testing.T) {
 	lost := 0
 	lostBeforeNamed := 0
 	for ; ; lost++ {
-		require.NoError(t, c.Do(bg, Set("k", "v")))
+		require.NoError(t, c.Do(bg, Set("k", "v").AllowReplay())) // the switch cuts a write in flight
 		for _, n := range s.Sentinels {
 			if named.IsZero() && n.Text("SENTINEL", "GET-MASTER-ADDR-BY-NAME", testserver.PrimaryName) == answer {
 				named, lostBeforeNamed = time.Now(), lost
