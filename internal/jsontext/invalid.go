@@ -5,22 +5,15 @@ import (
 	"encoding"
 	"encoding/json"
 	"reflect"
-	"sync"
 	"unicode/utf8"
 )
 
 // hasReplacement reports whether the output of encoding/json may have U+FFFD in place of an invalid
-// byte. Go 1.26 writes that as an escape, and Go 1.27 as the character. Valid input can produce
+// byte. It writes the character, but a json.Marshaler may write an escape. Valid input can produce
 // either form too, so only the input shows whether a byte was replaced.
 func hasReplacement(text []byte) bool {
 	return bytes.Contains(text, []byte("\ufffd")) || bytes.Contains(text, []byte(`\ufffd`))
 }
-
-// replacement returns the form that encoding/json gives an invalid byte.
-var replacement = sync.OnceValue(func() []byte {
-	text, _ := json.Marshal("\xff")
-	return bytes.Trim(text, `"`)
-})
 
 // holdsInvalidText reports whether value, which encoding/json has encoded, holds text that is not UTF-8.
 func holdsInvalidText(value any) bool {
@@ -31,8 +24,8 @@ func holdsInvalidText(value any) bool {
 // textSearch visits the parts of a value that encoding/json encodes.
 type textSearch struct {
 	visited map[reference]bool // the fields of a json.Marshaler may form a cycle
-	// replaced means that the output of the enclosing json.Marshaler has U+FFFD in the form that this
-	// version of encoding/json gives an invalid byte.
+	// replaced means that the output of the enclosing json.Marshaler has U+FFFD as the character,
+	// which is what encoding/json makes of an invalid byte.
 	replaced bool
 }
 
@@ -55,7 +48,7 @@ func (s textSearch) finds(v reflect.Value, custom bool) bool {
 		if !hasReplacement(text) {
 			return false
 		}
-		custom, s.replaced = true, bytes.Contains(text, replacement())
+		custom, s.replaced = true, bytes.Contains(text, []byte("\ufffd"))
 	} else if m, ok := implementation[encoding.TextMarshaler](v); ok {
 		text, _ := m.MarshalText()
 		return !utf8.Valid(text)

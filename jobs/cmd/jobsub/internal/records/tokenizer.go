@@ -2,10 +2,9 @@ package records
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	quick "github.com/fdengine/fullduplex/internal/jsontext"
 )

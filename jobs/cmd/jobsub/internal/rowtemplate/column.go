@@ -2,8 +2,7 @@ package rowtemplate
 
 import (
 	"bytes"
-
-	tokens "github.com/go-json-experiment/json/jsontext"
+	tokens "encoding/json/jsontext"
 )
 
 // ColumnAt returns the name of the typed column that produced the JSON token at offset in payload,

@@ -4,13 +4,12 @@
 package rowtemplate
 
 import (
+	tokens "encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
 	"strings"
-
-	tokens "github.com/go-json-experiment/json/jsontext"
 
 	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/records"
 )

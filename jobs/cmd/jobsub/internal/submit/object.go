@@ -3,12 +3,11 @@ package submit
 import (
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"io"
 	"unicode/utf8"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/records"
 )

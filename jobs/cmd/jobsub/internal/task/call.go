@@ -4,14 +4,13 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	tokens "encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"slices"
 	"sync"
 	"time"
 	"unicode/utf8"
-
-	tokens "github.com/go-json-experiment/json/jsontext"
 
 	"github.com/fdengine/fullduplex/carry"
 	"github.com/fdengine/fullduplex/internal/framework"
