@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding"
 	"encoding/json"
+	jsonv2 "encoding/json/v2"
 	"reflect"
 	"unicode/utf8"
 )
@@ -43,14 +44,12 @@ func (s textSearch) finds(v reflect.Value, custom bool) bool {
 	if !v.IsValid() || s.skips(v, custom) {
 		return false
 	}
-	if m, ok := implementation[json.Marshaler](v); ok {
-		text, _ := m.MarshalJSON()
+	if text, ok := ownJSON(v); ok {
 		if !hasReplacement(text) {
 			return false
 		}
 		custom, s.replaced = true, bytes.Contains(text, []byte("\ufffd"))
-	} else if m, ok := implementation[encoding.TextMarshaler](v); ok {
-		text, _ := m.MarshalText()
+	} else if text, ok := ownText(v); ok {
 		return !utf8.Valid(text)
 	}
 	switch v.Kind() {
@@ -65,7 +64,7 @@ func (s textSearch) finds(v reflect.Value, custom bool) bool {
 			return s.replaced && v.Len() > 0
 		}
 		for entry := v.MapRange(); entry.Next(); {
-			if s.finds(entry.Key(), custom) || s.finds(entry.Value(), custom) {
+			if s.findsInKey(entry.Key(), custom) || s.finds(entry.Value(), custom) {
 				return true
 			}
 		}
@@ -80,6 +79,14 @@ func (s textSearch) finds(v reflect.Value, custom bool) bool {
 		}
 	}
 	return false
+}
+
+// encoding/json ignores the methods of a key of kind string.
+func (s textSearch) findsInKey(key reflect.Value, custom bool) bool {
+	if key.Kind() == reflect.String {
+		return !utf8.ValidString(key.String())
+	}
+	return s.finds(key, custom)
 }
 
 func (s textSearch) findsInFields(v reflect.Value, custom bool) bool {
@@ -110,6 +117,32 @@ func (s textSearch) skips(v reflect.Value, custom bool) bool {
 	seen := s.visited[r]
 	s.visited[r] = true
 	return seen || v.IsNil()
+}
+
+// ownJSON returns the JSON that a method of v writes. The methods are tried in the order of encoding/json.
+func ownJSON(v reflect.Value) (text []byte, ok bool) {
+	if m, ok := implementation[jsonv2.MarshalerTo](v); ok {
+		text, _ = json.Marshal(m)
+		return text, true
+	}
+	m, ok := implementation[json.Marshaler](v)
+	if ok {
+		text, _ = m.MarshalJSON()
+	}
+	return text, ok
+}
+
+// ownText is like ownJSON, for a method that writes plain text.
+func ownText(v reflect.Value) (text []byte, ok bool) {
+	if m, ok := implementation[encoding.TextAppender](v); ok {
+		text, _ = m.AppendText(nil)
+		return text, true
+	}
+	m, ok := implementation[encoding.TextMarshaler](v)
+	if ok {
+		text, _ = m.MarshalText()
+	}
+	return text, ok
 }
 
 // implementation returns v, or its address, as the interface T. For an interface or a pointer it

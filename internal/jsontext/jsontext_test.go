@@ -2,6 +2,7 @@ package jsontext
 
 import (
 	"encoding/json"
+	tokens "encoding/json/jsontext"
 	"math"
 	"net"
 	"strings"
@@ -63,14 +64,21 @@ type (
 	rawWrapper struct{ raw []byte }
 	set        struct{ members map[string]bool }
 	embedded   struct{ Name string }
+	streamed   struct{ text string }
+	appended   struct{ text string }
+	constant   string
 )
+
+func (s streamed) MarshalJSONTo(e *tokens.Encoder) error { return e.WriteToken(tokens.String(s.text)) }
+func (a appended) AppendText(b []byte) ([]byte, error)   { return append(b, a.text...), nil }
+func (constant) AppendText(b []byte) ([]byte, error)     { return append(b, 'c'), nil }
 
 func (m textMarshaler) MarshalText() ([]byte, error) { return m, nil }
 func (o *optional) MarshalJSON() ([]byte, error)     { return json.Marshal(o.value) }
 func (s set) MarshalJSON() ([]byte, error)           { return json.Marshal(s.members) }
 func (w rawWrapper) MarshalJSON() ([]byte, error)    { return w.raw, nil }
 
-// encoding/json replaces an invalid byte with U+FFFD, as an escape or not depending on its version.
+// encoding/json replaces an invalid byte with U+FFFD.
 func TestInvalidTextIsRefusedWhereverItIs(t *testing.T) {
 	holders := func(text string) []any {
 		type named string
@@ -84,6 +92,8 @@ func TestInvalidTextIsRefusedWhereverItIs(t *testing.T) {
 			}{text},
 			textMarshaler(text), []textMarshaler{textMarshaler(text)}, cyclic, []optional{{value: text}},
 			[]json.RawMessage{json.RawMessage(`"` + text + `"`)}, rawWrapper{[]byte(`"` + text + `"`)},
+			streamed{text}, []*streamed{{text}}, appended{text}, map[appended]int{{text}: 1},
+			map[constant]int{constant(text): 1}, // a key of kind string is encoded without its methods
 		}
 	}
 	for _, v := range append(holders("caf\xe9"), set{map[string]bool{"caf\xe9": true}}) {

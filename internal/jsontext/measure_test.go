@@ -83,6 +83,21 @@ func TestMeasureCountsOnlyWhatIsEncoded(t *testing.T) {
 	loop.Parent, self.chain = loop, self
 	for name, value := range map[string]any{
 		"hidden fields": summary{record: loop}, "embedded in itself": self,
+		"MarshalJSONTo": struct {
+			streamed
+			Body string
+		}{Body: long},
+		"AppendText": struct {
+			appended
+			Body string
+		}{Body: long},
+		"hidden behind the option embed": struct {
+			Inner struct{ Body string } `json:",embed"`
+			Body  string
+		}{Inner: struct{ Body string }{long}},
+		"a map with the option embed": struct {
+			AVeryLongName map[string]int `json:",embed"`
+		}{},
 		"numbers": slices.Repeat([]any{json.Number("1")}, 100),
 		"spaces":  []json.RawMessage{json.RawMessage("[" + strings.Repeat(" \t\r\n", 100) + "]")},
 		"a tie": struct {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding"
 	"encoding/json"
+	jsonv2 "encoding/json/v2"
 	"reflect"
 	"slices"
 	"strings"
@@ -41,7 +42,8 @@ func shapeOf(t reflect.Type) *shape {
 }
 
 func isCustom(t reflect.Type) bool {
-	return t.Implements(reflect.TypeFor[json.Marshaler]()) || t.Implements(reflect.TypeFor[encoding.TextMarshaler]())
+	return t.Implements(reflect.TypeFor[jsonv2.MarshalerTo]()) || t.Implements(reflect.TypeFor[json.Marshaler]()) ||
+		t.Implements(reflect.TypeFor[encoding.TextAppender]()) || t.Implements(reflect.TypeFor[encoding.TextMarshaler]())
 }
 
 // encodedFields returns the fields of the struct t that encoding/json is sure to encode, unless they are empty.
@@ -85,10 +87,12 @@ func appendFields(named, embedded []field, parent field) (_, _ []field) {
 			target = target.Elem()
 		}
 
-		switch inner := f.Anonymous && target.Kind() == reflect.Struct; {
+		embed := name == "" && f.IsExported() && slices.Contains(strings.Split(options, ","), "embed")
+		switch inner := (f.Anonymous || embed) && target.Kind() == reflect.Struct; {
 		case tag == "-":
 		case inner && name == "":
 			embedded = append(embedded, field{path: path, of: target})
+		case embed: // a map or raw JSON, whose members go uncounted
 		case inner || f.IsExported():
 			named = append(named, field{
 				path: path, of: f.Type, name: cmp.Or(name, f.Name), tagged: name != "", optional: strings.Contains(options, "omit"),
