@@ -45,7 +45,7 @@ var errChecksum = errors.New("checksum does not match")
 // unseal verifies the checksum of a line, given without its newline, and returns the text before
 // the checksum.
 func unseal(line string) (string, error) {
-	text, sum, ok := cutLast(line, " #")
+	text, sum, ok := strings.CutLast(line, " #")
 	if !ok {
 		return "", errChecksum
 	}
@@ -53,13 +53,6 @@ func unseal(line string) (string, error) {
 		return "", errChecksum
 	}
 	return text, nil
-}
-
-func cutLast(s, sep string) (before, after string, ok bool) {
-	if i := strings.LastIndex(s, sep); i >= 0 {
-		return s[:i], s[i+len(sep):], true
-	}
-	return s, "", false
 }
 
 func encodeOrigin(o Origin) ([]byte, error) {
