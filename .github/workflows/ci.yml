@@ -30,6 +30,9 @@ jobs:
         with:
           go-version-file: go.work
           cache-dependency-path: "**/go.sum"
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - run: ${{ matrix.command }}
 
   # The repetitions and full sizes that .ci/run leaves out.
