@@ -29,10 +29,10 @@ func load(t *testing.T, text string) (*config.Config, error) {
 
 func TestParseErrorsReportTheirPosition(t *testing.T) {
 	for text, want := range map[string][]string{
-		"[models.a\n":                         {":1:"},
-		"[models.a]\ntool = 3\n":              {":2:"},
-		"[models.a]\ntool = 'x'\nmodel = 1\n": {":3: unknown key models.a.model"},
-		"[pool]\nx = []\n[modles.a]\n":        {":1: unknown key pool", ":3: unknown key modles.a"},
+		"[models.a\n":                                                                        {":1:"},
+		"[models.a]\ntool = 3\n":                                                             {":2:"},
+		"[models.a]\ntool = 'x'\nmodel = 1\n":                                                {":3: unknown key models.a.model"},
+		"[pool]\nx = []\n[modles.a]\n":                                                       {":1: unknown key pool", ":3: unknown key modles.a"},
 		"[tools.x]\nfailures = [{ exit = 1, reason = 'bad luck' }]\n":                        {"tool x: failure rule 1: ", `"bad luck" is no reason: want one of`, "rate_limited"},
 		"[tools.x]\nfailures = [{ reason = 'rate_limited' }]\n":                              {"no condition: set exit, stderr or both"},
 		"[tools.x]\nfailures = [{ exit = 0, reason = 'rate_limited' }]\n":                    {"exit is 0: want 1 to 255"},

@@ -64,8 +64,8 @@ func TestTemplateSyntax(t *testing.T) {
 		"{ \"k\" : [ \"${a:int}\" , \"${a}\" ],\n\"n\": 12345678901234567890.50 }": `{"k":[7,"7"],"n":12345678901234567890.50}`,
 		`["$$${a}","$${a}","5$","$a","$$$$","${a}${a}-${a}"]`:                      `["$7","${a}","5$","$a","$$","77-7"]`,
 		`{"$set":{"a":"${A}"},"e":{},"b":"${a:int}","c":[[],"${a}",null]}`:         `{"$set":{"a":"7"},"e":{},"b":7,"c":[[],"7",null]}`,
-		`"\"\u00e9\n${dc:title}"`:      `"\"é\n \"${a}\" "`,
-		`["${X-Y:int}","${column_6}"]`: `[2,"last"]`,
+		`"\"\u00e9\n${dc:title}"`:                                                  `"\"é\n \"${a}\" "`,
+		`["${X-Y:int}","${column_6}"]`:                                             `[2,"last"]`,
 	} {
 		got, err := render(t, template, names, cells)
 		require.NoError(t, err, template)
