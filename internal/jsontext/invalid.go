@@ -81,10 +81,20 @@ func (s textSearch) finds(v reflect.Value, custom bool) bool {
 	return false
 }
 
-// encoding/json ignores the methods of a key of kind string.
+// Of the methods of a key, encoding/json calls only those for text, and none if its kind is string.
 func (s textSearch) findsInKey(key reflect.Value, custom bool) bool {
-	if key.Kind() == reflect.String {
-		return !utf8.ValidString(key.String())
+	if key.Kind() == reflect.Interface {
+		key = key.Elem()
+	}
+	target := reflect.Indirect(key)
+	if !target.IsValid() {
+		return false
+	}
+	if target.Kind() == reflect.String {
+		return !utf8.ValidString(target.String())
+	}
+	if text, ok := ownText(target); ok {
+		return !utf8.Valid(text)
 	}
 	return s.finds(key, custom)
 }

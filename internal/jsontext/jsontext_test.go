@@ -5,6 +5,7 @@ import (
 	tokens "encoding/json/jsontext"
 	"math"
 	"net"
+	"strconv"
 	"strings"
 	"testing"
 	"unicode/utf8"
@@ -67,7 +68,17 @@ type (
 	streamed   struct{ text string }
 	appended   struct{ text string }
 	constant   string
+	// twoFaced writes its text as a key, and a constant as a value.
+	twoFaced struct{ text string }
+	// encoding/json prefers the embedded method of these two to their own.
+	outrankedJSON struct{ streamed }
+	outrankedText struct{ appended }
 )
+
+func (twoFaced) MarshalJSONTo(e *tokens.Encoder) error { return e.WriteToken(tokens.Null) }
+func (f twoFaced) MarshalText() ([]byte, error)        { return []byte(f.text), nil }
+func (outrankedJSON) MarshalJSON() ([]byte, error)     { return []byte("null"), nil }
+func (outrankedText) MarshalText() ([]byte, error)     { return nil, nil }
 
 func (s streamed) MarshalJSONTo(e *tokens.Encoder) error { return e.WriteToken(tokens.String(s.text)) }
 func (a appended) AppendText(b []byte) ([]byte, error)   { return append(b, a.text...), nil }
@@ -93,6 +104,8 @@ func TestInvalidTextIsRefusedWhereverItIs(t *testing.T) {
 			textMarshaler(text), []textMarshaler{textMarshaler(text)}, cyclic, []optional{{value: text}},
 			[]json.RawMessage{json.RawMessage(`"` + text + `"`)}, rawWrapper{[]byte(`"` + text + `"`)},
 			streamed{text}, []*streamed{{text}}, appended{text}, map[appended]int{{text}: 1},
+			outrankedJSON{streamed{text}}, outrankedText{appended{text}}, map[twoFaced]int{{text}: 1}, map[*twoFaced]int{{text}: 1},
+			map[any]int{constant(text): 1},
 			map[constant]int{constant(text): 1}, // a key of kind string is encoded without its methods
 		}
 	}
@@ -104,6 +117,20 @@ func TestInvalidTextIsRefusedWhereverItIs(t *testing.T) {
 		_, err := AppendArray(nil, []any{v}, MaxDepth)
 		require.NoError(t, err, "%T", v)
 	}
+}
+
+// escaping writes U+FFFD as an escape, as other JSON encoders do.
+type escaping struct{ text string }
+
+func (e escaping) MarshalJSON() ([]byte, error) {
+	return []byte(strconv.QuoteToASCII(string([]rune(e.text)))), nil
+}
+
+func TestAnEscapedReplacementIsTracedToItsInput(t *testing.T) {
+	_, err := AppendArray(nil, []any{escaping{"caf\xe9"}}, MaxDepth)
+	require.ErrorIs(t, err, errUTF8)
+	_, err = AppendArray(nil, []any{escaping{"caf\ufffd"}, set{map[string]bool{`caf\ufffd`: true}}}, MaxDepth)
+	require.NoError(t, err)
 }
 
 func TestBytesThatAreNotEncodedAsTextMayBeInvalid(t *testing.T) {

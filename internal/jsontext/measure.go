@@ -137,14 +137,19 @@ func (m *meter) once(v reflect.Value, walk func()) {
 }
 
 // typed measures what encoding/json encodes of v. hops is the number of pointers and interfaces since
-// the last level of nesting. A cycle of those is left for encoding/json to handle.
+// the last level of nesting. A cycle of those counts as too deep, since encoding/json does not detect it.
 func (m *meter) typed(v reflect.Value, levels, hops int) {
-	if !v.IsValid() || m.stopped() || hops > MaxDepth {
+	m.tooDeep = m.tooDeep || hops > MaxDepth
+	if !v.IsValid() || m.stopped() {
 		return
 	}
 	t := v.Type()
 	if t == reflect.TypeFor[json.RawMessage]() {
 		m.compacted(v.Bytes())
+		return
+	}
+	if t == reflect.TypeFor[json.Number]() {
+		m.size += int64(v.Len())
 		return
 	}
 	shape := shapeOf(t)
@@ -154,8 +159,6 @@ func (m *meter) typed(v reflect.Value, levels, hops int) {
 	}
 
 	switch kind := v.Kind(); {
-	case t == reflect.TypeFor[json.Number]():
-		m.size += int64(v.Len())
 	case kind == reflect.String:
 		m.text(v.String())
 	case kind == reflect.Interface:

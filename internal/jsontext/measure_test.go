@@ -98,8 +98,15 @@ func TestMeasureCountsOnlyWhatIsEncoded(t *testing.T) {
 		"a map with the option embed": struct {
 			AVeryLongName map[string]int `json:",embed"`
 		}{},
-		"numbers": slices.Repeat([]any{json.Number("1")}, 100),
-		"spaces":  []json.RawMessage{json.RawMessage("[" + strings.Repeat(" \t\r\n", 100) + "]")},
+		"behind the option embed": struct {
+			Inner struct{ Body string } `json:",embed"`
+		}{struct{ Body string }{long}},
+		"the option embed beside a name": struct {
+			Inner map[string]string `json:"in,embed"`
+		}{map[string]string{"a": long}},
+		"a long number": json.Number(strings.Repeat("1", 1000)),
+		"numbers":       slices.Repeat([]any{json.Number("1")}, 100),
+		"spaces":        []json.RawMessage{json.RawMessage("[" + strings.Repeat(" \t\r\n", 100) + "]")},
 		"a tie": struct {
 			inner
 			twin
@@ -214,9 +221,10 @@ func TestMeasureTellsAPrefixFromItsSlice(t *testing.T) {
 	require.LessOrEqual(t, size, len(text))
 }
 
-func TestMeasureEndsAtACycleOfPointers(t *testing.T) {
+// The encoder would overflow the stack.
+func TestMeasureRefusesACycleOfPointers(t *testing.T) {
 	var cycle any
 	cycle = &cycle
 	_, err := MeasureArray([]any{cycle}, math.MaxInt32)
-	require.NoError(t, err, "the encoder reports the cycle")
+	require.ErrorContains(t, err, "nested more than")
 }
