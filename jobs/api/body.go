@@ -2,6 +2,7 @@ package api
 
 import (
 	"bytes"
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -181,6 +182,9 @@ func isUnicode(value []byte) bool {
 
 // explain rewrites a JSON decoding error of field f for the client, without Go's type names.
 func (f field) explain(err error) error {
+	if e, ok := errors.AsType[base64.CorruptInputError](err); ok {
+		return fmt.Errorf("%s: %w", f.name, e)
+	}
 	if e, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
 		return fmt.Errorf("%s: got %.40s, want %s", f.name, e.Value, jsonType(e.Type))
 	}
@@ -212,14 +216,14 @@ func jsonType(t reflect.Type) string {
 	switch kind := t.Kind(); {
 	case kind == reflect.Pointer:
 		return jsonType(t.Elem())
+	case kind == reflect.Float64, t == reflect.TypeFor[json.Number]():
+		return "a number"
 	case kind == reflect.String, t == reflect.TypeFor[[]byte](), t == reflect.TypeFor[time.Time]():
 		return "a string"
 	case kind == reflect.Bool:
 		return "true or false"
 	case kind == reflect.Slice:
 		return "an array"
-	case kind == reflect.Float64:
-		return "a number"
 	}
 	return "an integer"
 }

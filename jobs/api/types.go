@@ -1,6 +1,7 @@
 package api
 
 import (
+	"bytes"
 	"encoding/base64"
 	"encoding/json"
 	"io"
@@ -90,9 +91,17 @@ type jobPage struct {
 	Jobs []record `json:"jobs"`
 }
 
+// fitsInResponse reports whether the valid JSON payload stays within the 10,000 levels that package json
+// allows, if it stands as deep as a response puts it: in a job, in an array, in an object.
+func fitsInResponse(payload []byte) bool {
+	const levels, around = 10_000, len(`{[{`)
+	return bytes.Count(payload, []byte("["))+bytes.Count(payload, []byte("{")) <= levels-around ||
+		json.Valid(slices.Concat([]byte("[[["), payload, []byte("]]]")))
+}
+
 func fromRecord(j *wire.Record) record {
 	payload := json.RawMessage(j.Payload)
-	if len(payload) > 0 && !json.Valid(payload) {
+	if len(payload) > 0 && (!json.Valid(payload) || !fitsInResponse(payload)) {
 		payload, _ = json.Marshal(string(j.Payload)) // marshaling a string cannot fail
 	}
 	var failures []runError

@@ -279,3 +279,18 @@ worker.work(sys.argv[1], ["q"])`
 	require.Zero(t, j.Runs)
 	require.NotZero(t, j.Started)
 }
+
+// encoding/json limits the depth of a whole response, so a payload just below that limit does not fit into one.
+func TestADeeplyNestedPayloadIsLeasedAsAString(t *testing.T) {
+	f := newFixture(t)
+	for depth := 9995; depth <= 10001; depth++ {
+		payload := strings.Repeat("[", depth) + strings.Repeat("]", depth)
+		f.submit(jobs.Job{ID: fmt.Sprint(depth), Queue: "default", Payload: []byte(payload)})
+		leased := f.lease(`{}`)
+		require.Len(t, leased, 1)
+		require.Equal(t, base64.StdEncoding.EncodeToString([]byte(payload)), leased[0]["payload_base64"])
+		if depth > 9997 {
+			require.Equal(t, payload, leased[0]["payload"])
+		}
+	}
+}
