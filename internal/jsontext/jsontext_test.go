@@ -141,7 +141,8 @@ func TestBytesThatAreNotEncodedAsTextMayBeInvalid(t *testing.T) {
 		Binary  []byte
 		Address net.IP
 		Missing *optional
-	}{Text: "\ufffd", Skipped: "\xff", hidden: "\xff", Binary: []byte{0xff}, Address: net.IPv4(255, 0, 0, 1)}}, MaxDepth)
+		NilKey  map[*appended]int
+	}{NilKey: map[*appended]int{nil: 1}, Text: "\ufffd", Skipped: "\xff", hidden: "\xff", Binary: []byte{0xff}, Address: net.IPv4(255, 0, 0, 1)}}, MaxDepth)
 	require.NoError(t, err)
 }
 

@@ -139,7 +139,8 @@ func (m *meter) once(v reflect.Value, walk func()) {
 // typed measures what encoding/json encodes of v. hops is the number of pointers and interfaces since
 // the last level of nesting. A cycle of those counts as too deep, since encoding/json does not detect it.
 func (m *meter) typed(v reflect.Value, levels, hops int) {
-	m.tooDeep = m.tooDeep || hops > MaxDepth
+	const maxHops = 1000
+	m.tooDeep = m.tooDeep || hops > maxHops
 	if !v.IsValid() || m.stopped() {
 		return
 	}
@@ -204,7 +205,11 @@ func (m *meter) entries(v reflect.Value, levels int) {
 func (m *meter) fields(v reflect.Value, s *shape, levels int) {
 	for _, f := range s.fields {
 		field, err := v.FieldByIndexErr(f.path) // fails at an embedded nil pointer
-		if err == nil && (!f.optional || !isEmpty(field)) {
+		switch {
+		case err != nil, f.optional && isEmpty(field):
+		case f.name == "":
+			m.typed(field, levels+1, 0)
+		default:
 			m.size += int64(len(f.name) + len(`"":`))
 			m.typed(field, levels, 0)
 		}

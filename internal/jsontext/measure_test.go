@@ -104,6 +104,9 @@ func TestMeasureCountsOnlyWhatIsEncoded(t *testing.T) {
 		"the option embed beside a name": struct {
 			Inner map[string]string `json:"in,embed"`
 		}{map[string]string{"a": long}},
+		"a full map with the option embed": struct {
+			AVeryLongName map[string]string `json:",embed"`
+		}{map[string]string{"a": long}},
 		"a long number": json.Number(strings.Repeat("1", 1000)),
 		"numbers":       slices.Repeat([]any{json.Number("1")}, 100),
 		"spaces":        []json.RawMessage{json.RawMessage("[" + strings.Repeat(" \t\r\n", 100) + "]")},
@@ -225,6 +228,18 @@ func TestMeasureTellsAPrefixFromItsSlice(t *testing.T) {
 func TestMeasureRefusesACycleOfPointers(t *testing.T) {
 	var cycle any
 	cycle = &cycle
-	_, err := MeasureArray([]any{cycle}, math.MaxInt32)
-	require.ErrorContains(t, err, "nested more than")
+	type open struct {
+		Rest map[string]any `json:",embed"`
+	}
+	for _, value := range []any{cycle, open{map[string]any{"a": cycle}}} {
+		_, err := MeasureArray([]any{value}, math.MaxInt32)
+		require.ErrorContains(t, err, "nested more than")
+	}
+
+	var chain any = "x"
+	for range 400 {
+		chain = new(chain)
+	}
+	_, err := MeasureArray([]any{chain}, math.MaxInt32)
+	require.NoError(t, err)
 }

@@ -21,7 +21,7 @@ type shape struct {
 type field struct {
 	path     []int // for reflect.Value.FieldByIndex
 	of       reflect.Type
-	name     string // in JSON
+	name     string // in JSON; empty for a map whose entries stand among the fields
 	tagged   bool   // its tag gives the name
 	optional bool   // it is omitted if it is empty
 	decides  bool   // its own method IsZero can omit it
@@ -92,7 +92,9 @@ func appendFields(named, embedded []field, parent field) (_, _ []field) {
 		case tag == "-":
 		case inner && name == "":
 			embedded = append(embedded, field{path: path, of: target})
-		case embed: // a map or raw JSON, whose members go uncounted
+		case embed && target.Kind() == reflect.Map:
+			named = append(named, field{path: path, of: f.Type, optional: true})
+		case embed: // raw JSON, which goes uncounted
 		case inner || f.IsExported():
 			named = append(named, field{
 				path: path, of: f.Type, name: cmp.Or(name, f.Name), tagged: name != "", optional: strings.Contains(options, "omit"),
