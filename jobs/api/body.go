@@ -216,14 +216,16 @@ func jsonType(t reflect.Type) string {
 	switch kind := t.Kind(); {
 	case kind == reflect.Pointer:
 		return jsonType(t.Elem())
-	case kind == reflect.Float64, t == reflect.TypeFor[json.Number]():
-		return "a number"
+	case t == reflect.TypeFor[json.Number]():
+		return "a decimal string"
 	case kind == reflect.String, t == reflect.TypeFor[[]byte](), t == reflect.TypeFor[time.Time]():
 		return "a string"
 	case kind == reflect.Bool:
 		return "true or false"
 	case kind == reflect.Slice:
 		return "an array"
+	case kind == reflect.Float64:
+		return "a number"
 	}
 	return "an integer"
 }

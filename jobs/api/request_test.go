@@ -20,7 +20,7 @@ func TestBadRequestsAreExplainedInJSONTerms(t *testing.T) {
 		{"POST", "/jobs", `{"due":"tomorrow"}`, `time "tomorrow": want RFC 3339, such as 2030-01-31T08:00:00Z`},
 		{"POST", "/jobs/a/fail", `{"token":"1","output":{}}`, "output: got object, want a string"},
 		{"POST", "/jobs", `{"payload_base64":"!"}`, "payload_base64: illegal base64 data at input byte 0"},
-		{"POST", "/jobs/a/fail", `{"token":"x"}`, "token: got string \"x\", want a number"},
+		{"POST", "/jobs/a/fail", `{"token":"x"}`, "token: got string \"x\", want a decimal string"},
 		{"POST", "/jobs/a/fail", `{"token":"1","retry":0}`, "retry: got number, want true or false"},
 		{"GET", "/jobs?after=x", "", `after is "x": want a non-negative integer`},
 		{"GET", "/jobs?state=delayed", "", `INVALID state is "delayed": want waiting (includes delayed jobs), running, done, failed or canceled`},

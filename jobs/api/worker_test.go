@@ -281,16 +281,17 @@ worker.work(sys.argv[1], ["q"])`
 }
 
 // encoding/json limits the depth of a whole response, so a payload just below that limit does not fit into one.
-func TestADeeplyNestedPayloadIsLeasedAsAString(t *testing.T) {
+func TestOnlyTheDeepestPayloadsAreLeasedAsStrings(t *testing.T) {
 	f := newFixture(t)
-	for depth := 9995; depth <= 10001; depth++ {
-		payload := strings.Repeat("[", depth) + strings.Repeat("]", depth)
-		f.submit(jobs.Job{ID: fmt.Sprint(depth), Queue: "default", Payload: []byte(payload)})
-		leased := f.lease(`{}`)
-		require.Len(t, leased, 1)
-		require.Equal(t, base64.StdEncoding.EncodeToString([]byte(payload)), leased[0]["payload_base64"])
-		if depth > 9997 {
-			require.Equal(t, payload, leased[0]["payload"])
+	for _, inmost := range []string{"1", strings.Repeat("[],", 200_000) + "[]"} { // the larger response is streamed
+		for _, depth := range []int{1, 9996, 9998, 10_000, 10_001} {
+			payload := strings.Repeat("[", depth) + inmost + strings.Repeat("]", depth)
+			f.submit(jobs.Job{ID: fmt.Sprint(depth, len(inmost)), Queue: "default", Payload: []byte(payload)})
+			leased := f.lease(`{}`)
+			require.Len(t, leased, 1)
+			require.Equal(t, base64.StdEncoding.EncodeToString([]byte(payload)), leased[0]["payload_base64"])
+			_, isString := leased[0]["payload"].(string)
+			require.Equal(t, depth > 9997, isString, "depth %d, %d bytes", depth, len(payload))
 		}
 	}
 }
