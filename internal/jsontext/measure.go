@@ -3,13 +3,14 @@ package jsontext
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"reflect"
 	"strings"
 )
 
 // MeasureArray returns a lower bound on the size of values as JSON, without encoding them. It stops once the
-// size exceeds limit. It fails if a value is nested more than [MaxDepth] levels deep. What a type's own
-// method encodes counts as one byte.
+// size exceeds limit. It fails if a value is nested more than [MaxDepth] levels deep, or misuses the option
+// embed. What a type's own method encodes counts as one byte.
 func MeasureArray(values []any, limit int) (size int, err error) {
 	if len(values) == 0 {
 		return 0, nil
@@ -31,6 +32,10 @@ func measure(limit int, walk func(meter) meter) (size int, err error) {
 	if !m.stopped() && m.size*int64(longestEscape) > m.limit {
 		m = walk(meter{limit: m.limit, escapes: true})
 	}
+	if m.misused != nil {
+		return 0, fmt.Errorf("%v misuses the option embed, which is for structs, and for one map with string keys or "+
+			"json.RawMessage, without marshal methods: remove it from the other fields", m.misused)
+	}
 	if m.tooDeep {
 		return 0, withDepth(errDepth, MaxDepth)
 	}
@@ -42,13 +47,14 @@ type meter struct {
 	size, limit int64
 	escapes     bool // read each text to count its escapes
 	tooDeep     bool
+	misused     reflect.Type // a struct whose shape has misusesEmbed
 
 	// large has the size of each large part. A small value can refer to one part so often that a walk
 	// up to the limit would take seconds.
 	large map[reference]int64
 }
 
-func (m *meter) stopped() bool { return m.size > m.limit || m.tooDeep }
+func (m *meter) stopped() bool { return m.size > m.limit || m.tooDeep || m.misused != nil }
 
 func (m *meter) text(s string) {
 	m.size += int64(len(s) + len(`""`))
@@ -160,6 +166,8 @@ func (m *meter) typed(v reflect.Value, levels, hops int) {
 	}
 
 	switch kind := v.Kind(); {
+	case shape.misusesEmbed:
+		m.misused = t
 	case kind == reflect.String:
 		m.text(v.String())
 	case kind == reflect.Interface:
@@ -208,6 +216,7 @@ func (m *meter) fields(v reflect.Value, s *shape, levels int) {
 		switch {
 		case err != nil, f.optional && isEmpty(field):
 		case f.name == "":
+			m.size-- // it shares its braces with the struct
 			m.typed(field, levels+1, 0)
 		default:
 			m.size += int64(len(f.name) + len(`"":`))

@@ -107,6 +107,9 @@ func TestMeasureCountsOnlyWhatIsEncoded(t *testing.T) {
 		"a full map with the option embed": struct {
 			AVeryLongName map[string]string `json:",embed"`
 		}{map[string]string{"a": long}},
+		"raw JSON with the option embed": struct {
+			Rest json.RawMessage `json:",embed"`
+		}{json.RawMessage(`{"a":"` + long + `"}`)},
 		"a long number": json.Number(strings.Repeat("1", 1000)),
 		"numbers":       slices.Repeat([]any{json.Number("1")}, 100),
 		"spaces":        []json.RawMessage{json.RawMessage("[" + strings.Repeat(" \t\r\n", 100) + "]")},
@@ -184,7 +187,8 @@ func TestMeasureAllowsTheDepthThatAppendAllows(t *testing.T) {
 	for name, wrap := range map[string]func(any) any{
 		"array": func(v any) any { return []any{v} }, "object": func(v any) any { return map[string]any{"a": v} },
 		"struct": func(v any) any { return &box{v} }, "typed": func(v any) any { return [1]any{v} },
-		"typed map": func(v any) any { return map[int]any{1: v} },
+		"typed map":    func(v any) any { return map[int]any{1: v} },
+		"embedded map": func(v any) any { return withRest{map[string]any{"a": v}} },
 	} {
 		var value any
 		for depth := range MaxDepth + 2 {
@@ -228,10 +232,7 @@ func TestMeasureTellsAPrefixFromItsSlice(t *testing.T) {
 func TestMeasureRefusesACycleOfPointers(t *testing.T) {
 	var cycle any
 	cycle = &cycle
-	type open struct {
-		Rest map[string]any `json:",embed"`
-	}
-	for _, value := range []any{cycle, open{map[string]any{"a": cycle}}} {
+	for _, value := range []any{cycle, withRest{map[string]any{"a": cycle}}} {
 		_, err := MeasureArray([]any{value}, math.MaxInt32)
 		require.ErrorContains(t, err, "nested more than")
 	}
@@ -241,5 +242,36 @@ func TestMeasureRefusesACycleOfPointers(t *testing.T) {
 		chain = new(chain)
 	}
 	_, err := MeasureArray([]any{chain}, math.MaxInt32)
+	require.NoError(t, err)
+}
+
+type (
+	withRest struct {
+		Rest map[string]any `json:",embed"`
+	}
+	embedding[T any] struct {
+		Field T `json:",embed"`
+	}
+	customMap map[string]any
+)
+
+func (customMap) MarshalJSON() ([]byte, error) { return []byte("{}"), nil }
+
+func TestMeasureRefusesAMisuseOfEmbed(t *testing.T) {
+	for _, value := range []any{
+		embedding[int]{}, embedding[map[int]any]{}, embedding[map[constant]any]{}, embedding[customMap]{}, embedding[*streamed]{},
+		struct {
+			withRest
+			embedding[json.RawMessage]
+		}{},
+		struct {
+			withRest
+			Outer map[string]any `json:",embed"`
+		}{},
+	} {
+		_, err := MeasureArray([]any{value}, math.MaxInt32)
+		require.ErrorContains(t, err, "misuses the option embed", "%T", value)
+	}
+	_, err := MeasureArray([]any{embedding[*map[Label]int]{}, embedding[*withRest]{}}, math.MaxInt32)
 	require.NoError(t, err)
 }

@@ -15,13 +15,14 @@ import (
 type shape struct {
 	custom, customByAddress bool // it has its own method for encoding; its pointer has one
 	fields                  []field
+	misusesEmbed            bool // encoding/json would silently drop a field with the option embed, or ignore its methods
 }
 
 // field is a field of a struct, or of a struct that is embedded in it.
 type field struct {
 	path     []int // for reflect.Value.FieldByIndex
 	of       reflect.Type
-	name     string // in JSON; empty for a map whose entries stand among the fields
+	name     string // in JSON; empty for a field with the option embed, unless it is a plain struct
 	tagged   bool   // its tag gives the name
 	optional bool   // it is omitted if it is empty
 	decides  bool   // its own method IsZero can omit it
@@ -35,7 +36,7 @@ func shapeOf(t reflect.Type) *shape {
 	}
 	s := &shape{custom: t.Kind() != reflect.Interface && isCustom(t), customByAddress: isCustom(reflect.PointerTo(t))}
 	if t.Kind() == reflect.Struct {
-		s.fields = encodedFields(t)
+		s.fields, s.misusesEmbed = encodedFields(t)
 	}
 	shapes.Store(t, s)
 	return s
@@ -48,7 +49,7 @@ func isCustom(t reflect.Type) bool {
 
 // encodedFields returns the fields of the struct t that encoding/json is sure to encode, unless they are empty.
 // A field hides those of its name that are embedded more deeply, and a struct is not embedded in itself.
-func encodedFields(t reflect.Type) (encoded []field) {
+func encodedFields(t reflect.Type) (encoded []field, misusesEmbed bool) {
 	hidden, opened := map[string]bool{}, map[reflect.Type]bool{}
 	for level := []field{{of: t}}; len(level) > 0; {
 		var named, embedded []field
@@ -63,12 +64,26 @@ func encodedFields(t reflect.Type) (encoded []field) {
 			}
 		}
 		for _, f := range named {
+			if f.name == "" && (hidden[""] || !holdsMembers(f.of)) {
+				return nil, true
+			}
 			hidden[f.name] = true
 		}
 		level = slices.DeleteFunc(embedded, func(f field) bool { return opened[f.of] })
 	}
-	return encoded
+	return encoded, false
 }
+
+// holdsMembers reports whether t, or its target, is raw JSON or a plain map with string keys.
+func holdsMembers(t reflect.Type) bool {
+	if t.Kind() == reflect.Pointer {
+		t = t.Elem()
+	}
+	return t == reflect.TypeFor[json.RawMessage]() ||
+		t.Kind() == reflect.Map && isPlain(t) && t.Key().Kind() == reflect.String && isPlain(t.Key())
+}
+
+func isPlain(t reflect.Type) bool { return !isCustom(reflect.PointerTo(t)) }
 
 // winsAmong reports whether f is the only field of level with its name, or the only tagged one.
 func (f field) winsAmong(level []field) bool {
@@ -88,13 +103,12 @@ func appendFields(named, embedded []field, parent field) (_, _ []field) {
 		}
 
 		embed := name == "" && f.IsExported() && slices.Contains(strings.Split(options, ","), "embed")
-		switch inner := (f.Anonymous || embed) && target.Kind() == reflect.Struct; {
+		switch inner := (f.Anonymous || embed && isPlain(target)) && target.Kind() == reflect.Struct; {
 		case tag == "-":
 		case inner && name == "":
 			embedded = append(embedded, field{path: path, of: target})
-		case embed && target.Kind() == reflect.Map:
+		case embed:
 			named = append(named, field{path: path, of: f.Type, optional: true})
-		case embed: // raw JSON, which goes uncounted
 		case inner || f.IsExported():
 			named = append(named, field{
 				path: path, of: f.Type, name: cmp.Or(name, f.Name), tagged: name != "", optional: strings.Contains(options, "omit"),
