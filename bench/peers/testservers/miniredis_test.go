@@ -108,7 +108,7 @@ func errOf[T any](_ T, err error) error { return err }
 func TestClientFallsBackToOlderCommands(t *testing.T) {
 	m := miniredis.RunT(t)
 	m.Server().SetPreHook(func(p *server.Peer, name string, _ ...string) bool {
-		lacks := strings.HasPrefix(name, "PEXPIRE") || strings.HasSuffix(name, "_RO")
+		lacks := strings.HasPrefix(name, "PEXPIRE") || strings.HasSuffix(name, "_RO") || name == "HEXPIREAT"
 		if lacks {
 			p.WriteError("ERR unknown command '" + name + "'")
 		}

@@ -12,7 +12,7 @@ import (
 
 var (
 	commandList = regexp.MustCompile(`(?s)\nAvailable Commands:\n(.*?)\n\n`)
-	flagLine    = regexp.MustCompile(`(?m)^ +(?:(-\w), )?--?([\w-]+)( \S+)?  .*?(?:\(default (\S+)\))?$`)
+	flagLine    = regexp.MustCompile(`(?m)^ +(?:(-\w), )?--?([\w-]+)(?:\[=true\|false\])?( \S+)?  .*?(?:\(default (\S+)\))?$`)
 )
 
 // addFlags records each flag listed in the help of command and of its subcommands.
