@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/jobs"
+	"github.com/fdengine/fullduplex/jobs/internal/membudget"
 	"github.com/fdengine/fullduplex/jobs/internal/procgroup"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
@@ -283,11 +284,12 @@ worker.work(sys.argv[1], ["q"])`
 // encoding/json limits the depth of a whole response, so a payload just below that limit does not fit into one.
 func TestOnlyTheDeepestPayloadsAreLeasedAsStrings(t *testing.T) {
 	f := newFixture(t)
-	for _, inmost := range []string{"1", strings.Repeat("[],", 200_000) + "[]"} { // the larger response is streamed
+	for _, inmost := range []string{"1", strings.Repeat("[],", 10_000) + `"` + strings.Repeat("x", membudget.Small) + `"`} { // the larger response is streamed
 		for _, depth := range []int{1, 9996, 9998, 10_000, 10_001} {
 			payload := strings.Repeat("[", depth) + inmost + strings.Repeat("]", depth)
-			f.submit(jobs.Job{ID: fmt.Sprint(depth, len(inmost)), Queue: "default", Payload: []byte(payload)})
-			leased := f.lease(`{}`)
+			queue := fmt.Sprint(depth, "-", len(inmost)) // an earlier job's lease may expire
+			f.submit(jobs.Job{Queue: queue, Payload: []byte(payload)})
+			leased := f.lease(`{"queue":"` + queue + `"}`)
 			require.Len(t, leased, 1)
 			require.Equal(t, base64.StdEncoding.EncodeToString([]byte(payload)), leased[0]["payload_base64"])
 			_, isString := leased[0]["payload"].(string)
