@@ -284,9 +284,10 @@ worker.work(sys.argv[1], ["q"])`
 // encoding/json limits the depth of a whole response, so a payload just below that limit does not fit into one.
 func TestOnlyTheDeepestPayloadsAreLeasedAsStrings(t *testing.T) {
 	f := newFixture(t)
-	for _, inmost := range []string{"1", strings.Repeat("[],", 10_000) + `"` + strings.Repeat("x", membudget.Small) + `"`} { // the larger response is streamed
-		for _, depth := range []int{1, 9996, 9998, 10_000, 10_001} {
-			payload := strings.Repeat("[", depth) + inmost + strings.Repeat("]", depth)
+	streamed := strings.Repeat("[],", 10_000) + `"` + strings.Repeat("x", membudget.Small) + `"`
+	for _, inmost := range []string{"[]", streamed} {
+		for _, depth := range []int{2, 9997, 9998, 10_000, 10_001} {
+			payload := strings.Repeat("[", depth-1) + inmost + strings.Repeat("]", depth-1)
 			queue := fmt.Sprint(depth, "-", len(inmost)) // an earlier job's lease may expire
 			f.submit(jobs.Job{Queue: queue, Payload: []byte(payload)})
 			leased := f.lease(`{"queue":"` + queue + `"}`)
