@@ -73,7 +73,8 @@ var completeInHistory = NewScript(completionPrelude + `if history ~= ARGV[3] the
 return complete(unpack(ARGV, 4))`).AllowReplay()
 
 // completeSame completes jobs, unless the stream has other fields under their ids. After ARGV[2], each job
-// has its id and its fieldSum. Of a repeated field, the last value counts.
+// has its id and its fieldSum. Of a repeated field, the last value counts. The script writes even if no job is
+// left, so that a demoted server refuses it.
 var completeSame = NewScript(completionPrelude + `local ids = {}
 for i = 3, #ARGV, 2 do
 	local found = redis.pcall('XRANGE', KEYS[1], ARGV[i], ARGV[i]) or {}
@@ -88,7 +89,7 @@ for i = 3, #ARGV, 2 do
 	end
 	if #words == 0 or sum == tonumber(ARGV[i + 1]) then ids[#ids + 1] = ARGV[i] end
 end
-if #ids == 0 then return history end
+if #ids == 0 then ids[1] = '0-0' end
 return complete(unpack(ids))`).AllowReplay()
 
 // fieldSum is a checksum that does not depend on the order of the fields.

@@ -58,14 +58,22 @@ const maxClaims = 4
 // old.
 var errWindow = errors.New("redis: the check before a claim is out of date")
 
-// swap claims an entry if the decide function accepts its current state, and records the server's
-// replies in own. If seen is not nil, it replaces the first XPENDING check. swap returns
-// the claimed entry, or nil if the entry is not pending or decide declined it. The doubt result is
-// true if a claim lost its reply and may have succeeded; decide was then called again with the new
-// state.
-func (m member) swap(ctx context.Context, id string, own *ownership, seen *observation, decide func(Pending) (Claim, bool)) (
-	claimed *Entry, doubt bool, err error,
-) {
+// swapRequest is the arguments of member.swap.
+type swapRequest struct {
+	id        string
+	own       *ownership   // records the server's replies
+	seen      *observation // if not nil, it replaces the first XPENDING check
+	atPrimary *bool        // see listOwn
+
+	mine   func(Pending) bool          // reports whether no other worker holds the entry; it changes nothing
+	decide func(Pending) (Claim, bool) // returns the claim, or declines
+}
+
+// swap claims an entry if r.decide accepts its current state. It returns the claimed entry, or nil if
+// the entry is not pending or was declined. The doubt result is true if a claim lost its reply and may
+// have succeeded; r.decide was then called again with the new state.
+func (m member) swap(ctx context.Context, r swapRequest) (claimed *Entry, doubt bool, err error) {
+	own, seen := r.own, r.seen
 	window := m.ttr
 	var cut error // the error of the last claim that lost its connection
 	// Even the last claim is followed by an XPENDING if it was answered, to detect a trim or a rival.
@@ -73,7 +81,7 @@ func (m member) swap(ctx context.Context, id string, own *ownership, seen *obser
 		scanned := seen != nil
 		if !scanned {
 			asked := time.Now()
-			list, err := m.group.Pending(ctx, Range{From: id, To: id, Count: 1})
+			list, err := m.listOwn(ctx, Range{From: r.id, To: r.id, Count: 1}, r.atPrimary, 1, r.mine)
 			if err == nil && len(list) == 0 {
 				own.vanished()
 			}
@@ -82,7 +90,7 @@ func (m member) swap(ctx context.Context, id string, own *ownership, seen *obser
 			}
 			seen = m.observe(list[0], asked)
 		}
-		claim, ok := decide(seen.Pending)
+		claim, ok := r.decide(seen.Pending)
 		if !ok {
 			*own = ownership{}
 			return nil, doubt, nil
@@ -91,11 +99,12 @@ func (m member) swap(ctx context.Context, id string, own *ownership, seen *obser
 			return nil, doubt, cut // a cut claim that ran late may be why the last one failed
 		}
 		own.listed(m, seen)
-		claim.IDs, claim.MinIdle = []string{id}, seen.Idle
+		claim.IDs, claim.MinIdle = []string{r.id}, seen.Idle
 		var entries []Entry
 		sent := time.Now()
 		entries, err = m.claimBefore(ctx, seen.asked.Add(window), claim)
 		own.claimed(m, claim, sent, len(entries) > 0, err)
+		*r.atPrimary = err == nil
 		fate := fdengine.FateOf(err)
 		doubt = doubt || fate == carry.MaybeExecuted
 		if len(entries) > 0 {

@@ -105,12 +105,14 @@ func (c *Consumer) releaseAmong(ctx context.Context, entries []candidate, count 
 	}
 	wanted := byID(entries)
 	asked := time.Now()
-	list, err := c.group.Pending(ctx, Range{From: entries[0].ID, To: entries[len(entries)-1].ID, Count: count, Consumer: c.name})
+	isWanted := func(p Pending) bool { return wanted[p.ID] != nil && wanted[p.ID].count == p.Deliveries }
+	span := Range{From: entries[0].ID, To: entries[len(entries)-1].ID, Count: count, Consumer: c.name}
+	list, err := c.listOwn(ctx, span, &c.atPrimary, len(wanted), isWanted)
 	// A claim has one MinIdle, which must exclude an entry that a rival claims meanwhile. Entries that
 	// can expire before the deadline therefore do not share a claim with younger ones.
 	var young, old []Claim
 	for _, p := range list {
-		if e := wanted[p.ID]; e != nil && e.count == p.Deliveries {
+		if e := wanted[p.ID]; isWanted(p) {
 			e.own.listed(c.member, c.observe(p, asked))
 			if p.Idle < c.ttr/2 {
 				young = c.addRelease(young, e, p.Idle)

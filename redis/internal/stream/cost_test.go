@@ -73,6 +73,11 @@ func (m metered) Ack(ctx context.Context, id string) error {
 	return m.view.Ack(ctx, id)
 }
 
+func (m metered) ReachPrimary(ctx context.Context) error {
+	defer m.begin("XACK")()
+	return m.view.ReachPrimary(ctx)
+}
+
 func newMeter() *meter { return &meter{calls: map[string]int{}} }
 
 func (m *meter) attach(w worker) worker {

@@ -36,7 +36,24 @@ func CommonOrigin(all []*Reservation) (common Origin) {
 
 // Held returns the reservations whose entries are still pending for them. They must belong to one
 // consumer. It changes nothing, and usually takes one command.
-func Held(ctx context.Context, all []*Reservation) (held []*Reservation, err error) {
+func Held(ctx context.Context, all []*Reservation) ([]*Reservation, error) {
+	held, err := listHeld(ctx, all)
+	if len(held) == len(all) {
+		return held, nil
+	}
+
+	group := all[0].member.group
+	if err != nil && !group.IsMissing(err) {
+		return nil, err
+	}
+	if err := group.ReachPrimary(ctx); err != nil {
+		return nil, err
+	}
+	return listHeld(ctx, all)
+}
+
+// listHeld is Held, but believes a demoted server.
+func listHeld(ctx context.Context, all []*Reservation) (held []*Reservation, err error) {
 	rest := slices.SortedFunc(slices.Values(all), func(a, b *Reservation) int { return compareIDs(a.ID, b.ID) })
 	for len(rest) > 0 {
 		m := rest[0].member

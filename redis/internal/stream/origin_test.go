@@ -66,6 +66,7 @@ func TestHeldFindsEachJobThatIsStillReserved(t *testing.T) {
 type unreachable struct{ Group }
 
 func (unreachable) Pending(context.Context, Range) ([]Pending, error) { return nil, io.EOF }
+func (unreachable) IsMissing(error) bool                              { return false }
 
 func TestHeldReturnsTheErrorOfItsCommand(t *testing.T) {
 	_, err := Held(t.Context(), []*Reservation{{member: member{group: unreachable{}}}})
