@@ -57,3 +57,33 @@ func TestResumeRefusesAChangeOfEachMustMatchFlag(t *testing.T) {
 	}
 	require.Equal(t, 1, s.Int("LLEN", "queue:default"))
 }
+
+// JSON cannot hold such a name, so the state file and a body=job have U+FFFD for each bad byte.
+func TestANameThatIsNotUTF8ResumesAndVerifies(t *testing.T) {
+	t.Parallel()
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	for list, c := range map[string]struct{ file, flags string }{
+		"queue": {"in.ndjson", "--queue gr\xfc\xdfe"},
+		"file":  {"gr\xfc\xdfe.ndjson", ""},
+		"ids":   {"gr\xfc\xdfe.ndjson", "--ids always"},
+	} {
+		in, path := namedFile(t, c.file, "{\"payload\":1}\n{\"payload\":2}\n"), filepath.Join(t.TempDir(), "state")
+		args := slices.Concat([]string{"submit", "--to", "redis://" + s.Addr() + "?body=job&list=" + list, "--resume", path, in}, strings.Fields(c.flags))
+		code, _, errs := jobsub("", append(args, "--limit", "1")...)
+		require.Zero(t, code, errs)
+
+		code, _, errs = jobsub("", append(args, "--verify")...)
+		require.Zero(t, code, errs)
+		require.Equal(t, 2, s.Int("LLEN", list))
+
+		code, _, errs = jobsub("", append(args, "--queue", "gr\xfc\xdfe")...)
+		require.Equal(t, list != "queue", strings.Contains(errs, "was begun with queue"), "exit code %d: %s", code, errs)
+	}
+}
+
+func TestANegativeMaxOutageIsOneError(t *testing.T) {
+	code, _, errs := jobsub("", "submit", "--max-outage=-1s", "--dry-run", "--to", "redis://127.0.0.1:1?list=a")
+	require.Equal(t, exitFailed, code)
+	require.Contains(t, errs, "--max-outage is -1s")
+	require.NotContains(t, errs, "MaxOutage")
+}

@@ -1,6 +1,9 @@
 package submit
 
 import (
+	"bytes"
+	"unicode/utf8"
+
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/fdengine/fullduplex/carry"
@@ -57,7 +60,17 @@ func keyOf(job Job, t Traits) uint64 {
 	return key(job.ID, job.Queue, job.Payload)
 }
 
+// asText returns a name as it is read back from JSON, with U+FFFD for each byte that is not UTF-8.
+func asText(name []byte) []byte {
+	if utf8.Valid(name) {
+		return name
+	}
+	return []byte(string(bytes.Runes(name)))
+}
+
 func key(id, queue, payload []byte) uint64 {
+	id, queue = asText(id), asText(queue)
+
 	var d xxhash.Digest
 	d.ResetWithSeed(uint64(len(id))<<32 + uint64(len(queue))) // include the field boundaries in the hash
 	_, _ = d.Write(id)                                        // writing to a hash cannot fail
