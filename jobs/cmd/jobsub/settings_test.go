@@ -58,7 +58,7 @@ func TestResumeRefusesAChangeOfEachMustMatchFlag(t *testing.T) {
 	require.Equal(t, 1, s.Int("LLEN", "queue:default"))
 }
 
-// JSON cannot hold such a name, so the state file and a body=job have U+FFFD for each bad byte.
+// JSON cannot hold such a name, so a body=job has U+FFFD for each bad byte.
 func TestANameThatIsNotUTF8ResumesAndVerifies(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
@@ -76,8 +76,28 @@ func TestANameThatIsNotUTF8ResumesAndVerifies(t *testing.T) {
 		require.Zero(t, code, errs)
 		require.Equal(t, 2, s.Int("LLEN", list))
 
-		code, _, errs = jobsub("", append(args, "--queue", "gr\xfc\xdfe")...)
-		require.Equal(t, list != "queue", strings.Contains(errs, "was begun with queue"), "exit code %d: %s", code, errs)
+		code, _, errs = jobsub("", slices.Concat(args[:6], []string{"--queue", "gr\xf6\xdfe"})...)
+		require.Equal(t, exitFailed, code)
+		require.Contains(t, errs, "was begun with queue")
+	}
+}
+
+func TestATubeVerifiesANameThatIsNotUTF8(t *testing.T) {
+	t.Parallel()
+	to := "beanstalk://" + testserver.StartBeanstalkd(t).Addr() + "/jobs?body=job"
+	code, _, errs := jobsub("{\"payload\":1}\n", "submit", "--to", to, "--queue", "gr\xfc\xdfe", "--verify")
+	require.Zero(t, code, errs)
+}
+
+func TestAStreamTellsApartNamesThatAreNotUTF8(t *testing.T) {
+	t.Parallel()
+	to := "redis://" + testserver.StartRedis(t, testserver.RedisOptions{}).Addr() + "?stream=jobs"
+	const jobs = "{\"payload\":1}\n{\"payload\":2}\n"
+	first := []string{"submit", "--to", to, "--resume", filepath.Join(t.TempDir(), "state"), namedFile(t, "m\xfcll.ndjson", jobs)}
+	other := []string{"submit", "--to", to, namedFile(t, "m\xf6ll.ndjson", jobs)}
+	for _, args := range [][]string{slices.Concat(first, []string{"--limit", "1"}), other, slices.Concat(first, []string{"--verify"})} {
+		code, _, errs := jobsub("", args...)
+		require.Zero(t, code, errs)
 	}
 }
 

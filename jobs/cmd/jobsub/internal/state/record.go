@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"maps"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 )
 
 // magic begins every state file.
@@ -55,7 +57,26 @@ func unseal(line string) (string, error) {
 	return text, nil
 }
 
+// storedSetting quotes a value that is not UTF-8, which JSON cannot hold.
+func storedSetting(value string) string {
+	if utf8.ValidString(value) {
+		return value
+	}
+	return strconv.Quote(value)
+}
+
+// sameSetting reports whether an Origin's setting has that value. Older files have U+FFFD for each byte
+// that is not UTF-8.
+func sameSetting(was, value string) bool {
+	return was == value || was == storedSetting(value) || was == string([]rune(value))
+}
+
 func encodeOrigin(o Origin) ([]byte, error) {
+	o.Settings = maps.Clone(o.Settings)
+	for name, value := range o.Settings {
+		o.Settings[name] = storedSetting(value)
+	}
+
 	b, err := json.Marshal(o)
 	if err != nil {
 		return nil, err

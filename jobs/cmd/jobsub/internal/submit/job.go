@@ -68,6 +68,8 @@ type Traits struct {
 	Bare bool // the target stores only the payload, so a read-back has no id or queue
 	Part int  // index of the target that receives the job, if there are several
 
+	JSONNames bool // the target stores the id and the queue in JSON, which changes bytes that are not UTF-8
+
 	Resumable bool // the target generates the same id in a resumed run, so resending is safe; see Ticket.Resumed
 	Tracked   bool // the target keeps a record of the job after it has ended; see Ledger.FoundEnded
 

@@ -57,6 +57,9 @@ func keyOf(job Job, t Traits) uint64 {
 	if t.Bare {
 		return key(nil, nil, job.Payload)
 	}
+	if t.JSONNames {
+		job.ID, job.Queue = asText(job.ID), asText(job.Queue)
+	}
 	return key(job.ID, job.Queue, job.Payload)
 }
 
@@ -69,8 +72,6 @@ func asText(name []byte) []byte {
 }
 
 func key(id, queue, payload []byte) uint64 {
-	id, queue = asText(id), asText(queue)
-
 	var d xxhash.Digest
 	d.ResetWithSeed(uint64(len(id))<<32 + uint64(len(queue))) // include the field boundaries in the hash
 	_, _ = d.Write(id)                                        // writing to a hash cannot fail

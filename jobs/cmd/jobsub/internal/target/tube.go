@@ -90,7 +90,7 @@ type put struct {
 
 // Traits implements submit.Target.
 func (t *tube) Traits(submit.Job) submit.Traits {
-	return submit.Traits{Bare: t.spec.body == bodyPayload}
+	return submit.Traits{Bare: t.spec.body == bodyPayload, JSONNames: t.spec.body == bodyJob}
 }
 
 // Submit implements submit.Target.
