@@ -78,7 +78,7 @@ func TestANameThatIsNotUTF8ResumesAndVerifies(t *testing.T) {
 
 		code, _, errs = jobsub("", slices.Concat(args[:6], []string{"--queue", "gr\xf6\xdfe"})...)
 		require.Equal(t, exitFailed, code)
-		require.Contains(t, errs, "was begun with queue")
+		require.Regexp(t, `was begun with queue "(default|gr\\xfc\\xdfe)"`, errs)
 	}
 }
 

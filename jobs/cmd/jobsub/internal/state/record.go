@@ -65,6 +65,15 @@ func storedSetting(value string) string {
 	return strconv.Quote(value)
 }
 
+// givenSetting reverses storedSetting, for a message.
+func givenSetting(stored string) string {
+	value, err := strconv.Unquote(stored)
+	if err != nil || utf8.ValidString(value) {
+		return stored
+	}
+	return value
+}
+
 // sameSetting reports whether an Origin's setting has that value. Older files have U+FFFD for each byte
 // that is not UTF-8.
 func sameSetting(was, value string) bool {

@@ -59,7 +59,9 @@ func (d *Doubts) read(open func() (io.ReadCloser, error), o Options, to Target, 
 		if err != nil {
 			return err
 		}
-		f(job, to.Traits(job))
+		traits := to.Traits(job)
+		traits.JSONNames = false // a changed name may be another job's, so it settles no doubt
+		f(job, traits)
 	}
 	return nil
 }

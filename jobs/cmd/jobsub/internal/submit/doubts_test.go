@@ -61,6 +61,22 @@ func TestInDoubtJobsFoundOnTargetAreNotResent(t *testing.T) {
 	require.Equal(t, []state.Range{{First: 8, Last: 9}}, d.past().Twice.Ranges())
 }
 
+// Names that differ only in bytes that are not UTF-8 have one form in JSON.
+func TestAChangedNameSettlesNoDoubt(t *testing.T) {
+	in := numbered(1)
+	d := newDiary(t)
+	_, err := d.run(in, &fake{answer: func(call) error { return maybe }}, submit.Options{})
+	require.NoError(t, err)
+
+	inJSON := &fake{traits: func(submit.Job) submit.Traits { return submit.Traits{JSONNames: true} }}
+	doubts, err := submit.FindDoubts(opened(in), submit.Options{Past: d.past(), Queue: "m\xfcll"}, inJSON)
+	require.NoError(t, err)
+	doubts.Found([]byte("1"), []byte("m\ufffdll"), []byte("job 1"))
+	require.Equal(t, 1, doubts.Count())
+	doubts.Found([]byte("1"), []byte("m\xfcll"), []byte("job 1"))
+	require.Zero(t, doubts.Count())
+}
+
 func TestInDoubtJobIsNotConfusedWithIdenticalAcknowledgedJob(t *testing.T) {
 	line := `{"id":"same","queue":"q","payload":1}` + "\n"
 	in := line + line + line
