@@ -78,7 +78,7 @@ func TestADemotedServerTakesNoReservation(t *testing.T) {
 		"no entry":      nil,
 		"no group":      {"XGROUP DESTROY jobs workers"},
 		"another owner": {"XADD jobs 1-0 n old", "XCLAIM jobs workers rival 0 1-0 RETRYCOUNT 1 FORCE JUSTID"},
-		"another count": {"XADD jobs 1-0 n old", "XCLAIM jobs workers me 0 1-0 RETRYCOUNT 7 FORCE JUSTID"},
+		"another count": {"XADD jobs 1-0 n old", "XCLAIM jobs workers me 0 1-0 RETRYCOUNT 0 FORCE JUSTID"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := newMovingAddress(t)
@@ -124,11 +124,15 @@ func TestADemotedServerDropsNoPrefetchedEntry(t *testing.T) {
 
 func TestAckReachesTheNewPrimary(t *testing.T) {
 	topologyTest(t)
-	for _, rule := range []string{"+eval", "-eval"} {
-		t.Run(rule, func(t *testing.T) {
-			m := newMovingAddress(t, rule)
+	for name, c := range map[string]struct{ rule, write string }{
+		"another entry": {"+eval", "XADD jobs 1-0 n old"},
+		"not pending":   {"-eval", "XADD jobs 1-0 n old"},
+		"no group":      {"-eval", "XGROUP DESTROY jobs workers"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := newMovingAddress(t, c.rule)
 			_, job := m.reserveAfterFailover(1)
-			m.changeFormer("XADD", "jobs", job.ID, "n", "old")
+			m.changeFormer(strings.Fields(c.write)...)
 
 			require.NoError(t, job.Ack(bg))
 			require.Empty(t, m.pendingAtLatest(0))
@@ -139,13 +143,19 @@ func TestAckReachesTheNewPrimary(t *testing.T) {
 // A repeat after a lost reply has no Touch before it.
 func TestTheScriptsOfAWorkerReachTheNewPrimary(t *testing.T) {
 	topologyTest(t)
+	bury := func(j *workerJob) error { return j.sendLetter(bg, deadJobs, "why") }
 	for name, send := range map[string]func(*workerJob) error{
-		"park": func(j *workerJob) error { return j.sendParking(bg, time.Hour, 1) },
-		"dead": func(j *workerJob) error { return j.sendLetter(bg, deadJobs, "why") },
+		"park":                 func(j *workerJob) error { return j.sendParking(bg, time.Hour, 1) },
+		"dead":                 bury,
+		"dead, another holder": bury,
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := newMovingAddress(t)
 			consumer, job := m.reserveAfterFailover(1)
+			if strings.HasSuffix(name, "holder") {
+				m.changeFormer("XADD", "jobs", job.ID, "n", "old")
+				m.changeFormer("XCLAIM", "jobs", "workers", "rival", "0", job.ID, "FORCE", "JUSTID")
+			}
 			queue := &workerQueue{options: parkingWorker(m.client, nil), consumer: consumer}
 			queue.options.Options.Name = "me"
 
@@ -156,23 +166,6 @@ func TestTheScriptsOfAWorkerReachTheNewPrimary(t *testing.T) {
 	}
 }
 
-// lateAddress moves the address to the new primary a while after the first read has failed.
-type lateAddress struct {
-	*Client
-	m     *movingAddress
-	moved bool
-}
-
-func (c *lateAddress) Blocking(ctx context.Context, cmd *Cmd) error {
-	err := c.Client.Blocking(ctx, cmd)
-	if err != nil && !c.moved {
-		time.Sleep(2 * roleCheckGap)
-		c.m.address.SetBackend(c.m.latest.Addr())
-		c.moved = true
-	}
-	return err
-}
-
 // A consumer that gets no new job writes nothing, and must still scan the new primary.
 func TestAnIdleConsumerScansTheNewPrimary(t *testing.T) {
 	m := newMovingAddress(t)
@@ -181,17 +174,36 @@ func TestAnIdleConsumerScansTheNewPrimary(t *testing.T) {
 	m.failOver()
 	require.NoError(t, second(m.latest.Do("XCLAIM", "jobs", "workers", "rival", "0", "1-0", "IDLE", "7200000", "JUSTID")))
 
-	// The address moves only after the client has checked the role of the server that refused a read.
-	m.address.SetBackend(m.former.Addr())
-	consumer := consume(t, &lateAddress{Client: m.client, m: m}, "me", batchOf(1))
-	require.Equal(t, "1-0", reserveJob(t, consumer).ID)
+	require.Equal(t, "1-0", reserveJob(t, consume(t, m.client, "me", batchOf(1))).ID)
+}
 
-	m.latest.Text("CONFIG", "RESETSTAT")
-	m.latest.Text("XADD", "jobs", "2-0", "n", "new")
-	m.latest.Text("XADD", "jobs", "3-0", "n", "new")
-	reserveJob(t, consumer)
-	reserveJob(t, consumer)
-	require.NotContains(t, m.latest.Text("INFO", "commandstats"), "cmdstat_xack", "the check ends with its cause")
+func TestWithoutAPrimaryNoLossIsReported(t *testing.T) {
+	m := newMovingAddress(t, "-eval")
+	options := Options{Addr: m.address.Addr(), Username: "app", Password: "secret"}
+	options.Engine.MaxOutage = time.Second
+	m.client = connect(t, options)
+	require.NoError(t, m.client.Ping(bg))
+	_, job := m.reserveAfterFailover(1)
+	m.address.SetBackend(m.former.Addr())
+
+	for _, call := range []func(context.Context) error{job.Touch, job.Release, job.Ack} {
+		err := call(bg)
+		require.Error(t, err)
+		require.NotErrorIs(t, err, ErrReservationLost)
+	}
+}
+
+// A later delivery cannot be old data, so it needs no write.
+func TestALossToARivalIsReportedWhileWritesAreRefused(t *testing.T) {
+	topologyTest(t)
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	client := connect(t, Options{Addr: s.Addr()})
+	addJobs(t, client, 0, 1)
+	job := reserveJob(t, consume(t, client, "me", batchOf(1)))
+	require.NoError(t, second(s.Do("XCLAIM", "jobs", "workers", "rival", "0", job.ID)))
+	s.Text("CONFIG", "SET", "min-replicas-to-write", "1")
+
+	require.ErrorIs(t, job.Touch(bg), ErrReservationLost)
 }
 
 // The check for a primary costs nothing while jobs are held, and one command for all the entries of a read.
@@ -203,8 +215,7 @@ func TestOnlyALossIsCheckedAtThePrimary(t *testing.T) {
 	require.NotContains(t, s.Text("INFO", "commandstats"), "cmdstat_xack")
 
 	for _, stats := range []string{"cmdstat_xack:calls=1,", "cmdstat_xack:calls=2,"} {
-		_, err := client.XAutoClaim(bg, XAutoClaimArgs{Stream: "jobs", Group: "workers", Consumer: "rival", Start: "0"})
-		require.NoError(t, err)
+		require.NoError(t, second(s.Do("XGROUP", "DELCONSUMER", "jobs", "workers", "me")))
 		time.Sleep(150 * time.Millisecond) // the prefetched entries now need a claim
 		addJobs(t, client, 0, 1)
 		reserveJob(t, consumer)

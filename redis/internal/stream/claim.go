@@ -65,8 +65,8 @@ type swapRequest struct {
 	seen      *observation // if not nil, it replaces the first XPENDING check
 	atPrimary *bool        // see listOwn
 
-	mine   func(Pending) bool          // reports whether no other worker holds the entry; it changes nothing
-	decide func(Pending) (Claim, bool) // returns the claim, or declines
+	decisive func(Pending) bool          // see listOwn
+	decide   func(Pending) (Claim, bool) // returns the claim, or declines
 }
 
 // swap claims an entry if r.decide accepts its current state. It returns the claimed entry, or nil if
@@ -81,7 +81,7 @@ func (m member) swap(ctx context.Context, r swapRequest) (claimed *Entry, doubt 
 		scanned := seen != nil
 		if !scanned {
 			asked := time.Now()
-			list, err := m.listOwn(ctx, Range{From: r.id, To: r.id, Count: 1}, r.atPrimary, 1, r.mine)
+			list, err := m.listOwn(ctx, Range{From: r.id, To: r.id, Count: 1}, r.atPrimary, 1, r.decisive)
 			if err == nil && len(list) == 0 {
 				own.vanished()
 			}

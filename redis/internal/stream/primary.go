@@ -1,24 +1,27 @@
 package stream
 
-import "context"
+import (
+	"context"
+	"time"
+)
 
 // Reads take another connection than all other commands. After a failover they can reach the new primary
 // while XPENDING still goes to the demoted server, which answers from older data. A write would be refused
 // there, and move the connection. So an answer that leads to a write needs no check, but one by which the
 // consumer would give up an entry does.
 
-// listOwn lists a range in which this consumer expects want entries that mine accepts. If there are fewer,
-// it asks again at the primary.
+// listOwn lists a range in which this consumer expects want entries. If fewer are decisive, it asks again at
+// the primary. A state is decisive if it leads to a claim, or shows a later delivery, which old data cannot.
 //
 // atPrimary means that a write has succeeded since the entries were read. listOwn then believes the first
 // answer, and it sets atPrimary itself, so that all entries of a read cost one check.
-func (m member) listOwn(ctx context.Context, r Range, atPrimary *bool, want int, mine func(Pending) bool) ([]Pending, error) {
+func (m member) listOwn(ctx context.Context, r Range, atPrimary *bool, want int, decisive func(Pending) bool) ([]Pending, error) {
 	list, err := m.group.Pending(ctx, r)
 	if err != nil && !m.group.IsMissing(err) {
 		return nil, err
 	}
 	for _, p := range list {
-		if mine(p) {
+		if decisive(p) {
 			want--
 		}
 	}
@@ -31,4 +34,26 @@ func (m member) listOwn(ctx context.Context, r Range, atPrimary *bool, want int,
 	}
 	*atPrimary = true
 	return m.group.Pending(ctx, r)
+}
+
+// idleCheckEvery is how long a consumer reads no entry before it sends an empty write. It has no other
+// reason to write, and would scan a demoted server for ever.
+const idleCheckEvery = 10 * time.Second
+
+// idleCheck schedules that write. The zero value has not begun to wait.
+type idleCheck struct {
+	since time.Time
+	due   bool
+}
+
+// read records a read that a primary has served.
+func (c *idleCheck) read(entries int) {
+	switch {
+	case entries > 0:
+		*c = idleCheck{}
+	case c.since.IsZero():
+		c.since = time.Now()
+	default:
+		c.due = time.Since(c.since) >= idleCheckEvery
+	}
 }
