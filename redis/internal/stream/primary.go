@@ -11,7 +11,8 @@ import (
 // consumer would give up an entry does.
 
 // listOwn lists a range in which this consumer expects want entries. If fewer are decisive, it asks again at
-// the primary. A state is decisive if it leads to a claim, or shows a later delivery, which old data cannot.
+// the primary. A state is decisive if it leads to a claim, or shows a later delivery. A server that only lags
+// cannot show one; a deposed primary can, if it had issued the same id to another job.
 //
 // atPrimary means that a write has succeeded since the entries were read. listOwn then believes the first
 // answer, and it sets atPrimary itself, so that all entries of a read cost one check.

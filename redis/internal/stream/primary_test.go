@@ -92,6 +92,53 @@ func TestALostClaimProvesNoPrimary(t *testing.T) {
 	})
 }
 
+func TestACompletedJobNeedsNoPrimary(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := (&model{length: 1}).join(t, "a", 1)
+		w.c.group = noPrimary{w.view}
+		r := w.reserve()
+		w.pending = nil
+		r.Complete()
+
+		held, err := r.Touch(t.Context())
+		require.NoError(t, err)
+		require.False(t, held)
+	})
+}
+
+func TestOnlyALaterDeliveryTakesAPrefetchedEntryWithoutAPrimary(t *testing.T) {
+	for deliveries, want := range map[int]error{1: io.EOF, 2: nil} {
+		synctest.Test(t, func(t *testing.T) {
+			w := (&model{length: 2}).join(t, "a", 2)
+			w.c.group = noPrimary{w.view}
+			w.reserve()
+			w.pending[1].Consumer = "rival"
+			w.pending[1].Deliveries = deliveries
+			time.Sleep(w.c.freshFor())
+
+			var err error
+			for len(w.c.ahead) > 0 && err == nil {
+				_, err = w.c.Next(t.Context())
+			}
+			require.Equal(t, want, err)
+		})
+	}
+}
+
+func TestAFailedIdleWriteIsReturnedAndRepeated(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := new(model).join(t, "a", 1)
+		w.c.group = noPrimary{w.view}
+		failures := 0
+		for range 100 {
+			if _, err := w.c.Next(t.Context()); err == io.EOF {
+				failures++
+			}
+		}
+		require.Greater(t, failures, 10)
+	})
+}
+
 func TestCloseChecksAPartialList(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := (&model{length: 3}).join(t, "a", 3)
