@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/testrig/relay"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
@@ -193,7 +194,25 @@ func TestWithoutAPrimaryNoLossIsReported(t *testing.T) {
 	}
 }
 
-// A later delivery cannot be old data, so it needs no write.
+// refusingProxy passes on a replica's refusal of XACK without a retry.
+type refusingProxy struct{ *Client }
+
+func (c refusingProxy) Do(ctx context.Context, cmd fdengine.Command) error {
+	if plain, ok := cmd.(*Cmd); ok && plain.Name() == "XACK" {
+		return &ServerError{Code: "READONLY", Message: "You can't write against a read only replica."}
+	}
+	return c.Client.Do(ctx, cmd)
+}
+
+func TestARefusedCheckProvesNoLoss(t *testing.T) {
+	s, client := withJobs(t, 1)
+	job := reserveJob(t, consume(t, refusingProxy{client}, "me", batchOf(1)))
+	require.Equal(t, 1, s.Int("XACK", "jobs", "workers", job.ID))
+
+	require.Equal(t, "READONLY", codeOf(job.Touch(bg)))
+}
+
+// A server that only lags cannot show a later delivery, so that needs no write.
 func TestALossToARivalIsReportedWhileWritesAreRefused(t *testing.T) {
 	topologyTest(t)
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
