@@ -54,6 +54,10 @@ type curlCommand struct {
 	urls    int  // a file of URLs counts as two
 	opaque  bool // a config file, such as a pipe, cannot be read here, and may hold any option
 	configs int
+
+	configText  string // the content of the config files
+	movesErrors bool   // it has --stderr, which newer versions apply to /dev/stderr too
+	unsure      bool   // curl may ignore the file that is being read
 }
 
 // pipeReader returns the data that curl has read from the pipe with the given name, if it is known.
@@ -63,6 +67,7 @@ type pipeReader func(name string) (data []byte, ok bool)
 type curlGroup struct {
 	start            int    // index of its first argument; -1 if a config file begins it
 	dump             string // the value of --dump-header
+	afterDump        int    // index of the argument after that value; 0 if none is in the group
 	data, get, other bool   // other is an upload, a form, a method that may write, or an opaque config file
 	follows, post301 bool
 	glob, globOff    bool // glob is a list or range in a URL or an upload
@@ -71,13 +76,20 @@ type curlGroup struct {
 // sends reports whether the group's requests may change something.
 func (g *curlGroup) sends() bool { return g.data && !g.get || g.other }
 
-func parseCurl(dir string, args []string, piped pipeReader) *curlCommand {
+// parseCurl reads the default config files, and then args.
+func parseCurl(dir string, rc curlRC, args []string, piped pipeReader) *curlCommand {
 	c := &curlCommand{dir: dir, piped: piped, groups: []*curlGroup{{}}}
+	c.readDefaults(rc)
+
 	for i := 0; i < len(args); {
 		last, configs := c.group(), c.configs
+		dump := last.dump
 		i += c.read(args[i:])
-		if c.group() != last && c.configs == configs {
+		switch {
+		case c.group() != last && c.configs == configs:
 			c.group().start = min(i, len(args))
+		case c.group() == last && last.dump != dump:
+			last.afterDump = min(i, len(args))
 		}
 	}
 	return c
@@ -120,6 +132,10 @@ func (c *curlCommand) read(args []string) int {
 }
 
 func (c *curlCommand) apply(option, value string) {
+	if c.unsure && slices.Contains(curlReassuring, option) {
+		return
+	}
+
 	switch g := c.group(); option {
 	case "url":
 		c.urls++
@@ -138,14 +154,16 @@ func (c *curlCommand) apply(option, value string) {
 		g.other = true
 	case "request":
 		g.other = g.other || value != "GET" && value != "HEAD"
-	case "get":
-		g.get = true
-	case "location", "location-trusted", "follow":
-		g.follows = true
-	case "post301":
-		g.post301 = true
+	case "get", "no-get":
+		g.get = option == "get"
+	case "location", "location-trusted", "follow", "no-location":
+		g.follows = option != "no-location"
+	case "post301", "no-post301":
+		g.post301 = option == "post301"
 	case "dump-header":
 		g.dump = value
+	case "stderr":
+		c.movesErrors = true
 	case "next":
 		c.groups = append(c.groups, &curlGroup{start: -1})
 	case "config":
@@ -164,6 +182,7 @@ func (c *curlCommand) readConfig(file string) {
 		c.group().other = true
 		return
 	}
+	c.configText += "\n" + string(text)
 	for _, m := range curlConfigLine.FindAllStringSubmatch(string(text), -1) {
 		c.read([]string{cmp.Or(m[1], "--"+m[2]), m[3] + m[4]})
 	}
