@@ -1,6 +1,7 @@
 package main
 
 import (
+	"encoding/json"
 	"fmt"
 	"regexp"
 	"strings"
@@ -24,15 +25,21 @@ var (
 	sixthField = regexp.MustCompile(`^(?:[A-Za-z]+|[0-5]?\d(?:-[0-5]?\d)?|` + year + `(?:-` + year + `)?)$`)
 	timeOfDay  = regexp.MustCompile(`^\d\d?:\d\d(?::\d\d)?$`)
 	dayName    = regexp.MustCompile(`^(?i)` + weekday + `$`)
+	// notAQueue matches the user of a system crontab, a command, a comment and the start of a payload.
+	notAQueue  = regexp.MustCompile(`^(?:root$|\./|[/~$#[]|\{["}]|\{$)`)
 	quotedName = regexp.MustCompile(`^"([^"]+)"$`)
 )
 
 // readQueue returns the queue that word names, between a line's time fields and its payload. It
 // refuses a word that may be a further time field, since the runs would go to the wrong queue at the
-// wrong times.
+// wrong times. It also refuses a line of a system crontab, whose runs no worker would take.
 func readQueue(times []string, word, payload string) (string, error) {
 	if m := quotedName.FindStringSubmatch(word); m != nil {
 		return m[1], nil
+	}
+	if takesJSON := strings.HasPrefix(payload, "{") && json.Valid([]byte(payload)); notAQueue.MatchString(word) && !takesJSON {
+		return "", fmt.Errorf("%s looks like a user, a command or a payload: a line names a queue and a payload, and runs nothing; "+
+			"if it is the queue, put it in double quotes", word)
 	}
 	if !timeField.MatchString(word) {
 		return word, nil
