@@ -261,6 +261,28 @@ func TestBacklogCountsTheWaitingJobsOfOneQueue(t *testing.T) {
 	})
 }
 
+func TestCountsHaveTheLaterJobsOfOneQueue(t *testing.T) {
+	each(t, frameworks, func(t *testing.T, r *rig) {
+		p := r.producer()
+		for _, job := range []enqueue.Job{{}, {Due: due}, {Queue: "sms"}, {Queue: "sms", Due: due}, {Queue: "sms", Due: due}} {
+			job.Task = "t"
+			r.add(p, job)
+		}
+		r.do("ZADD", "asynq:{sms}:retry", "1", "a", "2", "b", "3", "c")
+
+		got, err := p.Counts(bg, "sms")
+		require.NoError(t, err)
+		require.Equal(t, map[string]enqueue.Counts{
+			"sidekiq": {Waiting: 1, Partial: true},
+			"celery":  {Waiting: 3, Partial: true},
+			"asynq":   {Waiting: 1, Scheduled: 2, Retrying: 3},
+			"bullmq":  {Waiting: 1, Scheduled: 2},
+			"rq":      {Waiting: 1, Scheduled: 2},
+		}[r.name], got)
+		requireFieldError(t, "Queue", second(p.Counts(bg, " ")))
+	})
+}
+
 func TestBacklogCountsEveryPriority(t *testing.T) {
 	for name, open := range map[string]func(*redis.Client, int) (*enqueue.Producer, error){
 		"bullmq": func(c *redis.Client, priority int) (*enqueue.Producer, error) {

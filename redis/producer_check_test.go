@@ -57,7 +57,7 @@ func TestACheckCountsAndLogsOnlyALoss(t *testing.T) {
 	require.NoError(t, r.add("job"))
 	r.do("CONFIG", "RESETSTAT")
 	require.Zero(t, lostAtShutdown(t, r.Shutdown))
-	require.Contains(t, r.server.Text("INFO", "commandstats"), "cmdstat_eval:calls=1,")
+	require.Contains(t, r.server.Text("INFO", "commandstats"), "cmdstat_eval:calls=2,", "the check and the deletion")
 	require.Zero(t, r.Stats().Losses)
 	require.NotContains(t, logged(), "ERROR")
 
@@ -95,7 +95,7 @@ func TestARepeatedCheckCountsALossOnce(t *testing.T) {
 	r.addOnAnotherLane()
 	r.onNextRelease(func(w producerRequest) bool { r.deliver(w); return true })
 	require.Equal(t, 1, lostAtShutdown(t, r.Shutdown))
-	require.Contains(t, logged(), "cannot check", "the other lane is gone, and the reply with it")
+	require.NotContains(t, logged(), "cannot check")
 
 	require.Equal(t, 1, lostAtShutdown(t, r.Shutdown))
 }

@@ -2,6 +2,7 @@ package redis
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
@@ -466,4 +467,49 @@ func TestClientShutdownLeavesAClosedProducerAlone(t *testing.T) {
 
 	require.NoError(t, second(r.client.Shutdown(bg)))
 	require.Len(t, r.lanes(), 1, "it is left to expire")
+}
+
+func TestAClosedProducerNamesItself(t *testing.T) {
+	eachForm(t, func(t *testing.T, r *producerRig) {
+		held, release := r.holdNextBatch()
+		pending := make(chan error, 2)
+		require.NoError(t, r.async("sent", func(err error) { pending <- err }))
+		<-held
+		require.NoError(t, r.async("queued", func(err error) { pending <- err }))
+		require.NoError(t, r.Close())
+		errs := []error{<-pending, <-pending, r.add("late"), r.Check(bg)}
+		release()
+
+		for _, err := range errs {
+			require.ErrorIs(t, err, fdengine.ErrClosed)
+			require.ErrorContains(t, err, "producer closed")
+			require.NotContains(t, err.Error(), "engine closed")
+		}
+		requireFate(t, fdengine.MaybeExecuted, errs[0])
+		requireFate(t, fdengine.NotSent, errs[2])
+	})
+}
+
+func TestProducersTakeARawMessage(t *testing.T) {
+	t.Parallel()
+	s := start(t, testserver.RedisOptions{})
+	c, raw := connect(t, Options{Addr: s.Addr()}), json.RawMessage(`{"a": 1}`)
+
+	list, err := NewListProducer(c, ProducerOptions{Key: "list"})
+	require.NoError(t, err)
+	require.NoError(t, list.Push(bg, raw))
+	require.Equal(t, string(raw), s.Text("LINDEX", "list", "0"))
+
+	stream, err := NewStreamProducer(c, ProducerOptions{Key: "stream"})
+	require.NoError(t, err)
+	require.NoError(t, second(stream.Add(bg, "job", raw)))
+	require.NoError(t, second(stream.Add(bg, struct {
+		Job json.RawMessage `redis:"job"`
+	}{raw})))
+	entries, err := s.Do("XRANGE", "stream", "-", "+")
+	require.NoError(t, err)
+	require.Len(t, entries, 2)
+	for _, entry := range entries.([]any) {
+		require.Equal(t, []any{"job", string(raw)}, entry.([]any)[1])
+	}
 }

@@ -23,6 +23,7 @@ type sender interface {
 // group makes several senders act as one. Sidekiq's due jobs need a second one, and so does each further
 // slot of a cluster. When one of them is done, as after a failure with StopOnFailure, all stop.
 type group struct {
+	shared    batchhook.Group
 	callbacks serializer
 	done      chan struct{} // closed when every member is done
 
@@ -34,20 +35,19 @@ type group struct {
 	}
 }
 
-// shutdownsAtOnce keeps the last requests of the members within the engine's window.
-const shutdownsAtOnce = 256
-
-var errStopped error = &fdengine.CallError{Fate: fdengine.NotSent, Class: fdengine.ErrClosed}
+var errStopped = batchhook.Closed(&fdengine.CallError{Fate: fdengine.NotSent, Class: fdengine.ErrClosed})
 
 func newGroup() *group {
 	g := &group{done: make(chan struct{})}
 	g.callbacks.idle.L = &g.callbacks.mu
+	g.shared.Jammed = g.jammed
 	return g
 }
 
 // add makes s a member, unless g has stopped.
 func (g *group) add(s sender) error {
 	batchhook.OnDone(s, g.memberDone)
+	batchhook.Join(s, &g.shared)
 
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -57,6 +57,15 @@ func (g *group) add(s sender) error {
 	g.mu.members = append(g.mu.members, s)
 	g.mu.running++
 	return nil
+}
+
+// jammed returns nil, unless it is called from a callback. No member frees any room once the channel is closed,
+// until that callback returns.
+func (g *group) jammed() <-chan struct{} {
+	if s := g.callbacks.runner(); s == nil || !batchhook.InCallback(s) {
+		return nil
+	}
+	return g.callbacks.whenFull()
 }
 
 func (g *group) memberDone() {
@@ -96,12 +105,8 @@ func (g *group) shutdown(ctx context.Context) (fdengine.Report, error) {
 
 	reports, errs := make([]fdengine.Report, len(rest)), make([]error, len(rest))
 	var running sync.WaitGroup
-	for first := range min(len(rest), shutdownsAtOnce) {
-		running.Go(func() {
-			for i := first; i < len(rest); i += shutdownsAtOnce {
-				reports[i], errs[i] = rest[i](ctx)
-			}
-		})
+	for i, shutdown := range rest { // all at once, so that a slow shard delays no other
+		running.Go(func() { reports[i], errs[i] = shutdown(ctx) })
 	}
 	running.Wait()
 
