@@ -111,9 +111,14 @@ func (t *table) checkHeaderless() {
 	}
 }
 
-// mayBeTitle reports whether the current row has a phrase in its first cell, and nothing in the others.
+// mayBeTitle reports whether the current row has a phrase in its first cell and nothing in the others,
+// above a row that begins with a value.
 func (t *table) mayBeTitle() bool {
 	first := string(bytes.TrimSpace(t.fields[0]))
 	alone := t.named > 1 && !t.ragged() && width(t.fields) == 1
-	return alone && strings.Contains(first, " ") && !withIDs.isData(first)
+	if !alone || !strings.Contains(first, " ") || withIDs.isData(first) {
+		return false
+	}
+	below, _, _ := bytes.Cut(t.nextLine(), []byte{t.delimiter})
+	return kindOf(below) == value
 }

@@ -71,6 +71,16 @@ func (d detection) dataCells(header []string, below []sampleRow) (cells []string
 	return cells
 }
 
+// columnOf returns the cells of a column, without missing values and rows of totals.
+func columnOf(rows []sampleRow, i int) (cells []string) {
+	for _, r := range withoutTotals(rows) {
+		if kindOf([]byte(r.cell(i))) != blank {
+			cells = append(cells, r.cell(i))
+		}
+	}
+	return cells
+}
+
 // differsOnlyInID reports whether cell and the first value below it are the same but for a long id.
 func differsOnlyInID(cell string, column []string) bool {
 	shape := func(v string) string { return longID.ReplaceAllString(v, "\x00") }

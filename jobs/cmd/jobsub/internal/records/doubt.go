@@ -4,15 +4,17 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 )
 
-// This file recognizes rows that are well-formed, but probably no data; see Record.Doubt.
+// This file recognizes rows that are well-formed, but probably no data; see Record.Doubt. A row is data unless
+// the other rows of its table speak against it. Do not add a rule that rests on a word alone.
+
+// minEvidence is the number of rows from which on the kinds of their columns count as evidence.
+const minEvidence = 2
 
 var (
 	errTotals     = errors.New("it looks like a row of totals")
-	errSums       = fmt.Errorf("%w, since it has the sum of the rows above it", errTotals)
 	errOtherNames = errors.New("it has words in columns of numbers, dates or addresses, like another header")
 	errRowCount   = errors.New("it looks like the row count of a database client")
 	errTypeLine   = errors.New("it is the #TYPE line of PowerShell's Export-Csv")
@@ -25,35 +27,13 @@ var (
 
 // doubt returns why the current row is probably no job as it stands, or nil.
 func (t *table) doubt() error {
-	var first []byte // the first value
-	for i := 0; len(first) == 0 && i < len(t.fields); i++ {
-		first = bytes.TrimSpace(t.fields[i])
+	if err := t.guess(); err != nil {
+		return err
 	}
-	hasDigit := func(field []byte) bool { return bytes.ContainsAny(field, "0123456789") }
-	switch {
-	case isTotalLabel(first) && slices.ContainsFunc(t.fields, hasDigit):
-		return errTotals
-	case t.named == 1 && isRowCount(first):
-		return errRowCount
-	case isTypeLine(first):
-		return errTypeLine
-	case t.equalsNames():
-		return errNames
-	case t.o.Columns != nil && !t.begun && t.mayBeTitle():
-		return errTitle
-	case bytes.Contains(t.decoded, []byte("\ufffd")):
+	t.learn()
+
+	if bytes.Contains(t.decoded, []byte("\ufffd")) {
 		return errNot1252
-	case t.cutBefore, t.cutAfter:
-		return errCut
-	case t.joinsRows():
-		return fmt.Errorf("lines up to %d: %w", t.lastLine, errJoined)
-	}
-	switch {
-	case t.o.AsIs:
-	case t.addUp():
-		return errSums
-	case t.isLaterHeader():
-		return errOtherNames
 	}
 	for i, field := range t.fields {
 		if isEscapedNull(field) && (t.encode == nil || slices.Contains(t.used, i)) {
@@ -63,11 +43,29 @@ func (t *table) doubt() error {
 	return nil
 }
 
-var totalLabel = regexp.MustCompile(`^(?i:(grand |sub)?totals?|sum):?$`) // read-only
-
-// isTotalLabel runs for every row, so it rules out most values by their length and first byte.
-func isTotalLabel(v []byte) bool {
-	return len(v) >= len("sum") && len(v) <= 16 && v[0] >= 'G' && totalLabel.Match(v)
+// guess returns why the current row is probably no row of data, or nil.
+func (t *table) guess() error {
+	first := bytes.TrimSpace(t.fields[0])
+	switch {
+	case t.o.AsIs:
+	case t.named == 1 && isRowCount(first):
+		return errRowCount
+	case isTypeLine(first):
+		return errTypeLine
+	case t.equalsNames():
+		return errNames
+	case t.o.Columns != nil && !t.begun && t.mayBeTitle():
+		return errTitle
+	case t.cutBefore, t.cutAfter:
+		return errCut
+	case t.joinsRows():
+		return fmt.Errorf("lines up to %d: %w", t.lastLine, errJoined)
+	case t.isTotal():
+		return errTotals
+	case t.isLaterHeader():
+		return errOtherNames
+	}
+	return nil
 }
 
 // isTypeLine reports whether v is the line that Windows PowerShell writes above a header.
@@ -88,34 +86,48 @@ func (t *table) equalsNames() bool {
 	})
 }
 
-// joinsRows reports whether the lines of a quoted field look like rows of the table.
+// joinsRows reports whether the lines of a quoted field would be rows of the table without its quotes: all of
+// them, or most of many. In a table of one column any line would be, so that is no evidence.
 func (t *table) joinsRows() bool {
-	return t.lastLine > t.line && slices.ContainsFunc(t.fields, t.holdsRows)
+	for at := 0; t.lastLine > t.line && len(t.fields) > 1 && at < len(t.fields); at++ {
+		lines := bytes.Split(bytes.ReplaceAll(t.fields[at], []byte("\n\n"), []byte("\n")), []byte("\n"))
+		if len(lines) < 2 || bytes.Contains(t.fields[at], []byte(`"`)) { // whoever doubles a quote knows the rules
+			continue
+		}
+
+		last, rows := len(lines)-1, 0
+		for i, line := range lines {
+			from, to := 0, len(t.fields)
+			if i == 0 {
+				from = at
+			} else if i == last {
+				to = at + 1
+			}
+			if t.fitsColumns(line, from, to, at) {
+				rows++
+			}
+		}
+		if rows == len(lines) || rows >= 4 && 4*rows >= 3*len(lines) {
+			return true
+		}
+	}
+	return false
 }
 
-// holdsRows reports whether field has exactly the delimiters that its lines would have as rows, or several
-// whole lines of which most do. Prose has a space after a comma or a semicolon, and code is indented.
-func (t *table) holdsRows(field []byte) bool {
-	delimiter, perRow := []byte{t.delimiter}, len(t.fields)-1
-	mayBeProse := (t.delimiter == ',' || t.delimiter == ';') && !t.padded
-	isProse := func(text []byte) bool { return mayBeProse && bytes.Contains(text, []byte{t.delimiter, ' '}) }
-
-	lines := bytes.Split(field, []byte("\n"))
-	switch {
-	case len(lines) == 1, bytes.IndexByte(field, '"') >= 0: // its writer has doubled that quote, and so knows the rules
+// fitsColumns reports whether a line of the field at has a cell for each of the columns from:to, and mostly of a
+// kind that this column has. Prose has a space after a comma or a semicolon.
+func (t *table) fitsColumns(line []byte, from, to, at int) bool {
+	cells := bytes.Split(line, []byte{t.delimiter})
+	isProse := t.delimiter != '\t' && !t.padded && bytes.Contains(line, []byte{t.delimiter, ' '})
+	if isProse || len(cells) != to-from {
 		return false
-	case perRow == 0: // any line could be a row, but many TSV writers never quote, and few values have three lines
-		return t.delimiter == '\t' || len(lines) > 2
 	}
 
-	whole := slices.DeleteFunc(lines[1:len(lines)-1], func(line []byte) bool { return len(line) == 0 })
-	if !isProse(field) && bytes.Count(field, delimiter) == (len(whole)+1)*perRow {
-		return true
+	misfits := 0
+	for i := from; i < min(to, len(t.kinds)); i++ {
+		if i != at && kindOf(cells[i-from])&(t.kinds[i]|kindOf(t.fields[i])) == 0 {
+			misfits++
+		}
 	}
-
-	const several = 3
-	fitting := count(whole, func(line []byte) bool {
-		return bytes.Count(line, delimiter) == perRow && line[0] != t.delimiter && !isProse(line)
-	})
-	return fitting >= several && 4*fitting >= 3*len(whole)
+	return 4*misfits <= len(t.fields)
 }

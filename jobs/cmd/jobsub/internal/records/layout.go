@@ -69,6 +69,14 @@ func (r sampleRow) has(column string) bool {
 	return slices.ContainsFunc(r.values, func(v string) bool { return similarName(string(columnName([]byte(v))), column) })
 }
 
+// cell returns the value in column i, which may be empty.
+func (r sampleRow) cell(i int) string {
+	if i < len(r.values) {
+		return r.values[i]
+	}
+	return ""
+}
+
 // filled returns the number of cells that are not blank.
 func (r sampleRow) filled() int { return count(r.values, func(v string) bool { return v != "" }) }
 
@@ -144,12 +152,12 @@ func (o *TableOptions) beginsWithLabels(s *sampler) bool {
 		return false
 	}
 	names, row := top[0].values, top[1]
-	for i, cell := range row.values[:min(len(names), len(row.values))] {
-		if cell == "" || isLabel(cell, names[i]) {
+	for i, name := range names {
+		if len(row.cell(i)) <= 1 || includesName(row.cell(i), name) {
 			return true
 		}
 	}
-	return isRule(row)
+	return rulePattern.MatchString(strings.Join(row.values, ""))
 }
 
 // rareDelimiters are not detected, since a table of one column may have them in its values.

@@ -36,14 +36,13 @@ func TestSecondHeaderRowIsRefusedWithRemedy(t *testing.T) {
 		"Export\n\nnr,mail,age\nCase number,Address,Age\n" + people:                      "--from-line 5",
 		"nr,mail,age\nCase number,Address,Age\n" + strings.Repeat(people, 10):            "--from-line 3",
 		"nr,mail,age\nCase number,Address,Age\n" + people + "Total,,64\n":                "--from-line 3",
-		"first,last,town\nFirst name,Last name,Home town\n" + words:                      "--from-line 3",
+		"video,day,views\nTotal,,9\na,2030-01-01,4\nb,2030-01-02,5\n":                    "--from-line 3",
 		"first,last,town\n=====,====,====\n" + words:                                     "--from-line 3",
 		"sku,price\nArticle,Net price\nA-1,$5\nA-2,$6\n":                                 "--from-line 3",
 		"mail\nEmail address\na@example.org\n":                                           "--from-line 3",
 		"Person,,Details\nnr,mail,age\n" + people:                                        "--header-line 2",
 		"Person,Person,Details\nnr,mail,age\n" + people:                                  "--header-line 2",
 		"Members,All regions,Spring\nnr,mail,age\n" + people:                             "--header-line 2",
-		"Person,,Place\nfirst_name,last_name,city\n" + words:                             "--header-line 2",
 		"Person,,Details\nwho,where,years_old\nAnn,Rome,31\nBob,Oslo,32\n":               "--header-line 2",
 	} {
 		warnings := secondHeaderErrors(t, text, TableOptions{})
@@ -65,6 +64,9 @@ func TestSecondHeaderRowIsRefusedWithRemedy(t *testing.T) {
 func TestOrdinaryTablesHaveNoSecondHeader(t *testing.T) {
 	for _, text := range []string{
 		"id,name\n",
+		"sku,price,stock\nSKU-0042,on request,sold out\nSKU-0043,5,1\nSKU-0044,7,2\n",
+		"parent_id,name,slug\n,Clothing,clothing\n1,Shirts,shirts\n1,Shoes,shoes\n",
+		"template,channel\norder status,email\ninvoice,sms\nwelcome,push\n",
 		"id,name\n1,Ann\n",
 		"id,name\n1,Ann\n2,Bob\n",
 		"name,city\nAnn,Mexico City\nBob,Oslo\nCy,Rome\n",

@@ -75,7 +75,8 @@ type table struct {
 	top       headerCheck
 	sums      []columnSum
 	numbers   []number // the cells of the current row
-	kinds     columnKinds
+	kinds     []kind   // of each column in the rows of data so far
+	dataRows  int64
 }
 
 // NewTable returns a Reader that converts each row to JSON, by default an object of strings keyed by
@@ -164,7 +165,7 @@ func (t *table) useNames(names [][]byte) error {
 	}
 	t.sums = make([]columnSum, len(names))
 	t.numbers = make([]number, len(names))
-	t.kinds.kinds = make([]kind, len(names))
+	t.kinds = make([]kind, len(names))
 
 	var noID, noQueue, noDue error
 	t.id, noID = t.findColumn(columns, t.o.IDColumn)
@@ -202,10 +203,11 @@ func (t *table) findColumn(columns map[string]int, name string) (int, error) {
 
 // similarName compares without regard to letter case, spaces, hyphens and underscores.
 func similarName(a, b string) bool {
-	letters := func(s string) string {
-		return strings.Join(strings.FieldsFunc(s, func(r rune) bool { return unicode.IsSpace(r) || r == '-' || r == '_' }), "")
-	}
-	return letters(a) != "" && strings.EqualFold(letters(a), letters(b))
+	return bareName(a) != "" && strings.EqualFold(bareName(a), bareName(b))
+}
+
+func bareName(s string) string {
+	return strings.Join(strings.FieldsFunc(s, func(r rune) bool { return unicode.IsSpace(r) || r == '-' || r == '_' }), "")
 }
 
 // columnName trims a header field. It also drops the BOM that concatenated files have before each
@@ -243,10 +245,13 @@ func (t *table) nextRecord() (Record, error) {
 		}
 		if !t.repeatsHeader() {
 			r.Err = t.convert(&r)
+			for i, cell := range t.cells() {
+				t.numbers[i] = parseNumber(cell)
+			}
 			if r.Err == nil {
 				r.Doubt = t.doubt()
 			} else {
-				t.addUp() // a total includes this row
+				t.learn() // a total includes this row
 			}
 			t.begun = t.line >= t.o.FromLine
 			return r, nil
@@ -305,7 +310,7 @@ func (t *table) convert(r *Record) (err error) {
 		}
 		return fmt.Errorf("%w: %d, but %s has %d", errRagged, len(t.fields), names, len(t.keys))
 	}
-	cells := t.fields[:min(len(t.fields), len(t.keys))]
+	cells := t.cells()
 	for i := 1; t.padded && i < len(cells); i++ {
 		cells[i] = bytes.TrimPrefix(cells[i], []byte(" "))
 	}

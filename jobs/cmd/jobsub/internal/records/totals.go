@@ -1,87 +1,69 @@
 package records
 
 import (
-	"bytes"
 	"math"
-	"unicode"
+	"regexp"
+	"slices"
+	"strings"
 	"unicode/utf8"
 )
 
-// This file recognizes a row of totals by its numbers, whatever its label.
+// This file recognizes a row of totals.
 
-// amount is the value of a cell, if its decimal separator is the point, and if it is the comma.
-type amount struct{ point, comma float64 }
-
-// number is a cell that may hold a number.
+// number is the value of a cell, or zero if it is no number.
 type number struct {
-	amount
+	value  float64
 	digits uint64 // without sign and separators
-	ok     bool
 }
 
-// maxDigits is the most digits that fit number.digits.
-const maxDigits = 19
-
-// parse reads a number, which may have separators, and a currency or percent sign. It runs for every cell,
-// and rejects most text at its first byte.
-func (n *number) parse(cell []byte) {
-	n.ok = false
-	var digits uint64
-	count := 0
-	point, comma := maxDigits, maxDigits // the count before each separator
-	sign := 1.0
-	for i := 0; i < len(cell); i++ {
-		switch c := cell[i]; {
-		case c-'0' <= 9:
-			digits = 10*digits + uint64(c-'0')
-			count++
-		case c == '.':
-			point = count
-		case c == ',':
-			comma = count
-		case c == '-' && count == 0:
-			sign = -1
-		case c == ' ', c == '\'', c == '$', c == '%':
-		case c < utf8.RuneSelf:
-			return
-		default:
-			r, size := utf8.DecodeRune(cell[i:])
-			if !unicode.In(r, unicode.Sc, unicode.Zs) {
-				return
+// parseNumber skips currency signs. The last point or comma marks the decimals, unless three digits follow it.
+func parseNumber(cell []byte) (n number) {
+	sign, decimals := 1.0, -1
+	for _, c := range cell {
+		switch {
+		case c-'0' <= 9 && n.digits < 1e18:
+			n.digits = 10*n.digits + uint64(c-'0')
+			if decimals >= 0 {
+				decimals++
 			}
-			i += size - 1
+		case c == '.', c == ',':
+			decimals = 0
+		case c == '-' && n.digits == 0:
+			sign = -1
+		case c < utf8.RuneSelf && c != ' ' && c != '\'' && c != '$' && c != '%':
+			return number{}
 		}
 	}
-	if count == 0 || count > maxDigits {
-		return
-	}
 
-	value := sign * float64(digits)
-	*n = number{amount{value, value}, digits, true}
-	if point < count {
-		n.point /= math.Pow10(count - point)
+	n.value = sign * float64(n.digits)
+	if decimals > 0 && decimals != 3 {
+		n.value /= math.Pow10(decimals)
 	}
-	if comma < count {
-		n.comma /= math.Pow10(count - comma)
-	}
+	return n
 }
 
-// columnSum describes a column in the rows of data so far.
+// columnSum describes the numbers of a column in the rows of data so far.
 type columnSum struct {
-	sum      amount
-	addends  int // the numbers other than 0
-	negative bool
-	doubles  bool // the latest number was the sum of those above it, as in 1, 1, 2, 4
-	hasGap   bool // a cell was empty
-	hasWord  bool // a cell was neither empty nor a number
+	sum, group float64 // of all rows, and of those since the last total
+	addends    int     // the numbers other than 0
+	negative   bool
+	doubles    bool // the latest number was the sum of those above it, as in 1, 1, 2, 4
 }
 
-// equals reports whether a is the sum of several numbers of the column.
-func (c *columnSum) equals(a amount) bool {
-	return c.addends >= 2 && (near(a.point, c.sum.point) || near(a.comma, c.sum.comma))
+func (c *columnSum) add(n number) {
+	if n.value != 0 {
+		*c = columnSum{c.sum + n.value, c.group + n.value, c.addends + 1, c.negative || n.value < 0, c.addends > 2 && n.value == c.sum}
+	}
 }
 
-func near(a, b float64) bool { return math.Abs(a-b) < 1e-12*math.Abs(a) }
+// equals reports whether n is a sum of the column. If it has several numbers, n may be off by that share.
+func (c *columnSum) equals(n number, share float64) bool {
+	if c.addends < 2 {
+		share = 0
+	}
+	limit := (share + 1e-12) * math.Abs(n.value)
+	return math.Abs(n.value-c.sum) < limit || math.Abs(n.value-c.group) < limit
+}
 
 // evidence grows as it becomes less likely that a number with these digits equals the sum by chance. Each
 // point stands for a factor of about ten. Numbers of both signs often return to a small sum.
@@ -102,74 +84,72 @@ func (c *columnSum) evidence(digits uint64) (points int) {
 	return points + int(math.Log10(float64(digits)))
 }
 
-// addUp adds the current row to the sums of its columns, unless it seems to be their total. It reports that.
-func (t *table) addUp() (isTotal bool) {
-	cells := t.fields[:min(len(t.fields), len(t.sums))]
-	anySum := false
-	for i, cell := range cells {
-		n := &t.numbers[i]
-		n.parse(cell)
-		anySum = anySum || n.ok && t.sums[i].equals(n.amount)
-	}
-	if anySum && t.isTotal(cells) {
-		return true
+// isTotal reports whether the current row seems to sum the rows above it. If so, it ends their group.
+func (t *table) isTotal() bool {
+	const rounding = 0.005
+	var hasSum bool
+	for i := range t.cells() {
+		hasSum = hasSum || t.numbers[i].digits > 0 && t.sums[i].equals(t.numbers[i], rounding)
 	}
 
-	for i, cell := range cells {
-		switch c, n := &t.sums[i], &t.numbers[i]; {
-		case len(cell) == 0:
-			c.hasGap = true
-		case !n.ok:
-			c.hasWord = true
-		case n.digits > 0:
-			c.doubles = anySum && c.addends > 2 && c.equals(n.amount)
-			c.sum.point += n.point
-			c.sum.comma += n.comma
-			c.addends++
-			c.negative = c.negative || n.point < 0
-		}
+	isTotal := hasSum && t.hasUnlikelySums()
+	if !isTotal && slices.ContainsFunc(t.fields, isTotalLabel) && (hasSum || t.dataRows >= minEvidence) {
+		isTotal = isLabeledTotal(sampleRow{values: trimmed(t.fields)}, t.kinds, hasSum)
 	}
-	return false
+	for i := 0; isTotal && i < len(t.sums); i++ {
+		t.sums[i].group = 0
+	}
+	return isTotal
 }
 
-// isTotal judges a row in which a number is the sum of its column. That alone proves little, since 3 follows
+// hasUnlikelySums judges a row by its numbers, whatever its label. A sum alone proves little, since 3 follows
 // 1 and 2. So the row must begin unlike the others, or be the last one and match too well for chance.
-func (t *table) isTotal(cells [][]byte) bool {
-	var points, addends, others int
-	var hasNumber, hasLabel, hasUsualWord, beginsUnlike bool
-	for i, cell := range cells {
-		switch c, n := &t.sums[i], t.numbers[i]; {
-		case n.ok && c.equals(n.amount):
+func (t *table) hasUnlikelySums() bool {
+	var points, addends, words, values int // the last two count cells that any row could have
+	for i, cell := range t.cells() {
+		c, n := &t.sums[i], t.numbers[i]
+		switch k := kindOf(cell); {
+		case c.addends >= 2 && c.equals(n, 0):
 			points += c.evidence(n.digits)
 			addends = max(addends, c.addends)
-		case n.ok && n.digits > 0:
-			others++
-		case n.ok:
-		case isData(string(bytes.TrimSpace(cell))):
-			others++
-		case len(cell) == 0:
-			hasLabel = true
-			beginsUnlike = beginsUnlike || !hasNumber && !c.hasGap
-		case !c.hasWord && c.addends > 0, t.kinds.holdsData(i):
-			hasLabel = true
-			beginsUnlike = beginsUnlike || !hasNumber && !noValue.Match(cell)
-		default:
-			hasLabel, hasUsualWord = true, true
+		case k == word && !t.kinds[i].holdsValues():
+			words = 1
+		case k == value && string(cell) != "0":
+			values++
 		}
-		hasNumber = hasNumber || t.numbers[i].ok || others > 0
 	}
 
-	const enough, perOther = 2, 3
-	if beginsUnlike { // as any row may whose first cell is optional, so its other values count against it
-		if hasUsualWord {
-			others++
+	if others := words + values; addends > 0 && t.kinds[0].rulesOut(kindOf(t.fields[0])) {
+		return points >= 2*max(others, 1) || (points > 0 || others == 0) && t.isLast()
+	}
+	return addends >= 3 && words > 0 && points >= 2+3*values && t.isLast()
+}
+
+// totalLabel never decides alone, since Total is also a company, and Sum a name. It is read-only.
+var totalLabel = regexp.MustCompile(`^(?i:(grand |sub-?)?totals?|sum):? *$`)
+
+// isTotalLabel runs for every cell, so it rules out most by their first and last byte.
+func isTotalLabel(v []byte) bool {
+	const lower = 0x20
+	mayBegin := len(v) > 0 && len(v) <= 16 && (v[0]|lower == 't' || v[0]|lower == 's' || v[0]|lower == 'g')
+	return mayBegin && strings.IndexByte("lsm: ", v[len(v)-1]|lower) >= 0 && totalLabel.Match(v)
+}
+
+// isLabeledTotal reports whether the only word of row is a label of totals, and row has a sum or begins unlike
+// the others. Then it need not add up, since it may cover rows below it, or in another file.
+func isLabeledTotal(row sampleRow, kinds []kind, hasSum bool) bool {
+	var hasLabel, hasValue, unlike bool
+	for i, column := range kinds {
+		cell := []byte(row.cell(i))
+		k := kindOf(cell)
+		if k == word && !isTotalLabel(cell) {
+			return false
 		}
-		return points >= enough*max(others, 1) || (points > 0 || others == 0) && t.isLast()
+		hasLabel = hasLabel || k == word
+		hasValue = hasValue || k == value
+		unlike = unlike || !hasValue && column.rulesOut(k)
 	}
-	if !hasLabel {
-		others++
-	}
-	return addends >= 3 && points >= enough+perOther*others && t.isLast()
+	return hasLabel && hasValue && (hasSum || unlike)
 }
 
 // isLast reports whether the current row ends the input, or may have done so when it was excused.
