@@ -153,7 +153,7 @@ func (f *feed) read(b *batch, l reader) bool {
 	f.begun = f.begun || number <= f.past.Sent // skip the format check if an earlier run passed it
 	if !f.begun {
 		f.begun = true
-		if b.formatErr = l.parser.checkFirst(l.head, e.record); b.formatErr != nil {
+		if b.formatErr = l.parser.checkFirst(l.head, e.record, l.hasMore); b.formatErr != nil {
 			return false
 		}
 	}

@@ -20,8 +20,9 @@ var arrayStart = regexp.MustCompile(`^\[\s*(\{|$)`) // read-only
 
 // checkFormat returns an ErrNoJobs that names the actual format if the input is clearly not in format
 // f. Splitting such an input into lines would submit fragments of jobs. line is the first non-blank
-// line, or only its beginning if whole is false. head is the start of the input.
-func checkFormat(head, line []byte, whole bool, f Format) error {
+// line, or only its beginning if whole is false. head is the start of the input. hasMore is called only
+// before an error, to tell a record that has a list from a wrapper around one.
+func checkFormat(head, line []byte, whole bool, f Format, hasMore func() bool) error {
 	text := trim(line)
 	switch {
 	case f != FormatNDJSON:
@@ -43,10 +44,25 @@ func checkFormat(head, line []byte, whole bool, f Format) error {
 			ErrNoJobs)
 	}
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
-		if fields["payload"] == nil && arrayStart.Match(fields[name]) {
-			return fmt.Errorf("%w: it is a JSON object with the list %q inside; want one object per line (convert with jq -c '.[%q][]'), or --raw to submit whole objects",
-				ErrNoJobs, name, name)
+		if fields["payload"] != nil || !arrayStart.Match(fields[name]) {
+			continue
 		}
+		hasJobs := bytes.Contains(fields[name], []byte(`"payload"`))
+		if !hasJobs && hasMore() {
+			return fmt.Errorf("%w: its first record has %w", ErrNoJobs, errNoPayload)
+		}
+		return fmt.Errorf("%w: it is a JSON object with the list %q inside; want one object per line (convert with jq -c '.[%q][]'), or --raw to submit whole objects",
+			ErrNoJobs, name, name)
 	}
 	return nil
+}
+
+// hasMore reads on, and reports whether the input has another record.
+func (s *source) hasMore() bool {
+	for {
+		r, err := s.next()
+		if err != nil || r.Err != nil || len(trim(r.Data)) > 0 {
+			return err == nil
+		}
+	}
 }

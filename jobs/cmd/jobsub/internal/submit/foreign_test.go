@@ -67,6 +67,25 @@ func TestNonNDJSONInputIsIdentifiedAndRejectedBeforeSubmitting(t *testing.T) {
 	}
 }
 
+func TestRecordsWithAListAreNoWrapper(t *testing.T) {
+	const order, page = `{"order":1,"items":[{"sku":"a"}]}`, `{"jobs":[{"payload":1}]}`
+	for _, c := range []struct {
+		in      string
+		format  submit.Format
+		wrapper bool
+	}{
+		{order + "\n\n" + order + "\n", submit.FormatNDJSON, false},
+		{"[" + order + "," + order + "]", submit.FormatJSON, false},
+		{order + "\n\n", submit.FormatNDJSON, true},
+		{page + "\n" + page + "\n", submit.FormatNDJSON, true},
+	} {
+		_, err := run(t, c.in, &fake{}, submit.Options{Format: c.format})
+		require.ErrorIs(t, err, submit.ErrNoJobs, c.in)
+		require.ErrorContains(t, err, "--raw")
+		require.Equal(t, c.wrapper, strings.Contains(err.Error(), "jq "), c.in)
+	}
+}
+
 func TestNDJSONAcceptsByteOrderMarkAndCRLF(t *testing.T) {
 	f := &fake{}
 	a, err := run(t, "\xef\xbb\xbf\r\n{\"payload\":1}\r\n\r\n\xef\xbb\xbf{\"payload\":[{}]}", f, submit.Options{Format: submit.FormatNDJSON})

@@ -128,14 +128,14 @@ func (p *parser) parse(line []byte, number int64) (job Job, ok bool, err error) 
 
 // checkFirst refuses an input whose first record shows that it has another format. head is the
 // start of the input.
-func (p *parser) checkFirst(head []byte, r records.Record) error {
+func (p *parser) checkFirst(head []byte, r records.Record, hasMore func() bool) error {
 	switch {
 	case p.raw && p.json.Validate(r.Data) == nil:
 		return nil
 	case p.format == FormatJSON && bytes.HasPrefix(r.Data, []byte("{")):
-		return checkFormat(head, r.Data, true, FormatNDJSON)
+		return checkFormat(head, r.Data, true, FormatNDJSON, hasMore)
 	}
-	return checkFormat(head, r.Data, r.Err == nil, p.format)
+	return checkFormat(head, r.Data, r.Err == nil, p.format, hasMore)
 }
 
 // utf8BOM is the UTF-8 byte order mark. Concatenated files can have one at the start of any line.
