@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
+	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/records"
 )
 
 // listRig submits files to a list that it empties first.
@@ -35,37 +37,57 @@ func (r listRig) load(name, content string, flags ...string) (code int, output s
 	return code, errs + out
 }
 
-// A mistake is not sent, and fails every run until --as-is sends exactly what was left.
-func TestMistakesAreSentOnlyAsIs(t *testing.T) {
+// A mistake is not sent, and fails every run until its own option sends exactly what was left.
+func TestMistakesAreSentOnlyWithTheirOption(t *testing.T) {
 	t.Parallel()
 	r := newListRig(t)
+	const twoQueues = `{"queue":"a","payload":1}` + "\n" + `{"queue":"b","payload":2}` + "\n"
 	for _, c := range []struct {
-		name, content, flags, cause string
-		before, after               int
+		name, content, flags, cause, kind string // without a kind, the option is --as-is
+		before, after                     int
 	}{
-		{"t.csv", "name,n\nann,1\nTotal,1\n", "", "totals", 1, 2},
-		{"t.csv", "id,amount\nCustomer ID,Amount (EUR)\n1,10\n2,20\n", "", "second header", 0, 3},
-		{"t.tsv", "id\tnote\n1\t\\N\n2\ta\n", "", "NULL", 1, 2},
-		{"t.tsv", "id\tt\n1\t\"a\n2\tb\"\n3\tc\n", "", "stray quote", 1, 2},
-		{"t.csv", "id\n1\n", `--payload {"id":""}`, "single quotes", 0, 1},
-		{"t.txt", "a\nb\rc\n", "--format lines", "carriage return", 1, 2},
-		{"t.txt", "\xff\xc3\x00\x00\n", "--format lines", "binary data", 0, 1},
-		{"t.ndjson", `{"queue":"a","payload":1}` + "\n" + `{"queue":"b","payload":2}` + "\n", "", "body=job", 1, 2},
-		{"t.ndjson", `{"payload":1}` + "\n" + `{"queue":"b","payload":2}` + "\n", "--queue a", "body=job", 1, 2},
+		{"t.csv", "name,n\nann,1\nTotal,1\n", "", "totals", "", 1, 2},
+		{"t.csv", "id,amount\nCustomer ID,Amount (EUR)\n1,10\n2,20\n", "", "second header", "", 0, 3},
+		{"t.tsv", "id\tt\n1\t\"a\n2\tb\"\n3\tc\n", "", "stray quote", "", 1, 2},
+		{"t.txt", "a\nb\rc\n", "--format lines", "carriage return", "", 1, 2},
+		{"t.tsv", "id\tnote\n1\t\\N\n2\ta\n", "", "NULL", "null", 1, 2},
+		{"t.csv", "id,note\n1,\x81\n2,a\n", "--encoding windows-1252", "iconv", "undefined-bytes", 1, 2},
+		{"t.csv", "id\n1\n", `--payload {"id":""}`, "single quotes", "same-payload", 0, 1},
+		{"t.txt", "\xff\xc3\x00\x00\n", "--format lines", "binary data", "binary", 0, 1},
+		{"t.ndjson", twoQueues, "", "body=job", "other-queues", 1, 2},
+		{"t.ndjson", strings.Replace(twoQueues, `"queue":"a",`, "", 1), "--queue a", "body=job", "other-queues", 1, 2},
 	} {
 		r.Text("FLUSHALL")
 		args := r.args(append(strings.Fields(c.flags), "--resume", namedFile(t, "state", ""), namedFile(t, c.name, c.content))...)
-		for range 2 {
-			code, _, errs := jobsub("", args...)
+		otherKinds := slices.DeleteFunc(slices.Clone(records.Kinds), func(kind string) bool { return kind == c.kind })
+		option, others := "--as-is", "--allow "+strings.Join(otherKinds, ",")
+		if c.kind != "" {
+			option, others = "--allow "+c.kind, others+" --as-is"
+		}
+		for _, flags := range []string{"", others} {
+			code, _, errs := jobsub("", append(args, strings.Fields(flags)...)...)
 			require.Equal(t, exitFailed, code, errs)
-			require.Regexp(t, c.cause+".*--as-is", errs)
+			require.Regexp(t, c.cause+".*"+option, errs)
 			require.Equal(t, c.before, jobCount(r.Redis), errs)
 		}
 
-		code, _, errs := jobsub("", append(args, "--as-is")...)
+		code, _, errs := jobsub("", append(args, strings.Fields(option)...)...)
 		require.Zero(t, code, errs)
 		require.Equal(t, c.after, jobCount(r.Redis), errs)
 	}
+}
+
+func TestAllowCollectsKnownKinds(t *testing.T) {
+	t.Parallel()
+	r := newListRig(t)
+	const table = "id,note\n1,\\N\n2,\x81\n"
+	code, output := r.load("t.csv", table, "--encoding", "windows-1252", "--allow", "null", "--allow", "undefined-bytes")
+	require.Zero(t, code, output)
+
+	code, output = r.load("t.csv", table, "--allow", "null,nul")
+	require.Equal(t, exitFailed, code)
+	require.Contains(t, output, "want any of null,")
+	require.Zero(t, jobCount(r.Redis))
 }
 
 func TestAnExcusedTotalIsNotSentWhenRowsFollowIt(t *testing.T) {

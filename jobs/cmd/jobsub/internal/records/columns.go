@@ -44,6 +44,7 @@ func newHeaderless(in io.Reader, o TableOptions) (Reader, error) {
 	}
 	t := &table{rows: newRows(s.all(), o.Delimiter, o.Limit), o: o, named: len(o.Columns), top: headerCheck{done: true}}
 	t.noSum, t.noHeader = o.NoSum, true
+	t.crIsLF, t.keepCRLF = o.CRIsLF, o.KeepCRLF
 	t.onEmpty, t.oneColumn = o.Empty, t.named == 1
 	var names [][]byte
 	for _, name := range o.Columns {

@@ -25,19 +25,25 @@ var (
 	errJoined     = errors.New(`a stray quote seems to join rows: enclose its value in quotes, and write the quote as ""`)
 )
 
-// doubt returns why the current row is probably no job as it stands, or nil.
-func (t *table) doubt() error {
+// doubt returns why the current row is probably no job as it stands, or nil. It adds to r.Used.
+func (t *table) doubt(r *Record) error {
 	if err := t.guess(); err != nil {
-		return err
+		return AsIs.Doubt(err)
 	}
 	t.learn()
 
 	if bytes.Contains(t.decoded, []byte("\ufffd")) {
-		return errNot1252
+		if !t.o.Allow.Has(UndefinedBytes) {
+			return UndefinedBytes.Doubt(errNot1252)
+		}
+		r.Used |= UndefinedBytes
 	}
 	for i, field := range t.fields {
 		if isEscapedNull(field) && (t.encode == nil || slices.Contains(t.used, i)) {
-			return fmt.Errorf("%w; %s", errNull, t.o.workingExports())
+			if !t.o.Allow.Has(Null) {
+				return Null.Doubt(fmt.Errorf("%w; %s", errNull, t.o.workingExports()))
+			}
+			r.Used |= Null
 		}
 	}
 	return nil
@@ -47,7 +53,7 @@ func (t *table) doubt() error {
 func (t *table) guess() error {
 	first := bytes.TrimSpace(t.fields[0])
 	switch {
-	case t.o.AsIs:
+	case t.o.Allow.Has(AsIs):
 	case t.named == 1 && isRowCount(first):
 		return errRowCount
 	case isTypeLine(first):

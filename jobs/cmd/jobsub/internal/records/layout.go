@@ -148,7 +148,7 @@ func (o *TableOptions) detectLayout(in io.Reader) (io.Reader, []sampleRow, error
 // delaying a pipe for a whole sample.
 func (o *TableOptions) beginsWithLabels(s *sampler) bool {
 	top := readRows(s.rewind(), o.Delimiter, o.HeaderLine, 2)
-	if o.AsIs || len(top) < 2 || top[1].line < o.FromLine || slices.ContainsFunc(top[1].values, isData) {
+	if o.Allow.Has(AsIs) || len(top) < 2 || top[1].line < o.FromLine || slices.ContainsFunc(top[1].values, isData) {
 		return false
 	}
 	names, row := top[0].values, top[1]

@@ -18,10 +18,13 @@ type Record struct {
 	Number    int64  // 1-based: the line on which a row starts, or the position of an element
 	Sum       uint64 // checksum of the input up to and including this record
 	Data      []byte
+	WithLF    []byte // Data with LF for each quoted CRLF of the row; nil if that is Data
 	ID, Queue []byte // values of TableOptions.IDColumn and QueueColumn
 	Due       []byte // value of TableOptions.DueColumn
 	Unnamed   bool   // the row has a value in a column without a name
-	Doubt     error  // the record is usable, but probably no data
+	Size      int    // the bytes of a row in the input
+	Used      Remedy // the options without which a row would be corrupt, apart from AsIs
+	Doubt     error  // the record is usable, but probably a mistake; see RemedyOf
 	Err       error  // the record is unusable, but the next one can be read
 }
 

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"slices"
 )
 
 var (
@@ -18,18 +19,23 @@ type rows struct {
 	delimiter byte
 	special   byteSet // the bytes that can change the state inside a field
 	noSum     bool    // the checksum is not needed
+	crIsLF    bool    // see TableOptions.CRIsLF
+	keepCRLF  bool    // see TableOptions.KeepCRLF
 	lines     int64   // number of line endings consumed
 	afterCR   bool
 	onEmpty   func(line int64) // if not nil, it is called for each skipped row of empty cells
 	oneColumn bool             // an empty line is such a row
 	noHeader  bool             // the first row is data, so a CR may cut it before any LF is seen
+	endsInCR  bool             // the last line end began with CR, so a quoted CRLF may be a converted LF
 	endsInLF  bool             // a row has ended in LF or CRLF, so a lone CR is no usual line end
 
 	// The current row.
 	line, lastLine      int64
-	fields              [][]byte
+	fields              [][]byte // a quoted CRLF is LF here
+	withCRLF            [][]byte // the fields as they are written, if the job keeps a quoted CRLF; otherwise nil
 	err                 error
 	cutBefore, cutAfter bool // a lone CR begins or ends the row, although other rows end in LF
+	hasCRLF             bool // a quoted field has CRLF
 	hasCR               bool // a quoted field has a lone CR
 }
 
@@ -66,6 +72,7 @@ func (r *rows) next() error {
 	for {
 		r.endsInLF = r.endsInLF || r.afterCR && r.peek(0) == '\n'
 		r.cutBefore, r.hasCR = r.cutAfter, false
+		r.hasCRLF, r.withCRLF = false, nil
 		isCell := r.oneColumn && (!r.afterCR || r.peek(0) != '\r') // CR CR LF is one line end
 		r.reset()
 		r.line = r.lines + 1
@@ -87,6 +94,12 @@ func (r *rows) next() error {
 			r.err = r.checkSize()
 		}
 		r.endsInLF = r.endsInLF || err == nil && !r.afterCR
+		if err == nil {
+			r.endsInCR = r.afterCR
+		}
+		if r.hasCRLF {
+			r.setCRLFAside()
+		}
 		if r.err != nil || width(r.fields) > 0 {
 			r.checkLineEnd()
 			return nil
@@ -97,6 +110,16 @@ func (r *rows) next() error {
 		if err != nil {
 			return err
 		}
+	}
+}
+
+// setCRLFAside makes each quoted CRLF an LF, so that every judgment of the row is the same for both.
+func (r *rows) setCRLFAside() {
+	if !r.endsInCR {
+		r.withCRLF = slices.Clone(r.fields)
+	}
+	for i, field := range r.fields {
+		r.fields[i] = bytes.ReplaceAll(field, []byte("\r\n"), []byte("\n"))
 	}
 }
 
@@ -226,10 +249,15 @@ func (r *rows) scanField() (more bool, err error) {
 			r.mix(256)
 			return more, err
 		}
-		if state == quoted && r.afterCR && r.peek(0) != '\n' {
+		switch quotedCR := state == quoted && r.afterCR; {
+		case quotedCR && !r.crIsLF && r.peek(0) != '\n':
 			r.add('\r')
 			r.hasCR = true
-		} else {
+		case quotedCR && r.keepCRLF:
+			r.add('\r')
+			r.add('\n')
+			r.hasCRLF = true
+		default:
 			r.add(c)
 		}
 		r.mix(uint64(c))

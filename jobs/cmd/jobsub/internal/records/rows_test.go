@@ -56,3 +56,20 @@ func TestTableIsBufferedOnlyWithAWholeRow(t *testing.T) {
 		require.Equal(t, want, table.Buffered(), "%q", rest)
 	}
 }
+
+func TestQuotedCRLFIsKeptOnlyInARowThatEndsInLF(t *testing.T) {
+	const lf, crlf = `{"id":"1","text":"a\nb"}`, `{"id":"1","text":"a\u000d\nb"}`
+	for _, tc := range []struct {
+		end          string
+		keep         bool
+		data, withLF string
+	}{{"\n", true, crlf, lf}, {"\r\n", true, lf, ""}, {"\n", false, lf, ""}} {
+		for _, last := range []string{tc.end, ""} {
+			table, err := NewTable(strings.NewReader("id,text"+tc.end+"1,\"a\r\nb\""+last), TableOptions{Limit: 100, KeepCRLF: tc.keep, Notice: func(string) {}})
+			require.NoError(t, err)
+			r, err := table.Next()
+			require.NoError(t, err)
+			require.Equal(t, []string{tc.data, tc.withLF}, []string{string(r.Data), string(r.WithLF)}, "%+v", tc)
+		}
+	}
+}

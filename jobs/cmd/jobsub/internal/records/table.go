@@ -40,7 +40,9 @@ type TableOptions struct {
 	DueColumn   string   // supplies Record.Due
 	Payload     Binder   // supplies Record.Data; nil means an object of strings
 	Windows1252 bool     // the text is Windows-1252 instead of UTF-8
-	AsIs        bool     // a row that looks like totals or a second header is data
+	Allow       Remedy   // the probable mistakes that are data
+	CRIsLF      bool     // a lone CR in a quoted field becomes LF
+	KeepCRLF    bool     // a quoted CRLF stays in a row that ends in LF; excludes CRIsLF
 	File        bool     // reading ahead does not delay a row
 	NoSum       bool     // Record.Sum is not needed, and is undefined
 	Limit       int      // maximum size of a row in bytes
@@ -92,6 +94,7 @@ func NewTable(in io.Reader, o TableOptions) (Reader, error) {
 	}
 	t := &table{rows: newRows(in, o.Delimiter, o.Limit), o: o, top: headerCheck{below: sample, given: given}}
 	t.noSum = o.NoSum
+	t.crIsLF, t.keepCRLF = o.CRIsLF, o.KeepCRLF
 	if err = t.skipTo(o.HeaderLine); err == nil {
 		err = t.readHeader()
 	}
@@ -135,7 +138,7 @@ func (t *table) readHeader() error {
 	} else {
 		t.warnIfHeaderIsData(nil)
 	}
-	if t.joinsRows() && !t.o.AsIs && !t.o.Resumed {
+	if t.joinsRows() && !t.o.Allow.Has(AsIs) && !t.o.Resumed {
 		return fmt.Errorf("%w; if they are one row, pass --as-is", errJoined)
 	}
 	t.padded = isPadded(t.fields, t.named)
@@ -233,7 +236,11 @@ func (t *table) nextRecord() (Record, error) {
 		if err := t.watchHeader(); err != nil {
 			return Record{Number: t.line}, err
 		}
-		r := Record{Number: t.line, Sum: t.sum, Err: t.decode()}
+		r := Record{Number: t.line, Sum: t.sum, Size: t.size}
+		if t.o.Windows1252 && !t.isUTF8() {
+			r.Used = Encoding
+		}
+		r.Err = t.decode()
 		if r.Err != nil {
 			return r, nil
 		}
@@ -249,7 +256,8 @@ func (t *table) nextRecord() (Record, error) {
 				t.numbers[i] = parseNumber(cell)
 			}
 			if r.Err == nil {
-				r.Doubt = t.doubt()
+				r.Doubt = t.doubt(&r)
+				r.Err = t.restoreCRLF(&r)
 			} else {
 				t.learn() // a total includes this row
 			}
@@ -261,6 +269,15 @@ func (t *table) nextRecord() (Record, error) {
 			t.o.Notice(fmt.Sprintf("line %d repeats the header: such rows are skipped", t.line))
 		}
 	}
+}
+
+// restoreCRLF converts the current row again, if it keeps a quoted CRLF.
+func (t *table) restoreCRLF(r *Record) error {
+	if t.withCRLF == nil {
+		return nil
+	}
+	r.WithLF, t.fields = bytes.Clone(r.Data), t.withCRLF
+	return cmp.Or(t.decode(), t.convert(r))
 }
 
 // Buffered implements Reader. Near the end of the buffer it checks for a complete row that Next will
@@ -368,10 +385,14 @@ func appendWindows1252(dst, text []byte) []byte {
 	return dst
 }
 
+func (t *table) isUTF8() bool {
+	return !slices.ContainsFunc(t.fields, func(f []byte) bool { return !utf8.Valid(f) })
+}
+
 // decode converts the current row to UTF-8, or returns why it is unusable.
 func (t *table) decode() error {
 	switch {
-	case t.err != nil || !t.o.Windows1252 && !slices.ContainsFunc(t.fields, func(f []byte) bool { return !utf8.Valid(f) }):
+	case t.err != nil || !t.o.Windows1252 && t.isUTF8():
 		return t.err
 	case !t.o.Windows1252:
 		return ErrEncoding

@@ -22,6 +22,7 @@ type Evidence struct {
 		receipts []receipt // not yet written
 		ahead    []Counter // see Ahead
 		open     map[string]*openReceipt
+		newest   []*NewestLog
 	}
 }
 
@@ -140,6 +141,9 @@ func (e *Evidence) Revoke(lines Set) error {
 
 // Hold durably marks acknowledged lines whose loss is about to be recorded; see Past.Held.
 func (e *Evidence) Hold(lines Set) error { return e.j.write(record{held: lines}) }
+
+// Disown durably marks lines in doubt as Past.Ambiguous, since the signs of the other load may not last.
+func (e *Evidence) Disown(lines Set) error { return e.j.write(record{ambiguous: lines}) }
 
 // LinesAfter returns the lines that were acknowledged after a position of the counter at key, and
 // whose loss is not yet recorded. It reads the whole file.

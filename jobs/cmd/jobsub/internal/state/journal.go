@@ -40,6 +40,7 @@ type Journal struct {
 		size     int64     // bytes in the file's complete records
 		broken   error     // set once the file can no longer be written
 		receipts []receipt // taken from the evidence, and not yet written
+		newest   []Newest  // likewise
 		revoked  Set       // see Evidence.Revoke
 	}
 }
@@ -171,7 +172,8 @@ func (j *Journal) write(r record) error {
 	j.file.Lock()
 	defer j.file.Unlock()
 	j.file.receipts = append(j.file.receipts, j.evidence.take()...)
-	r.receipts = j.file.receipts
+	j.file.newest = append(j.file.newest, j.evidence.takeNewest()...)
+	r.receipts, r.newest = j.file.receipts, j.file.newest
 	if r.empty() {
 		return nil
 	}
@@ -179,7 +181,7 @@ func (j *Journal) write(r record) error {
 	if err := j.append(r.encode()); err != nil {
 		return fmt.Errorf("state file: %w", err)
 	}
-	j.file.receipts = nil
+	j.file.receipts, j.file.newest = nil, nil
 	return nil
 }
 

@@ -29,6 +29,8 @@ const magic = "jobsub-state 1 "
 //	d=17            lines in doubt that may nevertheless be resent from now on
 //	x=12            corrupt lines that the user has excused
 //	c=12            corrupt lines that an earlier release has reported, which excuses nothing
+//	o=70-80         lines in doubt whose jobs in the target may be those of another load
+//	j=...           the Newest job of a target; may be repeated
 //	r=5             this or an earlier run may resend a possibly accepted job up to 5 times
 //	p=...           a Counter, and the positions of acknowledged lines in it; may be repeated
 //	e=...           the same for a Counter that is Lasting
@@ -114,13 +116,15 @@ type record struct {
 	excused       Set
 	lost          Set
 	held          Set
+	ambiguous     Set
+	newest        []Newest
 	maxResends    int64
 	receipts      []receipt
 	lanes         []string
 }
 
 func (r *record) empty() bool {
-	n := len(r.receipts) + len(r.lanes)
+	n := len(r.receipts) + len(r.lanes) + len(r.newest)
 	for _, f := range r.sets() {
 		n += len(f.set.r)
 	}
@@ -143,10 +147,10 @@ type field struct {
 	set  *Set
 }
 
-func (r *record) sets() [8]field {
-	return [8]field{
+func (r *record) sets() [9]field {
+	return [9]field{
 		{"t=", &r.resent}, {"a=", &r.acked}, {"k=", &r.known}, {"f=", &r.notAccepted}, {"d=", &r.resentInDoubt}, {"x=", &r.excused}, {"l=", &r.lost},
-		{"u=", &r.held},
+		{"u=", &r.held}, {"o=", &r.ambiguous},
 	}
 }
 
@@ -171,16 +175,13 @@ func (r *record) encode() []byte {
 		if len(b) > 0 {
 			b = append(b, ' ')
 		}
-		b = append(b, f.name...)
-		for i, x := range f.set.r {
-			if i > 0 {
-				b = append(b, ',')
-			}
-			b = strconv.AppendInt(b, x.First, 10)
-			if x.Last > x.First {
-				b = strconv.AppendInt(append(b, '-'), x.Last, 10)
-			}
+		b = f.set.append(append(b, f.name...))
+	}
+	for _, n := range r.newest {
+		if len(b) > 0 {
+			b = append(b, ' ')
 		}
+		b = n.append(b)
 	}
 	for _, x := range r.receipts {
 		if len(b) > 0 {
@@ -235,33 +236,18 @@ func (r *record) decodeField(word string) (err error) {
 		x.Lasting = name == "e="
 		r.receipts = append(r.receipts, x)
 		return err
+	case "j=":
+		n, err := decodeNewest(value)
+		r.newest = append(r.newest, n)
+		return err
 	case "r=":
 		r.maxResends, err = strconv.ParseInt(value, 10, 64)
 		return err
 	}
 	for _, f := range r.sets() {
-		if f.name != name {
-			continue
+		if f.name == name {
+			return f.set.Parse(value)
 		}
-		for part := range strings.SplitSeq(value, ",") {
-			first, last, more := strings.Cut(part, "-")
-			if !more {
-				last = first
-			}
-			a, err := strconv.ParseInt(first, 10, 64)
-			if err != nil {
-				return err
-			}
-			b, err := strconv.ParseInt(last, 10, 64)
-			if err != nil {
-				return err
-			}
-			if a < 1 || b < a {
-				return errors.New("no range of lines")
-			}
-			f.set.Add(a, b)
-		}
-		return nil
 	}
 	return errors.New("unknown field")
 }

@@ -2,8 +2,11 @@ package state
 
 import (
 	"cmp"
+	"errors"
 	"slices"
 	"sort"
+	"strconv"
+	"strings"
 )
 
 // Range is an inclusive range of line numbers.
@@ -99,5 +102,44 @@ func (s *Set) Union(other Set) (all Set) {
 
 // Clone returns a deep copy of the set.
 func (s *Set) Clone() Set { return Set{slices.Clone(s.r)} }
+
+// String returns the set in the form 3,7-9.
+func (s *Set) String() string { return string(s.append(nil)) }
+
+func (s *Set) append(b []byte) []byte {
+	for i, x := range s.r {
+		if i > 0 {
+			b = append(b, ',')
+		}
+		b = strconv.AppendInt(b, x.First, 10)
+		if x.Last > x.First {
+			b = strconv.AppendInt(append(b, '-'), x.Last, 10)
+		}
+	}
+	return b
+}
+
+// Parse adds the lines of a list in the form of String.
+func (s *Set) Parse(list string) error {
+	for part := range strings.SplitSeq(list, ",") {
+		first, last, more := strings.Cut(part, "-")
+		if !more {
+			last = first
+		}
+		a, err := strconv.ParseInt(first, 10, 63) // Add needs the line after the last
+		if err != nil {
+			return err
+		}
+		b, err := strconv.ParseInt(last, 10, 63)
+		if err != nil {
+			return err
+		}
+		if a < 1 || b < a {
+			return errors.New("no range of lines")
+		}
+		s.Add(a, b)
+	}
+	return nil
+}
 
 func (s *Set) clear() { s.r = s.r[:0] }

@@ -1,8 +1,13 @@
 package submit
 
 import (
+	"cmp"
 	"errors"
 	"io"
+	"math"
+	"slices"
+
+	"github.com/cespare/xxhash/v2"
 
 	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/state"
 )
@@ -16,21 +21,54 @@ type Doubts struct {
 	sure  map[uint64]int // by job key: how many copies in the target may belong to identical jobs that were acknowledged
 	own   bool           // some jobs have an id from the input, so they may be identical to other jobs
 	found state.Set
+	past  *state.Past
+
+	variants Variants
+
+	// A file of the same name gives its lines the same generated ids. Where those lines are equal too, only
+	// the number and the places of their copies show that such a file was loaded.
+	generated map[uint64]copies // by the hash of the id
+	twins     int               // how many such loads the target shows
 }
+
+// copies counts the jobs in the target that have the generated id of one line.
+type copies struct {
+	line       int64
+	key        uint64
+	sends      int // how often earlier runs may have stored the job
+	equal, all int
+	later      int // the equal ones that were stored after this load's own
+}
+
+// witnesses is how many settled lines, and how many unsent ones, are counted besides those in doubt.
+const witnesses = 10_000
 
 // FindDoubts returns the jobs in doubt among the lines that earlier runs processed (o.Past). o must
 // be the options of the resuming run. open opens the input, and is called up to twice.
 func FindDoubts(open func() (io.ReadCloser, error), o Options, to Target) (*Doubts, error) {
-	d := &Doubts{lines: map[uint64][]int64{}, sure: map[uint64]int{}}
+	d := &Doubts{lines: map[uint64][]int64{}, sure: map[uint64]int{}, variants: o.Variants, generated: map[uint64]copies{}}
 	past := o.withDefaults().Past
+	d.past = past
 	if past.Doubts() == 0 {
 		return d, nil
 	}
+	settled := 0
 	err := d.read(open, o, to, func(job Job, traits Traits) {
-		if past.Doubt(job.Line) && !traits.Once && !traits.Bare {
+		if traits.Once || traits.Bare {
+			return
+		}
+		switch {
+		case past.Doubt(job.Line) && !past.Ambiguous.Has(job.Line):
 			k := keyOf(job, traits)
 			d.lines[k] = append(d.lines[k], job.Line)
 			d.own = d.own || job.Own
+		case job.Line <= past.Sent && settled == witnesses:
+			return
+		case job.Line <= past.Sent:
+			settled++
+		}
+		if !job.Own {
+			d.generated[xxhash.Sum64(job.ID)] = copies{line: job.Line, key: keyOf(job, traits), sends: maxSends(past, job.Line)}
 		}
 	})
 	if err != nil || !d.own {
@@ -48,14 +86,25 @@ func FindDoubts(open func() (io.ReadCloser, error), o Options, to Target) (*Doub
 	})
 }
 
-// read calls f for each job in the lines that earlier runs processed.
+// maxSends returns an upper bound on how many copies of a line earlier runs have stored.
+func maxSends(past *state.Past, line int64) int {
+	switch {
+	case line > past.Sent:
+		return 0
+	case past.Twice.Has(line): // any number of runs may have resent it
+		return math.MaxInt
+	}
+	return 1 + int(past.Again)
+}
+
+// read calls f for each job in the lines that earlier runs processed, and in some further ones.
 func (d *Doubts) read(open func() (io.ReadCloser, error), o Options, to Target, f func(Job, Traits)) (err error) {
 	in, err := open()
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, in.Close()) }()
-	for job, err := range SentJobs(in, o) {
+	for job, err := range jobsUpTo(in, o, witnesses) {
 		if err != nil {
 			return err
 		}
@@ -77,6 +126,18 @@ func (d *Doubts) Count() (n int) {
 // Found records one job that was read back from the target; see Target.ReadBack.
 func (d *Doubts) Found(id, queue, payload []byte) {
 	k := key(id, queue, payload)
+	if _, asked := d.lines[k]; !asked {
+		k = cmp.Or(d.variants.keys[k], k)
+	}
+	if c, ok := d.generated[xxhash.Sum64(id)]; ok {
+		c.all++
+		if c.key == k {
+			c.equal++
+		}
+		d.generated[xxhash.Sum64(id)] = c
+		d.twins = max(d.twins, c.equal-c.sends)
+	}
+
 	lines := d.lines[k]
 	switch {
 	case len(lines) == 0:
@@ -88,5 +149,39 @@ func (d *Doubts) Found(id, queue, payload []byte) {
 	}
 }
 
-// Landed returns the lines whose jobs were found in the target; see Run.Landed.
-func (d *Doubts) Landed() state.Set { return d.found }
+// FoundLater records a job that the target has stored after it acknowledged the line newest; see
+// state.Newest. It shows another load even if the own copy is gone.
+func (d *Doubts) FoundLater(newest int64, id, queue, payload []byte) {
+	c, ok := d.generated[xxhash.Sum64(id)]
+	if !ok || c.key != key(id, queue, payload) || c.line > newest || c.sends != 1 {
+		return
+	}
+	if d.past.Acked.Has(c.line) || d.past.Lost.Has(c.line) {
+		c.later++
+		d.generated[xxhash.Sum64(id)] = c
+		d.twins = max(d.twins, c.later)
+	}
+}
+
+// Verdict returns the lines in doubt whose jobs were found in the target (see Run.Landed), and apart from
+// them those whose copies may all be another load's.
+func (d *Doubts) Verdict() (landed, ambiguous state.Set) {
+	var lines []int64
+	for _, c := range d.generated {
+		if c.equal > 0 && c.all <= d.twins {
+			lines = append(lines, c.line)
+		}
+	}
+	slices.Sort(lines)
+
+	for _, x := range d.found.Ranges() {
+		for line := x.First; line <= x.Last; line++ {
+			if _, ok := slices.BinarySearch(lines, line); ok {
+				ambiguous.Add(line, line)
+			} else {
+				landed.Add(line, line)
+			}
+		}
+	}
+	return landed, ambiguous
+}

@@ -35,11 +35,11 @@ func TestInDoubtJobsFoundOnTargetAreNotResent(t *testing.T) {
 	doubts, err := submit.FindDoubts(opened(in), o, &fake{})
 	require.NoError(t, err)
 	require.Equal(t, 4, doubts.Count())
-	for _, found := range []string{"1", "7", "7", "10"} { // the extra copy of line 7 has no effect
+	for _, found := range []string{"1", "7", "10"} {
 		doubts.Found([]byte(found), []byte("default"), []byte("job "+found))
 	}
 	doubts.Found([]byte("8"), []byte("default"), []byte("another's"))
-	landed := doubts.Landed()
+	landed, _ := doubts.Verdict()
 	require.Equal(t, []state.Range{{First: 7, Last: 7}, {First: 10, Last: 10}}, landed.Ranges())
 
 	for _, traits := range []submit.Traits{{Once: true}, {Bare: true}} {
@@ -88,7 +88,7 @@ func TestInDoubtJobIsNotConfusedWithIdenticalAcknowledgedJob(t *testing.T) {
 		for range copies {
 			d.Found([]byte("same"), []byte("q"), []byte("1"))
 		}
-		landed := d.Landed()
+		landed, _ := d.Verdict()
 		require.Equal(t, want, slices.Clip(landed.Ranges()), "%d copies", copies)
 	}
 	past.Twice.Add(1, 1)
@@ -96,7 +96,7 @@ func TestInDoubtJobIsNotConfusedWithIdenticalAcknowledgedJob(t *testing.T) {
 	require.NoError(t, err)
 	d.Found([]byte("same"), []byte("q"), []byte("1"))
 	d.Found([]byte("same"), []byte("q"), []byte("1"))
-	landed := d.Landed()
+	landed, _ := d.Verdict()
 	require.Zero(t, landed.Count(), "both may be of line 1")
 }
 
@@ -144,7 +144,7 @@ func TestEqualLinesAreCountedWithTheirResends(t *testing.T) {
 			require.Equal(t, submit.Verdict{Duplicated: extra, Resent: extra}, o.Ledger.Verdict())
 
 			found()
-			landed := d.Landed()
+			landed, _ := d.Verdict()
 			require.Equal(t, []state.Range{{First: 3, Last: 3}}, landed.Ranges())
 			require.EqualValues(t, 1, o.Ledger.Verdict().Excess)
 		})
@@ -210,4 +210,25 @@ func TestDuplicateOfDeduplicatedJobIsAlwaysExcess(t *testing.T) {
 	require.Equal(t, submit.Verdict{}, l.Verdict(), "the line that repeats it is not from before")
 	found()
 	require.Equal(t, submit.Verdict{Duplicated: 1, Excess: 1}, l.Verdict())
+}
+
+func TestJobsOfAnEqualLoadSettleNoDoubt(t *testing.T) {
+	for stored, want := range map[string][]state.Range{
+		"1 2 3":                 {{First: 2, Last: 3}},
+		"1 2 1 2 3":             {{First: 2, Last: 2}},
+		"1 2 3 4":               nil, // line 4 was never sent
+		"1 1 2 3 1 2 3":         nil,
+		"1 2 3 1 2x 3x 4x":      {{First: 2, Last: 3}}, // x marks other data
+		"1 2 3 1x 2x 1x 2x 1 2": {{First: 2, Last: 2}},
+	} {
+		past := &state.Past{Sent: 3}
+		past.Acked.Add(1, 1)
+		d, err := submit.FindDoubts(opened(numbered(4)), submit.Options{Past: past}, &fake{})
+		require.NoError(t, err)
+		for _, job := range strings.Fields(stored) {
+			d.Found([]byte(job[:1]), []byte("default"), []byte("job "+job))
+		}
+		landed, _ := d.Verdict()
+		require.Equal(t, want, landed.Ranges(), stored)
+	}
 }

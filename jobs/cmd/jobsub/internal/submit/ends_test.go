@@ -134,7 +134,7 @@ func TestEveryOptionIsDefaultedValidatedOrExempt(t *testing.T) {
 	// option off.
 	free := map[string]bool{
 		"IDPrefix": true, "Strict": true, "ResendMaybe": true, "SkipMaybe": true, "Ledger": true, "Journal": true, "FindsAll": true,
-		"SkipCorrupt": true, "CompareIDs": true, "DryRun": true, "Outage": true,
+		"SkipCorrupt": true, "CompareIDs": true, "DryRun": true, "Outage": true, "Variants": true, "OnlyLines": true,
 	}
 	src, err := os.ReadFile("options.go")
 	require.NoError(t, err)

@@ -16,6 +16,7 @@ import (
 type Ledger struct {
 	jobs      map[uint64]entry
 	unmatched int64
+	variants  Variants
 
 	tracked map[uint64]uint64 // maps a job's id hash or line number to its key in jobs
 	expired int64
@@ -129,6 +130,12 @@ func (l *Ledger) earlier(k uint64, traits Traits, sends int, known bool) {
 func (l *Ledger) Found(id, queue, payload []byte) {
 	k := key(id, queue, payload)
 	e, ok := l.jobs[k]
+	if today, isVariant := l.variants.keys[k]; isVariant && e.seen >= e.copies() {
+		if other, sent := l.jobs[today]; sent {
+			k, e = today, other
+			ok = true
+		}
+	}
 	if !ok {
 		l.unmatched++
 		return

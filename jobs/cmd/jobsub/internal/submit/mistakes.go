@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/fdengine/fullduplex/internal/jsontext"
+	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/records"
 )
 
 var (
@@ -14,7 +15,7 @@ var (
 	errLoneCR      = errors.New("it has a carriage return (CR), although other lines end in LF; if that should end a line, convert the file to LF")
 )
 
-// mistakeCheck finds valid jobs that would not reach their worker as they are meant; see Input.AsIs.
+// mistakeCheck finds valid jobs that would not reach their worker as they are meant; see Input.Allow.
 type mistakeCheck struct {
 	in    Input
 	queue []byte // the first queue that was named; see Input.OneQueue
@@ -28,23 +29,23 @@ func newMistakeCheck(o Options) *mistakeCheck {
 	return c
 }
 
-// check returns the mistake in job, or nil.
-func (c *mistakeCheck) check(job *Job) error {
+// check returns the mistake in job that allow does not cover, or nil.
+func (c *mistakeCheck) check(job *Job, allow records.Remedy) error {
 	if c.in.OneQueue && job.OwnQueue {
 		if c.queue == nil {
 			c.queue = bytes.Clone(job.Queue)
 		}
-		if !bytes.Equal(job.Queue, c.queue) {
-			return fmt.Errorf("it is for the queue %.60q, but this load is for %.60q: %w", job.Queue, c.queue, errSecondQueue)
+		if !bytes.Equal(job.Queue, c.queue) && !allow.Has(records.OtherQueues) {
+			return records.OtherQueues.Doubt(fmt.Errorf("it is for the queue %.60q, but this load is for %.60q: %w", job.Queue, c.queue, errSecondQueue))
 		}
 	}
 
 	switch {
-	case !job.JSON && bytes.IndexByte(job.Payload, '\r') >= 0:
-		return errLoneCR
-	case c.in.Doubles && job.JSON && !job.Row:
+	case !job.JSON && bytes.IndexByte(job.Payload, '\r') >= 0 && !allow.Has(records.AsIs):
+		return records.AsIs.Doubt(errLoneCR)
+	case c.in.Doubles && job.JSON && !job.Row && !allow.Has(records.LargeIntegers):
 		if integer, offset := jsontext.InexactInteger(job.Payload); integer != nil {
-			return fmt.Errorf("the integer %.40s is beyond 2^53: %w; %s", integer, errRounded, c.integerAdvice(job.Payload, offset))
+			return records.LargeIntegers.Doubt(fmt.Errorf("the integer %.40s is beyond 2^53: %w; %s", integer, errRounded, c.integerAdvice(job.Payload, offset)))
 		}
 	}
 	return nil

@@ -28,6 +28,9 @@ func (f Format) Unit() string {
 	return "line"
 }
 
+// IsTable reports whether the records of f are rows.
+func (f Format) IsTable() bool { return f == FormatCSV || f == FormatTSV }
+
 // ParseFormat returns the Format with the given name.
 func ParseFormat(s string) (Format, error) {
 	switch s {
@@ -84,7 +87,11 @@ func (p *parser) record(r records.Record) (job Job, ok bool, err error) {
 		job.Schedule, err = p.scheduleOfRow(r.Due)
 	}
 	if p.digestIDs && ok && err == nil && !job.Own {
-		p.id = strconv.AppendUint(append(p.id, ':'), dataDigest(&job), 36)
+		data := job
+		if r.WithLF != nil { // as in the ids of earlier releases
+			data.Payload = r.WithLF
+		}
+		p.id = strconv.AppendUint(append(p.id, ':'), dataDigest(&data), 36)
 		job.ID = p.id
 	}
 	return job, ok, err
@@ -116,8 +123,7 @@ func (p *parser) parse(line []byte, number int64) (job Job, ok bool, err error) 
 		return Job{}, true, err
 	}
 	job.Own, job.JSON = len(job.ID) > 0, p.format != FormatLines
-	isTable := p.format == FormatCSV || p.format == FormatTSV
-	job.Row = isTable && !p.templated
+	job.Row = p.format.IsTable() && !p.templated
 	if !job.Own {
 		p.id = append(p.id[:0], p.prefix...)
 		p.id = strconv.AppendInt(p.id, number, 10)

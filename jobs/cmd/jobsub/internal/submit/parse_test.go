@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/records"
 	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/submit"
 )
 
@@ -41,7 +42,7 @@ func TestLinesBecomeJobsByteForByte(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := &fake{}
-			a, err := run(t, tc.in, f, submit.Options{Input: submit.Input{AsIs: true}, Corrupt: func(n int64, err error) { t.Errorf("line %d: %v", n, err) }})
+			a, err := run(t, tc.in, f, submit.Options{Input: submit.Input{Allow: records.AsIs | records.Binary}, Corrupt: func(n int64, err error) { t.Errorf("line %d: %v", n, err) }})
 			require.NoError(t, err)
 			require.Equal(t, tc.want, f.payloads())
 			require.ElementsMatch(t, tc.lines, f.lines())

@@ -22,9 +22,10 @@ type Input struct {
 	OneQueue   bool  // the target drops Job.Queue, so a second name in the input is a mistake
 	NamedQueue bool  // the user has chosen Options.Queue, so with OneQueue that is the first name
 	Doubles    bool  // the workers round large integers, so such an integer is a mistake
-	AsIs       bool  // a record that is probably a mistake, such as a row of totals, is a job; otherwise it is corrupt
 	File       bool  // the input is a regular file, so reading ahead delays no job
 	KeepCR     bool  // a lone CR never ends a line, even in an input without LF
+	// Allow has the probable mistakes that are jobs, such as a row of totals. The others are corrupt.
+	Allow records.Remedy
 	// Grown, if not nil, reports whether the input has grown since it was opened. If so, a last line
 	// without a line end is no record, and stops the run with ErrHalfLine.
 	Grown func() bool
@@ -33,6 +34,10 @@ type Input struct {
 	// Options.CheckInput fails without it.
 	Redetect bool
 	Header   records.HeaderOptions // how a table's header is chosen and shown; for cmd/jobsub
+
+	// legacyText reads a table as releases up to 0.16.0 did: a quoted CR becomes LF, and Table.Windows1252
+	// applies in spite of a byte order mark.
+	legacyText bool
 }
 
 // Table configures FormatCSV and FormatTSV.
@@ -127,15 +132,15 @@ func (s *source) open() (err error) {
 		s.in = &wholeLines{in: s.in, grown: s.o.Input.Grown}
 	}
 	s.head, s.in, err = readHead(s.in, s.hasEnough)
-	if hasBOM := isDecoded && text.isUTF16 || bytes.HasPrefix(s.head, utf8BOM); hasBOM {
+	if hasBOM := isDecoded && text.isUTF16 || bytes.HasPrefix(s.head, utf8BOM); hasBOM && !s.o.Input.legacyText {
 		s.o.Input.Table.Windows1252 = false
 	}
 
-	if err := checkText(bytes.TrimPrefix(s.head, utf8BOM), s.o.Input.Table.Delimiter); err != nil && !s.resumed() && !s.o.Input.AsIs {
+	if err := checkText(bytes.TrimPrefix(s.head, utf8BOM), s.o.Input.Table.Delimiter); err != nil && !s.resumed() && !s.o.Input.Allow.Has(records.Binary) {
 		if s.o.Format == FormatLines {
-			return fmt.Errorf("%w; if each of its lines is a payload, pass --as-is", err)
+			return fmt.Errorf("%w; if each of its lines is a payload, pass %v", err, records.Binary)
 		}
-		return err
+		return fmt.Errorf("%w (kind: binary)", err) // as advice, the option would make jobs of a workbook
 	}
 
 	unreadable := err != nil && err != io.EOF && len(s.head) < minHead
@@ -182,9 +187,10 @@ func (s *source) openTable(in io.Reader) error {
 	s.records, err = records.NewTable(in, records.TableOptions{
 		Delimiter: t.Delimiter, PreferTab: s.o.Format == FormatTSV, HeaderLine: t.HeaderLine, Columns: columns,
 		IDColumn: t.IDColumn, QueueColumn: t.QueueColumn, DueColumn: t.DueColumn, Windows1252: t.Windows1252, Payload: payload,
-		FromLine: s.o.FromLine, AsIs: s.o.Input.AsIs, File: s.o.Input.File,
+		FromLine: s.o.FromLine, Allow: s.o.Input.Allow, File: s.o.Input.File, CRIsLF: s.o.Input.legacyText,
 		Resumed: s.resumed(), KeepDetection: s.resumed() && !s.o.Input.Redetect, Header: s.o.Input.Header,
-		NoSum: s.noSum, Limit: s.o.MaxLine, Notice: s.notice, Empty: s.countEmpty, Excused: s.excused,
+		KeepCRLF: !s.resumed() || s.o.Past.Origin.Version > 0,
+		NoSum:    s.noSum, Limit: s.o.MaxLine, Notice: s.notice, Empty: s.countEmpty, Excused: s.excused,
 	})
 	if err == nil || err == io.EOF {
 		return err
@@ -198,7 +204,7 @@ func (s *source) openTable(in io.Reader) error {
 }
 
 func (s *source) countEmpty(line int64) {
-	if line >= s.o.FromLine {
+	if !s.o.skips(line) {
 		s.empty++
 	}
 }

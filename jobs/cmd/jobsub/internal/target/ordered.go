@@ -413,6 +413,9 @@ type orderedJob struct {
 // Done implements batchhook.Callback. No id of a stream's entry equals that frame.
 func (j *orderedJob) Done(frame string, err error) {
 	j.ticket.Known = err == nil && frame == lanetrace.Dropped
+	if err == nil && !j.second { // the script returns no ids
+		j.q.t.newest.Stored(j.ticket.Line, frame)
+	}
 	j.settle(err)
 }
 

@@ -30,8 +30,13 @@ const (
 //
 // A draining server refuses the new marker job. ReadBack then stops once it is past this run's last
 // job and has seen many consecutive unused ids.
-func (t *tube) ReadBack(ctx context.Context, found func(id, queue, payload []byte)) (err error) {
-	from, err := strconv.ParseUint(t.mark, 10, 64)
+func (t *tube) ReadBack(ctx context.Context, found func(id, queue, payload []byte)) error {
+	return t.readAfter(ctx, t.mark, found)
+}
+
+// readAfter calls found for each job whose id is above mark.
+func (t *tube) readAfter(ctx context.Context, mark string, found func(id, queue, payload []byte)) (err error) {
+	from, err := strconv.ParseUint(mark, 10, 64)
 	if err != nil {
 		return fmt.Errorf("%s: %w", t.name, ErrNoMark)
 	}

@@ -150,12 +150,27 @@ func (p *push) Key() (key []byte, ok bool) { return p.t.slotKey, true }
 // known is the script's result when the id already existed and nothing was added.
 const known = ":0\r\n"
 
+// noteEntry records the id in the reply to a plain XADD.
+func (p *push) noteEntry(frame []byte) {
+	if p.t.newest == nil {
+		return
+	}
+	r := resp.NewReader(frame)
+	if id, err := r.Bytes(); err == nil {
+		p.t.newest.Stored(p.jobs[0].ticket.Line, view(id))
+	}
+}
+
 // DecodeReply implements fdengine.Command.
 func (p *push) DecodeReply(r fdengine.Reply) error {
 	p.sends = p.earlier + r.Sends
 	p.maybe = p.maybe || r.Maybe
-	if err := p.Cmd.DecodeReply(r); err != nil || !p.once {
+	if err := p.Cmd.DecodeReply(r); err != nil {
 		return err
+	}
+	if !p.once {
+		p.noteEntry(r.Frame)
+		return nil
 	}
 	if len(p.jobs) == 1 {
 		p.jobs[0].ticket.Known = string(r.Frame) == known

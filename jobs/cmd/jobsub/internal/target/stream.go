@@ -14,9 +14,9 @@ const (
 	pageBytes = 16 << 20
 )
 
-// readStream calls found for each stream entry after the start position in t.mark.
-func (t *server) readStream(ctx context.Context, found func(id, queue, payload []byte)) error {
-	p := page{last: t.mark, found: found}
+// readStream calls found for each stream entry after the one with that id.
+func (t *server) readStream(ctx context.Context, after string, found func(id, queue, payload []byte)) error {
+	p := page{last: after, found: found}
 	for count := firstPage; ; count = p.nextCount() {
 		p.forward(t.key, p.last, count)
 		if err := t.reader.Do(ctx, &p); err != nil {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/fdengine/fullduplex/beanstalkd"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/state"
 	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/submit"
 	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/tally"
 )
@@ -28,6 +29,8 @@ type tube struct {
 	buried   atomic.Int64
 	newest   atomic.Uint64 // highest id of a job that this run stored; 0 = none
 	restarts restartCheck
+	process  string           // the volatileProcess at the start of the run
+	places   *state.NewestLog // nil without a journal
 	failover bool
 	openErr  error // with Options.Failover: why the tube was unusable when opened, or nil
 }
@@ -37,14 +40,15 @@ func openTube(ctx context.Context, s spec, o Options) (_ *tube, err error) {
 		name: s.name(), spec: s, options: s.tubeOptions(o), retries: retries(o.Retries).of(false), mark: o.markOf(s.name()), failover: o.Failover,
 	}
 	t.restarts.target, t.restarts.evidence = t.name, o.Evidence
-	process, err := t.probe(ctx, o.ReadBack && t.mark == "")
+	t.places = o.Evidence.NewestLog(t.name)
+	t.process, err = t.probe(ctx, o.ReadBack && t.mark == "")
 	if err != nil {
 		err = connectError(t.name, err)
 		if !o.Failover || ctx.Err() != nil {
 			return nil, err
 		}
 		t.openErr = err
-	} else if err := t.restarts.lost(process, causeRestart); err != nil {
+	} else if err := t.restarts.lost(t.process, causeRestart); err != nil {
 		return nil, err
 	}
 
@@ -131,6 +135,10 @@ func (p *put) Complete(_ fdengine.Command, err error) {
 	} else {
 		p.t.newest.Store(max(p.t.newest.Load(), p.ID)) // no race: completions run one at a time
 		p.t.restarts.record(p.process, t.Line)
+		if p.t.places != nil {
+			var place [64]byte
+			p.t.places.Stored(t.Line, view(appendTubePlace(place[:0], p.ID, p.process)))
+		}
 		if p.Buried {
 			p.t.buried.Add(1)
 		}
