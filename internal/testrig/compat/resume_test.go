@@ -26,8 +26,10 @@ const (
 )
 
 // resumeCase holds jobsub's flags and the format string of an input line. Each job's payload is its
-// line number.
+// line number, or in a table its cell n.
 type resumeCase struct{ flags, line string }
+
+func (c resumeCase) isTable() bool { return strings.Contains(c.flags, "csv") }
 
 var resumeCases = map[string]resumeCase{
 	"default":           {toA, `{"payload":%d}`},
@@ -35,6 +37,7 @@ var resumeCases = map[string]resumeCase{
 	"default-text":      {toA, "%d"},
 	"auto":              {toA + " --format auto", "%d"},
 	"lines":             {toA + " --format lines --queue q", "%d"},
+	"table-with-cr":     {toA + " --format csv", "%d,\"a\rb\r\nc\""}, // releases differ on the text of that cell
 	"spread":            {toBoth, `{"id":%d,"payload":%[1]d}`},
 	"spread-ndjson":     {toBoth + " --format ndjson", `{"id":%d,"payload":%[1]d}`},
 	"spread-ids-always": {toBoth + " --format lines --ids always", "%d"},
@@ -49,6 +52,9 @@ type resumeFixture struct {
 
 func (c resumeCase) submit(t *testing.T, dir string, jobs int, flags string) (string, error) {
 	var input strings.Builder
+	if c.isTable() {
+		input.WriteString("n,note\n")
+	}
 	for i := range jobs {
 		fmt.Fprintf(&input, c.line+"\n", i+1)
 	}
@@ -67,17 +73,15 @@ func (c resumeCase) record(t *testing.T, conn *testserver.Witness, name string) 
 		require.NoError(t, err, out)
 	}
 	// The state file is append-only, so keeping only its first lines simulates a crash before the
-	// last acknowledgements were recorded.
-	var fixture resumeFixture
-	for line := range strings.Lines(read(t, dir, "state")) {
-		fixture.State += line
-		if strings.HasPrefix(line, "s=16 ") {
-			break
-		}
-	}
+	// last acknowledgements were recorded. The records between them and the intent precede the send.
+	state := read(t, dir, "state")
+	intent := strings.LastIndex(state, "\ns=") + 1
+	acknowledged := intent + strings.Index(state[intent:], "\na=") + 1
+	require.Greater(t, acknowledged, intent, state)
+	fixture := resumeFixture{State: state[:acknowledged]}
 	for _, stream := range []string{"a", "b"} {
 		for _, entry := range entries(t, conn, stream) {
-			fixture.Server = append(fixture.Server, "XADD "+stream+" * "+entry)
+			fixture.Server = append(fixture.Server, "XADD "+stream+" "+entry)
 		}
 		for _, id := range ask(t, conn, "SMEMBERS %s:ids", stream).([]any) {
 			fixture.Server = append(fixture.Server, fmt.Sprintf("SADD %s:ids %s", stream, id))
@@ -108,6 +112,9 @@ func (c resumeCase) check(t *testing.T, conn *testserver.Witness, fixture resume
 		}
 		for _, entry := range append(entries(t, conn, "a"), entries(t, conn, "b")...) {
 			_, payload, _ := strings.Cut(entry, " payload ")
+			if c.isTable() {
+				payload, _, _ = strings.Cut(strings.TrimPrefix(payload, `{"n":"`), `"`)
+			}
 			got = append(got, payload)
 		}
 		require.ElementsMatch(t, want, got)
@@ -115,10 +122,10 @@ func (c resumeCase) check(t *testing.T, conn *testserver.Witness, fixture resume
 	require.Contains(t, out, " earlier=20")
 }
 
-// entries returns the fields and values of each stream entry, separated by spaces.
+// entries returns the id, fields and values of each stream entry, separated by spaces. A state can hold such an id.
 func entries(t *testing.T, conn *testserver.Witness, stream string) (all []string) {
 	for _, entry := range ask(t, conn, "XRANGE %s - +", stream).([]any) {
-		all = append(all, strings.TrimSpace(fmt.Sprintln(entry.([]any)[1].([]any)...)))
+		all = append(all, fmt.Sprint(entry.([]any)[0])+" "+strings.TrimSpace(fmt.Sprintln(entry.([]any)[1].([]any)...)))
 	}
 	return all
 }
