@@ -15,19 +15,21 @@ type kinship struct {
 	masters   int // how many of those are masters in the later one
 	strangers int // nodes that only the later one lists
 	gone      int // nodes that only the earlier one lists
+	stayed    int // the nodes that are masters in both, if they are several and most of the earlier masters
 }
 
 func (t Topology) kinship(later Topology) (k kinship) {
-	known := map[string]bool{}
+	wasMaster := map[string]bool{}
 	for _, s := range t.shards {
-		for _, n := range s.Nodes {
-			known[n.name()] = true
+		for i, n := range s.Nodes {
+			wasMaster[n.name()] = i == 0
 		}
 	}
 
 	for _, s := range later.shards {
 		for i, n := range s.Nodes {
-			if !known[n.name()] {
+			master, known := wasMaster[n.name()]
+			if !known {
 				k.strangers++
 				continue
 			}
@@ -35,14 +37,21 @@ func (t Topology) kinship(later Topology) (k kinship) {
 			if i == 0 {
 				k.masters++
 			}
+			if i == 0 && master {
+				k.stayed++
+			}
 		}
 	}
-	k.gone = len(known) - k.kept
+	k.gone = len(wasMaster) - k.kept
+	if k.stayed <= max(len(t.shards)/2, 1) {
+		k.stayed = 0
+	}
 	return k
 }
 
 // Resembles reports whether later is evidently a newer view of t's cluster, and not of one that a node of t
-// has joined. Either it lists half of t's nodes and no others. Or it lists most of them and at least two,
+// has joined. Either it lists half of t's nodes and no others; of several shards, an exact half must keep most
+// of the masters, because the other half may be a cluster too. Or it lists most of them and at least two,
 // which also make up most of its masters. If t has no node IDs, every topology resembles it.
 func (t Topology) Resembles(later Topology) bool {
 	if !t.hasIDs() {
@@ -51,7 +60,7 @@ func (t Topology) Resembles(later Topology) bool {
 
 	k := t.kinship(later)
 	if k.strangers == 0 {
-		return k.kept >= k.gone
+		return k.kept > k.gone || k.kept == k.gone && (k.stayed > 0 || len(t.shards) == 1)
 	}
 	return k.kept > max(k.gone, 1) && 2*k.masters > len(later.shards)
 }
@@ -66,7 +75,8 @@ func inDoubt(old Topology, all []result[Topology]) bool {
 // any other. all[i] is the result for addrs[i], and one of them must be a success.
 //
 // The cluster with the most known nodes wins. An address in r.unlisted counts as such a node. Ties go to
-// the most known masters, then to the most of those addresses, then to the fewest strangers.
+// the most known masters, then to the one that has kept most of the former masters, then to the most of those
+// addresses, then to the fewest strangers.
 func (r *Refresher) rejectDeparted(old Topology, addrs []string, all []result[Topology]) {
 	var atUnlisted []Topology
 	for i, s := range all {
@@ -89,7 +99,7 @@ func (r *Refresher) rejectDeparted(old Topology, addrs []string, all []result[To
 			}
 		}
 		k := old.kinship(t)
-		return []int{k.kept + unlisted, k.masters, unlisted, -k.strangers}
+		return []int{k.kept + unlisted, k.masters, k.stayed, unlisted, -k.strangers}
 	}
 	heir := slices.MaxFunc(candidates, func(a, b Topology) int { return slices.Compare(score(a), score(b)) })
 
