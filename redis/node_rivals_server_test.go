@@ -58,7 +58,9 @@ func TestKnownPrimaryHasNoRival(t *testing.T) {
 	topologyTest(t)
 	primary, replica := replicatedPair(t)
 	alias := relay.Start(t, primary.Addr(), relay.Options{})
-	do(t, connect(t, Options{Addrs: []string{primary.Addr(), alias.Addr()}}), Incr("k"))
+	twoNames := Options{Addrs: []string{primary.Addr(), alias.Addr()}}
+	do(t, connect(t, twoNames), Incr("k"))
+	do(t, connect(t, asApp(twoNames, "-role", primary, replica)), Get("k").FailFast())
 
 	o := Options{Addrs: []string{replica.Addr(), primary.Addr()}}
 	clients := []*Client{connect(t, o), connect(t, asApp(o, "-@dangerous", primary, replica))}

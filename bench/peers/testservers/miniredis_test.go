@@ -153,6 +153,26 @@ func TestMissingFeatureFailsAtOnce(t *testing.T) {
 	}
 }
 
+// A program that takes its addresses from configuration has a list of one in its tests.
+func TestAListOfOneAddressWorksOnMiniredis(t *testing.T) {
+	for _, protocol := range []int{0, 2} {
+		m := miniredis.RunT(t)
+		o := redis.Options{Addrs: []string{m.Addr()}, Protocol: protocol}
+		o.Engine.MaxOutage = 3 * time.Second
+		opened, err := redis.Open(bg, o)
+		require.NoError(t, err)
+		defer func() { _ = opened.Close(); <-opened.Done() }()
+
+		for _, c := range []*redis.Client{connect(t, o), opened} {
+			require.NoError(t, errOf(c.RPush(bg, "l", "a", "b")))
+			require.NoError(t, errOf(c.BLPop(bg, time.Second, "l")))
+		}
+		left, err := m.List("l")
+		require.NoError(t, err)
+		require.Equal(t, []string{"a", "b"}, left)
+	}
+}
+
 func TestClientFeaturesWorkOnMiniredis(t *testing.T) {
 	m := miniredis.RunT(t)
 	ctx, cancel := context.WithTimeout(bg, time.Minute)
