@@ -222,8 +222,12 @@ func (w *worker) statefulOnCluster(r *redis.Request) error {
 // partialSubscription reports whether r subscribes to keyspace notifications on a cluster with
 // several masters. One dedicated connection would receive only the notifications of its own master.
 func (w *worker) partialSubscription(r *redis.Request) bool {
+	notifies := keyspace.Is
+	if r.Name == "PSUBSCRIBE" {
+		notifies = keyspace.AimsAt
+	}
 	return w.cluster && (r.Name == "SUBSCRIBE" || r.Name == "PSUBSCRIBE") && len(w.backend.client.Masters()) > 1 &&
-		slices.ContainsFunc(words(r), keyspace.Is)
+		slices.ContainsFunc(words(r), notifies)
 }
 
 // watch is a dedicated connection to the master of the watched slot. Only WATCH and the transaction

@@ -161,8 +161,8 @@ func TestPipelinedShardChannelsChangeMaster(t *testing.T) {
 	t.Cleanup(func() { _ = d.Close() })
 
 	c := dial(t, d, nodes.Addrs()[0])
-	c.send("SSUBSCRIBE a", "SSUBSCRIBE b", "SUBSCRIBE __keyevent@0__:del", "SUNSUBSCRIBE a", "SSUBSCRIBE b")
-	for _, want := range []string{"a :1", "-CROSSSLOT", "-ERR keyspace", "a :0", "b :1"} {
+	c.send("SSUBSCRIBE a", "SSUBSCRIBE b", "SUBSCRIBE __keyevent@0__:del", "PSUBSCRIBE news.* __key*__:*", "SUNSUBSCRIBE a", "SSUBSCRIBE b")
+	for _, want := range []string{"a :1", "-CROSSSLOT", "-ERR keyspace", "-ERR keyspace", "a :0", "b :1"} {
 		require.Contains(t, c.reply(), want)
 	}
 }

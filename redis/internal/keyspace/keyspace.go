@@ -22,6 +22,14 @@ func MayMatch(pattern string) bool {
 	return slices.ContainsFunc(prefixes, func(prefix string) bool { return admits(pattern, prefix) })
 }
 
+// AimsAt reports whether a pattern is meant for notifications, as "__key*__:*" is and "*" is not.
+func AimsAt(pattern string) bool {
+	text := strings.ReplaceAll(pattern, `\`, "")
+	has := func(part string) bool { return strings.Contains(text, part) }
+	named := strings.HasPrefix(text, "__") || slices.ContainsFunc([]string{"__key", "__subkey", "keyspace", "keyevent", "__:"}, has)
+	return named && MayMatch(pattern)
+}
+
 // admits reports whether pattern can match a name that starts with prefix.
 func admits(pattern, prefix string) bool {
 	for i := range len(prefix) {

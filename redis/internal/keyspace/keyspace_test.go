@@ -23,3 +23,12 @@ func TestPatternsAreClassifiedAsTheServerMatchesThem(t *testing.T) {
 		require.Equal(t, s.Text("KEYS", pattern) != "[]", MayMatch(pattern), pattern)
 	}
 }
+
+func TestAPatternAimsAtNotificationsIfItNamesThem(t *testing.T) {
+	for _, pattern := range []string{"__keyspace@0__:k", "__key*__:*", "__*", `\_\_key*`, "*keyevent*", "*__:expired", "__key[se]*", "__sub*"} {
+		require.True(t, AimsAt(pattern), pattern)
+	}
+	for _, pattern := range []string{"*", "*.news", "news.*", "__mine:*", "app:keyspace:*", "__keys@*"} {
+		require.False(t, AimsAt(pattern), pattern)
+	}
+}
