@@ -291,12 +291,12 @@ type Message struct {
 type Missed struct {
 	Dropped int // exact number of messages dropped because the buffer was full
 	// From and To are set if the connection was lost. Messages published between them may be
-	// missing. From is when data last arrived from the server, and To is when all subscriptions
+	// missing. From is when the last answered request was sent, and To is when all subscriptions
 	// were restored.
 	//
-	// With SubscribeOptions.Block, that data may have been old. From is then when the last answered
-	// request was sent, and the subscription sends a PING every Engine.PingEvery to advance it.
-	// Without those pings, From goes back to the last change, Ping or reconnect.
+	// The subscription sends a PING every Engine.PingEvery to advance From. Without those pings,
+	// From is when data last arrived, which is too late if the server has discarded a backlog. With
+	// SubscribeOptions.Block it then goes back to the last change, Ping or reconnect.
 	From, To time.Time
 	Cause    error // the error that closed the connection
 }

@@ -288,9 +288,9 @@ func (s *subscriber) end(why error) {
 	s.mu.lost = time.Now()
 	s.pruneLocked()
 	if s.gap.From.IsZero() {
-		s.gap = Missed{From: s.lastFrame, Cause: why}
-		if s.Blocks { // the last frame may have waited on the server for long
-			s.gap.From = s.caughtUp
+		s.gap = Missed{From: s.caughtUp, Cause: why} // the last frame may have waited on the server for long
+		if !s.Blocks && s.host.PingEvery <= 0 {      // caughtUp may be days old
+			s.gap.From = s.lastFrame
 		}
 	}
 }

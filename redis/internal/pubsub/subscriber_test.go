@@ -52,7 +52,7 @@ func TestMessageWithoutPayloadIsDropped(t *testing.T) {
 	})
 }
 
-// A gap lasts from the last received frame until all topics are confirmed again. It is reported
+// A gap lasts from the last answered request until all topics are confirmed again. It is reported
 // before any later message.
 func TestReconnectRestoresTopicsAndReportsGap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -66,8 +66,8 @@ func TestReconnectRestoresTopicsAndReportsGap(t *testing.T) {
 		s := subscribe(t, &n.Host, "", "a", "gone")
 		require.NoError(t, s.ask(time.Hour, "subscribe", "p", "b*"))
 		require.NoError(t, s.ask(time.Hour, "unsubscribe", "", "gone"))
+		answered := time.Now()
 		time.Sleep(time.Second)
-		heard := time.Now()
 		n.push("message", "a", "old")
 		time.Sleep(time.Second)
 		n.stop()
@@ -77,7 +77,7 @@ func TestReconnectRestoresTopicsAndReportsGap(t *testing.T) {
 
 		require.ElementsMatch(t, []string{"SUBSCRIBE a", "PSUBSCRIBE b*"}, n.requests(1))
 		require.Equal(t, []string{"a old", "missed", "a new", "a new"}, s.received())
-		require.Equal(t, Missed{From: heard, To: n.server.Requests(1)[0].At.Add(2 * delay), Cause: io.EOF}, s.gap(t))
+		require.Equal(t, Missed{From: answered, To: n.server.Requests(1)[0].At.Add(2 * delay), Cause: io.EOF}, s.gap(t))
 	})
 }
 
@@ -206,6 +206,25 @@ func TestIdleConnectionIsPinged(t *testing.T) {
 			require.Empty(t, s.received())
 		})
 	}
+}
+
+// At its output limit a server discards its backlog, so messages that keep arriving prove nothing. Only
+// the reply to a PING does, which a steady flow of messages must not postpone.
+func TestGapStartsAtTheLastAnsweredPing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, nil)
+		s := subscribe(t, &n.Host, "", "a")
+		for range 15 {
+			time.Sleep(pingEvery / 10)
+			n.push("message", "a", "old")
+		}
+		synctest.Wait()
+		require.Equal(t, []string{"SUBSCRIBE a", "PING"}, n.requests(0))
+
+		_ = n.server.Conn(0).NetConn().Close()
+		time.Sleep(reconnected)
+		require.Equal(t, n.server.Requests(0)[1].At, s.gap(t).From)
+	})
 }
 
 // unansweredPing returns when the server has received the first keepalive PING. The test has

@@ -9,7 +9,6 @@ import (
 
 	"github.com/fdengine/fullduplex/internal/silence"
 	"github.com/fdengine/fullduplex/proto/resp"
-	"github.com/fdengine/fullduplex/redis/internal/dial"
 )
 
 const (
@@ -63,13 +62,13 @@ func earlier(a, b time.Time) time.Time {
 	return b
 }
 
-// nextPing returns when a PING is due, or zero for never. If the sink blocks, messages do not postpone
-// it, because only a reply shows up to which time they are complete.
+// nextPing returns when a PING is due, or zero for never. Messages do not postpone it, because only a
+// reply shows up to which time they are complete.
 func (s *subscriber) nextPing() time.Time {
-	if s.Blocks && s.host.PingEvery > 0 {
-		return s.lastSent.Add(max(s.host.PingEvery, minPingGap))
+	if s.host.PingEvery <= 0 {
+		return time.Time{}
 	}
-	return dial.Deadline(s.lastFrame, s.host.PingEvery)
+	return s.lastSent.Add(max(s.host.PingEvery, minPingGap))
 }
 
 func (s *subscriber) canSend() bool {
@@ -120,8 +119,8 @@ func (s *subscriber) writeLimit(now time.Time) int {
 // takeBatchLocked encodes the next queued requests, or a PING if one is due, and marks them as sent.
 func (s *subscriber) takeBatchLocked(now time.Time) (batch []byte) {
 	if s.mu.sent == len(s.mu.queue) && s.host.PingEvery > 0 && !now.Before(s.nextPing()) {
-		// Behind a blocking sink the reply may take long, and must not delay a login's renewal.
-		s.requestLocked("ping", topic{}).background = s.Blocks
+		// Behind a backlog the reply may take long, and must not delay a change or a login's renewal.
+		s.requestLocked("ping", topic{}).background = true
 	}
 	limit := s.writeLimit(now)
 	s.fullBatch = 0
