@@ -266,6 +266,9 @@ func (r *router) do(ctx context.Context, call *retry.Record, cmd fdengine.Comman
 			key, _ := k.Key()
 			master.reportWrite(observe, key)
 		}
+		if scans := r.newScanCall(cmd, master); scans != nil {
+			return scans.do(ctx, call, master.engine)
+		}
 		return call.Do(ctx, master.engine, markOwn(sent))
 	}
 	err := r.on(ctx, call, cmd, send)

@@ -64,7 +64,7 @@ func unwrapping(gate func(context.Context, fdengine.Command) error) func(context
 		switch v := cmd.(type) {
 		case wrapped:
 			cmd = v.unwrap().inner
-		case *replicaRead, divisiblePart, *trackedRead, *locatedCmd:
+		case *replicaRead, divisiblePart, *trackedRead, *locatedCmd, *identityQuery:
 			cmd = v.(interface{ members() []*Cmd }).members()[0]
 		}
 		return gate(ctx, cmd)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"math"
 	"time"
 
 	"github.com/fdengine/fullduplex/fdengine"
@@ -28,7 +29,6 @@ type trackedRead struct {
 	*Cmd
 	cache   *cache.Cache
 	asked   time.Time
-	ttl     time.Duration
 	version cache.Version // the key's cache version before the read was sent
 	expiry  Cmd
 	tx      Tx
@@ -81,14 +81,14 @@ func (t *trackedRead) DecodeReply(r fdengine.Reply) error {
 	}
 	if ms, err := t.expiry.Int64(); err == nil && bytes.HasPrefix(r.Frame, []byte("+OK\r\n")) {
 		left := fromMillis(ms)
-		if ms < 0 || left > t.ttl {
-			left = t.ttl
+		if ms < 0 {
+			left = math.MaxInt64
 		}
 		if ms == -2 && t.cluster { // the key is missing: cache that briefly, as no invalidation comes if its slot moves
 			left = min(left, time.Second)
 		}
 		key, _ := t.Key()
-		t.cache.Keep(&t.args, key, t.reply, t.asked.Add(left), t.version)
+		t.cache.Keep(&t.args, key, t.reply, t.asked, left, t.version)
 	}
 	return nil
 }
@@ -126,9 +126,9 @@ type CacheStats struct {
 // fromCache answers the read command from the cache, and reports false for a miss. count is the
 // number of earlier writes whose keys are unknown. If their invalidations may not have arrived yet,
 // it first waits for a PING.
-func (n *node) fromCache(ctx context.Context, call *retry.Record, read *Cmd, count uint64) (bool, error) {
+func (n *node) fromCache(ctx context.Context, call *retry.Record, read *Cmd, ttl time.Duration, count uint64) (bool, error) {
 	if !n.cache.Synced(count) {
-		if n.cache.Lookup(&read.args) == nil {
+		if n.cache.Lookup(&read.args, ttl) == nil {
 			return false, nil
 		}
 		// Any reply of the server suffices, even NOPERM.
@@ -137,24 +137,43 @@ func (n *node) fromCache(ctx context.Context, call *retry.Record, read *Cmd, cou
 		}
 		n.cache.MarkSynced(count)
 	}
-	return read.answerFrom(n.cache), nil
+	return read.answerFrom(n.cache, ttl), nil
 }
 
 // answerFrom sets c's reply from the cache, and reports whether the cache had one.
-func (c *Cmd) answerFrom(store *cache.Cache) bool {
-	hit := store.Hit(&c.args)
+func (c *Cmd) answerFrom(store *cache.Cache, ttl time.Duration) bool {
+	hit := store.Hit(&c.args, ttl)
 	if hit != nil {
 		c.cached = hit
 	}
 	return hit != nil
 }
 
+// recentlyMaster reports whether the cache of a shard is within its bound on staleness. A demoted master
+// can keep its connection and send no invalidation, and nothing checks a shard while its cache is idle.
+// The read that then goes to the server is redirected, or confirms the master.
+func (n *node) recentlyMaster() bool {
+	part := func(d time.Duration) time.Duration { return min(max(d, 0), time.Hour) }
+	at := n.wasMaster.Load()
+	return at != nil && time.Since(*at) < rolePollEvery+part(n.host.PingEvery)+part(n.dial.ReadTimeout)
+}
+
 // readCached answers a cacheable read from the cache, or else from the server. routed means that a
 // router selected n. If the outcome asks for a retry, the caller must resend the read without the
 // cache.
 func (n *node) readCached(ctx context.Context, call *retry.Record, read *Cmd, ttl time.Duration, routed bool) (o retry.Outcome) {
+	if routed {
+		n.notePublish() // starts the check of the shard: like a PUBLISH, a hit gets no redirect
+	}
+
 	opaque := n.cache.Opaque()
-	if hit, err := n.fromCache(ctx, call, read, opaque); hit || err != nil {
+	lookUp := func() (bool, error) {
+		if routed && !n.recentlyMaster() {
+			return false, nil
+		}
+		return n.fromCache(ctx, call, read, ttl, opaque)
+	}
+	if hit, err := lookUp(); hit || err != nil {
 		return retry.Final(err)
 	}
 	if f, leader := n.cache.Join(&read.args, read.fast); leader {
@@ -166,14 +185,17 @@ func (n *node) readCached(ctx context.Context, call *retry.Record, read *Cmd, tt
 			return retry.Final(err)
 		}
 	}
-	if hit, err := n.fromCache(ctx, call, read, opaque); hit || err != nil {
+	if hit, err := lookUp(); hit || err != nil {
 		return retry.Final(err)
 	}
 	n.cache.Miss()
-	t := &trackedRead{Cmd: read, cache: n.cache, asked: time.Now(), ttl: ttl, cluster: routed}
+	t := &trackedRead{Cmd: read, cache: n.cache, asked: time.Now(), cluster: routed}
 	err := call.Do(ctx, n.engine, t)
 	if t.again {
 		return retry.NotRun(err, retry.Again)
+	}
+	if routed && err == nil {
+		n.wasMaster.Store(new(t.asked))
 	}
 	return retry.Final(err)
 }

@@ -251,3 +251,31 @@ func TestCacheInvalidationCoversEveryMasterAfterFailover(t *testing.T) {
 		require.Eventually(t, func() bool { return text(t, c, redis.Get(key)) == "new" }, 20*time.Second, time.Millisecond)
 	}
 }
+
+func TestCachedReadIsJudgedByItsOwnTTL(t *testing.T) {
+	t.Parallel()
+	c, s := caching(t, 1<<20)
+	s.Text("SET", "k", "v")
+	misses := func(ttl time.Duration) uint64 {
+		before := c.Stats().Cache.Misses
+		require.NoError(t, c.Cached(ttl).Do(t.Context(), redis.Get("k")))
+		return c.Stats().Cache.Misses - before
+	}
+
+	require.EqualValues(t, 1, misses(time.Hour))
+	time.Sleep(20 * time.Millisecond) // the reply's age
+	require.EqualValues(t, 1, misses(10*time.Millisecond))
+	time.Sleep(20 * time.Millisecond)
+	require.Zero(t, misses(time.Hour), "a short ttl does not shorten a long one")
+}
+
+// Servers send no invalidation for a change of a consumer group, which DUMP includes.
+func TestCachedDumpSeesAConsumerGroup(t *testing.T) {
+	t.Parallel()
+	c, s := caching(t, 1<<20)
+	s.Text("XADD", "jobs", "*", "f", "v")
+	before := text(t, c, redis.NewCmd("DUMP", "jobs"))
+	s.Text("XGROUP", "CREATE", "jobs", "workers", "0")
+	require.NoError(t, c.Ping(t.Context()))
+	require.NotEqual(t, before, text(t, c, redis.NewCmd("DUMP", "jobs")))
+}

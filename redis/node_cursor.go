@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -30,10 +31,12 @@ import (
 // client of this package. The cursor holds a 16-bit hash of the cluster's state, so one change in
 // 65,536 goes unnoticed.
 //
-// For other cursors sent with Do, the client remembers the server of at least the last 4,096. It
-// misses a change of server if the new one has issued the same cursor to another scan. Iterators
-// have neither of these two limits, but on a Stream or an engine they need INFO to detect a change
-// of server.
+// For other cursors, a Client remembers the server of at least the last 4,096, also in a pipeline, in
+// a transaction and with Submit. It misses a change of server if the new one has issued the same
+// cursor to another scan. Iterators have neither of these two limits. Only they are checked on a
+// Stream or an engine, where they need INFO to detect a change of server.
+//
+// A transaction with an interrupted scan has run, and its [*TxError] names that command.
 var ErrScanInterrupted = errors.New("redis: scan interrupted")
 
 func scanInterrupted(why string) error {
@@ -59,11 +62,23 @@ func cursorCommand(cmd fdengine.Command) *Cmd {
 	return nil
 }
 
+// cursorIndex returns the index of the cursor among the arguments of a scan command.
+func cursorIndex(cmd *Cmd) int {
+	if command.IsWord(cmd.args.At(0), "SCAN") {
+		return 1
+	}
+	return 2
+}
+
+func cursorOf(cmd *Cmd, at int) issuedCursor {
+	key, _ := cmd.Key()
+	return issuedCursor{xxhash.Sum64(key), string(cmd.args.At(at))}
+}
+
 // continueScan sends a scan command whose cursor is the argument with the given index. It fails if
 // the reply does not come from the server process that issued the cursor.
 func (c *core) continueScan(ctx context.Context, call *retry.Record, cmd *Cmd, at int) error {
-	key, _ := cmd.Key()
-	cursor := issuedCursor{xxhash.Sum64(key), string(cmd.args.At(at))}
+	cursor := cursorOf(cmd, at)
 	issuer := c.cursors.issuer(cursor)
 	it, _ := ctx.Value(iterationKey{}).(*iteration)
 	if it != nil {
@@ -158,49 +173,26 @@ func (n *node) doIdentified(ctx context.Context, call *retry.Record, cmd *Cmd, n
 	}
 }
 
-// identify returns the identity of the server process that answered l, or "" if that connection is
-// gone. It sends one INFO per connection. If INFO is denied, the connection itself serves as the
-// identity.
-func (l *locatedCmd) identify(ctx context.Context, call *retry.Record) (server string, err error) {
-	last := &l.master.cursors.server
-	if known := last.Load(); l.conn == nil {
-		return "", nil
-	} else if known != nil && known.conn == l.conn {
-		return known.id, nil
-	}
-	if !l.master.dial.Handshake.Peer.Bare() {
-		info := &locatedCmd{Cmd: Build("INFO").Arg("server").AllowReplay(), master: l.master}
-		err := call.DoAuxiliary(ctx, l.master.engine, info)
-		denied := errors.As(err, new(*ServerError)) && !proxycode.Is(codeOf(err))
-		if err != nil && !denied {
-			return "", err
-		}
-		if info.conn != l.conn {
-			return "", nil
-		}
-		server = discover.InfoValue(info.reply, "run_id")
-	}
-	server = cmp.Or(server, fmt.Sprint(l.conn.Addr(), l.conn.Created()))
-	last.Store(&serverIdentity{l.conn, server})
-	return server, nil
-}
-
-// locatedCmd records the master and the connection that answered a command.
-type locatedCmd struct {
-	*Cmd
+// location is the master and the connection that answered a command.
+type location struct {
 	master *node
 	conn   *pool.Conn
 }
 
-// Verdict implements fdengine.Verdicter. It runs on the reader of each connection that replies.
-func (l *locatedCmd) Verdict(frames []byte, _ bool) fdengine.Verdict {
-	host := ""
+// follow records the connection that has replied, and the master to which v redirects the command. It
+// must run on the reader of that connection. It returns the verdict for the engine.
+func (l *location) follow(v fdengine.Verdict) fdengine.Verdict {
 	l.conn = l.master.pool.conn.Load()
-	if l.conn != nil {
-		host, _, _ = net.SplitHostPort(l.conn.Addr())
+	r := l.master.owner
+	if v.Then != fdengine.Reroute {
+		return v
 	}
-	v := verdictOf(errorOf(frames), host)
-	if r := l.master.owner; r != nil && v.Then == fdengine.Reroute {
+
+	if port, bare := strings.CutPrefix(v.Hint.Addr, ":"); bare && l.conn != nil { // the redirect means the same host
+		host, _, _ := net.SplitHostPort(l.conn.Addr())
+		v.Hint.Addr = net.JoinHostPort(host, port)
+	}
+	if r != nil {
 		next, exists := r.target(v.Hint.Addr)
 		if !exists {
 			return failure.Later
@@ -208,6 +200,71 @@ func (l *locatedCmd) Verdict(frames []byte, _ bool) fdengine.Verdict {
 		l.master = next
 	}
 	return v
+}
+
+// known returns the identity of the server process, or "" if it has not been asked.
+func (l *location) known() string {
+	if last := l.master.cursors.server.Load(); last != nil && last.conn == l.conn {
+		return last.id
+	}
+	return ""
+}
+
+// identify returns the identity of the server process, or "" if the connection is gone. It sends one
+// INFO per connection.
+func (l *location) identify(ctx context.Context, call *retry.Record) (server string, err error) {
+	if server = l.known(); server != "" || l.conn == nil {
+		return server, nil
+	}
+	q := l.newIdentityQuery()
+	if q == nil {
+		return connIdentity(l.conn), nil
+	}
+	return q.store(call.DoAuxiliary(ctx, l.master.engine, q))
+}
+
+// connIdentity stands for the identity of a server that denies INFO.
+func connIdentity(conn *pool.Conn) string { return fmt.Sprint(conn.Addr(), conn.Created()) }
+
+// identityQuery is an INFO that identifies the server of a connection.
+type identityQuery struct {
+	*locatedCmd
+	of *pool.Conn
+}
+
+// newIdentityQuery returns nil if the server may disconnect at INFO.
+func (l *location) newIdentityQuery() *identityQuery {
+	if l.master.dial.Handshake.Peer.Bare() {
+		return nil
+	}
+	return &identityQuery{&locatedCmd{Cmd: Build("INFO").Arg("server").AllowReplay(), master: l.master}, l.conn}
+}
+
+// store remembers and returns the identity in the reply to q, which has ended with err. The identity is
+// "" if another connection has answered.
+func (q *identityQuery) store(err error) (string, error) {
+	denied := errors.As(err, new(*ServerError)) && !proxycode.Is(codeOf(err))
+	if err != nil && !denied {
+		return "", err
+	}
+	if q.conn != q.of {
+		return "", nil
+	}
+
+	server := cmp.Or(discover.InfoValue(q.reply, "run_id"), connIdentity(q.of))
+	q.master.cursors.server.Store(&serverIdentity{q.of, server})
+	return server, nil
+}
+
+// locatedCmd records the master and the connection that answered a command.
+type locatedCmd struct {
+	*Cmd
+	location
+}
+
+// Verdict implements fdengine.Verdicter.
+func (l *locatedCmd) Verdict(frames []byte, _ bool) fdengine.Verdict {
+	return l.follow(verdictOf(errorOf(frames), ""))
 }
 
 // iteration holds the state of one scan between its pages.

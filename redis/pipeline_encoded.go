@@ -137,7 +137,8 @@ func (p *encodedPart) full() bool {
 // sent unchanged, and is small enough to copy. size is that of its arguments.
 func (c *typedCall) encodable(size int) bool {
 	e := c.cmd.entry
-	return !c.unsent() && (e.Plain || e.Known && e.Conflict == command.Shares && !expiresFields(e)) && size <= maxEncoded
+	unchanged := e.Plain || e.Known && e.Conflict == command.Shares && !expiresFields(e) && cursorCommand(&c.cmd) == nil
+	return !c.unsent() && unchanged && size <= maxEncoded
 }
 
 // add appends a copy of the command in call, which must be encodable with that size. The last value

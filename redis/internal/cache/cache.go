@@ -45,8 +45,9 @@ type cachedKey struct {
 // Reply is a cached reply. It is immutable.
 type Reply struct {
 	Frame string
-	Text  string // the value of Cmd.Text, as a substring of Frame; empty unless the reply is a bulk string
-	until time.Time
+	Text  string        // the value of Cmd.Text, as a substring of Frame; empty unless the reply is a bulk string
+	asked time.Time     // when its read was sent
+	lasts time.Duration // how long it is valid after that
 	key   *cachedKey
 }
 
@@ -58,9 +59,9 @@ func New(limit int) *Cache {
 	return s
 }
 
-// Lookup returns the unexpired reply to a request, or nil. It also returns nil once the tracking
-// connection leads to a former primary.
-func (s *Cache) Lookup(a *command.Args) *Reply {
+// Lookup returns the unexpired reply to a request, if it is younger than ttl, or else nil. It also returns nil
+// once the tracking connection leads to a former primary.
+func (s *Cache) Lookup(a *command.Args, ttl time.Duration) *Reply {
 	if s == nil || a.Extra != nil || !a.Named {
 		return nil
 	}
@@ -70,7 +71,7 @@ func (s *Cache) Lookup(a *command.Args) *Reply {
 	s.mu.RLock()
 	r := s.mu.replies[string(a.Enc)]
 	s.mu.RUnlock()
-	if r == nil || time.Until(r.until) <= 0 {
+	if r == nil || time.Since(r.asked) >= min(ttl, r.lasts) {
 		return nil
 	}
 	return r
@@ -112,7 +113,7 @@ const overhead = 200
 
 // Keep stores the reply to a read of key, unless this client may have written the key since the
 // read was sent.
-func (s *Cache) Keep(a *command.Args, key, frame []byte, until time.Time, sent Version) {
+func (s *Cache) Keep(a *command.Args, key, frame []byte, asked time.Time, lasts time.Duration, sent Version) {
 	size := len(a.Enc) + len(frame) + overhead
 	if len(key)+size+overhead > s.limit {
 		return
@@ -128,7 +129,7 @@ func (s *Cache) Keep(a *command.Args, key, frame []byte, until time.Time, sent V
 		s.mu.keys[string(key)] = k
 		s.mu.bytes += k.bytes
 	}
-	request, r := string(a.Enc), &Reply{Frame: string(frame), until: until, key: k}
+	request, r := string(a.Enc), &Reply{Frame: string(frame), asked: asked, lasts: lasts, key: k}
 	reader := resp.NewReader(frame)
 	if text, err := reader.Bytes(); err == nil && frame[0] == byte(resp.TypeBulk) {
 		end := len(r.Frame) - len("\r\n")
@@ -209,8 +210,8 @@ func (s *Cache) Track(conn *pool.Conn) {
 }
 
 // Hit is like Lookup, and counts the reply as used.
-func (s *Cache) Hit(a *command.Args) *Reply {
-	r := s.Lookup(a)
+func (s *Cache) Hit(a *command.Args, ttl time.Duration) *Reply {
+	r := s.Lookup(a, ttl)
 	if r != nil {
 		if !r.key.used.Load() {
 			r.key.used.Store(true)

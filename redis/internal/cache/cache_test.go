@@ -57,13 +57,13 @@ func tracked(limit int, reads ...string) *Cache {
 // key.
 func keep(s *Cache, read, frame string) {
 	key := []byte(strings.Fields(read)[1])
-	s.Keep(args(read), key, []byte(frame), time.Now().Add(time.Hour), s.Version(key))
+	s.Keep(args(read), key, []byte(frame), time.Now(), time.Hour, s.Version(key))
 }
 
 // cached returns the commands in reads that have a cached reply.
 func cached(s *Cache, reads ...string) (found []string) {
 	for _, read := range reads {
-		if s.Lookup(args(read)) != nil {
+		if s.Lookup(args(read), time.Hour) != nil {
 			found = append(found, read)
 		}
 	}
@@ -73,9 +73,9 @@ func cached(s *Cache, reads ...string) (found []string) {
 func TestReplyHasTextOnlyForBulkStrings(t *testing.T) {
 	for frame, text := range map[string]string{"$4\r\na\r\nb\r\n": "a\r\nb", "$0\r\n\r\n": "", "$-1\r\n": "", "_\r\n": "", "+OK\r\n": "", one: ""} {
 		s, buf := tracked(1<<20), []byte(frame)
-		s.Keep(args("GET k"), []byte("k"), buf, time.Now().Add(time.Hour), Version{})
+		s.Keep(args("GET k"), []byte("k"), buf, time.Now(), time.Hour, Version{})
 		clear(buf) // simulates the reader reusing its buffer
-		r := s.Lookup(args("GET k"))
+		r := s.Lookup(args("GET k"), time.Hour)
 		require.Equal(t, frame, r.Frame)
 		require.Equal(t, text, r.Text)
 	}
@@ -109,22 +109,22 @@ func TestLookupNeedsACurrentConnection(t *testing.T) {
 func TestLookupSkipsInvalidCommand(t *testing.T) {
 	a := args("GET k")
 	a.Refuse(io.EOF)
-	require.Nil(t, tracked(1<<20, "GET k").Lookup(a))
+	require.Nil(t, tracked(1<<20, "GET k").Lookup(a, time.Hour))
 }
 
 func TestNilCacheIsEmpty(t *testing.T) {
 	var s *Cache
 	s.Track(newConn())
 	s.Written(encode("SET k v"))
-	require.Nil(t, s.Lookup(args("GET k")))
+	require.Nil(t, s.Lookup(args("GET k"), time.Hour))
 	require.False(t, s.Current())
 	require.Zero(t, s.Stats())
 }
 
 func TestStatsCountHitsButNotLookups(t *testing.T) {
 	s := tracked(1<<20, "GET k", "STRLEN k")
-	require.Same(t, s.Lookup(args("GET k")), s.Hit(args("GET k")))
-	require.Nil(t, s.Hit(args("GET other")))
+	require.Same(t, s.Lookup(args("GET k"), time.Hour), s.Hit(args("GET k"), time.Hour))
+	require.Nil(t, s.Hit(args("GET other"), time.Hour))
 	s.Miss()
 	got := s.Stats()
 	require.Equal(t, Stats{Keys: 1, Bytes: got.Bytes, Hits: 1, Misses: 1}, got)
@@ -149,7 +149,7 @@ func TestEvictionKeepsTheByteLimit(t *testing.T) {
 	s := tracked(100_000)
 	for i := range 2000 {
 		keep(s, fmt.Sprint("GET k", i), one)
-		if s.Hit(args("GET often")) == nil {
+		if s.Hit(args("GET often"), time.Hour) == nil {
 			keep(s, "GET often", one)
 		}
 		require.LessOrEqual(t, s.Stats().Bytes, 100_000)
@@ -166,7 +166,7 @@ func TestEvictionSparesUsedKeys(t *testing.T) {
 		s := tracked(room, reads...) // filling the cache causes an eviction, which marks all keys as unused
 		left := cached(s, reads...)
 		require.Len(t, left, 3)
-		s.Hit(args(left[0]))
+		s.Hit(args(left[0]), time.Hour)
 		keep(s, "GET e", one)
 		require.Len(t, cached(s, left[0], "GET e"), 2)
 		require.Equal(t, 3, s.Stats().Keys)

@@ -47,8 +47,8 @@ func TestKeepRejectsAReadOlderThanAWrite(t *testing.T) {
 		s, key := tracked(1<<20), []byte("k")
 		sent := s.Version(key)
 		s.Written(encode(write))
-		s.Keep(args("GET k"), key, []byte(one), time.Now().Add(time.Hour), sent)
-		require.Equal(t, kept, s.Lookup(args("GET k")) != nil, write)
+		s.Keep(args("GET k"), key, []byte(one), time.Now(), time.Hour, sent)
+		require.Equal(t, kept, s.Lookup(args("GET k"), time.Hour) != nil, write)
 		keep(s, "GET k", one)
 		require.NotEmpty(t, cached(s, "GET k"), "a read after %s", write)
 	}

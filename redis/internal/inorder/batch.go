@@ -58,6 +58,9 @@ type Batch struct {
 // Add appends a command, which must implement fdengine.Speccer.
 func (b *Batch) Add(cmd fdengine.Command) { b.cmds = append(b.cmds, cmd) }
 
+// Replace puts cmd, another form of the same command, in place of command i.
+func (b *Batch) Replace(i int, cmd fdengine.Command) { b.cmds[i] = cmd }
+
 // NoReplay keeps command i from being replayed after a lost connection. Call it after the last Add.
 func (b *Batch) NoReplay(i int) {
 	b.noReplay = append(b.noReplay, make([]bool, len(b.cmds)-len(b.noReplay))...)
