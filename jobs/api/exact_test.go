@@ -74,3 +74,12 @@ func TestOutputIsExactOrSaysThatItIsNot(t *testing.T) {
 	require.Equal(t, []outputNotes{{Excerpt: true}, {Excerpt: true}, {Altered: true}},
 		[]outputNotes{page.Jobs[0].outputNotes, page.Jobs[1].outputNotes, page.Jobs[2].outputNotes})
 }
+
+func TestSubmitTakesEncodedNames(t *testing.T) {
+	f := newFixture(t)
+	require.Equal(t, 201, f.send("POST", "/jobs", `{"url_id":"a%FF+b","url_queue":"q%FE"}`, "Idempotency-Key", "k").Code)
+	require.Equal(t, "q\xfe", f.await("a\xff+b", jobs.Waiting).Queue)
+	for _, body := range []string{`{"id":"a","url_id":"a"}`, `{"queue":"q","url_queue":"q"}`, `{"url_id":"100%"}`, `{"url_queue":"%zz"}`} {
+		f.want(400, "POST", "/jobs", body)
+	}
+}

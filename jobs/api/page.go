@@ -23,8 +23,8 @@ func pageFile(names ...string) (content []byte) {
 func handlePage(mux *http.ServeMux) {
 	mux.Handle("GET /{$}", file("text/html; charset=utf-8", pageFile("index.html")))
 	mux.Handle("GET /page.js", file("text/javascript; charset=utf-8",
-		pageFile("common.js", "names.js", "cause.js", "freshness.js", "chart.js", "queues.js", "failing.js", "jobs.js", "bulk.js",
-			"detail.js", "forms.js", "address.js", "main.js")))
+		pageFile("common.js", "pointer.js", "names.js", "summary.js", "cause.js", "freshness.js", "chart.js", "queues.js",
+			"failing.js", "jobs.js", "bulk.js", "detail.js", "forms.js", "address.js", "main.js")))
 }
 
 func file(kind string, content []byte) http.Handler {

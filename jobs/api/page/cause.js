@@ -56,12 +56,12 @@ function namedError(lines) {
 
 // errorLine describes a failed run in one line.
 function errorLine({ output = "", reason = "" }) {
-  // Python draws a margin around the traces of an exception group.
-  const lines = output.split(/[\r\n]/).map(line => line.replace(/\x1b\[[\d;]*m/g, "").replace(/^ +\| /, "").trimEnd()).filter(Boolean)
+  const lines = linesOf(output)
+  reason = linesOf(reason).join(" ")
   const named = namedError(lines), exited = /^exit status \d+/.test(reason)
   if (named) return reason && !exited ? `${named} (${visible(reason)})` : named
   if (reason && !exited) return visible(reason)
   const end = lines.at(-1) ?? "", inTrace = isFrame(end) || TRACE.nodeFooter.test(end) || end === "exit status 2" && isFrame(lines.at(-2) ?? "")
-  const last = inTrace ? "a stack trace whose start was cut off" : lastLine(output)
+  const last = inTrace ? "a stack trace whose start was cut off" : lastLine(lines)
   return last && reason ? `${last} (${visible(reason)})` : last || visible(reason)
 }

@@ -45,7 +45,6 @@ function clock(time) {
 const moment = time => time ? `${clock(time)} (${relative(time)})` : ""
 
 const shorten = line => visible(line.trim().replace(/^(.{160}).+/su, "$1…"))
-const lastLine = (output = "") => shorten(output.trim().split("\n").at(-1))
 
 function element(tag, properties, ...children) {
   const e = Object.assign(document.createElement(tag), properties)
@@ -70,35 +69,19 @@ function cell(content) {
 // fill replaces only the cells that changed, which preserves focus, selection and scrolling.
 function fill(id, rows, none) {
   const body = $(id)
+  rows = keepOrder(body, rows.map(cells => cells.map(cell)))
   if (!rows.length && none) rows = [[element("td", { className: "dim", colSpan: 99 }, none)]]
   while (body.rows.length > rows.length) body.deleteRow(-1)
   rows.forEach((cells, i) => {
     const tr = body.rows[i] || body.insertRow()
-    if (tr.cells.length !== cells.length) return tr.replaceChildren(...cells.map(cell))
-    cells.map(cell).forEach((td, k) => td.isEqualNode(tr.cells[k]) || tr.cells[k].replaceWith(td))
+    if (tr.cells.length !== cells.length) return tr.replaceChildren(...cells)
+    cells.forEach((td, k) => td.isEqualNode(tr.cells[k]) || tr.cells[k].replaceWith(td))
   })
 }
 
 function report(id, text, failed) {
   Object.assign($(id), { textContent: text, className: failed ? "bad" : "" })
 }
-
-// Nothing is redrawn while the pointer moves over a button, or within a double click's time of a
-// click, so a click cannot land on a control that has just moved there.
-const HOLD = 600
-let heldUntil = 0
-function hold(event) {
-  if (event.target.closest?.("td button")) heldUntil = performance.now() + HOLD
-}
-async function settled() {
-  while (performance.now() < heldUntil) await new Promise(done => setTimeout(done, heldUntil - performance.now()))
-}
-for (const type of ["pointermove", "pointerdown", "click"]) addEventListener(type, hold, true)
-addEventListener("click", event => {
-  if (event.detail < 2 || !event.target.closest?.("button, a") || event.target.closest("#paging")) return
-  event.preventDefault()
-  event.stopPropagation()
-}, true)
 
 let noticeTimer
 let outageError // the error in the notice, if an outage has caused it

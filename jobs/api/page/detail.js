@@ -17,26 +17,42 @@ function outputOf({ output = "", output_truncated, output_altered }) {
   return element("div", {}, styled("dim", notes.filter(Boolean).join(" ")), pre(output))
 }
 
+// lastOutput omits the output of a failed run, which is among the errors.
+function lastOutput(j) {
+  if (j.state === "done") return j.output ? outputOf(j) : styled("dim", "none")
+  return j.output && j.output !== j.errors?.at(-1).output && outputOf(j)
+}
+
 // chooseJob empties the panel, which appears when the job with that url_id has been loaded.
 function chooseJob(id) {
   opened = id
   $("detail").hidden = true
   $("reschedule").reset()
   for (const part of ["controls", "facts", "errors"]) fill("detail-" + part, [])
-  writeAddress()
 }
 
-const closeDetail = () => chooseJob("")
+function closeDetail(record) {
+  chooseJob("")
+  writeAddress(record)
+}
 
 // lookUp opens a job. In an outage it stays chosen, and the next refresh that succeeds shows it.
+// A job that opens over the list gets an entry in the history, so that Back returns to the list.
 async function lookUp(id) {
   chooseJob(id)
+  writeAddress(parseAddress(location.hash).job ? "replaceState" : "pushState")
   try {
     showDetail({ id, job: await ask("GET", "job?id=" + id) })
   } catch (e) {
-    if (opened === id && !e.outage) closeDetail()
+    if (opened === id && !e.outage) closeDetail("replaceState")
     throw e
   }
+}
+
+// lookUpEither opens the job with the first id, or if there is none, with the second.
+async function lookUpEither(id, otherwise) {
+  const exists = () => ask("GET", "job?id=" + id).then(() => true, e => e.status !== 404)
+  return lookUp(id === otherwise || await exists() ? id : otherwise)
 }
 
 async function loadDetail() {
@@ -60,7 +76,7 @@ function showDetail({ id, job: j }) {
     ["last start", moment(j.started)], ["ended", moment(j.ended)], ["priority", j.priority ? String(j.priority) : ""],
     ["timeout", j.timeout_ms ? j.timeout_ms / 1000 + " s" : ""], ["worker", j.worker && label(j.worker)],
     ["payload", j.payload_base64 && pre(exact(j.payload_base64))],
-    ["output", j.output && j.output !== j.errors?.at(-1).output && outputOf(j)],
+    ["output", lastOutput(j)],
   ].filter(([, value]) => value))
   fill("detail-errors", (j.errors ?? []).toReversed().map(e => [
     `run ${e.run}`, element("div", {}, styled("dim", `${clock(e.at)} on ${visible(e.worker)}`),
@@ -68,11 +84,11 @@ function showDetail({ id, job: j }) {
   ]), "none")
 }
 
-onSubmit("lookup", () => lookUp(encode($("id").value)))
+onSubmit("lookup", () => lookUpEither(typed($("id").value), encode($("id").value)))
 onSubmit("reschedule", async () => {
   const due = new Date($("reschedule-due").value)
   await ask("POST", "job/reschedule?id=" + opened, { due })
   return `The job is due on ${clock(due)}.`
 })
-$("close").onclick = closeDetail
-addEventListener("keydown", event => { if (event.key === "Escape" && opened) closeDetail() })
+$("close").onclick = () => closeDetail("pushState")
+addEventListener("keydown", event => { if (event.key === "Escape" && opened) closeDetail("pushState") })

@@ -13,12 +13,29 @@ async function sampleJobs(q, state) {
   return (await Promise.all([first("newest", MAX_COUNT / 2), first("oldest", MAX_COUNT / 2)])).flat()
 }
 
-// groupCauses groups jobs by the line that names their last error, whatever numbers and ids it contains.
+// Ids, times and durations never tell errors apart. Other numbers may: a status code does, a row number does not.
+const INCIDENTAL = /\b[\da-f]{8}(-?[\da-f]{4})*\b|\b0x[\da-f]+|\d+:\d\d:\d\d([.,]\d+)?|\b[\d.]+ ?[nµm]?s\b/gi
+const COMMON_SHARE = 1 / 4 // of otherwise equal errors must have a number, for it to set them apart
+
+const largestFirst = groups => [...groups.values()].sort((a, b) => b.length - a.length)
+
+// splitByNumbers divides errors that differ only in their numbers, by the numbers that many of them share.
+function splitByNumbers(errors) {
+  const counts = errors[0].numbers.map((_, i) => Map.groupBy(errors, e => e.numbers[i]))
+  const isCommon = (number, i) => counts[i].get(number).length >= Math.max(2, COMMON_SHARE * errors.length)
+  return [...Map.groupBy(errors, e => e.numbers.map((number, i) => isCommon(number, i) ? number : "").join()).values()]
+}
+
+// groupCauses groups jobs by the line that names their last error. A group is shown by its commonest line.
 function groupCauses(jobs) {
-  const lines = jobs.map(j => ({ url_id: j.url_id, line: errorLine(lastError(j)) }))
-  const groups = Map.groupBy(lines, ({ line }) => line.replace(/\b[\da-f]{8}(-?[\da-f]{4})*\b|\b0x[\da-f]+|\d+/gi, "#"))
-  return [...groups.values()].sort((a, b) => b.length - a.length)
-    .map(group => ({ ...group[0], size: group.length, varies: group.some(j => j.line !== group[0].line) }))
+  const errors = jobs.map(j => {
+    const line = errorLine(lastError(j)), text = line.replace(INCIDENTAL, "#")
+    return { url_id: j.url_id, line, kind: text.replace(/\d+/g, "0"), numbers: text.match(/\d+/g) ?? [] }
+  })
+  return largestFirst([...Map.groupBy(errors, e => e.kind).values()].flatMap(splitByNumbers)).map(group => {
+    const [[{ url_id, line }], ...others] = largestFirst(Map.groupBy(group, e => e.line))
+    return { url_id, line, size: group.length, varies: others.length > 0 }
+  })
 }
 
 async function sampleQueue(q) {

@@ -4,21 +4,22 @@ let formID // random; kept until the form is edited, so that a retry or a double
 
 async function submitJob() {
   formID ||= Array.from(crypto.getRandomValues(new Uint8Array(16)), b => b.toString(16).padStart(2, "0")).join("")
-  const payload = new TextEncoder().encode($("new-payload").value), given = $("new-id").value, replace = $("new-replace").checked
+  const payload = new TextEncoder().encode($("new-payload").value), replace = $("new-replace").checked
+  const given = typed($("new-id").value), id = given || formID
   if (replace && !given) throw new Error("Enter the id of the job to replace.")
-  if (replace && !confirm(`Replace job ${shown(encode(given))}? This erases its payload, output and errors.`)) return
-  const unchanged = `Job ${shown(encode(given || formID))} already exists and is unchanged`
+  if (replace && !confirm(`Replace job ${shown(id)}? This erases its payload, output and errors.`)) return
+  const unchanged = `Job ${shown(id)} already exists and is unchanged`
   const remedy = `Choose another id, or tick "Replace an ended job" once it has ended.`
-  const { id, state, [STATUS]: status } = await ask("POST", "jobs", {
-    id: given || formID, queue: $("new-queue").value, replace, request_id: replace ? formID : "",
+  const { state, [STATUS]: status } = await ask("POST", "jobs", {
+    url_id: id, url_queue: typed($("new-queue").value), replace, request_id: replace ? formID : "",
     tries: +$("new-tries").value, timeout_ms: Math.round($("new-timeout").value * 1000),
     payload_base64: btoa(Array.from(payload, b => String.fromCharCode(b)).join("")),
   }).catch(e => { throw e.status === 409 && !replace ? new Error(`${unchanged}: it has another queue or payload. ${remedy}`) : e })
   if (replace) formID = "" // a further replacement is a new request
-  await lookUp(encode(id))
+  await lookUp(id)
   if (["done", "failed", "canceled"].includes(state)) throw new Error(`${unchanged}, and will not run: its state is ${state}. ${remedy}`)
   if (status === 200 && given && !replace) throw new Error(`${unchanged}: its state is ${state}. ${remedy}`)
-  return `Job ${shown(encode(id))} is submitted. Edit the form to submit another.`
+  return `Job ${shown(id)} is submitted. Edit the form to submit another.`
 }
 
 // The fields of settings show the current values as their defaults, which leaves an edited field alone.
@@ -32,7 +33,7 @@ function resetForm(id) {
   $(id).reset()
 }
 
-function fillLimits(limits = stats?.queues.find(q => shown(q.url_name) === $("limits-queue").value)?.limits) {
+function fillLimits(limits = stats?.queues.find(q => q.url_name === typed($("limits-queue").value))?.limits) {
   $("limits-running").defaultValue = limits?.max_running || ""
   $("limits-rate").defaultValue = limits?.max_rate || ""
 }

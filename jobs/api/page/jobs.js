@@ -3,6 +3,7 @@
 const PAGE_SIZE = 100, MAX_COUNT = 1000, CANCELABLE = ["waiting", "running", "failed"]
 const MAX_SEARCHED = 50 * MAX_COUNT // waiting jobs that are read for one page of ready or delayed ones
 let cursors = [0] // the "after" of each page up to the current one
+let turned = false // the table still shows another page or view, none of whose rows should stay
 
 function listJobs(state, queue, order, after, count) {
   if (state === "ready" || state === "delayed") return searchWaiting(state, queue, order, after, count)
@@ -69,9 +70,11 @@ function jobButtons(j) {
 
 function showJobs({ jobs, next }) {
   const state = $("filter-state").value
+  if (turned && $("jobs").contains(pointed ?? null)) pointed = undefined
+  turned = false
   fill("jobs", jobs.map(j => [
     jobLink(j, shown(j.url_id)), nameLabel(queueOf(j)), stateCell(j), td("n", `${j.runs || 0}/${j.tries}`), lastEvent(j),
-    pre(j.state === "done" && j.output ? lastLine(j.output) : errorLine(lastError(j))), [button("Details", j.url_id, lookUp), ...jobButtons(j)],
+    pre(j.state === "done" ? lastLine(linesOf(j.output)) : errorLine(lastError(j))), [button("Details", j.url_id, lookUp), ...jobButtons(j)],
   ]), next ? "none so far; press Next to search on" : "none")
   $("page").textContent = "page " + cursors.length
   $("previous").disabled = cursors.length === 1
@@ -83,10 +86,11 @@ function showJobs({ jobs, next }) {
   $("cancel-all").disabled = ![...CANCELABLE, "ready", "delayed", "retrying"].includes(state) || !any(state)
 }
 
-function turn(to) {
+function turn(to, record = "replaceState") {
   cursors = to
+  turned = true
   for (const id of ["previous", "next", "retry-all", "run-all", "cancel-all"]) $(id).disabled = true
-  writeAddress()
+  writeAddress(record)
   show()
 }
 

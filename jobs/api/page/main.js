@@ -12,11 +12,14 @@ async function show() {
     stats = current
     sample()
     const parts = await Promise.allSettled([loadFailing(), loadJobs(), loadDetail()]), took = performance.now() - began
-    await settled()
     if (mine !== latest) return took
-    showStats()
-    showCharts()
-    ;[showFailing, showJobs, showDetail].forEach((draw, i) => parts[i].value && draw(parts[i].value))
+    keepPlace(() => {
+      showStats()
+      showCharts()
+      ;[showFailing, showJobs, showDetail].forEach((draw, i) => parts[i].value && draw(parts[i].value))
+    })
+    if (jobsWanted) revealJobs()
+    jobsWanted = false
     const failure = parts.find(part => part.reason)
     noteRefresh(failure?.reason)
     return took
@@ -27,8 +30,8 @@ async function show() {
 }
 
 async function watch() {
+  refreshDue = Math.min(refreshDue, Date.now())
   const pause = Math.min(MAX_PAUSE, Math.max(MIN_PAUSE, 3 * await show())) // back off from a busy server
-  refreshDue = Math.min(refreshDue, Date.now() + pause)
   setTimeout(watch, pause)
 }
 readAddress()

@@ -40,7 +40,9 @@ function shown(encoded) {
 // typed is the inverse of shown.
 const typed = text => text.split(ESCAPE).map((part, i) => {
   if (i % 2 === 0) return encode(part)
-  return part[0] === "x" ? reencode("%" + part.slice(1)) : encode(String.fromCodePoint(parseInt(part.slice(1), 16)))
+  if (part[0] === "x") return reencode("%" + part.slice(1))
+  const point = parseInt(part.slice(1), 16)
+  return encode(point > 0x10ffff ? "\\" + part : String.fromCodePoint(point))
 }).join("")
 
 const queueOf = j => j.url_queue ?? encode(j.queue)

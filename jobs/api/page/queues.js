@@ -22,6 +22,11 @@ function offerQueues(urlNames) {
   for (const name of urlNames) if (!offered.has(name)) $("filter-queue").add(new Option(shown(name), name))
 }
 
+async function setPaused(urlName, paused) {
+  await ask("POST", `queue/${paused ? "pause" : "resume"}?queue=${urlName}`)
+  return `Queue ${shown(urlName)} is ${paused ? "paused" : "resumed"}.`
+}
+
 function showStats() {
   fill("queues", stats.queues.map(q => [
     nameLabel(q.url_name), td(q.paused ? "paused" : "", q.paused ? "paused" : "active"),
@@ -29,7 +34,7 @@ function showStats() {
     count(q, q.retrying, "retrying"), count(q, q.failed, "failed"), ...RATES.map(total => rateOf(q, total)),
     q.oldest ? duration(now() - Date.parse(q.oldest)) : "", describeLimits(q.limits),
     [
-      button(q.paused ? "Resume" : "Pause", q.url_name, name => ask("POST", `queue/${q.paused ? "resume" : "pause"}?queue=${name}`)),
+      button(q.paused ? "Resume" : "Pause", q.url_name, name => setPaused(name, !q.paused)),
       button("Limits", q.url_name, editLimits),
     ],
   ]), "no jobs")

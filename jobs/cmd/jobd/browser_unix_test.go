@@ -143,3 +143,28 @@ func (b *browser) shows(id, text string) {
 	b.t.Helper()
 	b.until(`el(%q).innerText.includes(%q)`, id, text)
 }
+
+// point is a place in the window.
+type point struct{ x, y float64 }
+
+// pointAt moves the mouse to the middle of the element that an expression returns.
+func (b *browser) pointAt(format string, args ...any) (at point) {
+	b.t.Helper()
+	element := fmt.Sprintf(format, args...)
+	b.until(`reachable(%s)`, element)
+	middle := b.text(`(r => [r.x + r.width / 2, r.y + r.height / 2].join(" "))(` + element + `.getBoundingClientRect())`)
+	_, err := fmt.Sscan(middle, &at.x, &at.y)
+	require.NoError(b.t, err)
+	b.move(at)
+	return at
+}
+
+func (b *browser) move(to point) {
+	b.call("Input.dispatchMouseEvent", object{"type": "mouseMoved", "x": to.x, "y": to.y})
+}
+
+func (b *browser) click(at point) {
+	for _, event := range []string{"mousePressed", "mouseReleased"} {
+		b.call("Input.dispatchMouseEvent", object{"type": event, "x": at.x, "y": at.y, "button": "left", "clickCount": 1})
+	}
+}

@@ -3,7 +3,9 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
+	"math/rand/v2"
 	"strings"
 	"testing"
 	"time"
@@ -56,6 +58,15 @@ func TestPage(t *testing.T) {
 			run("outage", 3, page.recoversFromAnOutage)
 			run("names", 1, page.tellsQueuesApart)
 			run("full", 1, page.saysWhySubmitsAreRefused)
+			run("commonest error", 1, page.leadsWithTheCommonestError)
+			run("pasted names", 1, page.takesNamesAsShown)
+			run("back", 1, page.revealsTheListAndGoesBack)
+			run("success", 1, page.showsTheOutputOfASuccess)
+			if access == "plain" {
+				run("resting pointer", 1, page.keepsRowsUnderThePointer)
+				run("moving pointer", 1, page.refreshesUnderAMovingPointer)
+				run("dead API", 1, page.connectionShowsADeadAPI)
+			}
 		})
 	}
 }
@@ -256,4 +267,161 @@ func (p page) saysWhySubmitsAreRefused() {
 	p.until(`/Submits are refused.*--max-jobs 2/.test(document.body.innerText)`)
 	require.NoError(p.t, p.c.Cancel(p.t.Context(), "a"))
 	p.until(`!document.body.innerText.includes("Submits are refused")`)
+}
+
+func (p page) leadsWithTheCommonestError() {
+	status := func(i int) int { return map[bool]int{true: 401, false: 503}[i < 28] }
+	for queue, format := range map[string]string{
+		"plain":  "HTTP %[2]d",
+		"users":  "10:00:%02[1]d user %[1]d: got %[2]d",
+		"json":   "{\n  \"error\": {\n    \"code\": %[2]d,\n    \"message\": \"No way\"\n  },\n  \"request\": \"r%[1]dx\"\n}\n",
+		"prefix": "sending\nrefused: [\n  {\n    \"field\": \"f%[2]d\"\n  }\n]",
+		"cut":    "{\n" + strings.Repeat("  \"filler\": true,\n", 100) + "  \"detail\": \"Quota %[2]d\"\n}",
+	} {
+		p.fail(30, jobs.Job{Queue: queue, Tries: 1}, func(i int) string { return fmt.Sprintf(format, i, status(i)) })
+	}
+
+	p.open(p.url)
+	for queue, want := range map[string]string{
+		"plain":  `^28 × HTTP 401\s+2 × HTTP 503\s`,
+		"users":  `^28 × \S+ user \d+: got 401 or with other numbers\s+2 × .* got 503`,
+		"json":   `^28 × 401: No way\s+2 × 503: No way\s`,
+		"prefix": `^28 × refused: \[ { "field": "f401" } \]\s+2 × `,
+		"cut":    `^28 × Quota 401\s+2 × Quota 503\s`,
+	} {
+		p.until(`/%s/.test(row("failing", %q).cells[4].innerText)`, want, queue)
+	}
+}
+
+func (p page) takesNamesAsShown() {
+	p.open(p.url)
+	var want []string
+	for name, shown := range map[string]string{"a ": `a\u0020`, "b\xff": `b\xff`, `b\xff`: `b\u005cxff`, "c\u200b+%41": `c\u200b+%41`} {
+		p.until(`type("new-id", %q) && type("new-queue", %[1]q) && press(el("new"), "Submit")`, shown)
+		p.shows("notice", "Job "+shown+" is submitted")
+		j, err := p.c.Get(p.t.Context(), name)
+		require.NoError(p.t, err)
+		require.Equal(p.t, name, j.Queue)
+
+		p.until(`press(el("detail"), "Close") && type("id", %q) && press(el("lookup"), "Look up")`, shown)
+		p.until(`!el("detail").hidden && press(el("detail"), "Cancel")`)
+		p.shows("notice", "is canceled")
+		want = append(want, name)
+		require.Equal(p.t, want, p.ids(jobs.Canceled))
+	}
+
+	// An id from elsewhere may have a backslash of its own.
+	p.submit(jobs.Job{ID: `d\x41`, Queue: "q"})
+	p.until(`type("id", %q) && press(el("lookup"), "Look up")`, `d\x41`)
+	p.shows("detail", `d\u005cx41`)
+}
+
+func (p page) revealsTheListAndGoesBack() {
+	for i := range 35 {
+		p.submit(jobs.Job{Queue: fmt.Sprint("other", i)})
+	}
+	for i := range 110 {
+		p.submit(jobs.Job{ID: fmt.Sprint("j", i), Queue: "mail"})
+	}
+	const inView = `(r => r.top > 0 && r.bottom < innerHeight)(row("jobs", "j5").getBoundingClientRect())`
+
+	p.open(p.url)
+	p.click(p.pointAt(`control(row("queues", "mail"), "110")`))
+	p.until(inView)
+	p.open(p.text("location.href"))
+	p.until(inView)
+
+	p.open(p.url)
+	p.until(`press(row("queues", "mail"), "110")`)
+	p.until(`row("jobs", "j0") && press(document, "Next")`)
+	p.until(`press(row("jobs", "j105"), "Details")`)
+	p.shows("detail", "j105")
+	p.until(`press(row("jobs", "j106"), "j106")`)
+	p.shows("detail", "j106")
+	p.text("history.back()")
+	p.until(`el("detail").hidden && location.hash === "#state=ready&queue=mail" && el("page").innerText === "page 2"`)
+	p.text("history.forward()")
+	p.shows("detail", "j106")
+	p.text("history.go(-2)")
+	p.until(`el("detail").hidden && location.hash === "" && el("filter-state").value === "failing" && names("jobs") === "none"`)
+}
+
+func (p page) showsTheOutputOfASuccess() {
+	for id, output := range map[string]string{"same": "busy", "silent": ""} {
+		p.fail(1, jobs.Job{ID: id, Queue: id, Backoff: time.Millisecond}, func(int) string { return "busy" })
+		leased, err := p.c.Lease(p.t.Context(), jobs.Lease{Queue: id, Count: 1, For: time.Hour, Wait: time.Minute})
+		require.NoError(p.t, err)
+		require.NoError(p.t, p.c.Done(p.t.Context(), &leased[0], []byte(output)))
+
+		p.open(p.url + "#state=done&job=" + id)
+		p.until(`row("jobs", %q).cells[5].innerText === %q`, id, output)
+		p.until(`row("detail-facts", "output").cells[1].innerText.trim() === %q`, cmp.Or(output, "none"))
+	}
+}
+
+func (p page) keepsRowsUnderThePointer() {
+	failJob := func(id, queue string) {
+		p.fail(1, jobs.Job{ID: id, Queue: queue, Tries: 1}, func(int) string { return "down" })
+	}
+	p.submit(jobs.Job{Queue: "m"}, jobs.Job{Queue: "n"})
+	p.open(p.url)
+
+	// Rows appear above it, in its own table and in an earlier one.
+	pause := p.pointAt(`control(row("queues", "n"), "Pause")`)
+	failJob("first", "a")
+	failJob("second", "b")
+	p.until(`row("queues", "b") && row("failing", "b")`)
+	p.click(pause)
+	p.shows("notice", "Queue n is paused")
+	stats, err := p.c.Stats(p.t.Context())
+	require.NoError(p.t, err)
+	require.Equal(p.t, []string{"n"}, stats.Paused)
+	p.move(point{1, 1})
+	p.until(`names("queues") === "a,b,m,n"`)
+
+	retry := p.pointAt(`control(row("jobs", "second"), "Retry")`)
+	failJob("third", "c")
+	p.until(`row("jobs", "third")`)
+	p.click(retry)
+	p.shows("notice", "Job second will run again")
+
+	// The row has left the list, and no other takes its place.
+	p.until(`!row("failing", "b")`)
+	p.until(`(b => b.disabled && b.value === "second")(document.elementFromPoint(%v, %v))`, retry.x, retry.y)
+	require.Equal(p.t, []string{"first", "third"}, p.ids(jobs.Failed))
+
+	// Rows vanish above it, while the page cannot scroll up.
+	p.text("scrollTo(0, 0)")
+	resume := p.pointAt(`control(row("queues", "n"), "Resume")`)
+	for _, id := range []string{"first", "third"} {
+		require.NoError(p.t, p.c.Cancel(p.t.Context(), id))
+	}
+	p.shows("failing", "No job has failed")
+	p.click(resume)
+	p.shows("notice", "Queue n is resumed")
+}
+
+func (p page) refreshesUnderAMovingPointer() {
+	p.submit(jobs.Job{Queue: "q"})
+	p.open(p.url)
+	at := p.pointAt(`control(row("queues", "q"), "Pause")`)
+
+	// Each count takes a refresh, so together they outlast the page's patience with the server.
+	for count := 2; count <= 5; count++ {
+		p.submit(jobs.Job{Queue: "q"})
+		await(p.t, "the page shows the new job", func() bool {
+			p.move(point{at.x + rand.Float64()*9, at.y})
+			return p.text(`row("queues", "q").cells[2].innerText`) == fmt.Sprint(count)
+		})
+		require.Empty(p.t, p.text(`el("stale").innerText`))
+	}
+}
+
+func (p page) connectionShowsADeadAPI() {
+	api, url := p.cluster.startAPI()
+	p.open(url + "/connection")
+	p.until(`document.querySelector("section.good").innerText.includes("Connected to")`)
+	api.Kill()
+	p.until(`!document.querySelector(".good") && document.querySelector("section").innerText.includes("Unknown")`)
+	require.NotContains(p.t, p.text(`document.querySelector("section").innerText`), "Connected")
 }
