@@ -36,8 +36,6 @@ func TestClusterCacheLeavesADemotedMasterWithinItsBound(t *testing.T) {
 						case command == "CLUSTER SLOTS":
 							const entry = "*3\r\n$1\r\n%s\r\n:1\r\n$1\r\n%[1]s\r\n"
 							return scripted.Reply("*1\r\n*4\r\n:0\r\n:16383\r\n" + fmt.Sprintf(entry, nodes[now]) + fmt.Sprintf(entry, nodes[1-now]))
-						case command == "CLUSTER INFO":
-							return scripted.Action{Reply: scripted.AppendBulk(nil, fmt.Sprintf("#\r\ncluster_current_epoch:%d\r\n", now))}
 						case command == "MULTI", strings.HasPrefix(command, "CLIENT CACHING"), strings.HasPrefix(command, "CLIENT TRACKING"):
 							inTx = command == "MULTI"
 							return scripted.Reply("+OK\r\n")
@@ -71,15 +69,13 @@ func TestClusterCacheLeavesADemotedMasterWithinItsBound(t *testing.T) {
 					return last
 				}
 
-				readFor(2 * bound) // until the checks know the cluster's view
-				misses := c.Stats().Cache.Misses
 				require.Equal(t, "a", readFor(3*bound))
 				if readEvery < bound {
-					require.Equal(t, misses, c.Stats().Cache.Misses)
+					require.EqualValues(t, 1, c.Stats().Cache.Misses)
 				}
 				time.Sleep(time.Millisecond)
 				master.Store(1)
-				require.Equal(t, "b", readFor(bound))
+				require.Equal(t, "b", readFor(max(readEvery, rolePollEvery+2*pingEvery)))
 			})
 		})
 	}

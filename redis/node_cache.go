@@ -149,23 +149,10 @@ func (c *Cmd) answerFrom(store *cache.Cache, ttl time.Duration) bool {
 	return hit != nil
 }
 
-// recentlyMaster reports whether the cache of a shard is within its bound on staleness. A demoted master
-// can keep its connection and send no invalidation, and nothing checks a shard while its cache is idle.
-// The read that then goes to the server is redirected, or confirms the master.
-func (n *node) recentlyMaster() bool {
-	part := func(d time.Duration) time.Duration { return min(max(d, 0), time.Hour) }
-	at := n.wasMaster.Load()
-	return at != nil && time.Since(*at) < rolePollEvery+part(n.host.PingEvery)+part(n.dial.ReadTimeout)
-}
-
 // readCached answers a cacheable read from the cache, or else from the server. routed means that a
 // router selected n. If the outcome asks for a retry, the caller must resend the read without the
 // cache.
 func (n *node) readCached(ctx context.Context, call *retry.Record, read *Cmd, ttl time.Duration, routed bool) (o retry.Outcome) {
-	if routed {
-		n.notePublish() // starts the check of the shard: like a PUBLISH, a hit gets no redirect
-	}
-
 	opaque := n.cache.Opaque()
 	lookUp := func() (bool, error) {
 		if routed && !n.recentlyMaster() {
@@ -195,7 +182,7 @@ func (n *node) readCached(ctx context.Context, call *retry.Record, read *Cmd, tt
 		return retry.NotRun(err, retry.Again)
 	}
 	if routed && err == nil {
-		n.wasMaster.Store(new(t.asked))
+		n.master.confirmed.Store(new(t.asked))
 	}
 	return retry.Final(err)
 }
