@@ -266,7 +266,7 @@ func (r *router) do(ctx context.Context, call *retry.Record, cmd fdengine.Comman
 			key, _ := k.Key()
 			master.reportWrite(observe, key)
 		}
-		if scans := r.newScanCall(cmd, master); scans != nil {
+		if scans := r.newScanCall(cmd, sent, master); scans != nil {
 			return scans.do(ctx, call, master.engine)
 		}
 		return call.Do(ctx, master.engine, markOwn(sent))

@@ -213,8 +213,8 @@ func (l *location) known() string {
 // identify returns the identity of the server process, or "" if the connection is gone. It sends one
 // INFO per connection.
 func (l *location) identify(ctx context.Context, call *retry.Record) (server string, err error) {
-	if server = l.known(); server != "" || l.conn == nil {
-		return server, nil
+	if known := l.known(); known != "" || l.conn == nil {
+		return known, nil
 	}
 	q := l.newIdentityQuery()
 	if q == nil {

@@ -145,8 +145,9 @@ type scanCall struct {
 	sent  fdengine.Command // goes to the engine in place of the caller's command
 }
 
-// newScanCall returns nil unless cmd has a scan. master is the node to which it will be sent.
-func (c *core) newScanCall(cmd fdengine.Command, master *node) *scanCall {
+// newScanCall returns nil unless cmd has a scan. form is cmd itself, or its wrapper for a cluster.
+// master is the node to which it will be sent.
+func (c *core) newScanCall(cmd, form fdengine.Command, master *node) *scanCall {
 	var pages []scanPage
 	switch v := cmd.(type) {
 	case *Cmd:
@@ -164,10 +165,7 @@ func (c *core) newScanCall(cmd fdengine.Command, master *node) *scanCall {
 		sent := &locatedCmd{Cmd: v, master: master}
 		s.sent, from = sent, &sent.location
 	} else {
-		sent := &locatedTx{transaction: cmd.(*Tx), wrapper: s.wrapper, master: master}
-		if c.router != nil {
-			sent.transaction = wrapForCluster(cmd).(transaction)
-		}
+		sent := &locatedTx{transaction: form.(transaction), wrapper: s.wrapper, master: master}
 		s.sent, from = sent, &sent.location
 	}
 	for i := range pages {
@@ -230,18 +228,6 @@ func (s *scanCall) Complete(_ fdengine.Command, err error) {
 		}
 	}
 	s.done.Complete(s.inner, s.check(err))
-}
-
-// forSubmit returns the command and the completion to submit to master.
-func (c *core) forSubmit(cmd fdengine.Command, done fdengine.Completion, master *node) (fdengine.Command, fdengine.Completion) {
-	if s := c.newScanCall(cmd, master); s != nil && done != nil {
-		s.done = done
-		return s.sent, s
-	}
-	if c.router != nil {
-		cmd, done = wrapAsync(cmd, done)
-	}
-	return markOwn(cmd), done
 }
 
 // transaction is a Tx, or its form for a cluster.
