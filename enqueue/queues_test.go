@@ -326,6 +326,27 @@ func TestTheSlotsOfAClusterShareOneScript(t *testing.T) {
 	require.NoError(t, second(p.Shutdown(bg)))
 }
 
+func TestAJobOnAClusterDoesNotCarryItsScript(t *testing.T) {
+	testserver.NeedVersion(t, 7, 0)
+	t.Parallel()
+	s := testserver.StartRedis(t, testserver.RedisOptions{Cluster: true})
+	p, err := asynq.open(connect(t, redis.Options{Addr: s.Addr()}), "mail", redis.ProducerOptions{})
+	require.NoError(t, err)
+	defer p.Close()
+
+	const queues = 300
+	bytesAfterARound := func() int {
+		for i := range queues {
+			require.NoError(t, second(p.Enqueue(bg, enqueue.Job{Task: "t", Queue: "tenant" + strconv.Itoa(i), Payload: make([]byte, 200)})))
+		}
+		return s.Int("EVAL", "return redis.call('INFO', 'stats'):match('total_net_input_bytes:(%d+)') + 0", "0")
+	}
+	before := bytesAfterARound()
+	perJob := (bytesAfterARound() - before) / queues
+	t.Log("bytes for a job:", perJob)
+	require.Less(t, perJob, 800)
+}
+
 func TestAProducerHoldsFourMiBByDefault(t *testing.T) {
 	r := newRig(t, celery)
 	p, job := r.producer(), enqueue.Job{Task: "t", Args: []any{strings.Repeat("x", 100<<10)}}

@@ -45,11 +45,11 @@ func (r *producerRig) addOnAnotherLane() *lane.Lane {
 // addInDoubt adds a job whose fate remains unknown.
 func (r *producerRig) addInDoubt() {
 	r.onNextBatch(func(producerRequest) bool {
-		r.do("ACL", "SETUSER", "app", "-eval")
+		r.do("ACL", "SETUSER", "app", "-eval", "-evalsha")
 		return true
 	})
 	requireFate(r.t, fdengine.MaybeExecuted, r.add("in doubt"))
-	r.do("ACL", "SETUSER", "app", "+eval")
+	r.do("ACL", "SETUSER", "app", "+eval", "+evalsha")
 }
 
 func TestACheckCountsAndLogsOnlyALoss(t *testing.T) {
@@ -228,7 +228,7 @@ func TestATracerCanDeclineTheCheck(t *testing.T) {
 func TestShutdownDeletesATracedLaneWithoutABatch(t *testing.T) {
 	r, _ := newLoggedRig(t)
 	batchhook.Trace(r, new(lastingTracer))
-	r.do("ACL", "SETUSER", "app", "-eval")
+	r.do("ACL", "SETUSER", "app", "-eval", "-evalsha")
 	require.Error(t, r.add("refused"))
 	require.Zero(t, lostAtShutdown(t, r.Shutdown))
 	require.Empty(t, r.lanes())

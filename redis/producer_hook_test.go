@@ -69,7 +69,7 @@ func TestShutdownLeavesALossAndItsLaneToTheTracer(t *testing.T) {
 		batchhook.Trace(r, tracer)
 		r.loseOneJob()
 
-		r.do("ACL", "SETUSER", "app", "-eval")
+		r.do("ACL", "SETUSER", "app", "-eval", "-evalsha")
 		r.onNextRelease(func(producerRequest) bool {
 			r.onNextRelease(func(producerRequest) bool { t.Error("a denied check was resent"); return false })
 			return false
@@ -78,7 +78,7 @@ func TestShutdownLeavesALossAndItsLaneToTheTracer(t *testing.T) {
 		require.ErrorContains(t, tracer.unchecked, "NOPERM")
 		r.onNextRelease(nil)
 
-		r.do("ACL", "SETUSER", "app", "+eval")
+		r.do("ACL", "SETUSER", "app", "+eval", "+evalsha")
 		for range 2 {
 			require.Zero(t, lostAtShutdown(t, r.Shutdown))
 		}

@@ -194,7 +194,7 @@ func (m *producerModel) injectFault(sending []byte) {
 	case 9:
 		m.heal()
 	default:
-		rights := []string{"-set", "-set", "-set", "-set", "-get", "-pexpire", "-eval", "-rpush -lpush -xadd", "-ltrim", "-llen"}
+		rights := []string{"-set", "-set", "-set", "-set", "-get", "-pexpire", "-eval", "-evalsha", "-eval -evalsha", "-rpush -lpush -xadd", "-ltrim", "-llen"}
 		revoked := rights[m.rng.IntN(len(rights))]
 		m.logf("ACL %s", revoked)
 		m.do(append([]string{"ACL", "SETUSER", "app"}, strings.Fields(revoked)...)...)

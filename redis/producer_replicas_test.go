@@ -89,7 +89,7 @@ type laggingReplica struct {
 }
 
 func (l *laggingReplica) answer(r interpose.Request) string {
-	if r.Words[0] == "EVAL" && l.frozen.Load() {
+	if strings.HasPrefix(r.Words[0], "EVAL") && l.frozen.Load() {
 		l.behind.Store(r.Conn, true)
 	}
 	if r.Words[0] != "WAIT" {

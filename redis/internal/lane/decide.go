@@ -12,7 +12,8 @@ const (
 	NoReply
 	// Unavailable means that the attempt had no effect, because no server could take it.
 	Unavailable
-	// Misrouted means that the attempt had no effect, because its shard has left the cluster.
+	// Misrouted means that the attempt had no effect, because its shard has left the cluster, or the
+	// server needs the source of its script.
 	Misrouted
 	// Refused means that the server declined the attempt, which had no effect.
 	Refused

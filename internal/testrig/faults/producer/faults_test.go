@@ -57,6 +57,8 @@ func (d *deployment) connect(nodes ...*testserver.Redis) {
 	d.faults = append(d.faults,
 		fault{"cut in a request", 6, func() { d.cutWithin(relay.Requests) }},
 		fault{"cut in a reply", 8, func() { d.cutWithin(relay.Replies) }},
+		fault{"SCRIPT FLUSH", 3, func() { d.primary().Text("SCRIPT", "FLUSH") }},
+		fault{"SCRIPT FLUSH after lost replies", 3, func() { d.abandon(relay.Replies, "SCRIPT", "FLUSH") }},
 		fault{"lost replies", 6, func() { d.abandon(relay.Replies) }},
 		fault{"late requests", 6, func() { d.abandon(relay.Requests) }})
 }
@@ -75,10 +77,13 @@ func (d *deployment) cutWithin(direction relay.Direction) {
 
 // abandon stalls one direction of each connection to the primary, resets only the client's side,
 // and then resumes delivery. Stalled requests thus reach the server while the client resends them
-// on a new connection.
-func (d *deployment) abandon(direction relay.Direction) {
+// on a new connection. The server runs command, if there is one, before the reset.
+func (d *deployment) abandon(direction relay.Direction, command ...string) {
 	links := d.proxies[d.primary().Addr()].Each(func(l *relay.Link) { l.Freeze(direction) })
 	d.sleepUpTo(200 * time.Millisecond)
+	if command != nil {
+		d.primary().Text(command...)
+	}
 	for _, l := range links {
 		l.Reset(relay.Client)
 	}
