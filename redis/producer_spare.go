@@ -23,7 +23,7 @@ type spareLane struct {
 
 // keepSpare keeps l for the first batch, or else deletes it.
 func (s *sender) keepSpare(ctx context.Context, l *lane.Lane) {
-	usable := l.Probed && s.limit != nil && s.trace.WantsCheck()
+	usable := l.Probed && s.limit != nil && s.trace != nil && s.trace.WantsCheck()
 	if !usable || !s.spare.CompareAndSwap(nil, &spareLane{*l, time.Now()}) {
 		s.delete(ctx, l)
 	}

@@ -83,3 +83,14 @@ func TestNarrowLimitsLaterBatches(t *testing.T) {
 	b.Narrow(10)
 	require.Equal(t, 10, b.BatchJobs())
 }
+
+func TestResultsLimitThePartsByTheirSizeAndTheLanes(t *testing.T) {
+	for _, c := range []struct{ lanes, bytesEach, want int }{{1, 4, 128}, {1, 8, 81}, {1, 256, 8}, {4, 256, 4}, {64, 8, 10}, {64, 256, 1}} {
+		l := ForGrowBatches(c.lanes).NewLimit(100, time.Minute)
+		for range 4 {
+			l.Succeeded(l.Parts(), 40*ms)
+			l.Returned(1000, 1000*c.bytesEach, 1000)
+		}
+		require.Equal(t, c.want, l.Parts(), c)
+	}
+}

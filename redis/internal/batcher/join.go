@@ -6,13 +6,9 @@ import (
 	"unsafe"
 )
 
-// A sender that may send more than the usual batch joins the batches that wait behind its own when it
-// seals that, so a lower limit applies at once. The joined batches keep their callers, and each gets its
+// A sender that sends parts joins the batches that wait behind its own when it seals that, so a lower limit
+// applies at once. Any sender joins overflows. The joined batches keep their callers, and each gets its
 // part of the result.
-
-// partsPerBatch is the number of waiting batches that make one of the usual size, while the sender may
-// send more than that. Small parts let it come close to its limit.
-const partsPerBatch = 10
 
 // joinedBodies holds the buffers for the jobs of several batches. They are larger than those of batches.
 var joinedBodies = sync.Pool{New: func() any { return new([]byte) }}

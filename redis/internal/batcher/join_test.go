@@ -16,7 +16,7 @@ import (
 	"github.com/fdengine/fullduplex/proto/resp"
 )
 
-// joiner is a Sender that seals each batch with a random limit, and gives each job a random outcome.
+// joiner is a Sender that gives each job a random outcome.
 type joiner struct {
 	rig
 	random *rand.Rand
@@ -30,12 +30,11 @@ var errRefused = &fdengine.CallError{Fate: fdengine.Answered}
 
 func (j *joiner) Send(_ context.Context, _ int, b *Batch) Result {
 	<-j.start
-	limit := j.random.IntN(20)
-	content, ok := b.Seal(limit)
+	content, ok := b.Seal()
 	if !ok {
 		return Result{Err: errRefused}
 	}
-	require.LessOrEqual(j.t, content.Jobs, max(limit, j.limits.BatchJobs))
+	require.LessOrEqual(j.t, content.Jobs, j.limits.BatchJobs)
 	require.LessOrEqual(j.t, len(content.Body), j.limits.BatchBytes)
 	require.LessOrEqual(j.t, content.Words, j.limits.maxWords())
 	j.joined += len(b.joined)
@@ -116,43 +115,6 @@ func TestJoinedBatchesActLikeOne(t *testing.T) {
 		})
 	}
 	require.Greater(t, joined, 500)
-}
-
-// sizer is a Sender that seals each batch with the next limit from a channel, and reports its size.
-type sizer struct {
-	rig
-	limit, sent chan int
-}
-
-func (s *sizer) Send(_ context.Context, _ int, b *Batch) Result {
-	content, _ := b.Seal(<-s.limit)
-	s.sent <- content.Jobs
-	return Result{Added: content.Jobs}
-}
-
-// Once batches have grown they follow the limit in small steps, and still reach the usual size.
-func TestJoinedBatchesComeCloseToTheirLimit(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := &sizer{rig: rig{t: t}, limit: make(chan int), sent: make(chan int)}
-		s.Queue = New(Limits{Workers: 1, BatchJobs: 100, BatchBytes: 1 << 20, Bytes: 1 << 20}, s)
-		add := func(jobs int) {
-			for range jobs {
-				_, err := s.Add(t.Context(), []string{"job"}, unit, idCallback(func(string, error) {}))
-				require.NoError(t, err)
-			}
-		}
-		add(100)
-		s.limit <- 200
-		synctest.Wait()
-		add(230 + 100 + 150)
-		require.Equal(t, 100, <-s.sent)
-		for _, limit := range []int{230, 100, 150} {
-			s.limit <- limit
-			require.Equal(t, limit, <-s.sent)
-		}
-		_, err := s.Drain(t.Context())
-		require.NoError(t, err)
-	})
 }
 
 // unreachable is a Sender that fails each batch before it seals it.

@@ -30,7 +30,7 @@ func (l *link) Prepare(context.Context, int) bool {
 }
 
 func (l *link) Send(_ context.Context, _ int, b *Batch) Result {
-	content, _ := b.Seal(0)
+	content, _ := b.Seal()
 	began := time.Now()
 	if n := l.sending.Add(1); n > l.peakSending.Load() {
 		l.peakSending.Store(n)

@@ -19,14 +19,19 @@ const (
 // plainResult is the frame of a script that returned nothing.
 const plainResult = "_\r\n"
 
-// Replies returns how many jobs of r, a result of the verb Eval, have failed or returned a value.
-func (r *Result) Replies() (n int) {
+// Replies returns how many jobs of r have an id, have failed or have returned a value, and about how many bytes
+// a lane needs for r.
+func (r *Result) Replies() (n, bytes int) {
 	for _, frame := range r.IDs {
+		bytes += len(frame)
 		if frame != plainResult {
 			n++
 		}
 	}
-	return n
+	for _, text := range r.Failed {
+		bytes += len(text)
+	}
+	return n, bytes
 }
 
 // Part is the outcome of one part of a batch in one attempt.
@@ -50,7 +55,7 @@ func (p Part) mayHaveRun() bool {
 // Reading is the outcome of an attempt for its whole batch.
 type Reading struct {
 	Attempt        // the input of Decide
-	Result  Result // valid if the outcome is Applied; it has no ids of stream entries
+	Result  Result // valid if the outcome is Applied
 	// Ran is the index of the last part that Result covers. Confirming that part also confirms the
 	// earlier parts. Stop is the index of the part that determines the outcome of the jobs after part
 	// Ran, or of the whole batch if Ran is -1. Each index is -1 if there is no such part.
@@ -116,10 +121,10 @@ func combine(verb Verb, parts []Part, last int) Result {
 	r := parts[last].Result
 	r.Added += end - parts[last].Jobs - r.Earlier
 	r.Earlier, r.Unrun = 0, all-end
-	r.IDs, r.Failed = nil, nil
 	if verb != Eval {
-		return r
+		return r // the ids of stream entries, if it has any, are those of all parts; see keepIDs
 	}
+	r.Failed = nil
 	r.IDs = slices.Repeat([]string{plainResult}, end)
 	covered := end // later results cover the jobs from this index on
 	for _, p := range slices.Backward(parts[:last+1]) {

@@ -16,7 +16,7 @@ type Result struct {
 	Err      string   // the error reply that stopped the remaining jobs
 
 	// Earlier is the number of jobs from earlier parts whose replies lead this result. It applies
-	// only to a follower with the verb Eval. Added includes these jobs.
+	// only to a follower with the verb Eval, or with the ids of stream entries. Added includes these jobs.
 	Earlier int
 	Unrun   int // number of jobs in the batch's trailing parts that did not run
 
@@ -54,10 +54,12 @@ func (r *Request) Parse(reply string) (Outcome, Result) {
 	if result.Previous, err = strconv.ParseUint(previous, 10, 64); err != nil {
 		return Unknown, Result{}
 	}
-	if r.Verb == Eval && r.Role == Follower {
+	hasIDs := r.Verb == XAdd && r.Calls.Layout == ""
+	if r.Role == Follower && (r.Verb == Eval || hasIDs) {
 		from, err := strconv.ParseUint(start, 10, 64)
 		own := r.Number - uint64(r.Jobs)
-		if err != nil || from > own || from < r.BatchStart {
+		lacksIDs := hasIDs && from != r.BatchStart
+		if err != nil || from > own || from < r.BatchStart || lacksIDs {
 			return Unknown, Result{}
 		}
 		result.Earlier = int(own - from)
@@ -77,13 +79,17 @@ func (r *Request) Parse(reply string) (Outcome, Result) {
 	case appended == "?": // the script recorded the batch number, but stopped before storing a result
 		return Unknown, Result{}
 	case appended == "":
-	case r.Verb == XAdd:
+	case hasIDs:
 		result.IDs = strings.Split(appended, " ")
 		result.Added = len(result.IDs)
+	case r.Verb == XAdd:
+		result.Added = 1 + strings.Count(appended, " ")
 	default:
 		result.Added = r.Jobs
 	}
-	if result.Added > r.Jobs || (result.Added < r.Jobs) != (result.Err != "") {
+
+	own := result.Added - result.Earlier
+	if own < 0 || own > r.Jobs || (own < r.Jobs) != (result.Err != "") {
 		return Unknown, Result{}
 	}
 	return Applied, result

@@ -1,6 +1,7 @@
 package producer
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -38,14 +39,16 @@ type queue struct {
 
 	callers   int           // 1 if the calls are asynchronous
 	pause     time.Duration // delay between the calls or bursts of one caller
+	burst     int           // of asynchronous calls; default asyncBurst
 	deadlines bool          // caller 0 has short deadlines
 
 	add      func(ctx context.Context, job string) (id string, err error)
 	addAsync func(job string, done func(id string, err error)) error // nil: the callers block
 	shutdown func(context.Context) (fdengine.Report, error)
+	stats    func() redis.ProducerStats
 
 	acked   atomic.Int64
-	largest atomic.Int64 // the most calls that a script has seen in one batch
+	largest atomic.Int64 // the most calls that a script has seen in one request
 	calls   [][]*call    // by caller
 }
 
@@ -55,7 +58,7 @@ func (q *queue) async() bool { return q.addAsync != nil }
 
 // newQueues returns the queues of the test load. Each way of pushing (to a list in a transaction,
 // to a list from a script, to a stream, and by a ScriptProducer) gets one queue with blocking calls
-// and one with asynchronous calls. They are followed by a list of large jobs, many low-traffic lists,
+// and one with asynchronous calls. They are followed by queues with GrowBatches, a list of large jobs, many low-traffic lists,
 // and a control queue that uses plain RPUSH to show what the faults do without a producer.
 func newQueues(t *testing.T, c *redis.Client, replicas int, grow bool) (queues []*queue) {
 	for _, async := range []bool{false, true} {
@@ -74,20 +77,14 @@ func newQueues(t *testing.T, c *redis.Client, replicas int, grow bool) (queues [
 				}
 			}
 			q.options.Key = q.key()
-			switch form {
-			case "stream":
-				q.useStream(t, c)
-			case "eval":
-				q.useScript(t, c)
-			default:
-				q.useList(t, c)
-			}
+			q.use(t, c, form)
 			if !async {
 				q.addAsync = nil
 			}
 			queues = append(queues, q)
 		}
 	}
+	queues = append(queues, newGrowingQueues(t, c, replicas)...)
 	bulky := &queue{name: "bulky", padding: bulkyPadding, callers: 1, pause: bulkyPause}
 	bulky.options = redis.ProducerOptions{Key: bulky.key(), Replicas: replicas, Timeout: 2 * time.Minute}
 	bulky.useList(t, c)
@@ -105,6 +102,37 @@ func newQueues(t *testing.T, c *redis.Client, replicas int, grow bool) (queues [
 	return append(queues, control)
 }
 
+// newGrowingQueues returns queues whose bursts travel in parts: one lane of each form, and a stream with the
+// default lanes.
+func newGrowingQueues(t *testing.T, c *redis.Client, replicas int) (queues []*queue) {
+	for i, form := range []string{"fast", "script", "eval", "stream", "stream"} {
+		q := &queue{name: fmt.Sprint(form, "-growing-", i), stream: form == "stream", callers: 1, pause: growingPause, burst: 3 * partJobs}
+		q.options = redis.ProducerOptions{
+			Key: q.key(), Replicas: replicas, ScriptOnly: form == "script", GrowBatches: true, QueueBytes: 256 << 10, Timeout: 2 * time.Minute,
+		}
+		if form == "fast" {
+			q.padding = strings.Repeat(" ", 30)
+		}
+		if i < 4 {
+			q.options.Lanes = 1
+		}
+		q.use(t, c, form)
+		queues = append(queues, q)
+	}
+	return queues
+}
+
+func (q *queue) use(t *testing.T, c *redis.Client, form string) {
+	switch form {
+	case "stream":
+		q.useStream(t, c)
+	case "eval":
+		q.useScript(t, c)
+	default:
+		q.useList(t, c)
+	}
+}
+
 // newBlockingList returns a list whose callers block without a deadline.
 func newBlockingList(t *testing.T, c *redis.Client, name string, o redis.ProducerOptions, callers int, pause time.Duration) *queue {
 	q := &queue{name: name, options: o, callers: callers, pause: pause}
@@ -117,7 +145,7 @@ func newBlockingList(t *testing.T, c *redis.Client, name string, o redis.Produce
 func (q *queue) useList(t *testing.T, c *redis.Client) {
 	p, err := redis.NewListProducer(c, q.options)
 	require.NoError(t, err)
-	q.shutdown = p.Shutdown
+	q.shutdown, q.stats = p.Shutdown, p.Stats
 	q.add = func(ctx context.Context, job string) (string, error) { return "", p.Push(ctx, job) }
 	q.addAsync = func(job string, done func(string, error)) error {
 		return p.PushAsync(context.Background(), job, func(err error) { done("", err) })
@@ -127,7 +155,7 @@ func (q *queue) useList(t *testing.T, c *redis.Client) {
 func (q *queue) useStream(t *testing.T, c *redis.Client) {
 	p, err := redis.NewStreamProducer(c, q.options)
 	require.NoError(t, err)
-	q.shutdown = p.Shutdown
+	q.shutdown, q.stats = p.Shutdown, p.Stats
 	q.add = func(ctx context.Context, job string) (string, error) { return p.Add(ctx, "job", job) }
 	q.addAsync = func(job string, done func(string, error)) error {
 		return p.AddAsync(context.Background(), done, "job", job)
@@ -140,7 +168,7 @@ func (q *queue) useScript(t *testing.T, c *redis.Client) {
 	p, err := redis.NewScriptProducer(c, redis.NewScript(
 		"redis.call('RPUSH', KEYS[1], ARGV[1]) BATCH.size = (BATCH.size or 0) + 1 return ARGV[1] .. ' ' .. BATCH.size"), q.options)
 	require.NoError(t, err)
-	q.shutdown = p.Shutdown
+	q.shutdown, q.stats = p.Shutdown, p.Stats
 	keys := []string{q.key()}
 	check := func(job string, r redis.Reply, err error) (string, error) {
 		text, _ := r.Text()
@@ -173,6 +201,9 @@ const (
 	quietPause  = 50 * time.Millisecond
 
 	bulkyPause = 200 * time.Millisecond
+
+	partJobs     = 50 // the size of a part, which TestMain forces
+	growingPause = 60 * time.Millisecond
 )
 
 // bulkyPadding makes 16 jobs exceed 64 KiB, so that a server that blocks has read only part of a command.
@@ -204,7 +235,7 @@ func (q *queue) feed(stop context.Context, callers *sync.WaitGroup, rnd *rand.Ra
 func (q *queue) impatient(caller int) bool { return caller == 0 && q.deadlines }
 
 func (q *queue) callAsync() {
-	for range asyncBurst {
+	for range cmp.Or(q.burst, asyncBurst) {
 		job, done := q.begin(0)
 		if err := q.addAsync(job, done); err != nil {
 			done("", err)
