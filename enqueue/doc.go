@@ -14,8 +14,8 @@
 //	defer p.Shutdown(ctx)
 //	id, err := p.Enqueue(ctx, enqueue.Job{Task: "Deliver", Args: []any{42, "welcome"}})
 //
-// [Job.Queue] sends a job to another queue. To add many jobs from one goroutine, use
-// [Producer.EnqueueAsync] and then [Producer.Shutdown].
+// [NewList] does the same for plain lists. [Job.Queue] sends a job to another queue. To add many jobs
+// from one goroutine, use [Producer.EnqueueAsync] and then [Producer.Shutdown].
 //
 // # Errors
 //

@@ -26,31 +26,3 @@ func ExampleScript_RefusedWhole() {
 	// Output on an empty server:
 	// 1 <nil>
 }
-
-// One producer serves many lists, so concurrent calls for different lists share a batch.
-func ExampleScriptProducer_manyLists() {
-	ctx := context.Background()
-	c, err := redis.New(redis.Options{Addr: "127.0.0.1:6379"})
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer c.Close()
-
-	push := redis.NewScript(`return redis.call('RPUSH', KEYS[1], ARGV[1])`)
-	p, err := redis.NewScriptProducer(c, push, redis.ProducerOptions{Key: "{mail}"})
-	if err != nil {
-		log.Fatal(err)
-	}
-	defer p.Shutdown(ctx)
-
-	for _, tenant := range []string{"north", "south", "north"} {
-		if _, err := p.Run(ctx, []string{"{mail}:" + tenant}, "welcome"); err != nil {
-			log.Fatal(err)
-		}
-	}
-	fmt.Println(c.LLen(ctx, "{mail}:north"))
-	fmt.Println(c.LLen(ctx, "{mail}:south"))
-	// Output on an empty server:
-	// 2 <nil>
-	// 1 <nil>
-}
