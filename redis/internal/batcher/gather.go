@@ -11,10 +11,14 @@ import (
 // to user code.
 
 // maxGather is the age at which a batch stops waiting for the callers of finished batches to add
-// their next jobs; the next Queue.Add checks the age. Without this limit, callers that compute for
+// their next jobs; Queue.Add checks the age. Without this limit, callers that compute for
 // long between jobs would all wait for the same batch, and leave the CPU idle during each round
 // trip.
 const maxGather = 200 * time.Microsecond
+
+// ageStride saves reading the clock for each job. A batch that has gathered twice that many jobs within maxGather
+// has quick callers, so from then on it checks its age only once for that many.
+const ageStride = 8
 
 // loneStreak is how many awaited jobs in a row must find the queue empty before it is taken to have a
 // single caller. Its batches then skip the yield, which wakes another thread, and in a busy process waits
@@ -53,7 +57,7 @@ func (q *Queue) beginGather(b *Batch, crowded bool) (gathered <-chan struct{}, r
 	if crowded {
 		q.mu.streak = 0
 	}
-	if !q.expectsJobsLocked(b) {
+	if !q.expectsJobsLocked(b) || b.gatheredEnough() {
 		full := b.live > 0 && q.mu.open != b
 		return nil, q.mu.streak == loneStreak || full && !crowded
 	}
@@ -62,12 +66,20 @@ func (q *Queue) beginGather(b *Batch, crowded bool) (gathered <-chan struct{}, r
 }
 
 func (q *Queue) expectsJobsLocked(b *Batch) bool {
-	return q.woken.Load() > 0 && q.mu.open == b && time.Since(b.Created) < maxGather
+	return q.woken.Load() > 0 && q.mu.open == b
 }
+
+func (b *Batch) gatheredEnough() bool { return time.Since(b.Created) >= maxGather }
 
 // checkGatherLocked wakes the batch that is waiting in Gather if it expects no more jobs.
 func (q *Queue) checkGatherLocked() {
-	if b := q.mu.gathering; b != nil && !q.expectsJobsLocked(b) {
+	b := q.mu.gathering
+	if b == nil {
+		return
+	}
+
+	readsClock := b.live < 2*ageStride || b.live%ageStride == 0
+	if !q.expectsJobsLocked(b) || readsClock && b.gatheredEnough() {
 		q.mu.gathering = nil
 		close(q.mu.gathered)
 	}
