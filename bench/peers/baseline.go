@@ -27,6 +27,11 @@ func buildBaseline(root, commit, dir string) (string, error) {
 	if err := os.Mkdir(library, 0o755); err != nil {
 		return "", err
 	}
+
+	build := []string{"go", "build", "-C", benchmark, "-o", program}
+	if exec.Command("git", "-C", root, "cat-file", "-e", "--end-of-options", commit+":enqueue/list.go").Run() != nil {
+		build = append(build, "-tags", "nolist")
+	}
 	for _, args := range [][]string{
 		{"git", "-C", root, "archive", "--output", archive, "--end-of-options", commit},
 		{"tar", "-xf", archive, "-C", library},
@@ -34,7 +39,7 @@ func buildBaseline(root, commit, dir string) (string, error) {
 		{"cp", "-R", filepath.Join(root, testrig), filepath.Join(library, testrig)},
 		{"go", "work", "init", benchmark},
 		{"go", "work", "edit", "-replace", libraryModule + "=" + library},
-		{"go", "build", "-C", benchmark, "-o", program, "."},
+		append(build, "."),
 	} {
 		cmd := exec.Command(args[0], args[1:]...)
 		cmd.Dir, cmd.Env = dir, append(os.Environ(), "GOWORK="+filepath.Join(dir, "go.work"))

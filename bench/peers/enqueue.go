@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 
 	goredis "github.com/redis/go-redis/v9"
 	"github.com/redis/rueidis"
@@ -30,7 +31,7 @@ const jobsKey = "jobs"
 
 // destination is where jobs are enqueued.
 type destination struct {
-	addr   string
+	addr   string // for a cluster, those of all nodes, with commas
 	master string // Sentinel master name; if set, addr is a Sentinel
 	stream bool
 	fields int // of a stream entry; 0 means 1
@@ -65,6 +66,7 @@ var enqueuers = map[string]func(destination) (enqueuer, error){
 		return openScriptPush(d, redis.NewScript(pushSource).RefusedWhole())
 	},
 	scriptProducer: openScriptProducer,
+	listEnqueue:    openListEnqueue,
 	rueidisTx:      openRueidisTxPush,
 	rueidisScript:  openRueidisScriptPush,
 	goRedisTx:      openGoRedisTxPush,
@@ -123,11 +125,19 @@ func expectJobs(addr string, want int64, command ...string) error {
 
 func (d destination) client() (*redis.Client, func() error, error) {
 	o := redis.Options{Addr: d.addr}
+	if addrs := strings.Split(d.addr, ","); len(addrs) > 1 {
+		c, err := redis.NewCluster(redis.Options{Addrs: addrs})
+		return c, closerOf(c), err
+	}
 	if d.master != "" {
 		o = redis.Options{Addrs: []string{d.addr}, MasterName: d.master}
 	}
 	c, err := redis.New(o)
-	return c, func() error { defer func() { <-c.Done() }(); return c.Close() }, err
+	return c, closerOf(c), err
+}
+
+func closerOf(c *redis.Client) func() error {
+	return func() error { defer func() { <-c.Done() }(); return c.Close() }
 }
 
 func openProducer(d destination, replicas int) (enqueuer, error) {

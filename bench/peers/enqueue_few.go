@@ -17,6 +17,7 @@ const (
 	goRedisTx     = "go-redis transaction"
 	goRedisScript = "go-redis script"
 	asynqClient   = "asynq"
+	listEnqueue   = "enqueue.NewList"
 
 	pushSource = "return redis.call('RPUSH', KEYS[1], ARGV[1])"
 )
@@ -38,6 +39,21 @@ var fewCallers = slices.Concat(
 var manyQueues = slices.Concat(
 	group(enqueuing(producer, rueidisPush), longWarmUp, load{name: "Push, 64 callers, 1,000 queues", callers: 64, queues: 1000}),
 	group(asynqContenders, longWarmUp, load{name: "Enqueue, 64 callers, 1,000 queues", callers: 64, queues: 1000}),
+	group(enqueuing(listEnqueue, rueidisPush), longWarmUp, load{name: "NewList, 64 callers, 1,000 lists", callers: 64, queues: 1000}),
+)
+
+var manyCallers = group(asynqContenders, standard,
+	load{name: "Enqueue, 64 callers", callers: 64},
+	load{name: "Enqueue, 64 callers, 0.5 ms", server: "0.5 ms", callers: 64},
+)
+
+// nearby has the clients of the README's comparison, on the link of a data center.
+var nearby = group(enqueuing(producer, plainPush, rueidisPush, goRedisPush, goRedisAuto, goRedisDuplex), standard,
+	load{name: "list, 64 callers, 0.5 ms", server: "0.5 ms", callers: 64},
+)
+
+var clusterQueues = group(asynqContenders, longWarmUp,
+	load{name: "cluster, Enqueue, 64 callers, 1,000 queues", server: "cluster", callers: 64, queues: 1000},
 )
 
 // pairsReport formats the rates of loads that have one peer each.

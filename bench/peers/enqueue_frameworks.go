@@ -8,6 +8,7 @@ import (
 	"reflect"
 	"slices"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -127,7 +128,11 @@ func openProducerOf(addr string, l load, remember time.Duration) (client, error)
 }
 
 func openAsynqClient(addr string, l load) (client, error) {
-	c := asynq.NewClient(asynq.RedisClientOpt{Addr: addr})
+	var server asynq.RedisConnOpt = asynq.RedisClientOpt{Addr: addr}
+	if l.server == "cluster" {
+		server = asynq.RedisClusterClientOpt{Addrs: strings.Split(addr, ",")}
+	}
+	c := asynq.NewClient(server)
 	queues, payload := queueNames(l), []byte(l.value())
 	return feeder(addr, l, c.Close, func(queue int, id string) (err error) {
 		if l.ids {
@@ -140,8 +145,9 @@ func openAsynqClient(addr string, l load) (client, error) {
 }
 
 // drainFrameworkScript deletes all keys but the lanes and the sets of queues, and returns the number of jobs in
-// the lists. Jobs with a hash count only if the server had as many hashes.
-const drainFrameworkScript = `local listed, hashes = 0, 0
+// the lists. Jobs with a hash count only if the server had as many hashes. A replica has none.
+const drainFrameworkScript = `if not string.find(redis.call('INFO', 'replication'), 'role:master') then return 0 end
+local listed, hashes = 0, 0
 for _, key in ipairs(redis.call('KEYS', '*')) do
 	local kind = redis.call('TYPE', key).ok
 	if kind == 'list' then listed = listed + redis.call('LLEN', key) end
@@ -149,6 +155,24 @@ for _, key in ipairs(redis.call('KEYS', '*')) do
 	if kind ~= 'set' and not string.find(key, ':producer:', 1, true) then redis.call('DEL', key) end
 end
 return hashes > 0 and math.min(listed, hashes) or listed`
+
+// drainFrameworks runs drainFrameworkScript on each node of addr, and checks the sum.
+func drainFrameworks(addr string, want int64) error {
+	var sum int64
+	for node := range strings.SplitSeq(addr, ",") {
+		reply, _, err := askNodes([]string{node}, "EVAL", drainFrameworkScript, "0")
+		if err != nil {
+			return err
+		}
+		n, _ := reply.(int64)
+		sum += n
+	}
+
+	if sum != want {
+		return fmt.Errorf("the server has %d of %d jobs", sum, want)
+	}
+	return nil
+}
 
 // feeder returns a client whose callers repeat add, which adds a job to one of queueNames(l). id is empty
 // unless the load has ids.
@@ -163,7 +187,7 @@ func feeder(addr string, l load, stop func() error, add func(queue int, id strin
 				return add(l.queue(i), "")
 			}
 		},
-		verify: func(want int64) error { return expectJobs(addr, want, "EVAL", drainFrameworkScript, "0") },
+		verify: func(want int64) error { return drainFrameworks(addr, want) },
 		close:  stop,
 	}
 }

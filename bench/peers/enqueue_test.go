@@ -2,19 +2,68 @@ package main
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/enqueue"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
 func TestEveryEnqueuerRunsItsLoads(t *testing.T) {
 	addr := serve(t, "replicated")
-	for _, l := range slices.Concat(pushing[:1], pushing[3:4], confirmed, pushingAsync, fewCallers, manyQueues, remembering, scriptLoads) {
+	for _, l := range slices.Concat(pushing[:1], pushing[3:4], confirmed, nearby, pushingAsync, fewCallers, manyCallers[:1], manyQueues, remembering, scriptLoads) {
 		eachContender(t, l, addr, succeeds)
 	}
+}
+
+func TestTheGrowingLoadsRun(t *testing.T) {
+	addr := serve(t, "redis")
+	for _, l := range growing {
+		l.batch = 3000
+		eachContender(t, l, addr, succeeds)
+	}
+}
+
+func TestTheQueuesOfAClusterAreCounted(t *testing.T) {
+	eachContender(t, clusterQueues[0], serve(t, "cluster"), succeeds)
+}
+
+// BenchmarkClusterBytes counts the bytes that a cluster receives for a job of 200 B, in 10,000 asynq queues
+// whose lanes exist.
+func BenchmarkClusterBytes(b *testing.B) {
+	nodes := testserver.StartCluster(b)
+	c, stop, err := destination{addr: strings.Join(nodes.Addrs(), ",")}.client()
+	require.NoError(b, err)
+	defer stop()
+	p, err := enqueue.NewAsynq(c, enqueue.AsynqOptions{})
+	require.NoError(b, err)
+
+	queues := queueNames(load{queues: 10_000})
+	addToEach := func() {
+		for _, queue := range queues {
+			_, err := p.Enqueue(b.Context(), enqueue.Job{Task: "deliver", Queue: queue, Payload: make([]byte, 200)})
+			require.NoError(b, err)
+		}
+	}
+	received := func() (sum int) {
+		const read = "return redis.call('INFO', 'stats'):match('total_net_input_bytes:(%d+)') + 0"
+		for _, n := range nodes.Nodes {
+			if strings.Contains(n.Text("INFO", "replication"), "role:master") {
+				sum += n.Int("EVAL", read, "0")
+			}
+		}
+		return sum
+	}
+
+	addToEach()
+	before := received()
+	for b.Loop() {
+		addToEach()
+	}
+	b.ReportMetric(float64(received()-before)/float64(b.N*len(queues)), "B/job")
 }
 
 func TestCallersSpreadOverMoreQueuesThanCallers(t *testing.T) {

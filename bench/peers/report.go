@@ -58,7 +58,7 @@ func (r *run) sections() (all []section) {
 	}
 	add(clientCommand, clientLoads, r.results.clientReport, r.results.clientSummary)
 	add(producerCommand, producerLoads, r.results.producerReport, func() string {
-		return r.results.pairsReport(slices.Concat(fewCallers, manyQueues, remembering)) + unlessFiltered(r.faultTable)()
+		return r.results.pairsReport(slices.Concat(fewCallers, manyCallers, manyQueues, remembering)) + unlessFiltered(r.faultTable)()
 	})
 	add(scriptCommand, scriptLoads, nothing, func() string { return r.results.pairsReport(scriptLoads) })
 	add(serviceCommand, serving, nothing, r.results.serviceReport)
@@ -83,7 +83,7 @@ func (rs results) clientReport() (text string) {
 }
 
 func (rs results) clusterReport() string {
-	return rs.byLoad(clusterLoads, rate) + rs.byLoad(clusterLoads, cpu)
+	return rs.byLoad(clusterCommands, rate) + rs.byLoad(clusterCommands, cpu) + rs.pairsReport(clusterQueues)
 }
 
 // byLoad formats a table of one metric, with a row per workload and a column for each client of the
@@ -108,7 +108,7 @@ func (rs results) producerReport() string {
 		}
 	}
 	header := slices.Concat([]string{"thousand jobs/s", producer}, others, []string{"ratio to the peer"})
-	return markdown(header, rows) + rs.byLoad(pushingAsync, rate) + rs.byLoad(pushingAsync, cpu)
+	return markdown(header, rows) + rs.byLoad(nearby, rate) + rs.byLoad(nearby, cpu) + rs.byLoad(pushingAsync, rate) + rs.byLoad(pushingAsync, cpu)
 }
 
 // row returns the cells of a table row: the workload's name and the mean result of each named
