@@ -5,7 +5,6 @@ package main
 import (
 	"cmp"
 	"fmt"
-	"math/rand/v2"
 	"strings"
 	"testing"
 	"time"
@@ -405,14 +404,12 @@ func (p page) refreshesUnderAMovingPointer() {
 	p.submit(jobs.Job{Queue: "q"})
 	p.open(p.url)
 	at := p.pointAt(`control(row("queues", "q"), "Pause")`)
+	p.until(`setInterval(() => document.elementFromPoint(%v, %v).dispatchEvent(new PointerEvent("pointermove", { bubbles: true })), 20)`, at.x, at.y)
 
 	// Each count takes a refresh, so together they outlast the page's patience with the server.
 	for count := 2; count <= 5; count++ {
 		p.submit(jobs.Job{Queue: "q"})
-		await(p.t, "the page shows the new job", func() bool {
-			p.move(point{at.x + rand.Float64()*9, at.y})
-			return p.text(`row("queues", "q").cells[2].innerText`) == fmt.Sprint(count)
-		})
+		p.until(`row("queues", "q").cells[2].innerText === "%d"`, count)
 		require.Empty(p.t, p.text(`el("stale").innerText`))
 	}
 }
