@@ -403,8 +403,8 @@ func (p page) keepsRowsUnderThePointer() {
 func (p page) refreshesUnderAMovingPointer() {
 	p.submit(jobs.Job{Queue: "q"})
 	p.open(p.url)
-	at := p.pointAt(`control(row("queues", "q"), "Pause")`)
-	p.until(`setInterval(() => document.elementFromPoint(%v, %v).dispatchEvent(new PointerEvent("pointermove", { bubbles: true })), 20)`, at.x, at.y)
+	p.pointAt(`control(row("queues", "q"), "Pause")`)
+	p.until(`setInterval(() => control(el("queues"), "Pause").dispatchEvent(new PointerEvent("pointermove", { bubbles: true })), 20)`)
 
 	// Each count takes a refresh, so together they outlast the page's patience with the server.
 	for count := 2; count <= 5; count++ {
