@@ -76,8 +76,12 @@ func (t *table) learn() {
 
 // lacksValue reports whether the current row has no value in the first column of values.
 func (t *table) lacksValue() bool {
-	at := slices.IndexFunc(t.kinds, kind.holdsValues)
-	return at >= 0 && at < len(t.fields) && t.numbers[at].digits == 0 && kindOf(t.fields[at]) != value
+	for i, cell := range t.cells() {
+		if t.kinds[i].holdsValues() {
+			return t.numbers[i].digits == 0 && kindOf(cell) != value
+		}
+	}
+	return false
 }
 
 // cells returns the fields of the current row that have a column.

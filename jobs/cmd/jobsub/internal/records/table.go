@@ -220,29 +220,32 @@ func columnName(field []byte) []byte {
 }
 
 // Next implements Reader.
-func (t *table) Next() (Record, error) {
-	r, err := t.nextRecord()
+func (t *table) Next() (r Record, err error) {
+	err = t.nextRecord(&r)
 	if r.Err != nil && t.lastLine > t.line {
 		r.Err = fmt.Errorf("a quote joins it with the lines up to %d: %w", t.lastLine, r.Err)
 	}
 	return r, err
 }
 
-func (t *table) nextRecord() (Record, error) {
+func (t *table) nextRecord(r *Record) error {
 	for {
 		if err := t.next(); err != nil {
-			return Record{Number: t.line}, cmp.Or(t.checkSecondHeader(), err)
+			*r = Record{Number: t.line}
+			return cmp.Or(t.checkSecondHeader(), err)
 		}
 		if err := t.watchHeader(); err != nil {
-			return Record{Number: t.line}, err
+			*r = Record{Number: t.line}
+			return err
 		}
-		r := Record{Number: t.line, Sum: t.sum, Size: t.size}
+		r.Number, r.Sum = t.line, t.sum
+		r.Size, r.Used = t.size, 0
 		if t.o.Windows1252 && !t.isUTF8() {
 			r.Used = Encoding
 		}
 		r.Err = t.decode()
 		if r.Err != nil {
-			return r, nil
+			return nil
 		}
 		if t.o.fenced && len(t.fields) == 1 && string(t.fields[0]) == "```" {
 			continue
@@ -251,18 +254,18 @@ func (t *table) nextRecord() (Record, error) {
 			t.checkHeaderless()
 		}
 		if !t.repeatsHeader() {
-			r.Err = t.convert(&r)
+			r.Err = t.convert(r)
 			for i, cell := range t.cells() {
 				t.numbers[i] = parseNumber(cell)
 			}
 			if r.Err == nil {
-				r.Doubt = t.doubt(&r)
-				r.Err = t.restoreCRLF(&r)
+				r.Doubt = t.doubt(r)
+				r.Err = t.restoreCRLF(r)
 			} else {
 				t.learn() // a total includes this row
 			}
 			t.begun = t.line >= t.o.FromLine
-			return r, nil
+			return nil
 		}
 		if !t.repeated {
 			t.repeated = true
@@ -386,7 +389,12 @@ func appendWindows1252(dst, text []byte) []byte {
 }
 
 func (t *table) isUTF8() bool {
-	return !slices.ContainsFunc(t.fields, func(f []byte) bool { return !utf8.Valid(f) })
+	for _, field := range t.fields {
+		if !utf8.Valid(field) {
+			return false
+		}
+	}
+	return true
 }
 
 // decode converts the current row to UTF-8, or returns why it is unusable.

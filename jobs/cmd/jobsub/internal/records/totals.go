@@ -3,7 +3,6 @@ package records
 import (
 	"math"
 	"regexp"
-	"slices"
 	"strings"
 	"unicode/utf8"
 )
@@ -52,7 +51,11 @@ type columnSum struct {
 
 func (c *columnSum) add(n number) {
 	if n.value != 0 {
-		*c = columnSum{c.sum + n.value, c.group + n.value, c.addends + 1, c.negative || n.value < 0, c.addends > 2 && n.value == c.sum}
+		c.doubles = c.addends > 2 && n.value == c.sum
+		c.negative = c.negative || n.value < 0
+		c.sum += n.value
+		c.group += n.value
+		c.addends++
 	}
 }
 
@@ -87,13 +90,14 @@ func (c *columnSum) evidence(digits uint64) (points int) {
 // isTotal reports whether the current row seems to sum the rows above it. If so, it ends their group.
 func (t *table) isTotal() bool {
 	const rounding = 0.005
-	var hasSum bool
-	for i := range t.cells() {
+	var hasSum, hasLabel bool
+	for i, cell := range t.cells() {
+		hasLabel = hasLabel || t.numbers[i].digits == 0 && isTotalLabel(cell)
 		hasSum = hasSum || t.numbers[i].digits > 0 && t.sums[i].equals(t.numbers[i], rounding)
 	}
 
 	isTotal := hasSum && t.hasUnlikelySums()
-	if !isTotal && slices.ContainsFunc(t.fields, isTotalLabel) && (hasSum || t.dataRows >= minEvidence) {
+	if !isTotal && hasLabel && (hasSum || t.dataRows >= minEvidence) {
 		isTotal = isLabeledTotal(sampleRow{values: trimmed(t.fields)}, t.kinds, hasSum)
 	}
 	for i := 0; isTotal && i < len(t.sums); i++ {

@@ -71,7 +71,7 @@ func newParser(o Options) *parser {
 }
 
 // record converts a record of any format to a job. ok is false for a blank record.
-func (p *parser) record(r records.Record) (job Job, ok bool, err error) {
+func (p *parser) record(r *records.Record) (job Job, ok bool, err error) {
 	if r.Err != nil {
 		return Job{}, true, r.Err
 	}

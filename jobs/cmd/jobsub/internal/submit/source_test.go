@@ -23,7 +23,7 @@ func TestReadingAJobDoesNotAllocate(t *testing.T) {
 		require.Zero(t, testing.AllocsPerRun(100, func() {
 			r, err := s.next()
 			require.NoError(t, err)
-			_, _, err = p.record(r)
+			_, _, err = p.record(&r)
 			require.NoError(t, err)
 		}), name)
 	}
