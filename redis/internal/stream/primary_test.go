@@ -149,3 +149,34 @@ func TestCloseChecksAPartialList(t *testing.T) {
 		require.ErrorIs(t, w.c.Close(t.Context()), io.EOF)
 	})
 }
+
+// pausedWrites records, for each empty write, how long the read before it was to block.
+type pausedWrites struct {
+	Group
+	lastBlock time.Duration
+	writes    []time.Duration
+}
+
+func (p *pausedWrites) Read(ctx context.Context, count int, block time.Duration) ([]Entry, error) {
+	p.lastBlock = block
+	return p.Group.Read(ctx, count, block)
+}
+
+func (p *pausedWrites) ReachPrimary(context.Context) error {
+	p.writes = append(p.writes, p.lastBlock)
+	return nil
+}
+
+// A write pause holds such a read on the consumer's own connection, and so keeps the write off the shared one.
+func TestTheIdleWriteFollowsAReadThatDoesNotBlock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := new(model).join(t, "a", 1)
+		group := &pausedWrites{Group: w.view}
+		w.c.group = group
+		for began := time.Now(); time.Since(began) < 3*idleCheckEvery; {
+			_, err := w.c.Next(t.Context())
+			require.NoError(t, err)
+		}
+		require.Equal(t, []time.Duration{0, 0}, group.writes)
+	})
+}

@@ -6,8 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"math/rand/v2"
 	"time"
+
+	"github.com/fdengine/fullduplex/panics"
 )
 
 // minRelease is the shortest pause of a released job. It outlasts a rival's listing of the job as
@@ -48,20 +51,31 @@ func pauseOf(err error) pause {
 	return pause{}
 }
 
-// checkSnooze makes a snooze an ordinary failure if it is not allowed. ctx is the handler's.
-func (w *Worker) checkSnooze(ctx context.Context, r result) result {
-	switch {
-	case !r.pause.snooze || r.final:
-		return r
-	case w.MaxPause == 0:
-		r.reason = "a snooze is a failure without StreamWorker.MaxPause: " + r.reason
-	case timedOut(ctx):
+// checkSnooze makes a snooze after Timeout an ordinary failure. ctx is the handler's.
+func checkSnooze(ctx context.Context, r result) result {
+	if r.pause.snooze && !r.final && timedOut(ctx) {
 		r.reason = "a snooze is a failure after Timeout: " + r.reason
-	default:
-		return r
+		r.pause = pause{}
 	}
-	r.pause = pause{}
 	return r
+}
+
+// checkSnoozeParks makes a snooze an ordinary failure if the job cannot be parked.
+func (w *Worker) checkSnoozeParks(ctx context.Context, job Job, r result) result {
+	if err := w.canPark(ctx, job); err != nil {
+		r.reason = "a snooze is a failure, because " + err.Error() + ": " + r.reason
+		r.pause = pause{}
+	}
+	return r
+}
+
+// canPark returns the reason why no job can be parked, or nil. It logs that reason once a minute.
+func (w *Worker) canPark(ctx context.Context, job Job) error {
+	err := w.repeat(ctx, job, w.queue.CheckParking)
+	if err != nil && w.cutLogged.allow(time.Minute) {
+		w.queue.Log(slog.LevelError, "jobs will run before their stated time", "id", job.ID(), "reason", err)
+	}
+	return err
 }
 
 // timedOut reports whether the deadline of ctx has passed before any cancel, even if its timer is late.
@@ -70,13 +84,28 @@ func timedOut(ctx context.Context) bool {
 	return ok && !time.Now().Before(deadline) && ctx.Err() != context.Canceled
 }
 
-// delayOf returns the time until the next run of a job.
-func (w *Worker) delayOf(job Job, p pause) time.Duration {
-	longest := cmp.Or(w.MaxPause, w.TTR)
-	if p.chosen {
-		return min(max(p.delay, 0), longest)
+// capped limits a stated pause to MaxPause, if that is set.
+func (w *Worker) capped(delay time.Duration) time.Duration {
+	return min(max(delay, 0), cmp.Or(w.MaxPause, math.MaxInt64))
+}
+
+// delayOf returns the time until the next run of a job that has failed.
+func (w *Worker) delayOf(job Job, r result) time.Duration {
+	p := r.pause
+	if !p.chosen && w.Backoff != nil {
+		err := panics.Isolate("Backoff", func() error {
+			p = pause{chosen: true, delay: w.Backoff(job.Deliveries(), r.err)}
+			return nil
+		})
+		if err != nil {
+			w.queue.Log(slog.LevelError, "Backoff panicked, so the default pause applies", "id", job.ID(), "reason", describe(err))
+		}
 	}
-	return retryDelay(job.Deliveries(), longest)
+
+	if p.chosen {
+		return w.capped(p.delay)
+	}
+	return retryDelay(job.Deliveries(), cmp.Or(w.MaxPause, w.TTR))
 }
 
 // retryDelay returns the pause after a failed delivery. It doubles from a second up to longest. Up to
@@ -89,7 +118,11 @@ func retryDelay(deliveries int, longest time.Duration) time.Duration {
 
 // retry makes a failed job run again after its pause.
 func (w *Worker) retry(ctx context.Context, job Job, r result) error {
-	delay := w.delayOf(job, r.pause)
+	delay := w.delayOf(job, r)
+	if delay > w.TTR && w.canPark(ctx, job) != nil {
+		delay = w.TTR
+	}
+
 	w.queue.Log(slog.LevelWarn, "a job failed", "id", job.ID(), "try", job.Deliveries(), "delay", delay, "reason", r.reason)
 	if delay > w.TTR {
 		return w.park(ctx, job, delay, job.Deliveries())
@@ -101,18 +134,18 @@ func (w *Worker) release(ctx context.Context, job Job, delay time.Duration) erro
 	return w.repeat(ctx, job, func(ctx context.Context) error { return job.ReleaseAfter(ctx, max(delay, minRelease)) })
 }
 
-// park parks a job that has spent the given tries, or releases it if the server has no room.
+// park parks a job that has spent the given tries, or releases it if the server refuses that.
 func (w *Worker) park(ctx context.Context, job Job, delay time.Duration, spent int) error {
-	w.countParking(job.ID(), 1)
-	defer w.countParking(job.ID(), -1)
+	w.countParking(job.Entry(), 1)
+	defer w.countParking(job.Entry(), -1)
 	err := w.repeat(ctx, job, func(ctx context.Context) error { return job.Park(ctx, delay, spent) })
 	if err == nil || w.queue.Classify(err) != NoRoom {
 		return err
 	}
-	w.queue.Log(slog.LevelWarn, "cannot park a job; it spends a try and returns within the TTR", "id", job.ID(), "reason", err)
+	w.queue.Log(slog.LevelError, "cannot park a job; it spends a try and returns within the TTR", "id", job.ID(), "reason", err)
 
 	err = w.release(ctx, job, delay)
-	if err != nil && w.queue.Classify(err) == Trimmed { // MaxPause allows no trim, so the job was canceled
+	if err != nil && w.queue.Classify(err) == Trimmed { // parking allows no trim, so the job was canceled
 		w.logLost(job, result{reason: "it has vanished while it was being parked"})
 		return nil
 	}

@@ -28,7 +28,7 @@ type try struct {
 	result   result        // the handler's goroutine owns it until then
 }
 
-// result is how a try ended. It holds no error, because the methods of one are the user's code.
+// result is how a try ended.
 type result struct {
 	succeeded bool
 	lost      bool // a renewal found the reservation lost
@@ -36,13 +36,13 @@ type result struct {
 	final     bool // the job must not run again
 	reason    string
 	pause     pause
+	err       error // only for Backoff, because its methods are the user's code
 }
 
 func (t *try) run() {
 	switch w, deliveries := t.worker, t.job.Deliveries(); {
-	case deliveries > w.Tries:
-		const format = "not run: delivery %d exceeds Tries (%d); a crash, a lost reply or an expired prefetch also spends a try"
-		t.finish(result{final: true, reason: fmt.Sprintf(format, deliveries, w.Tries)})
+	case deliveries > min(w.Tries, givenUpCount):
+		t.finish(result{final: true, reason: w.whyNotRun(t.job)})
 	case w.reserving.Err() != nil:
 		t.finish(result{stopped: true, reason: ErrStopped.Error()})
 	default:
@@ -72,11 +72,11 @@ func (t *try) handle() {
 		}
 	}()
 	panicked := func(p *panics.Error) {
-		t.result = result{reason: describe(p)}
+		t.result = result{reason: describe(p), err: p}
 		w.queue.Log(slog.LevelError, "a job's handler panicked", "id", t.job.ID(), "reason", t.result.reason, "stack", string(p.Stack))
 	}
 	err := panics.Guard("Handle", panicked, func() error {
-		t.result = w.checkSnooze(ctx, resultOf(t.job.Handle(ctx)))
+		t.result = checkSnooze(ctx, resultOf(t.job.Handle(ctx)))
 		return nil
 	})
 	if p, ok := err.(*panics.Error); ok {
@@ -88,7 +88,7 @@ func resultOf(err error) result {
 	if err == nil {
 		return result{succeeded: true}
 	}
-	return result{final: errors.Is(err, ErrDoNotRetry), reason: describe(err), pause: pauseOf(err)}
+	return result{final: errors.Is(err, ErrDoNotRetry), reason: describe(err), pause: pauseOf(err), err: err}
 }
 
 func describe(err error) string { return fmt.Sprintf("%.*s", maxReason, fmt.Sprint(err)) }
@@ -118,7 +118,7 @@ func (t *try) await(ctx context.Context) result {
 	default:
 		cause := context.Cause(ctx)
 		w.queue.Log(slog.LevelWarn, "abandoning a handler that ignores its context", "id", t.job.ID(), "reason", cause)
-		return result{stopped: w.handling.Err() != nil, reason: "the handler was abandoned: " + cause.Error()}
+		return result{stopped: w.handling.Err() != nil, reason: "the handler was abandoned: " + cause.Error(), err: cause}
 	}
 }
 

@@ -66,7 +66,7 @@ func TestThePauseBetweenWakes(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			q := &dueQueue{wakes: c.wakes}
 			q.began = time.Now()
-			q.worker = New(q, Options{Parallel: 1, Tries: 2, TTR: time.Minute, MaxPause: time.Hour})
+			q.worker = New(q, Options{Parallel: 1, Tries: 2, TTR: time.Minute, Wakes: true})
 
 			require.NoError(t, q.worker.Run(t.Context()))
 			require.Equal(t, c.want, q.starts, name)

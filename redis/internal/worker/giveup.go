@@ -1,0 +1,73 @@
+package worker
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"sync"
+)
+
+// givenUpCount is the delivery count of a job that was given up while its dead letter could not be
+// stored. No worker runs such a job again, whatever its Tries.
+const givenUpCount = 1 << 30
+
+// maxGivenUp limits the reasons that a worker keeps for such jobs, to a few megabytes.
+const maxGivenUp = 1000
+
+// givenUp has the reasons of the jobs that wait for their dead letter.
+type givenUp struct {
+	mu      sync.Mutex
+	reasons map[string]string // by Job.Key
+}
+
+// keep records a reason. At the limit it forgets any other, since a rival may have stored that letter.
+func (g *givenUp) keep(key, reason string) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.reasons == nil {
+		g.reasons = map[string]string{}
+	}
+	for other := range g.reasons {
+		if len(g.reasons) < maxGivenUp {
+			break
+		}
+		delete(g.reasons, other)
+	}
+	g.reasons[key] = reason
+}
+
+func (g *givenUp) take(key string) (reason string, ok bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	reason, ok = g.reasons[key]
+	delete(g.reasons, key)
+	return reason, ok
+}
+
+// whyNotRun returns the reason for the dead letter of a job that arrives without a try left.
+func (w *Worker) whyNotRun(job Job) string {
+	if reason, ok := w.givenUp.take(job.Key()); ok {
+		return reason
+	}
+	if job.Deliveries() > givenUpCount {
+		return "not run: it was given up earlier, while its dead letter could not be stored; that worker has logged the error"
+	}
+	const format = "not run: delivery %d exceeds Tries (%d); a crash, a lost reply or an expired prefetch also spends a try"
+	return fmt.Sprintf(format, job.Deliveries(), w.Tries)
+}
+
+// giveUp stores a job's dead letter. If that is refused, it keeps the job from running again.
+func (w *Worker) giveUp(ctx context.Context, job Job, reason string) error {
+	w.queue.Log(slog.LevelError, "giving up on a job", "id", job.ID(), "reason", reason)
+	err := w.repeat(ctx, job, func(ctx context.Context) error { return job.DeadLetter(ctx, reason) })
+	if err == nil || w.queue.Classify(err) == Lost {
+		return err
+	}
+
+	w.givenUp.keep(job.Key(), reason)
+	if job.Deliveries() < givenUpCount {
+		// The caller logs the first error.
+		_ = w.repeat(ctx, job, func(ctx context.Context) error { return job.ReleaseAs(ctx, givenUpCount) })
+	}
+	return err
+}
