@@ -30,6 +30,7 @@ func (r *router) stats() (sum Stats) {
 		sum.addCounters(c.stats())
 	}
 	sum.Producers = r.producers.stats()
+	sum.Queues = r.queues.stats()
 	sum.Engine.State = cmp.Or(sum.Engine.State, "closed")
 	return sum
 }
@@ -99,6 +100,9 @@ type Stats struct {
 	Fire      FireStats
 	Producers ProducerStats // the sum over the client's producers
 	Consumers ConsumerStats // the sum over the stream consumers that use the client directly
+	// Queues has the share of each queue of a [QueueWorker] in Consumers, by its key "SET:{QUEUE}". The first 100
+	// queues with a job have an entry each, and all later ones share the entry "other".
+	Queues    map[string]ConsumerStats
 	Replicas  ReplicaStats
 	Handshake HandshakeStats // in a cluster, set for the whole client and zero for each of its Masters
 }
@@ -122,7 +126,7 @@ func (n *node) stats() Stats {
 	s := Stats{
 		Engine: n.engine.Stats(), Pool: n.pool.Stats(), Lent: n.leases.Stats(), Cache: CacheStats(n.cache.Stats()),
 		Fire: n.fires.stats(), Producers: n.producers.stats(), Replicas: n.replicas.stats(),
-		Consumers: n.consumers.stats(),
+		Consumers: n.consumers.stats(), Queues: n.queues.stats(),
 	}
 	if n.owner == nil {
 		s.Handshake = HandshakeStats(n.dial.Handshake.Peer.Stats())

@@ -26,7 +26,7 @@ type ConsumerStats struct {
 	// reservation, so a job that overruns its TTR without a Touch shows only in Redelivered.
 	ReservationsLost uint64
 
-	Dead uint64 // jobs that a [StreamWorker] moved to its dead stream; they also count as acked or deleted
+	Dead uint64 // jobs that a worker moved to its dead stream; they also count as acked or deleted
 }
 
 // Stats returns the consumer's counters.
@@ -83,6 +83,9 @@ func (c *StreamConsumer) clientCore() *core {
 // count adds an event to the counters of the consumer and of its client.
 func (c *StreamConsumer) count(event consumerEvent) {
 	c.counters[event].Add(1)
+	if c.ofQueue != nil {
+		c.ofQueue[event].Add(1)
+	}
 	if client := c.clientCore(); client != nil {
 		client.consumers[event].Add(1)
 	}

@@ -83,7 +83,7 @@ func TestWorkerAsksForItsRightsToParkWithoutADenial(t *testing.T) {
 
 // A paused write on the shared connection would hold up the reads behind it.
 func TestAnIdleWorkerSendsNoWriteInAPause(t *testing.T) {
-	topologyTest(t)
+	skipOnCluster(t, "a pause is for one server")
 	s, c := withJobs(t, 0)
 	s.Int("ZADD", parkedJobs, fmt.Sprint(time.Now().Add(time.Hour).UnixMilli()), "1-0 0")
 	q := &workerQueue{options: parkingWorker(c, nil)}

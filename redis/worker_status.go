@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/fdengine/fullduplex/proto/resp"
@@ -12,7 +11,7 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/stream"
 )
 
-// StreamStatus describes the jobs of a [StreamWorker]'s group. With Delete, the backlog is Entries minus
+// StreamStatus describes the jobs of a [Queue], or of a [StreamWorker]'s group. In a queue or with Delete, the backlog is Entries minus
 // Scheduled, and the entries that are not pending, scheduled or overdue are unread.
 type StreamStatus struct {
 	Entries   int64 // the length of the stream; without Delete it includes finished jobs
@@ -93,11 +92,7 @@ func (w StreamWorker) Status(ctx context.Context) (StreamStatus, error) {
 
 // countDead is apart from readStatus, because a default dead stream can be in another slot.
 func (w StreamWorker) countDead(ctx context.Context) (dead int64, err error) {
-	keys := []string{w.DeadStream}
-	if w.DeadStream == "" {
-		keys = slices.Compact([]string{w.Options.Stream + ":dead", w.inStreamSlot(":dead")})
-	}
-
+	keys := w.deadStreams()
 	p := w.Client.Pipeline()
 	var lengths []*Result[int64]
 	for _, key := range keys {

@@ -155,6 +155,9 @@ func (w *Worker) park(ctx context.Context, job Job, delay time.Duration, spent i
 func (w *Worker) countParking(id string, change int) {
 	w.parking.Lock()
 	defer w.parking.Unlock()
+	if w.parking.ids == nil {
+		w.parking.ids = map[string]int{}
+	}
 	w.parking.ids[id] += change
 	if w.parking.ids[id] == 0 {
 		delete(w.parking.ids, id)

@@ -73,18 +73,24 @@ func (w *Worker) runsAlone(deliveries int) bool {
 	return w.IsLastTry(deliveries) && time.Now().Before(w.startupEnds)
 }
 
+// lastTry stands for such a try.
+type lastTry struct{ stored chan struct{} }
+
+func newLastTry() *lastTry { return &lastTry{make(chan struct{})} }
+
+func (r *runner) endAlone(t *lastTry) {
+	r.alone.CompareAndSwap(t, nil)
+	close(t.stored)
+}
+
 // Alone returns a channel that is closed once the outcome of such a try is stored, or nil if
 // redeliveries need not wait.
 func (w *Worker) Alone() <-chan struct{} {
-	select {
-	case <-w.alone:
-		w.alone = nil
-	default:
-	}
-	if w.alone == nil || !time.Now().Before(w.startupEnds) {
+	t := w.alone.Load()
+	if t == nil || !time.Now().Before(w.startupEnds) {
 		return nil
 	}
-	return w.alone
+	return t.stored
 }
 
 // Parking reports whether the parking of a job is unanswered. That job must not be claimed: a snooze

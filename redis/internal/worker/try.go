@@ -22,7 +22,8 @@ const (
 type try struct {
 	worker *Worker
 	job    Job
-	stored chan struct{} // if not nil, closed once the outcome is stored
+	alone  *lastTry // nil unless it runs alone
+	lost   bool     // its reservation was lost while it waited for its slot
 
 	returned chan struct{} // closed when a supervised handler has returned
 	result   result        // the handler's goroutine owns it until then
@@ -40,8 +41,16 @@ type result struct {
 }
 
 func (t *try) run() {
-	switch w, deliveries := t.worker, t.job.Deliveries(); {
-	case deliveries > min(w.Tries, givenUpCount):
+	w := t.worker
+	due, malformed := t.job.Due()
+	switch {
+	case t.lost:
+		t.finish(result{lost: true, reason: "it has waited too long for its slot"})
+	case malformed != nil:
+		t.finish(result{final: true, reason: "not run: " + describe(malformed)})
+	case !due.IsZero() && time.Now().Before(due):
+		t.finish(result{pause: pause{chosen: true, snooze: true, delay: time.Until(due)}, reason: "it is not due"})
+	case t.job.Deliveries() > min(w.Tries, givenUpCount):
 		t.finish(result{final: true, reason: w.whyNotRun(t.job)})
 	case w.reserving.Err() != nil:
 		t.finish(result{stopped: true, reason: ErrStopped.Error()})
@@ -125,11 +134,19 @@ func (t *try) await(ctx context.Context) result {
 // finish stores the outcome, and frees the slot.
 func (t *try) finish(r result) {
 	w := t.worker
-	w.handlers.remove(1)
+	if w.member != nil {
+		w.member.handled()
+	} else {
+		w.handlers.remove(1)
+	}
 	if r.succeeded {
 		w.complete(t)
 		return
 	}
+
 	w.store(t.job, r)
+	if w.member != nil {
+		w.member.set.noteUnsettled(w.member.name)
+	}
 	w.vacate(t)
 }

@@ -1,0 +1,132 @@
+package redis
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/fdengine/fullduplex/internal/queueset"
+	"github.com/fdengine/fullduplex/redis/internal/worker"
+)
+
+// QueueWorker runs the jobs that a producer from enqueue.NewStream adds to a set of queues. It serves all
+// queues of the set, which may come and go, on two connections to each server at most. Queues with jobs take
+// turns. It keeps running jobs reserved, retries failed ones, and gives up those that keep failing. A job
+// can run more than once, so Handle must be idempotent.
+//
+// Run requires Client, Set and Handle. The other methods need only Client and Set, so a web process can call
+// them. The worker logs to the client's Engine.Logger, and counts its jobs in the client's Stats.
+type QueueWorker struct {
+	Client *Client
+	// Set names the set of queues. All its keys begin with Set and a colon. It must have no brace.
+	Set string
+	// Handle runs one job, and must not call the job's methods Ack, Delete, Touch or Release. Returning nil
+	// completes the job. After an error or a panic it is retried after a pause. See also Backoff,
+	// [RetryAfter], [Snooze] and [ErrDoNotRetry].
+	//
+	// ctx has the values of Run's context. It is canceled after Timeout or StopTimeout, or when the job is
+	// canceled or has gone to another worker. Its cause then matches context.DeadlineExceeded, [ErrStopped] or
+	// [ErrReservationLost].
+	Handle func(ctx context.Context, j *Job) error
+
+	// Parallel is the number of jobs that run at once; default 32. A crash spends a try of at most twice as many.
+	Parallel int
+	// PerQueue is the most jobs of one queue that this worker runs at once.
+	//
+	// By default a queue takes a slot only while it holds fewer than are free. So it gets at most half of
+	// them, a second busy queue half of the rest, and a hung one starves no other. A set's only queue may take
+	// all. If it keeps them for 3 s without ending a job, new queues share one slot beyond Parallel until it
+	// ends one, unless Parallel is 1.
+	PerQueue int
+	// Tries is the number of deliveries after which a job is dead; default 20. A crash or a lost reply also
+	// spends one, so with few tries a job can be dead without a run.
+	Tries int
+	// Backoff returns the pause after a failed try, counted from 1, unless err is from [RetryAfter]. It must be
+	// quick, and safe for concurrent use. By default the pause doubles from a second up to MaxPause, or else
+	// up to the TTR, and jitter shortens it by up to half.
+	Backoff func(try int, err error) time.Duration
+	// MaxPause caps every pause, also those of Backoff, RetryAfter and Snooze; 0 = those have no cap. No job
+	// runs before its due time.
+	MaxPause time.Duration
+
+	// TTR is how long the jobs of a crashed worker wait; default 1 minute. A running job is renewed at each
+	// third of it, so it may take longer. Use one value for the whole set.
+	TTR time.Duration
+	// Timeout cancels a handler that runs for longer; 0 = none.
+	Timeout time.Duration
+	// Grace is how long a canceled handler has to return; default 500 ms. A nil within it still completes
+	// the job. After it the try has failed, another job starts, and the handler's goroutine is abandoned.
+	Grace time.Duration
+	// StopTimeout is how long handlers may continue once the worker stops; 0 = until they return. They are
+	// then canceled, and their jobs go to other workers without spending a try.
+	StopTimeout time.Duration
+}
+
+// Run runs jobs until ctx is done. It then waits for the running jobs, allows each 5 s to store its
+// outcome, and returns nil. Close the client only afterwards.
+//
+// Run logs and waits out outages. It logs the error of a single queue, and goes on with the others. It
+// returns an error for invalid options. It also stops, as if ctx were done, and returns the error for a
+// wrong password, a missing right, a closed client, or another error reply about the set itself.
+func (w QueueWorker) Run(ctx context.Context) error {
+	w.Parallel = cmp.Or(w.Parallel, 32)
+	sample := w.streamWorker(queueset.DefaultQueue).withDefaults()
+	if err := errors.Join(w.validateSet(), w.validateRun(), sample.validateRun()); err != nil {
+		return err
+	}
+
+	w.Set = strings.Clone(w.Set)
+	set := &queueSet{options: w, keys: queueset.Set(w.Set)}
+	return worker.RunSet(ctx, set, sample.runnerOptions(), w.PerQueue)
+}
+
+// streamWorker returns the worker that one queue would have by itself.
+func (w QueueWorker) streamWorker(queue string) StreamWorker {
+	stream := queueset.Set(w.Set).Stream(queue)
+	return StreamWorker{
+		Client: w.Client, Options: StreamOptions{Stream: stream, Group: queueset.Group, TTR: w.TTR}, Handle: w.Handle,
+		Parallel: w.Parallel, Tries: w.Tries, Backoff: w.Backoff, MaxPause: w.MaxPause, DeadStream: stream + queueset.Dead, Delete: true,
+		Timeout: w.Timeout, Grace: w.Grace, StopTimeout: w.StopTimeout,
+	}
+}
+
+// validateSet checks the options that all methods need.
+func (w QueueWorker) validateSet() error {
+	var faults []error
+	if w.Client.sharedCore() == nil {
+		faults = append(faults, errors.New("redis: a QueueWorker needs a Client"))
+	}
+	if err := queueset.CheckName(w.Set); err != nil {
+		faults = append(faults, fmt.Errorf("redis: Set is %.60q, it %w", w.Set, err))
+	}
+	return errors.Join(faults...)
+}
+
+func (w QueueWorker) validateRun() error {
+	var faults []error
+	if w.Handle == nil {
+		faults = append(faults, errors.New("redis: a QueueWorker needs a Handle"))
+	}
+	return errors.Join(append(faults, refuseNegative("PerQueue", w.PerQueue), refuseNegative("MaxPause", w.MaxPause))...)
+}
+
+// Payload returns a copy of the field "payload", which is the Payload of an enqueue.Job.
+func (j *Job) Payload() []byte { return []byte(j.Fields[queueset.Payload]) }
+
+// Task returns the field "task", which is the Task of an enqueue.Job.
+func (j *Job) Task() string { return j.Fields[queueset.Task] }
+
+// Headers returns a new map with the Headers of an enqueue.Job. Those are all fields but "task", "payload",
+// and the ones that begin with "fd." or "dead.".
+func (j *Job) Headers() map[string]string {
+	headers := map[string]string{}
+	for name, value := range j.Fields {
+		if !queueset.Reserved(name) {
+			headers[name] = value
+		}
+	}
+	return headers
+}
