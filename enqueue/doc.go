@@ -1,10 +1,10 @@
-// Package enqueue adds jobs to the Redis queues of Sidekiq, Celery, asynq, BullMQ and RQ, for the
-// workers of those frameworks to run. It batches concurrent calls, and stores each job at most once
+// Package enqueue adds jobs to Redis: for a [redis.QueueWorker], or for the workers of Sidekiq, Celery,
+// asynq, BullMQ and RQ. It batches concurrent calls, and stores each job at most once
 // however often a lost connection makes it resend.
 //
 // # Enqueuing
 //
-// Make a [Producer] with [NewSidekiq], [NewCelery], [NewAsynq], [NewBullMQ] or
+// Make a [Producer] with [NewStream], [NewSidekiq], [NewCelery], [NewAsynq], [NewBullMQ] or
 // [NewRQ], and share it between goroutines:
 //
 //	p, err := enqueue.NewSidekiq(c, enqueue.SidekiqOptions{Queue: "mail"})
@@ -19,9 +19,9 @@
 //
 // # Errors
 //
-// A [Job] that the framework cannot express fails unsent with a [*FieldError]. With asynq, BullMQ and
+// A [Job] that the framework cannot express fails unsent with a [*FieldError]. With NewStream, asynq, BullMQ and
 // RQ, the id of a job that the framework still holds is [ErrExists]. With the option Remember, so is any
-// id that was stored within that time, in all five frameworks. All other errors, and the limits of the
+// id that was stored within that time, in every kind of queue. All other errors, and the limits of the
 // guarantee, are those of [redis.ListProducer].
 //
 // # Limits

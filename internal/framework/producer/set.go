@@ -1,0 +1,78 @@
+package producer
+
+import (
+	"context"
+	"errors"
+
+	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/framework"
+	"github.com/fdengine/fullduplex/internal/queueset"
+	"github.com/fdengine/fullduplex/redis"
+)
+
+// This file has what only the producer for a set of queues does.
+
+// ErrBacklog is enqueue.ErrBacklog.
+var ErrBacklog = errors.New("enqueue: the queue has MaxBacklog jobs")
+
+var errBacklog error = &fdengine.CallError{Fate: fdengine.Answered, Cause: ErrBacklog}
+
+// enterSet makes sure that workers can find the queue q before s sends a job for it. An asynchronous call waits for
+// that only on a cluster, where the job could pass its registration.
+func (p *Producer) enterSet(ctx context.Context, q *framework.Queue, s sender, async bool) error {
+	if p.announcer == nil {
+		return nil
+	}
+	if p.registered.has(q.Name) {
+		p.announcer.beforeJob(q.Name)
+		return nil
+	}
+
+	ahead := async && !isCluster(p.client) && p.announcer.registerAhead(q.Name)
+	if !ahead {
+		if err := p.announcer.register(ctx, s, q.Name); err != nil {
+			return err
+		}
+	}
+	p.registered.add(q.Name)
+	return nil
+}
+
+// announce tells the workers of a job that ended with err, and returns the error for its caller. s is nil for the
+// producer's own queue. A full queue is announced too, or one that has left the set would stay full.
+func (p *Producer) announce(s *sibling, err error) error {
+	if p.announcer == nil {
+		return err
+	}
+
+	reply, replied := errors.AsType[*redis.ServerError](err)
+	full := replied && reply.Code == framework.BacklogCode
+	if full || mayBeStored(err) {
+		name := p.queue.Name
+		if s != nil {
+			name = s.queue.Name
+		}
+		p.announcer.afterJob(name)
+	}
+
+	if full {
+		return errBacklog
+	}
+	return err
+}
+
+// Cancel removes a job from the queue with that name.
+func (p *Producer) Cancel(ctx context.Context, name, id string) (bool, error) {
+	if p.queue.Set == "" {
+		return false, &framework.FieldError{Field: "Cancel", Reason: "needs a producer from NewStream"}
+	}
+	q, _, err := p.queueOf(name)
+	if err != nil {
+		return false, err
+	}
+
+	if p.options.FailFast {
+		ctx = context.WithValue(ctx, queueset.FailFast{}, true)
+	}
+	return redis.QueueWorker{Client: p.client, Set: string(q.Set)}.Queue(q.Name).Cancel(ctx, id)
+}

@@ -1,0 +1,133 @@
+package framework
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/fdengine/fullduplex/internal/queueset"
+	"github.com/fdengine/fullduplex/redis"
+)
+
+var streamFeatures = Features{Title: "a set of queues", Payload: true, Binary: true, Headers: true, OptionalTask: true}
+
+// StreamOptions are those of enqueue.StreamOptions.
+type StreamOptions struct {
+	Set, Queue string
+	MaxBacklog int
+}
+
+// BacklogCode is the code of the error reply for a queue that has MaxBacklog jobs.
+const BacklogCode = "BACKLOG"
+
+// NewStream returns a queue of the set that a redis.QueueWorker serves. Package queueset has its format.
+func NewStream(o StreamOptions) (*Queue, error) {
+	if err := queueset.CheckName(o.Set); err != nil {
+		return nil, &FieldError{"Set", err.Error()}
+	}
+	if o.MaxBacklog < 0 {
+		return nil, &FieldError{"MaxBacklog", "must be at least 0"}
+	}
+
+	source := streamUnlessHeld
+	if o.MaxBacklog > 0 {
+		source += fmt.Sprintf(streamUnlessFull, o.MaxBacklog, BacklogCode)
+	}
+	return newStream(queueset.Set(o.Set), cmp.Or(o.Queue, queueset.DefaultQueue), store{source + streamAdd, 1})
+}
+
+func newStream(set queueset.Set, name string, script store) (*Queue, error) {
+	if err := queueset.CheckName(name); err != nil {
+		return nil, &FieldError{"Queue", err.Error()}
+	}
+
+	key := set.Stream(name)
+	return &Queue{
+		Name: name, Features: streamFeatures, Key: key, Scripts: true, store: script, Set: set,
+		named:  func(name string) (*Queue, error) { return newStream(set, name, script) },
+		layout: layout{others: []Count{{"XLEN", key}}, hidden: true},
+		format: &stream{key: key, index: key + queueset.Index, dead: key + queueset.Dead},
+	}, nil
+}
+
+// The script takes the stream, the index and the dead stream. ARGV[2] is the number of its arguments, because
+// the jobs of a batch share ARGV, and it can have further words of an earlier job. The entry's fields
+// follow, with the id first.
+const (
+	streamUnlessHeld = `if mode == '1' and redis.call('HGET', KEYS[2], ARGV[4]) then
+` + queueset.Locate + ` if locate(KEYS[1], KEYS[2], KEYS[3], ARGV[4]) then return 0 end
+end
+`
+	streamUnlessFull = `if redis.call('XLEN', KEYS[1]) >= %d then return {err = '%s the queue has MaxBacklog jobs'} end
+`
+	// A job that can be neither indexed nor taken back is stored, and runs.
+	streamAdd = `local entry = redis.pcall('XADD', KEYS[1], '*', (table.unpack or unpack)(ARGV, 3, ARGV[2] + 0))
+if type(entry) == 'table' then return entry end
+local indexed = redis.pcall('HSET', KEYS[2], ARGV[4], entry)
+if type(indexed) == 'table' and redis.pcall('XDEL', KEYS[1], entry) == 1 then return indexed end`
+)
+
+// maxHeaders keeps an entry far below the fields that a dead letter can have.
+const maxHeaders = 1000
+
+// stream encodes a job as the fields of an entry.
+type stream struct{ key, index, dead string }
+
+func (s *stream) encode(m *Message) error {
+	if len(m.Headers) > maxHeaders {
+		return &FieldError{"Headers", fmt.Sprintf("must be at most %d", maxHeaders)}
+	}
+
+	m.identify("")
+	m.Keys = append(m.Keys, s.key, s.index, s.dead)
+	m.Words = append(m.Words, "", queueset.ID, m.JobID) // their number is set below
+	if m.Task != "" {
+		m.Words = append(m.Words, queueset.Task, m.Task)
+	}
+	if m.delayed() {
+		m.scratch = strconv.AppendInt(m.scratch, m.dueBy(time.Millisecond).UnixMilli(), 10)
+		m.Words = append(m.Words, queueset.Due, word(m.scratch))
+	}
+	if err := appendHeaders(m); err != nil {
+		return err
+	}
+
+	m.Words = append(m.Words, queueset.Payload, word(m.Payload))
+	m.Words[1] = strconv.Itoa(len(m.Words))
+	return nil
+}
+
+// appendHeaders sorts the names, because the server stores them only once for neighbouring entries that have
+// them in the same order.
+func appendHeaders(m *Message) error {
+	if len(m.Headers) == 0 {
+		return nil
+	}
+
+	for _, name := range slices.Sorted(maps.Keys(m.Headers)) {
+		if queueset.Reserved(name) {
+			return &FieldError{"Headers", fmt.Sprintf(`the name %.60q is reserved, as are "task", "payload" and all that begin with "fd." or "dead."`, name)}
+		}
+		m.Words = append(m.Words, name, m.Headers[name])
+	}
+	return nil
+}
+
+func (s *stream) appendArguments(dst []byte, j *Job) ([]byte, error) {
+	return append(dst, j.Payload...), nil
+}
+
+func (s *stream) decode(_ *decoder, j stored) (task string, arguments []byte, ok bool) {
+	return j.name, []byte(j.body), true
+}
+
+func (s *stream) describe(j *Job) string {
+	return fmt.Sprintf("job.Task() = %q, job.Payload() = %s", j.Task, j.Payload)
+}
+
+// findWorkers has no evidence to read: a QueueWorker serves every queue of its set, and leaves no record.
+func (s *stream) findWorkers(context.Context, *redis.Client) (workers, error) { return workers{}, nil }
