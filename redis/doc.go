@@ -55,7 +55,8 @@
 //
 // # Running jobs
 //
-// A [StreamWorker] calls a function for each entry of a stream. It keeps long jobs reserved, retries
+// A [QueueWorker] runs the jobs that package enqueue adds to a set of queues, such as one for each tenant.
+// A [StreamWorker] calls a function for each entry of one stream. Each keeps long jobs reserved, retries
 // failed ones, moves those that keep failing to a dead stream, and waits out outages. For a loop of
 // your own, use a [StreamConsumer]. [StreamWorker.Status] and [StreamWorker.Cancel] also work in a
 // process that runs no jobs.

@@ -109,6 +109,8 @@ const requeueLetters, deleteLetters letterAction = "requeue", "delete"
 // A full server checks only a script's first write, so XADD goes first. It is undone if the letter cannot be removed.
 var settleLetters = NewScript(workerPrelude + `local dead, stream, index, settled = KEYS[1], KEYS[2], KEYS[3], 0
 local action, group, name, byJob = unpack(ARGV, 1, 4)
+local asked, mayRemove = pcall(function() return redis.acl_check_cmd('XDEL', dead, '0-0') end)
+if asked and not mayRemove then return {err = 'NOPERM the user may not run XDEL on the dead stream'} end
 for i = 5, #ARGV do
 	local letter = ARGV[i]
 	if byJob == '1' then letter = string.match(redis.call('HGET', index, letter) or '', '^dead (.*)') end

@@ -9,6 +9,7 @@ import (
 	"go.opentelemetry.io/otel/propagation"
 
 	fdotel "github.com/fdengine/fullduplex/contrib/otel"
+	"github.com/fdengine/fullduplex/enqueue"
 	"github.com/fdengine/fullduplex/redis"
 )
 
@@ -59,17 +60,22 @@ func ExampleTrace_worker() {
 	}
 	defer plain.Close()
 	traced := fdotel.Trace(plain, o, otel.GetTracerProvider())
-	worker := redis.StreamWorker{Options: redis.StreamOptions{Stream: "jobs", Group: "workers"}, Delete: true}
+	p, err := enqueue.NewStream(plain, enqueue.StreamOptions{Set: "hooks"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer p.Shutdown(ctx)
 
-	fields := map[string]string{"payload": "hello"}
-	propagation.TraceContext{}.Inject(ctx, propagation.MapCarrier(fields)) // adds traceparent
-	if _, err := traced.XAdd(ctx, redis.XAddArgs{Stream: "jobs", Fields: fields}); err != nil {
+	job := enqueue.Job{Queue: "acme"}
+	job.Headers = map[string]string{}
+	propagation.TraceContext{}.Inject(ctx, propagation.MapCarrier(job.Headers))
+	if _, err := p.Enqueue(ctx, job); err != nil {
 		log.Fatal(err)
 	}
 
-	worker.Client = plain
+	worker := redis.QueueWorker{Client: plain, Set: "hooks"}
 	worker.Handle = func(ctx context.Context, job *redis.Job) error {
-		ctx = propagation.TraceContext{}.Extract(ctx, propagation.MapCarrier(job.Fields))
+		ctx = propagation.TraceContext{}.Extract(ctx, propagation.MapCarrier(job.Headers()))
 		ctx, span := otel.Tracer("worker").Start(ctx, "job")
 		defer span.End()
 		return traced.Do(ctx, redis.Incr("greetings"))

@@ -70,7 +70,7 @@ func TestRedisChecksClusterModeOnlyInListedFunctions(t *testing.T) {
 		"node_read.go forReplicas", "node_replicas.go connect", // cluster replicas have additional rules
 		"producer.go validateFor",       // in a cluster, a producer's deduplication keys must be in the slot of its queue's key
 		"producer_script.go checkSlots", // and so must the keys of its script
-		"worker_dead.go inCluster",      // and a worker's dead letters
+		"worker_dead.go isSharded",      // and a worker's dead letters
 	}
 	selects := func(e ast.Node, field string) bool {
 		s, ok := e.(*ast.SelectorExpr)
