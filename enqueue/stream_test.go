@@ -208,7 +208,7 @@ func TestAShortProgramsJobStartsSoon(t *testing.T) {
 		r.server.Text("XADD", streamOf("new"), "*", "payload", "x")
 		r.awaitEmpty("new")
 	})
-	t.Run("a quiet producer marks its queue before the job", func(t *testing.T) {
+	t.Run("a producer marks its queue before the job", func(t *testing.T) {
 		r.server.Text("ACL", "SETUSER", "mute", "on", ">p", "~*", "+@all")
 		muted := setRigOn(t, redis.Options{Addr: r.server.Addr(), Username: "mute", Password: "p"})
 		require.NoError(t, muted.enqueue(enqueue.Job{Queue: "known"}))

@@ -22,6 +22,8 @@ const (
 	announceEvery = 5 * time.Millisecond
 	// announcePause follows one that has failed.
 	announcePause = time.Second
+	// Up to maxMarked queues are marked in each period of markEvery; see beforeJob.
+	markEvery, maxMarked = 250 * time.Millisecond, 128
 	// lastAnnounceWait limits the last one of a Shutdown. If it fails, a routine check finds the jobs.
 	lastAnnounceWait = 5 * time.Second
 )
@@ -44,8 +46,10 @@ type announcer struct {
 		owed    map[string]struct{} // the queues that have got jobs since their last announcement began
 		sending []string            // those of the announcement that is under way
 		busy    bool                // the goroutine runs
-		last    time.Time           // when a queue was last registered or marked
 		proven  bool                // the server has accepted a registration
+
+		marked      map[string]bool // the queues that were registered or marked since markedSince
+		markedSince time.Time
 	}
 }
 
@@ -53,6 +57,7 @@ func newAnnouncer(c *redis.Client, set queueset.Set, failFast bool) *announcer {
 	a := &announcer{client: c, set: set, failFast: failFast}
 	a.ctx, a.cancel = context.WithCancel(context.Background())
 	a.mu.owed = map[string]struct{}{}
+	a.mu.marked = map[string]bool{}
 	return a
 }
 
@@ -85,7 +90,9 @@ func (a *announcer) register(ctx context.Context, s sender, names ...string) err
 
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.mu.last = time.Now()
+	for _, name := range names {
+		a.noteMarkedLocked(name)
+	}
 	a.mu.proven = true
 	return nil
 }
@@ -109,23 +116,29 @@ type ignored struct{}
 
 func (ignored) Complete(fdengine.Command, error) {}
 
-// beforeJob marks the queue if the producer has been quiet. A program that exits right after that job would
-// not send its announcement.
+// beforeJob marks a queue that was not marked lately. A program that exits right after the job would not send its
+// announcement. Workers check a marked queue twice, which covers the jobs that follow within markEvery.
 func (a *announcer) beforeJob(name string) {
-	if a == nil {
-		return
-	}
-
 	a.mu.Lock()
-	quiet := !a.mu.busy && time.Since(a.mu.last) > announceEvery
-	if quiet {
-		a.mu.last = time.Now()
-	}
+	due := a.noteMarkedLocked(name)
 	a.mu.Unlock()
 
-	if quiet && a.ctx.Err() == nil {
+	if due && a.ctx.Err() == nil {
 		a.mark(name)
 	}
+}
+
+// noteMarkedLocked reports whether name is new among the queues of the current period, and within their limit.
+func (a *announcer) noteMarkedLocked(name string) bool {
+	if time.Since(a.mu.markedSince) > markEvery {
+		a.mu.markedSince = time.Now()
+		clear(a.mu.marked)
+	}
+	if len(a.mu.marked) >= maxMarked || a.mu.marked[name] {
+		return false
+	}
+	a.mu.marked[name] = true
+	return true
 }
 
 // afterJob announces a queue that may have got a job, or is full.

@@ -105,7 +105,7 @@ type setWorker struct {
 		stalled []*shard
 
 		checking    map[string]bool // the queues whose check is unanswered
-		unsettled   map[string]bool // the queues in which a job was released or parked since their announcement
+		unsettled   map[string]bool // the queues that this worker has yet to announce
 		askingSince time.Time       // when the first Take without an answer began, or zero
 	}
 }
@@ -227,8 +227,8 @@ func (s *setWorker) closeMembers(members []*Member) {
 // announceEvery is the least time between two announcements of a worker.
 const announceEvery = 50 * time.Millisecond
 
-// announceUnsettled announces the queues in which jobs were released or parked, until the worker stops. The
-// check that follows finds when those jobs return.
+// announceUnsettled announces the queues that need further workers, or in which jobs were released or parked,
+// until the worker stops. The check that follows finds when those jobs return.
 func (s *setWorker) announceUnsettled() {
 	for {
 		select {

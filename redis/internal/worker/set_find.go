@@ -35,8 +35,8 @@ const (
 	dueDelay    = 500 * time.Millisecond
 	// delayInLine is added for each queue in the line, or thousands of them would crowd out the others.
 	delayInLine = time.Millisecond
-	// againDelay follows a check that has failed, or has found an announced queue empty. Its producer may
-	// have registered it, and have exited right after the job.
+	// againDelay follows a check that has failed, or has found an announced or lately busy queue empty. Its
+	// producer may have announced it before the job, and have exited right after that.
 	againDelay   = 700 * time.Millisecond
 	refusedDelay = 10 * time.Second
 	removeName   = -time.Second
@@ -99,7 +99,7 @@ func (s *setWorker) awaitProgress(woken bool) bool {
 	default:
 	}
 	s.mu.Lock()
-	full := s.freeLocked() <= 0
+	full := s.roomLocked().slots <= 0
 	s.mu.Unlock()
 
 	var passOn <-chan time.Time
@@ -150,6 +150,7 @@ func (s *setWorker) round() (more bool, err error) {
 type check struct {
 	queue           string
 	announced, tidy bool
+	probe           bool // its shard has stalled, so the round does not wait for it
 	shard           *shard
 	delay           time.Duration // of the next check
 }
@@ -163,7 +164,9 @@ func (s *setWorker) checkAll(taken Taken) map[string]time.Duration {
 		c := &check{queue: name, announced: i < len(taken.Announced), delay: againDelay}
 		needed := s.beginCheck(c)
 		delays[name] = c.delay
-		if needed {
+		if needed && c.probe {
+			s.finding.Go(func() { s.runCheck(c) })
+		} else if needed {
 			running++
 			s.finding.Go(func() {
 				s.runCheck(c)
@@ -204,6 +207,7 @@ func (s *setWorker) beginCheck(c *check) (needed bool) {
 	}
 
 	c.tidy = m == nil && (c.announced || rand.N(tidyOneIn) == 0)
+	c.probe = c.shard.stalled
 	s.mu.checking[c.queue] = true
 	c.shard.checks++
 	return true
@@ -221,6 +225,7 @@ func (s *setWorker) runCheck(c *check) {
 	defer s.mu.Unlock()
 	delete(s.mu.checking, c.queue)
 	c.shard.checks--
+	m := s.mu.members[c.queue]
 	if err == nil || refused {
 		s.answeredLocked(c.shard)
 	}
@@ -233,7 +238,7 @@ func (s *setWorker) runCheck(c *check) {
 		c.delay = s.busyDelayLocked(s.admitLocked(c, found), unreadDelay)
 	case found.hasJobs():
 		c.delay = s.busyDelayLocked(s.admitLocked(c, found), dueDelay)
-	case c.announced:
+	case c.announced || m != nil && time.Since(m.checkedAt) < againDelay:
 		c.delay = min(cmp.Or(found.Next, againDelay), againDelay)
 	case found.Missing:
 		c.delay = removeName

@@ -54,34 +54,42 @@ func (s *setWorker) capacityLocked() int {
 	return s.Parallel
 }
 
-// freeLocked returns the number of slots that turns may get. It can be negative.
-//
-// A slot is free once its handler has ended, so that the round trips of the next read and of the outcome
-// overlap. A crash spends a try of both jobs, so that does not apply to jobs with a single try.
-func (s *setWorker) freeLocked() int {
+// room is what turns may take.
+type room struct {
+	slots int // can be negative
+	// overlap is how many further jobs may wait for their outcome without a slot. A slot is free once its handler
+	// has ended, so that the round trips of the next read and of the outcome overlap. A crash spends a try of
+	// both jobs, so jobs with a single try have no overlap.
+	overlap int
+}
+
+func (s *setWorker) roomLocked() room {
 	counts := s.mu.slotCounts
 	for _, stalled := range s.mu.stalled {
 		counts.add(slotCounts{granted: -stalled.granted, storing: -stalled.storing})
 	}
 
-	overlap := s.Parallel
-	if s.Tries == 1 {
-		overlap = 0
+	overlap := -counts.storing
+	if s.Tries > 1 {
+		overlap += s.Parallel
 	}
-	return s.capacityLocked() - counts.running - counts.granted - max(counts.storing-overlap, 0)
+	return room{slots: s.capacityLocked() - counts.running - counts.granted + min(overlap, 0), overlap: max(overlap, 0)}
 }
 
 // allowanceLocked returns how many of the free slots a member may take. By default it takes one only while it
-// holds fewer than are free, so that a hung queue leaves some to the others.
-func (s *setWorker) allowanceLocked(m *Member, free int) int {
+// holds fewer than are free, so that a hung queue leaves some to the others. That also holds for its slots and
+// its outcomes together, since those can be stuck for one queue, as while its slot migrates.
+func (s *setWorker) allowanceLocked(m *Member, free room) int {
 	held := m.counts.granted + m.counts.running
 	switch {
 	case s.perQueue > 0:
-		return min(free, s.perQueue-held)
+		return min(free.slots, s.perQueue-held-max(m.counts.storing-s.perQueue, 0))
 	case s.mu.queues <= 1 && len(s.mu.members) == 1:
-		return min(free, s.Parallel-held)
+		return min(free.slots, s.Parallel-held)
 	}
-	return (free - held + 1) / 2
+
+	lead := free.slots - held + min(free.overlap-m.counts.storing, 0)
+	return lead - lead/2
 }
 
 // lineUpLocked gives a member a further turn.
@@ -105,8 +113,8 @@ func (s *setWorker) joinLineLocked(m *Member) {
 
 // assignLocked begins turns until no slot is free, or no member may take one.
 func (s *setWorker) assignLocked() {
-	free := s.freeLocked()
-	if free <= 0 || s.reserving.Err() != nil {
+	free := s.roomLocked()
+	if free.slots <= 0 || s.reserving.Err() != nil {
 		return
 	}
 
@@ -118,16 +126,16 @@ func (s *setWorker) assignLocked() {
 			return true
 		}
 
-		slots := min(s.allowanceLocked(m, free), max(free/(len(mu.line)+1), 1))
+		slots := min(s.allowanceLocked(m, free), max(free.slots/(len(mu.line)+1), 1))
 		if slots > 0 {
-			free -= slots
+			free.slots -= slots
 			s.beginTurnLocked(m, slots)
 		}
 		return slots > 0
 	}
 
 	mu.capped = slices.DeleteFunc(mu.capped, leaves)
-	for free > 0 && len(mu.line) > 0 {
+	for free.slots > 0 && len(mu.line) > 0 {
 		m := mu.line[0]
 		mu.line[0] = nil
 		mu.line = mu.line[1:]

@@ -79,7 +79,7 @@ func (s *setWorker) watch() {
 			}
 		}
 		s.assignLocked()
-		hasFree := s.freeLocked() > 0
+		hasFree := s.roomLocked().slots > 0
 		s.mu.Unlock()
 
 		if hasFree {

@@ -18,6 +18,7 @@ type Member struct {
 	shard     *shard
 	todo      turnWork
 	again     bool      // it was lined up during its turn
+	wantsHelp bool      // it has announced its present backlog
 	checkedAt time.Time // when a check last found jobs
 	lastTurn  time.Time
 	pauseEnd  time.Time // it gets no turn before this time, after a failed one
@@ -91,10 +92,18 @@ func (m *Member) takeTurn() {
 		s.joinLineLocked(m)
 	}
 	s.assignLocked()
+
+	// A backlog that this worker cannot start wakes another, which does the same. So it spreads at once.
+	heldBack := m.state == capped || m.state == waiting && len(s.mu.line) == 1
+	callsForHelp := more && heldBack && !m.wantsHelp
+	m.wantsHelp = more && (m.wantsHelp || callsForHelp)
 	s.mu.Unlock()
 
 	if unused > 0 {
 		signal(s.freed)
+	}
+	if callsForHelp {
+		s.noteUnsettled(m.name)
 	}
 }
 
@@ -130,7 +139,7 @@ func (m *Member) Wanted() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.mu.line) == 0 && !m.shard.stalled {
-		m.countLocked(slotCounts{granted: max(s.allowanceLocked(m, s.freeLocked()), 0)})
+		m.countLocked(slotCounts{granted: max(s.allowanceLocked(m, s.roomLocked()), 0)})
 	}
 	return m.counts.granted
 }

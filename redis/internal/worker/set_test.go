@@ -1,0 +1,552 @@
+package worker
+
+import (
+	"context"
+	"math"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/internal/ctxtime"
+)
+
+const moment = 50 * trip // for all round trips between an announcement and its jobs
+
+func TestEachQueueGetsItsShareOfTheSlots(t *testing.T) {
+	for name, test := range map[string]struct {
+		parallel, perQueue int
+		want               []int
+	}{
+		"half of the rest": {32, 0, []int{16, 8, 4, 2, 1, 1, 0}},
+		"an odd number":    {5, 0, []int{3, 1, 1, 0}},
+		"one slot":         {1, 0, []int{1, 0}},
+		"PerQueue":         {8, 3, []int{3, 3, 2, 0}},
+		"the largest":      {math.MaxInt, 0, []int{40, 40}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inSet(t, func(s *fakeSet) {
+				s.add(0, "idle")
+				s.run(Options{Parallel: test.parallel}, test.perQueue)
+				var got []int
+				for _, name := range names("hung", len(test.want)) {
+					s.add(40, name)
+					time.Sleep(10 * second)
+					got = append(got, s.holds(name))
+				}
+				require.Equal(t, test.want, got)
+				require.Equal(t, s.holds(""), s.pending(), "only running jobs are reserved")
+			})
+		})
+	}
+}
+
+func TestAnOnlyQueueTakesAllSlotsAndStarvesNoLaterOne(t *testing.T) {
+	for name, test := range map[string]struct{ parallel, perQueue, served int }{
+		"by default": {4, 0, 3}, "with one slot": {1, 0, 0}, "with PerQueue": {4, 4, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inSet(t, func(s *fakeSet) {
+				s.handle = func(ctx context.Context, j *fakeJob) error {
+					return takes(map[string]time.Duration{"first": 20 * second, "later": second}[j.name])(ctx, j)
+				}
+				s.add(100, "first")
+				s.run(Options{Parallel: test.parallel}, test.perQueue)
+				time.Sleep(moment)
+				require.Equal(t, test.parallel, s.holds("first"))
+
+				s.add(3, "later")
+				time.Sleep(soleWait - 2*moment)
+				require.Zero(t, s.runs("later"))
+				time.Sleep(10 * second)
+				require.Equal(t, test.served, s.runs("later"))
+				require.Equal(t, test.parallel+min(test.served, 1), with(s, func() int { return s.peak }))
+
+				time.Sleep(10 * second) // the first jobs have ended
+				s.change(func() { s.peak = 0 })
+				s.add(50, names("more", 10)...)
+				time.Sleep(time.Minute)
+				require.LessOrEqual(t, with(s, func() int { return s.peak }), test.parallel)
+			})
+		})
+	}
+}
+
+func TestQueuesOfASetTakeTurns(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.handle = takes(100 * trip)
+		s.add(1000, "large")
+		s.add(3, names("small", 300)...)
+		s.run(Options{Parallel: 8}, 0)
+		for s.runs("small") < 900 {
+			time.Sleep(10 * trip)
+		}
+		require.Less(t, s.runs("large"), 20)
+		require.Equal(t, 8, with(s, func() int { return s.peak }))
+	})
+}
+
+func TestReadsOverlapOutcomesWithinTwiceParallel(t *testing.T) {
+	for tries, want := range map[int]int{3: 8, 1: 4} {
+		inSet(t, func(s *fakeSet) {
+			s.fail("complete", fault{kind: Temporary})
+			s.add(100, names("q", 10)...)
+			s.run(Options{Parallel: 4, Tries: tries}, 0)
+			time.Sleep(stallAfter * watchEvery)
+			require.Equal(t, want, s.pending())
+
+			s.fail("complete", nil)
+			time.Sleep(5 * second)
+			require.Equal(t, 1000, s.runs(""))
+		})
+	}
+}
+
+// An outcome can fail for one queue while its server answers the others.
+func TestAQueueWhoseOutcomesAreStuckStopsNoOther(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.fail("complete stuck", fault{kind: Temporary})
+		s.fail("complete stuck2", fault{kind: Temporary})
+		s.add(1000, "stuck", "stuck2")
+		s.add(0, "other")
+		s.run(Options{Parallel: 8}, 0)
+		time.Sleep(10 * second)
+		s.add(500, "other")
+		time.Sleep(3 * second)
+		require.Equal(t, 500, s.runs("other"))
+		require.LessOrEqual(t, s.pending(), 16)
+	})
+}
+
+func TestInstantJobsShareTheirReads(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.add(3200, "only")
+		s.run(Options{Parallel: 32}, 0)
+		time.Sleep(5 * second)
+		require.Equal(t, 3200, s.runs(""))
+		require.Less(t, s.count("read"), 800)
+		require.Less(t, s.count("check"), 10)
+	})
+}
+
+func TestAnAnnouncedJobStartsAtOnce(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.run(Options{Parallel: 4}, 0)
+		for i, pause := range []time.Duration{0, trip, 3 * trip, 100 * trip, 2 * second, time.Minute} {
+			time.Sleep(pause)
+			s.add(1, "a")
+			time.Sleep(10 * trip)
+			require.Equal(t, i+1, s.runs("a"))
+		}
+	})
+}
+
+func TestThousandsOfAnnouncedQueuesNeedNoFurtherWakeup(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.add(1, names("q", 1000)...)
+		s.run(Options{Parallel: 100}, 0)
+		time.Sleep(4 * moment)
+		require.Equal(t, 1000, s.runs(""))
+	})
+}
+
+func TestAJobAfterItsAnnouncementIsFound(t *testing.T) {
+	for _, earlier := range []int{0, 1} {
+		inSet(t, func(s *fakeSet) {
+			s.run(Options{Parallel: 4}, 0)
+			s.add(earlier, "a")
+			for range 5 { // other announcements make the worker look
+				time.Sleep(100 * trip)
+				s.announce(nil)
+			}
+			s.store(1, "a")
+			time.Sleep(2 * second)
+			require.Equal(t, earlier+1, s.runs("a"))
+		})
+	}
+}
+
+func TestIdleQueuesAreCheckedAboutOnceAMinute(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.add(1, names("q", 40)...)
+		s.announce([]string{"deleted"})
+		s.run(Options{Parallel: 4}, 0)
+		time.Sleep(keepMember - second)
+		require.Zero(t, s.count("close"))
+		require.InDelta(t, 41, s.count("tidy"), 1)
+		time.Sleep(time.Minute)
+		require.Equal(t, 40, s.count("close"))
+
+		s.store(1, names("q", 40)...)
+		time.Sleep(time.Minute)
+		require.Equal(t, 80, s.runs(""))
+
+		time.Sleep(time.Minute)
+		checks, takes := s.count("check"), s.count("take")
+		tidied := s.count("tidy")
+		time.Sleep(100 * time.Minute)
+		require.InDelta(t, 40*125, s.count("check")-checks, 200)
+		require.InDelta(t, 40*125/tidyOneIn, s.count("tidy")-tidied, 200)
+		require.InDelta(t, 6000, s.count("take")-takes, 100)
+		require.NotContains(t, with(s, func() map[string]time.Time { return s.due }), "deleted")
+	})
+}
+
+func TestAMemberWithARunningJobStaysOpen(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.add(1, "hung")
+		stop := s.run(Options{Parallel: 4}, 0)
+		time.Sleep(3 * keepMember)
+		require.Zero(t, s.count("close"))
+		require.NoError(t, stop())
+		require.Equal(t, 1, s.count("close"))
+	})
+}
+
+func TestRetriesAndDueJobsOfASetReturnInTime(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		began := time.Now()
+		var ran []time.Duration
+		s.handle = func(_ context.Context, j *fakeJob) error {
+			s.change(func() { ran = append(ran, time.Since(began)) })
+			if j.name == "failing" && j.deliveries < 3 {
+				return RetryAfter(map[int]time.Duration{1: 10 * second, 2: time.Hour}[j.deliveries], nil)
+			}
+			return nil
+		}
+		s.store(7, "scheduled")
+		for _, j := range s.queues["scheduled"].unread {
+			j.due = began.Add(30 * time.Minute)
+		}
+		s.add(0, "scheduled")
+		s.add(1, "failing")
+		s.run(Options{Parallel: 4}, 0)
+		time.Sleep(2 * time.Hour)
+
+		want := slices.Concat([]time.Duration{0, 10 * second}, slices.Repeat([]time.Duration{30 * time.Minute}, 7), []time.Duration{time.Hour + 10*second})
+		require.Len(t, ran, len(want))
+		for i := range want {
+			require.InDelta(t, want[i]+second, ran[i], float64(second+10*moment), i)
+			require.GreaterOrEqual(t, ran[i], want[i])
+		}
+		require.Equal(t, 8, s.count("park"))
+		require.Equal(t, 1, s.count("wake failing"))
+	})
+}
+
+func TestAFailedAnnouncementIsRepeated(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.handle = func(ctx context.Context, j *fakeJob) error {
+			ctxtime.Sleep(ctx, 5*second)
+			return map[int]error{1: errFailed}[j.deliveries]
+		}
+		s.add(1, "a")
+		s.fail("announce", fault{kind: Temporary})
+		s.run(Options{Parallel: 4}, 0)
+		time.Sleep(10 * second)
+		require.InDelta(t, 5, s.count("announce"), 1)
+
+		s.fail("announce", nil)
+		time.Sleep(3 * second)
+		require.Equal(t, 2, s.runs("a"))
+	})
+}
+
+func TestABusyQueueIsStillCheckedForRetries(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.handle = func(ctx context.Context, j *fakeJob) error {
+			ctxtime.Sleep(ctx, 10*trip)
+			return map[int]error{0: errFailed}[j.id]
+		}
+		s.add(100_000, "a")
+		s.run(Options{Parallel: 2}, 0)
+		time.Sleep(10 * second)
+		require.Equal(t, 1, s.count("dead"))
+		require.Less(t, s.count("check"), 15)
+	})
+}
+
+func TestOnlyOneQueueClaimsALastTryAfterAStart(t *testing.T) {
+	for wait, want := range map[time.Duration]int{0: 1, 2 * time.Minute: 4} {
+		inSet(t, func(s *fakeSet) {
+			s.handle = takes(10 * second)
+			s.run(Options{Parallel: 32}, 0)
+			time.Sleep(wait)
+			s.change(func() {
+				for _, name := range names("q", 4) {
+					s.queueLocked(name).waiting = []*fakeJob{{deliveries: 2}}
+				}
+			})
+			s.announce(names("q", 4))
+			time.Sleep(second)
+			s.add(1, "new")
+			time.Sleep(5 * second)
+			require.Equal(t, [2]int{want, 1}, [2]int{s.runs("q"), s.runs("new")})
+			time.Sleep(time.Minute)
+			require.Equal(t, 4, s.runs("q"))
+		})
+	}
+}
+
+func TestOtherWorkersGetWhatAFullOneCannotStart(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.store(2, "hung")
+		s.change(func() { s.due["hung"] = time.Now() })
+		s.run(Options{Parallel: 2}, 2)
+		time.Sleep(moment)
+		s.run(Options{Parallel: 2}, 2)
+		time.Sleep(moment)
+
+		s.add(1, "a") // wakes the first worker, which has waited longest
+		time.Sleep(moment)
+		require.Equal(t, [2]int{1, 1}, [2]int{s.runs("a"), s.count("wakeup")})
+	})
+}
+
+func TestWorkersShareAQueueThatHasItsShareInEach(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		for range 10 {
+			s.run(Options{Parallel: 8}, 2)
+		}
+		time.Sleep(moment)
+		s.add(100, "hung")
+		time.Sleep(10 * moment)
+		require.Equal(t, [2]int{20, 10}, [2]int{s.holds("hung"), s.count("announce")})
+
+		time.Sleep(10 * second)
+		for i := range 10 { // each later worker finds it due
+			s.run(Options{Parallel: 8}, 2)
+			time.Sleep(3 * second)
+			require.Equal(t, 22+2*i, s.holds("hung"))
+		}
+	})
+}
+
+func TestManyQueuesAtTheirShareCauseNoSpin(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.add(2, names("hung", 3*maxTaken)...)
+		s.run(Options{Parallel: 1000}, 1)
+		time.Sleep(10 * second)
+		before := s.count("take")
+		time.Sleep(10 * second)
+		require.Less(t, s.count("take")-before, 50)
+	})
+}
+
+func TestAFrozenShardHoldsNoSlot(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.handle = takes(10 * trip)
+		s.add(20, names("dead/", 300)...)
+		s.add(20, names("live/", 300)...)
+		s.run(Options{Parallel: 16}, 0)
+		time.Sleep(second)
+		s.freeze("dead", true)
+		time.Sleep(8 * second)
+		require.Equal(t, 6000, s.runs("live/"))
+
+		checks := s.count("check")
+		s.add(1, "live/new")
+		time.Sleep(moment)
+		require.Equal(t, 1, s.runs("live/new"))
+		time.Sleep(20 * second)
+		require.Less(t, s.count("check")-checks, 400)
+
+		s.add(1000, "live/a", "live/b", "live/c", "live/d")
+		time.Sleep(moment)
+		s.freeze("dead", false)
+		time.Sleep(20 * second)
+		require.Equal(t, 6000, s.runs("dead/"))
+		require.Equal(t, 16, with(s, func() int { return s.peak }))
+		require.Zero(t, s.pending())
+	})
+}
+
+func TestAJobThatWaitsForALentSlotRunsOnlyIfStillHeld(t *testing.T) {
+	for touch, want := range map[error]int{nil: 1, fault{kind: Lost}: 0} {
+		inSet(t, func(s *fakeSet) {
+			s.handle = takes(15 * second)
+			s.fail("touch", touch)
+			s.add(1, "slow/a")
+			s.run(Options{Parallel: 1}, 0)
+			for s.count("read") == 0 {
+				time.Sleep(trip / 10)
+			}
+			s.freeze("slow", true)
+			s.add(1, "live/a")
+			time.Sleep(5 * second)
+			require.Equal(t, 1, s.holds("live/a"))
+
+			s.freeze("slow", false)
+			time.Sleep(time.Minute)
+			require.Equal(t, [2]int{want, 1}, [2]int{s.runs("slow/"), with(s, func() int { return s.peak })})
+		})
+	}
+}
+
+func TestAQueueFollowsItsSlotOffAFrozenShard(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.handle = takes(100 * trip)
+		s.add(1000, "moved/a")
+		s.add(1000, "old/a")
+		s.engines["moved"] = s.Shard("old/a")
+		s.run(Options{Parallel: 8}, 0)
+		time.Sleep(second)
+		s.change(func() { delete(s.engines, "moved") })
+		time.Sleep(3 * second)
+
+		s.freeze("old", true)
+		time.Sleep(time.Minute)
+		require.Equal(t, 1000, s.runs("moved/"))
+	})
+}
+
+func TestMembersGoOnWhileTheSetIsUnreachable(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.add(1, "a")
+		s.run(Options{Parallel: 4}, 0)
+		time.Sleep(5 * second)
+		s.freeze("set", true)
+		time.Sleep(2 * keepMember)
+		s.store(1, "a")
+		time.Sleep(2 * second)
+		require.Equal(t, 2, s.runs("a"))
+
+		s.freeze("set", false)
+		time.Sleep(5 * second)
+		checks := s.count("check")
+		time.Sleep(10 * second)
+		require.LessOrEqual(t, s.count("check")-checks, 1)
+	})
+}
+
+func TestAQueuesErrorIsLoggedAndRetried(t *testing.T) {
+	for call, test := range map[string]struct {
+		kind  Failure
+		calls int
+		log   string
+	}{
+		"check bad/a": {Permanent, 3, "ERROR cannot check a queue"},
+		"check bad/b": {Temporary, 25, "WARN cannot check a queue"},
+		"read bad/c":  {Permanent, 3, "ERROR cannot take the jobs of a queue"},
+		"read bad/d":  {Temporary, 25, "WARN cannot take the jobs of a queue"},
+	} {
+		t.Run(call, func(t *testing.T) {
+			inSet(t, func(s *fakeSet) {
+				s.fail(call, fault{kind: test.kind})
+				s.add(1, "bad/a", "bad/b", "bad/c", "bad/d", "good/a")
+				stop := s.run(Options{Parallel: 4}, 0)
+				time.Sleep(25*second - moment)
+				require.Equal(t, 4, s.runs(""))
+				require.InDelta(t, test.calls, s.count(call), float64(test.calls)/2)
+				require.Equal(t, []string{test.log}, slices.Compact(with(s, func() []string { return slices.Clone(s.logs) })))
+
+				s.fail(call, nil)
+				time.Sleep(refusedDelay + 2*second)
+				require.Equal(t, 5, s.runs(""))
+				require.NoError(t, stop())
+			})
+		})
+	}
+}
+
+func TestARefusedOutcomeStopsNoOtherQueue(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.fail("complete bad", fault{kind: Permanent})
+		s.add(1, "bad")
+		stop := s.run(Options{Parallel: 4}, 0)
+		time.Sleep(second)
+		s.add(1, "good")
+		time.Sleep(moment)
+		require.Equal(t, 1, s.runs("good"))
+		require.NoError(t, stop())
+	})
+}
+
+func TestThousandsOfFailingQueuesLogALineASecond(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.fail("check", fault{kind: Permanent})
+		s.add(1, names("q", 2000)...)
+		s.run(Options{Parallel: 4}, 0)
+		time.Sleep(second - trip)
+		require.Len(t, with(s, func() []string { return s.logs }), 1)
+	})
+}
+
+func TestOnlyAPermanentErrorOfTheSetEndsRun(t *testing.T) {
+	for _, call := range []string{"take", "schedule", "await", "claim"} {
+		inSet(t, func(s *fakeSet) {
+			s.fail(call, fault{kind: Temporary})
+			s.add(1, "a")
+			stop := s.run(Options{Parallel: 4}, 0)
+			time.Sleep(10 * second)
+			require.Less(t, s.count(call), 15, call)
+			require.Contains(t, with(s, func() []string { return s.logs }), "WARN cannot look for jobs")
+
+			s.fail(call, fault{kind: Permanent})
+			s.add(1, "a")
+			time.Sleep(10 * second)
+			require.Equal(t, fault{kind: Permanent}, stop(), call)
+		})
+	}
+}
+
+func TestARebuildRunsBesideTheRoundsAndOnlyOnce(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.store(1, "lost")
+		s.run(Options{Parallel: 4}, 0)
+		time.Sleep(time.Minute)
+		require.InDelta(t, time.Minute/claimEvery, s.count("claim"), 3)
+
+		s.change(func() { s.rebuild = true })
+		time.Sleep(claimEvery + 2*second)
+		s.change(func() { s.rebuild = true })
+		s.add(1, "known")
+		time.Sleep(3 * second)
+		require.Equal(t, [3]int{1, 0, 1}, [3]int{s.runs("known"), s.runs("lost"), s.count("rebuild")})
+
+		s.fail("rebuild", fault{kind: Permanent})
+		time.Sleep(20 * second)
+		require.Equal(t, [2]int{1, 2}, [2]int{s.runs("lost"), s.count("rebuild")})
+		require.Equal(t, []string{"ERROR cannot scan for queues that are missing from the set"}, with(s, func() []string { return s.logs }))
+	})
+}
+
+func TestAStopSpendsNoTryAndAnnouncesWhatItLeaves(t *testing.T) {
+	for wait := range 12 { // the stop meets each round trip
+		inSet(t, func(s *fakeSet) {
+			s.add(3, names("hung", 10)...)
+			stop := s.run(Options{Parallel: 4}, 0)
+			time.Sleep(time.Duration(wait) * trip / 2)
+			require.NoError(t, stop())
+			require.Zero(t, s.pending())
+			require.Empty(t, s.logs)
+
+			for name, q := range s.queues {
+				require.Equal(t, 3, len(q.unread)+len(q.waiting))
+				for _, j := range q.waiting {
+					require.Zero(t, j.deliveries)
+				}
+				if len(q.waiting) > 0 || wait > 8 {
+					require.Zero(t, s.due[name], name)
+				}
+			}
+		})
+	}
+}
+
+func TestAStopInAnOutageEnds(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.handle = takes(10 * trip)
+		s.add(100, names("q", 300)...)
+		stop := s.run(Options{Parallel: 8}, 0)
+		time.Sleep(second)
+		s.freeze("only", true)
+		s.freeze("set", true)
+		time.Sleep(5 * second)
+
+		began := time.Now()
+		require.NoError(t, stop())
+		require.LessOrEqual(t, time.Since(began), storeWait+checkWait+moment)
+	})
+}
