@@ -11,7 +11,8 @@ import (
 var growing = group([]contender{{name: producer, open: openGrowing}}, slowLink,
 	load{name: "GrowBatches, list, 50 B, 40 ms", server: "40 ms", callers: 1, batch: 200_000, size: 50},
 	load{name: "GrowBatches, list, 1 KB, 40 ms", server: "40 ms", callers: 1, batch: 50_000, size: 1000},
-	load{name: "GrowBatches, script, 40 ms", server: "40 ms", callers: 1, batch: 50_000, size: 50, scripted: true},
+	load{name: "GrowBatches, script, 40 ms", server: "40 ms", callers: 1, batch: 50_000, size: 50, script: "redis.call('RPUSH', KEYS[1], ARGV[1])"},
+	load{name: "GrowBatches, script with results, 40 ms", server: "40 ms", callers: 1, batch: 50_000, size: 50, script: pushSource},
 	load{name: "GrowBatches, stream, 40 ms", server: "40 ms", callers: 1, batch: 50_000, size: 50, stream: true},
 )
 
@@ -47,9 +48,9 @@ func growingProducer(c *redis.Client, l load) (func(ctx context.Context, done fu
 		return func(ctx context.Context, done func(error)) error {
 			return p.AddAsync(ctx, func(_ string, err error) { done(err) }, "payload", job)
 		}, err
-	case l.scripted:
+	case l.script != "":
 		keys := []string{jobsKey}
-		p, err := redis.NewScriptProducer(c, redis.NewScript(pushSource), o)
+		p, err := redis.NewScriptProducer(c, redis.NewScript(l.script), o)
 		return func(ctx context.Context, done func(error)) error {
 			return p.RunAsync(ctx, func(_ redis.Reply, err error) { done(err) }, keys, job)
 		}, err
