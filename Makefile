@@ -266,11 +266,12 @@ bulk: servers ## Benchmark jobsub against redis-cli --pipe (JOBS=, LOADS=, ROUND
 peers-frameworks: servers ## Benchmark package enqueue and jobsub against the frameworks' own clients (ARGS=)
 	@.ci/frameworks bench $(ARGS)
 
-# Prints three tables, and checks the memory over a million jobs, in about six minutes.
+# Prints four tables, and checks the memory over a million jobs, in about ten minutes. ONLY=Set prints just
+# that of a set of queues, in about four, and ONLY=Set/backlog some of its rows.
 peers-worker: export FULLDUPLEX_REQUIRE_SERVERS := 1
-peers-worker: servers ## Benchmark the stream worker against a bare loop and asynq's server (ROUNDS=)
-	cd bench/peers && $(GO) test -timeout 60m -bench StreamWorker -benchtime 1x streamworker*_test.go stats.go -args \
-	  $(if $(ROUNDS),-worker.rounds $(ROUNDS))
+peers-worker: servers ## Benchmark the workers against a bare loop and asynq (ROUNDS=, ONLY=)
+	cd bench/peers && $(GO) test -timeout 60m -bench 'StreamWorker$(ONLY)' -benchtime 1x streamworker*_test.go stats.go -args \
+	  $(if $(ROUNDS),-worker.rounds $(ROUNDS) -set.rounds $(ROUNDS))
 
 peers-jobs: ## Benchmark jobd against NATS JetStream (ARGS=)
 	@bench/queues/run $(ARGS)
