@@ -1,7 +1,9 @@
 package workers
 
 import (
+	"maps"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -206,6 +208,34 @@ func TestPrefix(t *testing.T) {
 		require.Equal(t, r.texts("KEYS", "app:*"), r.texts("KEYS", "*"))
 		r.startWorker()
 		require.Equal(t, ids, idsOf(r.awaitRuns(2)))
+	})
+}
+
+// A version without headers must still run the job.
+func TestHeaders(t *testing.T) {
+	each(t, []*framework{asynq}, func(t *testing.T, r *rig) {
+		headers := map[string]string{"traceparent": "00-ab-cd-01", "empty": "", "é": strings.Repeat("ü", 200)}
+		want := map[string]map[string]string{"now": headers, "later": headers, "only empty": {"empty": ""}, "none": nil}
+		for id, headers := range want {
+			job := r.job("record", "1")
+			job.ID, job.Headers = id, headers
+			if id == "later" {
+				job.Due = time.Now().Add(time.Hour)
+			}
+			r.enqueue(job)
+		}
+		r.awaitIn(scheduled, "later")
+		r.server.Text("ZADD", "asynq:{"+queue+"}:scheduled", "XX", "0", "later") // the hour has passed
+
+		r.startWorker()
+		runs := r.awaitRuns(len(want))
+		require.ElementsMatch(t, slices.Collect(maps.Keys(want)), idsOf(runs))
+		for _, run := range runs {
+			require.Equal(t, "1", string(run.Payload))
+			if r.atLeast("0.26") {
+				require.True(t, maps.Equal(want[run.ID], run.Headers), "%s has %q", run.ID, run.Headers)
+			}
+		}
 	})
 }
 

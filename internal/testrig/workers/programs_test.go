@@ -49,9 +49,10 @@ type view struct {
 	ID, Task, Error string
 	Args, Kwargs    json.RawMessage
 	Payload         []byte
-	ETA             string   // Celery: the task's request.eta
-	Shown           []string // RQ: the description; Celery: argsrepr and kwargsrepr
-	At              int64    // when the worker started it, in Unix milliseconds
+	Headers         map[string]string // asynq
+	ETA             string            // Celery: the task's request.eta
+	Shown           []string          // RQ: the description; Celery: argsrepr and kwargsrepr
+	At              int64             // when the worker started it, in Unix milliseconds
 }
 
 // program is a running worker or client. It is stopped when the test ends.

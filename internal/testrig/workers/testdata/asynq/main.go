@@ -38,6 +38,16 @@ type view struct {
 	Payload []byte `json:"payload"`
 	Error   string `json:"error"`
 	At      int64  `json:"at"`
+
+	Headers map[string]string `json:"headers"`
+}
+
+// headersOf returns nil for a version of asynq before 0.26, whose tasks have no headers.
+func headersOf(task any) map[string]string {
+	if t, ok := task.(interface{ Headers() map[string]string }); ok {
+		return t.Headers()
+	}
+	return nil
 }
 
 func main() {
@@ -64,7 +74,7 @@ func startWorker(server asynq.RedisConnOpt) {
 	ran := must(os.OpenFile("ran", os.O_APPEND|os.O_WRONLY, 0))
 	record := func(ctx context.Context, task *asynq.Task) error {
 		id, _ := asynq.GetTaskID(ctx)
-		return json.NewEncoder(ran).Encode(view{ID: id, Payload: task.Payload(), At: time.Now().UnixMilli()})
+		return json.NewEncoder(ran).Encode(view{ID: id, Payload: task.Payload(), Headers: headersOf(task), At: time.Now().UnixMilli()})
 	}
 	tasks := asynq.NewServeMux()
 	tasks.HandleFunc("record", record)
