@@ -24,7 +24,8 @@ var variants = map[*framework.Framework][]string{
 	framework.Sidekiq: {"activejob=true", "class_retry=true"},
 	framework.Celery:  {"key_prefix=app:", "priority=9", "priority=4&priority_sep=:"},
 	framework.BullMQ:  {"prefix=app", "priority=1", "priority=2097151"},
-	framework.RQ:      {"json=true"},
+	framework.RQ:      {"json=true", "prefix=app"},
+	framework.Stream:  {"queue=acme"},
 }
 
 // parse returns the queue "mail" with the parameters in query, and their canonical form.
@@ -78,13 +79,19 @@ func TestStoredJobsAreCountedAndReadBack(t *testing.T) {
 					add(-1-n, time.Time{})
 				}
 				require.Equal(t, earlier, sum(q.Position()))
+				mark := fmt.Sprint(earlier)
+				if f == framework.Stream {
+					last, err := c.XRevRangeN(ctx, q.Key, "+", "-", 1)
+					require.NoError(t, err)
+					mark = last[0].ID
+				}
 				var want, got []string
 				for n := range later {
 					want = append(want, add(n, time.Time{}))
 				}
 				require.Equal(t, earlier+later, sum(q.Backlog()))
 				want = append(want, add(later, time.Now().Add(time.Hour)))
-				require.NoError(t, q.ReadBack(ctx, c, earlier, func(fingerprint []byte) { got = append(got, string(fingerprint)) }))
+				require.NoError(t, q.ReadBack(ctx, c, mark, func(fingerprint []byte) { got = append(got, string(fingerprint)) }))
 				require.Equal(t, want, got)
 			})
 		}
@@ -204,7 +211,10 @@ func TestCallsOfAScriptHaveOneShape(t *testing.T) {
 					change(&job)
 					m, err := q.Encode(&job)
 					require.NoError(t, err)
-					if len(m.Keys) > 0 {
+					if f == framework.Stream { // its calls state their length
+						require.Equal(t, fmt.Sprint(len(m.Words)), m.Words[1])
+						shapes[[2]int{len(m.Keys)}] = true
+					} else if len(m.Keys) > 0 {
 						shapes[[2]int{len(m.Keys), len(m.Words)}] = true
 					}
 					m.Release()

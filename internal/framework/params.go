@@ -37,9 +37,10 @@ func (f *Framework) Parameters() (names []string) {
 	return append(append(names, f.parameters...), "remember")
 }
 
-// Parse returns the queue of f with that name and the options in p. If it fails, the queue has only
-// its name and its features. The faults of single parameters are not in the error, but in p.Err.
-func (f *Framework) Parse(queue string, p *Params) (*Queue, error) {
+// Parse returns the queue of f that the value of its Key and the options in p describe. If it fails, the queue
+// has only that value as its name, and its features. The faults of single parameters are not in the error,
+// but in p.Err.
+func (f *Framework) Parse(value string, p *Params) (*Queue, error) {
 	tries, timeout := p.number("tries", 1, math.MaxInt32), p.seconds("job_timeout")
 	for name, has := range map[string]bool{"tries": f.Tries, "job_timeout": f.Timeout} {
 		if p.given[name] && !has {
@@ -49,12 +50,12 @@ func (f *Framework) Parse(queue string, p *Params) (*Queue, error) {
 	remember := p.seconds("remember")
 	delete(p.canonical, "remember") // a resumed run may add it
 
-	q, err := f.parse(queue, p)
+	q, err := f.parse(value, p)
 	if err == nil {
 		q, err = q.Remembering(remember)
 	}
 	if err != nil {
-		return &Queue{Name: queue, Features: f.Features}, err
+		return &Queue{Name: value, Features: f.Features}, err
 	}
 	q.tries, q.timeout = cmp.Or(tries, q.tries), timeout
 	return q, nil

@@ -7,11 +7,33 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/fdengine/fullduplex/internal/queueset"
 	"github.com/fdengine/fullduplex/redis"
 )
+
+// Stream is the set of queues that a redis.QueueWorker serves. Its Key names the set.
+var Stream = &Framework{
+	Key: "set", Features: streamFeatures,
+	Usage:      "queue=NAME",
+	parameters: []string{"queue"},
+	parse: func(set string, p *Params) (*Queue, error) {
+		queue := p.text("queue")
+		if queue == queueset.DefaultQueue {
+			delete(p.canonical, "queue")
+		}
+		return NewStream(StreamOptions{Set: set, Queue: queue})
+	},
+}
+
+// LookalikeStream returns the set and the queue whose stream is named like key, if there are any.
+func LookalikeStream(key string) (set, queue string, ok bool) {
+	set, _, _ = strings.Cut(key, ":{")
+	queue, ok = queueset.Set(set).QueueOf(key)
+	return set, queue, ok && queueset.CheckName(set) == nil
+}
 
 var streamFeatures = Features{Title: "a set of queues", Payload: true, Binary: true, Headers: true, OptionalTask: true}
 
@@ -49,8 +71,8 @@ func newStream(set queueset.Set, name string, script store) (*Queue, error) {
 	return &Queue{
 		Name: name, Features: streamFeatures, Key: key, Scripts: true, store: script, Set: set,
 		named:  func(name string) (*Queue, error) { return newStream(set, name, script) },
-		layout: layout{others: []Count{{"XLEN", key}}, hidden: true},
-		format: &stream{key: key, index: key + queueset.Index, dead: key + queueset.Dead},
+		layout: layout{stream: key, parked: key + ":later:" + queueset.Group, hidden: true},
+		format: &stream{set: set, queue: name, key: key, index: key + queueset.Index, dead: key + queueset.Dead},
 	}, nil
 }
 
@@ -71,11 +93,29 @@ local indexed = redis.pcall('HSET', KEYS[2], ARGV[4], entry)
 if type(indexed) == 'table' and redis.pcall('XDEL', KEYS[1], entry) == 1 then return indexed end`
 )
 
+var announceQueue = redis.NewScript(queueset.Announce).AllowReplay()
+
+// AnnounceWaiting tells the workers of q's Set about its jobs, if it has any. It makes up for a producer that was
+// killed before its announcement. It does nothing for a framework's queue.
+func (q *Queue) AnnounceWaiting(ctx context.Context, c *redis.Client) error {
+	if q.Set == "" {
+		return nil
+	}
+	if n, err := c.XLen(ctx, q.Key); err != nil || n == 0 {
+		return err
+	}
+	return c.Do(ctx, announceQueue.Eval([]string{q.Set.Names(), q.Set.Wakeups()}, q.Name))
+}
+
 // maxHeaders keeps an entry far below the fields that a dead letter can have.
 const maxHeaders = 1000
 
 // stream encodes a job as the fields of an entry.
-type stream struct{ key, index, dead string }
+type stream struct {
+	set              queueset.Set
+	queue            string
+	key, index, dead string
+}
 
 func (s *stream) encode(m *Message) error {
 	if len(m.Headers) > maxHeaders {
@@ -129,5 +169,13 @@ func (s *stream) describe(j *Job) string {
 	return fmt.Sprintf("job.Task() = %q, job.Payload() = %s", j.Task, j.Payload)
 }
 
-// findWorkers has no evidence to read: a QueueWorker serves every queue of its set, and leaves no record.
-func (s *stream) findWorkers(context.Context, *redis.Client) (workers, error) { return workers{}, nil }
+// findWorkers looks for a positive score among the set's names. Only workers write those, and each writes
+// one as it starts, even in an empty set.
+func (s *stream) findWorkers(ctx context.Context, c *redis.Client) (workers, error) {
+	w := workers{settings: ", the set's name", caveat: " A worker serves every queue of its set."}
+	checks, err := c.ZCount(ctx, s.set.Names(), "(0", "+inf")
+	if checks > 0 {
+		w.queues = []string{s.queue}
+	}
+	return w, err
+}

@@ -56,6 +56,8 @@ func TestReleasedSubmitFlagValuesAreAccepted(t *testing.T) {
 		"redis://127.0.0.1:1?sidekiq=q&task=t&activejob=true&tries=3",
 		"redis://127.0.0.1:1?celery=q&task=t&priority=5&priority_sep=:&job_timeout=15m",
 		`redis://127.0.0.1:1?bullmq=q&task=t&priority=5&bullmq_version=6&job_options={"attempts":3}`,
+		"redis://127.0.0.1:1?rq=q&task=t&prefix=app",
+		"redis://127.0.0.1:1?set=s", "redis://127.0.0.1:1?set=s&queue=q&task=t",
 		"redis://127.0.0.1:1?protocol=2&db=1&client_name=c", "redis://127.0.0.1:1?protocol=3",
 		"redis://127.0.0.1:1?dial_timeout=1s&read_timeout=1s&write_timeout=1s&conn_max_lifetime=1h",
 		"redis://127.0.0.1:1?min_retry_backoff=1ms&max_retry_backoff=1s",

@@ -28,6 +28,26 @@ var frameworkQueues = map[string]frameworkQueue{
 	"asynq":   {"asynq:{mail}:pending", "asynq:{mail}:scheduled", "asynq:{mail}:t:", "msg"},
 	"bullmq":  {"bull:mail:wait", "bull:mail:delayed", "bull:mail:", "data"},
 	"rq":      {"rq:queue:mail", "rq:scheduled:mail", "rq:job:", "data"},
+	"set":     {"hooks:{mail}", "", "", ""},
+}
+
+// frameworkQuery returns the parameters of a target for the queue "mail".
+func frameworkQuery(name string) string {
+	if name == "set" {
+		return "set=hooks&queue=mail&task=deliver"
+	}
+	return name + "=mail&task=deliver"
+}
+
+func (q frameworkQueue) isStream() bool { return q == frameworkQueues["set"] }
+func (q frameworkQueue) keepsIDs() bool { return q.hash != "" || q.isStream() }
+
+// length returns the command that counts the jobs in list.
+func (q frameworkQueue) length() []string {
+	if q.isStream() {
+		return []string{"XLEN", q.list}
+	}
+	return []string{"LLEN", q.list}
 }
 
 // frameworkRig is a server and the target for one framework on it.
@@ -50,7 +70,7 @@ func eachFramework(t *testing.T, test func(t *testing.T, r *frameworkRig)) {
 
 func newFrameworkRig(t *testing.T, name string) *frameworkRig {
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
-	to := "redis://" + s.Addr() + "?" + name + "=mail&task=deliver"
+	to := "redis://" + s.Addr() + "?" + frameworkQuery(name)
 	if name == "celery" {
 		to += "&visibility_timeout=500000h"
 	}
@@ -66,7 +86,7 @@ func (r *frameworkRig) submit(input string, flags ...string) (s summary, errs st
 // jobs returns the text of the waiting jobs in the order in which they would run, and then of the due ones.
 func (r *frameworkRig) jobs() []string {
 	jobs := stored(r.t, r.server, r.list)
-	if r.name != "rq" {
+	if r.name != "rq" && !r.isStream() {
 		slices.Reverse(jobs)
 	}
 	due, err := r.server.Do("ZRANGE", r.due, "0", "-1")
@@ -142,8 +162,12 @@ func TestFrameworkJobsKeepTheirOrderAndAreVerified(t *testing.T) {
 		flags := []string{"--verify", "--resume", filepath.Join(t.TempDir(), "state"), file(t, input)}
 		s, errs := r.submit("", flags...)
 		require.Zero(t, s.Exit, errs)
-		require.Equal(t, map[bool]int{true: 60, false: 40}[r.due == ""], r.server.Int("LLEN", r.list))
-		r.server.Text("RPOP", r.list)
+		require.Equal(t, map[bool]int{true: 60, false: 40}[r.due == ""], r.server.Int(r.length()...))
+		if r.isStream() {
+			r.server.Text("XTRIM", r.list, "MAXLEN", "59")
+		} else {
+			r.server.Text("RPOP", r.list)
+		}
 		s, errs = r.submit("", flags...)
 		require.Equal(t, exitFailed, s.Exit, errs)
 		require.EqualValues(t, 1, s.Verify.Lost)
@@ -186,6 +210,8 @@ func TestAFieldThatAFrameworkLacksFailsItsJob(t *testing.T) {
 			lacks["timeout_ms"], lacks["id"] = "1", "7"
 		case "rq":
 			lacks["id"] = `"a:b"`
+		case "set":
+			lacks["tries"], lacks["timeout_ms"] = "2", "1"
 		}
 		for field, value := range lacks {
 			r.server.Text("FLUSHALL")
@@ -210,7 +236,7 @@ func TestAnIDThatAFrameworkHoldsIsKnown(t *testing.T) {
 		s, errs := r.submit(input, "--verify", "--keep-first")
 		require.Zero(t, s.Exit, errs)
 		require.Zero(t, s.Once)
-		require.EqualValues(t, map[bool]int{true: 1}[r.hash != ""], s.Known)
+		require.EqualValues(t, map[bool]int{true: 1}[r.keepsIDs()], s.Known)
 		require.Len(t, r.jobs(), 4-int(s.Known))
 	})
 }
@@ -231,10 +257,13 @@ func TestKilledRunsFeedAFrameworkExactlyOnce(t *testing.T) {
 			return fmt.Sprintf(`,"id":"j%d"`, line)
 		})
 		r.server.Text("SET", r.hash+"occupied", "not a hash")
+		if r.isStream() {
+			r.server.Text("HSET", r.list+":ids", "occupied", "not an entry")
+		}
 		want := slices.DeleteFunc(marks, func(mark string) bool {
 			var line int
 			_, _ = fmt.Sscanf(mark, "<%d>", &line)
-			refused := line%700 == 0 && r.hash != ""
+			refused := line%700 == 0 && r.keepsIDs()
 			return line%500 == 0 || refused
 		})
 		r.to = strings.Replace(r.to, r.server.Addr(), partcount.Expect(t, relay.WithLatency(t, r.server.Addr(), 6*time.Millisecond), 5), 1)
@@ -243,7 +272,7 @@ func TestKilledRunsFeedAFrameworkExactlyOnce(t *testing.T) {
 			// The backlog keeps the run from ending before the kill.
 			at := kill*1000 + 500
 			p := start(t, append([]string{"submit", "--quiet", "--to", r.to, "--max-backlog", fmt.Sprint(at + 500)}, flags...)...)
-			signalAndWait(t, p, syscall.SIGKILL, func() int { return r.server.Int("LLEN", r.list) }, at)
+			signalAndWait(t, p, syscall.SIGKILL, func() int { return r.server.Int(r.length()...) }, at)
 		}
 		s, errs := r.submit("", flags...)
 		require.Zero(t, s.Maybe+s.Known, errs)
@@ -355,6 +384,18 @@ func TestMistakesInFrameworkTargetsShowEarly(t *testing.T) {
 		"list=rq:queue:mail --rate -1":                        "use rq=mail&task=",
 		"list=bull:mail:wait --rate -1":                       "use bullmq=mail&task=",
 		"list=asynq:{mail}:pending --rate -1":                 "use asynq=mail&task=",
+		"stream=hooks:{a} --rate -1":                          "use set=hooks&queue=a instead",
+		"set=":                                                "set has no value",
+		"set=a{b}":                                            "set: must have no brace",
+		"set=a&queue={b}":                                     "queue: must have no brace",
+		"set=a&queue=":                                        "queue has no value",
+		"set=a&task=%20":                                      "task: must be UTF-8 text",
+		"set=a&stream=b":                                      "set and stream are both given",
+		"set=a&args=list":                                     "takes the payload whole",
+		"set=a&tries=2":                                       "tries: a set of queues has no such setting",
+		"set=a --queue b":                                     "which the target's queue= names",
+		"set=a --idempotent=false":                            "want no --idempotent=false",
+		"queue=a":                                             "for a set of queues, set, with queue",
 	} {
 		code, _, errs := jobsub(`{"payload":1}`, append([]string{"submit", "--to"}, strings.Fields("redis://"+s.Addr()+"?"+query)...)...)
 		require.Equal(t, exitFailed, code, query)
@@ -375,7 +416,8 @@ func TestFrameworksOnACluster(t *testing.T) {
 	for query, refusal := range map[string]string{
 		"sidekiq=a": "does not work on Redis Cluster", "celery=a": "does not work on Redis Cluster", "rq=a": "does not work on Redis Cluster",
 		"bullmq=a": "needs a hash tag", "bullmq=a&prefix={b}": "", "bullmq=a&prefix={b}&priority=7": "",
-		"celery=a&key_prefix={c}&priority=9": "", "asynq=a": "",
+		"celery=a&key_prefix={c}&priority=9": "", "asynq=a": "", "set=s&queue=a": "",
+		"rq=a&prefix=app": "does not work on Redis Cluster", "rq=a&prefix={r}": "",
 	} {
 		code, out, errs := jobsub("", "submit", "--to", "redis://"+nodes.Master(0).Addr()+"?task=t&"+query, "--verify", "--max-backlog", "9",
 			"--resume", filepath.Join(t.TempDir(), "state"), file(t, `{"payload":1}`))

@@ -16,7 +16,7 @@ func TestHelpNamesEachFrameworkAndItsParameters(t *testing.T) {
 	_, _, refusal := jobsub("", "submit", "--dry-run", "--to", "redis://127.0.0.1:1?unknown=q")
 	for _, f := range framework.All {
 		require.Contains(t, root, f.Key+"=")
-		require.Regexp(t, `The targets .*\b`+f.Key+"=", help)
+		require.Regexp(t, `The targets? .*\b`+f.Key+"=", help)
 		require.Regexp(t, `for the queue of a framework,.* `+f.Key+`\b`, refusal)
 
 		row := regexp.MustCompile(`(?m)^    ` + f.Title + `  .*`).FindString(help)

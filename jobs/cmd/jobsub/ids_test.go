@@ -43,7 +43,7 @@ func TestAFrameworkThatDropsAReusedIDFailsTheRun(t *testing.T) {
 		input, _ := markedJobs(2, func(int) string { return `,"id":"same"` })
 		s, errs := r.submit(input)
 		require.Equal(t, len(r.jobs()) == 1, s.Exit == exitFailed, errs)
-		require.Equal(t, r.hash != "", s.Failed == 1, errs)
+		require.Equal(t, r.keepsIDs(), s.Failed == 1, errs)
 	})
 }
 

@@ -50,7 +50,7 @@ func TestVanishedKeyFailsARunForAFramework(t *testing.T) {
 		for _, input := range []string{"nnn|n", "iii|i", "nnn|"} {
 			r.server.Text("FLUSHALL")
 			s, errs := stepped(t, []string{"--to", r.to, file(t, script(input))}, func() {
-				require.Eventually(t, func() bool { return r.server.Int("LLEN", r.list) == 3 }, testWait, testPoll)
+				require.Eventually(t, func() bool { return r.server.Int(r.length()...) == 3 }, testWait, testPoll)
 				r.server.Text("FLUSHALL")
 			})
 			require.Equal(t, exitFailed, s.Exit, errs)

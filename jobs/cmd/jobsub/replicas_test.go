@@ -19,7 +19,7 @@ func TestEveryTargetWaitsForAFrozenReplica(t *testing.T) {
 
 	lengths := map[string][]string{"list=mail": {"LLEN", "mail"}, "stream=mail": {"XLEN", "mail"}}
 	for name, queue := range frameworkQueues {
-		lengths[name+"=mail&task=deliver"] = []string{"LLEN", queue.list}
+		lengths[frameworkQuery(name)] = queue.length()
 	}
 	for query, length := range lengths {
 		for kind, job := range map[string]string{"no id": `{"payload":[%d]}`, "id": `{"id":"job-%d","payload":[%[1]d]}`} {

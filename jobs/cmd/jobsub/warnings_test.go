@@ -23,6 +23,7 @@ func (r *frameworkRig) addWorker(queue string) {
 		"asynq":   {{"ZADD", "asynq:servers", "1", queue}, {"SET", queue, "\x10\x01\x2a\x08\x0a\x04" + queue + "\x10\x01"}},
 		"bullmq":  {{"HSET", "bull:" + queue + ":meta", "opts.maxLenEvents", "10"}},
 		"rq":      {{"SADD", "rq:workers", queue}, {"SADD", "rq:workers:" + queue, queue}, {"HSET", queue, "queues", queue}},
+		"set":     {{"ZADD", map[string]string{"mail": "hooks:{hooks}:queues", "news": "news:{news}:queues"}[queue], "1", queue}},
 	}[r.name] {
 		r.server.Text(command...)
 	}
@@ -35,12 +36,12 @@ func TestAQueueWithoutWorkersGetsAWarning(t *testing.T) {
 			s, errs := r.submit(oneJob)
 			require.Zero(t, s.Exit)
 			require.Contains(t, errs, `warning: no worker is known for the queue "mail"`)
-			require.Equal(t, r.name != "bullmq", strings.Contains(errs, `Queues with workers: "news"`), errs)
+			require.Equal(t, r.name != "bullmq" && !r.isStream(), strings.Contains(errs, `Queues with workers: "news"`), errs)
 		}
 		_, errs := r.submit(oneJob, "--verify")
 		require.NotContains(t, errs, "warning")
 
-		r.server.Text("ACL", "SETUSER", "app", "on", ">secret", "~*", "+@all", "-smembers", "-zrange", "-exists", "-scard", "-info")
+		r.server.Text("ACL", "SETUSER", "app", "on", ">secret", "~*", "+@all", "-smembers", "-zrange", "-exists", "-scard", "-zcount", "-info")
 		to := r.to
 		r.to = strings.Replace(to, "://", "://app:secret@", 1)
 		s, errs := r.submit(oneJob)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/fdengine/fullduplex/internal/framework"
 	"github.com/fdengine/fullduplex/redis"
@@ -31,17 +32,28 @@ func (t *server) counts(ofQueue func(*framework.Queue) []framework.Count) []fram
 
 // sum runs counts in one round trip, and adds their replies.
 func (t *server) sum(ctx context.Context, counts []framework.Count) (int64, error) {
-	return framework.Sum(counts, func(cmd *redis.Cmd) error { return t.reader.Do(ctx, retrying{cmd}) })
+	return framework.Sum(counts, t.counter(ctx))
 }
 
-// Backlog implements submit.Target.
+// counter returns the function that sends the command of a count.
+func (t *server) counter(ctx context.Context) func(*redis.Cmd) error {
+	return func(cmd *redis.Cmd) error { return t.reader.Do(ctx, retrying{cmd}) }
+}
+
+// Backlog implements submit.Target. It leaves out parked jobs, which could hold a load up for days.
 func (t *server) Backlog(ctx context.Context) (int64, error) {
 	counts := t.counts((*framework.Queue).Backlog)
-	n, err := t.sum(ctx, counts)
+	var parked []framework.Count
+	if t.task != nil {
+		parked = t.task.Queue.Parked(time.Now())
+	}
+
+	sums, err := framework.Sums(t.counter(ctx), counts, parked)
 	if err != nil {
+		counts = append(counts, parked...)
 		return 0, fmt.Errorf("%s: %w", t.name, t.lacks(err, distinct(counts, 0)+" with the key "+distinct(counts, 1)))
 	}
-	return n, nil
+	return max(0, sums[0]-sums[1]), nil
 }
 
 // distinct lists the different words that counts have at a position.

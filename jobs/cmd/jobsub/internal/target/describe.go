@@ -13,6 +13,8 @@ func Title(spec string) string {
 	switch {
 	case err != nil:
 		return ""
+	case s.task != nil && s.task.Queue.Set != "":
+		return fmt.Sprintf("queue %q of the set %q", s.task.Queue.Name, s.task.Queue.Set)
 	case s.task != nil:
 		return fmt.Sprintf("%s queue %q", s.task.Framework.Title, s.task.Queue.Name)
 	case s.scheme == "embedded":

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/fdengine/fullduplex/internal/framework"
@@ -16,7 +15,8 @@ import (
 )
 
 // This file has what is particular to a Redis target that is the queue of a framework, such as
-// Sidekiq. Such a target is always idempotent, and its jobs with ids use the lane like all others.
+// Sidekiq, or of a set of queues. Such a target is always idempotent, and its jobs with ids use the
+// lane like all others.
 
 // frameworkKinds returns the frameworks that the parameters of s name.
 func (s *spec) frameworkKinds() (kinds []*framework.Framework) {
@@ -53,7 +53,7 @@ func (s *spec) parseFramework(kinds []*framework.Framework) (err error) {
 func (s *spec) checkFramework(o Options) error {
 	switch kind := s.task.Framework; {
 	case o.Queue != "" && o.Queue != s.task.Queue.Name:
-		return fmt.Errorf("--queue is %q, but the target is the queue %q", o.Queue, s.task.Queue.Name)
+		return fmt.Errorf("--queue is %q, but %s", o.Queue, s.task.OtherQueue())
 	case o.IDs == IDsNever && s.task.Queue.Remember > 0:
 		return errors.New("remember= needs the ids of the jobs, but --ids never ignores them: leave out one of the two")
 	case o.IDs == IDsAlways && kind.NoColonInID:
@@ -96,8 +96,8 @@ func comparesIDs(t *task.Task) bool {
 // queue of a framework fails a job that has another part.
 func TakesSchedule(specs []string) bool { return CanSchedule(specs) || frameworks(specs) == len(specs) }
 
-// Warnings returns a message for each plain list among specs that seems to belong to a framework, and
-// for each queue of a framework whose options are easily wrong.
+// Warnings returns a message for each plain list or stream among specs that seems to belong to a framework
+// or a set, and for each queue of a framework whose options are easily wrong.
 func Warnings(specs []string) (messages []string) {
 	for _, text := range specs {
 		s, _, _ := parseSpec(text)
@@ -107,6 +107,10 @@ func Warnings(specs []string) (messages []string) {
 		if kind, queue, ok := framework.Lookalike(s.key); ok && s.list {
 			messages = append(messages, fmt.Sprintf("warning: list=%s looks like a queue of %s, but list= stores each payload as it is; "+
 				"to submit jobs that its workers can run, use %s=%s&task=NAME instead", s.key, kind.Title, kind.Key, url.QueryEscape(queue)))
+		}
+		if set, queue, ok := framework.LookalikeStream(s.key); ok && s.scheme == "redis" && !s.list && s.task == nil {
+			messages = append(messages, fmt.Sprintf("warning: stream=%s looks like a queue of a set, but stream= neither gives a QueueWorker the ids of the jobs "+
+				"nor tells it that they wait; if one serves this stream, use set=%s&queue=%s instead", s.key, url.QueryEscape(set), url.QueryEscape(queue)))
 		}
 	}
 	return messages
@@ -163,11 +167,7 @@ func existed(err error) bool {
 
 // readFramework calls found with the fingerprint of each job that was added after t.mark, or is not due.
 func (t *server) readFramework(ctx context.Context, found func(id, queue, payload []byte)) error {
-	oldest, err := strconv.ParseInt(t.mark, 10, 64)
-	if err != nil {
-		return fmt.Errorf("mark %q: want a length", t.mark)
-	}
-	return t.task.Queue.ReadBack(ctx, t.reader, oldest, func(fingerprint []byte) { found(nil, nil, fingerprint) })
+	return t.task.Queue.ReadBack(ctx, t.reader, t.mark, func(fingerprint []byte) { found(nil, nil, fingerprint) })
 }
 
 // checkDry returns the error with which job would fail unsent, and previews the first job that would not.

@@ -71,7 +71,7 @@ func (s *spec) parseRedis() error {
 	list, isList, err2 := s.take("list")
 	faults := []error{err1, err2, s.parseBody()}
 	if unknown := s.unknown("stream, list, body", redisParams[:]...); unknown != nil {
-		unknown[len(unknown)-1] = fmt.Errorf("%w; for the queue of a framework, %s, with task", unknown[len(unknown)-1], text.List(framework.Keys(), "or"))
+		unknown[len(unknown)-1] = fmt.Errorf("%w; for the queue of a framework, %s, with task; for a set of queues, set, with queue", unknown[len(unknown)-1], text.List(framework.Keys(), "or"))
 		faults = append(faults, unknown...)
 	}
 	if isStream && isList {

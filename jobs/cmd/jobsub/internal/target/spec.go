@@ -28,7 +28,7 @@ type spec struct {
 	key    string // name of the stream, list or tube
 	list   bool
 	body   body
-	task   *task.Task // nil unless the target is the queue of a framework; key is then its list
+	task   *task.Task // nil unless the target is the queue of a framework; key is then its list or stream
 
 	passwordFile string
 

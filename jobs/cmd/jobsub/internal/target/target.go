@@ -159,6 +159,7 @@ func (o Options) markOf(name string) string {
 //	embedded:                                  a jobd node in this process; its jobs are temporary
 //	redis://[user:password@]host:port[/db][?stream=NAME | list=NAME]   (default: stream "jobs")
 //	redis://...?sidekiq=QUEUE&task=NAME        or celery, asynq, bullmq or rq; implies Options.Idempotent
+//	redis://...?set=SET[&queue=QUEUE]          a queue of a set, which counts as a framework's
 //	beanstalk://host:port/TUBE
 //	jobd://host:port,host:port,host:port       all nodes of a jobd cluster, see jobs.ParseURL
 //

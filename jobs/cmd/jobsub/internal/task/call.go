@@ -41,9 +41,24 @@ func (t *Task) Explain(err error) error {
 		if e.Field == "ID" {
 			reason += "; --ids never gives the jobs random ids instead"
 		}
+		if e.Field == "Queue" && t.namesQueueApart() {
+			return &FieldError{"queue", reason}
+		}
 		return &FieldError{cmp.Or(inputNames[e.Field], t.Framework.Key), reason}
 	}
 	return err
+}
+
+// namesQueueApart reports whether the queue has a parameter of its own, beside the framework's Key.
+func (t *Task) namesQueueApart() bool { return slices.Contains(t.Framework.Parameters(), "queue") }
+
+// OtherQueue returns the reason why t takes no job for another queue. It follows a "but".
+func (t *Task) OtherQueue() string {
+	reason := fmt.Sprintf("the target is the queue %q", t.Queue.Name)
+	if t.namesQueueApart() {
+		reason += "; a load fills one queue, which the target's queue= names"
+	}
+	return reason
 }
 
 // Call is an input job in the form that a producer takes. It refers to the job's payload, and to
@@ -93,7 +108,7 @@ func (t *Task) Convert(job submit.Job, withID bool) (*Call, error) {
 func (t *Task) setOptions(c *Call, job submit.Job) error {
 	switch s := job.Schedule; {
 	case job.OwnQueue && string(job.Queue) != t.Queue.Name:
-		return &FieldError{"queue", fmt.Sprintf("the job is for %.60q, but the target is the queue %q", job.Queue, t.Queue.Name)}
+		return &FieldError{"queue", fmt.Sprintf("the job is for %.60q, but %s", job.Queue, t.OtherQueue())}
 	case s == nil:
 	case s.Priority != 0:
 		return t.notForOneJob("priority", "priority")

@@ -1,5 +1,6 @@
 // Package task turns jobsub's input into calls of one task, in a queue of Sidekiq, Celery, asynq, BullMQ
-// or RQ. It knows a framework only by its features; the root module's package framework has the rest.
+// or RQ, or of a set of queues. It knows a framework only by its features; the root module's package
+// framework has the rest.
 package task
 
 import (
@@ -43,10 +44,11 @@ func Parameters(f *framework.Framework) []string {
 
 // Task is the task that a target's jobs call, and its queue. It is immutable.
 type Task struct {
-	Name      string
+	Name      string // may be empty if the framework has OptionalTask
 	Framework *framework.Framework
 	Queue     *framework.Queue
 
+	place   string // the value of the framework's Key
 	args    string
 	options string // the canonical form of the further parameters
 }
@@ -55,12 +57,11 @@ type Task struct {
 // parameter and returns its value. After a fault, the task can be named but not used.
 func Parse(f *framework.Framework, take func(name string) (value string, ok bool, err error)) (*Task, error) {
 	p := framework.NewParams(take)
-	queue := p.Take(f.Key)
-	t := &Task{Framework: f, Name: p.Take("task"), args: p.Take("args")}
-	if t.Name == "" {
+	t := &Task{Framework: f, place: p.Take(f.Key), Name: p.Take("task"), args: p.Take("args")}
+	if t.Name == "" && !f.OptionalTask {
 		p.Faultf("%s= needs task=, which is %s", f.Key, f.TaskNoun)
 	}
-	q, err := f.Parse(queue, p)
+	q, err := f.Parse(t.place, p)
 	switch allowed := argsOf(q.Features); {
 	case t.args == "" || err != nil || slices.Contains(allowed, t.args):
 	case allowed == nil:
@@ -80,7 +81,10 @@ func Parse(f *framework.Framework, take func(name string) (value string, ok bool
 
 // Query returns the canonical parameters of t.
 func (t *Task) Query() string {
-	query := t.Framework.Key + "=" + url.QueryEscape(t.Queue.Name) + "&task=" + url.QueryEscape(t.Name)
+	query := t.Framework.Key + "=" + url.QueryEscape(t.place)
+	if t.Name != "" {
+		query += "&task=" + url.QueryEscape(t.Name)
+	}
 	if t.args != argsOne {
 		query += "&args=" + t.args
 	}
