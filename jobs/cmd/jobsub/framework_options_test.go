@@ -122,3 +122,23 @@ func TestAnEmptyPausedQueueAsksForItsVersion(t *testing.T) {
 		require.Equal(t, n, r.server.Int("LLEN", "bull:mail:"+list))
 	}
 }
+
+func TestRQPrefixReplacesRQInEveryKey(t *testing.T) {
+	t.Parallel()
+	r := newFrameworkRig(t, "rq")
+	r.frameworkQueue = frameworkQueue{"app:queue:mail", "app:scheduled:mail", "app:job:", "data"}
+	r.server.Text("SADD", "app:workers", "app:worker:w")
+	r.server.Text("SADD", "app:workers:mail", "app:worker:w")
+	r.server.Text("HSET", "app:worker:w", "queues", "mail")
+	input, marks := markedJobs(3, func(line int) string { return []string{dueLater, `,"id":"a"`, ""}[line%3] })
+	flags := []string{"--resume", filepath.Join(t.TempDir(), "state"), file(t, input)}
+
+	load(t, r.to+"&prefix=app", append(flags, "--limit", "1")...)
+	code, errs := start(t, append([]string{"submit", "--to", r.to}, flags...)...).end(t)
+	require.Equal(t, exitFailed, code, "a resume must keep the prefix: %s", errs)
+	load(t, r.to+"&prefix=app", append(flags, "--verify")...)
+
+	require.Equal(t, marks, r.marks())
+	require.Equal(t, "[app:queue:mail]", r.server.Text("SMEMBERS", "app:queues"))
+	require.Equal(t, r.server.Int("DBSIZE"), r.server.Int("EVAL", "return #redis.call('KEYS', 'app:*')", "0"))
+}
