@@ -104,9 +104,10 @@ type setWorker struct {
 		shards  map[*fdengine.Engine]*shard
 		stalled []*shard
 
-		checking    map[string]bool // the queues whose check is unanswered
-		unsettled   map[string]bool // the queues that this worker has yet to announce
-		askingSince time.Time       // when the first Take without an answer began, or zero
+		checking  map[string]bool // the queues whose check is unanswered
+		unsettled map[string]bool // the queues that this worker has yet to announce
+		takenAt   time.Time       // when a Take was last answered
+		resting   bool            // find waits for a free slot, and so sends none
 	}
 }
 
@@ -174,8 +175,12 @@ func (s *setWorker) warn(err error, msg string, args ...any) {
 	s.set.Log(level, msg, append(args, "reason", err)...)
 }
 
-// unreachableAfter is how long Take may go unanswered before the worker checks its members by itself.
+// unreachableAfter is how long the worker may get no answer to a Take before it checks its members by itself.
 const unreachableAfter = 3 * time.Second
+
+// maxClosed limits the commands with which a worker leaves its unused queues, each second. An idle consumer holds
+// nothing but its name, which a routine check removes too.
+const maxClosed = 8
 
 // tendMembers closes the unused members, until the worker stops. While the set is unreachable, as on a dead
 // shard, it checks them instead, so that the queues of the other shards go on.
@@ -184,7 +189,7 @@ func (s *setWorker) tendMembers() {
 		s.mu.Lock()
 		var names []string
 		var unused []*Member
-		if since := s.mu.askingSince; !since.IsZero() && time.Since(since) > unreachableAfter {
+		if !s.mu.resting && time.Since(s.mu.takenAt) > unreachableAfter {
 			names = slices.Collect(maps.Keys(s.mu.members))
 		} else {
 			unused = s.removeUnusedLocked()
@@ -194,7 +199,7 @@ func (s *setWorker) tendMembers() {
 		for some := range slices.Chunk(names, maxTaken) {
 			s.checkAll(Taken{Due: some})
 		}
-		s.closeMembers(unused)
+		s.closeMembers(unused[:min(len(unused), maxClosed)])
 	}
 }
 

@@ -2,6 +2,7 @@ package worker
 
 import (
 	"cmp"
+	"context"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -100,38 +101,48 @@ func (s *setWorker) awaitProgress(woken bool) bool {
 	}
 	s.mu.Lock()
 	full := s.roomLocked().slots <= 0
+	s.mu.resting = full
 	s.mu.Unlock()
 
-	var passOn <-chan time.Time
-	if full && woken {
-		passOn = time.After(passOnAfter)
-	}
-	for full {
-		select {
-		case <-passOn:
-			_ = s.set.Announce(s.reserving) // otherwise the others look within a second
-		case <-s.freed:
-			full = false
-		case <-s.reserving.Done():
-			full = false
-		}
+	if full {
+		s.rest(woken)
+		s.mu.Lock()
+		s.mu.resting = false
+		s.mu.Unlock()
 	}
 	return s.reserving.Err() == nil
 }
 
+// rest waits until a slot becomes free, or the worker stops.
+func (s *setWorker) rest(woken bool) {
+	var passOn <-chan time.Time
+	if woken {
+		passOn = time.After(passOnAfter)
+	}
+
+	for {
+		select {
+		case <-passOn:
+			ctx, cancel := context.WithTimeout(s.reserving, checkWait)
+			_ = s.set.Announce(ctx) // otherwise the others look within a second
+			cancel()
+		case <-s.freed:
+			return
+		case <-s.reserving.Done():
+			return
+		}
+	}
+}
+
 // round checks the queues that are due, and lines up those with jobs. It reports whether to go on at once.
 func (s *setWorker) round() (more bool, err error) {
-	s.mu.Lock()
-	s.mu.askingSince = cmp.Or(s.mu.askingSince, time.Now())
-	s.mu.Unlock()
-
 	taken, err := s.set.Take(s.reserving, maxTaken, leaseTime)
 	if err != nil {
 		return false, err
 	}
 
 	s.mu.Lock()
-	s.mu.askingSince = time.Time{}
+	s.mu.takenAt = time.Now()
 	s.mu.queues = taken.Queues
 	s.mu.Unlock()
 

@@ -176,7 +176,7 @@ func TestIdleQueuesAreCheckedAboutOnceAMinute(t *testing.T) {
 		require.Zero(t, s.count("close"))
 		require.InDelta(t, 41, s.count("tidy"), 1)
 		time.Sleep(time.Minute)
-		require.Equal(t, 40, s.count("close"))
+		require.Equal(t, maxClosed, s.count("close"))
 
 		s.store(1, names("q", 40)...)
 		time.Sleep(time.Minute)
@@ -221,8 +221,9 @@ func TestRetriesAndDueJobsOfASetReturnInTime(t *testing.T) {
 		}
 		s.add(0, "scheduled")
 		s.add(1, "failing")
-		s.run(Options{Parallel: 4}, 0)
-		time.Sleep(2 * time.Hour)
+		stop := s.run(Options{Parallel: 4}, 0)
+		time.Sleep(61 * time.Minute)
+		require.NoError(t, stop())
 
 		want := slices.Concat([]time.Duration{0, 10 * second}, slices.Repeat([]time.Duration{30 * time.Minute}, 7), []time.Duration{time.Hour + 10*second})
 		require.Len(t, ran, len(want))
@@ -402,21 +403,36 @@ func TestAQueueFollowsItsSlotOffAFrozenShard(t *testing.T) {
 }
 
 func TestMembersGoOnWhileTheSetIsUnreachable(t *testing.T) {
-	inSet(t, func(s *fakeSet) {
-		s.add(1, "a")
-		s.run(Options{Parallel: 4}, 0)
-		time.Sleep(5 * second)
-		s.freeze("set", true)
-		time.Sleep(2 * keepMember)
-		s.store(1, "a")
-		time.Sleep(2 * second)
-		require.Equal(t, 2, s.runs("a"))
+	for wait := range 10 { // the outage meets each call of a round
+		inSet(t, func(s *fakeSet) {
+			s.add(1, "a")
+			s.run(Options{Parallel: 4}, 0)
+			time.Sleep(5 * second)
+			s.add(1, "a")
+			time.Sleep(time.Duration(wait) * trip / 2)
+			s.freeze("set", true)
+			time.Sleep(2 * keepMember)
+			s.store(1, "a")
+			time.Sleep(2 * second)
+			require.Equal(t, 3, s.runs("a"))
 
-		s.freeze("set", false)
+			s.freeze("set", false)
+			time.Sleep(5 * second)
+			checks := s.count("check")
+			time.Sleep(10 * second)
+			require.LessOrEqual(t, s.count("check")-checks, 1)
+		})
+	}
+}
+
+func TestAFullWorkerSendsNoCommandToFindJobs(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.add(10, "hung")
+		s.run(Options{Parallel: 1}, 0)
 		time.Sleep(5 * second)
-		checks := s.count("check")
-		time.Sleep(10 * second)
-		require.LessOrEqual(t, s.count("check")-checks, 1)
+		before := s.count("check") + s.count("take")
+		time.Sleep(time.Minute)
+		require.Equal(t, before, s.count("check")+s.count("take"))
 	})
 }
 

@@ -12,7 +12,7 @@ type Member struct {
 	name   string
 	stream Stream
 
-	// setWorker.mu guards these. Only its own turn changes counts.granted, and so may read that without the lock.
+	// setWorker.mu guards these.
 	state     memberState
 	counts    slotCounts
 	shard     *shard
@@ -110,7 +110,7 @@ func (m *Member) takeTurn() {
 // fill starts jobs in the turn's slots, and reports whether the queue may have more.
 func (m *Member) fill() (more bool, err error) {
 	defer m.returnLastTry()
-	for m.counts.granted > 0 && m.reserving.Err() == nil {
+	for m.slotsLeft() > 0 && m.reserving.Err() == nil {
 		job, err := m.queue.Reserve(m.set.reading)
 		if job == nil {
 			return false, err
@@ -149,6 +149,12 @@ func (m *Member) AwaitFree(ctx context.Context) int {
 	if ctx.Err() != nil {
 		return 0
 	}
+	return m.slotsLeft()
+}
+
+func (m *Member) slotsLeft() int {
+	m.set.mu.Lock()
+	defer m.set.mu.Unlock()
 	return m.counts.granted
 }
 
