@@ -121,8 +121,8 @@ model: ## Check the engine, the pool and discovery against their models, at leng
 	$(GO) test -count=1 -timeout 60m -run '^TestLedger$$' ./pool -ledger.programs=100000 -ledger.first=$(or $(FIRST),1)
 	$(GO) test -count=1 -timeout 60m -run 'AgreesWithItsReference$$' ./cluster -reference.seeds=3000 -reference.first=$(or $(FIRST),1)
 
-# Takes about 18 minutes. SEED repeats the random choices of an earlier run.
-FAULT_SUITES ?= consumers hostile lone rotation seams soak streamworker
+# Takes about 23 minutes. SEED repeats the random choices of an earlier run.
+FAULT_SUITES ?= consumers hostile lone queueset rotation seams soak streamworker
 faults: export FULLDUPLEX_REQUIRE_SERVERS := 1
 faults: servers ## Run the full fault injection and soak tests (SEED=)
 	@seed=$(or $(SEED),$$RANDOM); echo "seed $$seed"; bad=; \
