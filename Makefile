@@ -270,7 +270,8 @@ peers-frameworks: servers ## Benchmark package enqueue and jobsub against the fr
 # that of a set of queues, in about four, and ONLY=Set/backlog some of its rows.
 peers-worker: export FULLDUPLEX_REQUIRE_SERVERS := 1
 peers-worker: servers ## Benchmark the workers against a bare loop and asynq (ROUNDS=, ONLY=)
-	cd bench/peers && $(GO) test -timeout 60m -bench 'StreamWorker$(ONLY)' -benchtime 1x streamworker*_test.go stats.go -args \
+	cd bench/peers && $(GO) test -timeout 60m -bench StreamWorker -benchtime 1x streamworker*_test.go stats.go -args \
+	  $(if $(ONLY),-test.bench='StreamWorker$(ONLY)') \
 	  $(if $(ROUNDS),-worker.rounds $(ROUNDS) -set.rounds $(ROUNDS))
 
 peers-jobs: ## Benchmark jobd against NATS JetStream (ARGS=)
