@@ -12,13 +12,15 @@ const (
 	batch      = 500                    // the most rows of one queue in flight
 	patience   = 200 * time.Millisecond // how long the other queues wait for a slow one
 	retryEvery = time.Second
+	rowPause   = 5 * time.Microsecond // the pause between two reads of the table, for each row that both return
 )
 
 // Relay sends the rows of table until the table fails or ctx ends. Call it again after a pause. It keeps
 // no order. A row that cannot be sent is logged and tried again each second, and a full or slow queue
-// delays only its own rows. To get past such rows, Relay asks Unsent for more, and so reads them again.
+// delays only its own rows. To get past such rows, Relay asks Unsent for more, and so reads them again:
+// at most 200,000 a second.
 func Relay(ctx context.Context, table Table, send Send) error {
-	r := &relay{send: send, results: make(chan result), inFlight: map[string]int{}, failed: map[string]bool{}}
+	r := &relay{send: send, results: make(chan result), inFlight: map[string]int{}, sending: map[string]bool{}, failed: map[string]bool{}}
 	ctx, cancel := context.WithCancel(ctx)
 	defer r.sends.Wait()
 	defer cancel()
@@ -29,16 +31,9 @@ func Relay(ctx context.Context, table Table, send Send) error {
 			return err
 		}
 
-		queues, unmarked := r.sendable(rows), len(rows)
-		for more := true; more; more = len(queues) > 0 {
-			stored := r.sendBatches(ctx, queues)
-			if len(stored) == 0 {
-				continue
-			}
-			if err := table.MarkSent(ctx, stored); err != nil {
-				return err
-			}
-			unmarked -= len(stored)
+		unmarked, err := r.pass(ctx, table, rows)
+		if err != nil {
+			return err
 		}
 		limit = batch + 2*max(unmarked, 0)
 	}
@@ -52,6 +47,7 @@ type relay struct {
 
 	// The goroutine of Relay owns these.
 	inFlight map[string]int  // by queue
+	sending  map[string]bool // the keys of the rows in flight
 	failed   map[string]bool // the keys of the rows that wait until retryAt
 	retryAt  time.Time
 }
@@ -61,7 +57,29 @@ type result struct {
 	err error
 }
 
-// sendable groups rows by queue. It omits those that wait for a retry, or for earlier rows of their queue.
+// pass sends and marks rows until only slow queues remain, and the pause for the unmarked rows is over.
+func (r *relay) pass(ctx context.Context, table Table, rows []Row) (unmarked int, _ error) {
+	queues, read := r.sendable(rows), time.Now()
+	for unmarked = len(rows); ctx.Err() == nil; {
+		if stored := r.sendBatches(ctx, queues); len(stored) > 0 {
+			if err := table.MarkSent(ctx, stored); err != nil {
+				return 0, err
+			}
+			unmarked -= len(stored)
+		}
+		if time.Since(read) < time.Duration(unmarked)*rowPause {
+			continue
+		}
+
+		maps.DeleteFunc(queues, func(queue string, rows []Row) bool { return len(rows) == 0 || r.inFlight[queue] > 0 })
+		if len(queues) == 0 {
+			break
+		}
+	}
+	return unmarked, nil
+}
+
+// sendable groups rows by queue. It omits those that are in flight, or wait for a retry.
 func (r *relay) sendable(rows []Row) map[string][]Row {
 	if !time.Now().Before(r.retryAt) {
 		clear(r.failed)
@@ -69,20 +87,26 @@ func (r *relay) sendable(rows []Row) map[string][]Row {
 
 	queues := map[string][]Row{}
 	for _, row := range rows {
-		if r.inFlight[row.Queue] == 0 && !r.failed[row.Key] {
+		if !r.sending[row.Key] && !r.failed[row.Key] {
 			queues[row.Queue] = append(queues[row.Queue], row)
 		}
 	}
 	return queues
 }
 
-// sendBatches takes a batch from each of queues, and waits for them as long as patience allows. It then
-// removes the queues that are empty or slow. It returns the rows that were stored, also by earlier calls.
+// sendBatches takes a batch from each of queues that has none in flight, and waits for them as long as patience
+// allows. If it takes none, it waits for the end of any earlier batch. It returns the rows that were stored, also
+// by earlier calls.
 func (r *relay) sendBatches(ctx context.Context, queues map[string][]Row) (stored []Row) {
-	awaited := 0
+	awaited := map[string]bool{}
 	for queue, rows := range queues {
+		if len(rows) == 0 || r.inFlight[queue] > 0 {
+			continue
+		}
+
 		n := min(len(rows), batch)
 		for _, row := range rows[:n] { // the producer batches these calls
+			r.sending[row.Key] = true
 			r.sends.Go(func() {
 				select {
 				case r.results <- result{row, r.send(ctx, row)}:
@@ -91,31 +115,33 @@ func (r *relay) sendBatches(ctx context.Context, queues map[string][]Row) (store
 			})
 		}
 		queues[queue], r.inFlight[queue] = rows[n:], n
-		awaited += n
+		awaited[queue] = true
 	}
 
-	// With nothing to send, this is the pause before the table is read again.
 	wait, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	for wait.Err() == nil && (awaited > 0 || len(queues) == 0) {
+	for {
 		select {
 		case res := <-r.results:
-			if _, ok := queues[res.row.Queue]; ok {
-				awaited--
-			}
 			if r.settle(res) {
 				stored = append(stored, res.row)
 			}
+			if r.inFlight[res.row.Queue] > 0 {
+				continue
+			}
+			delete(awaited, res.row.Queue)
+			if len(awaited) == 0 {
+				return stored
+			}
 		case <-wait.Done():
+			return stored
 		}
 	}
-
-	maps.DeleteFunc(queues, func(queue string, rows []Row) bool { return len(rows) == 0 || r.inFlight[queue] > 0 })
-	return stored
 }
 
 // settle records the end of a send, and reports whether its row is stored.
 func (r *relay) settle(res result) bool {
+	delete(r.sending, res.row.Key)
 	r.inFlight[res.row.Queue]--
 	if r.inFlight[res.row.Queue] == 0 {
 		delete(r.inFlight, res.row.Queue)
