@@ -85,11 +85,26 @@ func TestNarrowLimitsLaterBatches(t *testing.T) {
 }
 
 func TestResultsLimitThePartsByTheirSizeAndTheLanes(t *testing.T) {
-	for _, c := range []struct{ lanes, bytesEach, want int }{{1, 4, 128}, {1, 8, 81}, {1, 256, 8}, {4, 256, 4}, {64, 8, 10}, {64, 256, 1}} {
+	for _, c := range []struct{ lanes, bytesEach, want int }{{1, 4, 128}, {1, 8, 81}, {1, 256, 8}, {64, 8, 20}, {64, 256, 2}} {
 		l := ForGrowBatches(c.lanes).NewLimit(100, time.Minute)
 		for range 4 {
 			l.Succeeded(l.Parts(), 40*ms)
 			l.Returned(1000, 1000*c.bytesEach, 1000)
+		}
+		require.Equal(t, c.want, l.Parts(), c)
+	}
+}
+
+func TestLanesThatCannotFillTheirLinkGetMoreParts(t *testing.T) {
+	for _, c := range []struct {
+		lanes, usualJobs int
+		link             time.Duration
+		want             int
+	}{{4, 100, 2 * ms, 4}, {4, 100, 40 * ms, 8}, {64, 100, 2 * ms, 1}, {64, 100, 150 * ms, 6}, {8, 1000, 40 * ms, 2}, {8, 1000, 150 * ms, 5}} {
+		l := ForGrowBatches(c.lanes).NewLimit(c.usualJobs, time.Minute)
+		for range 4 {
+			l.Succeeded(l.Parts(), c.link)
+			l.Returned(1000, 1000*256, 1000)
 		}
 		require.Equal(t, c.want, l.Parts(), c)
 	}
