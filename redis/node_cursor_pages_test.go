@@ -1,8 +1,10 @@
 package redis
 
 import (
+	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strconv"
 	"testing"
 
@@ -141,4 +143,27 @@ func TestClusterScansBesideDoAreWholeOrFail(t *testing.T) {
 		from.Text("MIGRATE", host, port, "{a}set", "0", "30000")
 	}, ErrScanInterrupted)
 	requireScans(t, connect, func() {}, nil)
+}
+
+// The error names the first command that failed, and the scan has no reply in either case.
+func TestAScanIsInterruptedBesideAFailedCommand(t *testing.T) {
+	t.Parallel()
+	s := standaloneServer(t)
+	c := connect(t, Options{Addr: s.Addr()})
+	fillForScan(t, c)
+	s.Text("SAVE")
+	cursor, _, err := pageSenders["Tx"](t, c, "0")
+	require.NoError(t, err)
+	s.Restart()
+	pollUntil(t, func() bool { return c.Do(bg, NewCmd("SCARD", "{a}set")) == nil })
+
+	for at := range 2 {
+		scan := NewCmd("SSCAN", "{a}set", cursor)
+		cmds := slices.Insert([]*Cmd{Incr("{a}set")}, at, scan)
+		failed, ok := errors.AsType[*TxError](c.Do(bg, NewTx(cmds...)))
+		require.True(t, ok)
+		require.Zero(t, failed.Index)
+		require.Equal(t, at == 0, errors.Is(failed, ErrScanInterrupted))
+		require.ErrorIs(t, scan.Err(), ErrScanInterrupted)
+	}
 }

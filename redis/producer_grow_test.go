@@ -17,6 +17,7 @@ import (
 	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/proto/resp"
+	"github.com/fdengine/fullduplex/redis/internal/batcher"
 	"github.com/fdengine/fullduplex/redis/internal/lane"
 )
 
@@ -175,4 +176,22 @@ func TestAGrownBatchThatStopsKeepsTheIDsOfItsLeadingEntries(t *testing.T) {
 			require.Equal(t, append(r.entryIDs(), "", "", "", ""), ids)
 		})
 	}
+}
+
+// Each part stores the ids of the parts before it again.
+func TestTheIDsOfAStreamLimitItsParts(t *testing.T) {
+	t.Parallel()
+	c := connect(t, Options{Addr: start(t, testserver.RedisOptions{}).Addr()})
+	p, err := NewStreamProducer(c, ProducerOptions{Key: "jobs", Lanes: 1, GrowBatches: true})
+	require.NoError(t, err)
+	defer p.Close()
+
+	limit := p.sender.limit
+	for range 4 {
+		d := delivery{parts: make([]part, limit.Parts())}
+		d.content.Jobs = len(d.parts) * limit.PartJobs
+		d.result.IDs = slices.Repeat([]string{"1799436149639-10"}, d.content.Jobs)
+		p.sender.resize(&d, batcher.Result{RoundTrip: slowRoundTrip})
+	}
+	require.Equal(t, 8, limit.Parts())
 }
