@@ -98,6 +98,7 @@ type setWorker struct {
 		members map[string]*Member
 		line    []*Member // those that wait for a turn, in order
 		capped  []*Member // those that were first in line while they had their share
+		yielded []*Member // those whose redeliveries a last try has held back; see resumeYieldedLocked
 		queues  int       // the size of the set, at the last Take
 		sole    *Member   // the member that holds all slots, or nil; see soleWait
 

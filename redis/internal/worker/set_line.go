@@ -187,6 +187,7 @@ func (m *Member) stored(jobs int) {
 	s.mu.Lock()
 	m.countLocked(slotCounts{storing: -jobs})
 	s.answeredLocked(m.shard)
+	s.resumeYieldedLocked()
 	s.assignLocked()
 	s.mu.Unlock()
 

@@ -19,6 +19,7 @@ type Member struct {
 	todo      turnWork
 	again     bool      // it was lined up during its turn
 	wantsHelp bool      // it has announced its present backlog
+	yielded   bool      // it is in setWorker.mu.yielded
 	checkedAt time.Time // when a check last found jobs
 	lastTurn  time.Time
 	pauseEnd  time.Time // it gets no turn before this time, after a failed one
@@ -28,6 +29,7 @@ type Member struct {
 	work    turnWork
 	woken   Woken    // by the last wake
 	backlog bool     // more parked jobs are due
+	yields  bool     // a last try has held back its redeliveries
 	lastTry *lastTry // the right to start a last try that runs alone, or nil
 }
 
@@ -68,6 +70,7 @@ func (m *Member) takeTurn() {
 		m.wakeParked(s.reading)
 	}
 	m.stream.BeginTurn(m.work.rescan)
+	m.yields = false
 
 	more, err := m.fill()
 	pause := reservePause
@@ -91,6 +94,11 @@ func (m *Member) takeTurn() {
 	if more || m.again {
 		s.joinLineLocked(m)
 	}
+	if m.yields && !m.yielded {
+		m.yielded = true
+		s.mu.yielded = append(s.mu.yielded, m)
+	}
+	s.resumeYieldedLocked()
 	s.assignLocked()
 
 	// A backlog that this worker cannot start wakes another, which does the same. So it spreads at once.
@@ -168,7 +176,35 @@ func (m *Member) MayClaim(deliveries int) bool {
 	if mine := newLastTry(); m.alone.CompareAndSwap(nil, mine) {
 		m.lastTry = mine
 	}
+	m.yields = m.yields || m.lastTry == nil
 	return m.lastTry != nil
+}
+
+// Alone is that of Worker. A turn does not wait for the channel, but ends, so the member gets another.
+func (m *Member) Alone() <-chan struct{} {
+	stored := m.Worker.Alone()
+	m.yields = m.yields || stored != nil
+	return stored
+}
+
+// resumeYieldedLocked lines up the next idle member that has yielded to a last try, unless one runs. The end of its
+// turn or try resumes the next. Left to their checks, they would all return together, and only one would get a job.
+func (s *setWorker) resumeYieldedLocked() {
+	for len(s.mu.yielded) > 0 && s.alone.Load() == nil {
+		m := s.mu.yielded[0]
+		s.mu.yielded[0] = nil
+		s.mu.yielded = s.mu.yielded[1:]
+		m.yielded = false
+		m.todo.rescan = true
+
+		switch open := s.mu.members[m.name] == m; {
+		case m.state == reading:
+			m.again = true
+		case m.state == idle && open:
+			s.joinLineLocked(m)
+			return
+		}
+	}
 }
 
 func (m *Member) returnLastTry() {
