@@ -240,7 +240,7 @@ func (q Queue) deleteKeys(ctx context.Context) error {
 	}
 
 	var markers []string
-	for key, err := range c.ScanIter(ctx, ScanArgs{Match: literalPattern(q.key()+queueset.Markers) + "*"}) {
+	for key, err := range c.scanOwn(ctx, q.key()+queueset.Markers, ScanArgs{Match: "*"}) {
 		if err != nil {
 			return err
 		}

@@ -3,6 +3,7 @@ package redis
 import (
 	"context"
 	"errors"
+	"iter"
 	"strings"
 	"time"
 
@@ -66,8 +67,7 @@ func (s *queueSet) Rebuild(ctx context.Context) error {
 func (s *queueSet) announceStreams(ctx context.Context) error {
 	var found []string
 	var failed error
-	args := ScanArgs{Match: literalPattern(string(s.keys)) + ":{*}", Type: "stream"}
-	for key, err := range s.options.Client.ScanIter(WithPrimary(ctx), args) {
+	for key, err := range s.options.Client.scanOwn(ctx, string(s.keys)+":{", ScanArgs{Match: "*}", Type: "stream"}) {
 		failed = err
 		if queue, ok := s.keys.QueueOf(key); ok {
 			found = append(found, queue)
@@ -78,6 +78,28 @@ func (s *queueSet) announceStreams(ctx context.Context) error {
 		return failed
 	}
 	return errors.Join(failed, announce(ctx, s.options.Client, s.keys, found...))
+}
+
+// scanOwn yields the keys that begin with start, and whose rest matches a.Match. Like start, they lack the prefix that an
+// interceptor adds. The scan stays within that prefix, so it bypasses the interceptors, which may refuse any SCAN.
+func (c *Client) scanOwn(ctx context.Context, start string, a ScanArgs) iter.Seq2[string, error] {
+	stored := start
+	if c.hooks != nil {
+		stored = c.hooks.rewriteKey(start)
+		c = c.withHooks(c.hooks.tracer, nil)
+	}
+	a.Match = literalPattern(stored) + a.Match
+
+	return func(yield func(string, error) bool) {
+		for key, err := range c.ScanIter(WithPrimary(ctx), a) {
+			if rest, ok := strings.CutPrefix(key, stored); ok {
+				key = start + rest
+			}
+			if !yield(key, err) {
+				return
+			}
+		}
+	}
 }
 
 // literalPattern returns the glob pattern that matches only its argument.
