@@ -267,6 +267,16 @@ func TestMaxPauseMakesNoJobEarly(t *testing.T) {
 	require.False(t, time.Now().Before(due))
 }
 
+func TestMaxPauseDoesNotWakeAJobBeforeItIsDue(t *testing.T) {
+	r := newSetRig(t)
+	r.worker.MaxPause = time.Minute
+	due := time.Now().Add(30 * 24 * time.Hour)
+	require.NoError(t, r.enqueue(enqueue.Job{Queue: "a", Due: due}))
+	r.run(succeed)
+	r.await(func() bool { return r.status("a").Scheduled == 1 })
+	require.Zero(t, r.server.Int("ZCOUNT", streamOf("a")+":later:workers", "-inf", fmt.Sprint(due.Add(-time.Second).UnixMilli())))
+}
+
 func TestAMalformedDueTimeMakesAJobDead(t *testing.T) {
 	r := newSetRig(t)
 	for _, due := range []string{"tomorrow", "", "NaN", "Inf", "-1", "1e18"} {

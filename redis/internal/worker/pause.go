@@ -21,6 +21,7 @@ const minRelease = 250 * time.Millisecond
 type pause struct {
 	chosen bool
 	snooze bool // the run spends no try
+	early  bool // the job is not due, so MaxPause would only have it parked again
 	delay  time.Duration
 }
 

@@ -49,7 +49,7 @@ func (t *try) run() {
 	case malformed != nil:
 		t.finish(result{final: true, reason: "not run: " + describe(malformed)})
 	case !due.IsZero() && time.Now().Before(due):
-		t.finish(result{pause: pause{chosen: true, snooze: true, delay: time.Until(due)}, reason: "it is not due"})
+		t.finish(result{pause: pause{chosen: true, snooze: true, early: true, delay: time.Until(due)}, reason: "it is not due"})
 	case t.job.Deliveries() > min(w.Tries, givenUpCount):
 		t.finish(result{final: true, reason: w.whyNotRun(t.job)})
 	case w.reserving.Err() != nil:
