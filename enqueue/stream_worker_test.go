@@ -458,7 +458,9 @@ func TestASetWorksWithTheManualsACL(t *testing.T) {
 		for _, n := range nodes {
 			denials, err := n.Do("ACL", "LOG")
 			require.NoError(t, err)
-			require.Empty(t, denials)
+			for _, denial := range denials.([]any) {
+				require.Contains(t, denial, "config|get") // every client asks Valkey 9.1.0 for its I/O threads
+			}
 		}
 	}
 	t.Run("one server", func(t *testing.T) {
