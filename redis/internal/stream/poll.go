@@ -22,6 +22,7 @@ func (c *Consumer) Poll(mayClaim func(deliveries int) bool) {
 func (c *Consumer) BeginTurn(rescan bool) {
 	c.polling.drained = false
 	if rescan {
+		c.scan.resume() // or the last redelivery would postpone the scan
 		c.polling.rescan = true
 		c.scan.due = time.Time{}
 	}

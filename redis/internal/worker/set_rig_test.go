@@ -29,18 +29,19 @@ type fakeSet struct {
 	handle func(ctx context.Context, j *fakeJob) error
 	woken  chan struct{}
 
-	mu      sync.Mutex
-	queues  map[string]*fakeQueue
-	due     map[string]time.Time // the zero time for an announced queue
-	engines map[string]*fdengine.Engine
-	frozen  map[string]bool  // the shards that answer nothing, with "set" for that of the set
-	faults  map[string]error // by the name of a call, which may be followed by a space and its queue
-	rebuild bool
-	calls   map[string]int // by the same keys as faults
-	started []string       // the queue of each run
-	running map[string]int
-	peak    int
-	logs    []string
+	mu          sync.Mutex
+	queues      map[string]*fakeQueue
+	due         map[string]time.Time // the zero time for an announced queue
+	engines     map[string]*fdengine.Engine
+	frozen      map[string]bool  // the shards that answer nothing, with "set" for that of the set
+	faults      map[string]error // by the name of a call, which may be followed by a space and its queue
+	rebuild     bool
+	slowReplies time.Duration  // the further time that the reply to a read takes
+	calls       map[string]int // by the same keys as faults
+	started     []string       // the queue of each run
+	running     map[string]int
+	peak        int
+	logs        []string
 }
 
 type fakeQueue struct {
@@ -53,6 +54,7 @@ type fakeJob struct {
 	id         int
 	deliveries int
 	parked     bool
+	stolen     bool // a rival claims it first
 	returns    time.Time
 	due        time.Time
 }
@@ -319,6 +321,7 @@ func (q *fakeStream) Reserve(ctx context.Context) (Job, error) {
 		default:
 			wanted := q.slots.Wanted()
 			err = q.call(ctx, "read", q.name, func() { q.readLocked(wanted) })
+			time.Sleep(with(q.fakeSet, func() time.Duration { return q.slowReplies }))
 		}
 		if err != nil {
 			return nil, err
@@ -347,11 +350,14 @@ func (q *fakeStream) claimLocked() {
 	queue := q.queues[q.name]
 	i := slices.IndexFunc(queue.waiting, func(j *fakeJob) bool { return !j.parked && !j.returns.After(time.Now()) })
 	q.rescan = i >= 0 && q.slots.MayClaim(queue.waiting[i].deliveries+1)
-	if q.rescan {
-		q.ahead = append(q.ahead, queue.waiting[i])
-		queue.waiting = slices.Delete(queue.waiting, i, i+1)
+	if !q.rescan {
+		return
+	}
+	if j := queue.waiting[i]; !j.stolen {
+		q.ahead = append(q.ahead, j)
 		queue.pending++
 	}
+	queue.waiting = slices.Delete(queue.waiting, i, i+1)
 }
 
 func (q *fakeStream) Wake(ctx context.Context) (woken Woken, err error) {
@@ -369,7 +375,11 @@ func (q *fakeStream) Wake(ctx context.Context) (woken Woken, err error) {
 }
 
 func (q *fakeStream) Complete(ctx context.Context, jobs ...Job) error {
-	return q.call(ctx, "complete", q.name, func() { q.queues[q.name].pending -= len(jobs) })
+	return q.call(ctx, "complete", q.name, func() {
+		for _, j := range jobs {
+			q.queues[j.(*fakeJob).name].pending--
+		}
+	})
 }
 
 func (q *fakeStream) CheckParking(context.Context) error { return nil }

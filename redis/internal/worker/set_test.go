@@ -566,3 +566,145 @@ func TestAStopInAnOutageEnds(t *testing.T) {
 		require.LessOrEqual(t, time.Since(began), storeWait+checkWait+moment)
 	})
 }
+
+func TestAStalledShardGetsAProbeEachSecondAndRecovers(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.fail("check", fault{kind: Temporary})
+		s.freeze("dead", true)
+		s.add(1, names("dead/", 2*maxTaken)...)
+		s.run(Options{Parallel: 4}, 0)
+		time.Sleep(5 * second)
+		s.freeze("dead", false) // the checks that have waited fail
+		time.Sleep(second)
+
+		checks := s.count("check")
+		time.Sleep(20 * second)
+		require.InDelta(t, 15, s.count("check")-checks, 6)
+
+		s.fail("check", nil)
+		time.Sleep(5 * second)
+		require.Equal(t, 2*maxTaken, s.runs(""))
+	})
+}
+
+func TestAQueueHasOneUnansweredCheck(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.engines["stuck"] = s.Shard("live/a")
+		s.freeze("stuck", true)
+		s.add(1, "stuck/a")
+		s.run(Options{Parallel: 4}, 0)
+		for i := range 20 {
+			s.add(1, "live/a")
+			time.Sleep(3 * second)
+			require.Equal(t, i+1, s.runs("live/"))
+		}
+		require.Equal(t, 1, s.count("check stuck/a"))
+	})
+}
+
+// A worker that has rested, with all slots taken, must notice a later outage of the set.
+func TestMembersGoOnAfterARest(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.handle = takes(second)
+		s.add(3, "a")
+		s.run(Options{Parallel: 1}, 0)
+		time.Sleep(10 * second)
+		s.freeze("set", true)
+		s.store(1, "a")
+		time.Sleep(10 * second)
+		require.Equal(t, 4, s.runs("a"))
+	})
+}
+
+func TestAJobThatArrivesDuringAnEmptyReadStartsAtOnce(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.add(1, "slow/a")
+		s.run(Options{Parallel: 4}, 0)
+		time.Sleep(moment)
+		s.change(func() { s.slowReplies = 20 * trip })
+		s.add(0, "slow/a")
+		time.Sleep(10 * trip) // the read has found nothing, and its reply is under way
+		s.add(1, "slow/a")
+		time.Sleep(2 * moment)
+		require.Equal(t, 2, s.runs(""))
+	})
+}
+
+func TestAFullWorkerCallsForHelpOnceForEachBacklog(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.handle = takes(100 * trip)
+		s.run(Options{Parallel: 4}, 0)
+		for backlogs := range 3 {
+			s.add(1, "a")
+			time.Sleep(5 * second)
+			require.Equal(t, backlogs, s.count("announce"))
+			s.add(100, "a")
+			time.Sleep(5 * second)
+			require.Equal(t, backlogs+1, s.count("announce"))
+		}
+
+		s.add(2, names("q", 100)...)
+		time.Sleep(10 * second)
+		require.Less(t, s.count("announce"), 3+10, "a long line calls for no help")
+	})
+}
+
+func TestAQueueAtItsShareStaysDueForOthers(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.add(100, "hung")
+		s.run(Options{Parallel: 8}, 2)
+		time.Sleep(5 * second)
+		stayed := 0
+		for range 100 {
+			time.Sleep(37 * trip)
+			if with(s, func() bool { return !s.due["hung"].After(time.Now()) }) {
+				stayed++
+			}
+		}
+		require.Greater(t, stayed, 95)
+	})
+}
+
+func TestAFailedWakeIsLoggedAndRepeated(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.fail("wake", fault{kind: Temporary})
+		s.queueLocked("a").waiting = []*fakeJob{{parked: true}}
+		s.add(0, "a")
+		s.run(Options{Parallel: 4}, 0)
+		time.Sleep(5 * second)
+		require.Contains(t, with(s, func() []string { return s.logs }), "WARN cannot wake parked jobs")
+
+		s.fail("wake", nil)
+		time.Sleep(2 * second)
+		require.Equal(t, 1, s.runs("a"))
+	})
+}
+
+func TestRetriesOfSeveralQueuesAreClaimedTogether(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.handle = takes(10 * second)
+		for _, name := range names("q", 4) {
+			s.queueLocked(name).waiting = []*fakeJob{{deliveries: 1}}
+		}
+		s.add(0, names("q", 4)...)
+		s.run(Options{Parallel: 32}, 0)
+		time.Sleep(moment)
+		require.Equal(t, 4, s.runs("q"))
+	})
+}
+
+func TestAnUnusedRightToALastTryIsReturned(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.queueLocked("a").waiting = []*fakeJob{{deliveries: 2, stolen: true}}
+		s.add(1, "a")
+		s.run(Options{Parallel: 4}, 0)
+		time.Sleep(second)
+
+		for i, name := range []string{"b", "a"} {
+			s.change(func() { s.queueLocked(name).waiting = []*fakeJob{{deliveries: 2}} })
+			s.add(0, name)
+			time.Sleep(3 * second)
+			require.Equal(t, 2+i, s.runs(""))
+		}
+	})
+}
