@@ -364,7 +364,7 @@ func TestAFrozenShardHoldsNoSlot(t *testing.T) {
 }
 
 func TestAJobThatWaitsForALentSlotRunsOnlyIfStillHeld(t *testing.T) {
-	for touch, want := range map[error]int{nil: 1, fault{kind: Lost}: 0} {
+	for touch, want := range map[error]int{nil: 1, fault{kind: Temporary}: 1, fault{kind: Lost}: 0} {
 		inSet(t, func(s *fakeSet) {
 			s.handle = takes(15 * second)
 			s.fail("touch", touch)
@@ -706,5 +706,71 @@ func TestAnUnusedRightToALastTryIsReturned(t *testing.T) {
 			time.Sleep(3 * second)
 			require.Equal(t, 2+i, s.runs(""))
 		}
+	})
+}
+
+func TestAMemberStaysOpenWhileItWaitsInLine(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.handle = takes(2 * keepMember)
+		s.add(2, "a", "b", "c")
+		s.run(Options{Parallel: 1}, 0)
+		time.Sleep(5 * keepMember)
+		require.Equal(t, [2]int{3, 0}, [2]int{s.runs(""), s.count("close")})
+	})
+}
+
+func TestQueuesThatAreDueTogetherAreCheckedAtOnce(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.store(1, names("q", 5*maxTaken)...)
+		for name := range s.queues {
+			s.due[name] = time.Now()
+		}
+		s.run(Options{Parallel: 100}, 0)
+		time.Sleep(4 * moment)
+		require.Equal(t, 5*maxTaken, s.runs(""))
+	})
+}
+
+// A refusal is an answer, so denied queues do not make their server look stalled.
+func TestRefusedChecksStallNoShard(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.fail("check bad", fault{kind: Permanent})
+		s.freeze("only", true)
+		s.add(1, "bad")
+		s.run(Options{Parallel: 4}, 0)
+		time.Sleep(5 * second)
+		s.freeze("only", false)
+		time.Sleep(moment)
+
+		s.add(1, names("q", 10)...)
+		time.Sleep(moment)
+		require.Equal(t, 10, s.runs(""))
+	})
+}
+
+func TestAQueueThatHasLeftAStalledShardGoesOn(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.engines["moved"] = s.Shard("old/a")
+		s.add(1, "moved/a")
+		s.run(Options{Parallel: 4}, 0)
+		time.Sleep(2 * second)
+		s.freeze("old", true)
+		s.add(1, "old/a")
+		time.Sleep(5 * second)
+
+		s.change(func() { delete(s.engines, "moved") })
+		s.add(1, "moved/a")
+		time.Sleep(moment)
+		require.Equal(t, 2, s.runs("moved/"))
+	})
+}
+
+func TestTheNextReadDoesNotWaitForAnOutcome(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.fail("complete", fault{kind: Temporary})
+		s.add(2, "a")
+		s.run(Options{Parallel: 1}, 0)
+		time.Sleep(moment)
+		require.Equal(t, 2, s.runs("a"))
 	})
 }
