@@ -86,3 +86,21 @@ func TestAStateKeepsItsTextOfAQuotedCRLF(t *testing.T) {
 		require.Equal(t, `{"id":"2","note":"`+want+`"}`, r.Text("LINDEX", "jobs", "-1"))
 	}
 }
+
+// The evidence that the earlier run had --encoding may stand below the excused row, or in the header.
+func TestAnExcusedRowStaysOutIfItIsTheFirstToNeedTheEncoding(t *testing.T) {
+	t.Parallel()
+	r := newListRig(t)
+	for _, table := range []string{"name,n\nGesamtbetr\xe4ge,7\nZo\xeb,2\n", "n\xe4me,n\nGesamtbetr\xe4ge,7\nbob,2\n"} {
+		r.Text("FLUSHALL")
+		state := namedFile(t, "state", "")
+		args := r.args("--encoding", "windows-1252", "--resume", state, namedFile(t, "t.csv", table))
+		code, _, errs := jobsub("", append(args, "--skip-corrupt", "--max-line", "10")...)
+		require.Zero(t, code, errs)
+
+		dropVersion(t, state)
+		code, _, errs = jobsub("", args...)
+		require.Zero(t, code, errs)
+		require.Equal(t, 1, jobCount(r.Redis), "%q", table)
+	}
+}

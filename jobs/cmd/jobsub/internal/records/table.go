@@ -79,6 +79,7 @@ type table struct {
 	numbers   []number // the cells of the current row
 	kinds     []kind   // of each column in the rows of data so far
 	dataRows  int64
+	used1252  bool // the header needs Windows1252, and so does every row
 }
 
 // NewTable returns a Reader that converts each row to JSON, by default an object of strings keyed by
@@ -125,6 +126,7 @@ func (t *table) readHeader() error {
 		return err
 	}
 	t.top.confirmed = t.o.confirms(sampleRow{values: trimmed(t.fields)})
+	t.used1252 = !t.isUTF8()
 	if err := t.decode(); err != nil {
 		return err
 	}
@@ -240,7 +242,7 @@ func (t *table) nextRecord(r *Record) error {
 		}
 		r.Number, r.Sum = t.line, t.sum
 		r.Size, r.Used = t.size, 0
-		if t.o.Windows1252 && !t.isUTF8() {
+		if t.o.Windows1252 && (t.used1252 || !t.isUTF8()) {
 			r.Used = Encoding
 		}
 		r.Err = t.decode()

@@ -41,7 +41,8 @@ func (d *diary) runLanded(in string, f submit.Target, o submit.Options, landed s
 	d.t.Helper()
 	j, err := state.Open(d.path)
 	require.NoError(d.t, err)
-	require.NoError(d.t, submit.Options{}.CheckInput(strings.NewReader(in), j.Past()))
+	_, err = submit.Options{}.CheckInput(strings.NewReader(in), j.Past())
+	require.NoError(d.t, err)
 	require.NoError(d.t, j.Start(state.Origin{}))
 	o.Journal, o.Past = j, j.Past()
 	r, err := submit.New(o)
@@ -314,7 +315,7 @@ func TestCheckInputRejectsChangesButAllowsAppends(t *testing.T) {
 		"one\r\ntwo\nthree!\nmore":  "first 3 lines have hash",
 		"one\r\ntw\nothree\nfour\n": "first 3 lines have hash",
 	} {
-		err := submit.Options{}.CheckInput(strings.NewReader(in), d.past())
+		_, err := submit.Options{}.CheckInput(strings.NewReader(in), d.past())
 		if want == "" {
 			require.NoError(t, err, "%q", in)
 			continue
@@ -322,7 +323,8 @@ func TestCheckInputRejectsChangesButAllowsAppends(t *testing.T) {
 		require.ErrorIs(t, err, submit.ErrOtherInput)
 		require.ErrorContains(t, err, want)
 	}
-	require.ErrorContains(t, submit.Options{}.CheckInput(errReader{errors.New("disk on fire")}, d.past()), "line 1: disk on fire")
+	_, err = submit.Options{}.CheckInput(errReader{errors.New("disk on fire")}, d.past())
+	require.ErrorContains(t, err, "line 1: disk on fire")
 	f := &fake{}
 	_, err = d.run("one\r\ntwo\nthree\nmore\n", f, submit.Options{})
 	require.NoError(t, err)
