@@ -54,6 +54,7 @@ func TestMistakesAreSentOnlyWithTheirOption(t *testing.T) {
 		{"t.csv", "id,note\n1,\x81\n2,a\n", "--encoding windows-1252", "iconv", "undefined-bytes", 1, 2},
 		{"t.csv", "id\n1\n", `--payload {"id":""}`, "single quotes", "same-payload", 0, 1},
 		{"t.txt", "\xff\xc3\x00\x00\n", "--format lines", "binary data", "binary", 0, 1},
+		{"t.csv", "id,note\n1,\x00\x00\n", "", "binary data", "binary", 0, 1},
 		{"t.ndjson", twoQueues, "", "body=job", "other-queues", 1, 2},
 		{"t.ndjson", strings.Replace(twoQueues, `"queue":"a",`, "", 1), "--queue a", "body=job", "other-queues", 1, 2},
 	} {

@@ -38,6 +38,14 @@ func checkText(head []byte, delimiter byte) error {
 	return nil
 }
 
+// isTextWithNULs reports whether head would be plain text without the NUL bytes below its first line. An archive,
+// or UTF-16, has some in that line too.
+func isTextWithNULs(head []byte, delimiter byte) bool {
+	_, rest, _ := bytes.Cut(head, []byte("\n"))
+	nuls := bytes.Count(rest, []byte{0})
+	return nuls > 0 && countControls(head, delimiter) == nuls && utf8.Valid(withoutLastRune(head))
+}
+
 // countControls counts the control characters other than white space, the ESC of colored logs and a
 // table's delimiter.
 func countControls(text []byte, delimiter byte) (n int) {

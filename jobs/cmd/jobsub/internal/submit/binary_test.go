@@ -70,3 +70,11 @@ func TestUnknownBinaryDataGetsNoAdviceThatQueuesIt(t *testing.T) {
 		}
 	}
 }
+
+func TestAnArchiveOrDumpGetsNoAdviceThatQueuesIt(t *testing.T) {
+	for _, in := range []string{"t.csv\x00\x00\x00id\n1\n\x00\x00", "i\x00\x00\x00\n\x00\x00\x00", "-- MySQL dump 10.13\n--\n"} {
+		_, err := run(t, in, &fake{}, submit.Options{Format: submit.FormatCSV})
+		require.ErrorIs(t, err, submit.ErrNoJobs)
+		require.NotContains(t, err.Error(), "--allow")
+	}
+}

@@ -142,6 +142,9 @@ func (s *source) open() (err error) {
 		if s.o.Format == FormatLines {
 			return fmt.Errorf("%w; if each of its lines is a payload, pass %v", err, records.Binary)
 		}
+		if isTextWithNULs(s.head, s.o.Input.Table.Delimiter) {
+			return fmt.Errorf("%w; if its values are meant to hold NUL bytes, pass %v", err, records.Binary)
+		}
 		return fmt.Errorf("%w (kind: binary)", err) // as advice, the option would make jobs of a workbook
 	}
 
