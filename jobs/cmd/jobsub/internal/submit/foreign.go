@@ -47,8 +47,9 @@ func checkFormat(head, line []byte, whole bool, f Format, hasMore func() bool) e
 		if fields["payload"] != nil || !arrayStart.Match(fields[name]) {
 			continue
 		}
+		isElement := bytes.HasPrefix(trim(bytes.TrimPrefix(head, utf8BOM)), []byte("["))
 		hasJobs := bytes.Contains(fields[name], []byte(`"payload"`))
-		if !hasJobs && hasMore() {
+		if isElement || !hasJobs && hasMore() {
 			return fmt.Errorf("%w: its first record has %w", ErrNoJobs, errNoPayload)
 		}
 		return fmt.Errorf("%w: it is a JSON object with the list %q inside; want one object per line (convert with jq -c '.[%q][]'), or --raw to submit whole objects",

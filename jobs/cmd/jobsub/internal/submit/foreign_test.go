@@ -76,6 +76,9 @@ func TestRecordsWithAListAreNoWrapper(t *testing.T) {
 	}{
 		{order + "\n\n" + order + "\n", submit.FormatNDJSON, false},
 		{"[" + order + "," + order + "]", submit.FormatJSON, false},
+		{"[" + order + "]", submit.FormatJSON, false},
+		{"[" + page + "]", submit.FormatJSON, false},
+		{page, submit.FormatJSON, true},
 		{order + "\n\n", submit.FormatNDJSON, true},
 		{page + "\n" + page + "\n", submit.FormatNDJSON, true},
 	} {
