@@ -69,3 +69,22 @@ func TestOnlyLinesIsChecked(t *testing.T) {
 		require.Zero(t, jobCount(r.Redis))
 	}
 }
+
+// --encoding would garble the names of the columns, and a byte order mark overrides it.
+func TestNoEncodingIsAdvisedForATableThatIsUTF8(t *testing.T) {
+	t.Parallel()
+	r := newListRig(t)
+	for _, header := range []string{"Größe,n", "\ufeffname,n", "\ufeffsep=,\nname,n"} {
+		code, output := r.load("t.csv", header+"\nann,x\nZo\xeb,y\n")
+		require.Equal(t, exitFailed, code, output)
+		require.Contains(t, output, "not valid UTF-8")
+		require.NotContains(t, output, "--encoding")
+	}
+}
+
+func TestOnlyLinesDoesNotCallTheInputComplete(t *testing.T) {
+	t.Parallel()
+	code, output := newListRig(t).load("t.csv", "name,n\nann,1\nbob,2\n", "--only-lines", "3")
+	require.Zero(t, code, output)
+	require.Contains(t, output, "; only the listed lines were read\n")
+}

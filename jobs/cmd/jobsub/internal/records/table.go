@@ -17,6 +17,8 @@ import (
 // ErrEncoding matches the error for a row or a header that is not UTF-8.
 var ErrEncoding = errors.New("not valid UTF-8: save the file as UTF-8, or use --encoding windows-1252")
 
+var errMixedEncoding = errors.New("not valid UTF-8, unlike the file's byte order mark or header: save the row as UTF-8")
+
 var (
 	errRagged   = errors.New("wrong number of fields")
 	errNoColumn = errors.New("no column")
@@ -40,6 +42,7 @@ type TableOptions struct {
 	DueColumn   string   // supplies Record.Due
 	Payload     Binder   // supplies Record.Data; nil means an object of strings
 	Windows1252 bool     // the text is Windows-1252 instead of UTF-8
+	IsUTF8      bool     // the start of the input shows that, so a row in another encoding is damaged
 	Allow       Remedy   // the probable mistakes that are data
 	CRIsLF      bool     // a lone CR in a quoted field becomes LF
 	KeepCRLF    bool     // a quoted CRLF stays in a row that ends in LF; excludes CRIsLF
@@ -130,6 +133,7 @@ func (t *table) readHeader() error {
 	if err := t.decode(); err != nil {
 		return err
 	}
+	t.o.IsUTF8 = t.o.IsUTF8 || bytes.ContainsFunc(bytes.Join(t.fields, nil), func(c rune) bool { return c >= utf8.RuneSelf })
 	t.named = width(t.fields)
 	t.top.line, t.top.names = t.line, make([]string, len(t.fields))
 	copy(t.top.names, trimmed(t.fields))
@@ -404,6 +408,8 @@ func (t *table) decode() error {
 	switch {
 	case t.err != nil || !t.o.Windows1252 && t.isUTF8():
 		return t.err
+	case !t.o.Windows1252 && t.o.IsUTF8:
+		return errMixedEncoding
 	case !t.o.Windows1252:
 		return ErrEncoding
 	}

@@ -192,7 +192,7 @@ func (s *source) openTable(in io.Reader) error {
 	s.records, err = records.NewTable(in, records.TableOptions{
 		Delimiter: t.Delimiter, PreferTab: s.o.Format == FormatTSV, HeaderLine: t.HeaderLine, Columns: columns,
 		IDColumn: t.IDColumn, QueueColumn: t.QueueColumn, DueColumn: t.DueColumn, Windows1252: t.Windows1252, Payload: payload,
-		FromLine: s.o.FromLine, Allow: s.o.Input.Allow, File: s.o.Input.File, CRIsLF: s.o.Input.legacyText,
+		FromLine: s.o.FromLine, IsUTF8: bytes.HasPrefix(s.head, utf8BOM), Allow: s.o.Input.Allow, File: s.o.Input.File, CRIsLF: s.o.Input.legacyText,
 		Resumed: s.resumed(), KeepDetection: s.resumed() && !s.o.Input.Redetect, Header: s.o.Input.Header,
 		KeepCRLF: !s.resumed() || s.o.Past.Origin.Version > 0,
 		NoSum:    s.noSum, Limit: s.o.MaxLine, Notice: s.notice, Empty: s.countEmpty, Excused: s.excused,
