@@ -28,11 +28,16 @@ var Stream = &Framework{
 	},
 }
 
-// LookalikeStream returns the set and the queue whose stream is named like key, if there are any.
-func LookalikeStream(key string) (set, queue string, ok bool) {
+// ServedStream returns the set and the queue whose stream is key, if a worker has served that set. It sends a
+// command only if key has the form of such a stream.
+func ServedStream(ctx context.Context, c *redis.Client, key string) (set, queue string, ok bool) {
 	set, _, _ = strings.Cut(key, ":{")
 	queue, ok = queueset.Set(set).QueueOf(key)
-	return set, queue, ok && queueset.CheckName(set) == nil
+	if !ok || queueset.CheckName(set) != nil {
+		return "", "", false
+	}
+	w, _ := (&stream{set: queueset.Set(set), queue: queue}).findWorkers(ctx, c) // the user may be denied the set's keys
+	return set, queue, len(w.queues) > 0
 }
 
 var streamFeatures = Features{Title: "a set of queues", Payload: true, Binary: true, Headers: true, OptionalTask: true}

@@ -384,7 +384,6 @@ func TestMistakesInFrameworkTargetsShowEarly(t *testing.T) {
 		"list=rq:queue:mail --rate -1":                        "use rq=mail&task=",
 		"list=bull:mail:wait --rate -1":                       "use bullmq=mail&task=",
 		"list=asynq:{mail}:pending --rate -1":                 "use asynq=mail&task=",
-		"stream=hooks:{a} --rate -1":                          "use set=hooks&queue=a instead",
 		"set=":                                                "set has no value",
 		"set=a{b}":                                            "set: must have no brace",
 		"set=a&queue={b}":                                     "queue: must have no brace",

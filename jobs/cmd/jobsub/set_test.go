@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/queueset"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/redis"
 )
@@ -210,15 +211,18 @@ func TestAResumeKeepsTheSetAndItsQueue(t *testing.T) {
 	require.Equal(t, 2, s.Int("XLEN", "hooks:{default}"))
 }
 
-func TestOnlyAStreamCanLookLikeAQueueOfASet(t *testing.T) {
+func TestAStreamGetsAWarningOnlyIfASetServesIt(t *testing.T) {
 	t.Parallel()
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	s.Text("ZADD", queueset.Set("app:hooks").Names(), "1", "other") // as a worker does when it starts
 	for query, warns := range map[string]bool{
-		"stream=app:hooks:{a}": true, "set=hooks&queue=a": false, "list=hooks:{a}": false,
-		"stream={a}": false, "stream={hooks}:{a}": false, "stream=hooks:{a}:log": false,
+		"stream=app:hooks:{a}": true, "set=app:hooks&queue=b": false, "list=app:hooks:{c}": false,
+		"stream=jobs:{eu}": false, "stream={a}": false, "stream=app:hooks:{a}:log": false,
 	} {
-		code, _, errs := jobsub(oneJob, "submit", "--dry-run", "--to", "redis://127.0.0.1:1?"+query)
+		code, _, errs := jobsub(oneJob, "submit", "--to", "redis://"+s.Addr()+"?"+query)
 		require.Zero(t, code, errs)
-		require.Equal(t, warns, strings.Contains(errs, "looks like a queue of a set"), query)
+		require.Equal(t, warns, strings.Contains(errs, "warning"), "%s: %s", query, errs)
+		require.Equal(t, warns, strings.Contains(errs, "use set=app%3Ahooks&queue=a "), "%s: %s", query, errs)
 	}
 }
 

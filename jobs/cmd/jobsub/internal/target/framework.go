@@ -96,8 +96,8 @@ func comparesIDs(t *task.Task) bool {
 // queue of a framework fails a job that has another part.
 func TakesSchedule(specs []string) bool { return CanSchedule(specs) || frameworks(specs) == len(specs) }
 
-// Warnings returns a message for each plain list or stream among specs that seems to belong to a framework
-// or a set, and for each queue of a framework whose options are easily wrong.
+// Warnings returns a message for each plain list among specs that seems to belong to a framework, and
+// for each queue of a framework whose options are easily wrong.
 func Warnings(specs []string) (messages []string) {
 	for _, text := range specs {
 		s, _, _ := parseSpec(text)
@@ -107,10 +107,6 @@ func Warnings(specs []string) (messages []string) {
 		if kind, queue, ok := framework.Lookalike(s.key); ok && s.list {
 			messages = append(messages, fmt.Sprintf("warning: list=%s looks like a queue of %s, but list= stores each payload as it is; "+
 				"to submit jobs that its workers can run, use %s=%s&task=NAME instead", s.key, kind.Title, kind.Key, url.QueryEscape(queue)))
-		}
-		if set, queue, ok := framework.LookalikeStream(s.key); ok && s.scheme == "redis" && !s.list && s.task == nil {
-			messages = append(messages, fmt.Sprintf("warning: stream=%s looks like a queue of a set, but stream= neither gives a QueueWorker the ids of the jobs "+
-				"nor tells it that they wait; if one serves this stream, use set=%s&queue=%s instead", s.key, url.QueryEscape(set), url.QueryEscape(queue)))
 		}
 	}
 	return messages

@@ -2,8 +2,12 @@ package target
 
 import (
 	"context"
+	"fmt"
+	"net/url"
 	"sync"
 	"time"
+
+	"github.com/fdengine/fullduplex/internal/framework"
 )
 
 // This file looks for dangers that no reply to a job would show: a queue without workers, and a server
@@ -32,6 +36,9 @@ func (t *server) startChecks(ctx context.Context, o Options, routed <-chan struc
 	if t.task != nil && o.Warn != nil && !o.Verify { // --verify needs stopped workers
 		running.Go(func() { unread, _ = t.task.Queue.WorkerWarning(ctx, t.reader) })
 	}
+	if t.task == nil && !t.list && o.Warn != nil {
+		running.Go(func() { unread = t.servedBySet(ctx) })
+	}
 	return func() error {
 		running.Wait()
 		cancel()
@@ -40,4 +47,14 @@ func (t *server) startChecks(ctx context.Context, o Options, routed <-chan struc
 		}
 		return evicts
 	}
+}
+
+// servedBySet returns a warning if the plain stream of t is a queue of a set, and otherwise "".
+func (t *server) servedBySet(ctx context.Context) string {
+	set, queue, ok := framework.ServedStream(ctx, t.reader, t.key)
+	if !ok {
+		return ""
+	}
+	return fmt.Sprintf("a QueueWorker has served this stream's set, but stream= neither gives it the ids of the jobs nor tells it that they wait; "+
+		"use set=%s&queue=%s instead", url.QueryEscape(set), url.QueryEscape(queue))
 }
