@@ -66,9 +66,10 @@ function cell(content) {
   return td(content instanceof Element ? "wrap" : "", content)
 }
 
-// fill replaces only the cells that changed, which preserves focus, selection and scrolling.
+// fill replaces only the cells that changed, which preserves focus, selection and scrolling. The focus
+// follows a control that moves to another row.
 function fill(id, rows, none) {
-  const body = $(id)
+  const body = $(id), focused = body.contains(document.activeElement) && document.activeElement
   rows = keepOrder(body, rows.map(cells => cells.map(cell)))
   if (!rows.length && none) rows = [[element("td", { className: "dim", colSpan: 99 }, none)]]
   while (body.rows.length > rows.length) body.deleteRow(-1)
@@ -77,6 +78,7 @@ function fill(id, rows, none) {
     if (tr.cells.length !== cells.length) return tr.replaceChildren(...cells)
     cells.forEach((td, k) => td.isEqualNode(tr.cells[k]) || tr.cells[k].replaceWith(td))
   })
+  if (focused && !focused.isConnected) [...body.querySelectorAll("button, a")].find(e => e.isEqualNode(focused))?.focus({ preventScroll: true })
 }
 
 function report(id, text, failed) {

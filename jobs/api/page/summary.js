@@ -29,5 +29,10 @@ function foldObjects(lines) {
 const linesOf = (output = "") =>
   foldObjects(output.split(/[\r\n]/).map(line => line.replace(/\x1b\[[\d;]*m/g, "").replace(/^ +\| /, "").trimEnd()).filter(Boolean))
 
-// lastLine prefers a line that is more than punctuation.
-const lastLine = lines => shorten(lines.findLast(line => /[\p{L}\p{N}]/u.test(line)) ?? lines.at(-1) ?? "")
+// lastLine prefers a line that is more than punctuation and tags. Of an HTML or XML document, it takes the title or message.
+function lastLine(lines) {
+  const isDocument = /<\/[\w:]+>$/.test(lines.at(-1) ?? "")
+  const title = isDocument && lines.join(" ").match(/<(?:title|message)>([^<]+)</i)?.[1]
+  const saysSomething = line => /[\p{L}\p{N}]/u.test(isDocument ? line.replace(/<[^<>]*>/g, "") : line)
+  return shorten(title || (lines.findLast(saysSomething) ?? lines.at(-1) ?? ""))
+}

@@ -63,6 +63,7 @@ func TestPage(t *testing.T) {
 			run("success", 1, page.showsTheOutputOfASuccess)
 			if access == "plain" {
 				run("resting pointer", 1, page.keepsRowsUnderThePointer)
+				run("focus", 1, page.keepsTheFocusOnItsButton)
 				run("moving pointer", 1, page.refreshesUnderAMovingPointer)
 				run("dead API", 1, page.connectionShowsADeadAPI)
 			}
@@ -275,6 +276,8 @@ func (p page) leadsWithTheCommonestError() {
 		"users":  "10:00:%02[1]d user %[1]d: got %[2]d",
 		"json":   "{\n  \"error\": {\n    \"code\": %[2]d,\n    \"message\": \"No way\"\n  },\n  \"request\": \"r%[1]dx\"\n}\n",
 		"prefix": "sending\nrefused: [\n  {\n    \"field\": \"f%[2]d\"\n  }\n]",
+		"html":   "<html>\n<head><title>%[2]d Refused</title></head>\n<body>\n<hr><center>gateway</center>\n</body>\n</html>\n",
+		"xml":    "<Error>\n  <Cause>Rule %[2]d</Cause>\n</Error>",
 		"cut":    "{\n" + strings.Repeat("  \"filler\": true,\n", 100) + "  \"detail\": \"Quota %[2]d\"\n}",
 	} {
 		p.fail(30, jobs.Job{Queue: queue, Tries: 1}, func(i int) string { return fmt.Sprintf(format, i, status(i)) })
@@ -286,6 +289,8 @@ func (p page) leadsWithTheCommonestError() {
 		"users":  `^28 × \S+ user \d+: got 401 or with other numbers\s+2 × .* got 503`,
 		"json":   `^28 × 401: No way\s+2 × 503: No way\s`,
 		"prefix": `^28 × refused: \[ { "field": "f401" } \]\s+2 × `,
+		"html":   `^28 × 401 Refused\s+2 × 503 Refused\s`,
+		"xml":    `^28 × <Cause>Rule 401<`,
 		"cut":    `^28 × Quota 401\s+2 × Quota 503\s`,
 	} {
 		p.until(`/%s/.test(row("failing", %q).cells[4].innerText)`, want, queue)
@@ -398,6 +403,15 @@ func (p page) keepsRowsUnderThePointer() {
 	p.shows("failing", "No job has failed")
 	p.click(resume)
 	p.shows("notice", "Queue n is resumed")
+}
+
+func (p page) keepsTheFocusOnItsButton() {
+	p.submit(jobs.Job{Queue: "m"}, jobs.Job{Queue: "n"})
+	p.open(p.url)
+	p.until(`!control(row("queues", "n"), "Pause").focus()`)
+	p.submit(jobs.Job{Queue: "a"})
+	p.until(`row("queues", "a")`)
+	require.Equal(p.t, "true", p.text(`document.activeElement === control(row("queues", "n"), "Pause")`))
 }
 
 func (p page) refreshesUnderAMovingPointer() {
