@@ -26,7 +26,7 @@ var (
 	timeOfDay  = regexp.MustCompile(`^\d\d?:\d\d(?::\d\d)?$`)
 	dayName    = regexp.MustCompile(`^(?i)` + weekday + `$`)
 	// notAQueue matches the user of a system crontab, a command, a comment and the start of a payload.
-	notAQueue  = regexp.MustCompile(`^(?:root$|\./|[/~$#[]|\{["}]|\{$)`)
+	notAQueue  = regexp.MustCompile(`^(?:root$|\.\.?/|[/~$#[]|\{["}]|\{$)`)
 	quotedName = regexp.MustCompile(`^"([^"]+)"$`)
 )
 
