@@ -104,3 +104,25 @@ func TestAnExcusedRowStaysOutIfItIsTheFirstToNeedTheEncoding(t *testing.T) {
 		require.Equal(t, 1, jobCount(r.Redis), "%q", table)
 	}
 }
+
+// Earlier releases made a quoted CRLF an LF before they derived the id.
+func TestAGeneratedIDIgnoresAQuotedCR(t *testing.T) {
+	t.Parallel()
+	r := newListRig(t)
+	for _, note := range []string{"a\nb", "a\r\nb"} {
+		code, _, errs := jobsub("", r.args("--ids", "always", namedFile(t, "t.csv", "name,note\nann,\""+note+"\"\n"))...)
+		require.Zero(t, code, errs)
+	}
+	require.Equal(t, 1, r.Int("LLEN", "jobs"))
+}
+
+func TestAResumeNeedsNoSecondAllowanceForBinaryData(t *testing.T) {
+	t.Parallel()
+	r := newListRig(t)
+	args := r.args("--resume", namedFile(t, "state", ""), namedFile(t, "t.csv", "name,note\nann,\x00\x00\nbob,x\n"))
+	for _, flags := range []string{"--allow binary --limit 1", ""} {
+		code, _, errs := jobsub("", append(args, strings.Fields(flags)...)...)
+		require.Zero(t, code, errs)
+	}
+	require.Equal(t, 2, jobCount(r.Redis))
+}

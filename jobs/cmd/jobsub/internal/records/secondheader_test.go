@@ -30,6 +30,7 @@ func TestSecondHeaderRowIsRefusedWithRemedy(t *testing.T) {
 		"nr,post,alter\nLaufende Nummer,Anschrift,Lebensjahre\n" + people:                "--from-line 3",
 		"nr,mail,age\nint,string,int\n" + people:                                         "--from-line 3",
 		"nr,mail,age\n,,(years)\n" + people:                                              "--from-line 3",
+		"who,Do you agree?,Why?\n,Response,Open-Ended Response\n" + words:                "--from-line 3",
 		"nr,mail,age\n--,----,---\n" + people:                                            "--from-line 3",
 		"nr,mail,age\n\"Case\nnumber\",Your address,Your age\n" + people:                 "--from-line 4",
 		"Q1,Q2,Q3\nCase,Your address,How old were you in 2020?\nint,text,int\n" + people: "--from-line 4",
@@ -64,6 +65,7 @@ func TestSecondHeaderRowIsRefusedWithRemedy(t *testing.T) {
 func TestOrdinaryTablesHaveNoSecondHeader(t *testing.T) {
 	for _, text := range []string{
 		"id,name\n",
+		"ticket,kind\nlogin,Response\nbilling,Request\n",
 		"sku,price,stock\nSKU-0042,on request,sold out\nSKU-0043,5,1\nSKU-0044,7,2\n",
 		"parent_id,name,slug\n,Clothing,clothing\n1,Shirts,shirts\n1,Shoes,shoes\n",
 		"template,channel\norder status,email\ninvoice,sms\nwelcome,push\n",

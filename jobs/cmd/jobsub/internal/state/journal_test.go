@@ -210,3 +210,18 @@ func TestNothingCountsAsFlushedWhenTheDiskFails(t *testing.T) {
 	require.NoError(t, err)
 	require.Zero(t, p.Sent)
 }
+
+// A later run may store only a low line, which it has resent.
+func TestNewestHasTheHighestLineAndTheLatestPlace(t *testing.T) {
+	path, name := filepath.Join(t.TempDir(), "state"), origin.Targets[0].Name
+	for _, n := range []Newest{{name, 9, "6-0"}, {name, 2, "7-0"}} {
+		j := begin(t, path)
+		j.Evidence().NewestLog(name).Stored(n.Line, n.Place)
+		j.Sending(9, 0xabc)
+		j.Acked(n.Line, n.Line)
+		require.NoError(t, errors.Join(j.Flush(), j.Close()))
+	}
+	past, err := Load(path)
+	require.NoError(t, err)
+	require.Equal(t, Newest{name, 9, "7-0"}, past.Newest(name))
+}

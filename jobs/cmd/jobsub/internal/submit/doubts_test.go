@@ -2,6 +2,7 @@ package submit_test
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 	"strings"
@@ -230,5 +231,30 @@ func TestJobsOfAnEqualLoadSettleNoDoubt(t *testing.T) {
 		}
 		landed, _ := d.Verdict()
 		require.Equal(t, want, landed.Ranges(), stored)
+	}
+}
+
+func TestEveryLineOfAnEqualLoadStaysInDoubt(t *testing.T) {
+	const sent = 50
+	d, err := submit.FindDoubts(opened(numbered(sent+1)), submit.Options{Past: &state.Past{Sent: sent}}, &fake{})
+	require.NoError(t, err)
+	for line := 1; line <= sent+1; line++ {
+		d.Found(fmt.Append(nil, line), []byte("default"), fmt.Append(nil, "job ", line))
+	}
+	landed, ambiguous := d.Verdict()
+	require.Zero(t, landed.Count())
+	require.EqualValues(t, sent, ambiguous.Count())
+}
+
+func TestALateCopyOfAResentLineShowsNoOtherLoad(t *testing.T) {
+	for resends, want := range map[int64]int64{0: 0, 1: 1} {
+		past := &state.Past{Sent: 2, Again: resends}
+		past.Acked.Add(1, 1)
+		d, err := submit.FindDoubts(opened(numbered(2)), submit.Options{Past: past}, &fake{})
+		require.NoError(t, err)
+		d.Found([]byte("2"), []byte("default"), []byte("job 2"))
+		d.FoundLater(1, []byte("1"), []byte("default"), []byte("job 1"))
+		landed, _ := d.Verdict()
+		require.Equal(t, want, landed.Count(), "%d resends", resends)
 	}
 }

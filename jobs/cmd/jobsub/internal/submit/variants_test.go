@@ -25,3 +25,17 @@ func TestOnlyAStateWithoutAVersionFindsEitherText(t *testing.T) {
 		require.Equal(t, want, landed.Count())
 	}
 }
+
+func TestTabSeparatedRowsHaveVariantsToo(t *testing.T) {
+	const in = "name\tnote\nann\t\"a\rb\"\n"
+	o := submit.Options{Format: submit.FormatTSV, Past: &state.Past{Sent: 3}}
+	var err error
+	o.Variants, err = submit.FindVariants(opened(in), o, &fake{})
+	require.NoError(t, err)
+	d, err := submit.FindDoubts(opened(in), o, &fake{})
+	require.NoError(t, err)
+
+	d.Found([]byte("2"), []byte("default"), []byte(`{"name":"ann","note":"a\nb"}`))
+	landed, _ := d.Verdict()
+	require.EqualValues(t, 1, landed.Count())
+}
