@@ -178,3 +178,69 @@ func TestReleaseStaysBelow3999Arguments(t *testing.T) {
 		require.Equal(t, []int{3900, 199}, s.claims)
 	})
 }
+
+func TestAJointClaimReportsTrimmedEntries(t *testing.T) {
+	withDue(t, 3, 3, func(t *testing.T, s *slotted) {
+		_, missed := s.reports()
+		s.trimmed = 2
+		require.Equal(t, "3-0", s.reserve().ID)
+		require.Equal(t, []string{"1-0", "2-0"}, *missed)
+	})
+}
+
+// keepsDeleted claims the deleted entry 1-0 as Redis 6.2 does, and returns it as the given entry.
+type keepsDeleted struct {
+	*view
+	as Entry
+}
+
+func (k keepsDeleted) Claim(ctx context.Context, c Claim) ([]Entry, error) {
+	entries, err := k.view.Claim(ctx, c)
+	if len(entries) > 0 && entries[0].ID == "1-0" {
+		entries[0] = k.as
+	}
+	return entries, err
+}
+
+func TestAJointClaimAcknowledgesADeletedEntryThatStaysPending(t *testing.T) {
+	for _, as := range []Entry{{}, {ID: "1-0"}} {
+		withDue(t, 2, 2, func(t *testing.T, s *slotted) {
+			s.c.group = keepsDeleted{s.view, as}
+			require.Equal(t, []string{"2-0"}, s.completeIDs(1))
+			s.findNothingFor(2 * scanEvery)
+			require.Empty(t, s.pending)
+		})
+	}
+}
+
+func TestAJointClaimListsAnOldPageAgain(t *testing.T) {
+	withDue(t, 4, 2, func(t *testing.T, s *slotted) {
+		s.complete(2)
+		s.join(t, "rival", 1).reserve()
+		time.Sleep(2 * ttr)
+		require.Equal(t, []int{3, 2}, s.complete(2))
+	})
+}
+
+func TestAnEntryThatWaitedLongForItsSlotIsClaimedAgain(t *testing.T) {
+	for limit, wait := range map[time.Duration]time.Duration{maxSlotWait: maxSlotWait / 2, time.Hour: maxSlotWait} {
+		withDue(t, 0, 2, func(t *testing.T, s *slotted) {
+			s.c.ttr, s.length = limit, 2
+			s.run(1, wait)
+			require.Equal(t, "2-0", s.reserve().ID)
+			require.Zero(t, time.Since(s.pending[0].since))
+		})
+	}
+}
+
+func TestEmptyReadsPauseBesideALastTry(t *testing.T) {
+	withDue(t, 0, 2, func(t *testing.T, s *slotted) {
+		s.alone = make(chan struct{})
+		began := time.Now()
+		for range 10 {
+			_, err := s.c.Next(t.Context())
+			require.NoError(t, err)
+		}
+		require.GreaterOrEqual(t, time.Since(began), 5*alonePoll)
+	})
+}

@@ -180,3 +180,14 @@ func TestTheIdleWriteFollowsAReadThatDoesNotBlock(t *testing.T) {
 		require.Equal(t, []time.Duration{0, 0}, group.writes)
 	})
 }
+
+func TestAnotherOwnerWithTheSameCountIsCheckedAtThePrimary(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := (&model{length: 1}).join(t, "me", 1)
+		w.c.group = noPrimary{w.view}
+		r := w.reserve()
+		w.pending[0].Consumer = "other"
+		_, err := r.Touch(t.Context())
+		require.ErrorIs(t, err, io.EOF)
+	})
+}

@@ -7,6 +7,9 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/carry"
+	"github.com/fdengine/fullduplex/fdengine"
 )
 
 func TestReleaseAfterWaitsForAtMostTheTTR(t *testing.T) {
@@ -26,4 +29,17 @@ func TestReleaseAfterWaitsForAtMostTheTTR(t *testing.T) {
 			require.WithinRange(t, time.Now(), due, due.Add(scanEvery))
 		})
 	}
+}
+
+func TestATouchWhoseClaimsAllLoseTheirRepliesEndsInDoubt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := (&model{length: 1}).join(t, "me", 1)
+		r := w.reserve()
+		w.beforeEachClaim(func(n int) {
+			require.LessOrEqual(t, n, maxClaims)
+			w.loseClaim = true
+		})
+		_, err := r.Touch(t.Context())
+		require.Equal(t, carry.MaybeExecuted, fdengine.FateOf(err))
+	})
 }

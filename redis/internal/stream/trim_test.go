@@ -204,3 +204,66 @@ func TestCloseSparesAnEntryThatARivalHasJustClaimed(t *testing.T) {
 		require.Zero(t, young.Deliveries, "released")
 	})
 }
+
+func TestATrimIsFoundByTheLastClaim(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := (&model{length: 1}).join(t, "a", 1)
+		r := w.reserve()
+		w.beforeEachClaim(func(n int) {
+			w.loseClaim = n < maxClaims
+			if n == maxClaims {
+				w.trimmed = 1
+			}
+		})
+		require.True(t, w.touch(r))
+		require.True(t, r.Trimmed())
+	})
+}
+
+func TestAnEntryThatEludesEveryClaimIsNotTrimmed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := (&model{length: 1}).join(t, "a", 1)
+		r := w.reserve()
+		time.Sleep(time.Second)
+		w.beforeEachClaim(func(n int) {
+			require.LessOrEqual(t, n, maxClaims)
+			w.pending[0].since = w.pending[0].since.Add(time.Millisecond)
+		})
+		require.False(t, w.touch(r))
+		require.False(t, r.Trimmed())
+	})
+}
+
+// beforeEachClaim calls f with the number of each further claim, from 1.
+func (v *view) beforeEachClaim(f func(n int)) {
+	v.beforeClaim = func() {
+		f(1)
+		v.beforeEachClaim(func(n int) { f(n + 1) })
+	}
+}
+
+func TestARedeliveryCompletedAfterALostTouchIsNotTrimmed(t *testing.T) {
+	withDue(t, 1, 1, func(t *testing.T, s *slotted) {
+		r := s.reserve()
+		s.loseClaim = true
+		require.True(t, s.touch(r))
+		require.NoError(t, s.Ack(t.Context(), r.ID)) // by its earlier holder
+		require.False(t, s.touch(r))
+	})
+}
+
+func TestATouchThatLostItsReplyStillProvesALaterTrim(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := (&model{length: 1}).join(t, "a", 1)
+		r := w.reserve()
+		time.Sleep(ttr * 3 / 4)
+		ctx, cancel := context.WithCancel(t.Context())
+		w.loseClaim, w.afterClaim = true, cancel
+		_, err := r.Touch(ctx)
+		require.Error(t, err)
+
+		time.Sleep(ttr * 3 / 4)
+		w.trimmed = 1
+		require.True(t, w.touch(r))
+	})
+}
