@@ -17,13 +17,22 @@ import (
 // The old master keeps its connection, answers PING and sends no invalidation, as while it awaits a full
 // resynchronization. Each master's value is its name.
 func TestClusterCacheLeavesADemotedMasterWithinItsBound(t *testing.T) {
-	const pingEvery, readTimeout = 200 * time.Millisecond, time.Second
+	const pingEvery, readTimeout = 200 * time.Millisecond, 5 * time.Second
 	const bound = pingEvery + readTimeout + 2*time.Second
-	for name, readEvery := range map[string]time.Duration{"a busy reader": 100 * time.Millisecond, "an idle reader": bound} {
+	for name, test := range map[string]struct {
+		readEvery time.Duration
+		staleMap  bool // CLUSTER SLOTS lists the old master until a read has been redirected
+	}{
+		"a busy reader":    {readEvery: 100 * time.Millisecond},
+		"an idle reader":   {readEvery: bound},
+		"a stale slot map": {readEvery: 100 * time.Millisecond, staleMap: true},
+	} {
+		readEvery := test.readEvery
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				var network memnet.Network
 				var master atomic.Int32
+				var redirected atomic.Bool
 				nodes := []string{"a", "b"}
 				for i, node := range nodes {
 					inTx := false
@@ -34,6 +43,9 @@ func TestClusterCacheLeavesADemotedMasterWithinItsBound(t *testing.T) {
 						case command == "CLUSTER MYID":
 							return scripted.Action{Reply: scripted.AppendBulk(nil, node)}
 						case command == "CLUSTER SLOTS":
+							if test.staleMap && !redirected.Load() {
+								now = 0
+							}
 							const entry = "*3\r\n$1\r\n%s\r\n:1\r\n$1\r\n%[1]s\r\n"
 							return scripted.Reply("*1\r\n*4\r\n:0\r\n:16383\r\n" + fmt.Sprintf(entry, nodes[now]) + fmt.Sprintf(entry, nodes[1-now]))
 						case command == "MULTI", strings.HasPrefix(command, "CLIENT CACHING"), strings.HasPrefix(command, "CLIENT TRACKING"):
@@ -48,6 +60,7 @@ func TestClusterCacheLeavesADemotedMasterWithinItsBound(t *testing.T) {
 						case command != "GET k" && command != "PTTL k":
 							return answerAs(isMaster, req)
 						case !isMaster:
+							redirected.Store(true)
 							return scripted.Refuse("MOVED 7629 " + nodes[now] + ":1")
 						case inTx:
 							return scripted.Reply("+QUEUED\r\n")

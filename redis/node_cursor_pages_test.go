@@ -6,12 +6,16 @@ import (
 	"net"
 	"slices"
 	"strconv"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/cluster"
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/internal/testrig/memnet"
+	"github.com/fdengine/fullduplex/internal/testrig/scripted"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
 
@@ -166,4 +170,55 @@ func TestAScanIsInterruptedBesideAFailedCommand(t *testing.T) {
 		require.Equal(t, at == 0, errors.Is(failed, ErrScanInterrupted))
 		require.ErrorIs(t, scan.Err(), ErrScanInterrupted)
 	}
+}
+
+// The connection can be given up before its last replies are read. Their cursors could never be checked.
+func TestAPageWithoutAConnectionIsInterrupted(t *testing.T) {
+	t.Parallel()
+	c := connect(t, Options{Addr: standaloneServer(t).Addr()})
+	fillForScan(t, c)
+	scan := NewCmd("SSCAN", "{a}set", "0")
+	require.NoError(t, c.Do(bg, scan))
+
+	page := scanPage{cmd: scan, from: &location{master: c.node}}
+	require.Nil(t, page.query())
+	require.ErrorIs(t, page.check(new(cursorLog)), ErrScanInterrupted)
+	require.ErrorIs(t, scan.Err(), ErrScanInterrupted)
+}
+
+// Node a redirects the first page to b, which refuses it, so a answers after all.
+func TestABatchedScanBelongsToTheServerThatAnswersItsResend(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var network memnet.Network
+		var refused atomic.Bool
+		for _, node := range []string{"a", "b"} {
+			serveScript(t, &network, node+":1", func(req scripted.Request) scripted.Action {
+				switch verb := req.Verb(); {
+				case slices.Equal(req.Args, []string{"CLUSTER", "SLOTS"}):
+					const shard = "*3\r\n:%d\r\n:%d\r\n*3\r\n$1\r\n%s\r\n:1\r\n$1\r\n%[3]s\r\n"
+					return scripted.Reply("*2\r\n" + fmt.Sprintf(shard, 0, 99, "b") + fmt.Sprintf(shard, 100, 16383, "a"))
+				case slices.Equal(req.Args, []string{"CLUSTER", "MYID"}):
+					return scripted.Action{Reply: scripted.AppendBulk(nil, node)}
+				case verb == "INFO":
+					return scripted.Action{Reply: scripted.AppendBulk(nil, "# Server\r\nrun_id:"+node+"\r\n")}
+				case verb == "ASKING":
+					return scripted.Reply("+OK\r\n")
+				case verb != "SSCAN":
+					return answerAs(true, req)
+				case node == "b":
+					refused.Store(true)
+					return scripted.Refuse("TRYAGAIN Multiple keys request during rehashing of slot")
+				case !refused.Load():
+					return scripted.Refuse("ASK 15495 b:1")
+				}
+				return scripted.Reply("*2\r\n$1\r\n7\r\n*0\r\n")
+			})
+		}
+
+		c := openFakeCluster(t, Options{Addr: "a:1", DialFunc: network.Dial})
+		for _, cursor := range []string{"0", "7"} {
+			require.NoError(t, c.DoBatch(bg, []*Cmd{NewCmd("SSCAN", "{a}set", cursor), NewCmd("SSCAN", "{a}other", cursor)}, nil))
+		}
+		require.True(t, refused.Load())
+	})
 }

@@ -96,6 +96,18 @@ func TestRevokingEvalShaFailsNoJob(t *testing.T) {
 	})
 }
 
+func TestANewLaneFindsEvalShaGrantedAgain(t *testing.T) {
+	eachScriptForm(t, func(t *testing.T, r *producerRig) {
+		r.do("ACL", "SETUSER", "app", "-evalsha")
+		require.NoError(t, r.add("denied"))
+
+		r.do("ACL", "SETUSER", "app", "+evalsha")
+		r.evict()
+		require.NoError(t, r.add("moved to a new lane"))
+		require.Equal(t, []string{"EVALSHA"}, r.verbsOf("job"))
+	})
+}
+
 func TestAServerThatKeepsNoScriptSoonGetsOnlyTheSource(t *testing.T) {
 	eachScriptForm(t, func(t *testing.T, r *producerRig) {
 		const jobs = 20

@@ -109,6 +109,7 @@ func TestDecide(t *testing.T) {
 
 func TestParse(t *testing.T) {
 	list, stream := Request{Verb: RPush, Jobs: 2}, Request{Verb: XAdd, Jobs: 2}
+	third := Request{Verb: XAdd, Role: Follower, BatchStart: 10, Number: 13, Jobs: 1}
 	for _, c := range []struct {
 		request Request
 		reply   string
@@ -132,6 +133,10 @@ func TestParse(t *testing.T) {
 		{list, "ran x ok", Unknown, Result{}},
 		{stream, "ran 0 1-0", Unknown, Result{}},
 		{stream, "ran 0 1-0 1-1 1-2", Unknown, Result{}},
+		{third, "ran 10:10 1-0 1-1 1-2", Applied, Result{Previous: 10, Earlier: 2, Added: 3, IDs: []string{"1-0", "1-1", "1-2"}}},
+		{third, "ran 11:11 1-1 1-2", Unknown, Result{}}, // it lacks the id of the first part
+		{third, "ran 10:10 1-0 -ERR x", Unknown, Result{}},
+		{third, "ran 10:10 1-0 1-1", Unknown, Result{}},
 	} {
 		outcome, result := c.request.Parse(c.reply)
 		require.Equal(t, c.outcome, outcome, c.reply)
