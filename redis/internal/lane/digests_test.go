@@ -28,3 +28,23 @@ func TestTheRequestsInFlightAtAFlushCountAsOneMiss(t *testing.T) {
 	d.Ran(s)
 	require.Equal(t, s.Digest(), d.Of(s, now))
 }
+
+func TestOnlyMissesInARowPauseDigests(t *testing.T) {
+	var d Digests
+	s, now := Source{body: "return 1"}, time.Now()
+	miss := func(times int) {
+		for range times {
+			d.Missed(now)
+			d.Ran(s)
+		}
+	}
+	d.Ran(s)
+	miss(maxMisses - 1)
+	d.Hit()
+	miss(maxMisses - 1)
+	require.NotEmpty(t, d.Of(s, now))
+
+	miss(1)
+	require.Empty(t, d.Of(s, now))
+	require.NotEmpty(t, d.Of(s, now.Add(missPause)))
+}

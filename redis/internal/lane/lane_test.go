@@ -137,6 +137,9 @@ func TestParse(t *testing.T) {
 		{third, "ran 11:11 1-1 1-2", Unknown, Result{}}, // it lacks the id of the first part
 		{third, "ran 10:10 1-0 -ERR x", Unknown, Result{}},
 		{third, "ran 10:10 1-0 1-1", Unknown, Result{}},
+		{Request{Verb: XAdd, Role: Follower, Number: 3, Jobs: 2, Calls: Calls{Layout: "x"}}, "ran 1 1-0 1-1", Applied, Result{Previous: 1, Added: 2}},
+		{Request{Verb: Eval, Role: Follower, Number: 2, Jobs: 1}, "ran 1:x _\r\n_\r\n", Unknown, Result{}},
+		{Request{Verb: Eval, Role: Follower, Number: 3, Jobs: 2}, "ran 2:2 _\r\n", Unknown, Result{}},
 	} {
 		outcome, result := c.request.Parse(c.reply)
 		require.Equal(t, c.outcome, outcome, c.reply)

@@ -93,3 +93,10 @@ func TestReadPartsCombinesTheResultsOfScripts(t *testing.T) {
 	outcome, _ := foreign.Parse("ran 9:9 " + known + null + null)
 	require.Equal(t, Unknown, outcome, "the result starts before its batch")
 }
+
+func TestRepliesCountsResultsAndTheirBytes(t *testing.T) {
+	r := Result{IDs: []string{plainResult, ":1\r\n", ""}, Failed: map[int]string{2: "ERR no"}}
+	n, bytes := r.Replies()
+	require.Equal(t, 2, n)
+	require.Equal(t, len(plainResult+":1\r\n"+"ERR no"), bytes)
+}

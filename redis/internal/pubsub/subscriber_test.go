@@ -227,6 +227,33 @@ func TestGapStartsAtTheLastAnsweredPing(t *testing.T) {
 	})
 }
 
+func TestGapWithoutPingsStartsAtTheLastFrameUnlessTheSinkBlocks(t *testing.T) {
+	for _, blocks := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			n, sink := newNode(t, nil), new(recorder)
+			n.PingEvery = 0
+			s := running{New(t.Context(), &n.Host, sink), sink}
+			s.Blocks = blocks
+			go s.Run()
+			t.Cleanup(func() { <-s.done })
+			require.NoError(t, s.ask(time.Hour, "subscribe", "", "a"))
+			from := time.Now()
+
+			time.Sleep(time.Hour)
+			n.push("message", "a", "old")
+			if !blocks {
+				from = time.Now()
+			}
+			synctest.Wait()
+			require.Equal(t, []string{"SUBSCRIBE a"}, n.requests(0))
+
+			_ = n.server.Conn(0).NetConn().Close()
+			time.Sleep(reconnected)
+			require.Equal(t, from, s.gap(t).From)
+		})
+	}
+}
+
 // unansweredPing returns when the server has received the first keepalive PING. The test has
 // readTimeout to write a reply to server.
 func unansweredPing(t *testing.T) (n *node, server io.Writer) {
