@@ -57,6 +57,7 @@ type fakeJob struct {
 	stolen     bool // a rival claims it first
 	returns    time.Time
 	due        time.Time
+	malformed  error // in place of due
 }
 
 // inSet runs test in a bubble.
@@ -398,7 +399,7 @@ func (j *fakeJob) ID() string              { return fmt.Sprint(j.id) }
 func (j *fakeJob) Entry() string           { return j.ID() }
 func (j *fakeJob) Key() string             { return j.name + j.ID() }
 func (j *fakeJob) Deliveries() int         { return j.deliveries }
-func (j *fakeJob) Due() (time.Time, error) { return j.due, nil }
+func (j *fakeJob) Due() (time.Time, error) { return j.due, j.malformed }
 
 func (j *fakeJob) Handle(ctx context.Context) error {
 	j.change(func() {

@@ -774,3 +774,59 @@ func TestTheNextReadDoesNotWaitForAnOutcome(t *testing.T) {
 		require.Equal(t, 2, s.runs("a"))
 	})
 }
+
+// The calls of a shard are left out of the counts once, and only while it has stalled.
+func TestStallsLendNoMoreSlotsThanTheirCallsHold(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.handle = takes(10 * trip)
+		s.add(10_000, "slow/a", "live/a")
+		s.run(Options{Parallel: 8}, 0)
+		time.Sleep(moment)
+		s.freeze("slow", true)
+		s.add(100, names("live/hung", 20)...)
+		time.Sleep(20 * second)
+		require.LessOrEqual(t, s.pending(), 8+2*4)
+	})
+	inSet(t, func(s *fakeSet) {
+		s.freeze("only", true)
+		s.add(1, "a")
+		s.run(Options{Parallel: 8}, 0)
+		time.Sleep(5 * second)
+		s.freeze("only", false)
+		time.Sleep(5 * second)
+
+		s.add(100, names("hung", 20)...)
+		time.Sleep(5 * second)
+		require.Equal(t, 8, s.pending())
+	})
+}
+
+// While a lost list of queues is rebuilt, the set seems to have only the queue that was announced last.
+func TestAQueueIsNotTheOnlyOneWhileTheWorkerKnowsAnother(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.add(1, "a")
+		s.run(Options{Parallel: 8}, 0)
+		time.Sleep(5 * second)
+		s.change(func() { clear(s.due) })
+		s.add(100, "hung")
+		time.Sleep(second)
+		require.Equal(t, 4, s.holds("hung"))
+	})
+}
+
+func TestAJobWithAMalformedDueTimeIsDead(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.queueLocked("a").unread = []*fakeJob{{malformed: errFailed}}
+		s.add(0, "a")
+		s.run(Options{Parallel: 1}, 0)
+		time.Sleep(moment)
+		require.Equal(t, [2]int{0, 1}, [2]int{s.runs(""), s.count("dead")})
+	})
+}
+
+func TestOnlyAFinalRetryIsALastTry(t *testing.T) {
+	for tries, want := range map[int][3]bool{1: {}, 2: {false, true, false}} {
+		w := New(nil, Options{Tries: tries})
+		require.Equal(t, want, [3]bool{w.IsLastTry(1), w.IsLastTry(2), w.IsLastTry(3)})
+	}
+}
