@@ -344,7 +344,7 @@ func TestReleaseAfterRefusesADelayAboveTheTTR(t *testing.T) {
 	err := job.ReleaseAfter(bg, time.Hour+time.Second)
 	require.ErrorIs(t, err, ErrInvalidArgument)
 	require.ErrorIs(t, err, fdengine.ErrNotSent)
-	require.ErrorContains(t, err, "MaxPause")
+	require.ErrorContains(t, err, "StreamWorker with Delete")
 
 	require.NoError(t, job.Touch(bg), "the job is still reserved")
 	require.NoError(t, job.ReleaseAfter(bg, time.Hour))
