@@ -147,6 +147,10 @@ func ExampleStreamWorker_RequeueAll() {
 	defer c.Close()
 	ctx := context.Background()
 	queue := redis.StreamWorker{Client: c, Options: redis.StreamOptions{Stream: "jobs", Group: "workers"}}
+	letter := []string{"dead.group", "workers", "dead.error", "not an image", "payload", "notes.txt"} // as a worker leaves it
+	if _, err := c.XAdd(ctx, redis.XAddArgs{Stream: "jobs:dead", ID: "1-0", Values: letter}); err != nil {
+		log.Fatal(err)
+	}
 
 	for job, err := range queue.Dead(ctx) {
 		if err != nil {
@@ -157,5 +161,6 @@ func ExampleStreamWorker_RequeueAll() {
 	requeued, err := queue.RequeueAll(ctx)
 	fmt.Println(requeued, err)
 	// Output on an empty server:
-	// 0 <nil>
+	// 1-0 not an image map[payload:notes.txt]
+	// 1 <nil>
 }
