@@ -137,10 +137,16 @@ func TestClientFallsBackToOlderCommands(t *testing.T) {
 // A call must fail at once if the server lacks a required feature. MaxOutage is unlimited here, so
 // a client that treated the error as temporary would keep redialing.
 func TestMissingFeatureFailsAtOnce(t *testing.T) {
-	m := miniredis.RunT(t)
+	m, mute := miniredis.RunT(t), miniredis.RunT(t)
+	mute.Server().SetPreHook(func(p *server.Peer, name string, _ ...string) bool {
+		if name == "HELLO" { // whose reply would tell the role
+			p.WriteError("ERR unknown command 'HELLO'")
+		}
+		return name == "HELLO"
+	})
 	for want, o := range map[string]redis.Options{
 		"CLIENT TRACKING, which client-side caching (CacheBytes": {Addr: m.Addr(), CacheBytes: 1 << 20},
-		"lacks ROLE":     {Addrs: []string{m.Addr()}},
+		"lacks ROLE":     {Addrs: []string{mute.Addr()}},
 		"lacks SENTINEL": {Addrs: []string{m.Addr()}, MasterName: "m"},
 	} {
 		o.Engine.MaxOutage = -1

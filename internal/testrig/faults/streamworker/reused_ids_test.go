@@ -99,6 +99,13 @@ func eachRoute(t *testing.T, test func(t *testing.T, w twins, c *redis.Client)) 
 	}
 }
 
+// Without the fields, another job with the id looks like a later delivery of the same job, which would stay pending.
+func requireUnidentified(t *testing.T, err error) {
+	t.Helper()
+	require.ErrorIs(t, err, redis.ErrReservationLost)
+	require.ErrorContains(t, err, "EVAL and XRANGE")
+}
+
 // After a failover, a job's id can name another job. Completing the old one leaves that alone.
 func TestCompletionSparesAnotherJobWithItsID(t *testing.T) {
 	t.Parallel()
@@ -118,7 +125,11 @@ func TestCompletionSparesAnotherJobWithItsID(t *testing.T) {
 
 		w.failOver(t, c)
 		for key, complete := range methods {
-			require.NoError(t, complete(old[key], t.Context()))
+			if err := complete(old[key], t.Context()); strings.HasSuffix(t.Name(), "/least") {
+				requireUnidentified(t, err)
+			} else {
+				require.NoError(t, err)
+			}
 			require.Equal(t, [2]int{1, 1}, holdings(t, w.next, key), key)
 		}
 	})
@@ -210,10 +221,10 @@ func TestCompletionInFlightSparesAnotherJobWithItsID(t *testing.T) {
 			w.link.SetBackend(w.next.Addr())
 			w.link.Each((*relay.Link).Cut)
 
-			if err := <-result; denied {
-				require.Equal(t, fdengine.MaybeExecuted, fdengine.FateOf(err), "%s: %v", name, err)
-			} else {
-				require.NoError(t, err, name)
+			err = <-result
+			require.Equal(t, fdengine.MaybeExecuted, fdengine.FateOf(err), "%s: %v", name, err)
+			if !denied {
+				requireUnidentified(t, err)
 			}
 			require.Equal(t, [2]int{1, 1}, holdings(t, w.next, "jobs"), name)
 			w.old.Text("CLIENT", "UNPAUSE")
