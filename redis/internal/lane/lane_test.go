@@ -133,10 +133,11 @@ func TestParse(t *testing.T) {
 		{list, "ran x ok", Unknown, Result{}},
 		{stream, "ran 0 1-0", Unknown, Result{}},
 		{stream, "ran 0 1-0 1-1 1-2", Unknown, Result{}},
-		{third, "ran 10:10 1-0 1-1 1-2", Applied, Result{Previous: 10, Earlier: 2, Added: 3, IDs: []string{"1-0", "1-1", "1-2"}}},
-		{third, "ran 11:11 1-1 1-2", Unknown, Result{}}, // it lacks the id of the first part
-		{third, "ran 10:10 1-0 -ERR x", Unknown, Result{}},
-		{third, "ran 10:10 1-0 1-1", Unknown, Result{}},
+		{third, "ran 10:10 1-2", Applied, Result{Previous: 10, Omits: true, Added: 1, IDs: []string{"1-2"}}},
+		{third, "again 10:10 1-0 1-1 1-2", Applied, Result{Repeat: true, Previous: 10, Earlier: 2, Added: 3, IDs: []string{"1-0", "1-1", "1-2"}}},
+		{third, "again 11:11 1-1 1-2", Unknown, Result{}}, // it lacks the id of the first part
+		{third, "again 10:10 1-0 -ERR x", Unknown, Result{}},
+		{third, "again 10:10 1-0 1-1", Unknown, Result{}},
 		{Request{Verb: XAdd, Role: Follower, Number: 3, Jobs: 2, Calls: Calls{Layout: "x"}}, "ran 1 1-0 1-1", Applied, Result{Previous: 1, Added: 2}},
 		{Request{Verb: Eval, Role: Follower, Number: 2, Jobs: 1}, "ran 1:x _\r\n_\r\n", Unknown, Result{}},
 		{Request{Verb: Eval, Role: Follower, Number: 3, Jobs: 2}, "ran 2:2 _\r\n", Unknown, Result{}},

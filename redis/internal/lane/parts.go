@@ -64,11 +64,11 @@ type Reading struct {
 
 // ReadParts combines the outcomes of an attempt's parts into the outcome of the batch. s is the
 // batch's state before that attempt.
-func ReadParts(s State, verb Verb, parts []Part) Reading {
+func ReadParts(s State, parts []Part) Reading {
 	ran, stop := scan(parts)
 	maybe := slices.ContainsFunc(parts, Part.mayHaveRun)
 	if stop < 0 {
-		return Reading{Attempt{Outcome: Applied, Maybe: maybe}, combine(verb, parts, ran), ran, -1}
+		return Reading{Attempt{Outcome: Applied, Maybe: maybe}, combine(parts, ran), ran, -1}
 	}
 	a := parts[stop].Attempt
 	switch {
@@ -76,19 +76,21 @@ func ReadParts(s State, verb Verb, parts []Part) Reading {
 		a.Outcome = Refused
 	case a.Outcome == Stale:
 		a.Outcome = Unknown
+	case a.Outcome == Applied: // after a failover; the repeat will have the replies that it omits
+		a.Outcome = NoReply
 	}
 	// The leading parts are final only if no copy of a later part can have run, or can still run.
 	restIsOut := !s.Maybe && !maybe && !slices.ContainsFunc(parts[stop:], Part.hasResult)
 	ended := a.Outcome == Refused || a.Outcome == Gone
 	if ran >= 0 && ended && restIsOut {
-		return Reading{Attempt{Outcome: Applied}, combine(verb, parts, ran), ran, stop}
+		return Reading{Attempt{Outcome: Applied}, combine(parts, ran), ran, stop}
 	}
 	a.Maybe = maybe || slices.ContainsFunc(parts, Part.hasResult)
 	return Reading{Attempt: a, Ran: -1, Stop: stop}
 }
 
 // scan walks the parts in order. ran is the index of the last result that it reaches, and stop is
-// the index of the first part without a result. Each is -1 if there is none. scan skips a Stale
+// the index of the first part without a usable result. Each is -1 if there is none. scan skips a Stale
 // part other than the last, because a later part has overwritten its record. A result with an error
 // ends the walk, with stop set to -1.
 func scan(parts []Part) (ran, stop int) {
@@ -96,7 +98,7 @@ func scan(parts []Part) (ran, stop int) {
 	for i, p := range parts {
 		switch {
 		case p.Outcome == Stale && i < len(parts)-1:
-		case !p.hasResult():
+		case !p.hasResult(), p.Result.Omits && ran != i-1:
 			return ran, i
 		case p.Result.Err != "":
 			return i, -1
@@ -110,7 +112,7 @@ func scan(parts []Part) (ran, stop int) {
 // combine merges the results of parts[:last+1]. parts[last] must have a result. A job that no
 // result covers has succeeded, with a nil reply if it is a script call; otherwise the lane would
 // have kept its result.
-func combine(verb Verb, parts []Part, last int) Result {
+func combine(parts []Part, last int) Result {
 	end, all := 0, 0
 	for i, p := range parts {
 		all += p.Jobs
@@ -120,12 +122,12 @@ func combine(verb Verb, parts []Part, last int) Result {
 	}
 	r := parts[last].Result
 	r.Added += end - parts[last].Jobs - r.Earlier
-	r.Earlier, r.Unrun = 0, all-end
-	if verb != Eval {
-		return r // the ids of stream entries, if it has any, are those of all parts; see keepIDs
+	r.Earlier, r.Omits, r.Unrun = 0, false, all-end
+	if !slices.ContainsFunc(parts, func(p Part) bool { return p.Result.IDs != nil }) {
+		return r
 	}
 	r.Failed = nil
-	r.IDs = slices.Repeat([]string{plainResult}, end)
+	r.IDs = slices.Repeat([]string{plainResult}, r.Added)
 	covered := end // later results cover the jobs from this index on
 	for _, p := range slices.Backward(parts[:last+1]) {
 		if p.hasResult() && end <= covered {
@@ -137,7 +139,7 @@ func combine(verb Verb, parts []Part, last int) Result {
 	return r
 }
 
-// place copies the replies and errors of a script's jobs into r, starting at the index at.
+// place copies the ids, replies and errors of a part's jobs into r, starting at the index at.
 func (r *Result) place(part Result, at int) {
 	copy(r.IDs[at:], part.IDs)
 	for i, text := range part.Failed {

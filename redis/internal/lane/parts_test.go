@@ -13,6 +13,7 @@ var partOutcomes = map[string]Part{
 	"resent":      {Attempt: Attempt{Outcome: Applied, Maybe: true}, Result: Result{Added: 2}},
 	"error":       {Attempt: Attempt{Outcome: Applied}, Result: Result{Added: 1, Err: "ERR"}},
 	"failedPush":  {Attempt: Attempt{Outcome: Applied, Fast: true}, Result: Result{Err: "WRONGTYPE"}},
+	"omits":       {Attempt: Attempt{Outcome: Applied}, Result: Result{Added: 2, Omits: true}},
 	"stale":       {Attempt: Attempt{Outcome: Stale}},
 	"early":       {Attempt: Attempt{Outcome: Early}},
 	"gone":        {Attempt: Attempt{Outcome: Gone}},
@@ -33,6 +34,9 @@ func TestReadParts(t *testing.T) {
 		"stale stale ok":          {Settle, true, 6, 0, 2, -1},
 		"ok stale ok":             {Settle, true, 6, 0, 2, -1},
 		"stale stale stale":       {Fail, true, 0, 0, -1, 2},
+		"stale ok omits":          {Settle, true, 6, 0, 2, -1},
+		"ok stale omits":          {Resend, true, 0, 0, -1, 2},
+		"stale omits omits":       {Resend, true, 0, 0, -1, 1},
 		"ok error early":          {Settle, false, 3, 2, 1, -1},
 		"stale error early":       {Settle, true, 3, 2, 1, -1},
 		"ok error noReply":        {Settle, true, 3, 2, 1, -1},
@@ -64,7 +68,7 @@ func TestReadParts(t *testing.T) {
 			p.Jobs = 2
 			parts = append(parts, p)
 		}
-		r := ReadParts(State{Maybe: maybe}, XAdd, parts)
+		r := ReadParts(State{Maybe: maybe}, parts)
 		next, s := Decide(State{Maybe: maybe}, r.Attempt)
 		require.Equal(t, w, want{next, s.Maybe, r.Result.Added, r.Result.Unrun, r.Ran, r.Stop}, script)
 	}
@@ -73,7 +77,8 @@ func TestReadParts(t *testing.T) {
 func TestReadPartsCombinesTheResultsOfScripts(t *testing.T) {
 	const null, known, failed = "_\r\n", ":0\r\n", "!3\r\nERR\r\n"
 	for name, replies := range map[string][]string{
-		"all answered":  {"ran 0:10 " + null, "ran 11:11 " + known, "ran 11:11 " + known + failed, "ran 11:11 " + known + failed + null},
+		"all answered":  {"ran 0:10 " + null, "ran 11:11 " + known, "ran 11:11 " + failed, "ran 11:11 " + null},
+		"cut between":   {"stale", "stale", "again 11:11 " + known + failed, "ran 11:11 " + null},
 		"last answered": {"stale", "stale", "stale", "again 11:11 " + known + failed + null},
 		"some answered": {"stale", "again 11:11 " + known, "stale", "again 11:11 " + known + failed + null},
 	} {
@@ -84,14 +89,35 @@ func TestReadPartsCombinesTheResultsOfScripts(t *testing.T) {
 			p.Outcome, p.Result = request.Parse(reply)
 			parts = append(parts, p)
 		}
-		r := ReadParts(State{}, Eval, parts).Result
+		r := ReadParts(State{}, parts).Result
 		require.Equal(t, 4, r.Added, name)
 		require.Equal(t, []string{null, known, "", null}, r.IDs, name)
 		require.Equal(t, map[int]string{2: "ERR"}, r.Failed, name)
 	}
 	foreign := Request{Verb: Eval, Number: 12, Jobs: 1, BatchStart: 10, Role: Follower}
-	outcome, _ := foreign.Parse("ran 9:9 " + known + null + null)
+	outcome, _ := foreign.Parse("again 9:9 " + known + null + null)
 	require.Equal(t, Unknown, outcome, "the result starts before its batch")
+}
+
+func TestReadPartsCombinesTheIDsOfEntries(t *testing.T) {
+	for replies, want := range map[[3]string][]string{
+		{"ran 0:10 1-0", "ran 0:10 2-0", "ran 0:10 3-0"}:     {"1-0", "2-0", "3-0"},
+		{"stale", "again 0:10 1-0 2-0", "ran 0:10 3-0"}:      {"1-0", "2-0", "3-0"},
+		{"ran 0:10 1-0", "ran 0:10 2-0", "ran 0:10 -ERR no"}: {"1-0", "2-0"},
+		{"stale", "again 0:10 1-0 -ERR no", "early"}:         {"1-0"},
+		{"stale", "ran 0:10 2-0", "ran 0:10 3-0"}:            nil,
+	} {
+		var parts []Part
+		for i, reply := range replies {
+			request := Request{Verb: XAdd, Number: uint64(11 + i), Jobs: 1, BatchStart: 10, Role: min(First+Role(i), Follower)}
+			p := Part{Jobs: 1}
+			p.Outcome, p.Result = request.Parse(reply)
+			parts = append(parts, p)
+		}
+		r := ReadParts(State{}, parts).Result
+		require.Equal(t, want, r.IDs, replies)
+		require.Len(t, r.IDs, r.Added, replies)
+	}
 }
 
 func TestRepliesCountsResultsAndTheirBytes(t *testing.T) {

@@ -15,9 +15,10 @@ type Result struct {
 	IDs      []string // ids of the appended stream entries, or the replies of a user's script
 	Err      string   // the error reply that stopped the remaining jobs
 
-	// Earlier is the number of jobs from earlier parts whose replies lead this result. It applies
-	// only to a follower with the verb Eval, or with the ids of stream entries. Added includes these jobs.
+	// A lane keeps the replies of earlier parts for a follower with the verb Eval, or with the ids of stream entries.
+	// In a repeat they lead the result: Earlier is their number, and Added includes them. Otherwise Omits is set.
 	Earlier int
+	Omits   bool
 	Unrun   int // number of jobs in the batch's trailing parts that did not run
 
 	Gaps []lanetrace.Gap // all that the lane has recorded, ascending
@@ -62,7 +63,11 @@ func (r *Request) Parse(reply string) (Outcome, Result) {
 		if err != nil || from > own || from < r.BatchStart || lacksIDs {
 			return Unknown, Result{}
 		}
-		result.Earlier = int(own - from)
+		if result.Repeat {
+			result.Earlier = int(own - from)
+		} else {
+			result.Omits = from < own
+		}
 	}
 	if r.Verb == Eval {
 		if !result.parseFrames(appended, result.Earlier+r.Jobs) {
