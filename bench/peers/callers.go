@@ -18,6 +18,8 @@ type client struct {
 	// timed itself. It receives the number of calls in that interval.
 	verify func(calls int64) error
 	close  func() error
+	// serverTime, if set, returns the CPU time that the server has used so far.
+	serverTime func() (time.Duration, error)
 }
 
 // sampleEvery is the latency sampling interval, in calls. Timing every call would add up to a tenth
@@ -84,6 +86,15 @@ func (g *callerGroup) repeat(call func() error, sequence int) (n int, err error)
 // measure runs the callers for the given length of time and returns the measurements. Calls in
 // flight at the end are completed and counted.
 func (g *callerGroup) measure(length time.Duration) (r result, err error) {
+	serverTime := g.client.serverTime
+	if serverTime == nil {
+		serverTime = func() (time.Duration, error) { return 0, nil }
+	}
+	serverBefore, err := serverTime()
+	if err != nil {
+		return r, err
+	}
+
 	var before, after runtime.MemStats
 	g.stop.Store(false)
 	g.active.Add(len(g.wake))
@@ -100,11 +111,16 @@ func (g *callerGroup) measure(length time.Duration) (r result, err error) {
 	g.active.Wait()
 	elapsed, spent := time.Since(begun), processCPU()-used
 	runtime.ReadMemStats(&after)
+	serverAfter, err := serverTime()
+	if err != nil {
+		return r, err
+	}
 
 	calls := g.calls.Swap(0)
 	commands := float64(calls) * float64(g.commands)
 	r[rate] = commands / elapsed.Seconds() / 1000
 	r[cpu] = float64(spent) / commands
+	r[serverCPU] = float64(serverAfter-serverBefore) / commands
 	r[allocs] = float64(after.Mallocs-before.Mallocs) / commands
 	if took := g.latencies[:min(len(g.latencies), int(g.samples.Swap(0)))]; len(took) > 0 {
 		slices.Sort(took)

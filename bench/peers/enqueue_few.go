@@ -44,12 +44,12 @@ var manyQueues = slices.Concat(
 
 var manyCallers = group(asynqContenders, standard,
 	load{name: "Enqueue, 64 callers", callers: 64},
-	load{name: "Enqueue, 64 callers, 0.5 ms", server: "0.5 ms", callers: 64},
+	load{name: "Enqueue, 64 callers, 0.5 ms", server: "0.5 ms", callers: 64, serverCPU: true},
 )
 
 // nearby has the clients of the README's comparison, on the link of a data center.
 var nearby = group(enqueuing(producer, plainPush, rueidisPush, goRedisPush, goRedisAuto, goRedisDuplex), standard,
-	load{name: "list, 64 callers, 0.5 ms", server: "0.5 ms", callers: 64},
+	load{name: "list, 64 callers, 0.5 ms", server: "0.5 ms", callers: 64, serverCPU: true},
 )
 
 var clusterQueues = group(asynqContenders, longWarmUp,
@@ -66,6 +66,30 @@ func (rs results) pairsReport(loads []load) string {
 		}
 	}
 	return markdown([]string{"thousand jobs/s", ours, "peer", "ratio"}, rows)
+}
+
+// costsReport formats, for each load, every client's rate and the CPU time that a job costs it and the server. Beside each
+// figure is the ratio of the load's first client to it.
+func (rs results) costsReport(loads []load) (text string) {
+	for _, l := range loads {
+		var rows [][]string
+		for _, who := range contenderNames(l.contenders) {
+			if rs[l.name][who] == nil {
+				continue
+			}
+			row := []string{who}
+			for _, by := range []metric{rate, cpu, serverCPU} {
+				ratio := "-"
+				if who != l.subject() {
+					ratio = rs.compare(l, []string{who}, by).String()
+				}
+				row = append(row, number3(rs.mean(l, who, by)), ratio)
+			}
+			rows = append(rows, row)
+		}
+		text += markdown([]string{l.name, "thousand jobs/s", "ratio", "client's CPU, ns", "ratio", "server's CPU, ns", "ratio"}, rows)
+	}
+	return text
 }
 
 // openTxPush registers the queue and pushes the job in one transaction, as Resque's clients do.

@@ -103,3 +103,14 @@ func TestLostAndDuplicatedJobsAreDetected(t *testing.T) {
 		require.Equal(t, faultCounts{Acked: h.Acked, Duplicated: 1, Lost: 1}, h, who)
 	}
 }
+
+func TestServerTimeGrowsWithTheServersWork(t *testing.T) {
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	before, err := serverTime(s.Addr())
+	require.NoError(t, err)
+	s.Text("EVAL", "for i = 1, 100000 do redis.call('INCR', 'n') end return 'OK'", "0")
+	after, err := serverTime(s.Addr())
+	require.NoError(t, err)
+	require.Positive(t, before)
+	require.Greater(t, after, before)
+}

@@ -58,7 +58,8 @@ func (r *run) sections() (all []section) {
 	}
 	add(clientCommand, clientLoads, r.results.clientReport, r.results.clientSummary)
 	add(producerCommand, producerLoads, r.results.producerReport, func() string {
-		return r.results.pairsReport(slices.Concat(fewCallers, manyCallers, manyQueues, remembering)) + unlessFiltered(r.faultTable)()
+		return r.results.pairsReport(slices.Concat(fewCallers, manyCallers[:1], manyQueues, remembering)) +
+			r.results.costsReport(slices.Concat(nearby, manyCallers[1:])) + unlessFiltered(r.faultTable)()
 	})
 	add(scriptCommand, scriptLoads, nothing, func() string { return r.results.pairsReport(scriptLoads) })
 	add(serviceCommand, serving, nothing, r.results.serviceReport)
@@ -108,7 +109,7 @@ func (rs results) producerReport() string {
 		}
 	}
 	header := slices.Concat([]string{"thousand jobs/s", producer}, others, []string{"ratio to the peer"})
-	return markdown(header, rows) + rs.byLoad(nearby, rate) + rs.byLoad(nearby, cpu) + rs.byLoad(pushingAsync, rate) + rs.byLoad(pushingAsync, cpu)
+	return markdown(header, rows) + rs.byLoad(pushingAsync, rate) + rs.byLoad(pushingAsync, cpu)
 }
 
 // row returns the cells of a table row: the workload's name and the mean result of each named

@@ -4,13 +4,14 @@ package main
 type metric int
 
 const (
-	rate   metric = iota // thousand commands a second
-	cpu                  // client CPU time, in ns per command
-	p50                  // median latency, in us
-	p99                  // 99th percentile of call latency, in us
-	allocs               // allocations per command
-	replay               // time to replay commands after a disconnect, divided by the time to send new ones
-	memory               // bytes per unanswered command, excluding its encoding
+	rate      metric = iota // thousand commands a second
+	cpu                     // client CPU time, in ns per command
+	p50                     // median latency, in us
+	p99                     // 99th percentile of call latency, in us
+	allocs                  // allocations per command
+	replay                  // time to replay commands after a disconnect, divided by the time to send new ones
+	memory                  // bytes per unanswered command, excluding its encoding
+	serverCPU               // the server's CPU time, in ns per command
 	metrics
 )
 

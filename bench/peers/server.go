@@ -61,6 +61,24 @@ func serve(tb testing.TB, kind string) string {
 	return relay.WithLatency(tb, testserver.StartRedis(tb, testserver.RedisOptions{}).Addr(), roundTrips[kind])
 }
 
+// serverTime returns the user and system time of the Redis at addr so far.
+func serverTime(addr string) (total time.Duration, err error) {
+	info, _, err := askNodes([]string{addr}, "INFO", "cpu")
+	if err != nil {
+		return 0, err
+	}
+	for line := range strings.FieldsSeq(fmt.Sprint(info)) {
+		if name, seconds, _ := strings.Cut(line, ":"); name == "used_cpu_user" || name == "used_cpu_sys" {
+			d, err := time.ParseDuration(seconds + "s")
+			if err != nil {
+				return 0, err
+			}
+			total += d
+		}
+	}
+	return total, nil
+}
+
 // startServer starts a server in a process of its own.
 func startServer(kind string) (p *process, addr string, err error) {
 	if p, err = startProcess(os.Args[0], "server", kind); err == nil {

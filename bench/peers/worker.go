@@ -65,6 +65,9 @@ func runContender(in io.Reader, out io.Writer, c contender, l load, addr string,
 	if err != nil {
 		return err
 	}
+	if l.serverCPU {
+		connected.serverTime = func() (time.Duration, error) { return serverTime(addr) }
+	}
 	g := startCallers(connected, l, spins)
 	return errors.Join(answer(in, out, g.measure), g.close())
 }
