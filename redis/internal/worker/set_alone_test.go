@@ -23,3 +23,29 @@ func TestLastTriesOfManyQueuesFollowEachOtherAtOnce(t *testing.T) {
 		require.Equal(t, len(queues), s.runs("q"))
 	})
 }
+
+func TestAHungLastTryHoldsBackOnlyTheQueuesWithLastTries(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.run(Options{Parallel: 32}, 0)
+		s.change(func() { s.queueLocked("hung").waiting = []*fakeJob{{deliveries: 2}, {deliveries: 1}} })
+		s.announce([]string{"hung"})
+		time.Sleep(moment)
+
+		s.change(func() {
+			s.queueLocked("other/retry").waiting = []*fakeJob{{deliveries: 1}}
+			s.queueLocked("other/scheduled").waiting = []*fakeJob{{parked: true}}
+			s.queueLocked("last").waiting = []*fakeJob{{deliveries: 2}}
+		})
+		s.announce([]string{"other/retry", "other/scheduled", "last"})
+		time.Sleep(4 * second)
+		require.Zero(t, s.runs("other/"))
+		time.Sleep(3 * second)
+		require.Equal(t, 2, s.runs("other/"))
+
+		time.Sleep(time.Minute)
+		require.Equal(t, [2]int{1, 0}, [2]int{s.runs("hung"), s.runs("last")})
+		require.Equal(t, 1, s.count("scan last"), "a queue that waits is not scanned again")
+		time.Sleep(time.Minute)
+		require.Equal(t, [2]int{2, 1}, [2]int{s.runs("hung"), s.runs("last")})
+	})
+}

@@ -31,6 +31,7 @@ type Member struct {
 	backlog bool     // more parked jobs are due
 	yields  bool     // a last try has held back its redeliveries
 	lastTry *lastTry // the right to start a last try that runs alone, or nil
+	awaited *lastTry // the one that ran alone when this queue last had a last try to start
 }
 
 // turnWork is what a turn does before it reads new jobs.
@@ -176,12 +177,22 @@ func (m *Member) MayClaim(deliveries int) bool {
 	if mine := newLastTry(); m.alone.CompareAndSwap(nil, mine) {
 		m.lastTry = mine
 	}
+	m.awaited = m.alone.Load()
 	m.yields = m.yields || m.lastTry == nil
 	return m.lastTry != nil
 }
 
-// Alone is that of Worker. A turn does not wait for the channel, but ends, so the member gets another.
+// holdOthers is how long a last try holds back the queues that have no last try to start, so that a hung one
+// does not stop the retries and scheduled jobs of the whole set.
+const holdOthers = 5 * time.Second
+
+// Alone is that of Worker, within holdOthers. A turn does not wait for the channel, but ends, so the member
+// gets another.
 func (m *Member) Alone() <-chan struct{} {
+	if t := m.alone.Load(); t != nil && t != m.awaited && time.Since(t.began) >= holdOthers {
+		return nil
+	}
+
 	stored := m.Worker.Alone()
 	m.yields = m.yields || stored != nil
 	return stored

@@ -74,9 +74,12 @@ func (w *Worker) runsAlone(deliveries int) bool {
 }
 
 // lastTry stands for such a try.
-type lastTry struct{ stored chan struct{} }
+type lastTry struct {
+	began  time.Time
+	stored chan struct{}
+}
 
-func newLastTry() *lastTry { return &lastTry{make(chan struct{})} }
+func newLastTry() *lastTry { return &lastTry{time.Now(), make(chan struct{})} }
 
 func (r *runner) endAlone(t *lastTry) {
 	r.alone.CompareAndSwap(t, nil)
