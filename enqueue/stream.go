@@ -12,7 +12,7 @@ import (
 // StreamOptions configure [NewStream].
 type StreamOptions struct {
 	// Set names the set of queues, as [redis.QueueWorker] does. It is required. The names of a set and its queues
-	// are UTF-8 text of up to 1,000 bytes, without braces or control characters.
+	// are UTF-8 text of up to 1,000 bytes that is not blank, and has no braces or control characters.
 	Set   string
 	Queue string // the queue of the jobs that name none; default "default"
 	// Remember stores a job with a stated ID at most once in that time; see [Job.ID]. Without it, a queue holds

@@ -50,8 +50,8 @@ func (w StreamWorker) Requeue(ctx context.Context, ids ...string) (int, error) {
 
 // RequeueAll requeues the jobs that Dead would yield. After an error, some of them may have moved.
 //
-// Before release 0.18, a letter did not name its stream. In a DeadStream other than the default, which
-// streams can share, RequeueAll and DeleteAllDead leave such letters and return an error. Pass their ids.
+// Streams can share a DeadStream other than the default. There, RequeueAll and DeleteAllDead leave the
+// letters that lack the field "dead.stream", and return an error. Pass their ids to Requeue or DeleteDead.
 func (w StreamWorker) RequeueAll(ctx context.Context) (int, error) {
 	return w.letters().settleAll(ctx, requeueLetters)
 }

@@ -76,7 +76,7 @@ func newStream(set queueset.Set, name string, script store) (*Queue, error) {
 	return &Queue{
 		Name: name, Features: streamFeatures, Key: key, Scripts: true, store: script, Set: set,
 		named:  func(name string) (*Queue, error) { return newStream(set, name, script) },
-		layout: layout{stream: key, parked: key + ":later:" + queueset.Group, hidden: true},
+		layout: layout{stream: key, parked: key + queueset.Later + queueset.Group, hidden: true},
 		format: &stream{set: set, queue: name, key: key, index: key + queueset.Index, dead: key + queueset.Dead},
 	}, nil
 }

@@ -86,7 +86,8 @@ const (
 	// or "dead " and the id of its letter.
 	Index   = ":ids"
 	Dead    = ":dead"
-	Markers = ":sent:" // an id follows
+	Markers = ":sent:"  // an id follows
+	Later   = ":later:" // the group follows; a StreamWorker's set of parked jobs has it too
 )
 
 // IsJob defines a Lua function that reports whether an entry has that job id, which may be nil. It returns nil
