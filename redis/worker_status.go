@@ -11,8 +11,8 @@ import (
 	"github.com/fdengine/fullduplex/redis/internal/stream"
 )
 
-// StreamStatus describes the jobs of a [Queue], or of a [StreamWorker]'s group. In a queue or with Delete, the backlog is Entries minus
-// Scheduled, and the entries that are not pending, scheduled or overdue are unread.
+// StreamStatus describes the jobs of a [Queue], or of a [StreamWorker]'s group. In a queue or with Delete,
+// the backlog is Entries minus Scheduled, and the entries that are not pending, scheduled or overdue are unread.
 type StreamStatus struct {
 	Entries   int64 // the length of the stream; without Delete it includes finished jobs
 	Pending   int64 // jobs that run, were read ahead, or wait for a retry without being parked
