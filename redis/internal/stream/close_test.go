@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"context"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -45,5 +46,45 @@ func TestCloseCountsTheTrimmedEntriesThatItCannotRelease(t *testing.T) {
 		w.run(1, 0)
 		w.trimmed = 3
 		require.ErrorContains(t, w.c.Close(t.Context()), "cannot release 2 of")
+	})
+}
+
+// removing is a view that records the consumers that it is asked to remove.
+type removing struct {
+	*view
+	names []string
+}
+
+func (r *removing) RemoveIfEmpty(_ context.Context, name string) error {
+	r.names = append(r.names, name)
+	return nil
+}
+
+func TestCloseRemovesTheClosedConsumerWhoseEntryItTook(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := &model{length: 2}
+		closed := m.join(t, "closed", 2)
+		closed.run(1, 0)
+		require.NoError(t, closed.c.Close(t.Context()))
+
+		w := m.join(t, "me", 1)
+		group := &removing{view: w.view}
+		w.c.group = group
+		w.run(1, 0)
+		require.NoError(t, w.c.Close(t.Context()))
+		require.Equal(t, []string{"closed", "me"}, group.names)
+	})
+}
+
+// The read may still run, and removing the consumer could then lose its entries.
+func TestAConsumerWithALostReadStaysInTheGroup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := (&model{}).join(t, "me", 1)
+		group := &removing{view: w.view}
+		w.withFaults().cutRead = func() {}
+		w.fail()
+		w.c.group = group
+		require.NoError(t, w.c.Close(t.Context()))
+		require.Empty(t, group.names)
 	})
 }

@@ -3,6 +3,7 @@ package stream
 import (
 	"context"
 	"io"
+	"math"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -159,5 +160,22 @@ func TestARedeliveryIsMissedOnlyOnceItIsGone(t *testing.T) {
 		s.findNothingFor(scanEvery)
 		require.Equal(t, []string{"1-0"}, *missed)
 		require.Empty(t, *dropped, "it was not prefetched")
+	})
+}
+
+func TestARedeliveryCountsAsServed(t *testing.T) {
+	withDue(t, 2, 2, func(t *testing.T, s *slotted) {
+		s.reserve()
+		served := 0
+		s.c.Served = func() { served++ }
+		s.reserve() // it was claimed with the first, so it needs no read
+		require.Equal(t, 1, served)
+	})
+}
+
+func TestTheHighestDeliveryCountDoesNotWrap(t *testing.T) {
+	withDue(t, 1, 1, func(t *testing.T, s *slotted) {
+		s.pending[0].Deliveries = math.MaxInt
+		require.Equal(t, math.MaxInt, s.reserve().Deliveries)
 	})
 }

@@ -244,3 +244,16 @@ func TestEmptyReadsPauseBesideALastTry(t *testing.T) {
 		require.GreaterOrEqual(t, time.Since(began), 5*alonePoll)
 	})
 }
+
+func TestAJointClaimSkipsAnEntryThatHasReachedItsLastTry(t *testing.T) {
+	withDue(t, 5, 2, func(t *testing.T, s *slotted) {
+		s.lastTry = 3
+		s.complete(2)
+		require.Equal(t, "3-0", s.pending[0].ID)
+		s.pending[0].Deliveries++ // a rival has tried it since the listing
+		time.Sleep(2 * ttr)
+		s.claims = nil
+		require.Equal(t, []int{2}, s.complete(1))
+		require.Equal(t, []int{1}, s.claims)
+	})
+}

@@ -3,6 +3,8 @@ package stream
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -143,4 +145,16 @@ func TestNewEntryDoesNotWaitForAllPoison(t *testing.T) {
 			require.Greater(t, len(w.c.poison.entries), n-10)
 		})
 	}
+}
+
+func TestAPageThatIsListedAgainLeavesOutPoison(t *testing.T) {
+	withDue(t, 3, 3, func(t *testing.T, s *slotted) {
+		require.NoError(t, s.c.nextPage(t.Context()))
+		s.c.postponePoison(&candidate{Entry: Entry{ID: "2-0"}})
+		ids := func(list []*observation) []string { return slices.Collect(maps.Keys(observationsByID(list))) }
+		require.ElementsMatch(t, []string{"1-0", "3-0"}, ids(s.c.nextJoint(3)))
+
+		require.NoError(t, s.c.reloadPage(t.Context()))
+		require.ElementsMatch(t, []string{"1-0", "3-0"}, ids(s.c.scan.expired))
+	})
 }

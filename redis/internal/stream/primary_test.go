@@ -191,3 +191,15 @@ func TestAnotherOwnerWithTheSameCountIsCheckedAtThePrimary(t *testing.T) {
 		require.ErrorIs(t, err, io.EOF)
 	})
 }
+
+func TestAWriteBeforeAReadProvesNoPrimary(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := (&model{length: 2}).join(t, "a", 2)
+		w.c.group = noPrimary{w.view}
+		w.c.atPrimary = true
+		w.reserve()
+		w.pending = nil
+
+		require.ErrorIs(t, w.c.Close(t.Context()), io.EOF)
+	})
+}

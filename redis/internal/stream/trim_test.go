@@ -267,3 +267,9 @@ func TestATouchThatLostItsReplyStillProvesALaterTrim(t *testing.T) {
 		require.True(t, w.touch(r))
 	})
 }
+
+func TestOnlyAKnownLastDeletionProvesATrim(t *testing.T) {
+	require.True(t, Trimmed("5-0", "6-0", "4-0"))
+	require.False(t, Trimmed("5-0", "6-0", "5-0"))
+	require.False(t, Trimmed("5-0", "6-0", ""))
+}

@@ -21,6 +21,11 @@ func TestLastTriesOfManyQueuesFollowEachOtherAtOnce(t *testing.T) {
 
 		time.Sleep(2 * time.Second)
 		require.Equal(t, len(queues), s.runs("q"))
+
+		time.Sleep(2 * time.Second)
+		reads := s.count("read")
+		time.Sleep(time.Second)
+		require.Equal(t, reads, s.count("read"), "an empty queue gets no turn")
 	})
 }
 
