@@ -35,9 +35,9 @@ type deployment struct {
 	proxies   map[string]*relay.Relay // by the server's address
 }
 
-// appendOnly returns the arguments for an append-only file with that fsync policy.
+// appendOnly returns the arguments for an append-only file with that fsync policy, and userArgs.
 func appendOnly(fsync string) []string {
-	return []string{"--appendonly", "yes", "--appendfsync", fsync, "--auto-aof-rewrite-percentage", "0"}
+	return append(userArgs(), "--appendonly", "yes", "--appendfsync", fsync, "--auto-aof-rewrite-percentage", "0")
 }
 
 // connect routes the connections to nodes through proxies, and adds the network faults.
@@ -106,7 +106,7 @@ func (d *deployment) startServer() {
 
 // startDistantServer starts a server on whose link the producers let their batches grow.
 func (d *deployment) startDistantServer() {
-	s := testserver.StartRedis(d.t, testserver.RedisOptions{})
+	s := testserver.StartRedis(d.t, testserver.RedisOptions{Args: userArgs()})
 	d.options.Addr, d.roundTrip = s.Addr(), 30*time.Millisecond
 	d.primary = func() *testserver.Redis { return s }
 	d.faults = []fault{{"pause", 2, func() { s.Stop(); d.sleepUpTo(time.Second); s.Cont() }}}
@@ -116,7 +116,7 @@ func (d *deployment) startDistantServer() {
 // startReplicated starts a primary and a replica. They swap roles without an election, so a failover is
 // quick. The replica is cut off first, so that the failover loses each job that it has not confirmed.
 func (d *deployment) startReplicated() {
-	nodes := testserver.StartNodes(d.t, 1)
+	nodes := testserver.StartNodes(d.t, 1, userArgs()...)
 	primary, replica := nodes[0], nodes[1]
 	d.options.Addrs, d.replicas = []string{primary.Addr(), replica.Addr()}, 1
 	d.primary = func() *testserver.Redis { return primary }
