@@ -122,7 +122,8 @@ func combine(parts []Part, last int) Result {
 	}
 	r := parts[last].Result
 	r.Added += end - parts[last].Jobs - r.Earlier
-	r.Earlier, r.Omits, r.Unrun = 0, false, all-end
+	r.Earlier, r.Unrun = 0, all-end
+	r.Omits = false
 	if !slices.ContainsFunc(parts, func(p Part) bool { return p.Result.IDs != nil }) {
 		return r
 	}
