@@ -10,6 +10,7 @@ import (
 
 const (
 	batch      = 500                    // the most rows of one queue in flight
+	crowd      = 5000                   // with this many rows in flight, a queue first gets only one more
 	patience   = 200 * time.Millisecond // how long the other queues wait for a slow one
 	retryEvery = time.Second
 	rowPause   = 5 * time.Microsecond // the pause between two reads of the table, for each row that both return
@@ -17,10 +18,13 @@ const (
 
 // Relay sends the rows of table until the table fails or ctx ends. Call it again after a pause. It keeps
 // no order. A row that cannot be sent is logged and tried again each second, and a full or slow queue
-// delays only its own rows. To get past such rows, Relay asks Unsent for more, and so reads them again:
-// at most 200,000 a second.
+// stops no other. To get past such rows, Relay asks Unsent for more, and so reads them again: at most
+// 200,000 a second, which delays new rows accordingly.
 func Relay(ctx context.Context, table Table, send Send) error {
-	r := &relay{send: send, results: make(chan result), inFlight: map[string]int{}, sending: map[string]bool{}, failed: map[string]bool{}}
+	r := &relay{
+		send: send, results: make(chan result),
+		inFlight: map[string]int{}, prompt: map[string]bool{}, sending: map[string]bool{}, failed: map[string]bool{},
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer r.sends.Wait()
 	defer cancel()
@@ -47,6 +51,7 @@ type relay struct {
 
 	// The goroutine of Relay owns these.
 	inFlight map[string]int  // by queue
+	prompt   map[string]bool // the queues whose last batch of this pass ended within patience
 	sending  map[string]bool // the keys of the rows in flight
 	failed   map[string]bool // the keys of the rows that wait until retryAt
 	retryAt  time.Time
@@ -59,6 +64,7 @@ type result struct {
 
 // pass sends and marks rows until only slow queues remain, and the pause for the unmarked rows is over.
 func (r *relay) pass(ctx context.Context, table Table, rows []Row) (unmarked int, _ error) {
+	clear(r.prompt)
 	queues, read := r.sendable(rows), time.Now()
 	for unmarked = len(rows); ctx.Err() == nil; {
 		if stored := r.sendBatches(ctx, queues); len(stored) > 0 {
@@ -99,12 +105,19 @@ func (r *relay) sendable(rows []Row) map[string][]Row {
 // by earlier calls.
 func (r *relay) sendBatches(ctx context.Context, queues map[string][]Row) (stored []Row) {
 	awaited := map[string]bool{}
+	earlier := len(r.sending)
 	for queue, rows := range queues {
 		if len(rows) == 0 || r.inFlight[queue] > 0 {
 			continue
 		}
 
-		n := min(len(rows), batch)
+		room := crowd - len(r.sending)
+		if r.prompt[queue] { // the rows of blocked queues must not slow it down
+			room += earlier
+		}
+		delete(r.prompt, queue)
+
+		n := min(len(rows), batch, max(room, 1))
 		for _, row := range rows[:n] { // the producer batches these calls
 			r.sending[row.Key] = true
 			r.sends.Go(func() {
@@ -129,6 +142,7 @@ func (r *relay) sendBatches(ctx context.Context, queues map[string][]Row) (store
 			if r.inFlight[res.row.Queue] > 0 {
 				continue
 			}
+			r.prompt[res.row.Queue] = awaited[res.row.Queue]
 			delete(awaited, res.row.Queue)
 			if len(awaited) == 0 {
 				return stored
