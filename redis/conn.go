@@ -43,6 +43,7 @@ type Conn struct {
 	conn    *pool.Conn
 	stream  *dial.Conn
 	loan    lease.Loan // the connection's lease from the pool; zero for the Conn passed to Options.OnConnect
+	server  string     // the identity of the server process, once a scan has needed it
 
 	lost    error // if set, why the connection is unusable
 	refused error // the error reply, such as READONLY, that made the connection unfit for reuse
@@ -99,7 +100,8 @@ func (c *Conn) do(ctx context.Context, call *retry.Record, cmd fdengine.Command)
 			return err
 		}
 	}
-	return sendOrOlder(ctx, call, cmd, func() error { return failure.Timed(ctx, c.send(ctx, call, cmd)) })
+	err := sendOrOlder(ctx, call, cmd, func() error { return failure.Timed(ctx, c.send(ctx, call, cmd)) })
+	return c.checkScans(ctx, cmd, err)
 }
 
 // send takes a connection if c has none yet, and runs cmd on it.

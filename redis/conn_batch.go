@@ -56,6 +56,9 @@ func (c *Conn) runBatch(ctx context.Context, cmds []*Cmd, errs []error) {
 			errs[i] = c.completed(cmd, c.decode(dedicatedCmd{cmd}, b.replies[i], 0))
 		}
 	}
+	for i, cmd := range cmds { // only now, because a check may reuse the buffer of the replies
+		errs[i] = c.checkScans(ctx, cmd, errs[i])
+	}
 }
 
 // connBatch combines several commands into one request on a Conn. They all have the same timeout.

@@ -32,9 +32,9 @@ import (
 // 65,536 goes unnoticed.
 //
 // For other cursors, a Client remembers the server of at least the last 4,096, also in a pipeline, in
-// a transaction and with Submit. It misses a change of server if the new one has issued the same
-// cursor to another scan. Iterators have neither of these two limits. Only they are checked on a
-// Stream or an engine, where they need INFO to detect a change of server.
+// a transaction, on a Conn and with Submit. It misses a change of server if the new one has issued
+// the same cursor to another scan. Iterators have neither of these two limits. Only they are checked
+// on a Stream or an engine, where they need INFO to detect a change of server.
 //
 // A transaction with an interrupted scan has run, and its [*TxError] names that command.
 var ErrScanInterrupted = errors.New("redis: scan interrupted")
@@ -177,6 +177,7 @@ func (n *node) doIdentified(ctx context.Context, call *retry.Record, cmd *Cmd, n
 type location struct {
 	master *node
 	conn   *pool.Conn
+	server string // the identity of the server process, if conn is not the shared connection
 }
 
 // follow records the connection that has replied, and the master to which v redirects the command. It
@@ -207,7 +208,7 @@ func (l *location) known() string {
 	if last := l.master.cursors.server.Load(); last != nil && last.conn == l.conn {
 		return last.id
 	}
-	return ""
+	return l.server
 }
 
 // identify returns the identity of the server process, or "" if the connection is gone. It sends one

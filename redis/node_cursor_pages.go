@@ -192,6 +192,11 @@ func (s *scanCall) ran(err error) bool {
 	return err == nil || failed && !tx.Aborted
 }
 
+// firstToCheck returns the index of the first page whose server matters, or -1.
+func (s *scanCall) firstToCheck() int {
+	return slices.IndexFunc(s.pages, func(p scanPage) bool { return p.next() != "" })
+}
+
 // check returns the result of a call that ran, and ended with err.
 func (s *scanCall) check(err error) error {
 	_, alone := s.inner.(*Cmd)
@@ -217,7 +222,7 @@ func (s *scanCall) Complete(_ fdengine.Command, err error) {
 		return
 	}
 
-	if i := slices.IndexFunc(s.pages, func(p scanPage) bool { return p.next() != "" }); i >= 0 {
+	if i := s.firstToCheck(); i >= 0 {
 		q := s.pages[i].query()
 		identified := func(_ fdengine.Command, infoErr error) {
 			_, _ = q.store(infoErr)

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -83,10 +84,10 @@ var pageSenders = map[string]pageSender{
 
 // requireScans starts a scan in each way, each on a new client, and calls change. Each must then end with
 // want, and be whole if that is nil.
-func requireScans(t *testing.T, connect func() *Client, change func(), want error) {
+func requireScans(t *testing.T, senders map[string]pageSender, connect func() *Client, change func(), want error) {
 	t.Helper()
 	var rest []func()
-	for name, send := range pageSenders {
+	for name, send := range senders {
 		c := connect()
 		cursor, seen, err := send(t, c, "0")
 		require.NoError(t, err, name)
@@ -117,16 +118,83 @@ func TestScansBesideDoAreWholeOrFail(t *testing.T) {
 
 	for _, rights := range []string{"", "-info"} {
 		o := asApp(Options{Addr: a.Addr()}, rights, a)
-		requireScans(t, func() *Client { return connect(t, o) }, func() {}, nil)
+		requireScans(t, pageSenders, func() *Client { return connect(t, o) }, func() {}, nil)
 	}
 
 	single := func() *Client { return connect(t, Options{Addr: a.Addr()}) }
 	a.Text("CONFIG", "RESETSTAT")
-	requireScans(t, single, func() { a.Text("CLIENT", "KILL", "TYPE", "normal") }, nil)
+	requireScans(t, pageSenders, single, func() { a.Text("CLIENT", "KILL", "TYPE", "normal") }, nil)
 	require.Contains(t, a.Text("INFO", "commandstats"), fmt.Sprintf("cmdstat_info:calls=%d,", 2*len(pageSenders)), "one for each connection")
 
 	both := func() *Client { return connect(t, Options{Addrs: []string{a.Addr(), b.Addr()}}) }
-	requireScans(t, both, func() { a.Kill9(); b.Text("REPLICAOF", "NO", "ONE") }, ErrScanInterrupted)
+	requireScans(t, pageSenders, both, func() { a.Kill9(); b.Text("REPLICAOF", "NO", "ONE") }, ErrScanInterrupted)
+}
+
+// connSenders borrow a connection for each page.
+var connSenders = map[string]pageSender{
+	"Watch": sendingCmd(func(c *Client, scan *Cmd) error {
+		return c.Watch(bg, func(tx *Conn) error { return tx.Do(bg, scan) }, "{a}set")
+	}),
+	"watched Tx": sendingCmd(func(c *Client, scan *Cmd) error {
+		return c.Watch(bg, func(tx *Conn) error { return tx.Do(bg, NewTx(scan)) }, "{a}set")
+	}),
+	"Pipeline of a Conn": func(t *testing.T, c *Client, cursor string) (next string, members int, err error) {
+		conn, err := c.Lend(bg)
+		require.NoError(t, err)
+		defer conn.Close()
+		return sendingPipeline(func(*Client) *Pipeline { return conn.Pipeline() })(t, c, cursor)
+	},
+	"DoAndWait": sendingCmd(func(c *Client, scan *Cmd) error {
+		_, err := c.DoAndWait(bg, NewTx(scan, Incr("{a}pages")), WaitOptions{Replicas: 1, Timeout: time.Millisecond})
+		if errors.Is(err, ErrUnconfirmed) {
+			return nil
+		}
+		return err
+	}),
+}
+
+func TestScansOnBorrowedConnectionsAreWholeOrFail(t *testing.T) {
+	t.Parallel()
+	s := standaloneServer(t)
+	fillForScan(t, connect(t, Options{Addr: s.Addr()}))
+	s.Text("SAVE")
+
+	o := Options{Addr: s.Addr()}
+	client := func() *Client {
+		c := connect(t, o)
+		require.NoError(t, c.Ping(bg))
+		return c
+	}
+	cut := func() { s.Text("CLIENT", "KILL", "TYPE", "normal") }
+	requireScans(t, connSenders, client, cut, nil)
+	requireScans(t, connSenders, client, func() { s.Kill9(); s.Restart() }, ErrScanInterrupted)
+
+	o = asApp(o, "-info", s)
+	requireScans(t, connSenders, client, func() {}, nil)
+	requireScans(t, connSenders, client, cut, ErrScanInterrupted)
+}
+
+// Scans of one key get the same cursors, so each connection must count as the same server.
+func TestScansOnSeveralConnsInterruptNoOtherWithoutINFO(t *testing.T) {
+	t.Parallel()
+	s := standaloneServer(t)
+	c := connect(t, asApp(Options{Addr: s.Addr()}, "-info", s))
+	fillForScan(t, c)
+	doers := []Doer{c}
+	for range 2 {
+		conn, err := c.Lend(bg)
+		require.NoError(t, err)
+		defer conn.Close()
+		doers = append(doers, conn)
+	}
+
+	for cursor, next := "0", ""; next != "0"; cursor = next {
+		for _, d := range doers {
+			var err error
+			next, _, err = sendingCmd(func(_ *Client, scan *Cmd) error { return d.Do(bg, scan) })(t, c, cursor)
+			require.NoError(t, err)
+		}
+	}
 }
 
 func TestClusterScansBesideDoAreWholeOrFail(t *testing.T) {
@@ -135,10 +203,10 @@ func TestClusterScansBesideDoAreWholeOrFail(t *testing.T) {
 	fillForScan(t, c)
 	connect := func() *Client { return connectCluster(t, Options{Addrs: nodes.Addrs()}) }
 	slot := int(cluster.Slot([]byte("a")))
-	requireScans(t, connect, func() { nodes.Failover(slot); nodes.AwaitHealthy() }, ErrScanInterrupted)
+	requireScans(t, pageSenders, connect, func() { nodes.Failover(slot); nodes.AwaitHealthy() }, ErrScanInterrupted)
 
 	// The set moves while the slot map stays the same, so each later page follows an ASK.
-	requireScans(t, connect, func() {
+	requireScans(t, pageSenders, connect, func() {
 		id := func(n *testserver.Redis) string { return n.Text("CLUSTER", "MYID") }
 		from, to := nodes.Master(slot), nodes.Master(8000)
 		to.Text("CLUSTER", "SETSLOT", strconv.Itoa(slot), "IMPORTING", id(from))
@@ -146,7 +214,7 @@ func TestClusterScansBesideDoAreWholeOrFail(t *testing.T) {
 		host, port, _ := net.SplitHostPort(to.Addr())
 		from.Text("MIGRATE", host, port, "{a}set", "0", "30000")
 	}, ErrScanInterrupted)
-	requireScans(t, connect, func() {}, nil)
+	requireScans(t, pageSenders, connect, func() {}, nil)
 }
 
 // The error names the first command that failed, and the scan has no reply in either case.
