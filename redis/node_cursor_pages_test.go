@@ -3,6 +3,7 @@ package redis
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"slices"
 	"strconv"
@@ -203,7 +204,9 @@ func TestClusterScansBesideDoAreWholeOrFail(t *testing.T) {
 	fillForScan(t, c)
 	connect := func() *Client { return connectCluster(t, Options{Addrs: nodes.Addrs()}) }
 	slot := int(cluster.Slot([]byte("a")))
-	requireScans(t, pageSenders, connect, func() { nodes.Failover(slot); nodes.AwaitHealthy() }, ErrScanInterrupted)
+	all := maps.Clone(pageSenders)
+	maps.Copy(all, connSenders)
+	requireScans(t, all, connect, func() { nodes.Failover(slot); nodes.AwaitHealthy() }, ErrScanInterrupted)
 
 	// The set moves while the slot map stays the same, so each later page follows an ASK.
 	requireScans(t, pageSenders, connect, func() {
