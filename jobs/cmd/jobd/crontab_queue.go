@@ -3,6 +3,7 @@ package main
 import (
 	"encoding/json"
 	"fmt"
+	"os/user"
 	"regexp"
 	"strings"
 )
@@ -25,9 +26,17 @@ var (
 	sixthField = regexp.MustCompile(`^(?:[A-Za-z]+|[0-5]?\d(?:-[0-5]?\d)?|` + year + `(?:-` + year + `)?)$`)
 	timeOfDay  = regexp.MustCompile(`^\d\d?:\d\d(?::\d\d)?$`)
 	dayName    = regexp.MustCompile(`^(?i)` + weekday + `$`)
-	// notAQueue matches the user of a system crontab, a command, a comment and the start of a payload.
-	notAQueue  = regexp.MustCompile(`^(?:root$|\.\.?/|[/~$#[]|\{["}]|\{$)`)
+	// notAQueue matches the usual users of a system crontab, a command, a comment and the start of a payload.
+	notAQueue  = regexp.MustCompile(`^(?:(?:root|www-data|nobody)$|\.\.?/|[/~$#[]|\{["}]|\{$)`)
 	quotedName = regexp.MustCompile(`^"([^"]+)"$`)
+
+	// commonUser matches accounts of the machine from which a crontab may have been copied.
+	commonUser = regexp.MustCompile(`^(?:apache|nginx|www|wwwrun|postgres|mysql|ubuntu|ec2-user)$`)
+	// commonQueue matches the accounts that Linux distributions name like a task.
+	commonQueue = regexp.MustCompile(`^(?:backup|mail|news|sync|list|proxy|games|ftp|shutdown)$`)
+	shellSyntax = regexp.MustCompile(`&&|\|\||\s\|\s|>&\d|>\s*/`)
+	// pathOrOption matches a word of a command line.
+	pathOrOption = regexp.MustCompile(`(?:^|\s)(?:\.{0,2}/|~/|\$\{?[A-Z]|--?[a-zA-Z])`)
 )
 
 // readQueue returns the queue that word names, between a line's time fields and its payload. It
@@ -37,7 +46,8 @@ func readQueue(times []string, word, payload string) (string, error) {
 	if m := quotedName.FindStringSubmatch(word); m != nil {
 		return m[1], nil
 	}
-	if takesJSON := strings.HasPrefix(payload, "{") && json.Valid([]byte(payload)); notAQueue.MatchString(word) && !takesJSON {
+	takesJSON := strings.HasPrefix(payload, "{") && json.Valid([]byte(payload))
+	if notAQueue.MatchString(word) && !takesJSON || isSystemLine(word, payload) {
 		return "", fmt.Errorf("%s looks like a user, a command or a payload: a line names a queue and a payload, and runs nothing; "+
 			"if it is the queue, put it in double quotes", word)
 	}
@@ -55,4 +65,15 @@ func readQueue(times []string, word, payload string) (string, error) {
 		return word, nil
 	}
 	return "", fmt.Errorf("%s may be a time field: %s; if it is the queue, put it in double quotes", word, sixFields)
+}
+
+// isSystemLine reports whether name is a user and rest a command. Neither is enough alone, since a queue may be
+// named like an account, and a payload may be a path.
+func isSystemLine(name, rest string) bool {
+	isCommand := shellSyntax.MatchString(rest) || pathOrOption.MatchString(rest) && !commonQueue.MatchString(name)
+	if !isCommand || json.Valid([]byte(rest)) {
+		return false
+	}
+	_, unknown := user.Lookup(name)
+	return unknown == nil || commonUser.MatchString(name)
 }
