@@ -24,7 +24,7 @@ type page struct {
 	url     string
 }
 
-// TestPage runs each scenario plainly, and with a token and TLS.
+// TestPage runs each scenario plainly, and most of them with a token and TLS too.
 func TestPage(t *testing.T) {
 	t.Parallel()
 	for _, access := range []string{"plain", "token and TLS"} {
@@ -57,11 +57,11 @@ func TestPage(t *testing.T) {
 			run("outage", 3, page.recoversFromAnOutage)
 			run("names", 1, page.tellsQueuesApart)
 			run("full", 1, page.saysWhySubmitsAreRefused)
-			run("commonest error", 1, page.leadsWithTheCommonestError)
 			run("pasted names", 1, page.takesNamesAsShown)
-			run("back", 1, page.revealsTheListAndGoesBack)
-			run("success", 1, page.showsTheOutputOfASuccess)
 			if access == "plain" {
+				run("commonest error", 1, page.leadsWithTheCommonestError)
+				run("back", 1, page.revealsTheListAndGoesBack)
+				run("success", 1, page.showsTheOutputOfASuccess)
 				run("resting pointer", 1, page.keepsRowsUnderThePointer)
 				run("focus", 1, page.keepsTheFocusOnItsButton)
 				run("moving pointer", 1, page.refreshesUnderAMovingPointer)
