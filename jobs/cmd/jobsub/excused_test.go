@@ -105,6 +105,32 @@ func TestAnExcusedRowStaysOutIfItIsTheFirstToNeedTheEncoding(t *testing.T) {
 	}
 }
 
+// No other row shows whether the earlier run had --encoding, but only a rule for rows can have refused some of these.
+func TestALoneExcusedRowIsSentByTheEncodingOnlyIfNoRuleRefusedIt(t *testing.T) {
+	t.Parallel()
+	r := newListRig(t)
+	for row, sent := range map[string]bool{
+		"3,Zo\xeb,8": true, "3,Zo\xeb,": true, "Nr,Zo\xeb,8": true,
+		"3,\"Gr\xfc\xdfe,\nAnn\",8": false, "Sum,Zo\xeb,8": false, "3,Zo\xeb,30": false, "Nr,Zo\xeb,": false,
+	} {
+		r.Text("FLUSHALL")
+		state := namedFile(t, "state", "")
+		args := r.args("--resume", state, namedFile(t, "t.csv", "id,name,n\n1,ann,10\n2,bob,20\n"+row+"\n9,cy,5\n"))
+		code, _, errs := jobsub("", append(args, "--skip-corrupt")...)
+		require.Zero(t, code, errs)
+
+		dropVersion(t, state)
+		args = append(args, "--encoding", "windows-1252")
+		code, _, errs = jobsub("", args...)
+		require.Zero(t, code, errs)
+		require.Equal(t, sent, jobCount(r.Redis) == 4, "%q", row)
+
+		code, _, errs = jobsub("", append(args, "--as-is")...)
+		require.Zero(t, code, errs)
+		require.Equal(t, 4, jobCount(r.Redis), "%q", row)
+	}
+}
+
 // Earlier releases made a quoted CRLF an LF before they derived the id.
 func TestAGeneratedIDIgnoresAQuotedCR(t *testing.T) {
 	t.Parallel()

@@ -30,6 +30,7 @@ func (t *table) doubt(r *Record) error {
 	if err := t.guess(); err != nil {
 		return AsIs.Doubt(err)
 	}
+	r.Plain = r.Used == Encoding && t.o.Excused != nil && t.o.Excused(t.line) && t.isPlain()
 	t.learn()
 
 	if bytes.Contains(t.decoded, []byte("\ufffd")) {
@@ -72,6 +73,21 @@ func (t *table) guess() error {
 		return errOtherNames
 	}
 	return nil
+}
+
+// isPlain reports whether the current row lacks everything for which 0.17.0 could doubt a row that guess accepts:
+// several lines, a label of totals, a sum, or no data at all but a word in a column with values.
+func (t *table) isPlain() bool {
+	hasData := slices.ContainsFunc(trimmed(t.fields), isData)
+	for i, cell := range t.cells() {
+		c := &t.sums[i]
+		isSum := c.equals(t.numbers[i], 0) && (c.addends > 2 || c.addends == 2 && i > 0) // the id 3 follows 1 and 2
+		isName := !hasData && kindOf(cell) == word && t.kinds[i]&value != 0
+		if isSum || isName || isTotalLabel(bytes.TrimSpace(cell)) {
+			return false
+		}
+	}
+	return t.lastLine <= t.line
 }
 
 // isTypeLine reports whether v is the line that Windows PowerShell writes above a header.

@@ -24,6 +24,7 @@ type Record struct {
 	Unnamed   bool   // the row has a value in a column without a name
 	Size      int    // the bytes of a row in the input
 	Used      Remedy // the options without which a row would be corrupt, apart from AsIs
+	Plain     bool   // no release has had a rule that doubts the row; set only if it was excused and Used is Encoding
 	Doubt     error  // the record is usable, but probably a mistake; see RemedyOf
 	Err       error  // the record is unusable, but the next one can be read
 }

@@ -31,6 +31,8 @@ func TestSecondHeaderRowIsRefusedWithRemedy(t *testing.T) {
 		"nr,mail,age\nint,string,int\n" + people:                                         "--from-line 3",
 		"nr,mail,age\n,,(years)\n" + people:                                              "--from-line 3",
 		"who,Do you agree?,Why?\n,Response,Open-Ended Response\n" + words:                "--from-line 3",
+		"who,Do you agree?,Why?\n,Response,\n" + words:                                   "--from-line 3",
+		"version,day,n\nUnreleased,,\n1.1,2030-02-01,4\n1.0,2030-01-01,5\n":              "--from-line 3", // shaped like units
 		"nr,mail,age\n--,----,---\n" + people:                                            "--from-line 3",
 		"nr,mail,age\n\"Case\nnumber\",Your address,Your age\n" + people:                 "--from-line 4",
 		"Q1,Q2,Q3\nCase,Your address,How old were you in 2020?\nint,text,int\n" + people: "--from-line 4",
@@ -70,6 +72,7 @@ func TestOrdinaryTablesHaveNoSecondHeader(t *testing.T) {
 		"parent_id,name,slug\n,Clothing,clothing\n1,Shirts,shirts\n1,Shoes,shoes\n",
 		"template,channel\norder status,email\ninvoice,sms\nwelcome,push\n",
 		"id,name\n1,Ann\n",
+		"size,name,n\nXL,Hat,\n42,Shoe,3\n44,Boot,4\n",
 		"id,name\n1,Ann\n2,Bob\n",
 		"name,city\nAnn,Mexico City\nBob,Oslo\nCy,Rome\n",
 		"name,age\nAnn,\nBob,3\nCy,4\n",

@@ -246,6 +246,7 @@ func (t *table) nextRecord(r *Record) error {
 		}
 		r.Number, r.Sum = t.line, t.sum
 		r.Size, r.Used = t.size, 0
+		r.Plain = false
 		if t.o.Windows1252 && (t.used1252 || !t.isUTF8()) {
 			r.Used = Encoding
 		}

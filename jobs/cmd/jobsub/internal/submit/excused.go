@@ -17,7 +17,7 @@ func (r reader) staysExcused(e *inputLine) bool {
 	}
 
 	used := row.Used
-	if r.o.Input.HadEncoding {
+	if !r.o.Input.NewEncoding {
 		used &^= records.Encoding
 	}
 	needsOption := used != 0 || row.Size > defaultMaxLine || r.mistakes.check(&e.job, 0) != nil
@@ -29,7 +29,14 @@ func (o *Options) excusedByOtherRules() bool {
 	return o.Past != nil && o.Past.Told.Count() > 0 && o.Past.Origin.Version == 0 && o.Format.IsTable()
 }
 
-// showsEncoding reports whether an earlier run has sent a row that needs --encoding, without excusing it first.
-func showsEncoding(row *records.Record, past *state.Past) bool {
-	return row.Used.Has(records.Encoding) && !past.Told.Has(row.Number) && (past.Acked.Has(row.Number) || past.Doubt(row.Number))
+// encodingEvidence collects what the rows that need --encoding show about the options of earlier runs.
+type encodingEvidence struct {
+	had    bool // one was sent without being excused first
+	lacked bool // one is left out, and nothing else can have made it corrupt
+}
+
+func (e *encodingEvidence) add(row *records.Record, past *state.Past) {
+	sent := past.Acked.Has(row.Number) || past.Doubt(row.Number)
+	e.had = e.had || sent && row.Used.Has(records.Encoding) && !past.Told.Has(row.Number)
+	e.lacked = e.lacked || !sent && row.Plain && row.Doubt == nil
 }

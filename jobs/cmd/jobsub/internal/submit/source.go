@@ -35,7 +35,7 @@ type Input struct {
 	Redetect bool
 	Header   records.HeaderOptions // how a table's header is chosen and shown; for cmd/jobsub
 
-	HadEncoding bool // an earlier run had Table.Windows1252, so that is no reason to send a row that it has excused
+	NewEncoding bool // earlier runs have excused rows for lack of Table.Windows1252, so that option sends them
 
 	// legacyText reads a table as releases up to 0.16.0 did: a quoted CR becomes LF, and Table.Windows1252
 	// applies in spite of a byte order mark.
