@@ -2,7 +2,9 @@ package main
 
 import (
 	"fmt"
+	"hash/crc32"
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -20,6 +22,27 @@ func twin(t *testing.T, lines int) string {
 	return namedFile(t, "users.ndjson", text.String())
 }
 
+// dropPlaces removes what 0.17.0 did not record about its targets.
+func dropPlaces(t *testing.T, path string) {
+	text, err := os.ReadFile(path)
+	require.NoError(t, err)
+	places := regexp.MustCompile(`,"epoch":"[^"]*"| ?j=\S+`)
+	var older []byte
+	for line := range strings.Lines(string(text)) {
+		line, _, _ = strings.CutLast(places.ReplaceAllString(line, ""), " #")
+		older = fmt.Appendf(older, "%s #%08x\n", line, crc32.ChecksumIEEE([]byte(line)))
+	}
+	require.NoError(t, os.WriteFile(path, older, 0o600))
+}
+
+// cutAfter ends a state with the first record that has field, as a kill would.
+func cutAfter(t *testing.T, path, field string) {
+	text, err := os.ReadFile(path)
+	require.NoError(t, err)
+	at := regexp.MustCompile(`\b` + field).FindIndex(text)[0]
+	require.NoError(t, os.Truncate(path, int64(at+strings.IndexByte(string(text[at:]), '\n')+1)))
+}
+
 func TestResumeTakesNoJobsOfATwinForItsLostOnes(t *testing.T) {
 	t.Parallel()
 	s, b := testserver.StartRedis(t, testserver.RedisOptions{}), testserver.StartBeanstalkd(t)
@@ -27,14 +50,19 @@ func TestResumeTakesNoJobsOfATwinForItsLostOnes(t *testing.T) {
 		lose func()
 		jobs func() int
 	}{
-		"redis://" + s.Addr() + "?stream=jobs":     {func() { s.Text("FLUSHALL") }, func() int { return s.Int("XLEN", "jobs") }},
-		"beanstalk://" + b.Addr() + "/in?body=job": {func() { restart(b) }, func() int { return readyJobs(t, b) }},
+		"redis://" + s.Addr() + "?stream=jobs":        {func() { s.Text("FLUSHALL") }, func() int { return s.Int("XLEN", "jobs") }},
+		"redis://" + s.Addr() + "?list=jobs&body=job": {func() { s.Text("FLUSHALL") }, func() int { return s.Int("LLEN", "jobs") }},
+		"beanstalk://" + b.Addr() + "/in?body=job":    {func() { restart(b) }, func() int { return readyJobs(t, b) }},
 	} {
 		for _, twinLines := range []int{2, 4, 6} { // only the last leaves a copy that this load cannot have stored
 			server.lose()
-			args := []string{"--to", to, "--resume", namedFile(t, "state", ""), twin(t, 6)}
+			state := namedFile(t, "state", "")
+			args := []string{"--to", to, "--resume", state, twin(t, 6)}
 			sum, errs := submitForSummary(t, append(args, "--limit", "4")...)
 			require.Zero(t, sum.Exit, errs)
+			if twinLines == 2 {
+				dropPlaces(t, state)
+			}
 
 			server.lose()
 			sum, errs = submitForSummary(t, "--to", to, "--verify", twin(t, twinLines))
@@ -64,10 +92,7 @@ func TestResumeTakesNoJobsOfATwinForThoseInFlight(t *testing.T) {
 		sum, errs := submitForSummary(t, append(resume, "--limit", limit)...)
 		require.Zero(t, sum.Exit, errs)
 	}
-	text, err := os.ReadFile(state)
-	require.NoError(t, err)
-	intent := strings.Index(string(text), "s=6 ")
-	require.NoError(t, os.Truncate(state, int64(intent+strings.IndexByte(string(text[intent:]), '\n')+1)))
+	cutAfter(t, state, "s=6 ")
 	s.Text("XTRIM", "jobs", "MAXLEN", "0")
 
 	sum, errs := submitForSummary(t, append(args, twin(t, 6))...)
@@ -75,4 +100,48 @@ func TestResumeTakesNoJobsOfATwinForThoseInFlight(t *testing.T) {
 	sum, errs = submitForSummary(t, resume...)
 	require.EqualValues(t, 4, sum.Maybe, errs)
 	require.Contains(t, errs, "another load")
+}
+
+// The run was killed before any acknowledgment, and then the server lost its jobs.
+func TestResumeTakesNoJobsOfATwinWithoutAnAcknowledgment(t *testing.T) {
+	t.Parallel()
+	s, b := testserver.StartRedis(t, testserver.RedisOptions{}), testserver.StartBeanstalkd(t)
+	for to, c := range map[string]struct {
+		lastField string // written before the jobs are sent
+		lose      func()
+	}{
+		"redis://" + s.Addr() + "?stream=s":        {"e=", func() { s.Text("FLUSHDB") }},
+		"redis://" + s.Addr() + "?list=l&body=job": {"e=", func() { restart(s.Process) }},
+		"beanstalk://" + b.Addr() + "/in?body=job": {"s=4 ", func() { restart(b) }},
+	} {
+		state := namedFile(t, "state", "")
+		args := []string{"--to", to, "--resume", state, twin(t, 4)}
+		sum, errs := submitForSummary(t, args...)
+		require.Zero(t, sum.Exit, errs)
+		cutAfter(t, state, c.lastField)
+
+		c.lose()
+		sum, errs = submitForSummary(t, "--to", to, "--verify", twin(t, 4))
+		require.Zero(t, sum.Exit, errs)
+		sum, errs = submitForSummary(t, args...)
+		require.EqualValues(t, 4, sum.Maybe, "%s: %s", to, errs)
+	}
+}
+
+func TestResumeFindsItsJobsIfOnlyTheirCounterIsGone(t *testing.T) {
+	t.Parallel()
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	for _, query := range []string{"stream=jobs", "list=jobs&body=job"} {
+		s.Text("FLUSHALL")
+		args := []string{"--to", "redis://" + s.Addr() + "?" + query, "--resume", namedFile(t, "state", ""), twin(t, 6)}
+		sum, errs := submitForSummary(t, append(args, "--limit", "4")...)
+		require.Zero(t, sum.Exit, errs)
+
+		deleteProducerKeys(s)
+		for _, want := range []int{exitFailed, exitDone} {
+			sum, errs = submitForSummary(t, args...)
+			require.Equal(t, want, sum.Exit, errs)
+		}
+		require.Equal(t, 6, jobCount(s))
+	}
 }

@@ -37,7 +37,8 @@ type copies struct {
 	key        uint64
 	sends      int // how often earlier runs may have stored the job
 	equal, all int
-	later      int // the equal ones that were stored after this load's own
+	later      int  // the equal ones that were stored after this load's own
+	afterLoss  bool // a copy is in a target that may have lost this load's own
 }
 
 // witnesses is how many settled lines, and how many unsent ones, are counted besides those in doubt.
@@ -163,12 +164,21 @@ func (d *Doubts) FoundLater(newest int64, id, queue, payload []byte) {
 	}
 }
 
+// FoundAfterLoss records a job of a target that may have lost those of earlier runs. It then proves nothing,
+// unless its line was resent.
+func (d *Doubts) FoundAfterLoss(id []byte) {
+	if c, ok := d.generated[xxhash.Sum64(id)]; ok && !d.past.Twice.Has(c.line) {
+		c.afterLoss = true
+		d.generated[xxhash.Sum64(id)] = c
+	}
+}
+
 // Verdict returns the lines in doubt whose jobs were found in the target (see Run.Landed), and apart from
 // them those whose copies may all be another load's.
 func (d *Doubts) Verdict() (landed, ambiguous state.Set) {
 	var lines []int64
 	for _, c := range d.generated {
-		if c.equal > 0 && c.all <= d.twins {
+		if c.afterLoss || c.equal > 0 && c.all <= d.twins {
 			lines = append(lines, c.line)
 		}
 	}

@@ -44,6 +44,7 @@ type Target interface {
 type Part struct {
 	Name    string      // canonical URL without credentials; determines which jobs the target gets
 	Mark    string      // the target's end position when the first run began; empty if unknown
+	Epoch   string      // the current state.Place.Epoch
 	Warning string      // message to show the user after the run; usually empty
 	Doubt   tally.Doubt // reasons given in Warning why acknowledged jobs may never run
 }

@@ -164,7 +164,7 @@ func (t *tube) Shutdown(ctx context.Context) error {
 
 // Parts implements Target.
 func (t *tube) Parts() []Part {
-	p := Part{Name: t.name, Mark: t.mark}
+	p := Part{Name: t.name, Mark: t.mark, Epoch: t.process}
 	if t.openErr != nil {
 		p.Warning = fmt.Sprintf("could not be used at the start: %v", t.openErr)
 	}

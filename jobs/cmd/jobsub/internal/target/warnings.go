@@ -25,13 +25,20 @@ func (t *server) startChecks(ctx context.Context, o Options, routed <-chan struc
 	var evicts error
 	var unread string
 	var running sync.WaitGroup
-	if !o.AllowEviction {
+	askMaster := func(ask func()) {
 		running.Go(func() {
 			if isCluster := t.reader.Engine() == nil; isCluster {
 				<-routed
 			}
-			evicts = t.checkPolicy(ctx, o.Plain)
+			ask()
 		})
+	}
+
+	if !o.AllowEviction {
+		askMaster(func() { evicts = t.checkPolicy(ctx, o.Plain) })
+	}
+	if t.evidence != nil && o.idempotent() && t.task == nil && (!t.list || t.body == bodyJob) {
+		askMaster(func() { t.epoch = t.readEpoch(ctx) })
 	}
 	if t.task != nil && o.Warn != nil && !o.Verify { // --verify needs stopped workers
 		running.Go(func() { unread, _ = t.task.Queue.WorkerWarning(ctx, t.reader) })
