@@ -56,7 +56,7 @@ func TestAResumeSendsTheJobsOfADeniedPush(t *testing.T) {
 func TestAVanishedLaneIsNotCalledAnOutage(t *testing.T) {
 	t.Parallel()
 	s := testserver.StartRedis(t, testserver.RedisOptions{})
-	addr := editingRelay(t, s, strings.NewReplacer("last ~= start or stored == '?' then return 'early'", "true or start or stored == '?' then return 'gone' ").Replace)
+	addr := editingRelay(t, s, strings.NewReplacer("last ~= start then return 'early'", "true or start then return 'gone' ").Replace)
 	code, _, errs := jobsub("", "submit", "--to", "redis://"+addr+"?stream=jobs", "--idempotent", "--format", "lines", file(t, numberedRows(20_000)))
 	require.Equal(t, exitFailed, code, errs)
 	require.Contains(t, errs, "gave up: redis: the producer's lane was lost")
