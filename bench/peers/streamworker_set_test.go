@@ -309,7 +309,11 @@ func (b setBench) enqueues() []setRow {
 		var added atomic.Int64
 		for range setCallers {
 			callers.Go(func() {
-				for ctx.Err() == nil && assert.NoError(b, add(queues[rand.N(len(queues))], drainPayload)) {
+				for ctx.Err() == nil {
+					if err := add(queues[rand.N(len(queues))], drainPayload); err != nil {
+						b.Error(err) // an assertion in each call would read the stack under a lock
+						return
+					}
 					added.Add(1)
 				}
 			})
