@@ -82,19 +82,22 @@ func newStream(set queueset.Set, name string, script store) (*Queue, error) {
 }
 
 // The script takes the stream, the index and the dead stream. ARGV[2] is the number of its arguments, because
-// the jobs of a batch share ARGV, and it can have further words of an earlier job. The entry's fields
-// follow, with the id first.
+// the jobs of a batch share ARGV, and it can have further words of an earlier job. The optional fields follow,
+// and then the id and the payload. A batch leaves out the leading words that a job shares with the one before it.
 const (
-	streamUnlessHeld = `if mode == '1' and redis.call('HGET', KEYS[2], ARGV[4]) then
-` + queueset.Locate + ` if locate(KEYS[1], KEYS[2], KEYS[3], ARGV[4]) then return 0 end
+	streamUnlessHeld = `local last = ARGV[2] + 0
+local id = ARGV[last - 1]
+if mode == '1' and redis.call('HGET', KEYS[2], id) then
+` + queueset.Locate + ` if locate(KEYS[1], KEYS[2], KEYS[3], id) then return 0 end
 end
 `
 	streamUnlessFull = `if redis.call('XLEN', KEYS[1]) >= %d then return {err = '%s the queue has MaxBacklog jobs'} end
 `
 	// A job that can be neither indexed nor taken back is stored, and runs.
-	streamAdd = `local entry = redis.pcall('XADD', KEYS[1], '*', (table.unpack or unpack)(ARGV, 3, ARGV[2] + 0))
+	streamAdd = `local entry = redis.pcall('XADD', KEYS[1], '*', '` + queueset.ID + `', id, '` + queueset.Payload + `', ARGV[last],
+ (table.unpack or unpack)(ARGV, 3, last - 2))
 if type(entry) == 'table' then return entry end
-local indexed = redis.pcall('HSET', KEYS[2], ARGV[4], entry)
+local indexed = redis.pcall('HSET', KEYS[2], id, entry)
 if type(indexed) == 'table' and redis.pcall('XDEL', KEYS[1], entry) == 1 then return indexed end`
 )
 
@@ -129,7 +132,7 @@ func (s *stream) encode(m *Message) error {
 
 	m.identify("")
 	m.Keys = append(m.Keys, s.key, s.index, s.dead)
-	m.Words = append(m.Words, "", queueset.ID, m.JobID) // their number is set below
+	m.Words = append(m.Words, "") // their number is set below
 	if m.Task != "" {
 		m.Words = append(m.Words, queueset.Task, m.Task)
 	}
@@ -141,7 +144,7 @@ func (s *stream) encode(m *Message) error {
 		return err
 	}
 
-	m.Words = append(m.Words, queueset.Payload, word(m.Payload))
+	m.Words = append(m.Words, m.JobID, word(m.Payload))
 	m.Words[1] = strconv.Itoa(len(m.Words))
 	return nil
 }
