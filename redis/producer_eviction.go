@@ -34,14 +34,14 @@ func (s *sender) checkedRecently(now time.Time) bool {
 }
 
 // noteEvictionCheck records that c has found the queue safe. That says nothing of other queues after the fast form,
-// whose reply lacks the policy. Nor does it behind a proxy or in a cluster, where another server may have replied.
+// whose reply lacks the policy. Nor does it behind a proxy or after a redirect, where another server may have replied.
 func (s *sender) noteEvictionCheck(c *batchCmd, volatile bool) {
 	sent := c.sent
 	s.volatile.Store(volatile)
 	s.evictionChecked.Store(&sent)
 
 	primary := s.client.backend.primaryOf(s.key)
-	oneServer := primary.owner == nil && s.client.dial.Handshake.Peer.Direct()
+	oneServer := (primary.owner == nil || c.shard == primary) && s.client.dial.Handshake.Peer.Direct()
 	if oneServer && !volatile && !c.Fast {
 		primary.keptAll.Store(&sent)
 	}

@@ -40,7 +40,8 @@ func TestProducersShareTheCheckOnlyOfAServerThatEvictsNothing(t *testing.T) {
 		third, err := NewListProducer(r.client, ProducerOptions{Key: "jobs3"})
 		require.NoError(t, err)
 		defer func() { _ = third.Close(); <-third.Done() }()
-		require.Equal(t, onCluster(t), asksAfter(func() error { return third.Push(bg, "a") }), "only a cluster shares no check")
+		apart := r.client.backend.primaryOf(third.sender.key) != r.client.backend.primaryOf(other.sender.key)
+		require.Equal(t, apart, asksAfter(func() error { return third.Push(bg, "a") }), "only another shard shares no check")
 		other.sender.volatile.Store(true)
 		require.True(t, asksAfter(func() error { third.sender.evictionChecked.Store(nil); return third.Push(bg, "a") }), "it must learn that the policy has changed")
 		other.sender.volatile.Store(false)
@@ -62,12 +63,34 @@ func TestProducersBehindAProxyShareNoCheck(t *testing.T) {
 }
 
 // After a redirect, the reply is that of another node than the slot's owner.
-func TestProducersOfAClusterShareNoCheck(t *testing.T) {
+func TestProducersOfAShardShareOnlyItsOwnCheck(t *testing.T) {
 	t.Parallel()
-	c, err := NewCluster(Options{Addrs: testserver.StartCluster(t).Addrs()})
+	servers := testserver.StartCluster(t)
+	c, err := NewCluster(Options{Addrs: servers.Addrs()})
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = c.Close(); <-c.Done() })
-	requireNoSharedCheck(t, c)
+	require.NoError(t, c.Ping(bg))
+	push := func(key string) (asked bool) {
+		p, err := NewListProducer(c, ProducerOptions{Key: key})
+		require.NoError(t, err)
+		defer func() { _ = p.Close(); <-p.Done() }()
+		asked = c.backend.primaryOf(p.sender.key).keptAll.Load() == nil
+		require.NoError(t, p.Push(bg, "a"))
+		return asked
+	}
+
+	require.True(t, push("{a}busy"))
+	require.False(t, push("{a}other"))
+	require.True(t, push("{b}busy"), "it is on another shard")
+
+	third := c.backend.primaryOf([]byte("{c}moving"))
+	p, err := NewListProducer(c, ProducerOptions{Key: "{c}moving"})
+	require.NoError(t, err)
+	defer func() { _ = p.Close(); <-p.Done() }()
+	cmd := &batchCmd{shard: third, refusals: refusalLog{sender: p.sender}}
+	cmd.Verdict([]byte("-ASK 7365 "+servers.Master(0).Addr()+"\r\n"), false)
+	p.sender.noteEvictionCheck(cmd, false)
+	require.Nil(t, third.keptAll.Load())
 }
 
 func requireNoSharedCheck(t *testing.T, c *Client) {
