@@ -1,9 +1,11 @@
 package redis
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/fdengine/fullduplex/fdengine"
+	"github.com/fdengine/fullduplex/pool"
 	"github.com/fdengine/fullduplex/redis/internal/discover"
 )
 
@@ -45,8 +47,20 @@ func (c *Conn) identify(ctx context.Context) string {
 		}
 	}
 
+	return connIdentity(cmp.Or(c.sharedConn(ctx), c.conn))
+}
+
+// sharedConn returns the shared connection of c's node, or nil if none can be made. A client that has used only
+// dedicated connections has none yet. A new one counts only if c still works, since the server may have changed.
+func (c *Conn) sharedConn(ctx context.Context) *pool.Conn {
 	if shared := c.node.pool.conn.Load(); shared != nil {
-		return connIdentity(shared)
+		return shared
 	}
-	return connIdentity(c.conn)
+
+	_ = c.node.engine.Do(ctx, Build("PING").FailFast())
+	shared := c.node.pool.conn.Load()
+	if shared == nil || !serverAnswered(c.run(ctx, dedicatedCmd{Build("PING")}, 0)) {
+		return nil
+	}
+	return shared
 }

@@ -179,15 +179,16 @@ func TestScansOnBorrowedConnectionsAreWholeOrFail(t *testing.T) {
 func TestScansOnSeveralConnsInterruptNoOtherWithoutINFO(t *testing.T) {
 	t.Parallel()
 	s := standaloneServer(t)
+	fillForScan(t, connect(t, Options{Addr: s.Addr()}))
 	c := connect(t, asApp(Options{Addr: s.Addr()}, "-info", s))
-	fillForScan(t, c)
-	doers := []Doer{c}
+	var doers []Doer
 	for range 2 {
 		conn, err := c.Lend(bg)
 		require.NoError(t, err)
 		defer conn.Close()
 		doers = append(doers, conn)
 	}
+	doers = append(doers, c) // last, so the scans begin before the shared connection exists
 
 	for cursor, next := "0", ""; next != "0"; cursor = next {
 		for _, d := range doers {
