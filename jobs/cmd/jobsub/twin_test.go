@@ -145,3 +145,54 @@ func TestResumeFindsItsJobsIfOnlyTheirCounterIsGone(t *testing.T) {
 		require.Equal(t, 6, jobCount(s))
 	}
 }
+
+// requireExit runs submit with args and further flags.
+func requireExit(t *testing.T, want int, args []string, flags ...string) {
+	t.Helper()
+	sum, errs := submitForSummary(t, append(args, flags...)...)
+	require.Equal(t, want, sum.Exit, errs)
+}
+
+func TestResumeFindsUnacknowledgedJobsThatABinlogHasKept(t *testing.T) {
+	t.Parallel()
+	b := testserver.StartBeanstalkd(t, "-b", t.TempDir())
+	state := namedFile(t, "state", "")
+	args := []string{"--to", "beanstalk://" + b.Addr() + "/in?body=job", "--resume", state, twin(t, 4)}
+	requireExit(t, exitDone, args)
+	cutAfter(t, state, "s=4 ")
+
+	restart(b)
+	requireExit(t, exitDone, args)
+	require.Equal(t, 4, readyJobs(t, b))
+}
+
+func TestResumeFindsTheJobsThatItSentAfterARestart(t *testing.T) {
+	t.Parallel()
+	b := testserver.StartBeanstalkd(t)
+	state := namedFile(t, "state", "")
+	args := []string{"--to", "beanstalk://" + b.Addr() + "/in?body=job", "--resume", state, twin(t, 6)}
+	requireExit(t, exitDone, args, "--limit", "2")
+	restart(b)
+	requireExit(t, exitFailed, args)
+	requireExit(t, exitDone, args, "--maybe", "resend", "--limit", "2")
+	requireExit(t, exitDone, args)
+	cutAfter(t, state, "s=6 ")
+
+	requireExit(t, exitDone, args)
+	require.Equal(t, 6, readyJobs(t, b))
+}
+
+func TestResumeFindsTheJobsThatItResentAfterAFlush(t *testing.T) {
+	t.Parallel()
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	args := []string{"--to", "redis://" + s.Addr() + "?stream=jobs", "--resume", namedFile(t, "state", ""), twin(t, 6)}
+	requireExit(t, exitDone, args, "--limit", "4")
+	s.Text("FLUSHALL")
+	requireExit(t, exitFailed, args)
+	requireExit(t, exitDone, args, "--maybe", "resend", "--limit", "4")
+
+	deleteProducerKeys(s)
+	requireExit(t, exitFailed, args)
+	requireExit(t, exitDone, args)
+	require.Equal(t, 6, jobCount(s))
+}
