@@ -118,10 +118,16 @@ func hangIn(queue string) handler {
 	}
 }
 
-// await allows less time than a routine check takes, so that none can hide a lost announcement.
+// await allows less time than a routine check takes, so that none can hide a lost announcement. That time
+// begins anew when a further job starts, since a backlog takes as long as the machine needs.
 func (r *setRig) await(done func() bool) {
 	r.Helper()
-	require.Eventually(r, done, 35*time.Second, 20*time.Millisecond)
+	for started, since := r.started(), time.Now(); !done(); time.Sleep(20 * time.Millisecond) {
+		if n := r.started(); n > started {
+			started, since = n, time.Now()
+		}
+		require.Less(r, time.Since(since), 35*time.Second, "no job has started after the first %d", started)
+	}
 }
 
 func (r *setRig) awaitStarted(jobs int) {

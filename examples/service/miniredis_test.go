@@ -20,7 +20,12 @@ func onMiniredis(t *testing.T) (*miniredis.Miniredis, *redis.Client) {
 	m := miniredis.RunT(t)
 	c, err := redis.New(redis.Options{Addrs: []string{m.Addr()}})
 	require.NoError(t, err)
-	t.Cleanup(func() { _ = c.Close(); <-c.Done() })
+	t.Cleanup(func() {
+		_ = c.Close()
+		<-c.Done()
+		// The Close of miniredis races with an INFO that it is still answering, as that of a role check.
+		require.Eventually(t, func() bool { return m.CurrentConnectionCount() == 0 }, time.Minute, time.Millisecond)
+	})
 	return m, c
 }
 
