@@ -81,7 +81,8 @@ func (c *crew) start(i int) {
 func (c *crew) requireRunning() {
 	for _, p := range c.members {
 		if p != nil && !p.Running() {
-			c.run.t.Fatalf("a child has exited:\n%s", p.Output())
+			status, _ := p.Wait(c.run.t.Context())
+			c.run.t.Fatalf("a child has exited with status %d:\n%s", status, p.Output())
 		}
 	}
 }
