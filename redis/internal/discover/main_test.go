@@ -42,6 +42,9 @@ func (testTypes) ReplyOf(err error) *failure.Reply {
 // requests. Without that key, they get PONG.
 type replies map[string]string
 
+// disconnect, as a reply, makes the server close the connection.
+const disconnect = "disconnect"
+
 // servers is a network of scripted servers in memory. An address without replies refuses dials.
 type servers struct {
 	dial.Config
@@ -94,7 +97,11 @@ func (s *servers) serve(addr string, conn net.Conn) {
 	for chunk := make([]byte, 1024); ; {
 		if words, n, _ := scripted.ParseRequest(buf); n > 0 {
 			buf = buf[n:]
-			_, _ = conn.Write([]byte(s.reply(addr, strings.Join(words, " "))))
+			reply := s.reply(addr, strings.Join(words, " "))
+			if reply == disconnect {
+				return
+			}
+			_, _ = conn.Write([]byte(reply))
 			continue
 		}
 		n, err := conn.Read(chunk)
