@@ -70,11 +70,12 @@ func TestProducersOfAShardShareOnlyItsOwnCheck(t *testing.T) {
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = c.Close(); <-c.Done() })
 	require.NoError(t, c.Ping(bg))
+	began := time.Now()
 	push := func(key string) (asked bool) {
 		p, err := NewListProducer(c, ProducerOptions{Key: key})
 		require.NoError(t, err)
 		defer func() { _ = p.Close(); <-p.Done() }()
-		asked = c.backend.primaryOf(p.sender.key).keptAll.Load() == nil
+		asked = !p.sender.checkedRecently(began)
 		require.NoError(t, p.Push(bg, "a"))
 		return asked
 	}
@@ -87,10 +88,38 @@ func TestProducersOfAShardShareOnlyItsOwnCheck(t *testing.T) {
 	p, err := NewListProducer(c, ProducerOptions{Key: "{c}moving"})
 	require.NoError(t, err)
 	defer func() { _ = p.Close(); <-p.Done() }()
-	cmd := &batchCmd{shard: third, refusals: refusalLog{sender: p.sender}}
-	cmd.Verdict([]byte("-ASK 7365 "+servers.Master(0).Addr()+"\r\n"), false)
-	p.sender.noteEvictionCheck(cmd, false)
-	require.Nil(t, third.keptAll.Load())
+	redirected := func(code string) *batchCmd {
+		cmd := &batchCmd{shard: third, refusals: refusalLog{sender: p.sender}}
+		cmd.Verdict([]byte(code+" 7365 "+servers.Master(0).Addr()+"\r\n"), false)
+		return cmd
+	}
+	fast := &batchCmd{shard: third}
+	fast.Fast = true
+
+	for name, tc := range map[string]struct {
+		cmd              *batchCmd
+		volatile, shared bool
+	}{
+		"the owner":       {cmd: &batchCmd{shard: third}, shared: true},
+		"after ASK":       {cmd: redirected("-ASK")},
+		"after MOVED":     {cmd: redirected("-MOVED")},
+		"a former owner":  {cmd: &batchCmd{shard: c.backend.primaryOf([]byte("a"))}},
+		"the fast form":   {cmd: fast},
+		"volatile policy": {cmd: &batchCmd{shard: third}, volatile: true},
+	} {
+		third.keptAll.Store(nil)
+		p.sender.evictionChecked.Store(nil)
+		tc.cmd.sent = began
+		p.sender.noteEvictionCheck(tc.cmd, tc.volatile)
+
+		require.Equal(t, &began, p.sender.evictionChecked.Load(), name)
+		require.Equal(t, tc.volatile, p.sender.volatile.Load(), name)
+		if tc.shared {
+			require.Equal(t, &began, third.keptAll.Load(), name)
+		} else {
+			require.Nil(t, third.keptAll.Load(), name)
+		}
+	}
 }
 
 func requireNoSharedCheck(t *testing.T, c *Client) {
