@@ -136,7 +136,6 @@ func TestProvenLossFailsTheRunAndIsResumed(t *testing.T) {
 		"ids, last batch":     {"stream", "iii|iii|i|", "5-7", []int64{5, 6, 7}, 0},
 		"ids stop too":        {"list", "inn|nnn|n|in", "5-7", []int64{5, 6, 7}, 3},
 		"ids stop the others": {"list", "nii|nin|i|ni", "5-7", []int64{5, 6, 7}, 2},
-		"kept job in doubt":   {"stream", "iin|iii|i|", "3, 5-7", []int64{3, 5, 6, 7}, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			server.Text("FLUSHALL")
@@ -173,6 +172,31 @@ func TestProvenLossFailsTheRunAndIsResumed(t *testing.T) {
 			require.Equal(t, jobs, jobCount(server))
 		})
 	}
+}
+
+// A job that is reported as lost may have survived. Its copy may also be another load's, so the user decides.
+func TestAReportedJobThatSurvivedStaysInDoubt(t *testing.T) {
+	t.Parallel()
+	server := testserver.StartRedis(t, testserver.RedisOptions{})
+	args := []string{"--to", "redis://" + server.Addr() + "?stream=jobs",
+		"--resume", filepath.Join(t.TempDir(), "state"), file(t, script("iin|iii|i|"))}
+	var failover func()
+	s, errs := stepped(t, args,
+		func() { awaitJobs(t, 3, server); failover = snapshot(t, server) },
+		func() { awaitJobs(t, 6, server); failover() },
+		func() { awaitJobs(t, 4, server) })
+	require.Equal(t, exitFailed, s.Exit, errs)
+	require.Contains(t, s.Error, "lines 3, 5-7")
+
+	s, errs = stepped(t, args)
+	require.Equal(t, exitFailed, s.Exit, errs)
+	require.EqualValues(t, 1, s.Maybe, errs)
+	require.Contains(t, errs, "the target has equal jobs")
+
+	s, errs = stepped(t, append(args, "--maybe", "skip", "--verify"))
+	require.Zero(t, s.Exit, errs)
+	require.Contains(t, errs, "lost=0 duplicated=0 ")
+	require.Equal(t, 7, jobCount(server))
 }
 
 // Jobs cannot be looked up in a list without body=job, so resending also duplicates in-doubt jobs

@@ -81,6 +81,26 @@ func TestResumeTakesNoJobsOfATwinForItsLostOnes(t *testing.T) {
 	}
 }
 
+// The twin's jobs precede the lost ones, and workers have taken every copy that would show the twin.
+func TestResumeTakesNoJobsOfAnEarlierTwinAfterAFailover(t *testing.T) {
+	t.Parallel()
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	to := []string{"--to", "redis://" + s.Addr() + "?stream=jobs"}
+	args := append([]string{"--resume", namedFile(t, "state", ""), twin(t, 6)}, to...)
+	requireExit(t, exitDone, args, "--limit", "2")
+	requireExit(t, exitDone, to, twin(t, 4))
+	s.Text("XTRIM", "jobs", "MAXLEN", "2")
+	failover := snapshot(t, s)
+	requireExit(t, exitDone, args, "--limit", "2")
+	failover()
+
+	requireExit(t, exitFailed, args)
+	sum, errs := submitForSummary(t, args...)
+	require.EqualValues(t, 2, sum.Maybe, errs)
+	requireExit(t, exitDone, args, "--maybe", "resend")
+	require.Equal(t, 6, jobCount(s))
+}
+
 // Workers have taken the acknowledged jobs, and the others never arrived.
 func TestResumeTakesNoJobsOfATwinForThoseInFlight(t *testing.T) {
 	t.Parallel()

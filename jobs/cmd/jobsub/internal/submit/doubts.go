@@ -154,22 +154,20 @@ func (d *Doubts) Found(id, queue, payload []byte) {
 // state.Newest. It shows another load even if the own copy is gone.
 func (d *Doubts) FoundLater(newest int64, id, queue, payload []byte) {
 	c, ok := d.generated[xxhash.Sum64(id)]
-	if ok && c.key == key(id, queue, payload) && d.storedBy(newest, c) {
+	if !ok || c.key != key(id, queue, payload) || c.line > newest || c.sends != 1 {
+		return
+	}
+	if d.past.Acked.Has(c.line) || d.past.Lost.Has(c.line) {
 		c.later++
 		d.generated[xxhash.Sum64(id)] = c
 		d.twins = max(d.twins, c.later)
 	}
 }
 
-// storedBy reports whether this load's only copy of c was stored no later than that of the line newest.
-func (d *Doubts) storedBy(newest int64, c copies) bool {
-	return c.line <= newest && c.sends == 1 && (d.past.Acked.Has(c.line) || d.past.Lost.Has(c.line))
-}
-
 // FoundAfterLoss records a job of a target that may have lost those of earlier runs. It then proves nothing,
-// unless its line was resent, or FoundLater can judge it by its place.
-func (d *Doubts) FoundAfterLoss(newest int64, id []byte) {
-	if c, ok := d.generated[xxhash.Sum64(id)]; ok && !d.storedBy(newest, c) && !d.past.Twice.Has(c.line) {
+// unless its line was resent.
+func (d *Doubts) FoundAfterLoss(id []byte) {
+	if c, ok := d.generated[xxhash.Sum64(id)]; ok && !d.past.Twice.Has(c.line) {
 		c.afterLoss = true
 		d.generated[xxhash.Sum64(id)] = c
 	}

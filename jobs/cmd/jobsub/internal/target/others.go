@@ -24,10 +24,9 @@ func ReadOthers(ctx context.Context, t Target, past *state.Past, doubts *submit.
 	}
 
 	for _, member := range members {
-		newest := past.Newest(member.Parts()[0].Name)
-		err := readLater(ctx, member, newest, doubts)
+		err := readLater(ctx, member, past.Newest(member.Parts()[0].Name), doubts)
 		if err == nil && mayHaveLostAll(member, past) {
-			err = member.ReadBack(ctx, func(id, _, _ []byte) { doubts.FoundAfterLoss(newest.Line, id) })
+			err = member.ReadBack(ctx, func(id, _, _ []byte) { doubts.FoundAfterLoss(id) })
 		}
 		if err != nil {
 			return err
