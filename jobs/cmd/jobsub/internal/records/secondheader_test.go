@@ -127,3 +127,9 @@ func TestANameAmongCodesIsNoSecondHeader(t *testing.T) {
 		require.Zero(t, extraHeaderRows(strings.Split(rows[0], ","), below), rows)
 	}
 }
+
+func TestASecondHeaderAtTheFirstWantedLineOfAPipeIsRefused(t *testing.T) {
+	const text = "nr,mail,age\n,,(years)\n1,a@example.org,31\n2,b@example.org,32\n"
+	_, err := NewTable(strings.NewReader(text), TableOptions{Delimiter: ',', HeaderLine: 1, FromLine: 2, Limit: 1000, Notice: func(string) {}})
+	require.ErrorIs(t, err, errSecondHeader)
+}

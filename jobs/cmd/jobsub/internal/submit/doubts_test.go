@@ -258,3 +258,33 @@ func TestALateCopyOfAResentLineShowsNoOtherLoad(t *testing.T) {
 		require.Equal(t, want, landed.Count(), "%d resends", resends)
 	}
 }
+
+// A line above the newest place was acknowledged by a look-up, so its own copy lies behind that place.
+func TestAFoundJobBehindTheNewestShowsNoOtherLoad(t *testing.T) {
+	past := &state.Past{Sent: 3}
+	past.Acked.Add(1, 2)
+	d, err := submit.FindDoubts(opened(numbered(3)), submit.Options{Past: past}, &fake{})
+	require.NoError(t, err)
+
+	for _, id := range []string{"2", "3"} {
+		d.Found([]byte(id), []byte("default"), []byte("job "+id))
+		d.FoundLater(1, []byte(id), []byte("default"), []byte("job "+id))
+	}
+	landed, _ := d.Verdict()
+	require.Equal(t, []state.Range{{First: 3, Last: 3}}, landed.Ranges())
+}
+
+func TestOnlyAResentJobIsFoundAfterALoss(t *testing.T) {
+	past := &state.Past{Sent: 2}
+	past.Twice.Add(2, 2)
+	d, err := submit.FindDoubts(opened(numbered(2)), submit.Options{Past: past}, &fake{})
+	require.NoError(t, err)
+
+	for _, id := range []string{"1", "2"} {
+		d.Found([]byte(id), []byte("default"), []byte("job "+id))
+		d.FoundAfterLoss([]byte(id))
+	}
+	landed, ambiguous := d.Verdict()
+	require.Equal(t, []state.Range{{First: 2, Last: 2}}, landed.Ranges())
+	require.Equal(t, []state.Range{{First: 1, Last: 1}}, ambiguous.Ranges())
+}

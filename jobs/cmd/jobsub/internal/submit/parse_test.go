@@ -214,3 +214,9 @@ func FuzzPayloadsAgreeWithEncodingJSON(f *testing.F) {
 		require.Equal(t, want, target.payloads())
 	})
 }
+
+func TestACarriageReturnInJSONIsWhiteSpace(t *testing.T) {
+	a, err := run(t, "{\"payload\":[1,\r2]}\n", &fake{}, submit.Options{Format: submit.FormatNDJSON})
+	require.NoError(t, err)
+	require.EqualValues(t, 1, a.Answered)
+}

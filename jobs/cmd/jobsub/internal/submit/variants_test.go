@@ -1,6 +1,7 @@
 package submit_test
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -38,4 +39,21 @@ func TestTabSeparatedRowsHaveVariantsToo(t *testing.T) {
 	d.Found([]byte("2"), []byte("default"), []byte(`{"name":"ann","note":"a\nb"}`))
 	landed, _ := d.Verdict()
 	require.EqualValues(t, 1, landed.Count())
+}
+
+// jobd refuses an id that it holds with other data.
+func TestAJobInDoubtIsResentWithItsEarlierText(t *testing.T) {
+	const in = "name,note\nann,\"a\rb\"\n"
+	f := &fake{traits: func(submit.Job) submit.Traits { return submit.Traits{Once: true, Tracked: true} }}
+	o := submit.Options{Format: submit.FormatCSV, Past: &state.Past{Sent: 3}, ResendMaybe: true}
+	variants, err := submit.FindVariants(opened(in), o, f)
+	require.NoError(t, err)
+	r, err := submit.New(o)
+	require.NoError(t, err)
+
+	r.Expect(variants)
+	_, err = r.Run(t.Context(), strings.NewReader(in), f)
+	require.NoError(t, err)
+	require.Len(t, f.mu.calls, 1)
+	require.JSONEq(t, `{"name":"ann","note":"a\nb"}`, f.mu.calls[0].payload)
 }
