@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -198,6 +199,29 @@ func TestMastersRefusesATieAtAnyAddresses(t *testing.T) {
 			defer func() { m.Close(); <-m.Done() }()
 			_, err := m.Find(t.Context(), false)
 			require.ErrorIs(t, err, cluster.ErrSeveralPrimaries, states)
+		})
+	}
+}
+
+// A server may give its ID in one poll and not in another, as when its link slows down.
+func TestMastersKeepsItsPrimaryIfOnlyOnePollHasItsID(t *testing.T) {
+	for _, ids := range [][2]string{{"a", ""}, {"", "a"}} {
+		synctest.Test(t, func(t *testing.T) {
+			var polls atomic.Int32
+			m := cluster.NewMasters(cluster.MastersOptions{Addrs: []string{"a:1", "b:1"}, Ask: func(_ context.Context, addr string) (cluster.Role, error) {
+				if addr == "b:1" {
+					return cluster.Role{Primary: polls.Load() > 0}, nil
+				}
+				return cluster.Role{Primary: true, Lineage: [3]string{ids[polls.Load()]}}, nil
+			}})
+			defer func() { m.Close(); <-m.Done() }()
+
+			for poll := range int32(2) {
+				polls.Store(poll)
+				addr, err := m.Find(t.Context(), true)
+				require.NoError(t, err, ids)
+				require.Equal(t, "a:1", addr)
+			}
 		})
 	}
 }
