@@ -109,8 +109,6 @@ const requeueLetters, deleteLetters letterAction = "requeue", "delete"
 // A full server checks only a script's first write, so XADD goes first. It is undone if the letter cannot be removed.
 var settleLetters = NewScript(workerPrelude + `local dead, stream, index, settled = KEYS[1], KEYS[2], KEYS[3], 0
 local action, group, name, byJob = unpack(ARGV, 1, 4)
-local asked, mayRemove = pcall(function() return redis.acl_check_cmd('XDEL', dead, '0-0') end)
-if asked and not mayRemove then return {err = 'NOPERM the user may not run XDEL on the dead stream'} end
 for i = 5, #ARGV do
 	local letter = ARGV[i]
 	if byJob == '1' then letter = string.match(redis.call('HGET', index, letter) or '', '^dead (.*)') end
@@ -154,7 +152,12 @@ func (l letters) settle(ctx context.Context, action letterAction, deadStream str
 	}
 
 	cmd := settleLetters.Eval(keys, string(action), o.Group, o.Stream, byJob).texts(ids)
-	if err := l.worker.Client.Do(ctx, RefusedWhole{cmd}); err != nil {
+	// Test the right to XDEL, without which the script could neither remove a letter nor undo its XADD.
+	err := l.worker.Client.Do(ctx, NewCmd("XDEL", deadStream, "0-0").AllowReplay())
+	if err == nil {
+		err = l.worker.Client.Do(ctx, RefusedWhole{cmd})
+	}
+	if err != nil {
 		return 0, fmt.Errorf("redis: taking dead jobs from %q: %w", deadStream, err)
 	}
 	n, err := cmd.Int64()
