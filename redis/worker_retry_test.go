@@ -58,7 +58,11 @@ func TestWorkerClaimsRetriesTogether(t *testing.T) {
 	stop := runWorker(t, w)
 	awaitEntries(t, s, "jobs", 0)
 	stop()
-	require.Contains(t, s.Text("INFO", "commandstats"), "cmdstat_xclaim:calls=5,") // of 1, 4, 16, 64 and 15
+	claims := 5 // of 1, 4, 16, 64 and 15
+	if !testserver.RedisVersion().AtLeast(7, 0) {
+		claims++ // a script cannot ask the ACL, so the worker tries the commands for parking
+	}
+	require.Contains(t, s.Text("INFO", "commandstats"), fmt.Sprintf("cmdstat_xclaim:calls=%d,", claims))
 	require.Equal(t, ConsumerStats{Delivered: 100, Redelivered: 100, Deleted: 100}, c.Stats().Consumers)
 }
 
