@@ -1,6 +1,8 @@
 package fdengine_test
 
 import (
+	"context"
+	"errors"
 	"net"
 	"strings"
 	"testing"
@@ -41,4 +43,22 @@ func TestIdleReleaseSparesALargeWrite(t *testing.T) {
 		pass(time.Minute)
 		require.Equal(t, 1, r.leaser.Counts().Puts)
 	})
+}
+
+// A call can be in the queue at the check, and be canceled before it is written. The goroutines' order decides that.
+func TestIdleReleaseFollowsAnUnsentCall(t *testing.T) {
+	o := fdengine.Options{IdleRelease: 30 * time.Second, ReadTimeout: -1, PingEvery: -1}
+	for range 500 {
+		bubble(t, setup{Engine: o}, func(t *testing.T, r *rig) {
+			require.NoError(t, r.Do(bg, scripted.Echo("first")))
+			time.Sleep(o.IdleRelease)
+
+			ctx, cancel := context.WithCancel(bg)
+			go cancel()
+			if err := r.Do(ctx, scripted.Echo("canceled")); errors.Is(err, fdengine.ErrNotSent) {
+				pass(time.Second)
+				require.NotZero(t, r.leaser.Counts().Puts)
+			}
+		})
+	}
 }
