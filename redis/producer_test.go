@@ -469,6 +469,30 @@ func TestClientShutdownLeavesAClosedProducerAlone(t *testing.T) {
 	require.Len(t, r.lanes(), 1, "it is left to expire")
 }
 
+func TestClientCloseEndsAnIdleProducer(t *testing.T) {
+	eachForm(t, func(t *testing.T, r *producerRig) {
+		require.NoError(t, r.add("job"))
+		r.awaitIdle()
+		require.NoError(t, r.client.Close())
+		select {
+		case <-r.Done():
+		default:
+			t.Error("the producer is not done")
+		}
+	})
+}
+
+func TestEachBatchRenewsItsLane(t *testing.T) {
+	eachForm(t, func(t *testing.T, r *producerRig) {
+		require.NoError(t, r.add("first"))
+		name := r.lanes()[0]
+		r.do("EXPIRE", name, "100")
+
+		require.NoError(t, r.add("second"))
+		require.Greater(t, r.server.Int("TTL", name), 100)
+	})
+}
+
 func TestAClosedProducerNamesItself(t *testing.T) {
 	eachForm(t, func(t *testing.T, r *producerRig) {
 		held, release := r.holdNextBatch()

@@ -96,15 +96,15 @@ func (q *Queue) prepare(worker int) {
 		first = q.nextLocked(self, worker)
 	} else {
 		s.wanted, s.spare = max(s.wanted-1, q.limits.Workers), append(s.spare, worker)
-		q.idleLocked(self)
+		q.leaveLocked(self)
 	}
 	q.mu.Unlock()
-	q.work(self, first)
+	self.work(first)
 }
 
 // nextLocked returns the next task of a worker. If there is none, the worker is now free or
-// removed, and its runner is idle.
-func (q *Queue) nextLocked(self *runner, worker int) task {
+// removed, and its runner has left the queue.
+func (q *Queue) nextLocked(self runner, worker int) task {
 	if s := &q.mu.scale; s.ready > s.wanted {
 		s.ready, s.spare = s.ready-1, append(s.spare, worker)
 	} else if next := shift(&q.mu.waiting); next != nil {
@@ -112,6 +112,6 @@ func (q *Queue) nextLocked(self *runner, worker int) task {
 	} else {
 		q.mu.free = append(q.mu.free, worker)
 	}
-	q.idleLocked(self)
+	q.leaveLocked(self)
 	return task{}
 }
