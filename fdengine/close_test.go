@@ -341,6 +341,32 @@ func TestCloseIsBoundedWithBlockedDecoder(t *testing.T) {
 	})
 }
 
+// A caller recycles its answered call while the reader is still in that batch. The race detector reports a
+// later look at the call.
+func TestClosedEngineLeavesAnsweredCallsAlone(t *testing.T) {
+	const callers = 50
+	for range 10 {
+		bubble(t, setup{}, func(t *testing.T, r *rig) {
+			decoded, results := 0, make(chan error, callers)
+			onDecode := func(fdengine.Reply) {
+				if decoded++; decoded == callers {
+					_ = r.Close()
+					r.Withdraw(scripted.Echo("other"))
+				}
+			}
+			r.together(func() {
+				for range callers {
+					go func() { results <- r.Do(bg, &scripted.Cmd{Token: "a", OnDecode: onDecode}) }()
+				}
+			})
+
+			for range callers {
+				require.NoError(t, <-results)
+			}
+		})
+	}
+}
+
 // A canceled command must stop counting as in flight when its reply exceeds MaxReply. Otherwise
 // Shutdown would wait for it.
 func TestShutdownAfterOversizedCanceledReply(t *testing.T) {
