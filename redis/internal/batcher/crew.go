@@ -14,10 +14,16 @@ const trimEvery = 100 * time.Millisecond
 type Crew struct {
 	mu struct {
 		sync.Mutex             // taken inside the lock of a queue
-		idle       []runner    // the last one gets the next task
-		unused     int         // how many of the first have had no task since the timer was set
-		timer      *time.Timer // nil unless it is set
+		idle       []waiting   // the last one gets the next task
+		timer      *time.Timer // nil while idle is empty, except that take leaves it
 	}
+}
+
+// waiting is an idle runner.
+type waiting struct {
+	*runner
+	last   *Queue // of its last task
+	unused bool   // it has had no task since the timer was set
 }
 
 // task is a batch, and the index of the worker that sends it. The zero value is no task.
@@ -26,21 +32,24 @@ type task struct {
 	batch  *Batch
 }
 
-// runner is a goroutine that sends batches. Its channel gets a task for each wait in Crew.mu.idle, or is closed.
-type runner chan task
+// runner is a goroutine that sends batches.
+type runner struct {
+	tasks  chan task // gets a task for each wait in a Crew, or is closed
+	exited chan struct{}
+}
 
-func newRunner() runner { return make(runner, 1) }
+func newRunner() *runner { return &runner{make(chan task, 1), make(chan struct{})} }
 
 // start gives t to the runner that became idle last, or to a new one.
 func (c *Crew) start(t task) {
 	if r := c.take(); r != nil {
-		r <- t
+		r.tasks <- t
 	} else {
 		go newRunner().work(t)
 	}
 }
 
-func (c *Crew) take() runner {
+func (c *Crew) take() *runner {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	last := len(c.mu.idle) - 1
@@ -48,47 +57,57 @@ func (c *Crew) take() runner {
 		return nil
 	}
 
-	r := c.mu.idle[last]
-	c.mu.idle, c.mu.unused = c.mu.idle[:last], min(c.mu.unused, last)
+	r := c.mu.idle[last].runner
+	c.mu.idle = slices.Delete(c.mu.idle, last, last+1)
 	return r
 }
 
-// keep lets r wait for a task, for up to twice trimEvery.
-func (c *Crew) keep(r runner) {
+// keep lets r, which has worked for q, wait for a task for up to twice trimEvery.
+func (c *Crew) keep(r *runner, q *Queue) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.mu.idle = append(c.mu.idle, r)
+	c.mu.idle = append(c.mu.idle, waiting{r, q, c.mu.timer == nil})
 	if c.mu.timer == nil {
-		c.mu.unused, c.mu.timer = len(c.mu.idle), time.AfterFunc(trimEvery, c.trim)
+		c.mu.timer = time.AfterFunc(trimEvery, c.trim)
 	}
 }
 
 func (c *Crew) trim() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.dismissLocked(c.mu.unused)
-	if len(c.mu.idle) == 0 {
-		c.mu.idle, c.mu.timer = nil, nil
-	} else {
+	c.dismissLocked(func(w waiting) bool { return w.unused })
+	for i := range c.mu.idle {
+		c.mu.idle[i].unused = true
+	}
+	if c.mu.timer != nil {
 		c.mu.timer.Reset(trimEvery)
 	}
 }
 
-// Dismiss makes the idle runners exit.
-func (c *Crew) Dismiss() {
+// Dismiss ends the idle runners whose last task was for q, or all if q is nil. It awaits their exit, which
+// runs no user code.
+func (c *Crew) Dismiss(q *Queue) {
 	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.dismissLocked(len(c.mu.idle))
-	if c.mu.timer != nil && c.mu.timer.Stop() {
-		c.mu.timer = nil
+	leaving := c.dismissLocked(func(w waiting) bool { return q == nil || w.last == q })
+	c.mu.Unlock()
+
+	for _, r := range leaving {
+		<-r.exited
 	}
 }
 
-// dismissLocked makes the n runners exit that have been idle for longest.
-func (c *Crew) dismissLocked(n int) {
-	for _, r := range c.mu.idle[:n] {
-		close(r)
+func (c *Crew) dismissLocked(leaves func(waiting) bool) (leaving []*runner) {
+	for _, w := range c.mu.idle {
+		if leaves(w) {
+			close(w.tasks)
+			leaving = append(leaving, w.runner)
+		}
 	}
-	c.mu.idle = slices.Delete(c.mu.idle, 0, n)
-	c.mu.unused = len(c.mu.idle)
+	c.mu.idle = slices.DeleteFunc(c.mu.idle, leaves)
+
+	if len(c.mu.idle) == 0 && c.mu.timer != nil {
+		c.mu.timer.Stop()
+		c.mu.idle, c.mu.timer = nil, nil
+	}
+	return leaving
 }

@@ -22,7 +22,7 @@ func withCrew(t *testing.T, queues int, test func(*testing.T, *Crew, []*rig)) {
 
 func TestQueuesShareTheirRunners(t *testing.T) {
 	withCrew(t, 3, func(t *testing.T, crew *Crew, rigs []*rig) {
-		defer crew.Dismiss()
+		defer crew.Dismiss(nil)
 		rigs[0].addAll("a")
 		rigs[0].finish(nil)
 		rigs[1].addAll("b")
@@ -32,10 +32,20 @@ func TestQueuesShareTheirRunners(t *testing.T) {
 		rigs[2].finish(nil)
 		require.Equal(t, []string{"c"}, rigs[2].sent, "it has not waited for the stuck queue")
 
-		rigs[0].Close()
-		<-rigs[0].Done()
 		rigs[1].finish(nil)
-		require.Equal(t, []string{"b:answered"}, rigs[1].outcomes)
+		rigs[0].Close()
+		rigs[1].addAll("d")
+		rigs[1].finish(nil)
+		require.Equal(t, rigs[1].runners[0], rigs[1].runners[1], "another queue's end leaves its runner")
+
+		last := crew.mu.idle[1]
+		rigs[1].Close()
+		select {
+		case <-last.exited:
+		default:
+			t.Error("the runner has outlived its queue")
+		}
+		require.Len(t, crew.mu.idle, 1)
 	})
 }
 
@@ -48,7 +58,13 @@ func TestCrewShrinksToItsLoad(t *testing.T) {
 			return len(crew.mu.idle)
 		}
 
-		for range 2 { // the second burst finds the timer ended
+		for burst := range 3 {
+			if burst == 2 { // the timer has ended in another way
+				rigs[0].addAll("first")
+				rigs[0].finish(nil)
+				rigs[0].runners = rigs[0].runners[:len(rigs[0].runners)-1]
+				crew.Dismiss(nil)
+			}
 			for _, r := range rigs {
 				r.addAll("a")
 			}

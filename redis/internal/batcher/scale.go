@@ -104,7 +104,7 @@ func (q *Queue) prepare(worker int) {
 
 // nextLocked returns the next task of a worker. If there is none, the worker is now free or
 // removed, and its runner has left the queue.
-func (q *Queue) nextLocked(self runner, worker int) task {
+func (q *Queue) nextLocked(self *runner, worker int) task {
 	if s := &q.mu.scale; s.ready > s.wanted {
 		s.ready, s.spare = s.ready-1, append(s.spare, worker)
 	} else if next := shift(&q.mu.waiting); next != nil {
