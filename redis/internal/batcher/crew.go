@@ -75,7 +75,9 @@ func (c *Crew) keep(r *runner, q *Queue) {
 func (c *Crew) trim() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.dismissLocked(func(w waiting) bool { return w.unused })
+	for _, r := range c.removeLocked(func(w waiting) bool { return w.unused }) {
+		close(r.tasks)
+	}
 	for i := range c.mu.idle {
 		c.mu.idle[i].unused = true
 	}
@@ -88,18 +90,19 @@ func (c *Crew) trim() {
 // runs no user code.
 func (c *Crew) Dismiss(q *Queue) {
 	c.mu.Lock()
-	leaving := c.dismissLocked(func(w waiting) bool { return q == nil || w.last == q })
+	leaving := c.removeLocked(func(w waiting) bool { return q == nil || w.last == q })
 	c.mu.Unlock()
 
+	// One at a time, each runs in the caller's place. Woken together, they would wait behind all busy goroutines.
 	for _, r := range leaving {
+		close(r.tasks)
 		<-r.exited
 	}
 }
 
-func (c *Crew) dismissLocked(leaves func(waiting) bool) (leaving []*runner) {
+func (c *Crew) removeLocked(leaves func(waiting) bool) (leaving []*runner) {
 	for _, w := range c.mu.idle {
 		if leaves(w) {
-			close(w.tasks)
 			leaving = append(leaving, w.runner)
 		}
 	}
