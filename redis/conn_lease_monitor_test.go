@@ -2,6 +2,7 @@ package redis
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"strings"
 	"testing"
@@ -156,7 +157,10 @@ func TestMonitoringAHealthyMasterReusesOneConnection(t *testing.T) {
 	require.NoError(t, err)
 	probed := func() bool {
 		for line := range strings.Lines(s.Text("CLIENT", "LIST")) {
-			if strings.Contains(line, "cmd=hello") && strings.Contains(line, " idle=0 ") && !strings.Contains(line, " age=0 ") {
+			// The server counts whole seconds, so after a probe at the end of one, idle is 0 only for an instant.
+			var age, idle int
+			_, times, _ := strings.Cut(line, " age=")
+			if _, err := fmt.Sscanf(times, "%d idle=%d", &age, &idle); err == nil && strings.Contains(line, "cmd=hello") && age-idle >= 2 {
 				return true
 			}
 		}
