@@ -349,7 +349,8 @@ func TestClosedEngineLeavesAnsweredCallsAlone(t *testing.T) {
 		bubble(t, setup{}, func(t *testing.T, r *rig) {
 			decoded, results := 0, make(chan error, callers)
 			onDecode := func(fdengine.Reply) {
-				if decoded++; decoded == callers {
+				decoded++
+				if decoded == callers {
 					_ = r.Close()
 					r.Withdraw(scripted.Echo("other"))
 				}
