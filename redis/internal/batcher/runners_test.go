@@ -8,21 +8,21 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// withCrew runs test on that many queues, which share a crew. The test's bubble fails if a runner outlives it.
-func withCrew(t *testing.T, queues int, test func(*testing.T, *Crew, []*rig)) {
+// withPool runs test on that many queues, which share a pool. The test's bubble fails if a runner outlives it.
+func withPool(t *testing.T, queues int, test func(*testing.T, *RunnerPool, []*rig)) {
 	synctest.Test(t, func(t *testing.T) {
-		crew, rigs := new(Crew), make([]*rig, queues)
+		pool, rigs := new(RunnerPool), make([]*rig, queues)
 		for i := range rigs {
 			rigs[i] = &rig{t: t, results: make(chan error)}
-			rigs[i].Queue = New(Limits{Workers: 1, BatchJobs: 1, BatchBytes: unit, Bytes: unit, Crew: crew}, rigs[i])
+			rigs[i].Queue = New(Limits{Workers: 1, BatchJobs: 1, BatchBytes: unit, Bytes: unit, RunnerPool: pool}, rigs[i])
 		}
-		test(t, crew, rigs)
+		test(t, pool, rigs)
 	})
 }
 
 func TestQueuesShareTheirRunners(t *testing.T) {
-	withCrew(t, 3, func(t *testing.T, crew *Crew, rigs []*rig) {
-		defer crew.Dismiss(nil)
+	withPool(t, 3, func(t *testing.T, pool *RunnerPool, rigs []*rig) {
+		defer pool.Dismiss(nil)
 		rigs[0].addAll("a")
 		rigs[0].finish(nil)
 		rigs[1].addAll("b")
@@ -38,24 +38,24 @@ func TestQueuesShareTheirRunners(t *testing.T) {
 		rigs[1].finish(nil)
 		require.Equal(t, rigs[1].runners[0], rigs[1].runners[1], "another queue's end leaves its runner")
 
-		last := crew.mu.idle[1]
+		last := pool.mu.idle[1]
 		rigs[1].Close()
 		select {
 		case <-last.exited:
 		default:
 			t.Error("the runner has outlived its queue")
 		}
-		require.Len(t, crew.mu.idle, 1)
+		require.Len(t, pool.mu.idle, 1)
 	})
 }
 
-func TestCrewShrinksToItsLoad(t *testing.T) {
-	withCrew(t, 10, func(t *testing.T, crew *Crew, rigs []*rig) {
+func TestRunnerPoolShrinksToItsLoad(t *testing.T) {
+	withPool(t, 10, func(t *testing.T, pool *RunnerPool, rigs []*rig) {
 		idle := func() int {
 			synctest.Wait()
-			crew.mu.Lock()
-			defer crew.mu.Unlock()
-			return len(crew.mu.idle)
+			pool.mu.Lock()
+			defer pool.mu.Unlock()
+			return len(pool.mu.idle)
 		}
 
 		for burst := range 3 {
@@ -63,7 +63,7 @@ func TestCrewShrinksToItsLoad(t *testing.T) {
 				rigs[0].addAll("first")
 				rigs[0].finish(nil)
 				rigs[0].runners = rigs[0].runners[:len(rigs[0].runners)-1]
-				crew.Dismiss(nil)
+				pool.Dismiss(nil)
 			}
 			for _, r := range rigs {
 				r.addAll("a")
@@ -88,7 +88,7 @@ func TestCrewShrinksToItsLoad(t *testing.T) {
 }
 
 func TestRunnerOfAClosedQueueExits(t *testing.T) {
-	withCrew(t, 1, func(t *testing.T, _ *Crew, rigs []*rig) {
+	withPool(t, 1, func(t *testing.T, _ *RunnerPool, rigs []*rig) {
 		rigs[0].addAll("a")
 		rigs[0].Close()
 		<-rigs[0].Done()
