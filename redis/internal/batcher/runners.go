@@ -1,7 +1,8 @@
 package batcher
 
 import (
-	"slices"
+	"container/ring"
+	"iter"
 	"sync"
 	"time"
 )
@@ -14,16 +15,9 @@ const trimEvery = 100 * time.Millisecond
 type RunnerPool struct {
 	mu struct {
 		sync.Mutex             // taken inside the lock of a queue
-		idle       []waiting   // the last one gets the next task
+		idle       runnerList  // the first one gets the next task
 		timer      *time.Timer // calls trim; not nil while a runner is idle
 	}
-}
-
-// waiting is an idle runner.
-type waiting struct {
-	*runner
-	last   *Queue // of its last task
-	unused bool   // it has had no task since the timer was set
 }
 
 // task is a batch, and the index of the worker that sends it. The zero value is no task.
@@ -36,9 +30,39 @@ type task struct {
 type runner struct {
 	tasks  chan task // gets a task for each wait in a RunnerPool, or is closed
 	exited chan struct{}
+
+	// An idle runner is in its pool's list, and in that of its last task's queue. The pool's lock guards these fields.
+	inPool, inQueue ring.Ring
+	unused          bool // it has had no task since the pool's timer was set
 }
 
-func newRunner() *runner { return &runner{make(chan task, 1), make(chan struct{})} }
+func newRunner() *runner {
+	r := &runner{tasks: make(chan task, 1), exited: make(chan struct{})}
+	r.inPool.Value, r.inQueue.Value = r, r
+	return r
+}
+
+// runnerList holds idle runners, the most recent first. Adding and removing one takes constant time and no memory.
+type runnerList struct{ head ring.Ring }
+
+// first returns nil if l is empty.
+func (l *runnerList) first() *runner {
+	r, _ := l.head.Next().Value.(*runner)
+	return r
+}
+
+// all allows the loop to remove the current runner.
+func (l *runnerList) all() iter.Seq[*runner] {
+	return func(yield func(*runner) bool) {
+		for next := l.head.Next(); next != &l.head; {
+			r := next.Value.(*runner)
+			next = next.Next()
+			if !yield(r) {
+				return
+			}
+		}
+	}
+}
 
 // start gives t to the runner that became idle last, or to a new one.
 func (p *RunnerPool) start(t task) {
@@ -52,13 +76,10 @@ func (p *RunnerPool) start(t task) {
 func (p *RunnerPool) take() *runner {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	last := len(p.mu.idle) - 1
-	if last < 0 {
-		return nil
+	r := p.mu.idle.first()
+	if r != nil {
+		p.removeLocked(r)
 	}
-
-	r := p.mu.idle[last].runner
-	p.mu.idle = slices.Delete(p.mu.idle, last, last+1)
 	return r
 }
 
@@ -66,7 +87,9 @@ func (p *RunnerPool) take() *runner {
 func (p *RunnerPool) keep(r *runner, q *Queue) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.mu.idle = append(p.mu.idle, waiting{r, q, p.mu.timer == nil})
+	p.mu.idle.head.Link(&r.inPool)
+	q.idle.head.Link(&r.inQueue)
+	r.unused = p.mu.timer == nil
 	if p.mu.timer == nil {
 		p.mu.timer = time.AfterFunc(trimEvery, p.trim)
 	}
@@ -75,22 +98,32 @@ func (p *RunnerPool) keep(r *runner, q *Queue) {
 func (p *RunnerPool) trim() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, r := range p.removeLocked(func(w waiting) bool { return w.unused }) {
-		close(r.tasks)
+	for r := range p.mu.idle.all() {
+		if r.unused {
+			p.removeLocked(r)
+			close(r.tasks)
+		}
+		r.unused = true
 	}
-	for i := range p.mu.idle {
-		p.mu.idle[i].unused = true
-	}
+
+	p.stopIfEmptyLocked()
 	if p.mu.timer != nil {
 		p.mu.timer.Reset(trimEvery)
 	}
 }
 
-// Dismiss ends the idle runners whose last task was for q, or all if q is nil. It awaits their exit, which
-// runs no user code.
-func (p *RunnerPool) Dismiss(q *Queue) {
+// Dismiss ends all idle runners. It awaits their exit, which runs no user code.
+func (p *RunnerPool) Dismiss() { p.dismiss(&p.mu.idle) }
+
+// dismiss is Dismiss for the runners in l.
+func (p *RunnerPool) dismiss(l *runnerList) {
+	var leaving []*runner
 	p.mu.Lock()
-	leaving := p.removeLocked(func(w waiting) bool { return q == nil || w.last == q })
+	for r := range l.all() {
+		p.removeLocked(r)
+		leaving = append(leaving, r)
+	}
+	p.stopIfEmptyLocked()
 	p.mu.Unlock()
 
 	// One at a time, each runs in the caller's place. Woken together, they would wait behind all busy goroutines.
@@ -100,17 +133,14 @@ func (p *RunnerPool) Dismiss(q *Queue) {
 	}
 }
 
-func (p *RunnerPool) removeLocked(leaves func(waiting) bool) (leaving []*runner) {
-	for _, w := range p.mu.idle {
-		if leaves(w) {
-			leaving = append(leaving, w.runner)
-		}
-	}
-	p.mu.idle = slices.DeleteFunc(p.mu.idle, leaves)
+func (p *RunnerPool) removeLocked(r *runner) {
+	r.inPool.Prev().Unlink(1)
+	r.inQueue.Prev().Unlink(1)
+}
 
-	if len(p.mu.idle) == 0 && p.mu.timer != nil {
+func (p *RunnerPool) stopIfEmptyLocked() {
+	if p.mu.timer != nil && p.mu.idle.first() == nil {
 		p.mu.timer.Stop()
-		p.mu.idle, p.mu.timer = nil, nil
+		p.mu.timer = nil
 	}
-	return leaving
 }

@@ -1,6 +1,7 @@
 package batcher
 
 import (
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -20,9 +21,16 @@ func withPool(t *testing.T, queues int, test func(*testing.T, *RunnerPool, []*ri
 	})
 }
 
+func idleRunners(pool *RunnerPool) []*runner {
+	synctest.Wait()
+	pool.mu.Lock()
+	defer pool.mu.Unlock()
+	return slices.Collect(pool.mu.idle.all())
+}
+
 func TestQueuesShareTheirRunners(t *testing.T) {
 	withPool(t, 3, func(t *testing.T, pool *RunnerPool, rigs []*rig) {
-		defer pool.Dismiss(nil)
+		defer pool.Dismiss()
 		rigs[0].addAll("a")
 		rigs[0].finish(nil)
 		rigs[1].addAll("b")
@@ -38,32 +46,50 @@ func TestQueuesShareTheirRunners(t *testing.T) {
 		rigs[1].finish(nil)
 		require.Equal(t, rigs[1].runners[0], rigs[1].runners[1], "another queue's end leaves its runner")
 
-		last := pool.mu.idle[1]
-		rigs[1].Close()
-		select {
-		case <-last.exited:
-		default:
-			t.Error("the runner has outlived its queue")
+		require.Len(t, idleRunners(pool), 2)
+	})
+}
+
+func TestClosingAQueueEndsItsOwnIdleRunners(t *testing.T) {
+	withPool(t, 3, func(t *testing.T, pool *RunnerPool, rigs []*rig) {
+		defer pool.Dismiss()
+		for _, r := range rigs {
+			r.addAll("a")
 		}
-		require.Len(t, pool.mu.idle, 1)
+		for _, r := range rigs {
+			r.finish(nil)
+		}
+		rigs[0].addAll("b") // it takes over the runner of the last queue
+		rigs[0].finish(nil)
+		before := idleRunners(pool)
+		require.Len(t, before, 3)
+
+		rigs[2].Close()
+		require.Equal(t, before, idleRunners(pool))
+
+		rigs[0].Close()
+		for _, r := range []*runner{before[0], before[2]} {
+			select {
+			case <-r.exited:
+			default:
+				t.Error("the runner has outlived its queue")
+			}
+		}
+		require.Equal(t, before[1:2], idleRunners(pool))
 	})
 }
 
 func TestRunnerPoolShrinksToItsLoad(t *testing.T) {
 	withPool(t, 10, func(t *testing.T, pool *RunnerPool, rigs []*rig) {
-		idle := func() int {
-			synctest.Wait()
-			pool.mu.Lock()
-			defer pool.mu.Unlock()
-			return len(pool.mu.idle)
-		}
+		idle := func() int { return len(idleRunners(pool)) }
 
 		for burst := range 3 {
 			if burst == 2 { // the timer has ended in another way
 				rigs[0].addAll("first")
 				rigs[0].finish(nil)
 				rigs[0].runners = rigs[0].runners[:len(rigs[0].runners)-1]
-				pool.Dismiss(nil)
+				pool.Dismiss()
+				require.Nil(t, pool.mu.timer)
 			}
 			for _, r := range rigs {
 				r.addAll("a")
@@ -83,6 +109,7 @@ func TestRunnerPoolShrinksToItsLoad(t *testing.T) {
 
 			time.Sleep(2 * trimEvery)
 			require.Zero(t, idle())
+			require.Nil(t, pool.mu.timer)
 		}
 	})
 }
