@@ -13,7 +13,7 @@ import (
 
 const (
 	// Release is the commit of the last release, from which a rolling upgrade must work.
-	Release = "8782e99"
+	Release = "2669dc2"
 	// FirstRelease is the commit whose directories need the longest migration. It has cluster version 1.
 	FirstRelease = "20726d2"
 )
