@@ -21,7 +21,8 @@
 //
 // A [Job] that the framework cannot express fails unsent with a [*FieldError]. With NewStream, asynq, BullMQ and
 // RQ, the id of a job that the framework still holds is [ErrExists]. With the option Remember, so is any
-// id that was stored within that time, in every kind of queue. All other errors, and the limits of the
+// id that was stored within that time, in every kind of queue. With NewStream, the id of a dead job is
+// [ErrDead], and a full queue is [ErrBacklog]. All other errors, and the limits of the
 // guarantee, are those of [redis.ListProducer].
 //
 // # Limits

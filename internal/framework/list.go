@@ -20,7 +20,7 @@ func NewList(name string, left bool) (*Queue, error) {
 		source = "local queued = push('LPUSH', KEYS[1], ARGV[2])" + returnRefusal
 	}
 	q := &Queue{
-		Name: name, Features: listFeatures, Key: name, Pushes: true, store: store{source, 1},
+		Name: name, Features: listFeatures, Key: name, Pushes: true, store: store{source: source, queueKey: 1},
 		named:  func(name string) (*Queue, error) { return NewList(name, left) },
 		layout: layout{lists: []string{name}, oldestAt0: !left},
 		format: plainList(name),

@@ -41,11 +41,11 @@ func (q *Queue) Marker(id string) string {
 // COPY makes a marker faster than SET does. So the marker of the batch's first stored job is the model for the
 // later ones, if the server says that the user may copy it. SET decides whenever COPY has made none. An ACL
 // selector can still deny another marker, and each denial is logged, so the batch copies nothing after an error.
-func remember(source string, d time.Duration) string {
+func remember(s store, d time.Duration) string {
 	return `local store = BATCH.store
 if not store then
 ` + gatherPushes + `store = function(mode)
-` + source + `
+` + s.source + `
 end
 BATCH.store = store
 end
@@ -54,7 +54,9 @@ local marker, model = KEYS[#KEYS], BATCH.model
 local copied = model and model ~= marker and redis.pcall('COPY', model, marker)
 if copied ~= 1 then
  if type(copied) == 'table' then BATCH.model = false end
- if not redis.call('SET', marker, '1', 'NX', 'PX', '` + strconv.FormatInt(d.Milliseconds(), 10) + `') then return 0 end
+ if not redis.call('SET', marker, '1', 'NX', 'PX', '` + strconv.FormatInt(d.Milliseconds(), 10) + `') then
+` + s.remembered + ` return 0
+ end
 end
 local ok, result = pcall(store, mode)
 if ok and not result then
