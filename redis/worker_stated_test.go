@@ -36,27 +36,75 @@ func TestWorkerWithDeleteKeepsEachStatedTime(t *testing.T) {
 	awaitEntries(t, s, "jobs", 0)
 }
 
+// A job whose handler states a time that the worker cannot keep runs no second time, and its letter names the remedy.
 func TestWorkerThatCannotParkNamesTheRemedy(t *testing.T) {
 	skipOnCluster(t, "its user lacks a cluster's rights")
 	t.Parallel()
+	deny := func(rules ...string) func(*testserver.Redis, *StreamWorker) {
+		return func(s *testserver.Redis, _ *StreamWorker) {
+			s.Text(append([]string{"ACL", "SETUSER", "default"}, rules...)...)
+		}
+	}
 	for remedy, change := range map[string]func(*testserver.Redis, *StreamWorker){
 		"needs StreamWorker.Delete": func(_ *testserver.Redis, w *StreamWorker) { w.Delete = false },
-		"needs the key":             func(s *testserver.Redis, _ *StreamWorker) { s.Text("ACL", "SETUSER", "default", "resetkeys", "~jobs") },
-		"TIME, ZADD":                func(s *testserver.Redis, _ *StreamWorker) { s.Text("ACL", "SETUSER", "default", "-zadd") },
-		"and EVAL":                  func(s *testserver.Redis, _ *StreamWorker) { s.Text("ACL", "SETUSER", "default", "-eval") },
-		"cannot park a job":         func(s *testserver.Redis, _ *StreamWorker) { s.Text("SET", parkedJobs, "text") },
+		"needs the key":             deny("resetkeys", "~jobs", "~"+deadJobs),
+		"TIME, ZADD":                deny("-zadd"),
+		"WRONGTYPE":                 func(s *testserver.Redis, _ *StreamWorker) { s.Text("SET", parkedJobs, "text") },
 	} {
 		t.Run(remedy, func(t *testing.T) {
-			s, _ := withJobs(t, 1)
-			c, log := workerClient(t, s.Addr())
-			w := workerOf(c, retryInADay)
+			s, c := withJobs(t, 2)
+			var runs atomic.Int32
+			w := workerOf(c, func(_ context.Context, j *Job) error {
+				runs.Add(1)
+				return map[string]error{"0": RetryAfter(time.Hour, errJobFailed), "1": Snooze(time.Hour)}[j.Fields["n"]]
+			})
+			w.Options.TTR = 2 * time.Second
 			change(s, &w)
 			runWorker(t, w)
-			awaitWorkerLog(t, log, remedy)
-			awaitWorker(t, func() bool { return c.Stats().Consumers.Released == 1 })
-			require.Len(t, pendingJobs(t, s), 1)
+
+			awaitWorker(t, func() bool { return s.Int("XLEN", deadJobs) == 2 || runs.Load() > 2 })
+			require.EqualValues(t, 2, runs.Load())
+			require.Empty(t, pendingJobs(t, s))
+			letters := deadLetters(t, s)
+			require.Contains(t, letters[0], errJobFailed.Error())
+			for _, letter := range letters {
+				require.Contains(t, letter, remedy)
+			}
 		})
 	}
+}
+
+// Without scripts there is no dead letter either, so Run ends and the job stays pending.
+func TestWorkerWithoutScriptsKeepsAJobThatItCannotPark(t *testing.T) {
+	skipOnCluster(t, "its user lacks a cluster's rights")
+	s, _ := withJobs(t, 1)
+	s.Text("ACL", "SETUSER", "default", "-eval")
+	c, log := workerClient(t, s.Addr())
+
+	require.ErrorContains(t, errorOfWorker(workerOf(c, retryInADay)), "NOPERM")
+	require.Contains(t, log.text(), "and EVAL")
+	require.Len(t, pendingJobs(t, s), 1)
+}
+
+func TestWorkerWithoutDeleteKeepsTimesWithinTheTTR(t *testing.T) {
+	const pause = 1500 * time.Millisecond // above the default after a first try
+	s, c := withJobs(t, 2)
+	began := time.Now()
+	waits := make(chan time.Duration, 2)
+	w := workerOf(c, func(_ context.Context, j *Job) error {
+		if j.Deliveries == 1 {
+			return map[string]error{"0": RetryAfter(pause, nil), "1": Snooze(pause)}[j.Fields["n"]]
+		}
+		waits <- time.Since(began)
+		return nil
+	})
+	w.Delete = false
+	w.Options.TTR = 2 * time.Second
+	runWorker(t, w)
+
+	awaitWorker(t, func() bool { return len(waits) == 2 })
+	require.GreaterOrEqual(t, min(<-waits, <-waits), pause)
+	require.Zero(t, s.Int("XLEN", deadJobs))
 }
 
 func TestWorkerAsksForItsRightsToParkWithoutADenial(t *testing.T) {
