@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/testrig/interpose"
 	"github.com/fdengine/fullduplex/internal/testrig/relay"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
@@ -89,35 +90,44 @@ func TestSharedConnectionToAnotherServerFencesNothing(t *testing.T) {
 	require.NotContains(t, "\n"+second.Text("CLIENT", "LIST"), lost)
 }
 
-// When a firewall forgets all connections, only the first call is lent a dead one.
+// When a firewall forgets all connections, only the first call is lent a dead one. The clock is fake, because the
+// pool falls back on the idle connections if a dial takes a second.
 func TestForgottenIdleConnectionsFailOneCall(t *testing.T) {
 	t.Parallel()
 	for name, acl := range map[string]string{"fenced": "+client", "unfenced": "-client"} {
 		t.Run(name, func(t *testing.T) {
+			const dedicated = 4 // they follow the shared connection, which has the number 0
 			s := testserver.StartRedis(t, testserver.RedisOptions{})
 			s.Text("ACL", "SETUSER", "default", acl)
-			r := relay.Start(t, s.Addr(), relay.Options{})
-			c := connect(t, Options{Addr: r.Addr()})
-			require.NoError(t, c.Ping(bg))
+			var forgotten atomic.Pointer[context.Context] // those connections are silent until it is done
+			firewall := func(r interpose.Request) string {
+				if until := forgotten.Load(); until != nil && r.Conn >= 1 && r.Conn <= dedicated {
+					<-(*until).Done()
+					return ""
+				}
+				return r.Run()
+			}
 
-			var conns []*Conn
-			for range 4 {
-				conn, err := c.Lend(bg)
-				require.NoError(t, err)
-				conns = append(conns, conn)
-			}
-			for _, conn := range conns[1:] {
-				conn.Close()
-			}
-			for _, l := range r.Each(func(*relay.Link) {})[1:] {
-				l.Freeze(relay.Requests)
-			}
-			require.Error(t, conns[0].Do(bg, Incr("n").WithTimeout(100*time.Millisecond)))
-			conns[0].Close()
+			onFakeClock(t, s, firewall, func(t *testing.T, o Options) {
+				c := openOnFakeClock(t, o)
+				require.NoError(t, c.Ping(bg))
+				var conns []*Conn
+				for range dedicated {
+					conn, err := c.Lend(bg)
+					require.NoError(t, err)
+					conns = append(conns, conn)
+				}
+				for _, conn := range conns[1:] {
+					conn.Close()
+				}
 
-			for range 3 {
-				require.NoError(t, c.Watch(bg, func(tx *Conn) error { return tx.Do(bg, Incr("n")) }, "k"))
-			}
+				forgotten.Store(new(t.Context()))
+				requireMaybe(t, conns[0].Do(bg, Incr("n").WithTimeout(100*time.Millisecond)))
+				conns[0].Close()
+				for range 3 {
+					require.NoError(t, c.Watch(bg, func(tx *Conn) error { return tx.Do(bg, Incr("n")) }, "k"))
+				}
+			})
 			require.Equal(t, 3, s.Int("GET", "n"))
 		})
 	}

@@ -22,6 +22,13 @@ func withJobs(t *testing.T, n int) (*testserver.Redis, *Client) {
 	return s, client
 }
 
+// patientClient returns a client that waits out any stall of the machine, so it loses no reply and spends no try.
+func patientClient(t *testing.T, s *testserver.Redis) *Client {
+	o := Options{Addr: s.Addr(), DialTimeout: time.Hour}
+	o.Engine.ReadTimeout, o.Engine.WriteTimeout = time.Hour, time.Hour
+	return connect(t, o)
+}
+
 // batchOf returns an option that sets Batch to n, and a TTR too long to expire during a test.
 func batchOf(n int) func(*StreamOptions) {
 	return func(o *StreamOptions) { o.Batch, o.TTR = n, time.Hour }

@@ -26,8 +26,8 @@ func requireSettled(t *testing.T, want int) func(int, error) {
 }
 
 func TestWorkerListsRequeuesAndDeletesItsDeadJobs(t *testing.T) {
-	s, c := withJobs(t, 230)
-	w := workerOf(c, func(_ context.Context, j *Job) error { return fmt.Errorf("%s: %w", j.ID, ErrDoNotRetry) })
+	s, _ := withJobs(t, 230)
+	w := workerOf(patientClient(t, s), func(_ context.Context, j *Job) error { return fmt.Errorf("%s: %w", j.ID, ErrDoNotRetry) })
 	w.DeadStream = ""
 	s.Text("XADD", deadJobs, "*", "dead.group", "other", "n", "foreign")
 	stop := runWorker(t, w)

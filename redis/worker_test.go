@@ -52,12 +52,23 @@ func awaitWorker(t *testing.T, done func() bool) {
 	require.Eventually(t, func() bool { return t.Failed() || done() }, time.Minute, 10*time.Millisecond)
 }
 
+// awaitEntries waits until the stream has n entries. It fails only if the stream comes no closer to that for a minute,
+// because a backlog takes many round trips, and a busy machine delays each.
 func awaitEntries(t *testing.T, s *testserver.Redis, key string, n int) {
 	t.Helper()
-	// Each poll dials the server, so the pause grows during a long wait.
-	for began := time.Now(); !t.Failed() && s.Int("XLEN", key) != n; {
-		waited := time.Since(began)
-		require.Less(t, waited, time.Minute, "waiting for %d entries in %s", n, key)
+	closest, progressed := math.MaxInt, time.Now()
+	for !t.Failed() {
+		have := s.Int("XLEN", key)
+		if have == n {
+			return
+		}
+		if distance := max(have-n, n-have); distance < closest {
+			closest, progressed = distance, time.Now()
+		}
+
+		// Each poll dials the server, so the pause grows during a long wait.
+		waited := time.Since(progressed)
+		require.Less(t, waited, time.Minute, "%s has %d entries, and not %d", key, have, n)
 		time.Sleep(min(10*time.Millisecond+waited/8, 100*time.Millisecond))
 	}
 }
