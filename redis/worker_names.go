@@ -231,7 +231,7 @@ func (k *nameKeeper) listIdle(ctx context.Context) (names []string, _ error) {
 
 // removeEmptyNames removes those of the names after ARGV[1] that hold no job. The check must be atomic,
 // because XGROUP DELCONSUMER drops a name's pending jobs.
-var removeEmptyNames = NewScript(`for i = 2, #ARGV do
+var removeEmptyNames = NewScript(workerPrelude + `for i = 2, #ARGV do
 	if #redis.call('XPENDING', KEYS[1], ARGV[1], '-', '+', 1, ARGV[i]) == 0 then
 		redis.call('XGROUP', 'DELCONSUMER', KEYS[1], ARGV[1], ARGV[i])
 	end
