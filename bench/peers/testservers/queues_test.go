@@ -165,3 +165,49 @@ func TestConsumerRedeliversOnMiniredis(t *testing.T) {
 	require.Equal(t, 2, again.Deliveries)
 	require.ErrorIs(t, expired.Touch(ctx), redis.ErrReservationLost)
 }
+
+// FastForward expires a producer's lane, but every job is still stored. A restart without data is a loss.
+func TestShutdownOnMiniredisReportsOnlyRealLosses(t *testing.T) {
+	type shutdown func(context.Context) error
+	for name, addJob := range map[string]func(*testing.T, *redis.Client) shutdown{
+		"list": func(t *testing.T, c *redis.Client) shutdown {
+			p, err := redis.NewListProducer(c, redis.ProducerOptions{Key: "jobs"})
+			require.NoError(t, err)
+			require.NoError(t, p.Push(bg, "job"))
+			return func(ctx context.Context) error { return errOf(p.Shutdown(ctx)) }
+		},
+		"client": func(t *testing.T, c *redis.Client) shutdown {
+			p, err := redis.NewStreamProducer(c, redis.ProducerOptions{Key: "jobs"})
+			require.NoError(t, err)
+			require.NoError(t, errOf(p.Add(bg, "n", 0)))
+			return func(ctx context.Context) error { return errOf(c.Shutdown(ctx)) }
+		},
+		"enqueue": func(t *testing.T, c *redis.Client) shutdown {
+			p, err := enqueue.NewAsynq(c, enqueue.AsynqOptions{})
+			require.NoError(t, err)
+			require.NoError(t, errOf(p.Enqueue(bg, enqueue.Job{Task: "mail"})))
+			return func(ctx context.Context) error { return errOf(p.Shutdown(ctx)) }
+		},
+	} {
+		t.Run(name+", FastForward", func(t *testing.T) {
+			m := miniredis.RunT(t)
+			shutdown := addJob(t, connect(t, redis.Options{Addr: m.Addr()}))
+			m.FastForward(time.Hour)
+			require.NoError(t, shutdown(bg))
+		})
+
+		t.Run(name+", restart", func(t *testing.T) {
+			m := miniredis.NewMiniRedis()
+			require.NoError(t, m.StartAddr(testserver.FreeAddr(t)))
+			t.Cleanup(m.Close)
+			c := connect(t, redis.Options{Addr: m.Addr()})
+			shutdown := addJob(t, c)
+
+			m.Close()
+			m.FlushAll()
+			require.NoError(t, m.Restart())
+			require.NoError(t, c.Ping(bg))
+			require.ErrorAs(t, shutdown(bg), new(*redis.LossError))
+		})
+	}
+}
