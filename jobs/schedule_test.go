@@ -111,6 +111,11 @@ func TestStopWithoutTimeoutDoesNotCancelHandler(t *testing.T) {
 	require.Equal(t, "value", string(get(t, c, "a").Output))
 }
 
+func TestOnlyASnoozeMatchesErrSnoozed(t *testing.T) {
+	require.ErrorIs(t, fmt.Errorf("limited: %w", jobs.Snooze(time.Minute)), jobs.ErrSnoozed)
+	require.NotErrorIs(t, jobs.RetryAfter(time.Minute, nil), jobs.ErrSnoozed)
+}
+
 func TestReplayedSnoozeRefundsOnlyOneTry(t *testing.T) {
 	t.Parallel()
 	c := connect(t, lossy(t, "+OK"))
