@@ -1,21 +1,23 @@
 
 // The charts of rates and backlog. The server stores no series, so they begin when the page opens.
 const CHART_SPAN = 10 * 60e3, CHARTED_QUEUES = 200
-const RATES = ["submitted", "done", "failures"], BACKLOG = ["ready", "delayed", "running"]
 const samples = [] // { at, values }, where values has an entry per queue, and their sum under ""
 let previous // { at, queues, rates } of the last sample
+
+const backlogOf = q => Object.fromEntries(backend.backlog.map(state => [state, backend.countIn(q, state)]))
 
 // sample records the rates since the previous call. Calls in quick succession would only add noise.
 function sample() {
   const at = Date.now(), rates = new Map(), sum = {}, values = new Map([["", sum]])
   if (previous && at - previous.at < 1000) return
   for (const q of stats.queues) {
-    const old = previous?.queues.get(q.url_name), v = { ready: q.waiting, delayed: q.delayed, running: q.running }
-    for (const total of previous ? RATES : []) v[total] = Math.max(0, q[total] - (old?.[total] ?? 0)) * 1000 / (at - previous.at)
+    const old = previous?.queues.get(q.url_name), v = backlogOf(q)
+    for (const total of previous ? backend.rates : []) v[total] = Math.max(0, q[total] - (old?.[total] ?? 0)) * 1000 / (at - previous.at)
     for (const name in v) sum[name] = (sum[name] ?? 0) + v[name]
     rates.set(q.url_name, v)
     if (stats.queues.length <= CHARTED_QUEUES || q.url_name === $("filter-queue").value) values.set(q.url_name, v)
   }
+  if (stats.total) values.set("", backlogOf(stats.total)) // stats has only some of the queues
   samples.push({ at, values })
   while (samples[0].at < at - CHART_SPAN) samples.shift()
   previous = { at, rates, queues: new Map(stats.queues.map(q => [q.url_name, q])) }
@@ -53,6 +55,6 @@ function drawChart(id, title, series) {
 }
 
 function showCharts() {
-  drawChart("rates", "Per second", RATES)
-  drawChart("backlog", "Backlog", BACKLOG)
+  if (backend.rates.length) drawChart("rates", "Per second", backend.rates)
+  drawChart("backlog", "Backlog", backend.backlog)
 }

@@ -1,11 +1,11 @@
 "use strict"
-// Requests, formatting and table cells. The server joins the scripts of this directory into /page.js.
+// Requests, formatting and table cells. The server joins the scripts of this directory into one.
 const $ = id => document.getElementById(id)
 const HOUR = 3600e3
 const MIN_PAUSE = 2000, MAX_PAUSE = 10000 // between refreshes
 const READ_TIMEOUT = 30000 // so that a dead connection does not stop the refreshes for good
 let serverLead = 0 // how far the server's clock is ahead of ours, if that is noticeable
-let stats // the latest response of /stats
+let stats // the latest result of backend.loadStats
 
 const now = () => Date.now() + serverLead
 
@@ -14,13 +14,13 @@ const STATUS = Symbol() // the key of the HTTP status in a result of ask
 async function ask(method, path, body) {
   const signal = method === "GET" ? AbortSignal.timeout(READ_TIMEOUT) : undefined
   // A relative URL would inherit any credentials in the page's own, which fetch rejects.
-  const r = await fetch(new URL(path, location.origin + location.pathname), { method, signal, body: JSON.stringify(body) })
+  const r = await fetch(new URL(backend.url(path), location.origin + location.pathname), { method, signal, body: JSON.stringify(body) })
     .catch(e => { throw Object.assign(new Error(e.message), { outage: true, method }) })
   const lead = Date.parse(r.headers.get("Date")) + 500 - Date.now() // the header has whole seconds
-  if (path === "stats") serverLead = Math.abs(lead) > 2000 ? lead : 0
+  if (path.startsWith("stats")) serverLead = Math.abs(lead) > 2000 ? lead : 0
   if (r.ok) return r.status === 204 ? null : { ...await r.json(), [STATUS]: r.status }
   const { error } = await r.json().catch(() => ({ error: `HTTP ${r.status}` }))
-  throw Object.assign(new Error(r.status === 404 ? "No such job. Its retention may have passed." : error),
+  throw Object.assign(new Error(r.status === 404 && backend.notFound || error),
     { status: r.status, outage: r.status > 501, method })
 }
 
@@ -78,7 +78,14 @@ function fill(id, rows, none) {
     if (tr.cells.length !== cells.length) return tr.replaceChildren(...cells)
     cells.forEach((td, k) => td.isEqualNode(tr.cells[k]) || tr.cells[k].replaceWith(td))
   })
-  if (focused && !focused.isConnected) [...body.querySelectorAll("button, a")].find(e => e.isEqualNode(focused))?.focus({ preventScroll: true })
+  if (focused && !focused.isConnected) successor(focused, body)?.focus({ preventScroll: true })
+}
+
+// successor returns the control within parent that has replaced an old one: its equal, the link with the
+// same address, or a button with the same target.
+function successor(old, parent) {
+  const controls = [...parent.querySelectorAll("button:enabled, a")]
+  return controls.find(e => e.isEqualNode(old)) ?? controls.find(e => (e.href ?? e.value) === (old.href ?? old.value))
 }
 
 function report(id, text, failed) {
@@ -98,7 +105,7 @@ function notify(message = "", error) {
 
 // noteRecovery takes back the error of an outage.
 function noteRecovery() {
-  if (outageError) notify(outageError.method === "GET" ? "" : "The cluster answers again. Check whether your last change has taken effect.")
+  if (outageError) notify(outageError.method === "GET" ? "" : `The ${backend.server} answers again. Check whether your last change has taken effect.`)
 }
 
 // act runs a user's action and shows the message that it returns, or its error.
@@ -117,12 +124,16 @@ async function act(action) {
 function button(name, target, action, applies = true) {
   const b = element("button", { value: target, disabled: !applies }, name)
   b.onclick = async () => {
-    b.disabled = true
+    if (b.busy) return // disabling it would drop the focus
+    b.busy = true
     await act(() => action(target))
-    b.disabled = false
+    b.busy = false
   }
   return b
 }
+
+// actionButton is a button that changes something, and is hidden from those who may only read.
+const actionButton = (...args) => Object.assign(button(...args), { className: "acts" })
 
 function onSubmit(id, action) {
   $(id).onsubmit = event => {

@@ -7,11 +7,11 @@ let latest = 0 // numbers the refreshes, so that a slow one cannot overwrite a n
 async function show() {
   const mine = ++latest, began = performance.now()
   try {
-    const current = await ask("GET", "stats")
+    const current = await backend.loadStats()
     if (mine !== latest) return 0
     stats = current
     sample()
-    const parts = await Promise.allSettled([loadFailing(), loadJobs(), loadDetail()]), took = performance.now() - began
+    const parts = await Promise.allSettled([loadFailing(), backend.loadJobs(), loadDetail()]), took = performance.now() - began
     if (mine !== latest) return took
     keepPlace(() => {
       showStats()
@@ -34,5 +34,13 @@ async function watch() {
   const pause = Math.min(MAX_PAUSE, Math.max(MIN_PAUSE, 3 * await show())) // back off from a busy server
   setTimeout(watch, pause)
 }
+
+// The words of the backend.
+$("filter-state").append(new Option(`${backend.givenUp} or retrying`, "failing"), ...backend.states.map(state => new Option(state)), new Option("all states", ""))
+$("queues-state").after(...[...backend.counted, ...backend.rates.map(name => name + "/s")].map(name => element("th", { className: "n" }, name)))
+$("failing-given-up").textContent = backend.givenUp
+$("retry-all").textContent = "Retry all " + backend.givenUp
+backend.start()
+
 readAddress()
 watch()

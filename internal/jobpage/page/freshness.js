@@ -11,7 +11,7 @@ function showFreshness() {
     $("stale").textContent = problem && `${age} ${problem}.`
     document.documentElement.style.setProperty("--banner", $("stale").offsetHeight + "px")
     document.body.classList.toggle("stale", Boolean(problem))
-    if (problem) report("state", "the cluster's state is unknown", true)
+    if (problem) report("state", `the ${backend.server}'s state is unknown`, true)
   })
 }
 

@@ -37,12 +37,14 @@ function shown(encoded) {
   }).join("")
 }
 
-// typed is the inverse of shown.
-const typed = text => text.split(ESCAPE).map((part, i) => {
+const withoutEscapes = text => text.split(ESCAPE).map((part, i) => {
   if (i % 2 === 0) return encode(part)
   if (part[0] === "x") return reencode("%" + part.slice(1))
   const point = parseInt(part.slice(1), 16)
   return encode(point > 0x10ffff ? "\\" + part : String.fromCodePoint(point))
 }).join("")
+
+// typed is the inverse of shown. A text that shown cannot return, such as bin\x64, means itself.
+const typed = text => shown(withoutEscapes(text)) === text ? withoutEscapes(text) : encode(text)
 
 const queueOf = j => j.url_queue ?? encode(j.queue)

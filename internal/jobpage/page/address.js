@@ -1,6 +1,6 @@
 
-// The address, which follows the filters and the open job: #state=STATE&queue=NAME&order=ORDER&job=ID.
-// Each part is optional. The id comes last, so that it need not be encoded.
+// The address, which follows the filters and the open job: #state=STATE&queue=NAME&order=ORDER&job=KEY.
+// Each part is optional. The key comes last, so that it need not be encoded.
 // record is the method of history that stores it.
 function writeAddress(record) {
   const state = $("filter-state").value, queue = $("filter-queue").value, order = $("filter-order").value
@@ -42,10 +42,11 @@ function revealJobs() {
 // is no such job, a % may have been meant literally.
 function readAddress() {
   const address = parseAddress(location.hash), { job } = address, changed = setFilters(address)
-  chooseJob(job ? reencode(job) : "")
+  const keys = job ? [reencode, encode].map(read => backend.keyInAddress(job, read)) : []
+  chooseJob(keys[0] ?? "")
   if (changed) turn([0])
   if (changed && address.state !== undefined) revealJobs()
-  if (job) act(() => lookUpEither(reencode(job), encode(job)))
+  if (job) act(() => lookUpAny(keys))
 }
 
 // A link within the page changes only what it names.
@@ -58,5 +59,6 @@ addEventListener("click", event => {
   setFilters(address)
   turn([0], "pushState")
   revealJobs()
+  $("jobs-heading").focus({ preventScroll: true })
 })
 addEventListener("hashchange", readAddress)
