@@ -97,7 +97,5 @@ func TestSecretsAndCertificatesMayHaveAByteOrderMark(t *testing.T) {
 		client, err := clientOptions("jobds://127.0.0.1?secret-file="+secret+"&tls-ca="+crt, std{})
 		require.NoError(t, err)
 		require.Equal(t, apiToken, textfile.Secret(client.Secret))
-		_, err = (&apiFlags{listen: "127.0.0.1:0", hasToken: true, tokenFile: secret, cert: crt, key: key}).server(nil)
-		require.NoError(t, err)
 	}
 }

@@ -1,18 +1,17 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"io"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/fdengine/fullduplex/jobs"
 	"github.com/fdengine/fullduplex/jobs/api"
+	"github.com/fdengine/fullduplex/jobs/internal/manage"
 	"github.com/fdengine/fullduplex/jobs/internal/text"
 	"github.com/fdengine/fullduplex/jobs/wire"
 )
@@ -40,31 +39,20 @@ func jobGetCommand(s std) *cobra.Command {
 }
 
 func printJob(w io.Writer, j *jobs.Record) error {
-	var b bytes.Buffer
-	field := func(name, value string) {
-		for line := range strings.Lines(value) {
-			fmt.Fprintf(&b, "%-9s %s\n", name, text.Terminal(strings.TrimSuffix(line, "\n")))
-			name = ""
-		}
-	}
-	field("id:", text.Terminal(j.ID))
-	field("queue:", text.Terminal(j.Queue))
-	field("state:", string(j.State))
-	field("runs:", fmt.Sprint(j.Runs, " of ", j.Tries))
-	field("priority:", fmt.Sprint(j.Priority))
-	moment := func(name string, t time.Time) {
-		if !t.IsZero() {
-			field(name, t.Format(time.RFC3339))
-		}
-	}
-	moment("submitted:", j.Submitted)
-	moment("due:", j.Due)
-	moment("started:", j.Started)
-	moment("ended:", j.Ended)
+	var f manage.Fields
+	f.Add("id:", text.Terminal(j.ID))
+	f.Add("queue:", text.Terminal(j.Queue))
+	f.Add("state:", string(j.State))
+	f.Add("runs:", fmt.Sprint(j.Runs, " of ", j.Tries))
+	f.Add("priority:", fmt.Sprint(j.Priority))
+	f.AddTime("submitted:", j.Submitted)
+	f.AddTime("due:", j.Due)
+	f.AddTime("started:", j.Started)
+	f.AddTime("ended:", j.Ended)
 	if j.Timeout != 0 {
-		field("timeout:", j.Timeout.String())
+		f.Add("timeout:", j.Timeout.String())
 	}
-	field("worker:", text.Terminal(j.Worker))
+	f.Add("worker:", text.Terminal(j.Worker))
 	for _, e := range j.Errors {
 		run := fmt.Sprintf("run %d at %s on %s", e.Run, e.At.Format(time.RFC3339), text.Terminal(e.Worker))
 		if len(e.Output) == wire.ListOutput {
@@ -73,12 +61,11 @@ func printJob(w io.Writer, j *jobs.Record) error {
 		if e.Reason != "" {
 			run += ": " + text.Terminal(e.Reason)
 		}
-		field("error:", fmt.Sprintf("%s\n%s", run, e.Output))
+		f.Add("error:", fmt.Sprintf("%s\n%s", run, e.Output))
 	}
-	field("payload:", string(j.Payload))
-	field("output:", string(j.Output)) // last, so that scripts can read it to the end
-	_, err := b.WriteTo(w)
-	return err
+	f.Add("payload:", string(j.Payload))
+	f.Add("output:", string(j.Output)) // last, so that scripts can read it to the end
+	return f.Print(w)
 }
 
 func jobListCommand(s std) *cobra.Command {
@@ -101,7 +88,7 @@ func jobListCommand(s std) *cobra.Command {
 		if *limit > 0 {
 			q.Count = int(min(*limit, wire.MaxCount))
 		}
-		table := tabwriter.NewWriter(s.out, 0, 0, 2, ' ', 0)
+		table := manage.NewTable(s.out)
 		if !q.Full {
 			fmt.Fprint(table, "ID\tQUEUE\tSTATE\tRUNS\t")
 			if *times {
@@ -138,11 +125,7 @@ func printJobRow(w io.Writer, j *jobs.Record, times bool) {
 	fmt.Fprintf(w, "%s\t%s\t%s\t%d/%d\t", text.Terminal(j.ID), text.Terminal(j.Queue), j.State, j.Runs, j.Tries)
 	if times {
 		for _, t := range []time.Time{j.Submitted, j.Started, j.Ended} {
-			if t.IsZero() {
-				fmt.Fprint(w, "-\t")
-			} else {
-				fmt.Fprint(w, t.Format(time.RFC3339), "\t")
-			}
+			fmt.Fprint(w, manage.TimeCell(t), "\t")
 		}
 	}
 	output := strings.TrimSpace(string(j.Output))

@@ -10,8 +10,8 @@ import (
 
 	"github.com/fdengine/fullduplex/jobs"
 	"github.com/fdengine/fullduplex/jobs/api"
+	"github.com/fdengine/fullduplex/jobs/internal/manage"
 	"github.com/fdengine/fullduplex/jobs/internal/text"
-	"github.com/fdengine/fullduplex/jobs/internal/timestamp"
 )
 
 func jobRunCommand(s std) *cobra.Command {
@@ -33,30 +33,11 @@ func jobRescheduleCommand(s std) *cobra.Command {
 		Example: "  jobd job reschedule --delay 2h mail-1\n  jobd job reschedule --due 2030-01-31T08:00:00+01:00 mail-1",
 		Args:    cobra.MinimumNArgs(1),
 	}
-	due := dueFlags(c)
+	due := manage.DueFlags(c)
 	c.MarkFlagsOneRequired("due", "delay")
 	return withClient(s, c, argChange{past: "rescheduled", apply: func(client *jobs.Client, ctx context.Context, id string) error {
 		return client.Reschedule(ctx, id, due())
 	}}.action(s))
-}
-
-// dueFlags adds --due and --delay to c. The returned function gives the due time that they specify,
-// or the zero time if neither is set.
-func dueFlags(c *cobra.Command) func() time.Time {
-	var due time.Time
-	var delay time.Duration
-	c.Flags().Var((*durationValue)(&delay), "delay", "wait this long before the job runs")
-	c.Flags().Func("due", "earliest `TIME` to run, in RFC 3339", func(value string) (err error) {
-		due, err = timestamp.Parse(value)
-		return err
-	})
-	c.MarkFlagsMutuallyExclusive("due", "delay")
-	return func() time.Time {
-		if delay != 0 {
-			return time.Now().Add(delay)
-		}
-		return due
-	}
 }
 
 func jobWaitCommand(s std) *cobra.Command {
@@ -69,7 +50,7 @@ The wait survives a failover. The exit code is 0 only if the job is done.`,
 		Args:    cobra.ExactArgs(1),
 	}
 	var timeout time.Duration
-	c.Flags().Var((*durationValue)(&timeout), "timeout", "give up after this time (default no limit)")
+	c.Flags().Var((*manage.Duration)(&timeout), "timeout", "give up after this time (default no limit)")
 	asJSON := c.Flags().Bool("json", false, "print the JSON object of the HTTP API")
 	return withClient(s, c, func(ctx context.Context, client *jobs.Client, args []string) error {
 		if timeout < 0 {

@@ -2,12 +2,11 @@ package main
 
 import (
 	"context"
-	"fmt"
-	"strconv"
 
 	"github.com/spf13/cobra"
 
 	"github.com/fdengine/fullduplex/jobs"
+	"github.com/fdengine/fullduplex/jobs/internal/manage"
 )
 
 func queueLimitCommand(s std) *cobra.Command {
@@ -22,15 +21,9 @@ renewal, so a canceled job can still run beside its successor.`,
 		Example: "  jobd queue limit mail --max-running 10 --max-rate 2.5\n  jobd queue limit mail --max-rate 0",
 		Args:    cobra.ExactArgs(1),
 	}
-	running := c.Flags().Int("max-running", 0, "lease at most `N` jobs at once")
-	rate := c.Flags().Float64("max-rate", 0, "start at most `N` jobs per second; may be a fraction")
+	limits := manage.LimitFlags(c)
 	return withClient(s, c, func(ctx context.Context, client *jobs.Client, args []string) (err error) {
-		if !c.Flags().Changed("max-running") {
-			running = nil
-		}
-		if !c.Flags().Changed("max-rate") {
-			rate = nil
-		}
+		running, rate := limits()
 		var l jobs.QueueLimits
 		if running == nil && rate == nil {
 			l, err = client.Limits(ctx, args[0])
@@ -38,15 +31,8 @@ renewal, so a canceled job can still run beside its successor.`,
 			l, err = client.ChangeLimits(ctx, args[0], jobs.LimitsChange{Running: running, Rate: rate})
 		}
 		if err == nil {
-			_, err = fmt.Fprintf(s.out, "max running:  %s\nmax rate:     %s\n", formatLimit(float64(l.Running), ""), formatLimit(l.Rate, "/s"))
+			err = manage.PrintLimits(s.out, l.Running, l.Rate)
 		}
 		return err
 	})
-}
-
-func formatLimit(n float64, unit string) string {
-	if n == 0 {
-		return "none"
-	}
-	return strconv.FormatFloat(n, 'f', -1, 64) + unit
 }

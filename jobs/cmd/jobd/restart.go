@@ -1,16 +1,13 @@
 package main
 
 import (
-	"bytes"
 	"errors"
 	"io/fs"
-	"os"
 	"syscall"
 
 	"github.com/spf13/cobra"
 
 	"github.com/fdengine/fullduplex/jobs/internal/incurable"
-	"github.com/fdengine/fullduplex/jobs/internal/textfile"
 )
 
 // noRestartCode returns the value of --no-restart-exit-code in args, or exitFailed. It finds the
@@ -39,15 +36,4 @@ func markBadFile(err error) error {
 		return err
 	}
 	return incurable.Mark(err)
-}
-
-// lacksPEM reports whether name is a directory, or a non-empty file without the given PEM label. An
-// empty file does not count, because a certificate renewal may be rewriting it.
-func lacksPEM(name, label string) bool {
-	info, err := os.Stat(name)
-	if err != nil || !info.Mode().IsRegular() {
-		return err == nil && info.IsDir()
-	}
-	b, err := textfile.Read(name)
-	return err == nil && len(b) > 0 && !bytes.Contains(b, []byte(label+"-----"))
 }

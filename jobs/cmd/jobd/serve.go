@@ -10,6 +10,7 @@ import (
 
 	"github.com/fdengine/fullduplex/jobs/internal/incurable"
 	"github.com/fdengine/fullduplex/jobs/internal/queue"
+	"github.com/fdengine/fullduplex/jobs/internal/sigcatch"
 	"github.com/fdengine/fullduplex/jobs/server"
 )
 
@@ -19,8 +20,8 @@ const stopTimeout = 30 * time.Second
 func serve(ctx context.Context, f *flags, s std) error {
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
-	hangups := catchHangups()
-	catchSIGPIPE()
+	hangups := sigcatch.Hangups()
+	sigcatch.SIGPIPE()
 	o, done, err := f.options(s)
 	defer done()
 	if err != nil {
@@ -43,7 +44,7 @@ func serve(ctx context.Context, f *flags, s std) error {
 		case <-ctx.Done():
 		case err = <-node.Failed():
 		case <-hangups:
-			f.tls.reload()
+			f.tls.Reload()
 		}
 	}
 	stop() // a second signal kills the process immediately

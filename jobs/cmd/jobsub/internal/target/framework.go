@@ -12,6 +12,7 @@ import (
 	jobproducer "github.com/fdengine/fullduplex/internal/framework/producer"
 	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/submit"
 	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/task"
+	"github.com/fdengine/fullduplex/jobs/internal/redisurl"
 )
 
 // This file has what is particular to a Redis target that is the queue of a framework, such as
@@ -44,7 +45,7 @@ func (s *spec) parseFramework(kinds []*framework.Framework) (err error) {
 		return fmt.Errorf("%s and %s are both given: want one target in each URL", targets[0], targets[1])
 	}
 	s.task, err = task.Parse(kinds[0], s.take)
-	faults := append([]error{err}, s.unknown(strings.Join(task.Parameters(kinds[0]), ", "), redisParams[:]...)...)
+	faults := append([]error{err}, s.unknown(strings.Join(task.Parameters(kinds[0]), ", "), redisurl.Params[:]...)...)
 	s.key, s.url.RawQuery = s.task.Queue.Key, s.query.Encode()
 	return errors.Join(faults...)
 }

@@ -3,64 +3,22 @@ package target
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"math"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/fdengine/fullduplex/internal/framework"
+	"github.com/fdengine/fullduplex/jobs/internal/redisurl"
 	"github.com/fdengine/fullduplex/jobs/internal/text"
 )
 
-// redisParams lists the URL parameters that are passed on to redis.ParseURL. Parameters that would
-// have no effect in jobsub are left out.
-var redisParams = [...]string{ // read-only
-	"addr", "client_name", "conn_max_lifetime", "db", "dial_timeout", "master_name", "max_retry_backoff", "min_retry_backoff", "protocol",
-	"read_timeout", "sentinel_password", "sentinel_username", "skip_verify", "write_timeout",
-	"any_primary", "max_conn_age", "password", "tls_verify_node_host", "username",
-	"tls-ca", "tls-cert", "tls-key", "password-file", // parseSpec takes these first
-}
-
-// secretParams lists the URL parameters that hold a password.
-var secretParams = [...]string{"password", "sentinel_password", "ssl_password"} // read-only
-
-// take removes a parameter from the query and returns its value. A repeated or empty parameter is
-// an error.
 func (s *spec) take(name string) (value string, ok bool, err error) {
-	values := s.query[name]
-	s.query.Del(name)
-	switch {
-	case len(values) > 1:
-		return "", false, fmt.Errorf("%s is given twice", name)
-	case len(values) == 1 && values[0] == "":
-		return "", false, fmt.Errorf("%s has no value", name)
-	}
-	return strings.Join(values, ""), len(values) == 1, nil
+	return redisurl.Take(s.query, name)
 }
 
-// unknown removes from the query every parameter that the known argument does not list, and returns
-// an error for each. The own argument names further valid parameters, only for the error text.
-func (s *spec) unknown(own string, known ...string) (faults []error) {
-	odd := func(c rune) bool { return c != '_' && c != '-' && (c < 'a' || c > 'z') && (c < 'A' || c > 'Z') }
-	// An unescaped ? or & turns the rest of a password into parameters.
-	cutCredentials := strings.Contains(s.url.RawQuery, "@")
-	given := s.url.Query()
-	mayBeSecret := cutCredentials || slices.ContainsFunc(secretParams[:], given.Has)
-	for _, name := range slices.Sorted(maps.Keys(s.query)) {
-		if slices.Contains(known, name) {
-			continue
-		}
-		s.query.Del(name)
-		if len(name) > 32 || strings.ContainsFunc(name, odd) {
-			name = "(not shown: malformed name)" // the name may be part of a password
-		} else if mayBeSecret {
-			name = "(not shown: it may be part of the password)"
-		}
-		faults = append(faults, fmt.Errorf("unknown parameter %s; known parameters are %s", name, strings.Join(append([]string{own}, known...), ", ")))
-	}
-	return faults
+func (s *spec) unknown(own string, known ...string) []error {
+	return redisurl.Unknown(&s.url, s.query, own, known...)
 }
 
 func (s *spec) parseRedis() error {
@@ -70,7 +28,7 @@ func (s *spec) parseRedis() error {
 	stream, isStream, err1 := s.take("stream")
 	list, isList, err2 := s.take("list")
 	faults := []error{err1, err2, s.parseBody()}
-	if unknown := s.unknown("stream, list, body", redisParams[:]...); unknown != nil {
+	if unknown := s.unknown("stream, list, body", redisurl.Params[:]...); unknown != nil {
 		unknown[len(unknown)-1] = fmt.Errorf("%w; for the queue of a framework, %s, with task; for a set of queues, set, with queue", unknown[len(unknown)-1], text.List(framework.Keys(), "or"))
 		faults = append(faults, unknown...)
 	}

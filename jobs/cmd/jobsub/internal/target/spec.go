@@ -12,10 +12,9 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/beanstalkd"
-	"github.com/fdengine/fullduplex/internal/tlscert"
 	"github.com/fdengine/fullduplex/jobs"
 	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/task"
-	"github.com/fdengine/fullduplex/redis"
+	"github.com/fdengine/fullduplex/jobs/internal/redisurl"
 )
 
 // spec is a parsed target URL.
@@ -24,13 +23,11 @@ type spec struct {
 	nodes  jobs.Options
 	url    url.URL
 	query  url.Values // parameters not yet consumed; the rest goes to the Redis client
-	tls    tlscert.URLFiles
+	files  redisurl.Files
 	key    string // name of the stream, list or tube
 	list   bool
 	body   body
 	task   *task.Task // nil unless the target is the queue of a framework; key is then its list or stream
-
-	passwordFile string
 
 	priority   uint32
 	delay, ttr time.Duration
@@ -85,7 +82,7 @@ func parseSpec(text string) (s spec, fit bool, err error) {
 		err = s.parseBeanstalk()
 	} else {
 		s.scheme, s.url.Scheme = "redis", strings.Replace(u.Scheme, "valkey", "redis", 1)
-		err = errors.Join(s.parseTLSFiles(), s.parsePasswordFile(), s.refuseCeleryParams(), s.parseRedis())
+		err = errors.Join(s.files.Take(&s.url, s.query), s.refuseCeleryParams(), s.parseRedis())
 	}
 	return s, true, err
 }
@@ -184,17 +181,9 @@ func (s *spec) check(o Options) error {
 
 // server returns the Redis target for s, not yet connected.
 func (s *spec) server(o Options) (*server, error) {
-	ro, err := redis.ParseURL(s.url.String())
+	ro, err := s.files.Options(&s.url, o.Passwords)
 	if err != nil {
 		return nil, err
-	}
-	if err := loadTLSFiles(s.tls, ro.TLS); err != nil { // the Sentinels share this configuration
-		return nil, err
-	}
-	if s.passwordFile != "" {
-		if ro.Password, err = o.Passwords.Read(s.passwordFile); err != nil {
-			return nil, fmt.Errorf("password-file: %w", err)
-		}
 	}
 	ro.Engine.MaxOutage = o.MaxOutage
 	return &server{

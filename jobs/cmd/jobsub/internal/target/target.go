@@ -19,6 +19,7 @@ import (
 	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/state"
 	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/submit"
 	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/tally"
+	"github.com/fdengine/fullduplex/jobs/internal/redisurl"
 	"github.com/fdengine/fullduplex/jobs/internal/textfile"
 )
 
@@ -328,7 +329,7 @@ func Redact(spec string) string {
 	if err != nil {
 		return "(not a URL)"
 	}
-	for _, name := range secretParams {
+	for _, name := range redisurl.SecretParams {
 		if q := u.Query(); q.Has(name) {
 			q.Set(name, "xxxxx")
 			u.RawQuery = q.Encode()

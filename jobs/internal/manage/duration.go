@@ -1,4 +1,4 @@
-package main
+package manage
 
 import (
 	"errors"
@@ -8,12 +8,12 @@ import (
 	"time"
 )
 
-// durationValue is a duration flag that also accepts whole days, such as 7d.
-type durationValue time.Duration
+// Duration is a duration flag that also accepts whole days, such as 7d.
+type Duration time.Duration
 
-func (durationValue) Type() string { return "duration" }
+func (Duration) Type() string { return "duration" }
 
-func (v durationValue) String() string {
+func (v Duration) String() string {
 	switch d := time.Duration(v); {
 	case d == 0:
 		return ""
@@ -24,7 +24,7 @@ func (v durationValue) String() string {
 	}
 }
 
-func (v *durationValue) Set(s string) error {
+func (v *Duration) Set(s string) error {
 	if number, ok := strings.CutSuffix(s, "d"); ok {
 		if days, err := strconv.ParseUint(number, 10, 16); err == nil {
 			s = fmt.Sprintf("%dh", 24*days)
@@ -34,6 +34,6 @@ func (v *durationValue) Set(s string) error {
 	if err != nil {
 		return errors.New("want a duration such as 500ms, 90s, 1h30m or 7d")
 	}
-	*v = durationValue(d)
+	*v = Duration(d)
 	return nil
 }
