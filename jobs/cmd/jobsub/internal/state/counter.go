@@ -8,6 +8,8 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+
+	"github.com/fdengine/fullduplex/internal/lanetrace"
 )
 
 // Counter describes a key on a target that counts the jobs sent to it, and that is stored and lost
@@ -59,21 +61,23 @@ func packLines(lines Set) (b []byte) {
 	return b
 }
 
-// linesAfter appends the ranges of the lines whose position is above the given one.
-func (r *receipt) linesAfter(dst []Range, position int64) ([]Range, error) {
-	skip, last := position-r.first+1, int64(0)
+// linesIn appends the ranges of the lines whose position is in g.
+func (r *receipt) linesIn(dst []Range, g lanetrace.Gap) ([]Range, error) {
+	position, last := r.first, int64(0)
 	for b := r.lines; len(b) > 0; {
-		gap, n := binary.Uvarint(b)
+		distance, n := binary.Uvarint(b)
 		length, m := binary.Uvarint(b[max(n, 0):])
 		if n <= 0 || m <= 0 {
 			return nil, errors.New("no range of lines")
 		}
-		first := last + int64(gap)
+		first := last + int64(distance)
 		last = first + int64(length) - 1
-		if skip < int64(length) {
-			dst = append(dst, Range{first + max(skip, 0), last})
+
+		x := Range{max(first, first+g.From+1-position), min(last, first+g.To-position)}
+		if x.First <= x.Last {
+			dst = append(dst, x)
 		}
-		b, skip = b[n+m:], skip-int64(length)
+		b, position = b[n+m:], position+int64(length)
 	}
 	return dst, nil
 }
@@ -102,32 +106,58 @@ func decodeReceipt(value string) (r receipt, err error) {
 	return r, errors.Join(errs[:]...)
 }
 
-// setCounter replaces the counter with the key of c, or appends c.
-func setCounter(all []Counter, c Counter) []Counter {
-	for i := len(all) - 1; i >= 0; i-- {
-		if all[i].Key == c.Key {
-			all[i] = c
-			return all
-		}
-	}
-	return append(all, c)
+// counterList holds counters in the order of their first use. A load into a set on a cluster has one for each
+// slot and run. The zero value is empty.
+type counterList struct {
+	all   []Counter
+	index map[string]int // by key
 }
 
-// maxChecked is how many checked counters of a target a run knows. The key of such a counter was deleted,
+// find returns the counter with that key, or nil.
+func (l *counterList) find(key string) *Counter {
+	if i, ok := l.index[key]; ok {
+		return &l.all[i]
+	}
+	return nil
+}
+
+// set replaces the counter with the key of c, or appends c.
+func (l *counterList) set(c Counter) {
+	if old := l.find(c.Key); old != nil {
+		*old = c
+		return
+	}
+
+	if l.index == nil {
+		l.index = map[string]int{}
+	}
+	l.index[c.Key] = len(l.all)
+	l.all = append(l.all, c)
+}
+
+// maxChecked is how many checked counters of a queue a run knows. The key of such a counter was deleted,
 // and comes back only if a failover undoes the end of its run, which one of the next runs sees.
 const maxChecked = 8
 
-// dropOldChecked keeps a file that has had many runs from making each further run read all of their keys.
-func dropOldChecked(all []Counter, target string) []Counter {
-	checked := 0
-	for i := len(all) - 1; i >= 0; i-- {
-		if all[i].Target != target || all[i].Status != Checked {
-			continue
+// withoutOldChecked keeps a file that has had many runs from making each further run read all of their keys.
+func (l *counterList) withoutOldChecked() (recent counterList) {
+	checked := map[[2]string]int{}
+	var kept []Counter
+	for _, c := range slices.Backward(l.all) {
+		group := [2]string{c.Target}
+		if queue, _, ok := strings.CutLast(c.Key, ":producer:"); ok {
+			group[1] = queue
 		}
-		checked++
-		if checked > maxChecked {
-			return slices.Delete(all, i, i+1)
+		if c.Status == Checked {
+			checked[group]++
+		}
+		if c.Status != Checked || checked[group] <= maxChecked {
+			kept = append(kept, c)
 		}
 	}
-	return all
+
+	for _, c := range slices.Backward(kept) {
+		recent.set(c)
+	}
+	return recent
 }

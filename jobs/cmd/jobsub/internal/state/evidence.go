@@ -5,6 +5,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/fdengine/fullduplex/internal/lanetrace"
 	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/lanelog"
 )
 
@@ -18,10 +19,14 @@ type Evidence struct {
 
 	mu struct { // taken after Journal.file
 		sync.Mutex
-		counters []Counter // in the order of their first use
-		receipts []receipt // not yet written
-		ahead    []Counter // see Ahead
+		counters counterList
+		receipts []receipt   // not yet written
+		lanes    []string    // likewise; see syncLane
+		queues   []QueueMark // likewise
+		takes    int64       // the calls of take
+		ahead    []Counter   // see Ahead
 		open     map[string]*openReceipt
+		opened   []*openReceipt // the values of open, oldest first
 		newest   []*NewestLog
 	}
 }
@@ -42,14 +47,13 @@ func (e *Evidence) Add(c Counter, position, line int64) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	o := e.mu.open[c.Key]
-	if o != nil && o.next != position {
-		e.sealLocked()
-		o = nil
-	}
 	if o == nil {
 		o = &openReceipt{first: position}
-		e.mu.open[c.Key] = o
-		e.mu.counters = setCounter(e.mu.counters, c)
+		e.mu.open[c.Key], e.mu.opened = o, append(e.mu.opened, o)
+		e.mu.counters.set(c)
+	} else if o.next != position {
+		e.queueLocked(o)
+		*o = openReceipt{first: position}
 	}
 	o.counter, o.next = c, position+1
 	o.lines.Add(line, line)
@@ -65,7 +69,7 @@ func (e *Evidence) AddAll(c Counter, lines Set) {
 func (e *Evidence) addAllLocked(c Counter, lines Set) {
 	e.sealLocked()
 	if lines.Count() > 0 {
-		e.mu.counters = setCounter(e.mu.counters, c)
+		e.mu.counters.set(c)
 		e.mu.receipts = append(e.mu.receipts, receipt{c, c.Number, packLines(lines)})
 	}
 }
@@ -90,22 +94,28 @@ func (e *Evidence) Landed(lines Set) {
 
 // sealLocked queues the open receipts for writing, and brings the counters up to date.
 func (e *Evidence) sealLocked() {
-	for i, c := range e.mu.counters {
-		if o := e.mu.open[c.Key]; o != nil {
-			e.mu.counters[i] = o.counter
-			e.mu.receipts = append(e.mu.receipts, receipt{o.counter, o.first, packLines(o.lines)})
-		}
+	for _, o := range e.mu.opened {
+		e.queueLocked(o)
+		delete(e.mu.open, o.counter.Key)
 	}
-	clear(e.mu.open)
+	e.mu.opened = nil
 }
 
-// take removes and returns the receipts that are not yet written.
-func (e *Evidence) take() (receipts []receipt) {
+func (e *Evidence) queueLocked(o *openReceipt) {
+	e.mu.counters.set(o.counter)
+	e.mu.receipts = append(e.mu.receipts, receipt{o.counter, o.first, packLines(o.lines)})
+}
+
+// take moves what is not yet written to r, and returns the number of this call.
+func (e *Evidence) take(r *record) int64 {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.sealLocked()
-	receipts, e.mu.receipts = e.mu.receipts, nil
-	return receipts
+	r.receipts, e.mu.receipts = append(r.receipts, e.mu.receipts...), nil
+	r.lanes, e.mu.lanes = append(r.lanes, e.mu.lanes...), nil
+	r.queues, e.mu.queues = append(r.queues, e.mu.queues...), nil
+	e.mu.takes++
+	return e.mu.takes
 }
 
 // Counters returns the counters that all runs have used on a target, oldest first.
@@ -113,7 +123,7 @@ func (e *Evidence) Counters(target string) []Counter {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.sealLocked()
-	return slices.DeleteFunc(slices.Clone(e.mu.counters), func(c Counter) bool { return c.Target != target })
+	return slices.DeleteFunc(slices.Clone(e.mu.counters.all), func(c Counter) bool { return c.Target != target })
 }
 
 // Mark durably sets the status of counters, except for those that have a later status or have changed
@@ -121,8 +131,8 @@ func (e *Evidence) Counters(target string) []Counter {
 func (e *Evidence) Mark(counters []Counter, s Status) error {
 	e.mu.Lock()
 	e.sealLocked()
-	for i := range e.mu.counters {
-		if c := &e.mu.counters[i]; c.Status.precedes(s) && slices.Contains(counters, *c) {
+	for _, given := range counters {
+		if c := e.mu.counters.find(given.Key); c != nil && *c == given && c.Status.precedes(s) {
 			c.Status = s
 			e.mu.receipts = append(e.mu.receipts, receipt{Counter: *c})
 		}
@@ -145,29 +155,50 @@ func (e *Evidence) Hold(lines Set) error { return e.j.write(record{held: lines})
 // Disown durably marks lines in doubt as Past.Ambiguous, since the signs of the other load may not last.
 func (e *Evidence) Disown(lines Set) error { return e.j.write(record{ambiguous: lines}) }
 
+// NoEnd is a position above all others, to which a line number can still be added.
+const NoEnd = 1 << 62
+
 // LinesAfter returns the lines that were acknowledged after a position of the counter at key, and
 // whose loss is not yet recorded. It reads the whole file.
-func (e *Evidence) LinesAfter(key string, position int64) (lines Set, err error) {
-	if err := e.j.write(record{}); err != nil {
-		return lines, err
+func (e *Evidence) LinesAfter(key string, position int64) (Set, error) {
+	lines, _, err := e.LinesIn(map[string][]lanetrace.Gap{key: {{From: position, To: NoEnd}}})
+	return lines, err
+}
+
+// LinesIn is like LinesAfter for the gaps of several counters, by key. It also returns the keys that have
+// one of those lines. It reads the file once, unless there is no gap.
+func (e *Evidence) LinesIn(gaps map[string][]lanetrace.Gap) (lines Set, keys map[string]bool, _ error) {
+	if len(gaps) == 0 {
+		return lines, nil, nil
 	}
+	if err := e.j.write(record{}); err != nil {
+		return lines, nil, err
+	}
+
+	found := map[string][]Range{}
 	for r, err := range e.j.records() {
-		var found []Range
-		for _, x := range r.receipts {
-			if err == nil && x.Key == key {
-				found, err = x.linesAfter(found, position)
-				err = e.j.damaged(err)
-			}
-		}
 		if err != nil {
-			return Set{}, err
+			return Set{}, nil, err
 		}
-		for _, x := range found {
-			lines.Add(x.First, x.Last)
+		for _, x := range r.receipts {
+			known := len(found[x.Key])
+			for _, g := range gaps[x.Key] {
+				if found[x.Key], err = x.linesIn(found[x.Key], g); err != nil {
+					return Set{}, nil, e.j.damaged(err)
+				}
+			}
+			for _, added := range found[x.Key][known:] {
+				lines.Add(added.First, added.Last)
+			}
 		}
 		for _, x := range slices.Backward(r.lost.r) {
 			lines.RemoveRange(x.First, x.Last)
 		}
 	}
-	return lines, nil
+
+	keys = map[string]bool{}
+	for key, ranges := range found {
+		keys[key] = slices.ContainsFunc(ranges, lines.overlaps)
+	}
+	return lines, keys, nil
 }

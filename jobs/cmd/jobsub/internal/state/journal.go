@@ -37,11 +37,11 @@ type Journal struct {
 	evidence Evidence
 	file     struct { // serializes the writes of Flush and Evidence, which begin after Start
 		sync.Mutex
-		size     int64     // bytes in the file's complete records
-		broken   error     // set once the file can no longer be written
-		receipts []receipt // taken from the evidence, and not yet written
-		newest   []Newest  // likewise
-		revoked  Set       // see Evidence.Revoke
+		size    int64  // bytes in the file's complete records
+		broken  error  // set once the file can no longer be written
+		taken   record // taken from the evidence, and not yet written
+		takes   int64  // the last take of the evidence that is written; see Evidence.syncLane
+		revoked Set    // see Evidence.Revoke
 	}
 }
 
@@ -69,7 +69,7 @@ func Open(path string) (_ *Journal, err error) {
 	}
 	j := &Journal{path: path, f: f, past: past, sent: past.Sent}
 	j.file.size, j.evidence.j = whole, j
-	j.evidence.mu.counters, j.evidence.mu.open = slices.Clone(past.counters), map[string]*openReceipt{}
+	j.evidence.mu.counters, j.evidence.mu.open = past.counters.withoutOldChecked(), map[string]*openReceipt{}
 	j.evidence.lanes = lanelog.New(j.evidence.syncLane)
 	return j, nil
 }
@@ -171,17 +171,24 @@ func (j *Journal) Flush() error {
 func (j *Journal) write(r record) error {
 	j.file.Lock()
 	defer j.file.Unlock()
-	j.file.receipts = append(j.file.receipts, j.evidence.take()...)
-	j.file.newest = append(j.file.newest, j.evidence.takeNewest()...)
-	r.receipts, r.newest = j.file.receipts, j.file.newest
+	return j.writeLocked(r)
+}
+
+func (j *Journal) writeLocked(r record) error {
+	taken := &j.file.taken
+	take := j.evidence.take(taken)
+	r.receipts, r.queues = taken.receipts, taken.queues
+	taken.newest = append(taken.newest, j.evidence.takeNewest()...)
+	r.newest, r.lanes = taken.newest, slices.Concat(r.lanes, taken.lanes)
 	if r.empty() {
 		return nil
 	}
+
 	r.lost = r.lost.Union(j.file.revoked)
 	if err := j.append(r.encode()); err != nil {
 		return fmt.Errorf("state file: %w", err)
 	}
-	j.file.receipts, j.file.newest = nil, nil
+	j.file.taken, j.file.takes = record{}, take
 	return nil
 }
 

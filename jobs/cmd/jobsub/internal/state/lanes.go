@@ -11,16 +11,26 @@ import (
 // Lanes returns the record of the positions that this run's lines take in the lanes of producers.
 func (e *Evidence) Lanes() *lanelog.Log { return e.lanes }
 
-// syncLane writes fields of that record, and makes the lane at key a counter if it is none yet.
+// syncLane writes fields of that record, and makes the lane at key a counter if it is none yet. The lanes that
+// wait for the file at the same time share one sync.
 func (e *Evidence) syncLane(target, key string, fields []string) error {
 	e.mu.Lock()
 	e.sealLocked()
-	if !slices.ContainsFunc(e.mu.counters, func(c Counter) bool { return c.Key == key }) {
+	if e.mu.counters.find(key) == nil {
 		c := Counter{Target: target, Key: key, Time: time.Now().Unix(), Lasting: true}
-		e.mu.counters, e.mu.receipts = append(e.mu.counters, c), append(e.mu.receipts, receipt{Counter: c})
+		e.mu.counters.set(c)
+		e.mu.receipts = append(e.mu.receipts, receipt{Counter: c})
 	}
+	e.mu.lanes = append(e.mu.lanes, fields...)
+	takes := e.mu.takes
 	e.mu.Unlock()
-	return e.j.write(record{lanes: fields})
+
+	e.j.file.Lock()
+	defer e.j.file.Unlock()
+	if e.j.file.takes > takes {
+		return nil
+	}
+	return e.j.writeLocked(record{})
 }
 
 // InFlight returns the lines in doubt that earlier runs last planned for a lane. It omits those that

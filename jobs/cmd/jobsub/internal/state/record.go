@@ -31,6 +31,7 @@ const magic = "jobsub-state 1 "
 //	c=12            corrupt lines that an earlier release has reported, which excuses nothing
 //	o=70-80         lines in doubt whose jobs in the target may be those of another load
 //	j=...           the Newest job of a target; may be repeated
+//	q=...           the QueueMark of a queue that the lines up to s= may fill; may be repeated
 //	r=5             this or an earlier run may resend a possibly accepted job up to 5 times
 //	p=...           a Counter, and the positions of acknowledged lines in it; may be repeated
 //	e=...           the same for a Counter that is Lasting
@@ -118,13 +119,14 @@ type record struct {
 	held          Set
 	ambiguous     Set
 	newest        []Newest
+	queues        []QueueMark
 	maxResends    int64
 	receipts      []receipt
 	lanes         []string
 }
 
 func (r *record) empty() bool {
-	n := len(r.receipts) + len(r.lanes) + len(r.newest)
+	n := len(r.receipts) + len(r.lanes) + len(r.newest) + len(r.queues)
 	for _, f := range r.sets() {
 		n += len(f.set.r)
 	}
@@ -183,6 +185,12 @@ func (r *record) encode() []byte {
 		}
 		b = n.append(b)
 	}
+	for _, q := range r.queues {
+		if len(b) > 0 {
+			b = append(b, ' ')
+		}
+		b = q.append(b)
+	}
 	for _, x := range r.receipts {
 		if len(b) > 0 {
 			b = append(b, ' ')
@@ -239,6 +247,10 @@ func (r *record) decodeField(word string) (err error) {
 	case "j=":
 		n, err := decodeNewest(value)
 		r.newest = append(r.newest, n)
+		return err
+	case "q=":
+		q, err := decodeQueueMark(value)
+		r.queues = append(r.queues, q)
 		return err
 	case "r=":
 		r.maxResends, err = strconv.ParseInt(value, 10, 64)

@@ -64,6 +64,12 @@ func (s *Set) Has(n int64) bool {
 	return i < len(s.r) && s.r[i].First <= n
 }
 
+// overlaps reports whether a line of x is in the set.
+func (s *Set) overlaps(x Range) bool {
+	i := s.at(x.First)
+	return i < len(s.r) && s.r[i].First <= x.Last
+}
+
 // at returns the index of the first range that ends at or after line n.
 func (s *Set) at(n int64) int {
 	return sort.Search(len(s.r), func(i int) bool { return s.r[i].Last >= n })

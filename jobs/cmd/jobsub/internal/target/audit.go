@@ -130,14 +130,12 @@ func (t *server) readEvidence(ctx context.Context, client *redis.Client, counter
 	if err != nil {
 		return nil, false, err
 	}
-	var suspect bool
-	for i := 0; i < len(readings) && !suspect && err == nil; i++ {
-		suspect = readings[i].setBack() || readings[i].fails()
-		if suspect && t.evidence != nil { // the journal may know of that loss already
-			var lines state.Set
-			lines, err = t.missing(readings[i])
-			suspect = lines.Count() > 0
-		}
+	isSuspect := func(r reading) bool { return r.setBack() || r.fails() }
+	suspect := slices.ContainsFunc(readings, isSuspect)
+	if suspect && t.evidence != nil { // the journal may know of that loss already
+		var lines state.Set
+		lines, err = t.missingIf(readings, isSuspect)
+		suspect = lines.Count() > 0
 	}
 	if needed := suspect || len(mode.closing) > 0; err != nil || !needed {
 		return readings, false, err
@@ -246,64 +244,51 @@ func (t *server) auditAtEnd(ctx context.Context) (keep bool, err error) {
 	return err != nil, err
 }
 
-// missing returns the acknowledged lines that r does not count, and whose loss is not yet recorded.
-func (t *server) missing(r reading) (missing state.Set, _ error) {
-	for _, g := range r.gaps() {
-		lines, err := t.evidence.LinesAfter(r.Key, g.From)
-		var later state.Set
-		if err == nil && lines.Count() > 0 && g.To != noEnd {
-			later, err = t.evidence.LinesAfter(r.Key, g.To)
+// gapsIf returns the gaps of the readings that match, by key.
+func gapsIf(readings []reading, match func(reading) bool) map[string][]lanetrace.Gap {
+	gaps := map[string][]lanetrace.Gap{}
+	for _, r := range readings {
+		if match(r) {
+			gaps[r.Key] = append(gaps[r.Key], r.gaps()...)
 		}
-		if err != nil {
-			return state.Set{}, err
-		}
-		for _, x := range slices.Backward(later.Ranges()) {
-			lines.RemoveRange(x.First, x.Last)
-		}
-		missing = missing.Union(lines)
 	}
-	return missing, nil
+	return gaps
 }
 
-// missingIf returns the missing lines of the readings that match. It passes those found so far.
-func (t *server) missingIf(readings []reading, match func(r reading, found state.Set) bool) (found state.Set, _ error) {
-	for _, r := range readings {
-		if match(r, found) {
-			lines, err := t.missing(r)
-			if err != nil {
-				return state.Set{}, err
-			}
-			found = found.Union(lines)
-		}
-	}
-	return found, nil
+// missingIf returns the acknowledged lines that the matching readings do not count, and whose loss is not yet
+// recorded.
+func (t *server) missingIf(readings []reading, match func(reading) bool) (state.Set, error) {
+	lines, _, err := t.evidence.LinesIn(gapsIf(readings, match))
+	return lines, err
 }
 
 // revokeSetBack records the losses that readings prove, and returns them as a *submit.LossError.
 func (t *server) revokeSetBack(readings []reading) error {
-	lines, err := t.missingIf(readings, func(r reading, lost state.Set) bool {
-		// A failover that has set an older counter back has also lost the keys created after that.
-		createdLater := lost.Count() > 0 && r.vanished()
-		return r.setBack() || createdLater
-	})
-	if err == nil && lines.Count() > 0 { // the run stops here, so it must name the other losses too
-		var vanished state.Set
-		vanished, err = t.missingIf(readings, func(r reading, _ state.Set) bool { return r.fails() })
-		lines = lines.Union(vanished)
+	lines, losing, err := t.evidence.LinesIn(gapsIf(readings, reading.setBack))
+	if err != nil || lines.Count() == 0 {
+		return err
 	}
-	return cmp.Or(err, revoke(t.evidence, &submit.LossError{Target: t.name, Lines: lines}))
+
+	// A failover that has set an older counter back has also lost the keys created after that. The run stops
+	// here, so it must name the other losses too.
+	setBack := false
+	vanished, err := t.missingIf(readings, func(r reading) bool {
+		setBack = setBack || r.setBack() && losing[r.Key]
+		return r.fails() || setBack && r.vanished()
+	})
+	return cmp.Or(err, revoke(t.evidence, &submit.LossError{Target: t.name, Lines: lines.Union(vanished)}))
 }
 
 // revokeVanished is like revokeSetBack for the jobs whose keys have vanished.
 func (t *server) revokeVanished(readings []reading) error {
-	lines, err := t.missingIf(readings, func(r reading, _ state.Set) bool { return r.fails() })
+	lines, err := t.missingIf(readings, reading.fails)
 	return cmp.Or(err, revoke(t.evidence, &submit.LossError{Target: t.name, Lines: lines, Unproven: true}))
 }
 
 // reportVanished is like revokeVanished, but leaves the journal to the run, whose read-back may find
 // the jobs. If the run is killed before that, the next audit misses the same keys.
 func (t *server) reportVanished(readings []reading) error {
-	lines, err := t.missingIf(readings, func(r reading, _ state.Set) bool { return r.fails() })
+	lines, err := t.missingIf(readings, reading.fails)
 	if err != nil || lines.Count() == 0 {
 		return err
 	}
@@ -322,20 +307,20 @@ func revoke(evidence *state.Evidence, loss *submit.LossError) error {
 // holdKept keeps later runs from resending, unasked, the jobs whose key has vanished since a run that
 // stopped in good order. Workers may have had days to run them, and their ids have probably vanished too.
 func (t *server) holdKept(readings []reading) error {
-	lines, err := t.missingIf(readings, func(r reading, _ state.Set) bool { return r.Status == state.Kept && r.fails() })
+	lines, err := t.missingIf(readings, func(r reading) bool { return r.Status == state.Kept && r.fails() })
 	return cmp.Or(err, t.evidence.Hold(lines))
 }
 
 // resendVanished makes this run resend the jobs with ids whose key has vanished, and returns their
 // number.
 func (t *server) resendVanished(readings []reading) (int64, error) {
-	lines, err := t.missingIf(readings, func(r reading, _ state.Set) bool { return r.Recreatable && r.fails() && r.Status != state.Kept })
+	lines, err := t.missingIf(readings, func(r reading) bool { return r.Recreatable && r.fails() && r.Status != state.Kept })
 	return lines.Count(), cmp.Or(err, t.evidence.Correct(state.Set{}, state.Set{}, lines))
 }
 
 // anyUnproven reports whether readings leave an acknowledged job at risk. A counter whose jobs were
 // all revoked has none.
 func (t *server) anyUnproven(readings []reading) (bool, error) {
-	lines, err := t.missingIf(readings, func(r reading, found state.Set) bool { return found.Count() == 0 && r.unproven() })
+	lines, err := t.missingIf(readings, reading.unproven)
 	return lines.Count() > 0, err
 }

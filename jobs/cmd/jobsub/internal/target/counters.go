@@ -61,9 +61,6 @@ type reading struct {
 	upTo          int64 // without found: if not 0, the key was created again, and counts the later positions
 }
 
-// noEnd is a position above all others, to which a line number can still be added.
-const noEnd = 1 << 62
-
 // kept returns the position after which the server has none of the counter's acknowledged jobs.
 func (r reading) kept() int64 {
 	if r.record.Number > r.Number { // an unacknowledged batch has run, perhaps after a failover
@@ -76,10 +73,10 @@ func (r reading) kept() int64 {
 // at its end, unless a batch has recorded it.
 func (r reading) gaps() []lanetrace.Gap {
 	if !r.found {
-		return []lanetrace.Gap{{To: cmp.Or(r.upTo, noEnd)}}
+		return []lanetrace.Gap{{To: cmp.Or(r.upTo, state.NoEnd)}}
 	}
 	if r.kept() < r.Number {
-		return append(slices.Clone(r.record.Gaps), lanetrace.Gap{From: r.kept(), To: noEnd})
+		return append(slices.Clone(r.record.Gaps), lanetrace.Gap{From: r.kept(), To: state.NoEnd})
 	}
 	return r.record.Gaps
 }
@@ -185,10 +182,12 @@ func (t *server) deleteCounters(ctx context.Context) {
 		keys = t.ordered.keys()
 	}
 	for _, c := range t.counters() {
-		if c.Lasting && !slices.Contains(keys, c.Key) {
+		if c.Lasting {
 			keys = append(keys, c.Key)
 		}
 	}
+	slices.Sort(keys)
+	keys = slices.Compact(keys)
 
 	client := t.client
 	if ctx.Err() != nil { // its connection may be blocked by an unanswered batch

@@ -134,15 +134,15 @@ func (t *server) checkEviction(ctx context.Context) error {
 		return loss
 	}
 
+	gaps := map[string][]lanetrace.Gap{}
 	for _, c := range t.counters() {
-		if c.Status == state.Checked {
-			continue
+		if c.Status != state.Checked {
+			gaps[c.Key] = []lanetrace.Gap{{To: state.NoEnd}}
 		}
-		lines, err := t.evidence.LinesAfter(c.Key, 0)
-		if err != nil {
-			return err
-		}
-		loss.Lines = loss.Lines.Union(lines)
+	}
+	var err error
+	if loss.Lines, _, err = t.evidence.LinesIn(gaps); err != nil {
+		return err
 	}
 	return errors.Join(t.evidence.Hold(loss.Lines), revoke(t.evidence, loss))
 }
