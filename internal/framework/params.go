@@ -68,6 +68,9 @@ func (p *Params) Take(name string) string {
 	return value
 }
 
+// Given reports whether a parameter that was taken is in the URL.
+func (p *Params) Given(name string) bool { return p.given[name] }
+
 // Faultf records a fault.
 func (p *Params) Faultf(format string, args ...any) {
 	p.faults = append(p.faults, fmt.Errorf(format, args...))

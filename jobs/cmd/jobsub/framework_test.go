@@ -210,8 +210,6 @@ func TestAFieldThatAFrameworkLacksFailsItsJob(t *testing.T) {
 			lacks["timeout_ms"], lacks["id"] = "1", "7"
 		case "rq":
 			lacks["id"] = `"a:b"`
-		case "set":
-			lacks["tries"], lacks["timeout_ms"] = "2", "1"
 		}
 		for field, value := range lacks {
 			r.server.Text("FLUSHALL")
@@ -391,8 +389,10 @@ func TestMistakesInFrameworkTargetsShowEarly(t *testing.T) {
 		"set=a&task=%20":                                      "task: must be UTF-8 text",
 		"set=a&stream=b":                                      "set and stream are both given",
 		"set=a&args=list":                                     "takes the payload whole",
-		"set=a&tries=2":                                       "tries: a set of queues has no such setting",
-		"set=a --queue b":                                     "which the target's queue= names",
+		"set=a&queue=c --queue b":                             "leave out the target's queue=",
+		"set=a --queue {b}":                                   "must have no brace",
+		"set=a --max-queues 0":                                "want at least 1",
+		"set=a&queue=c --max-queues 5":                        "without queue=",
 		"set=a --idempotent=false":                            "want no --idempotent=false",
 		"queue=a":                                             "for a set of queues, set, with queue",
 	} {

@@ -11,6 +11,9 @@ import (
 // Lanes returns the record of the positions that this run's lines take in the lanes of producers.
 func (e *Evidence) Lanes() *lanelog.Log { return e.lanes }
 
+// AddLane durably makes the lane at key a counter, before it has had a job.
+func (e *Evidence) AddLane(target, key string) error { return e.syncLane(target, key, nil) }
+
 // syncLane writes fields of that record, and makes the lane at key a counter if it is none yet. The lanes that
 // wait for the file at the same time share one sync.
 func (e *Evidence) syncLane(target, key string, fields []string) error {

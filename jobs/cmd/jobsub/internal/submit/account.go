@@ -23,6 +23,10 @@ type Account struct {
 	Lines    int64 `json:"lines"`        // number of the last line processed
 	// Empty counts the rows of a table that were skipped because all their cells are empty.
 	Empty int64 `json:"empty_rows,omitempty"`
+	// Queues counts the queues of a set to which the load has added a job, in this run or an earlier one. It is 0
+	// for a target of one queue. QueuesNow counts those of this run.
+	Queues    int64 `json:"queues,omitempty"`
+	QueuesNow int64 `json:"-"`
 	// Open is the first line whose job failed or was lost, or the corrupt line that stopped the
 	// run. It is 0 if there is none.
 	Open int64 `json:"first_open"`
@@ -48,7 +52,7 @@ func (a Account) Rate() float64 {
 
 // String returns the summary line that is printed at the end of every run. Counts that were not
 // verified are shown as "?". The counts "once", "earlier", "corrupt" and "failed" appear only if
-// they are nonzero, except that "once" and "known" appear together.
+// they are nonzero, except that "once" and "known" appear together. "queues" appears if there are several.
 func (a Account) String() string {
 	s := fmt.Sprintf("account: accepted=%d answered=%d not_sent=%d maybe=%d lost=%s duplicated=%s rate=%.0f/s",
 		a.Accepted, a.Answered, a.NotSent, a.Maybe, known(a.Lost), known(a.Duplicated), a.Rate())
@@ -66,6 +70,9 @@ func (a Account) String() string {
 	}
 	if a.Failed > 0 {
 		s += fmt.Sprintf(" failed=%d", a.Failed)
+	}
+	if a.Queues > 1 {
+		s += fmt.Sprintf(" queues=%d", a.Queues)
 	}
 	return s
 }

@@ -6,6 +6,7 @@ package submit
 import (
 	"context"
 	"errors"
+	"iter"
 	"time"
 
 	"github.com/fdengine/fullduplex/carry"
@@ -23,6 +24,7 @@ type Job struct {
 	JSON    bool   // Payload is JSON text
 
 	OwnQueue bool // Queue came from the input
+	NoQueue  bool // the input has a field or column for the queue, but it is empty or null
 	Row      bool // Payload is the object that stands for a table row
 	Unnamed  bool // that row has a value in a column without a name, which other rows may omit
 
@@ -43,18 +45,22 @@ type Ticket struct {
 	FirstSent time.Time // with Resumed: no run sent the job before that time; zero if unknown
 	Carrier   any       // for the Target's use, such as an encoded command; preserved when the ticket is reused
 
-	digest     idDigest  // see Options.CompareIDs
-	skippable  bool      // Options.SkipMaybe accepts the job if the target can no longer tell whether it had it
-	key        uint64    // the job's key in the Ledger, if the run has one
-	size       int       // bytes that the job counts against Options.windowBytes
-	doubt      bool      // an earlier run may have sent the job
-	invalid    bool      // Target.Submit rejected the job itself as invalid, without sending it
-	priorSends int       // upper bound on how many times earlier runs sent the job
-	due        time.Time // zero if the job has no due time
-	overdue    bool      // due had passed when the job was accepted
+	queue      *queueTally // nil unless Traits.ManyQueues
+	digest     idDigest    // see Options.CompareIDs
+	skippable  bool        // Options.SkipMaybe accepts the job if the target can no longer tell whether it had it
+	key        uint64      // the job's key in the Ledger, if the run has one
+	size       int         // bytes that the job counts against Options.windowBytes
+	doubt      bool        // an earlier run may have sent the job
+	invalid    bool        // Target.Submit rejected the job itself as invalid, without sending it
+	priorSends int         // upper bound on how many times earlier runs sent the job
+	due        time.Time   // zero if the job has no due time
+	overdue    bool        // due had passed when the job was accepted
 	fate       carry.Fate
 	err        error
 }
+
+// InDoubt reports whether an earlier run may have stored the job.
+func (t *Ticket) InDoubt() bool { return t.doubt }
 
 // countsAsKnown reports whether Account.Known counts the job, once it is acknowledged.
 func (t *Ticket) countsAsKnown() bool {
@@ -74,6 +80,8 @@ type Traits struct {
 	Tracked   bool // the target keeps a record of the job after it has ended; see Ledger.FoundEnded
 
 	Recognizes bool // the target reports an id that it holds as Ticket.Known, but may forget it, so Once is false
+
+	ManyQueues bool // the target is a set, which has a queue with its own ids for each Job.Queue
 
 	Series *lanelog.Series // records the job's position in a lane; nil if it gets none
 
@@ -106,6 +114,15 @@ type Target interface {
 	// fails the remaining jobs. No Done call is outstanding when it returns. The error contains a
 	// [*LossError] for each server that has lost acknowledged jobs.
 	Shutdown(ctx context.Context) error
+}
+
+// Preparer is a Target that needs to know of jobs with Traits.ManyQueues in advance.
+type Preparer interface {
+	// Prepare is called with the next jobs, before the backlog is measured for them and the journal records the
+	// intent to send them. An error stops the run.
+	Prepare(ctx context.Context, jobs iter.Seq[Job]) error
+	// ManyLanes reports whether the jobs can go to thousands of lanes, and the window may grow for that.
+	ManyLanes() bool
 }
 
 // Direct provides Flush and Backlog for a Target that holds no job, and cannot count the waiting ones.

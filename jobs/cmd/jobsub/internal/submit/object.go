@@ -58,6 +58,7 @@ func (p *objectParser) parse(text []byte, job *Job) error {
 	if len(queue) > 0 {
 		job.Queue, job.OwnQueue = queue, true
 	}
+	job.NoQueue = o.queue != nil && len(queue) == 0
 	job.Schedule, err = p.schedule(&o)
 	return err
 }

@@ -25,6 +25,8 @@ type outcomeQueue struct {
 	earlier  atomic.Int64
 	line     atomic.Int64
 
+	queues, queuesNow atomic.Int64 // see Account.Queues
+
 	dryRun bool // Options.DryRun
 	ids    storedIDs
 
@@ -158,6 +160,7 @@ func (d *outcomeQueue) snapshot() Account {
 	a.Accepted = d.accepted.Load()
 	a.Corrupt, a.Empty = d.corrupt.Load(), d.empty.Load()
 	a.Lines = d.line.Load()
+	a.Queues, a.QueuesNow = d.queues.Load(), d.queuesNow.Load()
 	a.Earlier, a.Told = d.earlier.Load(), d.excused.Load()
 	switch {
 	case start.IsZero():

@@ -39,9 +39,12 @@ func dataDigest(job *Job) uint64 {
 // idDigest has hashes of the id and the data of a job. The zero value stands for a job that is not compared.
 type idDigest struct{ id, data uint64 }
 
-func (r *Run) digestOf(job *Job) idDigest {
+func (r *Run) digestOf(job *Job, traits Traits) idDigest {
 	if !r.o.CompareIDs || !job.Own {
 		return idDigest{}
+	}
+	if traits.ManyQueues {
+		return idDigest{key(job.ID, job.Queue, nil), dataDigest(job)}
 	}
 	return idDigest{xxhash.Sum64(job.ID), dataDigest(job)}
 }

@@ -49,7 +49,8 @@ type Run struct {
 	failures reasons
 	skipped  skipped
 	room     room
-	sent     int64 // jobs that the target has taken
+	queues   map[string]*queueTally // those of the jobs with Traits.ManyQueues so far
+	sent     int64                  // jobs that the target has taken
 	left     Remainder
 	corrupt  state.Set        // corrupt lines that no earlier run has excused
 	upto     int64            // last line recorded in the journal as about to be sent
@@ -64,7 +65,7 @@ func New(o Options) (*Run, error) {
 	o = o.withDefaults()
 	outcomes := newOutcomeQueue(o.Window)
 	outcomes.dryRun = o.DryRun
-	return &Run{o: o, outcomes: outcomes, pace: newPacer(o.Rate), report: newReportWriter(o.Report)}, nil
+	return &Run{o: o, outcomes: outcomes, queues: map[string]*queueTally{}, pace: newPacer(o.Rate), report: newReportWriter(o.Report)}, nil
 }
 
 // Parts returns one account per target, indexed by Traits.Part. Call it after Run has returned.
@@ -104,7 +105,8 @@ func (r *Run) Run(ctx context.Context, in io.Reader, to Target) (Account, error)
 	r.sendHeld = to.Flush
 	r.widener, _ = to.(parts.Widener)
 	r.beginSkipping()
-	f := startFeed(in, r.o, &r.landed, &r.parsed)
+	p, prepares := to.(Preparer)
+	f := startFeed(in, r.o, &r.landed, &r.parsed, prepares && p.ManyLanes())
 	err := r.read(ctx, f, to)
 	r.left.Input, r.left.Limit = err != nil, err == errLimit
 	if r.left.Limit {
@@ -177,6 +179,9 @@ func (r *Run) read(ctx context.Context, f *feed, to Target) error {
 func (r *Run) submitBatch(ctx context.Context, b *batch, to Target) error {
 	if r.atLimit() && slices.ContainsFunc(b.items, r.isOpen) {
 		return errLimit
+	}
+	if err := r.prepareQueues(ctx, b, to); err != nil {
+		return err
 	}
 	if err := r.awaitRoom(ctx, b, to); err != nil {
 		return err
@@ -280,8 +285,8 @@ func (r *Run) processItem(ctx context.Context, it *item, to Target) error {
 // fill initializes ticket t for the job of an input item.
 func (r *Run) fill(t *Ticket, it *item, traits Traits) {
 	t.Line, t.ID = it.job.Line, append(t.ID[:0], it.job.ID...)
-	t.Traits = traits
-	t.digest = r.digestOf(&it.job)
+	t.Traits, t.queue = traits, r.queueOf(&it.job, traits)
+	t.digest = r.digestOf(&it.job, traits)
 	t.Sends = 0
 	t.Known = false
 	t.Resent = false
@@ -311,7 +316,10 @@ func (r *Run) skip(it *item, traits Traits) {
 	r.outcomes.earlier.Add(1)
 	hasID := traits.Once || traits.Recognizes || traits.Resumable
 	known := hasID && r.o.Past.Known.Has(it.job.Line)
-	r.outcomes.ids.differs(r.digestOf(&it.job), known) // later records are compared with it
+	r.outcomes.ids.differs(r.digestOf(&it.job, traits), known) // later records are compared with it
+	if !known {
+		r.countFilled(r.queueOf(&it.job, traits), false)
+	}
 	if it.prior == landed {
 		r.accept(it.job.Line)
 	}

@@ -119,6 +119,9 @@ func (r *Run) recordOutcome(t *Ticket) {
 	part := &r.parts[t.Traits.Part]
 	part.Accepted++
 	part.settle(t)
+	if t.err == nil && !t.Known {
+		r.countFilled(t.queue, true)
+	}
 	if r.o.Ledger != nil {
 		r.o.Ledger.settled(t)
 	}

@@ -7,8 +7,8 @@ import (
 	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/state"
 )
 
-// maxAckRanges limits an ackLog to about 8 MiB. A log that reaches this many ranges drops the older
-// half.
+// maxAckRanges limits an ackLog, and all those of a target together, to about 8 MiB. At this many ranges each
+// drops its older half.
 const maxAckRanges = 1 << 18
 
 // ackLog records the input lines of the jobs that one server has acknowledged. The lines are in the
@@ -47,13 +47,22 @@ func (l *ackLog) add(line int64, p place) {
 		return
 	}
 	if n == maxAckRanges {
-		if l.dropped.First == 0 {
-			l.dropped.First = l.ranges[0].First
-		}
-		l.dropped.Last = l.ranges[n/2-1].Last
-		l.ranges = slices.Delete(l.ranges, 0, n/2)
+		l.dropOlderHalf()
 	}
 	l.ranges = append(l.ranges, ackRange{state.Range{First: line, Last: line}, p})
+}
+
+func (l *ackLog) dropOlderHalf() {
+	half := len(l.ranges) / 2
+	if half == 0 {
+		return
+	}
+
+	if l.dropped.First == 0 {
+		l.dropped.First = l.ranges[0].First
+	}
+	l.dropped.Last = l.ranges[half-1].Last
+	l.ranges = slices.Clone(l.ranges[half:])
 }
 
 // doubtful returns the lines whose jobs may be missing after the server lost data. second selects the

@@ -40,20 +40,31 @@ func (t *server) counter(ctx context.Context) func(*redis.Cmd) error {
 	return func(cmd *redis.Cmd) error { return t.reader.Do(ctx, retrying{cmd}) }
 }
 
-// Backlog implements submit.Target. It leaves out parked jobs, which could hold a load up for days.
+// Backlog implements submit.Target.
 func (t *server) Backlog(ctx context.Context) (int64, error) {
-	counts := t.counts((*framework.Queue).Backlog)
+	if t.hasManyQueues() {
+		return t.backlogOfSet(ctx)
+	}
+
 	var parked []framework.Count
 	if t.task != nil {
 		parked = t.task.Queue.Parked(time.Now())
 	}
+	waiting, _, err := t.backlogOf(ctx, t.counts((*framework.Queue).Backlog), parked)
+	return waiting, err
+}
 
-	sums, err := framework.Sums(t.counter(ctx), counts, parked)
+// backlogOf returns the sum of counts as all. waiting leaves out parked jobs, which could hold a load up for days.
+func (t *server) backlogOf(ctx context.Context, counts, parked []framework.Count) (waiting, all int64, _ error) {
+	groups := slices.AppendSeq([][]framework.Count{counts}, slices.Chunk(parked, 1))
+	sums, err := framework.Sums(t.counter(ctx), groups...)
 	if err != nil {
-		counts = append(counts, parked...)
-		return 0, fmt.Errorf("%s: %w", t.name, t.lacks(err, distinct(counts, 0)+" with the key "+distinct(counts, 1)))
+		counts = slices.Concat(counts, parked)
+		return 0, 0, fmt.Errorf("%s: %w", t.name, t.lacks(err, distinct(counts, 0)+" with the key "+distinct(counts, 1)))
 	}
-	return max(0, sums[0]-sums[1]), nil
+
+	all = sums[0]
+	return max(0, all-slices.Max(append(sums[1:], 0))), all, nil
 }
 
 // distinct lists the different words that counts have at a position.

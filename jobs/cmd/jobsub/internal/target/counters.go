@@ -193,9 +193,15 @@ func (t *server) deleteCounters(ctx context.Context) {
 	if ctx.Err() != nil { // its connection may be blocked by an unanswered batch
 		client = t.reader
 	}
-	for some := range slices.Chunk(keys, arglimit.Of(client)) {
-		deleteKeys(context.WithoutCancel(ctx), client, some...)
+	perCommand := arglimit.Of(client)
+	if t.usesManySlots() {
+		perCommand = 1
 	}
+	commands := slices.Collect(slices.Chunk(keys, perCommand))
+	_ = inParallel(len(commands), func(i int) error {
+		deleteKeys(context.WithoutCancel(ctx), client, commands[i]...)
+		return nil
+	})
 }
 
 // deleteKeys tries to delete keys that do not expire. The right to DEL is optional, and that to PEXPIRE is not.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/fdengine/fullduplex/fdengine"
@@ -86,15 +87,26 @@ func (t *server) checkPolicy(ctx context.Context, plain bool) error {
 }
 
 func (t *server) queueExpires(ctx context.Context) bool {
-	ttl, err := t.sum(ctx, []framework.Count{{"PTTL", t.key}})
-	return err == nil && ttl >= 0
+	var groups [][]framework.Count
+	for _, key := range append(t.set.usedSiblings(), t.key) {
+		groups = append(groups, []framework.Count{{"PTTL", key}})
+	}
+	ttls, err := framework.Sums(t.counter(ctx), groups...)
+	return err == nil && slices.Max(ttls) >= 0
 }
 
 func (t *server) countWaiting(ctx context.Context) (int64, error) {
 	if t.list || t.task != nil {
-		return t.sum(ctx, t.counts((*framework.Queue).Position))
+		return t.sum(ctx, append(t.counts((*framework.Queue).Position), lengthsOf(t.set.usedSiblings())...))
 	}
-	return t.sum(ctx, []framework.Count{{"XLEN", t.key}})
+	return t.sum(ctx, lengthsOf([]string{t.key}))
+}
+
+func lengthsOf(streams []string) (counts []framework.Count) {
+	for _, key := range streams {
+		counts = append(counts, framework.Count{"XLEN", key})
+	}
+	return counts
 }
 
 // mayBeEvicted reports whether the queue lacks jobs after the server has evicted keys, and either has a

@@ -10,6 +10,7 @@ import (
 
 	"github.com/fdengine/fullduplex/internal/framework"
 	jobproducer "github.com/fdengine/fullduplex/internal/framework/producer"
+	"github.com/fdengine/fullduplex/internal/queueset"
 	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/submit"
 	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/task"
 	"github.com/fdengine/fullduplex/jobs/internal/redisurl"
@@ -53,7 +54,9 @@ func (s *spec) parseFramework(kinds []*framework.Framework) (err error) {
 // checkFramework validates the options that concern the queue of s.
 func (s *spec) checkFramework(o Options) error {
 	switch kind := s.task.Framework; {
-	case o.Queue != "" && o.Queue != s.task.Queue.Name:
+	case o.Queue != "" && s.task.ManyQueues && queueset.CheckName(o.Queue) != nil:
+		return fmt.Errorf("--queue is %q, but the name %w", o.Queue, queueset.CheckName(o.Queue))
+	case o.Queue != "" && !s.task.ManyQueues && o.Queue != s.task.Queue.Name:
 		return fmt.Errorf("--queue is %q, but %s", o.Queue, s.task.OtherQueue())
 	case o.IDs == IDsNever && s.task.Queue.Remember > 0:
 		return errors.New("remember= needs the ids of the jobs, but --ids never ignores them: leave out one of the two")
@@ -134,6 +137,7 @@ func (q *ordered) enqueue(ctx context.Context, job submit.Job, j *orderedJob) er
 		return err
 	}
 	defer call.Release()
+	j.queue = q.t.set.find(job.Queue)
 	enqueue := q.framework.EnqueueAsync
 	j.second = q.t.task.Queue.HasTwoLanes() && q.takesScript(!call.Job.Due.IsZero())
 	if j.second {
@@ -164,7 +168,11 @@ func existed(err error) bool {
 
 // readFramework calls found with the fingerprint of each job that was added after t.mark, or is not due.
 func (t *server) readFramework(ctx context.Context, found func(id, queue, payload []byte)) error {
-	return t.task.Queue.ReadBack(ctx, t.reader, t.mark, func(fingerprint []byte) { found(nil, nil, fingerprint) })
+	each := func(fingerprint []byte) { found(nil, nil, fingerprint) }
+	if t.set != nil {
+		return t.readSet(ctx, each)
+	}
+	return t.task.Queue.ReadBack(ctx, t.reader, t.mark, each)
 }
 
 // checkDry returns the error with which job would fail unsent, and previews the first job that would not.

@@ -16,8 +16,6 @@ import (
 	jobproducer "github.com/fdengine/fullduplex/internal/framework/producer"
 	"github.com/fdengine/fullduplex/internal/lanetrace"
 	"github.com/fdengine/fullduplex/internal/parts"
-	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/lanelog"
-	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/state"
 	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/submit"
 	"github.com/fdengine/fullduplex/redis"
 )
@@ -31,6 +29,9 @@ const longestOutage = 365 * 24 * time.Hour
 // by a single-lane producer, or by a second one with a script. For a stream or list, that takes the
 // jobs with an id, and for Sidekiq those with a due time; see scriptRouter. To preserve the order of
 // submission, a job waits until the other sender has no pending jobs.
+//
+// The queues of a set share one lane, except on a cluster, where each slot has its own; see sequence. The
+// order then holds within each queue.
 //
 // A failed batch stops its sender before the next batch can be sent. A batch that reveals the loss of
 // earlier jobs succeeds, but stops both senders.
@@ -50,10 +51,10 @@ type ordered struct {
 	plain     plainProducer // producer is one of these two
 	framework *jobproducer.Producer
 	ids       *redis.ScriptProducer // the second sender of a list or stream; nil for a framework
-	series    *lanelog.Series       // nil without a journal
-	timeout   time.Duration         // see openOrdered
-	budget    *parts.Budget         // the size of the producer's batches
-	idBudget  *parts.Budget         // the same for ids, if that is set
+	own       *sequence             // the jobs for the slot of the target's key, which on one server is all
+	window    parts.Window
+	timeout   time.Duration // see openOrdered
+	idBudget  *parts.Budget // the size of the batches of ids, if that is set
 
 	// The goroutine that submits owns these.
 	router scriptRouter
@@ -62,28 +63,21 @@ type ordered struct {
 	onLoss      func(*submit.LossError) // may be nil
 	warn        func(text string)       // may be nil
 	reporting   sync.Mutex              // makes a batch wait until the loss that it proves is journaled; taken before mu
-	settling    sync.WaitGroup          // counts mu.batches
 	lostByCheck uint64                  // lanes that vanished before the first job
 	watcher     sync.WaitGroup
 	stopWatch   context.CancelFunc
 
 	mu struct {
 		sync.Mutex
-		pending int           // jobs submitted and not settled
-		second  bool          // whether the pending jobs belong to the second sender
-		idle    chan struct{} // closed when pending falls to 0; nil if no job waits for that
-		halted  bool          // a job could not be delivered, so no later one is sent
-		mixed   bool          // ids has got a job without an id
+		halted bool // a job could not be delivered, so no later one is sent
+		mixed  bool // ids has got a job without an id
 
-		unsent    []int64 // with a series: the lines that the producer has accepted, and not yet put into a batch
-		acked     ackLog
-		appended  int64                  // the jobs that this run has added behind the waiting ones
-		batches   []ackedBatch           // oldest first
-		latest    map[bool]state.Counter // for the second sender and the first, as of the last acknowledged batch
-		keys      []string               // the lanes of the producer's batches
-		rekeyed   map[bool]int32         // how often the key in latest has changed
-		loss      error                  // the first *submit.LossError, or nil
-		unchecked error                  // why the check after the last batch has failed
+		sequences []*sequence          // own is the first
+		bySlot    map[uint16]*sequence // the others
+		ackRanges int                  // the ranges in the ackLog of all sequences
+		appended  int64                // the jobs that this run has added behind the waiting ones
+		loss      *submit.LossError    // has the first loss of each sequence; nil if there is none
+		unchecked error                // why the check after the last batch has failed
 	}
 }
 
@@ -113,14 +107,12 @@ func openOrdered(ctx context.Context, t *server, o Options) (q *ordered, err err
 	// comes first.
 	timeout := min(cmp.Or(o.MaxOutage, defaults.MaxOutage), longestOutage) + time.Second
 	po := redis.ProducerOptions{Key: t.key, Replicas: o.Replicas, StopOnFailure: true, AllowEviction: o.AllowEviction}
-	q = &ordered{t: t, timeout: timeout, onLoss: o.OnLoss, warn: o.Warn, budget: parts.NewBudget(o.Window)}
-	q.mu.latest, q.mu.rekeyed = map[bool]state.Counter{}, map[bool]int32{}
-	if o.Evidence != nil {
-		q.series = o.Evidence.Lanes().NewSeries(t.name)
-	}
+	q = &ordered{t: t, timeout: timeout, onLoss: o.OnLoss, warn: o.Warn, window: o.Window}
+	q.mu.bySlot = map[uint16]*sequence{}
+	q.own = q.addSequenceLocked()
 	switch {
 	case t.task != nil:
-		po.Key, po.QueueBytes = "", 2*q.budget.Bytes
+		po.Key, po.QueueBytes = "", 2*q.own.budget.Bytes
 		q.framework, err = t.task.NewProducer(t.client, po, t.warnOf(o.Warn))
 		q.producer = q.framework
 	case t.list:
@@ -138,9 +130,10 @@ func openOrdered(ctx context.Context, t *server, o Options) (q *ordered, err err
 	}
 
 	if q.plain != nil {
-		batchhook.Trace(q.plain, q)
+		batchhook.Trace(q.plain, q.own)
 	} else {
-		q.framework.Trace(q)
+		q.framework.Trace(q.own)
+		q.framework.TraceSlots(func(slot uint16) lanetrace.Tracer { return q.sequenceIn(slot) })
 	}
 	if err := q.producer.Check(ctx); err != nil {
 		q.deleteUnusedLanes()
@@ -165,7 +158,7 @@ func (q *ordered) submit(ctx context.Context, job submit.Job, ticket *submit.Tic
 		}
 		ticket.Carrier = j
 	}
-	j.q = q
+	j.q, j.sequence = q, q.sequenceOf(job)
 	j.ticket = ticket
 	j.done = done
 	j.scheduled = job.Schedule != nil
@@ -205,12 +198,13 @@ func view(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
 
 // rejected undoes enter for a job that its sender has refused with err, and returns the job's error.
 func (q *ordered) rejected(ctx context.Context, j *orderedJob, err error) error {
-	if q.series != nil {
+	s := j.sequence
+	if s.series != nil {
 		q.mu.Lock()
-		q.mu.unsent = q.mu.unsent[:len(q.mu.unsent)-1]
+		s.unsent = s.unsent[:len(s.unsent)-1]
 		q.mu.Unlock()
 	}
-	q.leave()
+	s.leave()
 	if errors.Is(err, fdengine.ErrClosed) {
 		closed := q.producer
 		if j.second && q.ids != nil {
@@ -228,13 +222,14 @@ func (q *ordered) rejected(ctx context.Context, j *orderedJob, err error) error 
 // enter waits until no job of the other sender is pending, then counts one
 // job as pending. It fails if ctx is done or sending has stopped.
 func (q *ordered) enter(ctx context.Context, j *orderedJob) error {
+	s := j.sequence
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	for q.mu.pending > 0 && q.mu.second != j.second && ctx.Err() == nil {
-		if q.mu.idle == nil {
-			q.mu.idle = make(chan struct{})
+	for s.pending > 0 && s.second != j.second && ctx.Err() == nil {
+		if s.idle == nil {
+			s.idle = make(chan struct{})
 		}
-		idle := q.mu.idle
+		idle := s.idle
 		q.mu.Unlock()
 		select {
 		case <-idle:
@@ -250,22 +245,22 @@ func (q *ordered) enter(ctx context.Context, j *orderedJob) error {
 	case q.mu.halted:
 		return &fdengine.CallError{Fate: carry.NotSent, Cause: errHalted}
 	}
-	q.mu.pending++
-	q.mu.second = j.second
+	s.pending++
+	s.second = j.second
 	q.mu.mixed = q.mu.mixed || j.second && !j.ticket.Traits.Once
-	if q.series != nil {
-		q.mu.unsent = append(q.mu.unsent, j.ticket.Line)
+	if s.series != nil {
+		s.unsent = append(s.unsent, j.ticket.Line)
 	}
 	return nil
 }
 
-func (q *ordered) leave() {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.mu.pending--
-	if q.mu.pending == 0 && q.mu.idle != nil {
-		close(q.mu.idle)
-		q.mu.idle = nil
+func (s *sequence) leave() {
+	s.q.mu.Lock()
+	defer s.q.mu.Unlock()
+	s.pending--
+	if s.pending == 0 && s.idle != nil {
+		close(s.idle)
+		s.idle = nil
 	}
 }
 
@@ -298,9 +293,12 @@ func (q *ordered) failed(err error, withID bool) error {
 		err = &fdengine.CallError{Fate: fate, Class: fdengine.ErrUnavailable, Cause: q.withRights(err, withID)}
 	}
 	q.mu.Lock()
+	first := !q.mu.halted
 	q.mu.halted = true
 	q.mu.Unlock()
-	q.close()
+	if first {
+		q.close()
+	}
 	return err
 }
 
@@ -365,14 +363,20 @@ func (q *ordered) shutdown(ctx context.Context) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.t.unchecked = cmp.Or(q.t.unchecked, q.mu.unchecked)
-	return errors.Join(err, q.mu.loss)
+	if q.mu.loss != nil {
+		return errors.Join(err, q.mu.loss)
+	}
+	return err
 }
 
 // keys returns the keys that have counted the batches of this run. Call it after shutdown.
-func (q *ordered) keys() []string {
+func (q *ordered) keys() (keys []string) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.mu.keys
+	for _, s := range q.mu.sequences {
+		keys = append(keys, s.keys...)
+	}
+	return keys
 }
 
 // close fails the pending jobs. It does not block.
@@ -402,6 +406,8 @@ func (q *ordered) deleteUnusedLanes() {
 // with it.
 type orderedJob struct {
 	q         *ordered
+	sequence  *sequence
+	queue     *setQueue // nil unless the target has many queues
 	ticket    *submit.Ticket
 	done      submit.Done
 	second    bool                // the job belongs to the second sender
@@ -420,15 +426,20 @@ func (j *orderedJob) Done(frame string, err error) {
 }
 
 func (j *orderedJob) settle(err error) {
-	q := j.q
+	q, s := j.q, j.sequence
 	ticket := j.ticket
 	done := j.done
 	if err != nil && existed(err) {
 		ticket.Known, err = true, nil
 	}
-	if err == nil {
-		q.record(ticket.Line, j.second, !ticket.Known && !j.scheduled)
-	} else {
+	switch {
+	case err == nil:
+		s.record(ticket.Line, j.second, !ticket.Known && !j.scheduled)
+		q.t.set.noteJob(j.queue)
+	case ticket.InDoubt() && errors.Is(err, jobproducer.ErrDead): // an earlier run may have stored that very job
+		ticket.Known, err = true, nil
+		q.t.resentDead.Add(1)
+	default:
 		err = q.failed(err, j.second && q.ids != nil)
 	}
 	if fdengine.FateOf(err) != carry.NotSent {
@@ -440,5 +451,5 @@ func (j *orderedJob) settle(err error) {
 		j.body = nil
 	}
 	done.Done(ticket, err)
-	q.leave()
+	s.leave()
 }

@@ -84,14 +84,14 @@ func (q *ordered) newIDProducer(o redis.ProducerOptions, w parts.Window) (*redis
 		return nil, err
 	}
 	batchhook.SetBulk(p, q.t.idsKey)
-	batchhook.Trace(p, idTracer{q})
+	batchhook.Trace(p, idTracer{q.own})
 	return p, nil
 }
 
-type idTracer struct{ *ordered }
+type idTracer struct{ *sequence }
 
 // Budget implements parts.Owner.
-func (t idTracer) Budget() *parts.Budget { return t.idBudget }
+func (t idTracer) Budget() *parts.Budget { return t.q.idBudget }
 
 // appendWithID appends the words of a job for that sender. element is the job's form in a list, and once says
 // that its id is deduplicated.
@@ -99,7 +99,7 @@ func (q *ordered) appendWithID(words []string, job submit.Job, element []byte, o
 	id, plainID := view(job.ID), ""
 	if !once {
 		id, plainID = "", id
-		q.idBudget.Narrow(q.budget.Jobs)
+		q.idBudget.Narrow(q.own.budget.Jobs)
 	}
 
 	if q.t.list {

@@ -1,6 +1,7 @@
 package target
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -44,139 +45,171 @@ func (b *ackedBatch) skipFailed() bool {
 }
 
 // KeyTTL implements lanetrace.Tracer.
-func (q *ordered) KeyTTL() time.Duration { return lastingTTL }
+func (s *sequence) KeyTTL() time.Duration { return lastingTTL }
 
 // Timeout implements lanetrace.Tracer.
-func (q *ordered) Timeout() time.Duration { return q.timeout }
+func (s *sequence) Timeout() time.Duration { return s.q.timeout }
 
 // Sending implements lanetrace.Tracer.
-func (q *ordered) Sending(b lanetrace.Batch) error {
-	q.mu.Lock()
-	if !slices.Contains(q.mu.keys, b.Key) {
-		q.mu.keys = append(q.mu.keys, b.Key)
+func (s *sequence) Sending(b lanetrace.Batch) error {
+	s.q.mu.Lock()
+	if !slices.Contains(s.keys, b.Key) {
+		s.keys = append(s.keys, b.Key)
 	}
-	q.mu.Unlock()
+	s.q.mu.Unlock()
 
-	if q.series == nil {
+	if s.series == nil {
 		return nil
 	}
 	if !b.Moved {
-		q.mu.Lock()
-		lines := q.mu.unsent[:b.Jobs]
-		q.mu.unsent = q.mu.unsent[b.Jobs:]
-		q.mu.Unlock()
-		q.series.Seal(lines)
+		s.q.mu.Lock()
+		lines := s.unsent[:b.Jobs]
+		s.unsent = s.unsent[b.Jobs:]
+		s.q.mu.Unlock()
+		s.series.Seal(lines)
 	}
-	return q.series.Sending(b.Key, b.Number-int64(b.Jobs))
+	return s.series.Sending(b.Key, b.Number-int64(b.Jobs))
 }
 
 // Acknowledged implements lanetrace.Tracer.
-func (q *ordered) Acknowledged(b lanetrace.Batch) {
+func (s *sequence) Acknowledged(b lanetrace.Batch) {
 	before := b.Number - int64(b.Jobs)
-	c := state.Counter{Target: q.t.name, Key: b.Key, Number: b.Number, Time: time.Now().Unix(), Lasting: true}
-	if q.series != nil {
+	c := state.Counter{Target: s.q.t.name, Key: b.Key, Number: b.Number, Time: time.Now().Unix(), Lasting: true}
+	if s.series != nil {
 		for i := range b.Added {
 			if _, failed := b.Failed[i]; !failed {
-				q.series.Appended(i, i < len(b.Replies) && b.Replies[i] == lanetrace.Dropped)
+				s.series.Appended(i, i < len(b.Replies) && b.Replies[i] == lanetrace.Dropped)
 			}
 		}
 	}
 
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	c.Recreatable = q.ids != nil && q.mu.second && !q.mu.mixed
+	s.q.mu.Lock()
+	defer s.q.mu.Unlock()
+	c.Recreatable = s.q.ids != nil && s.second && !s.q.mu.mixed
 	acked := ackedBatch{counter: c, next: before + 1, last: before + int64(b.Added), first: before + 1, failed: b.Failed}
-	if q.mu.latest[q.mu.second].Key != c.Key {
-		q.mu.rekeyed[q.mu.second]++
+	if s.latest[s.second].Key != c.Key {
+		s.rekeyed[s.second]++
 	}
-	acked.key = q.mu.rekeyed[q.mu.second]
+	acked.key = s.rekeyed[s.second]
 	if acked.skipFailed() {
-		q.settling.Add(1)
-		q.mu.batches = append(q.mu.batches, acked)
+		s.settling.Add(1)
+		s.batches = append(s.batches, acked)
 	}
-	q.mu.latest[q.mu.second] = c
+	s.latest[s.second] = c
 }
 
 // record stores the acknowledgment of a job, so that a loss detected later can be mapped to input
 // lines.
-func (q *ordered) record(line int64, second, appended bool) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
+func (s *sequence) record(line int64, second, appended bool) {
+	s.q.mu.Lock()
+	defer s.q.mu.Unlock()
 	if appended {
-		q.mu.appended++
+		s.q.mu.appended++
 	}
 
-	b := &q.mu.batches[0]
-	q.mu.acked.add(line, place{position: b.next, key: b.key, second: second})
-	if q.t.evidence != nil {
-		q.t.evidence.Add(b.counter, b.next, line)
+	b := &s.batches[0]
+	s.logAckLocked(line, place{position: b.next, key: b.key, second: second})
+	if s.q.t.evidence != nil {
+		s.q.t.evidence.Add(b.counter, b.next, line)
 	}
 	b.next++
 	if !b.skipFailed() {
-		q.mu.batches = q.mu.batches[1:]
-		q.settling.Done()
+		s.batches = s.batches[1:]
+		s.settling.Done()
+	}
+}
+
+// logAckLocked adds a line to s.acked, and keeps the logs of all sequences within maxAckRanges.
+func (s *sequence) logAckLocked(line int64, p place) {
+	mu, before := &s.q.mu, len(s.acked.ranges)
+	s.acked.add(line, p)
+	mu.ackRanges += len(s.acked.ranges) - before
+	if mu.ackRanges <= maxAckRanges {
+		return
+	}
+
+	mu.ackRanges = 0
+	for _, each := range mu.sequences {
+		each.acked.dropOlderHalf()
+		mu.ackRanges += len(each.acked.ranges)
 	}
 }
 
 // Lost implements lanetrace.Tracer.
-func (q *ordered) Lost(key string, gaps []lanetrace.Gap) {
-	q.settling.Wait()
-	q.mu.Lock()
-	at, second := q.progressLocked(), q.mu.latest[true].Key == key
-	q.mu.Unlock()
-	q.lose(at, second, gaps)
+func (s *sequence) Lost(key string, gaps []lanetrace.Gap) {
+	s.settling.Wait()
+	s.q.mu.Lock()
+	at, second := s.progressLocked(), s.latest[true].Key == key
+	s.q.mu.Unlock()
+	s.lose(at, second, gaps)
 }
 
 // WantsCheck implements lanetrace.Tracer. With a journal, server.auditAtEnd reads the keys of all its runs instead.
-func (q *ordered) WantsCheck() bool {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	failsAnyway := q.mu.halted || q.mu.loss != nil || q.mu.unchecked != nil
-	return q.t.evidence == nil && !failsAnyway
+func (s *sequence) WantsCheck() bool {
+	s.q.mu.Lock()
+	defer s.q.mu.Unlock()
+	failsAnyway := s.q.mu.halted || s.lost || s.q.mu.unchecked != nil
+	return s.q.t.evidence == nil && !failsAnyway
 }
 
 // Unchecked implements lanetrace.Tracer.
-func (q *ordered) Unchecked(err error) {
-	if q.WantsCheck() && !errors.Is(err, context.Canceled) { // an interruption is no evidence about the server
-		q.mu.Lock()
-		defer q.mu.Unlock()
-		q.mu.unchecked = err
+func (s *sequence) Unchecked(err error) {
+	if s.WantsCheck() && !errors.Is(err, context.Canceled) { // an interruption is no evidence about the server
+		s.q.mu.Lock()
+		defer s.q.mu.Unlock()
+		s.q.mu.unchecked = err
 	}
 }
 
-// progress is the state of the sender that has the pending jobs.
+// progress is the state of the sender that has the pending jobs of a sequence.
 type progress struct {
-	waiting bool // jobs are pending, and all acknowledged ones are settled
-	second  bool
-	counter state.Counter // zero before the first acknowledgment
+	sequence *sequence
+	waiting  bool // jobs are pending, and all acknowledged ones are settled
+	second   bool
+	counter  state.Counter // zero before the first acknowledgment
 }
 
-func (q *ordered) progress() progress {
+// progress returns that of each sequence, oldest first.
+func (q *ordered) progress() (all []progress) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.progressLocked()
+	for _, s := range q.mu.sequences {
+		all = append(all, s.progressLocked())
+	}
+	return all
 }
 
-func (q *ordered) progressLocked() progress {
-	return progress{q.mu.pending > 0 && len(q.mu.batches) == 0, q.mu.second, q.mu.latest[q.mu.second]}
+func (s *sequence) progressLocked() progress {
+	return progress{s, s.pending > 0 && len(s.batches) == 0, s.second, s.latest[s.second]}
 }
 
 // lose records and reports the loss of the jobs in gaps of the key of the first or the second
-// sender. It does nothing if a loss is already known, or if q is no longer at the given state.
-func (q *ordered) lose(at progress, second bool, gaps []lanetrace.Gap) {
+// sender. It does nothing if a loss of s is already known, or if s is no longer at the given state.
+func (s *sequence) lose(at progress, second bool, gaps []lanetrace.Gap) {
+	q := s.q
 	q.reporting.Lock()
 	defer q.reporting.Unlock()
+
 	var loss *submit.LossError
 	q.mu.Lock()
-	if q.mu.loss == nil && q.progressLocked() == at {
-		loss = &submit.LossError{Target: q.t.name, Lines: q.mu.acked.doubtful(second, gaps)}
-		q.mu.loss = loss
+	if !s.lost && s.progressLocked() == at {
+		s.lost = true
+		loss = &submit.LossError{Target: q.t.name, Lines: s.acked.doubtful(second, gaps)}
+		all := *loss
+		if q.mu.loss != nil {
+			all.Lines = all.Lines.Union(q.mu.loss.Lines)
+		}
+		q.mu.loss = &all
 	}
 	q.mu.Unlock()
+
 	if loss != nil && q.onLoss != nil {
 		q.onLoss(loss)
 	}
 }
+
+// maxProbed is the most stalled sequences that are probed at a time. The check at the end covers them all.
+const maxProbed = 16
 
 // watch probes the server while a batch is stalled, until ctx is done.
 func (q *ordered) watch(ctx context.Context) {
@@ -186,30 +219,44 @@ func (q *ordered) watch(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
+
 		now := q.progress()
-		if now.waiting && now == before && !q.hasLoss() {
-			q.probe(ctx, now)
+		var stalled []progress
+		for i, at := range before {
+			if at.waiting && at == now[i] && len(stalled) < maxProbed {
+				stalled = append(stalled, at)
+			}
+		}
+		if len(stalled) > 0 && !q.hasLoss() {
+			q.probe(ctx, stalled)
 		}
 		before = now
 	}
 }
 
-// probe reads the counter of a stalled batch on another connection. That reveals a loss while the
+// probe reads the counters of stalled batches on another connection. That reveals a loss while a
 // batch's reply waits for replicas, and records an outage before the process can be killed in it.
-func (q *ordered) probe(ctx context.Context, at progress) {
+func (q *ordered) probe(ctx context.Context, stalled []progress) {
+	stalled = slices.DeleteFunc(stalled, func(at progress) bool { return at.counter.Key == "" })
 	all := q.t.counters()
-	asked := all
-	if at.counter.Key != "" {
-		asked = []state.Counter{at.counter}
+	var asked []state.Counter
+	for _, at := range stalled {
+		asked = append(asked, at.counter)
 	}
+	if asked == nil {
+		asked = all[max(0, len(all)-maxProbed):]
+	}
+
 	switch readings, err := readCounters(ctx, q.t.reader, asked, readMode{}); {
 	case ctx.Err() != nil:
 	case err != nil && len(all) > 0:
 		_ = q.t.evidence.Mark(all, state.Outage) // the journal's next flush retries the write, or fails the run
-	case err == nil && at.counter.Key != "":
-		// A lower number alone proves nothing here, since this connection may lead to an old primary.
-		if r := readings[0]; r.record.Number > r.Number && r.setBack() {
-			q.lose(at, at.second, r.gaps())
+	case err == nil:
+		for i, at := range stalled {
+			// A lower number alone proves nothing here, since this connection may lead to an old primary.
+			if r := readings[i]; r.record.Number > r.Number && r.setBack() {
+				at.sequence.lose(at, at.second, r.gaps())
+			}
 		}
 	}
 }
@@ -218,22 +265,27 @@ func (q *ordered) probe(ctx context.Context, at progress) {
 func (q *ordered) ackedLines() (lines state.Set) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if dropped := q.mu.acked.dropped; dropped.First > 0 {
-		lines.Add(dropped.First, dropped.Last)
+	var ranges []state.Range
+	for _, s := range q.mu.sequences {
+		if s.acked.dropped.First > 0 {
+			ranges = append(ranges, s.acked.dropped)
+		}
+		for _, r := range s.acked.ranges {
+			ranges = append(ranges, r.Range)
+		}
 	}
-	for _, r := range q.mu.acked.ranges {
+
+	slices.SortFunc(ranges, func(a, b state.Range) int { return cmp.Compare(a.First, b.First) })
+	for _, r := range ranges {
 		lines.Add(r.First, r.Last)
 	}
 	return lines
 }
 
-func (q *ordered) hasLoss() bool { return q.lossError() != nil }
-
-// lossError returns the *submit.LossError of a proven loss, or nil.
-func (q *ordered) lossError() error {
+func (q *ordered) hasLoss() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.mu.loss
+	return q.mu.loss != nil
 }
 
 // keyVanished reports whether a key that counts this run's jobs was found missing.

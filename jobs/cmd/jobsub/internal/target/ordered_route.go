@@ -38,5 +38,5 @@ func (r *scriptRouter) byScript(needsScript bool, link time.Duration) bool {
 
 // takesScript reports whether the next job uses the script lane.
 func (q *ordered) takesScript(needsScript bool) bool {
-	return q.router.byScript(needsScript, q.budget.Link())
+	return q.router.byScript(needsScript, q.own.budget.Link())
 }

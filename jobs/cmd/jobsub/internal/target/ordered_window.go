@@ -3,17 +3,26 @@ package target
 import "github.com/fdengine/fullduplex/internal/parts"
 
 // Budget implements parts.Owner.
-func (q *ordered) Budget() *parts.Budget { return q.budget }
+func (s *sequence) Budget() *parts.Budget { return s.budget }
 
 // WantedWindow implements parts.Widener.
 func (t *server) WantedWindow() int {
-	if t.ordered == nil {
+	q := t.ordered
+	switch {
+	case q == nil:
 		return 0
+	case q.idBudget != nil:
+		return max(q.idBudget.WantedWindow(), q.own.budget.WantedWindow())
+	case q.window.Grows && q.hasSeveralSequences(): // the jobs in flight are spread over many batches
+		return parts.MaxWindow
 	}
-	if ids := t.ordered.idBudget; ids != nil {
-		return max(ids.WantedWindow(), t.ordered.budget.WantedWindow())
-	}
-	return t.ordered.budget.WantedWindow()
+	return q.own.budget.WantedWindow()
+}
+
+func (q *ordered) hasSeveralSequences() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return len(q.mu.sequences) > 1
 }
 
 // WantedWindow implements parts.Widener.

@@ -3,6 +3,8 @@ package target
 import (
 	"context"
 	"errors"
+	"iter"
+	"slices"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -74,6 +76,35 @@ func (s *spread) Submit(ctx context.Context, job submit.Job, t *submit.Ticket, d
 		c.back(t)
 	}
 	return err
+}
+
+// Prepare implements submit.Preparer.
+func (s *spread) Prepare(ctx context.Context, jobs iter.Seq[submit.Job]) error {
+	for i, t := range s.ts {
+		p, ok := t.(submit.Preparer)
+		if !ok {
+			continue
+		}
+		err := p.Prepare(ctx, func(yield func(submit.Job) bool) {
+			for job := range jobs {
+				if s.choose(job) == i && !yield(job) {
+					return
+				}
+			}
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// ManyLanes implements submit.Preparer.
+func (s *spread) ManyLanes() bool {
+	return slices.ContainsFunc(s.ts, func(t Target) bool {
+		p, ok := t.(submit.Preparer)
+		return ok && p.ManyLanes()
+	})
 }
 
 // Flush implements submit.Target.

@@ -95,7 +95,7 @@ type Options struct {
 	Replace bool
 
 	// Queue is the queue that the user has chosen for the jobs that name none, if any. The queue of a
-	// framework refuses another name.
+	// framework refuses another name, but a whole set does not.
 	Queue string
 	// Preview, if set, receives the first job that Plan would give to each queue of a framework, in
 	// the form in which a worker would be called.
@@ -161,7 +161,7 @@ func (o Options) markOf(name string) string {
 //	embedded:                                  a jobd node in this process; its jobs are temporary
 //	redis://[user:password@]host:port[/db][?stream=NAME | list=NAME]   (default: stream "jobs")
 //	redis://...?sidekiq=QUEUE&task=NAME        or celery, asynq, bullmq or rq; implies Options.Idempotent
-//	redis://...?set=SET[&queue=QUEUE]          a queue of a set, which counts as a framework's
+//	redis://...?set=SET[&queue=QUEUE]          a set of queues, or one of them; it counts as a framework
 //	beanstalk://host:port/TUBE
 //	jobd://host:port,host:port,host:port       all nodes of a jobd cluster, see jobs.ParseURL
 //

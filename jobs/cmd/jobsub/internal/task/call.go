@@ -56,7 +56,7 @@ func (t *Task) namesQueueApart() bool { return slices.Contains(t.Framework.Param
 func (t *Task) OtherQueue() string {
 	reason := fmt.Sprintf("the target is the queue %q", t.Queue.Name)
 	if t.namesQueueApart() {
-		reason += "; a load fills one queue, which the target's queue= names"
+		reason += "; leave out the target's queue= to send each job to the queue that it names"
 	}
 	return reason
 }
@@ -95,6 +95,9 @@ func (c *Call) Release() {
 func (t *Task) Convert(job submit.Job, withID bool) (*Call, error) {
 	c := calls.Get().(*Call)
 	c.Task = t.Name
+	if t.ManyQueues {
+		c.Queue = string(job.Queue)
+	}
 	if withID {
 		c.ID = string(job.ID)
 	}
@@ -107,7 +110,7 @@ func (t *Task) Convert(job submit.Job, withID bool) (*Call, error) {
 
 func (t *Task) setOptions(c *Call, job submit.Job) error {
 	switch s := job.Schedule; {
-	case job.OwnQueue && string(job.Queue) != t.Queue.Name:
+	case job.OwnQueue && !t.ManyQueues && string(job.Queue) != t.Queue.Name:
 		return &FieldError{"queue", fmt.Sprintf("the job is for %.60q, but %s", job.Queue, t.OtherQueue())}
 	case s == nil:
 	case s.Priority != 0:

@@ -47,6 +47,8 @@ type Task struct {
 	Name      string // may be empty if the framework has OptionalTask
 	Framework *framework.Framework
 	Queue     *framework.Queue
+	// ManyQueues means that the target is a whole set, without queue=. Each job then goes to its own queue.
+	ManyQueues bool
 
 	place   string // the value of the framework's Key
 	args    string
@@ -73,6 +75,7 @@ func Parse(f *framework.Framework, take func(name string) (value string, ok bool
 	}
 	t.args = cmp.Or(t.args, argsOne)
 	t.Queue, t.options = q, p.Query()
+	t.ManyQueues = f == framework.Stream && !p.Given("queue")
 	if err := cmp.Or(p.Err(), t.Explain(err)); err != nil {
 		return t, err
 	}
