@@ -65,6 +65,25 @@ func TestCurlRCThatMayBeIgnoredHidesNoRequest(t *testing.T) {
 	}
 }
 
+// A system service often has no HOME.
+func TestCurlRCOfTheAccountComesLast(t *testing.T) {
+	account, other := t.TempDir(), t.TempDir()
+	for _, dir := range []string{account, other} {
+		require.NoError(t, os.WriteFile(filepath.Join(dir, ".curlrc"), []byte("data = a\n"), 0o600))
+	}
+
+	for env, want := range map[string]curlRC{
+		"TERM=dumb":           {files: []string{filepath.Join(account, ".curlrc")}},
+		"HOME=":               {files: []string{filepath.Join(account, ".curlrc")}},
+		"HOME=" + t.TempDir(): {files: []string{filepath.Join(account, ".curlrc")}, unsure: true},
+		"HOME=" + other:       {files: []string{filepath.Join(other, ".curlrc")}},
+	} {
+		rc := findCurlRCOf(&exec.Cmd{Args: []string{"curl"}, Env: []string{env}}, account)
+		require.Equal(t, want, rc, env)
+		require.True(t, parseCurl("", rc, nil, nil).group().sends(), env)
+	}
+}
+
 func TestCurlFailsOverWithoutATemporaryDirectory(t *testing.T) {
 	if _, err := os.Stat("/dev/shm"); err != nil {
 		t.Skip("the system has no /dev/shm")
