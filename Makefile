@@ -236,7 +236,12 @@ resumerun: servers ## Interrupt, kill and resume jobsub (SEED=)
 	  -exact.seeds=60 -exact.first=$(or $(SEED),1)
 
 ##@ Benchmarks
-.PHONY: bench bulk peers peers-cluster peers-frameworks peers-jobs peers-worker proxy
+.PHONY: test-bench bench bulk peers peers-cluster peers-frameworks peers-jobs peers-worker proxy
+
+# These compile every other client under the race detector, and check no promise of ours. make check vets them.
+test-bench: export FULLDUPLEX_REQUIRE_SERVERS := 1
+test-bench: servers ## Test the benchmarks against other products
+	$(RACE_TEST) ./bench/peers ./bench/queues
 
 # Needs no server, and prints in benchstat's format. ARGS passes flags such as -count=10.
 bench: ## Benchmark the engine (ARGS=)

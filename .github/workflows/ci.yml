@@ -40,7 +40,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [matrix, managed, volume, chaos, compat]
+        target: [matrix, managed, volume, chaos, compat, test-bench]
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     env:

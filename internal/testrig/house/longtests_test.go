@@ -27,6 +27,7 @@ func TestListOfLongTestsIsCurrent(t *testing.T) {
 		}
 	}
 	lines := linesOf(t, filepath.Join(root, ".ci", "long-tests"))
+	lines = append(lines, linesOf(t, filepath.Join(root, ".ci", "separate-tests"))...)
 	for _, line := range lines {
 		assert.True(t, exists[line], "no such package or test: %s", line)
 		if pkg, _, single := strings.Cut(line, " "); single {

@@ -72,10 +72,10 @@ func (w *setWorker) await(n int) []setJob {
 	return w.ran()
 }
 
-// load runs the binary, which must succeed without a warning, and returns its standard error.
+// load runs submit, which must succeed without a warning, and returns its standard error.
 func load(t *testing.T, to string, args ...string) string {
 	t.Helper()
-	code, errs := start(t, append([]string{"submit", "--to", to}, args...)...).end(t)
+	code, _, errs := jobsub("", append([]string{"submit", "--to", to}, args...)...)
 	require.Zero(t, code, errs)
 	require.NotContains(t, errs, "warning")
 	return errs

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -81,18 +82,16 @@ func BuildRelease(dir, release, command string) (string, error) {
 	if _, err := os.Stat(binary); err == nil {
 		return binary, nil
 	}
-	source, err := os.MkdirTemp(dir, "source")
+	scratch, err := os.MkdirTemp(dir, "scratch")
 	if err != nil {
 		return "", err
 	}
-	defer os.RemoveAll(source)
-	archive, built := filepath.Join(source, "release.tar"), filepath.Join(source, "binary")
-	if _, err := runTool(filepath.Dir(module), "git", "archive", "-o", archive, release); err != nil {
+	defer os.RemoveAll(scratch)
+	source, built := filepath.Join(dir, "source-"+release), filepath.Join(scratch, "binary")
+	if err := unpackRelease(filepath.Dir(module), release, scratch, source); err != nil {
 		return "", err
 	}
-	if _, err := runTool(source, "tar", "-xf", archive); err != nil {
-		return "", err
-	}
+
 	workspace := filepath.Join(source, "go.work")
 	if release == FirstRelease { // this release uses a replace directive instead of a workspace
 		workspace = "off"
@@ -104,6 +103,27 @@ func BuildRelease(dir, release, command string) (string, error) {
 		return "", err
 	}
 	return binary, os.Rename(built, binary) // atomically, since other processes share the cache
+}
+
+// unpackRelease puts the files of a release into source, unless they are there. Go's build cache goes by
+// path, so the commands of a release share their compiled packages only if they share that folder.
+func unpackRelease(repository, release, scratch, source string) error {
+	if _, err := os.Stat(source); err == nil {
+		return nil
+	}
+	archive := filepath.Join(scratch, "release.tar")
+	if _, err := runTool(repository, "git", "archive", "--prefix=files/", "-o", archive, release); err != nil {
+		return err
+	}
+	if _, err := runTool(scratch, "tar", "-xf", archive); err != nil {
+		return err
+	}
+
+	err := os.Rename(filepath.Join(scratch, "files"), source)
+	if errors.Is(err, fs.ErrExist) { // another process was faster
+		return nil
+	}
+	return err
 }
 
 func runTool(dir, name string, args ...string) (string, error) {
