@@ -52,10 +52,14 @@ func TestAJobIsPendingInTheSecondGroupOnlyWhileParked(t *testing.T) {
 	require.Empty(t, pending())
 }
 
-// The last job crashes its process on every try, while the others run. A closed client stands for the crash.
+// The last job crashes its process on every try, while the others run. The first has failed before, and so is on
+// the last of its Tries at the first crash. A closed client stands for the crash.
 func TestACrashingJobTakesNoHealthyJobWithIt(t *testing.T) {
 	const tries = 2
 	s, _ := withJobs(t, 4)
+	s.Text("XGROUP", "CREATE", "jobs", "workers", "0")
+	rowsOf(t, s, "XREADGROUP", "GROUP", "workers", "replica", "COUNT", "1", "STREAMS", "jobs", ">")
+
 	crashes := 0
 	for s.Int("XLEN", "jobs") > 0 {
 		require.LessOrEqual(t, crashes, tries+1)
