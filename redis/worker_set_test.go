@@ -10,22 +10,23 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
+	"github.com/fdengine/fullduplex/redis/internal/worker"
 )
 
 func hooksOf(c *Client) *queueSet {
-	return &queueSet{options: QueueWorker{Client: c, Set: "hooks"}, keys: "hooks"}
+	return newQueueSet(QueueWorker{Client: c, Set: "hooks", Tries: 20, TTR: time.Minute})
 }
 
 func TestAnAnnouncementDuringALeaseIsKept(t *testing.T) {
 	_, c := withJobs(t, 0)
 	set := hooksOf(c)
 	require.NoError(t, set.Announce(bg, "idle", "missing", "quiet"))
-	first, err := set.Take(bg, 10, time.Hour)
+	first, err := set.Lease(bg, 10, time.Hour)
 	require.NoError(t, err)
 
 	require.NoError(t, set.Announce(bg, "idle", "missing"))
 	require.NoError(t, set.Schedule(bg, first.Lease, map[string]time.Duration{"idle": time.Hour, "missing": -time.Second, "quiet": time.Hour}))
-	next, err := set.Take(bg, 10, time.Hour)
+	next, err := set.Lease(bg, 10, time.Hour)
 	require.NoError(t, err)
 	require.Equal(t, []string{"idle", "missing"}, next.Announced)
 }
@@ -39,7 +40,7 @@ func TestACheckComparesEntryIDsAsNumbers(t *testing.T) {
 
 		found, err := hooksOf(c).Check(bg, queue, false)
 		require.NoError(t, err)
-		require.True(t, found.Unread, queue)
+		require.True(t, found.Ready, queue)
 	}
 }
 
@@ -55,7 +56,7 @@ func TestACheckMissesNoExpiredJobBehindManyPendingOnes(t *testing.T) {
 
 	found, err := hooksOf(c).Check(bg, "a", false)
 	require.NoError(t, err)
-	require.True(t, found.Expired)
+	require.Equal(t, worker.Suspect, found.Expired)
 }
 
 func TestAQueueWorkerAsksForItsRightsBehindAKeyPrefix(t *testing.T) {
@@ -83,18 +84,4 @@ func TestDeadLeavesOutJobsThatDieMeanwhile(t *testing.T) {
 		die()
 	}
 	require.Equal(t, 10, listed)
-}
-
-func TestACanceledJobThatFailsLeavesNoDeadLetter(t *testing.T) {
-	s, c := withJobs(t, 0)
-	const key = "hooks:{a}"
-	entry := s.Text("XADD", key, "*", "fd.id", "x")
-	s.Text("XGROUP", "CREATE", key, "workers", "0")
-	s.Int("HSET", key+":ids", "x", entry)
-	require.NoError(t, second(hooksOf(c).options.Queue("a").Cancel(bg, "x")))
-
-	// A cancel during a release looks like a trim to the worker.
-	letter := addDeadLetter.Eval([]string{key, key + ":dead", key + ":ids"}, "workers", entry, "w", 1, "true", "true", "x", "fd.id", "x")
-	require.NoError(t, c.Do(bg, letter))
-	require.Zero(t, s.Int("EXISTS", key+":dead", key+":ids"))
 }

@@ -36,28 +36,32 @@ type fakeSet struct {
 	frozen      map[string]bool  // the shards that answer nothing, with "set" for that of the set
 	faults      map[string]error // by the name of a call, which may be followed by a space and its queue
 	rebuild     bool
-	slowReplies time.Duration  // the further time that the reply to a read takes
+	slowReplies time.Duration // the further time that the reply to a take takes
+	lostReplies int           // the number of further takes that lose their reply
+	tries       int
 	calls       map[string]int // by the same keys as faults
 	started     []string       // the queue of each run
 	running     map[string]int
 	peak        int
 	logs        []string
+	logged      string // the arguments of the last line
 }
 
 type fakeQueue struct {
-	unread, waiting []*fakeJob // those that wait were released or parked
-	pending         int
+	unread, parked, expired []*fakeJob
+	pending                 map[*fakeJob]bool
+	running                 int           // its limit, or 0
+	interval                time.Duration // between two starts
+	started                 time.Time
 }
 
 type fakeJob struct {
-	*fakeStream
+	*fakeMember
 	id         int
 	deliveries int
-	parked     bool
-	stolen     bool // a rival claims it first
+	origin     Origin
 	returns    time.Time
-	due        time.Time
-	malformed  error // in place of due
+	terms      Terms
 }
 
 // inSet runs test in a bubble.
@@ -86,6 +90,7 @@ func takes(d time.Duration) func(context.Context, *fakeJob) error {
 func (s *fakeSet) run(o Options, perQueue int) (stop func() error) {
 	o.Tries, o.TTR = cmp.Or(o.Tries, 3), cmp.Or(o.TTR, time.Minute)
 	o.Grace, o.StopTimeout = second, cmp.Or(o.StopTimeout, trip)
+	s.change(func() { s.tries = o.Tries })
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	go func() { ended <- RunSet(ctx, s, o, perQueue) }()
@@ -132,7 +137,7 @@ func (s *fakeSet) announce(names []string) {
 
 func (s *fakeSet) queueLocked(name string) *fakeQueue {
 	if s.queues[name] == nil {
-		s.queues[name] = new(fakeQueue)
+		s.queues[name] = &fakeQueue{pending: map[*fakeJob]bool{}}
 	}
 	return s.queues[name]
 }
@@ -187,10 +192,10 @@ func (s *fakeSet) call(ctx context.Context, verb, name string, f func()) error {
 	return fault{kind: Temporary}
 }
 
-func (s *fakeSet) Take(ctx context.Context, limit int, d time.Duration) (taken Taken, err error) {
-	err = s.call(ctx, "take", "", func() {
+func (s *fakeSet) Lease(ctx context.Context, limit int, d time.Duration) (taken Leased, err error) {
+	err = s.call(ctx, "lease", "", func() {
 		lease := time.Now().Add(d)
-		taken = Taken{Lease: lease.String(), Queues: len(s.due)}
+		taken = Leased{Lease: lease.String(), Queues: len(s.due)}
 		byTime := func(a, b string) int { return cmp.Or(s.due[a].Compare(s.due[b]), cmp.Compare(a, b)) }
 		for _, name := range slices.SortedFunc(maps.Keys(s.due), byTime) {
 			list := map[bool]*[]string{true: &taken.Announced, false: &taken.Due}[s.due[name].IsZero()]
@@ -217,47 +222,80 @@ func (s *fakeSet) Schedule(ctx context.Context, lease string, delays map[string]
 	})
 }
 
-func (s *fakeSet) Check(ctx context.Context, name string, tidy bool) (found Found, err error) {
+func (s *fakeSet) Check(ctx context.Context, name string, tidy bool) (left Left, err error) {
 	err = s.call(ctx, "check", name, func() {
-		q := s.queues[name]
 		if tidy {
 			s.calls["tidy"]++
 		}
-		if q == nil {
-			found.Missing = tidy
-			return
-		}
-
-		found.Unread = len(q.unread) > 0
-		for _, j := range q.waiting {
-			left := time.Until(j.returns)
-			found.Expired = found.Expired || left <= 0 && !j.parked
-			found.Parked = found.Parked || left <= 0 && j.parked
-			found.Next = min(cmp.Or(found.Next, left), left)
+		if q := s.queues[name]; q != nil {
+			left = q.left(s.tries)
+		} else {
+			left.Missing = tidy
 		}
 	})
-	return found, err
+	return left, err
+}
+
+func (q *fakeQueue) hasRoom() bool { return q.running == 0 || len(q.pending) < q.running }
+
+func (q *fakeQueue) left(tries int) Left {
+	left := Left{Limited: q.running > 0}
+	for _, j := range q.expired {
+		left.Expired = min(cmp.Or(left.Expired, LastTry), j.suspicion(tries))
+	}
+	if !q.hasRoom() {
+		return left
+	}
+
+	ready := len(q.unread) > 0
+	for _, j := range q.parked {
+		wait := time.Until(j.returns)
+		ready = ready || wait <= 0
+		left.Wait = min(cmp.Or(left.Wait, wait), wait)
+	}
+	if ready {
+		left.Wait = max(time.Until(q.started.Add(q.interval)), 0)
+		left.Paced = left.Wait > 0
+		left.Ready = !left.Paced
+	}
+	return left
+}
+
+func (j *fakeJob) suspicion(tries int) Suspicion {
+	if isLastTry(j.deliveries+1, cmp.Or(j.terms.Tries, tries)) {
+		return LastTry
+	}
+	return Suspect
 }
 
 func (s *fakeSet) Announce(ctx context.Context, queues ...string) error {
-	err := s.call(ctx, map[bool]string{true: "wakeup", false: "announce"}[len(queues) == 0], "", func() {})
+	err := s.call(ctx, "announce", "", func() {})
 	if err == nil {
 		s.announce(queues)
 	}
 	return err
 }
 
-func (s *fakeSet) Await(ctx context.Context) (woken bool, _ error) {
+func (s *fakeSet) Recheck(ctx context.Context, queues ...string) error {
+	return s.call(ctx, "recheck", "", func() {
+		for _, name := range queues {
+			if due, listed := s.due[name]; !listed || !due.IsZero() {
+				s.due[name] = time.Unix(1, 0)
+			}
+		}
+	})
+}
+
+func (s *fakeSet) Await(ctx context.Context) error {
 	if err := s.call(ctx, "await", "", func() {}); err != nil {
-		return false, err
+		return err
 	}
 	select {
 	case <-s.woken:
-		return true, nil
 	case <-time.After(second):
 	case <-ctx.Done():
 	}
-	return false, nil
+	return nil
 }
 
 func (s *fakeSet) ClaimRebuild(ctx context.Context) (due bool, err error) {
@@ -288,118 +326,119 @@ func (s *fakeSet) Classify(err error) Failure {
 	return f.kind
 }
 
-func (s *fakeSet) Log(level slog.Level, msg string, _ ...any) {
-	s.change(func() { s.logs = append(s.logs, level.String()+" "+msg) })
+func (s *fakeSet) Log(level slog.Level, msg string, args ...any) {
+	s.change(func() {
+		s.logs = append(s.logs, level.String()+" "+msg)
+		s.logged = fmt.Sprint(args...)
+	})
 }
 
-// Open is called under the worker's lock, so it leaves the count to Close.
-func (s *fakeSet) Open(name string, slots *Member) Stream {
-	return &fakeStream{fakeSet: s, name: name, slots: slots}
-}
+func (s *fakeSet) Open(name string) SetQueue { return &fakeMember{fakeSet: s, name: name} }
 
-// fakeStream follows the rules of a polling consumer. It wakes two jobs at a time.
-type fakeStream struct {
+type fakeMember struct {
 	*fakeSet
-	name            string
-	slots           *Member
-	ahead           []*fakeJob
-	rescan, drained bool
+	name string
 }
 
-func (q *fakeStream) BeginTurn(rescan bool) { q.rescan, q.drained = q.rescan || rescan, false }
-
-func (q *fakeStream) Reserve(ctx context.Context) (Job, error) {
-	for len(q.ahead) == 0 {
-		var err error
-		switch _, backlog := q.slots.NextWake(); {
-		case q.rescan && q.slots.Alone() == nil:
-			err = q.call(ctx, "scan", q.name, q.claimLocked)
-		case backlog:
-			q.slots.WakeMore(ctx)
-			q.rescan = true
-		case q.drained:
-			return nil, nil
-		default:
-			wanted := q.slots.Wanted()
-			err = q.call(ctx, "read", q.name, func() { q.readLocked(wanted) })
-			time.Sleep(with(q.fakeSet, func() time.Duration { return q.slowReplies }))
+// Step counts as "take" if it asks for jobs, and otherwise as "store". A fault of "outcome" fails only its outcomes.
+func (m *fakeMember) Step(ctx context.Context, step *Step) (stepped Stepped, err error) {
+	verb := map[bool]string{true: "take", false: "store"}[step.Want > 0]
+	lost := false
+	err = m.call(ctx, verb, m.name, func() {
+		q := m.queues[m.name]
+		if q == nil {
+			stepped.Missing = step.TidyIfEmpty
+			return
 		}
-		if err != nil {
-			return nil, err
+
+		for _, o := range step.Outcomes {
+			stepped.Results = append(stepped.Results, m.storeLocked(q, o))
 		}
-	}
-
-	if q.slots.AwaitFree(ctx) == 0 {
-		return nil, fault{kind: Temporary}
-	}
-	j := *q.ahead[0]
-	q.ahead = q.ahead[1:]
-	j.fakeStream = q
-	j.deliveries++
-	return &j, nil
-}
-
-func (q *fakeStream) readLocked(wanted int) {
-	queue := q.queues[q.name]
-	n := min(wanted, len(queue.unread))
-	q.ahead, queue.unread = queue.unread[:n:n], queue.unread[n:]
-	queue.pending += n
-	q.drained = n < wanted
-}
-
-func (q *fakeStream) claimLocked() {
-	queue := q.queues[q.name]
-	i := slices.IndexFunc(queue.waiting, func(j *fakeJob) bool { return !j.parked && !j.returns.After(time.Now()) })
-	q.rescan = i >= 0 && q.slots.MayClaim(queue.waiting[i].deliveries+1)
-	if !q.rescan {
-		return
-	}
-	if j := queue.waiting[i]; !j.stolen {
-		q.ahead = append(q.ahead, j)
-		queue.pending++
-	}
-	queue.waiting = slices.Delete(queue.waiting, i, i+1)
-}
-
-func (q *fakeStream) Wake(ctx context.Context) (woken Woken, err error) {
-	err = q.call(ctx, "wake", q.name, func() {
-		room := 2
-		for _, j := range q.queues[q.name].waiting {
-			if j.parked && !j.returns.After(time.Now()) {
-				woken = Woken{Any: true, More: room == 0 || woken.More}
-				j.parked = room == 0
-				room = max(room-1, 0)
+		for j := range q.pending {
+			if j.fakeMember == m && !step.DoubtSince.IsZero() && !slices.Contains(step.Held, j.Entry()) {
+				q.park(j, 0, j.deliveries-1)
 			}
 		}
-	})
-	return woken, err
-}
-
-func (q *fakeStream) Complete(ctx context.Context, jobs ...Job) error {
-	return q.call(ctx, "complete", q.name, func() {
-		for _, j := range jobs {
-			q.queues[j.(*fakeJob).name].pending--
+		stepped.Jobs = m.takeLocked(q, step)
+		stepped.Left = q.left(m.tries)
+		lost = len(stepped.Jobs) > 0 && m.lostReplies > 0
+		if lost {
+			m.lostReplies--
 		}
 	})
+
+	if step.Want > 0 {
+		time.Sleep(with(m.fakeSet, func() time.Duration { return m.slowReplies }))
+	}
+	if lost {
+		return Stepped{InDoubt: true}, fault{kind: Temporary}
+	}
+	return stepped, err
 }
 
-func (q *fakeStream) CheckParking(context.Context) error { return nil }
+func (m *fakeMember) storeLocked(q *fakeQueue, o *Outcome) error {
+	j := o.Job.(*fakeJob)
+	if err := cmp.Or(m.faults["outcome"], m.faults["outcome "+m.name]); err != nil || !q.pending[j] {
+		return err
+	}
 
-func (q *fakeStream) Close() error {
-	q.change(func() {
-		q.calls["close"]++
-		queue := q.queues[q.name]
-		queue.pending -= len(q.ahead)
-		queue.waiting = append(queue.waiting, q.ahead...)
-	})
+	switch o.Ending {
+	case Retried:
+		q.park(j, o.Delay, j.deliveries)
+	case Postponed, HandedBack:
+		q.park(j, o.Delay, j.deliveries-1)
+	case GivenUp:
+		m.calls["dead"]++
+	}
+	delete(q.pending, j)
 	return nil
 }
 
-func (j *fakeJob) ID() string              { return fmt.Sprint(j.id) }
-func (j *fakeJob) Entry() string           { return j.ID() }
-func (j *fakeJob) Key() string             { return j.name + j.ID() }
-func (j *fakeJob) Deliveries() int         { return j.deliveries }
-func (j *fakeJob) Due() (time.Time, error) { return j.due, j.malformed }
+func (q *fakeQueue) park(j *fakeJob, delay time.Duration, spent int) {
+	delete(q.pending, j)
+	q.parked = append(q.parked, &fakeJob{id: j.id, terms: j.terms, deliveries: spent, returns: time.Now().Add(delay)})
+}
+
+func (m *fakeMember) takeLocked(q *fakeQueue, step *Step) (jobs []SetJob) {
+	take := func(list *[]*fakeJob, origin Origin, fits func(*fakeJob) bool) {
+		for len(jobs) < step.Want && q.hasRoom() && !time.Now().Before(q.started.Add(q.interval)) {
+			i := slices.IndexFunc(*list, fits)
+			if i < 0 {
+				return
+			}
+
+			j := (*list)[i]
+			if i == 0 {
+				*list = (*list)[1:]
+			} else {
+				*list = slices.Delete(*list, i, i+1)
+			}
+			j.fakeMember, j.origin = m, origin
+			j.deliveries++
+			q.pending[j] = true
+			q.started = time.Now()
+			jobs = append(jobs, j)
+		}
+	}
+	unread := func() { take(&q.unread, Unread, func(*fakeJob) bool { return true }) }
+
+	take(&q.expired, Expired, func(j *fakeJob) bool {
+		return j.suspicion(m.tries) == step.May && (step.May != LastTry || len(jobs) == 0)
+	})
+	if step.First == Unread {
+		unread()
+	}
+	take(&q.parked, Parked, func(j *fakeJob) bool { return !j.returns.After(time.Now()) })
+	unread()
+	return jobs
+}
+
+func (j *fakeJob) ID() string      { return fmt.Sprint(j.id) }
+func (j *fakeJob) Entry() string   { return j.ID() }
+func (j *fakeJob) Key() string     { return j.name + j.ID() }
+func (j *fakeJob) Deliveries() int { return j.deliveries }
+func (j *fakeJob) Origin() Origin  { return j.origin }
+func (j *fakeJob) Terms() Terms    { return j.terms }
 
 func (j *fakeJob) Handle(ctx context.Context) error {
 	j.change(func() {
@@ -417,38 +456,10 @@ func (j *fakeJob) Handle(ctx context.Context) error {
 
 func (j *fakeJob) Touch(ctx context.Context) error { return j.call(ctx, "touch", j.name, func() {}) }
 
-func (j *fakeJob) setAside(ctx context.Context, verb string, delay time.Duration, spent int) error {
-	return j.call(ctx, verb, j.name, func() {
-		q := j.queues[j.name]
-		q.pending--
-		q.waiting = append(q.waiting, &fakeJob{id: j.id, due: j.due, deliveries: spent, parked: verb == "park", returns: time.Now().Add(delay)})
-	})
-}
-
-func (j *fakeJob) ReleaseAfter(ctx context.Context, delay time.Duration) error {
-	return j.setAside(ctx, "release", delay, j.deliveries)
-}
-
-func (j *fakeJob) Park(ctx context.Context, delay time.Duration, spent int) error {
-	return j.setAside(ctx, "park", delay, spent)
-}
-
-func (j *fakeJob) HandBack(ctx context.Context) error {
-	return j.setAside(ctx, "back", 0, j.deliveries-1)
-}
-
-func (j *fakeJob) ReleaseAs(ctx context.Context, deliveries int) error {
-	return j.setAside(ctx, "exhaust", time.Minute, deliveries)
-}
-
-func (j *fakeJob) DeadLetter(ctx context.Context, _ string) error {
-	return j.call(ctx, "dead", j.name, func() { j.queues[j.name].pending-- })
-}
-
 func (s *fakeSet) pending() (n int) {
 	s.change(func() {
 		for _, q := range s.queues {
-			n += q.pending
+			n += len(q.pending)
 		}
 	})
 	return n

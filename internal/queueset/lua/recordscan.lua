@@ -1,0 +1,3 @@
+local history = word()
+mark(history, number())
+return 0

@@ -1,0 +1,75 @@
+-- Takes parked jobs that are due, and unread ones. first names the kind that goes first, or is empty. A new entry with a due time is parked, even if
+-- that has passed, so jobs that are overdue together run in the order of their times. Those times follow the worker's clock.
+do
+	local first, clock = word(), number()
+	local due, unread = open and firstDue() or math.huge, true
+
+	local function takeDue()
+		local members = call('ZRANGEBYSCORE', later, '-inf', whole(now()), 'LIMIT', '0', whole(room()))
+		local all, alike, spent = {}, {}, nil
+		for _, member in ipairs(members) do
+			local entry, tries = string.match(member, '^(%d+%-%d+) (%d+)$')
+			if alike[1] and entry and tries ~= spent then
+				claim(alike, tonumber(spent), 'parked')
+				alike = {}
+			end
+			if entry then
+				push(all, entry)
+				push(alike, entry)
+				spent = tries
+			end
+		end
+		if alike[1] then claim(alike, tonumber(spent), 'parked') end
+
+		call('ZREM', later, unpack(members))
+		if all[1] then call('ZREM', retrying, unpack(all)) end
+		due = firstDue()
+	end
+
+	-- It stops after 200 entries or a megabyte that it has parked, and then reports true.
+	local function takeNew()
+		local times, entries, bytes = {}, {}, 0
+		while unread and room() > 0 and #entries < 200 and bytes < 1e6 do
+			local count = room()
+			local reply = inGroup('XREADGROUP', 'GROUP', group, consumer, 'COUNT', whole(count), 'STREAMS', stream, '>')
+			local list = reply and reply[1] and reply[1][2] or {}
+			unread = #list == count
+			for _, found in ipairs(list) do
+				local stated = not absent[later] and dueOf(found)
+				if stated then
+					if clock > now() + 1000 then stated = stated - (clock - now()) end
+					due, bytes = math.min(due, stated), bytes + sizeOf(found)
+					push(times, whole(stated), found[1] .. ' 0')
+					push(entries, found[1])
+				else
+					deliver(found, 1, 'unread')
+				end
+			end
+		end
+
+		if entries[1] then
+			call('ZADD', later, unpack(times))
+			call('XACK', stream, group, unpack(entries))
+			call('ZREM', planned, unpack(entries))
+			left.parked = left.parked + #entries
+		end
+		return unread and room() > 0
+	end
+
+	local function isDue() return due < math.huge and due <= now() end
+	local function earlierUnread() return call('ZRANGEBYSCORE', planned, '-inf', '(' .. whole(math.max(due, 0)), 'LIMIT', '0', '1')[1] end
+
+	-- The first job of a queue tells the size of the others. Entries that have vanished can leave room, too.
+	local function fillWithDue()
+		for _ = 1, 2 do
+			if room() > 0 and isDue() then takeDue() end
+		end
+	end
+
+	if room() > 0 and isDue() and (first == 'parked' or first == '' and not earlierUnread()) then fillWithDue() end
+	local sorting = takeNew()
+	if not (sorting and isDue() and earlierUnread()) then fillWithDue() end
+
+	if interval and taken > 0 then call('HSET', gate, 'pace', whole(math.ceil(start + (taken - 1) * interval))) end
+	if open then foresee(isDue() or unread and length > taken, due) end
+end

@@ -1,0 +1,215 @@
+package worker
+
+import (
+	"context"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/fdengine/fullduplex/internal/ctxtime"
+)
+
+func TestAStepStoresOutcomesAndTakesTheNextJobs(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.handle = takes(100 * trip)
+		s.add(50, "a")
+		s.run(Options{Parallel: 1}, 0)
+		time.Sleep(10 * second)
+		require.Equal(t, [3]int{50, 50, 1}, [3]int{s.runs("a"), s.count("take"), s.count("store")})
+	})
+}
+
+func TestALostReplySpendsNoTry(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		var deliveries []int
+		s.handle = func(ctx context.Context, j *fakeJob) error {
+			s.change(func() { deliveries = append(deliveries, j.deliveries) })
+			ctxtime.Sleep(ctx, time.Duration(j.id)*100*trip)
+			return nil
+		}
+		s.add(3, "a")
+		s.run(Options{Parallel: 8}, 0)
+		time.Sleep(moment)
+
+		s.change(func() {
+			s.lostReplies = 3
+			s.queues["a"].unread = []*fakeJob{{id: 3}, {id: 4}}
+		})
+		s.announce([]string{"a"})
+		time.Sleep(2 * second)
+		require.Equal(t, slices.Repeat([]int{1}, 5), with(s, func() []int { return deliveries }))
+		require.Zero(t, s.pending())
+	})
+}
+
+func TestAJobWhoseSlotWasLentIsHandedBack(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		var deliveries []int
+		s.handle = func(ctx context.Context, j *fakeJob) error {
+			s.change(func() { deliveries = append(deliveries, j.deliveries) })
+			return takes(15*second)(ctx, j)
+		}
+		s.freeze("slow", true)
+		s.add(1, "slow/a")
+		s.run(Options{Parallel: 1}, 0)
+		time.Sleep(moment)
+		s.add(1, "live/a")
+		time.Sleep(5 * second)
+		require.Equal(t, 1, s.holds("live/a"))
+
+		s.freeze("slow", false)
+		time.Sleep(second)
+		require.Equal(t, 1, s.pending())
+		time.Sleep(time.Minute)
+		require.Equal(t, []int{1, 1}, with(s, func() []int { return deliveries }))
+		require.Equal(t, 1, with(s, func() int { return s.peak }))
+	})
+}
+
+func TestTheJobOfASlowReplyRunsOnlyIfStillHeld(t *testing.T) {
+	for touch, want := range map[error]int{nil: 1, fault{kind: Temporary}: 1, fault{kind: Lost}: 0} {
+		inSet(t, func(s *fakeSet) {
+			s.fail("touch", touch)
+			s.slowReplies = 30 * second
+			s.add(1, "a")
+			s.run(Options{Parallel: 1}, 0)
+			time.Sleep(31 * second)
+			require.Equal(t, want, s.runs("a"))
+		})
+	}
+}
+
+func TestTheEndOfAJobRefillsALimitedQueue(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.handle = takes(100 * trip)
+		s.add(90, "a")
+		s.queues["a"].running = 3
+		for range 3 {
+			s.run(Options{Parallel: 8}, 0)
+		}
+		time.Sleep(30*101*trip + moment)
+		require.Equal(t, [2]int{90, 3}, [2]int{s.runs("a"), with(s, func() int { return s.peak })})
+	})
+}
+
+func TestFullQueuesCostOnlyTheirRoutineChecks(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.add(5, names("hung", 100)...)
+		for _, q := range s.queues {
+			q.running = 1
+		}
+		s.run(Options{Parallel: 1000}, 0)
+		time.Sleep(5 * second)
+
+		checks, takes := s.count("check"), s.count("take")
+		time.Sleep(routineDelay + routineSpread)
+		require.Equal(t, takes, s.count("take"))
+		require.LessOrEqual(t, s.count("check")-checks, 200)
+	})
+}
+
+func TestOneWorkerKeepsTheTimeOfARate(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.add(1000, "a")
+		s.queues["a"].interval = 200 * trip
+		for range 5 {
+			s.run(Options{Parallel: 8}, 0)
+		}
+		time.Sleep(time.Minute)
+		require.InDelta(t, 300, s.runs("a"), 5)
+		require.Less(t, s.count("take"), 330)
+	})
+}
+
+func TestAnotherWorkerTakesOverTheRateOfAFullOne(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.handle = takes(500 * trip)
+		s.add(1000, "a")
+		s.queues["a"].interval = 200 * trip
+		for range 4 {
+			s.run(Options{Parallel: 1}, 0)
+		}
+		time.Sleep(time.Minute)
+		require.Greater(t, s.runs("a"), 285)
+	})
+}
+
+func TestABurstOverManyQueuesReachesAllIdleWorkers(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		for range 30 {
+			s.run(Options{Parallel: 1}, 0)
+		}
+		time.Sleep(2*second + moment)
+		s.add(1, names("hung", 30)...)
+		time.Sleep(second)
+		require.Equal(t, 30, s.holds(""))
+	})
+}
+
+func TestAFullWorkerLooksForJobsOnceASecond(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.add(10, "hung")
+		s.run(Options{Parallel: 1}, 0)
+		time.Sleep(5 * second)
+		leases, others := s.count("lease"), s.count("check")+s.count("take")+s.count("await")+s.count("announce")
+		time.Sleep(time.Minute)
+		require.InDelta(t, 60, s.count("lease")-leases, 2)
+		require.Equal(t, others, s.count("check")+s.count("take")+s.count("await")+s.count("announce"))
+	})
+}
+
+func TestCappedQueuesDelayNoScheduledJob(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.add(2, names("hung", 1000)...)
+		s.run(Options{Parallel: 2000}, 1)
+		time.Sleep(10 * second)
+		s.change(func() {
+			s.queueLocked("a").parked = []*fakeJob{{returns: time.Now()}}
+			s.due["a"] = time.Now()
+		})
+		time.Sleep(second + 2*moment)
+		require.Equal(t, 1, s.runs("a"))
+	})
+}
+
+func TestTheLogNamesTheQueuesThatHoldAllSlots(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		lines := func() int { return with(s, func() int { return len(s.logs) }) }
+		s.add(10, "hung1")
+		s.run(Options{Parallel: 4}, 0)
+		time.Sleep(10 * second)
+		s.add(10, "hung2")
+		time.Sleep(time.Minute - second)
+		require.Zero(t, lines())
+
+		time.Sleep(3 * second)
+		require.Equal(t, 1, lines())
+		require.Contains(t, with(s, func() string { return s.logged }), `"hung1": 4, "hung2": 1`)
+		time.Sleep(8 * time.Minute)
+		require.Equal(t, 4, lines())
+	})
+}
+
+func TestBusySlotsAreNotLogged(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.handle = takes(50 * second)
+		s.add(100, "a", "b", "c")
+		s.run(Options{Parallel: 2}, 0)
+		time.Sleep(10 * time.Minute)
+		require.Empty(t, with(s, func() []string { return s.logs }))
+	})
+}
+
+func TestAJobsOwnTimeoutReplacesTheWorkers(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.queueLocked("hung").unread = []*fakeJob{{terms: Terms{Timeout: 5 * second, Tries: 1}}}
+		s.add(0, "hung")
+		s.run(Options{Parallel: 2, Timeout: second}, 0)
+		time.Sleep(5 * second)
+		require.Equal(t, 1, s.holds("hung"))
+		time.Sleep(moment)
+		require.Equal(t, 1, s.count("dead"))
+	})
+}
