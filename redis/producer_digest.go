@@ -4,6 +4,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/fdengine/fullduplex/internal/lanetrace"
 	"github.com/fdengine/fullduplex/redis/internal/lane"
 )
 
@@ -11,9 +12,11 @@ import (
 // the source.
 
 // useDigest gives c, which is a whole batch in l, the digest of its script if the server is known to take that.
-// Through fdproxy, NOSCRIPT can cut the shared connection. The batches of jobsub are too large to gain.
+// Through fdproxy, NOSCRIPT can cut the shared connection. The batches of jobsub are mostly too large to gain.
 func (s *sender) useDigest(c *batchCmd, l *lane.Lane) {
-	if !l.MayDigest || c.Fast || c.Number == lane.Probe || s.trace != nil || !s.client.dial.Handshake.Peer.Direct() {
+	_, small := s.trace.(lanetrace.OneOfMany)
+	large := s.trace != nil && !small
+	if !l.MayDigest || c.Fast || c.Number == lane.Probe || large || !s.client.dial.Handshake.Peer.Direct() {
 		return
 	}
 	c.digests = s.digests()

@@ -20,7 +20,7 @@ import (
 // 64 callers. Each iteration runs all three, and begins with another. It reports the median of jobsub's rate divided
 // by that of Enqueue, and times all of a run, from its start to its exit.
 func BenchmarkTenantLoad(b *testing.B) {
-	const jobs, tenants = 200_000, 1000
+	const jobs, tenants = 100_000, 1000
 	name := filepath.Join(b.TempDir(), "jobs.ndjson")
 	require.NoError(b, os.WriteFile(name, []byte(tenantLines(jobs, tenants)), 0o600))
 

@@ -133,7 +133,7 @@ func openOrdered(ctx context.Context, t *server, o Options) (q *ordered, err err
 		batchhook.Trace(q.plain, q.own)
 	} else {
 		q.framework.Trace(q.own)
-		q.framework.TraceSlots(func(slot uint16) lanetrace.Tracer { return q.sequenceIn(slot) })
+		q.framework.TraceSlots(func(slot uint16) lanetrace.Tracer { return slotTracer{q.sequenceIn(slot)} })
 	}
 	if err := q.producer.Check(ctx); err != nil {
 		q.deleteUnusedLanes()

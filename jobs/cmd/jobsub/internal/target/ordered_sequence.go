@@ -42,11 +42,14 @@ func (q *ordered) addSequenceLocked() *sequence {
 	return s
 }
 
-// Opening implements lanetrace.Opener. A lane is otherwise journaled with its first batch, so a run that is killed
+// slotTracer is the lanetrace.OneOfMany of a sequence other than the target's own.
+type slotTracer struct{ *sequence }
+
+// Opening implements lanetrace.OneOfMany. A lane is otherwise journaled with its first batch, so a run that is killed
 // while it opens those of many slots would leave their keys for good.
-func (s *sequence) Opening(key string) {
-	if s.series != nil && s != s.q.own {
-		_ = s.q.t.evidence.AddLane(s.q.t.name, key) // Sending retries the write, or fails the batch
+func (t slotTracer) Opening(key string) {
+	if t.series != nil {
+		_ = t.q.t.evidence.AddLane(t.q.t.name, key) // Sending retries the write, or fails the batch
 	}
 }
 
