@@ -229,7 +229,8 @@ killrun: servers ## Submit jobs while Redis and beanstalkd are killed
 	cd jobs && $(GO) test -v -timeout 10m -run Kill9 ./cmd/jobsub/internal/target -args -kill.jobs=200000 -kill.count=5
 
 # Stops jobsub by ten SIGINTs, ten SIGKILLs and --limit during 100,000 jobs, and resumes it after each. Then it
-# kills an idempotent run of a million jobs twenty times, and others at random points among faults.
+# kills an idempotent run of a million jobs twenty times, likewise a load of 1,000 queues on a server and on
+# a cluster, and others at random points among faults.
 resumerun: servers ## Interrupt, kill and resume jobsub (SEED=)
 	cd jobs && $(GO) test -v -timeout 20m -run InterruptedAndKilled ./cmd/jobsub -args -resume.jobs=100000 -resume.count=10 -resume.rate=20000
 	cd jobs && $(GO) test -count=1 -timeout 20m -run KilledRuns.*Exactly ./cmd/jobsub -args -exact.jobs=1000000 -exact.kills=20 \

@@ -273,8 +273,11 @@ func TestKilledRunsFillAThousandQueuesExactlyOnce(t *testing.T) {
 		const tenants = 1000
 		jobs := *exactJobs / 2
 		flags := append(stateFlag(t), file(t, tenantLines(jobs, tenants)))
+		poll := time.NewTicker(10 * time.Millisecond) // more often would starve the run
+		defer poll.Stop()
 		for kill := range *exactKills {
 			signalAndWait(t, start(t, append([]string{"submit", "--quiet", "--to", r.to}, flags...)...), syscall.SIGKILL, func() int {
+				<-poll.C
 				if added := r.added(); added < jobs {
 					return added
 				}

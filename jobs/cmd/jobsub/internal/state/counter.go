@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/fdengine/fullduplex/internal/lanetrace"
@@ -82,14 +83,12 @@ func (r *receipt) linesIn(dst []Range, g lanetrace.Gap) ([]Range, error) {
 	return dst, nil
 }
 
-const receiptNumbers = "%d:%d:%d:%t:%d"
-
 func (r *receipt) append(b []byte) []byte {
 	name := "p"
 	if r.Lasting {
 		name = "e"
 	}
-	b = fmt.Appendf(b, "%s=%s,%s,"+receiptNumbers+",", name, url.QueryEscape(r.Target), url.QueryEscape(r.Key), r.Number, r.Time, r.Status, r.Recreatable, r.first)
+	b = fmt.Appendf(b, "%s=%s,%s,%d:%d:%d:%t:%d,", name, url.QueryEscape(r.Target), url.QueryEscape(r.Key), r.Number, r.Time, r.Status, r.Recreatable, r.first)
 	return base64.RawStdEncoding.AppendEncode(b, r.lines)
 }
 
@@ -101,9 +100,27 @@ func decodeReceipt(value string) (r receipt, err error) {
 	var errs [4]error
 	r.Target, errs[0] = url.QueryUnescape(parts[0])
 	r.Key, errs[1] = url.QueryUnescape(parts[1])
-	_, errs[2] = fmt.Sscanf(parts[2], receiptNumbers, &r.Number, &r.Time, &r.Status, &r.Recreatable, &r.first)
+	errs[2] = r.decodeNumbers(parts[2])
 	r.lines, errs[3] = base64.RawStdEncoding.DecodeString(parts[3])
 	return r, errors.Join(errs[:]...)
+}
+
+// decodeNumbers does without fmt.Sscanf, which would take half of the time to read a file with many counters.
+func (r *receipt) decodeNumbers(text string) error {
+	words := strings.Split(text, ":")
+	if len(words) != 5 {
+		return errors.New("no numbers of a counter")
+	}
+
+	var errs [5]error
+	var status uint64
+	r.Number, errs[0] = strconv.ParseInt(words[0], 10, 64)
+	r.Time, errs[1] = strconv.ParseInt(words[1], 10, 64)
+	status, errs[2] = strconv.ParseUint(words[2], 10, 8)
+	r.Recreatable, errs[3] = strconv.ParseBool(words[3])
+	r.first, errs[4] = strconv.ParseInt(words[4], 10, 64)
+	r.Status = Status(status)
+	return errors.Join(errs[:]...)
 }
 
 // counterList holds counters in the order of their first use. A load into a set on a cluster has one for each

@@ -244,11 +244,11 @@ func (t *server) auditAtEnd(ctx context.Context) (keep bool, err error) {
 	return err != nil, err
 }
 
-// gapsIf returns the gaps of the readings that match, by key.
+// gapsIf returns the gaps of the readings that match, by key. A counter without an acknowledged job has none.
 func gapsIf(readings []reading, match func(reading) bool) map[string][]lanetrace.Gap {
 	gaps := map[string][]lanetrace.Gap{}
 	for _, r := range readings {
-		if match(r) {
+		if match(r) && r.Number > 0 {
 			gaps[r.Key] = append(gaps[r.Key], r.gaps()...)
 		}
 	}
