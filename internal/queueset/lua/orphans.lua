@@ -12,6 +12,6 @@ do
 	if entries[1] then
 		call('ZADD', later, unpack(times))
 		call('XACK', stream, group, unpack(entries))
-		left.parked = #entries
+		left.orphans = #entries
 	end
 end

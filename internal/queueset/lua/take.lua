@@ -51,7 +51,7 @@ do
 			call('ZADD', later, unpack(times))
 			call('XACK', stream, group, unpack(entries))
 			call('ZREM', planned, unpack(entries))
-			left.parked = left.parked + #entries
+			left.parked = #entries
 		end
 		return unread and room() > 0
 	end

@@ -14,13 +14,13 @@ if word() ~= 'empty' or length == 0 then
 	if length == 0 and next(absent) == nil then
 		local last = tonumber(string.match(valueOf(info, 'last-generated-id') or '', '^%d+') or '')
 		local old = last and now() - last > 86400000
+		if call('EXISTS', later, errors, retrying, planned) > 0 then
+			for _, member in ipairs(call('ZRANGE', later, '0', '999')) do push(vanished, string.match(member, '^%S*')) end
+			call('UNLINK', later, errors, retrying, planned)
+		end
 		if old and call('XLEN', dead) + call('EXISTS', kept) == 0 then
 			local stored = call('HMGET', gate, 'paused', 'limits')
 			if not stored[1] and not stored[2] then left.missing = math.min(call('UNLINK', unpack(KEYS)), 1) end
-		elseif call('EXISTS', later, errors, retrying, planned) > 0 then
-			local lost = call('ZRANGE', later, '0', '999')
-			for _, member in ipairs(lost) do push(vanished, string.match(member, '^%S*')) end
-			call('UNLINK', later, errors, retrying, planned)
 		end
 	end
 end

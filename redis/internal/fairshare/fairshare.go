@@ -13,7 +13,8 @@ import (
 //
 //  1. Order. Queues share the slots by time. The next turn goes to the queue that will have used the least slot
 //     time after it, as in weighted fair queueing. So a queue with short jobs gets many turns for each one of
-//     a queue with long jobs. A queue that was idle counts only what it has used, and so is usually first.
+//     a queue with long jobs. A queue that was idle counts only what it has used, and so is usually first. It can
+//     save up no more time than one job takes.
 //  2. Half. A queue takes a slot only while it holds fewer than are free, so a hung one leaves some to the
 //     others. Options.PerQueue replaces this rule.
 //  3. Only queue. A set's only queue may take all slots. If it keeps them for [SoleWait] without ending a job, the
@@ -60,8 +61,6 @@ const (
 	// A job counts for at least leastCost, and is short if it takes less. It counts for at most mostCost, so that one
 	// which has hung does not hold back its queue for as long again.
 	leastCost, mostCost = time.Millisecond, time.Minute
-	// maxLag is how much slot time a queue can save while it may not use it.
-	maxLag = time.Second
 	// maxBatch limits the slots that wait for each other.
 	maxBatch = 32
 )
@@ -73,11 +72,11 @@ func (s *Scheduler[T]) Join(q *Queue[T], backlog bool) {
 		return
 	}
 
-	if q.isBusy() || backlog {
-		q.used = max(q.used, s.clock-maxLag)
-	} else {
-		q.used = max(q.used, s.clock)
+	var saved time.Duration
+	if first := s.first(); first != nil {
+		saved = s.cost(first.estimate)
 	}
+	q.used = max(q.used, s.clock-saved)
 	q.order = q.used
 	if backlog {
 		q.order += s.cost(q.estimate)
@@ -123,7 +122,7 @@ func (s *Scheduler[T]) Next(now time.Time) (_ *Queue[T], gathers bool) {
 		if s.isLate(q) {
 			slots = min(slots, s.lateRoom())
 		}
-		s.clock = max(s.clock, q.used)
+		s.clock = max(s.clock, q.used-s.cost(q.estimate)) // no queue has wanted the time that it has used
 		s.change(q, func() {
 			s.remove(q)
 			q.granted = slots
@@ -172,7 +171,8 @@ type Run struct {
 // End frees a job's slot. Its outcome waits to be stored.
 func (s *Scheduler[T]) End(q *Queue[T], r Run) {
 	cost := s.cost(r.Took)
-	s.clock += cost / time.Duration(max(s.busy, 1))
+	// New queues alone would never move the clock. At half the pace of a fair share, it overtakes no queue that waits.
+	s.clock += cost / time.Duration(2*max(s.busy, 1))
 	q.used += cost - r.Charged
 	if s.sole == q {
 		s.sole = nil
@@ -181,16 +181,15 @@ func (s *Scheduler[T]) End(q *Queue[T], r Run) {
 	s.change(q, func() {
 		waits := q.Waits()
 		s.remove(q)
-		q.order += cost - r.Charged
 		q.running--
 		q.storing++
 		if r.Handled {
-			q.order += s.cost(r.Took) - s.cost(q.estimate)
 			q.estimate = r.Took
 			q.short = r.Took < leastCost
 			q.late = r.TimedOut
 		}
 		if waits {
+			q.order = q.used + s.cost(q.estimate)
 			s.lineUp(q)
 		}
 	})

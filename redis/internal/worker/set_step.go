@@ -110,6 +110,9 @@ func (m *member) runningJobs() int {
 func (m *member) planTakeLocked(step *sentStep) {
 	m.again = false
 	step.First = m.first
+	if !step.DoubtSince.IsZero() { // the jobs that it hands back keep their order
+		step.First = Parked
+	}
 	step.TidyIfEmpty = m.rescannedAt.IsZero()
 	if m.expired != NoSuspicion {
 		step.isolation = m.isolateLocked(step.sent)
