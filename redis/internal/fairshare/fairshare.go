@@ -11,10 +11,9 @@ import (
 // Scheduler gives free slots to the queues that wait for them. A queue gets some for a turn, in which it
 // takes up to that many jobs. These are all its rules:
 //
-//  1. Order. Queues share the slots by time. The next turn goes to the queue that will have used the least slot
-//     time after it, as in weighted fair queueing. So a queue with short jobs gets many turns for each one of
-//     a queue with long jobs. A queue that was idle counts only what it has used, and so is usually first. It can
-//     save up no more time than one job takes.
+//  1. Order. Queues share the slots by time. The next turn goes to the queue that has used the least slot time,
+//     as in start-time fair queueing. So a queue with short jobs gets many turns for each one of a queue with long
+//     jobs. A queue that was idle begins one job's time ahead of those that are busy, and can save up no more.
 //  2. Half. A queue takes a slot only while it holds fewer than are free, so a hung one leaves some to the
 //     others. Options.PerQueue replaces this rule.
 //  3. Only queue. A set's only queue may take all slots. If it keeps them for [SoleWait] without ending a job, the
@@ -22,7 +21,7 @@ import (
 //  4. Timeouts. The queues whose last job has timed out share half of the slots, so that many of them leave
 //     some too.
 //  5. Batches. A queue whose jobs are short takes several in a turn, since they cost less than their round
-//     trip. Free slots wait for up to [GatherWait] for those of other short jobs.
+//     trip. Free slots wait for up to [GatherWait] for further ones.
 //  6. Outcomes. A slot is free once its handler has ended. Further outcomes than slots that wait to be stored take
 //     a slot each. Those that are stuck count only against their own queue.
 type Scheduler[T any] struct {
@@ -66,21 +65,13 @@ const (
 )
 
 // Join lets a queue wait for a turn. It does nothing if the queue waits already, and must not be called during
-// its turn. backlog says that the queue has jobs left from its last turn.
-func (s *Scheduler[T]) Join(q *Queue[T], backlog bool) {
+// its turn.
+func (s *Scheduler[T]) Join(q *Queue[T]) {
 	if q.Waits() {
 		return
 	}
 
-	var saved time.Duration
-	if first := s.first(); first != nil {
-		saved = s.cost(first.estimate)
-	}
-	q.used = max(q.used, s.clock-saved)
-	q.order = q.used
-	if backlog {
-		q.order += s.cost(q.estimate)
-	}
+	q.used = max(q.used, s.clock)
 	s.joins++
 	q.joined = s.joins
 	s.change(q, func() { s.lineUp(q) })
@@ -112,7 +103,7 @@ func (s *Scheduler[T]) Next(now time.Time) (_ *Queue[T], gathers bool) {
 		if q.short {
 			batch = min(max(s.Parallel/2, 1), maxBatch)
 		}
-		if free >= batch || free >= s.total.short {
+		if free >= batch {
 			s.gatherUntil = time.Time{}
 		} else if s.gathers(now) {
 			return nil, true
@@ -122,7 +113,7 @@ func (s *Scheduler[T]) Next(now time.Time) (_ *Queue[T], gathers bool) {
 		if s.isLate(q) {
 			slots = min(slots, s.lateRoom())
 		}
-		s.clock = max(s.clock, q.used-s.cost(q.estimate)) // no queue has wanted the time that it has used
+		s.clock = max(s.clock, q.used-s.cost(q.estimate)) // no other queue has wanted that time
 		s.change(q, func() {
 			s.remove(q)
 			q.granted = slots
@@ -173,7 +164,6 @@ func (s *Scheduler[T]) End(q *Queue[T], r Run) {
 	cost := s.cost(r.Took)
 	// New queues alone would never move the clock. At half the pace of a fair share, it overtakes no queue that waits.
 	s.clock += cost / time.Duration(2*max(s.busy, 1))
-	q.used += cost - r.Charged
 	if s.sole == q {
 		s.sole = nil
 	}
@@ -181,6 +171,7 @@ func (s *Scheduler[T]) End(q *Queue[T], r Run) {
 	s.change(q, func() {
 		waits := q.Waits()
 		s.remove(q)
+		q.used += cost - r.Charged
 		q.running--
 		q.storing++
 		if r.Handled {
@@ -189,7 +180,6 @@ func (s *Scheduler[T]) End(q *Queue[T], r Run) {
 			q.late = r.TimedOut
 		}
 		if waits {
-			q.order = q.used + s.cost(q.estimate)
 			s.lineUp(q)
 		}
 	})
@@ -330,17 +320,13 @@ func (s *Scheduler[T]) change(q *Queue[T], f func()) {
 }
 
 func (s *Scheduler[T]) count(q *Queue[T], sign int) {
-	slots := sign * (q.granted + q.running)
 	s.total.granted += sign * q.granted
 	s.total.running += sign * q.running
 	if !q.stuck {
 		s.total.storing += sign * q.storing
 	}
 	if q.late {
-		s.total.late += slots
-	}
-	if q.short {
-		s.total.short += slots
+		s.total.late += sign * (q.granted + q.running)
 	}
 	if q.isBusy() {
 		s.busy += sign
@@ -351,5 +337,5 @@ func (s *Scheduler[T]) count(q *Queue[T], sign int) {
 type counts struct {
 	granted, running int
 	storing          int // without those that are stuck
-	late, short      int // the slots of such queues
+	late             int // the slots of the queues that have timed out
 }

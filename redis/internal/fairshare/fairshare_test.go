@@ -60,6 +60,22 @@ func TestBusyTenantsGetEqualSlotTime(t *testing.T) {
 	})
 }
 
+// A job is charged when it starts, by the time of the one before, and that is corrected when it ends.
+func TestATenantPaysForABatchThatTurnsOutSlow(t *testing.T) {
+	simulate(t, Options{Parallel: 8, PerQueue: 8}, func(s *simulation) {
+		uneven, steady := s.add(1, 1_000_000, instant)[0], s.add(1, 100_000, 100*ms)[0]
+		for range 50 {
+			for before := uneven.ended; uneven.ended < before+20; {
+				s.run(10 * ms)
+			}
+			uneven.takes = time.Second
+			s.run(time.Second)
+			uneven.takes = instant
+		}
+		require.Less(s, uneven.used, 2*steady.used)
+	})
+}
+
 func TestABurstyTenantIsNextBesideBacklogs(t *testing.T) {
 	simulate(t, Options{Parallel: 4}, func(s *simulation) {
 		s.add(200, 1000, 100*ms)
@@ -229,7 +245,7 @@ func TestOutcomesBeyondTheSlotsTakeSlotsUnlessTheyAreStuck(t *testing.T) {
 	s, now := Scheduler[int]{Options: Options{Parallel: 4}}, time.Now()
 	queues := make([]Queue[int], 6)
 	for i := range queues {
-		s.Join(&queues[i], false)
+		s.Join(&queues[i])
 		q, _ := s.Next(now)
 		s.Begin(q, 1, now)
 		s.End(q, Run{})
@@ -239,7 +255,7 @@ func TestOutcomesBeyondTheSlotsTakeSlotsUnlessTheyAreStuck(t *testing.T) {
 	s.Stored(&queues[0], 0, true)
 	s.Stored(&queues[1], 1, false)
 	require.Equal(t, 4, s.Free(now))
-	s.Join(&queues[0], false)
+	s.Join(&queues[0])
 	q, _ := s.Next(now)
 	require.Equal(t, 2, q.Granted(), "it holds one, and takes a slot while it holds fewer than are free")
 }

@@ -16,7 +16,6 @@ type Queue[T any] struct {
 	short, late bool
 
 	used   time.Duration // slot time, on the scheduler's clock
-	order  time.Duration // its place in the line
 	joined uint64
 	place  place
 	index  int // in its line
@@ -59,8 +58,8 @@ func (q *Queue[T]) held() int {
 }
 
 func (q *Queue[T]) before(other *Queue[T]) bool {
-	if q.order != other.order {
-		return q.order < other.order
+	if q.used != other.used {
+		return q.used < other.used
 	}
 	return q.joined < other.joined
 }

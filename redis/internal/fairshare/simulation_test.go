@@ -113,7 +113,7 @@ func (s *simulation) add(n, jobs int, takes time.Duration) (added []*tenant) {
 func (s *simulation) give(q *tenant, jobs int) {
 	q.added = append(q.added, slices.Repeat([]time.Duration{s.now}, jobs)...)
 	if !q.inTurn {
-		s.Join(&q.Queue, false)
+		s.Join(&q.Queue)
 	}
 }
 
@@ -146,7 +146,7 @@ func (s *simulation) endTurn(q *tenant) {
 	s.running += jobs
 	s.peak = max(s.peak, s.running)
 	if len(q.added) > 0 {
-		s.Join(&q.Queue, true)
+		s.Join(&q.Queue)
 	}
 
 	if q.takes == instant && jobs > 0 {

@@ -65,7 +65,7 @@ func (s *setWorker) resumeYieldedLocked() {
 		s.mu.yielded = s.mu.yielded[1:]
 		m.yielded = false
 		if m.expired != NoSuspicion {
-			m.lineUpLocked(false)
+			m.lineUpLocked()
 			return
 		}
 	}

@@ -63,14 +63,14 @@ func (m *member) foundLocked() {
 		m.set.mu.unserved = append(m.set.mu.unserved, m)
 	}
 	m.timed = false
-	m.lineUpLocked(false)
+	m.lineUpLocked()
 }
 
 // lineUpLocked gives the member a further turn. The caller must then assign the slots.
-func (m *member) lineUpLocked(backlog bool) {
+func (m *member) lineUpLocked() {
 	m.again = m.inTurn || !m.pauseEnd.IsZero() && time.Now().Before(m.pauseEnd)
 	if !m.again {
-		m.set.mu.slots.Join(&m.share, backlog)
+		m.set.mu.slots.Join(&m.share)
 	}
 }
 
@@ -124,7 +124,7 @@ func (m *member) onTimer() {
 	m.timerAt = time.Time{}
 	expected := m.expectsTurnLocked()
 	m.timed = !expected
-	m.lineUpLocked(false)
+	m.lineUpLocked()
 	s.assignLocked()
 	if !expected && m.share.Waits() {
 		s.noteLocked(m.name, hasJobs)

@@ -218,7 +218,7 @@ func (m *member) learnLocked(step *sentStep, stepped Stepped, now time.Time) {
 			m.first = Parked
 		}
 		if m.again || m.limited {
-			m.lineUpLocked(false)
+			m.lineUpLocked()
 		}
 		return
 	}
@@ -237,7 +237,7 @@ func (m *member) learnLocked(step *sentStep, stepped Stepped, now time.Time) {
 	}
 	m.timed = false
 	if stepped.Ready || m.again || m.expired != NoSuspicion && !m.yielded {
-		m.lineUpLocked(len(stepped.Jobs) > 0 && stepped.Ready)
+		m.lineUpLocked()
 	}
 }
 

@@ -107,7 +107,7 @@ func (t *setTry) finish(r result) {
 	s.mu.slots.End(&m.share, t.share)
 	s.mu.heldSince = time.Time{}
 	if m.limited { // its outcome makes room, so the same step can refill its place
-		m.lineUpLocked(true)
+		m.lineUpLocked()
 	}
 	if t.outcome.Ending == Abandoned {
 		s.mu.slots.Stored(&m.share, 1, false)
