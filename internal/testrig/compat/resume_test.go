@@ -5,8 +5,10 @@ package compat_test
 import (
 	"encoding/json"
 	"fmt"
+	"hash/crc32"
 	"net"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -95,8 +97,8 @@ func (c resumeCase) record(t *testing.T, conn *testserver.Witness, name string) 
 // check resumes with a longer input, twice, and requires each job on the server exactly once.
 func (c resumeCase) check(t *testing.T, conn *testserver.Witness, fixture resumeFixture) {
 	dir := t.TempDir()
-	write(t, dir, "state", fixture.State)
 	ask(t, conn, "FLUSHALL")
+	write(t, dir, "state", withoutEpoch(fixture.State))
 	for _, command := range fixture.Server {
 		ask(t, conn, "%s", command)
 	}
@@ -120,6 +122,15 @@ func (c resumeCase) check(t *testing.T, conn *testserver.Witness, fixture resume
 		require.ElementsMatch(t, want, got)
 	}
 	require.Contains(t, out, " earlier=20")
+}
+
+// withoutEpoch removes the identity of the recording's server from a state. To a resume, the test's server would
+// otherwise look like one that has restarted, and whose jobs may be those of another load.
+func withoutEpoch(state string) string {
+	header, records, _ := strings.Cut(state, "\n")
+	header, _, _ = strings.CutLast(header, " #")
+	header = regexp.MustCompile(`,"epoch":"[^"]*"`).ReplaceAllString(header, "")
+	return fmt.Sprintf("%s #%08x\n%s", header, crc32.ChecksumIEEE([]byte(header)), records)
 }
 
 // entries returns the id, fields and values of each stream entry, separated by spaces. A state can hold such an id.
