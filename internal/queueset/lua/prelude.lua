@@ -7,7 +7,10 @@ local function failed(reply) return type(reply) == 'table' and reply.err end
 local function refusal(reply) return {err = string.match(reply.err, '^@user_script: ?%d+: %-([^\r\n]*)') or reply.err} end
 
 local function whole(n) return string.format('%.0f', n) end
-local function push(list, a, b) list[#list + 1] = a list[#list + 1] = b end
+local function push(list, a, b)
+	list[#list + 1] = a
+	if b then list[#list + 1] = b end
+end
 
 -- Each part of a script takes its own arguments, in the order of the parts.
 local used = 0
