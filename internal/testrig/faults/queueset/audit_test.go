@@ -9,7 +9,6 @@ import (
 
 	"github.com/fdengine/fullduplex/internal/testrig/faults/tally"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
-	"github.com/fdengine/fullduplex/redis"
 )
 
 // This file looks at the servers, with the rig's own client.
@@ -120,7 +119,7 @@ func (r *run) audit() {
 	dead := r.deadJobs()
 	require.Nil(t, r.ledger.unfinished(), "an acknowledged job is lost")
 	for _, job := range r.ledger.jobs {
-		if job.events[acked] > 0 && job.kind == rejected {
+		if job.events[acked] > 0 && job.kind == rejected && !job.canceled {
 			require.True(t, dead[job.id] && job.events[started] > 0, "a rejected job has not run, or has no letter: %+v", *job)
 		}
 		if job.events[unsent] > 0 {
@@ -128,7 +127,9 @@ func (r *run) audit() {
 		}
 	}
 
-	require.Empty(t, r.keys(":later:workers"), "parked jobs")
+	for _, suffix := range []string{":later:workers", ":errors", ":retrying", ":planned"} {
+		require.Empty(t, r.keys(suffix), "a key describes a finished job")
+	}
 	indexed := map[string]bool{}
 	for key, n := range r.keys(":ids") {
 		for _, id := range r.list(n, "HKEYS", key) {
@@ -144,13 +145,11 @@ func (r *run) audit() {
 
 // deleteDeadJobs empties each queue that the set lists, and returns their number.
 func (r *run) deleteDeadJobs() (queues int) {
-	c, err := r.route.connect(redis.Options{})
-	require.NoError(r.t, err)
-	defer func() { _ = c.Close(); <-c.Done() }()
-
-	w := redis.QueueWorker{Client: c, Set: setName}
+	w, disconnect := r.operator()
+	defer disconnect()
 	for name, err := range w.Queues(r.t.Context()) {
 		require.NoError(r.t, err)
+		r.requireCountsEqualLists(w.Queue(name))
 		_, err = w.Queue(name).DeleteAllDead(r.t.Context())
 		require.NoError(r.t, err)
 		queues++

@@ -48,6 +48,7 @@ func (r *run) addCommonFaults() {
 	r.addFault("closed connections", r.closeConnections)
 	r.addFault("full servers", r.fillServers)
 	r.addFault("a deleted set", r.deleteSet)
+	r.addFault("an operator", r.operate)
 }
 
 // pause spaces the steps of a fault.

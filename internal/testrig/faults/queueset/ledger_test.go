@@ -28,6 +28,7 @@ type history struct {
 	added           time.Time
 	events          map[string]int
 	note            string // the last one
+	canceled        bool   // by the test, so it need not run
 }
 
 // ledger is the file to which the children append, and what the test has read of it.
@@ -101,7 +102,7 @@ jobs:
 // unfinished returns an acknowledged job that should succeed and has not, or nil.
 func (l *ledger) unfinished() *history {
 	for _, job := range l.jobs {
-		if job.events[acked] > 0 && job.events[done] == 0 && job.kind != rejected {
+		if job.events[acked] > 0 && job.events[done] == 0 && job.kind != rejected && !job.canceled {
 			return job
 		}
 	}
