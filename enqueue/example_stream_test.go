@@ -42,7 +42,7 @@ func ExampleNewStream() {
 	// acme: hello
 }
 
-// A web process needs neither Run nor Handle to schedule, count and cancel jobs, or to manage the dead ones.
+// A web process needs neither Run nor Handle to schedule, count and cancel jobs.
 func ExampleProducer_Cancel() {
 	ctx := context.Background()
 	c, err := redis.New(redis.Options{Addr: "127.0.0.1:6379"})
@@ -75,16 +75,50 @@ func ExampleProducer_Cancel() {
 		}
 		fmt.Println(status.Queue, status.Entries-status.Scheduled, status.Dead)
 	}
-
-	queue := worker.Queue("acme")
-	for job, err := range queue.Dead(ctx) {
-		if err != nil {
-			log.Fatal(err)
-		}
-		fmt.Println(job.ID, job.Died, job.Error)
-	}
 	// Output on an empty server:
 	// canceled: true <nil>
 	// acme 0 0
 	// default 1 0
+}
+
+// Any process can pause and limit a tenant, and look at its jobs.
+func ExampleNewStream_operating() {
+	ctx := context.Background()
+	c, err := redis.New(redis.Options{Addr: "127.0.0.1:6379"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+	p, err := enqueue.NewStream(c, enqueue.StreamOptions{Set: "hooks"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer p.Shutdown(ctx)
+	id, err := p.Enqueue(ctx, enqueue.Job{Queue: "acme", Task: "newsletter"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	worker := redis.QueueWorker{Client: c, Set: "hooks"}
+
+	queue := worker.Queue("acme")
+	job, found, err := queue.Job(ctx, id)
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Printf("%v %s %d %q\n", found, job.State, job.Tries, job.Error)
+
+	for job, err := range queue.Jobs(ctx, redis.Running) {
+		if err != nil {
+			log.Fatal(err)
+		}
+		fmt.Println(job.ID, job.Task(), job.Worker)
+	}
+
+	if err := errors.Join(queue.Pause(ctx), queue.SetLimits(ctx, redis.Limits{Running: 3, PerSecond: 5})); err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println(queue.CancelAll(ctx, redis.Waiting, "newsletter"))
+	// Output on an empty server:
+	// true waiting 0 ""
+	// 1 <nil>
 }
