@@ -54,7 +54,8 @@ func startSetWorker(t *testing.T, s *testserver.Redis) *setWorker {
 	w.stop = func() { cancel(); running.Wait(); _ = c.Close(); <-c.Done() }
 	t.Cleanup(w.stop)
 
-	scanned := func() bool { return s.Int("TTL", "hooks:{hooks}:scanned") > 60 }
+	nextScan := fmt.Sprint(2e15 + time.Now().Add(time.Minute).UnixMilli()) // the score of a completed scan is above this
+	scanned := func() bool { return s.Int("ZCOUNT", "hooks:{hooks}:queues", nextScan, "+inf") == 1 }
 	require.Eventually(t, scanned, testWait, testPoll)
 	return w
 }
