@@ -20,8 +20,15 @@ function chooseJob(key) {
   $("detail").hidden = true
   $("reschedule").reset()
   for (const part of ["controls", "facts", "errors"]) fill("detail-" + part, [])
-  keepPlace(() => document.body.classList.toggle("beside-detail", Boolean(key)))
+  keepPlace(makeRoom)
   if (hadFocus) (opener.isConnected ? opener : successor(opener, document) ?? $("jobs-heading")).focus({ preventScroll: true })
+}
+
+// makeRoom narrows the page beside an open panel, and keeps the control that has opened it at its height.
+function makeRoom() {
+  const top = () => opener.getBoundingClientRect().top, before = top()
+  document.body.classList.toggle("beside-detail", Boolean(opened))
+  scrollBy(0, top() - before)
 }
 
 function closeDetail(record) {

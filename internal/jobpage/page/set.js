@@ -39,7 +39,7 @@ const backend = {
   futureDue: j => ["scheduled", "retrying"].includes(j.state) && j.time,
   runsOf: j => String(j.runs),
   errorOf: j => errorLine({ reason: linesOf(j.error)[0] }),
-  lastEvent: j => j.time ? `${TIME_OF[j.state]} ${moment(j.time)}` : "",
+  lastEvent: j => j.time ? `${TIME_OF[j.state]} ${clock(j.time)}` : "",
   factsOf: j => [
     ["task", j.task && label(j.task)], ["runs", `${j.runs} ended`], [TIME_OF[j.state], moment(j.time)], ["worker", j.worker && label(j.worker)],
     ["last error", j.error && element("pre", { className: "bad" }, j.error)],

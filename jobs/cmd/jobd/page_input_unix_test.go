@@ -4,6 +4,10 @@ package main
 
 import (
 	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"strings"
 	"time"
 
@@ -30,12 +34,20 @@ func (p page) countsRetriesThatAreDue() {
 func (p page) groupsSimilarErrors() {
 	word := func(i int) string { return fmt.Sprintf("%c%c", 'a'+i%26, 'k'+i/26) + strings.Repeat("z", i%5) }
 	errors := map[string]func(i int) string{
-		"mail":    func(i int) string { return "550 no mailbox <" + word(i/2) + "@example.com>" },
-		"host":    func(i int) string { return fmt.Sprintf("dial tcp [2001:db8:%s:%x]:443: refused", strings.Repeat("a:", i%3), i+9) },
-		"url":     func(i int) string { return `Post "https://` + word(i) + `.example/in` + strings.Repeat("?a=b", i%2) + `": EOF` },
-		"file":    func(i int) string { return "open /srv/" + strings.Repeat(word(i)+" ", i%3) + word(i) + ".csv: no such file" },
+		"mail": func(i int) string { return "550 no mailbox <" + word(i/2) + "@example.com>" },
+		"host": func(i int) string {
+			return fmt.Sprintf("dial tcp [2001:db8:%s:%x]:443: refused", strings.Repeat("a:", i%3), i+9)
+		},
+		"url": func(i int) string {
+			return `Post "https://` + word(i) + `.example/in` + strings.Repeat("?a=b", i%2) + `": EOF`
+		},
+		"file": func(i int) string {
+			return "open /srv/" + strings.Repeat(word(i)+" ", i%3) + word(i) + ".csv: no such file"
+		},
 		"request": func(i int) string { return "throttled (request " + word(i) + strings.Repeat("7Q", i%2) + ")" },
-		"long":    func(i int) string { return "no mailbox " + word(i) + "@example.com " + strings.Repeat("as we say ", 20) },
+		"long": func(i int) string {
+			return "no mailbox " + word(i) + "@example.com " + strings.Repeat("as we say ", 20)
+		},
 	}
 	for queue, text := range errors {
 		p.fail(28, jobs.Job{Queue: queue, Tries: 1}, text)
@@ -123,4 +135,17 @@ func (p page) keepsEverythingInView() {
 	p.Resize(360)
 	p.Open(p.url)
 	p.Until(`[el("failing").querySelector("a[href*=job]"), ...el("jobs").querySelectorAll("pre, button")].every(inView)`)
+}
+
+func (p page) worksBehindAProxy() {
+	p.submit(jobs.Job{ID: "a", Queue: "q"})
+	api, err := url.Parse(p.url)
+	require.NoError(p.T, err)
+	proxy := httptest.NewServer(http.StripPrefix("/ops/jobd", httputil.NewSingleHostReverseProxy(api)))
+	defer proxy.Close()
+
+	p.Open(proxy.URL + "/ops/jobd/#job=a")
+	p.Until(`press(el("detail"), "Cancel")`)
+	p.Shows("notice", "is canceled")
+	require.Equal(p.T, []string{"a"}, p.ids(jobs.Canceled))
 }

@@ -73,6 +73,7 @@ func TestPage(t *testing.T) {
 				run("keyboard", 1, page.movesTheFocus)
 				run("typos", 1, page.namesTheLikelyTypo)
 				run("layout", 1, page.keepsEverythingInView)
+				run("path prefix", 1, page.worksBehindAProxy)
 				run("dead API", 1, page.connectionShowsADeadAPI)
 			}
 		})
