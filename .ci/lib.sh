@@ -38,8 +38,8 @@ use_local_origin() {
   export GIT_CONFIG_KEY_0=url.file://$work/origin.git.insteadOf GIT_CONFIG_VALUE_0=https://$module
 }
 
-# The packages of the four commands.
-commands=("$module/jobs/cmd/jobd" "$module/jobs/cmd/jobsub" "$module/fdproxy" "$module/fleet")
+# The packages of the five commands.
+commands=("$module/jobs/cmd/jobd" "$module/jobs/cmd/jobsub" "$module/jobs/cmd/fdqueue" "$module/fdproxy" "$module/fleet")
 
 sha256() {
   if command -v sha256sum >/dev/null; then sha256sum "$@"; else shasum -a 256 "$@"; fi

@@ -10,11 +10,12 @@ homepage: https://github.com/fdengine/fullduplex
 license: MIT
 description: |-
   Replicated job server, job submitter and Redis proxy
-  Contains jobd, jobsub, fdproxy and fleet, and systemd units for jobd and fdproxy.
+  Contains jobd, jobsub, fdqueue, fdproxy and fleet, and systemd units for jobd and fdproxy.
 depends: [passwd]
 contents:
   - {src: jobd, dst: /usr/bin/jobd}
   - {src: jobsub, dst: /usr/bin/jobsub}
+  - {src: fdqueue, dst: /usr/bin/fdqueue}
   - {src: fdproxy, dst: /usr/bin/fdproxy}
   - {src: fleet, dst: /usr/bin/fleet}
   - {src: packaging/*.service, dst: /usr/lib/systemd/system/}

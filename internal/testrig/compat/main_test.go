@@ -1,6 +1,6 @@
 //go:build unix
 
-// Package compat_test compares the four commands with earlier releases, from the outside.
+// Package compat_test compares the commands with earlier releases, from the outside.
 //
 // Each directory in testdata is named after a commit and holds what that commit's binaries wrote.
 // That of the last release also holds what they answered. With -record the same tests write such a directory; make fixtures does that.
@@ -34,7 +34,7 @@ var (
 )
 
 var packages = map[string]string{
-	"jobd": "jobs/cmd/jobd", "jobsub": "jobs/cmd/jobsub", "fdproxy": "fdproxy", "fleet": "fleet",
+	"jobd": "jobs/cmd/jobd", "jobsub": "jobs/cmd/jobsub", "fdqueue": "jobs/cmd/fdqueue", "fdproxy": "fdproxy", "fleet": "fleet",
 }
 
 var binDir = sync.OnceValues(func() (string, error) { return os.MkdirTemp("", "compat") })

@@ -10,7 +10,7 @@ import (
 
 const onceForEach = "run the command once for each"
 
-// remedies has the flags of jobd and jobsub that say where work goes or what an action hits. Any
+// remedies has the flags of the commands that say where work goes or what an action hits. Any
 // other flag is a setting, whose last value applies. It is read-only.
 var remedies = map[string]string{
 	"to":           "list the nodes of one cluster in one URL, and " + onceForEach + " cluster",
