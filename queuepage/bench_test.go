@@ -13,7 +13,7 @@ import (
 )
 
 // BenchmarkLargeSet loads views of 10,000 queues with a million jobs, half of them in one queue. Each view has a
-// new handler, which must first count all queues. "watched" gives the server's commands a second while people
+// new handler, so nothing is cached. "watched" gives the server's commands a second while people
 // look at different pages for a minute.
 func BenchmarkLargeSet(b *testing.B) {
 	const queues, failing, jobs = 10_000, 20_000, 1_000_000
