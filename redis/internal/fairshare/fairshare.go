@@ -21,7 +21,8 @@ import (
 //  4. Timeouts. The queues whose last job has timed out share half of the slots, so that many of them leave
 //     some too.
 //  5. Batches. A queue whose jobs are short takes several in a turn, since they cost less than their round
-//     trip. Free slots wait for up to [GatherWait] for further ones.
+//     trip. A queue that has had no job is taken to be like the last one, and one without a known backlog to have as
+//     many jobs. Free slots wait for up to [GatherWait] for further ones.
 //  6. Outcomes. A slot is free once its handler has ended. Further outcomes than slots that wait to be stored take
 //     a slot each. Those that are stuck count only against their own queue.
 type Scheduler[T any] struct {
@@ -40,8 +41,11 @@ type Scheduler[T any] struct {
 	capped         []*Queue[T] // those that wait, and have their share
 	uncapAt        int         // the free slots with which one of those has less
 
-	sole        *Queue[T] // the queue that holds all slots, or nil
-	soleSince   time.Time
+	sole      *Queue[T] // the queue that holds all slots, or nil
+	soleSince time.Time
+
+	short       bool      // the last job was
+	yield       int       // the jobs to expect of a queue that is not known to have a backlog
 	gatherUntil time.Time // zero unless free slots have begun to wait
 }
 
@@ -99,11 +103,8 @@ func (s *Scheduler[T]) Next(now time.Time) (_ *Queue[T], gathers bool) {
 			continue
 		}
 
-		batch := 1
-		if q.short {
-			batch = min(max(s.Parallel/2, 1), maxBatch)
-		}
-		if free >= batch {
+		batch := s.batch(q)
+		if free >= min(2*batch-1, s.largestBatch()) { // it may take half of them
 			s.gatherUntil = time.Time{}
 		} else if s.gathers(now) {
 			return nil, true
@@ -123,6 +124,20 @@ func (s *Scheduler[T]) Next(now time.Time) (_ *Queue[T], gathers bool) {
 	return nil, false
 }
 
+// batch returns the least slots that a turn should have.
+func (s *Scheduler[T]) batch(q *Queue[T]) int {
+	most := s.largestBatch()
+	switch {
+	case q.handled && q.estimate >= leastCost, !q.handled && !s.short:
+		return 1
+	case q.backlog:
+		return most
+	}
+	return min(max(s.yield, 1), most)
+}
+
+func (s *Scheduler[T]) largestBatch() int { return min(max(s.Parallel/2, 1), maxBatch) }
+
 func (s *Scheduler[T]) gathers(now time.Time) bool {
 	if s.gatherUntil.IsZero() {
 		s.gatherUntil = now.Add(GatherWait)
@@ -130,9 +145,17 @@ func (s *Scheduler[T]) gathers(now time.Time) bool {
 	return now.Before(s.gatherUntil)
 }
 
-// Begin ends a queue's turn, in which it has taken some jobs. It returns how many of them start, and what each
-// is charged for now. The others count as ended. That happens only after [Scheduler.Revoke].
-func (s *Scheduler[T]) Begin(q *Queue[T], jobs int, now time.Time) (started int, charged time.Duration) {
+// Begin ends a queue's turn, in which it has taken some jobs, and left further ones if backlog is set. It returns
+// how many of them start, and what each is charged for now. The others count as ended. That happens only after
+// [Scheduler.Revoke].
+func (s *Scheduler[T]) Begin(q *Queue[T], jobs int, backlog bool, now time.Time) (started int, charged time.Duration) {
+	if !q.backlog && backlog {
+		s.yield = max(s.yield, 2*jobs)
+	} else if !q.backlog {
+		s.yield = jobs
+	}
+	q.backlog = backlog
+
 	started = max(min(jobs, s.capacity(now)-s.total.running), 0)
 	charged = s.cost(q.estimate)
 	q.used += time.Duration(started) * charged
@@ -176,7 +199,8 @@ func (s *Scheduler[T]) End(q *Queue[T], r Run) {
 		q.storing++
 		if r.Handled {
 			q.estimate = r.Took
-			q.short = r.Took < leastCost
+			q.handled = true
+			s.short = r.Took < leastCost
 			q.late = r.TimedOut
 		}
 		if waits {

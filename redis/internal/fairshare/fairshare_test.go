@@ -229,15 +229,35 @@ func TestGatheringLeavesASlowLinkItsRate(t *testing.T) {
 	})
 }
 
-func TestATenantThatIsNotKnownToBeShortGetsNoBatch(t *testing.T) {
+func TestSmallQueuesNeedAboutOneTurnEach(t *testing.T) {
 	simulate(t, usual, func(s *simulation) {
-		s.add(200, 1000, instant)
-		s.run(100 * ms)
-		hung := s.add(1, 100, forever)[0]
-		for hung.Running() == 0 {
-			s.run(instant)
+		s.add(2000, 4, instant)
+		s.run(10 * time.Second)
+		require.Equal(s, 8000, sum(s.tenants, ended))
+		require.Less(s, sum(s.tenants, func(q *tenant) int { return q.turns }), 2400)
+	})
+}
+
+func TestSmallQueuesLeaveNoSlotIdleOnASlowLink(t *testing.T) {
+	for _, each := range []int{1, 4} {
+		simulate(t, usual, func(s *simulation) {
+			s.RoundTrip = 20 * ms
+			s.add(2000, each, instant)
+			s.run(time.Duration(2000*each/32) * s.RoundTrip * 13 / 10)
+			require.Equal(s, 2000*each, sum(s.tenants, ended))
+		})
+	}
+}
+
+func TestNewTenantsGetNoBatchWhileJobsAreLong(t *testing.T) {
+	simulate(t, usual, func(s *simulation) {
+		s.add(1, 100, instant)
+		s.add(1, 1, time.Second)
+		s.run(time.Minute)
+		for _, q := range s.add(32, 100, forever) {
+			s.run(time.Second)
+			require.Equal(s, 1, q.Running())
 		}
-		require.Equal(s, 1, hung.Running())
 	})
 }
 
@@ -247,7 +267,7 @@ func TestOutcomesBeyondTheSlotsTakeSlotsUnlessTheyAreStuck(t *testing.T) {
 	for i := range queues {
 		s.Join(&queues[i])
 		q, _ := s.Next(now)
-		s.Begin(q, 1, now)
+		s.Begin(q, 1, false, now)
 		s.End(q, Run{})
 	}
 	require.Equal(t, 2, s.Free(now))

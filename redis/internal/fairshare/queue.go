@@ -12,8 +12,10 @@ type Queue[T any] struct {
 	stuck   bool // those cannot be stored for now
 
 	// These describe its last job.
-	estimate    time.Duration
-	short, late bool
+	estimate      time.Duration
+	handled, late bool
+
+	backlog bool // its last turn has left jobs
 
 	used   time.Duration // slot time, on the scheduler's clock
 	joined uint64

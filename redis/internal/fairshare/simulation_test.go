@@ -135,7 +135,7 @@ func (s *simulation) assign() {
 // endTurn starts the jobs of a turn. Instant ones end together.
 func (s *simulation) endTurn(q *tenant) {
 	jobs := min(q.Granted(), len(q.added))
-	started, charged := s.Begin(&q.Queue, jobs, s.time())
+	started, charged := s.Begin(&q.Queue, jobs, len(q.added) > jobs, s.time())
 	require.Equal(s, jobs, started)
 	if jobs > 0 {
 		q.longest = max(q.longest, s.now-q.added[0])

@@ -146,7 +146,7 @@ func (m *member) settle(step *sentStep, stepped Stepped, err error) (stuck bool)
 		m.endTryLocked(t)
 	}
 
-	started := m.beginTriesLocked(step, stepped.Jobs, now)
+	started := m.beginTriesLocked(step, stepped, now)
 	if err == nil {
 		m.learnLocked(step, stepped, now)
 	} else {

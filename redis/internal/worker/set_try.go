@@ -24,14 +24,14 @@ type setTry struct {
 }
 
 // beginTriesLocked ends the turn of a step, if it had one, and returns the jobs to start.
-func (m *member) beginTriesLocked(step *sentStep, jobs []SetJob, now time.Time) []*setTry {
+func (m *member) beginTriesLocked(step *sentStep, stepped Stepped, now time.Time) []*setTry {
 	if !step.turn {
 		return nil
 	}
 
-	s := m.set
+	s, jobs := m.set, stepped.Jobs
 	m.inTurn = false
-	started, charged := s.mu.slots.Begin(&m.share, len(jobs), now)
+	started, charged := s.mu.slots.Begin(&m.share, len(jobs), stepped.Ready, now)
 	s.running.Add(len(jobs))
 	if m.tries == nil && len(jobs) > 0 {
 		m.tries = map[*setTry]struct{}{}
