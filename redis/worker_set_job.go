@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha1"
 	"encoding/hex"
@@ -44,24 +45,30 @@ type setJob struct {
 // errWorkerEndsJob is the error of the methods with which a handler would end its job behind the worker's back.
 var errWorkerEndsJob = answeredWith(errors.New("redis: a QueueWorker ends a job by what its handler returns"))
 
-// readJob decodes a job of a step's reply.
+// readJob decodes a job of a step's reply; see deliver in claim.lua.
 func (q *setQueue) readJob(r *resp.Reader) (*setJob, error) {
-	_, noArray := r.Array()
+	n, noArray := r.Array()
 	entry, noEntry := r.Text()
-	deliveries, noDeliveries := r.Int()
-	origin, noOrigin := r.Bytes()
-	size, noSize := r.Int()
-	identity, noIdentity := r.Text()
 	words, noFields := readTexts(r)
-
-	j := &setJob{queue: q, entry: entry, deliveries: int(deliveries), size: size}
-	j.origin = worker.Origin(max(slices.Index(originWords[:], string(origin)), 0))
+	j := &setJob{queue: q, entry: entry, deliveries: 1, origin: worker.Unread}
 	j.setFields(words)
-	if identity != "" {
-		j.withheld = true
-		j.identity = identity
+	err := cmp.Or(noArray, noEntry, noFields)
+
+	if n > 2 {
+		deliveries, noDeliveries := r.Int()
+		origin, noOrigin := r.Text()
+		j.deliveries = int(deliveries)
+		j.origin = worker.Origin(max(slices.Index(originWords[:], origin), 0))
+		err = cmp.Or(err, noDeliveries, noOrigin)
 	}
-	return j, errors.Join(noArray, noEntry, noDeliveries, noOrigin, noSize, noIdentity, noFields)
+	if n > 4 {
+		size, noSize := r.Int()
+		identity, noIdentity := r.Text()
+		j.withheld = true
+		j.size, j.identity = size, identity
+		err = cmp.Or(err, noSize, noIdentity)
+	}
+	return j, err
 }
 
 // fieldsOf returns the fields for names and values. Of a repeated name the first value counts, as in the scripts.
@@ -74,6 +81,12 @@ func fieldsOf(words []string) map[string]string {
 }
 
 func (j *setJob) setFields(words []string) {
+	const framing = 16 // as in queue.lua
+	j.size = 0
+	for _, word := range words {
+		j.size += int64(len(word)) + framing
+	}
+
 	j.fields = fieldsOf(words)
 	j.task = j.fields[queueset.Task]
 	j.id = j.fields[queueset.ID]

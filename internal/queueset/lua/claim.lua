@@ -1,3 +1,25 @@
+-- A take ends once it has used its budget of bytes. largest is the size to expect of a job, or 0 if that is unknown.
+local budget, largest = number(), number()
+local function room()
+	local fitting = largest > 0 and math.floor(budget / largest) or 4
+	if fitting < 1 then fitting = taken == 0 and 1 or 0 end
+	return open and math.min(want - taken, places, starts, fitting) or 0
+end
+
+-- Adds an entry to the reply. Its deliveries and origin follow its fields, unless it was unread. Beyond the budget it has
+-- only its id among them, and then its size and identity. The worker fetches the fields of such a job.
+local function deliver(found, deliveries, origin)
+	local size = sizeOf(found)
+	taken, places, starts, budget = taken + 1, places - 1, starts - 1, budget - size
+	if size > largest then largest = size end
+	if budget < 0 then
+		found = {found[1], {'fd.id', idOf(found)}, deliveries, origin, size, identityOf(found)}
+	elseif origin ~= 'unread' then
+		found = {found[1], found[2], deliveries, origin}
+	end
+	jobs[taken] = found
+end
+
 -- Runs a command that needs the group, and creates that if it is missing.
 local function inGroup(...)
 	local reply = redis.pcall(...)

@@ -6,7 +6,7 @@ do
 	local may, held = word(), word()
 	local rows = open and pending('IDLE', want > 0 and whole(idle) or '0', '-', '+', '100') or {}
 	if #rows == 100 and want == 0 then
-		left.expiry = math.ceil(idle / 3)
+		expires = math.ceil(idle / 3)
 		rows = pending('IDLE', whole(idle), '-', '+', '100')
 	end
 
@@ -14,8 +14,8 @@ do
 	for _, row in ipairs(rows) do
 		if row[3] >= idle and not string.find(held, ' ' .. row[1] .. ' ', 1, true) then
 			push(expired, row)
-		elseif left.expiry == 0 or idle - row[3] < left.expiry then
-			left.expiry = math.max(idle - row[3], 1)
+		elseif expires == 0 or idle - row[3] < expires then
+			expires = math.max(idle - row[3], 1)
 		end
 	end
 
@@ -24,7 +24,7 @@ do
 	local waiting = #expired
 	for _, row in ipairs(expired) do
 		if math.min(places, starts) <= 0 then
-			left.expiry = 1000
+			expires = 1000
 			break
 		end
 
@@ -37,10 +37,10 @@ do
 			waiting = waiting - 1
 			if kind == 'lastTries' then may = '' end
 		else
-			left[kind] = 1
+			if kind == 'suspects' then suspects = 1 else lastTries = 1 end
 		end
 		bytes = bytes + (found and sizeOf(found) or 0)
 	end
 	places = places - waiting
-	if #rows == 100 and taken > 0 then left.suspects = 1 end
+	if #rows == 100 and taken > 0 then suspects = 1 end
 end

@@ -2,13 +2,13 @@
 -- set's limits. A start that is late by up to slack microseconds is made up for.
 local want, defaults, slack = number(), word(), number()
 local length, places, starts = call('XLEN', stream), math.huge, math.huge
-local open, start, interval = false, nil, nil
+local open, start, interval, taken = false, nil, nil, 0
 if length > 0 then
 	local stored = call('HMGET', gate, 'paused', 'limits', 'pace')
 	local most, rate = string.match(stored[2] or defaults, '^(%d+) (%S+)$')
 	open = not stored[1]
 	if open and most and most ~= '0' then
-		left.limited = 1
+		limited = 1
 		places = tonumber(most) - (pending()[1] or 0)
 	end
 	if open and rate and rate ~= '0' then
@@ -19,21 +19,6 @@ if length > 0 then
 	end
 end
 
--- A take ends once it has used its budget of bytes. largest is the size to expect of a job, or 0 if that is unknown.
-local budget, largest, taken = number(), number(), 0
-local function room()
-	local fitting = largest > 0 and math.floor(budget / largest) or 0
-	return open and math.max(math.min(want - taken, places, starts, math.max(fitting, taken == 0 and 1 or 0)), 0) or 0
-end
-
--- Adds a job to the reply. Beyond the budget it has only the job's id and identity, and the worker fetches the fields.
-local function deliver(found, deliveries, origin)
-	local size = sizeOf(found)
-	taken, places, starts = taken + 1, places - 1, starts - 1
-	budget, largest = budget - size, math.max(largest, size)
-	jobs[taken] = {found[1], deliveries, origin, size, budget >= 0 and '' or identityOf(found), budget >= 0 and found[2] or {'fd.id', idOf(found)}}
-end
-
 -- Returns the time of the first parked job, or infinity.
 local function firstDue() return tonumber(call('ZRANGEBYSCORE', later, '-inf', '+inf', 'WITHSCORES', 'LIMIT', '0', '1')[2] or '') or math.huge end
 
@@ -41,11 +26,11 @@ local function firstDue() return tonumber(call('ZRANGEBYSCORE', later, '-inf', '
 local function foresee(ready, due)
 	if places <= 0 then return end
 	if not ready then
-		if due < math.huge then left.wait = math.max(math.min(due - now(), 86400000), 1) end
+		if due < math.huge then wait = math.max(math.min(due - now(), 86400000), 1) end
 	elseif starts > 0 then
-		left.ready = 1
+		startable = 1
 	else
-		left.paced = 1
-		left.wait = absent[gate] and 1000 or math.max(math.min(math.ceil((start + taken * interval - micros()) / 1000), 86400000), 1)
+		paced = 1
+		wait = absent[gate] and 1000 or math.max(math.min(math.ceil((start + taken * interval - micros()) / 1000), 86400000), 1)
 	end
 end

@@ -12,6 +12,6 @@ do
 	if entries[1] then
 		call('ZADD', later, unpack(times))
 		call('XACK', stream, group, unpack(entries))
-		left.orphans = #entries
+		orphans = #entries
 	end
 end

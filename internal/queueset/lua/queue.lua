@@ -12,8 +12,8 @@ local function valueOf(list, name)
 end
 
 local function sizeOf(found)
-	local size = 0
-	for _, text in ipairs(found[2]) do size = size + #text + 16 end
+	local size, words = 0, found[2]
+	for i = 1, #words do size = size + #words[i] + 16 end
 	return size
 end
 

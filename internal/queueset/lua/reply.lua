@@ -1,4 +1,1 @@
-return {
-	{left.ready, left.wait, left.expiry, left.suspects, left.lastTries, left.limited, left.paced, left.parked, left.missing, left.orphans},
-	verdicts, vanished, jobs,
-}
+return {startable, wait, expires, suspects, lastTries, limited, paced, newlyParked, missing, orphans, verdicts, vanished, jobs}

@@ -1,5 +1,5 @@
 -- Completes jobs, also those that another worker has taken or parked meanwhile. It takes their entries, and then as many
--- identities. With Keep, the id, the tries and the rest of each record follow.
+-- identities. With Keep, the id, the tries and the rest of each record follow. Without it, this part does the work of write.
 do
 	local count, entries, freed, finished = number(), {}, {}, {}
 	local first = used
@@ -8,8 +8,8 @@ do
 	for i = 1, count do
 		local entry, identity = ARGV[first + i], ARGV[first + count + i]
 		local present = listed[i] == entry or isJob(entry, identity)
-		if listed[i] == entry then push(freed, identity) end
-		if present ~= false then push(entries, entry) end
+		if listed[i] == entry then freed[#freed + 1] = identity end
+		if present ~= false then entries[#entries + 1] = entry end
 		if record then
 			local job = {id = word()}
 			job.tries = word()
@@ -19,8 +19,9 @@ do
 	end
 
 	if finished[1] then record(finished) end
+	local acked = redis.pcall('XACK', stream, group, '0-0', unpack(entries))
+	if failed(acked) then return refusal(acked) end
 	if entries[1] then
-		local acked = call('XACK', stream, group, unpack(entries))
 		if call('XDEL', stream, unpack(entries)) > acked then
 			for _, entry in ipairs(entries) do unpark(entry) end
 		end

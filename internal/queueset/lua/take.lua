@@ -29,12 +29,13 @@ do
 	-- It stops after 200 entries or a megabyte that it has parked, and then reports true.
 	local function takeNew()
 		local times, entries, bytes = {}, {}, 0
-		while unread and room() > 0 and #entries < 200 and bytes < 1e6 do
-			local count = room()
+		local count = room()
+		while unread and count > 0 and #entries < 200 and bytes < 1e6 do
 			local reply = inGroup('XREADGROUP', 'GROUP', group, consumer, 'COUNT', whole(count), 'STREAMS', stream, '>')
 			local list = reply and reply[1] and reply[1][2] or {}
 			unread = #list == count
-			for _, found in ipairs(list) do
+			for i = 1, #list do
+				local found = list[i]
 				local stated = not absent[later] and dueOf(found)
 				if stated then
 					if clock > now() + 1000 then stated = stated - (clock - now()) end
@@ -45,30 +46,32 @@ do
 					deliver(found, 1, 'unread')
 				end
 			end
+			unread = unread and length > taken
+			count = room()
 		end
 
 		if entries[1] then
 			call('ZADD', later, unpack(times))
 			call('XACK', stream, group, unpack(entries))
 			call('ZREM', planned, unpack(entries))
-			left.parked = #entries
+			newlyParked = #entries
 		end
-		return unread and room() > 0
+		return unread and count > 0
 	end
 
 	local function isDue() return due < math.huge and due <= now() end
 	local function earlierUnread() return call('ZRANGEBYSCORE', planned, '-inf', '(' .. whole(math.max(due, 0)), 'LIMIT', '0', '1')[1] end
 
-	-- The first job of a queue tells the size of the others. Entries that have vanished can leave room, too.
+	-- The first jobs of a queue tell the size of the others. Entries that have vanished can leave room, too.
 	local function fillWithDue()
 		for _ = 1, 2 do
-			if room() > 0 and isDue() then takeDue() end
+			if isDue() and room() > 0 then takeDue() end
 		end
 	end
 
-	if room() > 0 and isDue() and (first == 'parked' or first == '' and not earlierUnread()) then fillWithDue() end
+	if isDue() and (first == 'parked' or first == '' and not earlierUnread()) then fillWithDue() end
 	local sorting = takeNew()
-	if not (sorting and isDue() and earlierUnread()) then fillWithDue() end
+	if isDue() and not (sorting and earlierUnread()) then fillWithDue() end
 
 	if interval and taken > 0 then call('HSET', gate, 'pace', whole(math.ceil(start + (taken - 1) * interval))) end
 	if open then foresee(isDue() or unread and length > taken, due) end

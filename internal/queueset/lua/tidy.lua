@@ -4,7 +4,7 @@
 if word() ~= 'empty' or length == 0 then
 	local info = length == 0 and redis.pcall('XINFO', 'STREAM', stream) or {}
 	if failed(info) and call('EXISTS', stream) == 0 then
-		left.missing = 1
+		missing = 1
 	else
 		for _, list in ipairs(redis.pcall('XINFO', 'CONSUMERS', stream, group) or {}) do
 			if valueOf(list, 'pending') == 0 then redis.pcall('XGROUP', 'DELCONSUMER', stream, group, valueOf(list, 'name')) end
@@ -20,7 +20,7 @@ if word() ~= 'empty' or length == 0 then
 		end
 		if old and call('XLEN', dead) + call('EXISTS', kept) == 0 then
 			local stored = call('HMGET', gate, 'paused', 'limits')
-			if not stored[1] and not stored[2] then left.missing = math.min(call('UNLINK', unpack(KEYS)), 1) end
+			if not stored[1] and not stored[2] then missing = math.min(call('UNLINK', unpack(KEYS)), 1) end
 		end
 	end
 end

@@ -5,5 +5,5 @@ do
 		call('HDEL', done, unpack(over))
 		call('ZREM', kept, unpack(over))
 	end
-	if #over == 1000 then left.wait = 1 end
+	if #over == 1000 then wait = 1 end
 end

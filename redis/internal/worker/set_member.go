@@ -48,7 +48,7 @@ type member struct {
 func (s *setWorker) admitLocked(name string, on *shard) *member {
 	m := s.mu.members[name]
 	if m == nil {
-		m = &member{set: s, name: name, queue: s.set.Open(name), steppedAt: time.Now()}
+		m = &member{set: s, name: name, queue: s.set.Open(name), steppedAt: time.Now(), rescannedAt: time.Now()}
 		m.share.Owner = m
 		s.mu.members[name] = m
 	}

@@ -113,7 +113,7 @@ func (m *member) planTakeLocked(step *sentStep) {
 	if !step.DoubtSince.IsZero() { // the jobs that it hands back keep their order
 		step.First = Parked
 	}
-	step.TidyIfEmpty = m.rescannedAt.IsZero()
+	step.TidyIfEmpty = m.roundTrip == 0
 	if m.expired != NoSuspicion {
 		step.isolation = m.isolateLocked(step.sent)
 	}
