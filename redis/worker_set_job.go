@@ -35,7 +35,7 @@ type setJob struct {
 	id, task string
 	identity string // see step.lua
 	terms    worker.Terms
-	fields   map[string]string // the handler's, which may change them
+	words    []string // their names and values
 
 	delivered   bool // it counts as such, unlike one that is not due
 	countedLost atomic.Bool
@@ -80,6 +80,16 @@ func fieldsOf(words []string) map[string]string {
 	return fields
 }
 
+// valueOf is like a lookup in the result of fieldsOf.
+func valueOf(words []string, name string) (_ string, found bool) {
+	for i := 0; i+1 < len(words); i += 2 {
+		if words[i] == name {
+			return words[i+1], true
+		}
+	}
+	return "", false
+}
+
 func (j *setJob) setFields(words []string) {
 	const framing = 16 // as in queue.lua
 	j.size = 0
@@ -87,9 +97,9 @@ func (j *setJob) setFields(words []string) {
 		j.size += int64(len(word)) + framing
 	}
 
-	j.fields = fieldsOf(words)
-	j.task = j.fields[queueset.Task]
-	j.id = j.fields[queueset.ID]
+	j.words = words
+	j.task, _ = valueOf(words, queueset.Task)
+	j.id, _ = valueOf(words, queueset.ID)
 	j.identity = j.id
 	if j.id == "" { // it was added by a plain XADD
 		digest := sha1.Sum([]byte(strings.Join(words, " ")))
@@ -98,7 +108,7 @@ func (j *setJob) setFields(words []string) {
 	}
 
 	var err error
-	if j.terms, err = termsOf(j.fields); err != nil {
+	if j.terms, err = termsOf(words); err != nil {
 		j.terms.Fault = finalError{fmt.Errorf("not run: %w", err)}
 	}
 }
@@ -113,10 +123,10 @@ func (finalError) Is(target error) bool { return target == ErrDoNotRetry }
 const maxDue = 253402300799999
 
 // termsOf returns what the fields of a job state about its runs.
-func termsOf(fields map[string]string) (worker.Terms, error) {
+func termsOf(words []string) (worker.Terms, error) {
 	var faults []error
 	number := func(field string, most float64, what string) float64 {
-		text, stated := fields[field]
+		text, stated := valueOf(words, field)
 		if !stated {
 			return 0
 		}
@@ -218,7 +228,7 @@ func (j *setJob) Origin() worker.Origin { return j.origin }
 func (j *setJob) Terms() worker.Terms   { return j.terms }
 
 func (j *setJob) Handle(ctx context.Context) error {
-	job := &Job{StreamEntry: StreamEntry{ID: j.id, Fields: j.fields}, Queue: j.queue.name, Deliveries: j.deliveries, ofSet: j}
+	job := &Job{StreamEntry: StreamEntry{ID: j.id, Fields: fieldsOf(j.words)}, Queue: j.queue.name, Deliveries: j.deliveries, ofSet: j}
 	if !j.delivered { // it has become due since its take
 		j.countDelivery()
 	}

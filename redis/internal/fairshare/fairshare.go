@@ -22,7 +22,8 @@ import (
 //     some too.
 //  5. Batches. A queue whose jobs are short takes several in a turn, since they cost less than their round
 //     trip. A queue that has had no job is taken to be like the last one, and one without a known backlog to have as
-//     many jobs. Free slots wait for up to [GatherWait] for further ones.
+//     many jobs. Free slots wait for up to [GatherWait] for further ones. A batch has at most half of the slots, so
+//     the server prepares one while the worker runs another.
 //  6. Outcomes. A slot is free once its handler has ended. Further outcomes than slots that wait to be stored take
 //     a slot each. Those that are stuck count only against their own queue.
 type Scheduler[T any] struct {
@@ -58,12 +59,14 @@ type Options struct {
 const (
 	// SoleWait is how long a set's only queue may keep all slots from new queues.
 	SoleWait = 3 * time.Second
+	// ShortJob is the time that a short job stays below.
+	ShortJob = time.Millisecond
 	// GatherWait is how long free slots wait for others, to make a batch.
 	GatherWait = 2 * time.Millisecond
 
-	// A job counts for at least leastCost, and is short if it takes less. It counts for at most mostCost, so that one
-	// which has hung does not hold back its queue for as long again.
-	leastCost, mostCost = time.Millisecond, time.Minute
+	// A job counts for at least ShortJob. It counts for at most mostCost, so that one which has hung does not hold back
+	// its queue for as long again.
+	mostCost = time.Minute
 	// maxBatch limits the slots that wait for each other.
 	maxBatch = 32
 )
@@ -111,6 +114,9 @@ func (s *Scheduler[T]) Next(now time.Time) (_ *Queue[T], gathers bool) {
 		}
 
 		slots := min(allowed, max(free/s.eligible(), batch))
+		if batch > 1 {
+			slots = min(slots, s.Parallel-s.Parallel/2)
+		}
 		if s.isLate(q) {
 			slots = min(slots, s.lateRoom())
 		}
@@ -128,7 +134,7 @@ func (s *Scheduler[T]) Next(now time.Time) (_ *Queue[T], gathers bool) {
 func (s *Scheduler[T]) batch(q *Queue[T]) int {
 	most := s.largestBatch()
 	switch {
-	case q.handled && q.estimate >= leastCost, !q.handled && !s.short:
+	case q.handled && q.estimate >= ShortJob, !q.handled && !s.short:
 		return 1
 	case q.backlog:
 		return most
@@ -200,7 +206,7 @@ func (s *Scheduler[T]) End(q *Queue[T], r Run) {
 		if r.Handled {
 			q.estimate = r.Took
 			q.handled = true
-			s.short = r.Took < leastCost
+			s.short = r.Took < ShortJob
 			q.late = r.TimedOut
 		}
 		if waits {
@@ -238,7 +244,7 @@ func (s *Scheduler[T]) capacity(now time.Time) int {
 }
 
 func (s *Scheduler[T]) cost(took time.Duration) time.Duration {
-	return min(max(took+s.RoundTrip, leastCost), mostCost)
+	return min(max(took+s.RoundTrip, ShortJob), mostCost)
 }
 
 // allowance returns how many of the free slots a queue may take.

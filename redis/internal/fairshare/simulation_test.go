@@ -89,11 +89,13 @@ func (s *simulation) about(d time.Duration) time.Duration {
 // run advances the clock by d.
 func (s *simulation) run(d time.Duration) {
 	end := s.now + d
-	for s.assign(); len(s.events) > 0 && s.events[0].at <= end; s.assign() {
+	s.assign()
+	for len(s.events) > 0 && s.events[0].at <= end {
 		e := s.events[0]
 		s.events = s.events[1:]
 		s.now = e.at
 		e.do()
+		s.assign()
 	}
 	s.now = end
 }

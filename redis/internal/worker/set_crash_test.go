@@ -8,10 +8,13 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// expire leaves jobs as a crash does, each with that many deliveries.
+// expire leaves jobs as a crash does, each with that many deliveries, and makes the queue's check due.
 func (s *fakeSet) expire(name string, jobs ...*fakeJob) {
-	s.change(func() { s.queueLocked(name).expired = jobs })
-	s.announce([]string{name})
+	s.change(func() {
+		s.queueLocked(name).expired = jobs
+		s.due[name] = time.Now()
+	})
+	signal(s.woken)
 }
 
 func TestLastTriesOfManyQueuesFollowEachOtherAtOnce(t *testing.T) {

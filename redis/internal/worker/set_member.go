@@ -12,13 +12,10 @@ type member struct {
 	name  string
 	queue SetQueue
 
-	gatherer gatherer
-
 	share fairshare.Queue[*member]
 	shard *shard
 
 	stepping  bool // a goroutine runs its steps
-	gathering bool // that goroutine is about to assign the slots of the jobs that have ended
 	inTurn    bool // it has been granted slots, and its take has not returned
 	again     bool // it should join the line once it can
 	unserved  bool // it has had no turn since it was found with jobs

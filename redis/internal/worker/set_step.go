@@ -57,18 +57,6 @@ func (m *member) nextStep() *sentStep {
 	s := m.set
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(m.outcomes) > 0 && m.share.Running() > 0 {
-		// Instant jobs end together. Letting the others end saves steps.
-		m.gathering = true
-		s.mu.Unlock()
-		m.gatherer.gather(m.runningJobs)
-		s.mu.Lock()
-	}
-	if m.gathering {
-		m.gathering = false
-		s.assignLocked()
-	}
-
 	m.inDoubt = m.inDoubt && (s.reading.Err() == nil || len(m.outcomes) > 0)
 	if len(m.outcomes) == 0 && !m.inTurn && !m.inDoubt {
 		m.stepping = false
@@ -98,12 +86,6 @@ func (m *member) nextStep() *sentStep {
 	}
 	s.beginStepLocked(m, step.shard)
 	return step
-}
-
-func (m *member) runningJobs() int {
-	m.set.mu.Lock()
-	defer m.set.mu.Unlock()
-	return m.share.Running()
 }
 
 // planTakeLocked says which jobs a step takes.
@@ -164,8 +146,8 @@ func (m *member) settle(step *sentStep, stepped Stepped, err error) (stuck bool)
 	if len(started) < step.Want {
 		signal(s.ended)
 	}
-	for _, t := range started {
-		s.next.start(t)
+	if len(started) > 0 {
+		s.next.start(started[0].batch)
 	}
 	return stuck
 }

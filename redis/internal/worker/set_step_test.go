@@ -3,6 +3,7 @@ package worker
 import (
 	"context"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -211,5 +212,23 @@ func TestAJobsOwnTimeoutReplacesTheWorkers(t *testing.T) {
 		require.Equal(t, 1, s.holds("hung"))
 		time.Sleep(moment)
 		require.Equal(t, 1, s.count("dead"))
+	})
+}
+
+func TestShortJobsOfABatchShareAStepButDoNotWaitForALongOne(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		var started atomic.Int64
+		s.handle = func(ctx context.Context, j *fakeJob) error {
+			if started.Add(1) == 1 {
+				return takes(time.Minute)(ctx, j)
+			}
+			return takes(time.Duration(started.Load())*10*time.Microsecond)(ctx, j)
+		}
+		s.add(8, "only")
+		s.run(Options{Parallel: 8}, 0)
+
+		time.Sleep(moment)
+		require.Equal(t, 1, with(s, func() int { return len(s.queues["only"].pending) }))
+		require.Equal(t, 1, s.count("store"))
 	})
 }

@@ -11,6 +11,7 @@ import (
 // setTry is a job of a set, from its take until its outcome is stored.
 type setTry struct {
 	member    *member
+	batch     *setBatch
 	terms     Terms
 	isolation *isolation // nil unless the job had expired
 	stale     bool       // its take was so slow that it may have expired
@@ -38,8 +39,9 @@ func (m *member) beginTriesLocked(step *sentStep, stepped Stepped, now time.Time
 	}
 
 	tries := make([]*setTry, len(jobs))
+	batch := &setBatch{member: m, tries: tries[:started], running: started}
 	for i, job := range jobs {
-		t := &setTry{member: m, stale: now.Sub(step.sent) > s.TTR/3, share: fairshare.Run{Charged: charged}, outcome: Outcome{Job: job}}
+		t := &setTry{member: m, batch: batch, stale: now.Sub(step.sent) > s.TTR/3, share: fairshare.Run{Charged: charged}, outcome: Outcome{Job: job}}
 		if job.Origin() == Expired && step.isolation != nil {
 			t.isolation = step.isolation
 			t.isolation.holders++
@@ -51,7 +53,7 @@ func (m *member) beginTriesLocked(step *sentStep, stepped Stepped, now time.Time
 	// Their slots were lent to other queues while the server did not answer.
 	for _, t := range tries[started:] {
 		t.outcome.Ending = HandedBack
-		m.queueOutcomeLocked(t)
+		m.queueOutcomesLocked(t)
 	}
 	return tries[:started]
 }
@@ -106,22 +108,8 @@ func (t *setTry) finish(r result) {
 	s.mu.Lock()
 	s.mu.slots.End(&m.share, t.share)
 	s.mu.heldSince = time.Time{}
-	if m.limited { // its outcome makes room, so the same step can refill its place
-		m.lineUpLocked()
-	}
-	if t.outcome.Ending == Abandoned {
-		s.mu.slots.Stored(&m.share, 1, false)
-		m.endTryLocked(t)
-	} else {
-		m.gathering = m.gathering || !m.stepping
-		m.queueOutcomeLocked(t)
-	}
-	if !m.gathering {
-		s.assignLocked()
-	}
+	t.batch.endLocked(t)
 	s.mu.Unlock()
-
-	signal(s.ended)
 }
 
 // decide sets and logs the outcome. It can call the user's Backoff.
@@ -147,10 +135,19 @@ func (t *setTry) decide(r result) {
 	}
 }
 
-func (m *member) queueOutcomeLocked(t *setTry) {
-	t.storing, t.endStoring = m.set.storeContext()
-	m.outcomes = append(m.outcomes, t)
-	m.stepLocked()
+// queueOutcomesLocked leaves the outcomes of tries that have ended to the member's next step.
+func (m *member) queueOutcomesLocked(tries ...*setTry) {
+	for _, t := range tries {
+		if t.outcome.Ending == Abandoned {
+			m.set.mu.slots.Stored(&m.share, 1, false)
+			m.endTryLocked(t)
+			continue
+		}
+
+		t.storing, t.endStoring = m.set.storeContext()
+		m.outcomes = append(m.outcomes, t)
+		m.stepLocked()
+	}
 }
 
 // report logs the last result of storing the outcome.
