@@ -275,8 +275,8 @@ peers-frameworks: servers ## Benchmark package enqueue and jobsub against the fr
 # Prints four tables, and checks the memory over a million jobs, in about ten minutes. ONLY=Set prints just
 # that of a set of queues, in about four, and ONLY=Set/backlog some of its rows.
 peers-worker: export FULLDUPLEX_REQUIRE_SERVERS := 1
-peers-worker: servers ## Benchmark the workers against a bare loop and asynq (ROUNDS=, ONLY=)
-	cd bench/peers && $(GO) test -timeout 60m -bench StreamWorker -benchtime 1x streamworker*_test.go stats.go -args \
+peers-worker: servers ## Benchmark the workers against a bare loop and asynq (ROUNDS=, ONLY=, BASELINE=commit)
+	cd bench/peers && $(GO) test -timeout 60m -bench StreamWorker -benchtime 1x streamworker*_test.go stats.go baseline.go -args -set.baseline '$(BASELINE)' \
 	  $(if $(ONLY),-test.bench='StreamWorker$(ONLY)') \
 	  $(if $(ROUNDS),-worker.rounds $(ROUNDS) -set.rounds $(ROUNDS))
 

@@ -15,9 +15,9 @@ const libraryModule = "github.com/fdengine/fullduplex"
 // checkout, because older commits have different paths and functions.
 const testrig = "internal/testrig"
 
-// buildBaseline compiles the benchmark in the checkout at root against the library at commit, and
+// buildBaseline compiles a package of the benchmark in the checkout at root against the library at commit, and
 // returns the program's path in dir. The two builds then differ in nothing but the library.
-func buildBaseline(root, commit, dir string) (string, error) {
+func buildBaseline(root, commit, pkg, dir string) (string, error) {
 	root, err := filepath.Abs(root)
 	if err != nil {
 		return "", err
@@ -39,7 +39,7 @@ func buildBaseline(root, commit, dir string) (string, error) {
 		{"cp", "-R", filepath.Join(root, testrig), filepath.Join(library, testrig)},
 		{"go", "work", "init", benchmark},
 		{"go", "work", "edit", "-replace", libraryModule + "=" + library},
-		append(build, "."),
+		append(build, pkg),
 	} {
 		cmd := exec.Command(args[0], args[1:]...)
 		cmd.Dir, cmd.Env = dir, append(os.Environ(), "GOWORK="+filepath.Join(dir, "go.work"))

@@ -60,7 +60,7 @@ func runDriver(o options) error {
 			return err
 		}
 		defer os.RemoveAll(dir)
-		if r.baselineProgram, err = buildBaseline(o.root, o.baseline, dir); err != nil {
+		if r.baselineProgram, err = buildBaseline(o.root, o.baseline, ".", dir); err != nil {
 			return err
 		}
 	}

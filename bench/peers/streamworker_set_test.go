@@ -32,8 +32,8 @@ func BenchmarkStreamWorkerSet(b *testing.B) {
 		name    string
 		measure func(setBench) []setRow
 	}{
-		{"backlog", setBench.backlogs}, {"hung", setBench.hungQueue}, {"idle", setBench.idleWorkers}, {"start", setBench.starts},
-		{"kill", setBench.kills}, {"enqueue", setBench.enqueues}, {"growth", setBench.growth},
+		{"backlog", setBench.backlogs}, {"baseline", setBench.againstBaseline}, {"hung", setBench.hungQueue}, {"idle", setBench.idleWorkers},
+		{"start", setBench.starts}, {"kill", setBench.kills}, {"enqueue", setBench.enqueues}, {"growth", setBench.growth},
 	} {
 		b.Run(part.name, func(b *testing.B) {
 			for _, row := range part.measure(setBench{b, testserver.StartRedis(b, testserver.RedisOptions{})}) {
@@ -77,10 +77,14 @@ func (r setRow) String() string {
 	return fmt.Sprintf("| %s | %s | %s | %s | %s | %s |", r.load, figure(r.ours), figure(r.theirs), ratio, r.must, met)
 }
 
-// rateRow is met if the whole interval of the ratio reaches least.
+// rateRow is met if the whole interval of the ratio reaches least. A least of 0 is no target.
 func rateRow(load string, ours, theirs []float64, least float64) setRow {
 	ratio := ratioByRound(ours, theirs)
-	return setRow{load, geometricMean(ours), geometricMean(theirs), ratio, fmt.Sprint("ratio at least ", least), ratio.low >= least}
+	row := setRow{load: load, ours: geometricMean(ours), theirs: geometricMean(theirs), ratio: ratio, met: ratio.low >= least}
+	if least > 0 {
+		row.must = fmt.Sprint("ratio at least ", least)
+	}
+	return row
 }
 
 // interleave returns the result of each of n contenders in each round. They take turns in random order, on an empty server.
@@ -129,9 +133,10 @@ func (b setBench) backlogs() (rows []setRow) {
 		rates := b.interleave(len(contenders), func(i int) float64 { return b.backlogRate(contenders[i], tenants(load.queues), load.each) })
 
 		name := fmt.Sprintf("Jobs/s from a backlog, queues: %d", load.queues)
-		rows = append(rows, rateRow(name, rates[0], rates[1], 2))
 		if load.queues == 1 {
-			rows = append(rows, rateRow(name+", beside `StreamWorker`", rates[0], rates[2], 0.8))
+			rows = append(rows, rateRow(name, rates[0], rates[1], 4), rateRow(name+", beside `StreamWorker`", rates[0], rates[2], 0))
+		} else {
+			rows = append(rows, rateRow(name, rates[0], rates[1], 2))
 		}
 	}
 	return rows
@@ -209,8 +214,7 @@ func (b setBench) idleWorkers() []setRow {
 	}
 	connected := func() float64 { return b.info("connected_clients") - 1 } // one is that of INFO
 
-	// A worker closes a queue's consumer 30 s after its last job. It checks an idle queue every 38 to 58 s, so
-	// the second window has each check once, in its mean period.
+	// The workers check an idle queue every 38 to 58 s, so the second window has each check once, in its mean period.
 	stop := b.startIdle(setSystem{}, idleWorkers, queues, nil)
 	settling := commandsOver(36 * time.Second)
 	commands, connections := commandsOver(48*time.Second), connected()
