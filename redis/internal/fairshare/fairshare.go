@@ -22,8 +22,7 @@ import (
 //     some too.
 //  5. Batches. A queue whose jobs are short takes several in a turn, since they cost less than their round
 //     trip. A queue that has had no job is taken to be like the last one, and one without a known backlog to have as
-//     many jobs. Free slots wait for up to [GatherWait] for further ones. A batch has at most half of the slots, so
-//     the server prepares one while the worker runs another.
+//     many jobs. Free slots wait for up to [GatherWait] for further ones.
 //  6. Outcomes. A slot is free once its handler has ended. Further outcomes than slots that wait to be stored take
 //     a slot each. Those that are stuck count only against their own queue.
 type Scheduler[T any] struct {
@@ -114,9 +113,6 @@ func (s *Scheduler[T]) Next(now time.Time) (_ *Queue[T], gathers bool) {
 		}
 
 		slots := min(allowed, max(free/s.eligible(), batch))
-		if batch > 1 {
-			slots = min(slots, s.Parallel-s.Parallel/2)
-		}
 		if s.isLate(q) {
 			slots = min(slots, s.lateRoom())
 		}

@@ -18,7 +18,7 @@ type setBatch struct {
 	mixed   bool        // it has a job that is not short, so none waits
 }
 
-// run starts the jobs. It has a goroutine of its own, so the member can send its next step meanwhile.
+// run starts the jobs. It has a goroutine of its own, so the member can go on meanwhile.
 func (b *setBatch) run() {
 	for _, t := range b.tries[1:] {
 		b.member.set.next.start(t)
