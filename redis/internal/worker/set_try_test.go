@@ -44,3 +44,38 @@ func TestAHungJobKeepsNoOtherOfItsBatchInMemory(t *testing.T) {
 		}
 	})
 }
+
+func TestASnoozedJobOfASetWaitsUpToMaxPause(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.handle = func(context.Context, *fakeJob) error { return Snooze(time.Hour) }
+		s.add(1, "a")
+		s.run(Options{Parallel: 2, MaxPause: 10 * second}, 0)
+		time.Sleep(25 * second)
+		require.Equal(t, 3, s.runs("a"))
+	})
+}
+
+func TestAnOutcomeThatIsNotStoredIsLogged(t *testing.T) {
+	for kind, line := range map[Failure]string{
+		Temporary: "WARN cannot store the outcome of a job yet",
+		Permanent: "ERROR the outcome of a job was not stored",
+	} {
+		inSet(t, func(s *fakeSet) {
+			s.fail("outcome", fault{kind: kind})
+			s.add(1, "a")
+			s.run(Options{Parallel: 2}, 0)
+			time.Sleep(second)
+			require.Contains(t, with(s, func() []string { return s.logs }), line)
+		})
+	}
+}
+
+func TestAQueueBesideAnIdleOneGetsHalfOfTheSlots(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.due["idle"] = time.Now().Add(time.Hour)
+		s.add(10, "hung")
+		s.run(Options{Parallel: 8}, 0)
+		time.Sleep(second)
+		require.Equal(t, 4, s.holds("hung"))
+	})
+}
