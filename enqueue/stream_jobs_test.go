@@ -322,6 +322,32 @@ func TestJobsThatAreOverdueTogetherRunInTheOrderOfTheirTimes(t *testing.T) {
 	require.Empty(t, r.keysOf("a"))
 }
 
+func TestOverdueJobsWhoseTimesAgreeKeepTheirOrder(t *testing.T) {
+	r := newSetRig(t)
+	r.worker.PerQueue = 1
+	var want, got []string
+	for i := range 40 { // every third has no time
+		entry, id := fmt.Sprint("1-", i), fmt.Sprint(i)
+		fields := []string{"XADD", streamOf("a"), entry, "fd.id", id}
+		if i%3 > 0 {
+			due := fmt.Sprint(1000 + i/20)
+			fields = append(fields, "fd.due", due)
+			r.server.Int("ZADD", streamOf("a")+":planned", due, entry)
+		}
+		r.server.Text(fields...)
+		want = append(want, id)
+	}
+
+	stop := r.run(func(_ context.Context, j *redis.Job) error {
+		got = append(got, j.ID)
+		return nil
+	})
+	r.awaitEmpty("a")
+	stop()
+	require.Equal(t, want, got)
+	require.Empty(t, r.keysOf("a"))
+}
+
 func TestARescheduledJobKeepsItsIDAndItsNewTime(t *testing.T) {
 	r := newSetRig(t)
 	r.produce(enqueue.StreamOptions{Remember: time.Hour})

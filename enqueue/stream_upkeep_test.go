@@ -137,6 +137,36 @@ func TestAJobThatIsTooLargeFailsAlone(t *testing.T) {
 	}
 }
 
+func TestAJobThatIsTooLargeHasItsOwnTries(t *testing.T) {
+	r := newSetRig(t)
+	require.NoError(t, r.enqueue(enqueue.Job{ID: "large", Tries: 6, Payload: make([]byte, 2<<20)}))
+	o := redis.Options{Addr: r.server.Addr()}
+	o.Engine.MaxReply = 1 << 20
+	r.worker.Client = connect(t, o)
+	r.worker.Tries, r.worker.MaxPause = 2, time.Millisecond
+	r.run(succeed)
+	r.awaitEmpty("default")
+
+	r.worker.Client = r.client
+	require.Equal(t, 6, r.job("", "large").Tries)
+}
+
+func TestAWorkerOfADistantServerTakesMoreInACall(t *testing.T) {
+	for name, load := range map[string]struct{ jobs, size, mostCalls int }{"large": {32, 600 << 10, 8}, "many": {1000, 10, 3}} {
+		t.Run(name, func(t *testing.T) {
+			r := newSetRig(t)
+			r.addAll(load.jobs, func(int) enqueue.Job { return enqueue.Job{Payload: make([]byte, load.size)} })
+			r.worker.Client = connect(t, redis.Options{Addr: relay.WithLatency(t, r.server.Addr(), 40*time.Millisecond)})
+			r.worker.Parallel, r.worker.PerQueue = load.jobs, load.jobs
+			r.run(hang)
+			r.awaitStarted(load.jobs)
+
+			// The first take reads a few jobs to learn their size, and can then read again.
+			require.LessOrEqual(t, r.calls("xreadgroup")-2, load.mostCalls)
+		})
+	}
+}
+
 func TestLargeJobsArriveWhole(t *testing.T) {
 	r := newSetRig(t)
 	r.worker.Parallel = 32

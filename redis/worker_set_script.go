@@ -47,11 +47,11 @@ func (c *Client) doOwn(ctx context.Context, call ownCall) (*Cmd, error) {
 	})
 }
 
-// runOwn names a script by its digest under the producers' rule: the server has run it lately, and is no proxy.
+// runOwn names a script by its digest if the server has run it lately. Proxies other than fdproxy may lack EVALSHA.
 func (c *Client) runOwn(call ownCall, send func(*Cmd) error) (*Cmd, error) {
 	server := c.backend.primaryOf([]byte(call.keys[0]))
 	digests, source := &server.producers.digests, lane.SourceOf(call.script.source)
-	if digests.Of(source, time.Now()) != "" && server.dial.Handshake.Peer.Direct() {
+	if digests.Of(source, time.Now()) != "" && server.dial.Handshake.Peer.Proven() {
 		cmd := call.command(opEVALSHA, call.script.digest)
 		err := send(cmd)
 		if err == nil {

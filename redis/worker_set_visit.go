@@ -70,7 +70,7 @@ func (q Queue) visitPage(ctx context.Context, v jobVisit, script queueScript, so
 	for _, state := range v.states[1:] {
 		states += " " + string(state)
 	}
-	args := []string{v.action.name, v.argument, states, v.task, decimal(jobsPerPage), decimal(q.client.sharedCore().replyBudget())}
+	args := []string{v.action.name, v.argument, states, v.task, decimal(jobsPerPage), decimal(q.client.sharedCore().replyBudget(1))}
 	cmd, err := q.operate(ctx, v.action.doing, script, append(args, source...)...)
 	if err != nil {
 		return visited{}, err

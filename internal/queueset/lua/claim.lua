@@ -7,13 +7,14 @@ local function room()
 end
 
 -- Adds an entry to the reply. Its deliveries and origin follow its fields, unless it was unread. Beyond the budget it has
--- only its id among them, and then its size and identity. The worker fetches the fields of such a job.
+-- only its id and its tries among them, and then its size and identity. The worker fetches the fields of such a job.
 local function deliver(found, deliveries, origin)
 	local size = sizeOf(found)
 	taken, places, starts, budget = taken + 1, places - 1, starts - 1, budget - size
 	if size > largest then largest = size end
 	if budget < 0 then
-		found = {found[1], {'fd.id', idOf(found)}, deliveries, origin, size, identityOf(found)}
+		local tries = string.sub(valueOf(found[2], 'fd.tries') or '0', 1, 32)
+		found = {found[1], {'fd.id', idOf(found), 'fd.tries', tries}, deliveries, origin, size, identityOf(found)}
 	elseif origin ~= 'unread' then
 		found = {found[1], found[2], deliveries, origin}
 	end

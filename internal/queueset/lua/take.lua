@@ -1,8 +1,11 @@
--- Takes parked jobs that are due, and unread ones. first names the kind that goes first, or is empty. A new entry with a due time is parked, even if
--- that has passed, so jobs that are overdue together run in the order of their times. Those times follow the worker's clock.
+-- Takes parked jobs that are due, and unread ones. first names the kind that goes first, or is empty. A new entry that is
+-- overdue is parked too if another job may be due before it, so such jobs run in the order of their times. Those times
+-- follow the worker's clock.
 do
 	local first, clock = word(), number()
 	local due, unread = open and firstDue() or math.huge, true
+
+	local function unreadBefore(time) return call('ZRANGEBYSCORE', planned, '-inf', '(' .. whole(math.max(time, 0)), 'LIMIT', '0', '1')[1] end
 
 	local function takeDue()
 		local members = call('ZRANGEBYSCORE', later, '-inf', whole(now()), 'LIMIT', '0', whole(room()))
@@ -37,13 +40,13 @@ do
 			for i = 1, #list do
 				local found = list[i]
 				local stated = not absent[later] and dueOf(found)
-				if stated then
-					if clock > now() + 1000 then stated = stated - (clock - now()) end
-					due, bytes = math.min(due, stated), bytes + sizeOf(found)
-					push(times, whole(stated), found[1] .. ' 0')
-					push(entries, found[1])
-				else
+				local at = stated and (clock > now() + 1000 and stated - (clock - now()) or stated)
+				if not at or at <= now() and at < due and not unreadBefore(stated) and call('ZREM', planned, found[1]) == 1 then
 					deliver(found, 1, 'unread')
+				else
+					due, bytes = math.min(due, at), bytes + sizeOf(found)
+					push(times, whole(at), found[1] .. ' 0')
+					push(entries, found[1])
 				end
 			end
 			unread = unread and length > taken
@@ -60,7 +63,6 @@ do
 	end
 
 	local function isDue() return due < math.huge and due <= now() end
-	local function earlierUnread() return call('ZRANGEBYSCORE', planned, '-inf', '(' .. whole(math.max(due, 0)), 'LIMIT', '0', '1')[1] end
 
 	-- The first jobs of a queue tell the size of the others. Entries that have vanished can leave room, too.
 	local function fillWithDue()
@@ -69,9 +71,9 @@ do
 		end
 	end
 
-	if isDue() and (first == 'parked' or first == '' and not earlierUnread()) then fillWithDue() end
+	if isDue() and (first == 'parked' or first == '' and not unreadBefore(due)) then fillWithDue() end
 	local sorting = takeNew()
-	if isDue() and not (sorting and earlierUnread()) then fillWithDue() end
+	if isDue() and not (sorting and unreadBefore(due)) then fillWithDue() end
 
 	if interval and taken > 0 then call('HSET', gate, 'pace', whole(math.ceil(start + (taken - 1) * interval))) end
 	if open then foresee(isDue() or unread and length > taken, due) end

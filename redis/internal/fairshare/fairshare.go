@@ -19,7 +19,7 @@ import (
 //  3. Only queue. A set's only queue may take all slots. If it keeps them for [SoleWait] without ending a job, the
 //     others share one spare slot.
 //  4. Timeouts. The queues whose last job has timed out share half of the slots, so that many of them leave
-//     some too.
+//     some too. After a single timeout, a queue is the next of them, so a stray one does not put it behind all that hang.
 //  5. Batches. A queue whose jobs are short takes several in a turn, since they cost less than their round
 //     trip. A queue that has had no job is taken to be like the last one, and one without a known backlog to have as
 //     many jobs. Free slots wait for up to [GatherWait] for further ones.
@@ -116,7 +116,9 @@ func (s *Scheduler[T]) Next(now time.Time) (_ *Queue[T], gathers bool) {
 		if s.isLate(q) {
 			slots = min(slots, s.lateRoom())
 		}
-		s.clock = max(s.clock, q.used-s.cost(q.estimate)) // no other queue has wanted that time
+		if !q.excused {
+			s.clock = max(s.clock, q.used-s.cost(q.estimate)) // no other queue has wanted that time
+		}
 		s.change(q, func() {
 			s.remove(q)
 			q.granted = slots
@@ -161,6 +163,9 @@ func (s *Scheduler[T]) Begin(q *Queue[T], jobs int, backlog bool, now time.Time)
 	started = max(min(jobs, s.capacity(now)-s.total.running), 0)
 	charged = s.cost(q.estimate)
 	q.used += time.Duration(started) * charged
+	if started > 0 {
+		q.excused = false
+	}
 	s.change(q, func() {
 		q.granted = 0
 		q.running += started
@@ -203,6 +208,7 @@ func (s *Scheduler[T]) End(q *Queue[T], r Run) {
 			q.estimate = r.Took
 			q.handled = true
 			s.short = r.Took < ShortJob
+			q.excused = r.TimedOut && !q.late
 			q.late = r.TimedOut
 		}
 		if waits {
@@ -280,7 +286,7 @@ func (s *Scheduler[T]) first() *Queue[T] {
 	if len(s.line) > 0 {
 		first = s.line[0]
 	}
-	if len(s.lateLine) > 0 && s.lateRoom() > 0 && (first == nil || s.lateLine[0].before(first)) {
+	if len(s.lateLine) > 0 && s.lateRoom() > 0 && (first == nil || s.lateLine[0].used < first.used) {
 		first = s.lateLine[0]
 	}
 	return first

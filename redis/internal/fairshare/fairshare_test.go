@@ -46,6 +46,25 @@ func TestAHealthyTenantStartsAtOnceBesideThoseThatTimeOut(t *testing.T) {
 	})
 }
 
+func TestAStrayTimeoutDoesNotPutATenantBehindAllThatHang(t *testing.T) {
+	simulate(t, usual, func(s *simulation) {
+		s.timeout = 15 * time.Second
+		s.add(400, 100, forever)
+		s.run(s.about(5 * time.Minute))
+
+		for range 40 { // they meet each phase of the others' rounds
+			healthy := s.add(1, 1, forever)[0]
+			s.run(s.timeout + 10*ms)
+			require.True(s, healthy.Late())
+
+			healthy.takes = 50 * ms
+			s.give(healthy, 20)
+			s.run(s.timeout + time.Second)
+			require.Equal(s, 21, healthy.ended)
+		}
+	})
+}
+
 func TestBusyTenantsGetEqualSlotTime(t *testing.T) {
 	simulate(t, Options{Parallel: 8}, func(s *simulation) {
 		for _, takes := range []time.Duration{10 * ms, 50 * ms, 300 * ms, 2 * time.Second} {

@@ -14,6 +14,7 @@ type Queue[T any] struct {
 	// These describe its last job.
 	estimate      time.Duration
 	handled, late bool
+	excused       bool // it is late, the one before was not, and none has started since
 
 	backlog bool // its last turn has left jobs
 
@@ -60,7 +61,12 @@ func (q *Queue[T]) held() int {
 }
 
 func (q *Queue[T]) before(other *Queue[T]) bool {
-	if q.used != other.used {
+	switch {
+	case q.excused != other.excused:
+		return q.excused
+	case q.excused: // if many have begun to hang together, a later timeout is more likely a stray one
+		return q.joined > other.joined
+	case q.used != other.used:
 		return q.used < other.used
 	}
 	return q.joined < other.joined

@@ -66,6 +66,7 @@ type Step struct {
 
 	TidyIfEmpty bool
 	RoundTrip   time.Duration // of the queue's last step
+	Latency     time.Duration // about the shortest round trip of all queues
 }
 
 // Outcome is what becomes of a job.

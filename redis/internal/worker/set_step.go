@@ -72,6 +72,7 @@ func (m *member) nextStep() *sentStep {
 	}
 	step.DoubtSince = m.doubtSince
 	step.RoundTrip = m.roundTrip
+	step.Latency = s.mu.slots.RoundTrip
 	if s.reserving.Err() == nil {
 		step.Want = m.share.Granted()
 	}
