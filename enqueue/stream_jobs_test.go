@@ -2,6 +2,7 @@ package enqueue_test
 
 import (
 	"context"
+	"encoding/base64"
 	"fmt"
 	"math"
 	"os"
@@ -185,6 +186,8 @@ func TestBadArgumentsOfAQueueAreRefused(t *testing.T) {
 	errs := []error{
 		noID, noName, r.worker.Queue(" ").Pause(ctx), second(q.Reschedule(ctx, "", time.Now())),
 		second(q.Reschedule(ctx, "a/0", time.Date(10000, 1, 1, 0, 0, 0, 0, time.UTC))),
+		second(q.Reschedule(ctx, "a/0", time.Unix(math.MaxInt64, 0))),
+		listing(redis.Retrying, base64.RawURLEncoding.EncodeToString([]byte("retrying 0x_1p4 1-0"))),
 		second(q.RunNow(ctx, redis.Dead)), second(q.CancelAll(ctx, redis.Done, "")), second(q.CancelAll(ctx, "", "")),
 		listing("failed", ""), listing(redis.Waiting, "x"), listing(redis.Dead, r.jobs("a", redis.Waiting)[0].Cursor),
 	}
@@ -243,6 +246,25 @@ func TestAListLeavesOutLaterJobs(t *testing.T) {
 		require.NoError(t, r.enqueue(enqueue.Job{Queue: "a"}))
 		listed++
 		require.LessOrEqual(t, listed, 150)
+	}
+	require.Equal(t, 150, listed)
+}
+
+func TestAListLeavesOutJobsThatAreDoneLater(t *testing.T) {
+	r := newSetRig(t)
+	r.worker.Keep = time.Hour
+	r.add(150, "a")
+	r.run(succeed)
+	r.awaitEmpty("a")
+
+	listed := 0
+	for _, err := range r.worker.Queue("a").Jobs(t.Context(), redis.Done) {
+		require.NoError(t, err)
+		if listed++; listed == 1 {
+			time.Sleep(2 * time.Millisecond) // the server's clock counts those
+			r.addAll(20, func(int) enqueue.Job { return enqueue.Job{Queue: "a"} })
+			r.awaitEmpty("a")
+		}
 	}
 	require.Equal(t, 150, listed)
 }

@@ -18,7 +18,7 @@ type Limits struct {
 	// takes it. One that was canceled or has lost its reservation no longer counts, although its handler may still run.
 	Running int
 	// PerSecond is the most starts in a second, from 1e-8 to a million. They are evenly spaced, but one that is late
-	// by up to 10 ms and a round trip is made up for. A retry is a start too.
+	// by up to 10 ms and a round trip of up to 250 ms is made up for. A retry is a start too.
 	PerSecond float64
 }
 

@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -28,7 +29,7 @@ type jobAction struct {
 func newJobAction(name, doing string, traits scriptTraits, first ...string) *jobAction {
 	script := func(source ...string) func() queueScript {
 		return sync.OnceValue(func() queueScript {
-			common := []string{"cursor", "due", "parked", "locate", "describe", "actions", "visit"}
+			common := []string{"cursor", "due", "parked", "locate", "rank", "describe", "actions", "visit"}
 			return newQueueScript(traits, slices.Concat(first, common, source, []string{"visited"})...)
 		})
 	}
@@ -120,7 +121,7 @@ func readJobInfo(r *resp.Reader) (JobInfo, error) {
 // isScore reports whether a sorted set can have that score.
 func isScore(text string) bool {
 	score, err := strconv.ParseFloat(text, 64)
-	return err == nil && !math.IsNaN(score)
+	return err == nil && !math.IsNaN(score) && !strings.ContainsAny(text, "xX")
 }
 
 // visitAll visits pages until page reports the last. It returns the number of jobs that have matched.

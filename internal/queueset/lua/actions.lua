@@ -55,7 +55,7 @@ end
 -- new entry. A time that has passed keeps its place among the overdue jobs.
 function actions.move(job)
 	local due = tonumber(argument) or now()
-	if job.state == 'waiting' and due <= now() then return true end
+	if job.state == 'waiting' and due <= now() and not (job.unread and job.due > now()) then return true end
 	if job.unread or job.due > math.max(due, now()) then return append(job, whole(due)) end
 
 	if job.state == 'retrying' or job.state == 'waiting' and (job.error or '') ~= '' then call('ZADD', retrying, whole(due), job.entry) end

@@ -2,12 +2,6 @@
 -- other keys only add to that. A description is a table with the fields that the action "list" returns.
 local cursor = cursorOf()
 
--- Returns a text that sorts as the id of an entry does.
-local function rank(entry)
-	local milliseconds, sequence = string.match(entry, '(%d+)%-?(%d*)')
-	return string.rep('0', 20 - #milliseconds) .. milliseconds .. string.rep('0', 20 - #sequence) .. sequence
-end
-
 local function describe(found)
 	local entry = found[1]
 	local job = {entry = entry, fields = found[2], size = sizeOf(found), id = idOf(found), state = 'waiting', tries = 0}
@@ -15,7 +9,7 @@ local function describe(found)
 	job.time = job.due > 0 and job.due or addedAt(entry)
 	job.unread = rank(entry) > rank(cursor)
 	if job.unread then
-		if job.due > now() then job.state = 'scheduled' end
+		if job.due > now() and call('ZSCORE', planned, entry) then job.state = 'scheduled' end
 		return job
 	end
 

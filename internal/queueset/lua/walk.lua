@@ -1,11 +1,12 @@
 -- Visits the jobs of one state after a place, which is "SCORE MEMBER" in a sorted set, and "- ENTRY" in a stream. The first
--- call of a walk returns its bounds: the time, and the last entry. It leaves out later entries, so it ends however fast
+-- call of a walk returns its bounds: the time, and the last entry or score. It leaves out later entries, so it ends however fast
 -- jobs arrive. Unless it cancels, it also leaves out the jobs that were parked again since that time.
 local place = word()
 local score, after = string.match(place, '^(%S+) (.*)')
 bounds = word()
 if bounds == '' then
 	local newest = (call('XREVRANGE', states == 'dead' and dead or stream, '+', '-', 'COUNT', '1') or {})[1]
+	if states == 'done' then newest = {call('ZRANGE', kept, '-1', '-1', 'WITHSCORES')[2] or '0'} end
 	bounds = whole(now()) .. ' ' .. (newest and newest[1] or '0-0')
 end
 local began, last = string.match(bounds, '^(%d+) (.*)')
@@ -76,7 +77,7 @@ end
 
 local walkers = {}
 function walkers.retrying() return walkItems(itemsOf(retrying, now()), describeMember) end
-function walkers.done() return walkItems(itemsOf(kept, now()), describeID) end
+function walkers.done() return walkItems(itemsOf(kept, now()), describeID, tonumber(last)) end
 function walkers.dead() return walkStream(dead, after or '0-0', describeLetter) end
 
 function walkers.running()
@@ -90,13 +91,16 @@ end
 -- The parked jobs that are due come first.
 function walkers.waiting()
 	if score ~= '-' and not walkItems(itemsOf(later), describeMember, now()) then return false end
-	if countJobs(call('XLEN', stream)).unread == 0 then return true end
+	local counts = countJobs(call('XLEN', stream))
+	if counts.unread == 0 and counts.early > limit then return true end
 	return walkStream(stream, score == '-' and rank(after) > rank(cursor) and after or cursor, describe)
 end
 
--- Returns a score up to which all parked jobs above from are retries, or nil if all are.
+-- Returns a score up to which all parked jobs above from are retries, or nil if all are. That trusts the counts of a key
+-- that only describes, so it skips nothing where one page has all jobs.
 local function skipRetries(from)
-	local function onlyRetries(to) return call('ZCOUNT', later, '(' .. whole(from), to) <= call('ZCOUNT', retrying, '(' .. whole(from), to) end
+	local function onlyRetries(to) return call('ZCOUNT', later, '(' .. whole(from), to) == call('ZCOUNT', retrying, '(' .. whole(from), to) end
+	if call('ZCARD', later) <= limit then return from end
 	if onlyRetries('+inf') then return nil end
 	local low, span = from, 1024
 	while span < 2 ^ 50 and onlyRetries(whole(low + span)) do low, span = low + span, 2 * span end
