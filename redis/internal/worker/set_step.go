@@ -57,13 +57,16 @@ func (m *member) nextStep() *sentStep {
 	s := m.set
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	m.inDoubt = m.inDoubt && (s.reading.Err() == nil || len(m.outcomes) > 0)
+	m.inDoubt = m.inDoubt && (s.storing.Err() == nil || len(m.outcomes) > 0)
 	if len(m.outcomes) == 0 && !m.inTurn && !m.inDoubt {
 		m.stepping = false
 		return nil
 	}
 
 	step := &sentStep{ctx: s.reading, tries: m.outcomes, turn: m.inTurn, shard: m.shard, sent: time.Now()}
+	if m.inDoubt { // handing its jobs back is worth as long a stop as an outcome
+		step.ctx = s.storing
+	}
 	m.outcomes = nil
 	step.Outcomes = make([]*Outcome, len(step.tries))
 	for i, t := range step.tries {

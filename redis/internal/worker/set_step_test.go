@@ -232,3 +232,18 @@ func TestShortJobsOfABatchShareAStepButDoNotWaitForALongOne(t *testing.T) {
 		require.Equal(t, 1, s.count("store"))
 	})
 }
+
+func TestAStopHandsBackTheJobsOfALostReply(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.lostReplies = 1
+		s.fail("store", fault{kind: Temporary})
+		s.add(1, "a")
+		stop := s.run(Options{Parallel: 8}, 0)
+		time.Sleep(3 * storePause)
+		require.Equal(t, 1, s.pending())
+
+		time.AfterFunc(2*readWait, func() { s.fail("store", nil) })
+		require.NoError(t, stop())
+		require.Zero(t, s.pending())
+	})
+}
