@@ -85,3 +85,25 @@ func TestDeadLeavesOutJobsThatDieMeanwhile(t *testing.T) {
 	}
 	require.Equal(t, 10, listed)
 }
+
+func TestALostTakeIsHandedBackAlthoughTheTryBeforeIsInDoubt(t *testing.T) {
+	s, c := withJobs(t, 0)
+	const key = "hooks:{a}"
+	s.Text("XADD", key, "*", "payload", "x")
+	queue := hooksOf(c).Open("a")
+	step := func(step worker.Step) []worker.SetJob {
+		stepped, err := queue.Step(bg, &step)
+		require.NoError(t, err)
+		return stepped.Jobs
+	}
+
+	began := time.Now()
+	first := step(worker.Step{Want: 1})
+	failed := []*worker.Outcome{{Job: first[0], Ending: worker.Retried, Repeated: true}}
+	step(worker.Step{Outcomes: failed})
+	awaitWorker(t, func() bool { return len(step(worker.Step{Want: 1})) == 1 })
+
+	again := step(worker.Step{Outcomes: failed, Want: 1, DoubtSince: began, First: worker.Parked, Held: first})
+	require.Len(t, again, 1)
+	require.Equal(t, 2, again[0].Deliveries())
+}

@@ -12,7 +12,7 @@ do
 
 	local expired = {}
 	for _, row in ipairs(rows) do
-		if row[3] >= idle and not string.find(held, ' ' .. row[1] .. ' ', 1, true) then
+		if row[3] >= idle and not string.find(held, ' ' .. row[1] .. '/', 1, true) then
 			push(expired, row)
 		elseif expires == 0 or idle - row[3] < expires then
 			expires = math.max(idle - row[3], 1)

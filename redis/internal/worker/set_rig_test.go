@@ -355,7 +355,7 @@ func (m *fakeMember) Step(ctx context.Context, step *Step) (stepped Stepped, err
 			stepped.Results = append(stepped.Results, m.storeLocked(q, o))
 		}
 		for j := range q.pending {
-			if j.fakeMember == m && !step.DoubtSince.IsZero() && !slices.Contains(step.Held, j.Entry()) {
+			if j.fakeMember == m && !step.DoubtSince.IsZero() && !slices.Contains(step.Held, SetJob(j)) {
 				q.park(j, 0, j.deliveries-1)
 			}
 		}

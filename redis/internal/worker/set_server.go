@@ -61,8 +61,9 @@ type Step struct {
 	May    Suspicion // those of them to take
 	// DoubtSince is when a take was sent that has had no proper reply, or zero. Its jobs are handed back first.
 	DoubtSince time.Time
-	// Held has the entries that the worker holds. It is set only with May or DoubtSince.
-	Held []string
+	// Held has the jobs that the worker holds, also those whose outcome may be stored already. It is set only with May or
+	// DoubtSince.
+	Held []SetJob
 
 	TidyIfEmpty bool
 	RoundTrip   time.Duration // of the queue's last step

@@ -85,7 +85,7 @@ func (m *member) nextStep() *sentStep {
 
 	if step.May != NoSuspicion || !step.DoubtSince.IsZero() {
 		for t := range m.tries {
-			step.Held = append(step.Held, t.outcome.Job.Entry())
+			step.Held = append(step.Held, t.outcome.Job)
 		}
 	}
 	s.beginStepLocked(m, step.shard)
