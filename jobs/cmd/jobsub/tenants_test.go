@@ -180,6 +180,7 @@ func TestAnEmptyOrInvalidTenantIsCorrupt(t *testing.T) {
 	for _, c := range []struct{ query, flags, input, reason string }{
 		{"", "--format csv --queue-column t", "t,n\n,1\n", "line 2: its queue is empty"},
 		{"&queue=a", "--format csv --queue-column t", "t,n\n  ,1\n", "line 2: its queue is empty"},
+		{"", "--format csv --queue-column t", "t,n\nNULL,1\n", "--allow null"},
 		{"", "", `{"queue":"","payload":1}`, "its queue is empty"},
 		{"", "--format json", `[{"queue":null,"payload":1}]`, "its queue is empty"},
 		{"", "", `{"queue":" ","payload":1}`, "not blank"},
@@ -191,6 +192,16 @@ func TestAnEmptyOrInvalidTenantIsCorrupt(t *testing.T) {
 		require.Contains(t, out, "corrupt=1")
 	}
 	require.Zero(t, r.added())
+}
+
+func TestATenantMayBeCalledNull(t *testing.T) {
+	t.Parallel()
+	r := newTenantRig(t)
+	s, errs := r.submit("t,n\nNULL,1\n", "--format", "csv", "--queue-column", "t", "--allow", "null")
+	require.Zero(t, s.Exit, errs)
+	s, errs = r.submit(`{"queue":"NULL","payload":1}`)
+	require.Zero(t, s.Exit, errs)
+	require.EqualValues(t, 2, r.masters[0].Int("XLEN", "hooks:{NULL}"))
 }
 
 func TestTooManyQueuesStopALoad(t *testing.T) {

@@ -13,7 +13,7 @@ type Remedy uint8
 
 // The remedies up to SamePayload are the kinds of --allow.
 const (
-	Null           Remedy = 1 << iota // \N in a table
+	Null           Remedy = 1 << iota // \N in a table, or NULL as the queue of a set
 	UndefinedBytes                    // bytes that Windows-1252 does not define
 	LargeIntegers                     // integers that a worker would round
 	OtherQueues                       // a second queue for one list or tube
