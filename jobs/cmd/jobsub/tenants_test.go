@@ -278,6 +278,67 @@ func TestMaxBacklogLimitsAllQueuesTogether(t *testing.T) {
 	})
 }
 
+func (r *tenantRig) pause(tenant int) {
+	c, err := redis.Open(r.t.Context(), redis.Options{Addr: r.masters[0].Addr()})
+	require.NoError(r.t, err)
+	defer c.Close()
+	set := redis.QueueWorker{Client: c, Set: "hooks"}
+	require.NoError(r.t, set.Queue(tenantName(tenant)).Pause(r.t.Context()))
+}
+
+func TestAPausedTenantHoldsUpNoOther(t *testing.T) {
+	t.Parallel()
+	onServerAndCluster(t, func(t *testing.T, r *tenantRig) {
+		const jobs, tenants = 200, 4
+		r.pause(0)
+		worker := startSetWorker(t, r.holder("hooks"))
+		p := start(t, "submit", "--to", r.to, "--max-backlog", "10", "--window", "10", file(t, tenantLines(jobs, tenants)))
+
+		worker.await(jobs - jobs/tenants)
+		code, errs := p.end(t)
+		require.Zero(t, code, errs)
+		require.Len(t, r.lines(0), jobs/tenants)
+	})
+}
+
+func TestMaxBacklogCountsAPausedQueueIfItMust(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		tenants int
+		right   string
+	}{
+		"the load has no other": {1, "+hexists"},
+		"the pause is hidden":   {2, "-hexists"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			const limit, window = 10, 10
+			r := newTenantRig(t)
+			for i := range c.tenants {
+				r.pause(i)
+			}
+			r.masters[0].Text("ACL", "SETUSER", "default", c.right)
+			start(t, "submit", "--to", r.to, "--max-backlog", fmt.Sprint(limit), "--window", fmt.Sprint(window), file(t, tenantLines(200, c.tenants)))
+			require.Eventually(t, func() bool { return r.added() > limit }, testWait, testPoll)
+
+			measured := r.calls("xlen")
+			require.Eventually(t, func() bool { return r.calls("xlen") > measured+10 }, testWait, testPoll)
+			require.LessOrEqual(t, r.added(), limit+window)
+		})
+	}
+}
+
+func TestAResumeWaitsForNoQueueOutsideTheLoad(t *testing.T) {
+	t.Parallel()
+	r := newTenantRig(t)
+	load(t, r.to, "--quiet", "--verify", file(t, strings.Repeat(`{"payload":0}`+"\n", 50)))
+	flags := append(stateFlag(t), "--max-backlog", "20", file(t, tenantLines(10, 2)))
+	s, errs := r.submit("", append(flags, "--limit", "4")...)
+	require.Zero(t, s.Exit, errs)
+
+	start(t, append([]string{"submit", "--to", r.to}, flags...)...)
+	require.Eventually(t, func() bool { return len(r.lines(0))+len(r.lines(1)) == 10 }, testWait, testPoll)
+}
+
 // The jobs have no ids, so only the lanes can tell what a killed run has added.
 func TestKilledRunsFillAThousandQueuesExactlyOnce(t *testing.T) {
 	onServerAndCluster(t, func(t *testing.T, r *tenantRig) {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/fdengine/fullduplex/internal/framework"
+	"github.com/fdengine/fullduplex/internal/queueset"
 	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/state"
 	"github.com/fdengine/fullduplex/jobs/cmd/jobsub/internal/submit"
 )
@@ -254,8 +255,17 @@ func (t *server) readSet(ctx context.Context, found func(fingerprint []byte)) er
 // paused load costs the server.
 const measuringPause = 200 * time.Microsecond
 
-// backlogOfSet returns the sum of the backlogs of the load's queues. During measuringPause, it presumes that no
-// job has left them.
+// ofLoad returns the queues that the input has named. The target's own counts once this run has a job for it,
+// since the journal does not record that queue.
+func (s *setQueues) ofLoad() []*setQueue {
+	if s.all[0].used {
+		return s.all
+	}
+	return s.all[1:]
+}
+
+// backlogOfSet returns the sum of the backlogs of the load's queues. Among several, it leaves out the paused ones,
+// which would hold up the others for good. During measuringPause, it presumes that no job has left the queues.
 func (t *server) backlogOfSet(ctx context.Context) (int64, error) {
 	s := t.set
 	added, now := s.added.Load(), time.Now()
@@ -263,8 +273,9 @@ func (t *server) backlogOfSet(ctx context.Context) (int64, error) {
 		return s.surplus + added, nil
 	}
 
+	loaded := s.ofLoad()
 	var queues []*setQueue
-	for _, q := range s.all {
+	for _, q := range loaded {
 		if q.mayHaveJobs.Swap(false) {
 			queues = append(queues, q)
 		}
@@ -272,8 +283,17 @@ func (t *server) backlogOfSet(ctx context.Context) (int64, error) {
 	var sum atomic.Int64
 	err := inParallel(len(queues), func(i int) error {
 		q := queues[i]
+		var paused bool
+		var asking sync.WaitGroup // shares the round trip of the counts
+		if len(loaded) > 1 {
+			asking.Go(func() { paused = t.isPaused(ctx, q) })
+		}
 		waiting, all, err := t.backlogOf(ctx, q.Backlog(), q.Parked(now))
-		sum.Add(waiting)
+		asking.Wait()
+
+		if !paused {
+			sum.Add(waiting)
+		}
 		if all > 0 {
 			q.mayHaveJobs.Store(true)
 		}
@@ -283,4 +303,10 @@ func (t *server) backlogOfSet(ctx context.Context) (int64, error) {
 	s.surplus = sum.Load() - added
 	s.validUntil = time.Now().Add(time.Duration(len(queues)-1) * measuringPause)
 	return sum.Load(), err
+}
+
+// isPaused reports whether q is known to be paused. A user who may not ask still gets a limited backlog.
+func (t *server) isPaused(ctx context.Context, q *setQueue) bool {
+	n, err := t.sum(ctx, []framework.Count{{"HEXISTS", q.Key + queueset.Gate, "paused"}})
+	return err == nil && n > 0
 }
