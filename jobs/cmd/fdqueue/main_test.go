@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -221,6 +222,7 @@ func TestAMistakeGetsAMessageAndChangesNothing(t *testing.T) {
 		"job delete r1":                     "it is retrying, want dead",
 		"job retry":                         "want job ids",
 		"job run d0":                        "it is dead",
+		"queue delete acme":                 "has 6 jobs",
 		"queue delete beta":                 "has 2 jobs",
 		"queue limit acme --max-running=-1": "Running",
 		"queue list --sort size":            "want name",
@@ -237,6 +239,14 @@ func TestAMistakeGetsAMessageAndChangesNothing(t *testing.T) {
 		f.url = server + query
 		f.fails("queue list", message)
 	}
+}
+
+func TestAClientCertificateIsACredential(t *testing.T) {
+	var to target
+	to.options.TLS = new(tls.Config)
+	require.False(t, to.hasCredentials())
+	to.options.TLS.Certificates = make([]tls.Certificate, 1)
+	require.True(t, to.hasCredentials())
 }
 
 func TestProgressCountsTheQueuesAtWork(t *testing.T) {
