@@ -7,6 +7,7 @@ import (
 	"math"
 	"net/http"
 	"net/url"
+	"slices"
 	"time"
 
 	"github.com/fdengine/fullduplex/enqueue"
@@ -109,6 +110,9 @@ func inBulk(change setadmin.BulkChange) route {
 		all := c.query.Get("all") == "true"
 		if all == (c.queue() != "") {
 			return nil, bad("want either queue=NAME or all=true")
+		}
+		if !slices.Contains(setadmin.States, state) {
+			return nil, unknownState(string(state))
 		}
 		if all {
 			if err := c.countAll(ctx, false); err != nil {

@@ -46,7 +46,11 @@ func statesOf(filter string) ([]redis.JobState, error) {
 	case slices.Contains(setadmin.States, state):
 		return []redis.JobState{state}, nil
 	}
-	return nil, bad("the state is %.32q, want one of %s", filter, setadmin.States)
+	return nil, unknownState(filter)
+}
+
+func unknownState(state string) error {
+	return bad("the state is %.32q, want one of %s", state, setadmin.States)
 }
 
 func (c *call) list(ctx context.Context) (any, error) {

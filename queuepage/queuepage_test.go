@@ -94,6 +94,8 @@ func TestBadInputChangesNothing(t *testing.T) {
 		{"POST", "job/retry&queue=default&id=a", "", 409},
 		{"POST", "job/reschedule&queue=default&id=a", "{}", 400},
 		{"POST", "jobs/cancel&state=waiting", "", 400},
+		{"POST", "jobs/cancel&state=waiting&queue=other&all=true", "", 400},
+		{"POST", "jobs/cancel&state=failed&all=true", "", 400},
 		{"POST", "jobs/cancel&state=done&queue=default", "", 400},
 		{"POST", "jobs/retry&state=waiting&queue=default", "", 400},
 		{"PUT", "queue/limits&queue=default", `{"max_running":-1}`, 400},
@@ -177,6 +179,51 @@ func TestViewersShareTheirReads(t *testing.T) {
 	viewers.Wait()
 	periods := int(time.Since(began)/maxAge) + 1
 	require.Less(t, f.commands()-before, first*(2*periods))
+}
+
+// ageCensus makes the last census older by d, and returns when it began.
+func (f *fixture) ageCensus(d time.Duration) time.Time {
+	s := f.handler.(*handler).sets[0]
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mu.ended = time.Now().Add(-d)
+	return s.mu.began
+}
+
+func TestReadersCountALargeSetAtABoundedRate(t *testing.T) {
+	f := start(t)
+	const period = 10 * time.Second
+	f.add(censusRate*int(period/time.Second), func(i int) enqueue.Job { return enqueue.Job{Queue: fmt.Sprint("q", i)} })
+	get[stats](f, "route=stats")
+
+	began := f.ageCensus(maxAge + time.Millisecond)
+	require.True(t, get[stats](f, "route=stats&exact=true").Counted.Equal(began))
+	f.ageCensus(period + time.Millisecond)
+	require.True(t, get[stats](f, "route=stats").Counted.After(began))
+
+	w := send(f.handler, readToken, http.MethodGet, "route=job&id=a", "")
+	require.Contains(t, w.Body.String(), "enter the job's queue too")
+}
+
+func TestADeletedQueueLeavesThePage(t *testing.T) {
+	f := start(t)
+	f.enqueue(enqueue.Job{Queue: "acme"})
+	require.NoError(t, f.set.Queue("gone").Pause(t.Context()))
+	require.Equal(t, 2, get[stats](f, "route=stats").QueueCount)
+
+	require.NoError(t, f.set.Queue("gone").Delete(t.Context()))
+	f.ageCensus(time.Minute)
+	require.Equal(t, 1, get[stats](f, "route=stats").QueueCount)
+}
+
+func TestAFormThatIsSentAgainAddsNoSecondJob(t *testing.T) {
+	f := start(t)
+	const form = `{"url_queue":"acme","url_id":"a","random_id":true}`
+	require.Equal(t, http.StatusCreated, send(f.handler, token, http.MethodPost, "route=jobs", form).Code)
+	f.work()
+
+	require.Equal(t, http.StatusOK, send(f.handler, token, http.MethodPost, "route=jobs", form).Code)
+	require.Zero(t, f.status("acme").Entries)
 }
 
 func TestDifferentReadsShareABudget(t *testing.T) {
