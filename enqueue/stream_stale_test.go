@@ -29,6 +29,9 @@ func TestScheduledJobsThatAnotherProgramHasParkedHideNoWaitingOne(t *testing.T) 
 			status := r.status("a")
 			require.Equal(t, [2]int64{3, int64(scheduled)}, [2]int64{status.Waiting(), status.Scheduled})
 			require.Len(t, r.ids("a", redis.Scheduled), scheduled)
+
+			r.addAll(120, func(int) enqueue.Job { return enqueue.Job{Queue: "a", Due: time.Now().Add(time.Minute)} })
+			require.Len(t, r.ids("a", redis.Waiting), 3)
 			require.Equal(t, 3, r.count(r.worker.Queue("a").CancelAll(t.Context(), redis.Waiting, "")))
 		})
 	}
@@ -39,12 +42,12 @@ func TestRetriesThatAnotherProgramHasRemovedHideNoScheduledJob(t *testing.T) {
 		t.Run(fmt.Sprint(retries), func(t *testing.T) {
 			r := newSetRig(t)
 			r.add(retries, "a")
-			r.addAll(3, func(int) enqueue.Job { return enqueue.Job{Queue: "a", Due: time.Now().Add(2 * time.Hour)} })
+			r.addAll(3, func(int) enqueue.Job { return enqueue.Job{Queue: "a", Due: time.Now().Add(5 * time.Hour)} })
 			stop := r.run(retryInAnHour)
 			later := streamOf("a") + ":later:workers"
 			r.await(func() bool { return r.server.Int("ZCARD", later) == retries+3 })
 			stop()
-			for i := range min(retries, 4) {
+			for i := range 3 {
 				entry := r.server.Text("HGET", streamOf("a")+":ids", fmt.Sprint("a/", i))
 				r.server.Int("XDEL", streamOf("a"), entry)
 				r.server.Int("ZREM", later, entry+" 1")
@@ -67,4 +70,13 @@ func TestAPlainEntryWithADueTimeWaitsUntilAWorkerHasSeenIt(t *testing.T) {
 	require.True(t, found)
 	r.run(succeed)
 	r.awaitEmpty("a")
+}
+
+func TestACancelOfWaitingJobsSparesAPlainEntryWithADueTime(t *testing.T) {
+	r := newSetRig(t)
+	id := r.server.Text("XADD", streamOf("a"), "*", "fd.due", fmt.Sprint(time.Now().Add(time.Hour).UnixMilli()))
+	r.add(3, "a")
+
+	require.Equal(t, 3, r.count(r.worker.Queue("a").CancelAll(t.Context(), redis.Waiting, "")))
+	require.Equal(t, []string{id}, r.ids("a", redis.Scheduled))
 }

@@ -13,6 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/fdengine/fullduplex/enqueue"
+	"github.com/fdengine/fullduplex/internal/proxycode"
+	"github.com/fdengine/fullduplex/internal/testrig/interpose"
 	"github.com/fdengine/fullduplex/internal/testrig/relay"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/redis"
@@ -230,6 +232,32 @@ func TestAWorkerSendsEachScriptsSourceOnce(t *testing.T) {
 	r.run(succeed)
 	r.awaitEmpty("b")
 	require.Equal(t, 220, r.started())
+}
+
+func TestAWorkerNamesScriptsByDigestOnlyBehindOurOwnProxy(t *testing.T) {
+	for clientID, want := range map[string]bool{fmt.Sprint(":", proxycode.FirstClientID, "\r\n"): true, "-ERR unknown command\r\n": false} {
+		t.Run(fmt.Sprint(want), func(t *testing.T) {
+			r := newSetRig(t)
+			r.add(20, "a")
+			var byDigest atomic.Bool
+			r.worker.Client = connect(t, redis.Options{Addr: interpose.Start(t, r.server.Addr(), func(req interpose.Request) string {
+				switch req.Words[0] {
+				case "HELLO":
+					return "-ERR unknown command\r\n"
+				case "CLIENT":
+					if req.Words[1] == "ID" {
+						return clientID
+					}
+				case "EVALSHA":
+					byDigest.Store(true)
+				}
+				return req.Run()
+			})})
+			r.run(succeed)
+			r.awaitEmpty("a")
+			require.Equal(t, want, byDigest.Load())
+		})
+	}
 }
 
 // migration opens the move of a queue's slot to another master.

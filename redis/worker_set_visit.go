@@ -33,7 +33,7 @@ func newJobAction(name, doing string, traits scriptTraits, first ...string) *job
 			return newQueueScript(traits, slices.Concat(first, common, source, []string{"visited"})...)
 		})
 	}
-	return &jobAction{name: name, doing: doing, byID: script("byid"), walking: script("counts", "walk"), announces: traits&createsKeys != 0}
+	return &jobAction{name: name, doing: doing, byID: script("byid"), walking: script("walk"), announces: traits&createsKeys != 0}
 }
 
 // A requeue has no harmless write first, so a full server refuses it.

@@ -20,5 +20,5 @@ local function countJobs(length)
 	local retries = parked > 0 and math.min(call('ZCOUNT', retrying, ahead, '+inf'), parked) or 0
 	local unread = math.max(length - running - parked - overdue, 0)
 	local early = unread > 0 and math.min(countEarly(ahead, cursor, parked), unread) or 0
-	return {running = running, retrying = retries, scheduled = parked - retries + early, overdue = overdue, unread = unread - early, early = early}, cursor
+	return {running = running, retrying = retries, scheduled = parked - retries + early, overdue = overdue, unread = unread - early}, cursor
 end

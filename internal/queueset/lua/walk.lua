@@ -88,12 +88,22 @@ function walkers.running()
 	return true
 end
 
--- The parked jobs that are due come first.
+-- A job with a later time counts as waiting if its producer has not added it to planned. A cancel does that, and spares it.
+local function describeUnread(found)
+	local job = describe(found)
+	if action == 'cancel' and job.state == 'waiting' and job.due > now() then
+		job.state = 'scheduled'
+		if not absent[planned] then call('ZADD', planned, whole(job.due), job.entry) end
+	end
+	return job
+end
+
+-- The parked jobs that are due come first. A list ends there if exactly the unread entries are planned.
 function walkers.waiting()
 	if score ~= '-' and not walkItems(itemsOf(later), describeMember, now()) then return false end
-	local counts = countJobs(call('XLEN', stream))
-	if counts.unread == 0 and counts.early > limit then return true end
-	return walkStream(stream, score == '-' and rank(after) > rank(cursor) and after or cursor, describe)
+	local unread = call('XLEN', stream) - select(2, cursorOf()) - call('ZCARD', later)
+	if action == 'list' and unread > limit and unread == call('ZCOUNT', planned, '(' .. whole(now()), '+inf') then return true end
+	return walkStream(stream, score == '-' and rank(after) > rank(cursor) and after or cursor, describeUnread)
 end
 
 -- Returns a score up to which all parked jobs above from are retries, or nil if all are. That trusts the counts of a key
@@ -101,9 +111,11 @@ end
 local function skipRetries(from)
 	local function onlyRetries(to) return call('ZCOUNT', later, '(' .. whole(from), to) == call('ZCOUNT', retrying, '(' .. whole(from), to) end
 	if call('ZCARD', later) <= limit then return from end
-	if onlyRetries('+inf') then return nil end
-	local low, span = from, 1024
-	while span < 2 ^ 50 and onlyRetries(whole(low + span)) do low, span = low + span, 2 * span end
+	local low, span, highest = from, 1024, math.min(tonumber(call('ZRANGE', later, '-1', '-1', 'WITHSCORES')[2]) or math.huge, 2 ^ 50)
+	while onlyRetries(whole(low + span)) do
+		low, span = low + span, 2 * span
+		if low >= highest then return nil end
+	end
 	while span > 1 do
 		span = span / 2
 		if onlyRetries(whole(low + span)) then low = low + span end

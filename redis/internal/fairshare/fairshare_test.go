@@ -65,6 +65,17 @@ func TestAStrayTimeoutDoesNotPutATenantBehindAllThatHang(t *testing.T) {
 	})
 }
 
+func TestTenantsThatBeginToHangTogetherTakeTurns(t *testing.T) {
+	simulate(t, usual, func(s *simulation) {
+		s.timeout = 15 * time.Second
+		hung := s.add(100, 100, forever)
+		s.run(10 * time.Minute)
+		for _, q := range hung {
+			require.InDelta(s, 7, q.ended, 2)
+		}
+	})
+}
+
 func TestBusyTenantsGetEqualSlotTime(t *testing.T) {
 	simulate(t, Options{Parallel: 8}, func(s *simulation) {
 		for _, takes := range []time.Duration{10 * ms, 50 * ms, 300 * ms, 2 * time.Second} {
