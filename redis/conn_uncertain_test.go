@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/fdengine"
 	"github.com/fdengine/fullduplex/internal/testrig/interpose"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 )
@@ -41,24 +42,44 @@ func TestNoWriteFollowsAnUncertainWait(t *testing.T) {
 		}),
 	} {
 		t.Run(name, func(t *testing.T) {
-			var closing sync.Map // by connection
-			proxy := func(r interpose.Request) string {
-				if _, closed := closing.Load(r.Conn); closed {
-					return ""
-				}
-				if r.Words[0] != "WAIT" {
-					return r.Run()
-				}
-				closing.Store(r.Conn, nil)
-				return "-UNCERTAIN the server has changed\r\n"
-			}
-
-			onFakeClock(t, s, proxy, func(t *testing.T, o Options) {
+			onFakeClock(t, s, closingAfterWait(), func(t *testing.T, o Options) {
 				c := openOnFakeClock(t, o)
 				require.ErrorContains(t, writeAndWait(c), "UNCERTAIN")
 				require.ErrorIs(t, doAndWait(c), ErrUnconfirmed)
 			})
 			require.Equal(t, 2, s.Int("GET", "n"))
 		})
+	}
+}
+
+// The borrower that got the reply may go on with its Conn. Its next write must not be left in doubt either.
+func TestAConnSendsNothingAfterAnUncertainWait(t *testing.T) {
+	t.Parallel()
+	s := testserver.StartRedis(t, testserver.RedisOptions{})
+	onFakeClock(t, s, closingAfterWait(), func(t *testing.T, o Options) {
+		conn, err := openOnFakeClock(t, o).Lend(bg)
+		require.NoError(t, err)
+		defer conn.Close()
+		require.NoError(t, conn.Do(bg, Incr("n")))
+		require.ErrorContains(t, conn.Do(bg, NewCmd("WAIT", 1, 1)), "UNCERTAIN")
+
+		err = conn.Do(bg, Incr("n"))
+		require.Equal(t, fdengine.NotSent, fdengine.FateOf(err), err)
+		require.ErrorIs(t, err, ErrSessionLost)
+	})
+}
+
+// closingAfterWait stands for an fdproxy that answers each WAIT with UNCERTAIN, and whose close has not arrived yet.
+func closingAfterWait() func(interpose.Request) string {
+	var closing sync.Map // by connection
+	return func(r interpose.Request) string {
+		if _, closed := closing.Load(r.Conn); closed {
+			return ""
+		}
+		if r.Words[0] != "WAIT" {
+			return r.Run()
+		}
+		closing.Store(r.Conn, nil)
+		return "-UNCERTAIN the server has changed\r\n"
 	}
 }
