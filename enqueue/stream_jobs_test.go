@@ -260,7 +260,8 @@ func TestAListLeavesOutJobsThatAreDoneLater(t *testing.T) {
 	listed := 0
 	for _, err := range r.worker.Queue("a").Jobs(t.Context(), redis.Done) {
 		require.NoError(t, err)
-		if listed++; listed == 1 {
+		listed++
+		if listed == 1 {
 			time.Sleep(2 * time.Millisecond) // the server's clock counts those
 			r.addAll(20, func(int) enqueue.Job { return enqueue.Job{Queue: "a"} })
 			r.awaitEmpty("a")

@@ -62,7 +62,8 @@ func TestADueRetryThatIsPostponedIsRetrying(t *testing.T) {
 func TestRunningJobsAreListedBeyondAPageWithTheirStarts(t *testing.T) {
 	const jobs = 130
 	r := newSetRig(t)
-	r.worker.Parallel, r.worker.PerQueue, r.worker.TTR = jobs, jobs, time.Hour
+	r.worker.Parallel, r.worker.PerQueue = jobs, jobs
+	r.worker.TTR = time.Hour
 	r.server.Text("XADD", streamOf("a"), "1-1", "payload", "added in 1970")
 	r.add(jobs-1, "a")
 	r.run(hang)

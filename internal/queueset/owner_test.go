@@ -4,7 +4,10 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"go.uber.org/goleak"
 )
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func TestNextOwner(t *testing.T) {
 	const nodes = `aa 127.0.0.1:7000@17000 myself,master - 0 0 1 connected 0-99 [7->-cc] [100-<-bb]
