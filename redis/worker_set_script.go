@@ -134,32 +134,53 @@ func (a absentKeys) hasAny(suffixes ...string) bool {
 func (q Queue) runScript(ctx context.Context, s queueScript, keys []string, args func(absentKeys) []string) (*Cmd, error) {
 	impatient := s.migrating != nil && q.client.isSharded()
 	cmd, err := q.client.doOwn(ctx, ownCall{script: s.whole, keys: keys, args: args(nil), impatient: impatient})
-	if !impatient || codeOf(err) != "TRYAGAIN" {
-		return cmd, err
-	}
 
+	// A worker can empty a key between the look and the call.
+	for tried := ""; impatient && codeOf(err) == "TRYAGAIN"; {
+		found, noKeys := q.findKeys(ctx, keys)
+		if noKeys != nil {
+			return nil, noKeys
+		}
+		if tried != "" && strings.Count(found, "1") >= strings.Count(tried, "1") {
+			break
+		}
+		tried = found
+		cmd, err = q.client.doOwn(ctx, s.migratingCall(keys, found, args))
+	}
+	return cmd, err
+}
+
+// findKeys returns a 1 for each key that exists, and a 0 for each other.
+func (q Queue) findKeys(ctx context.Context, keys []string) (string, error) {
 	p := q.client.Pipeline()
 	exist := make([]*Result[int64], len(keys))
 	for i, key := range keys {
 		exist[i] = p.Exists(key)
 	}
 	if err := p.Exec(WithPrimary(ctx)); err != nil {
-		return nil, err
+		return "", err
 	}
 
+	var found strings.Builder
+	for _, n := range exist {
+		found.WriteString(decimal(n.Val()))
+	}
+	return found.String(), nil
+}
+
+// migratingCall returns the call that names only the keys that findKeys has found.
+func (s queueScript) migratingCall(keys []string, found string, args func(absentKeys) []string) ownCall {
 	call := ownCall{script: s.migrating(), impatient: true}
 	var absent absentKeys
-	var found strings.Builder
 	for i, key := range keys {
-		if i == 0 || exist[i].Val() > 0 { // the others are named after the stream
+		if i == 0 || found[i] == '1' { // the others are named after the stream
 			call.keys = append(call.keys, key)
 		} else {
 			absent = append(absent, queueset.Suffixes[i])
 		}
-		found.WriteString(decimal(exist[i].Val()))
 	}
-	call.args = slices.Concat([]string{found.String()}, queueset.Suffixes[:], args(absent))
-	return q.client.doOwn(ctx, call)
+	call.args = slices.Concat([]string{found}, queueset.Suffixes[:], args(absent))
+	return call
 }
 
 // operate runs the script of a method of Queue, and waits if a migration leaves no other way. doing says what for.
