@@ -33,7 +33,7 @@ func slowVisit(j *job) *job {
 }
 `, idleVisitNotice, visitTime)
 
-var slowKeySource = fmt.Sprintf(`package main
+var slowKeySource = fmt.Sprintf(`package tlsfiles
 
 import (
 	"crypto"
@@ -71,10 +71,10 @@ func buildSlowJobd(dir string) (string, error) {
 		return "", err
 	}
 
-	files := Overlay{"internal/queue/slow.go": slowVisitSource, "cmd/jobd/slow.go": slowKeySource}
+	files := Overlay{"internal/queue/slow.go": slowVisitSource, "internal/tlsfiles/slow.go": slowKeySource}
 	for _, patch := range []struct{ file, old, new string }{
 		{"internal/queue/capture.go", "change(s.willChange(j))", "change(s.willChange(slowVisit(j)))"},
-		{"cmd/jobd/tls.go", "return t.certificate(), nil", "return withSlowKey(t.certificate()), nil"},
+		{"internal/tlsfiles/tlsfiles.go", "return t.certificate(), nil", "return withSlowKey(t.certificate()), nil"},
 	} {
 		source, err := os.ReadFile(filepath.Join(module, patch.file))
 		if err != nil {
