@@ -101,8 +101,10 @@ func (p page) searchesSortsAndPagesQueues() {
 
 	p.Open(p.url)
 	p.Until(`names("queues").startsWith("t59,slow,t00,") && el("queues-page").innerText === "page 1 of 3"`)
-	p.Until(`choose("sort", "wait") && names("queues").startsWith("slow,")`)
-	p.Until(`choose("sort", "failures") && names("queues").startsWith("Failing,")`)
+	p.Until(`choose("sort", "wait")`) // only once, since each choice discards the answer to the last
+	p.Until(`names("queues").startsWith("slow,")`)
+	p.Until(`choose("sort", "failures")`)
+	p.Until(`names("queues").startsWith("Failing,")`)
 	p.Until(`press(el("queues-next").parentNode, "Next")`)
 	p.Until(`names("queues").startsWith("t23,")`)
 	p.Until(`type("search", "FAIL")`)

@@ -24,7 +24,7 @@ const backend = {
 
   loadStats: () => ask("GET", "stats"),
   showStats: showCluster,
-  queueNames: () => stats.queues.map(q => q.url_name),
+  queueNames: async () => (stats ?? await backend.loadStats()).queues.map(q => q.url_name),
   failingQueues: () => stats.queues.filter(failingIn).sort((a, b) => b.retrying - a.retrying || b.failed - a.failed),
   limitsOf: queue => stats.queues.find(q => q.url_name === queue)?.limits,
   countIn: (q, state) => state === "ready" ? q.waiting : state === "waiting" ? q.waiting + q.delayed : q[state],

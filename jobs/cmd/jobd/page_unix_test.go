@@ -310,7 +310,8 @@ func (p page) takesNamesAsShown() {
 	p.Open(p.url)
 	var want []string
 	for name, shown := range map[string]string{"a ": `a\u0020`, "b\xff": `b\xff`, `b\xff`: `b\u005cxff`, "c\u200b+%41": `c\u200b+%41`} {
-		p.Until(`type("new-id", %q) && type("new-queue", %[1]q) && press(el("new"), "Submit")`, shown)
+		const beforeTheFirstRefresh = `(stats = undefined, true) && `
+		p.Until(beforeTheFirstRefresh+`type("new-id", %q) && type("new-queue", %[1]q) && press(el("new"), "Submit")`, shown)
 		p.Shows("notice", "Job "+shown+" is submitted")
 		j, err := p.c.Get(p.T.Context(), name)
 		require.NoError(p.T, err)
