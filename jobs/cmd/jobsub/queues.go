@@ -17,7 +17,7 @@ const defaultMaxQueues = 1000
 
 // checkQueues reads a file ahead of the run, and refuses it if it names more queues than --max-queues. A pipe is
 // checked only as it is sent.
-func (w *work) checkQueues(ctx context.Context) error {
+func (w *work) checkQueues(ctx context.Context) (err error) {
 	o := w.options
 	namesQueues := o.Input.Table.QueueColumn != "" || !o.Format.IsTable() && o.Format != submit.FormatLines && !o.Input.Raw
 	file, rereadable := w.in.(*wholeFile)
@@ -26,7 +26,8 @@ func (w *work) checkQueues(ctx context.Context) error {
 	}
 
 	rest := io.NewSectionReader(file.file, file.offset, math.MaxInt64-file.offset)
-	return o.CheckQueues(ctx, submit.Decode(io.NopCloser(rest)))
+	w.target.Queues, err = o.CheckQueues(ctx, submit.Decode(io.NopCloser(rest)))
+	return err
 }
 
 // titleOfSet names the queues of the set of t to which a run has added jobs. v may be nil.

@@ -204,6 +204,22 @@ func TestATenantMayBeCalledNull(t *testing.T) {
 	require.EqualValues(t, 2, r.masters[0].Int("XLEN", "hooks:{NULL}"))
 }
 
+func TestATargetWithAQueueTakesNullForAName(t *testing.T) {
+	t.Parallel()
+	r := newTenantRig(t)
+	set := r.to
+	r.to = set + "&queue=a"
+	s, errs := r.submit("t,n\nNULL,1\n", "--format", "csv", "--queue-column", "t")
+	require.Equal(t, exitFailed, s.Exit)
+	require.Contains(t, errs, "leave out the target's queue=")
+	require.NotContains(t, errs, "--allow null")
+
+	r.to = set + "&queue=NULL"
+	s, errs = r.submit("t,n\nNULL,1\n", "--format", "csv", "--queue-column", "t")
+	require.Zero(t, s.Exit, errs)
+	require.Equal(t, []string{"hooks:{NULL}"}, r.keys("hooks:{*}"))
+}
+
 func TestTooManyQueuesStopALoad(t *testing.T) {
 	t.Parallel()
 	r := newTenantRig(t)
@@ -301,6 +317,30 @@ func TestAPausedTenantHoldsUpNoOther(t *testing.T) {
 	})
 }
 
+func TestAPausedTenantAtTheTopOfTheInputHoldsUpNoOther(t *testing.T) {
+	t.Parallel()
+	const jobs = 100
+	const named, unnamed, other = `{"queue":"tenant 0","payload":1}` + "\n", `{"payload":1}` + "\n", `{"queue":"tenant 1","payload":2}` + "\n"
+	for name, c := range map[string]struct{ pipe, file string }{
+		"pipe":                          {pipe: strings.Repeat(named, jobs) + other},
+		"file":                          {file: strings.Repeat(named, jobs) + other},
+		"file that begins with --queue": {file: strings.Repeat(unnamed, jobs) + other},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newTenantRig(t)
+			r.pause(0)
+			flags := []string{"--queue", tenantName(0), "--max-backlog", "10", "--window", "10"}
+			if c.file != "" {
+				flags = append(flags, file(t, c.file))
+			}
+			s, errs := r.submit(c.pipe, flags...)
+			require.Zero(t, s.Exit, errs)
+			require.Len(t, r.lines(0), jobs)
+			require.Equal(t, []int{2}, r.lines(1))
+		})
+	}
+}
+
 func TestMaxBacklogCountsAPausedQueueIfItMust(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
@@ -337,6 +377,19 @@ func TestAResumeWaitsForNoQueueOutsideTheLoad(t *testing.T) {
 
 	start(t, append([]string{"submit", "--to", r.to}, flags...)...)
 	require.Eventually(t, func() bool { return len(r.lines(0))+len(r.lines(1)) == 10 }, testWait, testPoll)
+}
+
+func TestAResumeCountsTheDefaultQueueOfTheLoad(t *testing.T) {
+	t.Parallel()
+	r := newTenantRig(t)
+	input := strings.Repeat(`{"payload":0}`+"\n", 30) + tenantLines(5, 1)
+	flags := append(stateFlag(t), "--verify", file(t, input))
+	s, errs := r.submit("", append(flags, "--limit", "30")...)
+	require.Zero(t, s.Exit, errs)
+
+	p := start(t, append([]string{"submit", "--to", r.to, "--max-backlog", "20"}, flags...)...)
+	awaitPause(t, p, 30)
+	require.Empty(t, r.lines(0))
 }
 
 // The jobs have no ids, so only the lanes can tell what a killed run has added.

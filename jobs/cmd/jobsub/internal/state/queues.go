@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// QueueMark is a queue of a set that the input has named, other than the target's own.
+// QueueMark is a queue of a set for which the input has a job.
 type QueueMark struct {
 	Target string // as in Place.Name
 	Queue  string

@@ -91,9 +91,9 @@ const (
 	shownQueues   = 3
 )
 
-// CheckQueues reads in, and returns ErrTooManyQueues if a run would stop at o.MaxQueues. It leaves the input's
-// other faults to that run.
-func (o Options) CheckQueues(ctx context.Context, in io.Reader) error {
+// CheckQueues reads in, and returns the number of its queues, or ErrTooManyQueues if a run would stop at
+// o.MaxQueues. It leaves the input's other faults to that run.
+func (o Options) CheckQueues(ctx context.Context, in io.Reader) (int, error) {
 	o = o.withDefaults()
 	o.Input.Grown = nil
 	l := newReader(in, o, false)
@@ -104,7 +104,7 @@ func (o Options) CheckQueues(ctx context.Context, in io.Reader) error {
 	atLeast := ""
 	for atLeast == "" && l.read(&e) == nil {
 		if ctx.Err() != nil {
-			return ErrInterrupted
+			return 0, ErrInterrupted
 		}
 		if e.kind != jobLine {
 			continue
@@ -120,8 +120,8 @@ func (o Options) CheckQueues(ctx context.Context, in io.Reader) error {
 	}
 
 	if len(queues) <= o.MaxQueues {
-		return nil
+		return len(queues), nil
 	}
-	return fmt.Errorf("%w: the input names %s%d, such as %s, but --max-queues is %d; %s, pass --max-queues %d",
+	return 0, fmt.Errorf("%w: the input names %s%d, such as %s, but --max-queues is %d; %s, pass --max-queues %d",
 		ErrTooManyQueues, atLeast, len(queues), strings.Join(shown, ", "), o.MaxQueues, o.queueAdvice(), len(queues))
 }

@@ -22,6 +22,7 @@ type Input struct {
 	OneQueue   bool  // the target drops Job.Queue, so a second name in the input is a mistake
 	NamedQueue bool  // the user has chosen Options.Queue, so with OneQueue that is the first name
 	Set        bool  // the target is a set of queues, so an empty or invalid name is a mistake
+	AnyQueue   bool  // that target has no queue=, so NULL in a table would make a queue, and is a mistake
 	Doubles    bool  // the workers round large integers, so such an integer is a mistake
 	File       bool  // the input is a regular file, so reading ahead delays no job
 	KeepCR     bool  // a lone CR never ends a line, even in an input without LF

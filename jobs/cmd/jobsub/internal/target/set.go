@@ -23,6 +23,10 @@ type setQueues struct {
 	byName map[string]*setQueue
 	marks  bool // the queues may be read back, so each needs a mark
 
+	ownIsLoaded bool // a run has had a job for the target's own queue
+	expected    int  // Options.Queues
+	named       bool // a job of this run has named its queue
+
 	added atomic.Int64 // the jobs that this run has stored
 
 	// The last measurement of the backlog: its result less added, and how long it stands in for a new one.
@@ -59,9 +63,13 @@ func (t *server) hasManyQueues() bool { return t.task != nil && t.task.ManyQueue
 
 // openSet lists the queues of earlier runs, and announces them.
 func (t *server) openSet(ctx context.Context, o Options) error {
-	t.set = &setQueues{byName: map[string]*setQueue{}, marks: o.ReadBack || o.Verify}
+	t.set = &setQueues{byName: map[string]*setQueue{}, marks: o.ReadBack || o.Verify, expected: o.Queues}
 	t.set.add(t.task.Queue, t.mark)
 	for _, earlier := range o.Evidence.Queues(t.name) {
+		if earlier.Queue == t.task.Queue.Name {
+			t.set.ownIsLoaded = true
+			continue
+		}
 		q, err := t.task.Queue.Sibling(earlier.Queue)
 		if err != nil {
 			return fmt.Errorf("the state has the queue %.60q: %w", earlier.Queue, err)
@@ -151,6 +159,7 @@ func (t *server) Prepare(ctx context.Context, jobs iter.Seq[submit.Job]) error {
 			q = s.add(queue, "")
 		}
 
+		s.named = s.named || job.OwnQueue
 		q.mayHaveJobs.Store(true)
 		if q.used {
 			continue
@@ -158,6 +167,9 @@ func (t *server) Prepare(ctx context.Context, jobs iter.Seq[submit.Job]) error {
 		q.used, names = true, append(names, q.Name)
 		if q != s.all[0] {
 			siblings = append(siblings, q.Key)
+		} else if !s.ownIsLoaded {
+			s.ownIsLoaded = true
+			t.recordQueue(q)
 		}
 	}
 	if names == nil {
@@ -207,12 +219,17 @@ func (t *server) markQueues(ctx context.Context, queues []*setQueue) error {
 		return err
 	}
 
-	if t.evidence != nil {
-		for _, q := range queues {
-			t.evidence.AddQueue(state.QueueMark{Target: t.name, Queue: q.Name, Mark: q.mark})
-		}
+	for _, q := range queues {
+		t.recordQueue(q)
 	}
 	return nil
+}
+
+// recordQueue tells later runs that q is part of the load.
+func (t *server) recordQueue(q *setQueue) {
+	if t.evidence != nil {
+		t.evidence.AddQueue(state.QueueMark{Target: t.name, Queue: q.Name, Mark: q.mark})
+	}
 }
 
 // forget removes the last n queues, which have had no job.
@@ -255,13 +272,17 @@ func (t *server) readSet(ctx context.Context, found func(fingerprint []byte)) er
 // paused load costs the server.
 const measuringPause = 200 * time.Microsecond
 
-// ofLoad returns the queues that the input has named. The target's own counts once this run has a job for it,
-// since the journal does not record that queue.
+// ofLoad returns the queues for which a run has had a job.
 func (s *setQueues) ofLoad() []*setQueue {
-	if s.all[0].used {
+	if s.ownIsLoaded {
 		return s.all
 	}
 	return s.all[1:]
+}
+
+// mayBeSeveral reports whether the whole load has more than one queue. A pipe that names its queues is presumed to.
+func (s *setQueues) mayBeSeveral() bool {
+	return len(s.ofLoad()) > 1 || s.expected > 1 || s.expected == 0 && s.named
 }
 
 // backlogOfSet returns the sum of the backlogs of the load's queues. Among several, it leaves out the paused ones,
@@ -273,9 +294,8 @@ func (t *server) backlogOfSet(ctx context.Context) (int64, error) {
 		return s.surplus + added, nil
 	}
 
-	loaded := s.ofLoad()
 	var queues []*setQueue
-	for _, q := range loaded {
+	for _, q := range s.ofLoad() {
 		if q.mayHaveJobs.Swap(false) {
 			queues = append(queues, q)
 		}
@@ -285,7 +305,7 @@ func (t *server) backlogOfSet(ctx context.Context) (int64, error) {
 		q := queues[i]
 		var paused bool
 		var asking sync.WaitGroup // shares the round trip of the counts
-		if len(loaded) > 1 {
+		if s.mayBeSeveral() {
 			asking.Go(func() { paused = t.isPaused(ctx, q) })
 		}
 		waiting, all, err := t.backlogOf(ctx, q.Backlog(), q.Parked(now))

@@ -61,6 +61,7 @@ type Options struct {
 	Wait      bool          // track submitted jobs so that Waiter.Wait can be called
 	Verify    bool          // ReadBack will be called, so Open fails if the user may not read
 	ReadBack  bool          // ReadBack may be called, so Open records a start position in beanstalkd
+	Queues    int           // how many queues of a set the input fills, or 0 if that is not known in advance
 	// Failover treats the targets, which must be tubes, as interchangeable. Jobs go to the first
 	// one, and to the next when that one fails to accept them.
 	Failover bool
