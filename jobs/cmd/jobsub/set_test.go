@@ -66,10 +66,12 @@ func (w *setWorker) ran() []setJob {
 	return slices.Clone(w.jobs)
 }
 
-// await returns all jobs once there are at least n.
+// await returns all jobs once there are at least n. It limits the wait for each next job, so a slow machine passes.
 func (w *setWorker) await(n int) []setJob {
 	w.t.Helper()
-	require.Eventually(w.t, func() bool { return len(w.ran()) >= n }, unannounced, testPoll)
+	for had := len(w.ran()); had < n; had = len(w.ran()) {
+		require.Eventually(w.t, func() bool { return len(w.ran()) > had }, unannounced, testPoll, "stalled at %d of %d jobs", had, n)
+	}
 	return w.ran()
 }
 
@@ -179,6 +181,7 @@ func TestKilledRunsFeedAWorkerOfASetExactlyOnce(t *testing.T) {
 	}
 	load(t, r.to, flags...)
 
+	w.await(len(marks))
 	require.Eventually(t, func() bool { return r.server.Int(r.length()...) == 0 }, testWait, testPoll)
 	var ran []string
 	for _, job := range w.ran() {
