@@ -50,15 +50,28 @@ func NewStreams(in, out, err *os.File) *Streams {
 		s.start = at
 	default:
 		s.input = newInput(blocking{in}, maxReplay)
-		s.copies = copiesOf(in)
+		if !sameFile(in, out) && !sameFile(in, err) { // a copy of that socket may be meant for writing
+			s.copies = copiesOf(in)
+		}
 	}
 	return s
 }
 
-// copiesOf returns the descriptors above the standard ones that a program inherits, and that read from the same pipe.
+func sameFile(a, b *os.File) bool {
+	x, _ := a.Stat()
+	y, _ := b.Stat()
+	return os.SameFile(x, y)
+}
+
+// copiesOf returns the descriptors above the standard ones that a program inherits, and that read from the same
+// pipe or socket.
 func copiesOf(pipe *os.File) (fds []int) {
 	var want unix.Stat_t
-	if control(pipe, func(fd int) error { return unix.Fstat(fd, &want) }) != nil || want.Mode&unix.S_IFMT != unix.S_IFIFO {
+	if control(pipe, func(fd int) error { return unix.Fstat(fd, &want) }) != nil {
+		return nil
+	}
+	readable, ok := map[uint32]int{unix.S_IFIFO: unix.O_RDONLY, unix.S_IFSOCK: unix.O_RDWR}[uint32(want.Mode&unix.S_IFMT)]
+	if !ok {
 		return nil
 	}
 
@@ -67,7 +80,7 @@ func copiesOf(pipe *os.File) (fds []int) {
 		fd, _ := strconv.Atoi(entry.Name())
 		flags, _ := unix.FcntlInt(uintptr(fd), unix.F_GETFD, 0)
 		mode, _ := unix.FcntlInt(uintptr(fd), unix.F_GETFL, 0)
-		isRead := fd > unix.Stderr && flags&unix.FD_CLOEXEC == 0 && mode&unix.O_ACCMODE == unix.O_RDONLY
+		isRead := fd > unix.Stderr && flags&unix.FD_CLOEXEC == 0 && mode&unix.O_ACCMODE == readable
 
 		var stat unix.Stat_t
 		if isRead && unix.Fstat(fd, &stat) == nil && stat.Dev == want.Dev && stat.Ino == want.Ino {
