@@ -294,19 +294,21 @@ func TestMaxBacklogLimitsAllQueuesTogether(t *testing.T) {
 	})
 }
 
-func (r *tenantRig) pause(tenant int) {
+func (r *tenantRig) pause(queues ...string) {
 	c, err := redis.Open(r.t.Context(), redis.Options{Addr: r.masters[0].Addr()})
 	require.NoError(r.t, err)
 	defer c.Close()
 	set := redis.QueueWorker{Client: c, Set: "hooks"}
-	require.NoError(r.t, set.Queue(tenantName(tenant)).Pause(r.t.Context()))
+	for _, name := range queues {
+		require.NoError(r.t, set.Queue(name).Pause(r.t.Context()))
+	}
 }
 
 func TestAPausedTenantHoldsUpNoOther(t *testing.T) {
 	t.Parallel()
 	onServerAndCluster(t, func(t *testing.T, r *tenantRig) {
 		const jobs, tenants = 200, 4
-		r.pause(0)
+		r.pause(tenantName(0))
 		worker := startSetWorker(t, r.holder("hooks"))
 		p := start(t, "submit", "--to", r.to, "--max-backlog", "10", "--window", "10", file(t, tenantLines(jobs, tenants)))
 
@@ -322,13 +324,14 @@ func TestAPausedTenantAtTheTopOfTheInputHoldsUpNoOther(t *testing.T) {
 	const jobs = 100
 	const named, unnamed, other = `{"queue":"tenant 0","payload":1}` + "\n", `{"payload":1}` + "\n", `{"queue":"tenant 1","payload":2}` + "\n"
 	for name, c := range map[string]struct{ pipe, file string }{
-		"pipe":                          {pipe: strings.Repeat(named, jobs) + other},
-		"file":                          {file: strings.Repeat(named, jobs) + other},
-		"file that begins with --queue": {file: strings.Repeat(unnamed, jobs) + other},
+		"pipe":                           {pipe: strings.Repeat(named, jobs) + other},
+		"pipe that goes on with --queue": {pipe: named + strings.Repeat(unnamed, jobs-1) + other},
+		"file":                           {file: strings.Repeat(named, jobs) + other},
+		"file that begins with --queue":  {file: strings.Repeat(unnamed, jobs) + other},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newTenantRig(t)
-			r.pause(0)
+			r.pause(tenantName(0))
 			flags := []string{"--queue", tenantName(0), "--max-backlog", "10", "--window", "10"}
 			if c.file != "" {
 				flags = append(flags, file(t, c.file))
@@ -343,21 +346,28 @@ func TestAPausedTenantAtTheTopOfTheInputHoldsUpNoOther(t *testing.T) {
 
 func TestMaxBacklogCountsAPausedQueueIfItMust(t *testing.T) {
 	t.Parallel()
+	unnamed := strings.Repeat(`{"payload":1}`+"\n", 200)
 	for name, c := range map[string]struct {
-		tenants int
-		right   string
+		input, right string
+		piped        bool
 	}{
-		"the load has no other": {1, "+hexists"},
-		"the pause is hidden":   {2, "-hexists"},
+		"the load has no other":   {input: tenantLines(200, 1), right: "+hexists"},
+		"the file names no queue": {input: unnamed, right: "+hexists"},
+		"the pipe names no queue": {input: unnamed, right: "+hexists", piped: true},
+		"the pause is hidden":     {input: tenantLines(200, 2), right: "-hexists"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			const limit, window = 10, 10
 			r := newTenantRig(t)
-			for i := range c.tenants {
-				r.pause(i)
-			}
+			r.pause("default", tenantName(0), tenantName(1))
 			r.masters[0].Text("ACL", "SETUSER", "default", c.right)
-			start(t, "submit", "--to", r.to, "--max-backlog", fmt.Sprint(limit), "--window", fmt.Sprint(window), file(t, tenantLines(200, c.tenants)))
+			args := []string{"submit", "--to", r.to, "--max-backlog", fmt.Sprint(limit), "--window", fmt.Sprint(window)}
+			if c.piped {
+				_, err := start(t, args...).in.WriteString(c.input)
+				require.NoError(t, err)
+			} else {
+				start(t, append(args, file(t, c.input))...)
+			}
 			require.Eventually(t, func() bool { return r.added() > limit }, testWait, testPoll)
 
 			measured := r.calls("xlen")
