@@ -50,6 +50,7 @@ func TestAHungLastTryHoldsBackOnlyExpiredJobs(t *testing.T) {
 
 		time.Sleep(2*time.Minute - second)
 		require.Zero(t, s.runs("held/"))
+		require.Less(t, s.count("take held/last"), 2*120, "only its checks give it a turn")
 		time.Sleep(2 * second)
 		require.Equal(t, 2, s.runs("held/"))
 	})
@@ -85,4 +86,62 @@ func TestAJobHasOneTryBeyondItsOwn(t *testing.T) {
 			require.Equal(t, test.deliveries >= test.tries, s.count("dead") == 1, test)
 		})
 	}
+}
+
+func TestTheJobOfACrashedWorkerRunsWhenItExpires(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.queueLocked("a").expires = time.Now().Add(10 * second)
+		s.expire("a", &fakeJob{deliveries: 1})
+		s.run(Options{Parallel: 4}, 0)
+		time.Sleep(11*second + moment)
+		require.Equal(t, 1, s.runs("a"))
+	})
+}
+
+// A queue that waits for its turn gets no check.
+func TestAnExpiredJobPassesABacklog(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.handle = takes(100 * trip)
+		ran := s.recordRuns()
+		s.add(100, "a")
+		s.run(Options{Parallel: 1}, 0)
+		time.Sleep(2 * second)
+		s.expire("a", &fakeJob{id: -1, deliveries: 1})
+		time.Sleep(rescanEvery + 3*100*trip)
+		require.Contains(t, ran(), -1)
+	})
+}
+
+func TestANewJobBesideASuspectHoldsBackNoLastTry(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.handle = func(ctx context.Context, j *fakeJob) error {
+			return takes(map[Origin]time.Duration{Unread: time.Hour, Expired: second}[j.origin])(ctx, j)
+		}
+		s.store(1, "a")
+		s.expire("a", &fakeJob{deliveries: 1})
+		s.run(Options{Parallel: 8}, 0)
+		time.Sleep(moment)
+		s.expire("last", &fakeJob{deliveries: 3})
+		time.Sleep(second + moment)
+		require.Equal(t, [2]int{2, 1}, [2]int{s.runs("a"), s.runs("last")})
+	})
+}
+
+// The server would take a running job for expired if its renewals have failed.
+func TestATakeOfExpiredJobsNamesTheRunningOnes(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		var held []int
+		s.onStep = func(step *Step, _ *Stepped, err error) error {
+			if step.May != NoSuspicion {
+				held = append(held, len(step.Held))
+			}
+			return err
+		}
+		s.add(2, "hung")
+		s.run(Options{Parallel: 4}, 0)
+		time.Sleep(2 * second)
+		s.expire("hung", &fakeJob{deliveries: 1})
+		time.Sleep(moment)
+		require.Equal(t, []int{2}, with(s, func() []int { return held }))
+	})
 }

@@ -28,6 +28,8 @@ type fakeSet struct {
 	t      *testing.T
 	handle func(ctx context.Context, j *fakeJob) error
 	woken  chan struct{}
+	// onStep may be nil. It sees each step after its effect, under the lock, and can change the reply.
+	onStep func(step *Step, stepped *Stepped, err error) error
 
 	mu          sync.Mutex
 	queues      map[string]*fakeQueue
@@ -38,6 +40,7 @@ type fakeSet struct {
 	rebuild     bool
 	slowReplies time.Duration // the further time that the reply to a take takes
 	lostReplies int           // the number of further takes that lose their reply
+	perStep     int           // the most outcomes that a step stores, or 0
 	tries       int
 	calls       map[string]int // by the same keys as faults
 	started     []string       // the queue of each run
@@ -53,6 +56,7 @@ type fakeQueue struct {
 	running                 int           // its limit, or 0
 	interval                time.Duration // between two starts
 	started                 time.Time
+	expires                 time.Time // until then, the jobs of expired count as running
 }
 
 type fakeJob struct {
@@ -240,8 +244,11 @@ func (q *fakeQueue) hasRoom() bool { return q.running == 0 || len(q.pending) < q
 
 func (q *fakeQueue) left(tries int) Left {
 	left := Left{Limited: q.running > 0}
+	left.Expiry = max(time.Until(q.expires), 0)
 	for _, j := range q.expired {
-		left.Expired = min(cmp.Or(left.Expired, LastTry), j.suspicion(tries))
+		if left.Expiry == 0 {
+			left.Expired = min(cmp.Or(left.Expired, LastTry), j.suspicion(tries))
+		}
 	}
 	if !q.hasRoom() {
 		return left
@@ -333,7 +340,10 @@ func (s *fakeSet) Log(level slog.Level, msg string, args ...any) {
 	})
 }
 
-func (s *fakeSet) Open(name string) SetQueue { return &fakeMember{fakeSet: s, name: name} }
+func (s *fakeSet) Open(name string) SetQueue {
+	s.change(func() { s.calls["open "+name]++ })
+	return &fakeMember{fakeSet: s, name: name}
+}
 
 type fakeMember struct {
 	*fakeSet
@@ -351,7 +361,7 @@ func (m *fakeMember) Step(ctx context.Context, step *Step) (stepped Stepped, err
 			return
 		}
 
-		for _, o := range step.Outcomes {
+		for _, o := range step.Outcomes[:min(len(step.Outcomes), cmp.Or(m.perStep, len(step.Outcomes)))] {
 			stepped.Results = append(stepped.Results, m.storeLocked(q, o))
 		}
 		for j := range q.pending {
@@ -371,7 +381,10 @@ func (m *fakeMember) Step(ctx context.Context, step *Step) (stepped Stepped, err
 		time.Sleep(with(m.fakeSet, func() time.Duration { return m.slowReplies }))
 	}
 	if lost {
-		return Stepped{InDoubt: true}, fault{kind: Temporary}
+		stepped, err = Stepped{InDoubt: true}, fault{kind: Temporary}
+	}
+	if m.onStep != nil {
+		m.change(func() { err = m.onStep(step, &stepped, err) })
 	}
 	return stepped, err
 }
@@ -464,3 +477,28 @@ func (s *fakeSet) pending() (n int) {
 	})
 	return n
 }
+
+// recordRuns makes the handler note the id of each job that it runs, and returns a function that reads them.
+func (s *fakeSet) recordRuns() (ids func() []int) {
+	var ran []int
+	handle := s.handle
+	s.handle = func(ctx context.Context, j *fakeJob) error {
+		s.change(func() { ran = append(ran, j.id) })
+		return handle(ctx, j)
+	}
+	return func() []int { return with(s, func() []int { return slices.Clone(ran) }) }
+}
+
+// recordOutcomes returns a function that reads the outcomes of all steps so far.
+func (s *fakeSet) recordOutcomes() (outcomes func() []Outcome) {
+	var sent []Outcome
+	s.onStep = func(step *Step, _ *Stepped, err error) error {
+		for _, o := range step.Outcomes {
+			sent = append(sent, *o)
+		}
+		return err
+	}
+	return func() []Outcome { return with(s, func() []Outcome { return slices.Clone(sent) }) }
+}
+
+func (s *fakeSet) lines() []string { return with(s, func() []string { return slices.Clone(s.logs) }) }

@@ -124,6 +124,19 @@ func TestOneWorkerKeepsTheTimeOfARate(t *testing.T) {
 	})
 }
 
+func TestAWorkerThatMissesAStartLeavesTheRateToTheOther(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.add(10, "a")
+		s.queues["a"].interval = 2 * second
+		s.run(Options{Parallel: 8}, 0)
+		for range 20 {
+			time.Sleep(second)
+			s.change(func() { s.queues["a"].started = time.Now() })
+		}
+		require.Equal(t, 2, s.count("take"))
+	})
+}
+
 func TestAnotherWorkerTakesOverTheRateOfAFullOne(t *testing.T) {
 	inSet(t, func(s *fakeSet) {
 		s.handle = takes(500 * trip)
@@ -193,6 +206,16 @@ func TestTheLogNamesTheQueuesThatHoldAllSlots(t *testing.T) {
 	})
 }
 
+func TestEachNewHoldOfAllSlotsIsLoggedAfterAMinute(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.handle = takes(reportHeldAfter + 10*second)
+		s.add(3, "a")
+		s.run(Options{Parallel: 1}, 0)
+		time.Sleep(5 * reportHeldAfter)
+		require.Len(t, s.lines(), 3)
+	})
+}
+
 func TestBusySlotsAreNotLogged(t *testing.T) {
 	inSet(t, func(s *fakeSet) {
 		s.handle = takes(50 * second)
@@ -245,5 +268,247 @@ func TestAStopHandsBackTheJobsOfALostReply(t *testing.T) {
 		time.AfterFunc(2*readWait, func() { s.fail("store", nil) })
 		require.NoError(t, stop())
 		require.Zero(t, s.pending())
+	})
+}
+
+func TestAStopEndsAlthoughALostReplyCannotBeHandedBack(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.lostReplies = 1
+		s.fail("store", fault{kind: Temporary})
+		s.add(1, "a")
+		stop := s.run(Options{Parallel: 8}, 0)
+		time.Sleep(10 * second)
+		require.InDelta(t, 10, s.count("store"), 2, "it tries once a second")
+
+		steps := 0
+		s.change(func() {
+			s.onStep = func(_ *Step, _ *Stepped, err error) error {
+				if steps++; steps > 1000 { // ends a spin, in which no time would pass
+					return nil
+				}
+				return err
+			}
+		})
+		began := time.Now()
+		require.NoError(t, stop())
+		require.LessOrEqual(t, time.Since(began), storeWait+checkWait+moment)
+		require.Less(t, steps, 20)
+	})
+}
+
+func TestDueAndNewJobsTakeTurns(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		ran := s.recordRuns()
+		var first []Origin
+		s.onStep = func(step *Step, _ *Stepped, err error) error {
+			first = append(first, step.First)
+			return err
+		}
+		s.add(3, "a")
+		s.queues["a"].parked = []*fakeJob{{id: 10}, {id: 11}, {id: 12}}
+		s.run(Options{Parallel: 1}, 0)
+		time.Sleep(second)
+		require.Equal(t, []int{10, 0, 11, 1, 12, 2}, ran())
+		require.Equal(t, []Origin{0, Unread, Parked}, with(s, func() []Origin { return first[:3] }), "or the server chooses")
+	})
+}
+
+// After a due job the new ones go first, but those that are handed back must pass them.
+func TestTheJobsOfAFailedTakeKeepTheirOrder(t *testing.T) {
+	for _, inDoubt := range []bool{true, false} {
+		inSet(t, func(s *fakeSet) {
+			ran := s.recordRuns()
+			failed := false
+			s.onStep = func(step *Step, stepped *Stepped, err error) error {
+				if failed || step.First != Unread {
+					return err
+				}
+				failed = true
+				*stepped = Stepped{InDoubt: inDoubt}
+				return fault{kind: Temporary}
+			}
+			s.add(0, "a")
+			s.queues["a"].parked = []*fakeJob{{id: 10}}
+			s.run(Options{Parallel: 1}, 0)
+			time.Sleep(moment)
+
+			s.add(3, "a")
+			time.Sleep(5 * second)
+			require.True(t, with(s, func() bool { return failed }))
+			require.Equal(t, []int{10, 0, 1, 2}, ran())
+		})
+	}
+}
+
+func TestALostReplyHandsBackNoJobThatRuns(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.add(1, "hung")
+		s.run(Options{Parallel: 8}, 0)
+		time.Sleep(moment)
+		s.add(1, "hung")
+		time.Sleep(moment)
+
+		s.change(func() { s.lostReplies = 1 })
+		s.add(1, "hung")
+		time.Sleep(moment + storePause)
+		require.Equal(t, [2]int{3, 3}, [2]int{s.runs("hung"), s.pending()})
+	})
+}
+
+func TestOutcomesThatDoNotFitFollowAtOnce(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.perStep = 1
+		s.add(8, "a")
+		s.run(Options{Parallel: 8}, 0)
+		time.Sleep(moment)
+		require.Equal(t, [2]int{8, 0}, [2]int{s.runs("a"), s.pending()})
+		require.Empty(t, s.lines())
+	})
+}
+
+func TestAnOutcomeIsRepeatedOnlyAfterAStepThatMayHaveStoredIt(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		outcomes := s.recordOutcomes()
+		s.fail("outcome", fault{kind: Temporary})
+		s.add(1, "a")
+		s.run(Options{Parallel: 1}, 0)
+		time.Sleep(moment + storePause)
+		s.fail("store", fault{kind: Temporary})
+		time.Sleep(storePause)
+		s.fail("store", nil)
+		time.Sleep(2 * storePause)
+
+		var repeated []bool
+		for _, o := range outcomes() {
+			repeated = append(repeated, o.Repeated)
+		}
+		require.Equal(t, []bool{false, false, false, true, true}, repeated)
+	})
+}
+
+// The size of a take grows with Latency, so a reply that has only waited must not raise it.
+func TestAStepStatesTheLastAndTheShortestRoundTrip(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		var last Step
+		s.onStep = func(step *Step, _ *Stepped, err error) error {
+			last = *step
+			return err
+		}
+		s.add(1, "a")
+		s.run(Options{Parallel: 1}, 0)
+		time.Sleep(moment)
+		s.change(func() { s.slowReplies = 40 * trip })
+		s.add(1, "a")
+		time.Sleep(2 * moment)
+		step := with(s, func() Step { return last })
+		require.Equal(t, 41*trip, step.RoundTrip)
+		require.InEpsilon(t, trip, step.Latency, 0.1)
+
+		s.add(1000, "a")
+		time.Sleep(10 * second)
+		require.Equal(t, 41*trip, with(s, func() Step { return last }).Latency, "the server is far away now")
+	})
+}
+
+func TestAnotherWorkerFindsTheJobsThatAStepHasParked(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		parks := false
+		s.onStep = func(_ *Step, stepped *Stepped, err error) error {
+			stepped.Parked = parks
+			return err
+		}
+		s.handle = takes(5 * second)
+		s.add(2, "a")
+		s.run(Options{Parallel: 2}, 0)
+		time.Sleep(4 * second)
+		require.Zero(t, s.count("recheck"))
+
+		s.change(func() { parks = true })
+		time.Sleep(second + moment)
+		require.Equal(t, 1, s.count("recheck"))
+	})
+}
+
+func TestAnAnnouncedQueueWithoutAStreamLeavesTheSet(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.announce([]string{"deleted"})
+		s.run(Options{Parallel: 1}, 0)
+		time.Sleep(3 * second)
+		require.Zero(t, with(s, func() int { return len(s.due) }))
+	})
+}
+
+func TestTheLogNamesOnlyTheQueuesThatHoldTheMostSlots(t *testing.T) {
+	for queues, end := range map[int]string{39: `"hung9": 1for`, 41: `"hung7": 1, and 2 more`} {
+		inSet(t, func(s *fakeSet) {
+			s.add(1, names("hung", queues)...)
+			s.add(2, "the hung")
+			s.run(Options{Parallel: queues + 2}, 2)
+			time.Sleep(reportHeldAfter - 10*second)
+			s.add(1, "waits")
+			time.Sleep(11 * second)
+
+			logged := with(s, func() string { return s.logged })
+			require.Contains(t, logged, `queues"the hung": 2, "hung0": 1, `)
+			require.Contains(t, logged, end)
+		})
+	}
+}
+
+func TestNoOutcomeOfABatchWaitsForAHungJob(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.handle = func(ctx context.Context, j *fakeJob) error {
+			return takes([]time.Duration{0, second, 2 * second, time.Hour}[j.id])(ctx, j)
+		}
+		s.add(4, "a")
+		s.run(Options{Parallel: 4}, 0)
+		time.Sleep(moment)
+		for want := 3; want > 0; want-- {
+			require.Equal(t, want, s.pending())
+			time.Sleep(second)
+		}
+	})
+}
+
+func TestFreeSlotsWaitOnlyBrieflyForABatch(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.add(1, names("hung", 7)...)
+		s.run(Options{Parallel: 8}, 0)
+		time.Sleep(moment)
+		s.add(10, "a")
+		time.Sleep(2 * moment)
+		require.Equal(t, 10, s.runs("a"))
+	})
+}
+
+func TestADoubtLastsFromTheFirstFailedTakeToTheNextReply(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		var doubts []time.Time
+		s.onStep = func(step *Step, _ *Stepped, err error) error {
+			doubts = append(doubts, step.DoubtSince)
+			return err
+		}
+		s.fail("take", fault{kind: Temporary})
+		s.add(1, "a")
+		stop := s.run(Options{Parallel: 1}, 0)
+		time.Sleep(10 * second)
+		s.fail("take", nil)
+		time.Sleep(5 * second)
+		require.NoError(t, stop())
+
+		require.Greater(t, len(doubts), 4)
+		require.NotZero(t, doubts[1])
+		require.Equal(t, []time.Time{{}, doubts[1], {}}, slices.Compact(slices.Clone(doubts)))
+	})
+}
+
+func TestARefusedHandBackIsNotRepeatedAtOnce(t *testing.T) {
+	inSet(t, func(s *fakeSet) {
+		s.lostReplies = 1
+		s.fail("store", fault{kind: Permanent})
+		s.add(1, "a")
+		s.run(Options{Parallel: 1}, 0)
+		time.Sleep(refusedDelay / 2)
+		require.Equal(t, 1, s.count("store"))
 	})
 }
