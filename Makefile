@@ -52,8 +52,8 @@ quick: ## Test the core and the clients without servers, in under a minute (ARGS
 test: servers tools/bin/gotestsum ## Test every package against real servers, under the race detector
 	@GO=$(GO) .ci/test short $(TIMEOUT)
 
-test-long: servers tools/bin/gotestsum ## Run the slow scenarios that test leaves out, listed in .ci/long-tests
-	@GO=$(GO) .ci/test long $(TIMEOUT)
+test-long: servers tools/bin/gotestsum ## Run the slow scenarios that test leaves out, listed in .ci/long-tests (RACE=all)
+	@GO=$(GO) RACE=$(RACE) .ci/test long $(TIMEOUT)
 
 compat: servers tools/bin/apidiff ## Compare API, flags and routes with the last release, and open the data of all (RELEASE=commit)
 	@.ci/compat check $(RELEASE)
@@ -92,7 +92,7 @@ vuln: ## Look for known vulnerabilities (DB=)
 ##@ Long tests of all modules
 .PHONY: volume
 
-# make test and test-long run the same tests with fewer seeds and less data, and the chaos run without -race.
+# make test and test-long run the same tests with fewer seeds and less data, and most long ones without -race.
 RACE_TEST = GORACE=atexit_sleep_ms=0 $(GO) test -race -count=1 -parallel 8 -timeout $(TIMEOUT)
 volume: export FULLDUPLEX_REQUIRE_SERVERS := 1
 volume: SEED ?= 1

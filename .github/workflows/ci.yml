@@ -40,7 +40,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [matrix, managed, volume, chaos, compat, test-bench]
+        target: [matrix, managed, volume, chaos, compat, test-bench, test-long RACE=all]
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     env:
