@@ -37,6 +37,15 @@ func TestNoJobIsTakenOncePauseHasReturned(t *testing.T) {
 	r.awaitStarted(r.started() + 50)
 }
 
+func TestPauseWaitsForJobsThatWereJustTaken(t *testing.T) {
+	r := newSetRig(t)
+	r.add(1, "a")
+	r.readAs("other")
+	began := time.Now()
+	require.NoError(t, r.worker.Queue("a").Pause(t.Context()))
+	require.GreaterOrEqual(t, time.Since(began), 100*time.Millisecond)
+}
+
 func TestAPauseHoldsBackRetriesAndExpiredJobs(t *testing.T) {
 	r := newSetRig(t)
 	r.add(2, "a")

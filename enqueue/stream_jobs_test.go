@@ -187,9 +187,17 @@ func TestBadArgumentsOfAQueueAreRefused(t *testing.T) {
 		noID, noName, r.worker.Queue(" ").Pause(ctx), second(q.Reschedule(ctx, "", time.Now())),
 		second(q.Reschedule(ctx, "a/0", time.Date(10000, 1, 1, 0, 0, 0, 0, time.UTC))),
 		second(q.Reschedule(ctx, "a/0", time.Unix(math.MaxInt64, 0))),
-		listing(redis.Retrying, base64.RawURLEncoding.EncodeToString([]byte("retrying 0x_1p4 1-0"))),
+		second(q.Reschedule(ctx, "a/0", time.Date(10000, 1, 1, 0, 0, 0, -1, time.UTC))), // it would be rounded up
+		second(r.worker.Queue("{a}").Requeue(ctx)), listing(redis.Waiting, base64.RawURLEncoding.EncodeToString([]byte("waiting - 100-0"))+"!"),
 		second(q.RunNow(ctx, redis.Dead)), second(q.CancelAll(ctx, redis.Done, "")), second(q.CancelAll(ctx, "", "")),
 		listing("failed", ""), listing(redis.Waiting, "x"), listing(redis.Dead, r.jobs("a", redis.Waiting)[0].Cursor),
+	}
+	for _, forged := range []string{
+		"retrying 0x_1p4 1-0", "retrying 0x1p4 1-0", "retrying NaN 1-0", "retrying soon 1-0", "retrying 1 ", "retrying - 1-0",
+		"running 1 1-0", "dead 1 1-0", "waiting - ", "waiting - x",
+	} {
+		state, _, _ := strings.Cut(forged, " ")
+		errs = append(errs, listing(redis.JobState(state), base64.RawURLEncoding.EncodeToString([]byte(forged))))
 	}
 	for _, l := range []redis.Limits{{Running: -1}, {PerSecond: -1}, {PerSecond: math.NaN()}, {PerSecond: math.Inf(1)}, {PerSecond: 1e-9}} {
 		errs = append(errs, q.SetLimits(ctx, l), r.worker.SetLimits(ctx, l))
@@ -201,6 +209,45 @@ func TestBadArgumentsOfAQueueAreRefused(t *testing.T) {
 	}
 	require.Equal(t, []string{":ids"}, r.keysOf("a"))
 	require.Len(t, r.ids("a", redis.Waiting), 2)
+}
+
+func TestValuesAtTheirBoundsAreAccepted(t *testing.T) {
+	r := newSetRig(t)
+	name := strings.Repeat("x", 1000)
+	require.NoError(t, r.enqueue(enqueue.Job{Queue: name, ID: "x"}))
+	r.moveTo(name, "x", time.Date(9999, 12, 31, 23, 59, 59, 999e6, time.UTC))
+	require.NoError(t, r.worker.Queue(name).SetLimits(t.Context(), redis.Limits{PerSecond: 1e6}))
+
+	// The worker has passed the first job once the second has run.
+	r.server.Text("XADD", streamOf(name), "*", "fd.due", "0", "fd.tries", "0", "fd.timeout", "0")
+	r.run(succeed)
+	r.awaitStarted(1)
+	require.Equal(t, []string{"x"}, r.ids(name, redis.Scheduled))
+}
+
+func TestRescheduleReportsAMissingJob(t *testing.T) {
+	r := newSetRig(t)
+	found, err := r.worker.Queue("a").Reschedule(t.Context(), "x", time.Now())
+	require.False(t, found, err)
+}
+
+func TestAListOfRunningOrDeadJobsGoesOnAfterACursor(t *testing.T) {
+	for state, handle := range map[redis.JobState]handler{redis.Running: hang, redis.Dead: reject} {
+		t.Run(string(state), func(t *testing.T) {
+			r := newSetRig(t)
+			r.add(2, "a")
+			r.run(handle)
+			r.await(func() bool { return len(r.ids("a", state)) == 2 })
+
+			jobs := r.jobs("a", state)
+			var rest []string
+			for job, err := range r.worker.Queue("a").JobsAfter(t.Context(), state, jobs[0].Cursor) {
+				require.NoError(t, err)
+				rest = append(rest, job.ID)
+			}
+			require.Equal(t, []string{jobs[1].ID}, rest)
+		})
+	}
 }
 
 func TestAListGoesOnAfterACursorWhoseJobIsGone(t *testing.T) {
@@ -405,6 +452,17 @@ func TestALowerTTRMovesNoRetry(t *testing.T) {
 	require.Equal(t, map[string][]int{"a/0": {1}}, r.deliveries())
 }
 
+func TestNoJobRunsBeforeItIsDueByTheWorkersClock(t *testing.T) {
+	r := newSetRig(t)
+	require.NoError(t, r.enqueue(enqueue.Job{Queue: "a", ID: "x", Due: time.Now().Add(time.Hour)}))
+	later := streamOf("a") + ":later:workers"
+	r.server.Text("XGROUP", "CREATE", streamOf("a"), "workers", "$")
+	r.server.Int("ZADD", later, "0", r.entryOf("x")+" 0") // as if the server's clock were ahead
+	r.run(succeed)
+	r.await(func() bool { return r.started() > 0 || r.server.Int("ZCOUNT", later, "1", "+inf") == 1 })
+	require.Zero(t, r.started())
+}
+
 func TestAScheduledJobCountsAsOneDelivery(t *testing.T) {
 	r := newSetRig(t)
 	r.addAll(20, func(int) enqueue.Job { return enqueue.Job{Due: time.Now().Add(time.Second)} })
@@ -412,6 +470,24 @@ func TestAScheduledJobCountsAsOneDelivery(t *testing.T) {
 	r.awaitEmpty("default")
 	stop()
 	require.Equal(t, redis.ConsumerStats{Delivered: 20, Deleted: 20}, r.client.Stats().Consumers)
+}
+
+func TestStatsCountEachEndingOfAJob(t *testing.T) {
+	r := newSetRig(t)
+	r.add(4, "a")
+	r.server.Int("ZADD", streamOf("a")+":later:workers", "0", "1-0 1") // a retry whose entry is gone
+	stop := r.run(func(_ context.Context, j *redis.Job) error {
+		if j.Deliveries > 1 {
+			return nil
+		}
+		return map[string]error{"a/0": redis.RetryAfter(0, nil), "a/1": redis.ErrDoNotRetry, "a/2": redis.Snooze(time.Hour)}[j.ID]
+	})
+	r.await(func() bool { return r.status("a") == redis.StreamStatus{Entries: 1, Scheduled: 1, Dead: 1} })
+	stop()
+
+	want := redis.ConsumerStats{Delivered: 5, Redelivered: 1, Deleted: 3, Released: 2, Dead: 1, Trimmed: 1}
+	require.Equal(t, want, r.client.Stats().Consumers)
+	require.Equal(t, map[string]redis.ConsumerStats{streamOf("a"): want}, r.client.Stats().Queues)
 }
 
 func TestTheWaitOfAQueueLeavesOutScheduledJobs(t *testing.T) {
@@ -468,6 +544,19 @@ func TestAResultAboveTheLimitIsRefused(t *testing.T) {
 	})
 	r.awaitEmpty("a")
 	require.Len(t, r.job("a", "a/0").Result, 1<<20)
+}
+
+func TestSetResultDoesNothingWithoutKeep(t *testing.T) {
+	r := newSetRig(t)
+	r.add(1, "a")
+	r.run(func(_ context.Context, j *redis.Job) error {
+		assert.NoError(t, j.SetResult(make([]byte, 1<<20+1)))
+		return nil
+	})
+	r.awaitEmpty("a")
+	require.Zero(t, r.job("a", "a/0"))
+
+	require.NoError(t, new(redis.Job).SetResult(nil), "the test of a handler makes such a job")
 }
 
 func TestAJobWithManyTriesIsFoundAndCanceled(t *testing.T) {

@@ -55,24 +55,38 @@ func hangUnlessNext(ctx context.Context, j *redis.Job) error {
 }
 
 func TestTheLastTriesOfOneQueueRunOneAtATime(t *testing.T) {
-	for name, tries := range map[string]struct{ worker, job int }{"the worker's Tries": {2, 0}, "their own Tries": {20, 2}} {
+	for name, tries := range map[string]struct{ worker, job, last int }{
+		"the worker's Tries": {2, 0, 2}, "their own Tries": {20, 2, 2}, "the default": {0, 0, 20},
+	} {
 		t.Run(name, func(t *testing.T) {
 			r := newSetRig(t)
 			for _, id := range []string{"x", "y"} {
 				require.NoError(t, r.enqueue(enqueue.Job{Queue: "a", ID: id, Tries: tries.job}))
 			}
 			r.readAs("crashed")
-			r.claimAs("crashed", "x", 2, 2*time.Hour)
-			r.claimAs("crashed", "y", 2, 2*time.Hour)
+			r.claimAs("crashed", "x", tries.last, 2*time.Hour)
+			r.claimAs("crashed", "y", tries.last, 2*time.Hour)
 
 			r.worker.Tries, r.worker.TTR = tries.worker, time.Hour
 			r.run(hangUnlessNext)
 			r.awaitStarted(1)
 			r.awaitTake()
-			require.Equal(t, map[string][]int{"x": {3}, "next": {1}}, r.deliveries())
+			require.Equal(t, map[string][]int{"x": {tries.last + 1}, "next": {1}}, r.deliveries())
 			require.Contains(t, r.holders(), "crashed")
 		})
 	}
+}
+
+func TestByDefaultAJobDoesNotExpireInSeconds(t *testing.T) {
+	r := newSetRig(t)
+	r.add(1, "a")
+	r.readAs("other")
+	began := time.Now()
+	r.claimAs("other", "a/0", 1, 10*time.Second)
+	r.run(hangUnlessNext)
+	r.awaitIdle()
+	r.awaitTake()
+	require.True(t, r.started() == 1 || time.Since(began) > 50*time.Second)
 }
 
 func TestAWorkerDoesNotTakeItsOwnExpiredJob(t *testing.T) {
@@ -143,7 +157,9 @@ func TestADueJobThatAnotherWorkerHoldsIsNotTaken(t *testing.T) {
 	require.Equal(t, []string{"other"}, r.holders())
 }
 
+// The job of the lost reply comes after the running ones in the pending list, however many those are.
 func TestALostReplyHandsBackNoRunningJob(t *testing.T) {
+	const running = 2001
 	r := newSetRig(t)
 	var cut atomic.Bool
 	link := relay.Start(t, r.server.Addr(), relay.Options{Direct: true, OnLink: func(l *relay.Link) {
@@ -156,15 +172,17 @@ func TestALostReplyHandsBackNoRunningJob(t *testing.T) {
 		})
 	}})
 	r.worker.Client = connect(t, redis.Options{Addr: link.Addr()})
-	r.worker.TTR = time.Hour
-	r.add(1, "a")
+	r.worker.Parallel, r.worker.PerQueue, r.worker.TTR = running+1, running+1, time.Hour
+	r.add(running, "a")
 	r.run(hangUnlessNext)
-	r.awaitStarted(1)
+	r.awaitStarted(running)
 
 	r.awaitTake()
 	require.True(t, cut.Load())
-	require.Equal(t, map[string][]int{"a/0": {1}, "next": {1}}, r.deliveries())
-	require.Len(t, r.holders(), 1)
+	for id, deliveries := range r.deliveries() {
+		require.Equal(t, []int{1}, deliveries, id)
+	}
+	require.EqualValues(t, running, r.status("a").Running)
 }
 
 // The removal of a consumer would remove its jobs from the pending list, and no worker would take them again.

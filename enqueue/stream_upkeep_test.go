@@ -325,6 +325,84 @@ func TestQueuesGoOnWhileTheirSlotsMigrate(t *testing.T) {
 	r.add(20, "deleted", "bystander") // their ids are forgotten
 }
 
+func TestAnOutcomeThatWaitsForAMigrationHoldsUpNoOther(t *testing.T) {
+	t.Parallel()
+	c := testserver.StartCluster(t, "--cluster-node-timeout", "600000")
+	r := setRigOn(t, redis.Options{Addrs: c.Addrs()})
+	r.worker.Parallel, r.worker.TTR = 32, time.Hour
+	r.worker.PerQueue = 2 // the outcome that waits takes one of them
+	queues := map[string]struct {
+		outcome error
+		state   redis.JobState
+	}{
+		"retries":             {redis.RetryAfter(time.Hour, nil), redis.Retrying},
+		"retries beside some": {redis.RetryAfter(time.Hour, nil), redis.Retrying},
+		"snoozes":             {redis.Snooze(time.Hour), redis.Scheduled},
+		"dies":                {redis.ErrDoNotRetry, redis.Dead},
+		"dies beside some":    {redis.ErrDoNotRetry, redis.Dead},
+	}
+
+	// These queues have the keys of a snoozing job, but neither those of a retry nor those of a dead job.
+	stop := r.run(func(context.Context, *redis.Job) error { return redis.Snooze(time.Hour) })
+	for _, queue := range []string{"retries beside some", "dies beside some"} {
+		require.NoError(t, r.enqueue(enqueue.Job{Queue: queue, ID: "snoozing"}))
+		r.await(func() bool { return r.status(queue).Scheduled == 1 })
+	}
+	stop()
+
+	keeping := setRigOn(t, redis.Options{Addrs: c.Addrs()})
+	keeping.worker.Set, keeping.worker.Keep, keeping.worker.TTR = "keeps", time.Hour, time.Hour
+	keeping.produce(enqueue.StreamOptions{Set: "keeps"})
+	keeping.add(1, "dies") // in the slot of the other set's queue
+
+	var migrations []migration
+	for queue := range queues {
+		require.NoError(t, r.enqueue(enqueue.Job{Queue: queue, ID: queue}))
+		r.add(4, queue)
+		migrations = append(migrations, beginMigration(c, queue))
+	}
+	keeping.run(succeed)
+	r.run(func(_ context.Context, j *redis.Job) error { return queues[j.ID].outcome })
+	keeping.awaitStarted(1)
+	taken := keeping.job("dies", "dies/0").Time
+	r.await(func() bool { return keeping.job("dies", "dies/0").Time.Sub(taken) > 200*time.Millisecond }) // it is renewed meanwhile
+	for queue := range queues {
+		r.await(func() bool { s := r.status(queue); return s.Entries-s.Scheduled == 1 })
+	}
+
+	for _, m := range migrations {
+		m.finish(t)
+	}
+	for queue, want := range queues {
+		r.await(func() bool { return r.job(queue, queue).State == want.state })
+		require.Equal(t, []int{1}, r.deliveries()[queue], queue)
+	}
+	r.await(func() bool { return keeping.job("dies", "dies/0").State == redis.Done })
+}
+
+// The prefix has a hash tag, so it decides the queue's slot.
+func TestAnOperatorsCallsFollowASplitQueue(t *testing.T) {
+	t.Parallel()
+	c := testserver.StartCluster(t, "--cluster-node-timeout", "600000")
+	r := setRigOn(t, redis.Options{Addrs: c.Addrs()})
+	r.prefixKeys("{shop}:")
+	r.produce(enqueue.StreamOptions{Remember: time.Hour})
+	r.add(1, "a", "b")
+	require.NoError(t, second(r.producer.Shutdown(t.Context())))
+	m := beginMigration(c, "shop")
+
+	m.move("{shop}:" + streamOf("a") + ":sent:a/0")
+	require.NoError(t, r.worker.Queue("a").Delete(t.Context()))
+	require.Zero(t, m.to.Int("DBSIZE"))
+
+	m.move("{shop}:" + streamOf("b") + ":ids")
+	counted := make(chan error, 1)
+	go func() { counted <- second(r.worker.Queue("b").Status(t.Context())) }()
+	require.Never(t, func() bool { return len(counted) > 0 }, 300*time.Millisecond, 50*time.Millisecond)
+	m.finish(t)
+	require.NoError(t, <-counted)
+}
+
 func TestDeleteNeedsOnlyTheShardOfItsQueue(t *testing.T) {
 	t.Parallel()
 	c := testserver.StartCluster(t, "--cluster-node-timeout", "600000")

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/fdengine/fullduplex/internal/queueset"
 	"github.com/fdengine/fullduplex/internal/testrig/testserver"
 	"github.com/fdengine/fullduplex/redis/internal/worker"
 )
@@ -29,6 +30,19 @@ func TestAnAnnouncementDuringALeaseIsKept(t *testing.T) {
 	next, err := set.Lease(bg, 10, time.Hour)
 	require.NoError(t, err)
 	require.Equal(t, []string{"idle", "missing"}, next.Announced)
+}
+
+func TestAnnounceAndRecheckTakeMoreQueuesThanOneCall(t *testing.T) {
+	s, c := withJobs(t, 0)
+	set := hooksOf(c)
+	var queues []string
+	for i := range 2 * (queueset.MaxAnnounced + 1) {
+		queues = append(queues, strconv.Itoa(i))
+	}
+
+	require.NoError(t, set.Announce(bg, queues[:len(queues)/2]...))
+	require.NoError(t, set.Recheck(bg, queues[len(queues)/2:]...))
+	require.Equal(t, len(queues), s.Int("ZCARD", set.keys.Names()))
 }
 
 func TestACheckComparesEntryIDsAsNumbers(t *testing.T) {
@@ -106,4 +120,50 @@ func TestALostTakeIsHandedBackAlthoughTheTryBeforeIsInDoubt(t *testing.T) {
 	again := step(worker.Step{Outcomes: failed, Want: 1, DoubtSince: began, First: worker.Parked, Held: first})
 	require.Len(t, again, 1)
 	require.Equal(t, 2, again[0].Deliveries())
+}
+
+// The round trip is stated here, since that of a real worker depends on the machine.
+func TestAStepCarriesABoundedNumberOfJobs(t *testing.T) {
+	const jobs = 1300
+	_, c := withJobs(t, 0)
+	p := c.Pipeline()
+	for range jobs {
+		p.Do("XADD", "hooks:{a}", "*", "payload", "x")
+	}
+	require.NoError(t, p.Exec(bg))
+	queue := hooksOf(c).Open("a")
+	step := func(step worker.Step) worker.Stepped {
+		stepped, err := queue.Step(bg, &step)
+		require.NoError(t, err)
+		return stepped
+	}
+
+	require.Equal(t, 256, len(step(worker.Step{Want: jobs}).Jobs))
+	distant := step(worker.Step{Want: jobs, Latency: 30 * time.Millisecond}).Jobs
+	require.Equal(t, 1000, len(distant))
+
+	var failed []*worker.Outcome
+	for _, j := range distant {
+		failed = append(failed, &worker.Outcome{Job: j, Ending: worker.Retried})
+	}
+	require.Equal(t, 256, len(step(worker.Step{Outcomes: failed, Latency: 30 * time.Millisecond}).Results))
+}
+
+// A job that the worker had left pending before the lost take has spent its try.
+func TestALongOutageHandsBackOnlyTheJobsOfTheLostTake(t *testing.T) {
+	s, c := withJobs(t, 0)
+	const key = "hooks:{a}"
+	set := hooksOf(c)
+	s.Text("XGROUP", "CREATE", key, "workers", "0", "MKSTREAM")
+	for _, job := range []struct{ id, idle string }{{"left before", "86400000"}, {"of the lost take", "3600000"}} {
+		entry := s.Text("XADD", key, "*", "fd.id", job.id)
+		rowsOf(t, s, "XREADGROUP", "GROUP", "workers", set.consumer, "STREAMS", key, ">")
+		rowsOf(t, s, "XCLAIM", key, "workers", set.consumer, "0", entry, "IDLE", job.idle, "JUSTID")
+	}
+
+	stepped, err := set.Open("a").Step(bg, &worker.Step{Want: 2, DoubtSince: time.Now().Add(-time.Hour), First: worker.Parked})
+	require.NoError(t, err)
+	require.Len(t, stepped.Jobs, 1)
+	require.Equal(t, "of the lost take", stepped.Jobs[0].ID())
+	require.Equal(t, 1, stepped.Jobs[0].Deliveries())
 }
