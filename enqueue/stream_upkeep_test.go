@@ -262,13 +262,14 @@ func TestAWorkerNamesScriptsByDigestOnlyBehindOurOwnProxy(t *testing.T) {
 
 // migration opens the move of a queue's slot to another master.
 type migration struct {
+	cluster  *testserver.Cluster
 	from, to *testserver.Redis
 	slot     string
 }
 
 func beginMigration(c *testserver.Cluster, queue string) migration {
 	slot := c.Nodes[0].Int("CLUSTER", "KEYSLOT", queue)
-	m := migration{c.Master(slot), c.Master((slot + 16384/3) % 16384), fmt.Sprint(slot)}
+	m := migration{c, c.Master(slot), c.Master((slot + 16384/3) % 16384), fmt.Sprint(slot)}
 	m.to.Text("CLUSTER", "SETSLOT", m.slot, "IMPORTING", m.from.Text("CLUSTER", "MYID"))
 	m.from.Text("CLUSTER", "SETSLOT", m.slot, "MIGRATING", m.to.Text("CLUSTER", "MYID"))
 	return m
@@ -285,6 +286,7 @@ func (m migration) finish(t *testing.T) {
 	for _, key := range keys.([]any) {
 		m.move(key.(string))
 	}
+	m.cluster.AwaitEpoch(m.to)
 	for _, n := range []*testserver.Redis{m.to, m.from} {
 		n.Text("CLUSTER", "SETSLOT", m.slot, "NODE", m.to.Text("CLUSTER", "MYID"))
 	}

@@ -149,6 +149,20 @@ func TestAStepCarriesABoundedNumberOfJobs(t *testing.T) {
 	require.Equal(t, 256, len(step(worker.Step{Outcomes: failed, Latency: 30 * time.Millisecond}).Results))
 }
 
+// Otherwise the place that an outcome frees would stay empty until the next check.
+func TestAStepWithoutATakeReportsALimit(t *testing.T) {
+	s, c := withJobs(t, 0)
+	s.Text("XADD", "hooks:{a}", "*", "payload", "x")
+	require.NoError(t, QueueWorker{Client: c, Set: "hooks"}.Queue("a").SetLimits(bg, Limits{Running: 1}))
+	queue := hooksOf(c).Open("a")
+	taken, err := queue.Step(bg, &worker.Step{Want: 1})
+	require.NoError(t, err)
+
+	ended, err := queue.Step(bg, &worker.Step{Outcomes: []*worker.Outcome{{Job: taken.Jobs[0], Ending: worker.Succeeded}}})
+	require.NoError(t, err)
+	require.True(t, ended.Limited)
+}
+
 // A job that the worker had left pending before the lost take has spent its try.
 func TestALongOutageHandsBackOnlyTheJobsOfTheLostTake(t *testing.T) {
 	s, c := withJobs(t, 0)

@@ -13,7 +13,7 @@ import (
 // until the last key has moved, and MOVED afterwards.
 func (c *Cluster) MoveSlots(first, last int, from, to *Redis) {
 	c.tb.Helper()
-	c.awaitEpoch(to)
+	c.AwaitEpoch(to)
 	fromID, toID := from.Text("CLUSTER", "MYID"), to.Text("CLUSTER", "MYID")
 	to.eachSlot(first, last, "SETSLOT", "IMPORTING", fromID)
 	from.eachSlot(first, last, "SETSLOT", "MIGRATING", toID)
@@ -79,10 +79,10 @@ func (r *Redis) eachSlot(first, last int, sub string, args ...string) (replies [
 	return replies
 }
 
-// awaitEpoch waits until n knows the highest configuration epoch. A node that imports a slot
+// AwaitEpoch waits until n knows the highest configuration epoch. A node that imports a slot
 // increments the highest epoch that it knows. If the result collides with another node's epoch, the
 // old owner can win the slot back by gossip.
-func (c *Cluster) awaitEpoch(n *Redis) {
+func (c *Cluster) AwaitEpoch(n *Redis) {
 	c.tb.Helper()
 	await(c.tb, func() error {
 		_, rest, _ := strings.Cut(n.Text("CLUSTER", "INFO"), "cluster_current_epoch:")
