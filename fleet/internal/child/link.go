@@ -31,6 +31,7 @@ type link struct {
 	// below, until the copying goroutines have exited.
 	stdoutTail, stderrTail tail
 	stdoutErr, stderrErr   error // the first error in forwarding each stream
+	socketErr              error // likewise, for what is written to a socket on stdin
 }
 
 // start starts the program and the goroutines that copy its streams.
@@ -55,6 +56,9 @@ func (l *link) start() (err error) {
 	if l.cursor != nil {
 		l.wg.Go(l.feed)
 	}
+	if l.s.copies.writable {
+		l.wg.Go(func() { l.drain(l.stdin.ours, l.writeSocket) })
+	}
 	return nil
 }
 
@@ -67,10 +71,13 @@ func (l *link) end() error {
 	}
 	_ = l.stdout.ours.SetReadDeadline(time.Now().Add(drainTimeout))
 	_ = l.stderr.ours.SetReadDeadline(time.Now().Add(drainTimeout))
+	if l.s.copies.writable {
+		_ = l.stdin.ours.SetReadDeadline(time.Now().Add(drainTimeout))
+	}
 	l.wg.Wait()
 	err := errors.Join(lost("write the tool's standard output", l.stdoutErr), lost("write the tool's standard error", l.stderrErr))
 	if l.cursor != nil && !l.s.interactive {
-		err = errors.Join(err, lost("read the tool's standard input", l.cursor.err))
+		err = errors.Join(err, lost("read the tool's standard input", l.cursor.err), lost("write to the socket on standard input", l.socketErr))
 	}
 	return errors.Join(err, l.close())
 }
@@ -162,6 +169,14 @@ func (l *link) writeStderr(b []byte) {
 	}
 }
 
+// writeSocket forwards what the program writes to a socket on its standard input. After a failure it
+// closes the stream, as writeStdout does.
+func (l *link) writeSocket(b []byte) {
+	if _, l.socketErr = (blocking{l.s.in}).Write(b); l.socketErr != nil {
+		_ = l.stdin.ours.Close()
+	}
+}
+
 // readNow reads the bytes that are available, ignoring f's deadline.
 func readNow(f *os.File, buf []byte) (n int, err error) {
 	err = control(f, func(fd int) (err error) { n, err = unix.Read(fd, buf); return err })
@@ -196,8 +211,13 @@ func (l *link) feed() {
 			break // the program has closed its stdin or exited
 		}
 	}
-	if !l.s.interactive {
-		_ = l.stdin.ours.Close() // the program sees EOF
+
+	// The program sees EOF.
+	switch {
+	case l.s.copies.writable:
+		_ = control(l.stdin.ours, func(fd int) error { return unix.Shutdown(fd, unix.SHUT_WR) })
+	case !l.s.interactive:
+		_ = l.stdin.ours.Close()
 	}
 }
 

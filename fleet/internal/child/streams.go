@@ -10,7 +10,6 @@ import (
 	"errors"
 	"io"
 	"os"
-	"strconv"
 	"strings"
 	"syscall"
 
@@ -28,7 +27,7 @@ type Streams struct {
 	interactive bool
 	start       int64  // offset at which each program starts reading, if standard input is seekable; otherwise -1
 	input       *input // shared reader of standard input; nil if programs read it directly
-	copies      []int  // further inherited descriptors of a pipe on standard input, as after 3<&0
+	copies      copies
 
 	stdout []byte // the last 4,096 bytes of the latest program's standard output
 	held   *Held  // for the next program; see Hold
@@ -50,44 +49,9 @@ func NewStreams(in, out, err *os.File) *Streams {
 		s.start = at
 	default:
 		s.input = newInput(blocking{in}, maxReplay)
-		if !sameFile(in, out) && !sameFile(in, err) { // a copy of that socket may be meant for writing
-			s.copies = copiesOf(in)
-		}
+		s.copies = copiesOf(in)
 	}
 	return s
-}
-
-func sameFile(a, b *os.File) bool {
-	x, _ := a.Stat()
-	y, _ := b.Stat()
-	return os.SameFile(x, y)
-}
-
-// copiesOf returns the descriptors above the standard ones that a program inherits, and that read from the same
-// pipe or socket.
-func copiesOf(pipe *os.File) (fds []int) {
-	var want unix.Stat_t
-	if control(pipe, func(fd int) error { return unix.Fstat(fd, &want) }) != nil {
-		return nil
-	}
-	readable, ok := map[uint32]int{unix.S_IFIFO: unix.O_RDONLY, unix.S_IFSOCK: unix.O_RDWR}[uint32(want.Mode&unix.S_IFMT)]
-	if !ok {
-		return nil
-	}
-
-	open, _ := os.ReadDir("/dev/fd")
-	for _, entry := range open {
-		fd, _ := strconv.Atoi(entry.Name())
-		flags, _ := unix.FcntlInt(uintptr(fd), unix.F_GETFD, 0)
-		mode, _ := unix.FcntlInt(uintptr(fd), unix.F_GETFL, 0)
-		isRead := fd > unix.Stderr && flags&unix.FD_CLOEXEC == 0 && mode&unix.O_ACCMODE == readable
-
-		var stat unix.Stat_t
-		if isRead && unix.Fstat(fd, &stat) == nil && stat.Dev == want.Dev && stat.Ino == want.Ino {
-			fds = append(fds, fd)
-		}
-	}
-	return fds
 }
 
 // Stdin returns all of standard input, if it has ended and can still be replayed.
@@ -197,11 +161,11 @@ func (s *Streams) connect(p *program) (l *link, err error) {
 		l.stdin = ends{ours: l.stdout.ours}
 		p.cmd.Stdin = l.stdout.theirs
 	case s.input != nil:
-		if l.stdin, err = pipe(); err != nil {
+		if l.stdin, err = s.copies.channel(); err != nil {
 			return l, err
 		}
 		p.cmd.Stdin = l.stdin.theirs
-		for _, fd := range s.copies {
+		for _, fd := range s.copies.fds {
 			if err := unix.Dup2(int(l.stdin.theirs.Fd()), fd); err != nil {
 				return l, err
 			}
