@@ -31,7 +31,6 @@ type link struct {
 	// below, until the copying goroutines have exited.
 	stdoutTail, stderrTail tail
 	stdoutErr, stderrErr   error // the first error in forwarding each stream
-	socketErr              error // likewise, for what is written to a socket on stdin
 }
 
 // start starts the program and the goroutines that copy its streams.
@@ -56,9 +55,6 @@ func (l *link) start() (err error) {
 	if l.cursor != nil {
 		l.wg.Go(l.feed)
 	}
-	if l.s.copies.writable {
-		l.wg.Go(func() { l.drain(l.stdin.ours, l.writeSocket) })
-	}
 	return nil
 }
 
@@ -71,13 +67,10 @@ func (l *link) end() error {
 	}
 	_ = l.stdout.ours.SetReadDeadline(time.Now().Add(drainTimeout))
 	_ = l.stderr.ours.SetReadDeadline(time.Now().Add(drainTimeout))
-	if l.s.copies.writable {
-		_ = l.stdin.ours.SetReadDeadline(time.Now().Add(drainTimeout))
-	}
 	l.wg.Wait()
 	err := errors.Join(lost("write the tool's standard output", l.stdoutErr), lost("write the tool's standard error", l.stderrErr))
 	if l.cursor != nil && !l.s.interactive {
-		err = errors.Join(err, lost("read the tool's standard input", l.cursor.err), lost("write to the socket on standard input", l.socketErr))
+		err = errors.Join(err, lost("read the tool's standard input", l.cursor.err))
 	}
 	return errors.Join(err, l.close())
 }
@@ -169,14 +162,6 @@ func (l *link) writeStderr(b []byte) {
 	}
 }
 
-// writeSocket forwards what the program writes to a socket on its standard input. After a failure it
-// closes the stream, as writeStdout does.
-func (l *link) writeSocket(b []byte) {
-	if _, l.socketErr = (blocking{l.s.in}).Write(b); l.socketErr != nil {
-		_ = l.stdin.ours.Close()
-	}
-}
-
 // readNow reads the bytes that are available, ignoring f's deadline.
 func readNow(f *os.File, buf []byte) (n int, err error) {
 	err = control(f, func(fd int) (err error) { n, err = unix.Read(fd, buf); return err })
@@ -211,13 +196,8 @@ func (l *link) feed() {
 			break // the program has closed its stdin or exited
 		}
 	}
-
-	// The program sees EOF.
-	switch {
-	case l.s.copies.writable:
-		_ = control(l.stdin.ours, func(fd int) error { return unix.Shutdown(fd, unix.SHUT_WR) })
-	case !l.s.interactive:
-		_ = l.stdin.ours.Close()
+	if !l.s.interactive {
+		_ = l.stdin.ours.Close() // the program sees EOF
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"errors"
 	"io"
 	"os"
+	"strconv"
 	"strings"
 	"syscall"
 
@@ -27,7 +28,7 @@ type Streams struct {
 	interactive bool
 	start       int64  // offset at which each program starts reading, if standard input is seekable; otherwise -1
 	input       *input // shared reader of standard input; nil if programs read it directly
-	copies      copies
+	copies      []int  // further inherited descriptors of a pipe on standard input, as after 3<&0
 
 	stdout []byte // the last 4,096 bytes of the latest program's standard output
 	held   *Held  // for the next program; see Hold
@@ -52,6 +53,28 @@ func NewStreams(in, out, err *os.File) *Streams {
 		s.copies = copiesOf(in)
 	}
 	return s
+}
+
+// copiesOf returns the descriptors above the standard ones that a program inherits, and that read from the same pipe.
+func copiesOf(pipe *os.File) (fds []int) {
+	var want unix.Stat_t
+	if control(pipe, func(fd int) error { return unix.Fstat(fd, &want) }) != nil || want.Mode&unix.S_IFMT != unix.S_IFIFO {
+		return nil
+	}
+
+	open, _ := os.ReadDir("/dev/fd")
+	for _, entry := range open {
+		fd, _ := strconv.Atoi(entry.Name())
+		flags, _ := unix.FcntlInt(uintptr(fd), unix.F_GETFD, 0)
+		mode, _ := unix.FcntlInt(uintptr(fd), unix.F_GETFL, 0)
+		isRead := fd > unix.Stderr && flags&unix.FD_CLOEXEC == 0 && mode&unix.O_ACCMODE == unix.O_RDONLY
+
+		var stat unix.Stat_t
+		if isRead && unix.Fstat(fd, &stat) == nil && stat.Dev == want.Dev && stat.Ino == want.Ino {
+			fds = append(fds, fd)
+		}
+	}
+	return fds
 }
 
 // Stdin returns all of standard input, if it has ended and can still be replayed.
@@ -161,11 +184,11 @@ func (s *Streams) connect(p *program) (l *link, err error) {
 		l.stdin = ends{ours: l.stdout.ours}
 		p.cmd.Stdin = l.stdout.theirs
 	case s.input != nil:
-		if l.stdin, err = s.copies.channel(); err != nil {
+		if l.stdin, err = pipe(); err != nil {
 			return l, err
 		}
 		p.cmd.Stdin = l.stdin.theirs
-		for _, fd := range s.copies.fds {
+		for _, fd := range s.copies {
 			if err := unix.Dup2(int(l.stdin.theirs.Fd()), fd); err != nil {
 				return l, err
 			}
