@@ -316,7 +316,8 @@ func TestAFetchThatFailsSpendsNoTry(t *testing.T) {
 			})}
 			o.Engine.MaxReply = size * 3 / 2
 			r.worker.Client = connect(t, o)
-			r.worker.Tries, r.worker.TTR, r.worker.StopTimeout = 1, time.Hour, 0
+			r.worker.Tries = 1
+			r.worker.TTR, r.worker.StopTimeout = time.Hour, 0
 			stop := r.run(func(_ context.Context, j *redis.Job) error {
 				assert.Equal(t, size, len(j.Payload()))
 				return nil

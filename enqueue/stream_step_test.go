@@ -172,7 +172,8 @@ func TestALostReplyHandsBackNoRunningJob(t *testing.T) {
 		})
 	}})
 	r.worker.Client = connect(t, redis.Options{Addr: link.Addr()})
-	r.worker.Parallel, r.worker.PerQueue, r.worker.TTR = running+1, running+1, time.Hour
+	r.worker.Parallel, r.worker.PerQueue = running+1, running+1
+	r.worker.TTR = time.Hour
 	r.add(running, "a")
 	r.run(hangUnlessNext)
 	r.awaitStarted(running)

@@ -353,7 +353,8 @@ func TestAnOutcomeThatWaitsForAMigrationHoldsUpNoOther(t *testing.T) {
 	stop()
 
 	keeping := setRigOn(t, redis.Options{Addrs: c.Addrs()})
-	keeping.worker.Set, keeping.worker.Keep, keeping.worker.TTR = "keeps", time.Hour, time.Hour
+	keeping.worker.Set = "keeps"
+	keeping.worker.Keep, keeping.worker.TTR = time.Hour, time.Hour
 	keeping.produce(enqueue.StreamOptions{Set: "keeps"})
 	keeping.add(1, "dies") // in the slot of the other set's queue
 

@@ -66,7 +66,8 @@ func TestACappedQueueGoesOnOnceMoreSlotsAreFreeThanItHolds(t *testing.T) {
 	var other, large, small Queue[int]
 	for _, order := range [][]*Queue[int]{{&small, &large}, {&large, &small}} {
 		s := newTurns(t, Options{Parallel: 16})
-		other, large, small = Queue[int]{}, Queue[int]{}, Queue[int]{}
+		other = Queue[int]{}
+		large, small = Queue[int]{}, Queue[int]{}
 		require.Equal(t, []int{8, 4, 2}, []int{s.fill(&other), s.fill(&large), s.fill(&small)})
 		for _, q := range order {
 			s.Join(q)

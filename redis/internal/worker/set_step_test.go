@@ -283,7 +283,8 @@ func TestAStopEndsAlthoughALostReplyCannotBeHandedBack(t *testing.T) {
 		steps := 0
 		s.change(func() {
 			s.onStep = func(_ *Step, _ *Stepped, err error) error {
-				if steps++; steps > 1000 { // ends a spin, in which no time would pass
+				steps++
+				if steps > 1000 { // ends a spin, in which no time would pass
 					return nil
 				}
 				return err
