@@ -108,10 +108,13 @@ function noteRecovery() {
   if (outageError) notify(outageError.method === "GET" ? "" : `The ${backend.server} answers again. Check whether your last change has taken effect.`)
 }
 
-// act runs a user's action and shows the message that it returns, or its error.
+// act runs a user's action and shows the message that it returns, or its error. It clears the notice
+// at its start, since by its end the notice may be that of a later action.
 async function act(action) {
+  notify()
   try {
-    notify(await action() || "")
+    const message = await action()
+    if (message) notify(message)
   } catch (e) {
     notify(e.message, e)
     e.shownAt = Date.now()

@@ -2,6 +2,13 @@
 // The panel with one job's details, which follows the job while it is open.
 let opened = "" // its key
 let opener // the control that had the focus before
+let choices = 0 // counts the user's choices of a job, so that a late answer cannot undo a newer one
+
+// sameChoice returns a test of whether the user has neither chosen nor closed a job since this call.
+function sameChoice() {
+  const mine = choices
+  return () => mine === choices
+}
 
 // exact decodes the stored bytes. Parsing them as JSON would round large numbers.
 function exact(base64) {
@@ -17,6 +24,7 @@ function chooseJob(key) {
   const hadFocus = $("detail").contains(document.activeElement)
   if (!hadFocus) opener = document.activeElement
   opened = key
+  choices++
   $("detail").hidden = true
   $("reschedule").reset()
   for (const part of ["controls", "facts", "errors"]) fill("detail-" + part, [])
@@ -40,29 +48,36 @@ const loadJob = key => ask("GET", "job?" + backend.queryOf(key))
 
 // lookUp opens a job. In an outage it stays chosen, and the next refresh that succeeds shows it.
 // A job that opens over the list gets an entry in the history, so that Back returns to the list.
-async function lookUp(key) {
+// It returns the message if it has opened the job.
+async function lookUp(key, message) {
   chooseJob(key)
+  const stands = sameChoice()
   writeAddress(parseAddress(location.hash).job ? "replaceState" : "pushState")
   try {
     const job = await loadJob(key)
-    if (opened !== key) return
+    if (!stands()) return
     opened = backend.keyOf(job) // the key may have lacked the queue
     writeAddress("replaceState")
     showDetail({ key: opened, job })
     $("detail").focus({ preventScroll: true })
+    return message
   } catch (e) {
-    if (opened === key && !e.outage) closeDetail("replaceState")
+    if (!stands()) return
+    if (!e.outage) closeDetail("replaceState")
     throw e
   }
 }
 
 // lookUpAny opens the first job that exists among those with the keys.
-async function lookUpAny(keys) {
-  const distinct = [...new Set(keys)]
+async function lookUpAny(keys, message) {
+  choices++
+  const distinct = [...new Set(keys)], stands = sameChoice()
   for (const key of distinct.slice(0, -1)) {
-    if (await loadJob(key).then(() => true, e => e.status !== 404)) return lookUp(key)
+    const exists = await loadJob(key).then(() => true, e => e.status !== 404)
+    if (!stands()) return
+    if (exists) return lookUp(key, message)
   }
-  return lookUp(distinct.at(-1))
+  return lookUp(distinct.at(-1), message)
 }
 
 // lookUpTyped also tries the id without the white space that comes with copying it.
@@ -73,8 +88,8 @@ async function lookUpTyped() {
   } catch (e) {
     if (e.status !== 404 || trimmed === text || !trimmed) throw e
     const cause = "The id that you entered begins or ends with white space"
-    await lookUpAny(keysOf(trimmed)).catch(e => { throw e.status === 404 ? new Error(`${e.message} ${cause}, but there is none without it either.`) : e })
-    return `${cause}. This is the job without it.`
+    return lookUpAny(keysOf(trimmed), `${cause}. This is the job without it.`)
+      .catch(e => { throw e.status === 404 ? new Error(`${e.message} ${cause}, but there is none without it either.`) : e })
   }
 }
 

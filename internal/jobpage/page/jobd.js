@@ -63,7 +63,7 @@ function showCluster() {
 }
 
 // submitToJobd submits the form's job. given says that the user has chosen its id.
-async function submitToJobd(job, given) {
+async function submitToJobd(job, given, open) {
   const id = job.url_id, replace = $("new-replace").checked
   if (replace && !given) throw new Error("Enter the id of the job to replace.")
   if (replace && !confirm(`Replace job ${shown(id)}? This erases its payload, output and errors.`)) return
@@ -72,7 +72,7 @@ async function submitToJobd(job, given) {
   const { state, [STATUS]: status } = await ask("POST", "jobs", { ...job, replace, request_id: replace ? formID : "" })
     .catch(e => { throw e.status === 409 && !replace ? new Error(`${unchanged}: it has another queue or payload. ${remedy}`) : e })
   if (replace) formID = "" // a further replacement is a new request
-  await lookUp(id)
+  await open(id)
   if (["done", "failed", "canceled"].includes(state)) throw new Error(`${unchanged}, and will not run: its state is ${state}. ${remedy}`)
   if (status === 200 && given && !replace) throw new Error(`${unchanged}: its state is ${state}. ${remedy}`)
   return submitted(id)

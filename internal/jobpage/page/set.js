@@ -54,9 +54,9 @@ const backend = {
 
 const listInSet = (state, queue, after) => ask("GET", `jobs?state=${state}&queue=${queue}&after=${after || ""}`)
 
-async function submitToSet(job, given) {
+async function submitToSet(job, given, open) {
   const { [STATUS]: status } = await ask("POST", "jobs", { ...job, task: $("new-task").value, random_id: !given })
-  await lookUp(backend.keyOf(job)).catch(e => { if (e.status !== 404) throw e }) // it may have finished already
+  await open(backend.keyOf(job)).catch(e => { if (e.status !== 404) throw e }) // it may have finished already
   if (status === 200 && given) throw new Error(`Job ${shown(job.url_id)} already exists and is unchanged. Choose another id.`)
   return submitted(job.url_id)
 }

@@ -75,6 +75,7 @@ func TestPage(t *testing.T) {
 				run("layout", 1, page.keepsEverythingInView)
 				run("path prefix", 1, page.worksBehindAProxy)
 				run("dead API", 1, page.connectionShowsADeadAPI)
+				run("late answer", 1, page.keepsWhatFollowedALateAnswer)
 			}
 		})
 	}
