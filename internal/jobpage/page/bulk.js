@@ -2,7 +2,7 @@
 // The actions on all jobs of the list, on all its pages.
 
 function confirmBulk({ verb, state, warning = "" }, queue, count, further = "") {
-  report("notice", "")
+  showProgress("")
   return confirm(`${verb} ${plural(count, state + " job")} in ${queue ? "queue " + shown(queue) : "all queues"}${further}?${warning}`)
 }
 
@@ -11,7 +11,7 @@ async function onServer(action, queue) {
   const counted = backend.countOf(action.state, queue)
   if (!counted) return `No job is ${action.state} any more.`
   if (!confirmBulk(action, queue, counted, ", and any that join them meanwhile")) return
-  report("notice", `Changing ${plural(counted, "job")}…`)
+  showProgress(`Changing ${plural(counted, "job")}…`)
   const { count } = await ask("POST", `jobs/${action.route}?state=${action.state}&${queue ? "queue=" + queue : "all=true"}`)
   cursors = [0]
   return `${action.past} ${plural(count, "job")}.`
@@ -29,6 +29,7 @@ function onBulk(id, run) {
       return await run(state, queue)
     } finally {
       bulkRuns = false
+      showProgress("")
     }
   })
 }

@@ -92,32 +92,46 @@ function report(id, text, failed) {
   Object.assign($(id), { textContent: text, className: failed ? "bad" : "" })
 }
 
-let noticeTimer
-let outageError // the error in the notice, if an outage has caused it
+// The notice has a line for each action that has ended since the latest began, so that a late answer erases no other.
+const notices = new Set() // { text, error, at }
+let progress = "" // of the bulk action that is running
+
+function showNotice() {
+  const lines = new Set([progress, ...[...notices].map(notice => notice.text)].filter(Boolean))
+  report("notice", [...lines].join("\n"), [...notices].some(notice => notice.error))
+}
+
+function showProgress(text) {
+  progress = text
+  showNotice()
+}
 
 // notify shows a message for a while, or an error until the next action.
-function notify(message = "", error) {
-  clearTimeout(noticeTimer)
-  outageError = error?.outage ? error : undefined
-  report("notice", message, error)
-  if (!error) noticeTimer = setTimeout(notify, 10000)
+function notify(text, error) {
+  const notice = { text, error, at: Date.now() }
+  notices.add(notice)
+  showNotice()
+  if (!error) setTimeout(() => notices.delete(notice) && showNotice(), 10000)
 }
 
-// noteRecovery takes back the error of an outage.
-function noteRecovery() {
-  if (outageError) notify(outageError.method === "GET" ? "" : `The ${backend.server} answers again. Check whether your last change has taken effect.`)
+// noteRecovery takes back the errors of an outage that were shown before a time.
+function noteRecovery(before) {
+  for (const notice of [...notices].filter(({ error, at }) => error?.outage && at < before)) {
+    notices.delete(notice)
+    if (notice.error.method === "GET") showNotice()
+    else notify(`The ${backend.server} answers again. Check whether your last change has taken effect.`)
+  }
 }
 
-// act runs a user's action and shows the message that it returns, or its error. It clears the notice
-// at its start, since by its end the notice may be that of a later action.
+// act runs a user's action and shows the message that it returns, or its error.
 async function act(action) {
-  notify()
+  notices.clear()
+  showNotice()
   try {
     const message = await action()
     if (message) notify(message)
   } catch (e) {
     notify(e.message, e)
-    e.shownAt = Date.now()
   }
   await show()
 }

@@ -2,11 +2,11 @@
 // The panel with one job's details, which follows the job while it is open.
 let opened = "" // its key
 let opener // the control that had the focus before
-let choices = 0 // counts the user's choices of a job, so that a late answer cannot undo a newer one
+let choices = 0 // counts the user's actions that open or close a job
 
-// sameChoice returns a test of whether the user has neither chosen nor closed a job since this call.
-function sameChoice() {
-  const mine = choices
+// newChoice is called when such an action begins. It returns a test of whether that is still the latest.
+function newChoice() {
+  const mine = ++choices
   return () => mine === choices
 }
 
@@ -24,7 +24,6 @@ function chooseJob(key) {
   const hadFocus = $("detail").contains(document.activeElement)
   if (!hadFocus) opener = document.activeElement
   opened = key
-  choices++
   $("detail").hidden = true
   $("reschedule").reset()
   for (const part of ["controls", "facts", "errors"]) fill("detail-" + part, [])
@@ -48,48 +47,44 @@ const loadJob = key => ask("GET", "job?" + backend.queryOf(key))
 
 // lookUp opens a job. In an outage it stays chosen, and the next refresh that succeeds shows it.
 // A job that opens over the list gets an entry in the history, so that Back returns to the list.
-// It returns the message if it has opened the job.
-async function lookUp(key, message) {
+async function lookUp(key, isLatest = newChoice()) {
+  if (!isLatest()) return
   chooseJob(key)
-  const stands = sameChoice()
   writeAddress(parseAddress(location.hash).job ? "replaceState" : "pushState")
   try {
     const job = await loadJob(key)
-    if (!stands()) return
+    if (!isLatest()) return
     opened = backend.keyOf(job) // the key may have lacked the queue
     writeAddress("replaceState")
     showDetail({ key: opened, job })
     $("detail").focus({ preventScroll: true })
-    return message
   } catch (e) {
-    if (!stands()) return
+    if (!isLatest()) return
     if (!e.outage) closeDetail("replaceState")
     throw e
   }
 }
 
 // lookUpAny opens the first job that exists among those with the keys.
-async function lookUpAny(keys, message) {
-  choices++
-  const distinct = [...new Set(keys)], stands = sameChoice()
+async function lookUpAny(keys, isLatest) {
+  const distinct = [...new Set(keys)]
   for (const key of distinct.slice(0, -1)) {
-    const exists = await loadJob(key).then(() => true, e => e.status !== 404)
-    if (!stands()) return
-    if (exists) return lookUp(key, message)
+    if (await loadJob(key).then(() => true, e => e.status !== 404)) return lookUp(key, isLatest)
   }
-  return lookUp(distinct.at(-1), message)
+  return lookUp(distinct.at(-1), isLatest)
 }
 
 // lookUpTyped also tries the id without the white space that comes with copying it.
 async function lookUpTyped() {
   const text = $("id").value, trimmed = trim(text), keysOf = text => [typed(text), encode(text)].map(backend.keyForLookup)
+  const isLatest = newChoice()
   try {
-    await lookUpAny(keysOf(text))
+    await lookUpAny(keysOf(text), isLatest)
   } catch (e) {
     if (e.status !== 404 || trimmed === text || !trimmed) throw e
     const cause = "The id that you entered begins or ends with white space"
-    return lookUpAny(keysOf(trimmed), `${cause}. This is the job without it.`)
-      .catch(e => { throw e.status === 404 ? new Error(`${e.message} ${cause}, but there is none without it either.`) : e })
+    await lookUpAny(keysOf(trimmed), isLatest).catch(e => { throw e.status === 404 ? new Error(`${e.message} ${cause}, but there is none without it either.`) : e })
+    if (isLatest()) return `${cause}. This is the job without it.`
   }
 }
 
@@ -119,5 +114,8 @@ onSubmit("reschedule", async () => {
   await ask("POST", "job/reschedule?" + backend.queryOf(opened), { due })
   return `The job is due on ${clock(due)}.`
 })
-$("close").onclick = () => closeDetail("pushState")
-addEventListener("keydown", event => { if (event.key === "Escape" && opened) closeDetail("pushState") })
+$("close").onclick = () => {
+  newChoice()
+  closeDetail("pushState")
+}
+addEventListener("keydown", event => { if (event.key === "Escape" && opened) $("close").click() })

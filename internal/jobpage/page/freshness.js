@@ -18,7 +18,7 @@ function showFreshness() {
 // noteRefresh takes the error of a refresh that has ended, if it had one.
 function noteRefresh(error) {
   if (!error) refreshedAt = Date.now()
-  if (!error && (refreshError || refreshedAt > outageError?.shownAt + MAX_PAUSE)) noteRecovery()
+  if (!error) noteRecovery(refreshError ? Infinity : refreshedAt - MAX_PAUSE)
   refreshError = error ? "The last refresh failed: " + error.message.replace(/\.$/, "") : ""
   refreshDue = Infinity
   showFreshness()

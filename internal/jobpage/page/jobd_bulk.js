@@ -12,7 +12,7 @@ async function collect(state, queue, test) {
     after = page.next
     listed += page.jobs.length
     if (!after) return { jobs: all, others: listed - all.length }
-    report("notice", `Counting the jobs: ${figure(all.length)} so far.`)
+    showProgress(`Counting the jobs: ${figure(all.length)} so far.`)
   }
 }
 
@@ -30,7 +30,7 @@ async function oneByOne(action, queue) {
     while (left.length && !failure) {
       try {
         await ask(method, `${path}?id=${left.pop().url_id}`)
-        report("notice", `${figure(++changed)} of ${plural(counted.size, "job")}…`)
+        showProgress(`${figure(++changed)} of ${plural(counted.size, "job")}…`)
       } catch (e) {
         if (e.status !== 404 && e.status !== 409) failure = e
       }

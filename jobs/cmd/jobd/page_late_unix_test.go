@@ -8,34 +8,45 @@ import (
 	"github.com/fdengine/fullduplex/jobs"
 )
 
-// holdRequest holds back the page's next lookup or submit until release is called.
-// Once the action that has made the request is over, ended is true.
-const holdRequest = `((send, run) => {
-  const held = Promise.withResolvers()
-  let first
+// holdRequests lets a test hold back requests. After hold(), the next lookup or change waits for its
+// entry in release, and the action that has made it is then recorded in ended when it is over.
+// The messages stay, since their timers are dropped.
+const holdRequests = `((send, run, wait, load) => {
+  let holding = false, refreshing = false
+  Object.assign(window, { release: [], ended: [], hold: () => holding = true })
+  window.setTimeout = (f, ms) => ms < 10000 || f === watch ? wait(f, ms) : 0
   window.fetch = async (url, options) => {
-    if (!window.release && (url.pathname.endsWith("/job") || options.method === "POST")) {
-      window.release = held.resolve
-      await held.promise
+    if (holding && (url.pathname.endsWith("/job") && !refreshing || options.method === "POST")) {
+      holding = false
+      await new Promise(resolve => release.push(resolve))
     }
     return send(url, options)
   }
-  return window.act = action => {
-    const done = run(action)
-    first ??= done.then(() => { window.ended = true })
-    return done
+  window.loadDetail = () => {
+    refreshing = true
+    const loaded = load()
+    refreshing = false
+    return loaded
   }
-})(fetch, act)`
+  return window.act = action => {
+    const i = holding ? release.length : -1
+    return run(action).then(() => { ended[i] = true })
+  }
+})(fetch, act, setTimeout, loadDetail)`
 
-// overtake begins the action that an expression describes, and lets it be answered only after meanwhile.
-func (p page) overtake(action string, meanwhile func()) {
+// begin opens the page, and begins the actions that the expressions describe. None gets its answer yet.
+func (p page) begin(actions ...string) {
 	p.Open(p.url + "#state=waiting")
-	p.Until(holdRequest)
-	p.Until("%s", action)
-	p.Until(`window.release`)
-	meanwhile()
-	p.Until(`(release(), window.ended)`)
+	p.Until(holdRequests)
+	p.Until(`row("jobs", "other")`)
+	for i, action := range actions {
+		p.Until("hold() && (%s)", action)
+		p.Until(`release[%d]`, i)
+	}
 }
+
+// answer lets one of the actions of begin run to its end.
+func (p page) answer(i int) { p.Until(`(release[%d](), ended[%[1]d])`, i) }
 
 func (p page) keepsWhatFollowedALateAnswer() {
 	for _, id := range []string{"a", "b/c", "other"} {
@@ -44,37 +55,57 @@ func (p page) keepsWhatFollowedALateAnswer() {
 	follow := func(link string) string { return `location.hash += "&job=` + link + `"` }
 	lookUp := func(id string) string { return `type("id", "` + id + `") && press(el("lookup"), "Look up")` }
 	submit := func(id string) string { return `type("new-id", "` + id + `") && press(el("new"), "Submit")` }
+	const details = `press(row("jobs", "other"), "Details")`
 	notice := func() string { return p.Text(`el("notice").innerText`) }
 	openJob := func() string { return p.Text(`row("detail-facts", "id").cells[1].innerText`) }
-	openOther := func() {
-		p.Until(`press(row("jobs", "other"), "Details")`)
-		p.Shows("detail", "other")
-	}
 
 	// A link with a % can mean two ids, so its lookup takes two requests.
 	for _, action := range []string{follow("a"), follow("b%2Fc")} {
-		p.overtake(action, func() { p.Until(`press(el("detail"), "Close")`) })
+		p.begin(action)
+		p.Until(`press(el("detail"), "Close")`)
+		p.answer(0)
 		assert.Equal(p.T, "true,#state=waiting", p.Text(`[el("detail").hidden, location.hash]`), action)
-
-		// This is an error, which does not leave by itself as a message does.
-		p.overtake(action, func() {
-			p.Until("%s", submit("other"))
-			p.Shows("notice", "exists and is unchanged")
-		})
-		assert.Contains(p.T, notice(), "exists and is unchanged", action)
 	}
 
-	for _, action := range []string{follow("a"), follow("b%2Fc"), follow("missing"), follow("missing%2F"), lookUp("a ")} {
-		p.overtake(action, openOther)
-		assert.Equal(p.T, "other", openJob(), action)
-		assert.Empty(p.T, notice(), action)
+	// The later action decides which job is open, whichever is answered first.
+	for _, c := range []struct {
+		earlier, later string
+		first          int
+		job, notice    string
+	}{
+		{follow("a"), details, 1, "other", `^$`},
+		{follow("b%2Fc"), details, 1, "other", `^$`},
+		{follow("missing"), details, 1, "other", `^$`},
+		{lookUp("a "), details, 1, "other", `^$`},
+		{lookUp("b%2Fc"), lookUp("a"), 0, "a", `^$`},
+		{follow("b%2Fc"), submit("s1"), 0, "s1", `^Job s1 is submitted[^\n]*$`},
+		{lookUp("missing"), submit("s2"), 0, "s2", `^Job s2 is submitted[^\n]*$`},
+		{submit("s3"), details, 1, "other", `^Job s3 is submitted[^\n]*$`},
+		{submit("s4"), submit("s5"), 0, "s5", `^Job s4 is submitted.*\nJob s5 is submitted`},
+		{submit("s6"), submit("s5"), 1, "s5", `^Job s5 already exists.*\nJob s6 is submitted`},
+	} {
+		p.begin(c.earlier, c.later)
+		p.answer(c.first)
+		p.answer(1 - c.first)
+		assert.Equal(p.T, c.job, openJob(), c)
+		assert.Regexp(p.T, c.notice, notice(), c)
 	}
+	assert.Equal(p.T, "bad", p.Text(`el("notice").className`))
+	p.Until(details + ` && !el("notice").innerText`)
 
-	p.overtake(submit("new"), openOther)
-	assert.Equal(p.T, "other", openJob())
-	assert.Contains(p.T, p.ids(jobs.Waiting), "new")
+	p.begin(follow("s1"))
+	p.Until(`press(el("detail"), "Cancel")`)
+	p.Shows("notice", "is canceled")
+	p.answer(0)
+	assert.Equal(p.T, "Job s1 is canceled.", notice())
+	assert.Equal(p.T, []string{"s1"}, p.ids(jobs.Canceled))
 
-	p.Until("%s", submit("other"))
-	p.Shows("notice", "exists and is unchanged")
-	p.Until(`press(row("jobs", "a"), "Details") && !el("notice").innerText`)
+	// The progress of a bulk action outlasts another action, and leaves its message alone.
+	p.begin(`press(document, "Cancel all")`)
+	p.Until("%s", submit("s7"))
+	p.Shows("notice", "Job s7 is submitted")
+	p.Until(`/^7 of 8 jobs…\nJob s7 is submitted/.test(el("notice").innerText)`)
+	p.answer(0)
+	assert.Regexp(p.T, `^Job s7 is submitted.*\nCanceled 8 jobs.$`, notice())
+	assert.Equal(p.T, []string{"s7"}, p.ids(jobs.Waiting))
 }
