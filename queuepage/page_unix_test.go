@@ -59,6 +59,7 @@ func TestPage(t *testing.T) {
 	run("text", page.keepsTextAsText)
 	run("reader", page.offersAReaderNoAction)
 	run("sets", page.switchesBetweenSets)
+	run("failed lookup", page.reschedulesAfterAFailedLookup)
 	run("outage", page.recoversFromAnOutage)
 }
 
@@ -232,4 +233,15 @@ func (p page) recoversFromAnOutage() {
 
 	p.server.Restart()
 	p.Until(`!el("stale").innerText && el("notice").className === "" && row("queues", "acme").cells[1].innerText === "active"`)
+}
+
+// The refresh that opens the job must learn its queue, since the lookup has not.
+func (p page) reschedulesAfterAFailedLookup() {
+	p.enqueue(enqueue.Job{ID: "later", Queue: "acme", Due: time.Now().Add(time.Hour)})
+	p.Open(p.url)
+	p.Until(`(send => window.fetch = (url, options) => url.search.includes("later") ? (window.fetch = send, Promise.reject(new Error("offline"))) : send(url, options))(fetch)`)
+	p.Until(`type("id", "later") && press(el("lookup"), "Look up")`)
+	p.Until(`(el("reschedule-due").value = "2099-01-02T03:04", press(el("detail"), "Reschedule"))`)
+	p.Until(`el("notice").innerText && !el("notice").innerText.includes("offline")`)
+	require.Contains(p.T, p.Text(`el("notice").innerText`), "The job is due on Jan 2, 2099")
 }

@@ -43,11 +43,11 @@ function revealJobs() {
 function readAddress() {
   const address = parseAddress(location.hash), { job } = address, changed = setFilters(address)
   const keys = job ? [reencode, encode].map(read => backend.keyInAddress(job, read)) : []
-  const isLatest = newChoice()
+  owner = ++turns
   chooseJob(keys[0] ?? "")
   if (changed) turn([0])
   if (changed && address.state !== undefined) revealJobs()
-  if (job) act(() => lookUpAny(keys, isLatest))
+  if (job) act(() => lookUpAny(keys, takeTurn()))
 }
 
 // A link within the page changes only what it names.

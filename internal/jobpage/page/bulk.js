@@ -21,7 +21,7 @@ let bulkRuns = false
 
 function onBulk(id, run) {
   $(id).onclick = () => act(async () => {
-    if (bulkRuns) throw new Error("Another bulk action is still running.")
+    if (bulkRuns) return showProgress("Another bulk action is still running.")
     const state = $("filter-state").value, queue = $("filter-queue").value
     bulkRuns = true
     try {

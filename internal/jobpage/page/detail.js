@@ -2,12 +2,13 @@
 // The panel with one job's details, which follows the job while it is open.
 let opened = "" // its key
 let opener // the control that had the focus before
-let choices = 0 // counts the user's actions that open or close a job
+let turns = 0, owner = 0 // the number of actions that may open or close a job, and the latest that has done so
 
-// newChoice is called when such an action begins. It returns a test of whether that is still the latest.
-function newChoice() {
-  const mine = ++choices
-  return () => mine === choices
+// takeTurn is called when such an action begins. It returns a function that claims the panel for the action,
+// and reports false if a later one has claimed it.
+function takeTurn() {
+  const mine = ++turns
+  return () => (owner = Math.max(owner, mine)) === mine
 }
 
 // exact decodes the stored bytes. Parsing them as JSON would round large numbers.
@@ -47,44 +48,43 @@ const loadJob = key => ask("GET", "job?" + backend.queryOf(key))
 
 // lookUp opens a job. In an outage it stays chosen, and the next refresh that succeeds shows it.
 // A job that opens over the list gets an entry in the history, so that Back returns to the list.
-async function lookUp(key, isLatest = newChoice()) {
-  if (!isLatest()) return
+async function lookUp(key, claim = takeTurn()) {
+  if (!claim()) return
   chooseJob(key)
   writeAddress(parseAddress(location.hash).job ? "replaceState" : "pushState")
   try {
     const job = await loadJob(key)
-    if (!isLatest()) return
-    opened = backend.keyOf(job) // the key may have lacked the queue
-    writeAddress("replaceState")
+    if (!claim()) return
     showDetail({ key: opened, job })
+    writeAddress("replaceState")
     $("detail").focus({ preventScroll: true })
   } catch (e) {
-    if (!isLatest()) return
+    if (!claim()) return
     if (!e.outage) closeDetail("replaceState")
     throw e
   }
 }
 
 // lookUpAny opens the first job that exists among those with the keys.
-async function lookUpAny(keys, isLatest) {
+async function lookUpAny(keys, claim) {
   const distinct = [...new Set(keys)]
   for (const key of distinct.slice(0, -1)) {
-    if (await loadJob(key).then(() => true, e => e.status !== 404)) return lookUp(key, isLatest)
+    if (await loadJob(key).then(() => true, e => e.status !== 404)) return lookUp(key, claim)
   }
-  return lookUp(distinct.at(-1), isLatest)
+  return lookUp(distinct.at(-1), claim)
 }
 
 // lookUpTyped also tries the id without the white space that comes with copying it.
 async function lookUpTyped() {
   const text = $("id").value, trimmed = trim(text), keysOf = text => [typed(text), encode(text)].map(backend.keyForLookup)
-  const isLatest = newChoice()
+  const claim = takeTurn()
   try {
-    await lookUpAny(keysOf(text), isLatest)
+    await lookUpAny(keysOf(text), claim)
   } catch (e) {
     if (e.status !== 404 || trimmed === text || !trimmed) throw e
     const cause = "The id that you entered begins or ends with white space"
-    await lookUpAny(keysOf(trimmed), isLatest).catch(e => { throw e.status === 404 ? new Error(`${e.message} ${cause}, but there is none without it either.`) : e })
-    if (isLatest()) return `${cause}. This is the job without it.`
+    await lookUpAny(keysOf(trimmed), claim).catch(e => { throw e.status === 404 ? new Error(`${e.message} ${cause}, but there is none without it either.`) : e })
+    if (claim()) return `${cause}. This is the job without it.`
   }
 }
 
@@ -102,6 +102,7 @@ function showDetail({ key, job: j }) {
     for (const b of $("detail-controls").querySelectorAll("button")) b.disabled = true
     return fill("detail-facts", [], "The job no longer exists. " + backend.whyGone)
   }
+  opened = backend.keyOf(j) // the key may have lacked the queue
   fill("detail-controls", [[jobButtons(j)]])
   const facts = [["id", nameLabel(j.url_id)], ["queue", nameLabel(queueOf(j))], ["state", stateCell(j)], ...backend.factsOf(j)]
   fill("detail-facts", facts.filter(([, value]) => value))
@@ -115,7 +116,7 @@ onSubmit("reschedule", async () => {
   return `The job is due on ${clock(due)}.`
 })
 $("close").onclick = () => {
-  newChoice()
+  owner = ++turns
   closeDetail("pushState")
 }
 addEventListener("keydown", event => { if (event.key === "Escape" && opened) $("close").click() })

@@ -3,14 +3,14 @@
 let formID // random; kept until the form is edited, so that a retry or a double click makes one job
 
 async function submitJob() {
-  const isLatest = newChoice()
+  const claim = takeTurn()
   formID ||= Array.from(crypto.getRandomValues(new Uint8Array(16)), b => b.toString(16).padStart(2, "0")).join("")
   const payload = new TextEncoder().encode($("new-payload").value)
   const given = confirmedName($("new-id").value), queue = await confirmedQueue($("new-queue").value)
   return backend.submit({
     url_id: given || formID, url_queue: queue, tries: +$("new-tries").value, timeout_ms: Math.round($("new-timeout").value * 1000),
     payload_base64: btoa(Array.from(payload, b => String.fromCharCode(b)).join("")),
-  }, Boolean(given), key => lookUp(key, isLatest))
+  }, Boolean(given), key => lookUp(key, claim))
 }
 
 const submitted = id => `Job ${shown(id)} is submitted. Edit the form to submit another.`

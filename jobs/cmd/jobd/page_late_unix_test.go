@@ -10,11 +10,12 @@ import (
 
 // holdRequests lets a test hold back requests. After hold(), the next lookup or change waits for its
 // entry in release, and the action that has made it is then recorded in ended when it is over.
-// The messages stay, since their timers are dropped.
+// The messages stay until expire is called.
 const holdRequests = `((send, run, wait, load) => {
   let holding = false, refreshing = false
-  Object.assign(window, { release: [], ended: [], hold: () => holding = true })
-  window.setTimeout = (f, ms) => ms < 10000 || f === watch ? wait(f, ms) : 0
+  const timers = []
+  Object.assign(window, { release: [], ended: [], hold: () => holding = true, expire: () => timers.forEach(f => f()) })
+  window.setTimeout = (f, ms) => ms < 10000 || f === watch ? wait(f, ms) : timers.push(f)
   window.fetch = async (url, options) => {
     if (holding && (url.pathname.endsWith("/job") && !refreshing || options.method === "POST")) {
       holding = false
@@ -79,7 +80,7 @@ func (p page) keepsWhatFollowedALateAnswer() {
 		{lookUp("a "), details, 1, "other", `^$`},
 		{lookUp("b%2Fc"), lookUp("a"), 0, "a", `^$`},
 		{follow("b%2Fc"), submit("s1"), 0, "s1", `^Job s1 is submitted[^\n]*$`},
-		{lookUp("missing"), submit("s2"), 0, "s2", `^Job s2 is submitted[^\n]*$`},
+		{lookUp("missing"), submit("s2"), 1, "s2", `^Job s2 is submitted[^\n]*$`},
 		{submit("s3"), details, 1, "other", `^Job s3 is submitted[^\n]*$`},
 		{submit("s4"), submit("s5"), 0, "s5", `^Job s4 is submitted.*\nJob s5 is submitted`},
 		{submit("s6"), submit("s5"), 1, "s5", `^Job s5 already exists.*\nJob s6 is submitted`},
@@ -91,7 +92,16 @@ func (p page) keepsWhatFollowedALateAnswer() {
 		assert.Regexp(p.T, c.notice, notice(), c)
 	}
 	assert.Equal(p.T, "bad", p.Text(`el("notice").className`))
+	p.Text("expire()")
+	assert.Regexp(p.T, `^Job s5 already exists[^\n]*$`, notice())
 	p.Until(details + ` && !el("notice").innerText`)
+
+	// A submit that is refused opens no job, so the lookup still counts.
+	p.begin(lookUp("missing"), `type("new-payload", "changed") && `+submit("a"))
+	p.answer(1)
+	p.answer(0)
+	assert.Regexp(p.T, `^Job a already exists.*\nNo such job`, notice())
+	assert.Equal(p.T, "true,#state=waiting", p.Text(`[el("detail").hidden, location.hash]`))
 
 	p.begin(follow("s1"))
 	p.Until(`press(el("detail"), "Cancel")`)
@@ -105,7 +115,9 @@ func (p page) keepsWhatFollowedALateAnswer() {
 	p.Until("%s", submit("s7"))
 	p.Shows("notice", "Job s7 is submitted")
 	p.Until(`/^7 of 8 jobs…\nJob s7 is submitted/.test(el("notice").innerText)`)
+	p.Until(`press(document, "Cancel all")`)
+	p.Shows("notice", "still running")
 	p.answer(0)
-	assert.Regexp(p.T, `^Job s7 is submitted.*\nCanceled 8 jobs.$`, notice())
+	assert.Regexp(p.T, `^Canceled 8 jobs.$`, notice())
 	assert.Equal(p.T, []string{"s7"}, p.ids(jobs.Waiting))
 }
