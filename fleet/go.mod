@@ -4,7 +4,7 @@ go 1.27.0
 
 require (
 	github.com/creack/pty v1.1.25
-	github.com/fdengine/fullduplex v0.0.0-20270110140625-f2904f48c95b
+	github.com/fdengine/fullduplex v0.0.0-20270110142449-30d5f6d049ce
 	github.com/pelletier/go-toml/v2 v2.4.3
 	github.com/spf13/cobra v1.10.2
 	github.com/stretchr/testify v1.12.1

@@ -5,7 +5,7 @@ go 1.27.0
 require (
 	github.com/alicebob/miniredis/v2 v2.41.0
 	github.com/beanstalkd/go-beanstalk v0.2.0
-	github.com/fdengine/fullduplex v0.0.0-20270110140625-f2904f48c95b
+	github.com/fdengine/fullduplex v0.0.0-20270110142449-30d5f6d049ce
 	github.com/hibiken/asynq v0.26.0
 	github.com/redis/go-redis/v9 v9.24.1
 	github.com/redis/rueidis v1.0.80

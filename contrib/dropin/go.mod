@@ -4,7 +4,7 @@ go 1.27.0
 
 require (
 	github.com/bsm/redislock v0.10.0
-	github.com/fdengine/fullduplex v0.0.0-20270110140625-f2904f48c95b
+	github.com/fdengine/fullduplex v0.0.0-20270110142449-30d5f6d049ce
 	github.com/go-redis/redis_rate/v10 v10.0.1
 	github.com/gomodule/redigo v1.9.3
 	github.com/redis/go-redis/v9 v9.24.1

@@ -3,7 +3,7 @@ module github.com/fdengine/fullduplex/contrib/otel
 go 1.27.0
 
 require (
-	github.com/fdengine/fullduplex v0.0.0-20270110140625-f2904f48c95b
+	github.com/fdengine/fullduplex v0.0.0-20270110142449-30d5f6d049ce
 	github.com/stretchr/testify v1.12.1
 	go.opentelemetry.io/otel v1.48.0
 	go.opentelemetry.io/otel/metric v1.48.0

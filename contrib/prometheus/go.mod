@@ -3,7 +3,7 @@ module github.com/fdengine/fullduplex/contrib/prometheus
 go 1.27.0
 
 require (
-	github.com/fdengine/fullduplex v0.0.0-20270110140625-f2904f48c95b
+	github.com/fdengine/fullduplex v0.0.0-20270110142449-30d5f6d049ce
 	github.com/prometheus/client_golang v1.25.0
 	github.com/stretchr/testify v1.12.1
 	go.uber.org/goleak v1.3.0
