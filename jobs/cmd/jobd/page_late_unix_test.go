@@ -39,7 +39,7 @@ const holdRequests = `((send, run, wait, load) => {
 func (p page) begin(actions ...string) {
 	p.Open(p.url + "#state=waiting")
 	p.Until(holdRequests)
-	p.Until(`row("jobs", "other")`)
+	p.Until(`el("jobs").querySelector("a")`)
 	for i, action := range actions {
 		p.Until("hold() && (%s)", action)
 		p.Until(`release[%d]`, i)
@@ -103,6 +103,10 @@ func (p page) keepsWhatFollowedALateAnswer() {
 	assert.Regexp(p.T, `^Job a already exists.*\nNo such job`, notice())
 	assert.Equal(p.T, "true,#state=waiting", p.Text(`[el("detail").hidden, location.hash]`))
 
+	// The end of an outage takes back only its own errors.
+	p.Text(`(noteRefresh(new Error("offline")), noteRefresh())`)
+	assert.Contains(p.T, notice(), "No such job")
+
 	p.begin(follow("s1"))
 	p.Until(`press(el("detail"), "Cancel")`)
 	p.Shows("notice", "is canceled")
@@ -120,4 +124,11 @@ func (p page) keepsWhatFollowedALateAnswer() {
 	p.answer(0)
 	assert.Regexp(p.T, `^Canceled 8 jobs.$`, notice())
 	assert.Equal(p.T, []string{"s7"}, p.ids(jobs.Waiting))
+
+	// Back closes the panel for good, although a submit is on its way.
+	p.begin(follow("s7"), submit("s8"))
+	p.Text("history.back()")
+	p.Until(`!opened`)
+	p.answer(1)
+	assert.Equal(p.T, "true,#state=waiting", p.Text(`[el("detail").hidden, location.hash]`))
 }
