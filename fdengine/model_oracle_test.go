@@ -41,6 +41,15 @@ func (v *evidence) fail(format string, args ...any) {
 	v.bad = append(v.bad, fmt.Sprintf(format, args...))
 }
 
+// connsByFirstLease returns the connections in the order of their use, after those that were never leased.
+// That is not the order of their dials, since a pool may lend a newer connection before an older one.
+func (w *world) connsByFirstLease() []*recordingConn {
+	firstLease := func(c *recordingConn) int {
+		return slices.IndexFunc(w.tenures, func(l *tenure) bool { return l.conn == c })
+	}
+	return slices.SortedStableFunc(slices.Values(w.conns), func(a, b *recordingConn) int { return firstLease(a) - firstLease(b) })
+}
+
 // check returns the guarantees that the run violated. Call it only after the run has finished.
 func (w *world) check() []string {
 	w.mu.Lock()
@@ -50,7 +59,7 @@ func (w *world) check() []string {
 	for i, token := range slices.Backward(w.server.Order()) {
 		v.order[token] = i
 	}
-	for _, c := range w.conns {
+	for _, c := range w.connsByFirstLease() {
 		log, truncated, err := c.log()
 		if err != nil {
 			v.fail("P1: what was written is no stream of requests: %v", err)
