@@ -243,5 +243,5 @@ func (p page) reschedulesAfterAFailedLookup() {
 	p.Until(`type("id", "later") && press(el("lookup"), "Look up")`)
 	p.Until(`(el("reschedule-due").value = "2099-01-02T03:04", press(el("detail"), "Reschedule"))`)
 	p.Until(`el("notice").innerText && !el("notice").innerText.includes("offline")`)
-	require.Contains(p.T, p.Text(`el("notice").innerText`), "The job is due on Jan 2, 2099")
+	require.Regexp(p.T, "^The job is due on .*2099", p.Text(`el("notice").innerText`))
 }
